@@ -170,11 +170,12 @@ static bool has_same_siblings(const kvi_object *a, const kvi_object *b)
 static bool is_going(const mend *m, const kvi_object *own)
 {
     const kvi_replica *r = m->sync->replica;
-    const kvi_generation *at = kvi_generations_at(&r->generations, m->token);
+    kvi_generation at = kvi_generations_at(&r->generations, m->token);
     const kvi_object *only = kvi_object_empty(own) ? &m->incoming : own;
 
-    if (!at || kvi_ring_target(r->cluster->ring) || m->sync->purpose > KVI_EXCHANGE_REPAIR ||
-        r->cluster->now_ns - at->raised_ns >= (uint64_t)KVI_EXCHANGE_RECENT_MS * 1000000)
+    if (at.floor == 0 || kvi_ring_target(r->cluster->ring) ||
+        m->sync->purpose > KVI_EXCHANGE_REPAIR ||
+        r->cluster->now_ns - at.raised_ns >= (uint64_t)KVI_EXCHANGE_RECENT_MS * 1000000)
         return false;
     if (kvi_object_empty(own) != kvi_object_empty(&m->incoming))
         return kvi_gc_is_removable(only, r->cluster->wall_ms);

@@ -76,6 +76,27 @@ void kvi_tree_coarsen(kvi_tree *t, const kvi_mem *mem, unsigned depth)
         t->buckets = less;
 }
 
+int kvi_tree_part(const kvi_tree *whole, const kvi_mem *mem, unsigned splits, uint32_t index,
+                  kvi_tree *out)
+{
+    unsigned depth = kvi_tree_part_depth(whole, splits);
+    int err;
+
+    KVI_ASSERT(whole->depth >= splits || kvi_sum_none(whole->root));
+    err = kvi_tree_init(out, mem, whole->bits + splits, depth);
+    if (err || whole->depth < splits)
+        return err;
+    for (size_t i = 0; i < (size_t)1 << depth; i++) {
+        kvi_sum sum = whole->buckets[((size_t)index << depth) + i];
+
+        out->root = kvi_sum_add(out->root, sum);
+        if (depth > 0)
+            out->buckets[i] = sum;
+    }
+    out->keys = kvi_sum_none(out->root) ? 0 : (whole->keys >> splits) + 1;
+    return KV_OK;
+}
+
 unsigned kvi_tree_depth_for(uint64_t keys)
 {
     unsigned depth = 0;

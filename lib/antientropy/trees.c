@@ -37,8 +37,7 @@ void kvi_trees_changed(kvi_trees *t, uint32_t space_id, uint64_t token, kvi_slic
                        kvi_slice found, kvi_slice bytes, uint64_t seq)
 {
     const kvi_trees_space *space = kvi_trees_find_space(t, space_id);
-    kvi_trees_slot *slot =
-        space ? kvi_trees_find_slot(space, kvi_ring_partition(t->cluster->ring, token)) : NULL;
+    kvi_trees_slot *slot = space ? kvi_trees_find_slot(space, kvi_trees_partition(t, token)) : NULL;
     kvi_tree *building;
     kvi_sum old, new;
 
@@ -80,8 +79,7 @@ void kvi_trees_updated(void *user, const kvi_update *u)
 void kvi_trees_invalidate(kvi_trees *t, uint32_t space_id, uint64_t token)
 {
     const kvi_trees_space *space = kvi_trees_find_space(t, space_id);
-    kvi_trees_slot *slot =
-        space ? kvi_trees_find_slot(space, kvi_ring_partition(t->cluster->ring, token)) : NULL;
+    kvi_trees_slot *slot = space ? kvi_trees_find_slot(space, kvi_trees_partition(t, token)) : NULL;
 
     if (!slot)
         return;

@@ -83,6 +83,7 @@ typedef struct kvi_trees {
     const kvi_map *locked; /* updates in progress, by token; NULL: unknown */
     uint64_t seed;         /* of the sums */
     uint64_t epoch;        /* of the ring that the slots match; 0: none */
+    unsigned bits;         /* of that ring */
     uint32_t count;
     kvi_trees_space *spaces; /* sorted by id */
     uint64_t unknown;        /* slots without a known tree */
@@ -142,6 +143,12 @@ uint64_t kvi_trees_deadline(const kvi_trees *t);
 
 /** Ends the run, and starts no other. No scan may be in progress. */
 void kvi_trees_stop(kvi_trees *t);
+
+/** Returns the partition of a token in the ring that the slots match. */
+static inline uint32_t kvi_trees_partition(const kvi_trees *t, uint64_t token)
+{
+    return t->bits > 0 ? (uint32_t)(token >> (64 - t->bits)) : 0;
+}
 
 /** Adapts the slots to the ring if it has changed. Called before sums are needed. */
 void kvi_trees_follow_ring(kvi_trees *t);

@@ -144,7 +144,7 @@ static bool is_being_written(const kvi_trees *t, uint32_t partition)
     if (!t->locked)
         return false;
     KVI_MAP_EACH(i, t->locked)
-        if (kvi_ring_partition(t->cluster->ring, kvi_map_at(t->locked, i)->key) == partition)
+        if (kvi_trees_partition(t, kvi_map_at(t->locked, i)->key) == partition)
             return true;
     return false;
 }
@@ -223,7 +223,7 @@ static int add_page(kvi_trees *t, uint64_t *last_token)
 
         if (err)
             return err;
-        partition = kvi_ring_partition(t->cluster->ring, *last_token);
+        partition = kvi_trees_partition(t, *last_token);
         while (run->done < run->count && slot_at(t, run->done)->partition < partition)
             complete(t);
         if (run->done < run->count && slot_at(t, run->done)->partition == partition)
@@ -301,7 +301,7 @@ static void next_page(kvi_trees *t)
 static int begin_trees(kvi_trees *t)
 {
     kvi_trees_run *run = &t->run;
-    unsigned bits = kvi_ring_bits(t->cluster->ring);
+    unsigned bits = t->bits;
 
     for (uint32_t i = 0; i < run->count; i++) {
         kvi_trees_slot *slot = slot_at(t, i);
@@ -323,7 +323,7 @@ static int begin_trees(kvi_trees *t)
 static int begin_range(kvi_trees *t)
 {
     kvi_trees_run *run = &t->run;
-    unsigned bits = kvi_ring_bits(t->cluster->ring);
+    unsigned bits = t->bits;
     uint64_t size = bits > 0 ? UINT64_C(1) << (64 - bits) : 0; /* 0: 2^64 */
     uint64_t first = slot_at(t, 0)->partition, last = slot_at(t, run->count - 1)->partition;
 

@@ -109,10 +109,10 @@ static bool has_tree(const kvi_trees *t, const kvi_ring *ring, unsigned n, uint3
 
 /* Returns true if a known tree is kept although the partition now belongs to other nodes. It is
  * kept until the data is deleted (rebalance/orphans.h), so that the new owners are asked for sums
- * and not for the digests of all keys. */
-static bool is_kept(const kvi_trees_space *old, uint32_t partition)
+ * and not for the digests of all keys. splits: of the partitions since the old slots were made. */
+static bool is_kept(const kvi_trees_space *old, uint32_t partition, unsigned splits)
 {
-    const kvi_trees_slot *slot = old ? kvi_trees_find_slot(old, partition) : NULL;
+    const kvi_trees_slot *slot = old ? kvi_trees_find_slot(old, partition >> splits) : NULL;
 
     return slot && slot->known && slot->tree.keys > 0;
 }
@@ -120,14 +120,14 @@ static bool is_kept(const kvi_trees_space *old, uint32_t partition)
 /* Makes the slots of a keyspace for this ring, without trees. If there is no memory for them, they
  * are counted as missing. old: the slots for the previous ring, or NULL. */
 static void make_space(kvi_trees *t, const kvi_ring *ring, const kvi_ring_space *from,
-                       const kvi_trees_space *old, kvi_trees_space *out)
+                       const kvi_trees_space *old, unsigned splits, kvi_trees_space *out)
 {
     uint32_t partitions = UINT32_C(1) << kvi_ring_bits(ring), count = 0;
     unsigned n = from->policy.n;
 
     *out = (kvi_trees_space){.space = from->id, .n = n};
     for (uint32_t p = 0; p < partitions; p++)
-        count += has_tree(t, ring, n, p) || is_kept(old, p);
+        count += has_tree(t, ring, n, p) || is_kept(old, p, splits);
     if (count == 0)
         return;
     out->missing = count;
@@ -140,7 +140,7 @@ static void make_space(kvi_trees *t, const kvi_ring *ring, const kvi_ring_space 
     }
     out->missing = 0;
     for (uint32_t p = 0; p < partitions; p++)
-        if (has_tree(t, ring, n, p) || is_kept(old, p))
+        if (has_tree(t, ring, n, p) || is_kept(old, p, splits))
             out->slots[out->count++].partition = p;
 }
 
@@ -155,11 +155,34 @@ static bool still_fits(const kvi_trees *t, const kvi_ring *ring, const kvi_ring_
     for (uint32_t p = 0; p < partitions; p++) {
         bool had = at < old->count && old->slots[at].partition == p;
 
-        if (had != (has_tree(t, ring, old->n, p) || is_kept(old, p)))
+        if (had != (has_tree(t, ring, old->n, p) || is_kept(old, p, 0)))
             return false;
         at += had;
     }
     return true;
+}
+
+/* Gives each part of a split partition its part of the buckets. A tree without enough buckets stays
+ * unknown, and is built again. */
+static void split_trees(kvi_trees *t, const kvi_trees_space *old, unsigned splits,
+                        kvi_trees_space *new)
+{
+    for (uint32_t i = 0; i < new->count; i++) {
+        kvi_trees_slot *slot = &new->slots[i];
+        const kvi_trees_slot *from = kvi_trees_find_slot(old, slot->partition >> splits);
+        uint32_t index = slot->partition & ((UINT32_C(1) << splits) - 1);
+        unsigned depth, reserved;
+
+        if (!from || !from->known || (from->tree.depth < splits && !kvi_sum_none(from->tree.root)))
+            continue;
+        depth = kvi_tree_part_depth(&from->tree, splits);
+        reserved = kvi_trees_reserve(t, depth);
+        slot->known = reserved == depth &&
+                      kvi_tree_part(&from->tree, t->mem, splits, index, &slot->tree) == KV_OK;
+        slot->since = from->since;
+        if (!slot->known)
+            kvi_trees_release(t, kvi_tree_bytes(reserved));
+    }
 }
 
 /* Moves the trees of partitions that stay to the new slots. */
@@ -198,6 +221,7 @@ void kvi_trees_follow_ring(kvi_trees *t)
     const kvi_ring_space *from;
     kvi_trees_space *spaces;
     uint32_t count;
+    unsigned splits = ring && t->epoch != 0 ? kvi_ring_bits(ring) - t->bits : 0;
 
     if (t->closing || !ring || kvi_ring_stage(ring) != KVI_RING_SERVING || kvi_trees_match_ring(t))
         return;
@@ -210,20 +234,23 @@ void kvi_trees_follow_ring(kvi_trees *t)
     for (uint32_t i = 0; i < count; i++) {
         kvi_trees_space *old = kvi_trees_find_space(t, from[i].id);
 
-        if (old && still_fits(t, ring, &from[i], old)) {
+        if (old && splits == 0 && still_fits(t, ring, &from[i], old)) {
             spaces[i] = *old;
             old->slots = NULL;
             old->count = 0;
             continue;
         }
-        make_space(t, ring, &from[i], old, &spaces[i]);
-        if (old)
+        make_space(t, ring, &from[i], old, splits, &spaces[i]);
+        if (old && splits > 0)
+            split_trees(t, old, splits, &spaces[i]);
+        else if (old)
             take_over(old, &spaces[i]);
     }
     kvi_trees_free_spaces(t, t->spaces, t->count);
     t->spaces = spaces;
     t->count = count;
     t->epoch = kvi_ring_epoch(ring);
+    t->bits = kvi_ring_bits(ring);
     t->seed = kvi_digests_seed(ring);
     t->run.stale = true;
     t->maybe_due = true;
@@ -273,8 +300,7 @@ static enum kvi_trees_say sum_partitions(const kvi_trees *t, uint64_t with,
 static enum kvi_trees_say sum_buckets(const kvi_trees *t, const kvi_trees_space *space,
                                       unsigned level, uint64_t index, kvi_sum *sum)
 {
-    const kvi_trees_slot *slot =
-        kvi_trees_find_slot(space, index >> (level - kvi_ring_bits(t->cluster->ring)));
+    const kvi_trees_slot *slot = kvi_trees_find_slot(space, index >> (level - t->bits));
 
     if (!slot || !slot->known)
         return KVI_TREES_UNKNOWN;
@@ -294,7 +320,7 @@ enum kvi_trees_say kvi_trees_sum(const kvi_trees *t, uint64_t with, uint32_t spa
     *sum = (kvi_sum){0, 0};
     if (!kvi_trees_match_ring(t))
         return KVI_TREES_UNKNOWN;
-    bits = kvi_ring_bits(t->cluster->ring);
+    bits = t->bits;
     for (uint32_t i = 0; space_id == 0 && i < t->count && say == KVI_TREES_KNOWN; i++)
         say = sum_partitions(t, with, &t->spaces[i], 0, UINT64_MAX, sum);
     if (space_id == 0)
@@ -310,7 +336,7 @@ enum kvi_trees_say kvi_trees_sum(const kvi_trees *t, uint64_t with, uint32_t spa
 
 unsigned kvi_trees_leaf_level(const kvi_trees *t, uint32_t space_id, unsigned level, uint64_t index)
 {
-    unsigned bits = kvi_ring_bits(t->cluster->ring);
+    unsigned bits = t->bits;
     const kvi_trees_space *space = kvi_trees_find_space(t, space_id);
     const kvi_trees_slot *slot = space ? kvi_trees_find_slot(space, index >> (level - bits)) : NULL;
 

@@ -116,6 +116,38 @@ static void change_end(kvi_membership *m, int err)
 
 /* --- deciding ----------------------------------------------------------------------------- */
 
+/** Checks that every member has announced a feature without which it could not read the new document.
+ *  does: what the feature is for. KV_ENOTSUP: a member has announced that it lacks the feature.
+ *  KV_EUNAVAILABLE: not known. */
+static int require_feature(const kvi_membership *m, uint64_t feature, const char *does)
+{
+    uint32_t count;
+    const kvi_ring_member *members = kvi_ring_members(m->ring, &count);
+
+    for (uint32_t i = 0; i < count; i++) {
+        if (members[i].lost || kvi_features_has(m, members[i].node_id, feature))
+            continue;
+        if (kvi_features_known(m, members[i].node_id))
+            return kvi_error_set(KV_ENOTSUP,
+                                 "the node at %s runs an older version, which does not support "
+                                 "%s: upgrade it first",
+                                 members[i].address, does);
+        return kvi_error_set(KV_EUNAVAILABLE,
+                             "the node at %s has not announced that it supports %s: it runs an "
+                             "older version, or is offline",
+                             members[i].address, does);
+    }
+    return KV_OK;
+}
+
+/** Makes room for more members by splitting all partitions. */
+static int decide_split(const kvi_membership *m, kvi_ring **out)
+{
+    int err = require_feature(m, KVI_FEATURE_SPLIT, "more partitions");
+
+    return err ? err : kvi_ring_split(m->ring, out);
+}
+
 static int decide_join(const kvi_membership *m, const kvi_change *c, kvi_ring **out)
 {
     const kvi_ring *ring = m->ring;
@@ -142,6 +174,8 @@ static int decide_join(const kvi_membership *m, const kvi_change *c, kvi_ring **
 
         return kvi_ring_readdress(ring, &now, 1, out);
     }
+    if (!there && kvi_ring_is_full(ring) && kvi_ring_bits(ring) < KVI_RING_BITS_MAX)
+        return decide_split(m, out); /* then the change is decided again */
     return kvi_ring_join(ring, &member, out);
 }
 
@@ -159,33 +193,12 @@ static int decide_serve(const kvi_membership *m, const kvi_ring *ring, kvi_ring 
     return kvi_ring_serve(ring, out);
 }
 
-/** Checks that every member can vote on registers. Nodes of earlier versions would not even read the
- *  ring document. KV_ENOTSUP: one has announced that it cannot. KV_EUNAVAILABLE: not known. */
-static int check_strong(const kvi_membership *m)
-{
-    uint32_t count;
-    const kvi_ring_member *members = kvi_ring_members(m->ring, &count);
-
-    for (uint32_t i = 0; i < count; i++) {
-        if (members[i].lost || kvi_features_has(m, members[i].node_id, KVI_FEATURE_STRONG))
-            continue;
-        if (kvi_features_known(m, members[i].node_id))
-            return kvi_error_set(KV_ENOTSUP,
-                                 "the node at %s runs an older version, which does not support "
-                                 "strong keyspaces (KV_STRONG): upgrade it first",
-                                 members[i].address);
-        return kvi_error_set(KV_EUNAVAILABLE,
-                             "the node at %s has not announced that it supports strong keyspaces "
-                             "(KV_STRONG): it runs an older version, or is offline",
-                             members[i].address);
-    }
-    return KV_OK;
-}
-
 static int decide_space(const kvi_membership *m, const kvi_change *c, kvi_ring **out)
 {
     const kvi_ring *ring = m->ring;
-    int err = c->policy.mode == KV_STRONG ? check_strong(m) : KV_OK;
+    int err = c->policy.mode == KV_STRONG
+                  ? require_feature(m, KVI_FEATURE_STRONG, "strong keyspaces (KV_STRONG)")
+                  : KV_OK;
 
     if (err)
         return err;

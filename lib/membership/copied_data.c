@@ -24,7 +24,7 @@
 #include "membership/impl.h"
 #include "replica/key.h"
 
-#define ITEM_LEN 12u /* of the list of generations: partition u32, generation u64 */
+#define ITEM_LEN 12u /* of the list of generations: range u32, generation u64 */
 
 /* --- asking for the generations --------------------------------------------------------------- */
 
@@ -76,10 +76,11 @@ static void answer(kvi_membership *m, uint64_t to)
 
     kvi_buf_init(&list, m->env->mem);
     for (uint32_t p = 0; !err && p < partitions; p++) {
-        uint64_t generation = m->port->generation(m->user, p);
+        uint32_t range = kvi_ring_range(m->ring, kvi_ring_first_token(m->ring, p));
+        uint64_t generation = m->port->generation(m->user, m->ring, range);
         uint8_t item[ITEM_LEN];
 
-        kvi_put_u32(item, p);
+        kvi_put_u32(item, range);
         kvi_put_u64(item + 4, generation);
         if (generation > 0)
             err = kvi_buf_append(&list, item, sizeof item);
@@ -259,23 +260,33 @@ static void go_on(shedding *s)
     s->m->effects->ops->write(s->m->effects, &s->write);
 }
 
-/** Marks the partitions that must be deleted. Returns their number. */
-static uint32_t mark_stale(shedding *s)
+/** Marks the partitions of a range if its generation is lower here. */
+static void compare_generation(shedding *s, const kvi_ring *ring, const uint8_t *item)
 {
     const kvi_membership *m = s->m;
+    uint32_t range = kvi_get_u32(item);
+    uint64_t first, last;
+
+    if (!kvi_ring_has_range(ring, range) ||
+        kvi_get_u64(item + 4) <= m->port->generation(m->user, ring, range))
+        return;
+    first = kvi_ring_range_tokens(ring, range, &last);
+    for (uint32_t p = kvi_ring_partition(ring, first); p <= kvi_ring_partition(ring, last); p++)
+        s->stale[p] = 1;
+}
+
+/** Marks the partitions that must be deleted. Returns their number. */
+static uint32_t mark_stale(shedding *s, const kvi_ring *ring)
+{
+    const kvi_membership *m = s->m;
+    const kvi_buf *list = &m->copied_data_generations;
     uint32_t partitions = UINT32_C(1) << s->bits, count = 0;
 
     for (uint32_t p = 0; !m->copied_data_has_generations && p < partitions; p++)
         s->stale[p] = 1;
-    for (size_t at = 0;
-         m->copied_data_has_generations && at + ITEM_LEN <= m->copied_data_generations.len;
-         at += ITEM_LEN) {
-        uint32_t p = kvi_get_u32(m->copied_data_generations.data + at);
-
-        if (p < partitions &&
-            kvi_get_u64(m->copied_data_generations.data + at + 4) > m->port->generation(m->user, p))
-            s->stale[p] = 1;
-    }
+    for (size_t at = 0; m->copied_data_has_generations && at + ITEM_LEN <= list->len;
+         at += ITEM_LEN)
+        compare_generation(s, ring, list->data + at);
     for (uint32_t p = 0; p < partitions; p++)
         count += s->stale[p];
     return count;
@@ -306,7 +317,7 @@ void kvi_copied_data_delete(kvi_membership *m, const kvi_ring *ring)
     for (uint32_t i = 0; i < count; i++)
         if (spaces[i].policy.n > 1)
             s->spaces[s->space_count++] = spaces[i].id;
-    cleared = mark_stale(s);
+    cleared = mark_stale(s, ring);
     kvi_membership_log(m, KV_LOG_INFO, "copy-keeps-data",
                        kvi_log_number("partitions", UINT64_C(1) << s->bits),
                        kvi_log_number("cleared", cleared));

@@ -120,7 +120,7 @@ typedef struct kvi_membership_port {
     /** Returns true if no write is in progress. */
     bool (*is_idle)(void *user);
     /** Returns the tombstone generation of a partition. */
-    uint64_t (*generation)(void *user, uint32_t partition);
+    uint64_t (*generation)(void *user, const kvi_ring *ring, uint32_t range);
     /** Counts the hints again, because data of this store was deleted. */
     void (*recount)(void *user);
     /** A member has announced its features. */

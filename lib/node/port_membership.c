@@ -34,11 +34,11 @@ static bool is_idle(void *user)
     return kvi_storage_idle(&n->storage);
 }
 
-static uint64_t generation(void *user, uint32_t partition)
+static uint64_t generation(void *user, const kvi_ring *ring, uint32_t range)
 {
     const kvi_node *n = user;
 
-    return kvi_replication_generation_of(n->replication, partition);
+    return kvi_replication_generation_of(n->replication, ring, range);
 }
 
 static void recount(void *user)

@@ -188,9 +188,7 @@ static void begin_strong(kvi_table_repair *r)
     r->generations.done = promises_renewed;
     if (first > last || r->table <= r->renewed)
         next_space(r);
-    else if (kvi_replication_raise_generations(r->node->replication, &r->generations,
-                                               kvi_ring_partition(ring, first),
-                                               kvi_ring_partition(ring, last)))
+    else if (kvi_replication_raise_generations(r->node->replication, &r->generations, first, last))
         leave(r);
 }
 
@@ -249,12 +247,10 @@ static void repaired(kvi_table_repair *r, int err)
 static void updated(kvi_update *u, int err)
 {
     kvi_table_repair *r = u->user;
-    const kvi_ring *ring = r->node->cluster.ring;
 
     /* The other nodes have missed a generation. The next pass reads their objects again. */
     if (err == KV_EBUSY)
-        kvi_replication_send_generations(r->node->replication, kvi_ring_partition(ring, u->token),
-                                         kvi_ring_partition(ring, r->token_to));
+        kvi_replication_send_generations(r->node->replication, u->token, r->token_to);
     kvi_update_release(u, r->node->env->mem);
     repaired(r, err);
 }

@@ -99,10 +99,17 @@ static void begin_walk(kvi_orphans *s)
     s->state = KVI_ORPHANS_SCANNING;
     s->resume_ns = 0;
     s->epoch = kvi_ring_epoch(cluster_of(s)->ring);
+    s->bits = kvi_ring_bits(cluster_of(s)->ring);
     s->spent_ns = 0;
     s->space_at = s->partition = s->count = 0;
     s->asked = 0;
     s->left = false;
+}
+
+/* Returns the partition of a token in the ring that the scan is for. */
+static uint32_t partition_of(const kvi_orphans *s, uint64_t token)
+{
+    return s->bits > 0 ? (uint32_t)(token >> (64 - s->bits)) : 0;
 }
 
 /* Returns true if the data in this partition belongs to other nodes. */
@@ -129,11 +136,11 @@ static bool next_run(kvi_orphans *s, unsigned n, uint32_t *first, uint32_t *last
     return true;
 }
 
-static void tokens_of(const kvi_ring *ring, uint32_t first, uint32_t last, uint64_t *from,
+static void tokens_of(const kvi_orphans *s, uint32_t first, uint32_t last, uint64_t *from,
                       uint64_t *to)
 {
     uint64_t unused;
-    kvi_exchange_range range = {.level = (uint8_t)kvi_ring_bits(ring), .index = first};
+    kvi_exchange_range range = {.level = (uint8_t)s->bits, .index = first};
 
     kvi_exchange_tokens(&range, from, &unused);
     range.index = last;
@@ -166,7 +173,7 @@ static void looked(kvi_store_scan *scan)
         return;
     }
     s->space = space;
-    s->partition = kvi_ring_partition(cluster_of(s)->ring, token);
+    s->partition = partition_of(s, token);
     s->partitions[s->count++] = s->partition++;
 }
 
@@ -176,7 +183,7 @@ static void look(kvi_orphans *s, uint32_t space, uint32_t first, uint32_t last)
 {
     uint64_t from, to;
 
-    tokens_of(cluster_of(s)->ring, first, last, &from, &to);
+    tokens_of(s, first, last, &from, &to);
     if (kvi_key_range(&s->from, &s->to, space, from, kvi_slice_of(NULL, 0), to)) {
         rest(s, KVI_ORPHANS_RETRY_NS);
         return;
@@ -249,6 +256,8 @@ static uint32_t ranges_of(const kvi_orphans *s, uint64_t owner,
     const kvi_ring_space *space = kvi_ring_space_of(ring, s->space);
     uint32_t count = 0;
 
+    if (s->epoch != kvi_ring_epoch(ring)) /* its partitions may have been split */
+        return 0;
     for (uint32_t i = 0; i < s->count && all_know(s); i++) {
         uint32_t p = s->partitions[i];
         unsigned n = space->policy.n;
@@ -306,7 +315,7 @@ static void pass_over(kvi_orphans *s)
 static void mark_changed(kvi_orphans *s, uint32_t space, uint64_t token)
 {
     for (uint32_t i = 0; i < s->count; i++)
-        if (s->space == space && s->partitions[i] == kvi_ring_partition(cluster_of(s)->ring, token))
+        if (s->space == space && s->partitions[i] == partition_of(s, token))
             s->changed |= UINT32_C(1) << i;
 }
 
@@ -343,7 +352,7 @@ static void cleared(kvi_store_write *w)
     for (uint32_t i = 0; i < s->count; i++) {
         uint64_t first, last;
 
-        tokens_of(cluster_of(s)->ring, s->partitions[i], s->partitions[i], &first, &last);
+        tokens_of(s, s->partitions[i], s->partitions[i], &first, &last);
         kvi_trees_invalidate(s->sync->trees, s->space, first);
     }
     s->busy = false;
@@ -372,7 +381,7 @@ static void clear(kvi_orphans *s)
 
         if (s->changed >> i & 1)
             continue;
-        tokens_of(r->cluster->ring, s->partitions[i], s->partitions[i], &first, &last);
+        tokens_of(s, s->partitions[i], s->partitions[i], &first, &last);
         if (kvi_key_range(from, behind, s->space, first, kvi_slice_of(NULL, 0), last))
             break;
         raise_floors(s, first, last);

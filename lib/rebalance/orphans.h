@@ -51,6 +51,7 @@ typedef struct kvi_orphans {
     const kvi_handoff *handoff;
     enum kvi_orphans_state state;
     uint64_t epoch; /* of the ring that the scan is for */
+    unsigned bits;  /* of that ring, in which the partitions are counted */
     uint64_t given; /* last epoch in which a scan has left nothing that other nodes lack; 0: none */
     uint64_t heard; /* epoch that all members have adopted; 0: unknown */
     uint64_t look_ns;  /* when the last read began */

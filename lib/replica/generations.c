@@ -21,51 +21,54 @@ void kvi_generations_init(kvi_generations *g, const kvi_mem *mem, kvi_effects *e
     g->mem = mem;
     g->effects = effects;
     g->cluster = cluster;
-    kvi_map_init(&g->partitions, mem);
+    kvi_map_init(&g->ranges, mem);
 }
 
 void kvi_generations_deinit(kvi_generations *g)
 {
-    KVI_MAP_EACH(i, &g->partitions)
-        kvi_mem_free(g->mem, kvi_map_at(&g->partitions, i)->value);
-    kvi_map_deinit(&g->partitions);
+    KVI_MAP_EACH(i, &g->ranges)
+        kvi_mem_free(g->mem, kvi_map_at(&g->ranges, i)->value);
+    kvi_map_deinit(&g->ranges);
 }
 
-const kvi_generation *kvi_generations_at(const kvi_generations *g, uint64_t token)
+kvi_generation kvi_generations_of(const kvi_generations *g, const kvi_ring *ring, uint32_t range)
 {
-    if (KVI_LIKELY(kvi_map_count(&g->partitions) == 0) || !g->cluster->ring)
-        return NULL;
-    return kvi_map_find(&g->partitions, kvi_ring_partition(g->cluster->ring, token));
+    kvi_generation all = {.range = range};
+
+    for (; range != KVI_RING_NO_RANGE; range = kvi_ring_range_parent(ring, range)) {
+        const kvi_generation *at = kvi_map_find(&g->ranges, range);
+
+        if (!at)
+            continue;
+        all.own = kvi_max_u64(all.own, at->own);
+        all.floor = kvi_max_u64(all.floor, at->floor);
+        all.kept = kvi_max_u64(all.kept, at->kept);
+        all.raised_ns = kvi_max_u64(all.raised_ns, at->raised_ns);
+    }
+    return all;
 }
 
-kvi_generation kvi_generations_of(const kvi_generations *g, uint32_t partition)
+/* Returns the record of a range, and creates it if necessary. NULL: no memory. */
+static kvi_generation *get(kvi_generations *g, uint32_t range)
 {
-    const kvi_generation *at = kvi_map_find(&g->partitions, partition);
-
-    return at ? *at : (kvi_generation){.partition = partition};
-}
-
-/* Returns the record of a partition, and creates it if necessary. NULL: no memory. */
-static kvi_generation *get(kvi_generations *g, uint32_t partition)
-{
-    kvi_generation *at = kvi_map_find(&g->partitions, partition);
+    kvi_generation *at = kvi_map_find(&g->ranges, range);
 
     if (at)
         return at;
     at = kvi_mem_zalloc(g->mem, 1, sizeof *at);
     if (!at)
         return NULL;
-    at->partition = partition;
-    if (kvi_map_insert(&g->partitions, partition, at)) {
+    at->range = range;
+    if (kvi_map_insert(&g->ranges, range, at)) {
         kvi_mem_free(g->mem, at);
         return NULL;
     }
     return at;
 }
 
-int kvi_generations_raise(kvi_generations *g, uint32_t partition, uint64_t generation)
+int kvi_generations_raise(kvi_generations *g, uint32_t range, uint64_t generation)
 {
-    kvi_generation *at = get(g, partition);
+    kvi_generation *at = get(g, range);
 
     if (!at)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for the generation of a partition");
@@ -86,13 +89,13 @@ static void release(kvi_generations_write *w)
         kvi_buf_deinit(&w->records[i].key);
     kvi_mem_free(mem, w->records);
     kvi_mem_free(mem, w->puts);
-    kvi_mem_free(mem, w->partitions);
+    kvi_mem_free(mem, w->ranges);
 }
 
 static void end(kvi_generations_write *w, int err)
 {
     for (uint32_t i = 0; i < w->count; i++) {
-        kvi_generation *at = w->partitions[i];
+        kvi_generation *at = w->ranges[i];
 
         KVI_ASSERT(at->floor >= w->generation && at->writes > 0);
         if (!err)
@@ -125,17 +128,17 @@ static void written(kvi_store_write *s)
 
 /* Prepares the record of one partition. It stores the highest number of all writes in progress, so
  * that the stored number never decreases, whichever write ends last. */
-static int fill(kvi_generations_write *w, uint32_t i, uint32_t partition)
+static int fill(kvi_generations_write *w, uint32_t i, uint32_t range)
 {
-    kvi_generation *at = kvi_map_find(&w->of->partitions, partition);
+    kvi_generation *at = kvi_map_find(&w->of->ranges, range);
     struct kvi_generation_record *record = &w->records[i];
     int err;
 
     KVI_ASSERT(at && at->floor >= w->generation);
-    err = kvi_key_generation(&record->key, partition);
+    err = kvi_key_generation(&record->key, range);
     if (err)
         return err;
-    w->partitions[i] = at;
+    w->ranges[i] = at;
     record->value[0] = KVI_GENERATION_FORMAT;
     kvi_put_u64(record->value + 1, kvi_max_u64(at->kept, w->generation));
     w->puts[i].key = kvi_buf_slice(&record->key);
@@ -143,7 +146,7 @@ static int fill(kvi_generations_write *w, uint32_t i, uint32_t partition)
     return KV_OK;
 }
 
-int kvi_generations_save(kvi_generations *g, kvi_generations_write *w, const uint32_t *partitions,
+int kvi_generations_save(kvi_generations *g, kvi_generations_write *w, const uint32_t *ranges,
                          uint32_t count, uint64_t generation)
 {
     int err = KV_OK;
@@ -152,23 +155,23 @@ int kvi_generations_save(kvi_generations *g, kvi_generations_write *w, const uin
     w->of = g;
     w->generation = generation;
     w->count = count;
-    w->partitions = kvi_mem_zalloc(g->mem, count, sizeof *w->partitions);
+    w->ranges = kvi_mem_zalloc(g->mem, count, sizeof *w->ranges);
     w->records = kvi_mem_zalloc(g->mem, count, sizeof *w->records);
     w->puts = kvi_mem_zalloc(g->mem, count, sizeof *w->puts);
-    if (!w->partitions || !w->records || !w->puts)
+    if (!w->ranges || !w->records || !w->puts)
         err = kvi_error_set(KV_ENOMEM,
                             "cannot allocate memory for the generations of %u partitions", count);
     for (uint32_t i = 0; w->records && i < count; i++)
         kvi_buf_init(&w->records[i].key, g->mem);
     for (uint32_t i = 0; !err && i < count; i++)
-        err = fill(w, i, partitions[i]);
+        err = fill(w, i, ranges[i]);
     if (err) {
         release(w);
         return err;
     }
     for (uint32_t i = 0; i < count; i++) {
-        w->partitions[i]->kept = kvi_max_u64(w->partitions[i]->kept, generation);
-        w->partitions[i]->writes++;
+        w->ranges[i]->kept = kvi_max_u64(w->ranges[i]->kept, generation);
+        w->ranges[i]->writes++;
     }
     if (g->cluster->raise)
         g->cluster->raise(g->cluster->user);
@@ -179,43 +182,44 @@ int kvi_generations_save(kvi_generations *g, kvi_generations_write *w, const uin
 
 int kvi_generations_save_all(kvi_generations *g, kvi_generations_write *w)
 {
-    uint32_t count = g->partitions.count;
-    uint32_t *partitions;
+    uint32_t count = g->ranges.count;
+    uint32_t *ranges;
     int err;
 
     if (count == 0)
         return KV_ENOTFOUND;
-    partitions = kvi_mem_alloc(g->mem, count * sizeof *partitions);
-    if (!partitions)
+    ranges = kvi_mem_alloc(g->mem, count * sizeof *ranges);
+    if (!ranges)
         return kvi_error_set(KV_ENOMEM,
                              "cannot allocate memory for the generations of %u partitions", count);
     for (uint32_t i = 0; i < count; i++)
-        partitions[i] = ((const kvi_generation *)kvi_map_at(&g->partitions, i)->value)->partition;
-    err = kvi_generations_save(g, w, partitions, count, 0);
-    kvi_mem_free(g->mem, partitions);
+        ranges[i] = ((const kvi_generation *)kvi_map_at(&g->ranges, i)->value)->range;
+    err = kvi_generations_save(g, w, ranges, count, 0);
+    kvi_mem_free(g->mem, ranges);
     return err;
 }
 
-int kvi_generations_begin_new(kvi_generations *g, kvi_generations_write *w, uint32_t first,
-                              uint32_t last)
+int kvi_generations_begin_new(kvi_generations *g, kvi_generations_write *w, uint64_t first,
+                              uint64_t last)
 {
-    uint32_t count = last - first + 1;
-    uint32_t *partitions = kvi_mem_alloc(g->mem, count * sizeof *partitions);
+    const kvi_ring *ring = g->cluster->ring;
+    uint32_t from = kvi_ring_range(ring, first), count = kvi_ring_range(ring, last) - from + 1;
+    uint32_t *ranges = kvi_mem_alloc(g->mem, count * sizeof *ranges);
     uint64_t generation = 0;
     int err = KV_OK;
 
-    if (!partitions)
+    if (!ranges)
         return kvi_error_set(KV_ENOMEM,
                              "cannot allocate memory for the generations of %u partitions", count);
     for (uint32_t i = 0; i < count; i++) {
-        partitions[i] = first + i;
-        generation = kvi_max_u64(generation, kvi_generations_of(g, first + i).floor + 1);
+        ranges[i] = from + i;
+        generation = kvi_max_u64(generation, kvi_generations_of(g, ring, from + i).floor + 1);
     }
-    for (uint32_t i = 0; !err && i < count; i++)
-        err = kvi_generations_raise(g, first + i, generation);
+    for (uint32_t i = 0; i < count && !err; i++)
+        err = kvi_generations_raise(g, ranges[i], generation);
     if (!err)
-        err = kvi_generations_save(g, w, partitions, count, generation);
-    kvi_mem_free(g->mem, partitions);
+        err = kvi_generations_save(g, w, ranges, count, generation);
+    kvi_mem_free(g->mem, ranges);
     return err;
 }
 
@@ -223,13 +227,13 @@ int kvi_generations_begin_new(kvi_generations *g, kvi_generations_write *w, uint
 
 void kvi_generations_send(kvi_generations *g, uint64_t node, uint64_t token)
 {
-    const kvi_generation *at = kvi_generations_at(g, token);
+    kvi_generation at = kvi_generations_at(g, token);
     kvi_wire_message m = {.kind = KVI_WIRE_GENERATION};
 
-    if (!at || g->cluster->now_ns - at->raised_ns < KVI_GENERATION_SEND_AFTER_NS)
+    if (at.floor == 0 || g->cluster->now_ns - at.raised_ns < KVI_GENERATION_SEND_AFTER_NS)
         return;
-    m.u.generation.partition = at->partition;
-    m.u.generation.generation = at->floor;
+    m.u.generation.range = at.range;
+    m.u.generation.generation = at.floor;
     g->effects->ops->send(g->effects, node, &m);
 }
 
@@ -240,17 +244,19 @@ static void heard_kept(kvi_generations_write *w)
 
 void kvi_generations_receive(kvi_generations *g, const kvi_wire_generation *m)
 {
-    const kvi_generation *at = kvi_map_find(&g->partitions, m->partition);
+    const kvi_ring *ring = g->cluster->ring;
     kvi_generations_write *w;
 
-    if (!g->cluster->ring || m->partition >> kvi_ring_bits(g->cluster->ring) != 0 ||
-        (at && at->kept >= m->generation) || kvi_generations_raise(g, m->partition, m->generation))
+    /* A range that this node does not know is a part of a partition that it has not split yet. */
+    if (!ring || !kvi_ring_has_range(ring, m->range) ||
+        kvi_generations_of(g, ring, m->range).kept >= m->generation ||
+        kvi_generations_raise(g, m->range, m->generation))
         return;
     w = kvi_mem_zalloc(g->mem, 1, sizeof *w);
     if (!w)
         return;
     w->done = heard_kept;
-    if (kvi_generations_save(g, w, &m->partition, 1, m->generation))
+    if (kvi_generations_save(g, w, &m->range, 1, m->generation))
         kvi_mem_free(g->mem, w);
 }
 
@@ -261,7 +267,7 @@ void kvi_generations_adopt(kvi_generations *g, uint64_t token, uint64_t generati
 
     if (!ring || !kvi_ring_target(ring) || generation <= kvi_generations_floor(g, token))
         return;
-    m.partition = kvi_ring_partition(ring, token);
+    m.range = kvi_ring_range(ring, token);
     kvi_generations_receive(g, &m);
 }
 
@@ -270,15 +276,15 @@ void kvi_generations_adopt(kvi_generations *g, uint64_t token, uint64_t generati
 int kvi_generations_restore(kvi_generations *g, kvi_slice key, kvi_slice value)
 {
     const uint8_t *p = kvi_slice_bytes(value);
-    uint32_t partition;
+    uint32_t range;
     kvi_generation *at;
-    int err = kvi_key_parse_generation(key, &partition);
+    int err = kvi_key_parse_generation(key, &range);
 
     if (err)
         return err;
     if (value.len != VALUE_LEN || p[0] != KVI_GENERATION_FORMAT)
         return kvi_error_set(KV_ECORRUPT, "the record of a partition's generation is corrupt");
-    at = get(g, partition);
+    at = get(g, range);
     if (!at)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for the generation of a partition");
     at->own = at->floor = at->kept = kvi_get_u64(p + 1);

@@ -22,6 +22,8 @@
  *    write again without intervention.
  *
  * All keyspaces share the generations of a partition, because a batch may write to several of them.
+ * A record is never rewritten when its partition is split: the greatest numbers of a partition and
+ * of those that it was split from apply (kvi_ring_range()).
  *
  * Used by replication, and by the coordinator through kvi_replication_generation(). The node's
  * owner thread.
@@ -39,7 +41,7 @@
 #define KVI_GENERATION_SEND_AFTER_NS UINT64_C(500000000)
 
 typedef struct kvi_generation {
-    uint32_t partition;
+    uint32_t range; /* kvi_ring_range() */
     uint64_t own, floor;
     uint64_t kept;      /* the highest number that is durable or being written */
     uint32_t writes;    /* writes in progress that include this partition */
@@ -50,7 +52,7 @@ typedef struct kvi_generations {
     const kvi_mem *mem;
     kvi_effects *effects;
     kvi_cluster *cluster;
-    kvi_map partitions; /* kvi_generation of each partition that has one */
+    kvi_map ranges; /* kvi_generation of each range that has one */
 } kvi_generations;
 
 /** A write that raises the generation of some partitions. */
@@ -61,7 +63,7 @@ typedef struct kvi_generations_write {
     kvi_generations *of;
     uint64_t generation;
     uint32_t count;
-    kvi_generation **partitions;
+    kvi_generation **ranges;
     struct kvi_generation_record *records;
     kvi_store_put *puts;
     kvi_store_write write;
@@ -73,36 +75,39 @@ void kvi_generations_init(kvi_generations *g, const kvi_mem *mem, kvi_effects *e
 /** No write may be in progress. */
 void kvi_generations_deinit(kvi_generations *g);
 
-/** Returns NULL if the token's partition has none. */
-const kvi_generation *kvi_generations_at(const kvi_generations *g, uint64_t token);
+/** Returns the numbers that apply to a range; zeros if there are none. ring: the one of the range,
+ *  which need not be known to the cluster yet. */
+kvi_generation kvi_generations_of(const kvi_generations *g, const kvi_ring *ring, uint32_t range);
+
+/** Returns the numbers that apply to a token. */
+static inline kvi_generation kvi_generations_at(const kvi_generations *g, uint64_t token)
+{
+    const kvi_ring *ring = g->cluster->ring;
+
+    if (KVI_LIKELY(kvi_map_count(&g->ranges) == 0) || !ring)
+        return (kvi_generation){0};
+    return kvi_generations_of(g, ring, kvi_ring_range(ring, token));
+}
 
 /** Returns the generation to send with objects of a token that are read after this call. */
 static inline uint64_t kvi_generations_own(const kvi_generations *g, uint64_t token)
 {
-    const kvi_generation *at = kvi_generations_at(g, token);
-
-    return at ? at->own : 0;
+    return kvi_generations_at(g, token).own;
 }
 
 static inline uint64_t kvi_generations_floor(const kvi_generations *g, uint64_t token)
 {
-    const kvi_generation *at = kvi_generations_at(g, token);
-
-    return at ? at->floor : 0;
+    return kvi_generations_at(g, token).floor;
 }
 
-/** Returns zeros if the partition has none. */
-kvi_generation kvi_generations_of(const kvi_generations *g, uint32_t partition);
+/** Raises the floor of a range to at least this generation. KV_ENOMEM. */
+int kvi_generations_raise(kvi_generations *g, uint32_t range, uint64_t generation) KVI_NODISCARD;
 
-/** Raises the floor of a partition to at least this generation. KV_ENOMEM. */
-int kvi_generations_raise(kvi_generations *g, uint32_t partition, uint64_t generation)
-    KVI_NODISCARD;
-
-/** Writes the generation of these partitions, whose floors have reached it already. When it is
+/** Writes the generation of these ranges, whose floors have reached it already. When it is
  *  durable, and with it all earlier writes, sets their `own` to it and calls done. On failure done
  *  is not called: KV_ENOMEM. w belongs to the caller, and must stay valid until done has begun.
- *  partitions are copied. */
-int kvi_generations_save(kvi_generations *g, kvi_generations_write *w, const uint32_t *partitions,
+ *  ranges are copied. */
+int kvi_generations_save(kvi_generations *g, kvi_generations_write *w, const uint32_t *ranges,
                          uint32_t count, uint64_t generation) KVI_NODISCARD;
 
 /** Writes all generations again, because the disk may have lost some, then calls done. On failure
@@ -110,11 +115,11 @@ int kvi_generations_save(kvi_generations *g, kvi_generations_write *w, const uin
  *  stay valid until done has begun. */
 int kvi_generations_save_all(kvi_generations *g, kvi_generations_write *w) KVI_NODISCARD;
 
-/** Begins a generation that none of the partitions from first to last has reached on this node, and
+/** Begins a generation that none of the partitions between two tokens has reached on this node, and
  *  writes it as kvi_generations_save() does. So this node refuses all that others have begun before,
  *  until they learn of it. */
-int kvi_generations_begin_new(kvi_generations *g, kvi_generations_write *w, uint32_t first,
-                              uint32_t last) KVI_NODISCARD;
+int kvi_generations_begin_new(kvi_generations *g, kvi_generations_write *w, uint64_t first,
+                              uint64_t last) KVI_NODISCARD;
 
 /** Tells a node the floor of a token's partition, because one of its objects was refused. Does
  *  nothing for KVI_GENERATION_SEND_AFTER_NS after the floor was raised. */
@@ -127,7 +132,7 @@ void kvi_generations_receive(kvi_generations *g, const kvi_wire_generation *m);
  *  while the ring changes. */
 void kvi_generations_adopt(kvi_generations *g, uint64_t token, uint64_t generation);
 
-/* Records: key = prefix of KVI_KEYSPACE_GENERATIONS, partition u32 big-endian; value = format u8,
+/* Records: key = prefix of KVI_KEYSPACE_GENERATIONS, range u32 big-endian; value = format u8,
  * generation u64 little-endian. */
 
 #define KVI_GENERATION_FORMAT 1u

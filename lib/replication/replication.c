@@ -301,9 +301,10 @@ uint64_t kvi_replication_generation(const kvi_replication *r, uint64_t token)
     return kvi_generations_own(&r->replica.generations, token);
 }
 
-uint64_t kvi_replication_generation_of(const kvi_replication *r, uint32_t partition)
+uint64_t kvi_replication_generation_of(const kvi_replication *r, const kvi_ring *ring,
+                                       uint32_t range)
 {
-    return kvi_generations_of(&r->replica.generations, partition).own;
+    return kvi_generations_of(&r->replica.generations, ring, range).own;
 }
 
 bool kvi_replication_generation_is_rising(const kvi_replication *r, uint64_t token)
@@ -317,19 +318,19 @@ int kvi_replication_save_generations(kvi_replication *r, kvi_generations_write *
     return kvi_generations_save_all(&r->replica.generations, w);
 }
 
-int kvi_replication_raise_generations(kvi_replication *r, kvi_generations_write *w, uint32_t first,
-                                      uint32_t last)
+int kvi_replication_raise_generations(kvi_replication *r, kvi_generations_write *w, uint64_t first,
+                                      uint64_t last)
 {
     return kvi_generations_begin_new(&r->replica.generations, w, first, last);
 }
 
-void kvi_replication_send_generations(kvi_replication *r, uint32_t first, uint32_t last)
+void kvi_replication_send_generations(kvi_replication *r, uint64_t first, uint64_t last)
 {
     const kvi_cluster *cluster = r->replica.cluster;
-    unsigned bits = kvi_ring_bits(cluster->ring);
 
-    for (uint32_t partition = first; partition <= last; partition++) {
-        uint64_t token = bits > 0 ? (uint64_t)partition << (64 - bits) : 0;
+    for (uint32_t partition = kvi_ring_partition(cluster->ring, first);
+         partition <= kvi_ring_partition(cluster->ring, last); partition++) {
+        uint64_t token = kvi_ring_first_token(cluster->ring, partition);
         uint64_t nodes[KVI_RING_HOLDERS_MAX];
         unsigned primaries,
             count = kvi_ring_holders(cluster->ring, partition, KVI_RING_N_MAX, nodes, &primaries);

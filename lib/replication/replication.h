@@ -106,17 +106,18 @@ kvi_replication_gc kvi_replication_gc_stats(const kvi_replication *r);
 /** Returns the generation (replica/generations.h) to send with objects of a token that are read
  *  after this call. */
 uint64_t kvi_replication_generation(const kvi_replication *r, uint64_t token);
-/** Returns the generation of a partition, also while there is no ring; 0: none. */
-uint64_t kvi_replication_generation_of(const kvi_replication *r, uint32_t partition);
+/** Returns the generation of a range of this ring, which the cluster need not know yet; 0: none. */
+uint64_t kvi_replication_generation_of(const kvi_replication *r, const kvi_ring *ring,
+                                       uint32_t range);
 /** Returns true while the generation of a token's partition is being raised. */
 bool kvi_replication_generation_is_rising(const kvi_replication *r, uint64_t token);
 int kvi_replication_save_generations(kvi_replication *r, kvi_generations_write *w) KVI_NODISCARD;
 /** See kvi_generations_begin_new(). */
-int kvi_replication_raise_generations(kvi_replication *r, kvi_generations_write *w, uint32_t first,
-                                      uint32_t last) KVI_NODISCARD;
-/** Tells the owners of these partitions the generations that this node requires, because objects that
- *  were read from them were too old. */
-void kvi_replication_send_generations(kvi_replication *r, uint32_t first, uint32_t last);
+int kvi_replication_raise_generations(kvi_replication *r, kvi_generations_write *w, uint64_t first,
+                                      uint64_t last) KVI_NODISCARD;
+/** Tells the owners of the partitions between two tokens the generations that this node requires,
+ *  because objects that were read from them were too old. */
+void kvi_replication_send_generations(kvi_replication *r, uint64_t first, uint64_t last);
 /** Takes a stored record of KVI_KEYSPACE_GENERATIONS. Called before any other function.
  *  KV_ECORRUPT, KV_ENOMEM. */
 int kvi_replication_restore_generation(kvi_replication *r, kvi_slice key, kvi_slice value)

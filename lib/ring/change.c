@@ -137,6 +137,29 @@ int kvi_ring_create(const kvi_mem *mem, const kvi_ring_params *params, kvi_ring 
     return finish(made, KV_OK, out);
 }
 
+int kvi_ring_split(const kvi_ring *ring, kvi_ring **out)
+{
+    kvi_ring_tables tables = kvi_ring_tables_of(ring);
+    kvi_ring_head head = kvi_ring_next_head(ring);
+    kvi_ring *made;
+    int err = check_idle(ring);
+
+    if (!err && (head.bits >= KVI_RING_BITS_MAX || head.splits >= KVI_RING_SPLITS_MAX))
+        err = kvi_error_set(KV_ETOOBIG,
+                            "the ring has %" PRIu32 " partitions, which cannot be split any more",
+                            ring->partitions);
+    if (err)
+        return err;
+    head.bits++;
+    head.splits++;
+    err = kvi_ring_make(ring->mem, &head, &tables, &made);
+    if (err)
+        return err;
+    memcpy(made->owners, ring->owners, ring->partitions * sizeof *made->owners);
+    memcpy(made->owners + ring->partitions, ring->owners, ring->partitions * sizeof *made->owners);
+    return finish(made, KV_OK, out);
+}
+
 /* --- members --------------------------------------------------------------------------------- */
 
 static bool same_member(const kvi_ring_member *a, const kvi_ring_member *b)
@@ -190,7 +213,6 @@ int kvi_ring_join(const kvi_ring *ring, const kvi_ring_member *member, kvi_ring 
 {
     bool found;
     uint32_t at = kvi_ring_find(ring, member->node_id, &found);
-    uint32_t capacity = kvi_ring_capacity(ring->head.bits);
     kvi_ring *made, *target = NULL;
     int err = check_member(member);
 
@@ -206,11 +228,11 @@ int kvi_ring_join(const kvi_ring *ring, const kvi_ring_member *member, kvi_ring 
                              "zone \"%s\"",
                              member->node_id, ring->members[at].address, ring->members[at].weight,
                              ring->members[at].zone);
-    if (ring->member_count >= capacity)
+    if (kvi_ring_is_full(ring))
         return kvi_error_set(KV_ETOOBIG,
-                             "the ring was created with %" PRIu32
+                             "the ring has %" PRIu32
                              " partitions, which are enough for at most %" PRIu32 " members",
-                             ring->partitions, capacity);
+                             ring->partitions, kvi_ring_capacity(ring->head.bits));
     err = member->weight > 0 ? check_idle(ring) : KV_OK;
     if (!err)
         err = remake(ring, at, false, member, &made);

@@ -73,6 +73,10 @@ static int get_head(reader *r)
     h->secret[1] = kvi_get_u64(p + KVI_RING_AT_SECRET + 8);
     h->stage = p[KVI_RING_AT_STAGE];
     h->bits = p[KVI_RING_AT_BITS];
+    if (r->format > 4) {
+        h->splits = h->bits >> KVI_RING_SPLITS_SHIFT;
+        h->bits &= (1u << KVI_RING_SPLITS_SHIFT) - 1;
+    }
     h->voter_count = p[KVI_RING_AT_VOTER_COUNT];
     h->next_space_id = kvi_get_u32(p + KVI_RING_AT_NEXT_SPACE);
     r->member_count = kvi_get_u32(p + KVI_RING_AT_MEMBER_COUNT);
@@ -84,6 +88,8 @@ static int get_head(reader *r)
         return corrupt("its stage is unknown");
     if (h->bits > KVI_RING_BITS_MAX)
         return corrupt("it has too many partitions");
+    if (h->splits > h->bits)
+        return corrupt("its partitions were split too often");
     if (p[KVI_RING_AT_HAS_TARGET] > (r->format > 1 ? 2 : 1))
         return corrupt("its target flag is unknown");
     r->has_target = p[KVI_RING_AT_HAS_TARGET] > 0;

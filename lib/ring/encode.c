@@ -13,6 +13,8 @@ uint32_t kvi_ring_format(const kvi_ring *ring)
 {
     uint32_t format = ring->turned || ring->head.plan != 0 ? 2 : 1;
 
+    if (ring->head.splits > 0)
+        return 5;
     if (kvi_ring_has_strong(ring))
         return 4;
     for (uint32_t i = 0; i < ring->member_count; i++) {
@@ -64,7 +66,7 @@ static uint8_t *put_head(uint8_t *p, const kvi_ring *ring)
     kvi_put_u64(p + KVI_RING_AT_SECRET, h->secret[0]);
     kvi_put_u64(p + KVI_RING_AT_SECRET + 8, h->secret[1]);
     p[KVI_RING_AT_STAGE] = h->stage;
-    p[KVI_RING_AT_BITS] = h->bits;
+    p[KVI_RING_AT_BITS] = (uint8_t)(h->bits | h->splits << KVI_RING_SPLITS_SHIFT);
     p[KVI_RING_AT_VOTER_COUNT] = (uint8_t)h->voter_count;
     p[KVI_RING_AT_HAS_TARGET] = ring->turned ? 2 : ring->target != NULL;
     kvi_put_u32(p + KVI_RING_AT_NEXT_SPACE, h->next_space_id);

@@ -1,9 +1,9 @@
 /*
  * Finds the partition and the nodes of a key by an index; see the headers for the contract.
  *
- * For each partition the index has the first `near` owners met clockwise from it and, if there are
- * several zones, the first `zoned` owners of different zones. Both are computed backwards: the list
- * of a partition is its owner, followed by the others in the list of the next partition.
+ * For each place on the ring the index has the first `near` owners met clockwise from it and, if
+ * there are several zones, the first `zoned` owners of different zones. Both are computed backwards:
+ * the list of a place is its owner, followed by the others in the list of the next place.
  */
 #include <string.h>
 
@@ -39,6 +39,58 @@ uint32_t kvi_ring_partition(const kvi_ring *ring, uint64_t token)
     unsigned bits = ring->head.bits;
 
     return bits > 0 ? (uint32_t)(token >> (64 - bits)) : 0;
+}
+
+uint64_t kvi_ring_first_token(const kvi_ring *ring, uint32_t partition)
+{
+    unsigned bits = ring->head.bits;
+
+    return bits > 0 ? (uint64_t)partition << (64 - bits) : 0;
+}
+
+/* --- ranges ---------------------------------------------------------------------------------- */
+
+/* Returns the number of bits of the tokens' common prefix. The range is valid. */
+static unsigned level_of(const kvi_ring *ring, uint32_t range)
+{
+    unsigned level = ring->head.bits - ring->head.splits;
+
+    while (range >> level > 1)
+        level++;
+    return level;
+}
+
+uint32_t kvi_ring_range(const kvi_ring *ring, uint64_t token)
+{
+    uint32_t partition = kvi_ring_partition(ring, token);
+
+    return ring->head.splits > 0 ? UINT32_C(1) << ring->head.bits | partition : partition;
+}
+
+uint32_t kvi_ring_range_parent(const kvi_ring *ring, uint32_t range)
+{
+    unsigned created = ring->head.bits - ring->head.splits, level = level_of(ring, range);
+
+    if (level == created)
+        return KVI_RING_NO_RANGE;
+    range >>= 1;
+    return level - 1 == created ? range & ((UINT32_C(1) << created) - 1) : range;
+}
+
+bool kvi_ring_has_range(const kvi_ring *ring, uint32_t range)
+{
+    unsigned created = ring->head.bits - ring->head.splits;
+
+    return range >> created == 0 || (range >> created > 1 && range >> ring->head.bits <= 1);
+}
+
+uint64_t kvi_ring_range_tokens(const kvi_ring *ring, uint32_t range, uint64_t *last)
+{
+    unsigned level = level_of(ring, range);
+    uint64_t first = level > 0 ? (uint64_t)range << (64 - level) : 0; /* without the leading 1 */
+
+    *last = first | (level > 0 ? UINT64_MAX >> level : UINT64_MAX);
+    return first;
 }
 
 /* --- the index ------------------------------------------------------------------------------- */
@@ -149,12 +201,14 @@ unsigned kvi_ring_walk(const kvi_ring *ring, uint32_t partition, unsigned n, uin
                        unsigned max)
 {
     found f = {{0}, 0};
+    size_t place;
 
     KVI_ASSERT(partition < ring->partitions && n >= 1 && n <= KVI_RING_N_MAX);
     max = (unsigned)kvi_min_size(max, KVI_RING_LIST_MAX);
+    place = kvi_ring_place(ring, partition);
     if (ring->zoned > 0)
-        add(&f, ring->zoned_list + (size_t)partition * ring->zoned, ring->zoned, n < max ? n : max);
-    add(&f, ring->near_list + (size_t)partition * ring->near, ring->near, max);
+        add(&f, ring->zoned_list + place * ring->zoned, ring->zoned, n < max ? n : max);
+    add(&f, ring->near_list + place * ring->near, ring->near, max);
     for (unsigned i = 0; i < f.count; i++)
         out_nodes[i] = ring->members[f.member[i]].node_id;
     return f.count;

@@ -22,7 +22,7 @@ const char *kvi_ring_target_fault(const kvi_ring *ring, const kvi_ring *target)
         return "its target has a target, too";
     if (memcmp(a->uuid, b->uuid, sizeof a->uuid) != 0 || a->token_seed != b->token_seed ||
         a->secret[0] != b->secret[0] || a->secret[1] != b->secret[1] || a->bits != b->bits ||
-        a->stage != b->stage || a->next_space_id != b->next_space_id ||
+        a->splits != b->splits || a->stage != b->stage || a->next_space_id != b->next_space_id ||
         ring->space_count != target->space_count)
         return "its target belongs to another ring";
     for (uint32_t i = 0; i < ring->space_count; i++)

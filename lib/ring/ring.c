@@ -192,6 +192,16 @@ unsigned kvi_ring_bits(const kvi_ring *ring)
     return ring->head.bits;
 }
 
+unsigned kvi_ring_splits(const kvi_ring *ring)
+{
+    return ring->head.splits;
+}
+
+bool kvi_ring_is_full(const kvi_ring *ring)
+{
+    return ring->member_count >= kvi_ring_capacity(ring->head.bits);
+}
+
 uint32_t kvi_ring_next_space_id(const kvi_ring *ring)
 {
     return ring->head.next_space_id;
@@ -296,5 +306,5 @@ const kvi_ring_space *kvi_ring_space_named(const kvi_ring *ring, const char *nam
 uint64_t kvi_ring_owner(const kvi_ring *ring, uint32_t partition)
 {
     KVI_ASSERT(partition < ring->partitions);
-    return ring->members[ring->owners[partition]].node_id;
+    return ring->members[ring->owners[kvi_ring_place(ring, partition)]].node_id;
 }

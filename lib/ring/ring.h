@@ -4,7 +4,8 @@
  *
  * The range of 64-bit tokens is divided into Q = 2^bits equal partitions. Each is a virtual node
  * and has one owner (DeCandia et al., "Dynamo", 2007, the third strategy). The nodes for a
- * partition are found by walking clockwise from it.
+ * partition are found by walking clockwise from its place. When a ring has too few partitions for
+ * another member, each of them is split into two, which have the same nodes as before.
  *
  * The weight of a member determines its share of the partitions. A lost member is gone for good; a
  * missed one was replaced while it was away. A plan moves partitions to new owners in stages; it
@@ -34,7 +35,8 @@
 
 #include "base/buf.h"
 
-#define KVI_RING_BITS_MAX 16u /* at most 2^16 partitions */
+#define KVI_RING_BITS_MAX   16u /* at most 2^16 partitions */
+#define KVI_RING_SPLITS_MAX 7u
 #define KVI_RING_PARTITIONS_PER_MEMBER \
     16u /* Q partitions have room for Q / 16 members, at least one */
 #define KVI_RING_MEMBERS_MAX ((1u << KVI_RING_BITS_MAX) / KVI_RING_PARTITIONS_PER_MEMBER)
@@ -114,6 +116,13 @@ void kvi_ring_free(kvi_ring *ring);
  *  field. */
 int kvi_ring_join(const kvi_ring *ring, const kvi_ring_member *member, kvi_ring **out)
     KVI_NODISCARD;
+
+/** Doubles the number of partitions: p becomes 2p and 2p + 1. No key moves to another node. KV_EBUSY:
+ *  a plan is in progress. KV_ETOOBIG: there are 2^KVI_RING_BITS_MAX partitions already. */
+int kvi_ring_split(const kvi_ring *ring, kvi_ring **out) KVI_NODISCARD;
+
+/** Returns true if the ring has too few partitions for another member. */
+bool kvi_ring_is_full(const kvi_ring *ring);
 
 /** Removes a member, whose partitions go to the least loaded ones. Nothing to do if it is no
  *  member. KV_EINVAL: it is the last one with weight. */
@@ -309,6 +318,7 @@ unsigned kvi_ring_stage(const kvi_ring *ring);
 uint64_t kvi_ring_token_seed(const kvi_ring *ring);
 const uint64_t *kvi_ring_secret(const kvi_ring *ring); /* 2 of them */
 unsigned kvi_ring_bits(const kvi_ring *ring);
+unsigned kvi_ring_splits(const kvi_ring *ring); /* how often the partitions were doubled */
 uint32_t kvi_ring_next_space_id(const kvi_ring *ring);
 
 /** Returns the members sorted by node id. They live as long as the document. */
@@ -350,6 +360,24 @@ uint64_t kvi_ring_token(const kvi_ring *ring, kvi_slice key);
 
 /** Returns the partition of a token, which is given by its top bits. */
 uint32_t kvi_ring_partition(const kvi_ring *ring, uint64_t token);
+/** Returns the first token of a partition. */
+uint64_t kvi_ring_first_token(const kvi_ring *ring, uint32_t partition);
+
+/*
+ * Ranges: numbers of partitions that keep their meaning when the partitions are split, for records
+ * and for state that outlives a document. The range of a partition that existed when the ring was
+ * created is the partition itself. That of a part of a split one is 2^bits + partition.
+ */
+#define KVI_RING_NO_RANGE UINT32_MAX
+
+/** Returns the range of the token's partition. */
+uint32_t kvi_ring_range(const kvi_ring *ring, uint64_t token);
+/** Returns the range of which a range is a half; KVI_RING_NO_RANGE: it was never split. */
+uint32_t kvi_ring_range_parent(const kvi_ring *ring, uint32_t range);
+/** Returns true if the ring has, or has had, a partition with this range. */
+bool kvi_ring_has_range(const kvi_ring *ring, uint32_t range);
+/** Returns the first token of such a range, and its last one in *last. */
+uint64_t kvi_ring_range_tokens(const kvi_ring *ring, uint32_t range, uint64_t *last);
 
 /** Returns the number of primaries of a partition: min(n, members with weight). */
 unsigned kvi_ring_effective_n(const kvi_ring *ring, unsigned n);

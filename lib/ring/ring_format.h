@@ -1,5 +1,5 @@
 /*
- * The format of a ring document, on disk and in messages: formats 1 to 4. All numbers are
+ * The format of a ring document, on disk and in messages: formats 1 to 5. All numbers are
  * little-endian.
  *
  *   head (72 bytes)
@@ -20,7 +20,9 @@
  * Strings contain no 0 byte. A member has weight if and only if it owns a partition. Each document
  * has exactly one encoding: in the lowest format that can represent it, so that an older library
  * can read every document that it can understand. Format 3 is used only while a member is missed,
- * format 4 only if there is a strong keyspace, which an older library would serve as an AP one.
+ * format 4 only if there is a strong keyspace, which an older library would serve as an AP one, and
+ * format 5 only if the partitions were split. Then the upper bits of the number of bits say how
+ * often, and the owners are in the order of the places (kvi_ring_place()).
  * Every later format will begin with magic and format and end with the checksum.
  */
 #ifndef KVI_RING_RING_FORMAT_H
@@ -29,7 +31,7 @@
 #include "base/base.h"
 
 #define KVI_RING_MAGIC  UINT32_C(0x6772766b) /* "kvrg" */
-#define KVI_RING_FORMAT 4u                   /* the newest */
+#define KVI_RING_FORMAT 5u                   /* the newest */
 
 /* Offsets in the head. */
 enum {
@@ -57,6 +59,8 @@ enum {
 #define KVI_RING_CHECKSUM_LEN     8u
 
 enum { KVI_RING_STATE_LOST = 1, KVI_RING_STATE_MISSED = 2 };
+
+#define KVI_RING_SPLITS_SHIFT 5u /* in the byte at KVI_RING_AT_BITS */
 
 /* The greatest epoch, far below the number at which adding one would wrap around. */
 #define KVI_RING_EPOCH_MAX (UINT64_MAX / 2)

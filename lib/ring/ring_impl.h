@@ -17,7 +17,7 @@ typedef struct kvi_ring_head {
     uint64_t epoch;
     uint64_t token_seed;
     uint64_t secret[2];
-    uint8_t stage, bits;
+    uint8_t stage, bits, splits; /* splits: how often the partitions were doubled */
     uint32_t next_space_id;
     uint64_t plan;
     uint32_t voter_count;
@@ -36,9 +36,9 @@ struct kvi_ring {
     kvi_ring_member *members;
     kvi_ring_space *spaces;
     uint16_t *zone_of; /* for each member: the first in its zone; undefined without weight */
-    uint16_t *owners;  /* for each partition: an index into members */
+    uint16_t *owners;  /* for each place: an index into members */
 
-    /* The index: for each partition the first `near` owners met clockwise, and the first `zoned`
+    /* The index: for each place the first `near` owners met clockwise, and the first `zoned`
      * owners of different zones. zoned is 0 if there is only one zone. */
     unsigned near, zoned;
     uint16_t *near_list, *zoned_list;
@@ -120,6 +120,19 @@ const char *kvi_ring_member_fault(const kvi_ring_member *member);
 const char *kvi_ring_policy_fault(const kvi_ring_policy *policy);
 bool kvi_ring_same_policy(const kvi_ring_policy *a, const kvi_ring_policy *b);
 int kvi_ring_check_policy(const kvi_ring_policy *policy) KVI_NODISCARD;
+
+/** Returns the place of a partition on the ring. The halves of a split partition are as far apart as
+ *  the ring had partitions, so the new ring is the old one twice: each walk meets the same nodes in
+ *  the same order. */
+static inline uint32_t kvi_ring_place(const kvi_ring *ring, uint32_t partition)
+{
+    unsigned splits = ring->head.splits, created = ring->head.bits - splits;
+    uint32_t place = partition >> splits;
+
+    for (unsigned i = 0; i < splits; i++)
+        place |= (partition >> (splits - 1 - i) & 1) << (created + i);
+    return place;
+}
 
 /** Returns the maximum number of members in a ring of 2^bits partitions. */
 static inline uint32_t kvi_ring_capacity(unsigned bits)

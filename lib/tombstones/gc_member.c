@@ -37,8 +37,8 @@ typedef struct look {
     kvi_buf items;        /* copy of the request's keys */
     uint32_t count, left; /* keys; those not checked yet */
     look_key *keys;
-    uint32_t *partitions; /* of the keys, in their order */
-    uint32_t partition_count;
+    uint32_t *ranges; /* of the keys' partitions, in their order */
+    uint32_t range_count;
     kvi_generations_write write;
 } look;
 
@@ -143,7 +143,7 @@ static void free_look(look *l)
         kvi_update_release(&l->keys[i].update, r->mem);
     kvi_list_remove(&l->link);
     kvi_mem_free(r->mem, l->keys);
-    kvi_mem_free(r->mem, l->partitions);
+    kvi_mem_free(r->mem, l->ranges);
     kvi_buf_deinit(&l->items);
     c->look_count--;
     r->jobs--;
@@ -203,15 +203,16 @@ static void looked(look *l)
         end(l, KV_OK, 0);
         return;
     }
-    for (uint32_t i = 0; i < l->partition_count; i++)
-        own = kvi_max_u64(own, kvi_generations_of(&r->generations, l->partitions[i]).own);
+    for (uint32_t i = 0; i < l->range_count; i++)
+        own = kvi_max_u64(own,
+                          kvi_generations_of(&r->generations, r->cluster->ring, l->ranges[i]).own);
     if (own >= l->generation) { /* learnt from another message meanwhile: gc.h, 3 */
         end(l, KV_ECONFLICT, own);
         return;
     }
     l->write.done = kept;
-    err = kvi_generations_save(&r->generations, &l->write, l->partitions, l->partition_count,
-                               l->generation);
+    err =
+        kvi_generations_save(&r->generations, &l->write, l->ranges, l->range_count, l->generation);
     if (err)
         end(l, KV_EBUSY, 0);
 }
@@ -298,7 +299,7 @@ static int take_keys(look *l)
     for (uint32_t i = 0; !err && kvi_wire_digests_next(&it, &from); i++) {
         look_key *k = &l->keys[i];
         kvi_update *u = &k->update;
-        uint32_t partition;
+        uint32_t range;
 
         err = kvi_update_init(u, r->mem, 1);
         if (err)
@@ -313,9 +314,9 @@ static int take_keys(look *l)
         u->decide = key_decide;
         u->done = key_done;
         u->user = k;
-        partition = kvi_ring_partition(ring, u->token);
-        if (l->partition_count == 0 || l->partitions[l->partition_count - 1] != partition)
-            l->partitions[l->partition_count++] = partition;
+        range = kvi_ring_range(ring, u->token);
+        if (l->range_count == 0 || l->ranges[l->range_count - 1] != range)
+            l->ranges[l->range_count++] = range;
     }
     return err;
 }
@@ -326,10 +327,11 @@ static int take_keys(look *l)
 static int begin_generation(look *l, uint64_t *generation)
 {
     kvi_generations *all = &l->collect->replica->generations;
+    const kvi_ring *ring = all->cluster->ring;
     int err = KV_OK;
 
-    for (uint32_t i = 0; i < l->partition_count; i++) {
-        kvi_generation at = kvi_generations_of(all, l->partitions[i]);
+    for (uint32_t i = 0; i < l->range_count; i++) {
+        kvi_generation at = kvi_generations_of(all, ring, l->ranges[i]);
 
         if (l->remove && at.own < l->generation)
             return kvi_error_set(KV_EINVAL,
@@ -340,8 +342,8 @@ static int begin_generation(look *l, uint64_t *generation)
         return KV_OK;
     if (*generation >= l->generation)
         return kvi_error_set(KV_ECONFLICT, "a later generation of tombstone collection has begun");
-    for (uint32_t i = 0; i < l->partition_count && !err; i++)
-        err = kvi_generations_raise(all, l->partitions[i], l->generation);
+    for (uint32_t i = 0; i < l->range_count && !err; i++)
+        err = kvi_generations_raise(all, l->ranges[i], l->generation);
     return err;
 }
 
@@ -369,8 +371,8 @@ static int begin(kvi_gc *c, uint64_t from, const kvi_wire_collect *m, uint64_t *
     c->look_count++;
     r->jobs++;
     l->keys = kvi_mem_zalloc(r->mem, l->count, sizeof *l->keys);
-    l->partitions = kvi_mem_zalloc(r->mem, l->count, sizeof *l->partitions);
-    if (!l->keys || !l->partitions)
+    l->ranges = kvi_mem_zalloc(r->mem, l->count, sizeof *l->ranges);
+    if (!l->keys || !l->ranges)
         err = kvi_error_set(KV_ENOMEM, "cannot allocate memory to check %u keys", l->count);
     if (!err)
         err = kvi_buf_set(&l->items, m->items.bytes.data, m->items.bytes.len);

@@ -75,13 +75,13 @@ static const char *collect_answer_wrong(const kvi_wire_message *m)
 
 static void generation_encode(kvi_wire_writer *w, const kvi_wire_message *m)
 {
-    kvi_wire_put_varint(w, m->u.generation.partition);
+    kvi_wire_put_varint(w, m->u.generation.range);
     kvi_wire_put_varint(w, m->u.generation.generation);
 }
 
 static void generation_decode(kvi_wire_cursor *c, kvi_wire_message *m)
 {
-    m->u.generation.partition = kvi_wire_get_varint32(c);
+    m->u.generation.range = kvi_wire_get_varint32(c);
     m->u.generation.generation = kvi_wire_get_varint64(c);
 }
 

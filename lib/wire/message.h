@@ -466,7 +466,7 @@ typedef struct kvi_wire_collect_answer {
 /** Tells the receiver that the objects which it sends of this partition are from before this
  *  generation. */
 typedef struct kvi_wire_generation {
-    uint32_t partition;
+    uint32_t range; /* kvi_ring_range() */
     uint64_t generation;
 } kvi_wire_generation;
 

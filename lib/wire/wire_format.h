@@ -52,7 +52,7 @@
  *                      seen counter varint, seen node u64, document bytes
  *   24 COLLECT         id varint, epoch varint, generation varint, space varint, remove bool, items
  *   25 COLLECT_ANSWER  id varint, err, generation varint, has bytes
- *   26 GENERATION      partition varint, generation varint
+ *   26 GENERATION      range varint (kvi_ring_range()), generation varint
  *   27 PLAN            id varint, what u8, plan u64, epoch varint, items
  *   28 PROGRESS_ASK    epoch varint, move bool
  *   29 PROGRESS        epoch varint, complete bool, err, bytes done varint, bytes varint,
@@ -189,11 +189,12 @@ enum kvi_wire_kind {
 #define KVI_FEATURE_IN_MEMORY (UINT64_C(1) << 6) /* has no disk, so it cannot return */
 #define KVI_FEATURE_COMPARE   (UINT64_C(1) << 7) /* understands COMPARE */
 #define KVI_FEATURE_STRONG    (UINT64_C(1) << 8) /* reads ring format 4; understands REGISTER */
+#define KVI_FEATURE_SPLIT     (UINT64_C(1) << 9) /* reads ring format 5 */
 
 #define KVI_FEATURES                                                                          \
     (KVI_FEATURE_RETURNS | KVI_FEATURE_CLOCK | KVI_FEATURE_WITNESSES | KVI_FEATURE_SESSIONS | \
-     KVI_FEATURE_UNREACHED | KVI_FEATURE_MISSED | KVI_FEATURE_COMPARE |                       \
-     KVI_FEATURE_STRONG) /* those of this version */
+     KVI_FEATURE_UNREACHED | KVI_FEATURE_MISSED | KVI_FEATURE_COMPARE | KVI_FEATURE_STRONG |  \
+     KVI_FEATURE_SPLIT) /* those of this version */
 
 /* Limits that writers keep and readers enforce. One object, or one batch, may fill an envelope. */
 #define KVI_WIRE_ENVELOPE_MAX    (UINT32_C(128) << 20)

@@ -106,7 +106,7 @@ void cl_set_generation(kvt_cluster *cl, unsigned node, const char *key, uint64_t
     uint64_t token = kvi_ring_token(cl->ring, kvi_slice_of(key, strlen(key)));
     kvi_wire_message m = {.kind = KVI_WIRE_GENERATION};
 
-    m.u.generation.partition = kvi_ring_partition(cl->ring, token);
+    m.u.generation.range = kvi_ring_range(cl->ring, token);
     m.u.generation.generation = generation;
     kvi_replication_receive(cl->nodes[node].r, cl->nodes[(node + 1) % cl->count].fx.cluster.self,
                             &m);

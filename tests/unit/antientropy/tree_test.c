@@ -108,3 +108,34 @@ TREE_TEST(a_tree_has_buckets_for_its_keys)
     t.depth = 4;
     cr_assert(!kvi_tree_is_too_coarse(&t));
 }
+
+/* The partition of a tree is split into four: each part is equal to a tree that was built for it. */
+TREE_TEST(the_parts_of_a_split_partition_have_their_objects)
+{
+    kvt_rng r;
+    kvi_tree whole, built[4];
+
+    kvt_rng_init(&r, 2);
+    OK(kvi_tree_init(&whole, &mem, BITS, 6));
+    for (unsigned i = 0; i < 4; i++)
+        OK(kvi_tree_init(&built[i], &mem, BITS + 2, 4));
+    for (unsigned i = 0; i < 500; i++) {
+        uint64_t token = any_token(&r);
+        kvi_sum sum = any_sum(&r), nothing = {0, 0};
+
+        kvi_tree_change(&whole, token, nothing, sum);
+        kvi_tree_change(&built[token >> (62 - BITS) & 3], token, nothing, sum);
+    }
+    for (unsigned i = 0; i < 4; i++) {
+        kvi_tree part;
+
+        OK(kvi_tree_part(&whole, &mem, 2, i, &part));
+        cr_assert(part.bits == BITS + 2 && part.depth == 4);
+        cr_assert(kvi_sum_eq(part.root, built[i].root));
+        for (unsigned k = 0; k < 16; k++)
+            cr_assert(kvi_sum_eq(part.buckets[k], built[i].buckets[k]));
+        kvi_tree_deinit(&part, &mem);
+        kvi_tree_deinit(&built[i], &mem);
+    }
+    kvi_tree_deinit(&whole, &mem);
+}

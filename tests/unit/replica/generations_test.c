@@ -18,9 +18,9 @@ static void end(void)
     kvt_replica_end(&t);
 }
 
-static uint32_t partition_of(kvi_slice key)
+static uint32_t range_of(kvi_slice key)
 {
-    return kvi_ring_partition(t.fx.cluster.ring, kvt_token(&t, key));
+    return kvi_ring_range(t.fx.cluster.ring, kvt_token(&t, key));
 }
 
 static uint64_t own(kvi_slice key)
@@ -33,7 +33,7 @@ static void hear(kvi_slice key, uint64_t generation)
 {
     kvi_wire_message m = {.kind = KVI_WIRE_GENERATION, .u.generation = {0, generation}};
 
-    m.u.generation.partition = partition_of(key);
+    m.u.generation.range = range_of(key);
     kvi_replication_receive(t.r, 2, &m);
 }
 
@@ -102,7 +102,7 @@ GENERATIONS_TEST(who_is_refused_is_told_why)
     told = kvt_effects_last(&t.fx, 2, KVI_WIRE_GENERATION);
     cr_assert_not_null(told);
     cr_assert_eq(told->m.u.generation.generation, 5);
-    cr_assert_eq(told->m.u.generation.partition, partition_of(key));
+    cr_assert_eq(told->m.u.generation.range, range_of(key));
     kvi_buf_deinit(&object);
 }
 
@@ -121,7 +121,7 @@ GENERATIONS_TEST(it_is_used_when_it_is_durable)
     kvt_effects_reopen(&t.fx);
     kvt_replica_open(&t);
     kvi_buf_init(&record, &t.fx.mem);
-    OK(kvi_key_generation(&record, partition_of(key)));
+    OK(kvi_key_generation(&record, range_of(key)));
     cr_assert(kvt_effects_get(&t.fx, kvi_buf_slice(&record), &value));
     OK(kvi_replication_restore_generation(t.r, kvi_buf_slice(&record), value));
     cr_assert_eq(own(key), 5);
@@ -221,4 +221,38 @@ GENERATIONS_TEST(an_offer_is_refused_in_terms_that_its_sender_knows)
     t.fx.cluster.has = has_all;
     cr_assert_eq(offer(key, &object), KVI_WIRE_VERDICT_OUTDATED);
     kvi_buf_deinit(&object);
+}
+
+/* Splits the partitions. Each half has the generation of the whole, and then one of its own. */
+GENERATIONS_TEST(it_never_falls_when_partitions_are_split)
+{
+    char text[16];
+    kvi_slice key = kvt_key_where(&t, true, 2, 0, text), value;
+    uint32_t whole = range_of(key);
+    kvi_ring *split = NULL;
+    kvi_buf record;
+
+    hear(key, 5);
+    kvt_effects_run(&t.fx);
+    OK(kvi_ring_split(t.fx.cluster.ring, &split));
+    kvt_adopt(&t, split);
+    cr_assert_neq(range_of(key), whole);
+    cr_assert_eq(own(key), 5);
+    hear(key, 4);
+    kvt_effects_run(&t.fx);
+    cr_assert_eq(own(key), 5);
+    hear(key, 6);
+    kvt_effects_run(&t.fx);
+    cr_assert_eq(own(key), 6);
+    kvt_replica_close(&t);
+    kvt_effects_reopen(&t.fx);
+    kvt_replica_open(&t);
+    kvi_buf_init(&record, &t.fx.mem);
+    for (unsigned i = 0; i < 2; i++) {
+        OK(kvi_key_generation(&record, i == 0 ? range_of(key) : whole));
+        cr_assert(kvt_effects_get(&t.fx, kvi_buf_slice(&record), &value));
+        OK(kvi_replication_restore_generation(t.r, kvi_buf_slice(&record), value));
+        cr_assert_eq(own(key), 6);
+    }
+    kvi_buf_deinit(&record);
 }

@@ -292,7 +292,7 @@ VOTE_TEST(ballots_of_earlier_generations_are_refused)
     kvi_wire_message m = {.kind = KVI_WIRE_GENERATION};
     uint64_t first = kvi_register_first_of(2);
 
-    m.u.generation.partition = kvi_ring_partition(t.fx.cluster.ring, kvt_token(&t, key));
+    m.u.generation.range = kvi_ring_range(t.fx.cluster.ring, kvt_token(&t, key));
     m.u.generation.generation = 2;
     cr_assert(prepare(5, 3)->granted);
     kvi_replication_receive(t.r, 2, &m);
@@ -324,7 +324,7 @@ VOTE_TEST(a_regained_register_accepts_nothing_that_it_may_have_promised)
     shows(prepare(9, 4), 0, NULL);
     kvt_effects_fail(&t.fx, KVT_READ, 0, 2, KV_ECORRUPT);
     cr_assert_eq(propose(5, 3, "value")->err, KV_ECORRUPT);
-    m.u.generation.partition = kvi_ring_partition(t.fx.cluster.ring, kvt_token(&t, key));
+    m.u.generation.range = kvi_ring_range(t.fx.cluster.ring, kvt_token(&t, key));
     kvi_replication_receive(t.r, 2, &m);
     kvt_effects_run(&t.fx);
     kvi_replication_set_proposer(t.r, &proposer);

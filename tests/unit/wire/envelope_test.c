@@ -330,7 +330,7 @@ WIRE_TEST(what_no_reader_takes_is_not_written)
         {.kind = KVI_WIRE_COLLECT_ANSWER, .u.collect_answer = {.id = 1}},
         {.kind = KVI_WIRE_COLLECT_ANSWER, .u.collect_answer = {.err = KV_EIO, .has = x}},
         {.kind = KVI_WIRE_COLLECT_ANSWER, .u.collect_answer = {.has = x}},
-        {.kind = KVI_WIRE_GENERATION, .u.generation = {.partition = 1}},
+        {.kind = KVI_WIRE_GENERATION, .u.generation = {.range = 1}},
         {.kind = KVI_WIRE_GENERATIONS, .u.generations = {.answer = true, .list = x}},
         {.kind = KVI_WIRE_READ, .u.read = {.key = none}},
         {.kind = KVI_WIRE_READ, .u.read = {.flags = 2, .key = x}},

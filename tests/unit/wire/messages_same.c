@@ -253,7 +253,7 @@ bool kvt_message_same(const kvi_wire_message *a, const kvi_wire_message *b)
         return SAME(u.collect_answer.id) && SAME(u.collect_answer.err) &&
                SAME(u.collect_answer.generation) && SAME_BYTES(u.collect_answer.has);
     case KVI_WIRE_GENERATION:
-        return SAME(u.generation.partition) && SAME(u.generation.generation);
+        return SAME(u.generation.range) && SAME(u.generation.generation);
     default:
         return same_of_ring(a, b);
     }
