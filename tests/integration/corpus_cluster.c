@@ -8,6 +8,7 @@
  *
  * Keys by their last digit: 0 to 5 have one value, 6 and 7 are deleted, 8 has siblings, 9 has one
  * value that replaced siblings. Keys with an odd tens digit were written again while m2 was away.
+ * The space "latest" has last-write-wins. The space "strong" has no siblings; older stores lack it.
  */
 #include <string.h>
 
@@ -25,19 +26,21 @@ typedef struct cluster {
     kv_sim *sim;
     kv *db[NODES];
     kv *latest[NODES]; /* a space with last-write-wins */
+    kv *strong[NODES];
     FILE *list;
 } cluster;
 
 static void open_node(cluster *c, unsigned node)
 {
     static const char *const seeds[] = {"m0"};
-    kv_policy latest = KV_POLICY_INIT;
+    kv_policy latest = KV_POLICY_INIT, strong = KV_POLICY_INIT;
     kv_options o = KV_OPTIONS_INIT;
     kvt_plan plan;
 
     kvt_plan_tiny(&plan);
     plan.shape.segment_bytes = 16 << 10;
     latest.conflict = KV_LAST_WRITE_WINS;
+    strong.mode = KV_STRONG;
     o.listen = "simulated";
     o.seeds = seeds;
     o.seed_count = node ? 1 : 0;
@@ -46,8 +49,10 @@ static void open_node(cluster *c, unsigned node)
     kv_sim_run(c->sim, 3 * SECOND);
     if (node < NODES - 1)
         return;
-    for (unsigned i = 0; i < NODES; i++)
+    for (unsigned i = 0; i < NODES; i++) {
         corpus_check(kv_space(c->db[i], "latest", &latest, &c->latest[i]), "space");
+        corpus_check(kv_space(c->db[i], "strong", &strong, &c->strong[i]), "space");
+    }
 }
 
 static void put(kv *db, const char *key, const char *value, const kv_op *op, kv_result *result)
@@ -114,10 +119,14 @@ static void write_key(cluster *c, unsigned number, unsigned round, bool last)
     if (gone)
         corpus_check(kv_delete(c->db[0], key, strlen(key), NULL, NULL), key);
     put(c->latest[number % 2], key, second, NULL, NULL);
+    put(c->strong[number % 2], key, first, NULL, NULL);
+    if (gone)
+        corpus_check(kv_delete(c->strong[0], key, strlen(key), NULL, NULL), key);
     if (!last)
         return;
     list_key(c, "-", key, gone ? NULL : first, two ? second : NULL);
     list_key(c, "latest", key, second, NULL);
+    list_key(c, "strong", key, gone ? NULL : first, NULL);
 }
 
 /** Writes all keys. In round AWAY, only those with an odd tens digit. */
@@ -154,6 +163,7 @@ static void check_hints(const cluster *c)
 static void crash_node(cluster *c, unsigned node)
 {
     corpus_check(kv_close(c->latest[node]), "close");
+    corpus_check(kv_close(c->strong[node]), "close");
     corpus_check(kv_sim_crash(c->sim, node, KV_SIM_PROCESS_END), "crash");
 }
 
@@ -187,6 +197,7 @@ void corpus_make_cluster(const char *corpus)
     save_node(&c, dir, 1);
     crash_node(&c, 1);
     corpus_check(kv_close(c.latest[0]), "close");
+    corpus_check(kv_close(c.strong[0]), "close");
     corpus_check(kv_close(c.db[0]), "close");
     save_node(&c, dir, 0);
     kv_sim_free(c.sim);

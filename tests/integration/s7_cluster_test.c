@@ -20,7 +20,6 @@
 typedef struct cluster {
     kv_sim *sim;
     kv *db[NODES];
-    kv *latest[NODES];
 } cluster;
 
 static void load_file(void *disk, const char *dir, const char *name)
@@ -76,8 +75,6 @@ static void open_nodes(cluster *c, const char *dir, const char *list)
         OK(kv_sim_open(c->sim, node, &options, &c->db[node]));
     }
     kv_sim_run(c->sim, 10 * SECOND);
-    for (unsigned node = 0; node < NODES; node++)
-        OK(kv_space(c->db[node], "latest", NULL, &c->latest[node]));
 }
 
 static void check_hints(cluster *c)
@@ -140,13 +137,17 @@ static void check_keys(cluster *c, const char *list)
     cr_assert(f, "%s is missing", list);
     while (getline(&line, &cap, f) > 0 && strchr(line, ' ')) {
         char *rest = line;
-        bool latest = strcmp(strsep(&rest, " "), "latest") == 0;
+        const char *space = strsep(&rest, " ");
         kv_slice key = corpus_take_bytes(&rest);
-        unsigned node = count++ % NODES;
-        kv *db = latest ? c->latest[node] : c->db[node];
+        kv *node = c->db[count++ / 3 % NODES], *db = node;
 
+        if (strcmp(space, "-") != 0)
+            OK(kv_space(node, space, NULL, &db));
         check_key(db, key, rest);
-        check_replicas(db, key);
+        if (strcmp(space, "strong") != 0) /* a register needs only a majority */
+            check_replicas(db, key);
+        if (db != node)
+            OK(kv_close(db));
     }
     cr_assert_gt(count, 0, "%s is empty", list);
     free(line);
@@ -167,10 +168,8 @@ static void try_format(void *user, const char *corpus, const char *format)
     check_keys(&c, list);
     OK(kv_put(c.db[0], "new", 3, "value", 5, NULL, NULL));
     OK(kv_get(c.db[2], "new", 3, NULL, NULL));
-    for (unsigned node = 0; node < NODES; node++) {
-        OK(kv_close(c.latest[node]));
+    for (unsigned node = 0; node < NODES; node++)
         OK(kv_close(c.db[node]));
-    }
     kv_sim_free(c.sim);
 }
 

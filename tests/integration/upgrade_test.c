@@ -18,6 +18,7 @@
 #define FIRST  "9eb56f1"
 #define SECOND "3e5dc2c"
 #define THIRD  "2abfcd8"
+#define FOURTH "e87614a"
 
 /** During an upgrade only a few requests may fail: those that the closing or dying node
  *  coordinated. */
@@ -54,17 +55,17 @@ Test(upgrade, node_by_node_where_the_last_write_wins, .fini = metal_fini, .timeo
 Test(upgrade, node_by_node_from_the_newest_release, .fini = metal_fini, .timeout = 300)
 {
     static const c7_step steps[] = {
-        {1, NULL, true}, {0, NULL, false}, {1, THIRD, false}, {2, NULL, false}, {1, NULL, false}};
+        {1, NULL, true}, {0, NULL, false}, {1, FOURTH, false}, {2, NULL, false}, {1, NULL, false}};
 
-    upgrade(3, THIRD, steps, sizeof steps / sizeof *steps);
+    upgrade(3, FOURTH, steps, sizeof steps / sizeof *steps);
 }
 
-/* Nodes of both versions are witnesses of each other's writes. */
-Test(upgrade, node_by_node_from_the_newest_release_where_the_last_write_wins, .fini = metal_fini,
+/* Nodes of three versions are witnesses of each other's writes. */
+Test(upgrade, node_by_node_through_the_newest_release_where_the_last_write_wins, .fini = metal_fini,
      .timeout = 300)
 {
     static const c7_step steps[] = {
-        {0, NULL, false}, {1, NULL, true}, {0, THIRD, false}, {2, NULL, false}, {0, NULL, false}};
+        {0, NULL, false}, {1, FOURTH, true}, {0, THIRD, false}, {2, NULL, false}, {0, NULL, false}};
 
     upgrade(4, THIRD, steps, sizeof steps / sizeof *steps);
 }
