@@ -22,6 +22,7 @@ static const struct kvi_tcp_limits default_limits = {
     .handshake_bytes = 64 << 10,
     .frame_ms = 30000,
     .slow_ms = 10000,
+    .idle_ms = 60000,
     .backoff_min_ms = 20,
     .backoff_max_ms = 1000,
     .steady_ms = 1000,

@@ -61,6 +61,7 @@ struct kvi_tcp_limits {
     uint32_t handshake_bytes; /* bytes that it may send before that */
     uint32_t frame_ms;        /* until a frame that has begun to arrive is complete */
     uint32_t slow_ms;         /* for which a peer may accept no data although some is waiting */
+    uint32_t idle_ms;         /* without a message, after which an outbound connection is closed */
     uint32_t backoff_min_ms, backoff_max_ms; /* pause between attempts to connect */
     uint32_t steady_ms;                      /* one that lasted this long resets the pause */
     uint32_t accept_pause_ms;                /* pause of accepting, if descriptors ran out */
@@ -308,7 +309,7 @@ struct kvi_tcp_peer {
     uint64_t deadline; /* of the attempt to connect */
     uint64_t moved_at; /* READY: when it became blocked, or last sent some bytes */
     uint64_t ready_at; /* READY: when the connection was established */
-    uint64_t used_at;  /* when a message was last queued */
+    uint64_t used_at;  /* when send was last called for it */
     uint64_t retry_at; /* IDLE: no attempt to connect before this time */
     uint32_t backoff_ms;
 

@@ -5,6 +5,9 @@
  * connection can be established, the queued messages are lost. The next attempt is made by the
  * first message after a pause, which doubles from one attempt to the next. Without messages there
  * are no attempts.
+ *
+ * A peer without messages for limits.idle_ms is forgotten, and its connection is closed. Only the
+ * sender closes an idle connection, because only it knows that no message is in flight.
  */
 #include "tcp.h"
 
@@ -15,7 +18,6 @@
 
 #define PARTS_MAX   64
 #define WHY_MAX     256
-#define IDLE_NS     KVI_TCP_MS(60000) /* a connection unused for this time may be closed */
 #define SHORT_MAX   ((size_t)16 << 10)
 #define OWN_NS      KVI_TCP_MS(1000) /* after which a connection to this node itself is closed */
 #define HASH_START  2166136261u      /* FNV-1a */
@@ -78,12 +80,16 @@ static void forget(struct kvi_tcp_peer *p)
     kvi_tcp_release(t, p);
 }
 
+static uint64_t idle_at(const struct kvi_tcp_peer *p)
+{
+    return p->used_at + KVI_TCP_MS(p->tcp->limits.idle_ms);
+}
+
 static bool is_idle(const struct kvi_tcp_peer *p)
 {
     if (p->queue.bytes > 0 || p->is_dirty || p->is_silent || p->looking_up)
         return false;
-    return p->state == KVI_TCP_IDLE ||
-           (p->state == KVI_TCP_READY && p->tcp->now > p->used_at + IDLE_NS);
+    return p->state == KVI_TCP_IDLE || (p->state == KVI_TCP_READY && p->tcp->now >= idle_at(p));
 }
 
 /* Removes the idle peer that has been unused for the longest time. */
@@ -324,7 +330,6 @@ static int enqueue(struct kvi_tcp_peer *p, const kv_slice *parts, size_t count, 
     kvi_tcp_count(t, KVI_TCP_MESSAGES_SENT, 1);
     kvi_tcp_count(t, KVI_TCP_WAITING_BYTES, KVI_TCP_FRAME_HEAD + len);
     p->promised = true;
-    p->used_at = t->now;
     if (!p->is_dirty) {
         p->is_dirty = true;
         p->next_dirty = t->dirty;
@@ -345,6 +350,8 @@ int kvi_tcp_peer_send(kv_tcp *t, const char *address, const kv_slice *parts, siz
         err = create(t, address, hash, &p);
     if (err || !p)
         return err;
+    p->used_at = t->now;
+    kvi_tcp_due(t, idle_at(p));
     if (!is_reachable(p)) {
         kvi_tcp_count(t, KVI_TCP_REFUSED_UNREACHABLE, 1);
         return kv_fail(KV_EUNAVAILABLE, "the peer is unreachable");
@@ -490,11 +497,30 @@ static void check(struct kvi_tcp_peer *p)
                                                     : "the peer did not identify itself in time");
 }
 
+/* Forgets a peer that has been unused for long. One that is still busy gets the same time again. */
+static void expire(struct kvi_tcp_peer *p)
+{
+    kv_tcp *t = p->tcp;
+
+    if (t->now >= idle_at(p) && is_idle(p)) {
+        if (p->state == KVI_TCP_READY)
+            kvi_tcp_log(t, KV_LOG_DEBUG, "tcp-idle-closed", "peer", p->text, NULL);
+        forget(p);
+        return;
+    }
+    if (t->now >= idle_at(p))
+        p->used_at = t->now;
+    kvi_tcp_due(t, idle_at(p));
+}
+
 void kvi_tcp_peers_check(kv_tcp *t)
 {
     for (unsigned i = 0; i < KVI_TCP_BUCKETS; i++)
-        for (struct kvi_tcp_peer *p = t->buckets[i]; p; p = p->next)
+        for (struct kvi_tcp_peer *p = t->buckets[i], *next; p; p = next) {
+            next = p->next;
             check(p);
+            expire(p);
+        }
 }
 
 void kvi_tcp_peers_close(kv_tcp *t)

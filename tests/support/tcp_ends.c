@@ -215,6 +215,29 @@ bool kvt_until_unreachable(struct kvt_end *e, unsigned count)
 
 /* --- sockets ------------------------------------------------------------------------------ */
 
+static bool is_unconnected(void *end)
+{
+    return kvt_stats_of(end).connections == 0;
+}
+
+void kvt_check_idle_close(struct kvt_end *from, struct kvt_end *to)
+{
+    from->tcp->limits.idle_ms = 20;
+    for (unsigned i = 1; i <= 2; i++) {
+        cr_assert_eq(kvt_post(from, to->address, "x"), KV_OK);
+        cr_assert_geq(from->t.next(from->t.self), 0, "no deadline closes the idle connection");
+        cr_assert(kvt_until_taken(to, i));
+        cr_assert(kvt_until(is_unconnected, to), "the idle connection stays open");
+        cr_assert_eq(kvt_stats_of(from).connected, i);
+        cr_assert_eq(from->tcp->peer_count, 0);
+    }
+    cr_assert_eq(from->t.step(from->t.self, 0), KV_OK);
+    cr_assert_eq(from->tcp->due, KVI_TCP_NEVER);
+    cr_assert_eq(from->unreachable + to->unreachable, 0);
+    cr_assert_eq(kvt_stats_of(from).failed_reset + kvt_stats_of(to).failed_reset, 0, "%s",
+                 to->lines);
+}
+
 int kvt_connect(const struct kvt_end *e)
 {
     int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);

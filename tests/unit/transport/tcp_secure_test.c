@@ -64,6 +64,14 @@ static void must_fail(struct kvt_end *a, struct kvt_end *b, const char *why)
 
 /* --- with a cluster key ------------------------------------------------------------------- */
 
+Test(transport_tcp_secure, an_idle_connection_is_closed_without_a_failure, .fini = kvt_ends_close)
+{
+    kv_tcp_options o = with_key(KEY);
+    struct kvt_end *a = kvt_end_open(&o), *b = kvt_end_open(&o);
+
+    kvt_check_idle_close(a, b);
+}
+
 Test(transport_tcp_secure, by_key, .fini = kvt_ends_close)
 {
     kv_tcp_options o = with_key(KEY);

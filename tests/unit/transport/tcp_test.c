@@ -310,6 +310,13 @@ Test(transport_tcp, addresses_are_forgotten, .fini = kvt_ends_close)
     cr_assert_eq(kvt_stats_of(a).connected, 1, "who is connected stays");
 }
 
+Test(transport_tcp, an_idle_connection_is_closed_without_a_failure, .fini = kvt_ends_close)
+{
+    struct kvt_end *a = kvt_end_open(NULL), *b = kvt_end_open(NULL);
+
+    kvt_check_idle_close(a, b);
+}
+
 /* --- flow control ------------------------------------------------------------------------- */
 
 Test(transport_tcp, who_is_refused_waits_alone_and_in_order, .fini = kvt_ends_close)
