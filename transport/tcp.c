@@ -27,9 +27,9 @@ static const struct kvi_tcp_limits default_limits = {
     .backoff_max_ms = 1000,
     .steady_ms = 1000,
     .accept_pause_ms = 100,
-    .intakes = 1024,
+    .intakes = 8192, /* 4,096 members and as many clients */
     .unproved = 64,
-    .peers = 4096,
+    .peers = 8192,
     .queue_bytes = KVI_TCP_QUEUE_DEFAULT,
 };
 

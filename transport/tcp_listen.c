@@ -71,7 +71,8 @@ static void take_in(kv_tcp *t, int fd, const union kvi_tcp_sockaddr *from)
 {
     char text[KVI_TCP_SOCKADDR_TEXT];
 
-    if (t->unproved_count >= t->limits.unproved ||
+    /* The nodes that this one has just sent to may all connect at once, to answer. */
+    if (t->unproved_count >= t->limits.unproved + t->peer_count ||
         (t->intake_count >= t->limits.intakes && t->unproved_count > 0))
         kvi_tcp_inbound_evict(t);
     if (t->intake_count >= t->limits.intakes) {

@@ -362,6 +362,21 @@ Test(transport_tcp_hostile, many_that_do_not_prove_themselves, .fini = kvt_ends_
         (void)close(fds[i]);
 }
 
+Test(transport_tcp_hostile, the_nodes_that_were_sent_to_may_connect_at_once, .fini = kvt_ends_close)
+{
+    struct kvt_end *e = open_with(few_unproved), *b = kvt_end_open(NULL), *c = kvt_end_open(NULL);
+    int fds[7];
+
+    cr_assert_eq(kvt_post(e, b->address, "x"), KV_OK);
+    cr_assert_eq(kvt_post(e, c->address, "x"), KV_OK);
+    for (unsigned i = 0; i < 7; i++)
+        fds[i] = kvt_connect(e);
+    cr_assert(kvt_until_closed(fds[0]));
+    cr_assert_eq(e->tcp->unproved_count, 4 + 2);
+    for (unsigned i = 0; i < 7; i++)
+        (void)close(fds[i]);
+}
+
 static void few_intakes(struct kvi_tcp_limits *l)
 {
     l->intakes = 3;
