@@ -73,6 +73,7 @@ void kvi_gossip_free(kvi_gossip *g)
         return;
     free_seeds(g->mem, g->seeds, g->seed_count);
     kvi_gossip_table_deinit(&g->table);
+    kvi_mem_free(g->mem, g->neighbours);
     kvi_mem_free(g->mem, g->address);
     kvi_mem_free(g->mem, g->out);
     kvi_mem_free(g->mem, g);
@@ -220,7 +221,9 @@ uint64_t kvi_gossip_round_trip_us(const kvi_gossip *g, uint64_t node)
 {
     const kvi_gossip_slot *s = kvi_gossip_table_find(&g->table, node);
 
-    return s ? (uint64_t)s->rtt_us + UINT64_C(4) * s->rtt_dev_us : 0;
+    if (s && s->rtt_us == 0 && kvi_gossip_is_distant(g, s))
+        return g->neighbours_rtt_us;
+    return s ? kvi_gossip_rtt_bound_us(s) : 0;
 }
 
 const char *kvi_gossip_address(const kvi_gossip *g, uint64_t node)

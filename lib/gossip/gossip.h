@@ -9,6 +9,10 @@
  * is joining, is a stranger. It becomes known when it sends a message or another node mentions it.
  * It is forgotten when it has been dead for KVI_GOSSIP_FORGET_NS.
  *
+ * In a large cluster a node has neighbours (kvi_gossip_set_neighbours), and all other nodes are
+ * distant. It keeps records of all nodes, but exchanges them with its neighbours. Some neighbours
+ * are its wards, which it pings in every period.
+ *
  * 1. Gossip is a step function: it has no clock, lock or thread, and its random numbers depend only
  *    on the seed in its configuration. The same calls have the same effects on every machine.
  * 2. A record holds the session id, incarnation, state and address of a node. Of two records of the
@@ -17,12 +21,13 @@
  *    restart, with each vote, and to refute a suspicion or a false record.
  * 3. A node sends an incarnation only after it is durable. The port's `persist` starts to make it
  *    durable, and kvi_gossip_persisted reports that it is.
- * 4. Dead nodes are probed, with back-off, for as long as they are known. So the end of a network
- *    partition is noticed.
+ * 4. Dead nodes are probed, with back-off, for as long as they are known: neighbours always, and
+ *    distant nodes while a neighbour is not alive. So the end of a network partition is noticed.
  * 5. A node that notices that it was suspended restarts all suspicions. So it declares no other
  *    node dead because of messages that it missed in that time.
  * 6. A node sends at most KVI_GOSSIP_PERIOD_MESSAGES messages per period, each of at most
- *    message_max bytes. It drops messages above this limit, answers first.
+ *    message_max bytes. It drops messages above this limit, answers first. A node with neighbours
+ *    that lacks records sends up to KVI_GOSSIP_PERIOD_FETCHES further requests for them.
  * 7. Each session of a node has a greater incarnation than the one before. So if a node receives a
  *    record of another session of itself whose incarnation is not lower, the data directory of one
  *    session is a copy of the other's. The session that began later must stop, unless it `insists`.
@@ -30,6 +35,11 @@
  * 8. Functions that take the port call its functions. A function of the port must not call any
  *    function that takes the port, but may call the queries (kvi_gossip_state,
  *    kvi_gossip_session_id, …).
+ * 9. While all members are alive and known to be, a node with neighbours starts no exchange with a
+ *    distant member. In the turn of a dead neighbour it probes a distant member. So a member is
+ *    probed even if all its neighbours have failed with it.
+ * 10. A healthy node suspects a ward at most three periods after the ward has failed. A node with
+ *    neighbours passes on at once that a member is suspected, has returned or has restarted.
  *
  * All functions run on the node's owner thread.
  */
@@ -55,6 +65,7 @@
 
 /** Limit of the messages that a node sends per period, including answers. */
 #define KVI_GOSSIP_PERIOD_MESSAGES 48u
+#define KVI_GOSSIP_PERIOD_FETCHES  64u
 
 /** Ascending: at the same incarnation the greater state wins. */
 enum kvi_gossip_state {
@@ -108,6 +119,12 @@ typedef struct kvi_gossip_peer {
     const char *address; /* borrowed for the call */
 } kvi_gossip_peer;
 
+/** A member with which this node exchanges records. */
+typedef struct kvi_gossip_neighbour {
+    uint64_t node;
+    bool ward; /* this node pings it in every period */
+} kvi_gossip_neighbour;
+
 /** The last known state of one node, a member or a stranger. address is valid until the next call
  *  that is not a query. */
 typedef struct kvi_gossip_member {
@@ -131,7 +148,8 @@ void kvi_gossip_free(kvi_gossip *g);
 
 /** Sets the addresses of the seeds, which replace the previous ones. One seed is pinged in each
  *  period while no other node is known to be alive, and otherwise every KVI_GOSSIP_SEED_PERIODS
- *  periods. KV_OK, KV_EINVAL, KV_ENOMEM. */
+ *  periods. A node with neighbours pings one less often, and only while a neighbour is not alive.
+ *  KV_OK, KV_EINVAL, KV_ENOMEM. */
 int kvi_gossip_set_seeds(kvi_gossip *g, const char *const *addresses, uint32_t count) KVI_NODISCARD;
 
 /** Sets the members of the ring document, which may include this node. Other known nodes stay known
@@ -141,6 +159,12 @@ int kvi_gossip_set_seeds(kvi_gossip *g, const char *const *addresses, uint32_t c
  *  addresses may have been added, and nothing else changes. */
 int kvi_gossip_set_members(kvi_gossip *g, const kvi_gossip_peer *peers, uint32_t count,
                            const kvi_gossip_port *port) KVI_NODISCARD;
+
+/** Sets the neighbours, which replace the previous ones. Each is a member and occurs once. The
+ *  neighbours of all nodes together must connect all members. count 0: no node is distant. KV_OK;
+ *  KV_ENOMEM, and nothing changes. */
+int kvi_gossip_set_neighbours(kvi_gossip *g, const kvi_gossip_neighbour *neighbours, uint32_t count)
+    KVI_NODISCARD;
 
 /** Does the work that is due. An early call does nothing. */
 void kvi_gossip_tick(kvi_gossip *g, uint64_t now_ns, const kvi_gossip_port *port);
@@ -171,8 +195,8 @@ void kvi_gossip_set_past_session(kvi_gossip *g, uint64_t node, uint64_t session_
 bool kvi_gossip_last_session(const kvi_gossip *g, uint64_t node, uint64_t *session_id,
                              uint32_t *incarnation);
 
-/** Pings all known nodes, within the limit per period, because this node has started at an address
- *  that they may not know yet. */
+/** Pings all known nodes that are not distant, within the limit per period, because this node has
+ *  started at an address that they may not know yet. */
 void kvi_gossip_ping_all(kvi_gossip *g, uint64_t now_ns, const kvi_gossip_port *port);
 
 /** Pings an address from which messages arrive in the name of a member that is known at another
@@ -227,7 +251,8 @@ enum kvi_gossip_state kvi_gossip_state(const kvi_gossip *g, uint64_t node);
 uint64_t kvi_gossip_session_id(const kvi_gossip *g, uint64_t node);
 
 /** Returns an upper estimate of the round-trip time of a ping: the smoothed time plus four times
- *  its deviation. 0: not measured. */
+ *  its deviation. For a distant member that was not measured, returns the mean of the neighbours.
+ *  0: not measured. */
 uint64_t kvi_gossip_round_trip_us(const kvi_gossip *g, uint64_t node);
 
 /** Returns NULL if the address is unknown. Valid until the next call that is not a query. */

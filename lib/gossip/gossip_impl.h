@@ -2,11 +2,12 @@
  * The internals of gossip: its state, its constants, and the functions that its files call in each
  * other. The contract is in gossip.h.
  *
- *   gossip.c   creation, the members of the ring document, queries
- *   tick.c     the period: evaluates the last probe, starts the next one
- *   receive.c  incoming messages
- *   merge.c    merges records, starts and ends suspicions
- *   send.c     outgoing messages: their limit, and the records that each carries
+ *   gossip.c      creation, the members of the ring document, queries
+ *   tick.c        the period: evaluates the last probe, starts the next one
+ *   neighbours.c  the neighbours and wards of a node in a large cluster
+ *   receive.c     incoming messages
+ *   merge.c       merges records, starts and ends suspicions
+ *   send.c        outgoing messages: their limit, and the records that each carries
  */
 #ifndef KVI_GOSSIP_GOSSIP_IMPL_H
 #define KVI_GOSSIP_GOSSIP_IMPL_H
@@ -74,6 +75,26 @@
  *  others are sent, answers carry no more records. */
 #define KVI_GOSSIP_PERIOD_OWN 12u
 
+/** Limit of the wards that are pinged. Further ones are probed like other neighbours. */
+#define KVI_GOSSIP_WARDS_MAX 8u
+
+/** How often per period a node with neighbours passes news on at once. */
+#define KVI_GOSSIP_PERIOD_PUSHES 3u
+
+/** A node with neighbours sends a short digest when it has seen no difference between records for
+ *  this number of periods. */
+#define KVI_GOSSIP_CALM_PERIODS 8u
+
+/** The seeds get as many pings from a larger cluster as from one with this number of members. */
+#define KVI_GOSSIP_SEED_MEMBERS 64u
+
+/** A neighbour, in the order of probing. */
+typedef struct kvi_gossip_near {
+    uint64_t node;
+    uint64_t pinged_ns; /* of a ward: when it was pinged in the last period; 0: it was not */
+    bool ward;
+} kvi_gossip_near;
+
 /** A ping on behalf of another node. */
 typedef struct kvi_gossip_relay {
     uint64_t for_node; /* the requesting node; 0: this entry is free */
@@ -112,7 +133,14 @@ struct kvi_gossip {
     uint32_t sent;        /* messages sent in this period */
     uint32_t beat_cursor; /* the member whose heartbeat is sent next */
     uint32_t seed_cursor;
-    bool urgent; /* a refutation must be sent */
+    bool urgent; /* a refutation or other news must be sent at once */
+    kvi_gossip_near *neighbours;
+    uint32_t neighbour_count; /* 0: no node is distant */
+    uint32_t neighbour_cursor;
+    uint32_t neighbours_away;   /* neighbours that were not alive when this period began */
+    uint64_t neighbours_rtt_us; /* the mean of their round trips, as in kvi_gossip_round_trip_us */
+    uint32_t pushes, fetches;   /* in this period */
+    uint32_t differed;          /* the last period in which a record changed or a digest differed */
     kvi_gossip_probe probe;
     kvi_gossip_relay relays[KVI_GOSSIP_RELAYS_MAX];
     char *seeds[KVI_GOSSIP_SEEDS_MAX];
@@ -120,6 +148,29 @@ struct kvi_gossip {
     uint8_t *out; /* message_max bytes */
     size_t message_max;
 };
+
+static inline bool kvi_gossip_is_distant(const kvi_gossip *g, const kvi_gossip_slot *s)
+{
+    return g->neighbour_count > 0 && !s->neighbour;
+}
+
+/** Returns the upper estimate of a round trip in microseconds; 0: not measured. */
+static inline uint64_t kvi_gossip_rtt_bound_us(const kvi_gossip_slot *s)
+{
+    return (uint64_t)s->rtt_us + UINT64_C(4) * s->rtt_dev_us;
+}
+
+/* ---- neighbours.c ---- */
+
+/** Updates neighbours_away and neighbours_rtt_us. */
+void kvi_gossip_survey_neighbours(kvi_gossip *g);
+
+/** Returns the node to probe in this period; NULL: there is none. any: the next one in the order of
+ *  all known nodes, or NULL. */
+kvi_gossip_slot *kvi_gossip_next_neighbour(kvi_gossip *g, kvi_gossip_slot *any);
+
+/** Pings the wards that are alive, except the one that is being probed. */
+void kvi_gossip_ping_wards(kvi_gossip *g, const kvi_gossip_port *port);
 
 /* ---- merge.c ---- */
 
@@ -157,6 +208,7 @@ typedef struct kvi_gossip_outgoing {
     uint32_t seq;
     uint64_t subject;
     bool answer;                      /* dropped first when the period's limit is near */
+    bool fetch;                       /* counts for KVI_GOSSIP_PERIOD_FETCHES only */
     const kvi_gossip_message *differ; /* adds the records of the parts whose sums differ between
                                          this message and this node */
 } kvi_gossip_outgoing;
@@ -172,8 +224,8 @@ void kvi_gossip_ping_now(kvi_gossip *g, kvi_gossip_slot *s, const kvi_gossip_por
 /** Returns true if the sums of the message differ from those of this node. */
 bool kvi_gossip_differs(const kvi_gossip *g, const kvi_gossip_message *m);
 
-/** Returns a random member that is alive and has an address, other than `except`; NULL: none was
- *  found. */
+/** Returns a random member that is alive and has an address, other than `except`: a neighbour,
+ *  if one is alive. NULL: none was found. */
 kvi_gossip_slot *kvi_gossip_pick(kvi_gossip *g, uint64_t except);
 
 /* ---- tick.c ---- */

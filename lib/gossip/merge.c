@@ -25,6 +25,9 @@ static uint64_t suspicion_ns(const kvi_gossip *g, const kvi_gossip_slot *s)
         confirms = KVI_GOSSIP_CONFIRMERS;
     KVI_ASSERT(confirms <= KVI_GOSSIP_CONFIRMERS);
     least *= 1 + g->health;
+    /* The verdict of the suspect's neighbours arrives first, so no distant node needs to ping it. */
+    if (kvi_gossip_is_distant(g, s))
+        least *= 2;
     return least + least * (1000 - shortened[confirms]) / 1000;
 }
 
@@ -50,12 +53,26 @@ void kvi_gossip_report_state(const kvi_gossip_slot *s, const kvi_gossip_port *po
     port->changed(port->user, s->node, (enum kvi_gossip_state)s->state);
 }
 
+/* Makes the next tick, which is due at once, send the news of a member to some neighbours. On the
+ * regular messages alone, news needs one more period for every fourfold number of members. */
+static void push(kvi_gossip *g, const kvi_gossip_slot *s)
+{
+    if (g->neighbour_count == 0 || !s->in_ring || s->state == KVI_GOSSIP_UNKNOWN || g->urgent ||
+        g->pushes == KVI_GOSSIP_PERIOD_PUSHES)
+        return;
+    g->pushes++;
+    g->urgent = true;
+}
+
 /* Changes the state of a slot, and starts the timers of the new state. */
 static void enter(kvi_gossip *g, kvi_gossip_slot *s, enum kvi_gossip_state state, uint64_t by)
 {
     /* The existence of a node can wait; a suspicion and its end cannot. */
     uint8_t urgency = s->state == KVI_GOSSIP_UNKNOWN ? 1 : 0;
 
+    if ((s->state == KVI_GOSSIP_ALIVE) != (state == KVI_GOSSIP_ALIVE))
+        push(g, s);
+    g->differed = g->period;
     kvi_gossip_table_set_state(&g->table, s, state);
     s->since_ns = g->now_ns;
     s->confirms = 0;
@@ -206,8 +223,10 @@ enum kvi_gossip_merge_result kvi_gossip_merge(kvi_gossip *g, const kvi_gossip_re
     }
     if (kvi_gossip_table_set_address(&g->table, s, r->address, &moved) != KV_OK)
         return KVI_GOSSIP_MERGE_IGNORED;
-    if (r->session_id != s->session_id)
+    if (r->session_id != s->session_id) {
+        push(g, s);
         reborn(s, r);
+    }
     s->incarnation = r->incarnation;
     enter(g, s, state, r->by);
     kvi_gossip_report_state(s, port);

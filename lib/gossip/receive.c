@@ -119,7 +119,21 @@ static void ping_for(kvi_gossip *g, const kvi_gossip_message *m, const reply_to 
     kvi_gossip_send(g, s, s->node, s->address, &ping, port);
 }
 
-static void act(kvi_gossip *g, const kvi_gossip_message *m, const reply_to *to,
+/* Asks for further records at once. One comparison per period would take a minute to give a node
+ * that has just started the records of 1,000 members. */
+static void fetch(kvi_gossip *g, kvi_gossip_slot *sender, const kvi_gossip_port *port)
+{
+    kvi_gossip_outgoing sync = {.kind = KVI_GOSSIP_SYNC, .fetch = true};
+    kvi_gossip_slot *s = kvi_gossip_pick(g, 0);
+
+    if (!s)
+        s = sender;
+    if (s)
+        kvi_gossip_send(g, s, s->node, s->address, &sync, port);
+}
+
+/* Answers a message. fresh: it had a record of a member of which this node had none. */
+static void act(kvi_gossip *g, const kvi_gossip_message *m, const reply_to *to, bool fresh,
                 const kvi_gossip_port *port)
 {
     kvi_gossip_outgoing more = {.answer = true, .differ = m};
@@ -130,6 +144,8 @@ static void act(kvi_gossip *g, const kvi_gossip_message *m, const reply_to *to,
         break;
     case KVI_GOSSIP_PONG:
         take_pong(g, m, to->slot, port);
+        if (fresh && g->fetches == 0)
+            fetch(g, to->slot, port);
         break;
     case KVI_GOSSIP_PING_REQUEST:
         ping_for(g, m, to, port);
@@ -142,8 +158,12 @@ static void act(kvi_gossip *g, const kvi_gossip_message *m, const reply_to *to,
     case KVI_GOSSIP_SYNC_ANSWER:
         if (!kvi_gossip_differs(g, m))
             break;
+        g->differed = g->period;
         more.kind = m->kind == KVI_GOSSIP_SYNC ? KVI_GOSSIP_SYNC_ANSWER : KVI_GOSSIP_TELL;
-        reply(g, to, &more, port);
+        if (fresh && m->kind == KVI_GOSSIP_SYNC_ANSWER)
+            fetch(g, to->slot, port);
+        else
+            reply(g, to, &more, port);
         break;
     case KVI_GOSSIP_TELL:
     default:
@@ -156,15 +176,35 @@ static void act(kvi_gossip *g, const kvi_gossip_message *m, const reply_to *to,
         kvi_gossip_ping_now(g, to->slot, port);
 }
 
-static void learn_all(kvi_gossip *g, const kvi_gossip_message *m, const kvi_gossip_port *port)
+/* Returns true if this node has neighbours, and no record of this member. */
+static bool lacks(const kvi_gossip *g, uint64_t node)
+{
+    const kvi_gossip_slot *s =
+        g->neighbour_count > 0 ? kvi_gossip_table_find(&g->table, node) : NULL;
+
+    return s && s->state == KVI_GOSSIP_UNKNOWN;
+}
+
+/* Merges the records and heartbeats of a message. Returns true if this node lacked one of the
+ * records. */
+static bool learn_all(kvi_gossip *g, const kvi_gossip_message *m, const kvi_gossip_port *port)
 {
     const uint8_t *at = m->records;
     bool second_hand = m->kind == KVI_GOSSIP_SYNC_ANSWER || m->kind == KVI_GOSSIP_TELL;
+    bool fresh = false;
     kvi_gossip_record record;
 
     for (uint32_t i = 0; i < m->record_count; i++) {
+        bool lacked;
+
         kvi_gossip_next_record(m, &at, &record);
-        (void)kvi_gossip_merge(g, &record, second_hand, port);
+        lacked = lacks(g, record.node);
+        if (kvi_gossip_merge(g, &record, second_hand, port) != KVI_GOSSIP_MERGE_ACCEPTED || !lacked)
+            continue;
+        fresh = true;
+        if (m->kind == KVI_GOSSIP_SYNC_ANSWER) /* no news to others: it is sent once, and last */
+            kvi_gossip_table_queue(&g->table, kvi_gossip_table_find(&g->table, record.node),
+                                   KVI_GOSSIP_RECORD_SENDS_MAX - 1);
     }
     at = m->beats;
     for (uint32_t i = 0; i < m->beat_count; i++) {
@@ -176,6 +216,7 @@ static void learn_all(kvi_gossip *g, const kvi_gossip_message *m, const kvi_goss
         if (s)
             s->told_beat = kvi_max_u64(s->told_beat, beat);
     }
+    return fresh;
 }
 
 /* Merges the sender's record of itself. Returns its slot. */
@@ -211,6 +252,7 @@ int kvi_gossip_receive(kvi_gossip *g, uint64_t now_ns, uint64_t from, kvi_slice 
 {
     kvi_gossip_message m;
     reply_to to;
+    bool fresh;
     int r = kvi_gossip_decode(body, &m);
 
     if (r != KV_OK)
@@ -224,8 +266,9 @@ int kvi_gossip_receive(kvi_gossip *g, uint64_t now_ns, uint64_t from, kvi_slice 
     if (from == g->node_id ||
         (m.kind == KVI_GOSSIP_PING && m.subject != 0 && m.subject != g->node_id))
         return KV_OK;
+    fresh = lacks(g, from);
     (void)learn_sender(g, &m, port);
-    learn_all(g, &m, port);
+    fresh |= learn_all(g, &m, port);
     /* Look it up only now: learning moves slots. */
     to.slot = kvi_gossip_table_find(&g->table, from);
     to.node = from;
@@ -235,7 +278,7 @@ int kvi_gossip_receive(kvi_gossip *g, uint64_t now_ns, uint64_t from, kvi_slice 
         memcpy(to.named, m.sender.address.data, m.sender.address.len);
         to.named[m.sender.address.len] = '\0';
     }
-    act(g, &m, &to, port);
+    act(g, &m, &to, fresh, port);
     return KV_OK;
 }
 

@@ -21,11 +21,14 @@ static kvi_gossip_record record_of(const kvi_gossip_slot *s)
     return r;
 }
 
-/* Returns the number of parts of an outgoing digest: about eight members each. */
+/* Returns the number of parts of an outgoing digest: about eight members each. While all records
+ * are equal, the shortest digest shows that as well as a long one. */
 static uint32_t parts_told(const kvi_gossip *g)
 {
     uint32_t n = 4;
 
+    if (g->neighbour_count > 0 && g->period - g->differed > KVI_GOSSIP_CALM_PERIODS)
+        return n;
     while (n < KVI_GOSSIP_SUMS_MAX && n < g->table.count / 8)
         n *= 2;
     return n;
@@ -146,6 +149,10 @@ void kvi_gossip_send(kvi_gossip *g, kvi_gossip_slot *s, uint64_t node, const cha
                      const kvi_gossip_outgoing *letter, const kvi_gossip_port *port)
 {
     const uint32_t for_answers = KVI_GOSSIP_PERIOD_MESSAGES - KVI_GOSSIP_PERIOD_OWN;
+    uint32_t *used = letter->fetch ? &g->fetches : &g->sent;
+    uint32_t limit = letter->fetch    ? KVI_GOSSIP_PERIOD_FETCHES
+                     : letter->answer ? for_answers
+                                      : KVI_GOSSIP_PERIOD_MESSAGES;
     bool lean = letter->answer && g->sent >= for_answers / 2;
     bool sums = letter->kind == KVI_GOSSIP_SYNC || letter->kind == KVI_GOSSIP_SYNC_ANSWER;
     uint32_t ours[KVI_GOSSIP_SUMS_MAX];
@@ -153,9 +160,9 @@ void kvi_gossip_send(kvi_gossip *g, kvi_gossip_slot *s, uint64_t node, const cha
     kvi_gossip_message header = {.kind = letter->kind, .seq = letter->seq};
     kvi_gossip_writer w;
 
-    if (!address || g->sent >= (letter->answer ? for_answers : KVI_GOSSIP_PERIOD_MESSAGES))
+    if (!address || *used >= limit)
         return;
-    g->sent++;
+    ++*used;
     header.subject = letter->subject;
     header.heartbeat = ++g->beat;
     header.sender.node = g->node_id;
@@ -186,16 +193,29 @@ void kvi_gossip_ping_now(kvi_gossip *g, kvi_gossip_slot *s, const kvi_gossip_por
     kvi_gossip_send(g, s, s->node, s->address, &ping, port);
 }
 
+static bool may_be_picked(const kvi_gossip_slot *s, uint64_t except)
+{
+    return s && s->state == KVI_GOSSIP_ALIVE && s->node != except && s->address;
+}
+
 kvi_gossip_slot *kvi_gossip_pick(kvi_gossip *g, uint64_t except)
 {
     kvi_gossip_table *t = &g->table;
+    uint32_t count = g->neighbour_count, first;
 
     if (t->alive == 0)
         return NULL;
+    first = count > 0 ? (uint32_t)kvi_rng_below(&g->rng, count) : 0;
+    for (uint32_t i = 0; i < count; i++) {
+        kvi_gossip_slot *s = kvi_gossip_table_find(t, g->neighbours[(first + i) % count].node);
+
+        if (may_be_picked(s, except))
+            return s;
+    }
     for (uint32_t i = 0; i < KVI_GOSSIP_PICK_DRAWS; i++) {
         kvi_gossip_slot *s = &t->slots[t->by_id[kvi_rng_below(&g->rng, t->count)]];
 
-        if (s->state == KVI_GOSSIP_ALIVE && s->node != except && s->address)
+        if (may_be_picked(s, except))
             return s;
     }
     return NULL;

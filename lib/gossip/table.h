@@ -54,6 +54,7 @@ typedef struct kvi_gossip_slot {
     uint8_t back_off;
     uint8_t address_len;
     bool in_ring, queued; /* queued: the record is still to be sent */
+    bool neighbour;       /* kvi_gossip_set_neighbours has named it */
     bool behind;          /* the member does not know yet what others say of it */
     bool spared;          /* its last probe failed, but was ignored because others had heard from it
                              since */

@@ -140,6 +140,8 @@ static void begin_probe(kvi_gossip *g, const kvi_gossip_port *port)
     kvi_gossip_slot *s = next_target(g);
     kvi_gossip_outgoing ping = {.kind = KVI_GOSSIP_PING};
 
+    if (g->neighbour_count > 0)
+        s = kvi_gossip_next_neighbour(g, s);
     if (!s)
         return;
     memset(&g->probe, 0, sizeof g->probe);
@@ -165,7 +167,7 @@ static void probe_dead(kvi_gossip *g, const kvi_gossip_port *port)
         uint64_t wait = g->period_ns << s->back_off;
 
         kvi_gossip_table_to_back(t, s);
-        if (g->now_ns < s->due_ns)
+        if (g->now_ns < s->due_ns || (kvi_gossip_is_distant(g, s) && g->neighbours_away == 0))
             continue;
         if (wait < KVI_GOSSIP_DEAD_PROBE_NS)
             s->back_off++;
@@ -184,11 +186,24 @@ static void compare_with_one(kvi_gossip *g, const kvi_gossip_port *port)
         kvi_gossip_send(g, s, s->node, s->address, &sync, port);
 }
 
+/* Returns true if a seed is to be pinged in this period. All nodes have the same few seeds, which
+ * could not answer a regular ping from each node of a large cluster. */
+static bool seed_is_due(kvi_gossip *g)
+{
+    uint64_t rarer = g->table.count / KVI_GOSSIP_SEED_MEMBERS + 1;
+
+    if (g->table.alive == 0)
+        return true;
+    if (g->neighbour_count == 0)
+        return g->period % KVI_GOSSIP_SEED_PERIODS == 0;
+    return g->neighbours_away > 0 && kvi_rng_below(&g->rng, rarer * KVI_GOSSIP_SEED_PERIODS) == 0;
+}
+
 static void knock_at_seed(kvi_gossip *g, const kvi_gossip_port *port)
 {
     kvi_gossip_outgoing ping = {.kind = KVI_GOSSIP_PING};
 
-    if (g->seed_count == 0 || (g->table.alive > 0 && g->period % KVI_GOSSIP_SEED_PERIODS != 0))
+    if (g->seed_count == 0 || !seed_is_due(g))
         return;
     kvi_gossip_send(g, NULL, 0, g->seeds[g->seed_cursor++ % g->seed_count], &ping, port);
 }
@@ -220,8 +235,12 @@ void kvi_gossip_ping_all(kvi_gossip *g, uint64_t now_ns, const kvi_gossip_port *
     kvi_gossip_table *t = &g->table;
 
     kvi_gossip_set_time(g, now_ns);
-    for (uint32_t i = 0; i < t->count; i++)
-        kvi_gossip_ping_now(g, &t->slots[t->by_id[i]], port);
+    for (uint32_t i = 0; i < t->count; i++) {
+        kvi_gossip_slot *s = &t->slots[t->by_id[i]];
+
+        if (!kvi_gossip_is_distant(g, s))
+            kvi_gossip_ping_now(g, s, port);
+    }
 }
 
 static void begin_period(kvi_gossip *g, const kvi_gossip_port *port)
@@ -229,10 +248,12 @@ static void begin_period(kvi_gossip *g, const kvi_gossip_port *port)
     uint64_t length;
 
     g->period++;
-    g->sent = 0;
+    g->sent = g->pushes = g->fetches = 0;
     conclude_probe(g, port);
     kvi_gossip_expire_suspicions(g, port);
+    kvi_gossip_survey_neighbours(g);
     begin_probe(g, port);
+    kvi_gossip_ping_wards(g, port);
     probe_dead(g, port);
     compare_with_one(g, port);
     knock_at_seed(g, port);
@@ -263,8 +284,8 @@ static void give_up_relays(kvi_gossip *g, const kvi_gossip_port *port)
     }
 }
 
-/* Sends a refutation at once, without waiting for the next period. */
-static void spread_refutation(kvi_gossip *g, const kvi_gossip_port *port)
+/* Sends a refutation or other news at once, without waiting for the next period. */
+static void spread_news(kvi_gossip *g, const kvi_gossip_port *port)
 {
     kvi_gossip_outgoing tell = {.kind = KVI_GOSSIP_TELL};
 
@@ -289,7 +310,7 @@ void kvi_gossip_tick(kvi_gossip *g, uint64_t now_ns, const kvi_gossip_port *port
     if (indirect_pending(g) && g->now_ns >= g->probe.indirect_ns)
         probe_again(g, port);
     if (g->urgent)
-        spread_refutation(g, port);
+        spread_news(g, port);
     if (g->now_ns >= g->tick_ns)
         begin_period(g, port);
 }

@@ -4,10 +4,19 @@
 #include "membership/features.h"
 
 #include "membership/impl.h"
+#include "membership/neighbours.h"
 
 static uint64_t own(const kvi_membership *m)
 {
     return KVI_FEATURES | (m->ephemeral ? KVI_FEATURE_IN_MEMORY : 0);
+}
+
+/** Returns the features that every member has, by the ring document. */
+static uint64_t proved(const kvi_membership *m)
+{
+    bool large = m->ring && (kvi_ring_splits(m->ring) > 0 || kvi_neighbours_are_chosen(m->ring));
+
+    return large ? KVI_FEATURES_OF_LARGE_RINGS : 0;
 }
 
 static void announce(kvi_membership *m, uint64_t member, bool answer)
@@ -30,6 +39,25 @@ void kvi_features_announce(kvi_membership *m, kvi_peer *peer)
     announce(m, peer->node, false);
 }
 
+void kvi_features_poll(kvi_membership *m)
+{
+    uint64_t now = m->cluster->now_ns;
+    uint32_t asked = 0;
+
+    if (now < m->peers->features_poll_at || !kvi_voters_has_self(m))
+        return;
+    m->peers->features_poll_at = now + KVI_FEATURES_POLL_NS;
+    for (uint32_t i = 0; i < m->peers->map.count && asked < KVI_FEATURES_POLL_MEMBERS; i++) {
+        kvi_peer *peer = kvi_map_at(&m->peers->map, i)->value;
+
+        if (!peer->distant || peer->features_known || now < peer->features_at ||
+            kvi_gossip_state(m->gossip, peer->node) != KVI_GOSSIP_ALIVE)
+            continue;
+        kvi_features_announce(m, peer);
+        asked++;
+    }
+}
+
 void kvi_features_receive(kvi_membership *m, uint64_t from, const kvi_wire_features *features)
 {
     kvi_peer *peer = kvi_peers_find(m->peers, from);
@@ -50,7 +78,10 @@ bool kvi_features_has(const kvi_membership *m, uint64_t member, uint64_t feature
     if (member == m->identity.node_id)
         return (own(m) & features) == features;
     peer = kvi_peers_find(m->peers, member);
-    return peer && (peer->features & features) == features;
+    if (!peer)
+        return false;
+    return ((peer->features_known || !peer->member ? peer->features : proved(m)) & features) ==
+           features;
 }
 
 bool kvi_features_known(const kvi_membership *m, uint64_t member)
@@ -64,5 +95,5 @@ bool kvi_features_unanswered(const kvi_membership *m, uint64_t member)
 {
     const kvi_peer *peer = kvi_peers_find(m->peers, member);
 
-    return peer && !peer->features_known && peer->features_pause > 0;
+    return peer && !peer->features_known && peer->features_pause > 0 && proved(m) == 0;
 }

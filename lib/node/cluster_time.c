@@ -41,6 +41,23 @@ static bool counts(const kvi_node *n, const kvi_peer *peer)
     return member && member->weight > 0;
 }
 
+/* Returns true if this node asks the peer regularly, given that its clock counts. */
+static bool is_near(const kvi_node *n, const kvi_peer *peer)
+{
+    bool near = !peer->distant;
+
+    for (unsigned i = 0; i < KVI_CLIENT_SOURCES; i++)
+        near |= n->membership.client.hosts[i].node == peer->node;
+    return near;
+}
+
+/* Returns true if the peer's last answer is ignored, because no later one will correct it. */
+static bool is_stale(const kvi_node *n, const kvi_peer *peer)
+{
+    return !is_near(n, peer) && (!peer->clock.known || n->cluster.now_ns - peer->clock.at_ns >
+                                                           2 * KVI_CLUSTER_TIME_REQUEST_NS);
+}
+
 /* Sets the cluster time by the last verdict. */
 static void set_time(kvi_node *n)
 {
@@ -88,7 +105,7 @@ static void learn_known(kvi_node *n)
         const kvi_peer *peer = kvi_map_at(&n->peers.map, i)->value;
         int64_t apart_ms = peer->clock.sure_ms - w->known_ms;
 
-        if (!peer->clock.sure || !counts(n, peer) ||
+        if (!peer->clock.sure || is_stale(n, peer) || !counts(n, peer) ||
             vote_of(n, peer).error_ms > KVI_CLOCK_SELECT_TOLERANCE_MS)
             continue;
         if (w->known && (apart_ms > KVI_CLOCK_SELECT_TOLERANCE_MS ||
@@ -111,10 +128,10 @@ static void judge(kvi_node *n)
     KVI_MAP_EACH(i, &n->peers.map) {
         const kvi_peer *peer = kvi_map_at(&n->peers.map, i)->value;
 
-        if (!counts(n, peer))
+        if ((others > 0 && is_stale(n, peer)) || !counts(n, peer))
             continue;
         others++;
-        if (count == KVI_CLOCK_SELECT_VOTES_MAX || !peer->clock.known)
+        if (count == KVI_CLOCK_SELECT_VOTES_MAX || !peer->clock.known || is_stale(n, peer))
             continue;
         all[count] = vote_of(n, peer);
         count += all[count].error_ms <= KVI_CLOCK_SELECT_TOLERANCE_MS;
@@ -152,7 +169,8 @@ static void ask(kvi_node *n, kvi_peer *peer)
 
 static bool is_asked(kvi_node *n, const kvi_peer *peer)
 {
-    return counts(n, peer) && kvi_features_has(&n->membership, peer->node, KVI_FEATURE_CLOCK);
+    return peer->features_known && (is_near(n, peer) || !n->clocks.wall.known) && counts(n, peer) &&
+           kvi_features_has(&n->membership, peer->node, KVI_FEATURE_CLOCK);
 }
 
 void kvi_cluster_time_sign_of_life(kvi_node *n, const kvi_peer *peer)
@@ -310,7 +328,8 @@ void kvi_cluster_time_tick(kvi_node *n)
     KVI_MAP_EACH(i, &n->peers.map) {
         kvi_peer *peer = kvi_map_at(&n->peers.map, i)->value;
 
-        if (peer->clock.ask_ns <= now_ns && is_asked(n, peer) && kvi_node_reachable(n, peer->node))
+        if (peer->clock.ask_ns <= now_ns && is_near(n, peer) && is_asked(n, peer) &&
+            kvi_node_reachable(n, peer->node))
             ask(n, peer);
     }
     judge(n);

@@ -13,7 +13,9 @@
  *    time wait, and so do responses that depend on whether a value has expired. They wait for at
  *    most KVI_CLUSTER_TIME_WAIT_NS.
  * 4. Members without data are not asked, because they are programs on any machine. Neither are
- *    nodes whose version does not know CLOCK.
+ *    nodes whose version does not know CLOCK. A distant member (membership/neighbours.h) is asked
+ *    only when this node meets it and does not know the time yet, or if it is a source of this
+ *    client.
  * 5. A store without other nodes uses its own clock.
  * 6. A change between right, wrong and disputed is logged once it has lasted for
  *    KVI_CLUSTER_TIME_LOG_NS.

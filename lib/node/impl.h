@@ -65,9 +65,10 @@ struct kvi_node {
     char refused_from[KVI_MAILBOX_ADDRESS_MAX + 1]; /* sender of the last refused message */
     kvi_number_write hlc_write, incarnation_write;
     uint32_t incarnation_wanted;
-    uint64_t raise_at; /* when a new tombstone generation may raise the incarnation again */
-    bool wanted;       /* some peer is marked as wanted: see kvi_node_ping_needed() */
-    kvi_buf whole;     /* an envelope reassembled from fragments */
+    uint64_t raise_at;       /* when a new tombstone generation may raise the incarnation again */
+    bool wanted;             /* some peer is marked as wanted: see kvi_node_ping_needed() */
+    bool neighbours_current; /* they were chosen by the ring document in force */
+    kvi_buf whole;           /* an envelope reassembled from fragments */
     void (*after_step)(void *user);
     void *user;
     bool stepping, closing;

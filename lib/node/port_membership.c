@@ -8,6 +8,7 @@ static void adopted(void *user)
 {
     kvi_node *n = user;
 
+    n->neighbours_current = false;
     kvi_coordinator_ring_changed(n->coordinator);
     kvi_replication_tick(n->replication);
 }

@@ -8,6 +8,8 @@
  */
 #include "base/check.h"
 #include "base/error.h"
+#include "membership/features.h"
+#include "membership/neighbours.h"
 #include "node/impl.h"
 #include "os/cancel.h"
 
@@ -144,16 +146,26 @@ static uint64_t gossip_deadline(const kvi_node *n)
     return takes_part ? kvi_gossip_deadline(n->gossip) : UINT64_MAX;
 }
 
+/** Chooses the neighbours when a new ring document is in force, and the peers of all its members
+ *  exist. Without memory, the next iteration tries again. */
+static void choose_neighbours(kvi_node *n)
+{
+    if (!n->neighbours_current && n->cluster.ring && n->membership.adopt_retry_at == UINT64_MAX)
+        n->neighbours_current = kvi_neighbours_update(&n->membership) == KV_OK;
+}
+
 static bool tick(kvi_node *n)
 {
     uint64_t t = n->cluster.now_ns;
     bool any = false;
 
+    choose_neighbours(n);
     suspect_refused(n);
     kvi_node_report_oversized(n);
     kvi_node_ping_needed(n);
     if (gossip_deadline(n) <= t) {
         kvi_gossip_tick(n->gossip, t, &n->gossip_port);
+        kvi_features_poll(&n->membership);
         any = true;
     }
     if (kvi_client_deadline(&n->membership) <= t) {

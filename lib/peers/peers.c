@@ -165,10 +165,11 @@ static int begin(const kvi_peers *p, const kvi_wire_header *header, kvi_buf *out
     return !err && p->is_client ? kvi_wire_add(out, &session) : err;
 }
 
-/** Empties the outbox, and frees its memory if it has grown. */
+/** Empties the outbox, and frees its memory if it has grown or the peer is one of the many distant
+ *  ones. */
 static void outbox_empty(kvi_peer *peer)
 {
-    if (peer->outbox.cap > KVI_PEERS_OUTBOX_KEPT_BYTES)
+    if (peer->outbox.cap > KVI_PEERS_OUTBOX_KEPT_BYTES || peer->distant)
         kvi_buf_deinit(&peer->outbox);
     kvi_buf_clear(&peer->outbox);
 }

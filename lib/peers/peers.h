@@ -70,7 +70,8 @@ typedef struct kvi_peers_oversized {
 
 typedef struct kvi_peer {
     uint64_t node;
-    bool member;                             /* of the ring */
+    bool member;  /* of the ring */
+    bool distant; /* a member, but no neighbour (membership/neighbours.h) */
     char address[KVI_PEERS_ADDRESS_MAX + 1]; /* "": unknown */
     uint64_t session_id;                     /* the session id; 0: unknown */
     kvi_list dirty;                          /* in kvi_peers.dirty while the outbox is not empty */
@@ -140,8 +141,9 @@ typedef struct kvi_peers {
     uint64_t next_fragmenter_id;
     size_t reassembly_bytes_max;              /* limit for the fragments of one peer */
     kvi_wire_reassembly_pool reassembly_pool; /* limit for those of all peers */
-    uint64_t expire_at; /* the next search for envelopes that make no progress */
-    uint64_t now_ns;    /* of the last flush */
+    uint64_t expire_at;        /* the next search for envelopes that make no progress */
+    uint64_t now_ns;           /* of the last flush */
+    uint64_t features_poll_at; /* the next call for distant members (membership/features.h) */
     /* Returns the longest usual round trip as measured by gossip; 0: unknown. May be NULL. */
     uint64_t (*round_trip_ns)(void *user, uint64_t node);
     void *user;

@@ -191,6 +191,12 @@ enum kvi_wire_kind {
 #define KVI_FEATURE_STRONG    (UINT64_C(1) << 8) /* reads ring format 4; understands REGISTER */
 #define KVI_FEATURE_SPLIT     (UINT64_C(1) << 9) /* reads ring format 5 */
 
+/* Those of the first version with rings of more than 64 members. A later feature is never added. */
+#define KVI_FEATURES_OF_LARGE_RINGS                                                           \
+    (KVI_FEATURE_RETURNS | KVI_FEATURE_CLOCK | KVI_FEATURE_WITNESSES | KVI_FEATURE_SESSIONS | \
+     KVI_FEATURE_UNREACHED | KVI_FEATURE_MISSED | KVI_FEATURE_COMPARE | KVI_FEATURE_STRONG |  \
+     KVI_FEATURE_SPLIT)
+
 #define KVI_FEATURES                                                                          \
     (KVI_FEATURE_RETURNS | KVI_FEATURE_CLOCK | KVI_FEATURE_WITNESSES | KVI_FEATURE_SESSIONS | \
      KVI_FEATURE_UNREACHED | KVI_FEATURE_MISSED | KVI_FEATURE_COMPARE | KVI_FEATURE_STRONG |  \

@@ -1,0 +1,268 @@
+/*
+ * A cluster with more members than a node has neighbours, of whole nodes.
+ *
+ * 1. An idle node sends at most 2,000 bytes a second, to at most 64 peers.
+ * 2. All nodes suspect a crashed node within 6 s, and learn of its return as quickly.
+ * 3. Each node serves all keys, creates strong keyspaces and admits clients, although it has never
+ *    heard from most members. A node that has just restarted does so, too.
+ * 4. A few nodes that are cut off find all others dead, and the network partition heals.
+ *
+ * NODES: the size of the cluster. SEED: the seed. The test prints what an idle node costs.
+ */
+#include <criterion/criterion.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/error.h"
+#include "membership/neighbours.h"
+#include "sim/sim_cluster.h"
+#include "support/check.h"
+#include "support/rng.h"
+
+#define NODES_DEFAULT 100u
+#define S             UINT64_C(1000000000)
+#define BYTES_MAX     2000u /* that an idle node sends in a second */
+#define PEERS_MAX     64u
+#define NOTICE_NS     (6 * S)
+#define FORM_S        600u /* longest time until all nodes are members */
+#define IDLE_S        60u /* of the measurement: a connection that is unused for this time closes */
+#define POLL_MEMBERS  8u  /* whose features a voter asks for in a second */
+#define CRASHES       3u
+#define KEYS          100u
+#define APART         3u /* nodes that a network partition separates */
+
+typedef struct cluster {
+    kv_sim *sim;
+    uint64_t seed;
+    unsigned count; /* of nodes; the machine with this number runs the client */
+    kv *db[KV_SIM_MACHINES_MAX];
+    uint64_t bytes[KV_SIM_MACHINES_MAX];
+    bool talked[KV_SIM_MACHINES_MAX][KV_SIM_MACHINES_MAX]; /* in either direction */
+    kvt_rng rng;
+} cluster;
+
+static void open_node(cluster *c, unsigned i)
+{
+    static const char *const seeds[] = {"m0", "m1", "m2"};
+    kv_options o = KV_OPTIONS_INIT;
+
+    o.listen = "here";
+    o.seeds = seeds;
+    o.seed_count = i == 0 ? 1 : 3;
+    o.memory = (size_t)16 << 20;
+    o.start = i == 0 ? KV_CREATE : KV_JOIN;
+    o.flags = i == c->count ? KV_CLIENT : 0;
+    o.compression = KV_COMPRESS_NONE;
+    OK(kv_sim_open(c->sim, i, &o, &c->db[i]));
+}
+
+static kv_statistics stats_of(const cluster *c, unsigned i)
+{
+    kv_statistics s = KV_STATISTICS_INIT;
+
+    OK(kv_stats(c->db[i], &s));
+    return s;
+}
+
+/* Returns the first running node from `first` on that does not see this number of members alive;
+ * `end`: there is none. */
+static unsigned dissenter(const cluster *c, unsigned first, unsigned end, unsigned alive)
+{
+    while (first < end && (!c->db[first] || stats_of(c, first).members_alive == alive))
+        first++;
+    return first;
+}
+
+/* Runs until the nodes from `first` to before `end` see this number of members alive. Returns the
+ * time that it took. */
+static uint64_t await_alive(cluster *c, unsigned first, unsigned end, unsigned alive,
+                            uint64_t limit_ns, const char *what)
+{
+    uint64_t began = kv_sim_now(c->sim);
+    unsigned i;
+
+    while ((i = dissenter(c, first, end, alive)) < end) {
+        cr_assert(kv_sim_now(c->sim) - began < limit_ns,
+                  "SEED=%llu: %s: after %u s node %u sees %u members alive, not %u",
+                  (unsigned long long)c->seed, what, (unsigned)(limit_ns / S), i,
+                  (unsigned)stats_of(c, i).members_alive, alive);
+        kv_sim_run(c->sim, S / 10);
+    }
+    return kv_sim_now(c->sim) - began;
+}
+
+static kv *any(cluster *c)
+{
+    return c->db[kvt_rng_below(&c->rng, c->count)];
+}
+
+static void put_all(cluster *c, kv *db, const char *prefix)
+{
+    for (unsigned i = 0; i < KEYS; i++) {
+        char key[32];
+        size_t len = (size_t)snprintf(key, sizeof key, "%s%u", prefix, i);
+
+        OK(kv_put(db ? db : any(c), key, len, key, len, NULL, NULL));
+    }
+}
+
+static void get_all(kv *db, const char *prefix)
+{
+    kv_result r = KV_RESULT_INIT;
+
+    for (unsigned i = 0; i < KEYS; i++) {
+        char key[32];
+        size_t len = (size_t)snprintf(key, sizeof key, "%s%u", prefix, i);
+
+        OK(kv_get(db, key, len, NULL, &r));
+        cr_assert(r.values->len == len && memcmp(r.values->data, key, len) == 0, "%s", key);
+    }
+    kv_result_free(&r);
+}
+
+static cluster *form(void)
+{
+    cluster *c = calloc(1, sizeof *c);
+    kv_sim_options o = KV_SIM_OPTIONS_INIT;
+
+    cr_assert(c != NULL);
+    c->count = (unsigned)kvt_env_u64("NODES", NODES_DEFAULT);
+    c->seed = kvt_env_u64("SEED", 1);
+    kvt_rng_init(&c->rng, c->seed);
+    o.seed = c->seed;
+    o.machines = c->count + 1;
+    OK(kv_sim_new(&o, &c->sim));
+    for (unsigned i = 0; i < c->count; i++)
+        open_node(c, i);
+    (void)await_alive(c, 0, c->count, c->count, FORM_S * S, "forming");
+    put_all(c, NULL, "first");
+    return c;
+}
+
+static void end(cluster *c)
+{
+    for (unsigned i = 0; i <= c->count; i++)
+        if (c->db[i])
+            OK(kv_close(c->db[i]));
+    kv_sim_free(c->sim);
+    free(c);
+}
+
+/* --- an idle node ----------------------------------------------------------------------------- */
+
+static void tap(void *user, unsigned from, unsigned to, kvi_slice message)
+{
+    cluster *c = user;
+
+    c->bytes[from] += message.len;
+    c->talked[from][to] = c->talked[to][from] = true;
+}
+
+static void measure_idle(cluster *c)
+{
+    uint64_t bytes = 0, bytes_most = 0, heap = 0;
+    unsigned peers = 0, peers_most = 0;
+
+    kv_sim_run(c->sim, (20 + c->count / POLL_MEMBERS) * S);
+    kvi_sim_net_tap(&c->sim->net, tap, c);
+    kv_sim_run(c->sim, IDLE_S * S);
+    kvi_sim_net_tap(&c->sim->net, NULL, NULL);
+    for (unsigned i = 0; i < c->count; i++) {
+        unsigned own = 0;
+
+        for (unsigned other = 0; other < c->count; other++)
+            own += c->talked[i][other];
+        peers += own;
+        peers_most = own > peers_most ? own : peers_most;
+        bytes += c->bytes[i] / IDLE_S;
+        bytes_most = kvi_max_u64(bytes_most, c->bytes[i] / IDLE_S);
+        heap += c->sim->machines[i].env.alloc.bytes;
+    }
+    fprintf(stderr,
+            "large: SEED=%llu: an idle node of %u sends %u bytes/s (at most %u) to %u peers "
+            "(at most %u), and has a heap of %u KiB\n",
+            (unsigned long long)c->seed, c->count, (unsigned)(bytes / c->count),
+            (unsigned)bytes_most, peers / c->count, peers_most, (unsigned)(heap / c->count >> 10));
+    cr_assert(peers_most <= PEERS_MAX, "an idle node has %u peers", peers_most);
+    cr_assert(bytes_most <= BYTES_MAX, "an idle node sends %u bytes/s", (unsigned)bytes_most);
+}
+
+/* --- failures --------------------------------------------------------------------------------- */
+
+/* The simulated network reports no broken connection, so only probes can find the crash. */
+static void crash_and_return(cluster *c)
+{
+    uint64_t slowest = 0;
+
+    for (unsigned n = 0; n < CRASHES; n++) {
+        unsigned i = 1 + (unsigned)kvt_rng_below(&c->rng, c->count - 1);
+
+        OK(kv_sim_crash(c->sim, i, KV_SIM_POWER_LOSS));
+        c->db[i] = NULL;
+        slowest =
+            kvi_max_u64(slowest, await_alive(c, 0, c->count, c->count - 1, NOTICE_NS, "a crash"));
+        open_node(c, i);
+        get_all(c->db[i], "first");
+        (void)await_alive(c, 0, c->count, c->count, NOTICE_NS, "a return");
+    }
+    fprintf(stderr, "large: all nodes know of a crash after at most %u ms\n",
+            (unsigned)(slowest / 1000000));
+}
+
+static void cut_off_and_heal(cluster *c)
+{
+    unsigned rest = c->count - APART;
+
+    for (unsigned in = rest; in < c->count; in++)
+        for (unsigned out = 0; out < rest; out++) {
+            kv_sim_cut(c->sim, in, out, 1);
+            kv_sim_cut(c->sim, out, in, 1);
+        }
+    (void)await_alive(c, 0, rest, rest, 5 * NOTICE_NS, "the many");
+    kv_sim_run(c->sim, 30 * S);
+    kv_sim_heal(c->sim);
+    (void)await_alive(c, 0, c->count, c->count, 60 * S, "healing");
+}
+
+/* --- requests that need distant members ------------------------------------------------------- */
+
+static void use_strong_space(cluster *c)
+{
+    kv_policy policy = KV_POLICY_INIT;
+    kv *writer, *reader;
+
+    policy.mode = KV_STRONG;
+    OK(kv_space(any(c), "strong", &policy, &writer));
+    put_all(c, writer, "strong");
+    OK(kv_space(any(c), "strong", &policy, &reader));
+    get_all(reader, "strong");
+    OK(kv_close(writer));
+    OK(kv_close(reader));
+}
+
+static void use_client(cluster *c)
+{
+    size_t members = 0;
+
+    open_node(c, c->count);
+    kv_sim_run(c->sim, 2 * S);
+    put_all(c, c->db[c->count], "client");
+    get_all(any(c), "client");
+    OK(kv_members(c->db[c->count], NULL, &members));
+    cr_assert_eq(members, c->count, "the client has become a member");
+}
+
+Test(large, idle_failing_and_serving)
+{
+    cluster *c = form();
+
+    measure_idle(c);
+    if (c->count > KVI_NEIGHBOURS_ALL_MAX) { /* smaller ones are only measured */
+        crash_and_return(c);
+        use_strong_space(c);
+        use_client(c);
+        cut_off_and_heal(c);
+    }
+    end(c);
+}
