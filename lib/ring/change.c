@@ -141,15 +141,13 @@ int kvi_ring_split(const kvi_ring *ring, kvi_ring **out)
 {
     kvi_ring_tables tables = kvi_ring_tables_of(ring);
     kvi_ring_head head = kvi_ring_next_head(ring);
-    kvi_ring *made;
-    int err = check_idle(ring);
+    kvi_ring *made, *target = NULL;
+    int err;
 
-    if (!err && (head.bits >= KVI_RING_BITS_MAX || head.splits >= KVI_RING_SPLITS_MAX))
-        err = kvi_error_set(KV_ETOOBIG,
-                            "the ring has %" PRIu32 " partitions, which cannot be split any more",
-                            ring->partitions);
-    if (err)
-        return err;
+    if (!kvi_ring_can_split(ring))
+        return kvi_error_set(KV_ETOOBIG,
+                             "the ring has %" PRIu32 " partitions, which cannot be split any more",
+                             ring->partitions);
     head.bits++;
     head.splits++;
     err = kvi_ring_make(ring->mem, &head, &tables, &made);
@@ -157,7 +155,12 @@ int kvi_ring_split(const kvi_ring *ring, kvi_ring **out)
         return err;
     memcpy(made->owners, ring->owners, ring->partitions * sizeof *made->owners);
     memcpy(made->owners + ring->partitions, ring->owners, ring->partitions * sizeof *made->owners);
-    return finish(made, KV_OK, out);
+    err = finish(made, KV_OK, &made);
+    if (err)
+        return err;
+    if (ring->target)
+        err = kvi_ring_split(ring->target, &target);
+    return kvi_ring_continue_plan(ring, err, made, target, out);
 }
 
 /* --- members --------------------------------------------------------------------------------- */

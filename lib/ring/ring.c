@@ -202,6 +202,11 @@ bool kvi_ring_is_full(const kvi_ring *ring)
     return ring->member_count >= kvi_ring_capacity(ring->head.bits);
 }
 
+bool kvi_ring_can_split(const kvi_ring *ring)
+{
+    return ring->head.bits < KVI_RING_BITS_MAX && ring->head.splits < KVI_RING_SPLITS_MAX;
+}
+
 uint32_t kvi_ring_next_space_id(const kvi_ring *ring)
 {
     return ring->head.next_space_id;

@@ -117,9 +117,12 @@ void kvi_ring_free(kvi_ring *ring);
 int kvi_ring_join(const kvi_ring *ring, const kvi_ring_member *member, kvi_ring **out)
     KVI_NODISCARD;
 
-/** Doubles the number of partitions: p becomes 2p and 2p + 1. No key moves to another node. KV_EBUSY:
- *  a plan is in progress. KV_ETOOBIG: there are 2^KVI_RING_BITS_MAX partitions already. */
+/** Doubles the number of partitions, also in the target of a plan: p becomes 2p and 2p + 1. No key
+ *  moves to another node. KV_ETOOBIG: see kvi_ring_can_split(). */
 int kvi_ring_split(const kvi_ring *ring, kvi_ring **out) KVI_NODISCARD;
+
+/** Returns false if the ring has reached KVI_RING_BITS_MAX or KVI_RING_SPLITS_MAX. */
+bool kvi_ring_can_split(const kvi_ring *ring);
 
 /** Returns true if the ring has too few partitions for another member. */
 bool kvi_ring_is_full(const kvi_ring *ring);
@@ -195,7 +198,8 @@ int kvi_ring_replace_missed(const kvi_ring *ring, uint64_t node_id, uint64_t new
 /*
  * Once there is data, partitions do not change their owners in one step. A plan is a document that
  * contains the future document, its target. Until it is complete, nothing else moves partitions
- * (KV_EBUSY). Keyspaces may be added, to both documents, and members without weight.
+ * (KV_EBUSY). Keyspaces and members without weight may be added, and the partitions may be split,
+ * in both documents.
  *
  *   document                        writes go to        reads ask
  *   before                          the old owners      the old owners

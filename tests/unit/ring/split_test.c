@@ -100,16 +100,36 @@ SPLIT_TEST(a_ring_grows_and_stays_balanced)
 
 SPLIT_TEST(a_ring_that_cannot_be_split)
 {
-    kvi_ring *ring = ring_of(&mem, KVI_RING_BITS_MAX, 3, 2, 1), *target = NULL, *made = NULL;
+    kvi_ring *ring = ring_of(&mem, KVI_RING_BITS_MAX, 3, 2, 1), *made = NULL;
 
     cr_assert_eq(kvi_ring_split(ring, &made), KV_ETOOBIG);
     kvi_ring_free(ring);
-    ring = ring_of(&mem, 6, 3, 2, 1);
-    OK(kvi_ring_reweight(ring, id_of(0), 2 * WEIGHT, &target));
-    OK(kvi_ring_begin(ring, target, NULL, 0, &made));
-    kvi_ring_free(target);
+    ring = ring_of_one(&mem, 1, 3);
+    for (unsigned i = 0; i < KVI_RING_SPLITS_MAX; i++)
+        split(&ring);
+    cr_assert_eq(kvi_ring_split(ring, &made), KV_ETOOBIG);
+    kvi_ring_free(ring);
+}
+
+SPLIT_TEST(a_plan_continues_with_the_same_nodes)
+{
+    kvi_ring *ring = ring_of(&mem, 7, 3, 6, 2), *made = NULL;
+    const kvi_ring_step step = {.what = KVI_RING_STEP_REMOVE, .node_id = id_of(1)};
+
+    OK(kvi_ring_serve(ring, &made));
     replace(&ring, made);
-    cr_assert_eq(kvi_ring_split(ring, &made), KV_EBUSY);
+    OK(kvi_ring_plan(ring, 5, &step, 1, &made));
+    for (unsigned turned = 0; turned < 2; turned++) {
+        replace(&ring, made);
+        OK(kvi_ring_split(ring, &made));
+        cr_assert(kvi_ring_is_turned(made) == turned && kvi_ring_plan_id(made) == 5);
+        expect_same_nodes(ring, made);
+        expect_same_nodes(kvi_ring_target(ring), kvi_ring_target(made));
+        replace(&ring, made);
+        OK(turned ? kvi_ring_commit(ring, &made) : kvi_ring_turn(ring, &made));
+    }
+    replace(&ring, made);
+    cr_assert(kvi_ring_bits(ring) == 9 && !kvi_ring_member_of(ring, id_of(1)));
     kvi_ring_free(ring);
 }
 
