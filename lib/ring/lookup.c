@@ -4,6 +4,10 @@
  * For each place on the ring the index has the first `near` owners met clockwise from it and, if
  * there are several zones, the first `zoned` owners of different zones. Both are computed backwards:
  * the list of a place is its owner, followed by the others in the list of the next place.
+ *
+ * A ring with more than INDEXED_MAX owners has no list of the first kind, which would take 32 bytes
+ * for each partition. Nearly each of its places has another owner than those before it, so a walk
+ * over the owners is as short.
  */
 #include <string.h>
 
@@ -11,6 +15,8 @@
 #include "base/error.h"
 #include "base/hash.h"
 #include "ring/ring_impl.h"
+
+#define INDEXED_MAX 64u
 
 /* --- keys ------------------------------------------------------------------------------------ */
 
@@ -157,11 +163,13 @@ int kvi_ring_index(kvi_ring *ring)
     int err;
 
     KVI_ASSERT(ring->weighted > 0 && ring->near_list == NULL);
-    ring->near = (unsigned)kvi_min_size(ring->weighted, KVI_RING_LIST_MAX);
-    err = new_lists(ring, ring->near, &ring->near_list);
-    if (err)
-        return err;
-    fill_lists(ring, false, ring->near_list, ring->near);
+    if (ring->weighted <= INDEXED_MAX) {
+        ring->near = (unsigned)kvi_min_size(ring->weighted, KVI_RING_LIST_MAX);
+        err = new_lists(ring, ring->near, &ring->near_list);
+        if (err)
+            return err;
+        fill_lists(ring, false, ring->near_list, ring->near);
+    }
     if (ring->zone_count < 2)
         return KV_OK;
     ring->zoned = (unsigned)kvi_min_size(ring->zone_count, KVI_RING_N_MAX);
@@ -208,7 +216,12 @@ unsigned kvi_ring_walk(const kvi_ring *ring, uint32_t partition, unsigned n, uin
     place = kvi_ring_place(ring, partition);
     if (ring->zoned > 0)
         add(&f, ring->zoned_list + place * ring->zoned, ring->zoned, n < max ? n : max);
-    add(&f, ring->near_list + place * ring->near, ring->near, max);
+    if (ring->near > 0) {
+        add(&f, ring->near_list + place * ring->near, ring->near, max);
+    } else { /* there are more owners than max, so the walk ends */
+        add(&f, ring->owners + place, ring->partitions - (unsigned)place, max);
+        add(&f, ring->owners, (unsigned)place, max);
+    }
     for (unsigned i = 0; i < f.count; i++)
         out_nodes[i] = ring->members[f.member[i]].node_id;
     return f.count;

@@ -39,7 +39,7 @@ struct kvi_ring {
     uint16_t *owners;  /* for each place: an index into members */
 
     /* The index: for each place the first `near` owners met clockwise, and the first `zoned`
-     * owners of different zones. zoned is 0 if there is only one zone. */
+     * owners of different zones. zoned is 0 if there is only one zone, near in a large ring (lookup.c). */
     unsigned near, zoned;
     uint16_t *near_list, *zoned_list;
 
