@@ -89,3 +89,14 @@ void kvi_trees_invalidate(kvi_trees *t, uint32_t space_id, uint64_t token)
     if (kvi_trees_building(t, space, slot))
         t->run.stale = true;
 }
+
+void kvi_trees_invalidate_between(kvi_trees *t, uint32_t space_id, uint64_t first, uint64_t last)
+{
+    uint64_t rest = UINT64_MAX >> t->bits; /* the bits of a token within its partition */
+
+    for (uint64_t token = first; token <= last; token = (token | rest) + 1) {
+        kvi_trees_invalidate(t, space_id, token);
+        if ((token | rest) == UINT64_MAX)
+            break;
+    }
+}

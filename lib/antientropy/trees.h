@@ -115,6 +115,8 @@ void kvi_trees_changed(kvi_trees *t, uint32_t space, uint64_t token, kvi_slice p
                        kvi_slice found, kvi_slice bytes, uint64_t seq);
 /** A write has ended with an unknown outcome: the tree becomes unknown. */
 void kvi_trees_invalidate(kvi_trees *t, uint32_t space, uint64_t token);
+/** Does the same for each partition with a token from first to last. */
+void kvi_trees_invalidate_between(kvi_trees *t, uint32_t space, uint64_t first, uint64_t last);
 
 /** Whether the trees know the sum of a range (tree.h). */
 enum kvi_trees_say {

@@ -180,6 +180,7 @@ static void split_trees(kvi_trees *t, const kvi_trees_space *old, unsigned split
         slot->known = reserved == depth &&
                       kvi_tree_part(&from->tree, t->mem, splits, index, &slot->tree) == KV_OK;
         slot->since = from->since;
+        slot->doubted = from->doubted;
         if (!slot->known)
             kvi_trees_release(t, kvi_tree_bytes(reserved));
     }
@@ -221,10 +222,12 @@ void kvi_trees_follow_ring(kvi_trees *t)
     const kvi_ring_space *from;
     kvi_trees_space *spaces;
     uint32_t count;
-    unsigned splits = ring && t->epoch != 0 ? kvi_ring_bits(ring) - t->bits : 0;
+    unsigned splits;
 
     if (t->closing || !ring || kvi_ring_stage(ring) != KVI_RING_SERVING || kvi_trees_match_ring(t))
         return;
+    /* Only a client, which has no trees, may follow a cluster with fewer partitions. */
+    splits = kvi_ring_bits(ring) > t->bits ? kvi_ring_bits(ring) - t->bits : 0;
     from = kvi_ring_spaces(ring, &count);
     spaces = kvi_mem_zalloc(t->mem, count, sizeof *spaces);
     if (!spaces) { /* no tree counts as known until the next attempt */

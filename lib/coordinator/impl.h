@@ -172,7 +172,6 @@ enum { KVI_PLAN_READS = 1u << 0, KVI_PLAN_OTHER = 1u << 1 };
 typedef struct kvi_preflist {
     uint64_t epoch; /* epoch of the ring */
     uint64_t token;
-    uint32_t partition;
     uint8_t r, w;  /* as numbers of replicas */
     uint8_t n;     /* the first n nodes are the primaries */
     uint8_t count; /* number of nodes: primaries and fallback replicas */

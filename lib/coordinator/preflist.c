@@ -67,9 +67,9 @@ int kvi_preflist_init(const kvi_cluster *cluster, uint32_t space, uint8_t r, uin
 void kvi_preflist_fill(const kvi_cluster *cluster, uint64_t token, kvi_preflist *plan)
 {
     plan->token = token;
-    plan->partition = kvi_ring_partition(cluster->ring, token);
-    plan->count = (uint8_t)kvi_ring_walk(kvi_ring_for_reads(cluster->ring), plan->partition,
-                                         plan->n, plan->nodes, KVI_RING_LIST_MAX);
+    plan->count = (uint8_t)kvi_ring_walk(kvi_ring_for_reads(cluster->ring),
+                                         kvi_ring_partition(cluster->ring, token), plan->n,
+                                         plan->nodes, KVI_RING_LIST_MAX);
     plan->holders = plan->n;
     KVI_ASSERT(plan->count >= plan->n);
 }
@@ -138,7 +138,8 @@ static void add_other(const kvi_cluster *cluster, const kvi_ring *other, kvi_pre
     uint64_t more[KVI_RING_N_MAX];
 
     KVI_ASSERT(plan->other_n > 0 && plan->holders == plan->n);
-    kvi_ring_walk(other, plan->partition, plan->other_n, more, plan->other_n);
+    kvi_ring_walk(other, kvi_ring_partition(other, plan->token), plan->other_n, more,
+                  plan->other_n);
     for (unsigned i = 0; i < plan->other_n; i++)
         add_holder(plan, more[i]);
     drop_leaving(cluster, plan);

@@ -206,7 +206,8 @@ static void scan_own(kvi_scanner *s, kvi_replica_page *p)
         return;
     }
     p->resend_ns = KVI_NEVER;
-    p->generation = kvi_replication_generation(c->config.replication, s->token);
+    p->generation =
+        kvi_replication_generation_between(c->config.replication, s->token, s->token_to);
     s->scanning = true;
     s->scan_id = s->job.id;
     s->scan.from = kvi_buf_slice(&s->from);

@@ -105,7 +105,8 @@ static bool has_any(const kvi_membership *m, uint32_t first, uint32_t end)
 bool kvi_bootstrap_may_switch(const kvi_membership *m, const kvi_ring *other)
 {
 
-    return kvi_bootstrap_is_unused(m) && kvi_ring_bits(other) == kvi_ring_bits(m->ring) &&
+    return kvi_bootstrap_is_unused(m) &&
+           kvi_ring_first_bits(other) == kvi_ring_first_bits(m->ring) &&
            comes_before(other, m->ring) && m->vote_count == 0 && m->port->is_idle(m->user) &&
            !has_any(m, KVI_KEYSPACE_DEFAULT, KVI_KEYSPACE_TREES) &&
            !has_any(m, KVI_KEYSPACE_PLACED_NAMED, KVI_KEYSPACE_COPIES);

@@ -211,7 +211,7 @@ bool kvi_client_may_follow(kvi_membership *m, const kvi_ring *other)
 {
     if (!kvi_client_searches_cluster(m))
         return false;
-    if (kvi_ring_bits(other) == kvi_ring_bits(m->ring) &&
+    if (kvi_ring_first_bits(other) == kvi_ring_first_bits(m->ring) &&
         (!kvi_membership_is_used(m->ring) || has_data_of(other, m->ring)))
         return true;
     if (!m->cluster->astray)

@@ -61,20 +61,6 @@ static void raise_births(kvi_cluster *c)
         c->birth_floors[i] = c->next_birth + 1;
 }
 
-/* Invalidates the Merkle trees of the partitions that this range of tokens touches. */
-static void forget_trees(const kvi_table_repair *r, uint32_t space, uint64_t from, uint64_t to)
-{
-    const kvi_ring *ring = r->node->cluster.ring;
-    unsigned bits = kvi_ring_bits(ring);
-    uint64_t rest = bits > 0 ? UINT64_MAX >> bits : UINT64_MAX;
-
-    for (uint64_t token = from; token <= to; token = (token | rest) + 1) {
-        kvi_trees_invalidate(kvi_replication_trees(r->node->replication), space, token);
-        if ((token | rest) == UINT64_MAX)
-            break;
-    }
-}
-
 /* --- the lost range ----------------------------------------------------------------------- */
 
 /* Returns the token in a bound of the lost range. The bounds are from the index of the table, where
@@ -131,7 +117,8 @@ static void synced(kvi_store_sync *s)
         uint64_t first, last;
 
         if (tokens_of(r, spaces[i].id, &first, &last))
-            forget_trees(r, spaces[i].id, first, last);
+            kvi_trees_invalidate_between(kvi_replication_trees(r->node->replication), spaces[i].id,
+                                         first, last);
     }
     kvi_node_log(r->node, KV_LOG_INFO, "lost-refetched", kvi_log_number("table", r->table),
                  kvi_log_number("objects", r->objects));

@@ -353,7 +353,7 @@ static void cleared(kvi_store_write *w)
         uint64_t first, last;
 
         tokens_of(s, s->partitions[i], s->partitions[i], &first, &last);
-        kvi_trees_invalidate(s->sync->trees, s->space, first);
+        kvi_trees_invalidate_between(s->sync->trees, s->space, first, last);
     }
     s->busy = false;
     s->count = 0;

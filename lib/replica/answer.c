@@ -221,7 +221,7 @@ static int begin_scan(kvi_replica *r, uint64_t from, const kvi_wire_scan *m)
     job->from = from;
     job->id = m->id;
     job->space = m->space;
-    job->generation = kvi_generations_own(&r->generations, m->token_from);
+    job->generation = kvi_generations_own_between(&r->generations, m->token_from, m->token_to);
     kvi_buf_init(&job->begin, r->mem);
     kvi_buf_init(&job->end, r->mem);
     kvi_buf_init(&job->page, r->mem);

@@ -48,6 +48,18 @@ kvi_generation kvi_generations_of(const kvi_generations *g, const kvi_ring *ring
     return all;
 }
 
+uint64_t kvi_generations_own_between(const kvi_generations *g, uint64_t first, uint64_t last)
+{
+    const kvi_ring *ring = g->cluster->ring;
+    uint64_t least = kvi_generations_own(g, first);
+
+    if (least == 0)
+        return 0;
+    for (uint32_t p = kvi_ring_partition(ring, first) + 1; p <= kvi_ring_partition(ring, last); p++)
+        least = kvi_min_u64(least, kvi_generations_own(g, kvi_ring_first_token(ring, p)));
+    return least;
+}
+
 /* Returns the record of a range, and creates it if necessary. NULL: no memory. */
 static kvi_generation *get(kvi_generations *g, uint32_t range)
 {

@@ -100,6 +100,10 @@ static inline uint64_t kvi_generations_floor(const kvi_generations *g, uint64_t 
     return kvi_generations_at(g, token).floor;
 }
 
+/** Returns the generation to send with objects of the tokens from first to last: the least one. The
+ *  tokens of one partition are in several here if this node has split it and the requester has not. */
+uint64_t kvi_generations_own_between(const kvi_generations *g, uint64_t first, uint64_t last);
+
 /** Raises the floor of a range to at least this generation. KV_ENOMEM. */
 int kvi_generations_raise(kvi_generations *g, uint32_t range, uint64_t generation) KVI_NODISCARD;
 

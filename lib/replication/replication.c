@@ -301,6 +301,11 @@ uint64_t kvi_replication_generation(const kvi_replication *r, uint64_t token)
     return kvi_generations_own(&r->replica.generations, token);
 }
 
+uint64_t kvi_replication_generation_between(const kvi_replication *r, uint64_t first, uint64_t last)
+{
+    return kvi_generations_own_between(&r->replica.generations, first, last);
+}
+
 uint64_t kvi_replication_generation_of(const kvi_replication *r, const kvi_ring *ring,
                                        uint32_t range)
 {

@@ -106,6 +106,9 @@ kvi_replication_gc kvi_replication_gc_stats(const kvi_replication *r);
 /** Returns the generation (replica/generations.h) to send with objects of a token that are read
  *  after this call. */
 uint64_t kvi_replication_generation(const kvi_replication *r, uint64_t token);
+/** See kvi_generations_own_between(). */
+uint64_t kvi_replication_generation_between(const kvi_replication *r, uint64_t first,
+                                            uint64_t last);
 /** Returns the generation of a range of this ring, which the cluster need not know yet; 0: none. */
 uint64_t kvi_replication_generation_of(const kvi_replication *r, const kvi_ring *ring,
                                        uint32_t range);

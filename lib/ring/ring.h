@@ -324,6 +324,11 @@ uint64_t kvi_ring_token_seed(const kvi_ring *ring);
 const uint64_t *kvi_ring_secret(const kvi_ring *ring); /* 2 of them */
 unsigned kvi_ring_bits(const kvi_ring *ring);
 unsigned kvi_ring_splits(const kvi_ring *ring); /* how often the partitions were doubled */
+/** Returns the bits that the ring was created with. */
+static inline unsigned kvi_ring_first_bits(const kvi_ring *ring)
+{
+    return kvi_ring_bits(ring) - kvi_ring_splits(ring);
+}
 uint32_t kvi_ring_next_space_id(const kvi_ring *ring);
 
 /** Returns the members sorted by node id. They live as long as the document. */

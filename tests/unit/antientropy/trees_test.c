@@ -255,3 +255,41 @@ TREES_TEST(their_memory_is_of_the_budget)
     cr_assert_eq(kvi_budget_held(&budget, KVI_BUDGET_TREE), 0);
     t.config.budget = NULL;
 }
+
+static void split(void)
+{
+    kvi_ring *next = NULL;
+
+    OK(kvi_ring_split(t.fx.cluster.ring, &next));
+    kvt_adopt(&t, next);
+    kvi_replication_tick(t.r);
+}
+
+TREES_TEST(they_stay_exact_when_partitions_are_split)
+{
+    for (uint64_t counter = 1; counter <= 600; counter++) {
+        write_some(counter);
+        if (counter % 200 == 0)
+            split();
+        if (counter % 50 == 0)
+            kvt_pass(&t, KVT_SECOND / 100);
+    }
+    kvt_pass(&t, 5 * KVT_SECOND);
+    assert_exact();
+}
+
+/* The deletion of a partition may end after its split. */
+TREES_TEST(all_parts_of_a_split_partition_are_invalidated)
+{
+    const kvi_trees_slot *slot;
+    uint64_t first, last;
+
+    kvt_pass(&t, KVT_SECOND);
+    slot = trees()->spaces[0].slots;
+    first = kvi_ring_range_tokens(t.fx.cluster.ring, slot->partition, &last);
+    split();
+    split();
+    cr_assert_eq(trees()->unknown, 0, "the parts of an empty tree are known");
+    kvi_trees_invalidate_between(kvi_replication_trees(t.r), KVI_KEYSPACE_DEFAULT, first, last);
+    cr_assert_eq(trees()->unknown, 4);
+}

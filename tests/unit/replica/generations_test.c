@@ -256,3 +256,27 @@ GENERATIONS_TEST(it_never_falls_when_partitions_are_split)
     }
     kvi_buf_deinit(&record);
 }
+
+/* A node that has not split a partition yet scans both halves at once. */
+GENERATIONS_TEST(a_scan_of_both_halves_has_the_lower_one)
+{
+    kvi_wire_message lower = {.kind = KVI_WIRE_GENERATION, .u.generation = {0, 5}};
+    kvi_wire_message scan = {.kind = KVI_WIRE_SCAN};
+    kvi_ring *split = NULL;
+
+    scan.u.scan = (kvi_wire_scan){.id = 1,
+                                  .space = KVI_KEYSPACE_DEFAULT,
+                                  .token_to = kvi_ring_first_token(t.fx.cluster.ring, 1) - 1,
+                                  .limit = 1,
+                                  .bytes = 100};
+    kvi_replication_receive(t.r, 2, &lower);
+    OK(kvi_ring_split(t.fx.cluster.ring, &split));
+    kvt_adopt(&t, split);
+    lower.u.generation = (kvi_wire_generation){kvi_ring_range(split, 0), 9};
+    kvi_replication_receive(t.r, 2, &lower);
+    kvt_effects_run(&t.fx);
+    cr_assert_eq(kvi_replication_generation(t.r, 0), 9);
+    kvi_replication_receive(t.r, 2, &scan);
+    kvt_effects_run(&t.fx);
+    cr_assert_eq(kvt_effects_last(&t.fx, 2, KVI_WIRE_SCAN_ANSWER)->m.u.scan_answer.generation, 5);
+}
