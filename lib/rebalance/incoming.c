@@ -175,18 +175,34 @@ static void ask_relay(const kvi_incoming *m, uint64_t donor)
         kvi_relay_ask(m->relay, m->epoch, donor, nodes, count);
 }
 
+/* Returns the lowest donor of these partitions above `after`; 0: there is none. */
+static uint64_t donor_after(const kvi_incoming *m, uint64_t after)
+{
+    const kvi_ring *ring = cluster_of(m)->ring;
+    uint64_t lowest = 0;
+
+    for (uint32_t i = 0; i < m->count; i++) {
+        unsigned n = kvi_ring_space_of(ring, m->ranges[i].space)->policy.n;
+        uint64_t nodes[KVI_RING_N_MAX];
+        unsigned count = kvi_ring_walk(ring, (uint32_t)m->ranges[i].index, n, nodes, n);
+
+        for (unsigned k = 0; k < count; k++)
+            if (nodes[k] > after && (lowest == 0 || nodes[k] < lowest) &&
+                !kvi_ring_is_lost_or_missed(ring, nodes[k]))
+                lowest = nodes[k];
+    }
+    return lowest;
+}
+
 /* Returns the lowest donor above the last one; 0: these partitions are complete. */
 static uint64_t next_donor(const kvi_incoming *m)
 {
-    kvi_exchange_range ranges[KVI_EXCHANGE_REQUEST_RANGES], rest;
-    uint32_t count;
-    const kvi_ring_member *members = kvi_ring_members(cluster_of(m)->ring, &count);
+    uint64_t donor = donor_after(m, m->donor);
+    kvi_exchange_range rest;
 
-    for (uint32_t i = 0; i < count; i++)
-        if (members[i].node_id > m->donor && ranges_of(m, members[i].node_id, ranges) > 0 &&
-            !is_relayed(m, members[i].node_id, &rest))
-            return members[i].node_id;
-    return 0;
+    while (donor != 0 && is_relayed(m, donor, &rest))
+        donor = donor_after(m, donor);
+    return donor;
 }
 
 /* Pauses after a failure. donor: the node that did not answer, if err is KV_EUNAVAILABLE. */

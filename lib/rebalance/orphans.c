@@ -283,20 +283,38 @@ static bool is_passed_over(const kvi_ring *ring, uint64_t node, bool owns, bool 
     return kvi_ring_is_lost_or_missed(ring, node) && (leaving || !owns);
 }
 
-/* Returns the lowest node above the last one that has to be asked; 0: none is left. */
+/* Returns the lowest owner of these partitions above the last one; 0: none is left. */
 static uint64_t next_owner(const kvi_orphans *s)
 {
     const kvi_cluster *c = cluster_of(s);
-    kvi_exchange_range ranges[KVI_EXCHANGE_REQUEST_RANGES];
+    unsigned n = kvi_ring_space_of(c->ring, s->space)->policy.n;
+    uint64_t lowest = 0;
+
+    for (uint32_t i = 0; i < s->count; i++) {
+        uint64_t nodes[KVI_RING_N_MAX];
+        unsigned count = kvi_ring_walk(final_ring(c->ring), s->partitions[i], n, nodes, n);
+
+        for (unsigned k = 0; k < count; k++)
+            if (nodes[k] > s->owner && (lowest == 0 || nodes[k] < lowest) && nodes[k] != c->self &&
+                !takes_over(s, s->partitions[i], n, nodes[k]) &&
+                !is_passed_over(c->ring, nodes[k], true, is_leaving(c)))
+                lowest = nodes[k];
+    }
+    return lowest;
+}
+
+/* Returns the lowest member above the last one that has to show its ring document; 0: none is
+ * left. */
+static uint64_t next_member(const kvi_orphans *s)
+{
+    const kvi_cluster *c = cluster_of(s);
     uint32_t count;
     const kvi_ring_member *members = kvi_ring_members(c->ring, &count);
 
     for (uint32_t i = 0; i < count; i++) {
         uint64_t node = members[i].node_id;
-        bool owns = ranges_of(s, node, ranges) > 0;
 
-        if (node > s->owner && node != c->self && (owns || !all_know(s)) &&
-            !is_passed_over(c->ring, node, owns, is_leaving(c)))
+        if (node > s->owner && node != c->self && !is_passed_over(c->ring, node, false, false))
             return node;
     }
     return 0;
@@ -410,7 +428,7 @@ static uint64_t next(void *user)
 
     if (s->state != KVI_ORPHANS_SENDING || !may_walk(s) || s->epoch != kvi_ring_epoch(c->ring))
         return 0;
-    node = next_owner(s);
+    node = all_know(s) ? next_owner(s) : next_member(s);
     if (!node && !all_know(s)) {
         s->heard = s->epoch;
         give(s);
