@@ -104,6 +104,11 @@ static void come_into_force(kvi_membership *m, kvi_ring *ring)
 
     if (old && memcmp(kvi_ring_uuid(ring), kvi_ring_uuid(old), KVI_WIRE_UUID_LEN) != 0)
         forget_cluster(m, ring);
+    else if (old && kvi_ring_bits(ring) > kvi_ring_bits(old))
+        kvi_membership_log(m, KV_LOG_INFO, "partitions-split",
+                           kvi_log_number("epoch", kvi_ring_epoch(ring)),
+                           kvi_log_number("before", UINT64_C(1) << kvi_ring_bits(old)),
+                           kvi_log_number("partitions", UINT64_C(1) << kvi_ring_bits(ring)));
     m->ring = ring;
     m->cluster->ring = ring;
     m->cluster->why = m->serve_why;

@@ -4,6 +4,10 @@
  * (propose.c). If another document was decided instead, the change is applied to that one, and so
  * on. The change ends when the newest document contains it, when it is not possible, or when it has
  * expired.
+ *
+ * 1. The document for a join also admits the other new nodes that wait.
+ * 2. If the ring is full, a document that splits the partitions comes first. The first split waits
+ *    until every member has announced that it can read such a document.
  */
 #include <string.h>
 
@@ -11,8 +15,7 @@
 #include "base/error.h"
 #include "membership/features.h"
 #include "membership/impl.h"
-
-#define PROOF_SEED UINT64_C(0x70726f6f66) /* "proof" */
+#include "membership/join_proof.h"
 
 enum change_kind {
     CHANGE_JOIN,
@@ -33,7 +36,7 @@ struct kvi_change {
     uint16_t weight;
     char zone[KVI_RING_ZONE_MAX + 1];
     char address[KVI_RING_ADDRESS_MAX + 1];
-    bool knows_strong; /* false: not known, because there was no strong keyspace */
+    enum kvi_join_level level; /* that the node has proved */
     /* CHANGE_SPACE */
     char name[KVI_RING_NAME_MAX + 1];
     kvi_ring_policy policy;
@@ -74,6 +77,18 @@ static void answer_join(kvi_membership *m, const kvi_change *c, int err, kvi_sli
         kvi_peers_send_urgent(m->peers, c->address, 0, &msg);
 }
 
+/** Asks a joining node for the proof that the ring needs now (join_proof.h). */
+static void challenge(kvi_membership *m, const kvi_change *c)
+{
+    enum kvi_join_level level = kvi_join_level_of(m->ring);
+    const kvi_wire_message msg = {
+        .kind = KVI_WIRE_JOIN_ANSWER,
+        .u.join_answer =
+            kvi_join_challenge(level, kvi_join_proof(m->ring, level, c->node_id, c->address))};
+
+    kvi_peers_send_urgent(m->peers, c->address, 0, &msg);
+}
+
 static void answer_change(kvi_membership *m, const kvi_change *c, int err, kvi_slice document)
 {
     const char *detail = err ? kvi_error_detail() : "";
@@ -93,14 +108,23 @@ static void change_free(kvi_membership *m, kvi_change *c)
     kvi_mem_free(m->env->mem, c);
 }
 
-/** Answers the first change, and removes it from the queue. */
-static void change_end(kvi_membership *m, int err)
+static kvi_change *first_change(const kvi_membership *m)
 {
-    kvi_change *c = KVI_LIST_FIRST(&m->changes, kvi_change, link);
-    kvi_buf document;
+    return KVI_LIST_FIRST(&m->changes, kvi_change, link);
+}
 
+static void unqueue(kvi_membership *m, kvi_change *c)
+{
     kvi_list_remove(&c->link);
     m->change_count--;
+}
+
+/** Answers a change, and removes it from the queue. */
+static void change_end(kvi_membership *m, kvi_change *c, int err)
+{
+    kvi_buf document;
+
+    unqueue(m, c);
     kvi_buf_init(&document, m->env->mem);
     if (!err && c->from != 0)
         err = kvi_ring_encode(m->ring, &document);
@@ -124,6 +148,8 @@ static int require_feature(const kvi_membership *m, uint64_t feature, const char
     uint32_t count;
     const kvi_ring_member *members = kvi_ring_members(m->ring, &count);
 
+    if (kvi_ring_splits(m->ring) > 0) /* no version without these features reads this document */
+        return KV_OK;
     for (uint32_t i = 0; i < count; i++) {
         if (members[i].lost || kvi_features_has(m, members[i].node_id, feature))
             continue;
@@ -148,34 +174,55 @@ static int decide_split(const kvi_membership *m, kvi_ring **out)
     return err ? err : kvi_ring_split(m->ring, out);
 }
 
-static int decide_join(const kvi_membership *m, const kvi_change *c, kvi_ring **out)
+static kvi_ring_member newcomer_of(const kvi_ring *ring, const kvi_change *c)
 {
-    const kvi_ring *ring = m->ring;
     kvi_ring_member member = {c->node_id, c->weight, c->zone, c->address, 0, false, false};
-    const kvi_ring_member *there = kvi_ring_member_of(ring, c->node_id);
 
-    if (!there && kvi_ring_stage(ring) != KVI_RING_FORMING) {
+    if (kvi_ring_stage(ring) != KVI_RING_FORMING) {
         member.weight = 0; /* data has to move first; a plan gives it its weight */
         member.wanted = c->weight;
     }
-    if (!there && kvi_ring_has_strong(ring) && !c->knows_strong)
-        return kvi_error_set(KV_EUNAVAILABLE,
-                             "a strong keyspace has just been created: the node has "
-                             "to ask again");
-    if (there && there->lost)
+    return member;
+}
+
+/** Admits the node of the first change, and the other new nodes that wait. */
+static int decide_admit(const kvi_membership *m, kvi_ring **out)
+{
+    kvi_ring_member *members = kvi_mem_alloc(m->env->mem, m->change_count * sizeof *members);
+    uint32_t count = 0;
+    int err;
+
+    if (!members)
+        return kvi_error_set(KV_ENOMEM, "cannot allocate memory for the nodes that join");
+    KVI_LIST_EACH(l, &m->changes) {
+        const kvi_change *c = KVI_CONTAINER_OF(l, kvi_change, link);
+
+        if (c->kind == CHANGE_JOIN && !kvi_ring_member_of(m->ring, c->node_id))
+            members[count++] = newcomer_of(m->ring, c);
+    }
+    err = kvi_ring_join_all(m->ring, members, count, out);
+    kvi_mem_free(m->env->mem, members);
+    return err;
+}
+
+static int decide_join(const kvi_membership *m, const kvi_change *c, kvi_ring **out)
+{
+    const kvi_ring *ring = m->ring;
+    const kvi_ring_member member = {c->node_id, c->weight, c->zone, c->address, 0, false, false};
+    const kvi_ring_member *there = kvi_ring_member_of(ring, c->node_id);
+
+    if (!there && kvi_ring_is_full(ring) && kvi_ring_can_split(ring))
+        return decide_split(m, out); /* then the change is decided again */
+    if (!there)
+        return decide_admit(m, out);
+    if (there->lost)
         return kvi_error_set(
             KV_EEXIST, "the node was declared lost: open its store again to join as a new node");
-    if (there && strcmp(there->address, c->address) == 0) {
-        *out = NULL; /* a repeated request: the answer was lost */
-        return KV_OK;
-    }
-    if (there && !kvi_membership_reaches(m, c->node_id)) { /* it has restarted at another address */
+    if (!kvi_membership_reaches(m, c->node_id)) { /* it has restarted at another address */
         const kvi_ring_address now = {c->node_id, c->address};
 
         return kvi_ring_readdress(ring, &now, 1, out);
     }
-    if (!there && kvi_ring_is_full(ring) && kvi_ring_bits(ring) < KVI_RING_BITS_MAX)
-        return decide_split(m, out); /* then the change is decided again */
     return kvi_ring_join(ring, &member, out);
 }
 
@@ -236,8 +283,9 @@ static void change_expires(kvi_membership *m)
     kvi_membership_log(m, KV_LOG_WARN, "no-majority",
                        kvi_log_number("epoch", kvi_ring_epoch(m->ring)),
                        kvi_log_number("voters", voters));
-    change_end(m, kvi_error_set(KV_EUNAVAILABLE,
-                                "no majority of the cluster's %u voters has answered", voters));
+    change_end(m, first_change(m),
+               kvi_error_set(KV_EUNAVAILABLE, "no majority of the cluster's %u voters has answered",
+                             voters));
 }
 
 /** The proposal for the first change has ended with err. Unless that is a permanent failure, the
@@ -246,22 +294,68 @@ static void change_expires(kvi_membership *m)
  *  next attempt would fail at once, too. */
 static void proposed(kvi_membership *m, int err)
 {
-    const kvi_change *c = KVI_LIST_FIRST(&m->changes, kvi_change, link);
+    kvi_change *c = first_change(m);
     bool for_time = err == KV_EUNCERTAIN || err == KV_EUNAVAILABLE;
 
     if (err && err != KV_ECONFLICT && (!for_time || m->proposal.voter_count == 1))
-        change_end(m, err);
+        change_end(m, c, err);
     else if (for_time && m->cluster->now_ns >= c->expires_at)
         change_expires(m);
     kvi_changes_decide_next(m);
+}
+
+/** Ends the joins that need no decision. An admitted node gets its document at once, because it may
+ *  be a voter of the next one. A node whose proof is not enough any more is asked for another. */
+static void end_settled_joins(kvi_membership *m)
+{
+    enum kvi_join_level level = kvi_join_level_of(m->ring);
+    kvi_list *l = m->changes.next;
+
+    while (l != &m->changes) {
+        kvi_change *c = KVI_CONTAINER_OF(l, kvi_change, link);
+        const kvi_ring_member *there = kvi_ring_member_of(m->ring, c->node_id);
+
+        l = l->next;
+        if (c->kind != CHANGE_JOIN)
+            continue;
+        if (there && !there->lost && strcmp(there->address, c->address) == 0) {
+            change_end(m, c, KV_OK);
+        } else if (!there && c->level < level) {
+            challenge(m, c);
+            unqueue(m, c);
+            change_free(m, c);
+        }
+    }
+}
+
+/** Ends a join for which the partitions cannot be split yet, and lets the members announce their
+ *  features. Those that have just joined will do so soon: then the node only has to ask again. */
+static void split_waits(kvi_membership *m, kvi_change *c)
+{
+    kvi_advance_poll_members(m);
+    if (m->cluster->now_ns - m->adopted_at >= KVI_CHANGE_AGE_NS) {
+        change_end(m, c, KV_EUNAVAILABLE);
+        return;
+    }
+    unqueue(m, c);
+    change_free(m, c);
+}
+
+/** Returns true if the first change can be decided now. */
+static bool has_next(kvi_membership *m)
+{
+    if (kvi_propose_is_busy(m) || m->next || kvi_list_empty(&m->changes))
+        return false;
+    end_settled_joins(m);
+    return !kvi_list_empty(&m->changes);
 }
 
 void kvi_changes_decide_next(kvi_membership *m)
 {
     if (!kvi_voters_has_self(m))
         kvi_changes_close(m); /* the requesters ask another voter */
-    while (!kvi_propose_is_busy(m) && !m->next && !kvi_list_empty(&m->changes)) {
-        const kvi_change *c = KVI_LIST_FIRST(&m->changes, kvi_change, link);
+    while (has_next(m)) {
+        kvi_change *c = first_change(m);
         kvi_ring *ring = NULL;
         int err = decide_change(m, c, &ring);
 
@@ -271,7 +365,10 @@ void kvi_changes_decide_next(kvi_membership *m)
             if (!err)
                 return;
         }
-        change_end(m, err);
+        if (err == KV_EUNAVAILABLE && c->kind == CHANGE_JOIN)
+            split_waits(m, c);
+        else
+            change_end(m, c, err);
     }
 }
 
@@ -323,49 +420,38 @@ static bool renew_queued(kvi_membership *m, const kvi_change *c)
         if (other->kind == c->kind && other->from == c->from && other->node_id == c->node_id &&
             other->id == c->id && other->decide == c->decide) {
             other->expires_at = c->expires_at;
+            other->level = c->level;
             return true;
         }
     }
     return false;
 }
 
-uint64_t kvi_changes_proof(const kvi_ring *ring, uint64_t node_id, const char *address)
-{
-    const uint64_t *secret = kvi_ring_secret(ring);
-    uint64_t key = kvi_hash64(secret, 2 * sizeof *secret, PROOF_SEED);
-
-    return kvi_hash64(address, strlen(address), kvi_mix64(key ^ node_id)) | KVI_JOIN_KNOWS_STRONG;
-}
-
-/** Returns true if a joining node has proved that it receives messages at its address, or need not
- *  prove it. Otherwise sends it the proof, to be repeated in its next request. Plans wait for all
- *  members, so one that does not exist would block them. A member that joins from another address
- *  must prove that, too.
- *
- *  If there are strong keyspaces, every new node must also show that it supports them, because earlier
- *  versions cannot read the ring document. *err: it does not. */
-static bool is_proved(kvi_membership *m, kvi_change *c, uint64_t proof, int *err)
+/** Returns true if a joining node has the proof that the ring needs (join_proof.h), or needs none.
+ *  Otherwise asks for it. A member that joins from another address needs one, too. *err: the version
+ *  of the node is too old. */
+static bool is_proved(kvi_membership *m, kvi_change *c, uint64_t sent, int *err)
 {
     const kvi_ring *ring = m->ring;
     const kvi_ring_member *there = kvi_ring_member_of(ring, c->node_id);
-    uint64_t expected = kvi_changes_proof(ring, c->node_id, c->address);
-    kvi_wire_message msg = {.kind = KVI_WIRE_JOIN_ANSWER, .u.join_answer.proof = expected};
+    enum kvi_join_level level = kvi_join_level_of(ring);
+    int found;
 
-    c->knows_strong = kvi_ring_has_strong(ring);
     if (there ? there->lost || strcmp(there->address, c->address) == 0 ||
                     kvi_membership_reaches(m, c->node_id)
-              : kvi_ring_stage(ring) == KVI_RING_FORMING && !c->knows_strong)
+              : kvi_ring_stage(ring) == KVI_RING_FORMING && level == KVI_JOIN_ANY)
         return true;
-    if (c->knows_strong)
-        msg.u.join_answer.proof = expected & ~KVI_JOIN_KNOWS_STRONG;
-    if (c->knows_strong && proof == msg.u.join_answer.proof) {
-        *err = kvi_error_set(KV_ENOTSUP, "the cluster has strong keyspaces (KV_STRONG), which the "
-                                         "node's version of libkv does not support: upgrade it");
-        answer_join(m, c, *err, kvi_slice_of(NULL, 0));
-    } else if (proof != expected) {
-        kvi_peers_send_urgent(m->peers, c->address, 0, &msg);
+    c->level = level;
+    found = kvi_join_check(level, kvi_join_proof(ring, level, c->node_id, c->address), sent);
+    if (found == KV_ENOTSUP && there) /* a member of an older version may move in a full ring */
+        return true;
+    if (found == KV_ENOTFOUND) {
+        challenge(m, c);
+    } else if (found) {
+        *err = found;
+        answer_join(m, c, found, kvi_slice_of(NULL, 0));
     }
-    return proof == expected;
+    return found == KV_OK;
 }
 
 int kvi_changes_queue_join(kvi_membership *m, uint64_t from, const kvi_wire_join *join)
@@ -448,10 +534,9 @@ int kvi_changes_queue_own(kvi_membership *m, kvi_change_decide *decide)
 void kvi_changes_close(kvi_membership *m)
 {
     while (!kvi_list_empty(&m->changes)) {
-        kvi_change *c = KVI_LIST_FIRST(&m->changes, kvi_change, link);
+        kvi_change *c = first_change(m);
 
-        kvi_list_remove(&c->link);
+        unqueue(m, c);
         change_free(m, c);
     }
-    m->change_count = 0;
 }

@@ -26,6 +26,7 @@
 #include "base/error.h"
 #include "membership/features.h"
 #include "membership/impl.h"
+#include "membership/join_proof.h"
 
 /* --- the voter -------------------------------------------------------------------------------- */
 
@@ -277,7 +278,7 @@ bool kvi_client_members_join_answered(kvi_membership *m, const kvi_wire_join_ans
     if (r->state != KVI_REJOIN_ASKING || answer->err == KV_ENOENT)
         return false;
     if (answer->proof != 0) {
-        uint64_t proof = answer->proof | KVI_JOIN_KNOWS_STRONG;
+        uint64_t proof = kvi_join_respond(answer);
 
         if (proof != m->join_proof) { /* asks the same member again, with the proof */
             r->asked--;

@@ -56,10 +56,7 @@
 #define KVI_BOOTSTRAP_UNUSED_PERIOD_NS \
     UINT64_C(3000000000) /* the same, for members of an unused cluster */
 /* A node that may create a cluster sends this instead of a proof, which it has not received yet. */
-#define KVI_JOIN_BOOTSTRAP    UINT64_C(1)
-/* A proof has this bit. A cluster with strong keyspaces sends it without, and a node that supports them
- * adds it. Nodes of earlier versions repeat the number that they have received (changes.c). */
-#define KVI_JOIN_KNOWS_STRONG UINT64_C(1)
+#define KVI_JOIN_BOOTSTRAP UINT64_C(1)
 
 /* How long a copy waits for the generations of the partitions. After that it deletes the data of
  * all keyspaces with more than one replica (copied_data.c). */
@@ -113,10 +110,6 @@ int kvi_changes_queue_plan(kvi_membership *m, uint64_t from, const kvi_wire_plan
 
 /** Makes the next ring document for a change. *out: NULL if there is nothing to change. */
 typedef int kvi_change_decide(const kvi_membership *m, kvi_ring **out);
-/** Returns a number that only nodes with a ring document of this cluster can compute. A joining
- *  node shows by it that it receives messages at this address. address "": of a notice (leave.c,
- *  4). */
-uint64_t kvi_changes_proof(const kvi_ring *ring, uint64_t node_id, const char *address);
 
 /** Queues a change that no node has requested, unless it is queued already. decide makes its
  *  document, again each time that another document was decided instead. KV_EBUSY, KV_ENOMEM. */

@@ -20,6 +20,7 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "membership/impl.h"
+#include "membership/join_proof.h"
 
 static void set_removed(kvi_membership *m)
 {
@@ -75,7 +76,7 @@ bool kvi_leave_is_proved(const kvi_membership *m, const kvi_wire_join_answer *an
 {
 
     return answer->err == KV_ENOENT &&
-           answer->proof == kvi_changes_proof(m->ring, m->identity.node_id, "");
+           answer->proof == kvi_join_proof(m->ring, KVI_JOIN_ANY, m->identity.node_id, "");
 }
 
 void kvi_leave_end_client(kvi_membership *m)
@@ -113,10 +114,11 @@ bool kvi_leave_is_removal(const kvi_membership *m, const kvi_ring *ring)
 void kvi_leave_notify(kvi_membership *m, uint64_t node, const char *address, uint64_t session_id)
 {
     static const char detail[] = "the node was removed from the cluster";
-    kvi_wire_message msg = {.kind = KVI_WIRE_JOIN_ANSWER,
-                            .u.join_answer = {.err = KV_ENOENT,
-                                              .detail = {detail, sizeof detail - 1},
-                                              .proof = kvi_changes_proof(m->ring, node, "")}};
+    kvi_wire_message msg = {
+        .kind = KVI_WIRE_JOIN_ANSWER,
+        .u.join_answer = {.err = KV_ENOENT,
+                          .detail = {detail, sizeof detail - 1},
+                          .proof = kvi_join_proof(m->ring, KVI_JOIN_ANY, node, "")}};
 
     kvi_peers_send_to_session(m->peers, address, session_id, &msg);
 }

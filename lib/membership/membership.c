@@ -10,6 +10,7 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "membership/impl.h"
+#include "membership/join_proof.h"
 
 /* --- joining ------------------------------------------------------------------------------ */
 
@@ -44,7 +45,7 @@ static void receive_join_answer(kvi_membership *m, uint64_t from,
     }
     kvi_bootstrap_cancel(m);
     if (answer->proof != 0) {
-        uint64_t proof = answer->proof | KVI_JOIN_KNOWS_STRONG;
+        uint64_t proof = kvi_join_respond(answer);
 
         if (proof != m->join_proof)
             m->join_at = m->founding.ask_again_at = m->cluster->now_ns;
@@ -61,6 +62,18 @@ static void receive_join_answer(kvi_membership *m, uint64_t from,
                        kvi_log_text("error", m->why));
 }
 
+/** Returns the voter to forward a JOIN to. Joins at the same time go to the same voter, which admits
+ *  them together. If no new document follows, the next voter gets its turn. */
+static uint64_t voter_for_joins(kvi_membership *m)
+{
+    if (m->forwarding_epoch != kvi_ring_epoch(m->ring)) {
+        m->forwarding_epoch = kvi_ring_epoch(m->ring);
+        m->forwarding_since = m->cluster->now_ns;
+    }
+    return kvi_voters_pick(
+        m, (unsigned)((m->cluster->now_ns - m->forwarding_since) / KVI_CHANGE_RESEND_NS));
+}
+
 /** Handles a JOIN: queues it if this node is a voter, or else forwards it to one. */
 static void receive_join(kvi_membership *m, uint64_t from, const kvi_wire_join *join,
                          const kvi_wire_message *msg)
@@ -75,7 +88,7 @@ static void receive_join(kvi_membership *m, uint64_t from, const kvi_wire_join *
         return;
     if (!kvi_voters_has_self(m)) {
         if (from == join->node_id) /* forwarded only once, so never in circles */
-            kvi_membership_send(m, kvi_voters_pick(m, m->joins_forwarded++), msg);
+            kvi_membership_send(m, voter_for_joins(m), msg);
         return;
     }
     if (kvi_changes_queue_join(m, from, join))

@@ -18,7 +18,8 @@
  * 4. A cluster starts to serve when the first request needs it, and it has as many members with
  *    weight as the default keyspace has replicas. A store without a network needs
  *    only itself. A node that joins later must prove that messages to its address reach it. It is
- *    first a member without weight; a plan gives it its weight (advance.c).
+ *    first a member without weight; a plan gives it its weight (advance.c). If the ring is full,
+ *    its partitions are split first (changes.c).
  * 5. A joining node asks its seeds in turn, with back-off, forever. The reason why it is not
  *    admitted is logged, and reported to waiting requests.
  * 6. At most KVI_CHANGES_MAX changes wait for a decision; more are refused with KV_EBUSY. A change
@@ -227,7 +228,7 @@ struct kvi_membership {
     uint64_t copied_data_asked, copied_data_ask_until;
     uint32_t copied_data_next;
     uint64_t join_at, join_pause; /* join_at: UINT64_MAX if this node need not ask */
-    uint64_t join_proof;          /* proves that messages reach this node (changes.c) */
+    uint64_t join_proof;          /* proves that messages reach this node (join_proof.h) */
     kvi_bootstrap founding;
     char *zone;
     uint16_t weight;
@@ -253,8 +254,9 @@ struct kvi_membership {
     uint64_t next_change_id;
     bool want_serving; /* a request waits until the cluster serves */
     uint64_t serve_id, serve_at;
-    unsigned serve_tries, joins_forwarded;
-    char serve_why[KVI_ERROR_DETAIL_MAX + 1]; /* why the cluster does not serve yet */
+    unsigned serve_tries;
+    uint64_t forwarding_epoch, forwarding_since; /* of the first JOIN forwarded in that epoch */
+    char serve_why[KVI_ERROR_DETAIL_MAX + 1];    /* why the cluster does not serve yet */
 
     /* Plans, and regular checks of the members. */
     kvi_list plan_requests; /* kvi_plan_request */

@@ -14,6 +14,8 @@ static kvi_ring *go_on(const kvi_ring *ring, kvi_ring *last, kvi_ring *made)
         return last;
     kvi_ring_free(last);
     made->head.epoch = ring->head.epoch + 1;
+    if (made->target)
+        made->target->head.epoch = made->head.epoch;
     return made;
 }
 
@@ -55,6 +57,24 @@ int kvi_ring_apply(const kvi_ring *ring, const kvi_ring_step *steps, uint32_t co
             return err;
         }
         last = go_on(ring, last, made);
+    }
+    *out = last;
+    return KV_OK;
+}
+
+int kvi_ring_join_all(const kvi_ring *ring, const kvi_ring_member *members, uint32_t count,
+                      kvi_ring **out)
+{
+    kvi_ring *last = NULL;
+    int err = kvi_ring_join(ring, &members[0], &last);
+
+    if (err)
+        return err;
+    for (uint32_t i = 1; i < count; i++) {
+        kvi_ring *made = NULL;
+
+        if (!kvi_ring_join(last ? last : ring, &members[i], &made))
+            last = go_on(ring, last, made);
     }
     *out = last;
     return KV_OK;

@@ -283,6 +283,11 @@ typedef struct kvi_ring_step {
 int kvi_ring_apply(const kvi_ring *ring, const kvi_ring_step *steps, uint32_t count, kvi_ring **out)
     KVI_NODISCARD;
 
+/** Adds members, in this order, until the ring is full. Skips those that kvi_ring_join() refuses,
+ *  except the first, whose error is returned. count is not 0. */
+int kvi_ring_join_all(const kvi_ring *ring, const kvi_ring_member *members, uint32_t count,
+                      kvi_ring **out) KVI_NODISCARD;
+
 /** Returns the result of giving all waiting members the weight that they want. */
 int kvi_ring_admit_waiting(const kvi_ring *ring, kvi_ring **out) KVI_NODISCARD;
 bool kvi_ring_has_waiting(const kvi_ring *ring); /* a member waits for its weight */

@@ -2,6 +2,7 @@
 #include "membership/features.h"
 
 #include "membership/impl.h"
+#include "membership/join_proof.h"
 
 #include "support/nodes.h"
 
@@ -125,7 +126,8 @@ static bool is_member(nodes *n, uint64_t node)
 Test(membership_features, a_cluster_with_strong_keyspaces_admits_no_earlier_version)
 {
     nodes *n = nodes_form(2);
-    uint64_t proof = kvi_changes_proof(kvi_node_ring(n->m[0].node), 77, "m77");
+    uint64_t proof = kvi_join_proof(kvi_node_ring(n->m[0].node), KVI_JOIN_STRONG, 77, "m77");
+    uint64_t earlier = kvi_join_proof(kvi_node_ring(n->m[0].node), KVI_JOIN_ANY, 77, "m77");
     asking a;
 
     nodes_run(n, 3000);
@@ -134,7 +136,9 @@ Test(membership_features, a_cluster_with_strong_keyspaces_admits_no_earlier_vers
     OK(a.ask.err);
     OK(join(n, 0)); /* it is sent the proof, without the bit that only later versions add */
     cr_assert_not(is_member(n, 77));
-    cr_assert_eq(join(n, proof & ~KVI_JOIN_KNOWS_STRONG), KV_ENOTSUP);
+    OK(join(n, earlier)); /* from before the keyspace was created */
+    cr_assert_not(is_member(n, 77));
+    cr_assert_eq(join(n, kvi_join_challenge(KVI_JOIN_STRONG, proof).proof), KV_ENOTSUP);
     cr_assert_not(is_member(n, 77));
     OK(join(n, proof));
     cr_assert(is_member(n, 77));
