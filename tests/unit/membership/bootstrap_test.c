@@ -76,9 +76,13 @@ Test(membership_bootstrap, a_node_with_data_stays)
  * it accepted last to the voters of the new cluster. */
 Test(membership_bootstrap, votes_are_of_one_cluster)
 {
-    nodes *n = nodes_form(4);
+    nodes *n = nodes_begin(4);
     unsigned voter = 0;
 
+    for (unsigned i = 0; i < 4; i++) { /* three voters decide on the last one */
+        nodes_open(n, i);
+        nodes_run(n, 500);
+    }
     while (n->m[voter].node->membership.voted.len == 0)
         cr_assert_lt(++voter, 4, "nobody has voted");
     offer(n, voter, FIRST);
