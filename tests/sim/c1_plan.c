@@ -68,6 +68,9 @@ void c1_plan_draw(c1_plan *p, uint64_t seed)
     p->disks = c1_chance(&r, 25) && p->durability == KV_DISK;
     p->large = c1_chance(&r, 15) && !c1_plan_tiny(p);
     p->rot = c1_chance(&r, 50) && c1_plan_tiny(p); /* other stores have hardly any tables */
+    p->splits = seed % 3 == 0;
+    if (p->splits) /* the smaller ring is full with two members */
+        p->ring_bits = seed / 3 % 3 == 0 ? 5 : 7;
 }
 
 static void plan_changes(c1_plan *p)

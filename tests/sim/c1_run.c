@@ -11,6 +11,7 @@
 #include "sim/c1_clients.h"
 #include "sim/c1_days.h"
 #include "sim/c1_nemesis.h"
+#include "sim/c1_splits.h"
 #include "sim/c4_equal.h"
 #include "sim/register_clients.h"
 #include "sim/sim_cluster.h"
@@ -33,6 +34,7 @@ typedef struct run {
     c1_nemesis nemesis;
     c1_changes changes;
     c1_days days;
+    c1_splits splits;
     kvt_register_clients registers; /* clients of the strong keyspace */
 } run;
 
@@ -108,6 +110,8 @@ static bool faulty(run *r)
         if (!change(r, &change_at))
             return false;
         if (now >= client_at) {
+            c1_splits_check(&r->splits, &r->oracle);
+            c1_splits_step(&r->splits);
             c1_clients_step(&r->clients);
             if (kvt_rng_below(&r->registers.rng, REGISTERS_EVERY) == 0)
                 ask_registers(r);
@@ -227,6 +231,7 @@ static void play(run *r)
     c1_clients_read_all(&r->clients, false);
     kv_sim_run(r->cluster.sim, REPAIR_NS);
     c1_clients_read_all(&r->clients, true);
+    c1_splits_check(&r->splits, &r->oracle);
     c1_oracle_final(&r->oracle);
     c1_guests_judge(&r->days.guests, &r->oracle);
     judge_registers(r);
@@ -234,7 +239,10 @@ static void play(run *r)
 
 static void add(c1_totals *f, const run *r)
 {
+    const kvi_ring *ring = c1_cluster_ring(&r->cluster);
+
     f->seeds++;
+    f->splits += ring ? kvi_ring_splits(ring) : 0;
     f->events += kv_sim_events(r->cluster.sim);
     f->messages += r->oracle.messages;
     f->looks += r->oracle.looks;
@@ -287,6 +295,7 @@ void c1_run(uint64_t seed, enum c1_mode mode, c1_totals *figures, c1_verdict *ou
     c1_nemesis_init(&r->nemesis, &r->cluster, seed);
     c1_days_init(&r->days, &r->nemesis, seed);
     c1_changes_init(&r->changes, &r->cluster, seed);
+    c1_splits_init(&r->splits, &r->cluster, seed);
     kvt_register_clients_init(&r->registers, seed, r->plan.machines);
     kvi_sim_net_tap(&r->cluster.sim->net, c1_oracle_tap, &r->oracle);
     play(r);

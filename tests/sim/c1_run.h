@@ -12,7 +12,7 @@ typedef struct c1_totals {
     uint64_t ops, outcomes[C1_OUTCOMES], batches, walks;
     uint64_t cuts, heals, crashes, pauses, jumps, storms, disks, rots, closes;
     unsigned most_siblings;
-    uint64_t plans, aborts, leaves, deaths, joins, heirs; /* changes of the ring */
+    uint64_t plans, aborts, leaves, deaths, joins, heirs, splits; /* changes of the ring */
     uint64_t days[C1_DAYS], guests, guest_puts, guest_good;
     uint64_t traces; /* hash of all traces: must be the same for all correct builds */
 } c1_totals;

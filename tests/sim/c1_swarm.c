@@ -73,11 +73,11 @@ static void print_figures(const c1_totals *f, double spent)
     fprintf(
         stderr,
         "\nc1: %llu cuts, %llu heals, %llu crashes, %llu pauses, %llu clocks, %llu storms, %llu "
-        "sick disks, %llu flipped bits, %llu closes; %llu violations\n",
+        "sick disks, %llu flipped bits, %llu closes, %llu splits; %llu violations\n",
         (unsigned long long)f->cuts, (unsigned long long)f->heals, (unsigned long long)f->crashes,
         (unsigned long long)f->pauses, (unsigned long long)f->jumps, (unsigned long long)f->storms,
         (unsigned long long)f->disks, (unsigned long long)f->rots, (unsigned long long)f->closes,
-        (unsigned long long)f->violations);
+        (unsigned long long)f->splits, (unsigned long long)f->violations);
     print_changes(f);
     print_days(f);
     fprintf(stderr, "c1: traces %016llx\n", (unsigned long long)f->traces);
