@@ -1178,6 +1178,8 @@ typedef struct kv_ring_status {
     uint32_t waiting;                      /* number of members that delay the next stage */
     uint8_t stage;                         /* KV_RING_SETTLED … */
     uint8_t reserved[3];
+    uint32_t ring_partitions; /* of the whole ring: 1,024, doubled by each split */
+    uint32_t splits;          /* how often they were doubled to admit more members */
 } kv_ring_status;
 
 /** Asks all members for their progress and fills status. Returns KV_OK even if some have not
@@ -1754,7 +1756,7 @@ KV_API int kv_stats(kv *db, kv_statistics *stats);
 #define KV_RING_CHANGE_INIT {sizeof(kv_ring_change), 0, 0, 0, NULL, 0, 0, {0}}
 #define KV_RING_MOVE_INIT {sizeof(kv_ring_move), 0, 0, 0, 0, 0}
 #define KV_PLAN_INIT      {sizeof(kv_plan), 0, NULL, 0, NULL, 0, 0, 0, 0, 0, 0}
-#define KV_RING_STATUS_INIT {sizeof(kv_ring_status), 0, 0, 0, 0, 0, 0, 0, 0, {0}, 0, 0, {0}}
+#define KV_RING_STATUS_INIT {sizeof(kv_ring_status), 0, 0, 0, 0, 0, 0, 0, 0, {0}, 0, 0, {0}, 0, 0}
 #define KV_PEER_INIT      {sizeof(kv_peer), 0, NULL, {NULL, 0}}
 #define KV_TRANSPORT_INIT                     \
     {sizeof(kv_transport), 0, 0, NULL, NULL,  \

@@ -322,6 +322,8 @@ static void fill_status(kv_ring_status *out, const asking *x)
     out->bytes_moved = s->bytes_done;
     out->partitions = s->partitions;
     out->partitions_moved = s->partitions_done;
+    out->ring_partitions = s->ring_partitions;
+    out->splits = s->splits;
     out->waits_for = s->waits_for;
     out->waiting = s->held;
     (void)snprintf(out->why, sizeof out->why, "%s", s->why);

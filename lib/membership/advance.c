@@ -168,6 +168,8 @@ void kvi_advance_state(const kvi_membership *m, kvi_plan_state *out)
         out->partitions_done += p.partitions_done;
         out->partitions += p.partitions;
     }
+    out->ring_partitions = UINT32_C(1) << kvi_ring_bits(ring);
+    out->splits = kvi_ring_splits(ring);
     out->stored = estimate_stored(m);
     out->held = kvi_advance_find_blocker(m, NULL, 0, &hold);
     if (out->held == 0)

@@ -78,6 +78,7 @@ typedef struct kvi_plan_state {
     uint64_t epoch, plan;
     uint64_t bytes_done, bytes;
     uint64_t partitions_done, partitions;
+    uint32_t ring_partitions, splits;
     uint64_t stored;                /* estimated bytes in the stores of all members */
     uint32_t held;                  /* number of members that the next stage waits for */
     uint64_t waits_for;             /* if held is not 0: one of them */
