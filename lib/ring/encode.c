@@ -26,20 +26,41 @@ uint32_t kvi_ring_format(const kvi_ring *ring)
     return format;
 }
 
-static size_t encoded_len(const kvi_ring *ring)
+size_t kvi_ring_head_len(const kvi_ring *ring)
 {
-    size_t len = KVI_RING_HEAD_LEN + KVI_RING_CHECKSUM_LEN;
+    return KVI_RING_HEAD_LEN + (kvi_ring_format(ring) > 1 ? KVI_RING_PLAN_LEN : 0) +
+           (size_t)ring->head.voter_count * KVI_RING_VOTER_LEN;
+}
 
-    len += (size_t)ring->head.voter_count * KVI_RING_VOTER_LEN;
-    if (kvi_ring_format(ring) > 1)
-        len += KVI_RING_PLAN_LEN + (size_t)ring->member_count * KVI_RING_MEMBER_STATE_LEN;
-    for (uint32_t i = 0; i < ring->member_count; i++)
-        len +=
-            KVI_RING_MEMBER_LEN + strlen(ring->members[i].zone) + strlen(ring->members[i].address);
+size_t kvi_ring_member_len(const kvi_ring_member *member, uint32_t format)
+{
+    return KVI_RING_MEMBER_LEN + (format > 1 ? KVI_RING_MEMBER_STATE_LEN : 0) +
+           strlen(member->zone) + strlen(member->address);
+}
+
+size_t kvi_ring_spaces_len(const kvi_ring *ring)
+{
+    size_t len = 0;
+
     for (uint32_t i = 0; i < ring->space_count; i++)
         len += KVI_RING_SPACE_LEN + strlen(ring->spaces[i].name);
-    len += ring->partitions * kvi_ring_owner_len(ring->member_count);
-    return len + (ring->target ? encoded_len(ring->target) : 0);
+    return len;
+}
+
+size_t kvi_ring_target_offset(const kvi_ring *ring)
+{
+    size_t len = kvi_ring_head_len(ring) + kvi_ring_spaces_len(ring);
+    uint32_t format = kvi_ring_format(ring);
+
+    for (uint32_t i = 0; i < ring->member_count; i++)
+        len += kvi_ring_member_len(&ring->members[i], format);
+    return len + ring->partitions * kvi_ring_owner_len(ring->member_count);
+}
+
+static size_t encoded_len(const kvi_ring *ring)
+{
+    return kvi_ring_target_offset(ring) + (ring->target ? encoded_len(ring->target) : 0) +
+           KVI_RING_CHECKSUM_LEN;
 }
 
 static kvi_slice text_of(const char *text)

@@ -419,4 +419,13 @@ int kvi_ring_encode(const kvi_ring *ring, kvi_buf *out) KVI_NODISCARD;
  *  decoded document encodes to the same bytes. */
 int kvi_ring_decode(const kvi_mem *mem, kvi_slice bytes, kvi_ring **out) KVI_NODISCARD;
 
+/* --- deltas (delta.c, patch.c; the format: delta_format.h) ------------------------------------ */
+
+/** Sets out to the delta that leads from base to next, which may be any document. KV_ENOMEM. */
+int kvi_ring_delta(const kvi_ring *base, const kvi_ring *next, kvi_buf *out) KVI_NODISCARD;
+
+/** Sets document to the encoded result of a delta. KV_ECORRUPT: the delta is corrupt, or was made
+ *  from another base. KV_ENOMEM. */
+int kvi_ring_patch(const kvi_ring *base, kvi_slice delta, kvi_buf *document) KVI_NODISCARD;
+
 #endif

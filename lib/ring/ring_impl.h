@@ -103,6 +103,13 @@ uint32_t kvi_ring_eligible_voters(const kvi_ring *ring);
 /** Returns the lowest format that can represent ring (encode.c). */
 uint32_t kvi_ring_format(const kvi_ring *ring);
 
+/** Return encoded lengths (encode.c): of all before the members, of a member, of all keyspaces, and of
+ *  all before the target. */
+size_t kvi_ring_head_len(const kvi_ring *ring);
+size_t kvi_ring_member_len(const kvi_ring_member *member, uint32_t format);
+size_t kvi_ring_spaces_len(const kvi_ring *ring);
+size_t kvi_ring_target_offset(const kvi_ring *ring);
+
 /** Builds the index from the owners, all of which must be set. */
 int kvi_ring_index(kvi_ring *ring) KVI_NODISCARD;
 

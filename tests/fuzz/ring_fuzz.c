@@ -5,7 +5,9 @@
  *
  * The checksum is corrected, so that the rest is decoded. There must be no crash and no read
  * outside of the input. A decoded document encodes to the same bytes. Look-ups find distinct
- * members. After a member has joined and left again, the document can still be decoded.
+ * members. After a member has joined and left again, the document can still be decoded, and the
+ * delta from the first one leads to it. Each input is also applied as a delta to a fixed document
+ * with a plan.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -90,22 +92,52 @@ static void change(kvi_ring **ring, uint8_t steps)
         step(ring, kvi_ring_mark_lost(*ring, kvi_ring_members(*ring, &count)[0].node_id, &made),
              made);
     made = NULL;
+    if ((steps & 0x18) == 0x18)
+        step(ring, kvi_ring_split(*ring, &made), made);
+    made = NULL;
     if (steps & 128)
         step(ring, kvi_ring_admit_waiting(*ring, &made), made);
 }
 
-/* Changes the ring. The result must encode and decode. */
-static void check_changes(const kvi_mem *mem, kvi_ring **ring, uint8_t steps)
+/* Changes the ring. The result must encode and decode, and follow from its delta. */
+static void check_changes(const kvi_mem *mem, kvi_ring **ring, kvi_slice before, uint8_t steps)
 {
-    kvi_ring *again = NULL;
-    kvi_buf bytes;
+    kvi_ring *base = NULL, *again = NULL;
+    kvi_buf delta, bytes;
 
     change(ring, steps);
+    kvi_buf_init(&delta, mem);
     kvi_buf_init(&bytes, mem);
-    KVI_ASSERT(kvi_ring_encode(*ring, &bytes) == KV_OK);
+    KVI_ASSERT(kvi_ring_decode(mem, before, &base) == KV_OK);
+    KVI_ASSERT(kvi_ring_delta(base, *ring, &delta) == KV_OK);
+    KVI_ASSERT(kvi_ring_patch(base, kvi_buf_slice(&delta), &bytes) == KV_OK);
+    check_bytes(mem, *ring, kvi_buf_slice(&bytes));
     KVI_ASSERT(kvi_ring_decode(mem, kvi_buf_slice(&bytes), &again) == KV_OK);
     kvi_ring_free(again);
+    kvi_ring_free(base);
+    kvi_buf_deinit(&delta);
     kvi_buf_deinit(&bytes);
+}
+
+static void fuzz_delta(const kvi_mem *mem, kvi_slice delta)
+{
+    const kvi_ring_params params = {
+        .bits = 5, .first = {1, 1, "", "address", 0, false, false}, .policy = {1, 1, 1, 0, 0, 0}};
+    const kvi_ring_step leave = {.what = KVI_RING_STEP_REMOVE, .node_id = 1};
+    kvi_ring *base = NULL, *made = NULL;
+    kvi_buf document;
+    int err;
+
+    KVI_ASSERT(kvi_ring_create(mem, &params, &base) == KV_OK);
+    change(&base, 1 | 16);
+    err = kvi_ring_plan(base, 1, &leave, 1, &made);
+    step(&base, err, made);
+    KVI_ASSERT(kvi_ring_target(base));
+    kvi_buf_init(&document, mem);
+    err = kvi_ring_patch(base, delta, &document);
+    KVI_ASSERT(err == KV_OK || err == KV_ECORRUPT);
+    kvi_buf_deinit(&document);
+    kvi_ring_free(base);
 }
 
 static void fuzz(const kvi_mem *mem, kvi_slice bytes, uint8_t steps)
@@ -121,8 +153,8 @@ static void fuzz(const kvi_mem *mem, kvi_slice bytes, uint8_t steps)
     q = UINT32_C(1) << kvi_ring_bits(ring);
     for (uint32_t p = 0; p < q; p += 1 + q / 64)
         check_walk(ring, p, 1 + p % KVI_RING_N_MAX);
-    if (kvi_ring_bits(ring) <= BITS_FOR_CHANGES && kvi_ring_epoch(ring) < KVI_RING_EPOCH_MAX - 8)
-        check_changes(mem, &ring, steps);
+    if (kvi_ring_bits(ring) <= BITS_FOR_CHANGES && kvi_ring_epoch(ring) < KVI_RING_EPOCH_MAX - 9)
+        check_changes(mem, &ring, bytes, steps);
     kvi_ring_free(ring);
 }
 
@@ -142,6 +174,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     kvi_put_u64(bytes + size - 1, kvi_hash64(bytes, size - 1, 0));
     kvi_mem_init(&mem, NULL);
     fuzz(&mem, kvi_slice_of(bytes, len), data[0]);
+    fuzz_delta(&mem, kvi_slice_of(data, size));
     free(bytes);
     return 0;
 }
