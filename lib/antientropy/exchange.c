@@ -7,6 +7,7 @@
  */
 #include "antientropy/exchange.h"
 
+#include "antientropy/partners.h"
 #include "base/check.h"
 #include "base/error.h"
 
@@ -370,10 +371,11 @@ static uint64_t next_of_round(kvi_exchange *s)
         if (node <= c->self || node <= s->round_last_node)
             continue;
         s->round_last_node = node;
-        if (c->reachable(c->user, node) && kvi_trees_compares_any(s->trees, node))
+        if (kvi_partners_include(s->trees, node, s->rounds))
             return node;
     }
     s->round_last_node = 0;
+    s->rounds++;
     return 0;
 }
 

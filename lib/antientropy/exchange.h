@@ -11,11 +11,11 @@
  *
  * 1. One exchange runs at a time. The peer only answers and keeps no state for it
  *    (exchange_answer.c). If nothing differs, an exchange is one request and one answer.
- * 2. Of two nodes, the one with the lower id starts the exchange, once in KVI_EXCHANGE_PERIOD_NS. A
- *    repair that the host application has requested (kv_repair()) goes first, and includes all
- *    nodes. Two nodes share the partitions for which reads ask both. While the ring changes there
- *    are also exchanges of selected partitions: of those that move to this node
- *    (rebalance/incoming.h), and of data that belongs to other nodes now (rebalance/orphans.h).
+ * 2. Of two partners (partners.h), the one with the lower id starts the exchange, in a round every
+ *    KVI_EXCHANGE_PERIOD_NS. A repair that the host application has requested (kv_repair()) goes
+ *    first, and includes all nodes. Two nodes share the partitions for which reads ask both. While
+ *    the ring changes there are also exchanges of selected partitions: of those that move to this
+ *    node (rebalance/incoming.h), and of data that belongs to other nodes now (rebalance/orphans.h).
  * 3. An unknown sum never counts as equal: a partition whose Merkle tree is not built is not
  *    compared. A repair waits for the tree.
  * 4. The regular exchanges skip keys written within the last KVI_EXCHANGE_RECENT_MS, because the
@@ -169,6 +169,7 @@ typedef struct kvi_exchange {
     kvi_exchange_source incoming, outgoing;
     uint64_t period_ns;
     uint64_t round_ns;        /* when the next round begins or continues */
+    uint64_t rounds;          /* that are over */
     uint64_t round_last_node; /* the last node of the current round so far */
     kvi_list repairs;         /* kvi_repair, in order of arrival */
 

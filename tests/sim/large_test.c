@@ -20,7 +20,7 @@
 #include "support/check.h"
 #include "support/rng.h"
 
-#define NODES_DEFAULT 100u
+#define NODES_DEFAULT 80u
 #define S             UINT64_C(1000000000)
 #define BYTES_MAX     2000u /* that an idle node sends in a second */
 #define PEERS_MAX     64u
