@@ -4,7 +4,8 @@
  * within 3 log2(n) + 10 rounds after a join, after deaths and after returns. A node that sleeps
  * declares no other node dead. A network partition heals. The bytes that a node sends are bounded.
  *
- * SEED: the first seed. SEEDS / 500 runs of the small networks (sim/scale.h).
+ * SEED: the first seed. SEEDS / 500 runs of the small networks (sim/scale.h). NODES: the size of
+ * the network in which nodes have neighbours.
  */
 #include <criterion/criterion.h>
 
@@ -162,6 +163,16 @@ Test(c5, sixty_four)
         life(64, false, seed);
         life(64, true, seed);
     }
+}
+
+Test(c5, with_neighbours)
+{
+    uint32_t count = (uint32_t)kvt_env_u64("NODES", 70);
+    uint64_t seed = kvt_env_u64("SEED", 1);
+
+    life(count, false, seed);
+    sleepers(count, seed);
+    partition(count, seed);
 }
 
 Test(c5, thousand_by_list)

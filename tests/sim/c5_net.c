@@ -8,6 +8,9 @@
 #include <stdlib.h>
 
 #include "base/hash.h"
+#include "membership/neighbours.h"
+
+#define DISTANCES 16u /* of a node's neighbours */
 
 /* News of a node's death may still spread for this long after the node was away. */
 #define EXCUSED_NS (30 * C5_ROUND_NS)
@@ -126,6 +129,23 @@ static void set_timer(c5_net *net, c5_node *node)
         cr_assert_eq(kvi_heap_push(&net->timers, &node->timer, due), KV_OK);
 }
 
+/* Each node has neighbours at the same random distances, in both directions. The distances differ,
+ * and are below half the number of nodes. */
+static void set_neighbours(c5_net *net, uint32_t i)
+{
+    kvi_gossip_neighbour list[2 * DISTANCES];
+    uint32_t band = (net->count - 1) / 2 / DISTANCES;
+
+    for (uint32_t k = 0; k < DISTANCES; k++) {
+        uint32_t distance = 1 + k * band + (uint32_t)(kvi_mix64(k) % band);
+
+        list[k] = (kvi_gossip_neighbour){net->nodes[(i + distance) % net->count].id, k == 0};
+        list[DISTANCES + k] =
+            (kvi_gossip_neighbour){net->nodes[(i + net->count - distance) % net->count].id, false};
+    }
+    cr_assert_eq(kvi_gossip_set_neighbours(net->nodes[i].g, list, 2 * DISTANCES), KV_OK);
+}
+
 static void start(c5_net *net, uint32_t i)
 {
     c5_node *node = &net->nodes[i];
@@ -153,6 +173,8 @@ static void start(c5_net *net, uint32_t i)
         }
         cr_assert_eq(kvi_gossip_set_members(node->g, peers, net->count, &port), KV_OK);
         free(peers);
+        if (net->count > KVI_NEIGHBOURS_ALL_MAX)
+            set_neighbours(net, i);
     }
     set_timer(net, node);
 }

@@ -11,6 +11,7 @@
  * 4. A verdict is false if a node believes that another one is DEAD that was neither down, nor
  *    asleep, nor cut off for a while. The delay is needed because news of a correct verdict still
  *    spreads.
+ * 5. If more than 64 nodes know all addresses, each has 32 neighbours, as in a ring of that size.
  * One thread.
  */
 #ifndef KVT_SIM_C5_NET_H
