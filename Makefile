@@ -248,7 +248,7 @@ $(REL)/bench/peers: FORCE | $(DEPS_GOALS)
 $(PEER_OBJ): $(REL)/bench/peers
 
 # These are separate programs; all other files are kv_bench.
-BENCH_ALONE = kv_ring kv_sync kv_merkle cluster_node
+BENCH_ALONE = kv_ring kv_sync kv_merkle kv_scale cluster_node
 NODE_OBJ = $(patsubst %,$(REL)/bench/%.o,cluster_node cluster_load cluster_fixed_rate temp_store latency \
              record socket_io)
 $(REL)/bench/kv_node: $(NODE_OBJ) $(REL)/libkv.a
@@ -265,7 +265,11 @@ $(REL)/bench/kv_ring $(REL)/bench/kv_merkle: %: %.o $(REL)/libkv.a
 $(REL)/bench/kv_sync: $(REL)/bench/kv_sync.o $(REL)/libkvsim.a
 	$(call say,LINK,$@)$(CC) $(call flags_of,release) $(LDFLAGS) -o $@ $^ $(LDLIBS)
 
-.PHONY: examples demo demo-alone bench bench-plots bench-growth bench-ring bench-sync
+$(REL)/bench/kv_scale: $(patsubst %,$(REL)/bench/%.o,kv_scale cluster_process interrupts socket_io temp_store) \
+  $(REL)/libkv.a
+	$(call say,LINK,$@)$(CC) $(call flags_of,release) $(LDFLAGS) -o $@ $^ $(LDLIBS)
+
+.PHONY: examples demo demo-alone bench bench-plots bench-growth bench-ring bench-sync bench-scale
 examples: $(EXAMPLES)  ## the example programs
 
 demo: $(REL)/examples/demo/cluster_demo  ## a cluster of processes: one is killed, others join and leave, disks fail; FILE= names another dataset
@@ -293,6 +297,9 @@ bench-growth: $(REL)/bench/kv_bench  ## cost of a record as the data grows to N=
 
 bench-ring: $(REL)/bench/kv_ring  ## how evenly rings divide the data; draws build/ring.svg
 	@$< '$(BUILD)/ring.svg'
+
+bench-scale: $(REL)/bench/kv_scale  ## cost of an idle node among N= processes (100) in network namespaces; needs root
+	@$< $(N)
 
 bench-sync: $(REL)/bench/kv_sync $(REL)/bench/kv_merkle  ## cost of Merkle trees and of repairing differences; draws build/sync.svg
 	@$(REL)/bench/kv_merkle
