@@ -8,8 +8,9 @@
 /** A member that is not lost. */
 typedef struct candidate {
     uint64_t node;
-    bool on_ring;         /* one of its partitions is followed by that of another candidate */
-    bool neighbour, ward; /* of the node whose neighbours are chosen */
+    struct candidate *watcher; /* the neighbour whose ward it is */
+    uint32_t wards;
+    bool neighbour; /* of the node whose neighbours are chosen */
 } candidate;
 
 typedef struct choice {
@@ -41,19 +42,20 @@ static candidate *find(const choice *c, uint64_t node)
     return low < c->count && c->all[low].node == node ? &c->all[low] : NULL;
 }
 
-/** Makes a and b neighbours. ward: a is the ward of b. */
-static void link_pair(const choice *c, candidate *a, candidate *b, bool ward)
+/** Makes a and b neighbours, and a the ward of b if that spreads the wards more evenly. */
+static void link_pair(const choice *c, candidate *a, candidate *b)
 {
-    if (a->node == c->node)
-        b->neighbour = true;
-    if (b->node == c->node) {
-        a->neighbour = true;
-        a->ward |= ward;
-    }
+    a->neighbour |= b->node == c->node;
+    b->neighbour |= a->node == c->node;
+    if (a->watcher && a->watcher->wards <= b->wards + 1)
+        return;
+    if (a->watcher)
+        a->watcher->wards--;
+    a->watcher = b;
+    b->wards++;
 }
 
-/** Connects the owner of each partition with the next owner. An owner is the ward of the first
- *  one. */
+/** Connects the owner of each partition with the next owner. */
 static void link_owners(const choice *c, const kvi_ring *ring)
 {
     for (uint32_t p = 0; p < UINT32_C(1) << kvi_ring_bits(ring); p++) {
@@ -63,23 +65,21 @@ static void link_owners(const choice *c, const kvi_ring *ring)
         if (kvi_ring_walk(ring, p, 1, nodes, 2) < 2)
             return;
         owner = find(c, nodes[0]);
-        if (!owner || (owner->on_ring && nodes[0] != c->node && nodes[1] != c->node))
-            continue;
         next = find(c, nodes[1]);
-        if (!next)
-            continue;
-        link_pair(c, owner, next, !owner->on_ring);
-        owner->on_ring = true;
+        if (owner && next)
+            link_pair(c, owner, next);
     }
 }
 
-/** Connects each other candidate by the order of node ids. It is the ward of the next one. */
+/** Connects each candidate that has no watcher yet, by the order of node ids. */
 static void link_others(const choice *c)
 {
     for (uint32_t i = 0; i < c->count; i++) {
-        for (uint32_t step = 1; !c->all[i].on_ring && step <= c->count / 2; step *= 2) {
-            link_pair(c, &c->all[i], &c->all[(i + step) % c->count], step == 1);
-            link_pair(c, &c->all[i], &c->all[(i + c->count - step) % c->count], false);
+        if (c->all[i].watcher)
+            continue;
+        for (uint32_t step = 1; step <= c->count / 2; step *= 2) {
+            link_pair(c, &c->all[i], &c->all[(i + step) % c->count]);
+            link_pair(c, &c->all[i], &c->all[(i + c->count - step) % c->count]);
         }
     }
 }
@@ -107,7 +107,7 @@ int kvi_neighbours_find(const kvi_mem *mem, const kvi_ring *ring, uint64_t node,
     }
     for (uint32_t i = 0; i < c.count; i++)
         if (c.all[i].neighbour)
-            list[found++] = (kvi_gossip_neighbour){c.all[i].node, c.all[i].ward};
+            list[found++] = (kvi_gossip_neighbour){c.all[i].node, c.all[i].watcher->node == node};
     kvi_mem_free(mem, c.all);
     *out = list;
     *count = found;

@@ -10,7 +10,7 @@
  *    before and after it in the order of node ids. So any number of members may wait for partitions,
  *    and no member gets more than its share of their probes.
  * 4. The choice depends on the ring document alone, and is mutual. Each member is the ward
- *    (gossip/gossip.h) of exactly one of its neighbours. Lost members take no part.
+ *    (gossip/gossip.h) of exactly one of its neighbours, its watcher. Lost members take no part.
  * 5. To a client that is not a member, all members of a larger ring are distant.
  *
  * All functions run on the node's owner thread.

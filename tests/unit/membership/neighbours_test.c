@@ -10,7 +10,7 @@
 
 typedef struct graph {
     bool linked[MEMBERS + 1][MEMBERS + 1];
-    unsigned watchers[MEMBERS + 1];
+    unsigned watchers[MEMBERS + 1], wards[MEMBERS + 2];
     bool reached[MEMBERS + 1];
 } graph;
 
@@ -70,6 +70,7 @@ static void check(unsigned owners, unsigned lost)
         for (uint32_t i = 0; i < count; i++) {
             g->linked[id][list[i].node] = true;
             g->watchers[list[i].node] += list[i].ward;
+            g->wards[id] += list[i].ward;
         }
         kvi_mem_free(&mem, list);
     }
@@ -79,6 +80,7 @@ static void check(unsigned owners, unsigned lost)
 
         cr_assert_eq(g->watchers[id], takes_part, "node %u is the ward of %u", id, g->watchers[id]);
         cr_assert_eq(g->reached[id], takes_part, "node %u", id);
+        cr_assert_leq(g->wards[id], 3, "node %u has %u wards", id, g->wards[id]);
         cr_assert_not(g->linked[id][id]);
         for (unsigned other = 1; other <= MEMBERS; other++)
             cr_assert_eq(g->linked[id][other], g->linked[other][id], "%u and %u", id, other);
