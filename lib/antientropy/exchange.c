@@ -361,22 +361,11 @@ static void begin_session(kvi_exchange *s, uint64_t peer, enum kvi_exchange_purp
  * over. */
 static uint64_t next_of_round(kvi_exchange *s)
 {
-    const kvi_cluster *c = cluster_of(s);
-    uint32_t count;
-    const kvi_ring_member *members = kvi_ring_members(c->ring, &count);
+    uint64_t after = kvi_max_u64(cluster_of(s)->self, s->round_last_node);
 
-    for (uint32_t i = 0; i < count; i++) {
-        uint64_t node = members[i].node_id;
-
-        if (node <= c->self || node <= s->round_last_node)
-            continue;
-        s->round_last_node = node;
-        if (kvi_partners_include(s->trees, node, s->rounds))
-            return node;
-    }
-    s->round_last_node = 0;
-    s->rounds++;
-    return 0;
+    s->round_last_node = kvi_partners_next(s->trees, after, s->rounds);
+    s->rounds += s->round_last_node == 0;
+    return s->round_last_node;
 }
 
 static void begin_next(kvi_exchange *s)

@@ -5,42 +5,60 @@
 
 #include "base/hash.h"
 
-/* Returns true if this node and the other are primaries of a partition, and no reachable primary
- * stands between them. */
-static bool is_link(const kvi_cluster *c, uint64_t node, unsigned n, uint32_t partition)
+/* Returns true if no reachable node stands between two places of a list. */
+static bool is_link(const kvi_cluster *c, const uint64_t *list, unsigned a, unsigned b)
 {
-    uint64_t list[KVI_RING_N_MAX];
-    unsigned count = kvi_ring_walk(kvi_ring_for_reads(c->ring), partition, n, list, n), ends = 0;
-
-    for (unsigned i = 0; i < count && ends < 2; i++) {
-        if (list[i] == node || list[i] == c->self)
-            ends++;
-        else if (ends == 1 && c->reachable(c->user, list[i]))
+    for (unsigned i = (a < b ? a : b) + 1; i < (a < b ? b : a); i++)
+        if (c->reachable(c->user, list[i]))
             return false;
-    }
-    return ends == 2;
+    return true;
 }
 
-static bool has_link(const kvi_trees *t, uint64_t node)
+/* Spreads the rare exchanges over the rounds, differently after each restart. */
+static bool is_rare_turn(const kvi_cluster *c, uint64_t node, uint64_t round)
 {
-    for (uint32_t i = 0; i < t->count; i++)
-        for (uint32_t k = 0; k < t->spaces[i].count; k++)
-            if (is_link(t->cluster, node, t->spaces[i].n, t->spaces[i].slots[k].partition))
-                return true;
-    return false;
+    return kvi_mix64(c->session_id ^ node) % KVI_PARTNERS_RARE_ROUNDS ==
+           round % KVI_PARTNERS_RARE_ROUNDS;
 }
 
-bool kvi_partners_include(const kvi_trees *t, uint64_t node, uint64_t round)
+/* Searches the lists of this node's partitions, which are far fewer than the members. */
+static uint64_t next_in_chains(const kvi_trees *t, uint64_t after, uint64_t round)
 {
     const kvi_cluster *c = t->cluster;
-    /* Spreads the rare exchanges over the rounds, differently after each restart. */
-    uint64_t turn = kvi_mix64(c->session_id ^ node) % KVI_PARTNERS_RARE_ROUNDS;
-    uint32_t members;
+    uint64_t least = 0;
 
-    (void)kvi_ring_members(c->ring, &members);
-    if (members <= KVI_PARTNERS_ALL_MAX)
-        return c->reachable(c->user, node) && kvi_trees_compares_any(t, node);
-    /* The question whether a node is reachable may ping it, so it is not asked of every member. */
-    return kvi_trees_compares_any(t, node) && c->reachable(c->user, node) &&
-           (round % KVI_PARTNERS_RARE_ROUNDS == turn || has_link(t, node));
+    for (const kvi_trees_space *space = t->spaces; space < t->spaces + t->count; space++) {
+        for (uint32_t k = 0; k < space->count; k++) {
+            uint64_t list[KVI_RING_N_MAX];
+            unsigned own = 0,
+                     count = kvi_ring_walk(kvi_ring_for_reads(c->ring), space->slots[k].partition,
+                                           space->n, list, space->n);
+
+            while (own < count && list[own] != c->self)
+                own++;
+            for (unsigned i = 0; i < count && own < count; i++)
+                if (i != own && list[i] > after && (least == 0 || list[i] < least) &&
+                    (is_rare_turn(c, list[i], round) || is_link(c, list, own, i)) &&
+                    c->reachable(c->user, list[i]))
+                    least = list[i];
+        }
+    }
+    return least;
+}
+
+uint64_t kvi_partners_next(const kvi_trees *t, uint64_t after, uint64_t round)
+{
+    const kvi_cluster *c = t->cluster;
+    uint32_t count;
+    const kvi_ring_member *members = kvi_ring_members(c->ring, &count);
+
+    if (count > KVI_PARTNERS_ALL_MAX)
+        return t->count > 0 ? next_in_chains(t, after, round) : 0;
+    for (uint32_t i = 0; i < count; i++) {
+        uint64_t node = members[i].node_id;
+
+        if (node > after && c->reachable(c->user, node) && kvi_trees_compares_any(t, node))
+            return node;
+    }
+    return 0;
 }

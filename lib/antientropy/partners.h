@@ -20,7 +20,8 @@
 #define KVI_PARTNERS_ALL_MAX     64u
 #define KVI_PARTNERS_RARE_ROUNDS 30u
 
-/** Returns true if another node is reachable, and a partner in the round with this number. */
-bool kvi_partners_include(const kvi_trees *t, uint64_t node, uint64_t round);
+/** Returns the reachable partner with the least id above `after`, in the round with this number; 0:
+ *  there is none. after is not below the id of this node. */
+uint64_t kvi_partners_next(const kvi_trees *t, uint64_t after, uint64_t round);
 
 #endif

@@ -32,7 +32,7 @@ static unsigned rounds_with(uint64_t node)
     unsigned rounds = 0;
 
     for (uint64_t round = 0; round < KVI_PARTNERS_RARE_ROUNDS; round++)
-        rounds += kvi_partners_include(kvi_replication_trees(t.r), node, round);
+        rounds += kvi_partners_next(kvi_replication_trees(t.r), node - 1, round) == node;
     return rounds;
 }
 
