@@ -2,12 +2,16 @@
  * A cluster with more members than a node has neighbours, of whole nodes.
  *
  * 1. An idle node sends at most 2,000 bytes a second, to at most 64 peers.
- * 2. All nodes suspect a crashed node within 6 s, and learn of its return as quickly.
+ * 2. All nodes suspect a crashed node within 6 s, and learn of its return as quickly, also at
+ *    another address.
  * 3. Each node serves all keys, creates strong keyspaces and admits clients, although it has never
  *    heard from most members. A node that has just restarted does so, too.
- * 4. A few nodes that are cut off find all others dead, and the network partition heals.
+ * 4. All others suspect a few nodes that are cut off, and the network partition heals.
+ * 5. A node notices that its clock is wrong.
  *
- * NODES: the size of the cluster. SEED: the seed. The test prints what an idle node costs.
+ * NODES: the size of the cluster. SEED: the seed. The test prints what an idle node costs. At
+ * some sizes just above a power of two, a few nodes own twice as many partitions as a node of 1,000,
+ * and exceed the limit of peers.
  */
 #include <criterion/criterion.h>
 #include <stdio.h>
@@ -15,6 +19,7 @@
 #include <string.h>
 
 #include "base/error.h"
+#include "membership/features.h"
 #include "membership/neighbours.h"
 #include "sim/sim_cluster.h"
 #include "support/check.h"
@@ -27,7 +32,7 @@
 #define NOTICE_NS     (6 * S)
 #define FORM_S        600u /* longest time until all nodes are members */
 #define IDLE_S        60u /* of the measurement: a connection that is unused for this time closes */
-#define POLL_MEMBERS  8u  /* whose features a voter asks for in a second */
+#define SEED_NODES    3u
 #define CRASHES       3u
 #define KEYS          100u
 #define APART         3u /* nodes that a network partition separates */
@@ -44,12 +49,12 @@ typedef struct cluster {
 
 static void open_node(cluster *c, unsigned i)
 {
-    static const char *const seeds[] = {"m0", "m1", "m2"};
+    static const char *const seeds[SEED_NODES] = {"m0", "m1", "m2"};
     kv_options o = KV_OPTIONS_INIT;
 
     o.listen = "here";
     o.seeds = seeds;
-    o.seed_count = i == 0 ? 1 : 3;
+    o.seed_count = i == 0 ? 1 : SEED_NODES;
     o.memory = (size_t)16 << 20;
     o.start = i == 0 ? KV_CREATE : KV_JOIN;
     o.flags = i == c->count ? KV_CLIENT : 0;
@@ -164,7 +169,7 @@ static void measure_idle(cluster *c)
     uint64_t bytes = 0, bytes_most = 0, heap = 0;
     unsigned peers = 0, peers_most = 0;
 
-    kv_sim_run(c->sim, (20 + c->count / POLL_MEMBERS) * S);
+    kv_sim_run(c->sim, (20 + c->count / KVI_FEATURES_POLL_MEMBERS) * S); /* the voters' poll */
     kvi_sim_net_tap(&c->sim->net, tap, c);
     kv_sim_run(c->sim, IDLE_S * S);
     kvi_sim_net_tap(&c->sim->net, NULL, NULL);
@@ -196,12 +201,14 @@ static void crash_and_return(cluster *c)
     uint64_t slowest = 0;
 
     for (unsigned n = 0; n < CRASHES; n++) {
-        unsigned i = 1 + (unsigned)kvt_rng_below(&c->rng, c->count - 1);
+        unsigned i = SEED_NODES + (unsigned)kvt_rng_below(&c->rng, c->count - SEED_NODES);
 
         OK(kv_sim_crash(c->sim, i, KV_SIM_POWER_LOSS));
         c->db[i] = NULL;
         slowest =
             kvi_max_u64(slowest, await_alive(c, 0, c->count, c->count - 1, NOTICE_NS, "a crash"));
+        if (n == 0)
+            OK(kv_sim_move(c->sim, i, "elsewhere"));
         open_node(c, i);
         get_all(c->db[i], "first");
         (void)await_alive(c, 0, c->count, c->count, NOTICE_NS, "a return");
@@ -223,6 +230,18 @@ static void cut_off_and_heal(cluster *c)
     kv_sim_run(c->sim, 30 * S);
     kv_sim_heal(c->sim);
     (void)await_alive(c, 0, c->count, c->count, 60 * S, "healing");
+}
+
+static void set_a_clock(cluster *c)
+{
+    unsigned i = (unsigned)kvt_rng_below(&c->rng, c->count);
+
+    kv_sim_clock_jump(c->sim, i, 60000);
+    kv_sim_run(c->sim, 2 * S);
+    cr_assert_geq(stats_of(c, i).clock_ahead_ms, 59000);
+    kv_sim_clock_jump(c->sim, i, -60000);
+    kv_sim_run(c->sim, 2 * S);
+    cr_assert_eq(stats_of(c, i).clock_ahead_ms, 0);
 }
 
 /* --- requests that need distant members ------------------------------------------------------- */
@@ -262,6 +281,7 @@ Test(large, idle_failing_and_serving)
         crash_and_return(c);
         use_strong_space(c);
         use_client(c);
+        set_a_clock(c);
         cut_off_and_heal(c);
     }
     end(c);

@@ -144,3 +144,24 @@ Test(membership_features, a_cluster_with_strong_keyspaces_admits_no_earlier_vers
     cr_assert(is_member(n, 77));
     nodes_end(n);
 }
+
+Test(membership_features, a_voter_asks_distant_members)
+{
+    nodes *n = nodes_form(2); /* of two members, one is a voter */
+
+    nodes_run(n, 3000);
+    for (unsigned i = 0; i < n->count; i++) {
+        kvi_node *node = n->m[i].node;
+        kvi_peer *peer = kvi_peers_find(&node->peers, n->m[1 - i].identity.node_id);
+
+        for (unsigned distant = 0; distant <= 1; distant++) {
+            peer->distant = distant;
+            peer->features_known = false;
+            peer->features_at = peer->features_pause = node->peers.features_poll_at = 0;
+            kvi_features_poll(&node->membership);
+            cr_assert_eq(kvi_features_unanswered(&node->membership, peer->node),
+                         distant && kvi_voters_has_self(&node->membership));
+        }
+    }
+    nodes_end(n);
+}
