@@ -200,6 +200,30 @@ Test(coordinator_takeover_answer, is_a_refusal_only_if_nothing_was_written)
     end();
 }
 
+/* The client gives up after each number of events. Some of these moments are after a witness has
+ * taken the write, and before the coordinator's own disk has it. */
+Test(coordinator_takeover_answer, is_canceled_only_if_nothing_was_written)
+{
+    unsigned canceled = 0, uncertain = 0;
+
+    for (unsigned steps = 0; steps < 40; steps++) {
+        begin(BLIND, 9);
+        kvt_cluster_begin(cl, nodes[0], &q);
+        for (unsigned i = 0; i < steps && q.dones == 0; i++)
+            kvt_cluster_step(cl);
+        if (q.dones == 0)
+            kvi_coordinator_cancel(cl->nodes[nodes[0]].c, &q.r);
+        kvt_cluster_run_ns(cl, 1000 * MS);
+        cr_assert_eq(q.dones, 1);
+        canceled += q.r.err == KV_ECANCELED;
+        uncertain += q.r.err == KV_EUNCERTAIN;
+        cr_assert(q.r.err != KV_ECANCELED || cl_holders(cl, 1, q.r.key, "value") == 0,
+                  "a canceled write is stored, after %u steps", steps);
+        end();
+    }
+    cr_assert(canceled > 0 && uncertain > 0);
+}
+
 /* Each of the two values is present exactly once, as a sibling of the other or as its
  * replacement. */
 Test(coordinator_takeover_answer, is_true_of_two_blind_puts_at_once)
