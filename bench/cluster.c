@@ -13,7 +13,8 @@
  * 3. Clients of one record are measured only with the systems whose answers are linearizable. One of
  *    the figures is a counter, which must have the right value afterwards.
  * 4. System calls are counted during a separate short load, because counting slows the system down.
- * 5. Finally one node is killed while requests are in flight.
+ * 5. With --repeat the systems take turns in each figure, and the round with the median rate counts.
+ * 6. Finally one node is killed while requests are in flight.
  */
 #include "cluster.h"
 
@@ -83,7 +84,9 @@ typedef struct comparison {
     bool up[SYSTEMS_MAX];
     uint64_t written[SYSTEMS_MAX][SIZES]; /* records written since the system was started */
     uint64_t added[SYSTEMS_MAX];          /* the counter */
-    load_outcome outcomes[CONTESTANTS];   /* of the current figure */
+    /* The rounds of the current figure. */
+    load_outcome outcomes[CONTESTANTS][BENCH_REPEAT_MAX];
+    cluster_row rounds[CONTESTANTS][BENCH_REPEAT_MAX];
     load_outcome spare;
     cluster_cost upkeep[UPKEEP_MAX];
     size_t upkeeps;
@@ -144,6 +147,10 @@ static bool takes_part(const comparison *c, enum who who, bool disk)
 /** Returns whether a figure has a row for this contestant. */
 static bool has_row(const comparison *c, const cluster_cell *cell, const system_variant *who)
 {
+    static const char *const loads[] = {
+        [CLUSTER_PLAIN] = "plain", [CLUSTER_WIDE] = "wide", [CLUSTER_UPDATES] = "updates"};
+    if (!options_names(c->options->loads, loads[who->way]))
+        return false;
     if (who->way == CLUSTER_UPDATES && (!cell->put || cell->shared != CLUSTER_DISTINCT))
         return false;
     return c->up[who->who] && (cell->shared == CLUSTER_DISTINCT ? cell->in_flight >= who->least
@@ -276,21 +283,49 @@ static bool measure(comparison *c, const cluster_cell *cell, size_t size, const 
     return true;
 }
 
+static int by_rate(const void *a, const void *b)
+{
+    double x = load_outcome_rate(((const cluster_row *)a)->out);
+    double y = load_outcome_rate(((const cluster_row *)b)->out);
+    return (x > y) - (x < y);
+}
+
 static bool measure_cell(comparison *c, const cluster_cell *cell, size_t size)
 {
+    unsigned rounds = c->options->repeat;
     cluster_row rows[CONTESTANTS];
     size_t count = 0;
+    for (unsigned round = 0; round < rounds; round++)
+        for (size_t i = 0; i < CONTESTANTS; i++)
+            if (has_row(c, cell, &contestants[i]) &&
+                !measure(c, cell, size, &contestants[i], &c->outcomes[i][round],
+                         &c->rounds[i][round]))
+                return false;
     for (size_t i = 0; i < CONTESTANTS; i++) {
-        const system_variant *who = &contestants[i];
-        if (!has_row(c, cell, who))
+        if (!has_row(c, cell, &contestants[i]))
             continue;
-        if (!measure(c, cell, size, who, &c->outcomes[i], &rows[count]))
-            return false;
-        count++;
+        qsort(c->rounds[i], rounds, sizeof *c->rounds[i], by_rate);
+        rows[count++] = c->rounds[i][(rounds - 1) / 2];
     }
     if (count > 0)
         cluster_report_cell(c->options, cell, rows, count);
     return true;
+}
+
+static bool is_selected(const options *o, size_t value_size, unsigned in_flight)
+{
+    return (o->value_size == SIZE_MAX || o->value_size == value_size) &&
+           (o->in_flight == 0 || o->in_flight == in_flight);
+}
+
+/** Refuses options that select no figure. */
+static bool check_selection(const options *o)
+{
+    for (size_t i = 0; i < SIZES * FLIGHTS; i++)
+        if (is_selected(o, sizes[i / FLIGHTS], flights[i % FLIGHTS]))
+            return true;
+    fputs("kv_bench: --value-size must be 100 or 1024, and --in-flight 1, 16 or 64\n", stderr);
+    return false;
 }
 
 static bool measure_cells(comparison *c, bool put, bool disk)
@@ -298,7 +333,7 @@ static bool measure_cells(comparison *c, bool put, bool disk)
     for (size_t s = 0; s < SIZES; s++)
         for (size_t f = 0; f < FLIGHTS; f++) {
             const cluster_cell cell = {put, disk, CLUSTER_DISTINCT, flights[f], sizes[s]};
-            if (!measure_cell(c, &cell, s))
+            if (is_selected(c->options, sizes[s], flights[f]) && !measure_cell(c, &cell, s))
                 return false;
         }
     return true;
@@ -364,7 +399,7 @@ static bool wound_one(comparison *c, cluster_system *s, cluster_cost *u)
     static const system_variant any = {LIBKV, CLUSTER_PLAIN, "", 1};
     const cluster_cell cell = {true, u->disk, CLUSTER_DISTINCT, OUTAGE_FLIGHT, sizes[0]};
     const struct timespec pause = {OUTAGE_DELAY_S, 0};
-    load_outcome *out = &c->outcomes[0];
+    load_outcome *out = &c->spare;
     load l = make_load(c, &cell, &any, 0);
     l.tolerates_failures = true;
     l.timeout_ms = OUTAGE_TIMEOUT_MS;
@@ -427,7 +462,7 @@ static bool compare_all(comparison *c)
 
 bool cluster_run(const options *o)
 {
-    comparison *c = calloc(1, sizeof *c);
+    comparison *c = check_selection(o) ? calloc(1, sizeof *c) : NULL;
     if (c == NULL || !place_make(&c->place, o->db)) {
         free(c);
         return false;

@@ -77,6 +77,11 @@ void meter_stop(meter *m)
         m->out->ns = 1;
 }
 
+double load_outcome_rate(const load_outcome *out)
+{
+    return (double)out->ops * 1e9 / (double)out->ns;
+}
+
 void load_outcome_merge(load_outcome *into, const load_outcome *from)
 {
     into->ops += from->ops;

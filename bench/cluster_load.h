@@ -83,6 +83,8 @@ void meter_done(meter *m, uint64_t begun_ns, uint64_t now_ns, const char *error)
 /** Completes the outcome after all requests have ended. */
 void meter_stop(meter *m);
 
+/** Returns requests per second. */
+double load_outcome_rate(const load_outcome *out);
 /** Adds the outcome of a load that ran at the same time. */
 void load_outcome_merge(load_outcome *into, const load_outcome *from);
 

@@ -20,6 +20,8 @@ void cluster_report_begin(const options *o, const char *dir, bool counts_syscall
     printf("up to %" PRIu64 " records of each size, keys of %u bytes; %" PRIu64
            " s for each figure, seed %" PRIu64 "\n",
            o->num, RECORD_KEY_LEN, o->seconds, o->seed);
+    if (o->repeat > 1)
+        printf("each figure is the median of %u rounds\n", o->repeat);
     if (!counts_syscalls)
         printf("system calls are not counted: permission is missing, or tracefs is not mounted\n");
 }
@@ -31,11 +33,6 @@ void cluster_report_system(const options *o, const char *name, const char *note)
     else
         printf("  %-18s %s\n", name, note);
     fflush(stdout);
-}
-
-static double rate(const load_outcome *out)
-{
-    return (double)out->ops * 1e9 / (double)out->ns;
 }
 
 static double micros(const load_outcome *out, double share)
@@ -50,10 +47,10 @@ static double compare(const cluster_row *rows, size_t count, const cluster_row *
     double best = 0;
     for (size_t i = 0; i < count; i++) {
         bool peer = rows[i].peer && (rows[i].linearizable || !judged->linearizable);
-        if ((bare ? rows[i].bare : peer) && rate(rows[i].out) > best)
-            best = rate(rows[i].out);
+        if ((bare ? rows[i].bare : peer) && load_outcome_rate(rows[i].out) > best)
+            best = load_outcome_rate(rows[i].out);
     }
-    return judged->judged && best > 0 ? rate(judged->out) / best : 0;
+    return judged->judged && best > 0 ? load_outcome_rate(judged->out) / best : 0;
 }
 
 static const char *durability(const cluster_cell *c)
@@ -75,9 +72,9 @@ static void print_values(const cluster_cell *c, const cluster_row *row, double o
                          double of_bare)
 {
     printf("%s\t%s\t%zu\t%u\t%s\t%" PRIu64 "\t%.1f\t%.3f\t%.3f\t%.3f\t%.3f\t", figure(c),
-           durability(c), c->value_size, c->in_flight, row->name, row->out->ops, rate(row->out),
-           micros(row->out, 0.5), micros(row->out, 0.99), (double)row->out->latency.max / 1e3,
-           row->cpu_us);
+           durability(c), c->value_size, c->in_flight, row->name, row->out->ops,
+           load_outcome_rate(row->out), micros(row->out, 0.5), micros(row->out, 0.99),
+           (double)row->out->latency.max / 1e3, row->cpu_us);
     if (row->syscalls >= 0)
         printf("%.3f", row->syscalls);
     printf("\t");
@@ -91,8 +88,8 @@ static void print_values(const cluster_cell *c, const cluster_row *row, double o
 
 static void print_line(const cluster_row *row, double of_peer, double of_bare)
 {
-    printf("  %-28s %10.0f %9.1f %9.1f %9.1f ", row->name, rate(row->out), micros(row->out, 0.5),
-           micros(row->out, 0.99), row->cpu_us);
+    printf("  %-28s %10.0f %9.1f %9.1f %9.1f ", row->name, load_outcome_rate(row->out),
+           micros(row->out, 0.5), micros(row->out, 0.99), row->cpu_us);
     if (row->syscalls >= 0)
         printf("%9.2f", row->syscalls);
     else

@@ -61,6 +61,10 @@ static const char usage[] =
     "  --systems=LIST      of bare,libkv,strong (libkv with a strong keyspace),redis,etcd (all)\n"
     "  --figures=LIST      of os,disk (puts with this durability),get,shared (clients that write\n"
     "                      the same key),loss (of a node) (all)\n"
+    "  --in-flight=N       only the figures with 1, 16 or 64 requests in flight\n"
+    "  --value-size=BYTES  only the figures with values of 100 or 1024 bytes\n"
+    "  --loads=LIST        of plain (at one node),updates (of few keys),wide (at all nodes) (all)\n"
+    "  --repeat=N          rounds of each figure, of which the median is shown (1)\n"
     "  --seconds=N         for each figure (1)\n"
     "  --num=N             records of each size (100K); --memory=BYTES (64M)\n"
     "usage: kv_bench --join [--option=value …]\n"
@@ -226,6 +230,12 @@ static bool parse_figures(options *o, const char *list)
     return parse_words(list, words, &o->figures);
 }
 
+static bool parse_loads(options *o, const char *list)
+{
+    static const char *const words[] = {"plain", "updates", "wide", NULL};
+    return parse_words(list, words, &o->loads);
+}
+
 static bool parse_groups(options *o, const char *list)
 {
     static const char *const words[] = {"memory", "large", "cold", "packed", "tight", NULL};
@@ -288,6 +298,10 @@ static bool parse_option(options *o, int option)
         return parse_systems(o, optarg);
     case 'F':
         return parse_figures(o, optarg);
+    case 'L':
+        return parse_loads(o, optarg);
+    case 'I':
+        return parse_count(optarg, 1, UINT32_MAX, &o->in_flight);
     case 'E':
         o->mode = BENCH_ENGINES;
         return true;
@@ -315,7 +329,7 @@ static bool check_mode(const options *o, const struct option *table, const char 
 {
     static const char *const known[] = {[BENCH_ENGINES] = "EGRNYnyrWmdsTV",
                                         [BENCH_ALONE] = "AbnyrvtmcdsT",
-                                        [BENCH_CLUSTER] = "CYFSnmdsT",
+                                        [BENCH_CLUSTER] = "CYFLINSnvmdsT",
                                         [BENCH_JOIN] = "JSnvmdsW",
                                         [BENCH_GROWTH] = "gYSrmdsTV"};
     static const char *const strangers[] = {[BENCH_ENGINES] = "only with --alone or --cluster",
@@ -345,7 +359,7 @@ static void fill_in(options *o)
         o->num = nums[o->mode];
     if (o->sync_num == 0)
         o->sync_num = o->mode == BENCH_ENGINES ? 3000 : 10000;
-    if (o->value_size == SIZE_MAX)
+    if (o->value_size == SIZE_MAX && o->mode != BENCH_CLUSTER)
         o->value_size = o->mode == BENCH_JOIN ? 1024 : 100;
     if (o->write_rate == 0)
         o->write_rate = o->mode == BENCH_JOIN ? 1000 : 200000;
@@ -378,6 +392,8 @@ bool options_parse(options *o, int argc, char **argv)
         {"seconds", required_argument, NULL, 'S'},
         {"systems", required_argument, NULL, 'Y'},
         {"figures", required_argument, NULL, 'F'},
+        {"loads", required_argument, NULL, 'L'},
+        {"in-flight", required_argument, NULL, 'I'},
         {"engine", no_argument, NULL, 'E'}, /* the default */
         {"alone", no_argument, NULL, 'A'},
         {"groups", required_argument, NULL, 'G'},

@@ -46,7 +46,7 @@ typedef struct options {
     uint64_t num;      /* number of records; clusters: for each size; engines: in the first group */
     uint64_t sync_num; /* number of records in fillsync */
     uint64_t reads;    /* number of reads in readrandom and readmissing; 0: num */
-    size_t value_size;
+    size_t value_size; /* clusters: SIZE_MAX: all */
     unsigned threads;
     const char *db; /* directory for the stores; NULL: the one for temporary files */
     size_t memory;  /* 0: the engines get a budget that depends on the group */
@@ -59,9 +59,11 @@ typedef struct options {
     uint64_t seconds;
     const char *systems; /* list of systems; NULL: all that are available */
     const char *figures; /* clusters: list of figures; NULL: all */
+    const char *loads;   /* clusters: list of kinds of load; NULL: all */
+    uint64_t in_flight;  /* clusters: of the figures; 0: all */
     const char *groups;  /* engines: list of groups; NULL: all */
     const char *rows;    /* engines: list of rows; NULL: all */
-    unsigned repeat;     /* engines: number of rounds of each row */
+    unsigned repeat;     /* number of rounds of each row */
     uint64_t write_rate; /* per second: of the background writer; join: of all requests */
     bench_entry list[BENCH_LIST_MAX];
     size_t count;
