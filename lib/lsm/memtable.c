@@ -177,26 +177,48 @@ static void write_entry(kvi_lsm_memtable *m, uint32_t at, kvi_slice key, uint64_
         memcpy(p + expiry.len, value.data, value.len);
 }
 
-void kvi_lsm_memtable_add(kvi_lsm_memtable *m, kvi_slice key, uint64_t tag, int64_t expires_ms,
-                          kvi_slice value)
+static void add(kvi_lsm_memtable *m, const kvi_lsm_addition *e, uint64_t hash,
+                kvi_lsm_splice *splice)
 {
-    bool expiring = kvi_tag_kind(tag) == KVI_KIND_PUT_EXPIRING;
-    uint64_t hash = kvi_lsm_memtable_hash(key);
-    unsigned height = kvi_lsm_list_height(tag);
+    bool expiring = kvi_tag_kind(e->tag) == KVI_KIND_PUT_EXPIRING;
+    unsigned height = kvi_lsm_list_height(e->tag);
     uint8_t bytes[KVI_EXPIRES_LEN];
     kvi_slice expiry = kvi_slice_of(bytes, expiring ? sizeof bytes : 0);
     size_t begin;
     uint32_t at;
 
-    KVI_ASSERT(key.len > 0 && kvi_kind_known(kvi_tag_kind(tag)));
-    kvi_lsm_index_prefetch(m, hash);
-    begin = take_room(m, height, key.len, expiry.len + value.len);
+    KVI_ASSERT(e->key.len > 0 && kvi_kind_known(kvi_tag_kind(e->tag)));
+    begin = take_room(m, height, e->key.len, expiry.len + e->value.len);
     at = (uint32_t)(begin + kvi_lsm_links_len(height));
-    kvi_put_u64(bytes, (uint64_t)expires_ms);
-    write_entry(m, at, key, tag, expiry, value);
-    kvi_lsm_list_add(m, at, height, key, tag);
-    kvi_lsm_index_add(m, at, key, hash, tag);
+    kvi_put_u64(bytes, (uint64_t)e->expires_ms);
+    write_entry(m, at, e->key, e->tag, expiry, e->value);
+    kvi_lsm_list_add(m, at, height, e->key, e->tag, splice);
+    kvi_lsm_index_add(m, at, e->key, hash, e->tag);
     atomic_fetch_add_explicit(&m->count, 1, memory_order_relaxed);
+}
+
+void kvi_lsm_memtable_add(kvi_lsm_memtable *m, kvi_slice key, uint64_t tag, int64_t expires_ms,
+                          kvi_slice value)
+{
+    kvi_lsm_memtable_add_many(m, &(kvi_lsm_addition){key, value, tag, expires_ms}, 1);
+}
+
+void kvi_lsm_memtable_add_many(kvi_lsm_memtable *m, const kvi_lsm_addition *entries, unsigned count)
+{
+    kvi_lsm_splice splices[KVI_LSM_ADDITIONS_MAX];
+    uint64_t hashes[KVI_LSM_ADDITIONS_MAX];
+
+    KVI_ASSERT(count <= KVI_LSM_ADDITIONS_MAX);
+    for (unsigned i = 0; i < count; i++) {
+        hashes[i] = kvi_lsm_memtable_hash(entries[i].key);
+        kvi_lsm_index_prefetch(m, hashes[i]);
+    }
+    if (count == 1) /* its search prefetches for itself */
+        kvi_lsm_list_find_splice(m, entries->key, entries->tag, splices);
+    else
+        kvi_lsm_list_find_splices(m, entries, count, splices);
+    for (unsigned i = 0; i < count; i++)
+        add(m, &entries[i], hashes[i], &splices[i]);
 }
 
 bool kvi_lsm_memtable_get(const kvi_lsm_memtable *m, kvi_slice key, uint64_t hash, uint64_t max_tag,

@@ -49,6 +49,20 @@ bool kvi_lsm_memtable_claim(kvi_lsm_memtable *m, size_t bytes);
 void kvi_lsm_memtable_add(kvi_lsm_memtable *m, kvi_slice key, uint64_t tag, int64_t expires_ms,
                           kvi_slice value);
 
+/** The arguments of one kvi_lsm_memtable_add(). */
+typedef struct kvi_lsm_addition {
+    kvi_slice key, value;
+    uint64_t tag;
+    int64_t expires_ms;
+} kvi_lsm_addition;
+
+#define KVI_LSM_ADDITIONS_MAX 16u
+
+/** Adds up to KVI_LSM_ADDITIONS_MAX entries. That is faster than one by one, because their searches
+ *  wait for memory at the same time. Any thread. */
+void kvi_lsm_memtable_add_many(kvi_lsm_memtable *m, const kvi_lsm_addition *entries,
+                               unsigned count);
+
 /** Return the bytes claimed, and the number of entries, so far. */
 size_t kvi_lsm_memtable_claimed(const kvi_lsm_memtable *m);
 uint64_t kvi_lsm_memtable_count(const kvi_lsm_memtable *m);

@@ -8,6 +8,7 @@
  * found on one level is linked on all lower levels, or will be by the thread that inserts it. A
  * search that descends from it only needs the entry's own links, and these were written before.
  */
+#include "base/check.h"
 #include "base/hash.h"
 #include "lsm/memtable_node.h"
 
@@ -124,39 +125,86 @@ unsigned kvi_lsm_list_height(uint64_t tag)
     return height;
 }
 
-/* The neighbours of a new entry: on each level the last entry before it, and the one after that. */
-typedef struct splice {
-    uint32_t before[KVI_LSM_HEIGHT_MAX], after[KVI_LSM_HEIGHT_MAX];
-} splice;
-
-static void find_splice(const kvi_lsm_memtable *m, const place *p, splice *s)
+void kvi_lsm_list_find_splice(const kvi_lsm_memtable *m, kvi_slice key, uint64_t tag,
+                              kvi_lsm_splice *out)
 {
+    place p = place_of(key, tag);
     uint32_t before = 0, after = 0;
 
     for (unsigned level = KVI_LSM_HEIGHT_MAX; level-- > 0;) {
-        before = walk(m, before, level, after, p, &after);
-        s->before[level] = before;
-        s->after[level] = after;
+        before = walk(m, before, level, after, &p, &after);
+        out->before[level] = before;
+        out->after[level] = after;
     }
 }
 
+/* A search for a splice that pauses before each entry that it has to read. */
+typedef struct search {
+    place place;
+    kvi_lsm_splice *splice;
+    uint32_t at, stop; /* as for walk() */
+    uint32_t ahead;    /* the entry after `at`, which is being prefetched */
+    unsigned level;
+} search;
+
+/* Goes on to the next entry that has to be compared, and prefetches it. Returns false if the splice is
+ * complete. */
+static bool search_on(const kvi_lsm_memtable *m, search *s)
+{
+    for (;; s->level--) {
+        s->ahead = kvi_lsm_link_next(m, s->at, s->level);
+        if (s->ahead != 0 && s->ahead != s->stop)
+            break;
+        s->splice->before[s->level] = s->at;
+        s->splice->after[s->level] = s->stop = s->ahead;
+        if (s->level == 0)
+            return false;
+    }
+    KVI_PREFETCH(m->block + s->ahead - (s->level + 1) * sizeof(kvi_lsm_link));
+    KVI_PREFETCH(m->block + s->ahead + sizeof(kvi_lsm_node));
+    return true;
+}
+
+void kvi_lsm_list_find_splices(const kvi_lsm_memtable *m, const kvi_lsm_addition *entries,
+                               unsigned count, kvi_lsm_splice *out)
+{
+    search all[KVI_LSM_ADDITIONS_MAX];
+    unsigned running = 0;
+
+    KVI_ASSERT(count <= KVI_LSM_ADDITIONS_MAX);
+    for (unsigned i = 0; i < count; i++) {
+        all[running] = (search){.place = place_of(entries[i].key, entries[i].tag),
+                                .splice = &out[i],
+                                .level = KVI_LSM_HEIGHT_MAX - 1};
+        running += search_on(m, &all[running]);
+    }
+    while (running > 0)
+        for (unsigned i = running; i-- > 0;) {
+            search *s = &all[i];
+            bool passes = is_before(kvi_lsm_node_at(m, s->ahead), &s->place);
+
+            s->at = passes ? s->ahead : s->at;
+            s->stop = passes ? s->stop : s->ahead;
+            if (!search_on(m, s))
+                *s = all[--running];
+        }
+}
+
 void kvi_lsm_list_add(kvi_lsm_memtable *m, uint32_t at, unsigned height, kvi_slice key,
-                      uint64_t tag)
+                      uint64_t tag, kvi_lsm_splice *s)
 {
     place p = place_of(key, tag);
-    splice s;
 
-    find_splice(m, &p, &s);
     for (unsigned level = 0; level < height; level++) {
         kvi_lsm_link *own = kvi_lsm_link_of(m, at, level);
-        uint32_t after = s.after[level];
+        uint32_t after = s->after[level];
 
         atomic_init(own, after);
-        while (!atomic_compare_exchange_strong_explicit(kvi_lsm_link_of(m, s.before[level], level),
+        while (!atomic_compare_exchange_strong_explicit(kvi_lsm_link_of(m, s->before[level], level),
                                                         &after, at, memory_order_release,
                                                         memory_order_relaxed)) {
             /* Another entry was inserted here: search on from the same predecessor. */
-            s.before[level] = walk(m, s.before[level], level, 0, &p, &after);
+            s->before[level] = walk(m, s->before[level], level, 0, &p, &after);
             atomic_store_explicit(own, after, memory_order_relaxed);
         }
     }

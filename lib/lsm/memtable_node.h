@@ -116,9 +116,21 @@ static inline size_t kvi_lsm_links_len(unsigned height)
     return (size_t)kvi_align_up(bytes, KVI_LSM_NODE_ALIGN) - sizeof(kvi_lsm_node);
 }
 
-/** Links a written entry, which has space for its links, into the list. */
+/** The neighbours of a new entry: on each level the last entry before it, and the one after that. */
+typedef struct kvi_lsm_splice {
+    uint32_t before[KVI_LSM_HEIGHT_MAX], after[KVI_LSM_HEIGHT_MAX];
+} kvi_lsm_splice;
+
+void kvi_lsm_list_find_splice(const kvi_lsm_memtable *m, kvi_slice key, uint64_t tag,
+                              kvi_lsm_splice *out);
+/** Finds the splices of up to KVI_LSM_ADDITIONS_MAX entries. */
+void kvi_lsm_list_find_splices(const kvi_lsm_memtable *m, const kvi_lsm_addition *entries,
+                               unsigned count, kvi_lsm_splice *out);
+
+/** Links a written entry, which has space for its links, into the list. Other entries may have been
+ *  added since its splice was found. */
 void kvi_lsm_list_add(kvi_lsm_memtable *m, uint32_t at, unsigned height, kvi_slice key,
-                      uint64_t tag);
+                      uint64_t tag, kvi_lsm_splice *s);
 
 /** Returns the offset of the first entry at or after (key, tag), or 0. */
 uint32_t kvi_lsm_list_ceiling(const kvi_lsm_memtable *m, kvi_slice key, uint64_t tag);

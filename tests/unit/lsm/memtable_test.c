@@ -67,8 +67,21 @@ static void add_shuffled(const kvt_model *m, kvt_rng *rng)
         order[i] = order[k];
         order[k] = i;
     }
-    for (size_t i = 0; i < m->count; i++)
-        kvt_lsm_add(table, &m->entries[order[i]]);
+    for (size_t i = 0; i < m->count;) { /* one by one, and in groups of every size */
+        kvi_lsm_addition group[KVI_LSM_ADDITIONS_MAX];
+        uint64_t wanted = 1 + kvt_rng_below(rng, KVI_LSM_ADDITIONS_MAX);
+        unsigned count = 0;
+
+        for (; count < wanted && i < m->count; count++, i++) {
+            const kvt_entry *e = &m->entries[order[i]];
+
+            group[count] = (kvi_lsm_addition){.key = e->key, .tag = e->tag};
+            group[count].value = kvt_lsm_content(e, &group[count].expires_ms);
+            cr_assert(
+                kvi_lsm_memtable_claim(table, kvi_lsm_memtable_need(e->key.len, e->value.len)));
+        }
+        kvi_lsm_memtable_add_many(table, group, count);
+    }
     free(order);
 }
 
