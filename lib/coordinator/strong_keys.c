@@ -23,13 +23,21 @@ static size_t size_of(const kvi_strong_key *k)
     return sizeof *k + k->key.cap + k->version.cap;
 }
 
-/* Frees an idle key. */
-static void free_key(kvi_coordinator *c, kvi_strong_key *k)
+/* Forgets the key that has been idle for the longest time, and returns it. */
+static kvi_strong_key *take_oldest(kvi_coordinator *c)
 {
+    kvi_strong_key *k = KVI_LIST_FIRST(&c->strong_recent, kvi_strong_key, recent);
+
     KVI_ASSERT(!k->writer && kvi_list_empty(&k->waiting));
     (void)kvi_map_remove(&c->strong_keys, k->hash);
     kvi_list_remove(&k->recent);
     c->strong_idle_bytes -= size_of(k);
+    k->epoch = 0;
+    return k;
+}
+
+static void free_key(kvi_coordinator *c, kvi_strong_key *k)
+{
     kvi_buf_deinit(&k->key);
     kvi_buf_deinit(&k->version);
     kvi_mem_free(c->mem, k);
@@ -38,25 +46,39 @@ static void free_key(kvi_coordinator *c, kvi_strong_key *k)
 void kvi_strong_keys_free(kvi_coordinator *c)
 {
     while (!kvi_list_empty(&c->strong_recent))
-        free_key(c, KVI_LIST_FIRST(&c->strong_recent, kvi_strong_key, recent));
+        free_key(c, take_oldest(c));
     KVI_ASSERT(c->strong_idle_bytes == 0);
     KVI_ASSERT(kvi_map_count(&c->strong_keys) == 0);
     kvi_map_deinit(&c->strong_keys);
 }
 
-static int new_key(kvi_coordinator *c, uint64_t hash, kvi_strong_key **out)
+/* Returns a key of which nothing is known. If the idle keys have almost all of their memory, that of
+ * the oldest one is used again. NULL: there is no memory. */
+static kvi_strong_key *unknown_key(kvi_coordinator *c)
 {
-    kvi_strong_key *k = kvi_mem_zalloc(c->mem, 1, sizeof *k);
+    kvi_strong_key *k;
 
+    if (c->strong_idle_bytes > KVI_STRONG_KEYS_BYTES / 16 * 15)
+        return take_oldest(c);
+    k = kvi_mem_zalloc(c->mem, 1, sizeof *k);
     if (!k)
-        return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a write");
-    k->hash = hash;
+        return NULL;
     kvi_list_init(&k->recent);
     kvi_list_init(&k->waiting);
     kvi_buf_init(&k->key, c->mem);
     kvi_buf_init(&k->version, c->mem);
+    return k;
+}
+
+static int new_key(kvi_coordinator *c, uint64_t hash, kvi_strong_key **out)
+{
+    kvi_strong_key *k = unknown_key(c);
+
+    if (!k)
+        return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a write");
+    k->hash = hash;
     if (kvi_map_insert(&c->strong_keys, hash, k)) {
-        kvi_mem_free(c->mem, k);
+        free_key(c, k);
         return KV_ENOMEM;
     }
     *out = k;
@@ -123,7 +145,7 @@ void kvi_strong_leave(kvi_strong *s)
     kvi_list_push_back(&c->strong_recent, &k->recent);
     c->strong_idle_bytes += size_of(k);
     while (c->strong_idle_bytes > KVI_STRONG_KEYS_BYTES)
-        free_key(c, KVI_LIST_FIRST(&c->strong_recent, kvi_strong_key, recent));
+        free_key(c, take_oldest(c));
 }
 
 bool kvi_strong_recall(kvi_strong *s, kvi_paxos_ballot *promised, kvi_object *o)
