@@ -7,6 +7,7 @@
 #include "base/error.h"
 #include "coordinator/impl.h"
 #include "coordinator/strong.h"
+#include "replica/ballot_floor.h"
 
 /* Takes the vote of this node's own replica. */
 static void voted(void *user, const kvi_wire_message *answer)
@@ -236,6 +237,8 @@ void kvi_coordinator_receive(kvi_coordinator *c, uint64_t from, uint64_t from_se
         kvi_origin_introduced(c, from, from_session_id, &m->u.claim_answer);
         return;
     }
+    if (m->kind == KVI_WIRE_REGISTER_ANSWER) /* also if its request has ended */
+        kvi_ballot_floor_learn(c->cluster, m->u.reg_answer.floor);
     job = answered_id(m, &id) ? kvi_map_find(&c->by_id, id) : NULL;
     if (job && job->ops->receive)
         job->ops->receive(job, from, m);

@@ -5,6 +5,7 @@
 #include "coordinator/strong.h"
 
 #include "base/error.h"
+#include "replica/ballot_floor.h"
 
 /* --- attempts --------------------------------------------------------------------------------- */
 
@@ -53,8 +54,9 @@ static bool is_timeless(const kvi_object *o)
 
 /* Uses what is known of the last write of this node: its version, and the promise that the voters
  * have given with it. Returns false if a round of reads or promises is needed. After an interruption
- * another node has written, so the version says nothing about the key any more. */
-static bool use_last_write(kvi_strong *s)
+ * another node has written, so the version says nothing about the key any more. least: the counter
+ * below which some voter refuses ballots. */
+static bool use_last_write(kvi_strong *s, uint64_t least)
 {
     kvi_paxos_ballot promised;
     kvi_object o;
@@ -62,7 +64,7 @@ static bool use_last_write(kvi_strong *s)
 
     kvi_object_init(&o, s->job.c->mem);
     if (s->request && s->turn && !s->first && s->tries == 0 &&
-        kvi_strong_recall(s, &promised, &o)) {
+        kvi_strong_recall(s, &promised, &o) && promised.counter >= least) {
         int next = KVI_STRONG_CONFIRM;
 
         s->outcome = KV_OK;
@@ -95,7 +97,8 @@ static void attempt(kvi_strong *s)
 {
     kvi_coordinator *c = s->job.c;
     uint64_t counter = kvi_max_u64(s->paxos.ballot.counter, s->paxos.highest);
-    uint64_t generation = kvi_replication_generation(c->config.replication, s->token);
+    uint64_t least = kvi_ballot_floor_highest(
+        c->cluster, kvi_replication_generation(c->config.replication, s->token));
     int err = kvi_electorate_find(c->cluster, s->space, s->token, &s->voters);
 
     if (!err && s->first && !kvi_electorate_overlap(&s->proposed, &s->voters))
@@ -111,7 +114,7 @@ static void attempt(kvi_strong *s)
         return;
     }
     if (kvi_strong_regains(s))
-        counter = kvi_max_u64(counter, kvi_register_first_of(generation));
+        counter = kvi_max_u64(counter, least);
     /* Another node may have used many ballots since the voters have answered. */
     if (counter > 0 && s->tries > 0)
         counter += UINT64_C(1) << kvi_min_size(s->tries, KVI_STRONG_SKIP_BITS);
@@ -120,7 +123,7 @@ static void attempt(kvi_strong *s)
     kvi_paxos_init(&s->paxos, c->mem, c->cluster->session_id, counter, s->voters.nodes,
                    s->voters.count);
     kvi_paxos_set_groups(&s->paxos, s->voters.groups);
-    if (use_last_write(s))
+    if (use_last_write(s, least))
         return;
     if (s->reads < KVI_STRONG_READS)
         kvi_strong_begin_read(s);

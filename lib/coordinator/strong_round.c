@@ -24,6 +24,7 @@ static void ask(kvi_strong *s, unsigned i)
                              .space = s->space,
                              .token = s->token,
                              .what = KVI_WIRE_REGISTER_READ,
+                             .floor = c->cluster->ballots.highest,
                              .key = kvi_buf_slice(&s->key)};
     if (s->state != KVI_STRONG_READING) {
         kvi_paxos_request request = kvi_paxos_request_of(&s->paxos);

@@ -15,6 +15,7 @@
  *   'L'  u8 version, u64 epoch, u64 node ids        declared lost without a majority: force_new.c
  *   'P'  u8 version, u64 mark                       the directory that was last opened: directory.h
  *   'B'  u8 version            continues from a backup, and is not compared yet: node/restored.h
+ *   'F'  u8 version, u32 bound                      of promises without a sync: node/ballot_bound.h
  *   'C'  a ring document                            of a client that is no member: client_session.h
  *
  * If the disk loses records, the running node writes all of them again from memory
@@ -49,6 +50,7 @@
 #define KVI_RECORD_LAST_SESSIONS 'K'
 #define KVI_RECORD_CLIENT        'C'
 #define KVI_RECORD_RESTORED      'B'
+#define KVI_RECORD_BALLOTS       'F'
 
 #define KVI_RECORD_KEY_LEN        2u /* prefix of keyspace 0, letter */
 #define KVI_RECORD_COPY_KEY_LEN   (KVI_KEYSPACE_PREFIX_MAX + 1u)
@@ -58,6 +60,7 @@
 #define KVI_RECORD_REMOVED_LEN    9u
 #define KVI_RECORD_DIRECTORY_LEN  17u
 #define KVI_RECORD_BIRTH_MARK_LEN 9u
+#define KVI_RECORD_BALLOTS_LEN    5u
 
 /* A session id has the minute in which the session began in its upper bits, and random bits
  * below. */

@@ -11,6 +11,7 @@
 #include "gossip/gossip.h"
 #include "membership/client_session.h"
 #include "membership/membership.h"
+#include "node/ballot_bound.h"
 #include "node/cluster_time.h"
 #include "node/mailbox.h"
 #include "node/node.h"
@@ -64,6 +65,7 @@ struct kvi_node {
     kvi_node_refusal refusals[KVI_NODE_REFUSAL_KINDS];
     char refused_from[KVI_MAILBOX_ADDRESS_MAX + 1]; /* sender of the last refused message */
     kvi_number_write hlc_write, incarnation_write;
+    kvi_ballot_bound ballot_bound;
     uint32_t incarnation_wanted;
     uint64_t raise_at;       /* when a new tombstone generation may raise the incarnation again */
     bool wanted;             /* some peer is marked as wanted: see kvi_node_ping_needed() */

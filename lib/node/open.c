@@ -150,6 +150,11 @@ static int start_transport(kvi_node *n, const kvi_node_config *config)
     return KV_OK;
 }
 
+static void raise_ballot_bound(void *user, uint32_t bound)
+{
+    kvi_ballot_bound_raise(&((kvi_node *)user)->ballot_bound, bound);
+}
+
 static void init_cluster(kvi_node *n, const kvi_node_config *config)
 {
     uint64_t seed = n->membership.identity.session_id;
@@ -174,6 +179,7 @@ static void init_cluster(kvi_node *n, const kvi_node_config *config)
     n->cluster.has = kvi_node_has;
     n->cluster.serves = kvi_node_serves;
     n->cluster.raise = kvi_node_raise_incarnation;
+    n->cluster.raise_ballot_bound = raise_ballot_bound;
     n->cluster.want_serving = kvi_node_want_serving;
     kvi_rng_init(&n->cluster.rng, kvi_mix64(seed));
     kvi_node_update_time(n);
@@ -294,6 +300,7 @@ static int node_new(const kvi_node_config *config, kvi_node **out)
     init_cluster(n, config);
     kvi_table_repair_init(&n->refetch, n);
     kvi_scrub_init(&n->scrub, n);
+    kvi_ballot_bound_init(&n->ballot_bound, &n->membership);
     n->restored.node = n;
     *out = n;
     return KV_OK;
@@ -324,6 +331,7 @@ static void node_free(kvi_node *n)
     kvi_peers_deinit(&n->peers);
     kvi_mailbox_deinit(&n->mailbox);
     kvi_buf_deinit(&n->whole);
+    kvi_ballot_bound_deinit(&n->ballot_bound);
     kvi_buf_deinit(&n->hlc_write.base.bytes);
     kvi_buf_deinit(&n->incarnation_write.base.bytes);
     kvi_os_notifier_close(&n->wake);
@@ -377,6 +385,8 @@ int kvi_node_open(const kvi_node_config *config, kvi_node **out)
         err = open_modules(n, config);
     if (!err)
         err = kvi_restored_open(&n->restored, config->lsm);
+    if (!err)
+        err = kvi_ballot_bound_open(&n->ballot_bound, config->lsm);
     if (!err)
         err = start_transport(n, config);
     /* After the transport, because no cluster may be created at an address that is not

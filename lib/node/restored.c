@@ -4,6 +4,7 @@
 #include "node/restored.h"
 
 #include "node/impl.h"
+#include "replica/ballot_floor.h"
 
 int kvi_restored_open(kvi_restored *r, kvi_lsm *lsm)
 {
@@ -46,6 +47,7 @@ static void forget(kvi_restored *r)
 static void compared(kvi_repair *repair)
 {
     kvi_restored *r = KVI_CONTAINER_OF(repair, kvi_restored, repair);
+    kvi_cluster *c = &r->node->cluster;
 
     if (repair->err || r->node->closing) {
         retry(r);
@@ -54,6 +56,8 @@ static void compared(kvi_repair *repair)
     kvi_node_log(r->node, KV_LOG_INFO, "backup-compared",
                  kvi_log_number("nodes", repair->nodes_done),
                  kvi_log_number("different", repair->counts.different));
+    kvi_ballot_floor_raise(c, c->ballots.highest + KVI_BALLOT_FLOOR_STEP);
+    kvi_ballot_floor_extend(c);
     forget(r);
 }
 

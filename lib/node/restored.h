@@ -9,7 +9,9 @@
  *    It returns no pages to iterators of strong keyspaces, because it may lack keys.
  * 2. The comparison is a repair (antientropy/repair.c). Where the replicas of a register differ, also
  *    in a promise, a version is decided again. After that any majority knows it, and has promised its
- *    ballot. So the votes of this node count again.
+ *    ballot. So the votes of this node count again. The comparison does not see promises that are
+ *    only in memory. The node therefore raises its floor of ballots to the bound that the replicas
+ *    have for those, as far as it has heard of their floors (replica/ballot_floor.h).
  * 3. A replica that cannot be reached delays that until it returns, or is declared lost. The node has
  *    a record of it, so a restart changes nothing.
  *

@@ -69,7 +69,7 @@ static int collect(kvi_table_repair *r)
     static const char letters[KVI_TABLE_REPAIR_RECORDS] = {
         KVI_RECORD_IDENTITY,      KVI_RECORD_RING,    KVI_RECORD_HLC,        KVI_RECORD_VOTE,
         KVI_RECORD_DIRECTORY,     KVI_RECORD_REMOVED, KVI_RECORD_BIRTH_MARK, KVI_RECORD_LOST,
-        KVI_RECORD_LAST_SESSIONS, KVI_RECORD_CLIENT,  KVI_RECORD_RESTORED};
+        KVI_RECORD_LAST_SESSIONS, KVI_RECORD_CLIENT,  KVI_RECORD_RESTORED,   KVI_RECORD_BALLOTS};
     static const uint8_t version = KVI_RECORD_VERSION;
     kvi_node *n = r->node;
     int err;
@@ -98,6 +98,9 @@ static int collect(kvi_table_repair *r)
         err = ring(n, true, &r->records[9].bytes);
     if (!err && n->cluster.restored)
         err = kvi_buf_set(&r->records[10].bytes, &version, 1);
+    if (!err)
+        err = kvi_buf_set(&r->records[11].bytes, n->ballot_bound.write.bytes.data,
+                          n->ballot_bound.write.bytes.len);
     for (size_t i = 0; !err && i < KVI_TABLE_REPAIR_RECORDS; i++) {
         struct kvi_table_repair_record *record = &r->records[i];
 

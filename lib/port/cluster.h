@@ -42,6 +42,9 @@ typedef struct kvi_cluster {
      * object, it raises the floor of the object's token above next_birth, so that no dot is used
      * twice. */
     uint64_t next_birth, birth_floors[KVI_BIRTH_FLOORS];
+    struct {
+        uint32_t own, highest, bound;
+    } ballots; /* floors of the ballots of registers, and their bound: replica/ballot_floor.h */
     void *user;
     /** Returns true if a member is expected to respond, judged by gossip and by the transport.
      *  Always true for this node. */
@@ -81,6 +84,9 @@ typedef struct kvi_cluster {
      *  lack. The node raises its incarnation, unless it has done so lately, so that members
      *  recognize such an image. May be NULL. */
     void (*raise)(void *user);
+    /** Asks the node to make this number durable, and to set ballots.bound to it afterwards. The
+     *  node may ignore the request. May be NULL. */
+    void (*raise_ballot_bound)(void *user, uint32_t bound);
 } kvi_cluster;
 
 static inline bool kvi_cluster_has(const kvi_cluster *c, uint64_t node, uint64_t features)

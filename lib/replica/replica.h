@@ -33,6 +33,7 @@
 #include "port/effects.h"
 #include "replica/generations.h"
 #include "replica/hints.h"
+#include "replica/promises.h"
 #include "replica/update.h"
 #include "replica/witness.h"
 
@@ -94,6 +95,7 @@ typedef struct kvi_replica {
     kvi_generations generations;
     kvi_witness witness;
     kvi_replica_proposer proposer;
+    kvi_promises promises;
     kvi_map voting; /* tokens of registers with votes that are not durable yet (vote.c) */
     kvi_replication_stats stats;
     uint64_t next_id;

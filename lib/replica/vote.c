@@ -8,6 +8,8 @@
 
 #include "base/check.h"
 #include "base/error.h"
+#include "base/hash.h"
+#include "replica/ballot_floor.h"
 #include "replica/key.h"
 
 void kvi_vote_init(kvi_vote *v, kvi_replica *r)
@@ -62,31 +64,54 @@ static void count_out(kvi_vote *v)
 
 /* --- deciding --------------------------------------------------------------------------------- */
 
-/* Returns the least ballot that this replica may still vote on: see the header, 4. */
+/* Returns the least ballot that this replica may still vote on: see the header, 1 and 4. If it chooses
+ * the ballot itself, that is above the floors of the other voters, too. */
 static kvi_paxos_ballot least_ballot(const kvi_vote *v)
 {
-    uint64_t floor = kvi_generations_floor(&v->replica->generations, v->token);
+    const kvi_cluster *c = v->replica->cluster;
+    uint64_t generation = kvi_generations_floor(&v->replica->generations, v->token);
 
-    return (kvi_paxos_ballot){kvi_register_first_of(floor), 0};
+    if (v->request.kind == KVI_PAXOS_PREPARE && v->request.ballot.counter == 0)
+        return (kvi_paxos_ballot){kvi_ballot_floor_highest(c, generation), 0};
+    return (kvi_paxos_ballot){kvi_ballot_floor_own(c, generation), 0};
+}
+
+static kvi_paxos_ballot higher(kvi_paxos_ballot a, kvi_paxos_ballot b)
+{
+    return kvi_paxos_compare(a, b) < 0 ? b : a;
 }
 
 /* Votes by the ballots of the stored register. Returns true if they have changed. */
 static bool vote(kvi_vote *v, kvi_register *r)
 {
     kvi_paxos_state state = {r->promised, r->accepted, {NULL, 0}};
-    kvi_paxos_ballot least = least_ballot(v);
-    bool changed;
 
-    if (kvi_paxos_compare(state.promised, least) < 0)
-        state.promised = least;
-    changed = kvi_paxos_vote(&state, &v->request, &v->answer);
-    if (!changed)
+    if (v->request.kind != KVI_PAXOS_READ) {
+        state.promised = higher(state.promised, least_ballot(v));
+        state.promised = higher(state.promised, kvi_promises_find(&v->replica->promises, v->hash));
+    }
+    if (!kvi_paxos_vote(&state, &v->request, &v->answer))
         return false;
     r->accepted = state.accepted;
     r->promised = state.promised;
     if (v->request.kind == KVI_PAXOS_ACCEPT)
         r->promised = kvi_register_next(state.accepted);
     return true;
+}
+
+/* Spares a promise the sync, and if possible the write, too. Not while another vote is in progress,
+ * because the version that the answer shows may not be durable then. */
+static void spare_disk(kvi_vote *v)
+{
+    kvi_replica *r = v->replica;
+    uint64_t generation = kvi_generations_own(&r->generations, v->token);
+
+    if ((uintptr_t)kvi_map_find(&r->voting, v->token) > 1 ||
+        !kvi_ballot_floor_covers(r->cluster, generation, v->answer.ballot.counter))
+        return;
+    v->update.durability = KV_MEMORY;
+    if (kvi_promises_keep(&r->promises, v->hash, v->answer.ballot, generation))
+        v->update.items[0].changed = false;
 }
 
 /* Adds the accepted version to the answer. o has no ballots. */
@@ -133,6 +158,8 @@ static int decide(kvi_update *u)
     if (err)
         return err;
     item->changed = vote(v, &r);
+    if (item->changed && v->request.kind == KVI_PAXOS_PREPARE)
+        spare_disk(v);
     err = show_version(v, &item->object);
     if (err || !item->changed)
         return err;
@@ -157,7 +184,11 @@ static void finish(kvi_vote *v, int err)
 
 static void updated(kvi_update *u, int err)
 {
-    finish(u->user, err);
+    kvi_vote *v = u->user;
+
+    if (!err && u->items[0].changed)
+        kvi_promises_drop(&v->replica->promises, v->hash);
+    finish(v, err);
 }
 
 /* Decodes the version of an ACCEPT. */
@@ -190,6 +221,7 @@ static int begin_update(kvi_vote *v)
         err = count_in(v);
     if (err)
         return err;
+    v->hash = kvi_hash64(v->key.data, v->key.len, v->token ^ v->space);
     v->update.token = v->token;
     v->update.durability = kvi_cluster_durability(r->cluster, KV_DISK);
     v->update.regains = v->regains;
@@ -201,6 +233,8 @@ static int begin_update(kvi_vote *v)
     v->update.user = v;
     if (writes && r->cluster->raise)
         r->cluster->raise(r->cluster->user);
+    if (v->request.kind == KVI_PAXOS_PREPARE)
+        kvi_ballot_floor_extend(r->cluster);
     kvi_update_begin(r->updates, &v->update);
     return KV_OK;
 }
@@ -317,6 +351,7 @@ static void answer(kvi_replica *r, uint64_t to, uint64_t id, const kvi_vote *v, 
     a->id = id;
     a->err = err;
     a->epoch = r->cluster->ring ? kvi_ring_epoch(r->cluster->ring) : 0;
+    a->floor = r->cluster->ballots.highest;
     if (!err) {
         a->counter = v->answer.ballot.counter;
         a->granted = v->answer.granted;
@@ -403,8 +438,10 @@ int kvi_vote_request(kvi_replica *r, const kvi_wire_register *m, bool regains)
 
 void kvi_vote_receive(kvi_replica *r, uint64_t from, const kvi_wire_register *m)
 {
-    int err = begin(r, from, m, false);
+    int err;
 
+    kvi_ballot_floor_learn(r->cluster, m->floor);
+    err = begin(r, from, m, false);
     if (err)
         answer(r, from, m->id, NULL, err);
 }

@@ -2,8 +2,9 @@
  * The votes of this replica on registers (register.h): the answers to the proposers of a strong
  * keyspace, which are the nodes that clients send their requests to (coordinator/strong.h).
  *
- * 1. Promises and accepted versions are durable before they are answered, whatever durability the
- *    client has asked for. So is each version that a READ shows.
+ * 1. Accepted versions are durable before any answer shows them, whatever durability the client has
+ *    asked for. No crash breaks a promise that was answered: the promise is durable, or later
+ *    sessions refuse all ballots up to it (ballot_floor.h).
  * 2. A replica votes only on keys that the ring document known here, or its target, assigns to it,
  *    and only for proposers that know the same document or a newer one. So after every old owner
  *    has adopted a plan, no write is decided without the new owners (rebalance/incoming.h).
@@ -44,6 +45,7 @@ typedef struct kvi_vote {
 
     /* private */
     kvi_replica *replica;
+    uint64_t hash; /* of the register, for promises.h */
     kvi_update update;
     kvi_object proposed;
     kvi_buf physical, value;

@@ -13,6 +13,7 @@ static void register_encode(kvi_wire_writer *w, const kvi_wire_message *m)
     kvi_wire_put_u64(w, r->token);
     kvi_wire_put_u8(w, r->what);
     kvi_wire_put_u8(w, r->flags);
+    kvi_wire_put_varint(w, r->floor);
     kvi_wire_put_varint(w, r->counter);
     kvi_wire_put_u64(w, r->node);
     kvi_wire_put_bytes(w, r->key, KVI_WIRE_KEY_MAX);
@@ -29,6 +30,7 @@ static void register_decode(kvi_wire_cursor *c, kvi_wire_message *m)
     r->token = kvi_wire_get_u64(c);
     r->what = kvi_wire_get_u8(c);
     r->flags = kvi_wire_get_u8(c);
+    r->floor = kvi_wire_get_varint32(c);
     r->counter = kvi_wire_get_varint64(c);
     r->node = kvi_wire_get_u64(c);
     r->key = kvi_wire_get_bytes(c, KVI_WIRE_KEY_MAX);
@@ -48,7 +50,7 @@ static const char *register_wrong(const kvi_wire_message *m)
         return "its key is empty";
     if ((r->what == KVI_WIRE_REGISTER_READ && r->counter != 0) ||
         (r->what == KVI_WIRE_REGISTER_ACCEPT && r->counter == 0) ||
-        r->counter > KVI_WIRE_COUNTER_MAX)
+        r->counter > KVI_WIRE_COUNTER_MAX || r->floor > KVI_WIRE_FLOOR_MAX)
         return "its ballot is out of range";
     if ((r->what == KVI_WIRE_REGISTER_ACCEPT) != (r->version.len > 0))
         return "it lacks the version to accept, or has one without need";
@@ -62,6 +64,7 @@ static void answer_encode(kvi_wire_writer *w, const kvi_wire_message *m)
     kvi_wire_put_varint(w, a->id);
     kvi_wire_put_err(w, a->err);
     kvi_wire_put_varint(w, a->epoch);
+    kvi_wire_put_varint(w, a->floor);
     kvi_wire_put_varint(w, a->counter);
     kvi_wire_put_u8(w, a->granted);
     kvi_wire_put_u8(w, a->restored);
@@ -78,6 +81,7 @@ static void answer_decode(kvi_wire_cursor *c, kvi_wire_message *m)
     a->id = kvi_wire_get_varint64(c);
     a->err = kvi_wire_get_err(c);
     a->epoch = kvi_wire_get_varint64(c);
+    a->floor = kvi_wire_get_varint32(c);
     a->counter = kvi_wire_get_varint64(c);
     a->granted = kvi_wire_get_bool(c);
     a->restored = kvi_wire_get_bool(c);
@@ -94,7 +98,8 @@ static const char *answer_wrong(const kvi_wire_message *m)
     if (a->err && (a->granted || a->restored || a->counter != 0 || a->seen_counter != 0 ||
                    a->version.len > 0))
         return "it has both an error and a vote";
-    if (a->counter > KVI_WIRE_COUNTER_MAX || a->seen_counter > KVI_WIRE_COUNTER_MAX)
+    if (a->counter > KVI_WIRE_COUNTER_MAX || a->seen_counter > KVI_WIRE_COUNTER_MAX ||
+        a->floor > KVI_WIRE_FLOOR_MAX)
         return "its ballot is out of range";
     if (a->version.len > 0 && (!a->granted || a->seen_counter == 0))
         return "it has a version that was not accepted";

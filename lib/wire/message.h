@@ -338,6 +338,7 @@ typedef struct kvi_wire_register {
     uint32_t space;
     uint64_t token;
     uint8_t what, flags;
+    uint32_t floor;         /* the highest that the sender knows (replica/ballot_floor.h) */
     uint64_t counter, node; /* the ballot; 0 for a READ. PREPARE with counter 0: the replica
                                chooses it */
     kvi_slice key;
@@ -346,8 +347,9 @@ typedef struct kvi_wire_register {
 
 typedef struct kvi_wire_register_answer {
     uint64_t id;
-    int32_t err;      /* not 0: there is no vote, and the other fields are 0 */
+    int32_t err;      /* not 0: there is no vote, and the fields after floor are 0 */
     uint64_t epoch;   /* of the ring document known there */
+    uint32_t floor;   /* the highest that the sender knows (replica/ballot_floor.h) */
     uint64_t counter; /* of the ballot that it has voted on */
     bool granted;
     bool restored;      /* the replica may have forgotten earlier votes (node/restored.h) */

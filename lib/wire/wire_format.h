@@ -78,9 +78,10 @@
  *   46 COMPARE         id varint, epoch varint, node u64
  *   47 COMPARED        id varint, err
  *   48 REGISTER        id varint, epoch varint, space varint, token u64, what u8, flags u8,
- *                      counter varint, node u64, key bytes, version bytes
- *   49 REGISTER_ANSWER id varint, err, epoch varint, granted bool, restored bool,
- *                      durability u8, seen counter varint, seen node u64, version bytes
+ *                      floor varint, counter varint, node u64, key bytes, version bytes
+ *   49 REGISTER_ANSWER id varint, err, epoch varint, floor varint, counter varint, granted bool,
+ *                      restored bool, durability u8, seen counter varint, seen node u64,
+ *                      version bytes
  *
  *   write = node id of the origin u64, its session id u64, incarnation varint, number varint,
  *           least varint
@@ -222,6 +223,7 @@ enum kvi_wire_kind {
 #define KVI_WIRE_STEPS_MAX       64u              /* in one PLAN */
 #define KVI_WIRE_WITNESSES       2u               /* per write */
 #define KVI_WIRE_OFFERED_MAX     64u              /* writes in one OFFER */
+#define KVI_WIRE_FLOOR_MAX       (1u << 27)       /* of the floors of ballots */
 #define KVI_WIRE_COUNTER_MAX     (UINT64_MAX / 2) /* of ballots: adding one cannot wrap */
 
 #endif

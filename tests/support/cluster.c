@@ -52,6 +52,11 @@ static void cl_persist(void *user, uint64_t bound)
     ((cl_node *)user)->persisting = bound;
 }
 
+static void cl_raise_ballot_bound(void *user, uint32_t bound)
+{
+    ((cl_node *)user)->fx.cluster.ballots.bound = bound;
+}
+
 void cl_set_view(cl_node *n, unsigned other, bool up, uint64_t session_id)
 {
     if (n->believes[other] == up && n->known_session_ids[other] == session_id)
@@ -143,6 +148,8 @@ static void cl_open(kvt_cluster *cl, unsigned node)
     kvi_rng_init(&n->fx.cluster.rng, kvt_rng_next(&cl->rng));
     n->fx.cluster.next_birth = 0;
     memset(n->fx.cluster.birth_floors, 0, sizeof n->fx.cluster.birth_floors);
+    n->fx.cluster.ballots.own = n->fx.cluster.ballots.highest = n->fx.cluster.ballots.bound;
+    n->fx.cluster.raise_ballot_bound = cl_raise_ballot_bound;
     n->persisting = 0;
     rc.mem = &cl->mem;
     rc.effects = &n->fx.port;

@@ -2,7 +2,7 @@
  * The votes of a replica on the registers of a strong keyspace (replica/vote.h), requested by the
  * messages of two proposers, nodes 3 and 4.
  */
-#include "replica/register.h"
+#include "replica/ballot_floor.h"
 #include "support/replica.h"
 
 #define VOTE_TEST(name) Test(replica_vote, name, .init = begin, .fini = end)
@@ -240,6 +240,106 @@ VOTE_TEST(a_promise_survives_a_crash)
         kvt_replica_open(&t);
         cr_assert_not(propose(counter - 1, 4, "late")->granted);
     }
+}
+
+/* --- promises without a sync ------------------------------------------------------------------ */
+
+#define BOUND 100u
+
+VOTE_TEST(a_promise_below_the_bound_needs_no_disk)
+{
+    uint64_t seq;
+
+    t.fx.cluster.ballots.bound = BOUND;
+    cr_assert(propose(5, 3, "first")->granted);
+    seq = t.fx.seq;
+    kvt_effects_fail(&t.fx, KVT_WRITE | KVT_SYNC, 0, SIZE_MAX, KV_EIO);
+    shows(prepare(BOUND - 1, 4), 5, "first");
+    cr_assert_eq(t.fx.seq, seq);
+    kvt_effects_fail(&t.fx, 0, 0, 0, KV_OK);
+    cr_assert_not(prepare(BOUND - 1, 4)->granted, "each promise once");
+    cr_assert_not(propose(BOUND - 2, 3, "late")->granted, "the promise is kept");
+    cr_assert(propose(BOUND - 1, 4, "second")->granted);
+}
+
+VOTE_TEST(a_promise_outlasts_a_version_that_cannot_be_written)
+{
+    t.fx.cluster.ballots.bound = BOUND;
+    cr_assert(prepare(9, 4)->granted);
+    kvt_effects_fail(&t.fx, KVT_WRITE, 0, 1, KV_ENOSPC);
+    cr_assert_eq(propose(9, 4, "value")->err, KV_ENOSPC);
+    cr_assert_not(propose(8, 3, "late")->granted, "the promise is kept");
+}
+
+/* The node begins each session with its bound as its floor. */
+VOTE_TEST(no_crash_breaks_a_promise_near_the_bound)
+{
+    for (uint32_t i = 0; i < 20; i++) {
+        uint32_t bound = (i + 1) * BOUND, counter = bound - 2 + i % 4;
+
+        t.fx.cluster.ballots.bound = bound;
+        cr_assert(prepare(counter, 4)->granted);
+        cr_assert(counter < bound || (t.fx.seq > 0 && t.fx.durable == t.fx.seq), "not synced");
+        kvt_replica_close(&t);
+        kvt_effects_reopen(&t.fx);
+        t.fx.cluster.ballots.own = t.fx.cluster.ballots.highest = bound;
+        kvt_replica_open(&t);
+        cr_assert_not(propose(counter, 3, "late")->granted, "the promise is kept");
+        cr_assert_not(prepare(counter, 4)->granted, "each promise once");
+    }
+}
+
+VOTE_TEST(a_promise_shows_only_what_is_durable)
+{
+    t.fx.cluster.ballots.bound = 1000;
+    for (uint64_t counter = 1; counter < 100; counter += 3) {
+        kvi_wire_register r = request(KVI_WIRE_REGISTER_ACCEPT, counter, 3);
+
+        deliver(r, "value");
+        for (uint64_t steps = counter % 4; steps > 0; steps--)
+            (void)kvt_effects_step(&t.fx);
+        r = request(KVI_WIRE_REGISTER_PREPARE, counter + 2, 4);
+        deliver(r, "");
+        while (!answer_to(r.id))
+            cr_assert(kvt_effects_step(&t.fx));
+        cr_assert_eq(t.fx.durable, t.fx.seq, "answered before the sync");
+        kvt_effects_run(&t.fx);
+        shows(answer_to(r.id), counter, "value");
+        kvt_effects_forget_sent(&t.fx);
+    }
+}
+
+VOTE_TEST(it_chooses_ballots_above_the_floors_of_others)
+{
+    kvi_wire_register r = request(KVI_WIRE_REGISTER_PREPARE, 0, 3);
+
+    cr_assert(propose(5, 3, "first")->granted);
+    r.floor = 70;
+    cr_assert_eq(ask_as(r, "")->counter, 71);
+    cr_assert_eq(look()->floor, 70);
+}
+
+/* Promises that no version follows fill the table twice. */
+VOTE_TEST(promises_are_kept_if_they_are_too_many_for_memory)
+{
+    enum { KEYS = 2 * KVI_PROMISES_MAX + 100 };
+
+    t.fx.cluster.ballots.bound = 1000;
+    for (unsigned pass = 0; pass < 2; pass++)
+        for (unsigned i = 0; i < KEYS; i++) {
+            uint64_t counter = i <= KVI_PROMISES_MAX ? 10 + i % 7 : 20;
+            char name[32];
+
+            (void)snprintf(name, sizeof name, "{%s}%u", text, i);
+            key = kvt_text(name);
+            if (pass == 0)
+                cr_assert(prepare(counter, 4)->granted);
+            else
+                cr_assert_not(propose(counter, 3, "late")->granted, "the promise is kept");
+            kvt_effects_forget_sent(&t.fx);
+        }
+    cr_assert_eq(t.fx.cluster.ballots.own, 17, "the table was emptied once");
+    cr_assert_eq(t.fx.seq, 100);
 }
 
 /* --- whose requests, and which keys ----------------------------------------------------------- */

@@ -14,6 +14,7 @@ kvi_wire_register kvt_draw_register(kvt_messages *d)
                            .space = any32(d),
                            .token = any(d),
                            .what = (uint8_t)(KVI_WIRE_REGISTER_READ + below(d, 3)),
+                           .floor = (uint32_t)below(d, KVI_WIRE_FLOOR_MAX + 1),
                            .key = some(d, 1, KVI_WIRE_KEY_MAX)};
 
     if (r.what == KVI_WIRE_REGISTER_READ) {
@@ -31,6 +32,7 @@ kvi_wire_register_answer kvt_draw_register_answer(kvt_messages *d)
 {
     kvi_wire_register_answer a = {.id = any(d), .err = any_err(d), .epoch = any(d)};
 
+    a.floor = (uint32_t)below(d, KVI_WIRE_FLOOR_MAX + 1);
     if (a.err)
         return a;
     a.counter = any_counter(d);

@@ -48,14 +48,15 @@ static bool same_vote(const kvi_wire_vote *a, const kvi_wire_vote *b)
 static bool same_register(const kvi_wire_register *a, const kvi_wire_register *b)
 {
     return SAME(id) && SAME(epoch) && SAME(space) && SAME(token) && SAME(what) && SAME(flags) &&
-           SAME(counter) && SAME(node) && SAME_BYTES(key) && SAME_BYTES(version);
+           SAME(floor) && SAME(counter) && SAME(node) && SAME_BYTES(key) && SAME_BYTES(version);
 }
 
 static bool same_register_answer(const kvi_wire_register_answer *a,
                                  const kvi_wire_register_answer *b)
 {
-    return SAME(id) && SAME(err) && SAME(epoch) && SAME(counter) && SAME(granted) &&
-           SAME(durability) && SAME(seen_counter) && SAME(seen_node) && SAME_BYTES(version);
+    return SAME(id) && SAME(err) && SAME(epoch) && SAME(floor) && SAME(counter) && SAME(granted) &&
+           SAME(restored) && SAME(durability) && SAME(seen_counter) && SAME(seen_node) &&
+           SAME_BYTES(version);
 }
 
 static bool same_plan(const kvi_wire_plan *a, const kvi_wire_plan *b)

@@ -1,0 +1,64 @@
+/*
+ * The record of the bound of ballots; see the header for the contract.
+ */
+#include "node/ballot_bound.h"
+
+#include "base/bytes.h"
+#include "base/error.h"
+
+void kvi_ballot_bound_init(kvi_ballot_bound *b, kvi_membership *m)
+{
+    *b = (kvi_ballot_bound){.membership = m};
+    kvi_buf_init(&b->write.bytes, m->env->mem);
+}
+
+void kvi_ballot_bound_deinit(kvi_ballot_bound *b)
+{
+    kvi_buf_deinit(&b->write.bytes);
+}
+
+int kvi_ballot_bound_open(kvi_ballot_bound *b, kvi_lsm *lsm)
+{
+    kvi_cluster *c = b->membership->cluster;
+    kvi_buf *bytes = &b->write.bytes;
+    int err = kvi_record_read(lsm, KVI_RECORD_BALLOTS, bytes);
+
+    if (err)
+        return err == KV_ENOTFOUND ? KV_OK : err;
+    if (bytes->len != KVI_RECORD_BALLOTS_LEN || bytes->data[0] != KVI_RECORD_VERSION ||
+        kvi_get_u32(bytes->data + 1) > KVI_WIRE_FLOOR_MAX)
+        return kvi_error_set(KV_ECORRUPT, "the record of the upper bound of ballots is corrupt");
+    b->written = kvi_get_u32(bytes->data + 1);
+    c->ballots.own = c->ballots.highest = c->ballots.bound = b->written;
+    return KV_OK;
+}
+
+/* After a failure the old bound stays, so promises above it are synced. */
+static void raised(kvi_record_write *w, int err)
+{
+    kvi_ballot_bound *b = w->user;
+
+    b->busy = false;
+    if (err)
+        kvi_effects_log(b->membership->effects, KV_LOG_ERROR, "record-not-written",
+                        kvi_log_text("record", "ballots"),
+                        kvi_log_text("error", kvi_error_name(err)));
+    else
+        b->membership->cluster->ballots.bound = b->written;
+}
+
+void kvi_ballot_bound_raise(kvi_ballot_bound *b, uint32_t bound)
+{
+    uint8_t bytes[KVI_RECORD_BALLOTS_LEN] = {KVI_RECORD_VERSION};
+
+    if (b->busy || bound <= b->written)
+        return;
+    kvi_put_u32(bytes + 1, bound);
+    if (kvi_buf_set(&b->write.bytes, bytes, sizeof bytes))
+        return; /* the next promise tries again */
+    b->written = bound;
+    b->busy = true;
+    b->write.done = raised;
+    b->write.user = b;
+    kvi_record_begin(b->membership, KVI_RECORD_BALLOTS, &b->write);
+}
