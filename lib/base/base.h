@@ -21,6 +21,15 @@
 #define KVI_PREFETCH(p)       __builtin_prefetch(p)
 #define KVI_CACHE_LINE        64
 
+/* 1 in a build with AddressSanitizer, otherwise 0. */
+#if defined(__SANITIZE_ADDRESS__)
+#define KVI_ADDRESS_SANITIZER 1
+#elif defined(__has_feature)
+#define KVI_ADDRESS_SANITIZER __has_feature(address_sanitizer)
+#else
+#define KVI_ADDRESS_SANITIZER 0
+#endif
+
 /** Returns the struct that contains this member. */
 #define KVI_CONTAINER_OF(ptr, type, member) ((type *)(void *)((char *)(ptr)-offsetof(type, member)))
 

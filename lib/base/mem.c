@@ -40,6 +40,7 @@ void kvi_mem_init(kvi_mem *mem, const kv_allocator *host)
     };
 
     mem->host = host ? *host : libc;
+    mem->own = false;
     KVI_ASSERT(mem->host.alloc && mem->host.resize && mem->host.free);
 }
 
@@ -66,6 +67,8 @@ void *kvi_mem_alloc(const kvi_mem *mem, size_t bytes)
     KVI_ASSERT(bytes > 0);
     if (KVI_LIKELY(kvi_mem_is_system(mem)))
         return malloc(bytes);
+    if (mem->own)
+        return mem->host.alloc(mem->host.user, bytes);
     state = defer_cancel();
     ptr = mem->host.alloc(mem->host.user, bytes);
     (void)pthread_setcancelstate(state, NULL);
@@ -94,6 +97,8 @@ void *kvi_mem_resize(const kvi_mem *mem, void *old, size_t bytes)
     KVI_ASSERT(bytes > 0);
     if (KVI_LIKELY(kvi_mem_is_system(mem)))
         return realloc(old, bytes);
+    if (mem->own)
+        return mem->host.resize(mem->host.user, old, bytes);
     state = defer_cancel();
     ptr = mem->host.resize(mem->host.user, old, bytes);
     (void)pthread_setcancelstate(state, NULL);
@@ -104,9 +109,13 @@ void kvi_mem_free(const kvi_mem *mem, void *ptr)
 {
     int state;
 
+    if (!ptr)
+        return;
     if (KVI_LIKELY(kvi_mem_is_system(mem))) {
         free(ptr);
-    } else if (ptr) {
+    } else if (mem->own) {
+        mem->host.free(mem->host.user, ptr);
+    } else {
         state = defer_cancel();
         mem->host.free(mem->host.user, ptr);
         (void)pthread_setcancelstate(state, NULL);

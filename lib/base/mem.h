@@ -14,6 +14,7 @@
  *  point to it. */
 typedef struct kvi_mem {
     kv_allocator host;
+    bool own; /* the functions are those of libkv itself (arena.h), not of the host application */
 } kvi_mem;
 
 /** Uses the C library's allocator if host is NULL. */

@@ -62,7 +62,7 @@ static bool use_last_write(kvi_strong *s, uint64_t least)
     kvi_object o;
     bool writes = false, answers = false;
 
-    kvi_object_init(&o, s->job.c->mem);
+    kvi_object_init(&o, &s->arena.mem);
     if (s->request && s->turn && !s->first && s->tries == 0 &&
         kvi_strong_recall(s, &promised, &o) && promised.counter >= least) {
         int next = KVI_STRONG_CONFIRM;
@@ -120,7 +120,7 @@ static void attempt(kvi_strong *s)
         counter += UINT64_C(1) << kvi_min_size(s->tries, KVI_STRONG_SKIP_BITS);
     s->unreadable = 0;
     kvi_paxos_deinit(&s->paxos);
-    kvi_paxos_init(&s->paxos, c->mem, c->cluster->session_id, counter, s->voters.nodes,
+    kvi_paxos_init(&s->paxos, &s->arena.mem, c->cluster->session_id, counter, s->voters.nodes,
                    s->voters.count);
     kvi_paxos_set_groups(&s->paxos, s->voters.groups);
     if (use_last_write(s, least))
@@ -142,6 +142,7 @@ static void end(kvi_strong *s)
     kvi_paxos_deinit(&s->paxos);
     kvi_buf_deinit(&s->version);
     kvi_buf_deinit(&s->key);
+    kvi_arena_deinit(&s->arena);
     kvi_mem_free(s->job.c->mem, s);
 }
 
@@ -310,20 +311,23 @@ static int begin(kvi_coordinator *c, uint32_t space, kvi_slice key, uint64_t tim
 
     if (c->closing) /* nothing would cancel it any more */
         return kvi_error_set(KV_ECANCELED, "the store is closing");
-    s = kvi_mem_zalloc(c->mem, 1, sizeof *s);
+    s = kvi_mem_alloc(c->mem, sizeof *s);
     if (!s)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a request");
+    memset(s, 0, offsetof(kvi_strong, region));
+    kvi_arena_init(&s->arena, c->mem, s->region, sizeof s->region);
     s->space = space;
     s->deadline_ns = c->cluster->now_ns + kvi_min_u64(timeout_ns, KVI_NEVER / 2);
     kvi_list_init(&s->waits);
-    kvi_buf_init(&s->key, c->mem);
-    kvi_buf_init(&s->version, c->mem);
-    kvi_paxos_init(&s->paxos, c->mem, c->cluster->session_id, 0, s->voters.nodes, 1);
+    kvi_buf_init(&s->key, &s->arena.mem);
+    kvi_buf_init(&s->version, &s->arena.mem);
+    kvi_paxos_init(&s->paxos, &s->arena.mem, c->cluster->session_id, 0, s->voters.nodes, 1);
     err = kvi_buf_set(&s->key, key.data, key.len);
     if (!err)
         err = kvi_job_begin(c, &s->job, &strong_ops, counted);
     if (err) {
         kvi_buf_deinit(&s->key);
+        kvi_arena_deinit(&s->arena);
         kvi_mem_free(c->mem, s);
         return err;
     }

@@ -47,6 +47,7 @@
 #ifndef KVI_COORDINATOR_STRONG_H
 #define KVI_COORDINATOR_STRONG_H
 
+#include "base/arena.h"
 #include "coordinator/electorate.h"
 #include "coordinator/impl.h"
 #include "replica/register.h"
@@ -138,6 +139,9 @@ typedef struct kvi_strong {
     const char *why; /* error detail */
     bool own;        /* the current proposal is the own write */
     bool replaced;   /* another write of this node has replaced the own one at once */
+
+    kvi_arena arena;                /* for all blocks that do not outlive the job */
+    KVI_ARENA_REGION(region, 1536); /* the last field: it is not initialized */
 } kvi_strong;
 
 /** Starts a request. On failure nothing has begun. */

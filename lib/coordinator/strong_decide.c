@@ -185,7 +185,7 @@ static int seal(kvi_strong *s, const kvi_object *o)
     own.counter = kvi_vv_get(&o->seen, &own.actor);
     if (s->replaced)
         own.actor.birth = KVI_REGISTER_PROMISED; /* no version has such a dot */
-    kvi_vv_init(&seen, s->job.c->mem);
+    kvi_vv_init(&seen, &s->arena.mem);
     if (s->request->call == KVI_REQUEST_PUT)
         err = kvi_vv_add_dot(&seen, &own);
     else if (s->request->call == KVI_REQUEST_GET && version &&

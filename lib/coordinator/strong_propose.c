@@ -33,7 +33,7 @@ static void decide(kvi_strong *s, kvi_slice encoded, bool settled, bool proposin
     kvi_object o;
     int err = KV_OK, next = 0;
 
-    kvi_object_init(&o, s->job.c->mem);
+    kvi_object_init(&o, &s->arena.mem);
     if (encoded.len > 0)
         err = kvi_object_decode(&o, encoded);
     if (!err)
@@ -65,7 +65,7 @@ static void decided(kvi_strong *s)
     kvi_object o;
     int err;
 
-    kvi_object_init(&o, s->job.c->mem);
+    kvi_object_init(&o, &s->arena.mem);
     err = kvi_object_decode(&o, kvi_buf_slice(&s->paxos.value));
     if (err) {
         kvi_strong_fail(s, err);

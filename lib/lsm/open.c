@@ -135,19 +135,11 @@ static uint32_t derive_readahead(size_t memory)
     return (uint32_t)kvi_min_size(kvi_max_size(memory / 256, READ_LEAST), KVI_SST_READAHEAD);
 }
 
-#if defined(__SANITIZE_ADDRESS__)
-#define WATCHED true
-#elif defined(__has_feature)
-#define WATCHED __has_feature(address_sanitizer)
-#else
-#define WATCHED false
-#endif
-
 /** Creates the allocator for blocks, unless the host application's allocator or a memory checker
  *  should see each block. */
 static int init_arena(kvi_lsm *l)
 {
-    if (WATCHED || !kvi_mem_is_system(l->mem))
+    if (KVI_ADDRESS_SANITIZER || !kvi_mem_is_system(l->mem))
         return KV_OK;
     return kvi_sst_block_allocator_new(l->mem, l->budget->limit, l->env.jitter, &l->arena);
 }

@@ -23,6 +23,7 @@ int kvi_update_init(kvi_update *u, const kvi_mem *mem, uint32_t count)
 {
     KVI_ASSERT(count >= 1 && count <= KVI_UPDATE_KEYS_MAX);
     memset(u, 0, sizeof *u);
+    u->mem = mem;
     kvi_list_init(&u->link);
     kvi_list_init(&u->parked);
     u->delete_hints_until_ms = INT64_MAX;
@@ -277,7 +278,7 @@ static int write_all(kvi_update *u)
     int err;
 
     KVI_ASSERT(!u->puts);
-    u->puts = kvi_mem_zalloc(u->owner->mem, max, sizeof *u->puts);
+    u->puts = kvi_mem_zalloc(u->mem, max, sizeof *u->puts);
     if (!u->puts)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for %u writes", (unsigned)max);
     /* Hints come first: they determine which objects are dropped. */

@@ -94,8 +94,9 @@ struct kvi_update {
     void (*done)(kvi_update *u, int err); /* the caller then releases the items */
     void *user;
     /* private */
-    kvi_list link;   /* all updates of one token in order of arrival; the first has the lock */
-    kvi_list parked; /* waits until the hints are counted */
+    const kvi_mem *mem; /* of kvi_update_init() */
+    kvi_list link;      /* all updates of one token in order of arrival; the first has the lock */
+    kvi_list parked;    /* waits until the hints are counted */
     bool locked;
     uint32_t reads_left;
     int err;
@@ -109,7 +110,8 @@ struct kvi_update {
 };
 
 /** Zeroes *u and allocates `count` items. The caller sets its own fields afterwards. After
- *  KV_ENOMEM, u may be released but need not be. */
+ *  KV_ENOMEM, u may be released but need not be. mem: that of kvi_updates_new(), or an arena over it
+ *  if count is 1. The reads of several items may allocate on several threads at once. */
 int kvi_update_init(kvi_update *u, const kvi_mem *mem, uint32_t count) KVI_NODISCARD;
 /** Frees the memory of kvi_update_init() and of the update itself. Called after `done`, or if the
  *  update was never begun. */

@@ -6,25 +6,27 @@
  */
 #include "replica/vote.h"
 
+#include "base/arena.h"
 #include "base/check.h"
 #include "base/error.h"
 #include "base/hash.h"
 #include "replica/ballot_floor.h"
 #include "replica/key.h"
 
-void kvi_vote_init(kvi_vote *v, kvi_replica *r)
+void kvi_vote_init(kvi_vote *v, kvi_replica *r, const kvi_mem *mem)
 {
     memset(v, 0, sizeof *v);
     v->replica = r;
-    kvi_object_init(&v->proposed, r->mem);
-    kvi_buf_init(&v->physical, r->mem);
-    kvi_buf_init(&v->value, r->mem);
+    v->mem = mem;
+    kvi_object_init(&v->proposed, mem);
+    kvi_buf_init(&v->physical, mem);
+    kvi_buf_init(&v->value, mem);
 }
 
 void kvi_vote_deinit(kvi_vote *v)
 {
     if (v->updates)
-        kvi_update_release(&v->update, v->replica->mem);
+        kvi_update_release(&v->update, v->mem);
     kvi_object_deinit(&v->proposed);
     kvi_buf_deinit(&v->physical);
     kvi_buf_deinit(&v->value);
@@ -210,7 +212,7 @@ static int begin_update(kvi_vote *v)
 {
     kvi_replica *r = v->replica;
     bool writes = v->request.kind != KVI_PAXOS_READ;
-    int err = kvi_update_init(&v->update, r->mem, 1);
+    int err = kvi_update_init(&v->update, v->mem, 1);
 
     if (err)
         return err;
@@ -248,7 +250,7 @@ static int read_register(kvi_vote *v, kvi_slice found)
     kvi_object o;
     int err = KV_OK;
 
-    kvi_object_init(&o, v->replica->mem);
+    kvi_object_init(&o, v->mem);
     if (found.len > 0)
         err = kvi_object_decode(&o, found);
     if (!err)
@@ -278,7 +280,7 @@ static void was_read(kvi_store_read *read)
             finish(v, err);
         return;
     }
-    kvi_buf_init(&v->value, v->replica->mem);
+    kvi_buf_init(&v->value, v->mem);
     err = read_register(v, err ? kvi_slice_of(NULL, 0) : kvi_buf_slice(&found));
     kvi_buf_deinit(&found);
     finish(v, err);
@@ -341,6 +343,8 @@ typedef struct job {
     kvi_vote vote;
     uint64_t from, id;
     kvi_buf bytes; /* the key, then the value */
+    kvi_arena arena;
+    KVI_ARENA_REGION(region, 2048); /* enough for values of about 150 bytes */
 } job;
 
 static void answer(kvi_replica *r, uint64_t to, uint64_t id, const kvi_vote *v, int err)
@@ -374,6 +378,7 @@ static void free_job(job *j)
     r->jobs--;
     kvi_vote_deinit(&j->vote);
     kvi_buf_deinit(&j->bytes);
+    kvi_arena_deinit(&j->arena);
     kvi_mem_free(r->mem, j);
 }
 
@@ -414,12 +419,13 @@ static int begin(kvi_replica *r, uint64_t from, const kvi_wire_register *m, bool
 
     if (err)
         return err;
-    j = kvi_mem_zalloc(r->mem, 1, sizeof *j);
+    j = kvi_mem_alloc(r->mem, sizeof *j);
     if (!j)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a vote");
     r->jobs++;
-    kvi_vote_init(&j->vote, r);
-    kvi_buf_init(&j->bytes, r->mem);
+    kvi_arena_init(&j->arena, r->mem, j->region, sizeof j->region);
+    kvi_vote_init(&j->vote, r, &j->arena.mem);
+    kvi_buf_init(&j->bytes, &j->arena.mem);
     j->from = from;
     j->id = m->id;
     j->vote.regains = regains;

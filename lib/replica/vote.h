@@ -45,6 +45,7 @@ typedef struct kvi_vote {
 
     /* private */
     kvi_replica *replica;
+    const kvi_mem *mem;
     uint64_t hash; /* of the register, for promises.h */
     kvi_update update;
     kvi_object proposed;
@@ -54,8 +55,9 @@ typedef struct kvi_vote {
     bool counted; /* in kvi_replica.voting */
 } kvi_vote;
 
-/** Prepares an empty vote. The caller sets the fields of the request. */
-void kvi_vote_init(kvi_vote *v, kvi_replica *r);
+/** Prepares an empty vote. The caller sets the fields of the request. mem: that of r, or an arena
+ *  over it. */
+void kvi_vote_init(kvi_vote *v, kvi_replica *r, const kvi_mem *mem);
 /** Not while the vote is in progress. */
 void kvi_vote_deinit(kvi_vote *v);
 
