@@ -25,6 +25,7 @@ static void begin_with(unsigned nodes)
     kvi_ring *next = NULL;
 
     cl = kvt_cluster_new(1, nodes, 3, NULL);
+    cl->delay_max_ns = MS / 100; /* no voter is so late that another one is asked */
     space = kvi_ring_next_space_id(cl->ring);
     cr_assert_eq(kvi_ring_add_space(cl->ring, "strong", &policy, &next), KV_OK);
     cl_set_ring(cl, next);
