@@ -330,7 +330,7 @@ run_tests = @KVT_BIN_DIR='$(abspath $(BUILD)/$1/tests/integration)' $(ENV.$1) \
             sh tests/support/run.sh -t $(TEST_LIMIT_S) -a '-j2 $(ARGS)' \
             $(if $(PLAIN.$1),$(if $(filter %/unit_tests,$(firstword $2)),-s 6)) $2
 
-.PHONY: test test-one upgrade asan tsan valgrind sim soak fuzz corpus planted planted-sanitizers coverage
+.PHONY: test test-one upgrade asan tsan valgrind sim soak fuzz corpus models planted planted-sanitizers coverage
 test: $(call test_programs,debug) $(call workers,debug)  ## unit, integration, simulator
 	$(call run_tests,debug,$(call test_programs,debug))
 
@@ -392,6 +392,10 @@ corpus: $(BUILD)/debug/tests/integration/corpus_worker  ## add stores of kinds a
 planted: $(call test_programs,debug) $(call workers,debug)  ## every planted bug must be caught
 	@CC='$(CC)' CFLAGS='$(CFLAGS)' BUILD='$(BUILD)' sh .ci/planted $(wildcard tests/planted/*.bug)
 
+MODELS = $(wildcard tests/models/*.py)
+models:  ## search the models of protocols for schedules that break them; FULL=1: deeper
+	@for model in $(MODELS); do python3 $$model $(if $(FULL),--full) || exit 1; done
+
 planted-sanitizers: $(BUILD)/asan/tests/planted/leak $(BUILD)/tsan/tests/planted/race
 	@sh .ci/must-fail 'LeakSanitizer: detected memory leaks' $(BUILD)/asan/tests/planted/leak
 	@sh .ci/must-fail 'ThreadSanitizer: data race' $(BUILD)/tsan/tests/planted/race
@@ -404,10 +408,10 @@ coverage: $(call test_programs,coverage) $(call workers,coverage)  ## line cover
 # ---- lint ---------------------------------------------------------------------------------
 
 LINT  = $(BUILD)/lint
-STEPS = format warnings floors map planted symbols header size man words tidy
+STEPS = format warnings floors map planted symbols header size man words models tidy
 
 .PHONY: lint format check-all objects $(STEPS:%=lint-%) lint-analyzer lint-gcc lint-clang
-lint: $(STEPS:%=lint-%)  ## format, warnings, floors, map, planted bugs, symbols, header, sizes, manual, words, clang-tidy
+lint: $(STEPS:%=lint-%)  ## format, warnings, floors, map, planted bugs, symbols, header, sizes, manual, words, models, clang-tidy
 	@echo 'lint: all clean'
 
 lint-format: | $(DEPS_GOALS)
@@ -450,6 +454,11 @@ lint-size: | $(DEPS_GOALS)
 lint-words:
 	@grep -nE '(/\*+|^ *\*|//) (Who|Whoever|What|So many)\b' $(filter-out tests/older/%,$(sort $(SOURCES) $(HEADERS))) || :
 	@echo 'lint: words listed'
+
+lint-models: | $(DEPS_GOALS)
+	@flake8 --max-line-length 100 $(MODELS)
+	@mypy --strict --no-error-summary --cache-dir $(LINT)/mypy $(MODELS)
+	@echo 'lint: models ok'
 
 lint-man: | $(DEPS_GOALS)
 	@$(if $(MAN),mandoc -T lint -W warning $(MAN))
