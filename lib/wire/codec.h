@@ -55,7 +55,8 @@ extern const kvi_wire_codec kvi_wire_codec_tree, kvi_wire_codec_tree_answer, kvi
     kvi_wire_codec_digests_answer;
 /* codec_tombstones.c */
 extern const kvi_wire_codec kvi_wire_codec_collect, kvi_wire_codec_collect_answer,
-    kvi_wire_codec_generation, kvi_wire_codec_generations;
+    kvi_wire_codec_generation, kvi_wire_codec_generations, kvi_wire_codec_holders,
+    kvi_wire_codec_handover;
 /* codec_fragment.c */
 extern const kvi_wire_codec kvi_wire_codec_fragment, kvi_wire_codec_fragment_ack;
 /** Computes the offset and the length of a fragment's bytes in the envelope. Returns false if

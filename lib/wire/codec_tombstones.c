@@ -1,6 +1,7 @@
 /*
  * Codecs of the messages for tombstone collection; see codec.h.
  */
+#include "base/bytes.h"
 #include "wire/codec.h"
 
 static void collect_encode(kvi_wire_writer *w, const kvi_wire_message *m)
@@ -110,10 +111,70 @@ static const char *generations_wrong(const kvi_wire_message *m)
 {
     const kvi_wire_generations *g = &m->u.generations;
 
-    return g->list.len % 12 != 0 || (!g->answer && g->list.len > 0) ? "its list is malformed"
-                                                                    : NULL;
+    return g->list.len % KVI_WIRE_GENERATION_LEN != 0 || (!g->answer && g->list.len > 0)
+               ? "its list is malformed"
+               : NULL;
 }
 
+static void holders_encode(kvi_wire_writer *w, const kvi_wire_message *m)
+{
+    const kvi_wire_holders *holders = &m->u.holders;
+
+    kvi_wire_put_varint(w, holders->epoch);
+    kvi_wire_put_u8(w, holders->answer);
+    kvi_wire_put_varint(w, holders->generation);
+    kvi_wire_put_bytes(w, holders->known, KVI_WIRE_KNOWN_MAX);
+    kvi_wire_put_bytes(w, holders->former, (size_t)KVI_WIRE_FORMER_MAX * KVI_WIRE_FORMER_LEN);
+}
+
+static void holders_decode(kvi_wire_cursor *c, kvi_wire_message *m)
+{
+    kvi_wire_holders *holders = &m->u.holders;
+
+    holders->epoch = kvi_wire_get_varint64(c);
+    holders->answer = kvi_wire_get_bool(c);
+    holders->generation = kvi_wire_get_varint64(c);
+    holders->known = kvi_wire_get_bytes(c, KVI_WIRE_KNOWN_MAX);
+    holders->former = kvi_wire_get_bytes(c, (size_t)KVI_WIRE_FORMER_MAX * KVI_WIRE_FORMER_LEN);
+}
+
+static const char *holders_wrong(const kvi_wire_message *m)
+{
+    if (m->u.holders.generation > KVI_WIRE_COUNTER_MAX)
+        return "its generation is out of range";
+    return m->u.holders.former.len % KVI_WIRE_FORMER_LEN != 0 ? "its list is malformed" : NULL;
+}
+
+static void handover_encode(kvi_wire_writer *w, const kvi_wire_message *m)
+{
+    kvi_wire_put_varint(w, m->u.handover.epoch);
+    kvi_wire_put_u8(w, m->u.handover.answer);
+    kvi_wire_put_bytes(w, m->u.handover.list, KVI_WIRE_GENERATIONS_MAX);
+}
+
+static void handover_decode(kvi_wire_cursor *c, kvi_wire_message *m)
+{
+    m->u.handover.epoch = kvi_wire_get_varint64(c);
+    m->u.handover.answer = kvi_wire_get_bool(c);
+    m->u.handover.list = kvi_wire_get_bytes(c, KVI_WIRE_GENERATIONS_MAX);
+}
+
+static const char *handover_wrong(const kvi_wire_message *m)
+{
+    kvi_slice list = m->u.handover.list;
+
+    if (list.len % KVI_WIRE_GENERATION_LEN != 0)
+        return "its list is malformed";
+    for (size_t at = 0; at < list.len; at += KVI_WIRE_GENERATION_LEN)
+        if (kvi_get_u64(kvi_slice_bytes(list) + at + 4) > KVI_WIRE_COUNTER_MAX)
+            return "a generation is out of range";
+    return NULL;
+}
+
+const kvi_wire_codec kvi_wire_codec_holders = {"HOLDERS", holders_encode, holders_decode,
+                                               holders_wrong};
+const kvi_wire_codec kvi_wire_codec_handover = {"HANDOVER", handover_encode, handover_decode,
+                                                handover_wrong};
 const kvi_wire_codec kvi_wire_codec_generations = {"GENERATIONS", generations_encode,
                                                    generations_decode, generations_wrong};
 const kvi_wire_codec kvi_wire_codec_collect = {"COLLECT", collect_encode, collect_decode,

@@ -472,12 +472,29 @@ typedef struct kvi_wire_generation {
     uint64_t generation;
 } kvi_wire_generation;
 
-/** Asks an established member for the generations of all partitions, or answers that. */
+/** Asks a member for its generations of all partitions, or answers that. */
 typedef struct kvi_wire_generations {
     bool answer;
     kvi_slice list; /* answers only; format: wire_format.h. Partitions without a generation are left
                        out */
 } kvi_wire_generations;
+
+/** What the sender knows of the members that may hold keys of partitions that do not list them
+ *  (tombstones/holders.h). The receiver answers with its own knowledge. */
+typedef struct kvi_wire_holders {
+    uint64_t epoch; /* of the document whose members and partitions are meant */
+    bool answer;
+    uint64_t generation;     /* the highest one of all reports */
+    kvi_slice known, former; /* format: wire_format.h */
+} kvi_wire_holders;
+
+/** Asks for the generations of partitions whose preference lists the sender enters, or answers that
+ *  (tombstones/handover.h). */
+typedef struct kvi_wire_handover {
+    uint64_t epoch; /* of the document with the plan */
+    bool answer;
+    kvi_slice list; /* format: wire_format.h */
+} kvi_wire_handover;
 
 /* ---- fragments: fragment.h ----------------------------------------------------------------- */
 
@@ -539,6 +556,8 @@ typedef struct kvi_wire_message {
         kvi_wire_collect_answer collect_answer;
         kvi_wire_generation generation;
         kvi_wire_generations generations;
+        kvi_wire_holders holders;
+        kvi_wire_handover handover;
         kvi_wire_offer offer;
         kvi_wire_offer_answer offer_answer;
         kvi_wire_claim claim;

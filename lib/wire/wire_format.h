@@ -69,8 +69,8 @@
  *   38 CLAIM_ANSWER    id varint, number varint, said u8
  *   39 KEEP            id varint, seq varint
  *   40 KEEP_ANSWER     id varint, kept bool
- *   41 GENERATIONS     answer bool, bytes: by ascending partition: partition u32,
- *                      generation u64
+ *   41 GENERATIONS     answer bool, bytes: range u32, generation u64 for each range whose
+ *                      generation is higher than that of the range that it was split from
  *   42 SESSION         address bytes, ask bool, known u64, next varint
  *   43 SESSION_ANSWER  known u64, items
  *   44 UNREACHED       epoch varint, node u64
@@ -82,6 +82,11 @@
  *   49 REGISTER_ANSWER id varint, err, epoch varint, floor varint, counter varint, granted bool,
  *                      restored bool, durability u8, seen counter varint, seen node u64,
  *                      version bytes
+ *   50 HOLDERS         epoch varint, answer bool, generation varint,
+ *                      known bytes: a bit for each member in the document, the lowest bit first,
+ *                      former bytes: by ascending member: index of the member u16, partition u16
+ *   51 HANDOVER        epoch varint, answer bool, bytes: by ascending partition: partition u32,
+ *                      generation u64 (0 in a request)
  *
  *   write = node id of the origin u64, its session id u64, incarnation varint, number varint,
  *           least varint
@@ -108,6 +113,9 @@
 #define KVI_WIRE_FORMAT     1u
 #define KVI_WIRE_HEADER_LEN 72u
 #define KVI_WIRE_UUID_LEN   16u
+
+#define KVI_WIRE_GENERATION_LEN 12u /* of an item of GENERATIONS or HANDOVER */
+#define KVI_WIRE_FORMER_LEN     4u  /* of a former partition in HOLDERS */
 
 /* Offsets of the fields of a header. */
 enum {
@@ -172,10 +180,12 @@ enum kvi_wire_kind {
     KVI_WIRE_COMPARE = 46,
     KVI_WIRE_COMPARED = 47,
     KVI_WIRE_REGISTER = 48,
-    KVI_WIRE_REGISTER_ANSWER = 49
+    KVI_WIRE_REGISTER_ANSWER = 49,
+    KVI_WIRE_HOLDERS = 50,
+    KVI_WIRE_HANDOVER = 51
 };
 
-#define KVI_WIRE_KINDS 50u /* the last kind + 1 */
+#define KVI_WIRE_KINDS 52u /* the last kind + 1 */
 
 /* Features that not every version of libkv has: the bits of a FEATURES message. A message that
  * needs a feature is sent only to nodes that have announced it. The meaning of a bit never
@@ -220,6 +230,8 @@ enum kvi_wire_kind {
 #define KVI_WIRE_SPANS_MAX       64u              /* in one TREE */
 #define KVI_WIRE_SUMS_MAX        4096u            /* requested by one TREE */
 #define KVI_WIRE_COLLECT_MAX     1024u            /* keys in one COLLECT */
+#define KVI_WIRE_KNOWN_MAX       512u             /* bytes of the members' bits in one HOLDERS */
+#define KVI_WIRE_FORMER_MAX      4096u            /* former partitions in one HOLDERS */
 #define KVI_WIRE_STEPS_MAX       64u              /* in one PLAN */
 #define KVI_WIRE_WITNESSES       2u               /* per write */
 #define KVI_WIRE_OFFERED_MAX     64u              /* writes in one OFFER */

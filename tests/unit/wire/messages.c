@@ -293,6 +293,29 @@ static kvi_wire_generations any_generations(kvt_messages *d)
     return g;
 }
 
+static kvi_wire_holders any_holders(kvt_messages *d)
+{
+    kvi_wire_holders h = {.epoch = any(d)};
+
+    h.answer = below(d, 2) == 1;
+    h.generation = any(d) % KVI_WIRE_COUNTER_MAX;
+    h.known = some(d, 0, KVI_WIRE_KNOWN_MAX);
+    h.former = some(d, 0, (size_t)KVI_WIRE_FORMER_MAX * KVI_WIRE_FORMER_LEN);
+    h.former.len -= h.former.len % KVI_WIRE_FORMER_LEN;
+    return h;
+}
+
+static kvi_wire_handover any_handover(kvt_messages *d)
+{
+    static const uint8_t ITEMS[][KVI_WIRE_GENERATION_LEN] = {
+        {0}, {1, 2, 3, 4, 5}, {255, 255, 255, 255, 255, 255, 255, 255, 255, 255, 255, 127}};
+    kvi_wire_handover h = {.epoch = any(d)};
+
+    h.answer = below(d, 2) == 1;
+    h.list = kvi_slice_of(ITEMS, (size_t)below(d, 4) * KVI_WIRE_GENERATION_LEN);
+    return h;
+}
+
 static void draw_of_collections(kvt_messages *d, kvi_wire_message *m)
 {
     if (m->kind == KVI_WIRE_COLLECT)
@@ -301,6 +324,10 @@ static void draw_of_collections(kvt_messages *d, kvi_wire_message *m)
         m->u.collect_answer = any_collect_answer(d);
     else if (m->kind == KVI_WIRE_GENERATIONS)
         m->u.generations = any_generations(d);
+    else if (m->kind == KVI_WIRE_HOLDERS)
+        m->u.holders = any_holders(d);
+    else if (m->kind == KVI_WIRE_HANDOVER)
+        m->u.handover = any_handover(d);
     else
         m->u.generation = (kvi_wire_generation){any32(d), 1 + any(d) % KVI_WIRE_COUNTER_MAX};
 }
@@ -567,6 +594,8 @@ kvi_wire_message kvt_message(kvt_messages *d, enum kvi_wire_kind kind)
     case KVI_WIRE_COLLECT_ANSWER:
     case KVI_WIRE_GENERATION:
     case KVI_WIRE_GENERATIONS:
+    case KVI_WIRE_HOLDERS:
+    case KVI_WIRE_HANDOVER:
         draw_of_replicas(d, &m);
         break;
     default:

@@ -96,6 +96,11 @@ static bool same_later(const kvi_wire_message *a, const kvi_wire_message *b)
         return SAME(u.identify.token) && SAME(u.identify.answer);
     case KVI_WIRE_GENERATIONS:
         return SAME(u.generations.answer) && SAME_BYTES(u.generations.list);
+    case KVI_WIRE_HOLDERS:
+        return SAME(u.holders.epoch) && SAME(u.holders.answer) && SAME(u.holders.generation) &&
+               SAME_BYTES(u.holders.known) && SAME_BYTES(u.holders.former);
+    case KVI_WIRE_HANDOVER:
+        return SAME(u.handover.epoch) && SAME(u.handover.answer) && SAME_BYTES(u.handover.list);
     case KVI_WIRE_FEATURES:
         return SAME(u.features.features) && SAME(u.features.answer);
     case KVI_WIRE_FORMER:
