@@ -112,7 +112,7 @@ static void come_into_force(kvi_membership *m, kvi_ring *ring)
     m->ring = ring;
     m->cluster->ring = ring;
     m->cluster->why = m->serve_why;
-    kvi_ring_free(old);
+    m->cluster->adopted_by_all = 0;
     kvi_peers_forget_strangers(m->peers);
     m->join_at = UINT64_MAX;
     kvi_client_ring_adopted(m);
@@ -125,6 +125,8 @@ static void come_into_force(kvi_membership *m, kvi_ring *ring)
                              : kvi_ring_target(ring)  ? "begun"
                                                       : "none"));
     tell(m);
+    kvi_spread_adopted(m, old);
+    kvi_ring_free(old);
     kvi_requests_end_fulfilled(m);
     kvi_advance_adopted(m);
     m->founding.ask_again_at = m->cluster->now_ns + KVI_BOOTSTRAP_UNUSED_PERIOD_NS;
@@ -153,6 +155,7 @@ static void record_done(ring_record *w, int err)
         come_into_force(m, ring);
     }
     kvi_propose_adopted(m, err);
+    kvi_adopt_delta(m);
     kvi_vote_resume(m);
     kvi_changes_decide_next(m);
 }
@@ -217,4 +220,16 @@ void kvi_adopt_encoded(kvi_membership *m, kvi_slice document)
     } else if (!acceptable(m, ring) || !kvi_adopt_begin(m, ring)) {
         kvi_ring_free(ring);
     }
+}
+
+void kvi_adopt_delta(kvi_membership *m)
+{
+    kvi_buf document;
+
+    if (m->next || m->closing)
+        return;
+    kvi_buf_init(&document, m->env->mem);
+    if (kvi_spread_take(m, &document))
+        kvi_adopt_encoded(m, kvi_buf_slice(&document));
+    kvi_buf_deinit(&document);
 }

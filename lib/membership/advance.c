@@ -12,6 +12,8 @@
  *    also sent all data that the new owners lack.
  * 4. Members that wait for their weight get it by a plan that begins without a request, when no
  *    other plan is in progress. Some of them replace a member that is away (missed.c).
+ * 5. In a large ring, requests and reports go through delegates (delegates.c). The last few members
+ *    that a stage waits for are asked directly.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -186,15 +188,27 @@ static bool is_done(const kvi_ring *ring, const kvi_wire_progress *p)
     return p->epoch == kvi_ring_epoch(ring) && p->complete;
 }
 
+/** Asks a member for its progress, through a delegate unless that is 0. */
+static void ask_member(kvi_membership *m, uint64_t node, uint64_t delegate, bool move)
+{
+    uint64_t epoch = kvi_ring_epoch(m->ring);
+    const kvi_wire_message direct = {.kind = KVI_WIRE_PROGRESS_ASK,
+                                     .u.progress_ask = {epoch, move}};
+    const kvi_wire_message via = {
+        .kind = KVI_WIRE_PROGRESS_VIA,
+        .u.progress_via = {m->identity.node_id, node, .move = move, .progress.epoch = epoch}};
+
+    kvi_membership_send(m, delegate != 0 ? delegate : node, delegate != 0 ? &via : &direct);
+}
+
 static void ask_members(kvi_membership *m, bool all)
 {
     uint32_t count;
     const kvi_ring_member *member = kvi_ring_members(m->ring, &count);
     kvi_blocker hold = {.why = KVI_BLOCKER_OUTDATED};
-    bool move = kvi_ring_target(m->ring) && (kvi_advance_find_blocker(m, NULL, 0, &hold) == 0 ||
-                                             hold.why != KVI_BLOCKER_OUTDATED);
-    kvi_wire_message msg = {.kind = KVI_WIRE_PROGRESS_ASK,
-                            .u.progress_ask = {kvi_ring_epoch(m->ring), move}};
+    uint32_t held = kvi_advance_find_blocker(m, NULL, 0, &hold);
+    bool move = kvi_ring_target(m->ring) && (held == 0 || hold.why != KVI_BLOCKER_OUTDATED);
+    bool many = all || held > KVI_DELEGATE_GROUP;
 
     if (move) {
         m->moving = kvi_ring_epoch(m->ring);
@@ -205,7 +219,7 @@ static void ask_members(kvi_membership *m, bool all)
         const kvi_peer *peer = kvi_peers_find(m->peers, member->node_id);
 
         if (peer && (all || !is_done(m->ring, &peer->progress)))
-            kvi_membership_send(m, member->node_id, &msg);
+            ask_member(m, member->node_id, many ? kvi_delegates_pick(m, member) : 0, move);
     }
 }
 
@@ -221,14 +235,30 @@ static void tell(kvi_membership *m, uint64_t node)
     kvi_membership_send(m, node, &msg);
 }
 
-void kvi_advance_receive_progress_ask(kvi_membership *m, uint64_t from,
-                                      const kvi_wire_progress_ask *ask)
+static void tell_via(kvi_membership *m, uint64_t node, uint64_t delegate)
+{
+    kvi_wire_message msg = {.kind = KVI_WIRE_PROGRESS_VIA,
+                            .u.progress_via = {node, m->identity.node_id, .answer = true,
+                                               .unreached = unreached_by(m, m->identity.node_id)}};
+
+    own_progress(m, &msg.u.progress_via.progress);
+    kvi_membership_send(m, delegate, &msg);
+}
+
+/** Starts to move data, if a voter says that all members have the plan of this epoch. */
+static void take_order(kvi_membership *m, uint64_t from, uint64_t epoch, bool move)
 {
     const kvi_ring *ring = m->ring;
 
-    if (ask->move && ask->epoch == kvi_ring_epoch(ring) && kvi_ring_target(ring) &&
+    if (move && epoch == kvi_ring_epoch(ring) && kvi_ring_target(ring) &&
         kvi_ring_is_voter(ring, from) && m->mover)
         m->mover->now(m->user);
+}
+
+void kvi_advance_receive_progress_ask(kvi_membership *m, uint64_t from,
+                                      const kvi_wire_progress_ask *ask)
+{
+    take_order(m, from, ask->epoch, ask->move);
     tell(m, from);
 }
 
@@ -296,8 +326,26 @@ void kvi_advance_receive_progress(kvi_membership *m, uint64_t from,
         return; /* a later report has arrived before this one */
     peer->progress = *progress;
     peer->progress_at = m->cluster->now_ns;
-    look(m);
+    if (!kvi_delegates_are_used(m))
+        look(m);
+    else if (m->look_at ==
+             UINT64_MAX) /* a check of all members for each report would be too slow */
+        m->look_at = m->cluster->now_ns + KVI_ADVANCE_LOOK_NS;
     kvi_plans_end_fulfilled(m);
+}
+
+void kvi_advance_receive_via(kvi_membership *m, uint64_t from, const kvi_wire_progress_via *via)
+{
+    kvi_peer *peer = kvi_peers_find(m->peers, via->member);
+
+    if (!via->answer) {
+        take_order(m, via->asker, via->progress.epoch, via->move);
+        tell_via(m, via->asker, from);
+    } else if (peer && peer->member) {
+        if (via->progress.epoch >= peer->progress.epoch)
+            peer->unreached = (kvi_wire_unreached){via->progress.epoch, via->unreached};
+        kvi_advance_receive_progress(m, via->member, &via->progress);
+    }
 }
 
 void kvi_advance_receive_unreached(kvi_membership *m, uint64_t from,
@@ -309,19 +357,31 @@ void kvi_advance_receive_unreached(kvi_membership *m, uint64_t from,
         peer->unreached = *unreached;
 }
 
+/** Reports a new document to the driver, so that it need not ask. A member that waits for its weight
+ *  does so directly, because the driver has to know its features (missed.c). */
+static void report_adopted(kvi_membership *m)
+{
+    const kvi_ring_member *self = kvi_ring_member_of(m->ring, m->identity.node_id);
+    uint64_t driver = kvi_voters_pick_driver(m);
+    uint64_t delegate = self && self->wanted == 0 ? kvi_delegates_pick(m, self) : 0;
+
+    if (driver == m->identity.node_id)
+        return;
+    if (delegate != 0)
+        tell_via(m, driver, delegate);
+    else
+        tell(m, driver);
+}
+
 void kvi_advance_adopted(kvi_membership *m)
 {
-    uint64_t voter;
-
     m->adopted_at = m->cluster->now_ns;
     kvi_client_members_ring_adopted(m);
     m->log_blocked_at = m->cluster->now_ns + KVI_ADVANCE_LOG_BLOCKED_NS;
     if (!is_under_way(m->ring) || m->client.is)
         return;
-    m->advance_at = m->cluster->now_ns;
-    voter = kvi_voters_pick_driver(m);
-    if (voter != m->identity.node_id)
-        tell(m, voter); /* so that the driver need not ask */
+    m->advance_at = m->cluster->now_ns + (kvi_delegates_are_used(m) ? KVI_ADVANCE_PERIOD_NS : 0);
+    report_adopted(m);
 }
 
 void kvi_advance_poll_members(kvi_membership *m)
@@ -333,18 +393,31 @@ void kvi_advance_poll_members(kvi_membership *m)
     m->poll_until = now + KVI_CHANGE_AGE_NS;
 }
 
+void kvi_advance_collect(kvi_membership *m)
+{
+    uint64_t now = m->cluster->now_ns;
+
+    if (now >= m->collect_until)
+        m->advance_at = now;
+    m->collect_until = now + KVI_CHANGE_AGE_NS;
+}
+
 void kvi_advance_tick(kvi_membership *m)
 {
     uint64_t now = m->cluster->now_ns;
-    bool watched = now < m->poll_until;
+    bool watched = now < m->poll_until, collects = now < m->collect_until;
 
+    if (now >= m->look_at) {
+        m->look_at = UINT64_MAX;
+        look(m);
+    }
     if (now < m->advance_at)
         return;
     m->advance_at = UINT64_MAX;
-    if (!m->ring || m->gone || (!watched && !is_under_way(m->ring)))
+    if (!m->ring || m->gone || (!watched && !collects && !is_under_way(m->ring)))
         return;
     m->advance_at = now + KVI_ADVANCE_PERIOD_NS;
-    if (watched || kvi_voters_is_driver(m))
+    if (watched || collects || kvi_voters_is_driver(m))
         ask_members(m, watched);
     look(m);
 }

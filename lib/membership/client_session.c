@@ -125,7 +125,7 @@ void kvi_client_session_sign_of_life(kvi_membership *m, const kvi_wire_header *h
     kvi_features_announce(m, peer);
     if (h->epoch < kvi_ring_epoch(m->ring) && m->cluster->now_ns >= peer->ring_at) {
         peer->ring_at = m->cluster->now_ns + KVI_CLIENT_SESSION_RESEND_NS;
-        kvi_membership_send_ring(m, h->from_node);
+        kvi_spread_send(m, h->from_node, h->epoch);
     }
 }
 

@@ -43,6 +43,9 @@
 #define KVI_ADVANCE_LOG_BLOCKED_NS \
     UINT64_C(30000000000) /* between log lines about a waiting plan */
 
+#define KVI_ADVANCE_LOOK_NS UINT64_C(50000000) /* between checks of the reports, in a large ring */
+#define KVI_DELEGATE_GROUP  32u                /* members with one delegate (delegates.c) */
+
 /* How long a member without data may be silent before the voters remove it (client_members.c): one
  * that joins again by itself if it was only unreachable, and one of a version that may not do so.
  * */
@@ -70,6 +73,8 @@
 bool kvi_adopt_begin(kvi_membership *m, kvi_ring *ring);
 /** Handles an encoded document of another node: decodes it, and adopts it if this node may. */
 void kvi_adopt_encoded(kvi_membership *m, kvi_slice document);
+/** Adopts the document of a delta that has waited for the current one, if there is any. */
+void kvi_adopt_delta(kvi_membership *m);
 /** Deletes the outdated data of this directory, which is a copy, before this node becomes a member
  *  by ring. Sets m->shed when that is done. */
 void kvi_copied_data_delete(kvi_membership *m, const kvi_ring *ring);
@@ -79,6 +84,33 @@ void kvi_copied_data_receive(kvi_membership *m, uint64_t from, const kvi_wire_ge
 int kvi_adopt_update_peers(kvi_membership *m);
 /** Calls kvi_adopt_update_peers() again after a failure, when m->adopt_retry_at has passed. */
 void kvi_adopt_retry(kvi_membership *m);
+
+/* --- spreading documents ---------------------------------------------------------------------- */
+
+void kvi_spread_open(kvi_membership *m);
+/** Drops all deltas. */
+void kvi_spread_forget(kvi_membership *m);
+/** Sends this node's document to a member or a client that has the one of this epoch; 0: none. */
+void kvi_spread_send(kvi_membership *m, uint64_t node, uint64_t epoch);
+/** Keeps the delta from `old`, which may be NULL, to the document that has come into force. Sends
+ *  that to the members if this node has decided on it. */
+void kvi_spread_adopted(kvi_membership *m, const kvi_ring *old);
+/** Handles a RING_DELTA message: passes it on, and keeps it for kvi_spread_take(). */
+void kvi_spread_receive(kvi_membership *m, uint64_t from, const kvi_wire_ring_delta *delta);
+/** Sets document to the result of a received delta whose base is this node's document. Returns false
+ *  if there is none. */
+bool kvi_spread_take(kvi_membership *m, kvi_buf *document);
+
+/** Returns true if the ring is so large that this node asks members through delegates. */
+bool kvi_delegates_are_used(const kvi_membership *m);
+/** Returns the delegate of a member of this node's document; 0: no node is between the two. */
+uint64_t kvi_delegates_pick(const kvi_membership *m, const kvi_ring_member *member);
+/** Passes a PROGRESS_VIA on. Returns false if it is for this node. */
+bool kvi_delegates_pass_on(kvi_membership *m, uint64_t from, const kvi_wire_message *msg);
+
+/** Handles an ADOPTED message. */
+void kvi_adopted_by_all_receive(kvi_membership *m, uint64_t from, const kvi_wire_adopted *adopted);
+void kvi_adopted_by_all_tick(kvi_membership *m);
 
 /* --- the voters ------------------------------------------------------------------------------- */
 
@@ -186,7 +218,8 @@ void kvi_advance_explain_blocker(const kvi_membership *m, const kvi_blocker *hol
 /** Makes the document for the next stage of the plan in progress, or for a plan that gives waiting
  *  members their weight. *out is also NULL if that has to wait for members. */
 int kvi_advance_decide(const kvi_membership *m, kvi_ring **out) KVI_NODISCARD;
-/** Handle PROGRESS_ASK, PROGRESS and UNREACHED messages. */
+/** Handle PROGRESS_VIA, PROGRESS_ASK, PROGRESS and UNREACHED messages. */
+void kvi_advance_receive_via(kvi_membership *m, uint64_t from, const kvi_wire_progress_via *via);
 void kvi_advance_receive_progress_ask(kvi_membership *m, uint64_t from,
                                       const kvi_wire_progress_ask *ask);
 void kvi_advance_receive_progress(kvi_membership *m, uint64_t from,
@@ -197,6 +230,8 @@ void kvi_advance_receive_unreached(kvi_membership *m, uint64_t from,
 void kvi_advance_adopted(kvi_membership *m);
 /** Asks all members for their progress, repeatedly for KVI_CHANGE_AGE_NS. */
 void kvi_advance_poll_members(kvi_membership *m);
+/** Does the same for the members that have not reported this node's document. */
+void kvi_advance_collect(kvi_membership *m);
 void kvi_advance_tick(kvi_membership *m);
 
 /* --- regular checks of the members ------------------------------------------------------------ */
@@ -308,8 +343,6 @@ int kvi_force_new_open(kvi_membership *m, kvi_lsm *lsm, bool restored, const kvi
 void kvi_membership_send_join(kvi_membership *m, const char *seed);
 /** Sends this node's document to a member or a client. */
 void kvi_membership_send_ring(kvi_membership *m, uint64_t node);
-/** Sends this node's document to all members. */
-void kvi_membership_send_ring_to_all(kvi_membership *m);
 
 static inline void kvi_membership_send(kvi_membership *m, uint64_t node,
                                        const kvi_wire_message *msg)

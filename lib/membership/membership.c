@@ -107,12 +107,18 @@ void kvi_membership_compare_epoch(kvi_membership *m, uint64_t from, uint64_t epo
         peer->epoch = epoch;
     if (!peer || epoch == mine)
         return;
+    if (m->next && epoch == kvi_ring_epoch(m->next))
+        return;
+    /* In a large ring the new document is still on its way to most members (spread.c). */
+    if (epoch < mine && kvi_delegates_are_used(m) &&
+        m->cluster->now_ns - m->adopted_at < KVI_MEMBERSHIP_REPEAT_NS)
+        return;
     if (epoch > mine && m->cluster->now_ns >= peer->ask_at) {
         peer->ask_at = m->cluster->now_ns + KVI_MEMBERSHIP_REPEAT_NS;
         kvi_membership_send(m, from, &msg);
     } else if (epoch < mine && !m->client.is && m->cluster->now_ns >= peer->ring_at) {
         peer->ring_at = m->cluster->now_ns + KVI_MEMBERSHIP_REPEAT_NS;
-        kvi_membership_send_ring(m, from);
+        kvi_spread_send(m, from, epoch);
     }
 }
 
@@ -129,10 +135,21 @@ void kvi_membership_receive(kvi_membership *m, uint64_t from, const kvi_wire_mes
         break;
     case KVI_WIRE_RING_ASK:
         if (m->ring && kvi_ring_epoch(m->ring) > msg->u.ring_ask.epoch_have)
-            kvi_membership_send_ring(m, from);
+            kvi_spread_send(m, from, msg->u.ring_ask.epoch_have);
         break;
     case KVI_WIRE_RING:
         kvi_adopt_encoded(m, msg->u.ring.document);
+        break;
+    case KVI_WIRE_RING_DELTA:
+        kvi_spread_receive(m, from, &msg->u.ring_delta);
+        kvi_adopt_delta(m);
+        break;
+    case KVI_WIRE_PROGRESS_VIA:
+        if (!kvi_delegates_pass_on(m, from, msg))
+            kvi_advance_receive_via(m, from, &msg->u.progress_via);
+        break;
+    case KVI_WIRE_ADOPTED:
+        kvi_adopted_by_all_receive(m, from, &msg->u.adopted);
         break;
     case KVI_WIRE_CHANGE:
         if (kvi_voters_has_self(m) && kvi_changes_queue_change(m, from, &msg->u.change))
@@ -182,6 +199,7 @@ void kvi_membership_tick(kvi_membership *m)
     kvi_spaces_tick(m);
     kvi_requests_tick(m);
     kvi_plans_tick(m);
+    kvi_adopted_by_all_tick(m);
     kvi_advance_tick(m);
     kvi_client_members_tick(m);
     kvi_addresses_tick(m);
@@ -198,6 +216,7 @@ uint64_t kvi_membership_deadline(const kvi_membership *m)
     if (!m->ring && !m->next && m->founding.at != 0)
         first = kvi_min_u64(first, m->founding.at);
     first = kvi_min_u64(first, kvi_spaces_deadline(m));
+    first = kvi_min_u64(first, m->cluster->asks_adopted_by_all ? 0 : m->look_at);
     if (m->want_serving && m->ring)
         first = kvi_min_u64(first, m->serve_at);
     first = kvi_min_u64(first, kvi_min_u64(kvi_plans_deadline(m), m->advance_at));
@@ -343,6 +362,7 @@ int kvi_membership_init(kvi_membership *m)
 
     m->join_at = m->adopt_retry_at = m->advance_at = m->client_members_at = m->last_sessions_at =
         UINT64_MAX;
+    m->look_at = UINT64_MAX;
     m->join_pause = KVI_JOIN_PAUSE_NS;
     m->members_changed = true;
     kvi_list_init(&m->changes);
@@ -350,6 +370,7 @@ int kvi_membership_init(kvi_membership *m)
     kvi_list_init(&m->plan_requests);
     kvi_list_init(&m->votes);
     kvi_propose_open(m);
+    kvi_spread_open(m);
     kvi_buf_init(&m->voted, mem);
     kvi_buf_init(&m->copied_data_generations, mem);
     kvi_buf_init(&m->returning.entries, mem);
@@ -402,6 +423,7 @@ void kvi_membership_close(kvi_membership *m)
     kvi_changes_close(m);
     kvi_vote_close(m);
     kvi_propose_close(m);
+    kvi_spread_forget(m);
     kvi_ring_free(m->copied_ring);
     kvi_buf_deinit(&m->copied_data_generations);
     kvi_buf_deinit(&m->returning.entries);

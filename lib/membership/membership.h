@@ -30,6 +30,7 @@
  * 8. A member may return at any address. The voters record its new address in the ring document
  *    (addresses.c).
  * 9. A member that was replaced while it was away returns with its data (missed.c).
+ * 10. In a large ring no change makes a node talk to all members (spread.c, delegates.c).
  *
  * Used by lib/node; the node's owner thread.
  */
@@ -108,6 +109,15 @@ typedef struct kvi_proposal {
     uint64_t retry_at, deadline;
     void (*done)(kvi_membership *m, int err);
 } kvi_proposal;
+
+#define KVI_SPREAD_DELTAS 4u
+
+/** A ring document as the difference to an earlier one (spread.c). */
+typedef struct kvi_delta {
+    uint64_t base; /* the epoch of the earlier one; 0: there is no delta */
+    uint64_t from; /* the node that has sent it */
+    kvi_buf bytes;
+} kvi_delta;
 
 /** The functions of the node that membership calls. */
 typedef struct kvi_membership_port {
@@ -240,6 +250,9 @@ struct kvi_membership {
     kvi_ring *next; /* the document that is being written; NULL: none */
     /* When to pass the members to gossip and peers again, after a failure; UINT64_MAX: never. */
     uint64_t adopt_retry_at;
+    /* Those that have led to this node's last documents, and those that wait; the oldest first. */
+    kvi_delta deltas_made[KVI_SPREAD_DELTAS], deltas_received[KVI_SPREAD_DELTAS];
+    uint64_t ask_adopted_at; /* when to ask again whether all have adopted the document */
 
     /* Deciding on changes, as a voter. */
     kvi_list changes; /* kvi_change; a document is proposed for the first one */
@@ -263,6 +276,8 @@ struct kvi_membership {
     uint64_t adopted_at;
     uint64_t advance_at;     /* next check of the members' progress; UINT64_MAX: none is needed */
     uint64_t poll_until;     /* until then this node asks all members for their progress */
+    uint64_t collect_until;  /* until then it asks those without its document */
+    uint64_t look_at;        /* when to look at the reports that have arrived; UINT64_MAX: never */
     uint64_t moving;         /* epoch for which this node has told the members to move data */
     uint64_t log_blocked_at; /* when the log may name again the member that a plan waits for */
     uint64_t
@@ -300,8 +315,8 @@ int kvi_membership_open(kvi_membership *m, const kvi_membership_config *config) 
  *  progress. */
 void kvi_membership_close(kvi_membership *m);
 
-/** Handles a message: JOIN, JOIN_ANSWER, RING_ASK, RING, CHANGE, CHANGE_ANSWER, PROPOSE, VOTE,
- *  PLAN, GENERATIONS, PROGRESS_ASK, PROGRESS, UNREACHED. from: the sender of the envelope. */
+/** Handles a message: JOIN, JOIN_ANSWER, RING_ASK, RING, RING_DELTA, CHANGE, CHANGE_ANSWER, PROPOSE, VOTE,
+ *  PLAN, GENERATIONS, PROGRESS_ASK, PROGRESS, PROGRESS_VIA, UNREACHED, ADOPTED. from: the sender of the envelope. */
 void kvi_membership_receive(kvi_membership *m, uint64_t from, const kvi_wire_message *msg);
 /** Takes note of the epoch in an envelope of a member. If that is not the epoch of this node, asks
  *  for the newer document, or sends it. */

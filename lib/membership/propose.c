@@ -90,8 +90,6 @@ void kvi_propose_adopted(kvi_membership *m, int err)
             try_later(m);
         return;
     }
-    if (p->decided)
-        kvi_membership_send_ring_to_all(m);
     if (epoch == p->epoch)
         end(m, kvi_slice_eq(kvi_buf_slice(&p->wanted), kvi_buf_slice(&m->record->bytes))
                    ? KV_OK

@@ -126,7 +126,8 @@ static bool may_say(const kvi_node *n, enum standing standing, const kvi_wire_he
         return kind == KVI_WIRE_JOIN_ANSWER || kind == KVI_WIRE_RING || kind == KVI_WIRE_FRAGMENT ||
                kind == KVI_WIRE_IDENTIFY || kind == KVI_WIRE_GENERATIONS;
     case NEWER:
-        return kind == KVI_WIRE_RING || kind == KVI_WIRE_FRAGMENT || kind == KVI_WIRE_IDENTIFY ||
+        return kind == KVI_WIRE_RING || kind == KVI_WIRE_RING_DELTA || kind == KVI_WIRE_FRAGMENT ||
+               kind == KVI_WIRE_IDENTIFY ||
                (kind == KVI_WIRE_JOIN_ANSWER && kvi_client_members_rejoins(&n->membership));
     case ELSEWHERE:
         return kind == KVI_WIRE_IDENTIFY ||
@@ -216,6 +217,9 @@ static void dispatch(kvi_node *n, const kvi_mail *mail, const kvi_wire_header *h
     case KVI_WIRE_JOIN_ANSWER:
     case KVI_WIRE_RING_ASK:
     case KVI_WIRE_RING:
+    case KVI_WIRE_RING_DELTA:
+    case KVI_WIRE_PROGRESS_VIA:
+    case KVI_WIRE_ADOPTED:
     case KVI_WIRE_CHANGE:
     case KVI_WIRE_CHANGE_ANSWER:
     case KVI_WIRE_PROPOSE:

@@ -37,6 +37,10 @@ typedef struct kvi_cluster {
     const char
         *why; /* for a person: why there is no ring, or why it does not serve yet; never NULL */
     const char *astray; /* appended to details that say that replicas are dead; or NULL */
+    /* The last epoch whose ring document all members are known to have adopted. A module that waits
+     * for that sets the flag, again and again (membership/adopted_by_all.c). */
+    uint64_t adopted_by_all;
+    bool asks_adopted_by_all;
     kvi_rng rng;
     /* The last birth number given to an actor, and the floors of births. When this node drops an
      * object, it raises the floor of the object's token above next_birth, so that no dot is used

@@ -428,7 +428,13 @@ static uint64_t next(void *user)
 
     if (s->state != KVI_ORPHANS_SENDING || !may_walk(s) || s->epoch != kvi_ring_epoch(c->ring))
         return 0;
-    node = all_know(s) ? next_owner(s) : next_member(s);
+    if (!all_know(s) && kvi_ring_splits(c->ring) > 0 && c->adopted_by_all != s->epoch) {
+        s->replica->cluster->asks_adopted_by_all =
+            true; /* there may be too many members to ask each */
+        rest(s, KVI_ORPHANS_RETRY_NS);
+        return 0;
+    }
+    node = all_know(s) ? next_owner(s) : c->adopted_by_all == s->epoch ? 0 : next_member(s);
     if (!node && !all_know(s)) {
         s->heard = s->epoch;
         give(s);

@@ -6,7 +6,8 @@
  * 1. Orphaned data is deleted only when every member that is neither lost nor missed has adopted
  *    this ring, and every owner has the data: this node has compared with each of them after that,
  *    and each has durably acknowledged the objects that it lacked. So data of a missed owner stays.
- *    There are no deletions while a plan is in progress.
+ *    There are no deletions while a plan is in progress. This node asks each member for its ring;
+ *    if the ring was split, it waits for kvi_cluster.adopted_by_all instead.
  * 2. Partitions are deleted as a whole, KVI_EXCHANGE_REQUEST_RANGES at a time. A partition stays
  *    until the next scan if anything in it was written since the comparison began
  *    (kvi_orphans_updated()), or is being written.

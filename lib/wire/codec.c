@@ -55,6 +55,9 @@ static const kvi_wire_codec *const codecs[KVI_WIRE_KINDS] = {
     [KVI_WIRE_SESSION_ANSWER] = &kvi_wire_codec_session_answer,
     [KVI_WIRE_REGISTER] = &kvi_wire_codec_register,
     [KVI_WIRE_REGISTER_ANSWER] = &kvi_wire_codec_register_answer,
+    [KVI_WIRE_RING_DELTA] = &kvi_wire_codec_ring_delta,
+    [KVI_WIRE_PROGRESS_VIA] = &kvi_wire_codec_progress_via,
+    [KVI_WIRE_ADOPTED] = &kvi_wire_codec_adopted,
 };
 
 const kvi_wire_codec *kvi_wire_codec_of(unsigned kind)

@@ -65,6 +65,20 @@ static void ring_decode(kvi_wire_cursor *c, kvi_wire_message *m)
     m->u.ring.document = kvi_wire_get_bytes(c, KVI_WIRE_DOCUMENT_MAX);
 }
 
+static void ring_delta_encode(kvi_wire_writer *w, const kvi_wire_message *m)
+{
+    kvi_wire_put_varint(w, m->u.ring_delta.base);
+    kvi_wire_put_u64(w, m->u.ring_delta.last);
+    kvi_wire_put_bytes(w, m->u.ring_delta.bytes, KVI_WIRE_DOCUMENT_MAX);
+}
+
+static void ring_delta_decode(kvi_wire_cursor *c, kvi_wire_message *m)
+{
+    m->u.ring_delta.base = kvi_wire_get_varint64(c);
+    m->u.ring_delta.last = kvi_wire_get_u64(c);
+    m->u.ring_delta.bytes = kvi_wire_get_bytes(c, KVI_WIRE_DOCUMENT_MAX);
+}
+
 static void change_encode(kvi_wire_writer *w, const kvi_wire_message *m)
 {
     const kvi_wire_change *change = &m->u.change;
@@ -255,6 +269,8 @@ const kvi_wire_codec kvi_wire_codec_join_answer = {"JOIN_ANSWER", join_answer_en
                                                    join_answer_decode, NULL};
 const kvi_wire_codec kvi_wire_codec_ring_ask = {"RING_ASK", ring_ask_encode, ring_ask_decode, NULL};
 const kvi_wire_codec kvi_wire_codec_ring = {"RING", ring_encode, ring_decode, NULL};
+const kvi_wire_codec kvi_wire_codec_ring_delta = {"RING_DELTA", ring_delta_encode,
+                                                  ring_delta_decode, NULL};
 const kvi_wire_codec kvi_wire_codec_change = {"CHANGE", change_encode, change_decode, change_wrong};
 const kvi_wire_codec kvi_wire_codec_change_answer = {"CHANGE_ANSWER", change_answer_encode,
                                                      change_answer_decode, NULL};

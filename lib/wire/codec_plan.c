@@ -57,10 +57,8 @@ static void ask_decode(kvi_wire_cursor *c, kvi_wire_message *m)
     m->u.progress_ask.move = kvi_wire_get_bool(c);
 }
 
-static void progress_encode(kvi_wire_writer *w, const kvi_wire_message *m)
+static void put_progress(kvi_wire_writer *w, const kvi_wire_progress *progress)
 {
-    const kvi_wire_progress *progress = &m->u.progress;
-
     kvi_wire_put_varint(w, progress->epoch);
     kvi_wire_put_u8(w, progress->complete);
     kvi_wire_put_err(w, progress->err);
@@ -71,10 +69,8 @@ static void progress_encode(kvi_wire_writer *w, const kvi_wire_message *m)
     kvi_wire_put_varint(w, progress->stored);
 }
 
-static void progress_decode(kvi_wire_cursor *c, kvi_wire_message *m)
+static void get_progress(kvi_wire_cursor *c, kvi_wire_progress *progress)
 {
-    kvi_wire_progress *progress = &m->u.progress;
-
     progress->epoch = kvi_wire_get_varint64(c);
     progress->complete = kvi_wire_get_bool(c);
     progress->err = kvi_wire_get_err(c);
@@ -85,11 +81,57 @@ static void progress_decode(kvi_wire_cursor *c, kvi_wire_message *m)
     progress->stored = kvi_wire_get_varint64(c);
 }
 
+static void progress_encode(kvi_wire_writer *w, const kvi_wire_message *m)
+{
+    put_progress(w, &m->u.progress);
+}
+
+static void progress_decode(kvi_wire_cursor *c, kvi_wire_message *m)
+{
+    get_progress(c, &m->u.progress);
+}
+
 static const char *progress_wrong(const kvi_wire_message *m)
 {
     const kvi_wire_progress *progress = &m->u.progress;
 
     return progress->complete && progress->err ? "it is both complete and failed" : NULL;
+}
+
+static void via_encode(kvi_wire_writer *w, const kvi_wire_message *m)
+{
+    const kvi_wire_progress_via *via = &m->u.progress_via;
+
+    kvi_wire_put_u64(w, via->asker);
+    kvi_wire_put_u64(w, via->member);
+    kvi_wire_put_u8(w, via->answer);
+    kvi_wire_put_u8(w, via->move);
+    kvi_wire_put_u64(w, via->unreached);
+    put_progress(w, &via->progress);
+}
+
+static void via_decode(kvi_wire_cursor *c, kvi_wire_message *m)
+{
+    kvi_wire_progress_via *via = &m->u.progress_via;
+
+    via->asker = kvi_wire_get_u64(c);
+    via->member = kvi_wire_get_u64(c);
+    via->answer = kvi_wire_get_bool(c);
+    via->move = kvi_wire_get_bool(c);
+    via->unreached = kvi_wire_get_u64(c);
+    get_progress(c, &via->progress);
+}
+
+static void adopted_encode(kvi_wire_writer *w, const kvi_wire_message *m)
+{
+    kvi_wire_put_varint(w, m->u.adopted.epoch);
+    kvi_wire_put_u8(w, m->u.adopted.answer);
+}
+
+static void adopted_decode(kvi_wire_cursor *c, kvi_wire_message *m)
+{
+    m->u.adopted.epoch = kvi_wire_get_varint64(c);
+    m->u.adopted.answer = kvi_wire_get_bool(c);
 }
 
 static void unreached_encode(kvi_wire_writer *w, const kvi_wire_message *m)
@@ -146,6 +188,8 @@ const kvi_wire_codec kvi_wire_codec_plan = {"PLAN", plan_encode, plan_decode, pl
 const kvi_wire_codec kvi_wire_codec_progress_ask = {"PROGRESS_ASK", ask_encode, ask_decode, NULL};
 const kvi_wire_codec kvi_wire_codec_progress = {"PROGRESS", progress_encode, progress_decode,
                                                 progress_wrong};
+const kvi_wire_codec kvi_wire_codec_progress_via = {"PROGRESS_VIA", via_encode, via_decode, NULL};
+const kvi_wire_codec kvi_wire_codec_adopted = {"ADOPTED", adopted_encode, adopted_decode, NULL};
 const kvi_wire_codec kvi_wire_codec_unreached = {"UNREACHED", unreached_encode, unreached_decode,
                                                  NULL};
 const kvi_wire_codec kvi_wire_codec_former = {"FORMER", former_encode, former_decode, NULL};

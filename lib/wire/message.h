@@ -44,6 +44,13 @@ typedef struct kvi_wire_ring_ask {
     uint64_t epoch_have;
 } kvi_wire_ring_ask;
 
+/** A ring document as the difference to an earlier one (membership/spread.c). */
+typedef struct kvi_wire_ring_delta {
+    uint64_t base; /* the epoch of the earlier one */
+    uint64_t last; /* the receiver passes it on to the members above itself, up to this node id */
+    kvi_slice bytes;
+} kvi_wire_ring_delta;
+
 typedef struct kvi_wire_ring {
     kvi_slice document;
 } kvi_wire_ring;
@@ -125,6 +132,22 @@ typedef struct kvi_wire_progress {
     uint32_t partitions_done, partitions;
     uint64_t stored; /* total size of the stored data, an estimate */
 } kvi_wire_progress;
+
+/** A PROGRESS_ASK, or its answer, that a delegate passes on (membership/delegates.c). */
+typedef struct kvi_wire_progress_via {
+    uint64_t asker, member;
+    bool answer;
+    bool move;                  /* of the request: as in PROGRESS_ASK */
+    uint64_t unreached;         /* of the answer: as in UNREACHED; 0: none */
+    kvi_wire_progress progress; /* the request has only the epoch */
+} kvi_wire_progress_via;
+
+/** Asks whether all members have adopted the ring document of this epoch, or answers that they have
+ *  (membership/adopted_by_all.c). */
+typedef struct kvi_wire_adopted {
+    uint64_t epoch;
+    bool answer;
+} kvi_wire_adopted;
 
 /** Asks the receiver to compare its data with that of the member `node`, and to confirm it
  *  (rebalance/relay.h). epoch: that of the plan. */
@@ -522,6 +545,9 @@ typedef struct kvi_wire_message {
         kvi_wire_join join;
         kvi_wire_join_answer join_answer;
         kvi_wire_ring_ask ring_ask;
+        kvi_wire_ring_delta ring_delta;
+        kvi_wire_progress_via progress_via;
+        kvi_wire_adopted adopted;
         kvi_wire_ring ring;
         kvi_wire_change change;
         kvi_wire_change_answer change_answer;

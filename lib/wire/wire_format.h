@@ -87,6 +87,9 @@
  *                      former bytes: by ascending member: index of the member u16, partition u16
  *   51 HANDOVER        epoch varint, answer bool, bytes: by ascending partition: partition u32,
  *                      generation u64 (0 in a request)
+ *   52 RING_DELTA      epoch of the base varint, last node u64, delta bytes
+ *   53 PROGRESS_VIA    asker u64, member u64, answer bool, move bool, unreached u64, then as PROGRESS
+ *   54 ADOPTED         epoch varint, answer bool
  *
  *   write = node id of the origin u64, its session id u64, incarnation varint, number varint,
  *           least varint
@@ -182,10 +185,13 @@ enum kvi_wire_kind {
     KVI_WIRE_REGISTER = 48,
     KVI_WIRE_REGISTER_ANSWER = 49,
     KVI_WIRE_HOLDERS = 50,
-    KVI_WIRE_HANDOVER = 51
+    KVI_WIRE_HANDOVER = 51,
+    KVI_WIRE_RING_DELTA = 52,
+    KVI_WIRE_PROGRESS_VIA = 53,
+    KVI_WIRE_ADOPTED = 54
 };
 
-#define KVI_WIRE_KINDS 52u /* the last kind + 1 */
+#define KVI_WIRE_KINDS 55u /* the last kind + 1 */
 
 /* Features that not every version of libkv has: the bits of a FEATURES message. A message that
  * needs a feature is sent only to nodes that have announced it. The meaning of a bit never
@@ -200,18 +206,20 @@ enum kvi_wire_kind {
 #define KVI_FEATURE_IN_MEMORY (UINT64_C(1) << 6) /* has no disk, so it cannot return */
 #define KVI_FEATURE_COMPARE   (UINT64_C(1) << 7) /* understands COMPARE */
 #define KVI_FEATURE_STRONG    (UINT64_C(1) << 8) /* reads ring format 4; understands REGISTER */
-#define KVI_FEATURE_SPLIT     (UINT64_C(1) << 9) /* reads ring format 5 */
+#define KVI_FEATURE_SPLIT \
+    (UINT64_C(1) << 9) /* reads ring format 5; understands PROGRESS_VIA, ADOPTED */
+#define KVI_FEATURE_DELTAS (UINT64_C(1) << 10) /* understands RING_DELTA, as all with SPLIT do */
 
 /* Those of the first version with rings of more than 64 members. A later feature is never added. */
 #define KVI_FEATURES_OF_LARGE_RINGS                                                           \
     (KVI_FEATURE_RETURNS | KVI_FEATURE_CLOCK | KVI_FEATURE_WITNESSES | KVI_FEATURE_SESSIONS | \
      KVI_FEATURE_UNREACHED | KVI_FEATURE_MISSED | KVI_FEATURE_COMPARE | KVI_FEATURE_STRONG |  \
-     KVI_FEATURE_SPLIT)
+     KVI_FEATURE_SPLIT | KVI_FEATURE_DELTAS)
 
 #define KVI_FEATURES                                                                          \
     (KVI_FEATURE_RETURNS | KVI_FEATURE_CLOCK | KVI_FEATURE_WITNESSES | KVI_FEATURE_SESSIONS | \
      KVI_FEATURE_UNREACHED | KVI_FEATURE_MISSED | KVI_FEATURE_COMPARE | KVI_FEATURE_STRONG |  \
-     KVI_FEATURE_SPLIT) /* those of this version */
+     KVI_FEATURE_SPLIT | KVI_FEATURE_DELTAS) /* those of this version */
 
 /* Limits that writers keep and readers enforce. One object, or one batch, may fill an envelope. */
 #define KVI_WIRE_ENVELOPE_MAX    (UINT32_C(128) << 20)

@@ -144,6 +144,29 @@ Test(rebalance_incoming, what_all_have_is_deleted_without_looking_at_keys)
     kvt_change_end(&c);
 }
 
+/* In a ring that was split, a donor does not ask each member for its document. */
+Test(rebalance_incoming, after_a_split_nothing_is_deleted_until_all_have_the_document)
+{
+    kvi_ring *split = NULL;
+    unsigned before;
+    kvt_change c;
+
+    begin_turned(&c);
+    OK(kvi_ring_split(c.docs[KVT_AFTER], &split));
+    kvi_ring_free(c.docs[KVT_AFTER]);
+    c.docs[KVT_AFTER] = split;
+    kvt_change_adopt_all(&c, KVT_AFTER);
+    before = strays(&c);
+    kvt_cluster_run_ns(c.cl, 10 * SECOND);
+    cr_assert(before > 0 && strays(&c) == before, "data was deleted too early");
+    cr_assert(c.cl->nodes[0].fx.cluster.asks_adopted_by_all);
+    for (unsigned i = 0; i < c.cl->count; i++)
+        c.cl->nodes[i].fx.cluster.adopted_by_all = kvi_ring_epoch(split);
+    kvt_cluster_run_ns(c.cl, 10 * SECOND);
+    cr_assert_eq(strays(&c), 0);
+    kvt_change_end(&c);
+}
+
 /* The newcomer cannot reach the node that has the only copy of some writes. It asks other owners to
  * compare with that node, which they can reach only later. */
 Test(rebalance_incoming, what_an_unreached_owner_has_comes_through_another)

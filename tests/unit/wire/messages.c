@@ -483,6 +483,9 @@ static void draw_of_members(kvt_messages *d, kvi_wire_message *m)
     case KVI_WIRE_RING_ASK:
         m->u.ring_ask.epoch_have = any(d);
         break;
+    case KVI_WIRE_RING_DELTA:
+        m->u.ring_delta = (kvi_wire_ring_delta){any(d), any(d), some(d, 0, KVI_WIRE_DOCUMENT_MAX)};
+        break;
     case KVI_WIRE_RING:
         m->u.ring.document = some(d, 0, KVI_WIRE_DOCUMENT_MAX);
         break;
@@ -517,6 +520,14 @@ static void draw_of_members(kvt_messages *d, kvi_wire_message *m)
         break;
     case KVI_WIRE_COMPARED:
         m->u.compared = (kvi_wire_compared){any(d), any_err(d)};
+        break;
+    case KVI_WIRE_PROGRESS_VIA:
+        m->u.progress_via =
+            (kvi_wire_progress_via){any(d),           any(d), below(d, 2) == 1,
+                                    below(d, 2) == 1, any(d), {.epoch = any(d), .stored = any(d)}};
+        break;
+    case KVI_WIRE_ADOPTED:
+        m->u.adopted = (kvi_wire_adopted){any(d), below(d, 2) == 1};
         break;
     case KVI_WIRE_UNREACHED:
         m->u.unreached = (kvi_wire_unreached){any(d), any(d)};

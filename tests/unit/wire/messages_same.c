@@ -109,6 +109,15 @@ static bool same_later(const kvi_wire_message *a, const kvi_wire_message *b)
         return SAME(u.compare.id) && SAME(u.compare.epoch) && SAME(u.compare.node);
     case KVI_WIRE_COMPARED:
         return SAME(u.compared.id) && SAME(u.compared.err);
+    case KVI_WIRE_RING_DELTA:
+        return SAME(u.ring_delta.base) && SAME(u.ring_delta.last) && SAME_BYTES(u.ring_delta.bytes);
+    case KVI_WIRE_PROGRESS_VIA:
+        return SAME(u.progress_via.asker) && SAME(u.progress_via.member) &&
+               SAME(u.progress_via.answer) && SAME(u.progress_via.move) &&
+               SAME(u.progress_via.unreached) && SAME(u.progress_via.progress.epoch) &&
+               SAME(u.progress_via.progress.stored);
+    case KVI_WIRE_ADOPTED:
+        return SAME(u.adopted.epoch) && SAME(u.adopted.answer);
     case KVI_WIRE_UNREACHED:
         return SAME(u.unreached.epoch) && SAME(u.unreached.node);
     case KVI_WIRE_CLOCK:
