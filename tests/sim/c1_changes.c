@@ -365,9 +365,8 @@ void c1_changes_end(c1_changes *x)
     x->ends = true;
 }
 
-static bool has_strays(const c1_changes *x, unsigned machine)
+bool c1_has_orphans(kvi_node *n)
 {
-    kvi_node *n = node_of(x, machine);
     kvi_lsm_bounds all = {0};
     kvi_lsm_iter *it;
     kvi_lsm_entry e;
@@ -450,7 +449,7 @@ bool c1_changes_settled(c1_changes *x, char *why, size_t size)
         return false;
     }
     for (unsigned i = 0; i < x->cluster->plan->machines; i++)
-        if (has_strays(x, i)) {
+        if (c1_has_orphans(node_of(x, i))) {
             (void)snprintf(why, size, "machine %u keeps what others own", i);
             return false;
         }

@@ -54,4 +54,7 @@ void c1_changes_end(c1_changes *x);
  *  and no machine has data that it does not own. Otherwise writes the reason to why. */
 bool c1_changes_settled(c1_changes *x, char *why, size_t size);
 
+/** Returns true if the node has data of a partition that it does not own. */
+bool c1_has_orphans(kvi_node *n);
+
 #endif
