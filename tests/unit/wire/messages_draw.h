@@ -38,5 +38,7 @@ static inline int32_t any_err(kvt_messages *d)
 
 kvi_wire_register kvt_draw_register(kvt_messages *d);
 kvi_wire_register_answer kvt_draw_register_answer(kvt_messages *d);
+/** Fills in a PLAN, PROGRESS_ASK or PROGRESS. */
+void kvt_draw_of_plans(kvt_messages *d, kvi_wire_message *m);
 
 #endif
