@@ -27,7 +27,8 @@
  *    node dead because of messages that it missed in that time.
  * 6. A node sends at most KVI_GOSSIP_PERIOD_MESSAGES messages per period, each of at most
  *    message_max bytes. It drops messages above this limit, answers first. A node with neighbours
- *    that lacks records sends up to KVI_GOSSIP_PERIOD_FETCHES further requests for them.
+ *    has the same limit again for messages to distant nodes. If it lacks records, it sends up to
+ *    KVI_GOSSIP_PERIOD_FETCHES further requests for them.
  * 7. Each session of a node has a greater incarnation than the one before. So if a node receives a
  *    record of another session of itself whose incarnation is not lower, the data directory of one
  *    session is a copy of the other's. The session that began later must stop, unless it `insists`.

@@ -130,7 +130,7 @@ struct kvi_gossip {
     uint32_t period;  /* periods started */
     uint32_t seq;
     uint32_t health;
-    uint32_t sent;        /* messages sent in this period */
+    uint32_t sent;        /* messages in this period, except to distant nodes */
     uint32_t beat_cursor; /* the member whose heartbeat is sent next */
     uint32_t seed_cursor;
     bool urgent; /* a refutation or other news must be sent at once */
@@ -139,8 +139,8 @@ struct kvi_gossip {
     uint32_t neighbour_cursor;
     uint32_t neighbours_away;   /* neighbours that were not alive when this period began */
     uint64_t neighbours_rtt_us; /* the mean of their round trips, as in kvi_gossip_round_trip_us */
-    uint32_t pushes, fetches;   /* in this period */
-    uint32_t differed;          /* the last period in which a record changed or a digest differed */
+    uint32_t sent_distant, pushes, fetches; /* in this period */
+    uint32_t differed; /* the last period in which a record changed or a digest differed */
     kvi_gossip_probe probe;
     kvi_gossip_relay relays[KVI_GOSSIP_RELAYS_MAX];
     char *seeds[KVI_GOSSIP_SEEDS_MAX];
@@ -152,6 +152,12 @@ struct kvi_gossip {
 static inline bool kvi_gossip_is_distant(const kvi_gossip *g, const kvi_gossip_slot *s)
 {
     return g->neighbour_count > 0 && !s->neighbour;
+}
+
+/** Returns true if this node sends short digests. */
+static inline bool kvi_gossip_is_calm(const kvi_gossip *g)
+{
+    return g->neighbour_count > 0 && g->period - g->differed > KVI_GOSSIP_CALM_PERIODS;
 }
 
 /** Returns the upper estimate of a round trip in microseconds; 0: not measured. */

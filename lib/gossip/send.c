@@ -27,7 +27,7 @@ static uint32_t parts_told(const kvi_gossip *g)
 {
     uint32_t n = 4;
 
-    if (g->neighbour_count > 0 && g->period - g->differed > KVI_GOSSIP_CALM_PERIODS)
+    if (kvi_gossip_is_calm(g))
         return n;
     while (n < KVI_GOSSIP_SUMS_MAX && n < g->table.count / 8)
         n *= 2;
@@ -145,15 +145,26 @@ static void write_records(kvi_gossip *g, kvi_gossip_writer *w, kvi_gossip_slot *
     write_queued(g, w);
 }
 
+/* Returns the number of messages in this period that a message counts to. Hundreds of distant nodes
+ * may need a node that has just restarted. If it spent all its messages on them, it could not answer
+ * the probes of its neighbours. */
+static uint32_t *counter_of(kvi_gossip *g, const kvi_gossip_slot *to,
+                            const kvi_gossip_outgoing *letter)
+{
+    if (letter->fetch)
+        return &g->fetches;
+    return to && kvi_gossip_is_distant(g, to) ? &g->sent_distant : &g->sent;
+}
+
 void kvi_gossip_send(kvi_gossip *g, kvi_gossip_slot *s, uint64_t node, const char *address,
                      const kvi_gossip_outgoing *letter, const kvi_gossip_port *port)
 {
     const uint32_t for_answers = KVI_GOSSIP_PERIOD_MESSAGES - KVI_GOSSIP_PERIOD_OWN;
-    uint32_t *used = letter->fetch ? &g->fetches : &g->sent;
+    uint32_t *used = counter_of(g, s, letter);
     uint32_t limit = letter->fetch    ? KVI_GOSSIP_PERIOD_FETCHES
                      : letter->answer ? for_answers
                                       : KVI_GOSSIP_PERIOD_MESSAGES;
-    bool lean = letter->answer && g->sent >= for_answers / 2;
+    bool lean = letter->answer && *used >= for_answers / 2;
     bool sums = letter->kind == KVI_GOSSIP_SYNC || letter->kind == KVI_GOSSIP_SYNC_ANSWER;
     uint32_t ours[KVI_GOSSIP_SUMS_MAX];
     uint32_t sum_count = sums ? parts_told(g) : 0;

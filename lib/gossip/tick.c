@@ -248,7 +248,7 @@ static void begin_period(kvi_gossip *g, const kvi_gossip_port *port)
     uint64_t length;
 
     g->period++;
-    g->sent = g->pushes = g->fetches = 0;
+    g->sent = g->sent_distant = g->pushes = g->fetches = 0;
     conclude_probe(g, port);
     kvi_gossip_expire_suspicions(g, port);
     kvi_gossip_survey_neighbours(g);

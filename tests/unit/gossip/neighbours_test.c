@@ -191,6 +191,18 @@ Test(gossip_neighbours, a_node_that_is_cut_off_probes_all_members)
     end(n);
 }
 
+Test(gossip_neighbours, distant_nodes_cannot_use_up_the_answers_to_them)
+{
+    net *n = settled();
+
+    for (uint64_t node = DISTANT; node <= LAST; node++)
+        deliver(&n->r, KVI_GOSSIP_PING, node, 1, 1, NULL, 0);
+    cr_assert_lt(n->r.sent_count, KVI_GOSSIP_PERIOD_MESSAGES);
+    deliver(&n->r, KVI_GOSSIP_PING, LAST_NEAR, 1, 1, NULL, 0);
+    cr_assert(find_sent(&n->r, KVI_GOSSIP_PONG, LAST_NEAR));
+    end(n);
+}
+
 Test(gossip_neighbours, a_stranger_that_has_ended_is_forgotten)
 {
     net *n = settled();
