@@ -158,6 +158,8 @@ static void act(kvi_gossip *g, const kvi_gossip_message *m, const reply_to *to, 
     case KVI_GOSSIP_SYNC_ANSWER:
         if (!kvi_gossip_differs(g, m))
             break;
+        /* The answer to a short digest seldom has the record that differs. */
+        fresh |= kvi_gossip_is_calm(g);
         g->differed = g->period;
         more.kind = m->kind == KVI_GOSSIP_SYNC ? KVI_GOSSIP_SYNC_ANSWER : KVI_GOSSIP_TELL;
         if (fresh && m->kind == KVI_GOSSIP_SYNC_ANSWER)
