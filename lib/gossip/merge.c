@@ -226,6 +226,9 @@ enum kvi_gossip_merge_result kvi_gossip_merge(kvi_gossip *g, const kvi_gossip_re
     if (r->session_id != s->session_id) {
         push(g, s);
         reborn(s, r);
+        /* The pings of a running probe may have gone to the session that has ended. */
+        if (g->probe.node == s->node && s->incarnation > 0)
+            g->probe.node = 0;
     }
     s->incarnation = r->incarnation;
     enter(g, s, state, r->by);

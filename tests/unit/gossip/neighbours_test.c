@@ -203,6 +203,21 @@ Test(gossip_neighbours, distant_nodes_cannot_use_up_the_answers_to_them)
     end(n);
 }
 
+Test(gossip_neighbours, a_probe_of_an_ended_session_does_not_count_against_the_next)
+{
+    net *n = settled();
+    kvi_gossip_record next = record(WARD, 2, KVI_GOSSIP_ALIVE);
+
+    n->down[WARD] = true;
+    while (n->r.g->probe.node != WARD)
+        run(n, 1);
+    next.session_id++;
+    tell(&n->r, LAST_NEAR, next);
+    run(n, 1);
+    cr_assert_eq(state_of(n, WARD), KVI_GOSSIP_ALIVE);
+    end(n);
+}
+
 Test(gossip_neighbours, a_stranger_that_has_ended_is_forgotten)
 {
     net *n = settled();
