@@ -79,13 +79,17 @@ static bool any_moved(const kvi_membership *m)
 
 void kvi_addresses_tick(kvi_membership *m)
 {
+    const kvi_ring_member *self;
 
     if (m->cluster->now_ns < m->moved_at)
         return;
     m->moved_at = UINT64_MAX;
     if (!m->ring || m->gone || !m->transport || !any_moved(m))
         return;
-    if (!m->greeted) /* before any other message, which members would refuse from a new address */
+    /* Before any other message, which members would refuse from a new address. If all nodes pinged
+     * each other, they would have no messages left to answer probes. */
+    self = kvi_ring_member_of(m->ring, m->identity.node_id);
+    if (!m->greeted && self && has_moved(m, self))
         kvi_gossip_ping_all(m->gossip, m->cluster->now_ns, m->gossip_port);
     m->greeted = true;
     m->moved_at = m->cluster->now_ns + KVI_ADDRESSES_PERIOD_NS;

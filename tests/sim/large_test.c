@@ -3,7 +3,7 @@
  *
  * 1. An idle node sends at most 2,000 bytes a second, to at most 64 peers.
  * 2. All nodes suspect a crashed node within 6 s, and learn of its return as quickly, also at
- *    another address.
+ *    another address. They suspect no other node.
  * 3. Each node serves all keys, creates strong keyspaces and admits clients, although it has never
  *    heard from most members. A node that has just restarted does so, too.
  * 4. All others suspect a few nodes that are cut off, and the network partition heals.
@@ -198,7 +198,7 @@ static void measure_idle(cluster *c)
 /* The simulated network reports no broken connection, so only probes can find the crash. */
 static void crash_and_return(cluster *c)
 {
-    uint64_t slowest = 0;
+    uint64_t slowest = 0, suspicions = stats_of(c, 0).suspicions;
 
     for (unsigned n = 0; n < CRASHES; n++) {
         unsigned i = SEED_NODES + (unsigned)kvt_rng_below(&c->rng, c->count - SEED_NODES);
@@ -213,6 +213,8 @@ static void crash_and_return(cluster *c)
         get_all(c->db[i], "first");
         (void)await_alive(c, 0, c->count, c->count, NOTICE_NS, "a return");
     }
+    cr_assert_eq(stats_of(c, 0).suspicions - suspicions, CRASHES, "SEED=%llu: false suspicions",
+                 (unsigned long long)c->seed);
     fprintf(stderr, "large: all nodes know of a crash after at most %u ms\n",
             (unsigned)(slowest / 1000000));
 }
