@@ -225,7 +225,8 @@ void kvt_check_idle_close(struct kvt_end *from, struct kvt_end *to)
     from->tcp->limits.idle_ms = 20;
     for (unsigned i = 1; i <= 2; i++) {
         cr_assert_eq(kvt_post(from, to->address, "x"), KV_OK);
-        cr_assert_geq(from->t.next(from->t.self), 0, "no deadline closes the idle connection");
+        cr_assert_leq(from->tcp->due, from->tcp->now + KVI_TCP_MS(from->tcp->limits.idle_ms),
+                      "no deadline closes the idle connection");
         cr_assert(kvt_until_taken(to, i));
         cr_assert(kvt_until(is_unconnected, to), "the idle connection stays open");
         cr_assert_eq(kvt_stats_of(from).connected, i);
