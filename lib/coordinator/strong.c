@@ -273,6 +273,24 @@ static void step(kvi_strong *s)
     kvi_job_wake(&s->job, kvi_min_u64(next, s->deadline_ns));
 }
 
+/* Notes that voter i has no vote. It is asked again soon, and the others at once. */
+static void take_error(kvi_strong *s, unsigned i, int err)
+{
+    uint32_t bit = UINT32_C(1) << i;
+
+    s->unreadable |= err == KV_ECORRUPT ? bit : 0;
+    s->no_space |= err == KV_ENOSPC ? bit : 0;
+    s->voter[i].resend_ns = kvi_strong_now(s) + KVI_STRONG_REFUSED_NS;
+    s->ask_all_ns = 0;
+    if (err == KV_ENOSPC && kvi_strong_puts(s) &&
+        !kvi_electorate_is_quorum(&s->voters, kvi_electorate_all(&s->voters) & ~s->no_space))
+        kvi_strong_fail(
+            s, kvi_error_set(
+                   KV_ENOSPC,
+                   "%u of the key's %u replicas have no disk space: delete keys, or add nodes",
+                   kvi_count_bits(s->no_space), s->voters.count));
+}
+
 static void receive(kvi_job *job, uint64_t from, const kvi_wire_message *m)
 {
     kvi_strong *s = KVI_CONTAINER_OF(job, kvi_strong, job);
@@ -283,10 +301,8 @@ static void receive(kvi_job *job, uint64_t from, const kvi_wire_message *m)
     for (unsigned i = 0; i < s->voters.count; i++) {
         if (s->voters.nodes[i] != from || s->voter[i].answered)
             continue;
-        s->unreadable |= a->err == KV_ECORRUPT ? UINT32_C(1) << i : 0;
         if (a->err) {
-            s->voter[i].resend_ns = kvi_strong_now(s) + KVI_STRONG_REFUSED_NS;
-            s->ask_all_ns = 0;
+            take_error(s, i, a->err);
         } else {
             kvi_strong_note_latency(s, i);
             kvi_strong_take_vote(s, i, a);

@@ -26,7 +26,7 @@
  *    it has ended, whatever their clocks say. A write that is refused because of the expiry decides
  *    the tombstone first.
  * 6. KV_EUNAVAILABLE: the write was never proposed. KV_EUNCERTAIN: it was, and its outcome was not
- *    known in time.
+ *    known in time. A put does not wait for its time-out if too many voters have a full disk.
  * 7. If the ring changes, a request goes on with the new voters. If a proposal of it may still be
  *    pending at former ones, the two must overlap (electorate.h).
  * 8. The answers of voters that continue from a backup (node/restored.h) do not count. If the others
@@ -119,6 +119,7 @@ typedef struct kvi_strong {
     uint32_t asked;      /* the voters of the current round, a bit for each */
     uint64_t ask_all_ns; /* when the other voters are asked, too */
     uint32_t unreadable; /* voters that have lost the register; a bit for each */
+    uint32_t no_space;   /* voters of the current round whose disk is full */
     uint32_t restored;   /* voters whose answers do not count (8) */
     bool whole;          /* all voters are needed, because of these */
     uint32_t accepted;   /* voters that have accepted the current proposal */
@@ -177,6 +178,11 @@ static inline uint64_t kvi_strong_now(const kvi_strong *s)
 static inline bool kvi_strong_regains(const kvi_strong *s)
 {
     return s->refresh && s->refresh->regains;
+}
+
+static inline bool kvi_strong_puts(const kvi_strong *s)
+{
+    return s->request && s->request->call == KVI_REQUEST_PUT;
 }
 
 /** Begins a round, in which each voter is asked once more. */

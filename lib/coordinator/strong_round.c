@@ -33,6 +33,9 @@ static void ask(kvi_strong *s, unsigned i)
         r->counter = request.ballot.counter;
         r->node = request.ballot.node;
         r->version = request.value;
+        /* A put that was proposed needs the promise to learn its outcome. */
+        if (request.kind == KVI_PAXOS_PREPARE && kvi_strong_puts(s) && !s->first)
+            r->flags = KVI_WIRE_REGISTER_PUTS;
     } else if (s->request && s->reads == 1 && voter->sends == 0 && i != s->full) {
         r->flags = KVI_WIRE_REGISTER_BRIEF; /* one version is enough */
     }
@@ -151,7 +154,7 @@ uint64_t kvi_strong_ask_due(kvi_strong *s)
 void kvi_strong_begin_round(kvi_strong *s, enum kvi_strong_state state)
 {
     memset(s->voter, 0, sizeof s->voter);
-    s->restored = 0;
+    s->restored = s->no_space = 0;
     s->state = state;
     s->round_ns = kvi_strong_now(s);
     s->late_ns = KVI_NEVER;

@@ -100,6 +100,7 @@ typedef struct kvi_replica {
     kvi_replication_stats stats;
     uint64_t next_id;
     uint32_t jobs; /* requests of other nodes in progress, at most KVI_REPLICA_JOBS_MAX */
+    bool full;     /* the last vote for a put found the disk full (vote.c) */
     bool closing;  /* an effect was canceled: no module starts new work */
 } kvi_replica;
 

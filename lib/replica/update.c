@@ -294,7 +294,7 @@ static int write_all(kvi_update *u)
     }
     u->write.puts = u->puts;
     u->write.count = n;
-    u->write.needed = u->needed || frees_space(u);
+    u->write.needed = u->needed || (!u->optional && frees_space(u));
     u->write.done = write_done;
     e->ops->write(e, &u->write);
     return KV_OK;

@@ -82,6 +82,7 @@ struct kvi_update {
      * is issued again. */
     bool regains;
     bool needed;                   /* accepted on a full disk, like a delete (kvi_store_write) */
+    bool optional;                 /* refused on a full disk, even if it writes no value */
     int64_t delete_hints_until_ms; /* deletes only hints made no later than this; INT64_MAX: all */
     uint32_t unhinted;             /* from `written` on: number of hints deleted */
     uint64_t generation; /* least generation of the objects from other nodes that decide merges;

@@ -112,7 +112,8 @@ static void spare_disk(kvi_vote *v)
         !kvi_ballot_floor_covers(r->cluster, generation, v->answer.ballot.counter))
         return;
     v->update.durability = KV_MEMORY;
-    if (kvi_promises_keep(&r->promises, v->hash, v->answer.ballot, generation))
+    if (!(v->puts && r->full) &&
+        kvi_promises_keep(&r->promises, v->hash, v->answer.ballot, generation))
         v->update.items[0].changed = false;
 }
 
@@ -190,6 +191,8 @@ static void updated(kvi_update *u, int err)
 
     if (!err && u->items[0].changed)
         kvi_promises_drop(&v->replica->promises, v->hash);
+    if (u->write.count > 0 && !u->write.needed)
+        v->replica->full = err == KV_ENOSPC;
     finish(v, err);
 }
 
@@ -227,7 +230,8 @@ static int begin_update(kvi_vote *v)
     v->update.token = v->token;
     v->update.durability = kvi_cluster_durability(r->cluster, KV_DISK);
     v->update.regains = v->regains;
-    v->update.needed = v->request.kind == KVI_PAXOS_PREPARE;
+    v->update.needed = v->request.kind == KVI_PAXOS_PREPARE && !v->puts;
+    v->update.optional = v->puts;
     v->update.items[0].space = v->space;
     v->update.items[0].key = v->key;
     v->update.decide = decide;
@@ -405,6 +409,7 @@ static int copy_request(job *j, const kvi_wire_register *m)
     v->token = m->token;
     v->key = kvi_slice_of(j->bytes.data, m->key.len);
     v->brief = (m->flags & KVI_WIRE_REGISTER_BRIEF) != 0;
+    v->puts = (m->flags & KVI_WIRE_REGISTER_PUTS) != 0;
     v->request = (kvi_paxos_request){(enum kvi_paxos_kind)m->what,
                                      {m->counter, m->node},
                                      kvi_slice_of(j->bytes.data + m->key.len, m->version.len)};

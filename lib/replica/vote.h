@@ -14,6 +14,8 @@
  * 4. This replica refuses the ballots of earlier generations (generations.h,
  *    kvi_register_first_of()). Tombstones are removed at the beginning of a generation. So a late
  *    message cannot bring back what was deleted.
+ * 5. A full disk refuses versions with a value. From then on it also refuses the promises for puts,
+ *    until it takes one again. So a put fails with KV_ENOSPC before anything is proposed.
  *
  * Step functions of the node's owner thread.
  */
@@ -32,6 +34,7 @@ typedef struct kvi_vote {
     kvi_slice key;
     kvi_paxos_request request; /* the value of an ACCEPT is an encoded version with its history */
     bool brief;                /* a READ that needs only the ballot */
+    bool puts;                 /* a PREPARE of a put */
     bool regains; /* an ACCEPT of this node's proposer that replaces a register that was lost */
 
     /* The answer. The value is valid until `done` returns. */

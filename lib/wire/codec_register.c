@@ -40,7 +40,9 @@ static void register_decode(kvi_wire_cursor *c, kvi_wire_message *m)
 static const char *register_wrong(const kvi_wire_message *m)
 {
     const kvi_wire_register *r = &m->u.reg;
-    unsigned allowed = r->what == KVI_WIRE_REGISTER_READ ? KVI_WIRE_REGISTER_BRIEF : 0;
+    unsigned allowed = r->what == KVI_WIRE_REGISTER_READ      ? KVI_WIRE_REGISTER_BRIEF
+                       : r->what == KVI_WIRE_REGISTER_PREPARE ? KVI_WIRE_REGISTER_PUTS
+                                                              : 0;
 
     if (r->what < KVI_WIRE_REGISTER_READ || r->what > KVI_WIRE_REGISTER_ACCEPT)
         return "its kind of request is unknown";

@@ -174,7 +174,8 @@ enum { KVI_WIRE_REGISTER_READ = 1, KVI_WIRE_REGISTER_PREPARE = 2, KVI_WIRE_REGIS
 
 /** kvi_wire_register.flags. Unknown bits are refused. */
 enum {
-    KVI_WIRE_REGISTER_BRIEF = 1u << 0 /* READ: the answer needs no version */
+    KVI_WIRE_REGISTER_BRIEF = 1u << 0, /* READ: the answer needs no version */
+    KVI_WIRE_REGISTER_PUTS = 1u << 1   /* PREPARE: for a put, so a full disk refuses it */
 };
 
 /** Asks a replica for its vote on a register. */

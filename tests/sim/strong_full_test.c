@@ -1,0 +1,81 @@
+/*
+ * A strong keyspace (KV_STRONG) whose replicas run out of disk space. Public headers alone.
+ */
+#include <criterion/criterion.h>
+#include <kv_sim.h>
+#include <stdio.h>
+
+#include "support/rng.h"
+
+#define MACHINES 3
+#define MS       UINT64_C(1000000)
+
+static kv_sim *sim;
+static kv *db[MACHINES];
+
+static void begin(void)
+{
+    static const char *const seed = "m0";
+    kv_sim_options s = KV_SIM_OPTIONS_INIT;
+    kv_policy policy = KV_POLICY_INIT;
+    kv_options o = KV_OPTIONS_INIT;
+
+    s.machines = MACHINES;
+    policy.mode = KV_STRONG;
+    o.listen = "anything";
+    o.policy = &policy;
+    o.seeds = &seed;
+    o.disk = o.memory = 4u << 20;
+    cr_assert_eq(kv_sim_new(&s, &sim), KV_OK);
+    for (unsigned i = 0; i < MACHINES; i++) {
+        o.start = i == 0 ? KV_CREATE : KV_JOIN;
+        o.seed_count = i > 0;
+        cr_assert_eq(kv_sim_open(sim, i, &o, &db[i]), KV_OK, "%s", kv_error_detail());
+    }
+    kv_sim_run(sim, 3000 * MS);
+}
+
+static void end(void)
+{
+    for (unsigned i = 0; i < MACHINES; i++)
+        cr_assert_eq(kv_close(db[i]), KV_OK);
+    kv_sim_free(sim);
+}
+
+/* Puts a value that cannot be compressed. The answer must come long before the time-out. */
+static int put(uint32_t key)
+{
+    static uint64_t value[2048];
+    uint64_t begun = kv_sim_now(sim);
+    kvt_rng rng;
+    int err;
+
+    kvt_rng_init(&rng, key);
+    for (size_t i = 0; i < sizeof value / sizeof *value; i++)
+        value[i] = kvt_rng_next(&rng);
+    err = kv_put(db[key % MACHINES], &key, sizeof key, value, sizeof value, NULL, NULL);
+    cr_assert_lt(kv_sim_now(sim) - begun, 500 * MS, "put %u has waited: %s", key,
+                 kv_error_detail());
+    return err;
+}
+
+Test(strong_full, puts_are_refused_at_once_until_keys_are_deleted, .init = begin, .fini = end)
+{
+    uint32_t full = 0, key;
+
+    while (put(full) == KV_OK)
+        cr_assert_lt(++full, 1000);
+    kv_sim_run(sim, 1000 * MS);
+    for (key = full + 1; put(key) != KV_ENOSPC; key++)
+        cr_assert_lt(key, 2 * full, "no put is refused: %s", kv_error_detail());
+    cr_assert_eq(kv_get(db[0], &key, sizeof key, NULL, NULL), KV_ENOTFOUND);
+    for (key = 0; key < full; key++) {
+        cr_assert_eq(kv_get(db[0], &key, sizeof key, NULL, NULL), KV_OK, "%s", kv_error_detail());
+        cr_assert_eq(kv_delete(db[0], &key, sizeof key, NULL, NULL), KV_OK, "%s",
+                     kv_error_detail());
+    }
+    for (unsigned seconds = 0; put(0) != KV_OK; seconds++) {
+        cr_assert_lt(seconds, 120, "%s", kv_error_detail());
+        kv_sim_run(sim, 1000 * MS);
+    }
+}
