@@ -19,6 +19,25 @@ static int decide(const kvi_membership *m, kvi_ring **out)
     return kvi_ring_bits(m->ring) < wanted_bits ? kvi_ring_split(m->ring, out) : KV_OK;
 }
 
+static uint64_t token_of(const kvi_node *n, unsigned key)
+{
+    const char *name = c1_key_name(key);
+
+    return kvi_ring_token(n->cluster.ring, kvi_slice_of(name, strlen(name)));
+}
+
+/* Tells a node the next generation of a key's partition, as another node does that has begun it. */
+static void raise_generation(kvi_node *n, unsigned key)
+{
+    uint64_t token = token_of(n, key);
+    const kvi_wire_message m = {
+        .kind = KVI_WIRE_GENERATION,
+        .u.generation = {kvi_ring_range(n->cluster.ring, token),
+                         kvi_replication_generation(n->replication, token) + 1}};
+
+    kvi_replication_receive(n->replication, n->cluster.self, &m);
+}
+
 static void queue_split(kvi_post *post, kvi_node *n)
 {
     c1_splits *s = KVI_CONTAINER_OF(post, c1_splits, post);
@@ -26,6 +45,7 @@ static void queue_split(kvi_post *post, kvi_node *n)
     s->posted = false;
     if (n->closing || !kvi_voters_has_self(&n->membership) || n->membership.gone)
         return;
+    raise_generation(n, (unsigned)kvt_rng_below(&s->rng, C1_KEYS));
     wanted_bits = (unsigned)kvi_min_size(kvi_ring_bits(n->cluster.ring) + 1, C1_SPLIT_BITS_MAX);
     if (!kvi_changes_queue_own(&n->membership, decide))
         s->split_at = kv_sim_now(s->cluster->sim) + kvt_rng_below(&s->rng, PAUSE_MAX_NS);
@@ -66,13 +86,11 @@ static void check_machine(c1_splits *s, unsigned machine, c1_oracle *oracle)
         memset(seen, 0, sizeof s->generations[machine]);
     s->nodes[machine] = m->node;
     for (unsigned key = 0; key < C1_KEYS; key++) {
-        const char *name = c1_key_name(key);
-        uint64_t token = kvi_ring_token(n->cluster.ring, kvi_slice_of(name, strlen(name)));
-        uint64_t generation = kvi_replication_generation(n->replication, token);
+        uint64_t generation = kvi_replication_generation(n->replication, token_of(n, key));
 
         if (generation < seen[key])
             c1_oracle_report(oracle, "the generation of %s at machine %u fell from %llu to %llu",
-                             name, machine, (unsigned long long)seen[key],
+                             c1_key_name(key), machine, (unsigned long long)seen[key],
                              (unsigned long long)generation);
         seen[key] = generation;
     }

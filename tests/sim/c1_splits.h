@@ -3,7 +3,8 @@
  * all seeds that no generation (replica/generations.h) falls: neither by a split nor by a restart.
  *
  * So few machines fill only a tiny ring. So a voter is told to split, at random times, up to
- * C1_SPLIT_BITS_MAX.
+ * C1_SPLIT_BITS_MAX. Few collections succeed during the faults, so that voter also learns a new
+ * generation of one key before each split.
  */
 #ifndef KVT_SIM_C1_SPLITS_H
 #define KVT_SIM_C1_SPLITS_H
