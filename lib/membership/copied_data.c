@@ -6,65 +6,80 @@
  *    acknowledged writes may exist only in this directory.
  * 2. It must not keep partitions in which tombstones were collected since the copy was made
  *    (tombstones/gc.h). No other node remembers the keys that were deleted, so this node would
- *    bring them back. It therefore asks a member for the tombstone generations of all partitions,
- *    and deletes each partition whose generation is lower here. If it becomes an owner of such a
- *    partition, it fetches the data from other nodes. Keyspaces with one replica are kept, because
- *    no other node has their data.
- * 3. The member that is asked has had data since before the copy was made, and has adopted the ring
- *    document that names the new node. So it has taken part in every collection since the copy, and
- *    no later one can complete without the new node.
- * 4. If there is no such member, or none answers within KVI_COPIED_DATA_ASK_NS (libkv 0.1.0 does
- *    not), all partitions are deleted.
- * 5. All this happens before the node adopts the ring document, so a crash never leaves a member
+ *    bring them back. It therefore asks members for the tombstone generations of all partitions
+ *    (copied_survey.h), and deletes each partition whose generation is lower here. If it becomes an
+ *    owner of such a partition, it fetches the data from other nodes. Keyspaces with one replica are
+ *    kept, because no other node has their data.
+ * 3. A partition is also deleted if no member that has its generation answers within
+ *    KVI_COPIED_DATA_ASK_NS (libkv 0.1.0 does not answer).
+ * 4. All this happens before the node adopts the ring document, so a crash never leaves a member
  *    with data that it must not have.
  */
 #include "base/bytes.h"
 #include "base/check.h"
 #include "base/error.h"
+#include "membership/copied_survey.h"
 #include "membership/impl.h"
 #include "replica/key.h"
 
-#define ITEM_LEN 12u /* of the list of generations: range u32, generation u64 */
-
 /* --- asking for the generations --------------------------------------------------------------- */
 
-static bool has_data(const kvi_ring *ring, uint64_t node)
-{
-    const kvi_ring_member *member = kvi_ring_member_of(ring, node);
-
-    return member && member->weight > 0 && !member->lost;
-}
-
-/** Returns the next member to ask (3); NULL: there is none. */
-static const kvi_ring_member *next_generations_source(kvi_membership *m, const kvi_ring *ring)
-{
-    uint32_t count;
-    const kvi_ring_member *members = kvi_ring_members(ring, &count);
-
-    for (uint32_t i = 0; i < count; i++) {
-        const kvi_ring_member *member = &members[m->copied_data_next++ % count];
-
-        if (has_data(ring, member->node_id) && has_data(m->copied_ring, member->node_id))
-            return member;
-    }
-    return NULL;
-}
-
-/** Asks the next member for the generations. Returns false if there is none, or if the time to ask
- *  is over. */
-static bool ask(kvi_membership *m, const kvi_ring *ring)
+static void ask_member(void *user, const kvi_ring_member *member)
 {
     const kvi_wire_message msg = {.kind = KVI_WIRE_GENERATIONS};
-    const kvi_ring_member *witness = next_generations_source(m, ring);
+    kvi_membership *m = user;
+
+    kvi_peers_send_urgent(m->peers, member->address, 0, &msg);
+}
+
+static uint64_t own_generation(void *user, const kvi_ring *ring, uint32_t range)
+{
+    const kvi_membership *m = user;
+
+    return m->port->generation(m->user, ring, range);
+}
+
+/** Asks members for the generations. Returns false if there is nothing left to wait for. Until a
+ *  member has answered, the survey follows the ring, because the members may have moved. */
+static bool ask(kvi_membership *m, const kvi_ring *ring)
+{
+    const kvi_survey_port port = {m, ask_member, own_generation};
     uint64_t now = m->cluster->now_ns;
 
-    if (m->copied_data_ask_until == 0)
-        m->copied_data_ask_until = now + KVI_COPIED_DATA_ASK_NS;
-    if (!witness || now >= m->copied_data_ask_until)
-        return false;
-    m->copied_data_asked = witness->node_id;
-    kvi_peers_send_urgent(m->peers, witness->address, 0, &msg);
-    return true;
+    if (m->survey && !kvi_survey_has_answers(m->survey) &&
+        kvi_ring_epoch(kvi_survey_ring(m->survey)) < kvi_ring_epoch(ring)) {
+        kvi_survey_free(m->survey);
+        m->survey = NULL;
+    }
+    if (!m->survey && kvi_survey_new(m->env->mem, ring, m->copied_ring, &port, &m->survey))
+        return true; /* the next answer to JOIN leads here again */
+    if (m->survey_until == 0)
+        m->survey_until = now + KVI_COPIED_DATA_ASK_NS;
+    return now < m->survey_until && kvi_survey_ask(m->survey);
+}
+
+/** Lists a partition and the ranges that it was split from, if it is their first part. A range is
+ *  left out if its generation is that of its parent. */
+static int list_ranges(const kvi_membership *m, uint32_t partition, kvi_buf *list)
+{
+    uint64_t token = kvi_ring_first_token(m->ring, partition), last;
+    uint32_t range = kvi_ring_range(m->ring, token);
+    int err = KV_OK;
+
+    while (!err && range != KVI_RING_NO_RANGE &&
+           kvi_ring_range_tokens(m->ring, range, &last) == token) {
+        uint32_t parent = kvi_ring_range_parent(m->ring, range);
+        uint64_t generation = m->port->generation(m->user, m->ring, range);
+        uint8_t item[KVI_WIRE_GENERATION_LEN];
+
+        kvi_put_u32(item, range);
+        kvi_put_u64(item + 4, generation);
+        if (generation >
+            (parent == KVI_RING_NO_RANGE ? 0 : m->port->generation(m->user, m->ring, parent)))
+            err = kvi_buf_append(list, item, sizeof item);
+        range = parent;
+    }
+    return err;
 }
 
 static void answer(kvi_membership *m, uint64_t to)
@@ -75,16 +90,8 @@ static void answer(kvi_membership *m, uint64_t to)
     int err = KV_OK;
 
     kvi_buf_init(&list, m->env->mem);
-    for (uint32_t p = 0; !err && p < partitions; p++) {
-        uint32_t range = kvi_ring_range(m->ring, kvi_ring_first_token(m->ring, p));
-        uint64_t generation = m->port->generation(m->user, m->ring, range);
-        uint8_t item[ITEM_LEN];
-
-        kvi_put_u32(item, range);
-        kvi_put_u64(item + 4, generation);
-        if (generation > 0)
-            err = kvi_buf_append(&list, item, sizeof item);
-    }
+    for (uint32_t p = 0; !err && p < partitions; p++)
+        err = list_ranges(m, p, &list);
     msg.u.generations.list = kvi_buf_slice(&list);
     if (!err) /* after a failure, the other node asks again */
         kvi_membership_send(m, to, &msg);
@@ -93,18 +100,14 @@ static void answer(kvi_membership *m, uint64_t to)
 
 void kvi_copied_data_receive(kvi_membership *m, uint64_t from, const kvi_wire_generations *g)
 {
-
     if (!g->answer) {
         if (m->ring && !m->gone && kvi_ring_member_of(m->ring, from) &&
             !kvi_ring_is_lost(m->ring, from))
             answer(m, from);
         return;
     }
-    if (m->ring || m->copied_data_has_generations || m->shedding || from != m->copied_data_asked ||
-        kvi_buf_set(&m->copied_data_generations, g->list.data, g->list.len))
-        return;
-    m->copied_data_has_generations = true;
-    m->join_at = m->cluster->now_ns; /* to get the ring document again */
+    if (m->survey && !m->shedding && kvi_survey_take(m->survey, from, g->list))
+        m->join_at = m->cluster->now_ns; /* to get the ring document again */
 }
 
 /* --- deleting --------------------------------------------------------------------------------- */
@@ -146,6 +149,10 @@ static void end(shedding *s, int err)
                            kvi_log_text("error", kvi_error_name(err)));
     else
         m->join_at = m->cluster->now_ns; /* already admitted: gets the ring document again */
+    if (m->shed) {
+        kvi_survey_free(m->survey);
+        m->survey = NULL;
+    }
     m->port->recount(m->user);
     free_ranges(s);
     kvi_mem_free(mem, s->stale);
@@ -260,35 +267,15 @@ static void go_on(shedding *s)
     s->m->effects->ops->write(s->m->effects, &s->write);
 }
 
-/** Marks the partitions of a range if its generation is lower here. */
-static void compare_generation(shedding *s, const kvi_ring *ring, const uint8_t *item)
-{
-    const kvi_membership *m = s->m;
-    uint32_t range = kvi_get_u32(item);
-    uint64_t first, last;
-
-    if (!kvi_ring_has_range(ring, range) ||
-        kvi_get_u64(item + 4) <= m->port->generation(m->user, ring, range))
-        return;
-    first = kvi_ring_range_tokens(ring, range, &last);
-    for (uint32_t p = kvi_ring_partition(ring, first); p <= kvi_ring_partition(ring, last); p++)
-        s->stale[p] = 1;
-}
-
 /** Marks the partitions that must be deleted. Returns their number. */
-static uint32_t mark_stale(shedding *s, const kvi_ring *ring)
+static uint32_t mark_stale(shedding *s)
 {
-    const kvi_membership *m = s->m;
-    const kvi_buf *list = &m->copied_data_generations;
-    uint32_t partitions = UINT32_C(1) << s->bits, count = 0;
+    uint32_t count = 0;
 
-    for (uint32_t p = 0; !m->copied_data_has_generations && p < partitions; p++)
-        s->stale[p] = 1;
-    for (size_t at = 0; m->copied_data_has_generations && at + ITEM_LEN <= list->len;
-         at += ITEM_LEN)
-        compare_generation(s, ring, list->data + at);
-    for (uint32_t p = 0; p < partitions; p++)
+    for (uint32_t p = 0; p < UINT32_C(1) << s->bits; p++) {
+        s->stale[p] = kvi_survey_is_stale(s->m->survey, p);
         count += s->stale[p];
+    }
     return count;
 }
 
@@ -300,14 +287,14 @@ void kvi_copied_data_delete(kvi_membership *m, const kvi_ring *ring)
     shedding *s;
 
     KVI_ASSERT(!m->ring && !m->shed);
-    if (m->shedding || (!m->copied_data_has_generations && ask(m, ring)))
+    if (m->shedding || ask(m, ring))
         return;
     s = kvi_mem_zalloc(mem, 1, sizeof *s);
     if (!s)
         return; /* the next answer to JOIN leads here again */
     m->shedding = true;
     s->m = m;
-    s->bits = kvi_ring_bits(ring);
+    s->bits = kvi_ring_bits(kvi_survey_ring(m->survey));
     s->stale = kvi_mem_zalloc(mem, (size_t)1 << s->bits, 1);
     s->spaces = kvi_mem_zalloc(mem, count, sizeof *s->spaces);
     if (!s->stale || !s->spaces) {
@@ -317,7 +304,7 @@ void kvi_copied_data_delete(kvi_membership *m, const kvi_ring *ring)
     for (uint32_t i = 0; i < count; i++)
         if (spaces[i].policy.n > 1)
             s->spaces[s->space_count++] = spaces[i].id;
-    cleared = mark_stale(s, ring);
+    cleared = mark_stale(s);
     kvi_membership_log(m, KV_LOG_INFO, "copy-keeps-data",
                        kvi_log_number("partitions", UINT64_C(1) << s->bits),
                        kvi_log_number("cleared", cleared));

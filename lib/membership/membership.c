@@ -9,6 +9,7 @@
 
 #include "base/check.h"
 #include "base/error.h"
+#include "membership/copied_survey.h"
 #include "membership/impl.h"
 #include "membership/join_proof.h"
 
@@ -372,7 +373,6 @@ int kvi_membership_init(kvi_membership *m)
     kvi_propose_open(m);
     kvi_spread_open(m);
     kvi_buf_init(&m->voted, mem);
-    kvi_buf_init(&m->copied_data_generations, mem);
     kvi_buf_init(&m->returning.entries, mem);
     kvi_buf_init(&m->removed_write.bytes, mem);
     kvi_buf_init(&m->lost_write.bytes, mem);
@@ -425,7 +425,7 @@ void kvi_membership_close(kvi_membership *m)
     kvi_propose_close(m);
     kvi_spread_forget(m);
     kvi_ring_free(m->copied_ring);
-    kvi_buf_deinit(&m->copied_data_generations);
+    kvi_survey_free(m->survey);
     kvi_buf_deinit(&m->returning.entries);
     kvi_buf_deinit(&m->removed_write.bytes);
     kvi_buf_deinit(&m->lost_write.bytes);

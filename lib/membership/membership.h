@@ -232,11 +232,8 @@ struct kvi_membership {
     uint8_t home[KVI_WIRE_UUID_LEN];
     bool has_home, shedding, shed; /* shedding: deletes that data; shed: has deleted it */
     kvi_ring *copied_ring;         /* the ring document that came with the copy */
-    /* The generations of that cluster's partitions, if copied_data_has_generations. */
-    kvi_buf copied_data_generations;
-    bool copied_data_has_generations;
-    uint64_t copied_data_asked, copied_data_ask_until;
-    uint32_t copied_data_next;
+    struct kvi_survey *survey;     /* of that cluster's generations, while it is in progress */
+    uint64_t survey_until;
     uint64_t join_at, join_pause; /* join_at: UINT64_MAX if this node need not ask */
     uint64_t join_proof;          /* proves that messages reach this node (join_proof.h) */
     kvi_bootstrap founding;
