@@ -1640,8 +1640,8 @@ typedef struct kv_statistics {
     /* Merkle trees that did not match the stored data: a bug in libkv. They were replaced. */
     uint64_t trees_wrong;
 
-    /* Tombstones: what remains of deleted and expired keys until every member has confirmed the
-       deletion. Each partition has one node that counts and collects them. */
+    /* Tombstones: what remains of deleted and expired keys until every member that may have them
+       has confirmed the deletion. Each partition has one node that counts and collects them. */
 
     /* Current, estimated. Tombstones are removed ten minutes after the deletion or expiry, unless a
        member blocks this. */

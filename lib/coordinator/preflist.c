@@ -12,6 +12,7 @@
  */
 #include "base/error.h"
 #include "coordinator/impl.h"
+#include "ring/preference.h"
 
 static int number(uint8_t asked, uint8_t policy, unsigned space_n, unsigned n, const char *name,
                   uint8_t *out)
@@ -66,10 +67,13 @@ int kvi_preflist_init(const kvi_cluster *cluster, uint32_t space, uint8_t r, uin
 
 void kvi_preflist_fill(const kvi_cluster *cluster, uint64_t token, kvi_preflist *plan)
 {
+    bool bounded = kvi_preference_is_bounded(cluster->ring); /* the same list for every n */
+
     plan->token = token;
     plan->count = (uint8_t)kvi_ring_walk(kvi_ring_for_reads(cluster->ring),
-                                         kvi_ring_partition(cluster->ring, token), plan->n,
-                                         plan->nodes, KVI_RING_LIST_MAX);
+                                         kvi_ring_partition(cluster->ring, token),
+                                         bounded ? KVI_RING_N_MAX : plan->n, plan->nodes,
+                                         bounded ? KVI_PREFERENCE_MAX : KVI_RING_LIST_MAX);
     plan->holders = plan->n;
     KVI_ASSERT(plan->count >= plan->n);
 }

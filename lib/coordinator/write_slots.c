@@ -6,6 +6,7 @@
  * slot's node is no longer a primary, its `lists` is 0, and it is reused when nothing points to it.
  */
 #include "coordinator/write.h"
+#include "ring/preference.h"
 
 _Static_assert(KVI_RING_LIST_MAX + KVI_RING_N_MAX <= 32,
                "the nodes of a plan are bits of fallbacks_used");
@@ -30,8 +31,11 @@ static unsigned wanted(const kvi_writer *w, unsigned list)
 bool kvi_writer_may_keep(const kvi_writer *w)
 {
     const kvi_cluster *cluster = cluster_of(w);
+    unsigned own = kvi_preflist_index(&w->plan, cluster->self);
 
-    return kvi_preflist_index(&w->plan, cluster->self) < w->plan.holders ||
+    if (own == w->plan.count && kvi_preference_is_bounded(cluster->ring))
+        return false;
+    return own < w->plan.holders ||
            (!(w->ask.flags & KV_PRIMARIES_ONLY) && !kvi_cluster_leaves(cluster, cluster->self));
 }
 

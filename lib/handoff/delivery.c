@@ -9,6 +9,7 @@
 #include "base/error.h"
 #include "handoff/handoff.h"
 #include "replica/key.h"
+#include "ring/preference.h"
 
 typedef struct replay {
     kvi_handoff *handoff;
@@ -266,14 +267,26 @@ static int or_skip(int err)
     return err == KV_ECORRUPT ? KV_OK : err;
 }
 
+static void discard(replay *p, int64_t made_ms)
+{
+    p->drop = true;
+    p->made_ms = made_ms;
+    settle(p);
+}
+
 int kvi_delivery_begin(kvi_handoff *h, kvi_hint_owner *o, kvi_slice physical, uint64_t bytes)
 {
     kvi_replica *r = h->replica;
+    const kvi_ring *ring = r->cluster->ring;
     int err = KV_OK;
     replay *p = new_replay(h, o, physical, bytes, &err);
 
     if (!p)
         return or_skip(err);
+    if (!kvi_preference_admits(ring, kvi_ring_partition(ring, p->token), o->node)) {
+        discard(p, INT64_MAX);
+        return KV_OK;
+    }
     p->generation = kvi_generations_own(&r->generations, p->token);
     p->read.key = kvi_buf_slice(&p->physical);
     p->read.value = &p->sent;
@@ -290,9 +303,7 @@ int kvi_delivery_begin_discard(kvi_handoff *h, kvi_hint_owner *o, kvi_slice phys
 
     if (!p)
         return or_skip(err);
-    p->drop = true;
-    p->made_ms = made_ms;
-    settle(p);
+    discard(p, made_ms);
     return KV_OK;
 }
 

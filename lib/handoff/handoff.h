@@ -4,8 +4,9 @@
  *
  * 1. A hint is deleted only after its owner has answered *durably* that it stores the object that
  *    was sent, and only if the object here is still the same. The object is deleted with its last
- *    hint if this node is not a replica of it. A hint that is discarded because of its age, or
- *    because its owner has left the ring, leaves the object alone.
+ *    hint if this node is not a replica of it. A hint that is discarded leaves the object alone,
+ *    for rebalance/orphans.h. That happens if the hint is too old, if its owner has left the ring, or
+ *    if the owner may no longer store the key (ring/preference.h).
  * 2. Delivery is limited per owner: KVI_HANDOFF_IN_FLIGHT_MAX hints in flight.
  *
  * Step functions of the node's owner thread.

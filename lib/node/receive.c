@@ -254,6 +254,8 @@ static void dispatch(kvi_node *n, const kvi_mail *mail, const kvi_wire_header *h
     case KVI_WIRE_COLLECT:
     case KVI_WIRE_COLLECT_ANSWER:
     case KVI_WIRE_GENERATION:
+    case KVI_WIRE_HOLDERS:
+    case KVI_WIRE_HANDOVER:
     case KVI_WIRE_COMPARE:
     case KVI_WIRE_COMPARED:
     case KVI_WIRE_REGISTER:

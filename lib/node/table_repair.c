@@ -9,6 +9,7 @@
 #include "base/error.h"
 #include "node/impl.h"
 #include "replica/key.h"
+#include "replica/placement.h"
 
 void kvi_table_repair_init(kvi_table_repair *r, kvi_node *n)
 {
@@ -212,8 +213,8 @@ static int decide(kvi_update *u)
     int err;
 
     /* A readable object is left to anti-entropy. A missing one may have been deleted and
-     * collected. */
-    if (!item->lost)
+     * collected. The object of a partition that does not list this node belongs to other nodes. */
+    if (!item->lost || !kvi_placement_allows(u->owner, u->token))
         return KV_OK;
     err = kvi_object_merge(&item->object, &r->theirs, &merged);
     item->changed = !err && (merged & KVI_MERGE_GAINED) != 0;

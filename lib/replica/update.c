@@ -14,6 +14,7 @@
 #include "base/error.h"
 #include "replica/hints.h"
 #include "replica/key.h"
+#include "replica/placement.h"
 
 static void start(kvi_update *u);
 
@@ -330,6 +331,15 @@ static int check_generation(kvi_update *u)
     return KV_OK;
 }
 
+/* A node that may not store a key may still read and drop its object. */
+static int check_placement(const kvi_update *u)
+{
+    for (uint32_t i = 0; i < u->count; i++)
+        if (u->items[i].changed)
+            return kvi_placement_check(u->owner, u->token);
+    return KV_OK;
+}
+
 static int decide(kvi_update *u)
 {
     int err = check_generation(u);
@@ -346,6 +356,8 @@ static int decide(kvi_update *u)
             return err;
     }
     err = u->decide(u);
+    if (!err)
+        err = check_placement(u);
     return err ? err : encode(u);
 }
 

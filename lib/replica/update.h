@@ -17,7 +17,8 @@
  *    fails with KV_ENOSPC.
  * 5. Objects of other nodes that `decide` merges must have the partition's generation
  *    (generations.h), or the update fails with KV_EBUSY: they could bring back keys whose deletion
- *    is recorded nowhere any more.
+ *    is recorded nowhere any more. So does an update that writes an object which this node may not
+ *    store (placement.h).
  * 6. Every failure releases the lock and ends in `done`. An update that fails before `written` has
  *    written nothing, except after KV_EIO.
  *

@@ -5,6 +5,7 @@
 
 #include "base/check.h"
 #include "base/error.h"
+#include "replica/placement.h"
 #include "replica/vote.h"
 #include "replication/impl.h"
 
@@ -121,6 +122,12 @@ void kvi_replication_receive(kvi_replication *r, uint64_t from, const kvi_wire_m
     case KVI_WIRE_COLLECT_ANSWER:
         kvi_gc_answered(&r->collect, from, &m->u.collect_answer);
         break;
+    case KVI_WIRE_HOLDERS:
+        kvi_reports_receive(&r->collect.reports, from, &m->u.holders);
+        break;
+    case KVI_WIRE_HANDOVER:
+        kvi_handover_receive(&r->collect.handover, from, &m->u.handover);
+        break;
     case KVI_WIRE_GENERATION:
         kvi_generations_receive(&replica->generations, &m->u.generation);
         break;
@@ -234,7 +241,8 @@ void kvi_replication_start_incoming(kvi_replication *r)
 void kvi_replication_rebalance_progress(const kvi_replication *r, kvi_rebalance_progress *out)
 {
     kvi_incoming_progress(&r->moves, out);
-    out->complete = out->complete && kvi_orphans_all_sent(&r->strays);
+    out->complete = out->complete && kvi_orphans_all_sent(&r->strays) &&
+                    !kvi_placement_awaits_handover(r->replica.updates);
 }
 
 int kvi_replication_repair(kvi_replication *r, kvi_repair *repair)

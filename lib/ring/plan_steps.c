@@ -2,6 +2,7 @@
  * Several changes of members at once, as one plan; see ring.h for the contract.
  */
 #include "base/error.h"
+#include "ring/preference.h"
 #include "ring/ring_impl.h"
 
 /* --- the target ------------------------------------------------------------------------------ */
@@ -141,6 +142,21 @@ static bool same_places(const kvi_ring *a, const kvi_ring *b)
     return true;
 }
 
+/* Returns true if the preference lists are not bounded, or have the same nodes in both documents. */
+static bool same_lists(const kvi_ring *a, const kvi_ring *b)
+{
+    for (uint32_t p = 0; kvi_preference_is_bounded(a) && p < a->partitions; p++) {
+        kvi_preference x = kvi_preference_of(a, p), y = kvi_preference_of(b, p);
+
+        if (x.count != y.count)
+            return false;
+        for (unsigned k = 0; k < x.count; k++)
+            if (!kvi_preference_has(&y, x.nodes[k]))
+                return false;
+    }
+    return true;
+}
+
 /* Returns true if all voters of ring remain members in target and are not missed there. They decide
  * on the next document, so they must receive this one. */
 static bool voters_stay(const kvi_ring *ring, const kvi_ring *target)
@@ -171,8 +187,8 @@ int kvi_ring_plan(const kvi_ring *ring, uint64_t plan, const kvi_ring_step *step
         return err;
     }
     target->head.plan = plan;
-    if (voters_stay(ring, target) &&
-        (ring->head.stage == KVI_RING_FORMING || same_places(ring, target))) {
+    if (voters_stay(ring, target) && (ring->head.stage == KVI_RING_FORMING ||
+                                      (same_places(ring, target) && same_lists(ring, target)))) {
         *out = target;
         return KV_OK;
     }

@@ -1,5 +1,5 @@
 /*
- * Leads a collection: finds a batch of garbage, asks all members about it, and has them remove it.
+ * Leads a collection: finds a batch of garbage, asks its holders about it, and has them remove it.
  * See the header for the contract.
  */
 #include "tombstones/gc.h"
@@ -7,6 +7,7 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "replica/register.h"
+#include "ring/preference.h"
 
 static void gathered(kvi_gc_scan *g);
 
@@ -66,6 +67,8 @@ void kvi_gc_init(kvi_gc *c, kvi_replica *r, bool off)
     kvi_list_init(&c->looks);
     kvi_map_init(&c->answers, r->mem);
     kvi_map_init(&c->held, r->mem);
+    kvi_reports_init(&c->reports, r, &c->held);
+    kvi_handover_init(&c->handover, r);
     c->garbage.gathered = gathered;
     c->garbage.expired = expired;
 }
@@ -73,6 +76,8 @@ void kvi_gc_init(kvi_gc *c, kvi_replica *r, bool off)
 void kvi_gc_deinit(kvi_gc *c)
 {
     kvi_gc_forget_answers(c);
+    kvi_handover_deinit(&c->handover);
+    kvi_reports_deinit(&c->reports);
     kvi_map_deinit(&c->held);
     kvi_gc_scan_deinit(&c->garbage);
     kvi_mem_free(c->replica->mem, c->members);
@@ -110,6 +115,28 @@ static void hold_up(kvi_gc *c, uint64_t node)
 static bool is_asked(const kvi_ring_member *member)
 {
     return !member->lost; /* other nodes ignore a lost member, so it can bring nothing back */
+}
+
+/* Returns true if a member can take part. A missed member that has returned may still have an older
+ * ring document, so it only counts when it is not missed any more. */
+static bool is_here(const kvi_cluster *cluster, const kvi_ring_member *member)
+{
+    return !member->missed && cluster->reachable(cluster->user, member->node_id);
+}
+
+/* Returns true if a node is a member that cannot take part, although it would be asked. */
+static bool is_away(const kvi_cluster *cluster, uint64_t node)
+{
+    const kvi_ring_member *member = kvi_ring_member_of(cluster->ring, node);
+
+    return member && is_asked(member) && !is_here(cluster, member);
+}
+
+/* Like hold_up(), but keeps a member that is still away. It blocks its partitions while others are
+ * collected, and must not be logged again for each of them. */
+static void hold_up_next(kvi_gc *c, uint64_t node)
+{
+    hold_up(c, is_away(c->replica->cluster, c->blocked_by) ? c->blocked_by : node);
 }
 
 static void give_up(kvi_gc *c, uint64_t node)
@@ -169,11 +196,12 @@ static void ask(kvi_gc *c, enum kvi_gc_state state)
 
 /* --- a batch ---------------------------------------------------------------------------------- */
 
-/* Returns a generation that is new in all partitions of the batch. */
+/* Returns a generation that is new in all partitions of the batch, also for the members that are not
+ * asked (holders.h, 4). */
 static uint64_t next_generation(const kvi_gc *c)
 {
     const kvi_replica *r = c->replica;
-    uint64_t last = c->least;
+    uint64_t last = kvi_max_u64(c->least, c->reports.holders.generation);
     kvi_wire_items_iter it;
     kvi_wire_digest item;
 
@@ -185,9 +213,43 @@ static uint64_t next_generation(const kvi_gc *c)
     return last + 1;
 }
 
+/* Enters each member that may hold keys of a partition into c->members, at its index in the ring. */
+static void mark_holders(kvi_gc *c, uint32_t partition)
+{
+    const kvi_ring *ring = c->replica->cluster->ring;
+    kvi_preference list = kvi_preference_of(ring, partition);
+    uint32_t count;
+    const kvi_ring_member *members = kvi_ring_members(ring, &count);
+
+    for (uint32_t i = 0; i < count; i++)
+        if (kvi_preference_has(&list, members[i].node_id) ||
+            kvi_holders_may_hold(&c->reports.holders, i, partition))
+            c->members[i].node = members[i].node_id;
+}
+
+/* A batch has keys of several partitions if the ring was split while it was gathered. */
+static void mark_holders_of_batch(kvi_gc *c)
+{
+    const kvi_ring *ring = c->replica->cluster->ring;
+    uint32_t last = UINT32_MAX;
+    kvi_wire_items_iter it;
+    kvi_wire_digest item;
+
+    kvi_wire_items_begin(&it,
+                         (kvi_wire_items){c->garbage.item_count, kvi_buf_slice(&c->garbage.items)});
+    while (kvi_wire_digests_next(&it, &item)) {
+        uint32_t partition = kvi_ring_partition(ring, kvi_ring_token(ring, item.key));
+
+        if (partition != last)
+            mark_holders(c, partition);
+        last = partition;
+    }
+}
+
 static int list_members(kvi_gc *c)
 {
     const kvi_ring *ring = c->replica->cluster->ring;
+    bool all = !kvi_holders_follow(&c->reports.holders);
     uint32_t count;
     const kvi_ring_member *members = kvi_ring_members(ring, &count);
 
@@ -197,12 +259,25 @@ static int list_members(kvi_gc *c)
     if (!c->members)
         return kvi_error_set(KV_ENOMEM,
                              "cannot allocate memory for the members of a tombstone collection");
+    if (!all)
+        mark_holders_of_batch(c);
     for (uint32_t i = 0; i < count; i++)
-        if (is_asked(&members[i]))
+        if (is_asked(&members[i]) && (all || c->members[i].node != 0))
             c->members[c->member_count++].node = members[i].node_id;
     c->waiting = c->member_count;
     c->epoch = kvi_ring_epoch(ring);
     return KV_OK;
+}
+
+/* Returns true if the members of a batch in a ring with bounded lists cannot be asked now. */
+static bool is_blocked(kvi_gc *c)
+{
+    for (uint32_t i = 0; i < c->member_count; i++)
+        if (is_away(c->replica->cluster, c->members[i].node)) {
+            hold_up_next(c, c->members[i].node);
+            return true;
+        }
+    return c->member_count > KVI_GC_ASKED_MAX;
 }
 
 static void begin_batch(kvi_gc *c)
@@ -210,6 +285,11 @@ static void begin_batch(kvi_gc *c)
     c->generation = next_generation(c);
     if (c->generation > KVI_REGISTER_GENERATION_MAX || list_members(c)) {
         give_up(c, 0);
+        return;
+    }
+    if (kvi_preference_is_bounded(c->replica->cluster->ring) && is_blocked(c)) {
+        kvi_gc_scan_postpone(&c->garbage);
+        rest(c, 0); /* other partitions need not wait */
         return;
     }
     for (uint32_t i = 0; i < KVI_GC_BATCH_KEYS; i++)
@@ -271,7 +351,7 @@ static void all_answered(kvi_gc *c)
         c->removed += c->item_count - c->fold_count;
         c->folded += c->fold_count;
         if (c->item_count == g->item_count)
-            hold_up(c, 0);
+            hold_up_next(c, 0);
         rest(c, 0);
         return;
     }
@@ -339,14 +419,7 @@ void kvi_gc_answered(kvi_gc *c, uint64_t from, const kvi_wire_collect_answer *m)
 
 /* --- time ------------------------------------------------------------------------------------- */
 
-/* Returns true if a member can take part. A missed member that has returned may still have an older
- * ring document, so it only counts when it is not missed any more. */
-static bool is_here(const kvi_cluster *cluster, const kvi_ring_member *member)
-{
-    return !member->missed && cluster->reachable(cluster->user, member->node_id);
-}
-
-/* Returns true if all members can be asked. */
+/* Returns true if all members can be asked that may hold keys of any partition. */
 static bool is_ready(kvi_gc *c)
 {
     const kvi_cluster *cluster = c->replica->cluster;
@@ -357,8 +430,10 @@ static bool is_ready(kvi_gc *c)
     if (!ring || kvi_ring_stage(ring) != KVI_RING_SERVING || kvi_ring_target(ring))
         return false;
     members = kvi_ring_members(ring, &count);
+    (void)kvi_holders_follow(&c->reports.holders); /* without knowledge all members are unknown */
     for (uint32_t i = 0; i < count; i++)
-        if (is_asked(&members[i]) && !is_here(cluster, &members[i])) {
+        if (is_asked(&members[i]) && kvi_holders_is_unknown(&c->reports.holders, i) &&
+            !is_here(cluster, &members[i])) {
             hold_up(c, members[i].node_id);
             return false;
         }
@@ -384,11 +459,25 @@ static bool is_outdated(const kvi_gc *c)
     return !ring || kvi_ring_epoch(ring) != c->epoch;
 }
 
+/* Returns when the leader has to act next. */
+static uint64_t leader_deadline(const kvi_gc *c)
+{
+    const kvi_gc_scan *g = &c->garbage;
+
+    if (c->off)
+        return UINT64_MAX;
+    if (c->state == KVI_GC_PAUSED)
+        return kvi_gc_scan_may_find(g) ? c->resume_ns : UINT64_MAX;
+    return c->state == KVI_GC_GATHERING ? kvi_gc_scan_deadline(g) : c->resend_ns;
+}
+
 void kvi_gc_tick(kvi_gc *c)
 {
     uint64_t now_ns = c->replica->cluster->now_ns;
 
-    if (now_ns < kvi_gc_deadline(c))
+    kvi_handover_tick(&c->handover);
+    kvi_reports_tick(&c->reports);
+    if (now_ns < leader_deadline(c))
         return;
     if (c->state == KVI_GC_PAUSED)
         resume(c);
@@ -404,11 +493,6 @@ void kvi_gc_tick(kvi_gc *c)
 
 uint64_t kvi_gc_deadline(const kvi_gc *c)
 {
-    const kvi_gc_scan *g = &c->garbage;
-
-    if (c->off)
-        return UINT64_MAX;
-    if (c->state == KVI_GC_PAUSED)
-        return kvi_gc_scan_may_find(g) ? c->resume_ns : UINT64_MAX;
-    return c->state == KVI_GC_GATHERING ? kvi_gc_scan_deadline(g) : c->resend_ns;
+    return kvi_min_u64(leader_deadline(c), kvi_min_u64(kvi_handover_deadline(&c->handover),
+                                                       kvi_reports_deadline(&c->reports)));
 }

@@ -8,11 +8,16 @@
  * none of them has it any more. The owner of a partition (its first primary) leads the collection:
  *
  *   gc_scan.h finds a batch of keys, and a digest of this node's object for each
- *   -> COLLECT to every member: a new generation begins; what do you have of these keys?
+ *   -> COLLECT to every member that may hold them (holders.h): a new generation begins; what do
+ *      you have of these keys?
  *   -> each member raises its floor (replica/generations.h), checks each key under the lock of its
  *      token, makes the generation durable, and with it everything that it has checked, and answers
  *   -> for each key of which every member has nothing, or exactly this object, old enough by the
  *      member's own clock: COLLECT with `remove`, to the members that have it
+ *
+ * In a ring of up to 64 members, every member may hold any key. Once the ring was split, only ten
+ * nodes may store the keys of a partition. Other members are asked only until they have reported
+ * that they have none left (reports.h). Below, "member" means one that is asked.
  *
  * If the key has a value, the value stays, and the version vector is pruned. Everything below holds
  * for that, too: no node has a version that the object had replaced, and none ever will.
@@ -37,20 +42,24 @@
  * 4. If the leader crashes, some members may still have keys that others have removed. Anti-entropy
  *    finds them and spreads them again, and they are collected another time. A crash of another
  *    member changes nothing, because what it had answered was durable.
- * 5. All members of the ring take part. A member that stays offline blocks all collection until it
- *    is back or removed from the ring, even if another node has replaced it meanwhile
- *    (membership/missed.c). The log names the member every KVI_GC_LOG_BLOCKED_NS. While a plan
- *    moves partitions, there is no collection. A member refuses if it knows a newer ring, which may
- *    have members that the leader has not asked, also if it learns of that ring during its check.
- *    So a member that joins later is sent nothing from before the generation.
+ * 5. A member that stays offline blocks the partitions that it may hold, until it is back or removed
+ *    from the ring, even if another node has replaced it meanwhile (membership/missed.c). The log
+ *    names the member every KVI_GC_LOG_BLOCKED_NS. While a plan moves partitions, there is no
+ *    collection. A member refuses if it knows a newer ring, which may have holders that the leader
+ *    has not asked, also if it learns of that ring during its check. So if all members were asked,
+ *    a member that joins later is sent nothing from before the generation. Otherwise a node that was
+ *    not asked may still send such an object. The receiver refuses it, because it may not store the
+ *    key (replica/placement.h), or has been given the generation (handover.h).
  * 6. Versions that clients have seen may come back with their contexts, however late. No dot that a
  *    context covers is issued again (kvi_object_next_dot_from()).
  * 7. An answer that one member gave before a removal, and one that another member gave after it,
  *    must not be combined. The coordinator detects that by their generations (coordinator/read.h,
  *    scan.h).
  *
- * Two cases are not covered. A member whose directory was replaced by an older copy has forgotten
- * that it had agreed. And with last-write-wins, a node whose clock is more than KVI_GC_GRACE_MS
+ * Three cases are not covered. A member whose directory was replaced by an older copy has forgotten
+ * that it had agreed. A member that is removed from the ring may have begun a generation that no
+ * other node has heard of; if the others then collect in a generation that is not higher, a copy of
+ * its directory does not appear outdated. And with last-write-wins, a node whose clock is more than KVI_GC_GRACE_MS
  * behind may stamp a new write lower than a tombstone that a crash of the leader has left.
  *
  * The work is bounded: a leader has one batch at a time, and a member checks KVI_GC_CHECKS_MAX of
@@ -65,9 +74,14 @@
 
 #include "replica/replica.h"
 #include "tombstones/gc_scan.h"
+#include "tombstones/handover.h"
+#include "tombstones/reports.h"
 
 #define KVI_GC_EXPIRING_MAX        64u
 #define KVI_GC_CHECKS_MAX          8u /* batches that a member checks at a time */
+/* Members that are asked about a batch if the lists are bounded. If more may hold it, the leader
+ * waits for their reports. */
+#define KVI_GC_ASKED_MAX           64u
 #define KVI_GC_PAUSE_NS            UINT64_C(30000000000) /* after a search that found nothing */
 #define KVI_GC_RETRY_NS            UINT64_C(5000000000)  /* after a failure */
 /* If nothing of a batch could be removed, the pause is this many times as long as the batch took.
@@ -81,7 +95,7 @@
 enum kvi_gc_state {
     KVI_GC_PAUSED,
     KVI_GC_GATHERING, /* finds a batch */
-    KVI_GC_ASKING,    /* asks all members what they have */
+    KVI_GC_ASKING,    /* asks the members what they have */
     KVI_GC_REMOVING
 };
 
@@ -102,6 +116,8 @@ typedef struct kvi_gc_hold {
 typedef struct kvi_gc {
     kvi_replica *replica;
     kvi_gc_scan garbage;
+    kvi_reports reports;
+    kvi_handover handover;
     bool off;
     enum kvi_gc_state state;
     uint64_t resume_ns;   /* when PAUSED ends */
@@ -149,7 +165,7 @@ void kvi_gc_forget_answers(kvi_gc *c);
 
 /** Holds a token from the moment when a version is decided, under the lock of the token. The caller
  *  owns `held` until it calls kvi_gc_hold_end(): when the version is readable here, or never will
- *  be. KV_ENOMEM. */
+ *  be. KV_EBUSY: this node may not store the key (replica/placement.h). KV_ENOMEM. */
 int kvi_gc_hold_begin(kvi_gc *c, uint64_t token, kvi_gc_hold *held) KVI_NODISCARD;
 void kvi_gc_hold_end(kvi_gc *c, kvi_gc_hold *held);
 

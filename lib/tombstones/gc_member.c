@@ -14,6 +14,7 @@
 #include "base/error.h"
 #include "replica/digests.h"
 #include "replica/key.h"
+#include "replica/placement.h"
 #include "replica/register.h"
 #include "replica/sum.h"
 #include "tombstones/gc.h"
@@ -105,8 +106,10 @@ void kvi_gc_forget_answers(kvi_gc *c)
 int kvi_gc_hold_begin(kvi_gc *c, uint64_t token, kvi_gc_hold *held)
 {
     kvi_gc_hold *first = kvi_map_find(&c->held, token);
-    int err = first ? KV_OK : kvi_map_insert(&c->held, token, held);
+    int err = kvi_placement_check(c->replica->updates, token);
 
+    if (!err && !first)
+        err = kvi_map_insert(&c->held, token, held);
     if (err)
         return err;
     held->token = token;
@@ -171,7 +174,7 @@ static void end(look *l, int err, uint64_t generation)
 }
 
 /* Returns true if this node has the ring of this epoch, and no plan changes it. Then a leader with
- * that ring has asked every member that this node knows. */
+ * that ring has asked every member that may hold the keys, as far as this node knows. */
 static bool is_of_ring(const kvi_replica *r, uint64_t epoch)
 {
     const kvi_ring *ring = r->cluster->ring;

@@ -10,6 +10,7 @@
 #include "replica/page.h"
 #include "replica/register.h"
 #include "replica/sum.h"
+#include "ring/preference.h"
 #include "vclock/hlc.h"
 
 _Static_assert(KVI_GC_GRACE_MS >= KVI_HLC_DRIFT_MAX_MS,
@@ -282,6 +283,8 @@ static bool choose_first(kvi_gc_scan *g)
  * batch has a key twice. */
 static bool choose(kvi_gc_scan *g)
 {
+    if (g->item_count > 0 && kvi_preference_is_bounded(g->cluster->ring))
+        return false; /* the next partition has other holders */
     return choose_first(g) || choose_range(g);
 }
 

@@ -16,6 +16,8 @@
  *    objects as it has taken, the pause before the next one doubles.
  * 4. Garbage that does not fit into a batch is left for the next one, and the scan continues from
  *    there.
+ * 5. In a ring with bounded preference lists a batch has keys of one partition only. So a member
+ *    that is offline blocks no other partition.
  *
  * Used by replication alone; the node's owner thread.
  */
