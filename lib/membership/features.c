@@ -78,10 +78,9 @@ bool kvi_features_has(const kvi_membership *m, uint64_t member, uint64_t feature
     if (member == m->identity.node_id)
         return (own(m) & features) == features;
     peer = kvi_peers_find(m->peers, member);
-    if (!peer)
-        return false;
-    return ((peer->features_known || !peer->member ? peer->features : proved(m)) & features) ==
-           features;
+    if (peer && peer->member && !peer->features_known)
+        features &= ~proved(m);
+    return peer && (peer->features & features) == features;
 }
 
 bool kvi_features_known(const kvi_membership *m, uint64_t member)
