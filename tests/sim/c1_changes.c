@@ -330,11 +330,27 @@ static void give_weight(c1_changes *x, const kvi_ring *ring)
     }
 }
 
+/* Returns true if a node is lost although its disk is intact. No request declares that. */
+static bool is_lost_alive(const c1_changes *x, const kvi_ring *ring)
+{
+    c1_cluster *c = x->cluster;
+
+    for (unsigned i = 0; ring && i < c->plan->machines; i++) {
+        if (c->machines[i].dead || !kvi_ring_is_lost(ring, c->machines[i].node))
+            continue;
+        (void)snprintf(c->why, sizeof c->why, "machine %u was declared lost, but has its data", i);
+        return true;
+    }
+    return false;
+}
+
 uint64_t c1_changes_step(c1_changes *x)
 {
     const kvi_ring *ring = c1_cluster_ring(x->cluster);
     unsigned machine;
 
+    if (is_lost_alive(x, ring))
+        return UINT64_MAX;
     for (unsigned i = 0; i < x->cluster->plan->machines; i++)
         if (!come_back(x, i))
             return UINT64_MAX;

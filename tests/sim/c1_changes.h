@@ -45,7 +45,8 @@ void c1_changes_init(c1_changes *x, c1_cluster *c, uint64_t seed);
 /** All stores must be closed. */
 void c1_changes_deinit(c1_changes *x);
 
-/** Makes random changes. Returns the time until the next call. */
+/** Makes random changes. Returns the time until the next call; UINT64_MAX: the run has failed, and
+ *  the cluster has the reason. */
 uint64_t c1_changes_step(c1_changes *x);
 
 /** Ends the faults and new changes. Those in progress complete. */
