@@ -4,6 +4,7 @@
  */
 #include "tombstones/reports.h"
 
+#include "base/check.h"
 #include "replication/impl.h"
 #include "unit/tombstones/bounded.h"
 
@@ -32,8 +33,10 @@ static bool is_listed_without_2(uint32_t partition)
 /* Delivers the hint that this node keeps for node 2. Its object is dropped without a sync. */
 static void deliver_hint(void)
 {
-    cr_assert_not_null(kvt_replayed(&t, 2));
-    kvt_answer(&t, 2, kvt_replayed(&t, 2)->id, KV_OK, KV_DISK);
+    const kvi_wire_apply *sent = kvt_replayed(&t, 2);
+
+    KVI_ASSERT(sent);
+    kvt_answer(&t, 2, sent->id, KV_OK, KV_DISK);
     kvt_effects_run(&t.fx);
 }
 
