@@ -36,9 +36,11 @@ static void begin_with_keys(void)
     expect_all(C3_PUT);
 }
 
-/* Starts a plan that changes the weight of a running member. The plan may be refused. */
+/* Starts a plan that changes the weight of a running member. The plan may be refused. No weight is
+ * 0, because the voters would remove such a member when it is down. */
 static void reweight_any(void)
 {
+    static const uint16_t WEIGHTS[] = {1, 1, 50, 300};
     kv_ring_change change = KV_RING_CHANGE_INIT;
     kv_plan plan = KV_PLAN_INIT;
     kv_op op = KV_OP_INIT;
@@ -46,7 +48,7 @@ static void reweight_any(void)
 
     change.what = KV_RING_WEIGHT;
     change.node = c3_node(&w, c3_any(&w));
-    change.weight = (uint16_t)kvt_rng_below(&w.rng, 4);
+    change.weight = WEIGHTS[kvt_rng_below(&w.rng, sizeof WEIGHTS / sizeof *WEIGHTS)];
     plan.changes = &change;
     plan.change_count = 1;
     op.timeout_ms = 3000;
@@ -256,8 +258,7 @@ static void run_seed(uint64_t seed)
         c3_run(&w, 60); /* no key is left that only this machine has */
         restore(copied);
         c3_settle(&w);
-        if (kvi_ring_member_of(c3_ring(&w), former)) /* one without weight is removed anyway */
-            OK(kv_ring_lose(w.db[c3_any(&w)], former, NULL));
+        OK(kv_ring_lose(w.db[c3_any(&w)], former, NULL));
         c3_settle(&w);
     }
     c3_run(&w, 60);
