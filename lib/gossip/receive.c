@@ -6,7 +6,7 @@
 #include "gossip/gossip_impl.h"
 
 /* The address for answers to a message. It is the known one of the sender. If the sender could not
- * be added, or another session of its node is known, it is the address that the message itself
+ * be added, or another session or address of its node is known, it is the address that the message itself
  * names. So an older copy of a node's directory hears of the newer one, wherever the two run. */
 typedef struct reply_to {
     kvi_gossip_slot *slot; /* NULL: the sender could not be added */
@@ -241,6 +241,14 @@ static kvi_gossip_slot *learn_sender(kvi_gossip *g, const kvi_gossip_message *m,
     return s;
 }
 
+/* Returns true if the slot has the session of the sender, and its address. A session that was entered
+ * from memory (merge.c) has the address of the ring document, which may be an old one. */
+static bool is_known_sender(const kvi_gossip_slot *s, const kvi_gossip_record *sender)
+{
+    return s && s->session_id == sender->session_id &&
+           kvi_slice_eq(sender->address, kvi_slice_of(s->address, s->address_len));
+}
+
 bool kvi_gossip_is_from(kvi_slice body, const char *address)
 {
     kvi_gossip_message m;
@@ -274,8 +282,7 @@ int kvi_gossip_receive(kvi_gossip *g, uint64_t now_ns, uint64_t from, kvi_slice 
     /* Look it up only now: learning moves slots. */
     to.slot = kvi_gossip_table_find(&g->table, from);
     to.node = from;
-    to.address =
-        to.slot && to.slot->session_id == m.sender.session_id ? to.slot->address : to.named;
+    to.address = is_known_sender(to.slot, &m.sender) ? to.slot->address : to.named;
     if (to.address == to.named) {
         memcpy(to.named, m.sender.address.data, m.sender.address.len);
         to.named[m.sender.address.len] = '\0';

@@ -150,6 +150,27 @@ Test(gossip, a_late_record_of_a_remembered_opening_condemns_nobody)
     recorder_deinit(&r);
 }
 
+/* The remembered session is entered as dead, with the address of the ring document. It runs at
+ * another one, and can refute its death only if it hears of it. */
+Test(gossip, a_remembered_session_is_answered_at_its_own_address)
+{
+    kvi_gossip_peer peers[] = {{1, "me"}, {2, "there"}, {3, "before"}};
+    kvi_gossip_record other = record(3, 1, KVI_GOSSIP_ALIVE);
+    recorder r;
+
+    other.session_id = 32;
+    recorder_init(&r);
+    cr_assert_eq(kvi_gossip_set_members(r.g, peers, 3, &r.port), KV_OK);
+    kvi_gossip_set_past_session(r.g, 3, 31, 1);
+    tell(&r, 2, other);
+    cr_assert_eq(kvi_gossip_state(r.g, 3), KVI_GOSSIP_DEAD);
+    r.sent_count = 0;
+    deliver(&r, KVI_GOSSIP_PING, 3, 1, 1, NULL, 0);
+    cr_assert_gt(r.sent_count, 0);
+    cr_assert_str_eq(r.sent[0].address, "there");
+    recorder_deinit(&r);
+}
+
 static void tell_opening(recorder *r, uint64_t session_id, uint32_t incarnation)
 {
     kvi_gossip_record other = record(1, incarnation, KVI_GOSSIP_ALIVE);
