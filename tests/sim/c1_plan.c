@@ -68,9 +68,6 @@ void c1_plan_draw(c1_plan *p, uint64_t seed)
     p->disks = c1_chance(&r, 25) && p->durability == KV_DISK;
     p->large = c1_chance(&r, 15) && !c1_plan_tiny(p);
     p->rot = c1_chance(&r, 50) && c1_plan_tiny(p); /* other stores have hardly any tables */
-    p->splits = seed % 3 == 0;
-    if (p->splits) /* the smaller ring is full with two members */
-        p->ring_bits = seed / 3 % 3 == 0 ? 5 : 7;
 }
 
 static void plan_changes(c1_plan *p)
@@ -132,4 +129,7 @@ void c1_plan_mode(c1_plan *p, enum c1_mode mode)
     if (mode == C1_CHANGES || (mode == C1_OPERATORS && c1_chance(&r, CHANGES_PERCENT)))
         plan_changes(p);
     p->unreadable = p->disks && (!p->changes || c1_chance(&r, 50));
+    p->splits = p->seed % 3 == 0;
+    if (p->splits) /* the smaller ring is full with two members */
+        p->ring_bits = p->seed / 3 % 3 == 0 ? 5 : 7;
 }
