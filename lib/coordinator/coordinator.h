@@ -74,7 +74,8 @@ void kvi_coordinator_begin(kvi_coordinator *c, kvi_request *request);
  *  or sent, otherwise with KV_EUNCERTAIN; a read gets KV_ECANCELED. No effect if done is about to
  *  be called. */
 void kvi_coordinator_cancel(kvi_coordinator *c, kvi_request *request);
-/** Cancels all requests, because the store closes. New ones are refused from now on. */
+/** Cancels all requests, because the store closes. New ones are refused from now on. Each call
+ *  also ends the pauses of jobs that wait to try something again. */
 void kvi_coordinator_cancel_all(kvi_coordinator *c);
 /** Returns true if nothing is in progress, including work that continues after an answer. */
 bool kvi_coordinator_idle(const kvi_coordinator *c);

@@ -343,6 +343,10 @@ void kvi_node_drain(kvi_node *n)
     while (!idle(n)) {
         bool any = iterate_closing(n);
 
+        /* No message and no disk can wake the remaining jobs, so they wait to try something again.
+         * They do so at once: a simulated clock stands still during this call. */
+        if (!any && n->coordinator && kvi_storage_idle(&n->storage))
+            kvi_coordinator_cancel_all(n->coordinator);
         if (!any && !n->env->exec->ops->help(n->env->exec))
             (void)kvi_os_notifier_wait(&n->wake, CLOSE_WAIT_NS);
         kvi_os_notifier_clear(&n->wake);

@@ -184,10 +184,7 @@ static void cl_down(kvt_cluster *cl, unsigned node, bool crash)
         KVI_ASSERT(i < 1000);
         kvi_coordinator_tick(n->c);
         kvt_effects_run(&n->fx);
-        if (i > 20) { /* lets time pass for retries */
-            cl->now_ns += 50000000;
-            cl_time(cl);
-        }
+        kvi_coordinator_cancel_all(n->c); /* as kvi_node_drain() does: no time passes */
     }
     if (!crash)
         kvt_effects_cancel(&n->fx);

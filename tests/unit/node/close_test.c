@@ -69,3 +69,28 @@ Test(node_close, others_finish_at_once_what_it_coordinates)
         nodes_end(n);
     }
 }
+
+/* After a generation has begun, the objects of the puts have to be read again. That fails, and is
+ * tried again after a pause. The clock of a simulated machine stands still while it closes. */
+Test(node_close, waits_for_no_pause_of_a_write, .timeout = 20)
+{
+    nodes *n = nodes_form(3);
+    kvi_node *node = n->m[0].node, *paused = n->m[2].node;
+    kvi_wire_message m = {.kind = KVI_WIRE_GENERATION, .u.generation.generation = 1};
+    put puts[PUTS];
+
+    n->m[2].node = NULL; /* the puts go on for its replica after they were answered */
+    begin_puts(n, 0, puts);
+    (void)wait_for(n, puts);
+    for (unsigned i = 0; i < PUTS; i++) {
+        m.u.generation.range =
+            kvi_ring_range(node->cluster.ring, kvi_ring_token(node->cluster.ring, puts[i].r.key));
+        kvi_replication_receive(node->replication, kvi_node_id(n->m[1].node), &m);
+    }
+    nodes_run(n, 5);
+    node->storage.closing = true; /* reads fail from now on */
+    cr_assert_not(kvi_coordinator_idle(node->coordinator));
+    nodes_close(n, 0);
+    n->m[2].node = paused;
+    nodes_end(n);
+}
