@@ -14,7 +14,7 @@
 #define SEEDS       KVT_SCALED(20u)
 #define TWICE_EVERY 20u
 #define MODE_WORTH  2u /* cost of a seed with changes; twice that with operators */
-#define FAILED_MAX  5u /* stop after this number of failures */
+#define FAILED_MAX  5u /* stop after this number of failures, or after FAILURES */
 
 static double seconds(void)
 {
@@ -110,6 +110,7 @@ void c1_swarm(uint64_t half, enum c1_mode mode)
 {
     uint64_t first = kvt_env_u64("SEED", 1);
     uint64_t seeds = kvt_env_u64("SEEDS", 0);
+    uint64_t failed_max = kvt_env_u64("FAILURES", FAILED_MAX);
     double begin = seconds();
     c1_totals figures = {0};
     unsigned failed = 0;
@@ -120,7 +121,7 @@ void c1_swarm(uint64_t half, enum c1_mode mode)
         seeds = kvt_seeds(MODE_WORTH * mode, SEEDS);
     else if (mode != C1_PLAIN)
         seeds = (seeds + MODE_WORTH * mode - 1) / (MODE_WORTH * mode);
-    for (uint64_t seed = first; seed < first + seeds && failed < FAILED_MAX; seed++)
+    for (uint64_t seed = first; seed < first + seeds && failed < failed_max; seed++)
         if (seed % 2 == half)
             failed += !run_seed(seed, mode, &figures);
     if (figures.seeds > 0)
