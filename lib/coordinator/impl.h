@@ -58,7 +58,7 @@ struct kvi_job {
 /** What this node knows of a peer. Never freed: there are as many as members. */
 typedef struct kvi_coordinator_peer {
     kvi_latency latency;    /* of reads */
-    kvi_latency votes;      /* of promises in strong keyspaces, which are synced */
+    kvi_latency votes;      /* of promises in strong keyspaces, which may be synced */
     kvi_latency forwarding; /* of writes that the peer coordinates */
     uint64_t answered_ns;   /* when it last answered such a write */
     bool lost;              /* a write was not answered in time, and none has been since */
