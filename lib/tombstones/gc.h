@@ -59,8 +59,9 @@
  * Three cases are not covered. A member whose directory was replaced by an older copy has forgotten
  * that it had agreed. A member that is removed from the ring may have begun a generation that no
  * other node has heard of; if the others then collect in a generation that is not higher, a copy of
- * its directory does not appear outdated. And with last-write-wins, a node whose clock is more than KVI_GC_GRACE_MS
- * behind may stamp a new write lower than a tombstone that a crash of the leader has left.
+ * its directory does not appear outdated. And with last-write-wins, a node whose clock is
+ * more than KVI_GC_GRACE_MS behind may stamp a new write lower than a tombstone that a crash of the
+ * leader has left.
  *
  * The work is bounded: a leader has one batch at a time, and a member checks KVI_GC_CHECKS_MAX of
  * them. A new generation costs the writes in flight in its partitions another round trip, after
