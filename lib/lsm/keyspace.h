@@ -12,9 +12,10 @@
  *    5 the reports of members (tombstones/reports.h), 6 to 15 are reserved for replication, and named
  *    keyspaces follow from 16. An id is never reused.
  * 4. Keyspace KVI_KEYSPACE_COPIES has a second copy of each record of keyspace 0 that is needed to
- *    open the store or a keyspace. The two are at opposite ends of the key order, so one damaged
- *    block never has both, unless the store has only one block. Below level 0 the copies have
- *    tables of their own, because a table that also had them would overlap almost all keys.
+ *    open the store or a keyspace, and of each generation (replica/generations.h). The two are at
+ *    opposite ends of the key order, so one damaged block never has both, unless the store has only
+ *    one block. Below level 0 the copies have tables of their own, because a table that also had
+ *    them would overlap almost all keys.
  */
 #ifndef KVI_LSM_KEYSPACE_H
 #define KVI_LSM_KEYSPACE_H

@@ -60,25 +60,38 @@ void kvi_node_save_trees(kvi_node *n)
     kvi_buf_deinit(&k.value);
 }
 
-int kvi_node_restore_generations(kvi_node *n, kvi_lsm *lsm)
+/* Restores the generations that can be read: the records, or their copies. */
+static int restore_generations(kvi_node *n, kvi_lsm *lsm, bool copies)
 {
-    uint8_t from[KVI_KEYSPACE_PREFIX_MAX], to[KVI_KEYSPACE_PREFIX_MAX];
-    kvi_lsm_bounds bounds = {{from, kvi_keyspace_put_prefix(from, KVI_KEYSPACE_GENERATIONS)},
-                             {to, kvi_keyspace_put_prefix(to, KVI_KEYSPACE_GENERATIONS + 1)}};
+    uint8_t from[2 * KVI_KEYSPACE_PREFIX_MAX] = {0}, to[2 * KVI_KEYSPACE_PREFIX_MAX];
+    size_t skip = copies ? kvi_keyspace_put_prefix(from, KVI_KEYSPACE_COPIES) : 0;
+    kvi_lsm_bounds bounds = {{from, skip}, {to, skip}};
     kvi_lsm_iter *it;
     kvi_lsm_entry e;
-    int err = kvi_lsm_iter_open(lsm, &bounds, KVI_LSM_SEQ_LATEST, &it), restored = KV_OK;
+    int err, restored = KV_OK;
 
-    /* If the records are lost, other nodes send the generations again. The stored objects already
-     * belong to these. */
+    memcpy(to, from, skip);
+    bounds.from.len += kvi_keyspace_put_prefix(from + skip, KVI_KEYSPACE_GENERATIONS);
+    bounds.to.len += kvi_keyspace_put_prefix(to + skip, KVI_KEYSPACE_GENERATIONS + 1);
+    err = kvi_lsm_iter_open_around(lsm, &bounds, &it);
     if (err)
         return kvi_sst_is_damage(err) ? KV_OK : err;
     while (!restored && (err = kvi_lsm_iter_next(it, &e)) == KV_OK)
-        restored = kvi_replication_restore_generation(n->replication, e.key, e.value);
+        restored = kvi_replication_restore_generation(
+            n->replication, kvi_slice_of(kvi_slice_bytes(e.key) + skip, e.key.len - skip), e.value);
     kvi_lsm_iter_close(it);
     if (kvi_sst_is_damage(err))
         return KV_OK;
     return err == KV_ENOTFOUND ? KV_OK : err ? err : restored;
+}
+
+/* If a record and its copy are lost, other nodes send the generation again. The stored objects already
+ * belong to it. */
+int kvi_node_restore_generations(kvi_node *n, kvi_lsm *lsm)
+{
+    int err = restore_generations(n, lsm, false);
+
+    return err ? err : restore_generations(n, lsm, true);
 }
 
 int kvi_node_restore_trees(kvi_node *n, kvi_lsm *lsm)

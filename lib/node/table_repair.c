@@ -353,7 +353,7 @@ static void keep_generations(kvi_table_repair *r)
     int err = KV_ENOTFOUND;
 
     r->generations.done = generations_written;
-    if (reaches(r, KVI_KEYSPACE_GENERATIONS))
+    if (reaches(r, KVI_KEYSPACE_GENERATIONS) || reaches(r, KVI_KEYSPACE_COPIES))
         err = kvi_replication_save_generations(r->node->replication, &r->generations);
     if (err)
         recorded(r, err == KV_ENOTFOUND ? KV_OK : err);

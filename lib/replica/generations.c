@@ -11,7 +11,7 @@
 #define VALUE_LEN (1u + 8u)
 
 struct kvi_generation_record {
-    kvi_buf key;
+    kvi_buf key; /* of the copy: the prefix of KVI_KEYSPACE_COPIES, then the key of the record */
     uint8_t value[VALUE_LEN];
 };
 
@@ -144,17 +144,19 @@ static int fill(kvi_generations_write *w, uint32_t i, uint32_t range)
 {
     kvi_generation *at = kvi_map_find(&w->of->ranges, range);
     struct kvi_generation_record *record = &w->records[i];
+    const size_t skip = KVI_KEYSPACE_PREFIX_MAX;
     int err;
 
     KVI_ASSERT(at && at->floor >= w->generation);
-    err = kvi_key_generation(&record->key, range);
+    err = kvi_key_generation_copy(&record->key, range);
     if (err)
         return err;
     w->ranges[i] = at;
     record->value[0] = KVI_GENERATION_FORMAT;
     kvi_put_u64(record->value + 1, kvi_max_u64(at->kept, w->generation));
-    w->puts[i].key = kvi_buf_slice(&record->key);
+    w->puts[i].key = kvi_slice_of(record->key.data + skip, record->key.len - skip);
     w->puts[i].value = kvi_slice_of(record->value, sizeof record->value);
+    w->puts[w->count + i] = (kvi_store_put){kvi_buf_slice(&record->key), w->puts[i].value, false};
     return KV_OK;
 }
 
@@ -169,7 +171,7 @@ int kvi_generations_save(kvi_generations *g, kvi_generations_write *w, const uin
     w->count = count;
     w->ranges = kvi_mem_zalloc(g->mem, count, sizeof *w->ranges);
     w->records = kvi_mem_zalloc(g->mem, count, sizeof *w->records);
-    w->puts = kvi_mem_zalloc(g->mem, count, sizeof *w->puts);
+    w->puts = kvi_mem_zalloc(g->mem, count, 2 * sizeof *w->puts);
     if (!w->ranges || !w->records || !w->puts)
         err = kvi_error_set(KV_ENOMEM,
                             "cannot allocate memory for the generations of %u partitions", count);
@@ -187,7 +189,8 @@ int kvi_generations_save(kvi_generations *g, kvi_generations_write *w, const uin
     }
     if (g->cluster->raise)
         g->cluster->raise(g->cluster->user);
-    w->write = (kvi_store_write){.puts = w->puts, .count = count, .needed = true, .done = written};
+    w->write =
+        (kvi_store_write){.puts = w->puts, .count = 2 * count, .needed = true, .done = written};
     g->effects->ops->write(g->effects, &w->write);
     return KV_OK;
 }
@@ -299,6 +302,6 @@ int kvi_generations_restore(kvi_generations *g, kvi_slice key, kvi_slice value)
     at = get(g, range);
     if (!at)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for the generation of a partition");
-    at->own = at->floor = at->kept = kvi_get_u64(p + 1);
+    at->own = at->floor = at->kept = kvi_max_u64(at->own, kvi_get_u64(p + 1));
     return KV_OK;
 }

@@ -137,12 +137,13 @@ void kvi_generations_receive(kvi_generations *g, const kvi_wire_generation *m);
 void kvi_generations_adopt(kvi_generations *g, uint64_t token, uint64_t generation);
 
 /* Records: key = prefix of KVI_KEYSPACE_GENERATIONS, range u32 big-endian; value = format u8,
- * generation u64 little-endian. */
+ * generation u64 little-endian. The same write puts a copy into KVI_KEYSPACE_COPIES, under the whole key
+ * of the record, so one damaged block loses no generation. Earlier versions have written no copies. */
 
 #define KVI_GENERATION_FORMAT 1u
 
-/** Takes a record that was found when the store was opened. Called before any other function.
- *  KV_ECORRUPT, KV_ENOMEM. */
+/** Takes a record, or its copy without the prefix, that was found when the store was opened. The higher
+ *  one applies. Called before any other function. KV_ECORRUPT, KV_ENOMEM. */
 int kvi_generations_restore(kvi_generations *g, kvi_slice key, kvi_slice value) KVI_NODISCARD;
 
 #endif

@@ -95,6 +95,15 @@ int kvi_key_generation(kvi_buf *out, uint32_t partition)
     return kvi_buf_set(out, key, (size_t)(p - key));
 }
 
+int kvi_key_generation_copy(kvi_buf *out, uint32_t partition)
+{
+    uint8_t key[2 * KVI_KEYSPACE_PREFIX_MAX + SPACE_LEN];
+    uint8_t *p = key + kvi_keyspace_put_prefix(key, KVI_KEYSPACE_COPIES);
+
+    p = put_be32(p + kvi_keyspace_put_prefix(p, KVI_KEYSPACE_GENERATIONS), partition);
+    return kvi_buf_set(out, key, (size_t)(p - key));
+}
+
 void kvi_key_end(kvi_buf *bytes)
 {
     while (bytes->len > 0 && bytes->data[bytes->len - 1] == UINT8_MAX)

@@ -39,6 +39,8 @@ int kvi_key_hints_of(kvi_buf *out, uint64_t owner) KVI_NODISCARD;
 int kvi_key_tree(kvi_buf *out, uint32_t space, uint32_t partition) KVI_NODISCARD;
 /** Replaces out with the key of a partition's generation. KV_ENOMEM. */
 int kvi_key_generation(kvi_buf *out, uint32_t partition) KVI_NODISCARD;
+/** The same after the KVI_KEYSPACE_PREFIX_MAX bytes of the prefix of KVI_KEYSPACE_COPIES. */
+int kvi_key_generation_copy(kvi_buf *out, uint32_t partition) KVI_NODISCARD;
 
 /** Turns a prefix into the end of its range: the least bytes greater than all keys that begin with
  *  it. `bytes` begins with the prefix of a keyspace. Allocates nothing. */
