@@ -207,6 +207,8 @@ static void converge(run *r)
 
 static void play(run *r)
 {
+    char why[256];
+
     if (!c1_cluster_form(&r->cluster)) {
         broken(r);
         return;
@@ -231,6 +233,9 @@ static void play(run *r)
     c1_clients_read_all(&r->clients, false);
     kv_sim_run(r->cluster.sim, REPAIR_NS);
     c1_clients_read_all(&r->clients, true);
+    /* A version vector may be pruned at this moment, on one replica after the other. */
+    if (prunes(&r->cluster) && !c4_equal(&r->cluster, why, sizeof why))
+        kv_sim_run(r->cluster.sim, C4_ROUNDS_NS);
     c1_splits_check(&r->splits, &r->oracle);
     c1_oracle_final(&r->oracle);
     c1_guests_judge(&r->days.guests, &r->oracle);
