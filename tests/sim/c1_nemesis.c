@@ -97,13 +97,17 @@ static void clocks(c1_nemesis *n)
     c->machines[i].jumped_ms = to;
 }
 
-/* Lets calls of a machine's disk fail at random. */
+/* Lets calls of a machine's disk fail at random. A node takes a block that it cannot read for lost. So
+ * reads do not fail while another disk has lost data, for the reason given at rot(). */
 static void fail_calls(c1_cluster *c, unsigned machine, uint32_t ppm)
 {
     kvi_sim_fs_faults faults = {0};
+    bool unreadable = c->plan->unreadable;
 
+    for (unsigned i = 0; i < c->plan->machines; i++)
+        unreadable = unreadable && !c->machines[i].rotten;
     for (unsigned call = KVI_SIM_CALL_ANY + 1; call < KVI_SIM_CALLS; call++)
-        if (call != KVI_SIM_CALL_READ || c->plan->unreadable)
+        if (call != KVI_SIM_CALL_READ || unreadable)
             faults.error_ppm[call] = ppm;
     kvi_sim_fs_set_faults(c->sim->machines[machine].env.fs, &faults);
 }
