@@ -6,7 +6,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "api/store.h"
 #include "base/check.h"
+#include "node/impl.h"
+#include "replication/impl.h"
 #include "sim/c1_changes.h"
 #include "sim/c1_clients.h"
 #include "sim/c1_days.h"
@@ -188,6 +191,19 @@ static bool prunes(const c1_cluster *c)
     return pruned > 0;
 }
 
+/* Returns true if a leader has told the replicas to prune, and has not counted that yet. */
+static bool is_pruning(const c1_cluster *c)
+{
+    for (unsigned i = 0; i < c->plan->machines; i++) {
+        const kv *db = c->machines[i].db;
+        const kvi_gc *gc = db ? &db->store->node->replication->collect : NULL;
+
+        if (gc && gc->state == KVI_GC_REMOVING && gc->fold_count > 0)
+            return true;
+    }
+    return false;
+}
+
 /* C4: checks that replicas become equal without any reads. */
 static void converge(run *r)
 {
@@ -234,7 +250,7 @@ static void play(run *r)
     kv_sim_run(r->cluster.sim, REPAIR_NS);
     c1_clients_read_all(&r->clients, true);
     /* A version vector may be pruned at this moment, on one replica after the other. */
-    if (prunes(&r->cluster) && !c4_equal(&r->cluster, why, sizeof why))
+    if ((prunes(&r->cluster) || is_pruning(&r->cluster)) && !c4_equal(&r->cluster, why, sizeof why))
         kv_sim_run(r->cluster.sim, C4_ROUNDS_NS);
     c1_splits_check(&r->splits, &r->oracle);
     c1_oracle_final(&r->oracle);
