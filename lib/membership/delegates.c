@@ -3,8 +3,8 @@
  * The members form groups of KVI_DELEGATE_GROUP, in the order of their node ids. One member of each
  * group, its delegate, passes the requests on and the reports back.
  *
- * 1. A delegate keeps no state. So nodes need not agree on who it is, and a lost message is repeated
- *    like any other (advance.c).
+ * 1. A delegate keeps no state. So nodes may choose different delegates, and a lost message is
+ *    repeated like any other (advance.c).
  * 2. The members of a group take turns, as the drivers do. So one that is reachable but does nothing
  *    cannot block a plan.
  * 3. A ring is large if it has distant members (neighbours.h). All of its members understand

@@ -22,8 +22,8 @@
  *    by the voters of the previous one, so any number of voters may be replaced at once. While a
  *    plan is in progress, the voters are members that remain, if there are any. Once it has turned,
  *    they are those of its target, so that it can be completed without the leaving nodes.
- * 5. A lookup uses an index, unless the ring has so many owners that it finds them within a few
- *    places.
+ * 5. A lookup uses an index. In a ring with many owners it needs none, because it finds enough
+ *    distinct owners within a few places.
  * 6. A missed member has weight only in the old document of the plan that replaces it. Its former
  *    weight becomes its `wanted` weight, which a plan gives it after it has returned.
  * 7. A document is plain memory and has one owner at a time. Several threads may read it.

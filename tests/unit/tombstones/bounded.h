@@ -1,6 +1,6 @@
 /*
  * A replica (support/replica.h) that is node 1 of 16 in a ring with bounded preference lists, and
- * helpers for the tests of who confirms a deletion.
+ * helpers for the tests of which nodes confirm a deletion.
  */
 #ifndef KVT_UNIT_TOMBSTONES_BOUNDED_H
 #define KVT_UNIT_TOMBSTONES_BOUNDED_H
