@@ -183,8 +183,10 @@ static int seal(kvi_strong *s, const kvi_object *o)
     int err = KV_OK;
 
     own.counter = kvi_vv_get(&o->seen, &own.actor);
-    if (s->replaced)
-        own.actor.birth = KVI_REGISTER_PROMISED; /* no version has such a dot */
+    if (s->replaced) { /* no version has such a dot, and no other answer */
+        own.actor.birth = KVI_REGISTER_PROMISED;
+        own.counter = s->begun;
+    }
     kvi_vv_init(&seen, &s->arena.mem);
     if (s->request->call == KVI_REQUEST_PUT)
         err = kvi_vv_add_dot(&seen, &own);

@@ -175,6 +175,10 @@ Test(strong_rounds, the_context_of_a_replaced_put_names_no_version, .init = begi
     for (unsigned i = 0; i < PUTS; i++) {
         kv_op op = KV_OP_INIT;
 
+        for (unsigned k = 0; k < i; k++) /* kv_history_check() tells writes apart by them */
+            cr_assert(contexts[i].len != contexts[k].len ||
+                          memcmp(bytes[i], bytes[k], contexts[i].len) != 0,
+                      "the puts %u and %u have the same context", k, i);
         op.context = contexts[i];
         succeeded += kv_put(db[0], "k", 1, "new", 3, &op, NULL) == KV_OK;
         cr_assert_eq(succeeded, i + 1 == PUTS, "the context of put %u", i);
