@@ -390,20 +390,36 @@ Test(hostile, a_peer_that_never_reads, .fini = metal_fini, .timeout = 120)
 
 typedef struct flood {
     metal *m;
-    unsigned begun, ended, uncertain;
+    unsigned begun, ended, failed;
     uint64_t begin_ms[FLOOD], most;
+    bool refused[FLOOD];
 } flood;
-
 static flood flooded;
 
+/** A put on the stalled link is uncertain, or refused if it is taken back just before its end. */
 static void flood_done(void *user, const metal_answer *a)
 {
-    uint64_t spent = metal_now_ms() - *(uint64_t *)user;
+    uint64_t *begin_ms = user, spent = metal_now_ms() - *begin_ms;
+    bool refused = a->err == KV_EUNAVAILABLE && spent >= TIMEOUT_MS - TIMEOUT_MS / 8;
 
-    cr_assert(a->err == KV_OK || a->err == KV_EUNCERTAIN, "%s: %s", kv_strerror(a->err), a->detail);
+    cr_assert(a->err == KV_OK || a->err == KV_EUNCERTAIN || refused, "after %llu ms: %s: %s",
+              (unsigned long long)spent, kv_strerror(a->err), a->detail);
     cr_assert(spent <= TIMEOUT_MS + KVT_SLOW * 500u, "took %llu ms", (unsigned long long)spent);
-    flooded.uncertain += a->err == KV_EUNCERTAIN;
+    flooded.refused[begin_ms - flooded.begin_ms] = refused;
+    flooded.failed += a->err != KV_OK;
     flooded.ended++;
+}
+
+static void refused_are_absent(metal *m)
+{
+    metal_request like = {.timeout_ms = TIMEOUT_MS, .r = 3};
+    char key[METAL_KEY_MAX];
+
+    for (unsigned i = 0; i < FLOOD; i++) {
+        (void)snprintf(key, sizeof key, "flood-%u", i);
+        if (flooded.refused[i])
+            metal_await_value(m, 1, key, NULL, &like);
+    }
 }
 
 /** Writes large values through node 0, sixteen at a time. */
@@ -445,10 +461,12 @@ Test(hostile, a_member_that_does_not_read, .fini = metal_fini, .timeout = 120)
     metal_until(m, flood_is_over, &flooded, "the flood to be over");
     cr_assert(flooded.most > 1u << 20, "only %llu bytes waited", (unsigned long long)flooded.most);
     cr_assert(flooded.most <= 20u << 20, "%llu bytes waited", (unsigned long long)flooded.most);
-    cr_assert(flooded.uncertain < FLOOD / 2, "%u are uncertain", flooded.uncertain);
+    cr_assert(flooded.failed < FLOOD / 2, "%u have failed", flooded.failed);
     METAL_AWAIT_TCP(m, 0, failed_slow, 1);
     cr_assert(metal_logged(m, 0, "tcp-connection-lost"));
     proxy_heal_all(m->proxy);
+    metal_meet(m, 3);
+    refused_are_absent(m);
     end_well(m, 2);
 }
 
