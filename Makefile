@@ -216,7 +216,7 @@ deps:  ## install what the library and its tests need
 deps-ci: $(filter deps,$(DEPS_GOALS))  ## ... what lint, the sanitizers and the fuzzers need
 	@CC='$(CC)' TCP='$(TCP)' TLS='$(TLS)' sh .ci/deps deps-ci
 deps-bench: $(filter deps deps-ci,$(DEPS_GOALS))  ## ... what the benchmark needs
-	@CC='$(CC)' TCP='$(TCP)' TLS='$(TLS)' sh .ci/deps deps-bench
+	@CC='$(CC)' TCP='$(TCP)' TLS='$(TLS)' PEERS='$(PEERS)' sh .ci/deps deps-bench
 
 # ---- programs -----------------------------------------------------------------------------
 
@@ -236,21 +236,28 @@ $(EXAMPLES): %: %.o $(REL)/libkvexample.a $(REL)/libkv.a $(REL)/libkvsim.a
 	$(call say,LINK,$@)$(CC) $(call flags_of,release) $(LDFLAGS) -o $@ $(filter %.o,$^) \
 	  $(REL)/libkvexample.a $(EXAMPLE_LIB) $(LDLIBS)
 
-# The other engines that kv_bench compares libkv with: those whose headers the compiler finds.
+# The other engines that kv_bench compares libkv with: those whose headers the compiler finds. The current ones
+# that deps-bench has installed in PEERS come before those of the system.
+PEERS      ?= $(abspath $(BUILD))/peers
+comma      := ,
+if_peers    = $(if $(shell test -d '$(PEERS)/include' && echo yes),$1)
+PEER_FLAGS  = $(call if_peers,-isystem $(PEERS)/include -DBENCH_CURRENT_PEERS)
 hash       := \#
-has_header  = $(shell echo '$(hash)include <$1>' | $(CC) $(CPPFLAGS) -E -x c - >/dev/null 2>&1 && echo $2)
-PEER_LIBS = $(strip $(call has_header,rocksdb/c.h,-lrocksdb) \
+has_header  = $(shell echo '$(hash)include <$1>' | $(CC) $(CPPFLAGS) $(PEER_FLAGS) -E -x c - >/dev/null 2>&1 && echo $2)
+PEER_LIBS = $(strip $(call if_peers,-L$(PEERS)/lib -Wl$(comma)-rpath$(comma)$(PEERS)/lib) \
+              $(call has_header,rocksdb/c.h,-lrocksdb) \
               $(call has_header,leveldb/c.h,-lleveldb) $(call has_header,lmdb.h,-llmdb))
 PEER_OBJ  = $(call objects,release,$(wildcard bench/engine_rocksdb.c bench/engine_leveldb.c \
-              bench/engine_lmdb.c))
+              bench/engine_lmdb.c bench/engine_report.c))
 $(REL)/bench/peers: FORCE | $(DEPS_GOALS)
 	$(call record,$(PEER_LIBS))
 $(PEER_OBJ): $(REL)/bench/peers
+$(PEER_OBJ): private FLAGS.bench += $(PEER_FLAGS)
 
 # These are separate programs; all other files are kv_bench.
 BENCH_ALONE = kv_ring kv_sync kv_merkle kv_scale cluster_node
-NODE_OBJ = $(patsubst %,$(REL)/bench/%.o,cluster_node cluster_load cluster_fixed_rate temp_store latency \
-             record socket_io)
+NODE_OBJ = $(patsubst %,$(REL)/bench/%.o,cluster_node cluster_load cluster_fixed_rate cluster_large_puts \
+             temp_store latency record socket_io)
 $(REL)/bench/kv_node: $(NODE_OBJ) $(REL)/libkv.a
 	$(call say,LINK,$@)$(CC) $(call flags_of,release) $(LDFLAGS) -o $@ $^ $(LDLIBS)
 

@@ -14,7 +14,8 @@
  *    the figures is a counter, which must have the right value afterwards.
  * 4. System calls are counted during a separate short load, because counting slows the system down.
  * 5. With --repeat the systems take turns in each figure, and the round with the median rate counts.
- * 6. Finally one node is killed while requests are in flight.
+ * 6. Then one node is killed while requests are in flight.
+ * 7. Finally libkv is measured alone, from the point of view of its host (cluster_host.h).
  */
 #include "cluster.h"
 
@@ -25,6 +26,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "cluster_host.h"
 #include "cluster_nodes.h"
 #include "cluster_process.h"
 #include "cluster_report.h"
@@ -41,7 +43,7 @@
 #define OUTAGE_TIMEOUT_MS 1000
 #define OUTAGE_DELAY_S    1 /* from the start of the load to the kill */
 #define UPDATED_KEYS      4 /* of CLUSTER_UPDATES, for each request in flight */
-#define SYSTEMS_MAX       5
+#define SYSTEMS_MAX       6
 #define UPKEEP_MAX        (2 * SYSTEMS_MAX)
 #define PATH_ROOM         4096
 
@@ -51,7 +53,7 @@ static const unsigned flights[] = {1, 16, 64};
 #define SIZES   (sizeof sizes / sizeof *sizes)
 #define FLIGHTS (sizeof flights / sizeof *flights)
 
-enum who { BARE, LIBKV, STRONG, REDIS, ETCD };
+enum who { BARE, LIBKV, TLS, STRONG, REDIS, ETCD };
 
 /** One of the systems, with one way of generating load. */
 typedef struct system_variant {
@@ -65,6 +67,7 @@ static const system_variant contestants[] = {
     {BARE, CLUSTER_PLAIN, "bare exchange", 1},
     {LIBKV, CLUSTER_PLAIN, "libkv", 1},
     {LIBKV, CLUSTER_WIDE, "libkv, all nodes", 64},
+    {TLS, CLUSTER_PLAIN, "libkv, TLS", 1},
     {STRONG, CLUSTER_PLAIN, "strong", 1},
     {STRONG, CLUSTER_UPDATES, "strong, updates", 1},
     {STRONG, CLUSTER_WIDE, "strong, all nodes", 64},
@@ -101,12 +104,17 @@ static bool is_wanted(const comparison *c, const char *figure)
 
 static cluster_system *make_system(const comparison *c, enum who who)
 {
+    const cluster_kv_options kv = {.program = c->node,
+                                   .memory = c->options->memory,
+                                   .strong = who == STRONG,
+                                   .tls = who == TLS};
     switch (who) {
     case BARE:
         return cluster_baseline_new();
     case LIBKV:
+    case TLS:
     case STRONG:
-        return cluster_kv_new(c->node, c->options->memory, who == STRONG);
+        return cluster_kv_new(&kv);
     case REDIS:
         return cluster_redis_new();
     case ETCD:
@@ -117,8 +125,9 @@ static cluster_system *make_system(const comparison *c, enum who who)
 
 static bool make_systems(comparison *c)
 {
-    static const char *const words[SYSTEMS_MAX] = {"bare", "libkv", "strong", "redis", "etcd"};
-    static const char *const programs[SYSTEMS_MAX] = {NULL, NULL, NULL, "redis-server", "etcd"};
+    static const char *const words[SYSTEMS_MAX] = {"bare",   "libkv", "tls",
+                                                   "strong", "redis", "etcd"};
+    static const char *const programs[SYSTEMS_MAX] = {[REDIS] = "redis-server", [ETCD] = "etcd"};
     for (enum who who = BARE; who <= ETCD; who++) {
         if (!options_names(c->options->systems, words[who]))
             continue;
@@ -159,24 +168,16 @@ static bool has_row(const comparison *c, const cluster_cell *cell, const system_
 
 /* ---- one load --------------------------------------------------------------------------- */
 
-static uint64_t cpu_of(const cluster_system *s)
-{
-    uint64_t sum = 0;
-    for (unsigned i = 0; i < CLUSTER_PROCESSES_MAX; i++)
-        sum += process_cpu_ns(s->pids[i]);
-    return sum;
-}
-
 static bool run_load(cluster_system *s, enum cluster_load_mode way, const load *l,
                      load_outcome *out)
 {
     syscall_counter counter = {.count = 0};
     if (l->traced)
         syscalls_begin(&counter, s->pids, CLUSTER_PROCESSES_MAX);
-    uint64_t cpu = cpu_of(s);
+    uint64_t cpu = cluster_system_cpu_ns(s);
     bool ok =
         !interrupts_pending() && s->begin(s, way, l) && s->end(s, out) && !interrupts_pending();
-    out->cpu_ns += cpu_of(s) - cpu;
+    out->cpu_ns += cluster_system_cpu_ns(s) - cpu;
     out->syscalls += syscalls_end(&counter);
     /* A counter may be too slow for a single addition. */
     if (ok && (out->failed > 0 || (out->ops == 0 && !l->counts))) {
@@ -248,7 +249,8 @@ static bool run_counted(comparison *c, const system_variant *who, size_t size, c
 static bool write_some(comparison *c, const cluster_cell *cell, const system_variant *who,
                        size_t size)
 {
-    const cluster_cell puts = {true, cell->disk, CLUSTER_DISTINCT, FILL_FLIGHT, cell->value_size};
+    const cluster_cell puts = {true,        cell->disk,       CLUSTER_DISTINCT,
+                               FILL_FLIGHT, cell->value_size, NULL};
     const system_variant plain = {who->who, CLUSTER_PLAIN, who->name, 1};
     const load l = make_load(c, &puts, who, size);
     return run_counted(c, &plain, size, &l, &c->spare);
@@ -263,14 +265,11 @@ static bool measure(comparison *c, const cluster_cell *cell, size_t size, const 
     load l = make_load(c, cell, who, size);
     if (!run_counted(c, who, size, &l, out))
         return false;
-    *row = (cluster_row){.name = who->name,
-                         .out = out,
-                         .cpu_us = (double)out->cpu_ns / 1e3 / (double)(out->all + (out->all == 0)),
-                         .syscalls = -1,
-                         .judged = who->who == LIBKV || who->who == STRONG,
-                         .peer = who->who > STRONG && who->way == CLUSTER_PLAIN,
-                         .linearizable = is_linearizable(who->who),
-                         .bare = who->who == BARE};
+    *row = cluster_row_of(who->name, out);
+    row->judged = who->who >= LIBKV && who->who <= STRONG;
+    row->peer = who->who > STRONG && who->way == CLUSTER_PLAIN;
+    row->linearizable = is_linearizable(who->who);
+    row->bare = who->who == BARE;
     if (!c->counts)
         return true;
     l = make_load(c, cell, who, size);
@@ -332,7 +331,7 @@ static bool measure_cells(comparison *c, bool put, bool disk)
 {
     for (size_t s = 0; s < SIZES; s++)
         for (size_t f = 0; f < FLIGHTS; f++) {
-            const cluster_cell cell = {put, disk, CLUSTER_DISTINCT, flights[f], sizes[s]};
+            const cluster_cell cell = {put, disk, CLUSTER_DISTINCT, flights[f], sizes[s], NULL};
             if (is_selected(c->options, sizes[s], flights[f]) && !measure_cell(c, &cell, s))
                 return false;
         }
@@ -342,8 +341,8 @@ static bool measure_cells(comparison *c, bool put, bool disk)
 /** Measures clients that write the same record. */
 static bool measure_shared(comparison *c)
 {
-    static const cluster_cell cells[] = {{true, true, CLUSTER_ONE_KEY, 16, 100},
-                                         {true, true, CLUSTER_COUNTER, 64, 8}};
+    static const cluster_cell cells[] = {{true, true, CLUSTER_ONE_KEY, 16, 100, NULL},
+                                         {true, true, CLUSTER_COUNTER, 64, 8, NULL}};
     return measure_cell(c, &cells[0], 0) && measure_cell(c, &cells[1], 0);
 }
 
@@ -378,7 +377,7 @@ static void measure_idle(comparison *c, bool disk)
     uint64_t cpu[SYSTEMS_MAX] = {0};
     const struct timespec pause = {IDLE_S, 0};
     for (enum who who = LIBKV; who <= ETCD; who++)
-        cpu[who] = c->up[who] ? cpu_of(c->systems[who]) : 0;
+        cpu[who] = c->up[who] ? cluster_system_cpu_ns(c->systems[who]) : 0;
     nanosleep(&pause, NULL);
     for (enum who who = LIBKV; who <= ETCD; who++) {
         const cluster_system *s = c->systems[who];
@@ -386,7 +385,7 @@ static void measure_idle(comparison *c, bool disk)
             continue;
         cluster_cost *u = &c->upkeep[c->upkeeps++];
         *u = (cluster_cost){.name = s->name, .disk = disk, .serve_ns = s->serve_ns};
-        u->idle_ms = (double)(cpu_of(s) - cpu[who]) / 1e6 / IDLE_S / CLUSTER_NODES;
+        u->idle_ms = (double)(cluster_system_cpu_ns(s) - cpu[who]) / 1e6 / IDLE_S / CLUSTER_NODES;
         for (unsigned i = 0; i < CLUSTER_NODES; i++)
             u->resident += process_resident(s->pids[i]) / CLUSTER_NODES;
     }
@@ -397,7 +396,7 @@ static void measure_idle(comparison *c, bool disk)
 static bool wound_one(comparison *c, cluster_system *s, cluster_cost *u)
 {
     static const system_variant any = {LIBKV, CLUSTER_PLAIN, "", 1};
-    const cluster_cell cell = {true, u->disk, CLUSTER_DISTINCT, OUTAGE_FLIGHT, sizes[0]};
+    const cluster_cell cell = {true, u->disk, CLUSTER_DISTINCT, OUTAGE_FLIGHT, sizes[0], NULL};
     const struct timespec pause = {OUTAGE_DELAY_S, 0};
     load_outcome *out = &c->spare;
     load l = make_load(c, &cell, &any, 0);
@@ -423,7 +422,7 @@ static bool measure_outages(comparison *c, bool disk)
 {
     for (enum who who = LIBKV; who <= ETCD; who++) {
         cluster_system *s = c->systems[who];
-        bool again = disk && who == REDIS;
+        bool again = (disk && who == REDIS) || who == TLS;
         if (!takes_part(c, who, disk) || again)
             continue;
         c->up[who] = true;
@@ -457,7 +456,7 @@ static bool compare_all(comparison *c)
     }
     if (c->upkeeps > 0)
         cluster_report_cost(c->options, c->upkeep, c->upkeeps);
-    return true;
+    return c->systems[LIBKV] == NULL || cluster_host_run(c->options, c->place.dir, c->node);
 }
 
 bool cluster_run(const options *o)

@@ -6,7 +6,6 @@
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <time.h>
 
 #include "temp_store.h"
 
@@ -23,15 +22,6 @@ typedef struct fixed_rate_worker {
     load_outcome out;
 } fixed_rate_worker;
 
-static void sleep_until(uint64_t at_ns)
-{
-    uint64_t now = clock_ns();
-    if (now >= at_ns)
-        return;
-    struct timespec t = {(time_t)((at_ns - now) / NS_PER_S), (long)((at_ns - now) % NS_PER_S)};
-    nanosleep(&t, NULL);
-}
-
 /** Executes the i-th request. Returns whether it succeeded. */
 static bool request(fixed_rate_worker *r, uint64_t i)
 {
@@ -41,20 +31,21 @@ static bool request(fixed_rate_worker *r, uint64_t i)
     kv_op op = KV_OP_INIT;
     record_key(key, number);
     op.timeout_ms = l->timeout_ms;
+    bool put = l->put && i % 2 == 0;
     int err;
-    if (i % 2 == 0) {
+    if (put) {
         op.flags = KV_OVERWRITE;
         record_value(r->value, l->value_size, l->seed, number);
         err = kv_put(r->db, key, sizeof key, r->value, l->value_size, &op, NULL);
     } else {
         err = kv_get(r->db, key, sizeof key, &op, &r->result);
     }
-    bool right = err == KV_OK &&
-                 (i % 2 == 0 || record_is_value(r->result.values[0].data, r->result.values[0].len,
+    bool right =
+        err == KV_OK && (put || record_is_value(r->result.values[0].data, r->result.values[0].len,
                                                 r->scratch, l->value_size, l->seed, number));
     if (!right && r->out.failed++ == 0)
         snprintf(r->out.error, sizeof r->out.error, "%s of record %llu: %s: %s",
-                 i % 2 == 0 ? "a put" : "a get", (unsigned long long)number, kv_strerror(err),
+                 put ? "a put" : "a get", (unsigned long long)number, kv_strerror(err),
                  err == KV_OK ? "a value is wrong" : kv_error_detail());
     return right;
 }
@@ -67,7 +58,7 @@ static void *row(void *user)
         uint64_t due = r->begin_ns + i * NS_PER_S / l->rate;
         if (due >= r->begin_ns + l->run_ns)
             break;
-        sleep_until(due);
+        clock_sleep_until(due);
         if (!request(r, i))
             continue;
         uint64_t now = clock_ns();

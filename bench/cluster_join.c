@@ -91,6 +91,7 @@ static bool slice(joining *j, load_outcome *into)
 {
     j->command.call = NODE_LOAD;
     j->command.load = make_load(j);
+    j->command.load.put = true;
     j->command.load.in_flight = THREADS;
     j->command.load.rate = j->options->write_rate;
     j->command.load.first = j->requests;

@@ -3,7 +3,7 @@
  * plain text, with the default settings: N = 3, R = W = 2. One node generates the load itself. To
  * measure the loss of a node, another one is killed: the node that created the cluster.
  *
- * It is measured as two systems, of which one has a strong keyspace (KV_STRONG).
+ * It is also measured with TLS, and with a strong keyspace (KV_STRONG).
  */
 #include "cluster_system.h"
 
@@ -17,6 +17,7 @@
 #define CREATOR (CLUSTER_NODES - 1)
 
 typedef struct kv_cluster {
+    cluster_kv_options options;
     node_process nodes[CLUSTER_NODES];
     unsigned busy; /* number of nodes with a load, counted from the first */
     node_command command;
@@ -26,12 +27,16 @@ typedef struct kv_cluster {
 static bool kv_cluster_start(cluster_system *s, const char *dir, bool disk)
 {
     kv_cluster *c = s->state;
+    const cluster_kv_options *o = &c->options;
+    const char *kind = o->strong ? "strong" : o->tls ? "tls" : "kv";
     for (unsigned i = 0; i < CLUSTER_NODES; i++) {
         node_setup *setup = &c->nodes[i].setup;
-        *setup = (node_setup){.memory = s->memory,
+        *setup = (node_setup){.memory = o->memory,
                               .durability = disk ? KV_DISK : KV_OS,
-                              .mode = s->strong ? KV_STRONG : KV_AP};
-        snprintf(setup->dir, sizeof setup->dir, "%s/%s-%u", dir, s->strong ? "strong" : "kv", i);
+                              .mode = o->strong ? KV_STRONG : KV_AP,
+                              .tls = o->tls,
+                              .stepped = o->stepped && i == 0};
+        snprintf(setup->dir, sizeof setup->dir, "%s/%s-%u", dir, kind, i);
         if (!node_address(setup->listen))
             return false;
     }
@@ -40,7 +45,7 @@ static bool kv_cluster_start(cluster_system *s, const char *dir, bool disk)
         node_process *p = &c->nodes[i];
         if (i != CREATOR)
             memcpy(p->setup.seed, c->nodes[CREATOR].setup.listen, sizeof p->setup.seed);
-        bool started = node_start(p, s->program);
+        bool started = node_start(p, o->program);
         s->pids[i] = p->pid;
         if (!started)
             return false;
@@ -100,7 +105,7 @@ static bool kv_cluster_wound(cluster_system *s)
     return true;
 }
 
-cluster_system *cluster_kv_new(const char *program, size_t memory, bool strong)
+cluster_system *cluster_kv_new(const cluster_kv_options *o)
 {
     static const cluster_system model = {
         .name = "libkv",
@@ -112,12 +117,14 @@ cluster_system *cluster_kv_new(const char *program, size_t memory, bool strong)
         .stop = kv_cluster_stop,
     };
     cluster_system *s = cluster_system_make(&model, sizeof(kv_cluster));
-    if (s != NULL) {
-        s->program = program;
-        s->memory = memory;
-        s->strong = strong;
+    if (s == NULL)
+        return NULL;
+    ((kv_cluster *)s->state)->options = *o;
+    if (o->tls) {
+        s->name = "libkv, TLS";
+        s->note = "the same with a cluster key";
     }
-    if (s != NULL && strong) {
+    if (o->strong) {
         s->name = "libkv, strong";
         s->note = "the same with a strong keyspace; always synced";
     }

@@ -53,7 +53,8 @@ static void count_good(meter *m, uint64_t begun_ns, uint64_t now_ns)
         m->counted_ns = begun_ns;
     out->ops++;
     out->ns = now_ns - m->counted_ns;
-    latency_add(&out->latency, now_ns - begun_ns);
+    if (m->load->frame_ns == 0)
+        latency_add(&out->latency, now_ns - begun_ns);
 }
 
 void meter_done(meter *m, uint64_t begun_ns, uint64_t now_ns, const char *error)

@@ -42,6 +42,10 @@ typedef struct load {
     /* Requests per second, sent regardless of whether earlier ones have ended
      * (cluster_fixed_rate.h). 0: not limited. */
     uint64_t rate;
+    /* Not 0: all requests in flight are begun at the start of each frame of this length. The latencies
+     * of the outcome are then the times of frames that were spent in libkv. */
+    uint64_t frame_ns;
+    size_t large_bytes; /* of values that are put beside the load (cluster_large_puts.h); 0: none */
 } load;
 
 typedef struct load_outcome {

@@ -3,11 +3,13 @@
  *
  * libkv is a library, so its load comes from the program that contains it. Requests are made with
  * kv_submit(), and the callback of each one begins the next. So the whole load runs on the store's
- * own thread. That includes the first requests, which are begun by the callback of a get.
+ * own thread. That includes the first requests, which are begun by the callback of a get. A load with
+ * frames runs on the main thread instead, which steps the store.
  */
 #include "cluster_node.h"
 
 #include <kv.h>
+#include <poll.h>
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -17,11 +19,14 @@
 #include <unistd.h>
 
 #include "cluster_fixed_rate.h"
+#include "cluster_large_puts.h"
 #include "socket_io.h"
 #include "temp_store.h"
 
 #define FIRST_LIMIT_NS UINT64_C(30000000000)
 #define FIRST_PAUSE_NS 1000000L
+#define STEP_NS        UINT64_C(1000000)
+#define NS_PER_S       UINT64_C(1000000000)
 #define MEMBERS_MAX    16
 
 typedef struct node_run node_run;
@@ -154,7 +159,8 @@ static void ended(void *user, uint64_t ticket, int err, const kv_result *result)
     r->under_way--;
     if (!r->load->counts || add_one(s, err, result)) {
         meter_done(&r->meter, s->begun_ns, now, well ? NULL : error);
-        begin_next(s, now);
+        if (r->load->frame_ns == 0)
+            begin_next(s, now);
     }
     end_where_idle(r);
 }
@@ -166,31 +172,78 @@ static void begin_all(void *user, uint64_t ticket, int err, const kv_result *res
     (void)ticket;
     (void)err; /* the key may not exist */
     (void)result;
-    for (unsigned i = 0; i < r->load->in_flight; i++) {
-        r->slots[i].run = r;
+    for (unsigned i = 0; i < r->load->in_flight; i++)
         begin_next(&r->slots[i], clock_ns());
-    }
     end_where_idle(r);
+}
+
+static int run_on_store_thread(node_run *r)
+{
+    kv_request q = KV_REQUEST_INIT;
+    q.call = KV_REQUEST_GET;
+    q.key = (kv_slice){"first", 5};
+    int err = kv_submit(r->db, &q, begin_all, r, NULL);
+    pthread_mutex_lock(&r->lock);
+    while (err == KV_OK && !r->over)
+        pthread_cond_wait(&r->changed, &r->lock);
+    pthread_mutex_unlock(&r->lock);
+    return err;
+}
+
+/* ---- a host that steps its store -------------------------------------------------------- */
+
+/** Waits until a stepped store has work, at most for wait_ns. Returns whether `other`, a descriptor
+ *  or -1, is readable. */
+static bool poll_store(kv *db, int other, uint64_t wait_ns)
+{
+    struct pollfd fds[2] = {{kv_pollfd(db), POLLIN, 0}, {other, POLLIN, 0}};
+    int64_t due = kv_next_deadline(db);
+    if (due >= 0 && (uint64_t)due < wait_ns)
+        wait_ns = (uint64_t)due;
+    const struct timespec wait = {(time_t)(wait_ns / NS_PER_S), (long)(wait_ns % NS_PER_S)};
+    return ppoll(fds, 2, &wait, NULL) > 0 && fds[1].revents != 0;
+}
+
+/** Runs one frame. It lasts longer if its requests have not ended. */
+static int run_frame(node_run *r, uint64_t begin)
+{
+    uint64_t end = begin + r->load->frame_ns, now = begin, spent = 0;
+    int err = KV_OK;
+    for (unsigned i = 0; i < r->load->in_flight; i++)
+        begin_next(&r->slots[i], begin);
+    while (err == KV_OK && (now < end || r->under_way > 0)) {
+        err = kv_step(r->db, STEP_NS);
+        uint64_t stepped = clock_ns();
+        spent += stepped - now;
+        poll_store(r->db, -1, stepped < end ? end - stepped : STEP_NS);
+        now = clock_ns();
+    }
+    if (begin >= r->meter.from_ns)
+        latency_add(&r->meter.out->latency, spent);
+    return err;
+}
+
+static int run_frames(node_run *r)
+{
+    int err = KV_OK;
+    for (uint64_t now = clock_ns(); err == KV_OK && meter_tick(&r->meter, now); now = clock_ns())
+        err = run_frame(r, now);
+    return err;
 }
 
 static int run_load(kv *db, const load *l, load_outcome *out)
 {
-    kv_request q = KV_REQUEST_INIT;
     node_run *r = calloc(1, sizeof *r);
     if (r == NULL)
         return KV_ENOMEM;
     r->db = db;
     r->load = l;
+    for (unsigned i = 0; i < l->in_flight; i++)
+        r->slots[i].run = r;
     pthread_mutex_init(&r->lock, NULL);
     pthread_cond_init(&r->changed, NULL);
     meter_start(&r->meter, l, out);
-    q.call = KV_REQUEST_GET;
-    q.key = (kv_slice){"first", 5};
-    int err = kv_submit(db, &q, begin_all, r, NULL);
-    pthread_mutex_lock(&r->lock);
-    while (err == KV_OK && !r->over)
-        pthread_cond_wait(&r->changed, &r->lock);
-    pthread_mutex_unlock(&r->lock);
+    int err = l->frame_ns > 0 ? run_frames(r) : run_on_store_thread(r);
     meter_stop(&r->meter);
     pthread_cond_destroy(&r->changed);
     pthread_mutex_destroy(&r->lock);
@@ -235,16 +288,30 @@ static int obey(kv *db, const node_command *c, node_answer *a)
         return put_first(db);
     if (c->call == NODE_LOOK)
         return look(db, a);
-    return c->load.rate > 0 ? fixed_rate_run(db, &c->load, &a->out)
-                            : run_load(db, &c->load, &a->out);
+    large_puts beside;
+    int err = large_puts_start(&beside, db, &c->load);
+    if (err != KV_OK)
+        return err;
+    err =
+        c->load.rate > 0 ? fixed_rate_run(db, &c->load, &a->out) : run_load(db, &c->load, &a->out);
+    int late = large_puts_end(&beside);
+    return err != KV_OK ? err : late;
 }
 
 static int open_node(const node_setup *setup, kv **out)
 {
+    static const char key[] = "the key of a cluster on loopback";
     const char *seeds[1] = {setup->seed};
     kv_options o = KV_OPTIONS_INIT;
     kv_policy policy = KV_POLICY_INIT;
-    o.flags = KV_TRUSTED_NETWORK; /* loopback in plain text, as for the other systems */
+    if (setup->tls)
+        o.cluster_key = (kv_slice){key, sizeof key - 1};
+    else
+        o.flags = KV_TRUSTED_NETWORK; /* loopback in plain text, as for the other systems */
+    if (setup->stepped) {
+        o.mode = KV_STEPPED;
+        o.workers = 1;
+    }
     o.memory = setup->memory;
     o.durability = setup->durability;
     policy.mode = setup->mode;
@@ -264,9 +331,17 @@ static int fail(const char *what, int err)
     return 1;
 }
 
-static int serve(kv *db, node_command *c, node_answer *a)
+/** Waits for a command, and steps the store meanwhile if it has no thread. */
+static bool receive_command(kv *db, bool stepped, node_command *c)
 {
-    while (transfer_receive(STDIN_FILENO, c, sizeof *c)) {
+    while (stepped && kv_step(db, STEP_NS) == KV_OK && !poll_store(db, STDIN_FILENO, NS_PER_S))
+        continue;
+    return transfer_receive(STDIN_FILENO, c, sizeof *c);
+}
+
+static int serve(kv *db, bool stepped, node_command *c, node_answer *a)
+{
+    while (receive_command(db, stepped, c)) {
         memset(a, 0, sizeof *a);
         a->err = obey(db, c, a);
         if (a->err != KV_OK)
@@ -291,7 +366,8 @@ int main(void)
         return fail("kv_open", err);
     node_command *c = malloc(sizeof *c);
     node_answer *a = malloc(sizeof *a);
-    int status = c == NULL || a == NULL ? fail("starting", KV_ENOMEM) : serve(db, c, a);
+    int status =
+        c == NULL || a == NULL ? fail("starting", KV_ENOMEM) : serve(db, setup.stepped, c, a);
     free(c);
     free(a);
     return status;

@@ -23,6 +23,8 @@ typedef struct node_setup {
     size_t memory;
     uint8_t durability;
     uint8_t mode; /* of the default keyspace: KV_AP, KV_STRONG */
+    bool tls;
+    bool stepped; /* the node takes only loads with frames */
 } node_setup;
 
 enum node_call {

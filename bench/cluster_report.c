@@ -8,6 +8,14 @@
 #include <stdio.h>
 #include <unistd.h>
 
+cluster_row cluster_row_of(const char *name, const load_outcome *out)
+{
+    return (cluster_row){.name = name,
+                         .out = out,
+                         .cpu_us = (double)out->cpu_ns / 1e3 / (double)(out->all + (out->all == 0)),
+                         .syscalls = -1};
+}
+
 void cluster_report_begin(const options *o, const char *dir, bool counts_syscalls)
 {
     if (o->tsv) {
@@ -63,6 +71,8 @@ static const char *figure(const cluster_cell *c)
 {
     static const char *const shared[] = {
         [CLUSTER_ONE_KEY] = "put one key", [CLUSTER_COUNTER] = "counter"};
+    if (c->title != NULL)
+        return c->title;
     if (c->shared != CLUSTER_DISTINCT)
         return shared[c->shared];
     return c->put ? "put" : "get";
@@ -88,8 +98,9 @@ static void print_values(const cluster_cell *c, const cluster_row *row, double o
 
 static void print_line(const cluster_row *row, double of_peer, double of_bare)
 {
-    printf("  %-28s %10.0f %9.1f %9.1f %9.1f ", row->name, load_outcome_rate(row->out),
-           micros(row->out, 0.5), micros(row->out, 0.99), row->cpu_us);
+    printf("  %-28s %10.0f %9.1f %9.1f %9.0f %9.1f ", row->name, load_outcome_rate(row->out),
+           micros(row->out, 0.5), micros(row->out, 0.99), (double)row->out->latency.max / 1e3,
+           row->cpu_us);
     if (row->syscalls >= 0)
         printf("%9.2f", row->syscalls);
     else
@@ -105,14 +116,16 @@ void cluster_report_cell(const options *o, const cluster_cell *cell, const clust
                          size_t count)
 {
     char title[64];
-    if (cell->shared != CLUSTER_DISTINCT)
+    if (cell->title != NULL)
+        snprintf(title, sizeof title, "%s", cell->title);
+    else if (cell->shared != CLUSTER_DISTINCT)
         snprintf(title, sizeof title, "%s, %u in flight", figure(cell), cell->in_flight);
     else
         snprintf(title, sizeof title, "%s%s, %zu B, %u in flight", cell->put ? "put " : "get",
                  cell->put ? durability(cell) : "", cell->value_size, cell->in_flight);
     if (!o->tsv)
-        printf("\n%-30s %10s %9s %9s %9s %9s\n", title, "ops/s", "p50 us", "p99 us", "CPU us/op",
-               "calls/op");
+        printf("\n%-30s %10s %9s %9s %9s %9s %9s\n", title, "ops/s", "p50 us", "p99 us", "max us",
+               "CPU us/op", "calls/op");
     for (size_t i = 0; i < count; i++) {
         double of_peer = compare(rows, count, &rows[i], false);
         double of_bare = compare(rows, count, &rows[i], true);

@@ -17,6 +17,7 @@ typedef struct cluster_cell {
     enum cluster_shared shared;
     unsigned in_flight;
     size_t value_size;
+    const char *title; /* NULL: it follows from the other fields */
 } cluster_cell;
 
 /** The result of one system. */
@@ -44,6 +45,9 @@ typedef struct cluster_cost {
     uint64_t resident; /* bytes of one idle node */
     double idle_ms;    /* processor time of one idle node in ms per second */
 } cluster_cost;
+
+/** Returns a row that is compared with no other. */
+cluster_row cluster_row_of(const char *name, const load_outcome *out);
 
 void cluster_report_begin(const options *o, const char *dir, bool counts_syscalls);
 void cluster_report_system(const options *o, const char *name, const char *note);

@@ -6,6 +6,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "cluster_process.h"
+
 cluster_system *cluster_system_make(const cluster_system *model, size_t state_bytes)
 {
     cluster_system *s = malloc(sizeof *s);
@@ -27,4 +29,12 @@ void cluster_system_free(cluster_system *s)
         return;
     free(s->state);
     free(s);
+}
+
+uint64_t cluster_system_cpu_ns(const cluster_system *s)
+{
+    uint64_t sum = 0;
+    for (unsigned i = 0; i < CLUSTER_PROCESSES_MAX; i++)
+        sum += process_cpu_ns(s->pids[i]);
+    return sum;
 }

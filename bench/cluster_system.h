@@ -42,17 +42,26 @@ struct cluster_system {
 
     pid_t pids[CLUSTER_PROCESSES_MAX]; /* the server processes; 0: none */
     uint64_t serve_ns;                 /* time from start until the first request succeeded */
-    size_t memory;                     /* memory limit of libkv's stores */
-    bool strong;                       /* libkv's keyspace is strong */
-    const char *program;               /* path of the node program */
     void *state;                       /* belongs to the implementation */
 };
 
+/** The settings of libkv's nodes. */
+typedef struct cluster_kv_options {
+    const char *program; /* path of the node program */
+    size_t memory;       /* memory limit of each store */
+    bool strong;         /* the keyspace is strong */
+    bool tls;            /* the nodes have a cluster key */
+    bool stepped;        /* the node with the load is stepped by its host, and has one worker */
+} cluster_kv_options;
+
 /** Each returns NULL, with a message, if out of memory. */
 cluster_system *cluster_baseline_new(void);
-cluster_system *cluster_kv_new(const char *program, size_t memory, bool strong);
+cluster_system *cluster_kv_new(const cluster_kv_options *o);
 cluster_system *cluster_redis_new(void);
 cluster_system *cluster_etcd_new(void);
+
+/** Returns the processor time that the system's processes have used so far. */
+uint64_t cluster_system_cpu_ns(const cluster_system *s);
 
 /** The system must be stopped. NULL is allowed. */
 void cluster_system_free(cluster_system *s);

@@ -39,6 +39,8 @@ typedef struct engine_ops {
     const char *name;
     /* Information that readers need to interpret the figures. */
     const char *note;
+    /** Returns the version of the library that is loaded. Static storage. */
+    const char *(*version)(void);
     void *(*open)(const char *path, const engine_settings *s, bool create); /* NULL: failed */
     int (*close)(void *store);
     /** Writes the data in memory to tables. NULL: closing and opening the store does that, or it is

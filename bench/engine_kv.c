@@ -130,6 +130,7 @@ static int next(void *of, kv_slice *key, kv_slice *value)
 const engine_ops engine_kv = {
     .name = "libkv",
     .note = "the budget covers all of its memory; compressed rows use zstd level 1",
+    .version = kv_version,
     .open = open_store,
     .close = close_store,
     .flush = flush_store,

@@ -103,11 +103,19 @@ static int get(void *of, const char key[RECORD_KEY_LEN], kv_slice *value)
     return s->value == NULL ? KV_ENOTFOUND : KV_OK;
 }
 
+static const char *version(void)
+{
+    static char text[32];
+    snprintf(text, sizeof text, "%d.%d", leveldb_major_version(), leveldb_minor_version());
+    return text;
+}
+
 const engine_ops engine_leveldb = {
     .name = "leveldb",
     .note = "3/4 of the budget for the block cache, 1/8 for each of 2 write buffers; mapped "
             "tables, indexes and filters are not part of it; Bloom filters of 10 bits; compressed "
             "rows use snappy",
+    .version = version,
     .open = open_store,
     .close = close_store,
     .reopens = true,

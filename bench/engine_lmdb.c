@@ -234,10 +234,20 @@ static int next(void *of, kv_slice *key, kv_slice *value)
     return checked(err);
 }
 
+static const char *version(void)
+{
+    static char text[32];
+    int major, minor, patch;
+    mdb_version(&major, &minor, &patch);
+    snprintf(text, sizeof text, "%d.%d.%d", major, minor, patch);
+    return text;
+}
+
 const engine_ops engine_lmdb = {
     .name = "lmdb",
     .note = "the budget does not limit it: its cache is the page cache, through a map that is "
             "large enough; no checksums, no compression; MDB_NOSYNC and MDB_WRITEMAP unless synced",
+    .version = version,
     .open = open_store,
     .close = close_store,
     .unbounded = true,

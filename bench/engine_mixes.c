@@ -14,6 +14,21 @@
 #define WRITER_INDEX BENCH_THREADS_MAX
 #define NS           UINT64_C(1000000000)
 
+bool engine_job_run(engine_job *job, team_op *op, uint64_t count, bool in_sequence,
+                    unsigned threads, team_outcome *out)
+{
+    engine_store *s = job->store;
+    team_work work = {.context = job,
+                      .order = shuffle_make(s->records, s->seed + job->row.kind),
+                      .count = count,
+                      .seed = s->seed,
+                      .value_size = s->value_size,
+                      .in_sequence = in_sequence};
+    bool ok = engine_store_sessions(s, threads) && team_run(&work, op, threads, out);
+    engine_store_end_sessions(s);
+    return ok;
+}
+
 int engine_put(team_member *m, uint64_t number)
 {
     const engine_job *job = m->work->context;

@@ -22,6 +22,11 @@ typedef struct engine_job {
     uint64_t writes, writing_ns;
 } engine_job;
 
+/** Runs op `count` times on the job's store, divided among threads: on the numbers from 0 on, or on
+ *  those of its records in random order. Returns false, with a message, if an operation failed. */
+bool engine_job_run(engine_job *job, team_op *op, uint64_t count, bool in_sequence,
+                    unsigned threads, team_outcome *out);
+
 /** Operations on one record. */
 team_op engine_put;
 team_op engine_get;

@@ -12,32 +12,34 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "child_call.h"
+#include "engine_crash.h"
 #include "interrupts.h"
 #include "memory_limit.h"
 #include "socket_io.h"
 
 #define INTERRUPT_CHECK_MS 1000
 
+typedef struct filling {
+    engine_store store;
+    const engine_amount *amount;
+} filling;
+
+static bool fill(void *memory)
+{
+    filling *f = memory;
+    return engine_rows_fill(&f->store, f->amount) && engine_store_close(&f->store);
+}
+
 /** Fills the store in a separate process that then ends. So the memory used for filling does not
  *  count against this process's limit, and an engine whose threads do not survive a fork has never
  *  run in this process. */
 static bool fill_elsewhere(engine_store *s, const engine_amount *e)
 {
-    int ends[2];
-    int status;
-    if (socketpair(AF_UNIX, SOCK_STREAM, 0, ends) != 0)
-        return false;
-    pid_t pid = fork();
-    if (pid == 0) {
-        bool filled = engine_rows_fill(s, e) && engine_store_close(s);
-        _exit(filled && transfer_send(ends[1], s, sizeof *s) ? 0 : 1);
-    }
-    close(ends[1]);
-    bool received = pid > 0 && transfer_receive(ends[0], s, sizeof *s);
-    close(ends[0]);
-    while (pid > 0 && waitpid(pid, &status, 0) < 0 && errno == EINTR)
-        kill(pid, SIGTERM);
-    return received;
+    filling f = {*s, e};
+    bool ok = child_call(fill, &f, sizeof f);
+    *s = f.store;
+    return ok;
 }
 
 /** Runs rows until the parent closes the channel. After a failure no more rows are run; the parent
@@ -51,7 +53,8 @@ static bool serve(int channel, engine_store *s, const engine_amount *e)
         /* Only now, when it is this engine's turn, because others were being measured. */
         if (e->confined > 0 && !s->confined)
             ok = ok && fill_elsewhere(s, e) && engine_store_confine(s, e->confined);
-        ok = ok && engine_row_run(s, e, row, &out);
+        ok = ok && (row.kind == ENGINE_RECOVER ? engine_crash_run(s, e, &out)
+                                               : engine_row_run(s, e, row, &out));
         out.ok = ok;
         if (!transfer_send(channel, &out, sizeof out))
             break;

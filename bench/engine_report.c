@@ -22,7 +22,8 @@ void engine_report_engines(const engine_schedule *t)
     printf("libkv %s and others in %s; seed %" PRIu64 "\n", kv_version(), t->place.dir, o->seed);
     for (size_t i = 0; i < ENGINES; i++)
         if (options_names(o->systems, engine_all[i]->name))
-            printf("  %-8s %s\n", engine_all[i]->name,
+            printf("  %-8s %-7s %s\n", engine_all[i]->name,
+                   t->there[i] ? engine_all[i]->version() : "",
                    t->there[i] ? engine_all[i]->note
                                : "left out: its headers were missing at build time; make "
                                  "deps-bench installs them");
@@ -40,6 +41,12 @@ bool engine_report_begin(engine_report *r, const engine_schedule *t)
                 "peak_bytes\tsettle_seconds\twriter_per_s\tstalls\tstall_seconds\tratio\t"
                 "disk_per_live_byte\tmost_disk_per_live_byte\n");
     engine_report_engines(t);
+#ifndef BENCH_CURRENT_PEERS
+    if (!r->options->tsv)
+        printf(
+            "The other engines are those of the system, which may be old. If micromamba, mamba or "
+            "conda is\ninstalled, make deps-bench adds the current RocksDB and LMDB.\n");
+#endif
     return true;
 }
 

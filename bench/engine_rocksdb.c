@@ -12,8 +12,11 @@
 
 #ifdef BENCH_ROCKSDB
 
+#include <dlfcn.h>
+#include <limits.h>
 #include <rocksdb/c.h>
 #include <stdlib.h>
+#include <string.h>
 
 #define FILTER_BITS     10
 #define BACKGROUND_JOBS 2
@@ -126,10 +129,23 @@ static int get(void *of, const char key[RECORD_KEY_LEN], kv_slice *value)
     return KV_OK;
 }
 
+/** The C interface has no version, so it is taken from the file name of the library. */
+static const char *version(void)
+{
+    static char path[PATH_MAX];
+    const char *suffix = NULL;
+    Dl_info info;
+    if (dladdr(dlsym(RTLD_DEFAULT, "rocksdb_open"), &info) != 0 &&
+        realpath(info.dli_fname, path) != NULL)
+        suffix = strstr(strrchr(path, '/'), ".so.");
+    return suffix != NULL ? suffix + strlen(".so.") : "?";
+}
+
 const engine_ops engine_rocksdb = {
     .name = "rocksdb",
     .note = "3/4 of the budget for the block cache (with indexes and filters), 1/8 for each of 2 "
             "write buffers; Bloom filters of 10 bits; compressed rows use zstd",
+    .version = version,
     .open = open_store,
     .close = close_store,
     .flush = flush_store,

@@ -9,10 +9,12 @@
 
 #include "engine_disk_gauge.h"
 #include "engine_mixes.h"
+#include "engine_queue.h"
 
 #define BATCH         100u
 #define SCAN_SAMPLE   32u /* one in SCAN_SAMPLE steps is timed */
 #define WARM_THREADS  2u
+#define QUEUE_BACKLOG 5000u
 #define REOPENINGS    5u
 #define REOPEN_WRITES 1000u /* before each reopening, so that the log is not empty */
 
@@ -22,6 +24,8 @@ static const char *const names[ENGINE_KINDS] = {
     [ENGINE_FILLBATCH] = "fillbatch",
     [ENGINE_FILLSYNC] = "fillsync",
     [ENGINE_FILLSETTLE] = "fillsettle",
+    [ENGINE_QUEUE] = "queue",
+    [ENGINE_LONG_QUEUE] = "longqueue",
     [ENGINE_OVERWRITE] = "overwrite",
     [ENGINE_DELETE] = "delete",
     [ENGINE_READRANDOM] = "readrandom",
@@ -36,6 +40,7 @@ static const char *const names[ENGINE_KINDS] = {
     [ENGINE_YCSB_E] = "ycsb-e",
     [ENGINE_YCSB_F] = "ycsb-f",
     [ENGINE_REOPEN] = "reopen",
+    [ENGINE_RECOVER] = "recover",
     [ENGINE_GROW] = "grow",
 };
 
@@ -47,21 +52,6 @@ const char *engine_row_name(enum engine_kind kind)
 double engine_rate(const engine_outcome *out)
 {
     return (double)out->team.ops * 1e9 / (double)(out->team.ns > 0 ? out->team.ns : 1);
-}
-
-static bool run(engine_job *job, team_op *op, uint64_t count, bool in_sequence, unsigned threads,
-                team_outcome *out)
-{
-    engine_store *s = job->store;
-    team_work work = {.context = job,
-                      .order = shuffle_make(s->records, s->seed + job->row.kind),
-                      .count = count,
-                      .seed = s->seed,
-                      .value_size = s->value_size,
-                      .in_sequence = in_sequence};
-    bool ok = engine_store_sessions(s, threads) && team_run(&work, op, threads, out);
-    engine_store_end_sessions(s);
-    return ok;
 }
 
 /* ---- writing ---------------------------------------------------------------------------- */
@@ -94,11 +84,11 @@ static bool fill(engine_job *job, const engine_amount *e, engine_outcome *out)
     s->records = sync ? e->sync_records : e->records;
     if (kind == ENGINE_FILLBATCH) {
         uint64_t batches = (s->records + BATCH - 1) / BATCH;
-        if (!run(job, put_batch, batches, true, job->row.threads, &out->team))
+        if (!engine_job_run(job, put_batch, batches, true, job->row.threads, &out->team))
             return false;
         out->team.ops = s->records;
-    } else if (!run(job, engine_put, s->records, kind == ENGINE_FILLSEQ, job->row.threads,
-                    &out->team)) {
+    } else if (!engine_job_run(job, engine_put, s->records, kind == ENGINE_FILLSEQ,
+                               job->row.threads, &out->team)) {
         return false;
     }
     /* For small synced writes the system counts the whole folios that contain them, so the write
@@ -112,7 +102,7 @@ static bool overwrite(engine_job *job, engine_outcome *out)
 {
     engine_store *s = job->store;
     s->latest++;
-    if (!run(job, engine_put, s->records, false, job->row.threads, &out->team))
+    if (!engine_job_run(job, engine_put, s->records, false, job->row.threads, &out->team))
         return false;
     s->least = s->latest;
     out->user_bytes = s->records * (RECORD_KEY_LEN + s->value_size);
@@ -169,7 +159,7 @@ static bool delete_all(engine_job *job, engine_outcome *out)
 {
     engine_store *s = job->store;
     static team_outcome ignored;
-    if (!run(job, engine_delete, s->records, false, job->row.threads, &out->team))
+    if (!engine_job_run(job, engine_delete, s->records, false, job->row.threads, &out->team))
         return false;
     s->records = 0;
     return scan(s, &ignored);
@@ -187,10 +177,10 @@ static bool reopen(engine_job *job, team_outcome *out)
     s->latest++;
     for (unsigned i = 0; i < REOPENINGS; i++) {
         uint64_t writes = s->records < REOPEN_WRITES ? s->records : REOPEN_WRITES;
-        if (!run(job, engine_put, writes, false, 1, &ignored) || !engine_store_close(s))
+        if (!engine_job_run(job, engine_put, writes, false, 1, &ignored) || !engine_store_close(s))
             return false;
         uint64_t begin = clock_ns();
-        if (!engine_store_open(s) || !run(job, engine_get, 1, false, 1, &ignored))
+        if (!engine_store_open(s) || !engine_job_run(job, engine_get, 1, false, 1, &ignored))
             return false;
         uint64_t ns = clock_ns() - begin;
         latency_add(&out->latency, ns);
@@ -221,7 +211,7 @@ static bool grow(engine_job *job, const engine_amount *e, engine_outcome *out)
     while (step + 1 < ENGINE_GROWTH_STEPS && e->records / parts[step] <= s->records)
         step++;
     uint64_t more = e->records / parts[step] - s->records;
-    if (!run(job, put_next, more, true, 1, &out->team))
+    if (!engine_job_run(job, put_next, more, true, 1, &out->team))
         return false;
     s->records += more;
     out->user_bytes = more * (RECORD_KEY_LEN + s->value_size);
@@ -233,7 +223,7 @@ static bool look_back(engine_job *job, const engine_amount *e, engine_grown *out
 {
     static engine_outcome reads;
     static team_outcome opening;
-    if (!run(job, engine_get, e->reads, false, 1, &reads.team) || !reopen(job, &opening))
+    if (!engine_job_run(job, engine_get, e->reads, false, 1, &reads.team) || !reopen(job, &opening))
         return false;
     out->gets_per_s = engine_rate(&reads);
     out->open_ms = (double)latency_percentile(&opening.latency, 0.5) / 1e6;
@@ -242,9 +232,10 @@ static bool look_back(engine_job *job, const engine_amount *e, engine_grown *out
 
 /* ---- one row ---------------------------------------------------------------------------- */
 
+/** Returns whether the row begins a new store. */
 static bool is_fill(enum engine_kind kind)
 {
-    return kind <= ENGINE_FILLSETTLE;
+    return kind <= ENGINE_LONG_QUEUE;
 }
 
 static bool only_reads(enum engine_kind kind)
@@ -264,13 +255,15 @@ static bool mix(engine_job *job, const engine_amount *e, engine_outcome *out)
                          ? (e->reads + 3) / 4 /* each operation reads several records */
                          : e->reads;
     if (job->row.kind != ENGINE_READWRITING)
-        return run(job, engine_mix_of(job->row.kind), count, true, job->row.threads, &out->team);
+        return engine_job_run(job, engine_mix_of(job->row.kind), count, true, job->row.threads,
+                              &out->team);
     bool ok = engine_store_sessions(s, BENCH_THREADS_MAX + 1) && engine_writer_start(job);
     if (ok) {
         team_work work = {
             .context = job, .order = job->scatter, .count = count, .value_size = s->value_size};
         ok = team_run(&work, engine_get, job->row.threads, &out->team);
         ok = engine_writer_stop(job, &out->writer_rate) && ok;
+        out->team.ops += (uint64_t)(out->writer_rate * (double)out->team.ns / 1e9);
     }
     engine_store_end_sessions(s);
     return ok;
@@ -279,6 +272,8 @@ static bool mix(engine_job *job, const engine_amount *e, engine_outcome *out)
 static bool run_kind(engine_job *job, const engine_amount *e, engine_outcome *out)
 {
     enum engine_kind kind = job->row.kind;
+    if (kind == ENGINE_QUEUE || kind == ENGINE_LONG_QUEUE)
+        return engine_queue_run(job, kind == ENGINE_QUEUE ? QUEUE_BACKLOG : e->records, &out->team);
     if (is_fill(kind))
         return fill(job, e, out);
     if (kind == ENGINE_GROW)
@@ -313,7 +308,7 @@ static bool prepare(engine_job *job, const engine_amount *e)
     if (!e->warms || s->warm || job->row.kind < ENGINE_READRANDOM || job->row.kind == ENGINE_REOPEN)
         return true;
     s->warm = true;
-    return run(job, engine_get, s->records, false, WARM_THREADS, &ignored.team);
+    return engine_job_run(job, engine_get, s->records, false, WARM_THREADS, &ignored.team);
 }
 
 /** Closes and opens the store, and reads back everything that was synced. */
@@ -322,7 +317,7 @@ static bool verify_synced(engine_job *job)
     static team_outcome ignored;
     engine_store *s = job->store;
     return engine_store_close(s) && engine_store_open(s) &&
-           run(job, engine_get, s->records, false, 1, &ignored);
+           engine_job_run(job, engine_get, s->records, false, 1, &ignored);
 }
 
 /** Adds the store's current counters to sum, or subtracts them. They are subtracted before a row,

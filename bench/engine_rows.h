@@ -14,6 +14,8 @@ enum engine_kind {
     ENGINE_FILLBATCH,
     ENGINE_FILLSYNC,
     ENGINE_FILLSETTLE, /* in random order; the time until the store has settled is included */
+    ENGINE_QUEUE,      /* engine_queue.h; these begin a new store, like the rows before */
+    ENGINE_LONG_QUEUE,
     ENGINE_OVERWRITE,
     ENGINE_DELETE,
     ENGINE_READRANDOM,
@@ -21,13 +23,14 @@ enum engine_kind {
     ENGINE_READMISSING,
     ENGINE_SEEK,
     ENGINE_SCAN,
-    ENGINE_READWRITING,
+    ENGINE_READWRITING, /* counts the gets, and the puts of the writer beside them */
     ENGINE_YCSB_A,
     ENGINE_YCSB_B,
     ENGINE_YCSB_C,
     ENGINE_YCSB_E,
     ENGINE_YCSB_F,
     ENGINE_REOPEN,
+    ENGINE_RECOVER, /* engine_crash.h */
     /* Grows by one of ENGINE_GROWTH_STEPS; then the store is read, closed and opened. */
     ENGINE_GROW,
     ENGINE_KINDS

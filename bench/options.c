@@ -28,7 +28,8 @@ static const char usage[] =
     "  compares libkv with those of RocksDB, LevelDB and LMDB that were installed at build time:\n"
     "  all run the same work in turns, with the same memory\n"
     "  --groups=LIST       of memory, large (values of 1 KiB), cold (ten times the memory),\n"
-    "                      packed (compressed), tight (also limits the system's cache) (all)\n"
+    "                      packed (compressed), tight (also limits the system's cache),\n"
+    "                      queue, crash (opening after kill -9) (all)\n"
     "  --rows=LIST         names of rows, such as readrandom or readrandom:4 (all)\n"
     "  --repeat=N          runs of each row, of which the median is shown (1)\n"
     "  --systems=LIST      of libkv,rocksdb,leveldb,lmdb (all)\n"
@@ -58,9 +59,11 @@ static const char usage[] =
     "usage: kv_bench --cluster [--option=value …]\n"
     "  compares three libkv processes on loopback TCP with Redis and etcd, if installed, and\n"
     "  with a bare exchange of messages\n"
-    "  --systems=LIST      of bare,libkv,strong (libkv with a strong keyspace),redis,etcd (all)\n"
+    "  --systems=LIST      of bare,libkv,tls (libkv with a cluster key),strong (libkv with a\n"
+    "                      strong keyspace),redis,etcd (all)\n"
     "  --figures=LIST      of os,disk (puts with this durability),get,shared (clients that write\n"
-    "                      the same key),loss (of a node) (all)\n"
+    "                      the same key),loss (of a node),large (gets beside puts of 10 MB),\n"
+    "                      frames (of a 60 Hz host) (all)\n"
     "  --in-flight=N       only the figures with 1, 16 or 64 requests in flight\n"
     "  --value-size=BYTES  only the figures with values of 100 or 1024 bytes\n"
     "  --loads=LIST        of plain (at one node),updates (of few keys),wide (at all nodes) (all)\n"
@@ -219,14 +222,15 @@ static bool parse_words(const char *list, const char *const *words, const char *
 
 static bool parse_systems(options *o, const char *list)
 {
-    static const char *const words[] = {"bare",    "libkv",   "strong", "redis", "etcd",
-                                        "rocksdb", "leveldb", "lmdb",   NULL};
+    static const char *const words[] = {"bare", "libkv",   "tls",     "strong", "redis",
+                                        "etcd", "rocksdb", "leveldb", "lmdb",   NULL};
     return parse_words(list, words, &o->systems);
 }
 
 static bool parse_figures(options *o, const char *list)
 {
-    static const char *const words[] = {"os", "disk", "get", "shared", "loss", NULL};
+    static const char *const words[] = {"os",   "disk",  "get",    "shared",
+                                        "loss", "large", "frames", NULL};
     return parse_words(list, words, &o->figures);
 }
 
@@ -238,7 +242,8 @@ static bool parse_loads(options *o, const char *list)
 
 static bool parse_groups(options *o, const char *list)
 {
-    static const char *const words[] = {"memory", "large", "cold", "packed", "tight", NULL};
+    static const char *const words[] = {"memory", "large", "cold",  "packed",
+                                        "tight",  "queue", "crash", NULL};
     return parse_words(list, words, &o->groups);
 }
 

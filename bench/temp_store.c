@@ -28,6 +28,12 @@ static bool complain(const char *what, const char *path)
     return false;
 }
 
+void clock_sleep_until(uint64_t at_ns)
+{
+    const struct timespec at = {(time_t)(at_ns / 1000000000u), (long)(at_ns % 1000000000u)};
+    clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &at, NULL);
+}
+
 bool place_make(place *p, const char *parent)
 {
     if (parent == NULL)

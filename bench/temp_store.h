@@ -19,6 +19,7 @@ typedef struct place {
 
 /** Returns the monotonic time in nanoseconds. */
 uint64_t clock_ns(void);
+void clock_sleep_until(uint64_t at_ns);
 
 /** Creates the directory in parent; NULL: in $TMPDIR or /tmp. Returns false, with a message, if it
  *  fails. */
