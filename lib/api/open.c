@@ -12,6 +12,7 @@
 #include "api/space.h"
 #include "api/submitted.h"
 #include "base/error.h"
+#include "base/recycler.h"
 #include "os/descriptors.h"
 
 /** The directory name of a store in memory. Never visible. */
@@ -20,9 +21,14 @@
 #define TABLES_OPEN_MIN 4u
 #define TABLES_OPEN_MAX 256u
 
+/* Free blocks that are kept for further requests: a part of the budget. A put in flight has 5 KiB. */
+#define RECYCLED_DIVISOR 32u
+#define RECYCLED_MAX     ((size_t)4 << 20)
+
 /** The environment of one store on the real machine. */
 struct kvi_api_machine_env {
     kvi_mem mem;
+    kvi_recycler recycler; /* for the thread that runs the node */
     kvi_os_fs_posix files;
     kvi_os_executor *exec; /* a thread pool; if workers is 0, run by calls of the host */
     bool host_works;
@@ -51,6 +57,8 @@ static int home_new(const kvi_api_settings *set, struct kvi_api_machine_env **ou
     if (!home)
         return kvi_error_set(KV_ENOMEM, "cannot allocate %zu bytes for a store", sizeof *home);
     home->mem = mem;
+    kvi_mem_recycle(&home->mem, &home->recycler,
+                    kvi_min_size(set->memory / RECYCLED_DIVISOR, RECYCLED_MAX));
     kvi_os_fs_posix_init(&home->files, &home->mem);
     home->host_works = set->workers == 0;
     err = home->host_works ? kvi_os_step_executor_new(&home->mem, kvi_os_clock_real(), job_came,
@@ -102,6 +110,7 @@ static void home_free(struct kvi_api_machine_env *home)
         kvi_os_step_executor_free(home->exec);
     else
         kvi_os_pool_free(home->exec);
+    kvi_mem_trim(&mem);
     kvi_mem_free(&mem, home);
 }
 

@@ -116,12 +116,16 @@ int kv_step(kv *db, uint64_t budget_ns)
     s = db->store;
     begin = kvi_os_mono_ns(s->env.clock);
     end = budget_ns == 0 ? KVI_API_NO_DEADLINE : begin + kvi_min_u64(budget_ns, INT64_MAX);
+    if (s->stepped) /* otherwise the node's own thread has entered */
+        kvi_mem_enter(s->env.mem);
     for (unsigned rounds = 0; rounds < ROUNDS_MAX; rounds++) {
         round_once(s, end);
         kvi_api_run_callbacks(s, end);
         if (budget_ns == 0 || kvi_os_mono_ns(s->env.clock) >= end || next_deadline(s) != 0)
             break;
     }
+    if (s->stepped)
+        kvi_mem_leave(s->env.mem);
     kvi_os_notifier_clear(&s->calls.wake);
     if (next_deadline(s) == 0)
         kvi_api_wake_host(s);

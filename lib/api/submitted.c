@@ -56,6 +56,7 @@ int kvi_api_submitted_new(const kv *db, const kv_request *request, kvi_api_submi
         return err;
     }
     call->result.held->submitted = true;
+    call->result.held->mem = *s->env.mem; /* with its recycler: kv_close() ends this result */
     copy_ask(call, request);
     if (s->placed)
         kvi_api_request_init(&call->placed.request, &call->space, &call->ask, &call->result);

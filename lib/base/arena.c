@@ -103,7 +103,8 @@ static void *arena_resize(void *user, void *old, size_t bytes)
 
 void kvi_arena_init(kvi_arena *a, const kvi_mem *parent, kvi_arena_unit *region, size_t bytes)
 {
-    a->mem = (kvi_mem){{sizeof(kv_allocator), 0, arena_alloc, arena_resize, arena_free, a}, true};
+    a->mem =
+        (kvi_mem){{sizeof(kv_allocator), 0, arena_alloc, arena_resize, arena_free, a}, true, NULL};
     a->parent = parent;
     a->begin = a->next = (char *)region;
     a->end = a->begin + bytes / HEADER_LEN * HEADER_LEN;

@@ -11,9 +11,13 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
+#ifdef __linux__
+#include <malloc.h>
+#endif
 
 #include "base/check.h"
 #include "base/pages.h"
+#include "base/recycler.h"
 
 static void *libc_alloc(void *user, size_t bytes)
 {
@@ -41,6 +45,7 @@ void kvi_mem_init(kvi_mem *mem, const kv_allocator *host)
 
     mem->host = host ? *host : libc;
     mem->own = false;
+    mem->recycler = NULL;
     KVI_ASSERT(mem->host.alloc && mem->host.resize && mem->host.free);
 }
 
@@ -48,6 +53,88 @@ bool kvi_mem_is_system(const kvi_mem *mem)
 {
     return mem->host.alloc == libc_alloc;
 }
+
+/* --- recycling ---------------------------------------------------------------------------- */
+
+#ifdef __linux__
+#define RECYCLES            (!KVI_ADDRESS_SANITIZER)
+#define USABLE_BYTES(block) malloc_usable_size(block)
+#else
+#define RECYCLES            false
+#define USABLE_BYTES(block) ((size_t)0)
+#endif
+
+void kvi_mem_recycle(kvi_mem *mem, kvi_recycler *r, size_t bytes_max)
+{
+    *r = (kvi_recycler){.bytes_max = bytes_max};
+    if (RECYCLES && kvi_mem_is_system(mem))
+        mem->recycler = r;
+}
+
+void kvi_mem_enter(const kvi_mem *mem)
+{
+    if (mem->recycler)
+        atomic_store_explicit(&mem->recycler->thread, (uintptr_t)pthread_self(),
+                              memory_order_relaxed);
+}
+
+void kvi_mem_leave(const kvi_mem *mem)
+{
+    if (mem->recycler)
+        atomic_store_explicit(&mem->recycler->thread, 0, memory_order_relaxed);
+}
+
+void kvi_mem_trim(const kvi_mem *mem)
+{
+    kvi_recycler *r = mem->recycler;
+
+    for (size_t size_class = 1; r && r->bytes > 0; size_class++)
+        while (r->lists[size_class])
+            free(kvi_recycler_take(r, size_class));
+}
+
+/* Returns whether this thread has entered a recycler. No other thread stores this thread's id. */
+static bool recycles(const kvi_mem *mem)
+{
+    return mem->recycler && atomic_load_explicit(&mem->recycler->thread, memory_order_relaxed) ==
+                                (uintptr_t)pthread_self();
+}
+
+static void *recycled_alloc(const kvi_mem *mem, size_t bytes)
+{
+    size_t size_class = kvi_recycler_class_for(bytes);
+    void *block = kvi_recycler_take(mem->recycler, size_class);
+
+    return block ? block : malloc(kvi_recycler_class_bytes(size_class));
+}
+
+static void recycled_free(const kvi_mem *mem, void *block)
+{
+    size_t size_class = kvi_recycler_class_within(USABLE_BYTES(block));
+
+    if (size_class > 0 && KVI_LIKELY(kvi_recycler_keep(mem->recycler, size_class, block)))
+        return;
+    if (size_class > 0)
+        kvi_mem_trim(mem);
+    free(block);
+}
+
+static void *recycled_resize(const kvi_mem *mem, void *old, size_t bytes)
+{
+    size_t before = old ? USABLE_BYTES(old) : 0;
+    void *block;
+
+    if (before >= bytes)
+        return before / 2 < bytes ? old : realloc(old, bytes);
+    block = recycled_alloc(mem, bytes);
+    if (block && old) {
+        memcpy(block, old, before);
+        recycled_free(mem, old);
+    }
+    return block;
+}
+
+/* --- blocks ------------------------------------------------------------------------------- */
 
 /* The host application's functions may contain cancellation points, and the caller may hold locks
  * (os/cancel.h). */
@@ -65,6 +152,8 @@ void *kvi_mem_alloc(const kvi_mem *mem, size_t bytes)
     int state;
 
     KVI_ASSERT(bytes > 0);
+    if (bytes <= KVI_RECYCLER_BLOCK_MAX && recycles(mem))
+        return recycled_alloc(mem, bytes);
     if (KVI_LIKELY(kvi_mem_is_system(mem)))
         return malloc(bytes);
     if (mem->own)
@@ -95,6 +184,8 @@ void *kvi_mem_resize(const kvi_mem *mem, void *old, size_t bytes)
     int state;
 
     KVI_ASSERT(bytes > 0);
+    if (bytes <= KVI_RECYCLER_BLOCK_MAX && recycles(mem))
+        return recycled_resize(mem, old, bytes);
     if (KVI_LIKELY(kvi_mem_is_system(mem)))
         return realloc(old, bytes);
     if (mem->own)
@@ -105,13 +196,13 @@ void *kvi_mem_resize(const kvi_mem *mem, void *old, size_t bytes)
     return ptr;
 }
 
-void kvi_mem_free(const kvi_mem *mem, void *ptr)
+void kvi_mem_free_block(const kvi_mem *mem, void *ptr)
 {
     int state;
 
-    if (!ptr)
-        return;
-    if (KVI_LIKELY(kvi_mem_is_system(mem))) {
+    if (recycles(mem)) {
+        recycled_free(mem, ptr);
+    } else if (KVI_LIKELY(kvi_mem_is_system(mem))) {
         free(ptr);
     } else if (mem->own) {
         mem->host.free(mem->host.user, ptr);

@@ -15,6 +15,7 @@
 typedef struct kvi_mem {
     kv_allocator host;
     bool own; /* the functions are those of libkv itself (arena.h), not of the host application */
+    struct kvi_recycler *recycler; /* borrowed; NULL: none */
 } kvi_mem;
 
 /** Uses the C library's allocator if host is NULL. */
@@ -23,6 +24,17 @@ void kvi_mem_init(kvi_mem *mem, const kv_allocator *host);
 /** Returns whether this is the C library's allocator. If the host application supplies one, all
  *  memory must come from it. */
 bool kvi_mem_is_system(const kvi_mem *mem);
+
+/** Lets a thread reuse up to bytes_max of the blocks that it frees (recycler.h). Has no effect if the
+ *  host application's allocator or a memory checker should see each block. r outlives mem and its
+ *  copies. */
+void kvi_mem_recycle(kvi_mem *mem, struct kvi_recycler *r, size_t bytes_max);
+/** Makes this thread the one that reuses blocks, until it calls kvi_mem_leave(). One thread at a
+ *  time. */
+void kvi_mem_enter(const kvi_mem *mem);
+void kvi_mem_leave(const kvi_mem *mem);
+/** Frees the blocks that wait to be reused. No other thread has entered. */
+void kvi_mem_trim(const kvi_mem *mem);
 
 /** Allocates bytes > 0 of uninitialized memory, aligned for any type. Returns NULL if out of
  *  memory. The caller frees it with kvi_mem_free(). */
@@ -36,8 +48,15 @@ void *kvi_mem_zalloc(const kvi_mem *mem, size_t count, size_t size) KVI_NODISCAR
  *  old is NULL, allocates a new block. */
 void *kvi_mem_resize(const kvi_mem *mem, void *old, size_t bytes) KVI_NODISCARD;
 
+/** ptr is not NULL. */
+void kvi_mem_free_block(const kvi_mem *mem, void *ptr);
+
 /** NULL is allowed. */
-void kvi_mem_free(const kvi_mem *mem, void *ptr);
+static inline void kvi_mem_free(const kvi_mem *mem, void *ptr)
+{
+    if (ptr)
+        kvi_mem_free_block(mem, ptr);
+}
 
 /** Returns an allocated copy of len bytes, or NULL if out of memory. Allocates at least one
  *  byte. */

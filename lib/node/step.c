@@ -385,11 +385,13 @@ static void thread_main(void *user)
 {
     kvi_node *n = user;
 
+    kvi_mem_enter(n->env->mem);
     while (!atomic_load(&n->stop)) {
         kvi_node_step(n, KVI_OS_NOTIFIER_FOREVER, THREAD_BUDGET_NS);
         if (n->after_step)
             n->after_step(n->user);
     }
+    kvi_mem_leave(n->env->mem);
 }
 
 int kvi_node_start(kvi_node *n)
