@@ -90,7 +90,9 @@ static uint32_t slot_from(const kvi_trees_space *space, uint64_t partition)
 
 kvi_trees_slot *kvi_trees_find_slot(const kvi_trees_space *space, uint64_t partition)
 {
-    uint32_t i = slot_from(space, partition);
+    /* In a ring of up to n nodes, each partition has a slot. */
+    bool direct = partition < space->count && space->slots[partition].partition == partition;
+    uint32_t i = direct ? (uint32_t)partition : slot_from(space, partition);
 
     return i < space->count && space->slots[i].partition == partition ? &space->slots[i] : NULL;
 }

@@ -15,20 +15,6 @@
  * could take a large share of a store's memory. */
 #define BUF_DOUBLES_MAX ((size_t)1 << 20)
 
-void kvi_buf_init(kvi_buf *b, const kvi_mem *mem)
-{
-    b->mem = mem;
-    b->data = NULL;
-    b->len = b->cap = 0;
-}
-
-void kvi_buf_deinit(kvi_buf *b)
-{
-    kvi_mem_free(b->mem, b->data);
-    b->data = NULL;
-    b->len = b->cap = 0;
-}
-
 static size_t next_cap(size_t cap, size_t need)
 {
     size_t more = cap <= BUF_DOUBLES_MAX ? kvi_max_size(cap, BUF_CAP_MIN) : cap / 8;
@@ -36,14 +22,12 @@ static size_t next_cap(size_t cap, size_t need)
     return more <= SIZE_MAX - cap ? kvi_max_size(cap + more, need) : need;
 }
 
-int kvi_buf_reserve(kvi_buf *b, size_t extra)
+int kvi_buf_grow(kvi_buf *b, size_t extra)
 {
     size_t need, cap;
     uint8_t *data;
 
     KVI_ASSERT(b->len <= b->cap);
-    if (extra <= b->cap - b->len)
-        return KV_OK;
     if (extra > SIZE_MAX - b->len)
         return kvi_error_set(KV_ENOMEM, "cannot extend a buffer of %zu bytes by %zu", b->len,
                              extra);

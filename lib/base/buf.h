@@ -17,11 +17,28 @@ typedef struct kvi_buf {
     size_t len, cap;
 } kvi_buf;
 
-void kvi_buf_init(kvi_buf *b, const kvi_mem *mem);
-void kvi_buf_deinit(kvi_buf *b);
+static inline void kvi_buf_init(kvi_buf *b, const kvi_mem *mem)
+{
+    b->mem = mem;
+    b->data = NULL;
+    b->len = b->cap = 0;
+}
+
+static inline void kvi_buf_deinit(kvi_buf *b)
+{
+    kvi_mem_free(b->mem, b->data);
+    b->data = NULL;
+    b->len = b->cap = 0;
+}
+
+/** Does the work of kvi_buf_reserve() if the space is missing. */
+int kvi_buf_grow(kvi_buf *b, size_t extra) KVI_NODISCARD;
 
 /** Makes space for `extra` more bytes. Returns KV_OK or KV_ENOMEM. Grows geometrically. */
-int kvi_buf_reserve(kvi_buf *b, size_t extra) KVI_NODISCARD;
+KVI_NODISCARD static inline int kvi_buf_reserve(kvi_buf *b, size_t extra)
+{
+    return extra <= b->cap - b->len ? KV_OK : kvi_buf_grow(b, extra);
+}
 
 /** Appends a copy of data, which must not point into b. data may be NULL if len is 0. */
 int kvi_buf_append(kvi_buf *b, const void *data, size_t len) KVI_NODISCARD;

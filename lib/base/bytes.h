@@ -92,15 +92,37 @@ static inline uint64_t kvi_get_be64(const uint8_t *p)
     return KVI_BE64(v);
 }
 
+/* A varint has seven bits in each byte, the least significant first. The top bit is set in every byte
+ * except the last. Messages and objects consist of varints, so the usual cases are inline. */
+
 /** Writes v at p, which must have space for KVI_VARINT64_MAX bytes. Returns the end. */
-uint8_t *kvi_put_varint(uint8_t *p, uint64_t v);
+static inline uint8_t *kvi_put_varint(uint8_t *p, uint64_t v)
+{
+    for (; v >= 0x80; v >>= 7)
+        *p++ = (uint8_t)(v | 0x80);
+    *p++ = (uint8_t)v;
+    return p;
+}
+
+/** Does the work of kvi_get_varint64() for any length. */
+const uint8_t *kvi_get_long_varint(const uint8_t *p, const uint8_t *end, uint64_t *v);
 
 /** Reads a varint from [p, end) and returns its end. Returns NULL if it is truncated or the value
  *  does not fit. Accepts non-canonical encodings. */
-const uint8_t *kvi_get_varint64(const uint8_t *p, const uint8_t *end, uint64_t *v);
+static inline const uint8_t *kvi_get_varint64(const uint8_t *p, const uint8_t *end, uint64_t *v)
+{
+    if (KVI_UNLIKELY(p >= end || *p >= 0x80))
+        return kvi_get_long_varint(p, end, v);
+    *v = *p;
+    return p + 1;
+}
+
 const uint8_t *kvi_get_varint32(const uint8_t *p, const uint8_t *end, uint32_t *v);
 
 /** Returns the number of bytes that kvi_put_varint() writes. */
-size_t kvi_varint_len(uint64_t v);
+static inline size_t kvi_varint_len(uint64_t v)
+{
+    return v < 0x80 ? 1 : (size_t)(70 - __builtin_clzll(v)) / 7;
+}
 
 #endif

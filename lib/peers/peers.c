@@ -226,13 +226,11 @@ static int outbox_begin(kvi_peers *p, kvi_peer *peer)
     return err;
 }
 
-/** Returns true if the outbox, which is not empty, has no space for this message. */
-static bool outbox_full(const kvi_peers *p, const kvi_peer *peer, const kvi_wire_message *m)
+/** Returns the length up to which further messages join an outbox. */
+static size_t outbox_max(const kvi_peers *p)
 {
-    size_t room = p->transport ? kvi_peers_whole_max(p) : KVI_WIRE_ENVELOPE_MAX;
-
-    return kvi_wire_count(&peer->outbox) == KVI_WIRE_MESSAGES_MAX ||
-           peer->outbox.len + kvi_wire_message_len(m) > kvi_min_size(room, KVI_WIRE_ENVELOPE_MAX);
+    return p->transport ? kvi_min_size(kvi_peers_whole_max(p), KVI_WIRE_ENVELOPE_MAX)
+                        : KVI_WIRE_ENVELOPE_MAX;
 }
 
 void kvi_peers_send(kvi_peers *p, kvi_peer *peer, const kvi_wire_message *m)
@@ -243,16 +241,18 @@ void kvi_peers_send(kvi_peers *p, kvi_peer *peer, const kvi_wire_message *m)
         kvi_peer_note_oversized(p, peer, kvi_wire_label_of(m), peer->too_long);
         return;
     }
-    if (!kvi_list_empty(&peer->dirty) && outbox_full(p, peer, m))
-        outbox_leave(p, peer);
     if (kvi_peer_is_sending(peer, m))
         return;
+    if (!kvi_list_empty(&peer->dirty))
+        err = kvi_wire_add_within(&peer->outbox, m, outbox_max(p));
+    if (err == KVI_AGAIN)
+        outbox_leave(p, peer);
     if (kvi_list_empty(&peer->dirty)) {
         err = outbox_begin(p, peer);
         peer->first = kvi_wire_label_of(m);
+        if (!err)
+            err = kvi_wire_add(&peer->outbox, m);
     }
-    if (!err)
-        err = kvi_wire_add(&peer->outbox, m);
     if (err == KV_ETOOBIG)
         kvi_peer_note_oversized(p, peer, kvi_wire_label_of(m), KVI_WIRE_ENVELOPE_MAX);
     else if (err)

@@ -42,7 +42,7 @@ static inline bool kvi_vclock_take_varint(kvi_slice *in, uint64_t *v)
     if (in->len == 0)
         return false;
     next = kvi_get_varint64(p, p + in->len, &value);
-    if (!next || (size_t)(next - p) != kvi_varint_len(value))
+    if (!next || (next - p > 1 && next[-1] == 0))
         return false;
     *v = value;
     kvi_vclock_skip(in, (size_t)(next - p));

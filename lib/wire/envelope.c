@@ -134,7 +134,7 @@ size_t kvi_wire_message_len(const kvi_wire_message *message)
     return w.err ? 0 : kvi_varint_len(w.len) + w.len;
 }
 
-int kvi_wire_add(kvi_buf *b, const kvi_wire_message *message)
+int kvi_wire_add_within(kvi_buf *b, const kvi_wire_message *message, size_t len_max)
 {
     kvi_wire_writer w = {NULL, 0, KV_OK, NULL};
     const kvi_wire_codec *codec = measure(message, &w);
@@ -145,10 +145,8 @@ int kvi_wire_add(kvi_buf *b, const kvi_wire_message *message)
     if (!codec || w.err)
         return kvi_error_set(w.err, "cannot send a %s message: %s",
                              kvi_wire_kind_name(message->kind), w.why);
-    if (count == KVI_WIRE_MESSAGES_MAX || total > KVI_WIRE_ENVELOPE_MAX - b->len)
-        return kvi_error_set(KV_ETOOBIG,
-                             "an envelope of %u messages and %zu bytes has no space for %zu more",
-                             count, b->len, total);
+    if (count == KVI_WIRE_MESSAGES_MAX || b->len + total > len_max)
+        return KVI_AGAIN;
     err = kvi_buf_reserve(b, total);
     if (err)
         return err;
@@ -159,6 +157,17 @@ int kvi_wire_add(kvi_buf *b, const kvi_wire_message *message)
     KVI_ASSERT(w.p == b->data + b->len);
     kvi_put_u32(b->data + KVI_WIRE_AT_COUNT, count + 1);
     return KV_OK;
+}
+
+int kvi_wire_add(kvi_buf *b, const kvi_wire_message *message)
+{
+    int err = kvi_wire_add_within(b, message, KVI_WIRE_ENVELOPE_MAX);
+
+    if (err != KVI_AGAIN)
+        return err;
+    return kvi_error_set(KV_ETOOBIG,
+                         "an envelope of %u messages and %zu bytes has no space for %zu more",
+                         kvi_wire_count(b), b->len, kvi_wire_message_len(message));
 }
 
 uint32_t kvi_wire_count(const kvi_buf *b)

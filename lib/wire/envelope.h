@@ -47,6 +47,9 @@ int kvi_wire_begin(kvi_buf *b, const kvi_wire_header *header) KVI_NODISCARD;
  *  KVI_WIRE_ENVELOPE_MAX or KVI_WIRE_MESSAGES_MAX, or a field exceeds its own limit; KV_EINVAL: a
  *  field has a value that no reader accepts; KV_ENOMEM. */
 int kvi_wire_add(kvi_buf *b, const kvi_wire_message *message) KVI_NODISCARD;
+/** Like kvi_wire_add(), but returns KVI_AGAIN and adds nothing if the envelope is full, or would be
+ *  longer than len_max, which is at most KVI_WIRE_ENVELOPE_MAX. */
+int kvi_wire_add_within(kvi_buf *b, const kvi_wire_message *message, size_t len_max) KVI_NODISCARD;
 
 /** Returns the number of bytes that kvi_wire_add() would append; 0 if the message is invalid. */
 size_t kvi_wire_message_len(const kvi_wire_message *message);
