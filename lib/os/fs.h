@@ -72,6 +72,9 @@ struct kvi_os_file_ops {
      * their disk space, so that writing and overwriting them needs no further space, as far as the
      * file system can guarantee that. */
     int (*reserve)(kvi_os_file *f, uint64_t len);
+    /* Optional (NULL: not supported). Reads len bytes if all of them are in the page cache, and never
+     * waits for the disk. Returns false otherwise, and after any error. */
+    bool (*read_cached)(kvi_os_file *f, uint64_t offset, void *buf, size_t len);
 };
 
 struct kvi_os_dir_ops {

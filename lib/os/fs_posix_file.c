@@ -12,7 +12,7 @@
  *    of a file.
  */
 #ifndef _GNU_SOURCE
-#define _GNU_SOURCE /* fallocate, pwritev2, sync_file_range */
+#define _GNU_SOURCE /* fallocate, preadv2, pwritev2, sync_file_range */
 #endif
 #include "os/fs_posix_impl.h"
 
@@ -115,6 +115,24 @@ static int posix_read(kvi_os_file *base, uint64_t offset, void *buf, size_t len,
     }
     *got = done;
     return KV_OK;
+}
+
+static bool posix_read_cached(kvi_os_file *base, uint64_t offset, void *buf, size_t len)
+{
+    ssize_t n = -1;
+
+#ifdef RWF_NOWAIT
+    const posix_file *f = (const posix_file *)(const void *)base;
+    struct iovec piece = {buf, len};
+
+    if (offset <= INT64_MAX && len <= INT64_MAX - offset)
+        KVI_OS_RETRY(n, preadv2(f->fd, &piece, 1, (off_t)offset, RWF_NOWAIT));
+#else
+    (void)base;
+    (void)offset;
+    (void)buf;
+#endif
+    return n >= 0 && (size_t)n == len;
 }
 
 /* Returns KV_ENOSPC if a write up to offset end would exceed the process's file size limit. */
@@ -324,7 +342,7 @@ kvi_os_file *kvi_os_posix_file_new(const kvi_mem *mem, const char *dir_path, con
 {
     static const struct kvi_os_file_ops ops = {
         posix_read,  posix_write,      posix_sync,   posix_size,    posix_prefetch,
-        posix_close, posix_write_back, posix_append, posix_reserve,
+        posix_close, posix_write_back, posix_append, posix_reserve, posix_read_cached,
     };
     size_t cap = strlen(dir_path) + strlen(name) + 2;
     posix_file *f = kvi_mem_zalloc(mem, 1, sizeof *f + cap);

@@ -143,7 +143,7 @@ int kvi_sim_file_new(kvi_sim_fs *fs, kvi_sim_inode *node, const char *name, bool
 {
     static const struct kvi_os_file_ops ops = {
         file_read,  file_write, file_sync,   file_size,    NULL,
-        file_close, NULL,       file_append, file_reserve,
+        file_close, NULL,       file_append, file_reserve, NULL,
     };
     kvi_sim_file_handle *h = kvi_mem_zalloc(fs->mem, 1, sizeof *h);
 

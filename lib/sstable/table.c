@@ -9,6 +9,10 @@
 #include "sstable/block_search.h"
 #include "sstable/table_readahead.h"
 
+/* Longest stored block that is read for a caller that must not wait. A longer one takes too long to verify
+ * and decompress. */
+#define AT_ONCE_MAX 8192u
+
 size_t kvi_sst_table_memory(const kvi_sst_table *t)
 {
     return sizeof *t + t->index_block->charged + t->index.bytes +
@@ -74,6 +78,23 @@ static int read_block(const kvi_sst_table *t, kvi_sst_handle at, kvi_sst_readahe
     return kvi_sst_block_read(t->ctx, t->file, t->file_no, at, KVI_SST_DATA, KVI_BUDGET_CACHE, out);
 }
 
+/* Reads a block from the system's page cache. That costs less than to hand the read to another thread.
+ * KVI_AGAIN: the disk was asked for it instead. The read that follows reports any error. */
+static int read_block_at_once(const kvi_sst_table *t, kvi_sst_handle at, kvi_sst_block **out)
+{
+    const struct kvi_os_file_ops *ops = t->file->ops;
+    uint8_t bytes[AT_ONCE_MAX];
+
+    if (ops->read_cached && at.len >= KVI_SST_TRAILER_LEN && at.len <= sizeof bytes &&
+        ops->read_cached(t->file, at.offset, bytes, (size_t)at.len) &&
+        kvi_sst_block_decode(t->ctx, t->file_no, at, KVI_SST_DATA, KVI_BUDGET_CACHE,
+                             kvi_slice_of(bytes, (size_t)at.len), out) == KV_OK)
+        return KV_OK;
+    if (ops->prefetch)
+        ops->prefetch(t->file, at.offset, (size_t)at.len);
+    return KVI_AGAIN;
+}
+
 int kvi_sst_table_block(const kvi_sst_table *t, uint32_t block, bool memory_only,
                         kvi_sst_readahead *ahead, kvi_sst_block **out)
 {
@@ -90,12 +111,7 @@ int kvi_sst_table_block(const kvi_sst_table *t, uint32_t block, bool memory_only
         err = kvi_sst_table_check_gap(t, block);
         if (err)
             return err;
-        if (memory_only) {
-            if (t->file->ops->prefetch)
-                t->file->ops->prefetch(t->file, at.offset, (size_t)at.len);
-            return KVI_AGAIN;
-        }
-        err = read_block(t, at, ahead, &b);
+        err = memory_only ? read_block_at_once(t, at, &b) : read_block(t, at, ahead, &b);
         if (err)
             return err;
         kvi_sst_cache_put(cache, t->file_no, place->offset, &place->slot, b);

@@ -80,7 +80,7 @@ typedef struct kvi_sst_found {
 } kvi_sst_found;
 
 /** Finds the newest entry of key with tag <= max_tag. hash is the hash of key with the store's
- *  filter seed. memory_only: if the block is not in memory, starts a prefetch and returns
+ *  filter seed. memory_only: if the block is in no cache, starts a prefetch and returns
  *  KVI_AGAIN. Sets *info even if it fails. Reads at most one block. The caller is within the epoch
  *  of the table's context. If the block is borrowed, the caller must finish using it or take a
  *  reference before it leaves the epoch. */

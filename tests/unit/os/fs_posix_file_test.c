@@ -140,3 +140,14 @@ Test(os_fs_posix_file, every_errno_has_its_code)
     (void)kvi_os_posix_error(ENOSPC, "write %s", "data/000012.log");
     cr_assert_str_eq(kvi_error_detail(), "cannot write data/000012.log: No space left on device");
 }
+
+Test(os_fs_posix_file, a_read_from_the_cache_is_whole_or_fails, .init = setup, .fini = teardown)
+{
+    char bytes[4] = "";
+
+    cr_assert_eq(file->ops->write(file, 0, "abcdef", 6), KV_OK);
+    if (file->ops->read_cached(file, 2, bytes, sizeof bytes)) /* not all file systems can */
+        cr_assert_arr_eq(bytes, "cdef", sizeof bytes);
+    cr_assert(!file->ops->read_cached(file, 3, bytes, sizeof bytes));
+    cr_assert(!file->ops->read_cached(file, UINT64_MAX, bytes, sizeof bytes));
+}

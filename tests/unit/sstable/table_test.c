@@ -341,3 +341,42 @@ Test(table, closes_while_its_blocks_are_evicted, .init = setup, .fini = teardown
     atomic_store(&closed, true);
     cr_assert_eq(pthread_join(evictor, NULL), 0);
 }
+
+static bool read_from_page_cache(kvi_os_file *f, uint64_t offset, void *buf, size_t len)
+{
+    size_t got;
+
+    return f->ops->read(f, offset, buf, len, &got) == KV_OK && got == len;
+}
+
+static bool read_damaged(kvi_os_file *f, uint64_t offset, void *buf, size_t len)
+{
+    bool whole = read_from_page_cache(f, offset, buf, len);
+
+    *(uint8_t *)buf ^= 1;
+    return whole;
+}
+
+Test(table, a_get_that_must_not_wait_uses_the_page_cache, .init = setup, .fini = teardown)
+{
+    const struct kvi_os_file_ops *usual;
+    struct kvi_os_file_ops ops;
+    kvi_sst_found found;
+    kvt_entry e;
+
+    kvt_model_counted(&one.model, 100, 50);
+    kvt_one_build(&one, 4096, 1);
+    cr_assert_eq(kvt_one_open(&one), KV_OK);
+    e = one.model.entries[50];
+    usual = one.file.base.ops;
+    ops = *usual;
+    one.file.base.ops = &ops;
+    ops.read_cached = read_damaged;
+    cr_assert_eq(kvt_sst_get(&one.s, one.table, e.key, KVI_TAG_NEWEST, true, &found, NULL),
+                 KVI_AGAIN);
+    ops.read_cached = read_from_page_cache;
+    cr_assert_eq(kvt_sst_get(&one.s, one.table, e.key, KVI_TAG_NEWEST, true, &found, NULL), KV_OK);
+    cr_assert(found.found && kvi_slice_eq(found.value, e.value));
+    kvi_sst_block_unref(found.block);
+    one.file.base.ops = usual;
+}
