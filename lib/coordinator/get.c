@@ -25,7 +25,9 @@ static void told(void *user, const kvi_read_result *result)
     int err = result->err;
 
     kvi_mem_free(g.c->mem, user);
-    if (!err && !kvi_object_empty(result->merged))
+    if (!err && result->encoded.len > 0)
+        err = kvi_buf_set(&g.request->object, result->encoded.data, result->encoded.len);
+    else if (!err && !kvi_object_empty(result->merged))
         err = kvi_object_encode(result->merged, &g.request->object);
     if (!err)
         err = kvi_seal_object(g.c, g.request->space, g.request->key, result->merged,

@@ -296,6 +296,7 @@ int kvi_scanner_begin(kvi_coordinator *c, kvi_request *request) KVI_NODISCARD;
 typedef struct kvi_read_result {
     int err;
     kvi_object *merged; /* set if err is KV_OK; may be empty */
+    kvi_slice encoded;  /* the same, if all replicas that answered have it; otherwise empty */
     uint8_t answered;   /* replicas that count */
     uint8_t primaries;  /* primaries among these */
 } kvi_read_result;

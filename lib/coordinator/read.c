@@ -28,21 +28,20 @@ static bool reachable(const kvi_reader *r, const kvi_read_replica *p)
 
 /* --- the result ------------------------------------------------------------------------------- */
 
-static void tell(kvi_reader *r, int err, kvi_object *merged, uint8_t answered, uint8_t primaries)
+static void tell(kvi_reader *r, const kvi_read_result *result)
 {
     kvi_read_fn *told = r->told;
-    kvi_read_result result = {err, merged, answered, primaries};
 
     if (!told)
         return;
     r->told = NULL;
     kvi_job_count(&r->job);
-    told(r->user, &result);
+    told(r->user, result);
 }
 
 static void fail(kvi_reader *r, int err)
 {
-    tell(r, err, NULL, 0, 0);
+    tell(r, &(kvi_read_result){.err = err});
     kvi_reader_set_state(r, KVI_READER_ENDING);
 }
 
@@ -98,26 +97,37 @@ static int merge_all(const kvi_reader *r, kvi_object *into)
     return err;
 }
 
+/* Returns the object that all answers agree on, which needs no merging; empty: there is none. */
+static kvi_slice agreed(const kvi_reader *r)
+{
+    for (unsigned i = 0; i < r->plan.count; i++)
+        if (r->replicas[i].state == KVI_REPLICA_OBJECT && !kvi_reader_differs(r))
+            return kvi_buf_slice(&r->replicas[i].object);
+    return kvi_slice_of(NULL, 0);
+}
+
 static void end_well(kvi_reader *r)
 {
-    uint8_t answered = 0, primaries = 0;
+    kvi_read_result result = {.encoded = agreed(r)};
     kvi_object merged;
     bool repair = false;
-    int err;
 
     for (unsigned i = 0; i < r->plan.count; i++) {
         const kvi_read_replica *p = &r->replicas[i];
 
         if (settled(r, p) && counts(p)) {
-            answered++;
-            primaries += p->primary;
+            result.answered++;
+            result.primaries += p->primary;
         }
     }
     kvi_object_init(&merged, r->job.c->mem);
-    err = merge_all(r, &merged);
-    if (!err)
+    result.err =
+        result.encoded.len > 0 ? kvi_object_decode(&merged, result.encoded) : merge_all(r, &merged);
+    if (!result.err) {
         repair = kvi_reader_repair_begin(r, &merged);
-    tell(r, err, err ? NULL : &merged, answered, primaries);
+        result.merged = &merged;
+    }
+    tell(r, &result);
     kvi_object_deinit(&merged);
     kvi_reader_set_state(r, repair ? KVI_READER_REPAIRING : KVI_READER_ENDING);
 }
