@@ -1579,8 +1579,8 @@ typedef struct kv_statistics {
 
     /* --- Placed stores: coordination of requests */
 
-    /* Writes of this node's clients that another node coordinated, because this node has no replica
-       of the key. A request to a node with a replica saves this step. */
+    /* Writes of this node's clients that another node coordinated, mostly because this node has no
+       replica of the key. A request to a node with a replica usually saves this step. */
     uint64_t forwards;
     /* Writes that this node coordinated for clients of other nodes. */
     uint64_t forwards_served;

@@ -43,6 +43,7 @@ int kvi_coordinator_new(const kvi_coordinator_config *config, kvi_coordinator **
     kvi_list_init(&c->finished);
     kvi_list_init(&c->numbered);
     kvi_map_init(&c->turns, c->mem);
+    kvi_map_init(&c->contended, c->mem);
     kvi_map_init(&c->strong_keys, c->mem);
     kvi_list_init(&c->strong_recent);
     kvi_heap_init(&c->timers, c->mem);
@@ -69,8 +70,9 @@ void kvi_coordinator_free(kvi_coordinator *c)
         kvi_mem_free(c->mem, p);
     }
     kvi_map_deinit(&c->peers);
-    KVI_ASSERT(kvi_map_count(&c->turns) == 0);
+    KVI_ASSERT(kvi_map_count(&c->turns) == 0 && kvi_map_count(&c->contended) == 0);
     kvi_map_deinit(&c->turns);
+    kvi_map_deinit(&c->contended);
     kvi_strong_keys_free(c);
     kvi_map_deinit(&c->by_id);
     kvi_heap_deinit(&c->timers);

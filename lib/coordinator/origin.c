@@ -45,6 +45,7 @@ void kvi_origin_finish(origin *o, int err)
     kvi_coordinator *c = o->job.c;
 
     kvi_origin_drop_coordinator(o);
+    kvi_origin_end_contention(o);
     kvi_job_end(&o->job);
     kvi_request_finish(c, o->request, err);
     kvi_mem_free(c->mem, o);
@@ -115,16 +116,31 @@ static bool is_over(const origin *o)
     return o->job.canceled || o->job.c->cluster->now_ns >= o->deadline_ns;
 }
 
+static void run_choosing(origin *o);
+
+/* Chooses again at once, so that the write stays ahead of those that begin in this step. */
+static void forward_instead(origin *o)
+{
+    kvi_origin_drop_coordinator(o);
+    kvi_origin_end_direct(o);
+    o->writer = NULL;
+    kvi_origin_set_state(o, KVI_ORIGIN_CHOOSING);
+    run_choosing(o);
+}
+
 static void take(origin *o, const kvi_write_outcome *answer)
 {
     kvi_write_outcome mine = *answer;
     const kvi_write_outcome *outcome = &mine;
+    bool again;
 
     if (mine.err == KV_ECANCELED && !o->job.canceled) /* canceled by the coordinator, which is
                                                          closing */
         mine.err = KV_EUNAVAILABLE;
-    if (outcome->err && outcome->definitive && !is_verdict(outcome->err) && !is_over(o) &&
-        o->tried_count < KVI_RING_LIST_MAX)
+    again = outcome->err && outcome->definitive && !is_over(o);
+    if (again && o->way == KVI_ORIGIN_DIRECT)
+        forward_instead(o);
+    else if (again && !is_verdict(outcome->err) && o->tried_count < KVI_RING_LIST_MAX)
         kvi_origin_try_next(o, outcome->err, outcome->detail);
     else
         kvi_origin_ended(o, outcome);
@@ -302,6 +318,8 @@ static void begin_local(origin *o)
     err = kvi_writer_begin(o->job.c, &ask, false, told, o, &o->writer);
     if (err)
         kvi_origin_refuse(o, err);
+    else if (o->way == KVI_ORIGIN_DIRECT)
+        kvi_writer_make_direct(o->writer);
 }
 
 static void begin_remote(origin *o, uint64_t node)
@@ -345,6 +363,8 @@ static void run_choosing(origin *o)
                                passes */
         o->tried_count = 0;
         kvi_job_wake(&o->job, o->job.c->cluster->now_ns + KVI_REQUEST_POLL_NS);
+    } else if (kvi_origin_go_direct(o, &plan, node)) {
+        begin_local(o);
     } else {
         kvi_origin_choose_witnesses(o, &plan, node);
         if (node == o->job.c->cluster->self)

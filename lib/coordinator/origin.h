@@ -2,6 +2,7 @@
  * A client's write at its origin, the node where the client is. Shared by the origin*.c files.
  *
  *   origin.c            the states, the choice of a coordinator, the answer
+ *   origin_direct.c     decides whether this node coordinates the write in place of the first primary
  *   origin_forward.c    sends the write to another node that coordinates it
  *   origin_witnesses.c  asks the write's witnesses if the coordinator is slow or has failed
  */
@@ -21,6 +22,8 @@ enum kvi_origin_state {
     KVI_ORIGIN_FORWARDED,
     KVI_ORIGIN_CLAIMING
 };
+
+enum kvi_origin_way { KVI_ORIGIN_UNDECIDED, KVI_ORIGIN_DIRECT, KVI_ORIGIN_INDIRECT };
 
 /** A message to one session of a node, which is answered by a FORWARD_ANSWER. */
 typedef struct kvi_route {
@@ -45,6 +48,11 @@ typedef struct kvi_origin_job {
     unsigned tried_count;
     int refusal;     /* the last refusal; its detail is in the request */
     kvi_job *writer; /* LOCAL: the write at this node's coordinator */
+
+    /* origin_direct.c: */
+    enum kvi_origin_way way;
+    uint64_t token;
+    bool contends; /* counted in kvi_coordinator.contended */
 
     /* QUEUED, FORWARDED and CLAIMING: */
     kvi_route to; /* the coordinator */
@@ -77,6 +85,16 @@ void kvi_origin_try_next(kvi_origin_job *o, int err, kvi_slice detail);
 /** Handles a refusal by this node, with err and this thread's detail: ends the write, or gives it
  *  to another node. */
 void kvi_origin_refuse(kvi_origin_job *o, int err);
+
+/* origin_direct.c */
+
+/** Returns true if this node is to coordinate the write in place of `first`, which is then its only
+ *  witness. */
+bool kvi_origin_go_direct(kvi_origin_job *o, const kvi_preflist *plan, uint64_t first);
+/** Takes note that a direct write was refused. */
+void kvi_origin_end_direct(kvi_origin_job *o);
+/** Called when the write ends. */
+void kvi_origin_end_contention(kvi_origin_job *o);
 
 /* origin_forward.c */
 

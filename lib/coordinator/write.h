@@ -14,6 +14,7 @@
  *   write_queue.c         queues the writes of a token while a version is offered to witnesses
  *   write_group.c         decides queued writes of the same key together
  *   write_offer.c         offers a version to witnesses before it is written here
+ *   write_direct.c        a write whose only witness is the primary that comes first
  *   write_finish.c        replicates a write taken as a witness, after its coordinator failed
  *   write_slots.c         the primaries that must hold the write, and which ones do
  *   write_replicate.c     sends it to the other primaries and to fallback replicas, or keeps hints
@@ -184,6 +185,7 @@ typedef struct kvi_writer {
     } witnesses[KVI_WIRE_WITNESSES];
     bool real;     /* the version may be written here: a witness has taken it, or the origin has
                       left the write to this node */
+    bool direct;   /* the witness is an arbiter (write_direct.c) */
     bool finishes; /* the version is here already (write_finish.c) */
     bool forced;   /* witnesses are asked to store the version even if it does not cover theirs */
     bool kept;     /* the origin gives this write to no other node */
@@ -303,6 +305,14 @@ bool kvi_writer_drops_witness_objects(kvi_writer *w, int err);
 bool kvi_writer_run_offering(kvi_writer *w);
 void kvi_writer_offered(kvi_writer *w, uint64_t from, const kvi_wire_offer_answer *answer);
 void kvi_writer_kept(kvi_writer *w, bool kept);
+
+/* write_direct.c */
+/** Ends a direct write that its arbiter has refused, with those that wait for it. */
+void kvi_writer_give_way(kvi_writer *w);
+/** Returns true if the write is direct, and its arbiter cannot be reached. */
+bool kvi_writer_lost_arbiter(const kvi_writer *w);
+/** Takes note that a direct write goes on without an answer of its arbiter. */
+void kvi_writer_pass_arbiter(kvi_writer *w);
 
 /* write_finish.c */
 int kvi_writer_decide_finish(kvi_update *u);

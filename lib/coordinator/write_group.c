@@ -15,7 +15,7 @@
 
 static bool has_same_witnesses(const kvi_writer *a, const kvi_writer *b)
 {
-    bool same = a->witness_count == b->witness_count;
+    bool same = a->witness_count == b->witness_count && a->direct == b->direct;
 
     for (unsigned i = 0; same && i < a->witness_count; i++)
         same = a->ask.witnesses[i].node == b->ask.witnesses[i].node &&

@@ -143,7 +143,8 @@ static void send_offer(kvi_writer *w, unsigned i)
     offer->apply.generation = w->offered_generation;
     offer->apply.items = (kvi_wire_items){w->offered_count, kvi_buf_slice(&w->offered)};
     offer->witness_session_id = w->ask.witnesses[i].session_id;
-    offer->strict = !w->forced && (w->items[0].lww || kvi_group_has_no_context(w));
+    offer->direct = w->direct;
+    offer->strict = w->direct || (!w->forced && (w->items[0].lww || kvi_group_has_no_context(w)));
     offer->offered = (kvi_wire_items){w->writes_count, kvi_buf_slice(&w->writes)};
     c->effects->ops->send(c->effects, w->ask.witnesses[i].node, &m);
 }
@@ -225,6 +226,8 @@ void kvi_writer_offered(kvi_writer *w, uint64_t from, const kvi_wire_offer_answe
         i++;
     if (i == w->witness_count || w->witnesses[i].held)
         return;
+    if (w->direct)
+        kvi_coordinator_peer_answered(w->job.c, from);
     if (answer->said == KVI_WIRE_VERDICT_NOT_COVERED && w->forced)
         return; /* a late answer to an offer before force() */
     if (answer->said == KVI_WIRE_VERDICT_OUTDATED) {
@@ -261,6 +264,8 @@ static void ask_origins(kvi_writer *w)
 {
     if (kvi_writer_is_own(w)) {
         w->kept = true;
+        if (w->direct)
+            kvi_writer_pass_arbiter(w);
         return;
     }
     w->asked = true;
@@ -309,6 +314,10 @@ static bool decides_again(kvi_writer *w)
 {
     bool taken_back = (w->refused_all & 1) && !w->kept;
 
+    if (w->direct) {
+        kvi_writer_give_way(w);
+        return false;
+    }
     w->alone = w->refused_any & 1;
     kvi_group_refused(w);
     if (taken_back) {
@@ -365,7 +374,8 @@ bool kvi_writer_run_offering(kvi_writer *w)
         force(w);
     if (!w->asked && now_of(w) >= w->keep_ns && is_on_its_way(w))
         w->keep_ns = now_of(w) + KEEP_NS;
-    if (!is_kept(w) && (now_of(w) >= w->keep_ns || (open == 0 && !w->asked)))
+    if (!is_kept(w) &&
+        (now_of(w) >= w->keep_ns || (open == 0 && !w->asked) || kvi_writer_lost_arbiter(w)))
         ask_origins(w);
     if (is_kept(w)) {
         w->real = true;

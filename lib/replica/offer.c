@@ -2,6 +2,9 @@
  * OFFER and CLAIM: this replica as a witness (witness.h). An offer is applied like an APPLY
  * (apply.c), but only if the witness may take it. That is decided under the lock of the token,
  * between the read and the write.
+ *
+ * A direct offer (coordinator/write_direct.c) is refused with a promise, because a version of this
+ * node that is in its way may be given up, and a copy of the offer may arrive after that.
  */
 #include "base/check.h"
 #include "base/error.h"
@@ -9,8 +12,8 @@
 
 struct kvi_offer {
     kvi_replica *replica;
-    uint64_t from, id;
-    bool strict;
+    uint64_t from, id, token;
+    bool strict, direct;
     kvi_buf offered; /* copy of the offered writes, kvi_wire_offered */
     uint32_t count;
     uint8_t said; /* enum kvi_wire_verdict; 0: not decided */
@@ -56,7 +59,9 @@ void kvi_offer_receive(kvi_replica *r, uint64_t from, const kvi_wire_offer *m)
     o->replica = r;
     o->from = from;
     o->id = m->apply.id;
+    o->token = m->apply.token;
     o->strict = m->strict;
+    o->direct = m->direct;
     o->count = m->offered.count;
     kvi_buf_init(&o->offered, r->mem);
     if (m->witness_session_id != r->cluster->session_id) {
@@ -85,14 +90,33 @@ void kvi_offer_free(kvi_offer *o)
     kvi_mem_free(o->replica->mem, o);
 }
 
+/* Promises never to take the first write of the offer, and with it the offer. */
+static void promise(kvi_offer *o)
+{
+    kvi_wire_items_iter it;
+    kvi_wire_offered first;
+
+    kvi_wire_items_begin(&it, offered_of(o));
+    o->said = KVI_WIRE_VERDICT_UNKNOWN;
+    if (kvi_wire_offered_next(&it, &first) && first.write.origin == o->from &&
+        kvi_witness_claim(&o->replica->witness, &first.write) == KVI_WIRE_VERDICT_NEVER)
+        o->said = KVI_WIRE_VERDICT_NEVER;
+    o->refused = 1;
+}
+
 int kvi_offer_decide(kvi_offer *o, bool ahead)
 {
+    const kvi_map *held = o->replica->held;
     kvi_witness *w = &o->replica->witness;
     int err = KV_OK;
 
     o->said = (uint8_t)kvi_witness_check_offer(w, offered_of(o), &o->refused);
     if (o->said)
         return KV_OK;
+    if (o->direct && (ahead || (held && kvi_map_find(held, o->token)))) {
+        promise(o);
+        return KV_OK;
+    }
     if (ahead && o->strict) {
         o->said = KVI_WIRE_VERDICT_NOT_COVERED;
         return KV_OK;
@@ -159,6 +183,9 @@ void kvi_offer_done(kvi_offer *o, const kvi_update *u, int err, bool outdated)
             answer_alone(o, 0);
     } else if (err && outdated) {
         o->said = outdated_verdict(o);
+        answer_alone(o, 0);
+    } else if (err && o->direct && o->said == 0) { /* so the origin need not wait for a time-out */
+        promise(o);
         answer_alone(o, 0);
     } else if (!err && o->said == KVI_WIRE_VERDICT_NOT_COVERED) {
         answer_behind(o, u);

@@ -61,7 +61,7 @@ static void offer_encode(kvi_wire_writer *w, const kvi_wire_message *m)
     kvi_wire_message apply = {.kind = KVI_WIRE_APPLY, .u.apply = offer->apply};
 
     kvi_wire_put_u64(w, offer->witness_session_id);
-    kvi_wire_put_u8(w, offer->strict);
+    kvi_wire_put_u8(w, (uint8_t)(offer->strict + offer->direct));
     kvi_wire_put_items(w, offer->offered);
     kvi_wire_codec_apply.encode(w, &apply);
 }
@@ -70,9 +70,14 @@ static void offer_decode(kvi_wire_cursor *c, kvi_wire_message *m)
 {
     kvi_wire_offer *offer = &m->u.offer;
     kvi_wire_message apply = {.kind = KVI_WIRE_APPLY};
+    uint8_t rule;
 
     offer->witness_session_id = kvi_wire_get_u64(c);
-    offer->strict = kvi_wire_get_bool(c);
+    rule = kvi_wire_get_u8(c);
+    if (rule > 2)
+        kvi_wire_cursor_fail(c, "the rule of an offer is unknown");
+    offer->strict = rule > 0;
+    offer->direct = rule == 2;
     offer->offered = kvi_wire_get_items(c);
     kvi_wire_codec_apply.decode(c, &apply);
     offer->apply = apply.u.apply;
@@ -85,6 +90,8 @@ static const char *offer_wrong(const kvi_wire_message *m)
 
     if (offer->apply.flags || offer->apply.hint_for)
         return "an offer has flags or a hint";
+    if (offer->direct && (!offer->strict || offer->offered.count == 0))
+        return "a direct offer is not strict, or names no write";
     if (offer->offered.count > KVI_WIRE_OFFERED_MAX || !kvi_wire_offered_valid(offer->offered))
         return "the writes of an offer are malformed or too many";
     return kvi_wire_codec_apply.wrong(&apply);

@@ -62,7 +62,8 @@
  *   32 CLOCK           asked varint, wall clock varint, time varint, answer bool
  *   33 FORWARD_WITNESSED  write, count u8, witnesses (node id u64, session id u64), then as FORWARD
  *   34 FINISH          write, 0 u8, then as FORWARD
- *   35 OFFER           witness's session id u64, strict bool, items of OFFER, then as APPLY
+ *   35 OFFER           witness's session id u64, rule u8 (0: any version, 1: strict,
+ *                      2: strict and direct), items of OFFER, then as APPLY
  *   36 OFFER_ANSWER    id varint, said u8, durability u8, refused u64,
  *                      generation varint, items of APPLY
  *   37 CLAIM           id varint, write, witness's session id u64
@@ -208,7 +209,8 @@ enum kvi_wire_kind {
 #define KVI_FEATURE_STRONG    (UINT64_C(1) << 8) /* reads ring format 4; understands REGISTER */
 #define KVI_FEATURE_SPLIT \
     (UINT64_C(1) << 9) /* reads ring format 5; understands PROGRESS_VIA, ADOPTED */
-#define KVI_FEATURE_DELTAS (UINT64_C(1) << 10) /* understands RING_DELTA, as all with SPLIT do */
+#define KVI_FEATURE_DELTAS  (UINT64_C(1) << 10) /* understands RING_DELTA, as all with SPLIT do */
+#define KVI_FEATURE_ARBITER (UINT64_C(1) << 11) /* understands an OFFER with the rule 2 */
 
 /* Those of the first version with rings of more than 64 members. A later feature is never added. */
 #define KVI_FEATURES_OF_LARGE_RINGS                                                           \
@@ -219,7 +221,7 @@ enum kvi_wire_kind {
 #define KVI_FEATURES                                                                          \
     (KVI_FEATURE_RETURNS | KVI_FEATURE_CLOCK | KVI_FEATURE_WITNESSES | KVI_FEATURE_SESSIONS | \
      KVI_FEATURE_UNREACHED | KVI_FEATURE_MISSED | KVI_FEATURE_COMPARE | KVI_FEATURE_STRONG |  \
-     KVI_FEATURE_SPLIT | KVI_FEATURE_DELTAS) /* those of this version */
+     KVI_FEATURE_SPLIT | KVI_FEATURE_DELTAS | KVI_FEATURE_ARBITER) /* those of this version */
 
 /* Limits that writers keep and readers enforce. One object, or one batch, may fill an envelope. */
 #define KVI_WIRE_ENVELOPE_MAX    (UINT32_C(128) << 20)

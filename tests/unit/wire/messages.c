@@ -348,7 +348,9 @@ static kvi_wire_items any_offered(kvt_messages *d)
 
 static kvi_wire_offer any_offer(kvt_messages *d)
 {
-    kvi_wire_offer o = {any_apply(d), any(d), below(d, 2), any_offered(d)};
+    kvi_wire_offer o = {any_apply(d), any(d), below(d, 2), false, any_offered(d)};
+
+    o.direct = o.strict && o.offered.count > 0 && o.witness_session_id % 2;
 
     o.apply.flags = 0;
     o.apply.hint_for = 0;

@@ -150,7 +150,7 @@ static bool same_witnessed(const kvi_wire_forward *a, const kvi_wire_forward *b)
 static bool same_offer(const kvi_wire_offer *a, const kvi_wire_offer *b)
 {
     return same_apply(&a->apply, &b->apply) && SAME(witness_session_id) && SAME(strict) &&
-           SAME_ITEMS(offered);
+           SAME(direct) && SAME_ITEMS(offered);
 }
 
 static bool same_offer_answer(const kvi_wire_offer_answer *a, const kvi_wire_offer_answer *b)

@@ -1,0 +1,69 @@
+/*
+ * Decides whether a client's write is direct: its origin coordinates it although another primary comes
+ * first. That saves the two messages of forwarding, and half of the time. See write_direct.c for the
+ * protocol, which keeps the order that forwarding gives.
+ *
+ * 1. The origin is a primary, w is more than 1, the ring is not changing, and no node has refused the
+ *    write so far.
+ * 2. A direct write that fails before anything was written is forwarded, whatever the error. So the
+ *    client gets the answer of the first primary, also if the replica here is stale or damaged.
+ * 3. Its token is then contended, until no forwarded write of it is left here. Further writes of such a
+ *    token are forwarded at once. So they do not overtake it, and a key that several nodes write all
+ *    the time costs no refused offers.
+ */
+#include "coordinator/origin.h"
+
+typedef kvi_origin_job origin;
+
+/* The map has the number of forwarded writes of each contended token, as a pointer. Without memory a
+ * write is not counted, which costs only time. */
+static void count_in(origin *o)
+{
+    kvi_map *contended = &o->job.c->contended;
+    uintptr_t count = (uintptr_t)kvi_map_remove(contended, o->token);
+
+    o->contends = kvi_map_insert(contended, o->token, (void *)(count + 1)) == KV_OK;
+    KVI_ASSERT(o->contends || count == 0); /* the removed entry has left a free slot */
+}
+
+void kvi_origin_end_contention(origin *o)
+{
+    kvi_map *contended = &o->job.c->contended;
+    uintptr_t count = o->contends ? (uintptr_t)kvi_map_remove(contended, o->token) : 0;
+    int err = count > 1 ? kvi_map_insert(contended, o->token, (void *)(count - 1)) : KV_OK;
+
+    KVI_ASSERT(err == KV_OK);
+    o->contends = false;
+}
+
+bool kvi_origin_go_direct(origin *o, const kvi_preflist *plan, uint64_t first)
+{
+    kvi_coordinator *c = o->job.c;
+    const kvi_cluster *cluster = c->cluster;
+
+    if (o->way != KVI_ORIGIN_UNDECIDED)
+        return false;
+    o->way = KVI_ORIGIN_INDIRECT;
+    o->token = plan->token;
+    if (kvi_map_find(&c->contended, o->token)) {
+        count_in(o);
+        return false;
+    }
+    if (first == cluster->self || plan->w < 2 || kvi_ring_target(cluster->ring) ||
+        kvi_preflist_index(plan, cluster->self) >= plan->n ||
+        kvi_preflist_index(plan, first) >= plan->n ||
+        !kvi_cluster_has(cluster, first, KVI_FEATURE_ARBITER) ||
+        !kvi_coordinator_peer_of(c, first) || kvi_coordinator_peer_loses_writes(c, first))
+        return false;
+    o->way = KVI_ORIGIN_DIRECT;
+    o->witnesses[o->witness_count++] = (kvi_origin_witness){
+        .node = first, .session_id = cluster->session_id_of(cluster->user, first)};
+    return true;
+}
+
+void kvi_origin_end_direct(origin *o)
+{
+    KVI_ASSERT(o->way == KVI_ORIGIN_DIRECT);
+    o->way = KVI_ORIGIN_INDIRECT;
+    count_in(o);
+}
