@@ -142,6 +142,11 @@ static void after_step(void *user)
     kvi_api_run_callbacks(user, KVI_API_NO_DEADLINE);
 }
 
+static bool callbacks_due(void *user)
+{
+    return kvi_api_has_callbacks(user);
+}
+
 static kvi_node_config config_of(kvi_api_store *s, const kvi_api_settings *set)
 {
     kvi_node_config c = {
@@ -164,6 +169,7 @@ static kvi_node_config config_of(kvi_api_store *s, const kvi_api_settings *set)
         .trusted = set->trusted,
         .restored = set->restored,
         .after_step = s->callbacks_in_step ? NULL : after_step,
+        .callbacks_due = s->callbacks_in_step ? NULL : callbacks_due,
         .user = s,
         .figures = &s->figures,
     };

@@ -72,6 +72,8 @@ struct kvi_node {
     bool neighbours_current; /* they were chosen by the ring document in force */
     kvi_buf whole;           /* an envelope reassembled from fragments */
     void (*after_step)(void *user);
+    bool (*callbacks_due)(void *user);
+    bool flush_due; /* the last iteration has left its messages to the next one */
     void *user;
     bool stepping, closing;
     bool ephemeral; /* the store ends with the process, so nothing needs to be saved */

@@ -56,6 +56,8 @@ typedef struct kvi_node_config {
     uint8_t ring_bits; /* of the cluster, if this node creates it; 0: 10 */
     /** Called by the node's own thread after each step. May be NULL. */
     void (*after_step)(void *user);
+    /** Returns true if after_step has callbacks to run. May be NULL. */
+    bool (*callbacks_due)(void *user);
     void *user;
     kvi_node_stats *figures; /* written at the end of each step; may be NULL */
 } kvi_node_config;

@@ -275,6 +275,7 @@ static int node_new(const kvi_node_config *config, kvi_node **out)
     n->effects.ops = &kvi_node_effects_ops;
     init_membership(n, config);
     n->after_step = config->after_step;
+    n->callbacks_due = config->callbacks_due;
     n->user = config->user;
     n->figures = config->figures;
     n->ephemeral = config->ephemeral;

@@ -5,6 +5,9 @@
  * requests, timers, and the storage requests that were completed by these. Then all messages leave,
  * and after that the next sync starts, so that peers work while this node waits for the disk. A
  * step runs further iterations while there is work, within its budget.
+ *
+ * If callbacks are due after an iteration of the node's own thread, its messages and its sync wait for
+ * the next iteration. Callbacks often submit the next requests, which then share both.
  */
 #include "base/check.h"
 #include "base/error.h"
@@ -223,8 +226,9 @@ static uint64_t next_timer(const kvi_node *n)
 
 static bool work_waits(kvi_node *n)
 {
-    return kvi_node_has_posts(n) || n->peers.refused > 0 || n->peers.oversized_count > 0 ||
-           n->wanted || kvi_storage_ready(&n->storage) || !kvi_mailbox_empty(&n->mailbox);
+    return n->flush_due || kvi_node_has_posts(n) || n->peers.refused > 0 ||
+           n->peers.oversized_count > 0 || n->wanted || kvi_storage_ready(&n->storage) ||
+           !kvi_mailbox_empty(&n->mailbox);
 }
 
 int64_t kvi_node_deadline(kvi_node *n)
@@ -309,6 +313,9 @@ bool kvi_node_iterate(kvi_node *n)
     any |= kvi_storage_complete(&n->storage);
     any |= tick(n);
     any |= kvi_storage_complete(&n->storage);
+    n->flush_due = !n->flush_due && n->threaded && n->callbacks_due && n->callbacks_due(n->user);
+    if (n->flush_due)
+        return false; /* ends the step */
     kvi_node_flush(n);
     kvi_storage_start_sync(&n->storage);
     return any;
