@@ -19,6 +19,7 @@
 #define SECOND "3e5dc2c"
 #define THIRD  "2abfcd8"
 #define FOURTH "e87614a"
+#define FIFTH  "d99fd80"
 
 /** During an upgrade only a few requests may fail: those that the closing or dying node
  *  coordinated. */
@@ -55,13 +56,13 @@ Test(upgrade, node_by_node_where_the_last_write_wins, .fini = metal_fini, .timeo
 Test(upgrade, node_by_node_from_the_newest_release, .fini = metal_fini, .timeout = 300)
 {
     static const c7_step steps[] = {
-        {1, NULL, true}, {0, NULL, false}, {1, FOURTH, false}, {2, NULL, false}, {1, NULL, false}};
+        {1, NULL, true}, {0, NULL, false}, {1, FIFTH, false}, {2, NULL, false}, {1, NULL, false}};
 
-    upgrade(3, FOURTH, steps, sizeof steps / sizeof *steps);
+    upgrade(3, FIFTH, steps, sizeof steps / sizeof *steps);
 }
 
 /* Nodes of three versions are witnesses of each other's writes. */
-Test(upgrade, node_by_node_through_the_newest_release_where_the_last_write_wins, .fini = metal_fini,
+Test(upgrade, node_by_node_through_a_later_release_where_the_last_write_wins, .fini = metal_fini,
      .timeout = 300)
 {
     static const c7_step steps[] = {
