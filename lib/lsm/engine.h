@@ -130,6 +130,7 @@ struct kvi_lsm {
     _Atomic bool ranges_overdue;
     _Atomic(kvi_lsm_file *) obsolete_files;  /* obsolete tables, for the cleaner */
     _Atomic(struct kvi_lsm_guards *) guards; /* NULL until the first conditional write */
+    _Atomic(struct kvi_lsm_deleted_runs *) deleted_runs; /* NULL until the first one */
 
     kvi_os_mutex manifest_lock; /* held during the manifest's I/O, by background work and open */
     kvi_lsm_manifest manifest;

@@ -134,12 +134,31 @@ static int pass(kvi_lsm_iter *it, uint64_t tag, unsigned *passed)
     return it->c->ops->seek(it->c, kvi_buf_slice(&it->key), tag);
 }
 
+/* Begins to skip the current key, which is deleted or has expired. *passing: the cursor may still be
+ * on that key. */
+static int pass_key(kvi_lsm_iter *it, kvi_lsm_iter_stretch *s, unsigned *passed, bool *passing)
+{
+    bool skipped = false;
+    int err = save_key(it, it->c->key);
+
+    if (err)
+        return err;
+    if (kvi_tag_kind(it->c->tag) == KVI_KIND_PUT_EXPIRING) /* the clock may be set back */
+        kvi_lsm_iter_stretch_end(it, s);
+    else if (++s->deleted == s->ask_at)
+        err = kvi_lsm_iter_skip_run(it, s, &skipped);
+    *passing = !skipped;
+    return err || skipped ? err : pass(it, 0, passed);
+}
+
 /* Finds the first visible entry from the cursor's position on. passing: skips entries of `key`. */
 static int find_up(kvi_lsm_iter *it, bool passing, kvi_lsm_content *found)
 {
+    kvi_lsm_iter_stretch stretch;
     unsigned passed = 0;
     int err = KV_OK;
 
+    kvi_lsm_iter_stretch_begin(&stretch);
     while (!err && it->c->valid && !above_range(it, it->c->key)) {
         if (passing && on_saved_key(it)) {
             err = pass(it, 0, &passed);
@@ -151,15 +170,15 @@ static int find_up(kvi_lsm_iter *it, bool passing, kvi_lsm_content *found)
         } else {
             err = open_entry(it, found);
             if (err != KV_ENOTFOUND) {
+                kvi_lsm_iter_stretch_end(it, &stretch);
                 it->place = ITER_ON_ENTRY;
                 return err;
             }
-            passing = true;
-            err = save_key(it, it->c->key);
-            if (!err)
-                err = pass(it, 0, &passed);
+            err = pass_key(it, &stretch, &passed, &passing);
         }
     }
+    if (!err)
+        kvi_lsm_iter_stretch_end(it, &stretch);
     it->place = ITER_END;
     return err ? err : KV_ENOTFOUND;
 }

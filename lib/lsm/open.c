@@ -8,6 +8,7 @@
  * it shares the lock, recovers into memory, and has no log and no background work.
  */
 #include "base/check.h"
+#include "lsm/deleted_runs.h"
 #include "lsm/engine.h"
 #include "lsm/file_names.h"
 #include "lsm/foreign.h"
@@ -249,6 +250,7 @@ static void engine_free(kvi_lsm *l)
     kvi_sst_codec_free(l->codec);
     kvi_lsm_manifest_close(&l->manifest);
     kvi_lsm_guards_free(l);
+    kvi_lsm_deleted_runs_free(l);
     kvi_mem_free(l->mem, l->log_buffer);
     if (l->dir)
         (void)l->dir->ops->close(l->dir);

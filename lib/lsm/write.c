@@ -14,6 +14,7 @@
  */
 #include "base/check.h"
 #include "base/error.h"
+#include "lsm/deleted_runs.h"
 #include "lsm/engine.h"
 #include "lsm/log_record.h"
 #include "lsm/make_room.h"
@@ -99,6 +100,7 @@ static int reserve(kvi_lsm *l, kvi_lsm_write *w, const kvi_lsm_write_size *size)
         KVI_ASSERT(s->used <= s->capacity);
     }
     kvi_lsm_guard_note(l, w);
+    kvi_lsm_deleted_runs_note(l, w);
     w->stalled = 0;
     /* Once `write_lock` is released, a queued write belongs to the leader. */
     w->waiting = w->segment && atomic_load_explicit(&l->logging, memory_order_relaxed);

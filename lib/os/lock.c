@@ -100,6 +100,16 @@ void kvi_os_mutex_lock(kvi_os_mutex *m)
     KVI_ASSERT(err == 0);
 }
 
+bool kvi_os_mutex_try(kvi_os_mutex *m)
+{
+    if (m->jitter)
+        m->jitter->yield(m->jitter);
+    if (pthread_mutex_trylock(&m->m) != 0)
+        return false;
+    check_lock(m);
+    return true;
+}
+
 /* The next holder may free the mutex, so no field is read after it is unlocked. */
 void kvi_os_mutex_unlock(kvi_os_mutex *m)
 {

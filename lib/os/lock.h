@@ -48,6 +48,8 @@ typedef struct kvi_os_mutex {
 void kvi_os_mutex_init(kvi_os_mutex *m, enum kvi_os_rank rank, kvi_os_jitter *jitter);
 void kvi_os_mutex_deinit(kvi_os_mutex *m);
 void kvi_os_mutex_lock(kvi_os_mutex *m);
+/** Locks the mutex if that needs no waiting. Returns whether it did. */
+bool kvi_os_mutex_try(kvi_os_mutex *m);
 void kvi_os_mutex_unlock(kvi_os_mutex *m);
 /** Returns whether this thread holds the mutex; for assertions. Always returns true in builds
  *  without lock checks. */
