@@ -206,7 +206,8 @@ static int insert_ops(kvi_lsm_replay *r, kvi_slice payload, uint32_t count,
                 kvi_slice_of(kvi_slice_bytes(value) + KVI_EXPIRES_LEN, value.len - KVI_EXPIRES_LEN);
         }
         kvi_lsm_salvage_note_key(r->lsm, key);
-        kvi_lsm_memtable_add(r->memtable, key, tag, expires_ms, value);
+        kvi_lsm_memtable_batch_add(&r->batch, r->memtable,
+                                   &(kvi_lsm_addition){key, value, tag, expires_ms});
     }
     return result == KV_ENOTFOUND ? KV_OK : result;
 }
@@ -246,6 +247,7 @@ static int replay_record(kvi_lsm_replay *r, const kvi_lsm_record *record, bool *
             (unsigned long long)first, (unsigned long long)last, (unsigned long long)r->last_seq);
     result = measure_ops(record->payload, record->count, &need);
     if (result == KV_OK && !kvi_lsm_memtable_claim(r->memtable, need)) {
+        kvi_lsm_memtable_batch_end(&r->batch, r->memtable);
         result = make_room(r, need);
         if (result == KV_OK) {
             bool claimed = kvi_lsm_memtable_claim(r->memtable, need);
@@ -428,6 +430,7 @@ int kvi_lsm_replay_run(kvi_lsm_replay *r)
         result = replay_log(r, f->number, &end);
         r->behind = end ? f->number : 0;
     }
+    kvi_lsm_memtable_batch_end(&r->batch, r->memtable);
     drop_idle(r);
     if (result == KV_OK)
         result = r->lsm->read_only ? set_aside(r, OWN_BYTES) : flush_soon(r);

@@ -24,6 +24,7 @@
 
 #include "lsm/dir_listing.h"
 #include "lsm/engine.h"
+#include "lsm/memtable_batch.h"
 
 #define KVI_LSM_LOGS_MAX 65536u /* limit of log files in a directory */
 
@@ -35,6 +36,7 @@ typedef struct kvi_lsm_replay {
     uint64_t flushed;                 /* everything up to here is in tables */
     uint64_t settled; /* everything up to here is in tables that the manifest on disk names */
     kvi_lsm_memtable *memtable;               /* takes the replayed records */
+    kvi_lsm_memtable_batch batch;             /* entries on their way to it */
     kvi_lsm_memtable *full[KVI_LSM_FULL_MAX]; /* full memtables, newest first */
     uint64_t full_last_seq[KVI_LSM_FULL_MAX];
     uint32_t full_count;
