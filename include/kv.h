@@ -546,6 +546,10 @@ typedef struct kv_options {
        kv_space() and iterator calls. 0: KV_TIMEOUT_DEFAULT_MS. */
     uint32_t timeout_ms;
     uint32_t reserved2; /* 0 */
+    /* Limit for the writes that are only in the log, in bytes, at least 1 MiB; 0: 3/8 of the memory
+       budget. kv_open() replays them, so this bounds its time after a crash. A lower limit causes
+       more flushes and compactions. A single write of more than a third of it may exceed it. */
+    uint64_t log_limit;
 } kv_options;
 
 /* ------------------------------------------------------------------------------------------
@@ -1742,7 +1746,7 @@ KV_API int kv_stats(kv *db, kv_statistics *stats);
 #define KV_OPTIONS_INIT                                          \
     {sizeof(kv_options), 0, 0, 0, 0, 0, 0, 0, {0}, 0,            \
      NULL, NULL, NULL, NULL, NULL, 0, 0,                         \
-     NULL, NULL, NULL, 0, NULL, 0, NULL, NULL, {NULL, 0}, 0, 0}
+     NULL, NULL, NULL, 0, NULL, 0, NULL, NULL, {NULL, 0}, 0, 0, 0}
 #define KV_ALLOCATOR_INIT {sizeof(kv_allocator), 0, NULL, NULL, NULL, NULL}
 #define KV_POLICY_INIT    {sizeof(kv_policy), 0, 0, 0, 0, 0, 0, 0, {0}}
 #define KV_OP_INIT        {sizeof(kv_op), 0, 0, 0, 0, 0, 0, 0, {NULL, 0}, NULL}

@@ -96,6 +96,10 @@ static int check_disk(const char *path, const kv_options *o)
         return kvi_error_set(
             KV_EINVAL, "kv_options.write_rate is %llu, less than the minimum of %llu",
             (unsigned long long)o->write_rate, (unsigned long long)KVI_API_WRITE_RATE_MIN);
+    if (o->log_limit != 0 && o->log_limit < KVI_API_LOG_LIMIT_MIN)
+        return kvi_error_set(
+            KV_EINVAL, "kv_options.log_limit is %llu, less than the minimum of %llu",
+            (unsigned long long)o->log_limit, (unsigned long long)KVI_API_LOG_LIMIT_MIN);
     return KV_OK;
 }
 
@@ -344,6 +348,7 @@ int kvi_api_options_resolve(const char *path, const kv_options *o, kvi_api_setti
         .memory = o->memory ? o->memory : KVI_API_MEMORY_DEFAULT,
         .disk = o->disk,
         .write_rate = o->write_rate,
+        .log_limit = o->log_limit,
         .workers = o->workers || stepped ? o->workers : KVI_API_WORKERS_DEFAULT,
         .compression = o->compression ? o->compression : KVI_API_COMPRESSION_DEFAULT,
         .durability = o->durability,

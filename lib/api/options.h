@@ -14,6 +14,7 @@
 #define KVI_API_MEMORY_DEFAULT      ((size_t)64 << 20)
 #define KVI_API_MEMORY_MIN          ((size_t)4 << 20)
 #define KVI_API_WRITE_RATE_MIN      (UINT64_C(64) << 10)
+#define KVI_API_LOG_LIMIT_MIN       (UINT64_C(1) << 20)
 #define KVI_API_WORKERS_DEFAULT     2u
 #define KVI_API_COMPRESSION_DEFAULT 1
 #define KVI_API_COMPRESSION_MAX     19
@@ -25,9 +26,9 @@
 /** The resolved options. Pointers are borrowed from the caller's options. */
 typedef struct kvi_api_settings {
     size_t memory;
-    uint64_t disk, write_rate; /* 0: no limit */
-    unsigned workers;          /* 0: none; only if stepped */
-    uint32_t tables_open;      /* kvi_lsm_options.tables_open */
+    uint64_t disk, write_rate, log_limit; /* 0: no limit */
+    unsigned workers;                     /* 0: none; only if stepped */
+    uint32_t tables_open;                 /* kvi_lsm_options.tables_open */
     int compression;
     uint8_t durability; /* KV_MEMORY, KV_OS, KV_DISK */
     uint8_t layout;     /* layout that the store must have; KV_LAYOUT_DEFAULT: any */

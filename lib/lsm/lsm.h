@@ -73,6 +73,7 @@ typedef struct kvi_lsm_options {
     uint64_t disk;   /* limit of the files' size in bytes; 0: none (lsm/disk_space.h) */
     /* Limit of flushes and compactions in bytes per second; 0: none (lsm/rate_limit.h). */
     uint64_t write_rate;
+    uint64_t log_limit; /* of the writes that are in no table, in bytes; 0: none */
     /* Tables to keep open beyond those in use; 0: KVI_LSM_TABLES_OPEN. */
     uint32_t tables_open;
     kvi_lsm_sizes shape;

@@ -65,6 +65,18 @@ static void derive_shape_in_memory(kvi_lsm_sizes *s, size_t memory)
         s->level0_stall = 12;
 }
 
+/** Limits the writes that are only in the log: they are those in the memtables. The largest write
+ *  does not depend on that limit. */
+static void limit_memtables(kvi_lsm_sizes *s, size_t memory, uint64_t log_limit)
+{
+    size_t usual = kvi_min_size(memory / 8, MEMTABLE_MAX);
+
+    if (!s->write_bytes)
+        s->write_bytes = usual;
+    if (!s->memtable_bytes)
+        s->memtable_bytes = (size_t)kvi_min_u64(usual, log_limit / (KVI_LSM_IMM_MAX + 1));
+}
+
 static void derive_shape(kvi_lsm_sizes *s, size_t memory)
 {
     if (!s->memtable_bytes)
@@ -204,6 +216,8 @@ static kvi_lsm *engine_new(const kvi_lsm_options *o)
     kvi_lsm_salvage_init(l, o->salvage, o->layout);
     if (l->ephemeral)
         derive_shape_in_memory(&l->shape, o->budget->limit);
+    if (o->log && o->log_limit)
+        limit_memtables(&l->shape, o->budget->limit, o->log_limit);
     derive_shape(&l->shape, o->budget->limit);
     if (o->tables_open)
         limit_level0(&l->shape, o->tables_open);

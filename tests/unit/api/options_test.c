@@ -148,6 +148,9 @@ Test(api_options, a_wrong_number_is_named, .init = begin)
     refused("x", "kv_options.disk is 67108863, less than the memory budget of 67108864");
     options.disk = 1 << 30;
     refused(NULL, "kv_options.disk is set, but a store in memory");
+    options.log_limit = 1000;
+    refused("x", "kv_options.log_limit is 1000");
+    options.log_limit = 0;
     options.write_rate = 65535;
     refused("x", "kv_options.write_rate is 65535");
     options.write_rate = 65536;
