@@ -137,7 +137,7 @@ programs = $(patsubst %.c,$(BUILD)/$1/%,$2)
 # The unit tests that start threads. TSan sees only these, because it finds nothing in the others. `make asan` fails a
 # test that starts a thread and is not listed (tests/support/plain/threads.h).
 THREADED = api/cancel api/checkpoint api/condition api/delete_range api/delete_range_threads api/dump \
-           api/explain api/fork api/get_many api/older api/open api/placed_async api/read_only api/repair \
+           api/explain api/fork api/get_many api/older api/open api/open_sizes api/placed_async api/read_only api/repair \
            api/ring api/stats api/store api/submit api/submit_threads api/verify base/budget base/epoch \
            base/error lsm/iter_open lsm/log_sync lsm/memtable lsm/read lsm/snapshot lsm/tables lsm/task \
            lsm/write_threads node/mailbox node/open node/step os/event os/fork os/fs_mem os/fs os/lock \

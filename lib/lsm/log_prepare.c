@@ -7,7 +7,7 @@
 #include "lsm/engine.h"
 
 #define SPARE_MIN 2u /* spare segments to keep, or as many as a memtable fills */
-#define GROWTH    4u /* factor from one segment to the next */
+#define GROWTH    8u /* factor from one segment to the next */
 
 /** Returns the size of the next segment. Segments grow from a small one to the usual size, so that
  *  a store with few writes uses little disk space. Requires `write_lock`. */

@@ -21,7 +21,7 @@
 #include "lsm/engine.h"
 #include "lsm/file_names.h"
 
-#define SEGMENT_FIRST ((uint64_t)256 << 10) /* small, so that opening is fast */
+#define SEGMENT_FIRST ((uint64_t)24 << 10) /* so that opening is fast, and a small store is small */
 
 static bool is_large(const kvi_lsm_segment *s, uint64_t bytes)
 {

@@ -126,6 +126,7 @@ Test(api_steps, throttled_requests_go_on_in_a_later_step)
 
     begin(true, NULL);
     l = t.db->store->lsm;
+    kvi_lsm_segment_run(l); /* so that no put waits for a worker */
     atomic_store(&l->level0_count, l->shape.level0_stall - 1); /* as seen by writers */
     kvi_lsm_throttle_compacted(l, 500000000, 1000000, 0, 0);
     for (unsigned i = 0; i < 40; i++)

@@ -168,9 +168,7 @@ Test(lsm_install, a_compaction_that_may_be_in_force_deletes_nothing)
 
 #define LONG_KEY 60000u
 
-/* Adds a table with one long key. The manifest records the smallest and the largest key of each
- * table, so it grows fast. */
-static void put_long(unsigned i)
+static void write_long(unsigned i)
 {
     static char key[LONG_KEY];
     kvi_lsm_op op = {.kind = KVI_KIND_PUT, .key = {key, sizeof key}};
@@ -178,6 +176,14 @@ static void put_long(unsigned i)
     memset(key, 'k', sizeof key);
     (void)snprintf(key, sizeof key, "%06u", i);
     OK(engine_write_op(&t, &op));
+    engine_idle(&t); /* the next log segment exists */
+}
+
+/* Adds a table with one long key. The manifest records the smallest and the largest key of each
+ * table, so it grows fast. */
+static void put_long(unsigned i)
+{
+    write_long(i);
     OK(engine_flush(&t));
     engine_idle(&t);
 }
@@ -229,11 +235,13 @@ Test(lsm_install, a_roll_that_fails_is_no_harm)
     for (unsigned i = 0; i < 60 && !rolled_at; i++) {
         uint64_t warnings = t.env.log_counts[KV_LOG_WARN];
 
+        write_long(i % 3);
         if (t.l->manifest.end + (512 << 10) > KVI_LSM_MANIFEST_ROLL && failures < 3) {
             /* The first file that is created is the table, the second the new manifest. */
             engine_fail(&t, KVI_SIM_CALL_CREATE, 1, KV_ENOSPC);
         }
-        put_long(i % 3);
+        OK(engine_flush(&t));
+        engine_idle(&t);
         (void)engine_failed(&t);
         cr_assert_eq(kvi_lsm_check_broken(t.l), KV_OK);
         failures += t.env.log_counts[KV_LOG_WARN] > warnings;

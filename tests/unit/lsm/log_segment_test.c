@@ -88,11 +88,11 @@ Test(lsm_log_segment, they_grow_to_the_usual_size, .init = setup, .fini = teardo
     t.options.shape.segment_bytes = 2 << 20;
     engine_open(&t);
     last = kvi_lsm_segment_newest(t.l)->capacity;
-    cr_assert_eq(last, 256u << 10);
+    cr_assert_eq(last, 24u << 10);
     for (unsigned i = 0; kvi_lsm_segment_newest(t.l)->capacity < 2u << 20; i++) {
         engine_put(&t, i, 0);
         engine_idle(&t);
-        cr_assert_leq(kvi_lsm_segment_newest(t.l)->capacity, 4 * last);
+        cr_assert_leq(kvi_lsm_segment_newest(t.l)->capacity, 8 * last);
         cr_assert_leq(t.l->ready->capacity, 2u << 20);
         last = kvi_lsm_segment_newest(t.l)->capacity;
     }

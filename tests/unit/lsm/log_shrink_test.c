@@ -91,7 +91,7 @@ Test(lsm_log_shrink, a_small_log_stays_as_it_is, .init = setup, .fini = teardown
     uint64_t number = newest()->journal.file_no;
 
     for (unsigned edition = 0; edition < 5; edition++) {
-        engine_put_all(&t, 0, 50, edition);
+        engine_put_all(&t, 0, 20, edition);
         flush();
     }
     cr_assert_eq(newest()->journal.file_no, number);
