@@ -27,7 +27,12 @@
 #include <sys/uio.h>
 #include <sys/vfs.h>
 #include <unistd.h>
-#ifdef __linux__
+
+/* Only the C library's own definition shows that it has the calls. <linux/fs.h> defines the flags, too. */
+#ifdef RWF_NOWAIT
+#define HAS_RW_FLAGS
+#endif
+#if defined(__linux__) && __has_include(<linux/fs.h>)
 #include <linux/fs.h>
 #endif
 
@@ -121,7 +126,7 @@ static bool posix_read_cached(kvi_os_file *base, uint64_t offset, void *buf, siz
 {
     ssize_t n = -1;
 
-#ifdef RWF_NOWAIT
+#ifdef HAS_RW_FLAGS
     const posix_file *f = (const posix_file *)(const void *)base;
     struct iovec piece = {buf, len};
 
@@ -201,7 +206,7 @@ static ssize_t write_some(const posix_file *f, uint64_t offset, const void *data
 {
     ssize_t n;
 
-#ifdef RWF_DSYNC
+#ifdef HAS_RW_FLAGS
     if (synced) {
         struct iovec piece = {(void *)(uintptr_t)data, len};
 
@@ -232,7 +237,7 @@ static int posix_append(kvi_os_file *base, uint64_t offset, const void *data, si
         if (err)
             return err;
     }
-#ifdef RWF_DSYNC
+#ifdef HAS_RW_FLAGS
     at_once = synced && !atomic_load_explicit(&f->plain, memory_order_relaxed);
 #endif
     while (*done < len) {
@@ -326,7 +331,7 @@ static void posix_write_back(kvi_os_file *base, uint64_t offset, size_t len)
 
 /* Does not retry after EINTR: the descriptor is closed already, and another thread may have reused
  * its number. */
-static int posix_close(kvi_os_file *base)
+static int close_file(kvi_os_file *base)
 {
     posix_file *f = (posix_file *)(void *)base;
     int err = KV_OK;
@@ -341,8 +346,8 @@ kvi_os_file *kvi_os_posix_file_new(const kvi_mem *mem, const char *dir_path, con
                                    bool writable)
 {
     static const struct kvi_os_file_ops ops = {
-        posix_read,  posix_write,      posix_sync,   posix_size,    posix_prefetch,
-        posix_close, posix_write_back, posix_append, posix_reserve, posix_read_cached,
+        posix_read, posix_write,      posix_sync,   posix_size,    posix_prefetch,
+        close_file, posix_write_back, posix_append, posix_reserve, posix_read_cached,
     };
     size_t cap = strlen(dir_path) + strlen(name) + 2;
     posix_file *f = kvi_mem_zalloc(mem, 1, sizeof *f + cap);
