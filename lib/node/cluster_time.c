@@ -329,7 +329,7 @@ void kvi_cluster_time_tick(kvi_node *n)
         kvi_peer *peer = kvi_map_at(&n->peers.map, i)->value;
 
         if (peer->clock.ask_ns <= now_ns && is_near(n, peer) && is_asked(n, peer) &&
-            kvi_node_reachable(n, peer->node))
+            kvi_node_can_reach(n, peer->node))
             ask(n, peer);
     }
     judge(n);

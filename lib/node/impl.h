@@ -119,7 +119,7 @@ void kvi_node_receive(kvi_node *n, const kvi_mail *mail);
 /* port.c */
 
 extern const struct kvi_effects_ops kvi_node_effects_ops;
-bool kvi_node_reachable(void *user, uint64_t node);
+bool kvi_node_can_reach(void *user, uint64_t node);
 uint64_t kvi_node_round_trip_ns(void *user, uint64_t node);
 bool kvi_node_in_transit(void *user, uint64_t node, uint64_t id);
 uint64_t kvi_node_transmission_ns(void *user, uint64_t node, size_t bytes);

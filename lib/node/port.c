@@ -86,7 +86,7 @@ const struct kvi_effects_ops kvi_node_effects_ops = {
 
 /* --- what the node knows ------------------------------------------------------------------ */
 
-bool kvi_node_reachable(void *user, uint64_t node)
+bool kvi_node_can_reach(void *user, uint64_t node)
 {
     kvi_node *n = user;
     enum kvi_gossip_state state;

@@ -157,7 +157,7 @@ static void end(look *l, int err, uint64_t generation)
 {
     kvi_gc *c = l->collect;
     uint64_t to = l->from, id = l->id;
-    uint8_t has[KVI_WIRE_COLLECT_MAX];
+    uint8_t has[KVI_WIRE_COLLECT_MAX] = {0};
     kvi_wire_collect_answer a = {.id = id, .has = kvi_slice_of(has, l->count)};
 
     for (uint32_t i = 0; i < l->count; i++)

@@ -203,13 +203,13 @@ Test(membership_address_check, a_member_that_a_request_needs_is_greeted_at_once)
         nodes_close(n, 1);
         nodes_run(n, 50);
         nodes_open(n, 1);
-        cr_assert_not(kvi_node_reachable(n->m[1].node, other));
+        cr_assert_not(kvi_node_can_reach(n->m[1].node, other));
         cr_assert_eq(kvi_node_deadline(n->m[1].node), 0);
         kvi_node_step(n->m[1].node, 0, 1);
-        (void)kvi_node_reachable(n->m[1].node, other); /* steps call this, too */
+        (void)kvi_node_can_reach(n->m[1].node, other); /* steps call this, too */
         cr_assert_neq(kvi_node_deadline(n->m[1].node), 0, "it would not sleep any more");
         nodes_run(n, 5);
-        cr_assert(kvi_node_reachable(n->m[1].node, other), "opening %u", i);
+        cr_assert(kvi_node_can_reach(n->m[1].node, other), "opening %u", i);
     }
     nodes_end(n);
 }

@@ -154,7 +154,7 @@ Test(membership_advance, who_is_declared_lost_is_not_waited_for)
         open_node(dead); /* it was not lost, but cannot return any more */
         run(5000);
         cr_assert(n->m[dead].node->membership.gone);
-        cr_assert_not(kvi_node_reachable(n->m[other].node, n->m[dead].identity.node_id));
+        cr_assert_not(kvi_node_can_reach(n->m[other].node, n->m[dead].identity.node_id));
         end();
     }
 }

@@ -27,7 +27,7 @@ static void begin_with_client(unsigned count)
 static bool reaches_all(unsigned client)
 {
     for (unsigned i = 0; i < 3; i++)
-        if (!kvi_node_reachable(n->m[client].node, n->m[i].identity.node_id))
+        if (!kvi_node_can_reach(n->m[client].node, n->m[i].identity.node_id))
             return false;
     return true;
 }
@@ -63,8 +63,8 @@ Test(membership_client_session, a_client_learns_who_is_away_and_who_is_back)
     begin_with_client(4);
     cut(1, true);
     run(15000);
-    cr_assert_not(kvi_node_reachable(n->m[3].node, n->m[1].identity.node_id));
-    cr_assert(kvi_node_reachable(n->m[3].node, n->m[0].identity.node_id));
+    cr_assert_not(kvi_node_can_reach(n->m[3].node, n->m[1].identity.node_id));
+    cr_assert(kvi_node_can_reach(n->m[3].node, n->m[0].identity.node_id));
     cut(1, false);
     run(15000);
     cr_assert(reaches_all(3), "it takes a node for dead that is back");
@@ -89,9 +89,9 @@ Test(membership_client_session, a_client_believes_its_own_experience_for_a_while
     begin_with_client(4);
     node = n->m[1].identity.node_id;
     kvi_client_suspect(&n->m[3].node->membership, node);
-    cr_assert_not(kvi_node_reachable(n->m[3].node, node));
+    cr_assert_not(kvi_node_can_reach(n->m[3].node, node));
     run(5000);
-    cr_assert(kvi_node_reachable(n->m[3].node, node), "it doubts a node that others know well");
+    cr_assert(kvi_node_can_reach(n->m[3].node, node), "it doubts a node that others know well");
     end();
 }
 
@@ -222,13 +222,13 @@ Test(membership_client_session, a_node_that_knows_no_sessions_is_passed_by)
     kvi_leave_notify(&n->m[2].node->membership, n->m[3].identity.node_id, "m3",
                      n->m[3].identity.session_id);
     run(1);
-    cr_assert(kvi_node_reachable(client, node), "it has announced that it knows them");
+    cr_assert(kvi_node_can_reach(client, node), "it has announced that it knows them");
     kvi_peers_find(&client->peers, node)->features = 0;
     kvi_leave_notify(&n->m[2].node->membership, n->m[3].identity.node_id, "m3",
                      n->m[3].identity.session_id);
     run(1);
-    cr_assert_not(kvi_node_reachable(client, node));
-    cr_assert(!client->membership.gone && kvi_node_reachable(client, n->m[0].identity.node_id));
+    cr_assert_not(kvi_node_can_reach(client, node));
+    cr_assert(!client->membership.gone && kvi_node_can_reach(client, n->m[0].identity.node_id));
     end();
 }
 

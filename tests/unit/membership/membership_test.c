@@ -199,12 +199,12 @@ Test(membership_membership, who_is_told_to_be_unreachable_is_suspected_at_once)
     kvi_node *a = n->m[0].node;
     uint64_t b = n->m[1].identity.node_id;
 
-    cr_assert(kvi_node_reachable(a, b));
+    cr_assert(kvi_node_can_reach(a, b));
     OK(kv_unreachable(&a->mailbox.base, n->m[1].name));
     nodes_run(n, 1);
-    cr_assert_not(kvi_node_reachable(a, b));
+    cr_assert_not(kvi_node_can_reach(a, b));
     nodes_run(n, 5000); /* it was a false alarm: b refutes it */
-    cr_assert(kvi_node_reachable(a, b));
+    cr_assert(kvi_node_can_reach(a, b));
     nodes_end(n);
 }
 
@@ -247,7 +247,7 @@ Test(membership_membership, who_restarts_goes_on_in_its_cluster)
     cr_assert_eq(nodes_epoch(n, 1), 4);
     cr_assert_eq(kvi_node_open_id_of(n->m[0].node, id), n->m[1].identity.session_id,
                  "the others know its opening");
-    cr_assert(kvi_node_reachable(n->m[0].node, id));
+    cr_assert(kvi_node_can_reach(n->m[0].node, id));
     nodes_close(n, 0); /* the creator of the cluster can restart, too */
     nodes_open(n, 0);
     nodes_run(n, 10000);
