@@ -1,0 +1,133 @@
+/*
+ * Tests of kv.hpp, with the real library. They create stores in the working directory.
+ */
+#undef NDEBUG
+#include <cassert>
+#include <future>
+#include <iostream>
+#include <kv.hpp>
+
+using namespace std::literals;
+
+namespace
+{
+
+template <class Call> int code_of(Call call)
+{
+    try {
+        call();
+    } catch (const libkv::error &e) {
+        assert(*e.what() != '\0');
+        return e.code();
+    }
+    return KV_OK;
+}
+
+std::string keys_of(libkv::cursor cursor)
+{
+    std::string keys;
+
+    for (const libkv::entry &e : cursor)
+        keys += e.key;
+    return keys;
+}
+
+void any_bytes_are_stored()
+{
+    libkv::store db(nullptr);
+    const std::string large(100000, 'x');
+
+    db.put("a\0b"sv, "\0"sv);
+    db.put("empty", "");
+    db.put("large", large);
+    assert(db.get("a\0b"sv) == "\0"sv && db.get("empty") == "" && db.get("large") == large);
+    db.erase("empty");
+    assert(!db.get("a") && !db.get("empty"));
+    assert(code_of([&] { db.put("", "x"); }) == KV_EINVAL);
+}
+
+void a_context_detects_another_write()
+{
+    libkv::store db(nullptr);
+    const std::string context = db.put("k", "1");
+    kv_op op = libkv::default_op;
+
+    op.context = libkv::slice(context);
+    assert(db.read("k").context == context);
+    db.put("k", "2", op);
+    assert(code_of([&] { db.put("k", "3", op); }) == KV_ECONFLICT);
+}
+
+void siblings_are_read_but_not_got()
+{
+    kv_options options = libkv::default_options;
+    kv_op op = libkv::default_op;
+
+    options.layout = KV_PLACED;
+    libkv::store db(nullptr, options);
+    const std::string context = db.put("k", "0");
+
+    op.context = libkv::slice(context);
+    db.put("k", "1", op);
+    db.put("k", "2", op);
+    assert(db.read("k").values.size() == 2 && db.scan().next().value().has_siblings);
+    assert(code_of([&] { (void)db.get("k"); }) == KV_ESIBLINGS);
+}
+
+void cursors_see_ranges_and_snapshots()
+{
+    libkv::store db(nullptr);
+
+    db.new_batch().put("a", "").put("b", "").put("c", "").put("d", "").erase("d").commit();
+    const libkv::snapshot before = db.take_snapshot();
+    db.erase_range({"b", "c", {}});
+    assert(keys_of(db.scan()) == "ac" && keys_of(db.scan({"b", {}, {}}, before)) == "bc");
+
+    libkv::cursor cursor = db.scan();
+    cursor.seek("c");
+    assert(cursor.prev().value().key == "a" && !cursor.prev());
+}
+
+void a_store_is_closed_with_its_last_object()
+{
+    {
+        libkv::store db("test-store");
+
+        db.space("other").put("k", "v");
+    }
+    {
+        libkv::cursor cursor = libkv::store("test-store").space("other").scan();
+
+        assert(code_of([] { libkv::store again("test-store"); }) == KV_EOPEN);
+        assert(keys_of(std::move(cursor)) == "k");
+    }
+    assert(code_of([] { libkv::store again("test-store"); }) == KV_OK);
+}
+
+void submitted_requests_call_back()
+{
+    std::promise<libkv::result> read;
+    libkv::store db(nullptr);
+
+    db.submit_put("k", "v", nullptr);
+    db.submit_get("k", [&](int /*code*/, const libkv::result &r) { read.set_value(r); });
+    assert(read.get_future().get().values == std::vector{"v"s});
+    assert(code_of([&] { db.submit_erase("", nullptr); }) == KV_EINVAL);
+}
+
+} // namespace
+
+int main()
+{
+    try {
+        any_bytes_are_stored();
+        a_context_detects_another_write();
+        siblings_are_read_but_not_got();
+        cursors_see_ranges_and_snapshots();
+        a_store_is_closed_with_its_last_object();
+        submitted_requests_call_back();
+    } catch (const std::exception &e) {
+        std::cerr << e.what() << '\n';
+        return 1;
+    }
+}

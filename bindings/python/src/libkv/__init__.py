@@ -1,0 +1,37 @@
+"""libkv for Python: a key-value store in this process, alone or as a node of a cluster.
+
+    with libkv.Store("data") as store:
+        store.put(b"hello", b"world")
+        print(store.get(b"hello"))
+
+libkv.aio has the calls for asyncio. kv.h and `man kv` describe what each call guarantees.
+"""
+
+from .errors import (
+    BusyError,
+    ConflictError,
+    Error,
+    SiblingsError,
+    UnavailableError,
+    UncertainError,
+)
+from .options import Condition, Durability, Options, Policy
+from .result import Result
+from .store import Batch, Keyspace, Store
+
+__all__ = [
+    "Batch",
+    "BusyError",
+    "Condition",
+    "ConflictError",
+    "Durability",
+    "Error",
+    "Keyspace",
+    "Options",
+    "Policy",
+    "Result",
+    "SiblingsError",
+    "Store",
+    "UnavailableError",
+    "UncertainError",
+]

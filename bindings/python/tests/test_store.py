@@ -1,0 +1,115 @@
+"""The blocking calls, with the real library."""
+
+import socket
+import tempfile
+import threading
+import unittest
+from pathlib import Path
+from typing import Any
+
+import libkv
+from libkv import Condition, Options, Policy, Store
+
+
+class StoreTest(unittest.TestCase):
+    def setUp(self) -> None:
+        directory = tempfile.TemporaryDirectory()
+        self.addCleanup(directory.cleanup)
+        self.top = Path(directory.name)
+        self.store = Store(self.top / "store")
+        self.addCleanup(self.store.close)
+
+    def test_any_bytes_are_stored(self) -> None:
+        values = {b"\0a\0": b"\0b\0", b"empty": b"", b"large": bytes(range(256)) * 1000}
+        for key, value in values.items():
+            self.store.put(key, value, ttl=3600)
+        self.store.put(b"deleted", b"x")
+        self.store.delete(b"deleted")
+        self.store.checkpoint(self.top / "copy")
+        with Store(self.top / "copy", Options(read_only=True, log_limit=1 << 20)) as copy:
+            self.assertEqual(dict(copy.items()), values)
+            self.assertEqual([copy.get(key) for key in values], list(values.values()))
+            self.assertIsNone(copy.get(b"deleted"))
+            self.assertRaisesRegex(libkv.Error, "READ_ONLY|read-only", copy.put, b"k", b"v")
+
+    def test_conditions_and_contexts(self) -> None:
+        first = self.store.put(b"k", b"1", condition=Condition.IF_ABSENT)
+        with self.assertRaises(libkv.ConflictError):
+            self.store.put(b"k", b"2", condition=Condition.IF_ABSENT)
+        self.store.put(b"k", b"3", context=first.context)
+        with self.assertRaises(libkv.ConflictError):
+            self.store.delete(b"k", context=first.context)
+        self.assertEqual(self.store.get(b"k"), b"3")
+
+    def test_a_batch_is_written_whole_or_not_at_all(self) -> None:
+        space = self.store.space("other")
+        with space.batch() as batch:
+            for key in b"a1", b"a2", b"a3", b"b1":
+                batch.put(key, key)
+            batch.delete(b"a2")
+        with self.assertRaises(KeyError), space.batch() as batch:
+            batch.delete(b"a1")
+            raise KeyError
+        self.assertEqual([k for k, _ in space.items(prefix=b"a", reverse=True)], [b"a3", b"a1"])
+        self.assertEqual(list(space.items(start=b"a2", stop=b"b1")), [(b"a3", b"a3")])
+        self.assertEqual(self.store.space("other").get(b"b1"), b"b1")
+        self.assertEqual(list(self.store.items()), [])
+
+    def test_wrong_arguments_are_refused(self) -> None:
+        wrong: Any
+        for wrong in "text", 5, None:
+            self.assertRaises(TypeError, self.store.put, b"k", wrong)
+        self.assertRaises(ValueError, self.store.put, b"k", b"v", ttl=0)
+        self.assertRaises(ValueError, self.store.space, "a\0b")
+        self.assertRaises(OverflowError, self.store.space, "a", Policy(n=259))
+        self.assertRaises(OverflowError, Store, None, Options(memory=-1))
+        self.assertRaisesRegex(libkv.Error, "key", self.store.get, b"")
+        for field in "memory", "disk", "log_limit":
+            wrong = {field: 12345}
+            with self.assertRaisesRegex(libkv.Error, f"kv_options.{field} is 12345"):
+                Store(self.top / "new", Options(**wrong))
+
+    def test_nothing_can_be_used_after_close(self) -> None:
+        space = self.store.space("other")
+        space.put(b"k", b"v")
+        items = space.items()
+        next(items)
+        reading, errors = threading.Event(), []
+
+        def read_until_closed() -> None:
+            try:
+                while space.get(b"k"):
+                    reading.set()
+            except ValueError as error:
+                errors.append(error)
+
+        reader = threading.Thread(target=read_until_closed)
+        reader.start()
+        reading.wait()
+        self.store.close()
+        reader.join()
+        self.assertEqual(len(errors), 1)
+        self.assertRaises(ValueError, next, items)
+        Store(self.top / "store").close()
+
+    def test_a_cluster_has_siblings_and_strong_keyspaces(self) -> None:
+        with socket.create_server(("127.0.0.1", 0)) as a, socket.socket() as b:
+            b.bind(("127.0.0.1", 0))
+            seeds = [f"127.0.0.1:{s.getsockname()[1]}" for s in (a, b)]
+        both: Any = {"cluster_key": b"k" * 32, "policy": Policy(n=2), "timeout": 30}
+        with (
+            Store(self.top / "1", Options(listen=seeds[0], create_cluster=True, **both)) as one,
+            Store(self.top / "2", Options(listen=seeds[1], seeds=seeds[:1], **both)) as two,
+        ):
+            base = one.put(b"k", b"0").context
+            one.put(b"k", b"1", context=base)
+            two.put(b"k", b"2", context=base)
+            self.assertCountEqual(two.read(b"k").values, [b"1", b"2"])
+            self.assertRaises(libkv.SiblingsError, two.get, b"k")
+            self.assertRaises(libkv.SiblingsError, list, two.items())
+            two.put(b"k", b"3", overwrite=True)
+            self.assertEqual(one.get(b"k"), b"3")
+            names = one.space("names", Policy(n=2, strong=True))
+            names.put(b"name", b"1", condition=Condition.IF_ABSENT)
+            with self.assertRaises(libkv.ConflictError):
+                names.put(b"name", b"2", condition=Condition.IF_ABSENT)
