@@ -41,8 +41,8 @@ MAKEFLAGS += --no-builtin-rules
 
 # ---- sources ------------------------------------------------------------------------------
 
-KV_SRC      = $(filter-out lib/sim/%,$(wildcard lib/*/*.c)) $(wildcard transport/*.c)
-SIM_SRC     = $(wildcard lib/sim/*.c)
+KV_SRC     := $(shell sh build-aux/sources kv)
+SIM_SRC    := $(shell sh build-aux/sources sim)
 EXAMPLE_SRC = $(wildcard examples/*.c examples/demo/*.c)
 BENCH_SRC   = $(wildcard bench/*.c)
 FUZZ_SRC    = $(wildcard tests/fuzz/*_fuzz.c)
@@ -52,6 +52,7 @@ SUITE_SRC   = $(filter-out $(UPGRADE_SRC),$(wildcard tests/integration/*_test.c 
 SIMTEST_SRC = $(wildcard tests/sim/*_test.c)
 WORKER_SRC  = $(wildcard tests/integration/*_worker.c)
 OLDER_SRC   = $(wildcard tests/older/*.c)
+CONSUMER_SRC = $(wildcard tests/consumers/*.c)
 PLANTED_SRC = $(wildcard tests/planted/*.c)
 PLAIN_SRC   = $(wildcard tests/support/plain/*.c)
 # Helpers of tests go into an archive that every test program is linked with.
@@ -62,7 +63,8 @@ HELPER_SRC  = $(wildcard tests/support/*.c) \
 HEADERS = $(wildcard include/*.h lib/*/*.h transport/*.h examples/*.h examples/demo/*.h bench/*.h \
             tests/*/*.h tests/*/*/*.h tests/support/plain/criterion/*.h)
 SOURCES = $(KV_SRC) $(SIM_SRC) $(EXAMPLE_SRC) $(BENCH_SRC) $(FUZZ_SRC) $(UNIT_SRC) $(SUITE_SRC) \
-          $(UPGRADE_SRC) $(WORKER_SRC) $(OLDER_SRC) $(PLANTED_SRC) $(PLAIN_SRC) $(HELPER_SRC)
+          $(UPGRADE_SRC) $(WORKER_SRC) $(OLDER_SRC) $(CONSUMER_SRC) $(PLANTED_SRC) $(PLAIN_SRC) $(HELPER_SRC)
+CPP_SRC = $(wildcard bindings/cpp/*.[ch]pp)
 MAN     = $(wildcard man/*.3 man/*.7)
 
 # ---- options ------------------------------------------------------------------------------
@@ -78,9 +80,6 @@ NET_LIBS.10 = -luv
 NET_LIBS.11 = -luv -lssl -lcrypto
 NET      = $(NET.$(TCP)$(TLS))
 NET_LIBS = $(NET_LIBS.$(TCP)$(TLS))
-NET_PC.10 = libuv
-NET_PC.11 = libuv openssl
-NET_PC   = $(NET_PC.$(TCP)$(TLS))
 
 LDLIBS = $(NET_LIBS) -lzstd -lxxhash -lpthread -ldl
 
@@ -415,14 +414,14 @@ coverage: $(call test_programs,coverage) $(call workers,coverage)  ## line cover
 # ---- lint ---------------------------------------------------------------------------------
 
 LINT  = $(BUILD)/lint
-STEPS = format warnings floors map planted symbols header size man words models tidy
+STEPS = format warnings floors map planted symbols header size man words python tidy
 
 .PHONY: lint format check-all objects $(STEPS:%=lint-%) lint-analyzer lint-gcc lint-clang
-lint: $(STEPS:%=lint-%)  ## format, warnings, floors, map, planted bugs, symbols, header, sizes, manual, words, models, clang-tidy
+lint: $(STEPS:%=lint-%)  ## format, warnings, floors, map, planted bugs, symbols, header, sizes, manual, words, Python, clang-tidy
 	@echo 'lint: all clean'
 
 lint-format: | $(DEPS_GOALS)
-	@clang-format --dry-run -Werror $(sort $(SOURCES) $(HEADERS))
+	@clang-format --dry-run -Werror $(sort $(SOURCES) $(HEADERS)) $(CPP_SRC)
 	@echo 'lint: format ok'
 
 # Compiles everything with both compilers. lint-symbols uses the objects, too.
@@ -462,10 +461,12 @@ lint-words:
 	@grep -nE '(/\*+|^ *\*|//) (Who|Whoever|What|So many)\b' $(filter-out tests/older/%,$(sort $(SOURCES) $(HEADERS))) || :
 	@echo 'lint: words listed'
 
-lint-models: | $(DEPS_GOALS)
-	@flake8 --max-line-length 100 $(MODELS)
-	@mypy --strict --no-error-summary --cache-dir $(LINT)/mypy $(MODELS)
-	@echo 'lint: models ok'
+PYTHON_SRC = $(MODELS) $(wildcard build-aux/*.py bindings/python/src/*/*.py bindings/python/tests/*.py \
+               bindings/python/examples/*.py)
+lint-python: | $(DEPS_GOALS)
+	@flake8 --max-line-length 100 $(PYTHON_SRC)
+	@mypy --strict --no-error-summary --cache-dir $(LINT)/mypy $(PYTHON_SRC)
+	@echo 'lint: Python ok'
 
 lint-man: | $(DEPS_GOALS)
 	@$(if $(MAN),mandoc -T lint -W warning $(MAN))
@@ -482,7 +483,9 @@ $(TIDY): $(LINT)/tidy/%.ok: %.c .clang-tidy $(filter include/% lib/%,$(HEADERS))
 	$(call say,TIDY,$<)clang-tidy --quiet $< -- $(FLAGS.$(firstword $(subst /, ,$<))) \
 	  -Xclang -analyzer-config -Xclang max-nodes=$(TIDY_STATES) >$@.log 2>&1 || { cat $@.log; exit 1; }
 	@touch $@
-lint-tidy: $(TIDY)
+lint-tidy: $(TIDY) | $(DEPS_GOALS)
+	@clang-tidy --quiet --header-filter='kv\.hpp' $(filter %.cpp,$(CPP_SRC)) -- -std=c++17 -Iinclude -Ibindings/cpp \
+	  -Xclang -analyzer-config -Xclang max-nodes=$(TIDY_STATES)
 	@echo 'lint: clang-tidy ok'
 
 ANALYZE = $(patsubst %.c,$(LINT)/analyzer/%.o,$(KV_SRC))
@@ -493,49 +496,45 @@ lint-analyzer: $(ANALYZE)
 	@echo 'lint: gcc -fanalyzer ok'
 
 format:  ## format the sources by .clang-format
-	@clang-format -i $(sort $(SOURCES) $(HEADERS))
+	@clang-format -i $(sort $(SOURCES) $(HEADERS)) $(CPP_SRC)
 
 check-all:  ## everything at full length, with a summary
 	+@MAKE='$(MAKE)' BUILD='$(BUILD)' bash .ci/run --full
 
 # ---- install ------------------------------------------------------------------------------
 
-define KV_PC
-prefix=$(PREFIX)
-libdir=$(LIBDIR)
-includedir=$(INCLUDEDIR)
-
-Name: kv
-Description: Key-value store in a library: LSM tree, crash-safe, embeddable
-Version: $(VERSION)
-Libs: -L$${libdir} -lkv
-Libs.private: -lpthread -ldl
-Requires.private: libzstd libxxhash $(NET_PC)
-Cflags: -I$${includedir}
-endef
-export KV_PC
+# The files that describe the installed libraries to build systems, below LIBDIR.
+DESCRIPTIONS = pkgconfig/kv.pc pkgconfig/kvsim.pc cmake/kv/kvConfig.cmake cmake/kv/kvConfigVersion.cmake
+PUBLIC       = include/kv.h include/kv_sim.h bindings/cpp/kv.hpp
 
 INSTALLED = $(LIBDIR)/libkv.a $(LIBDIR)/libkv.so.$(VERSION) $(LIBDIR)/$(SONAME) $(LIBDIR)/libkv.so \
-            $(LIBDIR)/libkvsim.a $(LIBDIR)/pkgconfig/kv.pc $(INCLUDEDIR)/kv.h \
-            $(INCLUDEDIR)/kv_sim.h \
+            $(LIBDIR)/libkvsim.a $(DESCRIPTIONS:%=$(LIBDIR)/%) $(addprefix $(INCLUDEDIR)/,$(notdir $(PUBLIC))) \
             $(foreach m,$(MAN),$(MANDIR)/man$(subst .,,$(suffix $m))/$(notdir $m))
 
-.PHONY: install uninstall dist clean help
-install: all  ## install headers, libraries, kv.pc and manual; DESTDIR= PREFIX=
-	$(Q)$(INSTALL) -d '$(DESTDIR)$(LIBDIR)/pkgconfig' '$(DESTDIR)$(INCLUDEDIR)'
-	$(Q)$(INSTALL) -m 644 include/kv.h include/kv_sim.h '$(DESTDIR)$(INCLUDEDIR)'
+.PHONY: install uninstall amalgamation dist clean help
+install: all  ## install headers, libraries, files for pkg-config and CMake, manual; DESTDIR= PREFIX=
+	$(Q)$(INSTALL) -d '$(DESTDIR)$(LIBDIR)/pkgconfig' '$(DESTDIR)$(LIBDIR)/cmake/kv' '$(DESTDIR)$(INCLUDEDIR)'
+	$(Q)$(INSTALL) -m 644 $(PUBLIC) '$(DESTDIR)$(INCLUDEDIR)'
 	$(Q)$(INSTALL) -m 644 $(REL)/libkv.a $(REL)/libkvsim.a '$(DESTDIR)$(LIBDIR)'
 	$(Q)$(INSTALL) -m 755 $(REL)/libkv.so.$(VERSION) '$(DESTDIR)$(LIBDIR)/libkv.so.$(VERSION)'
 	$(Q)ln -sf libkv.so.$(VERSION) '$(DESTDIR)$(LIBDIR)/$(SONAME)'
 	$(Q)ln -sf $(SONAME) '$(DESTDIR)$(LIBDIR)/libkv.so'
-	$(Q)printf '%s\n' "$$KV_PC" >'$(DESTDIR)$(LIBDIR)/pkgconfig/kv.pc'
-	$(Q)chmod 644 '$(DESTDIR)$(LIBDIR)/pkgconfig/kv.pc'
+	$(Q)for name in $(DESCRIPTIONS); do \
+	  file='$(DESTDIR)$(LIBDIR)'/$$name; \
+	  VERSION=$(VERSION) PREFIX='$(PREFIX)' LIBDIR='$(LIBDIR)' INCLUDEDIR='$(INCLUDEDIR)' CC='$(CC)' LIBS='$(LDLIBS)' \
+	    sh build-aux/describe $${name##*/} >"$$file" && chmod 644 "$$file" || exit 1; done
 	$(Q)for page in $(MAN); do \
 	  dir='$(DESTDIR)$(MANDIR)'/man$${page##*.}; \
 	  $(INSTALL) -d "$$dir" && $(INSTALL) -m 644 "$$page" "$$dir/" || exit 1; done
 
 uninstall:  ## remove the installed files
 	$(Q)rm -f $(patsubst %,'$(DESTDIR)%',$(INSTALLED))
+
+AMALGAMATION ?= $(BUILD)/amalgamation
+amalgamation:  ## the library as kv.c and kv.h, in build/amalgamation; needs Python 3.9
+	$(Q)mkdir -p '$(AMALGAMATION)'
+	$(Q)python3 build-aux/amalgamate.py >'$(AMALGAMATION)/kv.c'
+	$(Q)cp include/kv.h '$(AMALGAMATION)'
 
 dist:  ## a tarball of HEAD
 	$(Q)mkdir -p $(BUILD)

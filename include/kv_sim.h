@@ -5,7 +5,7 @@
  * libkvsim.a contains the whole library, unchanged, and the functions below. Link it *instead* of
  * libkv. The rules of kv.h for errors, structs and ownership apply here, too.
  *
- *     cc my_transport_test.c my_transport.c -lkvsim -luv -lssl -lcrypto -lzstd -lxxhash -lpthread
+ *     cc my_transport_test.c my_transport.c $(pkg-config --cflags --libs kvsim)
  */
 #ifndef KV_SIM_H
 #define KV_SIM_H

@@ -1,0 +1,60 @@
+# libkv as a part of another CMake project, by add_subdirectory() or FetchContent. It defines the targets that
+# find_package(kv) defines, but kv::kv is a static library. The Makefile builds the tests, and installs.
+cmake_minimum_required(VERSION 3.14...3.25)
+project(kv LANGUAGES C)
+
+option(KV_TCP "Build the TCP transport, which needs libuv" ON)
+option(KV_TLS "Build the encryption of the TCP transport, which needs OpenSSL" ON)
+
+# Adds a library of the system to kv_needs.
+add_library(kv_needs INTERFACE)
+function(kv_need library header)
+  find_path(KV_${library}_INCLUDE_DIR ${header})
+  find_library(KV_${library}_LIBRARY ${library})
+  if(NOT KV_${library}_INCLUDE_DIR OR NOT KV_${library}_LIBRARY)
+    message(FATAL_ERROR "libkv needs lib${library} and ${header}. `make -C ${PROJECT_SOURCE_DIR} deps` installs them.")
+  endif()
+  target_include_directories(kv_needs SYSTEM INTERFACE "${KV_${library}_INCLUDE_DIR}")
+  target_link_libraries(kv_needs INTERFACE "${KV_${library}_LIBRARY}")
+endfunction()
+
+kv_need(zstd zstd.h)
+kv_need(xxhash xxhash.h)
+if(KV_TCP)
+  kv_need(uv uv.h)
+else()
+  target_compile_definitions(kv_needs INTERFACE KV_WITHOUT_TCP)
+endif()
+if(KV_TCP AND KV_TLS)
+  kv_need(ssl openssl/ssl.h)
+  kv_need(crypto openssl/crypto.h)
+else()
+  target_compile_definitions(kv_needs INTERFACE KV_WITHOUT_TLS)
+endif()
+find_package(Threads REQUIRED)
+target_link_libraries(kv_needs INTERFACE Threads::Threads ${CMAKE_DL_LIBS})
+
+# Adds a library with the sources that build-aux/sources lists under this name.
+function(kv_library target name)
+  execute_process(COMMAND sh build-aux/sources ${name} WORKING_DIRECTORY "${PROJECT_SOURCE_DIR}"
+                  OUTPUT_VARIABLE sources OUTPUT_STRIP_TRAILING_WHITESPACE)
+  string(REPLACE "\n" ";" sources "${sources}")
+  add_library(${target} STATIC ${ARGN} ${sources})
+  add_library(kv::${name} ALIAS ${target})
+  set_target_properties(${target} PROPERTIES C_STANDARD 11 C_EXTENSIONS OFF C_VISIBILITY_PRESET hidden
+                        POSITION_INDEPENDENT_CODE ON UNITY_BUILD OFF)
+  target_compile_definitions(${target} PRIVATE _FILE_OFFSET_BITS=64)
+  target_include_directories(${target} PUBLIC include bindings/cpp PRIVATE lib)
+  target_link_libraries(${target} PRIVATE kv_needs)
+  set_source_files_properties(${sources} PROPERTIES COMPILE_DEFINITIONS _POSIX_C_SOURCE=200809L)
+  list(FILTER sources INCLUDE REGEX "^transport/")
+  set_source_files_properties(${sources} PROPERTIES COMPILE_DEFINITIONS _GNU_SOURCE)
+endfunction()
+
+# CMake runs again if a source is added or removed.
+file(GLOB kv_watched CONFIGURE_DEPENDS lib/*/*.c transport/*.c)
+
+kv_library(kv kv)
+add_library(kv::static ALIAS kv)
+kv_library(kvsim sim EXCLUDE_FROM_ALL)
+target_link_libraries(kvsim PUBLIC kv)

@@ -1,0 +1,40 @@
+# libkv as a subproject of another Meson project. It provides dependency('kv') and dependency('kvsim'), as static
+# libraries. The Makefile builds the tests, and installs.
+project('kv', 'c',
+  version: run_command('sed', '-n', 's/^VERSION *= *//p', 'Makefile', check: true).stdout().strip(),
+  meson_version: '>= 0.56',
+  default_options: ['c_std=c11'])
+
+needs = [
+  dependency('libzstd'),
+  dependency('libxxhash'),
+  dependency('threads'),
+  meson.get_compiler('c').find_library('dl', required: false),
+]
+without = []
+if get_option('tcp')
+  needs += dependency('libuv')
+else
+  without += '-DKV_WITHOUT_TCP'
+endif
+if get_option('tcp') and get_option('tls')
+  needs += dependency('openssl')
+else
+  without += '-DKV_WITHOUT_TLS'
+endif
+
+public = include_directories('include', 'bindings/cpp')
+parts = []
+foreach name : ['kv', 'sim']
+  package = name == 'kv' ? 'kv' : 'kvsim'
+  parts = [static_library(package,
+    run_command('sh', 'build-aux/sources', name, check: true).stdout().split(),
+    c_args: ['-D_GNU_SOURCE', '-D_FILE_OFFSET_BITS=64'] + without,
+    include_directories: [public, 'lib'],
+    dependencies: needs,
+    gnu_symbol_visibility: 'hidden',
+    override_options: ['c_std=c11', 'unity=off'],
+    pic: true,
+    build_by_default: false)] + parts
+  meson.override_dependency(package, declare_dependency(link_with: parts, include_directories: public))
+endforeach

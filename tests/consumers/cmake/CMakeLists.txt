@@ -1,0 +1,20 @@
+# A project that uses libkv in one of three ways. -DKV_URL= and -DKV_TAG= fetch it, -DKV_SOURCE= names a directory.
+cmake_minimum_required(VERSION 3.14...3.25)
+project(consumer LANGUAGES C)
+
+if(KV_URL)
+  include(FetchContent)
+  FetchContent_Declare(kv GIT_REPOSITORY "${KV_URL}" GIT_TAG "${KV_TAG}")
+  FetchContent_MakeAvailable(kv)
+elseif(KV_SOURCE)
+  add_subdirectory("${KV_SOURCE}" kv)
+else()
+  find_package(kv 0.1 REQUIRED)
+endif()
+
+add_executable(hello ../../../examples/hello.c)
+target_link_libraries(hello PRIVATE kv::kv)
+add_executable(hello_static ../../../examples/hello.c)
+target_link_libraries(hello_static PRIVATE kv::static)
+add_executable(simulated ../simulated.c)
+target_link_libraries(simulated PRIVATE kv::sim)
