@@ -92,7 +92,7 @@ bool kvi_lsm_deleted_runs_find(kvi_lsm *l, kvi_slice key, uint64_t seq, kvi_lsm_
     return found;
 }
 
-/** Begins to note the puts after run i anew. Those from the next run on are noted there. */
+/** Resets the limit of run i, so that only puts from now on lower it. */
 static void watch(const kvi_lsm *l, runs *t, uint32_t i)
 {
     run *r = t->sorted[i];
