@@ -375,8 +375,12 @@ static bool is_over(const run *r, uint64_t begin_ms)
 {
     uint64_t spent_ms = metal_now_ms() - begin_ms;
 
-    if (r->plan->steps)
+    if (r->plan->steps) {
+        cr_assert(spent_ms < (r->enemy.stepped + 2) * METAL_PATIENCE_MS,
+                  "waited %llu ms for step %u of the upgrade", (unsigned long long)spent_ms,
+                  r->enemy.stepped);
         return c7_enemy_stepped(&r->enemy);
+    }
     return spent_ms >= 1000u * r->plan->seconds &&
            (is_enough(r) || spent_ms >= 1000u * r->plan->seconds + METAL_PATIENCE_MS);
 }

@@ -233,12 +233,17 @@ static bool has_told(metal *m, void *user)
     return m->nodes[*(unsigned *)user].told;
 }
 
+static bool has_ended(metal *m, void *user)
+{
+    return m->nodes[*(unsigned *)user].pid == 0;
+}
+
 int metal_try(metal *m, unsigned node)
 {
     metal_start(m, node);
     metal_until(m, has_told, &node, "kv_open()");
-    while (m->nodes[node].open_err && m->nodes[node].pid)
-        metal_turn(m, 20);
+    if (m->nodes[node].open_err)
+        metal_until(m, has_ended, &node, "the end of a process");
     return m->nodes[node].open_err;
 }
 
@@ -293,8 +298,7 @@ void metal_close(metal *m, unsigned node)
     int err = metal_call(m, node, &q, &a);
 
     cr_assert(err == KV_OK, "node %u: kv_close: %s: %s", node, kv_strerror(err), a.detail);
-    while (m->nodes[node].pid) /* this checks the exit status */
-        metal_turn(m, 20);
+    metal_until(m, has_ended, &node, "the end of a process"); /* this checks the exit status */
 }
 
 /* --- requests --------------------------------------------------------------------------------- */

@@ -151,6 +151,9 @@ void metal_take_context(metal_request *like, const metal_answer *a);
 /** Repeats a get until it returns exactly this value. text NULL: none. */
 void metal_await_value(metal *m, unsigned node, const char *key, const char *text,
                        const metal_request *like);
+/** Repeats a put until it returns KV_OK. */
+void metal_await_put(metal *m, unsigned node, const char *key, const char *text,
+                     const metal_request *like);
 
 kv_tcp_statistics metal_tcp(metal *m, unsigned node);
 kv_statistics metal_statistics(metal *m, unsigned node);

@@ -193,6 +193,21 @@ void metal_await_value(metal *m, unsigned node, const char *key, const char *tex
     metal_until(m, has_value, &w, key);
 }
 
+static bool takes_value(metal *m, void *user)
+{
+    const wanted *w = user;
+
+    return metal_put(m, w->node, w->key, w->text, w->like, NULL) == KV_OK;
+}
+
+void metal_await_put(metal *m, unsigned node, const char *key, const char *text,
+                     const metal_request *like)
+{
+    wanted w = {node, key, text, like};
+
+    metal_until(m, takes_value, &w, "a put that succeeds");
+}
+
 /* --- statistics ------------------------------------------------------------------------------- */
 
 kv_tcp_statistics metal_tcp(metal *m, unsigned node)

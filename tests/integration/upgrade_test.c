@@ -108,8 +108,7 @@ Test(upgrade, clients_of_any_version, .fini = metal_fini, .timeout = 300)
     be_client(m, 4, NULL);
     metal_open_all(m);
     for (unsigned i = 0; i < 5; i++) /* it is accepted as a member */
-        while (metal_put(m, i, "first", "text", &like, NULL) != KV_OK)
-            metal_turn(m, 20);
+        metal_await_put(m, i, "first", "text", &like);
     write_and_read(m, version++);
     for (unsigned i = 0; i < 3; i++) {
         metal_close(m, i);
