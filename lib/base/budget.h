@@ -26,7 +26,7 @@ enum kvi_budget_consumer {
     KVI_BUDGET_RESULT, /* values lent to callers */
     KVI_BUDGET_FILE,   /* files of an in-memory store */
     KVI_BUDGET_TREE,   /* Merkle trees of a replica */
-    KVI_BUDGET_NET,    /* messages queued in the transport */
+    KVI_BUDGET_NET,    /* queued messages, and objects that replicas have yet to confirm */
     KVI_BUDGET_COUNT
 };
 

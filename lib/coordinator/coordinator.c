@@ -39,6 +39,7 @@ int kvi_coordinator_new(const kvi_coordinator_config *config, kvi_coordinator **
     c->effects = config->effects;
     c->cluster = config->cluster;
     kvi_list_init(&c->jobs);
+    kvi_list_init(&c->backlog.jobs);
     kvi_list_init(&c->untimed);
     kvi_list_init(&c->finished);
     kvi_list_init(&c->numbered);

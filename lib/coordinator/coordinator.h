@@ -17,7 +17,8 @@
  * 4. KV_OK means that w nodes were reached. KV_EUNAVAILABLE means that nothing was written
  *    anywhere. Every other outcome is KV_EUNCERTAIN, with the counts.
  * 5. After its answer a write continues until each replica holds it, or a hint exists for it. A
- *    read continues until the stale replicas that it found are repaired.
+ *    read continues until the stale replicas that it found are repaired. These jobs share an eighth
+ *    of the memory budget (backlog.c).
  * 6. At most KVI_REQUESTS_MAX requests run at a time. Further ones are refused with KV_EBUSY,
  *    before anything is done.
  *
@@ -42,6 +43,7 @@ typedef struct kvi_coordinator_config {
     kvi_effects *effects;
     kvi_cluster *cluster;         /* the coordinator raises its births through the updates */
     kvi_replication *replication; /* this node's own replica */
+    kvi_budget *budget;           /* for jobs that go on after their answer */
     uint64_t hlc_bound;           /* persisted: stamps up to it may have been used */
     /** Persists a new bound. Later calls kvi_coordinator_hlc_bounded() with the bound, or with 0 if
      *  that failed. */

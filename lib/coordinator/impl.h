@@ -53,7 +53,16 @@ struct kvi_job {
     uint64_t id;
     bool counted;  /* counts towards KVI_REQUESTS_MAX */
     bool canceled; /* the job is to end when it is next due */
+    bool hurried;  /* the job is to wait for no other node any more (backlog.c) */
+    kvi_list backlog_link;
+    size_t backlog_bytes; /* 0: it has not entered the backlog */
 };
+
+/** The jobs that go on after their answer and are not hurried, the oldest first. */
+typedef struct kvi_backlog {
+    kvi_list jobs;
+    size_t count, bytes;
+} kvi_backlog;
 
 /** What this node knows of a peer. Never freed: there are as many as members. */
 typedef struct kvi_coordinator_peer {
@@ -85,6 +94,7 @@ struct kvi_coordinator {
     kvi_map by_id;
     uint64_t last_id;
     uint32_t counted;
+    kvi_backlog backlog;
 
     kvi_list finished; /* requests whose done is to be called */
     kvi_list untimed;  /* finished requests that wait for cluster->time_ns first */
@@ -134,12 +144,21 @@ int kvi_job_begin(kvi_coordinator *c, kvi_job *job, const kvi_job_ops *ops, bool
 /** Removes the job, so that nothing finds it any more. The caller frees its memory. */
 void kvi_job_end(kvi_job *job);
 /** Makes the job due at at_ns, or earlier if that was requested before. */
-void kvi_job_wake(kvi_job *job, uint64_t at_ns);
+static inline void kvi_job_wake(kvi_job *job, uint64_t at_ns)
+{
+    if (at_ns < job->timer.key)
+        kvi_heap_change(&job->c->timers, &job->timer, at_ns);
+}
 /** Counts the job from now on, even above the limit, because it continues after its answer. */
 void kvi_job_count(kvi_job *job);
 /** Gives the job a new id. KV_ENOMEM. */
 int kvi_job_renew_id(kvi_job *job) KVI_NODISCARD;
 void kvi_jobs_wake_all(kvi_coordinator *c);
+
+/** Takes note that the job goes on after its answer, and holds this much memory. Called once. */
+void kvi_backlog_enter(kvi_job *job, size_t bytes);
+/** Called by kvi_job_end(), also for a job that has not entered. */
+void kvi_backlog_leave(kvi_job *job);
 
 /** Sets the request's err and detail (this thread's, unless err is KV_OK), and schedules the call
  *  of done. */

@@ -15,7 +15,8 @@ int kvi_job_begin(kvi_coordinator *c, kvi_job *job, const kvi_job_ops *ops, bool
     job->ops = ops;
     job->id = c->last_id + 1;
     job->counted = counted;
-    job->canceled = false;
+    job->canceled = job->hurried = false;
+    job->backlog_bytes = 0;
     kvi_heap_node_init(&job->timer);
     err = kvi_map_insert(&c->by_id, job->id, job);
     if (err)
@@ -40,13 +41,8 @@ void kvi_job_end(kvi_job *job)
     kvi_heap_remove(&c->timers, &job->timer);
     (void)kvi_map_remove(&c->by_id, job->id);
     kvi_list_remove(&job->link);
+    kvi_backlog_leave(job);
     c->counted -= job->counted;
-}
-
-void kvi_job_wake(kvi_job *job, uint64_t at_ns)
-{
-    if (at_ns < job->timer.key)
-        kvi_heap_change(&job->c->timers, &job->timer, at_ns);
 }
 
 void kvi_job_count(kvi_job *job)

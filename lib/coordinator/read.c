@@ -544,7 +544,8 @@ void kvi_reader_step(kvi_reader *r)
         run_waiting(r);
     if (r->state == KVI_READER_ASKING)
         run_asking(r);
-    if (r->state == KVI_READER_REPAIRING && (r->job.canceled || kvi_reader_repair(r)))
+    if (r->state == KVI_READER_REPAIRING &&
+        (r->job.canceled || r->job.hurried || kvi_reader_repair(r)))
         kvi_reader_set_state(r, KVI_READER_ENDING);
     if (r->told)
         kvi_job_wake(&r->job, r->deadline_ns);

@@ -108,6 +108,15 @@ static void repair_own(kvi_reader *r)
     kvi_update_begin(kvi_replication_updates(c->config.replication), u);
 }
 
+static size_t bytes_held(const kvi_reader *r)
+{
+    size_t bytes = sizeof *r + r->merged.cap + r->objects.cap;
+
+    for (unsigned i = 0; i < r->plan.count; i++)
+        bytes += r->replicas[i].object.cap;
+    return bytes;
+}
+
 bool kvi_reader_repair_begin(kvi_reader *r, const kvi_object *merged)
 {
     kvi_coordinator *c = r->job.c;
@@ -124,6 +133,7 @@ bool kvi_reader_repair_begin(kvi_reader *r, const kvi_object *merged)
     r->generation = oldest(r);
     r->repairing = true;
     c->repairs++;
+    kvi_backlog_enter(&r->job, bytes_held(r));
     c->stats.read_repairs++;
     r->repair_ns = c->cluster->now_ns;
     add_others(r);

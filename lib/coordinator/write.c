@@ -355,6 +355,16 @@ static void run_bounding(kvi_writer *w)
     }
 }
 
+/* Frees the copies of the objects that only a new decision would need. */
+static void enter_backlog(kvi_writer *w)
+{
+    kvi_update_release(&w->update, w->job.c->mem);
+    kvi_buf_deinit(&w->offered);
+    kvi_buf_deinit(&w->theirs);
+    kvi_backlog_enter(&w->job,
+                      sizeof *w + w->count * sizeof *w->items + w->bytes.cap + w->apply.cap);
+}
+
 static void run_replicating(kvi_writer *w)
 {
     kvi_write_acks tally = kvi_writer_count(w);
@@ -363,7 +373,7 @@ static void run_replicating(kvi_writer *w)
         kvi_writer_answer(w, KV_OK, false);
         kvi_group_answer(w, KV_OK, NULL);
     }
-    if (w->job.c->closing)
+    if (w->job.c->closing || w->job.hurried)
         kvi_writer_hint_rest(w);
     if (w->again && w->told && !w->updating) {
         decide_now(w);
@@ -376,8 +386,12 @@ static void run_replicating(kvi_writer *w)
         kvi_writer_answer(w, kvi_writer_uncertain(w, "the replicas have refused the write"), false);
         kvi_group_answer(w, KV_EUNCERTAIN, "the replicas have refused the write");
     }
-    if (!kvi_group_waits(w) && kvi_writer_settled(w) && !w->updating)
+    if (kvi_group_waits(w) || w->updating)
+        return;
+    if (kvi_writer_settled(w))
         kvi_writer_set_state(w, KVI_WRITER_ENDING);
+    else if (w->job.backlog_bytes == 0)
+        enter_backlog(w);
 }
 
 static void end(kvi_writer *w)
@@ -391,7 +405,6 @@ static void end(kvi_writer *w)
     kvi_list_remove(&w->waits);
     kvi_job_end(&w->job);
     kvi_update_release(&w->update, c->mem);
-    kvi_update_release(&w->marker, c->mem);
     kvi_writer_deinit(w);
     kvi_mem_free(c->mem, w);
 }

@@ -105,6 +105,7 @@ static void renewed(kvi_update *u, int err)
     w->marking = false;
     if (!err)
         err = take(w, u);
+    kvi_update_release(u, w->job.c->mem);
     if (err && err != KV_ENOTFOUND && ++w->renewals_failed < KVI_WRITER_HINT_TRIES) {
         kvi_job_wake(&w->job, w->job.c->cluster->now_ns + KVI_REQUEST_RESEND_NS);
         return;
@@ -131,7 +132,6 @@ bool kvi_writer_renews(kvi_writer *w)
     if (w->generation >= generation || w->renewals_failed >= KVI_WRITER_HINT_TRIES ||
         kvi_writer_settled(w))
         return false;
-    kvi_update_release(u, c->mem);
     if (kvi_update_init(u, c->mem, w->count)) {
         w->renewals_failed++;
         return true;

@@ -110,8 +110,8 @@ void kvi_writer_count_witness(kvi_writer *w, unsigned i)
             h->state = KVI_HOLDER_SENT;
             h->sends = h->sends ? h->sends : 1;
             h->pause_ns = KVI_REQUEST_RESEND_NS;
-            h->resend_ns = cluster->now_ns + h->pause_ns +
-                           kvi_transmission_ns(cluster, h->node, w->offered.len);
+            h->resend_ns =
+                cluster->now_ns + h->pause_ns + kvi_transmission_ns(cluster, h->node, w->apply.len);
         } else if (h->sends <= 1) { /* it has refused the offer, but not the object that is sent
                                        now */
             h->state = KVI_HOLDER_NONE;
@@ -263,6 +263,7 @@ static void marked(kvi_update *u, int err)
 
     w->marking = false;
     w->marked = NULL;
+    kvi_update_release(u, coordinator_of(w)->mem);
     if (!err)
         s->marker = w->hint_round == w->round ? KVI_WRITE_HINT_WRITTEN : KVI_WRITE_HINT_NONE;
     else
@@ -286,7 +287,6 @@ static void mark(kvi_writer *w, kvi_slot *s)
         s->marker = KVI_WRITE_HINT_FAILED;
         return;
     }
-    kvi_update_release(u, c->mem);
     if (kvi_update_init(u, c->mem, w->count))
         return; /* tried again when the job is next due */
     for (uint32_t i = 0; i < w->count; i++) {

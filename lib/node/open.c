@@ -98,6 +98,7 @@ static int open_modules(kvi_node *n, const kvi_node_config *config)
     kvi_coordinator_config coordinator = {.mem = n->env->mem,
                                           .effects = &n->effects,
                                           .cluster = &n->cluster,
+                                          .budget = config->budget,
                                           .persist_hlc = kvi_node_persist_hlc,
                                           .user = n};
     int err = read_hlc(config->lsm, n->env->mem, &coordinator.hlc_bound);

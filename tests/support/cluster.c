@@ -161,6 +161,7 @@ static void cl_open(kvt_cluster *cl, unsigned node)
     cc.effects = &n->fx.port;
     cc.cluster = &n->fx.cluster;
     cc.replication = n->r;
+    cc.budget = &n->budget;
     cc.hlc_bound = n->hlc_bound;
     cc.persist_hlc = cl_persist;
     cc.user = n;
@@ -280,6 +281,7 @@ kvt_cluster *kvt_cluster_new(uint64_t seed, unsigned count, uint8_t n, const kvi
 
         node->cluster = cl;
         node->index = i;
+        kvi_budget_init(&node->budget, SIZE_MAX);
         kvt_effects_init(&node->fx, kvt_rng_next(&cl->rng));
         node->fx.cluster.self = i + 1;
         node->fx.cluster.user = node;

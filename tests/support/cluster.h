@@ -41,6 +41,7 @@ typedef struct cl_node {
     kvt_effects fx;
     kvi_coordinator *c;
     kvi_replication *r;
+    kvi_budget budget; /* of the coordinator; unlimited, unless a test lowers its limit */
     bool up, dying;
     uint64_t hlc_bound, persisting;
     bool believes[CL_NODES_MAX];

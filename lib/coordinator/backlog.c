@@ -1,0 +1,57 @@
+/*
+ * The backlog: jobs that go on after their answer. A write waits for its last replicas, and a read
+ * repairs stale ones. No client waits for these jobs, so no limit of requests slows them down. While a
+ * replica is silent they pile up as fast as clients send.
+ *
+ * 1. Their memory counts towards the budget. It is lent (base/budget.h), because a job may have to
+ *    write a hint before it can end.
+ * 2. If it exceeds its share, the oldest jobs are hurried. They wait for no other node any more: a write
+ *    stores hints on this node instead, and a read leaves the repair to anti-entropy.
+ * 3. The newest KEPT jobs are never hurried. So a value that is larger than the share is not sent a
+ *    second time, as a hint, to a replica that is only a little slower than the others.
+ */
+#include "coordinator/impl.h"
+
+#define BUDGET_DIVISOR 8u
+#define KEPT           2u
+
+static void unlist(kvi_job *job)
+{
+    kvi_backlog *b = &job->c->backlog;
+
+    kvi_list_remove(&job->backlog_link);
+    b->bytes -= job->backlog_bytes;
+    b->count--;
+}
+
+void kvi_backlog_enter(kvi_job *job, size_t bytes)
+{
+    kvi_coordinator *c = job->c;
+    kvi_budget *budget = c->config.budget;
+    kvi_backlog *b = &c->backlog;
+
+    KVI_ASSERT(job->backlog_bytes == 0 && bytes > 0);
+    kvi_budget_charge(budget, KVI_BUDGET_NET, bytes);
+    kvi_budget_lend(budget, bytes);
+    job->backlog_bytes = bytes;
+    kvi_list_push_back(&b->jobs, &job->backlog_link);
+    b->bytes += bytes;
+    b->count++;
+    while (b->bytes > budget->limit / BUDGET_DIVISOR && b->count > KEPT) {
+        kvi_job *oldest = KVI_CONTAINER_OF(b->jobs.next, kvi_job, backlog_link);
+
+        unlist(oldest);
+        oldest->hurried = true;
+        kvi_job_wake(oldest, c->cluster->now_ns);
+    }
+}
+
+void kvi_backlog_leave(kvi_job *job)
+{
+    if (job->backlog_bytes == 0)
+        return;
+    if (!job->hurried)
+        unlist(job);
+    kvi_budget_end_lend(job->c->config.budget, job->backlog_bytes);
+    kvi_budget_release(job->c->config.budget, KVI_BUDGET_NET, job->backlog_bytes);
+}

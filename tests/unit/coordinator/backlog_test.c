@@ -1,0 +1,123 @@
+/*
+ * The memory of jobs that go on after their answer, while one replica is silent but not yet suspected.
+ */
+#include <criterion/criterion.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "support/cluster.h"
+
+#define MS     UINT64_C(1000000)
+#define KEYS   40u
+#define VALUE  20000u
+#define BUDGET (2u << 20)
+#define SHARE  (BUDGET / 8)
+#define SILENT 2u
+
+static kvt_cluster *cl;
+static char keys[KEYS][16];
+
+/* Chooses keys whose first replica is node 0, so that no request waits for the silent node. */
+static void begin(size_t budget)
+{
+    unsigned nodes[16];
+
+    cl = kvt_cluster_new(1, 3, 3, NULL);
+    cl->delay_max_ns = MS / 10;
+    cl->nodes[0].budget.limit = budget;
+    for (unsigned found = 0, i = 0; found < KEYS; i++) {
+        (void)snprintf(keys[found], sizeof keys[found], "key-%u", i);
+        cl_preflist(cl, keys[found], 3, nodes);
+        found += nodes[0] == 0 && nodes[2] == SILENT;
+    }
+}
+
+static size_t used(void)
+{
+    return atomic_load(&cl->nodes[0].budget.used);
+}
+
+/* The silent node answers gets, but receives no write and no repair. Returns the most memory that the
+ * backlog held after a request and the hints that it caused. */
+static size_t request_all(enum kvi_request_call call, unsigned count)
+{
+    static const char value[VALUE];
+    size_t most = 0;
+
+    for (unsigned i = 0; i < count; i++) {
+        cl_request q;
+
+        cl_request_init(cl, &q, call, keys[i], NULL);
+        if (call == KVI_REQUEST_PUT)
+            q.r.value = kvi_slice_of(value, sizeof value);
+        else
+            q.r.r = KV_ALL;
+        cl->cut[0][SILENT] = call == KVI_REQUEST_PUT;
+        cr_assert_eq(kvt_cluster_call(cl, 0, &q), KV_OK, "%s", q.r.detail);
+        cl_request_deinit(&q);
+        cl->cut[0][SILENT] = true;
+        kvt_cluster_run_ns(cl, MS);
+        most = kvi_max_size(most, used());
+    }
+    return most;
+}
+
+static uint64_t hints(void)
+{
+    return kvi_replication_hints(cl->nodes[0].r, SILENT + 1);
+}
+
+static unsigned keys_at(unsigned node)
+{
+    unsigned found = 0;
+
+    for (unsigned i = 0; i < KEYS; i++) {
+        kvi_object o;
+
+        kvi_object_init(&o, &cl->mem);
+        found += cl_object(cl, node, 1, kvi_slice_of(keys[i], strlen(keys[i])), &o);
+        kvi_object_deinit(&o);
+    }
+    return found;
+}
+
+Test(coordinator_backlog, writes_beyond_the_share_become_hints_and_arrive_later)
+{
+    size_t most;
+
+    begin(BUDGET);
+    most = request_all(KVI_REQUEST_PUT, KEYS);
+    cr_assert(most > SHARE / 2 && most <= SHARE, "the backlog held %zu bytes", most);
+    cr_assert_geq(hints(), KEYS - SHARE / VALUE);
+    cl->cut[0][SILENT] = false;
+    kvt_cluster_run_ns(cl, 60000 * MS);
+    cr_assert_eq(keys_at(SILENT), KEYS);
+    cr_assert_eq(hints(), 0);
+    cr_assert_eq(used(), 0);
+    kvt_cluster_free(cl);
+}
+
+Test(coordinator_backlog, the_newest_writes_wait_even_if_they_exceed_the_share)
+{
+    begin(VALUE);
+    cr_assert_geq(request_all(KVI_REQUEST_PUT, 2), 2 * VALUE);
+    cr_assert_eq(hints(), 0);
+    kvt_cluster_free(cl);
+}
+
+Test(coordinator_backlog, read_repairs_beyond_the_share_are_given_up)
+{
+    size_t most;
+
+    begin(SIZE_MAX);
+    request_all(KVI_REQUEST_PUT, KEYS);
+    kvt_cluster_crash(cl, 0); /* the writes end without a hint */
+    kvt_cluster_reopen(cl, 0);
+    cl_isolate(cl, SILENT, false);
+    cl->nodes[0].budget.limit = BUDGET;
+    most = request_all(KVI_REQUEST_GET, KEYS);
+    cr_assert(most > SHARE / 2 && most <= SHARE, "the backlog held %zu bytes", most);
+    kvt_cluster_run_ns(cl, 60000 * MS);
+    cr_assert_eq(used(), 0);
+    kvt_cluster_free(cl);
+}
