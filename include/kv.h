@@ -574,6 +574,37 @@ typedef struct kv_options {
  */
 KV_API int kv_space(kv *db, const char *name, const kv_policy *policy, kv **out);
 
+/** A named keyspace, with the fields of its kv_policy. In an ordered store only ttl_ms is set. */
+typedef struct kv_space_info {
+    uint32_t size;  /* set by KV_SPACE_INFO_INIT */
+    uint32_t flags; /* 0 */
+    char name[256];
+    uint64_t ttl_ms;
+    uint8_t n, r, w, mode, conflict;
+    uint8_t reserved[3];
+} kv_space_info;
+
+/** Lists the named keyspaces in the order of their names: fills spaces (each set up by
+ *  KV_SPACE_INFO_INIT) up to *count, and sets *count to the total number. spaces NULL: only the
+ *  number. Placed: lists those that this node knows of; KV_EUNAVAILABLE: it is in no cluster yet. */
+KV_API int kv_spaces(kv *db, kv_space_info *spaces, size_t *count);
+
+/**
+ * Drops a named keyspace with all its keys, atomically and durably. The cost does not depend on the
+ * number of keys; disk space is freed in the background. kv_space() can then create an empty keyspace
+ * of the same name, with any policy. KV_ENOENT: there is no such keyspace.
+ *
+ * Ordered: KV_EBUSY if a handle, batch or submitted request uses the keyspace. During the call,
+ * kv_space() of that name fails with KV_EBUSY. Open iterators still see the keys. Otherwise fails like
+ * kv_delete().
+ *
+ * Placed: drops the keyspace in the whole cluster. Requests with its handles fail with KV_ENOENT as
+ * soon as their node has learned of that. KV_ENOTSUP: a member runs a version without this call.
+ * KV_EUNAVAILABLE: a member has not announced its version, or no majority of the voters responded in
+ * time; the keyspace may still be dropped.
+ */
+KV_API int kv_space_drop(kv *db, const char *name);
+
 /* ------------------------------------------------------------------------------------------
  * Snapshots and iterators
  * ------------------------------------------------------------------------------------------ */
@@ -1754,6 +1785,7 @@ KV_API int kv_stats(kv *db, kv_statistics *stats);
 #define KV_RANGE_INIT     {sizeof(kv_range), 0, {NULL, 0}, {NULL, 0}, {NULL, 0}, NULL}
 #define KV_ENTRY_INIT     {sizeof(kv_entry), 0, {NULL, 0}, {NULL, 0, 0, 0}}
 #define KV_REQUEST_INIT   {sizeof(kv_request), 0, 0, {NULL, 0}, {NULL, 0}, NULL}
+#define KV_SPACE_INFO_INIT {sizeof(kv_space_info), 0, {0}, 0, 0, 0, 0, 0, 0, {0}}
 #define KV_MEMBER_INIT    {sizeof(kv_member), 0, 0, 0, 0, 0, {0}, {0}, 0, 0}
 #define KV_REPLICA_INIT   {sizeof(kv_replica), 0, 0, {0}, 0, 0, {0}, 0, 0, 0, 0, 0, 0}
 #define KV_REPAIR_REPORT_INIT {sizeof(kv_repair_report), 0, 0, 0, 0, 0, 0, 0, 0, 0}

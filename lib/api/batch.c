@@ -19,6 +19,7 @@
 #include "api/latency.h"
 #include "api/placed.h"
 #include "api/result.h"
+#include "api/space_use.h"
 #include "api/wait.h"
 #include "base/check.h"
 #include "base/error.h"
@@ -42,6 +43,7 @@ struct kv_batch {
     /** kvi_lsm_op[], or encoded kvi_wire_op items. Kept between commits, so that a reused batch
      *  allocates nothing. */
     kvi_buf ops;
+    kvi_buf uses;   /* kvi_api_space_use *[]: the keyspaces of entries that were selected before */
     size_t charged; /* bytes charged to the budget for the three buffers */
     uint64_t user_bytes, puts, deletes;
     uint32_t ranges; /* number of range deletes */
@@ -81,8 +83,38 @@ static void free_buffers(kv_batch *b)
     settle(b);
 }
 
+static kvi_api_space_use *use_at(const kv_batch *b, size_t offset)
+{
+    return *(kvi_api_space_use **)(void *)(b->uses.data + offset);
+}
+
+/** Keeps the selected keyspace in use until the batch is empty, if an entry may belong to it. */
+static int keep_use(kv_batch *b)
+{
+    kvi_api_space_use *use = b->space.use;
+    int err;
+
+    if (!use || count_of(b) == 0)
+        return KV_OK;
+    for (size_t at = 0; at < b->uses.len; at += sizeof(void *))
+        if (use_at(b, at) == use)
+            return KV_OK;
+    err = kvi_buf_append(&b->uses, (const void *)&use, sizeof(void *));
+    if (!err)
+        kvi_api_space_use_ref(use);
+    return err;
+}
+
+static void release_uses(kv_batch *b)
+{
+    for (size_t at = 0; at < b->uses.len; at += sizeof(void *))
+        kvi_api_space_use_unref(use_at(b, at));
+    kvi_buf_clear(&b->uses);
+}
+
 static void empty(kv_batch *b)
 {
+    release_uses(b);
     kvi_buf_clear(&b->bytes);
     kvi_buf_clear(&b->entries);
     if (b->charged > WARM_MAX)
@@ -110,6 +142,8 @@ int kv_batch_new(kv *db, kv_batch **out)
     kvi_buf_init(&b->bytes, mem);
     kvi_buf_init(&b->entries, mem);
     kvi_buf_init(&b->ops, mem);
+    kvi_buf_init(&b->uses, mem);
+    kvi_api_space_use_ref(db->use);
     kvi_api_borrow(b->store, KVI_API_LIVE_BATCHES);
     *out = b;
     return KV_OK;
@@ -132,6 +166,11 @@ int kv_batch_use(kv_batch *batch, kv *space)
         return err;
     if (space->store != batch->store)
         return kvi_error_set(KV_EINVAL, "space belongs to another store than the batch");
+    err = keep_use(batch);
+    if (err)
+        return err;
+    kvi_api_space_use_ref(space->use);
+    kvi_api_space_use_unref(batch->space.use);
     batch->space = *space;
     return KV_OK;
 }
@@ -414,6 +453,9 @@ void kv_batch_free(kv_batch *batch)
     if (!batch || kvi_os_forked(&batch->store->fork))
         return;
     s = batch->store;
+    release_uses(batch);
+    kvi_buf_deinit(&batch->uses);
+    kvi_api_space_use_unref(batch->space.use);
     free_buffers(batch);
     kvi_mem_free(s->env.mem, batch);
     kvi_api_end_borrow(s, KVI_API_LIVE_BATCHES);

@@ -4,6 +4,7 @@
 #include "api/latency.h"
 #include "api/placed.h"
 #include "api/result.h"
+#include "api/space_use.h"
 #include "api/submitted.h"
 #include "base/check.h"
 #include "base/error.h"
@@ -57,6 +58,8 @@ static void deliver(kvi_api_store *s, kvi_api_submitted *call)
                                                  &call->result)
                     : ordered_answer(call);
     kvi_api_latency_end(s, kvi_api_latency_kind_of(call->ask.call), call->begin, err);
+    kvi_api_space_use_unref(call->space.use); /* the host may drop it once the callback has run */
+    call->space.use = NULL;
     atomic_store_explicit(&s->calls.inside, kvi_api_this_thread(), memory_order_relaxed);
     cancel = kvi_os_cancel_defer();
     call->done(call->user, call->ticket, err, &call->result);

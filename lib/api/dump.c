@@ -110,17 +110,10 @@ static int begin_space(dump *d, const kvi_api_space_info *info)
 
 static int dump_space(dump *d, const kvi_api_space_info *info)
 {
-    kv *space = &d->db->store->root;
+    kv space = kvi_api_space_reader(d->db->store, info); /* kv_space() could create it again */
     int err = begin_space(d, info);
 
-    if (!err && info->name[0])
-        err = kv_space(d->db, info->name, NULL, &space);
-    if (err)
-        return err;
-    err = dump_entries(d, space);
-    if (info->name[0])
-        (void)kv_close(space); /* closing a space handle cannot fail */
-    return err;
+    return err ? err : dump_entries(d, &space);
 }
 
 static int end_dump(dump *d)

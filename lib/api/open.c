@@ -143,6 +143,9 @@ static int store_new(const kvi_api_settings *set, const kvi_api_open_env *seams,
     s->idle = seams->idle;
     s->idle_user = seams->idle_user;
     kvi_budget_init(&s->budget, set->memory);
+    kvi_os_mutex_init(&s->spaces_lock, KVI_RANK_LEAF, s->env.jitter);
+    kvi_list_init(&s->spaces_used);
+    kvi_list_init(&s->spaces_dropping);
     kvi_api_submitted_state_init(s);
     kvi_api_runner_init(s);
     *out = s;
@@ -153,6 +156,7 @@ static void store_free(kvi_api_store *s)
 {
     kvi_api_runner_deinit(s);
     kvi_api_submitted_state_deinit(s);
+    kvi_os_mutex_deinit(&s->spaces_lock);
     kvi_os_fork_detector_deinit(&s->fork);
     kvi_mem_free_aligned(s->env.mem, s);
 }

@@ -97,6 +97,9 @@ void kvi_api_placed_close(kvi_api_store *s);
 int kvi_api_placed_space(kv *handle, kvi_api_store *s, const char *name, const kv_policy *policy)
     KVI_NODISCARD;
 
+/** placed_space.c: Drops the space called name in the whole cluster. */
+int kvi_api_placed_space_drop(kvi_api_store *s, const char *name) KVI_NODISCARD;
+
 /** placed_batch.c: Writes ops, encoded kvi_wire_op items whose keys have the same hash tag. result
  *  is that of kv_batch_commit(), already cleared. */
 int kvi_api_placed_batch(const kv *db, kvi_wire_items ops, const kv_op *op, kv_result *result)

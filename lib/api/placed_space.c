@@ -1,5 +1,5 @@
 /*
- * Spaces of a placed store. They are entries of the ring document, which the voters add; see
+ * Spaces of a placed store. They are entries of the ring document, which the voters add and drop; see
  * placed.h for the contract.
  */
 #include "api/check.h"
@@ -63,4 +63,17 @@ int kvi_api_placed_space(kv *handle, kvi_api_store *s, const char *name, const k
     kvi_api_policy_warn(&s->env, name, &a.ask.found, a.nodes);
     *handle = (kv){.store = s, .space = a.ask.id};
     return KV_OK;
+}
+
+int kvi_api_placed_space_drop(kvi_api_store *s, const char *name)
+{
+    asked a = {.may_make = true};
+
+    kvi_list_init(&a.ask.link);
+    a.ask.drop = true;
+    a.ask.name = name;
+    a.ask.timeout_ns = kvi_api_timeout_ns(s, NULL);
+    a.ask.done = ask_done;
+    kvi_api_owner_call_run(s, &a.turn, ask_begin);
+    return a.ask.err ? kvi_error_set(a.ask.err, "%s", a.ask.detail) : KV_OK;
 }

@@ -7,9 +7,11 @@
 #include "api/check.h"
 #include "api/placed.h"
 #include "api/policy.h"
+#include "api/space_use.h"
 #include "api/wait.h"
 #include "base/bytes.h"
 #include "base/error.h"
+#include "os/cancel.h"
 #include "sstable/table.h"
 
 #define SPACES_MAX 65535u /* limit of named keyspaces */
@@ -196,6 +198,23 @@ static int record_write(kvi_api_store *s, const own_key *record_key, const own_k
     return err;
 }
 
+/** Checks that another keyspace may be created with this id. Low ids prove that without a count. */
+static int check_limit(kvi_api_store *s, uint32_t id)
+{
+    uint32_t named;
+    int err;
+
+    if (id - KVI_KEYSPACE_NAMED < SPACES_MAX)
+        return KV_OK;
+    if (id == KVI_KEYSPACE_COPIES)
+        return kvi_error_set(KV_ETOOBIG, "the store has used up the ids of keyspaces");
+    err = kvi_api_space_count(s, &named);
+    if (!err && named >= SPACES_MAX)
+        err = kvi_error_set(KV_ETOOBIG, "the store has %u keyspaces already, which is the limit",
+                            SPACES_MAX);
+    return err;
+}
+
 static uint64_t policy_ttl(const kv_policy *policy)
 {
     return policy && policy->ttl_ms != KV_TTL_NONE ? policy->ttl_ms : 0;
@@ -247,9 +266,8 @@ static int record_find_or_make(kvi_api_store *s, kvi_slice name, const kv_policy
         return err;
     if (name.len == 0)
         out->id = KVI_KEYSPACE_DEFAULT;
-    else if (out->id - KVI_KEYSPACE_NAMED >= SPACES_MAX)
-        return kvi_error_set(KV_ETOOBIG, "the store has %u keyspaces already, which is the limit",
-                             SPACES_MAX);
+    else if ((err = check_limit(s, out->id)) != KV_OK)
+        return err;
     out->ttl_ms = policy_ttl(policy);
     /* Write no record for the default keyspace if the store is read-only, or if its record is
      * damaged and the host has not passed the policy. A read-only store may have no such record
@@ -284,12 +302,22 @@ int kvi_api_space_open_default(kvi_api_store *s, const kv_policy *policy)
     return handle_init(&s->root, s, kvi_slice_of(NULL, 0), policy);
 }
 
-static int check_space_arguments(const kv *db, const char *name, const kv_policy *policy, kv **out)
+static int open_named(kv *db, kvi_api_store *s, const char *name, const kv_policy *policy)
+{
+    int err = kvi_api_space_use_begin(s, name, false, &db->use);
+
+    if (err)
+        return err;
+    err = handle_init(db, s, kvi_slice_of(name, strlen(name)), policy);
+    if (err)
+        kvi_api_space_use_unref(db->use);
+    return err;
+}
+
+static int check_name(const kv *db, const char *name)
 {
     int err = kvi_api_check_may_block(db);
 
-    if (!err)
-        err = kvi_api_check_not_null(out, "out");
     if (!err)
         err = kvi_api_check_not_null(name, "name");
     if (err)
@@ -299,7 +327,7 @@ static int check_space_arguments(const kv *db, const char *name, const kv_policy
     if (strnlen(name, KVI_API_NAME_MAX + 1) > KVI_API_NAME_MAX)
         return kvi_error_set(KV_EINVAL, "name is longer than the limit of %u bytes",
                              KVI_API_NAME_MAX);
-    return policy ? kvi_api_check_policy(policy, db->store->placed) : KV_OK;
+    return KV_OK;
 }
 
 int kv_space(kv *db, const char *name, const kv_policy *policy, kv **out)
@@ -309,7 +337,11 @@ int kv_space(kv *db, const char *name, const kv_policy *policy, kv **out)
     int err;
 
     policy = KVI_CURRENT_STRUCT(policy, &own);
-    err = check_space_arguments(db, name, policy, out);
+    err = check_name(db, name);
+    if (!err)
+        err = kvi_api_check_not_null(out, "out");
+    if (!err && policy)
+        err = kvi_api_check_policy(policy, db->store->placed);
     if (err)
         return err;
     space = kvi_mem_zalloc(db->store->env.mem, 1, sizeof *space);
@@ -319,7 +351,7 @@ int kv_space(kv *db, const char *name, const kv_policy *policy, kv **out)
     if (db->store->placed)
         err = kvi_api_placed_space(space, db->store, name, policy);
     else
-        err = handle_init(space, db->store, kvi_slice_of(name, strlen(name)), policy);
+        err = open_named(space, db->store, name, policy);
     if (err) {
         kvi_mem_free(db->store->env.mem, space);
         return err;
@@ -333,6 +365,55 @@ void kvi_api_space_close(kv *space)
 {
     kvi_api_store *s = space->store;
 
+    kvi_api_space_use_unref(space->use);
     kvi_mem_free(s->env.mem, space);
     kvi_api_end_borrow(s, KVI_API_LIVE_SPACES);
+}
+
+/** Deletes a keyspace's record and its keys in one write. The id counter stays as it is. */
+static int drop_ordered(kvi_api_store *s, kvi_slice name)
+{
+    uint8_t from[KVI_KEYSPACE_PREFIX_MAX], to[KVI_KEYSPACE_PREFIX_MAX];
+    kvi_lsm_op ops[3] = {{.kind = KVI_KIND_DELETE}, {.kind = KVI_KIND_DELETE}};
+    kvi_lsm_write w = {.ops = ops, .count = 3, .needed = true};
+    own_key key;
+    record r;
+    int err;
+
+    own_key_make(&key, KVI_KEYSPACE_RECORD_KEY, name);
+    err = record_read(s, &key, &r);
+    if (err == KV_ENOTFOUND)
+        return kvi_error_set(KV_ENOENT, "the store has no keyspace \"%.*s\"", (int)name.len,
+                             (const char *)name.data);
+    if (!err && (r.id < KVI_KEYSPACE_NAMED || r.id == KVI_KEYSPACE_COPIES))
+        err = kvi_error_set(KV_ECORRUPT, "the record of a keyspace is corrupt: its id is reserved");
+    if (err)
+        return err;
+    ops[0].key = key.own;
+    ops[1].key = key.copy;
+    ops[2] = (kvi_lsm_op){KVI_KIND_DELETE_RANGE,
+                          {from, kvi_keyspace_put_prefix(from, r.id)},
+                          {to, kvi_keyspace_put_prefix(to, r.id + 1)},
+                          0};
+    err = kvi_api_write(s, &w);
+    return !err && kvi_api_logged(s) ? kvi_api_sync(s, w.last_seq) : err;
+}
+
+int kv_space_drop(kv *db, const char *name)
+{
+    kvi_api_space_use *drop;
+    int err = check_name(db, name);
+
+    kvi_os_cancel_point();
+    if (!err)
+        err = kvi_api_check_writable(db->store);
+    if (!err && db->store->placed)
+        return kvi_api_placed_space_drop(db->store, name);
+    if (!err)
+        err = kvi_api_space_use_begin(db->store, name, true, &drop);
+    if (err)
+        return err;
+    err = drop_ordered(db->store, kvi_slice_of(name, strlen(name)));
+    kvi_api_space_use_unref(drop);
+    return err;
 }

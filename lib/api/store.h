@@ -3,7 +3,7 @@
  *
  * 1. A store is made by kvi_api_open_over(): the engine, its environment and, if the store is
  *    placed, the node above the engine. Its fields do not change after open, except `live`,
- *    `counters`, `times`, `figures`, `calls` and `runner`.
+ *    `counters`, `times`, `figures`, `calls`, `runner` and the lists of keyspaces.
  * 2. A handle (struct kv) refers to a store and to one of its keyspaces. `root` is the handle that
  *    kv_open() returns, for the default keyspace. kv_space() makes the others.
  * 3. `live` counts the objects that borrow from the store. kv_close() fails while any count is not
@@ -29,6 +29,8 @@ typedef struct kvi_node kvi_node;
 
 struct kv {
     kvi_api_store *store;
+    /* Ordered, named: the handle of which this is a copy, or itself (space_use.h). Otherwise NULL. */
+    struct kvi_api_space_use *use;
     uint64_t ttl_ms; /* ordered: of puts without one; 0: no expiry */
     uint32_t space;
     uint8_t prefix_len; /* ordered: length of the prefix of physical keys. Placed: 0 */
@@ -92,6 +94,8 @@ struct kvi_api_store {
     struct kvi_api_machine_env *home;
     const kv_tcp *tcp; /* the network that kv_open() made, owned by `home`; NULL: none */
     struct kv root;
+    kvi_os_mutex spaces_lock;
+    kvi_list spaces_used, spaces_dropping; /* space_use.h; under spaces_lock */
 
     /* Placed stores only. */
     kvi_node *node; /* NULL again after kv_close() has ended the node */

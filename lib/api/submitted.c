@@ -4,6 +4,7 @@
  */
 #include "api/submitted.h"
 
+#include "api/space_use.h"
 #include <stdio.h>
 
 #include "api/placed.h"
@@ -57,6 +58,7 @@ int kvi_api_submitted_new(const kv *db, const kv_request *request, kvi_api_submi
     }
     call->result.held->submitted = true;
     call->result.held->mem = *s->env.mem; /* with its recycler: kv_close() ends this result */
+    kvi_api_space_use_ref(db->use);
     copy_ask(call, request);
     if (s->placed)
         kvi_api_request_init(&call->placed.request, &call->space, &call->ask, &call->result);
@@ -74,6 +76,7 @@ void kvi_api_submitted_free(kvi_api_submitted *call)
     if (s->placed)
         kvi_api_request_deinit(&call->placed.request);
     kv_result_free(&call->result);
+    kvi_api_space_use_unref(call->space.use);
     kvi_budget_release(&s->budget, KVI_BUDGET_WORK, call->cost);
     kvi_mem_free(s->env.mem, call);
 }

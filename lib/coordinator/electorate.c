@@ -45,8 +45,7 @@ int kvi_electorate_find(const kvi_cluster *cluster, uint32_t space, uint64_t tok
     kvi_electorate e = {.epoch = kvi_ring_epoch(ring)};
 
     if (!s)
-        return kvi_error_set(KV_ENOENT, "the ring has no keyspace %u at epoch %llu", space,
-                             (unsigned long long)e.epoch);
+        return kvi_cluster_no_space_error(cluster, space);
     add_group(cluster, ring, partition, s->policy.n, &e, 0);
     if (target)
         add_group(cluster, target, partition, s->policy.n, &e, 1);

@@ -48,8 +48,7 @@ int kvi_preflist_init(const kvi_cluster *cluster, uint32_t space, uint8_t r, uin
     int err;
 
     if (!s)
-        return kvi_error_set(KV_ENOENT, "the ring has no keyspace %u at epoch %llu", space,
-                             (unsigned long long)kvi_ring_epoch(cluster->ring));
+        return kvi_cluster_no_space_error(cluster, space);
     n = kvi_ring_effective_n(kvi_ring_for_reads(cluster->ring), s->policy.n);
     plan.epoch = kvi_ring_epoch(cluster->ring);
     plan.n = (uint8_t)n;

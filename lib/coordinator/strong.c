@@ -202,6 +202,10 @@ static void run_waiting(kvi_strong *s)
         cluster->want_serving(cluster->user);
         return;
     }
+    if (kvi_ring_is_dropped(cluster->ring, s->space)) {
+        kvi_strong_fail(s, kvi_cluster_no_space_error(cluster, s->space));
+        return;
+    }
     if (s->request && !kvi_cluster_is_strong(cluster, s->space)) {
         hand_over(s);
         return;

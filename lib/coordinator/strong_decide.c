@@ -24,12 +24,13 @@ bool kvi_strong_is_blind(const kvi_strong *s)
 
 /* --- new versions ----------------------------------------------------------------------------- */
 
-/* Returns the expiry time of a put. The caller has checked the time to live. */
+/* Returns the expiry time of a put. The caller has checked the time to live. The keyspace may have
+ * been dropped since the request began. */
 static int64_t expiry_of(const kvi_strong *s)
 {
     const kvi_cluster *c = s->job.c->cluster;
     const kvi_ring_space *space = kvi_ring_space_of(c->ring, s->space);
-    uint64_t ttl = s->request->ttl_ms ? s->request->ttl_ms : space->policy.ttl_ms;
+    uint64_t ttl = s->request->ttl_ms || !space ? s->request->ttl_ms : space->policy.ttl_ms;
     int64_t at;
 
     if (ttl == 0 || ttl == KV_TTL_NONE)

@@ -277,6 +277,22 @@ static bool needs_time(const kvi_writer *w)
     return false;
 }
 
+static bool is_dropped(const kvi_writer *w)
+{
+    for (uint32_t i = 0; i < w->count; i++)
+        if (kvi_ring_is_dropped(w->job.c->cluster->ring, w->items[i].space))
+            return true;
+    return false;
+}
+
+/* Waits for another ring document, but only as long as a client waits. A write that is to be finished
+ * here is not refused when its client gives up, and would wait for ever. */
+static void await_ring(kvi_writer *w)
+{
+    if (!w->told)
+        kvi_writer_set_state(w, KVI_WRITER_ENDING);
+}
+
 static void run_waiting(kvi_writer *w)
 {
     const kvi_cluster *cluster = w->job.c->cluster;
@@ -284,12 +300,14 @@ static void run_waiting(kvi_writer *w)
 
     if (!cluster->ring || kvi_ring_stage(cluster->ring) != KVI_RING_SERVING) {
         cluster->want_serving(cluster->user);
+        await_ring(w);
         return;
     }
     err = kvi_writer_init_preflist(w);
-    if (err == KV_ENOENT)
-        return; /* the forwarding node knows the keyspace, so the ring document with it will
-                   arrive */
+    if (err == KV_ENOENT) { /* the forwarding node knows the keyspace */
+        await_ring(w);
+        return;
+    }
     if (!err && !kvi_writer_can_reach_w(w))
         err = unavailable(w);
     if (err) {
@@ -418,6 +436,8 @@ void kvi_writer_step(kvi_writer *w)
         give_up(w, KV_ECANCELED, "the request was canceled");
     else if (w->told && w->job.c->cluster->now_ns >= w->deadline_ns)
         give_up(w, KV_EUNAVAILABLE, "the time-out is over");
+    else if (w->told && is_dropped(w))
+        give_up(w, KV_ENOENT, "the keyspace was dropped");
     if (w->state == KVI_WRITER_JOINED && !w->told)
         kvi_group_leave(w);
     do {

@@ -283,7 +283,8 @@ int kvi_delivery_begin(kvi_handoff *h, kvi_hint_owner *o, kvi_slice physical, ui
 
     if (!p)
         return or_skip(err);
-    if (!kvi_preference_admits(ring, kvi_ring_partition(ring, p->token), o->node)) {
+    if (kvi_ring_is_dropped(ring, p->space) ||
+        !kvi_preference_admits(ring, kvi_ring_partition(ring, p->token), o->node)) {
         discard(p, INT64_MAX);
         return KV_OK;
     }

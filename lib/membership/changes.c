@@ -21,6 +21,7 @@ enum change_kind {
     CHANGE_JOIN,
     CHANGE_SERVE,
     CHANGE_SPACE,
+    CHANGE_DROP,
     CHANGE_PLAN,
     CHANGE_OWN /* no node has requested it */
 };
@@ -40,6 +41,8 @@ struct kvi_change {
     /* CHANGE_SPACE */
     char name[KVI_RING_NAME_MAX + 1];
     kvi_ring_policy policy;
+    /* CHANGE_DROP */
+    uint32_t space;
     /* CHANGE_PLAN */
     kvi_wire_plan plan;
     kvi_buf steps; /* of plan */
@@ -148,8 +151,8 @@ static int require_feature(const kvi_membership *m, uint64_t feature, const char
     uint32_t count;
     const kvi_ring_member *members = kvi_ring_members(m->ring, &count);
 
-    if (kvi_ring_splits(m->ring) > 0) /* no version without these features reads this document */
-        return KV_OK;
+    if (kvi_ring_splits(m->ring) > 0 && (feature & KVI_FEATURES_OF_LARGE_RINGS))
+        return KV_OK; /* no version without these features reads this document */
     for (uint32_t i = 0; i < count; i++) {
         if (members[i].lost || kvi_features_has(m, members[i].node_id, feature))
             continue;
@@ -256,6 +259,17 @@ static int decide_space(const kvi_membership *m, const kvi_change *c, kvi_ring *
     return kvi_ring_add_space(ring, c->name, &c->policy, out);
 }
 
+static int decide_drop(const kvi_membership *m, const kvi_change *c, kvi_ring **out)
+{
+    int err = kvi_ring_is_dropped(m->ring, c->space)
+                  ? KV_OK
+                  : require_feature(m, KVI_FEATURE_DROP, "dropping keyspaces");
+
+    if (!err && c->space >= kvi_ring_next_space_id(m->ring))
+        err = kvi_error_set(KV_EUNAVAILABLE, "the voter does not know the keyspace yet");
+    return err ? err : kvi_ring_drop_space(m->ring, c->space, out);
+}
+
 static int decide_change(kvi_membership *m, const kvi_change *c, kvi_ring **out)
 {
     const kvi_ring *ring = m->ring;
@@ -265,6 +279,8 @@ static int decide_change(kvi_membership *m, const kvi_change *c, kvi_ring **out)
         return decide_join(m, c, out);
     case CHANGE_SERVE:
         return decide_serve(m, ring, out);
+    case CHANGE_DROP:
+        return decide_drop(m, c, out);
     case CHANGE_PLAN:
         return kvi_plans_decide(m, &c->plan, out);
     case CHANGE_OWN:
@@ -478,13 +494,16 @@ int kvi_changes_queue_join(kvi_membership *m, uint64_t from, const kvi_wire_join
 
 int kvi_changes_queue_change(kvi_membership *m, uint64_t from, const kvi_wire_change *change)
 {
-    enum change_kind kind = change->what == KVI_WIRE_CHANGE_SERVE ? CHANGE_SERVE : CHANGE_SPACE;
+    enum change_kind kind = change->what == KVI_WIRE_CHANGE_SERVE        ? CHANGE_SERVE
+                            : change->what == KVI_WIRE_CHANGE_DROP_SPACE ? CHANGE_DROP
+                                                                         : CHANGE_SPACE;
     kvi_change *c;
     int err = change_new(m, kind, from, &c);
 
     if (err)
         return err;
     c->id = change->id;
+    c->space = change->space;
     c->policy =
         (kvi_ring_policy){change->policy.n,    change->policy.r,        change->policy.w,
                           change->policy.mode, change->policy.conflict, change->policy.ttl_ms};

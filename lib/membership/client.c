@@ -190,7 +190,7 @@ bool kvi_client_searches_cluster(const kvi_membership *m)
 }
 
 /** Returns true if a key has the same token in both rings, and each keyspace of `ring` has the same id
- *  and name in `other`. */
+ *  and name in `other`, or was dropped there. */
 static bool has_data_of(const kvi_ring *other, const kvi_ring *ring)
 {
     uint32_t count;
@@ -201,7 +201,8 @@ static bool has_data_of(const kvi_ring *other, const kvi_ring *ring)
     for (uint32_t i = 0; i < count; i++) {
         const kvi_ring_space *space = kvi_ring_space_of(other, spaces[i].id);
 
-        if (!space || strcmp(space->name, spaces[i].name) != 0)
+        if (space ? strcmp(space->name, spaces[i].name) != 0
+                  : !kvi_ring_is_dropped(other, spaces[i].id))
             return false;
     }
     return true;

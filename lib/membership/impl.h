@@ -350,13 +350,11 @@ static inline void kvi_membership_send(kvi_membership *m, uint64_t node,
     m->effects->ops->send(m->effects, node, msg);
 }
 
-/** Returns true if the cluster serves requests, or has named keyspaces. */
+/** Returns true if the cluster serves requests, or has had named keyspaces. */
 static inline bool kvi_membership_is_used(const kvi_ring *ring)
 {
-    uint32_t spaces;
-
-    (void)kvi_ring_spaces(ring, &spaces);
-    return kvi_ring_stage(ring) != KVI_RING_FORMING || spaces > 1;
+    return kvi_ring_stage(ring) != KVI_RING_FORMING ||
+           kvi_ring_next_space_id(ring) > KVI_RING_SPACE_NAMED;
 }
 
 static inline bool kvi_membership_reaches(const kvi_membership *m, uint64_t node)

@@ -17,9 +17,13 @@
 
 /** Finds a named keyspace, or creates it. Ends when it is in the ring document of this node, or
  *  with an error: KV_ECONFLICT (it has another policy), KV_ETOOBIG (there are too many),
- *  KV_EUNAVAILABLE (no majority of the voters answered in time). */
+ *  KV_EUNAVAILABLE (no majority of the voters answered in time).
+ *
+ *  Or drops it. That ends when it is no longer in the ring document of this node, or with an error:
+ *  KV_ENOENT (it was not in there), KV_ENOTSUP (a member is too old), KV_EUNAVAILABLE. */
 typedef struct kvi_space_request {
     kvi_list link;
+    bool drop;
     const char *name;              /* borrowed */
     const kvi_ring_policy *policy; /* borrowed. NULL: any; a new keyspace gets the default's */
     uint64_t timeout_ns;           /* from the start of the request; not 0 */

@@ -1,12 +1,13 @@
 /*
  * Requests for named keyspaces (requests.h). Each is sent to the voters repeatedly, until the ring
- * document of this node has the keyspace, or the timeout has passed.
+ * document of this node is as requested, or the timeout has passed.
  */
 #include <stdio.h>
 #include <string.h>
 
 #include "base/check.h"
 #include "base/error.h"
+#include "membership/features.h"
 #include "membership/impl.h"
 
 static void ask_end(kvi_space_request *ask, int err)
@@ -23,12 +24,27 @@ static bool same_policy(const kvi_ring_policy *a, const kvi_ring_policy *b)
            a->conflict == b->conflict && a->ttl_ms == b->ttl_ms;
 }
 
-/** Ends the request if the keyspace is in the ring, whatever its policy. Returns true if it has. */
+/** The first ring document that a drop sees determines the id of its keyspace. */
+static bool drop_look(const kvi_ring *ring, const kvi_ring_space *named, kvi_space_request *ask)
+{
+    if (ask->id == 0 && named)
+        ask->id = named->id;
+    if (kvi_ring_space_of(ring, ask->id))
+        return false;
+    ask_end(ask, ask->id
+                     ? KV_OK
+                     : kvi_error_set(KV_ENOENT, "the cluster has no keyspace \"%s\"", ask->name));
+    return true;
+}
+
+/** Ends the request if the ring answers it. Returns true if it has. */
 static bool ask_look(kvi_membership *m, kvi_space_request *ask)
 {
     const kvi_ring *ring = m->ring;
     const kvi_ring_space *space = ring ? kvi_ring_space_named(ring, ask->name) : NULL;
 
+    if (ring && ask->drop)
+        return drop_look(ring, space, ask);
     if (!space)
         return false;
     ask->id = space->id;
@@ -47,20 +63,44 @@ static kvi_wire_policy wire_policy(const kvi_ring_policy *p)
     return (kvi_wire_policy){p->n, p->r, p->w, p->mode, p->conflict, p->ttl_ms};
 }
 
+static int send_add(kvi_membership *m, kvi_space_request *ask)
+{
+    const kvi_ring_space *space = kvi_ring_space_of(m->ring, KVI_RING_SPACE_DEFAULT);
+    const kvi_wire_change change = {.id = ask->change_id,
+                                    .what = KVI_WIRE_CHANGE_ADD_SPACE,
+                                    .name = {ask->name, strlen(ask->name)},
+                                    .policy =
+                                        wire_policy(ask->policy ? ask->policy : &space->policy)};
+
+    return kvi_requests_send(m, &change, ask->tries++);
+}
+
+/** An older voter would take the message for a malformed one, and could not answer. */
+static int send_drop(kvi_membership *m, kvi_space_request *ask)
+{
+    const kvi_wire_change change = {
+        .id = ask->change_id, .what = KVI_WIRE_CHANGE_DROP_SPACE, .space = ask->id};
+    uint64_t voter = kvi_voters_pick(m, ask->tries);
+
+    if (kvi_features_known(m, voter) && !kvi_features_has(m, voter, KVI_FEATURE_DROP))
+        return kvi_error_set(KV_ENOTSUP,
+                             "the node at %s runs an older version, which does not support "
+                             "dropping keyspaces: upgrade it first",
+                             kvi_ring_member_of(m->ring, voter)->address);
+    if (!kvi_features_unanswered(m, voter))
+        return kvi_requests_send(m, &change, ask->tries++);
+    ask->tries++;
+    return KV_OK;
+}
+
 /** Sends the request to a voter. May end it. */
 static void ask_send(kvi_membership *m, kvi_space_request *ask)
 {
-    const kvi_ring_space *space = kvi_ring_space_of(m->ring, KVI_RING_SPACE_DEFAULT);
-    const kvi_ring_policy *policy = ask->policy ? ask->policy : &space->policy;
-    kvi_wire_change change = {.id = ask->change_id,
-                              .what = KVI_WIRE_CHANGE_ADD_SPACE,
-                              .name = {ask->name, strlen(ask->name)},
-                              .policy = wire_policy(policy)};
     int err = kvi_voters_check_majority(m);
 
     ask->resend_at = m->cluster->now_ns + KVI_CHANGE_RESEND_NS;
     if (!err)
-        err = kvi_requests_send(m, &change, ask->tries++);
+        err = ask->drop ? send_drop(m, ask) : send_add(m, ask);
     if (err)
         ask_end(ask, err);
 }
@@ -74,7 +114,7 @@ void kvi_spaces_request(kvi_membership *m, kvi_space_request *ask)
     ask->deadline = ask->timeout_ns > UINT64_MAX - now ? UINT64_MAX : now + ask->timeout_ns;
     ask->change_id = ++m->next_change_id;
     ask->resend_at = now;
-    ask->tries = 0;
+    ask->tries = ask->id = 0;
     ask->detail[0] = '\0';
     if (!ask_look(m, ask) && m->ring)
         ask_send(m, ask);

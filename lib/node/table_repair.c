@@ -164,7 +164,7 @@ static void begin_strong(kvi_table_repair *r)
     uint64_t first = UINT64_MAX, last = 0;
 
     r->strong = true;
-    r->space_at = 0;
+    r->space = 0;
     for (uint32_t i = 0; i < count; i++) {
         uint64_t from, to;
 
@@ -183,21 +183,21 @@ static void begin_strong(kvi_table_repair *r)
 /* Starts with the next keyspace that has lost keys. */
 static void next_space(kvi_table_repair *r)
 {
-    uint32_t count;
-    const kvi_ring_space *spaces = kvi_ring_spaces(r->node->cluster.ring, &count);
+    const kvi_ring *ring = r->node->cluster.ring;
+    const kvi_ring_space *next = kvi_ring_space_from(ring, r->space + 1);
     uint64_t first;
 
-    while (r->space_at < count && ((spaces[r->space_at].policy.mode == KV_STRONG) != r->strong ||
-                                   !tokens_of(r, spaces[r->space_at].id, &first, &r->token_to)))
-        r->space_at++;
-    if (r->space_at >= count) {
+    while (next && ((next->policy.mode == KV_STRONG) != r->strong ||
+                    !tokens_of(r, next->id, &first, &r->token_to)))
+        next = kvi_ring_space_from(ring, next->id + 1);
+    if (!next) {
         if (r->strong)
             sync_all(r);
         else
             begin_strong(r);
         return;
     }
-    r->space = spaces[r->space_at++].id;
+    r->space = next->id;
     kvi_put_be64(r->start, first);
     r->request.scan.after = kvi_slice_of(r->start, sizeof r->start);
     next_page(r);
@@ -419,7 +419,7 @@ void kvi_table_repair_tick(kvi_table_repair *r)
         return;
     }
     r->table = table;
-    r->space_at = 0;
+    r->space = 0;
     r->strong = false;
     r->objects = 0;
     if (table <= r->recorded)

@@ -49,7 +49,6 @@ typedef struct kvi_table_repair {
     uint64_t due_ns;     /* when to try the next table */
     uint64_t pause_ns;   /* the next pause between two passes */
     kvi_buf from, to;    /* the table's key range: physical keys, both inclusive */
-    uint32_t space_at;   /* index of the next keyspace in the ring document */
     uint32_t space;      /* id of the keyspace that is being repaired */
     uint64_t token_to;   /* last token of the key range in that keyspace */
     kvi_request request; /* reads a page */

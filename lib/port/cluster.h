@@ -8,6 +8,7 @@
 #ifndef KVI_PORT_CLUSTER_H
 #define KVI_PORT_CLUSTER_H
 
+#include "base/error.h"
 #include "base/rng.h"
 #include "ring/ring.h"
 
@@ -111,6 +112,15 @@ static inline bool kvi_cluster_holds(const kvi_cluster *c, uint32_t space_id, ui
 
     return !space || kvi_ring_is_holder(c->ring, kvi_ring_partition(c->ring, token),
                                         space->policy.n, c->self);
+}
+
+/** Returns KV_ENOENT, with the reason why the ring known here lacks a keyspace. */
+static inline int kvi_cluster_no_space_error(const kvi_cluster *c, uint32_t space_id)
+{
+    if (kvi_ring_is_dropped(c->ring, space_id))
+        return kvi_error_set(KV_ENOENT, "the keyspace was dropped");
+    return kvi_error_set(KV_ENOENT, "the ring has no keyspace %u at epoch %llu", space_id,
+                         (unsigned long long)kvi_ring_epoch(c->ring));
 }
 
 /** Returns true if a keyspace is known to be strong (KV_STRONG). */

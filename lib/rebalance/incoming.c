@@ -120,7 +120,7 @@ static uint32_t ranges_of(const kvi_incoming *m, uint64_t donor,
     for (uint32_t i = 0; i < m->count; i++) {
         const kvi_ring_space *space = kvi_ring_space_of(ring, m->ranges[i].space);
 
-        if (is_donor(ring, (uint32_t)m->ranges[i].index, space->policy.n, donor))
+        if (space && is_donor(ring, (uint32_t)m->ranges[i].index, space->policy.n, donor))
             out[count++] = m->ranges[i];
     }
     return count;

@@ -334,10 +334,15 @@ static int check_generation(kvi_update *u)
 /* A node that may not store a key may still read and drop its object. */
 static int check_placement(const kvi_update *u)
 {
-    for (uint32_t i = 0; i < u->count; i++)
-        if (u->items[i].changed)
-            return kvi_placement_check(u->owner, u->token);
-    return KV_OK;
+    const kvi_cluster *c = u->owner->cluster;
+    bool changed = false;
+
+    for (uint32_t i = 0; i < u->count; i++) {
+        if (u->items[i].changed && kvi_ring_is_dropped(c->ring, u->items[i].space))
+            return kvi_cluster_no_space_error(c, u->items[i].space);
+        changed = changed || u->items[i].changed;
+    }
+    return changed ? kvi_placement_check(u->owner, u->token) : KV_OK;
 }
 
 static int decide(kvi_update *u)

@@ -18,7 +18,7 @@
  * 5. Objects of other nodes that `decide` merges must have the partition's generation
  *    (generations.h), or the update fails with KV_EBUSY: they could bring back keys whose deletion
  *    is recorded nowhere any more. So does an update that writes an object which this node may not
- *    store (placement.h).
+ *    store (placement.h). One that writes an object of a dropped keyspace fails with KV_ENOENT.
  * 6. Every failure releases the lock and ends in `done`. An update that fails before `written` has
  *    written nothing, except after KV_EIO.
  *
@@ -33,7 +33,7 @@
 #include "vclock/object.h"
 
 #define KVI_UPDATE_KEYS_MAX      65536u /* keys of one update; a batch has several */
-#define KVI_UPDATE_LISTENERS_MAX 3u
+#define KVI_UPDATE_LISTENERS_MAX 4u
 
 typedef struct kvi_update kvi_update;
 typedef struct kvi_updates kvi_updates; /* all updates of a node, with the locks */

@@ -7,6 +7,7 @@
 #include "handoff/handoff.h"
 #include "rebalance/incoming.h"
 #include "rebalance/orphans.h"
+#include "rebalance/purge.h"
 #include "replication/replication.h"
 #include "tombstones/gc.h"
 
@@ -19,6 +20,7 @@ struct kvi_replication {
     kvi_relay relay;
     kvi_incoming moves;
     kvi_orphans strays;
+    kvi_purge purge;
     bool recount; /* the hints are to be counted again */
 };
 

@@ -42,11 +42,13 @@ int kvi_replication_new(const kvi_replication_config *config, kvi_replication **
     kvi_relay_init(&r->relay, &r->replica, &r->sync);
     kvi_incoming_init(&r->moves, &r->replica, &r->sync, &r->relay);
     kvi_orphans_init(&r->strays, &r->replica, &r->sync, &r->handoff);
+    kvi_purge_init(&r->purge, &r->replica);
     if (config->sync_period_ns == UINT64_MAX)
         kvi_trees_stop(&r->trees);
     r->trees.locked = &updates->holders;
     kvi_updates_listen(updates, kvi_orphans_updated, &r->strays);
     kvi_updates_listen(updates, kvi_trees_updated, &r->trees);
+    kvi_updates_listen(updates, kvi_purge_updated, &r->purge);
     if (config->collects)
         kvi_updates_listen(updates, kvi_gc_scan_updated, &r->collect.garbage);
     kvi_hints_count(&r->replica.hints);
@@ -65,6 +67,7 @@ void kvi_replication_free(kvi_replication *r)
     kvi_exchange_deinit(&r->sync);
     kvi_relay_deinit(&r->relay);
     kvi_orphans_deinit(&r->strays);
+    kvi_purge_deinit(&r->purge);
     kvi_trees_deinit(&r->trees);
     kvi_handoff_deinit(&r->handoff);
     kvi_replica_deinit(&r->replica);
@@ -213,6 +216,7 @@ void kvi_replication_tick(kvi_replication *r)
     kvi_handoff_tick(&r->handoff);
     kvi_trees_tick(&r->trees);
     kvi_orphans_tick(&r->strays);
+    kvi_purge_tick(&r->purge);
     kvi_exchange_tick(&r->sync);
     kvi_gc_tick(&r->collect);
 }
@@ -228,6 +232,7 @@ uint64_t kvi_replication_deadline(const kvi_replication *r)
     due = kvi_min_u64(due, kvi_trees_deadline(&r->trees));
     due = kvi_min_u64(due, kvi_gc_deadline(&r->collect));
     due = kvi_min_u64(due, kvi_orphans_deadline(&r->strays));
+    due = kvi_min_u64(due, kvi_purge_deadline(&r->purge));
     return kvi_min_u64(due, kvi_exchange_deadline(&r->sync));
 }
 

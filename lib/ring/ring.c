@@ -285,7 +285,7 @@ const kvi_ring_space *kvi_ring_spaces(const kvi_ring *ring, uint32_t *count)
     return ring->spaces;
 }
 
-const kvi_ring_space *kvi_ring_space_of(const kvi_ring *ring, uint32_t id)
+const kvi_ring_space *kvi_ring_space_from(const kvi_ring *ring, uint32_t id)
 {
     uint32_t low = 0, high = ring->space_count;
 
@@ -297,7 +297,25 @@ const kvi_ring_space *kvi_ring_space_of(const kvi_ring *ring, uint32_t id)
         else
             high = middle;
     }
-    return low < ring->space_count && ring->spaces[low].id == id ? &ring->spaces[low] : NULL;
+    return low < ring->space_count ? &ring->spaces[low] : NULL;
+}
+
+const kvi_ring_space *kvi_ring_space_of(const kvi_ring *ring, uint32_t id)
+{
+    const kvi_ring_space *space = kvi_ring_space_from(ring, id);
+
+    return space && space->id == id ? space : NULL;
+}
+
+bool kvi_ring_is_dropped(const kvi_ring *ring, uint32_t id)
+{
+    return ring && id >= KVI_RING_SPACE_NAMED && id < ring->head.next_space_id &&
+           !kvi_ring_space_of(ring, id);
+}
+
+uint32_t kvi_ring_dropped_count(const kvi_ring *ring)
+{
+    return ring ? ring->head.next_space_id - KVI_RING_SPACE_NAMED - (ring->space_count - 1) : 0;
 }
 
 const kvi_ring_space *kvi_ring_space_named(const kvi_ring *ring, const char *name)

@@ -184,6 +184,10 @@ int kvi_ring_correct_voters(const kvi_ring *ring, kvi_ring **out) KVI_NODISCARD;
 int kvi_ring_add_space(const kvi_ring *ring, const char *name, const kvi_ring_policy *policy,
                        kvi_ring **out) KVI_NODISCARD;
 
+/** Removes a named keyspace. Its id is never used again. Nothing to do if it was dropped already.
+ *  KV_ENOENT: the ring has never had a named keyspace with this id. */
+int kvi_ring_drop_space(const kvi_ring *ring, uint32_t id, kvi_ring **out) KVI_NODISCARD;
+
 /** Replaces a member by one without weight, which gets its weight and its partitions. The replaced
  *  member leaves the ring. KV_ENOENT: one of them is no member. KV_EINVAL: the newcomer has weight
  *  already, or the other has none. */
@@ -199,8 +203,8 @@ int kvi_ring_replace_missed(const kvi_ring *ring, uint64_t node_id, uint64_t new
 /*
  * Once there is data, partitions do not change their owners in one step. A plan is a document that
  * contains the future document, its target. Until it is complete, nothing else moves partitions
- * (KV_EBUSY). Keyspaces and members without weight may be added, and the partitions may be split,
- * in both documents.
+ * (KV_EBUSY). Keyspaces may be added and dropped, members without weight may be added, and the
+ * partitions may be split, in both documents.
  *
  *   document                        writes go to        reads ask
  *   before                          the old owners      the old owners
@@ -361,6 +365,13 @@ bool kvi_ring_has_strong(const kvi_ring *ring);
 /** Return NULL if there is no such keyspace. */
 const kvi_ring_space *kvi_ring_space_of(const kvi_ring *ring, uint32_t id);
 const kvi_ring_space *kvi_ring_space_named(const kvi_ring *ring, const char *name);
+/** Returns the first keyspace whose id is at least this one; NULL: there is none. Code that goes through
+ *  the keyspaces while documents change keeps an id, because a drop changes their indexes. */
+const kvi_ring_space *kvi_ring_space_from(const kvi_ring *ring, uint32_t id);
+/** Returns true if the ring once had a keyspace with this id, and has it no more. ring may be NULL. */
+bool kvi_ring_is_dropped(const kvi_ring *ring, uint32_t id);
+/** Returns the number of keyspaces that were dropped. ring may be NULL. */
+uint32_t kvi_ring_dropped_count(const kvi_ring *ring);
 
 /** Returns the node id of a partition's owner; partition < Q. */
 uint64_t kvi_ring_owner(const kvi_ring *ring, uint32_t partition);

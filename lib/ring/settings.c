@@ -101,6 +101,8 @@ static int check_space(const kvi_ring *ring, const char *name, const kvi_ring_po
         return kvi_error_set(KV_ETOOBIG,
                              "the ring has %" PRIu32 " keyspaces already, which is the limit",
                              ring->space_count);
+    if (ring->head.next_space_id == UINT32_MAX)
+        return kvi_error_set(KV_ETOOBIG, "the ring has used up the ids of keyspaces");
     return kvi_ring_check_policy(policy);
 }
 
@@ -139,5 +141,36 @@ int kvi_ring_add_space(const kvi_ring *ring, const char *name, const kvi_ring_po
         return err;
     if (ring->target)
         err = kvi_ring_add_space(ring->target, name, policy, &target);
+    return kvi_ring_continue_plan(ring, err, made, target, out);
+}
+
+int kvi_ring_drop_space(const kvi_ring *ring, uint32_t id, kvi_ring **out)
+{
+    kvi_ring_tables tables = kvi_ring_tables_of(ring);
+    kvi_ring_head head = kvi_ring_next_head(ring);
+    kvi_ring *made, *target = NULL;
+    kvi_ring_space *spaces;
+    int err;
+
+    if (kvi_ring_is_dropped(ring, id)) {
+        *out = NULL;
+        return KV_OK;
+    }
+    if (id == KVI_RING_SPACE_DEFAULT || !kvi_ring_space_of(ring, id))
+        return kvi_error_set(KV_ENOENT, "the ring has no named keyspace %" PRIu32, id);
+    spaces = kvi_mem_zalloc(ring->mem, ring->space_count, sizeof *spaces);
+    if (!spaces)
+        return kvi_error_set(KV_ENOMEM, "cannot allocate memory for the keyspaces of a ring");
+    tables.spaces = spaces;
+    tables.space_count = 0;
+    for (uint32_t i = 0; i < ring->space_count; i++)
+        if (ring->spaces[i].id != id)
+            spaces[tables.space_count++] = ring->spaces[i];
+    err = kvi_ring_derive(ring, &head, &tables, &made);
+    kvi_mem_free(ring->mem, spaces);
+    if (err)
+        return err;
+    if (ring->target)
+        err = kvi_ring_drop_space(ring->target, id, &target);
     return kvi_ring_continue_plan(ring, err, made, target, out);
 }

@@ -258,14 +258,18 @@ static bool choose_range(kvi_gc_scan *g)
 static bool choose_first(kvi_gc_scan *g)
 {
     const kvi_ring *ring = g->cluster->ring;
-    uint32_t count, partitions = UINT32_C(1) << kvi_ring_bits(ring);
-    const kvi_ring_space *spaces = kvi_ring_spaces(ring, &count);
+    uint32_t partitions = UINT32_C(1) << kvi_ring_bits(ring);
+    const kvi_ring_space *next;
 
     if (g->first_done || g->cluster->now_ns < g->first_ns)
         return false;
-    for (; g->first_space < count; g->first_space++, g->first_partition = 0) {
-        uint32_t space = spaces[g->first_space].id;
+    for (; (next = kvi_ring_space_from(ring, g->first_space));
+         g->first_space++, g->first_partition = 0) {
+        uint32_t space = next->id;
 
+        if (space != g->first_space)
+            g->first_partition = 0;
+        g->first_space = space;
         if (g->item_count > 0 && space != g->item_space)
             return false;
         while (g->first_partition < partitions) {

@@ -61,8 +61,7 @@ typedef struct kvi_gc_scan {
     uint64_t epoch; /* of the ring that `led` is for */
     uint64_t led;   /* digest of the partitions that this node leads */
 
-    /* The first scan after a start, and its position: index of the keyspace in the ring, and
-     * partition. */
+    /* The first scan after a start, and its position: id of the keyspace, and partition. */
     bool first_done;
     uint64_t first_ns;
     uint32_t first_space, first_partition;

@@ -92,6 +92,8 @@ static void change_encode(kvi_wire_writer *w, const kvi_wire_message *m)
     kvi_wire_put_u8(w, change->policy.mode);
     kvi_wire_put_u8(w, change->policy.conflict);
     kvi_wire_put_varint(w, change->policy.ttl_ms);
+    if (change->what == KVI_WIRE_CHANGE_DROP_SPACE)
+        kvi_wire_put_varint(w, change->space);
 }
 
 static void change_decode(kvi_wire_cursor *c, kvi_wire_message *m)
@@ -107,6 +109,7 @@ static void change_decode(kvi_wire_cursor *c, kvi_wire_message *m)
     change->policy.mode = kvi_wire_get_u8(c);
     change->policy.conflict = kvi_wire_get_u8(c);
     change->policy.ttl_ms = kvi_wire_get_varint64(c);
+    change->space = change->what == KVI_WIRE_CHANGE_DROP_SPACE ? kvi_wire_get_varint32(c) : 0;
 }
 
 static const char *change_wrong(const kvi_wire_message *m)
@@ -117,9 +120,10 @@ static const char *change_wrong(const kvi_wire_message *m)
 
     if (change->what == KVI_WIRE_CHANGE_ADD_SPACE)
         return change->name.len == 0 ? "a new keyspace has no name" : NULL;
-    if (change->what != KVI_WIRE_CHANGE_SERVE)
+    if (change->what != KVI_WIRE_CHANGE_SERVE && change->what != KVI_WIRE_CHANGE_DROP_SPACE)
         return "a change has an unknown kind";
-    return change->name.len > 0 || any_policy ? "a change to SERVING has a keyspace" : NULL;
+    return change->name.len > 0 || any_policy ? "a change has a name or a policy without need"
+                                              : NULL;
 }
 
 static void change_answer_encode(kvi_wire_writer *w, const kvi_wire_message *m)

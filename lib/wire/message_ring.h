@@ -40,7 +40,11 @@ typedef struct kvi_wire_ring {
     kvi_slice document;
 } kvi_wire_ring;
 
-enum kvi_wire_change_type { KVI_WIRE_CHANGE_SERVE = 1, KVI_WIRE_CHANGE_ADD_SPACE = 2 };
+enum kvi_wire_change_type {
+    KVI_WIRE_CHANGE_SERVE = 1,
+    KVI_WIRE_CHANGE_ADD_SPACE = 2,
+    KVI_WIRE_CHANGE_DROP_SPACE = 3 /* KVI_FEATURE_DROP */
+};
 
 /** A keyspace's policy: the fields of kv_policy that the ring records. */
 typedef struct kvi_wire_policy {
@@ -55,6 +59,8 @@ typedef struct kvi_wire_change {
     uint8_t what;   /* enum kvi_wire_change_type */
     kvi_slice name; /* at most KVI_WIRE_NAME_MAX */
     kvi_wire_policy policy;
+    /* DROP_SPACE: the id of the keyspace. By its name, a late message could drop a newer one. */
+    uint32_t space;
 } kvi_wire_change;
 
 typedef struct kvi_wire_change_answer {

@@ -24,7 +24,7 @@
  *    2 JOIN_ANSWER     err, detail bytes, document bytes, proof varint
  *    3 RING_ASK        epoch varint
  *    4 RING            document bytes
- *    5 CHANGE          id varint, what u8, name bytes, policy
+ *    5 CHANGE          id varint, what u8, name bytes, policy, if what is 3: keyspace varint
  *    6 CHANGE_ANSWER   id varint, err, detail bytes, document bytes
  *    7 GOSSIP          body bytes
  *    8 FORWARD         seq varint, op u8, flags varint, r u8, w u8, durability u8, condition u8,
@@ -211,6 +211,7 @@ enum kvi_wire_kind {
     (UINT64_C(1) << 9) /* reads ring format 5; understands PROGRESS_VIA, ADOPTED */
 #define KVI_FEATURE_DELTAS  (UINT64_C(1) << 10) /* understands RING_DELTA, as all with SPLIT do */
 #define KVI_FEATURE_ARBITER (UINT64_C(1) << 11) /* understands an OFFER with the rule 2 */
+#define KVI_FEATURE_DROP    (UINT64_C(1) << 12) /* drops keyspaces, and deletes their data */
 
 /* Those of the first version with rings of more than 64 members. A later feature is never added. */
 #define KVI_FEATURES_OF_LARGE_RINGS                                                           \
@@ -221,7 +222,8 @@ enum kvi_wire_kind {
 #define KVI_FEATURES                                                                          \
     (KVI_FEATURE_RETURNS | KVI_FEATURE_CLOCK | KVI_FEATURE_WITNESSES | KVI_FEATURE_SESSIONS | \
      KVI_FEATURE_UNREACHED | KVI_FEATURE_MISSED | KVI_FEATURE_COMPARE | KVI_FEATURE_STRONG |  \
-     KVI_FEATURE_SPLIT | KVI_FEATURE_DELTAS | KVI_FEATURE_ARBITER) /* those of this version */
+     KVI_FEATURE_SPLIT | KVI_FEATURE_DELTAS | KVI_FEATURE_ARBITER |                           \
+     KVI_FEATURE_DROP) /* those of this version */
 
 /* Limits that writers keep and readers enforce. One object, or one batch, may fill an envelope. */
 #define KVI_WIRE_ENVELOPE_MAX    (UINT32_C(128) << 20)

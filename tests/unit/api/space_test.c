@@ -1,7 +1,7 @@
 /*
  * Keyspaces (api/space.c): separate keys, persistent records and policies.
  */
-#include "api/store.h"
+#include "api/wait.h"
 #include "base/bytes.h"
 #include "support/rot.h"
 #include "unit/api/fixture.h"
@@ -183,11 +183,10 @@ STORE_TEST(a_wrong_policy_is_refused_and_makes_nothing)
 /** Writes a record of the store's own, as another version of libkv might have done. */
 static void write_own(const void *key, size_t key_len, const void *value, size_t value_len)
 {
-    kvi_lsm_waiter unused = {.wake = NULL};
     kvi_lsm_op op = {KVI_KIND_PUT, {key, key_len}, {value, value_len}, 0};
-    kvi_lsm_write w = {.ops = &op, .count = 1, .waiter = &unused};
+    kvi_lsm_write w = {.ops = &op, .count = 1};
 
-    OK(kvi_lsm_write_ops(t.db->store->lsm, &w));
+    OK(kvi_api_write(t.db->store, &w));
 }
 
 STORE_TEST(a_record_that_cannot_be_read_is_told)
@@ -211,6 +210,13 @@ STORE_TEST(there_is_a_greatest_number_of_them)
     uint8_t counter[KVI_KEYSPACE_COUNTER_LEN] = {KVI_KEYSPACE_VERSION};
     kv *last, *none = NULL;
 
+    for (uint32_t i = 0; i < 65534; i++) {
+        uint8_t record[KVI_KEYSPACE_RECORD_LEN] = {KVI_KEYSPACE_VERSION};
+        char key[8] = "\0n";
+
+        kvi_put_u32(record + KVI_KEYSPACE_ID_AT, KVI_KEYSPACE_NAMED + i);
+        write_own(key, 2 + (size_t)snprintf(key + 2, 6, "%05u", i), record, sizeof record);
+    }
     kvi_put_u32(counter + KVI_KEYSPACE_ID_AT, KVI_KEYSPACE_NAMED + 65534);
     write_own("\0c", 2, counter, sizeof counter);
     OK(kv_space(t.db, "last", NULL, &last));
@@ -218,6 +224,9 @@ STORE_TEST(there_is_a_greatest_number_of_them)
     cr_assert_null(none);
     kvt_put(last, "k", "v");
     cr_assert(kvt_has(last, "k", "v") && kvt_has(t.db, "k", NULL));
+    OK(kv_close(last));
+    OK(kv_space_drop(t.db, "last"));
+    OK(kv_space(t.db, "one more", NULL, &last));
     OK(kv_close(last));
 }
 

@@ -108,6 +108,36 @@ Test(membership_features, a_strong_keyspace_waits_until_all_members_support_it)
     nodes_end(n);
 }
 
+static int drop_at(nodes *n, unsigned i, asking *a)
+{
+    *a = (asking){.ask = {.drop = true, .name = "a", .timeout_ns = 2000 * MS, .done = asking_done}};
+    kvi_node_ask_space(n->m[i].node, &a->ask);
+    nodes_run(n, 500);
+    cr_assert(a->ended);
+    return a->ask.err;
+}
+
+/* An older voter is not even asked, and a newer one refuses for an older member. */
+Test(membership_features, a_keyspace_is_dropped_only_if_all_members_support_that)
+{
+    nodes *n = nodes_form(2);
+    asking a;
+
+    nodes_ask(n, 0, &a, "a", NULL);
+    nodes_run(n, 3000);
+    for (unsigned old = 0; old < 2; old++) {
+        kvi_peer *peer = kvi_peers_find(&n->m[!old].node->peers, n->m[old].identity.node_id);
+
+        peer->features &= ~KVI_FEATURE_DROP;
+        cr_assert_eq(drop_at(n, 1, &a), KV_ENOTSUP);
+        cr_assert_not_null(strstr(a.ask.detail, old ? "m1 runs an older" : "m0 runs an older"));
+        peer->features |= KVI_FEATURE_DROP;
+    }
+    OK(drop_at(n, 1, &a));
+    cr_assert_eq(kvi_ring_dropped_count(kvi_node_ring(n->m[0].node)), 1);
+    nodes_end(n);
+}
+
 /* Asks node 0 to admit node 77, which repeats this proof. */
 static int join(nodes *n, uint64_t proof)
 {

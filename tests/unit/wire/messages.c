@@ -144,6 +144,9 @@ static kvi_wire_change any_change(kvt_messages *d)
         c.name = some(d, 1, KVI_WIRE_NAME_MAX);
         c.policy = (kvi_wire_policy){(uint8_t)any(d), (uint8_t)any(d), (uint8_t)any(d),
                                      (uint8_t)any(d), (uint8_t)any(d), any(d)};
+    } else if (below(d, 2)) {
+        c.what = KVI_WIRE_CHANGE_DROP_SPACE;
+        c.space = (uint32_t)any(d);
     }
     return c;
 }
