@@ -665,6 +665,10 @@ KV_API int kv_iter_prev(kv_iter *iter, kv_entry *entry);
  *  end, an empty key (key_len 0) before the first entry. */
 KV_API int kv_iter_seek(kv_iter *iter, const void *key, size_t key_len);
 
+/** Positions the iterator after the last entry of its range, which kv_iter_prev() then returns.
+ *  KV_ENOTSUP in a placed store. */
+KV_API int kv_iter_seek_last(kv_iter *iter);
+
 /** Closes an iterator. NULL is allowed. */
 KV_API void kv_iter_close(kv_iter *iter);
 

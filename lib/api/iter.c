@@ -173,13 +173,18 @@ int kv_iter_next(kv_iter *iter, kv_entry *entry)
                : step_older(iter, entry, step_next);
 }
 
+static int forwards_only(void)
+{
+    return kvi_error_set(KV_ENOTSUP, "iterators of a placed store move forwards only");
+}
+
 static inline int step_prev(kv_iter *iter, kv_entry *entry)
 {
     kvi_lsm_entry e;
     int err = check_move(iter, entry);
 
     if (!err && iter->placed)
-        err = kvi_error_set(KV_ENOTSUP, "iterators of a placed store move forwards only");
+        err = forwards_only();
     if (!err)
         err = kvi_lsm_iter_prev(iter->walk, &e);
     return err ? err : lend(iter, &e, entry);
@@ -210,6 +215,19 @@ int kv_iter_seek(kv_iter *iter, const void *key, size_t key_len)
     err = kvi_lsm_iter_seek(iter->walk, kvi_api_key_slice(&physical));
     kvi_api_key_deinit(&physical, &iter->space);
     return err;
+}
+
+int kv_iter_seek_last(kv_iter *iter)
+{
+    uint8_t next_space[KVI_KEYSPACE_PREFIX_MAX];
+    int err = check_iter(iter);
+
+    kvi_os_cancel_point();
+    if (err || iter->placed)
+        return err ? err : forwards_only();
+    return kvi_lsm_iter_seek(
+        iter->walk,
+        kvi_slice_of(next_space, kvi_keyspace_put_prefix(next_space, iter->space.space + 1)));
 }
 
 void kv_iter_close(kv_iter *iter)

@@ -395,3 +395,34 @@ STORE_TEST(any_range_gives_what_lies_in_it)
     kv_iter_close(it);
     OK(kv_close(space));
 }
+
+Test(api_iter, seek_last_goes_to_the_end_of_the_range_from_anywhere)
+{
+    kv_range range = KV_RANGE_INIT;
+    kv_entry last = KV_ENTRY_INIT;
+    kvt_store store;
+    kv_iter *iter;
+    kv *later;
+
+    kvt_store_start(&store, NULL);
+    OK(kv_space(store.db, "later", NULL, &later));
+    kvt_put(later, "z", "");
+    kvt_put(store.db, "a", "");
+    kvt_put(store.db, "b", "");
+    kvt_put(store.db, "\xff\xff", "");
+    OK(kv_iter_open(store.db, NULL, &iter));
+    OK(kv_iter_next(iter, NULL));
+    OK(kv_iter_seek_last(iter));
+    OK(kv_iter_prev(iter, &last));
+    cr_assert(kvt_slice_is(last.key, "\xff\xff"));
+    range.to = (kv_slice){"c", 1};
+    OK(kv_iter_renew(iter, &range));
+    OK(kv_iter_seek_last(iter));
+    cr_assert_eq(kv_iter_next(iter, NULL), KV_ENOTFOUND);
+    OK(kv_iter_prev(iter, &last));
+    cr_assert(kvt_slice_is(last.key, "b"));
+    cr_assert_eq(kv_iter_seek_last(NULL), KV_EINVAL);
+    kv_iter_close(iter);
+    OK(kv_close(later));
+    kvt_store_end(&store);
+}
