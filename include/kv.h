@@ -713,6 +713,28 @@ KV_API int kv_get_many(kv *db, const kv_slice *keys, size_t count, const kv_op *
  */
 KV_API int kv_delete_range(kv *db, const kv_range *range, const kv_op *op, kv_result *result);
 
+/** The result of kv_range_size(). */
+typedef struct kv_size_estimate {
+    uint32_t size;  /* set by KV_SIZE_ESTIMATE_INIT */
+    uint32_t flags; /* 0 */
+    uint64_t keys;
+    uint64_t
+        bytes; /* of tables, after compression, and of keys and values that are not in tables yet */
+} kv_size_estimate;
+
+/**
+ * Estimates the number of keys in a range and the space that they take, without visiting them. range
+ * NULL: the whole keyspace; range.snapshot is KV_EINVAL. The call reads at most a few blocks of each
+ * table at the ends of the range.
+ *
+ * For keys that were written once and have values of similar sizes, the estimate is usually within
+ * 15 %. Until compactions remove them, replaced and expired values in tables count as further keys, and
+ * a delete of a key that did not exist counts as one key less.
+ *
+ * Placed: estimates the replicas at this node, of the whole keyspace. A range with bounds is KV_ENOTSUP.
+ */
+KV_API int kv_range_size(kv *db, const kv_range *range, kv_size_estimate *estimate);
+
 /* --- Batches: atomic for every reader and in every crash ----------------------------------- */
 
 /** Creates an empty batch for the keyspace db. The caller owns *out until kv_batch_free(). */
@@ -1790,6 +1812,7 @@ KV_API int kv_stats(kv *db, kv_statistics *stats);
 #define KV_ENTRY_INIT     {sizeof(kv_entry), 0, {NULL, 0}, {NULL, 0, 0, 0}}
 #define KV_REQUEST_INIT   {sizeof(kv_request), 0, 0, {NULL, 0}, {NULL, 0}, NULL}
 #define KV_SPACE_INFO_INIT {sizeof(kv_space_info), 0, {0}, 0, 0, 0, 0, 0, 0, {0}}
+#define KV_SIZE_ESTIMATE_INIT {sizeof(kv_size_estimate), 0, 0, 0}
 #define KV_MEMBER_INIT    {sizeof(kv_member), 0, 0, 0, 0, 0, {0}, {0}, 0, 0}
 #define KV_REPLICA_INIT   {sizeof(kv_replica), 0, 0, {0}, 0, 0, {0}, 0, 0, 0, 0, 0, 0}
 #define KV_REPAIR_REPORT_INIT {sizeof(kv_repair_report), 0, 0, 0, 0, 0, 0, 0, 0, 0}

@@ -359,6 +359,10 @@ void kvi_lsm_stats(kvi_lsm *l, kv_statistics *out);
  *  count until they are compacted away. */
 uint64_t kvi_lsm_size(kvi_lsm *l);
 
+/** Estimates the keys and bytes in a range, as kv_range_size() describes. Any thread. */
+int kvi_lsm_estimate(kvi_lsm *l, const kvi_lsm_bounds *b, uint64_t *keys, uint64_t *bytes)
+    KVI_NODISCARD;
+
 /** Checks all tables and the manifest, and reports as kv_verify() documents. Runs on the caller's
  *  thread, and holds no lock while it reads tables. */
 int kvi_lsm_verify(kvi_lsm *l, kv_verify_report *out) KVI_NODISCARD;

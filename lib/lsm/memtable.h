@@ -86,6 +86,13 @@ kvi_lsm_ranges *kvi_lsm_memtable_ranges(const kvi_lsm_memtable *m);
  *  with its reference. One thread at a time. */
 kvi_lsm_ranges *kvi_lsm_memtable_set_ranges(kvi_lsm_memtable *m, kvi_lsm_ranges *next);
 
+typedef void kvi_lsm_sample_fn(void *user, uint64_t tag, size_t bytes, uint64_t weight);
+
+/** Calls fn for a sample of the keys in [from, to), with the tag of the newest entry and the length of
+ *  its key and value. Each stands for `weight` keys. A small range is sampled completely. Any thread. */
+void kvi_lsm_memtable_sample(const kvi_lsm_memtable *m, kvi_slice from, kvi_slice to,
+                             kvi_lsm_sample_fn *fn, void *user);
+
 /** Opens a cursor, which holds a reference to the memtable. */
 int kvi_lsm_memtable_cursor(kvi_lsm_memtable *m, const kvi_mem *mem, kvi_cursor **out)
     KVI_NODISCARD;

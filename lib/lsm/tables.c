@@ -329,7 +329,7 @@ static void pinning_close(kvi_cursor *c)
 }
 
 /* Returns the file's table, with a reference for the caller. */
-static int pin_table(kvi_lsm_tables *t, kvi_lsm_file *f, kvi_lsm_table **out)
+int kvi_lsm_tables_pin(kvi_lsm_tables *t, kvi_lsm_file *f, kvi_lsm_table **out)
 {
     int err;
 
@@ -355,7 +355,7 @@ int kvi_lsm_tables_cursor(kvi_lsm_tables *t, kvi_lsm_file *f, enum kvi_sst_scan 
 
     if (!ops)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a cursor");
-    err = pin_table(t, f, &table);
+    err = kvi_lsm_tables_pin(t, f, &table);
     if (err)
         goto fail;
     err = kvi_sst_table_cursor(table->table, how, &c);
@@ -378,7 +378,7 @@ int kvi_lsm_tables_cursor_switch(kvi_lsm_tables *t, kvi_cursor *c, kvi_lsm_file 
 {
     pinning_ops *ops = pinning_of(c);
     kvi_lsm_table *table;
-    int err = pin_table(t, f, &table);
+    int err = kvi_lsm_tables_pin(t, f, &table);
 
     if (err)
         return err;

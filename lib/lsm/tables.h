@@ -77,6 +77,9 @@ static inline kvi_sst_built kvi_lsm_file_recorded(const kvi_lsm_file *f)
     };
 }
 
+/** Like kvi_lsm_tables_get(), but outside an epoch. The caller gets a reference. */
+int kvi_lsm_tables_pin(kvi_lsm_tables *t, kvi_lsm_file *f, kvi_lsm_table **out) KVI_NODISCARD;
+
 void kvi_lsm_table_ref(kvi_lsm_table *t);
 void kvi_lsm_table_unref(kvi_lsm_table *t);
 

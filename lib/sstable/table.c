@@ -39,6 +39,12 @@ bool kvi_sst_table_has_missing_ranges(const kvi_sst_table *t)
     return t->index.lossy;
 }
 
+uint32_t kvi_sst_table_blocks_before(const kvi_sst_table *t, kvi_slice key, uint32_t *all)
+{
+    *all = t->index.count;
+    return kvi_sst_index_search(&t->index, key, KVI_TAG_NEWEST);
+}
+
 bool kvi_sst_table_filter_has(const kvi_sst_table *t, uint64_t hash)
 {
     return t->filter && kvi_sst_bloom_may_have(&t->bloom, hash);

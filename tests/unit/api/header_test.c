@@ -27,6 +27,7 @@ Test(api_header, an_initializer_is_the_size_and_zeros)
     static kv_entry entry = KV_ENTRY_INIT;
     static kv_request request = KV_REQUEST_INIT;
     static kv_space_info space = KV_SPACE_INFO_INIT;
+    static kv_size_estimate estimate = KV_SIZE_ESTIMATE_INIT;
     static kv_member member = KV_MEMBER_INIT;
     static kv_replica replica = KV_REPLICA_INIT;
     static kv_tls tls = KV_TLS_INIT;
@@ -49,6 +50,7 @@ Test(api_header, an_initializer_is_the_size_and_zeros)
     cr_assert(zero_behind_size(&status, sizeof status));
     cr_assert(zero_behind_size(&request, sizeof request));
     cr_assert(zero_behind_size(&space, sizeof space));
+    cr_assert(zero_behind_size(&estimate, sizeof estimate));
     cr_assert(zero_behind_size(&member, sizeof member));
     cr_assert(zero_behind_size(&replica, sizeof replica));
     cr_assert(zero_behind_size(&tls, sizeof tls));

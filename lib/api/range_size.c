@@ -1,0 +1,54 @@
+/*
+ * kv_range_size(): asks the engine for an estimate, in the caller's thread.
+ */
+#include "api/check.h"
+#include "api/range.h"
+#include "base/error.h"
+#include "os/cancel.h"
+
+static int check(const kv *db, const kv_range *range, const kv_size_estimate *estimate)
+{
+    int err = kvi_api_check_may_block(db);
+
+    if (!err)
+        err = kvi_api_check_not_null(estimate, "estimate");
+    if (!err)
+        err = kvi_api_check_struct("kv_size_estimate", estimate->size, sizeof *estimate,
+                                   estimate->flags, 0);
+    if (!err)
+        err = kvi_api_check_range(db->store, range);
+    if (!err && range && range->snapshot)
+        err = kvi_error_set(KV_EINVAL,
+                            "kv_range.snapshot is set, but only the current data can be estimated");
+    if (!err && db->store->placed && range &&
+        (range->from.len || range->to.len || range->prefix.len))
+        err = kvi_error_set(KV_ENOTSUP,
+                            "a placed store keeps its keys in the order of their hashes, so it "
+                            "can estimate only a whole keyspace");
+    return err;
+}
+
+int kv_range_size(kv *db, const kv_range *range, kv_size_estimate *estimate)
+{
+    kv_size_estimate own, *e = KVI_CURRENT_STRUCT(estimate, &own);
+    kv_range own_range;
+    kvi_api_bounds b;
+    kv space;
+    int err;
+
+    kvi_os_cancel_point();
+    range = KVI_CURRENT_STRUCT(range, &own_range);
+    err = check(db, range, e);
+    if (err)
+        return err;
+    space = *db; /* a handle of a placed store has no prefix */
+    space.prefix_len = (uint8_t)kvi_keyspace_put_prefix(space.prefix, space.space);
+    err = kvi_api_bounds_init(&b, &space, range);
+    if (err)
+        return err;
+    err = kvi_lsm_estimate(db->store->lsm, &b.physical, &e->keys, &e->bytes);
+    kvi_api_bounds_deinit(&b, &space);
+    if (!err)
+        kvi_struct_copy_out(estimate, e);
+    return err;
+}
