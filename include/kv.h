@@ -825,6 +825,17 @@ KV_API int kv_flush(kv *db);
  */
 KV_API int kv_checkpoint(kv *db, const char *dir);
 
+/**
+ * Removes the store in the directory path: its files, and then the directory if nothing else is in it.
+ * Other files remain. The store may be damaged, but not open (KV_EINUSE, KV_EOPEN). After a crash or a
+ * failure, kv_open() finds all of its data or none; call this again then. A node stays a member of
+ * its cluster: call kv_leave() before.
+ *
+ * Errors that leave the disk unchanged: KV_ENOENT (there is no store), KV_ENOTDIR, KV_EFORMAT (the files
+ * are those of another engine or of a newer libkv).
+ */
+KV_API int kv_remove(const char *path);
+
 /** The result of kv_verify(). */
 typedef struct kv_verify_report {
     uint32_t size;           /* set by KV_VERIFY_REPORT_INIT */

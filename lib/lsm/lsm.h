@@ -349,6 +349,12 @@ typedef struct kvi_lsm_scrub_at {
  *  the caller's thread and blocks on the disk. */
 bool kvi_lsm_scrub(kvi_lsm *l, kvi_lsm_scrub_at *at, uint64_t bytes);
 
+/* --- removing ----------------------------------------------------------------------------- */
+
+/** Deletes the files of the store in the directory path, as kv_remove() describes, but not the
+ *  directory. */
+int kvi_lsm_remove(kvi_os_fs *fs, const kvi_mem *mem, const char *path) KVI_NODISCARD;
+
 /* --- statistics --------------------------------------------------------------------------- */
 
 /** Fills in the engine's part of the public statistics: everything except gets, puts, deletes,

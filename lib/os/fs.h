@@ -138,6 +138,10 @@ typedef struct kvi_os_fs_posix {
 } kvi_os_fs_posix;
 void kvi_os_fs_posix_init(kvi_os_fs_posix *fs, const kvi_mem *mem);
 
+/** Removes a directory of the operating system if it can. One that has files, is a mount point or is
+ *  named by a link stays. */
+void kvi_os_posix_remove_empty_dir(const char *path);
+
 /** Files in memory. Their bytes are charged to the budget (KVI_BUDGET_FILE), and a write that does
  *  not fit returns KV_ENOSPC. Each open_dir() creates a new, empty directory, which exists until it
  *  is closed. */

@@ -426,3 +426,8 @@ void kvi_os_fs_posix_init(kvi_os_fs_posix *fs, const kvi_mem *mem)
     fs->base.ops = &ops;
     fs->mem = mem;
 }
+
+void kvi_os_posix_remove_empty_dir(const char *path)
+{
+    (void)rmdir(path);
+}
