@@ -243,7 +243,7 @@ typedef struct kv_result {
 
 /**
  * Opens the store in the directory path. Creates the store and the directory if they do not exist.
- * The directory gets mode 0700; its parent must exist.
+ * The directory gets mode 0700, unless KV_USE_UMASK is set; its parent must exist.
  *
  * path NULL: an in-memory store, whose data is lost at kv_close(). It can store data of at least
  * half its memory budget, or less if the budget is under 16 MiB. Puts fail with KV_ENOSPC while it
@@ -346,7 +346,10 @@ enum {
     KV_READ_ONLY = 1u << 4,       /* read without changing the directory: see below */
     KV_RESTORED = 1u << 5, /* continue from a backup, or without most voters: see kv_cluster(7) */
     KV_CLIENT = 1u << 6,   /* use a cluster without being a member: see below */
-    KV_SALVAGE = 1u << 7   /* open the readable part of a damaged store: see below */
+    KV_SALVAGE = 1u << 7,  /* open the readable part of a damaged store: see below */
+    /* The umask alone limits the modes of new files and directories, also of checkpoints, so that a
+       group can read them. Without this flag they are at most 0600 and 0700. */
+    KV_USE_UMASK = 1u << 8
 };
 
 /*
@@ -789,7 +792,7 @@ KV_API int kv_flush(kv *db);
 /**
  * Makes a backup: a copy of the store with all its keyspaces in the directory dir, which kv_open()
  * can open at once, even while this store is in use. dir must be empty, or is created (one level,
- * mode 0700).
+ * with the mode that kv_open() uses).
  *
  * The copy has every write that was acknowledged before this call. Of concurrent writes it has a
  * prefix in write order. The call flushes the store (kv_flush()), so the copy needs no log. Tables

@@ -60,6 +60,7 @@ static int home_new(const kvi_api_settings *set, struct kvi_api_machine_env **ou
     kvi_mem_recycle(&home->mem, &home->recycler,
                     kvi_min_size(set->memory / RECYCLED_DIVISOR, RECYCLED_MAX));
     kvi_os_fs_posix_init(&home->files, &home->mem);
+    home->files.use_umask = set->use_umask;
     home->host_works = set->workers == 0;
     err = home->host_works ? kvi_os_step_executor_new(&home->mem, kvi_os_clock_real(), job_came,
                                                       home, &home->exec)

@@ -11,7 +11,7 @@
 
 #define FLAGS                                                                                    \
     (KV_MUST_EXIST | KV_MUST_CREATE | KV_CALLBACKS_IN_STEP | KV_TRUSTED_NETWORK | KV_READ_ONLY | \
-     KV_RESTORED | KV_CLIENT | KV_SALVAGE)
+     KV_RESTORED | KV_CLIENT | KV_SALVAGE | KV_USE_UMASK)
 
 static int check_read_only(const char *path, const kv_options *o)
 {
@@ -357,6 +357,7 @@ int kvi_api_options_resolve(const char *path, const kv_options *o, kvi_api_setti
         .must_create = (o->flags & KV_MUST_CREATE) != 0,
         .read_only = (o->flags & KV_READ_ONLY) != 0,
         .salvage = (o->flags & KV_SALVAGE) != 0,
+        .use_umask = (o->flags & KV_USE_UMASK) != 0,
         .stepped = stepped,
         .callbacks_in_step = stepped || (o->flags & KV_CALLBACKS_IN_STEP),
         .policy = o->policy,

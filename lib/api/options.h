@@ -35,6 +35,7 @@ typedef struct kvi_api_settings {
     bool may_create, must_create;
     bool read_only;          /* then durability is KV_MEMORY, and both of the above are false */
     bool salvage;            /* KV_SALVAGE */
+    bool use_umask;          /* KV_USE_UMASK */
     bool stepped;            /* the host runs the store, with kv_step() */
     bool callbacks_in_step;  /* kv_step() runs the callbacks; always true if stepped */
     const kv_policy *policy; /* NULL: not set */

@@ -17,8 +17,8 @@
  *    also return KV_EINVAL. A failed write may have written any part of the data. After a failed
  *    sync it is unknown which parts of the file are on disk, and no later sync can change that.
  * 6. Links inside a directory are not followed: opening a name that is not a regular file fails
- *    with KV_EIO. Directories are created with mode 0700, files with 0600. Descriptors close on
- *    exec.
+ *    with KV_EIO. By default, directories are created with mode 0700, files with 0600. Descriptors
+ *    close on exec.
  */
 #ifndef KVI_OS_FS_H
 #define KVI_OS_FS_H
@@ -135,6 +135,7 @@ struct kvi_os_file {
 typedef struct kvi_os_fs_posix {
     kvi_os_fs base;
     const kvi_mem *mem;
+    bool use_umask; /* new directories and files get the modes 0777 and 0666, less the umask */
 } kvi_os_fs_posix;
 void kvi_os_fs_posix_init(kvi_os_fs_posix *fs, const kvi_mem *mem);
 

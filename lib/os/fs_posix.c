@@ -27,8 +27,7 @@
 #define DIR_FLAGS  (O_RDONLY | O_DIRECTORY | O_CLOEXEC)
 /* O_NONBLOCK: do not block if the name is a pipe. For regular files it affects only leases. */
 #define FILE_FLAGS (O_NOFOLLOW | O_CLOEXEC | O_NONBLOCK)
-#define DIR_MODE   0700
-#define FILE_MODE  0600
+#define FILE_BITS  0666 /* of a directory's mode, those that its files get */
 
 /* Longest wait for another process to give up a lease. The kernel revokes it after
  * /proc/sys/fs/lease-break-time, by default 45 s. */
@@ -39,8 +38,9 @@ typedef struct posix_dir {
     kvi_os_dir base;
     const kvi_mem *mem;
     int fd;
-    int lock_fd; /* -1: not locked */
-    char path[]; /* as passed to open_dir(); for error details */
+    int lock_fd;      /* -1: not locked */
+    mode_t file_mode; /* of new files */
+    char path[];      /* as passed to open_dir(); for error details */
 } posix_dir;
 
 static bool is_plain_name(const char *name)
@@ -53,12 +53,12 @@ static bool is_plain_name(const char *name)
 
 /* Calls openat(2) relative to the directory `at`, or to the working directory (AT_FDCWD). Forked
  * children close the descriptor. */
-static int open_fd(int at, const char *path, int flags)
+static int open_fd(int at, const char *path, int flags, mode_t mode)
 {
     int fd;
 
     kvi_os_fork_begin_fd_change();
-    KVI_OS_RETRY(fd, openat(at, path, flags, FILE_MODE));
+    KVI_OS_RETRY(fd, openat(at, path, flags, mode));
     return kvi_os_fork_end_fd_change(fd);
 }
 
@@ -69,13 +69,13 @@ static int open_quietly(const posix_dir *d, const char *name, int flags)
 {
 #ifdef O_NOATIME
     if (flags == O_RDONLY) {
-        int fd = open_fd(d->fd, name, flags | FILE_FLAGS | O_NOATIME);
+        int fd = open_fd(d->fd, name, flags | FILE_FLAGS | O_NOATIME, 0);
 
         if (fd >= 0 || errno != EPERM)
             return fd;
     }
 #endif
-    return open_fd(d->fd, name, flags | FILE_FLAGS);
+    return open_fd(d->fd, name, flags | FILE_FLAGS, d->file_mode);
 }
 
 /* Waits while another process holds a lease on the file, as a blocking open(2) does. The first
@@ -201,7 +201,7 @@ static int posix_list(kvi_os_dir *base, kvi_os_list_fn *fn, void *user)
 {
     posix_dir *d = (posix_dir *)(void *)base;
     int cancel = kvi_os_cancel_defer();
-    int fd = open_fd(d->fd, ".", DIR_FLAGS);
+    int fd = open_fd(d->fd, ".", DIR_FLAGS, 0);
     DIR *stream = fd >= 0 ? fdopendir(fd) : NULL;
     int errnum = stream ? read_names(stream, fn, user) : errno;
 
@@ -342,7 +342,7 @@ static int sync_file_system(int fd, const char *path)
  * parent, it cannot be opened, and the whole file system is synced instead. */
 static int sync_parent(int fd, const char *path)
 {
-    int parent = open_fd(fd, "..", DIR_FLAGS), err;
+    int parent = open_fd(fd, "..", DIR_FLAGS, 0), err;
 
     if (parent < 0 && errno == EACCES)
         return sync_file_system(fd, path);
@@ -357,7 +357,7 @@ static int sync_parent(int fd, const char *path)
  * which is negative. */
 static int open_made(const char *path)
 {
-    int fd = open_fd(AT_FDCWD, path, DIR_FLAGS), err;
+    int fd = open_fd(AT_FDCWD, path, DIR_FLAGS, 0), err;
 
     if (fd < 0)
         return kvi_os_posix_error(errno, "open directory %s", path);
@@ -370,17 +370,17 @@ static int open_made(const char *path)
 
 /* Opens path, and creates it first if it is missing and `create` is set. Returns a descriptor or a
  * KV_E code, which is negative. */
-static int open_path(const char *path, bool create, bool *made)
+static int open_path(const char *path, bool create, mode_t mode, bool *made)
 {
     int fd, rc;
 
     *made = false;
-    fd = open_fd(AT_FDCWD, path, DIR_FLAGS);
+    fd = open_fd(AT_FDCWD, path, DIR_FLAGS, 0);
     if (fd >= 0)
         return fd;
     if (errno != ENOENT || !create)
         return kvi_os_posix_error(errno, "open directory %s", path);
-    KVI_OS_RETRY(rc, mkdir(path, DIR_MODE));
+    KVI_OS_RETRY(rc, mkdir(path, mode));
     if (rc < 0 && errno != EEXIST)
         return kvi_os_posix_error(errno, "create directory %s", path);
     *made = rc == 0;
@@ -395,6 +395,7 @@ static int posix_open_dir(kvi_os_fs *base, const char *path, bool create, bool *
 {
     kvi_os_fs_posix *fs = (kvi_os_fs_posix *)(void *)base;
     size_t cap = strlen(path) + 1;
+    mode_t mode = fs->use_umask ? 0777 : 0700;
     posix_dir *d;
     int fd;
     bool made;
@@ -404,7 +405,7 @@ static int posix_open_dir(kvi_os_fs *base, const char *path, bool create, bool *
     d = kvi_mem_zalloc(fs->mem, 1, sizeof *d + cap);
     if (!d)
         return kvi_error_set(KV_ENOMEM, "cannot open directory %s: out of memory", path);
-    fd = open_path(path, create, &made);
+    fd = open_path(path, create, mode, &made);
     if (fd < 0) {
         kvi_mem_free(fs->mem, d);
         return fd;
@@ -413,6 +414,7 @@ static int posix_open_dir(kvi_os_fs *base, const char *path, bool create, bool *
     d->mem = fs->mem;
     d->fd = fd;
     d->lock_fd = -1;
+    d->file_mode = mode & FILE_BITS;
     memcpy(d->path, path, cap);
     *created = made;
     *out = &d->base;
@@ -425,6 +427,7 @@ void kvi_os_fs_posix_init(kvi_os_fs_posix *fs, const kvi_mem *mem)
 
     fs->base.ops = &ops;
     fs->mem = mem;
+    fs->use_umask = false;
 }
 
 void kvi_os_posix_remove_empty_dir(const char *path)
