@@ -44,6 +44,7 @@ MAKEFLAGS += --no-builtin-rules
 KV_SRC     := $(shell sh build-aux/sources kv)
 SIM_SRC    := $(shell sh build-aux/sources sim)
 EXAMPLE_SRC = $(wildcard examples/*.c examples/demo/*.c)
+RECIPE_SRC  = $(wildcard examples/recipes/*.c)
 BENCH_SRC   = $(wildcard bench/*.c)
 FUZZ_SRC    = $(wildcard tests/fuzz/*_fuzz.c)
 UNIT_SRC    = $(wildcard tests/unit/*/*.c)
@@ -60,9 +61,9 @@ HELPER_SRC  = $(wildcard tests/support/*.c) \
               $(filter-out %_test.c %_worker.c,$(wildcard tests/integration/*.c tests/sim/*.c)) \
               $(filter-out %_fuzz.c,$(wildcard tests/fuzz/*.c))
 
-HEADERS = $(wildcard include/*.h lib/*/*.h transport/*.h examples/*.h examples/demo/*.h bench/*.h \
+HEADERS = $(wildcard include/*.h lib/*/*.h transport/*.h examples/*.h examples/*/*.h bench/*.h \
             tests/*/*.h tests/*/*/*.h tests/support/plain/criterion/*.h)
-SOURCES = $(KV_SRC) $(SIM_SRC) $(EXAMPLE_SRC) $(BENCH_SRC) $(FUZZ_SRC) $(UNIT_SRC) $(SUITE_SRC) \
+SOURCES = $(KV_SRC) $(SIM_SRC) $(EXAMPLE_SRC) $(RECIPE_SRC) $(BENCH_SRC) $(FUZZ_SRC) $(UNIT_SRC) $(SUITE_SRC) \
           $(UPGRADE_SRC) $(WORKER_SRC) $(OLDER_SRC) $(CONSUMER_SRC) $(PLANTED_SRC) $(PLAIN_SRC) $(HELPER_SRC)
 CPP_SRC = $(wildcard bindings/cpp/*.[ch]pp)
 MAN     = $(wildcard man/*.3 man/*.7)
@@ -84,7 +85,7 @@ NET_LIBS = $(NET_LIBS.$(TCP)$(TLS))
 LDLIBS = $(NET_LIBS) -lzstd -lxxhash -lpthread -ldl
 
 # Every other target waits until these have installed the packages, also with -j.
-DEPS_GOALS = $(filter deps deps-ci deps-bench,$(MAKECMDGOALS))
+DEPS_GOALS = $(filter deps deps-%,$(MAKECMDGOALS))
 
 WARN = -Wall -Wextra -Wshadow -Wstrict-prototypes -Wold-style-definition -Wundef -Wvla \
        -Wpointer-arith -Wwrite-strings
@@ -209,12 +210,14 @@ $(REL)/$(SONAME) $(REL)/libkv.so: $(REL)/libkv.so.$(VERSION)
 
 # ---- dependencies -------------------------------------------------------------------------
 
-.PHONY: deps deps-ci deps-bench
+.PHONY: deps deps-ci deps-bench deps-recipes
 deps:  ## install what the library and its tests need
 	@CC='$(CC)' TCP='$(TCP)' TLS='$(TLS)' sh .ci/deps deps
 deps-ci: $(filter deps,$(DEPS_GOALS))  ## ... what lint, the sanitizers and the fuzzers need
 	@CC='$(CC)' TCP='$(TCP)' TLS='$(TLS)' sh .ci/deps deps-ci
-deps-bench: $(filter deps deps-ci,$(DEPS_GOALS))  ## ... what the benchmark needs
+deps-recipes: $(filter deps deps-ci,$(DEPS_GOALS))  ## ... what the recipes need
+	@CC='$(CC)' TCP='$(TCP)' TLS='$(TLS)' sh .ci/deps deps-recipes
+deps-bench: $(filter deps deps-ci deps-recipes,$(DEPS_GOALS))  ## ... what the benchmark needs
 	@CC='$(CC)' TCP='$(TCP)' TLS='$(TLS)' PEERS='$(PEERS)' sh .ci/deps deps-bench
 
 # ---- programs -----------------------------------------------------------------------------
@@ -234,6 +237,25 @@ $(addprefix $(REL)/examples/,custom_transport history lock): EXAMPLE_LIB = $(REL
 $(EXAMPLES): %: %.o $(REL)/libkvexample.a $(REL)/libkv.a $(REL)/libkvsim.a
 	$(call say,LINK,$@)$(CC) $(call flags_of,release) $(LDFLAGS) -o $@ $(filter %.o,$^) \
 	  $(REL)/libkvexample.a $(EXAMPLE_LIB) $(LDLIBS)
+
+# The programs of kv_recipes(7). PACKAGE.x: the library that recipe x needs, by its name for pkg-config.
+RECIPE_NAMES = $(filter-out recipe enet_transport,$(basename $(notdir $(RECIPE_SRC))))
+RECIPE_DIR   = $(REL)/examples/recipes
+PACKAGE.glib     = glib-2.0
+PACKAGE.libevent = libevent_core
+PACKAGE.enet     = libenet
+package_options = $(if $(PACKAGE.$2),$(shell pkg-config $1 $(PACKAGE.$2)))
+$(RECIPE_DIR)/%.o: private FLAGS.examples += $(patsubst -I%,-isystem %,$(call package_options,--cflags,$(basename $(@F))))
+$(RECIPE_DIR)/enet: $(RECIPE_DIR)/enet_transport.o
+$(RECIPE_DIR)/enet: EXAMPLE_LIB = $(REL)/libkvsim.a
+$(RECIPE_NAMES:%=$(RECIPE_DIR)/%): %: %.o $(RECIPE_DIR)/recipe.o $(REL)/libkv.a $(REL)/libkvsim.a
+	$(call say,LINK,$@)$(CC) $(call flags_of,release) $(LDFLAGS) -o $@ $(filter %.o,$^) $(EXAMPLE_LIB) \
+	  $(call package_options,--libs,$(@F)) $(LDLIBS)
+
+.PHONY: recipes $(RECIPE_NAMES:%=recipe-%)
+recipes: $(RECIPE_NAMES:%=recipe-%)  ## run the programs of kv_recipes(7); recipe-NAME runs one
+$(RECIPE_NAMES:%=recipe-%): recipe-%: $(RECIPE_DIR)/%
+	@timeout 120 $<
 
 # The other engines that kv_bench compares libkv with: those whose headers the compiler finds. The current ones
 # that deps-bench has installed in PEERS come before those of the system.
