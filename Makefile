@@ -39,6 +39,11 @@ MAKEFLAGS += --no-builtin-rules
 .SECONDARY:
 .DELETE_ON_ERROR:
 
+# `make install` installs what was built last. It uses the options of that build, which sudo would not pass on.
+ifeq ($(filter-out install install-%,$(or $(MAKECMDGOALS),all)),)
+$(eval $(file <$(BUILD)/release/options))
+endif
+
 # ---- sources ------------------------------------------------------------------------------
 
 KV_SRC     := $(shell sh build-aux/sources kv)
@@ -154,8 +159,9 @@ workers       = $(call programs,$1,$(WORKER_SRC))
 # Rewrites a file only if its text has changed, so that a change of options rebuilds the targets that depend on
 # it. Options may contain quotes.
 quote  = '$(subst ','\'',$1)'
-record = @mkdir -p $(@D); printf '%s\n' $(call quote,$1) >$@.new; \
-         if cmp -s $@.new $@; then rm -f $@.new; else mv -f $@.new $@; fi
+record = $(call record_lines,$(call quote,$1))
+record_lines = @mkdir -p $(@D); printf '%s\n' $1 >$@.new; \
+               if cmp -s $@.new $@; then rm -f $@.new; else mv -f $@.new $@; fi
 
 define PROFILE_RULES
 $(BUILD)/$1/flags: FORCE | $(DEPS_GOALS)
@@ -200,6 +206,13 @@ REL = $(BUILD)/release
 
 .PHONY: all
 all: $(REL)/libkv.a $(REL)/libkv.so $(REL)/libkvsim.a  ## the libraries (default)
+
+hash := \#
+as_assignment = $1 = $(subst $(hash),\$(hash),$(subst $$,$$$$,$($1)))
+$(REL)/flags: | $(REL)/options
+$(REL)/options: FORCE | $(DEPS_GOALS)
+	$(call record_lines,$(foreach v,CC CFLAGS CPPFLAGS LDFLAGS WERROR PLAIN TCP $(if $(filter $(TCP),$(TLS)),,TLS), \
+	  $(call quote,$(call as_assignment,$v))))
 
 $(REL)/libkv.so.$(VERSION): $(call objects,release,$(KV_SRC)) lib/kv.map $(REL)/contents
 	$(call say,LINK,$@)$(CC) -shared -Wl,-soname,$(SONAME) -Wl,--version-script=lib/kv.map \
@@ -263,7 +276,6 @@ PEERS      ?= $(abspath $(BUILD))/peers
 comma      := ,
 if_peers    = $(if $(shell test -d '$(PEERS)/include' && echo yes),$1)
 PEER_FLAGS  = $(call if_peers,-isystem $(PEERS)/include -DBENCH_CURRENT_PEERS)
-hash       := \#
 has_header  = $(shell echo '$(hash)include <$1>' | $(CC) $(CPPFLAGS) $(PEER_FLAGS) -E -x c - >/dev/null 2>&1 && echo $2)
 PEER_LIBS = $(strip $(call if_peers,-L$(PEERS)/lib -Wl$(comma)-rpath$(comma)$(PEERS)/lib) \
               $(call has_header,rocksdb/c.h,-lrocksdb) \
@@ -533,8 +545,15 @@ INSTALLED = $(LIBDIR)/libkv.a $(LIBDIR)/libkv.so.$(VERSION) $(LIBDIR)/$(SONAME) 
             $(LIBDIR)/libkvsim.a $(DESCRIPTIONS:%=$(LIBDIR)/%) $(addprefix $(INCLUDEDIR)/,$(notdir $(PUBLIC))) \
             $(foreach m,$(MAN),$(MANDIR)/man$(subst .,,$(suffix $m))/$(notdir $m))
 
-.PHONY: install uninstall amalgamation dist clean help
-install: all  ## install headers, libraries, files for pkg-config and CMake, manual; DESTDIR= PREFIX=
+# Root builds as the owner of the build directory, or of the sources. Otherwise the owner could not build again.
+OWNER = $(if $(filter 0,$(shell id -u)),$(filter-out 0:%,$(shell stat -L -c %u:%g '$(firstword $(wildcard $(BUILD)) .)')))
+
+.PHONY: install install-build install-as-owner uninstall amalgamation dist clean help
+install-build: all
+install-as-owner: | $(DEPS_GOALS)
+	+$(Q)setpriv --reuid=$(subst :, --regid=,$(OWNER)) --clear-groups $(MAKE) --no-print-directory install-build
+
+install: $(if $(filter install,$(MAKECMDGOALS)),$(if $(OWNER),install-as-owner,all))  ## install headers, libraries, files for pkg-config and CMake, manual; DESTDIR= PREFIX=
 	$(Q)$(INSTALL) -d '$(DESTDIR)$(LIBDIR)/pkgconfig' '$(DESTDIR)$(LIBDIR)/cmake/kv' '$(DESTDIR)$(INCLUDEDIR)'
 	$(Q)$(INSTALL) -m 644 $(PUBLIC) '$(DESTDIR)$(INCLUDEDIR)'
 	$(Q)$(INSTALL) -m 644 $(REL)/libkv.a $(REL)/libkvsim.a '$(DESTDIR)$(LIBDIR)'
@@ -558,10 +577,14 @@ amalgamation:  ## the library as kv.c and kv.h, in build/amalgamation; needs Pyt
 	$(Q)python3 build-aux/amalgamate.py >'$(AMALGAMATION)/kv.c'
 	$(Q)cp include/kv.h '$(AMALGAMATION)'
 
-dist:  ## a tarball of HEAD
+DIST = $(BUILD)/libkv-$(VERSION)
+dist:  ## a tarball of HEAD or, without git, of the sources as they are
 	$(Q)mkdir -p $(BUILD)
-	$(Q)git archive --prefix=libkv-$(VERSION)/ HEAD | gzip -9n >$(BUILD)/libkv-$(VERSION).tar.gz
-	@echo $(BUILD)/libkv-$(VERSION).tar.gz
+	$(Q)if [ -e .git ]; then git archive --prefix=libkv-$(VERSION)/ -o '$(DIST).tar' HEAD; else \
+	  tar -cf '$(DIST).tar' --sort=name --owner=0 --group=0 --numeric-owner --exclude=./build --exclude='./$(BUILD)' \
+	    --exclude=__pycache__ --transform='s,^\.,libkv-$(VERSION),S' .; fi
+	$(Q)gzip -9nf '$(DIST).tar'
+	@echo $(DIST).tar.gz
 
 clean:  ## remove the build directory
 	$(Q)rm -rf $(BUILD)
