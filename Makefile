@@ -370,7 +370,7 @@ run_tests = @KVT_BIN_DIR='$(abspath $(BUILD)/$1/tests/integration)' $(ENV.$1) \
             sh tests/support/run.sh -t $(TEST_LIMIT_S) -a '-j2 $(ARGS)' \
             $(if $(PLAIN.$1),$(if $(filter %/unit_tests,$(firstword $2)),-s 6)) $2
 
-.PHONY: test test-one upgrade asan tsan valgrind sim soak fuzz corpus models planted planted-sanitizers coverage
+.PHONY: test test-one upgrade abi asan tsan valgrind sim soak fuzz corpus models planted planted-sanitizers coverage
 test: $(call test_programs,debug) $(call workers,debug)  ## unit, integration, simulator
 	$(call run_tests,debug,$(call test_programs,debug))
 
@@ -395,6 +395,9 @@ $(RELEASED_DIR)/node: $(OLDER_NODE) tests/older/kv.h tests/integration/metal_nod
 
 upgrade: $(call programs,debug,$(UPGRADE_SRC)) $(call workers,debug) $(RELEASED_LIB) $(RELEASED_DIR)/node  ## nodes of released versions and of this one in one cluster
 	$(call run_tests,debug,$<)
+
+abi:  ## compare the binary interface with that of the last released version
+	@CC='$(CC)' bash .ci/abi $(lastword $(RELEASED))
 
 # Skips programs with a single thread: the simulator's tests, and the unit tests that are not THREADED. SKIP= names more
 # sources to skip.
