@@ -9,7 +9,7 @@
 #
 # Reading this file runs no compiler or pkg-config: `make deps demo` must work before they are installed.
 #
-# Variables: CC AR CFLAGS CPPFLAGS LDFLAGS PREFIX LIBDIR INCLUDEDIR MANDIR DESTDIR BUILD, and
+# Variables: CC AR CFLAGS CPPFLAGS LDFLAGS PREFIX BINDIR LIBDIR INCLUDEDIR MANDIR DESTDIR BUILD, and
 #   TCP=0, TLS=0    build without the default transport, or without its encryption
 #   V=1             show commands
 #   WERROR=-Werror  make warnings fatal, as lint does
@@ -20,6 +20,7 @@ VERSION  = 0.1.0
 SONAME   = libkv.so.0
 BUILD   ?= build
 PREFIX  ?= /usr/local
+BINDIR  ?= $(PREFIX)/bin
 LIBDIR  ?= $(PREFIX)/lib
 INCLUDEDIR ?= $(PREFIX)/include
 MANDIR  ?= $(PREFIX)/share/man
@@ -71,7 +72,7 @@ HEADERS = $(wildcard include/*.h lib/*/*.h transport/*.h examples/*.h examples/*
 SOURCES = $(KV_SRC) $(SIM_SRC) $(EXAMPLE_SRC) $(RECIPE_SRC) $(BENCH_SRC) $(FUZZ_SRC) $(UNIT_SRC) $(SUITE_SRC) \
           $(UPGRADE_SRC) $(WORKER_SRC) $(OLDER_SRC) $(CONSUMER_SRC) $(PLANTED_SRC) $(PLAIN_SRC) $(HELPER_SRC)
 CPP_SRC = $(wildcard bindings/cpp/*.[ch]pp)
-MAN     = $(wildcard man/*.3 man/*.7)
+MAN     = $(wildcard man/*.[137])
 
 # ---- options ------------------------------------------------------------------------------
 
@@ -205,7 +206,11 @@ FORCE:
 REL = $(BUILD)/release
 
 .PHONY: all
-all: $(REL)/libkv.a $(REL)/libkv.so $(REL)/libkvsim.a  ## the libraries (default)
+TOOLS = $(REL)/kv-dump $(REL)/kv-salvage
+all: $(REL)/libkv.a $(REL)/libkv.so $(REL)/libkvsim.a $(TOOLS)  ## the libraries and tools (default)
+
+$(TOOLS): $(REL)/kv-%: $(REL)/examples/%.o $(REL)/libkv.so
+	$(call say,LINK,$@)$(CC) $(call flags_of,release) $(LDFLAGS) -o $@ $< -L$(REL) -lkv
 
 hash := \#
 as_assignment = $1 = $(subst $(hash),\$(hash),$(subst $$,$$$$,$($1)))
@@ -544,7 +549,8 @@ check-all:  ## everything at full length, with a summary
 DESCRIPTIONS = pkgconfig/kv.pc pkgconfig/kvsim.pc cmake/kv/kvConfig.cmake cmake/kv/kvConfigVersion.cmake
 PUBLIC       = include/kv.h include/kv_sim.h bindings/cpp/kv.hpp
 
-INSTALLED = $(LIBDIR)/libkv.a $(LIBDIR)/libkv.so.$(VERSION) $(LIBDIR)/$(SONAME) $(LIBDIR)/libkv.so \
+INSTALLED = $(TOOLS:$(REL)/%=$(BINDIR)/%) \
+            $(LIBDIR)/libkv.a $(LIBDIR)/libkv.so.$(VERSION) $(LIBDIR)/$(SONAME) $(LIBDIR)/libkv.so \
             $(LIBDIR)/libkvsim.a $(DESCRIPTIONS:%=$(LIBDIR)/%) $(addprefix $(INCLUDEDIR)/,$(notdir $(PUBLIC))) \
             $(foreach m,$(MAN),$(MANDIR)/man$(subst .,,$(suffix $m))/$(notdir $m))
 
@@ -555,8 +561,9 @@ OWNER = $(if $(filter 0,$(shell id -u)),$(filter-out 0:%,$(shell stat -L -c %u:%
 install-build: all
 install-as-owner: | $(DEPS_GOALS)
 	+$(Q)setpriv --reuid=$(subst :, --regid=,$(OWNER)) --clear-groups $(MAKE) --no-print-directory install-build
+BUILT = $(if $(filter install,$(MAKECMDGOALS)),$(if $(OWNER),install-as-owner,install-build))
 
-install: $(if $(filter install,$(MAKECMDGOALS)),$(if $(OWNER),install-as-owner,all))  ## install headers, libraries, files for pkg-config and CMake, manual; DESTDIR= PREFIX=
+install: $(BUILT)  ## install headers, libraries, tools, files for pkg-config and CMake, manual; DESTDIR= PREFIX=
 	$(Q)$(INSTALL) -d '$(DESTDIR)$(LIBDIR)/pkgconfig' '$(DESTDIR)$(LIBDIR)/cmake/kv' '$(DESTDIR)$(INCLUDEDIR)'
 	$(Q)$(INSTALL) -m 644 $(PUBLIC) '$(DESTDIR)$(INCLUDEDIR)'
 	$(Q)$(INSTALL) -m 644 $(REL)/libkv.a $(REL)/libkvsim.a '$(DESTDIR)$(LIBDIR)'
@@ -567,6 +574,7 @@ install: $(if $(filter install,$(MAKECMDGOALS)),$(if $(OWNER),install-as-owner,a
 	  file='$(DESTDIR)$(LIBDIR)'/$$name; \
 	  VERSION=$(VERSION) PREFIX='$(PREFIX)' LIBDIR='$(LIBDIR)' INCLUDEDIR='$(INCLUDEDIR)' CC='$(CC)' LIBS='$(LDLIBS)' \
 	    sh build-aux/describe $${name##*/} >"$$file" && chmod 644 "$$file" || exit 1; done
+	$(Q)$(INSTALL) -d '$(DESTDIR)$(BINDIR)' && $(INSTALL) -m 755 $(TOOLS) '$(DESTDIR)$(BINDIR)'
 	$(Q)for page in $(MAN); do \
 	  dir='$(DESTDIR)$(MANDIR)'/man$${page##*.}; \
 	  $(INSTALL) -d "$$dir" && $(INSTALL) -m 644 "$$page" "$$dir/" || exit 1; done
