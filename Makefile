@@ -228,13 +228,15 @@ $(REL)/$(SONAME) $(REL)/libkv.so: $(REL)/libkv.so.$(VERSION)
 
 # ---- dependencies -------------------------------------------------------------------------
 
-.PHONY: deps deps-ci deps-bench deps-recipes
+.PHONY: deps deps-ci deps-bench deps-recipes deps-systems
 deps:  ## install what the library and its tests need
 	@CC='$(CC)' TCP='$(TCP)' TLS='$(TLS)' sh .ci/deps deps
 deps-ci: $(filter deps,$(DEPS_GOALS))  ## ... what lint, the sanitizers and the fuzzers need
 	@CC='$(CC)' TCP='$(TCP)' TLS='$(TLS)' sh .ci/deps deps-ci
 deps-recipes: $(filter deps deps-ci,$(DEPS_GOALS))  ## ... what the recipes need
 	@CC='$(CC)' TCP='$(TCP)' TLS='$(TLS)' sh .ci/deps deps-recipes
+deps-systems:
+	@CC='$(CC)' TCP='$(TCP)' TLS='$(TLS)' sh .ci/deps deps-systems
 deps-bench: $(filter deps deps-ci deps-recipes,$(DEPS_GOALS))  ## ... what the benchmark needs
 	@CC='$(CC)' TCP='$(TCP)' TLS='$(TLS)' PEERS='$(PEERS)' sh .ci/deps deps-bench
 
