@@ -258,6 +258,13 @@ static int posix_append(kvi_os_file *base, uint64_t offset, const void *data, si
     return err == KV_ENOSPC ? KV_EIO : err; /* a failed sync is final, whatever its cause */
 }
 
+/* POSIX and musl declare the request as an int, although the numbers of Linux need all 32 bits. */
+#ifdef __GLIBC__
+#define IOCTL_REQUEST(number) (number)
+#else
+#define IOCTL_REQUEST(number) ((int)(number))
+#endif
+
 /* Makes btrfs overwrite the file's blocks in place, unless they have been cloned. btrfs accepts the
  * flag only for an empty file. */
 static void write_in_place(const posix_file *f)
@@ -268,11 +275,11 @@ static void write_in_place(const posix_file *f)
     int flags = 0;
 
     if (fstatfs(f->fd, &st) < 0 || (uint32_t)st.f_type != btrfs ||
-        ioctl(f->fd, FS_IOC_GETFLAGS, &flags) < 0)
+        ioctl(f->fd, IOCTL_REQUEST(FS_IOC_GETFLAGS), &flags) < 0)
         return;
     flags |= FS_NOCOW_FL;
     /* If this fails, deletes may fail on a full disk. */
-    (void)ioctl(f->fd, FS_IOC_SETFLAGS, &flags);
+    (void)ioctl(f->fd, IOCTL_REQUEST(FS_IOC_SETFLAGS), &flags);
 #else
     (void)f;
 #endif
