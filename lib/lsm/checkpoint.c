@@ -256,7 +256,7 @@ static int take_logs(checkpoint *c)
 int kvi_lsm_draw_copy(const kvi_lsm *l, uint64_t *copy)
 {
     uint64_t drawn = 0;
-    int err = l->env.rand->fill(l->env.rand, &drawn, sizeof drawn);
+    int err = kvi_os_rand_numbers(l->env.rand, &drawn, 1);
 
     if (!err)
         *copy = drawn ? drawn : 1;

@@ -16,17 +16,15 @@ static void find_remains(void *user, const char *name)
 
 static int draw_identity(kvi_lsm *l, uint8_t layout)
 {
-    struct {
-        uint8_t id[16];
-        uint64_t filter_seed, context_seed;
-    } drawn;
-    int r = l->env.rand->fill(l->env.rand, &drawn, sizeof drawn);
+    uint64_t drawn[4];
+    int r = kvi_os_rand_numbers(l->env.rand, drawn, 4);
 
     if (r < 0)
         return r;
-    memcpy(l->store.id, drawn.id, sizeof drawn.id);
-    l->store.filter_seed = drawn.filter_seed;
-    l->store.context_seed = drawn.context_seed;
+    kvi_put_u64(l->store.id, drawn[0]);
+    kvi_put_u64(l->store.id + 8, drawn[1]);
+    l->store.filter_seed = drawn[2];
+    l->store.context_seed = drawn[3];
     l->store.layout = layout;
     return KV_OK;
 }

@@ -308,7 +308,7 @@ static int load_manifest(kvi_lsm *l, const kvi_lsm_dir_listing *files, kvi_lsm_s
 {
     int r;
 
-    r = l->read_only ? KV_OK : l->env.rand->fill(l->env.rand, &l->salt, sizeof l->salt);
+    r = l->read_only ? KV_OK : kvi_os_rand_numbers(l->env.rand, &l->salt, 1);
     if (r < 0)
         return r;
     r = l->read_only

@@ -329,7 +329,7 @@ static int collect_tables(kvi_lsm *l, const kvi_lsm_dir_listing *listing, const 
 static int guess(kvi_lsm *l, kvi_lsm_state *s)
 {
     uint64_t seeds[2];
-    int r = l->env.rand->fill(l->env.rand, seeds, sizeof seeds);
+    int r = kvi_os_rand_numbers(l->env.rand, seeds, 2);
 
     *s = (kvi_lsm_state){.next_file = 2};
     l->store.filter_seed = seeds[0];

@@ -13,7 +13,7 @@ static uint64_t draw_token(kvi_membership *m)
     kvi_os_rand *rand = m->env->rand;
     uint64_t token = 0;
 
-    if (rand->fill(rand, &token, sizeof token) || token == 0)
+    if (kvi_os_rand_numbers(rand, &token, 1) || token == 0)
         token = kvi_rng_next(&m->cluster->rng) | 1;
     return token;
 }

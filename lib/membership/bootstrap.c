@@ -38,9 +38,9 @@ static int create_ring(kvi_membership *m, kvi_ring **out)
     int err = rand->fill(rand, p.uuid, sizeof p.uuid);
 
     if (!err)
-        err = rand->fill(rand, &p.token_seed, sizeof p.token_seed);
+        err = kvi_os_rand_numbers(rand, &p.token_seed, 1);
     if (!err)
-        err = rand->fill(rand, p.secret, sizeof p.secret);
+        err = kvi_os_rand_numbers(rand, p.secret, 2);
     if (err)
         return err;
     p.first =

@@ -181,7 +181,7 @@ int kvi_identity_draw(const kvi_os_env *env, uint64_t *out)
     uint64_t x = 0;
 
     for (unsigned tries = 0; x == 0 && tries < 8; tries++) {
-        int err = env->rand->fill(env->rand, &x, sizeof x);
+        int err = kvi_os_rand_numbers(env->rand, &x, 1);
 
         if (err)
             return err;
