@@ -197,7 +197,7 @@ static int unix_send(void *self, const char *address, const kv_slice *parts, siz
 {
     unix_end *e = self;
     struct iovec pieces[PARTS_MAX];
-    struct msghdr message = {.msg_iov = pieces, .msg_iovlen = count};
+    struct msghdr message = {.msg_iov = pieces, .msg_iovlen = (uint16_t)count};
     struct link *l = NULL;
     int err = count <= PARTS_MAX ? find_link(e, address, urgency, &l) : KV_EINVAL;
 

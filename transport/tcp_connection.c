@@ -143,7 +143,7 @@ static int transmit(struct kvi_tcp_connection *line, struct iovec *vectors, unsi
     *sent = 0;
     memset(&m, 0, sizeof m);
     m.msg_iov = vectors;
-    m.msg_iovlen = count;
+    m.msg_iovlen = (uint16_t)count; /* an int in POSIX and musl, a size_t in glibc */
     do
         n = sendmsg(line->fd, &m, MSG_NOSIGNAL);
     while (n < 0 && errno == EINTR);
@@ -277,7 +277,7 @@ int kvi_tcp_connection_receive(struct kvi_tcp_connection *line, void *out, size_
 
 /* Encrypts messages from the head of the queue, until CIPHER_MAX bytes of ciphertext are waiting.
  * No later message can overtake these. */
-static int encrypt(struct kvi_tcp_connection *line, struct kvi_tcp_queue *q)
+static int encrypt_queued(struct kvi_tcp_connection *line, struct kvi_tcp_queue *q)
 {
     struct iovec v;
     size_t taken = 1;
@@ -321,7 +321,7 @@ static int send_plain(struct kvi_tcp_connection *line, struct kvi_tcp_queue *q, 
 static int send_secret(struct kvi_tcp_connection *line, struct kvi_tcp_queue *q, bool *moved)
 {
     for (unsigned round = 0; round < ROUNDS_MAX; round++) {
-        int err = encrypt(line, q);
+        int err = encrypt_queued(line, q);
 
         if (!err)
             err = push(line, moved);
