@@ -124,6 +124,7 @@ public:
     std::optional<entry> next() { return move(kv_iter_next); }
     std::optional<entry> prev() { return move(kv_iter_prev); }
     void seek(std::string_view key) { check(kv_iter_seek(handle(), key.data(), key.size())); }
+    void seek_last() { check(kv_iter_seek_last(handle())); }
     [[nodiscard]] kv_iter *handle() const noexcept { return iter_.get(); }
 
     struct sentinel {
@@ -328,6 +329,9 @@ public:
         check(kv_space(handle(), name, policy, &space));
         return keyspace(detail::adopt(space, shared(), kv_close));
     }
+
+    /** Drops a named keyspace. In an ordered store, none of its objects may be left. */
+    void drop_space(const char *name) { check(kv_space_drop(handle(), name)); }
 
     [[nodiscard]] snapshot take_snapshot() const
     {

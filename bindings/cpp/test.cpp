@@ -104,6 +104,22 @@ void a_store_is_closed_with_its_last_object()
     assert(code_of([] { libkv::store again("test-store"); }) == KV_OK);
 }
 
+void a_keyspace_is_dropped_after_its_last_use()
+{
+    libkv::store db(nullptr);
+
+    db.space("other").put("k", "v");
+    {
+        libkv::cursor cursor = db.space("other").scan();
+
+        cursor.seek_last();
+        assert(!cursor.next() && cursor.prev());
+        assert(code_of([&] { db.drop_space("other"); }) == KV_EBUSY);
+    }
+    db.drop_space("other");
+    assert(!db.space("other").get("k"));
+}
+
 void submitted_requests_call_back()
 {
     std::promise<libkv::result> read;
@@ -125,6 +141,7 @@ int main()
         siblings_are_read_but_not_got();
         cursors_see_ranges_and_snapshots();
         a_store_is_closed_with_its_last_object();
+        a_keyspace_is_dropped_after_its_last_use();
         submitted_requests_call_back();
     } catch (const std::exception &e) {
         std::cerr << e.what() << '\n';
