@@ -77,7 +77,7 @@ static void toggle(kvi_order_sum *sum, enum part part, uint32_t number)
 /** Returns the slot of a configuration, or the free slot for it. */
 static kvi_order_sum *visited_slot(kvi_order_sum *slots, size_t count, kvi_order_sum sum)
 {
-    size_t i = sum.a & (count - 1);
+    size_t i = (size_t)sum.a & (count - 1);
 
     while ((slots[i].a || slots[i].b) && (slots[i].a != sum.a || slots[i].b != sum.b))
         i = (i + 1) & (count - 1);
