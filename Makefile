@@ -469,13 +469,15 @@ lint-format: | $(DEPS_GOALS)
 	@echo 'lint: format ok'
 
 # Compiles everything with both compilers. lint-symbols uses the objects, too.
-objects: all $(call objects,release,$(SOURCES))
+objects: all $(call objects,release,$(filter-out $(LINT_SKIP),$(SOURCES)))
 # gcc finds some warnings only when it optimizes; clang finds all of its own without.
+# TESTS_CHECKED=1: the caller has checked that gcc gave no warning in `make test`.
+LINT_SKIP.gcc  = $(if $(TESTS_CHECKED),tests/unit/% tests/sim/%)
 LINT_OPT.gcc   = -g0
 LINT_OPT.clang = -g0 -O0
 lint-gcc lint-clang: lint-%: | $(DEPS_GOALS)
 	+@$(MAKE) --no-print-directory BUILD=$(LINT)/$* CC=$* CFLAGS='$(LINT_OPT.$*)' WERROR=-Werror \
-	  FUZZ_CC=clang objects
+	  FUZZ_CC=clang LINT_SKIP='$(LINT_SKIP.$*)' objects
 lint-warnings: lint-gcc lint-clang
 	@echo 'lint: no warning from gcc and clang'
 
