@@ -62,9 +62,10 @@ int engine_delete(team_member *m, uint64_t number)
 
 /* ---- random requests -------------------------------------------------------------------- */
 
+/** Each round draws other numbers. The few records that one round reads may fit into a cache. */
 static uint64_t draw(const engine_job *job, uint64_t i)
 {
-    return record_random(job->store->seed * ENGINE_KINDS + job->row.kind, i);
+    return record_random((job->store->seed << 20) + job->store->mixes, i);
 }
 
 /** Selects a record with uniform distribution. */

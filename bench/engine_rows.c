@@ -248,6 +248,7 @@ static bool mix(engine_job *job, const engine_amount *e, engine_outcome *out)
     engine_store *s = job->store;
     if (!only_reads(job->row.kind))
         s->latest++;
+    s->mixes++;
     job->hot = zipf_make(s->records);
     job->scatter = shuffle_make(s->records, s->seed + 1);
     job->write_rate = e->write_rate;

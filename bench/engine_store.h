@@ -26,6 +26,7 @@ typedef struct engine_store {
     char path[PLACE_PATH_MAX];
     void *db; /* NULL: not open */
     uint64_t records;
+    uint64_t mixes;                  /* rows with random requests that were begun */
     uint32_t least, latest;          /* versions */
     atomic_uint_fast64_t insertions; /* by the current row, in addition to `records` */
     /* Maps record numbers to keys; count 0: the key is that of the number. */
