@@ -209,3 +209,56 @@ int kvt_deed_load(kvt_stage *g)
         kvt_history_begin(h, 1); /* everything is loaded, and only the last sync failed */
     return r;
 }
+
+/* --- estimates and keyspaces -------------------------------------------------------------- */
+
+/* Checks a number that a call sets if it succeeds, and otherwise leaves at `unset`. */
+static int check_output(kvt_stage *g, int r, uint64_t output, uint64_t unset)
+{
+    if ((r == KV_OK) == (output != unset))
+        return r;
+    (void)kvt_stage_fail(g, "a call that came to %d has left the output %llu", r,
+                         (unsigned long long)output);
+    return KVT_DEED_WRONG;
+}
+
+int kvt_deed_range_size(kvt_stage *g)
+{
+    kv_size_estimate estimate = KV_SIZE_ESTIMATE_INIT;
+    kv_range range = some_range(g);
+    int r;
+
+    estimate.keys = UINT64_MAX;
+    r = kv_range_size(g->m.db, &range, &estimate);
+    return check_output(g, r, estimate.keys, UINT64_MAX);
+}
+
+int kvt_deed_list_spaces(kvt_stage *g)
+{
+    kv_space_info spaces[2] = {KV_SPACE_INFO_INIT, KV_SPACE_INFO_INIT};
+    size_t count = 2;
+    int r = kv_spaces(g->m.db, spaces, &count);
+
+    return check_output(g, r, count, 2);
+}
+
+void kvt_deed_make_space(kvt_stage *g)
+{
+    kv *space = NULL;
+    size_t count = 0;
+    int r = kv_spaces(g->m.db, NULL, &count);
+
+    KVI_ASSERT(r == KV_OK);
+    if (count == KVT_SCENE_SPACES) /* a drop that failed has left it */
+        return;
+    kvt_history_begin(&g->scene->h, KVT_SEQ_NEW_SPACE);
+    r = kv_space(g->m.db, "doomed", NULL, &space);
+    KVI_ASSERT(r == KV_OK && kv_close(space) == KV_OK);
+    kvt_stage_settle(g, r);
+}
+
+int kvt_deed_drop_space(kvt_stage *g)
+{
+    kvt_history_begin(&g->scene->h, KVT_SEQ_DROP_SPACE);
+    return kv_space_drop(g->m.db, "doomed");
+}

@@ -12,6 +12,12 @@ int kvt_deed_answered(kvt_stage *g, int r);
 
 int kvt_deed_get_many(kvt_stage *g);
 int kvt_deed_delete_range(kvt_stage *g);
+int kvt_deed_range_size(kvt_stage *g);
+
+int kvt_deed_list_spaces(kvt_stage *g);
+/** Creates the keyspace that the next step drops. */
+void kvt_deed_make_space(kvt_stage *g);
+int kvt_deed_drop_space(kvt_stage *g);
 
 void kvt_deed_begin_batch(kvt_stage *g);
 int kvt_deed_commit_range(kvt_stage *g);

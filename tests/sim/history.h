@@ -49,8 +49,9 @@ typedef struct kvt_history {
 } kvt_history;
 
 /* Number of operations with which the store writes its own records. */
-#define KVT_SEQ_CREATED   2u /* when a store is created */
-#define KVT_SEQ_NEW_SPACE 4u /* when a keyspace is added */
+#define KVT_SEQ_CREATED    2u /* when a store is created */
+#define KVT_SEQ_NEW_SPACE  4u /* when a keyspace is added */
+#define KVT_SEQ_DROP_SPACE 3u
 
 /** first_seq: the store's sequence number in state 0. */
 void kvt_history_init(kvt_history *h, kvt_rng *rng, const kvt_key_shape *shape, unsigned spaces,
