@@ -13,6 +13,7 @@
 void kvi_lsm_damage_init(kvi_lsm_damage *d, kvi_os_jitter *jitter)
 {
     kvi_os_mutex_init(&d->lock, KVI_RANK_LEAF, jitter);
+    atomic_store(&d->recheck_ns, UINT64_MAX);
 }
 
 void kvi_lsm_damage_deinit(kvi_lsm_damage *d)
@@ -33,11 +34,16 @@ static kvi_lsm_damaged *find(kvi_lsm_damage *d, uint64_t table)
 
 static void recount(kvi_lsm_damage *d)
 {
+    uint64_t recheck_ns = UINT64_MAX;
     uint32_t lost = 0;
 
-    for (uint32_t i = 0; i < d->count; i++)
+    for (uint32_t i = 0; i < d->count; i++) {
         lost += d->list[i].state == KVI_LSM_DAMAGE_LOST;
+        if (d->list[i].failed_ns > 0)
+            recheck_ns = kvi_min_u64(recheck_ns, d->list[i].failed_ns + RETRY_NS);
+    }
     atomic_store(&d->lost, lost);
+    atomic_store(&d->recheck_ns, recheck_ns);
 }
 
 /** Finds the table with the lowest number above `after` that is lost, or, if lost is false, that
@@ -140,6 +146,7 @@ static void failed(kvi_lsm *l, const kvi_lsm_damage_work *w, int err)
         x->told = true;
         x->failed_ns = err == KV_EIO || err == KV_EACCES ? kvi_os_mono_ns(l->env.clock) : 0;
     }
+    recount(&l->damage);
     kvi_os_mutex_unlock(&l->damage.lock);
     kvi_lsm_name_table(name, w->f->number);
     if (!told)
@@ -151,7 +158,8 @@ static void failed(kvi_lsm *l, const kvi_lsm_damage_work *w, int err)
 /** Handles one table. Returns false if it has to be tried again. */
 static bool work_on(kvi_lsm *l, const kvi_lsm_damaged *x)
 {
-    kvi_lsm_damage_work w = {.l = l, .version = kvi_lsm_version_current(l)};
+    kvi_lsm_damage_work w = {
+        .l = l, .version = kvi_lsm_version_current(l), .rechecked = x->failed_ns > 0};
     uint64_t lossy = 0;
     bool again = false;
     int err;
@@ -232,6 +240,17 @@ void kvi_lsm_damage_process(kvi_lsm *l)
 uint32_t kvi_lsm_lost_count(const kvi_lsm *l)
 {
     return atomic_load_explicit(&l->damage.lost, memory_order_relaxed);
+}
+
+uint64_t kvi_lsm_recheck_deadline(const kvi_lsm *l)
+{
+    return atomic_load_explicit(&l->damage.recheck_ns, memory_order_relaxed);
+}
+
+void kvi_lsm_recheck(kvi_lsm *l)
+{
+    atomic_store(&l->damage.recheck_ns, UINT64_MAX); /* the check sets the next deadline */
+    kvi_lsm_task_request(&l->compact_task);
 }
 
 int kvi_lsm_lost_next(kvi_lsm *l, uint64_t after, kvi_buf *from, kvi_buf *to, uint64_t *table)

@@ -20,6 +20,8 @@
  * 5. A table that the disk fails to read stays in place, because a later read may succeed. Until
  *    then, reads of that part fail, and the table is checked again from time to time. Only a placed
  *    store treats a block that the disk cannot read as lost, because replicas can have all of it.
+ *    It does so at the second check, a minute after the first: a brief fault may hit all replicas
+ *    at once, and no replica has the node's own records. It never does while it accepts no writes.
  * 6. The compaction task does all of this between compactions. It knows at most KVI_LSM_DAMAGED_MAX
  *    tables at once; others are noticed again later.
  *
@@ -56,6 +58,8 @@ typedef struct kvi_lsm_damage {
     uint32_t count;
     _Atomic uint32_t lost; /* number of tables in the list that are lost and not repaired */
     _Atomic bool fresh;    /* a damaged table was added since the list was last processed */
+    /* When the next table that the disk failed to read may be checked again; UINT64_MAX: none. */
+    _Atomic uint64_t recheck_ns;
     /* Number of damaged tables, and of those that were repaired completely. */
     _Atomic uint64_t met, mended;
     /* Files kept for inspection, including those of earlier sessions. */
@@ -92,6 +96,7 @@ typedef struct kvi_lsm_damage_work {
     uint32_t level, at;       /* its position in the version */
     kvi_lsm_file *f;
     kvi_os_file *file; /* NULL: the file is missing */
+    bool rechecked;    /* the disk failed to read it at the last check */
 } kvi_lsm_damage_work;
 
 /** Copies the readable entries to other tables. *lossy: number of the table with the missing

@@ -28,11 +28,13 @@ typedef struct apart {
     uint64_t lossy; /* number of the table with missing ranges; 0: not written yet */
 } apart;
 
-/* Returns whether a block that the disk failed to read with err is lost. An ordered store has no
- * replica to get it from, and a later read may succeed. */
+/* Returns whether a block that the disk failed to read with err is lost (damage.h, 5). */
 static bool is_lost(const apart *a, int err)
 {
-    return err == KV_ECORRUPT || (err == KV_EIO && a->w->l->store.layout == KV_PLACED);
+    kvi_lsm *l = a->w->l;
+
+    return err == KV_ECORRUPT || (err == KV_EIO && l->store.layout == KV_PLACED &&
+                                  a->w->rechecked && !kvi_lsm_is_broken(l));
 }
 
 /* Finds the damaged blocks. Fails for other errors, which do not tell whether a block is

@@ -330,8 +330,14 @@ int kvi_lsm_checkpoint(kvi_lsm *l, const char *path) KVI_NODISCARD;
  *  and are not repaired yet. Cheap enough to call often. */
 uint32_t kvi_lsm_lost_count(const kvi_lsm *l);
 
-/** Returns the key range of the first such table with a number above `after`: replaces *from and
- *  *to, both inclusive. Returns KV_ENOTFOUND if there is none, or KV_ENOMEM. */
+/** Returns when a table that the disk failed to read is due for another check, in monotonic ns;
+ *  UINT64_MAX: none is. Cheap enough to call often. */
+uint64_t kvi_lsm_recheck_deadline(const kvi_lsm *l);
+/** Starts that check. Without this call it waits for the next compaction. */
+void kvi_lsm_recheck(kvi_lsm *l);
+
+/** Returns the key range of the first table with missing ranges and a number above `after`:
+ *  replaces *from and *to, both inclusive. Returns KV_ENOTFOUND if there is none, or KV_ENOMEM. */
 int kvi_lsm_lost_next(kvi_lsm *l, uint64_t after, kvi_buf *from, kvi_buf *to, uint64_t *table)
     KVI_NODISCARD;
 

@@ -392,7 +392,7 @@ void kvi_table_repair_retry_now(kvi_table_repair *r)
     r->pause_ns = KVI_TABLE_REPAIR_RETRY_NS;
 }
 
-uint64_t kvi_table_repair_deadline(const kvi_table_repair *r)
+static uint64_t next_table_due(const kvi_table_repair *r)
 {
     const kvi_node *n = r->node;
 
@@ -403,13 +403,20 @@ uint64_t kvi_table_repair_deadline(const kvi_table_repair *r)
     return r->due_ns;
 }
 
+uint64_t kvi_table_repair_deadline(const kvi_table_repair *r)
+{
+    return kvi_min_u64(next_table_due(r), kvi_lsm_recheck_deadline(r->node->storage.lsm));
+}
+
 void kvi_table_repair_tick(kvi_table_repair *r)
 {
     kvi_node *n = r->node;
     uint64_t table;
     int err;
 
-    if (kvi_table_repair_deadline(r) > n->cluster.now_ns)
+    if (kvi_lsm_recheck_deadline(n->storage.lsm) <= n->cluster.now_ns)
+        kvi_lsm_recheck(n->storage.lsm);
+    if (next_table_due(r) > n->cluster.now_ns)
         return;
     err = kvi_lsm_lost_next(n->storage.lsm, r->after, &r->from, &r->to, &table);
     if (err) { /* the pass is over; the next one tries the tables that are left */

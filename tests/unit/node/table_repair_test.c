@@ -177,6 +177,42 @@ REFETCH_TEST(a_bad_sector_is_repaired_by_the_others)
     check_all();
 }
 
+/* The table has both copies of the node's own records. A node that gave them up for one failed read
+ * could not be opened again, unless it had written them anew first. */
+REFETCH_TEST(a_brief_read_fault_loses_nothing)
+{
+    kv_verify_report report = KV_VERIFY_REPORT_INIT;
+    tables t = {.count = 0};
+
+    OK(kv_flush(machines[1]));
+    OK(kvi_sim_fs_each_file(disk(1), PATH, take_table, &t));
+    cr_assert_eq(t.count, 1);
+    OK(kvi_sim_fs_set_bad_range(disk(1), PATH, t.names[0], 0, 1));
+    cr_assert_neq(kv_verify(machines[1], &report), KV_OK);
+    kv_sim_run(sim, 5 * SECOND);
+    OK(kvi_sim_fs_set_bad_range(disk(1), PATH, t.names[0], 0, 0));
+    kv_sim_run(sim, 70 * SECOND);
+    cr_assert_eq(stats_of(1).damaged_tables, 0);
+    reopen(1);
+    OK(kv_verify(machines[1], &report));
+}
+
+REFETCH_TEST(an_idle_node_checks_a_bad_sector_again)
+{
+    kv_verify_report report = KV_VERIFY_REPORT_INIT;
+    tables t = {.count = 0};
+
+    put_all(1);
+    OK(kv_flush(machines[1]));
+    kv_sim_run(sim, 120 * SECOND); /* the scrubber has finished */
+    OK(kvi_sim_fs_each_file(disk(1), PATH, take_table, &t));
+    OK(kvi_sim_fs_set_bad_range(disk(1), PATH, t.names[0], 20000, 512));
+    cr_assert_neq(kv_verify(machines[1], &report), KV_OK);
+    kv_sim_run(sim, 100 * SECOND);
+    cr_assert_eq(stats_of(1).damaged_mended, 1);
+    expect_whole(1);
+}
+
 /* The scrubber (node/scrub.h) finds the damage before a client reads the lost keys. */
 REFETCH_TEST(what_nobody_reads_is_found_as_well)
 {
