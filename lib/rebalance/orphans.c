@@ -84,18 +84,23 @@ static void rest(kvi_orphans *s, uint64_t ns)
 
 static void end_walk(kvi_orphans *s)
 {
-    if (!s->left)
+    if (!s->left) {
         s->given = s->epoch;
-    if (s->left && is_leaving(cluster_of(s))) /* the ring waits for this node */
-        rest(s, KVI_ORPHANS_RETRY_NS);
-    else if (s->left) /* data is left: waiting made the scan slow, or its time was well spent */
-        rest(s, KVI_ORPHANS_PERIOD_NS);
-    else
+        s->retry_ns = 0;
         rest(s, kvi_max_u64(KVI_ORPHANS_PERIOD_NS, KVI_ORPHANS_PAUSE_FACTOR * s->spent_ns));
+    } else if (is_leaving(cluster_of(s))) { /* the ring waits for this node */
+        rest(s, KVI_ORPHANS_RETRY_NS);
+    } else { /* most obstacles are brief, such as a write to the partition */
+        s->retry_ns =
+            kvi_min_u64(2 * kvi_max_u64(s->retry_ns, KVI_ORPHANS_RETRY_NS), KVI_ORPHANS_PERIOD_NS);
+        rest(s, s->retry_ns);
+    }
 }
 
 static void begin_walk(kvi_orphans *s)
 {
+    if (s->epoch != kvi_ring_epoch(cluster_of(s)->ring))
+        s->retry_ns = 0;
     s->state = KVI_ORPHANS_SCANNING;
     s->resume_ns = 0;
     s->epoch = kvi_ring_epoch(cluster_of(s)->ring);

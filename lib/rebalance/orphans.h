@@ -32,8 +32,9 @@
 #include "antientropy/exchange.h"
 #include "handoff/handoff.h"
 
-/* The pause between two scans: the period or, if nothing had to stay, KVI_ORPHANS_PAUSE_FACTOR
- * times the duration of the last scan's reads, whichever is longer. */
+/* The pause between two scans: the period or KVI_ORPHANS_PAUSE_FACTOR times the duration of the
+ * last scan's reads, whichever is longer. If data had to stay, the pause doubles with each scan,
+ * from twice KVI_ORPHANS_RETRY_NS up to the period. */
 #define KVI_ORPHANS_PERIOD_NS     UINT64_C(60000000000)
 #define KVI_ORPHANS_PAUSE_FACTOR  50u
 #define KVI_ORPHANS_READ_PAUSE_NS UINT64_C(500000)     /* between two reads of a scan */
@@ -58,7 +59,8 @@ typedef struct kvi_orphans {
     uint64_t look_ns;  /* when the last read began */
     uint64_t spent_ns; /* total duration of the reads of this scan */
     uint64_t resume_ns;
-    bool left; /* some data has to stay until the next scan */
+    bool left;         /* some data has to stay until the next scan */
+    uint64_t retry_ns; /* the last pause after such a scan in this epoch; 0: none */
 
     uint32_t space_at, partition; /* position of the scan */
 

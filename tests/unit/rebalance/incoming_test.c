@@ -287,6 +287,32 @@ Test(rebalance_incoming, who_waited_for_others_soon_looks_again)
     kvt_change_end(&c);
 }
 
+Test(rebalance_incoming, data_that_had_to_stay_is_soon_sent_again)
+{
+    unsigned donor = 0;
+    kvt_change c;
+
+    kvt_change_begin(&c, 5, 4, 2);
+    while (kvt_change_owns(&c, KVT_AFTER, "key1", donor))
+        donor++;
+    plant(&c, "key1", 1u << donor); /* so that the donor learns that all have the ring */
+    kvt_change_adopt_all(&c, KVT_AFTER);
+    kvt_cluster_run_ns(c.cl, KVI_ORPHANS_PERIOD_NS / 2);
+    cr_assert(!has_key(&c, donor, "key1"));
+    plant(&c, "key1", 1u << donor);
+    for (unsigned i = 0; i < c.cl->count; i++)
+        c.cl->cut[donor][i] = c.cl->cut[i][donor] = i != donor;
+    kvt_cluster_notice(c.cl, donor);
+    kvt_cluster_run_ns(c.cl, KVI_ORPHANS_PERIOD_NS / 2 + 5 * SECOND);
+    cr_assert(has_key(&c, donor, "key1"));
+    memset(c.cl->cut, 0, sizeof c.cl->cut);
+    kvt_cluster_notice(c.cl, donor);
+    kvt_cluster_run_ns(c.cl, 15 * SECOND);
+    cr_assert(!has_key(&c, donor, "key1"));
+    cr_assert_eq(cl_holders(c.cl, 1, kvi_slice_of("key1", 4), "only here"), 2);
+    kvt_change_end(&c);
+}
+
 /* All old owners are asked, because an object may be on only one of them. */
 Test(rebalance_incoming, takes_over_what_any_old_owner_has)
 {
