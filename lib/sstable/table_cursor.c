@@ -125,11 +125,15 @@ static int fetch(table_cursor *tc, kvi_sst_block **out)
     return KV_OK;
 }
 
-/* Returns whether the buffers and the loaded block take a large part of the budget. */
+/* Returns whether the cursor holds a block that takes a large part of the budget. A read-ahead window
+ * of the usual size does not count: it is sized for merges, and a cursor that rested would read it
+ * again for each entry. Its buffer may have doubled once. */
 static bool is_heavy(const table_cursor *tc)
 {
     size_t holds = tc->bulk.charged + (tc->block ? tc->block->charged : 0);
 
+    if (tc->bulk.window.cap < 2 * (size_t)tc->bulk.ahead)
+        holds -= tc->bulk.window.cap;
     return holds > tc->t->ctx->budget->limit / REST_PART;
 }
 

@@ -1,7 +1,8 @@
 /*
- * Write amplification and space amplification, with new keys and with overwritten ones. The shape
+ * Write, read and space amplification, with new keys and with overwritten ones. The shape
  * is that of a budget of 64 MiB.
  */
+#include "support/rng.h"
 #include "unit/lsm/fixture.h"
 
 #define KEYS      16000u
@@ -96,4 +97,46 @@ Test(lsm_compact_bytes, overwritten_ones_give_their_space_back, .init = setup, .
     kvi_sim_clock_advance(&t.env.clock, UINT64_C(3600000000000));
     engine_idle(&t);
     cr_assert_eq(engine_hash(&t), hash, "an idle store writes");
+}
+
+/* Puts a value that compression shrinks by half. */
+static void put_half_random(kvt_rng *rng, unsigned i)
+{
+    char key[16], value[VALUE_LEN] = {0};
+
+    for (size_t k = 0; k < sizeof value / 2; k++)
+        value[k] = (char)kvt_rng_below(rng, 256);
+    OK(engine_put_pair(&t, engine_key(key, i), kvi_slice_of(value, sizeof value)));
+}
+
+/* The keys of the tables alternate, so the merge changes its source with almost every entry. */
+Test(lsm_compact_bytes, a_compaction_reads_its_tables_once)
+{
+    static const size_t budgets[] = {4 << 20, 5 << 20, 48 << 20, 64 << 20};
+    enum { TABLES = 4, ENTRIES = 4000 };
+
+    for (size_t b = 0; b < sizeof budgets / sizeof *budgets; b++) {
+        kv_statistics s = KV_STATISTICS_INIT;
+        uint64_t reads;
+        kvt_rng rng;
+
+        kvt_rng_init(&rng, 1);
+        engine_begin(&t);
+        t.options.shape = (kvi_lsm_sizes){.level0_compact = TABLES};
+        t.options.compression = 1;
+        t.memory = budgets[b];
+        engine_open(&t);
+        for (unsigned table = 0; table < 2 * TABLES; table++) { /* only level 1 is compressed */
+            for (unsigned i = table % TABLES; i < ENTRIES; i += TABLES)
+                put_half_random(&rng, i);
+            OK(engine_flush(&t));
+            engine_idle(&t);
+        }
+        kvi_lsm_stats(t.l, &s);
+        cr_assert_gt(s.compaction_read_bytes, 0);
+        reads = kvi_sim_fs_get_counts(t.env.fs)->calls[KVI_SIM_CALL_READ];
+        cr_assert_lt(reads, ENTRIES / 2, "%llu reads with %zu bytes", (unsigned long long)reads,
+                     budgets[b]);
+        engine_end(&t);
+    }
 }
