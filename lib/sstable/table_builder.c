@@ -311,6 +311,14 @@ static bool is_full(const kvi_sst_builder *b, size_t key_len)
     return len >= b->options.block_size && (key_len <= SHORT_KEY || len / 8 >= key_len);
 }
 
+/* Returns whether the data block ends before a value of this length. Otherwise each read of an entry
+ * before a large value would load that, too. The last key becomes another one in the index. */
+static bool ends_before(const kvi_sst_builder *b, size_t value_len)
+{
+    return value_len / 4 >= b->options.block_size && b->data.count > 0 &&
+           value_len / 32 >= b->last_key.len;
+}
+
 int kvi_sst_builder_add(kvi_sst_builder *b, kvi_slice key, uint64_t tag, kvi_slice value)
 {
     bool first = b->built.entries == 0;
@@ -320,7 +328,9 @@ int kvi_sst_builder_add(kvi_sst_builder *b, kvi_slice key, uint64_t tag, kvi_sli
     KVI_ASSERT(!b->ended);
     KVI_ASSERT(kvi_kind_known(kvi_tag_kind(tag)));
     KVI_ASSERT(order < 0 || (order == 0 && tag < b->last_tag));
-    if (b->closed.len > 0)
+    if (ends_before(b, value.len))
+        err = close_block(b);
+    if (!err && b->closed.len > 0)
         err = put_index_entry(b, &key);
     if (!err && order < 0)
         err = begin_key(b, key);

@@ -4,7 +4,8 @@
  * 1. Entries are added in strictly ascending order; this is asserted.
  * 2. The builder syncs nothing. The caller syncs the file after finish, before anything refers to
  *    it.
- * 3. A data block ends when it reaches block_size. The versions of one key may be in two blocks.
+ * 3. A data block ends when it reaches block_size, or before a value of four times that size. The
+ *    versions of one key may be in two blocks.
  * 4. The builder's buffers are charged as KVI_BUDGET_WORK, updated when a block is written, until
  *    the builder is freed.
  */

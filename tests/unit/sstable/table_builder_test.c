@@ -216,6 +216,29 @@ Test(builder, shortens_keys_of_the_index, .init = setup, .fini = teardown)
             "a\xff");
 }
 
+Test(builder, gives_a_large_value_its_own_block, .init = setup, .fini = teardown)
+{
+    static const uint8_t value[4000];
+    static const size_t lens[] = {10, 10, sizeof value, 10};
+    kvi_sst_block_cursor index = {.at = 0};
+    kvi_sst_builder *b;
+    kvi_sst_built built;
+    unsigned blocks = 0;
+
+    cr_assert_eq(kvi_sst_builder_new(&s.ctx, &plain, &file.base, &b), KV_OK);
+    for (uint8_t i = 0; i < 4; i++)
+        cr_assert_eq(kvi_sst_builder_add(b, kvi_slice_of(&i, 1), kvi_tag(1, KVI_KIND_PUT),
+                                         kvi_slice_of(value, lens[i])),
+                     KV_OK);
+    cr_assert_eq(kvi_sst_builder_finish(b, &built), KV_OK);
+    kvi_sst_builder_free(b);
+    cr_assert_eq(kvi_sst_block_cursor_set(&index, raw_index()), KV_OK);
+    cr_assert_eq(kvi_sst_block_cursor_first(&index), KV_OK);
+    for (; index.c.valid; blocks++)
+        cr_assert_eq(kvi_sst_block_cursor_next(&index), KV_OK);
+    cr_assert_eq(blocks, 3);
+}
+
 /* For any keys: an index key is at or above all entries of its block and below all entries of the
  * next. */
 Test(builder, index_entries_part_the_blocks, .init = setup, .fini = teardown)
