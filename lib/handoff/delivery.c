@@ -100,7 +100,7 @@ static void settle_done(kvi_update *u, int err)
     }
     if (u->unhinted > 0) {
         p->owner->scan_settled++;
-        p->owner->pause_ns = 0;
+        kvi_handoff_shorten_pause(p->handoff, p->owner);
         stats->objects_dropped += u->items[0].drop;
         if (p->drop) {
             stats->hints_dropped++;

@@ -42,6 +42,12 @@ void kvi_handoff_pause(kvi_handoff *h, kvi_hint_owner *o)
     o->resume_ns = now + o->pause_ns;
 }
 
+void kvi_handoff_shorten_pause(kvi_handoff *h, kvi_hint_owner *o)
+{
+    o->pause_ns = 0;
+    o->resume_ns = kvi_min_u64(o->resume_ns, h->replica->cluster->now_ns + KVI_HANDOFF_PAUSE_NS);
+}
+
 static bool is_member(const kvi_cluster *c, const kvi_hint_owner *o)
 {
     return kvi_ring_member_of(c->ring, o->node) != NULL;

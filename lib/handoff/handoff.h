@@ -52,6 +52,9 @@ bool kvi_handoff_reachable(const kvi_handoff *h, const kvi_hint_owner *o);
 void kvi_handoff_pump(kvi_handoff *h, kvi_hint_owner *o);
 /** Backs off from o, because it refused a hint or a step of its scan failed. */
 void kvi_handoff_pause(kvi_handoff *h, kvi_hint_owner *o);
+/** Forgets earlier failures of o, because a hint was settled. A pause in progress becomes as short as
+ *  the first one, so the order of the answers to one scan does not matter. */
+void kvi_handoff_shorten_pause(kvi_handoff *h, kvi_hint_owner *o);
 /** Logs how many hints were delivered to o since the last such line, if any. */
 void kvi_handoff_log_progress(kvi_handoff *h, kvi_hint_owner *o);
 

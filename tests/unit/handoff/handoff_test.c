@@ -239,6 +239,38 @@ HANDOFF_TEST(many_come_home_at_their_pace)
     kvi_buf_deinit(&a);
 }
 
+/* Node 2 refuses the first of two hints, and answers the second one with err. */
+static void refuse_first_of_two(int err)
+{
+    uint64_t first, second;
+
+    cr_assert_eq(t.fx.sent_count, 2);
+    first = t.fx.sent[0].m.u.apply.id;
+    second = t.fx.sent[1].m.u.apply.id;
+    kvt_effects_forget_sent(&t.fx);
+    kvt_answer(&t, 2, first, KV_EBUSY, KV_DISK);
+    kvt_answer(&t, 2, second, err, KV_DISK);
+    kvt_effects_run(&t.fx);
+}
+
+HANDOFF_TEST(a_delivery_shortens_the_pause_after_a_refusal)
+{
+    kvi_buf a = kvt_object(&t, false, 9, 1, "x");
+
+    cr_assert_eq(kvt_applied(&t, kvt_text("k1"), &a, 2)->err, KV_OK);
+    cr_assert_eq(kvt_applied(&t, kvt_text("k2"), &a, 2)->err, KV_OK);
+    kvt_effects_forget_sent(&t.fx);
+    kvt_turn(&t, 2, true);
+    for (unsigned i = 0; i < 8; i++) {
+        refuse_first_of_two(KV_EBUSY);
+        kvt_pass(&t, KVI_HANDOFF_PAUSE_NS << i);
+    }
+    refuse_first_of_two(KV_OK);
+    cr_assert_eq(kvi_replication_hints(t.r, 2), 1);
+    cr_assert_eq(kvi_replication_deadline(t.r), t.fx.cluster.now_ns + KVI_HANDOFF_PAUSE_NS);
+    kvi_buf_deinit(&a);
+}
+
 HANDOFF_TEST(hints_are_counted_again_when_the_store_is_opened)
 {
     enum { HINTS = 3000 };
