@@ -53,10 +53,16 @@ int kvi_adopt_update_peers(kvi_membership *m)
     }
     if (!err)
         err = kvi_gossip_set_members(m->gossip, peers, here, m->gossip_port);
-    KVI_MAP_EACH(i, &m->peers->map) { /* some were peers before they became members */
+    KVI_MAP_EACH(i, &m->peers->map) {
         kvi_peer *peer = kvi_map_at(&m->peers->map, i)->value;
 
-        if (peer->member)
+        if (!peer->member)
+            continue;
+        /* Gossip may have reported a member before it had a peer, and does not repeat that. A
+         * distant member never names its session by itself, so no request would use it. */
+        if (peer->session_id == 0 && kvi_gossip_session_id(m->gossip, peer->node) != 0)
+            kvi_members_follow_gossip(m, peer);
+        else /* some were peers before they became members */
             kvi_members_report_change(m, peer);
     }
     kvi_mem_free(m->env->mem, peers);

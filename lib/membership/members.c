@@ -1,6 +1,6 @@
 /*
- * Reports changes of the members' states, as gossip sees them (gossip/gossip.h), to the log and to
- * kv_stats().
+ * Passes on what gossip knows (gossip/gossip.h): addresses and sessions to the peers, and changes of
+ * the members' states to the log and to kv_stats().
  */
 #include "base/check.h"
 #include "membership/impl.h"
@@ -30,4 +30,23 @@ void kvi_members_report_change(kvi_membership *m, kvi_peer *peer)
     KVI_ASSERT(peer->member);
     if (peer->state != (uint8_t)state)
         member_changed(m, peer, state);
+}
+
+void kvi_members_follow_gossip(kvi_membership *m, kvi_peer *peer)
+{
+    const char *address = kvi_gossip_address(m->gossip, peer->node);
+    uint64_t session_id = kvi_gossip_session_id(m->gossip, peer->node), last;
+    uint32_t incarnation;
+
+    if (address && address[0] != '\0')
+        kvi_peer_set_address(peer, address);
+    if (peer->member && kvi_gossip_last_session(m->gossip, peer->node, &last, &incarnation) &&
+        incarnation != peer->incarnation) {
+        peer->incarnation = incarnation;
+        kvi_last_sessions_changed(m);
+    }
+    if (session_id != 0)
+        kvi_peer_set_session(m->peers, peer, session_id);
+    if (peer->member)
+        kvi_members_report_change(m, peer);
 }

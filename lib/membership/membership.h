@@ -364,6 +364,8 @@ void kvi_advance_state(const kvi_membership *m, kvi_plan_state *out);
 void kvi_plans_request(kvi_membership *m, kvi_plan_request *ask);
 /** Counts and logs the state of a member, if it has changed since the last call. */
 void kvi_members_report_change(kvi_membership *m, kvi_peer *peer);
+/** Updates a peer from the record that gossip has of it, and reports a change of its state. */
+void kvi_members_follow_gossip(kvi_membership *m, kvi_peer *peer);
 /** Writes w->bytes as the record with this letter, then calls w->done. The record is durable then,
  *  unless the store is ephemeral. */
 void kvi_record_begin(kvi_membership *m, char letter, kvi_record_write *w);

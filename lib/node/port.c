@@ -325,23 +325,10 @@ void kvi_node_gossip_changed(void *user, uint64_t node, enum kvi_gossip_state st
 {
     kvi_node *n = user;
     kvi_peer *peer = kvi_peers_find(&n->peers, node);
-    const char *address = kvi_gossip_address(n->gossip, node);
-    uint64_t session_id = kvi_gossip_session_id(n->gossip, node), last;
-    uint32_t incarnation;
 
     if (!peer)
         return;
-    if (address && address[0] != '\0')
-        kvi_peer_set_address(peer, address);
-    if (peer->member && kvi_gossip_last_session(n->gossip, node, &last, &incarnation) &&
-        incarnation != peer->incarnation) {
-        peer->incarnation = incarnation;
-        kvi_last_sessions_changed(&n->membership);
-    }
-    if (session_id != 0)
-        kvi_peer_set_session(&n->peers, peer, session_id);
-    if (peer->member)
-        kvi_members_report_change(&n->membership, peer);
+    kvi_members_follow_gossip(&n->membership, peer);
     kvi_addresses_changed(&n->membership, node);
     if (n->coordinator)
         kvi_coordinator_peer_changed(n->coordinator, node);

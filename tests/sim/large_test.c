@@ -8,6 +8,7 @@
  *    heard from most members. A node that has just restarted does so, too.
  * 4. All others suspect a few nodes that are cut off, and the network partition heals.
  * 5. A node notices that its clock is wrong.
+ * 6. Each node uses all members, also those of which gossip has told it before the ring document.
  *
  * NODES: the size of the cluster. SEED: the seed. The test prints what an idle node costs. At
  * some sizes just above a power of two, a few nodes own twice as many partitions as a node of 1,000,
@@ -18,9 +19,11 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "api/store.h"
 #include "base/error.h"
 #include "membership/features.h"
 #include "membership/neighbours.h"
+#include "node/impl.h"
 #include "sim/sim_cluster.h"
 #include "support/check.h"
 #include "support/rng.h"
@@ -126,10 +129,22 @@ static void get_all(kv *db, const char *prefix)
     kv_result_free(&r);
 }
 
+/* Checks that each node would send its requests to each other one. */
+static void check_reach(const cluster *c)
+{
+    for (unsigned i = 0; i < c->count; i++)
+        for (unsigned to = 0; to < c->count; to++)
+            cr_assert(kvi_node_can_reach(c->db[i]->store->node,
+                                         c->db[to]->store->node->membership.identity.node_id),
+                      "SEED=%llu: node %u does not use node %u, which is alive",
+                      (unsigned long long)c->seed, i, to);
+}
+
 static cluster *form(void)
 {
     cluster *c = calloc(1, sizeof *c);
     kv_sim_options o = KV_SIM_OPTIONS_INIT;
+    unsigned early;
 
     cr_assert(c != NULL);
     c->count = (unsigned)kvt_env_u64("NODES", NODES_DEFAULT);
@@ -138,10 +153,19 @@ static cluster *form(void)
     o.seed = c->seed;
     o.machines = c->count + 1;
     OK(kv_sim_new(&o, &c->sim));
-    for (unsigned i = 0; i < c->count; i++)
+    early = c->count - c->count / 8;
+    for (unsigned i = 0; i < early; i++)
         open_node(c, i);
+    (void)await_alive(c, 0, early, early, FORM_S * S, "forming");
+    /* This node hears of the last ones by gossip before it has stored a ring document with them. */
+    kv_sim_disk_pause(c->sim, early - 1, 1);
+    for (unsigned i = early; i < c->count; i++)
+        open_node(c, i);
+    kv_sim_run(c->sim, 3 * S);
+    kv_sim_disk_pause(c->sim, early - 1, 0);
     (void)await_alive(c, 0, c->count, c->count, FORM_S * S, "forming");
     put_all(c, NULL, "first");
+    check_reach(c);
     return c;
 }
 
