@@ -61,9 +61,14 @@ static size_t shortfall(const kvi_budget *b, size_t bytes)
     return used > room ? used - room : 0;
 }
 
-static size_t lent_of(const kvi_budget *b)
+/* Returns the limit for a pressed writer. The reclaimer has just failed, so readers have pinned all
+ * blocks that are left in the cache. */
+static size_t pressed_limit(const kvi_budget *b)
 {
-    return kvi_min_size(atomic_load_explicit(&b->lent, memory_order_relaxed), SIZE_MAX - b->limit);
+    size_t lent = atomic_load_explicit(&b->lent, memory_order_relaxed);
+    size_t limit = b->limit + kvi_min_size(lent, SIZE_MAX - b->limit);
+
+    return limit + kvi_min_size(kvi_budget_held(b, KVI_BUDGET_CACHE), SIZE_MAX - limit);
 }
 
 int kvi_budget_reserve(kvi_budget *b, enum kvi_budget_consumer consumer, size_t bytes)
@@ -80,7 +85,7 @@ int kvi_budget_reserve(kvi_budget *b, enum kvi_budget_consumer consumer, size_t 
             break;
     }
     if (consumer == KVI_BUDGET_MEMTABLE && atomic_load(&b->pressed) && bytes <= b->limit &&
-        add_within(b, b->limit + lent_of(b), consumer, bytes))
+        add_within(b, pressed_limit(b), consumer, bytes))
         return KV_OK;
     return kvi_error_set(KV_ENOMEM,
                          "the memory budget of %zu bytes is full: %zu more bytes are needed; raise "

@@ -9,7 +9,8 @@
  * 3. A consumer releases exactly the bytes that it has reserved or charged, under the same consumer
  *    id.
  * 4. Memory that is lent to callers does not block writes: after a writer has waited in vain, a
- *    memtable may exceed the limit by the lent bytes.
+ *    memtable may exceed the limit by the lent bytes and the pinned blocks. Idle iterators release
+ *    their blocks only at the next flush, which needs that memtable.
  */
 #ifndef KVI_BASE_BUDGET_H
 #define KVI_BASE_BUDGET_H

@@ -75,6 +75,18 @@ Test(base_budget, lent_memory_stops_no_memtable)
     cr_assert_eq(kvi_budget_reserve(&b, KVI_BUDGET_MEMTABLE, 1), KV_ENOMEM);
 }
 
+Test(base_budget, pinned_blocks_do_not_block_a_pressed_writer)
+{
+    kvi_budget b;
+
+    kvi_budget_init(&b, 100);
+    kvi_budget_charge(&b, KVI_BUDGET_CACHE, 90);
+    cr_assert_eq(kvi_budget_reserve(&b, KVI_BUDGET_MEMTABLE, 50), KV_ENOMEM);
+    kvi_budget_allow_lent_excess(&b, true);
+    cr_assert_eq(kvi_budget_reserve(&b, KVI_BUDGET_MEMTABLE, 50), KV_OK);
+    cr_assert_eq(kvi_budget_reserve(&b, KVI_BUDGET_MEMTABLE, 51), KV_ENOMEM);
+}
+
 /* A cache that frees at most step bytes in a call. */
 typedef struct cache {
     kvi_budget *budget;
