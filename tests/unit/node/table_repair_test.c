@@ -177,8 +177,8 @@ REFETCH_TEST(a_bad_sector_is_repaired_by_the_others)
     check_all();
 }
 
-/* The table has both copies of the node's own records. A node that gave them up for one failed read
- * could not be opened again, unless it had written them anew first. */
+/* The table has both copies of the node's own records. The node needs them to open its store,
+ * so it must not give them up after one failed read. */
 REFETCH_TEST(a_brief_read_fault_loses_nothing)
 {
     kv_verify_report report = KV_VERIFY_REPORT_INIT;
