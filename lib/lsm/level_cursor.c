@@ -64,10 +64,12 @@ static void lend(level_cursor *lc)
 /* Lends the current entry of the table, if there is one. Ends every move. */
 static int settle(level_cursor *lc, int err)
 {
-    if (!err && lc->table->valid)
+    if (!err && lc->table->valid) {
         lend(lc);
-    else
-        lc->c.valid = false;
+        return KV_OK;
+    }
+    lc->c.valid = false;
+    lc->c.weight = lc->table ? lc->table->weight : KVI_CURSOR_LIGHT;
     return err;
 }
 
@@ -165,8 +167,10 @@ static void op_rest(kvi_cursor *c)
     if (!lc->table)
         return;
     lc->table->ops->rest(lc->table);
-    lend(lc);
-    lc->c.valid = lc->table->valid;
+    /* After a seek past the last file, the table is still on an entry, but this cursor is not. */
+    lc->c.weight = lc->table->weight;
+    if (lc->c.valid)
+        lend(lc);
 }
 
 static int op_wake(kvi_cursor *c, bool forward)

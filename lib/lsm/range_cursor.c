@@ -151,7 +151,9 @@ static void op_rest(kvi_cursor *c)
     shaded *s = self(c);
 
     s->tables->ops->rest(s->tables);
-    (void)settle(s, KV_OK);
+    s->c.weight = s->tables->weight;
+    if (s->c.valid)
+        (void)settle(s, KV_OK);
 }
 
 static int op_wake(kvi_cursor *c, bool forward)

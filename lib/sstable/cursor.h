@@ -13,6 +13,7 @@
  *    ended. key and tag stay valid, but value has no data. wake reads the block again and must
  *    precede next and prev. If the block has been damaged since and the cursor skips damage, wake
  *    moves to the next entry in the direction of the iteration, if there is one.
+ * 6. rest is not a move: it never changes `valid`.
  */
 #ifndef KVI_SSTABLE_CURSOR_H
 #define KVI_SSTABLE_CURSOR_H

@@ -12,8 +12,7 @@
 
 #define KEY_COUNT  500u
 #define LEN_SMALL  100u
-/* Longest value. The engine pins values of this length instead of copying them. */
-#define LEN_MAX    8000u
+#define LEN_MAX    40000u /* a waiting cursor releases a block of half this length */
 #define BATCH_MAX  10u
 #define TTL_MAX_MS 6000u
 #define NS_PER_MS  UINT64_C(1000000)
@@ -33,6 +32,7 @@ static void draw_plan(kvt_twin *m)
 
     kvt_plan_tiny(&m->plan);
     s->memtable_bytes = memtables[kvt_twin_draw(m, 3)];
+    s->write_bytes = KVI_LSM_KEY_MAX + LEN_MAX;
     s->segment_bytes = (size_t)(8 << kvt_twin_draw(m, 3)) << 10;
     s->block_bytes = blocks[kvt_twin_draw(m, 4)];
     s->level0_compact = 2 + (uint32_t)kvt_twin_draw(m, 3);
@@ -234,9 +234,10 @@ static uint32_t draw_len(kvt_twin *m)
 {
     uint64_t dice = kvt_twin_draw(m, 200);
 
-    if (dice == 0)
+    /* One session in three has many large values, so that iterators often stand on one. */
+    if (dice < (m->reopened % 3 == 1 ? 40 : 1))
         return (uint32_t)kvt_twin_draw(m, LEN_MAX);
-    return dice < 4 ? 0 : (uint32_t)kvt_twin_draw(m, LEN_SMALL);
+    return dice >= 197 ? 0 : (uint32_t)kvt_twin_draw(m, LEN_SMALL);
 }
 
 static uint64_t draw_ttl(kvt_twin *m)

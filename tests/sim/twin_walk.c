@@ -193,7 +193,12 @@ bool kvt_walk_step(kvt_twin *m)
     }
     if (dice < 8)
         return walk_renew(m, w);
-    if (dice < 25)
+    if (dice < 12) {
+        w->where = KVT_BEFORE;
+        w->key = w->high;
+        return kvt_twin_expect(m, "kv_iter_seek_last", kv_iter_seek_last(w->it), KV_OK);
+    }
+    if (dice < 40)
         return walk_seek(m, w);
     return walk_move(m, w);
 }
