@@ -13,6 +13,8 @@
  *    until the engine is broken.
  * 4. A watermark adds a disk page to the next sync. So one is written only after every
  *    WATERMARK_BYTES, and with each sync near the end of a segment.
+ * 5. A synced append makes only its own bytes durable (os/fs.h). So the leader uses it only if
+ *    everything before the group is on disk, and otherwise syncs the whole file.
  */
 #include "base/check.h"
 #include "lsm/engine.h"
@@ -137,13 +139,23 @@ static int sync_published(kvi_lsm *l, uint64_t seq)
     return r;
 }
 
+/** Returns whether everything that recovery reads before the record of first is on disk: all
+ *  earlier records, and all earlier bytes of its segment, which may end with a session mark.
+ *  Requires `log_sync_lock`. */
+static bool follows_synced(const kvi_lsm *l, const kvi_lsm_write *first)
+{
+    if (first->segment->synced != first->record_at)
+        return false;
+    return atomic_load(&l->synced_seq) == first->last_seq - first->count;
+}
+
 /** Writes and syncs a group, with one system call if everything earlier is on disk. Requires
  *  `log_sync_lock`. */
 static int write_synced(kvi_lsm *l, const kvi_lsm_write *first, const uint8_t *bytes, size_t len,
                         size_t *done)
 {
     kvi_lsm_segment *s = first->segment;
-    bool alone = atomic_load(&l->synced_seq) == first->last_seq - first->count;
+    bool alone = follows_synced(l, first);
     uint64_t begin = kvi_os_mono_ns(l->env.clock), unused;
     int r = kvi_lsm_journal_append(&s->journal, first->record_at, bytes, len, alone, done);
 

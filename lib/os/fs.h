@@ -63,9 +63,10 @@ struct kvi_os_file_ops {
      * disk may start to write them. Does not wait and may have no effect. */
     void (*write_back)(kvi_os_file *f, uint64_t offset, size_t len);
     /* Writes to a log. Sets *done to the number of bytes written, counted from the start of data.
-     * KV_ENOSPC: there was no disk space for the rest, and the file remains usable. synced: the
-     * bytes are on disk when the call returns KV_OK, and any error except KV_ENOSPC has the
-     * consequences of a failed sync. */
+     * KV_ENOSPC: there was no disk space for the rest, and the file remains usable. synced: these
+     * bytes are on disk when the call returns KV_OK, but no other bytes of the file need be, not
+     * even adjacent ones (RWF_DSYNC). Then any error except KV_ENOSPC has the consequences of a
+     * failed sync. */
     int (*append)(kvi_os_file *f, uint64_t offset, const void *data, size_t len, bool synced,
                   size_t *done);
     /* Optional (NULL: not supported). Extends a new, empty file to len zero bytes and allocates

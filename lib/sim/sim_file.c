@@ -71,9 +71,9 @@ static int file_write(kvi_os_file *f, uint64_t offset, const void *data, size_t 
     return write_part(handle_of(f), offset, data, len, &done);
 }
 
-static int file_sync(kvi_os_file *f)
+/* Syncs the len bytes at offset. len 0: syncs the whole file. */
+static int sync_part(kvi_sim_file_handle *h, uint64_t offset, size_t len)
 {
-    kvi_sim_file_handle *h = handle_of(f);
     kvi_sim_fs *fs = h->fs;
     int err, bad;
 
@@ -82,12 +82,18 @@ static int file_sync(kvi_os_file *f)
     if (fs->off)
         return err;
     if (err == KV_OK)
-        return kvi_sim_inode_sync(h->node);
+        return len ? kvi_sim_inode_sync_range(h->node, offset, len) : kvi_sim_inode_sync(h->node);
     bad = kvi_sim_inode_fail_sync(h->node, &fs->rng, fs->faults.evict);
     return bad == KV_OK ? err : bad;
 }
 
-/* Counts as two mutations and two calls if synced: the write and the sync. */
+static int file_sync(kvi_os_file *f)
+{
+    return sync_part(handle_of(f), 0, 0);
+}
+
+/* Counts as two mutations and two calls if synced: the write and the sync. Like RWF_DSYNC, the sync
+ * covers only the bytes of this write. */
 static int file_append(kvi_os_file *f, uint64_t offset, const void *data, size_t len, bool synced,
                        size_t *done)
 {
@@ -95,7 +101,7 @@ static int file_append(kvi_os_file *f, uint64_t offset, const void *data, size_t
 
     if (err || !synced)
         return err;
-    err = file_sync(f);
+    err = sync_part(handle_of(f), offset, len);
     return err == KV_ENOSPC ? KV_EIO : err;
 }
 

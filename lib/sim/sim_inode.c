@@ -272,6 +272,49 @@ int kvi_sim_inode_write_durable(kvi_sim_inode *n, uint64_t offset, const void *d
     return KV_OK;
 }
 
+/* Drops the recorded writes that lie within [from, to), and gives the others the current bytes in
+ * that range. Otherwise a power loss could put older bytes over synced ones. */
+static void settle_ops(kvi_sim_inode *n, uint64_t from, uint64_t to)
+{
+    size_t kept = 0;
+
+    for (size_t i = 0; i < n->op_count; i++) {
+        kvi_sim_op op = n->ops[i];
+        uint64_t low = kvi_max_u64(from, op.offset), high = kvi_min_u64(to, op.offset + op.len);
+
+        if (low < high && high - low == op.len)
+            continue;
+        if (low < high)
+            kvi_sim_inode_read(n, low, n->op_bytes.data + op.at + (size_t)(low - op.offset),
+                               (size_t)(high - low));
+        n->ops[kept++] = op;
+    }
+    n->op_count = kept;
+    if (kept == 0)
+        forget_ops(n);
+}
+
+int kvi_sim_inode_sync_range(kvi_sim_inode *n, uint64_t offset, size_t len)
+{
+    KVI_ASSERT(offset <= n->cur_size && len <= n->cur_size - offset);
+    settle_ops(n, offset, offset + len);
+    while (len > 0) {
+        piece p = piece_of(offset, len);
+        kvi_sim_slot *slot = &n->slots[p.slot];
+        int err;
+
+        KVI_ASSERT(slot->cur);
+        err = kvi_sim_inode_write_durable(n, offset, slot->cur->bytes + p.at, p.len);
+        if (err)
+            return err;
+        if (memcmp(slot->cur->bytes, slot->disk->bytes, KVI_SIM_PAGE) == 0)
+            kvi_sim_page_replace(&slot->disk, slot->cur, n->mem);
+        offset += p.len;
+        len -= p.len;
+    }
+    return KV_OK;
+}
+
 /* --- direct changes ------------------------------------------------------------------------ */
 
 int kvi_sim_inode_patch(kvi_sim_inode *n, uint64_t offset, const void *data, size_t len)

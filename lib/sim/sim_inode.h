@@ -8,7 +8,7 @@
  * 3. A dirty slot becomes durable with the next sync. A clean slot differs from its durable page
  *    only after a failed sync.
  * 4. `ops` are the writes since the last sync, in order. If there were too many, `loose` is set
- *    instead.
+ *    instead. If a part of a write's range was synced later, the op has the synced bytes there.
  *
  * Private to the simulated disk. One thread.
  */
@@ -75,6 +75,10 @@ int kvi_sim_inode_extend(kvi_sim_inode *n, uint64_t size) KVI_NODISCARD;
 
 /** Makes all dirty pages and the size durable. */
 int kvi_sim_inode_sync(kvi_sim_inode *n) KVI_NODISCARD;
+
+/** Makes the len bytes at offset durable, and as much of the size as is needed to read them. Other
+ *  bytes stay unsynced, also in the same sector. KV_ENOMEM. */
+int kvi_sim_inode_sync_range(kvi_sim_inode *n, uint64_t offset, size_t len) KVI_NODISCARD;
 
 /** Simulates a failed sync: some dirty sectors become durable, and all are marked clean. evict:
  *  later reads return the durable image. */
