@@ -439,6 +439,8 @@ static void saw_objects(c1_oracle *o, unsigned from, const kvi_wire_apply *apply
         if (key == C1_KEYS)
             continue;
         (void)c1_oracle_learn(o, key, object.object);
+        if (apply->flags == 0)
+            c1_oracle_saw_replicated(o, key, object.object);
         if (apply->flags & KVI_WIRE_APPLY_HANDOFF)
             o->handed_ns[key][from] = kv_sim_now(o->cluster->sim);
     }

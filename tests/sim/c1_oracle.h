@@ -26,9 +26,9 @@
  *            time in which the machine was paused or blocked.
  *   the end  All primaries hold the same bytes, and there are no hints.
  *   spread   If no machine went down, the primaries are equal even before any read, because a write
- *            continues until each of them has it, whether it was acknowledged or not. But a write
- *            that ended as KV_EUNCERTAIN may stay with a witness. If there was one, each primary
- *            has at least all acknowledged writes.
+ *            continues until each of them has it, whether it was acknowledged or not. A primary
+ *            may lack only a version that stays with a witness: its request ended as KV_EUNCERTAIN,
+ *            and no coordinator has sent it to the replicas.
  *
  * Keys of C1_CONTEXTS are written and deleted only with the context of an earlier call. So the
  * oracle knows which requests each write replaces: those whose dots its context covers.
@@ -116,7 +116,8 @@ typedef struct c1_op {
 /** The value that a dot stands for. */
 typedef struct c1_content {
     kvi_dot dot;
-    uint32_t id; /* of the request; 0: a tombstone */
+    uint32_t id;     /* of the request; 0: a tombstone */
+    bool replicated; /* a coordinator has sent it to a replica */
 } c1_content;
 
 typedef struct c1_contents {
@@ -180,6 +181,10 @@ void c1_oracle_report(c1_oracle *o, const char *format, ...) KVI_PRINTF(2, 3);
 /** c1_oracle_learn.c: learns all dots of an object. Returns false if the object cannot be decoded.
  *  */
 bool c1_oracle_learn(c1_oracle *o, unsigned key, kvi_slice encoded);
+/** c1_oracle_learn.c: records that a coordinator has sent this object, whose dots are learned. */
+void c1_oracle_saw_replicated(c1_oracle *o, unsigned key, kvi_slice encoded);
+/** c1_oracle_learn.c: returns what a dot stands for. NULL: the dot was never seen. */
+c1_content *c1_oracle_content(const c1_oracle *o, unsigned key, const kvi_dot *dot);
 /** c1_oracle_learn.c: reads the object of a machine to o->look, and learns its dots. Returns false if
  *  there is none. */
 bool c1_oracle_look(c1_oracle *o, unsigned machine, unsigned key);

@@ -107,16 +107,56 @@ static void check_state(c1_oracle *o, unsigned key, const kvi_object *object)
 
 /* --- replicas --------------------------------------------------------------------------------- */
 
-/* Returns true if a witness may have taken a write that its coordinator has given up because no
- * client waited any more. Such a write stays with the witness until the key is read or the replicas
- * are compared. The oracle does not know which writes had witnesses, so this includes every write
- * that ended as uncertain. */
-static bool may_rest(const c1_oracle *o, unsigned key)
+/* Returns true if a witness may have taken this version, and its coordinator has given it up because
+ * no client waited any more. Such a version stays with the witness until the key is read or the
+ * replicas are compared. A tombstone does not show its request, so any delete of the key counts. */
+static bool may_rest(const c1_oracle *o, unsigned key, const kvi_dot *dot)
 {
+    const c1_content *c = c1_oracle_content(o, key, dot);
+
+    if (!c || c->replicated)
+        return false;
+    if (c->id != 0)
+        return o->ops[c->id - 1].err == KV_EUNCERTAIN;
     for (unsigned i = 0; i < o->count; i++)
-        if (o->ops[i].key == key && o->ops[i].err == KV_EUNCERTAIN)
+        if (o->ops[i].key == key && o->ops[i].call == KV_REQUEST_DELETE &&
+            o->ops[i].err == KV_EUNCERTAIN)
             return true;
     return false;
+}
+
+/* Counts the versions of `from` that `at` has not seen. Those that may rest go to *resting. */
+static unsigned count_lacking(const c1_oracle *o, unsigned key, const kvi_object *from,
+                              const kvi_object *at, unsigned *resting)
+{
+    unsigned lacking = 0;
+
+    for (uint32_t i = 0; i < from->count; i++) {
+        kvi_dot dot = from->siblings[i].dot;
+        kvi_vv alone = {.entries = &dot, .count = 1};
+
+        if (c1_object_has(at, &alone))
+            continue;
+        lacking++;
+        *resting += may_rest(o, key, &dot);
+    }
+    return lacking;
+}
+
+/* Returns true if two different objects differ only by versions that may rest. */
+static bool differ_by_resting(c1_oracle *o, unsigned key, kvi_slice first, kvi_slice second)
+{
+    unsigned lacking = 0, resting = 0;
+    kvi_object a, b;
+
+    kvi_object_init(&a, &o->cluster->mem);
+    kvi_object_init(&b, &o->cluster->mem);
+    if ((first.len == 0 || kvi_object_decode(&a, first) == KV_OK) &&
+        (second.len == 0 || kvi_object_decode(&b, second) == KV_OK))
+        lacking = count_lacking(o, key, &a, &b, &resting) + count_lacking(o, key, &b, &a, &resting);
+    kvi_object_deinit(&a);
+    kvi_object_deinit(&b);
+    return resting > 0 && resting == lacking;
 }
 
 /* Checks that a primary has every acknowledged write, whatever the receipts say. */
@@ -137,7 +177,7 @@ static void check_acknowledged_at(c1_oracle *o, unsigned key, unsigned machine)
 
 static void check_key(c1_oracle *o, unsigned key, bool state)
 {
-    bool rests = !state && may_rest(o, key);
+    bool rests = false;
     unsigned machines[C1_MACHINES_MAX], n;
     kvi_object object;
     kvi_buf first;
@@ -155,7 +195,10 @@ static void check_key(c1_oracle *o, unsigned key, bool state)
             check_acknowledged_at(o, key, machines[i]);
         if (i == 0)
             (void)!kvi_buf_set(&first, o->look.data, o->look.len);
-        else if (!rests && !kvi_slice_eq(kvi_buf_slice(&first), kvi_buf_slice(&o->look)))
+        if (kvi_slice_eq(kvi_buf_slice(&first), kvi_buf_slice(&o->look)))
+            continue;
+        rests = !state && differ_by_resting(o, key, kvi_buf_slice(&first), kvi_buf_slice(&o->look));
+        if (!rests)
             c1_oracle_report(o, "%s: the primaries of %s, machines %u and %u, differ",
                              state ? "the end" : "spread", c1_key_name(key), machines[0],
                              machines[i]);

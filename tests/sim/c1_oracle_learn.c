@@ -59,25 +59,33 @@ c1_op *c1_oracle_op_of(c1_oracle *o, unsigned key, kvi_slice value)
     return op;
 }
 
+c1_content *c1_oracle_content(const c1_oracle *o, unsigned key, const kvi_dot *dot)
+{
+    const c1_contents *k = &o->contents[key];
+
+    for (unsigned i = k->count; i-- > 0;)
+        if (kvi_dot_eq(&k->items[i].dot, dot))
+            return &k->items[i];
+    return NULL;
+}
+
 static void note(c1_oracle *o, unsigned key, const kvi_dot *dot, c1_op *op)
 {
+    const c1_content *known = c1_oracle_content(o, key, dot);
     c1_contents *k = &o->contents[key];
     uint32_t id = op ? op->id : 0;
 
-    for (unsigned i = 0; i < k->count; i++)
-        if (kvi_dot_eq(&k->items[i].dot, dot)) {
-            if (k->items[i].id != id)
-                c1_oracle_report(o,
-                                 "twice: a dot of %s stands for request %u and for %u (0: delete)",
-                                 c1_key_name(key), k->items[i].id, id);
-            return;
-        }
+    if (known && known->id != id)
+        c1_oracle_report(o, "twice: a dot of %s stands for request %u and for %u (0: delete)",
+                         c1_key_name(key), known->id, id);
+    if (known)
+        return;
     if (k->count == k->cap) {
         k->cap = k->cap ? 2 * k->cap : 32;
         k->items = realloc(k->items, k->cap * sizeof *k->items);
         KVI_ASSERT(k->items);
     }
-    k->items[k->count++] = (c1_content){*dot, id};
+    k->items[k->count++] = (c1_content){.dot = *dot, .id = id};
     if (!op)
         return;
     if (op->dot_known && !o->cluster->plan->lww)
@@ -167,6 +175,23 @@ bool c1_oracle_learn(c1_oracle *o, unsigned key, kvi_slice encoded)
         o->most_siblings = object.count;
     kvi_object_deinit(&object);
     return good;
+}
+
+void c1_oracle_saw_replicated(c1_oracle *o, unsigned key, kvi_slice encoded)
+{
+    kvi_object object;
+
+    if (is_known(o, C1_KEYS + key, encoded))
+        return;
+    kvi_object_init(&object, &o->cluster->mem);
+    if (kvi_object_decode(&object, encoded) == KV_OK)
+        for (uint32_t i = 0; i < object.count; i++) {
+            c1_content *c = c1_oracle_content(o, key, &object.siblings[i].dot);
+
+            if (c)
+                c->replicated = true;
+        }
+    kvi_object_deinit(&object);
 }
 
 void c1_oracle_saw_finish(c1_oracle *o, unsigned from, const kvi_wire_forward *f)
