@@ -13,6 +13,7 @@
 #include "base/buf.h"
 #include "lsm/lsm.h"
 #include "ring/ring.h"
+#include "sim/c1_floors.h"
 #include "sim/c1_plan.h"
 
 /** The shape of stores that flush and compact all the time: see c1_plan_tiny(). */
@@ -46,7 +47,8 @@ typedef struct c1_cluster {
     kvi_buf physical; /* buffer for a physical key */
     kvi_ring *formed; /* the first complete ring document, for its constant parts; NULL: none yet */
     uint64_t opens, crashes, closes, rots, renames;
-    char why[256]; /* the step that failed unexpectedly */
+    uint64_t judged[C1_COUNTS]; /* c1_floors.h */
+    char why[256];              /* the step that failed unexpectedly */
 } c1_cluster;
 
 /** Returns false on failure; then c->why has the reason. */

@@ -141,6 +141,7 @@ static void check_receipt(c1_oracle *o, const receipt *r, const char *what)
         return; /* there was nothing to delete, so nothing was written */
     if (!c1_cluster_ring(o->cluster))
         return;
+    o->cluster->judged[C1_COUNT_RECEIPTS]++;
     if (o->cluster->plan->changes) {
         check_count(o, r, what);
         return;
@@ -307,6 +308,7 @@ static void check_after(c1_oracle *o, const c1_op *get, const c1_op *write, cons
 {
     bool contexts = c1_class_of(get->key) == C1_CONTEXTS;
 
+    o->cluster->judged[C1_COUNT_OVERLAPS] += !o->collected[write->key];
     if (!has_seen(o, get, write))
         c1_oracle_report(o, "seen: get %u of %s has not seen request %u, acknowledged before",
                          get->id, c1_key_name(get->key), write->id);
@@ -325,6 +327,7 @@ static void check_get(c1_oracle *o, const c1_op *get, const kv_result *result)
 {
     shown s = {.count = 0};
 
+    o->cluster->judged[C1_COUNT_GETS]++;
     for (uint32_t i = 0; i < result->count; i++) {
         const c1_op *op = c1_oracle_op_of(
             o, get->key, kvi_slice_of(result->values[i].data, result->values[i].len));

@@ -34,6 +34,7 @@ static void check_acknowledged(c1_oracle *o, const c1_op *op, const kvi_object *
     bool contexts = c1_class_of(op->key) == C1_CONTEXTS;
     const char *name = c1_key_name(op->key);
 
+    o->cluster->judged[C1_COUNT_FINAL_WRITES] += !o->collected[op->key];
     if (!o->collected[op->key] && !c1_object_has(object, &op->made)) {
         c1_oracle_report(o,
                          "truth 3: request %u of %s was acknowledged (%u primaries, %u fallbacks), "
@@ -203,6 +204,7 @@ static void check_key(c1_oracle *o, unsigned key, bool state)
                              state ? "the end" : "spread", c1_key_name(key), machines[0],
                              machines[i]);
     }
+    o->cluster->judged[C1_COUNT_SPREAD_KEYS] += !state && !rests;
     if (state && (first.len == 0 || kvi_object_decode(&object, kvi_buf_slice(&first)) == KV_OK))
         check_state(o, key, &object);
     o->digest = kvi_hash64(first.data, first.len, o->digest);

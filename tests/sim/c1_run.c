@@ -276,6 +276,7 @@ static void add(c1_totals *f, const run *r)
     const kvi_ring *ring = c1_cluster_ring(&r->cluster);
 
     f->seeds++;
+    c1_tally_add(&f->judged, &r->plan, r->cluster.judged);
     f->splits += ring ? kvi_ring_splits(ring) : 0;
     f->events += kv_sim_events(r->cluster.sim);
     f->messages += r->oracle.messages;

@@ -14,6 +14,7 @@ typedef struct c1_totals {
     unsigned most_siblings;
     uint64_t plans, aborts, leaves, deaths, joins, heirs, splits; /* changes of the ring */
     uint64_t days[C1_DAYS], guests, guest_puts, guest_good;
+    c1_tally judged;
     uint64_t traces; /* hash of all traces: must be the same for all correct builds */
 } c1_totals;
 

@@ -127,4 +127,5 @@ void c1_swarm(uint64_t half, enum c1_mode mode)
     if (figures.seeds > 0)
         print_figures(&figures, seconds() - begin);
     cr_assert_eq(failed, 0, "%u seeds failed", failed);
+    cr_assert_eq(c1_tally_report(&figures.judged), 0, "the swarm has judged too little");
 }

@@ -1,0 +1,86 @@
+/*
+ * The floors of the swarm; see the header for the contract.
+ */
+#include "sim/c1_floors.h"
+
+#include <stdio.h>
+
+#include "base/check.h"
+
+typedef struct count_floor {
+    const char *name; /* of the things that are counted */
+    uint64_t least;
+    unsigned percent;
+    bool (*applies)(const c1_plan *p); /* NULL: to all seeds */
+} count_floor;
+
+static bool has_siblings(const c1_plan *p)
+{
+    return !p->lww;
+}
+
+/* Returns true if no machine goes down or loses data, and the ring stays. */
+static bool keeps_machines(const c1_plan *p)
+{
+    return !p->crashes && !p->disks && !p->rot && !p->changes && !p->days;
+}
+
+static const count_floor FLOORS[C1_COUNTS] = {
+    [C1_COUNT_RECEIPTS] = {"receipts held against the replicas", 30, 90, NULL},
+    [C1_COUNT_GETS] = {"answers of gets", 50, 90, NULL},
+    [C1_COUNT_OVERLAPS] = {"writes that a later get must have seen", 20, 85, has_siblings},
+    [C1_COUNT_FINAL_WRITES] = {"acknowledged writes sought in the final state", 25, 85, NULL},
+    [C1_COUNT_SPREAD_KEYS] = {"keys with equal primaries before any read", 17, 90, keeps_machines},
+};
+
+bool c1_is_below_floor(uint64_t reached, uint64_t seeds, unsigned percent)
+{
+    double odds = percent / (100.0 - percent), few = 1, more = 0, weight = 1;
+
+    KVI_ASSERT(percent < 100 && reached <= seeds);
+    if (reached * 100 >= seeds * percent)
+        return false;
+    /* Adds up both tails of the binomial distribution, in units of its term for `reached`. */
+    for (uint64_t k = reached; k > 0; k--) {
+        weight *= (double)k / (double)(seeds - k + 1) / odds;
+        few += weight;
+    }
+    weight = 1;
+    for (uint64_t k = reached; k < seeds && more <= few * C1_FLOOR_ODDS; k++) {
+        weight *= (double)(seeds - k) / (double)(k + 1) * odds;
+        more += weight;
+    }
+    return more > few * C1_FLOOR_ODDS;
+}
+
+void c1_tally_add(c1_tally *t, const c1_plan *plan, const uint64_t judged[C1_COUNTS])
+{
+    for (unsigned i = 0; i < C1_COUNTS; i++) {
+        const count_floor *f = &FLOORS[i];
+
+        KVI_ASSERT(f->name && f->least > 0 && f->percent > 0);
+        t->sum[i] += judged[i];
+        if (f->applies && !f->applies(plan))
+            continue;
+        t->seeds[i]++;
+        t->reached[i] += judged[i] >= f->least;
+    }
+}
+
+unsigned c1_tally_report(const c1_tally *t)
+{
+    unsigned below = 0;
+
+    for (unsigned i = 0; i < C1_COUNTS; i++) {
+        const count_floor *f = &FLOORS[i];
+        bool low = c1_is_below_floor(t->reached[i], t->seeds[i], f->percent);
+
+        if (t->sum[i] > 0 || t->seeds[i] > 0)
+            fprintf(stderr, "c1: %s %llu %s; %llu or more in %llu of %llu seeds, floor %u %%\n",
+                    low ? "BELOW THE FLOOR:" : "judged", (unsigned long long)t->sum[i], f->name,
+                    (unsigned long long)f->least, (unsigned long long)t->reached[i],
+                    (unsigned long long)t->seeds[i], f->percent);
+        below += low;
+    }
+    return below;
+}
