@@ -67,7 +67,7 @@ bool c1_oracle_covered(const c1_oracle *o, unsigned key, const kvi_dot *dot, con
     return false;
 }
 
-static void open_context(c1_oracle *o, unsigned key, kvi_slice context, kvi_vv *out)
+void c1_oracle_open_context(c1_oracle *o, unsigned key, kvi_slice context, kvi_vv *out)
 {
     const kvi_ring *ring = o->cluster->formed;
     kvi_slice name = c1_key_slice(key);
@@ -85,15 +85,7 @@ static void open_context(c1_oracle *o, unsigned key, kvi_slice context, kvi_vv *
 
 /* --- truth 1 ---------------------------------------------------------------------------------- */
 
-typedef struct receipt {
-    unsigned key;
-    const kvi_vv *made;
-    const kvi_dot *dot;
-    unsigned acks, primaries, fallbacks;
-    uint64_t since_ns; /* when the request began */
-} receipt;
-
-static bool holds(c1_oracle *o, unsigned machine, const receipt *r)
+static bool holds(c1_oracle *o, unsigned machine, const c1_receipt *r)
 {
     kvi_object object;
     bool has;
@@ -112,7 +104,7 @@ static bool holds(c1_oracle *o, unsigned machine, const receipt *r)
 }
 
 /* While the ring changes, only the count is checked: a holder may be an owner before or after. */
-static void check_count(c1_oracle *o, const receipt *r, const char *what)
+static void check_count(c1_oracle *o, const c1_receipt *r, const char *what)
 {
     unsigned held = 0, lost = 0;
 
@@ -133,7 +125,7 @@ static void check_count(c1_oracle *o, const receipt *r, const char *what)
             what, c1_key_name(r->key), r->acks, held, lost);
 }
 
-static void check_receipt(c1_oracle *o, const receipt *r, const char *what)
+void c1_oracle_check_receipt(c1_oracle *o, const c1_receipt *r, const char *what)
 {
     unsigned machines[C1_MACHINES_MAX], n, count, held[2] = {0, 0}, lost[2] = {0, 0};
 
@@ -199,7 +191,7 @@ c1_op *c1_oracle_begin(c1_oracle *o, uint8_t call, unsigned key, unsigned machin
     op->downs = m->downs;
     op->has_given = options->context.len > 0;
     if (op->has_given)
-        open_context(o, key, options->context, &op->given);
+        c1_oracle_open_context(o, key, options->context, &op->given);
     o->open++;
     return op;
 }
@@ -385,9 +377,7 @@ static void check_delete(c1_oracle *o, const c1_op *op)
                 c1_key_name(op->key), o->ops[i].id);
 }
 
-/* Returns true if the counts in the answer are those of the version in its context. Not so for a
- * last-write-wins request that ends between two stamps. */
-static bool has_receipt(const c1_oracle *o, int err)
+bool c1_oracle_has_receipt(const c1_oracle *o, int err)
 {
     return err == KV_OK || (err == KV_EUNCERTAIN && !o->cluster->plan->lww);
 }
@@ -397,7 +387,7 @@ void c1_oracle_end(c1_oracle *o, c1_op *op, int err, const kv_result *result)
     ended(o, op, err);
     check_time(o, op);
     if (err == KV_OK || err == KV_ESIBLINGS || err == KV_ENOTFOUND || err == KV_EUNCERTAIN)
-        open_context(o, op->key, result->context, &op->made);
+        c1_oracle_open_context(o, op->key, result->context, &op->made);
     for (uint32_t i = 0; i < result->count; i++)
         o->digest = kvi_hash64(result->values[i].data, result->values[i].len, o->digest);
     if (op->call == KV_REQUEST_GET) {
@@ -419,147 +409,12 @@ void c1_oracle_end(c1_oracle *o, c1_op *op, int err, const kv_result *result)
         check_made(o, op);
         check_delete(o, op);
     }
-    if (has_receipt(o, err) && !op->judged) {
-        receipt r = {op->key,     &op->made,     op->dot_known ? &op->dot : NULL,
-                     op->acks,    op->primaries, op->fallbacks,
-                     op->begin_ns};
+    if (c1_oracle_has_receipt(o, err) && !op->judged) {
+        c1_receipt r = {op->key,     &op->made,     op->dot_known ? &op->dot : NULL,
+                        op->acks,    op->primaries, op->fallbacks,
+                        op->begin_ns};
 
-        check_receipt(o, &r, err ? "an uncertain write" : "a write");
-    }
-}
-
-/* --- messages --------------------------------------------------------------------------------- */
-
-static void saw_objects(c1_oracle *o, unsigned from, const kvi_wire_apply *apply)
-{
-    kvi_wire_items_iter it;
-    kvi_wire_object object;
-
-    kvi_wire_items_begin(&it, apply->items);
-    while (kvi_wire_objects_next(&it, &object)) {
-        unsigned key = c1_key_named(object.key);
-
-        if (key == C1_KEYS)
-            continue;
-        (void)c1_oracle_learn(o, key, object.object);
-        if (apply->flags == 0)
-            c1_oracle_saw_replicated(o, key, object.object);
-        if (apply->flags & KVI_WIRE_APPLY_HANDOFF)
-            o->handed_ns[key][from] = kv_sim_now(o->cluster->sim);
-    }
-}
-
-/* Returns true if f may be this request. Deletes are recognized by their contexts. */
-static bool is_forward_of(c1_oracle *o, const c1_op *op, const kvi_wire_forward *f)
-{
-    kvi_vv given;
-    bool same;
-
-    if (f->op == KVI_WIRE_PUT)
-        return op == c1_op_by_value(o, f->value);
-    if (op->call != KV_REQUEST_DELETE || op->has_given != (f->context.len > 0))
-        return false;
-    kvi_vv_init(&given, &o->cluster->mem);
-    open_context(o, op->key, f->context, &given);
-    same = c1_clock_within(&given, &op->given) && c1_clock_within(&op->given, &given);
-    kvi_vv_deinit(&given);
-    return same;
-}
-
-static void saw_forward(c1_oracle *o, unsigned from, const kvi_wire_forward *f)
-{
-    unsigned key = c1_key_named(f->key);
-    c1_op *found = NULL;
-
-    if (key == C1_KEYS)
-        return;
-    for (unsigned i = o->count; i-- > 0;) {
-        c1_op *op = &o->ops[i];
-
-        if (op->end_ns || op->key != key || op->machine != from)
-            continue;
-        if (op->forwarded && op->seq == f->seq)
-            return;
-        if (is_forward_of(o, op, f) && (!found || !op->forwarded))
-            found = op;
-    }
-    if (found) {
-        found->forwarded = true;
-        found->seq = f->seq;
-        found->number = f->write.number;
-    }
-}
-
-static void saw_answer(c1_oracle *o, unsigned to, const kvi_wire_forward_answer *a)
-{
-    if (!has_receipt(o, a->err))
-        return;
-    for (unsigned i = o->count; i-- > 0;) {
-        c1_op *op = &o->ops[i];
-        kvi_vv made;
-
-        if (!op->forwarded || op->judged || op->end_ns || op->machine != to ||
-            (op->seq != a->seq && op->finish_seq != a->seq))
-            continue;
-        kvi_vv_init(&made, &o->cluster->mem);
-        open_context(o, op->key, a->context, &made);
-        receipt r = {op->key,     &made,        op->dot_known ? &op->dot : NULL,
-                     a->acks,     a->primaries, a->fallbacks,
-                     op->begin_ns};
-
-        check_receipt(o, &r, a->err ? "a forwarded, uncertain write" : "a forwarded write");
-        op->judged = true;
-        kvi_vv_deinit(&made);
-    }
-}
-
-static void saw_collect(c1_oracle *o, const kvi_wire_collect *m)
-{
-    kvi_wire_items_iter it;
-    kvi_wire_digest item;
-
-    kvi_wire_items_begin(&it, m->items);
-    while (kvi_wire_digests_next(&it, &item)) {
-        unsigned key = c1_key_named(item.key);
-
-        if (key < C1_KEYS)
-            o->collected[key] = true;
-    }
-}
-
-void c1_oracle_tap(void *oracle, unsigned from, unsigned to, kvi_slice message)
-{
-    c1_oracle *o = oracle;
-    kvi_wire_header header;
-    kvi_wire_reader reader;
-    kvi_wire_message m;
-
-    o->messages++;
-    if (kvi_wire_open(message, &header, &reader)) {
-        c1_oracle_report(o, "machine %u sends what is no envelope", from);
-        return;
-    }
-    while (kvi_wire_next(&reader, &m) == KV_OK) {
-        switch ((int)m.kind) {
-        case KVI_WIRE_APPLY:
-            saw_objects(o, from, &m.u.apply);
-            break;
-        case KVI_WIRE_FINISH:
-            c1_oracle_saw_finish(o, from, &m.u.forward);
-            break;
-        case KVI_WIRE_FORWARD:
-        case KVI_WIRE_FORWARD_WITNESSED:
-            saw_forward(o, from, &m.u.forward);
-            break;
-        case KVI_WIRE_FORWARD_ANSWER:
-            saw_answer(o, to, &m.u.forward_answer);
-            break;
-        case KVI_WIRE_COLLECT:
-            saw_collect(o, &m.u.collect);
-            break;
-        default:
-            break;
-        }
+        c1_oracle_check_receipt(o, &r, err ? "an uncertain write" : "a write");
     }
 }
 

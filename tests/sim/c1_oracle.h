@@ -160,7 +160,7 @@ void c1_oracle_refused(c1_oracle *o, c1_op *op, int err);
 /** Records the result of a request, and checks it. */
 void c1_oracle_end(c1_oracle *o, c1_op *op, int err, const kv_result *result);
 
-/** Checks a message. For kvi_sim_net_tap(). */
+/** c1_oracle_tap.c: checks a message. For kvi_sim_net_tap(). */
 void c1_oracle_tap(void *oracle, unsigned from, unsigned to, kvi_slice message);
 
 /** Checks an entry that a scan has returned. */
@@ -173,7 +173,24 @@ void c1_oracle_spread(c1_oracle *o);
  *  all replicas. */
 void c1_oracle_final(c1_oracle *o);
 
-/* --- shared by c1_oracle.c, c1_oracle_learn.c and c1_oracle_final.c --------------------------- */
+/* --- shared by the files of the oracle -------------------------------------------------------- */
+
+/** The answer to a write, for truth 1. */
+typedef struct c1_receipt {
+    unsigned key;
+    const kvi_vv *made;
+    const kvi_dot *dot;
+    unsigned acks, primaries, fallbacks;
+    uint64_t since_ns; /* when the request began */
+} c1_receipt;
+
+/** Checks truth 1. what: the kind of write, for the report. */
+void c1_oracle_check_receipt(c1_oracle *o, const c1_receipt *r, const char *what);
+/** Returns true if the counts in the answer are those of the version in its context. Not so for a
+ *  last-write-wins request that ends between two stamps. */
+bool c1_oracle_has_receipt(const c1_oracle *o, int err);
+/** Decodes a context that a client holds for a key. */
+void c1_oracle_open_context(c1_oracle *o, unsigned key, kvi_slice context, kvi_vv *out);
 
 /** Reports a violation. */
 void c1_oracle_report(c1_oracle *o, const char *format, ...) KVI_PRINTF(2, 3);
