@@ -394,7 +394,7 @@ typedef struct kvi_lsm_range_filter {
         kvi_lsm_ranges *ranges; /* referenced */
         uint32_t place;         /* fragment of the last key (range_tombstones.h) */
         uint64_t newest;        /* newest tombstone there; 0: none */
-    } of[KVI_LSM_IMM_MAX + 2];
+    } of[KVI_LSM_FULL_MAX + 2];
 } kvi_lsm_range_filter;
 
 /** Collects the range tombstones for a reader of v at seq. The caller holds v, and loaded seq after

@@ -120,15 +120,26 @@ static int spill(kvi_lsm_replay *r)
     return result;
 }
 
+/** Replaces the current memtable, which is empty. Frees it first, so that the budget need not hold
+ *  both. On failure there is no current memtable. */
+static int replace_empty(kvi_lsm_replay *r, size_t capacity)
+{
+    kvi_lsm_memtable_unref(r->memtable);
+    r->memtable = NULL;
+    return kvi_lsm_memtable_new(r->lsm->mem, r->lsm->budget, capacity, &r->memtable);
+}
+
 /** Creates a memtable with space for need bytes, in a read-only session. */
 static int make_room_reading(kvi_lsm_replay *r, size_t need)
 {
     const kvi_lsm *l = r->lsm;
-    size_t larger = (r->full_count + 2) * l->shape.memtable_bytes;
+    size_t capacity = kvi_max_size(l->shape.memtable_bytes, need);
     int result = KV_ENOMEM;
 
-    if (r->full_count + 1 < KVI_LSM_FULL_MAX) /* the last place is for the current memtable */
-        result = set_aside(r, kvi_max_size(larger, need));
+    if (r->last_seq == r->flushed) /* the first record is too large for the first memtable */
+        result = replace_empty(r, capacity);
+    else if (r->full_count + 1 < KVI_LSM_FULL_MAX) /* the last place is for the current one */
+        result = set_aside(r, capacity);
     if (result != KV_ENOMEM)
         return result;
     return kvi_error_set(
@@ -413,6 +424,15 @@ static int flush_soon(kvi_lsm_replay *r)
     return result == KV_ENOMEM ? KV_OK : result;
 }
 
+/** Adds a memtable for the records that a read-only session writes. If the log fills the budget,
+ *  these records use the rest of the current memtable instead. */
+static int add_own_memtable(kvi_lsm_replay *r)
+{
+    int result = set_aside(r, OWN_BYTES);
+
+    return result == KV_ENOMEM ? KV_OK : result;
+}
+
 int kvi_lsm_replay_run(kvi_lsm_replay *r)
 {
     unsigned logs = 0;
@@ -433,7 +453,7 @@ int kvi_lsm_replay_run(kvi_lsm_replay *r)
     kvi_lsm_memtable_batch_end(&r->batch, r->memtable);
     drop_idle(r);
     if (result == KV_OK)
-        result = r->lsm->read_only ? set_aside(r, OWN_BYTES) : flush_soon(r);
+        result = r->lsm->read_only ? add_own_memtable(r) : flush_soon(r);
     return result;
 }
 

@@ -11,10 +11,10 @@
  *    one, and a log that grows from session to session is flushed before it is long. Only if too
  *    many memtables are full is the oldest written to a table, to which nothing refers yet.
  *    Otherwise the replay changes nothing on disk.
- * 4. A read-only replay writes nothing, and makes each memtable larger than the one before.
- *    Together they take up to six times the usual size of one, while a writable store has three
- *    memtables. So the log of a writable store fits into the same budget. The last memtable is
- *    empty.
+ * 4. A read-only replay writes nothing. It sizes each memtable as a writer does: the usual size, or
+ *    that of a larger write. So the log of a writable store fits into the same budget. It may keep
+ *    more memtables than a writer, for the log of a larger budget. The last memtable is empty if
+ *    the budget has space for it.
  * 5. The log is continued in the newest segment with data that is needed. If there is none, it
  *    continues in the newest segment that has a record or was finished, because the name of that
  *    one is on disk.

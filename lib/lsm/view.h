@@ -21,7 +21,7 @@
 
 #define KVI_LSM_IMM_MAX  2u /* immutable memtables that wait for their flush */
 /* Limit in a read-only store, which keeps the log in memtables (replay.h). */
-#define KVI_LSM_FULL_MAX 3u
+#define KVI_LSM_FULL_MAX 7u
 
 typedef struct kvi_lsm_view {
     kvi_retired retired;
