@@ -56,6 +56,7 @@ struct kv_history {
     kvi_os_fork_detector fork;
     kvi_os_mutex lock;
     enum kvi_history_clock clock; /* how the first call gave the time */
+    bool strong;                  /* see kvi_history_set_strong() */
     uint64_t calls;
     kvi_history_op *ops;
     uint32_t count, cap;
@@ -63,6 +64,13 @@ struct kv_history {
     uint32_t text_count;
     kvi_buf message; /* of the last check */
 };
+
+/** Makes kv_history_check() require what kv_consistency(7) adds to linearizability in a strong
+ *  keyspace: an uncertain write takes no effect after a later write of its key has succeeded. */
+static inline void kvi_history_set_strong(kv_history *h)
+{
+    h->strong = true;
+}
 
 /** Describes operations on a key that cannot be ordered, one on each line. KV_ENOMEM. */
 int kvi_history_describe(kv_history *h, const kvi_history_key *key, const kvi_order_op *ops,

@@ -95,6 +95,7 @@ static void add(judge *j, uint32_t number)
                                                        : KVI_ORDER_WRITE,
                           .condition = op->condition};
     if (outcome == UNKNOWN) {
+        out->given_up = j->h->strong && op->end != KVI_ORDER_NO_END ? op->end : 0;
         out->end = KVI_ORDER_NO_END;
         out->optional = true;
     }

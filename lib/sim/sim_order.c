@@ -24,6 +24,7 @@ struct kvi_order_frame {
     uint32_t op;
     uint32_t value, version;
     uint32_t named; /* version of the context that it answered */
+    uint64_t fence;
     kvi_order_sum live;
     enum choice choice;
 };
@@ -265,7 +266,7 @@ static bool fits_write(const kvi_order *o, const kvi_order_op *op)
 
     if (op->value != o->value && now->gets > 0 && now->writes == 0) /* rule 2 */
         return false;
-    if (is_superfluous(o, op))
+    if (is_superfluous(o, op) || (op->given_up && op->given_up < o->fence))
         return false;
     if (names_version(o, op) && o->contexts[op->answer].version)
         return false;
@@ -296,7 +297,8 @@ static void linearize(kvi_order *o, uint32_t i, enum choice choice)
     const kvi_order_op *op = &o->ops[i];
     kvi_order_context *c = &o->contexts[op->answer];
 
-    o->frames[o->depth++] = (kvi_order_frame){i, o->value, o->version, c->version, o->live, choice};
+    o->frames[o->depth++] =
+        (kvi_order_frame){i, o->value, o->version, c->version, o->fence, o->live, choice};
     unlink_node(o, begin_of(i));
     if (!op->optional) {
         unlink_node(o, end_of(i));
@@ -307,6 +309,7 @@ static void linearize(kvi_order *o, uint32_t i, enum choice choice)
         o->values[op->value].writes--;
         o->value = op->value;
         o->version = o->depth + 1;
+        o->fence = op->optional ? o->fence : kvi_max_u64(o->fence, op->begin);
         o->live = (kvi_order_sum){0, 0};
     } else if (op->kind == KVI_ORDER_GET && op->value != KVI_ORDER_PRESENT) {
         o->values[op->value].gets--;
@@ -331,6 +334,7 @@ static kvi_order_frame undo(kvi_order *o)
     o->contexts[op->answer].version = f.named;
     o->value = f.value;
     o->version = f.version;
+    o->fence = f.fence;
     o->live = f.live;
     if (!op->optional) {
         relink_node(o, end_of(f.op));
@@ -370,6 +374,8 @@ static uint32_t linearize_reads(kvi_order *o)
 /** Rule 3. Returns whether it has found a write. */
 static bool linearize_block(kvi_order *o, uint32_t barrier)
 {
+    uint64_t until = KVI_ORDER_NO_END; /* a write that begins later fences one that is needed */
+
     if (!o->unconditional || o->values[o->value].gets > 0 || barrier == head(o))
         return false;
     for (uint32_t node = o->next[head(o)]; node != barrier; node = o->next[node]) {
@@ -378,6 +384,10 @@ static bool linearize_block(kvi_order *o, uint32_t barrier)
 
         if (op->kind != KVI_ORDER_WRITE)
             continue;
+        if (op->begin > until)
+            break;
+        if (op->given_up && fits(o, op))
+            until = kvi_min_u64(until, op->given_up);
         v = &o->values[op->value];
         if ((v->gets == 0 || (v->writes == 1 && v->last_get <= o->ops[barrier / 2].end)) &&
             fits(o, op)) {
@@ -451,6 +461,7 @@ static void prepare(kvi_order *o)
     }
     o->value = KVI_ORDER_ABSENT;
     o->version = 1;
+    o->fence = 0;
     o->depth = 0;
     o->done = o->live = (kvi_order_sum){0, 0};
     link_all(o);

@@ -19,6 +19,9 @@
  *    whose writes are unconditional.
  * 4. An uncertain write is ordered only if a later answer may depend on it.
  *
+ * An uncertain write may be fenced (`given_up`): then it precedes every successful write that began
+ * after it had returned, or it never takes effect. Rule 3 takes no write that would fence it.
+ *
  * The state is a value, and the contexts that name this version of it. Contexts that no write uses
  * are ignored. The context of an answer without a value matches whenever the key has no value.
  *
@@ -41,6 +44,7 @@ enum kvi_order_kind {
 
 typedef struct kvi_order_op {
     uint64_t begin, end;
+    uint64_t given_up; /* when an optional write returned; 0: no later write fences it */
     uint32_t value;    /* returned or written */
     uint32_t given;    /* context that the write was given; 0: none */
     uint32_t answer;   /* context in the answer; 0: none */
@@ -87,6 +91,7 @@ typedef struct kvi_order {
     uint32_t left;      /* operations that must still be ordered */
     bool unconditional; /* answers depend on values only */
     uint32_t value, version;
+    uint64_t fence; /* the latest begin of the ordered writes that are not optional */
     kvi_order_sum done, live;
 } kvi_order;
 

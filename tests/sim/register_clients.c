@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "sim/sim_history.h"
 
 static bool chance(kvt_register_clients *c, unsigned percent)
 {
@@ -156,6 +157,7 @@ void kvt_register_clients_init(kvt_register_clients *c, uint64_t seed, unsigned 
         c->clients[i] = (kvt_register_client){.all = c, .machine = i % machines};
     err = kv_history_new(&c->history);
     KVI_ASSERT(err == KV_OK);
+    kvi_history_set_strong(c->history);
 }
 
 void kvt_register_clients_deinit(kvt_register_clients *c)

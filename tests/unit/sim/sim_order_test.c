@@ -4,7 +4,7 @@
  * A seed decides the clients, their requests and a register that answers them. In half of the
  * histories the register has a fault: it returns older values, ignores conditions or contexts, or
  * forgets writes. Answers can be lost, and a write can take effect after its client has given up.
- * Few values make most histories ambiguous.
+ * Few values make most histories ambiguous. Odd seeds are judged like those of a strong keyspace.
  *
  * The operations that the checker shows for a violation must contradict each other, too.
  *
@@ -18,6 +18,7 @@
 #include <string.h>
 
 #include "sim/scale.h"
+#include "sim/sim_history.h"
 #include "support/rng.h"
 
 enum { OPS_MAX = 8, CLIENTS_MAX = 4, VERSIONS_MAX = OPS_MAX + 1, ABSENT = 0, NEVER = 1000 };
@@ -182,6 +183,7 @@ static void play(scene *s, uint64_t seed)
 /* --- all orders ------------------------------------------------------------------------------- */
 
 typedef struct state {
+    bool strong;   /* see kvi_history_set_strong() */
     unsigned done; /* a bit for each operation */
     int value, version;
     int named[VERSIONS_MAX + 1]; /* by context: the version that it names, from 1; 0: unknown */
@@ -235,6 +237,17 @@ static bool execute(const op *ops, int count, state *st, const op *o)
     return right && name(ops, count, st, o->answer, true);
 }
 
+/* Returns whether a successful write that began after o had returned is in the order already. */
+static bool fenced(const op *ops, int count, const state *st, const op *o)
+{
+    bool found = false;
+
+    for (int i = 0; i < count; i++)
+        found |= (st->done >> i & 1) && ops[i].call != KV_REQUEST_GET && !uncertain(&ops[i]) &&
+                 ops[i].err == KV_OK && o->end < ops[i].begin;
+    return st->strong && found;
+}
+
 static bool ordered(const op *ops, int count, const state *st)
 {
     bool finished = true;
@@ -245,7 +258,7 @@ static bool ordered(const op *ops, int count, const state *st)
         return true;
     for (int i = 0; i < count; i++) {
         state next = *st;
-        bool first = !(st->done >> i & 1) && !ignored(&ops[i]);
+        bool first = !(st->done >> i & 1) && !ignored(&ops[i]) && !fenced(ops, count, st, &ops[i]);
 
         for (int k = 0; k < count; k++)
             if (!(st->done >> k & 1) && !uncertain(&ops[k]) && ops[k].end < ops[i].begin)
@@ -321,7 +334,7 @@ static int shown(const scene *s, const char *text, op *out)
 static int check_seed(uint64_t seed)
 {
     kv_history_report report = KV_HISTORY_REPORT_INIT;
-    const state start = {0};
+    const state start = {.strong = seed % 2 == 1};
     kv_history *h;
     scene s;
     op part[OPS_MAX];
@@ -330,6 +343,8 @@ static int check_seed(uint64_t seed)
     play(&s, seed);
     expected = ordered(s.ops, s.count, &start) ? KV_OK : KV_ECONFLICT;
     cr_assert(kv_history_new(&h) == KV_OK);
+    if (start.strong)
+        kvi_history_set_strong(h);
     record(h, &s);
     err = kv_history_check(h, &report);
     cr_assert(err == expected, "seed %" PRIu64 ": the checker says %s, a search of all orders %s",
