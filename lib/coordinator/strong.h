@@ -34,6 +34,9 @@
  * 9. Reads and promises are first requested from a quorum, with this node if it is a voter. The other
  *    voters are asked when one of these is late, and in every round after an interruption. Versions
  *    are sent to all voters.
+ * 10. A write succeeds only by a version that a majority has accepted after the request began. So a
+ *    delete writes a tombstone even if the key has no value. That ballot is above those of all
+ *    writes that had ended as uncertain, which therefore cannot take effect any more.
  *
  *   strong.c          the job: its states and its attempts
  *   strong_propose.c  proposals, and what follows from the answers of the voters

@@ -102,7 +102,7 @@ static const char *obstacle(const kvi_strong *s, const kvi_object *o, bool live,
 
 /* --- decisions -------------------------------------------------------------------------------- */
 
-/* Ends a write request that writes nothing. If it has proposed a version before, that one could
+/* Ends a write request that is refused. If it has proposed a version before, that one could
  * still be completed by others. So a newer ballot has to be decided first. An expired value ends,
  * because the answer says that it has. */
 static int conclude(const kvi_strong *s, kvi_object *o, bool expired, bool settled,
@@ -132,11 +132,10 @@ static int decide_write(kvi_strong *s, kvi_object *o, bool live, bool settled, u
     s->why = obstacle(s, o, live, &err);
     if (err)
         return err;
-    if (s->why)
-        s->outcome = KV_ECONFLICT;
-    if (s->why || (deleted && s->request->call == KVI_REQUEST_DELETE))
-        return conclude(s, o, !live && !deleted, settled, counter);
-    return write(s, o, counter);
+    if (!s->why)
+        return write(s, o, counter);
+    s->outcome = KV_ECONFLICT;
+    return conclude(s, o, !live && !deleted, settled, counter);
 }
 
 /* A refresh leaves a version alone that was written recently, because the write may still be on its

@@ -1,12 +1,14 @@
 /*
  * Histories of a strong keyspace are linearizable (coordinator/strong.h), with two to five replicas,
  * and with writers that have none. Messages get lost, or are up to half an hour late. Meanwhile
- * deleted keys are removed, nodes crash, and replicas fail to read a register.
+ * deleted keys are removed, nodes crash, and replicas fail to read a register. An uncertain
+ * write takes no effect after a later write has succeeded.
  */
 #include <criterion/criterion.h>
 #include <kv_sim.h>
 #include <stdio.h>
 
+#include "sim/sim_history.h"
 #include "support/cluster.h"
 
 #define MS      UINT64_C(1000000)
@@ -27,6 +29,9 @@ typedef struct scene {
     kvt_cluster *cl;
     uint32_t space;
     kv_history *history;
+    unsigned keys;
+    bool hasty;       /* half of the writes are given up after a few round trips */
+    uint8_t kinds[4]; /* of requests, equally likely: 0 is a get, 1 a delete, more a put */
     client clients[CLIENTS];
 } scene;
 
@@ -82,7 +87,7 @@ static void ask(scene *s, unsigned i, unsigned number)
     static const uint32_t public_calls[] = {KV_REQUEST_GET, KV_REQUEST_DELETE, KV_REQUEST_PUT,
                                             KV_REQUEST_PUT};
     client *c = &s->clients[i];
-    unsigned kind = (unsigned)draw(s, 4);
+    unsigned kind = s->kinds[draw(s, 4)];
     bool goes_on = c->context_len > 0 && draw(s, 2) == 0;
     char key[sizeof c->q.key] = "a", value[16];
     kv_request request = KV_REQUEST_INIT;
@@ -91,11 +96,13 @@ static void ask(scene *s, unsigned i, unsigned number)
     if (goes_on)
         memcpy(key, c->q.key, sizeof key);
     else
-        key[0] = (char)('a' + draw(s, 2));
+        key[0] = (char)('a' + draw(s, s->keys));
     snprintf(value, sizeof value, "%u", number);
     cl_request_init(s->cl, &c->q, calls[kind], key, kind >= 2 ? value : NULL);
     c->q.r.space = s->space;
     c->q.r.timeout_ns = (100 + draw(s, 2000)) * (draw(s, 10) == 0 ? 1000 : 1) * MS;
+    if (s->hasty && kind > 0 && draw(s, 2) == 0)
+        c->q.r.timeout_ns = (2 + draw(s, 4)) * s->cl->delay_max_ns;
     if (kind > 0 && goes_on)
         op.context = (kv_slice){c->context, c->context_len};
     else if (kind > 0)
@@ -176,7 +183,7 @@ static void begin(scene *s, uint64_t seed)
     kvi_ring *ring = NULL;
     uint32_t count;
 
-    memset(s, 0, sizeof *s);
+    *s = (scene){.keys = 2, .kinds = {0, 1, 2, 3}};
     s->cl = kvt_cluster_new(seed, size[0], size[1], NULL);
     cr_assert_eq(kvi_ring_add_space(s->cl->ring, "strong", &policy, &ring), KV_OK);
     cl_set_ring(s->cl, ring);
@@ -190,6 +197,7 @@ static void begin(scene *s, uint64_t seed)
     s->cl->double_ppm = 50000;
     s->cl->delay_max_ns = draw(s, 2) ? MS : 30 * MS;
     cr_assert_eq(kv_history_new(&s->history), KV_OK);
+    kvi_history_set_strong(s->history);
 }
 
 /* Returns the number of tombstones that were removed. */
@@ -212,6 +220,19 @@ static uint64_t finish(scene *s, uint64_t seed)
     return removed;
 }
 
+static void play(scene *s)
+{
+    for (unsigned number = 0; number < STEPS; number++) {
+        unsigned i = (unsigned)draw(s, CLIENTS);
+
+        end_all(s);
+        if (!s->clients[i].busy && s->cl->nodes[i % s->cl->count].up)
+            ask(s, i, number);
+        kvt_cluster_run_ns(s->cl, draw(s, 40) * MS);
+        disturb(s);
+    }
+}
+
 Test(coordinator_strong_history, it_is_linearizable)
 {
     uint64_t first = kvt_env_u64("SEED", 1), removed = 0;
@@ -220,16 +241,26 @@ Test(coordinator_strong_history, it_is_linearizable)
         scene s;
 
         begin(&s, seed);
-        for (unsigned number = 0; number < STEPS; number++) {
-            unsigned i = (unsigned)draw(&s, CLIENTS);
-
-            end_all(&s);
-            if (!s.clients[i].busy && s.cl->nodes[i % s.cl->count].up)
-                ask(&s, i, number);
-            kvt_cluster_run_ns(s.cl, draw(&s, 40) * MS);
-            disturb(&s);
-        }
+        play(&s);
         removed += finish(&s, seed);
     }
     cr_assert_gt(removed, 0);
+}
+
+/* Frequent puts soon replace whatever an interrupted write has left. Here many writes are
+ * interrupted, and their versions stay for long. */
+Test(coordinator_strong_history, it_is_so_with_any_mix_of_requests)
+{
+    uint64_t first = kvt_env_u64("SEED", 1);
+
+    for (uint64_t seed = first; seed < first + SEEDS; seed++) {
+        scene s;
+
+        begin(&s, seed);
+        s.keys = 1 + (unsigned)draw(&s, 8);
+        s.kinds[3] = (uint8_t)draw(&s, 2);
+        s.hasty = true;
+        play(&s);
+        (void)finish(&s, seed);
+    }
 }
