@@ -2,10 +2,14 @@
  * fork(): the child has copies of the parent's handles, but not its threads, locks and files. Every
  * call in the child is refused.
  */
+#include <fcntl.h>
 #include <sched.h>
 #include <stdatomic.h>
 #include <unistd.h>
 
+#include "api/store.h"
+#include "support/ports.h"
+#include "support/readable.h"
 #include "support/tmpdir.h"
 #include "unit/api/fixture.h"
 #include "unit/os/descriptors.h"
@@ -29,17 +33,24 @@ static void begin_handles(void)
     OK(kv_get(db, "large", 5, NULL, &lent));
     OK(kv_get(db, "k", 1, NULL, &r));
     OK(kv_iter_open(db, NULL, &it));
-    OK(kv_snapshot(db, &snap));
+    snap = NULL;
+    if (!db->store->placed)
+        OK(kv_snapshot(db, &snap));
     OK(kv_batch_new(db, &batch));
     OK(kv_batch_put(batch, "b", 1, "v", 1, NULL));
 }
 
-static void begin(void)
+static void begin_as(const kv_options *o)
 {
     kvt_tmpdir(top, sizeof top);
     (void)snprintf(store, sizeof store, "%s/store", top);
-    OK(kv_open(store, NULL, &db));
+    OK(kv_open(store, o, &db));
     begin_handles();
+}
+
+static void begin(void)
+{
+    begin_as(NULL);
 }
 
 static void end_handles(void)
@@ -59,6 +70,56 @@ static void end(void)
     kvt_rmtree(top);
 }
 
+#define MUST(call)                                                      \
+    do {                                                                \
+        at++;                                                           \
+        if ((call) != KV_EFORK || !strstr(kv_error_detail(), "parent")) \
+            return at;                                                  \
+    } while (0)
+
+static void not_called(void *user, uint64_t ticket, int err, const kv_result *result)
+{
+    (void)user, (void)ticket, (void)err, (void)result;
+    _exit(202);
+}
+
+/** Like call_everything(), for maintenance, submitted requests and clusters. Counts from 101. The
+ *  arguments that are NULL would be KV_EINVAL in the parent. */
+static int call_the_rest(void)
+{
+    kv_request get = KV_REQUEST_INIT;
+    kv_range all = KV_RANGE_INIT;
+    size_t count = 0;
+    int at = 100, code;
+
+    get.call = KV_REQUEST_GET;
+    get.key = kvi_slice_of("k", 1);
+    MUST(kv_spaces(db, NULL, &count));
+    MUST(kv_space_drop(db, "s"));
+    MUST(kv_get_many(db, &get.key, 1, NULL, &r, &code));
+    MUST(kv_delete_range(db, &all, NULL, NULL));
+    MUST(kv_range_size(db, &all, &(kv_size_estimate)KV_SIZE_ESTIMATE_INIT));
+    MUST(kv_batch_delete_range(batch, &all));
+    MUST(kv_iter_seek_last(it));
+    MUST(kv_checkpoint(db, store));
+    MUST(kv_verify(db, &(kv_verify_report)KV_VERIFY_REPORT_INIT));
+    MUST(kv_dump(db, NULL, NULL, NULL));
+    MUST(kv_load(db, NULL, NULL, NULL));
+    MUST(kv_submit(db, &get, not_called, NULL, NULL));
+    MUST(kv_cancel(db, 1));
+    MUST(kv_step(db, 0));
+    MUST(kv_members(db, NULL, &count));
+    MUST(kv_explain(db, "k", 1, NULL, NULL, &count));
+    MUST(kv_repair(db, NULL, &(kv_repair_report)KV_REPAIR_REPORT_INIT));
+    MUST(kv_ring_plan(db, &(kv_plan)KV_PLAN_INIT, NULL));
+    MUST(kv_ring_commit(db, &(kv_plan)KV_PLAN_INIT, NULL));
+    MUST(kv_ring_abort(db, 1, NULL));
+    MUST(kv_ring_progress(db, NULL, &(kv_ring_status)KV_RING_STATUS_INIT));
+    MUST(kv_ring_lose(db, 1, NULL));
+    MUST(kv_leave(db, NULL));
+    return kv_pollfd(db) == -1 && kv_next_deadline(db) == -1 ? 0 : 203;
+}
+
 /** Returns the number of the first call that does not return KV_EFORK; 0: all do. */
 static int call_everything(void *unused)
 {
@@ -67,15 +128,11 @@ static int call_everything(void *unused)
     kv_snap *s = NULL;
     kv_iter *i = NULL;
     kv *d = NULL;
-    int at = 0;
+    int at = call_the_rest();
 
     (void)unused;
-#define MUST(call)                                                      \
-    do {                                                                \
-        at++;                                                           \
-        if ((call) != KV_EFORK || !strstr(kv_error_detail(), "parent")) \
-            return at;                                                  \
-    } while (0)
+    if (at != 0)
+        return at;
     MUST(kv_get(db, "k", 1, NULL, &r));
     if (r.count != 0 || r.values)
         return 200;
@@ -100,7 +157,6 @@ static int call_everything(void *unused)
     MUST(kv_stats(db, &stats));
     MUST(kv_close(space));
     MUST(kv_close(db));
-#undef MUST
     kv_iter_close(it);
     kv_snapshot_free(snap);
     kv_batch_free(batch);
@@ -117,6 +173,78 @@ Test(api_fork, a_child_can_use_nothing_of_the_parents, .init = begin, .fini = en
     cr_assert(kvt_has(db, "b", "v"));
     OK(kv_iter_next(it, NULL));
     kvt_put(space, "k", "w");
+}
+
+Test(api_fork, a_child_can_use_nothing_of_a_node, .fini = end)
+{
+    begin_as(&(kv_options){.size = sizeof(kv_options), .layout = KV_PLACED});
+    cr_assert_eq(kvt_in_child(call_everything, NULL), 0);
+    OK(kv_batch_commit(batch, NULL, NULL));
+    cr_assert(kvt_has(db, "b", "v") && kvt_has(db, "k", "v"));
+}
+
+static void ignore(void *user, uint64_t ticket, int err, const kv_result *result)
+{
+    (void)user, (void)ticket, (void)err, (void)result;
+}
+
+/** Returns 0 if the descriptor is open, and neither readable nor hung up. */
+static int poll_inherited(void *fd)
+{
+    struct pollfd p = {.fd = *(int *)fd, .events = POLLIN};
+
+    return poll(&p, 1, 0) != 0 || fcntl(p.fd, F_GETFD) < 0;
+}
+
+/** Forks while the descriptor of a stepped store is readable. */
+static void fork_while_readable(kv_options o)
+{
+    kv_request get = KV_REQUEST_INIT;
+    kv *stepped;
+    int fd;
+
+    o.mode = KV_STEPPED;
+    get.call = KV_REQUEST_GET;
+    get.key = kvi_slice_of("k", 1);
+    OK(kv_open(NULL, &o, &stepped));
+    fd = kv_pollfd(stepped);
+    OK(kv_step(stepped, 0));
+    OK(kv_submit(stepped, &get, ignore, NULL, NULL));
+    cr_assert(fd >= 0 && readable(fd));
+    cr_assert_eq(kvt_in_child(poll_inherited, &fd), 0, "listen %s", o.listen ? o.listen : "none");
+    cr_assert(readable(fd), "the child has changed the parent's descriptor");
+    OK(kv_close(stepped));
+}
+
+Test(api_fork, the_descriptor_of_a_store_is_silent_in_a_child)
+{
+    kv_options o = KV_OPTIONS_INIT;
+    kv_transport transport = KV_TRANSPORT_INIT;
+    kv_loop *loop;
+
+    fork_while_readable(o);
+    o.layout = KV_PLACED;
+    fork_while_readable(o);
+    OK(kv_loop_new(NULL, &loop));
+    OK(kv_loop_transport(loop, &transport));
+    o.listen = "loop";
+    o.start = KV_CREATE;
+    o.transport = &transport;
+    fork_while_readable(o);
+    kv_loop_free(loop);
+#ifndef KV_WITHOUT_TCP
+    {
+        char address[32];
+        uint16_t port;
+
+        kvt_free_ports(&port, 1);
+        (void)snprintf(address, sizeof address, "127.0.0.1:%u", (unsigned)port);
+        o.listen = address;
+        o.flags = KV_TRUSTED_NETWORK;
+        o.transport = NULL;
+        fork_while_readable(o);
+    }
+#endif
 }
 
 /** Opens path on the real disk without threads, which a sanitizer may not allow in a child. */
