@@ -92,6 +92,56 @@ Test(api_checkpoint, a_full_store_in_memory_has_none_either)
     OK(kv_close(db));
 }
 
+/* --- the original ---------------------------------------------------------------------------- */
+
+#define EDITION_KEYS 2000u
+
+static void write_edition(kv *to, uint32_t edition)
+{
+    uint32_t value[32] = {edition};
+
+    for (uint32_t key = 0; key < EDITION_KEYS; key++)
+        OK(kv_put(to, &key, sizeof key, value, sizeof value, NULL, NULL));
+    OK(kv_flush(to));
+    (void)kvi_sim_exec_run_all(&t.env.exec, 100000);
+}
+
+/** Reopens the store, so that its cache cannot hide a change of its files. */
+static void expect_edition(const kv_options *o, uint32_t edition)
+{
+    kv_verify_report report = KV_VERIFY_REPORT_INIT;
+    kv_result r = KV_RESULT_INIT;
+
+    OK(kv_close(t.db));
+    OK(kvi_api_open("store", o, &t.env.os, &kvt_small_sizes, &t.db));
+    OK(kv_verify(t.db, &report));
+    for (uint32_t key = 0; key < EDITION_KEYS; key++) {
+        OK(kv_get(t.db, &key, sizeof key, NULL, &r));
+        cr_assert_arr_eq(r.values[0].data, &edition, sizeof edition);
+    }
+    kv_result_free(&r);
+}
+
+/* The copy shares its tables with the original, until it has compacted and deleted all of them. */
+Test(api_checkpoint, the_use_of_a_copy_leaves_the_original_alone, .init = begin, .fini = end)
+{
+    static const char *const places[] = {"copy", "store/backup"};
+    kv_options o = KV_OPTIONS_INIT;
+    kv *copy;
+
+    o.durability = KV_OS;
+    for (uint32_t i = 0; i < 2; i++) {
+        write_edition(t.db, i);
+        OK(kv_checkpoint(t.db, places[i]));
+        OK(kvi_api_open(places[i], &o, &t.env.os, &kvt_small_sizes, &copy));
+        for (uint32_t edition = 10; edition < 14; edition++)
+            write_edition(copy, edition);
+        cr_assert_gt(kvt_stats(copy).compactions, 0);
+        OK(kv_close(copy));
+        expect_edition(&o, i);
+    }
+}
+
 /* --- on disk, during writes ----------------------------------------------------------------- */
 
 static kv *db;

@@ -69,6 +69,16 @@ Test(api_header, an_initializer_is_the_size_and_zeros)
     cr_assert(zero_behind_size(&report, sizeof report));
 }
 
+/* Programs index arrays of these structs, and find the fields after them by their sizes. */
+Test(api_header, structs_that_cannot_grow_have_their_first_size)
+{
+    cr_assert_eq(sizeof(kv_slice), sizeof(void *) + sizeof(size_t));
+    cr_assert_eq(sizeof(kv_value), sizeof(kv_slice) + 16);
+    cr_assert_eq(sizeof(kv_latency),
+                 offsetof(kv_latency, buckets) + sizeof((kv_latency){0}.buckets));
+    cr_assert_eq(sizeof(kv_tcp_statistics), 176);
+}
+
 Test(api_header, every_code_has_a_text_of_its_own)
 {
     for (int a = KV_OK; a >= KV_EREADONLY; a--) {
@@ -80,6 +90,15 @@ Test(api_header, every_code_has_a_text_of_its_own)
     cr_assert_not_null(kv_strerror(1));
     cr_assert_not_null(kv_strerror(KV_EREADONLY - 1));
     cr_assert_not_null(kv_strerror(INT32_MIN));
+}
+
+Test(api_header, the_detail_is_a_text_after_any_failure)
+{
+    cr_assert_not_null(kv_error_detail());
+    for (int err = KV_OK + 1; err >= KV_EREADONLY - 1; err--) {
+        cr_assert_eq(kv_fail(err, NULL), err);
+        cr_assert_str_eq(kv_error_detail(), kv_strerror(err));
+    }
 }
 
 Test(api_header, the_version_is_that_of_the_header)

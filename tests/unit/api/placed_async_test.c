@@ -39,6 +39,7 @@ static uint64_t submit(uint8_t call, const char *key)
     if (call == KV_REQUEST_PUT)
         q.value = kvi_slice_of("value", 5);
     OK(kv_submit(t.db, &q, on_end, NULL, &ticket));
+    cr_assert(ticket != 0);
     return ticket;
 }
 
@@ -100,6 +101,7 @@ PLACED_TEST(a_submitted_request_can_be_canceled)
     ticket = submit(KV_REQUEST_PUT, "key");
     OK(kv_cancel(t.db, ticket));
     OK(kv_cancel(t.db, ticket));
+    cr_assert_eq(ended, 0, "a callback has run inside kv_submit() or kv_cancel()");
     step_until(1);
     cr_assert_eq(end_err[0], KV_ECANCELED);
     cr_assert_eq(kv_cancel(t.db, ticket), KV_ENOTFOUND);

@@ -135,3 +135,31 @@ Test(api_result, writes_go_on_whatever_idle_ones_show)
 {
     write_beside_idle_results(400 << 10, 32, 16);
 }
+
+/* The results take more than the budget, and outlive the values that they show. */
+Test(api_result, idle_ones_of_a_node_are_copies_and_stop_no_write)
+{
+    static uint8_t value[400 << 10];
+    kv_options o = KV_OPTIONS_INIT;
+    kvi_api_open_env seams = {.env = &t.env.os};
+    kv_result idle[16];
+
+    o.layout = KV_PLACED;
+    o.mode = KV_STEPPED;
+    o.memory = 4 << 20;
+    kvt_machine_start(&t);
+    OK(kvi_api_open_over("store", &o, &seams, &t.db));
+    for (uint8_t i = 0; i < 16; i++) {
+        memset(value, i, sizeof value);
+        idle[i] = (kv_result)KV_RESULT_INIT;
+        OK(kv_put(t.db, "key", 3, value, sizeof value, NULL, NULL));
+        OK(kv_get(t.db, "key", 3, NULL, &idle[i]));
+    }
+    OK(kv_close(t.db)); /* KV_EBUSY if a value were borrowed */
+    for (uint8_t i = 0; i < 16; i++) {
+        memset(value, i, sizeof value);
+        cr_assert_arr_eq(idle[i].values[0].data, value, sizeof value);
+        kv_result_free(&idle[i]);
+    }
+    kvi_sim_env_deinit(&t.env);
+}

@@ -26,6 +26,12 @@ static void never_sleep(kvi_os_clock *unused, uint64_t ns)
     cr_assert(false, "slept for %llu ns", (unsigned long long)ns);
 }
 
+static void pass_time(kvi_os_clock *unused, uint64_t ns)
+{
+    (void)unused;
+    kvi_sim_clock_advance(&t.env.clock, ns);
+}
+
 static void note_end(void *user, uint64_t ticket, int err, const kv_result *r)
 {
     (void)user;
@@ -39,9 +45,8 @@ static void note_end(void *user, uint64_t ticket, int err, const kv_result *r)
 }
 
 /** Opens a stepped store. workers: the test runs the jobs of t.env.exec. */
-static void begin(bool workers, const kvi_lsm_sizes *shape)
+static void begin_as(kv_options o, bool workers, const kvi_lsm_sizes *shape)
 {
-    kv_options o = KV_OPTIONS_INIT;
     kvi_api_open_env seams = {.shape = shape, .external_exec = workers, .host_works = !workers};
     static kvi_os_env env;
 
@@ -62,9 +67,14 @@ static void begin(bool workers, const kvi_lsm_sizes *shape)
     t.env.clock.base.sleep_ns = never_sleep;
 }
 
+static void begin(bool workers, const kvi_lsm_sizes *shape)
+{
+    begin_as((kv_options)KV_OPTIONS_INIT, workers, shape);
+}
+
 static void end(void)
 {
-    t.env.clock.base.sleep_ns = NULL; /* kv_close() may wait */
+    t.env.clock.base.sleep_ns = pass_time; /* kv_close() may wait */
     OK(kv_close(t.db));
     kvi_os_step_executor_free(host_exec);
     kvi_sim_env_deinit(&t.env);
@@ -146,6 +156,31 @@ Test(api_steps, throttled_requests_go_on_in_a_later_step)
     cr_assert(ended == 40 && failed == 0);
     atomic_store(&l->level0_count, 0);
     end();
+}
+
+/* The puts arrive faster than flushes may write, so they are throttled and then wait for space. */
+Test(api_steps, no_store_sleeps_in_a_step_because_of_its_write_rate)
+{
+    kv_options o = KV_OPTIONS_INIT;
+
+    o.write_rate = 64 << 10;
+    o.compression = KV_COMPRESS_NONE;
+    for (o.layout = KV_ORDERED; o.layout <= KV_PLACED; o.layout++) {
+        begin_as(o, false, &kvt_small_sizes);
+        for (unsigned sent = 0, steps = 0; ended < 300; steps++) {
+            int64_t wait;
+
+            cr_assert_lt(steps, 100000, "layout %u: %u puts have ended", o.layout, ended);
+            while (sent < 300 && sent < ended + 4)
+                OK(submit_put(sent++, 16 << 10, 0, NULL));
+            OK(kv_step(t.db, BUDGET));
+            wait = kv_next_deadline(t.db);
+            kvi_sim_clock_advance(&t.env.clock, sent == ended || wait < 0 ? 0 : (uint64_t)wait);
+        }
+        cr_assert(kvt_stats(t.db).rate_wait_ns > 0 &&
+                  kvt_stats(t.db).stalls + kvt_stats(t.db).slowed > 0);
+        end();
+    }
 }
 
 /** Submits puts until the engine has no space for one. Returns their number. */
