@@ -225,9 +225,15 @@ LOST_TEST(a_majority_that_was_alive_is_another_cluster)
     shut(2);
     OK(open_with(2, KV_JOIN, KV_RESTORED));
     kv_sim_run(sim, 10 * SECOND);
+    kvt_put(machines[0], "early", "majority"); /* leaves a write that machine 2 has missed */
+    kvt_put(machines[2], "alone", "survivor");
     kv_sim_heal(sim);
+    kvt_put(machines[1], "both", "majority");
+    kvt_put(machines[2], "both", "survivor");
     kv_sim_run(sim, 30 * SECOND);
     cr_assert(same_cluster(0, 1) && !same_cluster(0, 2));
+    cr_assert(kvt_has(machines[2], "early", NULL) && kvt_has(machines[0], "alone", NULL));
+    cr_assert(kvt_has(machines[2], "both", "survivor") && kvt_has(machines[0], "both", "majority"));
     cr_assert_eq(count_of(0), KEYS);
     cr_assert_eq(count_of(2), KEYS);
 }
