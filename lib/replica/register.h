@@ -11,16 +11,24 @@
  *    birth 0), counter. A version that is proposed again, to complete a write or to bring replicas
  *    up to date, keeps its dot. A tombstone that replaces an expired or missing value has another
  *    writer (kvi_register_sweeper()).
- * 3. `seen` has the dots of the last KVI_REGISTER_WRITES_MAX writers whose versions led to this
- *    one. Their counters only grow from one version to the next. So a writer that was interrupted
- *    by others can find out whether its version took effect (kvi_register_find()).
+ * 3. `seen` is the history: the last dot of each writer whose version led to this one. Their counters
+ *    only grow from one version to the next. So a writer that was interrupted by others can find
+ *    out whether its version took effect (kvi_register_find()). Entries are dropped in the order of
+ *    their counters, so the history has every writer that wrote after its oldest entry. A history
+ *    of fewer than KVI_REGISTER_WHOLE entries has dropped none.
  * 4. `seen` also has the ballots of the voter, as entries with other births. They are left out in
  *    the usual case: the version was accepted with its own ballot, and the next ballot is promised
  *    to the same writer.
- *
  * 5. Ballots rise with the generation of the partition (generations.h). A deleted register is
  *    removed when a generation begins, with its history. So the history of a register tells nothing
  *    about writes that were proposed in an earlier generation than its oldest entry.
+ * 6. A writer stays in the history for at least KVI_REGISTER_KEEP_MS, by the clocks of the writers.
+ *    If a clock is wrong, a write may end as uncertain, but no outcome is wrong. A long history has
+ *    two kinds of entries that belong to no session. The horizon is its oldest entry: the counter
+ *    of the last writer that was dropped, at first the beginning of the generation. A mark has a
+ *    time in its id: the entries up to its counter were written before that time.
+ * 7. Nodes of version 0.1.0 drop the oldest entry with each write, down to KVI_REGISTER_WHOLE. They
+ *    take the horizon and the marks for writers. Both keep 3 true.
  *
  * Pure, except that it allocates memory.
  */
@@ -30,7 +38,12 @@
 #include "paxos/acceptor.h"
 #include "vclock/object.h"
 
-#define KVI_REGISTER_WRITES_MAX 5u
+#define KVI_REGISTER_WHOLE       5u    /* fixed, because nodes of all versions rely on it (3, 7) */
+#define KVI_REGISTER_HISTORY_MAX 4000u /* entries, however young they are */
+#define KVI_REGISTER_KEEP_MS     20000
+
+_Static_assert(KVI_REGISTER_HISTORY_MAX + 3 <= KVI_VV_ACTORS_MAX,
+               "a full history can take a writer, a mark and a horizon, or the ballots");
 
 /* Ballots of one generation. A key that takes more of them goes on with those of the next one. It is
  * not removed before the generation has caught up. Each tombstone collection begins a generation, in

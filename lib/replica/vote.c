@@ -67,14 +67,15 @@ static void count_out(kvi_vote *v)
 /* --- deciding --------------------------------------------------------------------------------- */
 
 /* Returns the least ballot that this replica may still vote on: see the header, 1 and 4. If it chooses
- * the ballot itself, that is above the floors of the other voters, too. */
+ * the ballot itself, that is above the floors of the other voters, too, and above 1, which is the
+ * lowest horizon of a history (register.h). */
 static kvi_paxos_ballot least_ballot(const kvi_vote *v)
 {
     const kvi_cluster *c = v->replica->cluster;
     uint64_t generation = kvi_generations_floor(&v->replica->generations, v->token);
 
     if (v->request.kind == KVI_PAXOS_PREPARE && v->request.ballot.counter == 0)
-        return (kvi_paxos_ballot){kvi_ballot_floor_highest(c, generation), 0};
+        return (kvi_paxos_ballot){kvi_max_u64(kvi_ballot_floor_highest(c, generation), 1), 0};
     return (kvi_paxos_ballot){kvi_ballot_floor_own(c, generation), 0};
 }
 

@@ -8,15 +8,12 @@
 #include "replica/digests.h"
 #include "replica/key.h"
 #include "replica/page.h"
-#include "replica/register.h"
 #include "replica/sum.h"
 #include "ring/preference.h"
 #include "vclock/hlc.h"
 
 _Static_assert(KVI_GC_GRACE_MS >= KVI_HLC_DRIFT_MAX_MS,
                "what has expired here has expired everywhere");
-_Static_assert(KVI_REGISTER_WRITES_MAX + 2 < KVI_GC_FOLD_ACTORS,
-               "the history and the ballots of a register are never pruned");
 _Static_assert(KVI_GC_BATCH_KEYS <= KVI_WIRE_COLLECT_MAX, "a batch is one message");
 
 void kvi_gc_scan_init(kvi_gc_scan *g, const kvi_mem *mem, kvi_effects *effects,
@@ -85,10 +82,12 @@ static int64_t fold_ms(const kvi_object *o)
     return later(last, KVI_GC_FOLD_PAUSE_MS);
 }
 
-/* Returns when o may be removed or pruned; INT64_MAX: never, unless it changes. */
-static int64_t ripe_ms(const kvi_object *o)
+/* Returns when o may be removed or pruned; INT64_MAX: never, unless it changes. The history of a
+ * register is never pruned. */
+static int64_t ripe_ms(const kvi_gc_scan *g, uint32_t space, const kvi_object *o)
 {
-    int64_t gone = later(end_ms(o), KVI_GC_GRACE_MS), fold = fold_ms(o);
+    int64_t gone = later(end_ms(o), KVI_GC_GRACE_MS);
+    int64_t fold = kvi_cluster_is_strong(g->cluster, space) ? INT64_MAX : fold_ms(o);
 
     return gone < fold ? gone : fold;
 }
@@ -141,7 +140,7 @@ static bool leads(const kvi_gc_scan *g, uint32_t partition)
 
 static void note_item(kvi_gc_scan *g, uint32_t partition, const kvi_update_item *item)
 {
-    int64_t ripe = item->drop ? INT64_MAX : ripe_ms(&item->object);
+    int64_t ripe = item->drop ? INT64_MAX : ripe_ms(g, item->space, &item->object);
     kvi_gc_scan_range *range;
 
     if (!item->drop && item->object.count == 0)
@@ -329,7 +328,7 @@ static int look_at(kvi_gc_scan *g, kvi_object *o, kvi_slice physical, kvi_slice 
     if (err)
         return err;
     g->seen++;
-    ripe = ripe_ms(o);
+    ripe = ripe_ms(g, space, o);
     g->due += ripe != INT64_MAX;
     g->found += end_ms(o) <= g->cluster->wall_ms;
     if (ripe <= g->cluster->wall_ms && kvi_cluster_is_strong(g->cluster, space) &&
