@@ -65,22 +65,22 @@ static bool use_last_write(kvi_strong *s, uint64_t least)
     kvi_object_init(&o, &s->arena.mem);
     if (s->request && s->turn && !s->first && s->tries == 0 &&
         kvi_strong_recall(s, &promised, &o) && promised.counter >= least) {
-        int next = KVI_STRONG_CONFIRM;
+        int next = kvi_strong_decide(s, &o, false, promised.counter);
 
-        s->outcome = KV_OK;
-        s->replaced = kvi_strong_is_replaced(s);
-        if (!s->replaced)
-            next = kvi_strong_decide(s, &o, false, promised.counter);
-        writes = next == KVI_STRONG_WRITE;
-        answers = s->replaced || (next == KVI_STRONG_CONFIRM && is_timeless(&o) &&
-                                  kvi_strong_is_fresh(s) && s->request->call != KVI_REQUEST_GET);
+        /* After a long time so many may have written that the history no longer tells what became
+         * of a proposal with the promised ballot. */
+        writes = next == KVI_STRONG_WRITE &&
+                 kvi_strong_now(s) - s->turn->round_ns < KVI_STRONG_PROMISE_NS;
+        answers = next == KVI_STRONG_CONFIRM && is_timeless(&o) && kvi_strong_is_fresh(s) &&
+                  s->request->call != KVI_REQUEST_GET;
         if (answers) {
             s->accepted = s->turn->accepted;
             s->durability = s->turn->durability;
             kvi_strong_answer(s, &o);
         } else if (writes) {
             (void)!kvi_paxos_begin_promised(&s->paxos, promised);
-        } else { /* the answer has to come from a majority, with the value */
+        } else if (next !=
+                   KVI_STRONG_WRITE) { /* the answer has to come from a majority, with the value */
             s->reads = 0;
         }
         if (writes && !kvi_object_encode(&o, &s->paxos.value))
@@ -90,6 +90,14 @@ static bool use_last_write(kvi_strong *s, uint64_t least)
     }
     kvi_object_deinit(&o);
     return writes || answers;
+}
+
+/* Returns how many ballots an attempt skips. Another node may have used some since the voters have
+ * answered. The older request skips more, so that the younger one cannot interrupt it. */
+static uint64_t skip_of(const kvi_strong *s)
+{
+    return kvi_min_u64(2u * s->tries + (kvi_strong_now(s) - s->since_ns) / 1000000,
+                       KVI_STRONG_SKIP_MAX);
 }
 
 /* Begins with the voters of the ring known here. */
@@ -109,15 +117,16 @@ static void attempt(kvi_strong *s)
         kvi_electorate_need_all(&s->voters);
     if (!err && !s->first && too_few_live(s))
         err = unavailable(s);
+    if (!err)
+        err = kvi_strong_check_time(s);
     if (err) {
         kvi_strong_fail(s, err);
         return;
     }
     if (kvi_strong_regains(s))
         counter = kvi_max_u64(counter, least);
-    /* Another node may have used many ballots since the voters have answered. */
-    if (counter > 0 && s->tries > 0)
-        counter += UINT64_C(1) << kvi_min_size(s->tries, KVI_STRONG_SKIP_BITS);
+    if (counter > 0 && s->tries > 0 && !s->looks)
+        counter += skip_of(s);
     s->unreadable = 0;
     kvi_paxos_deinit(&s->paxos);
     kvi_paxos_init(&s->paxos, &s->arena.mem, c->cluster->session_id, counter, s->voters.nodes,
@@ -125,7 +134,7 @@ static void attempt(kvi_strong *s)
     kvi_paxos_set_groups(&s->paxos, s->voters.groups);
     if (use_last_write(s, least))
         return;
-    if (s->reads < KVI_STRONG_READS)
+    if (s->reads < KVI_STRONG_READS || s->looks)
         kvi_strong_begin_read(s);
     else
         kvi_strong_advance(s, counter ? kvi_paxos_begin(&s->paxos, false)
@@ -246,10 +255,23 @@ static bool has_ended(const kvi_strong *s)
     return !s->request && !s->refresh;
 }
 
+/* Answers a write that another one has replaced at once. The answer shows no version. */
+static void answer_replaced(kvi_strong *s)
+{
+    kvi_object none;
+
+    kvi_object_init(&none, &s->arena.mem);
+    s->outcome = KV_OK;
+    kvi_strong_answer(s, &none);
+    kvi_object_deinit(&none);
+}
+
 static void step(kvi_strong *s)
 {
     uint64_t next = KVI_NEVER;
 
+    if (!has_ended(s) && s->replaced)
+        answer_replaced(s);
     if (!has_ended(s))
         follow_ring(s);
     if (!has_ended(s) && (s->job.canceled || kvi_strong_now(s) >= s->deadline_ns))
@@ -338,6 +360,8 @@ static int begin(kvi_coordinator *c, uint32_t space, kvi_slice key, uint64_t tim
     kvi_arena_init(&s->arena, c->mem, s->region, sizeof s->region);
     s->space = space;
     s->deadline_ns = c->cluster->now_ns + kvi_min_u64(timeout_ns, KVI_NEVER / 2);
+    s->since_ns = c->cluster->now_ns;
+    s->reserve_ns = s->deadline_ns - kvi_min_u64(timeout_ns / 4, KVI_STRONG_RESERVE_NS);
     kvi_list_init(&s->waits);
     kvi_buf_init(&s->key, &s->arena.mem);
     kvi_buf_init(&s->version, &s->arena.mem);

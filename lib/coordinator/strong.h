@@ -22,11 +22,16 @@
  * 4. A proposer that was interrupted by another one tries again, after a random pause that grows.
  *    The history of the version tells it whether its own write has taken effect meanwhile
  *    (kvi_register_find()). So a write takes effect once, or not at all.
+ *    From the second interruption on, an attempt begins with a read, which disturbs no other
+ *    proposer and often has the answer. Then the ballot exceeds the one that was read by the age of
+ *    the request. So among any number of proposers the oldest request wins, and none starves.
  * 5. An expired value counts as present until a tombstone was decided. So all nodes agree on when
  *    it has ended, whatever their clocks say. A write that is refused because of the expiry decides
  *    the tombstone first.
- * 6. KV_EUNAVAILABLE: the write was never proposed. KV_EUNCERTAIN: it was, and its outcome was not
- *    known in time. A put does not wait for its time-out if too many voters have a full disk.
+ * 6. KV_EUNAVAILABLE: the write was never proposed, or a later version was decided without it.
+ *    KV_EUNCERTAIN: it was proposed, and its outcome was not known in time. The end of the time-out
+ *    is reserved for learning the outcome: no write is first proposed then. A put does not wait for
+ *    its time-out if too many voters have a full disk.
  * 7. If the ring changes, a request goes on with the new voters. If a proposal of it may still be
  *    pending at former ones, the two must overlap (electorate.h).
  * 8. The answers of voters that continue from a backup (node/restored.h) do not count. If the others
@@ -55,16 +60,23 @@
 #include "coordinator/impl.h"
 #include "replica/register.h"
 
-#define KVI_STRONG_READS     3u                /* rounds of READING before PREPARING */
-#define KVI_STRONG_PAUSE_NS  UINT64_C(1000000) /* after the first interruption, then doubled */
-#define KVI_STRONG_DOUBLINGS 6u                /* how often */
-#define KVI_STRONG_SKIP_BITS 10u               /* log2 of the most ballots that an attempt skips */
+#define KVI_STRONG_READS           3u                /* rounds of READING before PREPARING */
+#define KVI_STRONG_PAUSE_NS        UINT64_C(1000000) /* after the first interruption, then doubled */
+#define KVI_STRONG_PAUSE_DOUBLINGS 8u                /* how often */
+#define KVI_STRONG_DOUBLINGS       6u /* of the pause before a message is sent again */
+#define KVI_STRONG_SKIP_MAX        4096u /* ballots that an attempt skips: one for each ms of its age */
+#define KVI_STRONG_RESERVE_NS      UINT64_C(2000000000) /* see 6; at most a quarter of the time-out */
+/* For how long a write uses the promise that came with the last one. */
+#define KVI_STRONG_PROMISE_NS      UINT64_C(2000000000)
 #define KVI_STRONG_REFUSED_NS \
     UINT64_C(10000000) /* before a voter that could not vote is asked again */
 #define KVI_STRONG_LATE_NS    UINT64_C(10000000)   /* least time for the last voters of a round */
 #define KVI_STRONG_LINGER_NS  UINT64_C(500000000)  /* longest wait of a refresh for all replicas */
 #define KVI_STRONG_REFRESH_NS UINT64_C(5000000000) /* time-out of a refresh */
 #define KVI_STRONG_KEYS_BYTES ((size_t)4 << 20)    /* of idle keys that are remembered */
+
+_Static_assert(KVI_STRONG_PROMISE_NS / 1000000 + KV_TIMEOUT_DEFAULT_MS <= KVI_REGISTER_KEEP_MS / 2,
+               "a history still has every write since the promise, even if clocks differ");
 
 enum kvi_strong_state {
     KVI_STRONG_WAITING, /* for the ring, for its turn, or for a pause to end */
@@ -94,9 +106,9 @@ typedef struct kvi_strong_key {
     kvi_paxos_ballot promised; /* for the next write */
     kvi_buf version;           /* the decided version, without its value */
     uint64_t round;            /* the id of the job in the round that has decided it */
-    uint64_t replaces;  /* unconditional writes with lower ids were replaced by it; 0: none */
-    uint32_t accepted;  /* of the writer: the voters that have accepted it … */
-    uint8_t durability; /* … and what they have reached */
+    uint64_t round_ns;         /* when that round began */
+    uint32_t accepted;         /* of the writer: the voters that have accepted it … */
+    uint8_t durability;        /* … and what they have reached */
 } kvi_strong_key;
 
 typedef struct kvi_strong {
@@ -105,11 +117,14 @@ typedef struct kvi_strong {
     kvi_request *request; /* NULL: answered, or a refresh */
     kvi_refresh *refresh; /* NULL: ended, or a request */
     uint64_t deadline_ns, resume_ns;
+    uint64_t since_ns;   /* when the oldest of the requests began that this one will answer */
+    uint64_t reserve_ns; /* when the time begins that is reserved for learning the outcome (6) */
     uint32_t space;
     uint64_t token;
     kvi_buf key;
     uint64_t begun; /* the first id of the job */
     unsigned tries; /* interruptions so far */
+    bool looks;     /* the attempt begins with one round of reads (4) */
 
     kvi_strong_key *turn; /* NULL: none yet, or it need not propose anything */
     kvi_list waits;       /* in kvi_strong_key.waiting */
@@ -136,7 +151,9 @@ typedef struct kvi_strong {
     kvi_buf version;
 
     /* The own write. */
-    uint64_t first; /* the counter of the first ballot that it was proposed with; 0: none */
+    uint64_t
+        first; /* the counter of the first ballot that it was proposed with; 0: none is pending */
+    uint64_t last;           /* that of the last proposal since then */
     kvi_electorate proposed; /* to whom */
     /* The result after the current proposal is decided: */
     int outcome;
@@ -222,6 +239,8 @@ enum kvi_strong_next {
  *  majority has accepted it. counter: of the ballot for a new version. Sets s->outcome. Returns
  *  enum kvi_strong_next, or an error code. */
 int kvi_strong_decide(kvi_strong *s, kvi_object *o, bool settled, uint64_t counter) KVI_NODISCARD;
+/** Returns KV_EUNAVAILABLE if s is a write that is too late to be proposed (6). */
+int kvi_strong_check_time(const kvi_strong *s) KVI_NODISCARD;
 /** Returns true for a put or delete without a condition. */
 bool kvi_strong_is_blind(const kvi_strong *s);
 /** Ends the request with s->outcome. o: the version that the answer shows. */
@@ -240,8 +259,9 @@ void kvi_strong_leave(kvi_strong *s);
 bool kvi_strong_recall(kvi_strong *s, kvi_paxos_ballot *promised, kvi_object *o);
 /** Returns true if the version that is known of the key was proposed after s had begun. */
 bool kvi_strong_is_fresh(const kvi_strong *s);
-/** Returns true if s is a write that this version has replaced at once. */
-bool kvi_strong_is_replaced(const kvi_strong *s);
+/** Wakes the unconditional writes that wait and began before s, which is one that has taken effect.
+ *  It has replaced them at once. */
+void kvi_strong_replace_waiting(const kvi_strong *s);
 /** Remembers that this version was decided with this ballot, in the current round of s. */
 void kvi_strong_remember(kvi_strong *s, kvi_paxos_ballot accepted, const kvi_object *o);
 void kvi_strong_keys_free(kvi_coordinator *c);

@@ -15,6 +15,16 @@ int kvi_strong_check(const kvi_request *r)
     return kvi_error_set(KV_EINVAL, "ttl_ms is more than KV_TTL_MAX");
 }
 
+int kvi_strong_check_time(const kvi_strong *s)
+{
+    if (!s->request || s->request->call == KVI_REQUEST_GET || s->first ||
+        kvi_strong_now(s) < s->reserve_ns)
+        return KV_OK;
+    return kvi_error_set(KV_EUNAVAILABLE,
+                         "cannot write the key in time: other writers of it were ahead, or its "
+                         "replicas answered late; nothing was written");
+}
+
 bool kvi_strong_is_blind(const kvi_strong *s)
 {
     const kvi_request *r = s->request;
@@ -119,7 +129,8 @@ static int decide_write(kvi_strong *s, kvi_object *o, bool live, bool settled, u
     bool deleted = !version || version->flags & KVI_SIBLING_TOMBSTONE;
     int err = KV_OK;
 
-    if (s->first) {
+    /* A read that is older than the own proposal tells nothing about it. */
+    if (s->first && counter > s->first) {
         enum kvi_register_found found =
             kvi_register_find(o, s->job.c->cluster->session_id, s->first, counter);
 
@@ -128,6 +139,9 @@ static int decide_write(kvi_strong *s, kvi_object *o, bool live, bool settled, u
         if (found == KVI_REGISTER_FORGOTTEN)
             return kvi_error_set(KV_EUNCERTAIN, "the write was proposed, and so many others have "
                                                 "written the key since that its outcome is lost");
+        /* Every later version follows from this one, so the own proposals are void. */
+        if (settled && s->top.counter > s->last)
+            s->first = 0;
     }
     s->why = obstacle(s, o, live, &err);
     if (err)
@@ -227,6 +241,8 @@ void kvi_strong_answer(kvi_strong *s, const kvi_object *o)
             failed = kvi_object_encode(o, &r->object);
         err = failed ? error_of(s, failed) : err;
     }
+    if (s->outcome == KV_OK && kvi_strong_is_blind(s) && !s->replaced)
+        kvi_strong_replace_waiting(s);
     r->judged = true;
     r->acks = r->primaries = (uint8_t)kvi_count_bits(s->accepted ? s->accepted : s->agreed);
     r->reached = s->durability;

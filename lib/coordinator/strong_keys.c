@@ -106,18 +106,18 @@ int kvi_strong_enter(kvi_strong *s)
 }
 
 /* Returns the waiting request whose turn is next: the first one, or the last of the unconditional
- * writes that the queue begins with, which replaces the others. */
+ * writes that the queue begins with, which replaces the others, and takes their age. */
 static kvi_strong *next_writer(const kvi_strong_key *k)
 {
     kvi_strong *next = KVI_LIST_FIRST(&k->waiting, kvi_strong, waits);
 
-    if (kvi_strong_is_replaced(next))
-        return next; /* it needs no round */
     KVI_LIST_EACH(n, &k->waiting) {
         kvi_strong *s = KVI_CONTAINER_OF(n, kvi_strong, waits);
 
         if (!kvi_strong_is_blind(s))
             break;
+        if (!next->replaced)
+            s->since_ns = kvi_min_u64(s->since_ns, next->since_ns);
         next = s;
     }
     return next;
@@ -164,10 +164,20 @@ bool kvi_strong_is_fresh(const kvi_strong *s)
     return s->job.id < s->turn->round; /* ids grow, also those of rounds */
 }
 
-bool kvi_strong_is_replaced(const kvi_strong *s)
+void kvi_strong_replace_waiting(const kvi_strong *s)
 {
-    return s->turn->epoch != 0 && s->begun < s->turn->replaces && !s->first && is_key(s->turn, s) &&
-           kvi_strong_is_blind(s);
+    KVI_LIST_EACH(n, &s->turn->waiting) {
+        kvi_strong *w = KVI_CONTAINER_OF(n, kvi_strong, waits);
+
+        if (w->begun > s->begun || !kvi_strong_is_blind(w))
+            break;
+        if (w->space != s->space || !kvi_slice_eq(kvi_buf_slice(&w->key), kvi_buf_slice(&s->key)))
+            continue;
+        w->replaced = true;
+        w->accepted = s->accepted;
+        w->durability = s->durability;
+        kvi_job_wake(&w->job, kvi_strong_now(s));
+    }
 }
 
 void kvi_strong_remember(kvi_strong *s, kvi_paxos_ballot accepted, const kvi_object *o)
@@ -189,10 +199,7 @@ void kvi_strong_remember(kvi_strong *s, kvi_paxos_ballot accepted, const kvi_obj
     k->space = s->space;
     k->promised = kvi_register_next(accepted);
     k->round = s->job.id;
-    /* If it was proposed before, it may have taken effect before the others began. */
-    k->replaces = 0;
-    if (s->own && s->first == accepted.counter && kvi_strong_is_blind(s))
-        k->replaces = s->begun;
+    k->round_ns = s->round_ns;
     k->accepted = s->accepted;
     k->durability = s->durability;
     k->epoch = err ? 0 : s->voters.epoch;

@@ -12,16 +12,30 @@ static void back_off(kvi_strong *s)
 {
     kvi_cluster *cluster = s->job.c->cluster;
     unsigned pauses = s->tries++;
-    uint64_t longest = KVI_STRONG_PAUSE_NS << kvi_min_size(pauses, KVI_STRONG_DOUBLINGS);
+    uint64_t longest = KVI_STRONG_PAUSE_NS << kvi_min_size(pauses, KVI_STRONG_PAUSE_DOUBLINGS);
 
     if (s->state == KVI_STRONG_ACCEPTING)
         longest = kvi_max_u64(longest, 2 * kvi_strong_votes_ns(s));
     else if (pauses == 0)
         longest = 0;
+    if (s->first && cluster->now_ns < s->deadline_ns) /* it needs attempts to learn its outcome */
+        longest = kvi_min_u64(longest, (s->deadline_ns - cluster->now_ns) / 4);
+    s->looks = s->request && pauses > 0 && s->reads >= KVI_STRONG_READS;
     s->state = KVI_STRONG_WAITING;
     s->resume_ns = 0;
     if (longest > 0)
         s->resume_ns = cluster->now_ns + 1 + kvi_rng_below(&cluster->rng, longest);
+}
+
+/* Goes on from a round of reads to the promises. The voters of `top` have promised the next ballot. */
+static void end_reads(kvi_strong *s)
+{
+    if (s->looks)
+        s->paxos.highest = kvi_max_u64(s->paxos.highest, s->top.counter + 1);
+    s->looks = false;
+    s->reads = KVI_STRONG_READS;
+    s->state = KVI_STRONG_WAITING;
+    s->resume_ns = 0;
 }
 
 /* Decides what to do with the version in `encoded`, and does it. proposing: a majority has promised
@@ -38,16 +52,17 @@ static void decide(kvi_strong *s, kvi_slice encoded, bool settled, bool proposin
         err = kvi_object_decode(&o, encoded);
     if (!err)
         next = kvi_strong_decide(s, &o, settled, counter);
+    if (!err && next == KVI_STRONG_WRITE && s->own)
+        err = kvi_strong_check_time(s);
     if (err || next < 0) {
         kvi_strong_fail(s, err ? err : next);
     } else if (next == KVI_STRONG_ANSWER) {
+        s->accepted = 0; /* the receipt counts the voters that have this version */
         kvi_strong_answer(s, &o);
     } else if (!proposing) {
-        s->reads = KVI_STRONG_READS; /* now it has to write */
         if (s->turn)
             s->turn->epoch = 0; /* another node has written since this one */
-        s->state = KVI_STRONG_WAITING;
-        s->resume_ns = 0;
+        end_reads(s);           /* now it has to write */
     } else {
         kvi_buf_clear(&s->paxos.value);
         err = kvi_object_encode(&o, &s->paxos.value);
@@ -97,12 +112,15 @@ void kvi_strong_advance(kvi_strong *s, enum kvi_paxos_next next)
                 s->first = s->first ? s->first : s->paxos.ballot.counter;
                 s->proposed = s->voters;
             }
+            s->last = s->paxos.ballot.counter;
             kvi_strong_begin_round(s, KVI_STRONG_ACCEPTING);
         } else {
             kvi_strong_begin_round(s, KVI_STRONG_PREPARING);
         }
         break;
     case KVI_PAXOS_CHANGE:
+        s->top = s->paxos.top;
+        s->agreed = s->paxos.agreed;
         decide(s, kvi_buf_slice(&s->paxos.value), s->paxos.settled, true);
         break;
     case KVI_PAXOS_DONE:
@@ -160,6 +178,10 @@ void kvi_strong_end_lost_round(kvi_strong *s)
     if (s->state < KVI_STRONG_READING || s->state > KVI_STRONG_ACCEPTING || !differ ||
         !(late || kvi_strong_heard_all(s)))
         return;
+    if (reading && s->looks) {
+        end_reads(s);
+        return;
+    }
     if (reading && late) {
         /* Another read would find the same. The voters of `top` have promised the next ballot. */
         s->reads = KVI_STRONG_READS;
@@ -182,15 +204,15 @@ void kvi_strong_take_vote(kvi_strong *s, unsigned i, const kvi_wire_register_ans
         s->restored |= bit;
         return;
     }
+    if (a->granted)
+        s->durability = (uint8_t)kvi_min_size(s->durability, a->durability);
     if (s->state == KVI_STRONG_READING) {
         if (kvi_strong_take_read(s, bit, &answer) == KV_OK)
             judge_read(s);
         return;
     }
-    if (s->state != KVI_STRONG_PREPARING && a->granted) {
+    if (s->state != KVI_STRONG_PREPARING && a->granted)
         s->accepted |= bit;
-        s->durability = (uint8_t)kvi_min_size(s->durability, a->durability);
-    }
     if (s->state != KVI_STRONG_LINGERING) {
         kvi_strong_advance(s, kvi_paxos_receive(&s->paxos, s->voters.nodes[i], &answer));
     } else if (!a->granted) { /* it has promised a higher ballot to others meanwhile */

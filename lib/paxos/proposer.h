@@ -59,6 +59,7 @@ typedef struct kvi_paxos_proposer {
     kvi_paxos_ballot ballot; /* of the current attempt */
     kvi_buf value;           /* of `top`; to be replaced between CHANGE and kvi_paxos_propose() */
     kvi_paxos_ballot top;    /* the highest accepted ballot heard of; none: there is no value */
+    uint32_t agreed;         /* the voters that have accepted `top`, a bit for each */
     bool settled;            /* at CHANGE: value is decided, even if nothing is proposed */
     /* private */
     const uint64_t *voters;
@@ -70,7 +71,6 @@ typedef struct kvi_paxos_proposer {
     uint64_t highest; /* highest counter in a refusal */
     /* Sets of voters, with a bit for each: */
     uint32_t granted, refused;         /* answered the current request */
-    uint32_t agreed;                   /* have accepted `top` */
     kvi_paxos_ballot base;             /* ballot of the value that the change was applied to */
     uint64_t sent[KVI_PAXOS_SENT_MAX]; /* ballots of the proposals: their counters */
     unsigned sent_count;

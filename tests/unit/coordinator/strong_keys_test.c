@@ -134,6 +134,13 @@ KEYS_TEST(a_write_of_another_node_takes_the_promise)
     cr_assert_eq(put(0, "a", "fourth"), ONE_ROUND);
 }
 
+KEYS_TEST(an_old_promise_is_not_used)
+{
+    cr_assert_eq(put(0, "a", "first"), TWO);
+    kvt_cluster_run_ns(cl, KVI_STRONG_PROMISE_NS);
+    cr_assert_eq(put(0, "a", "second"), TWO);
+}
+
 /* The promise was given by the voters of the former ring. */
 KEYS_TEST(a_new_ring_ends_the_promise)
 {
