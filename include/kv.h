@@ -376,11 +376,12 @@ enum {
 
 /*
  * KV_CLIENT opens a store that sends requests to a cluster, keeps none of its data and is not a
- * member. Clients may start, close or crash at any time: the cluster never waits for a client. All
- * calls work as on a node. The nodes must be able to reach the client at listen (or advertise). If
- * a node of the cluster runs an older libkv, the client joins as a member without data instead. The
- * cluster removes this member after 30 seconds of silence. A store on disk that was opened as a
- * client remains one.
+ * member. Clients may start, close or crash at any time: the cluster never waits for a client.
+ * Calls work as on a node, except that kv_repair() is refused. kv_checkpoint() and kv_verify() see
+ * only the client's own store, without data of the cluster. The nodes must be able to reach the
+ * client at listen (or advertise). If a node of the cluster runs an older libkv, the client joins
+ * as a member without data instead. The cluster removes this member after 30 seconds of silence. A
+ * store on disk that was opened as a client remains one.
  */
 
 /*
@@ -1134,11 +1135,11 @@ typedef struct kv_repair_report {
  * call does it now and waits for it: use it after an outage, or before you remove a node. If
  * nothing differs, it costs one message to each node.
  *
- * op may be NULL, or set timeout_ms. report may be NULL. KV_OK: all replicas are equal, except for
- * concurrent writes. KV_EUNAVAILABLE: a node was unreachable, the call timed out, or a key could
- * not be repaired. Then report shows the progress, and the repair continues in the background. The
- * call also returns KV_EUNAVAILABLE if this node is in no cluster, or the cluster is still forming.
- * KV_ENOTSUP: the store is ordered.
+ * op may be NULL, or set timeout_ms. report may be NULL. KV_OK: all replicas of this node's keys
+ * are equal, except for concurrent writes. KV_EUNAVAILABLE: a node was unreachable, the call timed
+ * out, or a key could not be repaired. Then report shows the progress, and the repair continues in
+ * the background. The call also returns KV_EUNAVAILABLE if this node is in no cluster, or the
+ * cluster is still forming. KV_ENOTSUP: the store is ordered, or a client (KV_CLIENT).
  */
 KV_API int kv_repair(kv *db, const kv_op *op, kv_repair_report *report);
 

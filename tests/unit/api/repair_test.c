@@ -108,6 +108,24 @@ CLUSTER_TEST(equal_nodes_have_equal_roots)
     cr_assert_neq(report.root, root);
 }
 
+CLUSTER_TEST(a_client_refuses)
+{
+    static const char *const seeds[] = {"m0"};
+    kv_options o = KV_OPTIONS_INIT;
+
+    put_all(0);
+    OK(kv_close(machines[2]));
+    OK(kv_sim_wipe(sim, 2));
+    OK(kv_sim_move(sim, 2, "laptop"));
+    o.flags = KV_CLIENT;
+    o.listen = "laptop";
+    o.seeds = seeds;
+    o.seed_count = 1;
+    OK(kv_sim_open(sim, 2, &o, &machines[2]));
+    OK(kv_put(machines[2], "key", 3, "value", 5, NULL, NULL));
+    FAILS(kv_repair(machines[2], NULL, &report), KV_ENOTSUP, "at the nodes");
+}
+
 static uint64_t unknown_trees(unsigned machine)
 {
     static kv_statistics stats;
