@@ -930,6 +930,17 @@ KV_API int kv_dump(kv *db, kv_write_fn *write, void *user, kv_dump_report *repor
  */
 KV_API int kv_load(kv *db, kv_read_fn *read, void *user, kv_dump_report *report);
 
+#define KV_DUMP_HEAD 256u /* bytes at the start of a dump that kv_dump_policy() needs at most */
+
+/**
+ * Sets *policy, initialized with KV_POLICY_INIT, to the policy of a dump's default keyspace.
+ * kv_load() keeps the policy that the store has for that keyspace. So a host that wants the one of
+ * the dump creates the store with it. head has the first KV_DUMP_HEAD bytes of the dump, or all of
+ * a shorter one. The dump of an ordered store has only ttl_ms; n is 0 then. KV_ECORRUPT and
+ * KV_EFORMAT: as for kv_load().
+ */
+KV_API int kv_dump_policy(const void *head, size_t len, kv_policy *policy);
+
 /* ------------------------------------------------------------------------------------------
  * Asynchronous calls and the host's event loop
  * ------------------------------------------------------------------------------------------ */

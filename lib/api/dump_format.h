@@ -7,7 +7,7 @@
  *
  * Both hashes are seeded with the header hash of the previous chunk, so missing, duplicated and
  * reordered chunks are detected like damaged ones. The last chunk is KVI_DUMP_END. A stream without
- * it is truncated.
+ * it is truncated. The first chunk begins the default space.
  *
  *     KVI_DUMP_SPACE     begins a space: u64 ttl_ms, u8 n, r, w, mode, conflict (all 0: ordered),
  *                        3 bytes 0, the name (empty: the default space)

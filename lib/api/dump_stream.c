@@ -213,6 +213,27 @@ int kvi_dump_next(kvi_dump_stream *s, uint32_t *kind, kvi_slice *payload)
     return KV_OK;
 }
 
+int kvi_dump_decode_space(const kvi_dump_stream *s, kvi_slice payload, kv_policy *policy,
+                          char *name, size_t name_size)
+{
+    const uint8_t *p = kvi_slice_bytes(payload);
+    size_t name_len = payload.len - KVI_DUMP_SPACE_LEN;
+
+    if (payload.len < KVI_DUMP_SPACE_LEN || name_len >= name_size ||
+        memchr(p + KVI_DUMP_SPACE_LEN, '\0', name_len))
+        return kvi_dump_corrupt_error(s, "a keyspace is malformed");
+    *policy = (kv_policy)KV_POLICY_INIT;
+    policy->ttl_ms = kvi_get_u64(p);
+    policy->n = p[8];
+    policy->r = p[9];
+    policy->w = p[10];
+    policy->mode = p[11];
+    policy->conflict = p[12];
+    memcpy(name, p + KVI_DUMP_SPACE_LEN, name_len);
+    name[name_len] = '\0';
+    return KV_OK;
+}
+
 int kvi_dump_next_entry(const kvi_dump_stream *s, kvi_slice *payload, kvi_dump_entry *out)
 {
     const uint8_t *p = kvi_slice_bytes(*payload);

@@ -62,6 +62,10 @@ int kvi_dump_next(kvi_dump_stream *s, uint32_t *kind, kvi_slice *payload) KVI_NO
 /** Removes the first entry from payload and returns it. KV_ENOTFOUND: payload is empty. */
 int kvi_dump_next_entry(const kvi_dump_stream *s, kvi_slice *payload, kvi_dump_entry *out)
     KVI_NODISCARD;
+/** Decodes the payload of a KVI_DUMP_SPACE. KV_ECORRUPT, also if the name, with its terminator, has
+ *  more than name_size bytes. */
+int kvi_dump_decode_space(const kvi_dump_stream *s, kvi_slice payload, kv_policy *policy,
+                          char *name, size_t name_size) KVI_NODISCARD;
 /** Returns KV_ECORRUPT for the chunk that was read last. */
 int kvi_dump_corrupt_error(const kvi_dump_stream *s, const char *why);
 

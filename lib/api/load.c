@@ -1,5 +1,6 @@
 /*
- * kv_load(): writes the entries of a dump (dump_stream.h) to the store.
+ * kv_load(): writes the entries of a dump (dump_stream.h) to the store. kv_dump_policy() tells the
+ * host beforehand with which policy to create that store.
  *
  * 1. A chunk is verified as a whole before any of its entries is written.
  * 2. Ordered: each chunk of entries is one write of the engine, and all of them share one sync at
@@ -140,22 +141,11 @@ static int find_own_policy(load *l)
 
 static int load_space(load *l, kvi_slice payload)
 {
-    const uint8_t *p = kvi_slice_bytes(payload);
-    kv_policy policy = KV_POLICY_INIT;
-    char name[KVI_API_NAME_MAX + 1] = "";
-    size_t name_len = payload.len - KVI_DUMP_SPACE_LEN;
+    char name[KVI_API_NAME_MAX + 1];
+    kv_policy policy;
+    int err = kvi_dump_decode_space(&l->in, payload, &policy, name, sizeof name);
 
-    if (payload.len < KVI_DUMP_SPACE_LEN || name_len > KVI_API_NAME_MAX ||
-        memchr(p + KVI_DUMP_SPACE_LEN, '\0', name_len))
-        return kvi_dump_corrupt_error(&l->in, "a keyspace is malformed");
-    policy.ttl_ms = kvi_get_u64(p);
-    policy.n = p[8];
-    policy.r = p[9];
-    policy.w = p[10];
-    policy.mode = p[11];
-    policy.conflict = p[12];
-    memcpy(name, p + KVI_DUMP_SPACE_LEN, name_len);
-    return enter_space(l, &policy, name);
+    return err ? err : enter_space(l, &policy, name);
 }
 
 /* --- entries of an ordered store ---------------------------------------------------------- */
@@ -394,5 +384,57 @@ int kv_load(kv *db, kv_read_fn *read, void *user, kv_dump_report *given)
     kvi_buf_deinit(&l.keys);
     kvi_buf_deinit(&l.entries);
     kvi_dump_stream_deinit(&l.in);
+    return err;
+}
+
+static int read_slice(void *user, void *out, size_t capacity, size_t *len)
+{
+    kvi_slice *rest = user;
+
+    *len = kvi_min_size(capacity, rest->len);
+    if (*len == 0)
+        return KV_OK;
+    memcpy(out, rest->data, *len);
+    *rest = kvi_slice_of(kvi_slice_bytes(*rest) + *len, rest->len - *len);
+    return KV_OK;
+}
+
+static int read_default_policy(kvi_dump_stream *in, kv_policy *policy)
+{
+    uint32_t kind = 0;
+    kvi_slice payload;
+    char name[1];
+    int err = kvi_dump_open(in);
+
+    if (!err)
+        err = kvi_dump_next(in, &kind, &payload);
+    if (err == KV_ETOOBIG || (!err && kind != KVI_DUMP_SPACE))
+        return kvi_dump_corrupt_error(in, "it does not begin with the default keyspace");
+    return err ? err : kvi_dump_decode_space(in, payload, policy, name, sizeof name);
+}
+
+int kv_dump_policy(const void *head, size_t len, kv_policy *given)
+{
+    kv_policy own, *policy = KVI_CURRENT_STRUCT(given, &own);
+    kvi_slice rest = {head, len};
+    kvi_dump_stream in;
+    kvi_budget budget;
+    kvi_mem mem;
+    int err = kvi_api_check_not_null(policy, "policy");
+
+    if (!err)
+        err = kvi_api_check_struct("kv_policy", policy->size, sizeof *policy, policy->flags, 0);
+    if (!err && len > 0)
+        err = kvi_api_check_not_null(head, "head");
+    if (err)
+        return err;
+    kvi_mem_init(&mem, NULL);
+    kvi_budget_init(&budget, KV_DUMP_HEAD);
+    kvi_dump_stream_init(&in, &mem, &budget, &rest);
+    in.read = read_slice;
+    err = read_default_policy(&in, policy);
+    kvi_dump_stream_deinit(&in);
+    if (!err)
+        kvi_struct_copy_out(given, policy);
     return err;
 }

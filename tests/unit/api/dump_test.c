@@ -378,3 +378,28 @@ Test(api_dump, errors_are_told, .init = begin, .fini = end)
     FAILS(load(small), KV_ETOOBIG, "value has 600000 bytes");
     OK(kv_close(small));
 }
+
+/* --- the policy of a dump --------------------------------------------------------------------- */
+
+Test(api_dump, its_head_tells_the_policy_or_is_refused, .fini = end)
+{
+    kv_policy policy = KV_POLICY_INIT;
+    size_t needed = 0;
+
+    open_two(KV_PLACED, KV_ORDERED);
+    put_ttl(from, "key", "value", 0);
+    OK(kv_dump(from, take, NULL, NULL));
+    while (kv_dump_policy(bytes.data, needed, &policy) == KV_ECORRUPT)
+        cr_assert(policy.n == 0 && ++needed <= KV_DUMP_HEAD);
+    cr_assert(policy.n == 1 && policy.ttl_ms == 100000 && policy.mode == KV_AP);
+    for (size_t i = 0; i < needed; i++) {
+        int err;
+
+        bytes.data[i] ^= 2;
+        err = kv_dump_policy(bytes.data, bytes.len, &policy);
+        cr_assert(err == KV_ECORRUPT || err == KV_EFORMAT, "byte %zu: %d", i, err);
+        bytes.data[i] ^= 2;
+    }
+    FAILS(kv_dump_policy(NULL, 1, &policy), KV_EINVAL, "head");
+    FAILS(kv_dump_policy(bytes.data, bytes.len, NULL), KV_EINVAL, "policy");
+}
