@@ -15,6 +15,8 @@
 #define KVI_PRINTF(fmt, args) __attribute__((format(printf, fmt, args)))
 #define KVI_NORETURN          __attribute__((noreturn))
 #define KVI_COLD              __attribute__((cold, noinline))
+/* Of a struct: the compiler assumes that an access through a pointer to it may touch any object. */
+#define KVI_MAY_ALIAS         __attribute__((may_alias))
 #define KVI_LIKELY(x)         __builtin_expect(!!(x), 1)
 #define KVI_UNLIKELY(x)       __builtin_expect(!!(x), 0)
 /* Prefetches the cache line at p for a read. p may be any address. */
