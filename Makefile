@@ -5,7 +5,7 @@
 #
 #   release   the libraries, examples, kv_bench      asan      address + undefined + leak
 #   debug     the tests (Criterion)                  tsan      threads
-#   fuzz      libFuzzer targets (clang)              valgrind, coverage
+#   fuzz      libFuzzer targets (clang)              valgrind, coverage, optimized
 #
 # Reading this file runs no compiler or pkg-config: `make deps demo` must work before they are installed.
 #
@@ -111,7 +111,7 @@ FLAGS.tests    = -std=c11 -D_GNU_SOURCE -D_FILE_OFFSET_BITS=64 -Iinclude -Ilib -
 
 # Options by profile. PLAIN.x: the tests run under tests/support/plain instead of Criterion. That runs them in one
 # process, which TSan and the leak check need.
-PROFILES = release debug asan tsan fuzz valgrind coverage
+PROFILES = release debug asan tsan fuzz valgrind coverage optimized
 
 CHECKS       = -DKVI_CHECK_LOCKS -fno-omit-frame-pointer
 OPT.release  = -O2 -g
@@ -123,6 +123,7 @@ OPT.fuzz     = -O1 -g $(CHECKS) -fsanitize=fuzzer-no-link,address,undefined \
                -fno-sanitize-recover=all
 OPT.valgrind = -O1 -g $(CHECKS)
 OPT.coverage = -O0 -g $(CHECKS) --coverage -fprofile-update=atomic
+OPT.optimized = -O2 -finline-limit=1000 -fstrict-aliasing -Wno-maybe-uninitialized $(CHECKS)
 
 PLAIN.release  = $(PLAIN)
 PLAIN.debug    = $(PLAIN)
@@ -412,6 +413,24 @@ threaded_tests = $(filter-out $(call programs,$1,$(SIMTEST_SRC) $(SKIP)),$(call 
 
 tsan: $(call threaded_tests,tsan) $(call workers,tsan)  ## the tests with threads, under ThreadSanitizer
 	$(call run_tests,tsan,$(call threaded_tests,tsan))
+
+$(BUILD)/optimized/amalgamation.o: amalgamation
+	@mkdir -p $(@D)
+	$(call say,CC,$@)$(CC) $(call flags_of,optimized) $(NET) -c -o $@ '$(AMALGAMATION)/kv.c'
+
+# Links simulations of the debug build with a library that was optimized more than any build does by default.
+# OPTIMIZED= names its sources, or amalgamation.c; the debug build supplies the rest.
+OPTIMIZED       ?= $(KV_SRC)
+OPTIMIZED_TESTS ?= c1_swarm_test s6_model_test
+OPTIMIZED_RUN    = $(OPTIMIZED_TESTS:%=$(BUILD)/optimized/%)
+$(OPTIMIZED_RUN): $(BUILD)/optimized/%: $(BUILD)/debug/tests/sim/%.o $(call objects,optimized,$(OPTIMIZED)) \
+  $(BUILD)/debug/libkvtest.a $(BUILD)/debug/libkvsim.a FORCE
+	$(call say,LINK,$@)$(CC) $(call flags_of,debug) $(LDFLAGS) -o $@ $(filter %.o %.a,$^) \
+	  $(if $(PLAIN),,-lcriterion) $(LDLIBS)
+
+.PHONY: optimized
+optimized: $(OPTIMIZED_RUN)  ## simulations with a library that gcc has optimized aggressively
+	$(call run_tests,debug,$^)
 
 valgrind: $(if $(UNIT_SRC),$(BUILD)/valgrind/unit_tests)  ## the unit tests under valgrind
 	$(call run_tests,valgrind,$^)
