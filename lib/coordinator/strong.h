@@ -61,13 +61,13 @@
 #include "replica/register.h"
 
 #define KVI_STRONG_READS           3u                /* rounds of READING before PREPARING */
-#define KVI_STRONG_PAUSE_NS        UINT64_C(1000000) /* after the first interruption, then doubled */
+#define KVI_STRONG_PAUSE_NS        UINT64_C(1000000) /* after the first interruption; doubled */
 #define KVI_STRONG_PAUSE_DOUBLINGS 8u                /* how often */
-#define KVI_STRONG_DOUBLINGS       6u /* of the pause before a message is sent again */
-#define KVI_STRONG_SKIP_MAX        4096u /* ballots that an attempt skips: one for each ms of its age */
-#define KVI_STRONG_RESERVE_NS      UINT64_C(2000000000) /* see 6; at most a quarter of the time-out */
+#define KVI_STRONG_DOUBLINGS       6u    /* of the pause before a message is sent again */
+#define KVI_STRONG_SKIP_MAX        4096u /* ballots that an attempt skips, one per ms of its age */
+#define KVI_STRONG_RESERVE_NS      UINT64_C(2000000000) /* 6: or a quarter of the time-out */
 /* For how long a write uses the promise that came with the last one. */
-#define KVI_STRONG_PROMISE_NS      UINT64_C(2000000000)
+#define KVI_STRONG_PROMISE_NS      UINT64_C(5000000000)
 #define KVI_STRONG_REFUSED_NS \
     UINT64_C(10000000) /* before a voter that could not vote is asked again */
 #define KVI_STRONG_LATE_NS    UINT64_C(10000000)   /* least time for the last voters of a round */

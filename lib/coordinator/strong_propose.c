@@ -27,7 +27,7 @@ static void back_off(kvi_strong *s)
         s->resume_ns = cluster->now_ns + 1 + kvi_rng_below(&cluster->rng, longest);
 }
 
-/* Goes on from a round of reads to the promises. The voters of `top` have promised the next ballot. */
+/* Goes on from the reads to the promises. The voters of `top` have promised the next ballot. */
 static void end_reads(kvi_strong *s)
 {
     if (s->looks)

@@ -117,8 +117,8 @@ static bool are_far_apart(uint32_t seconds, uint32_t other)
            KVI_REGISTER_KEEP_MS / 1000;
 }
 
-/* Drops the entries that are old at `now`, in seconds, and marks the others. last: the version before
- * the new one. */
+/* Drops the entries that are old at `now`, in seconds, and marks the others. last: the version
+ * before the new one. */
 static int shorten(kvi_object *o, const kvi_sibling *last, uint32_t now)
 {
     kvi_vv *seen = &o->seen;

@@ -11,7 +11,7 @@
  *    birth 0), counter. A version that is proposed again, to complete a write or to bring replicas
  *    up to date, keeps its dot. A tombstone that replaces an expired or missing value has another
  *    writer (kvi_register_sweeper()).
- * 3. `seen` is the history: the last dot of each writer whose version led to this one. Their counters
+ * 3. `seen` is the history: the last dot of each writer whose version led to this one. The counters
  *    only grow from one version to the next. So a writer that was interrupted by others can find
  *    out whether its version took effect (kvi_register_find()). Entries are dropped in the order of
  *    their counters, so the history has every writer that wrote after its oldest entry. A history

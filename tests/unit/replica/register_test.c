@@ -140,7 +140,7 @@ static void store_as_older(const kvi_sibling *s)
     memmove(&entries[oldest], &entries[oldest + 1], (o.seen.count - oldest) * sizeof *entries);
 }
 
-/* Returns true if such a node would repeat its write, because it finds that it has had no effect. */
+/* Returns true if such a node would repeat its write, because it seems to have had no effect. */
 static bool older_repeats(uint64_t session_id, uint64_t first, uint64_t next)
 {
     bool complete = o.seen.count < 5 && next >> 28 == first >> 28;
@@ -167,8 +167,8 @@ static void check_findings(const uint64_t *last, uint64_t next, uint64_t seed)
     }
 }
 
-/* Nodes of both versions write in any order, with any clocks. Generations begin, and the register is
- * removed. Then every writer asks what has become of its last write, and of one without an effect. */
+/* Nodes of both versions write in any order, with any clocks. Generations begin, and the register
+ * is removed. Every writer asks what became of its last write, and of one without an effect. */
 REGISTER_TEST(no_mix_of_versions_applies_a_write_twice)
 {
     for (uint64_t seed = 1; seed <= 200; seed++) {
