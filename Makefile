@@ -144,14 +144,14 @@ programs = $(patsubst %.c,$(BUILD)/$1/%,$2)
 # The unit tests that start threads. TSan sees only these, because it finds nothing in the others. `make asan` fails a
 # test that starts a thread and is not listed (tests/support/plain/threads.h).
 THREADED = api/cancel api/checkpoint api/condition api/delete_range api/delete_range_threads api/dump \
-           api/explain api/fork api/get_many api/older api/open api/open_sizes api/placed_async api/read_only api/repair \
-           api/ring api/stats api/store api/submit api/submit_threads api/verify base/budget base/epoch \
-           base/error lsm/iter_open lsm/log_sync lsm/memtable lsm/read lsm/snapshot lsm/tables lsm/task \
-           lsm/write_threads node/mailbox node/open node/step os/event os/fork os/fs_mem os/fs os/lock \
-           os/notifier os/step_executor os/thread_pool os/thread sim/sim_history sim/sim_transport_check \
-           sstable/block_allocator sstable/block_cache sstable/codec sstable/table storage/sync \
-           transport/loop transport/tcp_check transport/tcp_names transport/tcp_process transport/tcp_secure \
-           transport/tcp transport/tls
+           api/explain api/fork api/get_many api/get_threads api/older api/open api/open_sizes api/placed_async \
+           api/read_only api/repair api/ring api/stats api/store api/submit api/submit_threads api/verify \
+           base/budget base/epoch base/error lsm/iter_open lsm/log_sync lsm/memtable lsm/read lsm/snapshot \
+           lsm/tables lsm/task lsm/write_threads node/mailbox node/open node/step os/event os/fork os/fs_mem \
+           os/fs os/lock os/notifier os/step_executor os/thread_pool os/thread sim/sim_history \
+           sim/sim_transport_check sstable/block_allocator sstable/block_cache sstable/codec sstable/table \
+           storage/sync transport/loop transport/tcp_check transport/tcp_names transport/tcp_process \
+           transport/tcp_secure transport/tcp transport/tls
 UNIT.tsan = $(THREADED:%=tests/unit/%_test.c) $(filter-out %_test.c,$(UNIT_SRC))
 
 # The programs of a test run, and the programs that these start.
