@@ -44,12 +44,13 @@
  * - Processes. There is no global state: any number of stores may be open at once. The library
  *   raises and handles no signals, prints nothing and never calls exit(). There is one exception:
  *   if an internal check finds a bug in libkv, the library prints a message and calls abort().
- *   After fork(), the child cannot use the parent's stores and other objects: calls return
- *   KV_EFORK, and calls without a return value do nothing.
+ *   After fork(), the child cannot use the parent's stores and their iterators, snapshots and
+ *   batches: calls that return a code return KV_EFORK, and calls without a return value do nothing.
  *
- * Limits: a key has 1 to 65,535 bytes. A value has 0 bytes to 64 MiB, and never more than an eighth
- * of the memory budget. Keys are ordered as memcmp orders them, and a prefix comes before the
- * longer key.
+ * Limits: a key has 1 to 65,535 bytes. A value has 0 bytes to 64 MiB. A call never accepts a value
+ * of more than an eighth of its store's memory budget. In a cluster, keep to the limit of the
+ * smallest budget: a node may be unable to store or read a larger value that another has accepted.
+ * Keys are ordered as memcmp orders them, and a prefix comes before the longer key.
  *
  * A store has one of two layouts. An ordered store (KV_ORDERED) is standalone and keeps its keys in
  * byte order. A placed store (KV_PLACED) is a node of a cluster, which distributes keys by their
@@ -286,7 +287,8 @@ KV_API int kv_close(kv *db);
 /**
  * Reads the value of key. KV_ENOTFOUND: the key has no value, or the value has expired;
  * result->context is set nevertheless. result NULL: the call only returns the code. op may set
- * snapshot (ordered), or r, timeout_ms and KV_PRIMARIES_ONLY (placed). Never waits for a writer.
+ * snapshot (ordered), or r, timeout_ms and KV_PRIMARIES_ONLY (placed). Never waits for a writer,
+ * except in a KV_STRONG keyspace, where it may have to complete a write of the key first.
  *
  * Placed: returns when r replicas have answered. KV_ESIBLINGS: concurrent writes left several
  * values. The result has all of them, in the same order on every node; a put with its context
@@ -364,8 +366,8 @@ enum {
  * kv_space() returns KV_ENOENT for a missing keyspace. There is no background work.
  *
  * kv_open() reads the data that is only in the log into memory, where it stays. It always fits if
- * the memory budget is at least that of the last writer. If it does not fit, kv_open() fails with
- * KV_ENOMEM, and the detail says so.
+ * the memory budget is at least that of the last writer, or a quarter more if that writer had a
+ * log_limit. If it does not fit, kv_open() fails with KV_ENOMEM, and the detail says so.
  *
  * The flag excludes KV_MUST_CREATE, listen and in-memory stores (KV_EINVAL). durability,
  * compression, disk and write_rate have no effect. A placed store answers from the data of its own
