@@ -247,13 +247,27 @@ void kvi_coordinator_receive(kvi_coordinator *c, uint64_t from, uint64_t from_se
         job->ops->receive(job, from, m);
 }
 
+/* Returns when the requests that wait for the time get their answers: at the end of the wait, or at
+ * the first time-out of one of them. */
+static uint64_t untimed_deadline(const kvi_coordinator *c)
+{
+    uint64_t next = c->closing ? 0 : c->cluster->time_ns;
+
+    KVI_LIST_EACH(at, &c->untimed) {
+        const kvi_request *r = KVI_CONTAINER_OF(at, kvi_request, link);
+
+        next = kvi_min_u64(next, r->begun_ns + kvi_min_u64(r->timeout_ns, KVI_NEVER / 2));
+    }
+    return next;
+}
+
 /* Calls done for the requests that have finished so far. Those that finish meanwhile are left for
  * the next call. */
 static void call_done(kvi_coordinator *c)
 {
     kvi_list now;
 
-    if (c->closing || c->cluster->now_ns >= c->cluster->time_ns)
+    if (!kvi_list_empty(&c->untimed) && c->cluster->now_ns >= untimed_deadline(c))
         kvi_list_move(&c->finished, &c->untimed);
     if (kvi_list_empty(&c->finished))
         return;
@@ -289,7 +303,7 @@ uint64_t kvi_coordinator_deadline(const kvi_coordinator *c)
     if (!kvi_list_empty(&c->finished))
         return 0;
     if (!kvi_list_empty(&c->untimed))
-        next = c->closing ? 0 : kvi_min_u64(next, c->cluster->time_ns);
+        next = kvi_min_u64(next, untimed_deadline(c));
     return next;
 }
 
@@ -302,6 +316,29 @@ void kvi_coordinator_peer_changed(kvi_coordinator *c, uint64_t node)
 {
     (void)node;
     kvi_jobs_wake_all(c);
+}
+
+static bool has_stamps(const kvi_ring *ring)
+{
+    uint32_t count = 0;
+    const kvi_ring_space *spaces = ring ? kvi_ring_spaces(ring, &count) : NULL;
+
+    for (uint32_t i = 0; i < count; i++)
+        if (spaces[i].policy.conflict == KV_LAST_WRITE_WINS)
+            return true;
+    return false;
+}
+
+void kvi_coordinator_raise_stamp_bound(kvi_coordinator *c)
+{
+    int64_t wall_ms = c->cluster->wall_ms;
+
+    if (c->hlc_asked != 0 || kvi_hlc_ms(c->hlc.bound) >= wall_ms - KVI_HLC_DRIFT_MAX_MS ||
+        !has_stamps(c->cluster->ring))
+        return;
+    /* The bound ends at the present, so the stamps of the next session are not ahead. */
+    c->hlc_asked = kvi_hlc_next_bound(&c->hlc, wall_ms - KVI_HLC_AHEAD_MS);
+    c->config.persist_hlc(c->config.user, c->hlc_asked);
 }
 
 void kvi_coordinator_hlc_bounded(kvi_coordinator *c, uint64_t bound)

@@ -108,6 +108,8 @@ void kvi_coordinator_peer_changed(kvi_coordinator *c, uint64_t node);
  *  clients, and would promise never to take what they have taken already. So these writes are left
  *  to their coordinators. */
 void kvi_coordinator_forgotten(kvi_coordinator *c);
+/** Implements kvi_cluster.raise_stamp_bound. */
+void kvi_coordinator_raise_stamp_bound(kvi_coordinator *c);
 /** Reports the result of persist_hlc. */
 void kvi_coordinator_hlc_bounded(kvi_coordinator *c, uint64_t bound);
 

@@ -10,13 +10,12 @@ typedef struct get {
     kvi_request *request;
 } get;
 
-/* Decides whether there is a value. *timed: one has expired, unless this node's clock is wrong. */
+/* Decides whether there is a value. *timed: that depends on a clock that may be wrong. */
 static int judge(const kvi_cluster *cluster, const kvi_object *o, bool *timed)
 {
-    uint32_t values = kvi_object_values(o, cluster->wall_ms);
-
-    *timed = values < kvi_object_values(o, INT64_MIN);
-    return values > 0 || (*timed && cluster->now_ns < cluster->time_ns) ? KV_OK : KV_ENOTFOUND;
+    *timed = cluster->now_ns < cluster->time_ns &&
+             kvi_object_values(o, INT64_MAX) < kvi_object_values(o, INT64_MIN);
+    return *timed || kvi_object_values(o, cluster->wall_ms) > 0 ? KV_OK : KV_ENOTFOUND;
 }
 
 static void told(void *user, const kvi_read_result *result)

@@ -78,14 +78,10 @@ static bool is_late(const kvi_coordinator *c, const kvi_request *request)
     return spent >= request->timeout_ns - kvi_request_margin(request->timeout_ns);
 }
 
-/* A value that has expired by this node's clock may still be valid, until other nodes have
- * confirmed the time. */
+/* Whether a value has expired is not known until other nodes have confirmed the time. */
 static bool waits_for_time(const kvi_coordinator *c, const kvi_request *request)
 {
-    uint64_t time_ns = c->cluster->time_ns;
-
-    return request->timed && !c->closing && c->cluster->now_ns < time_ns &&
-           time_ns - request->begun_ns < request->timeout_ns;
+    return request->timed && !c->closing && c->cluster->now_ns < c->cluster->time_ns;
 }
 
 void kvi_request_finish(kvi_coordinator *c, kvi_request *request, int err)

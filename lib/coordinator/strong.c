@@ -7,6 +7,8 @@
 #include "base/error.h"
 #include "replica/ballot_floor.h"
 
+#define CLOCK_POLL_NS UINT64_C(5000000) /* between two checks whether the time is known */
+
 /* --- attempts --------------------------------------------------------------------------------- */
 
 /* Returns true if the living voters are too few for a quorum. */
@@ -100,6 +102,35 @@ static uint64_t skip_of(const kvi_strong *s)
                        KVI_STRONG_SKIP_MAX);
 }
 
+static bool sets_expiry(const kvi_strong *s)
+{
+    const kvi_ring_space *space = kvi_ring_space_of(s->job.c->cluster->ring, s->space);
+    uint64_t ttl_ms = s->request->ttl_ms || !space ? s->request->ttl_ms : space->policy.ttl_ms;
+
+    return ttl_ms != 0 && ttl_ms != KV_TTL_NONE;
+}
+
+/* Keeps a wrong clock from ending or prolonging a value, such as a lock. KVI_PENDING: this node
+ * awaits the time of other members (node/cluster_time.h, 3). If the time is disputed, a value lives
+ * by the latest clock and ends by the earliest. A put is refused if that is far too long. */
+static int check_clock(kvi_strong *s)
+{
+    const kvi_cluster *c = s->job.c->cluster;
+
+    if (kvi_cluster_time_trust(c) == KVI_TIME_AWAITED) {
+        for (unsigned i = 0; i < s->voters.count; i++) /* pings the voters not met yet */
+            (void)c->reachable(c->user, s->voters.nodes[i]);
+        s->resume_ns = c->now_ns + CLOCK_POLL_NS;
+        return KVI_PENDING;
+    }
+    if (c->apart_ms <= KVI_HLC_DRIFT_MAX_MS || s->first || !kvi_strong_puts(s) || !sets_expiry(s))
+        return KV_OK;
+    return kvi_error_set(KV_EUNAVAILABLE,
+                         "cannot set a time to live: no majority of the nodes' clocks agree, and "
+                         "they are %lld s apart; set the wrong ones",
+                         (long long)(c->apart_ms / 1000));
+}
+
 /* Begins with the voters of the ring known here. */
 static void attempt(kvi_strong *s)
 {
@@ -119,6 +150,10 @@ static void attempt(kvi_strong *s)
         err = unavailable(s);
     if (!err)
         err = kvi_strong_check_time(s);
+    if (!err)
+        err = check_clock(s);
+    if (err == KVI_PENDING)
+        return;
     if (err) {
         kvi_strong_fail(s, err);
         return;

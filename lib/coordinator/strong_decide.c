@@ -171,8 +171,6 @@ int kvi_strong_decide(kvi_strong *s, kvi_object *o, bool settled, uint64_t count
 
     s->own = false;
     s->outcome = KV_OK;
-    if (expired && c->now_ns < c->time_ns) /* this node's clock may be wrong */
-        live = true;
     if (s->request && s->request->call != KVI_REQUEST_GET)
         return decide_write(s, o, live, settled, counter);
     if (s->request)
@@ -180,7 +178,7 @@ int kvi_strong_decide(kvi_strong *s, kvi_object *o, bool settled, uint64_t count
     if (s->refresh && s->state == KVI_STRONG_READING && is_young(s, version))
         return KVI_STRONG_ANSWER;
     /* Replicas of which some have only a promise become equal by a tombstone. */
-    if ((expired && !live) || (s->refresh && !version))
+    if (expired || (s->refresh && !version))
         return sweep(s, o, counter);
     return s->refresh ? KVI_STRONG_CONFIRM : confirm(o, settled);
 }

@@ -93,7 +93,9 @@ static int stamp(kvi_writer *w, const kvi_object *o, const kvi_vv *context, kvi_
         birth = ++cluster->next_birth;
         err = kvi_hlc_stamp_after(known, &stamp);
     } else {
-        if (kvi_hlc_reset_if_ahead(&c->hlc, latest_ms))
+        /* An unchecked clock may be behind the stamps of the last session (tombstones/gc.h, 8). */
+        if (kvi_cluster_time_trust(cluster) == KVI_TIME_CHECKED &&
+            kvi_hlc_reset_if_ahead(&c->hlc, latest_ms))
             c->hlc_birth = ++cluster->next_birth;
         birth = c->hlc_birth;
         err = kvi_hlc_next(&c->hlc, cluster->wall_ms, &stamp);

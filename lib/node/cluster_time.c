@@ -32,13 +32,18 @@ static uint64_t shown_ms(const kvi_node *n)
 
 /* --- judging the clocks --------------------------------------------------------------------- */
 
-/* Returns true if the peer is a member with data, so its clock has a vote. */
-static bool counts(const kvi_node *n, const kvi_peer *peer)
+/* Returns true if the node is a member with data, so its clock has a vote. */
+static bool has_vote(const kvi_node *n, uint64_t node)
 {
     const kvi_ring_member *member =
-        n->cluster.ring ? kvi_ring_member_of(n->cluster.ring, peer->node) : NULL;
+        n->cluster.ring ? kvi_ring_member_of(n->cluster.ring, node) : NULL;
 
     return member && member->weight > 0;
+}
+
+static bool counts(const kvi_node *n, const kvi_peer *peer)
+{
+    return has_vote(n, peer->node);
 }
 
 /* Returns true if this node asks the peer regularly, given that its clock counts. */
@@ -95,50 +100,133 @@ static unsigned add_known(kvi_clock_select *w, unsigned others, kvi_clock_vote *
     return 2;
 }
 
-/* Takes the cluster time from the other nodes, unless they contradict each other. For a node that
+/* Takes the checked time of the other nodes, unless they contradict each other. For a node that
  * does not know it, such as one that has just started. */
 static void learn_known(kvi_node *n)
 {
-    kvi_clock_select *w = &n->clocks.wall;
+    bool found = false;
+    int64_t found_ms = 0;
 
     KVI_MAP_EACH(i, &n->peers.map) {
         const kvi_peer *peer = kvi_map_at(&n->peers.map, i)->value;
-        int64_t apart_ms = peer->clock.sure_ms - w->known_ms;
+        int64_t apart_ms = peer->clock.sure_ms - found_ms;
 
         if (!peer->clock.sure || is_stale(n, peer) || !counts(n, peer) ||
             vote_of(n, peer).error_ms > KVI_CLOCK_SELECT_TOLERANCE_MS)
             continue;
-        if (w->known && (apart_ms > KVI_CLOCK_SELECT_TOLERANCE_MS ||
-                         apart_ms < -KVI_CLOCK_SELECT_TOLERANCE_MS)) {
-            w->known = false;
+        if (found &&
+            (apart_ms > KVI_CLOCK_SELECT_TOLERANCE_MS || apart_ms < -KVI_CLOCK_SELECT_TOLERANCE_MS))
             return;
-        }
-        w->known = true;
-        w->known_ms = peer->clock.sure_ms;
+        found = true;
+        found_ms = peer->clock.sure_ms;
     }
+    if (!found)
+        return;
+    n->clocks.checked = n->clocks.wall.known = true;
+    n->clocks.wall.known_ms = found_ms;
+}
+
+static bool agrees(const kvi_cluster_time *c, kvi_clock_vote vote)
+{
+    int64_t ms = vote.ms - c->wall.earliest_ms;
+
+    return c->wall.state != KVI_CLOCK_SELECT_DISPUTED &&
+           (ms < 0 ? -ms : ms) <= KVI_CLOCK_SELECT_TOLERANCE_MS + vote.error_ms;
+}
+
+/* Returns true if the peer runs a version that does not know CLOCK. The oldest one does not even
+ * answer when it is asked for its features. */
+static bool lacks_clock(kvi_node *n, const kvi_peer *peer)
+{
+    if (peer->features_known)
+        return !kvi_features_has(&n->membership, peer->node, KVI_FEATURE_CLOCK);
+    return peer->features_pause >= KVI_CLUSTER_TIME_WAIT_NS &&
+           kvi_features_unanswered(&n->membership, peer->node) && kvi_node_can_reach(n, peer->node);
+}
+
+/* The clocks of the other members, for invariant 3. */
+typedef struct census {
+    unsigned answered, agreeing;
+    unsigned silent;  /* have not answered */
+    unsigned awaited; /* of these: not dead, and not awaited for too long */
+} census;
+
+static void count_clock(kvi_node *n, kvi_peer *peer, census *all)
+{
+    uint64_t now_ns = n->cluster.now_ns;
+
+    if (peer->clock.known) {
+        all->answered++;
+        all->agreeing += agrees(&n->clocks, vote_of(n, peer));
+        return;
+    }
+    if (lacks_clock(n, peer) || (!is_near(n, peer) && n->clocks.answered))
+        return;
+    all->silent++;
+    if (kvi_node_dead_member(n, peer->node)) {
+        peer->clock.awaited_ns = 0;
+        return;
+    }
+    if (peer->clock.awaited_ns == 0 || !n->clocks.answered)
+        peer->clock.awaited_ns = now_ns;
+    all->awaited += now_ns - peer->clock.awaited_ns < KVI_CLUSTER_TIME_ROUND_TRIP_MAX_NS;
+}
+
+enum kvi_time_trust kvi_cluster_time_judge_trust(void *user)
+{
+    kvi_node *n = user;
+    kvi_cluster_time *c = &n->clocks;
+    census all = {0};
+    bool own;
+
+    if (c->checked)
+        return KVI_TIME_CHECKED;
+    own = has_vote(n, n->cluster.self);
+    all.agreeing = own && agrees(c, (kvi_clock_vote){c->own_ms, 0});
+    KVI_MAP_EACH(i, &n->peers.map) {
+        kvi_peer *peer = kvi_map_at(&n->peers.map, i)->value;
+
+        if (counts(n, peer))
+            count_clock(n, peer, &all);
+    }
+    c->checked =
+        all.answered > 0 && (all.silent == 0 || 2 * all.agreeing > own + all.answered + all.silent);
+    if (c->checked || all.silent == 0)
+        return KVI_TIME_CHECKED;
+    return all.awaited > 0 ? KVI_TIME_AWAITED : KVI_TIME_UNCHECKED;
 }
 
 static void judge(kvi_node *n)
 {
     kvi_cluster_time *c = &n->clocks;
     enum kvi_clock_select_state before = c->wall.state;
-    kvi_clock_vote all[KVI_CLOCK_SELECT_VOTES_MAX] = {{c->own_ms, 0}};
+    kvi_clock_vote all[KVI_CLOCK_SELECT_VOTES_MAX] = {{c->own_ms, 0}}, *votes;
     unsigned count = 1, others = 0;
+    bool own; /* this node's clock takes part */
 
+    if (!c->wall.known || !c->checked)
+        learn_known(n);
     KVI_MAP_EACH(i, &n->peers.map) {
         const kvi_peer *peer = kvi_map_at(&n->peers.map, i)->value;
 
         if ((others > 0 && is_stale(n, peer)) || !counts(n, peer))
             continue;
         others++;
-        if (count == KVI_CLOCK_SELECT_VOTES_MAX || !peer->clock.known || is_stale(n, peer))
+        if (count == KVI_CLOCK_SELECT_VOTES_MAX || is_stale(n, peer))
             continue;
+        if (!peer->clock.known) { /* so the first few answers cannot outvote a checked time */
+            if (c->checked && c->wall.known && !lacks_clock(n, peer))
+                all[count++] = (kvi_clock_vote){c->wall.known_ms, 0};
+            continue;
+        }
         all[count] = vote_of(n, peer);
         count += all[count].error_ms <= KVI_CLOCK_SELECT_TOLERANCE_MS;
     }
-    if (!c->wall.known)
-        learn_known(n);
-    kvi_clock_select_judge(&c->wall, all, add_known(&c->wall, others, all, count));
+    own = count == 1 || has_vote(n, n->cluster.self);
+    votes = own ? all : all + 1;
+    kvi_clock_select_judge(&c->wall, votes, add_known(&c->wall, others, votes, count - !own));
+    if (!own && c->wall.state != KVI_CLOCK_SELECT_DISPUTED)
+        c->wall.state = agrees(c, all[0]) ? KVI_CLOCK_SELECT_RIGHT : KVI_CLOCK_SELECT_WRONG;
     if (c->wall.state != before) {
         c->changed_ns = n->cluster.now_ns;
         c->due_ns = kvi_min_u64(c->due_ns, n->cluster.now_ns + KVI_CLUSTER_TIME_CHECK_NS);
@@ -150,7 +238,8 @@ static void judge(kvi_node *n)
 
 static void say(kvi_node *n, uint64_t to, uint64_t asked_ns, bool answer)
 {
-    uint64_t time_ms = n->clocks.wall.known ? (uint64_t)n->cluster.wall_ms : 0;
+    bool sure = n->clocks.wall.known && n->clocks.checked;
+    uint64_t time_ms = sure ? (uint64_t)n->cluster.wall_ms : 0;
     const kvi_wire_message m = {.kind = KVI_WIRE_CLOCK,
                                 .u.clock = {asked_ns, shown_ms(n), time_ms, answer}};
 
@@ -173,11 +262,11 @@ static bool is_asked(kvi_node *n, const kvi_peer *peer)
            kvi_features_has(&n->membership, peer->node, KVI_FEATURE_CLOCK);
 }
 
-void kvi_cluster_time_sign_of_life(kvi_node *n, const kvi_peer *peer)
+void kvi_cluster_time_sign_of_life(kvi_node *n, kvi_peer *peer)
 {
-    if (n->clocks.waited || !counts(n, peer))
+    if (n->clocks.checked || peer->clock.waited || !counts(n, peer))
         return;
-    n->clocks.waited = true;
+    peer->clock.waited = true;
     n->cluster.time_ns = n->cluster.now_ns + KVI_CLUSTER_TIME_WAIT_NS;
 }
 
@@ -210,6 +299,7 @@ static bool is_vague(const kvi_node *n, const kvi_peer *peer, const kvi_clock_vo
 static void take(kvi_node *n, kvi_peer *peer, const kvi_wire_clock *m)
 {
     uint64_t now_ns = n->cluster.now_ns;
+    enum kvi_time_trust trust;
     kvi_clock_vote vote;
     int64_t half_ms;
 
@@ -224,10 +314,13 @@ static void take(kvi_node *n, kvi_peer *peer, const kvi_wire_clock *m)
     }
     peer->clock.sure = m->time_ms != 0;
     peer->clock.sure_ms = (int64_t)m->time_ms + half_ms - steady_ms(n);
-    peer->clock.pause_ns = KVI_CLUSTER_TIME_REQUEST_NS;
-    peer->clock.ask_ns = now_ns + KVI_CLUSTER_TIME_REQUEST_NS;
+    n->clocks.answered = true;
     judge(n);
-    if (n->cluster.time_ns == 0)
+    trust = kvi_cluster_time_judge_trust(n);
+    peer->clock.pause_ns =
+        n->clocks.checked ? KVI_CLUSTER_TIME_REQUEST_NS : KVI_CLUSTER_TIME_IDLE_CHECK_NS;
+    peer->clock.ask_ns = now_ns + peer->clock.pause_ns;
+    if (trust == KVI_TIME_AWAITED || n->cluster.time_ns == 0)
         return;
     n->cluster.time_ns = 0;
     kvi_coordinator_peer_changed(n->coordinator, peer->node); /* continues the waiting requests */
@@ -333,6 +426,7 @@ void kvi_cluster_time_tick(kvi_node *n)
             ask(n, peer);
     }
     judge(n);
+    (void)kvi_cluster_time_judge_trust(n); /* notes since when each member is awaited */
     tell(n);
 }
 

@@ -8,14 +8,20 @@
  * 2. If the clocks do not agree on a time, cluster->wall_ms is the earliest time that is possible,
  *    and wall_ms + apart_ms the latest. So no timestamp lies in the future, and no value expires
  *    early.
- * 3. A node that has just started knows nothing of the other clocks. When it gets its first message
- *    from another node, it asks that one for the time. Until the answer, writes that depend on the
- *    time wait, and so do responses that depend on whether a value has expired. They wait for at
- *    most KVI_CLUSTER_TIME_WAIT_NS.
- * 4. Members without data are not asked, because they are programs on any machine. Neither are
- *    nodes whose version does not know CLOCK. A distant member (membership/neighbours.h) is asked
- *    only when this node meets it and does not know the time yet, or if it is a source of this
- *    client.
+ * 3. A node that has just started knows nothing of the other clocks. It asks each member that it
+ *    hears from. Its time is checked once it agrees with more than half of the clocks, or is
+ *    taken from a node that has checked its own, or all members have answered. From then on, a
+ *    member that has not answered yet counts as agreeing. Until then:
+ *    - Requests to strong keyspaces wait while a living member has not answered. Once one member
+ *      has answered, each other one is awaited for at most KVI_CLUSTER_TIME_ROUND_TRIP_MAX_NS.
+ *    - In other keyspaces, writes that depend on the time wait, and so do responses with a value
+ *      that expires. They wait for at most KVI_CLUSTER_TIME_WAIT_NS after a member's first message.
+ *    - Timestamps continue from those of the last session, however far behind the clock is.
+ * 4. Members without data are not asked, because they are programs on any machine. For the same
+ *    reason, their own clock and that of a client have no vote once another node has answered.
+ *    Nodes whose version does not know CLOCK are not asked either. A distant member
+ *    (membership/neighbours.h) is asked only when this node meets it and does not know the time
+ *    yet, or if it is a source of this client.
  * 5. A store without other nodes uses its own clock.
  * 6. A change between right, wrong and disputed is logged once it has lasted for
  *    KVI_CLUSTER_TIME_LOG_NS.
@@ -32,7 +38,7 @@
 #define KVI_CLUSTER_TIME_CHECK_NS      UINT64_C(1000000000)  /* between checks for nodes to ask */
 #define KVI_CLUSTER_TIME_IDLE_CHECK_NS UINT64_C(5000000000)  /* the same while nothing changes */
 #define KVI_CLUSTER_TIME_REQUEST_NS    UINT64_C(20000000000) /* between two requests to one node */
-#define KVI_CLUSTER_TIME_WAIT_NS       UINT64_C(200000000)
+#define KVI_CLUSTER_TIME_WAIT_NS       UINT64_C(1000000000)
 #define KVI_CLUSTER_TIME_LOG_NS        UINT64_C(3000000000)
 #define KVI_CLUSTER_TIME_ROUND_TRIP_MAX_NS \
     UINT64_C(5000000000)                      /* answers with a longer round trip are ignored */
@@ -44,7 +50,8 @@ typedef struct kvi_cluster_time {
     int64_t own_ms;       /* this node's own vote (vclock/clock_select.h) */
     int64_t suspended_ms; /* kvi_os_boot_ns() minus kvi_os_mono_ns(): how long the machine was
                          suspended */
-    bool waited;          /* the wait of invariant 3 has begun */
+    bool answered;        /* a member has told its time */
+    bool checked;         /* invariant 3 */
     uint64_t due_ns;
     enum kvi_clock_select_state told; /* the state that was last logged */
     uint64_t changed_ns;              /* when wall.state last changed */
@@ -53,8 +60,11 @@ typedef struct kvi_cluster_time {
 /** Updates cluster->wall_ms and apart_ms, after cluster->now_ns was set. */
 void kvi_cluster_time_update(kvi_node *n);
 
-/** Handles a sign of life of a member. The first one starts the wait of invariant 3. */
-void kvi_cluster_time_sign_of_life(kvi_node *n, const kvi_peer *peer);
+/** Implements kvi_cluster.time_trust. */
+enum kvi_time_trust kvi_cluster_time_judge_trust(void *user);
+
+/** Handles a sign of life of a member. Its first one starts the wait of invariant 3. */
+void kvi_cluster_time_sign_of_life(kvi_node *n, kvi_peer *peer);
 /** Asks a member for its time, now that its features are known. */
 void kvi_cluster_time_request(kvi_node *n, kvi_peer *peer);
 void kvi_cluster_time_receive(kvi_node *n, uint64_t from, const kvi_wire_clock *m);

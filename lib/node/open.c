@@ -156,6 +156,11 @@ static void raise_ballot_bound(void *user, uint32_t bound)
     kvi_ballot_bound_raise(&((kvi_node *)user)->ballot_bound, bound);
 }
 
+static void raise_stamp_bound(void *user)
+{
+    kvi_coordinator_raise_stamp_bound(((kvi_node *)user)->coordinator);
+}
+
 static void init_cluster(kvi_node *n, const kvi_node_config *config)
 {
     uint64_t seed = n->membership.identity.session_id;
@@ -181,6 +186,8 @@ static void init_cluster(kvi_node *n, const kvi_node_config *config)
     n->cluster.serves = kvi_node_serves;
     n->cluster.raise = kvi_node_raise_incarnation;
     n->cluster.raise_ballot_bound = raise_ballot_bound;
+    n->cluster.raise_stamp_bound = raise_stamp_bound;
+    n->cluster.time_trust = kvi_cluster_time_judge_trust;
     n->cluster.want_serving = kvi_node_want_serving;
     kvi_rng_init(&n->cluster.rng, kvi_mix64(seed));
     kvi_node_update_time(n);

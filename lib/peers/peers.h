@@ -121,6 +121,8 @@ typedef struct kvi_peer {
         int64_t sure_ms;     /* the cluster time, as a vote */
         uint64_t at_ns;      /* when it answered */
         uint64_t ask_ns, pause_ns;
+        bool waited;         /* its first message has started a wait for the time */
+        uint64_t awaited_ns; /* since when it is alive and has not answered; 0: it is not */
     } clock;
 } kvi_peer;
 

@@ -18,6 +18,13 @@
 #define KVI_BIRTH_FLOOR_BITS 10u
 #define KVI_BIRTH_FLOORS     (1u << KVI_BIRTH_FLOOR_BITS)
 
+/** How far this node can trust its time (node/cluster_time.h). */
+enum kvi_time_trust {
+    KVI_TIME_CHECKED,  /* enough other clocks have confirmed it, or there are none */
+    KVI_TIME_AWAITED,  /* living members have not told their time yet */
+    KVI_TIME_UNCHECKED /* the members that could confirm it cannot be reached */
+};
+
 typedef struct kvi_cluster {
     const kvi_ring *ring; /* the newest document known here; NULL: this node is not a member yet */
     uint64_t self;        /* this node's id */
@@ -27,8 +34,8 @@ typedef struct kvi_cluster {
     /* The cluster's wall clock (node/cluster_time.h): the true value is between wall_ms and wall_ms
      * + apart_ms. apart_ms is above 0 if the members' clocks disagree. */
     int64_t wall_ms, apart_ms;
-    /* Until then this node, which has just started, checks its clock against the others. Work that
-     * depends on the wall clock waits. 0: the check is over. */
+    /* Until then this node, which has just started, checks its clock against the others. Work in
+     * available keyspaces that depends on the wall clock waits. 0: the check is over. */
     uint64_t time_ns;
     bool restored;      /* this node may have forgotten votes on registers (node/restored.h) */
     bool outside;       /* this node is a client: not a member, and no ring change waits for it */
@@ -92,7 +99,17 @@ typedef struct kvi_cluster {
     /** Asks the node to make this number durable, and to set ballots.bound to it afterwards. The
      *  node may ignore the request. May be NULL. */
     void (*raise_ballot_bound)(void *user, uint32_t bound);
+    /** NULL: KVI_TIME_CHECKED. */
+    enum kvi_time_trust (*time_trust)(void *user);
+    /** Called before a tombstone generation is written. The node writes a bound of its timestamps
+     *  that is above those of all tombstones that are old enough to be removed. May be NULL. */
+    void (*raise_stamp_bound)(void *user);
 } kvi_cluster;
+
+static inline enum kvi_time_trust kvi_cluster_time_trust(const kvi_cluster *c)
+{
+    return c->time_trust ? c->time_trust(c->user) : KVI_TIME_CHECKED;
+}
 
 static inline bool kvi_cluster_has(const kvi_cluster *c, uint64_t node, uint64_t features)
 {

@@ -189,6 +189,8 @@ int kvi_generations_save(kvi_generations *g, kvi_generations_write *w, const uin
     }
     if (g->cluster->raise)
         g->cluster->raise(g->cluster->user);
+    if (g->cluster->raise_stamp_bound)
+        g->cluster->raise_stamp_bound(g->cluster->user);
     w->write =
         (kvi_store_write){.puts = w->puts, .count = 2 * count, .needed = true, .done = written};
     g->effects->ops->write(g->effects, &w->write);

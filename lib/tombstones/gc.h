@@ -55,13 +55,15 @@
  * 7. An answer that one member gave before a removal, and one that another member gave after it,
  *    must not be combined. The coordinator detects that by their generations (coordinator/read.h,
  *    scan.h).
+ * 8. With last-write-wins, a new write must be stamped above a tombstone that a crash has left (4).
+ *    The tombstone is KVI_GC_GRACE_MS older than the time of the members. Each node writes that
+ *    time with the generation, as a bound of its stamps. After a restart it stamps above the bound
+ *    until other nodes have confirmed its clock (node/cluster_time.h, 3).
  *
- * Three cases are not covered. A member whose directory was replaced by an older copy has forgotten
+ * Two cases are not covered. A member whose directory was replaced by an older copy has forgotten
  * that it had agreed. A member that is removed from the ring may have begun a generation that no
  * other node has heard of; if the others then collect in a generation that is not higher, a copy of
- * its directory does not appear outdated. And with last-write-wins, a node whose clock is
- * more than KVI_GC_GRACE_MS behind may stamp a new write lower than a tombstone that a crash of the
- * leader has left.
+ * its directory does not appear outdated.
  *
  * The work is bounded: a leader has one batch at a time, and a member checks KVI_GC_CHECKS_MAX of
  * them. A new generation costs the writes in flight in its partitions another round trip, after

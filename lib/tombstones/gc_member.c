@@ -279,6 +279,8 @@ static int check(const kvi_gc *c, const kvi_wire_collect *m)
     if (!is_of_ring(c->replica, m->epoch))
         return kvi_error_set(KV_EBUSY,
                              "this node's ring is not of the requested epoch, or is being changed");
+    if (c->replica->cluster->now_ns < c->replica->cluster->time_ns) /* gc.h, 8 */
+        return kvi_error_set(KV_EBUSY, "this node is checking its clock");
     if (c->look_count >= KVI_GC_CHECKS_MAX)
         return kvi_error_set(
             KV_EBUSY,

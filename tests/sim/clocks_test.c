@@ -322,3 +322,67 @@ Test(clocks, two_that_disagree_end_no_value_early)
         end();
     }
 }
+
+/* --- strong keyspaces ------------------------------------------------------------------------- */
+
+/* Creates a strong keyspace in a cluster of two, and closes both nodes. */
+static void begin_strong_and_close(uint8_t replicas)
+{
+    kv_policy strong = KV_POLICY_INIT;
+    kv *space;
+
+    begin(2);
+    strong.mode = KV_STRONG;
+    strong.n = replicas;
+    cr_assert_eq(kv_space(db[0], "strong", &strong, &space), KV_OK, "%s", kv_error_detail());
+    cr_assert_eq(kv_close(space), KV_OK);
+    kv_sim_run(sim, SECOND);
+    for (unsigned i = 0; i < 2; i++)
+        cr_assert_eq(kv_close(db[i]), KV_OK);
+}
+
+static int put_strong(unsigned node, unsigned key, uint64_t ttl_ms)
+{
+    kv_op op = KV_OP_INIT;
+    kv *space;
+    int err;
+
+    op.ttl_ms = ttl_ms;
+    cr_assert_eq(kv_space(db[node], "strong", NULL, &space), KV_OK, "%s", kv_error_detail());
+    err = kv_put(space, &key, sizeof key, "mine", 4, &op, NULL);
+    cr_assert_eq(kv_close(space), KV_OK);
+    return err;
+}
+
+Test(clocks, a_disputed_time_prolongs_a_lock_by_at_most_a_minute)
+{
+    for (int64_t by_ms = MINUTE_MS - 1000; by_ms <= MINUTE_MS + 1000; by_ms += 2000) {
+        begin_strong_and_close(2);
+        kv_sim_clock_jump(sim, 1, by_ms);
+        open_one(0);
+        open_one(1);
+        for (unsigned i = 0; i < 2; i++) {
+            cr_assert_eq(put_strong(i, i, 1000), by_ms < MINUTE_MS ? KV_OK : KV_EUNAVAILABLE);
+            cr_assert_eq(put_strong(i, i, 0), KV_OK);
+        }
+        kv_sim_clock_jump(sim, 1, -by_ms);
+        kv_sim_run(sim, 2 * SECOND);
+        cr_assert_eq(put_strong(0, 0, 1000), KV_OK, "%s", kv_error_detail());
+        end();
+    }
+}
+
+/* The node cannot check its clock. It stops waiting when it finds that the other one is dead. */
+Test(clocks, the_only_replica_serves_if_it_starts_alone)
+{
+    unsigned written = 0;
+
+    begin_strong_and_close(1);
+    open_one(0);
+    kv_sim_run(sim, 30 * SECOND);
+    for (unsigned key = 0; key < KEYS; key++)
+        written += put_strong(0, key, 1000) == KV_OK;
+    cr_assert_gt(written, 0);
+    open_one(1);
+    end();
+}
