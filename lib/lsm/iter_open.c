@@ -10,22 +10,22 @@
 
 /* Returns the current view with a reference. If *seq is KVI_LSM_SEQ_LATEST, adds `own` to the list
  * of snapshots and sets *seq to its sequence. Otherwise the caller keeps a snapshot at *seq, and
- * `own` is not on the list. The view is loaded before the sequence: see view.h. */
+ * `own` is not on the list. The view is loaded after the sequence: see view.h. */
 static kvi_lsm_view *pin_view(kvi_lsm *l, uint64_t *seq, kvi_lsm_snapshot *own)
 {
-    kvi_epoch_guard guard = kvi_epoch_enter(l->epoch);
-    kvi_lsm_view *view = atomic_load(&l->view);
+    kvi_epoch_guard guard;
+    kvi_lsm_view *view;
 
-    kvi_lsm_view_ref(view);
-    kvi_lsm_leave(l, guard);
     kvi_list_init(&own->link);
     if (*seq == KVI_LSM_SEQ_LATEST) {
-        kvi_os_mutex_lock(&l->snapshot_lock);
-        kvi_lsm_snapshot_add(l, own);
-        kvi_os_mutex_unlock(&l->snapshot_lock);
+        kvi_lsm_snapshot_take(l, own);
         *seq = own->seq;
     }
     KVI_ASSERT(*seq <= KVI_SEQ_MAX);
+    guard = kvi_epoch_enter(l->epoch);
+    view = atomic_load(&l->view);
+    kvi_lsm_view_ref(view);
+    kvi_lsm_leave(l, guard);
     return view;
 }
 
@@ -39,10 +39,9 @@ static void unlist(kvi_lsm *l, kvi_lsm_snapshot *s)
 }
 
 /* Removes `to` from the list. If `from` is on it, `to` then replaces `from`, at the same
- * sequence. */
-static void relist(kvi_lsm *l, kvi_lsm_snapshot *to, kvi_lsm_snapshot *from)
+ * sequence. Requires `snapshot_lock`. */
+static void relist(kvi_lsm_snapshot *to, kvi_lsm_snapshot *from)
 {
-    kvi_os_mutex_lock(&l->snapshot_lock);
     if (!kvi_list_empty(&to->link))
         kvi_list_remove(&to->link);
     if (!kvi_list_empty(&from->link)) {
@@ -50,7 +49,6 @@ static void relist(kvi_lsm *l, kvi_lsm_snapshot *to, kvi_lsm_snapshot *from)
         kvi_list_push_back(&from->link, &to->link); /* inserts it before from */
         kvi_list_remove(&from->link);
     }
-    kvi_os_mutex_unlock(&l->snapshot_lock);
 }
 
 /* --- opening and closing ------------------------------------------------------------------ */
@@ -137,20 +135,24 @@ static void pay(kvi_lsm_iter *it)
 static bool renew_in_place(kvi_lsm_iter *it, uint64_t seq)
 {
     kvi_lsm *l = it->l;
+    bool latest = seq == KVI_LSM_SEQ_LATEST, same;
+    kvi_lsm_snapshot own = {.seq = seq};
 
-    if (atomic_load(&l->view) != it->view || atomic_load(&l->ranged))
-        return false;
+    kvi_list_init(&own.link);
     kvi_os_mutex_lock(&l->snapshot_lock);
-    if (!kvi_list_empty(&it->own.link))
-        kvi_list_remove(&it->own.link);
-    if (seq == KVI_LSM_SEQ_LATEST) {
-        kvi_lsm_snapshot_add(l, &it->own); /* after the view: see view.h */
-        seq = it->own.seq;
-    }
+    if (latest)
+        kvi_lsm_snapshot_add(l, &own); /* before the view: see view.h */
+    same = atomic_load(&l->view) == it->view && !atomic_load(&l->ranged);
+    if (same)
+        relist(&it->own, &own);
+    else if (latest)
+        kvi_list_remove(&own.link);
     kvi_os_mutex_unlock(&l->snapshot_lock);
-    KVI_ASSERT(seq <= KVI_SEQ_MAX && it->shade.count == 0);
-    it->seq = seq;
-    it->shade.seq = seq;
+    if (!same)
+        return false;
+    KVI_ASSERT(own.seq <= KVI_SEQ_MAX && it->shade.count == 0);
+    it->seq = own.seq;
+    it->shade.seq = own.seq;
     it->place = ITER_UNPOSITIONED;
     return true;
 }
@@ -197,7 +199,9 @@ static int renew(kvi_lsm_iter *it, const kvi_lsm_bounds *b, uint64_t seq)
         it->seq = seq;
         it->place = ITER_UNPOSITIONED;
         kvi_lsm_iter_swap_shades(&it->shade, &shade);
-        relist(it->l, &it->own, &own);
+        kvi_os_mutex_lock(&it->l->snapshot_lock);
+        relist(&it->own, &own);
+        kvi_os_mutex_unlock(&it->l->snapshot_lock);
     } else {
         unlist(it->l, &own);
     }

@@ -6,9 +6,11 @@
  *
  * 1. The current view is loaded within an epoch (base/epoch.h). It is used no longer than that
  *    epoch, unless it is referenced within it.
- * 2. A reader loads the view first and the published sequence after it. So every entry that
+ * 2. A get loads the view first and the published sequence after it. So every entry that
  *    compactions have dropped from its version was hidden at that sequence, and whatever a newer
- *    memtable contains was written after the call began.
+ *    memtable contains was written after the call began. An iterator changes to later views, which
+ *    have those writes. So it puts its sequence on the list of snapshots first, and loads the view
+ *    after that: then each of its views has all writes up to that sequence.
  * 3. imm[0] is the newest. For each key, data in mem is newer than data in imm[0], which is newer
  *    than that in imm[1], and so on; data in the version is the oldest.
  */
