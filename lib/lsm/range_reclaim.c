@@ -151,19 +151,38 @@ static bool is_needed(const tidy *t, const kvi_lsm_range *range)
     return false;
 }
 
+/* Returns the tombstone of the set that has this sequence. */
+static const kvi_lsm_range *range_at(const kvi_lsm_ranges *s, uint64_t seq)
+{
+    uint32_t low = 0, high = s->count - 1;
+
+    while (low < high) {
+        uint32_t middle = low + (high - low) / 2;
+
+        if (s->list[middle]->seq < seq)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    KVI_ASSERT(s->list[low]->seq == seq);
+    return s->list[low];
+}
+
 /* Returns whether a newer tombstone covers the range of this one, and hides its entries from every
- * reader. A snapshot between the two would still need this one. */
+ * reader. A snapshot between the two would still need this one. Snapshots can keep any number of
+ * tombstones, so this looks only at those that contain the beginning of the range. */
 static bool is_covered(const tidy *t, uint32_t i)
 {
     const kvi_lsm_ranges *s = t->version->ranges;
     const kvi_lsm_range *range = s->list[i];
+    uint32_t place = kvi_lsm_ranges_fragment(s, range->from, 0);
 
-    for (uint32_t k = i + 1; k < s->count; k++) {
-        const kvi_lsm_range *newer = s->list[k];
-
-        if (kvi_slice_cmp(newer->from, range->from) <= 0 &&
-            kvi_slice_cmp(range->to, newer->to) <= 0)
-            return !kvi_lsm_retention_has_snapshot(&t->readers, range->seq, newer->seq);
+    for (uint64_t newer = kvi_lsm_ranges_next(s, place, range->seq); newer != KVI_LSM_RANGE_NONE;
+         newer = kvi_lsm_ranges_next(s, place, newer)) {
+        if (kvi_lsm_retention_has_snapshot(&t->readers, range->seq, newer))
+            return false;
+        if (kvi_slice_cmp(range->to, range_at(s, newer)->to) <= 0)
+            return true;
     }
     return false;
 }
