@@ -4,7 +4,8 @@
  *
  * 1. All live entries are found, and no others.
  * 2. The files are not larger at the end than at the beginning.
- * 3. Finding the first live key reads only a few blocks, however many dead entries precede it.
+ * 3. Finding the first live key reads only a few blocks, however many dead entries precede it. While
+ *    compactions are behind, it also reads the entries that have died since the last search.
  * 4. An idle store writes nothing.
  *
  * SEED: the seed.
@@ -15,21 +16,26 @@
 #include "sim/machine.h"
 #include "support/rng.h"
 
-#define MINUTE_NS  UINT64_C(60000000000)
-#define MINUTE_MS  UINT64_C(60000)
-#define PER_MINUTE 40u /* keys per minute */
-#define LIVE       50u /* lifetime in minutes */
-#define EARLY      200u
-#define MINUTES    1500u
-#define VALUE_LEN  100u
+#define MINUTE_NS    UINT64_C(60000000000)
+#define MINUTE_MS    UINT64_C(60000)
+#define PER_MINUTE   40u /* keys per minute */
+#define LIVE         50u /* lifetime in minutes */
+#define EARLY        200u
+#define MINUTES      1500u
+#define VALUE_LEN    100u
+#define SEARCH_EVERY 7u   /* minutes */
+#define BLOCKS_MAX   150u /* of a search; a third of the live data */
+/* Blocks of the entries that die between two searches. A block has two values, or eight deletes. */
+#define BLOCKS_DYING (SEARCH_EVERY * PER_MINUTE / 2 + SEARCH_EVERY * PER_MINUTE / 8)
 
 typedef struct steady {
     kvt_machine m;
     kvt_plan plan;
     kvt_rng rng;
     const char *name;
-    uint64_t early, late; /* largest disk usage in bytes, in the first and the second part */
-    uint64_t blocks;      /* most blocks read to find the first key */
+    uint64_t early, late;   /* largest disk usage in bytes, in the first and the second part */
+    uint64_t blocks;        /* most blocks read to find the first key while no job was waiting */
+    uint64_t blocks_behind; /* the same while one was */
 } steady;
 
 /** Writes the data of one minute. */
@@ -105,7 +111,8 @@ static uint64_t blocks_read(const steady *s)
 /** Finds the first key, which must belong to the oldest live minute. */
 static void find_first(steady *s, uint32_t minute)
 {
-    uint64_t before = blocks_read(s), blocks;
+    uint64_t *most = s->m.env.exec.waiting_count > 0 ? &s->blocks_behind : &s->blocks;
+    uint64_t before = blocks_read(s);
     char least[20];
     kv_entry first = KV_ENTRY_INIT;
     kv_iter *it;
@@ -116,9 +123,7 @@ static void find_first(steady *s, uint32_t minute)
     cr_assert_geq(memcmp(first.key.data, least, 13), 0, "%s: minute %u begins with %.13s", s->name,
                   minute, (const char *)first.key.data);
     kv_iter_close(it);
-    blocks = blocks_read(s) - before;
-    if (blocks > s->blocks)
-        s->blocks = blocks;
+    *most = kvi_max_u64(*most, blocks_read(s) - before);
 }
 
 static uint32_t count_keys(steady *s)
@@ -169,7 +174,7 @@ static void run(const char *name, minute_fn *happens, uint32_t least)
             s.early = used > s.early ? used : s.early;
         else
             s.late = used > s.late ? used : s.late;
-        if (minute > EARLY && minute % 7 == 0)
+        if (minute > EARLY && minute % SEARCH_EVERY == 0)
             find_first(&s, minute);
         if (minute % 500 == 499) {
             cr_assert_eq(kvt_machine_close(&s.m), KV_OK);
@@ -177,13 +182,15 @@ static void run(const char *name, minute_fn *happens, uint32_t least)
             cr_assert_eq(kvt_machine_open(&s.m), KV_OK);
         }
     }
-    fprintf(stderr, "steady: %s: %llu KB, then %llu KB; the first key in %llu blocks\n", name,
-            (unsigned long long)s.early >> 10, (unsigned long long)s.late >> 10,
-            (unsigned long long)s.blocks);
+    fprintf(stderr, "steady: %s: %llu KB, then %llu KB; the first key in %llu blocks, or %llu\n",
+            name, (unsigned long long)s.early >> 10, (unsigned long long)s.late >> 10,
+            (unsigned long long)s.blocks, (unsigned long long)s.blocks_behind);
     cr_assert_geq(count_keys(&s), least);
     cr_assert_leq(count_keys(&s), (LIVE + 10) * PER_MINUTE);
     cr_assert_leq(s.late, s.early + s.early / 4);
-    cr_assert_leq(s.blocks, 150); /* a third of the live data */
+    cr_assert_gt(s.blocks, 0, "%s: no search was made while compactions kept up", name);
+    cr_assert_leq(s.blocks, BLOCKS_MAX);
+    cr_assert_leq(s.blocks_behind, BLOCKS_MAX + BLOCKS_DYING);
     leave_alone(&s);
     cr_assert_eq(kvt_machine_close(&s.m), KV_OK);
     kvt_machine_deinit(&s.m);
