@@ -279,6 +279,8 @@ int kvi_lsm_write_finish(kvi_lsm *l, kvi_lsm_write *first, kvi_lsm_write *last, 
  *  engine. */
 int kvi_lsm_sync_records(kvi_lsm *l, const kvi_lsm_write *first, uint64_t last_seq,
                          const uint8_t *bytes, size_t len, size_t *done) KVI_NODISCARD;
+/** Invalidates the partly written record of w on disk. A failure has broken the engine. */
+int kvi_lsm_sync_refusal(kvi_lsm *l, const kvi_lsm_write *w) KVI_NODISCARD;
 
 /* --- the log (log_segment.c, log_shrink.c) ---------------------------------------------------- */
 

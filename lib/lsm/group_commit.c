@@ -236,7 +236,7 @@ static int fail(kvi_lsm *l, kvi_lsm_write *lost, bool torn, kvi_lsm_write *own, 
 
     /* The old bytes after the written part may happen to complete the record. */
     if (refused && torn)
-        r = kvi_lsm_journal_invalidate(&lost->segment->journal, lost->record_at);
+        r = kvi_lsm_sync_refusal(l, lost);
     if (r < 0 || !refused) {
         err = KV_EIO; /* the record may be in the log, and other codes say that it is not */
         if (!kvi_lsm_is_broken(l))

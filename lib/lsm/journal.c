@@ -76,11 +76,12 @@ int kvi_lsm_journal_append(const kvi_lsm_journal *j, uint64_t offset, const uint
     return j->file->ops->append(j->file, offset, records, len, synced, done);
 }
 
-int kvi_lsm_journal_invalidate(const kvi_lsm_journal *j, uint64_t offset)
+int kvi_lsm_journal_invalidate(kvi_os_file *file, uint64_t offset)
 {
     static const uint8_t nothing[KVI_JOURNAL_RECORD_HEADER];
+    size_t done;
 
-    return j->file->ops->write(j->file, offset, nothing, sizeof nothing);
+    return file->ops->append(file, offset, nothing, sizeof nothing, true, &done);
 }
 
 int kvi_lsm_journal_sync(const kvi_lsm_journal *j)

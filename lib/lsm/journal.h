@@ -73,8 +73,9 @@ int kvi_lsm_journal_write(const kvi_lsm_journal *j, uint64_t offset, const uint8
 int kvi_lsm_journal_append(const kvi_lsm_journal *j, uint64_t offset, const uint8_t *records,
                            size_t len, bool synced, size_t *done) KVI_NODISCARD;
 
-/** Makes sure that no valid record is at offset, where part of one was written. */
-int kvi_lsm_journal_invalidate(const kvi_lsm_journal *j, uint64_t offset) KVI_NODISCARD;
+/** Makes sure that no valid record or mark is at offset of a journal's file, also after a power
+ *  loss. Returns the errors of a synced append (os/fs.h). */
+int kvi_lsm_journal_invalidate(kvi_os_file *file, uint64_t offset) KVI_NODISCARD;
 
 /** Calls fdatasync(). */
 int kvi_lsm_journal_sync(const kvi_lsm_journal *j) KVI_NODISCARD;

@@ -195,6 +195,19 @@ int kvi_lsm_sync_records(kvi_lsm *l, const kvi_lsm_write *first, uint64_t last_s
     return r;
 }
 
+int kvi_lsm_sync_refusal(kvi_lsm *l, const kvi_lsm_write *w)
+{
+    int r;
+
+    kvi_os_mutex_lock(&l->log_sync_lock);
+    r = kvi_lsm_journal_invalidate(w->segment->journal.file, w->record_at);
+    if (r < 0)
+        break_unlocked(l, KV_EIO);
+    else
+        kvi_os_mutex_unlock(&l->log_sync_lock);
+    return r;
+}
+
 /** Ends this thread's lead: wakes the callers that its sync served, and makes the first of the
  *  others lead. */
 static void hand_over(kvi_lsm *l, int result)
