@@ -52,7 +52,9 @@ typedef struct kvi_lsm_segment {
     uint64_t synced;     /* end of the records that are on disk */
     uint64_t last_seq;   /* newest sequence reserved in it; 0: none */
     uint32_t pins;       /* the leader of a sync is using it */
-    bool full;           /* it takes no more records, whatever its capacity */
+    /* The newest watermark is not on disk yet. `log_sync_lock` guards this. */
+    bool watermark_unsynced;
+    bool full; /* it takes no more records, whatever its capacity */
 } kvi_lsm_segment;
 
 /** Progress of a write. */

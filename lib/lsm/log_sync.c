@@ -14,7 +14,8 @@
  * 4. A watermark adds a disk page to the next sync. So one is written only after every
  *    WATERMARK_BYTES, and with each sync near the end of a segment.
  * 5. A synced append makes only its own bytes durable (os/fs.h). So the leader uses it only if
- *    everything before the group is on disk, and otherwise syncs the whole file.
+ *    everything before the group is on disk, the watermark included. Otherwise it syncs the whole
+ *    file.
  */
 #include "base/check.h"
 #include "lsm/engine.h"
@@ -28,7 +29,9 @@ static int note_synced(kvi_lsm *l, kvi_lsm_segment *s, uint64_t upto)
     uint64_t left = s->file_bytes - upto;
     int r = KV_OK;
 
-    if (upto > j->watermark && (upto - j->watermark >= WATERMARK_BYTES || left < WATERMARK_BYTES))
+    s->watermark_unsynced =
+        upto > j->watermark && (upto - j->watermark >= WATERMARK_BYTES || left < WATERMARK_BYTES);
+    if (s->watermark_unsynced)
         r = kvi_lsm_journal_watermark(j, upto);
     if (r < 0)
         return r;
@@ -155,7 +158,7 @@ static int write_synced(kvi_lsm *l, const kvi_lsm_write *first, const uint8_t *b
                         size_t *done)
 {
     kvi_lsm_segment *s = first->segment;
-    bool alone = follows_synced(l, first);
+    bool alone = follows_synced(l, first) && !s->watermark_unsynced;
     uint64_t begin = kvi_os_mono_ns(l->env.clock), unused;
     int r = kvi_lsm_journal_append(&s->journal, first->record_at, bytes, len, alone, done);
 
