@@ -161,7 +161,9 @@ void kvi_lsm_journal_adopt(kvi_lsm_journal *j, kvi_os_file *file, const kvi_lsm_
                            .generation = r->generation + 1,
                            .watermark = r->synced,
                            .finished = r->finished,
-                           .salt = salt | KVI_JOURNAL_MARK_BIT};
+                           .salt = salt | KVI_JOURNAL_MARK_BIT,
+                           .read_end = r->at,
+                           .tail_sum = r->tail_sum};
 }
 
 int kvi_lsm_journal_resume(kvi_lsm_journal *j, uint64_t *end)
@@ -181,11 +183,12 @@ int kvi_lsm_journal_resume(kvi_lsm_journal *j, uint64_t *end)
     return KV_OK;
 }
 
-/** Writes the bytes [at, end) of the file again. */
+/** Writes the bytes [at, end) of the file again, and compares them with those that were read. */
 static int rewrite(const kvi_lsm_journal *j, const kvi_mem *mem, uint64_t at, uint64_t end)
 {
     size_t room = (size_t)kvi_min_u64(end - at, SETTLE_BYTES), got;
     uint8_t *bytes = kvi_mem_alloc(mem, room);
+    uint64_t sum = 0;
     int err = KV_OK;
 
     if (!bytes)
@@ -196,10 +199,17 @@ static int rewrite(const kvi_lsm_journal *j, const kvi_mem *mem, uint64_t at, ui
             err =
                 kvi_error_set(KV_EIO, "log or manifest %llu ended at offset %llu while it was read",
                               (unsigned long long)j->file_no, (unsigned long long)at);
+        if (!err && at < j->read_end)
+            sum = kvi_lsm_journal_tail_sum(sum, bytes, (size_t)kvi_min_u64(got, j->read_end - at));
         if (!err)
             err = j->file->ops->write(j->file, at, bytes, got);
     }
     kvi_mem_free(mem, bytes);
+    if (!err && sum != j->tail_sum)
+        return kvi_error_set(KV_EIO,
+                             "cannot recover log or manifest %llu: it changed while it was read, "
+                             "as it may after a failed sync; open the store again",
+                             (unsigned long long)j->file_no);
     return err;
 }
 

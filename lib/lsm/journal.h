@@ -36,6 +36,8 @@ typedef struct kvi_lsm_journal {
     bool finished;       /* both slots have the newest watermark */
     /* Not 0: the journal was read, and takes no records before kvi_lsm_journal_resume(). */
     uint64_t salt;
+    /* If it was read: where its valid records ended, and the reader's tail_sum. */
+    uint64_t read_end, tail_sum;
 } kvi_lsm_journal;
 
 /** Numbers that the writer of a finished journal leaves for the next session (journal_format.h). */
@@ -121,6 +123,7 @@ typedef struct kvi_lsm_journal_reader {
     uint64_t at;              /* offset of the next record, or where the valid records end */
     uint64_t synced;          /* newest valid watermark; 0: none */
     uint64_t generation;      /* generation of that watermark; 0: none */
+    uint64_t tail_sum;        /* of the bytes from that watermark up to `at` */
     bool finished;            /* both slots have that watermark */
     bool begun;               /* the header belongs to this journal; otherwise it has no records */
     kvi_buf chunk;            /* private: bytes that were read ahead, from chunk_at on */
@@ -182,7 +185,8 @@ int kvi_lsm_journal_resume(kvi_lsm_journal *j, uint64_t *end) KVI_NODISCARD;
 /** Makes an adopted journal durable up to end, the end of a record or mark: writes everything after
  *  the watermark again, and syncs. If a sync failed in the session before, the system may hold
  *  pages that are not on disk and that it considers clean: they can be read, another sync succeeds,
- *  and a power failure loses them. */
+ *  and a power failure loses them. The system may also drop them at any time. So this returns
+ *  KV_EIO if the bytes are no longer those that the reader has seen. */
 int kvi_lsm_journal_rewrite_tail(kvi_lsm_journal *j, const kvi_mem *mem, uint64_t end)
     KVI_NODISCARD;
 

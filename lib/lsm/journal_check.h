@@ -56,6 +56,15 @@ static inline uint64_t kvi_lsm_journal_mark_sum(uint64_t seed, uint64_t at, cons
     return kvi_hash64(mark, KVI_JOURNAL_MARK_AT_CHECKSUM, kvi_mix64(seed + at));
 }
 
+/** Adds len bytes, a multiple of 8, to a running sum. The result does not depend on how the bytes
+ *  are divided among the calls. The sum is never stored. */
+static inline uint64_t kvi_lsm_journal_tail_sum(uint64_t sum, const uint8_t *bytes, size_t len)
+{
+    for (size_t i = 0; i + sizeof sum <= len; i += sizeof sum)
+        sum = ((sum << 29 | sum >> 35) ^ kvi_get_u64(bytes + i)) * UINT64_C(0x9e3779b97f4a7c15);
+    return sum;
+}
+
 /** Returns the seed of everything after a mark. */
 static inline uint64_t kvi_lsm_journal_seed_after(uint64_t seed, uint64_t salt)
 {

@@ -332,6 +332,8 @@ static int pass_mark(kvi_lsm_journal_reader *r, bool *passed)
     if (!(salt & KVI_JOURNAL_MARK_BIT) || kvi_get_u64(mark + KVI_JOURNAL_MARK_AT_CHECKSUM) !=
                                               kvi_lsm_journal_mark_sum(r->seed, r->at, mark))
         return KV_OK;
+    if (r->at >= r->synced)
+        r->tail_sum = kvi_lsm_journal_tail_sum(r->tail_sum, mark, KVI_JOURNAL_MARK_LEN);
     r->seed = kvi_lsm_journal_seed_after(r->seed, salt);
     r->at = end;
     *passed = true;
@@ -370,6 +372,10 @@ int kvi_lsm_journal_reader_next(kvi_lsm_journal_reader *r, kvi_lsm_record *out)
                              "%s: offset %" PRIu64
                              ": %s, although the file was synced up to offset %" PRIu64,
                              r->name, r->at, why, r->synced);
+    if (r->at >= r->synced)
+        r->tail_sum = kvi_lsm_journal_tail_sum(
+            r->tail_sum, kvi_slice_bytes(record.payload) - KVI_JOURNAL_RECORD_HEADER,
+            (size_t)(end - r->at));
     r->at = end;
     *out = record;
     return KV_OK;
