@@ -241,14 +241,30 @@ int kvi_lsm_manifest_append(kvi_lsm_manifest *m, const kvi_lsm_edit *e)
 
 /* --- between sessions --------------------------------------------------------------------- */
 
-int kvi_lsm_manifest_resume(kvi_lsm_manifest *m)
+/* Makes sure that CURRENT on disk names this manifest. A mark or an edit proves that a session has
+ * done so. Otherwise the rename may be visible although its sync has failed, and another sync would
+ * not write it. A store must open on a full disk, so there a sync has to be enough. */
+static int confirm_current(const kvi_lsm_manifest *m, const kvi_lsm_store *store)
+{
+    int err;
+
+    if (m->end > m->full_end)
+        return m->dir->ops->sync(m->dir);
+    err = kvi_lsm_current_prepare(m->dir, store->id, m->journal.file_no);
+    if (!err)
+        return kvi_lsm_current_switch(m->dir);
+    kvi_os_dir_unlink_quietly(m->dir, KVI_LSM_NAME_CURRENT_TMP);
+    return err == KV_ENOSPC ? m->dir->ops->sync(m->dir) : err;
+}
+
+int kvi_lsm_manifest_resume(kvi_lsm_manifest *m, const kvi_lsm_store *store)
 {
     int err;
 
     KVI_ASSERT(m->journal.salt);
     if (kvi_lsm_journal_is_finished(&m->journal, m->end))
         return KV_OK;
-    err = m->dir->ops->sync(m->dir);
+    err = confirm_current(m, store);
     if (!err)
         err = put_mark(m);
     return err ? err : kvi_lsm_journal_rewrite_tail(&m->journal, m->mem, m->end);

@@ -20,7 +20,8 @@
  *    written since), all of it is in force, and so is CURRENT: nothing is synced, and nothing is
  *    written before the first edit. Otherwise its last edit, the mark after it and its entry in the
  *    directory may only be in the system's memory, and are synced before the session relies on
- *    them.
+ *    them. If it has only its first record, CURRENT is written again, because the sync of its
+ *    rename may have failed.
  */
 #ifndef KVI_LSM_MANIFEST_H
 #define KVI_LSM_MANIFEST_H
@@ -94,7 +95,7 @@ int kvi_lsm_manifest_open(kvi_lsm_manifest *m, uint64_t salt, kvi_lsm_obsolete_f
 
 /** Prepares an opened manifest for edits. Before that, nothing in it may be relied on after a crash
  *  (7). A roll has the same effect. */
-int kvi_lsm_manifest_resume(kvi_lsm_manifest *m) KVI_NODISCARD;
+int kvi_lsm_manifest_resume(kvi_lsm_manifest *m, const kvi_lsm_store *store) KVI_NODISCARD;
 
 /** Writes state to a new manifest with number manifest_no, and makes CURRENT name it (2). No
  *  manifest of the store had that number; remains of a crash under it are replaced. On success m is

@@ -111,7 +111,7 @@ static int make_durable(kvi_lsm *l, kvi_lsm_replay *replay)
     r = settle_segments(l, replay);
     if (r == KV_OK)
         r = replay->flushed > replay->settled ? roll(l, replay)
-                                              : kvi_lsm_manifest_resume(&l->manifest);
+                                              : kvi_lsm_manifest_resume(&l->manifest, &l->store);
     return r == KV_OK ? delete_behind(l, replay) : r;
 }
 
