@@ -370,7 +370,7 @@ static int check_entries(const struct kvi_lsm_compaction *c)
 
 static int install_outputs(struct kvi_lsm_compaction *c)
 {
-    int r = c->lsm->dir->ops->sync(c->lsm->dir);
+    int r = kvi_lsm_dir_sync_added(c->lsm, &c->edit);
 
     return r < 0 ? r : kvi_lsm_install(c->lsm, &c->edit, false);
 }

@@ -195,7 +195,7 @@ static int replace(apart *a)
     if (!err)
         err = a->open ? copy(a) : lose_all(a);
     if (!err)
-        err = l->dir->ops->sync(l->dir);
+        err = kvi_lsm_dir_sync_added(l, &a->edit);
     if (err)
         return err;
     atomic_store(&a->w->f->kept, true);

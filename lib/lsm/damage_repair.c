@@ -195,7 +195,7 @@ static int replace(ending *e)
         err = kvi_lsm_edit_add(&e->edit, e->w->level, f);
     }
     if (!err)
-        err = l->dir->ops->sync(l->dir);
+        err = kvi_lsm_dir_sync_added(l, &e->edit);
     if (err)
         return err;
     return kvi_lsm_install(l, &e->edit, false);

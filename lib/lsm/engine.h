@@ -136,6 +136,7 @@ struct kvi_lsm {
 
     kvi_os_mutex manifest_lock; /* held during the manifest's I/O, by background work and open */
     kvi_lsm_manifest manifest;
+    uint64_t doubtful_below; /* new files with lower numbers may lack their name on disk */
 
     kvi_os_mutex sync_lock;
     kvi_list sync_waiters; /* linked by kvi_lsm_waiter.link */
@@ -266,6 +267,16 @@ kvi_lsm_version *kvi_lsm_version_current(kvi_lsm *l);
  *  removes the oldest immutable memtable from the view. Allocates all memory before the edit takes
  *  effect. Marks files that the edit removes for deletion. Takes `manifest_lock`. */
 int kvi_lsm_install(kvi_lsm *l, kvi_lsm_edit *edit, bool flushed) KVI_NODISCARD;
+
+/* --- names of new files (install.c) ----------------------------------------------------------- */
+
+/** Writes the name of the new file file_no to disk, and those of newer files. After a failure the
+ *  file must not be used. Takes `manifest_lock`. */
+int kvi_lsm_dir_sync(kvi_lsm *l, uint64_t file_no) KVI_NODISCARD;
+/** Does the same for the tables that edit adds, which are all new. */
+int kvi_lsm_dir_sync_added(kvi_lsm *l, const kvi_lsm_edit *edit) KVI_NODISCARD;
+/** Records that a sync of the directory has failed. Requires `manifest_lock`. */
+void kvi_lsm_dir_sync_failed(kvi_lsm *l);
 
 /* --- writing the log (group_commit.c, log_sync.c) --------------------------------------------- */
 

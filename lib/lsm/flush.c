@@ -204,7 +204,7 @@ static int flushing_install(kvi_lsm *l, struct kvi_lsm_flushing *f)
         kvi_lsm_file *table = f->table;
 
         size = table->size;
-        r = l->dir->ops->sync(l->dir);
+        r = kvi_lsm_dir_sync(l, table->number);
         if (r < 0)
             return r;
         f->table = NULL;

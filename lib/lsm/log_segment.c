@@ -131,7 +131,7 @@ int kvi_lsm_segment_prepare(kvi_lsm *l, uint64_t bytes, kvi_lsm_segment **out)
     if (r == KV_OK)
         r = give_name(l, no, name);
     if (r == KV_OK)
-        r = l->dir->ops->sync(l->dir);
+        r = kvi_lsm_dir_sync(l, no);
     if (r < 0)
         goto fail;
     s->used = s->published = s->synced = KVI_JOURNAL_HEADER_LEN;

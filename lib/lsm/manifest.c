@@ -96,22 +96,26 @@ static int write_manifest(kvi_os_dir *dir, const char *name, const kvi_lsm_store
 }
 
 /* Does the steps of a roll after the encoding. *switching: CURRENT may have changed. */
-static int roll(kvi_os_dir *dir, const kvi_lsm_store *store, uint64_t manifest_no, kvi_buf *record,
-                uint32_t count, kvi_lsm_journal *out, bool *switching)
+static int roll(kvi_lsm_manifest *m, const kvi_lsm_store *store, uint64_t manifest_no,
+                kvi_buf *record, uint32_t count, kvi_lsm_journal *out, bool *switching)
 {
+    kvi_os_dir *dir = m->dir;
     kvi_lsm_journal j = {0};
     kvi_lsm_name name;
     int err;
 
     kvi_lsm_name_manifest(name, manifest_no);
     err = write_manifest(dir, name, store, manifest_no, record, count, &j);
-    if (!err)
+    if (!err) {
         err = dir->ops->sync(dir);
+        m->dir_sync_failed = err != KV_OK;
+    }
     if (!err)
         err = kvi_lsm_current_prepare(dir, store->id, manifest_no);
     if (!err) {
         *switching = true;
         err = kvi_lsm_current_switch(dir);
+        m->dir_sync_failed = err != KV_OK;
     }
     if (!err) {
         *out = j;
@@ -157,6 +161,7 @@ int kvi_lsm_manifest_roll(kvi_lsm_manifest *m, const kvi_lsm_state *state, uint6
 
     KVI_ASSERT(manifest_no > 0 && manifest_no <= KVI_LSM_FILE_NO_MAX);
     KVI_ASSERT(!m->journal.file || manifest_no > m->journal.file_no);
+    m->dir_sync_failed = false;
     if (m->broken)
         return refuse(m);
     err = begin_record(&record, m->mem);
@@ -165,7 +170,7 @@ int kvi_lsm_manifest_roll(kvi_lsm_manifest *m, const kvi_lsm_state *state, uint6
     if (!err)
         err = end_record(&record);
     if (!err)
-        err = roll(m->dir, &state->store, manifest_no, &record, count, &j, &switching);
+        err = roll(m, &state->store, manifest_no, &record, count, &j, &switching);
     if (!err) {
         (void)kvi_lsm_journal_close(&m->journal); /* its contents are no longer needed */
         m->journal = j;

@@ -70,6 +70,7 @@ typedef struct kvi_lsm_manifest {
     kvi_lsm_closed closed; /* as loaded */
     uint64_t full_end;     /* end of the first record, which has the whole state */
     int broken;            /* KV_OK, or the error that broke it */
+    bool dir_sync_failed;  /* the last roll may have failed in a sync of the directory */
 } kvi_lsm_manifest;
 
 /** Reads the manifest that CURRENT names into *out. out->next_file is above every file number in
