@@ -3,7 +3,7 @@
  *
  * After a clean close nothing is written or synced. Otherwise the order on disk is: rewrite and
  * sync log segments, with a session mark in the one that is continued -> do the same with the
- * manifest, or write a new one that includes the tables written by the replay -> delete logs after
+ * manifest, or write a new one that includes the tables written by the replay -> empty the logs after
  * a gap -> delete orphans. A crash between any two steps leaves a directory from which the same
  * state is recovered. A read-only session does none of this: the replayed writes stay in memory.
  */
@@ -44,25 +44,36 @@ static int settle_segments(const kvi_lsm *l, kvi_lsm_replay *replay)
     return KV_OK;
 }
 
-/** Deletes the logs after a gap, durably: they must be gone before a new record gets one of their
- *  sequences. */
-static int delete_behind(kvi_lsm *l, const kvi_lsm_replay *replay)
+static int empty_log(const kvi_lsm *l, const kvi_lsm_dir_entry *f)
 {
-    if (replay->behind == 0)
-        return KV_OK;
-    for (size_t i = 0; i < replay->files->count; i++) {
-        const kvi_lsm_dir_entry *f = &replay->files->files[i];
-        kvi_lsm_name name;
-        int r;
+    kvi_os_file *file;
+    kvi_lsm_name name;
+    int r;
 
-        if (f->kind != KVI_LSM_NAME_IS_LOG || f->number < replay->behind)
-            continue;
-        kvi_lsm_dir_entry_name(f, name);
-        r = l->dir->ops->unlink(l->dir, name);
-        if (r < 0)
-            return r;
+    kvi_lsm_dir_entry_name(f, name);
+    r = l->dir->ops->open(l->dir, name, KVI_OS_WRITE, &file);
+    if (r < 0)
+        return r;
+    r = kvi_lsm_journal_invalidate(file, KVI_JOURNAL_HEADER_LEN);
+    (void)file->ops->close(file); /* the write was synced */
+    return r;
+}
+
+/** Empties the logs after the last used one on disk, before new records get their sequences. They
+ *  are those after a gap, and those that look empty, perhaps only in the page cache. To delete them
+ *  is not enough: if that sync is missed, no later session can see that it must repeat it. */
+static int empty_unused_logs(const kvi_lsm *l, const kvi_lsm_replay *replay)
+{
+    int r = KV_OK;
+
+    for (size_t i = 0; r == KV_OK && i < replay->files->count; i++) {
+        const kvi_lsm_dir_entry *f = &replay->files->files[i];
+
+        if (f->kind == KVI_LSM_NAME_IS_LOG && f->number >= replay->floor &&
+            f->number > replay->last_used)
+            r = empty_log(l, f);
     }
-    return l->dir->ops->sync(l->dir);
+    return r;
 }
 
 /** Writes the state to a new manifest that includes the tables written by the replay. */
@@ -112,7 +123,7 @@ static int make_durable(kvi_lsm *l, kvi_lsm_replay *replay)
     if (r == KV_OK)
         r = replay->flushed > replay->settled ? roll(l, replay)
                                               : kvi_lsm_manifest_resume(&l->manifest, &l->store);
-    return r == KV_OK ? delete_behind(l, replay) : r;
+    return r == KV_OK ? empty_unused_logs(l, replay) : r;
 }
 
 /** Sets the engine's state from the replay. */

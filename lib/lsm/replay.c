@@ -401,6 +401,8 @@ static int replay_log(kvi_lsm_replay *r, uint64_t number, bool *end)
     }
     if (result == KV_ENOTFOUND)
         result = KV_OK;
+    if (!*end && (reader.at > KVI_JOURNAL_HEADER_LEN || reader.finished))
+        r->last_used = number;
     /* The name of an empty log may not be on disk, unless the log was finished. */
     kept = result == KV_OK && !*end && (records || reader.finished) && !l->read_only;
     if (kept)
@@ -448,7 +450,6 @@ int kvi_lsm_replay_run(kvi_lsm_replay *r)
             return kvi_error_set(KV_ECORRUPT, "the directory contains more than %u logs",
                                  KVI_LSM_LOGS_MAX);
         result = replay_log(r, f->number, &end);
-        r->behind = end ? f->number : 0;
     }
     kvi_lsm_memtable_batch_end(&r->batch, r->memtable);
     drop_idle(r);

@@ -44,8 +44,9 @@ typedef struct kvi_lsm_replay {
     /* Segments to keep, oldest first: those with sequences above settled, and the one to
      * continue. */
     kvi_list segments;
-    /* Number of the first log after a gap: it and all later ones are dropped; 0: none. */
-    uint64_t behind;
+    /* Number of the newest log before any gap that has a record or a mark, or is finished; 0: none.
+     * All later logs are dropped. */
+    uint64_t last_used;
 } kvi_lsm_replay;
 
 /** Prepares the replay of the logs among files that the manifest's state needs. files outlives r.
