@@ -9,9 +9,12 @@
 
 /* Makes the file and its name durable, because a saved mark must not outlive its file. An existing
  * file is opened for reading: an overlay file system copies a file that is opened for writing, and
- * the copy has another birth time. */
-static int make_durable(kvi_os_dir *dir, enum kvi_os_open how)
+ * the copy has another birth time. If the sync of the name fails, no later one may write it, so the
+ * file is deleted: its mark has not been saved. */
+static int make_durable(kvi_lsm *l, enum kvi_os_open how)
 {
+    uint64_t age = kvi_lsm_new_file_no(l); /* orders the file among the numbered ones */
+    kvi_os_dir *dir = l->dir;
     kvi_os_file *file;
     int err = dir->ops->open(dir, KVI_LSM_NAME_BIRTH_MARK, how, &file), closed;
 
@@ -21,7 +24,12 @@ static int make_durable(kvi_os_dir *dir, enum kvi_os_open how)
     closed = file->ops->close(file);
     if (!err)
         err = closed;
-    return err ? err : dir->ops->sync(dir);
+    if (err)
+        return err;
+    err = kvi_lsm_dir_sync(l, age);
+    if (err)
+        kvi_os_dir_unlink_quietly(dir, KVI_LSM_NAME_BIRTH_MARK);
+    return err;
 }
 
 int kvi_lsm_birth_mark(kvi_lsm *l, uint64_t known, uint64_t *mark)
@@ -32,11 +40,11 @@ int kvi_lsm_birth_mark(kvi_lsm *l, uint64_t known, uint64_t *mark)
 
     KVI_ASSERT(!l->read_only);
     if (err == KV_ENOENT) {
-        err = make_durable(dir, KVI_OS_CREATE);
+        err = make_durable(l, KVI_OS_CREATE);
         if (!err)
             err = dir->ops->birth(dir, KVI_LSM_NAME_BIRTH_MARK, &found);
     } else if (!err && found != 0 && found != known) { /* a crash may have come before its sync */
-        err = make_durable(dir, KVI_OS_READ);
+        err = make_durable(l, KVI_OS_READ);
     }
     if (err == KV_ENOSPC) { /* deletes must still work: the next session tries again */
         kvi_error_clear();

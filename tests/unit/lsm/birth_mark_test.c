@@ -75,6 +75,17 @@ PLACE_TEST(outlives_power_once_it_is_known)
     expect_durable(mark_of(0));
 }
 
+PLACE_TEST(outlives_power_whatever_call_has_failed_before)
+{
+    for (uint64_t n = 0; n < 40; n++) { /* several times each: a failed sync is random */
+        (void)e.l->dir->ops->unlink(e.l->dir, KVI_LSM_NAME_BIRTH_MARK);
+        engine_fail(&e, KVI_SIM_CALL_ANY, n % 5, KV_EIO);
+        (void)!kvi_lsm_birth_mark(e.l, 0, &(uint64_t){0});
+        engine_mend(&e);
+        expect_durable(mark_of(0));
+    }
+}
+
 PLACE_TEST(is_unknown_on_a_full_disk)
 {
     kvi_sim_fs_faults full = {.error_ppm = {[KVI_SIM_CALL_CREATE] = 1000000}, .error = KV_ENOSPC};
