@@ -15,3 +15,8 @@ void kvi_os_dir_unlink_quietly(kvi_os_dir *dir, const char *name)
     if (dir->ops->unlink(dir, name) < 0)
         kvi_error_note("%s", detail);
 }
+
+int kvi_os_dir_sync_name(kvi_os_dir *dir)
+{
+    return dir->ops->sync_name ? dir->ops->sync_name(dir) : KV_OK;
+}

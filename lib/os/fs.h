@@ -9,13 +9,21 @@
  *    unlinked or replaced, the file exists until it is closed.
  * 3. Reads and writes are complete: the implementation handles EINTR and short transfers. A read
  *    returns fewer bytes only at the end of the file, and reports their number.
- * 4. When a write returns, the data is in the page cache, where it survives a crash of the process.
- *    It is on disk once a later sync of the file has returned KV_OK. A file's name is on disk after
- *    a later sync of the directory. Nothing else is guaranteed to be on disk.
+ * 4. When a call returns, its change is in the page cache, where it survives a crash of the process.
+ *    So the next process sees data and names that are not on disk, and cannot tell them from others.
+ *    Data is on disk once a later sync of the file has returned KV_OK, and a change of a name after
+ *    a later sync of the directory. Nothing else is guaranteed to be on disk: not by close, and not
+ *    by a sync of another file. A power loss keeps any part of the other changes, in any order. Bytes
+ *    of a file that were never on disk may then have any value. libkv does rely on two things:
+ *    an interrupted write changes no bytes outside of its range, and a rename is kept or lost as a
+ *    whole.
  * 5. Errors are KV_EIO, KV_ENOSPC, KV_ENOENT, KV_EEXIST, KV_EACCES, KV_ENOTDIR, KV_EMFILE and
  *    KV_ENOMEM, with a detail that names the file and the cause. Opening a directory by path may
- *    also return KV_EINVAL. A failed write may have written any part of the data. After a failed
- *    sync it is unknown which parts of the file are on disk, and no later sync can change that.
+ *    also return KV_EINVAL. A failed write may have written any part of the data. A create, rename,
+ *    unlink or link that fails with KV_EIO may have taken effect. After a failed sync of a file or a
+ *    directory it is unknown which of its changes are on disk. A later sync may succeed without
+ *    writing the others, also in another thread or process, unless they are made again. Reads may
+ *    return the lost data for any time, and then the old data.
  * 6. Links inside a directory are not followed: opening a name that is not a regular file fails
  *    with KV_EIO. By default, directories are created with mode 0700, files with 0600. Descriptors
  *    close on exec.
@@ -51,7 +59,8 @@ struct kvi_os_file_ops {
     /* Writes all of data and extends the file if necessary; gaps read as zeros. The file must not
      * have been opened with KVI_OS_READ. */
     int (*write)(kvi_os_file *f, uint64_t offset, const void *data, size_t len);
-    /* Writes the file's data and size to disk (fdatasync). */
+    /* Writes the file's data and size to disk, whichever handle or process has written them, but not
+     * its name (fdatasync). */
     int (*sync)(kvi_os_file *f);
     int (*size)(kvi_os_file *f, uint64_t *bytes);
     /* Optional (NULL: not supported). Hints that these bytes will be read soon: the disk may start
@@ -60,7 +69,7 @@ struct kvi_os_file_ops {
     /* Closes the file and frees f, even if it fails. */
     int (*close)(kvi_os_file *f);
     /* Optional (NULL: not supported). Hints that these bytes were written and will be synced: the
-     * disk may start to write them. Does not wait and may have no effect. */
+     * disk may start to write them. Does not wait, and makes nothing durable (sync_file_range). */
     void (*write_back)(kvi_os_file *f, uint64_t offset, size_t len);
     /* Writes to a log. Sets *done to the number of bytes written, counted from the start of data.
      * KV_ENOSPC: there was no disk space for the rest, and the file remains usable. synced: these
@@ -71,7 +80,8 @@ struct kvi_os_file_ops {
                   size_t *done);
     /* Optional (NULL: not supported). Extends a new, empty file to len zero bytes and allocates
      * their disk space, so that writing and overwriting them needs no further space, as far as the
-     * file system can guarantee that. */
+     * file system can guarantee that. The size is on disk after a sync. After a failure the file may
+     * have any size up to len (fallocate). */
     int (*reserve)(kvi_os_file *f, uint64_t len);
     /* Optional (NULL: not supported). Reads len bytes if all of them are in the page cache, and never
      * waits for the disk. Returns false otherwise, and after any error. */
@@ -80,18 +90,21 @@ struct kvi_os_file_ops {
 
 struct kvi_os_dir_ops {
     int (*open)(kvi_os_dir *d, const char *name, enum kvi_os_open how, kvi_os_file **out);
-    /* Atomically replaces `to` if it exists. */
+    /* Atomically replaces `to` if it exists. Syncs neither the name nor the file: the new name may
+     * reach the disk before the data. */
     int (*rename)(kvi_os_dir *d, const char *from, const char *to);
     int (*unlink)(kvi_os_dir *d, const char *name);
     /* Optional (NULL: not supported). Creates a hard link with the same name in the directory `to`,
      * which is a different directory opened through the same file system object. The file is not
-     * written to after that. KV_EEXIST: the name exists. KV_ENOTSUP: the two directories cannot
+     * written to after that. The name is on disk after a sync of `to`. KV_EEXIST: the name exists. KV_ENOTSUP: the two directories cannot
      * share a file, so copy it instead. */
     int (*link)(kvi_os_dir *d, const char *name, kvi_os_dir *to);
     /* Calls fn for each name except "." and "..", in no particular order. The names include files
-     * of other programs and may have any length. fn must not use the file system or take a lock. */
+     * of other programs and may have any length. A name that is created, renamed or unlinked meanwhile may be
+     * listed or not; only the lock excludes that. fn must not use the file system or take a lock. */
     int (*list)(kvi_os_dir *d, kvi_os_list_fn *fn, void *user);
-    /* Writes all creates, renames, unlinks and links so far to disk. */
+    /* Writes the creates, renames, unlinks and links since the last sync to disk, but neither the
+     * data of files nor the directory's own name (fsync). */
     int (*sync)(kvi_os_dir *d);
     /* Locks the directory exclusively until it is closed, using the lock file `name`, which is
      * created if missing. Excludes other handles even if the lock file was deleted after they had
@@ -111,12 +124,15 @@ struct kvi_os_dir_ops {
      * file system is mounted elsewhere or the directory is moved, and no copy of the file has the
      * same one. 0: the file system does not provide one. KV_ENOENT. */
     int (*birth)(kvi_os_dir *d, const char *name, uint64_t *number);
+    /* Optional (NULL: not needed). Writes the name of the directory itself to disk, by a sync of its
+     * parent. The parent's own name is not synced. */
+    int (*sync_name)(kvi_os_dir *d);
 };
 
 struct kvi_os_fs_ops {
     /* Opens the directory path, which may contain symbolic links. create: if the directory is
      * missing, creates it (one level only) and syncs its parent. Sets *created to whether it
-     * did. */
+     * did. A directory that it finds may not be on disk yet. */
     int (*open_dir)(kvi_os_fs *fs, const char *path, bool create, bool *created, kvi_os_dir **out);
 };
 
@@ -157,5 +173,9 @@ void kvi_os_fs_mem_init(kvi_os_fs_mem *fs, const kvi_mem *mem, kvi_budget *budge
 /** Deletes a file that is no longer needed. Keeps this thread's error detail, so it can be called
  *  while an error is being returned. If the file cannot be deleted, it stays. */
 void kvi_os_dir_unlink_quietly(kvi_os_dir *dir, const char *name);
+
+/** Calls sync_name, if the directory has it. Call it before a store is created in a directory that
+ *  open_dir has not created: its creator may not have synced it. */
+int kvi_os_dir_sync_name(kvi_os_dir *dir) KVI_NODISCARD;
 
 #endif

@@ -305,7 +305,7 @@ static int mem_open_dir(kvi_os_fs *base, const char *path, bool create, bool *cr
 {
     static const struct kvi_os_dir_ops ops = {
         mem_open, mem_rename, mem_unlink,    NULL,     mem_list, mem_dir_sync,
-        mem_lock, NULL,       mem_dir_close, mem_room, NULL,
+        mem_lock, NULL,       mem_dir_close, mem_room, NULL,     NULL,
     };
     kvi_os_fs_mem *fs = (kvi_os_fs_mem *)(void *)base;
     mem_dir *d;

@@ -319,11 +319,6 @@ static int posix_birth(kvi_os_dir *base, const char *name, uint64_t *number)
     return KV_OK;
 }
 
-static const struct kvi_os_dir_ops dir_ops = {
-    posix_open, posix_rename, posix_unlink,    posix_link, posix_list,  posix_dir_sync,
-    posix_lock, posix_share,  posix_dir_close, posix_room, posix_birth,
-};
-
 /* Syncs the whole file system that contains fd. */
 static int sync_file_system(int fd, const char *path)
 {
@@ -352,6 +347,24 @@ static int sync_parent(int fd, const char *path)
     (void)kvi_os_fork_close(parent);
     return err;
 }
+
+/* The name of a mount point is not a part of its file system, and its parent may be on one that
+ * cannot be synced. */
+static int posix_sync_name(kvi_os_dir *base)
+{
+    posix_dir *d = (posix_dir *)(void *)base;
+    struct stat own, parent;
+
+    if (fstat(d->fd, &own) == 0 && fstatat(d->fd, "..", &parent, 0) == 0 &&
+        own.st_dev != parent.st_dev)
+        return KV_OK;
+    return sync_parent(d->fd, d->path);
+}
+
+static const struct kvi_os_dir_ops dir_ops = {
+    posix_open, posix_rename, posix_unlink,    posix_link, posix_list,  posix_dir_sync,
+    posix_lock, posix_share,  posix_dir_close, posix_room, posix_birth, posix_sync_name,
+};
 
 /* Opens path, which was just created, and syncs its parent. Returns a descriptor or a KV_E code,
  * which is negative. */
