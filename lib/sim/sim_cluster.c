@@ -315,7 +315,7 @@ int kv_sim_open(kv_sim *sim, unsigned machine, const kv_options *options, kv **o
 
 int kv_sim_crash(kv_sim *sim, unsigned machine, int how)
 {
-    enum kvi_sim_crash variant = KVI_SIM_KEEP;
+    enum kvi_sim_crash variant = KVI_SIM_DROP;
     kvi_sim_machine *m;
     uint64_t seed;
     int err = check_machine(sim, machine);
@@ -347,7 +347,11 @@ int kv_sim_crash(kv_sim *sim, unsigned machine, int how)
     kvi_sim_machine_pause(m, false);
     kvi_sim_trace_add(&sim->world, seed);
     m->lived = false;
-    return kvi_sim_env_crash(&m->env, variant, seed);
+    if (how == KV_SIM_POWER_LOSS)
+        return kvi_sim_env_crash(&m->env, variant, seed);
+    kvi_sim_fs_restart(m->env.fs, seed);
+    kvi_sim_env_restart(&m->env);
+    return KV_OK;
 }
 
 int kv_sim_wipe(kv_sim *sim, unsigned machine)

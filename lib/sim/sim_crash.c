@@ -40,6 +40,9 @@ static int copy_dir(const kvi_sim_dir *from, kvi_sim_fs *to_fs, enum kvi_sim_cra
     kvi_sim_dir *to;
     int err;
 
+    if (from->name_unsynced && variant != KVI_SIM_KEEP &&
+        (variant == KVI_SIM_DROP || kvi_sim_rng_chance(rng, KVI_SIM_ALWAYS_PPM / 2)))
+        return KV_OK;
     kvi_sim_names_init(&left, to_fs->mem);
     err = kvi_sim_fs_add_dir(to_fs, from->path, &to);
     if (err == KV_OK)

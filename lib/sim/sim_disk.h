@@ -49,6 +49,7 @@ typedef struct kvi_sim_dir {
     kvi_sim_change *changes;
     size_t change_count, change_cap;
     bool locked_elsewhere;
+    bool name_unsynced; /* a power loss may take the directory, with all its files */
 } kvi_sim_dir;
 
 typedef struct kvi_sim_dir_handle {
@@ -140,6 +141,9 @@ int kvi_sim_file_new(kvi_sim_fs *fs, kvi_sim_inode *node, const char *name, bool
  *  file or directory, for the error detail. */
 int kvi_sim_fs_call(kvi_sim_fs *fs, enum kvi_sim_fs_call kind, const char *name) KVI_NODISCARD;
 
+/** Returns whether a change of a name is made, if kvi_sim_fs_call() has returned result for it. */
+bool kvi_sim_takes_effect(kvi_sim_fs *fs, int result);
+
 /** Counts a mutation and calls the hook. Call this before the mutation changes anything. */
 void kvi_sim_mutation(kvi_sim_fs *fs);
 
@@ -147,8 +151,8 @@ void kvi_sim_mutation(kvi_sim_fs *fs);
 size_t kvi_sim_space_left(const kvi_sim_fs *fs, const kvi_sim_inode *n, uint64_t offset,
                           size_t len);
 
-/** Applies read faults to a read of len bytes: may flip a bit on the disk, or redirect *n and
- *  *offset. */
+/** Applies read faults to a read of len bytes: may evict pages, flip a bit on the disk, or redirect
+ *  *n and *offset. */
 int kvi_sim_inject_read_fault(kvi_sim_fs *fs, kvi_sim_inode **n, uint64_t *offset, size_t len)
     KVI_NODISCARD;
 

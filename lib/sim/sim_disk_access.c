@@ -50,6 +50,19 @@ int kvi_sim_fs_file_bytes(kvi_sim_fs *fs, const char *path, const char *name, kv
     return KV_OK;
 }
 
+int kvi_sim_fs_make_dir(kvi_sim_fs *fs, const char *path)
+{
+    kvi_sim_dir *d = kvi_sim_fs_find_dir(fs, path);
+    int err;
+
+    if (d)
+        return kvi_error_set(KV_EEXIST, "%s: it already exists (simulated)", path);
+    err = kvi_sim_fs_add_dir(fs, path, &d);
+    if (err == KV_OK)
+        d->name_unsynced = true;
+    return err;
+}
+
 /* Sets a name in both sets. Commits pending changes first, so that none of them reverts it. */
 static int set_name(kvi_sim_dir *d, const char *name, kvi_sim_inode *node)
 {

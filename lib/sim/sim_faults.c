@@ -30,13 +30,15 @@ int kvi_sim_fs_call(kvi_sim_fs *fs, enum kvi_sim_fs_call kind, const char *name)
     const kvi_sim_fs_faults *f = &fs->faults;
     uint64_t any = fs->counts.calls[KVI_SIM_CALL_ANY]++;
     uint64_t n = fs->counts.calls[kind]++;
+    bool chosen = exactly(f, kind, n) || exactly(f, KVI_SIM_CALL_ANY, any);
     int err = KV_OK;
 
     KVI_ASSERT(kind > KVI_SIM_CALL_ANY && kind < KVI_SIM_CALLS);
     KVI_ASSERT(!fs->in_hook);
+    fs->off |= chosen && f->stops;
     if (fs->off)
         err = KV_EIO;
-    else if (exactly(f, kind, n) || exactly(f, KVI_SIM_CALL_ANY, any))
+    else if (chosen)
         err = f->fail_with;
     else if (f->files_max > 0 && fs->open_files >= f->files_max &&
              (kind == KVI_SIM_CALL_OPEN || kind == KVI_SIM_CALL_CREATE))
@@ -48,6 +50,13 @@ int kvi_sim_fs_call(kvi_sim_fs *fs, enum kvi_sim_fs_call kind, const char *name)
         return KV_OK;
     fs->counts.failed++;
     return kvi_error_set(err, "%s: %s failed (simulated)", name, call_names[kind]);
+}
+
+bool kvi_sim_takes_effect(kvi_sim_fs *fs, int result)
+{
+    if (result != KV_EIO || fs->off || !fs->faults.uncertain)
+        return result == KV_OK;
+    return kvi_sim_rng_chance(&fs->rng, KVI_SIM_ALWAYS_PPM / 2);
 }
 
 void kvi_sim_mutation(kvi_sim_fs *fs)
@@ -136,6 +145,8 @@ static void misdirect(kvi_sim_fs *fs, kvi_sim_inode **n, uint64_t *offset, size_
 
 int kvi_sim_inject_read_fault(kvi_sim_fs *fs, kvi_sim_inode **n, uint64_t *offset, size_t len)
 {
+    if (fs->faults.evict_ppm > 0 && kvi_sim_rng_chance(&fs->rng, fs->faults.evict_ppm))
+        fs->counts.evicted += kvi_sim_inode_evict(*n);
     if (kvi_sim_rng_chance(&fs->rng, fs->faults.rot_ppm)) {
         int err = rot(fs, *n, *offset, len);
 
@@ -160,6 +171,16 @@ int kvi_sim_fs_power_off(kvi_sim_fs *fs)
 {
     fs->off = true;
     return KV_OK;
+}
+
+void kvi_sim_fs_restart(kvi_sim_fs *fs, uint64_t seed)
+{
+    KVI_ASSERT(kvi_sim_fs_open_count(fs) == 0);
+    fs->off = false;
+    kvi_sim_rng_init(&fs->rng, seed);
+    kvi_sim_fs_set_faults(fs, NULL);
+    kvi_sim_fs_set_hook(fs, NULL, NULL);
+    kvi_sim_fs_reset_counts(fs);
 }
 
 const kvi_sim_fs_counts *kvi_sim_fs_get_counts(const kvi_sim_fs *fs)

@@ -36,6 +36,15 @@ static int file_read(kvi_os_file *f, uint64_t offset, void *buf, size_t len, siz
     return KV_OK;
 }
 
+/* Returns a length of up to most bytes. It is often the longest, because a write that lacks only
+ * its last byte may look complete. */
+static size_t draw_part(kvi_sim_rng *rng, size_t most)
+{
+    uint64_t drawn = kvi_sim_rng_below(rng, (uint64_t)most + 1 + most / 3);
+
+    return (size_t)kvi_min_u64(drawn, most);
+}
+
 /* Writes a random part of the data if a fault is injected. *done: number of bytes written, from
  * the front. */
 static int write_part(kvi_sim_file_handle *h, uint64_t offset, const void *data, size_t len,
@@ -51,7 +60,7 @@ static int write_part(kvi_sim_file_handle *h, uint64_t offset, const void *data,
     if (h->fs->off)
         return injected;
     if (injected) /* if the disk is full, never all of it, as on a real disk */
-        part = (size_t)kvi_sim_rng_below(&h->fs->rng, (uint64_t)len + (injected != KV_ENOSPC));
+        part = draw_part(&h->fs->rng, len - (injected == KV_ENOSPC));
     part = kvi_min_size(part, kvi_sim_space_left(h->fs, h->node, offset, len));
     err = kvi_sim_inode_write(h->node, offset, data, part);
     if (err)

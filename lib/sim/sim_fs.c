@@ -107,6 +107,11 @@ static int missing(const char *name)
     return kvi_error_set(KV_ENOENT, "%s: no such file (simulated)", name);
 }
 
+static int first_error(int injected, int result)
+{
+    return injected ? injected : result;
+}
+
 /* Adds a new current name to d. It is not durable yet. */
 static int add_name(kvi_sim_dir *d, const char *name, kvi_sim_inode *node)
 {
@@ -147,9 +152,11 @@ static int dir_open(kvi_os_dir *base, const char *name, enum kvi_os_open how, kv
     if (creates)
         kvi_sim_mutation(d->fs);
     err = kvi_sim_fs_call(d->fs, creates ? KVI_SIM_CALL_CREATE : KVI_SIM_CALL_OPEN, name);
+    node = kvi_sim_names_find(&d->current, name);
+    if (err && creates && !node && kvi_sim_takes_effect(d->fs, err))
+        return first_error(err, create(d, name, &node));
     if (err)
         return err;
-    node = kvi_sim_names_find(&d->current, name);
     if (creates && node)
         return kvi_error_set(KV_EEXIST, "%s: it already exists (simulated)", name);
     if (creates)
@@ -165,15 +172,15 @@ static int dir_rename(kvi_os_dir *base, const char *from, const char *to)
     kvi_sim_fs *fs = d->fs;
     kvi_sim_inode *node;
     bool lost;
-    int err;
+    int injected, err;
 
     check_name(from);
     check_name(to);
     KVI_ASSERT(strcmp(from, to) != 0);
     kvi_sim_mutation(fs);
-    err = kvi_sim_fs_call(fs, KVI_SIM_CALL_RENAME, from);
-    if (err)
-        return err;
+    injected = kvi_sim_fs_call(fs, KVI_SIM_CALL_RENAME, from);
+    if (!kvi_sim_takes_effect(fs, injected))
+        return injected;
     node = kvi_sim_names_find(&d->current, from);
     if (!node)
         return missing(from);
@@ -182,27 +189,27 @@ static int dir_rename(kvi_os_dir *base, const char *from, const char *to)
     if (err)
         return err;
     fs->counts.lost_renames += lost;
-    return kvi_sim_dir_set_current(d, to, node);
+    return first_error(injected, kvi_sim_dir_set_current(d, to, node));
 }
 
 static int dir_unlink(kvi_os_dir *base, const char *name)
 {
     kvi_sim_dir *d = handle_of(base)->dir;
     kvi_sim_inode *node;
-    int err;
+    int injected, err;
 
     check_name(name);
     kvi_sim_mutation(d->fs);
-    err = kvi_sim_fs_call(d->fs, KVI_SIM_CALL_UNLINK, name);
-    if (err)
-        return err;
+    injected = kvi_sim_fs_call(d->fs, KVI_SIM_CALL_UNLINK, name);
+    if (!kvi_sim_takes_effect(d->fs, injected))
+        return injected;
     node = kvi_sim_names_find(&d->current, name);
     if (!node)
         return missing(name);
     err = kvi_sim_dir_note(d, KVI_SIM_UNLINKED, node, name);
     if (err == KV_OK)
         kvi_sim_dir_drop_current(d, name);
-    return err;
+    return first_error(injected, err);
 }
 
 static int dir_link(kvi_os_dir *base, const char *name, kvi_os_dir *to_base)
@@ -210,20 +217,20 @@ static int dir_link(kvi_os_dir *base, const char *name, kvi_os_dir *to_base)
     kvi_sim_dir *d = handle_of(base)->dir;
     kvi_sim_dir *to = handle_of(to_base)->dir;
     kvi_sim_inode *node;
-    int err;
+    int injected;
 
     check_name(name);
     KVI_ASSERT(d != to && d->fs == to->fs);
     kvi_sim_mutation(d->fs);
-    err = kvi_sim_fs_call(d->fs, KVI_SIM_CALL_LINK, name);
-    if (err)
-        return err;
+    injected = kvi_sim_fs_call(d->fs, KVI_SIM_CALL_LINK, name);
+    if (!kvi_sim_takes_effect(d->fs, injected))
+        return injected;
     node = kvi_sim_names_find(&d->current, name);
     if (!node)
         return missing(name);
     if (kvi_sim_names_find(&to->current, name))
         return kvi_error_set(KV_EEXIST, "%s: it already exists (simulated)", name);
-    return add_name(to, name, node);
+    return first_error(injected, add_name(to, name, node));
 }
 
 /* Lists the names from a random position, wrapping around, so that code which relies on an order
@@ -257,7 +264,20 @@ static int dir_sync(kvi_os_dir *base)
     if (err == KV_OK)
         return kvi_sim_dir_commit(d);
     bad = kvi_sim_dir_replay(d, &d->durable, kvi_sim_draw_survival_rate(&fs->rng), &fs->rng);
+    kvi_sim_dir_forget_changes(d);
     return bad == KV_OK ? err : bad;
+}
+
+static int dir_sync_name(kvi_os_dir *base)
+{
+    kvi_sim_dir *d = handle_of(base)->dir;
+    int err;
+
+    kvi_sim_mutation(d->fs);
+    err = kvi_sim_fs_call(d->fs, KVI_SIM_CALL_SYNC_DIR, d->path);
+    if (err == KV_OK)
+        d->name_unsynced = false;
+    return err;
 }
 
 /* Takes the exclusive or a shared lock. Only the exclusive lock creates the lock file. */
@@ -352,7 +372,7 @@ static int dir_birth(kvi_os_dir *base, const char *name, uint64_t *number)
 
 static const struct kvi_os_dir_ops dir_ops = {
     dir_open, dir_rename, dir_unlink, dir_link, dir_list,  dir_sync,
-    dir_lock, dir_share,  dir_close,  dir_room, dir_birth,
+    dir_lock, dir_share,  dir_close,  dir_room, dir_birth, dir_sync_name,
 };
 
 static int open_dir(kvi_os_fs *base, const char *path, bool create_it, bool *created,

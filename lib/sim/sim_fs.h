@@ -60,10 +60,11 @@ void kvi_sim_fs_set_hook(kvi_sim_fs *fs, kvi_sim_mutation_fn *fn, void *user);
  *  the name is lost too. And apart from unlinks, a file is left without a name only if its create
  *  was lost. The survival rate is drawn for each file and each directory, so that "almost
  *  everything" and "almost nothing" are tested too. A file that has grown may keep its new size
- *  without the data, and then reads as zeros. */
+ *  without the data, and then reads as zeros. With torn sectors or pages, a page that was never on
+ *  disk may instead read as remains of other files, as on ext4 with data=writeback. */
 enum kvi_sim_crash {
     KVI_SIM_DROP,      /* no unsynced data */
-    KVI_SIM_KEEP,      /* all of it, as when only the process dies */
+    KVI_SIM_KEEP,      /* all of it, as when the system has had time to write it */
     KVI_SIM_RANDOM,    /* any subset of the write calls */
     KVI_SIM_TORN_1,    /* any subset of the write calls, each whole or truncated at any byte */
     KVI_SIM_TORN_512,  /* any subset of the changed sectors */
@@ -106,9 +107,10 @@ enum kvi_sim_fs_call {
  *  - sync of a file: some of the changed sectors become durable. The others never do, because all
  *    are marked clean. Reads still return them (unless evict is set), and a later sync returns
  *    KV_OK without writing them, unless they were written again. Linux behaves like this.
- *  - sync of a directory: some of the names become durable. The others wait for the next sync.
+ *  - sync of a directory: some of the changes become durable. The others never do, although they
+ *    stay visible and a later sync returns KV_OK.
  *  - close: the handle is closed all the same.
- *  - any other call: no effect. */
+ *  - any other call: no effect, unless uncertain is set. */
 typedef struct kvi_sim_fs_faults {
     /* Fails one particular call: number fail_at (from 0) of its kind, and if from_then_on is set
      * also all later ones of the kind. fail_with KV_OK: none. */
@@ -116,12 +118,16 @@ typedef struct kvi_sim_fs_faults {
     uint64_t fail_at;
     bool from_then_on;
     int fail_with;
+    bool stops; /* that call switches the machine off instead (kvi_sim_fs_power_off()) */
+    /* A create, rename, unlink or link that fails with KV_EIO takes effect half of the time. */
+    bool uncertain;
     /* Fails calls of a kind at random. [KVI_SIM_CALL_ANY] applies to all kinds. */
     uint32_t error_ppm[KVI_SIM_CALLS];
-    int error;         /* error code of random failures; KV_OK: KV_EIO */
-    uint64_t capacity; /* size of the disk in bytes, compared to kvi_sim_fs_used(); 0: no limit */
-    bool evict;        /* after a failed sync, reads return the data on disk */
-    uint32_t rot_ppm;  /* of reads: a bit in the range flips on disk first, permanently */
+    int error;          /* error code of random failures; KV_OK: KV_EIO */
+    uint64_t capacity;  /* size of the disk in bytes, compared to kvi_sim_fs_used(); 0: no limit */
+    bool evict;         /* after a failed sync, reads return the data on disk */
+    uint32_t evict_ppm; /* of reads: the same happens only now, however long ago the sync failed */
+    uint32_t rot_ppm;   /* of reads: a bit in the range flips on disk first, permanently */
     uint32_t misdirect_ppm;   /* of reads: the data comes from another place on the disk */
     uint32_t lost_rename_ppm; /* of renames: they succeed, but no sync makes them durable */
     uint32_t files_max;       /* limit of open files; one more is KV_EMFILE; 0: no limit */
@@ -133,6 +139,7 @@ typedef struct kvi_sim_fs_counts {
     uint64_t calls[KVI_SIM_CALLS];
     uint64_t failed; /* because of injected faults */
     uint64_t rotted, misdirected, lost_renames;
+    uint64_t evicted; /* pages that evict_ppm has changed */
 } kvi_sim_fs_counts;
 
 /** Sets the faults to inject; NULL: none. Does not reset the counters. */
@@ -142,6 +149,10 @@ void kvi_sim_fs_set_faults(kvi_sim_fs *fs, const kvi_sim_fs_faults *faults);
  *  with KV_EIO. Make a crash copy to continue. KV_OK. */
 int kvi_sim_fs_power_off(kvi_sim_fs *fs) KVI_NODISCARD;
 
+/** Starts another process on the disk, after kvi_sim_fs_power_off() has stopped the previous one.
+ *  Unsynced data stays unsynced. As in a crash copy, there are no faults and no hook. */
+void kvi_sim_fs_restart(kvi_sim_fs *fs, uint64_t seed);
+
 const kvi_sim_fs_counts *kvi_sim_fs_get_counts(const kvi_sim_fs *fs);
 void kvi_sim_fs_reset_counts(kvi_sim_fs *fs);
 
@@ -150,6 +161,10 @@ void kvi_sim_fs_reset_counts(kvi_sim_fs *fs);
 /** Reads the whole current contents of a file. KV_OK, KV_ENOENT (path or name), KV_ENOMEM. */
 int kvi_sim_fs_file_bytes(kvi_sim_fs *fs, const char *path, const char *name, kvi_buf *out)
     KVI_NODISCARD;
+
+/** Creates a directory like mkdir(2): it is not on disk before its name is synced. KV_EEXIST,
+ *  KV_ENOMEM. */
+int kvi_sim_fs_make_dir(kvi_sim_fs *fs, const char *path) KVI_NODISCARD;
 
 /** Creates or replaces a file, and creates its directory if needed. data is copied. */
 int kvi_sim_fs_put_file(kvi_sim_fs *fs, const char *path, const char *name, const void *data,

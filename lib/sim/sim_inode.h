@@ -84,6 +84,10 @@ int kvi_sim_inode_sync_range(kvi_sim_inode *n, uint64_t offset, size_t len) KVI_
  *  later reads return the durable image. */
 int kvi_sim_inode_fail_sync(kvi_sim_inode *n, kvi_sim_rng *rng, bool evict) KVI_NODISCARD;
 
+/** Drops the clean pages from the page cache: reads return the durable image there. Returns
+ *  the number of pages that differed from it. */
+size_t kvi_sim_inode_evict(kvi_sim_inode *n);
+
 /** Creates a new inode with the contents that n has after a power loss now, all clean and
  *  durable. */
 int kvi_sim_inode_crash_copy(kvi_sim_inode *n, enum kvi_sim_crash variant, kvi_sim_rng *rng,

@@ -8,6 +8,7 @@
  */
 #include <string.h>
 
+#include "base/bytes.h"
 #include "base/check.h"
 #include "base/error.h"
 #include "sim/sim_disk.h"
@@ -82,13 +83,34 @@ static void lay_all(const kvi_sim_inode *from, kvi_sim_inode *to)
     to->disk_size = kvi_sim_inode_size_after_sync(from);
 }
 
+/* Fills the pages that got their place on the disk but not their data with what was there. */
+static int lay_remains(const kvi_sim_inode *from, kvi_sim_inode *to, kvi_sim_rng rng)
+{
+    uint8_t remains[KVI_SIM_PAGE];
+    int err = KV_OK;
+
+    for (size_t i = 0; err == KV_OK && i < from->count; i++) {
+        uint64_t at = (uint64_t)i * KVI_SIM_PAGE;
+
+        if (at >= to->disk_size || !from->slots[i].dirty || !from->slots[i].cur ||
+            to->slots[i].disk || kvi_sim_rng_below(&rng, 2) == 0)
+            continue;
+        for (size_t k = 0; k < sizeof remains; k += sizeof(uint64_t))
+            kvi_put_u64(remains + k, kvi_sim_rng_next(&rng));
+        err = kvi_sim_inode_write_durable(to, at, remains,
+                                          (size_t)kvi_min_u64(sizeof remains, to->disk_size - at));
+    }
+    return err;
+}
+
 static int lay_some(const kvi_sim_inode *from, kvi_sim_inode *to, enum kvi_sim_crash variant,
                     kvi_sim_rng *rng)
 {
     uint32_t ppm = kvi_sim_draw_survival_rate(rng);
+    bool units = variant == KVI_SIM_TORN_512 || variant == KVI_SIM_TORN_4096;
     int err = KV_OK;
 
-    if (variant == KVI_SIM_TORN_512 || variant == KVI_SIM_TORN_4096) {
+    if (units) {
         size_t unit = variant == KVI_SIM_TORN_512 ? KVI_SIM_SECTOR : KVI_SIM_PAGE;
 
         err = lay_units(from, to, unit, ppm, rng);
@@ -100,7 +122,7 @@ static int lay_some(const kvi_sim_inode *from, kvi_sim_inode *to, enum kvi_sim_c
     }
     if (from->size_dirty && kvi_sim_rng_chance(rng, SIZE_ALONE_PPM))
         to->disk_size = from->cur_size;
-    return err;
+    return err == KV_OK && units ? lay_remains(from, to, *rng) : err;
 }
 
 /* Makes the current image equal to the durable one. Slots past its end are empty. */
@@ -159,4 +181,19 @@ int kvi_sim_inode_fail_sync(kvi_sim_inode *n, kvi_sim_rng *rng, bool evict)
     kvi_sim_inode_mark_clean(n);
     kvi_sim_inode_unref(left);
     return KV_OK;
+}
+
+size_t kvi_sim_inode_evict(kvi_sim_inode *n)
+{
+    size_t changed = 0;
+
+    for (size_t i = 0; i < n->count; i++) {
+        kvi_sim_slot *slot = &n->slots[i];
+
+        if (slot->dirty || slot->cur == slot->disk)
+            continue;
+        changed += !slot->cur || unit_changed(slot, 0, KVI_SIM_PAGE);
+        kvi_sim_page_replace(&slot->cur, slot->disk, n->mem);
+    }
+    return changed;
 }

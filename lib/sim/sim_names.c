@@ -214,20 +214,6 @@ static bool taken(const kvi_sim_dir *d, size_t i, const kvi_sim_names *s, const 
     return false;
 }
 
-/* Returns whether the inode of change i already has, in s, the name that a later rename gave it.
- * This happens after a sync that failed half-way. Names on disk are never reverted. */
-static bool overtaken(const kvi_sim_dir *d, size_t i, const kvi_sim_names *s)
-{
-    for (size_t k = i + 1; k < d->change_count; k++) {
-        const kvi_sim_change *c = &d->changes[k];
-
-        if (c->kind == KVI_SIM_RENAMED && c->node == d->changes[i].node &&
-            kvi_sim_names_find(s, c->to) == c->node)
-            return true;
-    }
-    return false;
-}
-
 static int replay_one(const kvi_sim_dir *d, size_t i, kvi_sim_names *s)
 {
     const kvi_sim_change *c = &d->changes[i];
@@ -238,7 +224,7 @@ static int replay_one(const kvi_sim_dir *d, size_t i, kvi_sim_names *s)
             kvi_sim_names_remove(s, name);
         return KV_OK;
     }
-    if (taken(d, i, s, name) || overtaken(d, i, s))
+    if (taken(d, i, s, name))
         return KV_OK;
     return kvi_sim_names_put(s, name, c->node);
 }

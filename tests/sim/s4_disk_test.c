@@ -183,6 +183,7 @@ static size_t run_deed(kvt_scene *scene, const kvt_deed *deed, uint64_t round)
             .fail_at = n,
             .fail_with = errors[way % ERRORS],
             .from_then_on = way / ERRORS % 2 == 1,
+            .uncertain = true,
             .evict = way / ERRORS / 2 == 1,
         };
         run(scene, &t, round);

@@ -278,7 +278,7 @@ Test(sim_faults, a_failed_sync_may_lose_the_new_size)
     cr_assert(lost);
 }
 
-Test(sim_faults, after_a_failed_sync_of_a_directory_the_next_makes_up)
+Test(sim_faults, after_a_failed_sync_of_a_directory_the_next_does_not_make_up)
 {
     bool some = false;
 
@@ -298,7 +298,8 @@ Test(sim_faults, after_a_failed_sync_of_a_directory_the_next_makes_up)
         kvi_sim_fs_free(copy);
         dir_sync(d);
         copy = crash(fs, KVI_SIM_DROP, seed);
-        cr_assert(file_is_there(copy, "a") && file_is_there(copy, "b"));
+        cr_assert(file_is_there(copy, "a") == a && file_is_there(copy, "b") == b);
+        cr_assert(file_is_there(fs, "a") && file_is_there(fs, "b"));
         kvi_sim_fs_free(copy);
         end(fs, d, NULL);
     }
@@ -323,6 +324,25 @@ Test(sim_faults, a_failed_sync_of_a_directory_leaves_no_gap)
         kvi_sim_fs_free(copy);
         end(fs, d, NULL);
     }
+}
+
+Test(sim_faults, a_change_of_a_name_that_fails_may_take_effect)
+{
+    kvi_sim_fs_faults faults = {
+        .fail_call = KVI_SIM_CALL_UNLINK, .fail_with = KV_EIO, .uncertain = true};
+    unsigned gone = 0;
+
+    for (uint64_t seed = 0; seed < 20; seed++) {
+        kvi_sim_fs *fs = disk_new(seed);
+        kvi_os_dir *d = dir_open(fs);
+
+        file_put(d, "a", "x");
+        kvi_sim_fs_set_faults(fs, &faults);
+        cr_assert_eq(d->ops->unlink(d, "a"), KV_EIO);
+        gone += !file_is_there(fs, "a");
+        end(fs, d, NULL);
+    }
+    cr_assert(gone > 0 && gone < 20);
 }
 
 /* --- the disk's own faults ------------------------------------------------------------------ */

@@ -89,6 +89,33 @@ Test(sim_file, only_a_sync_makes_bytes_durable)
 }
 
 /* There are more unsynced writes than are recorded one by one, so sectors survive independently. */
+Test(sim_file, a_synced_append_makes_only_its_own_bytes_durable)
+{
+    kvi_sim_fs *fs = disk_new(1);
+    kvi_os_dir *d = dir_open(fs);
+    kvi_os_file *f;
+    size_t done;
+
+    file_put(d, "a", "......");
+    dir_sync(d);
+    f = file_open(d, "a", KVI_OS_WRITE);
+    file_write(f, 0, "oooooo", 6);
+    OK(f->ops->append(f, 2, "nn", 2, true, &done));
+    for (uint64_t seed = 0; seed < 120; seed++) {
+        enum kvi_sim_crash variant = (enum kvi_sim_crash)(seed % KVI_SIM_CRASHES);
+        kvi_sim_fs *copy = crash(fs, variant, seed);
+        char got[8];
+
+        cr_assert_eq(file_text(copy, "a", got, sizeof got), 6);
+        cr_assert(got[2] == 'n' && got[3] == 'n', "an older write came back: %s", got);
+        cr_assert(variant != KVI_SIM_DROP || strcmp(got, "..nn..") == 0, "%s", got);
+        kvi_sim_fs_free(copy);
+    }
+    file_close(f);
+    dir_close(d);
+    kvi_sim_fs_free(fs);
+}
+
 Test(sim_file, very_many_unsynced_writes_are_drawn_by_sector)
 {
     kvi_sim_fs *fs = disk_new(1), *copy;
