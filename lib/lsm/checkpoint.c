@@ -98,6 +98,10 @@ static int open_dir(checkpoint *c)
         err = check_empty(c);
     if (!err)
         err = lock_dir(c);
+    if (!err && !made)
+        do
+            err = kvi_os_dir_sync_name(c->to);
+        while (again(c, err));
     return err ? err : check_empty(c); /* another process may have used it meanwhile */
 }
 

@@ -361,6 +361,8 @@ static int open_dir(kvi_lsm *l, const kvi_lsm_options *o, bool *exists)
     if (r == KV_OK)
         /* Another process may have created or changed the store meanwhile. */
         r = look(l, o, exists);
+    if (r == KV_OK && !*exists && !made)
+        r = kvi_os_dir_sync_name(l->dir);
     return r;
 }
 

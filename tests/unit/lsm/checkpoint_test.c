@@ -113,15 +113,17 @@ CHECKPOINT_TEST(both_go_their_ways)
 
 CHECKPOINT_TEST(it_survives_power_loss_once_it_has_returned)
 {
+    OK(kvi_sim_fs_make_dir(e.env.fs, "prepared")); /* by the host, without a sync */
+    OK(kvi_lsm_checkpoint(e.l, "prepared"));
+    OK(kvi_lsm_checkpoint(e.l, COPY));
     for (int v = KVI_SIM_DROP; v < KVI_SIM_CRASHES; v++) {
         kvi_sim_fs *left;
         kvi_sim_env env;
 
-        if (v == KVI_SIM_DROP)
-            OK(kvi_lsm_checkpoint(e.l, COPY));
         OK(kvi_sim_fs_crash_copy(e.env.fs, (enum kvi_sim_crash)v, 1, &left));
         kvi_sim_env_init_on(&env, engine_mem(), 1, left);
         OK(try_copy(&env, COPY));
+        OK(try_copy(&env, "prepared"));
         kvi_sim_env_deinit(&env);
     }
 }
