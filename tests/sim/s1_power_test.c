@@ -4,9 +4,10 @@
  * The test runs random operations. Before each change of the disk, it copies the disk as a power
  * loss would leave it: with none, all, or a random part of the unsynced data. Each copy is
  * recovered and checked (sim/power.h). For some copies the recovery is interrupted in the same way.
+ * Another test stops the process or fails a call in the middle of any operation (sim/mishap.h).
  *
- * SEED: the first seed. SEEDS / 1,000 runs of each kind (sim/scale.h). A failure prints the seed of
- * its run. Use it as SEED to repeat that run first.
+ * SEED: the first seed. SEEDS / 1,000 runs of each kind (sim/scale.h), and SEEDS runs with mishaps.
+ * A failure prints the seed of its run. Use it as SEED to repeat that run first.
  */
 #include <criterion/criterion.h>
 #include <stdio.h>
@@ -90,6 +91,38 @@ Test(s1, no_log)
 Test(s1, changing)
 {
     run("changing", KV_COMPRESS_NONE, KV_DEFAULT);
+}
+
+/* --- many short sessions ---------------------------------------------------------------------- */
+
+#define SHORT_OPS  200u
+#define SHORT_RUNS KVT_SCALED(1000u)
+
+/* A session inherits what the previous one has left in the page cache, and builds on it. The loss
+ * shows only after a later power loss. So this test has many sessions, which end anywhere. */
+Test(s1, mishaps)
+{
+    static const uint32_t lives[] = {3, 8, 20, 100}, large[] = {2, 6, 50};
+    uint64_t first = kvt_env_u64("SEED", 1), runs = kvt_seeds(1, SHORT_RUNS), all = 0, met = 0;
+
+    for (uint64_t seed = first; seed < first + runs; seed++) {
+        kvt_workload w;
+        bool good;
+
+        kvt_workload_init(&w, seed);
+        w.changing = w.mishaps = true;
+        w.life = lives[seed / 2 % 4];
+        w.large_every = large[seed % 3];
+        good = kvt_workload_run(&w, SHORT_OPS);
+        all += w.lives;
+        met += w.mishaps_met;
+        kvt_workload_deinit(&w);
+        cr_assert(good, "%s", w.why);
+    }
+    fprintf(stderr, "s1: mishaps, SEED=%llu: %llu runs, %llu sessions, %llu with a mishap\n",
+            (unsigned long long)first, (unsigned long long)runs, (unsigned long long)all,
+            (unsigned long long)met);
+    cr_assert(runs < 20 || met > all / 5, "too few sessions have met their mishap");
 }
 
 /* --- repeatable runs, on which all simulations depend ----------------------------------------- */

@@ -9,6 +9,7 @@
 
 #include "base/check.h"
 #include "base/hash.h"
+#include "sim/mishap.h"
 
 #define KEYS        500u
 #define VALUE_SMALL 160u
@@ -23,6 +24,7 @@ void kvt_workload_init(kvt_workload *w, uint64_t seed)
     memset(w, 0, sizeof *w);
     w->seed = seed;
     w->life = 300;
+    w->large_every = 50;
     kvt_plan_tiny(&w->plan);
     kvt_rng_init(&w->rng, seed);
     kvt_history_init(&w->h, &w->rng, &key_shape, 1, KVT_SEQ_CREATED);
@@ -65,6 +67,7 @@ static bool expect(kvt_workload *w, const char *call, int result, int expected)
     note(w, (uint64_t)(int64_t)result);
     if (result == expected)
         return true;
+    w->interrupted = w->mishaps && kvt_mishap_explains(w->m.env.fs, result);
     return fail(w, "%s answered %d (%s), not %d", call, result, kv_error_detail(), expected);
 }
 
@@ -104,7 +107,7 @@ static bool judge(kvt_workload *w)
 
 static uint32_t draw_len(kvt_workload *w)
 {
-    if (draw(w, 50) == 0)
+    if (draw(w, w->large_every) == 0)
         return (uint32_t)draw(w, VALUE_LARGE);
     return (uint32_t)draw(w, VALUE_SMALL);
 }
@@ -124,7 +127,7 @@ static uint8_t draw_durability(kvt_workload *w)
 {
     static const uint8_t asked[] = {KV_OS, KV_OS, KV_OS, KV_DISK, KV_DISK, KV_DEFAULT};
 
-    if (w->plan.options.durability == KV_MEMORY)
+    if (w->plan.options.durability == KV_MEMORY || w->lax)
         return KV_DEFAULT;
     return asked[draw(w, sizeof asked)];
 }
@@ -138,6 +141,19 @@ static void acknowledge(kvt_workload *w, uint8_t asked)
         w->written = w->h.writes;
     if (durability == KV_DISK)
         w->synced = w->h.writes;
+}
+
+/** Checks the result of the newest write. If the disk had no space for it, it must never appear. */
+static bool end_write(kvt_workload *w, const char *call, int result, uint8_t durability)
+{
+    if (result == KV_ENOSPC && w->mishaps && kvt_mishap_explains(w->m.env.fs, result)) {
+        kvt_history_cut(&w->h, w->h.writes - 1);
+        return true;
+    }
+    if (!expect(w, call, result, KV_OK))
+        return false;
+    acknowledge(w, durability);
+    return true;
 }
 
 static bool do_put(kvt_workload *w, uint64_t ttl_ms, uint8_t condition)
@@ -159,10 +175,8 @@ static bool do_put(kvt_workload *w, uint64_t ttl_ms, uint8_t condition)
     kvt_history_begin(&w->h, 1);
     kvt_history_put(&w->h, 0, key, len, ttl_ms ? now_ms + (int64_t)ttl_ms : 0);
     kvt_value_fill(value, w->h.writes, key, len);
-    if (!expect(w, "put", kv_put(w->m.db, k.data, k.len, value, len, &op, NULL), KV_OK))
-        return false;
-    acknowledge(w, op.durability);
-    return true;
+    return end_write(w, "put", kv_put(w->m.db, k.data, k.len, value, len, &op, NULL),
+                     op.durability);
 }
 
 static bool do_delete(kvt_workload *w)
@@ -174,10 +188,7 @@ static bool do_delete(kvt_workload *w)
     op.durability = draw_durability(w);
     kvt_history_begin(&w->h, 1);
     kvt_history_delete(&w->h, 0, key);
-    if (!expect(w, "delete", kv_delete(w->m.db, k.data, k.len, &op, NULL), KV_OK))
-        return false;
-    acknowledge(w, op.durability);
-    return true;
+    return end_write(w, "delete", kv_delete(w->m.db, k.data, k.len, &op, NULL), op.durability);
 }
 
 /** Deletes some consecutive keys, or, one time in eight, all from one key on. */
@@ -195,10 +206,7 @@ static bool do_delete_range(kvt_workload *w)
         high = w->h.key_count;
     kvt_history_begin(&w->h, 1);
     kvt_history_delete_range(&w->h, 0, low, high);
-    if (!expect(w, "delete range", kv_delete_range(w->m.db, &range, &op, NULL), KV_OK))
-        return false;
-    acknowledge(w, op.durability);
-    return true;
+    return end_write(w, "delete range", kv_delete_range(w->m.db, &range, &op, NULL), op.durability);
 }
 
 static int fill_batch(kvt_workload *w, kv_batch *b, uint32_t ops)
@@ -238,10 +246,7 @@ static bool do_batch(kvt_workload *w)
     if (r == KV_OK)
         r = kv_batch_commit(b, &op, NULL);
     kv_batch_free(b);
-    if (!expect(w, "batch", r, KV_OK))
-        return false;
-    acknowledge(w, op.durability);
-    return true;
+    return end_write(w, "batch", r, op.durability);
 }
 
 /* --- open snapshots and iterators --------------------------------------------------------- */
@@ -288,7 +293,13 @@ static void count_life(kvt_workload *w)
 {
     kv_statistics s = KV_STATISTICS_INIT;
 
-    if (kv_stats(w->m.db, &s) < 0)
+    if (w->mishaps && kvt_mishap_has_happened(w->m.env.fs)) {
+        w->mishaps_met++;
+        w->names_hit |= kvt_mishap_has_hit_names(w->m.env.fs);
+        if (!kvt_mishap_has_stopped(w->m.env.fs)) /* a failed sync may lose what was only written */
+            w->written = w->synced;
+    }
+    if (!w->m.db || kv_stats(w->m.db, &s) < 0)
         return;
     w->renames += kvi_sim_fs_get_counts(w->m.env.fs)->calls[KVI_SIM_CALL_RENAME];
     kvi_sim_fs_reset_counts(w->m.env.fs);
@@ -307,10 +318,19 @@ static void draw_plan(kvt_workload *w)
 
     s->memtable_bytes = (size_t)(6 + draw(w, 12)) << 10;
     s->segment_bytes = (size_t)(8 + draw(w, 16)) << 10;
+    if (w->mishaps && draw(w, 3) == 0) /* far from a segment's end, few syncs write a watermark */
+        s->segment_bytes *= 4;
     s->block_bytes = (uint32_t)(200 + draw(w, 800));
     s->level0_compact = 2 + (uint32_t)draw(w, 3);
     w->plan.options.durability = durabilities[draw(w, sizeof durabilities)];
     w->plan.options.compression = draw(w, 2) ? 1 : KV_COMPRESS_NONE;
+}
+
+/** Returns whether the mishap has stopped the process, even if no call has reported that. */
+static bool is_stopped(kvt_workload *w)
+{
+    w->interrupted = w->mishaps && kvt_mishap_has_stopped(w->m.env.fs);
+    return w->interrupted;
 }
 
 /** Opens the existing store, which must have at least state `written`, and continues from the state
@@ -327,8 +347,13 @@ static bool begin_life(kvt_workload *w, uint64_t synced, uint64_t written)
     w->synced = synced;
     w->written = written;
     kvi_sim_fs_set_hook(w->m.env.fs, on_mutation, w);
-    if (!expect(w, "open", kvt_machine_open(&w->m), KV_OK))
+    if (w->mishaps) {
+        w->lax = draw(w, 2) == 0;
+        kvt_mishap_draw(w->m.env.fs, &w->rng, !w->names_hit);
+    }
+    if (!expect(w, "open", kvt_machine_open(&w->m), KV_OK) || is_stopped(w))
         return false;
+    w->names_hit = false;
     w->manifest = kvt_machine_manifest(&w->m);
     if (!kvt_history_find_seq(&w->h, kvt_machine_last_seq(&w->m), &state) || state < written)
         return fail(w, "opened at sequence %llu, which is no state from %llu on",
@@ -349,7 +374,8 @@ static bool begin_life(kvt_workload *w, uint64_t synced, uint64_t written)
 static bool end_life(kvt_workload *w)
 {
     release_all(w);
-    count_life(w);
+    if (!w->mishaps) /* otherwise the close is still a part of the session */
+        count_life(w);
     if (!expect(w, "close", kvt_machine_close(&w->m), KV_OK))
         return false;
     w->written = w->synced = w->h.writes;
@@ -360,6 +386,10 @@ static bool close_and_open(kvt_workload *w)
 {
     if (!end_life(w))
         return false;
+    if (is_stopped(w))
+        return false;
+    if (w->mishaps)
+        count_life(w);
     kvi_sim_env_restart(&w->m.env);
     return begin_life(w, w->h.writes, w->h.writes);
 }
@@ -377,11 +407,12 @@ static bool die_and_open(kvt_workload *w)
 static bool lose_power_and_open(kvt_workload *w)
 {
     enum kvi_sim_crash variant = (enum kvi_sim_crash)draw(w, KVI_SIM_CRASHES);
-    uint64_t low = variant == KVI_SIM_KEEP ? w->written : w->synced;
+    uint64_t low;
     int err;
 
     release_all(w);
     count_life(w);
+    low = variant == KVI_SIM_KEEP ? w->written : w->synced;
     err = kvi_sim_fs_power_off(w->m.env.fs);
     KVI_ASSERT(err == KV_OK);
     note(w, (uint64_t)(int64_t)kvt_machine_close(&w->m));
@@ -401,6 +432,32 @@ static bool do_reopen(kvt_workload *w)
     default:
         return lose_power_and_open(w);
     }
+}
+
+/** Closes a store after a disk error, whatever the result, and opens it again. */
+static bool give_up_and_open(kvt_workload *w)
+{
+    release_all(w);
+    (void)kvt_machine_close(&w->m);
+    return die_and_open(w);
+}
+
+/** Starts new sessions as long as mishaps end them. good: the result of the last operation. Returns
+ *  false if something else went wrong. */
+static bool survive(kvt_workload *w, bool good)
+{
+    if (good)
+        good = !is_stopped(w);
+    while (!good && w->interrupted) {
+        uint64_t dice = draw(w, 4);
+
+        w->interrupted = false;
+        if (dice == 0)
+            good = lose_power_and_open(w);
+        else
+            good = dice == 1 ? give_up_and_open(w) : die_and_open(w);
+    }
+    return good;
 }
 
 /* --- operations --------------------------------------------------------------------------- */
@@ -480,11 +537,16 @@ bool kvt_workload_run(kvt_workload *w, uint32_t ops)
     bool good;
 
     kvt_machine_init(&w->m, &w->plan, w->seed);
-    good = begin_life(w, 0, 0);
+    if (w->seed % 2 == 1) { /* the host has just created the directory */
+        int err = kvi_sim_fs_make_dir(w->m.env.fs, KVT_STORE_PATH);
+
+        KVI_ASSERT(err == KV_OK);
+    }
+    good = survive(w, begin_life(w, 0, 0));
     for (uint32_t i = 0; good && i < ops; i++)
-        good = step(w) && judge(w);
+        good = survive(w, step(w) && judge(w));
     if (good)
-        good = end_life(w);
+        good = w->mishaps ? survive(w, lose_power_and_open(w)) : end_life(w);
     release_all(w);
     if (w->m.db)
         (void)kvt_machine_close(&w->m);

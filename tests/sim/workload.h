@@ -32,7 +32,11 @@ typedef struct kvt_workload {
     bool cutting; /* checks the disk as a power loss before each of its changes would leave it */
     bool tracing;
     bool changing; /* each session draws another plan: sizes, durability, how the log is written */
-    uint32_t life; /* average number of operations in a session */
+    /* Sessions are stopped, or hit by a disk error, in the middle of any call (mishap.h). Not
+     * together with cutting. */
+    bool mishaps;
+    uint32_t large_every; /* one value in this many may be larger than a page */
+    uint32_t life;        /* average number of operations in a session */
     /* State. */
     uint64_t seed;
     kvt_machine m;
@@ -42,10 +46,16 @@ typedef struct kvt_workload {
     uint64_t written, synced;
     uint64_t mutations; /* changes of the disk, in all sessions */
     uint64_t trace;
+    bool lax; /* this session asks for no KV_DISK, unless that is the default */
+    /* A sync of the directory has failed since the last open. The next open needs disk space to
+     * make up for that (kv(7)), so it gets no mishap that takes the space away. */
+    bool names_hit;
+    bool interrupted; /* a call has failed because of this session's mishap */
     kvt_held held[KVT_HELD_MAX];
     uint64_t manifest; /* its file number when this session began */
     uint64_t lives, crashes, flushes, compactions, renames, deepest; /* statistics */
-    uint64_t rolls; /* sessions in which the manifest was rolled, not counting recovery */
+    uint64_t rolls;       /* sessions in which the manifest was rolled, not counting recovery */
+    uint64_t mishaps_met; /* sessions in which the mishap has happened */
     char why[1024];
 } kvt_workload;
 
