@@ -36,6 +36,9 @@ static void done(void *user, uint64_t ticket, int err, const kv_result *result)
     (void)ticket;
     if (result->context.len > 0) /* gets and writes return a context */
         keep(p->clients, p->op->key, result->context);
+    if (p->op->call == KV_REQUEST_GET &&
+        kvi_buf_set(&p->clients->read[p->op->key], result->context.data, result->context.len))
+        KVI_ASSERT(false);
     c1_oracle_end(p->clients->oracle, p->op, err, result);
     free(p);
 }
@@ -251,12 +254,25 @@ void c1_clients_step(c1_clients *c)
     }
     if (c1_chance(&c->rng, 2))
         cancel_some(c);
-    if (c1_chance(&c->rng, 40))
+    if (c1_chance(&c->rng, 40) || c->resting >> key & 1)
         get(c, key, machine);
     else if (c1_class_of(key) == C1_CONTEXTS)
         write_known(c, key, machine);
     else
         write_blindly(c, key, machine);
+}
+
+void c1_clients_wipe(c1_clients *c, uint8_t call, unsigned key)
+{
+    kv_op o = KV_OP_INIT;
+    unsigned machine;
+
+    if (c1_class_of(key) == C1_CONTEXTS && call == KV_REQUEST_DELETE)
+        o.context = kvi_buf_slice(&c->read[key]);
+    /* Keys of C1_CONTEXTS are deleted only with a context, and the others need no get. */
+    if ((c1_class_of(key) == C1_CONTEXTS) == (call == KV_REQUEST_GET || o.context.len > 0) &&
+        pick_machine(c, &machine))
+        (void)submit(c, call, key, machine, &o);
 }
 
 bool c1_clients_warm(c1_clients *c)
@@ -366,14 +382,18 @@ void c1_clients_init(c1_clients *c, c1_cluster *cluster, c1_oracle *oracle, uint
     c->cluster = cluster;
     c->oracle = oracle;
     kvt_rng_init(&c->rng, seed ^ UINT64_C(0xc11e4715));
-    for (unsigned k = 0; k < C1_KEYS; k++)
+    for (unsigned k = 0; k < C1_KEYS; k++) {
+        kvi_buf_init(&c->read[k], &cluster->mem);
         for (unsigned i = 0; i < C1_CONTEXTS_KEPT; i++)
             kvi_buf_init(&c->contexts[k][i], &cluster->mem);
+    }
 }
 
 void c1_clients_deinit(c1_clients *c)
 {
-    for (unsigned k = 0; k < C1_KEYS; k++)
+    for (unsigned k = 0; k < C1_KEYS; k++) {
+        kvi_buf_deinit(&c->read[k]);
         for (unsigned i = 0; i < C1_CONTEXTS_KEPT; i++)
             kvi_buf_deinit(&c->contexts[k][i]);
+    }
 }

@@ -14,6 +14,8 @@ typedef struct c1_clients {
     c1_oracle *oracle;
     kvt_rng rng;
     kvi_buf contexts[C1_KEYS][C1_CONTEXTS_KEPT];
+    kvi_buf read[C1_KEYS]; /* the context of the last get */
+    uint32_t resting;      /* a bit for each key that is only read for now: c1_collector.h */
     uint64_t batches, walks;
 } c1_clients;
 
@@ -22,6 +24,10 @@ void c1_clients_deinit(c1_clients *c);
 
 /** Lets a random client act. */
 void c1_clients_step(c1_clients *c);
+
+/** Makes one of the two requests that delete all values of a key: KV_REQUEST_GET, and after its
+ *  answer KV_REQUEST_DELETE. */
+void c1_clients_wipe(c1_clients *c, uint8_t call, unsigned key);
 
 /** Makes a first put, which must succeed: the cluster serves from then on. */
 bool c1_clients_warm(c1_clients *c);

@@ -47,6 +47,7 @@ typedef struct c1_cluster {
     kvi_buf physical; /* buffer for a physical key */
     kvi_ring *formed; /* the first complete ring document, for its constant parts; NULL: none yet */
     uint64_t opens, crashes, closes, rots, renames;
+    int64_t aged_ms; /* how far all wall clocks were set forward together: c1_collector.h */
     uint64_t judged[C1_COUNTS]; /* c1_floors.h */
     char why[256];              /* the step that failed unexpectedly */
 } c1_cluster;

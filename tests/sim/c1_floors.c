@@ -25,12 +25,21 @@ static bool keeps_machines(const c1_plan *p)
     return !p->crashes && !p->disks && !p->rot && !p->changes && !p->days;
 }
 
+static bool sweeps_on_one_ring(const c1_plan *p)
+{
+    return p->sweeps && !p->changes; /* there is no collection during a plan */
+}
+
 static const count_floor FLOORS[C1_COUNTS] = {
     [C1_COUNT_RECEIPTS] = {"receipts held against the replicas", 30, 90, NULL},
     [C1_COUNT_GETS] = {"answers of gets", 50, 90, NULL},
     [C1_COUNT_OVERLAPS] = {"writes that a later get must have seen", 20, 85, has_siblings},
     [C1_COUNT_FINAL_WRITES] = {"acknowledged writes sought in the final state", 25, 85, NULL},
     [C1_COUNT_SPREAD_KEYS] = {"keys with equal primaries before any read", 17, 90, keeps_machines},
+    [C1_COUNT_COLLECTED_IN_FAULTS] = {"keys collected while faults went on", 3, 75,
+                                      sweeps_on_one_ring},
+    [C1_COUNT_COLLECTED_AT_END] = {"keys collected at the end", 8, 90, NULL},
+    [C1_COUNT_GETS_OF_COLLECTED] = {"gets of collected keys", 10, 75, sweeps_on_one_ring},
 };
 
 bool c1_is_below_floor(uint64_t reached, uint64_t seeds, unsigned percent)

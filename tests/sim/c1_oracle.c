@@ -35,23 +35,6 @@ bool c1_clock_within(const kvi_vv *a, const kvi_vv *b)
     return true;
 }
 
-/* Last write wins: orders dots by stamp, then by actor. */
-static bool is_older(const kvi_dot *a, const kvi_dot *b)
-{
-    return a->counter != b->counter ? a->counter < b->counter
-                                    : kvi_actor_cmp(&a->actor, &b->actor) < 0;
-}
-
-bool c1_object_has(const kvi_object *object, const kvi_vv *clock)
-{
-    if (!object->lww)
-        return c1_clock_within(clock, &object->seen);
-    for (uint32_t i = 0; i < clock->count; i++)
-        if (object->count == 0 || is_older(&object->siblings[0].dot, &clock->entries[i]))
-            return false;
-    return true;
-}
-
 bool c1_oracle_covered(const c1_oracle *o, unsigned key, const kvi_dot *dot, const kvi_vv *applied)
 {
     for (unsigned i = 0; i < o->count; i++) {
@@ -90,15 +73,11 @@ static bool holds(c1_oracle *o, unsigned machine, const c1_receipt *r)
     kvi_object object;
     bool has;
 
-    if (!c1_oracle_look(o, machine, r->key))
-        return false;
     kvi_object_init(&object, &o->cluster->mem);
-    has = kvi_object_decode(&object, kvi_buf_slice(&o->look)) == KV_OK;
-    if (has && r->made->count > 0)
-        has = c1_object_has(&object, r->made);
-    if (has && r->dot)
-        has = object.lww ? object.count > 0 && !is_older(&object.siblings[0].dot, r->dot)
-                         : kvi_vv_covers(&object.seen, r->dot);
+    has = !c1_oracle_look(o, machine, r->key) ||
+          kvi_object_decode(&object, kvi_buf_slice(&o->look)) == KV_OK;
+    has = has && c1_oracle_has(o, r->key, &object, r->made) &&
+          (!r->dot || c1_oracle_has_dot(o, r->key, &object, r->dot));
     kvi_object_deinit(&object);
     return has;
 }
@@ -290,9 +269,10 @@ static bool is_blind_delete(const c1_op *op)
 
 static bool has_seen(const c1_oracle *o, const c1_op *later, const c1_op *write)
 {
-    return o->collected[write->key] ||
-           (c1_clock_within(&write->made, &later->made) &&
-            !(write->dot_known && !kvi_vv_covers(&later->made, &write->dot)));
+    kvi_object seen = {.seen = later->made};
+
+    return c1_oracle_has(o, write->key, &seen, &write->made) &&
+           (!write->dot_known || c1_oracle_has_dot(o, write->key, &seen, &write->dot));
 }
 
 /* Requires is_after(), and a get from primaries only. */
@@ -300,7 +280,7 @@ static void check_after(c1_oracle *o, const c1_op *get, const c1_op *write, cons
 {
     bool contexts = c1_class_of(get->key) == C1_CONTEXTS;
 
-    o->cluster->judged[C1_COUNT_OVERLAPS] += !o->collected[write->key];
+    o->cluster->judged[C1_COUNT_OVERLAPS] += write->buried_ns == 0;
     if (!has_seen(o, get, write))
         c1_oracle_report(o, "seen: get %u of %s has not seen request %u, acknowledged before",
                          get->id, c1_key_name(get->key), write->id);
@@ -324,9 +304,12 @@ static void check_get(c1_oracle *o, const c1_op *get, const kv_result *result)
         const c1_op *op = c1_oracle_op_of(
             o, get->key, kvi_slice_of(result->values[i].data, result->values[i].len));
 
-        if (op)
-            s.ops[s.count++] = op;
+        if (!op)
+            continue;
+        s.ops[s.count++] = op;
+        c1_oracle_check_buried(o, op, get->begin_ns);
     }
+    o->cluster->judged[C1_COUNT_GETS_OF_COLLECTED] += o->collected[get->key].removed;
     if (o->cluster->plan->lww)
         return;
     look_at_all(o, get->key);
@@ -439,6 +422,10 @@ void c1_oracle_init(c1_oracle *o, c1_cluster *c)
     o->ops = calloc(C1_OPS_LIMIT, sizeof *o->ops);
     KVI_ASSERT(o->ops);
     kvi_buf_init(&o->look, &c->mem);
+    for (unsigned i = 0; i < C1_KEYS; i++) {
+        kvi_vv_init(&o->collected[i].dead, &c->mem);
+        kvi_vv_init(&o->collected[i].asked, &c->mem);
+    }
 }
 
 void c1_oracle_deinit(c1_oracle *o)
@@ -447,8 +434,11 @@ void c1_oracle_deinit(c1_oracle *o)
         kvi_vv_deinit(&o->ops[i].given);
         kvi_vv_deinit(&o->ops[i].made);
     }
-    for (unsigned i = 0; i < C1_KEYS; i++)
+    for (unsigned i = 0; i < C1_KEYS; i++) {
         free(o->contents[i].items);
+        kvi_vv_deinit(&o->collected[i].dead);
+        kvi_vv_deinit(&o->collected[i].asked);
+    }
     free(o->ops);
     kvi_buf_deinit(&o->look);
 }

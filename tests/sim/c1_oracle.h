@@ -58,9 +58,11 @@
  *            acknowledged by primaries only, and w + r > n: the r replicas of a get are primaries,
  *            or fallback replicas that hold something.
  *
- * When a tombstone collection has asked about a key (tombstones/gc.h), replicas may forget its
- * writes. Then only the replaced versions must not return; c3_collect_test.c checks the rest. Few
- * runs last long enough for a collection.
+ * When a tombstone collection asks about an object (tombstones/gc.h), replicas may forget the actors
+ * that have no value in it. Where a property says that a write was seen, it may be forgotten in this
+ * way instead. All other writes of the key are checked as before.
+ *   buried   After all members have agreed on an object, no get that begins later and no final state
+ *            shows a value that the object had replaced.
  *
  * While the ring changes, a receipt may refer to the owners before or after the change. Then only
  * the number of holders is checked, and properties that need overlapping primaries only for writes
@@ -108,7 +110,8 @@ typedef struct c1_op {
     kvi_vv given, made;        /* the context of the request, and that of its result */
     int err;
     uint8_t acks, primaries, fallbacks;
-    bool forbidden; /* truth 2: its value must never appear */
+    bool forbidden;     /* truth 2: its value must never appear */
+    uint64_t buried_ns; /* when a collection has agreed that its value is replaced; 0: never */
     bool dot_known;
     kvi_dot dot; /* last write wins: the latest one */
 } c1_op;
@@ -125,6 +128,15 @@ typedef struct c1_contents {
     unsigned count, cap;
 } c1_contents;
 
+/** What tombstone collections have done with a key. */
+typedef struct c1_collected {
+    kvi_vv dead;     /* the dots that replicas may forget */
+    kvi_vv asked;    /* those of the last object that was asked about */
+    uint64_t digest; /* of that object */
+    bool removed;    /* its removal was ordered */
+    bool unknown;    /* a removal named an object that the oracle could not read: any dot may go */
+} c1_collected;
+
 typedef struct c1_oracle {
     c1_cluster *cluster;
     c1_op *ops;
@@ -135,7 +147,9 @@ typedef struct c1_oracle {
     uint64_t crowded[C1_CROWDED_MAX]; /* hashes of the version vectors of objects with several
                                          values */
     uint64_t handed_ns[C1_KEYS][C1_MACHINES_MAX]; /* when it last delivered a hint for the key */
-    bool collected[C1_KEYS];                      /* a tombstone collection has asked about it */
+    c1_collected collected[C1_KEYS];
+    uint64_t removals;   /* of deleted keys, ordered by collections */
+    uint64_t collect_ns; /* when the last COLLECT was sent; 0: never */
     kvi_buf look;
     bool final; /* the final state is being checked */
     uint64_t violations;
@@ -217,8 +231,26 @@ void c1_oracle_saw_finish(c1_oracle *o, unsigned from, const kvi_wire_forward *f
 
 /** Returns true if b covers every dot of a. */
 bool c1_clock_within(const kvi_vv *a, const kvi_vv *b);
-/** Returns true if the object has seen everything in the version vector. */
-bool c1_object_has(const kvi_object *object, const kvi_vv *clock);
+/** Last write wins: orders dots by stamp, then by actor. */
+static inline bool c1_is_older(const kvi_dot *a, const kvi_dot *b)
+{
+    return a->counter != b->counter ? a->counter < b->counter
+                                    : kvi_actor_cmp(&a->actor, &b->actor) < 0;
+}
+
+/** c1_oracle_collect.c: learns from a COLLECT. */
+void c1_oracle_saw_collect(c1_oracle *o, const kvi_wire_collect *m);
+/** c1_oracle_collect.c: returns true if a collection allows replicas to forget the dot. */
+bool c1_oracle_may_forget(const c1_oracle *o, unsigned key, const kvi_dot *dot);
+/** c1_oracle_collect.c: return true if the object has seen the dot, or each dot of the version
+ *  vector, or may have forgotten it. */
+bool c1_oracle_has_dot(const c1_oracle *o, unsigned key, const kvi_object *object,
+                       const kvi_dot *dot);
+bool c1_oracle_has(const c1_oracle *o, unsigned key, const kvi_object *object, const kvi_vv *clock);
+/** c1_oracle_collect.c: checks `buried` for a value that a read has found. since_ns: when the read
+ *  began. */
+void c1_oracle_check_buried(c1_oracle *o, const c1_op *put, uint64_t since_ns);
+
 /** Returns true if a request whose context covers the dot may have replaced it. */
 bool c1_oracle_covered(const c1_oracle *o, unsigned key, const kvi_dot *dot, const kvi_vv *applied);
 

@@ -32,10 +32,11 @@ static bool is_sibling(const kvi_object *object, const kvi_dot *dot)
 static void check_acknowledged(c1_oracle *o, const c1_op *op, const kvi_object *object)
 {
     bool contexts = c1_class_of(op->key) == C1_CONTEXTS;
+    bool forgotten = op->dot_known && c1_oracle_may_forget(o, op->key, &op->dot);
     const char *name = c1_key_name(op->key);
 
-    o->cluster->judged[C1_COUNT_FINAL_WRITES] += !o->collected[op->key];
-    if (!o->collected[op->key] && !c1_object_has(object, &op->made)) {
+    o->cluster->judged[C1_COUNT_FINAL_WRITES] += !forgotten;
+    if (!c1_oracle_has(o, op->key, object, &op->made)) {
         c1_oracle_report(o,
                          "truth 3: request %u of %s was acknowledged (%u primaries, %u fallbacks), "
                          "and its replicas know nothing of it",
@@ -44,7 +45,7 @@ static void check_acknowledged(c1_oracle *o, const c1_op *op, const kvi_object *
     }
     if (object->lww)
         return;
-    if (op->call == KV_REQUEST_PUT && !o->collected[op->key]) {
+    if (op->call == KV_REQUEST_PUT && !forgotten) {
         /* The next write may have replaced it before any client saw it. */
         if (op->dot_known ? !kvi_vv_covers(&object->seen, &op->dot) : !has_rival(o, op))
             c1_oracle_report(o,
@@ -100,6 +101,12 @@ static void check_state(c1_oracle *o, unsigned key, const kvi_object *object)
         any = any || op->call == KV_REQUEST_PUT;
         check_acknowledged(o, op, object);
     }
+    for (uint32_t i = 0; i < object->count; i++) {
+        const c1_op *put = c1_op_by_value(o, object->siblings[i].value);
+
+        if (put)
+            c1_oracle_check_buried(o, put, kv_sim_now(o->cluster->sim));
+    }
     if (c1_class_of(key) == C1_CONTEXTS && !object->lww)
         check_contents(o, key, object);
     if (any && c1_class_of(key) == C1_NEVER_DELETED && object->count == 0)
@@ -133,18 +140,18 @@ static unsigned count_lacking(const c1_oracle *o, unsigned key, const kvi_object
     unsigned lacking = 0;
 
     for (uint32_t i = 0; i < from->count; i++) {
-        kvi_dot dot = from->siblings[i].dot;
-        kvi_vv alone = {.entries = &dot, .count = 1};
+        const kvi_dot *dot = &from->siblings[i].dot;
 
-        if (c1_object_has(at, &alone))
+        if (c1_oracle_has_dot(o, key, at, dot))
             continue;
         lacking++;
-        *resting += may_rest(o, key, &dot);
+        *resting += may_rest(o, key, dot);
     }
     return lacking;
 }
 
-/* Returns true if two different objects differ only by versions that may rest. */
+/* Returns true if two different objects differ only by versions that may rest, or that a
+ * collection has removed from one of them. */
 static bool differ_by_resting(c1_oracle *o, unsigned key, kvi_slice first, kvi_slice second)
 {
     unsigned lacking = 0, resting = 0;
@@ -157,7 +164,7 @@ static bool differ_by_resting(c1_oracle *o, unsigned key, kvi_slice first, kvi_s
         lacking = count_lacking(o, key, &a, &b, &resting) + count_lacking(o, key, &b, &a, &resting);
     kvi_object_deinit(&a);
     kvi_object_deinit(&b);
-    return resting > 0 && resting == lacking;
+    return resting == lacking && (resting > 0 || o->collected[key].dead.count > 0);
 }
 
 /* Checks that a primary has every acknowledged write, whatever the receipts say. */
@@ -167,9 +174,9 @@ static void check_acknowledged_at(c1_oracle *o, unsigned key, unsigned machine)
 
     kvi_object_init(&object, &o->cluster->mem);
     if (o->look.len == 0 || kvi_object_decode(&object, kvi_buf_slice(&o->look)) == KV_OK)
-        for (unsigned i = 0; i < o->count && !o->collected[key]; i++)
+        for (unsigned i = 0; i < o->count; i++)
             if (o->ops[i].key == key && o->ops[i].call != KV_REQUEST_GET && o->ops[i].end_ns != 0 &&
-                o->ops[i].err == KV_OK && !c1_object_has(&object, &o->ops[i].made))
+                o->ops[i].err == KV_OK && !c1_oracle_has(o, key, &object, &o->ops[i].made))
                 c1_oracle_report(o,
                                  "spread: machine %u lacks request %u of %s, acknowledged before",
                                  machine, o->ops[i].id, c1_key_name(key));

@@ -87,20 +87,6 @@ static void saw_answer(c1_oracle *o, unsigned to, const kvi_wire_forward_answer 
     }
 }
 
-static void saw_collect(c1_oracle *o, const kvi_wire_collect *m)
-{
-    kvi_wire_items_iter it;
-    kvi_wire_digest item;
-
-    kvi_wire_items_begin(&it, m->items);
-    while (kvi_wire_digests_next(&it, &item)) {
-        unsigned key = c1_key_named(item.key);
-
-        if (key < C1_KEYS)
-            o->collected[key] = true;
-    }
-}
-
 void c1_oracle_tap(void *oracle, unsigned from, unsigned to, kvi_slice message)
 {
     c1_oracle *o = oracle;
@@ -129,7 +115,7 @@ void c1_oracle_tap(void *oracle, unsigned from, unsigned to, kvi_slice message)
             saw_answer(o, to, &m.u.forward_answer);
             break;
         case KVI_WIRE_COLLECT:
-            saw_collect(o, &m.u.collect);
+            c1_oracle_saw_collect(o, &m.u.collect);
             break;
         default:
             break;

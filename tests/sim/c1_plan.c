@@ -129,6 +129,7 @@ void c1_plan_mode(c1_plan *p, enum c1_mode mode)
     if (mode == C1_CHANGES || (mode == C1_OPERATORS && c1_chance(&r, CHANGES_PERCENT)))
         plan_changes(p);
     p->unreadable = p->disks && (!p->changes || c1_chance(&r, 50));
+    p->sweeps = p->seed % 5 < 3;
     p->splits = p->seed % 3 == 0;
     if (p->splits) /* the smaller ring is full with two members */
         p->ring_bits = p->seed / 3 % 3 == 0 ? 5 : 7;

@@ -70,6 +70,7 @@ typedef struct c1_plan {
     /* Failing disks also fail to read. A store then gives up the block and gets it from the other
      * replicas (lsm/damage.h), so no machine may die permanently: it may have the only other copy. */
     bool unreadable;
+    bool sweeps;   /* tombstones are collected while the faults go on: c1_collector.h */
     bool splits;   /* the partitions are split: c1_splits.h */
     bool changes;  /* the ring changes all the time */
     uint32_t days; /* bits of enum c1_day */

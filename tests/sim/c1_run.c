@@ -12,6 +12,7 @@
 #include "replication/impl.h"
 #include "sim/c1_changes.h"
 #include "sim/c1_clients.h"
+#include "sim/c1_collector.h"
 #include "sim/c1_days.h"
 #include "sim/c1_nemesis.h"
 #include "sim/c1_splits.h"
@@ -39,6 +40,7 @@ typedef struct run {
     c1_changes changes;
     c1_days days;
     c1_splits splits;
+    c1_collector collector;
     kvt_register_clients registers; /* clients of the strong keyspace */
 } run;
 
@@ -82,7 +84,9 @@ static void judge_registers(run *r)
     const char *wrong;
 
     ask_registers(r);
-    kv_sim_run(r->cluster.sim, REQUESTS_NS);
+    for (uint64_t ns = 0; ns < REQUESTS_NS && kvt_register_clients_busy(&r->registers);
+         ns += CALM_STEP_NS)
+        kv_sim_run(r->cluster.sim, CALM_STEP_NS);
     if (kvt_register_clients_busy(&r->registers))
         c1_oracle_report(&r->oracle, "live: a request to the strong keyspace has not ended");
     wrong = kvt_register_clients_check(&r->registers);
@@ -113,6 +117,7 @@ static bool faulty(run *r)
             return false;
         if (!change(r, &change_at))
             return false;
+        c1_collector_step(&r->collector);
         if (now >= client_at) {
             c1_splits_check(&r->splits, &r->oracle);
             c1_splits_step(&r->splits);
@@ -269,6 +274,8 @@ static void play(run *r)
     c1_oracle_final(&r->oracle);
     c1_guests_judge(&r->days.guests, &r->oracle);
     judge_registers(r);
+    if (r->oracle.violations == 0)
+        c1_collector_finish(&r->collector);
 }
 
 static void add(c1_totals *f, const run *r)
@@ -327,6 +334,7 @@ void c1_run(uint64_t seed, enum c1_mode mode, c1_totals *figures, c1_verdict *ou
     }
     c1_oracle_init(&r->oracle, &r->cluster);
     c1_clients_init(&r->clients, &r->cluster, &r->oracle, seed);
+    c1_collector_init(&r->collector, &r->clients, seed);
     c1_nemesis_init(&r->nemesis, &r->cluster, seed);
     c1_days_init(&r->days, &r->nemesis, seed);
     c1_changes_init(&r->changes, &r->cluster, seed);

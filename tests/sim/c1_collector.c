@@ -1,0 +1,125 @@
+/*
+ * The sweeps of the swarm; see the header.
+ */
+#include "sim/c1_collector.h"
+
+#include "api/store.h"
+#include "node/impl.h"
+#include "replication/impl.h"
+#include "sim/c4_equal.h"
+#include "vclock/hlc.h"
+
+#define STEP_NS      (400 * C1_MS)
+#define SWEPT_KEYS   4u
+#define RIPE_MS      (KVI_GC_GRACE_MS + KVI_HLC_DRIFT_MAX_MS)
+#define YEARS_MS     (INT64_C(4) * 365 * 24 * 3600 * 1000) /* more than any clock was ahead */
+#define DELETABLE    (C1_KEYS_A + C1_KEYS_B)
+#define FINISH_STEPS (2 * C4_ROUNDS_NS / STEP_NS)
+
+/* The steps of a sweep. All later ones only cut pauses short. */
+enum { STEP_READ, STEP_DELETE, STEP_AGE };
+
+static void age(c1_cluster *c, int64_t ms)
+{
+    unsigned guests = c->plan->days & 1u << C1_DAY_CLIENTS ? C1_GUESTS : 0;
+
+    for (unsigned i = 0; i < c->plan->machines + guests; i++)
+        kv_sim_clock_jump(c->sim, i, ms);
+    c->aged_ms += ms;
+}
+
+/* Ends the pauses of all leaders, as if their time had passed. */
+static void hurry(c1_cluster *c)
+{
+    for (unsigned i = 0; i < c->plan->machines; i++) {
+        const kv *db = c->machines[i].db;
+        kvi_gc *gc = db ? &db->store->node->replication->collect : NULL;
+
+        if (!gc || gc->state != KVI_GC_PAUSED)
+            continue;
+        gc->resume_ns = gc->garbage.first_ns = 0;
+        KVI_MAP_EACH(at, &gc->garbage.ranges)
+            ((kvi_gc_scan_range *)kvi_map_at(&gc->garbage.ranges, at)->value)->next_ns = 0;
+    }
+}
+
+/* Lets each resting key be read or deleted. */
+static void ask_resting(c1_clients *c, uint8_t call)
+{
+    for (unsigned key = 0; key < DELETABLE; key++)
+        if (c->resting >> key & 1)
+            c1_clients_wipe(c, call, key);
+}
+
+void c1_collector_step(c1_collector *s)
+{
+    c1_clients *clients = s->clients;
+    c1_cluster *c = clients->cluster;
+
+    if (!c->plan->sweeps || kv_sim_now(c->sim) < s->next_at)
+        return;
+    s->next_at = kv_sim_now(c->sim) + c1_between(&s->rng, STEP_NS / 4, 2 * STEP_NS);
+    if (s->step == STEP_READ) {
+        s->steps = (unsigned)c1_between(&s->rng, STEP_AGE + 2, STEP_AGE + 16);
+        clients->resting = 0;
+        for (unsigned i = 0; i < SWEPT_KEYS; i++)
+            clients->resting |= UINT32_C(1) << kvt_rng_below(&s->rng, DELETABLE);
+    }
+    if (s->step <= STEP_DELETE)
+        ask_resting(clients, s->step == STEP_READ ? KV_REQUEST_GET : KV_REQUEST_DELETE);
+    if (s->step == STEP_AGE)
+        age(c, RIPE_MS);
+    if (s->step >= STEP_AGE)
+        hurry(c);
+    s->step = (s->step + 1) % s->steps;
+    c->judged[C1_COUNT_COLLECTED_IN_FAULTS] = clients->oracle->removals;
+}
+
+/* --- the last sweep --------------------------------------------------------------------------- */
+
+/* Returns a deletable key of which an engine holds an object; DELETABLE: there is none. */
+static unsigned find_left(c1_oracle *o, unsigned *machine)
+{
+    for (unsigned key = 0; key < DELETABLE; key++)
+        for (*machine = 0; *machine < o->cluster->plan->machines; ++*machine)
+            if (c1_oracle_look(o, *machine, key))
+                return key;
+    return DELETABLE;
+}
+
+static void ask_and_wait(c1_clients *c, uint8_t call)
+{
+    ask_resting(c, call);
+    for (unsigned i = 0; i < FINISH_STEPS && c->oracle->open > 0; i++)
+        kv_sim_run(c->cluster->sim, STEP_NS / 4);
+}
+
+void c1_collector_finish(c1_collector *s)
+{
+    c1_oracle *o = s->clients->oracle;
+    c1_cluster *c = o->cluster;
+    uint64_t before = o->removals;
+    unsigned key = 0, machine = 0;
+
+    s->clients->resting = (UINT32_C(1) << DELETABLE) - 1;
+    age(c, YEARS_MS); /* the deletes get the highest stamps */
+    kv_sim_run(c->sim, STEP_NS);
+    ask_and_wait(s->clients, KV_REQUEST_GET);
+    ask_and_wait(s->clients, KV_REQUEST_DELETE);
+    age(c, RIPE_MS);
+    for (unsigned i = 0; i < FINISH_STEPS && key < DELETABLE; i++) {
+        hurry(c);
+        kv_sim_run(c->sim, STEP_NS);
+        key = find_left(o, &machine);
+    }
+    if (key < DELETABLE)
+        c1_oracle_report(o, "truth 12: %s is deleted, and machine %u keeps its object",
+                         c1_key_name(key), machine);
+    c->judged[C1_COUNT_COLLECTED_AT_END] = o->removals - before;
+}
+
+void c1_collector_init(c1_collector *s, c1_clients *clients, uint64_t seed)
+{
+    *s = (c1_collector){.clients = clients};
+    kvt_rng_init(&s->rng, seed ^ UINT64_C(0x5377656570));
+}
