@@ -19,12 +19,6 @@ static bool has_siblings(const c1_plan *p)
     return !p->lww;
 }
 
-/* Returns true if no machine goes down or loses data, and the ring stays. */
-static bool keeps_machines(const c1_plan *p)
-{
-    return !p->crashes && !p->disks && !p->rot && !p->changes && !p->days;
-}
-
 static bool sweeps_on_one_ring(const c1_plan *p)
 {
     return p->sweeps && !p->changes; /* there is no collection during a plan */
@@ -35,7 +29,8 @@ static const count_floor FLOORS[C1_COUNTS] = {
     [C1_COUNT_GETS] = {"answers of gets", 50, 90, NULL},
     [C1_COUNT_OVERLAPS] = {"writes that a later get must have seen", 20, 85, has_siblings},
     [C1_COUNT_FINAL_WRITES] = {"acknowledged writes sought in the final state", 25, 85, NULL},
-    [C1_COUNT_SPREAD_KEYS] = {"keys with equal primaries before any read", 17, 90, keeps_machines},
+    [C1_COUNT_SPREAD_KEYS] = {"keys with equal primaries before any read", 17, 90,
+                              c1_plan_keeps_machines},
     [C1_COUNT_COLLECTED_IN_FAULTS] = {"keys collected while faults went on", 3, 75,
                                       sweeps_on_one_ring},
     [C1_COUNT_COLLECTED_AT_END] = {"keys collected at the end", 8, 90, NULL},

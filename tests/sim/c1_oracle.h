@@ -25,7 +25,7 @@
  *   live     A request at a machine that stays up ends within twice its timeout, not counting the
  *            time in which the machine was paused or blocked.
  *   the end  All primaries hold the same bytes, and there are no hints.
- *   spread   If no machine went down, the primaries are equal even before any read, because a write
+ *   spread   If no machine went down, the primaries are equal without read or anti-entropy: a write
  *            continues until each of them has it, whether it was acknowledged or not. A primary
  *            may lack only a version that stays with a witness: its request ended as KV_EUNCERTAIN,
  *            and no coordinator has sent it to the replicas.

@@ -92,6 +92,12 @@ static inline uint32_t c1_plan_longest(const c1_plan *p)
     return c1_plan_tiny(p) ? 8 << 10 : p->large ? C1_LONGEST : 64 << 10;
 }
 
+/** Returns true if no machine goes down or loses data, and the ring stays. */
+static inline bool c1_plan_keeps_machines(const c1_plan *p)
+{
+    return !p->crashes && !p->disks && !p->rot && !p->changes && !p->days;
+}
+
 void c1_plan_draw(c1_plan *p, uint64_t seed);
 /** Adds the focus of a mode to the plan. */
 void c1_plan_mode(c1_plan *p, enum c1_mode mode);

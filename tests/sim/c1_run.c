@@ -222,6 +222,15 @@ static bool is_pruning(const c1_cluster *c)
     return false;
 }
 
+/* Sets when the next round of anti-entropy begins, in seeds that check `spread` (c1_oracle.h). An
+ * earlier round would deliver the writes that their coordinators have failed to deliver. */
+static void set_next_round(run *r, uint64_t at_ns)
+{
+    for (unsigned i = 0; i < r->plan.machines && c1_plan_keeps_machines(&r->plan); i++)
+        if (r->cluster.machines[i].db)
+            r->cluster.machines[i].db->store->node->replication->sync.round_ns = at_ns;
+}
+
 /* C4: checks that replicas become equal without any reads. */
 static void converge(run *r)
 {
@@ -253,6 +262,7 @@ static void play(run *r)
     }
     if (kv_sim_set_network(r->cluster.sim, &r->plan.network))
         c1_oracle_report(&r->oracle, "kv_sim_set_network: %s", kv_error_detail());
+    set_next_round(r, UINT64_MAX);
     if (!faulty(r) || r->oracle.violations > 0 || !calm(r) || r->oracle.violations > 0) {
         if (r->oracle.violations == 0)
             broken(r);
@@ -263,6 +273,7 @@ static void play(run *r)
                          "truth 9: a disk has lost something, and it does not come back");
     if (r->cluster.crashes + r->cluster.closes + r->cluster.rots == 0 && !r->plan.changes)
         c1_oracle_spread(&r->oracle);
+    set_next_round(r, 0);
     converge(r);
     c1_clients_read_all(&r->clients, false);
     kv_sim_run(r->cluster.sim, REPAIR_NS);
