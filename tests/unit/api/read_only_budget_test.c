@@ -44,7 +44,7 @@ static void open_copy(kvi_sim_fs *fs)
                  kv_error_detail());
     cr_assert(kvt_has(db, FIRST, "value"));
     OK(kv_iter_open(db, NULL, &it));
-    OK(kv_iter_prev(it, NULL));
+    OK(kv_iter_next(it, NULL));
     kv_iter_close(it);
     OK(kv_close(db));
     kvi_sim_env_deinit(&env);
@@ -139,6 +139,10 @@ static void run_seed(void)
     options.memory =
         ((size_t)4 << 20) + (kvi_rng_below(&rng, 2) ? kvi_rng_below(&rng, 4 << 20) : 0);
     options.log_limit = seed % 3 == 0 ? KVI_API_LOG_LIMIT_MIN : 0;
+    if (seed % KINDS <= ANY_SIZE && seed / KINDS % 2 != seed % 2) { /* only puts */
+        options.layout = KV_PLACED;
+        options.mode = KV_STEPPED;
+    }
     options.durability = KV_OS;
     options.compression = KV_COMPRESS_NONE;
     bytes = calloc(1, options.memory);
