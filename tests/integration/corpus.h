@@ -12,11 +12,13 @@
  *   1-2abfcd8  0.1.0 as of commit 2abfcd8: a node keeps more records (membership/identity.h)
  *   1-e87614a  0.1.0 as of commit e87614a
  *   1-d99fd80  0.1.0 as of commit d99fd80: the cluster has a strong keyspace
+ *   1-e9a7010  0.1.0 as of commit e9a7010: all kinds, and a cluster whose ring was split
  */
 #ifndef KVT_CORPUS_H
 #define KVT_CORPUS_H
 
 #include <stdio.h>
+#include <string.h>
 
 #include "sim/machine.h"
 
@@ -40,12 +42,17 @@ void corpus_copy_store(kvi_sim_fs *disk, const char *dir);
  *  (corpus_ordered.c) */
 void corpus_make_ordered(const char *dir);
 
-/** Makes the three nodes of a cluster, unless dir/cluster exists. (corpus_cluster.c) */
+/** Makes clusters of three nodes in dir/cluster*. Skips those that exist. (corpus_cluster.c) */
 void corpus_make_cluster(const char *dir);
 
 /* --- for tests (corpus_read.c): a failure ends the test --------------------------------------- */
 
 #define CORPUS "tests/corpus"
+
+static inline bool corpus_is_cluster(const char *kind)
+{
+    return strncmp(kind, "cluster", strlen("cluster")) == 0;
+}
 
 /** Joins dir and name to a path of CORPUS_PATH_MAX bytes. */
 void corpus_join(char *out, const char *dir, const char *name);

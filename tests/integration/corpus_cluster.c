@@ -9,6 +9,8 @@
  * Keys by their last digit: 0 to 5 have one value, 6 and 7 are deleted, 8 has siblings, 9 has one
  * value that replaced siblings. Keys with an odd tens digit were written again while m2 was away.
  * The space "latest" has last-write-wins. The space "strong" has no siblings; older stores lack it.
+ *
+ * cluster-split is the same with a ring that was full with two members, so it split its partitions.
  */
 #include <string.h>
 
@@ -167,23 +169,33 @@ static void crash_node(cluster *c, unsigned node)
     corpus_check(kv_sim_crash(c->sim, node, KV_SIM_PROCESS_END), "crash");
 }
 
-void corpus_make_cluster(const char *corpus)
+static void check_splits(const cluster *c, bool split)
+{
+    kv_ring_status status = KV_RING_STATUS_INIT;
+
+    corpus_check(kv_ring_progress(c->db[0], NULL, &status), "ring");
+    if ((status.splits > 0) != split)
+        corpus_fail("cluster", split ? "the ring was not split" : "the ring was split");
+}
+
+static void make_cluster(const char *corpus, const char *kind, bool split)
 {
     kv_sim_options o = KV_SIM_OPTIONS_INIT;
     char dir[CORPUS_PATH_MAX];
     cluster c = {0};
 
-    (void)snprintf(dir, sizeof dir, "%s/cluster", corpus);
+    (void)snprintf(dir, sizeof dir, "%s/%s", corpus, kind);
     if (!corpus_make_dir(dir))
         return;
     o.seed = SEED;
     o.machines = NODES;
-    o.partitions_log2 = 6;
+    o.partitions_log2 = split ? 5 : 6;
     corpus_check(kv_sim_new(&o, &c.sim), "simulation");
     c.list = corpus_new_file(dir, "entries");
     for (unsigned node = 0; node < NODES; node++)
         open_node(&c, node);
     write_keys(&c, 0);
+    check_splits(&c, split);
     corpus_check(kv_flush(c.db[1]), "flush");
     write_keys(&c, 1);
     crash_node(&c, 2);
@@ -201,4 +213,10 @@ void corpus_make_cluster(const char *corpus)
     corpus_check(kv_close(c.db[0]), "close");
     save_node(&c, dir, 0);
     kv_sim_free(c.sim);
+}
+
+void corpus_make_cluster(const char *corpus)
+{
+    make_cluster(corpus, "cluster", false);
+    make_cluster(corpus, "cluster-split", true);
 }

@@ -1,6 +1,6 @@
 /*
  * The three nodes of a cluster, as each released format has left them,
- * tests/corpus/<format>/cluster (corpus_cluster.c). They start together, and each returns every key
+ * tests/corpus/<format>/cluster* (corpus_cluster.c). They start together, and each returns every key
  * as listed. Deleted keys stay deleted, and hints reach the node they were kept for.
  *
  * The cluster runs in the simulator, with its clocks at the time of the corpus.
@@ -154,14 +154,15 @@ static void check_keys(cluster *c, const char *list)
     (void)fclose(f);
 }
 
-static void try_format(void *user, const char *corpus, const char *format)
+static void try_kind(void *clusters, const char *format, const char *kind)
 {
-    char path[CORPUS_PATH_MAX], dir[CORPUS_PATH_MAX], list[CORPUS_PATH_MAX];
+    char dir[CORPUS_PATH_MAX], list[CORPUS_PATH_MAX];
     cluster c = {0};
 
-    (void)user;
-    corpus_join(path, corpus, format);
-    corpus_join(dir, path, "cluster");
+    if (!corpus_is_cluster(kind))
+        return;
+    ++*(unsigned *)clusters;
+    corpus_join(dir, format, kind);
     corpus_join(list, dir, "entries");
     open_nodes(&c, dir, list);
     check_hints(&c);
@@ -171,6 +172,17 @@ static void try_format(void *user, const char *corpus, const char *format)
     for (unsigned node = 0; node < NODES; node++)
         OK(kv_close(c.db[node]));
     kv_sim_free(c.sim);
+}
+
+static void try_format(void *user, const char *corpus, const char *format)
+{
+    char dir[CORPUS_PATH_MAX];
+    unsigned clusters = 0;
+
+    (void)user;
+    corpus_join(dir, corpus, format);
+    (void)corpus_each(dir, try_kind, &clusters);
+    cr_assert_gt(clusters, 0, "%s has no cluster", dir);
 }
 
 Test(s7, a_cluster_of_each_format)

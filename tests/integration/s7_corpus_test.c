@@ -165,7 +165,7 @@ static void try_kind(void *user, const char *format, const char *kind)
     path store, list, copy;
 
     (void)user;
-    if (strcmp(kind, "cluster") == 0) /* see s7_cluster_test.c */
+    if (corpus_is_cluster(kind)) /* see s7_cluster_test.c */
         return;
     corpus_join(place, format, kind);
     corpus_join(store, place, "store");
