@@ -451,10 +451,10 @@ soak: $(addprefix $(BUILD)/$(PROFILE)/,$(SOAK)) $(call workers,$(PROFILE))  ## n
 fuzz: $(call programs,fuzz,$(FUZZ_SRC))  ## the corpus, then SECONDS= (20) of fuzzing per target
 	@$(ENV.fuzz) sh .ci/fuzz $(FUZZ_SECONDS) '$(BUILD)/fuzz' $^
 
-# The directory is named after the format's number. Existing files are never replaced.
+# The directory is named after the format's number and the commit. Existing files are never replaced.
 CORPUS = tests/corpus/$(shell sed -n 's/^\#define KVI_CURRENT_FORMAT *\([0-9]*\)u$$/\1/p' \
-           lib/lsm/manifest_format.h)
-corpus: $(BUILD)/debug/tests/integration/corpus_worker  ## add stores of kinds and formats that tests/corpus lacks
+           lib/lsm/manifest_format.h)-$(shell git rev-parse --short=7 HEAD)
+corpus: $(BUILD)/debug/tests/integration/corpus_worker  ## add the stores that this commit writes to tests/corpus
 	@mkdir -p tests/corpus
 	$< $(CORPUS)
 
