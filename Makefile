@@ -390,7 +390,7 @@ asan: $(call test_programs,asan) $(call workers,asan)  ## the tests under ASan, 
 
 # Released versions, whose nodes run in one cluster with this version. Only their shared libraries are built: the node
 # is one program, compiled with an older kv.h, that runs with each of them.
-RELEASED     = 9eb56f1 3e5dc2c 2abfcd8 e87614a d99fd80
+RELEASED     = 9eb56f1 3e5dc2c 2abfcd8 e87614a d99fd80 e9a7010
 RELEASED_DIR = $(BUILD)/debug/released
 RELEASED_LIB = $(RELEASED:%=$(RELEASED_DIR)/%/$(SONAME))
 OLDER_NODE   = tests/older/node.c tests/integration/metal_node.c

@@ -47,10 +47,15 @@ struct run {
     client clients[CLIENTS];
     c7_enemy enemy;
     c7_walks walks;   /* only while nodes are upgraded */
-    c7_strong strong; /* unless nodes are upgraded: released versions lack strong keyspaces */
+    c7_strong strong; /* if has_strong() */
     kept contexts[C7_KEYS_MAX][CONTEXTS_KEPT];
     unsigned crowd[C7_KEYS_MAX]; /* [key]: number of values that were last seen */
 };
+
+static bool has_strong(const c7_plan *plan)
+{
+    return !plan->steps || plan->strong;
+}
 
 static bool chance(run *r, unsigned percent)
 {
@@ -202,7 +207,7 @@ static void clients_turn(run *r)
             ask(r, &r->clients[i], node);
     if (r->plan->steps && pick_node(r, &node))
         c7_walks_turn(&r->walks, node);
-    if (!r->plan->steps)
+    if (has_strong(r->plan))
         c7_strong_turn(&r->strong);
 }
 
@@ -366,7 +371,7 @@ static void run_init(run *r, const c7_plan *plan)
         if (s->clock_shift_ms)
             s->mode = KV_THREADED;
     }
-    if (!plan->steps)
+    if (has_strong(plan))
         c7_strong_init(&r->strong, &r->enemy, plan->seed);
 }
 
@@ -403,7 +408,7 @@ void c7_run(const c7_plan *plan)
         metal_turn(r.m, 5);
     }
     heal(&r);
-    if (!plan->steps)
+    if (has_strong(plan))
         c7_strong_end(&r.strong);
     converge(&r);
     report(&r);

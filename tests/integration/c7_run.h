@@ -22,6 +22,7 @@ typedef struct c7_plan {
     const char *release; /* first version of the nodes; NULL: today's */
     const struct c7_step *steps;
     unsigned step_count;
+    bool strong; /* all of these versions have strong keyspaces, so clients use one */
 } c7_plan;
 
 /** Runs it. Fails the test if a guarantee is violated. */

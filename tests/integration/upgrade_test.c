@@ -9,6 +9,7 @@
  * history. SEED= another run.
  */
 #include <criterion/criterion.h>
+#include <string.h>
 
 #include "integration/c7_enemy.h"
 #include "integration/c7_run.h"
@@ -20,6 +21,7 @@
 #define THIRD  "2abfcd8"
 #define FOURTH "e87614a"
 #define FIFTH  "d99fd80"
+#define SIXTH  "e9a7010"
 
 /** During an upgrade only a few requests may fail: those that the closing or dying node
  *  coordinated. */
@@ -33,6 +35,7 @@ static void upgrade(unsigned number, const char *release, const c7_step *steps, 
                     .step_count = count};
 
     plan.last_write_wins = number % 2 == 0;
+    plan.strong = strcmp(release, SIXTH) == 0;
     if (!metal_without_tcp())
         c7_run(&plan);
 }
@@ -53,7 +56,7 @@ Test(upgrade, node_by_node_where_the_last_write_wins, .fini = metal_fini, .timeo
     upgrade(2, SECOND, steps, sizeof steps / sizeof *steps);
 }
 
-Test(upgrade, node_by_node_from_the_newest_release, .fini = metal_fini, .timeout = 300)
+Test(upgrade, node_by_node_from_a_later_release, .fini = metal_fini, .timeout = 300)
 {
     static const c7_step steps[] = {
         {1, NULL, true}, {0, NULL, false}, {1, FIFTH, false}, {2, NULL, false}, {1, NULL, false}};
@@ -69,6 +72,23 @@ Test(upgrade, node_by_node_through_a_later_release_where_the_last_write_wins, .f
         {0, NULL, false}, {1, FOURTH, true}, {0, THIRD, false}, {2, NULL, false}, {0, NULL, false}};
 
     upgrade(4, THIRD, steps, sizeof steps / sizeof *steps);
+}
+
+Test(upgrade, node_by_node_with_a_strong_keyspace, .fini = metal_fini, .timeout = 300)
+{
+    static const c7_step steps[] = {
+        {1, NULL, true}, {0, NULL, false}, {1, SIXTH, false}, {2, NULL, true}, {1, NULL, false}};
+
+    upgrade(5, SIXTH, steps, sizeof steps / sizeof *steps);
+}
+
+Test(upgrade, node_by_node_with_a_strong_keyspace_and_where_the_last_write_wins, .fini = metal_fini,
+     .timeout = 300)
+{
+    static const c7_step steps[] = {
+        {2, NULL, false}, {0, SIXTH, true}, {0, NULL, false}, {2, NULL, true}, {1, NULL, false}};
+
+    upgrade(6, SIXTH, steps, sizeof steps / sizeof *steps);
 }
 
 static void be_client(metal *m, unsigned i, const char *release)
