@@ -1,7 +1,9 @@
 # libkv as a part of another CMake project, by add_subdirectory() or FetchContent. It defines the targets that
 # find_package(kv) defines, but kv::kv is a static library. The Makefile builds the tests, and installs.
 cmake_minimum_required(VERSION 3.14...3.25)
-project(kv LANGUAGES C)
+execute_process(COMMAND sh "${CMAKE_CURRENT_LIST_DIR}/build-aux/version"
+  OUTPUT_VARIABLE kv_version OUTPUT_STRIP_TRAILING_WHITESPACE)
+project(kv VERSION "${kv_version}" LANGUAGES C)
 
 option(KV_TCP "Build the TCP transport, which needs libuv" ON)
 option(KV_TLS "Build the encryption of the TCP transport, which needs OpenSSL" ON)

@@ -16,7 +16,7 @@
 #   PLAIN=1         run the tests without Criterion
 #   SEED= SEEDS= SECONDS= OPS= KILLS=   are passed to the tests that use them
 
-VERSION  = 0.1.0
+VERSION := $(shell sh build-aux/version)
 SONAME   = libkv.so.0
 BUILD   ?= build
 PREFIX  ?= /usr/local
@@ -519,7 +519,8 @@ lint-symbols: lint-gcc
 	@sh .ci/lint-rings $(patsubst %.c,$(LINT)/gcc/release/%.o,$(KV_SRC) $(SIM_SRC))
 
 lint-header: | $(DEPS_GOALS)
-	@sh .ci/lint-header $(VERSION) '$(FLAGS.lib)'
+	@sh build-aux/version --check >/dev/null
+	@sh .ci/lint-header '$(FLAGS.lib)'
 
 lint-size: | $(DEPS_GOALS)
 	@sh .ci/lint-size $(sort $(SOURCES) $(HEADERS))

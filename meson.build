@@ -1,7 +1,7 @@
 # libkv as a subproject of another Meson project. It provides dependency('kv') and dependency('kvsim'), as static
 # libraries. The Makefile builds the tests, and installs.
 project('kv', 'c',
-  version: run_command('sed', '-n', 's/^VERSION *= *//p', 'Makefile', check: true).stdout().strip(),
+  version: run_command('sh', 'build-aux/version', check: true).stdout().strip(),
   meson_version: '>= 0.56',
   default_options: ['c_std=c11'])
 

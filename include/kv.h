@@ -78,7 +78,7 @@ extern "C" {
  * ------------------------------------------------------------------------------------------ */
 
 #define KV_VERSION_MAJOR 0
-#define KV_VERSION_MINOR 1
+#define KV_VERSION_MINOR 2
 #define KV_VERSION_PATCH 0
 
 /** Return codes. New codes may be added; existing ones keep their numbers. */
@@ -123,7 +123,7 @@ KV_API const char *kv_strerror(int err);
  *  Never NULL; valid until this thread's next call. */
 KV_API const char *kv_error_detail(void);
 
-/** Returns the version of the linked library, such as "0.1.0". Static storage. */
+/** Returns the version of the linked library, such as "1.2.3". Static storage. */
 KV_API const char *kv_version(void);
 
 /* ------------------------------------------------------------------------------------------
