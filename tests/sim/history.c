@@ -34,7 +34,7 @@ static int by_bytes(const void *a, const void *b)
 
 static void draw_keys(kvt_history *h, kvt_rng *rng, const kvt_key_shape *shape)
 {
-    size_t len_max = kvi_max_size(shape->len_max, shape->long_len), count = 0;
+    size_t len_max = kvi_max_size(shape->len_max, shape->long_len);
 
     KVI_ASSERT(shape->letters >= 2);
     h->key_bytes = grow(NULL, shape->count, len_max);
@@ -49,8 +49,15 @@ static void draw_keys(kvt_history *h, kvt_rng *rng, const kvt_key_shape *shape)
             p[k] = letter(rng, shape->letters);
         h->keys[i] = kvi_slice_of(p, len);
     }
-    qsort(h->keys, shape->count, sizeof *h->keys, by_bytes);
-    for (size_t i = 0; i < shape->count; i++)
+}
+
+/** Sorts the first `drawn` keys, and removes duplicates. */
+static void sort_keys(kvt_history *h, size_t drawn)
+{
+    size_t count = 0;
+
+    qsort(h->keys, drawn, sizeof *h->keys, by_bytes);
+    for (size_t i = 0; i < drawn; i++)
         if (count == 0 || !kvi_slice_eq(h->keys[i], h->keys[count - 1]))
             h->keys[count++] = h->keys[i];
     h->key_count = count;
@@ -106,8 +113,17 @@ bool kvt_value_is(kvi_slice value, const kvt_version *v, size_t slot)
 void kvt_history_init(kvt_history *h, kvt_rng *rng, const kvt_key_shape *shape, unsigned spaces,
                       uint64_t first_seq)
 {
-    memset(h, 0, sizeof *h);
     draw_keys(h, rng, shape);
+    kvt_history_init_on(h, h->keys, h->key_bytes, shape->count, spaces, first_seq);
+}
+
+void kvt_history_init_on(kvt_history *h, kvi_slice *keys, uint8_t *key_bytes, size_t count,
+                         unsigned spaces, uint64_t first_seq)
+{
+    memset(h, 0, sizeof *h);
+    h->keys = keys;
+    h->key_bytes = key_bytes;
+    sort_keys(h, count);
     h->spaces = spaces;
     h->versions = grow(NULL, spaces * h->key_count, sizeof *h->versions);
     memset(h->versions, 0, spaces * h->key_count * sizeof *h->versions);

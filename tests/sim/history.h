@@ -56,6 +56,10 @@ typedef struct kvt_history {
 /** first_seq: the store's sequence number in state 0. */
 void kvt_history_init(kvt_history *h, kvt_rng *rng, const kvt_key_shape *shape, unsigned spaces,
                       uint64_t first_seq);
+/** The same with the caller's keys, in any order, which lie in key_bytes. Takes over both arrays,
+ *  which come from malloc(). */
+void kvt_history_init_on(kvt_history *h, kvi_slice *keys, uint8_t *key_bytes, size_t count,
+                         unsigned spaces, uint64_t first_seq);
 void kvt_history_deinit(kvt_history *h);
 
 /** Begins a write with this many operations. Returns its number. */
