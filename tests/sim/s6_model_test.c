@@ -1,65 +1,164 @@
 /*
- * Compares a store with a sorted array: every call of the interface for a single store, in random
- * order, with equal results at every step (sim/twin.h).
+ * Compares a store with a sorted array: every public call of an ordered store, in random order, with
+ * equal results at every step (sim/twin.h). Sizes lie on both sides of the numbers in the engine's
+ * sources. A test fails if a public call is never made, or if a number is out of reach, unless a
+ * list below says why.
  *
- * SEED: the first seed. SEEDS / 100 runs of OPS operations (sim/scale.h).
+ * SEED: the first seed. SEEDS / 100 runs of WORK (sim/scale.h), and one sweep. FULL=1: the sweep
+ * includes the largest sizes, such as values of 64 MiB.
  */
 #include <criterion/criterion.h>
 #include <stdio.h>
+#include <string.h>
 
 #include "sim/scale.h"
 #include "sim/twin.h"
 
-#define OPS   KVT_SCALED(50000u)
+#define WORK  KVT_SCALED(100000u)
 #define SEEDS 20u
 #define WORTH 100u /* costs as much as this many seeds of the cluster swarm */
-#define KINDS 4u   /* number of plans, which kvt_twin_init() chooses by the seed */
+#define KINDS 4u
 
-static void run_seed(uint64_t seed)
+/* Calls that take no ordered store: they serve the networks of clusters. */
+static const char *const network_calls[] = {
+    "kv_deliver",  "kv_fail",           "kv_unreachable", "kv_close_on_fork",
+    "kv_tcp_new",  "kv_tcp_transport",  "kv_tcp_stats",   "kv_tcp_free",
+    "kv_loop_new", "kv_loop_transport", "kv_loop_free",
+};
+
+/* Numbers that are too large for any operation of the twin. */
+static const char *const out_of_reach[] = {
+    /* Not a size; puts use it as their time to live. */
+    "KV_TTL_MAX",
+    /* Bits and initial values. */
+    "KVI_JOURNAL_MARK_BIT",
+    "GHOST_CLOCK_START",
+    /* Limits of formats, against which readers check damaged files. */
+    "KVI_SEQ_MAX",
+    "KVI_LSM_FILE_BYTES_MAX",
+    "KVI_LSM_FILE_ENTRIES_MAX",
+    /* Limits that keep products from overflowing; no write is as large. */
+    "KVI_LSM_MEMTABLE_MAX",
+    "SPEND_MAX",
+    "BYTES_MAX",
+    "LOWERED_MAX",
+    "RATE_MAX",
+};
+
+static bool is_listed(const char *name, const char *const *list, size_t count)
 {
-    double begin = kvt_seconds();
-    kvt_twin m;
-    bool good;
-
-    kvt_twin_init(&m, seed);
-    good = kvt_twin_run(&m, OPS);
-    fprintf(stderr,
-            "s6: SEED=%llu: %llu operations, %llu writes, %llu checks, %llu scans, %llu ranges, "
-            "%llu reopened, %llu flushes, %llu compactions, level %llu; %.1f s\n",
-            (unsigned long long)seed, (unsigned long long)m.ops, (unsigned long long)m.h.writes,
-            (unsigned long long)m.checks, (unsigned long long)m.scans, (unsigned long long)m.ranges,
-            (unsigned long long)m.reopened, (unsigned long long)m.flushes,
-            (unsigned long long)m.compactions, (unsigned long long)m.deepest,
-            kvt_seconds() - begin);
-    kvt_twin_deinit(&m);
-    cr_assert(good, "%s", m.why);
+    for (size_t i = 0; i < count; i++)
+        if (strcmp(name, list[i]) == 0)
+            return true;
+    return false;
 }
 
-static void run_kind(uint64_t kind)
+static const kvt_sources *sources(void)
+{
+    const kvt_sources *s = kvt_sources_read();
+
+    cr_assert(s->why[0] == '\0', "%s", s->why);
+    return s;
+}
+
+/** Prints what a run has reached. Returns a public call that it has not made, or NULL. */
+static const char *report(const kvt_twin *m, double begin)
+{
+    const char *missing = NULL;
+    size_t made = 0, all = 0;
+
+    for (size_t i = 0; i < m->sources->call_count; i++) {
+        const char *call = m->sources->calls[i];
+
+        if (is_listed(call, network_calls, sizeof network_calls / sizeof *network_calls))
+            continue;
+        all++;
+        if (kvt_twin_has_called(m, call))
+            made++;
+        else
+            missing = call;
+    }
+    fprintf(
+        stderr,
+        "s6: SEED=%llu: %llu operations, %zu of %zu calls, %llu writes, values up to %zu bytes, "
+        "%llu checks, %llu scans, %llu failed reads, %llu reopened, %llu flushes, "
+        "%llu compactions, level %llu; %.1f s\n",
+        (unsigned long long)m->seed, (unsigned long long)m->ops, made, all,
+        (unsigned long long)m->h.writes, m->longest, (unsigned long long)m->checks,
+        (unsigned long long)m->scans, (unsigned long long)m->failures,
+        (unsigned long long)m->reopened, (unsigned long long)m->flushes,
+        (unsigned long long)m->compactions, (unsigned long long)m->deepest, kvt_seconds() - begin);
+    return missing;
+}
+
+static void run_kind(enum kvt_twin_kind kind)
 {
     uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(WORTH, SEEDS);
 
-    for (uint64_t seed = first; seed < first + seeds; seed++)
-        if (seed % KINDS == kind)
-            run_seed(seed);
+    (void)sources();
+    for (uint64_t seed = first; seed < first + seeds; seed++) {
+        double begin = kvt_seconds();
+        static kvt_twin m;
+        bool good;
+
+        if (seed % KINDS != (uint64_t)kind)
+            continue;
+        kvt_twin_init(&m, kind, seed);
+        good = kvt_twin_run(&m, WORK);
+        (void)report(&m, begin);
+        kvt_twin_deinit(&m);
+        cr_assert(good, "%s", m.why);
+    }
 }
 
 Test(s6, log_a)
 {
-    run_kind(0);
+    run_kind(KVT_TWIN_TINY);
 }
 
 Test(s6, log_b)
 {
-    run_kind(1);
+    run_kind(KVT_TWIN_ANY_SHAPE);
 }
 
 Test(s6, no_log)
 {
-    run_kind(2);
+    run_kind(KVT_TWIN_NO_LOG);
 }
 
 Test(s6, in_memory)
 {
-    run_kind(3);
+    run_kind(KVT_TWIN_IN_MEMORY);
+}
+
+Test(s6, sweep_makes_every_call_with_every_size)
+{
+    double begin = kvt_seconds();
+    const char *missing;
+    static kvt_twin m;
+    bool good;
+
+    cr_assert_gt(sources()->call_count, 0);
+    kvt_twin_init(&m, KVT_TWIN_SWEEP, kvt_env_u64("SEED", 1));
+    good = kvt_twin_sweep(&m, kvt_env_u64("FULL", 0) != 0);
+    missing = report(&m, begin);
+    kvt_twin_deinit(&m);
+    cr_assert(good, "%s", m.why);
+    cr_assert(!missing, "the twin never calls %s", missing);
+}
+
+Test(s6, every_number_is_within_reach)
+{
+    const kvt_sources *s = sources();
+    size_t reached = 0;
+
+    for (const kvt_number *n = s->numbers; n < s->numbers + s->number_count; n++) {
+        reached += kvt_twin_reaches(n);
+        cr_assert(kvt_twin_reaches(n) ||
+                      is_listed(n->name, out_of_reach, sizeof out_of_reach / sizeof *out_of_reach),
+                  "no operation of the twin reaches %s of %s", n->name, n->file);
+    }
+    fprintf(stderr, "s6: %zu of the %zu numbers in the sources are within reach\n", reached,
+            s->number_count);
+    cr_assert_gt(reached, 0);
 }

@@ -7,6 +7,10 @@
  *    compactions, and compared with the state at which they were taken.
  * 3. Time passes only in some operations, often to the last millisecond of a value and then to the
  *    next one.
+ * 4. Lengths, counts, budgets and times lie on both sides of the numbers in the engine's sources
+ *    (sim/sources.h). The twin does not know the meaning of a number, so it tries it as each.
+ * 5. Each run and each session leaves out some operations. Otherwise a frequent one would hide the
+ *    code that runs only without it, as a deleted range hides the short cuts of iterators.
  * One thread.
  */
 #ifndef KVT_SIM_TWIN_H
@@ -14,25 +18,48 @@
 
 #include "sim/history.h"
 #include "sim/machine.h"
+#include "sim/sources.h"
 
 #define KVT_SPACES       3u
 #define KVT_SPACE_TTL    2u /* its puts expire after KVT_SPACE_TTL_MS by default */
 #define KVT_SPACE_TTL_MS 4000u
 #define KVT_SNAPS        4u
-#define KVT_WALKS        6u
+#define KVT_WALKS        20u
 #define KVT_CONTEXTS     32u
 #define KVT_LENT         4u
 #define KVT_CONTEXT_MAX  64u
+#define KVT_KEY_MAX      65535u /* as kv.h promises */
+#define KVT_NS_PER_MS    UINT64_C(1000000)
+#define KVT_CALL_SLOTS   1024u
+
+enum kvt_twin_kind {
+    KVT_TWIN_TINY,      /* tiny memtables and tables */
+    KVT_TWIN_ANY_SHAPE, /* the default sizes, or sizes from the numbers */
+    KVT_TWIN_NO_LOG,    /* most sessions have no log */
+    KVT_TWIN_IN_MEMORY,
+    KVT_TWIN_SWEEP /* for kvt_twin_sweep() */
+};
+
+/** The writes of one keyspace that a reader sees. Dropping a keyspace ends its life. */
+typedef struct kvt_life {
+    uint64_t born;    /* it has only writes above this one */
+    uint64_t dropped; /* it is empty from this state on; 0: it exists */
+} kvt_life;
 
 /** An iterator and its expected position. */
 typedef struct kvt_walk {
     kv_iter *it; /* NULL: none */
     unsigned space;
+    kvt_life life;
     uint64_t state;
     bool on_snap;                                 /* reads a snapshot of `state` */
     size_t low, high;                             /* keys within its bounds: low <= k < high */
     enum { KVT_FRESH, KVT_AT, KVT_BEFORE } where; /* fresh: unpositioned; at or before key `key` */
     size_t key;
+    int failure; /* of a move since the last seek or renewal, or KV_OK */
+    bool lends;  /* its last call returned `entry`, which is that of `key` and `version` */
+    kv_entry entry;
+    kvt_version version;
 } kvt_walk;
 
 /** A context that a call returned. write: the version of the key; 0: there was none. */
@@ -53,49 +80,70 @@ typedef struct kvt_lent {
     size_t slot;
 } kvt_lent;
 
+/** The habits of one session. */
+typedef struct kvt_habits {
+    uint64_t left_out;     /* bits of operations */
+    uint64_t large_len;    /* large values have about this length */
+    uint64_t large_one_in; /* one value in this many is large */
+    size_t hot;            /* first of the keys that are used most */
+    bool disk_fails;       /* now and then, one read of the disk fails */
+    size_t walks;          /* number of iterators, at most KVT_WALKS */
+} kvt_habits;
+
+/** Writes that run in the middle of another call, as if from another thread. */
+typedef struct kvt_interruption {
+    kvi_os_jitter hook;
+    unsigned countdown; /* calls of the hook until the writes run; 0: none are due */
+    unsigned space;
+    size_t key;
+    bool good;
+} kvt_interruption;
+
 typedef struct kvt_twin {
-    kvt_plan plan;  /* settings */
-    bool in_memory; /* opened without a path */
+    enum kvt_twin_kind kind;
     uint64_t seed;
+    const kvt_sources *sources;
+    kvt_plan plan; /* of this session */
+    kvt_habits habits;
+    uint64_t left_out; /* bits of the operations that no session makes */
     kvt_machine m;
     kv *spaces[KVT_SPACES]; /* the first is the store's handle */
+    uint64_t born[KVT_SPACES];
     kvt_history h;
     kvt_rng rng;
     kvt_snap_held snaps[KVT_SNAPS];
     kvt_walk walks[KVT_WALKS];
     kvt_context contexts[KVT_CONTEXTS];
     kvt_lent lent[KVT_LENT];
-    uint8_t *value; /* buffer for the largest value */
+    kv_batch *batch;    /* empty between operations; NULL: none */
+    kvi_buf value;      /* of the current write */
+    uint8_t *bounds[3]; /* each has space for any key */
+    size_t longest;     /* value so far */
     kv_result result;
-    uint64_t ops, checks, reopened, scans, ranges, flushes, compactions, deepest; /* statistics */
+    kvt_interruption interruption;
+    int disk_error;                     /* that the disk may return to the current call, or KV_OK */
+    const char *called[KVT_CALL_SLOTS]; /* names of the calls made, hashed by their address */
+    uint64_t work;                      /* operations, weighted by their size */
+    uint64_t ops, checks, reopened, scans, failures, flushes, compactions, deepest; /* statistics */
     char why[768];
 } kvt_twin;
 
-/** Chooses a plan by the seed. */
-void kvt_twin_init(kvt_twin *m, uint64_t seed);
+void kvt_twin_init(kvt_twin *m, enum kvt_twin_kind kind, uint64_t seed);
 void kvt_twin_deinit(kvt_twin *m);
 
-/** Runs this many operations on a new store. Returns false if a result differs, and describes it in
- *  why. */
-bool kvt_twin_run(kvt_twin *m, uint64_t ops);
+/** Runs random operations on a new store until they amount to this much work. Returns false if a
+ *  result differs, and describes it in why. */
+bool kvt_twin_run(kvt_twin *m, uint64_t work);
 
-/* --- shared by twin.c and twin_walk.c ------------------------------------------------------- */
+/** Runs each operation that has a size with n - 1, n and n + 1, for each number n of the sources
+ *  within the operation's limits, and random operations in between. full false: leaves out the
+ *  largest sizes of slow operations. Prints the numbers of sizes. Returns like kvt_twin_run(). */
+bool kvt_twin_sweep(kvt_twin *m, bool full);
 
-/** Sets why. Returns false. */
-bool kvt_twin_fail(kvt_twin *m, const char *format, ...);
-bool kvt_twin_expect(kvt_twin *m, const char *call, int result, int expected);
+/** Returns whether a full sweep has an operation for this number. */
+bool kvt_twin_reaches(const kvt_number *n);
 
-static inline uint64_t kvt_twin_draw(kvt_twin *m, uint64_t n)
-{
-    return kvt_rng_below(&m->rng, n);
-}
-
-/** Returns an existing key, or one near it: truncated, extended or random; sometimes an empty one
- *  if allowed. It lies in buf, which must have space for any key. */
-kvi_slice kvt_twin_draw_bound(kvt_twin *m, uint8_t *buf, bool may_be_empty);
-
-/** Runs one operation on iterators: open, move, seek, renew or close. */
-bool kvt_walk_step(kvt_twin *m);
-void kvt_walk_close(kvt_walk *w);
+/** Returns whether the twin has made this public call. */
+bool kvt_twin_has_called(const kvt_twin *m, const char *name);
 
 #endif

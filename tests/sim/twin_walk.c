@@ -1,142 +1,104 @@
 /*
- * The iterators of the twins: the expected position of each, and the expected result of its next
- * move.
+ * The iterators of a twin: the expected position of each, and the expected result of its next move.
+ *
+ * 1. Any call may follow any other, also after the end of the range and after a failure.
+ * 2. An entry must stay valid until the iterator's next call, whatever the store does meanwhile.
+ * 3. After a failed move, further moves may fail until a seek or a renewal. A move that succeeds
+ *    must continue from the position before the failure.
  */
-#include <string.h>
+#include "sim/twin_impl.h"
 
-#include "sim/twin.h"
-
-#define BOUND_MAX 8192u
-
-kvi_slice kvt_twin_draw_bound(kvt_twin *m, uint8_t *buf, bool may_be_empty)
+static bool check_entry(kvt_twin *m, const kvt_walk *w, const char *call)
 {
-    kvi_slice key = m->h.keys[kvt_twin_draw(m, m->h.key_count)];
-    size_t len = key.len;
-
-    if (may_be_empty && kvt_twin_draw(m, 3) == 0)
-        return kvi_slice_of(NULL, 0);
-    memcpy(buf, key.data, len);
-    switch (kvt_twin_draw(m, 5)) {
-    case 0:
-        len = 1 + (size_t)kvt_twin_draw(m, len);
-        break;
-    case 1:
-        buf[len++] = (uint8_t)(kvt_twin_draw(m, 2) * 255);
-        break;
-    case 2:
-        buf[len - 1] = (uint8_t)kvt_twin_draw(m, 256);
-        break;
-    default:
-        break;
-    }
-    return kvi_slice_of(buf, len);
+    if (!kvi_slice_eq(w->entry.key, m->h.keys[w->key]))
+        return kvt_twin_fail(m, "%s of state %llu gave key %zu, not %zu of write %llu", call,
+                             (unsigned long long)w->state, kvt_history_rank(&m->h, w->entry.key),
+                             w->key, (unsigned long long)w->version.write);
+    return kvt_twin_check_value(m, call, &w->entry.value, &w->version,
+                                kvt_history_slot(&m->h, w->space, w->key));
 }
 
-static void set_bounds(const kvt_history *h, kvt_walk *w, const kv_range *range)
+/** Checks the entry that the iterator has lent, before a call ends that loan. */
+static bool end_loan(kvt_twin *m, kvt_walk *w)
 {
-    kvi_slice prefix = range->prefix;
+    bool lent = w->lends;
 
-    w->low = kvt_history_rank(h, range->from);
-    w->high = range->to.len > 0 ? kvt_history_rank(h, range->to) : h->key_count;
-    if (prefix.len > 0) {
-        size_t end = kvt_history_rank(h, prefix);
-
-        if (w->low < end)
-            w->low = end;
-        while (end < h->key_count && kvi_slice_has_prefix(h->keys[end], prefix))
-            end++;
-        if (w->high > end)
-            w->high = end;
-    }
-    if (w->high < w->low)
-        w->high = w->low;
-    w->where = KVT_FRESH;
+    w->lends = false;
+    return !lent || check_entry(m, w, "an idle iterator");
 }
 
-/** Draws bounds, and sometimes a snapshot. */
-static void draw_range(kvt_twin *m, kv_range *range, kvt_walk *w, uint8_t bytes[3][BOUND_MAX])
-{
-    kvt_snap_held *s = &m->snaps[kvt_twin_draw(m, KVT_SNAPS)];
+/* --- opening and renewing ----------------------------------------------------------------- */
 
-    *range = (kv_range)KV_RANGE_INIT;
-    if (kvt_twin_draw(m, 3) > 0) {
-        range->from = kvt_twin_draw_bound(m, bytes[0], true);
-        range->to = kvt_twin_draw_bound(m, bytes[1], true);
+/** Opens or renews the iterator. range NULL: all keys, or its old range. */
+static bool start(kvt_twin *m, kvt_walk *w, kv_range *range, const kvt_snap_held *snap)
+{
+    static const kv_range all = KV_RANGE_INIT;
+    kvt_walk then = *w;
+    int r;
+
+    if (range)
+        range->snapshot = snap ? snap->snap : NULL;
+    if (range || !w->it) {
+        kvt_twin_keys_of(m, range ? range : &all, &then.low, &then.high);
+        then.on_snap = range && snap;
+        then.state = then.on_snap ? snap->state : 0;
     }
-    if (kvt_twin_draw(m, 3) == 0) {
-        range->prefix = kvt_twin_draw_bound(m, bytes[2], true);
-        if (range->prefix.len > 2)
-            range->prefix.len = 1 + (size_t)kvt_twin_draw(m, 2);
-    }
-    w->state = m->h.writes;
-    w->on_snap = s->snap != NULL;
-    if (s->snap) {
-        range->snapshot = s->snap;
-        w->state = s->state;
-    }
-    set_bounds(&m->h, w, range);
+    if (!then.on_snap)
+        then.state = m->h.writes;
+    if (!w->it)
+        then.life = (kvt_life){m->born[w->space], 0};
+    then.where = KVT_FRESH;
+    then.failure = KV_OK;
+    kvt_twin_begin_risk(m);
+    r = w->it ? CALL(m, kv_iter_renew)(w->it, range)
+              : CALL(m, kv_iter_open)(m->spaces[w->space], range, &then.it);
+    if (kvt_twin_end_risk(m, r))
+        return true; /* the iterator is unchanged */
+    *w = then;
+    return kvt_twin_expect(m, "opening or renewing an iterator", r, KV_OK);
 }
 
-static bool walk_open(kvt_twin *m, kvt_walk *w)
+/** lent: the iterator's entry is still valid, and may serve as a bound. */
+static bool start_anywhere(kvt_twin *m, kvt_walk *w, bool lent)
 {
-    uint8_t bytes[3][BOUND_MAX];
     kv_range range;
 
-    w->space = (unsigned)kvt_twin_draw(m, KVT_SPACES);
-    draw_range(m, &range, w, bytes);
-    return kvt_twin_expect(m, "kv_iter_open", kv_iter_open(m->spaces[w->space], &range, &w->it),
-                           KV_OK);
+    if (!w->it)
+        w->space = kvt_twin_draw_space(m);
+    if (kvt_twin_one_in(m, 3))
+        return start(m, w, NULL, NULL);
+    kvt_twin_draw_range(m, &range);
+    if (lent && kvt_twin_one_in(m, 4))
+        *(kvt_twin_one_in(m, 2) ? &range.from : &range.to) = w->entry.key;
+    return start(m, w, &range, kvt_twin_draw_snapshot(m));
 }
 
-static bool walk_renew(kvt_twin *m, kvt_walk *w)
+void kvt_twin_walk_close(kvt_twin *m, kvt_walk *w)
 {
-    uint8_t bytes[3][BOUND_MAX];
-    kv_range range;
-
-    if (kvt_twin_draw(m, 2) == 0) {
-        if (!w->on_snap)
-            w->state = m->h.writes;
-        w->where = KVT_FRESH;
-        return kvt_twin_expect(m, "kv_iter_renew", kv_iter_renew(w->it, NULL), KV_OK);
-    }
-    draw_range(m, &range, w, bytes);
-    return kvt_twin_expect(m, "kv_iter_renew", kv_iter_renew(w->it, &range), KV_OK);
+    CALL(m, kv_iter_close)(w->it);
+    w->it = NULL;
+    w->lends = false;
 }
 
-static bool walk_seek(kvt_twin *m, kvt_walk *w)
-{
-    uint8_t bytes[BOUND_MAX];
-    kvi_slice key = kvt_twin_draw_bound(m, bytes, true);
-    size_t at = key.len > 0 ? kvt_history_rank(&m->h, key) : w->low;
+/* --- seeking and moving ------------------------------------------------------------------- */
 
+static void stand_before(kvt_walk *w, size_t key)
+{
     w->where = KVT_BEFORE;
-    w->key = at < w->low ? w->low : at > w->high ? w->high : at;
-    return kvt_twin_expect(m, "kv_iter_seek", kv_iter_seek(w->it, key.data, key.len), KV_OK);
+    w->key = kvi_min_size(kvi_max_size(key, w->low), w->high);
+    w->failure = KV_OK;
 }
 
-static bool check_entry(kvt_twin *m, const kvt_walk *w, size_t key, const kvt_version *v,
-                        const kv_entry *e)
+static bool seek(kvt_twin *m, kvt_walk *w, kvi_slice key)
 {
-    const char *what = NULL;
-
-    if (!kvi_slice_eq(kvi_slice_of(e->key.data, e->key.len), m->h.keys[key]))
-        what = "another key";
-    else if (!kvt_value_is(kvi_slice_of(e->value.data, e->value.len), v,
-                           kvt_history_slot(&m->h, w->space, key)))
-        what = "another value";
-    else if (e->value.expires_ms != v->expires_ms)
-        what = "another expiry";
-    if (!what)
-        return true;
-    return kvt_twin_fail(m, "an iterator of state %llu gave %s than that of key %zu, write %llu",
-                         (unsigned long long)w->state, what, key, (unsigned long long)v->write);
+    stand_before(w, kvt_history_rank(&m->h, key));
+    return EXPECT(m, KV_OK, kv_iter_seek, w->it, key.data, key.len);
 }
 
 /** Moves the expected position. Returns the version that the iterator must return, or NULL at the
  *  end. */
 static const kvt_version *advance(kvt_twin *m, kvt_walk *w, bool back)
 {
-    int64_t now_ms = kvt_machine_now_ms(&m->m);
     size_t at = w->where == KVT_FRESH ? (back ? w->high : w->low) : w->key;
     const kvt_version *v = NULL;
 
@@ -145,7 +107,7 @@ static const kvt_version *advance(kvt_twin *m, kvt_walk *w, bool back)
     while (!v && (back ? at > w->low : at < w->high)) {
         if (back)
             at--;
-        v = kvt_history_get(&m->h, w->space, at, w->state, now_ms);
+        v = kvt_twin_seen(m, w->space, w->life, at, w->state);
         if (!back && !v)
             at++;
     }
@@ -154,51 +116,97 @@ static const kvt_version *advance(kvt_twin *m, kvt_walk *w, bool back)
     return v;
 }
 
-static bool walk_move(kvt_twin *m, kvt_walk *w)
+static bool move(kvt_twin *m, kvt_walk *w, bool back)
 {
-    bool back = kvt_twin_draw(m, 2) == 0;
-    uint64_t steps = 1 + kvt_twin_draw(m, 8);
-    kv_entry e = KV_ENTRY_INIT;
+    const char *call = back ? "kv_iter_prev" : "kv_iter_next";
+    kv_entry *e = kvt_twin_one_in(m, 16) ? NULL : &w->entry;
+    const kvt_version *v;
+    int r;
 
-    for (uint64_t i = 0; i < steps; i++) {
-        const kvt_version *v = advance(m, w, back);
-        int r = back ? kv_iter_prev(w->it, &e) : kv_iter_next(w->it, &e);
-
-        m->checks++;
-        if (!kvt_twin_expect(m, back ? "kv_iter_prev" : "kv_iter_next", r,
-                             v ? KV_OK : KV_ENOTFOUND))
-            return false;
-        if (v && !check_entry(m, w, w->key, v, &e))
-            return false;
-    }
-    return true;
-}
-
-void kvt_walk_close(kvt_walk *w)
-{
-    kv_iter_close(w->it);
-    w->it = NULL;
-}
-
-bool kvt_walk_step(kvt_twin *m)
-{
-    kvt_walk *w = &m->walks[kvt_twin_draw(m, KVT_WALKS)];
-    uint64_t dice = kvt_twin_draw(m, 100);
-
-    if (!w->it)
-        return walk_open(m, w);
-    if (dice < 3) {
-        kvt_walk_close(w);
+    w->entry = (kv_entry)KV_ENTRY_INIT;
+    w->lends = false;
+    kvt_twin_begin_risk(m);
+    r = back ? CALL(m, kv_iter_prev)(w->it, e) : CALL(m, kv_iter_next)(w->it, e);
+    if (kvt_twin_end_risk(m, r) || (r != KV_OK && r == w->failure)) {
+        w->failure = r;
         return true;
     }
-    if (dice < 8)
-        return walk_renew(m, w);
-    if (dice < 12) {
-        w->where = KVT_BEFORE;
-        w->key = w->high;
-        return kvt_twin_expect(m, "kv_iter_seek_last", kv_iter_seek_last(w->it), KV_OK);
+    v = advance(m, w, back);
+    m->checks++;
+    if (!kvt_twin_expect(m, call, r, v ? KV_OK : KV_ENOTFOUND))
+        return false;
+    if (!v || !e)
+        return true;
+    w->version = *v;
+    w->lends = true;
+    return check_entry(m, w, call);
+}
+
+static bool move_by(kvt_twin *m, kvt_walk *w, bool back, uint64_t steps)
+{
+    bool good = true;
+
+    for (uint64_t i = 0; good && i < steps; i++)
+        good = move(m, w, back);
+    m->work += steps / 8;
+    return good;
+}
+
+/* --- operations --------------------------------------------------------------------------- */
+
+static bool walk_once(kvt_twin *m, kvt_walk *w)
+{
+    uint64_t dice = kvt_twin_draw(m, w->failure != KV_OK ? 60 : 100);
+    bool lent = w->lends, back = kvt_twin_one_in(m, 2);
+
+    if (!end_loan(m, w))
+        return false;
+    if (!w->it || dice < 7)
+        return start_anywhere(m, w, lent);
+    if (dice < 9) {
+        kvt_twin_walk_close(m, w);
+        return true;
+    }
+    if (dice < 15) {
+        stand_before(w, w->high);
+        return EXPECT(m, KV_OK, kv_iter_seek_last, w->it);
     }
     if (dice < 40)
-        return walk_seek(m, w);
-    return walk_move(m, w);
+        return seek(m, w, lent && dice < 18 ? w->entry.key : kvt_twin_draw_bound(m, m->bounds[0]));
+    return move_by(m, w, back, 1 + kvt_twin_draw(m, dice == 99 ? 200 : dice % 2 ? 8 : 2));
+}
+
+bool kvt_twin_walk(kvt_twin *m, uint64_t n)
+{
+    (void)n;
+    return walk_once(m, &m->walks[kvt_twin_draw(m, m->habits.walks)]);
+}
+
+bool kvt_twin_walk_on(kvt_twin *m, uint64_t n)
+{
+    kvt_walk *w = &m->walks[kvt_twin_draw(m, m->habits.walks)];
+    bool good = true;
+
+    for (uint64_t i = 0; good && i < n; i++)
+        good = walk_once(m, w);
+    m->work += n / 2;
+    return good;
+}
+
+bool kvt_twin_walk_over(kvt_twin *m, unsigned space, size_t key, uint64_t n)
+{
+    kvt_walk *w = &m->walks[kvt_twin_draw(m, m->habits.walks)];
+    kv_range all = KV_RANGE_INIT;
+
+    if (!end_loan(m, w))
+        return false;
+    if (!w->it || w->space != space || w->life.dropped > 0) {
+        kvt_twin_walk_close(m, w);
+        w->space = space;
+    }
+    /* Often the iterator keeps its old state, and has to pass the newer entries. */
+    if ((!w->it || kvt_twin_draw(m, 4) > 0) && !start(m, w, &all, NULL))
+        return false;
+    return !w->it ||
+           (seek(m, w, m->h.keys[key]) && move_by(m, w, false, n) && move_by(m, w, true, n + 1));
 }
