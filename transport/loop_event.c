@@ -9,6 +9,8 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "standard_fds.h"
+
 #define NS_PER_S UINT64_C(1000000000)
 #define FOREVER  (NS_PER_S * 86400 * 365) /* a timeout above a year is none */
 
@@ -84,8 +86,11 @@ void kvi_loop_event_wait(struct kvi_loop_event *b, pthread_mutex_t *lock, uint64
 /* Neither end blocks, and programs that the host executes do not inherit them. */
 static bool open_pipe(int ends[2])
 {
+    (void)kvi_transport_fill_standard();
     if (pipe(ends) != 0)
         return false;
+    ends[0] = kvi_transport_above_standard(ends[0]);
+    ends[1] = kvi_transport_above_standard(ends[1]);
     for (int i = 0; i < 2; i++)
         if (fcntl(ends[i], F_SETFL, O_NONBLOCK) != 0 || fcntl(ends[i], F_SETFD, FD_CLOEXEC) != 0) {
             (void)close(ends[0]);

@@ -206,10 +206,12 @@ void kvi_tcp_due(kv_tcp *t, uint64_t at);
 
 /* --- tcp_connection.c ------------------------------------------------------------------------- */
 
-/** Makes children that the host forks close a socket. Does nothing if fd is negative (a failed
- *  call). Returns fd and preserves errno. */
-int kvi_tcp_register_socket(int fd);
-/** Closes a socket of kvi_tcp_register_socket(). */
+/** Calls socket(2), or accept(2) at the listening socket fd. The new socket does not block, is no
+ *  standard descriptor, and is closed in children that the host forks. Returns -1 and sets errno on
+ *  failure. */
+int kvi_tcp_new_socket(int family, int type);
+int kvi_tcp_accept_socket(int fd, union kvi_tcp_sockaddr *from);
+/** Closes a socket of these two functions. */
 void kvi_tcp_close_socket(int fd);
 
 /** Handles an event. status: KV_OK, or KV_EIO if the connection has failed. */

@@ -8,6 +8,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "standard_fds.h"
+
 #define NAME_MAX_LEN  253 /* length of a host name (RFC 1035) */
 #define LABEL_MAX_LEN 63  /* length of each part between its dots (RFC 1035) */
 #define PORT_DIGITS   5
@@ -189,6 +191,7 @@ unsigned kvi_tcp_resolve(const struct kvi_tcp_address *address, union kvi_tcp_so
     memset(&want, 0, sizeof want);
     want.ai_family = AF_UNSPEC;
     want.ai_socktype = SOCK_STREAM;
+    (void)kvi_transport_fill_standard(); /* the C library opens files and sockets */
     err = getaddrinfo(address->host, NULL, &want, &found);
     if (err) {
         *why = gai_strerror(err);

@@ -65,8 +65,7 @@ static void is_connected(struct kvi_tcp_peer *p)
 
 static int open_socket(const union kvi_tcp_sockaddr *number)
 {
-    int fd = kvi_tcp_register_socket(
-        socket(number->any.sa_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0));
+    int fd = kvi_tcp_new_socket(number->any.sa_family, SOCK_STREAM);
 
     if (fd >= 0)
         kvi_tcp_set_options(fd);

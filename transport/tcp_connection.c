@@ -15,17 +15,34 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "standard_fds.h"
+
 #define VECTORS_MAX 64
 #define CIPHER_MAX  ((size_t)64 << 10)
 #define ROUNDS_MAX  64u /* writes per flush; each fills the kernel's send buffer */
 
 /* --- sockets ------------------------------------------------------------------------------ */
 
-int kvi_tcp_register_socket(int fd)
+static int register_socket(int fd)
 {
     if (fd >= 0)
         kv_close_on_fork(fd, 1);
     return fd;
+}
+
+int kvi_tcp_new_socket(int family, int type)
+{
+    type |= SOCK_NONBLOCK | SOCK_CLOEXEC;
+    return register_socket(KVI_TRANSPORT_NEW_FD(socket(family, type, 0)));
+}
+
+int kvi_tcp_accept_socket(int fd, union kvi_tcp_sockaddr *from)
+{
+    const int flags = SOCK_NONBLOCK | SOCK_CLOEXEC;
+    socklen_t len = sizeof *from;
+
+    memset(from, 0, sizeof *from);
+    return register_socket(KVI_TRANSPORT_NEW_FD(accept4(fd, &from->any, &len, flags)));
 }
 
 void kvi_tcp_close_socket(int fd)

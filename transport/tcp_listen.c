@@ -106,11 +106,8 @@ static void on_connection(uv_poll_t *poll, int status, int events)
     }
     for (unsigned i = 0; i < ACCEPT_MAX; i++) {
         union kvi_tcp_sockaddr from;
-        socklen_t len = sizeof from;
-        int fd;
+        int fd = kvi_tcp_accept_socket(l->fd, &from);
 
-        memset(&from, 0, sizeof from);
-        fd = kvi_tcp_register_socket(accept4(l->fd, &from.any, &len, SOCK_NONBLOCK | SOCK_CLOEXEC));
         if (fd >= 0) {
             take_in(t, fd, &from);
         } else if (!has_gone_meanwhile(errno)) {
@@ -177,8 +174,7 @@ static int bind_failed(const char *address, int error)
 
 static int listen_at(const char *address, const union kvi_tcp_sockaddr *number, int *out)
 {
-    int fd = kvi_tcp_register_socket(
-        socket(number->any.sa_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0));
+    int fd = kvi_tcp_new_socket(number->any.sa_family, SOCK_STREAM);
     int yes = 1, error;
 
     if (fd < 0)
@@ -278,7 +274,7 @@ static bool is_local(const union kvi_tcp_sockaddr *number)
         any_port.v6.sin6_port = 0;
     else
         any_port.v4.sin_port = 0;
-    fd = kvi_tcp_register_socket(socket(number->any.sa_family, SOCK_DGRAM | SOCK_CLOEXEC, 0));
+    fd = kvi_tcp_new_socket(number->any.sa_family, SOCK_DGRAM);
     yes = fd >= 0 && bind(fd, &any_port.any, kvi_tcp_sockaddr_len(&any_port)) == 0;
     if (fd >= 0)
         kvi_tcp_close_socket(fd);

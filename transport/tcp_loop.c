@@ -12,6 +12,8 @@
 #include <poll.h>
 #include <time.h>
 
+#include "standard_fds.h"
+
 #define NS_PER_S UINT64_C(1000000000)
 #define FOREVER  (NS_PER_S * 86400 * 365)
 
@@ -37,7 +39,9 @@ static void own_loop(kv_tcp *t, int yes)
 
 int kvi_tcp_loop_open(kv_tcp *t)
 {
-    int err = uv_loop_init(&t->loop);
+    /* libuv's descriptors cannot be moved, and libuv aborts when it closes a standard one. */
+    int err =
+        kvi_transport_fill_standard() ? uv_loop_init(&t->loop) : uv_translate_sys_error(errno);
 
     if (!err) {
         err = uv_async_init(&t->loop, &t->bell, on_bell);

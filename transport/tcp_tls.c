@@ -14,6 +14,7 @@
  * Any thread may call kvi_tls_new() and kvi_tls_free(). The callbacks run on the threads of the
  * sessions, and only read the context.
  */
+#include "standard_fds.h"
 #include "struct_size.h"
 #include "tcp_tls_impl.h"
 
@@ -214,6 +215,7 @@ int kvi_tls_new(const kv_allocator *memory, const kv_tls *tls, kv_slice cluster_
     memset(t, 0, sizeof *t);
     t->memory = *memory;
     t->by_key = !tls;
+    (void)kvi_transport_fill_standard(); /* OpenSSL reads its configuration */
     /* Must precede all other calls, because each of them initializes OpenSSL. No exit handler: a
      * store's thread may be in a handshake while the process exits. */
     (void)OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, NULL);

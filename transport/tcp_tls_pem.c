@@ -24,6 +24,8 @@
 #include <openssl/pem.h>
 #include <openssl/x509v3.h>
 
+#include "standard_fds.h"
+
 #define TEXT_MAX         ((size_t)1 << 20)
 #define CERTIFICATES_MAX 1024 /* in one text */
 
@@ -72,7 +74,8 @@ static int read_all(struct text *t, int fd)
 static int read_file(struct text *t, const kv_allocator *memory)
 {
     struct stat st;
-    int err = KV_OK, fd = open(t->file, O_RDONLY | O_CLOEXEC | O_NOCTTY | O_NONBLOCK);
+    int fd = KVI_TRANSPORT_NEW_FD(open(t->file, O_RDONLY | O_CLOEXEC | O_NOCTTY | O_NONBLOCK));
+    int err = KV_OK;
 
     if (fd < 0)
         return file_error(t->where, errno);

@@ -21,6 +21,7 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "os/clock.h"
+#include "os/descriptors.h"
 #include "os/fork.h"
 #include "os/fs_posix_impl.h"
 
@@ -58,7 +59,7 @@ static int open_fd(int at, const char *path, int flags, mode_t mode)
     int fd;
 
     kvi_os_fork_begin_fd_change();
-    KVI_OS_RETRY(fd, openat(at, path, flags, mode));
+    KVI_OS_RETRY(fd, KVI_OS_NEW_FD(openat(at, path, flags, mode)));
     return kvi_os_fork_end_fd_change(fd);
 }
 

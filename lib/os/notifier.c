@@ -21,6 +21,7 @@
 #include "base/error.h"
 #include "os/cancel.h"
 #include "os/clock.h"
+#include "os/descriptors.h"
 #include "os/errno_text.h"
 #include "os/fork.h"
 
@@ -160,7 +161,7 @@ static int open_pair(int *fd, int *tx_fd)
     int both;
 
     kvi_os_fork_begin_fd_change();
-    both = kvi_os_fork_end_fd_change(eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK));
+    both = kvi_os_fork_end_fd_change(KVI_OS_NEW_FD(eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)));
     if (both < 0)
         return errno;
     *fd = *tx_fd = both;
@@ -181,8 +182,11 @@ static int open_pair(int *fd, int *tx_fd)
 {
     int ends[2];
 
+    kvi_os_descriptors_fill_standard();
     if (pipe(ends) != 0)
         return errno;
+    ends[0] = kvi_os_descriptors_above_standard(ends[0]);
+    ends[1] = kvi_os_descriptors_above_standard(ends[1]);
     if (!prepare(ends[0]) || !prepare(ends[1])) {
         int err = errno;
 

@@ -10,6 +10,7 @@
 #ifndef _GNU_SOURCE
 #define _GNU_SOURCE /* sched_getaffinity */
 #endif
+#include "os/descriptors.h"
 #include "os/executor.h"
 
 #include <sched.h>
@@ -129,6 +130,7 @@ static bool is_parallel(void)
     if (sched_getaffinity(0, sizeof set, &set) == 0)
         return CPU_COUNT(&set) > 1;
 #endif
+    kvi_os_descriptors_fill_standard(); /* the C library reads a file for this */
     return sysconf(_SC_NPROCESSORS_ONLN) > 1;
 }
 
