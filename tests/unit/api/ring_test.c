@@ -270,7 +270,11 @@ CLUSTER_TEST(a_dead_node_is_declared_lost_and_replaced)
     open_machine(3);
     plan_of(KV_RING_REMOVE, dead);
     for (unsigned i = 0; i < 100; i++) {
-        OK(kv_ring_plan(machines[0], &plan, NULL));
+        int err = kv_ring_plan(machines[0], &plan, NULL);
+
+        if (err && strstr(kv_error_detail(), "is not a member"))
+            break; /* the newcomer has taken its place */
+        OK(err);
         if (kv_ring_commit(machines[0], &plan, NULL) == KV_OK)
             break;
         kv_sim_run(sim, SECOND);
