@@ -10,6 +10,7 @@
 #include "api/wait.h"
 #include "base/check.h"
 #include "base/error.h"
+#include "membership/lineage.h"
 
 #define RECORDS  5u /* records that opening a store may write, each with a copy */
 #define UPGRADED 4u /* other records, of which a store of libkv 0.1.0 has no copies */
@@ -90,6 +91,37 @@ static int split(kvi_api_store *s)
     return err;
 }
 
+/** Notes where the last session has ended, and whether it has lost votes because it had no log
+ *  (membership/lineage.h). Durable by the write of the identity. */
+static int continue_lineage(kvi_api_store *s, const kvi_api_settings *set,
+                            const kvi_node_identity *id)
+{
+    static const char letters[2] = {KVI_RECORD_LINEAGE, KVI_RECORD_RESTORED};
+    static const uint8_t version = KVI_RECORD_VERSION;
+    uint8_t keys[2][KVI_RECORD_KEY_LEN], copies[2][KVI_RECORD_COPY_KEY_LEN];
+    uint8_t bytes[KVI_RECORD_LINEAGE_MAX];
+    kvi_slice values[2] = {{bytes, 0}, {&version, 1}};
+    kvi_lsm_op ops[4];
+    kvi_lsm_write w = {.ops = ops, .needed = true};
+    kvi_lineage l;
+    bool forgot;
+    int err = kvi_lineage_read(s->lsm, s->env.mem, &l);
+
+    if (err)
+        return err;
+    forgot = l.unlogged && l.node_id == id->node_id;
+    kvi_lineage_begin(&l, id, kvi_lsm_last_seq(s->lsm), set->restored);
+    l.unlogged = !kvi_api_logged(s) && set->transport && set->weight > 0;
+    values[0].len = kvi_lineage_encode(&l, bytes);
+    for (size_t i = 0; i < (forgot ? 2u : 1u); i++) {
+        kvi_record_key(letters[i], keys[i]);
+        kvi_record_copy_key(letters[i], copies[i]);
+        ops[w.count++] = (kvi_lsm_op){KVI_KIND_PUT, {keys[i], sizeof keys[i]}, values[i], 0};
+        ops[w.count++] = (kvi_lsm_op){KVI_KIND_PUT, {copies[i], sizeof copies[i]}, values[i], 0};
+    }
+    return kvi_api_write(s, &w);
+}
+
 /** Generates the identity of this session and stores it. */
 static int identify(kvi_api_store *s, const kvi_api_settings *set, kvi_node_config *c)
 {
@@ -114,6 +146,8 @@ static int identify(kvi_api_store *s, const kvi_api_settings *set, kvi_node_conf
         return err;
     was = c->identity.node_id;
     err = kvi_directory_check(s->lsm, &s->env, &ask, &c->identity, &c->origin);
+    if (!err)
+        err = continue_lineage(s, set, &c->identity);
     if (!err && c->origin.split)
         err = split(s);
     if (err)

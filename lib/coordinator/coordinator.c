@@ -22,6 +22,8 @@ static int begin_refresh(void *user, kvi_refresh *refresh)
     return kvi_strong_refresh(user, refresh);
 }
 
+static void begin_again(kvi_coordinator *c, kvi_request *request);
+
 int kvi_coordinator_new(const kvi_coordinator_config *config, kvi_coordinator **out)
 {
     kvi_coordinator *c = kvi_mem_zalloc(config->mem, 1, sizeof *c);
@@ -56,7 +58,7 @@ int kvi_coordinator_new(const kvi_coordinator_config *config, kvi_coordinator **
     kvi_hlc_init(&c->hlc, config->hlc_bound);
     kvi_replication_set_proposer(config->replication,
                                  &(kvi_replica_proposer){voted, begin_refresh, c});
-    c->begin = kvi_coordinator_begin;
+    c->begin = begin_again;
     *out = c;
     return KV_OK;
 }
@@ -126,15 +128,25 @@ static int begin(kvi_coordinator *c, kvi_request *request)
     return kvi_origin_begin(c, request);
 }
 
-void kvi_coordinator_begin(kvi_coordinator *c, kvi_request *request)
+static void start(kvi_coordinator *c, kvi_request *request, bool hold)
 {
     int err;
 
     no_answer(request);
     request->begun_ns = c->cluster->now_ns;
-    err = begin(c, request);
+    err = hold ? kvi_held_begin(c, request) : begin(c, request);
     if (err)
         kvi_request_finish(c, request, err);
+}
+
+static void begin_again(kvi_coordinator *c, kvi_request *request)
+{
+    start(c, request, false);
+}
+
+void kvi_coordinator_begin(kvi_coordinator *c, kvi_request *request)
+{
+    start(c, request, c->cluster->directory == KVI_DIRECTORY_CHECKING && !c->closing);
 }
 
 static void cancel(kvi_job *job)

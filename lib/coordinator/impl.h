@@ -338,6 +338,8 @@ typedef struct kvi_read_ask {
 } kvi_read_ask;
 
 int kvi_reader_begin(kvi_coordinator *c, const kvi_read_ask *ask, kvi_job **out) KVI_NODISCARD;
+/** Holds a request while the node checks its directory, then starts it by c->begin. */
+int kvi_held_begin(kvi_coordinator *c, kvi_request *request) KVI_NODISCARD;
 /** Starts a client's get. */
 int kvi_get_begin(kvi_coordinator *c, kvi_request *request) KVI_NODISCARD;
 

@@ -1,6 +1,6 @@
 /*
  * Stops this node if another one runs with the same identity (gossip.h, 7): one of the two
- * directories is a copy.
+ * directories is a copy. Also stops it if its directory lacks synced writes (node/watermarks.h).
  *
  * Both nodes log an error, and the one whose session began later stops. It refuses requests,
  * ignores all messages and sends none, so it counts for no quorum and no vote. It also records that
@@ -36,7 +36,9 @@ static void disown(kvi_membership *m)
                    ": open the store again to join as a new node",
                    m->identity.node_id);
     m->port->cancel(m->user);
-    m->origin = (kvi_directory){~kvi_lsm_copy(m->lsm), 0, m->origin.place, false, false};
+    /* A copy that is still joining has only the ring document that names its former node. */
+    m->origin = (kvi_directory){~kvi_lsm_copy(m->lsm), m->ring ? 0 : m->origin.former,
+                                m->origin.place, false, false};
     kvi_directory_encode(&m->origin, w->bytes.data);
     w->bytes.len = KVI_RECORD_DIRECTORY_LEN;
     w->done = written;

@@ -16,6 +16,8 @@
  *   'P'  u8 version, u64 mark                       the directory that was last opened: directory.h
  *   'B'  u8 version            continues from a backup, and is not compared yet: node/restored.h
  *   'F'  u8 version, u32 bound                      of promises without a sync: node/ballot_bound.h
+ *   'S'  see lineage.h                              the last sessions of this directory
+ *   'M'  see node/watermarks_record.c               how far the other members have synced
  *   'C'  a ring document                            of a client that is no member: client_session.h
  *
  * If the disk loses records, the running node writes all of them again from memory
@@ -30,7 +32,8 @@
  * session id (session_id), and a greater incarnation than the session before. The new incarnation
  * is on disk before the node sends its first message, so other nodes never confuse two sessions.
  * Votes and tombstone generations raise the incarnation, too. Other members can therefore recognize
- * an older image of the disk, which lacks some of them (gossip.h, 7).
+ * an older image of the disk, which lacks some of them (gossip.h, 7). That is all that members of
+ * older versions know. Others recognize every image that lacks a synced write (node/watermarks.h).
  */
 #ifndef KVI_MEMBERSHIP_IDENTITY_H
 #define KVI_MEMBERSHIP_IDENTITY_H
@@ -51,6 +54,8 @@
 #define KVI_RECORD_CLIENT        'C'
 #define KVI_RECORD_RESTORED      'B'
 #define KVI_RECORD_BALLOTS       'F'
+#define KVI_RECORD_LINEAGE       'S'
+#define KVI_RECORD_WATERMARKS    'M'
 
 #define KVI_RECORD_KEY_LEN        2u /* prefix of keyspace 0, letter */
 #define KVI_RECORD_COPY_KEY_LEN   (KVI_KEYSPACE_PREFIX_MAX + 1u)

@@ -19,6 +19,7 @@
 #include "node/scrub.h"
 #include "node/table_repair.h"
 #include "node/transport_allocator.h"
+#include "node/watermarks.h"
 #include "os/notifier.h"
 #include "os/thread.h"
 #include "peers/peers.h"
@@ -60,6 +61,7 @@ struct kvi_node {
     kvi_table_repair refetch;
     kvi_scrub scrub;
     kvi_restored restored;
+    kvi_watermarks watermarks;
     kvi_cluster_time clocks;
     kvi_node_stats *figures; /* may be NULL */
     kvi_node_refusal refusals[KVI_NODE_REFUSAL_KINDS];

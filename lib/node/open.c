@@ -161,6 +161,11 @@ static void raise_stamp_bound(void *user)
     kvi_coordinator_raise_stamp_bound(((kvi_node *)user)->coordinator);
 }
 
+static void save_watermarks(void *user)
+{
+    kvi_watermarks_save(&((kvi_node *)user)->watermarks);
+}
+
 static void init_cluster(kvi_node *n, const kvi_node_config *config)
 {
     uint64_t seed = n->membership.identity.session_id;
@@ -188,6 +193,7 @@ static void init_cluster(kvi_node *n, const kvi_node_config *config)
     n->cluster.raise_ballot_bound = raise_ballot_bound;
     n->cluster.raise_stamp_bound = raise_stamp_bound;
     n->cluster.time_trust = kvi_cluster_time_judge_trust;
+    n->cluster.save_watermarks = save_watermarks;
     n->cluster.want_serving = kvi_node_want_serving;
     kvi_rng_init(&n->cluster.rng, kvi_mix64(seed));
     kvi_node_update_time(n);
@@ -311,6 +317,8 @@ static int node_new(const kvi_node_config *config, kvi_node **out)
     kvi_scrub_init(&n->scrub, n);
     kvi_ballot_bound_init(&n->ballot_bound, &n->membership);
     n->restored.node = n;
+    n->watermarks = (kvi_watermarks){.node = n, .send_ns = UINT64_MAX, .save_ns = UINT64_MAX};
+    kvi_buf_init(&n->watermarks.entry.bytes, env->mem);
     *out = n;
     return KV_OK;
 }
@@ -340,6 +348,7 @@ static void node_free(kvi_node *n)
     kvi_peers_deinit(&n->peers);
     kvi_mailbox_deinit(&n->mailbox);
     kvi_buf_deinit(&n->whole);
+    kvi_buf_deinit(&n->watermarks.entry.bytes);
     kvi_ballot_bound_deinit(&n->ballot_bound);
     kvi_buf_deinit(&n->hlc_write.base.bytes);
     kvi_buf_deinit(&n->incarnation_write.base.bytes);
@@ -356,6 +365,7 @@ static void give_back(kvi_node *n)
     kvi_node_update_time(n);
     kvi_coordinator_cancel_all(n->coordinator);
     kvi_coordinator_tick(n->coordinator);
+    kvi_watermarks_close(&n->watermarks);
     kvi_node_flush(n);
 }
 
@@ -370,6 +380,8 @@ void kvi_node_close(kvi_node *n)
         kvi_replication_cancel(n->replication);
     if (n->coordinator)
         kvi_coordinator_cancel_all(n->coordinator);
+    kvi_node_drain(n);
+    kvi_watermarks_note_closed(&n->watermarks);
     kvi_node_drain(n);
     kvi_node_save_trees(n);
     if (n->coordinator && n->replication)
@@ -402,6 +414,8 @@ int kvi_node_open(const kvi_node_config *config, kvi_node **out)
      * available. */
     if (!err)
         err = open_membership(n, config);
+    if (!err)
+        err = kvi_watermarks_open(&n->watermarks, config->lsm, config->restored);
     if (!err)
         err = kvi_node_restore_trees(n, config->lsm);
     if (err) {

@@ -29,11 +29,13 @@ void kvi_node_send(kvi_node *n, uint64_t node, const kvi_wire_message *m)
     kvi_peer *peer = kvi_peers_find(&n->peers, node);
 
     KVI_ASSERT(node != n->membership.identity.node_id);
-    if (!peer || n->closing || n->membership.disowned) {
+    if (!peer || n->closing || n->membership.disowned ||
+        n->cluster.directory == KVI_DIRECTORY_CHECKING) {
         n->peers.dropped++;
         return;
     }
     kvi_address_check_send(&n->membership, peer);
+    kvi_watermarks_precede(&n->watermarks, peer);
     kvi_peers_send(&n->peers, peer, m);
 }
 
@@ -311,7 +313,8 @@ void kvi_node_gossip_send(void *user, uint64_t node, const char *address, kvi_sl
     kvi_wire_message m = {.kind = KVI_WIRE_GOSSIP, .u.gossip = {body}};
     kvi_peer *peer = kvi_peers_find(&n->peers, node);
 
-    if (!n->cluster.ring || n->membership.disowned)
+    if (!n->cluster.ring || n->membership.disowned ||
+        n->cluster.directory == KVI_DIRECTORY_CHECKING)
         return;
     if (n->membership.client.is)
         kvi_client_request_list(&n->membership, node, address);
@@ -330,6 +333,7 @@ void kvi_node_gossip_changed(void *user, uint64_t node, enum kvi_gossip_state st
         return;
     kvi_members_follow_gossip(&n->membership, peer);
     kvi_addresses_changed(&n->membership, node);
+    kvi_watermarks_meet(&n->watermarks, peer);
     if (n->coordinator)
         kvi_coordinator_peer_changed(n->coordinator, node);
     if (n->replication && state == KVI_GOSSIP_ALIVE) {

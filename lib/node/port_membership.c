@@ -51,7 +51,10 @@ static void recount(void *user)
 
 static void met(void *user, kvi_peer *peer)
 {
-    kvi_cluster_time_request(user, peer);
+    kvi_node *n = user;
+
+    kvi_cluster_time_request(n, peer);
+    kvi_watermarks_meet(&n->watermarks, peer);
 }
 
 const kvi_membership_port kvi_node_membership_port = {

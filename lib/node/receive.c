@@ -12,6 +12,8 @@
  *    node that this node's ring document does not name, only a newer document is accepted.
  * 4. It is meant for this session.
  *
+ * A node that has just restarted takes only WATERMARKS at first (watermarks.h, 3).
+ *
  * A member whose messages come from another address may have moved, or may be a copy. Gossip tells
  * which (membership/addresses.c). So until then only its gossip is accepted, if it names the same
  * address as the transport.
@@ -124,13 +126,14 @@ static bool may_say(const kvi_node *n, enum standing standing, const kvi_wire_he
                kind == KVI_WIRE_SESSION;
     case HOST:
         return kind == KVI_WIRE_JOIN_ANSWER || kind == KVI_WIRE_RING || kind == KVI_WIRE_FRAGMENT ||
-               kind == KVI_WIRE_IDENTIFY || kind == KVI_WIRE_GENERATIONS;
+               kind == KVI_WIRE_IDENTIFY || kind == KVI_WIRE_GENERATIONS ||
+               (kind == KVI_WIRE_WATERMARKS && !n->cluster.ring);
     case NEWER:
         return kind == KVI_WIRE_RING || kind == KVI_WIRE_RING_DELTA || kind == KVI_WIRE_FRAGMENT ||
                kind == KVI_WIRE_IDENTIFY ||
                (kind == KVI_WIRE_JOIN_ANSWER && kvi_client_members_rejoins(&n->membership));
     case ELSEWHERE:
-        return kind == KVI_WIRE_IDENTIFY ||
+        return kind == KVI_WIRE_IDENTIFY || (kind == KVI_WIRE_WATERMARKS && m->u.watermarks.ask) ||
                (n->membership.client.is && kind == KVI_WIRE_SESSION_ANSWER) ||
                (kind == KVI_WIRE_GOSSIP && kvi_gossip_is_from(m->u.gossip.body, mail->address));
     case RETURNING:
@@ -189,6 +192,11 @@ static void dispatch_of_nodes(kvi_node *n, const kvi_mail *mail, const kvi_wire_
     case KVI_WIRE_FORMER:
         kvi_missed_former_received(&n->membership, h->from_node, &m->u.former);
         break;
+    case KVI_WIRE_WATERMARKS:
+        kvi_watermarks_receive(&n->watermarks, h,
+                               standing_of(n, h, mail) == ELSEWHERE ? mail->address : NULL,
+                               &m->u.watermarks);
+        break;
     case KVI_WIRE_CLOCK:
         kvi_cluster_time_receive(n, h->from_node, &m->u.clock);
         break;
@@ -207,6 +215,14 @@ static void dispatch_of_nodes(kvi_node *n, const kvi_mail *mail, const kvi_wire_
     default:
         break;
     }
+}
+
+/** The leader of a collection may forget it, too (tombstones/gc.h, 8). */
+static void dispatch_to_replication(kvi_node *n, uint64_t from, const kvi_wire_message *m)
+{
+    if (m->kind == KVI_WIRE_COLLECT && m->u.collect.remove)
+        kvi_watermarks_save(&n->watermarks);
+    kvi_replication_receive(n->replication, from, m);
 }
 
 static void dispatch(kvi_node *n, const kvi_mail *mail, const kvi_wire_header *h,
@@ -259,7 +275,7 @@ static void dispatch(kvi_node *n, const kvi_mail *mail, const kvi_wire_header *h
     case KVI_WIRE_COMPARE:
     case KVI_WIRE_COMPARED:
     case KVI_WIRE_REGISTER:
-        kvi_replication_receive(n->replication, h->from_node, m);
+        dispatch_to_replication(n, h->from_node, m);
         break;
     case KVI_WIRE_APPLY_ACK:
     case KVI_WIRE_READ_ANSWER:
@@ -278,6 +294,7 @@ static void dispatch(kvi_node *n, const kvi_mail *mail, const kvi_wire_header *h
     case KVI_WIRE_FRAGMENT_ACK:
         fragment_ack(n, h->from_node, standing, &m->u.fragment_ack);
         break;
+    case KVI_WIRE_WATERMARKS:
     case KVI_WIRE_FEATURES:
     case KVI_WIRE_FORMER:
     case KVI_WIRE_IDENTIFY:
@@ -355,6 +372,20 @@ static bool identify_only(kvi_node *n, const kvi_wire_header *h, const kvi_mail 
     return true;
 }
 
+/** Handles an envelope while this node checks its directory. */
+static void watermarks_only(kvi_node *n, const kvi_wire_header *h, const kvi_mail *mail,
+                            enum standing standing, kvi_wire_reader reader)
+{
+    kvi_wire_message m;
+
+    if (standing < RETURNING && standing != ELSEWHERE)
+        return;
+    kvi_watermarks_sign_of_life(&n->watermarks, h->from_node);
+    while (kvi_wire_next(&reader, &m) == KV_OK)
+        if (m.kind == KVI_WIRE_WATERMARKS && may_say(n, standing, h, &m, mail))
+            dispatch(n, mail, h, standing, &m, false);
+}
+
 static void envelope(kvi_node *n, const kvi_mail *mail, kvi_slice bytes, bool whole)
 {
     kvi_wire_header h;
@@ -374,12 +405,18 @@ static void envelope(kvi_node *n, const kvi_mail *mail, kvi_slice bytes, bool wh
         return;
     }
     standing = standing_of(n, &h, mail);
+    if (n->cluster.directory == KVI_DIRECTORY_CHECKING) {
+        watermarks_only(n, &h, mail, standing, reader);
+        return;
+    }
     if (standing == STRANGER && kvi_client_session_admit(&n->membership, &h, mail->address, reader))
         standing = CLIENT;
     if (standing == STRANGER && kvi_missed_meets(&n->membership, &h, mail->address))
         standing = NEWER;
-    if (standing == APPLICANT)
+    if (standing == APPLICANT) {
+        kvi_watermarks_tell_applicant(&n->watermarks, &h, mail->address);
         kvi_client_session_introduce(&n->membership, &h, mail->address, reader);
+    }
     if (standing == STRANGER) {
         if (identify_only(n, &h, mail, reader))
             return;
@@ -396,6 +433,8 @@ static void envelope(kvi_node *n, const kvi_mail *mail, kvi_slice bytes, bool wh
     if (standing == CLIENT && !whole)
         kvi_client_session_sign_of_life(&n->membership, &h);
     while (!(err = kvi_wire_next(&reader, &m))) {
+        if (n->membership.disowned) /* by an earlier message of this envelope */
+            return;
         if (standing == NEWER && m.kind == KVI_WIRE_JOIN_ANSWER &&
             kvi_leave_is_proved(&n->membership, &m.u.join_answer))
             kvi_leave_removed(&n->membership, h.epoch);

@@ -1,6 +1,7 @@
 /*
  * A node that continues from a backup (KV_RESTORED) has forgotten the votes that it cast after the
  * backup was made, on the registers of strong keyspaces (replica/vote.h).
+ * So has a node without a log that has crashed (membership/lineage.h).
  *
  * 1. Until the node has compared its data with all other replicas, its votes say so. They count only
  *    where all replicas of a key vote, because then one of them knows the newest version

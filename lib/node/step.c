@@ -163,6 +163,12 @@ static bool tick(kvi_node *n)
     bool any = false;
 
     choose_neighbours(n);
+    kvi_watermarks_tick(&n->watermarks);
+    if (n->cluster.directory == KVI_DIRECTORY_CHECKING) { /* only requests go on */
+        any = kvi_coordinator_deadline(n->coordinator) <= t;
+        kvi_coordinator_tick(n->coordinator);
+        return any;
+    }
     suspect_refused(n);
     kvi_node_report_oversized(n);
     kvi_node_ping_needed(n);
@@ -210,13 +216,16 @@ static bool tick(kvi_node *n)
 /** Returns when the next timer is due, monotonic ns; UINT64_MAX: there is none. */
 static uint64_t next_timer(const kvi_node *n)
 {
-    uint64_t t = kvi_membership_deadline(&n->membership);
+    uint64_t t = kvi_min_u64(kvi_watermarks_deadline(&n->watermarks),
+                             kvi_coordinator_deadline(n->coordinator));
 
+    if (n->cluster.directory == KVI_DIRECTORY_CHECKING)
+        return t;
+    t = kvi_min_u64(t, kvi_membership_deadline(&n->membership));
     t = kvi_min_u64(t, gossip_deadline(n));
     t = kvi_min_u64(t, kvi_min_u64(kvi_client_deadline(&n->membership),
                                    kvi_client_session_deadline(&n->membership)));
     t = kvi_min_u64(t, kvi_replication_deadline(n->replication));
-    t = kvi_min_u64(t, kvi_coordinator_deadline(n->coordinator));
     t = kvi_min_u64(t, kvi_table_repair_deadline(&n->refetch));
     t = kvi_min_u64(t, kvi_scrub_deadline(&n->scrub));
     t = kvi_min_u64(t, kvi_restored_deadline(&n->restored));
@@ -226,8 +235,10 @@ static uint64_t next_timer(const kvi_node *n)
 
 static bool work_waits(kvi_node *n)
 {
-    return n->flush_due || kvi_node_has_posts(n) || n->peers.refused > 0 ||
-           n->peers.oversized_count > 0 || n->wanted || kvi_storage_ready(&n->storage) ||
+    bool of_peers = n->peers.refused > 0 || n->peers.oversized_count > 0 || n->wanted;
+
+    return n->flush_due || kvi_node_has_posts(n) || kvi_storage_ready(&n->storage) ||
+           (of_peers && n->cluster.directory != KVI_DIRECTORY_CHECKING) ||
            !kvi_mailbox_empty(&n->mailbox);
 }
 

@@ -38,7 +38,7 @@
 
 #define KVI_TABLE_REPAIR_REFRESHES 3u /* tries for a register in one pass */
 
-#define KVI_TABLE_REPAIR_RECORDS 12u /* the node's own records */
+#define KVI_TABLE_REPAIR_RECORDS 14u /* the node's own records */
 
 typedef struct kvi_node kvi_node;
 

@@ -62,14 +62,22 @@ static int removal(const kvi_node *n, kvi_buf *out)
                        n->membership.removed_write.bytes.len);
 }
 
+static int lineage(const kvi_node *n, kvi_buf *out)
+{
+    uint8_t bytes[KVI_RECORD_LINEAGE_MAX];
+
+    return kvi_buf_set(out, bytes, kvi_lineage_encode(&n->watermarks.lineage, bytes));
+}
+
 /* Collects all records. A record that does not exist is deleted, because the next session could not
  * tell it from a lost one. */
 static int collect(kvi_table_repair *r)
 {
     static const char letters[KVI_TABLE_REPAIR_RECORDS] = {
-        KVI_RECORD_IDENTITY,      KVI_RECORD_RING,    KVI_RECORD_HLC,        KVI_RECORD_VOTE,
-        KVI_RECORD_DIRECTORY,     KVI_RECORD_REMOVED, KVI_RECORD_BIRTH_MARK, KVI_RECORD_LOST,
-        KVI_RECORD_LAST_SESSIONS, KVI_RECORD_CLIENT,  KVI_RECORD_RESTORED,   KVI_RECORD_BALLOTS};
+        KVI_RECORD_IDENTITY,      KVI_RECORD_RING,      KVI_RECORD_HLC,        KVI_RECORD_VOTE,
+        KVI_RECORD_DIRECTORY,     KVI_RECORD_REMOVED,   KVI_RECORD_BIRTH_MARK, KVI_RECORD_LOST,
+        KVI_RECORD_LAST_SESSIONS, KVI_RECORD_CLIENT,    KVI_RECORD_RESTORED,   KVI_RECORD_BALLOTS,
+        KVI_RECORD_LINEAGE,       KVI_RECORD_WATERMARKS};
     static const uint8_t version = KVI_RECORD_VERSION;
     kvi_node *n = r->node;
     int err;
@@ -101,6 +109,10 @@ static int collect(kvi_table_repair *r)
     if (!err)
         err = kvi_buf_set(&r->records[11].bytes, n->ballot_bound.write.bytes.data,
                           n->ballot_bound.write.bytes.len);
+    if (!err)
+        err = lineage(n, &r->records[12].bytes);
+    if (!err)
+        err = kvi_watermarks_encode(&n->watermarks, &r->records[13].bytes);
     for (size_t i = 0; !err && i < KVI_TABLE_REPAIR_RECORDS; i++) {
         struct kvi_table_repair_record *record = &r->records[i];
 

@@ -124,6 +124,13 @@ typedef struct kvi_peer {
         bool waited;         /* its first message has started a wait for the time */
         uint64_t awaited_ns; /* since when it is alive and has not answered; 0: it is not */
     } clock;
+    struct {
+        kvi_wire_watermark known; /* the last one of the peer (node/watermarks.h) */
+        bool judged;              /* this node has judged the one that the peer knows of it */
+        uint64_t sent, confirmed; /* of this node: the last one sent; the one that the peer has */
+        uint64_t repeat_ns;       /* when to send the same one again */
+        uint64_t heard_ns;        /* its first envelope while this node checks its directory */
+    } watermark;
 } kvi_peer;
 
 typedef struct kvi_peers {

@@ -25,6 +25,13 @@ enum kvi_time_trust {
     KVI_TIME_UNCHECKED /* the members that could confirm it cannot be reached */
 };
 
+/** Whether the directory has all writes that this node has synced (node/watermarks.h). */
+enum kvi_directory_state {
+    KVI_DIRECTORY_TRUSTED,  /* no member has said otherwise */
+    KVI_DIRECTORY_CHECKING, /* the node has restarted, and asks the members */
+    KVI_DIRECTORY_OUTDATED  /* it has not, so the node has stopped; `why` says so */
+};
+
 typedef struct kvi_cluster {
     const kvi_ring *ring; /* the newest document known here; NULL: this node is not a member yet */
     uint64_t self;        /* this node's id */
@@ -37,6 +44,7 @@ typedef struct kvi_cluster {
     /* Until then this node, which has just started, checks its clock against the others. Work in
      * available keyspaces that depends on the wall clock waits. 0: the check is over. */
     uint64_t time_ns;
+    enum kvi_directory_state directory;
     bool restored;      /* this node may have forgotten votes on registers (node/restored.h) */
     bool outside;       /* this node is a client: not a member, and no ring change waits for it */
     bool logged;        /* the store has a log to sync; false: it lives in memory only */
@@ -96,6 +104,9 @@ typedef struct kvi_cluster {
      *  lack. The node raises its incarnation, unless it has done so lately, so that members
      *  recognize such an image. May be NULL. */
     void (*raise)(void *user);
+    /** Called before a leader has tombstones removed. The node first writes how far the other members have
+     *  synced, so that it can tell one that forgets the collection. May be NULL. */
+    void (*save_watermarks)(void *user);
     /** Asks the node to make this number durable, and to set ballots.bound to it afterwards. The
      *  node may ignore the request. May be NULL. */
     void (*raise_ballot_bound)(void *user, uint32_t bound);

@@ -161,6 +161,12 @@ void kvi_storage_sync(kvi_storage *s, kvi_store_sync *y)
     kvi_list_push_back(y->seq == 0 ? &s->syncs : &s->sync_queue, &y->link);
 }
 
+void kvi_storage_sync_unnoted(kvi_storage *s, kvi_store_sync *y)
+{
+    s->unnoted = y;
+    kvi_storage_sync(s, y);
+}
+
 static void sync_decided(kvi_storage *s, int result)
 {
     KVI_ASSERT(s->syncing);
@@ -174,6 +180,10 @@ static void sync_decided(kvi_storage *s, int result)
 
         kvi_list_remove(&y->link);
         y->err = result ? KV_EIO : KV_OK;
+        if (y == s->unnoted)
+            s->unnoted = NULL;
+        else if (!result)
+            s->synced_seq = kvi_max_u64(s->synced_seq, y->seq);
         kvi_list_push_back(&s->syncs, &y->link);
     }
 }

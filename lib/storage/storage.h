@@ -48,6 +48,8 @@ typedef struct kvi_storage {
     kvi_os_job sync_job;
     kvi_lsm_waiter sync_waiter;
     uint64_t sync_seq;
+    uint64_t synced_seq;           /* the highest one of the sync requests that have succeeded */
+    const kvi_store_sync *unnoted; /* a request that does not count for synced_seq */
     unsigned sync_tries;
     bool syncing;
     uint32_t jobs; /* submitted, and not returned yet */
@@ -67,6 +69,8 @@ void kvi_storage_deinit(kvi_storage *s);
 void kvi_storage_read(kvi_storage *s, kvi_store_read *r);
 void kvi_storage_write(kvi_storage *s, kvi_store_write *w);
 void kvi_storage_sync(kvi_storage *s, kvi_store_sync *y);
+/** Like kvi_storage_sync(), but leaves synced_seq unchanged. One such request at a time. */
+void kvi_storage_sync_unnoted(kvi_storage *s, kvi_store_sync *y);
 void kvi_storage_scan(kvi_storage *s, kvi_store_scan *c);
 
 /** Reads a physical key into out, on the calling thread. KV_ENOTFOUND; KVI_AGAIN: the read needs

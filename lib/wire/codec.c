@@ -58,6 +58,7 @@ static const kvi_wire_codec *const codecs[KVI_WIRE_KINDS] = {
     [KVI_WIRE_RING_DELTA] = &kvi_wire_codec_ring_delta,
     [KVI_WIRE_PROGRESS_VIA] = &kvi_wire_codec_progress_via,
     [KVI_WIRE_ADOPTED] = &kvi_wire_codec_adopted,
+    [KVI_WIRE_WATERMARKS] = &kvi_wire_codec_watermarks,
 };
 
 const kvi_wire_codec *kvi_wire_codec_of(unsigned kind)

@@ -28,7 +28,8 @@ const kvi_wire_codec *kvi_wire_codec_of(unsigned kind);
 extern const kvi_wire_codec kvi_wire_codec_join, kvi_wire_codec_join_answer,
     kvi_wire_codec_ring_ask, kvi_wire_codec_ring, kvi_wire_codec_ring_delta, kvi_wire_codec_change,
     kvi_wire_codec_change_answer, kvi_wire_codec_propose, kvi_wire_codec_vote,
-    kvi_wire_codec_gossip, kvi_wire_codec_features, kvi_wire_codec_identify, kvi_wire_codec_clock;
+    kvi_wire_codec_gossip, kvi_wire_codec_features, kvi_wire_codec_identify, kvi_wire_codec_clock,
+    kvi_wire_codec_watermarks;
 /* codec_plan.c */
 extern const kvi_wire_codec kvi_wire_codec_plan, kvi_wire_codec_progress_ask,
     kvi_wire_codec_progress, kvi_wire_codec_progress_via, kvi_wire_codec_adopted,

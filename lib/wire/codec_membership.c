@@ -268,6 +268,34 @@ static void clock_decode(kvi_wire_cursor *c, kvi_wire_message *m)
     m->u.clock.answer = kvi_wire_get_bool(c);
 }
 
+static void watermarks_encode(kvi_wire_writer *w, const kvi_wire_message *m)
+{
+    const kvi_wire_watermarks *marks = &m->u.watermarks;
+
+    kvi_wire_put_u8(w, marks->ask);
+    kvi_wire_put_varint(w, marks->era);
+    kvi_wire_put_varint(w, marks->seq);
+    kvi_wire_put_u64(w, marks->to);
+    kvi_wire_put_u64(w, marks->yours.session_id);
+    kvi_wire_put_varint(w, marks->yours.era);
+    kvi_wire_put_varint(w, marks->yours.seq);
+}
+
+static void watermarks_decode(kvi_wire_cursor *c, kvi_wire_message *m)
+{
+    kvi_wire_watermarks *marks = &m->u.watermarks;
+
+    marks->ask = kvi_wire_get_bool(c);
+    marks->era = kvi_wire_get_varint64(c);
+    marks->seq = kvi_wire_get_varint64(c);
+    marks->to = kvi_wire_get_u64(c);
+    marks->yours.session_id = kvi_wire_get_u64(c);
+    marks->yours.era = kvi_wire_get_varint64(c);
+    marks->yours.seq = kvi_wire_get_varint64(c);
+}
+
+const kvi_wire_codec kvi_wire_codec_watermarks = {"WATERMARKS", watermarks_encode,
+                                                  watermarks_decode, NULL};
 const kvi_wire_codec kvi_wire_codec_join = {"JOIN", join_encode, join_decode, NULL};
 const kvi_wire_codec kvi_wire_codec_join_answer = {"JOIN_ANSWER", join_answer_encode,
                                                    join_answer_decode, NULL};

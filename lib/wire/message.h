@@ -389,6 +389,7 @@ typedef struct kvi_wire_message {
         kvi_wire_features features;
         kvi_wire_identify identify;
         kvi_wire_clock clock;
+        kvi_wire_watermarks watermarks;
         kvi_wire_gossip gossip;
         kvi_wire_forward forward;
         kvi_wire_forward_answer forward_answer;

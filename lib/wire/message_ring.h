@@ -190,4 +190,18 @@ typedef struct kvi_wire_clock {
     bool answer;
 } kvi_wire_clock;
 
+/** How far a session of a node has synced its writes (node/watermarks.h). */
+typedef struct kvi_wire_watermark {
+    uint64_t session_id, era;
+    uint64_t seq; /* a sequence number of its engine; 0: there is no watermark */
+} kvi_wire_watermark;
+
+/** The watermark of the sender's session, and the last one that the sender knows of the receiver. */
+typedef struct kvi_wire_watermarks {
+    uint64_t era, seq;
+    uint64_t to; /* the node id of the receiver: another node may have its address by now */
+    kvi_wire_watermark yours;
+    bool ask; /* requests the same message from the receiver */
+} kvi_wire_watermarks;
+
 #endif

@@ -91,6 +91,8 @@
  *   52 RING_DELTA      epoch of the base varint, last node u64, delta bytes
  *   53 PROGRESS_VIA    asker u64, member u64, answer bool, move bool, unreached u64, then as PROGRESS
  *   54 ADOPTED         epoch varint, answer bool
+ *   55 WATERMARKS      ask bool, era varint, sequence varint, then those of the receiver:
+ *                      node id u64, session id u64, era varint, sequence varint
  *
  *   write = node id of the origin u64, its session id u64, incarnation varint, number varint,
  *           least varint
@@ -189,10 +191,11 @@ enum kvi_wire_kind {
     KVI_WIRE_HANDOVER = 51,
     KVI_WIRE_RING_DELTA = 52,
     KVI_WIRE_PROGRESS_VIA = 53,
-    KVI_WIRE_ADOPTED = 54
+    KVI_WIRE_ADOPTED = 54,
+    KVI_WIRE_WATERMARKS = 55
 };
 
-#define KVI_WIRE_KINDS 55u /* the last kind + 1 */
+#define KVI_WIRE_KINDS 56u /* the last kind + 1 */
 
 /* Features that not every version of libkv has: the bits of a FEATURES message. A message that
  * needs a feature is sent only to nodes that have announced it. The meaning of a bit never
@@ -209,9 +212,10 @@ enum kvi_wire_kind {
 #define KVI_FEATURE_STRONG    (UINT64_C(1) << 8) /* reads ring format 4; understands REGISTER */
 #define KVI_FEATURE_SPLIT \
     (UINT64_C(1) << 9) /* reads ring format 5; understands PROGRESS_VIA, ADOPTED */
-#define KVI_FEATURE_DELTAS  (UINT64_C(1) << 10) /* understands RING_DELTA, as all with SPLIT do */
-#define KVI_FEATURE_ARBITER (UINT64_C(1) << 11) /* understands an OFFER with the rule 2 */
-#define KVI_FEATURE_DROP    (UINT64_C(1) << 12) /* drops keyspaces, and deletes their data */
+#define KVI_FEATURE_DELTAS     (UINT64_C(1) << 10) /* understands RING_DELTA, as all with SPLIT do */
+#define KVI_FEATURE_ARBITER    (UINT64_C(1) << 11) /* understands an OFFER with the rule 2 */
+#define KVI_FEATURE_DROP       (UINT64_C(1) << 12) /* drops keyspaces, and deletes their data */
+#define KVI_FEATURE_WATERMARKS (UINT64_C(1) << 13) /* answers WATERMARKS */
 
 /* Those of the first version with rings of more than 64 members. A later feature is never added. */
 #define KVI_FEATURES_OF_LARGE_RINGS                                                           \
@@ -222,8 +226,8 @@ enum kvi_wire_kind {
 #define KVI_FEATURES                                                                          \
     (KVI_FEATURE_RETURNS | KVI_FEATURE_CLOCK | KVI_FEATURE_WITNESSES | KVI_FEATURE_SESSIONS | \
      KVI_FEATURE_UNREACHED | KVI_FEATURE_MISSED | KVI_FEATURE_COMPARE | KVI_FEATURE_STRONG |  \
-     KVI_FEATURE_SPLIT | KVI_FEATURE_DELTAS | KVI_FEATURE_ARBITER |                           \
-     KVI_FEATURE_DROP) /* those of this version */
+     KVI_FEATURE_SPLIT | KVI_FEATURE_DELTAS | KVI_FEATURE_ARBITER | KVI_FEATURE_DROP |        \
+     KVI_FEATURE_WATERMARKS) /* those of this version */
 
 /* Limits that writers keep and readers enforce. One object, or one batch, may fill an envelope. */
 #define KVI_WIRE_ENVELOPE_MAX    (UINT32_C(128) << 20)

@@ -486,6 +486,10 @@ static void draw_of_members(kvt_messages *d, kvi_wire_message *m)
             (kvi_wire_progress_via){any(d),           any(d), below(d, 2) == 1,
                                     below(d, 2) == 1, any(d), {.epoch = any(d), .stored = any(d)}};
         break;
+    case KVI_WIRE_WATERMARKS:
+        m->u.watermarks = (kvi_wire_watermarks){
+            any(d), any(d), any(d), {any(d), any(d), any(d)}, below(d, 2) == 1};
+        break;
     case KVI_WIRE_ADOPTED:
         m->u.adopted = (kvi_wire_adopted){any(d), below(d, 2) == 1};
         break;

@@ -116,6 +116,10 @@ static bool same_later(const kvi_wire_message *a, const kvi_wire_message *b)
                SAME(u.progress_via.answer) && SAME(u.progress_via.move) &&
                SAME(u.progress_via.unreached) && SAME(u.progress_via.progress.epoch) &&
                SAME(u.progress_via.progress.stored);
+    case KVI_WIRE_WATERMARKS:
+        return SAME(u.watermarks.era) && SAME(u.watermarks.seq) && SAME(u.watermarks.ask) &&
+               SAME(u.watermarks.to) && SAME(u.watermarks.yours.session_id) &&
+               SAME(u.watermarks.yours.era) && SAME(u.watermarks.yours.seq);
     case KVI_WIRE_ADOPTED:
         return SAME(u.adopted.epoch) && SAME(u.adopted.answer);
     case KVI_WIRE_UNREACHED:
