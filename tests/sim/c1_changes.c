@@ -172,7 +172,10 @@ static bool bury(c1_changes *x, const kvi_ring *ring)
         ask(x, machine, KVI_PLAN_REQUEST_CHANGE, KVI_WIRE_PLAN_LOSE, &step, 0);
         return !kvi_ring_target(ring);
     }
-    if (fresh && dead->weight > 0 && c1_chance(&x->rng, 70)) {
+    if (dead->weight > 0 && !fresh && count_keepers(x, ring) < x->cluster->plan->n)
+        return false; /* each key must keep all its replicas */
+    if (fresh && dead->weight > 0 &&
+        (c1_chance(&x->rng, 70) || count_keepers(x, ring) < x->cluster->plan->n)) {
         step.what = KVI_RING_STEP_REPLACE;
         step.newcomer = fresh->node_id;
     }

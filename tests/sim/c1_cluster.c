@@ -266,6 +266,14 @@ bool c1_cluster_is_repaired(c1_cluster *c, unsigned machine)
     return !m->rotten;
 }
 
+static void print_event(void *user, int level, const char *line)
+{
+    const c1_cluster *c = user;
+
+    if (level <= KV_LOG_INFO)
+        fprintf(stderr, "%.3f %s\n", (double)kv_sim_now(c->sim) / 1e9, line);
+}
+
 bool c1_cluster_init(c1_cluster *c, const c1_plan *plan)
 {
     kv_sim_options o = KV_SIM_OPTIONS_INIT;
@@ -280,6 +288,8 @@ bool c1_cluster_init(c1_cluster *c, const c1_plan *plan)
     o.seed = plan->seed;
     o.machines = plan->machines + (plan->days & 1u << C1_DAY_CLIENTS ? C1_GUESTS : 0);
     o.partitions_log2 = plan->ring_bits;
+    o.log = getenv("LOG") ? print_event : NULL;
+    o.user = c;
     err = kv_sim_new(&o, &c->sim);
     if (err)
         return failed(c, 0, "kv_sim_new", err);

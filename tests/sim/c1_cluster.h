@@ -6,6 +6,7 @@
  * 2. Crashes and pauses are recorded, so that the oracle knows which machines could not answer.
  * 3. A caller announces a blocking call with c1_cluster_blocking(), because callbacks are delayed
  *    meanwhile.
+ * 4. With LOG=1 in the environment, the logs of all machines are printed.
  */
 #ifndef KVT_SIM_C1_CLUSTER_H
 #define KVT_SIM_C1_CLUSTER_H
@@ -33,10 +34,11 @@ typedef struct c1_machine {
     uint64_t down_at;    /* time of the last one */
     uint64_t up_at;      /* when it is to restart */
     int64_t jumped_ms;
-    bool ailing;  /* its disk returns errors */
-    bool rotten;  /* bits of its tables have flipped, and not all is repaired yet */
-    bool dead;    /* its node never returns; the machine waits for a new one */
-    bool renewed; /* its node is not the original one */
+    bool ailing;   /* its disk returns errors */
+    bool rotten;   /* bits of its tables have flipped, and not all is repaired yet */
+    bool dead;     /* its node never returns; the machine waits for a new one */
+    bool renewed;  /* its node is not the original one */
+    bool unwarned; /* its disk was reset, and it could reach no member when it started */
 } c1_machine;
 
 typedef struct c1_cluster {
@@ -47,7 +49,8 @@ typedef struct c1_cluster {
     kvi_buf physical; /* buffer for a physical key */
     kvi_ring *formed; /* the first complete ring document, for its constant parts; NULL: none yet */
     uint64_t opens, crashes, closes, rots, renames;
-    int64_t aged_ms; /* how far all wall clocks were set forward together: c1_collector.h */
+    int64_t aged_ms;    /* how far all wall clocks were set forward together: c1_collector.h */
+    uint64_t forgot_at; /* when a node without a log has last crashed; 0: never */
     uint64_t judged[C1_COUNTS]; /* c1_floors.h */
     char why[256];              /* the step that failed unexpectedly */
 } c1_cluster;

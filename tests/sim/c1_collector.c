@@ -11,6 +11,7 @@
 
 #define STEP_NS      (400 * C1_MS)
 #define SWEPT_KEYS   4u
+#define SWEEP_STEPS  10u /* of c1_collector_sweep() */
 #define RIPE_MS      (KVI_GC_GRACE_MS + KVI_HLC_DRIFT_MAX_MS)
 #define YEARS_MS     (INT64_C(4) * 365 * 24 * 3600 * 1000) /* more than any clock was ahead */
 #define DELETABLE    (C1_KEYS_A + C1_KEYS_B)
@@ -75,7 +76,7 @@ void c1_collector_step(c1_collector *s)
     c->judged[C1_COUNT_COLLECTED_IN_FAULTS] = clients->oracle->removals;
 }
 
-/* --- the last sweep --------------------------------------------------------------------------- */
+/* --- whole sweeps ----------------------------------------------------------------------------- */
 
 /* Returns a deletable key of which an engine holds an object; DELETABLE: there is none. */
 static unsigned find_left(c1_oracle *o, unsigned *machine)
@@ -92,6 +93,23 @@ static void ask_and_wait(c1_clients *c, uint8_t call)
     ask_resting(c, call);
     for (unsigned i = 0; i < FINISH_STEPS && c->oracle->open > 0; i++)
         kv_sim_run(c->cluster->sim, STEP_NS / 4);
+}
+
+uint64_t c1_collector_sweep(c1_collector *s)
+{
+    c1_oracle *o = s->clients->oracle;
+    uint64_t before = o->removals;
+
+    s->step = STEP_READ;
+    s->clients->resting = (uint32_t)kvt_rng_below(&s->rng, UINT32_C(1) << DELETABLE);
+    ask_and_wait(s->clients, KV_REQUEST_GET);
+    ask_and_wait(s->clients, KV_REQUEST_DELETE);
+    age(o->cluster, RIPE_MS);
+    for (unsigned i = 0; i < SWEEP_STEPS; i++) {
+        hurry(o->cluster);
+        kv_sim_run(o->cluster->sim, STEP_NS);
+    }
+    return o->removals - before;
 }
 
 void c1_collector_finish(c1_collector *s)

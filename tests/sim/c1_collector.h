@@ -27,6 +27,10 @@ void c1_collector_init(c1_collector *s, c1_clients *clients, uint64_t seed);
 /** Continues the sweeps. Called often while the faults go on. */
 void c1_collector_step(c1_collector *s);
 
+/** Runs one sweep to its end, and returns the number of keys that it has removed. They go on
+ *  resting. */
+uint64_t c1_collector_sweep(c1_collector *s);
+
 /** Runs the last sweep and checks it. All faults and requests have ended. */
 void c1_collector_finish(c1_collector *s);
 

@@ -24,6 +24,16 @@ static bool sweeps_on_one_ring(const c1_plan *p)
     return p->sweeps && !p->changes; /* there is no collection during a plan */
 }
 
+static bool resets_disks(const c1_plan *p)
+{
+    return p->backups && p->durability != KV_MEMORY;
+}
+
+static bool has_no_logs(const c1_plan *p)
+{
+    return p->durability == KV_MEMORY;
+}
+
 static const count_floor FLOORS[C1_COUNTS] = {
     [C1_COUNT_RECEIPTS] = {"receipts held against the replicas", 30, 90, NULL},
     [C1_COUNT_GETS] = {"answers of gets", 50, 90, NULL},
@@ -35,6 +45,12 @@ static const count_floor FLOORS[C1_COUNTS] = {
                                       sweeps_on_one_ring},
     [C1_COUNT_COLLECTED_AT_END] = {"keys collected at the end", 8, 90, NULL},
     [C1_COUNT_GETS_OF_COLLECTED] = {"gets of collected keys", 10, 75, sweeps_on_one_ring},
+    [C1_COUNT_BACKUPS] = {"backups and snapshots of disks", 1, 95, resets_disks},
+    [C1_COUNT_RESETS] = {"nodes that were reset to one", 1, 75, resets_disks},
+    [C1_COUNT_RESETS_NOTICED] = {"nodes that stopped after that", 1, 75, resets_disks},
+    [C1_COUNT_INSPECTIONS] = {"inspections of a backup", 1, 40, resets_disks},
+    [C1_COUNT_COLLECTED_SINCE_BACKUP] = {"tombstones removed since a backup", 1, 25, resets_disks},
+    [C1_COUNT_CRASHES_WITHOUT_LOG] = {"crashes of nodes without a log", 1, 75, has_no_logs},
 };
 
 bool c1_is_below_floor(uint64_t reached, uint64_t seeds, unsigned percent)

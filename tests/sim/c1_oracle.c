@@ -256,10 +256,12 @@ static void check_vanished(c1_oracle *o, const c1_op *get, const shown *s)
 /* Returns true if `later` began after `write` was acknowledged, and their primaries overlap. */
 static bool is_after(const c1_oracle *o, const c1_op *later, const c1_op *write)
 {
+    unsigned forgotten = write->begin_ns <= o->cluster->forgot_at; /* by one of the primaries */
+
     return write->key == later->key && write->call != KV_REQUEST_GET && write->end_ns != 0 &&
            write->err == KV_OK && write->end_ns <= later->begin_ns &&
            (write->primaries_only || !o->cluster->plan->changes) &&
-           write->primaries + later->r > o->cluster->plan->n;
+           write->primaries + later->r > o->cluster->plan->n + forgotten;
 }
 
 static bool is_blind_delete(const c1_op *op)
@@ -374,6 +376,8 @@ void c1_oracle_end(c1_oracle *o, c1_op *op, int err, const kv_result *result)
     for (uint32_t i = 0; i < result->count; i++)
         o->digest = kvi_hash64(result->values[i].data, result->values[i].len, o->digest);
     if (op->call == KV_REQUEST_GET) {
+        if (op->r == 1 && o->cluster->machines[op->machine].unwarned)
+            return; /* kv_consistency(7), "What is never guaranteed" */
         if (err == KV_OK || err == KV_ESIBLINGS || err == KV_ENOTFOUND)
             check_get(o, op, result);
         return;

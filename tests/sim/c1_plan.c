@@ -114,12 +114,27 @@ static void plan_days(c1_plan *p, kvt_rng *r)
         p->lww = false;
 }
 
+/* The ring must change, so that a node that has forgotten is replaced. No other fault may lose
+ * data. */
+static void plan_backups(c1_plan *p, kvt_rng *r)
+{
+    p->backups = p->changes = true;
+    p->machines = c1_chance(r, 50) ? 3 : (unsigned)c1_between(r, 4, 5);
+    p->cold = p->rot = p->disks = false;
+    if (c1_chance(r, 25)) {
+        p->durability = KV_MEMORY;
+        p->crashes = false;
+    }
+}
+
 void c1_plan_mode(c1_plan *p, enum c1_mode mode)
 {
     kvt_rng r;
 
     kvt_rng_init(&r, ~p->seed);
-    if (mode == C1_OPERATORS) {
+    if (mode == C1_BACKUPS) {
+        plan_backups(p, &r);
+    } else if (mode == C1_OPERATORS) {
         plan_days(p, &r);
         if (c1_chance(&r, 50)) /* no other faults */
             p->cuts = p->crashes = p->pauses = p->clocks = p->weather = p->disks = p->rot = false;

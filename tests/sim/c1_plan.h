@@ -30,11 +30,12 @@ enum c1_class { C1_CONTEXTS, C1_BLIND, C1_NEVER_DELETED };
 #define C1_PART       "{p}"
 
 /** The focus of a swarm, in addition to the faults that all have. One seed in five of the first two
- *  modes also has operating problems. Two in five of the last mode also change the ring. */
+ *  modes also has operating problems. Two in five of the third also change the ring. */
 enum c1_mode {
     C1_PLAIN,
-    C1_CHANGES,  /* the ring changes all the time */
-    C1_OPERATORS /* operating problems: c1_days.h */
+    C1_CHANGES,   /* the ring changes all the time */
+    C1_OPERATORS, /* operating problems: c1_days.h */
+    C1_BACKUPS    /* nodes that forget: c1_backups.h */
 };
 
 /** Bits of c1_plan.days. Their names for DAYS= are in c1_plan.c. */
@@ -56,7 +57,7 @@ enum c1_day {
 typedef struct c1_plan {
     uint64_t seed;
     unsigned machines, n;
-    uint8_t durability; /* KV_DISK; KV_OS: crashes end processes only */
+    uint8_t durability; /* KV_DISK; KV_OS: crashes end processes only; KV_MEMORY: no log */
     uint8_t ring_bits;
     bool lww;      /* the keyspace is KV_LAST_WRITE_WINS */
     bool cold;     /* faults begin before the first write */
@@ -73,6 +74,7 @@ typedef struct c1_plan {
     bool sweeps;   /* tombstones are collected while the faults go on: c1_collector.h */
     bool splits;   /* the partitions are split: c1_splits.h */
     bool changes;  /* the ring changes all the time */
+    bool backups;  /* nodes forget: c1_backups.h */
     uint32_t days; /* bits of enum c1_day */
 } c1_plan;
 

@@ -10,6 +10,7 @@
 #include "base/check.h"
 #include "node/impl.h"
 #include "replication/impl.h"
+#include "sim/c1_backups.h"
 #include "sim/c1_changes.h"
 #include "sim/c1_clients.h"
 #include "sim/c1_collector.h"
@@ -41,6 +42,7 @@ typedef struct run {
     c1_days days;
     c1_splits splits;
     c1_collector collector;
+    c1_backups backups;
     kvt_register_clients registers; /* clients of the strong keyspace */
 } run;
 
@@ -113,7 +115,7 @@ static bool faulty(run *r)
             return false;
         if (now >= fault_at)
             fault_at = now + c1_nemesis_step(&r->nemesis);
-        if (!c1_days_step(&r->days))
+        if (!c1_days_step(&r->days) || !c1_backups_step(&r->backups))
             return false;
         if (!change(r, &change_at))
             return false;
@@ -163,7 +165,7 @@ static bool settle(run *r)
     c1_changes_end(&r->changes);
     for (unsigned i = 0; i < steps + table_steps; i++) {
         table_steps += table_steps < TABLE_STEPS && is_repairing_a_table(&r->cluster);
-        if (!change(r, &change_at))
+        if (!c1_backups_watch(&r->backups) || !change(r, &change_at))
             return false;
         if (c1_changes_settled(&r->changes, why, sizeof why))
             return true;
@@ -351,6 +353,12 @@ void c1_run(uint64_t seed, enum c1_mode mode, c1_totals *figures, c1_verdict *ou
     c1_changes_init(&r->changes, &r->cluster, seed);
     c1_splits_init(&r->splits, &r->cluster, seed);
     kvt_register_clients_init(&r->registers, seed, r->plan.machines);
+    r->backups = (c1_backups){.clients = &r->clients,
+                              .collector = &r->collector,
+                              .nemesis = &r->nemesis,
+                              .changes = &r->changes,
+                              .registers = &r->registers};
+    c1_backups_init(&r->backups);
     kvi_sim_net_tap(&r->cluster.sim->net, c1_oracle_tap, &r->oracle);
     play(r);
     out->good = r->oracle.violations == 0;
@@ -360,6 +368,7 @@ void c1_run(uint64_t seed, enum c1_mode mode, c1_totals *figures, c1_verdict *ou
     (void)snprintf(out->why, sizeof out->why, "%s", r->oracle.why);
     add(figures, r);
     c1_guests_end(&r->days.guests);
+    c1_backups_deinit(&r->backups);
     c1_cluster_deinit(&r->cluster); /* requests in progress end here */
     c1_days_deinit(&r->days);
     c1_changes_deinit(&r->changes);

@@ -85,7 +85,7 @@ static void print_figures(const c1_totals *f, double spent)
 
 static bool run_seed(uint64_t seed, enum c1_mode mode, c1_totals *figures)
 {
-    static const char *const MODES[] = {"", " with changes", " with operators"};
+    static const char *const MODES[] = {"", " with changes", " with operators", " with backups"};
     c1_verdict v, again;
 
     c1_run(seed, mode, figures, &v);
@@ -117,8 +117,8 @@ void c1_swarm(uint64_t half, enum c1_mode mode)
 
     if (seeds == 0)
         seeds = SEEDS;
-    else if (mode == C1_OPERATORS)
-        seeds = kvt_seeds(MODE_WORTH * mode, SEEDS);
+    else if (mode == C1_OPERATORS || mode == C1_BACKUPS)
+        seeds = kvt_seeds(2 * MODE_WORTH, SEEDS);
     else if (mode != C1_PLAIN)
         seeds = (seeds + MODE_WORTH * mode - 1) / (MODE_WORTH * mode);
     for (uint64_t seed = first; seed < first + seeds && failed < failed_max; seed++)
