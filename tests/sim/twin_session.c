@@ -3,6 +3,8 @@
  */
 #include "sim/twin_impl.h"
 
+#define READ_ONLY_MEMORY_MAX (64u << 20) /* the simulator fills each memtable that it allocates */
+
 static const char *const space_names[KVT_SPACES] = {NULL, "plain", "expiring"};
 
 int kvt_twin_open_space(kvt_twin *m, kv *db, unsigned space, kv **out)
@@ -86,7 +88,12 @@ static bool read_only_session(kvt_twin *m)
     uint64_t before = kvi_sim_fs_get_counts(m->m.env.fs)->mutations;
     bool good;
 
+    if (m->plan.options.memory > READ_ONLY_MEMORY_MAX)
+        return true;
     m->plan.options.flags |= KV_READ_ONLY;
+    /* The log is promised to fit into memtables of the default size. No option changes that size in
+     * a read-only store. */
+    m->plan.shape.memtable_bytes = 0;
     good = kvt_twin_open(m) &&
            kvt_twin_check_copy(m, "a read-only store", m->m.db, kvt_machine_now_ms(&m->m)) &&
            EXPECT(m, KV_EREADONLY, kv_delete, m->m.db, "k", 1, NULL, NULL) &&
