@@ -12,6 +12,8 @@
 #include "ring/ring_format.h"
 #include "ring/ring_impl.h"
 
+#define NAME_SLOTS (2 * KVI_RING_SPACES_MAX)
+
 typedef struct reader {
     const uint8_t *p, *end; /* end of the bytes that the checksum covers */
     uint32_t format;
@@ -24,6 +26,7 @@ typedef struct reader {
     kvi_ring_member *members;
     kvi_ring_space *spaces;
     char *text;
+    uint16_t named[NAME_SLOTS]; /* a hash table of the names so far: index in `spaces`; 0: free */
 } reader;
 
 static int corrupt(const char *why)
@@ -208,7 +211,20 @@ static int get_member(reader *r, uint32_t i)
     return KV_OK;
 }
 
-static int check_space(const reader *r, uint32_t i)
+/* Records the name of a keyspace, which is not the first. Returns false if another one has it. */
+static bool add_name(reader *r, uint32_t i)
+{
+    const char *name = r->spaces[i].name;
+    uint32_t at = (uint32_t)kvi_hash64(name, strlen(name), r->head.token_seed) % NAME_SLOTS;
+
+    for (; r->named[at] != 0; at = (at + 1) % NAME_SLOTS)
+        if (strcmp(r->spaces[r->named[at]].name, name) == 0)
+            return false;
+    r->named[at] = (uint16_t)i;
+    return true;
+}
+
+static int check_space(reader *r, uint32_t i)
 {
     const kvi_ring_space *s = &r->spaces[i];
     const char *fault = kvi_ring_policy_fault(&s->policy);
@@ -221,10 +237,7 @@ static int check_space(const reader *r, uint32_t i)
         return KV_OK;
     if (s->id < KVI_RING_SPACE_NAMED || s->id >= r->head.next_space_id || s->id <= s[-1].id)
         return corrupt("the ids of its keyspaces are out of order or out of range");
-    for (uint32_t k = 0; k < i; k++)
-        if (strcmp(r->spaces[k].name, s->name) == 0)
-            return corrupt("two keyspaces have the same name");
-    return KV_OK;
+    return add_name(r, i) ? KV_OK : corrupt("two keyspaces have the same name");
 }
 
 static int get_space(reader *r, uint32_t i)
