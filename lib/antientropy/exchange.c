@@ -203,6 +203,13 @@ static int judge(kvi_exchange *s, kvi_exchange_range range, const kvi_wire_sum *
     if (range.level == bits && s->purpose <= KVI_EXCHANGE_REPAIR &&
         !kvi_trees_compares(trees, s->peer, range.space, (uint32_t)range.index))
         return KV_OK;
+    if (split && say != KVI_TREES_UNKNOWN && kvi_trees_is_summarized(trees, range.space)) {
+        /* A summary has no sums of parts, unless they are empty. */
+        bool known = say == KVI_TREES_KNOWN && theirs->say == KVI_WIRE_SUM_KNOWN;
+
+        range.keys = !known || !kvi_sum_none(own);
+        return known && kvi_sum_eq(own, other) ? KV_OK : push(s, &range);
+    }
     if (say == KVI_TREES_UNKNOWN || theirs->say == KVI_WIRE_SUM_UNKNOWN) {
         range.keys = s->purpose == KVI_EXCHANGE_ORPHANS ||
                      (s->purpose == KVI_EXCHANGE_INCOMING && s->incoming.by_keys(s->incoming.user));
@@ -219,6 +226,8 @@ static int judge(kvi_exchange *s, kvi_exchange_range range, const kvi_wire_sum *
         range.fetch = range.keys && kvi_sum_none(own) && !strong;
     } else {
         range.keys = true;
+        range.fetch = range.level == bits && say == KVI_TREES_KNOWN && kvi_sum_none(own) &&
+                      s->purpose != KVI_EXCHANGE_ORPHANS && !strong;
     }
     return push(s, &range);
 }
@@ -252,8 +261,11 @@ static int judge_all(kvi_exchange *s, const kvi_wire_sum *theirs)
         s->replica->stats.exchanges_equal++;
         return KV_OK;
     }
+    /* Each round begins with another keyspace, so that exchanges that are often aborted reach
+     * all. */
     for (uint32_t i = count; i-- > 0 && !err;) {
-        kvi_exchange_range range = {.space = spaces[i].id, .itself = count > 1};
+        uint64_t at = (i + kvi_mix64(s->rounds) % count) % count;
+        kvi_exchange_range range = {.space = spaces[at].id, .itself = count > 1};
 
         err = push(s, &range);
     }

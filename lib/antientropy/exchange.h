@@ -17,7 +17,8 @@
  *    the ring changes there are also exchanges of selected partitions: of those that move to this
  *    node (rebalance/incoming.h), and of data that belongs to other nodes now (rebalance/orphans.h).
  * 3. An unknown sum never counts as equal: a partition whose Merkle tree is not built is not
- *    compared. A repair waits for the tree.
+ *    compared. A repair waits for the tree. A keyspace without slots (trees.h) is compared key by
+ *    key unless both nodes know the same sum of it.
  * 4. The regular exchanges skip keys written within the last KVI_EXCHANGE_RECENT_MS, because the
  *    write may still be in flight to a replica.
  * 5. Both nodes merge new versions through updates (replica/update.h), so neither order nor

@@ -20,6 +20,10 @@ static int sum_span(const kvi_trees *trees, uint64_t with, const kvi_wire_span *
         enum kvi_trees_say say =
             kvi_trees_sum(trees, with, span->space, span->level, span->first + i, &sum);
 
+        /* An older version would compare all keys of such a range, also of partitions that the two
+         * nodes do not share. */
+        if (say == KVI_TREES_COARSE && (span->space == 0 || span->level < trees->bits))
+            say = KVI_TREES_UNKNOWN;
         item.say = (uint8_t)say;
         if (say == KVI_TREES_KNOWN) {
             item.low = sum.low;

@@ -184,12 +184,22 @@ static bool is_wanted(const kvi_exchange *s, int c)
     return c < 0 ? s->purpose != KVI_EXCHANGE_INCOMING : s->purpose != KVI_EXCHANGE_ORPHANS;
 }
 
+/* Returns true if the exchange is about this token. The range of a keyspace without slots may
+ * include partitions that the two nodes do not share. */
+static bool is_included(const kvi_exchange *s, uint64_t token)
+{
+    uint32_t partition = kvi_ring_partition(s->replica->cluster->ring, token);
+
+    return s->purpose > KVI_EXCHANGE_REPAIR ||
+           kvi_trees_compares(s->trees, s->peer, s->keys.space, partition);
+}
+
 /* Compares the lowest key that is left, and starts to repair it if the nodes differ. */
 static int look(kvi_exchange *s)
 {
     kvi_exchange_keys *k = &s->keys;
     side *own = &k->sides[0], *theirs = &k->sides[1], *first;
-    bool gives = s->purpose == KVI_EXCHANGE_ORPHANS;
+    bool gives = s->purpose == KVI_EXCHANGE_ORPHANS, included;
     uint64_t bytes;
     int c, err = KV_OK;
 
@@ -198,8 +208,9 @@ static int look(kvi_exchange *s)
     else
         c = own->any ? -1 : 1;
     first = c <= 0 ? own : theirs;
-    s->counts.compared++;
-    if (c != 0 ? is_wanted(s, c) : own->next.digest != theirs->next.digest) {
+    included = is_included(s, first->token);
+    s->counts.compared += included;
+    if (included && (c != 0 ? is_wanted(s, c) : own->next.digest != theirs->next.digest)) {
         s->counts.different++;
         bytes = kvi_max_u64(c <= 0 ? own->next.bytes : 0, c >= 0 ? theirs->next.bytes : 0);
         if (c <= 0 && is_too_long(s, &own->next))

@@ -27,12 +27,11 @@ static uint64_t next_in_chains(const kvi_trees *t, uint64_t after, uint64_t roun
     const kvi_cluster *c = t->cluster;
     uint64_t least = 0;
 
-    for (const kvi_trees_space *space = t->spaces; space < t->spaces + t->count; space++) {
-        for (uint32_t k = 0; k < space->count; k++) {
+    for (unsigned n = 1; n <= KVI_RING_N_MAX; n++) {
+        for (uint32_t k = 0; k < t->placements[n].count; k++) {
             uint64_t list[KVI_RING_N_MAX];
-            unsigned own = 0,
-                     count = kvi_ring_walk(kvi_ring_for_reads(c->ring), space->slots[k].partition,
-                                           space->n, list, space->n);
+            unsigned own = 0, count = kvi_ring_walk(kvi_ring_for_reads(c->ring),
+                                                    t->placements[n].partitions[k], n, list, n);
 
             while (own < count && list[own] != c->self)
                 own++;

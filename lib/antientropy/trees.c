@@ -25,7 +25,7 @@ void kvi_trees_init(kvi_trees *t, const kvi_mem *mem, kvi_effects *effects, kvi_
 void kvi_trees_deinit(kvi_trees *t)
 {
     kvi_trees_stop(t);
-    kvi_trees_free_spaces(t, t->spaces, t->count);
+    kvi_trees_free_spaces(t);
     kvi_buf_deinit(&t->run.from);
     kvi_buf_deinit(&t->run.to);
     kvi_buf_deinit(&t->run.entries);
@@ -33,11 +33,33 @@ void kvi_trees_deinit(kvi_trees *t)
 
 /* --- updates --------------------------------------------------------------------------------- */
 
+/* Returns the slot that covers a token: that of its partition, or that of a summary. NULL: none. */
+static kvi_trees_slot *slot_for(const kvi_trees *t, kvi_trees_space *space, uint64_t token)
+{
+    if (!space)
+        return NULL;
+    return space->summarized ? &space->whole
+                             : kvi_trees_find_slot(space, kvi_trees_partition(t, token));
+}
+
+static void change_summary(kvi_trees *t, kvi_trees_space *space, uint64_t token, kvi_sum old,
+                           kvi_sum new)
+{
+    bool had_shares = !space->summary.lacks_shares;
+
+    kvi_trees_summary_change(t, &space->summary, space->n, token, old, new);
+    if (space->whole.tree.keys == 0)
+        kvi_trees_summary_clear(t, &space->summary);
+    if (had_shares && space->summary.lacks_shares && !kvi_trees_match_ring(t))
+        space->rescan = true;
+    t->maybe_due = t->maybe_due || kvi_trees_wants_slots(space);
+}
+
 void kvi_trees_changed(kvi_trees *t, uint32_t space_id, uint64_t token, kvi_slice physical,
                        kvi_slice found, kvi_slice bytes, uint64_t seq)
 {
-    const kvi_trees_space *space = kvi_trees_find_space(t, space_id);
-    kvi_trees_slot *slot = space ? kvi_trees_find_slot(space, kvi_trees_partition(t, token)) : NULL;
+    kvi_trees_space *space = kvi_trees_find_space(t, space_id);
+    kvi_trees_slot *slot = slot_for(t, space, token);
     kvi_tree *building;
     kvi_sum old, new;
 
@@ -52,8 +74,13 @@ void kvi_trees_changed(kvi_trees *t, uint32_t space_id, uint64_t token, kvi_slic
     new = kvi_sum_of(t->seed, physical, bytes);
     if (slot->known && seq > slot->since) {
         kvi_tree_change(&slot->tree, token, old, new);
-        t->maybe_due = t->maybe_due || kvi_tree_is_too_coarse(&slot->tree);
+        if (space->summarized)
+            change_summary(t, space, token, old, new);
+        else
+            t->maybe_due = t->maybe_due || kvi_tree_is_too_coarse(&slot->tree);
     }
+    if (building && space->summarized)
+        kvi_trees_summary_change(t, &t->run.summary, space->n, token, old, new);
     if (building)
         kvi_tree_change(building, token, old, new);
 }
@@ -78,12 +105,13 @@ void kvi_trees_updated(void *user, const kvi_update *u)
 
 void kvi_trees_invalidate(kvi_trees *t, uint32_t space_id, uint64_t token)
 {
-    const kvi_trees_space *space = kvi_trees_find_space(t, space_id);
-    kvi_trees_slot *slot = space ? kvi_trees_find_slot(space, kvi_trees_partition(t, token)) : NULL;
+    kvi_trees_space *space = kvi_trees_find_space(t, space_id);
+    kvi_trees_slot *slot = slot_for(t, space, token);
 
     if (!slot)
         return;
-    t->unknown += slot->known;
+    if (slot->known)
+        t->unknown += space->summarized ? t->placements[space->n].count : 1;
     slot->known = false;
     t->maybe_due = true;
     if (kvi_trees_building(t, space, slot))

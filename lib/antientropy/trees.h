@@ -1,7 +1,9 @@
 /*
- * The Merkle trees (tree.h) of a replica: one for each keyspace and partition that this node shares
- * with another one. Each tree has a slot here. A run is a scan that builds the trees of some
- * adjacent slots.
+ * The Merkle trees (tree.h) of a replica. A keyspace with slots has one tree, in a slot, for each
+ * partition that this node shares with another one. A keyspace without slots has a summary: one sum
+ * for each node that shares keys of it, and a bitmap of the token ranges in use. A run is a scan
+ * that builds the trees of some adjacent slots, or one summary. What is said of trees holds for
+ * summaries, too, but they are not saved.
  *
  * 1. A known tree is exact: it matches the store up to the last update that has ended. An unknown
  *    tree has no sum, and equals no other. After a start, only trees that were saved by a clean
@@ -11,11 +13,16 @@
  *    a wrong tree.
  * 3. Known trees are built again from time to time, beside those in use, and compared. A wrong tree
  *    is replaced, counted and logged.
- * 4. The trees use at most a sixteenth of the memory budget. If that is too little, trees get fewer
- *    buckets, with more keys in each. A tree without memory stays unknown. So do all trees of a
- *    keyspace if there is no memory for its slots. Other trees are not affected.
+ * 4. The trees use at most a sixteenth of the memory budget, and the sums of the summaries another.
+ *    If that is too little, trees get fewer buckets, with more keys in each.
+ * 5. The default keyspace has slots, and so has each one with more than KVI_TREES_SUMMARY_KEYS
+ *    keys, as far as there is memory; larger keyspaces displace smaller ones.
+ * 6. Lack of memory leaves no sum unknown. A sum that a summary cannot give is KVI_TREES_COARSE,
+ *    and its range is compared key by key. So a keyspace without slots costs a scan whenever two
+ *    replicas differ in it, and a scan in each exchange if its summary has no memory either.
  *
- * trees.c owns the trees, trees_build.c builds them, trees_save.c saves them when the node closes.
+ * trees.c owns the trees, trees_slots.c adapts them to the ring, trees_balance.c decides which
+ * keyspaces have slots, trees_build.c builds them, trees_save.c saves them when the node closes.
  * Used by replication alone; the node's owner thread.
  */
 #ifndef KVI_ANTIENTROPY_TREES_H
@@ -28,7 +35,9 @@
 #include "port/effects.h"
 #include "replica/update.h"
 
-#define KVI_TREES_BUDGET_DIVISOR 16u /* the trees use at most 1/16 of the budget */
+#define KVI_TREES_BUDGET_DIVISOR 16u   /* the trees use at most 1/16 of the budget */
+#define KVI_TREES_SUMMARY_KEYS   1024u /* about one page of digests */
+#define KVI_TREES_CELL_BITS      10u   /* a summary divides the tokens into 2^10 cells */
 
 /* The limits of a run: its trees, all their buckets together, and the keys and bytes of a page.
  * Then the pause after each page, and the time between two runs that only verify trees. */
@@ -50,21 +59,50 @@ typedef struct kvi_trees_slot {
     kvi_tree tree;
 } kvi_trees_slot;
 
+/** The sum of the objects that this node shares with a node. */
+typedef struct kvi_trees_share {
+    uint64_t node;
+    kvi_sum sum;
+} kvi_trees_share;
+
+typedef struct kvi_trees_summary {
+    uint64_t used[(1u << KVI_TREES_CELL_BITS) / 64]; /* a bit for each cell that may have objects */
+    bool lacks_shares; /* there was no memory for them, or the ring has changed */
+    uint32_t count;
+    kvi_trees_share *shares; /* a node that is not listed shares no object */
+} kvi_trees_summary;
+
 typedef struct kvi_trees_space {
     uint32_t space;
     unsigned n; /* number of replicas */
     uint32_t count;
-    uint32_t missing;      /* if there was no memory for the slots: their number; otherwise 0 */
     kvi_trees_slot *slots; /* sorted by partition */
+
+    /* Instead of slots: */
+    bool summarized;
+    bool rescan; /* the summary is to be built again, to get its shares */
+    /* All stored objects, also those of other nodes' partitions. `cramped`: there was no memory for
+     * slots. */
+    kvi_trees_slot whole;
+    kvi_trees_summary summary;
 } kvi_trees_space;
 
-/** A scan that builds the trees of some adjacent slots. */
+/** The partitions that this node shares in keyspaces with the same number of replicas. */
+typedef struct kvi_trees_placement {
+    uint64_t hash; /* of the partitions and their nodes; 0: no keyspace has this number */
+    uint32_t count;
+    uint32_t *partitions; /* sorted */
+} kvi_trees_placement;
+
+/** A scan that builds the trees of some adjacent slots, or a summary. */
 typedef struct kvi_trees_run {
     bool active, scanning;
     bool stale;                      /* the slots have changed, so its trees will be discarded */
     uint32_t space_at, first, count; /* index in trees.spaces; range of its slots */
     uint32_t done;                   /* number of complete trees */
     kvi_tree trees[KVI_TREES_RUN_MAX];
+    bool summarizes; /* it builds `summary`, and trees[0] for the whole keyspace; count is 0 */
+    kvi_trees_summary summary;
     kvi_store_snapshot snapshot;
     kvi_store_scan scan;
     kvi_buf from, to, entries;
@@ -85,8 +123,10 @@ typedef struct kvi_trees {
     uint64_t epoch;        /* of the ring that the slots match; 0: none */
     unsigned bits;         /* of that ring */
     uint32_t count;
-    kvi_trees_space *spaces; /* sorted by id */
-    uint64_t unknown;        /* slots without a known tree */
+    kvi_trees_space *spaces;                            /* sorted by id */
+    kvi_trees_placement placements[KVI_RING_N_MAX + 1]; /* by number of replicas */
+    size_t share_bytes;                                 /* memory of the shares of all summaries */
+    uint64_t unknown; /* shared partitions without a known tree or summary */
     kvi_trees_stats stats;
     bool closing;
 
@@ -122,7 +162,7 @@ void kvi_trees_invalidate_between(kvi_trees *t, uint32_t space, uint64_t first, 
 enum kvi_trees_say {
     KVI_TREES_KNOWN = 0,   /* *sum is valid */
     KVI_TREES_UNKNOWN = 1, /* a tree of the range is not built */
-    KVI_TREES_COARSE = 2   /* the range is smaller than a bucket */
+    KVI_TREES_COARSE = 2   /* the range is smaller than a bucket, or its keyspace has no slots */
 };
 
 /** Computes the sum of a range, to compare it with that of the node `with`. If the range has
@@ -133,6 +173,12 @@ enum kvi_trees_say kvi_trees_sum(const kvi_trees *t, uint64_t with, uint32_t spa
 /** Returns the level of the buckets of the tree that contains this range, or `level` if that tree
  *  is unknown. The range lies within one partition. */
 unsigned kvi_trees_leaf_level(const kvi_trees *t, uint32_t space, unsigned level, uint64_t index);
+
+/** Returns true if the keyspace has a summary instead of slots. */
+bool kvi_trees_is_summarized(const kvi_trees *t, uint32_t space);
+/** Returns true if a summary shows that this node stores no object with a token from first to last.
+ *  false: it may store some. A write that has not ended does not count. */
+bool kvi_trees_is_empty(const kvi_trees *t, uint32_t space, uint64_t first, uint64_t last);
 
 /** Returns true if the regular exchanges with the node `with` include the partition. They do if
  *  reads ask both nodes for it. */
@@ -181,7 +227,8 @@ void kvi_trees_restore(kvi_trees *t, kvi_slice key, kvi_slice value, uint32_t in
 /** Return NULL if there is no tree for this keyspace, or for this partition of it. */
 kvi_trees_space *kvi_trees_find_space(const kvi_trees *t, uint32_t id);
 kvi_trees_slot *kvi_trees_find_slot(const kvi_trees_space *space, uint64_t partition);
-void kvi_trees_free_spaces(kvi_trees *t, kvi_trees_space *spaces, uint32_t count);
+/** Frees all keyspaces and placements. */
+void kvi_trees_free_spaces(kvi_trees *t);
 /** Returns NULL if this node has no tree for the partition. */
 kvi_trees_slot *kvi_trees_slot_of(const kvi_trees *t, uint32_t space, uint32_t partition);
 /** Returns the tree that the run builds for a slot of this keyspace; NULL: none, or it is
@@ -193,5 +240,38 @@ kvi_tree *kvi_trees_building(kvi_trees *t, const kvi_trees_space *space,
  *  for. Returns the depth. */
 unsigned kvi_trees_reserve(kvi_trees *t, unsigned depth);
 void kvi_trees_release(kvi_trees *t, size_t bytes);
+
+/** Returns true if a keyspace with a summary should have slots, and there may be memory for
+ *  them. */
+static inline bool kvi_trees_wants_slots(const kvi_trees_space *space)
+{
+    return !space->whole.cramped && (space->space == KVI_RING_SPACE_DEFAULT ||
+                                     space->whole.tree.keys > KVI_TREES_SUMMARY_KEYS);
+}
+/** Replace the summary of a keyspace by slots with unknown trees, or its slots by an unknown
+ *  summary. The slots match the ring, and no run may go on with this keyspace. false: there is no
+ *  memory, and the summary stays. */
+bool kvi_trees_give_slots(kvi_trees *t, kvi_trees_space *space);
+void kvi_trees_take_slots(kvi_trees *t, kvi_trees_space *space);
+
+/** trees_balance.c: takes the slots of keyspaces that have become small, and tries again what has
+ *  failed for lack of memory. Called every KVI_TREES_VERIFY_NS, while there is no run. */
+void kvi_trees_balance(kvi_trees *t);
+
+/* trees_summary.c */
+
+/** Replaces the sum `old` of one object by `new`, in a keyspace with n replicas. */
+void kvi_trees_summary_change(kvi_trees *t, kvi_trees_summary *s, unsigned n, uint64_t token,
+                              kvi_sum old, kvi_sum new);
+/** Adds the sum of a range to *sum, as kvi_trees_sum() defines it. */
+enum kvi_trees_say kvi_trees_summary_sum(const kvi_trees *t, const kvi_trees_space *space,
+                                         uint64_t with, unsigned level, uint64_t index,
+                                         kvi_sum *sum);
+bool kvi_trees_summary_is_empty(const kvi_trees_summary *s, uint64_t first, uint64_t last);
+/** Returns true if the budget of the summaries allows this number of further shares. */
+bool kvi_trees_summary_has_room(const kvi_trees *t, size_t shares);
+void kvi_trees_summary_drop_shares(kvi_trees *t, kvi_trees_summary *s);
+/** Makes it the summary of an empty keyspace, which holds no memory. */
+void kvi_trees_summary_clear(kvi_trees *t, kvi_trees_summary *s);
 
 #endif

@@ -6,7 +6,8 @@
  * A run builds the trees of adjacent slots, so that many small partitions cost only one page.
  * Unknown trees come first, then trees that have outgrown their buckets, then all others in turn,
  * slowly, to verify them. The first page of a partition shows how many keys it has. If its tree was
- * started with far too few buckets, the run ends there. The next run starts that tree with more.
+ * started with far too few buckets, the run ends there. The next run starts that tree with more. In
+ * the same way the run for a summary ends when it shows that the keyspace should have slots.
  */
 #include "antientropy/trees.h"
 #include "base/check.h"
@@ -29,10 +30,14 @@ static kvi_trees_slot *slot_at(const kvi_trees *t, uint32_t i)
 kvi_tree *kvi_trees_building(kvi_trees *t, const kvi_trees_space *space, const kvi_trees_slot *slot)
 {
     kvi_trees_run *run = &t->run;
-    uint32_t i = (uint32_t)(slot - space->slots);
+    uint32_t i;
 
-    if (!run->active || run->stale || space != space_of(t) || i < run->first + run->done ||
-        i >= run->first + run->count)
+    if (!run->active || run->stale || space != space_of(t))
+        return NULL;
+    if (run->summarizes)
+        return &run->trees[0];
+    i = (uint32_t)(slot - space->slots);
+    if (i < run->first + run->done || i >= run->first + run->count)
         return NULL;
     return &run->trees[i - run->first];
 }
@@ -61,6 +66,7 @@ static void choose(kvi_trees *t, uint32_t space_at, uint32_t i, bool verifies)
     run->space_at = space_at;
     run->first = i;
     run->count = run->done = 0;
+    run->summarizes = space->summarized;
     for (; i < space->count && run->count < t->run_max; i++) {
         const kvi_trees_slot *slot = &space->slots[i];
 
@@ -69,6 +75,15 @@ static void choose(kvi_trees *t, uint32_t space_at, uint32_t i, bool verifies)
             break;
         run->count++;
     }
+}
+
+/* Returns true if the summary of a keyspace has to be built. Gives the keyspace slots instead if it
+ * has outgrown the summary. */
+static bool is_summary_due(kvi_trees *t, kvi_trees_space *space)
+{
+    if (!space->summarized || (kvi_trees_wants_slots(space) && kvi_trees_give_slots(t, space)))
+        return false;
+    return !space->whole.known || space->whole.doubted || space->rescan;
 }
 
 /* Chooses the next slots whose trees have to be built. Starts where the last run has ended, so that
@@ -80,6 +95,10 @@ static bool choose_due(kvi_trees *t)
     for (uint32_t turn = 0; turn <= t->count; turn++, at = 0) {
         uint32_t s = t->count > 0 ? (t->due_space + turn) % t->count : 0;
 
+        if (t->count > 0 && is_summary_due(t, &t->spaces[s]) && at == 0) {
+            choose(t, s, 0, false);
+            return true;
+        }
         for (; t->count > 0 && at < t->spaces[s].count; at++)
             if (is_due(&t->spaces[s].slots[at])) {
                 choose(t, s, at, false);
@@ -95,6 +114,11 @@ static bool choose_verify(kvi_trees *t)
     for (uint32_t tries = 0; tries <= t->count; tries++) {
         if (t->verify_space >= t->count)
             t->verify_space = t->verify_slot = 0;
+        if (t->verify_space < t->count && t->spaces[t->verify_space].summarized) {
+            choose(t, t->verify_space++, 0, true);
+            t->verify_slot = 0;
+            return true;
+        }
         if (t->verify_space < t->count && t->verify_slot < t->spaces[t->verify_space].count) {
             choose(t, t->verify_space, t->verify_slot, true);
             t->verify_slot += t->run.count;
@@ -122,6 +146,7 @@ static void end_run(kvi_trees *t, uint32_t resume, uint64_t pause_ns)
     KVI_ASSERT(run->active && !run->scanning);
     for (uint32_t i = run->done; i < run->count; i++)
         free_tree(t, &run->trees[i]);
+    kvi_trees_summary_clear(t, &run->summary);
     t->effects->ops->release(t->effects, &run->snapshot);
     run->active = false;
     kvi_buf_deinit(&run->entries);
@@ -208,6 +233,31 @@ static void complete(kvi_trees *t)
     slot->known = true;
 }
 
+/* Puts the summary of the run to use. If an update is in progress, a different sum proves nothing,
+ * and the new summary is as exact as the old one. */
+static void complete_summary(kvi_trees *t)
+{
+    kvi_trees_space *space = space_of(t);
+    kvi_trees_run *run = &t->run;
+
+    t->stats.built++;
+    if (t->locked && kvi_map_count(t->locked) > 0)
+        space->whole.doubted = false;
+    else if (is_doubtful(t, &space->whole, &run->trees[0]))
+        return;
+    kvi_trees_summary_clear(t, &space->summary);
+    if (run->trees[0].keys > 0) {
+        space->summary = run->summary;
+        run->summary = (kvi_trees_summary){0};
+    }
+    t->unknown -= space->whole.known ? 0 : t->placements[space->n].count;
+    space->whole.tree = run->trees[0];
+    space->whole.since = run->snapshot.seq;
+    space->whole.known = true;
+    space->rescan = false;
+    t->maybe_due = t->maybe_due || kvi_trees_wants_slots(space);
+}
+
 /* --- pages ----------------------------------------------------------------------------------- */
 
 static int add_page(kvi_trees *t, uint64_t *last_token)
@@ -223,6 +273,13 @@ static int add_page(kvi_trees *t, uint64_t *last_token)
 
         if (err)
             return err;
+        if (run->summarizes) {
+            kvi_sum none = {0, 0}, sum = kvi_sum_of(t->seed, physical, object);
+
+            kvi_tree_change(&run->trees[0], *last_token, none, sum);
+            kvi_trees_summary_change(t, &run->summary, space_of(t)->n, *last_token, none, sum);
+            continue;
+        }
         partition = kvi_trees_partition(t, *last_token);
         while (run->done < run->count && slot_at(t, run->done)->partition < partition)
             complete(t);
@@ -250,6 +307,26 @@ static bool too_coarse(kvi_trees *t, uint64_t token)
     return true;
 }
 
+/* Continues after a page of a summary. A keyspace that cannot be read gets slots, so that only the
+ * damaged partitions stay unknown. `keys` may be below 0 during the run, because it includes
+ * removals of objects that the scan has not reached. */
+static void summary_page_done(kvi_trees *t, int err)
+{
+    kvi_trees_space *space = space_of(t);
+    bool large = (int64_t)t->run.trees[0].keys > (int64_t)KVI_TREES_SUMMARY_KEYS;
+
+    if ((err ? !space->whole.known : large) && kvi_trees_give_slots(t, space)) {
+        end_run(t, 0, KVI_TREES_PAUSE_NS);
+    } else if (err) {
+        end_run(t, 1, KVI_TREES_RETRY_NS);
+    } else if (t->run.scan.more) {
+        t->resume_ns = t->cluster->now_ns + KVI_TREES_PAUSE_NS;
+    } else {
+        complete_summary(t);
+        end_run(t, 1, KVI_TREES_PAUSE_NS);
+    }
+}
+
 static void page_done(kvi_store_scan *scan)
 {
     kvi_trees *t = KVI_CONTAINER_OF(scan, kvi_trees, run.scan);
@@ -262,8 +339,13 @@ static void page_done(kvi_store_scan *scan)
         kvi_trees_stop(t);
         return;
     }
+    run->stale = run->stale || (run->summarizes && !kvi_trees_match_ring(t));
     if (!run->stale && !err)
         err = add_page(t, &token);
+    if (run->summarizes && !run->stale) {
+        summary_page_done(t, err);
+        return;
+    }
     t->run_max = err ? 1 : (uint32_t)kvi_min_size((size_t)2 * t->run_max, KVI_TREES_RUN_MAX);
     if (err || run->stale) {
         end_run(t, run->stale ? 0 : run->count, err ? KVI_TREES_RETRY_NS : 0);
@@ -303,6 +385,7 @@ static int begin_trees(kvi_trees *t)
     kvi_trees_run *run = &t->run;
     unsigned bits = t->bits;
 
+    run->trees[0] = (kvi_tree){0}; /* for a summary */
     for (uint32_t i = 0; i < run->count; i++) {
         kvi_trees_slot *slot = slot_at(t, i);
         unsigned wanted = depth_wanted(slot), depth = kvi_trees_reserve(t, wanted);
@@ -325,10 +408,12 @@ static int begin_range(kvi_trees *t)
     kvi_trees_run *run = &t->run;
     unsigned bits = t->bits;
     uint64_t size = bits > 0 ? UINT64_C(1) << (64 - bits) : 0; /* 0: 2^64 */
-    uint64_t first = slot_at(t, 0)->partition, last = slot_at(t, run->count - 1)->partition;
+    uint64_t first = run->summarizes ? 0 : slot_at(t, 0)->partition * size;
+    uint64_t end =
+        run->summarizes ? 0 : (slot_at(t, run->count - 1)->partition + UINT64_C(1)) * size;
 
-    return kvi_key_range(&run->from, &run->to, space_of(t)->space, first * size,
-                         kvi_slice_of(NULL, 0), (last + 1) * size - 1);
+    return kvi_key_range(&run->from, &run->to, space_of(t)->space, first, kvi_slice_of(NULL, 0),
+                         end - 1);
 }
 
 static void begin_run(kvi_trees *t)
@@ -364,6 +449,7 @@ void kvi_trees_tick(kvi_trees *t)
         begin_run(t);
     } else if (now >= t->verify_ns) {
         t->verify_ns = now + KVI_TREES_VERIFY_NS;
+        kvi_trees_balance(t);
         if (choose_verify(t))
             begin_run(t);
     } else {

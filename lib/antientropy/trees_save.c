@@ -91,11 +91,15 @@ void kvi_trees_restore(kvi_trees *t, kvi_slice key, kvi_slice value, uint32_t in
                        uint64_t since)
 {
     uint32_t space = 0, partition = 0;
+    kvi_trees_space *of;
     kvi_trees_slot *slot;
 
     kvi_trees_follow_ring(t);
     if (!kvi_trees_match_ring(t) || kvi_key_parse_tree(key, &space, &partition) ||
         !is_of_use(t, value, incarnation))
+        return;
+    of = kvi_trees_find_space(t, space);
+    if (of && of->summarized && !kvi_trees_give_slots(t, of))
         return;
     slot = kvi_trees_slot_of(t, space, partition);
     if (!slot || slot->known || decode(t, value.data, &slot->tree))

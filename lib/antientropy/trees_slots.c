@@ -14,7 +14,7 @@ static bool reserve(kvi_trees *t, size_t bytes)
 {
     if (!t->budget)
         return true;
-    return kvi_budget_held(t->budget, KVI_BUDGET_TREE) + bytes <=
+    return kvi_budget_held(t->budget, KVI_BUDGET_TREE) - t->share_bytes + bytes <=
                t->budget->limit / KVI_TREES_BUDGET_DIVISOR &&
            kvi_budget_reserve(t->budget, KVI_BUDGET_TREE, bytes) == KV_OK;
 }
@@ -44,15 +44,22 @@ static void free_space(kvi_trees *t, kvi_trees_space *space)
         free_slot(t, &space->slots[i]);
     kvi_trees_release(t, space->count * sizeof *space->slots);
     kvi_mem_free(t->mem, space->slots);
-    space->slots = NULL;
-    space->count = 0;
+    kvi_trees_summary_clear(t, &space->summary);
+    *space = (kvi_trees_space){.space = space->space, .n = space->n};
 }
 
-void kvi_trees_free_spaces(kvi_trees *t, kvi_trees_space *spaces, uint32_t count)
+static void free_placements(kvi_trees *t, kvi_trees_placement *placements)
 {
-    for (uint32_t i = 0; i < count; i++)
-        free_space(t, &spaces[i]);
-    kvi_mem_free(t->mem, spaces);
+    for (unsigned n = 0; n <= KVI_RING_N_MAX; n++)
+        kvi_mem_free(t->mem, placements[n].partitions);
+}
+
+void kvi_trees_free_spaces(kvi_trees *t)
+{
+    for (uint32_t i = 0; i < t->count; i++)
+        free_space(t, &t->spaces[i]);
+    kvi_mem_free(t->mem, t->spaces);
+    free_placements(t, t->placements);
 }
 
 /* --- slots ----------------------------------------------------------------------------------- */
@@ -109,6 +116,44 @@ static bool has_tree(const kvi_trees *t, const kvi_ring *ring, unsigned n, uint3
     return mine && count > 1;
 }
 
+/* Hashes all that the slots and the shares of a partition depend on. */
+static uint64_t hash_nodes(const kvi_ring *ring, unsigned n, uint32_t partition, uint64_t hash)
+{
+    uint64_t nodes[KVI_RING_N_MAX];
+    unsigned count = kvi_ring_walk(kvi_ring_for_reads(ring), partition, n, nodes, n);
+
+    hash = kvi_mix64(hash + partition);
+    for (unsigned i = 0; i < count; i++)
+        hash = kvi_mix64(hash ^ nodes[i]);
+    return hash;
+}
+
+/* Lists the partitions that have a tree in keyspaces with n replicas. Returns false if there is no
+ * memory. */
+static bool make_placement(kvi_trees *t, const kvi_ring *ring, unsigned n, kvi_trees_placement *out)
+{
+    uint32_t partitions = UINT32_C(1) << kvi_ring_bits(ring), cap = 0;
+    uint64_t hash = partitions;
+
+    for (uint32_t p = 0; p < partitions; p++) {
+        if (!has_tree(t, ring, n, p))
+            continue;
+        if (out->count == cap) {
+            uint32_t *grown;
+
+            cap = cap > 0 ? 2 * cap : 64;
+            grown = kvi_mem_resize(t->mem, out->partitions, cap * sizeof *grown);
+            if (!grown)
+                return false;
+            out->partitions = grown;
+        }
+        out->partitions[out->count++] = p;
+        hash = hash_nodes(ring, n, p, hash);
+    }
+    out->hash = hash | 1;
+    return true;
+}
+
 /* Returns true if a known tree is kept although the partition now belongs to other nodes. It is
  * kept until the data is deleted (rebalance/orphans.h), so that the new owners are asked for sums
  * and not for the digests of all keys. splits: of the partitions since the old slots were made. */
@@ -119,31 +164,30 @@ static bool is_kept(const kvi_trees_space *old, uint32_t partition, unsigned spl
     return slot && slot->known && slot->tree.keys > 0;
 }
 
-/* Makes the slots of a keyspace for this ring, without trees. If there is no memory for them, they
- * are counted as missing. old: the slots for the previous ring, or NULL. */
-static void make_space(kvi_trees *t, const kvi_ring *ring, const kvi_ring_space *from,
-                       const kvi_trees_space *old, unsigned splits, kvi_trees_space *out)
+/* Makes the slots of a keyspace for this ring, without trees. Returns false if there is no memory
+ * for them. old: the slots for the previous ring, or NULL. */
+static bool make_slots(kvi_trees *t, const kvi_ring *ring, const kvi_trees_space *old,
+                       unsigned splits, kvi_trees_space *out)
 {
     uint32_t partitions = UINT32_C(1) << kvi_ring_bits(ring), count = 0;
-    unsigned n = from->policy.n;
 
-    *out = (kvi_trees_space){.space = from->id, .n = n};
-    for (uint32_t p = 0; p < partitions; p++)
-        count += has_tree(t, ring, n, p) || is_kept(old, p, splits);
+    if (!old)
+        count = t->placements[out->n].count;
+    for (uint32_t p = 0; p < partitions && old; p++)
+        count += has_tree(t, ring, out->n, p) || is_kept(old, p, splits);
     if (count == 0)
-        return;
-    out->missing = count;
+        return true;
     if (!reserve(t, count * sizeof *out->slots))
-        return;
+        return false;
     out->slots = kvi_mem_zalloc(t->mem, count, sizeof *out->slots);
     if (!out->slots) {
         kvi_trees_release(t, count * sizeof *out->slots);
-        return;
+        return false;
     }
-    out->missing = 0;
     for (uint32_t p = 0; p < partitions; p++)
-        if (has_tree(t, ring, n, p) || is_kept(old, p, splits))
+        if (has_tree(t, ring, out->n, p) || is_kept(old, p, splits))
             out->slots[out->count++].partition = p;
+    return true;
 }
 
 /* Returns true if the slots of a keyspace already match this ring. */
@@ -152,7 +196,7 @@ static bool still_fits(const kvi_trees *t, const kvi_ring *ring, const kvi_ring_
 {
     uint32_t partitions = UINT32_C(1) << kvi_ring_bits(ring), at = 0;
 
-    if (old->missing > 0 || old->n != from->policy.n)
+    if (old->n != from->policy.n)
         return false;
     for (uint32_t p = 0; p < partitions; p++) {
         bool had = at < old->count && old->slots[at].partition == p;
@@ -205,7 +249,8 @@ static void count_unknown(kvi_trees *t)
 {
     t->unknown = 0;
     for (uint32_t i = 0; i < t->count; i++) {
-        t->unknown += t->spaces[i].missing;
+        if (t->spaces[i].summarized && !t->spaces[i].whole.known)
+            t->unknown += t->placements[t->spaces[i].n].count;
         for (uint32_t k = 0; k < t->spaces[i].count; k++)
             t->unknown += !t->spaces[i].slots[k].known;
     }
@@ -218,40 +263,99 @@ kvi_trees_slot *kvi_trees_slot_of(const kvi_trees *t, uint32_t space_id, uint32_
     return space ? kvi_trees_find_slot(space, partition) : NULL;
 }
 
+bool kvi_trees_give_slots(kvi_trees *t, kvi_trees_space *space)
+{
+    kvi_trees_space with = {.space = space->space, .n = space->n};
+
+    KVI_ASSERT(space->summarized && kvi_trees_match_ring(t));
+    if (space->whole.cramped || !make_slots(t, t->cluster->ring, NULL, 0, &with)) {
+        space->whole.cramped = true;
+        return false;
+    }
+    t->unknown += space->whole.known ? with.count : 0;
+    free_space(t, space);
+    *space = with;
+    t->maybe_due = true;
+    return true;
+}
+
+void kvi_trees_take_slots(kvi_trees *t, kvi_trees_space *space)
+{
+    for (uint32_t i = 0; i < space->count; i++)
+        t->unknown -= !space->slots[i].known;
+    t->unknown += t->placements[space->n].count;
+    free_space(t, space);
+    space->summarized = t->maybe_due = true;
+}
+
+/* Makes a keyspace for the new ring from the old one, which is NULL if there is none. moved: the
+ * placement of its partitions has changed. */
+static void follow_space(kvi_trees *t, const kvi_ring_space *from, kvi_trees_space *old, bool moved,
+                         kvi_trees_space *out)
+{
+    const kvi_ring *ring = t->cluster->ring;
+    /* Only a client, which has no trees, may follow a cluster with fewer partitions. */
+    unsigned splits = kvi_ring_bits(ring) > t->bits ? kvi_ring_bits(ring) - t->bits : 0;
+
+    if (old && (old->summarized || !moved || (splits == 0 && still_fits(t, ring, from, old)))) {
+        *out = *old;
+        *old = (kvi_trees_space){.space = out->space};
+        out->n = from->policy.n;
+        if (moved && out->summarized && out->whole.tree.keys > 0) {
+            kvi_trees_summary_drop_shares(t, &out->summary);
+            out->rescan = true;
+        }
+        return;
+    }
+    *out = (kvi_trees_space){.space = from->id, .n = from->policy.n};
+    if (old || from->id == KVI_RING_SPACE_DEFAULT)
+        out->whole.cramped = !make_slots(t, ring, old, splits, out);
+    out->summarized = out->whole.cramped || (!old && from->id != KVI_RING_SPACE_DEFAULT);
+    if (!old)
+        return;
+    if (splits > 0)
+        split_trees(t, old, splits, out);
+    else
+        take_over(old, out);
+    free_space(t, old); /* the next keyspace may need its memory */
+}
+
 void kvi_trees_follow_ring(kvi_trees *t)
 {
     const kvi_ring *ring = t->cluster->ring;
+    kvi_trees_placement placements[KVI_RING_N_MAX + 1] = {0};
+    bool moved[KVI_RING_N_MAX + 1], good;
     const kvi_ring_space *from;
     kvi_trees_space *spaces;
     uint32_t count;
-    unsigned splits;
 
     if (t->closing || !ring || kvi_ring_stage(ring) != KVI_RING_SERVING || kvi_trees_match_ring(t))
         return;
-    /* Only a client, which has no trees, may follow a cluster with fewer partitions. */
-    splits = kvi_ring_bits(ring) > t->bits ? kvi_ring_bits(ring) - t->bits : 0;
     from = kvi_ring_spaces(ring, &count);
     spaces = kvi_mem_zalloc(t->mem, count, sizeof *spaces);
-    if (!spaces) { /* no tree counts as known until the next attempt */
+    good = spaces != NULL;
+    for (uint32_t i = 0; i < count && good; i++)
+        if (placements[from[i].policy.n].hash == 0)
+            good = make_placement(t, ring, from[i].policy.n, &placements[from[i].policy.n]);
+    if (!good) { /* no tree counts as known until the next attempt */
+        free_placements(t, placements);
+        kvi_mem_free(t->mem, spaces);
         t->unknown = kvi_max_u64(t->unknown, 1);
         return;
     }
+    for (unsigned n = 0; n <= KVI_RING_N_MAX; n++)
+        moved[n] = placements[n].hash != t->placements[n].hash;
+    free_placements(t, t->placements);
+    memcpy(t->placements, placements, sizeof placements);
     for (uint32_t i = 0; i < count; i++) {
         kvi_trees_space *old = kvi_trees_find_space(t, from[i].id);
 
-        if (old && splits == 0 && still_fits(t, ring, &from[i], old)) {
-            spaces[i] = *old;
-            old->slots = NULL;
-            old->count = 0;
-            continue;
-        }
-        make_space(t, ring, &from[i], old, splits, &spaces[i]);
-        if (old && splits > 0)
-            split_trees(t, old, splits, &spaces[i]);
-        else if (old)
-            take_over(old, &spaces[i]);
+        follow_space(t, &from[i], old, old && (old->n != from[i].policy.n || moved[old->n]),
+                     &spaces[i]);
     }
-    kvi_trees_free_spaces(t, t->spaces, t->count);
+    for (uint32_t i = 0; i < t->count; i++)
+        free_space(t, &t->spaces[i]);
+    kvi_mem_free(t->mem, t->spaces);
     t->spaces = spaces;
     t->count = count;
     t->epoch = kvi_ring_epoch(ring);
@@ -286,8 +390,6 @@ static enum kvi_trees_say sum_partitions(const kvi_trees *t, uint64_t with,
                                          const kvi_trees_space *space, uint64_t first, uint64_t end,
                                          kvi_sum *sum)
 {
-    if (space->missing > 0)
-        return KVI_TREES_UNKNOWN;
     for (uint32_t i = slot_from(space, first); i < space->count; i++) {
         const kvi_trees_slot *slot = &space->slots[i];
 
@@ -327,12 +429,15 @@ enum kvi_trees_say kvi_trees_sum(const kvi_trees *t, uint64_t with, uint32_t spa
         return KVI_TREES_UNKNOWN;
     bits = t->bits;
     for (uint32_t i = 0; space_id == 0 && i < t->count && say == KVI_TREES_KNOWN; i++)
-        say = sum_partitions(t, with, &t->spaces[i], 0, UINT64_MAX, sum);
+        say = t->spaces[i].summarized ? kvi_trees_summary_sum(t, &t->spaces[i], with, 0, 0, sum)
+                                      : sum_partitions(t, with, &t->spaces[i], 0, UINT64_MAX, sum);
     if (space_id == 0)
         return say;
     space = kvi_trees_find_space(t, space_id);
     if (!space)
         return KVI_TREES_UNKNOWN;
+    if (space->summarized)
+        return kvi_trees_summary_sum(t, space, with, level, index, sum);
     if (level >= bits)
         return sum_buckets(t, space, level, index, sum);
     return sum_partitions(t, with, space, index << (bits - level), (index + 1) << (bits - level),
@@ -350,9 +455,23 @@ unsigned kvi_trees_leaf_level(const kvi_trees *t, uint32_t space_id, unsigned le
 
 bool kvi_trees_compares_any(const kvi_trees *t, uint64_t with)
 {
-    for (uint32_t i = 0; i < t->count; i++)
-        for (uint32_t k = 0; k < t->spaces[i].count; k++)
-            if (is_shared(t, with, t->spaces[i].n, t->spaces[i].slots[k].partition))
+    for (unsigned n = 1; n <= KVI_RING_N_MAX; n++)
+        for (uint32_t k = 0; k < t->placements[n].count; k++)
+            if (is_shared(t, with, n, t->placements[n].partitions[k]))
                 return true;
     return false;
+}
+
+bool kvi_trees_is_summarized(const kvi_trees *t, uint32_t space_id)
+{
+    const kvi_trees_space *space = kvi_trees_find_space(t, space_id);
+
+    return space && space->summarized;
+}
+
+bool kvi_trees_is_empty(const kvi_trees *t, uint32_t space_id, uint64_t first, uint64_t last)
+{
+    const kvi_trees_space *space = kvi_trees_find_space(t, space_id);
+
+    return space && space->whole.known && kvi_trees_summary_is_empty(&space->summary, first, last);
 }

@@ -242,7 +242,8 @@ TREES_TEST(their_memory_is_of_the_budget)
     kvt_replica_open(&t);
     kvt_pass(&t, KVT_SECOND);
     held = kvi_budget_held(&budget, KVI_BUDGET_TREE);
-    cr_assert(trees()->unknown > 0 && held <= budget.limit / KVI_TREES_BUDGET_DIVISOR);
+    cr_assert(trees()->spaces[0].summarized && held == 0);
+    assert_exact();
     kvt_replica_close(&t);
     cr_assert_eq(kvi_budget_held(&budget, KVI_BUDGET_TREE), 0);
     kvi_budget_init(&budget, 4 << 20);
@@ -254,6 +255,60 @@ TREES_TEST(their_memory_is_of_the_budget)
     kvt_replica_close(&t);
     cr_assert_eq(kvi_budget_held(&budget, KVI_BUDGET_TREE), 0);
     t.config.budget = NULL;
+}
+
+static void reopen_with(kvi_budget *budget, size_t limit)
+{
+    kvt_replica_close(&t);
+    kvi_budget_init(budget, limit);
+    t.config.budget = budget;
+    kvt_effects_reopen(&t.fx);
+    kvt_replica_open(&t);
+}
+
+TREES_TEST(a_summary_is_exact_whatever_is_written_meanwhile)
+{
+    static kvi_budget budget;
+
+    for (uint64_t seed = 1; seed <= 5; seed++) {
+        end();
+        begin_seed(seed);
+        reopen_with(&budget, 16 << 10);
+        write_and_look();
+        kvt_pass(&t, KVT_SECOND);
+        cr_assert(trees()->spaces[0].summarized);
+        cr_assert_eq(kvi_budget_held(&budget, KVI_BUDGET_TREE), trees()->share_bytes);
+    }
+}
+
+TREES_TEST(a_summary_without_memory_is_coarse_until_there_is_some)
+{
+    static kvi_budget budget;
+    kvi_sum sum;
+
+    reopen_with(&budget, KVI_TREES_BUDGET_DIVISOR * sizeof(kvi_trees_share));
+    kvt_pass(&t, KVT_SECOND);
+    for (uint64_t i = 1; i < 50; i++)
+        write_some(i);
+    kvt_effects_run(&t.fx);
+    cr_assert_eq(trees()->unknown, 0);
+    cr_assert_eq(kvi_trees_sum(trees(), 2, 0, 0, 0, &sum), KVI_TREES_COARSE);
+    cr_assert_eq(kvi_budget_held(&budget, KVI_BUDGET_TREE), 0);
+    budget.limit = 16 << 10;
+    kvt_pass(&t, 2 * MINUTE);
+    assert_exact();
+}
+
+TREES_TEST(a_summary_that_is_wrong_is_replaced)
+{
+    static kvi_budget budget;
+
+    reopen_with(&budget, 16 << 10);
+    write_some(1);
+    kvt_pass(&t, KVT_SECOND);
+    trees()->spaces[0].whole.tree.root.low++;
+    kvt_pass(&t, 2 * MINUTE);
+    cr_assert_eq(trees()->stats.wrong, 1);
 }
 
 static void split(void)
