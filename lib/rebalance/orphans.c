@@ -123,24 +123,6 @@ static bool is_foreign(const kvi_cluster *c, uint32_t partition, unsigned n)
     return is_leaving(c) || !kvi_ring_is_holder(c->ring, partition, n, c->self);
 }
 
-/* Finds the next adjacent partitions that belong to other nodes, from the position of the scan on.
- * Returns false if there are none left in this keyspace. */
-static bool next_run(kvi_orphans *s, unsigned n, uint32_t *first, uint32_t *last)
-{
-    const kvi_cluster *c = cluster_of(s);
-    uint32_t partitions = UINT32_C(1) << kvi_ring_bits(c->ring), p = s->partition;
-
-    while (p < partitions && !is_foreign(c, p, n))
-        p++;
-    if (p == partitions)
-        return false;
-    *first = p;
-    while (p < partitions && is_foreign(c, p, n))
-        p++;
-    *last = p - 1;
-    return true;
-}
-
 static void tokens_of(const kvi_orphans *s, uint32_t first, uint32_t last, uint64_t *from,
                       uint64_t *to)
 {
@@ -150,6 +132,38 @@ static void tokens_of(const kvi_orphans *s, uint32_t first, uint32_t last, uint6
     kvi_exchange_tokens(&range, from, &unused);
     range.index = last;
     kvi_exchange_tokens(&range, &unused, to);
+}
+
+/* Returns true if the summary of a keyspace shows that these partitions have no objects. */
+static bool is_empty(const kvi_orphans *s, uint32_t space, uint32_t first, uint32_t last)
+{
+    uint64_t from, to;
+
+    tokens_of(s, first, last, &from, &to);
+    return kvi_trees_is_empty(s->sync->trees, space, from, to);
+}
+
+static bool may_have_orphans(const kvi_orphans *s, const kvi_ring_space *space, uint32_t partition)
+{
+    return !is_empty(s, space->id, partition, partition) &&
+           is_foreign(cluster_of(s), partition, space->policy.n);
+}
+
+/* Finds the next adjacent partitions that may have orphaned data, from the position of the scan on.
+ * Returns false if there are none left in this keyspace. */
+static bool next_run(kvi_orphans *s, const kvi_ring_space *space, uint32_t *first, uint32_t *last)
+{
+    uint32_t partitions = UINT32_C(1) << s->bits, p = s->partition;
+
+    while (p < partitions && !may_have_orphans(s, space, p))
+        p++;
+    if (p == partitions)
+        return false;
+    *first = p;
+    while (p < partitions && may_have_orphans(s, space, p))
+        p++;
+    *last = p - 1;
+    return true;
 }
 
 static void looked(kvi_store_scan *scan)
@@ -221,7 +235,12 @@ static void run_looking(kvi_orphans *s)
         give(s);
         return;
     }
-    if (s->space_at < spaces && next_run(s, space[s->space_at].policy.n, &first, &last)) {
+    while (s->count == 0 && s->space_at < spaces &&
+           is_empty(s, space[s->space_at].id, 0, (UINT32_C(1) << s->bits) - 1)) {
+        s->space_at++;
+        s->partition = 0;
+    }
+    if (s->space_at < spaces && next_run(s, &space[s->space_at], &first, &last)) {
         look(s, space[s->space_at].id, first, last);
         return;
     }

@@ -12,7 +12,8 @@
  *    until the next scan if anything in it was written since the comparison began
  *    (kvi_orphans_updated()), or is being written.
  * 3. Nothing is remembered. Scans of the ranges that the ring assigns to other nodes find the data,
- *    also after a restart. An empty range costs one read.
+ *    also after a restart. An empty range costs one read, or none if the summary of its keyspace
+ *    (antientropy/trees.h) shows that it is empty.
  * 4. If a plan leaves no partition to this node, it checks before the plan turns (ring/ring.h) that
  *    the future owners have all its objects, and sends them the rest; it deletes nothing.
  *    Exception: a node that becomes an owner of a partition fetches from this node what this one

@@ -20,6 +20,13 @@ static void set_hints(kvi_replication *r, const kvi_replication_config *config)
     h->on_counted = kvi_handoff_tick;
 }
 
+static bool is_empty(kvi_gc_scan *g, uint32_t space, uint64_t first, uint64_t last)
+{
+    const kvi_replication *r = KVI_CONTAINER_OF(g, kvi_replication, collect.garbage);
+
+    return kvi_trees_is_empty(&r->trees, space, first, last);
+}
+
 int kvi_replication_new(const kvi_replication_config *config, kvi_replication **out)
 {
     kvi_replication *r = kvi_mem_zalloc(config->mem, 1, sizeof *r);
@@ -38,6 +45,7 @@ int kvi_replication_new(const kvi_replication_config *config, kvi_replication **
     kvi_trees_init(&r->trees, config->mem, config->effects, config->cluster, config->budget);
     kvi_exchange_init(&r->sync, &r->replica, &r->trees, config->sync_period_ns);
     kvi_gc_init(&r->collect, &r->replica, !config->collects);
+    r->collect.garbage.is_empty = is_empty;
     kvi_handoff_init(&r->handoff, &r->replica);
     kvi_relay_init(&r->relay, &r->replica, &r->sync);
     kvi_incoming_init(&r->moves, &r->replica, &r->sync, &r->relay);

@@ -253,6 +253,16 @@ static bool choose_range(kvi_gc_scan *g)
     return false;
 }
 
+/* Returns true if there is no need to scan these partitions. */
+static bool is_empty(kvi_gc_scan *g, uint32_t space, uint32_t first, uint32_t last)
+{
+    unsigned bits = kvi_ring_bits(g->cluster->ring);
+
+    return g->is_empty && bits > 0 &&
+           g->is_empty(g, space, (uint64_t)first << (64 - bits),
+                       (uint64_t)last << (64 - bits) | UINT64_MAX >> bits);
+}
+
 /* Chooses the next partition for the first scan, of those that this node leads. */
 static bool choose_first(kvi_gc_scan *g)
 {
@@ -269,12 +279,14 @@ static bool choose_first(kvi_gc_scan *g)
         if (space != g->first_space)
             g->first_partition = 0;
         g->first_space = space;
+        if (is_empty(g, space, 0, partitions - 1))
+            continue;
         if (g->item_count > 0 && space != g->item_space)
             return false;
         while (g->first_partition < partitions) {
             uint32_t partition = g->first_partition++;
 
-            if (leads(g, partition))
+            if (leads(g, partition) && !is_empty(g, space, partition, partition))
                 return begin_walk(g, space, partition) == KV_OK;
         }
     }

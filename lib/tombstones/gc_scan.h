@@ -10,7 +10,8 @@
  *    depends on no clock: it waits for a pause between writes, because all nodes must have the same
  *    object.
  * 2. Ranges with garbage are recorded when it is written, and found by one slow scan after each
- *    start. So a partition without garbage costs nothing.
+ *    start, which skips ranges that are known to be empty. So a partition without garbage costs
+ *    nothing.
  * 3. A range is scanned when an object in it should be ripe. The cost stays in proportion to the
  *    result: if a scan of more than a page has read over KVI_GC_SCAN_WORTH_FACTOR times as many
  *    objects as it has taken, the pause before the next one doubles.
@@ -82,6 +83,8 @@ typedef struct kvi_gc_scan {
     void (*gathered)(struct kvi_gc_scan *g);
     /** Asks for a tombstone in the place of an expired value of a strong keyspace. */
     void (*expired)(struct kvi_gc_scan *g, kvi_slice key);
+    /** Returns true if this node is known to store no object with these tokens. May be NULL. */
+    bool (*is_empty)(struct kvi_gc_scan *g, uint32_t space, uint64_t first, uint64_t last);
 } kvi_gc_scan;
 
 /** The caller sets `gathered` and `expired` afterwards. */
