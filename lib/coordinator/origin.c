@@ -365,8 +365,7 @@ static void run_choosing(origin *o)
         kvi_job_wake(&o->job, o->job.c->cluster->now_ns + KVI_REQUEST_POLL_NS);
     } else if (kvi_origin_go_direct(o, &plan, node)) {
         begin_local(o);
-    } else {
-        kvi_origin_choose_witnesses(o, &plan, node);
+    } else if (kvi_origin_choose_witnesses(o, &plan, node)) {
         if (node == o->job.c->cluster->self)
             begin_local(o);
         else

@@ -62,6 +62,7 @@ typedef struct kvi_origin_job {
     /* Set if there are witnesses (origin_witnesses.c): */
     kvi_origin_witness witnesses[KVI_WIRE_WITNESSES];
     unsigned witness_count;
+    uint64_t meet_ns; /* until when a client waits for its first witness; 0: it has not waited */
     kvi_wire_write_id write;  /* identifies the write for the witnesses */
     kvi_list numbered;        /* in kvi_coordinator.numbered, by write.number */
     bool kept;                /* left to the coordinator permanently: no other node gets it */
@@ -116,8 +117,10 @@ bool kvi_origin_is_lost(const kvi_origin_job *o, uint64_t node, uint64_t session
 
 /* origin_witnesses.c */
 
-/** Chooses witnesses for a write that `node` is to coordinate, if it can have any. */
-void kvi_origin_choose_witnesses(kvi_origin_job *o, const kvi_preflist *plan, uint64_t node);
+/** Chooses witnesses for a write that `node` is to coordinate, if it can have any. Returns false if
+ *  the write has to wait for one. Then its job is woken later. */
+bool kvi_origin_choose_witnesses(kvi_origin_job *o, const kvi_preflist *plan, uint64_t node)
+    KVI_NODISCARD;
 /** Adds the write's witnesses to the message for its coordinator. */
 void kvi_origin_add_witnesses(kvi_origin_job *o, kvi_wire_forward *f);
 /** FORWARDED: returns true if it is time to ask the witnesses. */

@@ -24,8 +24,7 @@ static bool may_have_witnesses(const origin *o, const kvi_preflist *plan, uint64
 {
     const kvi_cluster *cluster = o->job.c->cluster;
 
-    if (kvi_preflist_index(plan, node) >= plan->n ||
-        !kvi_cluster_has(cluster, node, KVI_FEATURE_WITNESSES))
+    if (kvi_preflist_index(plan, node) >= plan->n)
         return false;
     if (node == cluster->self)
         return plan->w > 1;
@@ -66,37 +65,83 @@ void kvi_origin_introduced(kvi_coordinator *c, uint64_t from, uint64_t from_sess
 {
     kvi_coordinator_peer *p = kvi_map_find(&c->peers, from);
 
-    if (p && answer->said == KVI_WIRE_VERDICT_NEVER)
-        p->introduced = from_session_id;
+    if (!p || answer->said != KVI_WIRE_VERDICT_NEVER || p->introduced == from_session_id)
+        return;
+    p->introduced = from_session_id;
+    kvi_jobs_wake_all(c);
+}
+
+/* Returns true if the node supports witnesses. A client that is not a member knows no features of a
+ * node before their first contact. The answer to its introduction proves this one. */
+static bool supports_witnesses(const origin *o, uint64_t node)
+{
+    const kvi_cluster *cluster = o->job.c->cluster;
+
+    return kvi_cluster_has(cluster, node, KVI_FEATURE_WITNESSES) ||
+           (cluster->outside &&
+            is_introduced(o, node, cluster->session_id_of(cluster->user, node)));
 }
 
 /* Chooses reachable primaries. lost: also those that have recently lost a write. They may have
- * recovered, which nothing has tested since. */
-static void choose_witnesses(origin *o, const kvi_preflist *plan, uint64_t node, bool lost)
+ * recovered, which nothing has tested since. Returns true if one does not know this client yet. */
+static bool choose_witnesses(origin *o, const kvi_preflist *plan, uint64_t node, bool lost)
 {
     const kvi_cluster *cluster = o->job.c->cluster;
+    bool unknown = false;
 
     for (unsigned i = 0; i < plan->n && o->witness_count < KVI_WIRE_WITNESSES; i++) {
         uint64_t other = plan->nodes[i], session_id = cluster->session_id_of(cluster->user, other);
 
         if (other == node || session_id == 0 || !kvi_node_reachable(cluster, other) ||
-            (!lost && kvi_coordinator_peer_loses_writes(o->job.c, other)) ||
-            !kvi_cluster_has(cluster, other, KVI_FEATURE_WITNESSES) ||
-            !is_introduced(o, other, session_id))
+            (!lost && kvi_coordinator_peer_loses_writes(o->job.c, other)))
             continue;
-        o->witnesses[o->witness_count++] =
-            (kvi_origin_witness){.node = other, .session_id = session_id};
+        if (supports_witnesses(o, other) && is_introduced(o, other, session_id))
+            o->witnesses[o->witness_count++] =
+                (kvi_origin_witness){.node = other, .session_id = session_id};
+        else
+            unknown = cluster->outside;
     }
+    return unknown;
 }
 
-void kvi_origin_choose_witnesses(origin *o, const kvi_preflist *plan, uint64_t node)
+/* Returns true if the write is one of last-write-wins that other replicas must confirm. Without a
+ * witness, concurrent writes may reach them first. Then it is unknown which write was the later
+ * one, and this one ends as uncertain (write.h, 5). The keyspaces of a batch have one policy. */
+static bool needs_witness(const origin *o, const kvi_preflist *plan)
 {
+    kvi_wire_op op = {.space = o->request->space};
+    const kvi_ring_space *space;
+    kvi_wire_items_iter it;
+
+    if (o->request->call == KVI_REQUEST_BATCH) {
+        kvi_wire_items_begin(&it, o->request->items);
+        if (!kvi_wire_ops_next(&it, &op))
+            return false;
+    }
+    space = kvi_ring_space_of(o->job.c->cluster->ring, op.space);
+    return plan->w > 1 && space && space->policy.conflict == KV_LAST_WRITE_WINS;
+}
+
+bool kvi_origin_choose_witnesses(origin *o, const kvi_preflist *plan, uint64_t node)
+{
+    uint64_t now_ns = o->job.c->cluster->now_ns;
+    bool unknown = o->job.c->cluster->outside;
+
     KVI_ASSERT(o->witness_count == 0);
     if (!may_have_witnesses(o, plan, node))
-        return;
-    choose_witnesses(o, plan, node, false);
-    if (o->witness_count == 0)
-        choose_witnesses(o, plan, node, true);
+        return true;
+    if (supports_witnesses(o, node)) {
+        (void)choose_witnesses(o, plan, node, false);
+        unknown = o->witness_count == 0 && choose_witnesses(o, plan, node, true);
+    }
+    if (o->witness_count > 0 || !unknown || !needs_witness(o, plan))
+        return true;
+    if (o->meet_ns == 0)
+        o->meet_ns = now_ns + kvi_min_u64(HEDGE_MAX_NS, (o->deadline_ns - now_ns) / 4);
+    if (now_ns >= o->meet_ns)
+        return true;
+    kvi_job_wake(&o->job, o->meet_ns);
+    return false;
 }
 
 /* Returns how long to wait for the coordinator before the witnesses are asked. */
