@@ -81,8 +81,7 @@ static bool use_last_write(kvi_strong *s, uint64_t least)
             kvi_strong_answer(s, &o);
         } else if (writes) {
             (void)!kvi_paxos_begin_promised(&s->paxos, promised);
-        } else if (next !=
-                   KVI_STRONG_WRITE) { /* the answer has to come from a majority, with the value */
+        } else if (next != KVI_STRONG_WRITE) { /* a majority has to answer, with the value */
             s->reads = 0;
         }
         if (writes && !kvi_object_encode(&o, &s->paxos.value))

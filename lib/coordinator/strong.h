@@ -136,6 +136,7 @@ typedef struct kvi_strong {
     uint64_t late_ns;    /* when it stops to wait for the last voters; KVI_NEVER: no majority yet */
     uint32_t asked;      /* the voters of the current round, a bit for each */
     uint64_t ask_all_ns; /* when the other voters are asked, too */
+    uint64_t removed;    /* the highest that the votes of this round tell (replica/removals.h) */
     uint32_t unreadable; /* voters that have lost the register; a bit for each */
     uint32_t no_space;   /* voters of the current round whose disk is full */
     uint32_t restored;   /* voters whose answers do not count (8) */
@@ -154,6 +155,7 @@ typedef struct kvi_strong {
     uint64_t
         first; /* the counter of the first ballot that it was proposed with; 0: none is pending */
     uint64_t last;           /* that of the last proposal since then */
+    uint64_t first_epoch;    /* of the ring in which it was first proposed */
     kvi_electorate proposed; /* to whom */
     /* The result after the current proposal is decided: */
     int outcome;

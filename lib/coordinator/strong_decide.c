@@ -123,6 +123,13 @@ static int conclude(const kvi_strong *s, kvi_object *o, bool expired, bool settl
     return confirm(o, settled && !s->first);
 }
 
+/* Returns true if the history has all writes since the own one was proposed, although a generation
+ * has begun meanwhile. Voters know of the removals only while the ring stays the same. */
+static bool is_complete(const kvi_strong *s, const kvi_object *o)
+{
+    return s->removed < s->first && s->first_epoch == s->voters.epoch && kvi_register_is_uncut(o);
+}
+
 static int decide_write(kvi_strong *s, kvi_object *o, bool live, bool settled, uint64_t counter)
 {
     const kvi_sibling *version = kvi_register_version(o);
@@ -136,7 +143,7 @@ static int decide_write(kvi_strong *s, kvi_object *o, bool live, bool settled, u
 
         if (found == KVI_REGISTER_INCLUDED)
             return confirm(o, settled);
-        if (found == KVI_REGISTER_FORGOTTEN)
+        if (found == KVI_REGISTER_FORGOTTEN && !is_complete(s, o))
             return kvi_error_set(KV_EUNCERTAIN, "the write was proposed, and so many others have "
                                                 "written the key since that its outcome is lost");
         /* Every later version follows from this one, so the own proposals are void. */

@@ -4,6 +4,7 @@
  */
 #include "base/error.h"
 #include "coordinator/strong.h"
+#include "replica/removals.h"
 
 /* Tries again because another proposer was faster, or the voters had different ballots. From the
  * second time on, after a random pause. There is also a pause if a version was refused: the voters
@@ -109,6 +110,7 @@ void kvi_strong_advance(kvi_strong *s, enum kvi_paxos_next next)
             if (s->turn) /* nothing is known until the proposal is decided */
                 s->turn->epoch = 0;
             if (s->own) {
+                s->first_epoch = s->first ? s->first_epoch : s->voters.epoch;
                 s->first = s->first ? s->first : s->paxos.ballot.counter;
                 s->proposed = s->voters;
             }
@@ -200,6 +202,7 @@ void kvi_strong_take_vote(kvi_strong *s, unsigned i, const kvi_wire_register_ans
                                .value = a->version};
 
     kvi_strong_hear(s, i);
+    s->removed = kvi_max_u64(s->removed, kvi_removals_told(a->epoch));
     if (a->restored && !s->whole && s->state != KVI_STRONG_LINGERING) {
         s->restored |= bit;
         return;

@@ -155,6 +155,7 @@ void kvi_strong_begin_round(kvi_strong *s, enum kvi_strong_state state)
 {
     memset(s->voter, 0, sizeof s->voter);
     s->restored = s->no_space = 0;
+    s->removed = 0;
     s->state = state;
     s->round_ns = kvi_strong_now(s);
     s->late_ns = KVI_NEVER;

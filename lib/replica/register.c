@@ -104,6 +104,13 @@ static int raise_horizon(kvi_object *o, uint64_t counter)
     return add(o, KVI_REGISTER_WRITE, (kvi_paxos_ballot){kvi_max_u64(counter, 1), HORIZON});
 }
 
+/* Returns true for the counter with which a generation begins. A horizon has it only while nothing
+ * was dropped. */
+static bool is_beginning(uint64_t counter)
+{
+    return counter == kvi_register_first_of(counter >> KVI_REGISTER_GENERATION_BITS);
+}
+
 static uint32_t seconds_of(int64_t ms)
 {
     return (uint32_t)((uint64_t)ms / 1000);
@@ -145,7 +152,7 @@ static int shorten(kvi_object *o, const kvi_sibling *last, uint32_t now)
         seen->count--;
         memmove(&seen->entries[i], &seen->entries[i + 1],
                 (seen->count - i) * sizeof *seen->entries);
-        err = raise_horizon(o, counter);
+        err = raise_horizon(o, counter + is_beginning(counter));
     }
     return err;
 }
@@ -162,6 +169,8 @@ int kvi_register_write(kvi_object *o, const kvi_sibling *s)
     if (!err && whole && o->seen.count == KVI_REGISTER_WHOLE) {
         uint64_t oldest = o->seen.entries[find_oldest(&o->seen)].counter;
 
+        if (is_beginning(oldest)) /* an older node might drop this writer before the horizon */
+            return raise_horizon(o, oldest + 1);
         return raise_horizon(o, kvi_register_first_of(oldest >> KVI_REGISTER_GENERATION_BITS));
     }
     if (!err && o->seen.count > SHORTEST)
@@ -182,6 +191,13 @@ enum kvi_register_found kvi_register_find(const kvi_object *o, uint64_t session_
     for (uint32_t i = 0; i < o->seen.count; i++)
         oldest = kvi_min_u64(oldest, o->seen.entries[i].counter);
     return whole || first > oldest ? KVI_REGISTER_ABSENT : KVI_REGISTER_FORGOTTEN;
+}
+
+bool kvi_register_is_uncut(const kvi_object *o)
+{
+    uint64_t horizon = kvi_vv_get(&o->seen, &(kvi_actor){HORIZON, KVI_REGISTER_WRITE});
+
+    return o->seen.count < KVI_REGISTER_WHOLE || (horizon > 0 && is_beginning(horizon));
 }
 
 bool kvi_register_is_before(const kvi_object *o, uint64_t generation)

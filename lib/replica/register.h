@@ -21,7 +21,8 @@
  *    to the same writer.
  * 5. Ballots rise with the generation of the partition (generations.h). A deleted register is
  *    removed when a generation begins, with its history. So the history of a register tells nothing
- *    about writes that were proposed in an earlier generation than its oldest entry.
+ *    about writes that were proposed in an earlier generation than its oldest entry. The voters
+ *    tell whether it was removed (removals.h).
  * 6. A writer stays in the history for at least KVI_REGISTER_KEEP_MS, by the clocks of the writers.
  *    If a clock is wrong, a write may end as uncertain, but no outcome is wrong. A long history has
  *    two kinds of entries that belong to no session. The horizon is its oldest entry: the counter
@@ -35,6 +36,7 @@
 #ifndef KVI_REPLICA_REGISTER_H
 #define KVI_REPLICA_REGISTER_H
 
+#include "base/hash.h"
 #include "paxos/acceptor.h"
 #include "vclock/object.h"
 
@@ -80,6 +82,12 @@ static inline uint64_t kvi_register_first_of(uint64_t generation)
     return generation << KVI_REGISTER_GENERATION_BITS;
 }
 
+/** Returns the hash by which a replica identifies a register in memory. */
+static inline uint64_t kvi_register_hash(uint32_t space, uint64_t token, kvi_slice key)
+{
+    return kvi_hash64(key.data, key.len, token ^ space);
+}
+
 /** Moves the ballots of a stored register from o to *out, so that o is left with the version and
  *  its history. An empty object has none. KV_ECORRUPT: o is not a register. */
 int kvi_register_take(kvi_object *o, kvi_register *out) KVI_NODISCARD;
@@ -102,6 +110,9 @@ enum kvi_register_found {
  *  the ballot that a majority has promised since. */
 enum kvi_register_found kvi_register_find(const kvi_object *o, uint64_t session_id, uint64_t first,
                                           uint64_t next);
+
+/** Returns true if the history has dropped no writer since the register was created. */
+bool kvi_register_is_uncut(const kvi_object *o);
 
 /** Returns true if a stored register has no ballots of this generation or later ones. */
 bool kvi_register_is_before(const kvi_object *o, uint64_t generation);

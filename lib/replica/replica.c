@@ -34,6 +34,7 @@ int kvi_replica_init(kvi_replica *r, const kvi_mem *mem, kvi_effects *effects, k
     kvi_generations_init(&r->generations, mem, effects, cluster);
     kvi_witness_init(&r->witness, mem, standing, r);
     kvi_promises_init(&r->promises, mem, cluster);
+    kvi_removals_init(&r->removals, &r->generations);
     kvi_map_init(&r->voting, mem);
     updates->hints = &r->hints;
     updates->generations = &r->generations;
@@ -46,6 +47,7 @@ void kvi_replica_deinit(kvi_replica *r)
     kvi_generations_deinit(&r->generations);
     kvi_witness_deinit(&r->witness);
     kvi_promises_deinit(&r->promises);
+    kvi_removals_deinit(&r->removals);
     kvi_map_deinit(&r->voting);
     kvi_updates_free(r->updates);
     kvi_hints_deinit(&r->hints);

@@ -34,6 +34,7 @@
 #include "replica/generations.h"
 #include "replica/hints.h"
 #include "replica/promises.h"
+#include "replica/removals.h"
 #include "replica/update.h"
 #include "replica/witness.h"
 
@@ -96,6 +97,7 @@ typedef struct kvi_replica {
     kvi_witness witness;
     kvi_replica_proposer proposer;
     kvi_promises promises;
+    kvi_removals removals;
     /* Tokens of versions that were decided here and are in no store yet (tombstones/gc.h). Borrowed;
      * NULL: there are none. */
     const kvi_map *held;

@@ -9,7 +9,6 @@
 #include "base/arena.h"
 #include "base/check.h"
 #include "base/error.h"
-#include "base/hash.h"
 #include "replica/ballot_floor.h"
 #include "replica/key.h"
 
@@ -227,7 +226,7 @@ static int begin_update(kvi_vote *v)
         err = count_in(v);
     if (err)
         return err;
-    v->hash = kvi_hash64(v->key.data, v->key.len, v->token ^ v->space);
+    v->hash = kvi_register_hash(v->space, v->token, v->key);
     v->update.token = v->token;
     v->update.durability = kvi_cluster_durability(r->cluster, KV_DISK);
     v->update.regains = v->regains;
@@ -362,6 +361,10 @@ static void answer(kvi_replica *r, uint64_t to, uint64_t id, const kvi_vote *v, 
     a->epoch = r->cluster->ring ? kvi_ring_epoch(r->cluster->ring) : 0;
     a->floor = r->cluster->ballots.highest;
     if (!err) {
+        uint64_t hash = kvi_register_hash(v->space, v->token, v->key);
+
+        if (r->cluster->ring)
+            a->epoch = KVI_REMOVALS_TOLD | kvi_removals_bound(&r->removals, v->token, hash);
         a->counter = v->answer.ballot.counter;
         a->granted = v->answer.granted;
         a->restored = r->cluster->restored;

@@ -229,6 +229,20 @@ static bool is_removable_register(const look *l, const kvi_object *o)
     return !kvi_gc_has_value(o) && kvi_register_is_before(o, l->generation);
 }
 
+/* Notes that this member agrees to remove a register. Returns false if it cannot. */
+static bool note_removal(const look *l, const kvi_update *u)
+{
+    kvi_replica *r = l->collect->replica;
+    const kvi_update_item *item = &u->items[0];
+    const kvi_sibling *version = kvi_register_version(&item->object);
+
+    if (!version || !kvi_cluster_is_strong(r->cluster, item->space))
+        return true;
+    return !kvi_removals_note(&r->removals, u->token,
+                              kvi_register_hash(item->space, u->token, item->key),
+                              version->dot.counter);
+}
+
 static int key_decide(kvi_update *u)
 {
     look_key *k = u->user;
@@ -246,6 +260,8 @@ static int key_decide(kvi_update *u)
     else
         k->has = KVI_WIRE_HAS_OTHER;
     if (!k->look->remove && kvi_map_find(&k->look->collect->held, u->token))
+        k->has = KVI_WIRE_HAS_OTHER;
+    if (k->has == KVI_WIRE_HAS_IT && !note_removal(k->look, u))
         k->has = KVI_WIRE_HAS_OTHER;
     if (!k->look->remove || k->has != KVI_WIRE_HAS_IT)
         return KV_OK;
@@ -347,8 +363,10 @@ static int begin_generation(look *l, uint64_t *generation)
         return KV_OK;
     if (*generation >= l->generation)
         return kvi_error_set(KV_ECONFLICT, "a later generation of tombstone collection has begun");
-    for (uint32_t i = 0; i < l->range_count && !err; i++)
+    for (uint32_t i = 0; i < l->range_count && !err; i++) {
+        kvi_removals_prepare(&l->collect->replica->removals, l->ranges[i]);
         err = kvi_generations_raise(all, l->ranges[i], l->generation);
+    }
     return err;
 }
 

@@ -195,7 +195,7 @@ typedef struct kvi_wire_register {
 typedef struct kvi_wire_register_answer {
     uint64_t id;
     int32_t err;      /* not 0: there is no vote, and the fields after floor are 0 */
-    uint64_t epoch;   /* of the ring document known there */
+    uint64_t epoch;   /* of the ring document known there, or see replica/removals.h */
     uint32_t floor;   /* the highest that the sender knows (replica/ballot_floor.h) */
     uint64_t counter; /* of the ballot that it has voted on */
     bool granted;

@@ -155,10 +155,15 @@ static bool older_repeats(uint64_t session_id, uint64_t first, uint64_t next)
 
 enum { WRITERS_MAX = 40 };
 
-/* last: the counter of each writer's last write that has taken effect; 0: none. */
-static void check_findings(const uint64_t *last, uint64_t next, uint64_t seed)
+/* last: the counter of each writer's last write that has taken effect; 0: none. removed: the
+ * counter of the last version that was removed. */
+static void check_findings(const uint64_t *last, uint64_t removed, uint64_t next, uint64_t seed)
 {
     for (uint64_t w = 0; w < WRITERS_MAX; w++) {
+        cr_assert(last[w] <= removed || !kvi_register_is_uncut(&o) ||
+                      kvi_register_find(&o, w, last[w], next) == KVI_REGISTER_INCLUDED,
+                  "seed %llu: a write is applied twice, because the history seems uncut",
+                  (unsigned long long)seed);
         cr_assert(last[w] == 0 || (kvi_register_find(&o, w, last[w], next) != KVI_REGISTER_ABSENT &&
                                    !older_repeats(w, last[w], next)),
                   "seed %llu: a write is applied twice", (unsigned long long)seed);
@@ -172,7 +177,7 @@ static void check_findings(const uint64_t *last, uint64_t next, uint64_t seed)
 REGISTER_TEST(no_mix_of_versions_applies_a_write_twice)
 {
     for (uint64_t seed = 1; seed <= 200; seed++) {
-        uint64_t last[WRITERS_MAX] = {0}, counter = 0, writers, older = 0;
+        uint64_t last[WRITERS_MAX] = {0}, counter = 0, writers, older = 0, removed = 0;
         int64_t ms = 0;
         kvt_rng rng;
 
@@ -187,8 +192,10 @@ REGISTER_TEST(no_mix_of_versions_applies_a_write_twice)
                 older = kvt_rng_below(&rng, 5);
             if (what < 2)
                 counter = kvi_register_first_of((counter >> KVI_REGISTER_GENERATION_BITS) + 1) - 1;
-            if (what == 0)
+            if (what == 0) {
                 kvi_object_clear(&o);
+                removed = counter;
+            }
             if (what < 12)
                 ms += (int64_t)kvt_rng_below(&rng, 3 * KVI_REGISTER_KEEP_MS) - KVI_REGISTER_KEEP_MS;
             counter += 1 + kvt_rng_below(&rng, 3);
@@ -198,7 +205,7 @@ REGISTER_TEST(no_mix_of_versions_applies_a_write_twice)
             else
                 OK(kvi_register_write(&o, &s));
             last[w] = counter;
-            check_findings(last, counter + 1, seed);
+            check_findings(last, removed, counter + 1, seed);
         }
     }
 }
