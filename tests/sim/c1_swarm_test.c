@@ -7,10 +7,11 @@
  *
  * SEED: the first seed. SEEDS: their number; half of them with changes. One in five also has
  * operating problems (sim/c1_days.h). Two tests share the seeds, even and odd, so that they use two
- * processors.
+ * processors. A sixth as many are calm: nothing fails, and so no request may (sim/c1_calm.h).
  */
 #include <criterion/criterion.h>
 
+#include "sim/c1_calm.h"
 #include "sim/c1_swarm.h"
 
 Test(c1, even)
@@ -31,4 +32,9 @@ Test(c1, even_changes)
 Test(c1, odd_changes)
 {
     c1_swarm(1, C1_CHANGES);
+}
+
+Test(c1, calm)
+{
+    c1_calm_swarm();
 }

@@ -1,0 +1,80 @@
+/*
+ * The calm seeds of the swarm: nothing fails, so every request must succeed, unless it has earned
+ * its error (c1_calm_judge.h).
+ *
+ * A seed draws 1 to 7 nodes, up to 64 stores with KV_CLIENT, up to 40 keyspaces of all kinds, and 1
+ * to 64 workers with one request each. They use a few hot keys or many, with one hash tag or none.
+ * A run has several bursts of requests, at once or in turn, with pauses between them. A burst may
+ * begin just when a tombstone collection does. Batches and scans run meanwhile. One seed in
+ * C1_CALM_CROWD_EVERY has a crowd instead: 100 to 200 clients, and one key of a strong keyspace.
+ *
+ * c1_calm.c has the cluster and the run, c1_calm_workers.c the requests.
+ */
+#ifndef KVT_SIM_C1_CALM_H
+#define KVT_SIM_C1_CALM_H
+
+#include "sim/c1_calm_judge.h"
+#include "support/rng.h"
+
+#define C1_CALM_CROWD_EVERY 16u
+#define C1_CALM_NODES_MAX   7u
+#define C1_CALM_WORKERS_MAX 200u
+#define C1_CALM_SPACES_MAX  40u
+#define C1_CALM_KEYS_MAX    64u /* of a keyspace */
+#define C1_CALM_VALUE_MAX   2000u
+
+/** How the workers use a key of a strong keyspace. */
+enum c1_calm_use {
+    C1_CALM_STATUS,  /* writes without conditions, and gets */
+    C1_CALM_COUNTER, /* a get, then a put with its context */
+    C1_CALM_LOCK,    /* KV_IF_ABSENT; after a success, a delete with the context */
+    C1_CALM_ANY,     /* everything; only with few workers, because it is hard to judge */
+    C1_CALM_USES
+};
+
+typedef struct c1_calm_worker {
+    struct c1_calm *run;
+    unsigned machine, space, key;
+    uint32_t number;  /* of its last request */
+    bool goes_on;     /* its next request is a write with the context of that one */
+    uint8_t *context; /* owned */
+    size_t context_len;
+} c1_calm_worker;
+
+typedef struct c1_calm {
+    kvt_rng rng;
+    kv_sim *sim;
+    c1_calm_judge judge;
+
+    unsigned nodes, machines, workers, spaces, keys; /* the machines after the nodes are clients */
+    unsigned value_len, get_percent, delete_percent;
+    bool tagged;
+    enum c1_calm_kind kinds[C1_CALM_SPACES_MAX];
+    enum c1_calm_use uses[C1_CALM_SPACES_MAX];
+    /* By machine and keyspace. Keyspace 0 is the default one, and its handle is the store. */
+    kv *db[C1_CALM_NODES_MAX + C1_CALM_WORKERS_MAX][C1_CALM_SPACES_MAX];
+
+    c1_calm_worker worker[C1_CALM_WORKERS_MAX];
+    unsigned left;    /* requests of this burst that follow at once on an answer */
+    unsigned running; /* requests */
+    bool collects;    /* a collection has begun while the run waited for one */
+} c1_calm;
+
+/** Runs a share of SEEDS, from SEED on. The test fails if any seed fails. */
+void c1_calm_swarm(void);
+
+/* --- c1_calm_workers.c ------------------------------------------------------------------------ */
+
+static inline unsigned c1_calm_draw(c1_calm *c, unsigned n)
+{
+    return (unsigned)kvt_rng_below(&c->rng, n);
+}
+
+/** Sends the next request of a worker that has none. */
+void c1_calm_ask(c1_calm_worker *w);
+/** Commits a batch, if the keyspace has batches. */
+void c1_calm_batch(c1_calm *c, unsigned machine, unsigned space);
+/** Reads all keys of a keyspace with an iterator. */
+void c1_calm_scan(c1_calm *c, unsigned machine, unsigned space);
+
+#endif
