@@ -344,11 +344,9 @@ static int look_at(kvi_gc_scan *g, kvi_object *o, kvi_slice physical, kvi_slice 
     g->due += ripe != INT64_MAX;
     g->found += end_ms(o) <= g->cluster->wall_ms;
     if (ripe <= g->cluster->wall_ms && kvi_cluster_is_strong(g->cluster, space) &&
-        kvi_gc_has_value(o)) {
-        g->expired(g, key);
-        return KV_OK;
-    }
-    if (ripe <= g->cluster->wall_ms)
+        kvi_gc_has_value(o))
+        g->expired(g, key); /* that may fail, so the object stays ripe for the next scan */
+    else if (ripe <= g->cluster->wall_ms)
         return take(g, physical, key, object, !kvi_gc_is_removable(o, g->cluster->wall_ms));
     g->ripe_ms = ripe < g->ripe_ms ? ripe : g->ripe_ms;
     return KV_OK;

@@ -37,6 +37,7 @@ typedef struct world {
     kv_sim *sim;
     kv *db[MACHINES];
     unsigned machines, spaces; /* spaces: the named ones */
+    unsigned tagged;           /* a strong keyspace whose keys have one hash tag; 0: none */
     size_t memory;
     unsigned keys[KVI_RING_SPACES_MAX]; /* 0 is the default keyspace */
     kv_policy policies[KVI_RING_SPACES_MAX];
@@ -115,9 +116,15 @@ static void draw_spaces(world *w, unsigned count)
             w->policies[i].n = 2;
     }
     w->keys[count] = 1;
+    w->tagged = 1 + (unsigned)kvt_rng_below(&w->rng, count);
+    w->policies[w->tagged].n = 3;
+    w->policies[w->tagged].mode = KV_STRONG;
+    w->keys[w->tagged] = KVI_GC_EXPIRING_MAX + 1;
     for (unsigned i = 0; i < 3; i++) {
         unsigned space = (unsigned)kvt_rng_below(&w->rng, count);
 
+        if (space == w->tagged)
+            continue;
         w->policies[space].mode = w->policies[0].mode;
         w->keys[space] =
             (unsigned)c1_between(&w->rng, KVI_TREES_SUMMARY_KEYS / 2, 2 * KVI_TREES_SUMMARY_KEYS);
@@ -137,8 +144,10 @@ static void write_all(world *w)
         op.flags = KV_OVERWRITE;
         op.w = w->policies[i].mode == KV_STRONG ? 0 : 1;
         for (unsigned k = 0; k < w->keys[i]; k++)
-            OK(kv_put(space, key, (size_t)snprintf(key, sizeof key, "%u/%u", i, k), &w->value, 1,
-                      &op, NULL));
+            OK(kv_put(space, key,
+                      (size_t)snprintf(key, sizeof key, "%s%u/%u",
+                                       i > 0 && i == w->tagged ? "{t}" : "", i, k),
+                      &w->value, 1, &op, NULL));
         if (i > 0)
             OK(kv_close(space));
     }
@@ -265,9 +274,14 @@ static void join(world *w)
 
 static void expire(world *w)
 {
+    kv_sim_network far = KV_SIM_NETWORK_INIT;
+
+    far.delay_min_ns = far.delay_max_ns =
+        20 * C1_MS; /* the scans outrun the requests that they start */
+    OK(kv_sim_set_network(w->sim, &far));
     w->value = 0;
     age(w, 2 * TTL_MS);
-    kv_sim_run(w->sim, KVI_GC_SCAN_FIRST_NS + 2 * KVI_GC_PAUSE_NS);
+    kv_sim_run(w->sim, KVI_GC_SCAN_FIRST_NS + 4 * KVI_GC_PAUSE_NS);
     age(w, 2 * KVI_GC_GRACE_MS); /* strong keyspaces have tombstones now */
     await(w, false, "expiry");
 }
