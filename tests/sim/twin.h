@@ -56,8 +56,8 @@ typedef struct kvt_walk {
     size_t low, high;                             /* keys within its bounds: low <= k < high */
     enum { KVT_FRESH, KVT_AT, KVT_BEFORE } where; /* fresh: unpositioned; at or before key `key` */
     size_t key;
-    int failure; /* of a move since the last seek or renewal, or KV_OK */
-    bool lends;  /* its last call returned `entry`, which is that of `key` and `version` */
+    uint32_t failures; /* bit -err: a move has failed with err since the last seek or renewal */
+    bool lends;        /* its last call returned `entry`, which is that of `key` and `version` */
     kv_entry entry;
     kvt_version version;
 } kvt_walk;

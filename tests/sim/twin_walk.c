@@ -48,7 +48,7 @@ static bool start(kvt_twin *m, kvt_walk *w, kv_range *range, const kvt_snap_held
     if (!w->it)
         then.life = (kvt_life){m->born[w->space], 0};
     then.where = KVT_FRESH;
-    then.failure = KV_OK;
+    then.failures = 0;
     kvt_twin_begin_risk(m);
     r = w->it ? CALL(m, kv_iter_renew)(w->it, range)
               : CALL(m, kv_iter_open)(m->spaces[w->space], range, &then.it);
@@ -86,7 +86,7 @@ static void stand_before(kvt_walk *w, size_t key)
 {
     w->where = KVT_BEFORE;
     w->key = kvi_min_size(kvi_max_size(key, w->low), w->high);
-    w->failure = KV_OK;
+    w->failures = 0;
 }
 
 static bool seek(kvt_twin *m, kvt_walk *w, kvi_slice key)
@@ -127,8 +127,8 @@ static bool move(kvt_twin *m, kvt_walk *w, bool back)
     w->lends = false;
     kvt_twin_begin_risk(m);
     r = back ? CALL(m, kv_iter_prev)(w->it, e) : CALL(m, kv_iter_next)(w->it, e);
-    if (kvt_twin_end_risk(m, r) || (r != KV_OK && r == w->failure)) {
-        w->failure = r;
+    if (kvt_twin_end_risk(m, r) || (w->failures >> -r & 1)) {
+        w->failures |= 1u << -r;
         return true;
     }
     v = advance(m, w, back);
@@ -156,7 +156,7 @@ static bool move_by(kvt_twin *m, kvt_walk *w, bool back, uint64_t steps)
 
 static bool walk_once(kvt_twin *m, kvt_walk *w)
 {
-    uint64_t dice = kvt_twin_draw(m, w->failure != KV_OK ? 60 : 100);
+    uint64_t dice = kvt_twin_draw(m, w->failures != 0 ? 60 : 100);
     bool lent = w->lends, back = kvt_twin_one_in(m, 2);
 
     if (!end_loan(m, w))
