@@ -42,6 +42,7 @@
 #include "os/fork.h"
 
 #define LIMIT_STEP ((uint64_t)1 << 20)
+#define HEAD_LEN   16u   /* bytes that tell a record from older data: they include its checksum */
 #define ZEROS      4096u /* bytes per write; larger writes create larger units in the page cache */
 
 typedef struct posix_file {
@@ -220,14 +221,25 @@ static ssize_t write_some(const posix_file *f, uint64_t offset, const void *data
     return n;
 }
 
+/* Returns whether the file may have the first bytes of data at offset. */
+static bool may_have(kvi_os_file *f, uint64_t offset, const void *data, size_t len)
+{
+    uint8_t head[HEAD_LEN];
+    size_t want = kvi_min_size(len, sizeof head), got = 0;
+
+    return posix_read(f, offset, head, want, &got) < 0 ||
+           (got == want && memcmp(head, data, want) == 0);
+}
+
 /* If a write with RWF_DSYNC fails, it is unknown whether the write or the sync has failed. So the
  * bytes are written again without the flag. That fails again if there is no disk space. Otherwise
- * it marks all of the bytes dirty for the sync that follows. */
+ * it marks all of the bytes dirty for the sync that follows. If both attempts fail but the file has
+ * the bytes, the sync has failed, and KV_ENOSPC would wrongly say that nothing was written. */
 static int posix_append(kvi_os_file *base, uint64_t offset, const void *data, size_t len,
                         bool synced, size_t *done)
 {
     posix_file *f = (posix_file *)(void *)base;
-    bool at_once = false;
+    bool at_once = false, again = false;
     int err;
 
     KVI_ASSERT(f->writable && offset <= INT64_MAX && len <= INT64_MAX - offset);
@@ -250,8 +262,10 @@ static int posix_append(kvi_os_file *base, uint64_t offset, const void *data, si
             at_once = false;
         } else if (n < 0 && at_once && code_of(errno) == KV_ENOSPC) {
             at_once = false;
+            again = true;
         } else {
-            return kvi_os_posix_error(n < 0 ? errno : EIO, "write %s", f->path);
+            err = kvi_os_posix_error(n < 0 ? errno : EIO, "write %s", f->path);
+            return again && *done == 0 && may_have(base, offset, data, len) ? KV_EIO : err;
         }
     }
     err = synced && !at_once ? posix_sync(base) : KV_OK;

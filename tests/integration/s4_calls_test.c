@@ -2,6 +2,7 @@
  * The system call errors that the file system interface handles itself (for the rest of S4 see
  * sim/s4_disk_test.c). Every system call on a store's files is interrupted by a signal before it
  * does anything, or transfers only half of the bytes. Callers of the store must not notice.
+ * A lack of disk space may also be reported late, by the sync of a synced write.
  *
  * This file defines the system calls itself: a program's own functions take precedence over those
  * of the C library.
@@ -24,6 +25,14 @@
 
 static enum { QUIET, INTERRUPTED, SHORT } mode;
 static unsigned long calls, disturbed;
+
+/* The next synced write finds no disk space. */
+static struct {
+    bool armed;
+    bool late;   /* only its sync fails: its bytes are in the page cache */
+    bool lasts;  /* the next plain write fails too */
+    bool struck; /* that plain write is due */
+} full;
 
 /** Interrupts every other call, so a second attempt succeeds. */
 static bool interrupted(void)
@@ -60,6 +69,11 @@ ssize_t pwrite(int fd, const void *data, size_t len, off_t at)
     static ssize_t (*real)(int, const void *, size_t, off_t);
 
     real = real ? real : REAL(ssize_t, "pwrite64", int, const void *, size_t, off_t);
+    if (full.struck) {
+        full.struck = false;
+        errno = ENOSPC;
+        return -1;
+    }
     return interrupted() ? -1 : real(fd, data, shortened(len), at);
 }
 
@@ -70,6 +84,14 @@ ssize_t pwritev2(int fd, const struct iovec *pieces, int count, off_t at, int fl
 
     cr_assert_eq(count, 1);
     real = real ? real : REAL(ssize_t, "pwritev64v2", int, const struct iovec *, int, off_t, int);
+    if (full.armed) {
+        if (full.late)
+            cr_assert_gt(real(fd, &first, 1, at, 0), 0);
+        full.armed = false;
+        full.struck = full.lasts;
+        errno = ENOSPC;
+        return -1;
+    }
     return interrupted() ? -1 : real(fd, &first, 1, at, flags);
 }
 
@@ -164,4 +186,64 @@ Test(s4_calls, each_moves_half)
 {
     mode = SHORT;
     live();
+}
+
+/* --- a synced write without disk space ---------------------------------------------------- */
+
+/** Returns the result of the put that finds no space. *there: the next session has its key. */
+static int put_without_space(bool late, bool lasts, bool *there)
+{
+    kv_options o = KV_OPTIONS_INIT;
+    char dir[256];
+    int err = KV_OK;
+    uint32_t key = 0;
+    kv *db;
+
+    o.mode = KV_STEPPED;
+    kvt_tmpdir(dir, sizeof dir);
+    OK(kv_open(dir, &o, &db));
+    full.late = late;
+    full.lasts = lasts;
+    full.armed = true;
+    while (full.armed && err == KV_OK && ++key < 1000)
+        err = kv_put(db, &key, sizeof key, "v", 1, NULL, NULL);
+    (void)kv_close(db);
+    OK(kv_open(dir, &o, &db));
+    *there = kv_get(db, &key, sizeof key, NULL, NULL) == KV_OK;
+    OK(kv_close(db));
+    kvt_rmtree(dir);
+    return err;
+}
+
+/** Returns whether the C library and the kernel support RWF_DSYNC. */
+static bool has_synced_writes(void)
+{
+    bool has = false;
+#ifdef RWF_DSYNC
+    FILE *f = tmpfile();
+    struct iovec byte = {&has, 1};
+
+    cr_assert_not_null(f);
+    has = pwritev2(fileno(f), &byte, 1, 0, RWF_DSYNC) == 1;
+    (void)fclose(f);
+#endif
+    return has;
+}
+
+Test(s4_calls, a_write_that_is_refused_for_lack_of_space_is_not_stored)
+{
+    mode = QUIET;
+    for (int way = 0; way < 4; way++) {
+        bool late = way & 1, lasts = way & 2, there;
+        int err = put_without_space(late, lasts, &there);
+
+        if (full.armed) { /* no write was synced by its own system call */
+            full.armed = false;
+            cr_assert(!has_synced_writes(), "the library does not use RWF_DSYNC");
+            return;
+        }
+        cr_assert(err != KV_ENOSPC || !there, "way %d: a refused write is in the store", way);
+        cr_assert_eq(err, !lasts ? KV_OK : late ? KV_EIO : KV_ENOSPC, "way %d: %d", way, err);
+        cr_assert(err != KV_OK || there, "way %d: an acknowledged write is lost", way);
+    }
 }
