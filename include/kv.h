@@ -351,7 +351,8 @@ enum {
     KV_SALVAGE = 1u << 7,  /* open the readable part of a damaged store: see below */
     /* The umask alone limits the modes of new files and directories, also of checkpoints, so that a
        group can read them. Without this flag they are at most 0600 and 0700. */
-    KV_USE_UMASK = 1u << 8
+    KV_USE_UMASK = 1u << 8,
+    KV_NEW_CLUSTER = 1u << 9 /* open backups as a cluster of their own: see kv_checkpoint() */
 };
 
 /*
@@ -827,7 +828,10 @@ KV_API int kv_flush(kv *db);
  *
  * If most nodes of a cluster have to be restored from copies, there is no cluster to join. Open
  * each copy once with KV_RESTORED: it then continues as the node that it was copied from. Writes
- * that only the copied nodes have acknowledged since are lost.
+ * that only the copied nodes have acknowledged since are lost. At another address, such a copy
+ * first checks that its original is not running. It takes an original that is out of reach for
+ * gone. So to test backups, or to use them beside their cluster, open each copy once with
+ * KV_NEW_CLUSTER instead: the copies then form a cluster that the old one refuses.
  */
 KV_API int kv_checkpoint(kv *db, const char *dir);
 

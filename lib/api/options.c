@@ -11,7 +11,7 @@
 
 #define FLAGS                                                                                    \
     (KV_MUST_EXIST | KV_MUST_CREATE | KV_CALLBACKS_IN_STEP | KV_TRUSTED_NETWORK | KV_READ_ONLY | \
-     KV_RESTORED | KV_CLIENT | KV_SALVAGE | KV_USE_UMASK)
+     KV_RESTORED | KV_CLIENT | KV_SALVAGE | KV_USE_UMASK | KV_NEW_CLUSTER)
 
 static int check_read_only(const char *path, const kv_options *o)
 {
@@ -300,7 +300,8 @@ static void resolve_cluster(const kv_options *o, kvi_api_settings *out)
         return;
     out->layout = KV_PLACED;
     out->trusted = (o->flags & KV_TRUSTED_NETWORK) != 0;
-    out->restored = (o->flags & KV_RESTORED) != 0;
+    out->restored = (o->flags & (KV_RESTORED | KV_NEW_CLUSTER)) != 0;
+    out->new_cluster = (o->flags & KV_NEW_CLUSTER) != 0;
     out->transport = o->transport;
     out->tls = o->tls;
     out->cluster_key = o->cluster_key;

@@ -10,6 +10,7 @@
 #include "api/wait.h"
 #include "base/check.h"
 #include "base/error.h"
+#include "membership/backup.h"
 #include "membership/lineage.h"
 
 #define RECORDS  5u /* records that opening a store may write, each with a copy */
@@ -122,6 +123,39 @@ static int continue_lineage(kvi_api_store *s, const kvi_api_settings *set,
     return kvi_api_write(s, &w);
 }
 
+/** Records that the store is opened from a backup (membership/backup.h). Durable by the write of
+ *  the identity. */
+static int note_backup(kvi_api_store *s, const kvi_api_settings *set, const kvi_node_config *c)
+{
+    static const char letters[2] = {KVI_RECORD_BACKUP, KVI_RECORD_RING};
+    const kvi_backup_options ask = {set->advertise, set->new_cluster, c->identity.node_id,
+                                    &c->origin};
+    uint8_t keys[2][KVI_RECORD_KEY_LEN], copies[2][KVI_RECORD_COPY_KEY_LEN];
+    uint8_t record[KVI_RECORD_BACKUP_LEN];
+    kvi_lsm_op ops[4];
+    kvi_lsm_write w = {.ops = ops, .needed = true};
+    kvi_buf ring;
+    int err;
+
+    kvi_buf_init(&ring, s->env.mem);
+    err = kvi_backup_encode(s->lsm, s->env.mem, &ask, record, &ring);
+    for (size_t i = 0; !err && i < (ring.len > 0 ? 2u : 1u); i++) {
+        const kvi_slice value = i == 0 ? kvi_slice_of(record, sizeof record) : kvi_buf_slice(&ring);
+
+        kvi_record_key(letters[i], keys[i]);
+        kvi_record_copy_key(letters[i], copies[i]);
+        ops[w.count++] = (kvi_lsm_op){KVI_KIND_PUT, {keys[i], sizeof keys[i]}, value, 0};
+        ops[w.count++] = (kvi_lsm_op){KVI_KIND_PUT, {copies[i], sizeof copies[i]}, value, 0};
+    }
+    if (!err)
+        err = kvi_api_write(s, &w);
+    if (!err && ring.len > 0)
+        kvi_os_log(&s->env, KV_LOG_WARN, "copy-is-another-cluster",
+                   kvi_log_text("why", "it was opened with KV_NEW_CLUSTER"));
+    kvi_buf_deinit(&ring);
+    return err == KV_ENOTFOUND ? KV_OK : err;
+}
+
 /** Generates the identity of this session and stores it. */
 static int identify(kvi_api_store *s, const kvi_api_settings *set, kvi_node_config *c)
 {
@@ -150,6 +184,8 @@ static int identify(kvi_api_store *s, const kvi_api_settings *set, kvi_node_conf
         err = continue_lineage(s, set, &c->identity);
     if (!err && c->origin.split)
         err = split(s);
+    if (!err && set->restored && set->transport)
+        err = note_backup(s, set, c);
     if (err)
         return err;
     removed = c->identity.node_id != was;

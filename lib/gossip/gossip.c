@@ -67,6 +67,11 @@ static void free_seeds(const kvi_mem *mem, char **seeds, uint32_t count)
         kvi_mem_free(mem, seeds[i]);
 }
 
+void kvi_gossip_insist(kvi_gossip *g)
+{
+    g->insists = true;
+}
+
 void kvi_gossip_free(kvi_gossip *g)
 {
     if (!g)

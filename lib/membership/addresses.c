@@ -93,8 +93,8 @@ void kvi_addresses_tick(kvi_membership *m)
         kvi_gossip_ping_all(m->gossip, m->cluster->now_ns, m->gossip_port);
     m->greeted = true;
     m->moved_at = m->cluster->now_ns + KVI_ADDRESSES_PERIOD_NS;
-    if (kvi_voters_has_self(m) && kvi_voters_is_driver(m) && kvi_voters_reach_majority(m) &&
-        kvi_changes_queue_own(m, kvi_addresses_decide))
+    if (!kvi_probation_keeps_addresses(m) && kvi_voters_has_self(m) && kvi_voters_is_driver(m) &&
+        kvi_voters_reach_majority(m) && kvi_changes_queue_own(m, kvi_addresses_decide))
         kvi_membership_log(m, KV_LOG_WARN, "ring-change-not-decided",
                            kvi_log_text("error", kvi_error_detail()));
 }

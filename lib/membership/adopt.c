@@ -38,7 +38,7 @@ int kvi_adopt_update_peers(kvi_membership *m)
                     : kvi_error_set(KV_ENOMEM, "cannot allocate memory for a list of %u members",
                                     (unsigned)count);
 
-    memcpy(m->peers->header.uuid, kvi_ring_uuid(m->ring), KVI_WIRE_UUID_LEN);
+    kvi_probation_set_uuid(m);
     m->peers->header.epoch = kvi_ring_epoch(m->ring);
     drop_former_members(m);
     for (uint32_t i = 0; i < count && !err; i++) {

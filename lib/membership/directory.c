@@ -23,9 +23,8 @@ void kvi_directory_encode_birth_mark(const kvi_directory *o, uint8_t out[KVI_REC
     kvi_put_u64(out + 1, o->place);
 }
 
-/* Reads a record of `count` numbers. Leaves them unchanged if there is no record. */
-static int read_numbers(kvi_lsm *lsm, const kvi_mem *mem, char letter, uint64_t *numbers,
-                        size_t count)
+int kvi_directory_read_numbers(kvi_lsm *lsm, const kvi_mem *mem, char letter, uint64_t *numbers,
+                               size_t count)
 {
     kvi_buf bytes;
     int err;
@@ -45,17 +44,16 @@ static int read_numbers(kvi_lsm *lsm, const kvi_mem *mem, char letter, uint64_t 
 static int read_origin(kvi_lsm *lsm, const kvi_mem *mem, kvi_directory *out)
 {
     uint64_t numbers[2] = {0, 0}, place = 0;
-    int err = read_numbers(lsm, mem, KVI_RECORD_DIRECTORY, numbers, 2);
+    int err = kvi_directory_read_numbers(lsm, mem, KVI_RECORD_DIRECTORY, numbers, 2);
 
     if (!err)
-        err = read_numbers(lsm, mem, KVI_RECORD_BIRTH_MARK, &place, 1);
+        err = kvi_directory_read_numbers(lsm, mem, KVI_RECORD_BIRTH_MARK, &place, 1);
     if (!err)
         *out = (kvi_directory){numbers[0], numbers[1], place, false, false};
     return err;
 }
 
-/* Sets *out to NULL if the directory belongs to no cluster yet. */
-static int read_ring(kvi_lsm *lsm, const kvi_mem *mem, kvi_ring **out)
+int kvi_directory_read_ring(kvi_lsm *lsm, const kvi_mem *mem, kvi_ring **out)
 {
     kvi_buf bytes;
     int err;
@@ -165,13 +163,13 @@ int kvi_directory_check(kvi_lsm *lsm, const kvi_os_env *env, const kvi_directory
     int err = read_origin(lsm, env->mem, &o);
 
     if (!err)
-        err = read_numbers(lsm, env->mem, KVI_RECORD_REMOVED, &epoch, 1);
+        err = kvi_directory_read_numbers(lsm, env->mem, KVI_RECORD_REMOVED, &epoch, 1);
     here.gone = epoch != 0;
     if (!err && ask->address)
         err = kvi_lsm_birth_mark(lsm, o.place, &here.place);
     if (err)
         return err;
-    err = read_ring(lsm, env->mem, &ring);
+    err = kvi_directory_read_ring(lsm, env->mem, &ring);
     if (err)
         return err;
     err = decide(ring, env, ask, &here, &next, &o);
@@ -192,7 +190,7 @@ int kvi_directory_new_cluster(kvi_lsm *lsm, const kvi_os_env *env, kvi_buf *out)
     int err = env->rand->fill(env->rand, uuid, sizeof uuid);
 
     if (!err)
-        err = read_ring(lsm, env->mem, &ring);
+        err = kvi_directory_read_ring(lsm, env->mem, &ring);
     if (err)
         return err;
     KVI_ASSERT(ring != NULL);

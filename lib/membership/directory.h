@@ -26,6 +26,7 @@
 #define KVI_MEMBERSHIP_DIRECTORY_H
 
 #include "membership/identity.h"
+#include "ring/ring.h"
 
 /** The directory that the identity belongs to. The last two fields are not stored: they are about
  *  the current session. */
@@ -53,6 +54,12 @@ int kvi_directory_check(kvi_lsm *lsm, const kvi_os_env *env, const kvi_directory
  *  it before the record of the directory. After a crash between the two, the next session repeats
  *  both. KV_ECORRUPT, KV_EIO, KV_ENOMEM. */
 int kvi_directory_new_cluster(kvi_lsm *lsm, const kvi_os_env *env, kvi_buf *out) KVI_NODISCARD;
+
+/** Reads a record of `count` numbers. Leaves them unchanged if there is no record. */
+int kvi_directory_read_numbers(kvi_lsm *lsm, const kvi_mem *mem, char letter, uint64_t *numbers,
+                               size_t count) KVI_NODISCARD;
+/** Reads the ring document. Sets *out to NULL if the directory belongs to no cluster yet. */
+int kvi_directory_read_ring(kvi_lsm *lsm, const kvi_mem *mem, kvi_ring **out) KVI_NODISCARD;
 
 void kvi_directory_encode(const kvi_directory *o, uint8_t out[KVI_RECORD_DIRECTORY_LEN]);
 void kvi_directory_encode_birth_mark(const kvi_directory *o,

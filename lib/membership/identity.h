@@ -18,10 +18,11 @@
  *   'F'  u8 version, u32 bound                      of promises without a sync: node/ballot_bound.h
  *   'S'  see lineage.h                              the last sessions of this directory
  *   'M'  see node/watermarks_record.c               how far the other members have synced
+ *   'A'  u8 version, u64 hash, u64 hash             was opened from a backup: backup.h
  *   'C'  a ring document                            of a client that is no member: client_session.h
  *
  * If the disk loses records, the running node writes all of them again from memory
- * (node/table_repair_records.c).
+ * (node/table_repair_records.c), except 'A', which matters only just after a restore.
  *
  * Each record has a copy under the same letter in keyspace KVI_KEYSPACE_COPIES, made by the same
  * write. Opening a store reads the copy if the record is damaged. A store of libkv 0.1.0 has no
@@ -53,6 +54,7 @@
 #define KVI_RECORD_LAST_SESSIONS 'K'
 #define KVI_RECORD_CLIENT        'C'
 #define KVI_RECORD_RESTORED      'B'
+#define KVI_RECORD_BACKUP        'A'
 #define KVI_RECORD_BALLOTS       'F'
 #define KVI_RECORD_LINEAGE       'S'
 #define KVI_RECORD_WATERMARKS    'M'

@@ -11,6 +11,7 @@
 #include "base/error.h"
 #include "membership/copied_survey.h"
 #include "membership/impl.h"
+#include "membership/inquiry.h"
 #include "membership/join_proof.h"
 
 /* --- joining ------------------------------------------------------------------------------ */
@@ -188,6 +189,19 @@ void kvi_membership_receive(kvi_membership *m, uint64_t from, const kvi_wire_mes
     }
 }
 
+bool kvi_membership_take_answer(kvi_membership *m, const kvi_wire_header *h, const char *address,
+                                kvi_wire_reader messages)
+{
+    unsigned tag;
+
+    if (KVI_LIKELY(h->to_session_id == m->identity.session_id) ||
+        !kvi_inquiry_is_answer(m->peers, h, &tag))
+        return false;
+    if (m->probation.on)
+        kvi_probation_answered(m, h, address, tag, messages);
+    return true;
+}
+
 /* --- time --------------------------------------------------------------------------------- */
 
 void kvi_membership_tick(kvi_membership *m)
@@ -203,6 +217,7 @@ void kvi_membership_tick(kvi_membership *m)
     kvi_adopted_by_all_tick(m);
     kvi_advance_tick(m);
     kvi_client_members_tick(m);
+    kvi_probation_tick(m);
     kvi_addresses_tick(m);
     kvi_missed_tick(m);
     kvi_bootstrap_tick_unused(m);
@@ -216,7 +231,7 @@ uint64_t kvi_membership_deadline(const kvi_membership *m)
 
     if (!m->ring && !m->next && m->founding.at != 0)
         first = kvi_min_u64(first, m->founding.at);
-    first = kvi_min_u64(first, kvi_spaces_deadline(m));
+    first = kvi_min_u64(first, kvi_min_u64(kvi_spaces_deadline(m), kvi_probation_deadline(m)));
     first = kvi_min_u64(first, m->cluster->asks_adopted_by_all ? 0 : m->look_at);
     if (m->want_serving && m->ring)
         first = kvi_min_u64(first, m->serve_at);
@@ -346,6 +361,8 @@ static int open_member(kvi_membership *m, const kvi_membership_config *config, k
     m->cluster->why = m->serve_why;
     kvi_client_ring_adopted(m);
     err = kvi_vote_open(m, m->lsm);
+    if (!err)
+        err = kvi_probation_open(m);
     if (!err)
         err = kvi_adopt_update_peers(m);
     if (!err)

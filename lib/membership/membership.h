@@ -31,6 +31,7 @@
  *    (addresses.c).
  * 9. A member that was replaced while it was away returns with its data (missed.c).
  * 10. In a large ring no change makes a node talk to all members (spread.c, delegates.c).
+ * 11. A backup at another address does not replace a node that is running (probation.h).
  *
  * Used by lib/node; the node's owner thread.
  */
@@ -41,6 +42,7 @@
 #include "lsm/lsm.h"
 #include "membership/client_session.h"
 #include "membership/directory.h"
+#include "membership/probation.h"
 #include "membership/requests.h"
 #include "paxos/proposer.h"
 #include "peers/peers.h"
@@ -203,6 +205,7 @@ struct kvi_membership {
     kvi_node_identity identity;
     kvi_directory origin;
     kvi_client client; /* this node as a client that is no member */
+    kvi_probation probation;
     kvi_membership_counters counters;
     bool members_changed; /* counters.members and members_alive are out of date */
     struct {
@@ -318,6 +321,11 @@ void kvi_membership_receive(kvi_membership *m, uint64_t from, const kvi_wire_mes
 /** Takes note of the epoch in an envelope of a member. If that is not the epoch of this node, asks
  *  for the newer document, or sends it. */
 void kvi_membership_compare_epoch(kvi_membership *m, uint64_t from, uint64_t epoch);
+
+/** Returns true if an envelope is the answer to an inquiry (inquiry.h), and then handles it.
+ *  address: of the sender; "": unknown. */
+bool kvi_membership_take_answer(kvi_membership *m, const kvi_wire_header *h, const char *address,
+                                kvi_wire_reader messages);
 
 /** Asks the voters to let the cluster serve, because a request needs it. */
 void kvi_membership_want_serving(kvi_membership *m);

@@ -5,7 +5,8 @@
  * The order of the checks is the contract. An envelope that fails one of them changes nothing but a
  * counter:
  *
- * 1. It is complete and has libkv's format.
+ * 1. It is complete and has libkv's format. If this node is on probation, it is from another copy
+ *    (membership/probation.h).
  * 2. It is not from this node itself.
  * 3. It is of this cluster and from a member, at the address that the transport names. While this
  *    node or the sender is in no cluster yet, only the messages of joining are accepted. From a
@@ -394,6 +395,12 @@ static void envelope(kvi_node *n, const kvi_mail *mail, kvi_slice bytes, bool wh
     enum standing standing;
     int err = kvi_wire_open(bytes, &h, &reader);
 
+    if (!err && kvi_membership_take_answer(&n->membership, &h, mail->address, reader))
+        return;
+    if (!err && !kvi_probation_admits(&n->membership, &h)) {
+        refuse(n, &n->membership.counters.foreign, mail);
+        return;
+    }
     if (!err && h.from_session_id == n->membership.identity.session_id &&
         h.from_node == n->membership.identity.node_id) {
         (void)identify_only(n, &h, mail, reader); /* a seed may be this node's own address */

@@ -259,8 +259,8 @@ void kvi_peers_send(kvi_peers *p, kvi_peer *peer, const kvi_wire_message *m)
         p->dropped++; /* like a lost message: its sender has a timeout */
 }
 
-static void send_as(kvi_peers *p, const kvi_wire_header *header, const char *address, uint64_t node,
-                    const kvi_wire_message *m)
+void kvi_peers_send_as(kvi_peers *p, const kvi_wire_header *header, const char *address,
+                       uint64_t node, const kvi_wire_message *m)
 {
     int err = begin(p, header, &p->urgent);
 
@@ -280,7 +280,7 @@ static void send_now(kvi_peers *p, const char *address, uint64_t node, uint64_t 
     kvi_wire_header header = p->header;
 
     header.to_session_id = session_id;
-    send_as(p, &header, address, node, m);
+    kvi_peers_send_as(p, &header, address, node, m);
 }
 
 void kvi_peers_send_joining(kvi_peers *p, const char *address, const kvi_wire_message *m)
@@ -288,7 +288,7 @@ void kvi_peers_send_joining(kvi_peers *p, const char *address, const kvi_wire_me
     const kvi_wire_header header = {.from_node = p->header.from_node,
                                     .from_session_id = p->header.from_session_id};
 
-    send_as(p, &header, address, 0, m);
+    kvi_peers_send_as(p, &header, address, 0, m);
 }
 
 void kvi_peers_send_urgent(kvi_peers *p, const char *address, uint64_t node,

@@ -202,6 +202,9 @@ void kvi_peers_send_to_session(kvi_peers *p, const char *address, uint64_t sessi
                                const kvi_wire_message *m);
 /** Works like kvi_peers_send_urgent(), but names no cluster, because this node asks to join one. */
 void kvi_peers_send_joining(kvi_peers *p, const char *address, const kvi_wire_message *m);
+/** Works like kvi_peers_send_urgent(), but with this header. */
+void kvi_peers_send_as(kvi_peers *p, const kvi_wire_header *header, const char *address,
+                       uint64_t node, const kvi_wire_message *m);
 /** Sends everything that waits. Called at the end of a step. */
 void kvi_peers_flush(kvi_peers *p, uint64_t now_ns);
 /** Handles the transport's report that no node can be reached at this address. */

@@ -109,3 +109,24 @@ int kvi_ring_rename(const kvi_ring *ring, const uint8_t *uuid, kvi_ring **out)
         rename_to(*out, uuid, ring->head.epoch + 1);
     return err;
 }
+
+int kvi_ring_separate(const kvi_ring *ring, kvi_ring **out)
+{
+    uint64_t epoch = ring->head.epoch + 1, hash[2];
+    uint8_t uuid[16];
+    kvi_ring *made = NULL;
+    int err = kvi_ring_copy(ring, epoch, &made);
+
+    if (!err && ring->target)
+        err = kvi_ring_continue_plan(ring, KV_OK, made, NULL, &made);
+    if (err)
+        return err;
+    kvi_hash128(ring->head.uuid, sizeof uuid, ring->head.secret[0], hash);
+    kvi_put_u64(uuid, hash[0]);
+    kvi_put_u64(uuid + 8, hash[1] | 1);
+    rename_to(made, uuid, epoch);
+    if (made->target)
+        rename_to(made->target, uuid, epoch);
+    *out = made;
+    return KV_OK;
+}

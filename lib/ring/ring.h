@@ -166,6 +166,10 @@ int kvi_ring_readdress(const kvi_ring *ring, const kvi_ring_address *moved, uint
  *  copy of its only member. */
 int kvi_ring_rename(const kvi_ring *ring, const uint8_t *uuid, kvi_ring **out) KVI_NODISCARD;
 
+/** Returns the same ring, with its plan, as another cluster: for copies of its members. The new
+ *  UUID is the same for all documents of a cluster. */
+int kvi_ring_separate(const kvi_ring *ring, kvi_ring **out) KVI_NODISCARD;
+
 /** Returns the ring without these members, which include most of its voters. It is another ring
  *  with a UUID of its own, but has the same data and secrets. The same arguments give the same
  *  document. KV_ENOENT: no such member. KV_EINVAL: no member with weight would be left. */

@@ -15,5 +15,8 @@ void kvt_each_file(kv_sim *sim, unsigned machine, const char *dir,
 
 /** Makes `to` a copy of `from`, and removes the files that it had. */
 void kvt_copy_dir(kv_sim *sim, unsigned machine, const char *from, const char *to);
+/** Does the same from the disk of one machine to that of another. */
+void kvt_copy_dir_to(kv_sim *sim, unsigned machine, const char *from, unsigned other,
+                     const char *to);
 
 #endif
