@@ -821,7 +821,8 @@ KV_API int kv_flush(kv *db);
  * look at the data. With listen, in a cluster of several nodes, it joins as a new node and keeps
  * its data. The exception is partitions from which tombstones were removed since then: the copy
  * deletes their data and fetches it from other replicas. If the original node is dead, the copy
- * replaces it. If the original was the only node of its cluster, a copy that is opened at another
+ * replaces it, and keeps all its data in keyspaces with one replica, also keys deleted since.
+ * If the original was the only node of its cluster, a copy that is opened at another
  * address becomes a separate cluster with the same data. If that original is gone, open the copy
  * once with KV_RESTORED: the clients of the original then continue with the copy. All of this also
  * applies to directories that were copied by other means.

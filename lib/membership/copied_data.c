@@ -8,11 +8,13 @@
  *    (tombstones/gc.h). No other node remembers the keys that were deleted, so this node would
  *    bring them back. It therefore asks members for the tombstone generations of all partitions
  *    (copied_survey.h), and deletes each partition whose generation is lower here. If it becomes an
- *    owner of such a partition, it fetches the data from other nodes. Keyspaces with one replica are
- *    kept, because no other node has their data.
- * 3. A partition is also deleted if no member that has its generation answers within
+ *    owner of such a partition, it fetches the data from other nodes.
+ * 3. In a keyspace with one replica, this directory may have the only copy that is left. So unless
+ *    the original runs (copied_original.c), the node keeps the partitions whose data the original
+ *    has not passed on, although they may have deleted keys.
+ * 4. A partition is also deleted if no member that has its generation answers within
  *    KVI_COPIED_DATA_ASK_NS (libkv 0.1.0 does not answer).
- * 4. All this happens before the node adopts the ring document, so a crash never leaves a member
+ * 5. All this happens before the node adopts the ring document, so a crash never leaves a member
  *    with data that it must not have.
  */
 #include "base/bytes.h"
@@ -112,11 +114,19 @@ void kvi_copied_data_receive(kvi_membership *m, uint64_t from, const kvi_wire_ge
 
 /* --- deleting --------------------------------------------------------------------------------- */
 
+/* The kinds of keyspaces, as bits. */
+enum { ONE_REPLICA = 1, MORE_REPLICAS = 2 };
+
+typedef struct shed_space {
+    uint32_t id;
+    uint8_t kind;
+} shed_space;
+
 typedef struct shedding {
     kvi_membership *m;
-    uint8_t *stale; /* by partition: 1 if it must be deleted */
+    uint8_t *stale; /* by partition: the kinds of keyspaces in which it must be deleted */
     unsigned bits;
-    uint32_t *spaces; /* keyspaces with more than one replica */
+    shed_space *spaces;
     uint32_t space_count, at;
     kvi_buf *bounds; /* of the ranges to delete, two for each */
     kvi_store_put *puts;
@@ -201,14 +211,14 @@ static int own_ranges(shedding *s)
 
 /** Finds the next run of adjacent stale partitions, starting at *at. *first is the first of them,
  *  and *at becomes the one after the last. Returns false if there is none. */
-static bool next_run(const shedding *s, uint32_t *at, uint32_t *first)
+static bool next_run(const shedding *s, uint8_t kind, uint32_t *at, uint32_t *first)
 {
     uint32_t partitions = UINT32_C(1) << s->bits;
 
-    while (*at < partitions && !s->stale[*at])
+    while (*at < partitions && !(s->stale[*at] & kind))
         ++*at;
     *first = *at;
-    while (*at < partitions && s->stale[*at])
+    while (*at < partitions && s->stale[*at] & kind)
         ++*at;
     return *first < *at;
 }
@@ -218,18 +228,18 @@ static uint64_t first_token(const shedding *s, uint32_t partition)
     return s->bits == 0 ? 0 : (uint64_t)partition << (64 - s->bits); /* after the last one: 0 */
 }
 
-static int data_ranges(shedding *s, uint32_t space)
+static int data_ranges(shedding *s, shed_space space)
 {
     uint32_t first, runs = 0;
     int err;
 
-    for (uint32_t at = 0; next_run(s, &at, &first);)
+    for (uint32_t at = 0; next_run(s, space.kind, &at, &first);)
         runs++;
     if (runs == 0)
         return KV_OK;
     err = reserve(s, runs);
-    for (uint32_t at = 0, i = 0; !err && next_run(s, &at, &first); i++) {
-        err = kvi_key_range(&s->bounds[(size_t)2 * i], &s->bounds[(size_t)2 * i + 1], space,
+    for (uint32_t at = 0, i = 0; !err && next_run(s, space.kind, &at, &first); i++) {
+        err = kvi_key_range(&s->bounds[(size_t)2 * i], &s->bounds[(size_t)2 * i + 1], space.id,
                             first_token(s, first), kvi_slice_of(NULL, 0), first_token(s, at) - 1);
         if (!err)
             put_range(s, i);
@@ -267,16 +277,45 @@ static void go_on(shedding *s)
     s->m->effects->ops->write(s->m->effects, &s->write);
 }
 
+/** Returns true if the original has given the data of a partition to another owner. The ring does
+ *  not show that for a member that was replaced or removed. */
+static bool was_passed_on(const kvi_membership *m, uint32_t partition)
+{
+    const kvi_ring *ring = kvi_survey_ring(m->survey);
+    const kvi_ring_member *former = kvi_ring_member_of(ring, m->origin.former);
+
+    return former && !former->lost && !former->missed &&
+           kvi_ring_owner(ring, partition) != former->node_id;
+}
+
 /** Marks the partitions that must be deleted. Returns their number. */
-static uint32_t mark_stale(shedding *s)
+static uint32_t mark_stale(shedding *s, bool original_runs)
 {
     uint32_t count = 0;
 
     for (uint32_t p = 0; p < UINT32_C(1) << s->bits; p++) {
-        s->stale[p] = kvi_survey_is_stale(s->m->survey, p);
-        count += s->stale[p];
+        if (!kvi_survey_is_stale(s->m->survey, p))
+            continue;
+        s->stale[p] = MORE_REPLICAS;
+        if (original_runs || was_passed_on(s->m, p))
+            s->stale[p] |= ONE_REPLICA;
+        count++;
     }
     return count;
+}
+
+/** Returns true if the data to keep depends on whether the original runs. */
+static bool depends_on_original(const kvi_membership *m, const kvi_ring *ring)
+{
+    uint32_t count, partitions = UINT32_C(1) << kvi_ring_bits(kvi_survey_ring(m->survey));
+    const kvi_ring_space *spaces = kvi_ring_spaces(ring, &count);
+    bool single = false, stale = false;
+
+    for (uint32_t i = 0; i < count; i++)
+        single = single || spaces[i].policy.n == 1;
+    for (uint32_t p = 0; single && !stale && p < partitions; p++)
+        stale = kvi_survey_is_stale(m->survey, p);
+    return stale;
 }
 
 void kvi_copied_data_delete(kvi_membership *m, const kvi_ring *ring)
@@ -284,10 +323,15 @@ void kvi_copied_data_delete(kvi_membership *m, const kvi_ring *ring)
     const kvi_mem *mem = m->env->mem;
     uint32_t count, cleared;
     const kvi_ring_space *spaces = kvi_ring_spaces(ring, &count);
+    enum kvi_original_state original = KVI_ORIGINAL_GONE;
     shedding *s;
 
     KVI_ASSERT(!m->ring && !m->shed);
     if (m->shedding || ask(m, ring))
+        return;
+    if (depends_on_original(m, ring))
+        original = kvi_copied_original_find(m, ring);
+    if (original == KVI_ORIGINAL_UNKNOWN)
         return;
     s = kvi_mem_zalloc(mem, 1, sizeof *s);
     if (!s)
@@ -302,9 +346,9 @@ void kvi_copied_data_delete(kvi_membership *m, const kvi_ring *ring)
         return;
     }
     for (uint32_t i = 0; i < count; i++)
-        if (spaces[i].policy.n > 1)
-            s->spaces[s->space_count++] = spaces[i].id;
-    cleared = mark_stale(s);
+        s->spaces[s->space_count++] =
+            (shed_space){spaces[i].id, spaces[i].policy.n > 1 ? MORE_REPLICAS : ONE_REPLICA};
+    cleared = mark_stale(s, original == KVI_ORIGINAL_RUNS);
     kvi_membership_log(m, KV_LOG_INFO, "copy-keeps-data",
                        kvi_log_number("partitions", UINT64_C(1) << s->bits),
                        kvi_log_number("cleared", cleared));

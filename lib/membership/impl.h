@@ -62,7 +62,7 @@
 #define KVI_JOIN_BOOTSTRAP UINT64_C(1)
 
 /* How long a copy waits for the generations of the partitions. After that it deletes the data of
- * all keyspaces with more than one replica (copied_data.c). */
+ * all partitions (copied_data.c). It then asks for as long whether its original runs. */
 #define KVI_COPIED_DATA_ASK_NS UINT64_C(60000000000)
 
 /* --- adopting a document ---------------------------------------------------------------------- */
@@ -78,6 +78,14 @@ void kvi_adopt_delta(kvi_membership *m);
 /** Deletes the outdated data of this directory, which is a copy, before this node becomes a member
  *  by ring. Sets m->shed when that is done. */
 void kvi_copied_data_delete(kvi_membership *m, const kvi_ring *ring);
+
+enum kvi_original_state { KVI_ORIGINAL_UNKNOWN, KVI_ORIGINAL_RUNS, KVI_ORIGINAL_GONE };
+
+/** Returns whether the original of this copied directory runs. While that is unknown, asks for it.
+ *  ring: a document that admits this node. */
+enum kvi_original_state kvi_copied_original_find(kvi_membership *m, const kvi_ring *ring);
+/** Takes the answer to such an inquiry. */
+void kvi_copied_original_answered(kvi_membership *m, uint64_t from, kvi_wire_reader messages);
 void kvi_copied_data_receive(kvi_membership *m, uint64_t from, const kvi_wire_generations *g);
 /** Passes the members of the ring to peers and gossip, and tells former members that they were
  *  removed. KV_ENOMEM: peers or gossip lack some members. */

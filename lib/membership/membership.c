@@ -199,6 +199,8 @@ bool kvi_membership_take_answer(kvi_membership *m, const kvi_wire_header *h, con
         return false;
     if (m->probation.on)
         kvi_probation_answered(m, h, address, tag, messages);
+    else if (m->has_home && !m->ring)
+        kvi_copied_original_answered(m, h->from_node, messages);
     return true;
 }
 

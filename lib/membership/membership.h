@@ -184,6 +184,15 @@ typedef struct kvi_rejoin {
     uint64_t ask_at, pause_ns;
 } kvi_rejoin;
 
+/** What a copied directory has learnt of its original (copied_original.c). */
+typedef struct kvi_original {
+    bool answered;
+    uint32_t turn;        /* selects the member that is asked next */
+    uint64_t ask_until;   /* 0: this node has not asked yet */
+    uint64_t alive_until; /* until then the last report that the original is alive counts */
+    uint64_t dead_since;  /* the first of the reports that it is dead; 0: the last was another */
+} kvi_original;
+
 struct kvi_membership {
     /* Borrowed from the node. */
     const kvi_membership_port *port;
@@ -237,6 +246,7 @@ struct kvi_membership {
     kvi_ring *copied_ring;         /* the ring document that came with the copy */
     struct kvi_survey *survey;     /* of that cluster's generations, while it is in progress */
     uint64_t survey_until;
+    kvi_original original;
     uint64_t join_at, join_pause; /* join_at: UINT64_MAX if this node need not ask */
     uint64_t join_proof;          /* proves that messages reach this node (join_proof.h) */
     kvi_bootstrap founding;
