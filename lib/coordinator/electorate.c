@@ -40,7 +40,7 @@ int kvi_electorate_find(const kvi_cluster *cluster, uint32_t space, uint64_t tok
                         kvi_electorate *out)
 {
     const kvi_ring *ring = cluster->ring, *target = kvi_ring_target(ring);
-    const kvi_ring_space *s = kvi_ring_space_of(ring, space);
+    const kvi_ring_space *s = kvi_cluster_space_of(cluster, space);
     uint32_t partition = kvi_ring_partition(ring, token);
     kvi_electorate e = {.epoch = kvi_ring_epoch(ring)};
 

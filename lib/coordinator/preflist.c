@@ -41,7 +41,7 @@ static const kvi_ring *other_of(const kvi_ring *ring)
 int kvi_preflist_init(const kvi_cluster *cluster, uint32_t space, uint8_t r, uint8_t w,
                       kvi_preflist *out)
 {
-    const kvi_ring_space *s = kvi_ring_space_of(cluster->ring, space);
+    const kvi_ring_space *s = kvi_cluster_space_of(cluster, space);
     const kvi_ring *other = other_of(cluster->ring);
     kvi_preflist plan = {0};
     unsigned n;

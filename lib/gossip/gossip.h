@@ -219,7 +219,7 @@ void kvi_gossip_suspect(kvi_gossip *g, uint64_t now_ns, uint64_t node, const kvi
 void kvi_gossip_ping_needed(kvi_gossip *g, uint64_t now_ns, uint64_t node,
                             const kvi_gossip_port *port);
 
-/* The next two functions are for a client, which takes no part in gossip: it never calls
+/* The next three functions are for a client, which takes no part in gossip: it never calls
  * kvi_gossip_tick, and other nodes do not spread records of it. */
 
 /** Advances the time. To be called at least once per period. */
@@ -230,6 +230,9 @@ void kvi_gossip_advance(kvi_gossip *g, uint64_t now_ns);
  *  replaces the known record. */
 void kvi_gossip_set_member(kvi_gossip *g, uint64_t now_ns, const kvi_gossip_member *member,
                            const kvi_gossip_port *port);
+
+/** Makes the next kvi_gossip_set_member() for a member apply, whatever its incarnation. */
+void kvi_gossip_forget_incarnation(kvi_gossip *g, uint64_t node);
 
 /** Reports that an incarnation is durable. Messages contain it from now on, and the next tick,
  *  which is due at once, spreads it. An incarnation that is not greater than the current one is

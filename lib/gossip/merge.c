@@ -260,6 +260,16 @@ void kvi_gossip_set_member(kvi_gossip *g, uint64_t now_ns, const kvi_gossip_memb
     kvi_gossip_report_state(s, port);
 }
 
+void kvi_gossip_forget_incarnation(kvi_gossip *g, uint64_t node)
+{
+    kvi_gossip_slot *s = kvi_gossip_table_find(&g->table, node);
+
+    if (!s || s->incarnation == 0)
+        return;
+    s->incarnation = 1;
+    kvi_gossip_table_resum(&g->table, s);
+}
+
 void kvi_gossip_suspect_slot(kvi_gossip *g, kvi_gossip_slot *s, const kvi_gossip_port *port)
 {
     if (s->state == KVI_GOSSIP_DEAD)

@@ -204,6 +204,13 @@ static bool acceptable(kvi_membership *m, const kvi_ring *ring)
     return kvi_ring_epoch(ring) > kvi_ring_epoch(m->ring);
 }
 
+/** Returns true if this node, a client, adopts a document of its own cluster. */
+static bool client_takes(kvi_membership *m, const kvi_ring *ring, kvi_slice document)
+{
+    return (kvi_client_restore_goes_back(m, ring, document) || acceptable(m, ring)) && !m->gone &&
+           kvi_client_restore_bind_spaces(m, ring) == KV_OK;
+}
+
 void kvi_adopt_encoded(kvi_membership *m, kvi_slice document)
 {
     kvi_ring *ring;
@@ -223,6 +230,10 @@ void kvi_adopt_encoded(kvi_membership *m, kvi_slice document)
     } else if (m->has_home && !m->ring && !m->shed && acceptable(m, ring)) {
         kvi_copied_data_delete(m, ring);
         kvi_ring_free(ring);
+    } else if (m->client.is &&
+               memcmp(kvi_ring_uuid(ring), kvi_ring_uuid(m->ring), KVI_WIRE_UUID_LEN) == 0) {
+        if (!client_takes(m, ring, document) || !kvi_adopt_begin(m, ring))
+            kvi_ring_free(ring);
     } else if (!acceptable(m, ring) || !kvi_adopt_begin(m, ring)) {
         kvi_ring_free(ring);
     }

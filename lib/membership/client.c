@@ -116,7 +116,7 @@ void kvi_client_list_received(kvi_membership *m, uint64_t from,
         c->hosts[i].waits = c->hosts[i].waits && c->hosts[i].node != from;
     kvi_wire_items_begin(&it, answer->items);
     while (kvi_wire_contacts_next(&it, &contact)) {
-        const kvi_peer *peer = kvi_peers_find(m->peers, contact.node);
+        kvi_peer *peer = kvi_peers_find(m->peers, contact.node);
         char address[KVI_PEERS_ADDRESS_MAX + 1];
         kvi_gossip_member member = {.node = contact.node,
                                     .session_id = contact.session_id,
@@ -124,7 +124,9 @@ void kvi_client_list_received(kvi_membership *m, uint64_t from,
                                     .incarnation = contact.incarnation,
                                     .state = (enum kvi_gossip_state)contact.state};
 
-        if (!peer || (contact.node != from && m->cluster->now_ns < peer->doubt_until)) {
+        if (!peer || !kvi_client_restore_check_session(m, from, peer, &contact) ||
+            (contact.node != from && m->cluster->now_ns < peer->doubt_until &&
+             (peer->session_id == 0 || peer->session_id == contact.session_id))) {
             whole = false;
             continue;
         }
@@ -135,6 +137,7 @@ void kvi_client_list_received(kvi_membership *m, uint64_t from,
     }
     if (answer->items.count > 0)
         c->known = whole ? answer->known : 0;
+    kvi_client_restore_ask(m, from);
 }
 
 void kvi_client_suspect(kvi_membership *m, uint64_t node)

@@ -18,7 +18,7 @@
  * 4. A client sends its requests directly to the nodes that have the data. It gets the list of
  *    living members from KVI_CLIENT_SOURCES members, its sources, and asks one of them every
  *    KVI_CLIENT_ASK_NS. What the client has noticed itself takes precedence for
- *    KVI_CLIENT_SUSPECT_NS.
+ *    KVI_CLIENT_SUSPECT_NS, unless the member has restarted.
  * 5. If a living member runs a version without client sessions, the client joins as a member
  *    without data (client_members.c). A node of such a version that starts later does not serve the
  *    client, which then avoids that node.
@@ -30,6 +30,7 @@
  * 7. The members of an unused cluster may switch to another one (bootstrap.c), and do not respond
  *    to the client then. So if no member of an unused cluster is alive, the client also asks its
  *    seeds, and follows any cluster that responds. It has no requests in progress yet.
+ * 8. A client follows a cluster that was restored with the same UUID (client_restore.c).
  *
  * client_session.c is the side of the node, client.c that of the client. All functions run on
  * the owner thread.
@@ -70,6 +71,11 @@ typedef struct kvi_client {
     uint64_t known; /* of the last SESSION_ANSWER, if all of it was accepted; else 0 */
     bool unmet;     /* no member of the ring document has responded since the store was opened */
     uint64_t seek_at;
+    /* client_restore.c */
+    bool stored;               /* the document is from the disk, and was not compared yet */
+    uint64_t restarts_checked; /* kvi_cluster.restarts when it was last compared */
+    uint64_t check_at;         /* when a member may be asked for its document again */
+    kvi_buf lost_spaces;       /* kvi_cluster.lost_spaces */
 } kvi_client;
 
 /* --- the serving node (client_session.c) ------------------------------------------------------ */
@@ -122,5 +128,18 @@ bool kvi_client_searches_cluster(const kvi_membership *m);
 bool kvi_client_may_follow(kvi_membership *m, const kvi_ring *other);
 void kvi_client_tick(kvi_membership *m);
 uint64_t kvi_client_deadline(const kvi_membership *m);
+
+/* --- the client of a restored cluster (client_restore.c) -------------------------------------- */
+
+/** Takes a contact from the list of member `from`. Returns false if it must be ignored for now. */
+bool kvi_client_restore_check_session(kvi_membership *m, uint64_t from, struct kvi_peer *peer,
+                                      const kvi_wire_contact *contact);
+/** Asks a member that has just answered for its ring document, if the cluster may be restored. */
+void kvi_client_restore_ask(kvi_membership *m, uint64_t member);
+/** Takes a document of this client's cluster, decoded and encoded. Returns true if the client must
+ *  adopt it although its epoch is not higher. */
+bool kvi_client_restore_goes_back(kvi_membership *m, const kvi_ring *ring, kvi_slice document);
+/** Notes the keyspaces that are lost by the document that the client adopts next. KV_ENOMEM. */
+int kvi_client_restore_bind_spaces(kvi_membership *m, const kvi_ring *ring) KVI_NODISCARD;
 
 #endif

@@ -45,6 +45,12 @@ void kvi_members_follow_gossip(kvi_membership *m, kvi_peer *peer)
         peer->incarnation = incarnation;
         kvi_last_sessions_changed(m);
     }
+    if (peer->member && session_id != 0 && peer->session_id != 0 &&
+        peer->session_id != session_id) {
+        m->cluster->restarts++;
+        if (m->client.is)
+            peer->epoch = 0;
+    }
     if (session_id != 0)
         kvi_peer_set_session(m->peers, peer, session_id);
     if (peer->member)

@@ -323,6 +323,7 @@ static int read_ring(kvi_membership *m, kvi_ring **out)
     if (err == KV_ENOTFOUND && m->transport) {
         err = read_document(m, m->lsm, KVI_RECORD_CLIENT, out);
         m->client.wants = m->client.unmet = err == KV_OK; /* this node remains a client */
+        m->client.stored = m->client.unmet;
         m->client.seek_at = m->cluster->now_ns + KVI_CLIENT_SEEDS_NS;
         return err;
     }
@@ -392,6 +393,7 @@ int kvi_membership_init(kvi_membership *m)
     kvi_propose_open(m);
     kvi_spread_open(m);
     kvi_buf_init(&m->voted, mem);
+    kvi_buf_init(&m->client.lost_spaces, mem);
     kvi_buf_init(&m->returning.entries, mem);
     kvi_buf_init(&m->removed_write.bytes, mem);
     kvi_buf_init(&m->lost_write.bytes, mem);
@@ -445,6 +447,7 @@ void kvi_membership_close(kvi_membership *m)
     kvi_spread_forget(m);
     kvi_ring_free(m->copied_ring);
     kvi_survey_free(m->survey);
+    kvi_buf_deinit(&m->client.lost_spaces);
     kvi_buf_deinit(&m->returning.entries);
     kvi_buf_deinit(&m->removed_write.bytes);
     kvi_buf_deinit(&m->lost_write.bytes);

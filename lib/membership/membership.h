@@ -6,8 +6,8 @@
  * 1. This node adopts a document only if it belongs to its cluster, has a higher epoch, and names
  *    it as a member. The document is durable here before it is used. Documents are adopted one at a
  *    time; those that arrive meanwhile are dropped, because they will be sent again. Exceptions: a
- *    client adopts documents that do not name it (client_session.h), and a member of an unused
- *    cluster may switch to another cluster (bootstrap.c).
+ *    client adopts documents that do not name it, also older ones (client_session.h), and a member
+ *    of an unused cluster may switch to another cluster (bootstrap.c).
  * 2. The document of an epoch is decided by a majority of the voters of the previous document, in a
  *    Paxos register of its own (paxos/). No node proposes to that register, or votes on it, before
  *    the previous document is durable there. So each epoch has only one document, any majority can

@@ -150,7 +150,8 @@ void kvi_spread_adopted(kvi_membership *m, const kvi_ring *old)
 {
     kvi_delta *d;
 
-    if (!old || memcmp(kvi_ring_uuid(old), kvi_ring_uuid(m->ring), KVI_WIRE_UUID_LEN) != 0) {
+    if (!old || kvi_ring_epoch(old) >= kvi_ring_epoch(m->ring) ||
+        memcmp(kvi_ring_uuid(old), kvi_ring_uuid(m->ring), KVI_WIRE_UUID_LEN) != 0) {
         kvi_spread_forget(m);
         return;
     }

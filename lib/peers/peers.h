@@ -87,6 +87,7 @@ typedef struct kvi_peer {
     /* When to send these again, at the earliest: an empty envelope that names this session; the
      * ring document; a request for a newer one; a ping to another address that uses the peer's
      * id. */
+    uint64_t confirmed_session_id; /* at a client: by another member (client_restore.c) */
     uint64_t hello_at, ring_at, ask_at, ping_sender_at;
     uint32_t incarnation;                 /* the highest one that gossip has reported */
     uint64_t features;                    /* KVI_FEATURE_… of the peer's session */

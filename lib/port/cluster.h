@@ -8,7 +8,10 @@
 #ifndef KVI_PORT_CLUSTER_H
 #define KVI_PORT_CLUSTER_H
 
+#include <string.h>
+
 #include "base/error.h"
+#include "base/hash.h"
 #include "base/rng.h"
 #include "ring/ring.h"
 
@@ -32,12 +35,22 @@ enum kvi_directory_state {
     KVI_DIRECTORY_OUTDATED  /* it has not, so the node has stopped; `why` says so */
 };
 
+/** The id of a keyspace that a restore has lost, and that a client may still use for that keyspace
+ *  (membership/client_restore.c). */
+typedef struct kvi_lost_space {
+    uint64_t id;
+    uint64_t name; /* kvi_lost_space_name(); 0: the keyspace was dropped */
+} kvi_lost_space;
+
 typedef struct kvi_cluster {
     const kvi_ring *ring; /* the newest document known here; NULL: this node is not a member yet */
     uint64_t self;        /* this node's id */
     uint64_t session_id;  /* random id of the current session of this store */
     uint32_t incarnation; /* greater than that of every earlier session */
-    uint64_t now_ns;      /* monotonic clock */
+    /* How often this session has seen a member restart. Each may have continued from a backup. */
+    uint64_t restarts;
+    kvi_slice lost_spaces; /* an array of kvi_lost_space */
+    uint64_t now_ns;       /* monotonic clock */
     /* The cluster's wall clock (node/cluster_time.h): the true value is between wall_ms and wall_ms
      * + apart_ms. apart_ms is above 0 if the members' clocks disagree. */
     int64_t wall_ms, apart_ms;
@@ -142,9 +155,37 @@ static inline bool kvi_cluster_holds(const kvi_cluster *c, uint32_t space_id, ui
                                         space->policy.n, c->self);
 }
 
+static inline uint64_t kvi_lost_space_name(const kvi_ring_space *space)
+{
+    return kvi_hash64(space->name, strlen(space->name), 0) | 1;
+}
+
+/** Returns NULL if no lost keyspace had this id. */
+static inline const kvi_lost_space *kvi_cluster_lost_space(const kvi_cluster *c, uint32_t space_id)
+{
+    const kvi_lost_space *lost = c->lost_spaces.data;
+
+    for (size_t i = 0; i < c->lost_spaces.len / sizeof *lost; i++)
+        if (lost[i].id == space_id)
+            return &lost[i];
+    return NULL;
+}
+
+/** Returns the keyspace of a request; NULL: the ring lacks it, or has given its id to another. */
+static inline const kvi_ring_space *kvi_cluster_space_of(const kvi_cluster *c, uint32_t space_id)
+{
+    const kvi_ring_space *space = kvi_ring_space_of(c->ring, space_id);
+    const kvi_lost_space *lost = kvi_cluster_lost_space(c, space_id);
+
+    return space && lost && lost->name != kvi_lost_space_name(space) ? NULL : space;
+}
+
 /** Returns KV_ENOENT, with the reason why the ring known here lacks a keyspace. */
 static inline int kvi_cluster_no_space_error(const kvi_cluster *c, uint32_t space_id)
 {
+    if (kvi_cluster_lost_space(c, space_id))
+        return kvi_error_set(KV_ENOENT, "cannot use the keyspace: the cluster was restored from "
+                                        "backups that lack it; open the client again");
     if (kvi_ring_is_dropped(c->ring, space_id))
         return kvi_error_set(KV_ENOENT, "the keyspace was dropped");
     return kvi_error_set(KV_ENOENT, "the ring has no keyspace %u at epoch %llu", space_id,

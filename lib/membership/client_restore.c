@@ -1,0 +1,143 @@
+/*
+ * Lets a client that is no member (client_session.h) follow a cluster that was restored from
+ * backups while the client kept running, or kept its directory.
+ *
+ * The restored cluster has the same UUID, but counts its epochs, incarnations and keyspace ids
+ * again from those of the backups. So the higher number is not the newer one.
+ *
+ * 1. A restore restarts most voters. After as many restarts, and after its own start with a stored
+ *    document, the client asks a member for the whole ring document. It adopts that whatever its
+ *    epoch, unless a running member still has the client's epoch or a higher one.
+ * 2. The program may have handles of keyspaces that the restore has lost. Their ids stay bound to
+ *    their names as long as the client runs. So it refuses a keyspace that gets such an id with
+ *    another name (kvi_cluster_space_of()).
+ * 3. The client accepts a session with a lower incarnation from the member itself, if another
+ *    member has confirmed it or there is no other. Otherwise the session may be that of an outdated
+ *    directory (gossip.h, 7).
+ */
+#include <string.h>
+
+#include "membership/impl.h"
+
+/* --- sessions --------------------------------------------------------------------------------- */
+
+/** Asks a member for its list at the address of a contact, which may be a new one. */
+static void ask_contact(kvi_membership *m, kvi_peer *peer, const kvi_wire_contact *contact)
+{
+    char address[KVI_PEERS_ADDRESS_MAX + 1];
+
+    if (contact->address.len == 0 || m->cluster->now_ns < peer->ping_sender_at)
+        return;
+    peer->ping_sender_at = m->cluster->now_ns + KVI_MEMBERSHIP_REPEAT_NS;
+    memcpy(address, contact->address.data, contact->address.len);
+    address[contact->address.len] = '\0';
+    kvi_client_request_list(m, contact->node, address);
+}
+
+bool kvi_client_restore_check_session(kvi_membership *m, uint64_t from, kvi_peer *peer,
+                                      const kvi_wire_contact *contact)
+{
+    kvi_gossip_member known;
+    uint32_t count;
+
+    if (!kvi_gossip_find(m->gossip, contact->node, &known) ||
+        known.session_id == contact->session_id || known.incarnation <= contact->incarnation)
+        return true;
+    (void)kvi_ring_members(m->ring, &count);
+    if (contact->node != from && contact->state == KVI_GOSSIP_ALIVE) {
+        peer->confirmed_session_id = contact->session_id;
+        ask_contact(m, peer, contact);
+    }
+    if (contact->node != from || (count > 1 && peer->confirmed_session_id != contact->session_id))
+        return false;
+    peer->confirmed_session_id = 0;
+    kvi_gossip_forget_incarnation(m->gossip, contact->node);
+    return true;
+}
+
+/* --- the ring document ------------------------------------------------------------------------ */
+
+static bool doubts_document(const kvi_membership *m)
+{
+    uint32_t voters;
+
+    (void)kvi_ring_voters(m->ring, &voters);
+    return m->client.stored || 2 * (m->cluster->restarts - m->client.restarts_checked) > voters;
+}
+
+void kvi_client_restore_ask(kvi_membership *m, uint64_t member)
+{
+    const kvi_wire_message whole = {.kind = KVI_WIRE_RING_ASK, .u.ring_ask = {0}};
+
+    if (m->cluster->now_ns < m->client.check_at || !doubts_document(m))
+        return;
+    m->client.check_at = m->cluster->now_ns + KVI_MEMBERSHIP_REPEAT_NS;
+    kvi_membership_send(m, member, &whole);
+}
+
+/** Returns true if a living member has shown this client's epoch, or a higher one. */
+static bool is_confirmed(const kvi_membership *m)
+{
+    KVI_MAP_EACH(i, &m->peers->map) {
+        const kvi_peer *peer = kvi_map_at(&m->peers->map, i)->value;
+
+        if (peer->member && peer->epoch >= kvi_ring_epoch(m->ring) &&
+            kvi_gossip_state(m->gossip, peer->node) == KVI_GOSSIP_ALIVE)
+            return true;
+    }
+    return false;
+}
+
+/** Returns true if a document differs from this client's, or if there is no memory to compare. */
+static bool differs(const kvi_membership *m, kvi_slice document)
+{
+    kvi_buf own;
+    bool same;
+
+    kvi_buf_init(&own, m->env->mem);
+    same = !kvi_ring_encode(m->ring, &own) && kvi_slice_eq(kvi_buf_slice(&own), document);
+    kvi_buf_deinit(&own);
+    return !same;
+}
+
+bool kvi_client_restore_goes_back(kvi_membership *m, const kvi_ring *ring, kvi_slice document)
+{
+    uint64_t epoch = kvi_ring_epoch(ring), own = kvi_ring_epoch(m->ring);
+
+    if (!doubts_document(m) || (epoch < own && is_confirmed(m)))
+        return false;
+    m->client.stored = false;
+    m->client.restarts_checked = m->cluster->restarts;
+    return epoch <= own && differs(m, document);
+}
+
+/* --- keyspaces -------------------------------------------------------------------------------- */
+
+static int bind_id(kvi_membership *m, uint32_t id, const kvi_ring_space *space)
+{
+    const kvi_lost_space lost = {id, space ? kvi_lost_space_name(space) : 0};
+    int err = KV_OK;
+
+    if (!kvi_cluster_lost_space(m->cluster, id))
+        err = kvi_buf_append(&m->client.lost_spaces, &lost, sizeof lost);
+    m->cluster->lost_spaces = kvi_buf_slice(&m->client.lost_spaces);
+    return err;
+}
+
+int kvi_client_restore_bind_spaces(kvi_membership *m, const kvi_ring *ring)
+{
+    uint32_t count;
+    const kvi_ring_space *spaces = kvi_ring_spaces(m->ring, &count);
+    int err = KV_OK;
+
+    for (uint32_t i = 0; !err && i < count; i++) {
+        const kvi_ring_space *is = kvi_ring_space_of(ring, spaces[i].id);
+
+        if (is && kvi_lost_space_name(is) != kvi_lost_space_name(&spaces[i]))
+            err = bind_id(m, spaces[i].id, &spaces[i]);
+    }
+    for (uint32_t id = kvi_ring_next_space_id(ring); !err && id < kvi_ring_next_space_id(m->ring);
+         id++)
+        err = bind_id(m, id, kvi_ring_space_of(m->ring, id));
+    return err;
+}
