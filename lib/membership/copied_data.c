@@ -45,7 +45,8 @@ static uint64_t own_generation(void *user, const kvi_ring *ring, uint32_t range)
  *  member has answered, the survey follows the ring, because the members may have moved. */
 static bool ask(kvi_membership *m, const kvi_ring *ring)
 {
-    const kvi_survey_port port = {m, ask_member, own_generation};
+    const kvi_ring_member *former = kvi_ring_member_of(ring, m->origin.former);
+    const kvi_survey_port port = {m, ask_member, own_generation, !former || former->lost};
     uint64_t now = m->cluster->now_ns;
 
     if (m->survey && !kvi_survey_has_answers(m->survey) &&
@@ -72,10 +73,15 @@ static int list_ranges(const kvi_membership *m, uint32_t partition, kvi_buf *lis
            kvi_ring_range_tokens(m->ring, range, &last) == token) {
         uint32_t parent = kvi_ring_range_parent(m->ring, range);
         uint64_t generation = m->port->generation(m->user, m->ring, range);
-        uint8_t item[KVI_WIRE_GENERATION_LEN];
+        uint64_t epoch = m->port->generation_epoch(m->user, m->ring, range);
+        uint8_t item[2 * KVI_WIRE_GENERATION_LEN];
 
-        kvi_put_u32(item, range);
-        kvi_put_u64(item + 4, generation);
+        if (epoch == 0) /* an earlier session has raised it */
+            epoch = m->opened_epoch ? m->opened_epoch : kvi_ring_epoch(m->ring);
+        kvi_put_u32(item, range | KVI_SURVEY_EPOCH);
+        kvi_put_u64(item + 4, epoch);
+        kvi_put_u32(item + KVI_WIRE_GENERATION_LEN, range);
+        kvi_put_u64(item + KVI_WIRE_GENERATION_LEN + 4, generation);
         if (generation >
             (parent == KVI_RING_NO_RANGE ? 0 : m->port->generation(m->user, m->ring, parent)))
             err = kvi_buf_append(list, item, sizeof item);

@@ -187,9 +187,10 @@ bool kvi_survey_ask(kvi_survey *s)
 
 /* Marks the partitions of a range whose generation is lower here. A range that the survey's document
  * lacks is from a later split. It tells of no collection that its parent does not (the header, 1). */
-static void compare_generation(kvi_survey *s, uint32_t range, uint64_t generation)
+static void compare_generation(kvi_survey *s, uint32_t range, uint64_t generation, uint64_t epoch)
 {
     const kvi_ring *ring = s->ring;
+    bool unseen = s->port.removed && epoch > kvi_ring_epoch(s->copied); /* the header, 5 */
     uint64_t first, last;
 
     if (!kvi_ring_has_range(ring, range))
@@ -198,7 +199,7 @@ static void compare_generation(kvi_survey *s, uint32_t range, uint64_t generatio
     for (uint32_t p = kvi_ring_partition(ring, first); p <= kvi_ring_partition(ring, last); p++) {
         uint32_t own = kvi_ring_range(ring, kvi_ring_first_token(ring, p));
 
-        if (generation > s->port.generation(s->port.user, ring, own))
+        if (unseen || generation > s->port.generation(s->port.user, ring, own))
             s->partitions[p] |= HIGHER;
     }
 }
@@ -208,14 +209,20 @@ bool kvi_survey_take(kvi_survey *s, uint64_t from, kvi_slice list)
     const kvi_ring_member *member = kvi_ring_member_of(s->ring, from);
     const uint8_t *items = kvi_slice_bytes(list);
     uint8_t *flags = member ? flags_of(s, member) : NULL;
+    uint64_t epoch = UINT64_MAX;
 
     if (!flags || (*flags & (ASKED | ANSWERED)) != ASKED || (!s->needs_senior && s->open == 0))
         return false;
     *flags |= ANSWERED;
     s->has_answers = true;
     s->pending -= (*flags & PENDING) != 0;
-    for (size_t at = 0; at + KVI_WIRE_GENERATION_LEN <= list.len; at += KVI_WIRE_GENERATION_LEN)
-        compare_generation(s, kvi_get_u32(items + at), kvi_get_u64(items + at + 4));
+    for (size_t at = 0; at + KVI_WIRE_GENERATION_LEN <= list.len; at += KVI_WIRE_GENERATION_LEN) {
+        uint32_t range = kvi_get_u32(items + at);
+
+        if (!(range & KVI_SURVEY_EPOCH))
+            compare_generation(s, range, kvi_get_u64(items + at + 4), epoch);
+        epoch = range & KVI_SURVEY_EPOCH ? kvi_get_u64(items + at + 4) : UINT64_MAX;
+    }
     s->open -= mark_listed(s, from, ANSWERED);
     s->needs_senior = s->needs_senior && !is_senior(s, from);
     fill_window(s);

@@ -12,6 +12,11 @@
  *    collections of that time, but later members were not told of them. So a member must answer
  *    that has had data since before the copy was made: a senior member.
  * 4. A partition that lacks one of these answers counts as stale.
+ * 5. A member that was removed or declared lost may have begun generations that no other node has
+ *    heard of. The others may then have collected without it, in a generation that is not higher.
+ *    So for a copy of such a member, a partition is also stale if its generation was raised in a
+ *    later epoch than that of the copy. Members know only an upper bound of that epoch after a
+ *    restart, and older versions do not tell it. Then the copy deletes more than it has to.
  *
  * The node's owner thread.
  */
@@ -22,12 +27,17 @@
 
 #define KVI_SURVEY_WINDOW 8u /* nodes of preference lists that are asked at a time */
 
+/* In the range of an item of the answer: its number is the epoch (5) of the next item. Older
+ * versions know no such range, and skip the item. */
+#define KVI_SURVEY_EPOCH (UINT32_C(1) << 31)
+
 typedef struct kvi_survey_port {
     void *user;
     /** Sends a member the request for its generations. */
     void (*ask)(void *user, const kvi_ring_member *member);
     /** Returns this store's generation of a range of `ring`. */
     uint64_t (*generation)(void *user, const kvi_ring *ring, uint32_t range);
+    bool removed; /* the original is no member any more, or is lost (5) */
 } kvi_survey_port;
 
 typedef struct kvi_survey kvi_survey;

@@ -353,6 +353,7 @@ static int open_member(kvi_membership *m, const kvi_membership_config *config, k
     bool survives = false;
     int err = kvi_leave_open(m, m->lsm);
 
+    m->opened_epoch = kvi_ring_epoch(ring);
     if (!err)
         err = kvi_force_new_open(m, m->lsm, config->restored, ring, &survives);
     if (err || survives) {

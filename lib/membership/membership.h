@@ -134,6 +134,8 @@ typedef struct kvi_membership_port {
     bool (*is_idle)(void *user);
     /** Returns the tombstone generation of a partition. */
     uint64_t (*generation)(void *user, const kvi_ring *ring, uint32_t range);
+    /** Returns the epoch in which this session has last raised it; 0: it has not. */
+    uint64_t (*generation_epoch)(void *user, const kvi_ring *ring, uint32_t range);
     /** Counts the hints again, because data of this store was deleted. */
     void (*recount)(void *user);
     /** A member has announced its features. */
@@ -210,7 +212,8 @@ struct kvi_membership {
     bool ephemeral;                /* the store ends with the process, so nothing is synced */
     bool closing;
 
-    kvi_ring *ring; /* cluster->ring, owned */
+    kvi_ring *ring;        /* cluster->ring, owned */
+    uint64_t opened_epoch; /* of the document that the store had when it was opened; 0: none */
     kvi_node_identity identity;
     kvi_directory origin;
     kvi_client client; /* this node as a client that is no member */

@@ -42,6 +42,13 @@ static uint64_t generation(void *user, const kvi_ring *ring, uint32_t range)
     return kvi_replication_generation_of(n->replication, ring, range);
 }
 
+static uint64_t generation_epoch(void *user, const kvi_ring *ring, uint32_t range)
+{
+    const kvi_node *n = user;
+
+    return kvi_replication_generation_epoch(n->replication, ring, range);
+}
+
 static void recount(void *user)
 {
     const kvi_node *n = user;
@@ -63,6 +70,7 @@ const kvi_membership_port kvi_node_membership_port = {
     .forgotten = forgotten,
     .is_idle = is_idle,
     .generation = generation,
+    .generation_epoch = generation_epoch,
     .recount = recount,
     .met = met,
 };

@@ -218,7 +218,7 @@ static void dispatch_of_nodes(kvi_node *n, const kvi_mail *mail, const kvi_wire_
     }
 }
 
-/** The leader of a collection may forget it, too (tombstones/gc.h, 8). */
+/** The leader of a collection may forget it, too (tombstones/gc.h, 9). */
 static void dispatch_to_replication(kvi_node *n, uint64_t from, const kvi_wire_message *m)
 {
     if (m->kind == KVI_WIRE_COLLECT && m->u.collect.remove)

@@ -43,6 +43,7 @@ kvi_generation kvi_generations_of(const kvi_generations *g, const kvi_ring *ring
         all.own = kvi_max_u64(all.own, at->own);
         all.floor = kvi_max_u64(all.floor, at->floor);
         all.kept = kvi_max_u64(all.kept, at->kept);
+        all.epoch = kvi_max_u64(all.epoch, at->epoch);
         all.raised_ns = kvi_max_u64(all.raised_ns, at->raised_ns);
     }
     return all;
@@ -87,6 +88,7 @@ int kvi_generations_raise(kvi_generations *g, uint32_t range, uint64_t generatio
     if (at->floor < generation) {
         at->floor = generation;
         at->raised_ns = g->cluster->now_ns;
+        at->epoch = g->cluster->ring ? kvi_ring_epoch(g->cluster->ring) : 0;
     }
     return KV_OK;
 }

@@ -46,6 +46,7 @@ typedef struct kvi_generation {
     uint64_t kept;      /* the highest number that is durable or being written */
     uint32_t writes;    /* writes in progress that include this partition */
     uint64_t raised_ns; /* when the floor was last raised */
+    uint64_t epoch;     /* of this node's ring document at that time; 0: in an earlier session */
 } kvi_generation;
 
 typedef struct kvi_generations {

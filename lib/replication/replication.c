@@ -333,6 +333,12 @@ uint64_t kvi_replication_generation_of(const kvi_replication *r, const kvi_ring 
     return kvi_generations_of(&r->replica.generations, ring, range).own;
 }
 
+uint64_t kvi_replication_generation_epoch(const kvi_replication *r, const kvi_ring *ring,
+                                          uint32_t range)
+{
+    return kvi_generations_of(&r->replica.generations, ring, range).epoch;
+}
+
 bool kvi_replication_generation_is_rising(const kvi_replication *r, uint64_t token)
 {
     return kvi_generations_floor(&r->replica.generations, token) >

@@ -112,6 +112,9 @@ uint64_t kvi_replication_generation_between(const kvi_replication *r, uint64_t f
 /** Returns the generation of a range of this ring, which the cluster need not know yet; 0: none. */
 uint64_t kvi_replication_generation_of(const kvi_replication *r, const kvi_ring *ring,
                                        uint32_t range);
+/** Returns the epoch in which this session has last raised that generation; 0: it has not. */
+uint64_t kvi_replication_generation_epoch(const kvi_replication *r, const kvi_ring *ring,
+                                          uint32_t range);
 /** Returns true while the generation of a token's partition is being raised. */
 bool kvi_replication_generation_is_rising(const kvi_replication *r, uint64_t token);
 int kvi_replication_save_generations(kvi_replication *r, kvi_generations_write *w) KVI_NODISCARD;

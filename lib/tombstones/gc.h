@@ -59,14 +59,14 @@
  *    The tombstone is KVI_GC_GRACE_MS older than the time of the members. Each node writes that
  *    time with the generation, as a bound of its stamps. After a restart it stamps above the bound
  *    until other nodes have confirmed its clock (node/cluster_time.h, 3).
- * 8. A member whose directory was replaced by an older copy has forgotten that it had agreed. But
+ * 9. A member whose directory was replaced by an older copy has forgotten that it had agreed. But
  *    its answer has told the leader how far it had synced, and no member removes a key before it has
  *    written what it knows of that. Other members learn it within seconds. The member stops before
  *    it takes a generation from any of them, so its old objects are refused (node/watermarks.h).
- *
- * One case is not covered. A member that is removed from the ring may have begun a generation that
- * no other node has heard of; if the others then collect in a generation that is not higher, a copy
- * of its directory does not appear outdated.
+ * 10. A member that is removed from the ring may have begun generations that no other node has
+ *    heard of. So a copy of its directory does not rely on its own numbers. It deletes each
+ *    partition in which a generation has begun in a later epoch than its own
+ *    (membership/copied_survey.h, 5).
  *
  * The work is bounded: a leader has one batch at a time, and a member checks KVI_GC_CHECKS_MAX of
  * them. A new generation costs the writes in flight in its partitions another round trip, after

@@ -13,8 +13,8 @@ There are two partitions with one key each. With odd seeds the preference lists 
 nodes, so a copy has to ask a node of each list. The stages of a plan are a single step here;
 collection.py has them. Each bug of BUGS is then planted in turn, and some seed must find it.
 
-Not in the model: clients, the creation of a cluster, clocks, images of a disk, and KV_RESTORED. So
-a schedule that leaves no majority of the voters is not judged.
+Not in the model: clients, the creation of a cluster, clocks, images of a disk, keyspaces with one
+replica, and KV_RESTORED. So a schedule that leaves no majority of the voters is not judged.
 
   identity.py [--full] [--seed N [--bug NAME]]      with --seed, it prints that schedule
 """
@@ -32,6 +32,7 @@ BUGS = {
     "stale": "a copy keeps all its data",
     "fence": "a copy keeps the node id",
     "owners": "a copy asks any member for the generations, not a node of each list",
+    "unheard": "a copy of a removed member trusts the generations that it has begun alone",
     "former": "a collection asks only the nodes of the list",
 }
 KEYS = "xy"
@@ -76,6 +77,7 @@ class Disk:
     node: int
     is_copy: bool = False  # its birth mark has changed
     former: int = 0  # the node that it was copied from
+    copied_epoch: int = 0  # of the last document of that node
     was_member: bool = False  # under this node id
     document: Document = Document()
     accepted: dict[int, tuple[int, Document]] = field(default_factory=dict)  # by epoch
@@ -115,6 +117,7 @@ class World:
         self.gone: set[int] = set()  # disks that are lost, or were declared lost
         self.writes: dict[Dot, Write] = {}
         self.collected = dict.fromkeys(KEYS, 0)  # the generations that plans hand over
+        self.collected_in = dict.fromkeys(KEYS, 0)  # the epochs of these generations
         self.may_hold: dict[int, set[str]] = {}  # by the reports; without one, any key
         self.reported_generation = 0
         self.machines = [Machine(self.new_disk()) for _ in range(self.random.choice((3, 4, 4, 5)))]
@@ -205,8 +208,10 @@ class World:
                 answers[key] = [self.collected[key]]
             if not answers[key]:
                 return False
+        removed = d.former not in document.members | document.missed and self.bug != "unheard"
         for key in list(d.store):
-            if min(answers[key]) > d.generations[key] and self.bug != "stale":
+            unseen = removed and self.collected_in[key] > d.copied_epoch
+            if (unseen or min(answers[key]) > d.generations[key]) and self.bug != "stale":
                 self.say(m, "clears", key)
                 del d.store[key]
         return True
@@ -218,6 +223,7 @@ class World:
         if d.node in document.members and not d.was_member and not self.survey(m, document):
             return
         d.document = document
+        d.copied_epoch = document.epoch if d.is_member() else d.copied_epoch
         d.was_member = d.was_member or d.is_member()
         for key in KEYS:
             if self.may_store(d, key):
@@ -336,7 +342,7 @@ class World:
         generation = 1 + max(self.reported_generation, *(d.generations[key] for d in disks))
         for d in disks:
             d.generations[key] = generation
-        self.collected[key] = generation
+        self.collected[key], self.collected_in[key] = generation, document.epoch
         has = [d.store[key] for d in disks if key in d.store]
         if has and all(o == has[0] for o in has) and set(has[0].siblings.values()) == {None}:
             self.say(m, "collects", key, "in generation", generation, "with", sorted(asked))
@@ -375,6 +381,20 @@ class World:
         self.write(m)
         self.collect(m)
 
+    def vanish_in_collection(self, m: Machine) -> None:
+        """A leader begins generations that no other node hears of, and is declared lost."""
+        self.say(m, "begins a collection, and stops")
+        for key in KEYS:
+            m.disk.generations[key] += 1
+        m.up = False
+        for o in [o for o in self.machines if o.up and o.disk.is_member()][:1]:
+            self.gone.add(m.disk.serial)
+            document = o.disk.document
+            self.decide(o, document.members - {m.disk.node}, document.missed - {m.disk.node})
+            self.write(o)
+            self.write(o)
+            self.collect(o)
+
     def lose_disk(self, m: Machine) -> None:
         """The machine continues from one of its backups, or with an empty disk."""
         backups = [d for machine, d in self.backups if machine is m]
@@ -401,7 +421,7 @@ class World:
     def play(self, steps: int) -> None:
         of_members: dict[Callable[[Machine], None], int] = {
             self.write: 50, self.synchronize: 6, self.collect: 16, self.replace_member: 3,
-            self.declare_lost: 3, self.copy_and_delete: 2}
+            self.declare_lost: 3, self.copy_and_delete: 2, self.vanish_in_collection: 1}
         actions = of_members | {
             self.deliver_late: 5, self.stop: 6, self.start: 12, self.split_network: 6,
             self.copy_directory: 3, self.back_up: 3, self.lose_disk: 2}

@@ -53,7 +53,8 @@ static void end(void)
 
 static void start(const kvi_ring *ring, const kvi_ring *copied)
 {
-    OK(kvi_survey_new(&fx.mem, ring, copied, &(kvi_survey_port){NULL, ask, generation}, &survey));
+    OK(kvi_survey_new(&fx.mem, ring, copied, &(kvi_survey_port){NULL, ask, generation, false},
+                      &survey));
 }
 
 /* Each third partition has had a collection since the copy, of which only its list knows. Returns
