@@ -162,9 +162,11 @@ static void attempt(kvi_strong *s)
     if (counter > 0 && s->tries > 0 && !s->looks)
         counter += skip_of(s);
     s->unreadable = 0;
+    s->restarts = c->cluster->restarts;
+    if (!s->first)
+        s->writer = c->cluster->session_id + s->restarts;
     kvi_paxos_deinit(&s->paxos);
-    kvi_paxos_init(&s->paxos, &s->arena.mem, c->cluster->session_id, counter, s->voters.nodes,
-                   s->voters.count);
+    kvi_paxos_init(&s->paxos, &s->arena.mem, s->writer, counter, s->voters.nodes, s->voters.count);
     kvi_paxos_set_groups(&s->paxos, s->voters.groups);
     if (use_last_write(s, least))
         return;
@@ -284,6 +286,16 @@ static void follow_ring(kvi_strong *s)
     }
 }
 
+/* Ends an attempt whose promises a member may have lost with its backup (10). */
+static void follow_restarts(kvi_strong *s)
+{
+    if (s->state < KVI_STRONG_READING || s->state > KVI_STRONG_ACCEPTING ||
+        s->restarts == s->job.c->cluster->restarts)
+        return;
+    s->state = KVI_STRONG_WAITING;
+    s->resume_ns = 0;
+}
+
 static bool has_ended(const kvi_strong *s)
 {
     return !s->request && !s->refresh;
@@ -308,6 +320,8 @@ static void step(kvi_strong *s)
         answer_replaced(s);
     if (!has_ended(s))
         follow_ring(s);
+    if (!has_ended(s))
+        follow_restarts(s);
     if (!has_ended(s) && (s->job.canceled || kvi_strong_now(s) >= s->deadline_ns))
         give_up(s);
     if (!has_ended(s))
@@ -393,6 +407,7 @@ static int begin(kvi_coordinator *c, uint32_t space, kvi_slice key, uint64_t tim
     memset(s, 0, offsetof(kvi_strong, region));
     kvi_arena_init(&s->arena, c->mem, s->region, sizeof s->region);
     s->space = space;
+    s->writer = c->cluster->session_id;
     s->deadline_ns = c->cluster->now_ns + kvi_min_u64(timeout_ns, KVI_NEVER / 2);
     s->since_ns = c->cluster->now_ns;
     s->reserve_ns = s->deadline_ns - kvi_min_u64(timeout_ns / 4, KVI_STRONG_RESERVE_NS);

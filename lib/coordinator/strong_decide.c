@@ -54,7 +54,7 @@ static int write(kvi_strong *s, kvi_object *o, uint64_t counter)
 {
     const kvi_cluster *c = s->job.c->cluster;
     bool put = s->request->call == KVI_REQUEST_PUT;
-    const kvi_sibling new = {.dot = {{c->session_id, KVI_REGISTER_WRITE}, counter},
+    const kvi_sibling new = {.dot = {{s->writer, KVI_REGISTER_WRITE}, counter},
                              .flags = put ? 0 : KVI_SIBLING_TOMBSTONE,
                              .written_ms = c->wall_ms,
                              .value = put ? s->request->value : kvi_slice_of(NULL, 0),
@@ -70,7 +70,7 @@ static int sweep(const kvi_strong *s, kvi_object *o, uint64_t counter)
 {
     const kvi_cluster *c = s->job.c->cluster;
     const kvi_sibling new = {
-        .dot = {{kvi_register_sweeper(c->session_id), KVI_REGISTER_WRITE}, counter},
+        .dot = {{kvi_register_sweeper(s->writer), KVI_REGISTER_WRITE}, counter},
         .flags = KVI_SIBLING_TOMBSTONE,
         .written_ms = c->wall_ms};
     int err = kvi_register_write(o, &new);
@@ -138,8 +138,7 @@ static int decide_write(kvi_strong *s, kvi_object *o, bool live, bool settled, u
 
     /* A read that is older than the own proposal tells nothing about it. */
     if (s->first && counter > s->first) {
-        enum kvi_register_found found =
-            kvi_register_find(o, s->job.c->cluster->session_id, s->first, counter);
+        enum kvi_register_found found = kvi_register_find(o, s->writer, s->first, counter);
 
         if (found == KVI_REGISTER_INCLUDED)
             return confirm(o, settled);
@@ -197,7 +196,7 @@ int kvi_strong_decide(kvi_strong *s, kvi_object *o, bool settled, uint64_t count
 static int seal(kvi_strong *s, const kvi_object *o)
 {
     const kvi_sibling *version = kvi_register_version(o);
-    kvi_dot own = {{s->job.c->cluster->session_id, KVI_REGISTER_WRITE}, 0};
+    kvi_dot own = {{s->writer, KVI_REGISTER_WRITE}, 0};
     kvi_vv seen;
     int err = KV_OK;
 

@@ -152,7 +152,7 @@ bool kvi_strong_recall(kvi_strong *s, kvi_paxos_ballot *promised, kvi_object *o)
 {
     kvi_strong_key *k = s->turn;
 
-    if (k->epoch != s->voters.epoch || !is_key(k, s) ||
+    if (k->epoch != s->voters.epoch || k->promised.node != s->writer || !is_key(k, s) ||
         kvi_object_decode(o, kvi_buf_slice(&k->version)))
         return false;
     *promised = k->promised;
