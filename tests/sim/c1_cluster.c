@@ -287,6 +287,8 @@ bool c1_cluster_init(c1_cluster *c, const c1_plan *plan)
         (void)snprintf(c->machines[i].address, sizeof c->machines[i].address, "m%u", i);
     o.seed = plan->seed;
     o.machines = plan->machines + (plan->days & 1u << C1_DAY_CLIENTS ? C1_GUESTS : 0);
+    if (plan->copies)
+        o.machines = C1_COPIES_FIRST + C1_COPIES_NODES + 1;
     o.partitions_log2 = plan->ring_bits;
     o.log = getenv("LOG") ? print_event : NULL;
     o.user = c;

@@ -34,6 +34,11 @@ static bool has_no_logs(const c1_plan *p)
     return p->durability == KV_MEMORY;
 }
 
+static bool has_copies(const c1_plan *p)
+{
+    return p->copies;
+}
+
 static const count_floor FLOORS[C1_COUNTS] = {
     [C1_COUNT_RECEIPTS] = {"receipts held against the replicas", 30, 90, NULL},
     [C1_COUNT_GETS] = {"answers of gets", 50, 90, NULL},
@@ -51,6 +56,13 @@ static const count_floor FLOORS[C1_COUNTS] = {
     [C1_COUNT_INSPECTIONS] = {"inspections of a backup", 1, 40, resets_disks},
     [C1_COUNT_COLLECTED_SINCE_BACKUP] = {"tombstones removed since a backup", 1, 25, resets_disks},
     [C1_COUNT_CRASHES_WITHOUT_LOG] = {"crashes of nodes without a log", 1, 75, has_no_logs},
+    [C1_COUNT_DRILLS] = {"restore drills", 1, 95, has_copies},
+    [C1_COUNT_DRILL_PUTS] = {"puts that a drill has acknowledged", 10, 80, has_copies},
+    [C1_COUNT_CLONES] = {"clones", 1, 95, has_copies},
+    [C1_COUNT_CLONED_DELETES] = {"deleted keys sought after a clone", 5, 70, has_copies},
+    [C1_COUNT_RESTORES] = {"restores of the whole cluster", 1, 95, has_copies},
+    [C1_COUNT_LOST_CONTEXTS] = {"writes with the context of a lost one", 1, 95, has_copies},
+    [C1_COUNT_LOST_SPACES] = {"writes to a lost keyspace", 1, 30, has_copies},
 };
 
 bool c1_is_below_floor(uint64_t reached, uint64_t seeds, unsigned percent)

@@ -127,6 +127,16 @@ static void plan_backups(c1_plan *p, kvt_rng *r)
     }
 }
 
+/* With one replica no disk may lose data. Few nodes keep the minutes until a collection cheap. */
+static void plan_copies(c1_plan *p, kvt_rng *r)
+{
+    p->copies = true;
+    p->machines = (unsigned)c1_between(r, 3, C1_COPIES_NODES);
+    p->n = (unsigned)c1_between(r, 1, 3);
+    p->ops = C1_OPS_MIN;
+    p->cold = p->large = p->disks = p->rot = false;
+}
+
 void c1_plan_mode(c1_plan *p, enum c1_mode mode)
 {
     kvt_rng r;
@@ -134,6 +144,8 @@ void c1_plan_mode(c1_plan *p, enum c1_mode mode)
     kvt_rng_init(&r, ~p->seed);
     if (mode == C1_BACKUPS) {
         plan_backups(p, &r);
+    } else if (mode == C1_COPIES) {
+        plan_copies(p, &r);
     } else if (mode == C1_OPERATORS) {
         plan_days(p, &r);
         if (c1_chance(&r, 50)) /* no other faults */

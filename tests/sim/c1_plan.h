@@ -15,6 +15,11 @@
 #define C1_MS           UINT64_C(1000000)
 #define C1_S            (1000 * C1_MS)
 
+/* With C1_COPIES: the most nodes before a clone joins, and the first of the machines for a drill or
+ * for clients. There is one more of these than there are nodes. */
+#define C1_COPIES_NODES 4u
+#define C1_COPIES_FIRST C1_MACHINES_MAX
+
 #define C1_FAULTY_NS (60 * C1_S) /* simulated time with clients and faults */
 #define C1_OPS_MIN   300u
 #define C1_OPS_MAX   900u
@@ -35,7 +40,8 @@ enum c1_mode {
     C1_PLAIN,
     C1_CHANGES,   /* the ring changes all the time */
     C1_OPERATORS, /* operating problems: c1_days.h */
-    C1_BACKUPS    /* nodes that forget: c1_backups.h */
+    C1_BACKUPS,   /* nodes that forget: c1_backups.h */
+    C1_COPIES     /* backups are tested, cloned and restored: c1_copies.h */
 };
 
 /** Bits of c1_plan.days. Their names for DAYS= are in c1_plan.c. */
@@ -73,6 +79,7 @@ typedef struct c1_plan {
     bool unreadable;
     bool sweeps;   /* tombstones are collected while the faults go on: c1_collector.h */
     bool splits;   /* the partitions are split: c1_splits.h */
+    bool copies;   /* C1_COPIES */
     bool changes;  /* the ring changes all the time */
     bool backups;  /* nodes forget: c1_backups.h */
     uint32_t days; /* bits of enum c1_day */

@@ -14,6 +14,7 @@
 #include "sim/c1_changes.h"
 #include "sim/c1_clients.h"
 #include "sim/c1_collector.h"
+#include "sim/c1_copies.h"
 #include "sim/c1_days.h"
 #include "sim/c1_nemesis.h"
 #include "sim/c1_splits.h"
@@ -39,6 +40,7 @@ typedef struct run {
     c1_clients clients;
     c1_nemesis nemesis;
     c1_changes changes;
+    c1_copies copies;
     c1_days days;
     c1_splits splits;
     c1_collector collector;
@@ -120,6 +122,7 @@ static bool faulty(run *r)
         if (!change(r, &change_at))
             return false;
         c1_collector_step(&r->collector);
+        c1_copies_step(&r->copies);
         if (now >= client_at) {
             c1_splits_check(&r->splits, &r->oracle);
             c1_splits_step(&r->splits);
@@ -262,6 +265,7 @@ static void play(run *r)
         c1_oracle_report(&r->oracle, "a cluster without faults takes no put");
         return;
     }
+    c1_copies_begin(&r->copies);
     if (kv_sim_set_network(r->cluster.sim, &r->plan.network))
         c1_oracle_report(&r->oracle, "kv_sim_set_network: %s", kv_error_detail());
     set_next_round(r, UINT64_MAX);
@@ -276,6 +280,9 @@ static void play(run *r)
     if (r->cluster.crashes + r->cluster.closes + r->cluster.rots == 0 && !r->plan.changes)
         c1_oracle_spread(&r->oracle);
     set_next_round(r, 0);
+    c1_copies_clone(&r->copies);
+    if (r->plan.copies && r->oracle.violations > 0)
+        return; /* machines may be down */
     converge(r);
     c1_clients_read_all(&r->clients, false);
     kv_sim_run(r->cluster.sim, REPAIR_NS);
@@ -289,6 +296,7 @@ static void play(run *r)
     judge_registers(r);
     if (r->oracle.violations == 0)
         c1_collector_finish(&r->collector);
+    c1_copies_restore(&r->copies);
 }
 
 static void add(c1_totals *f, const run *r)
@@ -360,6 +368,7 @@ void c1_run(uint64_t seed, enum c1_mode mode, c1_totals *figures, c1_verdict *ou
                               .registers = &r->registers};
     c1_backups_init(&r->backups);
     kvi_sim_net_tap(&r->cluster.sim->net, c1_oracle_tap, &r->oracle);
+    c1_copies_init(&r->copies, &r->plan, &r->oracle, &r->changes);
     play(r);
     out->good = r->oracle.violations == 0;
     out->trace = kv_sim_trace(r->cluster.sim);
@@ -368,6 +377,7 @@ void c1_run(uint64_t seed, enum c1_mode mode, c1_totals *figures, c1_verdict *ou
     (void)snprintf(out->why, sizeof out->why, "%s", r->oracle.why);
     add(figures, r);
     c1_guests_end(&r->days.guests);
+    c1_copies_deinit(&r->copies);
     c1_backups_deinit(&r->backups);
     c1_cluster_deinit(&r->cluster); /* requests in progress end here */
     c1_days_deinit(&r->days);

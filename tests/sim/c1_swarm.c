@@ -11,10 +11,11 @@
 #include "sim/c1_run.h"
 #include "sim/scale.h"
 
-#define SEEDS       KVT_SCALED(20u)
-#define TWICE_EVERY 20u
-#define MODE_WORTH  2u /* cost of a seed with changes; twice that with operators */
-#define FAILED_MAX  5u /* stop after this number of failures, or after FAILURES */
+#define SEEDS        KVT_SCALED(20u)
+#define COPIES_SEEDS KVT_SCALED(12u)
+#define TWICE_EVERY  20u
+#define MODE_WORTH   2u /* cost of a seed with changes; twice that with operators */
+#define FAILED_MAX   5u /* stop after this number of failures, or after FAILURES */
 
 static double seconds(void)
 {
@@ -85,7 +86,8 @@ static void print_figures(const c1_totals *f, double spent)
 
 static bool run_seed(uint64_t seed, enum c1_mode mode, c1_totals *figures)
 {
-    static const char *const MODES[] = {"", " with changes", " with operators", " with backups"};
+    static const char *const MODES[] = {"", " with changes", " with operators", " with backups",
+                                        " with copies"};
     c1_verdict v, again;
 
     c1_run(seed, mode, figures, &v);
@@ -115,7 +117,9 @@ void c1_swarm(uint64_t half, enum c1_mode mode)
     c1_totals figures = {0};
     unsigned failed = 0;
 
-    if (seeds == 0)
+    if (mode == C1_COPIES)
+        seeds = seeds == 0 ? COPIES_SEEDS : seeds;
+    else if (seeds == 0)
         seeds = SEEDS;
     else if (mode == C1_OPERATORS || mode == C1_BACKUPS)
         seeds = kvt_seeds(2 * MODE_WORTH, SEEDS);
