@@ -19,13 +19,16 @@
 #include "replica/key.h"
 #include "sim/c1_plan.h"
 #include "sim/scale.h"
+#include "sim/sim_cluster.h"
+#include "support/rot.h"
 #include "tombstones/gc.h"
 
 #define SEEDS       (KVT_STRIDE > 1 ? 1u : 3u)
 #define WORTH       400u
 #define MACHINES    6u
 #define SPACES_MAX  (KVI_RING_SPACES_MAX - 1)
-#define JOIN_RANGES (KVI_RING_SPACES_MAX << 7) /* a join asks for each partition of each keyspace */
+/* Keyspaces times partitions. A join and a table repair ask for each of them. */
+#define JOIN_RANGES (KVI_RING_SPACES_MAX << 7)
 #define WAIT_S      240u
 #define HINT_AGE_MS (INT64_C(8) * 24 * 3600 * 1000)
 #define TTL_MS      (4 * HINT_AGE_MS)
@@ -174,14 +177,19 @@ static bool has_last_value(const world *w, const kvi_mem *mem, kvi_slice encoded
     return has;
 }
 
-/* Adds the objects of a machine to *right or *wrong. */
-static void count_objects(const world *w, const kv *db, uint64_t *right, uint64_t *wrong)
+/* Adds the objects of a machine to *right or *wrong. Hints and damaged places count as wrong. */
+static void count_objects(const world *w, kv *db, uint64_t *right, uint64_t *wrong)
 {
     const kvi_ring *ring = kvi_node_ring(db->store->node);
     kvi_lsm_bounds all = {0};
     kvi_lsm_iter *it;
     kvi_lsm_entry e;
+    kv_statistics s = KV_STATISTICS_INIT;
 
+    OK(kv_stats(db, &s));
+    *wrong += s.hints + s.damaged_places;
+    if (s.damaged_places > 0)
+        return;
     OK(kvi_lsm_iter_open(db->store->lsm, &all, KVI_LSM_SEQ_LATEST, &it));
     while (kvi_lsm_iter_next(it, &e) == KV_OK) {
         kvi_slice key;
@@ -250,12 +258,33 @@ static unsigned miss_writes(world *w, bool keeps_hints)
 
 static void repair(world *w, unsigned machine)
 {
+    uint64_t right = 0, wrong = 0;
     kv_op op = KV_OP_INIT;
 
     op.timeout_ms = WAIT_S * 1000;
     kv_sim_run(w->sim, 2 * C1_S);
     cr_assert_eq(kv_repair(w->db[machine], &op, NULL), KV_OK, "SEED=%llu: truth 12: kv_repair: %s",
                  (unsigned long long)w->seed, kv_error_detail());
+    count_objects(w, w->db[machine], &right, &wrong);
+    cr_assert_eq(wrong, 0, "SEED=%llu: after kv_repair, the node has %llu old or foreign objects",
+                 (unsigned long long)w->seed, (unsigned long long)wrong);
+}
+
+/* Flips bits in tables until the store has lost keys. One block has keys of many keyspaces. */
+static void damage(world *w, unsigned machine)
+{
+    kv_verify_report report = KV_VERIFY_REPORT_INIT;
+    kv_statistics s = KV_STATISTICS_INIT;
+
+    OK(kv_flush(w->db[machine]));
+    for (unsigned ms = 0; s.damaged_places == 0; ms++) {
+        cr_assert_lt(ms, 2000, "SEED=%llu: no flipped bit costs a key",
+                     (unsigned long long)w->seed);
+        if (ms % 100 == 0 && kvt_rot_any(w->sim->machines[machine].env.fs, "store", &w->rng))
+            (void)kv_verify(w->db[machine], &report);
+        kv_sim_run(w->sim, C1_MS);
+        OK(kv_stats(w->db[machine], &s));
+    }
 }
 
 static void join(world *w)
@@ -311,6 +340,8 @@ static void live(uint64_t seed)
         await(&w, false, "anti-entropy");
     }
     if (w.spaces << bits <= JOIN_RANGES) {
+        damage(&w, machine);
+        await(&w, false, "table repair");
         join(&w);
         await(&w, false, "a join");
     }
