@@ -2,12 +2,12 @@
  * Counts how much the swarm has judged, and fails it if that is too little. A check that skips most
  * of its cases is green and proves nothing.
  *
- * A check adds to `judged` of its c1_cluster for each case that it has really judged. The floor of a
- * count has the form: of the seeds that `applies` selects, `percent` reach at least `least`.
+ * A check adds to `judged` of its c1_cluster for each case that it has really judged. The floor of
+ * a count has the form: of the seeds that `applies` selects, `percent` reach at least `least`.
  *
  * 1. Chance fails no swarm. A count is below its floor only if a true share of `percent` gives so
- *    few seeds less often than once in C1_FLOOR_ODDS swarms. So a few seeds prove nothing: with 90 %
- *    it takes 7 seeds to fail, with 50 % 20, with 10 % 132.
+ *    few seeds less often than once in C1_FLOOR_ODDS swarms. So a few seeds prove nothing: with 90
+ *    % it takes 7 seeds to fail, with 50 % 20, with 10 % 132.
  * 2. `percent` must hold in each mode, and for the even and the odd seeds alone.
  */
 #ifndef KVT_SIM_C1_FLOORS_H

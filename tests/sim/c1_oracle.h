@@ -58,10 +58,11 @@
  *            acknowledged by primaries only, and w + r > n: the r replicas of a get are primaries,
  *            or fallback replicas that hold something.
  *
- * When a tombstone collection asks about an object (tombstones/gc.h), replicas may forget the actors
- * that have no value in it. Where a property says that a write was seen, it may be forgotten in this
- * way instead. All other writes of the key are checked as before.
- *   buried   After all members have agreed on an object, no get that begins later and no final state
+ * When a tombstone collection asks about an object (tombstones/gc.h), replicas may forget the
+ * actors that have no value in it. Where a property says that a write was seen, it may be forgotten
+ * in this way instead. All other writes of the key are checked as before.
+ *   buried   After all members have agreed on an object, no get that begins later and no final
+ *   state
  *            shows a value that the object had replaced.
  *
  * While the ring changes, a receipt may refer to the owners before or after the change. Then only

@@ -115,9 +115,10 @@ static void check_state(c1_oracle *o, unsigned key, const kvi_object *object)
 
 /* --- replicas --------------------------------------------------------------------------------- */
 
-/* Returns true if a witness may have taken this version, and its coordinator has given it up because
- * no client waited any more. Such a version stays with the witness until the key is read or the
- * replicas are compared. A tombstone does not show its request, so any delete of the key counts. */
+/* Returns true if a witness may have taken this version, and its coordinator has given it up
+ * because no client waited any more. Such a version stays with the witness until the key is read or
+ * the replicas are compared. A tombstone does not show its request, so any delete of the key
+ * counts. */
 static bool may_rest(const c1_oracle *o, unsigned key, const kvi_dot *dot)
 {
     const c1_content *c = c1_oracle_content(o, key, dot);
