@@ -65,9 +65,12 @@ void kvi_origin_introduced(kvi_coordinator *c, uint64_t from, uint64_t from_sess
 {
     kvi_coordinator_peer *p = kvi_map_find(&c->peers, from);
 
-    if (!p || answer->said != KVI_WIRE_VERDICT_NEVER || p->introduced == from_session_id)
+    if (!p || p->introduced == from_session_id)
         return;
-    p->introduced = from_session_id;
+    if (answer->said == KVI_WIRE_VERDICT_NEVER)
+        p->introduced = from_session_id;
+    else /* a node knows nothing about a claim in the envelope that has opened the session */
+        p->introduce_ns = 0;
     kvi_jobs_wake_all(c);
 }
 
