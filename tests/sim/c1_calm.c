@@ -13,10 +13,11 @@
 #include "tombstones/gc_scan.h"
 #include "wire/envelope.h"
 
-#define MS     UINT64_C(1000000)
-#define SECOND (1000 * MS)
-#define SEEDS  KVT_SCALED(24u)
-#define WORTH  6u /* seeds of the swarm for one calm seed */
+#define MS            UINT64_C(1000000)
+#define SECOND        (1000 * MS)
+#define SEEDS         KVT_SCALED(24u)
+#define WORTH         6u    /* seeds of the swarm for one calm seed */
+#define LONG_REQUESTS 4000u /* at most, in a long burst: refusals take little time */
 
 /* Returns 1 to 2^log2_most. All magnitudes are equally likely. */
 static unsigned draw_scale(c1_calm *c, unsigned log2_most)
@@ -162,6 +163,8 @@ static void drain(c1_calm *c)
         unsigned what = c->left > 0 ? c1_calm_draw(c, 50) : 2;
         unsigned machine = c1_calm_draw(c, c->machines);
 
+        if (kv_sim_now(c->sim) >= c->end_ns)
+            c->left = 0;
         if (what == 0)
             c1_calm_batch(c, machine, c1_calm_draw(c, c->spaces));
         if (what == 1)
@@ -170,9 +173,11 @@ static void drain(c1_calm *c)
     }
 }
 
-static void ask_at_once(c1_calm *c)
+/* A long burst goes on until a request that is passed over again and again has timed out. */
+static void ask_at_once(c1_calm *c, bool is_long)
 {
-    c->left = c->workers + c1_calm_draw(c, 300);
+    c->left = is_long ? LONG_REQUESTS : c->workers + c1_calm_draw(c, 300);
+    c->end_ns = kv_sim_now(c->sim) + KV_TIMEOUT_DEFAULT_MS * MS;
     for (unsigned i = 0; i < c->workers; i++)
         c1_calm_ask(&c->worker[i]);
     drain(c);
@@ -231,17 +236,19 @@ static void rest(c1_calm *c)
         kv_sim_run(c->sim, c1_calm_draw(c, 2 * KVI_REGISTER_KEEP_MS) * MS);
 }
 
-static void play(c1_calm *c)
+static void play(c1_calm *c, bool is_long)
 {
     unsigned bursts = 2 + c1_calm_draw(c, 3);
 
     for (unsigned i = 0; i < bursts && !c->judge.why[0]; i++) {
         if (i > 0)
             rest(c);
-        if (c1_calm_draw(c, 3) == 0)
+        if (i == 0 && is_long)
+            ask_at_once(c, true);
+        else if (c1_calm_draw(c, 3) == 0)
             ask_in_turn(c);
         else
-            ask_at_once(c);
+            ask_at_once(c, false);
     }
     for (unsigned space = 0; space < c->spaces; space++)
         c1_calm_scan(c, c1_calm_draw(c, c->machines), space);
@@ -257,7 +264,7 @@ static bool run_seed(uint64_t seed, uint64_t *requests)
     cr_assert_not_null(c);
     begin(c, seed);
     if (open_stores(c) && open_spaces(c))
-        play(c);
+        play(c, seed % C1_CALM_LONG_EVERY == 0);
     *requests += c->judge.count;
     end(c);
     good = !c->judge.why[0];

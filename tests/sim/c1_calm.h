@@ -17,6 +17,7 @@
 #include "support/rng.h"
 
 #define C1_CALM_CROWD_EVERY 16u
+#define C1_CALM_LONG_EVERY  64u /* a crowd whose first burst lasts for a time-out */
 #define C1_CALM_NODES_MAX   7u
 #define C1_CALM_WORKERS_MAX 200u
 #define C1_CALM_SPACES_MAX  40u
@@ -56,6 +57,7 @@ typedef struct c1_calm {
 
     c1_calm_worker worker[C1_CALM_WORKERS_MAX];
     unsigned left;    /* requests of this burst that follow at once on an answer */
+    uint64_t end_ns;  /* when the burst ends at the latest */
     unsigned running; /* requests */
     bool collects;    /* a collection has begun while the run waited for one */
 } c1_calm;

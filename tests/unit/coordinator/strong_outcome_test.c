@@ -8,6 +8,7 @@
 #include "coordinator/strong.h"
 #include "support/cluster.h"
 #include "support/failmem.h"
+#include "tombstones/gc_scan.h"
 
 #define MS    UINT64_C(1000000)
 #define SEEDS 60u
@@ -361,5 +362,58 @@ Test(coordinator_strong_outcome, no_refresh_begins_while_a_node_closes)
     kvi_coordinator_cancel_all(cl->nodes[0].c);
     cr_assert_eq(kvi_strong_refresh(cl->nodes[0].c, &refresh), KV_ECANCELED);
     cr_assert(kvi_coordinator_idle(cl->nodes[0].c));
+    kvt_cluster_free(cl);
+}
+
+/* --- removed registers ------------------------------------------------------------------------ */
+
+/* Runs one event. After node 0 has proposed a version, no vote of another node reaches it. */
+static void step_without_votes(kvt_cluster *cl, bool *proposed)
+{
+    for (size_t i = 0; i < cl->parcel_count; i++) {
+        cl_parcel *p = &cl->parcels[i];
+
+        if (p->sent.m.kind == KVI_WIRE_REGISTER && p->sent.m.u.reg.what == KVI_WIRE_REGISTER_ACCEPT)
+            *proposed = true;
+        if (*proposed && p->to == 0 && p->sent.m.kind == KVI_WIRE_REGISTER_ANSWER)
+            p->at_ns = KVI_NEVER / 2;
+    }
+    cr_assert(kvt_cluster_step(cl));
+}
+
+/* A put takes effect, but its node does not learn that before the key is deleted and removed. */
+Test(coordinator_strong_outcome, a_write_is_not_repeated_after_its_register_was_removed)
+{
+    kvt_cluster *cl;
+    uint32_t space = start(&cl, 1, 3, 3, NULL);
+    uint64_t end_ns = cl->now_ns + 3 * KVI_GC_GRACE_MS * MS, removed = 0;
+    bool proposed = false;
+    cl_request put, removal;
+
+    cl->collects = true;
+    for (unsigned i = 0; i < cl->count; i++) {
+        kvt_cluster_crash(cl, i);
+        kvt_cluster_reopen(cl, i);
+    }
+    for (unsigned i = 0; i < cl->count; i++)
+        kvt_cluster_notice(cl, i);
+    ask(cl, &put, space, KVI_REQUEST_PUT, "once");
+    put.r.timeout_ns = 6 * KVI_GC_GRACE_MS * MS;
+    kvt_cluster_begin(cl, 0, &put);
+    while (cl_holders(cl, space, put.r.key, "once") < 3)
+        step_without_votes(cl, &proposed);
+    ask(cl, &removal, space, KVI_REQUEST_DELETE, NULL);
+    kvt_cluster_begin(cl, 1, &removal);
+    while (cl->now_ns < end_ns)
+        step_without_votes(cl, &proposed);
+    for (unsigned i = 0; i < cl->count; i++)
+        removed += kvi_replication_gc_stats(cl->nodes[i].r).removed;
+    cr_assert(removal.r.err == KV_OK && removed == 1 && put.dones == 0);
+    while (put.dones == 0)
+        cr_assert(kvt_cluster_step(cl));
+    cr_assert_not(finds(cl, 2, space, "once"), "the put was applied twice");
+    cr_assert_eq(put.r.err, KV_EUNCERTAIN);
+    cl_request_deinit(&removal);
+    cl_request_deinit(&put);
     kvt_cluster_free(cl);
 }
