@@ -102,7 +102,7 @@ static void ask(scene *s, unsigned i, unsigned number)
     c->q.r.space = s->space;
     c->q.r.timeout_ns = (100 + draw(s, 2000)) * (draw(s, 10) == 0 ? 1000 : 1) * MS;
     if (s->hasty && kind > 0 && draw(s, 2) == 0)
-        c->q.r.timeout_ns = (2 + draw(s, 4)) * s->cl->delay_max_ns;
+        c->q.r.timeout_ns = (3 + draw(s, 4)) * s->cl->delay_max_ns;
     if (kind > 0 && goes_on)
         op.context = (kv_slice){c->context, c->context_len};
     else if (kind > 0)
@@ -160,6 +160,8 @@ static void disturb(scene *s)
         break;
     case 8: /* deleted keys are removed */
         heal(cl);
+        if (s->hasty) /* in that time the replicas would complete what writes have left */
+            break;
         cl->loss_ppm = 0;
         kvt_cluster_run_ns(cl, (8 + draw(s, 30)) * MINUTE);
         cl->loss_ppm = loss_ppm;
@@ -220,9 +222,9 @@ static uint64_t finish(scene *s, uint64_t seed)
     return removed;
 }
 
-static void play(scene *s)
+static void play(scene *s, unsigned steps)
 {
-    for (unsigned number = 0; number < STEPS; number++) {
+    for (unsigned number = 0; number < steps; number++) {
         unsigned i = (unsigned)draw(s, CLIENTS);
 
         end_all(s);
@@ -241,7 +243,7 @@ Test(coordinator_strong_history, it_is_linearizable)
         scene s;
 
         begin(&s, seed);
-        play(&s);
+        play(&s, STEPS);
         removed += finish(&s, seed);
     }
     cr_assert_gt(removed, 0);
@@ -257,10 +259,11 @@ Test(coordinator_strong_history, it_is_so_with_any_mix_of_requests)
         scene s;
 
         begin(&s, seed);
-        s.keys = 1 + (unsigned)draw(&s, 8);
+        s.keys = 8 + (unsigned)draw(&s, 18);
         s.kinds[3] = (uint8_t)draw(&s, 2);
         s.hasty = true;
-        play(&s);
+        s.cl->loss_ppm = 300000;
+        play(&s, 8 * STEPS);
         (void)finish(&s, seed);
     }
 }
