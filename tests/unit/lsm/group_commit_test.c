@@ -44,6 +44,7 @@ Test(lsm_group_commit, a_write_without_disk_space_is_refused_and_the_store_goes_
 {
     for (unsigned seed = 1; seed <= 30; seed++) {
         engine_begin(&t);
+        kvi_sim_fs_restart(t.env.fs, seed); /* another part each time */
         engine_open(&t);
         engine_idle(&t);
         engine_put_all(&t, 0, 10 + seed, 0);
