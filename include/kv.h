@@ -1729,7 +1729,7 @@ typedef struct kv_statistics {
        discarded or lost. */
     uint64_t sync_received, sync_sent;
     /* Current: partitions whose Merkle tree is still being built, as after a crash. If the number
-       does not fall, see the log and failed_storage, or the memory budget is too small. */
+       does not fall, see the log and failed_storage. */
     uint64_t trees_unknown;
     /* Merkle trees that did not match the stored data: a bug in libkv. They were replaced. */
     uint64_t trees_wrong;
