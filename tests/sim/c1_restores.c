@@ -22,7 +22,7 @@
 #include "sim/register_clients.h"
 
 #define CLIENTS  2u
-#define RENEWALS 1500u /* more ballots than a restored node skips (replica/ballot_floor.h) */
+#define RENEWALS 2001u /* more ballots than a restored node skips; odd, so the lock is last */
 #define TRIES    20u
 #define SPACE    "restored"
 #define BACKUP   "restore"
@@ -163,7 +163,10 @@ static bool go_on(restore *r)
         good = works(r, open_space(r, r->clients[0], "late", false, &r->late), "a later keyspace");
     ask(r, 20);
     while (good && r->lost_count < renewals) {
-        good = works(r, put(r, r->spaces[0], "lock", NULL, &r->lock), "the lock");
+        /* Two keys, because the renewal after the restore raises the ballots of the lock. */
+        const char *key = r->lost_count % 2 == 0 ? "lock" : "again";
+
+        good = works(r, put(r, r->spaces[0], key, NULL, &r->lock), "the lock");
         r->lost[r->lost_count++] = kvi_hash64(r->lock.context.data, r->lock.context.len, 0);
     }
     return good;
@@ -230,7 +233,7 @@ static void check_contexts(restore *r)
 {
     kv_result result = KV_RESULT_INIT;
 
-    for (unsigned i = 0; i < 20 && works(r, put(r, r->spaces[0], "lock", NULL, &result), "a lock");
+    for (unsigned i = 0; i < 20 && works(r, put(r, r->spaces[0], "again", NULL, &result), "a lock");
          i++)
         for (unsigned k = 0; k < r->lost_count; k++)
             if (r->lost[k] == kvi_hash64(result.context.data, result.context.len, 0))
