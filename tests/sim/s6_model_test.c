@@ -1,8 +1,8 @@
 /*
- * Compares a store with a sorted array: every public call of an ordered store, in random order, with
- * equal results at every step (sim/twin.h). Sizes lie on both sides of the numbers in the engine's
- * sources. A test fails if a public call is never made, or if a number is out of reach, unless a
- * list below says why.
+ * Compares a store with a sorted array: every public call of an ordered store, in random order,
+ * with equal results at every step (sim/twin.h). Sizes lie on both sides of the numbers in the
+ * engine's sources. A test fails if a public call is never made, or if a number is out of reach,
+ * unless a list below says why.
  *
  * SEED: the first seed. SEEDS / 100 runs of WORK (sim/scale.h), and one sweep. FULL=1: the sweep
  * includes the largest sizes, such as values of 64 MiB.

@@ -4,8 +4,8 @@
  *
  * 1. All live entries are found, and no others.
  * 2. The files are not larger at the end than at the beginning.
- * 3. Finding the first live key reads only a few blocks, however many dead entries precede it. While
- *    compactions are behind, it also reads the entries that have died since the last search.
+ * 3. Finding the first live key reads only a few blocks, however many dead entries precede it.
+ *    While compactions are behind, it also reads the entries that have died since the last search.
  * 4. An idle store writes nothing.
  *
  * SEED: the seed.

@@ -1,5 +1,5 @@
 /*
- * Draws the keys, lengths, ranges and sessions of a twin, with sizes from the numbers of the sources.
+ * Draws the keys, lengths, ranges and sessions of a twin, with sizes from the sources.
  */
 #include <stdlib.h>
 #include <string.h>

@@ -37,7 +37,7 @@ static bool find_state(kvt_twin *m, kv_iter *it, uint64_t first, uint64_t *state
     return kvt_twin_fail(m, "an interrupted reader has no state of the time of its call");
 }
 
-/** Makes the interrupted call. The caller releases *it and range->snapshot, also after a failure. */
+/** Makes the interrupted call. The caller releases *it and range->snapshot, even on failure. */
 static bool start_reader(kvt_twin *m, kv_range *range, kv_iter **it)
 {
     kv *db = m->spaces[m->interruption.space];
