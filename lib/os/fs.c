@@ -20,3 +20,27 @@ int kvi_os_dir_sync_name(kvi_os_dir *dir)
 {
     return dir->ops->sync_name ? dir->ops->sync_name(dir) : KV_OK;
 }
+
+int kvi_os_dir_lookup(kvi_os_dir *dir, const char *name)
+{
+    char detail[KVI_ERROR_DETAIL_MAX];
+    kvi_os_entry entry;
+    int err;
+
+    (void)snprintf(detail, sizeof detail, "%s", kvi_error_detail());
+    err = dir->ops->stat(dir, name, &entry);
+    if (!err)
+        return entry.type == KVI_OS_ABSENT ? KV_ENOENT : KV_OK;
+    kvi_error_note("%s", detail);
+    return err;
+}
+
+int kvi_os_dir_check_and_rename(kvi_os_dir *dir, const char *from, const char *to)
+{
+    kvi_os_entry entry;
+    int err = dir->ops->stat(dir, to, &entry);
+
+    if (!err && entry.type != KVI_OS_ABSENT)
+        return kvi_error_set(KV_EEXIST, "cannot rename %s to %s: that name exists", from, to);
+    return err ? err : dir->ops->rename(dir, from, to);
+}

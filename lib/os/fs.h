@@ -50,6 +50,12 @@ enum kvi_os_open {
 /** The process that holds the lock: another one, or this one through another handle. */
 enum kvi_os_locked { KVI_OS_LOCKED_BY_OTHER, KVI_OS_LOCKED_BY_US };
 
+/** What a name in a directory refers to. Links are not followed. */
+typedef struct kvi_os_entry {
+    enum { KVI_OS_ABSENT, KVI_OS_REGULAR, KVI_OS_SPECIAL /* directory, link, pipe … */ } type;
+    uint64_t size; /* of a regular file */
+} kvi_os_entry;
+
 typedef void kvi_os_list_fn(void *user, const char *name);
 
 struct kvi_os_file_ops {
@@ -127,6 +133,12 @@ struct kvi_os_dir_ops {
     /* Optional (NULL: not needed). Writes the name of the directory itself to disk, by a sync of its
      * parent. The parent's own name is not synced. */
     int (*sync_name)(kvi_os_dir *d);
+    /* Describes a name. Needs no descriptor, and no permission for the file. A missing name is no
+     * error. */
+    int (*stat)(kvi_os_dir *d, const char *name, kvi_os_entry *out);
+    /* Like rename, but returns KV_EEXIST if `to` exists. On a file system that cannot check this
+     * within the rename, it is checked immediately before. */
+    int (*rename_new)(kvi_os_dir *d, const char *from, const char *to);
 };
 
 struct kvi_os_fs_ops {
@@ -169,6 +181,13 @@ typedef struct kvi_os_fs_mem {
     kvi_budget *budget;
 } kvi_os_fs_mem;
 void kvi_os_fs_mem_init(kvi_os_fs_mem *fs, const kvi_mem *mem, kvi_budget *budget);
+
+/** Returns KV_OK if the name exists, KV_ENOENT if it does not, or the error of stat. Keeps
+ *  this thread's error detail. */
+int kvi_os_dir_lookup(kvi_os_dir *dir, const char *name);
+
+/** Implements rename_new by stat and rename. */
+int kvi_os_dir_check_and_rename(kvi_os_dir *dir, const char *from, const char *to) KVI_NODISCARD;
 
 /** Deletes a file that is no longer needed. Keeps this thread's error detail, so it can be called
  *  while an error is being returned. If the file cannot be deleted, it stays. */

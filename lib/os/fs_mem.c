@@ -219,6 +219,24 @@ static int mem_rename(kvi_os_dir *base, const char *from, const char *to)
     return KV_OK;
 }
 
+static int mem_stat(kvi_os_dir *base, const char *name, kvi_os_entry *out)
+{
+    mem_dir *d = (mem_dir *)(void *)base;
+    mem_inode *inode;
+
+    kvi_os_mutex_lock(&d->lock);
+    inode = find_inode(d, name);
+    if (inode)
+        atomic_fetch_add(&inode->refs, 1);
+    kvi_os_mutex_unlock(&d->lock);
+    *out = (kvi_os_entry){KVI_OS_ABSENT, 0};
+    if (inode) {
+        *out = (kvi_os_entry){KVI_OS_REGULAR, kvi_os_mem_bytes_size(&inode->bytes)};
+        inode_unref(inode);
+    }
+    return KV_OK;
+}
+
 static int mem_unlink(kvi_os_dir *base, const char *name)
 {
     mem_dir *d = (mem_dir *)(void *)base;
@@ -304,8 +322,13 @@ static int mem_open_dir(kvi_os_fs *base, const char *path, bool create, bool *cr
                         kvi_os_dir **out)
 {
     static const struct kvi_os_dir_ops ops = {
-        mem_open, mem_rename, mem_unlink,    NULL,     mem_list, mem_dir_sync,
-        mem_lock, NULL,       mem_dir_close, mem_room, NULL,     NULL,
+        mem_open,      mem_rename,
+        mem_unlink,    NULL,
+        mem_list,      mem_dir_sync,
+        mem_lock,      NULL,
+        mem_dir_close, mem_room,
+        NULL,          NULL,
+        mem_stat,      kvi_os_dir_check_and_rename,
     };
     kvi_os_fs_mem *fs = (kvi_os_fs_mem *)(void *)base;
     mem_dir *d;

@@ -17,6 +17,9 @@
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
+#ifdef __linux__
+#include <sys/syscall.h>
+#endif
 
 #include "base/check.h"
 #include "base/error.h"
@@ -28,6 +31,7 @@
 #define DIR_FLAGS  (O_RDONLY | O_DIRECTORY | O_CLOEXEC)
 /* O_NONBLOCK: do not block if the name is a pipe. For regular files it affects only leases. */
 #define FILE_FLAGS (O_NOFOLLOW | O_CLOEXEC | O_NONBLOCK)
+#define NO_REPLACE 1u   /* RENAME_NOREPLACE, which not every C library defines */
 #define FILE_BITS  0666 /* of a directory's mode, those that its files get */
 
 /* Longest wait for another process to give up a lease. The kernel revokes it after
@@ -148,6 +152,40 @@ static int posix_rename(kvi_os_dir *base, const char *from, const char *to)
     KVI_ASSERT(is_plain_name(from) && is_plain_name(to));
     KVI_OS_RETRY(rc, renameat(d->fd, from, d->fd, to));
     return rc < 0 ? kvi_os_posix_error(errno, "rename %s/%s to %s", d->path, from, to) : KV_OK;
+}
+
+/* Older kernels, some sandboxes and some file systems, NFS for example, refuse the flag. */
+static int posix_rename_new(kvi_os_dir *base, const char *from, const char *to)
+{
+#ifdef SYS_renameat2
+    posix_dir *d = (posix_dir *)(void *)base;
+    long rc;
+
+    KVI_ASSERT(is_plain_name(from) && is_plain_name(to));
+    KVI_OS_RETRY(rc, syscall(SYS_renameat2, d->fd, from, d->fd, to, NO_REPLACE));
+    if (rc == 0)
+        return KV_OK;
+    if (errno != EINVAL && errno != ENOSYS && errno != EPERM && errno != ENOTSUP)
+        return kvi_os_posix_error(errno, "rename %s/%s to %s", d->path, from, to);
+#endif
+    return kvi_os_dir_check_and_rename(base, from, to);
+}
+
+static int posix_stat(kvi_os_dir *base, const char *name, kvi_os_entry *out)
+{
+    posix_dir *d = (posix_dir *)(void *)base;
+    struct stat st;
+    int rc;
+
+    KVI_ASSERT(is_plain_name(name));
+    KVI_OS_RETRY(rc, fstatat(d->fd, name, &st, AT_SYMLINK_NOFOLLOW));
+    if (rc < 0 && errno != ENOENT)
+        return kvi_os_posix_error(errno, "stat %s/%s", d->path, name);
+    if (rc == 0 && S_ISREG(st.st_mode))
+        *out = (kvi_os_entry){KVI_OS_REGULAR, (uint64_t)st.st_size};
+    else
+        *out = (kvi_os_entry){rc < 0 ? KVI_OS_ABSENT : KVI_OS_SPECIAL, 0};
+    return KV_OK;
 }
 
 static int posix_unlink(kvi_os_dir *base, const char *name)
@@ -363,8 +401,9 @@ static int posix_sync_name(kvi_os_dir *base)
 }
 
 static const struct kvi_os_dir_ops dir_ops = {
-    posix_open, posix_rename, posix_unlink,    posix_link, posix_list,  posix_dir_sync,
-    posix_lock, posix_share,  posix_dir_close, posix_room, posix_birth, posix_sync_name,
+    posix_open,     posix_rename,    posix_unlink, posix_link,       posix_list,
+    posix_dir_sync, posix_lock,      posix_share,  posix_dir_close,  posix_room,
+    posix_birth,    posix_sync_name, posix_stat,   posix_rename_new,
 };
 
 /* Opens path, which was just created, and syncs its parent. Returns a descriptor or a KV_E code,

@@ -370,9 +370,26 @@ static int dir_birth(kvi_os_dir *base, const char *name, uint64_t *number)
     return KV_OK;
 }
 
+/* Counts as a call for the size of a file. */
+static int dir_stat(kvi_os_dir *base, const char *name, kvi_os_entry *out)
+{
+    const kvi_sim_dir *d = handle_of(base)->dir;
+    const kvi_sim_inode *node = kvi_sim_names_find(&d->current, name);
+    int err = kvi_sim_fs_call(d->fs, KVI_SIM_CALL_SIZE, name);
+
+    if (!err)
+        *out = (kvi_os_entry){node ? KVI_OS_REGULAR : KVI_OS_ABSENT, node ? node->cur_size : 0};
+    return err;
+}
+
 static const struct kvi_os_dir_ops dir_ops = {
-    dir_open, dir_rename, dir_unlink, dir_link, dir_list,  dir_sync,
-    dir_lock, dir_share,  dir_close,  dir_room, dir_birth, dir_sync_name,
+    dir_open,   dir_rename,
+    dir_unlink, dir_link,
+    dir_list,   dir_sync,
+    dir_lock,   dir_share,
+    dir_close,  dir_room,
+    dir_birth,  dir_sync_name,
+    dir_stat,   kvi_os_dir_check_and_rename,
 };
 
 static int open_dir(kvi_os_fs *base, const char *path, bool create_it, bool *created,

@@ -299,7 +299,11 @@ TEST_BOTH(rename_moves_and_replaces)
 {
     create(d, "a", "of a");
     create(d, "b", "of b");
-    cr_assert_eq(d->ops->rename(d, "a", "c"), KV_OK);
+    cr_assert_eq(d->ops->rename_new(d, "a", "b"), KV_EEXIST);
+    cr_assert_eq(kvi_os_dir_check_and_rename(d, "a", "b"), KV_EEXIST);
+    cr_assert_eq(d->ops->rename_new(d, "a", "d"), KV_OK);
+    cr_assert(kvi_os_dir_lookup(d, "a") == KV_ENOENT && kvi_os_dir_lookup(d, "d") == KV_OK);
+    cr_assert_eq(d->ops->rename(d, "d", "c"), KV_OK);
     expect_names(d, "b c ");
     expect_content(d, "c", "of a");
     cr_assert_eq(d->ops->rename(d, "c", "b"), KV_OK);
