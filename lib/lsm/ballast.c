@@ -6,10 +6,8 @@
 #include "lsm/dir_listing.h"
 #include "lsm/engine.h"
 
-#define FILE_NO     1u /* the number of the store's first manifest, which no log has */
 #define BYTES_LEAST (UINT64_C(256) << 10)
 #define BYTES_MOST  (UINT64_C(64) << 20) /* some file systems have to write them */
-#define CHUNK       (16u << 10)
 
 /* Returns the size of the ballast: enough for the next log segments, a flush of all memtables, and
  * a rewrite of the largest tables. */
@@ -20,7 +18,7 @@ static uint64_t wanted_bytes(const kvi_lsm *l, uint64_t left)
         4 * (uint64_t)l->shape.table_bytes; /* kvi_lsm_pick_limit() makes do with that */
     uint64_t most = kvi_max_u64(BYTES_LEAST, kvi_min_u64(2 * memory + tables, BYTES_MOST));
 
-    return kvi_min_u64(left - left / 8, most) / CHUNK * CHUNK;
+    return kvi_min_u64(left - left / 8, most) / KVI_LSM_BALLAST_CHUNK * KVI_LSM_BALLAST_CHUNK;
 }
 
 static int fill(kvi_os_file *file, uint64_t bytes)
@@ -51,14 +49,17 @@ void kvi_lsm_ballast_create(kvi_lsm *l, uint64_t left)
         table_bytes_written(l) > 0 || atomic_load(&l->room.compacting) > 0 ||
         atomic_exchange(&l->room.holding, true))
         return;
-    kvi_lsm_name_log_tmp(name, FILE_NO);
-    err = l->dir->ops->open(l->dir, name, KVI_OS_CREATE, &file);
+    kvi_lsm_name_log_tmp(name, KVI_LSM_BALLAST_NO);
+    err = kvi_os_dir_lookup(l->dir, name) == KV_OK
+              ? KV_EEXIST
+              : kvi_lsm_new_file_create(l->dir, KVI_LSM_BALLAST_NO, &file);
     if (!err) {
         err = fill(file, bytes);
         (void)file->ops->close(file); /* it contains only zeros */
+        if (!err)
+            err = kvi_lsm_new_file_name(l->dir, KVI_LSM_BALLAST_NO, name);
         if (err)
-            kvi_os_dir_unlink_quietly(l->dir,
-                                      name); /* if that fails, the next session takes it over */
+            kvi_lsm_new_file_abandon(l->dir, KVI_LSM_BALLAST_NO);
     }
     if (err) {
         atomic_store(&l->room.holding, false);
@@ -77,7 +78,7 @@ bool kvi_lsm_ballast_release(kvi_lsm *l)
         return false;
     if (l->dir->ops->room && l->dir->ops->room(l->dir, &left) == KV_OK)
         atomic_store(&l->room.given, left + bytes + table_bytes_written(l));
-    kvi_lsm_name_log_tmp(name, FILE_NO);
+    kvi_lsm_name_log_tmp(name, KVI_LSM_BALLAST_NO);
     kvi_os_dir_unlink_quietly(l->dir, name); /* if that fails, the next session takes it over */
     kvi_lsm_disk_space_sub(l, bytes);
     atomic_store(&l->room.holding, false);
@@ -91,9 +92,9 @@ bool kvi_lsm_ballast_adopt(kvi_lsm *l, const kvi_lsm_dir_entry *listed)
     uint64_t bytes;
     int err;
 
-    if (listed->kind != KVI_LSM_NAME_IS_TMP || listed->number != FILE_NO)
+    if (listed->kind != KVI_LSM_NAME_IS_TMP || listed->number != KVI_LSM_BALLAST_NO)
         return false;
-    kvi_lsm_name_log_tmp(name, FILE_NO);
+    kvi_lsm_name_log_tmp(name, KVI_LSM_BALLAST_NO);
     err = l->dir->ops->open(l->dir, name, KVI_OS_READ, &file);
     if (err)
         return false;

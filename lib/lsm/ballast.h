@@ -8,8 +8,8 @@
  * 2. Released when a flush, a compaction or the log finds no space, and when the disk is no longer
  *    full. Created again only if more is free than right after the release, so that work that keeps
  *    failing does not go on forever.
- * 3. The file is named like a log segment in preparation, so older versions of the library delete
- *    it when they open the store.
+ * 3. The file is named like an unfinished log segment of libkv 0.1.0, so that version deletes or
+ *    adopts it when it opens the store. If another program has taken the name, there is no ballast.
  *
  * Any thread that holds no lock may call these functions.
  */
@@ -17,6 +17,9 @@
 #define KVI_LSM_BALLAST_H
 
 #include "base/base.h"
+
+#define KVI_LSM_BALLAST_NO    1u          /* in its name; no log has this number */
+#define KVI_LSM_BALLAST_CHUNK (16u << 10) /* its size is a multiple of this */
 
 typedef struct kvi_lsm kvi_lsm;
 struct kvi_lsm_dir_entry;

@@ -13,21 +13,24 @@
  * file is deleted: its mark has not been saved. */
 static int make_durable(kvi_lsm *l, enum kvi_os_open how)
 {
-    uint64_t age = kvi_lsm_new_file_no(l); /* orders the file among the numbered ones */
+    uint64_t age = atomic_fetch_add(&l->next_file, 1); /* orders the file among the numbered ones */
     kvi_os_dir *dir = l->dir;
     kvi_os_file *file;
+    uint64_t size = 0;
     int err = dir->ops->open(dir, KVI_LSM_NAME_BIRTH_MARK, how, &file), closed;
 
     if (err)
         return err;
-    err = file->ops->sync(file);
+    err = how == KVI_OS_READ ? file->ops->size(file, &size) : KV_OK;
+    if (!err)
+        err = file->ops->sync(file);
     closed = file->ops->close(file);
     if (!err)
         err = closed;
     if (err)
         return err;
     err = kvi_lsm_dir_sync(l, age);
-    if (err)
+    if (err && size == 0) /* one with contents is another program's */
         kvi_os_dir_unlink_quietly(dir, KVI_LSM_NAME_BIRTH_MARK);
     return err;
 }

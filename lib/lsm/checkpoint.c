@@ -18,7 +18,7 @@
 
 #include "base/check.h"
 #include "lsm/engine.h"
-#include "lsm/file_names.h"
+#include "lsm/file_proof.h"
 
 #define COPY_CHUNK ((size_t)256 << 10)
 
@@ -203,22 +203,30 @@ static int take_tables(checkpoint *c)
 
 /* --- logs, for a store that is open read-only --------------------------------------------- */
 
-typedef struct log_finder {
-    checkpoint *c;
-    int err;
-} log_finder;
-
-static void find_log(void *user, const char *name)
+/* Sets c->logs. The store has opened, so its logs are intact enough to be recognized. */
+static int find_logs(checkpoint *c)
 {
-    log_finder *f = user;
-    kvi_lsm_name copy = "";
-    uint64_t number;
+    const kvi_lsm_prover prover = {c->l->mem, c->l->dir, c->l->store.id};
+    kvi_lsm_dir_listing all;
+    int err = kvi_lsm_dir_listing_read(&all, c->l->mem, c->l->dir);
 
-    if (f->err || kvi_lsm_name_parse(name, &number) != KVI_LSM_NAME_IS_LOG ||
-        number < f->c->l->log_floor)
-        return;
-    (void)snprintf(copy, sizeof copy, "%s", name);
-    f->err = kvi_buf_append(&f->c->logs, copy, sizeof copy);
+    if (err)
+        return err;
+    kvi_buf_clear(&c->logs);
+    for (size_t i = 0; !err && i < all.count; i++) {
+        const kvi_lsm_dir_entry *f = &all.files[i];
+        kvi_lsm_name name = "";
+        bool own = false;
+
+        if (f->kind == KVI_LSM_NAME_IS_LOG && f->number >= c->l->log_floor &&
+            f->number < c->l->first_file)
+            err = kvi_lsm_file_prove(&prover, f, &own);
+        kvi_lsm_dir_entry_name(f, name);
+        if (own)
+            err = kvi_buf_append(&c->logs, name, sizeof name);
+    }
+    kvi_lsm_dir_listing_free(&all);
+    return err;
 }
 
 static int copy_log(checkpoint *c, const char *name)
@@ -238,16 +246,13 @@ static int copy_log(checkpoint *c, const char *name)
 
 static int take_logs(checkpoint *c)
 {
-    log_finder f = {c, KV_OK};
     int err;
 
     if (!c->l->read_only)
         return KV_OK;
     do
-        err = c->l->dir->ops->list(c->l->dir, find_log, &f);
+        err = find_logs(c);
     while (again(c, err));
-    if (!err)
-        err = f.err;
     for (size_t at = 0; !err && at < c->logs.len; at += sizeof(kvi_lsm_name))
         do
             err = copy_log(c, (const char *)c->logs.data + at);

@@ -456,7 +456,8 @@ static void compaction_failed(kvi_lsm *l, int err)
     bool again = err == KV_EMFILE && can_need_fewer(l);
 
     l->compaction_lacked_fds = again;
-    if (err == KV_ENOSPC && kvi_lsm_ballast_release(l)) {
+    /* KV_EEXIST: another program has taken the name of a table. */
+    if (err == KV_EEXIST || (err == KV_ENOSPC && kvi_lsm_ballast_release(l))) {
         kvi_lsm_task_request(&l->compact_task);
         return;
     }

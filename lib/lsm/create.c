@@ -2,17 +2,8 @@
  * Creates a store: its identity, an empty version, and the first manifest; see recover.h.
  */
 #include "base/hash.h"
-#include "lsm/file_names.h"
+#include "lsm/own_files.h"
 #include "lsm/recover.h"
-
-static void find_remains(void *user, const char *name)
-{
-    uint64_t number;
-    enum kvi_lsm_name_kind kind = kvi_lsm_name_parse(name, &number);
-
-    if (kind == KVI_LSM_NAME_IS_LOG || kind == KVI_LSM_NAME_IS_TABLE)
-        *(bool *)user = true;
-}
 
 static int draw_identity(kvi_lsm *l, uint8_t layout)
 {
@@ -38,13 +29,44 @@ void kvi_lsm_set_identity(kvi_lsm *l, const kvi_lsm_store *store)
 
 int kvi_lsm_find_store_files(kvi_lsm *l, bool *remains)
 {
+    const kvi_lsm_known nothing = {.prover = {l->mem, l->dir, NULL}};
+    kvi_lsm_dir_listing own;
+    int r;
+
+    kvi_lsm_dir_listing_init(&own, l->mem);
+    r = kvi_lsm_own_files_read(&own, &nothing);
     *remains = false;
-    return l->dir->ops->list(l->dir, find_remains, remains);
+    for (size_t i = 0; i < own.count; i++)
+        *remains |=
+            own.files[i].kind == KVI_LSM_NAME_IS_LOG || own.files[i].kind == KVI_LSM_NAME_IS_TABLE;
+    kvi_lsm_dir_listing_free(&own);
+    return r;
+}
+
+/** Moves the first file number past files of other programs that could be taken for damaged logs
+ *  (own_files.h). */
+static int avoid_other_logs(kvi_lsm *l, kvi_lsm_state *state)
+{
+    kvi_lsm_dir_listing all;
+    int r = kvi_lsm_dir_listing_read(&all, l->mem, l->dir);
+
+    if (r < 0)
+        return r;
+    for (size_t i = 0; i < all.count; i++)
+        if (all.files[i].kind == KVI_LSM_NAME_IS_LOG &&
+            all.files[i].number <= state->next_file + 2 * (uint64_t)KVI_LSM_LOG_DISTANCE_MAX) {
+            state->next_file = kvi_max_u64(state->next_file, all.files[i].number + 1);
+            state->log_floor = state->next_file;
+        }
+    kvi_lsm_dir_listing_free(&all);
+    return KV_OK;
 }
 
 int kvi_lsm_create(kvi_lsm *l, uint8_t layout)
 {
-    kvi_lsm_state state = {.next_file = 2};
+    _Atomic uint64_t first = 1;
+    uint64_t manifest_no = kvi_lsm_new_file_number(l->dir, &first, kvi_lsm_name_manifest);
+    kvi_lsm_state state = {.next_file = manifest_no + 1};
     bool remains;
     int r = kvi_lsm_find_store_files(l, &remains);
 
@@ -54,14 +76,16 @@ int kvi_lsm_create(kvi_lsm *l, uint8_t layout)
         return kvi_error_set(
             KV_ECORRUPT,
             "the directory contains tables or logs of a store, but CURRENT is missing");
-    r = draw_identity(l, layout);
+    r = avoid_other_logs(l, &state);
+    if (r == KV_OK)
+        r = draw_identity(l, layout);
     if (r < 0)
         return r;
     r = kvi_lsm_version_new(l->mem, &state.version);
     if (r < 0)
         return r;
     state.store = l->store;
-    r = kvi_lsm_manifest_roll(&l->manifest, &state, 1);
+    r = kvi_lsm_manifest_roll(&l->manifest, &state, manifest_no);
     if (r == KV_OK) { /* it is opened next, like any other store */
         kvi_lsm_manifest_finish(&l->manifest, &(kvi_lsm_closed){0});
         kvi_lsm_manifest_close(&l->manifest);

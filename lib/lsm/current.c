@@ -95,15 +95,15 @@ int kvi_lsm_current_prepare(kvi_os_dir *dir, const uint8_t store_id[16], uint64_
     kvi_put_u64(bytes + KVI_CURRENT_AT_NUMBER, manifest_no);
     kvi_put_u64(bytes + KVI_CURRENT_AT_CHECKSUM, kvi_hash64(bytes, KVI_CURRENT_AT_CHECKSUM, 0));
 
-    err = dir->ops->unlink(dir, KVI_LSM_NAME_CURRENT_TMP);
+    err = dir->ops->unlink(dir, KVI_LSM_NAME_CURRENT_NEW);
     if (err && err != KV_ENOENT)
         return err;
-    return write_synced(dir, KVI_LSM_NAME_CURRENT_TMP, bytes, sizeof bytes);
+    return write_synced(dir, KVI_LSM_NAME_CURRENT_NEW, bytes, sizeof bytes);
 }
 
 int kvi_lsm_current_switch(kvi_os_dir *dir)
 {
-    int err = dir->ops->rename(dir, KVI_LSM_NAME_CURRENT_TMP, KVI_LSM_NAME_CURRENT);
+    int err = dir->ops->rename(dir, KVI_LSM_NAME_CURRENT_NEW, KVI_LSM_NAME_CURRENT);
 
     return err ? err : dir->ops->sync(dir);
 }

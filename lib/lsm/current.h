@@ -13,11 +13,11 @@
 int kvi_lsm_current_read(kvi_os_dir *dir, uint8_t store_id[16], uint64_t *manifest_no)
     KVI_NODISCARD;
 
-/** Writes and syncs CURRENT.tmp, replacing one that a crash left. */
+/** Writes and syncs the next CURRENT under its temporary name, replacing one that a crash left. */
 int kvi_lsm_current_prepare(kvi_os_dir *dir, const uint8_t store_id[16], uint64_t manifest_no)
     KVI_NODISCARD;
 
-/** Renames CURRENT.tmp to CURRENT, durably. After a failure either version of CURRENT may be on
+/** Renames that file to CURRENT, durably. After a failure either version of CURRENT may be on
  *  disk. */
 int kvi_lsm_current_switch(kvi_os_dir *dir) KVI_NODISCARD;
 

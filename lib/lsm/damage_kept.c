@@ -2,8 +2,8 @@
  * The files of damaged tables that are kept for inspection; see damage.h.
  */
 #include "lsm/damage.h"
-#include "lsm/dir_listing.h"
 #include "lsm/engine.h"
+#include "lsm/file_proof.h"
 
 static void count_kept(kvi_lsm *l, uint64_t bytes)
 {
@@ -21,7 +21,7 @@ bool kvi_lsm_damage_keep_file(kvi_lsm *l, const kvi_lsm_file *f)
         return false;
     kvi_lsm_name_table(from, f->number);
     kvi_lsm_name_kept(to, f->number);
-    if (l->dir->ops->rename(l->dir, from, to) < 0)
+    if (l->dir->ops->rename_new(l->dir, from, to) < 0)
         return false;
     count_kept(l, f->size);
     kvi_os_log(&l->env, KV_LOG_INFO, "damaged-file-kept", kvi_log_text("file", to),
@@ -47,6 +47,7 @@ void kvi_lsm_damage_count_kept_file(kvi_lsm *l, const char *name)
  *  inspection. */
 void kvi_lsm_damage_drop_kept(kvi_lsm *l)
 {
+    const kvi_lsm_prover prover = {l->mem, l->dir, l->store.id};
     kvi_lsm_dir_listing files;
 
     if (kvi_lsm_dir_listing_read(&files, l->mem, l->dir) < 0)
@@ -55,8 +56,10 @@ void kvi_lsm_damage_drop_kept(kvi_lsm *l)
     kvi_lsm_disk_space_sub(l, atomic_exchange(&l->damage.kept_bytes, 0));
     for (size_t i = 0; i < files.count; i++) {
         kvi_lsm_name name;
+        bool own;
 
-        if (files.files[i].kind != KVI_LSM_NAME_IS_KEPT)
+        if (files.files[i].kind != KVI_LSM_NAME_IS_KEPT ||
+            kvi_lsm_file_prove(&prover, &files.files[i], &own) < 0 || !own)
             continue;
         kvi_lsm_dir_entry_name(&files.files[i], name);
         if (l->dir->ops->unlink(l->dir, name) < 0)

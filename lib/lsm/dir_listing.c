@@ -51,13 +51,18 @@ bool kvi_lsm_dir_entries_have(const kvi_lsm_dir_entry *files, size_t count,
     return false;
 }
 
+void kvi_lsm_dir_listing_init(kvi_lsm_dir_listing *l, const kvi_mem *mem)
+{
+    *l = (kvi_lsm_dir_listing){.highest = 0};
+    kvi_buf_init(&l->bytes, mem);
+}
+
 int kvi_lsm_dir_listing_read(kvi_lsm_dir_listing *l, const kvi_mem *mem, kvi_os_dir *dir)
 {
     lister found = {&l->bytes, KV_OK};
     int r;
 
-    *l = (kvi_lsm_dir_listing){.highest = 0};
-    kvi_buf_init(&l->bytes, mem);
+    kvi_lsm_dir_listing_init(l, mem);
     r = dir->ops->list(dir, note, &found);
     if (r == KV_OK)
         r = found.result;
@@ -65,13 +70,18 @@ int kvi_lsm_dir_listing_read(kvi_lsm_dir_listing *l, const kvi_mem *mem, kvi_os_
         kvi_buf_deinit(&l->bytes);
         return r;
     }
+    kvi_lsm_dir_listing_sort(l);
+    return KV_OK;
+}
+
+void kvi_lsm_dir_listing_sort(kvi_lsm_dir_listing *l)
+{
     l->files = (const void *)l->bytes.data;
     l->count = l->bytes.len / sizeof *l->files;
     if (l->count > 0)
         kvi_lsm_sort(l->bytes.data, l->count, sizeof *l->files, kvi_lsm_dir_entry_cmp);
     for (size_t i = 0; i < l->count; i++)
         l->highest = kvi_max_u64(l->highest, l->files[i].number);
-    return KV_OK;
 }
 
 void kvi_lsm_dir_listing_free(kvi_lsm_dir_listing *l)
@@ -99,6 +109,12 @@ void kvi_lsm_dir_entry_name(const kvi_lsm_dir_entry *f, kvi_lsm_name out)
             kvi_lsm_name_log_tmp(out, f->number);
         else
             memcpy(out, KVI_LSM_NAME_CURRENT_TMP, sizeof KVI_LSM_NAME_CURRENT_TMP);
+        return;
+    case KVI_LSM_NAME_IS_NEW:
+        if (f->number > 0)
+            kvi_lsm_name_new(out, f->number);
+        else
+            memcpy(out, KVI_LSM_NAME_CURRENT_NEW, sizeof KVI_LSM_NAME_CURRENT_NEW);
         return;
     case KVI_LSM_NAME_IS_LOCK:
         memcpy(out, KVI_LSM_NAME_LOCK, sizeof KVI_LSM_NAME_LOCK);

@@ -1,6 +1,6 @@
 /*
- * A list of the files in a store's directory, sorted by kind and number. Read once when a store is
- * opened. One thread.
+ * A list of the files in a directory that are named like those of a store, sorted by kind and
+ * number. own_files.h finds out which of them are the store's. One thread.
  */
 #ifndef KVI_LSM_DIR_LISTING_H
 #define KVI_LSM_DIR_LISTING_H
@@ -15,15 +15,23 @@ typedef struct kvi_lsm_dir_entry {
 
 typedef struct kvi_lsm_dir_listing {
     kvi_buf bytes;
-    const kvi_lsm_dir_entry *files; /* sorted by kind, then by number; without foreign files */
+    const kvi_lsm_dir_entry *files; /* sorted by kind, then by number */
     size_t count;
     uint64_t highest; /* highest number of all files */
+    /* Highest number of an ambiguous file (own_files.h), which is not listed; 0: none. */
+    uint64_t ambiguous;
 } kvi_lsm_dir_listing;
+
+/** Makes an empty listing. */
+void kvi_lsm_dir_listing_init(kvi_lsm_dir_listing *l, const kvi_mem *mem);
 
 /** Reads the directory. Returns KV_ENOMEM, or the error of reading it. */
 int kvi_lsm_dir_listing_read(kvi_lsm_dir_listing *l, const kvi_mem *mem, kvi_os_dir *dir)
     KVI_NODISCARD;
 void kvi_lsm_dir_listing_free(kvi_lsm_dir_listing *l);
+
+/** Sorts the entries in l->bytes, and sets files, count and highest. */
+void kvi_lsm_dir_listing_sort(kvi_lsm_dir_listing *l);
 
 /** Compares two files in the order of a listing, for kvi_lsm_sort(). */
 int kvi_lsm_dir_entry_cmp(const void *a, const void *b);

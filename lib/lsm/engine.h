@@ -28,6 +28,7 @@
 #include "lsm/disk_space.h"
 #include "lsm/lsm.h"
 #include "lsm/manifest.h"
+#include "lsm/new_file.h"
 #include "lsm/rate_limit.h"
 #include "lsm/salvage.h"
 #include "lsm/tables.h"
@@ -491,10 +492,10 @@ void kvi_lsm_file_obsolete(kvi_lsm_file *f, void *lsm);
 int kvi_lsm_build_level0(kvi_lsm *l, kvi_lsm_memtable *m, kvi_lsm_version *beneath,
                          kvi_lsm_file **out) KVI_NODISCARD;
 
-/** Returns a file number that was never used. */
-static inline uint64_t kvi_lsm_new_file_no(kvi_lsm *l)
+/** Returns a file number that was never used, and whose name no other program has taken. */
+static inline uint64_t kvi_lsm_new_file_no(kvi_lsm *l, kvi_lsm_name_fn *name_of)
 {
-    return atomic_fetch_add(&l->next_file, 1);
+    return kvi_lsm_new_file_number(l->dir, &l->next_file, name_of);
 }
 
 #endif

@@ -18,6 +18,7 @@ typedef struct name_form {
 static const name_form manifest_form = {KVI_LSM_NAME_IS_MANIFEST, "MANIFEST-", ""};
 static const name_form log_form = {KVI_LSM_NAME_IS_LOG, "", ".log"};
 static const name_form log_tmp_form = {KVI_LSM_NAME_IS_TMP, "", ".log.tmp"};
+static const name_form new_form = {KVI_LSM_NAME_IS_NEW, "", ".libkv-new"};
 static const name_form table_form = {KVI_LSM_NAME_IS_TABLE, "", ".sst"};
 static const name_form kept_form = {KVI_LSM_NAME_IS_KEPT, "", ".sst.damaged"};
 
@@ -42,6 +43,11 @@ void kvi_lsm_name_log(kvi_lsm_name out, uint64_t number)
 void kvi_lsm_name_log_tmp(kvi_lsm_name out, uint64_t number)
 {
     make(out, &log_tmp_form, number);
+}
+
+void kvi_lsm_name_new(kvi_lsm_name out, uint64_t number)
+{
+    make(out, &new_form, number);
 }
 
 void kvi_lsm_name_table(kvi_lsm_name out, uint64_t number)
@@ -78,8 +84,8 @@ static bool matches(const name_form *form, const char *name, uint64_t *number)
 
 enum kvi_lsm_name_kind kvi_lsm_name_parse(const char *name, uint64_t *number)
 {
-    static const name_form *const forms[] = {&manifest_form, &log_form, &log_tmp_form, &table_form,
-                                             &kept_form};
+    static const name_form *const forms[] = {&manifest_form, &log_form,  &log_tmp_form,
+                                             &table_form,    &kept_form, &new_form};
 
     if (strcmp(name, KVI_LSM_NAME_LOCK) == 0)
         return KVI_LSM_NAME_IS_LOCK;
@@ -87,6 +93,8 @@ enum kvi_lsm_name_kind kvi_lsm_name_parse(const char *name, uint64_t *number)
         return KVI_LSM_NAME_IS_CURRENT;
     if (strcmp(name, KVI_LSM_NAME_CURRENT_TMP) == 0)
         return KVI_LSM_NAME_IS_TMP;
+    if (strcmp(name, KVI_LSM_NAME_CURRENT_NEW) == 0)
+        return KVI_LSM_NAME_IS_NEW;
     for (size_t i = 0; i < sizeof forms / sizeof forms[0]; i++) {
         if (matches(forms[i], name, number))
             return forms[i]->kind;

@@ -266,8 +266,9 @@ static int flush_some(kvi_lsm *l, bool *again)
     if (r == KV_OK && !done)
         return KV_OK;
     kvi_lsm_flush_abandon(l);
+    *again |= r == KV_EEXIST; /* another program has taken the table's name */
     if (r < 0)
-        return r;
+        return *again ? KV_OK : r;
     kvi_lsm_disk_space_work_succeeded(l);
     kvi_lsm_count(&l->stats.flushes, 1);
     kvi_lsm_task_request(&l->compact_task);

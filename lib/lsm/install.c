@@ -134,7 +134,7 @@ static void roll_if_long(kvi_lsm *l, kvi_lsm_version *version, uint64_t log_floo
     if (!kvi_lsm_manifest_needs_roll(&l->manifest, l->shape.manifest_bytes,
                                      atomic_load(&l->room.scarce)))
         return;
-    no = kvi_lsm_new_file_no(l);
+    no = kvi_lsm_new_file_no(l, kvi_lsm_name_manifest);
     state.next_file = atomic_load(&l->next_file);
     if (kvi_lsm_manifest_roll(&l->manifest, &state, no) < 0) {
         if (l->manifest.dir_sync_failed)

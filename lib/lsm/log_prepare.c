@@ -54,7 +54,7 @@ void kvi_lsm_segment_run(void *lsm)
         return;
 
     r = kvi_lsm_segment_prepare(l, bytes, &s);
-    while (r == KV_EMFILE && kvi_lsm_tables_free_descriptors(&l->tables))
+    while (r == KV_EEXIST || (r == KV_EMFILE && kvi_lsm_tables_free_descriptors(&l->tables)))
         r = kvi_lsm_segment_prepare(l, bytes, &s);
     if (r == KV_ENOSPC && kvi_lsm_ballast_release(l))
         r = kvi_lsm_segment_prepare(l, bytes, &s);

@@ -13,7 +13,8 @@
  * 4. A segment becomes spare only when all of its records are in tables and no sync is using it.
  * 5. A new session continues the newest segment that it finds (journal.h, 5). After a clean close,
  *    the session's mark is written with its first record, so a session that only reads leaves the
- *    log unchanged.
+ *    log unchanged. The mark is written even if that record goes to the next segment. So a finished
+ *    segment without a mark proves that no later one has records.
  */
 #include <string.h>
 
@@ -71,16 +72,16 @@ static int open_file(kvi_lsm *l, uint64_t no, uint64_t bytes, kvi_lsm_name name,
         s->capacity = kvi_lsm_segment_bytes(spare);
         s->file_bytes = spare->file_bytes;
         kvi_lsm_segment_free(l, spare);
-        r = l->dir->ops->rename(l->dir, old, name);
+        r = kvi_lsm_new_file_rename(l->dir, old, name);
         if (r < 0)
-            kvi_os_dir_unlink_quietly(l->dir, old); /* if that fails, the next open deletes it */
+            memcpy(name, old, sizeof old);
         return r < 0 ? r : l->dir->ops->open(l->dir, name, KVI_OS_WRITE, out);
     }
-    kvi_lsm_name_log_tmp(name, no);
+    kvi_lsm_name_new(name, no);
     r = kvi_lsm_disk_space_check(l, bytes);
     if (r < 0)
         return r;
-    r = l->dir->ops->open(l->dir, name, KVI_OS_CREATE, &file);
+    r = kvi_lsm_new_file_create(l->dir, no, &file);
     if (r < 0)
         return r;
     s->capacity = s->file_bytes = bytes;
@@ -103,7 +104,7 @@ static int give_name(kvi_lsm *l, uint64_t no, kvi_lsm_name now)
     kvi_lsm_name_log(name, no);
     if (strcmp(name, now) == 0)
         return KV_OK;
-    r = l->dir->ops->rename(l->dir, now, name);
+    r = kvi_lsm_new_file_name(l->dir, no, name);
     if (r == KV_OK)
         memcpy(now, name, sizeof name);
     return r;
@@ -112,7 +113,7 @@ static int give_name(kvi_lsm *l, uint64_t no, kvi_lsm_name now)
 int kvi_lsm_segment_prepare(kvi_lsm *l, uint64_t bytes, kvi_lsm_segment **out)
 {
     kvi_lsm_segment *s = kvi_mem_zalloc(l->mem, 1, sizeof *s);
-    uint64_t no = kvi_lsm_new_file_no(l), made;
+    uint64_t no = kvi_lsm_new_file_no(l, kvi_lsm_name_log), made;
     kvi_os_file *file = NULL;
     kvi_lsm_name name;
     int r;
@@ -170,19 +171,20 @@ uint64_t kvi_lsm_segment_first_bytes(const kvi_lsm *l)
  *  none. */
 static bool go_on(kvi_lsm *l, kvi_lsm_segment *s, size_t record_len)
 {
-    uint64_t room = kvi_lsm_segment_bytes(s), need = record_len;
+    uint64_t room = kvi_lsm_segment_bytes(s);
     bool first = s->journal.salt != 0;
 
     if (s->full)
         return false;
-    if (first)
-        need += KVI_JOURNAL_MARK_LEN;
-    if (room - s->used < need ||
-        (first && kvi_lsm_journal_resume(&s->journal, &s->used) < 0)) /* try the next one */
+    if (first) {
+        if (room - s->used < KVI_JOURNAL_MARK_LEN ||
+            kvi_lsm_journal_resume(&s->journal, &s->used) < 0)
+            return false; /* try the next one */
+        s->capacity = s->published = s->used;
+    }
+    if (room - s->used < record_len)
         return false;
     s->capacity = first ? s->used + (room - s->used) / 2 : room;
-    if (first)
-        s->published = s->used;
     if (s->capacity - s->used < record_len)
         s->capacity = room;
     if (s->capacity == room)

@@ -7,6 +7,7 @@
 #include "base/error.h"
 #include "lsm/file_names.h"
 #include "lsm/manifest_record.h"
+#include "lsm/new_file.h"
 
 #define PIECE_MIN 512u /* smallest piece of zeros that is tried on a full disk */
 
@@ -55,16 +56,6 @@ static int end_record(kvi_buf *b)
 
 /* --- rolling ------------------------------------------------------------------------------ */
 
-/* Creates the file of a manifest, and replaces one that a crash may have left. */
-static int create_file(kvi_os_dir *dir, const char *name, kvi_os_file **out)
-{
-    int err = dir->ops->unlink(dir, name);
-
-    if (err && err != KV_ENOENT)
-        return err;
-    return dir->ops->open(dir, name, KVI_OS_CREATE, out);
-}
-
 /* Writes a new manifest and syncs its contents, but not its name. The watermark is synced too, so
  * that damage to the new manifest is noticed from the start. */
 static int write_manifest(kvi_os_dir *dir, const char *name, const kvi_lsm_store *store,
@@ -73,7 +64,7 @@ static int write_manifest(kvi_os_dir *dir, const char *name, const kvi_lsm_store
 {
     kvi_lsm_journal j = {0};
     kvi_os_file *file;
-    int err = create_file(dir, name, &file);
+    int err = kvi_lsm_new_file_create(dir, manifest_no, &file);
 
     if (err)
         return err;
@@ -87,6 +78,8 @@ static int write_manifest(kvi_os_dir *dir, const char *name, const kvi_lsm_store
         err = kvi_lsm_journal_watermark(&j, KVI_JOURNAL_HEADER_LEN + record->len);
     if (!err)
         err = kvi_lsm_journal_sync(&j);
+    if (!err)
+        err = kvi_lsm_new_file_name(dir, manifest_no, name);
     if (err) {
         (void)kvi_lsm_journal_close(&j);
         return err;
@@ -106,10 +99,12 @@ static int roll(kvi_lsm_manifest *m, const kvi_lsm_store *store, uint64_t manife
 
     kvi_lsm_name_manifest(name, manifest_no);
     err = write_manifest(dir, name, store, manifest_no, record, count, &j);
-    if (!err) {
-        err = dir->ops->sync(dir);
-        m->dir_sync_failed = err != KV_OK;
+    if (err) {
+        kvi_lsm_new_file_abandon(dir, manifest_no);
+        return err;
     }
+    err = dir->ops->sync(dir);
+    m->dir_sync_failed = err != KV_OK;
     if (!err)
         err = kvi_lsm_current_prepare(dir, store->id, manifest_no);
     if (!err) {
@@ -124,7 +119,7 @@ static int roll(kvi_lsm_manifest *m, const kvi_lsm_store *store, uint64_t manife
     (void)kvi_lsm_journal_close(&j);
     if (!*switching) { /* if that fails, the next open deletes them */
         kvi_os_dir_unlink_quietly(dir, name);
-        kvi_os_dir_unlink_quietly(dir, KVI_LSM_NAME_CURRENT_TMP);
+        kvi_os_dir_unlink_quietly(dir, KVI_LSM_NAME_CURRENT_NEW);
     }
     return err;
 }
@@ -258,7 +253,7 @@ static int confirm_current(const kvi_lsm_manifest *m, const kvi_lsm_store *store
     err = kvi_lsm_current_prepare(m->dir, store->id, m->journal.file_no);
     if (!err)
         return kvi_lsm_current_switch(m->dir);
-    kvi_os_dir_unlink_quietly(m->dir, KVI_LSM_NAME_CURRENT_TMP);
+    kvi_os_dir_unlink_quietly(m->dir, KVI_LSM_NAME_CURRENT_NEW);
     return err == KV_ENOSPC ? m->dir->ops->sync(m->dir) : err;
 }
 

@@ -99,7 +99,7 @@ int kvi_lsm_manifest_open(kvi_lsm_manifest *m, uint64_t salt, kvi_lsm_obsolete_f
 int kvi_lsm_manifest_resume(kvi_lsm_manifest *m, const kvi_lsm_store *store) KVI_NODISCARD;
 
 /** Writes state to a new manifest with number manifest_no, and makes CURRENT name it (2). No
- *  manifest of the store had that number; remains of a crash under it are replaced. On success m is
+ *  manifest of the store had that number; KV_EEXIST: a file has its name. On success m is
  *  open for appends, and its previous file is closed but not deleted. If it fails before the
  *  rename, m is unchanged. */
 int kvi_lsm_manifest_roll(kvi_lsm_manifest *m, const kvi_lsm_state *state, uint64_t manifest_no)

@@ -26,20 +26,19 @@ static void count(kvi_lsm_output *o, uint64_t size)
 
 int kvi_lsm_output_open(kvi_lsm_output *o, kvi_lsm *l, uint32_t level)
 {
-    kvi_sst_builder_options options = {kvi_lsm_new_file_no(l), l->shape.block_bytes,
+    kvi_sst_builder_options options = {kvi_lsm_new_file_no(l, kvi_lsm_name_table),
+                                       l->shape.block_bytes,
                                        level == 0 ? KV_COMPRESS_NONE : l->compression};
-    kvi_lsm_name name;
     int r;
 
     KVI_ASSERT(!o->lsm && level < KVI_LSM_LEVELS);
-    kvi_lsm_name_table(name, options.file_no);
-    r = l->dir->ops->open(l->dir, name, KVI_OS_CREATE, &o->file);
+    r = kvi_lsm_new_file_create(l->dir, options.file_no, &o->file);
     if (r < 0)
         return r;
     r = kvi_sst_builder_new(&l->sst, &options, o->file, &o->builder);
     if (r < 0) {
         (void)o->file->ops->close(o->file);
-        kvi_os_dir_unlink_quietly(l->dir, name);
+        kvi_lsm_new_file_abandon(l->dir, options.file_no);
         return r;
     }
     kvi_sst_builder_set_time(o->builder, kvi_os_wall_ms(l->env.clock));
@@ -62,8 +61,6 @@ int kvi_lsm_output_add(kvi_lsm_output *o, kvi_slice key, uint64_t tag, kvi_slice
 
 void kvi_lsm_output_abandon(kvi_lsm_output *o)
 {
-    kvi_lsm_name name;
-
     if (!o->lsm)
         return;
     if (o->builder && kvi_sst_builder_has_cached(o->builder))
@@ -71,8 +68,7 @@ void kvi_lsm_output_abandon(kvi_lsm_output *o)
     kvi_sst_builder_free(o->builder);
     if (o->file)
         (void)o->file->ops->close(o->file);
-    kvi_lsm_name_table(name, o->number);
-    kvi_os_dir_unlink_quietly(o->lsm->dir, name); /* if that fails, the next open deletes it */
+    kvi_lsm_new_file_abandon(o->lsm->dir, o->number);
     kvi_lsm_disk_space_sub(o->lsm, o->counted);
     *o = (kvi_lsm_output){0};
 }
@@ -83,6 +79,7 @@ int kvi_lsm_output_finish(kvi_lsm_output *o, kvi_lsm_file **out)
     kvi_os_file *file = o->file;
     kvi_sst_built built;
     kvi_lsm_file_info info;
+    kvi_lsm_name name;
     kvi_lsm_file *f;
     int r;
 
@@ -101,6 +98,12 @@ int kvi_lsm_output_finish(kvi_lsm_output *o, kvi_lsm_file **out)
     f = kvi_lsm_file_new(l->mem, &info, kvi_lsm_file_obsolete, l);
     if (!f) {
         r = kvi_error_set(KV_ENOMEM, "cannot allocate memory for a table");
+        goto fail;
+    }
+    kvi_lsm_name_table(name, o->number);
+    r = kvi_lsm_new_file_name(l->dir, o->number, name);
+    if (r < 0) {
+        kvi_mem_free(l->mem, f); /* nothing refers to it yet */
         goto fail;
     }
     atomic_store(&f->stale_ms, built.expiry.stale_ms);

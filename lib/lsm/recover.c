@@ -12,6 +12,7 @@
 #include "lsm/ballast.h"
 #include "lsm/file_names.h"
 #include "lsm/manifest_check.h"
+#include "lsm/own_files.h"
 #include "lsm/replay.h"
 #include "lsm/sort.h"
 
@@ -81,7 +82,7 @@ static int roll(kvi_lsm *l, const kvi_lsm_replay *replay)
 {
     kvi_lsm_state state = {
         .store = l->store, .flushed_seq = replay->flushed, .version = replay->version};
-    uint64_t no = kvi_lsm_new_file_no(l);
+    uint64_t no = kvi_lsm_new_file_no(l, kvi_lsm_name_manifest);
     int r;
 
     state.next_file = atomic_load(&l->next_file);
@@ -185,7 +186,7 @@ static bool is_orphan(const kvi_lsm_dir_entry *f, const kvi_buf *referred)
 {
     const kvi_lsm_dir_entry *all = (const void *)referred->data;
 
-    if (f->kind == KVI_LSM_NAME_IS_TMP)
+    if (f->kind == KVI_LSM_NAME_IS_TMP || f->kind == KVI_LSM_NAME_IS_NEW)
         return true;
     return f->number > 0 && !kvi_lsm_dir_entries_have(all, referred->len / sizeof *all, f);
 }
@@ -236,6 +237,26 @@ static int check_layout(const kvi_lsm_store *store, uint8_t wanted)
     return KV_OK;
 }
 
+/** Returns whether no session has written to the store since it was closed. */
+static bool is_as_closed(const kvi_lsm_state *state, const kvi_lsm_replay *replay)
+{
+    return state->finished && state->closed.last_seq > 0 &&
+           replay->last_log == state->closed.newest_log && !replay->last_log_continued;
+}
+
+/** Checks that no write is missing if an ambiguous file (own_files.h) is a destroyed log. */
+static int check_ambiguous(kvi_lsm *l, const kvi_lsm_state *state, const kvi_lsm_replay *replay)
+{
+    if (replay->files->ambiguous <= replay->last_with_records || is_as_closed(state, replay))
+        return KV_OK;
+    return kvi_lsm_salvage_accept_loss(
+        l, NULL,
+        kvi_error_set(KV_ECORRUPT,
+                      "%06llu.log: the log is truncated or overwritten, unless another program has "
+                      "made this file: then move it away",
+                      (unsigned long long)replay->files->ambiguous));
+}
+
 static int recover_from(kvi_lsm *l, const kvi_lsm_state *state, const kvi_lsm_dir_listing *files)
 {
     kvi_lsm_replay replay;
@@ -243,6 +264,8 @@ static int recover_from(kvi_lsm *l, const kvi_lsm_state *state, const kvi_lsm_di
 
     if (r == KV_OK)
         r = kvi_lsm_replay_run(&replay);
+    if (r == KV_OK)
+        r = check_ambiguous(l, state, &replay);
     if (r == KV_OK && replay.last_seq < state->closed.last_seq)
         r = kvi_lsm_salvage_accept_loss(
             l, NULL,
@@ -300,7 +323,8 @@ static int recover_state(kvi_lsm *l, const kvi_lsm_state *state, const kvi_lsm_d
 {
     int r;
 
-    atomic_store(&l->next_file, kvi_max_u64(state->next_file, files->highest + 1));
+    atomic_store(&l->next_file,
+                 kvi_max_u64(state->next_file, kvi_max_u64(files->highest, files->ambiguous) + 1));
     l->first_file = atomic_load(&l->next_file);
     l->log_floor = state->log_floor;
     r = check_last_log(l, state, files);
@@ -315,8 +339,13 @@ static int recover_state(kvi_lsm *l, const kvi_lsm_state *state, const kvi_lsm_d
     return r;
 }
 
-static int load_manifest(kvi_lsm *l, const kvi_lsm_dir_listing *files, kvi_lsm_state *state)
+/** Loads the manifest, and lists the store's files. */
+static int load_manifest(kvi_lsm *l, kvi_lsm_dir_listing *files, kvi_lsm_state *state)
 {
+    kvi_lsm_known known = {.prover = {l->mem, l->dir, state->store.id},
+                           .state = state,
+                           .whole = true,
+                           .logged = l->log || l->read_only};
     int r;
 
     r = l->read_only ? KV_OK : kvi_os_rand_numbers(l->env.rand, &l->salt, 1);
@@ -325,18 +354,21 @@ static int load_manifest(kvi_lsm *l, const kvi_lsm_dir_listing *files, kvi_lsm_s
     r = l->read_only
             ? kvi_lsm_manifest_load(l->mem, l->dir, kvi_lsm_file_obsolete, l, state)
             : kvi_lsm_manifest_open(&l->manifest, l->salt, kvi_lsm_file_obsolete, l, state);
-    if (r == KV_OK) {
+    if (r != KV_OK)
+        return r;
+    known.manifest_no = l->manifest.journal.file_no;
+    r = kvi_lsm_own_files_read(files, &known);
+    if (r == KV_OK)
         r = kvi_lsm_manifest_check_tables(files, state->version);
-        if (r < 0) {
-            kvi_lsm_version_unref(state->version);
-            kvi_lsm_manifest_close(&l->manifest);
-        }
+    if (r < 0) {
+        kvi_lsm_version_unref(state->version);
+        kvi_lsm_manifest_close(&l->manifest);
     }
     return r;
 }
 
 /** Loads the manifest, or the state that a salvage finds instead. */
-static int load_state(kvi_lsm *l, const kvi_lsm_dir_listing *files, kvi_lsm_state *state)
+static int load_state(kvi_lsm *l, kvi_lsm_dir_listing *files, kvi_lsm_state *state)
 {
     int r = load_manifest(l, files, state);
 
@@ -352,7 +384,7 @@ static int load_state(kvi_lsm *l, const kvi_lsm_dir_listing *files, kvi_lsm_stat
     return r;
 }
 
-static int recover(kvi_lsm *l, uint8_t layout, const kvi_lsm_dir_listing *files)
+static int recover(kvi_lsm *l, uint8_t layout, kvi_lsm_dir_listing *files)
 {
     kvi_lsm_state state;
     int r = load_state(l, files, &state);
@@ -371,10 +403,9 @@ static int recover(kvi_lsm *l, uint8_t layout, const kvi_lsm_dir_listing *files)
 int kvi_lsm_recover(kvi_lsm *l, uint8_t layout)
 {
     kvi_lsm_dir_listing files;
-    int r = kvi_lsm_dir_listing_read(&files, l->mem, l->dir);
+    int r;
 
-    if (r < 0)
-        return r;
+    kvi_lsm_dir_listing_init(&files, l->mem);
     r = recover(l, layout, &files);
     kvi_lsm_dir_listing_free(&files);
     return r;

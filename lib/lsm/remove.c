@@ -3,28 +3,55 @@
  *
  * 1. CURRENT is deleted first, and durably. So no crash leaves a store that opens with a part of its
  *    data.
- * 2. The lock file is deleted last. So it proves that the remaining files are those of a store, although
- *    other programs give their files the same names.
+ * 2. The lock file is deleted last. So it shows that the remaining files are those of a store, and
+ *    not copies of some.
+ * 3. Only the store's own files are deleted (own_files.h). Ambiguous ones stay.
  */
 #include "base/error.h"
 #include "lsm/current.h"
-#include "lsm/dir_listing.h"
 #include "lsm/foreign.h"
 #include "lsm/lsm.h"
+#include "lsm/own_files.h"
+
+static void free_table(kvi_lsm_file *f, void *mem)
+{
+    kvi_mem_free(*(const kvi_mem **)mem, f);
+}
+
+/* Lists the store's own files. The manifest, if it can be read, also names damaged ones. */
+static int list_own(kvi_lsm_known *known, kvi_lsm_dir_listing *out)
+{
+    kvi_lsm_prover *p = &known->prover;
+    kvi_lsm_state state = {.version = NULL};
+    int err = p->store_id ? kvi_lsm_manifest_load(p->mem, p->dir, free_table, &p->mem, &state)
+                          : KV_ENOENT;
+
+    if (err == KV_ENOMEM || err == KV_EMFILE)
+        return err;
+    known->whole = err == KV_OK;
+    known->state = known->whole ? &state : NULL;
+    err = kvi_lsm_own_files_read(out, known);
+    if (known->whole)
+        kvi_lsm_version_unref(state.version);
+    known->state = NULL;
+    return err;
+}
 
 /* Lists the files, if they are those of a store that this version knows. */
 static int list_store(kvi_os_dir *dir, const kvi_mem *mem, const char *path,
                       kvi_lsm_dir_listing *out)
 {
     const kvi_lsm_dir_entry lock = {0, KVI_LSM_NAME_IS_LOCK};
-    uint64_t manifest_no;
+    kvi_lsm_known known = {.prover = {mem, dir, NULL}};
     uint8_t id[16];
-    int current = kvi_lsm_current_read(dir, id, &manifest_no), err = current;
+    int current = kvi_lsm_current_read(dir, id, &known.manifest_no), err = current;
 
     if (current == KV_ENOENT || current == KV_ECORRUPT)
         err = kvi_lsm_foreign_check(dir, path, current, false);
+    known.prover.store_id = current ? NULL : id;
+    kvi_lsm_dir_listing_init(out, mem);
     if (!err)
-        err = kvi_lsm_dir_listing_read(out, mem, dir);
+        err = list_own(&known, out);
     if (err || !current ||
         (out->count > 1 && kvi_lsm_dir_entries_have(out->files, out->count, &lock)))
         return err;
@@ -39,6 +66,17 @@ static int unlink_if_there(kvi_os_dir *dir, const char *name)
     return err == KV_ENOENT ? KV_OK : err;
 }
 
+/* Deletes LOCK or PLACE. The store leaves them empty, so one with contents is another program's. */
+static int unlink_if_empty(kvi_os_dir *dir, const char *name)
+{
+    kvi_os_entry entry;
+    int err = dir->ops->stat(dir, name, &entry);
+
+    if (err || entry.type != KVI_OS_REGULAR || entry.size > 0)
+        return err;
+    return unlink_if_there(dir, name);
+}
+
 static int unlink_all(kvi_os_dir *dir, const kvi_lsm_dir_listing *l)
 {
     int err = unlink_if_there(dir, KVI_LSM_NAME_CURRENT);
@@ -46,7 +84,7 @@ static int unlink_all(kvi_os_dir *dir, const kvi_lsm_dir_listing *l)
     if (!err)
         err = dir->ops->sync(dir);
     if (!err)
-        err = unlink_if_there(dir, KVI_LSM_NAME_BIRTH_MARK);
+        err = unlink_if_empty(dir, KVI_LSM_NAME_BIRTH_MARK);
     for (size_t i = 0; !err && i < l->count; i++) {
         kvi_lsm_name name;
 
@@ -57,7 +95,7 @@ static int unlink_all(kvi_os_dir *dir, const kvi_lsm_dir_listing *l)
     }
     if (!err)
         err = dir->ops->sync(dir);
-    return err ? err : unlink_if_there(dir, KVI_LSM_NAME_LOCK);
+    return err ? err : unlink_if_empty(dir, KVI_LSM_NAME_LOCK);
 }
 
 /* Looks before it locks, because that creates a file. Looks again afterwards, because another process may

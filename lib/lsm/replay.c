@@ -370,7 +370,9 @@ static int replay_next(kvi_lsm_replay *r, kvi_lsm_journal_reader *reader, bool r
     }
     if (result == KV_OK)
         result = replay_record(r, &record, end);
-    if (result == KV_OK && *end && (records || record.offset < reader->synced || l->salvage.begun))
+    if (result == KV_OK && *end &&
+        (records || record.offset < reader->synced || l->salvage.begun ||
+         r->files->ambiguous > r->last_with_records))
         result = replay_behind_gap(r, &record, reader->name, end);
     return kvi_lsm_salvage_accept_loss(l, reader->name, result);
 }
@@ -403,6 +405,11 @@ static int replay_log(kvi_lsm_replay *r, uint64_t number, bool *end)
         result = KV_OK;
     if (!*end && (reader.at > KVI_JOURNAL_HEADER_LEN || reader.finished))
         r->last_used = number;
+    r->last_log = number;
+    r->last_log_continued = !reader.finished || reader.at != reader.synced ||
+                            reader.at + KVI_JOURNAL_MARK_LEN > reader.file_size;
+    if (records && !*end)
+        r->last_with_records = number;
     /* The name of an empty log may not be on disk, unless the log was finished. */
     kept = result == KV_OK && !*end && (records || reader.finished) && !l->read_only;
     if (kept)

@@ -47,6 +47,10 @@ typedef struct kvi_lsm_replay {
     /* Number of the newest log before any gap that has a record or a mark, or is finished; 0: none.
      * All later logs are dropped. */
     uint64_t last_used;
+    uint64_t last_log;          /* number of the newest log that was read; 0: none */
+    uint64_t last_with_records; /* the same among those with a record before any gap */
+    /* A session may have written to that newest log, or to a later one, since it was finished. */
+    bool last_log_continued;
 } kvi_lsm_replay;
 
 /** Prepares the replay of the logs among files that the manifest's state needs. files outlives r.

@@ -130,7 +130,7 @@ bool kvi_lsm_salvage_keep_file(kvi_lsm *l, const char *name)
     if (!is_damaged(&l->salvage, name))
         return false;
     (void)snprintf(kept, sizeof kept, "%s" KEPT_SUFFIX, name);
-    if (l->dir->ops->rename(l->dir, name, kept) < 0)
+    if (l->dir->ops->rename_new(l->dir, name, kept) < 0)
         kvi_os_log(&l->env, KV_LOG_WARN, "damaged-file-not-renamed", kvi_log_text("file", name),
                    kvi_log_text("error", kvi_error_detail()));
     else

@@ -51,8 +51,8 @@ int kvi_lsm_salvage_accept_loss(kvi_lsm *l, const char *name, int err) KVI_NODIS
 
 /** Finds out the state of the store without its manifest, which cannot be read or does not match
  *  the existing tables. err: the reason, KV_ENOENT or KV_ECORRUPT. Returns err if no salvage was
- *  requested. */
-int kvi_lsm_salvage_state(kvi_lsm *l, const struct kvi_lsm_dir_listing *files, int err,
+ *  requested. Replaces files, which is empty or an earlier listing, by the store's own files. */
+int kvi_lsm_salvage_state(kvi_lsm *l, struct kvi_lsm_dir_listing *files, int err,
                           kvi_lsm_state *out) KVI_NODISCARD;
 
 /** Logs each table of v that is missing in left; left NULL: each one that is damaged. */

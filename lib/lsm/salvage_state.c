@@ -12,11 +12,11 @@
  *    hide only older entries.
  */
 #include "base/check.h"
-#include "lsm/dir_listing.h"
 #include "lsm/engine.h"
 #include "lsm/journal_check.h"
 #include "lsm/keyspace.h"
 #include "lsm/manifest_check.h"
+#include "lsm/own_files.h"
 #include "lsm/recover.h"
 #include "lsm/version_impl.h"
 #include "sstable/table.h"
@@ -44,18 +44,19 @@ static bool read_identity(kvi_os_dir *dir, const char *name, uint8_t id[16])
     return true;
 }
 
-/** Sets l->store.id. *named: number of the manifest that CURRENT names, or 0 if CURRENT or that
- *  manifest is missing. */
-static int find_identity(kvi_lsm *l, const kvi_lsm_dir_listing *files, uint64_t *named)
+/** Sets l->store.id, and lists the files that are recognized without a manifest. *named: number of
+ *  the manifest that CURRENT names, or 0 if CURRENT or that manifest is missing. */
+static int find_identity(kvi_lsm *l, kvi_lsm_dir_listing *files, uint64_t *named)
 {
     kvi_lsm_dir_entry manifest = {0, KVI_LSM_NAME_IS_MANIFEST};
+    bool current = kvi_lsm_current_read(l->dir, l->store.id, &manifest.number) == KV_OK;
+    const kvi_lsm_known known = {.prover = {l->mem, l->dir, current ? l->store.id : NULL},
+                                 .manifest_no = manifest.number};
+    int r = kvi_lsm_own_files_read(files, &known);
 
-    *named = 0;
-    if (kvi_lsm_current_read(l->dir, l->store.id, &manifest.number) == KV_OK) {
-        if (kvi_lsm_dir_entries_have(files->files, files->count, &manifest))
-            *named = manifest.number;
-        return KV_OK;
-    }
+    *named = kvi_lsm_dir_entries_have(files->files, files->count, &manifest) ? manifest.number : 0;
+    if (r != KV_OK || current)
+        return r;
     for (size_t i = files->count; i > 0; i--) {
         const kvi_lsm_dir_entry *f = &files->files[i - 1];
         kvi_lsm_name name;
@@ -123,8 +124,6 @@ static int read_manifests(kvi_lsm *l, const kvi_lsm_dir_listing *files, uint64_t
         *whole = *whole && named == 0 && newest;
         newest = false;
     }
-    if (r == KV_OK)
-        *whole = *whole && kvi_lsm_manifest_check_tables(files, out->version) == KV_OK;
     return r;
 }
 
@@ -340,8 +339,17 @@ static int guess(kvi_lsm *l, kvi_lsm_state *s)
     return r;
 }
 
-static int find_state(kvi_lsm *l, const kvi_lsm_dir_listing *files, kvi_buf *removed,
-                      kvi_lsm_state *out)
+/** Lists the store's files again, now that more is known. */
+static int list_again(kvi_lsm *l, kvi_lsm_dir_listing *files, uint64_t named,
+                      const kvi_lsm_state *s)
+{
+    const kvi_lsm_known known = {
+        .prover = {l->mem, l->dir, l->store.id}, .manifest_no = named, .state = s};
+
+    return kvi_lsm_own_files_read(files, &known);
+}
+
+static int find_state(kvi_lsm *l, kvi_lsm_dir_listing *files, kvi_buf *removed, kvi_lsm_state *out)
 {
     kvi_lsm_state s = {.next_file = 2};
     uint64_t named;
@@ -356,7 +364,9 @@ static int find_state(kvi_lsm *l, const kvi_lsm_dir_listing *files, kvi_buf *rem
     if (r != KV_OK)
         return r;
     kvi_lsm_set_identity(l, &s.store);
-    if (!whole) {
+    r = list_again(l, files, named, &s);
+    whole = whole && s.version && kvi_lsm_manifest_check_tables(files, s.version) == KV_OK;
+    if (r == KV_OK && !whole) {
         l->salvage.mixed = true;
         s.closed = (kvi_lsm_closed){0};
         r = kvi_lsm_salvage_accept_loss(
@@ -376,7 +386,7 @@ static int find_state(kvi_lsm *l, const kvi_lsm_dir_listing *files, kvi_buf *rem
     return KV_OK;
 }
 
-int kvi_lsm_salvage_state(kvi_lsm *l, const kvi_lsm_dir_listing *files, int err, kvi_lsm_state *out)
+int kvi_lsm_salvage_state(kvi_lsm *l, kvi_lsm_dir_listing *files, int err, kvi_lsm_state *out)
 {
     kvi_buf removed; /* uint64_t each: table numbers */
     int r;

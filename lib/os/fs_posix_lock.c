@@ -165,13 +165,21 @@ static int lock_dir(int dir_fd, bool to_read, const char *dir_path, enum kvi_os_
 }
 
 /* Truncates a lock file that contains the process of an older libkv. That version would otherwise
- * keep naming this process as the holder. */
+ * keep naming this process as the holder. Other contents are those of another program, and stay. */
 static void forget_holder(int fd)
 {
-    struct stat st;
+    static const char digits[] = "0123456789", between[] = " in ";
+    char text[64] = "";
+    const char *rest;
+    ssize_t len;
     int rc = 0;
 
-    if (fstat(fd, &st) == 0 && st.st_size > 0)
+    KVI_OS_RETRY(len, pread(fd, text, sizeof text - 1, 0));
+    rest = text + strspn(text, digits);
+    if (len <= 0 || rest == text || strncmp(rest, between, sizeof between - 1) != 0)
+        return;
+    rest += sizeof between - 1;
+    if (strcmp(rest + strspn(rest, digits), "\n") == 0)
         KVI_OS_RETRY(rc, ftruncate(fd, 0));
     (void)rc; /* on a full disk an error detail may name the wrong process, which is harmless */
 }

@@ -105,6 +105,7 @@ uint64_t kvt_machine_manifest(const kvt_machine *m)
 /* --- contents of the directory -------------------------------------------------------------- */
 
 typedef struct inventory {
+    const kvt_plan *plan;
     const kvi_lsm *lsm;
     const kvi_lsm_version *version;
     size_t tables, logs; /* files of the store that exist */
@@ -142,6 +143,8 @@ static void take_stock(void *user, const char *name)
     uint64_t number = 0;
     bool known = false;
 
+    if (inv->plan->is_foreign && inv->plan->is_foreign(inv->plan->foreign_user, name))
+        return;
     switch (kvi_lsm_name_parse(name, &number)) {
     case KVI_LSM_NAME_IS_LOCK:
     case KVI_LSM_NAME_IS_CURRENT:
@@ -161,6 +164,7 @@ static void take_stock(void *user, const char *name)
         break;
     case KVI_LSM_NAME_OTHER:
     case KVI_LSM_NAME_IS_TMP:
+    case KVI_LSM_NAME_IS_NEW:
         break;
     }
     if (known || inv->bad)
@@ -172,7 +176,7 @@ static void take_stock(void *user, const char *name)
 bool kvt_machine_is_tidy(const kvt_machine *m, char *why, size_t why_len)
 {
     kvi_lsm *l = m->db->store->lsm;
-    inventory inv = {l, atomic_load(&l->view)->version, 0, 0, why, why_len, false};
+    inventory inv = {m->plan, l, atomic_load(&l->view)->version, 0, 0, why, why_len, false};
     size_t tables = 0, logs = l->ready != NULL;
     int err = kvi_sim_fs_each_file(m->env.fs, KVT_STORE_PATH, take_stock, &inv);
 

@@ -17,6 +17,9 @@
 typedef struct kvt_plan {
     kv_options options;
     kvi_lsm_sizes shape;
+    /* Optional. Returns whether another program has made this file in the store's directory. */
+    bool (*is_foreign)(const void *user, const char *name);
+    const void *foreign_user;
 } kvt_plan;
 
 /** Sets memtables of 8 KiB, log segments of two pages, five levels within 100 KiB, and a manifest

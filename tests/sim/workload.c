@@ -532,6 +532,13 @@ static bool step(kvt_workload *w)
     return do_get(w);
 }
 
+static bool pause_between(kvt_workload *w, bool last)
+{
+    if (w->between)
+        w->between(w, last);
+    return true;
+}
+
 bool kvt_workload_run(kvt_workload *w, uint32_t ops)
 {
     bool good;
@@ -542,11 +549,12 @@ bool kvt_workload_run(kvt_workload *w, uint32_t ops)
 
         KVI_ASSERT(err == KV_OK);
     }
-    good = survive(w, begin_life(w, 0, 0));
+    good = pause_between(w, false) && survive(w, begin_life(w, 0, 0));
     for (uint32_t i = 0; good && i < ops; i++)
-        good = survive(w, step(w) && judge(w));
+        good = survive(w, step(w) && judge(w)) && pause_between(w, false);
     if (good)
-        good = w->mishaps ? survive(w, lose_power_and_open(w)) : end_life(w);
+        good =
+            w->mishaps ? survive(w, lose_power_and_open(w)) : end_life(w) && pause_between(w, true);
     release_all(w);
     if (w->m.db)
         (void)kvt_machine_close(&w->m);

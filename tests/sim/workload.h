@@ -37,6 +37,8 @@ typedef struct kvt_workload {
     bool mishaps;
     uint32_t large_every; /* one value in this many may be larger than a page */
     uint32_t life;        /* average number of operations in a session */
+    /* Optional. Called before the first open, after each operation, and after the last close. */
+    void (*between)(struct kvt_workload *w, bool last);
     /* State. */
     uint64_t seed;
     kvt_machine m;

@@ -255,7 +255,7 @@ static void build(kvt_lsm *f, const kvt_model *m, uint64_t number, kvi_sst_built
 
 kvi_lsm_file *kvt_lsm_file(kvt_lsm *f, const kvt_model *m)
 {
-    uint64_t number = kvi_lsm_new_file_no(f->l);
+    uint64_t number = kvi_lsm_new_file_no(f->l, kvi_lsm_name_table);
     kvi_lsm_file_info info = {.number = number};
     kvi_sst_builder *builder;
     kvi_sst_built built;

@@ -287,6 +287,7 @@ static inline void engine_check_tidy(engine *e)
     cr_assert_eq(engine_count(e, KVI_LSM_NAME_IS_LOG), logs, "a log too many or too few");
     cr_assert_eq(engine_count(e, KVI_LSM_NAME_IS_MANIFEST), 1);
     cr_assert_eq(engine_count(e, KVI_LSM_NAME_IS_TMP), 0);
+    cr_assert_eq(engine_count(e, KVI_LSM_NAME_IS_NEW), 0);
 }
 
 /* --- disk errors ---------------------------------------------------------------------------- */

@@ -136,7 +136,7 @@ Test(lsm_log_shrink, writes_beside_it_are_kept, .init = setup, .fini = teardown)
 Test(lsm_log_shrink, a_disk_that_refuses_it_changes_nothing, .init = setup, .fini = teardown)
 {
     put_large(50, 'a');
-    engine_fail(&t, KVI_SIM_CALL_RENAME, 0, KV_EIO);
+    engine_fail(&t, KVI_SIM_CALL_RENAME, 1, KV_EIO); /* the first is that of the table */
     OK(engine_flush(&t));
     cr_assert(engine_failed(&t));
     engine_idle(&t);

@@ -28,7 +28,7 @@ static void check_disk(const stage *s, kvi_sim_fs *fs, const char *when)
         same = state_same(&got, &s->states[s->done + 1]);
     cr_assert(same, "%s, %zu steps done", when, s->done);
     kvi_lsm_manifest_init(&m, plain_mem(), dir);
-    got.next_file++;
+    got.next_file += 2; /* as in a recovery, above an unused manifest that a crash has left */
     OK(kvi_lsm_manifest_roll(&m, &got, got.next_file - 1));
     kvi_lsm_manifest_close(&m);
     OK(load(dir, &o, &again));
@@ -95,8 +95,8 @@ Test(lsm_manifest, what_a_crash_left_does_not_stop_a_roll)
     stage s;
 
     stage_begin(&s, plain_mem(), fs);
-    file_put(s.dir, "MANIFEST-000002", "left by a crash");
-    file_put(s.dir, "CURRENT.tmp", "left by a crash");
+    file_put(s.dir, "000002.libkv-new", "left by a crash");
+    file_put(s.dir, KVI_LSM_NAME_CURRENT_NEW, "left by a crash");
     OK(stage_run(&s));
     OK(load(s.dir, &s.owner, &got));
     cr_assert(state_same(&got, &s.states[STEPS]));

@@ -105,6 +105,11 @@ Test(lsm_output, its_bytes_are_on_the_disk, .init = setup, .fini = teardown)
     drop(f);
 }
 
+static unsigned unfinished(void)
+{
+    return engine_count(&e, KVI_LSM_NAME_IS_NEW);
+}
+
 Test(lsm_output, an_abandoned_one_leaves_no_file, .init = setup, .fini = teardown)
 {
     kvi_lsm_output o = {0};
@@ -113,25 +118,26 @@ Test(lsm_output, an_abandoned_one_leaves_no_file, .init = setup, .fini = teardow
     kvi_lsm_output_abandon(&o); /* no effect: nothing is open */
     for (unsigned filled = 0; filled < 2; filled++) {
         OK(kvi_lsm_output_open(&o, e.l, filled));
-        cr_assert(engine_has_table(&e, o.number));
+        cr_assert(unfinished() == 1 && engine_tables(&e) == 0);
         if (filled)
             OK(fill(&o));
         kvi_lsm_output_abandon(&o);
         kvi_lsm_output_abandon(&o);
         cr_assert_null(o.lsm);
-        cr_assert_eq(engine_tables(&e), 0);
+        cr_assert_eq(unfinished() + engine_tables(&e), 0);
         cr_assert_eq(kvi_sim_fs_open_count(e.env.fs), open_before);
     }
 }
 
-/* Makes each disk call fail in turn. */
+/* Makes each disk call fail in turn, except the first: if the name cannot be looked up, the rename
+ * decides whether it is free. */
 Test(lsm_output, a_failed_one_leaves_no_file, .init = setup, .fini = teardown)
 {
     size_t open_before = kvi_sim_fs_open_count(e.env.fs);
     kvi_lsm_file *f = NULL;
     bool failed = true;
 
-    for (uint64_t n = 0; failed; n++) {
+    for (uint64_t n = 1; failed; n++) {
         kvi_sim_fs_faults faults = {.fail_call = KVI_SIM_CALL_ANY, .fail_with = KV_EIO};
         uint64_t failures = kvi_sim_fs_get_counts(e.env.fs)->failed;
         int r;
@@ -142,7 +148,7 @@ Test(lsm_output, a_failed_one_leaves_no_file, .init = setup, .fini = teardown)
         failed = kvi_sim_fs_get_counts(e.env.fs)->failed > failures;
         kvi_sim_fs_set_faults(e.env.fs, NULL);
         cr_assert_eq(r, failed ? KV_EIO : KV_OK, "call %llu", (unsigned long long)n);
-        cr_assert_eq(engine_tables(&e), failed ? 0 : 1);
+        cr_assert_eq(unfinished() + engine_tables(&e), failed ? 0 : 1);
         cr_assert_eq(kvi_sim_fs_open_count(e.env.fs), open_before);
     }
     drop(f);
@@ -159,7 +165,7 @@ Test(lsm_output, without_memory_it_leaves_no_file, .init = setup, .fini = teardo
         r = make(0, &f);
         kvi_sim_alloc_reset(&e.env.alloc, KVI_SIM_ALLOC_NEVER, false);
         cr_assert(r == KV_OK || r == KV_ENOMEM);
-        cr_assert_eq(engine_tables(&e), r == KV_OK ? 1 : 0);
+        cr_assert_eq(unfinished() + engine_tables(&e), r == KV_OK ? 1 : 0);
         cr_assert_eq(kvi_sim_fs_open_count(e.env.fs), open_before);
     }
     drop(f);
@@ -176,8 +182,8 @@ Test(lsm_output, what_cannot_be_deleted_goes_with_the_next_open, .init = setup, 
     OK(fill(&o));
     kvi_sim_fs_set_faults(e.env.fs, &faults);
     kvi_lsm_output_abandon(&o);
-    cr_assert_eq(engine_tables(&e), 1);
+    cr_assert_eq(unfinished(), 1);
     kvi_sim_fs_set_faults(e.env.fs, NULL);
     engine_restart(&e);
-    cr_assert_eq(engine_tables(&e), 0);
+    cr_assert_eq(unfinished() + engine_tables(&e), 0);
 }

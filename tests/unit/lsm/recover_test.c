@@ -2,6 +2,7 @@
  * Creation and recovery: directories that are refused, the state after a failure, and the removal
  * of leftovers.
  */
+#include "lsm/dir_listing.h"
 #include "unit/lsm/fixture.h"
 
 static engine t;
@@ -294,7 +295,7 @@ Test(lsm_recover, keeps_spilled_tables_that_a_manifest_may_name)
         spill_on_open(&s);
         engine_fail(&s, KVI_SIM_CALL_SYNC_DIR, syncs++, KV_EIO);
         FAILS(engine_try_open(&s), KV_EIO, "");
-        if (kvi_sim_fs_get_counts(s.env.fs)->calls[KVI_SIM_CALL_RENAME] > 0)
+        if (engine_count(&s, KVI_LSM_NAME_IS_MANIFEST) > 1) /* the new one was not taken back */
             break;
         cr_assert_eq(engine_count(&s, KVI_LSM_NAME_IS_TABLE), before,
                      "tables that nothing names were left");
@@ -312,7 +313,22 @@ Test(lsm_recover, keeps_spilled_tables_that_a_manifest_may_name)
 
 static void put_file(const char *name)
 {
-    OK(kvi_sim_fs_put_file(t.env.fs, ENGINE_PATH, name, "x", 1));
+    OK(kvi_sim_fs_put_file(t.env.fs, ENGINE_PATH, name, "some text", 9));
+}
+
+/** Copies the first of the store's files of this kind. */
+static void put_copy(const char *name, enum kvi_lsm_name_kind kind)
+{
+    const kvi_lsm_dir_entry own = {
+        kind == KVI_LSM_NAME_IS_CURRENT ? 0 : engine_list(&t, kind).numbers[0], kind};
+    kvi_lsm_name original;
+    kvi_buf bytes;
+
+    kvi_lsm_dir_entry_name(&own, original);
+    kvi_buf_init(&bytes, engine_mem());
+    OK(kvi_sim_fs_file_bytes(t.env.fs, ENGINE_PATH, original, &bytes));
+    OK(kvi_sim_fs_put_file(t.env.fs, ENGINE_PATH, name, bytes.data, bytes.len));
+    kvi_buf_deinit(&bytes);
 }
 
 static bool is_there(const char *name)
@@ -328,8 +344,13 @@ static bool is_there(const char *name)
 
 Test(lsm_recover, deletes_orphans_and_nothing_else, .init = setup, .fini = teardown)
 {
-    static const char *const orphans[] = {"CURRENT.tmp", "MANIFEST-000776", "MANIFEST-000777",
-                                          "000001.log",  "000778.log.tmp",  "000779.sst"};
+    static const char *const orphans[] = {"CURRENT.tmp",     "MANIFEST-000776", "MANIFEST-000777",
+                                          "000001.log",      "000778.log.tmp",  "000779.sst",
+                                          "000775.libkv-new"};
+    static const enum kvi_lsm_name_kind copied[] = {
+        KVI_LSM_NAME_IS_CURRENT, KVI_LSM_NAME_IS_MANIFEST, KVI_LSM_NAME_IS_MANIFEST,
+        KVI_LSM_NAME_IS_LOG,     KVI_LSM_NAME_IS_LOG,      KVI_LSM_NAME_IS_TABLE,
+        KVI_LSM_NAME_IS_TABLE};
     static const char *const foreign[] = {"notes.txt",  "00780.sst",   "000780.sst.bak",
                                           "000780.LOG", "MANIFEST-1x", "current"};
 
@@ -341,7 +362,7 @@ Test(lsm_recover, deletes_orphans_and_nothing_else, .init = setup, .fini = teard
     OK(engine_close(&t));
     kvi_sim_env_restart(&t.env);
     for (size_t i = 0; i < sizeof orphans / sizeof orphans[0]; i++)
-        put_file(orphans[i]);
+        put_copy(orphans[i], copied[i]);
     for (size_t i = 0; i < sizeof foreign / sizeof foreign[0]; i++)
         put_file(foreign[i]);
 
@@ -365,16 +386,16 @@ Test(lsm_recover, opens_where_an_orphan_cannot_be_deleted, .init = setup, .fini 
     engine_put_all(&t, 0, 20, 0);
     OK(engine_close(&t));
     kvi_sim_env_restart(&t.env);
-    put_file("000779.sst");
+    put_file("000779.libkv-new");
     kvi_sim_fs_reset_counts(t.env.fs);
     kvi_sim_fs_set_faults(t.env.fs, &faults);
     engine_open(&t);
     cr_assert(engine_failed(&t));
-    cr_assert(is_there("000779.sst"));
+    cr_assert(is_there("000779.libkv-new"));
     cr_assert_eq(t.env.log_counts[KV_LOG_WARN], 1);
     engine_check(&t, 0, 20, 0);
     engine_reopen(&t);
-    cr_assert(!is_there("000779.sst"));
+    cr_assert(!is_there("000779.libkv-new"));
 }
 
 /* --- layouts -------------------------------------------------------------------------------- */
