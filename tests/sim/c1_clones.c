@@ -163,6 +163,7 @@ static void start_clone(c1_copies *x, unsigned from, unsigned machine)
     if (machine == x->plan->machines) {
         (void)snprintf(m->address, sizeof m->address, "m%u", machine);
         x->plan->machines++;
+        kv_sim_clock_jump(x->cluster->sim, machine, x->cluster->aged_ms); /* c1_collector.h */
     }
     kvt_copy_dir_to(x->cluster->sim, from, CLONE_DIR, machine, KVT_STORE_DIR);
     x->plan->changes = true;
