@@ -369,7 +369,7 @@ static int open_member(kvi_membership *m, const kvi_membership_config *config, k
         err = kvi_probation_open(m);
     if (!err)
         err = kvi_adopt_update_peers(m);
-    if (!err)
+    if (!err && !m->probation.on) /* probation.h, 8 */
         err = kvi_last_sessions_open(m, m->lsm);
     if (!err)
         kvi_advance_adopted(m);

@@ -45,8 +45,8 @@ int kvi_probation_open(kvi_membership *m)
     err = kvi_backup_is_from(m->lsm, m->env->mem,
                              kvi_ring_member_of(m->ring, m->identity.node_id)->address,
                              &m->probation.on);
-    /* Also after a restart without the flag: other backups may remember a later session. If this
-     * node stopped for that, it would join the cluster of its original next. */
+    /* Also after a restart without the flag: the members may remember a later session. If this
+     * node stopped for that, it would join as a new node next. */
     if (!err && m->probation.on)
         kvi_gossip_insist(m->gossip);
     return err;
@@ -299,6 +299,21 @@ static bool has_majority(const kvi_membership *m)
     return 2 * alive > count;
 }
 
+/** Returns true if this node would send to no member at an address that the ring document has
+ *  replaced. */
+static bool follows_document(const kvi_membership *m)
+{
+    uint32_t count;
+    const kvi_ring_member *members = kvi_ring_members(m->ring, &count);
+
+    for (uint32_t i = 0; i < count; i++)
+        if (!members[i].lost &&
+            kvi_gossip_state(m->gossip, members[i].node_id) != KVI_GOSSIP_ALIVE &&
+            strcmp(kvi_addresses_current(m, &members[i]), members[i].address) != 0)
+            return false;
+    return !is_elsewhere(m);
+}
+
 void kvi_probation_tick(kvi_membership *m)
 {
     kvi_probation *p = &m->probation;
@@ -307,7 +322,7 @@ void kvi_probation_tick(kvi_membership *m)
     if (now < kvi_probation_deadline(m))
         return;
     p->ask_at = now + KVI_INQUIRY_PERIOD_NS;
-    if (!is_elsewhere(m) && !(p->seed_leads_out && p->original_runs)) {
+    if (follows_document(m) && !(p->seed_leads_out && p->original_runs)) {
         end(m, "the ring has its address");
         return;
     }

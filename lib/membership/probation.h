@@ -21,6 +21,8 @@
  *    KVI_PROBATION_LONGEST_NS.
  * 7. Copies that know each other's sessions go on working together when one of them has ended its
  *    probation. That of the other one ends when a member knows it at its new address.
+ * 8. A node on probation ignores the sessions that its backup remembers. Gossip would spread them
+ *    with the addresses of the originals, and the copies would later send messages there.
  *
  * By 5 and 6, originals that are stopped or cannot be reached count as gone. Only the operator
  * knows better, and then opens the backups with KV_NEW_CLUSTER (backup.h).
