@@ -11,10 +11,11 @@
 #include "base/hash.h"
 #include "sim/mishap.h"
 
-#define KEYS        500u
-#define VALUE_SMALL 160u
-#define VALUE_LARGE 6000u /* its log record is larger than a segment of the tiny shape */
-#define BATCH_MAX   8u
+#define KEYS         500u
+#define VALUE_SMALL  160u
+#define VALUE_LARGE  6000u /* its log record is larger than a segment of the tiny shape */
+#define BATCH_MAX    8u
+#define REFUSAL_CUTS 2u
 
 static const kvt_key_shape key_shape = {
     .count = KEYS, .len_max = 20, .long_len = 200, .letters = 5};
@@ -148,7 +149,11 @@ static bool end_write(kvt_workload *w, const char *call, int result, uint8_t dur
 {
     if (result == KV_ENOSPC && w->mishaps && kvt_mishap_explains(w->m.env.fs, result)) {
         kvt_history_cut(&w->h, w->h.writes - 1);
-        return true;
+        kvt_power_forget(&w->power);
+        for (unsigned i = 0; i < REFUSAL_CUTS; i++) /* now: the next write overwrites its remains */
+            kvt_power_cut(&w->power, w->m.env.fs, w->mutations, w->m.env.clock.now_ns, w->synced,
+                          w->synced, w->h.writes);
+        return kvt_power_judge(&w->power) || fail(w, "after a refusal: %s", w->power.why);
     }
     if (!expect(w, call, result, KV_OK))
         return false;
