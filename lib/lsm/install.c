@@ -11,8 +11,8 @@
  *    fails, any unsynced name may never get there (os/fs.h), but only one caller sees the error. So
  *    the failure makes all file numbers doubtful that were drawn by then. The work that owns such a
  *    file fails, and is repeated with a new one.
- * 5. `manifest_lock` is held from a sync of the directory until its failure is recorded, so no other
- *    sync can succeed in between.
+ * 5. `manifest_lock` is held from a sync of the directory until its failure is recorded, so no
+ *    other sync can succeed in between.
  */
 #include "base/check.h"
 #include "lsm/engine.h"

@@ -3,9 +3,10 @@
  *
  * After a clean close nothing is written or synced. Otherwise the order on disk is: rewrite and
  * sync log segments, with a session mark in the one that is continued -> do the same with the
- * manifest, or write a new one that includes the tables written by the replay -> empty the logs after
- * a gap -> delete orphans. A crash between any two steps leaves a directory from which the same
- * state is recovered. A read-only session does none of this: the replayed writes stay in memory.
+ * manifest, or write a new one that includes the tables written by the replay -> empty the logs
+ * after a gap -> delete orphans. A crash between any two steps leaves a directory from which the
+ * same state is recovered. A read-only session does none of this: the replayed writes stay in
+ * memory.
  */
 #include "lsm/recover.h"
 

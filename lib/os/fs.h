@@ -9,19 +9,19 @@
  *    unlinked or replaced, the file exists until it is closed.
  * 3. Reads and writes are complete: the implementation handles EINTR and short transfers. A read
  *    returns fewer bytes only at the end of the file, and reports their number.
- * 4. When a call returns, its change is in the page cache, where it survives a crash of the process.
- *    So the next process sees data and names that are not on disk, and cannot tell them from others.
- *    Data is on disk once a later sync of the file has returned KV_OK, and a change of a name after
- *    a later sync of the directory. Nothing else is guaranteed to be on disk: not by close, and not
- *    by a sync of another file. A power loss keeps any part of the other changes, in any order. Bytes
- *    of a file that were never on disk may then have any value. libkv does rely on two things:
- *    an interrupted write changes no bytes outside of its range, and a rename is kept or lost as a
- *    whole.
+ * 4. When a call returns, its change is in the page cache, where it survives a crash of the
+ *    process. So the next process sees data and names that are not on disk, and cannot tell them
+ *    from others. Data is on disk once a later sync of the file has returned KV_OK, and a change of
+ *    a name after a later sync of the directory. Nothing else is guaranteed to be on disk: not by
+ *    close, and not by a sync of another file. A power loss keeps any part of the other changes, in
+ *    any order. Bytes of a file that were never on disk may then have any value. libkv does rely on
+ *    two things: an interrupted write changes no bytes outside of its range, and a rename is kept
+ *    or lost as a whole.
  * 5. Errors are KV_EIO, KV_ENOSPC, KV_ENOENT, KV_EEXIST, KV_EACCES, KV_ENOTDIR, KV_EMFILE and
  *    KV_ENOMEM, with a detail that names the file and the cause. Opening a directory by path may
  *    also return KV_EINVAL. A failed write may have written any part of the data. A create, rename,
- *    unlink or link that fails with KV_EIO may have taken effect. After a failed sync of a file or a
- *    directory it is unknown which of its changes are on disk. A later sync may succeed without
+ *    unlink or link that fails with KV_EIO may have taken effect. After a failed sync of a file or
+ *    a directory it is unknown which of its changes are on disk. A later sync may succeed without
  *    writing the others, also in another thread or process, unless they are made again. Reads may
  *    return the lost data for any time, and then the old data.
  * 6. Links inside a directory are not followed: opening a name that is not a regular file fails
@@ -65,8 +65,8 @@ struct kvi_os_file_ops {
     /* Writes all of data and extends the file if necessary; gaps read as zeros. The file must not
      * have been opened with KVI_OS_READ. */
     int (*write)(kvi_os_file *f, uint64_t offset, const void *data, size_t len);
-    /* Writes the file's data and size to disk, whichever handle or process has written them, but not
-     * its name (fdatasync). */
+    /* Writes the file's data and size to disk, whichever handle or process has written them, but
+     * not its name (fdatasync). */
     int (*sync)(kvi_os_file *f);
     int (*size)(kvi_os_file *f, uint64_t *bytes);
     /* Optional (NULL: not supported). Hints that these bytes will be read soon: the disk may start
@@ -86,11 +86,11 @@ struct kvi_os_file_ops {
                   size_t *done);
     /* Optional (NULL: not supported). Extends a new, empty file to len zero bytes and allocates
      * their disk space, so that writing and overwriting them needs no further space, as far as the
-     * file system can guarantee that. The size is on disk after a sync. After a failure the file may
-     * have any size up to len (fallocate). */
+     * file system can guarantee that. The size is on disk after a sync. After a failure the file
+     * may have any size up to len (fallocate). */
     int (*reserve)(kvi_os_file *f, uint64_t len);
-    /* Optional (NULL: not supported). Reads len bytes if all of them are in the page cache, and never
-     * waits for the disk. Returns false otherwise, and after any error. */
+    /* Optional (NULL: not supported). Reads len bytes if all of them are in the page cache, and
+     * never waits for the disk. Returns false otherwise, and after any error. */
     bool (*read_cached)(kvi_os_file *f, uint64_t offset, void *buf, size_t len);
 };
 
@@ -102,12 +102,13 @@ struct kvi_os_dir_ops {
     int (*unlink)(kvi_os_dir *d, const char *name);
     /* Optional (NULL: not supported). Creates a hard link with the same name in the directory `to`,
      * which is a different directory opened through the same file system object. The file is not
-     * written to after that. The name is on disk after a sync of `to`. KV_EEXIST: the name exists. KV_ENOTSUP: the two directories cannot
-     * share a file, so copy it instead. */
+     * written to after that. The name is on disk after a sync of `to`. KV_EEXIST: the name exists.
+     * KV_ENOTSUP: the two directories cannot share a file, so copy it instead. */
     int (*link)(kvi_os_dir *d, const char *name, kvi_os_dir *to);
     /* Calls fn for each name except "." and "..", in no particular order. The names include files
-     * of other programs and may have any length. A name that is created, renamed or unlinked meanwhile may be
-     * listed or not; only the lock excludes that. fn must not use the file system or take a lock. */
+     * of other programs and may have any length. A name that is created, renamed or unlinked
+     * meanwhile may be listed or not; only the lock excludes that. fn must not use the file system
+     * or take a lock. */
     int (*list)(kvi_os_dir *d, kvi_os_list_fn *fn, void *user);
     /* Writes the creates, renames, unlinks and links since the last sync to disk, but neither the
      * data of files nor the directory's own name (fsync). */
@@ -130,8 +131,8 @@ struct kvi_os_dir_ops {
      * file system is mounted elsewhere or the directory is moved, and no copy of the file has the
      * same one. 0: the file system does not provide one. KV_ENOENT. */
     int (*birth)(kvi_os_dir *d, const char *name, uint64_t *number);
-    /* Optional (NULL: not needed). Writes the name of the directory itself to disk, by a sync of its
-     * parent. The parent's own name is not synced. */
+    /* Optional (NULL: not needed). Writes the name of the directory itself to disk, by a sync of
+     * its parent. The parent's own name is not synced. */
     int (*sync_name)(kvi_os_dir *d);
     /* Describes a name. Needs no descriptor, and no permission for the file. A missing name is no
      * error. */
@@ -168,8 +169,8 @@ typedef struct kvi_os_fs_posix {
 } kvi_os_fs_posix;
 void kvi_os_fs_posix_init(kvi_os_fs_posix *fs, const kvi_mem *mem);
 
-/** Removes a directory of the operating system if it can. One that has files, is a mount point or is
- *  named by a link stays. */
+/** Removes a directory of the operating system if it can. One that has files, is a mount point or
+ *  is named by a link stays. */
 void kvi_os_posix_remove_empty_dir(const char *path);
 
 /** Files in memory. Their bytes are charged to the budget (KVI_BUDGET_FILE), and a write that does
