@@ -16,6 +16,8 @@ int kvi_restored_open(kvi_restored *r, kvi_lsm *lsm)
     err = kvi_record_read(lsm, KVI_RECORD_RESTORED, &bytes);
     kvi_buf_deinit(&bytes);
     n->cluster.restored = err == KV_OK;
+    if (!n->cluster.logged)
+        r->due_ns = n->cluster.now_ns + KVI_RESTORED_UNLOGGED_NS;
     return err == KV_ENOTFOUND ? KV_OK : err;
 }
 
@@ -77,7 +79,7 @@ uint64_t kvi_restored_deadline(const kvi_restored *r)
     if (r->busy || n->closing || !n->cluster.restored || !n->cluster.ring ||
         (!n->has_transport && !is_alone(n->cluster.ring)))
         return UINT64_MAX;
-    return r->due_ns;
+    return r->tried || !is_alone(n->cluster.ring) ? r->due_ns : 0;
 }
 
 void kvi_restored_tick(kvi_restored *r)
@@ -86,7 +88,7 @@ void kvi_restored_tick(kvi_restored *r)
 
     if (kvi_restored_deadline(r) > n->cluster.now_ns)
         return;
-    r->busy = true;
+    r->busy = r->tried = true;
     r->repair = (kvi_repair){.timeout_ns = KVI_RESTORED_TIMEOUT_NS, .done = compared};
     if (is_alone(n->cluster.ring))
         forget(r);

@@ -15,6 +15,10 @@
  *    have for those, as far as it has heard of their floors (replica/ballot_floor.h).
  * 3. A replica that cannot be reached delays that until it returns, or is declared lost. The node has
  *    a record of it, so a restart changes nothing.
+ * 4. A request may still count a vote from before the crash of a node without a log, and get the
+ *    other votes only after the comparison. So such a node first waits KVI_RESTORED_UNLOGGED_NS, until
+ *    the requests with the default time-out have ended. Longer ones start again when their proposer
+ *    learns of the restart (coordinator/strong.h).
  *
  * Functions of the node's owner thread.
  */
@@ -25,14 +29,15 @@
 #include "membership/identity.h"
 #include "port/effects.h"
 
-#define KVI_RESTORED_TIMEOUT_NS UINT64_C(60000000000) /* of one comparison */
-#define KVI_RESTORED_RETRY_NS   UINT64_C(2000000000)
+#define KVI_RESTORED_TIMEOUT_NS  UINT64_C(60000000000)                       /* of one comparison */
+#define KVI_RESTORED_UNLOGGED_NS (KV_TIMEOUT_DEFAULT_MS * UINT64_C(1100000)) /* and a tenth */
+#define KVI_RESTORED_RETRY_NS    UINT64_C(2000000000)
 
 typedef struct kvi_node kvi_node;
 
 typedef struct kvi_restored {
     kvi_node *node; /* set before any call */
-    bool busy;
+    bool busy, tried;
     uint64_t due_ns;
     kvi_repair repair;
     uint8_t key[KVI_RECORD_KEY_LEN], copy_key[KVI_RECORD_COPY_KEY_LEN];

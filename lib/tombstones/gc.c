@@ -364,7 +364,7 @@ static void all_answered(kvi_gc *c)
         c->members[i].answered = !c->members[i].has_some;
         c->waiting += c->members[i].has_some;
     }
-    if (c->replica->cluster->save_watermarks) /* gc.h, 8 */
+    if (c->replica->cluster->save_watermarks) /* gc.h, 9 */
         c->replica->cluster->save_watermarks(c->replica->cluster->user);
     ask(c, KVI_GC_REMOVING);
 }

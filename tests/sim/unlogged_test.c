@@ -1,0 +1,104 @@
+/*
+ * A replica without a log that crashes between its vote and the end of the request.
+ */
+#define MACHINES 4
+
+#include "unit/api/machines.h"
+
+#define WRITER 3u /* a client; the other machines have the replicas */
+
+static void open_without_log(unsigned machine)
+{
+    static const char *const seeds[] = {"m0", "m1", "m2"};
+    kv_options o = KV_OPTIONS_INIT;
+    kv_policy policy = KV_POLICY_INIT;
+
+    policy.mode = KV_STRONG;
+    o.policy = machine == 0 ? &policy : NULL;
+    o.flags = machine == WRITER ? KV_CLIENT : 0;
+    o.listen = "anything";
+    o.durability = KV_MEMORY;
+    o.start = machine == 0 ? KV_CREATE : KV_JOIN;
+    o.seeds = seeds;
+    o.seed_count = machine > 0 ? 3 : 0;
+    OK(kv_sim_open(sim, machine, &o, &machines[machine]));
+}
+
+static void begin(void)
+{
+    kv_sim_options o = KV_SIM_OPTIONS_INIT;
+
+    o.machines = MACHINES;
+    o.partitions_log2 = 6;
+    OK(kv_sim_new(&o, &sim));
+    for (unsigned i = 0; i < MACHINES; i++)
+        open_without_log(i);
+    kv_sim_run(sim, 10 * SECOND);
+}
+
+static void cut(unsigned a, unsigned b, bool is_cut)
+{
+    kv_sim_cut(sim, a, b, is_cut);
+    kv_sim_cut(sim, b, a, is_cut);
+}
+
+static void ended(void *user, uint64_t ticket, int err, const kv_result *result)
+{
+    (void)ticket;
+    (void)result;
+    *(int *)user = err;
+}
+
+/* Lets one replica accept a put and crash. A second one gets the put only after this pause, and is
+ * cut off when the put has ended. deaf: the writer hears nothing of the restart. */
+static void put_across_a_crash(uint32_t timeout_ms, uint64_t pause_ns, bool deaf)
+{
+    static int err;
+    kv_op how = KV_OP_INIT;
+    const unsigned edition = 2;
+    kv_request put = KV_REQUEST_INIT;
+
+    put_edition(0, 1, 1);
+    put_edition(WRITER, 1, 1); /* its next write needs no promises */
+    kv_sim_run(sim, SECOND / 10);
+    OK(kv_flush(machines[0]));
+    cut(WRITER, 1, true);
+    cut(WRITER, 2, true);
+    err = 1;
+    how.timeout_ms = timeout_ms;
+    put.op = &how;
+    put.call = KV_REQUEST_PUT;
+    put.key = (kv_slice){"key0", 4};
+    put.value = (kv_slice){&edition, sizeof edition};
+    OK(kv_submit(machines[WRITER], &put, ended, &err, NULL));
+    kv_sim_run(sim, SECOND / 50);
+    OK(kv_sim_crash(sim, 0, KV_SIM_PROCESS_END));
+    cut(WRITER, 0, deaf);
+    open_without_log(0);
+    kv_sim_run(sim, pause_ns);
+    cut(WRITER, 1, false);
+    for (unsigned i = 0; i < 3000 && err == 1; i++)
+        kv_sim_run(sim, SECOND / 100);
+    cr_assert(err == KV_OK || err == KV_EUNCERTAIN, "%s", kv_strerror(err));
+    for (unsigned i = 0; i < MACHINES; i++)
+        cut(1, i, i != 1);
+    cr_assert(err != KV_OK || count_edition(2, 1, 1) == 0, "the acknowledged write is undone");
+    kv_sim_heal(sim);
+    kv_sim_run(sim, 30 * SECOND);
+    cr_assert(err != KV_OK || count_edition(2, 1, edition) == 1);
+}
+
+/* Whether gossip reports the restart before the put is sent again depends on the pause. */
+Test(unlogged, the_comparison_waits_for_requests_in_progress)
+{
+    for (uint64_t pause_ns = SECOND / 10; pause_ns < 2 * SECOND; pause_ns += SECOND / 10) {
+        begin();
+        put_across_a_crash(0, pause_ns, true);
+        end_cluster();
+    }
+}
+
+Test(unlogged, a_long_request_drops_a_vote_from_before_a_crash, .init = begin, .fini = end_cluster)
+{
+    put_across_a_crash(30000, 8 * SECOND, false);
+}
