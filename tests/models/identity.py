@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 """Plays random schedules against the rules for the identity of a node (lib/membership/directory.h,
-missed.c, copied_survey.h): writes, deletes, collections, crashes, copies, backups, lost disks and
-network partitions. Then everything heals, and the outcome is judged:
+missed.c, copied_survey.h, lib/node/watermarks.h): writes, deletes, collections, crashes, copies,
+backups, lost and reset disks, and network partitions. Then everything heals, and the outcome is
+judged:
 
   dot    no two writes have the same dot
   lost   no acknowledged write is lost while a disk that has acknowledged it is left
@@ -13,8 +14,10 @@ There are two partitions with one key each. With odd seeds the preference lists 
 nodes, so a copy has to ask a node of each list. The stages of a plan are a single step here;
 collection.py has them. Each bug of BUGS is then planted in turn, and some seed must find it.
 
-Not in the model: clients, the creation of a cluster, clocks, images of a disk, keyspaces with one
-replica, and KV_RESTORED. So a schedule that leaves no majority of the voters is not judged.
+A disk is reset to a snapshot only while a member is reachable that has a later watermark.
+
+Not in the model: clients, the creation of a cluster, clocks, keyspaces with one replica, and
+KV_RESTORED. So a schedule that leaves no majority of the voters is not judged.
 
   identity.py [--full] [--seed N [--bug NAME]]      with --seed, it prints that schedule
 """
@@ -27,6 +30,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 BUGS = {
+    "reset": "a node does not ask for its watermark when it starts",
     "address": "a node at another address is taken for a copy, and cleared",
     "missed": "a collection does not wait for a missed member",
     "stale": "a copy keeps all its data",
@@ -83,6 +87,12 @@ class Disk:
     accepted: dict[int, tuple[int, Document]] = field(default_factory=dict)  # by epoch
     store: dict[str, Object] = field(default_factory=dict)
     generations: dict[str, int] = field(default_factory=lambda: dict.fromkeys(KEYS, 0))
+
+    lineage: list[int] = field(default_factory=list)  # the watermarks that it has sent
+    watermarks: dict[int, int] = field(default_factory=dict)  # the last ones of other nodes
+
+    def lacks(self, other: "Disk") -> bool:
+        return other.watermarks.get(self.node, 0) not in (0, *self.lineage)
 
     def is_member(self) -> bool:
         return self.node in self.document.members
@@ -165,6 +175,8 @@ class World:
         if self.bug == "address" and self.newest.epoch > 1 and self.chance(0.5):
             self.rename(d)
             d.store = {}
+        if self.bug != "reset" and any(d.lacks(o.disk) for o in self.reached(m)):
+            self.rename(d)
         if d.is_copy and self.bug != "fence":
             self.rename(d)
         d.is_copy = False
@@ -234,6 +246,9 @@ class World:
         self.adopt(p, q.disk.document)
         self.adopt(q, p.disk.document)
         a, b = p.disk, q.disk
+        if a is not b and a.is_member() and b.is_member():
+            a.lineage.append(self.fresh())
+            b.watermarks[a.node] = a.lineage[-1]
         return a.document == b.document and a.is_member() and b.is_member() and a.node != b.node
 
     def join(self, m: Machine) -> None:
@@ -403,6 +418,19 @@ class World:
         m.up = False
         m.disk = self.clone(self.random.choice(backups)) if backups else self.new_disk()
 
+    def reset_disk(self, m: Machine) -> None:
+        """Takes a snapshot, which keeps the birth mark, and returns to it after some requests."""
+        snapshot = self.clone(m.disk)
+        snapshot.is_copy = False
+        self.write(m)
+        self.write(m)
+        self.collect(m)
+        if any(snapshot.lacks(o.disk) for o in self.reached(m)):
+            self.say(m, "is reset to a snapshot")
+            self.gone.add(m.disk.serial)
+            m.up, m.disk = False, snapshot
+            self.start(m)
+
     def replace_member(self, m: Machine) -> None:
         document = m.disk.document
         away = sorted(document.members - {o.disk.node for o in self.reached(m)})
@@ -421,7 +449,8 @@ class World:
     def play(self, steps: int) -> None:
         of_members: dict[Callable[[Machine], None], int] = {
             self.write: 50, self.synchronize: 6, self.collect: 16, self.replace_member: 3,
-            self.declare_lost: 3, self.copy_and_delete: 2, self.vanish_in_collection: 1}
+            self.declare_lost: 3, self.copy_and_delete: 2, self.vanish_in_collection: 1,
+            self.reset_disk: 1}
         actions = of_members | {
             self.deliver_late: 5, self.stop: 6, self.start: 12, self.split_network: 6,
             self.copy_directory: 3, self.back_up: 3, self.lose_disk: 2}
