@@ -12,8 +12,8 @@
  *    else. A watermark above that end proves that the directory lacks synced writes. So does one
  *    of a session that is not in the lineage, unless it is so low that its session may have been
  *    dropped from the list.
- * 3. KV_RESTORED begins a new era, because the operator has accepted the loss. Watermarks of earlier
- *    eras prove nothing.
+ * 3. KV_RESTORED begins a new era, because the operator has accepted the loss. Watermarks of
+ *    earlier eras prove nothing.
  * 4. A session without a log loses its last votes on registers if it does not close the store. It
  *    notes that before it votes, and deletes the note with its last write. If the next session
  *    finds the note, it continues like one from a backup (node/restored.h).
@@ -41,8 +41,8 @@ typedef struct kvi_lineage {
     } sessions[KVI_LINEAGE_SESSIONS];
 } kvi_lineage;
 
-/** Reads the lineage. It is empty if there is no record. May wait for the disk. KV_ECORRUPT, KV_EIO,
- *  KV_ENOMEM. */
+/** Reads the lineage. It is empty if there is no record. May wait for the disk. KV_ECORRUPT,
+ *  KV_EIO, KV_ENOMEM. */
 int kvi_lineage_read(kvi_lsm *lsm, const kvi_mem *mem, kvi_lineage *out) KVI_NODISCARD;
 
 /** Returns the length of the record. */

@@ -3,22 +3,23 @@
  * backup was made, on the registers of strong keyspaces (replica/vote.h).
  * So has a node without a log that has crashed (membership/lineage.h).
  *
- * 1. Until the node has compared its data with all other replicas, its votes say so. They count only
- *    where all replicas of a key vote, because then one of them knows the newest version
+ * 1. Until the node has compared its data with all other replicas, its votes say so. They count
+ *    only where all replicas of a key vote, because then one of them knows the newest version
  *    (coordinator/electorate.h). So if all nodes were restored from backups of different moments,
  *    all clients see the same version of each key.
  *    It returns no pages to iterators of strong keyspaces, because it may lack keys.
- * 2. The comparison is a repair (antientropy/repair.c). Where the replicas of a register differ, also
- *    in a promise, a version is decided again. After that any majority knows it, and has promised its
- *    ballot. So the votes of this node count again. The comparison does not see promises that are
- *    only in memory. The node therefore raises its floor of ballots to the bound that the replicas
- *    have for those, as far as it has heard of their floors (replica/ballot_floor.h).
- * 3. A replica that cannot be reached delays that until it returns, or is declared lost. The node has
- *    a record of it, so a restart changes nothing.
+ * 2. The comparison is a repair (antientropy/repair.c). Where the replicas of a register differ,
+ *    also in a promise, a version is decided again. After that any majority knows it, and has
+ *    promised its ballot. So the votes of this node count again. The comparison does not see
+ *    promises that are only in memory. The node therefore raises its floor of ballots to the bound
+ *    that the replicas have for those, as far as it has heard of their floors
+ *    (replica/ballot_floor.h).
+ * 3. A replica that cannot be reached delays that until it returns, or is declared lost. The node
+ *    has a record of it, so a restart changes nothing.
  * 4. A request may still count a vote from before the crash of a node without a log, and get the
- *    other votes only after the comparison. So such a node first waits KVI_RESTORED_UNLOGGED_NS, until
- *    the requests with the default time-out have ended. Longer ones start again when their proposer
- *    learns of the restart (coordinator/strong.h).
+ *    other votes only after the comparison. So such a node first waits KVI_RESTORED_UNLOGGED_NS,
+ *    until the requests with the default time-out have ended. Longer ones start again when their
+ *    proposer learns of the restart (coordinator/strong.h).
  *
  * Functions of the node's owner thread.
  */
@@ -45,7 +46,8 @@ typedef struct kvi_restored {
     kvi_store_write write;
 } kvi_restored;
 
-/** Finds out whether the node has to compare its data. May wait for the disk. KV_ECORRUPT, KV_EIO. */
+/** Finds out whether the node has to compare its data. May wait for the disk. KV_ECORRUPT,
+ *  KV_EIO. */
 int kvi_restored_open(kvi_restored *r, kvi_lsm *lsm) KVI_NODISCARD;
 
 void kvi_restored_tick(kvi_restored *r);

@@ -14,7 +14,8 @@
  *    removes tombstones. That sync does not raise its own watermark, so an idle cluster is silent.
  * 3. A member that restarts first asks its neighbours for its watermark. Meanwhile it sends nothing
  *    else, ignores all other messages, and holds the requests of its clients (coordinator/held.c).
- *    It waits until each has answered or refused the connection, for at most KVI_WATERMARKS_WAIT_NS.
+ *    It waits until each has answered or refused the connection, for at most
+ *    KVI_WATERMARKS_WAIT_NS.
  * 4. A member that remembers an earlier session of a node sends that watermark ahead of its other
  *    messages to the node. So a node that could not reach the member at its start finds out before
  *    it answers that member, or uses its answers. The member also answers a JOIN with it, because a
@@ -61,22 +62,23 @@ typedef struct kvi_watermarks {
     bool syncing;
 } kvi_watermarks;
 
-/** Reads the records, and begins the wait of 3. Called when the peers of all members exist. May wait
- *  for the disk. KV_ECORRUPT, KV_EIO, KV_ENOMEM. */
+/** Reads the records, and begins the wait of 3. Called when the peers of all members exist. May
+ *  wait for the disk. KV_ECORRUPT, KV_EIO, KV_ENOMEM. */
 int kvi_watermarks_open(kvi_watermarks *w, kvi_lsm *lsm, bool restored) KVI_NODISCARD;
 /** Sends and stores the last watermarks, while the node still can. */
 void kvi_watermarks_close(kvi_watermarks *w);
 /** Deletes the note of a session without a log (lineage.h, 4). Called after the last vote. */
 void kvi_watermarks_note_closed(kvi_watermarks *w);
 
-/** Puts the watermarks into the outbox of a peer if 1 or 4 requires it, because a message follows. */
+/** Puts the watermarks into the outbox of a peer if 1 or 4 requires it, because a message
+ *  follows. */
 void kvi_watermarks_precede(kvi_watermarks *w, kvi_peer *peer);
-/** Handles the message of a member. elsewhere: NULL, or the address that it comes from, which is not
- *  the known one of the member; then the message is only answered. */
+/** Handles the message of a member. elsewhere: NULL, or the address that it comes from, which is
+ *  not the known one of the member; then the message is only answered. */
 void kvi_watermarks_receive(kvi_watermarks *w, const kvi_wire_header *h, const char *elsewhere,
                             const kvi_wire_watermarks *m);
-/** Tells a node that asks to join its watermark, if it is a member that is away. address: that of its
- *  JOIN; "": unknown. */
+/** Tells a node that asks to join its watermark, if it is a member that is away. address: that of
+ *  its JOIN; "": unknown. */
 void kvi_watermarks_tell_applicant(kvi_watermarks *w, const kvi_wire_header *h,
                                    const char *address);
 /** Takes note that a member has sent an envelope during the wait of 3. */

@@ -10,7 +10,8 @@
 
 #define ITEM_LEN 32u
 
-/** A write of the record. A collection cannot wait for the previous one, so there may be several. */
+/** A write of the record. A collection cannot wait for the previous one, so there may be
+ *  several. */
 typedef struct saving {
     kvi_watermarks *of;
     kvi_buf bytes;

@@ -196,7 +196,8 @@ typedef struct kvi_wire_watermark {
     uint64_t seq; /* a sequence number of its engine; 0: there is no watermark */
 } kvi_wire_watermark;
 
-/** The watermark of the sender's session, and the last one that the sender knows of the receiver. */
+/** The watermark of the sender's session, and the last one that the sender knows of the
+ *  receiver. */
 typedef struct kvi_wire_watermarks {
     uint64_t era, seq;
     uint64_t to; /* the node id of the receiver: another node may have its address by now */

@@ -42,8 +42,8 @@ typedef struct c1_backups {
 void c1_backups_init(c1_backups *b);
 void c1_backups_deinit(c1_backups *b);
 
-/** Does what is due, which may take a minute of simulated time. Returns false if the run has failed;
- *  the cluster has the reason. */
+/** Does what is due, which may take a minute of simulated time. Returns false if the run has
+ *  failed; the cluster has the reason. */
 bool c1_backups_step(c1_backups *b);
 
 /** Checks 6, and does 5. Returns false as c1_backups_step() does. */

@@ -1,6 +1,6 @@
 /*
- * What the watermarks of the members (lib/node/watermarks.h) cost an ordinary restart, and the cases
- * of old directories that the swarm (c1_backups.h) does not draw.
+ * What the watermarks of the members (lib/node/watermarks.h) cost an ordinary restart, and the
+ * cases of old directories that the swarm (c1_backups.h) does not draw.
  */
 #define MACHINES 3
 
@@ -135,7 +135,8 @@ FORGET_TEST(a_member_tells_a_node_at_another_address)
     FAILS(get(1, 0, &took_ns), KV_EUNAVAILABLE, "older copy");
 }
 
-/* Machine 2 is down during the session with KV_RESTORED, so it still has the watermark from before. */
+/* Machine 2 is down during the session with KV_RESTORED, so it still has the watermark from
+ * before. */
 FORGET_TEST(the_loss_is_accepted_for_good_with_kv_restored)
 {
     back_up_and_go_on();
