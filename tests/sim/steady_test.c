@@ -5,7 +5,7 @@
  * 1. All live entries are found, and no others.
  * 2. The files are not larger at the end than at the beginning.
  * 3. Finding the first live key reads only a few blocks, however many dead entries precede it.
- *    While compactions are behind, it also reads the entries that have died since the last search.
+ *    In a queue, it may also read the entries that were deleted since the last search.
  * 4. An idle store writes nothing.
  *
  * SEED: the seed.
@@ -33,9 +33,9 @@ typedef struct steady {
     kvt_plan plan;
     kvt_rng rng;
     const char *name;
-    uint64_t early, late;   /* largest disk usage in bytes, in the first and the second part */
-    uint64_t blocks;        /* most blocks read to find the first key while no job was waiting */
-    uint64_t blocks_behind; /* the same while one was */
+    uint64_t early, late;  /* largest disk usage in bytes, in the first and the second part */
+    uint64_t blocks;       /* most blocks read to find the first key */
+    uint64_t blocks_again; /* the same for a search that follows another at once */
 } steady;
 
 /** Writes the data of one minute. */
@@ -108,10 +108,10 @@ static uint64_t blocks_read(const steady *s)
     return now.cache_hits + now.cache_misses;
 }
 
-/** Finds the first key, which must belong to the oldest live minute. */
-static void find_first(steady *s, uint32_t minute)
+/** Finds the first key, which must belong to the oldest live minute. Raises *most to the number
+ *  of blocks read. */
+static void find_first(steady *s, uint32_t minute, uint64_t *most)
 {
-    uint64_t *most = s->m.env.exec.waiting_count > 0 ? &s->blocks_behind : &s->blocks;
     uint64_t before = blocks_read(s);
     char least[20];
     kv_entry first = KV_ENTRY_INIT;
@@ -174,23 +174,25 @@ static void run(const char *name, minute_fn *happens, uint32_t least)
             s.early = used > s.early ? used : s.early;
         else
             s.late = used > s.late ? used : s.late;
-        if (minute > EARLY && minute % SEARCH_EVERY == 0)
-            find_first(&s, minute);
+        if (minute > EARLY && minute % SEARCH_EVERY == 0) {
+            find_first(&s, minute, &s.blocks);
+            find_first(&s, minute, &s.blocks_again);
+        }
         if (minute % 500 == 499) {
             cr_assert_eq(kvt_machine_close(&s.m), KV_OK);
             kvi_sim_env_restart(&s.m.env);
             cr_assert_eq(kvt_machine_open(&s.m), KV_OK);
         }
     }
-    fprintf(stderr, "steady: %s: %llu KB, then %llu KB; the first key in %llu blocks, or %llu\n",
+    fprintf(stderr,
+            "steady: %s: %llu KB, then %llu KB; the first key in %llu blocks, again in %llu\n",
             name, (unsigned long long)s.early >> 10, (unsigned long long)s.late >> 10,
-            (unsigned long long)s.blocks, (unsigned long long)s.blocks_behind);
+            (unsigned long long)s.blocks, (unsigned long long)s.blocks_again);
     cr_assert_geq(count_keys(&s), least);
     cr_assert_leq(count_keys(&s), (LIVE + 10) * PER_MINUTE);
     cr_assert_leq(s.late, s.early + s.early / 4);
-    cr_assert_gt(s.blocks, 0, "%s: no search was made while compactions kept up", name);
-    cr_assert_leq(s.blocks, BLOCKS_MAX);
-    cr_assert_leq(s.blocks_behind, BLOCKS_MAX + BLOCKS_DYING);
+    cr_assert_leq(s.blocks, BLOCKS_MAX + (happens == queue ? BLOCKS_DYING : 0));
+    cr_assert_leq(s.blocks_again, BLOCKS_MAX);
     leave_alone(&s);
     cr_assert_eq(kvt_machine_close(&s.m), KV_OK);
     kvt_machine_deinit(&s.m);
