@@ -53,7 +53,7 @@ void kvi_origin_finish(origin *o, int err)
 
 /* --- answers ---------------------------------------------------------------------------------- */
 
-/* Returns true if an error concerns the write itself. KV_ECONFLICT does not: libkv 0.1.0 refuses to
+/* Returns true if an error concerns the write itself. KV_ECONFLICT does not: 9eb56f1 refuses to
  * write over a stamp that is ahead of its own clock. */
 static bool is_verdict(int err)
 {

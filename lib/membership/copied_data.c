@@ -13,7 +13,7 @@
  *    the original runs (copied_original.c), the node keeps the partitions whose data the original
  *    has not passed on, although they may have deleted keys.
  * 4. A partition is also deleted if no member that has its generation answers within
- *    KVI_COPIED_DATA_ASK_NS (libkv 0.1.0 does not answer).
+ *    KVI_COPIED_DATA_ASK_NS (9eb56f1 does not answer).
  * 5. All this happens before the node adopts the ring document, so a crash never leaves a member
  *    with data that it must not have.
  */
