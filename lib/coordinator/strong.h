@@ -249,8 +249,6 @@ enum kvi_strong_next {
 int kvi_strong_decide(kvi_strong *s, kvi_object *o, bool settled, uint64_t counter) KVI_NODISCARD;
 /** Returns KV_EUNAVAILABLE if s is a write that is too late to be proposed (6). */
 int kvi_strong_check_time(const kvi_strong *s) KVI_NODISCARD;
-/** Returns true for a put or delete without a condition. */
-bool kvi_strong_is_blind(const kvi_strong *s);
 /** Ends the request with s->outcome. o: the version that the answer shows. */
 void kvi_strong_answer(kvi_strong *s, const kvi_object *o);
 /** Ends the request or refresh with err, which is this thread's last error. */
@@ -272,6 +270,8 @@ bool kvi_strong_is_fresh(const kvi_strong *s);
 void kvi_strong_replace_waiting(const kvi_strong *s);
 /** Remembers that this version was decided with this ballot, in the current round of s. */
 void kvi_strong_remember(kvi_strong *s, kvi_paxos_ballot accepted, const kvi_object *o);
+/** Returns true for a put or delete without a condition. */
+bool kvi_strong_is_blind(const kvi_strong *s);
 void kvi_strong_keys_free(kvi_coordinator *c);
 
 #endif

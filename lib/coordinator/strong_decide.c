@@ -25,13 +25,6 @@ int kvi_strong_check_time(const kvi_strong *s)
                          "replicas answered late; nothing was written");
 }
 
-bool kvi_strong_is_blind(const kvi_strong *s)
-{
-    const kvi_request *r = s->request;
-
-    return r && r->call != KVI_REQUEST_GET && !r->condition && r->context.len == 0;
-}
-
 /* --- new versions ----------------------------------------------------------------------------- */
 
 /* Returns the expiry time of a put. The caller has checked the time to live. The keyspace may have

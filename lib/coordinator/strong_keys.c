@@ -204,3 +204,10 @@ void kvi_strong_remember(kvi_strong *s, kvi_paxos_ballot accepted, const kvi_obj
     k->durability = s->durability;
     k->epoch = err ? 0 : s->voters.epoch;
 }
+
+bool kvi_strong_is_blind(const kvi_strong *s)
+{
+    const kvi_request *r = s->request;
+
+    return r && r->call != KVI_REQUEST_GET && !r->condition && r->context.len == 0;
+}

@@ -269,7 +269,7 @@ kvi_lsm_version *kvi_lsm_version_current(kvi_lsm *l);
  *  effect. Marks files that the edit removes for deletion. Takes `manifest_lock`. */
 int kvi_lsm_install(kvi_lsm *l, kvi_lsm_edit *edit, bool flushed) KVI_NODISCARD;
 
-/* --- names of new files (install.c) ----------------------------------------------------------- */
+/* --- names of new files (dir_sync.c) ---------------------------------------------------------- */
 
 /** Writes the name of the new file file_no to disk, and those of newer files. After a failure the
  *  file must not be used. Takes `manifest_lock`. */

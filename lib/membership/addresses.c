@@ -15,15 +15,6 @@
 #include "base/error.h"
 #include "membership/impl.h"
 
-const char *kvi_addresses_current(const kvi_membership *m, const kvi_ring_member *member)
-{
-    const char *known = member->node_id == m->identity.node_id && !m->transport
-                            ? NULL
-                            : kvi_gossip_address(m->gossip, member->node_id);
-
-    return known && known[0] != '\0' ? known : member->address;
-}
-
 static bool has_moved(const kvi_membership *m, const kvi_ring_member *member)
 {
     return !member->lost && kvi_gossip_state(m->gossip, member->node_id) == KVI_GOSSIP_ALIVE &&

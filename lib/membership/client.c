@@ -45,15 +45,6 @@ static uint64_t choose_source(kvi_membership *m)
     return away;
 }
 
-void kvi_client_request_list(kvi_membership *m, uint64_t node, const char *address)
-{
-    m->peers->session.ask = true;
-    m->peers->session.known = m->client.known;
-    kvi_peers_send_urgent(m->peers, address, node, NULL);
-    m->peers->session.ask = false;
-    m->peers->session.known = 0;
-}
-
 /** Asks the next source. If that has not answered since the last time, it is suspected and
  *  replaced. */
 static void ask_next(kvi_membership *m)

@@ -56,3 +56,12 @@ void kvi_members_follow_gossip(kvi_membership *m, kvi_peer *peer)
     if (peer->member)
         kvi_members_report_change(m, peer);
 }
+
+const char *kvi_addresses_current(const kvi_membership *m, const kvi_ring_member *member)
+{
+    const char *known = member->node_id == m->identity.node_id && !m->transport
+                            ? NULL
+                            : kvi_gossip_address(m->gossip, member->node_id);
+
+    return known && known[0] != '\0' ? known : member->address;
+}

@@ -1,5 +1,6 @@
 /*
- * Sends messages that several files of this folder need: requests to join, and ring documents.
+ * Sends messages that several files of this folder need: requests to join, ring documents, and a
+ * client's requests for the list of members.
  */
 #include <string.h>
 
@@ -26,4 +27,13 @@ void kvi_membership_send_ring(kvi_membership *m, uint64_t node)
         kvi_membership_send(m, node, &msg);
     }
     kvi_buf_deinit(&document);
+}
+
+void kvi_client_request_list(kvi_membership *m, uint64_t node, const char *address)
+{
+    m->peers->session.ask = true;
+    m->peers->session.known = m->client.known;
+    kvi_peers_send_urgent(m->peers, address, node, NULL);
+    m->peers->session.ask = false;
+    m->peers->session.known = 0;
 }

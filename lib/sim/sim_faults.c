@@ -173,16 +173,6 @@ int kvi_sim_fs_power_off(kvi_sim_fs *fs)
     return KV_OK;
 }
 
-void kvi_sim_fs_restart(kvi_sim_fs *fs, uint64_t seed)
-{
-    KVI_ASSERT(kvi_sim_fs_open_count(fs) == 0);
-    fs->off = false;
-    kvi_sim_rng_init(&fs->rng, seed);
-    kvi_sim_fs_set_faults(fs, NULL);
-    kvi_sim_fs_set_hook(fs, NULL, NULL);
-    kvi_sim_fs_reset_counts(fs);
-}
-
 const kvi_sim_fs_counts *kvi_sim_fs_get_counts(const kvi_sim_fs *fs)
 {
     return &fs->counts;

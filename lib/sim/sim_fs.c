@@ -471,3 +471,13 @@ void kvi_sim_fs_set_hook(kvi_sim_fs *fs, kvi_sim_mutation_fn *fn, void *user)
     fs->hook = fn;
     fs->hook_user = user;
 }
+
+void kvi_sim_fs_restart(kvi_sim_fs *fs, uint64_t seed)
+{
+    KVI_ASSERT(kvi_sim_fs_open_count(fs) == 0);
+    fs->off = false;
+    kvi_sim_rng_init(&fs->rng, seed);
+    kvi_sim_fs_set_faults(fs, NULL);
+    kvi_sim_fs_set_hook(fs, NULL, NULL);
+    kvi_sim_fs_reset_counts(fs);
+}
