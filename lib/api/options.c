@@ -353,6 +353,7 @@ int kvi_api_options_resolve(const char *path, const kv_options *o, kvi_api_setti
         .workers = o->workers || stepped ? o->workers : KVI_API_WORKERS_DEFAULT,
         .compression = o->compression ? o->compression : KVI_API_COMPRESSION_DEFAULT,
         .durability = o->durability,
+        .default_durability = o->durability == KV_DEFAULT,
         .layout = o->layout,
         .may_create = !(o->flags & (KV_MUST_EXIST | KV_READ_ONLY)),
         .must_create = (o->flags & KV_MUST_CREATE) != 0,

@@ -33,6 +33,7 @@ typedef struct kvi_api_settings {
     uint8_t durability; /* KV_MEMORY, KV_OS, KV_DISK */
     uint8_t layout;     /* layout that the store must have; KV_LAYOUT_DEFAULT: any */
     bool may_create, must_create;
+    bool default_durability; /* the host has not chosen one */
     bool read_only;          /* then durability is KV_MEMORY, and both of the above are false */
     bool salvage;            /* KV_SALVAGE */
     bool use_umask;          /* KV_USE_UMASK */

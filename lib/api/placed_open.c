@@ -225,7 +225,7 @@ static kvi_node_config config_of(kvi_api_store *s, const kvi_api_settings *set)
         .budget = &s->budget,
         .logged = kvi_api_logged(s),
         .ephemeral = s->memory_files.mem || s->read_only,
-        .durability = s->durability,
+        .durability = set->client && set->default_durability ? KV_DEFAULT : s->durability,
         .value_max = s->value_max,
         .batch_max = s->batch_max,
         .create = set->create,

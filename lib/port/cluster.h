@@ -61,7 +61,7 @@ typedef struct kvi_cluster {
     bool restored;      /* this node may have forgotten votes on registers (node/restored.h) */
     bool outside;       /* this node is a client: not a member, and no ring change waits for it */
     bool logged;        /* the store has a log to sync; false: it lives in memory only */
-    uint8_t durability; /* of requests that do not name one */
+    uint8_t durability; /* of requests that do not name one; 0 at a client: that of the nodes */
     size_t value_max, batch_max; /* bytes */
     const char
         *why; /* for a person: why there is no ring, or why it does not serve yet; never NULL */

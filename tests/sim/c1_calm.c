@@ -87,7 +87,7 @@ static bool succeeds(c1_calm *c, int err, const char *call)
     return err == KV_OK;
 }
 
-static bool open_stores(c1_calm *c)
+static bool open_stores(c1_calm *c, uint8_t durability)
 {
     static const char *const seeds[] = {"m0"};
     kv_policy policy = policy_of(c, 0);
@@ -100,6 +100,7 @@ static bool open_stores(c1_calm *c)
     for (unsigned i = 0; i < c->machines; i++) {
         o.start = i == 0 ? KV_CREATE : KV_JOIN;
         o.flags = i < c->nodes ? 0 : KV_CLIENT;
+        o.durability = i < c->nodes ? durability : KV_DEFAULT;
         if (!succeeds(c, kv_sim_open(c->sim, i, &o, &c->db[i][0]), "kv_open()"))
             return false;
         if (i + 1 == c->nodes)
@@ -258,12 +259,15 @@ static void play(c1_calm *c, bool is_long)
 /* Returns true if the seed has no violation. */
 static bool run_seed(uint64_t seed, uint64_t *requests)
 {
+    uint8_t durability = seed % 10 == 7   ? KV_MEMORY
+                         : seed % 10 == 9 ? KV_OS
+                                          : KV_DISK; /* of nodes */
     c1_calm *c = calloc(1, sizeof *c);
     bool good;
 
     cr_assert_not_null(c);
     begin(c, seed);
-    if (open_stores(c) && open_spaces(c))
+    if (open_stores(c, durability) && open_spaces(c))
         play(c, seed % C1_CALM_LONG_EVERY == 0);
     *requests += c->judge.count;
     end(c);
