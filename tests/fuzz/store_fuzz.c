@@ -104,6 +104,7 @@ static void reseal(const store *s, const store_file *f, uint8_t *bytes)
     case KVI_LSM_NAME_OTHER:
     case KVI_LSM_NAME_IS_LOCK:
     case KVI_LSM_NAME_IS_TMP:
+    case KVI_LSM_NAME_IS_NEW:
     case KVI_LSM_NAME_IS_KEPT:
         break;
     }
