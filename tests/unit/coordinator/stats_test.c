@@ -51,7 +51,7 @@ Test(coordinator_stats, forwards_and_their_copies)
     cr_assert_eq(of(cl, nodes[0])->forwards_repeated, 0);
     cl->double_ppm = 1000000;
     cr_assert_eq(put(cl, nodes[3], "c"), KV_OK);
-    kvt_cluster_run_ns(cl, 1000000000);
+    kvt_cluster_run_ns(cl, (cl->delay_max_ns + 1000) * 300 * 20); /* the longest delay of a copy */
     cr_assert_eq(of(cl, nodes[3])->forwards, 2);
     cr_assert_eq(of(cl, nodes[0])->forwards_served, 2);
     cr_assert_gt(of(cl, nodes[0])->forwards_repeated, 0);
