@@ -40,10 +40,10 @@ Test(node_ballot_bound, is_the_floor_of_the_next_session)
     for (uint32_t floor = 0; floor < 4 * KVI_BALLOT_FLOOR_STEP; floor += KVI_BALLOT_FLOOR_STEP) {
         unsigned i = floor / KVI_BALLOT_FLOOR_STEP % 3;
 
-        put(n, i);
+        put(n, i); /* the node may learn the floor only from the last answer */
+        put(n, (i + 1) % 3);
         for (unsigned k = 0; k < 3; k++)
             cr_assert_eq(n->m[k].node->cluster.ballots.highest, floor, "node %u", k);
-        put(n, (i + 1) % 3);
         put(n, i);
         cr_assert_eq(n->m[i].node->cluster.ballots.bound, floor + KVI_BALLOT_FLOOR_STEP);
         nodes_close(n, i);
