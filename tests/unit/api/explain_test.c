@@ -245,10 +245,11 @@ CLUSTER_TEST(a_strong_keyspace_has_no_fallback_replicas_and_one_version)
     for (unsigned i = 0; i < MACHINES; i++)
         kv_sim_cut(sim, i, away, i != away);
     op = (kv_op)KV_OP_INIT;
-    op.condition = KV_IF_ABSENT;
     for (unsigned i = 0; i < 3; i++) {
+        op.condition = KV_IF_ABSENT;
         FAILS(kv_put(space, "key", 3, "other", 5, &op, NULL), KV_ECONFLICT, "KV_IF_ABSENT");
-        cr_assert_eq(kv_delete(space, "none", 4, NULL, NULL), KV_OK);
+        op.condition = KV_IF_PRESENT;
+        FAILS(kv_put(space, "none", 4, "other", 5, &op, NULL), KV_ECONFLICT, "KV_IF_PRESENT");
     }
     kv_sim_heal(sim);
     OK(explain(space, "key"));
