@@ -11,6 +11,7 @@
 #include "api/store.h"
 #include "base/hash.h"
 #include "node/node.h"
+#include "node/watermarks.h"
 #include "sim/c8_lies.h"
 #include "sim/scale.h"
 #include "sim/sim_cluster.h"
@@ -20,7 +21,7 @@
 #define WRITES  40u
 #define LIES    200u
 #define LIES_NS (2 * C1_S)
-#define CALM_NS (4 * C1_S)
+#define CALM_NS (4 * C1_S + 2 * KVI_WATERMARKS_SAVE_NS)
 
 typedef struct world {
     c1_plan plan;
