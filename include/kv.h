@@ -382,9 +382,9 @@ enum {
  * member. Clients may start, close or crash at any time: the cluster never waits for a client.
  * Calls work as on a node, except that kv_repair() is refused. kv_checkpoint() and kv_verify() see
  * only the client's own store, without data of the cluster. The nodes must be able to reach the
- * client at listen (or advertise). If a node of the cluster runs an older libkv, the client joins
- * as a member without data instead. The cluster removes this member after 30 seconds of silence. A
- * store on disk that was opened as a client remains one.
+ * client at listen (or advertise). If a node runs an older libkv, the client joins as a member
+ * without data instead; it may also while the cluster is forming. The cluster removes this member
+ * after 30 seconds of silence. A store on disk that was opened as a client remains one.
  */
 
 /*
