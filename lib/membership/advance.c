@@ -223,10 +223,30 @@ static void ask_members(kvi_membership *m, bool all)
     }
 }
 
+/** Names the former node of this directory to a driver, if it is lost and this node waits for its
+ *  place (missed.c). No plan waits for a lost member, and its loss can make a new voter the driver.
+ *  So the name goes ahead of the report that lets the plan begin. Otherwise this node would get
+ *  other partitions, and the only copies of strong values that it has would be lost. */
+static void tell_lost_former(kvi_membership *m, uint64_t driver)
+{
+    const kvi_wire_message msg = {.kind = KVI_WIRE_FORMER,
+                                  .u.former = {m->origin.former, m->origin.salvaged}};
+    const kvi_ring_member *self = kvi_ring_member_of(m->ring, m->identity.node_id);
+    const kvi_ring_member *former = kvi_ring_member_of(m->ring, m->origin.former);
+
+    if (!self || self->wanted == 0 || kvi_ring_target(m->ring) || !former || !former->lost ||
+        former->weight == 0)
+        return;
+    /* The driver's features may still be unknown. Versions with strong keyspaces have this one. */
+    if (kvi_ring_has_strong(m->ring) || kvi_features_has(m, driver, KVI_FEATURE_MISSED))
+        kvi_membership_send(m, driver, &msg);
+}
+
 static void tell(kvi_membership *m, uint64_t node)
 {
     kvi_wire_message msg = {.kind = KVI_WIRE_PROGRESS}, link = {.kind = KVI_WIRE_UNREACHED};
 
+    tell_lost_former(m, node);
     own_progress(m, &msg.u.progress);
     link.u.unreached.epoch = msg.u.progress.epoch;
     link.u.unreached.node = unreached_by(m, m->identity.node_id);
@@ -241,6 +261,7 @@ static void tell_via(kvi_membership *m, uint64_t node, uint64_t delegate)
                             .u.progress_via = {node, m->identity.node_id, .answer = true,
                                                .unreached = unreached_by(m, m->identity.node_id)}};
 
+    tell_lost_former(m, node);
     own_progress(m, &msg.u.progress_via.progress);
     kvi_membership_send(m, delegate, &msg);
 }

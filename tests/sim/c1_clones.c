@@ -207,6 +207,10 @@ static void clone_instead(c1_copies *x)
     kv_sim_run(x->cluster->sim, c1_between(&x->rng, 0, 2) * 10 * C1_S);
     if (c1_chance(&x->rng, 50) && !c1_cluster_rename(x->cluster, x->original, NULL))
         c1_oracle_report(x->oracle, "clone: %s", x->cluster->why);
+    if (x->plan->seed % 5 == 0) { /* the operator declares the loss first */
+        kv_sim_run(x->cluster->sim, 20 * C1_S);
+        (void)!kv_ring_lose(any_store(x), node, NULL);
+    }
     start_clone(x, x->original, x->original);
     if (x->plan->n > 1 && c1_chance(&x->rng, 30))
         return; /* the original is removed before the clone has its place */
