@@ -2,7 +2,7 @@
  * The safety swarm with backups: restore drills beside the cluster, clones of its nodes, and
  * restores of the whole cluster while clients keep running (sim/c1_copies.h).
  *
- * SEED: the first seed. SEEDS: their number.
+ * SEED: the first seed. SEEDS / 4 seeds run.
  */
 #include <criterion/criterion.h>
 

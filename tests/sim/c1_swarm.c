@@ -15,6 +15,7 @@
 #define COPIES_SEEDS KVT_SCALED(12u)
 #define TWICE_EVERY  20u
 #define MODE_WORTH   2u /* cost of a seed with changes; twice that with operators */
+#define COPIES_WORTH 4u
 #define FAILED_MAX   5u /* stop after this number of failures, or after FAILURES */
 
 static double seconds(void)
@@ -118,7 +119,7 @@ void c1_swarm(uint64_t half, enum c1_mode mode)
     unsigned failed = 0;
 
     if (mode == C1_COPIES)
-        seeds = seeds == 0 ? COPIES_SEEDS : seeds;
+        seeds = kvt_seeds(COPIES_WORTH, COPIES_SEEDS);
     else if (seeds == 0)
         seeds = SEEDS;
     else if (mode == C1_OPERATORS || mode == C1_BACKUPS)
