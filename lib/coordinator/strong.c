@@ -97,7 +97,7 @@ static bool use_last_write(kvi_strong *s, uint64_t least)
  * answered. The older request skips more, so that the younger one cannot interrupt it. */
 static uint64_t skip_of(const kvi_strong *s)
 {
-    return kvi_min_u64(2u * s->tries + (kvi_strong_now(s) - s->since_ns) / 1000000,
+    return kvi_min_u64(UINT64_C(2) * s->tries + (kvi_strong_now(s) - s->since_ns) / 1000000,
                        KVI_STRONG_SKIP_MAX);
 }
 
@@ -286,7 +286,7 @@ static void follow_ring(kvi_strong *s)
     }
 }
 
-/* Ends an attempt whose promises a member may have lost with its backup (10). */
+/* Ends an attempt whose promises a member may have lost with its backup (11). */
 static void follow_restarts(kvi_strong *s)
 {
     if (s->state < KVI_STRONG_READING || s->state > KVI_STRONG_ACCEPTING ||

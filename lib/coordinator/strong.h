@@ -42,7 +42,7 @@
  * 10. A write succeeds only by a version that a majority has accepted after the request began. So a
  *    delete writes a tombstone even if the key has no value. That ballot is above those of all
  *    writes that had ended as uncertain, which therefore cannot take effect any more.
- * 10. A member that restarts may continue from a backup, and know neither the last write of this
+ * 11. A member that restarts may continue from a backup, and know neither the last write of this
  *    node nor its promise. So after each restart this node proposes as another writer, and attempts
  *    in progress start again. It then uses nothing that it remembers, and no new write has the dot,
  *    and so the context, of a lost one. A write that is pending keeps its writer.
@@ -126,7 +126,7 @@ typedef struct kvi_strong {
     uint32_t space;
     uint64_t token;
     kvi_buf key;
-    uint64_t writer;   /* in its ballots and in the dot of its write (10) */
+    uint64_t writer;   /* in its ballots and in the dot of its write (11) */
     uint64_t restarts; /* kvi_cluster.restarts when the attempt began */
     uint64_t begun;    /* the first id of the job */
     unsigned tries;    /* interruptions so far */
