@@ -16,6 +16,7 @@
 #include "membership/features.h"
 #include "membership/impl.h"
 #include "membership/join_proof.h"
+#include "membership/skip.h"
 
 enum change_kind {
     CHANGE_JOIN,
@@ -375,6 +376,8 @@ void kvi_changes_decide_next(kvi_membership *m)
         kvi_ring *ring = NULL;
         int err = decide_change(m, c, &ring);
 
+        if (!err && ring)
+            err = kvi_skip_if_restored(m, c->kind == CHANGE_SPACE, &ring);
         if (!err && ring) {
             err = kvi_propose(m, ring, c->expires_at, proposed);
             kvi_ring_free(ring);

@@ -3,7 +3,8 @@
  * backups while the client kept running, or kept its directory.
  *
  * The restored cluster has the same UUID, but counts its epochs, incarnations and keyspace ids
- * again from those of the backups. So the higher number is not the newer one.
+ * again from those of the backups. So the higher number is not the newer one, until the cluster
+ * has skipped the lost epochs and ids (skip.h).
  *
  * 1. A restore restarts most voters. After as many restarts, and after its own start with a stored
  *    document, the client asks a member for the whole ring document. It adopts that whatever its
@@ -128,16 +129,19 @@ int kvi_client_restore_bind_spaces(kvi_membership *m, const kvi_ring *ring)
 {
     uint32_t count;
     const kvi_ring_space *spaces = kvi_ring_spaces(m->ring, &count);
+    uint32_t first = kvi_ring_next_space_id(ring);
+    /* Of the ids of dropped keyspaces only the first ones, because millions may have been skipped. */
+    uint64_t end =
+        kvi_min_u64(kvi_ring_next_space_id(m->ring), (uint64_t)first + KVI_RING_SPACES_MAX);
     int err = KV_OK;
 
     for (uint32_t i = 0; !err && i < count; i++) {
         const kvi_ring_space *is = kvi_ring_space_of(ring, spaces[i].id);
 
-        if (is && kvi_lost_space_name(is) != kvi_lost_space_name(&spaces[i]))
+        if (is ? kvi_lost_space_name(is) != kvi_lost_space_name(&spaces[i]) : spaces[i].id >= first)
             err = bind_id(m, spaces[i].id, &spaces[i]);
     }
-    for (uint32_t id = kvi_ring_next_space_id(ring); !err && id < kvi_ring_next_space_id(m->ring);
-         id++)
+    for (uint32_t id = first; !err && id < end; id++)
         err = bind_id(m, id, kvi_ring_space_of(m->ring, id));
     return err;
 }

@@ -32,6 +32,7 @@
  * 9. A member that was replaced while it was away returns with its data (missed.c).
  * 10. In a large ring no change makes a node talk to all members (spread.c, delegates.c).
  * 11. A backup at another address does not replace a node that is running (probation.h).
+ * 12. The first document after a restore skips the epochs and keyspace ids that were lost (skip.h).
  *
  * Used by lib/node; the node's owner thread.
  */
@@ -99,7 +100,7 @@ typedef struct kvi_change kvi_change;
 
 /** The ring document that this voter proposes as the next one (propose.c). */
 typedef struct kvi_proposal {
-    uint64_t epoch; /* of the document; 0: no proposal is in progress */
+    uint64_t epoch; /* of the register; 0: no proposal is in progress */
     kvi_buf wanted; /* the document, encoded */
     uint64_t voters[KVI_RING_VOTERS_MAX];
     uint32_t voter_count;
@@ -214,6 +215,7 @@ struct kvi_membership {
 
     kvi_ring *ring;        /* cluster->ring, owned */
     uint64_t opened_epoch; /* of the document that the store had when it was opened; 0: none */
+    uint64_t era;          /* of the lineage (lineage.h, 3); 0: the store was not restored */
     kvi_node_identity identity;
     kvi_directory origin;
     kvi_client client; /* this node as a client that is no member */

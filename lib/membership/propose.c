@@ -90,12 +90,10 @@ void kvi_propose_adopted(kvi_membership *m, int err)
             try_later(m);
         return;
     }
-    if (epoch == p->epoch)
-        end(m, kvi_slice_eq(kvi_buf_slice(&p->wanted), kvi_buf_slice(&m->record->bytes))
-                   ? KV_OK
-                   : KV_ECONFLICT);
+    if (kvi_slice_eq(kvi_buf_slice(&p->wanted), kvi_buf_slice(&m->record->bytes)))
+        end(m, KV_OK);
     else
-        end(m, p->sent ? KV_EUNCERTAIN : KV_ECONFLICT);
+        end(m, epoch > p->epoch && p->sent ? KV_EUNCERTAIN : KV_ECONFLICT);
 }
 
 /* --- rounds of the proposer --------------------------------------------------------------- */
@@ -227,13 +225,13 @@ int kvi_propose(kvi_membership *m, const kvi_ring *next, uint64_t deadline,
     int err;
 
     KVI_ASSERT(p->epoch == 0 && kvi_ring_is_voter(m->ring, m->identity.node_id));
-    KVI_ASSERT(kvi_ring_epoch(next) == kvi_ring_epoch(m->ring) + 1);
+    KVI_ASSERT(kvi_ring_epoch(next) > kvi_ring_epoch(m->ring));
     kvi_buf_clear(&p->wanted);
     err = kvi_ring_encode(next, &p->wanted);
     if (err)
         return err;
     memcpy(p->voters, voters, p->voter_count * sizeof *voters);
-    p->epoch = kvi_ring_epoch(next);
+    p->epoch = kvi_ring_epoch(m->ring) + 1; /* that of next may be higher (skip.h) */
     p->deadline = deadline;
     p->done = done;
     p->tries = 0;

@@ -12,6 +12,7 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "membership/impl.h"
+#include "membership/skip.h"
 
 #define EPOCH_LEN 8u /* before the state, in the record */
 
@@ -166,7 +167,8 @@ int kvi_vote_check_document(const kvi_membership *m, uint64_t epoch, kvi_slice d
 
     if (err)
         return err;
-    is = kvi_ring_epoch(ring) == epoch &&
+    is = (kvi_ring_epoch(ring) == epoch ||
+          (kvi_ring_epoch(ring) > epoch && kvi_skip_may_end_at(kvi_ring_epoch(ring)))) &&
          memcmp(kvi_ring_uuid(ring), kvi_ring_uuid(m->ring), KVI_WIRE_UUID_LEN) == 0;
     kvi_ring_free(ring);
     return is ? KV_OK : KV_ECORRUPT;

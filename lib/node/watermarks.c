@@ -304,6 +304,7 @@ int kvi_watermarks_open(kvi_watermarks *w, kvi_lsm *lsm, bool restored)
     w->insists = restored;
     if (!err)
         err = kvi_lineage_read(lsm, n->env->mem, &w->lineage);
+    n->membership.era = w->lineage.era;
     if (!err)
         err = kvi_watermarks_load(w, lsm);
     if (err || !n->has_transport || !n->cluster.ring || n->ephemeral || restored ||

@@ -12,6 +12,7 @@
  * has turned when reads use the new owners.
  *
  * 1. A document never changes. Each change makes a new one, whose epoch is one higher.
+ *    Only the first change after a restore skips epochs (skip.h).
  * 2. Everything is computed in integers and by fixed rules: the same document and the same change
  *    give the same new document, byte for byte, on every platform.
  * 3. Members are sorted by node id, keyspaces by id. While any member has weight, each partition
