@@ -176,6 +176,22 @@ static bool come_back(c1_backups *b)
     return true;
 }
 
+/* Returns true if the ring could make no decision without the node of the backup, now or after the
+ * plan in progress. An operator would then need kv_cluster(7), "Losing a majority". */
+static bool is_only_voter(const c1_backups *b)
+{
+    const kvi_ring *ring = node_of(b, b->machine)->cluster.ring;
+
+    for (; ring; ring = kvi_ring_target(ring)) {
+        uint32_t count;
+        const uint64_t *voters = kvi_ring_voters(ring, &count);
+
+        if (count == 1 && voters[0] == b->node)
+            return true;
+    }
+    return false;
+}
+
 static bool reset_disk(c1_backups *b)
 {
     c1_cluster *c = cluster_of(b);
@@ -187,6 +203,11 @@ static bool reset_disk(c1_backups *b)
     } else {
         isolate(b, other_than(b, b->machine));
         traffic(b, c1_between(&b->rng, 1000, 4000) * C1_MS);
+    }
+    if (is_only_voter(b)) {
+        kv_sim_heal(c->sim);
+        b->clients->resting = 0;
+        return true;
     }
     c1_cluster_kill(c, b->machine, c1_chance(&b->rng, 40));
     put_back(b);
