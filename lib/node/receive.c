@@ -11,7 +11,8 @@
  * 3. It is of this cluster and from a member, at the address that the transport names. While this
  *    node or the sender is in no cluster yet, only the messages of joining are accepted. From a
  *    node that this node's ring document does not name, only a newer document is accepted.
- * 4. It is meant for this session.
+ * 4. It is meant for this session. A node that no member has answered yet takes a newer document
+ *    that is meant for any session.
  *
  * A node that has just restarted takes only WATERMARKS at first (watermarks.h, 3).
  *
@@ -343,6 +344,16 @@ static void elsewhere(kvi_node *n, const kvi_wire_header *h, const kvi_mail *mai
     kvi_gossip_ping_address(n->gossip, n->cluster.now_ns, mail->address, &n->gossip_port);
 }
 
+/** Members keep addressing the lost session of a node whose disk was reset. If all members that
+ *  this node knows have left, it needs the newer ring document before it can ask the present ones
+ *  for its watermark (watermarks.h). So it takes a document that is meant for any session. */
+static bool is_for_this_session(const kvi_node *n, const kvi_wire_header *h, enum standing standing)
+{
+    return h->to_session_id == 0 || h->to_session_id == n->membership.identity.session_id ||
+           (standing == NEWER && !n->watermarks.entered && !n->ephemeral &&
+            !n->membership.client.is);
+}
+
 /** Refuses an envelope for another session, usually an earlier one of this store. Answers with an
  *  empty envelope, which names the current session. */
 static void misdirected(kvi_node *n, const kvi_wire_header *h, const kvi_mail *mail)
@@ -431,7 +442,7 @@ static void envelope(kvi_node *n, const kvi_mail *mail, kvi_slice bytes, bool wh
         kvi_leave_notify_sender(&n->membership, &h, mail->address);
         return;
     }
-    if (h.to_session_id != 0 && h.to_session_id != n->membership.identity.session_id) {
+    if (!is_for_this_session(n, &h, standing)) {
         misdirected(n, &h, mail);
         return;
     }
