@@ -227,7 +227,7 @@ static bool may_have(kvi_os_file *f, uint64_t offset, const void *data, size_t l
     uint8_t head[HEAD_LEN];
     size_t want = kvi_min_size(len, sizeof head), got = 0;
 
-    return posix_read(f, offset, head, want, &got) < 0 ||
+    return posix_read(f, offset, head, want, &got) != KV_OK ||
            (got == want && memcmp(head, data, want) == 0);
 }
 
