@@ -157,6 +157,12 @@ void c8_liar_tell(c8_liar *l)
         cut(l);
         break;
     case C8_IMPOSTOR:
+        if (c1_chance(&l->rng, 50)) { /* other contents, for the session that the header names */
+            change(l, KIND_AT + 1);
+            kvi_wire_finish(&l->out);
+            to = h->to;
+        }
+        break;
     case C8_LIES:
     default:
         break;
