@@ -210,6 +210,7 @@ Test(membership_address_check, a_member_that_a_request_needs_is_greeted_at_once)
         cr_assert_neq(kvi_node_deadline(n->m[1].node), 0, "it would not sleep any more");
         nodes_run(n, 5);
         cr_assert(kvi_node_can_reach(n->m[1].node, other), "opening %u", i);
+        cr_assert_not(n->m[1].node->wanted, "opening %u: the request's ping was not sent", i);
     }
     nodes_end(n);
 }
