@@ -13,6 +13,8 @@
  *   1-e87614a  0.1.0 as of commit e87614a
  *   1-d99fd80  0.1.0 as of commit d99fd80: the cluster has a strong keyspace
  *   1-e9a7010  0.1.0 as of commit e9a7010: all kinds, and a cluster whose ring was split
+ *   1-e6dac48  0.2.0 as of commit e6dac48: a node records its sessions and the watermarks of
+ *              others (membership/identity.h); registers have longer histories
  */
 #ifndef KVT_CORPUS_H
 #define KVT_CORPUS_H
