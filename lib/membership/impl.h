@@ -204,8 +204,8 @@ void kvi_vote_cast(kvi_membership *m, uint64_t from, uint64_t epoch,
                    const kvi_paxos_request *request);
 /** Handles a PROPOSE message. */
 void kvi_vote_receive_propose(kvi_membership *m, uint64_t from, const kvi_wire_propose *propose);
-/** Checks that a document is of this cluster, and of this epoch unless it skips (skip.h). If another
- *  one were decided, no node could continue from it. KV_ENOMEM, KV_ECORRUPT, KV_EFORMAT. */
+/** Checks that a document is of this cluster, and of this epoch unless it skips (skip.h). If
+ *  another were decided, no node could continue from it. KV_ENOMEM, KV_ECORRUPT, KV_EFORMAT. */
 int kvi_vote_check_document(const kvi_membership *m, uint64_t epoch, kvi_slice document)
     KVI_NODISCARD;
 /** Votes on the requests that have waited for the previous document, because no document is being

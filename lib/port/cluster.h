@@ -117,8 +117,8 @@ typedef struct kvi_cluster {
      *  lack. The node raises its incarnation, unless it has done so lately, so that members
      *  recognize such an image. May be NULL. */
     void (*raise)(void *user);
-    /** Called before a leader has tombstones removed. The node first writes how far the other members have
-     *  synced, so that it can tell one that forgets the collection. May be NULL. */
+    /** Called before a leader has tombstones removed. The node first writes how far the other
+     *  members have synced, so that it can tell one that forgets the collection. May be NULL. */
     void (*save_watermarks)(void *user);
     /** Asks the node to make this number durable, and to set ballots.bound to it afterwards. The
      *  node may ignore the request. May be NULL. */

@@ -60,7 +60,7 @@
  *    time with the generation, as a bound of its stamps. After a restart it stamps above the bound
  *    until other nodes have confirmed its clock (node/cluster_time.h, 3).
  * 9. A member whose directory was replaced by an older copy has forgotten that it had agreed. But
- *    its answer has told the leader how far it had synced, and no member removes a key before it has
+ *    its answer told the leader how far it had synced, and no member removes a key before it has
  *    written what it knows of that. Other members learn it within seconds. The member stops before
  *    it takes a generation from any of them, so its old objects are refused (node/watermarks.h).
  * 10. A member that is removed from the ring may have begun generations that no other node has

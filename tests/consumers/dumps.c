@@ -1,7 +1,7 @@
 /*
  * Checks that the installed kv-dump keeps the policy of the default keyspace. For each policy, it
- * creates a store, copies it with the tool into both layouts, and compares. kv-dump must be in PATH,
- * and the current directory empty.
+ * creates a store, copies it with the tool into both layouts, and compares. kv-dump must be in
+ * PATH, and the current directory empty.
  */
 #include <kv.h>
 #include <stdio.h>

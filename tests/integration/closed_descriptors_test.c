@@ -63,7 +63,7 @@ static void fail(const char *what, const char *detail)
     _exit(1);
 }
 
-/** Closes 0 to 2. Each must be closed already, or a device that takes no data, like a closed one. */
+/** Closes 0 to 2. Each must be closed already, or a device that takes no data. */
 static void close_standard(void)
 {
     int saved = errno;

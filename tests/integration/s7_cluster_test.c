@@ -1,7 +1,7 @@
 /*
  * The three nodes of a cluster, as each released format has left them,
- * tests/corpus/<format>/cluster* (corpus_cluster.c). They start together, and each returns every key
- * as listed. Deleted keys stay deleted, and hints reach the node they were kept for.
+ * tests/corpus/<format>/cluster* (corpus_cluster.c). They start together, and each returns every
+ * key as listed. Deleted keys stay deleted, and hints reach the node they were kept for.
  *
  * The cluster runs in the simulator, with its clocks at the time of the corpus.
  */

@@ -8,7 +8,7 @@
 #include "sim/c1_plan.h"
 
 /** Runs the even seeds (half 0) or the odd ones, so that two tests can use two processors. The test
- *  fails if any seed fails. C1_CHANGES runs half as many seeds, C1_OPERATORS and C1_BACKUPS a quarter. */
+ *  fails if any seed fails. C1_CHANGES runs half as many seeds, the other modes fewer. */
 void c1_swarm(uint64_t half, enum c1_mode mode);
 
 #endif

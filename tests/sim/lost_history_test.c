@@ -1,5 +1,5 @@
 /*
- * Most nodes of a cluster, or all, are restored from backups that lack the last changes of the ring.
+ * Most or all nodes of a cluster are restored from backups that lack the last changes of the ring.
  * The restored nodes change the ring in another way. Then the nodes and the client that know the
  * lost changes return. Each seed chooses the nodes and the changes.
  *
