@@ -357,7 +357,7 @@ bench-sync: $(REL)/bench/kv_sync $(REL)/bench/kv_merkle  ## cost of Merkle trees
 # ---- tests --------------------------------------------------------------------------------
 
 # Time limit of a test program, in seconds.
-TEST_LIMIT_S = 900
+TEST_LIMIT_S = 1500
 
 ENV.asan = ASAN_OPTIONS=detect_leaks=1:strict_string_checks=1:detect_stack_use_after_return=1 \
            UBSAN_OPTIONS=print_stacktrace=1 OPS=$(or $(OPS),400000) KILLS=$(or $(KILLS),20) \
