@@ -192,6 +192,28 @@ void kvi_strong_end_lost_round(kvi_strong *s)
     back_off(s);
 }
 
+/* Drops the versions that come with promises of an earlier generation than the one of the ballot.
+ * Since such a promise, the key may have been deleted and its tombstone removed. The quorum then
+ * shows no version, and the old one would be the highest (tombstones/gc.h, 7). */
+static void drop_older_generation(kvi_strong *s, kvi_paxos_answer *answer)
+{
+    uint64_t theirs = answer->ballot.counter >> KVI_REGISTER_GENERATION_BITS;
+    uint64_t chosen = s->paxos.ballot.counter >> KVI_REGISTER_GENERATION_BITS;
+
+    if (s->state != KVI_STRONG_PREPARING || !s->paxos.open || !answer->granted)
+        return;
+    if (theirs > chosen) { /* a promise must not count without its version */
+        s->paxos.refused |= s->paxos.granted;
+        s->paxos.granted = 0;
+        s->paxos.top = (kvi_paxos_ballot){0, 0};
+        s->paxos.agreed = 0;
+        kvi_buf_clear(&s->paxos.value);
+    } else if (theirs < chosen) {
+        answer->seen = (kvi_paxos_ballot){0, 0};
+        answer->value = kvi_slice_of(NULL, 0);
+    }
+}
+
 void kvi_strong_take_vote(kvi_strong *s, unsigned i, const kvi_wire_register_answer *a)
 {
     uint32_t bit = UINT32_C(1) << i;
@@ -216,6 +238,7 @@ void kvi_strong_take_vote(kvi_strong *s, unsigned i, const kvi_wire_register_ans
     }
     if (s->state != KVI_STRONG_PREPARING && a->granted)
         s->accepted |= bit;
+    drop_older_generation(s, &answer);
     if (s->state != KVI_STRONG_LINGERING) {
         kvi_strong_advance(s, kvi_paxos_receive(&s->paxos, s->voters.nodes[i], &answer));
     } else if (!a->granted) { /* it has promised a higher ballot to others meanwhile */
