@@ -69,7 +69,7 @@ static bool use_last_write(kvi_strong *s, uint64_t least)
         kvi_strong_recall(s, &promised, &o) && promised.counter >= least) {
         int next = kvi_strong_decide(s, &o, false, promised.counter);
 
-        /* After a long time so many may have written that the history no longer tells what became
+        /* After a long pause, other writers may have shortened the history. It then hides the fate
          * of a proposal with the promised ballot. */
         writes = next == KVI_STRONG_WRITE &&
                  kvi_strong_now(s) - s->turn->round_ns < KVI_STRONG_PROMISE_NS;

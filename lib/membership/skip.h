@@ -6,7 +6,7 @@
  * apart only by their epochs, and keyspaces only by their ids.
  *
  * 1. The first document that is decided after a restore skips to an epoch and a keyspace id that no
- *    lost document has reached. So whoever has a lost document adopts the new one. The lost
+ *    lost document has reached. So a node with a lost document adopts the new one. The lost
  *    keyspaces then count as dropped, and members that were admitted since the backups as removed.
  * 2. Both numbers follow from the minute of the restore, which is in the era of the restored nodes
  *    (lineage.h, 3). So the document shows whether it has skipped, and no record is needed. A
