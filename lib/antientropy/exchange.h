@@ -39,11 +39,11 @@
 #include "replica/digests.h"
 #include "replica/replica.h"
 
-#define KVI_EXCHANGE_PERIOD_NS UINT64_C(10000000000)
+#define KVI_EXCHANGE_PERIOD_NS (10 * KVI_SECOND_NS)
 #define KVI_EXCHANGE_RECENT_MS (int64_t) KV_TIMEOUT_DEFAULT_MS
-#define KVI_EXCHANGE_SENDS     6u                  /* how often a request is sent */
-#define KVI_EXCHANGE_RESEND_NS UINT64_C(200000000) /* pause after it was sent first, then doubled */
-#define KVI_EXCHANGE_DOUBLINGS 3u                  /* how often the pause is doubled */
+#define KVI_EXCHANGE_SENDS     6u                /* how often a request is sent */
+#define KVI_EXCHANGE_RESEND_NS (200 * KVI_MS_NS) /* pause after it was sent first, then doubled */
+#define KVI_EXCHANGE_DOUBLINGS 3u                /* how often the pause is doubled */
 
 #define KVI_EXCHANGE_REQUEST_RANGES 16u /* ranges of one request */
 #define KVI_EXCHANGE_SPLIT_BITS     4u  /* each range is split into 2^4 parts */
@@ -59,7 +59,7 @@
 #define KVI_EXCHANGE_FETCH_KEYS         1024u
 #define KVI_EXCHANGE_FETCH_BYTES        (UINT32_C(256) << 10)
 #define KVI_EXCHANGE_FETCH_UPDATES      256u
-#define KVI_EXCHANGE_FETCH_PAUSE_MAX_NS UINT64_C(100000000)
+#define KVI_EXCHANGE_FETCH_PAUSE_MAX_NS (100 * KVI_MS_NS)
 
 /** The purpose of an exchange. */
 enum kvi_exchange_purpose {

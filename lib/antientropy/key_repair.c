@@ -175,7 +175,7 @@ static bool is_going(const mend *m, const kvi_object *own)
 
     if (at.floor == 0 || kvi_ring_target(r->cluster->ring) ||
         m->sync->purpose > KVI_EXCHANGE_REPAIR ||
-        r->cluster->now_ns - at.raised_ns >= (uint64_t)KVI_EXCHANGE_RECENT_MS * 1000000)
+        r->cluster->now_ns - at.raised_ns >= (uint64_t)KVI_EXCHANGE_RECENT_MS * KVI_MS_NS)
         return false;
     if (kvi_object_empty(own) != kvi_object_empty(&m->incoming))
         return kvi_gc_is_removable(only, r->cluster->wall_ms);

@@ -11,8 +11,8 @@
 #include "base/check.h"
 #include "base/error.h"
 
-#define RETRY_NS    UINT64_C(50000000)
-#define PATIENCE_NS UINT64_C(2000000000)
+#define RETRY_NS    (50 * KVI_MS_NS)
+#define PATIENCE_NS (2 * KVI_SECOND_NS)
 
 static kvi_repair *first_of(const kvi_exchange *s)
 {

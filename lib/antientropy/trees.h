@@ -46,8 +46,8 @@
 #define KVI_TREES_PAGE_KEYS   1024u
 #define KVI_TREES_PAGE_BYTES  (size_t)(256u << 10)
 #define KVI_TREES_PAUSE_NS    UINT64_C(500000)
-#define KVI_TREES_RETRY_NS    UINT64_C(10000000000) /* pause after a run that failed */
-#define KVI_TREES_VERIFY_NS   UINT64_C(60000000000)
+#define KVI_TREES_RETRY_NS    (10 * KVI_SECOND_NS) /* pause after a run that failed */
+#define KVI_TREES_VERIFY_NS   KVI_MINUTE_NS
 
 typedef struct kvi_trees_slot {
     uint32_t partition;

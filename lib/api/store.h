@@ -130,7 +130,7 @@ static inline bool kvi_api_logged(const kvi_api_store *s)
 /** Returns the timeout of a call of a placed store. op may be NULL. */
 static inline uint64_t kvi_api_timeout_ns(const kvi_api_store *s, const kv_op *op)
 {
-    return (op && op->timeout_ms ? op->timeout_ms : s->timeout_ms) * UINT64_C(1000000);
+    return (op && op->timeout_ms ? op->timeout_ms : s->timeout_ms) * KVI_MS_NS;
 }
 
 static inline void kvi_api_borrow(kvi_api_store *s, enum kvi_api_borrow_kind what)

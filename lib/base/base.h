@@ -1,6 +1,6 @@
 /*
- * Compiler attributes behind macros, and small arithmetic helpers. Every file may use them. No
- * state, and no function here can fail.
+ * Compiler attributes behind macros, units of time, and small arithmetic helpers. Every file may
+ * use them. No state, and no function here can fail.
  */
 #ifndef KVI_BASE_BASE_H
 #define KVI_BASE_BASE_H
@@ -31,6 +31,20 @@
 #else
 #define KVI_ADDRESS_SANITIZER 0
 #endif
+
+/* Units of the monotonic clock, which counts nanoseconds: (200 * KVI_MS_NS). */
+#define KVI_US_NS     UINT64_C(1000)
+#define KVI_MS_NS     (1000 * KVI_US_NS)
+#define KVI_SECOND_NS (1000 * KVI_MS_NS)
+#define KVI_MINUTE_NS (60 * KVI_SECOND_NS)
+#define KVI_HOUR_NS   (60 * KVI_MINUTE_NS)
+#define KVI_DAY_NS    (24 * KVI_HOUR_NS)
+
+/* Units of the wall clock, which counts milliseconds and is signed. */
+#define KVI_SECOND_MS INT64_C(1000)
+#define KVI_MINUTE_MS (60 * KVI_SECOND_MS)
+#define KVI_HOUR_MS   (60 * KVI_MINUTE_MS)
+#define KVI_DAY_MS    (24 * KVI_HOUR_MS)
 
 /** Returns the struct that contains this member. */
 #define KVI_CONTAINER_OF(ptr, type, member) ((type *)(void *)((char *)(ptr)-offsetof(type, member)))

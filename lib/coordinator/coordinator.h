@@ -31,10 +31,10 @@
 #include "replication/replication.h"
 
 #define KVI_REQUESTS_MAX         65536u
-#define KVI_REQUEST_RESEND_NS    UINT64_C(200000000) /* pause before the first retransmission */
-#define KVI_REQUEST_POLL_NS      UINT64_C(50000000)  /* between checks while no node is reachable */
-#define KVI_REQUEST_RESENDS      6u /* retransmissions; the pause doubles each time */
-#define KVI_REQUEST_HEDGE_MIN_NS UINT64_C(2000000) /* least delay of a hedged read; else the p95 */
+#define KVI_REQUEST_RESEND_NS    (200 * KVI_MS_NS) /* pause before the first retransmission */
+#define KVI_REQUEST_POLL_NS      (50 * KVI_MS_NS)  /* between checks while no node is reachable */
+#define KVI_REQUEST_RESENDS      6u              /* retransmissions; the pause doubles each time */
+#define KVI_REQUEST_HEDGE_MIN_NS (2 * KVI_MS_NS) /* least delay of a hedged read; else the p95 */
 
 typedef struct kvi_coordinator kvi_coordinator;
 

@@ -25,7 +25,7 @@
 #define KVI_DEDUP_ANSWERS  1024u  /* stored answers, of all origins together */
 #define KVI_DEDUP_BYTES    (UINT32_C(4) << 20)
 #define KVI_DEDUP_ORIGINS  8192u
-#define KVI_DEDUP_QUIET_NS UINT64_C(600000000000) /* ten minutes */
+#define KVI_DEDUP_QUIET_NS (10 * KVI_MINUTE_NS)
 
 enum kvi_dedup_verdict { KVI_DEDUP_NEW = 1, KVI_DEDUP_SEEN, KVI_DEDUP_BELOW };
 

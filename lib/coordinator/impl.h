@@ -121,7 +121,7 @@ struct kvi_coordinator {
 
 /** Upper bound of the time that is subtracted from a client's timeout for another coordinator. It
  *  allows the answer of a write that has timed out there to arrive. */
-#define KVI_REQUEST_MARGIN_NS UINT64_C(100000000)
+#define KVI_REQUEST_MARGIN_NS (100 * KVI_MS_NS)
 
 static inline uint64_t kvi_request_margin(uint64_t timeout_ns)
 {

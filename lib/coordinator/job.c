@@ -132,8 +132,8 @@ void kvi_coordinator_peer_took(kvi_coordinator *c, uint64_t node, uint64_t ns)
 
 /* --- lost writes ------------------------------------------------------------------------------ */
 
-#define TRY_MIN_NS UINT64_C(1000000000)
-#define TRY_MAX_NS UINT64_C(30000000000)
+#define TRY_MIN_NS KVI_SECOND_NS
+#define TRY_MAX_NS (30 * KVI_SECOND_NS)
 
 static kvi_coordinator_peer *find(const kvi_coordinator *c, uint64_t node)
 {

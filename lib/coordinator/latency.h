@@ -11,8 +11,8 @@
 
 #include "base/base.h"
 
-#define KVI_LATENCY_START_NS UINT64_C(10000000)
-#define KVI_LATENCY_MAX_NS   UINT64_C(1000000000)
+#define KVI_LATENCY_START_NS (10 * KVI_MS_NS)
+#define KVI_LATENCY_MAX_NS   KVI_SECOND_NS
 #define KVI_LATENCY_UNIT_NS  UINT64_C(500) /* the smallest step */
 
 typedef struct kvi_latency {

@@ -12,7 +12,7 @@
 #include "coordinator/impl.h"
 
 #define KVI_ORIGIN_LOST_NS \
-    UINT64_C(50000000) /* a node that is unreachable for this time is not expected to answer */
+    (50 * KVI_MS_NS) /* a node that is unreachable for this time is not expected to answer */
 
 enum kvi_origin_state {
     KVI_ORIGIN_PARKED,

@@ -5,7 +5,7 @@
 #include "base/error.h"
 #include "coordinator/origin.h"
 
-#define ORIGIN_QUEUE_NS UINT64_C(1000000) /* pause between checks for a free sequence number */
+#define ORIGIN_QUEUE_NS KVI_MS_NS /* pause between checks for a free sequence number */
 
 typedef kvi_origin_job origin;
 

@@ -10,9 +10,9 @@
 #include "base/error.h"
 #include "coordinator/origin.h"
 
-#define HEDGE_MIN_NS    UINT64_C(20000000)
-#define HEDGE_MAX_NS    UINT64_C(250000000)
-#define CLAIM_RESEND_NS UINT64_C(100000000)
+#define HEDGE_MIN_NS    (20 * KVI_MS_NS)
+#define HEDGE_MAX_NS    (250 * KVI_MS_NS)
+#define CLAIM_RESEND_NS (100 * KVI_MS_NS)
 
 typedef kvi_origin_job origin;
 

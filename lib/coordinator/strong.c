@@ -7,7 +7,7 @@
 #include "base/error.h"
 #include "replica/ballot_floor.h"
 
-#define CLOCK_POLL_NS UINT64_C(5000000) /* between two checks whether the time is known */
+#define CLOCK_POLL_NS (5 * KVI_MS_NS) /* between two checks whether the time is known */
 
 /* --- attempts --------------------------------------------------------------------------------- */
 
@@ -97,7 +97,7 @@ static bool use_last_write(kvi_strong *s, uint64_t least)
  * answered. The older request skips more, so that the younger one cannot interrupt it. */
 static uint64_t skip_of(const kvi_strong *s)
 {
-    return kvi_min_u64(UINT64_C(2) * s->tries + (kvi_strong_now(s) - s->since_ns) / 1000000,
+    return kvi_min_u64(UINT64_C(2) * s->tries + (kvi_strong_now(s) - s->since_ns) / KVI_MS_NS,
                        KVI_STRONG_SKIP_MAX);
 }
 

@@ -64,22 +64,23 @@
 #include "coordinator/impl.h"
 #include "replica/register.h"
 
-#define KVI_STRONG_READS           3u                /* rounds of READING before PREPARING */
-#define KVI_STRONG_PAUSE_NS        UINT64_C(1000000) /* after the first interruption; doubled */
-#define KVI_STRONG_PAUSE_DOUBLINGS 8u                /* how often */
-#define KVI_STRONG_DOUBLINGS       6u    /* of the pause before a message is sent again */
+#define KVI_STRONG_READS           3u        /* rounds of READING before PREPARING */
+#define KVI_STRONG_PAUSE_NS        KVI_MS_NS /* after the first interruption; doubled */
+#define KVI_STRONG_PAUSE_DOUBLINGS 8u        /* how often */
+#define KVI_STRONG_DOUBLINGS       6u        /* of the pause before a message is sent again */
 #define KVI_STRONG_SKIP_MAX        4096u /* ballots that an attempt skips, one per ms of its age */
-#define KVI_STRONG_RESERVE_NS      UINT64_C(2000000000) /* 6: or a quarter of the time-out */
+#define KVI_STRONG_RESERVE_NS      (2 * KVI_SECOND_NS) /* 6: or a quarter of the time-out */
 /* For how long a write uses the promise that came with the last one. */
-#define KVI_STRONG_PROMISE_NS      UINT64_C(5000000000)
+#define KVI_STRONG_PROMISE_NS      (5 * KVI_SECOND_NS)
 #define KVI_STRONG_REFUSED_NS \
-    UINT64_C(10000000) /* before a voter that could not vote is asked again */
-#define KVI_STRONG_LATE_NS    UINT64_C(10000000)   /* least time for the last voters of a round */
-#define KVI_STRONG_LINGER_NS  UINT64_C(500000000)  /* longest wait of a refresh for all replicas */
-#define KVI_STRONG_REFRESH_NS UINT64_C(5000000000) /* time-out of a refresh */
-#define KVI_STRONG_KEYS_BYTES ((size_t)4 << 20)    /* of idle keys that are remembered */
+    (10 * KVI_MS_NS) /* before a voter that could not vote is asked again */
+#define KVI_STRONG_LATE_NS    (10 * KVI_MS_NS)    /* least time for the last voters of a round */
+#define KVI_STRONG_LINGER_NS  (500 * KVI_MS_NS)   /* longest wait of a refresh for all replicas */
+#define KVI_STRONG_REFRESH_NS (5 * KVI_SECOND_NS) /* time-out of a refresh */
+#define KVI_STRONG_KEYS_BYTES ((size_t)4 << 20)   /* of idle keys that are remembered */
 
-_Static_assert(KVI_STRONG_PROMISE_NS / 1000000 + KV_TIMEOUT_DEFAULT_MS <= KVI_REGISTER_KEEP_MS / 2,
+_Static_assert(KVI_STRONG_PROMISE_NS / KVI_MS_NS + KV_TIMEOUT_DEFAULT_MS <=
+                   KVI_REGISTER_KEEP_MS / 2,
                "a history still has every write since the promise, even if clocks differ");
 
 enum kvi_strong_state {

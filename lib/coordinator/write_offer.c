@@ -21,9 +21,9 @@
 #include "base/error.h"
 #include "coordinator/write.h"
 
-#define RESEND_NS UINT64_C(100000000)
-#define FORCE_NS  UINT64_C(100000000)
-#define KEEP_NS   UINT64_C(200000000)
+#define RESEND_NS (100 * KVI_MS_NS)
+#define FORCE_NS  (100 * KVI_MS_NS)
+#define KEEP_NS   (200 * KVI_MS_NS)
 #define ROUNDS    2u
 
 static uint64_t now_of(const kvi_writer *w)

@@ -55,9 +55,9 @@
 #define KVI_GOSSIP_MESSAGE_MIN     600u
 #define KVI_GOSSIP_MESSAGE_DEFAULT 1200u
 #define KVI_GOSSIP_MESSAGE_MAX     65536u
-#define KVI_GOSSIP_PERIOD_NS       UINT64_C(1000000000)
-#define KVI_GOSSIP_PERIOD_MIN_NS   UINT64_C(1000000)
-#define KVI_GOSSIP_PERIOD_MAX_NS   UINT64_C(600000000000)
+#define KVI_GOSSIP_PERIOD_NS       KVI_SECOND_NS
+#define KVI_GOSSIP_PERIOD_MIN_NS   KVI_MS_NS
+#define KVI_GOSSIP_PERIOD_MAX_NS   (10 * KVI_MINUTE_NS)
 
 /** Limit of known nodes, members and strangers together. Gossip ignores records of further nodes,
  *  and kvi_gossip_set_members returns KV_EBUSY. */

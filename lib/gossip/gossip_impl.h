@@ -42,13 +42,13 @@
 #define KVI_GOSSIP_LAST_PINGS   4u
 
 /** Longest pause between two probes of a dead node. */
-#define KVI_GOSSIP_DEAD_PROBE_NS UINT64_C(30000000000)
+#define KVI_GOSSIP_DEAD_PROBE_NS (30 * KVI_SECOND_NS)
 
 /** Dead nodes that are checked per period, to find one whose probe is due. */
 #define KVI_GOSSIP_DEAD_SCAN 32u
 
 /** A stranger that has been dead for this time is forgotten. */
-#define KVI_GOSSIP_FORGET_NS UINT64_C(3600000000000)
+#define KVI_GOSSIP_FORGET_NS KVI_HOUR_NS
 
 /** A seed is pinged every KVI_GOSSIP_SEED_PERIODS periods, even if other members are alive. */
 #define KVI_GOSSIP_SEED_PERIODS 32u

@@ -200,9 +200,9 @@ static uint64_t due_ns(const kvi_handoff *h, const kvi_hint_owner *o)
     if (expiry == INT64_MAX)
         return UINT64_MAX;
     left_ms = (uint64_t)expiry - (uint64_t)c->wall_ms + 1;
-    if (left_ms > (UINT64_MAX - c->now_ns) / 1000000)
+    if (left_ms > (UINT64_MAX - c->now_ns) / KVI_MS_NS)
         return UINT64_MAX;
-    return c->now_ns + left_ms * 1000000;
+    return c->now_ns + left_ms * KVI_MS_NS;
 }
 
 void kvi_handoff_pump(kvi_handoff *h, kvi_hint_owner *o)

@@ -21,10 +21,10 @@
 
 /* A delivery without an answer is sent again, with doubled pauses; then other hints get their turn.
  * An owner that has refused one is left alone for a while, each time for longer. */
-#define KVI_HANDOFF_RESEND_NS    UINT64_C(200000000)
+#define KVI_HANDOFF_RESEND_NS    (200 * KVI_MS_NS)
 #define KVI_HANDOFF_RESENDS      6u
-#define KVI_HANDOFF_PAUSE_NS     UINT64_C(100000000)
-#define KVI_HANDOFF_PAUSE_MAX_NS UINT64_C(30000000000)
+#define KVI_HANDOFF_PAUSE_NS     (100 * KVI_MS_NS)
+#define KVI_HANDOFF_PAUSE_MAX_NS (30 * KVI_SECOND_NS)
 
 typedef struct kvi_handoff {
     kvi_replica *replica;

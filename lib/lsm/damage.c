@@ -8,7 +8,7 @@
 #include "lsm/file_names.h"
 
 #define RETRY_NS \
-    UINT64_C(60000000000) /* time until a table that the disk failed to read is checked again */
+    KVI_MINUTE_NS /* time until a table that the disk failed to read is checked again */
 
 void kvi_lsm_damage_init(kvi_lsm_damage *d, kvi_os_jitter *jitter)
 {

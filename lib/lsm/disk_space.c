@@ -10,8 +10,8 @@
 #include "lsm/engine.h"
 #include "lsm/pick.h"
 
-#define PAUSE_MIN_NS    UINT64_C(10000000) /* 10 ms */
-#define PAUSE_MAX_NS    UINT64_C(1000000000)
+#define PAUSE_MIN_NS    (10 * KVI_MS_NS)
+#define PAUSE_MAX_NS    KVI_SECOND_NS
 #define MANIFEST_RECORD 256u                  /* approximate bytes of one table in a manifest */
 #define WORK_BYTES      (UINT64_C(768) << 10) /* buffers of a flush and a compaction */
 /* Bytes that a delete frees by assumption, if average entries are smaller or unknown. */

@@ -31,7 +31,7 @@ static int stall(kvi_lsm *l, kvi_lsm_write *w, enum kvi_lsm_stall why, kvi_lsm_t
  *  less than READERS_MS. Each reader finishes soon, but there may always be others. */
 static bool readers_hold(kvi_lsm *l, kvi_lsm_write *w)
 {
-    uint32_t now_ms = (uint32_t)(kvi_os_mono_ns(l->env.clock) / 1000000) | 1;
+    uint32_t now_ms = (uint32_t)(kvi_os_mono_ns(l->env.clock) / KVI_MS_NS) | 1;
 
     if (w->memory_wait_ms == 0)
         w->memory_wait_ms = now_ms;

@@ -5,11 +5,11 @@
 
 #include "lsm/engine.h"
 
-#define SLICE_NS  UINT64_C(10000000)
-#define NS_PER_S  UINT64_C(1000000000)
+#define SLICE_NS  (10 * KVI_MS_NS)
+#define NS_PER_S  KVI_SECOND_NS
 #define SPEND_MAX (UINT64_C(1) << 32) /* bytes of one call: no product overflows */
 /* Longest postponement in ns, for which a close may have to wait. */
-#define DELAY_MAX UINT64_C(50000000)
+#define DELAY_MAX (50 * KVI_MS_NS)
 
 void kvi_lsm_rate_limit_charge(kvi_lsm *l, uint64_t bytes)
 {

@@ -17,8 +17,7 @@
 
 #include "base/base.h"
 
-#define KVI_LSM_RATE_LIMIT_FLUSH_DEBT_NS \
-    UINT64_C(1000000000) /* debt at which a flush still goes on */
+#define KVI_LSM_RATE_LIMIT_FLUSH_DEBT_NS KVI_SECOND_NS /* debt at which a flush still goes on */
 
 typedef struct kvi_lsm kvi_lsm;
 struct kvi_lsm_task;

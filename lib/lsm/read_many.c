@@ -15,7 +15,7 @@
 #include "lsm/engine.h"
 
 #define SLOW_NS \
-    UINT64_C(30000) /* three times a read from the page cache, less than one from a disk */
+    (30 * KVI_US_NS) /* three times a read from the page cache, less than one from a disk */
 
 #define EPOCH_READS 64u /* limit of the reads within one epoch */
 

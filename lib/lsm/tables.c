@@ -17,7 +17,7 @@
 #define BUDGET_SHARE 2
 
 /* After a lack of descriptors: time until twice as many tables may be open again. */
-#define RECOVER_NS UINT64_C(10000000000)
+#define RECOVER_NS (10 * KVI_SECOND_NS)
 
 /* How often a thread that lacks a descriptor yields while tables are being closed. */
 #define LACKS_MAX 1000u

@@ -6,8 +6,8 @@
 #include "base/check.h"
 #include "lsm/engine.h"
 
-#define NS_PER_S    UINT64_C(1000000000)
-#define US_PER_S    UINT64_C(1000000)
+#define NS_PER_S    KVI_SECOND_NS
+#define US_PER_S    (KVI_SECOND_NS / KVI_US_NS)
 #define LATELY_US   US_PER_S /* time after which measurements lose half of their weight */
 #define BYTES_MAX   (UINT64_C(1) << 32) /* of one call: no product overflows */
 /* Limit of the sum, which only grows while the clock stands still. */

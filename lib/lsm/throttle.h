@@ -26,8 +26,8 @@
 
 #include "base/base.h"
 
-#define KVI_LSM_THROTTLE_MIN_NS UINT64_C(1000000)
-#define KVI_LSM_THROTTLE_MAX_NS UINT64_C(20000000)
+#define KVI_LSM_THROTTLE_MIN_NS KVI_MS_NS
+#define KVI_LSM_THROTTLE_MAX_NS (20 * KVI_MS_NS)
 #define KVI_LSM_THROTTLE_TABLE_PARTS \
     UINT64_C(1024) /* fractions of a table in which level 0 is measured */
 

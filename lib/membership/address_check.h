@@ -29,10 +29,10 @@
 /* Pause before an unanswered request is repeated. It doubles each time: up to
  * KVI_ADDRESS_CHECK_FREQUENT_NS for the first KVI_ADDRESS_CHECK_FREQUENT requests, then up to
  * KVI_ADDRESS_CHECK_PERIOD_NS. */
-#define KVI_ADDRESS_CHECK_PAUSE_NS    UINT64_C(250000000)
+#define KVI_ADDRESS_CHECK_PAUSE_NS    (250 * KVI_MS_NS)
 #define KVI_ADDRESS_CHECK_FREQUENT    20u
-#define KVI_ADDRESS_CHECK_FREQUENT_NS UINT64_C(5000000000)
-#define KVI_ADDRESS_CHECK_PERIOD_NS   UINT64_C(60000000000) /* pause after an answer */
+#define KVI_ADDRESS_CHECK_FREQUENT_NS (5 * KVI_SECOND_NS)
+#define KVI_ADDRESS_CHECK_PERIOD_NS   KVI_MINUTE_NS /* pause after an answer */
 
 /** Sends IDENTIFY to the address of a peer if that is due. Called whenever something is sent to the
  *  peer. */

@@ -77,7 +77,7 @@ static void tell(kvi_membership *m)
     kvi_membership_log(m, KV_LOG_ERROR, "members-not-taken-in",
                        kvi_log_number("epoch", kvi_ring_epoch(m->ring)),
                        kvi_log_text("error", kvi_error_detail()),
-                       kvi_log_number("retry_ms", KVI_ADOPT_RETRY_NS / 1000000));
+                       kvi_log_number("retry_ms", KVI_ADOPT_RETRY_NS / KVI_MS_NS));
     m->adopt_retry_at = m->cluster->now_ns + KVI_ADOPT_RETRY_NS;
 }
 

@@ -42,15 +42,15 @@
 #include "ring/ring.h"
 #include "wire/envelope.h"
 
-#define KVI_CLIENT_SESSION_TIMEOUT_NS UINT64_C(300000000000)
+#define KVI_CLIENT_SESSION_TIMEOUT_NS (5 * KVI_MINUTE_NS)
 #define KVI_CLIENT_SOURCES            3u
-#define KVI_CLIENT_ASK_NS             UINT64_C(1000000000)
-#define KVI_CLIENT_SUSPECT_NS         UINT64_C(2000000000)
+#define KVI_CLIENT_ASK_NS             KVI_SECOND_NS
+#define KVI_CLIENT_SUSPECT_NS         (2 * KVI_SECOND_NS)
 /* A client that no known member answers begins to ask its seeds this long after it was opened. */
-#define KVI_CLIENT_SEEDS_NS           UINT64_C(2000000000)
+#define KVI_CLIENT_SEEDS_NS           (2 * KVI_SECOND_NS)
 /* Pause between two ring documents to one client, and between two requests of a client to a member
  * that may have restarted. */
-#define KVI_CLIENT_SESSION_RESEND_NS  UINT64_C(50000000)
+#define KVI_CLIENT_SESSION_RESEND_NS  (50 * KVI_MS_NS)
 
 typedef struct kvi_membership kvi_membership;
 struct kvi_peer;

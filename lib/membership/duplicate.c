@@ -13,7 +13,7 @@
 #include "base/error.h"
 #include "membership/impl.h"
 
-#define TELL_NS UINT64_C(60000000000) /* between two log lines about the other node */
+#define TELL_NS KVI_MINUTE_NS /* between two log lines about the other node */
 
 static void written(kvi_record_write *w, int err)
 {

@@ -21,12 +21,12 @@
 
 /* Pause between two messages to a peer that does not answer. It doubles each time, up to the
  * maximum. */
-#define KVI_FEATURES_PAUSE_NS     UINT64_C(250000000)
-#define KVI_FEATURES_PAUSE_MAX_NS UINT64_C(60000000000)
+#define KVI_FEATURES_PAUSE_NS     (250 * KVI_MS_NS)
+#define KVI_FEATURES_PAUSE_MAX_NS KVI_MINUTE_NS
 
 /* A voter asks this number of distant members in each period, so few connections are open at once. */
 #define KVI_FEATURES_POLL_MEMBERS 8u
-#define KVI_FEATURES_POLL_NS      UINT64_C(1000000000)
+#define KVI_FEATURES_POLL_NS      KVI_SECOND_NS
 
 /** Asks some distant members whose features are unknown, if this node is a voter. An early call does
  *  nothing. */

@@ -14,12 +14,12 @@
 
 /* Pause between two attempts to join: the first one, then half as much again each time, up to the
  * maximum. */
-#define KVI_JOIN_PAUSE_NS     UINT64_C(200000000)
-#define KVI_JOIN_PAUSE_MAX_NS UINT64_C(5000000000)
+#define KVI_JOIN_PAUSE_NS     (200 * KVI_MS_NS)
+#define KVI_JOIN_PAUSE_MAX_NS (5 * KVI_SECOND_NS)
 
-#define KVI_CHANGE_RESEND_NS UINT64_C(200000000)  /* between two requests for the same change */
-#define KVI_CHANGE_TRIES     3u                   /* to one voter, then the next is asked */
-#define KVI_CHANGE_AGE_NS    UINT64_C(2000000000) /* without a request, then a change expires */
+#define KVI_CHANGE_RESEND_NS (200 * KVI_MS_NS)   /* between two requests for the same change */
+#define KVI_CHANGE_TRIES     3u                  /* to one voter, then the next is asked */
+#define KVI_CHANGE_AGE_NS    (2 * KVI_SECOND_NS) /* without a request, then a change expires */
 
 #define KVI_VOTES_MAX     32u /* requests that this voter handles at a time */
 /* How far the counter of a ballot may be above the known one. So no node can use up all counters by
@@ -28,42 +28,40 @@
 
 /* Pause between two attempts to decide on a document: random, from half to one and a half of this.
  * It doubles with each attempt, up to the maximum. */
-#define KVI_PROPOSE_PAUSE_NS UINT64_C(100000000)
+#define KVI_PROPOSE_PAUSE_NS (100 * KVI_MS_NS)
 #define KVI_PROPOSE_DOUBLED  4u /* maximum number of times */
 
-#define KVI_ADOPT_RETRY_NS UINT64_C(200000000) /* after a failure of kvi_adopt_update_peers() */
-#define KVI_LAST_SESSIONS_PERIOD_NS \
-    UINT64_C(1000000000) /* before new sessions of others are recorded */
-#define KVI_ADDRESSES_PERIOD_NS UINT64_C(1000000000) /* between checks for new addresses */
-#define KVI_MISSED_PERIOD_NS    UINT64_C(1000000000) /* between checks for returned members */
+#define KVI_ADOPT_RETRY_NS          (200 * KVI_MS_NS) /* after a failure of kvi_adopt_update_peers() */
+#define KVI_LAST_SESSIONS_PERIOD_NS KVI_SECOND_NS /* before new sessions of others are recorded */
+#define KVI_ADDRESSES_PERIOD_NS     KVI_SECOND_NS /* between checks for new addresses */
+#define KVI_MISSED_PERIOD_NS        KVI_SECOND_NS /* between checks for returned members */
 
 /* Plans (advance.c). */
-#define KVI_ADVANCE_PERIOD_NS UINT64_C(500000000)   /* between requests for the progress */
-#define KVI_ADVANCE_TURN_NS   UINT64_C(10000000000) /* for which each voter is the driver */
-#define KVI_ADVANCE_LOG_BLOCKED_NS \
-    UINT64_C(30000000000) /* between log lines about a waiting plan */
+#define KVI_ADVANCE_PERIOD_NS      (500 * KVI_MS_NS)    /* between requests for the progress */
+#define KVI_ADVANCE_TURN_NS        (10 * KVI_SECOND_NS) /* for which each voter is the driver */
+#define KVI_ADVANCE_LOG_BLOCKED_NS (30 * KVI_SECOND_NS) /* between log lines about a waiting plan */
 
-#define KVI_ADVANCE_LOOK_NS UINT64_C(50000000) /* between checks of the reports, in a large ring */
-#define KVI_DELEGATE_GROUP  32u                /* members with one delegate (delegates.c) */
+#define KVI_ADVANCE_LOOK_NS (50 * KVI_MS_NS) /* between checks of the reports, in a large ring */
+#define KVI_DELEGATE_GROUP  32u              /* members with one delegate (delegates.c) */
 
 /* How long a member without data may be silent before the voters remove it (client_members.c): one
  * that joins again by itself if it was only unreachable, and one of a version that may not do so.
  * */
-#define KVI_CLIENT_MEMBERS_SILENT_NS     UINT64_C(30000000000)
-#define KVI_CLIENT_MEMBERS_SILENT_OLD_NS UINT64_C(600000000000)
-#define KVI_CLIENT_MEMBERS_PERIOD_NS     UINT64_C(5000000000) /* between these checks */
+#define KVI_CLIENT_MEMBERS_SILENT_NS     (30 * KVI_SECOND_NS)
+#define KVI_CLIENT_MEMBERS_SILENT_OLD_NS (10 * KVI_MINUTE_NS)
+#define KVI_CLIENT_MEMBERS_PERIOD_NS     (5 * KVI_SECOND_NS) /* between these checks */
 
 /* How long a node asks its seeds for an existing cluster before it creates one (bootstrap.c). */
-#define KVI_BOOTSTRAP_ASK_NS    UINT64_C(3000000000)
-#define KVI_BOOTSTRAP_PERIOD_NS UINT64_C(500000000) /* between these requests */
+#define KVI_BOOTSTRAP_ASK_NS    (3 * KVI_SECOND_NS)
+#define KVI_BOOTSTRAP_PERIOD_NS (500 * KVI_MS_NS) /* between these requests */
 #define KVI_BOOTSTRAP_UNUSED_PERIOD_NS \
-    UINT64_C(3000000000) /* the same, for members of an unused cluster */
+    (3 * KVI_SECOND_NS) /* the same, for members of an unused cluster */
 /* A node that may create a cluster sends this instead of a proof, which it has not received yet. */
 #define KVI_JOIN_BOOTSTRAP UINT64_C(1)
 
 /* How long a copy waits for the generations of the partitions. After that it deletes the data of
  * all partitions (copied_data.c). It then asks for as long whether its original runs. */
-#define KVI_COPIED_DATA_ASK_NS UINT64_C(60000000000)
+#define KVI_COPIED_DATA_ASK_NS KVI_MINUTE_NS
 
 /* --- adopting a document ---------------------------------------------------------------------- */
 

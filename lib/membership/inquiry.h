@@ -20,10 +20,10 @@
 #include "peers/peers.h"
 #include "wire/envelope.h"
 
-#define KVI_INQUIRY_NO_SEED   KVI_SEEDS_MAX       /* the tags below it are the indexes of seeds */
-#define KVI_INQUIRY_PERIOD_NS UINT64_C(250000000) /* between two inquiries at one address */
+#define KVI_INQUIRY_NO_SEED   KVI_SEEDS_MAX     /* the tags below it are the indexes of seeds */
+#define KVI_INQUIRY_PERIOD_NS (250 * KVI_MS_NS) /* between two inquiries at one address */
 /* An original counts as gone if for this time it has not answered, and no member has heard it. */
-#define KVI_INQUIRY_STEADY_NS UINT64_C(3000000000)
+#define KVI_INQUIRY_STEADY_NS (3 * KVI_SECOND_NS)
 
 /** Asks the node at an address, if it is of the cluster with this UUID. own: this node's
  *  address. */

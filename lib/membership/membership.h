@@ -53,7 +53,7 @@
 
 /* The shortest time between two messages of the same kind to a peer: a ring document, a request for
  * one, or the session id of this node. */
-#define KVI_MEMBERSHIP_REPEAT_NS UINT64_C(300000000)
+#define KVI_MEMBERSHIP_REPEAT_NS (300 * KVI_MS_NS)
 
 #define KVI_RECORD_LOST_MAX (9u + 8 * KVI_RING_STEPS_MAX) /* bytes */
 

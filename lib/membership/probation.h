@@ -34,8 +34,8 @@
 
 #include "wire/envelope.h"
 
-#define KVI_PROBATION_SILENT_NS  UINT64_C(10000000000)
-#define KVI_PROBATION_LONGEST_NS UINT64_C(60000000000)
+#define KVI_PROBATION_SILENT_NS  (10 * KVI_SECOND_NS)
+#define KVI_PROBATION_LONGEST_NS KVI_MINUTE_NS
 
 typedef struct kvi_membership kvi_membership;
 

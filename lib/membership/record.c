@@ -195,7 +195,7 @@ int kvi_identity_draw(const kvi_os_env *env, uint64_t *out)
  * which of two sessions must stop (gossip.h, 7). */
 static int draw_session_id(const kvi_os_env *env, uint64_t *out)
 {
-    int64_t minutes = kvi_os_wall_ms(env->clock) / 60000 - KVI_SESSION_ID_MINUTE_ZERO;
+    int64_t minutes = kvi_os_wall_ms(env->clock) / KVI_MINUTE_MS - KVI_SESSION_ID_MINUTE_ZERO;
     int err = kvi_identity_draw(env, out);
 
     if (!err)

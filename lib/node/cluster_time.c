@@ -7,20 +7,18 @@
 #include "node/impl.h"
 #include "vclock/hlc.h"
 
-#define NS_PER_MS 1000000u
-
 /* Returns the time of a clock that cannot be set, and that continues while the machine is
  * suspended; as of cluster->now_ns. */
 static int64_t steady_ms(const kvi_node *n)
 {
-    return (int64_t)(n->cluster.now_ns / NS_PER_MS) + n->clocks.suspended_ms;
+    return (int64_t)(n->cluster.now_ns / KVI_MS_NS) + n->clocks.suspended_ms;
 }
 
 static void wake_up(kvi_node *n)
 {
-    int64_t boot_ms = (int64_t)(kvi_os_boot_ns(n->env->clock) / NS_PER_MS);
+    int64_t boot_ms = (int64_t)(kvi_os_boot_ns(n->env->clock) / KVI_MS_NS);
 
-    n->clocks.suspended_ms = boot_ms - (int64_t)(n->cluster.now_ns / NS_PER_MS);
+    n->clocks.suspended_ms = boot_ms - (int64_t)(n->cluster.now_ns / KVI_MS_NS);
 }
 
 static uint64_t shown_ms(const kvi_node *n)
@@ -84,7 +82,7 @@ static kvi_clock_vote vote_of(const kvi_node *n, const kvi_peer *peer)
     kvi_clock_vote vote = peer->clock.vote;
 
     vote.error_ms +=
-        (int64_t)((n->cluster.now_ns - peer->clock.at_ns) / NS_PER_MS / KVI_CLUSTER_TIME_DRIFT);
+        (int64_t)((n->cluster.now_ns - peer->clock.at_ns) / KVI_MS_NS / KVI_CLUSTER_TIME_DRIFT);
     return vote;
 }
 
@@ -305,7 +303,7 @@ static void take(kvi_node *n, kvi_peer *peer, const kvi_wire_clock *m)
 
     if (m->asked_ns > now_ns || now_ns - m->asked_ns > KVI_CLUSTER_TIME_ROUND_TRIP_MAX_NS)
         return;
-    half_ms = (int64_t)((now_ns - m->asked_ns) / 2 / NS_PER_MS);
+    half_ms = (int64_t)((now_ns - m->asked_ns) / 2 / KVI_MS_NS);
     vote = (kvi_clock_vote){(int64_t)m->wall_ms + half_ms - steady_ms(n), half_ms + 1};
     if (!is_vague(n, peer, &vote)) {
         peer->clock.known = true;

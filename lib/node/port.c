@@ -10,12 +10,12 @@
 #include "membership/features.h"
 #include "node/impl.h"
 
-#define ROUND_TRIP_MAX_NS UINT64_C(3000000000) /* more is measured only if a node was suspended */
+#define ROUND_TRIP_MAX_NS (3 * KVI_SECOND_NS) /* more is measured only if a node was suspended */
 
 /* The least time between two raises of the incarnation for tombstone generations. An image of the
  * disk is recognized only if it was made before the last raise, so the time must not be too long.
  * Gossip ignores a record whose incarnation is too far ahead, so it must not be too short. */
-#define RAISE_NS UINT64_C(600000000000)
+#define RAISE_NS (10 * KVI_MINUTE_NS)
 
 /* --- effects ------------------------------------------------------------------------------ */
 

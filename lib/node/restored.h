@@ -30,9 +30,9 @@
 #include "membership/identity.h"
 #include "port/effects.h"
 
-#define KVI_RESTORED_TIMEOUT_NS  UINT64_C(60000000000)                       /* of one comparison */
+#define KVI_RESTORED_TIMEOUT_NS  KVI_MINUTE_NS                               /* of one comparison */
 #define KVI_RESTORED_UNLOGGED_NS (KV_TIMEOUT_DEFAULT_MS * UINT64_C(1100000)) /* and a tenth */
-#define KVI_RESTORED_RETRY_NS    UINT64_C(2000000000)
+#define KVI_RESTORED_RETRY_NS    (2 * KVI_SECOND_NS)
 
 typedef struct kvi_node kvi_node;
 

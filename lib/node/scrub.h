@@ -10,10 +10,10 @@
 
 #include "storage/job.h"
 
-#define KVI_SCRUB_STEP_BYTES (UINT64_C(1) << 20)      /* read at a time, about */
-#define KVI_SCRUB_STEP_NS    UINT64_C(1000000000)     /* between two reads */
-#define KVI_SCRUB_FIRST_NS   UINT64_C(20000000000)    /* from the node's start to the first pass */
-#define KVI_SCRUB_PERIOD_NS  UINT64_C(86400000000000) /* between the starts of two passes */
+#define KVI_SCRUB_STEP_BYTES (UINT64_C(1) << 20)  /* read at a time, about */
+#define KVI_SCRUB_STEP_NS    KVI_SECOND_NS        /* between two reads */
+#define KVI_SCRUB_FIRST_NS   (20 * KVI_SECOND_NS) /* from the node's start to the first pass */
+#define KVI_SCRUB_PERIOD_NS  KVI_DAY_NS           /* between the starts of two passes */
 
 typedef struct kvi_node kvi_node;
 

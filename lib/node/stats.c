@@ -8,7 +8,7 @@
 #include "base/check.h"
 #include "node/impl.h"
 
-#define REFUSAL_PAUSE_NS UINT64_C(10000000000)
+#define REFUSAL_PAUSE_NS (10 * KVI_SECOND_NS)
 
 /* --- statistics ------------------------------------------------------------------------------- */
 

@@ -49,7 +49,7 @@ typedef struct kvi_node_stats {
 static inline int64_t kvi_node_stats_cluster_ms(const kvi_node_stats *f, kvi_os_clock *clock)
 {
     return atomic_load_explicit(&f->time_ms, memory_order_relaxed) +
-           (int64_t)(kvi_os_mono_ns(clock) / 1000000);
+           (int64_t)(kvi_os_mono_ns(clock) / KVI_MS_NS);
 }
 
 static inline uint64_t kvi_node_stat_read(const kvi_node_stats *f, enum kvi_node_stat what)

@@ -17,7 +17,7 @@
 #include "os/cancel.h"
 
 /** Longest wait for the executor in one iteration while the node closes. */
-#define CLOSE_WAIT_NS UINT64_C(10000000)
+#define CLOSE_WAIT_NS (10 * KVI_MS_NS)
 
 void kvi_node_update_time(kvi_node *n)
 {
@@ -397,7 +397,7 @@ void kvi_node_step(kvi_node *n, uint64_t wait_ns, uint64_t budget_ns)
 
 /* --- the node's own thread ---------------------------------------------------------------- */
 
-#define THREAD_BUDGET_NS UINT64_C(2000000)
+#define THREAD_BUDGET_NS (2 * KVI_MS_NS)
 
 static void thread_main(void *user)
 {

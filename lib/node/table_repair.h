@@ -30,11 +30,11 @@
 
 #define KVI_TABLE_REPAIR_PAGE_ENTRIES    256u /* of one page */
 #define KVI_TABLE_REPAIR_PAGE_BYTES      (size_t)(256u << 10)
-#define KVI_TABLE_REPAIR_PAGE_TIMEOUT_NS UINT64_C(10000000000) /* of the request for a page */
+#define KVI_TABLE_REPAIR_PAGE_TIMEOUT_NS (10 * KVI_SECOND_NS) /* of the request for a page */
 /* The pause between two passes over the damaged tables. It doubles with each pass that has repaired
  * none of them. */
-#define KVI_TABLE_REPAIR_RETRY_NS        UINT64_C(5000000000)
-#define KVI_TABLE_REPAIR_RETRY_MAX_NS    UINT64_C(80000000000)
+#define KVI_TABLE_REPAIR_RETRY_NS        (5 * KVI_SECOND_NS)
+#define KVI_TABLE_REPAIR_RETRY_MAX_NS    (80 * KVI_SECOND_NS)
 
 #define KVI_TABLE_REPAIR_REFRESHES 3u /* tries for a register in one pass */
 

@@ -37,13 +37,13 @@
 #include "membership/membership.h"
 #include "peers/peers.h"
 
-#define KVI_WATERMARKS_WAIT_NS   UINT64_C(1000000000)
-#define KVI_WATERMARKS_OLDER_NS  UINT64_C(100000000)
-#define KVI_WATERMARKS_ASK_NS    UINT64_C(40000000) /* between two requests of a restarting node */
-#define KVI_WATERMARKS_PERIOD_NS UINT64_C(100000000)
+#define KVI_WATERMARKS_WAIT_NS   KVI_SECOND_NS
+#define KVI_WATERMARKS_OLDER_NS  (100 * KVI_MS_NS)
+#define KVI_WATERMARKS_ASK_NS    (40 * KVI_MS_NS) /* between two requests of a restarting node */
+#define KVI_WATERMARKS_PERIOD_NS (100 * KVI_MS_NS)
 #define KVI_WATERMARKS_FANOUT    2u
-#define KVI_WATERMARKS_REPEAT_NS UINT64_C(500000000) /* before a message is sent again unchanged */
-#define KVI_WATERMARKS_SAVE_NS   UINT64_C(1000000000)
+#define KVI_WATERMARKS_REPEAT_NS (500 * KVI_MS_NS) /* before a message is sent again unchanged */
+#define KVI_WATERMARKS_SAVE_NS   KVI_SECOND_NS
 
 typedef struct kvi_node kvi_node;
 

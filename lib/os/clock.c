@@ -22,7 +22,7 @@ static uint64_t real_mono_ns(kvi_os_clock *c)
     struct timespec t = now(CLOCK_MONOTONIC);
 
     (void)c;
-    return (uint64_t)t.tv_sec * UINT64_C(1000000000) + (uint64_t)t.tv_nsec;
+    return (uint64_t)t.tv_sec * KVI_SECOND_NS + (uint64_t)t.tv_nsec;
 }
 
 static uint64_t real_boot_ns(kvi_os_clock *c)
@@ -31,7 +31,7 @@ static uint64_t real_boot_ns(kvi_os_clock *c)
     struct timespec t = now(CLOCK_BOOTTIME);
 
     (void)c;
-    return (uint64_t)t.tv_sec * UINT64_C(1000000000) + (uint64_t)t.tv_nsec;
+    return (uint64_t)t.tv_sec * KVI_SECOND_NS + (uint64_t)t.tv_nsec;
 #else
     return real_mono_ns(c);
 #endif
@@ -42,12 +42,12 @@ static int64_t real_wall_ms(kvi_os_clock *c)
     struct timespec t = now(CLOCK_REALTIME);
 
     (void)c;
-    return (int64_t)t.tv_sec * 1000 + t.tv_nsec / 1000000;
+    return (int64_t)t.tv_sec * KVI_SECOND_MS + t.tv_nsec / (long)KVI_MS_NS;
 }
 
 static void real_sleep_ns(kvi_os_clock *c, uint64_t ns)
 {
-    struct timespec t = {(time_t)(ns / UINT64_C(1000000000)), (long)(ns % UINT64_C(1000000000))};
+    struct timespec t = {(time_t)(ns / KVI_SECOND_NS), (long)(ns % KVI_SECOND_NS)};
 
     int cancel = kvi_os_cancel_defer();
 

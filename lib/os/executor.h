@@ -87,7 +87,7 @@ typedef void kvi_os_notify_fn(void *user);
 int kvi_os_step_executor_new(const kvi_mem *mem, kvi_os_clock *clock, kvi_os_notify_fn *notify,
                              void *user, kvi_os_executor **out) KVI_NODISCARD;
 
-#define KVI_OS_STEP_HELP_NS UINT64_C(10000000)
+#define KVI_OS_STEP_HELP_NS (10 * KVI_MS_NS)
 
 /** NULL is allowed. */
 void kvi_os_step_executor_free(kvi_os_executor *exec);

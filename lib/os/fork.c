@@ -25,7 +25,7 @@
 /* Default of fs.nr_open on Linux; descriptors above it are not closed. */
 #define FDS_MAX      (1u << 20)
 #define WORD_BITS    (sizeof(unsigned long) * CHAR_BIT)
-#define FORK_WAIT_NS 100000000u
+#define FORK_WAIT_NS (100 * KVI_MS_NS)
 #define FORK_STEP_NS 50000u
 
 /* --- the table ---------------------------------------------------------------------------- */

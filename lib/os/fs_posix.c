@@ -36,7 +36,7 @@
 
 /* Longest wait for another process to give up a lease. The kernel revokes it after
  * /proc/sys/fs/lease-break-time, by default 45 s. */
-#define LEASE_WAIT_MS 300000u
+#define LEASE_WAIT_MS (5 * KVI_MINUTE_MS)
 #define LEASE_STEP_MS 5u
 
 typedef struct posix_dir {
@@ -93,7 +93,7 @@ static int open_leased(const posix_dir *d, const char *name, int flags)
          ms += LEASE_STEP_MS) {
         kvi_os_clock *clock = kvi_os_clock_real();
 
-        clock->sleep_ns(clock, LEASE_STEP_MS * UINT64_C(1000000));
+        clock->sleep_ns(clock, LEASE_STEP_MS * KVI_MS_NS);
         fd = open_quietly(d, name, flags);
     }
     return fd;
@@ -349,7 +349,7 @@ static int posix_birth(kvi_os_dir *base, const char *name, uint64_t *number)
     /* Older kernels and some sandboxes do not support statx(). */
     *number = rc < 0 || !(st.stx_mask & STATX_BTIME)
                   ? 0
-                  : (uint64_t)st.stx_btime.tv_sec * UINT64_C(1000000000) + st.stx_btime.tv_nsec;
+                  : (uint64_t)st.stx_btime.tv_sec * KVI_SECOND_NS + st.stx_btime.tv_nsec;
 #else
     (void)base;
     (void)name;

@@ -25,9 +25,8 @@
 #include "os/errno_text.h"
 #include "os/fork.h"
 
-#define NS_PER_S UINT64_C(1000000000)
 /* The latest time that fits into any time_t. */
-#define FAR_NS   (INT32_MAX * NS_PER_S)
+#define FAR_NS (INT32_MAX * KVI_SECOND_NS)
 
 /* What each call reads or writes. An eventfd requires 8 bytes, and adds up the numbers. */
 typedef uint64_t unit;
@@ -130,8 +129,8 @@ static bool deadline_after(uint64_t timeout_ns, struct timespec *at)
 
     if (timeout_ns > FAR_NS - now)
         return false;
-    at->tv_sec = (time_t)((now + timeout_ns) / NS_PER_S);
-    at->tv_nsec = (long)((now + timeout_ns) % NS_PER_S);
+    at->tv_sec = (time_t)((now + timeout_ns) / KVI_SECOND_NS);
+    at->tv_nsec = (long)((now + timeout_ns) % KVI_SECOND_NS);
     return true;
 }
 

@@ -48,9 +48,9 @@
 #define KVI_PEERS_ADDRESS_MAX       255u
 #define KVI_PEERS_FRAGMENT_MAX \
     (128u << 10) /* of a fragment, and of an envelope that is sent without fragments */
-#define KVI_PEERS_REASSEMBLY_AGE_NS UINT64_C(30000000000)
-#define KVI_PEERS_STALLED_NS        UINT64_C(3000000000)
-#define KVI_PEERS_EXPIRE_NS         UINT64_C(1000000000)
+#define KVI_PEERS_REASSEMBLY_AGE_NS (30 * KVI_SECOND_NS)
+#define KVI_PEERS_STALLED_NS        (3 * KVI_SECOND_NS)
+#define KVI_PEERS_EXPIRE_NS         KVI_SECOND_NS
 
 typedef struct kvi_peer_fragmenter {
     kvi_list link;

@@ -24,8 +24,8 @@
 #include "antientropy/exchange.h"
 #include "rebalance/relay.h"
 
-#define KVI_INCOMING_PAUSE_NS        UINT64_C(20000000) /* after a failure, doubled each time */
-#define KVI_INCOMING_PAUSE_MAX_NS    UINT64_C(2000000000)
+#define KVI_INCOMING_PAUSE_NS        (20 * KVI_MS_NS) /* after a failure, doubled each time */
+#define KVI_INCOMING_PAUSE_MAX_NS    (2 * KVI_SECOND_NS)
 #define KVI_INCOMING_STEP_PARTITIONS 16384u /* partitions checked in one step */
 
 /** The progress of a plan: partitions that this node fetches, and those that it has to send if it

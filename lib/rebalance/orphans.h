@@ -36,10 +36,10 @@
 /* The pause between two scans: the period or KVI_ORPHANS_PAUSE_FACTOR times the duration of the
  * last scan's reads, whichever is longer. If data had to stay, the pause doubles with each scan,
  * from twice KVI_ORPHANS_RETRY_NS up to the period. */
-#define KVI_ORPHANS_PERIOD_NS     UINT64_C(60000000000)
+#define KVI_ORPHANS_PERIOD_NS     KVI_MINUTE_NS
 #define KVI_ORPHANS_PAUSE_FACTOR  50u
-#define KVI_ORPHANS_READ_PAUSE_NS UINT64_C(500000)     /* between two reads of a scan */
-#define KVI_ORPHANS_RETRY_NS      UINT64_C(1000000000) /* after a failure, or if it has to wait */
+#define KVI_ORPHANS_READ_PAUSE_NS UINT64_C(500000) /* between two reads of a scan */
+#define KVI_ORPHANS_RETRY_NS      KVI_SECOND_NS    /* after a failure, or if it has to wait */
 
 enum kvi_orphans_state {
     KVI_ORPHANS_PAUSED,

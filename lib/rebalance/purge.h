@@ -16,7 +16,7 @@
 
 #include "replica/replica.h"
 
-#define KVI_PURGE_RETRY_NS UINT64_C(1000000000)
+#define KVI_PURGE_RETRY_NS KVI_SECOND_NS
 
 typedef struct kvi_purge {
     kvi_replica *replica;

@@ -20,10 +20,10 @@
 #include "antientropy/exchange.h"
 
 #define KVI_RELAY_PATIENCE_NS \
-    UINT64_C(5000000000) /* without an answer of an owner, before another one is asked */
+    (5 * KVI_SECOND_NS) /* without an answer of an owner, before another one is asked */
 #define KVI_RELAY_WAIT_NS \
-    UINT64_C(30000000000) /* for an answer (COMPARED), before the next owner is asked */
-#define KVI_RELAY_RESEND_NS UINT64_C(2000000000)
+    (30 * KVI_SECOND_NS) /* for an answer (COMPARED), before the next owner is asked */
+#define KVI_RELAY_RESEND_NS (2 * KVI_SECOND_NS)
 #define KVI_RELAY_PAIRS     64u
 #define KVI_RELAY_JOBS      16u /* concurrent requests of other nodes */
 

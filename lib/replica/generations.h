@@ -38,7 +38,7 @@
 /** The generation of objects that this node has just made, without any from other nodes. */
 #define KVI_GENERATION_FRESH UINT64_MAX
 
-#define KVI_GENERATION_SEND_AFTER_NS UINT64_C(500000000)
+#define KVI_GENERATION_SEND_AFTER_NS (500 * KVI_MS_NS)
 
 typedef struct kvi_generation {
     uint32_t range; /* kvi_ring_range() */

@@ -12,7 +12,7 @@
 
 #define PAGE_LIMIT     1024u
 #define PAGE_BYTES_MAX (UINT32_C(1) << 20)
-#define RETRY_NS       UINT64_C(1000000000)
+#define RETRY_NS       KVI_SECOND_NS
 
 void kvi_hints_init(kvi_hints *h)
 {
@@ -142,7 +142,7 @@ static void ended(kvi_hints *h, int err)
     if (err && err != KV_ECANCELED)
         kvi_effects_log(h->effects, KV_LOG_WARN, "hints-not-counted",
                         kvi_log_text("error", kvi_error_name(err)),
-                        kvi_log_number("retry_ms", RETRY_NS / 1000000));
+                        kvi_log_number("retry_ms", RETRY_NS / KVI_MS_NS));
     while (!kvi_list_empty(&h->parked)) {
         kvi_update *u = KVI_LIST_FIRST(&h->parked, kvi_update, parked);
 

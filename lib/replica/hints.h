@@ -20,7 +20,7 @@
 
 #define KVI_HINTS_COUNT_MAX  (1u << 20)          /* hints of this node, for all owners */
 #define KVI_HINTS_BYTES_MAX  (UINT64_C(1) << 30) /* total size of the objects that they refer to */
-#define KVI_HINTS_AGE_MAX_MS INT64_C(604800000)  /* a week; older ones are dropped */
+#define KVI_HINTS_AGE_MAX_MS (7 * KVI_DAY_MS)    /* older hints are dropped */
 
 /** A node that hints are kept for. */
 typedef struct kvi_hint_owner {

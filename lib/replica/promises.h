@@ -20,7 +20,7 @@
 #include "port/cluster.h"
 
 #define KVI_PROMISES_MAX      4096u
-#define KVI_PROMISES_CLEAR_NS UINT64_C(600000000000)
+#define KVI_PROMISES_CLEAR_NS (10 * KVI_MINUTE_NS)
 
 typedef struct kvi_promises {
     const kvi_mem *mem;

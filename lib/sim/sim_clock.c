@@ -5,8 +5,6 @@
 
 #include "base/check.h"
 
-#define NS_PER_MS 1000000u
-
 static uint64_t mono_ns(kvi_os_clock *base)
 {
     kvi_sim_clock *c = KVI_CONTAINER_OF(base, kvi_sim_clock, base);
@@ -19,7 +17,7 @@ static int64_t wall_ms(kvi_os_clock *base)
 {
     const kvi_sim_clock *c = KVI_CONTAINER_OF(base, kvi_sim_clock, base);
 
-    return c->wall_offset_ms + (int64_t)(c->now_ns / NS_PER_MS);
+    return c->wall_offset_ms + (int64_t)(c->now_ns / KVI_MS_NS);
 }
 
 static void sleep_ns(kvi_os_clock *base, uint64_t ns)

@@ -12,8 +12,8 @@
 #include "ring/ring.h"
 
 #define DELAY_MIN_NS 200000u
-#define DELAY_MAX_NS 1000000u
-#define DELAY_LIMIT  (UINT64_C(3600) * 1000000000)
+#define DELAY_MAX_NS KVI_MS_NS
+#define DELAY_LIMIT  KVI_HOUR_NS
 #define PPM          1000000u
 #define MEMORY       ((size_t)4 << 20)
 #define PATH         "store"

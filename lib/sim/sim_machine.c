@@ -9,7 +9,6 @@
 
 /* --- clocks ------------------------------------------------------------------------------- */
 
-#define NS_PER_MS  INT64_C(1000000)
 #define PPM        INT64_C(1000000)
 #define DRIFT_UNIT 1000u /* drift is applied in whole microseconds, to keep the products small */
 
@@ -31,7 +30,7 @@ static int64_t wall_ms(kvi_os_clock *clock)
 {
     const kvi_sim_machine *m = KVI_CONTAINER_OF(clock, kvi_sim_machine, clock);
 
-    return m->wall_offset_ms + (int64_t)mono_ns(clock) / NS_PER_MS;
+    return m->wall_offset_ms + (int64_t)mono_ns(clock) / (int64_t)KVI_MS_NS;
 }
 
 void kvi_sim_machine_set_drift(kvi_sim_machine *m, int64_t ppm)
@@ -186,7 +185,7 @@ int kvi_sim_machine_init(kvi_sim_machine *m, kv_sim *sim, unsigned index)
     m->index = index;
     m->clock = (kvi_os_clock){mono_ns, wall_ms, NULL, NULL};
     m->clock_base_ns = kvi_sim_rng_below(&sim->world.rng, UINT64_C(1) << 40);
-    m->wall_offset_ms = KVI_SIM_EPOCH_MS - (int64_t)m->clock_base_ns / NS_PER_MS;
+    m->wall_offset_ms = KVI_SIM_EPOCH_MS - (int64_t)m->clock_base_ns / (int64_t)KVI_MS_NS;
     m->env.os.clock = &m->clock;
     if (sim->log) {
         m->env.os.log = sim->log;

@@ -12,7 +12,7 @@
 
 #define PATIENCE_DEFAULT_MS 5000u
 #define SLACK_DEFAULT_MS    250u
-#define TIME_MAX_MS         600000u
+#define TIME_MAX_MS         ((unsigned)(10 * KVI_MINUTE_MS))
 
 static const struct clause {
     const char *name;

@@ -33,7 +33,7 @@
 /** A check fails from this number of slow sends; fewer may be due to a busy machine. */
 #define KVI_TCHECK_SLOW_SENDS  3u
 #define KVI_TCHECK_HEADER      8u /* messages of at least this length have an id */
-#define KVI_TCHECK_NS(ms)      ((uint64_t)(ms)*1000000u)
+#define KVI_TCHECK_NS(ms)      ((uint64_t)(ms)*KVI_MS_NS)
 #define KVI_TCHECK_NOT_APPLIES (-1)
 
 typedef struct kvi_tcheck kvi_tcheck;

@@ -88,15 +88,15 @@
 /* Members that are asked about a batch if the lists are bounded. If more may hold it, the leader
  * waits for their reports. */
 #define KVI_GC_ASKED_MAX           64u
-#define KVI_GC_PAUSE_NS            UINT64_C(30000000000) /* after a search that found nothing */
-#define KVI_GC_RETRY_NS            UINT64_C(5000000000)  /* after a failure */
+#define KVI_GC_PAUSE_NS            (30 * KVI_SECOND_NS) /* after a search that found nothing */
+#define KVI_GC_RETRY_NS            (5 * KVI_SECOND_NS)  /* after a failure */
 /* If nothing of a batch could be removed, the pause is this many times as long as the batch took.
  * */
 #define KVI_GC_FUTILE_PAUSE_FACTOR 8u
-#define KVI_GC_SENDS               6u                  /* how often a request is sent */
-#define KVI_GC_RESEND_NS           UINT64_C(200000000) /* after the first time, then doubled */
-#define KVI_GC_TRIES               4u /* generations that are tried for one batch */
-#define KVI_GC_LOG_BLOCKED_NS      UINT64_C(3600000000000) /* between two log lines on a member */
+#define KVI_GC_SENDS               6u                /* how often a request is sent */
+#define KVI_GC_RESEND_NS           (200 * KVI_MS_NS) /* after the first time, then doubled */
+#define KVI_GC_TRIES               4u                /* generations that are tried for one batch */
+#define KVI_GC_LOG_BLOCKED_NS      KVI_HOUR_NS       /* between two log lines on a member */
 
 enum kvi_gc_state {
     KVI_GC_PAUSED,

@@ -28,19 +28,19 @@
 #include "base/map.h"
 #include "replica/update.h"
 
-#define KVI_GC_GRACE_MS           INT64_C(600000)
-#define KVI_GC_FOLD_ACTORS        8u             /* replaced actors from which a vector is pruned */
-#define KVI_GC_FOLD_PAUSE_MS      INT64_C(10000) /* after an object's last write */
-#define KVI_GC_BATCH_KEYS         256u           /* keys of a batch */
+#define KVI_GC_GRACE_MS           (10 * KVI_MINUTE_MS)
+#define KVI_GC_FOLD_ACTORS        8u /* replaced actors from which a vector is pruned */
+#define KVI_GC_FOLD_PAUSE_MS      (10 * KVI_SECOND_MS) /* after an object's last write */
+#define KVI_GC_BATCH_KEYS         256u                 /* keys of a batch */
 #define KVI_GC_BATCH_BYTES        (size_t)(256u << 10) /* of these keys; the last may exceed it */
 #define KVI_GC_BATCH_OBJECT_BYTES (size_t)(4u << 20)   /* of their objects, all read at once */
 #define KVI_GC_SCAN_WORTH_FACTOR  64u
-#define KVI_GC_SCAN_PAUSE_NS      UINT64_C(30000000000) /* pause between two scans of a range */
-#define KVI_GC_SCAN_PAUSE_MAX_NS  UINT64_C(3600000000000)
-#define KVI_GC_SCAN_FIRST_NS      UINT64_C(60000000000) /* after a start */
+#define KVI_GC_SCAN_PAUSE_NS      (30 * KVI_SECOND_NS) /* pause between two scans of a range */
+#define KVI_GC_SCAN_PAUSE_MAX_NS  KVI_HOUR_NS
+#define KVI_GC_SCAN_FIRST_NS      KVI_MINUTE_NS /* after a start */
 #define KVI_GC_SCAN_PAGE_KEYS     1024u
 #define KVI_GC_SCAN_PAGE_BYTES    (size_t)(256u << 10)
-#define KVI_GC_SCAN_PAGE_PAUSE_NS UINT64_C(5000000)
+#define KVI_GC_SCAN_PAGE_PAUSE_NS (5 * KVI_MS_NS)
 
 /** A partition of a keyspace that has garbage, or will have. */
 typedef struct kvi_gc_scan_range {

@@ -20,9 +20,9 @@
 #include "replica/replica.h"
 
 /* Pause before other donors are asked. It doubles each time, up to the maximum. */
-#define KVI_HANDOVER_PAUSE_NS     UINT64_C(20000000)
-#define KVI_HANDOVER_PAUSE_MAX_NS UINT64_C(1000000000)
-#define KVI_HANDOVER_POLL_NS      UINT64_C(2000000) /* after an answer, while its writes sync */
+#define KVI_HANDOVER_PAUSE_NS     (20 * KVI_MS_NS)
+#define KVI_HANDOVER_PAUSE_MAX_NS KVI_SECOND_NS
+#define KVI_HANDOVER_POLL_NS      (2 * KVI_MS_NS) /* after an answer, while its writes sync */
 
 /** A partition whose generation is not durable here yet. */
 typedef struct kvi_handover_item {

@@ -24,12 +24,12 @@
 #include "replica/replica.h"
 #include "tombstones/holders.h"
 
-#define KVI_REPORTS_RESCAN_NS    UINT64_C(2000000000) /* after a scan has found an object */
-#define KVI_REPORTS_PAUSE_NS     UINT64_C(500000000)  /* between exchanges, after a change */
-#define KVI_REPORTS_PAUSE_MAX_NS UINT64_C(32000000000)
-#define KVI_REPORTS_SAVE_NS      UINT64_C(5000000000) /* between two writes of the record */
-#define KVI_REPORTS_SENT_MAX     4096u                /* former partitions in a message */
-#define KVI_REPORTS_SAVED_MAX    65536u               /* former partitions in the record */
+#define KVI_REPORTS_RESCAN_NS    (2 * KVI_SECOND_NS) /* after a scan has found an object */
+#define KVI_REPORTS_PAUSE_NS     (500 * KVI_MS_NS)   /* between exchanges, after a change */
+#define KVI_REPORTS_PAUSE_MAX_NS (32 * KVI_SECOND_NS)
+#define KVI_REPORTS_SAVE_NS      (5 * KVI_SECOND_NS) /* between two writes of the record */
+#define KVI_REPORTS_SENT_MAX     4096u               /* former partitions in a message */
+#define KVI_REPORTS_SAVED_MAX    65536u              /* former partitions in the record */
 
 /* The record: key = prefix of KVI_KEYSPACE_HOLDERS; value = format u8, epoch u64, generation u64,
  * then the bytes of `known` and of `former` as in HOLDERS (wire/wire_format.h); little-endian. */

@@ -24,10 +24,10 @@
 
 /* Distance of a new bound from the wall clock. It determines how often a bound has to be
  * persisted. */
-#define KVI_HLC_AHEAD_MS INT64_C(10000)
+#define KVI_HLC_AHEAD_MS (10 * KVI_SECOND_MS)
 
 /* Maximum distance of an accepted stamp from the wall clock. */
-#define KVI_HLC_DRIFT_MAX_MS INT64_C(60000)
+#define KVI_HLC_DRIFT_MAX_MS KVI_MINUTE_MS
 
 #define KVI_HLC_LOGICAL_BITS 16
 #define KVI_HLC_MS_MAX       ((INT64_C(1) << 48) - 1)

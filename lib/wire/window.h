@@ -23,16 +23,15 @@
 
 #define KVI_WIRE_WINDOW_MIN           2u /* in fragments */
 #define KVI_WIRE_WINDOW_START         4u
-#define KVI_WIRE_QUEUING_DELAY_MAX_NS UINT64_C(100000000)
+#define KVI_WIRE_QUEUING_DELAY_MAX_NS (100 * KVI_MS_NS)
 #define KVI_WIRE_TIMEOUT_MARGIN_NS \
-    UINT64_C(100000000) /* margin of the timeout above the longest usual round trip */
+    (100 * KVI_MS_NS) /* margin of the timeout above the longest usual round trip */
 #define KVI_WIRE_TIMEOUT_UNMEASURED_NS \
-    UINT64_C(500000000) /* the margin while no round trip was measured */
-#define KVI_WIRE_SHORTEST_RTT_AGE_NS \
-    UINT64_C(60000000000) /* age limit of the shortest round trip */
+    (500 * KVI_MS_NS)                              /* the margin while no round trip was measured */
+#define KVI_WIRE_SHORTEST_RTT_AGE_NS KVI_MINUTE_NS /* age limit of the shortest round trip */
 
 #define KVI_WIRE_RATE_UNKNOWN UINT64_MAX
-#define KVI_WIRE_RATE_NS      UINT64_C(10000000) /* the rate is measured over at least this time */
+#define KVI_WIRE_RATE_NS      (10 * KVI_MS_NS) /* the rate is measured over at least this time */
 
 /** The state of one link. Zeroed: nothing is known of it. */
 typedef struct kvi_wire_window {
