@@ -564,6 +564,10 @@ $(ANALYZE): $(LINT)/analyzer/%.o: %.c $(filter include/% lib/%,$(HEADERS)) | $(D
 lint-analyzer: $(ANALYZE)
 	@echo 'lint: gcc -fanalyzer ok'
 
+.PHONY: man
+man:  ## make the manual pages of the guides man/*.md again; needs lowdown
+	@sh build-aux/guides --write
+
 format:  ## format the sources by .clang-format
 	@clang-format -i $(sort $(SOURCES) $(HEADERS)) $(CPP_SRC)
 

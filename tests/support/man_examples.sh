@@ -3,10 +3,11 @@
 #
 #   sh tests/support/man_examples.sh [WORK_DIR]
 #
-# The examples are the literal blocks below EXAMPLES in man/*.3 and man/*.7, and the ```c blocks of
-# README.md. A block with main, or with functions of its own, is compiled unchanged. Any other block
-# is compiled as the body of a function with an open store, `db`. The README's first block must
-# equal examples/hello.c. Every page must have an example. Uses CC.
+# The examples are the literal blocks below EXAMPLES in man/*.3, the ```c blocks below "Examples" in
+# the guides man/kv*.md, and the ```c blocks of README.md. A block with main, or with functions of
+# its own, is compiled unchanged. Any other block is compiled as the body of a function with an open
+# store, `db`. The README's first block must equal examples/hello.c. Every page must have an
+# example. Uses CC.
 
 cc=${CC:-cc}
 work=${1:-}
@@ -37,6 +38,10 @@ man_blocks='
     /^\.Ed/ { on = 0 }
     /^\.Bd -literal/ && examples { begins = 1 }
     { gsub(/\\e/, "\001"); gsub(/\\[&]/, ""); gsub(/\\-/, "-"); gsub(/\001/, "\\") }'
+guide_blocks='
+    /^## / { examples = $2 == "Examples" }
+    /^```/ { on = 0 }
+    /^```c$/ && examples { begins = 1 }'
 readme_blocks='
     /^```/ { on = 0 }
     /^```c$/ { begins = 1 }'
@@ -54,10 +59,13 @@ wrap() {
     printf '}\nreturn 0;\n}\n'
 }
 
-for page in man/*.3 man/*.7; do
+for page in man/*.3 man/kv*.md; do
     [ -h "$page" ] && continue
     name=$(basename "$page")
-    take_blocks "$name" "$man_blocks" <"$page"
+    case $page in
+    *.md) take_blocks "$name" "$guide_blocks" <"$page" ;;
+    *) take_blocks "$name" "$man_blocks" <"$page" ;;
+    esac
     set -- "$work/$name"-*.c
     [ -e "$1" ] || fail "$page: no example"
 done
