@@ -1,6 +1,6 @@
 /*
- * Calls a function in a child process, which is then killed with SIGKILL. So the function's threads and
- * memory never belong to the caller, and a store that it leaves open has crashed.
+ * Calls a function in a child process, which is then killed with SIGKILL. So the function's threads
+ * and memory never belong to the caller, and a store that it leaves open has crashed.
  */
 #ifndef BENCH_CHILD_CALL_H
 #define BENCH_CHILD_CALL_H

@@ -8,12 +8,13 @@
  *    drifts. The other systems are idle meanwhile; the cost of an idle system is measured first.
  * 2. Gets do not depend on durability. They are measured once, with all systems running, and read
  *    what the earlier puts have written.
- *    A strong keyspace writes new keys in two rounds, and keys that the same node has written last in
- *    one. So it has a row for each.
- * 3. Clients of one record are measured only with the systems whose answers are linearizable. One of
- *    the figures is a counter, which must have the right value afterwards.
+ *    A strong keyspace writes new keys in two rounds, and keys that the same node has written last
+ *    in one. So it has a row for each.
+ * 3. Clients of one record are measured only with the systems whose answers are linearizable. One
+ *    of the figures is a counter, which must have the right value afterwards.
  * 4. System calls are counted during a separate short load, because counting slows the system down.
- * 5. With --repeat the systems take turns in each figure, and the round with the median rate counts.
+ * 5. With --repeat the systems take turns in each figure, and the round with the median rate
+ *    counts.
  * 6. Then one node is killed while requests are in flight.
  * 7. Finally libkv is measured alone, from the point of view of its host (cluster_host.h).
  */

@@ -40,7 +40,8 @@ typedef struct client_protocol {
     /** Writes the requests to out, which has CLIENT_BUFFER_BYTES. Returns the length. */
     size_t (*request)(const client_group *g, unsigned char *out);
     /** Checks the bytes received so far. Returns whether more must arrive, all requests have
-     *  succeeded, they need another message, or one has failed; then *error is a line of text, which is borrowed. */
+     *  succeeded, they need another message, or one has failed; then *error is a line of text,
+     *  which is borrowed. */
     enum client_answer (*answer)(const client_group *g, const unsigned char *in, size_t len,
                                  const char **error);
 } client_protocol;

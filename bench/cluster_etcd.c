@@ -83,8 +83,8 @@ static unsigned long long number_in(const void *in, size_t len, const char *name
     return field == NULL ? 0 : strtoull(field, NULL, 10);
 }
 
-/** Adds 1 to the counter in the previous answer if its version is still the same; otherwise gets the
- *  new one. The digits of a counter are valid base64, so they are sent as they are. */
+/** Adds 1 to the counter in the previous answer if its version is still the same; otherwise gets
+ *  the new one. The digits of a counter are valid base64, so they are sent as they are. */
 static size_t add_one(const client_group *g, const char *key, char *out)
 {
     char body[BODY_MAX];

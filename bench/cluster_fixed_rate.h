@@ -1,7 +1,7 @@
 /*
  * A load with a fixed rate, like that of many independent clients. Its requests are gets of
- * existing records; with `put`, every second one is a put. The latency of a request is measured from
- * the time at which it was due, so it includes waiting for earlier requests.
+ * existing records; with `put`, every second one is a put. The latency of a request is measured
+ * from the time at which it was due, so it includes waiting for earlier requests.
  */
 #ifndef BENCH_CLUSTER_FIXED_RATE_H
 #define BENCH_CLUSTER_FIXED_RATE_H

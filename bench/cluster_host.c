@@ -1,5 +1,6 @@
 /*
- * Measures large values beside small ones, and the frames of a host; see the header for the contract.
+ * Measures large values beside small ones, and the frames of a host; see the header for the
+ * contract.
  */
 #include "cluster_host.h"
 

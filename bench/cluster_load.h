@@ -7,9 +7,9 @@
  *    same records, and the result of every get is verified.
  * 3. A failed request ends the load, unless `tolerates_failures` is set. Then it is counted and the
  *    load continues.
- * 4. In a counter load, each request adds 1 to the record `base`: it gets the counter, then replaces
- *    it if no other client has done so meanwhile, and repeats both until it succeeds. So the counter
- *    is the number of successful requests of all loads.
+ * 4. In a counter load, each request adds 1 to the record `base`: it gets the counter, then
+ *    replaces it if no other client has done so meanwhile, and repeats both until it succeeds. So
+ *    the counter is the number of successful requests of all loads.
  *
  * A meter is used by one thread at a time. Loads and outcomes contain no pointers, so processes
  * exchange them as plain bytes.
@@ -42,8 +42,8 @@ typedef struct load {
     /* Requests per second, sent regardless of whether earlier ones have ended
      * (cluster_fixed_rate.h). 0: not limited. */
     uint64_t rate;
-    /* Not 0: all requests in flight are begun at the start of each frame of this length. The latencies
-     * of the outcome are then the times of frames that were spent in libkv. */
+    /* Not 0: all requests in flight are begun at the start of each frame of this length. The
+     * latencies of the outcome are then the times of frames that were spent in libkv. */
     uint64_t frame_ns;
     size_t large_bytes; /* of values that are put beside the load (cluster_large_puts.h); 0: none */
 } load;

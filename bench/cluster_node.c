@@ -3,8 +3,8 @@
  *
  * libkv is a library, so its load comes from the program that contains it. Requests are made with
  * kv_submit(), and the callback of each one begins the next. So the whole load runs on the store's
- * own thread. That includes the first requests, which are begun by the callback of a get. A load with
- * frames runs on the main thread instead, which steps the store.
+ * own thread. That includes the first requests, which are begun by the callback of a get. A load
+ * with frames runs on the main thread instead, which steps the store.
  */
 #include "cluster_node.h"
 
@@ -34,8 +34,8 @@ typedef struct node_run node_run;
 typedef struct slot {
     node_run *run;
     uint64_t number, begun_ns;
-    uint64_t
-        counter; /* counter loads: the value that is being put; 0: the current one is fetched */
+    /* For counter loads: the value that is being put, or 0 while the current one is fetched. */
+    uint64_t counter;
 } slot;
 
 /** A running load. Only the store's thread uses it, except for `over`. */

@@ -48,8 +48,8 @@ static double micros(const load_outcome *out, double share)
     return (double)latency_percentile(&out->latency, share) / 1e3;
 }
 
-/** Returns the rate of libkv relative to the best other system with the same promises, or to the bare
- *  exchange. 0: not available. */
+/** Returns the rate of libkv relative to the best other system with the same promises, or to the
+ *  bare exchange. 0: not available. */
 static double compare(const cluster_row *rows, size_t count, const cluster_row *judged, bool bare)
 {
     double best = 0;

@@ -5,8 +5,8 @@
  *     kv_scale [NODES]
  *
  * Each node is a process in a network namespace of its own, and uses TCP with TLS. A bridge in one
- * more namespace joins them. No namespace has a way out, and each ends with its process. The program
- * needs root and ip(8), and takes about three minutes. The stores are in $TMPDIR or /tmp.
+ * more namespace joins them. No namespace has a way out, and each ends with its process. The
+ * program needs root and ip(8), and takes about three minutes. The stores are in $TMPDIR or /tmp.
  *
  * 1. All nodes start at once. Each puts KEYS keys, and gets those of another node. So each has
  *    connected to almost every other one. The nodes take turns, because one machine cannot make the

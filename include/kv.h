@@ -105,10 +105,10 @@ enum {
     KV_ENOTSUP = -19,   /* not supported here; the detail says why */
     KV_ELAYOUT = -20,   /* the store was created with the other layout */
     KV_ESIBLINGS = -21, /* concurrent writes left several values; the result has them */
-    KV_EUNCERTAIN =
-        -22, /* the write may or may not take effect; the result counts replicas that have it */
-    KV_EUNAVAILABLE =
-        -23,            /* too few replicas are alive, or responded in time; nothing was written */
+    /* The write may or may not take effect; the result counts replicas that have it. */
+    KV_EUNCERTAIN = -22,
+    /* Too few replicas are alive, or responded in time; nothing was written. */
+    KV_EUNAVAILABLE = -23,
     KV_ECANCELED = -24, /* canceled by kv_cancel() or kv_close() before anything was written */
     KV_EDEADLK = -25,   /* a callback made a blocking call, which would wait for the callback */
     KV_EREADONLY = -26  /* the store was opened with KV_READ_ONLY; nothing was written */
@@ -181,8 +181,8 @@ enum {
 
 /** kv_op.flags, for placed stores (KV_PLACED). */
 enum {
-    KV_OVERWRITE =
-        1u << 0, /* a put without a context replaces siblings, too, without reading them */
+    /* A put without a context replaces siblings, too, without reading them. */
+    KV_OVERWRITE = 1u << 0,
     KV_PRIMARIES_ONLY = 1u << 1 /* use only the key's own replicas, no fallback replicas */
 };
 
@@ -415,8 +415,8 @@ enum {
 /** kv_options.mode: which thread runs the store's event loop and callbacks. */
 enum {
     KV_THREADED = 0, /* a thread of the library */
-    KV_STEPPED =
-        1 /* the host's thread, in kv_step(); the library starts only the requested workers */
+    /* The host's thread, in kv_step(); the library starts only the requested workers. */
+    KV_STEPPED = 1
 };
 
 /** kv_options.start: how a placed store that is not in a cluster yet enters one. A store that is in
@@ -473,8 +473,8 @@ enum {
 /** kv_policy.conflict: the result of concurrent writes to one key, in a placed store. */
 enum {
     KV_SIBLINGS = 0, /* all values are kept until a put with their context replaces them */
-    KV_LAST_WRITE_WINS =
-        1 /* the value with the latest timestamp (a hybrid logical clock) is kept */
+    /* The value with the latest timestamp (a hybrid logical clock) is kept. */
+    KV_LAST_WRITE_WINS = 1
 };
 
 #define KV_REPLICAS_MAX 8u
@@ -544,8 +544,8 @@ typedef struct kv_options {
     const char *const *seeds; /* addresses of members, to join and to find them again; at most 64 */
     size_t seed_count;
     const char *zone; /* replicas are placed in different zones; at most 63 bytes; NULL: none */
-    uint16_t
-        weight; /* share of the data relative to other members; 0: 100; ignored with KV_CLIENT */
+    /* Share of the data relative to other members; 0: 100. Ignored with KV_CLIENT. */
+    uint16_t weight;
     const struct kv_transport *transport; /* NULL: TCP, created and freed by the store */
     const struct kv_tls *tls; /* only for the default transport: see kv_tcp_options.tls */
     kv_slice cluster_key;     /* only for the default transport: see kv_tcp_options.cluster_key */
@@ -593,22 +593,23 @@ typedef struct kv_space_info {
 
 /** Lists the named keyspaces in the order of their names: fills spaces (each set up by
  *  KV_SPACE_INFO_INIT) up to *count, and sets *count to the total number. spaces NULL: only the
- *  number. Placed: lists those that this node knows of; KV_EUNAVAILABLE: it is in no cluster yet. */
+ *  number. Placed: lists those that this node knows of; KV_EUNAVAILABLE: it is in no cluster
+ *  yet. */
 KV_API int kv_spaces(kv *db, kv_space_info *spaces, size_t *count);
 
 /**
  * Drops a named keyspace with all its keys, atomically and durably. The cost does not depend on the
- * number of keys; disk space is freed in the background. kv_space() can then create an empty keyspace
- * of the same name, with any policy. KV_ENOENT: there is no such keyspace.
+ * number of keys; disk space is freed in the background. kv_space() can then create an empty
+ * keyspace of the same name, with any policy. KV_ENOENT: there is no such keyspace.
  *
  * Ordered: KV_EBUSY if a handle, batch or submitted request uses the keyspace. During the call,
- * kv_space() of that name fails with KV_EBUSY. Open iterators still see the keys. Otherwise fails like
- * kv_delete().
+ * kv_space() of that name fails with KV_EBUSY. Open iterators still see the keys. Otherwise fails
+ * like kv_delete().
  *
  * Placed: drops the keyspace in the whole cluster. Requests with its handles fail with KV_ENOENT as
  * soon as their node has learned of that. KV_ENOTSUP: a member runs a version without this call.
- * KV_EUNAVAILABLE: a member has not announced its version, or no majority of the voters responded in
- * time; the keyspace may still be dropped.
+ * KV_EUNAVAILABLE: a member has not announced its version, or no majority of the voters responded
+ * in time; the keyspace may still be dropped.
  */
 KV_API int kv_space_drop(kv *db, const char *name);
 
@@ -725,20 +726,21 @@ typedef struct kv_size_estimate {
     uint32_t size;  /* set by KV_SIZE_ESTIMATE_INIT */
     uint32_t flags; /* 0 */
     uint64_t keys;
-    uint64_t
-        bytes; /* of tables, after compression, and of keys and values that are not in tables yet */
+    /* Size of the tables, after compression, and of the keys and values not in tables yet. */
+    uint64_t bytes;
 } kv_size_estimate;
 
 /**
- * Estimates the number of keys in a range and the space that they take, without visiting them. range
- * NULL: the whole keyspace; range.snapshot is KV_EINVAL. The call reads at most a few blocks of each
- * table at the ends of the range.
+ * Estimates the number of keys in a range and the space that they take, without visiting them.
+ * range NULL: the whole keyspace; range.snapshot is KV_EINVAL. The call reads at most a few blocks
+ * of each table at the ends of the range.
  *
  * For keys that were written once and have values of similar sizes, the estimate is usually within
- * 15 %. Until compactions remove them, replaced and expired values in tables count as further keys, and
- * a delete of a key that did not exist counts as one key less.
+ * 15 %. Until compactions remove them, replaced and expired values in tables count as further keys,
+ * and a delete of a key that did not exist counts as one key less.
  *
- * Placed: estimates the replicas at this node, of the whole keyspace. A range with bounds is KV_ENOTSUP.
+ * Placed: estimates the replicas at this node, of the whole keyspace. A range with bounds is
+ * KV_ENOTSUP.
  */
 KV_API int kv_range_size(kv *db, const kv_range *range, kv_size_estimate *estimate);
 
@@ -837,13 +839,13 @@ KV_API int kv_flush(kv *db);
 KV_API int kv_checkpoint(kv *db, const char *dir);
 
 /**
- * Removes the store in the directory path: its files, and then the directory if nothing else is in it.
- * Other files remain. The store may be damaged, but not open (KV_EINUSE, KV_EOPEN). After a crash or a
- * failure, kv_open() finds all of its data or none; call this again then. A node stays a member of
- * its cluster: call kv_leave() before.
+ * Removes the store in the directory path: its files, and then the directory if nothing else is in
+ * it. Other files remain. The store may be damaged, but not open (KV_EINUSE, KV_EOPEN). After a
+ * crash or a failure, kv_open() finds all of its data or none; call this again then. A node stays a
+ * member of its cluster: call kv_leave() before.
  *
- * Errors that leave the disk unchanged: KV_ENOENT (there is no store), KV_ENOTDIR, KV_EFORMAT (the files
- * are those of another engine or of a newer libkv).
+ * Errors that leave the disk unchanged: KV_ENOENT (there is no store), KV_ENOTDIR, KV_EFORMAT (the
+ * files are those of another engine or of a newer libkv).
  */
 KV_API int kv_remove(const char *path);
 
@@ -1098,8 +1100,8 @@ typedef struct kv_replica {
     uint32_t flags; /* 0 */
     uint64_t node;  /* its node id */
     char address[256];
-    uint8_t
-        role; /* KV_PRIMARY: a replica of the key; KV_FALLBACK: used if a primary is unreachable */
+    /* KV_PRIMARY: a replica of the key; KV_FALLBACK: used if a primary is unreachable. */
+    uint8_t role;
     uint8_t state; /* KV_MEMBER_…, as this node sees it */
     uint8_t reserved[6];
     /* KV_OK: it has a version; KV_ENOTFOUND: it has none; KV_EUNAVAILABLE: it is unreachable or did
@@ -1183,8 +1185,8 @@ enum {
     KV_RING_WEIGHT = 1, /* change the member's weight; 0: it remains a member without data */
     KV_RING_ZONE = 2,   /* change the member's zone */
     KV_RING_REMOVE = 3, /* remove the member; a running node can also call kv_leave() */
-    KV_RING_REPLACE =
-        4 /* remove the member and give its place to newcomer, which has no data yet */
+    /* Remove the member and give its place to newcomer, which has no data yet. */
+    KV_RING_REPLACE = 4
 };
 
 /** One change of a member. */

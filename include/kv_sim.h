@@ -283,9 +283,9 @@ typedef struct kv_history_report {
  *
  * The check takes time in proportion to the operations if each value is written once and no write
  * has a condition. Otherwise it may have to try many orders of concurrent writes. It gives up on a
- * key that needs more than a million of them, or if all keys together need too much time (up to half
- * a minute), and then returns KV_EUNCERTAIN. It needs up to 500 bytes of memory for each operation,
- * and 64 MiB more.
+ * key that needs more than a million of them, or if all keys together need too much time (up to
+ * half a minute), and then returns KV_EUNCERTAIN. It needs up to 500 bytes of memory for each
+ * operation, and 64 MiB more.
  */
 KV_API int kv_history_check(kv_history *history, kv_history_report *report);
 

@@ -1,13 +1,14 @@
 /*
- * libkv for C++17, in this header alone. kv.h documents each call, and its options are used as they are.
+ * libkv for C++17, in this header alone. kv.h documents each call, and its options are used as they
+ * are.
  *
  *     libkv::store db("data");
  *     db.put("hello", "world");
  *     std::optional<std::string> value = db.get("hello");
  *
  * - A failed call throws libkv::error. A missing key is no failure.
- * - Stores and keyspaces are shared handles. A store is closed with the last of its handles, batches,
- *   snapshots and cursors, so they may be destroyed in any order.
+ * - Stores and keyspaces are shared handles. A store is closed with the last of its handles,
+ *   batches, snapshots and cursors, so they may be destroyed in any order.
  * - handle() returns the object of kv.h, for the calls that have no method here.
  */
 #ifndef KV_HPP
@@ -183,8 +184,8 @@ private:
     std::shared_ptr<kv_batch> batch_;
 };
 
-/** Receives the code and the result of a submitted request, as a kv_done_fn does. It must not throw,
- *  and must not own a handle of its store. */
+/** Receives the code and the result of a submitted request, as a kv_done_fn does. It must not
+ *  throw, and must not own a handle of its store. */
 using callback = std::function<void(int code, const result &)>;
 
 /** A set of keys. Any number of threads may use it at once. */

@@ -1,6 +1,6 @@
 /*
- * Backup and restore of a cluster. Each node makes a checkpoint of its own replicas while it serves. After
- * all disks are lost, the checkpoints continue as the nodes that they were made from.
+ * Backup and restore of a cluster. Each node makes a checkpoint of its own replicas while it
+ * serves. After all disks are lost, the checkpoints continue as the nodes that they were made from.
  */
 #include <stdio.h>
 

@@ -1,7 +1,7 @@
 /*
- * Nodes in containers, which get other addresses at each start. A node's identity is in its directory, so
- * each container needs a volume, and seeds that lead to the others. In a real cluster the seed is one host
- * name for all nodes.
+ * Nodes in containers, which get other addresses at each start. A node's identity is in its
+ * directory, so each container needs a volume, and seeds that lead to the others. In a real cluster
+ * the seed is one host name for all nodes.
  */
 #include <stdio.h>
 
@@ -19,8 +19,8 @@ static void start_all(kv *nodes[NODES])
     for (unsigned i = 0; i < NODES; i++) {
         kv_options o = recipe_node(addresses[i], NULL);
 
-        /* These options are right for every start. A node that has data ignores `start`, and one that
-         * has lost it creates no second cluster as long as a seed answers. */
+        /* These options are right for every start. A node that has data ignores `start`, and one
+         * that has lost it creates no second cluster as long as a seed answers. */
         o.start = i == 0 ? KV_CREATE : KV_JOIN;
         o.seeds = addresses;
         o.seed_count = NODES;

@@ -1,6 +1,6 @@
 /*
- * Checks the transport of enet_transport.c, then runs a cluster over it. The check needs libkvsim instead of
- * libkv.
+ * Checks the transport of enet_transport.c, then runs a cluster over it. The check needs libkvsim
+ * instead of libkv.
  */
 #include <kv_sim.h>
 #include <stdio.h>

@@ -1,10 +1,12 @@
 /*
  * A transport over ENet; see the header for its use, and kv_transport in kv.h for each function.
  *
- * 1. A connection carries messages only from the endpoint that opened it. So two endpoints that connect to
- *    each other at the same time need no agreement.
- * 2. An endpoint sends from the socket at which it listens. So ENet knows the address of each sender.
- * 3. Messages are lost while a connection is being made, or if the store has no space. libkv repeats them.
+ * 1. A connection carries messages only from the endpoint that opened it. So two endpoints that
+ *    connect to each other at the same time need no agreement.
+ * 2. An endpoint sends from the socket at which it listens. So ENet knows the address of each
+ *    sender.
+ * 3. Messages are lost while a connection is being made, or if the store has no space. libkv
+ *    repeats them.
  */
 #include "enet_transport.h"
 
@@ -47,7 +49,8 @@ static void print(const ENetAddress *address, char out[32])
     (void)snprintf(out, 32, "%s:%u", ip, address->port);
 }
 
-/* Finds or opens the connection to an address. Its `data` marks it as opened here. NULL: too many. */
+/* Finds or opens the connection to an address. Its `data` marks it as opened here. NULL: too
+ * many. */
 static ENetPeer *peer_at(enet_end *e, const ENetAddress *to)
 {
     ENetPeer *p;
@@ -184,7 +187,8 @@ static void end_stop(void *self)
     release(e->bell);
 }
 
-/* Makes the epoll descriptor watch fd. No child of the host keeps fd, which would keep the address taken. */
+/* Makes the epoll descriptor watch fd. No child of the host keeps fd, which would keep the address
+ * taken. */
 static bool watch(const enet_end *e, int fd)
 {
     struct epoll_event readable = {.events = EPOLLIN};

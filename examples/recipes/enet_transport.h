@@ -1,8 +1,8 @@
 /*
  * A transport over ENet, which many games use already. Addresses are "1.2.3.4:port".
  *
- * ENet neither authenticates nor encrypts. So a store must be opened with KV_TRUSTED_NETWORK, and only the
- * nodes may be able to reach its port. Call enet_initialize() first.
+ * ENet neither authenticates nor encrypts. So a store must be opened with KV_TRUSTED_NETWORK, and
+ * only the nodes may be able to reach its port. Call enet_initialize() first.
  */
 #ifndef EXAMPLES_RECIPES_ENET_TRANSPORT_H
 #define EXAMPLES_RECIPES_ENET_TRANSPORT_H

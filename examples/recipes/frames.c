@@ -1,6 +1,7 @@
 /*
- * A game loop at 60 Hz that never waits for the store. The store has one worker for the disk. The game's
- * thread runs everything else between two frames, so callbacks can use the game's state without a lock.
+ * A game loop at 60 Hz that never waits for the store. The store has one worker for the disk. The
+ * game's thread runs everything else between two frames, so callbacks can use the game's state
+ * without a lock.
  */
 #include <poll.h>
 #include <stdio.h>
@@ -31,7 +32,8 @@ static void play_frame(kv *db, unsigned frame)
     MUST(kv_submit(db, &put, on_saved, NULL, NULL));
 }
 
-/* Replaces the sleep until the next frame. It steps at least once, also after a frame that was late. */
+/* Replaces the sleep until the next frame. It steps at least once, also after a frame that was
+ * late. */
 static void serve_until(kv *db, int64_t next_frame_ns)
 {
     struct pollfd work = {kv_pollfd(db), POLLIN, 0};

@@ -1,5 +1,6 @@
 /*
- * A store as a source of GLib's main loop. The program makes a put, and ends the loop in its callback.
+ * A store as a source of GLib's main loop. The program makes a put, and ends the loop in its
+ * callback.
  */
 #include <glib.h>
 
@@ -17,7 +18,8 @@ static gboolean dispatch(GSource *source, GSourceFunc callback, gpointer user)
     return G_SOURCE_CONTINUE;
 }
 
-/* GLib calls this before each poll. So it also sees timers that other sources have caused by their calls. */
+/* GLib calls this before each poll. So it also sees timers that other sources have caused by their
+ * calls. */
 static gboolean prepare(GSource *source, gint *timeout_ms)
 {
     int64_t ns = kv_next_deadline(((store_source *)source)->db);

@@ -1,6 +1,7 @@
 /*
- * One server that grows to three. Two things must be right on the first day, because neither can be changed
- * later: the layout is KV_PLACED, and the policy has the replicas that the cluster is to have.
+ * One server that grows to three. Two things must be right on the first day, because neither can be
+ * changed later: the layout is KV_PLACED, and the policy has the replicas that the cluster is to
+ * have.
  */
 #include <stdio.h>
 

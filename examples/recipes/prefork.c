@@ -1,6 +1,6 @@
 /*
- * A server whose worker processes share one store. Only one process can open a directory for writing. So
- * the parent runs a node, and each worker opens a client of it after fork().
+ * A server whose worker processes share one store. Only one process can open a directory for
+ * writing. So the parent runs a node, and each worker opens a client of it after fork().
  */
 #include <stdio.h>
 #include <sys/wait.h>

@@ -1,6 +1,7 @@
 /*
- * Helpers that let the recipes run by themselves: a scratch directory, free addresses, and checks. A real host
- * has its own configuration and error handling instead. kv_recipes(7) explains the recipes.
+ * Helpers that let the recipes run by themselves: a scratch directory, free addresses, and checks.
+ * A real host has its own configuration and error handling instead. kv_recipes(7) explains the
+ * recipes.
  */
 #ifndef EXAMPLES_RECIPES_RECIPE_H
 #define EXAMPLES_RECIPES_RECIPE_H

@@ -1,7 +1,7 @@
 /*
- * A rolling upgrade: the nodes restart one after the other, and no request fails. The next node stops only
- * when the last one is back and has the writes that it missed. In a real upgrade, the host restarts with the
- * new library between kv_close() and kv_open().
+ * A rolling upgrade: the nodes restart one after the other, and no request fails. The next node
+ * stops only when the last one is back and has the writes that it missed. In a real upgrade, the
+ * host restarts with the new library between kv_close() and kv_open().
  */
 #include <stdio.h>
 

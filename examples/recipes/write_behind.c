@@ -1,9 +1,9 @@
 /*
- * A game's save function that returns at once. It submits a put for each player, and these share their
- * syncs. The game waits once, when it has to know that all of them are on the disk.
+ * A game's save function that returns at once. It submits a put for each player, and these share
+ * their syncs. The game waits once, when it has to know that all of them are on the disk.
  *
- * An ordered store runs submitted requests in their order. So a submitted get finds the puts before it,
- * although they have not ended. kv_get() would not wait for them.
+ * An ordered store runs submitted requests in their order. So a submitted get finds the puts before
+ * it, although they have not ended. kv_get() would not wait for them.
  */
 #include <poll.h>
 #include <stdio.h>

@@ -15,7 +15,8 @@
  *    KVI_EXCHANGE_PERIOD_NS. A repair that the host application has requested (kv_repair()) goes
  *    first, and includes all nodes. Two nodes share the partitions for which reads ask both. While
  *    the ring changes there are also exchanges of selected partitions: of those that move to this
- *    node (rebalance/incoming.h), and of data that belongs to other nodes now (rebalance/orphans.h).
+ *    node (rebalance/incoming.h), and of data that belongs to other nodes now
+ *    (rebalance/orphans.h).
  * 3. An unknown sum never counts as equal: a partition whose Merkle tree is not built is not
  *    compared. A repair waits for the tree. A keyspace without slots (trees.h) is compared key by
  *    key unless both nodes know the same sum of it.

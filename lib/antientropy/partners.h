@@ -7,8 +7,8 @@
  * 2. In a larger ring, the reachable primaries of a partition form a chain, in the order of its
  *    preference list. Two nodes that follow each other in any chain are partners in every round. So
  *    a version reaches all n primaries within n - 1 rounds, and a node needs half the connections.
- * 3. Other nodes that share a partition are partners in one of KVI_PARTNERS_RARE_ROUNDS rounds. That
- *    repairs a chain of which one link fails although both its nodes are reachable.
+ * 3. Other nodes that share a partition are partners in one of KVI_PARTNERS_RARE_ROUNDS rounds.
+ *    That repairs a chain of which one link fails although both its nodes are reachable.
  *
  * The node's owner thread.
  */

@@ -50,8 +50,9 @@ kvi_sum kvi_tree_range(const kvi_tree *t, unsigned level, uint64_t index);
 /** Merges neighbouring buckets until there are 2^depth, if there are more. */
 void kvi_tree_coarsen(kvi_tree *t, const kvi_mem *mem, unsigned depth);
 
-/** Makes the tree of one of the 2^splits equal parts of a partition. `keys` is then an estimate, until
- *  the tree is built again. whole: its depth is at least splits, unless it is empty. KV_ENOMEM. */
+/** Makes the tree of one of the 2^splits equal parts of a partition. `keys` is then an estimate,
+ *  until the tree is built again. whole: its depth is at least splits, unless it is empty.
+ *  KV_ENOMEM. */
 int kvi_tree_part(const kvi_tree *whole, const kvi_mem *mem, unsigned splits, uint32_t index,
                   kvi_tree *out) KVI_NODISCARD;
 

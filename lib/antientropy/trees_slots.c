@@ -1,6 +1,6 @@
 /*
- * The slots of a replica's trees: one for each partition that it shares with other nodes. Adapts them
- * to the ring, and sums them up for comparisons. See trees.h for the contract.
+ * The slots of a replica's trees: one for each partition that it shares with other nodes. Adapts
+ * them to the ring, and sums them up for comparisons. See trees.h for the contract.
  */
 #include "antientropy/trees.h"
 

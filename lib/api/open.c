@@ -21,7 +21,8 @@
 #define TABLES_OPEN_MIN 4u
 #define TABLES_OPEN_MAX 256u
 
-/* Free blocks that are kept for further requests: a part of the budget. A put in flight has 5 KiB. */
+/* Free blocks that are kept for further requests: a part of the budget. A put in flight has 5
+ * KiB. */
 #define RECYCLED_DIVISOR 32u
 #define RECYCLED_MAX     ((size_t)4 << 20)
 

@@ -29,8 +29,8 @@ static void step_until(kvi_api_store *s, const bool *done)
     while (!*done)
         sleep_or_step(s, kvi_api_run_one_job(s) ? 0 : UINT64_MAX);
     if (kvi_api_has_callbacks(s))
-        kvi_api_wake_host(
-            s); /* their callbacks run in the next kv_step(), so wake the host's loop */
+        /* Their callbacks run in the next kv_step(), so wake the host's loop. */
+        kvi_api_wake_host(s);
 }
 
 void kvi_api_owner_call_run(kvi_api_store *s, kvi_api_owner_call *t,

@@ -155,8 +155,8 @@ static int page_end(kvi_api_placed_iter *w)
 
 /* --- entries ---------------------------------------------------------------------------------- */
 
-/** Fills entry with the first value of an encoded object from the answer to q. KV_ENOTFOUND: it has none, or all have
- *  expired. */
+/** Fills entry with the first value of an encoded object from the answer to q. KV_ENOTFOUND: it has
+ *  none, or all have expired. */
 static int show(kvi_api_placed_iter *w, const kvi_request *q, kvi_slice key, kvi_slice encoded,
                 kv_entry *entry)
 {

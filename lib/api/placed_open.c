@@ -63,8 +63,8 @@ static int write_identity(kvi_api_store *s, bool removed, kvi_lsm_op *ops, size_
         return err;
     if (kvi_api_logged(s))
         return kvi_api_sync(s, w.last_seq);
-    return s->memory_files.mem ? KV_OK
-                               : kvi_api_flush(s); /* a store in memory has no later session */
+    /* A store in memory has no later session. */
+    return s->memory_files.mem ? KV_OK : kvi_api_flush(s);
 }
 
 /** A copy of the only member of a cluster goes on as another cluster. Durable by the write of the

@@ -1,6 +1,6 @@
 /*
- * Spaces of a placed store. They are entries of the ring document, which the voters add and drop; see
- * placed.h for the contract.
+ * Spaces of a placed store. They are entries of the ring document, which the voters add and drop;
+ * see placed.h for the contract.
  */
 #include "api/check.h"
 #include "api/placed.h"

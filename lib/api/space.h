@@ -3,8 +3,8 @@
  * (keyspace_format.h).
  *
  * 1. A record is written once and never changes. It is written atomically with the id counter by
- *    one conditional write, as durably as the store can. A drop deletes it in the same way, together
- *    with the keys.
+ *    one conditional write, as durably as the store can. A drop deletes it in the same way,
+ *    together with the keys.
  * 2. A keyspace is used only after its record is readable. The log preserves the order of writes,
  *    so after a crash no entry of a keyspace exists without its record.
  *
@@ -34,7 +34,8 @@ int kvi_api_space_list(kvi_api_store *s, uint64_t seq, kvi_buf *out) KVI_NODISCA
 /** Counts the named keyspaces of an ordered store. */
 int kvi_api_space_count(const kvi_api_store *s, uint32_t *named) KVI_NODISCARD;
 
-/** Returns a handle for reading a listed keyspace. It is not closed, and does not prevent a drop. */
+/** Returns a handle for reading a listed keyspace. It is not closed, and does not prevent a
+ *  drop. */
 kv kvi_api_space_reader(kvi_api_store *s, const kvi_api_space_info *info);
 
 /** Frees a handle made by kv_space(). */

@@ -1,11 +1,11 @@
 /*
- * Which named keyspaces of an ordered store are in use, so that none of them is dropped. A write after
- * the drop would stay on the disk for ever, and no call could find it.
+ * Which named keyspaces of an ordered store are in use, so that none of them is dropped. A write
+ * after the drop would stay on the disk for ever, and no call could find it.
  *
  * 1. A handle is a use of its keyspace. So is each batch or submitted request with a copy of the
  *    handle, which holds a reference to the use, because the handle may be closed first.
- * 2. A use begins before the record of its keyspace is read. A name is never used and being dropped at
- *    the same time.
+ * 2. A use begins before the record of its keyspace is read. A name is never used and being dropped
+ *    at the same time.
  *
  * Any thread.
  */
@@ -21,8 +21,8 @@ typedef struct kvi_api_space_use {
     char name[];
 } kvi_api_space_use;
 
-/** Begins a use, or a drop. The caller gets one reference. KV_EBUSY: the name is being dropped, or it
- *  is in use and is to be dropped. KV_ENOMEM. */
+/** Begins a use, or a drop. The caller gets one reference. KV_EBUSY: the name is being dropped, or
+ *  it is in use and is to be dropped. KV_ENOMEM. */
 int kvi_api_space_use_begin(kvi_api_store *s, const char *name, bool drop, kvi_api_space_use **out)
     KVI_NODISCARD;
 

@@ -29,7 +29,8 @@ typedef struct kvi_node kvi_node;
 
 struct kv {
     kvi_api_store *store;
-    /* Ordered, named: the handle of which this is a copy, or itself (space_use.h). Otherwise NULL. */
+    /* Ordered, named: the handle of which this is a copy, or itself (space_use.h). Otherwise
+     * NULL. */
     struct kvi_api_space_use *use;
     uint64_t ttl_ms; /* ordered: of puts without one; 0: no expiry */
     uint32_t space;
@@ -81,10 +82,10 @@ struct kvi_api_store {
     bool read_only;              /* clients cannot write; a node keeps its records in memory only */
     bool client;                 /* placed: KV_CLIENT: only other nodes store its writes */
     bool placed;
-    unsigned
-        sampled;  /* bits of enum kvi_api_latency_kind: requests timed by sampling (latency.h) */
-    bool listens; /* placed: other nodes can connect to it */
-    bool stepped; /* the host runs it, with kv_step() */
+    /* Bits of enum kvi_api_latency_kind: requests timed by sampling (latency.h). */
+    unsigned sampled;
+    bool listens;           /* placed: other nodes can connect to it */
+    bool stepped;           /* the host runs it, with kv_step() */
     bool callbacks_in_step; /* kv_step() runs the callbacks */
     /** kv_step(), and calls that wait for the node, also run jobs of the executor. */
     bool helps;

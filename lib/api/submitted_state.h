@@ -16,9 +16,9 @@
 #include "os/notifier.h"
 #include "os/thread.h"
 
-#define KVI_API_SUBMITTED_MAX 65536u /* limit of requests in flight; then KV_EBUSY */
-#define KVI_API_SUBMITTED_BUDGET_DIVISOR \
-    8u /* their memory: at most 1/8 of the budget; then KV_EBUSY */
+#define KVI_API_SUBMITTED_MAX            65536u /* limit of requests in flight; then KV_EBUSY */
+/* Submitted requests take at most 1/8 of the memory budget. Further ones get KV_EBUSY. */
+#define KVI_API_SUBMITTED_BUDGET_DIVISOR 8u
 
 /** Used by any thread, under `lock` unless stated otherwise. */
 typedef struct kvi_api_submitted_state {

@@ -1,9 +1,9 @@
 /*
- * An arena: an allocator for the many small blocks of one request. It takes them from a region inside
- * the request's own struct, and from a parent allocator when that region is used up.
+ * An arena: an allocator for the many small blocks of one request. It takes them from a region
+ * inside the request's own struct, and from a parent allocator when that region is used up.
  *
- * 1. Blocks are resized and freed like those of any kvi_mem, and all are freed before the region is.
- *    Freeing a block of the region makes its space available again only if it was the last one.
+ * 1. Blocks are resized and freed like those of any kvi_mem, and all are freed before the region
+ *    is. Freeing a block of the region makes its space available again only if it was the last one.
  * 2. Blocks of the parent may be resized and freed through the arena, too.
  * 3. One thread at a time uses an arena, unlike other allocators.
  */

@@ -92,8 +92,8 @@ static inline uint64_t kvi_get_be64(const uint8_t *p)
     return KVI_BE64(v);
 }
 
-/* A varint has seven bits in each byte, the least significant first. The top bit is set in every byte
- * except the last. Messages and objects consist of varints, so the usual cases are inline. */
+/* A varint has seven bits in each byte, the least significant first. The top bit is set in every
+ * byte except the last. Messages and objects consist of varints, so the usual cases are inline. */
 
 /** Writes v at p, which must have space for KVI_VARINT64_MAX bytes. Returns the end. */
 static inline uint8_t *kvi_put_varint(uint8_t *p, uint64_t v)

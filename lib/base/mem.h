@@ -25,9 +25,9 @@ void kvi_mem_init(kvi_mem *mem, const kv_allocator *host);
  *  memory must come from it. */
 bool kvi_mem_is_system(const kvi_mem *mem);
 
-/** Lets a thread reuse up to bytes_max of the blocks that it frees (recycler.h). Has no effect if the
- *  host application's allocator or a memory checker should see each block. r outlives mem and its
- *  copies. */
+/** Lets a thread reuse up to bytes_max of the blocks that it frees (recycler.h). Has no effect if
+ *  the host application's allocator or a memory checker should see each block. r outlives mem and
+ *  its copies. */
 void kvi_mem_recycle(kvi_mem *mem, struct kvi_recycler *r, size_t bytes_max);
 /** Makes this thread the one that reuses blocks, until it calls kvi_mem_leave(). One thread at a
  *  time. */

@@ -1,13 +1,13 @@
 /*
  * A recycler keeps small blocks that one thread has freed, and hands them to that thread again. A
- * node allocates and frees dozens of blocks for each request, and handles many requests in a step. The
- * C library keeps only a few free blocks of each size for a thread, so it is slow for this.
+ * node allocates and frees dozens of blocks for each request, and handles many requests in a step.
+ * The C library keeps only a few free blocks of each size for a thread, so it is slow for this.
  *
  * 1. The blocks are those of the C library. So any thread may free a block that came from here, and
  *    the recycler may keep a block that another thread has allocated.
  * 2. Sizes are rounded to classes. A block is kept in the largest class that it can serve.
- * 3. The kept blocks have at most bytes_max. If one more does not fit, mem.c frees them all, so that
- *    sizes that are no longer needed make way for those that are.
+ * 3. The kept blocks have at most bytes_max. If one more does not fit, mem.c frees them all, so
+ *    that sizes that are no longer needed make way for those that are.
  *
  * Only mem.c uses it, on the thread that has entered it (kvi_mem_enter()).
  */

@@ -1,10 +1,10 @@
 /*
  * The coordinator: executes the requests of clients. Each request is an explicit state machine.
  *
- * 1. The first reachable primary of a key puts its writes in order. If this node is another primary,
- *    it usually coordinates a write itself, and the first one checks the version (write_direct.c).
- *    Otherwise the write is sent there as a FORWARD, with a sequence number of this session. The node
- *    that receives a read from its client also coordinates it.
+ * 1. The first reachable primary of a key puts its writes in order. If this node is another
+ *    primary, it usually coordinates a write itself, and the first one checks the version
+ *    (write_direct.c). Otherwise the write is sent there as a FORWARD, with a sequence number of
+ *    this session. The node that receives a read from its client also coordinates it.
  * 2. A FORWARD is executed at most once: the receiver keeps a window of the sequence numbers that
  *    each origin has used (dedup.h). The origin repeats it to the same session of the same node.
  *    It gives the write to another node only if the first one answered that nothing was done and

@@ -7,8 +7,8 @@
  * 2. Voters that were declared lost do not count, as far as that leaves too few for a majority.
  *    What only they had accepted is lost.
  *
- * 3. Voters that were restored from a backup may have forgotten their votes. Their answers count only
- *    if all voters have answered, because then one of them knows what was decided.
+ * 3. Voters that were restored from a backup may have forgotten their votes. Their answers count
+ *    only if all voters have answered, because then one of them knows what was decided.
  *
  * Pure lookups in the ring.
  */

@@ -108,8 +108,8 @@ struct kvi_coordinator {
     uint64_t last_number;
     kvi_map turns;     /* token -> the kvi_writer at the head of its queue (write_queue.c) */
     kvi_map contended; /* tokens whose writes are not direct for now (origin_direct.c) */
-    /* Writes to strong keyspaces (strong_keys.c): kvi_strong_key by the hash of the key, and the idle
-     * ones of these, the least recently used first. */
+    /* Writes to strong keyspaces (strong_keys.c): kvi_strong_key by the hash of the key, and the
+     * idle ones of these, the least recently used first. */
     kvi_map strong_keys;
     kvi_list strong_recent;
     size_t strong_idle_bytes; /* memory of these */
@@ -298,7 +298,8 @@ bool kvi_origin_keep(kvi_job *job, uint64_t from, uint64_t from_session_id, uint
 int kvi_writer_begin(kvi_coordinator *c, const kvi_wire_forward *ask, bool counted,
                      kvi_write_outcome_fn *told, void *user, kvi_job **out) KVI_NODISCARD;
 
-/** Makes a write direct (write_direct.c) that was just begun, with its arbiter as the only witness. */
+/** Makes a write direct (write_direct.c) that was just begun, with its arbiter as the only
+ *  witness. */
 void kvi_writer_make_direct(kvi_job *job);
 
 /** Starts to replicate a write that this node has taken as a witness. Errors as above. If it cannot

@@ -2,7 +2,7 @@
  * A client's write at its origin, the node where the client is. Shared by the origin*.c files.
  *
  *   origin.c            the states, the choice of a coordinator, the answer
- *   origin_direct.c     decides whether this node coordinates the write in place of the first primary
+ *   origin_direct.c     decides whether this node coordinates the write, not the first primary
  *   origin_forward.c    sends the write to another node that coordinates it
  *   origin_witnesses.c  asks the write's witnesses if the coordinator is slow or has failed
  */
@@ -11,8 +11,8 @@
 
 #include "coordinator/impl.h"
 
-#define KVI_ORIGIN_LOST_NS \
-    (50 * KVI_MS_NS) /* a node that is unreachable for this time is not expected to answer */
+/* A node that is unreachable for this time is not expected to answer. */
+#define KVI_ORIGIN_LOST_NS (50 * KVI_MS_NS)
 
 enum kvi_origin_state {
     KVI_ORIGIN_PARKED,

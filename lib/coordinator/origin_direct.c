@@ -1,22 +1,22 @@
 /*
- * Decides whether a client's write is direct: its origin coordinates it although another primary comes
- * first. That saves the two messages of forwarding, and half of the time. See write_direct.c for the
- * protocol, which keeps the order that forwarding gives.
+ * Decides whether a client's write is direct: its origin coordinates it although another primary
+ * comes first. That saves the two messages of forwarding, and half of the time. See write_direct.c
+ * for the protocol, which keeps the order that forwarding gives.
  *
- * 1. The origin is a primary, w is more than 1, the ring is not changing, and no node has refused the
- *    write so far.
+ * 1. The origin is a primary, w is more than 1, the ring is not changing, and no node has refused
+ *    the write so far.
  * 2. A direct write that fails before anything was written is forwarded, whatever the error. So the
  *    client gets the answer of the first primary, also if the replica here is stale or damaged.
- * 3. Its token is then contended, until no forwarded write of it is left here. Further writes of such a
- *    token are forwarded at once. So they do not overtake it, and a key that several nodes write all
- *    the time costs no refused offers.
+ * 3. Its token is then contended, until no forwarded write of it is left here. Further writes of
+ *    such a token are forwarded at once. So they do not overtake it, and a key that several nodes
+ *    write all the time costs no refused offers.
  */
 #include "coordinator/origin.h"
 
 typedef kvi_origin_job origin;
 
-/* The map has the number of forwarded writes of each contended token, as a pointer. Without memory a
- * write is not counted, which costs only time. */
+/* The map has the number of forwarded writes of each contended token, as a pointer. Without memory
+ * a write is not counted, which costs only time. */
 static void count_in(origin *o)
 {
     kvi_map *contended = &o->job.c->contended;

@@ -55,9 +55,9 @@ static bool is_timeless(const kvi_object *o)
 }
 
 /* Uses what is known of the last write of this node: its version, and the promise that the voters
- * have given with it. Returns false if a round of reads or promises is needed. After an interruption
- * another node has written, so the version says nothing about the key any more. least: the counter
- * below which some voter refuses ballots. */
+ * have given with it. Returns false if a round of reads or promises is needed. After an
+ * interruption another node has written, so the version says nothing about the key any more. least:
+ * the counter below which some voter refuses ballots. */
 static bool use_last_write(kvi_strong *s, uint64_t least)
 {
     kvi_paxos_ballot promised;

@@ -34,11 +34,11 @@
  *    its time-out if too many voters have a full disk.
  * 7. If the ring changes, a request goes on with the new voters. If a proposal of it may still be
  *    pending at former ones, the two must overlap (electorate.h).
- * 8. The answers of voters that continue from a backup (node/restored.h) do not count. If the others
- *    are no quorum, the request starts again and needs the answers of all voters.
- * 9. Reads and promises are first requested from a quorum, with this node if it is a voter. The other
- *    voters are asked when one of these is late, and in every round after an interruption. Versions
- *    are sent to all voters.
+ * 8. The answers of voters that continue from a backup (node/restored.h) do not count. If the
+ *    others are no quorum, the request starts again and needs the answers of all voters.
+ * 9. Reads and promises are first requested from a quorum, with this node if it is a voter. The
+ *    other voters are asked when one of these is late, and in every round after an interruption.
+ *    Versions are sent to all voters.
  * 10. A write succeeds only by a version that a majority has accepted after the request began. So a
  *    delete writes a tombstone even if the key has no value. That ballot is above those of all
  *    writes that had ended as uncertain, which therefore cannot take effect any more.
@@ -72,12 +72,13 @@
 #define KVI_STRONG_RESERVE_NS      (2 * KVI_SECOND_NS) /* 6: or a quarter of the time-out */
 /* For how long a write uses the promise that came with the last one. */
 #define KVI_STRONG_PROMISE_NS      (5 * KVI_SECOND_NS)
-#define KVI_STRONG_REFUSED_NS \
-    (10 * KVI_MS_NS) /* before a voter that could not vote is asked again */
-#define KVI_STRONG_LATE_NS    (10 * KVI_MS_NS)    /* least time for the last voters of a round */
-#define KVI_STRONG_LINGER_NS  (500 * KVI_MS_NS)   /* longest wait of a refresh for all replicas */
-#define KVI_STRONG_REFRESH_NS (5 * KVI_SECOND_NS) /* time-out of a refresh */
-#define KVI_STRONG_KEYS_BYTES ((size_t)4 << 20)   /* of idle keys that are remembered */
+/* Pause before a voter that could not vote is asked again. */
+#define KVI_STRONG_REFUSED_NS      (10 * KVI_MS_NS)
+#define KVI_STRONG_LATE_NS         (10 * KVI_MS_NS) /* least time for the last voters of a round */
+/* Longest wait of a refresh for all replicas. */
+#define KVI_STRONG_LINGER_NS       (500 * KVI_MS_NS)
+#define KVI_STRONG_REFRESH_NS      (5 * KVI_SECOND_NS) /* time-out of a refresh */
+#define KVI_STRONG_KEYS_BYTES      ((size_t)4 << 20)   /* of idle keys that are remembered */
 
 _Static_assert(KVI_STRONG_PROMISE_NS / KVI_MS_NS + KV_TIMEOUT_DEFAULT_MS <=
                    KVI_REGISTER_KEEP_MS / 2,
@@ -158,9 +159,9 @@ typedef struct kvi_strong {
     uint32_t agreed, heard;
     kvi_buf version;
 
-    /* The own write. */
-    uint64_t
-        first; /* the counter of the first ballot that it was proposed with; 0: none is pending */
+    /* The own write. `first` is the counter of the first ballot that it was proposed with, or 0 if
+     * none is pending. */
+    uint64_t first;
     uint64_t last;           /* that of the last proposal since then */
     uint64_t first_epoch;    /* of the ring in which it was first proposed */
     kvi_electorate proposed; /* to whom */
@@ -189,8 +190,8 @@ void kvi_strong_advance(kvi_strong *s, enum kvi_paxos_next next);
 void kvi_strong_take_vote(kvi_strong *s, unsigned i, const kvi_wire_register_answer *a);
 /** Starts again with all voters if only some have no quorum without those that were restored. */
 void kvi_strong_need_all(kvi_strong *s);
-/** Ends a round that is lost: some voters knew another ballot, and the others have answered, are late,
- *  or cannot be reached. */
+/** Ends a round that is lost: some voters knew another ballot, and the others have answered, are
+ *  late, or cannot be reached. */
 void kvi_strong_end_lost_round(kvi_strong *s);
 /** Regains the register of this node, if that is what the refresh is for: once all other voters
  *  have promised, they know whatever this one has lost, so it counts as if it had promised, too.

@@ -52,8 +52,8 @@ void kvi_strong_keys_free(kvi_coordinator *c)
     kvi_map_deinit(&c->strong_keys);
 }
 
-/* Returns a key of which nothing is known. If the idle keys have almost all of their memory, that of
- * the oldest one is used again. NULL: there is no memory. */
+/* Returns a key of which nothing is known. If the idle keys have almost all of their memory, that
+ * of the oldest one is used again. NULL: there is no memory. */
 static kvi_strong_key *unknown_key(kvi_coordinator *c)
 {
     kvi_strong_key *k;

@@ -78,8 +78,8 @@ static kvi_latency *latency_of(const kvi_strong *s, unsigned i)
     return s->state == KVI_STRONG_READING ? &peer->latency : &peer->votes;
 }
 
-/* Returns how long the first voters may take for their answers: as long as usual, but not most of the
- * time that is left. */
+/* Returns how long the first voters may take for their answers: as long as usual, but not most of
+ * the time that is left. */
 static uint64_t patience_ns(const kvi_strong *s)
 {
     uint64_t longest = KVI_REQUEST_HEDGE_MIN_NS;

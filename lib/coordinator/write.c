@@ -285,8 +285,8 @@ static bool is_dropped(const kvi_writer *w)
     return false;
 }
 
-/* Waits for another ring document, but only as long as a client waits. A write that is to be finished
- * here is not refused when its client gives up, and would wait for ever. */
+/* Waits for another ring document, but only as long as a client waits. A write that is to be
+ * finished here is not refused when its client gives up, and would wait for ever. */
 static void await_ring(kvi_writer *w)
 {
     if (!w->told)

@@ -49,11 +49,12 @@
 
 #define KVI_WRITER_ROUNDS                4u /* attempts to exceed the stamps of the replicas */
 #define KVI_WRITER_SENDS_BEFORE_FALLBACK 2u /* unanswered sends before a fallback replica is used */
-#define KVI_WRITER_FALLBACK_SENDS \
-    3u                              /* requests to a fallback replica before the next one is used */
-#define KVI_WRITER_HINT_TRIES    3u /* attempts to write a hint */
-#define KVI_WRITER_CONTEXT_READS 64u             /* concurrent reads for a batch with deletes */
-#define KVI_WRITER_RENEW_NS      (2 * KVI_MS_NS) /* between checks while a generation begins */
+/* Requests to a fallback replica before the next one is used. */
+#define KVI_WRITER_FALLBACK_SENDS        3u
+#define KVI_WRITER_HINT_TRIES            3u  /* attempts to write a hint */
+#define KVI_WRITER_CONTEXT_READS         64u /* concurrent reads for a batch with deletes */
+/* Pause between checks while a generation begins. */
+#define KVI_WRITER_RENEW_NS              (2 * KVI_MS_NS)
 
 /* The primaries of both documents, one slot for this node's copy, and one for a hint that is being
  * written while the ring changes. */

@@ -2,17 +2,17 @@
  * A direct write: one that its origin coordinates, although another primary comes first
  * (origin_direct.c). That primary is its only witness, and is called its arbiter.
  *
- * Writes without a context must replace each other, also if they are concurrent. Forwarding achieves
- * that because one node decides them all. Here the same node checks them all:
+ * Writes without a context must replace each other, also if they are concurrent. Forwarding
+ * achieves that because one node decides them all. Here the same node checks them all:
  *
- * 1. The arbiter takes a version only if it covers all that the arbiter has stored, and if the arbiter
- *    is not offering a version of the token itself (replica/offer.c). So the version is one that the
- *    arbiter could have decided at that moment. No other node gets it before.
- * 2. Otherwise the arbiter promises never to take it. The write then gives way: it is refused, and its
- *    origin forwards it. So do the direct writes that are queued after it, in their order.
+ * 1. The arbiter takes a version only if it covers all that the arbiter has stored, and if the
+ *    arbiter is not offering a version of the token itself (replica/offer.c). So the version is one
+ *    that the arbiter could have decided at that moment. No other node gets it before.
+ * 2. Otherwise the arbiter promises never to take it. The write then gives way: it is refused, and
+ *    its origin forwards it. So do the direct writes that are queued after it, in their order.
  * 3. If the arbiter does not answer, the version is written without it, as after any silence of
- *    witnesses (write_offer.c). It may then become the sibling of a concurrent write, as if two nodes
- *    had taken over from a failed coordinator. Later writes avoid the arbiter.
+ *    witnesses (write_offer.c). It may then become the sibling of a concurrent write, as if two
+ *    nodes had taken over from a failed coordinator. Later writes avoid the arbiter.
  */
 #include "base/error.h"
 #include "coordinator/write.h"

@@ -20,9 +20,9 @@
 #define KVI_GOSSIP_RELAYS_MAX 16u
 
 /** Upper bound of the local health multiplier. */
-#define KVI_GOSSIP_HEALTH_MAX 4u
-#define KVI_GOSSIP_INCARNATION_LEAP_MAX \
-    65536u /* how far another node's record may be ahead of this node */
+#define KVI_GOSSIP_HEALTH_MAX           4u
+/* How far another node's record may be ahead of this node. */
+#define KVI_GOSSIP_INCARNATION_LEAP_MAX 65536u
 
 /** The timeout of a ping, as a part of the period: before a round trip was measured, its lower and
  *  upper bound, and for a relayed ping. */

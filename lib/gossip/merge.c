@@ -25,7 +25,8 @@ static uint64_t suspicion_ns(const kvi_gossip *g, const kvi_gossip_slot *s)
         confirms = KVI_GOSSIP_CONFIRMERS;
     KVI_ASSERT(confirms <= KVI_GOSSIP_CONFIRMERS);
     least *= 1 + g->health;
-    /* The verdict of the suspect's neighbours arrives first, so no distant node needs to ping it. */
+    /* The verdict of the suspect's neighbours arrives first, so no distant node needs to ping
+     * it. */
     if (kvi_gossip_is_distant(g, s))
         least *= 2;
     return least + least * (1000 - shortened[confirms]) / 1000;

@@ -1,6 +1,6 @@
 /*
- * The neighbours and wards of a node in a large cluster: which of them is probed next. See gossip.h,
- * invariants 9 and 10.
+ * The neighbours and wards of a node in a large cluster: which of them is probed next. See
+ * gossip.h, invariants 9 and 10.
  *
  * Probes in random order leave a member unprobed for more than three periods in one case of twenty.
  * The pings of wards bound that time.

@@ -6,8 +6,9 @@
 #include "gossip/gossip_impl.h"
 
 /* The address for answers to a message. It is the known one of the sender. If the sender could not
- * be added, or another session or address of its node is known, it is the address that the message itself
- * names. So an older copy of a node's directory hears of the newer one, wherever the two run. */
+ * be added, or another session or address of its node is known, it is the address that the message
+ * itself names. So an older copy of a node's directory hears of the newer one, wherever the two
+ * run. */
 typedef struct reply_to {
     kvi_gossip_slot *slot; /* NULL: the sender could not be added */
     uint64_t node;
@@ -241,8 +242,8 @@ static kvi_gossip_slot *learn_sender(kvi_gossip *g, const kvi_gossip_message *m,
     return s;
 }
 
-/* Returns true if the slot has the session of the sender, and its address. A session that was entered
- * from memory (merge.c) has the address of the ring document, which may be an old one. */
+/* Returns true if the slot has the session of the sender, and its address. A session that was
+ * entered from memory (merge.c) has the address of the ring document, which may be an old one. */
 static bool is_known_sender(const kvi_gossip_slot *s, const kvi_gossip_record *sender)
 {
     return s && s->session_id == sender->session_id &&

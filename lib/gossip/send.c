@@ -146,8 +146,8 @@ static void write_records(kvi_gossip *g, kvi_gossip_writer *w, kvi_gossip_slot *
 }
 
 /* Returns the number of messages in this period that a message counts to. Hundreds of distant nodes
- * may need a node that has just restarted. If it spent all its messages on them, it could not answer
- * the probes of its neighbours. */
+ * may need a node that has just restarted. If it spent all its messages on them, it could not
+ * answer the probes of its neighbours. */
 static uint32_t *counter_of(kvi_gossip *g, const kvi_gossip_slot *to,
                             const kvi_gossip_outgoing *letter)
 {

@@ -5,8 +5,8 @@
  * 1. A hint is deleted only after its owner has answered *durably* that it stores the object that
  *    was sent, and only if the object here is still the same. The object is deleted with its last
  *    hint if this node is not a replica of it. A hint that is discarded leaves the object alone,
- *    for rebalance/orphans.h. That happens if the hint is too old, if its owner has left the ring, or
- *    if the owner may no longer store the key (ring/preference.h).
+ *    for rebalance/orphans.h. That happens if the hint is too old, if its owner has left the ring,
+ *    or if the owner may no longer store the key (ring/preference.h).
  * 2. Delivery is limited per owner: KVI_HANDOFF_IN_FLIGHT_MAX hints in flight.
  *
  * Step functions of the node's owner thread.
@@ -52,8 +52,8 @@ bool kvi_handoff_reachable(const kvi_handoff *h, const kvi_hint_owner *o);
 void kvi_handoff_pump(kvi_handoff *h, kvi_hint_owner *o);
 /** Backs off from o, because it refused a hint or a step of its scan failed. */
 void kvi_handoff_pause(kvi_handoff *h, kvi_hint_owner *o);
-/** Forgets earlier failures of o, because a hint was settled. A pause in progress becomes as short as
- *  the first one, so the order of the answers to one scan does not matter. */
+/** Forgets earlier failures of o, because a hint was settled. A pause in progress becomes as short
+ *  as the first one, so the order of the answers to one scan does not matter. */
 void kvi_handoff_shorten_pause(kvi_handoff *h, kvi_hint_owner *o);
 /** Logs how many hints were delivered to o since the last such line, if any. */
 void kvi_handoff_log_progress(kvi_handoff *h, kvi_hint_owner *o);

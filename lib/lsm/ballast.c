@@ -14,8 +14,8 @@
 static uint64_t wanted_bytes(const kvi_lsm *l, uint64_t left)
 {
     uint64_t memory = (uint64_t)l->shape.segment_bytes + l->shape.memtable_bytes;
-    uint64_t tables =
-        4 * (uint64_t)l->shape.table_bytes; /* kvi_lsm_pick_limit() makes do with that */
+    /* That is enough for kvi_lsm_pick_limit(). */
+    uint64_t tables = 4 * (uint64_t)l->shape.table_bytes;
     uint64_t most = kvi_max_u64(BYTES_LEAST, kvi_min_u64(2 * memory + tables, BYTES_MOST));
 
     return kvi_min_u64(left - left / 8, most) / KVI_LSM_BALLAST_CHUNK * KVI_LSM_BALLAST_CHUNK;

@@ -7,8 +7,8 @@
 #include "lsm/engine.h"
 #include "lsm/file_names.h"
 
-#define RETRY_NS \
-    KVI_MINUTE_NS /* time until a table that the disk failed to read is checked again */
+/* Time until a table that the disk failed to read is checked again. */
+#define RETRY_NS KVI_MINUTE_NS
 
 void kvi_lsm_damage_init(kvi_lsm_damage *d, kvi_os_jitter *jitter)
 {

@@ -166,7 +166,8 @@ static void tell(const kvi_lsm *l, runs *t, const kvi_lsm_run_key *from, kvi_sli
         extend(l, t, i, to, seq);
 }
 
-/** Returns the table, which another thread may have allocated meanwhile; NULL: there is no memory. */
+/** Returns the table, which another thread may have allocated meanwhile; NULL: there is no
+ *  memory. */
 static runs *allocate(kvi_lsm *l)
 {
     runs *fresh = kvi_mem_zalloc(l->mem, 1, sizeof *fresh), *found = NULL;

@@ -1,17 +1,17 @@
 /*
- * Deleted runs: ranges of keys that an iterator has found deleted, so that later iterators skip them
- * with one seek. Otherwise the reader of a queue would pass all tombstones before the first item, each
- * time, until a compaction removes them.
+ * Deleted runs: ranges of keys that an iterator has found deleted, so that later iterators skip
+ * them with one seek. Otherwise the reader of a queue would pass all tombstones before the first
+ * item, each time, until a compaction removes them.
  *
- * 1. No key of a run is visible at the run's sequence or at a later one. A put into a run shortens it
- *    when the put is reserved, which is before any reader can see it.
- * 2. An iterator knows only its own sequence. So it extends a run only as far as no newer put has come.
- *    For that, a run notes the lowest key that was put after its last extension.
- * 3. Runs are only in memory, and may be forgotten at any time. The least recently used one gives way
- *    to a new one. Until there is one, they cost each write one load.
+ * 1. No key of a run is visible at the run's sequence or at a later one. A put into a run shortens
+ *    it when the put is reserved, which is before any reader can see it.
+ * 2. An iterator knows only its own sequence. So it extends a run only as far as no newer put has
+ *    come. For that, a run notes the lowest key that was put after its last extension.
+ * 3. Runs are only in memory, and may be forgotten at any time. The least recently used one gives
+ *    way to a new one. Until there is one, they cost each write one load.
  *
- * `write_lock` guards the runs. Iterators take it only after several deleted keys in a row. They never
- * wait for it: while a writer has it, they go on without the runs.
+ * `write_lock` guards the runs. Iterators take it only after several deleted keys in a row. They
+ * never wait for it: while a writer has it, they go on without the runs.
  */
 #ifndef KVI_LSM_DELETED_RUNS_H
 #define KVI_LSM_DELETED_RUNS_H
@@ -43,7 +43,8 @@ bool kvi_lsm_deleted_runs_find(kvi_lsm *l, kvi_slice key, uint64_t seq, kvi_lsm_
 void kvi_lsm_deleted_runs_tell(kvi_lsm *l, const kvi_lsm_run_key *from, kvi_slice to, uint64_t seq,
                                bool create);
 
-/** Shortens the runs that the ops of w put into. Called when w is reserved. Requires `write_lock`. */
+/** Shortens the runs that the ops of w put into. Called when w is reserved. Requires
+ *  `write_lock`. */
 void kvi_lsm_deleted_runs_note(kvi_lsm *l, const kvi_lsm_write *w);
 
 void kvi_lsm_deleted_runs_free(kvi_lsm *l);

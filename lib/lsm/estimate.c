@@ -1,12 +1,12 @@
 /*
  * Estimates the keys and bytes in a range (kvi_lsm_estimate()).
  *
- * 1. The range is split at the bounds of range tombstones. Within a part, data that is older than its
- *    newest tombstone does not count.
- * 2. Memtables are sampled. A table counts by the share of its blocks that the part covers. If those
- *    are few, their entries are counted instead.
- * 3. Each delete cancels one older put. Those of a memtable may have replaced their puts in it already, so
- *    they cancel only as many as older data has.
+ * 1. The range is split at the bounds of range tombstones. Within a part, data that is older than
+ *    its newest tombstone does not count.
+ * 2. Memtables are sampled. A table counts by the share of its blocks that the part covers. If
+ *    those are few, their entries are counted instead.
+ * 3. Each delete cancels one older put. Those of a memtable may have replaced their puts in it
+ *    already, so they cancel only as many as older data has.
  */
 #include "lsm/engine.h"
 

@@ -51,8 +51,8 @@ static void replace_view(kvi_lsm *l, kvi_lsm_view *next, kvi_lsm_version *versio
     kvi_lsm_view_fill(next, old->mem, old->imm, old->imm_count - (flushed ? 1 : 0), version);
     atomic_store(&l->view, next);
     if (flushed) {
-        kvi_lsm_memtable_mark_flushed(
-            old->imm[old->imm_count - 1]); /* idle iterators may still hold it */
+        /* Idle iterators may still hold the memtable. */
+        kvi_lsm_memtable_mark_flushed(old->imm[old->imm_count - 1]);
         l->flushed_log_end = l->imm_log_end[--l->imm_count];
     }
     atomic_store(&l->level0_count, version->level[0].count);

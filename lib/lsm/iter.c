@@ -134,8 +134,8 @@ static int pass(kvi_lsm_iter *it, uint64_t tag, unsigned *passed)
     return it->c->ops->seek(it->c, kvi_buf_slice(&it->key), tag);
 }
 
-/* Begins to skip the current key, which is deleted or has expired. *passing: the cursor may still be
- * on that key. */
+/* Begins to skip the current key, which is deleted or has expired. *passing: the cursor may still
+ * be on that key. */
 static int pass_key(kvi_lsm_iter *it, kvi_lsm_iter_stretch *s, unsigned *passed, bool *passing)
 {
     bool skipped = false;

@@ -9,8 +9,8 @@
  *    by the n bytes of the id, big-endian, the first of them not zero.
  * 3. Keyspace 0 has the store's own records, and 1 is the default keyspace. In an ordered store,
  *    named keyspaces follow from 2. In a placed store, 2 has hints, 3 Merkle trees, 4 generations,
- *    5 the reports of members (tombstones/reports.h), 6 to 15 are reserved for replication, and named
- *    keyspaces follow from 16. An id is never reused.
+ *    5 the reports of members (tombstones/reports.h), 6 to 15 are reserved for replication, and
+ *    named keyspaces follow from 16. An id is never reused.
  * 4. Keyspace KVI_KEYSPACE_COPIES has a second copy of each record of keyspace 0 that is needed to
  *    open the store or a keyspace, and of each generation (replica/generations.h). The two are at
  *    opposite ends of the key order, so one damaged block never has both, unless the store has only

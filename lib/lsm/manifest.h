@@ -31,8 +31,8 @@
 #include "lsm/manifest_format.h"
 #include "lsm/version.h"
 
-#define KVI_LSM_MANIFEST_ROLL \
-    (UINT64_C(64) << 10) /* default size in bytes at which a manifest is rolled */
+/* Default size in bytes at which a manifest is rolled. */
+#define KVI_LSM_MANIFEST_ROLL  (UINT64_C(64) << 10)
 #define KVI_LSM_MANIFEST_AHEAD (UINT64_C(16) << 10) /* zeros written ahead, about */
 
 /** The identity of a store, fixed at its creation. */

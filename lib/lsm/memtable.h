@@ -88,8 +88,9 @@ kvi_lsm_ranges *kvi_lsm_memtable_set_ranges(kvi_lsm_memtable *m, kvi_lsm_ranges 
 
 typedef void kvi_lsm_sample_fn(void *user, uint64_t tag, size_t bytes, uint64_t weight);
 
-/** Calls fn for a sample of the keys in [from, to), with the tag of the newest entry and the length of
- *  its key and value. Each stands for `weight` keys. A small range is sampled completely. Any thread. */
+/** Calls fn for a sample of the keys in [from, to), with the tag of the newest entry and the length
+ *  of its key and value. Each stands for `weight` keys. A small range is sampled completely. Any
+ *  thread. */
 void kvi_lsm_memtable_sample(const kvi_lsm_memtable *m, kvi_slice from, kvi_slice to,
                              kvi_lsm_sample_fn *fn, void *user);
 

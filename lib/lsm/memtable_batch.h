@@ -15,11 +15,13 @@ typedef struct kvi_lsm_memtable_batch {
     size_t used;
 } kvi_lsm_memtable_batch;
 
-/** Adds an entry to m, now or with kvi_lsm_memtable_batch_end(). The caller has claimed its space. */
+/** Adds an entry to m, now or with kvi_lsm_memtable_batch_end(). The caller has claimed its
+ *  space. */
 void kvi_lsm_memtable_batch_add(kvi_lsm_memtable_batch *b, kvi_lsm_memtable *m,
                                 const kvi_lsm_addition *entry);
 
-/** Adds the entries that are left. Called before m is read, or the batch is used for another one. */
+/** Adds the entries that are left. Called before m is read, or the batch is used for another
+ *  one. */
 void kvi_lsm_memtable_batch_end(kvi_lsm_memtable_batch *b, kvi_lsm_memtable *m);
 
 #endif

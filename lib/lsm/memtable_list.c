@@ -147,8 +147,8 @@ typedef struct search {
     unsigned level;
 } search;
 
-/* Goes on to the next entry that has to be compared, and prefetches it. Returns false if the splice is
- * complete. */
+/* Goes on to the next entry that has to be compared, and prefetches it. Returns false if the splice
+ * is complete. */
 static bool search_on(const kvi_lsm_memtable *m, search *s)
 {
     for (;; s->level--) {

@@ -116,7 +116,8 @@ static inline size_t kvi_lsm_links_len(unsigned height)
     return (size_t)kvi_align_up(bytes, KVI_LSM_NODE_ALIGN) - sizeof(kvi_lsm_node);
 }
 
-/** The neighbours of a new entry: on each level the last entry before it, and the one after that. */
+/** The neighbours of a new entry: on each level the last entry before it, and the one after
+ *  that. */
 typedef struct kvi_lsm_splice {
     uint32_t before[KVI_LSM_HEIGHT_MAX], after[KVI_LSM_HEIGHT_MAX];
 } kvi_lsm_splice;

@@ -1,6 +1,7 @@
 /*
- * Samples the keys of a memtable. Each level of the skip list is a random sample of the entries, with
- * half as many as the level below. The highest level that has enough entries in the range is used.
+ * Samples the keys of a memtable. Each level of the skip list is a random sample of the entries,
+ * with half as many as the level below. The highest level that has enough entries in the range is
+ * used.
  */
 #include "lsm/memtable_node.h"
 

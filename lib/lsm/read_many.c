@@ -14,8 +14,8 @@
 #include "base/check.h"
 #include "lsm/engine.h"
 
-#define SLOW_NS \
-    (30 * KVI_US_NS) /* three times a read from the page cache, less than one from a disk */
+/* Three times a read from the page cache, less than one from a disk. */
+#define SLOW_NS (30 * KVI_US_NS)
 
 #define EPOCH_READS 64u /* limit of the reads within one epoch */
 

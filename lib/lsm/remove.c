@@ -1,8 +1,8 @@
 /*
  * Deletes the files of a store (kvi_lsm_remove()).
  *
- * 1. CURRENT is deleted first, and durably. So no crash leaves a store that opens with a part of its
- *    data.
+ * 1. CURRENT is deleted first, and durably. So no crash leaves a store that opens with a part of
+ *    its data.
  * 2. The lock file is deleted last. So it shows that the remaining files are those of a store, and
  *    not copies of some.
  * 3. Only the store's own files are deleted (own_files.h). Ambiguous ones stay.
@@ -98,8 +98,8 @@ static int unlink_all(kvi_os_dir *dir, const kvi_lsm_dir_listing *l)
     return err ? err : unlink_if_empty(dir, KVI_LSM_NAME_LOCK);
 }
 
-/* Looks before it locks, because that creates a file. Looks again afterwards, because another process may
- * have used the store meanwhile. */
+/* Looks before it locks, because that creates a file. Looks again afterwards, because another
+ * process may have used the store meanwhile. */
 static int remove_in(kvi_os_dir *dir, const kvi_mem *mem, const char *path)
 {
     enum kvi_os_locked locked_by = KVI_OS_LOCKED_BY_OTHER;

@@ -26,10 +26,10 @@
 
 #include "base/base.h"
 
-#define KVI_LSM_THROTTLE_MIN_NS KVI_MS_NS
-#define KVI_LSM_THROTTLE_MAX_NS (20 * KVI_MS_NS)
-#define KVI_LSM_THROTTLE_TABLE_PARTS \
-    UINT64_C(1024) /* fractions of a table in which level 0 is measured */
+#define KVI_LSM_THROTTLE_MIN_NS      KVI_MS_NS
+#define KVI_LSM_THROTTLE_MAX_NS      (20 * KVI_MS_NS)
+/* Fractions of a table in which level 0 is measured. */
+#define KVI_LSM_THROTTLE_TABLE_PARTS UINT64_C(1024)
 
 typedef struct kvi_lsm kvi_lsm;
 

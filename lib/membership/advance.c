@@ -349,8 +349,7 @@ void kvi_advance_receive_progress(kvi_membership *m, uint64_t from,
     peer->progress_at = m->cluster->now_ns;
     if (!kvi_delegates_are_used(m))
         look(m);
-    else if (m->look_at ==
-             UINT64_MAX) /* a check of all members for each report would be too slow */
+    else if (m->look_at == UINT64_MAX) /* checking all members for each report is too slow */
         m->look_at = m->cluster->now_ns + KVI_ADVANCE_LOOK_NS;
     kvi_plans_end_fulfilled(m);
 }
@@ -378,8 +377,8 @@ void kvi_advance_receive_unreached(kvi_membership *m, uint64_t from,
         peer->unreached = *unreached;
 }
 
-/** Reports a new document to the driver, so that it need not ask. A member that waits for its weight
- *  does so directly, because the driver has to know its features (missed.c). */
+/** Reports a new document to the driver, so that it need not ask. A member that waits for its
+ *  weight does so directly, because the driver has to know its features (missed.c). */
 static void report_adopted(kvi_membership *m)
 {
     const kvi_ring_member *self = kvi_ring_member_of(m->ring, m->identity.node_id);

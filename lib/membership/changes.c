@@ -144,9 +144,9 @@ static void change_end(kvi_membership *m, kvi_change *c, int err)
 
 /* --- deciding ----------------------------------------------------------------------------- */
 
-/** Checks that every member has announced a feature without which it could not read the new document.
- *  does: what the feature is for. KV_ENOTSUP: a member has announced that it lacks the feature.
- *  KV_EUNAVAILABLE: not known. */
+/** Checks that every member has announced a feature without which it could not read the new
+ *  document. does: what the feature is for. KV_ENOTSUP: a member has announced that it lacks the
+ *  feature. KV_EUNAVAILABLE: not known. */
 static int require_feature(const kvi_membership *m, uint64_t feature, const char *does)
 {
     uint32_t count;
@@ -447,8 +447,8 @@ static bool renew_queued(kvi_membership *m, const kvi_change *c)
 }
 
 /** Returns true if a joining node has the proof that the ring needs (join_proof.h), or needs none.
- *  Otherwise asks for it. A member that joins from another address needs one, too. *err: the version
- *  of the node is too old. */
+ *  Otherwise asks for it. A member that joins from another address needs one, too. *err: the
+ *  version of the node is too old. */
 static bool is_proved(kvi_membership *m, kvi_change *c, uint64_t sent, int *err)
 {
     const kvi_ring *ring = m->ring;

@@ -183,8 +183,8 @@ bool kvi_client_searches_cluster(const kvi_membership *m)
     return m->client.unmet || (!kvi_membership_is_used(m->ring) && !any_alive(m));
 }
 
-/** Returns true if a key has the same token in both rings, and each keyspace of `ring` has the same id
- *  and name in `other`, or was dropped there. */
+/** Returns true if a key has the same token in both rings, and each keyspace of `ring` has the same
+ *  id and name in `other`, or was dropped there. */
 static bool has_data_of(const kvi_ring *other, const kvi_ring *ring)
 {
     uint32_t count;
@@ -218,8 +218,8 @@ bool kvi_client_may_follow(kvi_membership *m, const kvi_ring *other)
     return false;
 }
 
-/** Asks the next seed if no member is alive: all members may have moved, and the seed may know their
- *  addresses. Also asks it if this client searches its cluster. */
+/** Asks the next seed if no member is alive: all members may have moved, and the seed may know
+ *  their addresses. Also asks it if this client searches its cluster. */
 static void ask_seed(kvi_membership *m)
 {
     const char *seed;

@@ -90,7 +90,8 @@ static uint8_t *flags_of(const kvi_survey *s, const kvi_ring_member *member)
     return &s->members[member - kvi_ring_members(s->ring, &count)];
 }
 
-/* Sets a flag of all partitions without an answer whose lists name the node. Returns their number. */
+/* Sets a flag of all partitions without an answer whose lists name the node. Returns their
+ * number. */
 static uint32_t mark_listed(kvi_survey *s, uint64_t node, uint8_t flag)
 {
     uint32_t count = 0;
@@ -185,8 +186,9 @@ bool kvi_survey_ask(kvi_survey *s)
 
 /* --- answers ---------------------------------------------------------------------------------- */
 
-/* Marks the partitions of a range whose generation is lower here. A range that the survey's document
- * lacks is from a later split. It tells of no collection that its parent does not (the header, 1). */
+/* Marks the partitions of a range whose generation is lower here. A range that the survey's
+ * document lacks is from a later split. It tells of no collection that its parent does not (the
+ * header, 1). */
 static void compare_generation(kvi_survey *s, uint32_t range, uint64_t generation, uint64_t epoch)
 {
     const kvi_ring *ring = s->ring;

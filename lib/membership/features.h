@@ -9,8 +9,9 @@
  * 1. The known features of a peer are those of its current session. After a restart it may run
  *    another version, even an older one.
  * 2. A peer that has not answered yet has only the features that the ring document proves. A ring
- *    that was split, or that has distant members (neighbours.h), proves KVI_FEATURES_OF_LARGE_RINGS,
- *    because no version without them can be its member. Other rings prove none.
+ *    that was split, or that has distant members (neighbours.h), proves
+ *    KVI_FEATURES_OF_LARGE_RINGS, because no version without them can be its member. Other rings
+ *    prove none.
  * 3. A voter also asks distant members. Its decisions depend on the features of all members, and a
  *    member that has ended can no longer say that it was in memory.
  */
@@ -24,12 +25,13 @@
 #define KVI_FEATURES_PAUSE_NS     (250 * KVI_MS_NS)
 #define KVI_FEATURES_PAUSE_MAX_NS KVI_MINUTE_NS
 
-/* A voter asks this number of distant members in each period, so few connections are open at once. */
+/* A voter asks this number of distant members in each period, so few connections are open at
+ * once. */
 #define KVI_FEATURES_POLL_MEMBERS 8u
 #define KVI_FEATURES_POLL_NS      KVI_SECOND_NS
 
-/** Asks some distant members whose features are unknown, if this node is a voter. An early call does
- *  nothing. */
+/** Asks some distant members whose features are unknown, if this node is a voter. An early call
+ *  does nothing. */
 void kvi_features_poll(kvi_membership *m);
 
 /** Takes note that a member has sent something. Sends it the features of this node, unless its own

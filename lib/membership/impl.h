@@ -31,7 +31,8 @@
 #define KVI_PROPOSE_PAUSE_NS (100 * KVI_MS_NS)
 #define KVI_PROPOSE_DOUBLED  4u /* maximum number of times */
 
-#define KVI_ADOPT_RETRY_NS          (200 * KVI_MS_NS) /* after a failure of kvi_adopt_update_peers() */
+/* Pause after a failure of kvi_adopt_update_peers(). */
+#define KVI_ADOPT_RETRY_NS          (200 * KVI_MS_NS)
 #define KVI_LAST_SESSIONS_PERIOD_NS KVI_SECOND_NS /* before new sessions of others are recorded */
 #define KVI_ADDRESSES_PERIOD_NS     KVI_SECOND_NS /* between checks for new addresses */
 #define KVI_MISSED_PERIOD_NS        KVI_SECOND_NS /* between checks for returned members */
@@ -52,12 +53,12 @@
 #define KVI_CLIENT_MEMBERS_PERIOD_NS     (5 * KVI_SECOND_NS) /* between these checks */
 
 /* How long a node asks its seeds for an existing cluster before it creates one (bootstrap.c). */
-#define KVI_BOOTSTRAP_ASK_NS    (3 * KVI_SECOND_NS)
-#define KVI_BOOTSTRAP_PERIOD_NS (500 * KVI_MS_NS) /* between these requests */
-#define KVI_BOOTSTRAP_UNUSED_PERIOD_NS \
-    (3 * KVI_SECOND_NS) /* the same, for members of an unused cluster */
+#define KVI_BOOTSTRAP_ASK_NS           (3 * KVI_SECOND_NS)
+#define KVI_BOOTSTRAP_PERIOD_NS        (500 * KVI_MS_NS) /* between these requests */
+/* Replaces KVI_BOOTSTRAP_PERIOD_NS for members of an unused cluster. */
+#define KVI_BOOTSTRAP_UNUSED_PERIOD_NS (3 * KVI_SECOND_NS)
 /* A node that may create a cluster sends this instead of a proof, which it has not received yet. */
-#define KVI_JOIN_BOOTSTRAP UINT64_C(1)
+#define KVI_JOIN_BOOTSTRAP             UINT64_C(1)
 
 /* How long a copy waits for the generations of the partitions. After that it deletes the data of
  * all partitions (copied_data.c). It then asks for as long whether its original runs. */
@@ -103,8 +104,8 @@ void kvi_spread_send(kvi_membership *m, uint64_t node, uint64_t epoch);
 void kvi_spread_adopted(kvi_membership *m, const kvi_ring *old);
 /** Handles a RING_DELTA message: passes it on, and keeps it for kvi_spread_take(). */
 void kvi_spread_receive(kvi_membership *m, uint64_t from, const kvi_wire_ring_delta *delta);
-/** Sets document to the result of a received delta whose base is this node's document. Returns false
- *  if there is none. */
+/** Sets document to the result of a received delta whose base is this node's document. Returns
+ *  false if there is none. */
 bool kvi_spread_take(kvi_membership *m, kvi_buf *document);
 
 /** Returns true if the ring is so large that this node asks members through delegates. */
@@ -130,7 +131,8 @@ int kvi_voters_check_majority(const kvi_membership *m) KVI_NODISCARD;
 /** Returns the voter to send a request to; may be this node. tries: how often the request was sent
  *  before. All nodes start with the same voter, so that voters seldom compete. */
 uint64_t kvi_voters_pick(const kvi_membership *m, unsigned tries);
-/** Returns the driver: the voter whose turn it is to make the changes that no node has requested. */
+/** Returns the driver: the voter whose turn it is to make the changes that no node has
+ *  requested. */
 uint64_t kvi_voters_pick_driver(const kvi_membership *m);
 /** Returns true if this node is the driver. */
 bool kvi_voters_is_driver(const kvi_membership *m);

@@ -1,6 +1,6 @@
 /*
- * Passes on what gossip knows (gossip/gossip.h): addresses and sessions to the peers, and changes of
- * the members' states to the log and to kv_stats().
+ * Passes on what gossip knows (gossip/gossip.h): addresses and sessions to the peers, and changes
+ * of the members' states to the log and to kv_stats().
  */
 #include "base/check.h"
 #include "membership/impl.h"

@@ -64,8 +64,8 @@ static void receive_join_answer(kvi_membership *m, uint64_t from,
                        kvi_log_text("error", m->why));
 }
 
-/** Returns the voter to forward a JOIN to. Joins at the same time go to the same voter, which admits
- *  them together. If no new document follows, the next voter gets its turn. */
+/** Returns the voter to forward a JOIN to. Joins at the same time go to the same voter, which
+ *  admits them together. If no new document follows, the next voter gets its turn. */
 static uint64_t voter_for_joins(kvi_membership *m)
 {
     if (m->forwarding_epoch != kvi_ring_epoch(m->ring)) {

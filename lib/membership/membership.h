@@ -295,8 +295,8 @@ struct kvi_membership {
     uint64_t look_at;        /* when to look at the reports that have arrived; UINT64_MAX: never */
     uint64_t moving;         /* epoch for which this node has told the members to move data */
     uint64_t log_blocked_at; /* when the log may name again the member that a plan waits for */
-    uint64_t
-        client_members_at; /* next check of the members without data; UINT64_MAX: there are none */
+    /* Next check of the members without data; UINT64_MAX: there are none. */
+    uint64_t client_members_at;
     kvi_rejoin returning;
     uint64_t moved_at;  /* next check for members with new addresses; UINT64_MAX: there are none */
     uint64_t meet_at;   /* next introduction to a node with a newer document (missed.c) */
@@ -330,8 +330,9 @@ int kvi_membership_open(kvi_membership *m, const kvi_membership_config *config) 
  *  progress. */
 void kvi_membership_close(kvi_membership *m);
 
-/** Handles a message: JOIN, JOIN_ANSWER, RING_ASK, RING, RING_DELTA, CHANGE, CHANGE_ANSWER, PROPOSE, VOTE,
- *  PLAN, GENERATIONS, PROGRESS_ASK, PROGRESS, PROGRESS_VIA, UNREACHED, ADOPTED. from: the sender of the envelope. */
+/** Handles a message: JOIN, JOIN_ANSWER, RING_ASK, RING, RING_DELTA, CHANGE, CHANGE_ANSWER,
+ *  PROPOSE, VOTE, PLAN, GENERATIONS, PROGRESS_ASK, PROGRESS, PROGRESS_VIA, UNREACHED, ADOPTED.
+ *  from: the sender of the envelope. */
 void kvi_membership_receive(kvi_membership *m, uint64_t from, const kvi_wire_message *msg);
 /** Takes note of the epoch in an envelope of a member. If that is not the epoch of this node, asks
  *  for the newer document, or sends it. */
@@ -369,7 +370,8 @@ bool kvi_missed_may_send(enum kvi_wire_kind kind);
 bool kvi_bootstrap_is_unused(const kvi_membership *m);
 /** Returns true while this node switches to another cluster, whose document is being written. */
 bool kvi_bootstrap_is_switching(const kvi_membership *m);
-/** Returns true while this node, which was removed as a member without data, asks to be admitted again. */
+/** Returns true while this node, which was removed as a member without data, asks to be admitted
+ *  again. */
 bool kvi_client_members_rejoins(const kvi_membership *m);
 /** Returns true if the notice that this node was removed has a valid proof (leave.c, 4). */
 bool kvi_leave_is_proved(const kvi_membership *m, const kvi_wire_join_answer *answer);

@@ -14,9 +14,9 @@
  *    member has made it (adopt.c).
  * 3. Once it has that document, a voter writes a new one in which the member is not missed any
  *    more. The member then waits for the weight that it had, like a newcomer.
- * 4. A value of a strong keyspace is on a majority of its replicas. If one replica is a majority, or
- *    the others may be lost, the member may have the only copy. Then it does not become missed: the
- *    plan waits until it returns or is declared lost, so no read says that the value is absent.
+ * 4. A value of a strong keyspace is on a majority of its replicas. If one replica is a majority,
+ *    or the others may be lost, the member may have the only copy. Then it does not become missed:
+ *    the plan waits until it returns or is declared lost, so no read says that the value is absent.
  * 5. Only nodes with KVI_FEATURE_MISSED can read a document that has a missed member. So no member
  *    becomes missed before all the others have announced that feature.
  */
@@ -60,9 +60,9 @@ static bool can_be_missed(const kvi_membership *m, uint64_t node)
 }
 
 /** Returns the member that a newcomer replaces: the former node of its directory, or else one at
- *  its address. NULL: no such member is away, or the newcomer has not told its former node yet. That
- *  makes no difference if the member at its address is lost: no plan waits for a lost member, so the
- *  next one would leave it in its place. */
+ *  its address. NULL: no such member is away, or the newcomer has not told its former node yet.
+ *  That makes no difference if the member at its address is lost: no plan waits for a lost member,
+ *  so the next one would leave it in its place. */
 static const kvi_ring_member *find_place(const kvi_membership *m, const kvi_ring_member *newcomer)
 {
     const kvi_peer *peer = kvi_peers_find(m->peers, newcomer->node_id);

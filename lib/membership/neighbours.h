@@ -4,11 +4,11 @@
  * a request, a hint or a change of the ring needs that member.
  *
  * 1. In a ring of up to KVI_NEIGHBOURS_ALL_MAX members, no member is distant.
- * 2. In a larger ring, the owners of adjacent partitions are neighbours. They usually share replicas,
- *    so they are connected anyway.
+ * 2. In a larger ring, the owners of adjacent partitions are neighbours. They usually share
+ *    replicas, so they are connected anyway.
  * 3. A member without partitions is the neighbour of the members that stand 1, 2, 4, 8, … places
- *    before and after it in the order of node ids. So any number of members may wait for partitions,
- *    and no member gets more than its share of their probes.
+ *    before and after it in the order of node ids. So any number of members may wait for
+ *    partitions, and no member gets more than its share of their probes.
  * 4. The choice depends on the ring document alone, and is mutual. Each member is the ward
  *    (gossip/gossip.h) of exactly one of its neighbours, its watcher. Lost members take no part.
  * 5. To a client that is not a member, all members of a larger ring are distant.

@@ -1,7 +1,7 @@
 /*
  * Requests of this node to change the ring (requests.h): sends them to a voter, and passes on the
- * answers. spaces.c has the requests for keyspaces, plans.c those about plans, and this file the one
- * to begin serving.
+ * answers. spaces.c has the requests for keyspaces, plans.c those about plans, and this file the
+ * one to begin serving.
  */
 #include <stdio.h>
 

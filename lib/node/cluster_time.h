@@ -35,15 +35,18 @@
 #include "peers/peers.h"
 #include "vclock/clock_select.h"
 
-#define KVI_CLUSTER_TIME_CHECK_NS      KVI_SECOND_NS        /* between checks for nodes to ask */
-#define KVI_CLUSTER_TIME_IDLE_CHECK_NS (5 * KVI_SECOND_NS)  /* the same while nothing changes */
-#define KVI_CLUSTER_TIME_REQUEST_NS    (20 * KVI_SECOND_NS) /* between two requests to one node */
-#define KVI_CLUSTER_TIME_WAIT_NS       KVI_SECOND_NS
-#define KVI_CLUSTER_TIME_LOG_NS        (3 * KVI_SECOND_NS)
-#define KVI_CLUSTER_TIME_ROUND_TRIP_MAX_NS \
-    (5 * KVI_SECOND_NS)                       /* answers with a longer round trip are ignored */
-#define KVI_CLUSTER_TIME_JUMP_MS INT64_C(500) /* the own clock was set if it has changed by more */
-#define KVI_CLUSTER_TIME_DRIFT   2000 /* the error of a measurement grows by 1 ms in this many ms */
+#define KVI_CLUSTER_TIME_CHECK_NS          KVI_SECOND_NS       /* between checks for nodes to ask */
+#define KVI_CLUSTER_TIME_IDLE_CHECK_NS     (5 * KVI_SECOND_NS) /* the same while nothing changes */
+/* Pause between two requests to one node. */
+#define KVI_CLUSTER_TIME_REQUEST_NS        (20 * KVI_SECOND_NS)
+#define KVI_CLUSTER_TIME_WAIT_NS           KVI_SECOND_NS
+#define KVI_CLUSTER_TIME_LOG_NS            (3 * KVI_SECOND_NS)
+/* Answers with a longer round trip are ignored. */
+#define KVI_CLUSTER_TIME_ROUND_TRIP_MAX_NS (5 * KVI_SECOND_NS)
+/* The own clock counts as set if it has changed by more than this. */
+#define KVI_CLUSTER_TIME_JUMP_MS           INT64_C(500)
+/* The error of a measurement grows by 1 ms in this many ms. */
+#define KVI_CLUSTER_TIME_DRIFT             2000
 
 typedef struct kvi_cluster_time {
     kvi_clock_select wall;

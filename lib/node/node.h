@@ -24,10 +24,10 @@
 #include "membership/requests.h"
 #include "node/stats.h"
 
-#define KVI_NODE_INBOX_MAX \
-    (64u << 20) /* bytes of waiting messages; an eighth of the budget is another limit */
-#define KVI_NODE_ENVELOPE_SLACK \
-    (1u << 20) /* bytes of an envelope besides the keys and values of a batch */
+/* Bytes of waiting messages; an eighth of the budget is another limit. */
+#define KVI_NODE_INBOX_MAX      (64u << 20)
+/* Bytes of an envelope besides the keys and values of a batch. */
+#define KVI_NODE_ENVELOPE_SLACK (1u << 20)
 #define KVI_NODE_ITERATIONS_MAX 64u /* iterations of one step; then it returns to its caller */
 
 typedef struct kvi_node kvi_node;

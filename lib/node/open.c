@@ -262,8 +262,8 @@ static void init_peers(kvi_node *n, const kvi_node_config *config, size_t inbox)
     limit_peers(&n->peers, config, longest);
     n->peers.round_trip_ns = kvi_node_round_trip_ns;
     n->peers.user = n;
-    n->peers.next_fragmenter_id =
-        kvi_mix64(identity->session_id); /* differs from the ids of other sessions */
+    /* The id differs from those of other sessions. */
+    n->peers.next_fragmenter_id = kvi_mix64(identity->session_id);
     n->peers.header.from_node = identity->node_id;
     n->peers.header.from_session_id = identity->session_id;
     n->peers.session.address = kvi_slice_of(n->advertise, strlen(n->advertise));

@@ -1,6 +1,6 @@
 /*
- * The node's side of the ports of membership: what follows from a new ring document, and how far the
- * data has moved.
+ * The node's side of the ports of membership: what follows from a new ring document, and how far
+ * the data has moved.
  */
 #include "node/impl.h"
 

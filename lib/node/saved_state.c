@@ -85,8 +85,8 @@ static int restore_generations(kvi_node *n, kvi_lsm *lsm, bool copies)
     return err == KV_ENOTFOUND ? KV_OK : err ? err : restored;
 }
 
-/* If a record and its copy are lost, other nodes send the generation again. The stored objects already
- * belong to it. */
+/* If a record and its copy are lost, other nodes send the generation again. The stored objects
+ * already belong to it. */
 int kvi_node_restore_generations(kvi_node *n, kvi_lsm *lsm)
 {
     int err = restore_generations(n, lsm, false);

@@ -6,8 +6,8 @@
  * and after that the next sync starts, so that peers work while this node waits for the disk. A
  * step runs further iterations while there is work, within its budget.
  *
- * If callbacks are due after an iteration of the node's own thread, its messages and its sync wait for
- * the next iteration. Callbacks often submit the next requests, which then share both.
+ * If callbacks are due after an iteration of the node's own thread, its messages and its sync wait
+ * for the next iteration. Callbacks often submit the next requests, which then share both.
  */
 #include "base/check.h"
 #include "base/error.h"

@@ -134,8 +134,8 @@ static void synced(kvi_store_sync *s)
 /* Syncs everything that was written. */
 static void sync_all(kvi_table_repair *r)
 {
-    r->sync.seq =
-        kvi_lsm_last_seq(r->node->storage.lsm); /* other updates may have written lost keys */
+    /* Other updates may have written lost keys. */
+    r->sync.seq = kvi_lsm_last_seq(r->node->storage.lsm);
     r->sync.done = synced;
     kvi_storage_sync(&r->node->storage, &r->sync);
 }

@@ -2,8 +2,8 @@
  * Repairs the registers of strong keyspaces (replica/register.h) that a damaged table has lost; see
  * table_repair.h.
  *
- * 1. The table may have had promises to proposers. So this node first begins a new generation in the
- *    lost range, and refuses every ballot of earlier ones (replica/vote.h).
+ * 1. The table may have had promises to proposers. So this node first begins a new generation in
+ *    the lost range, and refuses every ballot of earlier ones (replica/vote.h).
  * 2. A register is not merged from other replicas. The proposer of this node proposes its version
  *    again, with a ballot of the new generation, and this replica accepts it (kvi_strong_regain()).
  *    Until then it has no vote on the register.

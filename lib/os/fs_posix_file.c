@@ -28,7 +28,8 @@
 #include <sys/vfs.h>
 #include <unistd.h>
 
-/* Only the C library's own definition shows that it has the calls. <linux/fs.h> defines the flags, too. */
+/* Only the C library's own definition shows that it has the calls. <linux/fs.h> defines the flags,
+ * too. */
 #ifdef RWF_NOWAIT
 #define HAS_RW_FLAGS
 #endif

@@ -95,8 +95,8 @@ enum kvi_paxos_next kvi_paxos_begin(kvi_paxos_proposer *p, bool read) KVI_NODISC
  *  ones, the next attempt is above all of them. */
 enum kvi_paxos_next kvi_paxos_begin_open(kvi_paxos_proposer *p) KVI_NODISCARD;
 
-/** Starts a change without a round trip: a majority has promised this ballot already, and p's caller
- *  knows the value that it had accepted then, which is decided. Returns CHANGE. */
+/** Starts a change without a round trip: a majority has promised this ballot already, and p's
+ *  caller knows the value that it had accepted then, which is decided. Returns CHANGE. */
 enum kvi_paxos_next kvi_paxos_begin_promised(kvi_paxos_proposer *p, kvi_paxos_ballot promised)
     KVI_NODISCARD;
 

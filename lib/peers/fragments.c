@@ -205,8 +205,8 @@ static void send_fragments(kvi_peers *p, kvi_peer *peer, uint64_t now_ns)
 
     if (!waits_for_acks(peer))
         peer->acked_at = now_ns;
-    if (now_ns - peer->acked_at >=
-        KVI_PEERS_REASSEMBLY_AGE_NS) /* the peer has dropped its fragments by now */
+    /* The peer has dropped its fragments by now. */
+    if (now_ns - peer->acked_at >= KVI_PEERS_REASSEMBLY_AGE_NS)
         give_up(p, peer);
     while (any && !refused) {
         kvi_list *n = peer->splits.next;

@@ -46,8 +46,8 @@
 #define KVI_PEERS_FRAGMENTERS_BYTES ((size_t)8 << 20)
 #define KVI_PEERS_OUTBOX_KEPT_BYTES 4096u /* bytes: an empty outbox keeps no more memory */
 #define KVI_PEERS_ADDRESS_MAX       255u
-#define KVI_PEERS_FRAGMENT_MAX \
-    (128u << 10) /* of a fragment, and of an envelope that is sent without fragments */
+/* Largest size of a fragment, and of an envelope that is sent without fragments. */
+#define KVI_PEERS_FRAGMENT_MAX      (128u << 10)
 #define KVI_PEERS_REASSEMBLY_AGE_NS (30 * KVI_SECOND_NS)
 #define KVI_PEERS_STALLED_NS        (3 * KVI_SECOND_NS)
 #define KVI_PEERS_EXPIRE_NS         KVI_SECOND_NS
@@ -158,8 +158,8 @@ typedef struct kvi_peers {
     uint64_t (*round_trip_ns)(void *user, uint64_t node);
     void *user;
     kvi_buf urgent;
-    kvi_peers_oversized
-        unsent[KVI_PEERS_OVERSIZED_MAX]; /* for the node to handle; others are not reported */
+    /* The node handles these. Further ones are not reported. */
+    kvi_peers_oversized unsent[KVI_PEERS_OVERSIZED_MAX];
     uint32_t oversized_count;
     uint32_t refused; /* number of peers that are marked as refused */
     int failed;       /* the transport's last unusual error; the node logs and resets it */

@@ -63,8 +63,8 @@ typedef struct kvi_cluster {
     bool logged;        /* the store has a log to sync; false: it lives in memory only */
     uint8_t durability; /* of requests that do not name one; 0 at a client: that of the nodes */
     size_t value_max, batch_max; /* bytes */
-    const char
-        *why; /* for a person: why there is no ring, or why it does not serve yet; never NULL */
+    /* For a person: why there is no ring, or why it does not serve yet; never NULL. */
+    const char *why;
     const char *astray; /* appended to details that say that replicas are dead; or NULL */
     /* The last epoch whose ring document all members are known to have adopted. A module that waits
      * for that sets the flag, again and again (membership/adopted_by_all.c). */

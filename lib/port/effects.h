@@ -76,8 +76,8 @@ typedef struct kvi_store_scan {
     uint32_t limit;               /* entries, at least 1 */
     size_t bytes_max;             /* keys and values; the page has at least one entry in any case */
     bool around;                  /* skips keys that cannot be read, and reports holes */
-    kvi_buf *
-        entries; /* out, replaced: for each entry varint key length, key, varint value length, value */
+    /* Out, replaced: for each entry varint key length, key, varint value length, value. */
+    kvi_buf *entries;
     uint32_t count; /* out: entries */
     bool more;      /* out: a limit ended the page, not the end of the range */
     bool holes;     /* out: unreadable keys may be missing. Without `around` that is KV_ECORRUPT */

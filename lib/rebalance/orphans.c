@@ -453,8 +453,8 @@ static uint64_t next(void *user)
     if (s->state != KVI_ORPHANS_SENDING || !may_walk(s) || s->epoch != kvi_ring_epoch(c->ring))
         return 0;
     if (!all_know(s) && kvi_ring_splits(c->ring) > 0 && c->adopted_by_all != s->epoch) {
-        s->replica->cluster->asks_adopted_by_all =
-            true; /* there may be too many members to ask each */
+        /* There may be too many members to ask each. */
+        s->replica->cluster->asks_adopted_by_all = true;
         rest(s, KVI_ORPHANS_RETRY_NS);
         return 0;
     }

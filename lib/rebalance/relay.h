@@ -19,13 +19,13 @@
 
 #include "antientropy/exchange.h"
 
-#define KVI_RELAY_PATIENCE_NS \
-    (5 * KVI_SECOND_NS) /* without an answer of an owner, before another one is asked */
-#define KVI_RELAY_WAIT_NS \
-    (30 * KVI_SECOND_NS) /* for an answer (COMPARED), before the next owner is asked */
-#define KVI_RELAY_RESEND_NS (2 * KVI_SECOND_NS)
-#define KVI_RELAY_PAIRS     64u
-#define KVI_RELAY_JOBS      16u /* concurrent requests of other nodes */
+/* Time without an answer of an owner before another one is asked. */
+#define KVI_RELAY_PATIENCE_NS (5 * KVI_SECOND_NS)
+/* Longest wait for the answer (COMPARED) before the next owner is asked. */
+#define KVI_RELAY_WAIT_NS     (30 * KVI_SECOND_NS)
+#define KVI_RELAY_RESEND_NS   (2 * KVI_SECOND_NS)
+#define KVI_RELAY_PAIRS       64u
+#define KVI_RELAY_JOBS        16u /* concurrent requests of other nodes */
 
 /** The member `by` has everything that `owner` had. */
 typedef struct kvi_relay_pair {

@@ -10,7 +10,8 @@
  *   highest  the highest floor that this node has heard of, its own included
  *
  * 1. A replica refuses every ballot below its own floor. So it keeps each promise of an earlier
- *    session, also if that was only in memory (promises.h) or in a part of the log that a crash took.
+ *    session, also if that was only in memory (promises.h) or in a part of the log that a crash
+ *    took.
  * 2. Requests and answers carry the highest floor. Voters choose their ballots above it. So they
  *    choose the same ballot for a register, and all of them can accept it. Only speed depends on
  *    this.

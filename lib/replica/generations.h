@@ -102,7 +102,8 @@ static inline uint64_t kvi_generations_floor(const kvi_generations *g, uint64_t 
 }
 
 /** Returns the generation to send with objects of the tokens from first to last: the least one. The
- *  tokens of one partition are in several here if this node has split it and the requester has not. */
+ *  tokens of one partition are in several here if this node has split it and the requester has
+ *  not. */
 uint64_t kvi_generations_own_between(const kvi_generations *g, uint64_t first, uint64_t last);
 
 /** Raises the floor of a range to at least this generation. KV_ENOMEM. */
@@ -121,8 +122,8 @@ int kvi_generations_save(kvi_generations *g, kvi_generations_write *w, const uin
 int kvi_generations_save_all(kvi_generations *g, kvi_generations_write *w) KVI_NODISCARD;
 
 /** Begins a generation that none of the partitions between two tokens has reached on this node, and
- *  writes it as kvi_generations_save() does. So this node refuses all that others have begun before,
- *  until they learn of it. */
+ *  writes it as kvi_generations_save() does. So this node refuses all that others have begun
+ *  before, until they learn of it. */
 int kvi_generations_begin_new(kvi_generations *g, kvi_generations_write *w, uint64_t first,
                               uint64_t last) KVI_NODISCARD;
 
@@ -138,13 +139,14 @@ void kvi_generations_receive(kvi_generations *g, const kvi_wire_generation *m);
 void kvi_generations_adopt(kvi_generations *g, uint64_t token, uint64_t generation);
 
 /* Records: key = prefix of KVI_KEYSPACE_GENERATIONS, range u32 big-endian; value = format u8,
- * generation u64 little-endian. The same write puts a copy into KVI_KEYSPACE_COPIES, under the whole key
- * of the record, so one damaged block loses no generation. Earlier versions have written no copies. */
+ * generation u64 little-endian. The same write puts a copy into KVI_KEYSPACE_COPIES, under the
+ * whole key of the record, so one damaged block loses no generation. Earlier versions have written
+ * no copies. */
 
 #define KVI_GENERATION_FORMAT 1u
 
-/** Takes a record, or its copy without the prefix, that was found when the store was opened. The higher
- *  one applies. Called before any other function. KV_ECORRUPT, KV_ENOMEM. */
+/** Takes a record, or its copy without the prefix, that was found when the store was opened. The
+ *  higher one applies. Called before any other function. KV_ECORRUPT, KV_ENOMEM. */
 int kvi_generations_restore(kvi_generations *g, kvi_slice key, kvi_slice value) KVI_NODISCARD;
 
 #endif

@@ -104,7 +104,8 @@ struct kvi_updates {
     kvi_map holders; /* token -> the kvi_update that has its lock */
     uint64_t last_seq;
     uint64_t under_way;
-    /* The last document of a plan for which this node has the generations (placement.h); 0: none. */
+    /* The last document of a plan for which this node has the generations (placement.h); 0:
+     * none. */
     uint64_t handed_epoch;
 };
 

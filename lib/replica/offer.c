@@ -162,8 +162,8 @@ static void answer_behind(const kvi_offer *o, const kvi_update *u)
     kvi_buf_deinit(&bytes);
 }
 
-/* Returns the verdict on an offer of an earlier generation. The first versions with witnesses refuse
- * OUTDATED as malformed. OUTDATED is as old as COMPARE. */
+/* Returns the verdict on an offer of an earlier generation. The first versions with witnesses
+ * refuse OUTDATED as malformed. OUTDATED is as old as COMPARE. */
 static uint8_t outdated_verdict(const kvi_offer *o)
 {
     return kvi_cluster_has(o->replica->cluster, o->from, KVI_FEATURE_COMPARE)

@@ -1,14 +1,15 @@
 /*
- * The promises of this replica that are only in memory (vote.h). Most promises are followed by their
- * version one round trip later. Storing one would write the whole register for that short time.
+ * The promises of this replica that are only in memory (vote.h). Most promises are followed by
+ * their version one round trip later. Storing one would write the whole register for that short
+ * time.
  *
  * 1. Only promises below the bound of ballots are kept here. So the floor of the next session keeps
  *    them (ballot_floor.h).
  * 2. A promise is dropped when the stored register has the same one or a higher one.
  * 3. Promises that no version follows stay. If they fill the table, the floor of this session is
- *    raised above all of them, and the table is emptied. That costs requests in flight a round trip,
- *    and uses up floors. So it happens at most every KVI_PROMISES_CLEAR_NS. Meanwhile promises are
- *    stored.
+ *    raised above all of them, and the table is emptied. That costs requests in flight a round
+ *    trip, and uses up floors. So it happens at most every KVI_PROMISES_CLEAR_NS. Meanwhile
+ *    promises are stored.
  *
  * Registers are identified by a hash with a secret seed. The node's owner thread.
  */

@@ -47,9 +47,9 @@
 _Static_assert(KVI_REGISTER_HISTORY_MAX + 3 <= KVI_VV_ACTORS_MAX,
                "a full history can take a writer, a mark and a horizon, or the ballots");
 
-/* Ballots of one generation. A key that takes more of them goes on with those of the next one. It is
- * not removed before the generation has caught up. Each tombstone collection begins a generation, in
- * all keyspaces: at 100 in a second, their number lasts for ten years. */
+/* Ballots of one generation. A key that takes more of them goes on with those of the next one. It
+ * is not removed before the generation has caught up. Each tombstone collection begins a
+ * generation, in all keyspaces: at 100 in a second, their number lasts for ten years. */
 #define KVI_REGISTER_GENERATION_BITS 28u
 #define KVI_REGISTER_GENERATION_MAX  (UINT64_MAX / 2 >> KVI_REGISTER_GENERATION_BITS)
 
@@ -68,9 +68,9 @@ static inline kvi_paxos_ballot kvi_register_next(kvi_paxos_ballot accepted)
     return (kvi_paxos_ballot){accepted.counter + 1, accepted.node};
 }
 
-/** Returns the writer of the tombstones by which a session replaces expired and missing values. Gets
- *  and refreshes decide them while a write of the same session to the same key is in progress. That
- *  write must not find such a tombstone in the history, and take it for its own version. */
+/** Returns the writer of the tombstones by which a session replaces expired and missing values.
+ *  Gets and refreshes decide them while a write of the same session to the same key is in progress.
+ *  That write must not find such a tombstone in the history, and take it for its own version. */
 static inline uint64_t kvi_register_sweeper(uint64_t session_id)
 {
     return ~session_id;
@@ -106,8 +106,8 @@ enum kvi_register_found {
     KVI_REGISTER_FORGOTTEN /* too many others have written since, or the register was removed */
 };
 
-/** Searches the history for a write of a session that proposed it with ballots from `first` on. next:
- *  the ballot that a majority has promised since. */
+/** Searches the history for a write of a session that proposed it with ballots from `first` on.
+ *  next: the ballot that a majority has promised since. */
 enum kvi_register_found kvi_register_find(const kvi_object *o, uint64_t session_id, uint64_t first,
                                           uint64_t next);
 

@@ -98,8 +98,8 @@ typedef struct kvi_replica {
     kvi_replica_proposer proposer;
     kvi_promises promises;
     kvi_removals removals;
-    /* Tokens of versions that were decided here and are in no store yet (tombstones/gc.h). Borrowed;
-     * NULL: there are none. */
+    /* Tokens of versions that were decided here and are in no store yet (tombstones/gc.h).
+     * Borrowed; NULL: there are none. */
     const kvi_map *held;
     kvi_map voting; /* tokens of registers with votes that are not durable yet (vote.c) */
     kvi_replication_stats stats;

@@ -112,8 +112,8 @@ struct kvi_update {
 };
 
 /** Zeroes *u and allocates `count` items. The caller sets its own fields afterwards. After
- *  KV_ENOMEM, u may be released but need not be. mem: that of kvi_updates_new(), or an arena over it
- *  if count is 1. The reads of several items may allocate on several threads at once. */
+ *  KV_ENOMEM, u may be released but need not be. mem: that of kvi_updates_new(), or an arena over
+ *  it if count is 1. The reads of several items may allocate on several threads at once. */
 int kvi_update_init(kvi_update *u, const kvi_mem *mem, uint32_t count) KVI_NODISCARD;
 /** Frees the memory of kvi_update_init() and of the update itself. Called after `done`, or if the
  *  update was never begun. */

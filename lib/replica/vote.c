@@ -65,9 +65,9 @@ static void count_out(kvi_vote *v)
 
 /* --- deciding --------------------------------------------------------------------------------- */
 
-/* Returns the least ballot that this replica may still vote on: see the header, 1 and 4. If it chooses
- * the ballot itself, that is above the floors of the other voters, too, and above 1, which is the
- * lowest horizon of a history (register.h). */
+/* Returns the least ballot that this replica may still vote on: see the header, 1 and 4. If it
+ * chooses the ballot itself, that is above the floors of the other voters, too, and above 1, which
+ * is the lowest horizon of a history (register.h). */
 static kvi_paxos_ballot least_ballot(const kvi_vote *v)
 {
     const kvi_cluster *c = v->replica->cluster;
@@ -179,7 +179,8 @@ static void finish(kvi_vote *v, int err)
     v->durability = c->logged ? KV_DISK : KV_MEMORY;
     if (err == KV_ECANCELED)
         v->replica->closing = true;
-    /* After a failed sync it is unknown whether the disk has the vote, so reads must not show it. */
+    /* After a failed sync it is unknown whether the disk has the vote, so reads must not show
+     * it. */
     if (err != KV_EIO)
         count_out(v);
     v->done(v);

@@ -18,7 +18,8 @@ typedef struct writer {
     int err;
     const uint8_t *base, *next; /* both documents, encoded */
     size_t done;                /* bytes of next that instructions have been written for */
-    /* The copy that may still grow: of the bytes of next from copy_at on, from this offset in base. */
+    /* The copy that may still grow: of the bytes of next from copy_at on, from this offset in
+     * base. */
     size_t copy_at, copy_from, copy_len;
 } writer;
 

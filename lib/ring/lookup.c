@@ -2,8 +2,9 @@
  * Finds the partition and the nodes of a key by an index; see the headers for the contract.
  *
  * For each place on the ring the index has the first `near` owners met clockwise from it and, if
- * there are several zones, the first `zoned` owners of different zones. Both are computed backwards:
- * the list of a place is its owner, followed by the others in the list of the next place.
+ * there are several zones, the first `zoned` owners of different zones. Both are computed
+ * backwards: the list of a place is its owner, followed by the others in the list of the next
+ * place.
  *
  * A ring with more than INDEXED_MAX owners has no list of the first kind, which would take 32 bytes
  * for each partition. Nearly each of its places has another owner than those before it, so a walk

@@ -142,7 +142,8 @@ static bool same_places(const kvi_ring *a, const kvi_ring *b)
     return true;
 }
 
-/* Returns true if the preference lists are not bounded, or have the same nodes in both documents. */
+/* Returns true if the preference lists are not bounded, or have the same nodes in both
+ * documents. */
 static bool same_lists(const kvi_ring *a, const kvi_ring *b)
 {
     for (uint32_t p = 0; kvi_preference_is_bounded(a) && p < a->partitions; p++) {

@@ -56,8 +56,8 @@ static inline bool kvi_preference_names(const kvi_ring *ring, uint32_t partition
     return kvi_preference_has(&list, node);
 }
 
-/** Returns true if a node may be sent keys of a partition: the lists are not bounded, or that of the
- *  ring or of its target names the node. */
+/** Returns true if a node may be sent keys of a partition: the lists are not bounded, or that of
+ *  the ring or of its target names the node. */
 static inline bool kvi_preference_admits(const kvi_ring *ring, uint32_t partition, uint64_t node)
 {
     const kvi_ring *target = kvi_ring_target(ring);

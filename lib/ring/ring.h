@@ -37,18 +37,19 @@
 
 #include "base/buf.h"
 
-#define KVI_RING_BITS_MAX   16u /* at most 2^16 partitions */
-#define KVI_RING_SPLITS_MAX 7u
-#define KVI_RING_PARTITIONS_PER_MEMBER \
-    16u /* Q partitions have room for Q / 16 members, at least one */
-#define KVI_RING_MEMBERS_MAX ((1u << KVI_RING_BITS_MAX) / KVI_RING_PARTITIONS_PER_MEMBER)
-#define KVI_RING_VOTERS_MAX  7u /* odd: one more would need a larger majority */
-#define KVI_RING_SPACES_MAX  1024u
-#define KVI_RING_N_MAX       8u   /* replicas of a keyspace */
-#define KVI_RING_LIST_MAX    16u  /* nodes that a walk finds: primaries, then fallback replicas */
-#define KVI_RING_ZONE_MAX    63u  /* bytes of a zone's name */
-#define KVI_RING_ADDRESS_MAX 255u /* bytes of an address */
-#define KVI_RING_NAME_MAX    255u /* bytes of a keyspace's name */
+#define KVI_RING_BITS_MAX              16u /* at most 2^16 partitions */
+#define KVI_RING_SPLITS_MAX            7u
+/* Q partitions allow Q / 16 members, at least one. */
+#define KVI_RING_PARTITIONS_PER_MEMBER 16u
+#define KVI_RING_MEMBERS_MAX           ((1u << KVI_RING_BITS_MAX) / KVI_RING_PARTITIONS_PER_MEMBER)
+#define KVI_RING_VOTERS_MAX            7u /* odd: one more would need a larger majority */
+#define KVI_RING_SPACES_MAX            1024u
+#define KVI_RING_N_MAX                 8u /* replicas of a keyspace */
+/* Nodes that a walk finds: primaries, then fallback replicas. */
+#define KVI_RING_LIST_MAX              16u
+#define KVI_RING_ZONE_MAX              63u  /* bytes of a zone's name */
+#define KVI_RING_ADDRESS_MAX           255u /* bytes of an address */
+#define KVI_RING_NAME_MAX              255u /* bytes of a keyspace's name */
 
 #define KVI_RING_SPACE_DEFAULT 1u
 #define KVI_RING_SPACE_NAMED   16u /* the first id of a named keyspace */
@@ -272,8 +273,8 @@ enum {
     KVI_RING_STEP_ZONE = 2,
     KVI_RING_STEP_REMOVE = 3,
     KVI_RING_STEP_REPLACE = 4, /* KVI_WIRE_STEP_LAST: the last one that messages have */
-    KVI_RING_STEP_REPLACE_MISSED =
-        5 /* like REPLACE, but the member is missed; never in a message */
+    /* Like REPLACE, but the member is missed; never in a message. */
+    KVI_RING_STEP_REPLACE_MISSED = 5
 };
 
 /** One change of a member. */
@@ -370,10 +371,12 @@ bool kvi_ring_has_strong(const kvi_ring *ring);
 /** Return NULL if there is no such keyspace. */
 const kvi_ring_space *kvi_ring_space_of(const kvi_ring *ring, uint32_t id);
 const kvi_ring_space *kvi_ring_space_named(const kvi_ring *ring, const char *name);
-/** Returns the first keyspace whose id is at least this one; NULL: there is none. Code that goes through
- *  the keyspaces while documents change keeps an id, because a drop changes their indexes. */
+/** Returns the first keyspace whose id is at least this one; NULL: there is none. Code that goes
+ *  through the keyspaces while documents change keeps an id, because a drop changes their
+ *  indexes. */
 const kvi_ring_space *kvi_ring_space_from(const kvi_ring *ring, uint32_t id);
-/** Returns true if the ring once had a keyspace with this id, and has it no more. ring may be NULL. */
+/** Returns true if the ring once had a keyspace with this id, and has it no more. ring may be
+ *  NULL. */
 bool kvi_ring_is_dropped(const kvi_ring *ring, uint32_t id);
 /** Returns the number of keyspaces that were dropped. ring may be NULL. */
 uint32_t kvi_ring_dropped_count(const kvi_ring *ring);

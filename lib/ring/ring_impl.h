@@ -39,7 +39,8 @@ struct kvi_ring {
     uint16_t *owners;  /* for each place: an index into members */
 
     /* The index: for each place the first `near` owners met clockwise, and the first `zoned`
-     * owners of different zones. zoned is 0 if there is only one zone, near in a large ring (lookup.c). */
+     * owners of different zones. zoned is 0 if there is only one zone, near in a large ring
+     * (lookup.c). */
     unsigned near, zoned;
     uint16_t *near_list, *zoned_list;
 
@@ -103,8 +104,8 @@ uint32_t kvi_ring_eligible_voters(const kvi_ring *ring);
 /** Returns the lowest format that can represent ring (encode.c). */
 uint32_t kvi_ring_format(const kvi_ring *ring);
 
-/** Return encoded lengths (encode.c): of all before the members, of a member, of all keyspaces, and of
- *  all before the target. */
+/** Return encoded lengths (encode.c): of all before the members, of a member, of all keyspaces, and
+ *  of all before the target. */
 size_t kvi_ring_head_len(const kvi_ring *ring);
 size_t kvi_ring_member_len(const kvi_ring_member *member, uint32_t format);
 size_t kvi_ring_spaces_len(const kvi_ring *ring);
@@ -128,9 +129,9 @@ const char *kvi_ring_policy_fault(const kvi_ring_policy *policy);
 bool kvi_ring_same_policy(const kvi_ring_policy *a, const kvi_ring_policy *b);
 int kvi_ring_check_policy(const kvi_ring_policy *policy) KVI_NODISCARD;
 
-/** Returns the place of a partition on the ring. The halves of a split partition are as far apart as
- *  the ring had partitions, so the new ring is the old one twice: each walk meets the same nodes in
- *  the same order. */
+/** Returns the place of a partition on the ring. The halves of a split partition are as far apart
+ *  as the ring had partitions, so the new ring is the old one twice: each walk meets the same nodes
+ *  in the same order. */
 static inline uint32_t kvi_ring_place(const kvi_ring *ring, uint32_t partition)
 {
     unsigned splits = ring->head.splits, created = ring->head.bits - splits;

@@ -104,8 +104,8 @@ int kvi_tcheck_pollfd(kvi_tcheck *c)
 /* --- Many messages ---------------------------------------------------------------------------- */
 
 typedef struct burst {
-    uint32_t id[KVI_TCHECK_ENDPOINTS]
-               [BURST]; /* by sender; endpoint 0 sends to 1, the others to 0 */
+    /* By sender; endpoint 0 sends to 1, the others to 0. */
+    uint32_t id[KVI_TCHECK_ENDPOINTS][BURST];
     size_t len;
     unsigned missing; /* number of missing messages at progress_at */
     uint64_t begin, progress_at, quiet_since;

@@ -9,8 +9,8 @@
 #include "sstable/block_search.h"
 #include "sstable/table_readahead.h"
 
-/* Longest stored block that is read for a caller that must not wait. A longer one takes too long to verify
- * and decompress. */
+/* Longest stored block that is read for a caller that must not wait. A longer one takes too long to
+ * verify and decompress. */
 #define AT_ONCE_MAX 8192u
 
 size_t kvi_sst_table_memory(const kvi_sst_table *t)
@@ -84,8 +84,8 @@ static int read_block(const kvi_sst_table *t, kvi_sst_handle at, kvi_sst_readahe
     return kvi_sst_block_read(t->ctx, t->file, t->file_no, at, KVI_SST_DATA, KVI_BUDGET_CACHE, out);
 }
 
-/* Reads a block from the system's page cache. That costs less than to hand the read to another thread.
- * KVI_AGAIN: the disk was asked for it instead. The read that follows reports any error. */
+/* Reads a block from the system's page cache. That costs less than to hand the read to another
+ * thread. KVI_AGAIN: the disk was asked for it instead. The read that follows reports any error. */
 static int read_block_at_once(const kvi_sst_table *t, kvi_sst_handle at, kvi_sst_block **out)
 {
     const struct kvi_os_file_ops *ops = t->file->ops;

@@ -65,7 +65,8 @@ const kvi_sst_meta *kvi_sst_table_meta(const kvi_sst_table *t);
  *  (table_format.h), or that cannot be found now. */
 bool kvi_sst_table_has_missing_ranges(const kvi_sst_table *t);
 
-/** Returns the number of data blocks before the one that may contain key, and in *all that of all. */
+/** Returns the number of data blocks before the one that may contain key, and in *all that of
+ *  all. */
 uint32_t kvi_sst_table_blocks_before(const kvi_sst_table *t, kvi_slice key, uint32_t *all);
 
 /** Details of a get, for statistics. */

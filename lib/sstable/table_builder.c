@@ -311,8 +311,9 @@ static bool is_full(const kvi_sst_builder *b, size_t key_len)
     return len >= b->options.block_size && (key_len <= SHORT_KEY || len / 8 >= key_len);
 }
 
-/* Returns whether the data block ends before a value of this length. Otherwise each read of an entry
- * before a large value would load that, too. The last key becomes another one in the index. */
+/* Returns whether the data block ends before a value of this length. Otherwise each read of an
+ * entry before a large value would load that, too. The last key becomes another one in the
+ * index. */
 static bool ends_before(const kvi_sst_builder *b, size_t value_len)
 {
     return value_len / 4 >= b->options.block_size && b->data.count > 0 &&

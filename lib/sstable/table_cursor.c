@@ -125,9 +125,9 @@ static int fetch(table_cursor *tc, kvi_sst_block **out)
     return KV_OK;
 }
 
-/* Returns whether the cursor holds a block that takes a large part of the budget. A read-ahead window
- * of the usual size does not count: it is sized for merges, and a cursor that rested would read it
- * again for each entry. Its buffer may have doubled once. */
+/* Returns whether the cursor holds a block that takes a large part of the budget. A read-ahead
+ * window of the usual size does not count: it is sized for merges, and a cursor that rested would
+ * read it again for each entry. Its buffer may have doubled once. */
 static bool is_heavy(const table_cursor *tc)
 {
     size_t holds = tc->bulk.charged + (tc->block ? tc->block->charged : 0);
@@ -291,8 +291,8 @@ static int op_wake(kvi_cursor *c, bool forward)
     err = load(tc);
     if (!err)
         err = blame_data(tc, kvi_sst_block_cursor_seek(&tc->data, kvi_buf_slice(&tc->key), tag));
-    if (!err &&
-        tc->loaded == NO_BLOCK) /* with KVI_SST_SKIP_DAMAGED, if the block was damaged since */
+    /* With KVI_SST_SKIP_DAMAGED the block may have been damaged since. */
+    if (!err && tc->loaded == NO_BLOCK)
         return cross(tc, forward);
     KVI_ASSERT(err || (c->valid && c->tag == tag)); /* the checksum was correct both times */
     return err;

@@ -31,8 +31,8 @@ typedef struct kvi_sst_index {
     bool lossy;     /* the table has missing ranges */
     uint32_t skip;  /* length of the prefix that all keys share */
     const uint8_t *prefix;
-    kvi_sst_block_location
-        *places;     /* one more than there are blocks, for the end of the last one */
+    /* Has one more entry than there are blocks, for the end of the last one. */
+    kvi_sst_block_location *places;
     uint64_t *heads; /* stored after the places, in the same allocation */
     kvi_sst_layout layout;
     size_t bytes; /* size of that allocation, charged as KVI_BUDGET_TABLE */

@@ -197,8 +197,8 @@ static void ask(kvi_gc *c, enum kvi_gc_state state)
 
 /* --- a batch ---------------------------------------------------------------------------------- */
 
-/* Returns a generation that is new in all partitions of the batch, also for the members that are not
- * asked (holders.h, 4). */
+/* Returns a generation that is new in all partitions of the batch, also for the members that are
+ * not asked (holders.h, 4). */
 static uint64_t next_generation(const kvi_gc *c)
 {
     const kvi_replica *r = c->replica;
@@ -214,7 +214,8 @@ static uint64_t next_generation(const kvi_gc *c)
     return last + 1;
 }
 
-/* Enters each member that may hold keys of a partition into c->members, at its index in the ring. */
+/* Enters each member that may hold keys of a partition into c->members, at its index in the
+ * ring. */
 static void mark_holders(kvi_gc *c, uint32_t partition)
 {
     const kvi_ring *ring = c->replica->cluster->ring;

@@ -42,14 +42,14 @@
  * 4. If the leader crashes, some members may still have keys that others have removed. Anti-entropy
  *    finds them and spreads them again, and they are collected another time. A crash of another
  *    member changes nothing, because what it had answered was durable.
- * 5. A member that stays offline blocks the partitions that it may hold, until it is back or removed
- *    from the ring, even if another node has replaced it meanwhile (membership/missed.c). The log
- *    names the member every KVI_GC_LOG_BLOCKED_NS. While a plan moves partitions, there is no
- *    collection. A member refuses if it knows a newer ring, which may have holders that the leader
- *    has not asked, also if it learns of that ring during its check. So if all members were asked,
- *    a member that joins later is sent nothing from before the generation. Otherwise a node that was
- *    not asked may still send such an object. The receiver refuses it, because it may not store the
- *    key (replica/placement.h), or has been given the generation (handover.h).
+ * 5. A member that stays offline blocks the partitions that it may hold, until it is back or
+ *    removed from the ring, even if another node has replaced it meanwhile (membership/missed.c).
+ *    The log names the member every KVI_GC_LOG_BLOCKED_NS. While a plan moves partitions, there is
+ *    no collection. A member refuses if it knows a newer ring, which may have holders that the
+ *    leader has not asked, also if it learns of that ring during its check. So if all members were
+ *    asked, a member that joins later is sent nothing from before the generation. Otherwise a node
+ *    that was not asked may still send such an object. The receiver refuses it, because it may not
+ *    store the key (replica/placement.h), or has been given the generation (handover.h).
  * 6. Versions that clients have seen may come back with their contexts, however late. No dot that a
  *    context covers is issued again (kvi_object_next_dot_from()).
  * 7. An answer that one member gave before a removal, and one that another member gave after it,

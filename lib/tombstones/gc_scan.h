@@ -96,8 +96,8 @@ void kvi_gc_scan_deinit(kvi_gc_scan *g);
 /** Returns true if o, which is not empty, may be removed. */
 bool kvi_gc_is_removable(const kvi_object *o, int64_t wall_ms);
 
-/** Returns true if o has a value, expired or not. In a strong keyspace a tombstone has to be decided
- *  before it may be removed. */
+/** Returns true if o has a value, expired or not. In a strong keyspace a tombstone has to be
+ *  decided before it may be removed. */
 static inline bool kvi_gc_has_value(const kvi_object *o)
 {
     return kvi_object_values(o, INT64_MIN) > 0;

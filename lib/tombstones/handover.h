@@ -1,12 +1,13 @@
 /*
- * The handover of generations: when a plan takes this node into the bounded preference lists of some
- * partitions (ring/preference.h), it asks nodes of the old lists for their generations. It has not
- * taken part in the collections of these partitions. Without their generations it would accept a
- * late message with a value whose deletion is recorded nowhere any more.
+ * The handover of generations: when a plan takes this node into the bounded preference lists of
+ * some partitions (ring/preference.h), it asks nodes of the old lists for their generations. It has
+ * not taken part in the collections of these partitions. Without their generations it would accept
+ * a late message with a value whose deletion is recorded nowhere any more.
  *
  * 1. A donor is a node of the old list that is neither lost nor missed. Any one is enough, because
- *    every collection needs all of them. It answers only if it has adopted the plan. From then on it
- *    confirms no collection of an earlier document, so none can succeed with a higher generation.
+ *    every collection needs all of them. It answers only if it has adopted the plan. From then on
+ *    it confirms no collection of an earlier document, so none can succeed with a higher
+ *    generation.
  * 2. This node stores nothing of the new partitions until all their generations are durable here
  *    (replica/placement.h), and the plan does not turn before that. So every node of a list
  *    has the generation of the partition's last collection.

@@ -190,7 +190,8 @@ static int set_prefix(kvi_buf *out, uint32_t space)
     return kvi_buf_set(out, prefix, kvi_keyspace_put_prefix(prefix, space));
 }
 
-/* Moves the scan past the partition of an object, and past the next ones that list this node too. */
+/* Moves the scan past the partition of an object, and past the next ones that list this node
+ * too. */
 static int skip_listed(kvi_reports *s, uint32_t space, uint64_t token)
 {
     const kvi_cluster *c = cluster_of(s);

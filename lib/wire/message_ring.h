@@ -92,8 +92,8 @@ typedef struct kvi_wire_vote {
 } kvi_wire_vote;
 
 enum kvi_wire_plan_type {
-    KVI_WIRE_PLAN_BEGIN =
-        1, /* begin the plan with this id and these steps, computed from the document of `epoch` */
+    /* Begin the plan with this id and these steps, computed from the document of `epoch`. */
+    KVI_WIRE_PLAN_BEGIN = 1,
     KVI_WIRE_PLAN_ABORT = 2, /* abort the plan with this id */
     KVI_WIRE_PLAN_LOSE = 3   /* declare the node of the one step lost forever */
 };

@@ -21,14 +21,14 @@
 
 #include "base/base.h"
 
-#define KVI_WIRE_WINDOW_MIN           2u /* in fragments */
-#define KVI_WIRE_WINDOW_START         4u
-#define KVI_WIRE_QUEUING_DELAY_MAX_NS (100 * KVI_MS_NS)
-#define KVI_WIRE_TIMEOUT_MARGIN_NS \
-    (100 * KVI_MS_NS) /* margin of the timeout above the longest usual round trip */
-#define KVI_WIRE_TIMEOUT_UNMEASURED_NS \
-    (500 * KVI_MS_NS)                              /* the margin while no round trip was measured */
-#define KVI_WIRE_SHORTEST_RTT_AGE_NS KVI_MINUTE_NS /* age limit of the shortest round trip */
+#define KVI_WIRE_WINDOW_MIN            2u /* in fragments */
+#define KVI_WIRE_WINDOW_START          4u
+#define KVI_WIRE_QUEUING_DELAY_MAX_NS  (100 * KVI_MS_NS)
+/* Margin of the timeout above the longest usual round trip. */
+#define KVI_WIRE_TIMEOUT_MARGIN_NS     (100 * KVI_MS_NS)
+/* The margin while no round trip was measured. */
+#define KVI_WIRE_TIMEOUT_UNMEASURED_NS (500 * KVI_MS_NS)
+#define KVI_WIRE_SHORTEST_RTT_AGE_NS   KVI_MINUTE_NS /* age limit of the shortest round trip */
 
 #define KVI_WIRE_RATE_UNKNOWN UINT64_MAX
 #define KVI_WIRE_RATE_NS      (10 * KVI_MS_NS) /* the rate is measured over at least this time */

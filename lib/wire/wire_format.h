@@ -89,7 +89,8 @@
  *   51 HANDOVER        epoch varint, answer bool, bytes: by ascending partition: partition u32,
  *                      generation u64 (0 in a request)
  *   52 RING_DELTA      epoch of the base varint, last node u64, delta bytes
- *   53 PROGRESS_VIA    asker u64, member u64, answer bool, move bool, unreached u64, then as PROGRESS
+ *   53 PROGRESS_VIA    asker u64, member u64, answer bool, move bool, unreached u64,
+ *                      then as PROGRESS
  *   54 ADOPTED         epoch varint, answer bool
  *   55 WATERMARKS      ask bool, era varint, sequence varint, then those of the receiver:
  *                      node id u64, session id u64, era varint, sequence varint
@@ -200,19 +201,20 @@ enum kvi_wire_kind {
 /* Features that not every version of libkv has: the bits of a FEATURES message. A message that
  * needs a feature is sent only to nodes that have announced it. The meaning of a bit never
  * changes. */
-#define KVI_FEATURE_RETURNS (UINT64_C(1) << 0) /* without data: rejoins after its removal */
-#define KVI_FEATURE_CLOCK   (UINT64_C(1) << 1) /* answers CLOCK */
-#define KVI_FEATURE_WITNESSES \
-    (UINT64_C(1) << 2) /* understands the kinds from FORWARD_WITNESSED to KEEP_ANSWER */
-#define KVI_FEATURE_SESSIONS  (UINT64_C(1) << 3) /* serves clients that are not members */
-#define KVI_FEATURE_UNREACHED (UINT64_C(1) << 4) /* understands UNREACHED */
-#define KVI_FEATURE_MISSED    (UINT64_C(1) << 5) /* reads ring format 3; understands FORMER */
-#define KVI_FEATURE_IN_MEMORY (UINT64_C(1) << 6) /* has no disk, so it cannot return */
-#define KVI_FEATURE_COMPARE   (UINT64_C(1) << 7) /* understands COMPARE */
-#define KVI_FEATURE_STRONG    (UINT64_C(1) << 8) /* reads ring format 4; understands REGISTER */
-#define KVI_FEATURE_SPLIT \
-    (UINT64_C(1) << 9) /* reads ring format 5; understands PROGRESS_VIA, ADOPTED */
-#define KVI_FEATURE_DELTAS     (UINT64_C(1) << 10) /* understands RING_DELTA, as all with SPLIT do */
+#define KVI_FEATURE_RETURNS    (UINT64_C(1) << 0) /* without data: rejoins after its removal */
+#define KVI_FEATURE_CLOCK      (UINT64_C(1) << 1) /* answers CLOCK */
+/* Understands the kinds from FORWARD_WITNESSED to KEEP_ANSWER. */
+#define KVI_FEATURE_WITNESSES  (UINT64_C(1) << 2)
+#define KVI_FEATURE_SESSIONS   (UINT64_C(1) << 3) /* serves clients that are not members */
+#define KVI_FEATURE_UNREACHED  (UINT64_C(1) << 4) /* understands UNREACHED */
+#define KVI_FEATURE_MISSED     (UINT64_C(1) << 5) /* reads ring format 3; understands FORMER */
+#define KVI_FEATURE_IN_MEMORY  (UINT64_C(1) << 6) /* has no disk, so it cannot return */
+#define KVI_FEATURE_COMPARE    (UINT64_C(1) << 7) /* understands COMPARE */
+#define KVI_FEATURE_STRONG     (UINT64_C(1) << 8) /* reads ring format 4; understands REGISTER */
+/* Reads ring format 5; understands PROGRESS_VIA, ADOPTED. */
+#define KVI_FEATURE_SPLIT      (UINT64_C(1) << 9)
+/* Understands RING_DELTA, as all with SPLIT do. */
+#define KVI_FEATURE_DELTAS     (UINT64_C(1) << 10)
 #define KVI_FEATURE_ARBITER    (UINT64_C(1) << 11) /* understands an OFFER with the rule 2 */
 #define KVI_FEATURE_DROP       (UINT64_C(1) << 12) /* drops keyspaces, and deletes their data */
 #define KVI_FEATURE_WATERMARKS (UINT64_C(1) << 13) /* answers WATERMARKS */

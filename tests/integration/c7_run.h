@@ -1,7 +1,7 @@
 /*
  * C7: random clients use a cluster of real processes while faults kill, stop, close and disconnect
- * nodes. Afterwards the histories of all requests are checked: that of the default keyspace, which is
- * available during network partitions (c7_history.h), and that of a strong one (c7_strong.h).
+ * nodes. Afterwards the histories of all requests are checked: that of the default keyspace, which
+ * is available during network partitions (c7_history.h), and that of a strong one (c7_strong.h).
  *
  * The seed decides the planned requests and faults. Their timing and results depend on the machine.
  */

@@ -29,14 +29,15 @@ typedef struct c7_strong {
 void c7_strong_init(c7_strong *s, const c7_enemy *enemy, uint64_t seed);
 void c7_strong_deinit(c7_strong *s);
 
-/** Each client without a request sends one to its own node, or to another one while that is down. Now
- *  and then checks the history so far. */
+/** Each client without a request sends one to its own node, or to another one while that is down.
+ *  Now and then checks the history so far. */
 void c7_strong_turn(c7_strong *s);
 
 /** Requests in progress at this node need not end in time. */
 void c7_strong_disturb(c7_strong *s, unsigned node);
 
-/** Waits until every node has answered again, then checks the whole history. No fault may remain. */
+/** Waits until every node has answered again, then checks the whole history. No fault may
+ *  remain. */
 void c7_strong_end(c7_strong *s);
 
 #endif

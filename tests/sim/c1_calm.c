@@ -259,9 +259,8 @@ static void play(c1_calm *c, bool is_long)
 /* Returns true if the seed has no violation. */
 static bool run_seed(uint64_t seed, uint64_t *requests)
 {
-    uint8_t durability = seed % 10 == 7   ? KV_MEMORY
-                         : seed % 10 == 9 ? KV_OS
-                                          : KV_DISK; /* of nodes */
+    /* The durability of the nodes. */
+    uint8_t durability = seed % 10 == 7 ? KV_MEMORY : seed % 10 == 9 ? KV_OS : KV_DISK;
     c1_calm *c = calloc(1, sizeof *c);
     bool good;
 

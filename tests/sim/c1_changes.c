@@ -262,14 +262,14 @@ static void change(c1_changes *x, const kvi_ring *ring)
     uint32_t count;
     const kvi_ring_member *members = kvi_ring_members(ring, &count);
     const kvi_ring_member *m = &members[kvt_rng_below(&x->rng, count)];
-    /* A newcomer without data may leave at any time. One that waits for its weight may be about to take the place of a
-     * member that is away, and then owns data. */
+    /* A newcomer without data may leave at any time. One that waits for its weight may be about to
+     * take the place of a member that is away, and then owns data. */
     bool may_leave = can_spare(x, ring) || (m->weight == 0 && m->wanted == 0);
     kvi_wire_step step = {.what = KVI_RING_STEP_WEIGHT, .node = m->node_id};
     unsigned machine = machine_of(x, m->node_id);
 
-    if (is_dead(x, m) || is_guest(x, m) ||
-        m->missed) /* removed while it is away, a node returns as a new one */
+    /* Removed while it is away, a node returns as a new one. */
+    if (is_dead(x, m) || is_guest(x, m) || m->missed)
         return;
     switch (kvt_rng_below(&x->rng, 8)) {
     case 0:

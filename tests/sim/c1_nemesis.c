@@ -97,8 +97,8 @@ static void clocks(c1_nemesis *n)
     c->machines[i].jumped_ms = to;
 }
 
-/* Lets calls of a machine's disk fail at random. A node takes a block that it cannot read for lost. So
- * reads do not fail while another disk has lost data, for the reason given at rot(). */
+/* Lets calls of a machine's disk fail at random. A node takes a block that it cannot read for lost.
+ * So reads do not fail while another disk has lost data, for the reason given at rot(). */
 static void fail_calls(c1_cluster *c, unsigned machine, uint32_t ppm)
 {
     kvi_sim_fs_faults faults = {0};

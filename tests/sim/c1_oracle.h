@@ -217,8 +217,8 @@ bool c1_oracle_learn(c1_oracle *o, unsigned key, kvi_slice encoded);
 void c1_oracle_saw_replicated(c1_oracle *o, unsigned key, kvi_slice encoded);
 /** c1_oracle_learn.c: returns what a dot stands for. NULL: the dot was never seen. */
 c1_content *c1_oracle_content(const c1_oracle *o, unsigned key, const kvi_dot *dot);
-/** c1_oracle_learn.c: reads the object of a machine to o->look, and learns its dots. Returns false if
- *  there is none. */
+/** c1_oracle_learn.c: reads the object of a machine to o->look, and learns its dots. Returns false
+ *  if there is none. */
 bool c1_oracle_look(c1_oracle *o, unsigned machine, unsigned key);
 /** Returns the request that put this value to the key. NULL: there is none, which is reported as a
  *  violation. */

@@ -75,7 +75,8 @@ typedef struct c1_plan {
     unsigned pause_ms;
     bool cuts, crashes, pauses, clocks, weather, disks, rot;
     /* Failing disks also fail to read. A store then gives up the block and gets it from the other
-     * replicas (lsm/damage.h), so no machine may die permanently: it may have the only other copy. */
+     * replicas (lsm/damage.h), so no machine may die permanently: it may have the only other
+     * copy. */
     bool unreadable;
     bool sweeps;   /* tombstones are collected while the faults go on: c1_collector.h */
     bool splits;   /* the partitions are split: c1_splits.h */

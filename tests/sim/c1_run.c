@@ -24,8 +24,8 @@
 
 #define CALM_STEP_NS (500 * C1_MS)
 #define CALM_STEPS   240u /* two minutes, for the long pauses between retries */
-#define LATER_STEPS \
-    1300u /* until a client is forgotten that died before any node knew its version */
+/* Steps until a client is forgotten that died before any node knew its version. */
+#define LATER_STEPS  1300u
 #define LOSSY_STEPS  10u
 #define SETTLE_STEPS 480u /* for changes to end, and old owners to delete data */
 #define TABLE_STEPS  480u /* in addition, while a damaged table is being repaired */
@@ -65,12 +65,12 @@ static bool change(run *r, uint64_t *at)
     return pause != UINT64_MAX;
 }
 
-/* Steps of the other clients for each step of those of the strong keyspace, which have few keys and so
- * conflict in every run. */
+/* Steps of the other clients for each step of those of the strong keyspace, which have few keys and
+ * so conflict in every run. */
 #define REGISTERS_EVERY 8u
 
-/* Lets the clients of the strong keyspace ask. The runs with operating problems have none: strong_test
- * moves machines and their disks, too. */
+/* Lets the clients of the strong keyspace ask. The runs with operating problems have none:
+ * strong_test moves machines and their disks, too. */
 static void ask_registers(run *r)
 {
     kv *spaces[C1_MACHINES_MAX];
@@ -153,9 +153,9 @@ static bool is_repairing_a_table(const c1_cluster *c)
     return false;
 }
 
-/* Checks that the ring settles within a limited time, in whatever state the faults have left it. A plan
- * waits for a donor with a damaged table. Its repair takes a round trip for each partition, which is
- * minutes if the ring was split and the network is bad. */
+/* Checks that the ring settles within a limited time, in whatever state the faults have left it. A
+ * plan waits for a donor with a damaged table. Its repair takes a round trip for each partition,
+ * which is minutes if the ring was split and the network is bad. */
 static bool settle(run *r)
 {
     char why[256] = "";

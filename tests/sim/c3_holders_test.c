@@ -1,5 +1,6 @@
 /*
- * C3 in a ring with bounded preference lists: deletions are confirmed only by the nodes that may hold
+ * C3 in a ring with bounded preference lists: deletions are confirmed only by the nodes that may
+ *    hold
  * the key, and deleted keys still never return (tombstones/holders.h).
  *
  * SEED: the first seed. SEEDS / 200 seeds of random faults run (sim/scale.h).

@@ -66,8 +66,8 @@ void c3_delete(c3_world *w, unsigned percent);
 
 /** Sets has[key] for each key of which a running machine has a tombstone. Returns their number. */
 unsigned c3_tombstones(const c3_world *w, bool has[C3_KEYS]);
-/** Runs until all tombstones are removed. Then requires that the stores have every key that was put,
- *  and none that was deleted. */
+/** Runs until all tombstones are removed. Then requires that the stores have every key that was
+ *  put, and none that was deleted. */
 void c3_judge(c3_world *w);
 
 #endif

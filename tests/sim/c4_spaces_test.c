@@ -305,8 +305,8 @@ static void expire(world *w)
 {
     kv_sim_network far = KV_SIM_NETWORK_INIT;
 
-    far.delay_min_ns = far.delay_max_ns =
-        20 * C1_MS; /* the scans outrun the requests that they start */
+    /* The scans outrun the requests that they start. */
+    far.delay_min_ns = far.delay_max_ns = 20 * C1_MS;
     OK(kv_sim_set_network(w->sim, &far));
     w->value = 0;
     age(w, 2 * TTL_MS);

@@ -3,7 +3,8 @@
  */
 #include "sim/rows.h"
 
-/* Requires that a write at this place fails, either without an effect or with an unknown outcome. */
+/* Requires that a write at this place fails, either without an effect or with an unknown
+ * outcome. */
 static void put_in_vain(row_world *w, unsigned place)
 {
     int err = row_try_put(w, place, &STRONG, "vain");

@@ -1,6 +1,6 @@
 /*
- * Copies of directories on a simulated disk, as an operator makes and restores them. No store may be
- * open in a directory that is replaced.
+ * Copies of directories on a simulated disk, as an operator makes and restores them. No store may
+ * be open in a directory that is replaced.
  */
 #ifndef KVT_SIM_COPIED_DIRS_H
 #define KVT_SIM_COPIED_DIRS_H

@@ -1,6 +1,6 @@
 /*
- * Direct writes (coordinator/write_direct.c) in a cluster whose three nodes are all replicas: they are
- * not forwarded, and still replace each other as if one node had coordinated them all.
+ * Direct writes (coordinator/write_direct.c) in a cluster whose three nodes are all replicas: they
+ * are not forwarded, and still replace each other as if one node had coordinated them all.
  */
 #include <criterion/criterion.h>
 #include <kv_sim.h>

@@ -1,7 +1,7 @@
 /*
- * Keyspaces of a cluster are dropped while requests use them, members are down or cut off, and the ring
- * changes. Every request ends. Afterwards no node stores anything of a dropped keyspace, and the other
- * keyspaces have lost nothing.
+ * Keyspaces of a cluster are dropped while requests use them, members are down or cut off, and the
+ * ring changes. Every request ends. Afterwards no node stores anything of a dropped keyspace, and
+ * the other keyspaces have lost nothing.
  */
 #include <criterion/criterion.h>
 #include <kv_sim.h>

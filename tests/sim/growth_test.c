@@ -1,7 +1,7 @@
 /*
  * A cluster grows from one node while it serves: no request fails, and each read returns the last
- * acknowledged value. Nodes start in waves, all of a wave at once. The test also checks how soon they
- * are members, and what the growth costs a node.
+ * acknowledged value. Nodes start in waves, all of a wave at once. The test also checks how soon
+ * they are members, and what the growth costs a node.
  *
  * NODES: the final size, up to 1,000. SEED: another run.
  */
@@ -24,7 +24,8 @@
 #define S             UINT64_C(1000000000)
 #define PAUSE_NS      (S / 100) /* between two requests */
 #define JOIN_NS       (5 * S)   /* longest time until the nodes of a wave are members */
-#define SETTLE_NS     (60 * S) /* longest time until they have their data, and the donors have not */
+/* Longest time until the new members have their data, and the donors have dropped it. */
+#define SETTLE_NS     (60 * S)
 
 typedef struct cluster {
     kv_sim *sim;
@@ -35,8 +36,8 @@ typedef struct cluster {
     unsigned version[2][KEYS]; /* the last acknowledged one, AP and strong; 0: the key is absent */
     unsigned versions, requests, split_lines;
     uint64_t documents, deltas, delta_bytes; /* messages RING and RING_DELTA */
-    bool told[KV_SIM_MACHINES_MAX]
-             [KV_SIM_MACHINES_MAX]; /* [from][to], about the change of the ring */
+    /* [from][to]: a message about the change of the ring was sent. */
+    bool told[KV_SIM_MACHINES_MAX][KV_SIM_MACHINES_MAX];
 } cluster;
 
 static kvi_node *node_of(const cluster *c, unsigned i)

@@ -11,8 +11,8 @@
  * 6. Each node uses all members, also those of which gossip has told it before the ring document.
  *
  * NODES: the size of the cluster. SEED: the seed. The test prints what an idle node costs. At
- * some sizes just above a power of two, a few nodes own twice as many partitions as a node of 1,000,
- * and exceed the limit of peers.
+ * some sizes just above a power of two, a few nodes own twice as many partitions as a node of
+ * 1,000, and exceed the limit of peers.
  */
 #include <criterion/criterion.h>
 #include <stdio.h>

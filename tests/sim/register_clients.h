@@ -1,7 +1,7 @@
 /*
- * Clients of a strong keyspace (KV_STRONG): each sends one request at a time to its machine, and the
- * history of all answers is judged by kv_history_check(). An uncertain write must not take effect
- * after a later write has succeeded (kvi_history_set_strong()).
+ * Clients of a strong keyspace (KV_STRONG): each sends one request at a time to its machine, and
+ * the history of all answers is judged by kv_history_check(). An uncertain write must not take
+ * effect after a later write has succeeded (kvi_history_set_strong()).
  */
 #ifndef KVT_SIM_REGISTER_CLIENTS_H
 #define KVT_SIM_REGISTER_CLIENTS_H

@@ -66,8 +66,8 @@ static bool replace(unsigned machine, unsigned i, unsigned next)
     return err == KV_OK;
 }
 
-/* Each pair of machines in turn is on its own. Before that all are connected for pause_ns. Returns the
- * number of writes that have succeeded. */
+/* Each pair of machines in turn is on its own. Before that all are connected for pause_ns. Returns
+ * the number of writes that have succeeded. */
 static unsigned replace_by_pairs(unsigned first, uint64_t pause_ns)
 {
     unsigned done = 0;
@@ -220,8 +220,8 @@ LIFE_TEST(an_old_image_of_a_node_shows_no_old_value)
         cr_assert(replace(0, i, 4), "key%u", i);
 }
 
-/* The replicas of some keys differ when a third one is cut off. No answer has to wait until that one is
- * considered dead. */
+/* The replicas of some keys differ when a third one is cut off. No answer has to wait until that
+ * one is considered dead. */
 LIFE_TEST(a_replica_that_has_just_failed_holds_nothing_up)
 {
     uint64_t began;
@@ -252,7 +252,7 @@ LIFE_TEST(an_uncertain_write_counts_the_replicas_that_have_it)
     kv_result_free(&r);
 }
 
-/* --- clients while nodes are replaced by their backups ------------------------------------------ */
+/* --- clients while nodes are replaced by their backups ---------------------------------------- */
 
 #define MS (SECOND / 1000)
 

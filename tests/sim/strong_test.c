@@ -1,7 +1,7 @@
 /*
  * Strong keyspaces (KV_STRONG) are linearizable, whatever happens to the cluster: clients read and
- * write a few keys while links break, machines crash, hang, join, leave, move to other addresses and
- * lose a disk, disks fail, and clocks are set. The history of all answers is judged by
+ * write a few keys while links break, machines crash, hang, join, leave, move to other addresses
+ * and lose a disk, disks fail, and clocks are set. The history of all answers is judged by
  * kv_history_check().
  *
  * It uses the public headers alone, as a host's own test would. SEED= is the first seed, SEEDS= the
@@ -133,8 +133,8 @@ static unsigned count_up(const run *r)
     return up;
 }
 
-/* Lists the members that have partitions, as this machine knows them. A machine that has just joined
- * has none yet. Returns their number. */
+/* Lists the members that have partitions, as this machine knows them. A machine that has just
+ * joined has none yet. Returns their number. */
 static unsigned list_owners(const run *r, unsigned machine, uint64_t owners[2 * MACHINES])
 {
     kv_member members[2 * MACHINES];
@@ -357,7 +357,8 @@ Test(strong, a_writer_notices_that_another_has_written_since)
     end(&r);
 }
 
-/* Two machines write at the same time, so their ballots differ. The third one is not suspected yet. */
+/* Two machines write at the same time, so their ballots differ. The third one is not suspected
+ * yet. */
 Test(strong, a_replica_that_hangs_does_not_delay_concurrent_writers)
 {
     kv_request q = KV_REQUEST_INIT;

@@ -8,8 +8,8 @@
 #include "base/bytes.h"
 #include "lsm/file_names.h"
 
-#define KVT_LSM_PARTS \
-    9u /* parts of a model by age: memtable, two immutable ones, three tables, three levels */
+/* Parts of a model by age: memtable, two immutable ones, three tables, three levels. */
+#define KVT_LSM_PARTS    9u
 #define KVT_LSM_FILE_MAX 300u  /* approximate number of entries of a table below level 0 */
 #define KVT_LSM_SEQ_MAX  1000u /* highest sequence number of kvt_model_random() */
 

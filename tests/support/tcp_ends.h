@@ -61,8 +61,8 @@ bool kvt_until_taken(struct kvt_end *e, unsigned count);
 bool kvt_until_counted(struct kvt_end *e, enum kvi_tcp_counter what, uint64_t count);
 bool kvt_until_unreachable(struct kvt_end *e, unsigned count);
 
-/** Checks that `from` closes its idle connection to `to`, that neither takes this for a failure, and
- *  that the next message arrives. Neither has sent anything yet. */
+/** Checks that `from` closes its idle connection to `to`, that neither takes this for a failure,
+ *  and that the next message arrives. Neither has sent anything yet. */
 void kvt_check_idle_close(struct kvt_end *from, struct kvt_end *to);
 
 /** Connects a non-blocking socket to a transport. */

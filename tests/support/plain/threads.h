@@ -1,10 +1,11 @@
 /*
  * Finds tests that ThreadSanitizer should see and does not.
  *
- * TSan is slow, and finds nothing in a test with one thread. So `make tsan` runs only the files that
- * the Makefile lists (THREADED), and in these files it skips the tests whose .description is "one
- * thread". A test that starts a thread and would not run under TSan fails: always because of its
- * description, and because of its file if KVT_THREADED has the names of the files, as in `make asan`.
+ * TSan is slow, and finds nothing in a test with one thread. So `make tsan` runs only the files
+ * that the Makefile lists (THREADED), and in these files it skips the tests whose .description is
+ * "one thread". A test that starts a thread and would not run under TSan fails: always because of
+ * its description, and because of its file if KVT_THREADED has the names of the files, as in `make
+ * asan`.
  */
 #ifndef KVT_PLAIN_THREADS_H
 #define KVT_PLAIN_THREADS_H

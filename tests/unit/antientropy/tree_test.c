@@ -109,7 +109,8 @@ TREE_TEST(a_tree_has_buckets_for_its_keys)
     cr_assert(!kvi_tree_is_too_coarse(&t));
 }
 
-/* The partition of a tree is split into four: each part is equal to a tree that was built for it. */
+/* The partition of a tree is split into four: each part is equal to a tree that was built for
+ * it. */
 TREE_TEST(the_parts_of_a_split_partition_have_their_objects)
 {
     kvt_rng r;

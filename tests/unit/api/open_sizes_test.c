@@ -1,5 +1,6 @@
 /*
- * The sizes that kv_open() chooses, on the real file system: those of a small store, and of the log.
+ * The sizes that kv_open() chooses, on the real file system: those of a small store, and of the
+ * log.
  */
 #include <dirent.h>
 #include <sys/stat.h>

@@ -1,5 +1,6 @@
 /*
- * The memory of jobs that go on after their answer, while one replica is silent but not yet suspected.
+ * The memory of jobs that go on after their answer, while one replica is silent but not yet
+ * suspected.
  */
 #include <criterion/criterion.h>
 #include <stdio.h>
@@ -37,8 +38,8 @@ static size_t used(void)
     return atomic_load(&cl->nodes[0].budget.used);
 }
 
-/* The silent node answers gets, but receives no write and no repair. Returns the most memory that the
- * backlog held after a request and the hints that it caused. */
+/* The silent node answers gets, but receives no write and no repair. Returns the most memory that
+ * the backlog held after a request and the hints that it caused. */
 static size_t request_all(enum kvi_request_call call, unsigned count)
 {
     static const char value[VALUE];

@@ -63,7 +63,8 @@ static uint32_t without_lowest(uint32_t bits)
     return bits & (bits - 1);
 }
 
-/* Requires that a majority of these three, but no smaller part, is a quorum together with `also`. */
+/* Requires that a majority of these three, but no smaller part, is a quorum together with
+ * `also`. */
 static void needs_majority(const kvi_electorate *e, uint32_t three, uint32_t also)
 {
     uint32_t two = without_lowest(three), one = without_lowest(two);

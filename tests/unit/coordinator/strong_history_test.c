@@ -1,8 +1,8 @@
 /*
- * Histories of a strong keyspace are linearizable (coordinator/strong.h), with two to five replicas,
- * and with writers that have none. Messages get lost, or are up to half an hour late. Meanwhile
- * deleted keys are removed, nodes crash, and replicas fail to read a register. An uncertain
- * write takes no effect after a later write has succeeded.
+ * Histories of a strong keyspace are linearizable (coordinator/strong.h), with two to five
+ * replicas, and with writers that have none. Messages get lost, or are up to half an hour late.
+ * Meanwhile deleted keys are removed, nodes crash, and replicas fail to read a register. An
+ * uncertain write takes no effect after a later write has succeeded.
  */
 #include <criterion/criterion.h>
 #include <kv_sim.h>

@@ -1,7 +1,7 @@
 /*
  * The queue of the writes of a key, and what a node remembers of its last write
- * (coordinator/strong_keys.c). Three nodes have all keys. The messages of a write tell how many round
- * trips it needed.
+ * (coordinator/strong_keys.c). Three nodes have all keys. The messages of a write tell how many
+ * round trips it needed.
  */
 #include <criterion/criterion.h>
 #include <stdio.h>
@@ -256,8 +256,8 @@ static void delete_halfway(unsigned node, const unsigned replicas[3])
     cl->cut[node][replicas[1]] = cl->cut[node][replicas[2]] = false;
 }
 
-/* Puts "second" at the first replica. All replicas accept it, but their answers are lost. Before they
- * are repeated, another node puts "third". */
+/* Puts "second" at the first replica. All replicas accept it, but their answers are lost. Before
+ * they are repeated, another node puts "third". */
 static void put_overwritten(unsigned other, const unsigned replicas[3])
 {
     cl_request q;
@@ -278,8 +278,8 @@ static void put_overwritten(unsigned other, const unsigned replicas[3])
     cl_request_deinit(&q);
 }
 
-/* The first replica remembers its promise from "first". Its next write ends without a decision of its
- * own, because another node has written since. */
+/* The first replica remembers its promise from "first". Its next write ends without a decision of
+ * its own, because another node has written since. */
 KEYS_TEST(an_interrupted_write_ends_the_promise)
 {
     unsigned replicas[4], other = 0;

@@ -1,6 +1,6 @@
 /*
- * The outcome that a write to a strong keyspace reports (coordinator/strong.h) is what has become of
- * it: a write that succeeds has taken effect, and one that fails with KV_ECONFLICT never will.
+ * The outcome that a write to a strong keyspace reports (coordinator/strong.h) is what has become
+ * of it: a write that succeeds has taken effect, and one that fails with KV_ECONFLICT never will.
  */
 #include <criterion/criterion.h>
 #include <string.h>
@@ -239,8 +239,8 @@ static void delay(kvt_cluster *cl, unsigned from, unsigned to, uint64_t ns)
             cl->parcels[i].at_ns = cl->now_ns + ns;
 }
 
-/* A put is accepted by two replicas, whose answers are late. The next put is accepted by one of them
- * and by the third, which then loses the register, and says so to the first writer. */
+/* A put is accepted by two replicas, whose answers are late. The next put is accepted by one of
+ * them and by the third, which then loses the register, and says so to the first writer. */
 Test(coordinator_strong_outcome, a_late_majority_does_not_restore_an_older_version)
 {
     kvt_cluster *cl;
@@ -285,8 +285,8 @@ Test(coordinator_strong_outcome, a_late_majority_does_not_restore_an_older_versi
 
 /* --- a replica that does not answer ----------------------------------------------------------- */
 
-/* Of three replicas, one has missed a write. Another one has just stopped, which no node has noticed
- * yet. The ballots of the two that are left differ. */
+/* Of three replicas, one has missed a write. Another one has just stopped, which no node has
+ * noticed yet. The ballots of the two that are left differ. */
 Test(coordinator_strong_outcome, requests_do_not_wait_for_the_failure_detector)
 {
     static const enum kvi_request_call calls[] = {KVI_REQUEST_GET, KVI_REQUEST_PUT,
@@ -351,8 +351,8 @@ static void never(kvi_refresh *refresh)
     cr_assert_fail("%d", refresh->err);
 }
 
-/* Other modules may ask for a refresh until the node has closed. Nothing would cancel it, so the node
- * would never close. */
+/* Other modules may ask for a refresh until the node has closed. Nothing would cancel it, so the
+ * node would never close. */
 Test(coordinator_strong_outcome, no_refresh_begins_while_a_node_closes)
 {
     kvt_cluster *cl;

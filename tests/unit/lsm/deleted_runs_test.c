@@ -1,6 +1,6 @@
 /*
- * Deleted runs: iterators skip them at a cost that does not depend on their length, and never skip a
- * key that they should see.
+ * Deleted runs: iterators skip them at a cost that does not depend on their length, and never skip
+ * a key that they should see.
  */
 #include "lsm/iter_impl.h"
 #include "support/rng.h"

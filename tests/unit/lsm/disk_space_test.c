@@ -266,8 +266,8 @@ Test(lsm_disk_space, a_compaction_that_fails_is_not_tried_for_ever)
     engine_end(&t);
 }
 
-/* The newest table of level 0 deletes everything. There is space for what is left of all tables, but
- * not for a compaction of the older table without the deletes. */
+/* The newest table of level 0 deletes everything. There is space for what is left of all tables,
+ * but not for a compaction of the older table without the deletes. */
 Test(lsm_disk_space, deletes_of_everything_free_a_full_disk)
 {
     kvi_sim_fs_faults disk = {0};

@@ -28,8 +28,8 @@ static void random_op(kvt_rng *rng, op *o)
         o->key[i] = (uint8_t)kvt_rng_next(rng);
     for (size_t i = 0; i < o->value_len; i++)
         o->value[i] = (uint8_t)kvt_rng_next(rng);
-    if (o->kind ==
-        KVI_KIND_DELETE_RANGE) { /* from o->key to the end of all keys with this prefix */
+    /* A range reaches from o->key to the end of all keys with this prefix. */
+    if (o->kind == KVI_KIND_DELETE_RANGE) {
         memcpy(o->value, o->key, o->key_len);
         o->value[o->key_len] = 0;
         o->value_len = o->key_len + 1;

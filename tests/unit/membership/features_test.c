@@ -74,7 +74,7 @@ Test(membership_features, who_does_not_answer_is_asked_ever_more_seldom)
     nodes_end(n);
 }
 
-/* --- strong keyspaces, which earlier versions do not support ------------------------------------ */
+/* --- strong keyspaces, which earlier versions do not support ---------------------------------- */
 
 static const kvi_ring_policy strong = {2, KV_QUORUM, KV_QUORUM, KV_STRONG, KV_SIBLINGS, 0};
 

@@ -129,8 +129,8 @@ Test(membership_missed, a_missed_member_changes_nothing_by_an_older_document)
     end();
 }
 
-/* Nodes 3 and 4 join while node 1 is offline, and node 3 replaces it. Then nodes 0 and 2 are removed.
- * They are the only members that node 1 knows. */
+/* Nodes 3 and 4 join while node 1 is offline, and node 3 replaces it. Then nodes 0 and 2 are
+ * removed. They are the only members that node 1 knows. */
 static void replace_all_that_it_knows(void)
 {
     begin(5);

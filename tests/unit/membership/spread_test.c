@@ -1,4 +1,5 @@
-/* lib/membership/spread.c and adopted_by_all.c: how members get documents, and learn that all have. */
+/* lib/membership/spread.c and adopted_by_all.c: how members get documents, and learn that all
+ * have. */
 #include "membership/impl.h"
 #include "support/nodes.h"
 

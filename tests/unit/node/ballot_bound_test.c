@@ -1,6 +1,6 @@
 /*
- * lib/node/ballot_bound.c: a session refuses the ballots that the one before may have promised without
- * a sync, and the other nodes go on above them.
+ * lib/node/ballot_bound.c: a session refuses the ballots that the one before may have promised
+ * without a sync, and the other nodes go on above them.
  */
 #include "replica/ballot_floor.h"
 #include "support/nodes.h"

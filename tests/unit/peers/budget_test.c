@@ -10,13 +10,12 @@
 #include "support/nodes.h"
 #include "wire/codec.h"
 
-#define SECOND UINT64_C(1000000000)
-#define PEERS  64u
-#define LARGE  ((size_t)1 << 20)
-#define POOL   (3 * LARGE)
-#define PER_ONE                                        \
-    (sizeof(kvi_peer) + sizeof(kvi_wire_reassembler) + \
-     (8u << 10)) /* what a silent peer costs at most */
+#define SECOND  UINT64_C(1000000000)
+#define PEERS   64u
+#define LARGE   ((size_t)1 << 20)
+#define POOL    (3 * LARGE)
+/* What a silent peer costs at most. */
+#define PER_ONE (sizeof(kvi_peer) + sizeof(kvi_wire_reassembler) + (8u << 10))
 
 typedef struct scene {
     kvi_mem mem, lent;

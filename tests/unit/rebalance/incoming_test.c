@@ -221,7 +221,8 @@ static void wait_for_relay(kvt_change *c)
 }
 
 /* Node 1 compares with node 0, which the newcomer does not reach. Then the newcomer reaches node 0
- * instead of node 1, and node 0 compares with node 1. The newcomer must compare with one of them. */
+ * instead of node 1, and node 0 compares with node 1. The newcomer must compare with one of
+ * them. */
 Test(rebalance_incoming, two_owners_do_not_replace_each_other)
 {
     char key[KEYS][16];

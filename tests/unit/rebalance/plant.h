@@ -1,6 +1,6 @@
 /*
- * Objects on chosen nodes of a cluster whose ring changes (support/change.h), as if their writes had
- * reached no others.
+ * Objects on chosen nodes of a cluster whose ring changes (support/change.h), as if their writes
+ * had reached no others.
  */
 #ifndef KVT_UNIT_REBALANCE_PLANT_H
 #define KVT_UNIT_REBALANCE_PLANT_H

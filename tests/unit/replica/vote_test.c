@@ -412,8 +412,8 @@ static void voted(void *user, const kvi_wire_message *answer)
     *(bool *)user = answer->u.reg_answer.granted;
 }
 
-/* The disk loses the promise of ballot 9. The proposer of this node regains the register after a new
- * generation has begun. */
+/* The disk loses the promise of ballot 9. The proposer of this node regains the register after a
+ * new generation has begun. */
 VOTE_TEST(a_regained_register_accepts_nothing_that_it_may_have_promised)
 {
     uint64_t later = kvi_register_first_of(1) + 5;

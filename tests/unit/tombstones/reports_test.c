@@ -1,6 +1,6 @@
 /*
- * Reports: a node reports only when it has nothing of the partitions that do not list it, and cannot
- * get anything of them again.
+ * Reports: a node reports only when it has nothing of the partitions that do not list it, and
+ * cannot get anything of them again.
  */
 #include "tombstones/reports.h"
 

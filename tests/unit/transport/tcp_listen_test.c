@@ -31,8 +31,8 @@ static bool is_connection(int fd, uint16_t port)
            peer.sin_family == AF_INET && (own.sin_port == port || peer.sin_port == port);
 }
 
-/* With TCP_USER_TIMEOUT, Linux ignores TCP_KEEPCNT, and closes an idle connection at the first probe
- * after that time. So it must be later than the second probe. */
+/* With TCP_USER_TIMEOUT, Linux ignores TCP_KEEPCNT, and closes an idle connection at the first
+ * probe after that time. So it must be later than the second probe. */
 Test(transport_tcp_listen, an_idle_connection_survives_a_lost_probe, .fini = kvt_ends_close)
 {
     struct kvt_end *a = kvt_end_open(NULL), *b = kvt_end_open(NULL);
