@@ -16,8 +16,8 @@
 
 typedef struct kvi_wire_codec {
     const char *name;
-    void (*encode)(kvi_wire_writer *w, const kvi_wire_message *m);
-    void (*decode)(kvi_wire_cursor *c, kvi_wire_message *m);
+    void (*encode)(kvi_field_writer *w, const kvi_wire_message *m);
+    void (*decode)(kvi_field_reader *c, kvi_wire_message *m);
     const char *(*wrong)(const kvi_wire_message *m);
 } kvi_wire_codec;
 
@@ -40,8 +40,8 @@ extern const kvi_wire_codec kvi_wire_codec_session, kvi_wire_codec_session_answe
 /* codec_request.c */
 extern const kvi_wire_codec kvi_wire_codec_forward, kvi_wire_codec_forward_answer;
 /** Encodes, decodes and validates the fields of a FORWARD, which other kinds contain as well. */
-void kvi_wire_forward_encode(kvi_wire_writer *w, const kvi_wire_message *m);
-void kvi_wire_forward_decode(kvi_wire_cursor *c, kvi_wire_message *m);
+void kvi_wire_forward_encode(kvi_field_writer *w, const kvi_wire_message *m);
+void kvi_wire_forward_decode(kvi_field_reader *c, kvi_wire_message *m);
 const char *kvi_wire_forward_error(const kvi_wire_message *m);
 /* codec_witness.c */
 extern const kvi_wire_codec kvi_wire_codec_forward_witnessed, kvi_wire_codec_finish,

@@ -3,17 +3,17 @@
  */
 #include "wire/codec.h"
 
-static void tree_encode(kvi_wire_writer *w, const kvi_wire_message *m)
+static void tree_encode(kvi_field_writer *w, const kvi_wire_message *m)
 {
-    kvi_wire_put_varint(w, m->u.tree.id);
-    kvi_wire_put_varint(w, m->u.tree.epoch);
+    kvi_field_put_varint(w, m->u.tree.id);
+    kvi_field_put_varint(w, m->u.tree.epoch);
     kvi_wire_put_items(w, m->u.tree.spans);
 }
 
-static void tree_decode(kvi_wire_cursor *c, kvi_wire_message *m)
+static void tree_decode(kvi_field_reader *c, kvi_wire_message *m)
 {
-    m->u.tree.id = kvi_wire_get_varint64(c);
-    m->u.tree.epoch = kvi_wire_get_varint64(c);
+    m->u.tree.id = kvi_field_get_varint64(c);
+    m->u.tree.epoch = kvi_field_get_varint64(c);
     m->u.tree.spans = kvi_wire_get_items(c);
 }
 
@@ -31,17 +31,17 @@ static const char *tree_wrong(const kvi_wire_message *m)
     return sums == 0 || sums > KVI_WIRE_SUMS_MAX ? "it asks for no hashes or for too many" : NULL;
 }
 
-static void tree_answer_encode(kvi_wire_writer *w, const kvi_wire_message *m)
+static void tree_answer_encode(kvi_field_writer *w, const kvi_wire_message *m)
 {
-    kvi_wire_put_varint(w, m->u.tree_answer.id);
-    kvi_wire_put_err(w, m->u.tree_answer.err);
+    kvi_field_put_varint(w, m->u.tree_answer.id);
+    kvi_field_put_err(w, m->u.tree_answer.err);
     kvi_wire_put_items(w, m->u.tree_answer.sums);
 }
 
-static void tree_answer_decode(kvi_wire_cursor *c, kvi_wire_message *m)
+static void tree_answer_decode(kvi_field_reader *c, kvi_wire_message *m)
 {
-    m->u.tree_answer.id = kvi_wire_get_varint64(c);
-    m->u.tree_answer.err = kvi_wire_get_err(c);
+    m->u.tree_answer.id = kvi_field_get_varint64(c);
+    m->u.tree_answer.err = kvi_field_get_err(c);
     m->u.tree_answer.sums = kvi_wire_get_items(c);
 }
 
@@ -55,28 +55,28 @@ static const char *tree_answer_wrong(const kvi_wire_message *m)
                                                           : NULL;
 }
 
-static void digests_encode(kvi_wire_writer *w, const kvi_wire_message *m)
+static void digests_encode(kvi_field_writer *w, const kvi_wire_message *m)
 {
     const kvi_wire_digests *digests = &m->u.digests;
 
-    kvi_wire_put_varint(w, digests->id);
-    kvi_wire_put_varint(w, digests->space);
-    kvi_wire_put_u64(w, digests->token_from);
-    kvi_wire_put_u64(w, digests->token_to);
-    kvi_wire_put_bytes(w, digests->key_after, KVI_WIRE_KEY_MAX);
-    kvi_wire_put_varint(w, digests->limit);
+    kvi_field_put_varint(w, digests->id);
+    kvi_field_put_varint(w, digests->space);
+    kvi_field_put_u64(w, digests->token_from);
+    kvi_field_put_u64(w, digests->token_to);
+    kvi_field_put_bytes(w, digests->key_after, KVI_WIRE_KEY_MAX);
+    kvi_field_put_varint(w, digests->limit);
 }
 
-static void digests_decode(kvi_wire_cursor *c, kvi_wire_message *m)
+static void digests_decode(kvi_field_reader *c, kvi_wire_message *m)
 {
     kvi_wire_digests *digests = &m->u.digests;
 
-    digests->id = kvi_wire_get_varint64(c);
-    digests->space = kvi_wire_get_varint32(c);
-    digests->token_from = kvi_wire_get_u64(c);
-    digests->token_to = kvi_wire_get_u64(c);
-    digests->key_after = kvi_wire_get_bytes(c, KVI_WIRE_KEY_MAX);
-    digests->limit = kvi_wire_get_varint32(c);
+    digests->id = kvi_field_get_varint64(c);
+    digests->space = kvi_field_get_varint32(c);
+    digests->token_from = kvi_field_get_u64(c);
+    digests->token_to = kvi_field_get_u64(c);
+    digests->key_after = kvi_field_get_bytes(c, KVI_WIRE_KEY_MAX);
+    digests->limit = kvi_field_get_varint32(c);
 }
 
 static const char *digests_wrong(const kvi_wire_message *m)
@@ -84,19 +84,19 @@ static const char *digests_wrong(const kvi_wire_message *m)
     return m->u.digests.token_from > m->u.digests.token_to ? "its range is reversed" : NULL;
 }
 
-static void digests_answer_encode(kvi_wire_writer *w, const kvi_wire_message *m)
+static void digests_answer_encode(kvi_field_writer *w, const kvi_wire_message *m)
 {
-    kvi_wire_put_varint(w, m->u.digests_answer.id);
-    kvi_wire_put_err(w, m->u.digests_answer.err);
-    kvi_wire_put_u8(w, m->u.digests_answer.more);
+    kvi_field_put_varint(w, m->u.digests_answer.id);
+    kvi_field_put_err(w, m->u.digests_answer.err);
+    kvi_field_put_u8(w, m->u.digests_answer.more);
     kvi_wire_put_items(w, m->u.digests_answer.items);
 }
 
-static void digests_answer_decode(kvi_wire_cursor *c, kvi_wire_message *m)
+static void digests_answer_decode(kvi_field_reader *c, kvi_wire_message *m)
 {
-    m->u.digests_answer.id = kvi_wire_get_varint64(c);
-    m->u.digests_answer.err = kvi_wire_get_err(c);
-    m->u.digests_answer.more = kvi_wire_get_bool(c);
+    m->u.digests_answer.id = kvi_field_get_varint64(c);
+    m->u.digests_answer.err = kvi_field_get_err(c);
+    m->u.digests_answer.more = kvi_field_get_bool(c);
     m->u.digests_answer.items = kvi_wire_get_items(c);
 }
 

@@ -19,26 +19,26 @@ bool kvi_wire_fragment_range(uint32_t index, uint32_t count, uint32_t total_len,
     return true;
 }
 
-static void fragment_encode(kvi_wire_writer *w, const kvi_wire_message *m)
+static void fragment_encode(kvi_field_writer *w, const kvi_wire_message *m)
 {
     const kvi_wire_fragment *fragment = &m->u.fragment;
 
-    kvi_wire_put_varint(w, fragment->id);
-    kvi_wire_put_varint(w, fragment->index);
-    kvi_wire_put_varint(w, fragment->count);
-    kvi_wire_put_varint(w, fragment->total_len);
-    kvi_wire_put_bytes(w, fragment->bytes, KVI_WIRE_ENVELOPE_MAX);
+    kvi_field_put_varint(w, fragment->id);
+    kvi_field_put_varint(w, fragment->index);
+    kvi_field_put_varint(w, fragment->count);
+    kvi_field_put_varint(w, fragment->total_len);
+    kvi_field_put_bytes(w, fragment->bytes, KVI_WIRE_ENVELOPE_MAX);
 }
 
-static void fragment_decode(kvi_wire_cursor *c, kvi_wire_message *m)
+static void fragment_decode(kvi_field_reader *c, kvi_wire_message *m)
 {
     kvi_wire_fragment *fragment = &m->u.fragment;
 
-    fragment->id = kvi_wire_get_varint64(c);
-    fragment->index = kvi_wire_get_varint32(c);
-    fragment->count = kvi_wire_get_varint32(c);
-    fragment->total_len = kvi_wire_get_varint32(c);
-    fragment->bytes = kvi_wire_get_bytes(c, KVI_WIRE_ENVELOPE_MAX);
+    fragment->id = kvi_field_get_varint64(c);
+    fragment->index = kvi_field_get_varint32(c);
+    fragment->count = kvi_field_get_varint32(c);
+    fragment->total_len = kvi_field_get_varint32(c);
+    fragment->bytes = kvi_field_get_bytes(c, KVI_WIRE_ENVELOPE_MAX);
 }
 
 static const char *fragment_wrong(const kvi_wire_message *m)
@@ -51,16 +51,16 @@ static const char *fragment_wrong(const kvi_wire_message *m)
     return f->bytes.len == len ? NULL : "its length does not match its index";
 }
 
-static void fragment_ack_encode(kvi_wire_writer *w, const kvi_wire_message *m)
+static void fragment_ack_encode(kvi_field_writer *w, const kvi_wire_message *m)
 {
-    kvi_wire_put_varint(w, m->u.fragment_ack.id);
-    kvi_wire_put_varint(w, m->u.fragment_ack.index);
+    kvi_field_put_varint(w, m->u.fragment_ack.id);
+    kvi_field_put_varint(w, m->u.fragment_ack.index);
 }
 
-static void fragment_ack_decode(kvi_wire_cursor *c, kvi_wire_message *m)
+static void fragment_ack_decode(kvi_field_reader *c, kvi_wire_message *m)
 {
-    m->u.fragment_ack.id = kvi_wire_get_varint64(c);
-    m->u.fragment_ack.index = kvi_wire_get_varint32(c);
+    m->u.fragment_ack.id = kvi_field_get_varint64(c);
+    m->u.fragment_ack.index = kvi_field_get_varint32(c);
 }
 
 const kvi_wire_codec kvi_wire_codec_fragment = {"FRAGMENT", fragment_encode, fragment_decode,

@@ -3,38 +3,38 @@
  */
 #include "wire/codec.h"
 
-static void register_encode(kvi_wire_writer *w, const kvi_wire_message *m)
+static void register_encode(kvi_field_writer *w, const kvi_wire_message *m)
 {
     const kvi_wire_register *r = &m->u.reg;
 
-    kvi_wire_put_varint(w, r->id);
-    kvi_wire_put_varint(w, r->epoch);
-    kvi_wire_put_varint(w, r->space);
-    kvi_wire_put_u64(w, r->token);
-    kvi_wire_put_u8(w, r->what);
-    kvi_wire_put_u8(w, r->flags);
-    kvi_wire_put_varint(w, r->floor);
-    kvi_wire_put_varint(w, r->counter);
-    kvi_wire_put_u64(w, r->node);
-    kvi_wire_put_bytes(w, r->key, KVI_WIRE_KEY_MAX);
-    kvi_wire_put_bytes(w, r->version, KVI_WIRE_ENVELOPE_MAX);
+    kvi_field_put_varint(w, r->id);
+    kvi_field_put_varint(w, r->epoch);
+    kvi_field_put_varint(w, r->space);
+    kvi_field_put_u64(w, r->token);
+    kvi_field_put_u8(w, r->what);
+    kvi_field_put_u8(w, r->flags);
+    kvi_field_put_varint(w, r->floor);
+    kvi_field_put_varint(w, r->counter);
+    kvi_field_put_u64(w, r->node);
+    kvi_field_put_bytes(w, r->key, KVI_WIRE_KEY_MAX);
+    kvi_field_put_bytes(w, r->version, KVI_WIRE_ENVELOPE_MAX);
 }
 
-static void register_decode(kvi_wire_cursor *c, kvi_wire_message *m)
+static void register_decode(kvi_field_reader *c, kvi_wire_message *m)
 {
     kvi_wire_register *r = &m->u.reg;
 
-    r->id = kvi_wire_get_varint64(c);
-    r->epoch = kvi_wire_get_varint64(c);
-    r->space = kvi_wire_get_varint32(c);
-    r->token = kvi_wire_get_u64(c);
-    r->what = kvi_wire_get_u8(c);
-    r->flags = kvi_wire_get_u8(c);
-    r->floor = kvi_wire_get_varint32(c);
-    r->counter = kvi_wire_get_varint64(c);
-    r->node = kvi_wire_get_u64(c);
-    r->key = kvi_wire_get_bytes(c, KVI_WIRE_KEY_MAX);
-    r->version = kvi_wire_get_bytes(c, KVI_WIRE_ENVELOPE_MAX);
+    r->id = kvi_field_get_varint64(c);
+    r->epoch = kvi_field_get_varint64(c);
+    r->space = kvi_field_get_varint32(c);
+    r->token = kvi_field_get_u64(c);
+    r->what = kvi_field_get_u8(c);
+    r->flags = kvi_field_get_u8(c);
+    r->floor = kvi_field_get_varint32(c);
+    r->counter = kvi_field_get_varint64(c);
+    r->node = kvi_field_get_u64(c);
+    r->key = kvi_field_get_bytes(c, KVI_WIRE_KEY_MAX);
+    r->version = kvi_field_get_bytes(c, KVI_WIRE_ENVELOPE_MAX);
 }
 
 static const char *register_wrong(const kvi_wire_message *m)
@@ -59,38 +59,38 @@ static const char *register_wrong(const kvi_wire_message *m)
     return NULL;
 }
 
-static void answer_encode(kvi_wire_writer *w, const kvi_wire_message *m)
+static void answer_encode(kvi_field_writer *w, const kvi_wire_message *m)
 {
     const kvi_wire_register_answer *a = &m->u.reg_answer;
 
-    kvi_wire_put_varint(w, a->id);
-    kvi_wire_put_err(w, a->err);
-    kvi_wire_put_varint(w, a->epoch);
-    kvi_wire_put_varint(w, a->floor);
-    kvi_wire_put_varint(w, a->counter);
-    kvi_wire_put_u8(w, a->granted);
-    kvi_wire_put_u8(w, a->restored);
-    kvi_wire_put_u8(w, a->durability);
-    kvi_wire_put_varint(w, a->seen_counter);
-    kvi_wire_put_u64(w, a->seen_node);
-    kvi_wire_put_bytes(w, a->version, KVI_WIRE_ENVELOPE_MAX);
+    kvi_field_put_varint(w, a->id);
+    kvi_field_put_err(w, a->err);
+    kvi_field_put_varint(w, a->epoch);
+    kvi_field_put_varint(w, a->floor);
+    kvi_field_put_varint(w, a->counter);
+    kvi_field_put_u8(w, a->granted);
+    kvi_field_put_u8(w, a->restored);
+    kvi_field_put_u8(w, a->durability);
+    kvi_field_put_varint(w, a->seen_counter);
+    kvi_field_put_u64(w, a->seen_node);
+    kvi_field_put_bytes(w, a->version, KVI_WIRE_ENVELOPE_MAX);
 }
 
-static void answer_decode(kvi_wire_cursor *c, kvi_wire_message *m)
+static void answer_decode(kvi_field_reader *c, kvi_wire_message *m)
 {
     kvi_wire_register_answer *a = &m->u.reg_answer;
 
-    a->id = kvi_wire_get_varint64(c);
-    a->err = kvi_wire_get_err(c);
-    a->epoch = kvi_wire_get_varint64(c);
-    a->floor = kvi_wire_get_varint32(c);
-    a->counter = kvi_wire_get_varint64(c);
-    a->granted = kvi_wire_get_bool(c);
-    a->restored = kvi_wire_get_bool(c);
-    a->durability = kvi_wire_get_u8(c);
-    a->seen_counter = kvi_wire_get_varint64(c);
-    a->seen_node = kvi_wire_get_u64(c);
-    a->version = kvi_wire_get_bytes(c, KVI_WIRE_ENVELOPE_MAX);
+    a->id = kvi_field_get_varint64(c);
+    a->err = kvi_field_get_err(c);
+    a->epoch = kvi_field_get_varint64(c);
+    a->floor = kvi_field_get_varint32(c);
+    a->counter = kvi_field_get_varint64(c);
+    a->granted = kvi_field_get_bool(c);
+    a->restored = kvi_field_get_bool(c);
+    a->durability = kvi_field_get_u8(c);
+    a->seen_counter = kvi_field_get_varint64(c);
+    a->seen_node = kvi_field_get_u64(c);
+    a->version = kvi_field_get_bytes(c, KVI_WIRE_ENVELOPE_MAX);
 }
 
 static const char *answer_wrong(const kvi_wire_message *m)

@@ -3,31 +3,31 @@
  */
 #include "wire/codec.h"
 
-static void apply_encode(kvi_wire_writer *w, const kvi_wire_message *m)
+static void apply_encode(kvi_field_writer *w, const kvi_wire_message *m)
 {
     const kvi_wire_apply *apply = &m->u.apply;
 
-    kvi_wire_put_varint(w, apply->id);
-    kvi_wire_put_varint(w, apply->space);
-    kvi_wire_put_u64(w, apply->token);
-    kvi_wire_put_u8(w, apply->durability);
-    kvi_wire_put_u8(w, apply->flags);
-    kvi_wire_put_varint(w, apply->hint_for);
-    kvi_wire_put_varint(w, apply->generation);
+    kvi_field_put_varint(w, apply->id);
+    kvi_field_put_varint(w, apply->space);
+    kvi_field_put_u64(w, apply->token);
+    kvi_field_put_u8(w, apply->durability);
+    kvi_field_put_u8(w, apply->flags);
+    kvi_field_put_varint(w, apply->hint_for);
+    kvi_field_put_varint(w, apply->generation);
     kvi_wire_put_items(w, apply->items);
 }
 
-static void apply_decode(kvi_wire_cursor *c, kvi_wire_message *m)
+static void apply_decode(kvi_field_reader *c, kvi_wire_message *m)
 {
     kvi_wire_apply *apply = &m->u.apply;
 
-    apply->id = kvi_wire_get_varint64(c);
-    apply->space = kvi_wire_get_varint32(c);
-    apply->token = kvi_wire_get_u64(c);
-    apply->durability = kvi_wire_get_u8(c);
-    apply->flags = kvi_wire_get_u8(c);
-    apply->hint_for = kvi_wire_get_varint64(c);
-    apply->generation = kvi_wire_get_varint64(c);
+    apply->id = kvi_field_get_varint64(c);
+    apply->space = kvi_field_get_varint32(c);
+    apply->token = kvi_field_get_u64(c);
+    apply->durability = kvi_field_get_u8(c);
+    apply->flags = kvi_field_get_u8(c);
+    apply->hint_for = kvi_field_get_varint64(c);
+    apply->generation = kvi_field_get_varint64(c);
     apply->items = kvi_wire_get_items(c);
 }
 
@@ -42,46 +42,46 @@ static const char *apply_wrong(const kvi_wire_message *m)
     return kvi_wire_objects_valid(apply->items) ? NULL : "its objects are malformed";
 }
 
-static void apply_ack_encode(kvi_wire_writer *w, const kvi_wire_message *m)
+static void apply_ack_encode(kvi_field_writer *w, const kvi_wire_message *m)
 {
     const kvi_wire_apply_ack *ack = &m->u.apply_ack;
 
-    kvi_wire_put_varint(w, ack->id);
-    kvi_wire_put_err(w, ack->err);
-    kvi_wire_put_u8(w, ack->durability);
-    kvi_wire_put_bytes(w, ack->newer, KVI_WIRE_ENVELOPE_MAX);
+    kvi_field_put_varint(w, ack->id);
+    kvi_field_put_err(w, ack->err);
+    kvi_field_put_u8(w, ack->durability);
+    kvi_field_put_bytes(w, ack->newer, KVI_WIRE_ENVELOPE_MAX);
 }
 
-static void apply_ack_decode(kvi_wire_cursor *c, kvi_wire_message *m)
+static void apply_ack_decode(kvi_field_reader *c, kvi_wire_message *m)
 {
     kvi_wire_apply_ack *ack = &m->u.apply_ack;
 
-    ack->id = kvi_wire_get_varint64(c);
-    ack->err = kvi_wire_get_err(c);
-    ack->durability = kvi_wire_get_u8(c);
-    ack->newer = kvi_wire_get_bytes(c, KVI_WIRE_ENVELOPE_MAX);
+    ack->id = kvi_field_get_varint64(c);
+    ack->err = kvi_field_get_err(c);
+    ack->durability = kvi_field_get_u8(c);
+    ack->newer = kvi_field_get_bytes(c, KVI_WIRE_ENVELOPE_MAX);
 }
 
-static void read_encode(kvi_wire_writer *w, const kvi_wire_message *m)
+static void read_encode(kvi_field_writer *w, const kvi_wire_message *m)
 {
     const kvi_wire_read *read = &m->u.read;
 
-    kvi_wire_put_varint(w, read->id);
-    kvi_wire_put_varint(w, read->space);
-    kvi_wire_put_u64(w, read->token);
-    kvi_wire_put_u8(w, read->flags);
-    kvi_wire_put_bytes(w, read->key, KVI_WIRE_KEY_MAX);
+    kvi_field_put_varint(w, read->id);
+    kvi_field_put_varint(w, read->space);
+    kvi_field_put_u64(w, read->token);
+    kvi_field_put_u8(w, read->flags);
+    kvi_field_put_bytes(w, read->key, KVI_WIRE_KEY_MAX);
 }
 
-static void read_decode(kvi_wire_cursor *c, kvi_wire_message *m)
+static void read_decode(kvi_field_reader *c, kvi_wire_message *m)
 {
     kvi_wire_read *read = &m->u.read;
 
-    read->id = kvi_wire_get_varint64(c);
-    read->space = kvi_wire_get_varint32(c);
-    read->token = kvi_wire_get_u64(c);
-    read->flags = kvi_wire_get_u8(c);
-    read->key = kvi_wire_get_bytes(c, KVI_WIRE_KEY_MAX);
+    read->id = kvi_field_get_varint64(c);
+    read->space = kvi_field_get_varint32(c);
+    read->token = kvi_field_get_u64(c);
+    read->flags = kvi_field_get_u8(c);
+    read->key = kvi_field_get_bytes(c, KVI_WIRE_KEY_MAX);
 }
 
 static const char *read_wrong(const kvi_wire_message *m)
@@ -91,28 +91,28 @@ static const char *read_wrong(const kvi_wire_message *m)
     return m->u.read.key.len == 0 ? "its key is empty" : NULL;
 }
 
-static void read_answer_encode(kvi_wire_writer *w, const kvi_wire_message *m)
+static void read_answer_encode(kvi_field_writer *w, const kvi_wire_message *m)
 {
     const kvi_wire_read_answer *answer = &m->u.read_answer;
 
-    kvi_wire_put_varint(w, answer->id);
-    kvi_wire_put_err(w, answer->err);
-    kvi_wire_put_u8(w, answer->holds);
-    kvi_wire_put_u64(w, answer->digest);
-    kvi_wire_put_varint(w, answer->generation);
-    kvi_wire_put_bytes(w, answer->object, KVI_WIRE_ENVELOPE_MAX);
+    kvi_field_put_varint(w, answer->id);
+    kvi_field_put_err(w, answer->err);
+    kvi_field_put_u8(w, answer->holds);
+    kvi_field_put_u64(w, answer->digest);
+    kvi_field_put_varint(w, answer->generation);
+    kvi_field_put_bytes(w, answer->object, KVI_WIRE_ENVELOPE_MAX);
 }
 
-static void read_answer_decode(kvi_wire_cursor *c, kvi_wire_message *m)
+static void read_answer_decode(kvi_field_reader *c, kvi_wire_message *m)
 {
     kvi_wire_read_answer *answer = &m->u.read_answer;
 
-    answer->id = kvi_wire_get_varint64(c);
-    answer->err = kvi_wire_get_err(c);
-    answer->holds = kvi_wire_get_u8(c);
-    answer->digest = kvi_wire_get_u64(c);
-    answer->generation = kvi_wire_get_varint64(c);
-    answer->object = kvi_wire_get_bytes(c, KVI_WIRE_ENVELOPE_MAX);
+    answer->id = kvi_field_get_varint64(c);
+    answer->err = kvi_field_get_err(c);
+    answer->holds = kvi_field_get_u8(c);
+    answer->digest = kvi_field_get_u64(c);
+    answer->generation = kvi_field_get_varint64(c);
+    answer->object = kvi_field_get_bytes(c, KVI_WIRE_ENVELOPE_MAX);
 }
 
 static const char *read_answer_wrong(const kvi_wire_message *m)
@@ -131,32 +131,32 @@ static const char *read_answer_wrong(const kvi_wire_message *m)
     return NULL;
 }
 
-static void scan_encode(kvi_wire_writer *w, const kvi_wire_message *m)
+static void scan_encode(kvi_field_writer *w, const kvi_wire_message *m)
 {
     const kvi_wire_scan *scan = &m->u.scan;
 
-    kvi_wire_put_varint(w, scan->id);
-    kvi_wire_put_varint(w, scan->space);
-    kvi_wire_put_u64(w, scan->token_from);
-    kvi_wire_put_u64(w, scan->token_to);
-    kvi_wire_put_bytes(w, scan->key_after, KVI_WIRE_KEY_MAX);
-    kvi_wire_put_varint(w, scan->limit);
-    kvi_wire_put_varint(w, scan->bytes);
-    kvi_wire_put_u8(w, scan->around);
+    kvi_field_put_varint(w, scan->id);
+    kvi_field_put_varint(w, scan->space);
+    kvi_field_put_u64(w, scan->token_from);
+    kvi_field_put_u64(w, scan->token_to);
+    kvi_field_put_bytes(w, scan->key_after, KVI_WIRE_KEY_MAX);
+    kvi_field_put_varint(w, scan->limit);
+    kvi_field_put_varint(w, scan->bytes);
+    kvi_field_put_u8(w, scan->around);
 }
 
-static void scan_decode(kvi_wire_cursor *c, kvi_wire_message *m)
+static void scan_decode(kvi_field_reader *c, kvi_wire_message *m)
 {
     kvi_wire_scan *scan = &m->u.scan;
 
-    scan->id = kvi_wire_get_varint64(c);
-    scan->space = kvi_wire_get_varint32(c);
-    scan->token_from = kvi_wire_get_u64(c);
-    scan->token_to = kvi_wire_get_u64(c);
-    scan->key_after = kvi_wire_get_bytes(c, KVI_WIRE_KEY_MAX);
-    scan->limit = kvi_wire_get_varint32(c);
-    scan->bytes = kvi_wire_get_varint32(c);
-    scan->around = kvi_wire_get_bool(c);
+    scan->id = kvi_field_get_varint64(c);
+    scan->space = kvi_field_get_varint32(c);
+    scan->token_from = kvi_field_get_u64(c);
+    scan->token_to = kvi_field_get_u64(c);
+    scan->key_after = kvi_field_get_bytes(c, KVI_WIRE_KEY_MAX);
+    scan->limit = kvi_field_get_varint32(c);
+    scan->bytes = kvi_field_get_varint32(c);
+    scan->around = kvi_field_get_bool(c);
 }
 
 static const char *scan_wrong(const kvi_wire_message *m)
@@ -164,27 +164,27 @@ static const char *scan_wrong(const kvi_wire_message *m)
     return m->u.scan.token_from > m->u.scan.token_to ? "its range is reversed" : NULL;
 }
 
-static void scan_answer_encode(kvi_wire_writer *w, const kvi_wire_message *m)
+static void scan_answer_encode(kvi_field_writer *w, const kvi_wire_message *m)
 {
     const kvi_wire_scan_answer *answer = &m->u.scan_answer;
 
-    kvi_wire_put_varint(w, answer->id);
-    kvi_wire_put_err(w, answer->err);
-    kvi_wire_put_u8(w, answer->more);
-    kvi_wire_put_varint(w, answer->generation);
-    kvi_wire_put_u8(w, answer->holes);
+    kvi_field_put_varint(w, answer->id);
+    kvi_field_put_err(w, answer->err);
+    kvi_field_put_u8(w, answer->more);
+    kvi_field_put_varint(w, answer->generation);
+    kvi_field_put_u8(w, answer->holes);
     kvi_wire_put_items(w, answer->items);
 }
 
-static void scan_answer_decode(kvi_wire_cursor *c, kvi_wire_message *m)
+static void scan_answer_decode(kvi_field_reader *c, kvi_wire_message *m)
 {
     kvi_wire_scan_answer *answer = &m->u.scan_answer;
 
-    answer->id = kvi_wire_get_varint64(c);
-    answer->err = kvi_wire_get_err(c);
-    answer->more = kvi_wire_get_bool(c);
-    answer->generation = kvi_wire_get_varint64(c);
-    answer->holes = kvi_wire_get_bool(c);
+    answer->id = kvi_field_get_varint64(c);
+    answer->err = kvi_field_get_err(c);
+    answer->more = kvi_field_get_bool(c);
+    answer->generation = kvi_field_get_varint64(c);
+    answer->holes = kvi_field_get_bool(c);
     answer->items = kvi_wire_get_items(c);
 }
 

@@ -3,39 +3,39 @@
  */
 #include "wire/codec.h"
 
-static void session_encode(kvi_wire_writer *w, const kvi_wire_message *m)
+static void session_encode(kvi_field_writer *w, const kvi_wire_message *m)
 {
     const kvi_wire_session *session = &m->u.session;
 
-    kvi_wire_put_bytes(w, session->address, KVI_WIRE_CONTACT_MAX);
-    kvi_wire_put_u8(w, session->ask);
-    kvi_wire_put_u64(w, session->known);
-    kvi_wire_put_varint(w, session->next);
+    kvi_field_put_bytes(w, session->address, KVI_WIRE_CONTACT_MAX);
+    kvi_field_put_u8(w, session->ask);
+    kvi_field_put_u64(w, session->known);
+    kvi_field_put_varint(w, session->next);
 }
 
-static void session_decode(kvi_wire_cursor *c, kvi_wire_message *m)
+static void session_decode(kvi_field_reader *c, kvi_wire_message *m)
 {
     kvi_wire_session *session = &m->u.session;
 
-    session->address = kvi_wire_get_bytes(c, KVI_WIRE_CONTACT_MAX);
-    session->ask = kvi_wire_get_bool(c);
-    session->known = kvi_wire_get_u64(c);
-    session->next = kvi_wire_get_varint64(c);
+    session->address = kvi_field_get_bytes(c, KVI_WIRE_CONTACT_MAX);
+    session->ask = kvi_field_get_bool(c);
+    session->known = kvi_field_get_u64(c);
+    session->next = kvi_field_get_varint64(c);
 }
 
-static void answer_encode(kvi_wire_writer *w, const kvi_wire_message *m)
+static void answer_encode(kvi_field_writer *w, const kvi_wire_message *m)
 {
     const kvi_wire_session_answer *answer = &m->u.session_answer;
 
-    kvi_wire_put_u64(w, answer->known);
+    kvi_field_put_u64(w, answer->known);
     kvi_wire_put_items(w, answer->items);
 }
 
-static void answer_decode(kvi_wire_cursor *c, kvi_wire_message *m)
+static void answer_decode(kvi_field_reader *c, kvi_wire_message *m)
 {
     kvi_wire_session_answer *answer = &m->u.session_answer;
 
-    answer->known = kvi_wire_get_u64(c);
+    answer->known = kvi_field_get_u64(c);
     answer->items = kvi_wire_get_items(c);
 }
 

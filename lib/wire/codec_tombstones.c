@@ -4,27 +4,27 @@
 #include "base/bytes.h"
 #include "wire/codec.h"
 
-static void collect_encode(kvi_wire_writer *w, const kvi_wire_message *m)
+static void collect_encode(kvi_field_writer *w, const kvi_wire_message *m)
 {
     const kvi_wire_collect *collect = &m->u.collect;
 
-    kvi_wire_put_varint(w, collect->id);
-    kvi_wire_put_varint(w, collect->epoch);
-    kvi_wire_put_varint(w, collect->generation);
-    kvi_wire_put_varint(w, collect->space);
-    kvi_wire_put_u8(w, collect->remove);
+    kvi_field_put_varint(w, collect->id);
+    kvi_field_put_varint(w, collect->epoch);
+    kvi_field_put_varint(w, collect->generation);
+    kvi_field_put_varint(w, collect->space);
+    kvi_field_put_u8(w, collect->remove);
     kvi_wire_put_items(w, collect->items);
 }
 
-static void collect_decode(kvi_wire_cursor *c, kvi_wire_message *m)
+static void collect_decode(kvi_field_reader *c, kvi_wire_message *m)
 {
     kvi_wire_collect *collect = &m->u.collect;
 
-    collect->id = kvi_wire_get_varint64(c);
-    collect->epoch = kvi_wire_get_varint64(c);
-    collect->generation = kvi_wire_get_varint64(c);
-    collect->space = kvi_wire_get_varint32(c);
-    collect->remove = kvi_wire_get_bool(c);
+    collect->id = kvi_field_get_varint64(c);
+    collect->epoch = kvi_field_get_varint64(c);
+    collect->generation = kvi_field_get_varint64(c);
+    collect->space = kvi_field_get_varint32(c);
+    collect->remove = kvi_field_get_bool(c);
     collect->items = kvi_wire_get_items(c);
 }
 
@@ -39,24 +39,24 @@ static const char *collect_wrong(const kvi_wire_message *m)
     return kvi_wire_digests_valid(collect->items) ? NULL : "its keys are malformed";
 }
 
-static void collect_answer_encode(kvi_wire_writer *w, const kvi_wire_message *m)
+static void collect_answer_encode(kvi_field_writer *w, const kvi_wire_message *m)
 {
     const kvi_wire_collect_answer *answer = &m->u.collect_answer;
 
-    kvi_wire_put_varint(w, answer->id);
-    kvi_wire_put_err(w, answer->err);
-    kvi_wire_put_varint(w, answer->generation);
-    kvi_wire_put_bytes(w, answer->has, KVI_WIRE_COLLECT_MAX);
+    kvi_field_put_varint(w, answer->id);
+    kvi_field_put_err(w, answer->err);
+    kvi_field_put_varint(w, answer->generation);
+    kvi_field_put_bytes(w, answer->has, KVI_WIRE_COLLECT_MAX);
 }
 
-static void collect_answer_decode(kvi_wire_cursor *c, kvi_wire_message *m)
+static void collect_answer_decode(kvi_field_reader *c, kvi_wire_message *m)
 {
     kvi_wire_collect_answer *answer = &m->u.collect_answer;
 
-    answer->id = kvi_wire_get_varint64(c);
-    answer->err = kvi_wire_get_err(c);
-    answer->generation = kvi_wire_get_varint64(c);
-    answer->has = kvi_wire_get_bytes(c, KVI_WIRE_COLLECT_MAX);
+    answer->id = kvi_field_get_varint64(c);
+    answer->err = kvi_field_get_err(c);
+    answer->generation = kvi_field_get_varint64(c);
+    answer->has = kvi_field_get_bytes(c, KVI_WIRE_COLLECT_MAX);
 }
 
 static const char *collect_answer_wrong(const kvi_wire_message *m)
@@ -74,16 +74,16 @@ static const char *collect_answer_wrong(const kvi_wire_message *m)
     return NULL;
 }
 
-static void generation_encode(kvi_wire_writer *w, const kvi_wire_message *m)
+static void generation_encode(kvi_field_writer *w, const kvi_wire_message *m)
 {
-    kvi_wire_put_varint(w, m->u.generation.range);
-    kvi_wire_put_varint(w, m->u.generation.generation);
+    kvi_field_put_varint(w, m->u.generation.range);
+    kvi_field_put_varint(w, m->u.generation.generation);
 }
 
-static void generation_decode(kvi_wire_cursor *c, kvi_wire_message *m)
+static void generation_decode(kvi_field_reader *c, kvi_wire_message *m)
 {
-    m->u.generation.range = kvi_wire_get_varint32(c);
-    m->u.generation.generation = kvi_wire_get_varint64(c);
+    m->u.generation.range = kvi_field_get_varint32(c);
+    m->u.generation.generation = kvi_field_get_varint64(c);
 }
 
 static const char *generation_wrong(const kvi_wire_message *m)
@@ -95,16 +95,16 @@ static const char *generation_wrong(const kvi_wire_message *m)
                : NULL;
 }
 
-static void generations_encode(kvi_wire_writer *w, const kvi_wire_message *m)
+static void generations_encode(kvi_field_writer *w, const kvi_wire_message *m)
 {
-    kvi_wire_put_u8(w, m->u.generations.answer);
-    kvi_wire_put_bytes(w, m->u.generations.list, KVI_WIRE_GENERATIONS_MAX);
+    kvi_field_put_u8(w, m->u.generations.answer);
+    kvi_field_put_bytes(w, m->u.generations.list, KVI_WIRE_GENERATIONS_MAX);
 }
 
-static void generations_decode(kvi_wire_cursor *c, kvi_wire_message *m)
+static void generations_decode(kvi_field_reader *c, kvi_wire_message *m)
 {
-    m->u.generations.answer = kvi_wire_get_bool(c);
-    m->u.generations.list = kvi_wire_get_bytes(c, KVI_WIRE_GENERATIONS_MAX);
+    m->u.generations.answer = kvi_field_get_bool(c);
+    m->u.generations.list = kvi_field_get_bytes(c, KVI_WIRE_GENERATIONS_MAX);
 }
 
 static const char *generations_wrong(const kvi_wire_message *m)
@@ -116,26 +116,26 @@ static const char *generations_wrong(const kvi_wire_message *m)
                : NULL;
 }
 
-static void holders_encode(kvi_wire_writer *w, const kvi_wire_message *m)
+static void holders_encode(kvi_field_writer *w, const kvi_wire_message *m)
 {
     const kvi_wire_holders *holders = &m->u.holders;
 
-    kvi_wire_put_varint(w, holders->epoch);
-    kvi_wire_put_u8(w, holders->answer);
-    kvi_wire_put_varint(w, holders->generation);
-    kvi_wire_put_bytes(w, holders->known, KVI_WIRE_KNOWN_MAX);
-    kvi_wire_put_bytes(w, holders->former, (size_t)KVI_WIRE_FORMER_MAX * KVI_WIRE_FORMER_LEN);
+    kvi_field_put_varint(w, holders->epoch);
+    kvi_field_put_u8(w, holders->answer);
+    kvi_field_put_varint(w, holders->generation);
+    kvi_field_put_bytes(w, holders->known, KVI_WIRE_KNOWN_MAX);
+    kvi_field_put_bytes(w, holders->former, (size_t)KVI_WIRE_FORMER_MAX * KVI_WIRE_FORMER_LEN);
 }
 
-static void holders_decode(kvi_wire_cursor *c, kvi_wire_message *m)
+static void holders_decode(kvi_field_reader *c, kvi_wire_message *m)
 {
     kvi_wire_holders *holders = &m->u.holders;
 
-    holders->epoch = kvi_wire_get_varint64(c);
-    holders->answer = kvi_wire_get_bool(c);
-    holders->generation = kvi_wire_get_varint64(c);
-    holders->known = kvi_wire_get_bytes(c, KVI_WIRE_KNOWN_MAX);
-    holders->former = kvi_wire_get_bytes(c, (size_t)KVI_WIRE_FORMER_MAX * KVI_WIRE_FORMER_LEN);
+    holders->epoch = kvi_field_get_varint64(c);
+    holders->answer = kvi_field_get_bool(c);
+    holders->generation = kvi_field_get_varint64(c);
+    holders->known = kvi_field_get_bytes(c, KVI_WIRE_KNOWN_MAX);
+    holders->former = kvi_field_get_bytes(c, (size_t)KVI_WIRE_FORMER_MAX * KVI_WIRE_FORMER_LEN);
 }
 
 static const char *holders_wrong(const kvi_wire_message *m)
@@ -145,18 +145,18 @@ static const char *holders_wrong(const kvi_wire_message *m)
     return m->u.holders.former.len % KVI_WIRE_FORMER_LEN != 0 ? "its list is malformed" : NULL;
 }
 
-static void handover_encode(kvi_wire_writer *w, const kvi_wire_message *m)
+static void handover_encode(kvi_field_writer *w, const kvi_wire_message *m)
 {
-    kvi_wire_put_varint(w, m->u.handover.epoch);
-    kvi_wire_put_u8(w, m->u.handover.answer);
-    kvi_wire_put_bytes(w, m->u.handover.list, KVI_WIRE_GENERATIONS_MAX);
+    kvi_field_put_varint(w, m->u.handover.epoch);
+    kvi_field_put_u8(w, m->u.handover.answer);
+    kvi_field_put_bytes(w, m->u.handover.list, KVI_WIRE_GENERATIONS_MAX);
 }
 
-static void handover_decode(kvi_wire_cursor *c, kvi_wire_message *m)
+static void handover_decode(kvi_field_reader *c, kvi_wire_message *m)
 {
-    m->u.handover.epoch = kvi_wire_get_varint64(c);
-    m->u.handover.answer = kvi_wire_get_bool(c);
-    m->u.handover.list = kvi_wire_get_bytes(c, KVI_WIRE_GENERATIONS_MAX);
+    m->u.handover.epoch = kvi_field_get_varint64(c);
+    m->u.handover.answer = kvi_field_get_bool(c);
+    m->u.handover.list = kvi_field_get_bytes(c, KVI_WIRE_GENERATIONS_MAX);
 }
 
 static const char *handover_wrong(const kvi_wire_message *m)

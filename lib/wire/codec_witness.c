@@ -5,32 +5,32 @@
 
 /* --- FORWARD_WITNESSED, FINISH -------------------------------------------------------------- */
 
-static void forward_encode(kvi_wire_writer *w, const kvi_wire_message *m)
+static void forward_encode(kvi_field_writer *w, const kvi_wire_message *m)
 {
     const kvi_wire_forward *forward = &m->u.forward;
 
     kvi_wire_put_write_id(w, &forward->write);
-    kvi_wire_put_u8(w, forward->witness_count);
+    kvi_field_put_u8(w, forward->witness_count);
     for (unsigned i = 0; i < forward->witness_count && i < KVI_WIRE_WITNESSES; i++) {
-        kvi_wire_put_u64(w, forward->witnesses[i].node);
-        kvi_wire_put_u64(w, forward->witnesses[i].session_id);
+        kvi_field_put_u64(w, forward->witnesses[i].node);
+        kvi_field_put_u64(w, forward->witnesses[i].session_id);
     }
     kvi_wire_forward_encode(w, m);
 }
 
-static void forward_decode(kvi_wire_cursor *c, kvi_wire_message *m)
+static void forward_decode(kvi_field_reader *c, kvi_wire_message *m)
 {
     kvi_wire_forward *forward = &m->u.forward;
 
     forward->write = kvi_wire_get_write_id(c);
-    forward->witness_count = kvi_wire_get_u8(c);
+    forward->witness_count = kvi_field_get_u8(c);
     if (forward->witness_count > KVI_WIRE_WITNESSES) {
-        kvi_wire_cursor_fail(c, "a write has too many witnesses");
+        kvi_field_reader_fail(c, "a write has too many witnesses");
         forward->witness_count = 0;
     }
     for (unsigned i = 0; i < forward->witness_count; i++) {
-        forward->witnesses[i].node = kvi_wire_get_u64(c);
-        forward->witnesses[i].session_id = kvi_wire_get_u64(c);
+        forward->witnesses[i].node = kvi_field_get_u64(c);
+        forward->witnesses[i].session_id = kvi_field_get_u64(c);
     }
     kvi_wire_forward_decode(c, m);
 }
@@ -55,27 +55,27 @@ static const char *finish_wrong(const kvi_wire_message *m)
 
 /* --- OFFER ---------------------------------------------------------------------------------- */
 
-static void offer_encode(kvi_wire_writer *w, const kvi_wire_message *m)
+static void offer_encode(kvi_field_writer *w, const kvi_wire_message *m)
 {
     const kvi_wire_offer *offer = &m->u.offer;
     kvi_wire_message apply = {.kind = KVI_WIRE_APPLY, .u.apply = offer->apply};
 
-    kvi_wire_put_u64(w, offer->witness_session_id);
-    kvi_wire_put_u8(w, (uint8_t)(offer->strict + offer->direct));
+    kvi_field_put_u64(w, offer->witness_session_id);
+    kvi_field_put_u8(w, (uint8_t)(offer->strict + offer->direct));
     kvi_wire_put_items(w, offer->offered);
     kvi_wire_codec_apply.encode(w, &apply);
 }
 
-static void offer_decode(kvi_wire_cursor *c, kvi_wire_message *m)
+static void offer_decode(kvi_field_reader *c, kvi_wire_message *m)
 {
     kvi_wire_offer *offer = &m->u.offer;
     kvi_wire_message apply = {.kind = KVI_WIRE_APPLY};
     uint8_t rule;
 
-    offer->witness_session_id = kvi_wire_get_u64(c);
-    rule = kvi_wire_get_u8(c);
+    offer->witness_session_id = kvi_field_get_u64(c);
+    rule = kvi_field_get_u8(c);
     if (rule > 2)
-        kvi_wire_cursor_fail(c, "the rule of an offer is unknown");
+        kvi_field_reader_fail(c, "the rule of an offer is unknown");
     offer->strict = rule > 0;
     offer->direct = rule == 2;
     offer->offered = kvi_wire_get_items(c);
@@ -97,27 +97,27 @@ static const char *offer_wrong(const kvi_wire_message *m)
     return kvi_wire_codec_apply.wrong(&apply);
 }
 
-static void offer_answer_encode(kvi_wire_writer *w, const kvi_wire_message *m)
+static void offer_answer_encode(kvi_field_writer *w, const kvi_wire_message *m)
 {
     const kvi_wire_offer_answer *answer = &m->u.offer_answer;
 
-    kvi_wire_put_varint(w, answer->id);
-    kvi_wire_put_u8(w, answer->said);
-    kvi_wire_put_u8(w, answer->durability);
-    kvi_wire_put_u64(w, answer->refused);
-    kvi_wire_put_varint(w, answer->generation);
+    kvi_field_put_varint(w, answer->id);
+    kvi_field_put_u8(w, answer->said);
+    kvi_field_put_u8(w, answer->durability);
+    kvi_field_put_u64(w, answer->refused);
+    kvi_field_put_varint(w, answer->generation);
     kvi_wire_put_items(w, answer->objects);
 }
 
-static void offer_answer_decode(kvi_wire_cursor *c, kvi_wire_message *m)
+static void offer_answer_decode(kvi_field_reader *c, kvi_wire_message *m)
 {
     kvi_wire_offer_answer *answer = &m->u.offer_answer;
 
-    answer->id = kvi_wire_get_varint64(c);
-    answer->said = kvi_wire_get_u8(c);
-    answer->durability = kvi_wire_get_u8(c);
-    answer->refused = kvi_wire_get_u64(c);
-    answer->generation = kvi_wire_get_varint64(c);
+    answer->id = kvi_field_get_varint64(c);
+    answer->said = kvi_field_get_u8(c);
+    answer->durability = kvi_field_get_u8(c);
+    answer->refused = kvi_field_get_u64(c);
+    answer->generation = kvi_field_get_varint64(c);
     answer->objects = kvi_wire_get_items(c);
 }
 
@@ -134,18 +134,18 @@ static const char *offer_answer_wrong(const kvi_wire_message *m)
 
 /* --- CLAIM, KEEP ---------------------------------------------------------------------------- */
 
-static void claim_encode(kvi_wire_writer *w, const kvi_wire_message *m)
+static void claim_encode(kvi_field_writer *w, const kvi_wire_message *m)
 {
-    kvi_wire_put_varint(w, m->u.claim.id);
+    kvi_field_put_varint(w, m->u.claim.id);
     kvi_wire_put_write_id(w, &m->u.claim.write);
-    kvi_wire_put_u64(w, m->u.claim.witness_session_id);
+    kvi_field_put_u64(w, m->u.claim.witness_session_id);
 }
 
-static void claim_decode(kvi_wire_cursor *c, kvi_wire_message *m)
+static void claim_decode(kvi_field_reader *c, kvi_wire_message *m)
 {
-    m->u.claim.id = kvi_wire_get_varint64(c);
+    m->u.claim.id = kvi_field_get_varint64(c);
     m->u.claim.write = kvi_wire_get_write_id(c);
-    m->u.claim.witness_session_id = kvi_wire_get_u64(c);
+    m->u.claim.witness_session_id = kvi_field_get_u64(c);
 }
 
 static const char *claim_wrong(const kvi_wire_message *m)
@@ -153,18 +153,18 @@ static const char *claim_wrong(const kvi_wire_message *m)
     return kvi_wire_write_id_error(&m->u.claim.write);
 }
 
-static void claim_answer_encode(kvi_wire_writer *w, const kvi_wire_message *m)
+static void claim_answer_encode(kvi_field_writer *w, const kvi_wire_message *m)
 {
-    kvi_wire_put_varint(w, m->u.claim_answer.id);
-    kvi_wire_put_varint(w, m->u.claim_answer.number);
-    kvi_wire_put_u8(w, m->u.claim_answer.said);
+    kvi_field_put_varint(w, m->u.claim_answer.id);
+    kvi_field_put_varint(w, m->u.claim_answer.number);
+    kvi_field_put_u8(w, m->u.claim_answer.said);
 }
 
-static void claim_answer_decode(kvi_wire_cursor *c, kvi_wire_message *m)
+static void claim_answer_decode(kvi_field_reader *c, kvi_wire_message *m)
 {
-    m->u.claim_answer.id = kvi_wire_get_varint64(c);
-    m->u.claim_answer.number = kvi_wire_get_varint64(c);
-    m->u.claim_answer.said = kvi_wire_get_u8(c);
+    m->u.claim_answer.id = kvi_field_get_varint64(c);
+    m->u.claim_answer.number = kvi_field_get_varint64(c);
+    m->u.claim_answer.said = kvi_field_get_u8(c);
 }
 
 static const char *claim_answer_wrong(const kvi_wire_message *m)
@@ -177,28 +177,28 @@ static const char *claim_answer_wrong(const kvi_wire_message *m)
                : "its answer about a write is unknown";
 }
 
-static void keep_encode(kvi_wire_writer *w, const kvi_wire_message *m)
+static void keep_encode(kvi_field_writer *w, const kvi_wire_message *m)
 {
-    kvi_wire_put_varint(w, m->u.keep.id);
-    kvi_wire_put_varint(w, m->u.keep.seq);
+    kvi_field_put_varint(w, m->u.keep.id);
+    kvi_field_put_varint(w, m->u.keep.seq);
 }
 
-static void keep_decode(kvi_wire_cursor *c, kvi_wire_message *m)
+static void keep_decode(kvi_field_reader *c, kvi_wire_message *m)
 {
-    m->u.keep.id = kvi_wire_get_varint64(c);
-    m->u.keep.seq = kvi_wire_get_varint64(c);
+    m->u.keep.id = kvi_field_get_varint64(c);
+    m->u.keep.seq = kvi_field_get_varint64(c);
 }
 
-static void keep_answer_encode(kvi_wire_writer *w, const kvi_wire_message *m)
+static void keep_answer_encode(kvi_field_writer *w, const kvi_wire_message *m)
 {
-    kvi_wire_put_varint(w, m->u.keep_answer.id);
-    kvi_wire_put_u8(w, m->u.keep_answer.kept);
+    kvi_field_put_varint(w, m->u.keep_answer.id);
+    kvi_field_put_u8(w, m->u.keep_answer.kept);
 }
 
-static void keep_answer_decode(kvi_wire_cursor *c, kvi_wire_message *m)
+static void keep_answer_decode(kvi_field_reader *c, kvi_wire_message *m)
 {
-    m->u.keep_answer.id = kvi_wire_get_varint64(c);
-    m->u.keep_answer.kept = kvi_wire_get_bool(c);
+    m->u.keep_answer.id = kvi_field_get_varint64(c);
+    m->u.keep_answer.kept = kvi_field_get_bool(c);
 }
 
 const kvi_wire_codec kvi_wire_codec_forward_witnessed = {"FORWARD_WITNESSED", forward_encode,

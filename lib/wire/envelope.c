@@ -66,18 +66,18 @@ kvi_wire_label kvi_wire_label_of(const kvi_wire_message *m)
 kvi_wire_label kvi_wire_peek(kvi_slice beginning)
 {
     const uint8_t *p = kvi_slice_bytes(beginning);
-    kvi_wire_cursor c = {p + KVI_WIRE_HEADER_LEN, p + beginning.len, NULL};
+    kvi_field_reader c = {p + KVI_WIRE_HEADER_LEN, p + beginning.len, NULL};
     kvi_wire_label label = {0};
     unsigned kind;
 
     if (beginning.len <= KVI_WIRE_HEADER_LEN)
         return label;
-    (void)kvi_wire_get_varint32(&c); /* the message's length */
-    kind = kvi_wire_get_u8(&c);
+    (void)kvi_field_get_varint32(&c); /* the message's length */
+    kind = kvi_field_get_u8(&c);
     if (!is_answer(kind))
         return label;
     label.kind = (enum kvi_wire_kind)kind;
-    label.id = kvi_wire_get_varint64(&c);
+    label.id = kvi_field_get_varint64(&c);
     return label;
 }
 
@@ -107,28 +107,28 @@ int kvi_wire_begin(kvi_buf *b, const kvi_wire_header *header)
 }
 
 /* Adds the length of kind and body to w, which also takes the first error. NULL: unknown kind. */
-static const kvi_wire_codec *measure(const kvi_wire_message *m, kvi_wire_writer *w)
+static const kvi_wire_codec *measure(const kvi_wire_message *m, kvi_field_writer *w)
 {
     const kvi_wire_codec *codec = kvi_wire_codec_of((unsigned)m->kind);
     const char *why;
 
     if (!codec) {
-        kvi_wire_writer_fail(w, KV_EINVAL, "the operation has an unknown kind");
+        kvi_field_writer_fail(w, KV_EINVAL, "the operation has an unknown kind");
         return NULL;
     }
-    kvi_wire_put_u8(w, (uint8_t)m->kind);
+    kvi_field_put_u8(w, (uint8_t)m->kind);
     codec->encode(w, m);
     why = !w->err && codec->wrong ? codec->wrong(m) : NULL;
     if (why)
-        kvi_wire_writer_fail(w, KV_EINVAL, why);
+        kvi_field_writer_fail(w, KV_EINVAL, why);
     if (w->len > KVI_WIRE_ENVELOPE_MAX - KVI_WIRE_HEADER_LEN - KVI_VARINT32_MAX)
-        kvi_wire_writer_fail(w, KV_ETOOBIG, "it is longer than the limit");
+        kvi_field_writer_fail(w, KV_ETOOBIG, "it is longer than the limit");
     return codec;
 }
 
 size_t kvi_wire_message_len(const kvi_wire_message *message)
 {
-    kvi_wire_writer w = {NULL, 0, KV_OK, NULL};
+    kvi_field_writer w = {NULL, 0, KV_OK, NULL};
 
     (void)measure(message, &w);
     return w.err ? 0 : kvi_varint_len(w.len) + w.len;
@@ -136,7 +136,7 @@ size_t kvi_wire_message_len(const kvi_wire_message *message)
 
 int kvi_wire_add_within(kvi_buf *b, const kvi_wire_message *message, size_t len_max)
 {
-    kvi_wire_writer w = {NULL, 0, KV_OK, NULL};
+    kvi_field_writer w = {NULL, 0, KV_OK, NULL};
     const kvi_wire_codec *codec = measure(message, &w);
     uint32_t count = kvi_wire_count(b);
     size_t body = w.len, total = kvi_varint_len(body) + body;
@@ -151,7 +151,7 @@ int kvi_wire_add_within(kvi_buf *b, const kvi_wire_message *message, size_t len_
     if (err)
         return err;
     w.p = kvi_put_varint(b->data + b->len, body);
-    kvi_wire_put_u8(&w, (uint8_t)message->kind);
+    kvi_field_put_u8(&w, (uint8_t)message->kind);
     codec->encode(&w, message);
     b->len += total;
     KVI_ASSERT(w.p == b->data + b->len);
@@ -247,11 +247,11 @@ static int spoil(kvi_wire_reader *r, const char *name, const char *why)
 static int decode(kvi_wire_reader *r, const kvi_wire_codec *codec, kvi_slice body,
                   kvi_wire_message *m)
 {
-    kvi_wire_cursor c = {kvi_slice_bytes(body), kvi_slice_bytes(body) + body.len, NULL};
+    kvi_field_reader c = {kvi_slice_bytes(body), kvi_slice_bytes(body) + body.len, NULL};
     const char *why;
 
     codec->decode(&c, m);
-    if (!kvi_wire_cursor_finish(&c))
+    if (!kvi_field_reader_finish(&c))
         return spoil(r, codec->name, c.why);
     why = codec->wrong ? codec->wrong(m) : NULL;
     return why ? spoil(r, codec->name, why) : KV_OK;
@@ -260,8 +260,8 @@ static int decode(kvi_wire_reader *r, const kvi_wire_codec *codec, kvi_slice bod
 int kvi_wire_next(kvi_wire_reader *reader, kvi_wire_message *out)
 {
     while (reader->left > 0) {
-        kvi_wire_cursor c = {reader->p, reader->end, NULL};
-        kvi_slice body = kvi_wire_get_bytes(&c, KVI_WIRE_ENVELOPE_MAX);
+        kvi_field_reader c = {reader->p, reader->end, NULL};
+        kvi_slice body = kvi_field_get_bytes(&c, KVI_WIRE_ENVELOPE_MAX);
         const kvi_wire_codec *codec;
         kvi_wire_message m;
         unsigned kind;

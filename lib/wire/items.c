@@ -9,8 +9,8 @@
 #include "wire/field.h"
 #include "wire/wire_format.h"
 
-typedef void item_encode(kvi_wire_writer *w, const void *item);
-typedef void item_decode(kvi_wire_cursor *c, void *item);
+typedef void item_encode(kvi_field_writer *w, const void *item);
+typedef void item_decode(kvi_field_reader *c, void *item);
 
 /* Returns the reason why an op is invalid, or NULL. */
 static const char *op_wrong(const kvi_wire_op *op)
@@ -31,65 +31,65 @@ static const char *object_wrong(kvi_slice key, kvi_slice object)
     return object.len == 0 ? "an object is empty" : NULL;
 }
 
-static void op_encode(kvi_wire_writer *w, const void *item)
+static void op_encode(kvi_field_writer *w, const void *item)
 {
     const kvi_wire_op *op = item;
 
-    kvi_wire_put_u8(w, op->op);
-    kvi_wire_put_varint(w, op->space);
-    kvi_wire_put_varint(w, op->ttl_ms);
-    kvi_wire_put_bytes(w, op->key, KVI_WIRE_KEY_MAX);
-    kvi_wire_put_bytes(w, op->value, KVI_WIRE_VALUE_MAX);
+    kvi_field_put_u8(w, op->op);
+    kvi_field_put_varint(w, op->space);
+    kvi_field_put_varint(w, op->ttl_ms);
+    kvi_field_put_bytes(w, op->key, KVI_WIRE_KEY_MAX);
+    kvi_field_put_bytes(w, op->value, KVI_WIRE_VALUE_MAX);
 }
 
-static void op_decode(kvi_wire_cursor *c, void *item)
+static void op_decode(kvi_field_reader *c, void *item)
 {
     kvi_wire_op *op = item;
 
-    op->op = kvi_wire_get_u8(c);
-    op->space = kvi_wire_get_varint32(c);
-    op->ttl_ms = kvi_wire_get_varint64(c);
-    op->key = kvi_wire_get_bytes(c, KVI_WIRE_KEY_MAX);
-    op->value = kvi_wire_get_bytes(c, KVI_WIRE_VALUE_MAX);
-    kvi_wire_cursor_fail(c, op_wrong(op));
+    op->op = kvi_field_get_u8(c);
+    op->space = kvi_field_get_varint32(c);
+    op->ttl_ms = kvi_field_get_varint64(c);
+    op->key = kvi_field_get_bytes(c, KVI_WIRE_KEY_MAX);
+    op->value = kvi_field_get_bytes(c, KVI_WIRE_VALUE_MAX);
+    kvi_field_reader_fail(c, op_wrong(op));
 }
 
-static void object_encode(kvi_wire_writer *w, const void *item)
+static void object_encode(kvi_field_writer *w, const void *item)
 {
     const kvi_wire_object *object = item;
 
-    kvi_wire_put_varint(w, object->space);
-    kvi_wire_put_bytes(w, object->key, KVI_WIRE_KEY_MAX);
-    kvi_wire_put_bytes(w, object->object, KVI_WIRE_ENVELOPE_MAX);
+    kvi_field_put_varint(w, object->space);
+    kvi_field_put_bytes(w, object->key, KVI_WIRE_KEY_MAX);
+    kvi_field_put_bytes(w, object->object, KVI_WIRE_ENVELOPE_MAX);
 }
 
-static void object_decode(kvi_wire_cursor *c, void *item)
+static void object_decode(kvi_field_reader *c, void *item)
 {
     kvi_wire_object *object = item;
 
-    object->space = kvi_wire_get_varint32(c);
-    object->key = kvi_wire_get_bytes(c, KVI_WIRE_KEY_MAX);
-    object->object = kvi_wire_get_bytes(c, KVI_WIRE_ENVELOPE_MAX);
-    kvi_wire_cursor_fail(c, object_wrong(object->key, object->object));
+    object->space = kvi_field_get_varint32(c);
+    object->key = kvi_field_get_bytes(c, KVI_WIRE_KEY_MAX);
+    object->object = kvi_field_get_bytes(c, KVI_WIRE_ENVELOPE_MAX);
+    kvi_field_reader_fail(c, object_wrong(object->key, object->object));
 }
 
-static void entry_encode(kvi_wire_writer *w, const void *item)
+static void entry_encode(kvi_field_writer *w, const void *item)
 {
     const kvi_wire_entry *entry = item;
 
-    kvi_wire_put_u64(w, entry->token);
-    kvi_wire_put_bytes(w, entry->key, KVI_WIRE_KEY_MAX);
-    kvi_wire_put_bytes(w, entry->object, KVI_WIRE_ENVELOPE_MAX);
+    kvi_field_put_u64(w, entry->token);
+    kvi_field_put_bytes(w, entry->key, KVI_WIRE_KEY_MAX);
+    kvi_field_put_bytes(w, entry->object, KVI_WIRE_ENVELOPE_MAX);
 }
 
-static void entry_decode(kvi_wire_cursor *c, void *item)
+static void entry_decode(kvi_field_reader *c, void *item)
 {
     kvi_wire_entry *entry = item;
 
-    entry->token = kvi_wire_get_u64(c);
-    entry->key = kvi_wire_get_bytes(c, KVI_WIRE_KEY_MAX);
-    entry->object = kvi_wire_get_bytes(c, KVI_WIRE_ENVELOPE_MAX);
-    kvi_wire_cursor_fail(c, object_wrong(entry->key, entry->object));
+    entry->token = kvi_field_get_u64(c);
+    entry->key = kvi_field_get_bytes(c, KVI_WIRE_KEY_MAX);
+    entry->object = kvi_field_get_bytes(c, KVI_WIRE_ENVELOPE_MAX);
+    kvi_field_reader_fail(c, object_wrong(entry->key, entry->object));
 }
 
 static const char *span_wrong(const kvi_wire_span *span)
@@ -103,26 +103,26 @@ static const char *span_wrong(const kvi_wire_span *span)
     return span->space == 0 && span->level > 0 ? "a range of all keyspaces has a level" : NULL;
 }
 
-static void span_encode(kvi_wire_writer *w, const void *item)
+static void span_encode(kvi_field_writer *w, const void *item)
 {
     const kvi_wire_span *span = item;
 
-    kvi_wire_put_varint(w, span->space);
-    kvi_wire_put_u8(w, span->level);
-    kvi_wire_put_varint(w, span->first);
-    kvi_wire_put_varint(w, span->count);
+    kvi_field_put_varint(w, span->space);
+    kvi_field_put_u8(w, span->level);
+    kvi_field_put_varint(w, span->first);
+    kvi_field_put_varint(w, span->count);
 }
 
-static void span_decode(kvi_wire_cursor *c, void *item)
+static void span_decode(kvi_field_reader *c, void *item)
 {
     kvi_wire_span *span = item;
 
-    span->space = kvi_wire_get_varint32(c);
-    span->level = kvi_wire_get_u8(c);
-    span->first = kvi_wire_get_varint64(c);
-    span->count = kvi_wire_get_varint32(c);
+    span->space = kvi_field_get_varint32(c);
+    span->level = kvi_field_get_u8(c);
+    span->first = kvi_field_get_varint64(c);
+    span->count = kvi_field_get_varint32(c);
     if (!c->why)
-        kvi_wire_cursor_fail(c, span_wrong(span));
+        kvi_field_reader_fail(c, span_wrong(span));
 }
 
 static const char *sum_wrong(const kvi_wire_sum *sum)
@@ -134,23 +134,23 @@ static const char *sum_wrong(const kvi_wire_sum *sum)
                : NULL;
 }
 
-static void sum_encode(kvi_wire_writer *w, const void *item)
+static void sum_encode(kvi_field_writer *w, const void *item)
 {
     const kvi_wire_sum *sum = item;
 
-    kvi_wire_put_u8(w, sum->say);
-    kvi_wire_put_u64(w, sum->low);
-    kvi_wire_put_u64(w, sum->high);
+    kvi_field_put_u8(w, sum->say);
+    kvi_field_put_u64(w, sum->low);
+    kvi_field_put_u64(w, sum->high);
 }
 
-static void sum_decode(kvi_wire_cursor *c, void *item)
+static void sum_decode(kvi_field_reader *c, void *item)
 {
     kvi_wire_sum *sum = item;
 
-    sum->say = kvi_wire_get_u8(c);
-    sum->low = kvi_wire_get_u64(c);
-    sum->high = kvi_wire_get_u64(c);
-    kvi_wire_cursor_fail(c, sum_wrong(sum));
+    sum->say = kvi_field_get_u8(c);
+    sum->low = kvi_field_get_u64(c);
+    sum->high = kvi_field_get_u64(c);
+    kvi_field_reader_fail(c, sum_wrong(sum));
 }
 
 static const char *digest_wrong(const kvi_wire_digest *digest)
@@ -158,16 +158,16 @@ static const char *digest_wrong(const kvi_wire_digest *digest)
     return digest->key.len == 0 ? "the key of a digest is empty" : NULL;
 }
 
-static void step_encode(kvi_wire_writer *w, const void *item)
+static void step_encode(kvi_field_writer *w, const void *item)
 {
     const kvi_wire_step *step = item;
 
-    kvi_wire_put_u8(w, step->what);
-    kvi_wire_put_u8(w, step->lost);
-    kvi_wire_put_varint(w, step->weight);
-    kvi_wire_put_u64(w, step->node);
-    kvi_wire_put_u64(w, step->newcomer);
-    kvi_wire_put_bytes(w, step->zone, KVI_WIRE_NAME_MAX);
+    kvi_field_put_u8(w, step->what);
+    kvi_field_put_u8(w, step->lost);
+    kvi_field_put_varint(w, step->weight);
+    kvi_field_put_u64(w, step->node);
+    kvi_field_put_u64(w, step->newcomer);
+    kvi_field_put_bytes(w, step->zone, KVI_WIRE_NAME_MAX);
 }
 
 static const char *step_wrong(const kvi_wire_step *step)
@@ -176,37 +176,37 @@ static const char *step_wrong(const kvi_wire_step *step)
                                                               : NULL;
 }
 
-static void step_decode(kvi_wire_cursor *c, void *item)
+static void step_decode(kvi_field_reader *c, void *item)
 {
     kvi_wire_step *step = item;
 
-    step->what = kvi_wire_get_u8(c);
-    step->lost = kvi_wire_get_bool(c);
-    step->weight = kvi_wire_get_varint16(c);
-    step->node = kvi_wire_get_u64(c);
-    step->newcomer = kvi_wire_get_u64(c);
-    step->zone = kvi_wire_get_bytes(c, KVI_WIRE_NAME_MAX);
-    kvi_wire_cursor_fail(c, step_wrong(step));
+    step->what = kvi_field_get_u8(c);
+    step->lost = kvi_field_get_bool(c);
+    step->weight = kvi_field_get_varint16(c);
+    step->node = kvi_field_get_u64(c);
+    step->newcomer = kvi_field_get_u64(c);
+    step->zone = kvi_field_get_bytes(c, KVI_WIRE_NAME_MAX);
+    kvi_field_reader_fail(c, step_wrong(step));
 }
 
-void kvi_wire_put_write_id(kvi_wire_writer *w, const kvi_wire_write_id *write)
+void kvi_wire_put_write_id(kvi_field_writer *w, const kvi_wire_write_id *write)
 {
-    kvi_wire_put_u64(w, write->origin);
-    kvi_wire_put_u64(w, write->session_id);
-    kvi_wire_put_varint(w, write->incarnation);
-    kvi_wire_put_varint(w, write->number);
-    kvi_wire_put_varint(w, write->least);
+    kvi_field_put_u64(w, write->origin);
+    kvi_field_put_u64(w, write->session_id);
+    kvi_field_put_varint(w, write->incarnation);
+    kvi_field_put_varint(w, write->number);
+    kvi_field_put_varint(w, write->least);
 }
 
-kvi_wire_write_id kvi_wire_get_write_id(kvi_wire_cursor *c)
+kvi_wire_write_id kvi_wire_get_write_id(kvi_field_reader *c)
 {
     kvi_wire_write_id write;
 
-    write.origin = kvi_wire_get_u64(c);
-    write.session_id = kvi_wire_get_u64(c);
-    write.incarnation = kvi_wire_get_varint32(c);
-    write.number = kvi_wire_get_varint64(c);
-    write.least = kvi_wire_get_varint64(c);
+    write.origin = kvi_field_get_u64(c);
+    write.session_id = kvi_field_get_u64(c);
+    write.incarnation = kvi_field_get_varint32(c);
+    write.number = kvi_field_get_varint64(c);
+    write.least = kvi_field_get_varint64(c);
     return write;
 }
 
@@ -222,38 +222,38 @@ static const char *offered_wrong(const kvi_wire_offered *offered)
     return why || offered->dot_counter > 0 ? why : "an offered write has no dot";
 }
 
-static void offered_encode(kvi_wire_writer *w, const void *item)
+static void offered_encode(kvi_field_writer *w, const void *item)
 {
     const kvi_wire_offered *offered = item;
 
     kvi_wire_put_write_id(w, &offered->write);
-    kvi_wire_put_u64(w, offered->dot_session_id);
-    kvi_wire_put_varint(w, offered->dot_birth);
-    kvi_wire_put_varint(w, offered->dot_counter);
-    kvi_wire_put_bytes(w, offered->context, KVI_WIRE_CONTEXT_MAX);
+    kvi_field_put_u64(w, offered->dot_session_id);
+    kvi_field_put_varint(w, offered->dot_birth);
+    kvi_field_put_varint(w, offered->dot_counter);
+    kvi_field_put_bytes(w, offered->context, KVI_WIRE_CONTEXT_MAX);
 }
 
-static void offered_decode(kvi_wire_cursor *c, void *item)
+static void offered_decode(kvi_field_reader *c, void *item)
 {
     kvi_wire_offered *offered = item;
 
     offered->write = kvi_wire_get_write_id(c);
-    offered->dot_session_id = kvi_wire_get_u64(c);
-    offered->dot_birth = kvi_wire_get_varint64(c);
-    offered->dot_counter = kvi_wire_get_varint64(c);
-    offered->context = kvi_wire_get_bytes(c, KVI_WIRE_CONTEXT_MAX);
-    kvi_wire_cursor_fail(c, offered_wrong(offered));
+    offered->dot_session_id = kvi_field_get_u64(c);
+    offered->dot_birth = kvi_field_get_varint64(c);
+    offered->dot_counter = kvi_field_get_varint64(c);
+    offered->context = kvi_field_get_bytes(c, KVI_WIRE_CONTEXT_MAX);
+    kvi_field_reader_fail(c, offered_wrong(offered));
 }
 
-static void contact_encode(kvi_wire_writer *w, const void *item)
+static void contact_encode(kvi_field_writer *w, const void *item)
 {
     const kvi_wire_contact *contact = item;
 
-    kvi_wire_put_u64(w, contact->node);
-    kvi_wire_put_u64(w, contact->session_id);
-    kvi_wire_put_varint(w, contact->incarnation);
-    kvi_wire_put_u8(w, contact->state);
-    kvi_wire_put_bytes(w, contact->address, KVI_WIRE_CONTACT_MAX);
+    kvi_field_put_u64(w, contact->node);
+    kvi_field_put_u64(w, contact->session_id);
+    kvi_field_put_varint(w, contact->incarnation);
+    kvi_field_put_u8(w, contact->state);
+    kvi_field_put_bytes(w, contact->address, KVI_WIRE_CONTACT_MAX);
 }
 
 static const char *contact_wrong(const kvi_wire_contact *contact)
@@ -265,45 +265,45 @@ static const char *contact_wrong(const kvi_wire_contact *contact)
                : NULL;
 }
 
-static void contact_decode(kvi_wire_cursor *c, void *item)
+static void contact_decode(kvi_field_reader *c, void *item)
 {
     kvi_wire_contact *contact = item;
 
-    contact->node = kvi_wire_get_u64(c);
-    contact->session_id = kvi_wire_get_u64(c);
-    contact->incarnation = kvi_wire_get_varint32(c);
-    contact->state = kvi_wire_get_u8(c);
-    contact->address = kvi_wire_get_bytes(c, KVI_WIRE_CONTACT_MAX);
-    kvi_wire_cursor_fail(c, contact_wrong(contact));
+    contact->node = kvi_field_get_u64(c);
+    contact->session_id = kvi_field_get_u64(c);
+    contact->incarnation = kvi_field_get_varint32(c);
+    contact->state = kvi_field_get_u8(c);
+    contact->address = kvi_field_get_bytes(c, KVI_WIRE_CONTACT_MAX);
+    kvi_field_reader_fail(c, contact_wrong(contact));
 }
 
-static void digest_encode(kvi_wire_writer *w, const void *item)
+static void digest_encode(kvi_field_writer *w, const void *item)
 {
     const kvi_wire_digest *digest = item;
 
-    kvi_wire_put_bytes(w, digest->key, KVI_WIRE_KEY_MAX);
-    kvi_wire_put_u64(w, digest->digest);
-    kvi_wire_put_varint(w, digest->bytes);
+    kvi_field_put_bytes(w, digest->key, KVI_WIRE_KEY_MAX);
+    kvi_field_put_u64(w, digest->digest);
+    kvi_field_put_varint(w, digest->bytes);
 }
 
-static void digest_decode(kvi_wire_cursor *c, void *item)
+static void digest_decode(kvi_field_reader *c, void *item)
 {
     kvi_wire_digest *digest = item;
 
-    digest->key = kvi_wire_get_bytes(c, KVI_WIRE_KEY_MAX);
-    digest->digest = kvi_wire_get_u64(c);
-    digest->bytes = kvi_wire_get_varint64(c);
-    kvi_wire_cursor_fail(c, digest_wrong(digest));
+    digest->key = kvi_field_get_bytes(c, KVI_WIRE_KEY_MAX);
+    digest->digest = kvi_field_get_u64(c);
+    digest->bytes = kvi_field_get_varint64(c);
+    kvi_field_reader_fail(c, digest_wrong(digest));
 }
 
 /* Appends an item to b. why: the reason why the item is invalid, or NULL. */
 static int put(kvi_buf *b, item_encode *encode, const void *item, const char *why)
 {
-    kvi_wire_writer w = {NULL, 0, KV_OK, NULL};
+    kvi_field_writer w = {NULL, 0, KV_OK, NULL};
     int err;
 
     if (why)
-        kvi_wire_writer_fail(&w, KV_EINVAL, why);
+        kvi_field_writer_fail(&w, KV_EINVAL, why);
     encode(&w, item);
     if (w.err)
         return kvi_error_set(w.err, "an item of a message is malformed: %s", w.why);
@@ -371,7 +371,7 @@ void kvi_wire_items_begin(kvi_wire_items_iter *it, kvi_wire_items items)
 
 static bool next(kvi_wire_items_iter *it, item_decode *decode, void *out)
 {
-    kvi_wire_cursor c = {it->p, it->end, NULL};
+    kvi_field_reader c = {it->p, it->end, NULL};
 
     if (it->left == 0)
         return false;
@@ -431,13 +431,13 @@ bool kvi_wire_contacts_next(kvi_wire_items_iter *it, kvi_wire_contact *out)
 static bool valid(kvi_wire_items items, item_decode *decode, void *item)
 {
     kvi_wire_items_iter it;
-    kvi_wire_cursor c;
+    kvi_field_reader c;
 
     kvi_wire_items_begin(&it, items);
-    c = (kvi_wire_cursor){it.p, it.end, NULL};
+    c = (kvi_field_reader){it.p, it.end, NULL};
     for (uint32_t i = 0; i < items.count && !c.why; i++)
         decode(&c, item);
-    return kvi_wire_cursor_finish(&c);
+    return kvi_field_reader_finish(&c);
 }
 
 bool kvi_wire_ops_valid(kvi_wire_items items)
