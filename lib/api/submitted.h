@@ -16,7 +16,7 @@
 #define KVI_API_SUBMITTED_H
 
 #include "api/key_op.h"
-#include "coordinator/request.h"
+#include "jobs/request.h"
 #include "node/node.h"
 
 enum kvi_api_submitted_status {

@@ -6,7 +6,6 @@
 
 #include "base/error.h"
 #include "coordinator/impl.h"
-#include "coordinator/strong.h"
 #include "replica/ballot_floor.h"
 
 /* Takes the vote of this node's own replica. */
@@ -14,15 +13,17 @@ static void voted(void *user, const kvi_wire_message *answer)
 {
     kvi_coordinator *c = user;
 
-    kvi_coordinator_receive(c, c->cluster->self, c->cluster->session_id, answer);
+    kvi_coordinator_receive(c, c->jobs.cluster->self, c->jobs.cluster->session_id, answer);
 }
 
 static int begin_refresh(void *user, kvi_refresh *refresh)
 {
-    return kvi_strong_refresh(user, refresh);
+    kvi_coordinator *c = user;
+
+    return kvi_strong_refresh(&c->proposer, refresh);
 }
 
-static void begin_again(kvi_coordinator *c, kvi_request *request);
+static void restart(kvi_jobs *jobs, kvi_request *request);
 
 int kvi_coordinator_new(const kvi_coordinator_config *config, kvi_coordinator **out)
 {
@@ -37,50 +38,33 @@ int kvi_coordinator_new(const kvi_coordinator_config *config, kvi_coordinator **
         return err;
     }
     c->config = *config;
-    c->mem = config->mem;
-    c->effects = config->effects;
-    c->cluster = config->cluster;
-    kvi_list_init(&c->jobs);
-    kvi_list_init(&c->backlog.jobs);
-    kvi_list_init(&c->untimed);
-    kvi_list_init(&c->finished);
+    c->jobs = (kvi_jobs){.mem = config->mem,
+                         .effects = config->effects,
+                         .cluster = config->cluster,
+                         .replication = config->replication,
+                         .budget = config->budget,
+                         .restart = restart};
+    kvi_jobs_init(&c->jobs);
+    kvi_strong_proposer_init(&c->proposer, &c->jobs);
     kvi_list_init(&c->numbered);
-    kvi_map_init(&c->turns, c->mem);
-    kvi_map_init(&c->contended, c->mem);
-    kvi_map_init(&c->strong_keys, c->mem);
-    kvi_list_init(&c->strong_recent);
-    kvi_heap_init(&c->timers, c->mem);
-    kvi_map_init(&c->by_id, c->mem);
-    kvi_map_init(&c->peers, c->mem);
-    /* Answers to requests of an earlier session may still arrive. Ids start at a random number, so
-     * no such answer matches a new request. */
-    c->last_id = kvi_rng_next(&c->cluster->rng) >> 2;
+    kvi_map_init(&c->turns, c->jobs.mem);
+    kvi_map_init(&c->contended, c->jobs.mem);
     kvi_hlc_init(&c->hlc, config->hlc_bound);
     kvi_replication_set_proposer(config->replication,
                                  &(kvi_replica_proposer){voted, begin_refresh, c});
-    c->begin = begin_again;
     *out = c;
     return KV_OK;
 }
 
 void kvi_coordinator_free(kvi_coordinator *c)
 {
-    KVI_ASSERT(kvi_coordinator_idle(c));
-    KVI_MAP_EACH(i, &c->peers) {
-        kvi_coordinator_peer *p = kvi_map_at(&c->peers, i)->value;
-
-        kvi_map_deinit(&p->forwards);
-        kvi_mem_free(c->mem, p);
-    }
-    kvi_map_deinit(&c->peers);
+    kvi_jobs_deinit(&c->jobs);
     KVI_ASSERT(kvi_map_count(&c->turns) == 0 && kvi_map_count(&c->contended) == 0);
     kvi_map_deinit(&c->turns);
     kvi_map_deinit(&c->contended);
-    kvi_strong_keys_free(c);
-    kvi_map_deinit(&c->by_id);
-    kvi_heap_deinit(&c->timers);
+    kvi_strong_proposer_deinit(&c->proposer);
     kvi_dedup_free(c->dedup);
-    kvi_mem_free(c->mem, c);
+    kvi_mem_free(c->jobs.mem, c);
 }
 
 /* Clears the result of a request. */
@@ -105,12 +89,12 @@ static int begin(kvi_coordinator *c, kvi_request *request)
                    request->call == KVI_REQUEST_DELETE;
 
     KVI_ASSERT(request->timeout_ns > 0);
-    if (c->closing)
+    if (c->jobs.closing)
         return kvi_error_set(KV_ECANCELED, "the store is being closed");
     /* The ring document says whether the keyspace is strong. */
     if (one_key && !request->alone &&
-        (!c->cluster->ring || kvi_cluster_is_strong(c->cluster, request->space)))
-        return kvi_strong_begin(c, request);
+        (!c->jobs.cluster->ring || kvi_cluster_is_strong(c->jobs.cluster, request->space)))
+        return kvi_strong_begin(&c->proposer, request);
     if (request->condition != KV_ALWAYS)
         return kvi_error_set(
             KV_ENOTSUP,
@@ -133,26 +117,26 @@ static void start(kvi_coordinator *c, kvi_request *request, bool hold)
     int err;
 
     no_answer(request);
-    request->begun_ns = c->cluster->now_ns;
+    request->begun_ns = c->jobs.cluster->now_ns;
     err = hold ? kvi_held_begin(c, request) : begin(c, request);
     if (err)
-        kvi_request_finish(c, request, err);
+        kvi_request_finish(&c->jobs, request, err);
 }
 
-static void begin_again(kvi_coordinator *c, kvi_request *request)
+static void restart(kvi_jobs *jobs, kvi_request *request)
 {
-    start(c, request, false);
+    start(KVI_CONTAINER_OF(jobs, kvi_coordinator, jobs), request, false);
 }
 
 void kvi_coordinator_begin(kvi_coordinator *c, kvi_request *request)
 {
-    start(c, request, c->cluster->directory == KVI_DIRECTORY_CHECKING && !c->closing);
+    start(c, request, c->jobs.cluster->directory == KVI_DIRECTORY_CHECKING && !c->jobs.closing);
 }
 
 static void cancel(kvi_job *job)
 {
     job->canceled = true;
-    kvi_job_wake(job, job->c->cluster->now_ns);
+    kvi_job_wake(job, job->cluster->now_ns);
 }
 
 void kvi_coordinator_cancel(kvi_coordinator *c, kvi_request *request)
@@ -164,8 +148,8 @@ void kvi_coordinator_cancel(kvi_coordinator *c, kvi_request *request)
 
 void kvi_coordinator_cancel_all(kvi_coordinator *c)
 {
-    c->closing = true;
-    KVI_LIST_EACH(n, &c->jobs)
+    c->jobs.closing = true;
+    KVI_LIST_EACH(n, &c->jobs.all)
         cancel(KVI_CONTAINER_OF(n, kvi_job, link));
 }
 
@@ -174,14 +158,14 @@ const uint64_t *kvi_coordinator_last_write(const kvi_coordinator *c)
     return &c->last_number;
 }
 
-const kvi_coordinator_stats *kvi_coordinator_statistics(const kvi_coordinator *c)
+const kvi_request_stats *kvi_coordinator_statistics(const kvi_coordinator *c)
 {
-    return &c->stats;
+    return &c->jobs.stats;
 }
 
 bool kvi_coordinator_idle(const kvi_coordinator *c)
 {
-    return kvi_list_empty(&c->jobs) && kvi_list_empty(&c->finished) && kvi_list_empty(&c->untimed);
+    return kvi_jobs_idle(&c->jobs);
 }
 
 /* Finds the id of the request that m answers. Returns false if m is not such an answer. */
@@ -209,7 +193,7 @@ static bool answered_id(const kvi_wire_message *m, uint64_t *id)
 static void receive_forward_answer(kvi_coordinator *c, uint64_t from, uint64_t from_session_id,
                                    const kvi_wire_forward_answer *answer)
 {
-    kvi_coordinator_peer *p = kvi_map_find(&c->peers, from);
+    kvi_jobs_peer *p = kvi_map_find(&c->jobs.peers, from);
     kvi_job *job = p ? kvi_map_find(&p->forwards, answer->seq) : NULL;
 
     if (job)
@@ -220,13 +204,13 @@ static void receive_forward_answer(kvi_coordinator *c, uint64_t from, uint64_t f
 static void receive_keep(kvi_coordinator *c, uint64_t from, uint64_t from_session_id,
                          const kvi_wire_keep *keep)
 {
-    kvi_coordinator_peer *p = kvi_map_find(&c->peers, from);
+    kvi_jobs_peer *p = kvi_map_find(&c->jobs.peers, from);
     kvi_job *job = p ? kvi_map_find(&p->forwards, keep->seq) : NULL;
     kvi_wire_message m = {.kind = KVI_WIRE_KEEP_ANSWER};
 
     m.u.keep_answer.id = keep->id;
     m.u.keep_answer.kept = job && kvi_origin_keep(job, from, from_session_id, keep->seq);
-    c->effects->ops->send(c->effects, from, &m);
+    c->jobs.effects->ops->send(c->jobs.effects, from, &m);
 }
 
 void kvi_coordinator_receive(kvi_coordinator *c, uint64_t from, uint64_t from_session_id,
@@ -253,81 +237,31 @@ void kvi_coordinator_receive(kvi_coordinator *c, uint64_t from, uint64_t from_se
         return;
     }
     if (m->kind == KVI_WIRE_REGISTER_ANSWER) /* also if its request has ended */
-        kvi_ballot_floor_learn(c->cluster, m->u.reg_answer.floor);
-    job = answered_id(m, &id) ? kvi_map_find(&c->by_id, id) : NULL;
+        kvi_ballot_floor_learn(c->jobs.cluster, m->u.reg_answer.floor);
+    job = answered_id(m, &id) ? kvi_map_find(&c->jobs.by_id, id) : NULL;
     if (job && job->ops->receive)
         job->ops->receive(job, from, m);
 }
 
-/* Returns when the requests that wait for the time get their answers: at the end of the wait, or at
- * the first time-out of one of them. */
-static uint64_t untimed_deadline(const kvi_coordinator *c)
-{
-    uint64_t next = c->closing ? 0 : c->cluster->time_ns;
-
-    KVI_LIST_EACH(at, &c->untimed) {
-        const kvi_request *r = KVI_CONTAINER_OF(at, kvi_request, link);
-
-        next = kvi_min_u64(next, r->begun_ns + kvi_min_u64(r->timeout_ns, KVI_NEVER / 2));
-    }
-    return next;
-}
-
-/* Calls done for the requests that have finished so far. Those that finish meanwhile are left for
- * the next call. */
-static void call_done(kvi_coordinator *c)
-{
-    kvi_list now;
-
-    if (!kvi_list_empty(&c->untimed) && c->cluster->now_ns >= untimed_deadline(c))
-        kvi_list_move(&c->finished, &c->untimed);
-    if (kvi_list_empty(&c->finished))
-        return;
-    now = c->finished;
-    now.next->prev = now.prev->next = &now;
-    kvi_list_init(&c->finished);
-    while (!kvi_list_empty(&now)) {
-        kvi_request *request = KVI_LIST_FIRST(&now, kvi_request, link);
-
-        kvi_list_remove(&request->link);
-        request->done(request);
-    }
-}
-
 void kvi_coordinator_tick(kvi_coordinator *c)
 {
-    kvi_heap_node *first;
-
-    while ((first = kvi_heap_peek(&c->timers)) && first->key <= c->cluster->now_ns) {
-        kvi_job *job = KVI_CONTAINER_OF(first, kvi_job, timer);
-
-        kvi_heap_change(&c->timers, first, KVI_NEVER);
-        job->ops->due(job);
-    }
-    call_done(c);
+    kvi_jobs_tick(&c->jobs);
 }
 
 uint64_t kvi_coordinator_deadline(const kvi_coordinator *c)
 {
-    const kvi_heap_node *first = kvi_heap_peek(&c->timers);
-    uint64_t next = first ? first->key : KVI_NEVER;
-
-    if (!kvi_list_empty(&c->finished))
-        return 0;
-    if (!kvi_list_empty(&c->untimed))
-        next = kvi_min_u64(next, untimed_deadline(c));
-    return next;
+    return kvi_jobs_deadline(&c->jobs);
 }
 
 void kvi_coordinator_ring_changed(kvi_coordinator *c)
 {
-    kvi_jobs_wake_all(c);
+    kvi_jobs_wake_all(&c->jobs);
 }
 
 void kvi_coordinator_peer_changed(kvi_coordinator *c, uint64_t node)
 {
     (void)node;
-    kvi_jobs_wake_all(c);
+    kvi_jobs_wake_all(&c->jobs);
 }
 
 static bool has_stamps(const kvi_ring *ring)
@@ -343,10 +277,10 @@ static bool has_stamps(const kvi_ring *ring)
 
 void kvi_coordinator_raise_stamp_bound(kvi_coordinator *c)
 {
-    int64_t wall_ms = c->cluster->wall_ms;
+    int64_t wall_ms = c->jobs.cluster->wall_ms;
 
     if (c->hlc_asked != 0 || kvi_hlc_ms(c->hlc.bound) >= wall_ms - KVI_HLC_DRIFT_MAX_MS ||
-        !has_stamps(c->cluster->ring))
+        !has_stamps(c->jobs.cluster->ring))
         return;
     /* The bound ends at the present, so the stamps of the next session are not ahead. */
     c->hlc_asked = kvi_hlc_next_bound(&c->hlc, wall_ms - KVI_HLC_AHEAD_MS);
@@ -358,5 +292,5 @@ void kvi_coordinator_hlc_bounded(kvi_coordinator *c, uint64_t bound)
     if (bound > c->hlc.bound)
         kvi_hlc_set_bound(&c->hlc, bound);
     c->hlc_asked = 0;
-    kvi_jobs_wake_all(c);
+    kvi_jobs_wake_all(&c->jobs);
 }

@@ -27,14 +27,8 @@
 #ifndef KVI_COORDINATOR_COORDINATOR_H
 #define KVI_COORDINATOR_COORDINATOR_H
 
-#include "coordinator/request.h"
+#include "jobs/request.h"
 #include "replication/replication.h"
-
-#define KVI_REQUESTS_MAX         65536u
-#define KVI_REQUEST_RESEND_NS    (200 * KVI_MS_NS) /* pause before the first retransmission */
-#define KVI_REQUEST_POLL_NS      (50 * KVI_MS_NS)  /* between checks while no node is reachable */
-#define KVI_REQUEST_RESENDS      6u              /* retransmissions; the pause doubles each time */
-#define KVI_REQUEST_HEDGE_MIN_NS (2 * KVI_MS_NS) /* least delay of a hedged read; else the p95 */
 
 typedef struct kvi_coordinator kvi_coordinator;
 
@@ -50,22 +44,6 @@ typedef struct kvi_coordinator_config {
     void (*persist_hlc)(void *user, uint64_t bound);
     void *user;
 } kvi_coordinator_config;
-
-/** Counters since kvi_coordinator_new(). */
-typedef struct kvi_coordinator_stats {
-    uint64_t timeouts;          /* requests that ended with KV_EUNAVAILABLE or KV_EUNCERTAIN at
-                                   their timeout */
-    uint64_t forwards;          /* writes sent to another coordinator, without retransmissions */
-    uint64_t forwards_moved;    /* writes given to another coordinator because the first one did not
-                                   answer */
-    uint64_t forwards_served;   /* writes coordinated for other nodes */
-    uint64_t forwards_repeated; /* retransmissions received from other nodes */
-    uint64_t forwards_refused;  /* writes of other nodes refused because they were below the
-                                   window */
-    uint64_t hedged_reads;      /* replicas asked in place of a slow or unreachable one */
-    uint64_t read_repairs;      /* reads that repaired a replica */
-    uint64_t drift_met;         /* writes over a stamp that is too far ahead */
-} kvi_coordinator_stats;
 
 int kvi_coordinator_new(const kvi_coordinator_config *config, kvi_coordinator **out) KVI_NODISCARD;
 /** No request may be in progress. */
@@ -87,7 +65,7 @@ bool kvi_coordinator_idle(const kvi_coordinator *c);
  *  date until kvi_coordinator_free(). */
 const uint64_t *kvi_coordinator_last_write(const kvi_coordinator *c);
 
-const kvi_coordinator_stats *kvi_coordinator_statistics(const kvi_coordinator *c);
+const kvi_request_stats *kvi_coordinator_statistics(const kvi_coordinator *c);
 
 /** Handles a message from the session from_session_id of a member: FORWARD, FORWARD_WITNESSED,
  *  FINISH, FORWARD_ANSWER, READ_ANSWER, SCAN_ANSWER, OFFER_ANSWER, CLAIM_ANSWER, KEEP, KEEP_ANSWER,

@@ -44,7 +44,7 @@ static int64_t youngest_ms(const kvi_object *o)
 
 /* Returns the digest of a register's version, which does not depend on the ballots of the replica.
  * KV_ENOTFOUND: the replica has only promised a ballot. KV_ECORRUPT, KV_ENOMEM. */
-static int digest_register(const kvi_coordinator *c, kvi_object *o, uint64_t *out)
+static int digest_register(const kvi_jobs *jobs, kvi_object *o, uint64_t *out)
 {
     kvi_register ballots;
     kvi_buf version;
@@ -54,7 +54,7 @@ static int digest_register(const kvi_coordinator *c, kvi_object *o, uint64_t *ou
         err = KV_ENOTFOUND;
     if (err)
         return err;
-    kvi_buf_init(&version, c->mem);
+    kvi_buf_init(&version, jobs->mem);
     err = kvi_object_encode(o, &version);
     *out = kvi_object_digest(kvi_buf_slice(&version));
     kvi_buf_deinit(&version);
@@ -62,18 +62,18 @@ static int digest_register(const kvi_coordinator *c, kvi_object *o, uint64_t *ou
 }
 
 /* Fills in the description of an encoded object. KV_ENOTFOUND, KV_ECORRUPT, KV_ENOMEM. */
-static int describe(const kvi_coordinator *c, uint32_t space, kvi_slice encoded, kvi_explained *out)
+static int describe(const kvi_jobs *jobs, uint32_t space, kvi_slice encoded, kvi_explained *out)
 {
     uint64_t digest = kvi_object_digest(encoded);
     kvi_object o;
     int err;
 
-    kvi_object_init(&o, c->mem);
+    kvi_object_init(&o, jobs->mem);
     err = kvi_object_decode(&o, encoded);
-    if (!err && kvi_cluster_is_strong(c->cluster, space))
-        err = digest_register(c, &o, &digest);
+    if (!err && kvi_cluster_is_strong(jobs->cluster, space))
+        err = digest_register(jobs, &o, &digest);
     if (!err) {
-        out->values = kvi_object_values(&o, c->cluster->wall_ms);
+        out->values = kvi_object_values(&o, jobs->cluster->wall_ms);
         out->digest = digest;
         out->bytes = encoded.len;
         out->written_ms = youngest_ms(&o);
@@ -87,7 +87,7 @@ static void take(explainer *x, unsigned i, int err, kvi_slice encoded)
 {
     kvi_explained *replica = &x->ask->replicas[i];
 
-    replica->err = err ? err : describe(x->job.c, x->ask->space, encoded, replica);
+    replica->err = err ? err : describe(x->job.jobs, x->ask->space, encoded, replica);
     x->questions[i].answered = true;
 }
 
@@ -124,7 +124,7 @@ static void receive(kvi_job *job, uint64_t from, const kvi_wire_message *m)
     i = place_of(x, from);
     if (i < x->asked)
         take_answer(x, i, &m->u.read_answer);
-    kvi_job_wake(job, job->c->cluster->now_ns);
+    kvi_job_wake(job, job->cluster->now_ns);
 }
 
 static void own_read(kvi_store_read *read)
@@ -133,31 +133,31 @@ static void own_read(kvi_store_read *read)
 
     x->reading = false;
     if (x->ask) {
-        unsigned own = place_of(x, x->job.c->cluster->self);
+        unsigned own = place_of(x, x->job.cluster->self);
 
         KVI_ASSERT(own < x->asked);
         take(x, own, read->err, kvi_buf_slice(&x->object));
     }
-    kvi_job_wake(&x->job, x->job.c->cluster->now_ns);
+    kvi_job_wake(&x->job, x->job.cluster->now_ns);
 }
 
 /* --- requests --------------------------------------------------------------------------------- */
 
 static void read_own(explainer *x)
 {
-    kvi_coordinator *c = x->job.c;
+    kvi_jobs *jobs = x->job.jobs;
 
     KVI_ASSERT(!x->reading);
     x->reading = true;
     x->read.key = kvi_buf_slice(&x->physical);
     x->read.value = &x->object;
     x->read.done = own_read;
-    c->effects->ops->read(c->effects, &x->read);
+    jobs->effects->ops->read(jobs->effects, &x->read);
 }
 
 static void send(explainer *x, uint64_t node)
 {
-    kvi_coordinator *c = x->job.c;
+    kvi_jobs *jobs = x->job.jobs;
     kvi_wire_message m = {0};
 
     m.kind = KVI_WIRE_READ;
@@ -165,13 +165,13 @@ static void send(explainer *x, uint64_t node)
     m.u.read.space = x->ask->space;
     m.u.read.token = x->token;
     m.u.read.key = x->ask->key;
-    c->effects->ops->send(c->effects, node, &m);
+    jobs->effects->ops->send(jobs->effects, node, &m);
 }
 
 /* Sends a request, or repeats it. */
 static void put_question(explainer *x, unsigned i)
 {
-    const kvi_cluster *cluster = x->job.c->cluster;
+    const kvi_cluster *cluster = x->job.cluster;
     question *q = &x->questions[i];
     bool own = x->ask->replicas[i].node == cluster->self;
 
@@ -190,7 +190,7 @@ static void put_question(explainer *x, unsigned i)
 /* Sends the requests that are due. Returns false if no answer is expected any more. */
 static bool ask_all(explainer *x)
 {
-    const kvi_cluster *cluster = x->job.c->cluster;
+    const kvi_cluster *cluster = x->job.cluster;
     uint64_t next = x->deadline_ns;
     bool open = false;
 
@@ -228,7 +228,7 @@ static void tell(explainer *x, int err)
 
 static void end(explainer *x)
 {
-    const kvi_mem *mem = x->job.c->mem;
+    const kvi_mem *mem = x->job.jobs->mem;
 
     KVI_ASSERT(!x->ask && !x->reading);
     kvi_job_end(&x->job);
@@ -243,7 +243,7 @@ static void due(kvi_job *job)
 
     if (x->ask && job->canceled)
         tell(x, kvi_error_set(KV_ECANCELED, "the request was canceled"));
-    else if (x->ask && (job->c->cluster->now_ns >= x->deadline_ns || !ask_all(x)))
+    else if (x->ask && (job->cluster->now_ns >= x->deadline_ns || !ask_all(x)))
         tell(x, KV_OK);
     if (!x->ask && !x->reading)
         end(x);
@@ -253,9 +253,9 @@ static const kvi_job_ops explainer_ops = {due, receive};
 
 static int check_ring(const kvi_coordinator *c)
 {
-    const kvi_cluster *cluster = c->cluster;
+    const kvi_cluster *cluster = c->jobs.cluster;
 
-    if (c->closing)
+    if (c->jobs.closing)
         return kvi_error_set(KV_ECANCELED, "the store is being closed");
     if (!cluster->ring)
         return kvi_error_set(KV_EUNAVAILABLE, "this node is not a member of a cluster: %s",
@@ -269,7 +269,7 @@ static int check_ring(const kvi_coordinator *c)
 /* Finds the nodes of the key, and marks them as unanswered. */
 static int place(explainer *x, kvi_explain *e)
 {
-    const kvi_cluster *cluster = x->job.c->cluster;
+    const kvi_cluster *cluster = x->job.cluster;
     kvi_preflist plan;
     int err = kvi_preflist_init(cluster, e->space, 0, 0, &plan);
 
@@ -298,20 +298,21 @@ int kvi_explain_begin(kvi_coordinator *c, kvi_explain *e)
     KVI_ASSERT(e->timeout_ns > 0);
     if (err)
         return err;
-    x = kvi_mem_zalloc(c->mem, 1, sizeof *x);
+    x = kvi_mem_zalloc(c->jobs.mem, 1, sizeof *x);
     if (!x)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory to explain a key");
-    kvi_buf_init(&x->physical, c->mem);
-    kvi_buf_init(&x->object, c->mem);
-    x->job.c = c;
+    kvi_buf_init(&x->physical, c->jobs.mem);
+    kvi_buf_init(&x->object, c->jobs.mem);
+    x->job.jobs = &c->jobs;
+    x->job.cluster = c->jobs.cluster;
     x->ask = e;
-    x->deadline_ns = c->cluster->now_ns + kvi_min_u64(e->timeout_ns, KVI_NEVER / 2);
+    x->deadline_ns = c->jobs.cluster->now_ns + kvi_min_u64(e->timeout_ns, KVI_NEVER / 2);
     err = place(x, e);
     if (!err)
-        err = kvi_job_begin(c, &x->job, &explainer_ops, true);
+        err = kvi_job_begin(&c->jobs, &x->job, &explainer_ops, true);
     if (err) {
         kvi_buf_deinit(&x->physical);
-        kvi_mem_free(c->mem, x);
+        kvi_mem_free(c->jobs.mem, x);
     }
     return err;
 }

@@ -44,7 +44,7 @@ static void keep(kvi_coordinator *c, const served *s, const kvi_wire_forward_ans
 
     if (len > KVI_DEDUP_BYTES)
         return;
-    bytes = kvi_mem_alloc(c->mem, len);
+    bytes = kvi_mem_alloc(c->jobs.mem, len);
     if (!bytes)
         return;
     kvi_put_u32(bytes + AT_ERR, (uint32_t)-a->err);
@@ -61,7 +61,7 @@ static void keep(kvi_coordinator *c, const served *s, const kvi_wire_forward_ans
     append(&p, a->object);
     append(&p, a->detail);
     kvi_dedup_keep_answer(c->dedup, s->origin, s->session_id, s->seq, kvi_slice_of(bytes, len));
-    kvi_mem_free(c->mem, bytes);
+    kvi_mem_free(c->jobs.mem, bytes);
 }
 
 static void unpack(kvi_slice kept, kvi_wire_forward_answer *a)
@@ -88,11 +88,11 @@ static void send(const served *s, const kvi_wire_forward_answer *answer)
     kvi_coordinator *c = s->c;
     kvi_wire_message m = {0};
 
-    if (c->cluster->session_id_of(c->cluster->user, s->origin) != s->session_id)
+    if (c->jobs.cluster->session_id_of(c->jobs.cluster->user, s->origin) != s->session_id)
         return;
     m.kind = KVI_WIRE_FORWARD_ANSWER;
     m.u.forward_answer = *answer;
-    c->effects->ops->send(c->effects, s->origin, &m);
+    c->jobs.effects->ops->send(c->jobs.effects, s->origin, &m);
 }
 
 static void answer(const served *s, const kvi_write_outcome *outcome)
@@ -109,7 +109,7 @@ static void told(void *user, const kvi_write_outcome *outcome)
     served *s = user;
 
     answer(s, outcome);
-    kvi_mem_free(s->c->mem, s);
+    kvi_mem_free(s->c->jobs.mem, s);
 }
 
 static void refuse(const served *s, int err)
@@ -130,12 +130,12 @@ static void execute(const served *s, const kvi_wire_message *m)
     kvi_job *job;
     int err;
 
-    if (c->closing) {
+    if (c->jobs.closing) {
         refuse(s, kvi_error_set(KV_EUNAVAILABLE,
                                 "the node that coordinates the write is closing its store"));
         return;
     }
-    kept = kvi_mem_dup(c->mem, s, sizeof *s);
+    kept = kvi_mem_dup(c->jobs.mem, s, sizeof *s);
     if (!kept) {
         refuse(s, kvi_error_set(KV_ENOMEM, "cannot allocate memory for a forwarded write"));
         return;
@@ -143,10 +143,10 @@ static void execute(const served *s, const kvi_wire_message *m)
     err = m->kind == KVI_WIRE_FINISH
               ? kvi_writer_begin_finish(c, &m->u.forward, true, told, kept, &job)
               : kvi_writer_begin(c, &m->u.forward, true, told, kept, &job);
-    c->stats.forwards_served += err == KV_OK;
+    c->jobs.stats.forwards_served += err == KV_OK;
     if (err) {
         refuse(s, err);
-        kvi_mem_free(c->mem, kept);
+        kvi_mem_free(c->jobs.mem, kept);
     }
 }
 
@@ -158,12 +158,13 @@ void kvi_forwarded_receive(kvi_coordinator *c, uint64_t from, uint64_t from_sess
     kvi_wire_forward_answer again = {0};
     kvi_slice kept;
 
-    switch (kvi_dedup_check(c->dedup, from, from_session_id, forward->seq, c->cluster->now_ns)) {
+    switch (
+        kvi_dedup_check(c->dedup, from, from_session_id, forward->seq, c->jobs.cluster->now_ns)) {
     case KVI_DEDUP_NEW:
         execute(&s, m);
         break;
     case KVI_DEDUP_SEEN:
-        c->stats.forwards_repeated++;
+        c->jobs.stats.forwards_repeated++;
         if (!kvi_dedup_find_answer(c->dedup, from, from_session_id, forward->seq, &kept))
             break;
         unpack(kept, &again);
@@ -171,7 +172,7 @@ void kvi_forwarded_receive(kvi_coordinator *c, uint64_t from, uint64_t from_sess
         send(&s, &again);
         break;
     case KVI_DEDUP_BELOW:
-        c->stats.forwards_refused++;
+        c->jobs.stats.forwards_refused++;
         break;
     }
 }

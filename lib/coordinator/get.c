@@ -23,31 +23,31 @@ static void told(void *user, const kvi_read_result *result)
     get g = *(get *)user;
     int err = result->err;
 
-    kvi_mem_free(g.c->mem, user);
+    kvi_mem_free(g.c->jobs.mem, user);
     if (!err && result->encoded.len > 0)
         err = kvi_buf_set(&g.request->object, result->encoded.data, result->encoded.len);
     else if (!err && !kvi_object_empty(result->merged))
         err = kvi_object_encode(result->merged, &g.request->object);
     if (!err)
-        err = kvi_seal_object(g.c, g.request->space, g.request->key, result->merged,
+        err = kvi_seal_object(&g.c->jobs, g.request->space, g.request->key, result->merged,
                               &g.request->sealed);
     if (err)
         kvi_buf_clear(&g.request->object);
     else
-        err = judge(g.c->cluster, result->merged, &g.request->timed);
+        err = judge(g.c->jobs.cluster, result->merged, &g.request->timed);
     if (!result->err) {
         g.request->acks = result->answered;
         g.request->primaries = result->primaries;
         g.request->fallbacks = (uint8_t)(result->answered - result->primaries);
     }
-    kvi_request_finish(g.c, g.request, err);
+    kvi_request_finish(&g.c->jobs, g.request, err);
 }
 
 int kvi_get_begin(kvi_coordinator *c, kvi_request *request)
 {
     kvi_read_ask ask = {0};
     kvi_job *job = NULL;
-    get *g = kvi_mem_alloc(c->mem, sizeof *g);
+    get *g = kvi_mem_alloc(c->jobs.mem, sizeof *g);
     int err;
 
     if (!g)
@@ -58,13 +58,13 @@ int kvi_get_begin(kvi_coordinator *c, kvi_request *request)
     ask.key = request->key;
     ask.r = request->r;
     ask.flags = request->flags;
-    ask.deadline_ns = c->cluster->now_ns + kvi_min_u64(request->timeout_ns, KVI_NEVER / 2);
+    ask.deadline_ns = c->jobs.cluster->now_ns + kvi_min_u64(request->timeout_ns, KVI_NEVER / 2);
     ask.counted = true;
     ask.told = told;
     ask.user = g;
     err = kvi_reader_begin(c, &ask, &job);
     if (err)
-        kvi_mem_free(c->mem, g);
+        kvi_mem_free(c->jobs.mem, g);
     else
         request->state = job;
     return err;

@@ -42,13 +42,13 @@ void kvi_origin_set_state(origin *o, enum kvi_origin_state to)
 
 void kvi_origin_finish(origin *o, int err)
 {
-    kvi_coordinator *c = o->job.c;
+    kvi_jobs *jobs = o->job.jobs;
 
     kvi_origin_drop_coordinator(o);
     kvi_origin_end_contention(o);
     kvi_job_end(&o->job);
-    kvi_request_finish(c, o->request, err);
-    kvi_mem_free(c->mem, o);
+    kvi_request_finish(jobs, o->request, err);
+    kvi_mem_free(jobs->mem, o);
 }
 
 /* --- answers ---------------------------------------------------------------------------------- */
@@ -71,7 +71,7 @@ static void take_detail(origin *o, kvi_slice detail)
 
 void kvi_origin_try_next(origin *o, int err, kvi_slice detail)
 {
-    uint64_t node = o->state == KVI_ORIGIN_LOCAL ? o->job.c->cluster->self : o->to.node;
+    uint64_t node = o->state == KVI_ORIGIN_LOCAL ? o->job.cluster->self : o->to.node;
 
     kvi_origin_drop_coordinator(o);
     if (o->tried_count == KVI_RING_LIST_MAX)
@@ -82,7 +82,7 @@ void kvi_origin_try_next(origin *o, int err, kvi_slice detail)
     o->request->acks = o->request->primaries = o->request->fallbacks = o->request->reached = 0;
     o->writer = NULL;
     kvi_origin_set_state(o, KVI_ORIGIN_CHOOSING);
-    kvi_job_wake(&o->job, o->job.c->cluster->now_ns);
+    kvi_job_wake(&o->job, o->job.cluster->now_ns);
 }
 
 void kvi_origin_ended(origin *o, const kvi_write_outcome *outcome)
@@ -113,7 +113,7 @@ void kvi_origin_ended(origin *o, const kvi_write_outcome *outcome)
 
 static bool is_over(const origin *o)
 {
-    return o->job.canceled || o->job.c->cluster->now_ns >= o->deadline_ns;
+    return o->job.canceled || o->job.cluster->now_ns >= o->deadline_ns;
 }
 
 static void run_choosing(origin *o);
@@ -158,7 +158,7 @@ static bool may_be_finished(const origin *o, const kvi_write_outcome *outcome)
     uint64_t margin_ns = kvi_request_margin(o->request->timeout_ns);
 
     return outcome->err == KV_EUNCERTAIN && o->witness_count > 0 && !o->job.canceled &&
-           o->job.c->cluster->now_ns + 2 * margin_ns < o->deadline_ns;
+           o->job.cluster->now_ns + 2 * margin_ns < o->deadline_ns;
 }
 
 static void find_out(origin *o, const kvi_write_outcome *outcome)
@@ -172,9 +172,9 @@ static void find_out(origin *o, const kvi_write_outcome *outcome)
     kvi_route_close(&o->to);
     if (o->state == KVI_ORIGIN_FORWARDED) {
         kvi_origin_set_state(o, KVI_ORIGIN_CLAIMING);
-        o->claim_ns = o->job.c->cluster->now_ns;
+        o->claim_ns = o->job.cluster->now_ns;
     }
-    kvi_job_wake(&o->job, o->job.c->cluster->now_ns);
+    kvi_job_wake(&o->job, o->job.cluster->now_ns);
 }
 
 void kvi_origin_receive(kvi_job *job, uint64_t from, uint64_t from_session_id,
@@ -183,12 +183,12 @@ void kvi_origin_receive(kvi_job *job, uint64_t from, uint64_t from_session_id,
     origin *o = KVI_CONTAINER_OF(job, origin, job);
     bool finishes = o->finisher.node == from && o->finisher.seq == answer->seq;
     const kvi_route *route = finishes ? &o->finisher : &o->to;
-    uint64_t now_ns = o->job.c->cluster->now_ns;
+    uint64_t now_ns = o->job.cluster->now_ns;
 
     KVI_ASSERT(route->node == from && route->seq == answer->seq);
     if (from_session_id != route->session_id)
         return;
-    kvi_coordinator_peer_answered(o->job.c, from);
+    kvi_jobs_peer_answered(o->job.jobs, from);
     if (!finishes && o->sends == 1)
         kvi_latency_took(&route->known_peer->forwarding, now_ns - o->sent_ns);
     if (finishes)
@@ -222,7 +222,7 @@ static bool was_tried(const origin *o, uint64_t node)
 /* Finds the preference list of the write. A batch uses that of its first key. */
 static int place(const origin *o, kvi_preflist *plan)
 {
-    const kvi_cluster *cluster = o->job.c->cluster;
+    const kvi_cluster *cluster = o->job.cluster;
     const kvi_request *r = o->request;
     uint32_t space = r->space;
     kvi_slice key = r->key;
@@ -248,7 +248,7 @@ static int place(const origin *o, kvi_preflist *plan)
 static bool reads_first(const origin *o)
 {
     const kvi_request *r = o->request;
-    const kvi_ring *ring = o->job.c->cluster->ring;
+    const kvi_ring *ring = o->job.cluster->ring;
     kvi_wire_op op = {.op = r->call == KVI_REQUEST_DELETE ? KVI_WIRE_DELETE : KVI_WIRE_PUT,
                       .space = r->space};
     kvi_wire_items_iter it;
@@ -265,7 +265,7 @@ static bool reads_first(const origin *o)
 /* Returns KV_EUNAVAILABLE if too few nodes are alive for any coordinator to succeed. */
 static int check_living(const origin *o, const kvi_preflist *plan)
 {
-    const kvi_cluster *cluster = o->job.c->cluster;
+    const kvi_cluster *cluster = o->job.cluster;
     kvi_preflist holders = *plan;
     unsigned dead = 0;
 
@@ -283,7 +283,7 @@ static int check_living(const origin *o, const kvi_preflist *plan)
  * unknown counts as unreachable, because the message must name the session. */
 static uint64_t choose_from(const origin *o, const kvi_preflist *plan, bool all)
 {
-    const kvi_cluster *cluster = o->job.c->cluster;
+    const kvi_cluster *cluster = o->job.cluster;
     bool primaries_only = o->request->flags & KV_PRIMARIES_ONLY;
     unsigned count = primaries_only ? plan->n : plan->count;
 
@@ -291,7 +291,7 @@ static uint64_t choose_from(const origin *o, const kvi_preflist *plan, bool all)
          i = kvi_preflist_next_reachable(cluster, plan, i + 1)) {
         uint64_t node = plan->nodes[i];
 
-        if (was_tried(o, node) || (!all && kvi_coordinator_peer_is_avoided(o->job.c, node)))
+        if (was_tried(o, node) || (!all && kvi_jobs_peer_is_avoided(o->job.jobs, node)))
             continue;
         if (node == cluster->self || cluster->session_id_of(cluster->user, node) != 0)
             return node;
@@ -315,7 +315,7 @@ static void begin_local(origin *o)
     kvi_origin_set_state(o, KVI_ORIGIN_LOCAL);
     kvi_origin_fill_forward(o, &ask);
     kvi_origin_add_witnesses(o, &ask);
-    err = kvi_writer_begin(o->job.c, &ask, false, told, o, &o->writer);
+    err = kvi_writer_begin(kvi_coordinator_of(&o->job), &ask, false, told, o, &o->writer);
     if (err)
         kvi_origin_refuse(o, err);
     else if (o->way == KVI_ORIGIN_DIRECT)
@@ -324,13 +324,13 @@ static void begin_local(origin *o)
 
 static void begin_remote(origin *o, uint64_t node)
 {
-    o->to = (kvi_route){.node = node, .known_peer = kvi_coordinator_peer_of(o->job.c, node)};
+    o->to = (kvi_route){.node = node, .known_peer = kvi_jobs_peer_of(o->job.jobs, node)};
     if (!o->to.known_peer) {
         kvi_origin_finish(
             o, kvi_error_set(KV_ENOMEM, "cannot allocate memory for the state of a node"));
         return;
     }
-    kvi_coordinator_peer_tried(o->job.c, node);
+    kvi_jobs_peer_tried(o->job.jobs, node);
     kvi_origin_set_state(o, KVI_ORIGIN_QUEUED);
     kvi_origin_run_queued(o);
 }
@@ -341,7 +341,7 @@ static bool is_late(const origin *o)
 {
     uint64_t margin_ns = kvi_request_margin(o->request->timeout_ns);
 
-    return o->refusal && o->job.c->cluster->now_ns + margin_ns >= o->deadline_ns;
+    return o->refusal && o->job.cluster->now_ns + margin_ns >= o->deadline_ns;
 }
 
 static void run_choosing(origin *o)
@@ -362,11 +362,11 @@ static void run_choosing(origin *o)
     } else if (node == 0) { /* try all nodes again, until enough are reachable or the timeout
                                passes */
         o->tried_count = 0;
-        kvi_job_wake(&o->job, o->job.c->cluster->now_ns + KVI_REQUEST_POLL_NS);
+        kvi_job_wake(&o->job, o->job.cluster->now_ns + KVI_REQUEST_POLL_NS);
     } else if (kvi_origin_go_direct(o, &plan, node)) {
         begin_local(o);
     } else if (kvi_origin_choose_witnesses(o, &plan, node)) {
-        if (node == o->job.c->cluster->self)
+        if (node == o->job.cluster->self)
             begin_local(o);
         else
             begin_remote(o, node);
@@ -377,7 +377,7 @@ static void run_choosing(origin *o)
 
 static bool run_parked(origin *o)
 {
-    const kvi_cluster *cluster = o->job.c->cluster;
+    const kvi_cluster *cluster = o->job.cluster;
 
     if (!cluster->ring || kvi_ring_stage(cluster->ring) != KVI_RING_SERVING) {
         cluster->want_serving(cluster->user);
@@ -400,7 +400,7 @@ static void give_up(origin *o)
                 "the write was sent to the node that coordinates it, but no answer has arrived"));
     else if (o->state == KVI_ORIGIN_PARKED && !o->job.canceled)
         kvi_origin_finish(
-            o, kvi_error_set(err, "the cluster does not serve yet: %s", o->job.c->cluster->why));
+            o, kvi_error_set(err, "the cluster does not serve yet: %s", o->job.cluster->why));
     else if (o->state != KVI_ORIGIN_LOCAL && o->refusal && !o->job.canceled)
         kvi_origin_finish(o, kvi_error_set(o->refusal, "%s", o->request->detail));
     else if (o->state != KVI_ORIGIN_LOCAL)
@@ -408,7 +408,7 @@ static void give_up(origin *o)
             o, kvi_error_set(err, "no node that can coordinate the write can be reached"));
     else if (o->job.canceled) { /* after a timeout, the writer ends by itself */
         o->writer->canceled = true;
-        kvi_job_wake(o->writer, o->job.c->cluster->now_ns);
+        kvi_job_wake(o->writer, o->job.cluster->now_ns);
     }
 }
 
@@ -443,17 +443,17 @@ static const kvi_job_ops origin_ops = {due, receive};
 
 int kvi_origin_begin(kvi_coordinator *c, kvi_request *request)
 {
-    origin *o = kvi_mem_zalloc(c->mem, 1, sizeof *o);
+    origin *o = kvi_mem_zalloc(c->jobs.mem, 1, sizeof *o);
     int err;
 
     if (!o)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a write");
     o->request = request;
     kvi_list_init(&o->numbered);
-    o->deadline_ns = c->cluster->now_ns + kvi_min_u64(request->timeout_ns, KVI_NEVER / 2);
-    err = kvi_job_begin(c, &o->job, &origin_ops, true);
+    o->deadline_ns = c->jobs.cluster->now_ns + kvi_min_u64(request->timeout_ns, KVI_NEVER / 2);
+    err = kvi_job_begin(&c->jobs, &o->job, &origin_ops, true);
     if (err) {
-        kvi_mem_free(c->mem, o);
+        kvi_mem_free(c->jobs.mem, o);
         return err;
     }
     request->state = &o->job;

@@ -29,7 +29,7 @@ enum kvi_origin_way { KVI_ORIGIN_UNDECIDED, KVI_ORIGIN_DIRECT, KVI_ORIGIN_INDIRE
 typedef struct kvi_route {
     uint64_t node, session_id;
     uint64_t seq; /* 0: no answer is expected */
-    kvi_coordinator_peer *known_peer;
+    kvi_jobs_peer *known_peer;
     uint64_t lost_ns; /* since when the node is unreachable; 0: it is reachable */
 } kvi_route;
 

@@ -19,7 +19,7 @@ typedef kvi_origin_job origin;
  * a write is not counted, which costs only time. */
 static void count_in(origin *o)
 {
-    kvi_map *contended = &o->job.c->contended;
+    kvi_map *contended = &kvi_coordinator_of(&o->job)->contended;
     uintptr_t count = (uintptr_t)kvi_map_remove(contended, o->token);
 
     o->contends = kvi_map_insert(contended, o->token, (void *)(count + 1)) == KV_OK;
@@ -28,7 +28,7 @@ static void count_in(origin *o)
 
 void kvi_origin_end_contention(origin *o)
 {
-    kvi_map *contended = &o->job.c->contended;
+    kvi_map *contended = &kvi_coordinator_of(&o->job)->contended;
     uintptr_t count = o->contends ? (uintptr_t)kvi_map_remove(contended, o->token) : 0;
     int err = count > 1 ? kvi_map_insert(contended, o->token, (void *)(count - 1)) : KV_OK;
 
@@ -38,8 +38,8 @@ void kvi_origin_end_contention(origin *o)
 
 bool kvi_origin_go_direct(origin *o, const kvi_preflist *plan, uint64_t first)
 {
-    kvi_coordinator *c = o->job.c;
-    const kvi_cluster *cluster = c->cluster;
+    kvi_coordinator *c = kvi_coordinator_of(&o->job);
+    const kvi_cluster *cluster = c->jobs.cluster;
 
     if (o->way != KVI_ORIGIN_UNDECIDED)
         return false;
@@ -53,7 +53,7 @@ bool kvi_origin_go_direct(origin *o, const kvi_preflist *plan, uint64_t first)
         kvi_preflist_index(plan, cluster->self) >= plan->n ||
         kvi_preflist_index(plan, first) >= plan->n ||
         !kvi_cluster_has(cluster, first, KVI_FEATURE_ARBITER) ||
-        !kvi_coordinator_peer_of(c, first) || kvi_coordinator_peer_loses_writes(c, first))
+        !kvi_jobs_peer_of(&c->jobs, first) || kvi_jobs_peer_loses_writes(&c->jobs, first))
         return false;
     o->way = KVI_ORIGIN_DIRECT;
     o->witnesses[o->witness_count++] = (kvi_origin_witness){

@@ -12,7 +12,7 @@ typedef kvi_origin_job origin;
 void kvi_origin_fill_forward(const origin *o, kvi_wire_forward *f)
 {
     const kvi_request *r = o->request;
-    uint64_t left = o->deadline_ns - o->job.c->cluster->now_ns;
+    uint64_t left = o->deadline_ns - o->job.cluster->now_ns;
 
     memset(f, 0, sizeof *f);
     f->op = r->call == KVI_REQUEST_PUT      ? KVI_WIRE_PUT
@@ -21,7 +21,7 @@ void kvi_origin_fill_forward(const origin *o, kvi_wire_forward *f)
     f->flags = r->flags;
     f->r = r->r;
     f->w = r->w;
-    f->durability = kvi_cluster_asks(o->job.c->cluster, r->durability);
+    f->durability = kvi_cluster_asks(o->job.cluster, r->durability);
     f->timeout_ns = left;
     f->ttl_ms = r->call == KVI_REQUEST_PUT ? r->ttl_ms : 0;
     f->space = r->space;
@@ -37,7 +37,7 @@ void kvi_origin_fill_forward(const origin *o, kvi_wire_forward *f)
 
 static void send(origin *o)
 {
-    kvi_coordinator *c = o->job.c;
+    kvi_jobs *jobs = o->job.jobs;
     kvi_wire_message m = {0};
 
     m.kind = KVI_WIRE_FORWARD;
@@ -50,14 +50,14 @@ static void send(origin *o)
     }
     o->pause_ns = o->sends == 0 ? KVI_REQUEST_RESEND_NS : o->pause_ns * 2;
     o->sends++;
-    o->resend_ns = c->cluster->now_ns + o->pause_ns;
-    c->effects->ops->send(c->effects, o->to.node, &m);
+    o->resend_ns = jobs->cluster->now_ns + o->pause_ns;
+    jobs->effects->ops->send(jobs->effects, o->to.node, &m);
 }
 
 /* --- sequence numbers ----------------------------------------------------------------------- */
 
 /* Returns true if the peer's window has space for one more sequence number. */
-static bool has_room(kvi_coordinator_peer *p)
+static bool has_room(kvi_jobs_peer *p)
 {
     while (p->least_seq < p->next_seq && !kvi_map_find(&p->forwards, p->least_seq))
         p->least_seq++;
@@ -66,7 +66,7 @@ static bool has_room(kvi_coordinator_peer *p)
 
 int kvi_route_open(origin *o, kvi_route *route)
 {
-    kvi_coordinator_peer *p = route->known_peer;
+    kvi_jobs_peer *p = route->known_peer;
     int err;
 
     KVI_ASSERT(route->seq == 0);
@@ -91,21 +91,21 @@ void kvi_route_close(kvi_route *route)
 
 void kvi_origin_run_queued(origin *o)
 {
-    kvi_coordinator *c = o->job.c;
+    kvi_jobs *jobs = o->job.jobs;
     int err;
 
-    o->to.session_id = c->cluster->session_id_of(c->cluster->user, o->to.node);
+    o->to.session_id = jobs->cluster->session_id_of(jobs->cluster->user, o->to.node);
     if (o->to.session_id == 0 ||
-        !kvi_node_reachable(c->cluster, o->to.node)) { /* nothing was sent, so this is not a
+        !kvi_node_reachable(jobs->cluster, o->to.node)) { /* nothing was sent, so this is not a
                                                           refusal */
         kvi_origin_drop_coordinator(o);
         kvi_origin_set_state(o, KVI_ORIGIN_CHOOSING);
-        kvi_job_wake(&o->job, c->cluster->now_ns);
+        kvi_job_wake(&o->job, jobs->cluster->now_ns);
         return;
     }
     err = kvi_route_open(o, &o->to);
     if (err == KVI_AGAIN) {
-        kvi_job_wake(&o->job, c->cluster->now_ns + ORIGIN_QUEUE_NS);
+        kvi_job_wake(&o->job, jobs->cluster->now_ns + ORIGIN_QUEUE_NS);
         return;
     }
     if (err) {
@@ -113,8 +113,8 @@ void kvi_origin_run_queued(origin *o)
         return;
     }
     o->sends = 0;
-    o->sent_ns = c->cluster->now_ns;
-    c->stats.forwards++;
+    o->sent_ns = jobs->cluster->now_ns;
+    jobs->stats.forwards++;
     kvi_origin_set_state(o, KVI_ORIGIN_FORWARDED);
     send(o);
     kvi_origin_run_forwarded(o);
@@ -122,7 +122,7 @@ void kvi_origin_run_queued(origin *o)
 
 bool kvi_origin_is_lost(const origin *o, uint64_t node, uint64_t session_id, uint64_t *lost_ns)
 {
-    const kvi_cluster *cluster = o->job.c->cluster;
+    const kvi_cluster *cluster = o->job.cluster;
 
     if (node == cluster->self)
         return false;
@@ -137,7 +137,7 @@ bool kvi_origin_is_lost(const origin *o, uint64_t node, uint64_t session_id, uin
 
 uint64_t kvi_origin_after_transit(const origin *o, uint64_t pause_ns)
 {
-    const kvi_cluster *cluster = o->job.c->cluster;
+    const kvi_cluster *cluster = o->job.cluster;
 
     return kvi_cluster_repeat_ns(cluster, o->to.node,
                                  pause_ns + 2 * (cluster->now_ns - o->sent_ns));
@@ -145,7 +145,7 @@ uint64_t kvi_origin_after_transit(const origin *o, uint64_t pause_ns)
 
 void kvi_origin_run_forwarded(origin *o)
 {
-    kvi_coordinator *c = o->job.c;
+    kvi_jobs *jobs = o->job.jobs;
 
     if (o->witness_count > 0 && kvi_origin_must_claim(o)) {
         kvi_origin_set_state(o, KVI_ORIGIN_CLAIMING);
@@ -160,15 +160,15 @@ void kvi_origin_run_forwarded(origin *o)
                 "the node that coordinates the write was restarted, or can no longer be reached"));
         return;
     }
-    if (c->cluster->now_ns >= o->resend_ns) {
-        if (c->cluster->in_transit(c->cluster->user, o->to.node, o->to.seq))
+    if (jobs->cluster->now_ns >= o->resend_ns) {
+        if (jobs->cluster->in_transit(jobs->cluster->user, o->to.node, o->to.seq))
             o->resend_ns = kvi_origin_after_transit(o, o->pause_ns);
         else if (o->sends > KVI_REQUEST_RESENDS)
             o->resend_ns = KVI_NEVER;
         else if (o->to.lost_ns == 0)
             send(o);
         else
-            o->resend_ns = c->cluster->now_ns + o->pause_ns;
+            o->resend_ns = jobs->cluster->now_ns + o->pause_ns;
     }
     kvi_job_wake(&o->job, o->resend_ns);
     if (o->to.lost_ns != 0)

@@ -22,7 +22,7 @@ typedef kvi_origin_job origin;
  * client has them only if other nodes must confirm it anyway. */
 static bool may_have_witnesses(const origin *o, const kvi_preflist *plan, uint64_t node)
 {
-    const kvi_cluster *cluster = o->job.c->cluster;
+    const kvi_cluster *cluster = o->job.cluster;
 
     if (kvi_preflist_index(plan, node) >= plan->n)
         return false;
@@ -43,27 +43,27 @@ static uint64_t least_of(const kvi_coordinator *c)
  * sends a claim for a write that does not exist, and returns false. */
 static bool is_introduced(const origin *o, uint64_t node, uint64_t session_id)
 {
-    kvi_coordinator *c = o->job.c;
-    kvi_coordinator_peer *p = kvi_coordinator_peer_of(c, node);
+    kvi_coordinator *c = kvi_coordinator_of(&o->job);
+    kvi_jobs_peer *p = kvi_jobs_peer_of(&c->jobs, node);
     kvi_wire_message m = {.kind = KVI_WIRE_CLAIM};
 
-    if (!c->cluster->outside || !p || p->introduced == session_id)
+    if (!c->jobs.cluster->outside || !p || p->introduced == session_id)
         return p != NULL;
-    if (c->cluster->now_ns < p->introduce_ns)
+    if (c->jobs.cluster->now_ns < p->introduce_ns)
         return false;
-    p->introduce_ns = c->cluster->now_ns + HEDGE_MAX_NS;
+    p->introduce_ns = c->jobs.cluster->now_ns + HEDGE_MAX_NS;
     m.u.claim.witness_session_id = session_id;
-    m.u.claim.write = (kvi_wire_write_id){c->cluster->self, c->cluster->session_id,
-                                          c->cluster->incarnation, ++c->last_number, 0};
+    m.u.claim.write = (kvi_wire_write_id){c->jobs.cluster->self, c->jobs.cluster->session_id,
+                                          c->jobs.cluster->incarnation, ++c->last_number, 0};
     m.u.claim.write.least = least_of(c);
-    c->effects->ops->send(c->effects, node, &m);
+    c->jobs.effects->ops->send(c->jobs.effects, node, &m);
     return false;
 }
 
 void kvi_origin_introduced(kvi_coordinator *c, uint64_t from, uint64_t from_session_id,
                            const kvi_wire_claim_answer *answer)
 {
-    kvi_coordinator_peer *p = kvi_map_find(&c->peers, from);
+    kvi_jobs_peer *p = kvi_map_find(&c->jobs.peers, from);
 
     if (!p || p->introduced == from_session_id)
         return;
@@ -71,14 +71,14 @@ void kvi_origin_introduced(kvi_coordinator *c, uint64_t from, uint64_t from_sess
         p->introduced = from_session_id;
     else /* a node knows nothing about a claim in the envelope that has opened the session */
         p->introduce_ns = 0;
-    kvi_jobs_wake_all(c);
+    kvi_jobs_wake_all(&c->jobs);
 }
 
 /* Returns true if the node supports witnesses. A client that is not a member knows no features of a
  * node before their first contact. The answer to its introduction proves this one. */
 static bool supports_witnesses(const origin *o, uint64_t node)
 {
-    const kvi_cluster *cluster = o->job.c->cluster;
+    const kvi_cluster *cluster = o->job.cluster;
 
     return kvi_cluster_has(cluster, node, KVI_FEATURE_WITNESSES) ||
            (cluster->outside &&
@@ -89,14 +89,14 @@ static bool supports_witnesses(const origin *o, uint64_t node)
  * recovered, which nothing has tested since. Returns true if one does not know this client yet. */
 static bool choose_witnesses(origin *o, const kvi_preflist *plan, uint64_t node, bool lost)
 {
-    const kvi_cluster *cluster = o->job.c->cluster;
+    const kvi_cluster *cluster = o->job.cluster;
     bool unknown = false;
 
     for (unsigned i = 0; i < plan->n && o->witness_count < KVI_WIRE_WITNESSES; i++) {
         uint64_t other = plan->nodes[i], session_id = cluster->session_id_of(cluster->user, other);
 
         if (other == node || session_id == 0 || !kvi_node_reachable(cluster, other) ||
-            (!lost && kvi_coordinator_peer_loses_writes(o->job.c, other)))
+            (!lost && kvi_jobs_peer_loses_writes(o->job.jobs, other)))
             continue;
         if (supports_witnesses(o, other) && is_introduced(o, other, session_id))
             o->witnesses[o->witness_count++] =
@@ -121,14 +121,14 @@ static bool needs_witness(const origin *o, const kvi_preflist *plan)
         if (!kvi_wire_ops_next(&it, &op))
             return false;
     }
-    space = kvi_ring_space_of(o->job.c->cluster->ring, op.space);
+    space = kvi_ring_space_of(o->job.cluster->ring, op.space);
     return plan->w > 1 && space && space->policy.conflict == KV_LAST_WRITE_WINS;
 }
 
 bool kvi_origin_choose_witnesses(origin *o, const kvi_preflist *plan, uint64_t node)
 {
-    uint64_t now_ns = o->job.c->cluster->now_ns;
-    bool unknown = o->job.c->cluster->outside;
+    uint64_t now_ns = o->job.cluster->now_ns;
+    bool unknown = o->job.cluster->outside;
 
     KVI_ASSERT(o->witness_count == 0);
     if (!may_have_witnesses(o, plan, node))
@@ -154,16 +154,16 @@ static uint64_t hedge_ns(const origin *o)
     uint64_t usual = 4 * o->to.known_peer->forwarding.p95_ns;
 
     return kvi_min_u64(kvi_max_u64(usual, HEDGE_MIN_NS), HEDGE_MAX_NS) +
-           kvi_transmission_ns(o->job.c->cluster, o->to.node, bytes);
+           kvi_transmission_ns(o->job.cluster, o->to.node, bytes);
 }
 
 static void number(origin *o)
 {
-    kvi_coordinator *c = o->job.c;
+    kvi_coordinator *c = kvi_coordinator_of(&o->job);
 
-    o->write.origin = c->cluster->self;
-    o->write.session_id = c->cluster->session_id;
-    o->write.incarnation = c->cluster->incarnation;
+    o->write.origin = c->jobs.cluster->self;
+    o->write.session_id = c->jobs.cluster->session_id;
+    o->write.incarnation = c->jobs.cluster->incarnation;
     o->write.number = ++c->last_number;
     kvi_list_push_back(&c->numbered, &o->numbered);
 }
@@ -172,7 +172,7 @@ static kvi_wire_write_id write_of(const origin *o)
 {
     kvi_wire_write_id write = o->write;
 
-    write.least = least_of(o->job.c);
+    write.least = least_of(kvi_coordinator_of(&o->job));
     return write;
 }
 
@@ -183,7 +183,7 @@ void kvi_origin_add_witnesses(origin *o, kvi_wire_forward *f)
     if (o->write.number == 0) {
         number(o);
         if (o->to.seq != 0)
-            o->claim_ns = o->job.c->cluster->now_ns + hedge_ns(o);
+            o->claim_ns = o->job.cluster->now_ns + hedge_ns(o);
     }
     f->write = write_of(o);
     f->witness_count = (uint8_t)o->witness_count;
@@ -216,15 +216,16 @@ static bool answers_others(const origin *o)
 
 bool kvi_origin_must_claim(origin *o)
 {
-    const kvi_coordinator *c = o->job.c;
-    uint64_t now_ns = c->cluster->now_ns;
+    const kvi_jobs *jobs = o->job.jobs;
+    uint64_t now_ns = jobs->cluster->now_ns;
 
-    if (!kvi_node_reachable(c->cluster, o->to.node) ||
-        c->cluster->session_id_of(c->cluster->user, o->to.node) != o->to.session_id) {
+    if (!kvi_node_reachable(jobs->cluster, o->to.node) ||
+        jobs->cluster->session_id_of(jobs->cluster->user, o->to.node) != o->to.session_id) {
         o->claim_ns = now_ns;
         return true;
     }
-    if (now_ns >= o->claim_ns && c->cluster->in_transit(c->cluster->user, o->to.node, o->to.seq))
+    if (now_ns >= o->claim_ns &&
+        jobs->cluster->in_transit(jobs->cluster->user, o->to.node, o->to.seq))
         o->claim_ns = kvi_origin_after_transit(o, HEDGE_MIN_NS);
     if (now_ns >= o->claim_ns && answers_others(o))
         o->claim_ns = kvi_max_u64(o->claim_ns, o->sent_ns + HEDGE_MAX_NS);
@@ -232,22 +233,22 @@ bool kvi_origin_must_claim(origin *o)
     if (now_ns < o->claim_ns)
         return false;
     if (!answers_others(o))
-        kvi_coordinator_peer_lost_write(o->job.c, o->to.node);
+        kvi_jobs_peer_lost_write(o->job.jobs, o->to.node);
     return true;
 }
 
 static void ask(origin *o, kvi_origin_witness *w)
 {
-    kvi_coordinator *c = o->job.c;
+    kvi_jobs *jobs = o->job.jobs;
     kvi_wire_message m = {.kind = KVI_WIRE_CLAIM};
 
     m.u.claim = (kvi_wire_claim){o->job.id, write_of(o), w->session_id};
-    if (w->node == c->cluster->self)
-        w->said = (uint8_t)kvi_replication_claim(c->config.replication, &m.u.claim);
-    else if (c->cluster->session_id_of(c->cluster->user, w->node) != w->session_id)
+    if (w->node == jobs->cluster->self)
+        w->said = (uint8_t)kvi_replication_claim(jobs->replication, &m.u.claim);
+    else if (jobs->cluster->session_id_of(jobs->cluster->user, w->node) != w->session_id)
         w->said = KVI_WIRE_VERDICT_UNKNOWN;
     else
-        c->effects->ops->send(c->effects, w->node, &m);
+        jobs->effects->ops->send(jobs->effects, w->node, &m);
 }
 
 static unsigned count_said(const origin *o, enum kvi_wire_verdict said)
@@ -266,7 +267,7 @@ void kvi_origin_claimed(origin *o, uint64_t from, const kvi_wire_claim_answer *a
     for (unsigned i = 0; i < o->witness_count; i++)
         if (o->witnesses[i].node == from && o->witnesses[i].said == 0)
             o->witnesses[i].said = answer->said;
-    kvi_job_wake(&o->job, o->job.c->cluster->now_ns);
+    kvi_job_wake(&o->job, o->job.cluster->now_ns);
 }
 
 bool kvi_origin_keep(kvi_job *job, uint64_t from, uint64_t from_session_id, uint64_t seq)
@@ -278,7 +279,7 @@ bool kvi_origin_keep(kvi_job *job, uint64_t from, uint64_t from_session_id, uint
     o->kept = true;
     for (unsigned i = 0; i < o->witness_count; i++) { /* the witnesses may have forgotten this
                                                          client */
-        kvi_coordinator_peer *p = kvi_map_find(&o->job.c->peers, o->witnesses[i].node);
+        kvi_jobs_peer *p = kvi_map_find(&o->job.jobs->peers, o->witnesses[i].node);
 
         if (p)
             p->introduced = 0;
@@ -310,7 +311,7 @@ void kvi_origin_finished(origin *o, const kvi_write_outcome *outcome)
         return;
     }
     /* The witness cannot finish the write now. But the write exists, so try again. */
-    o->finish_ns = o->job.c->cluster->now_ns + CLAIM_RESEND_NS;
+    o->finish_ns = o->job.cluster->now_ns + CLAIM_RESEND_NS;
     kvi_job_wake(&o->job, o->finish_ns);
 }
 
@@ -337,26 +338,26 @@ static void describe_finish(origin *o, kvi_wire_forward *f)
 
 static void finish_at(origin *o, const kvi_origin_witness *w)
 {
-    kvi_coordinator *c = o->job.c;
+    kvi_coordinator *c = kvi_coordinator_of(&o->job);
     kvi_wire_message m = {.kind = KVI_WIRE_FINISH};
 
     describe_finish(o, &m.u.forward);
-    if (w->node == c->cluster->self) {
+    if (w->node == c->jobs.cluster->self) {
         if (kvi_writer_begin_finish(c, &m.u.forward, false, finished_here, o, &o->finishes))
             o->finishes = NULL;
         return;
     }
     o->finisher = (kvi_route){.node = w->node, .session_id = w->session_id};
-    o->finisher.known_peer = kvi_coordinator_peer_of(c, w->node);
+    o->finisher.known_peer = kvi_jobs_peer_of(&c->jobs, w->node);
     if (!o->finisher.known_peer || kvi_route_open(o, &o->finisher))
         return; /* try again later */
     m.u.forward.seq = o->finisher.seq;
-    c->effects->ops->send(c->effects, w->node, &m);
+    c->jobs.effects->ops->send(c->jobs.effects, w->node, &m);
 }
 
 static void run_finisher(origin *o)
 {
-    uint64_t now_ns = o->job.c->cluster->now_ns;
+    uint64_t now_ns = o->job.cluster->now_ns;
     const kvi_origin_witness *w;
 
     if (o->finishes)
@@ -402,13 +403,13 @@ static void hand_over(origin *o)
     static const char why[] =
         "the node that coordinates the write did not answer, and nothing was written";
 
-    o->job.c->stats.forwards_moved++;
+    o->job.jobs->stats.forwards_moved++;
     kvi_origin_try_next(o, KV_EUNAVAILABLE, kvi_slice_of(why, sizeof why - 1));
 }
 
 void kvi_origin_run_claiming(origin *o)
 {
-    uint64_t now_ns = o->job.c->cluster->now_ns;
+    uint64_t now_ns = o->job.cluster->now_ns;
 
     if (now_ns >= o->claim_ns) {
         for (unsigned i = 0; i < o->witness_count; i++)

@@ -23,7 +23,7 @@ void kvi_reader_set_state(kvi_reader *r, enum kvi_reader_state to)
 
 static bool reachable(const kvi_reader *r, const kvi_read_replica *p)
 {
-    return kvi_node_reachable(r->job.c->cluster, p->node);
+    return kvi_node_reachable(r->job.cluster, p->node);
 }
 
 /* --- the result ------------------------------------------------------------------------------- */
@@ -120,7 +120,7 @@ static void end_well(kvi_reader *r)
             result.primaries += p->primary;
         }
     }
-    kvi_object_init(&merged, r->job.c->mem);
+    kvi_object_init(&merged, r->job.jobs->mem);
     result.err =
         result.encoded.len > 0 ? kvi_object_decode(&merged, result.encoded) : merge_all(r, &merged);
     if (!result.err) {
@@ -154,7 +154,7 @@ static void take_object(kvi_reader *r, kvi_read_replica *p)
     kvi_object o;
     int err;
 
-    kvi_object_init(&o, r->job.c->mem);
+    kvi_object_init(&o, r->job.jobs->mem);
     err = kvi_object_decode(&o, kvi_buf_slice(&p->object));
     kvi_object_deinit(&o);
     if (err) {
@@ -172,9 +172,9 @@ static void own_read(kvi_store_read *read)
 
     r->reading = false;
     if (p->state == KVI_REPLICA_ASKED) {
-        kvi_coordinator_peer_took(r->job.c, p->node, r->job.c->cluster->now_ns - p->asked_ns);
+        kvi_jobs_peer_took(r->job.jobs, p->node, r->job.cluster->now_ns - p->asked_ns);
         if (read->err == KV_ENOTFOUND)
-            take_nothing(p, kvi_cluster_holds(r->job.c->cluster, r->space, r->plan.token));
+            take_nothing(p, kvi_cluster_holds(r->job.cluster, r->space, r->plan.token));
         else if (read->err)
             take_failure(r, p, read->err);
         else
@@ -186,7 +186,7 @@ static void own_read(kvi_store_read *read)
 static void take_answer(kvi_reader *r, kvi_read_replica *p, const kvi_wire_read_answer *a)
 {
     if (p->sends == 1)
-        kvi_coordinator_peer_took(r->job.c, p->node, r->job.c->cluster->now_ns - p->asked_ns);
+        kvi_jobs_peer_took(r->job.jobs, p->node, r->job.cluster->now_ns - p->asked_ns);
     p->generation = a->generation;
     if (kvi_error_is_temporary(a->err)) {
         p->slow = true; /* asked again later */
@@ -224,7 +224,7 @@ static void receive(kvi_job *job, uint64_t from, const kvi_wire_message *m)
 
 static void send(kvi_reader *r, kvi_read_replica *p)
 {
-    kvi_coordinator *c = r->job.c;
+    kvi_jobs *jobs = r->job.jobs;
     kvi_wire_message m = {0};
 
     m.kind = KVI_WIRE_READ;
@@ -235,41 +235,41 @@ static void send(kvi_reader *r, kvi_read_replica *p)
     m.u.read.key = kvi_buf_slice(&r->key);
     p->sends++;
     p->pause_ns = p->sends == 1 ? KVI_REQUEST_RESEND_NS : p->pause_ns * 2;
-    p->resend_ns = kvi_cluster_repeat_ns(c->cluster, p->node, p->pause_ns);
-    c->effects->ops->send(c->effects, p->node, &m);
+    p->resend_ns = kvi_cluster_repeat_ns(jobs->cluster, p->node, p->pause_ns);
+    jobs->effects->ops->send(jobs->effects, p->node, &m);
 }
 
 static void read_own(kvi_reader *r, kvi_read_replica *p)
 {
-    kvi_coordinator *c = r->job.c;
+    kvi_jobs *jobs = r->job.jobs;
 
     if (r->reading)
         return;
     r->own = p;
     r->reading = true;
-    p->generation = kvi_replication_generation(c->config.replication, r->plan.token);
+    p->generation = kvi_replication_generation(jobs->replication, r->plan.token);
     r->read.key = kvi_buf_slice(&r->physical);
     r->read.value = &p->object;
     r->read.done = own_read;
     p->resend_ns = KVI_NEVER;
-    c->effects->ops->read(c->effects, &r->read);
+    jobs->effects->ops->read(jobs->effects, &r->read);
 }
 
 static void ask(kvi_reader *r, kvi_read_replica *p, bool full)
 {
-    kvi_coordinator *c = r->job.c;
-    kvi_coordinator_peer *known_peer = kvi_coordinator_peer_of(c, p->node);
+    kvi_jobs *jobs = r->job.jobs;
+    kvi_jobs_peer *known_peer = kvi_jobs_peer_of(jobs, p->node);
     uint64_t p95_ns = known_peer ? known_peer->latency.p95_ns : KVI_LATENCY_START_NS;
 
     p->behind = latest(r);
     p->state = KVI_REPLICA_ASKED;
-    p->full = full || p->node == c->cluster->self;
+    p->full = full || p->node == jobs->cluster->self;
     p->slow = false;
     p->sends = 0;
-    p->asked_ns = c->cluster->now_ns;
+    p->asked_ns = jobs->cluster->now_ns;
     p->slow_ns = p->asked_ns + kvi_max_u64(p95_ns, KVI_REQUEST_HEDGE_MIN_NS);
     r->asked_full = r->asked_full || p->full;
-    if (p->node == c->cluster->self)
+    if (p->node == jobs->cluster->self)
         read_own(r, p);
     else
         send(r, p);
@@ -280,7 +280,7 @@ static void ask(kvi_reader *r, kvi_read_replica *p, bool full)
 static kvi_read_replica *pick(kvi_reader *r)
 {
     bool primaries_only = r->flags & KV_PRIMARIES_ONLY;
-    unsigned own = kvi_preflist_index(&r->plan, r->job.c->cluster->self);
+    unsigned own = kvi_preflist_index(&r->plan, r->job.cluster->self);
 
     if (own < r->plan.n && r->replicas[own].state == KVI_REPLICA_UNASKED)
         return &r->replicas[own];
@@ -322,7 +322,7 @@ static void ask_digests(kvi_reader *r)
  * false if there are none. */
 static bool ask_outdated(kvi_reader *r)
 {
-    uint64_t generation = latest(r), now_ns = r->job.c->cluster->now_ns;
+    uint64_t generation = latest(r), now_ns = r->job.cluster->now_ns;
     bool outdated[KVI_RING_LIST_MAX] = {false}, any = false;
 
     for (unsigned i = 0; i < r->plan.count; i++) {
@@ -343,7 +343,7 @@ static bool ask_outdated(kvi_reader *r)
 
         if (outdated[i])
             ask(r, p, true);
-        else if (p->state == KVI_REPLICA_ASKED && p->node != r->job.c->cluster->self)
+        else if (p->state == KVI_REPLICA_ASKED && p->node != r->job.cluster->self)
             send(r, p);
     }
     kvi_job_wake(&r->job, now_ns);
@@ -361,7 +361,7 @@ static uint64_t next_look(const kvi_read_replica *p)
 /* Resends what is due, and stops waiting for slow or unreachable replicas. */
 static void step_replica(kvi_reader *r, kvi_read_replica *p)
 {
-    const kvi_cluster *cluster = r->job.c->cluster;
+    const kvi_cluster *cluster = r->job.cluster;
     uint64_t now_ns = cluster->now_ns;
 
     if (p->state != KVI_REPLICA_ASKED)
@@ -384,7 +384,7 @@ static void step_replica(kvi_reader *r, kvi_read_replica *p)
 /* Returns true if too few replicas are alive for r answers. */
 static bool too_few_live(const kvi_reader *r)
 {
-    const kvi_cluster *cluster = r->job.c->cluster;
+    const kvi_cluster *cluster = r->job.cluster;
     unsigned asked = r->flags & KV_PRIMARIES_ONLY ? r->plan.n : r->plan.count;
     unsigned may = 0, dead = 0;
 
@@ -426,13 +426,13 @@ static void run_asking(kvi_reader *r)
         return;
     }
     if (too_few_live(r)) {
-        fail(r, kvi_preflist_unavailable_error(r->job.c->cluster, &r->plan, "r", r->r));
+        fail(r, kvi_preflist_unavailable_error(r->job.cluster, &r->plan, "r", r->r));
         return;
     }
     while (done + hoped < r->r && (p = pick(r))) {
         ask(r, p, !p->primary || !has_full(r));
         if (slow > 0) {
-            r->job.c->stats.hedged_reads++;
+            r->job.jobs->stats.hedged_reads++;
             slow--;
         }
         hoped++;
@@ -443,7 +443,7 @@ static void run_asking(kvi_reader *r)
         fail(r, kvi_error_set(r->failure, "the replicas could not read the key: %s",
                               kvi_error_name(r->failure)));
     else if (open == 0) /* wait until a replica returns or the timeout passes */
-        kvi_job_wake(&r->job, r->job.c->cluster->now_ns + KVI_REQUEST_POLL_NS);
+        kvi_job_wake(&r->job, r->job.cluster->now_ns + KVI_REQUEST_POLL_NS);
     else
         kvi_job_wake(&r->job, next);
 }
@@ -452,7 +452,7 @@ static void run_asking(kvi_reader *r)
 
 static void run_waiting(kvi_reader *r)
 {
-    const kvi_cluster *cluster = r->job.c->cluster;
+    const kvi_cluster *cluster = r->job.cluster;
     kvi_slice key = kvi_buf_slice(&r->key);
     int err;
 
@@ -476,27 +476,27 @@ static void run_waiting(kvi_reader *r)
     for (unsigned i = 0; i < r->plan.count; i++) {
         r->replicas[i].node = r->plan.nodes[i];
         r->replicas[i].primary = i < r->plan.n;
-        kvi_buf_init(&r->replicas[i].object, r->job.c->mem);
+        kvi_buf_init(&r->replicas[i].object, r->job.jobs->mem);
     }
     kvi_reader_set_state(r, KVI_READER_ASKING);
 }
 
 static void end(kvi_reader *r)
 {
-    kvi_coordinator *c = r->job.c;
+    kvi_coordinator *c = kvi_coordinator_of(&r->job);
 
     KVI_ASSERT(!r->told);
     c->repairs -= r->repairing;
     kvi_job_end(&r->job);
     for (unsigned i = 0; i < r->plan.count; i++)
         kvi_buf_deinit(&r->replicas[i].object);
-    kvi_update_release(&r->update, c->mem);
+    kvi_update_release(&r->update, c->jobs.mem);
     kvi_object_deinit(&r->fresh);
     kvi_buf_deinit(&r->key);
     kvi_buf_deinit(&r->physical);
     kvi_buf_deinit(&r->merged);
     kvi_buf_deinit(&r->objects);
-    kvi_mem_free(c->mem, r);
+    kvi_mem_free(c->jobs.mem, r);
 }
 
 static void give_up(kvi_reader *r)
@@ -504,7 +504,7 @@ static void give_up(kvi_reader *r)
     if (r->job.canceled)
         fail(r, kvi_error_set(KV_ECANCELED, "the request was canceled"));
     else if (r->state == KVI_READER_WAITING)
-        fail(r, kvi_preflist_not_serving_error(r->job.c->cluster));
+        fail(r, kvi_preflist_not_serving_error(r->job.cluster));
     else
         fail(r,
              kvi_error_set(KV_EUNAVAILABLE, "fewer than %u replicas have answered in time", r->r));
@@ -514,7 +514,7 @@ static void give_up(kvi_reader *r)
  * changes, when other nodes have the key. Members are never that far behind. */
 static void begin_again(kvi_reader *r)
 {
-    const kvi_cluster *cluster = r->job.c->cluster;
+    const kvi_cluster *cluster = r->job.cluster;
     int err;
 
     if (!cluster->outside || r->plan.epoch == kvi_ring_epoch(cluster->ring))
@@ -538,7 +538,7 @@ void kvi_reader_step(kvi_reader *r)
 {
     if (r->state == KVI_READER_ASKING)
         begin_again(r);
-    if (r->told && (r->job.canceled || r->job.c->cluster->now_ns >= r->deadline_ns))
+    if (r->told && (r->job.canceled || r->job.cluster->now_ns >= r->deadline_ns))
         give_up(r);
     if (r->state == KVI_READER_WAITING)
         run_waiting(r);
@@ -562,16 +562,16 @@ static const kvi_job_ops reader_ops = {due, receive};
 
 int kvi_reader_begin(kvi_coordinator *c, const kvi_read_ask *ask, kvi_job **out)
 {
-    kvi_reader *r = kvi_mem_zalloc(c->mem, 1, sizeof *r);
+    kvi_reader *r = kvi_mem_zalloc(c->jobs.mem, 1, sizeof *r);
     int err;
 
     if (!r)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a read");
-    kvi_buf_init(&r->key, c->mem);
-    kvi_buf_init(&r->physical, c->mem);
-    kvi_buf_init(&r->merged, c->mem);
-    kvi_buf_init(&r->objects, c->mem);
-    kvi_object_init(&r->fresh, c->mem);
+    kvi_buf_init(&r->key, c->jobs.mem);
+    kvi_buf_init(&r->physical, c->jobs.mem);
+    kvi_buf_init(&r->merged, c->jobs.mem);
+    kvi_buf_init(&r->objects, c->jobs.mem);
+    kvi_object_init(&r->fresh, c->jobs.mem);
     r->told = ask->told;
     r->user = ask->user;
     r->space = ask->space;
@@ -580,10 +580,10 @@ int kvi_reader_begin(kvi_coordinator *c, const kvi_read_ask *ask, kvi_job **out)
     r->deadline_ns = ask->deadline_ns;
     err = kvi_buf_set(&r->key, ask->key.data, ask->key.len);
     if (!err)
-        err = kvi_job_begin(c, &r->job, &reader_ops, ask->counted);
+        err = kvi_job_begin(&c->jobs, &r->job, &reader_ops, ask->counted);
     if (err) {
         kvi_buf_deinit(&r->key);
-        kvi_mem_free(c->mem, r);
+        kvi_mem_free(c->jobs.mem, r);
         return err;
     }
     *out = &r->job;

@@ -27,7 +27,7 @@ static bool mark_stale(kvi_reader *r)
 /* While the ring changes, adds the primaries of the other document, whose versions are unknown. */
 static void add_others(kvi_reader *r)
 {
-    const kvi_cluster *cluster = r->job.c->cluster;
+    const kvi_cluster *cluster = r->job.cluster;
     kvi_preflist plan;
 
     if (!kvi_ring_target(cluster->ring) || kvi_preflist_init(cluster, r->space, r->r, 0, &plan))
@@ -91,21 +91,21 @@ static void updated(kvi_update *u, int err)
 
 static void repair_own(kvi_reader *r)
 {
-    kvi_coordinator *c = r->job.c;
+    kvi_jobs *jobs = r->job.jobs;
     kvi_update *u = &r->update;
 
-    if (kvi_object_decode(&r->fresh, kvi_buf_slice(&r->merged)) || kvi_update_init(u, c->mem, 1))
+    if (kvi_object_decode(&r->fresh, kvi_buf_slice(&r->merged)) || kvi_update_init(u, jobs->mem, 1))
         return;
     u->items[0].space = r->space;
     u->items[0].key = kvi_buf_slice(&r->key);
     u->token = r->plan.token;
-    u->durability = kvi_cluster_durability(c->cluster, 0);
+    u->durability = kvi_cluster_durability(jobs->cluster, 0);
     u->generation = r->generation;
     u->decide = decide;
     u->done = updated;
     u->user = r;
     r->updating = true;
-    kvi_update_begin(kvi_replication_updates(c->config.replication), u);
+    kvi_update_begin(kvi_replication_updates(jobs->replication), u);
 }
 
 static size_t bytes_held(const kvi_reader *r)
@@ -119,10 +119,10 @@ static size_t bytes_held(const kvi_reader *r)
 
 bool kvi_reader_repair_begin(kvi_reader *r, const kvi_object *merged)
 {
-    kvi_coordinator *c = r->job.c;
+    kvi_coordinator *c = kvi_coordinator_of(&r->job);
     kvi_wire_object object;
 
-    if (kvi_object_empty(merged) || c->closing || c->repairs >= KVI_READER_REPAIRS_MAX ||
+    if (kvi_object_empty(merged) || c->jobs.closing || c->repairs >= KVI_READER_REPAIRS_MAX ||
         !kvi_reader_differs(r) || kvi_object_encode(merged, &r->merged) || !mark_stale(r))
         return false;
     object.space = r->space;
@@ -134,17 +134,17 @@ bool kvi_reader_repair_begin(kvi_reader *r, const kvi_object *merged)
     r->repairing = true;
     c->repairs++;
     kvi_backlog_enter(&r->job, bytes_held(r));
-    c->stats.read_repairs++;
-    r->repair_ns = c->cluster->now_ns;
+    c->jobs.stats.read_repairs++;
+    r->repair_ns = c->jobs.cluster->now_ns;
     add_others(r);
     for (unsigned i = 0; i < r->plan.n; i++) {
-        if (!r->replicas[i].stale || r->replicas[i].node != c->cluster->self)
+        if (!r->replicas[i].stale || r->replicas[i].node != c->jobs.cluster->self)
             continue;
         r->replicas[i].stale = false;
         repair_own(r);
     }
     for (unsigned i = 0; i < r->other_count; i++) {
-        if (r->others[i].node != c->cluster->self)
+        if (r->others[i].node != c->jobs.cluster->self)
             continue;
         r->others[i].stale = false;
         repair_own(r);
@@ -154,25 +154,25 @@ bool kvi_reader_repair_begin(kvi_reader *r, const kvi_object *merged)
 
 static void send(kvi_reader *r, uint64_t node)
 {
-    kvi_coordinator *c = r->job.c;
+    kvi_jobs *jobs = r->job.jobs;
     kvi_wire_message m = {0};
 
     m.kind = KVI_WIRE_APPLY;
     m.u.apply.id = r->job.id;
     m.u.apply.space = r->space;
     m.u.apply.token = r->plan.token;
-    m.u.apply.durability = kvi_cluster_durability(c->cluster, 0);
+    m.u.apply.durability = kvi_cluster_durability(jobs->cluster, 0);
     m.u.apply.flags = KVI_WIRE_APPLY_REPAIR;
     m.u.apply.generation = r->generation;
     m.u.apply.items.count = 1;
     m.u.apply.items.bytes = kvi_buf_slice(&r->objects);
-    c->effects->ops->send(c->effects, node, &m);
+    jobs->effects->ops->send(jobs->effects, node, &m);
 }
 
 /* Sends the object, unless it is still being transmitted or was sent often enough. */
 static void repair(kvi_reader *r, uint64_t node, bool *stale, uint8_t *repairs)
 {
-    const kvi_cluster *cluster = r->job.c->cluster;
+    const kvi_cluster *cluster = r->job.cluster;
 
     if (*repairs > 0 && cluster->in_transit(cluster->user, node, r->job.id))
         return;
@@ -186,11 +186,11 @@ static void repair(kvi_reader *r, uint64_t node, bool *stale, uint8_t *repairs)
 
 bool kvi_reader_repair(kvi_reader *r)
 {
-    kvi_coordinator *c = r->job.c;
-    uint64_t now_ns = c->cluster->now_ns;
+    kvi_jobs *jobs = r->job.jobs;
+    uint64_t now_ns = jobs->cluster->now_ns;
     bool due = now_ns >= r->repair_ns, waits = false;
 
-    if (r->generation < kvi_replication_generation(c->config.replication, r->plan.token))
+    if (r->generation < kvi_replication_generation(jobs->replication, r->plan.token))
         return true; /* the merged object is from before a tombstone collection: a node must not
                         send those */
     for (unsigned i = 0; i < r->plan.n; i++) {

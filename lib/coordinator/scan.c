@@ -6,7 +6,6 @@
 
 #include "base/bytes.h"
 #include "base/error.h"
-#include "coordinator/strong.h"
 #include "replica/key.h"
 #include "replica/page.h"
 
@@ -22,13 +21,12 @@ static void finish(kvi_scanner *s, int err)
         kvi_buf_clear(&r->entries);
         r->entry_count = 0;
     }
-    if (!err && !r->scan.others && !r->alone &&
-        kvi_cluster_is_strong(s->job.c->cluster, r->space)) {
-        kvi_strong_page(s->job.c, r);
+    if (!err && !r->scan.others && !r->alone && kvi_cluster_is_strong(s->job.cluster, r->space)) {
+        kvi_strong_page(&kvi_coordinator_of(&s->job)->proposer, r);
         return;
     }
     r->timed = r->entry_count > 0 && !r->scan.others;
-    kvi_request_finish(s->job.c, r, err);
+    kvi_request_finish(s->job.jobs, r, err);
 }
 
 /* Ends the page at the current position. */
@@ -48,7 +46,7 @@ static void finish_here(kvi_scanner *s)
 
 static void end(kvi_scanner *s)
 {
-    const kvi_mem *mem = s->job.c->mem;
+    const kvi_mem *mem = s->job.jobs->mem;
 
     kvi_job_end(&s->job);
     for (unsigned i = 0; i < KVI_RING_N_MAX; i++)
@@ -85,7 +83,7 @@ static int start(kvi_scanner *s)
         after = kvi_slice_of(kvi_slice_bytes(after) + KVI_SCANNER_CURSOR_LEN,
                              after.len - KVI_SCANNER_CURSOR_LEN);
     } else if (r->scan.has_after) {
-        s->token = kvi_ring_token(s->job.c->cluster->ring, after);
+        s->token = kvi_ring_token(s->job.cluster->ring, after);
     }
     return kvi_buf_set(&s->after, after.data, after.len);
 }
@@ -96,7 +94,7 @@ static int start_in_part(kvi_scanner *s)
 {
     kvi_slice prefix = s->request->scan.prefix;
     kvi_slice before = kvi_slice_of(prefix.data, prefix.len - 1);
-    uint64_t token = kvi_ring_token(s->job.c->cluster->ring, prefix);
+    uint64_t token = kvi_ring_token(s->job.cluster->ring, prefix);
 
     if (s->token > token)
         return KV_ENOTFOUND;
@@ -140,7 +138,7 @@ static uint32_t bytes_left(const kvi_scanner *s)
 
 static void send(kvi_scanner *s, kvi_replica_page *p)
 {
-    kvi_coordinator *c = s->job.c;
+    kvi_jobs *jobs = s->job.jobs;
     kvi_wire_message m = {0};
 
     m.kind = KVI_WIRE_SCAN;
@@ -154,8 +152,8 @@ static void send(kvi_scanner *s, kvi_replica_page *p)
     m.u.scan.around = s->request->scan.others;
     p->sends++;
     p->pause_ns = p->sends == 1 ? KVI_REQUEST_RESEND_NS : p->pause_ns * 2;
-    p->resend_ns = kvi_cluster_repeat_ns(c->cluster, p->node, p->pause_ns);
-    c->effects->ops->send(c->effects, p->node, &m);
+    p->resend_ns = kvi_cluster_repeat_ns(jobs->cluster, p->node, p->pause_ns);
+    jobs->effects->ops->send(jobs->effects, p->node, &m);
 }
 
 static void step(kvi_scanner *s);
@@ -180,7 +178,7 @@ static void own_scanned(kvi_store_scan *scan)
         kvi_replica_page *p = &s->pages[i];
         int err;
 
-        if (p->node != s->job.c->cluster->self || p->state != KVI_PAGE_ASKED ||
+        if (p->node != s->job.cluster->self || p->state != KVI_PAGE_ASKED ||
             s->scan_id != s->job.id)
             continue;
         err = take_own(s, p);
@@ -192,9 +190,9 @@ static void own_scanned(kvi_store_scan *scan)
 
 static void scan_own(kvi_scanner *s, kvi_replica_page *p)
 {
-    kvi_coordinator *c = s->job.c;
-    bool may_lack = c->cluster->restored && !s->request->alone &&
-                    kvi_cluster_is_strong(c->cluster, s->request->space); /* node/restored.h */
+    kvi_jobs *jobs = s->job.jobs;
+    bool may_lack = jobs->cluster->restored && !s->request->alone &&
+                    kvi_cluster_is_strong(jobs->cluster, s->request->space); /* node/restored.h */
     int err = KV_EBUSY; /* or the scan of an earlier, slow round is still running */
 
     if (!s->scanning && !may_lack)
@@ -206,8 +204,7 @@ static void scan_own(kvi_scanner *s, kvi_replica_page *p)
         return;
     }
     p->resend_ns = KVI_NEVER;
-    p->generation =
-        kvi_replication_generation_between(c->config.replication, s->token, s->token_to);
+    p->generation = kvi_replication_generation_between(jobs->replication, s->token, s->token_to);
     s->scanning = true;
     s->scan_id = s->job.id;
     s->scan.from = kvi_buf_slice(&s->from);
@@ -216,13 +213,13 @@ static void scan_own(kvi_scanner *s, kvi_replica_page *p)
     s->scan.bytes_max = bytes_left(s);
     s->scan.entries = &s->found;
     s->scan.done = own_scanned;
-    c->effects->ops->scan(c->effects, &s->scan);
+    jobs->effects->ops->scan(jobs->effects, &s->scan);
 }
 
 static void ask(kvi_scanner *s, kvi_replica_page *p)
 {
-    kvi_coordinator *c = s->job.c;
-    kvi_coordinator_peer *known_peer = kvi_coordinator_peer_of(c, p->node);
+    kvi_jobs *jobs = s->job.jobs;
+    kvi_jobs_peer *known_peer = kvi_jobs_peer_of(jobs, p->node);
     uint64_t p95_ns = known_peer ? known_peer->latency.p95_ns : KVI_LATENCY_START_NS;
 
     p->behind = kvi_scanner_latest(s);
@@ -230,8 +227,8 @@ static void ask(kvi_scanner *s, kvi_replica_page *p)
     p->slow = false;
     p->sends = 0;
     /* p95 is that of reading a single key. A page takes longer. */
-    p->slow_ns = c->cluster->now_ns + 4 * kvi_max_u64(p95_ns, KVI_REQUEST_HEDGE_MIN_NS);
-    if (p->node == c->cluster->self)
+    p->slow_ns = jobs->cluster->now_ns + 4 * kvi_max_u64(p95_ns, KVI_REQUEST_HEDGE_MIN_NS);
+    if (p->node == jobs->cluster->self)
         scan_own(s, p);
     else
         send(s, p);
@@ -239,7 +236,7 @@ static void ask(kvi_scanner *s, kvi_replica_page *p)
 
 static kvi_replica_page *pick(kvi_scanner *s)
 {
-    const kvi_cluster *cluster = s->job.c->cluster;
+    const kvi_cluster *cluster = s->job.cluster;
     unsigned own = kvi_preflist_index(&s->plan, cluster->self);
     bool others = s->request->scan.others;
 
@@ -287,7 +284,7 @@ static void receive(kvi_job *job, uint64_t from, const kvi_wire_message *m)
 
 static uint64_t step_page(kvi_scanner *s, kvi_replica_page *p)
 {
-    const kvi_cluster *cluster = s->job.c->cluster;
+    const kvi_cluster *cluster = s->job.cluster;
     uint64_t now_ns = cluster->now_ns;
 
     if (p->state != KVI_PAGE_ASKED)
@@ -297,7 +294,7 @@ static uint64_t step_page(kvi_scanner *s, kvi_replica_page *p)
         p->slow_ns = kvi_max_u64(p->slow_ns, now_ns + KVI_REQUEST_POLL_NS);
         p->resend_ns = kvi_cluster_repeat_ns(cluster, p->node, p->pause_ns);
     }
-    if (now_ns >= p->slow_ns || !kvi_node_reachable(s->job.c->cluster, p->node))
+    if (now_ns >= p->slow_ns || !kvi_node_reachable(s->job.cluster, p->node))
         p->slow = true;
     if (now_ns >= p->resend_ns) {
         if (p->sends >= KVI_SCANNER_SENDS)
@@ -327,7 +324,7 @@ static void pass_through(kvi_scanner *s)
  * replaces such a node may need the keys that this scan recovers. */
 static unsigned count_others(const kvi_scanner *s)
 {
-    const kvi_cluster *cluster = s->job.c->cluster;
+    const kvi_cluster *cluster = s->job.cluster;
     unsigned count = 0;
 
     for (unsigned i = 0; i < s->plan.n; i++)
@@ -338,7 +335,7 @@ static unsigned count_others(const kvi_scanner *s)
 
 static void begin_round(kvi_scanner *s)
 {
-    const kvi_cluster *cluster = s->job.c->cluster;
+    const kvi_cluster *cluster = s->job.cluster;
     const kvi_request *r = s->request;
     int err = kvi_preflist_init(cluster, r->space, r->r, 0, &s->plan);
 
@@ -377,7 +374,7 @@ static void begin_round(kvi_scanner *s)
  * none. */
 static bool ask_outdated(kvi_scanner *s)
 {
-    uint64_t now_ns = s->job.c->cluster->now_ns;
+    uint64_t now_ns = s->job.cluster->now_ns;
     bool outdated[KVI_RING_N_MAX] = {false}, any = false;
 
     for (unsigned i = 0; i < s->plan.n; i++) {
@@ -398,7 +395,7 @@ static bool ask_outdated(kvi_scanner *s)
             kvi_buf_clear(&p->items);
             ask(s, p);
         } else if (p->state == KVI_PAGE_ASKED) {
-            if (p->node == s->job.c->cluster->self)
+            if (p->node == s->job.cluster->self)
                 s->scan_id = s->job.id;
             else
                 send(s, p);
@@ -456,7 +453,7 @@ static bool too_few_live(const kvi_scanner *s)
 
     for (unsigned i = 0; i < s->plan.n; i++)
         dead += s->pages[i].state != KVI_PAGE_ANSWERED && s->pages[i].state != KVI_PAGE_FAILED &&
-                kvi_node_dead(s->job.c->cluster, s->pages[i].node);
+                kvi_node_dead(s->job.cluster, s->pages[i].node);
     return !s->request->scan.others && s->plan.r <= s->plan.n && s->plan.n - dead < s->plan.r;
 }
 
@@ -483,7 +480,7 @@ static void run_round(kvi_scanner *s)
             finish_here(s); /* the entries so far are complete; the next page will report the
                                error */
         else
-            finish(s, kvi_preflist_unavailable_error(s->job.c->cluster, &s->plan, "r", s->plan.r));
+            finish(s, kvi_preflist_unavailable_error(s->job.cluster, &s->plan, "r", s->plan.r));
         return;
     }
     while (done + hoped < s->plan.r && (p = pick(s))) {
@@ -501,7 +498,7 @@ static void run_round(kvi_scanner *s)
                kvi_error_set(s->failure, "the replicas could not read a page of an iteration: %s",
                              kvi_error_name(s->failure)));
     else /* wait until a replica returns or the timeout passes */
-        kvi_job_wake(&s->job, s->job.c->cluster->now_ns + KVI_REQUEST_POLL_NS);
+        kvi_job_wake(&s->job, s->job.cluster->now_ns + KVI_REQUEST_POLL_NS);
 }
 
 static void begin_walk(kvi_scanner *s)
@@ -523,27 +520,27 @@ static void give_up(kvi_scanner *s)
     else if (s->rounds > 0)
         finish_here(s); /* the entries so far are complete */
     else if (!s->begun)
-        finish(s, kvi_preflist_not_serving_error(s->job.c->cluster));
+        finish(s, kvi_preflist_not_serving_error(s->job.cluster));
     else
         finish(s, kvi_error_set(KV_EUNAVAILABLE, "too few replicas have answered in time"));
 }
 
 static void step(kvi_scanner *s)
 {
-    kvi_coordinator *c = s->job.c;
+    kvi_jobs *jobs = s->job.jobs;
 
-    if (s->request && (s->job.canceled || c->cluster->now_ns >= s->deadline_ns))
+    if (s->request && (s->job.canceled || jobs->cluster->now_ns >= s->deadline_ns))
         give_up(s);
     if (s->request && !s->begun) {
-        if (c->cluster->ring && kvi_ring_stage(c->cluster->ring) == KVI_RING_SERVING)
+        if (jobs->cluster->ring && kvi_ring_stage(jobs->cluster->ring) == KVI_RING_SERVING)
             begin_walk(s);
         else
-            c->cluster->want_serving(c->cluster->user);
+            jobs->cluster->want_serving(jobs->cluster->user);
     }
     while (s->request && s->begun) {
         /* After a ring change other nodes are asked, because former owners may have deleted their
          * entries. */
-        if (s->asking && s->plan.epoch != kvi_ring_epoch(c->cluster->ring)) {
+        if (s->asking && s->plan.epoch != kvi_ring_epoch(jobs->cluster->ring)) {
             if (s->scanning)
                 break; /* wait for this node's replica, which runs one scan at a time */
             s->asking = false;
@@ -570,23 +567,23 @@ static const kvi_job_ops scanner_ops = {due, receive};
 
 int kvi_scanner_begin(kvi_coordinator *c, kvi_request *request)
 {
-    kvi_scanner *s = kvi_mem_zalloc(c->mem, 1, sizeof *s);
+    kvi_scanner *s = kvi_mem_zalloc(c->jobs.mem, 1, sizeof *s);
     int err;
 
     if (!s)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a page of an iteration");
     KVI_ASSERT(request->scan.limit > 0);
     s->request = request;
-    s->deadline_ns = c->cluster->now_ns + kvi_min_u64(request->timeout_ns, KVI_NEVER / 2);
+    s->deadline_ns = c->jobs.cluster->now_ns + kvi_min_u64(request->timeout_ns, KVI_NEVER / 2);
     for (unsigned i = 0; i < KVI_RING_N_MAX; i++)
-        kvi_buf_init(&s->pages[i].items, c->mem);
-    kvi_buf_init(&s->after, c->mem);
-    kvi_buf_init(&s->from, c->mem);
-    kvi_buf_init(&s->to, c->mem);
-    kvi_buf_init(&s->found, c->mem);
-    err = kvi_job_begin(c, &s->job, &scanner_ops, true);
+        kvi_buf_init(&s->pages[i].items, c->jobs.mem);
+    kvi_buf_init(&s->after, c->jobs.mem);
+    kvi_buf_init(&s->from, c->jobs.mem);
+    kvi_buf_init(&s->to, c->jobs.mem);
+    kvi_buf_init(&s->found, c->jobs.mem);
+    err = kvi_job_begin(&c->jobs, &s->job, &scanner_ops, true);
     if (err) {
-        kvi_mem_free(c->mem, s);
+        kvi_mem_free(c->jobs.mem, s);
         return err;
     }
     request->state = &s->job;

@@ -69,7 +69,7 @@ static const cursor *least(const cursor *cursors, unsigned n)
  * page. */
 static int put_entry(kvi_scanner *s, const cursor *cursors, const kvi_wire_entry *at)
 {
-    const kvi_mem *mem = s->job.c->mem;
+    const kvi_mem *mem = s->job.jobs->mem;
     kvi_wire_entry out = *at;
     kvi_object merged;
     kvi_buf bytes;

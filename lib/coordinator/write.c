@@ -127,10 +127,10 @@ static void own_written(kvi_update *u)
 /* Handles an update that has failed before its write was readable. */
 static void own_failed(kvi_writer *w, int err)
 {
-    kvi_coordinator *c = w->job.c;
+    kvi_coordinator *c = kvi_coordinator_of(&w->job);
 
     if (w->wants_bound && w->told) {
-        w->bound = kvi_hlc_next_bound(&c->hlc, c->cluster->wall_ms);
+        w->bound = kvi_hlc_next_bound(&c->hlc, c->jobs.cluster->wall_ms);
         kvi_writer_set_state(w, KVI_WRITER_BOUNDING);
         return;
     }
@@ -173,7 +173,7 @@ static void own_done(kvi_update *u, int err)
     w->updating = false;
     if (w->state == KVI_WRITER_REPLICATING)
         w->own->state = err ? KVI_HOLDER_FAILED
-                        : kvi_cluster_durability(w->job.c->cluster, w->durability) < w->durability
+                        : kvi_cluster_durability(w->job.cluster, w->durability) < w->durability
                             ? KVI_HOLDER_WEAK
                             : KVI_HOLDER_HELD;
     else if (!err)
@@ -211,7 +211,7 @@ static void own_prepare(kvi_writer *w)
 /* Starts the update of a new round or a new offer. */
 static int own_begin(kvi_writer *w)
 {
-    kvi_coordinator *c = w->job.c;
+    kvi_jobs *jobs = w->job.jobs;
     kvi_update *u = &w->update;
     int err;
 
@@ -221,8 +221,8 @@ static int own_begin(kvi_writer *w)
         if (err)
             return err;
     }
-    kvi_update_release(u, c->mem);
-    err = kvi_update_init(u, c->mem, w->count);
+    kvi_update_release(u, jobs->mem);
+    err = kvi_update_init(u, jobs->mem, w->count);
     if (err)
         return err;
     for (uint32_t i = 0; i < w->count; i++) {
@@ -234,7 +234,7 @@ static int own_begin(kvi_writer *w)
     u->user = w;
     w->decided = w->wants_bound = w->outrun = false;
     w->updating = true;
-    kvi_update_begin(kvi_replication_updates(c->config.replication), u);
+    kvi_update_begin(kvi_replication_updates(jobs->replication), u);
     return KV_OK;
 }
 
@@ -280,7 +280,7 @@ static bool needs_time(const kvi_writer *w)
 static bool is_dropped(const kvi_writer *w)
 {
     for (uint32_t i = 0; i < w->count; i++)
-        if (kvi_ring_is_dropped(w->job.c->cluster->ring, w->items[i].space))
+        if (kvi_ring_is_dropped(w->job.cluster->ring, w->items[i].space))
             return true;
     return false;
 }
@@ -295,7 +295,7 @@ static void await_ring(kvi_writer *w)
 
 static void run_waiting(kvi_writer *w)
 {
-    const kvi_cluster *cluster = w->job.c->cluster;
+    const kvi_cluster *cluster = w->job.cluster;
     int err;
 
     if (!cluster->ring || kvi_ring_stage(cluster->ring) != KVI_RING_SERVING) {
@@ -345,7 +345,7 @@ static void run_reading_context(kvi_writer *w)
 
 static void run_bounding(kvi_writer *w)
 {
-    kvi_coordinator *c = w->job.c;
+    kvi_coordinator *c = kvi_coordinator_of(&w->job);
 
     if (c->hlc.bound >= w->bound) {
         w->bound = 0;
@@ -376,7 +376,7 @@ static void run_bounding(kvi_writer *w)
 /* Frees the copies of the objects that only a new decision would need. */
 static void enter_backlog(kvi_writer *w)
 {
-    kvi_update_release(&w->update, w->job.c->mem);
+    kvi_update_release(&w->update, w->job.jobs->mem);
     kvi_buf_deinit(&w->offered);
     kvi_buf_deinit(&w->theirs);
     kvi_backlog_enter(&w->job,
@@ -391,7 +391,7 @@ static void run_replicating(kvi_writer *w)
         kvi_writer_answer(w, KV_OK, false);
         kvi_group_answer(w, KV_OK, NULL);
     }
-    if (w->job.c->closing || w->job.hurried)
+    if (w->job.jobs->closing || w->job.hurried)
         kvi_writer_hint_rest(w);
     if (w->again && w->told && !w->updating) {
         decide_now(w);
@@ -414,7 +414,7 @@ static void run_replicating(kvi_writer *w)
 
 static void end(kvi_writer *w)
 {
-    kvi_coordinator *c = w->job.c;
+    kvi_jobs *jobs = w->job.jobs;
 
     KVI_ASSERT(!w->told);
     kvi_group_refused(w); /* if the version was not offered */
@@ -422,9 +422,9 @@ static void end(kvi_writer *w)
     kvi_write_queue_leave(w);
     kvi_list_remove(&w->waits);
     kvi_job_end(&w->job);
-    kvi_update_release(&w->update, c->mem);
+    kvi_update_release(&w->update, jobs->mem);
     kvi_writer_deinit(w);
-    kvi_mem_free(c->mem, w);
+    kvi_mem_free(jobs->mem, w);
 }
 
 void kvi_writer_step(kvi_writer *w)
@@ -434,7 +434,7 @@ void kvi_writer_step(kvi_writer *w)
     kvi_writer_follow_ring(w);
     if (w->told && w->job.canceled)
         give_up(w, KV_ECANCELED, "the request was canceled");
-    else if (w->told && w->job.c->cluster->now_ns >= w->deadline_ns)
+    else if (w->told && w->job.cluster->now_ns >= w->deadline_ns)
         give_up(w, KV_EUNAVAILABLE, "the time-out is over");
     else if (w->told && is_dropped(w))
         give_up(w, KV_ENOENT, "the keyspace was dropped");
@@ -470,34 +470,34 @@ static const kvi_job_ops writer_ops = {due, kvi_writer_receive};
 int kvi_writer_begin(kvi_coordinator *c, const kvi_wire_forward *ask, bool counted,
                      kvi_write_outcome_fn *told, void *user, kvi_job **out)
 {
-    kvi_writer *w = kvi_mem_zalloc(c->mem, 1, sizeof *w);
+    kvi_writer *w = kvi_mem_zalloc(c->jobs.mem, 1, sizeof *w);
     int err;
 
     if (!w)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a write");
-    w->job.c = c;
-    kvi_buf_init(&w->bytes, c->mem);
-    kvi_buf_init(&w->apply, c->mem);
-    kvi_buf_init(&w->made, c->mem);
-    kvi_buf_init(&w->making, c->mem);
-    kvi_buf_init(&w->refused_by, c->mem);
-    kvi_buf_init(&w->refused_seen, c->mem);
-    kvi_buf_init(&w->offered, c->mem);
-    kvi_buf_init(&w->theirs, c->mem);
+    w->job.jobs = &c->jobs;
+    kvi_buf_init(&w->bytes, c->jobs.mem);
+    kvi_buf_init(&w->apply, c->jobs.mem);
+    kvi_buf_init(&w->made, c->jobs.mem);
+    kvi_buf_init(&w->making, c->jobs.mem);
+    kvi_buf_init(&w->refused_by, c->jobs.mem);
+    kvi_buf_init(&w->refused_seen, c->jobs.mem);
+    kvi_buf_init(&w->offered, c->jobs.mem);
+    kvi_buf_init(&w->theirs, c->jobs.mem);
     kvi_list_init(&w->behind);
     kvi_list_init(&w->waits);
     kvi_list_init(&w->group);
-    kvi_buf_init(&w->writes, c->mem);
+    kvi_buf_init(&w->writes, c->jobs.mem);
     w->witness_count = ask->witness_count;
     w->told = told;
     w->user = user;
-    w->deadline_ns = c->cluster->now_ns + kvi_min_u64(ask->timeout_ns, KVI_NEVER / 2);
+    w->deadline_ns = c->jobs.cluster->now_ns + kvi_min_u64(ask->timeout_ns, KVI_NEVER / 2);
     err = kvi_writer_copy_request(w, ask);
     if (!err)
-        err = kvi_job_begin(c, &w->job, &writer_ops, counted);
+        err = kvi_job_begin(&c->jobs, &w->job, &writer_ops, counted);
     if (err) {
         kvi_writer_deinit(w);
-        kvi_mem_free(c->mem, w);
+        kvi_mem_free(c->jobs.mem, w);
         return err;
     }
     *out = &w->job;

@@ -280,7 +280,7 @@ void kvi_group_answer(kvi_writer *w, int err, const char *why);
  *  meanwhile. The write has witnesses. */
 static inline bool kvi_writer_is_own(const kvi_writer *w)
 {
-    return w->ask.write.origin == w->job.c->cluster->self;
+    return w->ask.write.origin == w->job.cluster->self;
 }
 /** Returns the error of a write that its origin has taken back: all witnesses have promised never
  *  to take it. */

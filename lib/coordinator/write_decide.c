@@ -27,7 +27,7 @@ static int siblings(kvi_writer *w, const kvi_writer_item *item, const kvi_object
     kvi_buf_clear(&w->refused_by);
     err = kvi_object_encode(o, &w->refused_by);
     if (!err)
-        err = kvi_seal_object(w->job.c, item->space, item->key, o, &w->refused_seen);
+        err = kvi_seal_object(w->job.jobs, item->space, item->key, o, &w->refused_seen);
     if (err)
         return err;
     for (size_t i = 0; i < len; i++) {
@@ -48,7 +48,7 @@ static int context_of(const kvi_writer *w, const kvi_writer_item *item, const kv
                       kvi_vv *context)
 {
     if (w->context.len > 0)
-        return kvi_unseal(w->job.c, item->space, item->key, w->context, context);
+        return kvi_unseal(w->job.jobs, item->space, item->key, w->context, context);
     return item->collected ? kvi_vv_copy(context, &item->seen) : kvi_vv_copy(context, &o->seen);
 }
 
@@ -69,7 +69,7 @@ static int check_siblings(kvi_writer *w, const kvi_writer_item *item, const kvi_
     /* A put that was repeated after an uncertain outcome leaves the same value twice, which is no
      * conflict. */
     if (unseen && item->op == KVI_WIRE_PUT && !(w->ask.flags & KV_OVERWRITE) &&
-        kvi_object_has_distinct_values(o, w->job.c->cluster->wall_ms))
+        kvi_object_has_distinct_values(o, w->job.cluster->wall_ms))
         return siblings(w, item, o, "put with the context of a get, or with KV_OVERWRITE");
     if (left_over(o, context) >= KVI_OBJECT_SIBLINGS_CLIENT_MAX)
         return siblings(w, item, o, "no more can be added; put with a context that covers them");
@@ -82,14 +82,14 @@ static int check_siblings(kvi_writer *w, const kvi_writer_item *item, const kvi_
  * unknown, so all keys of the batch are stamped above it. */
 static int stamp(kvi_writer *w, const kvi_object *o, const kvi_vv *context, kvi_dot *dot)
 {
-    kvi_coordinator *c = w->job.c;
-    kvi_cluster *cluster = c->cluster;
+    kvi_coordinator *c = kvi_coordinator_of(&w->job);
+    kvi_cluster *cluster = c->jobs.cluster;
     uint64_t stamp = 0, birth, known = kvi_max_u64(kvi_object_max_stamp(o, context), w->newer);
     int64_t latest_ms = cluster->wall_ms + cluster->apart_ms;
     int err;
 
     if (!kvi_hlc_observe(&c->hlc, known, cluster->wall_ms)) {
-        c->stats.drift_met += kvi_hlc_ms(known) > latest_ms + KVI_HLC_DRIFT_MAX_MS;
+        c->jobs.stats.drift_met += kvi_hlc_ms(known) > latest_ms + KVI_HLC_DRIFT_MAX_MS;
         birth = ++cluster->next_birth;
         err = kvi_hlc_stamp_after(known, &stamp);
     } else {
@@ -113,13 +113,13 @@ static int stamp(kvi_writer *w, const kvi_object *o, const kvi_vv *context, kvi_
  * stamps above it. */
 void kvi_writer_learn_stamp(kvi_writer *w, kvi_slice object)
 {
-    kvi_coordinator *c = w->job.c;
+    kvi_coordinator *c = kvi_coordinator_of(&w->job);
     kvi_object o;
 
-    kvi_object_init(&o, c->mem);
+    kvi_object_init(&o, c->jobs.mem);
     if (kvi_object_decode(&o, object) == KV_OK && o.lww) {
         w->newer = kvi_max_u64(w->newer, kvi_object_max_stamp(&o, NULL));
-        (void)!kvi_hlc_observe(&c->hlc, w->newer, c->cluster->wall_ms);
+        (void)!kvi_hlc_observe(&c->hlc, w->newer, c->jobs.cluster->wall_ms);
     }
     kvi_object_deinit(&o);
 }
@@ -127,7 +127,7 @@ void kvi_writer_learn_stamp(kvi_writer *w, kvi_slice object)
 static int mint(kvi_writer *w, const kvi_writer_item *item, kvi_object *o, const kvi_vv *context,
                 kvi_dot *dot)
 {
-    kvi_cluster *cluster = w->job.c->cluster;
+    kvi_cluster *cluster = w->job.cluster;
 
     if (!kvi_object_empty(o) && o->lww != item->lww)
         return kvi_error_set(
@@ -154,7 +154,7 @@ static int put(kvi_writer *w, const kvi_writer_item *item, kvi_object *o, const 
         err = mint(w, item, o, context, &s.dot);
     if (err)
         return err;
-    s.written_ms = w->job.c->cluster->wall_ms;
+    s.written_ms = w->job.cluster->wall_ms;
     if (item->op == KVI_WIRE_DELETE) {
         s.flags = KVI_SIBLING_TOMBSTONE;
     } else {
@@ -190,12 +190,12 @@ static int seal_made(kvi_writer *w, const kvi_writer_item *item, const kvi_objec
     kvi_vv known;
     int err;
 
-    kvi_vv_init(&known, w->job.c->mem);
+    kvi_vv_init(&known, w->job.jobs->mem);
     err = kvi_vv_copy(&known, context);
     if (!err)
         err = kvi_vv_add_dot(&known, dot);
     if (!err)
-        err = kvi_seal(w->job.c, item->space, item->key,
+        err = kvi_seal(w->job.jobs, item->space, item->key,
                        replaces_others(o, &known, dot) ? context : &known, &w->making);
     kvi_vv_deinit(&known);
     return err;
@@ -208,14 +208,14 @@ static int decide_item(kvi_writer *w, const kvi_writer_item *item, kvi_update_it
     kvi_dot dot = {{0, 0}, 0};
     int err;
 
-    kvi_vv_init(&context, w->job.c->mem);
+    kvi_vv_init(&context, w->job.jobs->mem);
     err = context_of(w, item, &out->object, &context);
     if (!err)
         err = put(w, item, &out->object, &context, &dot);
     *part = err == KV_OK;
     if (!err && w->ask.op != KVI_WIRE_BATCH)
         err = item->lww
-                  ? kvi_seal_object(w->job.c, item->space, item->key, &out->object, &w->making)
+                  ? kvi_seal_object(w->job.jobs, item->space, item->key, &out->object, &w->making)
                   : seal_made(w, item, &out->object, &context, &dot);
     w->dot = dot;
     out->changed = err == KV_OK;
@@ -251,11 +251,11 @@ int kvi_writer_decide(kvi_update *u)
     if (need > KVI_WIRE_ENVELOPE_MAX - ENVELOPE_EXTRA)
         return kvi_error_set(KV_ETOOBIG, "the write and the siblings of its keys are larger than a "
                                          "message between nodes can be");
-    if (need > w->job.c->cluster->batch_max)
+    if (need > w->job.cluster->batch_max)
         return kvi_error_set(
             KV_ETOOBIG,
             "the write and the siblings of its keys have %zu bytes, more than the limit of %zu",
-            need, w->job.c->cluster->batch_max);
+            need, w->job.cluster->batch_max);
     /* w->apply still holds the previous round's version, which is sent until this one is
      * readable. */
     err = kvi_buf_reserve(&w->apply, need);

@@ -43,7 +43,7 @@ static void refuse_waiting(kvi_list *writes)
         kvi_list_remove(n);
         w->leader = NULL;
         refuse(w);
-        kvi_job_wake(&w->job, w->job.c->cluster->now_ns);
+        kvi_job_wake(&w->job, w->job.cluster->now_ns);
     }
 }
 
@@ -57,16 +57,16 @@ void kvi_writer_give_way(kvi_writer *w)
 
 bool kvi_writer_lost_arbiter(const kvi_writer *w)
 {
-    return w->direct && !kvi_node_reachable(w->job.c->cluster, w->ask.witnesses[0].node);
+    return w->direct && !kvi_node_reachable(w->job.cluster, w->ask.witnesses[0].node);
 }
 
 void kvi_writer_pass_arbiter(kvi_writer *w)
 {
-    kvi_coordinator *c = w->job.c;
+    kvi_jobs *jobs = w->job.jobs;
     uint64_t arbiter = w->ask.witnesses[0].node;
-    const kvi_coordinator_peer *peer = kvi_coordinator_peer_of(c, arbiter);
+    const kvi_jobs_peer *peer = kvi_jobs_peer_of(jobs, arbiter);
 
     if (peer && peer->answered_ns <= w->offered_ns)
-        kvi_coordinator_peer_lost_write(c, arbiter);
+        kvi_jobs_peer_lost_write(jobs, arbiter);
     refuse_waiting(&w->behind);
 }

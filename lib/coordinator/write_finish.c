@@ -58,9 +58,9 @@ int kvi_writer_begin_finish(kvi_coordinator *c, const kvi_wire_forward *ask, boo
     kvi_buf made;
     int err;
 
-    if (!kvi_replication_taken(c->config.replication, &ask->write, &dot, &context))
+    if (!kvi_replication_taken(c->jobs.replication, &ask->write, &dot, &context))
         return kvi_error_set(KV_EUNAVAILABLE, "this node no longer knows the write");
-    kvi_buf_init(&made, c->mem);
+    kvi_buf_init(&made, c->jobs.mem);
     err = kvi_buf_set(&made, context.data, context.len);
     if (!err)
         err = kvi_writer_begin(c, ask, counted, told, user, out);

@@ -72,7 +72,7 @@ static void leave(kvi_writer *w)
     if (err && err != KVI_PENDING)
         kvi_writer_refuse(w, err);
     if (err != KVI_PENDING)
-        kvi_job_wake(&w->job, w->job.c->cluster->now_ns);
+        kvi_job_wake(&w->job, w->job.cluster->now_ns);
 }
 
 int kvi_group_decide(kvi_writer *w, kvi_update_item *item)
@@ -110,7 +110,7 @@ void kvi_group_refused(kvi_writer *w)
         if (!taken_back || other->state == KVI_WRITER_ENDING)
             continue;
         kvi_writer_refuse(other, kvi_writer_taken_back());
-        kvi_job_wake(&other->job, other->job.c->cluster->now_ns);
+        kvi_job_wake(&other->job, other->job.cluster->now_ns);
     }
     w->refused_any = w->refused_all = 0;
 }
@@ -159,12 +159,11 @@ void kvi_group_leave(kvi_writer *w)
 
     if (!w->kept && !kvi_writer_is_own(w))
         lead->denied = true;
-    kvi_job_wake(&lead->job,
-                 lead->job.c->cluster->now_ns); /* it ends if no client waits any more */
+    kvi_job_wake(&lead->job, lead->job.cluster->now_ns); /* it ends if no client waits any more */
     kvi_list_remove(&w->waits);
     w->leader = NULL;
     kvi_writer_set_state(w, KVI_WRITER_ENDING);
-    kvi_job_wake(&w->job, w->job.c->cluster->now_ns);
+    kvi_job_wake(&w->job, w->job.cluster->now_ns);
 }
 
 void kvi_group_answer(kvi_writer *w, int err, const char *why)

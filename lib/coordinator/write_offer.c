@@ -28,7 +28,7 @@
 
 static uint64_t now_of(const kvi_writer *w)
 {
-    return w->job.c->cluster->now_ns;
+    return w->job.cluster->now_ns;
 }
 
 /* --- deciding ------------------------------------------------------------------------------- */
@@ -55,7 +55,7 @@ static int hold(kvi_writer *w)
     int err = KV_OK;
 
     if (!w->holds)
-        err = kvi_replication_hold(w->job.c->config.replication, w->plan.token, &w->held);
+        err = kvi_replication_hold(w->job.jobs->replication, w->plan.token, &w->held);
     w->holds = !err;
     return err;
 }
@@ -63,7 +63,7 @@ static int hold(kvi_writer *w)
 void kvi_writer_release(kvi_writer *w)
 {
     if (w->holds)
-        kvi_replication_release(w->job.c->config.replication, &w->held);
+        kvi_replication_release(w->job.jobs->replication, &w->held);
     w->holds = false;
 }
 
@@ -79,7 +79,7 @@ int kvi_writer_decide_offer(kvi_update *u)
         err = kvi_group_decide(w, &u->items[0]);
     if (!err)
         err = kvi_group_describe(w);
-    kvi_buf_init(&object, w->job.c->mem);
+    kvi_buf_init(&object, w->job.jobs->mem);
     kvi_buf_clear(&w->offered);
     w->offered_count = 0;
     for (uint32_t i = 0; !err && i < u->count; i++) {
@@ -132,7 +132,7 @@ static bool refuses(const kvi_writer *w, uint8_t said)
 
 static void send_offer(kvi_writer *w, unsigned i)
 {
-    kvi_coordinator *c = w->job.c;
+    kvi_jobs *jobs = w->job.jobs;
     kvi_wire_message m = {.kind = KVI_WIRE_OFFER};
     kvi_wire_offer *offer = &m.u.offer;
 
@@ -146,12 +146,12 @@ static void send_offer(kvi_writer *w, unsigned i)
     offer->direct = w->direct;
     offer->strict = w->direct || (!w->forced && (w->items[0].lww || kvi_group_has_no_context(w)));
     offer->offered = (kvi_wire_items){w->writes_count, kvi_buf_slice(&w->writes)};
-    c->effects->ops->send(c->effects, w->ask.witnesses[i].node, &m);
+    jobs->effects->ops->send(jobs->effects, w->ask.witnesses[i].node, &m);
 }
 
 static uint64_t generation_of(const kvi_writer *w)
 {
-    return kvi_replication_generation(w->job.c->config.replication, w->plan.token);
+    return kvi_replication_generation(w->job.jobs->replication, w->plan.token);
 }
 
 /* How long the offer takes to the witness with the slowest link. */
@@ -160,9 +160,8 @@ static uint64_t sending_ns(const kvi_writer *w)
     uint64_t longest = 0;
 
     for (unsigned i = 0; i < w->witness_count; i++)
-        longest =
-            kvi_max_u64(longest, kvi_transmission_ns(w->job.c->cluster, w->ask.witnesses[i].node,
-                                                     w->offered.len));
+        longest = kvi_max_u64(
+            longest, kvi_transmission_ns(w->job.cluster, w->ask.witnesses[i].node, w->offered.len));
     return longest;
 }
 
@@ -227,7 +226,7 @@ void kvi_writer_offered(kvi_writer *w, uint64_t from, const kvi_wire_offer_answe
     if (i == w->witness_count || w->witnesses[i].held)
         return;
     if (w->direct)
-        kvi_coordinator_peer_answered(w->job.c, from);
+        kvi_jobs_peer_answered(w->job.jobs, from);
     if (answer->said == KVI_WIRE_VERDICT_NOT_COVERED && w->forced)
         return; /* a late answer to an offer before force() */
     if (answer->said == KVI_WIRE_VERDICT_OUTDATED) {
@@ -251,12 +250,12 @@ void kvi_writer_offered(kvi_writer *w, uint64_t from, const kvi_wire_offer_answe
 
 static void ask_origin(kvi_writer *w)
 {
-    kvi_coordinator *c = w->job.c;
+    kvi_jobs *jobs = w->job.jobs;
     kvi_wire_message m = {.kind = KVI_WIRE_KEEP};
 
     m.u.keep = (kvi_wire_keep){w->job.id, w->ask.seq};
     if (w->told && !w->kept)
-        c->effects->ops->send(c->effects, w->ask.write.origin, &m);
+        jobs->effects->ops->send(jobs->effects, w->ask.write.origin, &m);
 }
 
 /* Asks the origins of all writes in the version. */
@@ -344,7 +343,7 @@ static void force(kvi_writer *w)
  * link is slow. */
 static bool is_on_its_way(const kvi_writer *w)
 {
-    const kvi_cluster *cluster = w->job.c->cluster;
+    const kvi_cluster *cluster = w->job.cluster;
 
     for (unsigned i = 0; i < w->witness_count; i++)
         if (w->witnesses[i].said == 0 &&

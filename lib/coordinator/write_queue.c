@@ -12,7 +12,7 @@
 
 int kvi_write_queue_enter(kvi_writer *w)
 {
-    kvi_map *turns = &w->job.c->turns;
+    kvi_map *turns = &kvi_coordinator_of(&w->job)->turns;
     kvi_writer *holder = kvi_map_find(turns, w->plan.token);
     int err;
 
@@ -32,14 +32,14 @@ int kvi_write_queue_enter(kvi_writer *w)
 /* Gives later versions of this token at this node new actors. */
 static void raise_floor(const kvi_writer *w)
 {
-    kvi_cluster *cluster = w->job.c->cluster;
+    kvi_cluster *cluster = w->job.cluster;
 
     *kvi_cluster_birth_floor(cluster, w->plan.token) = cluster->next_birth + 1;
 }
 
 void kvi_write_queue_leave(kvi_writer *w)
 {
-    kvi_map *turns = &w->job.c->turns;
+    kvi_map *turns = &kvi_coordinator_of(&w->job)->turns;
     kvi_writer *next;
     int err;
 
@@ -57,5 +57,5 @@ void kvi_write_queue_leave(kvi_writer *w)
     err = kvi_map_insert(turns, next->plan.token, next);
     KVI_ASSERT(err == KV_OK); /* the map has space, because an entry was just removed */
     next->turn = true;
-    kvi_job_wake(&next->job, next->job.c->cluster->now_ns);
+    kvi_job_wake(&next->job, next->job.cluster->now_ns);
 }

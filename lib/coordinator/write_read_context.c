@@ -42,7 +42,7 @@ static void collected(void *user, const kvi_read_result *result)
         w->context_read_acks = result->answered;
         w->context_read_primaries = result->primaries;
     }
-    kvi_job_wake(&w->job, w->job.c->cluster->now_ns);
+    kvi_job_wake(&w->job, w->job.cluster->now_ns);
 }
 
 static int begin_read(kvi_writer *w, kvi_writer_item *item)
@@ -58,7 +58,7 @@ static int begin_read(kvi_writer *w, kvi_writer_item *item)
     ask.deadline_ns = w->deadline_ns;
     ask.told = collected;
     ask.user = item;
-    err = kvi_reader_begin(w->job.c, &ask, &job);
+    err = kvi_reader_begin(kvi_coordinator_of(&w->job), &ask, &job);
     w->reads += !err;
     return err;
 }
@@ -92,7 +92,7 @@ bool kvi_writer_read_context(kvi_writer *w)
         return false;
     if (!w->context_read_err && w->ask.op == KVI_WIRE_DELETE && w->items[0].nothing)
         w->context_read_err =
-            kvi_seal(w->job.c, w->items[0].space, w->items[0].key, &w->items[0].seen, &w->made);
+            kvi_seal(w->job.jobs, w->items[0].space, w->items[0].key, &w->items[0].seen, &w->made);
     if (!w->context_read_err)
         settle(w);
     return true;

@@ -27,7 +27,7 @@ static int look(kvi_update *u)
         unsigned merged = 0;
         kvi_object sent;
 
-        kvi_object_init(&sent, w->job.c->mem);
+        kvi_object_init(&sent, w->job.jobs->mem);
         err = kvi_object_decode(&sent, from.object);
         if (!err)
             err = kvi_object_merge(&sent, &u->items[i].object, &merged);
@@ -94,7 +94,7 @@ static void send_again(kvi_writer *w)
 
         for (unsigned k = 0; k < 2; k++)
             if (both[k] != w->own && both[k]->state == KVI_HOLDER_SENT)
-                both[k]->resend_ns = w->job.c->cluster->now_ns;
+                both[k]->resend_ns = w->job.cluster->now_ns;
     }
 }
 
@@ -105,9 +105,9 @@ static void renewed(kvi_update *u, int err)
     w->marking = false;
     if (!err)
         err = take(w, u);
-    kvi_update_release(u, w->job.c->mem);
+    kvi_update_release(u, w->job.jobs->mem);
     if (err && err != KV_ENOTFOUND && ++w->renewals_failed < KVI_WRITER_HINT_TRIES) {
-        kvi_job_wake(&w->job, w->job.c->cluster->now_ns + KVI_REQUEST_RESEND_NS);
+        kvi_job_wake(&w->job, w->job.cluster->now_ns + KVI_REQUEST_RESEND_NS);
         return;
     }
     if (err)
@@ -119,8 +119,8 @@ static void renewed(kvi_update *u, int err)
 
 bool kvi_writer_renews(kvi_writer *w)
 {
-    kvi_coordinator *c = w->job.c;
-    uint64_t generation = kvi_replication_generation(c->config.replication, w->plan.token);
+    kvi_jobs *jobs = w->job.jobs;
+    uint64_t generation = kvi_replication_generation(jobs->replication, w->plan.token);
     kvi_update *u = &w->marker;
 
     if (w->marking)
@@ -132,7 +132,7 @@ bool kvi_writer_renews(kvi_writer *w)
     if (w->generation >= generation || w->renewals_failed >= KVI_WRITER_HINT_TRIES ||
         kvi_writer_settled(w))
         return false;
-    if (kvi_update_init(u, c->mem, w->count)) {
+    if (kvi_update_init(u, jobs->mem, w->count)) {
         w->renewals_failed++;
         return true;
     }
@@ -147,6 +147,6 @@ bool kvi_writer_renews(kvi_writer *w)
     u->user = w;
     w->marking = true;
     w->marked = NULL;
-    kvi_update_begin(kvi_replication_updates(c->config.replication), u);
+    kvi_update_begin(kvi_replication_updates(jobs->replication), u);
     return true;
 }

@@ -6,14 +6,9 @@
 #include "base/error.h"
 #include "coordinator/write.h"
 
-static kvi_coordinator *coordinator_of(const kvi_writer *w)
-{
-    return w->job.c;
-}
-
 static bool reachable(const kvi_writer *w, uint64_t node)
 {
-    return kvi_node_reachable(coordinator_of(w)->cluster, node);
+    return kvi_node_reachable(w->job.cluster, node);
 }
 
 static bool has(const kvi_holder *h)
@@ -94,7 +89,7 @@ void kvi_writer_replicate_offered(kvi_writer *w)
 /* Takes the answer of a witness as that of a replica, because it was sent the same object. */
 void kvi_writer_count_witness(kvi_writer *w, unsigned i)
 {
-    const kvi_cluster *cluster = coordinator_of(w)->cluster;
+    const kvi_cluster *cluster = w->job.cluster;
 
     for (unsigned k = 0; k < w->slot_count; k++) {
         kvi_holder *h = &w->slots[k].primary;
@@ -123,7 +118,7 @@ void kvi_writer_count_witness(kvi_writer *w, unsigned i)
 
 static void send(kvi_writer *w, kvi_holder *h, uint64_t hint_for)
 {
-    kvi_coordinator *c = coordinator_of(w);
+    kvi_jobs *jobs = w->job.jobs;
     kvi_wire_message m = {0};
 
     m.kind = KVI_WIRE_APPLY;
@@ -141,15 +136,15 @@ static void send(kvi_writer *w, kvi_holder *h, uint64_t hint_for)
     else
         h->pause_ns /= 2; /* the pause has reached its maximum */
     h->state = KVI_HOLDER_SENT;
-    h->resend_ns = kvi_cluster_repeat_ns(c->cluster, h->node, h->pause_ns);
-    c->effects->ops->send(c->effects, h->node, &m);
+    h->resend_ns = kvi_cluster_repeat_ns(jobs->cluster, h->node, h->pause_ns);
+    jobs->effects->ops->send(jobs->effects, h->node, &m);
 }
 
 /* Returns true if an answer is overdue. A request that is still being transmitted is never
  * overdue. */
 static bool late(const kvi_writer *w, kvi_holder *h)
 {
-    const kvi_cluster *cluster = coordinator_of(w)->cluster;
+    const kvi_cluster *cluster = w->job.cluster;
 
     if (h->state != KVI_HOLDER_SENT || cluster->now_ns < h->resend_ns)
         return false;
@@ -171,7 +166,7 @@ static void step_primary(kvi_writer *w, kvi_holder *h)
         else if (reachable(w, h->node))
             send(w, h, 0);
         else
-            h->resend_ns = coordinator_of(w)->cluster->now_ns + h->pause_ns;
+            h->resend_ns = w->job.cluster->now_ns + h->pause_ns;
     }
 }
 
@@ -186,7 +181,7 @@ static bool is_away(const kvi_writer *w, const kvi_holder *h)
  * none. */
 static bool pick(kvi_writer *w, kvi_holder *h)
 {
-    uint64_t self = coordinator_of(w)->cluster->self;
+    uint64_t self = w->job.cluster->self;
 
     if (w->ask.flags & KV_PRIMARIES_ONLY)
         return false;
@@ -263,31 +258,31 @@ static void marked(kvi_update *u, int err)
 
     w->marking = false;
     w->marked = NULL;
-    kvi_update_release(u, coordinator_of(w)->mem);
+    kvi_update_release(u, w->job.jobs->mem);
     if (!err)
         s->marker = w->hint_round == w->round ? KVI_WRITE_HINT_WRITTEN : KVI_WRITE_HINT_NONE;
     else
         s->marker =
             err == KV_ENOMEM || err == KV_EBUSY ? KVI_WRITE_HINT_NONE : KVI_WRITE_HINT_FAILED;
     if (err) /* a lack of memory, or a generation that begins: not again at once */
-        s->mark_ns = coordinator_of(w)->cluster->now_ns + KVI_REQUEST_RESEND_NS;
+        s->mark_ns = w->job.cluster->now_ns + KVI_REQUEST_RESEND_NS;
     kvi_writer_step(w);
 }
 
 /* Writes a hint for the slot on this node, with its copy of the object. One at a time. */
 static void mark(kvi_writer *w, kvi_slot *s)
 {
-    kvi_coordinator *c = coordinator_of(w);
+    kvi_jobs *jobs = w->job.jobs;
     kvi_update *u = &w->marker;
 
     if (w->marking || s->marker != KVI_WRITE_HINT_NONE ||
-        (c->cluster->now_ns < s->mark_ns && !c->closing))
+        (jobs->cluster->now_ns < s->mark_ns && !jobs->closing))
         return;
     if (s->marks++ >= KVI_WRITER_HINT_TRIES) {
         s->marker = KVI_WRITE_HINT_FAILED;
         return;
     }
-    if (kvi_update_init(u, c->mem, w->count))
+    if (kvi_update_init(u, jobs->mem, w->count))
         return; /* tried again when the job is next due */
     for (uint32_t i = 0; i < w->count; i++) {
         u->items[i].space = w->items[i].space;
@@ -304,7 +299,7 @@ static void mark(kvi_writer *w, kvi_slot *s)
     w->marked = s;
     w->hint_round = w->round;
     s->marker = KVI_WRITE_HINT_WRITING;
-    kvi_update_begin(kvi_replication_updates(c->config.replication), u);
+    kvi_update_begin(kvi_replication_updates(jobs->replication), u);
 }
 
 void kvi_writer_hint_rest(kvi_writer *w)
@@ -328,7 +323,7 @@ void kvi_writer_hint_rest(kvi_writer *w)
 
 static uint64_t step_slot(kvi_writer *w, kvi_slot *s)
 {
-    uint64_t now_ns = coordinator_of(w)->cluster->now_ns, next = KVI_NEVER;
+    uint64_t now_ns = w->job.cluster->now_ns, next = KVI_NEVER;
 
     if (s->lists == 0 || has(&s->primary) || (!kvi_group_waits(w) && slot_settled(s)))
         return next;
@@ -348,18 +343,17 @@ static uint64_t step_slot(kvi_writer *w, kvi_slot *s)
 
 uint64_t kvi_writer_replicate(kvi_writer *w)
 {
-    const kvi_coordinator *c = coordinator_of(w);
+    const kvi_jobs *jobs = w->job.jobs;
     uint64_t next = KVI_NEVER;
 
-    if (c->closing || kvi_writer_renews(w))
-        return c->cluster->now_ns + KVI_REQUEST_RESEND_NS;
+    if (jobs->closing || kvi_writer_renews(w))
+        return jobs->cluster->now_ns + KVI_REQUEST_RESEND_NS;
     for (unsigned i = 0; i < w->slot_count; i++)
         next = kvi_min_u64(next, step_slot(w, &w->slots[i]));
     /* Other nodes refuse the object while a generation begins. Check soon whether it can be
      * renewed, without waiting for the next retransmission. */
-    if (next != KVI_NEVER &&
-        kvi_replication_generation_is_rising(c->config.replication, w->plan.token))
-        next = kvi_min_u64(next, c->cluster->now_ns + KVI_WRITER_RENEW_NS);
+    if (next != KVI_NEVER && kvi_replication_generation_is_rising(jobs->replication, w->plan.token))
+        next = kvi_min_u64(next, jobs->cluster->now_ns + KVI_WRITER_RENEW_NS);
     return next;
 }
 
@@ -439,7 +433,7 @@ static bool was_taken_by(const kvi_writer *w, uint64_t node)
  * new stamp. Nodes that do not support witnesses always had this risk. */
 static bool is_stamped_again(const kvi_writer *w, const kvi_holder *h)
 {
-    return !w->real && !kvi_cluster_has(coordinator_of(w)->cluster, h->node, KVI_FEATURE_WITNESSES);
+    return !w->real && !kvi_cluster_has(w->job.cluster, h->node, KVI_FEATURE_WITNESSES);
 }
 
 /* Handles a replica's newer stamp: the write is stamped again above it while its client waits. If

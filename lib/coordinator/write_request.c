@@ -34,7 +34,7 @@ static void item_init(kvi_writer *w, kvi_writer_item *item, const kvi_wire_op *o
     item->value = op->value;
     item->writer = w;
     item->expires_ms = -1;
-    kvi_vv_init(&item->seen, w->job.c->mem);
+    kvi_vv_init(&item->seen, w->job.jobs->mem);
 }
 
 static int check(const kvi_wire_forward *ask)
@@ -89,7 +89,7 @@ static int dedupe(kvi_writer *w)
 
     if (w->count == 1)
         return KV_OK;
-    kvi_map_init(&seen, w->job.c->mem);
+    kvi_map_init(&seen, w->job.jobs->mem);
     err = kvi_map_reserve(&seen, w->count);
     for (uint32_t i = w->count; !err && i-- > 0;) {
         kvi_writer_item *item = &w->items[i];
@@ -125,7 +125,7 @@ int kvi_writer_copy_request(kvi_writer *w, const kvi_wire_forward *ask)
     err = kvi_buf_reserve(&w->bytes, bytes_of(ask));
     if (err)
         return err;
-    w->items = kvi_mem_zalloc(w->job.c->mem, count, sizeof *w->items);
+    w->items = kvi_mem_zalloc(w->job.jobs->mem, count, sizeof *w->items);
     if (!w->items)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a write of %u keys", count);
     take_items(w, ask);
@@ -152,7 +152,7 @@ static void add_to(kvi_preflist *all, const kvi_preflist *one)
 
 static int place_item(kvi_writer *w, kvi_writer_item *item)
 {
-    const kvi_cluster *cluster = w->job.c->cluster;
+    const kvi_cluster *cluster = w->job.cluster;
     const kvi_ring_space *space;
     kvi_preflist plan;
     uint64_t ttl;
@@ -194,7 +194,7 @@ static int place_item(kvi_writer *w, kvi_writer_item *item)
 
 int kvi_writer_init_preflist(kvi_writer *w)
 {
-    const kvi_cluster *cluster = w->job.c->cluster;
+    const kvi_cluster *cluster = w->job.cluster;
 
     if (w->plan.epoch) /* a previous attempt found a keyspace missing in the ring */
         w->plan = (kvi_preflist){0};
@@ -212,7 +212,7 @@ int kvi_writer_init_preflist(kvi_writer *w)
 
 int kvi_writer_renew_preflist(kvi_writer *w)
 {
-    const kvi_cluster *cluster = w->job.c->cluster;
+    const kvi_cluster *cluster = w->job.cluster;
     kvi_preflist all = {0}, plan;
 
     for (uint32_t i = 0; i < w->count; i++) {
@@ -232,7 +232,7 @@ void kvi_writer_deinit(kvi_writer *w)
 {
     for (uint32_t i = 0; i < w->count; i++)
         kvi_vv_deinit(&w->items[i].seen);
-    kvi_mem_free(w->job.c->mem, w->items);
+    kvi_mem_free(w->job.jobs->mem, w->items);
     kvi_buf_deinit(&w->bytes);
     kvi_buf_deinit(&w->apply);
     kvi_buf_deinit(&w->made);

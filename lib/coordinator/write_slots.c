@@ -13,7 +13,7 @@ _Static_assert(KVI_RING_LIST_MAX + KVI_RING_N_MAX <= 32,
 
 static const kvi_cluster *cluster_of(const kvi_writer *w)
 {
-    return w->job.c->cluster;
+    return w->job.cluster;
 }
 
 static bool reachable(const kvi_writer *w, uint64_t node)

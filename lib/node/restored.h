@@ -5,7 +5,7 @@
  *
  * 1. Until the node has compared its data with all other replicas, its votes say so. They count
  *    only where all replicas of a key vote, because then one of them knows the newest version
- *    (coordinator/electorate.h). So if all nodes were restored from backups of different moments,
+ *    (strong/electorate.h). So if all nodes were restored from backups of different moments,
  *    all clients see the same version of each key.
  *    It returns no pages to iterators of strong keyspaces, because it may lack keys.
  * 2. The comparison is a repair (antientropy/repair.c). Where the replicas of a register differ,
@@ -19,7 +19,7 @@
  * 4. A request may still count a vote from before the crash of a node without a log, and get the
  *    other votes only after the comparison. So such a node first waits KVI_RESTORED_UNLOGGED_NS,
  *    until the requests with the default time-out have ended. Longer ones start again when their
- *    proposer learns of the restart (coordinator/strong.h).
+ *    proposer learns of the restart (strong/strong.h).
  *
  * Functions of the node's owner thread.
  */

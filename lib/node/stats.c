@@ -69,7 +69,7 @@ static void fill_peers(const kvi_peers *p, uint64_t *v)
 
 static void fill_modules(const kvi_node *n, uint64_t *v)
 {
-    const kvi_coordinator_stats *c = kvi_coordinator_statistics(n->coordinator);
+    const kvi_request_stats *c = kvi_coordinator_statistics(n->coordinator);
     const kvi_replication_stats *r = kvi_replication_statistics(n->replication);
     kvi_replication_gc garbage = kvi_replication_gc_stats(n->replication);
 

@@ -1,6 +1,6 @@
 /*
  * The votes of this replica on registers (register.h): the answers to the proposers of a strong
- * keyspace, which are the nodes that clients send their requests to (coordinator/strong.h).
+ * keyspace, which are the nodes that clients send their requests to (strong/strong.h).
  *
  * 1. Accepted versions are durable before any answer shows them, whatever durability the client has
  *    asked for. No crash breaks a promise that was answered: the promise is durable, or later

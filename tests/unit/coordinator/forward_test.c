@@ -103,7 +103,7 @@ Test(coordinator_forward, one_that_waits_for_a_sequence_number_goes_to_another_n
     cl->cut[nodes[3]][nodes[0]] = true;
     kvt_cluster_begin(cl, nodes[3], &first);
     kvt_cluster_run_ns(cl, 1000000);
-    kvi_coordinator_peer_of(cl->nodes[nodes[3]].c, nodes[0] + 1)->next_seq += KVI_DEDUP_WINDOW;
+    kvi_jobs_peer_of(&cl->nodes[nodes[3]].c->jobs, nodes[0] + 1)->next_seq += KVI_DEDUP_WINDOW;
     kvt_cluster_begin(cl, nodes[3], &q);
     kvt_cluster_run_ns(cl, 5000000);
     cr_assert_eq(q.dones, 0);

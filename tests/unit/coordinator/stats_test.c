@@ -1,5 +1,5 @@
 /*
- * The counters of a coordinator (kvi_coordinator_stats), one situation for each.
+ * The counters of a coordinator (kvi_request_stats), one situation for each.
  */
 #include <criterion/criterion.h>
 #include <string.h>
@@ -8,7 +8,7 @@
 #include "support/cluster.h"
 #include "vclock/hlc.h"
 
-static const kvi_coordinator_stats *of(const kvt_cluster *cl, unsigned node)
+static const kvi_request_stats *of(const kvt_cluster *cl, unsigned node)
 {
     return kvi_coordinator_statistics(cl->nodes[node].c);
 }

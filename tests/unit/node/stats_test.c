@@ -323,7 +323,7 @@ Test(node_stats, writes_that_another_coordinator_finished)
 {
     nodes *n = begin();
     kvi_node *node = n->m[0].node;
-    const kvi_coordinator_stats *stats = kvi_coordinator_statistics(node->coordinator);
+    const kvi_request_stats *stats = kvi_coordinator_statistics(node->coordinator);
 
     cr_assert_eq(FIGURE(forwards_moved), 0);
     *(uint64_t *)(uintptr_t)&stats->forwards_moved = 3;

@@ -12,8 +12,8 @@
  *
  * Pure lookups in the ring.
  */
-#ifndef KVI_COORDINATOR_ELECTORATE_H
-#define KVI_COORDINATOR_ELECTORATE_H
+#ifndef KVI_STRONG_ELECTORATE_H
+#define KVI_STRONG_ELECTORATE_H
 
 #include "paxos/proposer.h"
 #include "port/cluster.h"

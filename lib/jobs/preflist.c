@@ -1,6 +1,5 @@
 /*
- * The preference list of a key, and the number of replicas that a request needs; see impl.h. Pure
- * lookups in the ring.
+ * The preference list of a key, and the number of replicas that a request needs; see the header.
  *
  * While the ring changes there are two documents, the current one and its target. Reads, and the
  * choice of a coordinator, use one of them (kvi_ring_for_reads). Writes go to the primaries of
@@ -10,8 +9,10 @@
  * keyspace has replicas. An explicit number is taken literally: any value up to the keyspace's n is
  * valid, but cannot be reached if there are fewer members.
  */
+#include "jobs/preflist.h"
+
+#include "base/check.h"
 #include "base/error.h"
-#include "coordinator/impl.h"
 #include "ring/preference.h"
 
 static int number(uint8_t asked, uint8_t policy, unsigned space_n, unsigned n, const char *name,

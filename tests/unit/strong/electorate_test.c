@@ -1,8 +1,8 @@
 /*
- * The voters of a register (coordinator/electorate.h): without a plan, during one, and after nodes
+ * The voters of a register (strong/electorate.h): without a plan, during one, and after nodes
  * were lost.
  */
-#include "coordinator/electorate.h"
+#include "strong/electorate.h"
 #include "support/check.h"
 #include "support/fake_effects.h"
 
@@ -35,7 +35,7 @@ static void end(void)
     kvt_effects_deinit(&fx);
 }
 
-#define ELECTORATE_TEST(name) Test(coordinator_electorate, name, .init = begin, .fini = end)
+#define ELECTORATE_TEST(name) Test(strong_electorate, name, .init = begin, .fini = end)
 
 static kvi_electorate voters_of(uint32_t partition)
 {

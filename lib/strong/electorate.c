@@ -1,7 +1,7 @@
 /*
  * The voters of a register; see the header for the contract.
  */
-#include "coordinator/electorate.h"
+#include "strong/electorate.h"
 
 #include "base/check.h"
 #include "base/error.h"

@@ -1,5 +1,5 @@
 /*
- * Histories of a strong keyspace are linearizable (coordinator/strong.h), with two to five
+ * Histories of a strong keyspace are linearizable (strong/strong.h), with two to five
  * replicas, and with writers that have none. Messages get lost, or are up to half an hour late.
  * Meanwhile deleted keys are removed, nodes crash, and replicas fail to read a register. An
  * uncertain write takes no effect after a later write has succeeded.
@@ -235,7 +235,7 @@ static void play(scene *s, unsigned steps)
     }
 }
 
-Test(coordinator_strong_history, it_is_linearizable)
+Test(strong_history, it_is_linearizable)
 {
     uint64_t first = kvt_env_u64("SEED", 1), removed = 0;
 
@@ -251,7 +251,7 @@ Test(coordinator_strong_history, it_is_linearizable)
 
 /* Frequent puts soon replace whatever an interrupted write has left. Here many writes are
  * interrupted, and their versions stay for long. */
-Test(coordinator_strong_history, it_is_so_with_any_mix_of_requests)
+Test(strong_history, it_is_so_with_any_mix_of_requests)
 {
     uint64_t first = kvt_env_u64("SEED", 1);
 

@@ -3,13 +3,28 @@
  * unchanged from kvi_coordinator_begin() until done has begun, as do the strings and slices that it
  * points to.
  */
-#ifndef KVI_COORDINATOR_REQUEST_H
-#define KVI_COORDINATOR_REQUEST_H
+#ifndef KVI_JOBS_REQUEST_H
+#define KVI_JOBS_REQUEST_H
 
 #include "base/buf.h"
 #include "base/error.h"
 #include "base/list.h"
 #include "wire/items.h"
+
+#define KVI_REQUESTS_MAX         65536u
+#define KVI_REQUEST_RESEND_NS    (200 * KVI_MS_NS) /* pause before the first retransmission */
+#define KVI_REQUEST_POLL_NS      (50 * KVI_MS_NS)  /* between checks while no node is reachable */
+#define KVI_REQUEST_RESENDS      6u              /* retransmissions; the pause doubles each time */
+#define KVI_REQUEST_HEDGE_MIN_NS (2 * KVI_MS_NS) /* least delay of a hedged read; else the p95 */
+
+/** Upper bound of the time that is subtracted from a client's timeout for another coordinator. It
+ *  allows the answer of a write that has timed out there to arrive. */
+#define KVI_REQUEST_MARGIN_NS (100 * KVI_MS_NS)
+
+static inline uint64_t kvi_request_margin(uint64_t timeout_ns)
+{
+    return kvi_min_u64(timeout_ns / 8, KVI_REQUEST_MARGIN_NS);
+}
 
 enum kvi_request_call {
     KVI_REQUEST_GET = 1,
@@ -72,7 +87,7 @@ struct kvi_request {
     bool judged; /* GET: the values have not expired, whatever the caller's clock says */
     char detail[KVI_ERROR_DETAIL_MAX + 1];
 
-    /** Called once, by kvi_coordinator_tick(), which is then due at once, and never inside another
+    /** Called once, by kvi_jobs_tick(), which is then due at once, and never inside another
      *  call. It may call the coordinator. */
     void (*done)(kvi_request *request);
     void *user;
@@ -83,5 +98,21 @@ struct kvi_request {
     void *state;
     uint64_t begun_ns;
 };
+
+/** Counters of the current session. */
+typedef struct kvi_request_stats {
+    uint64_t timeouts;          /* requests that ended with KV_EUNAVAILABLE or KV_EUNCERTAIN at
+                                   their timeout */
+    uint64_t forwards;          /* writes sent to another coordinator, without retransmissions */
+    uint64_t forwards_moved;    /* writes given to another coordinator because the first one did not
+                                   answer */
+    uint64_t forwards_served;   /* writes coordinated for other nodes */
+    uint64_t forwards_repeated; /* retransmissions received from other nodes */
+    uint64_t forwards_refused;  /* writes of other nodes refused because they were below the
+                                   window */
+    uint64_t hedged_reads;      /* replicas asked in place of a slow or unreachable one */
+    uint64_t read_repairs;      /* reads that repaired a replica */
+    uint64_t drift_met;         /* writes over a stamp that is too far ahead */
+} kvi_request_stats;
 
 #endif

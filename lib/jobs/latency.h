@@ -6,8 +6,8 @@
  *
  * Pure, in integers. One for each peer, and one for this node's own replica.
  */
-#ifndef KVI_COORDINATOR_LATENCY_H
-#define KVI_COORDINATOR_LATENCY_H
+#ifndef KVI_JOBS_LATENCY_H
+#define KVI_JOBS_LATENCY_H
 
 #include "base/base.h"
 

@@ -3,7 +3,7 @@
  * see strong.h.
  */
 #include "base/error.h"
-#include "coordinator/strong.h"
+#include "strong/impl.h"
 
 static uint64_t pause_ns(const kvi_strong_voter *voter)
 {
@@ -13,7 +13,7 @@ static uint64_t pause_ns(const kvi_strong_voter *voter)
 /* Asks a voter for its vote in the current round. */
 static void ask(kvi_strong *s, unsigned i)
 {
-    kvi_coordinator *c = s->job.c;
+    kvi_jobs *jobs = s->job.jobs;
     kvi_strong_voter *voter = &s->voter[i];
     uint64_t node = s->voters.nodes[i];
     kvi_wire_message m = {.kind = KVI_WIRE_REGISTER};
@@ -24,7 +24,7 @@ static void ask(kvi_strong *s, unsigned i)
                              .space = s->space,
                              .token = s->token,
                              .what = KVI_WIRE_REGISTER_READ,
-                             .floor = c->cluster->ballots.highest,
+                             .floor = jobs->cluster->ballots.highest,
                              .key = kvi_buf_slice(&s->key)};
     if (s->state != KVI_STRONG_READING) {
         kvi_paxos_request request = kvi_paxos_request_of(&s->paxos);
@@ -42,10 +42,10 @@ static void ask(kvi_strong *s, unsigned i)
     voter->asked_ns = voter->sends == 0 ? kvi_strong_now(s) : voter->asked_ns;
     if (voter->sends < UINT8_MAX)
         voter->sends++;
-    voter->resend_ns = kvi_cluster_repeat_ns(c->cluster, node, pause_ns(voter));
-    if (node != c->cluster->self)
-        c->effects->ops->send(c->effects, node, &m);
-    else if (kvi_replication_vote(c->config.replication, r,
+    voter->resend_ns = kvi_cluster_repeat_ns(jobs->cluster, node, pause_ns(voter));
+    if (node != jobs->cluster->self)
+        jobs->effects->ops->send(jobs->effects, node, &m);
+    else if (kvi_replication_vote(jobs->replication, r,
                                   s->state == KVI_STRONG_ACCEPTING && kvi_strong_regains(s)))
         voter->resend_ns = kvi_strong_now(s) + KVI_STRONG_REFUSED_NS;
 }
@@ -55,7 +55,7 @@ static void ask(kvi_strong *s, unsigned i)
 /* Returns the voters that the current round begins with. */
 static uint32_t choose_first(const kvi_strong *s)
 {
-    const kvi_cluster *cluster = s->job.c->cluster;
+    const kvi_cluster *cluster = s->job.cluster;
     uint32_t first = 0;
 
     if (s->refresh || s->tries > 0 || s->state == KVI_STRONG_ACCEPTING)
@@ -71,7 +71,7 @@ static uint32_t choose_first(const kvi_strong *s)
 
 static kvi_latency *latency_of(const kvi_strong *s, unsigned i)
 {
-    kvi_coordinator_peer *peer = kvi_coordinator_peer_of(s->job.c, s->voters.nodes[i]);
+    kvi_jobs_peer *peer = kvi_jobs_peer_of(s->job.jobs, s->voters.nodes[i]);
 
     if (!peer)
         return NULL;
@@ -97,7 +97,7 @@ uint64_t kvi_strong_votes_ns(const kvi_strong *s)
     uint64_t shortest = KVI_LATENCY_START_NS;
 
     for (unsigned i = 0; i < s->voters.count; i++) {
-        const kvi_coordinator_peer *peer = kvi_coordinator_peer_of(s->job.c, s->voters.nodes[i]);
+        const kvi_jobs_peer *peer = kvi_jobs_peer_of(s->job.jobs, s->voters.nodes[i]);
 
         shortest = peer ? kvi_min_u64(shortest, peer->votes.p95_ns) : shortest;
     }
@@ -122,7 +122,7 @@ static void ask_others(kvi_strong *s)
         silent |= s->voter[i].answered ? 0 : UINT32_C(1) << i;
     if (s->asked == all || ((silent & s->asked) && kvi_strong_now(s) < s->ask_all_ns))
         return;
-    s->job.c->stats.hedged_reads += s->state == KVI_STRONG_READING && (silent & s->asked);
+    s->job.jobs->stats.hedged_reads += s->state == KVI_STRONG_READING && (silent & s->asked);
     s->asked = all;
 }
 
@@ -130,7 +130,7 @@ static void ask_others(kvi_strong *s)
 
 uint64_t kvi_strong_ask_due(kvi_strong *s)
 {
-    const kvi_cluster *cluster = s->job.c->cluster;
+    const kvi_cluster *cluster = s->job.cluster;
     uint64_t next;
 
     ask_others(s);
@@ -171,7 +171,7 @@ void kvi_strong_begin_round(kvi_strong *s, enum kvi_strong_state state)
  * the first one that is reachable. */
 static unsigned choose_full(const kvi_strong *s)
 {
-    const kvi_cluster *cluster = s->job.c->cluster;
+    const kvi_cluster *cluster = s->job.cluster;
     unsigned full = 0;
 
     for (unsigned i = s->voters.count; i-- > 0;)
@@ -228,7 +228,7 @@ bool kvi_strong_heard_all(const kvi_strong *s)
 
     for (unsigned i = 0; i < s->voters.count; i++)
         if (!s->voter[i].answered && !(unreadable >> i & 1) &&
-            kvi_node_reachable(s->job.c->cluster, s->voters.nodes[i]))
+            kvi_node_reachable(s->job.cluster, s->voters.nodes[i]))
             return false;
     return true;
 }

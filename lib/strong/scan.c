@@ -6,10 +6,10 @@
  * replaced by the result of a get.
  */
 #include "base/error.h"
-#include "coordinator/strong.h"
+#include "strong/impl.h"
 
 typedef struct page {
-    kvi_coordinator *c;
+    kvi_jobs *jobs;
     kvi_request *request;
     kvi_buf keys; /* the merged page */
     uint32_t count, left;
@@ -18,7 +18,7 @@ typedef struct page {
 
 static void free_page(page *p)
 {
-    const kvi_mem *mem = p->c->mem;
+    const kvi_mem *mem = p->jobs->mem;
 
     for (uint32_t i = 0; i < p->count; i++) {
         kvi_buf_deinit(&p->gets[i].object);
@@ -39,7 +39,7 @@ static int collect(const page *p)
     r->entry_count = 0;
     for (uint32_t i = 0; i < p->count && !err; i++) {
         const kvi_request *get = &p->gets[i];
-        kvi_wire_entry entry = {kvi_ring_token(p->c->cluster->ring, get->key), get->key,
+        kvi_wire_entry entry = {kvi_ring_token(p->jobs->cluster->ring, get->key), get->key,
                                 kvi_buf_slice(&get->object)};
 
         if (get->err == KV_ENOTFOUND)
@@ -56,11 +56,11 @@ static int collect(const page *p)
 static void finish(page *p, int err)
 {
     kvi_request *r = p->request;
-    kvi_coordinator *c = p->c;
+    kvi_jobs *jobs = p->jobs;
 
     r->judged = true;
     free_page(p);
-    kvi_request_finish(c, r, err);
+    kvi_request_finish(jobs, r, err);
 }
 
 static void got(kvi_request *get)
@@ -76,37 +76,38 @@ static void begin_get(page *p, kvi_request *get, kvi_slice key)
     *get = (kvi_request){.call = KVI_REQUEST_GET,
                          .space = p->request->space,
                          .timeout_ns = p->request->timeout_ns,
-                         .begun_ns = p->c->cluster->now_ns,
+                         .begun_ns = p->jobs->cluster->now_ns,
                          .key = key,
                          .done = got,
                          .user = p};
-    kvi_buf_init(&get->object, p->c->mem);
-    kvi_buf_init(&get->sealed, p->c->mem);
-    kvi_buf_init(&get->entries, p->c->mem);
-    kvi_buf_init(&get->resume, p->c->mem);
+    kvi_buf_init(&get->object, p->jobs->mem);
+    kvi_buf_init(&get->sealed, p->jobs->mem);
+    kvi_buf_init(&get->entries, p->jobs->mem);
+    kvi_buf_init(&get->resume, p->jobs->mem);
     kvi_list_init(&get->link);
 }
 
-void kvi_strong_page(kvi_coordinator *c, kvi_request *request)
+void kvi_strong_page(kvi_strong_proposer *proposer, kvi_request *request)
 {
-    page *p = request->entry_count ? kvi_mem_zalloc(c->mem, 1, sizeof *p) : NULL;
+    kvi_jobs *jobs = proposer->jobs;
+    page *p = request->entry_count ? kvi_mem_zalloc(jobs->mem, 1, sizeof *p) : NULL;
     kvi_wire_items_iter it;
     kvi_wire_entry entry;
 
     if (p) {
-        kvi_buf_init(&p->keys, c->mem);
-        p->gets = kvi_mem_zalloc(c->mem, request->entry_count, sizeof *p->gets);
+        kvi_buf_init(&p->keys, jobs->mem);
+        p->gets = kvi_mem_zalloc(jobs->mem, request->entry_count, sizeof *p->gets);
     }
     if (!p || !p->gets) {
         int err = request->entry_count ? KV_ENOMEM : KV_OK;
 
-        kvi_mem_free(c->mem, p);
+        kvi_mem_free(jobs->mem, p);
         kvi_request_finish(
-            c, request,
+            jobs, request,
             err ? kvi_error_set(err, "cannot allocate memory for a page of an iteration") : KV_OK);
         return;
     }
-    p->c = c;
+    p->jobs = jobs;
     p->request = request;
     p->count = p->left = request->entry_count;
     p->keys = request->entries;
@@ -117,8 +118,8 @@ void kvi_strong_page(kvi_coordinator *c, kvi_request *request)
         int err;
 
         begin_get(p, get, entry.key);
-        err = kvi_strong_begin(c, get);
+        err = kvi_strong_begin(proposer, get);
         if (err)
-            kvi_request_finish(c, get, err);
+            kvi_request_finish(jobs, get, err);
     }
 }

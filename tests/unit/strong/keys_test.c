@@ -1,6 +1,6 @@
 /*
  * The queue of the writes of a key, and what a node remembers of its last write
- * (coordinator/strong_keys.c). Three nodes have all keys. The messages of a write tell how many
+ * (strong/keys.c). Three nodes have all keys. The messages of a write tell how many
  * round trips it needed.
  */
 #include <criterion/criterion.h>
@@ -8,7 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "coordinator/strong.h"
+#include "strong/strong.h"
 #include "support/cluster.h"
 
 #define MS        UINT64_C(1000000)
@@ -41,7 +41,7 @@ static void end(void)
     kvt_cluster_free(cl);
 }
 
-#define KEYS_TEST(name) Test(coordinator_strong_keys, name, .init = begin, .fini = end)
+#define KEYS_TEST(name) Test(strong_keys, name, .init = begin, .fini = end)
 
 static void start(unsigned node, cl_request *q, const char *key, const char *value)
 {

@@ -6,7 +6,7 @@
  */
 #include "base/check.h"
 #include "base/error.h"
-#include "coordinator/strong.h"
+#include "strong/impl.h"
 
 static uint64_t hash_of(const kvi_strong *s)
 {
@@ -24,61 +24,68 @@ static size_t size_of(const kvi_strong_key *k)
 }
 
 /* Forgets the key that has been idle for the longest time, and returns it. */
-static kvi_strong_key *take_oldest(kvi_coordinator *c)
+static kvi_strong_key *take_oldest(kvi_strong_proposer *proposer)
 {
-    kvi_strong_key *k = KVI_LIST_FIRST(&c->strong_recent, kvi_strong_key, recent);
+    kvi_strong_key *k = KVI_LIST_FIRST(&proposer->idle, kvi_strong_key, recent);
 
     KVI_ASSERT(!k->writer && kvi_list_empty(&k->waiting));
-    (void)kvi_map_remove(&c->strong_keys, k->hash);
+    (void)kvi_map_remove(&proposer->keys, k->hash);
     kvi_list_remove(&k->recent);
-    c->strong_idle_bytes -= size_of(k);
+    proposer->idle_bytes -= size_of(k);
     k->epoch = 0;
     return k;
 }
 
-static void free_key(kvi_coordinator *c, kvi_strong_key *k)
+static void free_key(kvi_strong_proposer *proposer, kvi_strong_key *k)
 {
     kvi_buf_deinit(&k->key);
     kvi_buf_deinit(&k->version);
-    kvi_mem_free(c->mem, k);
+    kvi_mem_free(proposer->jobs->mem, k);
 }
 
-void kvi_strong_keys_free(kvi_coordinator *c)
+void kvi_strong_proposer_init(kvi_strong_proposer *proposer, kvi_jobs *jobs)
 {
-    while (!kvi_list_empty(&c->strong_recent))
-        free_key(c, take_oldest(c));
-    KVI_ASSERT(c->strong_idle_bytes == 0);
-    KVI_ASSERT(kvi_map_count(&c->strong_keys) == 0);
-    kvi_map_deinit(&c->strong_keys);
+    *proposer = (kvi_strong_proposer){.jobs = jobs};
+    kvi_map_init(&proposer->keys, jobs->mem);
+    kvi_list_init(&proposer->idle);
+}
+
+void kvi_strong_proposer_deinit(kvi_strong_proposer *proposer)
+{
+    while (!kvi_list_empty(&proposer->idle))
+        free_key(proposer, take_oldest(proposer));
+    KVI_ASSERT(proposer->idle_bytes == 0);
+    KVI_ASSERT(kvi_map_count(&proposer->keys) == 0);
+    kvi_map_deinit(&proposer->keys);
 }
 
 /* Returns a key of which nothing is known. If the idle keys have almost all of their memory, that
  * of the oldest one is used again. NULL: there is no memory. */
-static kvi_strong_key *unknown_key(kvi_coordinator *c)
+static kvi_strong_key *unknown_key(kvi_strong_proposer *proposer)
 {
     kvi_strong_key *k;
 
-    if (c->strong_idle_bytes > KVI_STRONG_KEYS_BYTES / 16 * 15)
-        return take_oldest(c);
-    k = kvi_mem_zalloc(c->mem, 1, sizeof *k);
+    if (proposer->idle_bytes > KVI_STRONG_KEYS_BYTES / 16 * 15)
+        return take_oldest(proposer);
+    k = kvi_mem_zalloc(proposer->jobs->mem, 1, sizeof *k);
     if (!k)
         return NULL;
     kvi_list_init(&k->recent);
     kvi_list_init(&k->waiting);
-    kvi_buf_init(&k->key, c->mem);
-    kvi_buf_init(&k->version, c->mem);
+    kvi_buf_init(&k->key, proposer->jobs->mem);
+    kvi_buf_init(&k->version, proposer->jobs->mem);
     return k;
 }
 
-static int new_key(kvi_coordinator *c, uint64_t hash, kvi_strong_key **out)
+static int new_key(kvi_strong_proposer *proposer, uint64_t hash, kvi_strong_key **out)
 {
-    kvi_strong_key *k = unknown_key(c);
+    kvi_strong_key *k = unknown_key(proposer);
 
     if (!k)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a write");
     k->hash = hash;
-    if (kvi_map_insert(&c->strong_keys, hash, k)) {
-        free_key(c, k);
+    if (kvi_map_insert(&proposer->keys, hash, k)) {
+        free_key(proposer, k);
         return KV_ENOMEM;
     }
     *out = k;
@@ -87,10 +94,10 @@ static int new_key(kvi_coordinator *c, uint64_t hash, kvi_strong_key **out)
 
 int kvi_strong_enter(kvi_strong *s)
 {
-    kvi_coordinator *c = s->job.c;
+    kvi_strong_proposer *proposer = s->proposer;
     uint64_t hash = hash_of(s);
-    kvi_strong_key *k = kvi_map_find(&c->strong_keys, hash);
-    int err = k ? KV_OK : new_key(c, hash, &k);
+    kvi_strong_key *k = kvi_map_find(&proposer->keys, hash);
+    int err = k ? KV_OK : new_key(proposer, hash, &k);
 
     if (err)
         return err;
@@ -99,7 +106,7 @@ int kvi_strong_enter(kvi_strong *s)
         kvi_list_push_back(&k->waiting, &s->waits);
         return KVI_PENDING;
     }
-    c->strong_idle_bytes -= kvi_list_empty(&k->recent) ? 0 : size_of(k);
+    proposer->idle_bytes -= kvi_list_empty(&k->recent) ? 0 : size_of(k);
     kvi_list_remove(&k->recent);
     k->writer = s;
     return KV_OK;
@@ -125,7 +132,7 @@ static kvi_strong *next_writer(const kvi_strong_key *k)
 
 void kvi_strong_leave(kvi_strong *s)
 {
-    kvi_coordinator *c = s->job.c;
+    kvi_strong_proposer *proposer = s->proposer;
     kvi_strong_key *k = s->turn;
 
     if (!k)
@@ -139,13 +146,13 @@ void kvi_strong_leave(kvi_strong *s)
     if (!kvi_list_empty(&k->waiting)) {
         k->writer = next_writer(k);
         kvi_list_remove(&k->writer->waits);
-        kvi_job_wake(&k->writer->job, c->cluster->now_ns);
+        kvi_job_wake(&k->writer->job, s->job.cluster->now_ns);
         return;
     }
-    kvi_list_push_back(&c->strong_recent, &k->recent);
-    c->strong_idle_bytes += size_of(k);
-    while (c->strong_idle_bytes > KVI_STRONG_KEYS_BYTES)
-        free_key(c, take_oldest(c));
+    kvi_list_push_back(&proposer->idle, &k->recent);
+    proposer->idle_bytes += size_of(k);
+    while (proposer->idle_bytes > KVI_STRONG_KEYS_BYTES)
+        free_key(proposer, take_oldest(proposer));
 }
 
 bool kvi_strong_recall(kvi_strong *s, kvi_paxos_ballot *promised, kvi_object *o)

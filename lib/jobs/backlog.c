@@ -10,14 +10,14 @@
  * 3. The newest KEPT jobs are never hurried. So a value that is larger than the share is not sent a
  *    second time, as a hint, to a replica that is only a little slower than the others.
  */
-#include "coordinator/impl.h"
+#include "jobs/job.h"
 
 #define BUDGET_DIVISOR 8u
 #define KEPT           2u
 
 static void unlist(kvi_job *job)
 {
-    kvi_backlog *b = &job->c->backlog;
+    kvi_backlog *b = &job->jobs->backlog;
 
     kvi_list_remove(&job->backlog_link);
     b->bytes -= job->backlog_bytes;
@@ -26,9 +26,9 @@ static void unlist(kvi_job *job)
 
 void kvi_backlog_enter(kvi_job *job, size_t bytes)
 {
-    kvi_coordinator *c = job->c;
-    kvi_budget *budget = c->config.budget;
-    kvi_backlog *b = &c->backlog;
+    kvi_jobs *jobs = job->jobs;
+    kvi_budget *budget = jobs->budget;
+    kvi_backlog *b = &jobs->backlog;
 
     KVI_ASSERT(job->backlog_bytes == 0 && bytes > 0);
     kvi_budget_charge(budget, KVI_BUDGET_NET, bytes);
@@ -42,7 +42,7 @@ void kvi_backlog_enter(kvi_job *job, size_t bytes)
 
         unlist(oldest);
         oldest->hurried = true;
-        kvi_job_wake(oldest, c->cluster->now_ns);
+        kvi_job_wake(oldest, jobs->cluster->now_ns);
     }
 }
 
@@ -52,6 +52,6 @@ void kvi_backlog_leave(kvi_job *job)
         return;
     if (!job->hurried)
         unlist(job);
-    kvi_budget_end_lend(job->c->config.budget, job->backlog_bytes);
-    kvi_budget_release(job->c->config.budget, KVI_BUDGET_NET, job->backlog_bytes);
+    kvi_budget_end_lend(job->jobs->budget, job->backlog_bytes);
+    kvi_budget_release(job->jobs->budget, KVI_BUDGET_NET, job->backlog_bytes);
 }

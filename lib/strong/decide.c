@@ -3,7 +3,7 @@
  * strong.h.
  */
 #include "base/error.h"
-#include "coordinator/strong.h"
+#include "strong/impl.h"
 
 int kvi_strong_check(const kvi_request *r)
 {
@@ -31,7 +31,7 @@ int kvi_strong_check_time(const kvi_strong *s)
  * been dropped since the request began. */
 static int64_t expiry_of(const kvi_strong *s)
 {
-    const kvi_cluster *c = s->job.c->cluster;
+    const kvi_cluster *c = s->job.cluster;
     const kvi_ring_space *space = kvi_ring_space_of(c->ring, s->space);
     uint64_t ttl = s->request->ttl_ms || !space ? s->request->ttl_ms : space->policy.ttl_ms;
     int64_t at;
@@ -45,7 +45,7 @@ static int64_t expiry_of(const kvi_strong *s)
 /* Replaces the version in o by the put or delete of the request. */
 static int write(kvi_strong *s, kvi_object *o, uint64_t counter)
 {
-    const kvi_cluster *c = s->job.c->cluster;
+    const kvi_cluster *c = s->job.cluster;
     bool put = s->request->call == KVI_REQUEST_PUT;
     const kvi_sibling new = {.dot = {{s->writer, KVI_REGISTER_WRITE}, counter},
                              .flags = put ? 0 : KVI_SIBLING_TOMBSTONE,
@@ -61,7 +61,7 @@ static int write(kvi_strong *s, kvi_object *o, uint64_t counter)
 /* Replaces the version in o, which has expired or is missing, by a tombstone. */
 static int sweep(const kvi_strong *s, kvi_object *o, uint64_t counter)
 {
-    const kvi_cluster *c = s->job.c->cluster;
+    const kvi_cluster *c = s->job.cluster;
     const kvi_sibling new = {
         .dot = {{kvi_register_sweeper(s->writer), KVI_REGISTER_WRITE}, counter},
         .flags = KVI_SIBLING_TOMBSTONE,
@@ -93,8 +93,8 @@ static const char *obstacle(const kvi_strong *s, const kvi_object *o, bool live,
         return "KV_IF_PRESENT: the key has no value";
     if (r->context.len == 0)
         return NULL;
-    kvi_vv_init(&seen, s->job.c->mem);
-    *err = kvi_unseal(s->job.c, s->space, kvi_buf_slice(&s->key), r->context, &seen);
+    kvi_vv_init(&seen, s->job.jobs->mem);
+    *err = kvi_unseal(s->job.jobs, s->space, kvi_buf_slice(&s->key), r->context, &seen);
     if (live)
         same = seen.count == 1 && kvi_dot_eq(&seen.entries[0], &version->dot);
     else
@@ -155,7 +155,7 @@ static int decide_write(kvi_strong *s, kvi_object *o, bool live, bool settled, u
  * way to the replicas. */
 static bool is_young(const kvi_strong *s, const kvi_sibling *version)
 {
-    int64_t now = s->job.c->cluster->wall_ms;
+    int64_t now = s->job.cluster->wall_ms;
 
     return s->refresh->patient && version && version->written_ms <= now &&
            version->written_ms > now - (int64_t)KV_TIMEOUT_DEFAULT_MS;
@@ -164,7 +164,7 @@ static bool is_young(const kvi_strong *s, const kvi_sibling *version)
 int kvi_strong_decide(kvi_strong *s, kvi_object *o, bool settled, uint64_t counter)
 {
     const kvi_sibling *version = kvi_register_version(o);
-    const kvi_cluster *c = s->job.c->cluster;
+    const kvi_cluster *c = s->job.cluster;
     bool live = version && kvi_sibling_live(version, c->wall_ms);
     bool expired = version && !live && !(version->flags & KVI_SIBLING_TOMBSTONE);
 
@@ -205,7 +205,7 @@ static int seal(kvi_strong *s, const kvi_object *o)
              !(version->flags & KVI_SIBLING_TOMBSTONE))
         err = kvi_vv_add_dot(&seen, &version->dot);
     if (!err)
-        err = kvi_seal(s->job.c, s->space, kvi_buf_slice(&s->key), &seen, &s->request->sealed);
+        err = kvi_seal(s->job.jobs, s->space, kvi_buf_slice(&s->key), &seen, &s->request->sealed);
     kvi_vv_deinit(&seen);
     return err;
 }
@@ -244,7 +244,7 @@ void kvi_strong_answer(kvi_strong *s, const kvi_object *o)
     r->acks = r->primaries = (uint8_t)kvi_count_bits(s->accepted ? s->accepted : s->agreed);
     r->reached = s->durability;
     s->request = NULL;
-    kvi_request_finish(s->job.c, r, err);
+    kvi_request_finish(s->job.jobs, r, err);
 }
 
 void kvi_strong_fail(kvi_strong *s, int err)
@@ -261,7 +261,7 @@ void kvi_strong_fail(kvi_strong *s, int err)
         request->reached = s->durability;
     }
     if (request)
-        kvi_request_finish(s->job.c, request, err);
+        kvi_request_finish(s->job.jobs, request, err);
     if (refresh) {
         refresh->err = err;
         refresh->done(refresh);

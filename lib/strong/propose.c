@@ -3,15 +3,15 @@
  * strong.h.
  */
 #include "base/error.h"
-#include "coordinator/strong.h"
 #include "replica/removals.h"
+#include "strong/impl.h"
 
 /* Tries again because another proposer was faster, or the voters had different ballots. From the
  * second time on, after a random pause. There is also a pause if a version was refused: the voters
  * have then promised to accept that of another node, which needs the time of a round for it. */
 static void back_off(kvi_strong *s)
 {
-    kvi_cluster *cluster = s->job.c->cluster;
+    kvi_cluster *cluster = s->job.cluster;
     unsigned pauses = s->tries++;
     uint64_t longest = KVI_STRONG_PAUSE_NS << kvi_min_size(pauses, KVI_STRONG_PAUSE_DOUBLINGS);
 
@@ -161,7 +161,7 @@ void kvi_strong_need_all(kvi_strong *s)
     uint32_t others = 0;
 
     for (unsigned i = 0; i < s->voters.count; i++)
-        if (!(s->restored >> i & 1) && kvi_node_reachable(s->job.c->cluster, s->voters.nodes[i]))
+        if (!(s->restored >> i & 1) && kvi_node_reachable(s->job.cluster, s->voters.nodes[i]))
             others |= UINT32_C(1) << i;
     if (s->state < KVI_STRONG_READING || s->state > KVI_STRONG_ACCEPTING || s->restored == 0 ||
         kvi_electorate_is_quorum(&s->voters, others))
@@ -257,7 +257,7 @@ void kvi_strong_regain(kvi_strong *s)
         kvi_paxos_is_refused(&s->paxos))
         return;
     for (unsigned i = 0; i < s->voters.count; i++) {
-        if (s->voters.nodes[i] == s->job.c->cluster->self)
+        if (s->voters.nodes[i] == s->job.cluster->self)
             own = i;
         else if (!s->voter[i].answered)
             return;

@@ -1,11 +1,11 @@
 /*
- * The job of a request to a strong keyspace: its states and its attempts; see the header for the
+ * The job of a request to a strong keyspace: its states and its attempts; see strong.h for the
  * contract.
  */
-#include "coordinator/strong.h"
-
 #include "base/error.h"
 #include "replica/ballot_floor.h"
+#include "strong/impl.h"
+#include "vclock/hlc.h"
 
 #define CLOCK_POLL_NS (5 * KVI_MS_NS) /* between two checks whether the time is known */
 
@@ -17,13 +17,13 @@ static bool too_few_live(const kvi_strong *s)
     uint32_t living = 0;
 
     for (unsigned i = 0; i < s->voters.count; i++)
-        living |= kvi_node_dead(s->job.c->cluster, s->voters.nodes[i]) ? 0 : UINT32_C(1) << i;
+        living |= kvi_node_dead(s->job.cluster, s->voters.nodes[i]) ? 0 : UINT32_C(1) << i;
     return !kvi_electorate_is_quorum(&s->voters, living);
 }
 
 static int unavailable(const kvi_strong *s)
 {
-    const kvi_cluster *cluster = s->job.c->cluster;
+    const kvi_cluster *cluster = s->job.cluster;
     unsigned dead = 0;
     const char *first = "";
 
@@ -103,7 +103,7 @@ static uint64_t skip_of(const kvi_strong *s)
 
 static bool sets_expiry(const kvi_strong *s)
 {
-    const kvi_ring_space *space = kvi_ring_space_of(s->job.c->cluster->ring, s->space);
+    const kvi_ring_space *space = kvi_ring_space_of(s->job.cluster->ring, s->space);
     uint64_t ttl_ms = s->request->ttl_ms || !space ? s->request->ttl_ms : space->policy.ttl_ms;
 
     return ttl_ms != 0 && ttl_ms != KV_TTL_NONE;
@@ -114,7 +114,7 @@ static bool sets_expiry(const kvi_strong *s)
  * by the latest clock and ends by the earliest. A put is refused if that is far too long. */
 static int check_clock(kvi_strong *s)
 {
-    const kvi_cluster *c = s->job.c->cluster;
+    const kvi_cluster *c = s->job.cluster;
 
     if (kvi_cluster_time_trust(c) == KVI_TIME_AWAITED) {
         for (unsigned i = 0; i < s->voters.count; i++) /* pings the voters not met yet */
@@ -133,11 +133,11 @@ static int check_clock(kvi_strong *s)
 /* Begins with the voters of the ring known here. */
 static void attempt(kvi_strong *s)
 {
-    kvi_coordinator *c = s->job.c;
+    kvi_jobs *jobs = s->job.jobs;
     uint64_t counter = kvi_max_u64(s->paxos.ballot.counter, s->paxos.highest);
     uint64_t least = kvi_ballot_floor_highest(
-        c->cluster, kvi_replication_generation(c->config.replication, s->token));
-    int err = kvi_electorate_find(c->cluster, s->space, s->token, &s->voters);
+        jobs->cluster, kvi_replication_generation(jobs->replication, s->token));
+    int err = kvi_electorate_find(jobs->cluster, s->space, s->token, &s->voters);
 
     if (!err && s->first && !kvi_electorate_overlap(&s->proposed, &s->voters))
         err =
@@ -162,9 +162,9 @@ static void attempt(kvi_strong *s)
     if (counter > 0 && s->tries > 0 && !s->looks)
         counter += skip_of(s);
     s->unreadable = 0;
-    s->restarts = c->cluster->restarts;
+    s->restarts = jobs->cluster->restarts;
     if (!s->first)
-        s->writer = c->cluster->session_id + s->restarts;
+        s->writer = jobs->cluster->session_id + s->restarts;
     kvi_paxos_deinit(&s->paxos);
     kvi_paxos_init(&s->paxos, &s->arena.mem, s->writer, counter, s->voters.nodes, s->voters.count);
     kvi_paxos_set_groups(&s->paxos, s->voters.groups);
@@ -188,12 +188,12 @@ static void end(kvi_strong *s)
     kvi_buf_deinit(&s->version);
     kvi_buf_deinit(&s->key);
     kvi_arena_deinit(&s->arena);
-    kvi_mem_free(s->job.c->mem, s);
+    kvi_mem_free(s->job.jobs->mem, s);
 }
 
 static void give_up(kvi_strong *s)
 {
-    const kvi_cluster *cluster = s->job.c->cluster;
+    const kvi_cluster *cluster = s->job.cluster;
 
     if (s->first && s->job.canceled)
         kvi_strong_fail(s, kvi_error_set(KV_EUNCERTAIN, "the request was canceled after the write "
@@ -221,14 +221,14 @@ static void hand_over(kvi_strong *s)
     s->request = NULL;
     r->state = NULL;
     r->timeout_ns = s->deadline_ns - kvi_strong_now(s);
-    s->job.c->begin(s->job.c, r);
+    s->job.jobs->restart(s->job.jobs, r);
 }
 
 /* Returns when a waiting request goes on; KVI_NEVER: after the ring has changed, or when it is its
  * turn. */
 static uint64_t resumes_at(const kvi_strong *s)
 {
-    const kvi_ring *ring = s->job.c->cluster->ring;
+    const kvi_ring *ring = s->job.cluster->ring;
 
     if (s->state == KVI_STRONG_LINGERING)
         return s->resume_ns;
@@ -240,7 +240,7 @@ static uint64_t resumes_at(const kvi_strong *s)
 /* Starts the next attempt when it is due. */
 static void run_waiting(kvi_strong *s)
 {
-    const kvi_cluster *cluster = s->job.c->cluster;
+    const kvi_cluster *cluster = s->job.cluster;
     int err = KV_OK;
 
     if (!cluster->ring || kvi_ring_stage(cluster->ring) != KVI_RING_SERVING) {
@@ -269,7 +269,7 @@ static void run_waiting(kvi_strong *s)
 /* Follows a new ring document. Answers of other voters do not count any more. */
 static void follow_ring(kvi_strong *s)
 {
-    const kvi_cluster *cluster = s->job.c->cluster;
+    const kvi_cluster *cluster = s->job.cluster;
     kvi_electorate now;
 
     if (s->state < KVI_STRONG_READING || s->state > KVI_STRONG_ACCEPTING ||
@@ -290,7 +290,7 @@ static void follow_ring(kvi_strong *s)
 static void follow_restarts(kvi_strong *s)
 {
     if (s->state < KVI_STRONG_READING || s->state > KVI_STRONG_ACCEPTING ||
-        s->restarts == s->job.c->cluster->restarts)
+        s->restarts == s->job.cluster->restarts)
         return;
     s->state = KVI_STRONG_WAITING;
     s->resume_ns = 0;
@@ -393,35 +393,37 @@ static void due(kvi_job *job)
 
 static const kvi_job_ops strong_ops = {due, receive};
 
-static int begin(kvi_coordinator *c, uint32_t space, kvi_slice key, uint64_t timeout_ns,
+static int begin(kvi_strong_proposer *proposer, uint32_t space, kvi_slice key, uint64_t timeout_ns,
                  bool counted, kvi_strong **out)
 {
+    kvi_jobs *jobs = proposer->jobs;
     kvi_strong *s;
     int err;
 
-    if (c->closing) /* nothing would cancel it any more */
+    if (jobs->closing) /* nothing would cancel it any more */
         return kvi_error_set(KV_ECANCELED, "the store is closing");
-    s = kvi_mem_alloc(c->mem, sizeof *s);
+    s = kvi_mem_alloc(jobs->mem, sizeof *s);
     if (!s)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a request");
     memset(s, 0, offsetof(kvi_strong, region));
-    kvi_arena_init(&s->arena, c->mem, s->region, sizeof s->region);
+    kvi_arena_init(&s->arena, jobs->mem, s->region, sizeof s->region);
+    s->proposer = proposer;
     s->space = space;
-    s->writer = c->cluster->session_id;
-    s->deadline_ns = c->cluster->now_ns + kvi_min_u64(timeout_ns, KVI_NEVER / 2);
-    s->since_ns = c->cluster->now_ns;
+    s->writer = jobs->cluster->session_id;
+    s->deadline_ns = jobs->cluster->now_ns + kvi_min_u64(timeout_ns, KVI_NEVER / 2);
+    s->since_ns = jobs->cluster->now_ns;
     s->reserve_ns = s->deadline_ns - kvi_min_u64(timeout_ns / 4, KVI_STRONG_RESERVE_NS);
     kvi_list_init(&s->waits);
     kvi_buf_init(&s->key, &s->arena.mem);
     kvi_buf_init(&s->version, &s->arena.mem);
-    kvi_paxos_init(&s->paxos, &s->arena.mem, c->cluster->session_id, 0, s->voters.nodes, 1);
+    kvi_paxos_init(&s->paxos, &s->arena.mem, jobs->cluster->session_id, 0, s->voters.nodes, 1);
     err = kvi_buf_set(&s->key, key.data, key.len);
     if (!err)
-        err = kvi_job_begin(c, &s->job, &strong_ops, counted);
+        err = kvi_job_begin(jobs, &s->job, &strong_ops, counted);
     if (err) {
         kvi_buf_deinit(&s->key);
         kvi_arena_deinit(&s->arena);
-        kvi_mem_free(c->mem, s);
+        kvi_mem_free(jobs->mem, s);
         return err;
     }
     s->begun = s->job.id;
@@ -429,10 +431,10 @@ static int begin(kvi_coordinator *c, uint32_t space, kvi_slice key, uint64_t tim
     return KV_OK;
 }
 
-int kvi_strong_begin(kvi_coordinator *c, kvi_request *request)
+int kvi_strong_begin(kvi_strong_proposer *proposer, kvi_request *request)
 {
     kvi_strong *s = NULL;
-    int err = begin(c, request->space, request->key, request->timeout_ns, true, &s);
+    int err = begin(proposer, request->space, request->key, request->timeout_ns, true, &s);
 
     if (err)
         return err;
@@ -442,10 +444,10 @@ int kvi_strong_begin(kvi_coordinator *c, kvi_request *request)
     return KV_OK;
 }
 
-int kvi_strong_refresh(kvi_coordinator *c, kvi_refresh *refresh)
+int kvi_strong_refresh(kvi_strong_proposer *proposer, kvi_refresh *refresh)
 {
     kvi_strong *s = NULL;
-    int err = begin(c, refresh->space, refresh->key, KVI_STRONG_REFRESH_NS, false, &s);
+    int err = begin(proposer, refresh->space, refresh->key, KVI_STRONG_REFRESH_NS, false, &s);
 
     if (err)
         return err;

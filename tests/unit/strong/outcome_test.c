@@ -1,11 +1,11 @@
 /*
- * The outcome that a write to a strong keyspace reports (coordinator/strong.h) is what has become
+ * The outcome that a write to a strong keyspace reports (strong/strong.h) is what has become
  * of it: a write that succeeds has taken effect, and one that fails with KV_ECONFLICT never will.
  */
 #include <criterion/criterion.h>
 #include <string.h>
 
-#include "coordinator/strong.h"
+#include "strong/strong.h"
 #include "support/cluster.h"
 #include "support/failmem.h"
 #include "tombstones/gc_scan.h"
@@ -55,7 +55,7 @@ static bool finds(kvt_cluster *cl, unsigned node, uint32_t space, const char *va
 }
 
 /* A get of an expired value decides a tombstone, in competition with a put of the same node. */
-Test(coordinator_strong_outcome, a_tombstone_for_an_expired_value_is_not_taken_for_the_own_write)
+Test(strong_outcome, a_tombstone_for_an_expired_value_is_not_taken_for_the_own_write)
 {
     for (uint64_t seed = 1; seed <= SEEDS; seed++) {
         kvt_cluster *cl;
@@ -143,7 +143,7 @@ static void propose_to_one(scene *s, cl_request *q, unsigned away, unsigned repl
 
 /* A writer finds a delete in progress, and proposes a value for the absent key. The delete never
  * completes, so the key is not absent after all. */
-Test(coordinator_strong_outcome, a_write_that_was_refused_never_takes_effect)
+Test(strong_outcome, a_write_that_was_refused_never_takes_effect)
 {
     scene s;
     cl_request old, del, put, other;
@@ -181,7 +181,7 @@ Test(coordinator_strong_outcome, a_write_that_was_refused_never_takes_effect)
 }
 
 /* The clocks of two nodes differ, and only one of them takes the value for expired. */
-Test(coordinator_strong_outcome, a_condition_that_an_expired_value_fails_ends_the_value)
+Test(strong_outcome, a_condition_that_an_expired_value_fails_ends_the_value)
 {
     kvt_cluster *cl;
     uint32_t space = start(&cl, 1, 3, 3, NULL);
@@ -201,7 +201,7 @@ Test(coordinator_strong_outcome, a_condition_that_an_expired_value_fails_ends_th
 }
 
 /* Memory runs out at any moment, until the put has ended. */
-Test(coordinator_strong_outcome, a_put_without_memory_has_written_nothing_or_is_uncertain)
+Test(strong_outcome, a_put_without_memory_has_written_nothing_or_is_uncertain)
 {
     unsigned refused = 0, uncertain = 0;
 
@@ -241,7 +241,7 @@ static void delay(kvt_cluster *cl, unsigned from, unsigned to, uint64_t ns)
 
 /* A put is accepted by two replicas, whose answers are late. The next put is accepted by one of
  * them and by the third, which then loses the register, and says so to the first writer. */
-Test(coordinator_strong_outcome, a_late_majority_does_not_restore_an_older_version)
+Test(strong_outcome, a_late_majority_does_not_restore_an_older_version)
 {
     kvt_cluster *cl;
     uint32_t space = start(&cl, 3, 4, 3, NULL);
@@ -287,7 +287,7 @@ Test(coordinator_strong_outcome, a_late_majority_does_not_restore_an_older_versi
 
 /* Of three replicas, one has missed a write. Another one has just stopped, which no node has
  * noticed yet. The ballots of the two that are left differ. */
-Test(coordinator_strong_outcome, requests_do_not_wait_for_the_failure_detector)
+Test(strong_outcome, requests_do_not_wait_for_the_failure_detector)
 {
     static const enum kvi_request_call calls[] = {KVI_REQUEST_GET, KVI_REQUEST_PUT,
                                                   KVI_REQUEST_DELETE};
@@ -319,7 +319,7 @@ Test(coordinator_strong_outcome, requests_do_not_wait_for_the_failure_detector)
 /* --- requests before the ring is known -------------------------------------------------------- */
 
 /* Only the ring tells whether a keyspace is strong, so that r has no meaning. */
-Test(coordinator_strong_outcome, the_options_are_checked_when_the_keyspace_is_known)
+Test(strong_outcome, the_options_are_checked_when_the_keyspace_is_known)
 {
     kvt_cluster *cl;
     uint32_t strong = start(&cl, 1, 3, 3, NULL);
@@ -353,7 +353,7 @@ static void never(kvi_refresh *refresh)
 
 /* Other modules may ask for a refresh until the node has closed. Nothing would cancel it, so the
  * node would never close. */
-Test(coordinator_strong_outcome, no_refresh_begins_while_a_node_closes)
+Test(strong_outcome, no_refresh_begins_while_a_node_closes)
 {
     kvt_cluster *cl;
     kvi_refresh refresh = {.key = kvi_slice_of("k", 1), .done = never};
@@ -382,7 +382,7 @@ static void step_without_votes(kvt_cluster *cl, bool *proposed)
 }
 
 /* A put takes effect, but its node does not learn that before the key is deleted and removed. */
-Test(coordinator_strong_outcome, a_write_is_not_repeated_after_its_register_was_removed)
+Test(strong_outcome, a_write_is_not_repeated_after_its_register_was_removed)
 {
     kvt_cluster *cl;
     uint32_t space = start(&cl, 1, 3, 3, NULL);

@@ -82,7 +82,7 @@ static unsigned keys_at(unsigned node)
     return found;
 }
 
-Test(coordinator_backlog, writes_beyond_the_share_become_hints_and_arrive_later)
+Test(jobs_backlog, writes_beyond_the_share_become_hints_and_arrive_later)
 {
     size_t most;
 
@@ -98,7 +98,7 @@ Test(coordinator_backlog, writes_beyond_the_share_become_hints_and_arrive_later)
     kvt_cluster_free(cl);
 }
 
-Test(coordinator_backlog, the_newest_writes_wait_even_if_they_exceed_the_share)
+Test(jobs_backlog, the_newest_writes_wait_even_if_they_exceed_the_share)
 {
     begin(VALUE);
     cr_assert_geq(request_all(KVI_REQUEST_PUT, 2), 2 * VALUE);
@@ -106,7 +106,7 @@ Test(coordinator_backlog, the_newest_writes_wait_even_if_they_exceed_the_share)
     kvt_cluster_free(cl);
 }
 
-Test(coordinator_backlog, read_repairs_beyond_the_share_are_given_up)
+Test(jobs_backlog, read_repairs_beyond_the_share_are_given_up)
 {
     size_t most;
 

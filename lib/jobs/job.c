@@ -1,0 +1,193 @@
+/*
+ * The table of jobs, their timers and ids, and the requests that have finished; see the header.
+ */
+#include "jobs/job.h"
+
+#include "base/error.h"
+#include "jobs/peer.h"
+
+void kvi_jobs_init(kvi_jobs *jobs)
+{
+    kvi_list_init(&jobs->all);
+    kvi_list_init(&jobs->backlog.jobs);
+    kvi_list_init(&jobs->untimed);
+    kvi_list_init(&jobs->finished);
+    kvi_heap_init(&jobs->timers, jobs->mem);
+    kvi_map_init(&jobs->by_id, jobs->mem);
+    kvi_map_init(&jobs->peers, jobs->mem);
+    /* Answers to requests of an earlier session may still arrive. Ids start at a random number, so
+     * no such answer matches a new request. */
+    jobs->last_id = kvi_rng_next(&jobs->cluster->rng) >> 2;
+}
+
+void kvi_jobs_deinit(kvi_jobs *jobs)
+{
+    KVI_ASSERT(kvi_jobs_idle(jobs));
+    kvi_jobs_peers_deinit(jobs);
+    kvi_map_deinit(&jobs->by_id);
+    kvi_heap_deinit(&jobs->timers);
+}
+
+bool kvi_jobs_idle(const kvi_jobs *jobs)
+{
+    return kvi_list_empty(&jobs->all) && kvi_list_empty(&jobs->finished) &&
+           kvi_list_empty(&jobs->untimed);
+}
+
+int kvi_job_begin(kvi_jobs *jobs, kvi_job *job, const kvi_job_ops *ops, bool counted)
+{
+    int err;
+
+    if (counted && jobs->counted >= KVI_REQUESTS_MAX)
+        return kvi_error_set(KV_EBUSY, "%u requests are in progress, which is the limit",
+                             KVI_REQUESTS_MAX);
+    job->jobs = jobs;
+    job->cluster = jobs->cluster;
+    job->ops = ops;
+    job->id = jobs->last_id + 1;
+    job->counted = counted;
+    job->canceled = job->hurried = false;
+    job->backlog_bytes = 0;
+    kvi_heap_node_init(&job->timer);
+    err = kvi_map_insert(&jobs->by_id, job->id, job);
+    if (err)
+        return err;
+    err = kvi_heap_push(&jobs->timers, &job->timer, jobs->cluster->now_ns);
+    if (err) {
+        (void)kvi_map_remove(&jobs->by_id, job->id);
+        return err;
+    }
+    jobs->last_id++;
+    KVI_ASSERT(!(jobs->last_id & KVI_REPLICATION_ID));
+    kvi_list_push_back(&jobs->all, &job->link);
+    jobs->counted += counted;
+    return KV_OK;
+}
+
+void kvi_job_end(kvi_job *job)
+{
+    kvi_jobs *jobs = job->jobs;
+
+    KVI_ASSERT(kvi_heap_queued(&job->timer));
+    kvi_heap_remove(&jobs->timers, &job->timer);
+    (void)kvi_map_remove(&jobs->by_id, job->id);
+    kvi_list_remove(&job->link);
+    kvi_backlog_leave(job);
+    jobs->counted -= job->counted;
+}
+
+void kvi_job_count(kvi_job *job)
+{
+    job->jobs->counted += !job->counted;
+    job->counted = true;
+}
+
+int kvi_job_renew_id(kvi_job *job)
+{
+    kvi_jobs *jobs = job->jobs;
+    int err = kvi_map_insert(&jobs->by_id, jobs->last_id + 1, job);
+
+    if (err)
+        return err;
+    (void)kvi_map_remove(&jobs->by_id, job->id);
+    job->id = ++jobs->last_id;
+    return KV_OK;
+}
+
+void kvi_jobs_wake_all(kvi_jobs *jobs)
+{
+    KVI_LIST_EACH(n, &jobs->all)
+        kvi_job_wake(KVI_CONTAINER_OF(n, kvi_job, link), jobs->cluster->now_ns);
+}
+
+/* Returns true if a request failed because of its timeout: its own, or the earlier one that its
+ * coordinator was given. */
+static bool is_late(const kvi_jobs *jobs, const kvi_request *request)
+{
+    uint64_t spent = jobs->cluster->now_ns - request->begun_ns;
+
+    return spent >= request->timeout_ns - kvi_request_margin(request->timeout_ns);
+}
+
+/* Whether a value has expired is not known until other nodes have confirmed the time. */
+static bool waits_for_time(const kvi_jobs *jobs, const kvi_request *request)
+{
+    return request->timed && !jobs->closing && jobs->cluster->now_ns < jobs->cluster->time_ns;
+}
+
+void kvi_request_finish(kvi_jobs *jobs, kvi_request *request, int err)
+{
+    if ((err == KV_EUNAVAILABLE || err == KV_EUNCERTAIN) && is_late(jobs, request))
+        jobs->stats.timeouts++;
+    request->err = err;
+    request->state = NULL;
+    if (err && err != KV_ENOTFOUND) {
+        const char *detail = kvi_error_detail();
+        size_t len = kvi_min_size(strlen(detail), sizeof request->detail - 1);
+
+        memcpy(request->detail, detail, len);
+        request->detail[len] = 0;
+    }
+    kvi_list_push_back(waits_for_time(jobs, request) ? &jobs->untimed : &jobs->finished,
+                       &request->link);
+}
+
+/* Returns when the requests that wait for the time get their answers: at the end of the wait, or at
+ * the first time-out of one of them. */
+static uint64_t untimed_deadline(const kvi_jobs *jobs)
+{
+    uint64_t next = jobs->closing ? 0 : jobs->cluster->time_ns;
+
+    KVI_LIST_EACH(at, &jobs->untimed) {
+        const kvi_request *r = KVI_CONTAINER_OF(at, kvi_request, link);
+
+        next = kvi_min_u64(next, r->begun_ns + kvi_min_u64(r->timeout_ns, KVI_NEVER / 2));
+    }
+    return next;
+}
+
+/* Calls done for the requests that have finished so far. Those that finish meanwhile are left for
+ * the next call. */
+static void call_done(kvi_jobs *jobs)
+{
+    kvi_list now;
+
+    if (!kvi_list_empty(&jobs->untimed) && jobs->cluster->now_ns >= untimed_deadline(jobs))
+        kvi_list_move(&jobs->finished, &jobs->untimed);
+    if (kvi_list_empty(&jobs->finished))
+        return;
+    now = jobs->finished;
+    now.next->prev = now.prev->next = &now;
+    kvi_list_init(&jobs->finished);
+    while (!kvi_list_empty(&now)) {
+        kvi_request *request = KVI_LIST_FIRST(&now, kvi_request, link);
+
+        kvi_list_remove(&request->link);
+        request->done(request);
+    }
+}
+
+void kvi_jobs_tick(kvi_jobs *jobs)
+{
+    kvi_heap_node *first;
+
+    while ((first = kvi_heap_peek(&jobs->timers)) && first->key <= jobs->cluster->now_ns) {
+        kvi_job *job = KVI_CONTAINER_OF(first, kvi_job, timer);
+
+        kvi_heap_change(&jobs->timers, first, KVI_NEVER);
+        job->ops->due(job);
+    }
+    call_done(jobs);
+}
+
+uint64_t kvi_jobs_deadline(const kvi_jobs *jobs)
+{
+    const kvi_heap_node *first = kvi_heap_peek(&jobs->timers);
+    uint64_t next = first ? first->key : KVI_NEVER;
+
+    if (!kvi_list_empty(&jobs->finished))
+        return 0;
+    if (!kvi_list_empty(&jobs->untimed))
+        next = kvi_min_u64(next, untimed_deadline(jobs));
+    return next;
+}

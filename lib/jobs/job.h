@@ -1,0 +1,119 @@
+/*
+ * Jobs. Each request, and each part that this node executes for a request of another node, is one
+ * state machine. The table of jobs runs them, and hands their results to the clients.
+ *
+ * 1. A job runs when it is due, when a message with its id arrives, or when an effect that it
+ *    requested completes. It is due at once when it begins and when the ring or the reachability of
+ *    members changes. It then evaluates its whole situation again. So no job runs inside a call of
+ *    another module, and begin calls no callback.
+ * 2. Ids are counted from a random start and never reused. An answer whose id is unknown is late,
+ *    and is dropped.
+ * 3. A job is freed when it has answered, has nothing more to do, and no pending effect points to
+ *    it.
+ * 4. A function that is called with the result of a job may begin other jobs, but frees none.
+ *
+ * Step functions of the node's owner thread.
+ */
+#ifndef KVI_JOBS_JOB_H
+#define KVI_JOBS_JOB_H
+
+#include "base/check.h"
+#include "base/heap.h"
+#include "base/map.h"
+#include "jobs/request.h"
+#include "replication/replication.h"
+
+#define KVI_NEVER UINT64_MAX
+
+typedef struct kvi_job kvi_job;
+typedef struct kvi_jobs kvi_jobs;
+
+typedef struct kvi_job_ops {
+    /** Runs because its time has come. It sets the next time with kvi_job_wake, or is not due
+     *  again. */
+    void (*due)(kvi_job *job);
+    /** Handles a message with the job's id. NULL: none is expected. */
+    void (*receive)(kvi_job *job, uint64_t from, const kvi_wire_message *m);
+} kvi_job_ops;
+
+struct kvi_job {
+    kvi_jobs *jobs;
+    kvi_cluster *cluster; /* jobs->cluster */
+    const kvi_job_ops *ops;
+    kvi_list link; /* in kvi_jobs.all */
+    kvi_heap_node timer;
+    uint64_t id;
+    bool counted;  /* counts towards KVI_REQUESTS_MAX */
+    bool canceled; /* the job is to end when it is next due */
+    bool hurried;  /* the job is to wait for no other node any more (backlog.c) */
+    kvi_list backlog_link;
+    size_t backlog_bytes; /* 0: it has not entered the backlog */
+};
+
+/** The jobs that go on after their answer and are not hurried, the oldest first. */
+typedef struct kvi_backlog {
+    kvi_list jobs;
+    size_t count, bytes;
+} kvi_backlog;
+
+/** The table of jobs, and what all of them work with. */
+struct kvi_jobs {
+    /* Set by the owner before kvi_jobs_init(): */
+    const kvi_mem *mem;
+    kvi_effects *effects;
+    kvi_cluster *cluster;
+    kvi_replication *replication; /* this node's own replica */
+    kvi_budget *budget;           /* for the backlog */
+    /** Begins a request again that a job has given back. */
+    void (*restart)(kvi_jobs *jobs, kvi_request *request);
+
+    kvi_list all;
+    kvi_heap timers; /* all jobs; KVI_NEVER for those that wait for something else */
+    kvi_map by_id;
+    uint64_t last_id;
+    uint32_t counted;
+    kvi_backlog backlog;
+    kvi_list finished; /* requests whose done is to be called */
+    kvi_list untimed;  /* finished requests that wait for cluster->time_ns first */
+    kvi_map peers;     /* kvi_jobs_peer by node id (peer.h) */
+    bool closing;
+    kvi_request_stats stats;
+};
+
+/** The fields that the owner does not set are 0. */
+void kvi_jobs_init(kvi_jobs *jobs);
+/** The table is idle. */
+void kvi_jobs_deinit(kvi_jobs *jobs);
+/** Returns true if there is no job, and done was called for all requests. */
+bool kvi_jobs_idle(const kvi_jobs *jobs);
+/** Runs the jobs that are due, then calls done for the requests that have finished. */
+void kvi_jobs_tick(kvi_jobs *jobs);
+uint64_t kvi_jobs_deadline(const kvi_jobs *jobs);
+
+/** Adds a new job, which is due at once. KV_ENOMEM; KV_EBUSY: it is counted, and there are too
+ *  many. */
+int kvi_job_begin(kvi_jobs *jobs, kvi_job *job, const kvi_job_ops *ops, bool counted) KVI_NODISCARD;
+/** Removes the job, so that nothing finds it any more. The caller frees its memory. */
+void kvi_job_end(kvi_job *job);
+/** Makes the job due at at_ns, or earlier if that was requested before. */
+static inline void kvi_job_wake(kvi_job *job, uint64_t at_ns)
+{
+    if (at_ns < job->timer.key)
+        kvi_heap_change(&job->jobs->timers, &job->timer, at_ns);
+}
+/** Counts the job from now on, even above the limit, because it continues after its answer. */
+void kvi_job_count(kvi_job *job);
+/** Gives the job a new id. KV_ENOMEM. */
+int kvi_job_renew_id(kvi_job *job) KVI_NODISCARD;
+void kvi_jobs_wake_all(kvi_jobs *jobs);
+
+/** Takes note that the job goes on after its answer, and holds this much memory. Called once. */
+void kvi_backlog_enter(kvi_job *job, size_t bytes);
+/** Called by kvi_job_end(), also for a job that has not entered. */
+void kvi_backlog_leave(kvi_job *job);
+
+/** Sets the request's err and detail (this thread's, unless err is KV_OK), and schedules the call
+ *  of done. */
+void kvi_request_finish(kvi_jobs *jobs, kvi_request *request, int err);
+
+#endif

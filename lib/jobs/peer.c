@@ -1,0 +1,101 @@
+/*
+ * What jobs have learned of each other node; see the header.
+ */
+#include "jobs/peer.h"
+
+void kvi_jobs_peers_deinit(kvi_jobs *jobs)
+{
+    KVI_MAP_EACH(i, &jobs->peers) {
+        kvi_jobs_peer *p = kvi_map_at(&jobs->peers, i)->value;
+
+        kvi_map_deinit(&p->forwards);
+        kvi_mem_free(jobs->mem, p);
+    }
+    kvi_map_deinit(&jobs->peers);
+}
+
+kvi_jobs_peer *kvi_jobs_peer_of(kvi_jobs *jobs, uint64_t node)
+{
+    kvi_jobs_peer *p = kvi_map_find(&jobs->peers, node);
+
+    if (p)
+        return p;
+    p = kvi_mem_zalloc(jobs->mem, 1, sizeof *p);
+    if (!p)
+        return NULL;
+    if (kvi_map_insert(&jobs->peers, node, p)) {
+        kvi_mem_free(jobs->mem, p);
+        return NULL;
+    }
+    kvi_latency_init(&p->latency);
+    kvi_latency_init(&p->votes);
+    kvi_latency_init(&p->forwarding);
+    p->next_seq = p->least_seq =
+        (kvi_rng_next(&jobs->cluster->rng) >> 2) + 1; /* random start, as for
+                                                                               ids */
+    kvi_map_init(&p->forwards, jobs->mem);
+    return p;
+}
+
+void kvi_jobs_peer_took(kvi_jobs *jobs, uint64_t node, uint64_t ns)
+{
+    kvi_jobs_peer *p = kvi_jobs_peer_of(jobs, node);
+
+    if (p)
+        kvi_latency_took(&p->latency, ns);
+}
+
+/* --- lost writes ------------------------------------------------------------------------------ */
+
+#define TRY_MIN_NS KVI_SECOND_NS
+#define TRY_MAX_NS (30 * KVI_SECOND_NS)
+
+static kvi_jobs_peer *find(const kvi_jobs *jobs, uint64_t node)
+{
+    return kvi_map_find(&jobs->peers, node);
+}
+
+void kvi_jobs_peer_lost_write(kvi_jobs *jobs, uint64_t node)
+{
+    kvi_jobs_peer *p = find(jobs, node);
+
+    if (!p || (p->lost && jobs->cluster->now_ns < p->try_ns))
+        return; /* writes that were lost at the same time count once */
+    p->try_pause_ns = p->lost ? kvi_min_u64(2 * p->try_pause_ns, TRY_MAX_NS) : TRY_MIN_NS;
+    p->try_ns = jobs->cluster->now_ns + p->try_pause_ns;
+    p->lost = true;
+}
+
+void kvi_jobs_peer_answered(kvi_jobs *jobs, uint64_t node)
+{
+    kvi_jobs_peer *p = find(jobs, node);
+
+    if (!p)
+        return;
+    p->answered_ns = jobs->cluster->now_ns;
+    p->lost = false;
+}
+
+bool kvi_jobs_peer_loses_writes(const kvi_jobs *jobs, uint64_t node)
+{
+    const kvi_jobs_peer *p = find(jobs, node);
+
+    return p && p->lost;
+}
+
+bool kvi_jobs_peer_is_avoided(const kvi_jobs *jobs, uint64_t node)
+{
+    const kvi_jobs_peer *p = find(jobs, node);
+
+    return p && p->lost && jobs->cluster->now_ns < p->try_ns;
+}
+
+void kvi_jobs_peer_tried(kvi_jobs *jobs, uint64_t node)
+{
+    kvi_jobs_peer *p = find(jobs, node);
+
+    if (p && p->lost && jobs->cluster->now_ns >= p->try_ns) {
+        p->try_pause_ns = kvi_min_u64(2 * p->try_pause_ns, TRY_MAX_NS);
+        p->try_ns = jobs->cluster->now_ns + p->try_pause_ns;
+    }
+}

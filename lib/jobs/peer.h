@@ -1,0 +1,59 @@
+/*
+ * What jobs have learned of each other node: how fast it answers, whether it loses writes, and
+ * which forwarded writes wait for it. Thread: the node's owner.
+ */
+#ifndef KVI_JOBS_PEER_H
+#define KVI_JOBS_PEER_H
+
+#include "jobs/job.h"
+#include "jobs/latency.h"
+
+/** What this node knows of a peer. Never freed: there are as many as members. */
+typedef struct kvi_jobs_peer {
+    kvi_latency latency;    /* of reads */
+    kvi_latency votes;      /* of promises in strong keyspaces, which may be synced */
+    kvi_latency forwarding; /* of writes that the peer coordinates */
+    uint64_t answered_ns;   /* when it last answered such a write */
+    bool lost;              /* a write was not answered in time, and none has been since */
+    uint64_t try_ns;        /* lost: when the next write may go to it although another node is
+                               available */
+    uint64_t try_pause_ns;  /* lost: the pause after that attempt */
+    uint64_t introduced;    /* clients only: the session of the peer that knows this client as an
+                               origin */
+    uint64_t introduce_ns;  /* clients only: when to introduce this client again */
+    uint64_t next_seq;      /* of FORWARDs to the peer. Starts at a random number, which no earlier
+                               session has used */
+    kvi_map forwards;       /* sequence number -> the kvi_job that waits for the answer */
+    uint64_t least_seq;     /* no lower sequence number is in `forwards` */
+} kvi_jobs_peer;
+
+void kvi_jobs_peers_deinit(kvi_jobs *jobs);
+
+/** NULL: no memory. */
+kvi_jobs_peer *kvi_jobs_peer_of(kvi_jobs *jobs, uint64_t node);
+void kvi_jobs_peer_took(kvi_jobs *jobs, uint64_t node, uint64_t ns);
+
+/* A node may be alive and yet lose the writes of this one, if a link is broken or drops large
+ * messages. */
+
+/** Records that a peer has not answered a write in time. */
+void kvi_jobs_peer_lost_write(kvi_jobs *jobs, uint64_t node);
+void kvi_jobs_peer_answered(kvi_jobs *jobs, uint64_t node);
+/** Returns true if a peer has lost a write, and has answered none since. */
+bool kvi_jobs_peer_loses_writes(const kvi_jobs *jobs, uint64_t node);
+/** Returns true if a peer has lost a write, and it is too early to try it again. */
+bool kvi_jobs_peer_is_avoided(const kvi_jobs *jobs, uint64_t node);
+/** Records that a write is sent to a peer. */
+void kvi_jobs_peer_tried(kvi_jobs *jobs, uint64_t node);
+
+/** Returns the time to allow for the transmission of a message of this length to a node, at the
+ *  measured rate of the link, or at 10 MB/s if none was measured. */
+static inline uint64_t kvi_transmission_ns(const kvi_cluster *jobs, uint64_t node, size_t bytes)
+{
+    uint64_t measured_ns =
+        jobs->sending_ns ? jobs->sending_ns(jobs->user, node, bytes) : UINT64_MAX;
+
+    return measured_ns != UINT64_MAX ? measured_ns : (uint64_t)bytes * 100;
+}
+
+#endif

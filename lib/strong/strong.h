@@ -1,0 +1,97 @@
+/*
+ * Requests to strong keyspaces (KV_STRONG). Each key is a register (replica/register.h), and the
+ * node that a client sends a request to is its proposer. The replicas vote (replica/vote.h).
+ *
+ *   WAITING -> READING -> ENDING                         a get of a key without a write in progress
+ *   WAITING -> ACCEPTING -> ENDING                       a write of the last writer of the key
+ *   WAITING -> PREPARING -> ACCEPTING -> ENDING          every other write
+ *
+ * 1. A get ends after one round trip if a majority has accepted the same version. Otherwise it
+ *    completes the write in progress first, by proposing its version again.
+ * 2. The requests of this node that propose a version of a key are queued (keys.c), also
+ *    gets that end an expired value. So the newest version of this node in a history is that of the
+ *    request whose turn it is, or older than its first proposal. By accepting a version, the voters
+ *    promise the next ballot to the same node, which then needs no PREPARING.
+ * 3. Whether a condition holds is decided on a version that a majority has accepted. So an answer
+ *    that depends on a version is given only after that version was decided, even if the request
+ *    writes nothing.
+ *    Exception: a request that waits in the queue while a version is proposed and decided may be
+ *    answered by that version at once, because both happened after the request had begun.
+ *    For the same reason, if unconditional writes wait one after the other, only the last one is
+ *    proposed. The others take effect immediately before it, and no read sees them.
+ * 4. A proposer that was interrupted by another one tries again, after a random pause that grows.
+ *    The history of the version tells it whether its own write has taken effect meanwhile
+ *    (kvi_register_find()). So a write takes effect once, or not at all.
+ *    From the second interruption on, an attempt begins with a read, which disturbs no other
+ *    proposer and often has the answer. Then the ballot exceeds the one that was read by the age of
+ *    the request. So among any number of proposers the oldest request wins, and none starves.
+ * 5. An expired value counts as present until a tombstone was decided. So all nodes agree on when
+ *    it has ended, whatever their clocks say. A write that is refused because of the expiry decides
+ *    the tombstone first.
+ * 6. KV_EUNAVAILABLE: the write was never proposed, or a later version was decided without it.
+ *    KV_EUNCERTAIN: it was proposed, and its outcome was not known in time. The end of the time-out
+ *    is reserved for learning the outcome: no write is first proposed then. A put does not wait for
+ *    its time-out if too many voters have a full disk.
+ * 7. If the ring changes, a request goes on with the new voters. If a proposal of it may still be
+ *    pending at former ones, the two must overlap (electorate.h).
+ * 8. The answers of voters that continue from a backup (node/restored.h) do not count. If the
+ *    others are no quorum, the request starts again and needs the answers of all voters.
+ * 9. Reads and promises are first requested from a quorum, with this node if it is a voter. The
+ *    other voters are asked when one of these is late, and in every round after an interruption.
+ *    Versions are sent to all voters.
+ * 10. A write succeeds only by a version that a majority has accepted after the request began. So a
+ *    delete writes a tombstone even if the key has no value. That ballot is above those of all
+ *    writes that had ended as uncertain, which therefore cannot take effect any more.
+ * 11. A member that restarts may continue from a backup, and know neither the last write of this
+ *    node nor its promise. So after each restart this node proposes as another writer, and attempts
+ *    in progress start again. It then uses nothing that it remembers, and no new write has the dot,
+ *    and so the context, of a lost one. A write that is pending keeps its writer.
+ *
+ * Step functions of the node's owner thread.
+ */
+#ifndef KVI_STRONG_STRONG_H
+#define KVI_STRONG_STRONG_H
+
+#include "jobs/job.h"
+#include "replica/register.h"
+
+#define KVI_STRONG_READS           3u        /* rounds of READING before PREPARING */
+#define KVI_STRONG_PAUSE_NS        KVI_MS_NS /* after the first interruption; doubled */
+#define KVI_STRONG_PAUSE_DOUBLINGS 8u        /* how often */
+#define KVI_STRONG_DOUBLINGS       6u        /* of the pause before a message is sent again */
+#define KVI_STRONG_SKIP_MAX        4096u /* ballots that an attempt skips, one per ms of its age */
+#define KVI_STRONG_RESERVE_NS      (2 * KVI_SECOND_NS) /* 6: or a quarter of the time-out */
+/* For how long a write uses the promise that came with the last one. */
+#define KVI_STRONG_PROMISE_NS      (5 * KVI_SECOND_NS)
+/* Pause before a voter that could not vote is asked again. */
+#define KVI_STRONG_REFUSED_NS      (10 * KVI_MS_NS)
+#define KVI_STRONG_LATE_NS         (10 * KVI_MS_NS) /* least time for the last voters of a round */
+/* Longest wait of a refresh for all replicas. */
+#define KVI_STRONG_LINGER_NS       (500 * KVI_MS_NS)
+#define KVI_STRONG_REFRESH_NS      (5 * KVI_SECOND_NS) /* time-out of a refresh */
+#define KVI_STRONG_KEYS_BYTES      ((size_t)4 << 20)   /* of idle keys that are remembered */
+
+_Static_assert(KVI_STRONG_PROMISE_NS / KVI_MS_NS + KV_TIMEOUT_DEFAULT_MS <=
+                   KVI_REGISTER_KEEP_MS / 2,
+               "a history still has every write since the promise, even if clocks differ");
+
+/** This node as a proposer: the keys that it writes or has written (keys.c). */
+typedef struct kvi_strong_proposer {
+    kvi_jobs *jobs;
+    kvi_map keys;      /* kvi_strong_key by the hash of the key */
+    kvi_list idle;     /* the keys without a request, the least recently used first */
+    size_t idle_bytes; /* memory of these */
+} kvi_strong_proposer;
+
+void kvi_strong_proposer_init(kvi_strong_proposer *proposer, kvi_jobs *jobs);
+/** No request may be in progress. */
+void kvi_strong_proposer_deinit(kvi_strong_proposer *proposer);
+
+/** Starts a request. On failure nothing has begun. */
+int kvi_strong_begin(kvi_strong_proposer *proposer, kvi_request *request) KVI_NODISCARD;
+/** Starts to bring the replicas of a key up to date. */
+int kvi_strong_refresh(kvi_strong_proposer *proposer, kvi_refresh *refresh) KVI_NODISCARD;
+/** Replaces each entry of a page of an iteration by the result of a get, then ends the request. */
+void kvi_strong_page(kvi_strong_proposer *proposer, kvi_request *request);
+
+#endif
