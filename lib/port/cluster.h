@@ -70,6 +70,7 @@ typedef struct kvi_cluster {
      * for that sets the flag, again and again (membership/adopted_by_all.c). */
     uint64_t adopted_by_all;
     bool asks_adopted_by_all;
+    bool timers_known; /* private to port/timer.h */
     kvi_rng rng;
     /* The last birth number given to an actor, and the floors of births. When this node drops an
      * object, it raises the floor of the object's token above next_birth, so that no dot is used

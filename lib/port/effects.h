@@ -12,6 +12,8 @@
  * 3. A read sees every write whose `done` was called with KV_OK. Writes become readable in the
  *    order in which they were requested.
  * 4. A message may be lost, duplicated, delayed or reordered.
+ * 5. A read, write or sync with `for_client` is part of a client's request. Its `done` changes the
+ *    time of no timer, or calls kvi_timers_invalidate() itself (timer.h, 4).
  *
  * Implemented by node/, and by a recorder in the tests. Thread: the node's owner.
  */
@@ -32,6 +34,7 @@ typedef struct kvi_store_read {
     kvi_slice key;
     kvi_buf *value; /* out: replaced by the value; emptied if there is none */
     int err;        /* out: KV_OK, KV_ENOTFOUND, or the reason why the value is unknown */
+    bool for_client;
     void (*done)(struct kvi_store_read *r);
 } kvi_store_read;
 
@@ -49,6 +52,7 @@ typedef struct kvi_store_write {
     uint32_t count; /* at least 1 */
     /* Accepted on a full disk, too: it frees space, or the node cannot work without it. */
     bool needed;
+    bool for_client;
     int err;      /* out: KV_OK: readable. KV_EIO: some changes may have been written, and the store
                        accepts no more writes. Any other error: nothing was written */
     uint64_t seq; /* out: the sequence number to sync */
@@ -62,6 +66,7 @@ typedef struct kvi_store_sync {
     kvi_list link;
     uint64_t seq;
     int err;
+    bool for_client;
     void (*done)(struct kvi_store_sync *s);
 } kvi_store_sync;
 

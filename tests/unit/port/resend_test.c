@@ -1,0 +1,74 @@
+/*
+ * When a request to a member is sent again: after the round trip, and not while it is in transit.
+ */
+#include "port/resend.h"
+
+#include <criterion/criterion.h>
+
+enum { SELF = 1, NEAR, FAR, ROUND_TRIP = 300, ID = 77 };
+
+static const kvi_backoff BACKOFF = {10, 40};
+static uint64_t id_in_transit;
+static kvi_cluster cluster;
+
+static uint64_t round_trip_ns(void *user, uint64_t node)
+{
+    (void)user;
+    return node == FAR ? ROUND_TRIP : 0;
+}
+
+static bool in_transit(void *user, uint64_t node, uint64_t id)
+{
+    (void)user;
+    return node != NEAR && id == id_in_transit;
+}
+
+static void set_up(void)
+{
+    id_in_transit = 0;
+    cluster = (kvi_cluster){
+        .self = SELF, .now_ns = 1000, .round_trip_ns = round_trip_ns, .in_transit = in_transit};
+}
+
+TestSuite(resend, .init = set_up);
+
+Test(resend, pause_begins_after_the_round_trip)
+{
+    kvi_retry near = {0}, far = {0};
+
+    kvi_retry_sent(&near, BACKOFF, &cluster, NEAR);
+    kvi_retry_sent(&far, BACKOFF, &cluster, FAR);
+    cluster.now_ns += 10;
+    cr_assert(kvi_retry_is_overdue(&near, &cluster, NEAR, ID));
+    cluster.now_ns += ROUND_TRIP - 1;
+    cr_assert_not(kvi_retry_is_overdue(&far, &cluster, FAR, ID));
+    cluster.now_ns++;
+    cr_assert(kvi_retry_is_overdue(&far, &cluster, FAR, ID));
+    kvi_retry_sent(&far, BACKOFF, &cluster, FAR);
+    cr_assert_eq(far.due_ns, cluster.now_ns + ROUND_TRIP + 20); /* the round trip is not doubled */
+}
+
+Test(resend, request_in_transit_is_never_overdue)
+{
+    kvi_retry r = {0};
+
+    kvi_retry_sent(&r, BACKOFF, &cluster, FAR);
+    id_in_transit = ID;
+    for (unsigned i = 0; i < 5; i++) {
+        cluster.now_ns = r.due_ns;
+        cr_assert_not(kvi_retry_is_overdue(&r, &cluster, FAR, ID));
+        cr_assert_eq(r.due_ns, cluster.now_ns + ROUND_TRIP + 10);
+    }
+    cr_assert_eq(r.tries, 1);
+    id_in_transit = ID + 1;
+    cluster.now_ns = r.due_ns;
+    cr_assert(kvi_retry_is_overdue(&r, &cluster, FAR, ID));
+}
+
+Test(resend, request_to_this_node_is_never_in_transit)
+{
+    kvi_retry r = {0};
+
+    id_in_transit = ID;
+    cr_assert(kvi_retry_is_overdue(&r, &cluster, SELF, ID));
+}
