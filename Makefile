@@ -146,8 +146,8 @@ programs = $(patsubst %.c,$(BUILD)/$1/%,$2)
 THREADED = api/cancel api/checkpoint api/condition api/delete_range api/delete_range_threads api/dump \
            api/explain api/fork api/get_many api/get_threads api/older api/open api/open_sizes api/placed_async \
            api/read_only api/repair api/ring api/stats api/store api/submit api/submit_threads api/verify \
-           base/budget base/epoch base/error lsm/iter_open lsm/log_sync lsm/memtable lsm/read lsm/snapshot \
-           lsm/tables lsm/task lsm/write_threads node/mailbox node/open node/step os/event os/fork os/fs_mem \
+           base/budget base/epoch base/error lsm/iter_open lsm/log_sync lsm/read lsm/snapshot lsm/tables \
+           lsm/task lsm/write_threads memtable/memtable node/mailbox node/open node/step os/event os/fork os/fs_mem \
            os/fs os/lock os/notifier os/step_executor os/thread_pool os/thread sim/sim_history \
            sim/sim_transport_check sstable/block_allocator sstable/block_cache sstable/codec sstable/table \
            storage/sync transport/loop transport/tcp_check transport/tcp_names transport/tcp_process \
@@ -453,7 +453,7 @@ fuzz: $(call programs,fuzz,$(FUZZ_SRC))  ## the corpus, then SECONDS= (20) of fu
 
 # The directory is named after the format's number and the commit. Existing files are never replaced.
 CORPUS = tests/corpus/$(shell sed -n 's/^\#define KVI_CURRENT_FORMAT *\([0-9]*\)u$$/\1/p' \
-           lib/lsm/manifest_format.h)-$(shell git rev-parse --short=7 HEAD)
+           lib/manifest/manifest_format.h)-$(shell git rev-parse --short=7 HEAD)
 corpus: $(BUILD)/debug/tests/integration/corpus_worker  ## add the stores that this commit writes to tests/corpus
 	@mkdir -p tests/corpus
 	$< $(CORPUS)

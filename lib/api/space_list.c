@@ -6,7 +6,7 @@
 #include "api/space.h"
 #include "base/bytes.h"
 #include "base/error.h"
-#include "lsm/sort.h"
+#include "base/sort.h"
 #include "os/cancel.h"
 
 static int add(kvi_buf *out, uint32_t id, kvi_slice name, const kv_policy *policy)
@@ -173,7 +173,7 @@ static int show_named(const kvi_buf *list, kv_space_info *spaces, size_t *count)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a list of keyspaces");
     for (size_t i = 0; i < named; i++)
         order[i].info = &all[i + 1];
-    kvi_lsm_sort(order, named, sizeof *order, by_name);
+    kvi_sort(order, named, sizeof *order, by_name);
     for (size_t i = 0; spaces && i < named && i < *count; i++)
         show(order[i].info, kvi_struct_array_at(spaces, i));
     kvi_mem_free(list->mem, order);

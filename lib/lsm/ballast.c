@@ -3,8 +3,8 @@
  */
 #include "lsm/ballast.h"
 
-#include "lsm/dir_listing.h"
 #include "lsm/engine.h"
+#include "manifest/dir_listing.h"
 
 #define BYTES_LEAST (UINT64_C(256) << 10)
 #define BYTES_MOST  (UINT64_C(64) << 20) /* some file systems have to write them */
@@ -42,24 +42,24 @@ void kvi_lsm_ballast_create(kvi_lsm *l, uint64_t left)
 {
     uint64_t bytes = wanted_bytes(l, left);
     kvi_os_file *file;
-    kvi_lsm_name name;
+    kvi_file_name name;
     int err;
 
     if (l->ephemeral || bytes == 0 || left <= atomic_load(&l->room.given) ||
         table_bytes_written(l) > 0 || atomic_load(&l->room.compacting) > 0 ||
         atomic_exchange(&l->room.holding, true))
         return;
-    kvi_lsm_name_log_tmp(name, KVI_LSM_BALLAST_NO);
+    kvi_file_name_log_tmp(name, KVI_LSM_BALLAST_NO);
     err = kvi_os_dir_lookup(l->dir, name) == KV_OK
               ? KV_EEXIST
-              : kvi_lsm_new_file_create(l->dir, KVI_LSM_BALLAST_NO, &file);
+              : kvi_new_file_create(l->dir, KVI_LSM_BALLAST_NO, &file);
     if (!err) {
         err = fill(file, bytes);
         (void)file->ops->close(file); /* it contains only zeros */
         if (!err)
-            err = kvi_lsm_new_file_name(l->dir, KVI_LSM_BALLAST_NO, name);
+            err = kvi_new_file_name(l->dir, KVI_LSM_BALLAST_NO, name);
         if (err)
-            kvi_lsm_new_file_abandon(l->dir, KVI_LSM_BALLAST_NO);
+            kvi_new_file_abandon(l->dir, KVI_LSM_BALLAST_NO);
     }
     if (err) {
         atomic_store(&l->room.holding, false);
@@ -72,29 +72,29 @@ void kvi_lsm_ballast_create(kvi_lsm *l, uint64_t left)
 bool kvi_lsm_ballast_release(kvi_lsm *l)
 {
     uint64_t bytes = atomic_exchange(&l->room.held, 0), left = 0;
-    kvi_lsm_name name;
+    kvi_file_name name;
 
     if (bytes == 0)
         return false;
     if (l->dir->ops->room && l->dir->ops->room(l->dir, &left) == KV_OK)
         atomic_store(&l->room.given, left + bytes + table_bytes_written(l));
-    kvi_lsm_name_log_tmp(name, KVI_LSM_BALLAST_NO);
+    kvi_file_name_log_tmp(name, KVI_LSM_BALLAST_NO);
     kvi_os_dir_unlink_quietly(l->dir, name); /* if that fails, the next session takes it over */
     kvi_lsm_disk_space_sub(l, bytes);
     atomic_store(&l->room.holding, false);
     return true;
 }
 
-bool kvi_lsm_ballast_adopt(kvi_lsm *l, const kvi_lsm_dir_entry *listed)
+bool kvi_lsm_ballast_adopt(kvi_lsm *l, const kvi_dir_entry *listed)
 {
     kvi_os_file *file;
-    kvi_lsm_name name;
+    kvi_file_name name;
     uint64_t bytes;
     int err;
 
-    if (listed->kind != KVI_LSM_NAME_IS_TMP || listed->number != KVI_LSM_BALLAST_NO)
+    if (listed->kind != KVI_FILE_NAME_IS_TMP || listed->number != KVI_LSM_BALLAST_NO)
         return false;
-    kvi_lsm_name_log_tmp(name, KVI_LSM_BALLAST_NO);
+    kvi_file_name_log_tmp(name, KVI_LSM_BALLAST_NO);
     err = l->dir->ops->open(l->dir, name, KVI_OS_READ, &file);
     if (err)
         return false;

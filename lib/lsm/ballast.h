@@ -22,7 +22,7 @@
 #define KVI_LSM_BALLAST_CHUNK (16u << 10) /* its size is a multiple of this */
 
 typedef struct kvi_lsm kvi_lsm;
-struct kvi_lsm_dir_entry;
+struct kvi_dir_entry;
 
 /** Creates the ballast, unless it exists or background work is writing tables. left: free bytes on
  *  the disk. */
@@ -34,6 +34,6 @@ bool kvi_lsm_ballast_release(kvi_lsm *l);
 
 /** Returns whether the file is the ballast of an earlier session, and takes it over. For
  *  opening. */
-bool kvi_lsm_ballast_adopt(kvi_lsm *l, const struct kvi_lsm_dir_entry *file);
+bool kvi_lsm_ballast_adopt(kvi_lsm *l, const struct kvi_dir_entry *file);
 
 #endif

@@ -5,7 +5,7 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "lsm/engine.h"
-#include "lsm/file_names.h"
+#include "manifest/file_names.h"
 
 /* Makes the file and its name durable, because a saved mark must not outlive its file. An existing
  * file is opened for reading: an overlay file system copies a file that is opened for writing, and
@@ -17,7 +17,7 @@ static int make_durable(kvi_lsm *l, enum kvi_os_open how)
     kvi_os_dir *dir = l->dir;
     kvi_os_file *file;
     uint64_t size = 0;
-    int err = dir->ops->open(dir, KVI_LSM_NAME_BIRTH_MARK, how, &file), closed;
+    int err = dir->ops->open(dir, KVI_FILE_NAME_BIRTH_MARK, how, &file), closed;
 
     if (err)
         return err;
@@ -31,7 +31,7 @@ static int make_durable(kvi_lsm *l, enum kvi_os_open how)
         return err;
     err = kvi_lsm_dir_sync(l, age);
     if (err && size == 0) /* one with contents is another program's */
-        kvi_os_dir_unlink_quietly(dir, KVI_LSM_NAME_BIRTH_MARK);
+        kvi_os_dir_unlink_quietly(dir, KVI_FILE_NAME_BIRTH_MARK);
     return err;
 }
 
@@ -39,13 +39,13 @@ int kvi_lsm_birth_mark(kvi_lsm *l, uint64_t known, uint64_t *mark)
 {
     kvi_os_dir *dir = l->dir;
     uint64_t found = 0;
-    int err = dir->ops->birth ? dir->ops->birth(dir, KVI_LSM_NAME_BIRTH_MARK, &found) : KV_OK;
+    int err = dir->ops->birth ? dir->ops->birth(dir, KVI_FILE_NAME_BIRTH_MARK, &found) : KV_OK;
 
     KVI_ASSERT(!l->read_only);
     if (err == KV_ENOENT) {
         err = make_durable(l, KVI_OS_CREATE);
         if (!err)
-            err = dir->ops->birth(dir, KVI_LSM_NAME_BIRTH_MARK, &found);
+            err = dir->ops->birth(dir, KVI_FILE_NAME_BIRTH_MARK, &found);
     } else if (!err && found != 0 && found != known) { /* a crash may have come before its sync */
         err = make_durable(l, KVI_OS_READ);
     }

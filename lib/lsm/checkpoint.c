@@ -7,7 +7,7 @@
  *    if links are impossible. If a table is missing or truncated, so it is in the copy, which opens
  *    with the same loss.
  * 3. CURRENT is written last, when everything else, including its name, is on disk
- *    (kvi_lsm_manifest_roll()). Before that the directory has no store; after it, a complete one.
+ *    (kvi_manifest_roll()). Before that the directory has no store; after it, a complete one.
  * 4. The new directory is locked meanwhile, like that of an open store.
  * 5. The copy of a placed store is marked as a copy, with a number of its own, because the node
  *    identity in it belongs to the original directory (membership/identity.h).
@@ -27,10 +27,10 @@ typedef struct checkpoint {
     const char *path;
     kvi_os_dir *to;
     bool locked;
-    kvi_lsm_state state; /* its version is referenced */
-    bool no_links;       /* a link was refused, so others would be too */
+    kvi_manifest_state state; /* its version is referenced */
+    bool no_links;            /* a link was refused, so others would be too */
     kvi_buf chunk;
-    kvi_buf logs; /* names of the copied logs, kvi_lsm_name each */
+    kvi_buf logs; /* names of the copied logs, kvi_file_name each */
 } checkpoint;
 
 /* Returns whether a call that ended with err should be repeated: it lacked a file descriptor, and
@@ -47,7 +47,7 @@ static void note_name(void *user, const char *name)
     uint64_t unused;
     bool *empty = user;
 
-    *empty = *empty && kvi_lsm_name_parse(name, &unused) == KVI_LSM_NAME_IS_LOCK;
+    *empty = *empty && kvi_file_name_parse(name, &unused) == KVI_FILE_NAME_IS_LOCK;
 }
 
 static void note_any(void *user, const char *name)
@@ -79,7 +79,7 @@ static int lock_dir(checkpoint *c)
     int err;
 
     do
-        err = c->to->ops->lock(c->to, KVI_LSM_NAME_LOCK, &locked_by);
+        err = c->to->ops->lock(c->to, KVI_FILE_NAME_LOCK, &locked_by);
     while (again(c, err));
     c->locked = err == KV_OK;
     return err;
@@ -154,14 +154,14 @@ static int copy_file(checkpoint *c, kvi_os_file *from, uint64_t size, const char
 }
 
 /* Reports a missing table to the store. The copy is made without it. */
-static int miss_table(const checkpoint *c, const kvi_lsm_file *f, const char *name)
+static int miss_table(const checkpoint *c, const kvi_version_file *f, const char *name)
 {
     kvi_os_log(&c->l->env, KV_LOG_ERROR, "checkpoint-lacks-table", kvi_log_text("file", name));
     kvi_lsm_damage_report(c->l, f->number);
     return KV_OK;
 }
 
-static int copy_table(checkpoint *c, const kvi_lsm_file *f, const char *name)
+static int copy_table(checkpoint *c, const kvi_version_file *f, const char *name)
 {
     kvi_os_file *from;
     int err = c->l->dir->ops->open(c->l->dir, name, KVI_OS_READ, &from);
@@ -171,13 +171,13 @@ static int copy_table(checkpoint *c, const kvi_lsm_file *f, const char *name)
     return err ? err : copy_file(c, from, f->size, name);
 }
 
-static int take_table(checkpoint *c, const kvi_lsm_file *f)
+static int take_table(checkpoint *c, const kvi_version_file *f)
 {
     kvi_os_dir *dir = c->l->dir;
-    kvi_lsm_name name;
+    kvi_file_name name;
     int err = KV_ENOTSUP;
 
-    kvi_lsm_name_table(name, f->number);
+    kvi_file_name_table(name, f->number);
     if (dir->ops->link && !c->no_links)
         err = dir->ops->link(dir, name, c->to);
     if (err == KV_ENOENT)
@@ -190,7 +190,7 @@ static int take_table(checkpoint *c, const kvi_lsm_file *f)
 
 static int take_tables(checkpoint *c)
 {
-    const kvi_lsm_version *v = c->state.version;
+    const kvi_version *v = c->state.version;
     int err = KV_OK;
 
     for (uint32_t level = 0; !err && level < KVI_LSM_LEVELS; level++)
@@ -207,25 +207,25 @@ static int take_tables(checkpoint *c)
 static int find_logs(checkpoint *c)
 {
     const kvi_lsm_prover prover = {c->l->mem, c->l->dir, c->l->store.id};
-    kvi_lsm_dir_listing all;
-    int err = kvi_lsm_dir_listing_read(&all, c->l->mem, c->l->dir);
+    kvi_dir_listing all;
+    int err = kvi_dir_listing_read(&all, c->l->mem, c->l->dir);
 
     if (err)
         return err;
     kvi_buf_clear(&c->logs);
     for (size_t i = 0; !err && i < all.count; i++) {
-        const kvi_lsm_dir_entry *f = &all.files[i];
-        kvi_lsm_name name = "";
+        const kvi_dir_entry *f = &all.files[i];
+        kvi_file_name name = "";
         bool own = false;
 
-        if (f->kind == KVI_LSM_NAME_IS_LOG && f->number >= c->l->log_floor &&
+        if (f->kind == KVI_FILE_NAME_IS_LOG && f->number >= c->l->log_floor &&
             f->number < c->l->first_file)
             err = kvi_lsm_file_prove(&prover, f, &own);
-        kvi_lsm_dir_entry_name(f, name);
+        kvi_dir_entry_name(f, name);
         if (own)
             err = kvi_buf_append(&c->logs, name, sizeof name);
     }
-    kvi_lsm_dir_listing_free(&all);
+    kvi_dir_listing_free(&all);
     return err;
 }
 
@@ -253,7 +253,7 @@ static int take_logs(checkpoint *c)
     do
         err = find_logs(c);
     while (again(c, err));
-    for (size_t at = 0; !err && at < c->logs.len; at += sizeof(kvi_lsm_name))
+    for (size_t at = 0; !err && at < c->logs.len; at += sizeof(kvi_file_name))
         do
             err = copy_log(c, (const char *)c->logs.data + at);
         while (again(c, err));
@@ -285,43 +285,43 @@ static void take_state(checkpoint *c)
     kvi_lsm *l = c->l;
 
     kvi_os_mutex_lock(&l->manifest_lock);
-    c->state = (kvi_lsm_state){.store = l->store,
-                               .flushed_seq = atomic_load(&l->flushed_seq),
-                               .version = kvi_lsm_version_current(l)};
+    c->state = (kvi_manifest_state){.store = l->store,
+                                    .flushed_seq = atomic_load(&l->flushed_seq),
+                                    .version = kvi_lsm_version_current(l)};
     kvi_os_mutex_unlock(&l->manifest_lock);
 }
 
 /* Writes the manifest and CURRENT. *begun: on failure, CURRENT may exist. */
 static int write_manifest(checkpoint *c, bool *begun)
 {
-    kvi_lsm_manifest m;
+    kvi_manifest m;
     uint64_t number = atomic_load(&c->l->next_file); /* above those of its tables */
     int err;
 
     c->state.log_floor = c->l->read_only ? c->l->log_floor : number;
     c->state.next_file = number + 1;
-    kvi_lsm_manifest_init(&m, c->l->mem, c->to);
-    err = kvi_lsm_manifest_roll(&m, &c->state, number);
+    kvi_manifest_init(&m, c->l->mem, c->to);
+    err = kvi_manifest_roll(&m, &c->state, number);
     *begun = err && m.broken;
-    kvi_lsm_manifest_close(&m);
+    kvi_manifest_close(&m);
     return err;
 }
 
 /* Deletes the files that were created, as far as possible. */
 static void undo(checkpoint *c)
 {
-    const kvi_lsm_version *v = c->state.version;
+    const kvi_version *v = c->state.version;
 
     for (uint32_t level = 0; v && level < KVI_LSM_LEVELS; level++)
         for (uint32_t i = 0; i < v->level[level].count; i++) {
-            kvi_lsm_name name;
+            kvi_file_name name;
 
-            kvi_lsm_name_table(name, v->level[level].files[i]->number);
+            kvi_file_name_table(name, v->level[level].files[i]->number);
             kvi_os_dir_unlink_quietly(c->to, name);
         }
-    for (size_t at = 0; at < c->logs.len; at += sizeof(kvi_lsm_name))
+    for (size_t at = 0; at < c->logs.len; at += sizeof(kvi_file_name))
         kvi_os_dir_unlink_quietly(c->to, (const char *)c->logs.data + at);
-    kvi_os_dir_unlink_quietly(c->to, KVI_LSM_NAME_LOCK);
+    kvi_os_dir_unlink_quietly(c->to, KVI_FILE_NAME_LOCK);
 }
 
 int kvi_lsm_checkpoint_check(const kvi_lsm *l)
@@ -364,7 +364,7 @@ int kvi_lsm_checkpoint(kvi_lsm *l, const char *path)
         undo(&c);
         err = kvi_error_set(err, "%s", detail);
     }
-    kvi_lsm_version_unref(c.state.version);
+    kvi_version_unref(c.state.version);
     kvi_budget_release(l->budget, KVI_BUDGET_WORK, c.chunk.cap);
     kvi_buf_deinit(&c.chunk);
     kvi_buf_deinit(&c.logs);

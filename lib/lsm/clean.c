@@ -10,18 +10,18 @@
  */
 #include "base/check.h"
 #include "lsm/engine.h"
-#include "lsm/file_names.h"
+#include "manifest/file_names.h"
 
-static void add_trash(kvi_lsm *l, kvi_lsm_file *f)
+static void add_trash(kvi_lsm *l, kvi_version_file *f)
 {
-    kvi_lsm_file *head = atomic_load(&l->obsolete_files);
+    kvi_version_file *head = atomic_load(&l->obsolete_files);
 
     do {
         f->next_obsolete = head;
     } while (!atomic_compare_exchange_weak(&l->obsolete_files, &head, f));
 }
 
-void kvi_lsm_file_obsolete(kvi_lsm_file *f, void *lsm)
+void kvi_lsm_file_obsolete(kvi_version_file *f, void *lsm)
 {
     kvi_lsm *l = lsm;
 
@@ -32,7 +32,7 @@ void kvi_lsm_file_obsolete(kvi_lsm_file *f, void *lsm)
 
 /** Removes the table's blocks from the cache. An open table knows where they are; other threads may
  *  be closing it. */
-static void uncache(kvi_lsm *l, const kvi_lsm_file *f)
+static void uncache(kvi_lsm *l, const kvi_version_file *f)
 {
     kvi_epoch_guard guard = kvi_epoch_enter(l->epoch);
     kvi_lsm_table *t = atomic_load(&f->table);
@@ -49,12 +49,12 @@ static void uncache(kvi_lsm *l, const kvi_lsm_file *f)
 }
 
 /** Deletes the file of a table. A missing file uses no disk space either. */
-static void delete_file(kvi_lsm *l, const kvi_lsm_file *f)
+static void delete_file(kvi_lsm *l, const kvi_version_file *f)
 {
-    kvi_lsm_name name;
+    kvi_file_name name;
     int r;
 
-    kvi_lsm_name_table(name, f->number);
+    kvi_file_name_table(name, f->number);
     r = l->dir->ops->unlink(l->dir, name);
     if (r == KV_OK || r == KV_ENOENT)
         kvi_lsm_disk_space_sub(l, f->size);
@@ -64,7 +64,7 @@ static void delete_file(kvi_lsm *l, const kvi_lsm_file *f)
 }
 
 /** Frees a file object that no version contains, and deletes its file if it is doomed. */
-static void clean_file(kvi_lsm *l, kvi_lsm_file *f)
+static void clean_file(kvi_lsm *l, kvi_version_file *f)
 {
     bool doomed = atomic_load(&f->doomed);
 
@@ -78,13 +78,13 @@ static void clean_file(kvi_lsm *l, kvi_lsm_file *f)
 
 void kvi_lsm_clean(kvi_lsm *l)
 {
-    kvi_lsm_file *f;
+    kvi_version_file *f;
 
     if (l->epoch)
         (void)kvi_epoch_poll(l->epoch);
     f = atomic_exchange(&l->obsolete_files, NULL);
     while (f) {
-        kvi_lsm_file *next = f->next_obsolete;
+        kvi_version_file *next = f->next_obsolete;
 
         clean_file(l, f);
         f = next;
@@ -93,13 +93,13 @@ void kvi_lsm_clean(kvi_lsm *l)
 
 bool kvi_lsm_clean_some(kvi_lsm *l)
 {
-    kvi_lsm_file *first = atomic_exchange(&l->obsolete_files, NULL), *rest;
+    kvi_version_file *first = atomic_exchange(&l->obsolete_files, NULL), *rest;
 
     if (!first)
         return false;
     rest = first->next_obsolete;
     while (rest) {
-        kvi_lsm_file *next = rest->next_obsolete;
+        kvi_version_file *next = rest->next_obsolete;
 
         add_trash(l, rest);
         rest = next;

@@ -28,13 +28,13 @@
 
 struct kvi_lsm_compaction {
     kvi_lsm *lsm;
-    kvi_lsm_version *version; /* referenced; holds the input */
+    kvi_version *version; /* referenced; holds the input */
     kvi_lsm_pick pick;
     kvi_cursor *input;
     kvi_lsm_retention retention;
     kvi_lsm_output output;
-    kvi_lsm_edit edit; /* removes the input, adds the outputs so far */
-    kvi_buf last_key;  /* last key of the open output */
+    kvi_version_edit edit; /* removes the input, adds the outputs so far */
+    kvi_buf last_key;      /* last key of the open output */
     /* Per level: files before this index are below all keys to come. */
     uint32_t beneath_at[KVI_LSM_LEVELS];
     uint64_t cover, cover_max; /* bytes of the next level under the open output, and their limit */
@@ -55,7 +55,7 @@ static bool beneath(void *user, kvi_slice key)
         uint32_t *at = &c->beneath_at[level];
 
         while (*at < c->version->level[level].count) {
-            const kvi_lsm_file *f = c->version->level[level].files[*at];
+            const kvi_version_file *f = c->version->level[level].files[*at];
 
             if (kvi_slice_cmp(key, f->largest) <= 0) {
                 if (kvi_slice_cmp(key, f->smallest) >= 0)
@@ -82,9 +82,9 @@ static void compaction_free(struct kvi_lsm_compaction *c)
     if (c->input)
         c->input->ops->close(c->input);
     kvi_lsm_retention_deinit(&c->retention);
-    kvi_lsm_edit_deinit(&c->edit);
+    kvi_version_edit_deinit(&c->edit);
     kvi_buf_deinit(&c->last_key);
-    kvi_lsm_version_unref(c->version);
+    kvi_version_unref(c->version);
     kvi_mem_free(l->mem, c);
 }
 
@@ -137,7 +137,7 @@ static int note_inputs(struct kvi_lsm_compaction *c)
         for (uint32_t i = 0; r == KV_OK && i < run->count; i++) {
             c->expected_entries += run->files[i]->entries;
             c->level0_bytes += level == 0 ? run->files[i]->size : 0;
-            r = kvi_lsm_edit_remove(&c->edit, level, run->files[i]->number);
+            r = kvi_version_edit_remove(&c->edit, level, run->files[i]->number);
         }
     }
     return r;
@@ -158,14 +158,14 @@ static bool is_quiet(kvi_lsm *l)
     size_t claimed;
 
     kvi_os_mutex_lock(&l->write_lock);
-    claimed = kvi_lsm_memtable_claimed(l->active);
+    claimed = kvi_memtable_claimed(l->active);
     kvi_os_mutex_unlock(&l->write_lock);
     return claimed < l->shape.memtable_bytes / 8;
 }
 
 /** Picks the next compaction. While disk space is low, work that frees some comes first. Picks
  *  nothing that does not find enough space. */
-static void pick(kvi_lsm *l, const kvi_lsm_version *v, const kvi_lsm_retention *retention,
+static void pick(kvi_lsm *l, const kvi_version *v, const kvi_lsm_retention *retention,
                  kvi_lsm_pick *out)
 {
     bool scarce = atomic_load(&l->room.scarce);
@@ -195,7 +195,7 @@ static void pick(kvi_lsm *l, const kvi_lsm_version *v, const kvi_lsm_retention *
  *  descriptors, or if the output may not fit into the free space: level 0 may have grown since the
  *  reserve was measured. If not even the oldest table fits, only deletes in newer tables can make
  *  the output small enough, so these stay in the pick. */
-static void pick_oldest(kvi_lsm *l, const kvi_lsm_version *v, kvi_lsm_pick *p)
+static void pick_oldest(kvi_lsm *l, const kvi_version *v, kvi_lsm_pick *p)
 {
     uint32_t count = v->level[0].count, most = count;
     kvi_lsm_pick full;
@@ -245,7 +245,7 @@ static int compaction_begin(kvi_lsm *l, struct kvi_lsm_compaction **out)
     atomic_fetch_add(&l->unfinished, 1);
     c->reported_ns = kvi_os_mono_ns(l->env.clock);
     c->version = kvi_lsm_version_current(l);
-    kvi_lsm_edit_init(&c->edit, l->mem);
+    kvi_version_edit_init(&c->edit, l->mem);
     kvi_buf_init(&c->last_key, l->mem);
     r = kvi_lsm_retention_init(&c->retention, l, beneath, c);
     if (r < 0)
@@ -277,7 +277,7 @@ fail:
 
 static int close_output(struct kvi_lsm_compaction *c)
 {
-    kvi_lsm_file *f;
+    kvi_version_file *f;
     int r = kvi_lsm_output_finish(&c->output, &f);
 
     if (r < 0)
@@ -285,7 +285,7 @@ static int close_output(struct kvi_lsm_compaction *c)
     atomic_store(&f->doomed, true); /* until it is installed */
     f->cleared_seq = kvi_lsm_retention_cleared_seq(&c->retention, f->seq_min);
     kvi_lsm_count(&c->lsm->stats.compaction_write_bytes, f->size);
-    return kvi_lsm_edit_add(&c->edit, c->pick.to, f);
+    return kvi_version_edit_add(&c->edit, c->pick.to, f);
 }
 
 /** Counts the files of the next level under the open output. A file that does not end below key
@@ -382,8 +382,8 @@ static int move_down(struct kvi_lsm_compaction *c)
     int r = KV_OK;
 
     for (uint32_t i = 0; r == KV_OK && i < run->count; i++) {
-        kvi_lsm_file_ref(run->files[i]);
-        r = kvi_lsm_edit_add(&c->edit, c->pick.to, run->files[i]);
+        kvi_version_file_ref(run->files[i]);
+        r = kvi_version_edit_add(&c->edit, c->pick.to, run->files[i]);
     }
     return r < 0 ? r : kvi_lsm_install(c->lsm, &c->edit, false);
 }

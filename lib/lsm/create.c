@@ -20,7 +20,7 @@ static int draw_identity(kvi_lsm *l, uint8_t layout)
     return KV_OK;
 }
 
-void kvi_lsm_set_identity(kvi_lsm *l, const kvi_lsm_store *store)
+void kvi_lsm_set_identity(kvi_lsm *l, const kvi_manifest_store *store)
 {
     l->store = *store;
     l->sst.store_seed = kvi_hash64(l->store.id, sizeof l->store.id, 0);
@@ -30,43 +30,43 @@ void kvi_lsm_set_identity(kvi_lsm *l, const kvi_lsm_store *store)
 int kvi_lsm_find_store_files(kvi_lsm *l, bool *remains)
 {
     const kvi_lsm_known nothing = {.prover = {l->mem, l->dir, NULL}};
-    kvi_lsm_dir_listing own;
+    kvi_dir_listing own;
     int r;
 
-    kvi_lsm_dir_listing_init(&own, l->mem);
+    kvi_dir_listing_init(&own, l->mem);
     r = kvi_lsm_own_files_read(&own, &nothing);
     *remains = false;
     for (size_t i = 0; i < own.count; i++)
-        *remains |=
-            own.files[i].kind == KVI_LSM_NAME_IS_LOG || own.files[i].kind == KVI_LSM_NAME_IS_TABLE;
-    kvi_lsm_dir_listing_free(&own);
+        *remains |= own.files[i].kind == KVI_FILE_NAME_IS_LOG ||
+                    own.files[i].kind == KVI_FILE_NAME_IS_TABLE;
+    kvi_dir_listing_free(&own);
     return r;
 }
 
 /** Moves the first file number past files of other programs that could be taken for damaged logs
  *  (own_files.h). */
-static int avoid_other_logs(kvi_lsm *l, kvi_lsm_state *state)
+static int avoid_other_logs(kvi_lsm *l, kvi_manifest_state *state)
 {
-    kvi_lsm_dir_listing all;
-    int r = kvi_lsm_dir_listing_read(&all, l->mem, l->dir);
+    kvi_dir_listing all;
+    int r = kvi_dir_listing_read(&all, l->mem, l->dir);
 
     if (r < 0)
         return r;
     for (size_t i = 0; i < all.count; i++)
-        if (all.files[i].kind == KVI_LSM_NAME_IS_LOG &&
+        if (all.files[i].kind == KVI_FILE_NAME_IS_LOG &&
             all.files[i].number <= state->next_file + 2 * (uint64_t)KVI_LSM_LOG_DISTANCE_MAX) {
             state->next_file = kvi_max_u64(state->next_file, all.files[i].number + 1);
             state->log_floor = state->next_file;
         }
-    kvi_lsm_dir_listing_free(&all);
+    kvi_dir_listing_free(&all);
     return KV_OK;
 }
 
 int kvi_lsm_create(kvi_lsm *l, uint8_t layout)
 {
     _Atomic uint64_t first = 1;
-    uint64_t manifest_no = kvi_lsm_new_file_number(l->dir, &first, kvi_lsm_name_manifest);
-    kvi_lsm_state state = {.next_file = manifest_no + 1};
+    uint64_t manifest_no = kvi_new_file_number(l->dir, &first, kvi_file_name_manifest);
+    kvi_manifest_state state = {.next_file = manifest_no + 1};
     bool remains;
     int r = kvi_lsm_find_store_files(l, &remains);
 
@@ -81,15 +81,15 @@ int kvi_lsm_create(kvi_lsm *l, uint8_t layout)
         r = draw_identity(l, layout);
     if (r < 0)
         return r;
-    r = kvi_lsm_version_new(l->mem, &state.version);
+    r = kvi_version_new(l->mem, &state.version);
     if (r < 0)
         return r;
     state.store = l->store;
-    r = kvi_lsm_manifest_roll(&l->manifest, &state, manifest_no);
+    r = kvi_manifest_roll(&l->manifest, &state, manifest_no);
     if (r == KV_OK) { /* it is opened next, like any other store */
-        kvi_lsm_manifest_finish(&l->manifest, &(kvi_lsm_closed){0});
-        kvi_lsm_manifest_close(&l->manifest);
+        kvi_manifest_finish(&l->manifest, &(kvi_manifest_closed){0});
+        kvi_manifest_close(&l->manifest);
     }
-    kvi_lsm_version_unref(state.version);
+    kvi_version_unref(state.version);
     return r;
 }

@@ -5,7 +5,7 @@
 
 #include "base/check.h"
 #include "lsm/engine.h"
-#include "lsm/file_names.h"
+#include "manifest/file_names.h"
 
 /* Time until a table that the disk failed to read is checked again. */
 #define RETRY_NS KVI_MINUTE_NS
@@ -119,7 +119,7 @@ void kvi_lsm_damage_report(void *lsm, uint64_t table)
 
 static bool find_table(kvi_lsm_damage_work *w, uint64_t table)
 {
-    const kvi_lsm_version *v = w->version;
+    const kvi_version *v = w->version;
 
     for (w->level = 0; w->level < KVI_LSM_LEVELS; w->level++)
         for (w->at = 0; w->at < v->level[w->level].count; w->at++) {
@@ -135,7 +135,7 @@ static bool find_table(kvi_lsm_damage_work *w, uint64_t table)
 static void failed(kvi_lsm *l, const kvi_lsm_damage_work *w, int err)
 {
     kvi_lsm_damaged *x;
-    kvi_lsm_name name;
+    kvi_file_name name;
     bool told;
 
     atomic_store(&w->f->lossy, true);
@@ -148,7 +148,7 @@ static void failed(kvi_lsm *l, const kvi_lsm_damage_work *w, int err)
     }
     recount(&l->damage);
     kvi_os_mutex_unlock(&l->damage.lock);
-    kvi_lsm_name_table(name, w->f->number);
+    kvi_file_name_table(name, w->f->number);
     if (!told)
         kvi_os_log(&l->env, KV_LOG_WARN, "damage-left", kvi_log_text("file", name),
                    kvi_log_text("reason", kvi_error_name(err)),
@@ -166,7 +166,7 @@ static bool work_on(kvi_lsm *l, const kvi_lsm_damaged *x)
 
     if (!find_table(&w, x->table)) { /* it was compacted, or removed as a whole */
         settle(&l->damage, x->table, 0, x->state);
-        kvi_lsm_version_unref(w.version);
+        kvi_version_unref(w.version);
         return true;
     }
     err = kvi_lsm_tables_open_file(&l->tables, w.f, &w.file);
@@ -183,7 +183,7 @@ static bool work_on(kvi_lsm *l, const kvi_lsm_damaged *x)
         settle(&l->damage, x->table, lossy, KVI_LSM_DAMAGE_LOST);
     if (w.file)
         (void)w.file->ops->close(w.file); /* it was only read */
-    kvi_lsm_version_unref(w.version);
+    kvi_version_unref(w.version);
     return err == KV_OK;
 }
 
@@ -196,7 +196,7 @@ static void forget_gone(kvi_lsm *l)
     while (next(&l->damage, x.table, true, &x))
         if (!find_table(&w, x.table))
             settle(&l->damage, x.table, 0, x.state);
-    kvi_lsm_version_unref(w.version);
+    kvi_version_unref(w.version);
 }
 
 /** Returns whether it is too early for another attempt: on a failing disk, each may take
@@ -266,7 +266,7 @@ int kvi_lsm_lost_next(kvi_lsm *l, uint64_t after, kvi_buf *from, kvi_buf *to, ui
             if (!err)
                 err = kvi_buf_set(to, w.f->largest.data, w.f->largest.len);
         }
-        kvi_lsm_version_unref(w.version);
+        kvi_version_unref(w.version);
     }
     if (!err)
         *table = x.table;

@@ -33,6 +33,7 @@
 
 #include <stdatomic.h>
 
+#include "lsm/lsm.h"
 #include "lsm/tables.h"
 #include "os/lock.h"
 
@@ -81,7 +82,7 @@ void kvi_lsm_damage_process(kvi_lsm *l);
 
 /** Renames the file of a table that is being removed, if it is to be kept for inspection (2) and
  *  there is space. Returns whether it did: then the file still uses disk space. */
-bool kvi_lsm_damage_keep_file(kvi_lsm *l, const kvi_lsm_file *f);
+bool kvi_lsm_damage_keep_file(kvi_lsm *l, const kvi_version_file *f);
 /** Counts a file that an earlier session kept. For opening. */
 void kvi_lsm_damage_count_kept_file(kvi_lsm *l, const char *name);
 /** Deletes all kept files to free disk space. */
@@ -92,9 +93,9 @@ void kvi_lsm_damage_drop_kept(kvi_lsm *l);
 /** A table that is being handled. */
 typedef struct kvi_lsm_damage_work {
     kvi_lsm *l;
-    kvi_lsm_version *version; /* referenced */
-    uint32_t level, at;       /* its position in the version */
-    kvi_lsm_file *f;
+    kvi_version *version; /* referenced */
+    uint32_t level, at;   /* its position in the version */
+    kvi_version_file *f;
     kvi_os_file *file; /* NULL: the file is missing */
     bool rechecked;    /* the disk failed to read it at the last check */
 } kvi_lsm_damage_work;

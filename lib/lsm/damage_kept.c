@@ -11,16 +11,16 @@ static void count_kept(kvi_lsm *l, uint64_t bytes)
     atomic_fetch_add(&l->damage.kept_bytes, bytes);
 }
 
-bool kvi_lsm_damage_keep_file(kvi_lsm *l, const kvi_lsm_file *f)
+bool kvi_lsm_damage_keep_file(kvi_lsm *l, const kvi_version_file *f)
 {
-    kvi_lsm_name from, to;
+    kvi_file_name from, to;
 
     if (!atomic_load(&f->kept) ||
         atomic_load(&l->damage.kept_bytes) + f->size > KVI_LSM_KEPT_BYTES ||
         atomic_load(&l->room.scarce))
         return false;
-    kvi_lsm_name_table(from, f->number);
-    kvi_lsm_name_kept(to, f->number);
+    kvi_file_name_table(from, f->number);
+    kvi_file_name_kept(to, f->number);
     if (l->dir->ops->rename_new(l->dir, from, to) < 0)
         return false;
     count_kept(l, f->size);
@@ -48,23 +48,23 @@ void kvi_lsm_damage_count_kept_file(kvi_lsm *l, const char *name)
 void kvi_lsm_damage_drop_kept(kvi_lsm *l)
 {
     const kvi_lsm_prover prover = {l->mem, l->dir, l->store.id};
-    kvi_lsm_dir_listing files;
+    kvi_dir_listing files;
 
-    if (kvi_lsm_dir_listing_read(&files, l->mem, l->dir) < 0)
+    if (kvi_dir_listing_read(&files, l->mem, l->dir) < 0)
         return; /* it is tried again while disk space is low */
     atomic_store(&l->damage.kept, 0);
     kvi_lsm_disk_space_sub(l, atomic_exchange(&l->damage.kept_bytes, 0));
     for (size_t i = 0; i < files.count; i++) {
-        kvi_lsm_name name;
+        kvi_file_name name;
         bool own;
 
-        if (files.files[i].kind != KVI_LSM_NAME_IS_KEPT ||
+        if (files.files[i].kind != KVI_FILE_NAME_IS_KEPT ||
             kvi_lsm_file_prove(&prover, &files.files[i], &own) < 0 || !own)
             continue;
-        kvi_lsm_dir_entry_name(&files.files[i], name);
+        kvi_dir_entry_name(&files.files[i], name);
         if (l->dir->ops->unlink(l->dir, name) < 0)
             kvi_lsm_damage_count_kept_file(l, name);
     }
-    kvi_lsm_dir_listing_free(&files);
+    kvi_dir_listing_free(&files);
     kvi_lsm_disk_space_measure(l);
 }

@@ -8,8 +8,8 @@
 #include "base/check.h"
 #include "lsm/damage.h"
 #include "lsm/engine.h"
-#include "lsm/file_names.h"
 #include "lsm/output.h"
+#include "manifest/file_names.h"
 #include "sstable/table_salvage.h"
 
 enum part { BELOW, LOSSY, BEHIND };
@@ -24,7 +24,7 @@ typedef struct apart {
     kvi_slice from, to;   /* first and last key of the table with missing ranges */
     enum part part;       /* part that the output is for */
     kvi_lsm_output output;
-    kvi_lsm_edit edit;
+    kvi_version_edit edit;
     uint64_t lossy; /* number of the table with missing ranges; 0: not written yet */
 } apart;
 
@@ -60,7 +60,7 @@ static int survey(apart *a)
  * belongs to it, with all of its versions. */
 static void choose_range(apart *a)
 {
-    const kvi_lsm_file *f = a->w->f;
+    const kvi_version_file *f = a->w->f;
 
     a->from = a->first > 0 ? kvi_sst_table_salvage_fence(&a->left, a->first - 1).key : f->smallest;
     a->to = kvi_sst_table_salvage_fence(&a->left, a->last).key;
@@ -72,7 +72,7 @@ static void choose_range(apart *a)
 
 static int close_output(apart *a)
 {
-    kvi_lsm_file *f;
+    kvi_version_file *f;
     int err = kvi_lsm_output_finish(&a->output, &f);
 
     if (err)
@@ -83,7 +83,7 @@ static int close_output(apart *a)
         atomic_store(&f->lossy, true);
         a->lossy = f->number;
     }
-    return kvi_lsm_edit_add(&a->edit, a->w->level, f);
+    return kvi_version_edit_add(&a->edit, a->w->level, f);
 }
 
 /* Switches the output to the table of a part. */
@@ -138,7 +138,7 @@ static int lose_block(apart *a, uint32_t block)
 /* Records the whole table as lost: there is no file. */
 static int lose_all(apart *a)
 {
-    const kvi_lsm_file *f = a->w->f;
+    const kvi_version_file *f = a->w->f;
     const kvi_sst_missing_range lost = {f->smallest, f->largest, 0,
                                         f->seq_min,  f->seq_max, {NULL, 0}};
     int err = enter(a, LOSSY);
@@ -172,10 +172,10 @@ static void tell(const apart *a)
     const kvi_sst_env *sst = &w->l->sst;
     kvi_slice first = a->any ? a->from : w->f->smallest, last = a->any ? a->to : w->f->largest;
     char from[KVI_SST_KEY_TEXT], to[KVI_SST_KEY_TEXT];
-    kvi_lsm_name name;
+    kvi_file_name name;
 
     kvi_lsm_count(&w->l->damage.met, 1);
-    kvi_lsm_name_table(name, w->f->number);
+    kvi_file_name_table(name, w->f->number);
     if (!a->lossy)
         kvi_os_log(&w->l->env, KV_LOG_ERROR, "table-set-apart", kvi_log_text("file", name),
                    kvi_log_number("level", w->level), kvi_log_number("blocks", 0));
@@ -190,7 +190,7 @@ static void tell(const apart *a)
 static int replace(apart *a)
 {
     kvi_lsm *l = a->w->l;
-    int err = kvi_lsm_edit_remove(&a->edit, a->w->level, a->w->f->number);
+    int err = kvi_version_edit_remove(&a->edit, a->w->level, a->w->f->number);
 
     if (!err)
         err = a->open ? copy(a) : lose_all(a);
@@ -231,7 +231,7 @@ static bool is_whole(const apart *a)
  * session has just noticed. */
 static bool is_apart(const apart *a)
 {
-    const kvi_lsm_file *f = a->w->f;
+    const kvi_version_file *f = a->w->f;
 
     return a->any && !a->fresh && kvi_slice_cmp(a->from, f->smallest) <= 0 &&
            kvi_slice_cmp(a->to, f->largest) >= 0;
@@ -270,13 +270,13 @@ int kvi_lsm_damage_quarantine(kvi_lsm_damage_work *w, uint64_t *lossy)
     if (err && err != KV_ECORRUPT)
         return err;
     a.open = err == KV_OK;
-    kvi_lsm_edit_init(&a.edit, w->l->mem);
+    kvi_version_edit_init(&a.edit, w->l->mem);
     err = set_apart(&a);
     if (!err)
         *lossy = a.lossy;
     kvi_lsm_output_abandon(&a.output);
     atomic_store(&w->l->room.building[KVI_LSM_BUILDING_COMPACTION], 0);
-    kvi_lsm_edit_deinit(&a.edit);
+    kvi_version_edit_deinit(&a.edit);
     if (a.open)
         kvi_sst_table_salvage_close(&a.left);
     return err;

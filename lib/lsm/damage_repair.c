@@ -11,9 +11,9 @@
 #include "base/check.h"
 #include "lsm/damage.h"
 #include "lsm/engine.h"
-#include "lsm/file_names.h"
 #include "lsm/merge.h"
 #include "lsm/output.h"
+#include "manifest/file_names.h"
 #include "sstable/table_salvage.h"
 
 typedef struct ending {
@@ -24,7 +24,7 @@ typedef struct ending {
     kvi_cursor *beneath; /* cursor over everything older than the table */
     kvi_buf key, value;  /* the current key, and a buffer for values that are not needed */
     kvi_lsm_output output;
-    kvi_lsm_edit edit;
+    kvi_version_edit edit;
 } ending;
 
 /* --- readable entries of the table -------------------------------------------------------- */
@@ -53,7 +53,7 @@ static int next_own(ending *e)
 
 /* --- older tables ------------------------------------------------------------------------- */
 
-static bool overlaps(const kvi_lsm_file *a, const kvi_lsm_file *b)
+static bool overlaps(const kvi_version_file *a, const kvi_version_file *b)
 {
     return kvi_slice_cmp(a->smallest, b->largest) <= 0 &&
            kvi_slice_cmp(b->smallest, a->largest) <= 0;
@@ -62,7 +62,7 @@ static bool overlaps(const kvi_lsm_file *a, const kvi_lsm_file *b)
 static int open_beneath(ending *e)
 {
     const kvi_lsm_damage_work *w = e->w;
-    const kvi_lsm_version *v = w->version;
+    const kvi_version *v = w->version;
     kvi_lsm_tables *t = &w->l->tables;
     kvi_cursor **sources =
         kvi_mem_zalloc(w->l->mem, v->level[0].count + KVI_LSM_LEVELS, sizeof(kvi_cursor *));
@@ -79,7 +79,7 @@ static int open_beneath(ending *e)
             count += err == KV_OK;
         }
     for (uint32_t level = w->level + 1; !err && level < KVI_LSM_LEVELS; level++) {
-        uint32_t first = kvi_lsm_version_find(v, level, w->f->smallest), end = first;
+        uint32_t first = kvi_version_find(v, level, w->f->smallest), end = first;
 
         while (end < v->level[level].count && overlaps(v->level[level].files[end], w->f))
             end++;
@@ -127,7 +127,7 @@ static bool stands_on_key(const ending *e, const kvi_cursor *c)
  * that replaces it. */
 static int is_hidden(ending *e, uint64_t *seq, bool *hidden)
 {
-    const kvi_lsm_file *f = e->w->f;
+    const kvi_version_file *f = e->w->f;
     uint64_t newest = 0;
     kvi_lsm_value v = {.seq = 0};
     /* Reads at the highest sequence that the table can have: at a lower one, the index could lead
@@ -185,14 +185,14 @@ static int take_key(ending *e)
 static int replace(ending *e)
 {
     kvi_lsm *l = e->w->l;
-    kvi_lsm_file *f = NULL;
-    int err = kvi_lsm_edit_remove(&e->edit, e->w->level, e->w->f->number);
+    kvi_version_file *f = NULL;
+    int err = kvi_version_edit_remove(&e->edit, e->w->level, e->w->f->number);
 
     if (!err && e->output.lsm)
         err = kvi_lsm_output_finish(&e->output, &f);
     if (!err && f) {
         atomic_store(&f->doomed, true); /* until it is installed */
-        err = kvi_lsm_edit_add(&e->edit, e->w->level, f);
+        err = kvi_version_edit_add(&e->edit, e->w->level, f);
     }
     if (!err)
         err = kvi_lsm_dir_sync_added(l, &e->edit);
@@ -220,7 +220,7 @@ int kvi_lsm_damage_repair(kvi_lsm_damage_work *w, bool *again)
 {
     ending e = {.w = w};
     kvi_lsm *l = w->l;
-    kvi_lsm_name name;
+    kvi_file_name name;
     const kvi_sst_built recorded = kvi_lsm_file_recorded(w->f);
     int err = KV_ECORRUPT;
 
@@ -231,16 +231,16 @@ int kvi_lsm_damage_repair(kvi_lsm_damage_work *w, bool *again)
         return err;
     kvi_buf_init(&e.key, l->mem);
     kvi_buf_init(&e.value, l->mem);
-    kvi_lsm_edit_init(&e.edit, l->mem);
+    kvi_version_edit_init(&e.edit, l->mem);
     err = rewrite(&e);
     if (!err) {
         kvi_lsm_count(&l->damage.mended, 1);
-        kvi_lsm_name_table(name, w->f->number);
+        kvi_file_name_table(name, w->f->number);
         kvi_os_log(&l->env, KV_LOG_INFO, "damage-mended", kvi_log_text("file", name));
     }
     kvi_lsm_output_abandon(&e.output);
     atomic_store(&l->room.building[KVI_LSM_BUILDING_COMPACTION], 0);
-    kvi_lsm_edit_deinit(&e.edit);
+    kvi_version_edit_deinit(&e.edit);
     if (e.beneath)
         e.beneath->ops->close(e.beneath);
     kvi_sst_table_salvage_close(&e.left);

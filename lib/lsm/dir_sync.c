@@ -37,7 +37,7 @@ int kvi_lsm_dir_sync(kvi_lsm *l, uint64_t file_no)
     return r;
 }
 
-int kvi_lsm_dir_sync_added(kvi_lsm *l, const kvi_lsm_edit *edit)
+int kvi_lsm_dir_sync_added(kvi_lsm *l, const kvi_version_edit *edit)
 {
     uint64_t oldest = UINT64_MAX;
 

@@ -27,9 +27,9 @@ static uint64_t unflushed_bytes(kvi_lsm *l)
 
     kvi_os_mutex_lock(&l->write_lock);
     v = atomic_load(&l->view);
-    bytes = kvi_lsm_memtable_claimed(v->mem);
+    bytes = kvi_memtable_claimed(v->mem);
     for (uint32_t i = 0; i < v->imm_count; i++)
-        bytes += kvi_lsm_memtable_claimed(v->imm[i]);
+        bytes += kvi_memtable_claimed(v->imm[i]);
     kvi_os_mutex_unlock(&l->write_lock);
     return bytes;
 }
@@ -38,7 +38,7 @@ static uint64_t unflushed_bytes(kvi_lsm *l)
  *  1, or one table of a lower level with the tables under it. A table that lies over more is split
  *  first (pick.h), and a table exceeds its target size by one entry at most. A running compaction
  *  may be larger, if there was space for it. */
-static uint64_t compaction_bytes(const kvi_lsm *l, const kvi_lsm_version *v)
+static uint64_t compaction_bytes(const kvi_lsm *l, const kvi_version *v)
 {
     uint64_t upper = v->level[0].bytes + v->level[1].bytes;
     uint64_t table = l->shape.table_bytes + l->shape.memtable_bytes;
@@ -50,13 +50,13 @@ static uint64_t compaction_bytes(const kvi_lsm *l, const kvi_lsm_version *v)
 
 /** Returns the bytes that other work writes until that compaction is done: the memtables, the next
  *  log segment, the manifest, and further deletes. */
-static uint64_t meanwhile_bytes(kvi_lsm *l, const kvi_lsm_version *v)
+static uint64_t meanwhile_bytes(kvi_lsm *l, const kvi_version *v)
 {
     uint64_t bytes;
 
     if (l->ephemeral) /* the budget already counts memtables: a table of one, and the next two */
         return 3 * (uint64_t)l->shape.memtable_bytes + WORK_BYTES;
-    bytes = unflushed_bytes(l) + KVI_LSM_MANIFEST_AHEAD;
+    bytes = unflushed_bytes(l) + KVI_MANIFEST_AHEAD;
     for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
         bytes += (uint64_t)v->level[level].count * MANIFEST_RECORD;
     bytes += kvi_min_u64(kvi_lsm_version_bytes(v) / 8, 2 * (uint64_t)l->shape.memtable_bytes);
@@ -64,7 +64,7 @@ static uint64_t meanwhile_bytes(kvi_lsm *l, const kvi_lsm_version *v)
 }
 
 /** Returns the average size of the entries that are not deletes; 0: there are none. */
-static uint64_t entry_bytes(const kvi_lsm_version *v)
+static uint64_t entry_bytes(const kvi_version *v)
 {
     uint64_t values = 0;
 
@@ -76,11 +76,11 @@ static uint64_t entry_bytes(const kvi_lsm_version *v)
 
 static uint64_t reserve_bytes(kvi_lsm *l)
 {
-    kvi_lsm_version *v = kvi_lsm_version_current(l);
+    kvi_version *v = kvi_lsm_version_current(l);
     uint64_t bytes = compaction_bytes(l, v) + meanwhile_bytes(l, v);
 
     atomic_store(&l->room.entry_bytes, entry_bytes(v));
-    kvi_lsm_version_unref(v);
+    kvi_version_unref(v);
     return bytes;
 }
 
@@ -128,7 +128,7 @@ uint64_t kvi_lsm_disk_space_available(kvi_lsm *l)
     return kvi_min_u64(disk, kvi_max_u64(bytes_left(l), atomic_load(&l->room.reserve)));
 }
 
-uint64_t kvi_lsm_disk_space_for_compaction(kvi_lsm *l, const kvi_lsm_version *v)
+uint64_t kvi_lsm_disk_space_for_compaction(kvi_lsm *l, const kvi_version *v)
 {
     uint64_t left = kvi_lsm_disk_space_available(l);
 

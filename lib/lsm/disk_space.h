@@ -27,7 +27,7 @@
 #include "base/error.h"
 
 typedef struct kvi_lsm kvi_lsm;
-struct kvi_lsm_version;
+struct kvi_version;
 struct kvi_lsm_write;
 
 /** Kinds of work that write tables; one of each kind at a time. */
@@ -56,7 +56,7 @@ typedef struct kvi_lsm_disk_space {
 } kvi_lsm_disk_space;
 
 /** Returns the size of a version's tables. */
-uint64_t kvi_lsm_version_bytes(const struct kvi_lsm_version *v);
+uint64_t kvi_lsm_version_bytes(const struct kvi_version *v);
 
 /** Returns the bytes that new tables can use: the space left plus the ballast, and, if the disk
  *  itself has as much, no less than the reserve (4). Like the next two functions, it asks the file
@@ -66,7 +66,7 @@ uint64_t kvi_lsm_disk_space_available(kvi_lsm *l);
 /** Returns the bytes that a compaction of the version can use: those of
  *  kvi_lsm_disk_space_available() less what other work writes meanwhile, but at least half of
  *  them. */
-uint64_t kvi_lsm_disk_space_for_compaction(kvi_lsm *l, const struct kvi_lsm_version *v);
+uint64_t kvi_lsm_disk_space_for_compaction(kvi_lsm *l, const struct kvi_version *v);
 
 /** Returns KV_ENOSPC if the disk has fewer than bytes left, so that work which cannot succeed does
  *  not use up the last of it first. */

@@ -16,7 +16,7 @@ void kvi_lsm_disk_space_sub(kvi_lsm *l, uint64_t bytes)
     KVI_ASSERT(before >= bytes);
 }
 
-uint64_t kvi_lsm_version_bytes(const struct kvi_lsm_version *v)
+uint64_t kvi_lsm_version_bytes(const struct kvi_version *v)
 {
     uint64_t bytes = 0;
 

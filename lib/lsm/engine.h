@@ -27,14 +27,14 @@
 #include "lsm/damage.h"
 #include "lsm/disk_space.h"
 #include "lsm/lsm.h"
-#include "lsm/manifest.h"
-#include "lsm/new_file.h"
 #include "lsm/rate_limit.h"
 #include "lsm/salvage.h"
 #include "lsm/tables.h"
 #include "lsm/task.h"
 #include "lsm/throttle.h"
 #include "lsm/view.h"
+#include "manifest/manifest.h"
+#include "manifest/new_file.h"
 #include "sstable/block_allocator.h"
 #include "sstable/block_cache.h"
 #include "sstable/codec.h"
@@ -44,7 +44,7 @@
 typedef struct kvi_lsm_segment {
     kvi_list link;
     /* Each writer owns the ranges it reserved; the leader of the sync owns the watermark. */
-    kvi_lsm_journal journal;
+    kvi_journal journal;
     /* Bytes that records may use: file_bytes, or less until the next segment is requested. */
     uint64_t capacity;
     uint64_t file_bytes; /* size on disk */
@@ -94,7 +94,7 @@ struct kvi_lsm {
     kvi_budget *budget;
     kvi_os_dir *dir;
     kvi_lsm_sizes shape;
-    kvi_lsm_store store;
+    kvi_manifest_store store;
     int compression;
     bool log;
     bool ephemeral;
@@ -131,12 +131,12 @@ struct kvi_lsm {
     _Atomic bool ranged; /* a range tombstone existed in this session: readers check for them */
     /* There are too many range tombstones, and compactions that remove some. */
     _Atomic bool ranges_overdue;
-    _Atomic(kvi_lsm_file *) obsolete_files;  /* obsolete tables, for the cleaner */
-    _Atomic(struct kvi_lsm_guards *) guards; /* NULL until the first conditional write */
+    _Atomic(kvi_version_file *) obsolete_files; /* obsolete tables, for the cleaner */
+    _Atomic(struct kvi_lsm_guards *) guards;    /* NULL until the first conditional write */
     _Atomic(struct kvi_lsm_deleted_runs *) deleted_runs; /* NULL until the first one */
 
     kvi_os_mutex manifest_lock; /* held during the manifest's I/O, by background work and open */
-    kvi_lsm_manifest manifest;
+    kvi_manifest manifest;
     uint64_t doubtful_below; /* new files with lower numbers may lack their name on disk */
 
     kvi_os_mutex sync_lock;
@@ -147,13 +147,13 @@ struct kvi_lsm {
     kvi_os_mutex log_sync_lock;
 
     kvi_os_mutex write_lock;
-    uint64_t next_seq;        /* sequence of the next op */
-    kvi_lsm_memtable *active; /* the current view's memtable; the view holds the reference */
+    uint64_t next_seq;    /* sequence of the next op */
+    kvi_memtable *active; /* the current view's memtable; the view holds the reference */
     /* Last sequence of each immutable memtable, newest first. */
     uint64_t imm_last_seq[KVI_LSM_IMM_MAX];
     /* End of the log when each immutable memtable became full. */
-    kvi_lsm_journal_position imm_log_end[KVI_LSM_IMM_MAX];
-    kvi_lsm_journal_position flushed_log_end; /* the same of the last memtable that was flushed */
+    kvi_journal_position imm_log_end[KVI_LSM_IMM_MAX];
+    kvi_journal_position flushed_log_end; /* the same of the last memtable that was flushed */
     uint32_t imm_count;
     /* The write queue: reserved, not yet published; linked by kvi_lsm_write.order. */
     kvi_list order;
@@ -258,16 +258,16 @@ int kvi_lsm_rotate_pressed(kvi_lsm *l, size_t need) KVI_NODISCARD;
 
 /** Returns the offset of the next record. Requires `write_lock`, except while the store is being
  *  opened. */
-kvi_lsm_journal_position kvi_lsm_log_end(const kvi_lsm *l);
+kvi_journal_position kvi_lsm_log_end(const kvi_lsm *l);
 
 /** Returns the current version, with a reference. While the caller holds `manifest_lock`, no other
  *  version replaces it. Takes `write_lock`. */
-kvi_lsm_version *kvi_lsm_version_current(kvi_lsm *l);
+kvi_version *kvi_lsm_version_current(kvi_lsm *l);
 
 /** Appends the edit to the manifest, then makes the resulting version current. flushed: also
  *  removes the oldest immutable memtable from the view. Allocates all memory before the edit takes
  *  effect. Marks files that the edit removes for deletion. Takes `manifest_lock`. */
-int kvi_lsm_install(kvi_lsm *l, kvi_lsm_edit *edit, bool flushed) KVI_NODISCARD;
+int kvi_lsm_install(kvi_lsm *l, kvi_version_edit *edit, bool flushed) KVI_NODISCARD;
 
 /* --- names of new files (dir_sync.c) ---------------------------------------------------------- */
 
@@ -275,7 +275,7 @@ int kvi_lsm_install(kvi_lsm *l, kvi_lsm_edit *edit, bool flushed) KVI_NODISCARD;
  *  file must not be used. Takes `manifest_lock`. */
 int kvi_lsm_dir_sync(kvi_lsm *l, uint64_t file_no) KVI_NODISCARD;
 /** Does the same for the tables that edit adds, which are all new. */
-int kvi_lsm_dir_sync_added(kvi_lsm *l, const kvi_lsm_edit *edit) KVI_NODISCARD;
+int kvi_lsm_dir_sync_added(kvi_lsm *l, const kvi_version_edit *edit) KVI_NODISCARD;
 /** Records that a sync of the directory has failed. Requires `manifest_lock`. */
 void kvi_lsm_dir_sync_failed(kvi_lsm *l);
 
@@ -394,7 +394,7 @@ void kvi_lsm_ranges_commit(kvi_lsm *l, kvi_lsm_write *w);
 /** Undoes kvi_lsm_ranges_write(); of several writes, the newest first. Requires `write_lock`. */
 void kvi_lsm_ranges_undo(kvi_lsm *l, kvi_lsm_write *w);
 /** Adds the range tombstones of e to a memtable. One thread at a time. */
-int kvi_lsm_ranges_insert(kvi_lsm *l, kvi_lsm_memtable *m, const kvi_lsm_range_edit *e)
+int kvi_lsm_ranges_insert(kvi_lsm *l, kvi_memtable *m, const kvi_range_tombstone_edit *e)
     KVI_NODISCARD;
 
 /** Returns the sequence of the newest tombstone that hides the entry of key with entry_seq from a
@@ -407,9 +407,9 @@ typedef struct kvi_lsm_range_filter {
     uint64_t seq; /* sequence of the reader */
     uint32_t count;
     struct kvi_lsm_range_filter_part {
-        kvi_lsm_ranges *ranges; /* referenced */
-        uint32_t place;         /* fragment of the last key (range_tombstones.h) */
-        uint64_t newest;        /* newest tombstone there; 0: none */
+        kvi_range_tombstones *ranges; /* referenced */
+        uint32_t place;               /* fragment of the last key (range_tombstones.h) */
+        uint64_t newest;              /* newest tombstone there; 0: none */
     } of[KVI_LSM_FULL_MAX + 2];
 } kvi_lsm_range_filter;
 
@@ -427,7 +427,7 @@ uint64_t kvi_lsm_range_filter_newest(kvi_lsm_range_filter *s, uint32_t i, kvi_sl
  *  tables which the tombstones hide completely from the reader and all later ones. Closes *tables
  *  on failure. */
 int kvi_lsm_range_filter_cursor(const kvi_mem *mem, const kvi_lsm_range_filter *shade,
-                                kvi_lsm_file *const *files, uint32_t count, kvi_cursor **tables)
+                                kvi_version_file *const *files, uint32_t count, kvi_cursor **tables)
     KVI_NODISCARD;
 /** Returns whether a tombstone hides the entry of key with entry_seq. */
 bool kvi_lsm_range_filter_hides(kvi_lsm_range_filter *s, kvi_slice key, uint64_t entry_seq);
@@ -442,7 +442,7 @@ int kvi_lsm_ranges_reclaim(kvi_lsm *l) KVI_NODISCARD;
  *  many tombstones. retention: the retention of the next compaction, which knows the snapshots.
  *  left: the disk space that the new tables may take. Writers do not stall for a rewrite that needs
  *  more. */
-void kvi_lsm_ranges_pick(kvi_lsm *l, const kvi_lsm_version *v,
+void kvi_lsm_ranges_pick(kvi_lsm *l, const kvi_version *v,
                          const struct kvi_lsm_retention *retention, uint64_t left,
                          struct kvi_lsm_pick *pick);
 
@@ -459,11 +459,11 @@ void kvi_lsm_ranges_pick(kvi_lsm *l, const kvi_lsm_version *v,
 
 /** Returns how many bytes a compaction of all of level 0 writes, or KVI_LSM_READ_COMPACTION_NEVER
  *  if it would merge nothing. */
-uint64_t kvi_lsm_read_compaction_cost(const kvi_lsm_version *v);
+uint64_t kvi_lsm_read_compaction_cost(const kvi_version *v);
 /** Adds what level 0 has cost a reader. Requests its compaction if the total is enough. */
 void kvi_lsm_read_compaction_charge(kvi_lsm *l, uint64_t bytes);
 /** Picks level 0 if readers have paid for its compaction; otherwise leaves *out unchanged. */
-void kvi_lsm_read_compaction_pick(kvi_lsm *l, const kvi_lsm_version *v, struct kvi_lsm_pick *out);
+void kvi_lsm_read_compaction_pick(kvi_lsm *l, const kvi_version *v, struct kvi_lsm_pick *out);
 
 /** Draws the number of a copy of a placed store's directory (checkpoint.c). */
 int kvi_lsm_draw_copy(const kvi_lsm *l, uint64_t *copy) KVI_NODISCARD;
@@ -484,18 +484,18 @@ void kvi_lsm_clean_run(void *lsm);
 void kvi_lsm_clean(kvi_lsm *l);
 /** Deletes one obsolete table. Returns false if there is none. */
 bool kvi_lsm_clean_some(kvi_lsm *l);
-/** For kvi_lsm_file.on_obsolete; user is the engine. */
-void kvi_lsm_file_obsolete(kvi_lsm_file *f, void *lsm);
+/** For kvi_version_file.on_obsolete; user is the engine. */
+void kvi_lsm_file_obsolete(kvi_version_file *f, void *lsm);
 
 /** Writes the visible entries of the memtable to a new table of level 0. Syncs the table, but not
  *  its name. *out is NULL if no entry is left. beneath: the version with all other tables. */
-int kvi_lsm_build_level0(kvi_lsm *l, kvi_lsm_memtable *m, kvi_lsm_version *beneath,
-                         kvi_lsm_file **out) KVI_NODISCARD;
+int kvi_lsm_build_level0(kvi_lsm *l, kvi_memtable *m, kvi_version *beneath, kvi_version_file **out)
+    KVI_NODISCARD;
 
 /** Returns a file number that was never used, and whose name no other program has taken. */
-static inline uint64_t kvi_lsm_new_file_no(kvi_lsm *l, kvi_lsm_name_fn *name_of)
+static inline uint64_t kvi_lsm_new_file_no(kvi_lsm *l, kvi_file_name_fn *name_of)
 {
-    return kvi_lsm_new_file_number(l->dir, &l->next_file, name_of);
+    return kvi_new_file_number(l->dir, &l->next_file, name_of);
 }
 
 #endif

@@ -29,14 +29,14 @@ static void add_sample(void *user, uint64_t tag, size_t bytes, uint64_t weight)
     p->bytes += (double)bytes * (double)weight;
 }
 
-static void add_share(part *p, const kvi_lsm_file *f, double share)
+static void add_share(part *p, const kvi_version_file *f, double share)
 {
     p->puts += share * (double)(f->entries - f->deletes);
     p->deletes += share * (double)f->deletes;
     p->bytes += share * (double)f->size;
 }
 
-static int add_entries(part *p, const kvi_lsm_file *f, kvi_sst_table *table)
+static int add_entries(part *p, const kvi_version_file *f, kvi_sst_table *table)
 {
     size_t bytes = (size_t)(f->size / kvi_max_u64(f->entries, 1));
     kvi_cursor *c;
@@ -51,7 +51,7 @@ static int add_entries(part *p, const kvi_lsm_file *f, kvi_sst_table *table)
     return err;
 }
 
-static int add_table(kvi_lsm *l, part *p, kvi_lsm_file *f)
+static int add_table(kvi_lsm *l, part *p, kvi_version_file *f)
 {
     uint32_t first, end, all;
     kvi_lsm_table *t;
@@ -77,11 +77,11 @@ static int add_table(kvi_lsm *l, part *p, kvi_lsm_file *f)
     return err;
 }
 
-static void add_memtable(part *p, const kvi_lsm_memtable *m)
+static void add_memtable(part *p, const kvi_memtable *m)
 {
     double older_puts = p->puts;
 
-    kvi_lsm_memtable_sample(m, p->from, p->to, add_sample, p);
+    kvi_memtable_sample(m, p->from, p->to, add_sample, p);
     if (p->deletes > older_puts)
         p->deletes = older_puts;
 }
@@ -91,8 +91,8 @@ static int add_part(kvi_lsm *l, const kvi_lsm_view *v, part *p)
     int err = KV_OK;
 
     for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++) {
-        kvi_lsm_file **files = v->version->level[level].files;
-        uint32_t i = level == 0 ? 0 : kvi_lsm_version_find(v->version, level, p->from);
+        kvi_version_file **files = v->version->level[level].files;
+        uint32_t i = level == 0 ? 0 : kvi_version_find(v->version, level, p->from);
 
         for (; !err && i < v->version->level[level].count &&
                (level == 0 || kvi_slice_cmp(files[i]->smallest, p->to) < 0);
@@ -106,16 +106,17 @@ static int add_part(kvi_lsm *l, const kvi_lsm_view *v, part *p)
 }
 
 /* Ends the part at the next bound of a range tombstone, and finds the newest one that covers it. */
-static void cut(part *p, kvi_lsm_ranges *const sets[SETS])
+static void cut(part *p, kvi_range_tombstones *const sets[SETS])
 {
     for (unsigned i = 0; i < SETS; i++) {
-        const kvi_lsm_ranges *s = sets[i];
+        const kvi_range_tombstones *s = sets[i];
         uint32_t place;
 
         if (!s)
             continue;
-        place = kvi_lsm_ranges_fragment(s, p->from, 0);
-        p->hidden_seq = kvi_max_u64(p->hidden_seq, kvi_lsm_ranges_newest(s, place, KVI_SEQ_MAX));
+        place = kvi_range_tombstones_fragment(s, p->from, 0);
+        p->hidden_seq =
+            kvi_max_u64(p->hidden_seq, kvi_range_tombstones_newest(s, place, KVI_SEQ_MAX));
         if (place < s->edge_count && kvi_slice_cmp(s->edges[place], p->to) < 0)
             p->to = s->edges[place];
     }
@@ -125,16 +126,16 @@ int kvi_lsm_estimate(kvi_lsm *l, const kvi_lsm_bounds *b, uint64_t *keys, uint64
 {
     kvi_epoch_guard guard = kvi_epoch_enter(l->epoch);
     kvi_lsm_view *v = atomic_load(&l->view);
-    kvi_lsm_ranges *sets[SETS] = {kvi_lsm_memtable_ranges(v->mem), v->version->ranges};
+    kvi_range_tombstones *sets[SETS] = {kvi_memtable_ranges(v->mem), v->version->ranges};
     double key_sum = 0, byte_sum = 0;
     part p = {.to = b->from};
     int err = KV_OK;
 
     kvi_lsm_view_ref(v);
     for (uint32_t i = 0; i < v->imm_count; i++)
-        sets[2 + i] = kvi_lsm_memtable_ranges(v->imm[i]);
+        sets[2 + i] = kvi_memtable_ranges(v->imm[i]);
     for (unsigned i = 0; i < SETS; i++)
-        kvi_lsm_ranges_ref(sets[i]);
+        kvi_range_tombstones_ref(sets[i]);
     kvi_lsm_leave(l, guard);
     while (!err && kvi_slice_cmp(p.to, b->to) < 0) {
         p = (part){.from = p.to, .to = b->to};
@@ -144,7 +145,7 @@ int kvi_lsm_estimate(kvi_lsm *l, const kvi_lsm_bounds *b, uint64_t *keys, uint64
         byte_sum += p.bytes;
     }
     for (unsigned i = 0; i < SETS; i++)
-        kvi_lsm_ranges_unref(sets[i]);
+        kvi_range_tombstones_unref(sets[i]);
     kvi_lsm_view_unref(v);
     if (err)
         return err;

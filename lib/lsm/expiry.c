@@ -10,7 +10,7 @@
 
 #define LEARN_TABLES 16u /* tables whose expiry is read at a time */
 
-static bool is_usable(const kvi_lsm_file *f)
+static bool is_usable(const kvi_version_file *f)
 {
     return !atomic_load_explicit(&f->lossy, memory_order_relaxed);
 }
@@ -19,7 +19,7 @@ static bool is_usable(const kvi_lsm_file *f)
 
 /* Reads when a table expires. After KV_EMFILE and KV_ENOMEM it is tried again. A table that cannot
  * be read never expires: damage.h handles it. */
-static int learn(kvi_lsm *l, kvi_lsm_file *f)
+static int learn(kvi_lsm *l, kvi_version_file *f)
 {
     const kvi_sst_built recorded = kvi_lsm_file_recorded(f);
     int64_t now_ms = kvi_os_wall_ms(l->env.clock);
@@ -42,13 +42,13 @@ static int learn(kvi_lsm *l, kvi_lsm_file *f)
     return KV_OK;
 }
 
-static void learn_some(kvi_lsm *l, const kvi_lsm_version *v)
+static void learn_some(kvi_lsm *l, const kvi_version *v)
 {
     uint32_t count = 0;
 
     for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
         for (uint32_t i = 0; i < v->level[level].count; i++) {
-            kvi_lsm_file *f = v->level[level].files[i];
+            kvi_version_file *f = v->level[level].files[i];
 
             if (atomic_load(&f->dead_ms) != 0)
                 continue;
@@ -65,40 +65,40 @@ static void learn_some(kvi_lsm *l, const kvi_lsm_version *v)
 /* --- dead tables -------------------------------------------------------------------------- */
 
 /* Returns whether another table may have an older entry of one of its keys. */
-static bool is_over_others(const kvi_lsm_version *v, uint32_t level, uint32_t at)
+static bool is_over_others(const kvi_version *v, uint32_t level, uint32_t at)
 {
-    const kvi_lsm_file *f = v->level[level].files[at];
+    const kvi_version_file *f = v->level[level].files[at];
 
     for (uint32_t i = at + 1; level == 0 && i < v->level[0].count; i++) {
-        const kvi_lsm_file *older = v->level[0].files[i];
+        const kvi_version_file *older = v->level[0].files[i];
 
         if (kvi_slice_cmp(older->smallest, f->largest) <= 0 &&
             kvi_slice_cmp(f->smallest, older->largest) <= 0)
             return true;
     }
     while (++level < KVI_LSM_LEVELS)
-        if (kvi_lsm_version_overlaps(v, level, f->smallest, f->largest))
+        if (kvi_version_overlaps(v, level, f->smallest, f->largest))
             return true;
     return false;
 }
 
-static int remove_dead(const kvi_lsm_version *v, int64_t now_ms, kvi_lsm_edit *edit)
+static int remove_dead(const kvi_version *v, int64_t now_ms, kvi_version_edit *edit)
 {
     int err = KV_OK;
 
     for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
         for (uint32_t i = 0; i < v->level[level].count && !err; i++) {
-            const kvi_lsm_file *f = v->level[level].files[i];
+            const kvi_version_file *f = v->level[level].files[i];
             int64_t dead_ms = atomic_load(&f->dead_ms);
 
             if (dead_ms > 0 && dead_ms <= now_ms && is_usable(f) && !is_over_others(v, level, i))
-                err = kvi_lsm_edit_remove(edit, level, f->number);
+                err = kvi_version_edit_remove(edit, level, f->number);
         }
     return err;
 }
 
 /* Returns when the next table becomes stale or dead. */
-static int64_t next_after(const kvi_lsm_version *v, int64_t now_ms)
+static int64_t next_after(const kvi_version *v, int64_t now_ms)
 {
     int64_t next = KVI_SST_EXPIRY_NEVER;
 
@@ -117,14 +117,14 @@ static int64_t next_after(const kvi_lsm_version *v, int64_t now_ms)
 
 int kvi_lsm_expiry_remove_dead(kvi_lsm *l)
 {
-    kvi_lsm_version *v = kvi_lsm_version_current(l);
+    kvi_version *v = kvi_lsm_version_current(l);
     int64_t now_ms = kvi_os_wall_ms(l->env.clock);
-    kvi_lsm_edit edit;
+    kvi_version_edit edit;
     int err;
 
     if (!l->expiry_known)
         learn_some(l, v);
-    kvi_lsm_edit_init(&edit, l->mem);
+    kvi_version_edit_init(&edit, l->mem);
     err = remove_dead(v, now_ms, &edit);
     if (!err && edit.remove_count > 0) {
         err = kvi_lsm_install(l, &edit, false);
@@ -132,9 +132,9 @@ int kvi_lsm_expiry_remove_dead(kvi_lsm *l)
             /* Other tables may have nothing beneath them now. */
             kvi_lsm_task_request(&l->compact_task);
     }
-    kvi_lsm_edit_deinit(&edit);
+    kvi_version_edit_deinit(&edit);
     atomic_store(&l->expiry_next_ms, next_after(v, now_ms));
-    kvi_lsm_version_unref(v);
+    kvi_version_unref(v);
     return err;
 }
 
@@ -151,10 +151,10 @@ void kvi_lsm_expiry_check(kvi_lsm *l, int64_t now_ms)
 /* --- stale tables ------------------------------------------------------------------------- */
 
 /* Adds neighbours to the pick, so that the small remains of several tables become one table. */
-static void take_neighbours(const kvi_lsm_version *v, uint64_t table_bytes, kvi_lsm_pick *pick)
+static void take_neighbours(const kvi_version *v, uint64_t table_bytes, kvi_lsm_pick *pick)
 {
     kvi_lsm_run *run = &pick->run[pick->level];
-    kvi_lsm_file **end = v->level[pick->level].files + v->level[pick->level].count;
+    kvi_version_file **end = v->level[pick->level].files + v->level[pick->level].count;
     uint64_t bytes = run->files[0]->size;
 
     while (run->files + run->count < end && is_usable(run->files[run->count]) &&
@@ -162,7 +162,7 @@ static void take_neighbours(const kvi_lsm_version *v, uint64_t table_bytes, kvi_
         bytes += run->files[run->count++]->size;
 }
 
-void kvi_lsm_expiry_pick(const kvi_lsm_version *v, const kvi_lsm_sizes *shape, int64_t now_ms,
+void kvi_lsm_expiry_pick(const kvi_version *v, const kvi_lsm_sizes *shape, int64_t now_ms,
                          bool quiet, uint64_t left, kvi_lsm_pick *out)
 {
     for (uint32_t level = quiet ? 0 : 1; level < KVI_LSM_LEVELS; level++)

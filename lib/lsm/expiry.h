@@ -13,7 +13,7 @@
 
 #include "lsm/lsm.h"
 
-struct kvi_lsm_version;
+struct kvi_version;
 struct kvi_lsm_pick;
 
 /** Removes dead tables that have nothing beneath them. After the store was opened, also reads when
@@ -22,7 +22,7 @@ int kvi_lsm_expiry_remove_dead(kvi_lsm *l) KVI_NODISCARD;
 
 /** Picks a stale table, with small ones next to it, if the new tables take at most left bytes.
  *  Otherwise leaves *out unchanged. quiet: includes level 0, which may not be compacted soon. */
-void kvi_lsm_expiry_pick(const struct kvi_lsm_version *v, const kvi_lsm_sizes *shape,
-                         int64_t now_ms, bool quiet, uint64_t left, struct kvi_lsm_pick *out);
+void kvi_lsm_expiry_pick(const struct kvi_version *v, const kvi_lsm_sizes *shape, int64_t now_ms,
+                         bool quiet, uint64_t left, struct kvi_lsm_pick *out);
 
 #endif

@@ -7,9 +7,9 @@
 
 #include "base/bytes.h"
 #include "base/hash.h"
+#include "journal/journal.h"
 #include "lsm/ballast.h"
-#include "lsm/journal.h"
-#include "lsm/manifest_format.h"
+#include "manifest/manifest_format.h"
 #include "sstable/block.h"
 
 #define MAGIC_LEN    4u
@@ -86,7 +86,7 @@ static bool is_ballast(const uint8_t head[HEAD_LEN], uint64_t size)
     return size % KVI_LSM_BALLAST_CHUNK == 0 && memcmp(head, zeros, HEAD_LEN) == 0;
 }
 
-static int prove_head(const kvi_lsm_prover *p, kvi_os_file *file, const kvi_lsm_dir_entry *f,
+static int prove_head(const kvi_lsm_prover *p, kvi_os_file *file, const kvi_dir_entry *f,
                       uint64_t size, bool *own)
 {
     uint8_t head[HEAD_LEN] = {0};
@@ -97,32 +97,32 @@ static int prove_head(const kvi_lsm_prover *p, kvi_os_file *file, const kvi_lsm_
         return err;
     if (f->number == 0)
         *own = kvi_get_u32(head + KVI_CURRENT_AT_MAGIC) == KVI_CURRENT_MAGIC;
-    else if (f->kind == KVI_LSM_NAME_IS_TMP && f->number == KVI_LSM_BALLAST_NO)
+    else if (f->kind == KVI_FILE_NAME_IS_TMP && f->number == KVI_LSM_BALLAST_NO)
         *own = is_ballast(head, size);
     else
         *own = is_journal(p, head);
     return KV_OK;
 }
 
-int kvi_lsm_file_prove(const kvi_lsm_prover *p, const kvi_lsm_dir_entry *f, bool *own)
+int kvi_lsm_file_prove(const kvi_lsm_prover *p, const kvi_dir_entry *f, bool *own)
 {
     kvi_os_file *file;
     kvi_os_entry entry;
-    kvi_lsm_name name;
+    kvi_file_name name;
     int err;
 
     *own = false;
-    kvi_lsm_dir_entry_name(f, name);
+    kvi_dir_entry_name(f, name);
     err = p->dir->ops->stat(p->dir, name, &entry);
     if (err || entry.type != KVI_OS_REGULAR)
         return err;
-    *own = f->kind == KVI_LSM_NAME_IS_NEW || f->kind == KVI_LSM_NAME_IS_LOCK;
+    *own = f->kind == KVI_FILE_NAME_IS_NEW || f->kind == KVI_FILE_NAME_IS_LOCK;
     if (*own || entry.size < MAGIC_LEN)
         return KV_OK;
     err = p->dir->ops->open(p->dir, name, KVI_OS_READ, &file);
     if (err)
         return err;
-    if (f->kind == KVI_LSM_NAME_IS_TABLE || f->kind == KVI_LSM_NAME_IS_KEPT)
+    if (f->kind == KVI_FILE_NAME_IS_TABLE || f->kind == KVI_FILE_NAME_IS_KEPT)
         err = prove_table(p, file, f->number, entry.size, own);
     else
         err = prove_head(p, file, f, entry.size, own);
@@ -132,23 +132,23 @@ int kvi_lsm_file_prove(const kvi_lsm_prover *p, const kvi_lsm_dir_entry *f, bool
 
 int kvi_lsm_file_prove_headless(const kvi_lsm_prover *p, uint64_t log, bool *own)
 {
-    kvi_lsm_journal_reader reader;
-    kvi_lsm_record first;
+    kvi_journal_reader reader;
+    kvi_journal_record first;
     kvi_os_file *file;
-    kvi_lsm_name name;
+    kvi_file_name name;
     int err;
 
     *own = false;
-    kvi_lsm_name_log(name, log);
+    kvi_file_name_log(name, log);
     err = p->dir->ops->open(p->dir, name, KVI_OS_READ, &file);
     if (err)
         return err;
-    err = kvi_lsm_journal_reader_open_headless(&reader, p->mem, file, name, KVI_JOURNAL_LOG,
-                                               p->store_id, log);
+    err = kvi_journal_reader_open_headless(&reader, p->mem, file, name, KVI_JOURNAL_LOG,
+                                           p->store_id, log);
     if (!err) {
-        err = reader.synced > 0 ? KV_OK : kvi_lsm_journal_reader_next(&reader, &first);
+        err = reader.synced > 0 ? KV_OK : kvi_journal_reader_next(&reader, &first);
         *own = err == KV_OK;
-        kvi_lsm_journal_reader_close(&reader);
+        kvi_journal_reader_close(&reader);
     }
     (void)file->ops->close(file); /* it was only read */
     return err == KV_ENOTFOUND ? KV_OK : err;

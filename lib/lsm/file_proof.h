@@ -5,7 +5,7 @@
 #ifndef KVI_LSM_FILE_PROOF_H
 #define KVI_LSM_FILE_PROOF_H
 
-#include "lsm/dir_listing.h"
+#include "manifest/dir_listing.h"
 
 typedef struct kvi_lsm_prover {
     const kvi_mem *mem;
@@ -15,8 +15,7 @@ typedef struct kvi_lsm_prover {
 
 /** Sets *own to whether f is a regular file with a sign of the kind that its name says. On failure
  *  *own is false. */
-int kvi_lsm_file_prove(const kvi_lsm_prover *p, const kvi_lsm_dir_entry *f, bool *own)
-    KVI_NODISCARD;
+int kvi_lsm_file_prove(const kvi_lsm_prover *p, const kvi_dir_entry *f, bool *own) KVI_NODISCARD;
 
 /** Sets *own to whether the log has a valid watermark or first record, although its header is lost.
  *  It may read much of the file. */

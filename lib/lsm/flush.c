@@ -18,10 +18,10 @@
 
 static bool in_any_level(void *user, kvi_slice key)
 {
-    const kvi_lsm_version *v = user;
+    const kvi_version *v = user;
 
     for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
-        if (kvi_lsm_version_overlaps(v, level, key, key))
+        if (kvi_version_overlaps(v, level, key, key))
             return true;
     return false;
 }
@@ -35,15 +35,15 @@ typedef struct table_build {
 } table_build;
 
 /** The caller ends b by build_deinit(), even after a failure. */
-static int build_begin(table_build *b, kvi_lsm *l, kvi_lsm_memtable *m, kvi_lsm_version *beneath)
+static int build_begin(table_build *b, kvi_lsm *l, kvi_memtable *m, kvi_version *beneath)
 {
     int r;
 
     *b = (table_build){0};
     r = kvi_lsm_retention_init(&b->retention, l, in_any_level, beneath);
-    b->retention.ranges = kvi_lsm_memtable_ranges(m);
+    b->retention.ranges = kvi_memtable_ranges(m);
     if (r == KV_OK)
-        r = kvi_lsm_memtable_cursor(m, l->mem, &b->input);
+        r = kvi_memtable_cursor(m, l->mem, &b->input);
     return r < 0 ? r : b->input->ops->first(b->input);
 }
 
@@ -75,9 +75,9 @@ static int build_slice(table_build *b, kvi_lsm *l, uint64_t most)
 }
 
 /** Completes and syncs the table. *out stays NULL if no entry was kept. */
-static int build_end(table_build *b, kvi_lsm_file **out)
+static int build_end(table_build *b, kvi_version_file **out)
 {
-    kvi_lsm_file *f;
+    kvi_version_file *f;
     int r;
 
     KVI_ASSERT(!b->input->valid);
@@ -99,10 +99,9 @@ static void build_deinit(table_build *b)
     kvi_lsm_retention_deinit(&b->retention);
 }
 
-int kvi_lsm_build_level0(kvi_lsm *l, kvi_lsm_memtable *m, kvi_lsm_version *beneath,
-                         kvi_lsm_file **out)
+int kvi_lsm_build_level0(kvi_lsm *l, kvi_memtable *m, kvi_version *beneath, kvi_version_file **out)
 {
-    kvi_lsm_file *f = NULL;
+    kvi_version_file *f = NULL;
     table_build b;
     int r = build_begin(&b, l, m, beneath);
 
@@ -118,21 +117,21 @@ int kvi_lsm_build_level0(kvi_lsm *l, kvi_lsm_memtable *m, kvi_lsm_version *benea
 
 /** A flush in progress. */
 struct kvi_lsm_flushing {
-    kvi_lsm_version *version; /* referenced; has the older tables */
-    uint64_t last_seq;        /* last sequence of the memtable */
+    kvi_version *version; /* referenced; has the older tables */
+    uint64_t last_seq;    /* last sequence of the memtable */
     uint64_t begin_ns;
     table_build build;
-    kvi_lsm_edit edit;
-    kvi_lsm_file *table; /* complete and synced, not in the edit yet */
+    kvi_version_edit edit;
+    kvi_version_file *table; /* complete and synced, not in the edit yet */
     bool built;
     bool shrunk; /* the log was shrunk, if nothing else was written */
 };
 
 /** Returns the oldest immutable memtable that is ready to be flushed, or NULL. The view holds it,
  *  and only the flush removes it. */
-static kvi_lsm_memtable *oldest_full(kvi_lsm *l, uint64_t *last_seq, kvi_lsm_version **version)
+static kvi_memtable *oldest_full(kvi_lsm *l, uint64_t *last_seq, kvi_version **version)
 {
-    kvi_lsm_memtable *m = NULL;
+    kvi_memtable *m = NULL;
     const kvi_lsm_view *v;
 
     kvi_os_mutex_lock(&l->write_lock);
@@ -141,7 +140,7 @@ static kvi_lsm_memtable *oldest_full(kvi_lsm *l, uint64_t *last_seq, kvi_lsm_ver
         m = v->imm[l->imm_count - 1];
         *last_seq = l->imm_last_seq[l->imm_count - 1];
         *version = v->version;
-        kvi_lsm_version_ref(*version);
+        kvi_version_ref(*version);
     }
     kvi_os_mutex_unlock(&l->write_lock);
     return m;
@@ -153,9 +152,9 @@ static void flushing_free(kvi_lsm *l, struct kvi_lsm_flushing *f)
     build_deinit(&f->build);
     atomic_store(&l->room.building[KVI_LSM_BUILDING_FLUSH], 0);
     if (f->table)
-        kvi_lsm_file_unref(f->table);
-    kvi_lsm_edit_deinit(&f->edit);
-    kvi_lsm_version_unref(f->version);
+        kvi_version_file_unref(f->table);
+    kvi_version_edit_deinit(&f->edit);
+    kvi_version_unref(f->version);
     kvi_mem_free(l->mem, f);
 }
 
@@ -163,9 +162,9 @@ static void flushing_free(kvi_lsm *l, struct kvi_lsm_flushing *f)
 static int flushing_begin(kvi_lsm *l, struct kvi_lsm_flushing **out)
 {
     struct kvi_lsm_flushing *f;
-    kvi_lsm_version *version = NULL;
+    kvi_version *version = NULL;
     uint64_t last_seq = 0;
-    kvi_lsm_memtable *m = oldest_full(l, &last_seq, &version);
+    kvi_memtable *m = oldest_full(l, &last_seq, &version);
     int r;
 
     *out = NULL;
@@ -173,7 +172,7 @@ static int flushing_begin(kvi_lsm *l, struct kvi_lsm_flushing **out)
         return KV_OK;
     f = kvi_mem_zalloc(l->mem, 1, sizeof *f);
     if (!f) {
-        kvi_lsm_version_unref(version);
+        kvi_version_unref(version);
         return kvi_error_set(KV_ENOMEM, "cannot flush a memtable: cannot allocate %zu bytes",
                              sizeof *f);
     }
@@ -181,11 +180,11 @@ static int flushing_begin(kvi_lsm *l, struct kvi_lsm_flushing **out)
     f->version = version;
     f->last_seq = last_seq;
     f->begin_ns = kvi_os_mono_ns(l->env.clock);
-    kvi_lsm_edit_init(&f->edit, l->mem);
+    kvi_version_edit_init(&f->edit, l->mem);
     f->edit.flushed_seq = last_seq;
     r = build_begin(&f->build, l, m, version);
     if (r == KV_OK)
-        r = kvi_lsm_range_edit_add_all(&f->edit.ranges, kvi_lsm_memtable_ranges(m));
+        r = kvi_range_tombstone_edit_add_all(&f->edit.ranges, kvi_memtable_ranges(m));
     if (r < 0) {
         flushing_free(l, f);
         return r;
@@ -201,14 +200,14 @@ static int flushing_install(kvi_lsm *l, struct kvi_lsm_flushing *f)
     int r = KV_OK;
 
     if (f->table) {
-        kvi_lsm_file *table = f->table;
+        kvi_version_file *table = f->table;
 
         size = table->size;
         r = kvi_lsm_dir_sync(l, table->number);
         if (r < 0)
             return r;
         f->table = NULL;
-        r = kvi_lsm_edit_add(&f->edit, 0, table);
+        r = kvi_version_edit_add(&f->edit, 0, table);
     }
     if (r == KV_OK)
         r = kvi_lsm_install(l, &f->edit, true);
@@ -363,7 +362,7 @@ int kvi_lsm_flush(kvi_lsm *l, kvi_lsm_waiter *waiter)
     waiter->seq = atomic_load(&l->published);
     if (atomic_load(&l->flushed_seq) >= waiter->seq)
         goto out;
-    if (kvi_lsm_memtable_claimed(l->active) > 0)
+    if (kvi_memtable_claimed(l->active) > 0)
         r = rotate(l, waiter);
     if (r != KV_OK)
         goto out;

@@ -9,7 +9,7 @@
 
 #include "base/bytes.h"
 #include "base/error.h"
-#include "lsm/file_names.h"
+#include "manifest/file_names.h"
 
 #define HEAD_LEN  24u /* bytes needed to recognize a file */
 #define PEEKS_MAX 8u  /* limit of the files that are opened for that */
@@ -95,7 +95,7 @@ static void see(void *user, const char *name)
     for (size_t i = 0; i < sizeof names / sizeof names[0]; i++)
         if (matches(name, names[i].pattern))
             s->engine = names[i].engine;
-    if (kvi_lsm_name_parse(name, &number) == KVI_LSM_NAME_OTHER && s->other_count < PEEKS_MAX &&
+    if (kvi_file_name_parse(name, &number) == KVI_FILE_NAME_OTHER && s->other_count < PEEKS_MAX &&
         strlen(name) <= KVI_OS_NAME_MAX)
         (void)snprintf(s->others[s->other_count++], sizeof s->others[0], "%s", name);
 }
@@ -109,7 +109,7 @@ static bool has_text_current(kvi_os_dir *dir)
     kvi_os_file *file;
     size_t len = 0;
 
-    if (dir->ops->open(dir, KVI_LSM_NAME_CURRENT, KVI_OS_READ, &file) < 0)
+    if (dir->ops->open(dir, KVI_FILE_NAME_CURRENT, KVI_OS_READ, &file) < 0)
         return false;
     if (file->ops->read(file, 0, head, sizeof head, &len) < 0)
         len = 0;

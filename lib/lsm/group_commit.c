@@ -82,8 +82,7 @@ static void encode(const kvi_lsm_write *w, uint8_t *record)
         p = kvi_lsm_op_encode(p, op->kind, op->key, op->expires_ms, op->value);
     }
     KVI_ASSERT((size_t)(p - record) == KVI_JOURNAL_RECORD_HEADER + w->payload);
-    kvi_lsm_journal_seal(&w->segment->journal, record, w->record_at, (uint32_t)w->payload,
-                         w->count);
+    kvi_journal_seal(&w->segment->journal, record, w->record_at, (uint32_t)w->payload, w->count);
 }
 
 static void drop_buffer(kvi_lsm *l)
@@ -150,7 +149,7 @@ static int write_records(kvi_lsm *l, group *g, kvi_lsm_write **lost)
         encode_all(g, bytes);
         r = g->synced
                 ? kvi_lsm_sync_records(l, g->first, g->last->last_seq, bytes, len, &done)
-                : kvi_lsm_journal_append(&g->first->segment->journal, at, bytes, len, false, &done);
+                : kvi_journal_append(&g->first->segment->journal, at, bytes, len, false, &done);
     }
     kvi_lsm_count(&l->stats.log_bytes, done);
     if (KVI_UNLIKELY(l->log_buffer_len > BYTES_KEPT))

@@ -10,10 +10,10 @@
  */
 #include "base/check.h"
 #include "lsm/engine.h"
-#include "lsm/file_names.h"
+#include "manifest/file_names.h"
 
 /** Keeps the files of an edit that may or may not be on disk: the next open decides. */
-static void spare_files(const kvi_lsm_edit *edit)
+static void spare_files(const kvi_version_edit *edit)
 {
     for (uint32_t i = 0; i < edit->add_count; i++)
         atomic_store(&edit->adds[i].file->doomed, false);
@@ -21,7 +21,7 @@ static void spare_files(const kvi_lsm_edit *edit)
 
 /** Unmarks the files that are now in force, and marks the removed ones for deletion. A file that
  *  only moved to another level stays. */
-static void settle_files(const kvi_lsm_edit *edit, const kvi_lsm_version *before)
+static void settle_files(const kvi_version_edit *edit, const kvi_version *before)
 {
     spare_files(edit);
     for (uint32_t i = 0; i < edit->remove_count; i++) {
@@ -31,7 +31,7 @@ static void settle_files(const kvi_lsm_edit *edit, const kvi_lsm_version *before
         for (uint32_t k = 0; k < edit->add_count && !moved; k++)
             moved = edit->adds[k].file->number == edit->removes[i].number;
         for (uint32_t k = 0; k < before->level[level].count && !moved; k++) {
-            kvi_lsm_file *f = before->level[level].files[k];
+            kvi_version_file *f = before->level[level].files[k];
 
             if (f->number == edit->removes[i].number)
                 atomic_store(&f->doomed, true);
@@ -41,7 +41,7 @@ static void settle_files(const kvi_lsm_edit *edit, const kvi_lsm_version *before
 
 /** Replaces the view by one with the new version. flushed: without the oldest immutable memtable.
  *  Requires `manifest_lock` and `write_lock`. */
-static void replace_view(kvi_lsm *l, kvi_lsm_view *next, kvi_lsm_version *version, bool flushed)
+static void replace_view(kvi_lsm *l, kvi_lsm_view *next, kvi_version *version, bool flushed)
 {
     kvi_lsm_view *old;
 
@@ -52,7 +52,7 @@ static void replace_view(kvi_lsm *l, kvi_lsm_view *next, kvi_lsm_version *versio
     atomic_store(&l->view, next);
     if (flushed) {
         /* Idle iterators may still hold the memtable. */
-        kvi_lsm_memtable_mark_flushed(old->imm[old->imm_count - 1]);
+        kvi_memtable_mark_flushed(old->imm[old->imm_count - 1]);
         l->flushed_log_end = l->imm_log_end[--l->imm_count];
     }
     atomic_store(&l->level0_count, version->level[0].count);
@@ -82,34 +82,34 @@ static void wake_flushed(kvi_lsm *l)
 
 /** Writes the current state to a new manifest if the old one has grown too long. Requires
  *  `manifest_lock`. */
-static void roll_if_long(kvi_lsm *l, kvi_lsm_version *version, uint64_t log_floor)
+static void roll_if_long(kvi_lsm *l, kvi_version *version, uint64_t log_floor)
 {
-    kvi_lsm_state state = {.store = l->store,
-                           .flushed_seq = atomic_load(&l->flushed_seq),
-                           .log_floor = log_floor,
-                           .version = version};
+    kvi_manifest_state state = {.store = l->store,
+                                .flushed_seq = atomic_load(&l->flushed_seq),
+                                .log_floor = log_floor,
+                                .version = version};
     uint64_t old_no = l->manifest.journal.file_no, no;
-    kvi_lsm_name name;
+    kvi_file_name name;
 
-    if (!kvi_lsm_manifest_needs_roll(&l->manifest, l->shape.manifest_bytes,
-                                     atomic_load(&l->room.scarce)))
+    if (!kvi_manifest_needs_roll(&l->manifest, l->shape.manifest_bytes,
+                                 atomic_load(&l->room.scarce)))
         return;
-    no = kvi_lsm_new_file_no(l, kvi_lsm_name_manifest);
+    no = kvi_lsm_new_file_no(l, kvi_file_name_manifest);
     state.next_file = atomic_load(&l->next_file);
-    if (kvi_lsm_manifest_roll(&l->manifest, &state, no) < 0) {
+    if (kvi_manifest_roll(&l->manifest, &state, no) < 0) {
         if (l->manifest.dir_sync_failed)
             kvi_lsm_dir_sync_failed(l);
         kvi_os_log(&l->env, KV_LOG_WARN, "manifest-not-renewed", kvi_log_number("manifest", no),
                    kvi_log_text("error", kvi_error_detail()));
         return;
     }
-    kvi_lsm_name_manifest(name, old_no);
+    kvi_file_name_manifest(name, old_no);
     kvi_os_dir_unlink_quietly(l->dir, name); /* if that fails, the next open deletes it */
 }
 
-int kvi_lsm_install(kvi_lsm *l, kvi_lsm_edit *edit, bool flushed)
+int kvi_lsm_install(kvi_lsm *l, kvi_version_edit *edit, bool flushed)
 {
-    kvi_lsm_version *base, *version = NULL;
+    kvi_version *base, *version = NULL;
     kvi_lsm_view *next = kvi_lsm_view_new(l->mem);
     int broken = KV_OK, r;
 
@@ -120,9 +120,9 @@ int kvi_lsm_install(kvi_lsm *l, kvi_lsm_edit *edit, bool flushed)
     edit->log_floor =
         kvi_lsm_segments_floor(l, kvi_max_u64(edit->flushed_seq, atomic_load(&l->flushed_seq)));
     edit->next_file = atomic_load(&l->next_file);
-    r = kvi_lsm_version_apply(base, edit, &version);
+    r = kvi_version_apply(base, edit, &version);
     if (r == KV_OK) {
-        r = kvi_lsm_manifest_append(&l->manifest, edit);
+        r = kvi_manifest_append(&l->manifest, edit);
         broken = l->manifest.broken;
     }
     if (r < 0) {
@@ -131,8 +131,8 @@ int kvi_lsm_install(kvi_lsm *l, kvi_lsm_edit *edit, bool flushed)
             spare_files(edit);
             kvi_lsm_break(l, broken);
         }
-        kvi_lsm_version_unref(base);
-        kvi_lsm_version_unref(version);
+        kvi_version_unref(base);
+        kvi_version_unref(version);
         kvi_lsm_view_unref(next);
         return r;
     }
@@ -147,8 +147,8 @@ int kvi_lsm_install(kvi_lsm *l, kvi_lsm_edit *edit, bool flushed)
     roll_if_long(l, version, edit->log_floor);
     atomic_store(&l->room.manifest, l->manifest.bytes);
     kvi_os_mutex_unlock(&l->manifest_lock);
-    kvi_lsm_version_unref(base);
-    kvi_lsm_version_unref(version); /* the view holds a reference */
+    kvi_version_unref(base);
+    kvi_version_unref(version); /* the view holds a reference */
     wake_flushed(l);
     kvi_lsm_iters_release_views(l);
     kvi_lsm_unstall(l);

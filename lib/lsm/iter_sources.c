@@ -16,9 +16,9 @@ typedef struct sources {
     enum kvi_sst_scan how;
 } sources;
 
-static int add_memtable(sources *s, kvi_lsm_memtable *m)
+static int add_memtable(sources *s, kvi_memtable *m)
 {
-    int err = kvi_lsm_memtable_cursor(m, s->l->mem, &s->list[s->count]);
+    int err = kvi_memtable_cursor(m, s->l->mem, &s->list[s->count]);
 
     s->count += err == KV_OK;
     return err;
@@ -33,13 +33,13 @@ static int add_memtables(sources *s, const kvi_lsm_view *v)
     return err;
 }
 
-static bool within(const sources *s, const kvi_lsm_file *f)
+static bool within(const sources *s, const kvi_version_file *f)
 {
     return (s->from.len == 0 || kvi_slice_cmp(f->largest, s->from) >= 0) &&
            (s->to.len == 0 || kvi_slice_cmp(f->smallest, s->to) < 0);
 }
 
-static int add_level0(sources *s, const kvi_lsm_version *v)
+static int add_level0(sources *s, const kvi_version *v)
 {
     int err = KV_OK;
 
@@ -59,15 +59,15 @@ static int add_level0(sources *s, const kvi_lsm_version *v)
 }
 
 /* Adds the files of a level that overlap the bounds, which are adjacent. */
-static int add_level(sources *s, const kvi_lsm_version *v, uint32_t level)
+static int add_level(sources *s, const kvi_version *v, uint32_t level)
 {
     uint32_t all = v->level[level].count, low = 0, high = all;
     int err;
 
     if (s->from.len > 0)
-        low = kvi_lsm_version_find(v, level, s->from);
+        low = kvi_version_find(v, level, s->from);
     if (s->to.len > 0) {
-        high = kvi_lsm_version_find(v, level, s->to);
+        high = kvi_version_find(v, level, s->to);
         if (high < all && kvi_slice_cmp(v->level[level].files[high]->smallest, s->to) < 0)
             high++;
     }

@@ -12,7 +12,7 @@
 typedef struct level_cursor {
     kvi_cursor c;
     kvi_lsm_tables *tables;
-    kvi_lsm_file *const *files;
+    kvi_version_file *const *files;
     uint32_t count;
     enum kvi_sst_scan how;
     kvi_cursor *table; /* over files[at], or NULL */
@@ -196,7 +196,7 @@ static void op_close(kvi_cursor *c)
     kvi_mem_free(lc->tables->sst->mem, lc);
 }
 
-int kvi_lsm_level_cursor(kvi_lsm_tables *t, kvi_lsm_file *const *files, uint32_t count,
+int kvi_lsm_level_cursor(kvi_lsm_tables *t, kvi_version_file *const *files, uint32_t count,
                          enum kvi_sst_scan how, kvi_cursor **out)
 {
     static const struct kvi_cursor_ops ops = {

@@ -20,7 +20,7 @@
 
 #include "base/check.h"
 #include "lsm/engine.h"
-#include "lsm/file_names.h"
+#include "manifest/file_names.h"
 
 #define SEGMENT_FIRST ((uint64_t)24 << 10) /* so that opening is fast, and a small store is small */
 
@@ -58,30 +58,30 @@ static kvi_lsm_segment *take_spare(kvi_lsm *l, bool (*as_asked)(const kvi_lsm_se
 
 /** Opens the file of segment no: renames a spare one, or creates a new one. Sets name to the file's
  *  current name, even on failure, and the sizes in s. */
-static int open_file(kvi_lsm *l, uint64_t no, uint64_t bytes, kvi_lsm_name name, kvi_lsm_segment *s,
-                     kvi_os_file **out)
+static int open_file(kvi_lsm *l, uint64_t no, uint64_t bytes, kvi_file_name name,
+                     kvi_lsm_segment *s, kvi_os_file **out)
 {
     kvi_lsm_segment *spare = take_spare(l, is_large, bytes);
     kvi_os_file *file;
-    kvi_lsm_name old;
+    kvi_file_name old;
     int r;
 
-    kvi_lsm_name_log(name, no);
+    kvi_file_name_log(name, no);
     if (spare) {
-        kvi_lsm_name_log(old, spare->journal.file_no);
+        kvi_file_name_log(old, spare->journal.file_no);
         s->capacity = kvi_lsm_segment_bytes(spare);
         s->file_bytes = spare->file_bytes;
         kvi_lsm_segment_free(l, spare);
-        r = kvi_lsm_new_file_rename(l->dir, old, name);
+        r = kvi_new_file_rename(l->dir, old, name);
         if (r < 0)
             memcpy(name, old, sizeof old);
         return r < 0 ? r : l->dir->ops->open(l->dir, name, KVI_OS_WRITE, out);
     }
-    kvi_lsm_name_new(name, no);
+    kvi_file_name_new(name, no);
     r = kvi_lsm_disk_space_check(l, bytes);
     if (r < 0)
         return r;
-    r = kvi_lsm_new_file_create(l->dir, no, &file);
+    r = kvi_new_file_create(l->dir, no, &file);
     if (r < 0)
         return r;
     s->capacity = s->file_bytes = bytes;
@@ -96,15 +96,15 @@ static int open_file(kvi_lsm *l, uint64_t no, uint64_t bytes, kvi_lsm_name name,
 }
 
 /** Renames a file that is on disk to log number no, unless it has that name. */
-static int give_name(kvi_lsm *l, uint64_t no, kvi_lsm_name now)
+static int give_name(kvi_lsm *l, uint64_t no, kvi_file_name now)
 {
-    kvi_lsm_name name;
+    kvi_file_name name;
     int r;
 
-    kvi_lsm_name_log(name, no);
+    kvi_file_name_log(name, no);
     if (strcmp(name, now) == 0)
         return KV_OK;
-    r = kvi_lsm_new_file_name(l->dir, no, name);
+    r = kvi_new_file_name(l->dir, no, name);
     if (r == KV_OK)
         memcpy(now, name, sizeof name);
     return r;
@@ -113,9 +113,9 @@ static int give_name(kvi_lsm *l, uint64_t no, kvi_lsm_name now)
 int kvi_lsm_segment_prepare(kvi_lsm *l, uint64_t bytes, kvi_lsm_segment **out)
 {
     kvi_lsm_segment *s = kvi_mem_zalloc(l->mem, 1, sizeof *s);
-    uint64_t no = kvi_lsm_new_file_no(l, kvi_lsm_name_log), made;
+    uint64_t no = kvi_lsm_new_file_no(l, kvi_file_name_log), made;
     kvi_os_file *file = NULL;
-    kvi_lsm_name name;
+    kvi_file_name name;
     int r;
 
     if (!s)
@@ -124,11 +124,11 @@ int kvi_lsm_segment_prepare(kvi_lsm *l, uint64_t bytes, kvi_lsm_segment **out)
     r = open_file(l, no, kvi_align_up(bytes, KVI_JOURNAL_HEADER_LEN), name, s, &file);
     if (r < 0)
         goto fail;
-    r = kvi_lsm_journal_begin(&s->journal, file, KVI_JOURNAL_LOG, l->store.id, no);
+    r = kvi_journal_begin(&s->journal, file, KVI_JOURNAL_LOG, l->store.id, no);
     if (r < 0)
         goto fail;
     file = NULL;
-    r = kvi_lsm_journal_sync(&s->journal);
+    r = kvi_journal_sync(&s->journal);
     if (r == KV_OK)
         r = give_name(l, no, name);
     if (r == KV_OK)
@@ -155,7 +155,7 @@ void kvi_lsm_segment_free(kvi_lsm *l, kvi_lsm_segment *s)
     if (!s)
         return;
     KVI_ASSERT(s->pins == 0);
-    (void)kvi_lsm_journal_close(&s->journal);
+    (void)kvi_journal_close(&s->journal);
     kvi_mem_free(l->mem, s);
 }
 
@@ -177,8 +177,7 @@ static bool go_on(kvi_lsm *l, kvi_lsm_segment *s, size_t record_len)
     if (s->full)
         return false;
     if (first) {
-        if (room - s->used < KVI_JOURNAL_MARK_LEN ||
-            kvi_lsm_journal_resume(&s->journal, &s->used) < 0)
+        if (room - s->used < KVI_JOURNAL_MARK_LEN || kvi_journal_resume(&s->journal, &s->used) < 0)
             return false; /* try the next one */
         s->capacity = s->published = s->used;
     }
@@ -261,9 +260,9 @@ uint64_t kvi_lsm_segments_finish(kvi_lsm *l)
     if (!s) /* without a log, the remains of an old log were left as they are */
         return 0;
     /* If this fails, the next open syncs the segment, or reads more of it. */
-    if (s->synced == s->used && kvi_lsm_journal_finish(&s->journal, s->used) == KV_OK &&
+    if (s->synced == s->used && kvi_journal_finish(&s->journal, s->used) == KV_OK &&
         l->flushed_log_end.file_no == s->journal.file_no)
-        (void)!kvi_lsm_journal_shortcut(&s->journal, &l->flushed_log_end);
+        (void)!kvi_journal_shortcut(&s->journal, &l->flushed_log_end);
     return newest_needed(l);
 }
 
@@ -311,7 +310,7 @@ void kvi_lsm_segments_close_spare(kvi_lsm *l)
     while ((s = take_spare(l, is_open, 0)) != NULL) {
         uint64_t no = s->journal.file_no;
 
-        (void)kvi_lsm_journal_close(&s->journal); /* its contents are not needed */
+        (void)kvi_journal_close(&s->journal); /* its contents are not needed */
         s->journal.file_no = no;
         kvi_os_mutex_lock(&l->write_lock);
         kvi_list_push_back(&l->spare, &s->link);
@@ -323,9 +322,9 @@ void kvi_lsm_segments_close_spare(kvi_lsm *l)
 /** Deletes a segment that is on no list. */
 static void discard(kvi_lsm *l, kvi_lsm_segment *s)
 {
-    kvi_lsm_name name;
+    kvi_file_name name;
 
-    kvi_lsm_name_log(name, s->journal.file_no);
+    kvi_file_name_log(name, s->journal.file_no);
     kvi_lsm_disk_space_sub(l, s->file_bytes);
     kvi_lsm_segment_free(l, s);
     kvi_os_dir_unlink_quietly(l->dir, name); /* if that fails, the next open deletes it */

@@ -25,14 +25,14 @@
 /** Records that the segment is synced up to upto. Requires `log_sync_lock`. */
 static int note_synced(kvi_lsm *l, kvi_lsm_segment *s, uint64_t upto)
 {
-    kvi_lsm_journal *j = &s->journal;
+    kvi_journal *j = &s->journal;
     uint64_t left = s->file_bytes - upto;
     int r = KV_OK;
 
     s->watermark_unsynced =
         upto > j->watermark && (upto - j->watermark >= WATERMARK_BYTES || left < WATERMARK_BYTES);
     if (s->watermark_unsynced)
-        r = kvi_lsm_journal_watermark(j, upto);
+        r = kvi_journal_watermark(j, upto);
     if (r < 0)
         return r;
     kvi_os_mutex_lock(&l->write_lock);
@@ -71,7 +71,7 @@ static kvi_lsm_segment *next_unsynced(kvi_lsm *l, const kvi_lsm_write *writer, u
 static int sync_segment(kvi_lsm *l, kvi_lsm_segment *s, uint64_t upto)
 {
     uint64_t begin = kvi_os_mono_ns(l->env.clock);
-    int r = kvi_lsm_journal_sync(&s->journal);
+    int r = kvi_journal_sync(&s->journal);
 
     kvi_lsm_count(&l->stats.log_syncs, 1);
     if (r == KV_OK)
@@ -160,14 +160,14 @@ static int write_synced(kvi_lsm *l, const kvi_lsm_write *first, const uint8_t *b
     kvi_lsm_segment *s = first->segment;
     bool alone = follows_synced(l, first) && !s->watermark_unsynced;
     uint64_t begin = kvi_os_mono_ns(l->env.clock), unused;
-    int r = kvi_lsm_journal_append(&s->journal, first->record_at, bytes, len, alone, done);
+    int r = kvi_journal_append(&s->journal, first->record_at, bytes, len, alone, done);
 
     if (r == KV_ENOSPC)
         return r;
     if (r == KV_OK && !alone) {
         r = sync_segments(l, first, &unused);
         if (r == KV_OK)
-            r = kvi_lsm_journal_sync(&s->journal);
+            r = kvi_journal_sync(&s->journal);
     }
     kvi_lsm_count(&l->stats.log_syncs, 1);
     if (r == KV_OK)
@@ -203,7 +203,7 @@ int kvi_lsm_sync_refusal(kvi_lsm *l, const kvi_lsm_write *w)
     int r;
 
     kvi_os_mutex_lock(&l->log_sync_lock);
-    r = kvi_lsm_journal_invalidate(w->segment->journal.file, w->record_at);
+    r = kvi_journal_invalidate(w->segment->journal.file, w->record_at);
     if (r < 0)
         break_unlocked(l, KV_EIO);
     else

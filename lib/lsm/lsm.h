@@ -26,12 +26,11 @@
 #include "base/budget.h"
 #include "base/buf.h"
 #include "base/list.h"
+#include "manifest/manifest_format.h"
 #include "os/env.h"
 #include "sstable/tag.h"
 
-#define KVI_LSM_KEY_MAX    65600u /* a user's key with its prefix */
-#define KVI_LSM_COPY_MAX   4096u  /* longer values are pinned instead of copied */
-#define KVI_LSM_LEVELS     KV_LEVELS
+#define KVI_LSM_COPY_MAX   4096u /* longer values are pinned instead of copied */
 #define KVI_LSM_SEQ_LATEST UINT64_MAX
 
 typedef struct kvi_lsm kvi_lsm;
@@ -169,9 +168,9 @@ typedef struct kvi_lsm_write {
     struct kvi_lsm_segment *segment; /* contains its record, from record_at to record_end */
     uint64_t record_at, record_end;
     size_t payload; /* bytes of its record, without header and padding */
-    struct kvi_lsm_memtable *memtable;
+    struct kvi_memtable *memtable;
     /* If ranged: the set of range tombstones that it replaced (range_write.c). */
-    struct kvi_lsm_ranges *ranges_replaced;
+    struct kvi_range_tombstones *ranges_replaced;
     bool ranged;   /* it deletes ranges, and can still be undone */
     uint8_t state; /* enum kvi_lsm_write_state */
     /* KVI_PENDING was returned because the write is queued: it has its sequence, and other threads

@@ -108,7 +108,7 @@ static int claim_memtable(kvi_lsm *l, kvi_lsm_write *w, const kvi_lsm_write_size
     bool claimed;
     int r;
 
-    if (kvi_lsm_ranges_have_space(l, size->ranges) && kvi_lsm_memtable_claim(l->active, need))
+    if (kvi_lsm_ranges_have_space(l, size->ranges) && kvi_memtable_claim(l->active, need))
         return KV_OK;
     if (l->read_only)
         return kvi_error_set(
@@ -127,7 +127,7 @@ static int claim_memtable(kvi_lsm *l, kvi_lsm_write *w, const kvi_lsm_write_size
         r = kvi_lsm_rotate_pressed(l, need);
     if (r != KV_OK)
         return r;
-    claimed = kvi_lsm_memtable_claim(l->active, need);
+    claimed = kvi_memtable_claim(l->active, need);
     KVI_ASSERT(claimed); /* the new memtable was created with enough space */
     return KV_OK;
 }

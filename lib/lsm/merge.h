@@ -11,7 +11,7 @@
 /** Opens a cursor over the files of one level from 1 on, or any list of disjoint files that ascends
  *  by key. The caller owns files, which outlives the cursor, and keeps each file referenced
  *  (through a version). Opens one table at a time; a single file at once. */
-int kvi_lsm_level_cursor(kvi_lsm_tables *t, kvi_lsm_file *const *files, uint32_t count,
+int kvi_lsm_level_cursor(kvi_lsm_tables *t, kvi_version_file *const *files, uint32_t count,
                          enum kvi_sst_scan how, kvi_cursor **out) KVI_NODISCARD;
 
 /** Opens a cursor over count sources without common entries. Takes over the sources and closes

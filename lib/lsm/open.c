@@ -10,10 +10,10 @@
 #include "base/check.h"
 #include "lsm/deleted_runs.h"
 #include "lsm/engine.h"
-#include "lsm/file_names.h"
 #include "lsm/foreign.h"
 #include "lsm/keyspace.h"
 #include "lsm/recover.h"
+#include "manifest/file_names.h"
 
 #define MEMTABLE_MAX    ((size_t)512 << 20) /* a record of one write must fit a journal */
 #define SEGMENT_LEAST   ((size_t)2 << 20)
@@ -102,7 +102,7 @@ static void derive_shape(kvi_lsm_sizes *s, size_t memory)
     if (!s->level0_stall)
         s->level0_stall = 48;
     if (!s->manifest_bytes)
-        s->manifest_bytes = KVI_LSM_MANIFEST_ROLL;
+        s->manifest_bytes = KVI_MANIFEST_ROLL;
     KVI_ASSERT(s->level0_stall >= s->level0_compact && s->level_ratio > 1);
 }
 
@@ -229,10 +229,10 @@ static void free_segments(kvi_lsm *l, kvi_list *list, bool delete_files)
 {
     while (!kvi_list_empty(list)) {
         kvi_lsm_segment *s = KVI_LIST_FIRST(list, kvi_lsm_segment, link);
-        kvi_lsm_name name;
+        kvi_file_name name;
 
         kvi_list_remove(&s->link);
-        kvi_lsm_name_log(name, s->journal.file_no);
+        kvi_file_name_log(name, s->journal.file_no);
         kvi_lsm_segment_free(l, s);
         if (delete_files)
             kvi_os_dir_unlink_quietly(l->dir, name); /* if that fails, the next open deletes it */
@@ -262,7 +262,7 @@ static void engine_free(kvi_lsm *l)
     kvi_epoch_free(l->epoch);
     kvi_sst_block_allocator_free(l->arena);
     kvi_sst_codec_free(l->codec);
-    kvi_lsm_manifest_close(&l->manifest);
+    kvi_manifest_close(&l->manifest);
     kvi_lsm_guards_free(l);
     kvi_lsm_deleted_runs_free(l);
     kvi_mem_free(l->mem, l->log_buffer);
@@ -279,14 +279,14 @@ static int look(kvi_lsm *l, const kvi_lsm_options *o, bool *exists)
     uint8_t id[16];
     uint64_t manifest_no;
     bool remains = false;
-    int r = kvi_lsm_current_read(l->dir, id, &manifest_no);
+    int r = kvi_current_read(l->dir, id, &manifest_no);
 
     if (r == KV_ENOENT || r == KV_ECORRUPT) {
         int foreign = kvi_lsm_foreign_check(l->dir, o->path, r, o->may_create);
 
         if (foreign < 0)
             return foreign;
-        r = kvi_lsm_current_read(l->dir, id, &manifest_no); /* restores its error detail */
+        r = kvi_current_read(l->dir, id, &manifest_no); /* restores its error detail */
     }
     if (r < 0 && r != KV_ENOENT && !(r == KV_ECORRUPT && o->salvage))
         return r;
@@ -315,7 +315,7 @@ static int look(kvi_lsm *l, const kvi_lsm_options *o, bool *exists)
 static int share_dir(kvi_lsm *l, const kvi_lsm_options *o)
 {
     enum kvi_os_locked locked_by = KVI_OS_LOCKED_BY_OTHER;
-    int r = l->dir->ops->share(l->dir, KVI_LSM_NAME_LOCK, &locked_by);
+    int r = l->dir->ops->share(l->dir, KVI_FILE_NAME_LOCK, &locked_by);
 
     if (r == KV_ENOENT)
         return KV_OK;
@@ -332,7 +332,7 @@ static int lock_dir(kvi_lsm *l, const kvi_lsm_options *o)
 
     if (l->read_only)
         return share_dir(l, o);
-    r = l->dir->ops->lock(l->dir, KVI_LSM_NAME_LOCK, &locked_by);
+    r = l->dir->ops->lock(l->dir, KVI_FILE_NAME_LOCK, &locked_by);
     if (r == KV_EINUSE && locked_by == KVI_OS_LOCKED_BY_US)
         return kvi_error_set(KV_EOPEN, "cannot open %s: this process has already opened it",
                              o->path);
@@ -403,7 +403,7 @@ int kvi_lsm_open(const kvi_lsm_options *o, kvi_lsm **out, bool *created)
         r = open_dir(l, o, &exists);
     if (r < 0)
         goto fail;
-    kvi_lsm_manifest_init(&l->manifest, l->mem, l->dir);
+    kvi_manifest_init(&l->manifest, l->mem, l->dir);
     kvi_lsm_tables_init(&l->tables, &l->env, &l->sst, l->dir, l->epoch);
     if (o->tables_open)
         l->tables.open_max = o->tables_open;
@@ -456,7 +456,7 @@ static int settle(kvi_lsm *l)
     if (r < 0)
         return r;
     kvi_os_mutex_lock(&l->write_lock);
-    if (kvi_lsm_memtable_claimed(l->active) > 0)
+    if (kvi_memtable_claimed(l->active) > 0)
         r = kvi_lsm_rotate(l, 0);
     kvi_os_mutex_unlock(&l->write_lock);
     return r < 0 ? r : flush_full(l);
@@ -470,14 +470,14 @@ int kvi_lsm_close(kvi_lsm *l)
     kvi_lsm_task_group_stop(&l->task_group);
     r = settle(l);
     if (r == KV_OK && !l->read_only && kvi_lsm_check_broken(l) == KV_OK) {
-        kvi_lsm_closed closed = {.last_log = kvi_lsm_segments_finish(l)};
+        kvi_manifest_closed closed = {.last_log = kvi_lsm_segments_finish(l)};
         const kvi_lsm_segment *newest = kvi_lsm_segment_newest(l);
 
         if (!l->ephemeral)
             closed.last_seq = atomic_load(&l->published);
         if (l->log && newest)
             closed.newest_log = newest->journal.file_no;
-        kvi_lsm_manifest_finish(&l->manifest, &closed);
+        kvi_manifest_finish(&l->manifest, &closed);
         kvi_lsm_disk_space_keep_ballast(l);
     }
     engine_free(l);

@@ -5,7 +5,7 @@
 
 #include "base/check.h"
 #include "lsm/engine.h"
-#include "lsm/file_names.h"
+#include "manifest/file_names.h"
 
 #define COUNT_STEP (64u << 10)
 
@@ -26,19 +26,19 @@ static void count(kvi_lsm_output *o, uint64_t size)
 
 int kvi_lsm_output_open(kvi_lsm_output *o, kvi_lsm *l, uint32_t level)
 {
-    kvi_sst_builder_options options = {kvi_lsm_new_file_no(l, kvi_lsm_name_table),
+    kvi_sst_builder_options options = {kvi_lsm_new_file_no(l, kvi_file_name_table),
                                        l->shape.block_bytes,
                                        level == 0 ? KV_COMPRESS_NONE : l->compression};
     int r;
 
     KVI_ASSERT(!o->lsm && level < KVI_LSM_LEVELS);
-    r = kvi_lsm_new_file_create(l->dir, options.file_no, &o->file);
+    r = kvi_new_file_create(l->dir, options.file_no, &o->file);
     if (r < 0)
         return r;
     r = kvi_sst_builder_new(&l->sst, &options, o->file, &o->builder);
     if (r < 0) {
         (void)o->file->ops->close(o->file);
-        kvi_lsm_new_file_abandon(l->dir, options.file_no);
+        kvi_new_file_abandon(l->dir, options.file_no);
         return r;
     }
     kvi_sst_builder_set_time(o->builder, kvi_os_wall_ms(l->env.clock));
@@ -68,19 +68,19 @@ void kvi_lsm_output_abandon(kvi_lsm_output *o)
     kvi_sst_builder_free(o->builder);
     if (o->file)
         (void)o->file->ops->close(o->file);
-    kvi_lsm_new_file_abandon(o->lsm->dir, o->number);
+    kvi_new_file_abandon(o->lsm->dir, o->number);
     kvi_lsm_disk_space_sub(o->lsm, o->counted);
     *o = (kvi_lsm_output){0};
 }
 
-int kvi_lsm_output_finish(kvi_lsm_output *o, kvi_lsm_file **out)
+int kvi_lsm_output_finish(kvi_lsm_output *o, kvi_version_file **out)
 {
     kvi_lsm *l = o->lsm;
     kvi_os_file *file = o->file;
     kvi_sst_built built;
-    kvi_lsm_file_info info;
-    kvi_lsm_name name;
-    kvi_lsm_file *f;
+    kvi_version_file_info info;
+    kvi_file_name name;
+    kvi_version_file *f;
     int r;
 
     KVI_ASSERT(l && o->builder);
@@ -93,15 +93,15 @@ int kvi_lsm_output_finish(kvi_lsm_output *o, kvi_lsm_file **out)
     }
     if (r < 0)
         goto fail;
-    info = (kvi_lsm_file_info){o->number,     built.file_size, built.entries,  built.deletes,
-                               built.seq_min, built.seq_max,   built.smallest, built.largest};
-    f = kvi_lsm_file_new(l->mem, &info, kvi_lsm_file_obsolete, l);
+    info = (kvi_version_file_info){o->number,     built.file_size, built.entries,  built.deletes,
+                                   built.seq_min, built.seq_max,   built.smallest, built.largest};
+    f = kvi_version_file_new(l->mem, &info, kvi_lsm_file_obsolete, l);
     if (!f) {
         r = kvi_error_set(KV_ENOMEM, "cannot allocate memory for a table");
         goto fail;
     }
-    kvi_lsm_name_table(name, o->number);
-    r = kvi_lsm_new_file_name(l->dir, o->number, name);
+    kvi_file_name_table(name, o->number);
+    r = kvi_new_file_name(l->dir, o->number, name);
     if (r < 0) {
         kvi_mem_free(l->mem, f); /* nothing refers to it yet */
         goto fail;

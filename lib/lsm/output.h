@@ -11,7 +11,7 @@
 #define KVI_LSM_OUTPUT_H
 
 #include "lsm/disk_space.h"
-#include "lsm/version.h"
+#include "manifest/version.h"
 #include "os/fs.h"
 #include "sstable/table_builder.h"
 
@@ -33,7 +33,7 @@ int kvi_lsm_output_add(kvi_lsm_output *o, kvi_slice key, uint64_t tag, kvi_slice
 
 /** Completes and syncs the table. The caller gets one reference to *out. On failure the file is
  *  deleted. Either way no table is open afterwards. */
-int kvi_lsm_output_finish(kvi_lsm_output *o, kvi_lsm_file **out) KVI_NODISCARD;
+int kvi_lsm_output_finish(kvi_lsm_output *o, kvi_version_file **out) KVI_NODISCARD;
 
 /** Deletes the unfinished table, if there is one. */
 void kvi_lsm_output_abandon(kvi_lsm_output *o);

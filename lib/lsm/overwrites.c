@@ -36,7 +36,7 @@ void kvi_lsm_overwrites_sample(kvi_lsm_overwrites *g, uint64_t hash)
 }
 
 /** Removes from the sample the keys that the older table may contain. */
-static void look_up(kvi_lsm_overwrites *g, kvi_lsm *l, kvi_lsm_file *older)
+static void look_up(kvi_lsm_overwrites *g, kvi_lsm *l, kvi_version_file *older)
 {
     kvi_epoch_guard guard = kvi_epoch_enter(l->epoch);
     kvi_lsm_table *t;
@@ -53,14 +53,14 @@ static void look_up(kvi_lsm_overwrites *g, kvi_lsm *l, kvi_lsm_file *older)
     kvi_epoch_leave(l->epoch, guard);
 }
 
-uint64_t kvi_lsm_overwrites_estimate(kvi_lsm_overwrites *g, kvi_lsm *l,
-                                     const kvi_lsm_version *beneath, const kvi_lsm_file *f)
+uint64_t kvi_lsm_overwrites_estimate(kvi_lsm_overwrites *g, kvi_lsm *l, const kvi_version *beneath,
+                                     const kvi_version_file *f)
 {
     uint32_t sampled = g->count, found;
 
     for (uint32_t level = 0; level < 2; level++)
         for (uint32_t i = 0; i < beneath->level[level].count && g->count > 0; i++) {
-            kvi_lsm_file *older = beneath->level[level].files[i];
+            kvi_version_file *older = beneath->level[level].files[i];
 
             if (kvi_slice_cmp(older->smallest, f->largest) <= 0 &&
                 kvi_slice_cmp(f->smallest, older->largest) <= 0)

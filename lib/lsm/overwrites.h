@@ -14,7 +14,8 @@
 #ifndef KVI_LSM_OVERWRITES_H
 #define KVI_LSM_OVERWRITES_H
 
-#include "lsm/version.h"
+#include "lsm/lsm.h"
+#include "manifest/version.h"
 
 #define KVI_LSM_OVERWRITES_SAMPLE 256u
 
@@ -31,7 +32,7 @@ void kvi_lsm_overwrites_sample(kvi_lsm_overwrites *g, uint64_t hash);
 /** Estimates how many entries of f have an older one in levels 0 and 1 of beneath. The sample
  *  has the keys of f. Tables that cannot be opened now count as if they had none. Empties the
  *  sample. */
-uint64_t kvi_lsm_overwrites_estimate(kvi_lsm_overwrites *g, kvi_lsm *l,
-                                     const kvi_lsm_version *beneath, const kvi_lsm_file *f);
+uint64_t kvi_lsm_overwrites_estimate(kvi_lsm_overwrites *g, kvi_lsm *l, const kvi_version *beneath,
+                                     const kvi_version_file *f);
 
 #endif

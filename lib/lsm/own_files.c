@@ -4,69 +4,69 @@
 #include "lsm/own_files.h"
 
 #include "base/error.h"
-#include "lsm/sort.h"
+#include "base/sort.h"
 
 #define STUB_MAX 3u /* bytes of a truncated log that are too few for its magic number */
 
 typedef struct sifter {
     const kvi_lsm_known *known;
-    kvi_buf named; /* kvi_lsm_dir_entry each, in order: files that CURRENT or the manifest names */
+    kvi_buf named; /* kvi_dir_entry each, in order: files that CURRENT or the manifest names */
     kvi_buf logs;  /* uint64_t each, ascending: files without proof, named like needed logs */
-    kvi_lsm_dir_listing *own;
+    kvi_dir_listing *own;
 } sifter;
 
-static int add(kvi_buf *files, enum kvi_lsm_name_kind kind, uint64_t number)
+static int add(kvi_buf *files, enum kvi_file_name_kind kind, uint64_t number)
 {
-    const kvi_lsm_dir_entry f = {number, kind};
+    const kvi_dir_entry f = {number, kind};
 
     return kvi_buf_append(files, &f, sizeof f);
 }
 
 static int collect_named(sifter *s)
 {
-    const kvi_lsm_state *state = s->known->state;
-    const kvi_lsm_version *v = state ? state->version : NULL;
-    int err = add(&s->named, KVI_LSM_NAME_IS_MANIFEST, s->known->manifest_no);
+    const kvi_manifest_state *state = s->known->state;
+    const kvi_version *v = state ? state->version : NULL;
+    int err = add(&s->named, KVI_FILE_NAME_IS_MANIFEST, s->known->manifest_no);
 
     if (!err && state)
-        err = add(&s->named, KVI_LSM_NAME_IS_LOG, state->closed.last_log);
+        err = add(&s->named, KVI_FILE_NAME_IS_LOG, state->closed.last_log);
     if (!err && state)
-        err = add(&s->named, KVI_LSM_NAME_IS_LOG, state->closed.newest_log);
+        err = add(&s->named, KVI_FILE_NAME_IS_LOG, state->closed.newest_log);
     if (!err && state)
-        err = add(&s->named, KVI_LSM_NAME_IS_CURRENT, 0);
+        err = add(&s->named, KVI_FILE_NAME_IS_CURRENT, 0);
     for (uint32_t level = 0; v && level < KVI_LSM_LEVELS; level++)
         for (uint32_t i = 0; !err && i < v->level[level].count; i++)
-            err = add(&s->named, KVI_LSM_NAME_IS_TABLE, v->level[level].files[i]->number);
+            err = add(&s->named, KVI_FILE_NAME_IS_TABLE, v->level[level].files[i]->number);
     if (!err)
-        kvi_lsm_sort(s->named.data, s->named.len / sizeof(kvi_lsm_dir_entry),
-                     sizeof(kvi_lsm_dir_entry), kvi_lsm_dir_entry_cmp);
+        kvi_sort(s->named.data, s->named.len / sizeof(kvi_dir_entry), sizeof(kvi_dir_entry),
+                 kvi_dir_entry_cmp);
     return err;
 }
 
-static bool is_named(const sifter *s, const kvi_lsm_dir_entry *f)
+static bool is_named(const sifter *s, const kvi_dir_entry *f)
 {
-    return kvi_lsm_dir_entries_have((const void *)s->named.data, s->named.len / sizeof *f, f);
+    return kvi_dir_entries_have((const void *)s->named.data, s->named.len / sizeof *f, f);
 }
 
-static bool may_be_needed_log(const kvi_lsm_known *known, const kvi_lsm_dir_entry *f)
+static bool may_be_needed_log(const kvi_lsm_known *known, const kvi_dir_entry *f)
 {
-    return f->kind == KVI_LSM_NAME_IS_LOG &&
+    return f->kind == KVI_FILE_NAME_IS_LOG &&
            (!known->state || f->number >= known->state->log_floor);
 }
 
 /** Returns whether the file can be passed over although reading it has failed with err. */
-static bool can_pass_over(const kvi_lsm_known *known, const kvi_lsm_dir_entry *f, int err)
+static bool can_pass_over(const kvi_lsm_known *known, const kvi_dir_entry *f, int err)
 {
     if (err != KV_EIO && err != KV_EACCES)
         return err == KV_ENOENT;
-    if (f->kind == KVI_LSM_NAME_IS_TABLE)
+    if (f->kind == KVI_FILE_NAME_IS_TABLE)
         return known->whole;
     if (err == KV_EACCES) /* examine_log() tries again if it matters */
         return true;
-    return f->kind == KVI_LSM_NAME_IS_MANIFEST ? known->whole : !may_be_needed_log(known, f);
+    return f->kind == KVI_FILE_NAME_IS_MANIFEST ? known->whole : !may_be_needed_log(known, f);
 }
 
-static int sift_file(sifter *s, const kvi_lsm_dir_entry *f)
+static int sift_file(sifter *s, const kvi_dir_entry *f)
 {
     bool own = is_named(s, f);
     int err = own ? KV_OK : kvi_lsm_file_prove(&s->known->prover, f, &own);
@@ -99,7 +99,7 @@ static bool is_possible_log(const sifter *s, uint64_t number)
  *  number that the manifest leaves free. */
 static bool is_oldest_log(const kvi_lsm_known *known, uint64_t number)
 {
-    const kvi_lsm_state *state = known->state;
+    const kvi_manifest_state *state = known->state;
 
     return known->logged && number == (state->log_floor ? state->log_floor : state->next_file);
 }
@@ -110,13 +110,13 @@ static int examine_log(sifter *s, uint64_t number)
 {
     const kvi_lsm_prover *p = &s->known->prover;
     kvi_os_entry entry;
-    kvi_lsm_name name;
+    kvi_file_name name;
     bool own = false;
     int err;
 
     if (!is_possible_log(s, number))
         return KV_OK;
-    kvi_lsm_name_log(name, number);
+    kvi_file_name_log(name, number);
     err = p->dir->ops->stat(p->dir, name, &entry);
     if (err || entry.type != KVI_OS_REGULAR)
         return err;
@@ -131,18 +131,18 @@ static int examine_log(sifter *s, uint64_t number)
         s->own->ambiguous = number;
         return KV_OK;
     }
-    err = add(&s->own->bytes, KVI_LSM_NAME_IS_LOG, number);
-    kvi_lsm_dir_listing_sort(s->own);
+    err = add(&s->own->bytes, KVI_FILE_NAME_IS_LOG, number);
+    kvi_dir_listing_sort(s->own);
     return err;
 }
 
-static int sift(sifter *s, const kvi_lsm_dir_listing *all)
+static int sift(sifter *s, const kvi_dir_listing *all)
 {
     int err = collect_named(s);
 
     for (size_t i = 0; !err && i < all->count; i++)
         err = sift_file(s, &all->files[i]);
-    kvi_lsm_dir_listing_sort(s->own);
+    kvi_dir_listing_sort(s->own);
     for (size_t at = 0; !err && at < s->logs.len; at += sizeof(uint64_t)) {
         uint64_t number;
 
@@ -152,23 +152,23 @@ static int sift(sifter *s, const kvi_lsm_dir_listing *all)
     return err;
 }
 
-int kvi_lsm_own_files_read(kvi_lsm_dir_listing *out, const kvi_lsm_known *known)
+int kvi_lsm_own_files_read(kvi_dir_listing *out, const kvi_lsm_known *known)
 {
     const kvi_mem *mem = known->prover.mem;
-    kvi_lsm_dir_listing all, own;
+    kvi_dir_listing all, own;
     sifter s = {.known = known, .own = &own};
-    int err = kvi_lsm_dir_listing_read(&all, mem, known->prover.dir);
+    int err = kvi_dir_listing_read(&all, mem, known->prover.dir);
 
     if (err)
         return err;
-    kvi_lsm_dir_listing_init(&own, mem);
+    kvi_dir_listing_init(&own, mem);
     kvi_buf_init(&s.named, mem);
     kvi_buf_init(&s.logs, mem);
     err = sift(&s, &all);
     kvi_buf_deinit(&s.named);
     kvi_buf_deinit(&s.logs);
-    kvi_lsm_dir_listing_free(&all);
-    kvi_lsm_dir_listing_free(err ? &own : out);
+    kvi_dir_listing_free(&all);
+    kvi_dir_listing_free(err ? &own : out);
     if (!err)
         *out = own;
     return err;

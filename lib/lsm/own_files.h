@@ -17,7 +17,7 @@
 #define KVI_LSM_OWN_FILES_H
 
 #include "lsm/file_proof.h"
-#include "lsm/manifest.h"
+#include "manifest/manifest.h"
 
 /** A log has at most this distance from the highest number that is known to be used. The numbers
  *  between them are those of failed work, which has left no file. */
@@ -26,14 +26,15 @@
 /** What is known about the store. Zeroed, except for the prover: nothing. */
 typedef struct kvi_lsm_known {
     kvi_lsm_prover prover;
-    uint64_t manifest_no;       /* named by CURRENT; 0: unknown */
-    const kvi_lsm_state *state; /* NULL: unknown, and no file is ambiguous; may lack a version */
-    bool whole;                 /* the state names all tables that are needed */
-    bool logged;                /* the store is expected to have had a log */
+    uint64_t manifest_no; /* named by CURRENT; 0: unknown */
+    /* NULL: unknown, and no file is ambiguous; may lack a version */
+    const kvi_manifest_state *state;
+    bool whole;  /* the state names all tables that are needed */
+    bool logged; /* the store is expected to have had a log */
 } kvi_lsm_known;
 
 /** Replaces *out, which is empty or an earlier listing, by the store's own files. Fails if a file
  *  cannot be read that may have needed data. */
-int kvi_lsm_own_files_read(kvi_lsm_dir_listing *out, const kvi_lsm_known *known) KVI_NODISCARD;
+int kvi_lsm_own_files_read(kvi_dir_listing *out, const kvi_lsm_known *known) KVI_NODISCARD;
 
 #endif

@@ -24,7 +24,7 @@ static uint64_t level_target(const kvi_lsm_sizes *shape, uint32_t level)
     return target;
 }
 
-static kvi_lsm_run under(const kvi_lsm_version *v, uint32_t level, const kvi_lsm_file *f)
+static kvi_lsm_run under(const kvi_version *v, uint32_t level, const kvi_version_file *f)
 {
     return kvi_lsm_run_overlapping(v, level + 1, f->smallest, f->largest);
 }
@@ -37,7 +37,7 @@ static bool disjoint(const kvi_lsm_run *run)
 {
     for (uint32_t i = 0; i < run->count; i++)
         for (uint32_t k = i + 1; k < run->count; k++) {
-            const kvi_lsm_file *a = run->files[i], *b = run->files[k];
+            const kvi_version_file *a = run->files[i], *b = run->files[k];
 
             if (kvi_slice_cmp(a->smallest, b->largest) <= 0 &&
                 kvi_slice_cmp(b->smallest, a->largest) <= 0)
@@ -47,9 +47,9 @@ static bool disjoint(const kvi_lsm_run *run)
 }
 
 /** Picks all of level 0, with the files under it in level 1. Returns their extent. */
-static kvi_lsm_extent pick_level0(const kvi_lsm_version *v, kvi_lsm_pick *out)
+static kvi_lsm_extent pick_level0(const kvi_version *v, kvi_lsm_pick *out)
 {
-    const kvi_lsm_file *first = v->level[0].files[0];
+    const kvi_version_file *first = v->level[0].files[0];
     kvi_lsm_extent e = {first->smallest, first->largest};
 
     out->level = 0;
@@ -62,13 +62,13 @@ static kvi_lsm_extent pick_level0(const kvi_lsm_version *v, kvi_lsm_pick *out)
 
 /** Returns the bytes of replaced entries in levels 0 and 1, in percent of the amount that triggers
  *  a compaction of level 0. To free them, all other entries there are rewritten. */
-static uint64_t garbage_score(const kvi_lsm_version *v, const kvi_lsm_sizes *shape)
+static uint64_t garbage_score(const kvi_version *v, const kvi_lsm_sizes *shape)
 {
     uint64_t garbage = 0, bytes;
     kvi_lsm_pick all = {0};
 
     for (uint32_t i = 0; i < v->level[0].count; i++) {
-        const kvi_lsm_file *f = v->level[0].files[i];
+        const kvi_version_file *f = v->level[0].files[i];
 
         garbage += f->size / f->entries * f->replaced;
     }
@@ -79,7 +79,7 @@ static uint64_t garbage_score(const kvi_lsm_version *v, const kvi_lsm_sizes *sha
     return garbage * 100 / ((bytes - garbage) / 100 * shape->overwrite_percent + 1);
 }
 
-uint64_t kvi_lsm_level_score(const kvi_lsm_version *v, const kvi_lsm_sizes *shape, uint32_t level)
+uint64_t kvi_lsm_level_score(const kvi_version *v, const kvi_lsm_sizes *shape, uint32_t level)
 {
     KVI_ASSERT(level < KVI_LSM_LEVELS);
     if (level == 0)
@@ -90,7 +90,7 @@ uint64_t kvi_lsm_level_score(const kvi_lsm_version *v, const kvi_lsm_sizes *shap
 
 /** Extends a pick of level 0 beyond level 1 if that is cheap: through levels with little data under
  *  it, which it takes along, and past full levels that it does not overlap. */
-static void reach_down(const kvi_lsm_version *v, const kvi_lsm_sizes *shape, uint64_t room,
+static void reach_down(const kvi_version *v, const kvi_lsm_sizes *shape, uint64_t room,
                        kvi_lsm_extent e, kvi_lsm_pick *out)
 {
     uint64_t own = kvi_lsm_run_bytes(&out->run[0]), lower = kvi_lsm_run_bytes(&out->run[1]);
@@ -119,7 +119,7 @@ static void reach_down(const kvi_lsm_version *v, const kvi_lsm_sizes *shape, uin
 
 /** Returns the cost of compacting f: bytes of the next level under it per byte of its own, in
  *  1/1024. Deletes make a table cheaper. */
-static uint64_t cost(const kvi_lsm_version *v, uint32_t level, const kvi_lsm_file *f)
+static uint64_t cost(const kvi_version *v, uint32_t level, const kvi_version_file *f)
 {
     kvi_lsm_run run = under(v, level, f);
     uint64_t gain = f->size + 2 * f->size / (f->entries + 1) * f->deletes;
@@ -129,10 +129,10 @@ static uint64_t cost(const kvi_lsm_version *v, uint32_t level, const kvi_lsm_fil
 
 /** Adds neighbours that can also be moved unchanged to a trivial move, until the level is down to
  *  its target: one edit for all. */
-static void move_neighbours(const kvi_lsm_version *v, uint64_t target, kvi_lsm_pick *out)
+static void move_neighbours(const kvi_version *v, uint64_t target, kvi_lsm_pick *out)
 {
     kvi_lsm_run *run = &out->run[out->level];
-    kvi_lsm_file **end = v->level[out->level].files + v->level[out->level].count;
+    kvi_version_file **end = v->level[out->level].files + v->level[out->level].count;
     uint64_t rest = v->level[out->level].bytes - run->files[0]->size;
 
     while (rest > target && run->files + run->count < end &&
@@ -142,8 +142,7 @@ static void move_neighbours(const kvi_lsm_version *v, uint64_t target, kvi_lsm_p
 
 /** Picks the cheapest table of a deeper level. Returns false if tables with missing ranges block
  *  all of them. */
-static bool pick_deeper(const kvi_lsm_version *v, uint32_t level, uint64_t target,
-                        kvi_lsm_pick *out)
+static bool pick_deeper(const kvi_version *v, uint32_t level, uint64_t target, kvi_lsm_pick *out)
 {
     uint64_t best_cost = UINT64_MAX;
 
@@ -176,7 +175,7 @@ static uint32_t lower_count(const kvi_lsm_pick *pick)
 }
 
 /** Returns the level that needs a compaction most, ignoring the levels in the bit set but. */
-static uint32_t fullest(const kvi_lsm_version *v, const kvi_lsm_sizes *shape, uint32_t but)
+static uint32_t fullest(const kvi_version *v, const kvi_lsm_sizes *shape, uint32_t but)
 {
     uint32_t level = KVI_LSM_PICK_NONE;
     uint64_t best = 99;
@@ -192,7 +191,7 @@ static uint32_t fullest(const kvi_lsm_version *v, const kvi_lsm_sizes *shape, ui
     return level;
 }
 
-void kvi_lsm_pick_compaction(const kvi_lsm_version *v, const kvi_lsm_sizes *shape, bool rewrite,
+void kvi_lsm_pick_compaction(const kvi_version *v, const kvi_lsm_sizes *shape, bool rewrite,
                              uint64_t room, kvi_lsm_pick *out)
 {
     uint32_t level, blocked = 0;
@@ -216,7 +215,7 @@ void kvi_lsm_pick_compaction(const kvi_lsm_version *v, const kvi_lsm_sizes *shap
     out->trivial = !rewrite && lower_count(out) == 0 && disjoint(&out->run[0]);
 }
 
-void kvi_lsm_pick_rewrite(const kvi_lsm_version *v, uint32_t level, uint32_t at, kvi_lsm_pick *out)
+void kvi_lsm_pick_rewrite(const kvi_version *v, uint32_t level, uint32_t at, kvi_lsm_pick *out)
 {
     KVI_ASSERT(level < KVI_LSM_LEVELS && at < v->level[level].count);
     *out = (kvi_lsm_pick){.level = level, .to = level};
@@ -230,7 +229,7 @@ void kvi_lsm_pick_rewrite(const kvi_lsm_version *v, uint32_t level, uint32_t at,
 
 /* --- when disk space is low --------------------------------------------------------------- */
 
-static bool any_beneath(const kvi_lsm_version *v, uint32_t level, const kvi_lsm_file *f)
+static bool any_beneath(const kvi_version *v, uint32_t level, const kvi_version_file *f)
 {
     for (; level < KVI_LSM_LEVELS; level++)
         if (kvi_lsm_run_overlapping(v, level, f->smallest, f->largest).count > 0)
@@ -249,9 +248,9 @@ uint64_t kvi_lsm_pick_bytes(const kvi_lsm_pick *pick)
 
 /** Picks one table and the files under it. If it has nothing beneath it in any level, it is
  *  rewritten instead of moved, because that drops its deletes. */
-static void pick_table(const kvi_lsm_version *v, uint32_t level, uint32_t at, kvi_lsm_pick *out)
+static void pick_table(const kvi_version *v, uint32_t level, uint32_t at, kvi_lsm_pick *out)
 {
-    const kvi_lsm_file *f = v->level[level].files[at];
+    const kvi_version_file *f = v->level[level].files[at];
 
     *out = (kvi_lsm_pick){.level = level, .to = level + 1};
     out->run[level] = (kvi_lsm_run){v->level[level].files + at, 1};
@@ -259,7 +258,7 @@ static void pick_table(const kvi_lsm_version *v, uint32_t level, uint32_t at, kv
     out->trivial = out->run[out->to].count == 0 && any_beneath(v, level + 2, f);
 }
 
-void kvi_lsm_pick_limit(const kvi_lsm_version *v, const kvi_lsm_sizes *shape, uint64_t left,
+void kvi_lsm_pick_limit(const kvi_version *v, const kvi_lsm_sizes *shape, uint64_t left,
                         kvi_lsm_pick *pick)
 {
     const kvi_lsm_run *from = &pick->run[pick->level], *beneath;
@@ -281,14 +280,14 @@ void kvi_lsm_pick_limit(const kvi_lsm_version *v, const kvi_lsm_sizes *shape, ui
 }
 
 /** Picks the table below level 0 with the largest share of deletes. */
-static void pick_deletes(const kvi_lsm_version *v, const kvi_lsm_sizes *shape, bool hidden,
+static void pick_deletes(const kvi_version *v, const kvi_lsm_sizes *shape, bool hidden,
                          uint64_t left, kvi_lsm_pick *out)
 {
     uint64_t best = 0;
 
     for (uint32_t level = 1; level + 1 < KVI_LSM_LEVELS; level++)
         for (uint32_t i = 0; i < v->level[level].count; i++) {
-            const kvi_lsm_file *f = v->level[level].files[i];
+            const kvi_version_file *f = v->level[level].files[i];
             uint64_t share = f->deletes == 0 ? 0 : f->deletes * 1024 / f->entries + 1;
             kvi_lsm_pick found;
 
@@ -307,7 +306,7 @@ static void pick_deletes(const kvi_lsm_version *v, const kvi_lsm_sizes *shape, b
         }
 }
 
-void kvi_lsm_pick_reclaim(const kvi_lsm_version *v, const kvi_lsm_sizes *shape, bool hidden,
+void kvi_lsm_pick_reclaim(const kvi_version *v, const kvi_lsm_sizes *shape, bool hidden,
                           uint64_t left, uint64_t all, kvi_lsm_pick *out)
 {
     kvi_lsm_pick top = {.level = KVI_LSM_PICK_NONE};
@@ -349,7 +348,7 @@ static bool is_worth(const kvi_lsm_pick *pick)
     return deletes > 0 && deletes * DELETES_WORTH >= entries && !kvi_lsm_pick_is_lossy(pick);
 }
 
-void kvi_lsm_pick_deleted(const kvi_lsm_version *v, bool quiet, uint64_t left, kvi_lsm_pick *out)
+void kvi_lsm_pick_deleted(const kvi_version *v, bool quiet, uint64_t left, kvi_lsm_pick *out)
 {
     *out = (kvi_lsm_pick){.level = KVI_LSM_PICK_NONE};
     if (v->level[0].count > 0 && quiet) {

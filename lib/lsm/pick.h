@@ -14,13 +14,14 @@
 #ifndef KVI_LSM_PICK_H
 #define KVI_LSM_PICK_H
 
-#include "lsm/version.h"
+#include "lsm/lsm.h"
+#include "manifest/version.h"
 
 #define KVI_LSM_PICK_NONE UINT32_MAX
 
 /** Adjacent files of one level; of level 0, all of them, newest first. */
 typedef struct kvi_lsm_run {
-    kvi_lsm_file **files;
+    kvi_version_file **files;
     uint32_t count;
 } kvi_lsm_run;
 
@@ -46,12 +47,12 @@ static inline uint64_t kvi_lsm_pick_overlap_max(const kvi_lsm_sizes *shape)
 /** Picks a compaction. rewrite: tables of level 0 are not moved unchanged, because they are to be
  *  compressed. room: bytes on disk beyond the reserve; with too few, level 0 goes down only one
  *  level. */
-void kvi_lsm_pick_compaction(const kvi_lsm_version *v, const kvi_lsm_sizes *shape, bool rewrite,
+void kvi_lsm_pick_compaction(const kvi_version *v, const kvi_lsm_sizes *shape, bool rewrite,
                              uint64_t room, kvi_lsm_pick *out);
 
 /** Picks the rewrite of one table: one of level 0 with all others there, into level 1; a deeper one
  *  alone, within its level. Sets KVI_LSM_PICK_NONE if a table with missing ranges prevents it. */
-void kvi_lsm_pick_rewrite(const kvi_lsm_version *v, uint32_t level, uint32_t at, kvi_lsm_pick *out);
+void kvi_lsm_pick_rewrite(const kvi_version *v, uint32_t level, uint32_t at, kvi_lsm_pick *out);
 
 /** Picks work that frees disk space, while that is low: compacts deletes with the entries that they
  *  hide, and drops deletes that have nothing under them. hidden: any table may hide older entries,
@@ -59,22 +60,22 @@ void kvi_lsm_pick_rewrite(const kvi_lsm_version *v, uint32_t level, uint32_t at,
  *  values are to be reclaimed too. left: the new tables should take no more bytes. all: the limit
  *  if no such work fits into left, and level 0 needs more than left. Level 0 comes last, even if it
  *  needs more. Repeated picks end, because each one moves a table down a level or splits it. */
-void kvi_lsm_pick_reclaim(const kvi_lsm_version *v, const kvi_lsm_sizes *shape, bool hidden,
+void kvi_lsm_pick_reclaim(const kvi_version *v, const kvi_lsm_sizes *shape, bool hidden,
                           uint64_t left, uint64_t all, kvi_lsm_pick *out);
 
 /** Limits a pick of a level below 0 to left bytes of new tables. If it needs more, its table is
  *  first split within its level. If that does not help, nothing is picked. */
-void kvi_lsm_pick_limit(const kvi_lsm_version *v, const kvi_lsm_sizes *shape, uint64_t left,
+void kvi_lsm_pick_limit(const kvi_version *v, const kvi_lsm_sizes *shape, uint64_t left,
                         kvi_lsm_pick *pick);
 
 /** Picks tables with many deletes in relation to the entries that have to be rewritten, when there
  *  is nothing else to do. So the space of deleted entries is reclaimed even if writes have stopped.
  *  quiet: there are hardly any writes now; otherwise level 0 waits until it is full. left: as
  *  above. Repeated picks end, as above. */
-void kvi_lsm_pick_deleted(const kvi_lsm_version *v, bool quiet, uint64_t left, kvi_lsm_pick *out);
+void kvi_lsm_pick_deleted(const kvi_version *v, bool quiet, uint64_t left, kvi_lsm_pick *out);
 
 /** Picks count adjacent tables of a level to go down one level, with the tables under them. */
-void kvi_lsm_pick_down(const kvi_lsm_version *v, uint32_t level, kvi_lsm_file **files,
+void kvi_lsm_pick_down(const kvi_version *v, uint32_t level, kvi_version_file **files,
                        uint32_t count, kvi_lsm_pick *out);
 
 /** Returns whether a table of the input has missing ranges (damage.h), so that the compaction is
@@ -82,12 +83,12 @@ void kvi_lsm_pick_down(const kvi_lsm_version *v, uint32_t level, kvi_lsm_file **
 bool kvi_lsm_pick_is_lossy(const kvi_lsm_pick *pick);
 /** Replaces *out, a pick of level 0 with a table that has missing ranges, by a step that moves this
  *  table out of the way. Returns false if there is none. */
-bool kvi_lsm_pick_unblock(const kvi_lsm_version *v, kvi_lsm_pick *out);
+bool kvi_lsm_pick_unblock(const kvi_version *v, kvi_lsm_pick *out);
 
 /** Returns the largest possible size of the new tables. A trivial move makes none. */
 uint64_t kvi_lsm_pick_bytes(const kvi_lsm_pick *pick);
 
 /** Returns how full a level is, in percent of its target. 100 or more calls for a compaction. */
-uint64_t kvi_lsm_level_score(const kvi_lsm_version *v, const kvi_lsm_sizes *shape, uint32_t level);
+uint64_t kvi_lsm_level_score(const kvi_version *v, const kvi_lsm_sizes *shape, uint32_t level);
 
 #endif

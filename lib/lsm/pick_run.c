@@ -5,10 +5,10 @@
 
 #include "base/check.h"
 
-kvi_lsm_run kvi_lsm_run_overlapping(const kvi_lsm_version *v, uint32_t level, kvi_slice smallest,
+kvi_lsm_run kvi_lsm_run_overlapping(const kvi_version *v, uint32_t level, kvi_slice smallest,
                                     kvi_slice largest)
 {
-    uint32_t first = kvi_lsm_version_find(v, level, smallest), end = first;
+    uint32_t first = kvi_version_find(v, level, smallest), end = first;
 
     while (end < v->level[level].count &&
            kvi_slice_cmp(v->level[level].files[end]->smallest, largest) <= 0)
@@ -28,7 +28,7 @@ uint64_t kvi_lsm_run_bytes(const kvi_lsm_run *run)
 void kvi_lsm_extent_add(kvi_lsm_extent *e, const kvi_lsm_run *run)
 {
     for (uint32_t i = 0; i < run->count; i++) {
-        const kvi_lsm_file *f = run->files[i];
+        const kvi_version_file *f = run->files[i];
 
         if (kvi_slice_cmp(f->smallest, e->smallest) < 0)
             e->smallest = f->smallest;
@@ -54,7 +54,7 @@ bool kvi_lsm_pick_is_lossy(const kvi_lsm_pick *pick)
     return false;
 }
 
-void kvi_lsm_pick_down(const kvi_lsm_version *v, uint32_t level, kvi_lsm_file **files,
+void kvi_lsm_pick_down(const kvi_version *v, uint32_t level, kvi_version_file **files,
                        uint32_t count, kvi_lsm_pick *out)
 {
     kvi_lsm_extent e = {files[0]->smallest, files[0]->largest};

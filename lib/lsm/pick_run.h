@@ -13,7 +13,7 @@ typedef struct kvi_lsm_extent {
 } kvi_lsm_extent;
 
 /** Returns the files of a level from 1 on that overlap [smallest, largest]. */
-kvi_lsm_run kvi_lsm_run_overlapping(const kvi_lsm_version *v, uint32_t level, kvi_slice smallest,
+kvi_lsm_run kvi_lsm_run_overlapping(const kvi_version *v, uint32_t level, kvi_slice smallest,
                                     kvi_slice largest);
 
 uint64_t kvi_lsm_run_bytes(const kvi_lsm_run *run);

@@ -7,11 +7,11 @@
 #include "base/check.h"
 #include "lsm/pick_run.h"
 
-static bool sink(const kvi_lsm_version *v, uint32_t level, uint32_t at, kvi_lsm_pick *out);
+static bool sink(const kvi_version *v, uint32_t level, uint32_t at, kvi_lsm_pick *out);
 
 /** Picks the tables of a run to go down. If a table with missing ranges in this level or the next
  *  blocks them, picks a step for that one first. */
-static bool bring_down(const kvi_lsm_version *v, uint32_t level, const kvi_lsm_run *run,
+static bool bring_down(const kvi_version *v, uint32_t level, const kvi_lsm_run *run,
                        kvi_lsm_pick *out)
 {
     uint32_t lossy = kvi_lsm_run_first_lossy(run),
@@ -32,9 +32,9 @@ static bool bring_down(const kvi_lsm_version *v, uint32_t level, const kvi_lsm_r
 }
 
 /** Picks the next step to move a table one level down. Returns false if it is in the last level. */
-static bool sink(const kvi_lsm_version *v, uint32_t level, uint32_t at, kvi_lsm_pick *out)
+static bool sink(const kvi_version *v, uint32_t level, uint32_t at, kvi_lsm_pick *out)
 {
-    kvi_lsm_file **f = &v->level[level].files[at];
+    kvi_version_file **f = &v->level[level].files[at];
     kvi_lsm_run older = {f + 1, v->level[0].count - at - 1}, under;
 
     KVI_ASSERT(at < v->level[level].count);
@@ -50,7 +50,7 @@ static bool sink(const kvi_lsm_version *v, uint32_t level, uint32_t at, kvi_lsm_
     return true;
 }
 
-bool kvi_lsm_pick_unblock(const kvi_lsm_version *v, kvi_lsm_pick *out)
+bool kvi_lsm_pick_unblock(const kvi_version *v, kvi_lsm_pick *out)
 {
     uint32_t oldest = v->level[0].count;
 

@@ -13,8 +13,8 @@ typedef struct shaded {
     kvi_cursor c;
     const kvi_mem *mem;
     kvi_cursor *tables;
-    kvi_lsm_file *const *files; /* the tables' files: disjoint, ascending by key */
-    uint32_t count, at;         /* at: the last file used */
+    kvi_version_file *const *files; /* the tables' files: disjoint, ascending by key */
+    uint32_t count, at;             /* at: the last file used */
     kvi_lsm_range_filter shade;
 } shaded;
 
@@ -179,7 +179,7 @@ static void op_close(kvi_cursor *c)
 }
 
 int kvi_lsm_range_filter_cursor(const kvi_mem *mem, const kvi_lsm_range_filter *shade,
-                                kvi_lsm_file *const *files, uint32_t count, kvi_cursor **tables)
+                                kvi_version_file *const *files, uint32_t count, kvi_cursor **tables)
 {
     static const struct kvi_cursor_ops ops = {
         op_first, op_last, op_seek, op_next, op_prev, op_close, op_rest, op_wake, op_hold,

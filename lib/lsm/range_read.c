@@ -6,19 +6,20 @@
 #include "lsm/engine.h"
 
 /* Returns the newest tombstone of one set that covers key and that the reader sees; 0: none. */
-static uint64_t newest_of(const kvi_lsm_ranges *s, kvi_slice key, uint64_t reader_seq)
+static uint64_t newest_of(const kvi_range_tombstones *s, kvi_slice key, uint64_t reader_seq)
 {
-    return s ? kvi_lsm_ranges_newest(s, kvi_lsm_ranges_fragment(s, key, 0), reader_seq) : 0;
+    return s ? kvi_range_tombstones_newest(s, kvi_range_tombstones_fragment(s, key, 0), reader_seq)
+             : 0;
 }
 
 uint64_t kvi_lsm_ranges_hide(const kvi_lsm_view *v, kvi_slice key, uint64_t entry_seq,
                              uint64_t reader_seq)
 {
-    uint64_t newest = newest_of(kvi_lsm_memtable_ranges(v->mem), key, reader_seq);
+    uint64_t newest = newest_of(kvi_memtable_ranges(v->mem), key, reader_seq);
 
     KVI_ASSERT(entry_seq <= reader_seq);
     for (uint32_t i = 0; i < v->imm_count && newest == 0; i++) /* from newer to older */
-        newest = newest_of(kvi_lsm_memtable_ranges(v->imm[i]), key, reader_seq);
+        newest = newest_of(kvi_memtable_ranges(v->imm[i]), key, reader_seq);
     if (newest == 0)
         newest = newest_of(v->version->ranges, key, reader_seq);
     return newest > entry_seq ? newest : 0;
@@ -26,12 +27,12 @@ uint64_t kvi_lsm_ranges_hide(const kvi_lsm_view *v, kvi_slice key, uint64_t entr
 
 /* --- many keys ---------------------------------------------------------------------------- */
 
-static void add_part(kvi_lsm_range_filter *s, kvi_lsm_ranges *ranges)
+static void add_part(kvi_lsm_range_filter *s, kvi_range_tombstones *ranges)
 {
     if (!ranges)
         return;
     KVI_ASSERT(s->count < sizeof s->of / sizeof s->of[0]);
-    kvi_lsm_ranges_ref(ranges);
+    kvi_range_tombstones_ref(ranges);
     s->of[s->count++] = (struct kvi_lsm_range_filter_part){ranges, 0, 0};
 }
 
@@ -45,9 +46,9 @@ void kvi_lsm_range_filter_init(kvi_lsm_range_filter *s, kvi_lsm *l, const kvi_ls
     if (KVI_LIKELY(!atomic_load(&l->ranged)))
         return;
     guard = kvi_epoch_enter(l->epoch); /* the set of the active memtable may be replaced */
-    add_part(s, kvi_lsm_memtable_ranges(v->mem));
+    add_part(s, kvi_memtable_ranges(v->mem));
     for (uint32_t i = 0; i < v->imm_count; i++)
-        add_part(s, kvi_lsm_memtable_ranges(v->imm[i]));
+        add_part(s, kvi_memtable_ranges(v->imm[i]));
     add_part(s, v->version->ranges);
     kvi_epoch_leave(l->epoch, guard);
 }
@@ -55,7 +56,7 @@ void kvi_lsm_range_filter_init(kvi_lsm_range_filter *s, kvi_lsm *l, const kvi_ls
 void kvi_lsm_range_filter_deinit(kvi_lsm_range_filter *s)
 {
     for (uint32_t i = 0; i < s->count; i++)
-        kvi_lsm_ranges_unref(s->of[i].ranges);
+        kvi_range_tombstones_unref(s->of[i].ranges);
     s->count = 0;
 }
 
@@ -63,17 +64,17 @@ void kvi_lsm_range_filter_copy(kvi_lsm_range_filter *to, const kvi_lsm_range_fil
 {
     *to = *from;
     for (uint32_t i = 0; i < to->count; i++)
-        kvi_lsm_ranges_ref(to->of[i].ranges);
+        kvi_range_tombstones_ref(to->of[i].ranges);
 }
 
 uint64_t kvi_lsm_range_filter_newest(kvi_lsm_range_filter *s, uint32_t i, kvi_slice key)
 {
     struct kvi_lsm_range_filter_part *part = &s->of[i];
-    uint32_t place = kvi_lsm_ranges_fragment(part->ranges, key, part->place);
+    uint32_t place = kvi_range_tombstones_fragment(part->ranges, key, part->place);
 
     if (place != part->place) {
         part->place = place;
-        part->newest = kvi_lsm_ranges_newest(part->ranges, place, s->seq);
+        part->newest = kvi_range_tombstones_newest(part->ranges, place, s->seq);
     }
     return part->newest;
 }

@@ -5,7 +5,7 @@
  * - A table with no entry that any reader can see is removed without being read.
  * - A table that may have some hidden entries is rewritten within its level without them. A table
  *   of level 0 is compacted with the others there. Then the table has no entry that a tombstone up
- *   to kvi_lsm_file.cleared_seq hides, so it is not rewritten again for one of these.
+ *   to kvi_version_file.cleared_seq hides, so it is not rewritten again for one of these.
  * - A tombstone is removed when no table has entries that it may hide: each table that overlaps its
  *   range is newer, or was cleared up to it. It is also removed when a newer tombstone covers its
  *   range and no snapshot is between the two. Data that is not in tables yet is newer than the
@@ -27,26 +27,27 @@ typedef struct reach {
     uint32_t first, last;
 } reach;
 
-static reach reach_of(const kvi_lsm_ranges *s, const kvi_lsm_file *f)
+static reach reach_of(const kvi_range_tombstones *s, const kvi_version_file *f)
 {
-    uint32_t first = kvi_lsm_ranges_fragment(s, f->smallest, 0);
+    uint32_t first = kvi_range_tombstones_fragment(s, f->smallest, 0);
 
-    return (reach){first, kvi_lsm_ranges_fragment(s, f->largest, first)};
+    return (reach){first, kvi_range_tombstones_fragment(s, f->largest, first)};
 }
 
 /* Returns whether tombstones hide all entries of the table from all readers. */
-static bool is_hidden(const kvi_lsm_ranges *s, const kvi_lsm_retention *readers,
-                      const kvi_lsm_file *f)
+static bool is_hidden(const kvi_range_tombstones *s, const kvi_lsm_retention *readers,
+                      const kvi_version_file *f)
 {
     reach r;
 
-    if (!s || kvi_lsm_ranges_last(s) <= f->seq_max)
+    if (!s || kvi_range_tombstones_last(s) <= f->seq_max)
         return false;
     r = reach_of(s, f);
     for (uint32_t place = r.first; place <= r.last; place++) {
-        uint64_t by = kvi_lsm_ranges_next(s, place, f->seq_max);
+        uint64_t by = kvi_range_tombstones_next(s, place, f->seq_max);
 
-        if (by == KVI_LSM_RANGE_NONE || kvi_lsm_retention_has_snapshot(readers, f->seq_min, by))
+        if (by == KVI_RANGE_TOMBSTONE_NONE ||
+            kvi_lsm_retention_has_snapshot(readers, f->seq_min, by))
             return false;
     }
     return true;
@@ -54,45 +55,46 @@ static bool is_hidden(const kvi_lsm_ranges *s, const kvi_lsm_retention *readers,
 
 /* Returns whether the table may have entries that a tombstone hides from all readers. A rewrite
  * removes them. */
-static bool has_hidden(const kvi_lsm_ranges *s, const kvi_lsm_retention *readers,
-                       const kvi_lsm_file *f)
+static bool has_hidden(const kvi_range_tombstones *s, const kvi_lsm_retention *readers,
+                       const kvi_version_file *f)
 {
     uint64_t clear = kvi_max_u64(f->seq_min, f->cleared_seq);
     reach r;
 
-    if (kvi_lsm_ranges_last(s) <= clear)
+    if (kvi_range_tombstones_last(s) <= clear)
         return false;
     r = reach_of(s, f);
     for (uint32_t place = r.first; place <= r.last; place++) {
-        uint64_t by = kvi_lsm_ranges_next(s, place, clear);
+        uint64_t by = kvi_range_tombstones_next(s, place, clear);
 
-        if (by != KVI_LSM_RANGE_NONE && !kvi_lsm_retention_has_snapshot(readers, f->seq_min, by))
+        if (by != KVI_RANGE_TOMBSTONE_NONE &&
+            !kvi_lsm_retention_has_snapshot(readers, f->seq_min, by))
             return true;
     }
     return false;
 }
 
 /* Finds the files of a level that may overlap the keys from <= key < to. */
-static void files_between(const kvi_lsm_version *v, uint32_t level, kvi_slice from, kvi_slice to,
+static void files_between(const kvi_version *v, uint32_t level, kvi_slice from, kvi_slice to,
                           uint32_t *first, uint32_t *end)
 {
     *first = 0;
     *end = v->level[level].count;
     if (level == 0)
         return;
-    *first = kvi_lsm_version_find(v, level, from);
-    *end = kvi_lsm_version_find(v, level, to);
+    *first = kvi_version_find(v, level, from);
+    *end = kvi_version_find(v, level, to);
     if (*end < v->level[level].count &&
         kvi_slice_cmp(v->level[level].files[*end]->smallest, to) < 0)
         ++*end;
 }
 
-typedef bool file_test(const kvi_lsm_ranges *s, const kvi_lsm_retention *readers,
-                       const kvi_lsm_file *f);
+typedef bool file_test(const kvi_range_tombstones *s, const kvi_lsm_retention *readers,
+                       const kvi_version_file *f);
 
 /* Finds the next file, from (*level, *at) on, that overlaps the range of s and passes test. Returns
  * false if there is none. */
-static bool find_file(const kvi_lsm_version *v, const kvi_lsm_ranges *s,
+static bool find_file(const kvi_version *v, const kvi_range_tombstones *s,
                       const kvi_lsm_retention *readers, file_test *test, uint32_t *level,
                       uint32_t *at)
 {
@@ -113,33 +115,33 @@ static bool find_file(const kvi_lsm_version *v, const kvi_lsm_ranges *s,
 
 typedef struct tidy {
     kvi_lsm *l;
-    kvi_lsm_version *version; /* referenced */
+    kvi_version *version; /* referenced */
     kvi_lsm_retention readers;
-    kvi_lsm_edit edit;
+    kvi_version_edit edit;
 } tidy;
 
 static int drop_tables(tidy *t)
 {
-    const kvi_lsm_version *v = t->version;
+    const kvi_version *v = t->version;
     uint32_t level = 0, at = 0;
     int err = KV_OK;
 
     for (; !err && find_file(v, v->ranges, &t->readers, is_hidden, &level, &at); at++)
-        err = kvi_lsm_edit_remove(&t->edit, level, v->level[level].files[at]->number);
+        err = kvi_version_edit_remove(&t->edit, level, v->level[level].files[at]->number);
     return err;
 }
 
 /* Returns whether a table that is kept may have entries that this tombstone hides. */
-static bool is_needed(const tidy *t, const kvi_lsm_range *range)
+static bool is_needed(const tidy *t, const kvi_range_tombstone *range)
 {
-    const kvi_lsm_version *v = t->version;
+    const kvi_version *v = t->version;
 
     for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++) {
         uint32_t first, end;
 
         files_between(v, level, range->from, range->to, &first, &end);
         for (uint32_t i = first; i < end; i++) {
-            const kvi_lsm_file *f = v->level[level].files[i];
+            const kvi_version_file *f = v->level[level].files[i];
 
             if (kvi_max_u64(f->seq_min, f->cleared_seq) < range->seq &&
                 kvi_slice_cmp(f->smallest, range->to) < 0 &&
@@ -152,7 +154,7 @@ static bool is_needed(const tidy *t, const kvi_lsm_range *range)
 }
 
 /* Returns the tombstone of the set that has this sequence. */
-static const kvi_lsm_range *range_at(const kvi_lsm_ranges *s, uint64_t seq)
+static const kvi_range_tombstone *range_at(const kvi_range_tombstones *s, uint64_t seq)
 {
     uint32_t low = 0, high = s->count - 1;
 
@@ -173,12 +175,12 @@ static const kvi_lsm_range *range_at(const kvi_lsm_ranges *s, uint64_t seq)
  * tombstones, so this looks only at those that contain the beginning of the range. */
 static bool is_covered(const tidy *t, uint32_t i)
 {
-    const kvi_lsm_ranges *s = t->version->ranges;
-    const kvi_lsm_range *range = s->list[i];
-    uint32_t place = kvi_lsm_ranges_fragment(s, range->from, 0);
+    const kvi_range_tombstones *s = t->version->ranges;
+    const kvi_range_tombstone *range = s->list[i];
+    uint32_t place = kvi_range_tombstones_fragment(s, range->from, 0);
 
-    for (uint64_t newer = kvi_lsm_ranges_next(s, place, range->seq); newer != KVI_LSM_RANGE_NONE;
-         newer = kvi_lsm_ranges_next(s, place, newer)) {
+    for (uint64_t newer = kvi_range_tombstones_next(s, place, range->seq);
+         newer != KVI_RANGE_TOMBSTONE_NONE; newer = kvi_range_tombstones_next(s, place, newer)) {
         if (kvi_lsm_retention_has_snapshot(&t->readers, range->seq, newer))
             return false;
         if (kvi_slice_cmp(range->to, range_at(s, newer)->to) <= 0)
@@ -189,12 +191,12 @@ static bool is_covered(const tidy *t, uint32_t i)
 
 static int drop_ranges(tidy *t)
 {
-    const kvi_lsm_ranges *s = t->version->ranges;
+    const kvi_range_tombstones *s = t->version->ranges;
     int err = KV_OK;
 
     for (uint32_t i = 0; i < s->count && !err; i++)
         if (is_covered(t, i) || !is_needed(t, s->list[i]))
-            err = kvi_lsm_range_edit_remove(&t->edit.ranges, s->list[i]->seq);
+            err = kvi_range_tombstone_edit_remove(&t->edit.ranges, s->list[i]->seq);
     return err;
 }
 
@@ -204,7 +206,7 @@ static void flush_for_ranges(tidy *t)
     kvi_lsm *l = t->l;
     kvi_epoch_guard guard = kvi_epoch_enter(l->epoch);
     const kvi_lsm_view *view = atomic_load(&l->view);
-    const kvi_lsm_ranges *s = kvi_lsm_memtable_ranges(view->mem);
+    const kvi_range_tombstones *s = kvi_memtable_ranges(view->mem);
     uint32_t level = 0, at = 0;
     bool worth = s && find_file(t->version, s, &t->readers, is_hidden, &level, &at);
 
@@ -226,7 +228,7 @@ int kvi_lsm_ranges_reclaim(kvi_lsm *l)
     if (!atomic_load(&l->ranged))
         return KV_OK;
     t.version = kvi_lsm_version_current(l);
-    kvi_lsm_edit_init(&t.edit, l->mem);
+    kvi_version_edit_init(&t.edit, l->mem);
     err = kvi_lsm_retention_init(&t.readers, l, NULL, NULL);
     if (!err)
         flush_for_ranges(&t);
@@ -238,17 +240,17 @@ int kvi_lsm_ranges_reclaim(kvi_lsm *l)
             err = kvi_lsm_install(l, &t.edit, false);
     }
     kvi_lsm_retention_deinit(&t.readers);
-    kvi_lsm_edit_deinit(&t.edit);
-    kvi_lsm_version_unref(t.version);
+    kvi_version_edit_deinit(&t.edit);
+    kvi_version_unref(t.version);
     return err;
 }
 
 /* --- picking a table ---------------------------------------------------------------------- */
 
-void kvi_lsm_ranges_pick(kvi_lsm *l, const kvi_lsm_version *v, const kvi_lsm_retention *retention,
+void kvi_lsm_ranges_pick(kvi_lsm *l, const kvi_version *v, const kvi_lsm_retention *retention,
                          uint64_t left, kvi_lsm_pick *pick)
 {
-    uint32_t count = kvi_lsm_ranges_count(v->ranges), level = 0, at = 0;
+    uint32_t count = kvi_range_tombstones_count(v->ranges), level = 0, at = 0;
     bool wanted = count > 0 && (pick->level == KVI_LSM_PICK_NONE || count >= KVI_LSM_RANGES_URGENT);
     bool found = false, behind;
 

@@ -21,57 +21,57 @@ bool kvi_lsm_ranges_have_space(kvi_lsm *l, uint32_t more)
     KVI_ASSERT(kvi_os_mutex_held(&l->write_lock));
     if (KVI_LIKELY(more == 0))
         return true;
-    count = kvi_lsm_ranges_count(kvi_lsm_memtable_ranges(l->active));
+    count = kvi_range_tombstones_count(kvi_memtable_ranges(l->active));
     return count == 0 || count + more <= KVI_LSM_RANGES_MEMTABLE;
 }
 
 /** Adds the tombstones of e, at least one, to m. The caller gets the previous set. */
-static int change(kvi_lsm *l, kvi_lsm_memtable *m, const kvi_lsm_range_edit *e,
-                  kvi_lsm_ranges **before)
+static int change(kvi_lsm *l, kvi_memtable *m, const kvi_range_tombstone_edit *e,
+                  kvi_range_tombstones **before)
 {
-    kvi_lsm_ranges *next = NULL;
-    int err = kvi_lsm_ranges_change(l->mem, kvi_lsm_memtable_ranges(m), e, &next);
+    kvi_range_tombstones *next = NULL;
+    int err = kvi_range_tombstones_change(l->mem, kvi_memtable_ranges(m), e, &next);
 
     if (err)
         return err;
     atomic_store(&l->ranged, true);
-    *before = kvi_lsm_memtable_set_ranges(m, next);
+    *before = kvi_memtable_set_ranges(m, next);
     return KV_OK;
 }
 
-int kvi_lsm_ranges_insert(kvi_lsm *l, kvi_lsm_memtable *m, const kvi_lsm_range_edit *e)
+int kvi_lsm_ranges_insert(kvi_lsm *l, kvi_memtable *m, const kvi_range_tombstone_edit *e)
 {
-    kvi_lsm_ranges *before = NULL;
+    kvi_range_tombstones *before = NULL;
     int err;
 
-    if (kvi_lsm_range_edit_added(e) == 0)
+    if (kvi_range_tombstone_edit_added(e) == 0)
         return KV_OK;
     err = change(l, m, e, &before);
     if (!err)
-        kvi_lsm_ranges_retire(l->epoch, before);
+        kvi_range_tombstones_retire(l->epoch, before);
     return err;
 }
 
 int kvi_lsm_ranges_write(kvi_lsm *l, kvi_lsm_write *w)
 {
-    kvi_lsm_range_edit e;
+    kvi_range_tombstone_edit e;
     int err = KV_OK;
 
     KVI_ASSERT(kvi_os_mutex_held(&l->write_lock) && !w->ranged);
-    kvi_lsm_range_edit_init(&e, l->mem);
+    kvi_range_tombstone_edit_init(&e, l->mem);
     for (uint32_t i = 0; i < w->count && !err; i++) {
         const kvi_lsm_op *op = &w->ops[i];
-        kvi_lsm_range *t;
+        kvi_range_tombstone *t;
 
         if (op->kind != KVI_KIND_DELETE_RANGE)
             continue;
-        err = kvi_lsm_range_new(l->mem, op->key, op->value, l->next_seq + i, &t);
+        err = kvi_range_tombstone_new(l->mem, op->key, op->value, l->next_seq + i, &t);
         if (!err)
-            err = kvi_lsm_range_edit_add(&e, t);
+            err = kvi_range_tombstone_edit_add(&e, t);
     }
     if (!err)
         err = change(l, l->active, &e, &w->ranges_replaced);
-    kvi_lsm_range_edit_deinit(&e);
+    kvi_range_tombstone_edit_deinit(&e);
     w->ranged = err == KV_OK;
     return err;
 }
@@ -79,13 +79,13 @@ int kvi_lsm_ranges_write(kvi_lsm *l, kvi_lsm_write *w)
 void kvi_lsm_ranges_commit(kvi_lsm *l, kvi_lsm_write *w)
 {
     KVI_ASSERT(w->ranged);
-    kvi_lsm_ranges_retire(l->epoch, w->ranges_replaced);
+    kvi_range_tombstones_retire(l->epoch, w->ranges_replaced);
     w->ranged = false;
 }
 
 void kvi_lsm_ranges_undo(kvi_lsm *l, kvi_lsm_write *w)
 {
     KVI_ASSERT(kvi_os_mutex_held(&l->write_lock) && w->ranged);
-    kvi_lsm_ranges_retire(l->epoch, kvi_lsm_memtable_set_ranges(w->memtable, w->ranges_replaced));
+    kvi_range_tombstones_retire(l->epoch, kvi_memtable_set_ranges(w->memtable, w->ranges_replaced));
     w->ranged = false;
 }

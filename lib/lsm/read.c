@@ -37,15 +37,15 @@ typedef struct hit {
 
 /* --- searching ---------------------------------------------------------------------------- */
 
-static bool look_in_memtable(const lookup *k, const kvi_lsm_memtable *m, uint64_t hash, hit *out)
+static bool look_in_memtable(const lookup *k, const kvi_memtable *m, uint64_t hash, hit *out)
 {
-    out->found = kvi_lsm_memtable_get(m, k->key, hash, k->max_tag, &out->tag, &out->value);
+    out->found = kvi_memtable_get(m, k->key, hash, k->max_tag, &out->tag, &out->value);
     return out->found;
 }
 
 static bool look_in_memtables(const lookup *k, const kvi_lsm_view *v, hit *out)
 {
-    uint64_t hash = kvi_lsm_memtable_hash(k->key);
+    uint64_t hash = kvi_memtable_hash(k->key);
 
     if (look_in_memtable(k, v->mem, hash, out))
         return true;
@@ -55,7 +55,7 @@ static bool look_in_memtables(const lookup *k, const kvi_lsm_view *v, hit *out)
     return false;
 }
 
-static int look_in_file(lookup *k, kvi_lsm_file *f, hit *out)
+static int look_in_file(lookup *k, kvi_version_file *f, hit *out)
 {
     kvi_sst_get_info info = {0};
     kvi_lsm_table *table;
@@ -76,12 +76,12 @@ static int look_in_file(lookup *k, kvi_lsm_file *f, hit *out)
     return KV_OK;
 }
 
-static bool may_hold(const kvi_lsm_file *f, kvi_slice key)
+static bool may_hold(const kvi_version_file *f, kvi_slice key)
 {
     return kvi_slice_cmp(f->smallest, key) <= 0 && kvi_slice_cmp(key, f->largest) <= 0;
 }
 
-static int look_in_level0(lookup *k, const kvi_lsm_version *v, hit *out)
+static int look_in_level0(lookup *k, const kvi_version *v, hit *out)
 {
     int r = KV_OK;
 
@@ -91,7 +91,7 @@ static int look_in_level0(lookup *k, const kvi_lsm_version *v, hit *out)
     return r;
 }
 
-static int look_in_version(lookup *k, const kvi_lsm_version *v, hit *out)
+static int look_in_version(lookup *k, const kvi_version *v, hit *out)
 {
     int r = look_in_level0(k, v, out);
 
@@ -100,7 +100,7 @@ static int look_in_version(lookup *k, const kvi_lsm_version *v, hit *out)
 
         if (count == 0)
             continue;
-        at = kvi_lsm_version_find(v, level, k->key);
+        at = kvi_version_find(v, level, k->key);
         if (at < count && kvi_slice_cmp(v->level[level].files[at]->smallest, k->key) <= 0)
             r = look_in_file(k, v->level[level].files[at], out);
     }
@@ -109,7 +109,7 @@ static int look_in_version(lookup *k, const kvi_lsm_version *v, hit *out)
 
 /* Searches all tables, for a version with levels that are not in order, or with damaged tables
  * (salvage.h): any table may have the newest remaining entry. */
-static int search_unordered(lookup *k, const kvi_lsm_version *v, hit *out)
+static int search_unordered(lookup *k, const kvi_version *v, hit *out)
 {
     int r = KV_OK;
 

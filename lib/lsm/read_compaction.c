@@ -11,7 +11,7 @@
 #include "lsm/engine.h"
 #include "lsm/pick.h"
 
-uint64_t kvi_lsm_read_compaction_cost(const kvi_lsm_version *v)
+uint64_t kvi_lsm_read_compaction_cost(const kvi_version *v)
 {
     kvi_lsm_pick all;
 
@@ -35,7 +35,7 @@ void kvi_lsm_read_compaction_charge(kvi_lsm *l, uint64_t bytes)
         kvi_lsm_task_request(&l->compact_task);
 }
 
-void kvi_lsm_read_compaction_pick(kvi_lsm *l, const kvi_lsm_version *v, kvi_lsm_pick *out)
+void kvi_lsm_read_compaction_pick(kvi_lsm *l, const kvi_version *v, kvi_lsm_pick *out)
 {
     if (atomic_load_explicit(&l->read_compaction_charged, memory_order_relaxed) >=
         kvi_lsm_read_compaction_cost(v))

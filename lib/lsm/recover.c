@@ -10,12 +10,12 @@
  */
 #include "lsm/recover.h"
 
+#include "base/sort.h"
 #include "lsm/ballast.h"
-#include "lsm/file_names.h"
-#include "lsm/manifest_check.h"
 #include "lsm/own_files.h"
 #include "lsm/replay.h"
-#include "lsm/sort.h"
+#include "manifest/file_names.h"
+#include "manifest/manifest_check.h"
 
 /** Continues the newest segment of a log that was not finished. Writes a session mark first, which
  *  invalidates anything that a crash may have left after the end. A full segment stays full. */
@@ -23,10 +23,10 @@ static int revive(kvi_lsm_segment *s)
 {
     uint64_t room = kvi_lsm_segment_bytes(s);
 
-    if (kvi_lsm_journal_is_finished(&s->journal, s->used) || room - s->used < KVI_JOURNAL_MARK_LEN)
+    if (kvi_journal_is_finished(&s->journal, s->used) || room - s->used < KVI_JOURNAL_MARK_LEN)
         return KV_OK;
     s->capacity = room;
-    return kvi_lsm_journal_resume(&s->journal, &s->used);
+    return kvi_journal_resume(&s->journal, &s->used);
 }
 
 /** Makes the replayed log durable, so that what readers see now also exists after the next
@@ -38,7 +38,7 @@ static int settle_segments(const kvi_lsm *l, kvi_lsm_replay *replay)
         int r = l->log && n->next == &replay->segments ? revive(s) : KV_OK;
 
         if (r == KV_OK)
-            r = kvi_lsm_journal_rewrite_tail(&s->journal, l->mem, s->used);
+            r = kvi_journal_rewrite_tail(&s->journal, l->mem, s->used);
         if (r < 0)
             return r;
         s->published = s->synced = s->used;
@@ -46,17 +46,17 @@ static int settle_segments(const kvi_lsm *l, kvi_lsm_replay *replay)
     return KV_OK;
 }
 
-static int empty_log(const kvi_lsm *l, const kvi_lsm_dir_entry *f)
+static int empty_log(const kvi_lsm *l, const kvi_dir_entry *f)
 {
     kvi_os_file *file;
-    kvi_lsm_name name;
+    kvi_file_name name;
     int r;
 
-    kvi_lsm_dir_entry_name(f, name);
+    kvi_dir_entry_name(f, name);
     r = l->dir->ops->open(l->dir, name, KVI_OS_WRITE, &file);
     if (r < 0)
         return r;
-    r = kvi_lsm_journal_invalidate(file, KVI_JOURNAL_HEADER_LEN);
+    r = kvi_journal_invalidate(file, KVI_JOURNAL_HEADER_LEN);
     (void)file->ops->close(file); /* the write was synced */
     return r;
 }
@@ -69,9 +69,9 @@ static int empty_unused_logs(const kvi_lsm *l, const kvi_lsm_replay *replay)
     int r = KV_OK;
 
     for (size_t i = 0; r == KV_OK && i < replay->files->count; i++) {
-        const kvi_lsm_dir_entry *f = &replay->files->files[i];
+        const kvi_dir_entry *f = &replay->files->files[i];
 
-        if (f->kind == KVI_LSM_NAME_IS_LOG && f->number >= replay->floor &&
+        if (f->kind == KVI_FILE_NAME_IS_LOG && f->number >= replay->floor &&
             f->number > replay->last_used)
             r = empty_log(l, f);
     }
@@ -81,9 +81,9 @@ static int empty_unused_logs(const kvi_lsm *l, const kvi_lsm_replay *replay)
 /** Writes the state to a new manifest that includes the tables written by the replay. */
 static int roll(kvi_lsm *l, const kvi_lsm_replay *replay)
 {
-    kvi_lsm_state state = {
+    kvi_manifest_state state = {
         .store = l->store, .flushed_seq = replay->flushed, .version = replay->version};
-    uint64_t no = kvi_lsm_new_file_no(l, kvi_lsm_name_manifest);
+    uint64_t no = kvi_lsm_new_file_no(l, kvi_file_name_manifest);
     int r;
 
     state.next_file = atomic_load(&l->next_file);
@@ -91,7 +91,7 @@ static int roll(kvi_lsm *l, const kvi_lsm_replay *replay)
         kvi_list_empty(&replay->segments)
             ? no
             : KVI_LIST_FIRST(&replay->segments, kvi_lsm_segment, link)->journal.file_no;
-    r = kvi_lsm_manifest_roll(&l->manifest, &state, no);
+    r = kvi_manifest_roll(&l->manifest, &state, no);
     if (r < 0 && l->manifest.broken == KV_OK)
         return r;
     /* The new manifest is in force, or may be: keep the tables written by the replay. */
@@ -124,7 +124,7 @@ static int make_durable(kvi_lsm *l, kvi_lsm_replay *replay)
     r = settle_segments(l, replay);
     if (r == KV_OK)
         r = replay->flushed > replay->settled ? roll(l, replay)
-                                              : kvi_lsm_manifest_resume(&l->manifest, &l->store);
+                                              : kvi_manifest_resume(&l->manifest, &l->store);
     return r == KV_OK ? empty_unused_logs(l, replay) : r;
 }
 
@@ -151,7 +151,7 @@ static int adopt(kvi_lsm *l, kvi_lsm_replay *replay)
     if (replay->version->ranges)
         atomic_store(&l->ranged, true);
     kvi_lsm_waiters_take(&replay->segments, &l->segments);
-    if (l->imm_count > 0 && kvi_lsm_memtable_claimed(l->active) == 0)
+    if (l->imm_count > 0 && kvi_memtable_claimed(l->active) == 0)
         /* Everything that was replayed is in immutable memtables. */
         l->imm_log_end[0] = kvi_lsm_log_end(l);
     return KV_OK;
@@ -162,38 +162,38 @@ static int adopt(kvi_lsm *l, kvi_lsm_replay *replay)
 /** Collects all numbered files that the store refers to, in the order of a listing. */
 static int refer(const kvi_lsm *l, kvi_buf *files)
 {
-    const kvi_lsm_version *v = atomic_load(&l->view)->version;
-    kvi_lsm_dir_entry f = {l->manifest.journal.file_no, KVI_LSM_NAME_IS_MANIFEST};
+    const kvi_version *v = atomic_load(&l->view)->version;
+    kvi_dir_entry f = {l->manifest.journal.file_no, KVI_FILE_NAME_IS_MANIFEST};
     int r = kvi_buf_append(files, &f, sizeof f);
 
-    f.kind = KVI_LSM_NAME_IS_TABLE;
+    f.kind = KVI_FILE_NAME_IS_TABLE;
     for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
         for (uint32_t i = 0; r == KV_OK && i < v->level[level].count; i++) {
             f.number = v->level[level].files[i]->number;
             r = kvi_buf_append(files, &f, sizeof f);
         }
-    f.kind = KVI_LSM_NAME_IS_LOG;
+    f.kind = KVI_FILE_NAME_IS_LOG;
     KVI_LIST_EACH(n, &l->segments) {
         f.number = KVI_CONTAINER_OF(n, kvi_lsm_segment, link)->journal.file_no;
         if (r == KV_OK)
             r = kvi_buf_append(files, &f, sizeof f);
     }
     if (r == KV_OK)
-        kvi_lsm_sort(files->data, files->len / sizeof f, sizeof f, kvi_lsm_dir_entry_cmp);
+        kvi_sort(files->data, files->len / sizeof f, sizeof f, kvi_dir_entry_cmp);
     return r;
 }
 
-static bool is_orphan(const kvi_lsm_dir_entry *f, const kvi_buf *referred)
+static bool is_orphan(const kvi_dir_entry *f, const kvi_buf *referred)
 {
-    const kvi_lsm_dir_entry *all = (const void *)referred->data;
+    const kvi_dir_entry *all = (const void *)referred->data;
 
-    if (f->kind == KVI_LSM_NAME_IS_TMP || f->kind == KVI_LSM_NAME_IS_NEW)
+    if (f->kind == KVI_FILE_NAME_IS_TMP || f->kind == KVI_FILE_NAME_IS_NEW)
         return true;
-    return f->number > 0 && !kvi_lsm_dir_entries_have(all, referred->len / sizeof *all, f);
+    return f->number > 0 && !kvi_dir_entries_have(all, referred->len / sizeof *all, f);
 }
 
 /** Deletes files that nothing refers to. The next open tries again to delete those that remain. */
-static void delete_orphans(kvi_lsm *l, const kvi_lsm_dir_listing *files)
+static void delete_orphans(kvi_lsm *l, const kvi_dir_listing *files)
 {
     kvi_buf referred;
     int r;
@@ -201,11 +201,11 @@ static void delete_orphans(kvi_lsm *l, const kvi_lsm_dir_listing *files)
     kvi_buf_init(&referred, l->mem);
     r = refer(l, &referred);
     for (size_t i = 0; r == KV_OK && i < files->count; i++) {
-        kvi_lsm_name name;
+        kvi_file_name name;
         int gone;
 
-        kvi_lsm_dir_entry_name(&files->files[i], name);
-        if (files->files[i].kind == KVI_LSM_NAME_IS_KEPT) {
+        kvi_dir_entry_name(&files->files[i], name);
+        if (files->files[i].kind == KVI_FILE_NAME_IS_KEPT) {
             kvi_lsm_damage_count_kept_file(l, name);
             continue;
         }
@@ -223,7 +223,7 @@ static void delete_orphans(kvi_lsm *l, const kvi_lsm_dir_listing *files)
 
 /* --- the whole recovery ------------------------------------------------------------------- */
 
-static int check_layout(const kvi_lsm_store *store, uint8_t wanted)
+static int check_layout(const kvi_manifest_store *store, uint8_t wanted)
 {
     if (store->layout != KV_ORDERED && store->layout != KV_PLACED)
         return kvi_error_set(
@@ -239,14 +239,15 @@ static int check_layout(const kvi_lsm_store *store, uint8_t wanted)
 }
 
 /** Returns whether no session has written to the store since it was closed. */
-static bool is_as_closed(const kvi_lsm_state *state, const kvi_lsm_replay *replay)
+static bool is_as_closed(const kvi_manifest_state *state, const kvi_lsm_replay *replay)
 {
     return state->finished && state->closed.last_seq > 0 &&
            replay->last_log == state->closed.newest_log && !replay->last_log_continued;
 }
 
 /** Checks that no write is missing if an ambiguous file (own_files.h) is a destroyed log. */
-static int check_ambiguous(kvi_lsm *l, const kvi_lsm_state *state, const kvi_lsm_replay *replay)
+static int check_ambiguous(kvi_lsm *l, const kvi_manifest_state *state,
+                           const kvi_lsm_replay *replay)
 {
     if (replay->files->ambiguous <= replay->last_with_records || is_as_closed(state, replay))
         return KV_OK;
@@ -258,7 +259,7 @@ static int check_ambiguous(kvi_lsm *l, const kvi_lsm_state *state, const kvi_lsm
                       (unsigned long long)replay->files->ambiguous));
 }
 
-static int recover_from(kvi_lsm *l, const kvi_lsm_state *state, const kvi_lsm_dir_listing *files)
+static int recover_from(kvi_lsm *l, const kvi_manifest_state *state, const kvi_dir_listing *files)
 {
     kvi_lsm_replay replay;
     int r = kvi_lsm_replay_init(&replay, l, files, state);
@@ -286,11 +287,11 @@ static int recover_from(kvi_lsm *l, const kvi_lsm_state *state, const kvi_lsm_di
 }
 
 /** Checks that the newest log exists: no other file would show that it is missing. */
-static int check_last_log(kvi_lsm *l, const kvi_lsm_state *state, const kvi_lsm_dir_listing *files)
+static int check_last_log(kvi_lsm *l, const kvi_manifest_state *state, const kvi_dir_listing *files)
 {
-    const kvi_lsm_dir_entry log = {state->closed.last_log, KVI_LSM_NAME_IS_LOG};
+    const kvi_dir_entry log = {state->closed.last_log, KVI_FILE_NAME_IS_LOG};
 
-    if (log.number == 0 || kvi_lsm_dir_entries_have(files->files, files->count, &log))
+    if (log.number == 0 || kvi_dir_entries_have(files->files, files->count, &log))
         return KV_OK;
     return kvi_lsm_salvage_accept_loss(
         l, NULL,
@@ -301,8 +302,8 @@ static int check_last_log(kvi_lsm *l, const kvi_lsm_state *state, const kvi_lsm_
 /** Warns if there is no log, although the previous session may have had one. After a crash, that is
  *  the only sign that a log was deleted by mistake; but a session with KV_MEMORY has no log either.
  *  If the host application asked for a salvage, it counts as a loss. */
-static int tell_missing_log(kvi_lsm *l, const kvi_lsm_state *state,
-                            const kvi_lsm_dir_listing *files)
+static int tell_missing_log(kvi_lsm *l, const kvi_manifest_state *state,
+                            const kvi_dir_listing *files)
 {
     uint64_t expected =
         state->finished ? state->closed.newest_log : kvi_max_u64(state->log_floor, 1);
@@ -310,7 +311,7 @@ static int tell_missing_log(kvi_lsm *l, const kvi_lsm_state *state,
     if (expected == 0 || l->salvage.begun || !(l->log || l->read_only))
         return KV_OK;
     for (size_t i = 0; i < files->count; i++)
-        if (files->files[i].kind == KVI_LSM_NAME_IS_LOG && files->files[i].number >= expected)
+        if (files->files[i].kind == KVI_FILE_NAME_IS_LOG && files->files[i].number >= expected)
             return KV_OK;
     kvi_error_note("the store has no log: unless it was closed or used with KV_MEMORY, all writes "
                    "since the last flush are lost");
@@ -320,7 +321,7 @@ static int tell_missing_log(kvi_lsm *l, const kvi_lsm_state *state,
     return KV_OK;
 }
 
-static int recover_state(kvi_lsm *l, const kvi_lsm_state *state, const kvi_lsm_dir_listing *files)
+static int recover_state(kvi_lsm *l, const kvi_manifest_state *state, const kvi_dir_listing *files)
 {
     int r;
 
@@ -341,7 +342,7 @@ static int recover_state(kvi_lsm *l, const kvi_lsm_state *state, const kvi_lsm_d
 }
 
 /** Loads the manifest, and lists the store's files. */
-static int load_manifest(kvi_lsm *l, kvi_lsm_dir_listing *files, kvi_lsm_state *state)
+static int load_manifest(kvi_lsm *l, kvi_dir_listing *files, kvi_manifest_state *state)
 {
     kvi_lsm_known known = {.prover = {l->mem, l->dir, state->store.id},
                            .state = state,
@@ -352,24 +353,23 @@ static int load_manifest(kvi_lsm *l, kvi_lsm_dir_listing *files, kvi_lsm_state *
     r = l->read_only ? KV_OK : kvi_os_rand_numbers(l->env.rand, &l->salt, 1);
     if (r < 0)
         return r;
-    r = l->read_only
-            ? kvi_lsm_manifest_load(l->mem, l->dir, kvi_lsm_file_obsolete, l, state)
-            : kvi_lsm_manifest_open(&l->manifest, l->salt, kvi_lsm_file_obsolete, l, state);
+    r = l->read_only ? kvi_manifest_load(l->mem, l->dir, kvi_lsm_file_obsolete, l, state)
+                     : kvi_manifest_open(&l->manifest, l->salt, kvi_lsm_file_obsolete, l, state);
     if (r != KV_OK)
         return r;
     known.manifest_no = l->manifest.journal.file_no;
     r = kvi_lsm_own_files_read(files, &known);
     if (r == KV_OK)
-        r = kvi_lsm_manifest_check_tables(files, state->version);
+        r = kvi_manifest_check_tables(files, state->version);
     if (r < 0) {
-        kvi_lsm_version_unref(state->version);
-        kvi_lsm_manifest_close(&l->manifest);
+        kvi_version_unref(state->version);
+        kvi_manifest_close(&l->manifest);
     }
     return r;
 }
 
 /** Loads the manifest, or the state that a salvage finds instead. */
-static int load_state(kvi_lsm *l, kvi_lsm_dir_listing *files, kvi_lsm_state *state)
+static int load_state(kvi_lsm *l, kvi_dir_listing *files, kvi_manifest_state *state)
 {
     int r = load_manifest(l, files, state);
 
@@ -381,13 +381,13 @@ static int load_state(kvi_lsm *l, kvi_lsm_dir_listing *files, kvi_lsm_state *sta
     if (l->salvage.wanted && !l->salvage.mixed)
         r = kvi_lsm_salvage_tables(l, files, &state->version);
     if (r < 0)
-        kvi_lsm_version_unref(state->version);
+        kvi_version_unref(state->version);
     return r;
 }
 
-static int recover(kvi_lsm *l, uint8_t layout, kvi_lsm_dir_listing *files)
+static int recover(kvi_lsm *l, uint8_t layout, kvi_dir_listing *files)
 {
-    kvi_lsm_state state;
+    kvi_manifest_state state;
     int r = load_state(l, files, &state);
 
     if (r < 0)
@@ -397,17 +397,17 @@ static int recover(kvi_lsm *l, uint8_t layout, kvi_lsm_dir_listing *files)
         kvi_lsm_disk_space_add(l, kvi_lsm_version_bytes(state.version));
         r = recover_state(l, &state, files);
     }
-    kvi_lsm_version_unref(state.version);
+    kvi_version_unref(state.version);
     return r;
 }
 
 int kvi_lsm_recover(kvi_lsm *l, uint8_t layout)
 {
-    kvi_lsm_dir_listing files;
+    kvi_dir_listing files;
     int r;
 
-    kvi_lsm_dir_listing_init(&files, l->mem);
+    kvi_dir_listing_init(&files, l->mem);
     r = recover(l, layout, &files);
-    kvi_lsm_dir_listing_free(&files);
+    kvi_dir_listing_free(&files);
     return r;
 }

@@ -8,7 +8,7 @@
 #include "lsm/engine.h"
 
 /** Sets the identity of the engine's store, on which the checksums of its files depend. */
-void kvi_lsm_set_identity(kvi_lsm *l, const kvi_lsm_store *store);
+void kvi_lsm_set_identity(kvi_lsm *l, const kvi_manifest_store *store);
 
 /** Finds out whether the directory has tables or logs of a store. */
 int kvi_lsm_find_store_files(kvi_lsm *l, bool *remains) KVI_NODISCARD;

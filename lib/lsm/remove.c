@@ -8,23 +8,23 @@
  * 3. Only the store's own files are deleted (own_files.h). Ambiguous ones stay.
  */
 #include "base/error.h"
-#include "lsm/current.h"
 #include "lsm/foreign.h"
 #include "lsm/lsm.h"
 #include "lsm/own_files.h"
+#include "manifest/current.h"
 
-static void free_table(kvi_lsm_file *f, void *mem)
+static void free_table(kvi_version_file *f, void *mem)
 {
     kvi_mem_free(*(const kvi_mem **)mem, f);
 }
 
 /* Lists the store's own files. The manifest, if it can be read, also names damaged ones. */
-static int list_own(kvi_lsm_known *known, kvi_lsm_dir_listing *out)
+static int list_own(kvi_lsm_known *known, kvi_dir_listing *out)
 {
     kvi_lsm_prover *p = &known->prover;
-    kvi_lsm_state state = {.version = NULL};
-    int err = p->store_id ? kvi_lsm_manifest_load(p->mem, p->dir, free_table, &p->mem, &state)
-                          : KV_ENOENT;
+    kvi_manifest_state state = {.version = NULL};
+    int err =
+        p->store_id ? kvi_manifest_load(p->mem, p->dir, free_table, &p->mem, &state) : KV_ENOENT;
 
     if (err == KV_ENOMEM || err == KV_EMFILE)
         return err;
@@ -32,30 +32,28 @@ static int list_own(kvi_lsm_known *known, kvi_lsm_dir_listing *out)
     known->state = known->whole ? &state : NULL;
     err = kvi_lsm_own_files_read(out, known);
     if (known->whole)
-        kvi_lsm_version_unref(state.version);
+        kvi_version_unref(state.version);
     known->state = NULL;
     return err;
 }
 
 /* Lists the files, if they are those of a store that this version knows. */
-static int list_store(kvi_os_dir *dir, const kvi_mem *mem, const char *path,
-                      kvi_lsm_dir_listing *out)
+static int list_store(kvi_os_dir *dir, const kvi_mem *mem, const char *path, kvi_dir_listing *out)
 {
-    const kvi_lsm_dir_entry lock = {0, KVI_LSM_NAME_IS_LOCK};
+    const kvi_dir_entry lock = {0, KVI_FILE_NAME_IS_LOCK};
     kvi_lsm_known known = {.prover = {mem, dir, NULL}};
     uint8_t id[16];
-    int current = kvi_lsm_current_read(dir, id, &known.manifest_no), err = current;
+    int current = kvi_current_read(dir, id, &known.manifest_no), err = current;
 
     if (current == KV_ENOENT || current == KV_ECORRUPT)
         err = kvi_lsm_foreign_check(dir, path, current, false);
     known.prover.store_id = current ? NULL : id;
-    kvi_lsm_dir_listing_init(out, mem);
+    kvi_dir_listing_init(out, mem);
     if (!err)
         err = list_own(&known, out);
-    if (err || !current ||
-        (out->count > 1 && kvi_lsm_dir_entries_have(out->files, out->count, &lock)))
+    if (err || !current || (out->count > 1 && kvi_dir_entries_have(out->files, out->count, &lock)))
         return err;
-    kvi_lsm_dir_listing_free(out);
+    kvi_dir_listing_free(out);
     return kvi_error_set(KV_ENOENT, "cannot remove %s: it contains no store", path);
 }
 
@@ -77,25 +75,26 @@ static int unlink_if_empty(kvi_os_dir *dir, const char *name)
     return unlink_if_there(dir, name);
 }
 
-static int unlink_all(kvi_os_dir *dir, const kvi_lsm_dir_listing *l)
+static int unlink_all(kvi_os_dir *dir, const kvi_dir_listing *l)
 {
-    int err = unlink_if_there(dir, KVI_LSM_NAME_CURRENT);
+    int err = unlink_if_there(dir, KVI_FILE_NAME_CURRENT);
 
     if (!err)
         err = dir->ops->sync(dir);
     if (!err)
-        err = unlink_if_empty(dir, KVI_LSM_NAME_BIRTH_MARK);
+        err = unlink_if_empty(dir, KVI_FILE_NAME_BIRTH_MARK);
     for (size_t i = 0; !err && i < l->count; i++) {
-        kvi_lsm_name name;
+        kvi_file_name name;
 
-        if (l->files[i].kind == KVI_LSM_NAME_IS_LOCK || l->files[i].kind == KVI_LSM_NAME_IS_CURRENT)
+        if (l->files[i].kind == KVI_FILE_NAME_IS_LOCK ||
+            l->files[i].kind == KVI_FILE_NAME_IS_CURRENT)
             continue;
-        kvi_lsm_dir_entry_name(&l->files[i], name);
+        kvi_dir_entry_name(&l->files[i], name);
         err = unlink_if_there(dir, name);
     }
     if (!err)
         err = dir->ops->sync(dir);
-    return err ? err : unlink_if_empty(dir, KVI_LSM_NAME_LOCK);
+    return err ? err : unlink_if_empty(dir, KVI_FILE_NAME_LOCK);
 }
 
 /* Looks before it locks, because that creates a file. Looks again afterwards, because another
@@ -103,13 +102,13 @@ static int unlink_all(kvi_os_dir *dir, const kvi_lsm_dir_listing *l)
 static int remove_in(kvi_os_dir *dir, const kvi_mem *mem, const char *path)
 {
     enum kvi_os_locked locked_by = KVI_OS_LOCKED_BY_OTHER;
-    kvi_lsm_dir_listing listing;
+    kvi_dir_listing listing;
     int err = list_store(dir, mem, path, &listing);
 
     if (err)
         return err;
-    kvi_lsm_dir_listing_free(&listing);
-    err = dir->ops->lock(dir, KVI_LSM_NAME_LOCK, &locked_by);
+    kvi_dir_listing_free(&listing);
+    err = dir->ops->lock(dir, KVI_FILE_NAME_LOCK, &locked_by);
     if (err == KV_EINUSE && locked_by == KVI_OS_LOCKED_BY_US)
         return kvi_error_set(KV_EOPEN, "cannot remove %s: this process has opened it", path);
     if (!err)
@@ -117,7 +116,7 @@ static int remove_in(kvi_os_dir *dir, const kvi_mem *mem, const char *path)
     if (err)
         return err;
     err = unlink_all(dir, &listing);
-    kvi_lsm_dir_listing_free(&listing);
+    kvi_dir_listing_free(&listing);
     return err;
 }
 

@@ -5,8 +5,8 @@
 
 #include "base/bytes.h"
 #include "base/check.h"
-#include "lsm/file_names.h"
 #include "lsm/log_record.h"
+#include "manifest/file_names.h"
 
 #define FIRST_BYTES ((size_t)256 << 10) /* size of the first memtable */
 #define OWN_BYTES   ((size_t)64 << 10)  /* read-only: for the few writes that are allowed (lsm.h) */
@@ -27,8 +27,8 @@ static size_t first_bytes(const kvi_lsm_replay *r)
     return kvi_min_size(shape->memtable_bytes, FIRST_BYTES);
 }
 
-int kvi_lsm_replay_init(kvi_lsm_replay *r, kvi_lsm *l, const kvi_lsm_dir_listing *files,
-                        const kvi_lsm_state *state)
+int kvi_lsm_replay_init(kvi_lsm_replay *r, kvi_lsm *l, const kvi_dir_listing *files,
+                        const kvi_manifest_state *state)
 {
     *r = (kvi_lsm_replay){.lsm = l,
                           .files = files,
@@ -38,8 +38,8 @@ int kvi_lsm_replay_init(kvi_lsm_replay *r, kvi_lsm *l, const kvi_lsm_dir_listing
                           .settled = state->flushed_seq,
                           .version = state->version};
     kvi_list_init(&r->segments);
-    kvi_lsm_version_ref(r->version);
-    return kvi_lsm_memtable_new(l->mem, l->budget, first_bytes(r), &r->memtable);
+    kvi_version_ref(r->version);
+    return kvi_memtable_new(l->mem, l->budget, first_bytes(r), &r->memtable);
 }
 
 static void free_segments(kvi_lsm_replay *r)
@@ -56,18 +56,18 @@ static void free_segments(kvi_lsm_replay *r)
 void kvi_lsm_replay_deinit(kvi_lsm_replay *r)
 {
     free_segments(r);
-    kvi_lsm_memtable_unref(r->memtable);
+    kvi_memtable_unref(r->memtable);
     for (uint32_t i = 0; i < r->full_count; i++)
-        kvi_lsm_memtable_unref(r->full[i]);
-    kvi_lsm_version_unref(r->version);
+        kvi_memtable_unref(r->full[i]);
+    kvi_version_unref(r->version);
 }
 
 /** Replaces the current memtable, which is kept as full, by a new one. */
 static int set_aside(kvi_lsm_replay *r, size_t capacity)
 {
     kvi_lsm *l = r->lsm;
-    kvi_lsm_memtable *fresh = NULL;
-    int result = kvi_lsm_memtable_new(l->mem, l->budget, capacity, &fresh);
+    kvi_memtable *fresh = NULL;
+    int result = kvi_memtable_new(l->mem, l->budget, capacity, &fresh);
 
     if (result < 0)
         return result;
@@ -88,35 +88,35 @@ static int set_aside(kvi_lsm_replay *r, size_t capacity)
 static int spill(kvi_lsm_replay *r)
 {
     kvi_lsm *l = r->lsm;
-    kvi_lsm_memtable *oldest = r->full[r->full_count - 1];
-    kvi_lsm_file *f = NULL;
-    kvi_lsm_version *next = NULL;
-    kvi_lsm_edit edit;
+    kvi_memtable *oldest = r->full[r->full_count - 1];
+    kvi_version_file *f = NULL;
+    kvi_version *next = NULL;
+    kvi_version_edit edit;
     int result;
 
-    kvi_lsm_edit_init(&edit, l->mem);
+    kvi_version_edit_init(&edit, l->mem);
     atomic_store(&l->published, r->last_seq); /* newest sequence for retention.h */
-    result = kvi_lsm_range_edit_add_all(&edit.ranges, kvi_lsm_memtable_ranges(oldest));
+    result = kvi_range_tombstone_edit_add_all(&edit.ranges, kvi_memtable_ranges(oldest));
     if (result == KV_OK)
         result = kvi_lsm_build_level0(l, oldest, r->version, &f);
     if (result == KV_OK && f) {
         /* Deleted if no manifest names it. But after a failed salvage, the next one uses it. */
         atomic_store(&f->doomed, !l->salvage.mixed);
-        result = kvi_lsm_edit_add(&edit, 0, f);
+        result = kvi_version_edit_add(&edit, 0, f);
     }
     /* A salvage concludes from the newest table that all older ones exist. */
     if (result == KV_OK)
         result = l->dir->ops->sync(l->dir);
     if (result == KV_OK)
-        result = kvi_lsm_version_apply(r->version, &edit, &next);
+        result = kvi_version_apply(r->version, &edit, &next);
     if (result == KV_OK) {
         r->flushed = r->full_last_seq[--r->full_count];
-        kvi_lsm_version_unref(r->version);
-        kvi_lsm_memtable_unref(oldest);
+        kvi_version_unref(r->version);
+        kvi_memtable_unref(oldest);
         r->version = next;
     }
     atomic_store(&l->room.building[KVI_LSM_BUILDING_FLUSH], 0);
-    kvi_lsm_edit_deinit(&edit);
+    kvi_version_edit_deinit(&edit);
     return result;
 }
 
@@ -124,9 +124,9 @@ static int spill(kvi_lsm_replay *r)
  *  both. On failure there is no current memtable. */
 static int replace_empty(kvi_lsm_replay *r, size_t capacity)
 {
-    kvi_lsm_memtable_unref(r->memtable);
+    kvi_memtable_unref(r->memtable);
     r->memtable = NULL;
-    return kvi_lsm_memtable_new(r->lsm->mem, r->lsm->budget, capacity, &r->memtable);
+    return kvi_memtable_new(r->lsm->mem, r->lsm->budget, capacity, &r->memtable);
 }
 
 /** Creates a memtable with space for need bytes, in a read-only session. */
@@ -179,22 +179,22 @@ static int measure_ops(kvi_slice payload, uint32_t count, size_t *need)
     while (result == KV_OK) {
         result = kvi_lsm_op_reader_next(&ops, &tag, &key, &value);
         if (result == KV_OK)
-            *need += kvi_lsm_memtable_need(key.len, value.len);
+            *need += kvi_memtable_need(key.len, value.len);
     }
     return result == KV_ENOTFOUND ? KV_OK : result;
 }
 
-static int take_range(kvi_lsm_range_edit *ranges, uint64_t tag, kvi_slice from, kvi_slice to)
+static int take_range(kvi_range_tombstone_edit *ranges, uint64_t tag, kvi_slice from, kvi_slice to)
 {
-    kvi_lsm_range *t;
-    int result = kvi_lsm_range_new(ranges->added.mem, from, to, kvi_tag_seq(tag), &t);
+    kvi_range_tombstone *t;
+    int result = kvi_range_tombstone_new(ranges->added.mem, from, to, kvi_tag_seq(tag), &t);
 
-    return result < 0 ? result : kvi_lsm_range_edit_add(ranges, t);
+    return result < 0 ? result : kvi_range_tombstone_edit_add(ranges, t);
 }
 
 /** Adds deleted ranges to ranges, and all other ops to the memtable. */
 static int insert_ops(kvi_lsm_replay *r, kvi_slice payload, uint32_t count,
-                      kvi_lsm_range_edit *ranges)
+                      kvi_range_tombstone_edit *ranges)
 {
     kvi_lsm_op_reader ops;
     kvi_slice key, value;
@@ -217,27 +217,27 @@ static int insert_ops(kvi_lsm_replay *r, kvi_slice payload, uint32_t count,
                 kvi_slice_of(kvi_slice_bytes(value) + KVI_EXPIRES_LEN, value.len - KVI_EXPIRES_LEN);
         }
         kvi_lsm_salvage_note_key(r->lsm, key);
-        kvi_lsm_memtable_batch_add(&r->batch, r->memtable,
-                                   &(kvi_lsm_addition){key, value, tag, expires_ms});
+        kvi_memtable_batch_add(&r->batch, r->memtable,
+                               &(kvi_memtable_addition){key, value, tag, expires_ms});
     }
     return result == KV_ENOTFOUND ? KV_OK : result;
 }
 
-static int insert_record(kvi_lsm_replay *r, const kvi_lsm_record *record)
+static int insert_record(kvi_lsm_replay *r, const kvi_journal_record *record)
 {
-    kvi_lsm_range_edit ranges;
+    kvi_range_tombstone_edit ranges;
     int result;
 
-    kvi_lsm_range_edit_init(&ranges, r->lsm->mem);
+    kvi_range_tombstone_edit_init(&ranges, r->lsm->mem);
     result = insert_ops(r, record->payload, record->count, &ranges);
     if (result == KV_OK)
         result = kvi_lsm_ranges_insert(r->lsm, r->memtable, &ranges);
-    kvi_lsm_range_edit_deinit(&ranges);
+    kvi_range_tombstone_edit_deinit(&ranges);
     return result;
 }
 
 /** Replays one record. *end: there is a gap before it. */
-static int replay_record(kvi_lsm_replay *r, const kvi_lsm_record *record, bool *end)
+static int replay_record(kvi_lsm_replay *r, const kvi_journal_record *record, bool *end)
 {
     kvi_lsm_op_reader ops;
     uint64_t first, last;
@@ -257,11 +257,11 @@ static int replay_record(kvi_lsm_replay *r, const kvi_lsm_record *record, bool *
             "a log record with sequence numbers %llu to %llu follows sequence number %llu",
             (unsigned long long)first, (unsigned long long)last, (unsigned long long)r->last_seq);
     result = measure_ops(record->payload, record->count, &need);
-    if (result == KV_OK && !kvi_lsm_memtable_claim(r->memtable, need)) {
-        kvi_lsm_memtable_batch_end(&r->batch, r->memtable);
+    if (result == KV_OK && !kvi_memtable_claim(r->memtable, need)) {
+        kvi_memtable_batch_end(&r->batch, r->memtable);
         result = make_room(r, need);
         if (result == KV_OK) {
-            bool claimed = kvi_lsm_memtable_claim(r->memtable, need);
+            bool claimed = kvi_memtable_claim(r->memtable, need);
 
             KVI_ASSERT(claimed); /* the new memtable was created with enough space */
         }
@@ -275,14 +275,14 @@ static int replay_record(kvi_lsm_replay *r, const kvi_lsm_record *record, bool *
 
 /** Keeps a replayed log as a segment, which takes no records yet. On success the segment owns file.
  *  records: the log has some. */
-static int keep_segment(kvi_lsm_replay *r, kvi_os_file *file, const kvi_lsm_journal_reader *reader,
+static int keep_segment(kvi_lsm_replay *r, kvi_os_file *file, const kvi_journal_reader *reader,
                         bool records)
 {
     kvi_lsm_segment *s = kvi_mem_zalloc(r->lsm->mem, 1, sizeof *s);
 
     if (!s)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a log segment");
-    kvi_lsm_journal_adopt(&s->journal, file, reader, r->lsm->salt);
+    kvi_journal_adopt(&s->journal, file, reader, r->lsm->salt);
     s->capacity = s->used = s->published = reader->at;
     s->file_bytes = reader->file_size;
     s->synced = kvi_max_u64(reader->synced, KVI_JOURNAL_HEADER_LEN);
@@ -325,22 +325,22 @@ static void drop_idle(kvi_lsm_replay *r)
 
 /** Opens a log. In a salvage, a damaged header costs no records. */
 static int open_reader(kvi_lsm_replay *r, kvi_os_file *file, const char *name, uint64_t number,
-                       kvi_lsm_journal_reader *out)
+                       kvi_journal_reader *out)
 {
     kvi_lsm *l = r->lsm;
     int result =
-        kvi_lsm_journal_reader_open(out, l->mem, file, name, KVI_JOURNAL_LOG, l->store.id, number);
+        kvi_journal_reader_open(out, l->mem, file, name, KVI_JOURNAL_LOG, l->store.id, number);
 
     if (result != KV_ECORRUPT)
         return result;
     result = kvi_lsm_salvage_accept_loss(l, name, result);
     return result < 0 ? result
-                      : kvi_lsm_journal_reader_open_headless(out, l->mem, file, name,
-                                                             KVI_JOURNAL_LOG, l->store.id, number);
+                      : kvi_journal_reader_open_headless(out, l->mem, file, name, KVI_JOURNAL_LOG,
+                                                         l->store.id, number);
 }
 
 /** Replays a record although the sequences before it are lost, if this is a salvage. */
-static int replay_behind_gap(kvi_lsm_replay *r, const kvi_lsm_record *record, const char *name,
+static int replay_behind_gap(kvi_lsm_replay *r, const kvi_journal_record *record, const char *name,
                              bool *end)
 {
     uint64_t first = kvi_get_u64(record->payload.data);
@@ -358,15 +358,15 @@ static int replay_behind_gap(kvi_lsm_replay *r, const kvi_lsm_record *record, co
 }
 
 /** Replays the next record of a log. records: it had some before. */
-static int replay_next(kvi_lsm_replay *r, kvi_lsm_journal_reader *reader, bool records, bool *end)
+static int replay_next(kvi_lsm_replay *r, kvi_journal_reader *reader, bool records, bool *end)
 {
     kvi_lsm *l = r->lsm;
-    kvi_lsm_record record;
-    int result = kvi_lsm_journal_reader_next(reader, &record);
+    kvi_journal_record record;
+    int result = kvi_journal_reader_next(reader, &record);
 
     if (result == KV_ECORRUPT) {
         result = kvi_lsm_salvage_accept_loss(l, reader->name, result);
-        return result < 0 ? result : kvi_lsm_journal_reader_skip_damage(reader);
+        return result < 0 ? result : kvi_journal_reader_skip_damage(reader);
     }
     if (result == KV_OK)
         result = replay_record(r, &record, end);
@@ -381,13 +381,13 @@ static int replay_next(kvi_lsm_replay *r, kvi_lsm_journal_reader *reader, bool r
 static int replay_log(kvi_lsm_replay *r, uint64_t number, bool *end)
 {
     kvi_lsm *l = r->lsm;
-    kvi_lsm_journal_reader reader;
+    kvi_journal_reader reader;
     kvi_os_file *file;
-    kvi_lsm_name name;
+    kvi_file_name name;
     bool records = false, kept;
     int result;
 
-    kvi_lsm_name_log(name, number);
+    kvi_file_name_log(name, number);
     result = l->dir->ops->open(l->dir, name, l->read_only ? KVI_OS_READ : KVI_OS_WRITE, &file);
     if (result < 0)
         return result;
@@ -396,7 +396,7 @@ static int replay_log(kvi_lsm_replay *r, uint64_t number, bool *end)
         (void)file->ops->close(file);
         return result;
     }
-    result = kvi_lsm_journal_reader_skip_flushed(&reader, r->last_seq);
+    result = kvi_journal_reader_skip_flushed(&reader, r->last_seq);
     while (result == KV_OK && !*end) {
         result = replay_next(r, &reader, records, end);
         records |= result == KV_OK;
@@ -416,7 +416,7 @@ static int replay_log(kvi_lsm_replay *r, uint64_t number, bool *end)
         result = keep_segment(r, file, &reader, records);
     if (!kept || result < 0)
         (void)file->ops->close(file);
-    kvi_lsm_journal_reader_close(&reader);
+    kvi_journal_reader_close(&reader);
     return result;
 }
 
@@ -428,7 +428,7 @@ static int flush_soon(kvi_lsm_replay *r)
     size_t long_bytes = kvi_max_size(compaction_is_behind(r) ? usual / 4 : 0, FIRST_BYTES);
     int result = KV_OK;
 
-    if (kvi_lsm_memtable_claimed(r->memtable) > long_bytes && r->full_count < KVI_LSM_IMM_MAX)
+    if (kvi_memtable_claimed(r->memtable) > long_bytes && r->full_count < KVI_LSM_IMM_MAX)
         result = set_aside(r, usual);
     return result == KV_ENOMEM ? KV_OK : result;
 }
@@ -449,16 +449,16 @@ int kvi_lsm_replay_run(kvi_lsm_replay *r)
     int result = KV_OK;
 
     for (size_t i = 0; result == KV_OK && !end && i < r->files->count; i++) {
-        const kvi_lsm_dir_entry *f = &r->files->files[i];
+        const kvi_dir_entry *f = &r->files->files[i];
 
-        if (f->kind != KVI_LSM_NAME_IS_LOG || f->number < r->floor)
+        if (f->kind != KVI_FILE_NAME_IS_LOG || f->number < r->floor)
             continue;
         if (++logs > KVI_LSM_LOGS_MAX)
             return kvi_error_set(KV_ECORRUPT, "the directory contains more than %u logs",
                                  KVI_LSM_LOGS_MAX);
         result = replay_log(r, f->number, &end);
     }
-    kvi_lsm_memtable_batch_end(&r->batch, r->memtable);
+    kvi_memtable_batch_end(&r->batch, r->memtable);
     drop_idle(r);
     if (result == KV_OK)
         result = r->lsm->read_only ? add_own_memtable(r) : flush_soon(r);

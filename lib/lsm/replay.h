@@ -22,25 +22,25 @@
 #ifndef KVI_LSM_REPLAY_H
 #define KVI_LSM_REPLAY_H
 
-#include "lsm/dir_listing.h"
 #include "lsm/engine.h"
-#include "lsm/memtable_batch.h"
+#include "manifest/dir_listing.h"
+#include "memtable/memtable_batch.h"
 
 #define KVI_LSM_LOGS_MAX 65536u /* limit of log files in a directory */
 
 typedef struct kvi_lsm_replay {
     kvi_lsm *lsm;
-    const kvi_lsm_dir_listing *files; /* borrowed */
-    uint64_t floor;                   /* logs with lower numbers are not needed */
-    uint64_t last_seq;                /* newest sequence that was replayed or flushed */
-    uint64_t flushed;                 /* everything up to here is in tables */
-    uint64_t settled; /* everything up to here is in tables that the manifest on disk names */
-    kvi_lsm_memtable *memtable;               /* takes the replayed records */
-    kvi_lsm_memtable_batch batch;             /* entries on their way to it */
-    kvi_lsm_memtable *full[KVI_LSM_FULL_MAX]; /* full memtables, newest first */
+    const kvi_dir_listing *files; /* borrowed */
+    uint64_t floor;               /* logs with lower numbers are not needed */
+    uint64_t last_seq;            /* newest sequence that was replayed or flushed */
+    uint64_t flushed;             /* everything up to here is in tables */
+    uint64_t settled;       /* everything up to here is in tables that the manifest on disk names */
+    kvi_memtable *memtable; /* takes the replayed records */
+    kvi_memtable_batch batch;             /* entries on their way to it */
+    kvi_memtable *full[KVI_LSM_FULL_MAX]; /* full memtables, newest first */
     uint64_t full_last_seq[KVI_LSM_FULL_MAX];
     uint32_t full_count;
-    kvi_lsm_version *version; /* includes the tables written by the replay */
+    kvi_version *version; /* includes the tables written by the replay */
     /* Segments to keep, oldest first: those with sequences above settled, and the one to
      * continue. */
     kvi_list segments;
@@ -55,8 +55,8 @@ typedef struct kvi_lsm_replay {
 
 /** Prepares the replay of the logs among files that the manifest's state needs. files outlives r.
  *  References the version. */
-int kvi_lsm_replay_init(kvi_lsm_replay *r, kvi_lsm *l, const kvi_lsm_dir_listing *files,
-                        const kvi_lsm_state *state) KVI_NODISCARD;
+int kvi_lsm_replay_init(kvi_lsm_replay *r, kvi_lsm *l, const kvi_dir_listing *files,
+                        const kvi_manifest_state *state) KVI_NODISCARD;
 void kvi_lsm_replay_deinit(kvi_lsm_replay *r);
 int kvi_lsm_replay_run(kvi_lsm_replay *r) KVI_NODISCARD;
 

@@ -75,16 +75,17 @@ bool kvi_lsm_retention_has_snapshot(const kvi_lsm_retention *s, uint64_t seq, ui
 uint64_t kvi_lsm_retention_cleared_seq(const kvi_lsm_retention *s, uint64_t seq_min)
 {
     /* The oldest snapshot may still see what newer tombstones hide. */
-    return s->ranges ? kvi_min_u64(first_seeing(s, seq_min), kvi_lsm_ranges_last(s->ranges)) : 0;
+    return s->ranges ? kvi_min_u64(first_seeing(s, seq_min), kvi_range_tombstones_last(s->ranges))
+                     : 0;
 }
 
 /** Returns the oldest range tombstone that hides the entry. */
 static uint64_t next_range(kvi_lsm_retention *s, kvi_slice key, uint64_t seq)
 {
     if (KVI_LIKELY(!s->ranges))
-        return KVI_LSM_RANGE_NONE;
-    s->place = kvi_lsm_ranges_fragment(s->ranges, key, s->place);
-    return kvi_lsm_ranges_next(s->ranges, s->place, seq);
+        return KVI_RANGE_TOMBSTONE_NONE;
+    s->place = kvi_range_tombstones_fragment(s->ranges, key, s->place);
+    return kvi_range_tombstones_next(s->ranges, s->place, seq);
 }
 
 static bool deletes(const kvi_lsm_retention *s, uint64_t tag, kvi_slice value)

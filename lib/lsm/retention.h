@@ -14,7 +14,7 @@
 
 #include "base/buf.h"
 #include "lsm/lsm.h"
-#include "lsm/range_tombstones.h"
+#include "memtable/range_tombstones.h"
 
 /** Returns whether a table that is not part of the input may have an older entry of key. */
 typedef bool kvi_lsm_has_older_fn(void *user, kvi_slice key);
@@ -28,7 +28,7 @@ typedef struct kvi_lsm_retention {
     bool any;       /* there was a last entry */
     uint64_t newer; /* sequence of the last entry */
     /* Borrowed, set after init: range tombstones that hide entries, or NULL. */
-    const kvi_lsm_ranges *ranges;
+    const kvi_range_tombstones *ranges;
     uint32_t place; /* fragment of the last entry in `ranges` */
 } kvi_lsm_retention;
 
@@ -42,8 +42,8 @@ void kvi_lsm_retention_deinit(kvi_lsm_retention *s);
  *  are above the latest published sequence, because a snapshot between them may still be taken. */
 bool kvi_lsm_retention_has_snapshot(const kvi_lsm_retention *s, uint64_t seq, uint64_t newer);
 
-/** Returns the value of kvi_lsm_file.cleared_seq for a table of kept entries. seq_min: the lowest
- *  sequence in the table. */
+/** Returns the value of kvi_version_file.cleared_seq for a table of kept entries. seq_min: the
+ *  lowest sequence in the table. */
 uint64_t kvi_lsm_retention_cleared_seq(const kvi_lsm_retention *s, uint64_t seq_min);
 
 /** Decides whether the next entry is kept. If *keep is true, the caller writes the entry with *tag

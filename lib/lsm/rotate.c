@@ -5,19 +5,18 @@
 #include "base/check.h"
 #include "lsm/engine.h"
 
-kvi_lsm_journal_position kvi_lsm_log_end(const kvi_lsm *l)
+kvi_journal_position kvi_lsm_log_end(const kvi_lsm *l)
 {
     const kvi_lsm_segment *s = l->log ? kvi_lsm_segment_newest(l) : NULL;
 
     if (!s)
-        return (kvi_lsm_journal_position){0};
-    return (kvi_lsm_journal_position){s->journal.file_no, s->used, l->next_seq - 1,
-                                      s->journal.seed};
+        return (kvi_journal_position){0};
+    return (kvi_journal_position){s->journal.file_no, s->used, l->next_seq - 1, s->journal.seed};
 }
 
 int kvi_lsm_rotate(kvi_lsm *l, size_t need)
 {
-    kvi_lsm_memtable *fresh = NULL, *imm[KVI_LSM_IMM_MAX];
+    kvi_memtable *fresh = NULL, *imm[KVI_LSM_IMM_MAX];
     kvi_lsm_view *next, *old;
     int r;
 
@@ -25,8 +24,7 @@ int kvi_lsm_rotate(kvi_lsm *l, size_t need)
     next = kvi_lsm_view_new(l->mem);
     if (!next)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a memtable");
-    r = kvi_lsm_memtable_new(l->mem, l->budget, kvi_max_size(l->shape.memtable_bytes, need),
-                             &fresh);
+    r = kvi_memtable_new(l->mem, l->budget, kvi_max_size(l->shape.memtable_bytes, need), &fresh);
     if (r < 0) {
         kvi_lsm_view_unref(next);
         return r;
@@ -49,7 +47,7 @@ int kvi_lsm_rotate(kvi_lsm *l, size_t need)
     l->imm_count++;
     l->active = fresh;
     l->room.freeing = false;
-    kvi_lsm_memtable_unref(fresh); /* the view holds a reference */
+    kvi_memtable_unref(fresh); /* the view holds a reference */
     kvi_lsm_view_retire(l->epoch, old);
     kvi_lsm_throttle_update(l);
     if (l->imm_last_seq[l->imm_count - 1] <= atomic_load(&l->published))

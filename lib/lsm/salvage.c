@@ -6,8 +6,8 @@
 #include <stdio.h>
 
 #include "lsm/engine.h"
-#include "lsm/file_names.h"
 #include "lsm/keyspace.h"
+#include "manifest/file_names.h"
 
 #define KEPT_SUFFIX ".damaged"
 #define SHOWN_MAX   80u /* limit of a key's text, with its NUL */
@@ -25,7 +25,7 @@ void kvi_lsm_salvage_deinit(kvi_lsm *l)
 
 static bool is_damaged(const kvi_lsm_salvage *s, const char *name)
 {
-    for (size_t at = 0; at < s->damaged.len; at += sizeof(kvi_lsm_name))
+    for (size_t at = 0; at < s->damaged.len; at += sizeof(kvi_file_name))
         if (strcmp((const char *)s->damaged.data + at, name) == 0)
             return true;
     return false;
@@ -34,7 +34,7 @@ static bool is_damaged(const kvi_lsm_salvage *s, const char *name)
 int kvi_lsm_salvage_accept_loss(kvi_lsm *l, const char *name, int err)
 {
     kvi_lsm_salvage *s = &l->salvage;
-    kvi_lsm_name file = "";
+    kvi_file_name file = "";
 
     if (err != KV_ECORRUPT || !s->wanted)
         return err;
@@ -47,15 +47,15 @@ int kvi_lsm_salvage_accept_loss(kvi_lsm *l, const char *name, int err)
     return kvi_buf_append(&s->damaged, file, sizeof file);
 }
 
-bool kvi_lsm_salvage_is_damaged(const kvi_lsm *l, const kvi_lsm_file *f)
+bool kvi_lsm_salvage_is_damaged(const kvi_lsm *l, const kvi_version_file *f)
 {
-    kvi_lsm_name name;
+    kvi_file_name name;
 
-    kvi_lsm_name_table(name, f->number);
+    kvi_file_name_table(name, f->number);
     return is_damaged(&l->salvage, name);
 }
 
-static bool has_table(const kvi_lsm_version *v, uint64_t number)
+static bool has_table(const kvi_version *v, uint64_t number)
 {
     for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
         for (uint32_t i = 0; i < v->level[level].count; i++)
@@ -77,15 +77,15 @@ static const char *show_key(kvi_slice key, char out[SHOWN_MAX])
     return out;
 }
 
-void kvi_lsm_salvage_log_losses(kvi_lsm *l, const kvi_lsm_version *v, const kvi_lsm_version *left)
+void kvi_lsm_salvage_log_losses(kvi_lsm *l, const kvi_version *v, const kvi_version *left)
 {
     for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
         for (uint32_t i = 0; i < v->level[level].count; i++) {
-            const kvi_lsm_file *f = v->level[level].files[i];
+            const kvi_version_file *f = v->level[level].files[i];
             char from[SHOWN_MAX], to[SHOWN_MAX];
-            kvi_lsm_name name;
+            kvi_file_name name;
 
-            kvi_lsm_name_table(name, f->number);
+            kvi_file_name_table(name, f->number);
             if (left ? has_table(left, f->number) : !is_damaged(&l->salvage, name))
                 continue;
             kvi_os_log(&l->env, KV_LOG_WARN, "salvage-table", kvi_log_text("file", name),
@@ -101,9 +101,9 @@ void kvi_lsm_salvage_log_losses(kvi_lsm *l, const kvi_lsm_version *v, const kvi_
 void kvi_lsm_salvage_note_table(void *lsm, uint64_t table)
 {
     kvi_lsm *l = lsm;
-    kvi_lsm_name name;
+    kvi_file_name name;
 
-    kvi_lsm_name_table(name, table);
+    kvi_file_name_table(name, table);
     if (!is_damaged(&l->salvage, name))
         (void)!kvi_lsm_salvage_accept_loss(l, name,
                                            KV_ECORRUPT); /* without memory the file is not kept */
@@ -125,7 +125,7 @@ int kvi_lsm_salvage_mark_as_copy(kvi_lsm *l)
 
 bool kvi_lsm_salvage_keep_file(kvi_lsm *l, const char *name)
 {
-    char kept[sizeof(kvi_lsm_name) + sizeof KEPT_SUFFIX];
+    char kept[sizeof(kvi_file_name) + sizeof KEPT_SUFFIX];
 
     if (!is_damaged(&l->salvage, name))
         return false;
@@ -140,7 +140,7 @@ bool kvi_lsm_salvage_keep_file(kvi_lsm *l, const char *name)
 
 void kvi_lsm_salvage_report(kvi_lsm *l)
 {
-    const kvi_lsm_version *v = atomic_load(&l->view)->version;
+    const kvi_version *v = atomic_load(&l->view)->version;
     uint64_t tables = 0, entries = 0;
 
     if (!l->salvage.begun)

@@ -23,14 +23,15 @@
 #ifndef KVI_LSM_SALVAGE_H
 #define KVI_LSM_SALVAGE_H
 
-#include "lsm/manifest.h"
+#include "lsm/lsm.h"
+#include "manifest/manifest.h"
 
-struct kvi_lsm_dir_listing;
+struct kvi_dir_listing;
 
 typedef struct kvi_lsm_salvage {
     bool wanted;     /* KV_SALVAGE was requested */
     bool begun;      /* something is missing or damaged */
-    kvi_buf damaged; /* names of the damaged files, kvi_lsm_name each */
+    kvi_buf damaged; /* names of the damaged files, kvi_file_name each */
     uint64_t losses; /* number of places where something is missing or damaged */
     /* The version contains all tables that were found, at any level where they fit. A lower level
      * may have newer entries, and two tables may have the same ones. It stays so in a read-only
@@ -52,22 +53,22 @@ int kvi_lsm_salvage_accept_loss(kvi_lsm *l, const char *name, int err) KVI_NODIS
 /** Finds out the state of the store without its manifest, which cannot be read or does not match
  *  the existing tables. err: the reason, KV_ENOENT or KV_ECORRUPT. Returns err if no salvage was
  *  requested. Replaces files, which is empty or an earlier listing, by the store's own files. */
-int kvi_lsm_salvage_state(kvi_lsm *l, struct kvi_lsm_dir_listing *files, int err,
-                          kvi_lsm_state *out) KVI_NODISCARD;
+int kvi_lsm_salvage_state(kvi_lsm *l, struct kvi_dir_listing *files, int err,
+                          kvi_manifest_state *out) KVI_NODISCARD;
 
 /** Logs each table of v that is missing in left; left NULL: each one that is damaged. */
-void kvi_lsm_salvage_log_losses(kvi_lsm *l, const kvi_lsm_version *v, const kvi_lsm_version *left);
+void kvi_lsm_salvage_log_losses(kvi_lsm *l, const kvi_version *v, const kvi_version *left);
 
 /** Finds tables of an intact manifest that are missing or damaged. Records each one, and removes
  *  the missing ones from the version. */
-int kvi_lsm_salvage_tables(kvi_lsm *l, const struct kvi_lsm_dir_listing *files,
-                           kvi_lsm_version **version) KVI_NODISCARD;
+int kvi_lsm_salvage_tables(kvi_lsm *l, const struct kvi_dir_listing *files, kvi_version **version)
+    KVI_NODISCARD;
 
 /** Rewrites the damaged tables without what is lost. Nothing refers to the new tables yet. */
-int kvi_lsm_salvage_rewrite(kvi_lsm *l, kvi_lsm_version **version) KVI_NODISCARD;
+int kvi_lsm_salvage_rewrite(kvi_lsm *l, kvi_version **version) KVI_NODISCARD;
 
 /** Returns whether the table was recorded as damaged. */
-bool kvi_lsm_salvage_is_damaged(const kvi_lsm *l, const kvi_lsm_file *f);
+bool kvi_lsm_salvage_is_damaged(const kvi_lsm *l, const kvi_version_file *f);
 
 /** Records a damaged table. Used as kvi_sst_env.damaged while a salvage reads tables. */
 void kvi_lsm_salvage_note_table(void *lsm, uint64_t table);
@@ -78,7 +79,7 @@ void kvi_lsm_salvage_note_key(kvi_lsm *l, kvi_slice key);
 /** Writes the newest entry of each key of a mixed version to new tables, to which nothing refers
  *  yet, and replaces the version by one with these tables. Returns KV_ENOSPC if there is no space:
  *  they need about as much as the old ones. */
-int kvi_lsm_salvage_merge(kvi_lsm *l, kvi_lsm_version **version) KVI_NODISCARD;
+int kvi_lsm_salvage_merge(kvi_lsm *l, kvi_version **version) KVI_NODISCARD;
 
 /** Makes a placed store count as a copy. Called before the new manifest is written. */
 int kvi_lsm_salvage_mark_as_copy(kvi_lsm *l) KVI_NODISCARD;

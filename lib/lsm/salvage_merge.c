@@ -17,9 +17,9 @@ typedef struct rewrite {
     kvi_cursor *input;
     kvi_lsm_retention retention;
     kvi_lsm_output output;
-    kvi_lsm_edit edit; /* adds the new tables */
-    kvi_buf last_key;  /* last key of the input */
-    uint64_t last_seq; /* sequence of the last entry; 0: there was none */
+    kvi_version_edit edit; /* adds the new tables */
+    kvi_buf last_key;      /* last key of the input */
+    uint64_t last_seq;     /* sequence of the last entry; 0: there was none */
 } rewrite;
 
 static bool nothing_beneath(void *user, kvi_slice key)
@@ -29,7 +29,7 @@ static bool nothing_beneath(void *user, kvi_slice key)
     return false;
 }
 
-static int open_sources(kvi_lsm *l, const kvi_lsm_version *v, kvi_cursor **sources, uint32_t *count)
+static int open_sources(kvi_lsm *l, const kvi_version *v, kvi_cursor **sources, uint32_t *count)
 {
     int r = KV_OK;
 
@@ -48,7 +48,7 @@ static int open_sources(kvi_lsm *l, const kvi_lsm_version *v, kvi_cursor **sourc
     return r;
 }
 
-static int open_input(kvi_lsm *l, const kvi_lsm_version *v, kvi_cursor **out)
+static int open_input(kvi_lsm *l, const kvi_version *v, kvi_cursor **out)
 {
     uint32_t count = 0;
     kvi_cursor **sources =
@@ -69,13 +69,13 @@ static int open_input(kvi_lsm *l, const kvi_lsm_version *v, kvi_cursor **out)
 
 static int close_output(rewrite *w)
 {
-    kvi_lsm_file *f;
+    kvi_version_file *f;
     int r = kvi_lsm_output_finish(&w->output, &f);
 
     if (r < 0)
         return r;
     atomic_store(&f->doomed, true); /* until the manifest names it */
-    return kvi_lsm_edit_add(&w->edit, LEVEL, f);
+    return kvi_version_edit_add(&w->edit, LEVEL, f);
 }
 
 static int write_entry(rewrite *w, kvi_slice key, uint64_t tag, kvi_slice value, bool same_key)
@@ -114,7 +114,7 @@ static int take_entry(rewrite *w)
     return r;
 }
 
-static int merge_all(rewrite *w, const kvi_lsm_version *v)
+static int merge_all(rewrite *w, const kvi_version *v)
 {
     int r = kvi_lsm_retention_init(&w->retention, w->l, nothing_beneath, NULL);
 
@@ -131,32 +131,32 @@ static int merge_all(rewrite *w, const kvi_lsm_version *v)
     return r;
 }
 
-static int replace(rewrite *w, kvi_lsm_version **version)
+static int replace(rewrite *w, kvi_version **version)
 {
-    kvi_lsm_version *empty, *next;
-    int r = kvi_lsm_version_new(w->l->mem, &empty);
+    kvi_version *empty, *next;
+    int r = kvi_version_new(w->l->mem, &empty);
 
     if (r < 0)
         return r;
-    r = kvi_lsm_version_apply(empty, &w->edit, &next);
-    kvi_lsm_version_unref(empty);
+    r = kvi_version_apply(empty, &w->edit, &next);
+    kvi_version_unref(empty);
     if (r < 0)
         return r;
     kvi_lsm_salvage_log_losses(w->l, *version, NULL);
     kvi_lsm_disk_space_sub(w->l,
                            kvi_lsm_version_bytes(*version)); /* these tables are orphans now */
-    kvi_lsm_version_unref(*version);
+    kvi_version_unref(*version);
     *version = next;
     w->l->salvage.mixed = w->l->sst.ignore_filters = false;
     return KV_OK;
 }
 
-int kvi_lsm_salvage_merge(kvi_lsm *l, kvi_lsm_version **version)
+int kvi_lsm_salvage_merge(kvi_lsm *l, kvi_version **version)
 {
     rewrite w = {.l = l};
     int r;
 
-    kvi_lsm_edit_init(&w.edit, l->mem);
+    kvi_version_edit_init(&w.edit, l->mem);
     kvi_buf_init(&w.last_key, l->mem);
     l->sst.damaged = kvi_lsm_salvage_note_table;
     r = merge_all(&w, *version);
@@ -168,7 +168,7 @@ int kvi_lsm_salvage_merge(kvi_lsm *l, kvi_lsm_version **version)
     kvi_lsm_output_abandon(&w.output);
     atomic_store(&l->room.building[KVI_LSM_BUILDING_COMPACTION], 0);
     kvi_lsm_retention_deinit(&w.retention);
-    kvi_lsm_edit_deinit(&w.edit);
+    kvi_version_edit_deinit(&w.edit);
     kvi_buf_deinit(&w.last_key);
     return r;
 }

@@ -7,15 +7,15 @@
  */
 #include "base/check.h"
 #include "lsm/engine.h"
-#include "lsm/file_names.h"
-#include "lsm/manifest_check.h"
 #include "lsm/output.h"
+#include "manifest/file_names.h"
+#include "manifest/manifest_check.h"
 
 /* --- finding damaged tables --------------------------------------------------------------- */
 
 /** Returns KV_ECORRUPT if entries of the table are lost, as far as that is known after opening
  *  it. */
-static int check_table(const kvi_lsm *l, const kvi_lsm_file *f)
+static int check_table(const kvi_lsm *l, const kvi_version_file *f)
 {
     const kvi_sst_built recorded = kvi_lsm_file_recorded(f);
     kvi_os_file *file;
@@ -39,17 +39,17 @@ static int check_table(const kvi_lsm *l, const kvi_lsm_file *f)
 }
 
 /** Records the table if it is damaged or missing. Adds the removal of a missing one to the edit. */
-static int look_at(kvi_lsm *l, const kvi_lsm_dir_listing *files, uint32_t level,
-                   const kvi_lsm_file *f, kvi_lsm_edit *missing)
+static int look_at(kvi_lsm *l, const kvi_dir_listing *files, uint32_t level,
+                   const kvi_version_file *f, kvi_version_edit *missing)
 {
-    kvi_lsm_name name;
+    kvi_file_name name;
     int r;
 
-    kvi_lsm_name_table(name, f->number);
-    if (!kvi_lsm_manifest_table_exists(files, f)) {
+    kvi_file_name_table(name, f->number);
+    if (!kvi_manifest_table_exists(files, f)) {
         r = kvi_lsm_salvage_accept_loss(l, NULL,
                                         kvi_error_set(KV_ECORRUPT, "table %s is missing", name));
-        return r < 0 ? r : kvi_lsm_edit_remove(missing, level, f->number);
+        return r < 0 ? r : kvi_version_edit_remove(missing, level, f->number);
     }
     r = check_table(l, f);
     if (r == KV_ECORRUPT) {
@@ -59,29 +59,29 @@ static int look_at(kvi_lsm *l, const kvi_lsm_dir_listing *files, uint32_t level,
     return r == KV_EIO || r == KV_EACCES ? KV_OK : r; /* a later read may succeed */
 }
 
-int kvi_lsm_salvage_tables(kvi_lsm *l, const kvi_lsm_dir_listing *files, kvi_lsm_version **version)
+int kvi_lsm_salvage_tables(kvi_lsm *l, const kvi_dir_listing *files, kvi_version **version)
 {
-    const kvi_lsm_version *v = *version;
-    kvi_lsm_version *next;
-    kvi_lsm_edit missing;
+    const kvi_version *v = *version;
+    kvi_version *next;
+    kvi_version_edit missing;
     int r = KV_OK;
 
     KVI_ASSERT(l->salvage.wanted && !l->salvage.mixed);
-    kvi_lsm_edit_init(&missing, l->mem);
+    kvi_version_edit_init(&missing, l->mem);
     l->sst.damaged = NULL; /* background work must not handle them meanwhile */
     for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
         for (uint32_t i = 0; r == KV_OK && i < v->level[level].count; i++)
             r = look_at(l, files, level, v->level[level].files[i], &missing);
     l->sst.damaged = kvi_lsm_damage_report;
     if (r == KV_OK && missing.remove_count > 0) {
-        r = kvi_lsm_version_apply(*version, &missing, &next);
+        r = kvi_version_apply(*version, &missing, &next);
         if (r == KV_OK) {
             kvi_lsm_salvage_log_losses(l, v, next);
-            kvi_lsm_version_unref(*version);
+            kvi_version_unref(*version);
             *version = next;
         }
     }
-    kvi_lsm_edit_deinit(&missing);
+    kvi_version_edit_deinit(&missing);
     return r;
 }
 
@@ -89,10 +89,10 @@ int kvi_lsm_salvage_tables(kvi_lsm *l, const kvi_lsm_dir_listing *files, kvi_lsm
 
 /** Copies everything readable in f to a new table of the same level. Writes none if there is
  *  nothing. */
-static int copy(kvi_lsm *l, uint32_t level, kvi_lsm_file *f, kvi_lsm_edit *edit)
+static int copy(kvi_lsm *l, uint32_t level, kvi_version_file *f, kvi_version_edit *edit)
 {
     kvi_lsm_output output = {.lsm = NULL};
-    kvi_lsm_file *fresh;
+    kvi_version_file *fresh;
     kvi_cursor *c;
     int r = kvi_lsm_tables_cursor(&l->tables, f, KVI_SST_SKIP_DAMAGED, &c);
 
@@ -112,14 +112,14 @@ static int copy(kvi_lsm *l, uint32_t level, kvi_lsm_file *f, kvi_lsm_edit *edit)
         r = kvi_lsm_output_finish(&output, &fresh);
         if (r == KV_OK) {
             atomic_store(&fresh->doomed, true); /* until the manifest names it */
-            r = kvi_lsm_edit_add(edit, level, fresh);
+            r = kvi_version_edit_add(edit, level, fresh);
         }
     }
     kvi_lsm_output_abandon(&output);
-    return r < 0 ? r : kvi_lsm_edit_remove(edit, level, f->number);
+    return r < 0 ? r : kvi_version_edit_remove(edit, level, f->number);
 }
 
-static int copy_all(kvi_lsm *l, const kvi_lsm_version *v, kvi_lsm_edit *edit)
+static int copy_all(kvi_lsm *l, const kvi_version *v, kvi_version_edit *edit)
 {
     int r = KV_OK;
 
@@ -130,26 +130,26 @@ static int copy_all(kvi_lsm *l, const kvi_lsm_version *v, kvi_lsm_edit *edit)
     return r;
 }
 
-int kvi_lsm_salvage_rewrite(kvi_lsm *l, kvi_lsm_version **version)
+int kvi_lsm_salvage_rewrite(kvi_lsm *l, kvi_version **version)
 {
-    kvi_lsm_version *next;
-    kvi_lsm_edit edit;
+    kvi_version *next;
+    kvi_version_edit edit;
     int r;
 
-    kvi_lsm_edit_init(&edit, l->mem);
+    kvi_version_edit_init(&edit, l->mem);
     l->sst.damaged = NULL;
     r = copy_all(l, *version, &edit);
     l->sst.damaged = kvi_lsm_damage_report;
     if (r == KV_OK)
-        r = kvi_lsm_version_apply(*version, &edit, &next);
+        r = kvi_version_apply(*version, &edit, &next);
     if (r == KV_OK) {
         kvi_lsm_salvage_log_losses(l, *version, NULL);
-        kvi_lsm_version_unref(*version);
+        kvi_version_unref(*version);
         *version = next;
         l->salvage.lossy = false;
     }
     atomic_store(&l->room.building[KVI_LSM_BUILDING_COMPACTION], 0);
     atomic_store(&l->room.building[KVI_LSM_BUILDING_FLUSH], 0);
-    kvi_lsm_edit_deinit(&edit);
+    kvi_version_edit_deinit(&edit);
     return r;
 }

@@ -9,26 +9,26 @@
 #define SMALL_BYTES (UINT64_C(64) << 10)
 
 /** Returns the table with the lowest number at or above `from`, referenced, or NULL. */
-static kvi_lsm_file *table_from(kvi_lsm *l, uint64_t from)
+static kvi_version_file *table_from(kvi_lsm *l, uint64_t from)
 {
-    kvi_lsm_version *v = kvi_lsm_version_current(l);
-    kvi_lsm_file *least = NULL;
+    kvi_version *v = kvi_lsm_version_current(l);
+    kvi_version_file *least = NULL;
 
     for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
         for (uint32_t i = 0; i < v->level[level].count; i++) {
-            kvi_lsm_file *f = v->level[level].files[i];
+            kvi_version_file *f = v->level[level].files[i];
 
             if (f->number >= from && (!least || f->number < least->number))
                 least = f;
         }
     if (least)
-        kvi_lsm_file_ref(least);
-    kvi_lsm_version_unref(v);
+        kvi_version_file_ref(least);
+    kvi_version_unref(v);
     return least;
 }
 
 /** Checks everything in the table except its entries. */
-static int check_parts(kvi_lsm *l, const kvi_lsm_file *f)
+static int check_parts(kvi_lsm *l, const kvi_version_file *f)
 {
     kvi_os_file *file;
     kvi_sst_table *t;
@@ -48,19 +48,19 @@ static int check_parts(kvi_lsm *l, const kvi_lsm_file *f)
  *  opened. So after a restart they are known before everything is read. */
 static void check_small(kvi_lsm *l)
 {
-    kvi_lsm_version *v = kvi_lsm_version_current(l);
+    kvi_version *v = kvi_lsm_version_current(l);
 
     for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
         for (uint32_t i = 0; i < v->level[level].count; i++)
             if (v->level[level].files[i]->size <= SMALL_BYTES)
                 /* An error is noticed when the scrub gets there. */
                 (void)check_parts(l, v->level[level].files[i]);
-    kvi_lsm_version_unref(v);
+    kvi_version_unref(v);
 }
 
 /** Checks blocks from at->block on, up to this many bytes. Sets at->block to the next block, or to
  *  0 at the end of the table. */
-static int check_blocks(kvi_lsm *l, const kvi_lsm_file *f, kvi_lsm_scrub_at *at, uint64_t bytes)
+static int check_blocks(kvi_lsm *l, const kvi_version_file *f, kvi_lsm_scrub_at *at, uint64_t bytes)
 {
     const kvi_sst_built recorded = kvi_lsm_file_recorded(f);
     kvi_os_file *file;
@@ -86,7 +86,7 @@ static int check_blocks(kvi_lsm *l, const kvi_lsm_file *f, kvi_lsm_scrub_at *at,
 
 bool kvi_lsm_scrub(kvi_lsm *l, kvi_lsm_scrub_at *at, uint64_t bytes)
 {
-    kvi_lsm_file *f = table_from(l, at->table);
+    kvi_version_file *f = table_from(l, at->table);
     int err = KV_OK;
 
     if (at->table == 0)
@@ -103,6 +103,6 @@ bool kvi_lsm_scrub(kvi_lsm *l, kvi_lsm_scrub_at *at, uint64_t bytes)
         kvi_lsm_damage_report(l, f->number);
     if (err || at->block == 0) /* tables with other errors are checked again in the next round */
         *at = (kvi_lsm_scrub_at){f->number + 1, 0};
-    kvi_lsm_file_unref(f);
+    kvi_version_file_unref(f);
     return true;
 }

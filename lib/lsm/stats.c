@@ -27,11 +27,11 @@ static void fill_memory(kvi_lsm *l, kv_statistics *out)
 /** Returns the number of range tombstones. Requires `write_lock`. */
 static uint64_t count_ranges(const kvi_lsm_view *v)
 {
-    uint64_t count = kvi_lsm_ranges_count(v->version->ranges);
+    uint64_t count = kvi_range_tombstones_count(v->version->ranges);
 
-    count += kvi_lsm_ranges_count(kvi_lsm_memtable_ranges(v->mem));
+    count += kvi_range_tombstones_count(kvi_memtable_ranges(v->mem));
     for (uint32_t i = 0; i < v->imm_count; i++)
-        count += kvi_lsm_ranges_count(kvi_lsm_memtable_ranges(v->imm[i]));
+        count += kvi_range_tombstones_count(kvi_memtable_ranges(v->imm[i]));
     return count;
 }
 
@@ -42,9 +42,9 @@ uint64_t kvi_lsm_size(kvi_lsm *l)
 
     kvi_os_mutex_lock(&l->write_lock);
     v = atomic_load(&l->view);
-    size = kvi_lsm_memtable_claimed(v->mem);
+    size = kvi_memtable_claimed(v->mem);
     for (uint32_t i = 0; i < v->imm_count; i++)
-        size += kvi_lsm_memtable_claimed(v->imm[i]);
+        size += kvi_memtable_claimed(v->imm[i]);
     for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
         size += v->version->level[level].bytes;
     kvi_os_mutex_unlock(&l->write_lock);
@@ -53,13 +53,13 @@ uint64_t kvi_lsm_size(kvi_lsm *l)
 
 static void fill_disk(kvi_lsm *l, kv_statistics *out)
 {
-    kvi_lsm_version *v = kvi_lsm_version_current(l);
+    kvi_version *v = kvi_lsm_version_current(l);
 
     for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++) {
         out->table_files[level] = v->level[level].count;
         out->table_bytes[level] = v->level[level].bytes;
     }
-    kvi_lsm_version_unref(v);
+    kvi_version_unref(v);
     out->disk_bytes = now_of(&l->room.used) + now_of(&l->room.manifest);
     out->disk_left = now_of(&l->room.left);
     out->disk_reserve = now_of(&l->room.reserve);

@@ -9,7 +9,7 @@
 
 #include "base/check.h"
 #include "base/error.h"
-#include "lsm/file_names.h"
+#include "manifest/file_names.h"
 
 /* Share of the budget for indexes and filters: 1/BUDGET_SHARE. A store of twenty times its budget
  * needs this much for them. Opening tables repeatedly would cost more than caching blocks instead
@@ -182,19 +182,19 @@ bool kvi_lsm_tables_free_descriptors(kvi_lsm_tables *t)
 
 /* --- opening ------------------------------------------------------------------------------ */
 
-int kvi_lsm_tables_open_file(const kvi_lsm_tables *t, const kvi_lsm_file *f, kvi_os_file **out)
+int kvi_lsm_tables_open_file(const kvi_lsm_tables *t, const kvi_version_file *f, kvi_os_file **out)
 {
-    kvi_lsm_name name;
+    kvi_file_name name;
     int err;
 
-    kvi_lsm_name_table(name, f->number);
+    kvi_file_name_table(name, f->number);
     err = t->dir->ops->open(t->dir, name, KVI_OS_READ, out);
     if (err == KV_ENOENT)
         err = kvi_error_set(KV_ECORRUPT, "table %s is missing", name);
     return err;
 }
 
-static int open_table(kvi_lsm_tables *t, kvi_lsm_file *f, kvi_lsm_table **out)
+static int open_table(kvi_lsm_tables *t, kvi_version_file *f, kvi_lsm_table **out)
 {
     const kvi_sst_built recorded = kvi_lsm_file_recorded(f);
     const kvi_mem *mem = t->sst->mem;
@@ -233,7 +233,7 @@ fail:
 }
 
 /* Opens the table without the lock. If another thread was faster, its table is used. */
-static int open_and_add(kvi_lsm_tables *t, kvi_lsm_file *f, kvi_lsm_table **out)
+static int open_and_add(kvi_lsm_tables *t, kvi_version_file *f, kvi_lsm_table **out)
 {
     kvi_lsm_table *mine = NULL, *table;
     kvi_list evicted;
@@ -260,7 +260,8 @@ static int open_and_add(kvi_lsm_tables *t, kvi_lsm_file *f, kvi_lsm_table **out)
     return KV_OK;
 }
 
-int kvi_lsm_tables_get(kvi_lsm_tables *t, kvi_lsm_file *f, bool memory_only, kvi_lsm_table **out)
+int kvi_lsm_tables_get(kvi_lsm_tables *t, kvi_version_file *f, bool memory_only,
+                       kvi_lsm_table **out)
 {
     kvi_lsm_table *table = atomic_load(&f->table);
 
@@ -273,7 +274,7 @@ int kvi_lsm_tables_get(kvi_lsm_tables *t, kvi_lsm_file *f, bool memory_only, kvi
     return KV_OK;
 }
 
-void kvi_lsm_tables_reopen(kvi_lsm_tables *t, kvi_lsm_file *f)
+void kvi_lsm_tables_reopen(kvi_lsm_tables *t, kvi_version_file *f)
 {
     kvi_lsm_table *table;
     kvi_list evicted;
@@ -289,7 +290,7 @@ void kvi_lsm_tables_reopen(kvi_lsm_tables *t, kvi_lsm_file *f)
     retire_all(t, &evicted);
 }
 
-void kvi_lsm_tables_forget(kvi_lsm_tables *t, kvi_lsm_file *f)
+void kvi_lsm_tables_forget(kvi_lsm_tables *t, kvi_version_file *f)
 {
     kvi_lsm_table *table;
 
@@ -329,7 +330,7 @@ static void pinning_close(kvi_cursor *c)
 }
 
 /* Returns the file's table, with a reference for the caller. */
-int kvi_lsm_tables_pin(kvi_lsm_tables *t, kvi_lsm_file *f, kvi_lsm_table **out)
+int kvi_lsm_tables_pin(kvi_lsm_tables *t, kvi_version_file *f, kvi_lsm_table **out)
 {
     int err;
 
@@ -344,7 +345,7 @@ int kvi_lsm_tables_pin(kvi_lsm_tables *t, kvi_lsm_file *f, kvi_lsm_table **out)
     return err;
 }
 
-int kvi_lsm_tables_cursor(kvi_lsm_tables *t, kvi_lsm_file *f, enum kvi_sst_scan how,
+int kvi_lsm_tables_cursor(kvi_lsm_tables *t, kvi_version_file *f, enum kvi_sst_scan how,
                           kvi_cursor **out)
 {
     const kvi_mem *mem = t->sst->mem;
@@ -374,7 +375,7 @@ fail:
     return err;
 }
 
-int kvi_lsm_tables_cursor_switch(kvi_lsm_tables *t, kvi_cursor *c, kvi_lsm_file *f)
+int kvi_lsm_tables_cursor_switch(kvi_lsm_tables *t, kvi_cursor *c, kvi_version_file *f)
 {
     pinning_ops *ops = pinning_of(c);
     kvi_lsm_table *table;

@@ -13,7 +13,7 @@
 #define KVI_LSM_TABLES_H
 
 #include "base/epoch.h"
-#include "lsm/version.h"
+#include "manifest/version.h"
 #include "os/env.h"
 #include "sstable/table.h"
 
@@ -24,8 +24,8 @@ typedef struct kvi_lsm_table {
     _Atomic uint32_t refs;
     _Atomic bool used; /* used since the clock hand last passed */
     kvi_sst_table *table;
-    kvi_lsm_file *file; /* no reference: a file closes its table before it is freed */
-    kvi_list link;      /* in the clock (the eviction list) */
+    kvi_version_file *file; /* no reference: a file closes its table before it is freed */
+    kvi_list link;          /* in the clock (the eviction list) */
     const kvi_mem *mem;
 } kvi_lsm_table;
 
@@ -55,16 +55,16 @@ void kvi_lsm_tables_deinit(kvi_lsm_tables *t);
 
 /** Returns the file's open table, and opens it if necessary. The caller uses it only within its
  *  current epoch. memory_only: returns KVI_AGAIN instead of opening it. */
-int kvi_lsm_tables_get(kvi_lsm_tables *t, kvi_lsm_file *f, bool memory_only, kvi_lsm_table **out)
-    KVI_NODISCARD;
+int kvi_lsm_tables_get(kvi_lsm_tables *t, kvi_version_file *f, bool memory_only,
+                       kvi_lsm_table **out) KVI_NODISCARD;
 
 /** Opens the file itself, for reading it without the table cache. The caller closes it. Returns
  *  KV_ECORRUPT if it is missing. */
-int kvi_lsm_tables_open_file(const kvi_lsm_tables *t, const kvi_lsm_file *f, kvi_os_file **out)
+int kvi_lsm_tables_open_file(const kvi_lsm_tables *t, const kvi_version_file *f, kvi_os_file **out)
     KVI_NODISCARD;
 
 /** Returns the table's description from the manifest. The file owns its keys. */
-static inline kvi_sst_built kvi_lsm_file_recorded(const kvi_lsm_file *f)
+static inline kvi_sst_built kvi_lsm_file_recorded(const kvi_version_file *f)
 {
     return (kvi_sst_built){
         .file_size = f->size,
@@ -78,24 +78,25 @@ static inline kvi_sst_built kvi_lsm_file_recorded(const kvi_lsm_file *f)
 }
 
 /** Like kvi_lsm_tables_get(), but outside an epoch. The caller gets a reference. */
-int kvi_lsm_tables_pin(kvi_lsm_tables *t, kvi_lsm_file *f, kvi_lsm_table **out) KVI_NODISCARD;
+int kvi_lsm_tables_pin(kvi_lsm_tables *t, kvi_version_file *f, kvi_lsm_table **out) KVI_NODISCARD;
 
 void kvi_lsm_table_ref(kvi_lsm_table *t);
 void kvi_lsm_table_unref(kvi_lsm_table *t);
 
 /** Makes the next reader open the file again. For a file that was found to be intact, but may have
  *  been opened while it could not be read. */
-void kvi_lsm_tables_reopen(kvi_lsm_tables *t, kvi_lsm_file *f);
+void kvi_lsm_tables_reopen(kvi_lsm_tables *t, kvi_version_file *f);
 
 /** Closes the table of a file that is about to be freed: no reader uses it. */
-void kvi_lsm_tables_forget(kvi_lsm_tables *t, kvi_lsm_file *f);
+void kvi_lsm_tables_forget(kvi_lsm_tables *t, kvi_version_file *f);
 
 /** Opens a cursor over one table file, which keeps the table open until the cursor is closed. */
-int kvi_lsm_tables_cursor(kvi_lsm_tables *t, kvi_lsm_file *f, enum kvi_sst_scan how,
+int kvi_lsm_tables_cursor(kvi_lsm_tables *t, kvi_version_file *f, enum kvi_sst_scan how,
                           kvi_cursor **out) KVI_NODISCARD;
 
 /** Switches such a cursor to another file, where it is not positioned. After a failure, it can only
  *  be closed or switched again. */
-int kvi_lsm_tables_cursor_switch(kvi_lsm_tables *t, kvi_cursor *c, kvi_lsm_file *f) KVI_NODISCARD;
+int kvi_lsm_tables_cursor_switch(kvi_lsm_tables *t, kvi_cursor *c, kvi_version_file *f)
+    KVI_NODISCARD;
 
 #endif

@@ -56,7 +56,7 @@ static uint64_t lasting_rate(const kvi_lsm *l, uint64_t rate)
     uint64_t tables = atomic_load(&l->level0_count), stall = l->shape.level0_stall;
     uint64_t coming = l->brake.coming ? l->brake.coming : tables * TABLE;
     uint64_t memtable = l->shape.memtable_bytes;
-    uint64_t claimed = kvi_min_u64(kvi_lsm_memtable_claimed(l->active), memtable);
+    uint64_t claimed = kvi_min_u64(kvi_memtable_claimed(l->active), memtable);
     uint64_t room = (memtable - claimed) * TABLE / memtable;
 
     if (tables + l->imm_count < stall)

@@ -12,20 +12,20 @@
 
 #include "base/check.h"
 #include "lsm/engine.h"
-#include "lsm/file_names.h"
+#include "manifest/file_names.h"
 #include "sstable/table_verify.h"
 
 typedef struct verify {
     kvi_lsm *l;
-    kvi_lsm_version *version; /* referenced */
-    uint64_t flushed_seq;     /* at or above all sequences in its tables */
+    kvi_version *version; /* referenced */
+    uint64_t flushed_seq; /* at or above all sequences in its tables */
     kvi_sst_verify_result found;
     uint64_t tables, damaged;
 } verify;
 
 /* --- the manifest ------------------------------------------------------------------------- */
 
-static void free_loaded(kvi_lsm_file *f, void *user)
+static void free_loaded(kvi_version_file *f, void *user)
 {
     const kvi_lsm *l = user;
 
@@ -34,7 +34,7 @@ static void free_loaded(kvi_lsm_file *f, void *user)
 
 /* Returns whether two versions have the same tables in the same positions, and the same range
  * tombstones. */
-static bool same_tables(const kvi_lsm_version *a, const kvi_lsm_version *b)
+static bool same_tables(const kvi_version *a, const kvi_version *b)
 {
     for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++) {
         if (a->level[level].count != b->level[level].count)
@@ -43,18 +43,18 @@ static bool same_tables(const kvi_lsm_version *a, const kvi_lsm_version *b)
             if (a->level[level].files[i]->number != b->level[level].files[i]->number)
                 return false;
     }
-    return kvi_lsm_ranges_eq(a->ranges, b->ranges);
+    return kvi_range_tombstones_eq(a->ranges, b->ranges);
 }
 
 /* Checks CURRENT and the manifest as the next session will find them. Requires `manifest_lock`. */
 static int check_manifest(verify *v)
 {
     kvi_lsm *l = v->l;
-    kvi_lsm_state state;
-    int err = kvi_lsm_manifest_load(l->mem, l->dir, free_loaded, l, &state);
+    kvi_manifest_state state;
+    int err = kvi_manifest_load(l->mem, l->dir, free_loaded, l, &state);
 
     if (err == KV_ENOENT)
-        err = kvi_error_set(KV_ECORRUPT, "%s is missing", KVI_LSM_NAME_CURRENT);
+        err = kvi_error_set(KV_ECORRUPT, "%s is missing", KVI_FILE_NAME_CURRENT);
     if (err)
         return err;
     /* A broken manifest may or may not have the last edit: see manifest.h. */
@@ -62,8 +62,8 @@ static int check_manifest(verify *v)
         (!l->manifest.broken && !same_tables(state.version, v->version)))
         err = kvi_error_set(KV_ECORRUPT,
                             "%s and its manifest do not match the tables of the open store",
-                            KVI_LSM_NAME_CURRENT);
-    kvi_lsm_version_unref(state.version);
+                            KVI_FILE_NAME_CURRENT);
+    kvi_version_unref(state.version);
     return err;
 }
 
@@ -80,7 +80,7 @@ static int begin(verify *v)
     int err;
 
     do {
-        kvi_lsm_version_unref(v->version);
+        kvi_version_unref(v->version);
         kvi_os_mutex_lock(&v->l->manifest_lock);
         v->version = kvi_lsm_version_current(v->l);
         v->flushed_seq = atomic_load(&v->l->flushed_seq);
@@ -98,8 +98,8 @@ static int begin(verify *v)
 /* Checks the manifest's description of one table against the other tables and the store. */
 static int check_place(const verify *v, uint32_t level, uint32_t i)
 {
-    kvi_lsm_file *const *files = v->version->level[level].files;
-    const kvi_lsm_file *f = files[i];
+    kvi_version_file *const *files = v->version->level[level].files;
+    const kvi_version_file *f = files[i];
 
     if (f->seq_max > v->flushed_seq)
         return kvi_error_set(KV_ECORRUPT,
@@ -115,7 +115,7 @@ static int check_place(const verify *v, uint32_t level, uint32_t i)
     return KV_OK;
 }
 
-static int check_file(verify *v, const kvi_lsm_file *f, kvi_sst_verify_result *found)
+static int check_file(verify *v, const kvi_version_file *f, kvi_sst_verify_result *found)
 {
     const kvi_sst_built recorded = kvi_lsm_file_recorded(f);
     kvi_os_file *file;
@@ -129,9 +129,9 @@ static int check_file(verify *v, const kvi_lsm_file *f, kvi_sst_verify_result *f
 }
 
 /* Adds the findings for one table, and logs them. */
-static void add_findings(verify *v, const kvi_lsm_file *f, const kvi_sst_verify_result *found)
+static void add_findings(verify *v, const kvi_version_file *f, const kvi_sst_verify_result *found)
 {
-    kvi_lsm_name name;
+    kvi_file_name name;
 
     v->tables++;
     v->found.blocks += found->blocks;
@@ -144,7 +144,7 @@ static void add_findings(verify *v, const kvi_lsm_file *f, const kvi_sst_verify_
     v->found.problems += found->problems;
     v->damaged++;
     kvi_lsm_damage_report(v->l, f->number);
-    kvi_lsm_name_table(name, f->number);
+    kvi_file_name_table(name, f->number);
     kvi_os_log(&v->l->env, KV_LOG_ERROR, "table-damaged", kvi_log_text("file", name),
                kvi_log_number("problems", found->problems), kvi_log_text("error", found->first));
 }
@@ -152,7 +152,7 @@ static void add_findings(verify *v, const kvi_lsm_file *f, const kvi_sst_verify_
 static int check_level(verify *v, uint32_t level)
 {
     for (uint32_t i = 0; i < v->version->level[level].count; i++) {
-        const kvi_lsm_file *f = v->version->level[level].files[i];
+        const kvi_version_file *f = v->version->level[level].files[i];
         kvi_sst_verify_result found = {.problems = 0};
         int err = kvi_sst_verify_result_add(&found, check_place(v, level, i));
 
@@ -176,7 +176,7 @@ int kvi_lsm_verify(kvi_lsm *l, kv_verify_report *out)
 
     for (uint32_t level = 0; !err && level < KVI_LSM_LEVELS; level++)
         err = check_level(&v, level);
-    kvi_lsm_version_unref(v.version);
+    kvi_version_unref(v.version);
     if (err)
         return err;
     out->tables = v.tables;

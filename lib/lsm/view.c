@@ -17,19 +17,19 @@ kvi_lsm_view *kvi_lsm_view_new(const kvi_mem *mem)
     return v;
 }
 
-void kvi_lsm_view_fill(kvi_lsm_view *v, kvi_lsm_memtable *active, kvi_lsm_memtable *const *imm,
-                       uint32_t imm_count, kvi_lsm_version *version)
+void kvi_lsm_view_fill(kvi_lsm_view *v, kvi_memtable *active, kvi_memtable *const *imm,
+                       uint32_t imm_count, kvi_version *version)
 {
     KVI_ASSERT(!v->mem && !v->version);
     KVI_ASSERT(imm_count <= KVI_LSM_FULL_MAX);
-    kvi_lsm_memtable_ref(active);
+    kvi_memtable_ref(active);
     v->mem = active;
     for (uint32_t i = 0; i < imm_count; i++) {
-        kvi_lsm_memtable_ref(imm[i]);
+        kvi_memtable_ref(imm[i]);
         v->imm[i] = imm[i];
     }
     v->imm_count = imm_count;
-    kvi_lsm_version_ref(version);
+    kvi_version_ref(version);
     v->version = version;
 }
 
@@ -47,10 +47,10 @@ void kvi_lsm_view_unref(kvi_lsm_view *v)
     KVI_ASSERT(before > 0);
     if (before > 1)
         return;
-    kvi_lsm_memtable_unref(v->mem);
+    kvi_memtable_unref(v->mem);
     for (uint32_t i = 0; i < v->imm_count; i++)
-        kvi_lsm_memtable_unref(v->imm[i]);
-    kvi_lsm_version_unref(v->version);
+        kvi_memtable_unref(v->imm[i]);
+    kvi_version_unref(v->version);
     kvi_mem_free(v->mem_alloc, v);
 }
 
@@ -64,13 +64,13 @@ void kvi_lsm_view_retire(kvi_epoch *e, kvi_lsm_view *v)
     kvi_epoch_retire(e, &v->retired, release);
 }
 
-kvi_lsm_version *kvi_lsm_version_current(kvi_lsm *l)
+kvi_version *kvi_lsm_version_current(kvi_lsm *l)
 {
-    kvi_lsm_version *v;
+    kvi_version *v;
 
     kvi_os_mutex_lock(&l->write_lock);
     v = atomic_load(&l->view)->version;
-    kvi_lsm_version_ref(v);
+    kvi_version_ref(v);
     kvi_os_mutex_unlock(&l->write_lock);
     return v;
 }

@@ -18,8 +18,8 @@
 #define KVI_LSM_VIEW_H
 
 #include "base/epoch.h"
-#include "lsm/memtable.h"
-#include "lsm/version.h"
+#include "manifest/version.h"
+#include "memtable/memtable.h"
 
 #define KVI_LSM_IMM_MAX  2u /* immutable memtables that wait for their flush */
 /* Limit in a read-only store, which keeps the log in memtables (replay.h). */
@@ -29,10 +29,10 @@ typedef struct kvi_lsm_view {
     kvi_retired retired;
     _Atomic uint32_t refs;
     const kvi_mem *mem_alloc;
-    kvi_lsm_memtable *mem;
-    kvi_lsm_memtable *imm[KVI_LSM_FULL_MAX];
+    kvi_memtable *mem;
+    kvi_memtable *imm[KVI_LSM_FULL_MAX];
     uint32_t imm_count;
-    kvi_lsm_version *version;
+    kvi_version *version;
 } kvi_lsm_view;
 
 /** Returns an empty view with one reference, or NULL if there is no memory. Allocated before a
@@ -40,8 +40,8 @@ typedef struct kvi_lsm_view {
 kvi_lsm_view *kvi_lsm_view_new(const kvi_mem *mem) KVI_NODISCARD;
 
 /** Fills an empty view, which takes its own references to the parts. */
-void kvi_lsm_view_fill(kvi_lsm_view *v, kvi_lsm_memtable *active, kvi_lsm_memtable *const *imm,
-                       uint32_t imm_count, kvi_lsm_version *version);
+void kvi_lsm_view_fill(kvi_lsm_view *v, kvi_memtable *active, kvi_memtable *const *imm,
+                       uint32_t imm_count, kvi_version *version);
 void kvi_lsm_view_ref(kvi_lsm_view *v);
 void kvi_lsm_view_unref(kvi_lsm_view *v);
 

@@ -33,7 +33,7 @@ size_t kvi_lsm_write_max(const kvi_lsm *l)
 
 static int measure(const kvi_lsm *l, const kvi_lsm_write *w, kvi_lsm_write_size *out)
 {
-    size_t max = w->merged ? KVI_LSM_MEMTABLE_MAX : kvi_lsm_write_max(l), sum = 0;
+    size_t max = w->merged ? KVI_MEMTABLE_MAX : kvi_lsm_write_max(l), sum = 0;
 
     *out = (kvi_lsm_write_size){.payload = KVI_LSM_LOG_PAYLOAD_HEADER};
     for (uint32_t i = 0; i < w->count; i++) {
@@ -46,16 +46,16 @@ static int measure(const kvi_lsm *l, const kvi_lsm_write *w, kvi_lsm_write_size 
         if (op->value.len > max || (sum += op->key.len + op->value.len) > max)
             return kvi_error_set(
                 KV_ETOOBIG, "a write has at least %zu bytes, more than the limit of %zu", sum, max);
-        out->memtable += kvi_lsm_memtable_need(op->key.len, value_len);
+        out->memtable += kvi_memtable_need(op->key.len, value_len);
         out->payload += kvi_lsm_op_len(op->key.len, value_len);
         out->deletes += op->kind == KVI_KIND_DELETE || op->kind == KVI_KIND_DELETE_RANGE;
-        if (out->memtable > KVI_LSM_MEMTABLE_MAX || out->payload > KVI_JOURNAL_PAYLOAD_MAX)
+        if (out->memtable > KVI_MEMTABLE_MAX || out->payload > KVI_JOURNAL_PAYLOAD_MAX)
             return kvi_error_set(
                 KV_ETOOBIG, "a write of %u operations is too large for a memtable or a log record",
                 w->count);
     }
     if (l->log)
-        out->record = kvi_lsm_journal_record_len(out->payload);
+        out->record = kvi_journal_record_len(out->payload);
     return KV_OK;
 }
 

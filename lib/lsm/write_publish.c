@@ -11,7 +11,7 @@ static bool insert(kvi_lsm *l, kvi_lsm_write *w)
 {
     uint64_t seq = w->last_seq - w->count + 1;
     bool ranged = w->ranged;
-    kvi_lsm_addition entries[KVI_LSM_ADDITIONS_MAX];
+    kvi_memtable_addition entries[KVI_MEMTABLE_ADDITIONS_MAX];
     unsigned count = 0;
 
     for (uint32_t i = 0; i < w->count; i++, seq++) {
@@ -19,9 +19,9 @@ static bool insert(kvi_lsm *l, kvi_lsm_write *w)
 
         if (KVI_LIKELY(op->kind != KVI_KIND_DELETE_RANGE))
             entries[count++] =
-                (kvi_lsm_addition){op->key, op->value, kvi_tag(seq, op->kind), op->expires_ms};
-        if (count == KVI_LSM_ADDITIONS_MAX || i + 1 == w->count) {
-            kvi_lsm_memtable_add_many(w->memtable, entries, count);
+                (kvi_memtable_addition){op->key, op->value, kvi_tag(seq, op->kind), op->expires_ms};
+        if (count == KVI_MEMTABLE_ADDITIONS_MAX || i + 1 == w->count) {
+            kvi_memtable_add_many(w->memtable, entries, count);
             count = 0;
         }
     }

@@ -13,8 +13,8 @@
 #include <string.h>
 
 #include "base/check.h"
-#include "lsm/journal.h"
-#include "lsm/journal_check.h"
+#include "journal/journal.h"
+#include "journal/journal_check.h"
 #include "lsm/log_record.h"
 #include "support/memfile.h"
 #include "support/reseal.h"
@@ -34,7 +34,7 @@ static void put_slot(uint8_t *bytes, uint64_t seed, uint64_t synced)
     kvi_put_u64(slot + KVI_JOURNAL_SLOT_AT_GENERATION, UINT64_MAX);
     kvi_put_u64(slot + KVI_JOURNAL_SLOT_AT_OFFSET, synced);
     kvi_put_u64(slot + KVI_JOURNAL_SLOT_AT_CHECKSUM,
-                kvi_lsm_journal_slot_sum(seed, KVI_JOURNAL_SLOT_B, slot));
+                kvi_journal_slot_sum(seed, KVI_JOURNAL_SLOT_B, slot));
 }
 
 static void read_ops(kvi_slice payload, uint32_t count)
@@ -61,48 +61,48 @@ static void read_ops(kvi_slice payload, uint32_t count)
 
 static void read_file(kvt_memfile *f, enum kvi_journal_kind kind, size_t sealed_end)
 {
-    uint64_t seed = kvi_lsm_journal_seed(kind, STORE, NUMBER), end = KVI_JOURNAL_HEADER_LEN;
-    kvi_lsm_journal_reader r;
-    kvi_lsm_record record;
+    uint64_t seed = kvi_journal_seed(kind, STORE, NUMBER), end = KVI_JOURNAL_HEADER_LEN;
+    kvi_journal_reader r;
+    kvi_journal_record record;
     kvi_mem mem;
     int err;
 
     kvi_mem_init(&mem, NULL);
-    err = kvi_lsm_journal_reader_open(&r, &mem, &f->base, "fuzz", kind, STORE, NUMBER);
+    err = kvi_journal_reader_open(&r, &mem, &f->base, "fuzz", kind, STORE, NUMBER);
     KVI_ASSERT(err == KV_OK || err == KV_ECORRUPT || err == KV_EFORMAT);
     KVI_ASSERT(err == KV_OK || sealed_end == 0);
     if (err)
         return;
-    while ((err = kvi_lsm_journal_reader_next(&r, &record)) == KV_OK) {
+    while ((err = kvi_journal_reader_next(&r, &record)) == KV_OK) {
         const uint8_t *at = f->data + record.offset;
 
         KVI_ASSERT(record.offset == end && record.payload.len > 0);
-        end += kvi_lsm_journal_record_len(record.payload.len);
+        end += kvi_journal_record_len(record.payload.len);
         KVI_ASSERT(end <= f->len && r.at == end);
         KVI_ASSERT(
             memcmp(at + KVI_JOURNAL_RECORD_HEADER, record.payload.data, record.payload.len) == 0);
         KVI_ASSERT(kvi_get_u64(at + KVI_JOURNAL_RECORD_AT_CHECKSUM) ==
-                   kvi_lsm_journal_record_sum(seed, record.offset, record.payload.data,
-                                              (uint32_t)record.payload.len, record.count));
+                   kvi_journal_record_sum(seed, record.offset, record.payload.data,
+                                          (uint32_t)record.payload.len, record.count));
         read_ops(record.payload, record.count);
     }
     KVI_ASSERT(err == (end < r.synced ? KV_ECORRUPT : KV_ENOTFOUND));
     KVI_ASSERT(sealed_end == 0 || (err == KV_ENOTFOUND && end == sealed_end));
     /* Skips the damage, like a salvage. */
-    while (err == KV_ECORRUPT && kvi_lsm_journal_reader_skip_damage(&r) == KV_OK) {
+    while (err == KV_ECORRUPT && kvi_journal_reader_skip_damage(&r) == KV_OK) {
         KVI_ASSERT(r.at > end && r.at <= f->len);
         end = r.at;
-        while ((err = kvi_lsm_journal_reader_next(&r, &record)) == KV_OK)
+        while ((err = kvi_journal_reader_next(&r, &record)) == KV_OK)
             read_ops(record.payload, record.count);
     }
-    kvi_lsm_journal_reader_close(&r);
+    kvi_journal_reader_close(&r);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     enum kvi_journal_kind kind = KVI_JOURNAL_LOG;
     size_t sealed_end = 0;
-    kvi_lsm_journal j;
+    kvi_journal j;
     kvt_memfile f;
     uint8_t how;
 
@@ -114,16 +114,16 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         kind = KVI_JOURNAL_MANIFEST;
     kvt_memfile_init(&f);
     if (how & GOOD_HEADER) {
-        if (kvi_lsm_journal_begin(&j, &f.base, kind, STORE, NUMBER) != KV_OK ||
+        if (kvi_journal_begin(&j, &f.base, kind, STORE, NUMBER) != KV_OK ||
             (size > 0 && f.base.ops->write(&f.base, KVI_JOURNAL_HEADER_LEN, data, size) != KV_OK))
             abort();
     } else {
         kvt_memfile_set(&f, data, size);
         if ((how & SEALED) && size >= KVI_JOURNAL_HEADER_USED)
-            kvi_put_u64(f.data + KVI_JOURNAL_AT_CHECKSUM, kvi_lsm_journal_header_sum(f.data));
+            kvi_put_u64(f.data + KVI_JOURNAL_AT_CHECKSUM, kvi_journal_header_sum(f.data));
     }
     if ((how & SEALED) && f.len >= KVI_JOURNAL_HEADER_LEN) {
-        uint64_t seed = kvi_lsm_journal_seed(kind, STORE, NUMBER);
+        uint64_t seed = kvi_journal_seed(kind, STORE, NUMBER);
         size_t end = kvt_reseal_records(seed, f.data, f.len);
 
         if (how & WATERMARK)

@@ -9,30 +9,31 @@
 #include <string.h>
 
 #include "base/check.h"
-#include "lsm/manifest_record.h"
-#include "lsm/version_builder.h"
+#include "manifest/manifest_record.h"
+#include "manifest/version_builder.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-static void free_file(kvi_lsm_file *f, void *mem)
+static void free_file(kvi_version_file *f, void *mem)
 {
     kvi_mem_free(mem, f);
 }
 
-static bool same_file(const kvi_lsm_file *a, const kvi_lsm_file *b)
+static bool same_file(const kvi_version_file *a, const kvi_version_file *b)
 {
     return a->number == b->number && a->size == b->size && a->entries == b->entries &&
            a->deletes == b->deletes && a->seq_min == b->seq_min && a->seq_max == b->seq_max &&
            kvi_slice_eq(a->smallest, b->smallest) && kvi_slice_eq(a->largest, b->largest);
 }
 
-static bool same_ranges(const kvi_lsm_range_edit *a, const kvi_lsm_range_edit *b)
+static bool same_ranges(const kvi_range_tombstone_edit *a, const kvi_range_tombstone_edit *b)
 {
     if (a->added.len != b->added.len ||
         !kvi_slice_eq(kvi_buf_slice(&a->removed), kvi_buf_slice(&b->removed)))
         return false;
-    for (uint32_t i = 0; i < kvi_lsm_range_edit_added(a); i++) {
-        const kvi_lsm_range *x = kvi_lsm_range_edit_at(a, i), *y = kvi_lsm_range_edit_at(b, i);
+    for (uint32_t i = 0; i < kvi_range_tombstone_edit_added(a); i++) {
+        const kvi_range_tombstone *x = kvi_range_tombstone_edit_at(a, i),
+                                  *y = kvi_range_tombstone_edit_at(b, i);
 
         if (x->seq != y->seq || !kvi_slice_eq(x->from, y->from) || !kvi_slice_eq(x->to, y->to))
             return false;
@@ -40,7 +41,7 @@ static bool same_ranges(const kvi_lsm_range_edit *a, const kvi_lsm_range_edit *b
     return true;
 }
 
-static bool same_edit(const kvi_lsm_edit *a, const kvi_lsm_edit *b)
+static bool same_edit(const kvi_version_edit *a, const kvi_version_edit *b)
 {
     if (a->flushed_seq != b->flushed_seq || a->log_floor != b->log_floor ||
         a->next_file != b->next_file || a->add_count != b->add_count ||
@@ -57,34 +58,33 @@ static bool same_edit(const kvi_lsm_edit *a, const kvi_lsm_edit *b)
 }
 
 /* Encodes the decoded edit, decodes it again, and compares a second encoding. */
-static void check_identity(kvi_mem *mem, const kvi_lsm_edit *e)
+static void check_identity(kvi_mem *mem, const kvi_version_edit *e)
 {
-    kvi_lsm_manifest_record again;
+    kvi_manifest_record again;
     uint32_t count, count_again;
     kvi_buf first, second;
 
     kvi_buf_init(&first, mem);
     kvi_buf_init(&second, mem);
-    if (kvi_lsm_manifest_encode_edit(e, &first, &count) != KV_OK)
+    if (kvi_manifest_encode_edit(e, &first, &count) != KV_OK)
         abort();
     if (count > 0) {
-        if (kvi_lsm_manifest_decode(mem, kvi_buf_slice(&first), count, free_file, mem, &again) !=
-            KV_OK)
+        if (kvi_manifest_decode(mem, kvi_buf_slice(&first), count, free_file, mem, &again) != KV_OK)
             abort();
         KVI_ASSERT(same_edit(e, &again.edit));
-        if (kvi_lsm_manifest_encode_edit(&again.edit, &second, &count_again) != KV_OK)
+        if (kvi_manifest_encode_edit(&again.edit, &second, &count_again) != KV_OK)
             abort();
         KVI_ASSERT(count == count_again &&
                    kvi_slice_eq(kvi_buf_slice(&first), kvi_buf_slice(&second)));
-        kvi_lsm_edit_deinit(&again.edit);
+        kvi_version_edit_deinit(&again.edit);
     }
     kvi_buf_deinit(&first);
     kvi_buf_deinit(&second);
 }
 
-static void check_version(const kvi_lsm_version *v, const kvi_lsm_version *other)
+static void check_version(const kvi_version *v, const kvi_version *other)
 {
-    KVI_ASSERT(kvi_lsm_ranges_eq(v->ranges, other->ranges));
+    KVI_ASSERT(kvi_range_tombstones_eq(v->ranges, other->ranges));
     for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++) {
         KVI_ASSERT(v->level[level].count == other->level[level].count);
         for (uint32_t i = 0; i < v->level[level].count; i++) {
@@ -96,39 +96,38 @@ static void check_version(const kvi_lsm_version *v, const kvi_lsm_version *other
     }
 }
 
-static void check_apply(kvi_mem *mem, const kvi_lsm_edit *e)
+static void check_apply(kvi_mem *mem, const kvi_version_edit *e)
 {
-    kvi_lsm_version *empty, *applied = NULL, *built = NULL;
-    kvi_lsm_version_builder b;
+    kvi_version *empty, *applied = NULL, *built = NULL;
+    kvi_version_builder b;
     int apply_err, build_err;
 
-    if (kvi_lsm_version_new(mem, &empty) != KV_OK)
+    if (kvi_version_new(mem, &empty) != KV_OK)
         abort();
-    kvi_lsm_version_builder_init(&b, mem);
-    apply_err = kvi_lsm_version_apply(empty, e, &applied);
-    build_err = kvi_lsm_version_builder_apply(&b, e);
+    kvi_version_builder_init(&b, mem);
+    apply_err = kvi_version_apply(empty, e, &applied);
+    build_err = kvi_version_builder_apply(&b, e);
     if (!build_err)
-        build_err = kvi_lsm_version_builder_finish(&b, &built);
+        build_err = kvi_version_builder_finish(&b, &built);
     KVI_ASSERT(apply_err == build_err && (apply_err == KV_OK || apply_err == KV_ECORRUPT));
     if (!apply_err)
         check_version(applied, built);
-    kvi_lsm_version_builder_deinit(&b);
-    kvi_lsm_version_unref(applied);
-    kvi_lsm_version_unref(built);
-    kvi_lsm_version_unref(empty);
+    kvi_version_builder_deinit(&b);
+    kvi_version_unref(applied);
+    kvi_version_unref(built);
+    kvi_version_unref(empty);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    kvi_lsm_manifest_record r;
+    kvi_manifest_record r;
     kvi_mem mem;
     int err;
 
     if (size < 2)
         return 0;
     kvi_mem_init(&mem, NULL);
-    err = kvi_lsm_manifest_decode(&mem, kvi_slice_of(data + 1, size - 1), data[0], free_file, &mem,
-                                  &r);
+    err = kvi_manifest_decode(&mem, kvi_slice_of(data + 1, size - 1), data[0], free_file, &mem, &r);
     KVI_ASSERT(err == KV_OK || err == KV_ECORRUPT || err == KV_EFORMAT);
     if (err)
         return 0;
@@ -137,6 +136,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     r.edit.remove_count = 0; /* an empty version has no files to remove */
     kvi_buf_clear(&r.edit.ranges.removed);
     check_apply(&mem, &r.edit);
-    kvi_lsm_edit_deinit(&r.edit);
+    kvi_version_edit_deinit(&r.edit);
     return 0;
 }

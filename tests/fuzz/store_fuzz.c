@@ -15,8 +15,8 @@
 #include "base/bytes.h"
 #include "base/check.h"
 #include "base/hash.h"
-#include "lsm/file_names.h"
-#include "lsm/manifest_format.h"
+#include "manifest/file_names.h"
+#include "manifest/manifest_format.h"
 #include "sim/scene.h"
 #include "support/reseal.h"
 
@@ -31,8 +31,8 @@
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 typedef struct store_file {
-    kvi_lsm_name name;
-    enum kvi_lsm_name_kind kind;
+    kvi_file_name name;
+    enum kvi_file_name_kind kind;
     uint64_t number;
     kvi_buf bytes;
 } store_file;
@@ -57,7 +57,7 @@ static void note_file(void *user, const char *name)
 
     KVI_ASSERT(s->count <= FILES_MAX);
     (void)snprintf(f->name, sizeof f->name, "%s", name);
-    f->kind = kvi_lsm_name_parse(name, &f->number);
+    f->kind = kvi_file_name_parse(name, &f->number);
 }
 
 /** Returns the store that all inputs start from. It is made once. */
@@ -75,7 +75,7 @@ static store *the_store(void)
 
         kvi_buf_init(&f->bytes, kvt_machine_mem());
         must(kvi_sim_fs_file_bytes(s.scene.disk, KVT_STORE_PATH, f->name, &f->bytes));
-        if (f->kind == KVI_LSM_NAME_IS_CURRENT)
+        if (f->kind == KVI_FILE_NAME_IS_CURRENT)
             memcpy(s.id, f->bytes.data + KVI_CURRENT_AT_STORE, sizeof s.id);
     }
     return &s;
@@ -89,23 +89,23 @@ static void reseal(const store *s, const store_file *f, uint8_t *bytes)
     size_t len = f->bytes.len;
 
     switch (f->kind) {
-    case KVI_LSM_NAME_IS_CURRENT:
+    case KVI_FILE_NAME_IS_CURRENT:
         kvi_put_u64(bytes + len - 8, kvi_hash64(bytes, len - 8, 0));
         break;
-    case KVI_LSM_NAME_IS_MANIFEST:
+    case KVI_FILE_NAME_IS_MANIFEST:
         kvt_reseal_journal(KVI_JOURNAL_MANIFEST, s->id, f->number, bytes, len);
         break;
-    case KVI_LSM_NAME_IS_LOG:
+    case KVI_FILE_NAME_IS_LOG:
         kvt_reseal_journal(KVI_JOURNAL_LOG, s->id, f->number, bytes, len);
         break;
-    case KVI_LSM_NAME_IS_TABLE:
+    case KVI_FILE_NAME_IS_TABLE:
         kvt_reseal(&ctx, f->number, bytes, len, KVT_RESEAL_ALL);
         break;
-    case KVI_LSM_NAME_OTHER:
-    case KVI_LSM_NAME_IS_LOCK:
-    case KVI_LSM_NAME_IS_TMP:
-    case KVI_LSM_NAME_IS_NEW:
-    case KVI_LSM_NAME_IS_KEPT:
+    case KVI_FILE_NAME_OTHER:
+    case KVI_FILE_NAME_IS_LOCK:
+    case KVI_FILE_NAME_IS_TMP:
+    case KVI_FILE_NAME_IS_NEW:
+    case KVI_FILE_NAME_IS_KEPT:
         break;
     }
 }

@@ -8,7 +8,7 @@
  * has what the library of that commit wrote, which is in use as a release is:
  *
  *   1          0.1.0 as of commit 9eb56f1
- *   1-3e5dc2c  0.1.0 as of commit 3e5dc2c: a manifest has a second note (lsm/journal_format.h)
+ *   1-3e5dc2c  0.1.0 as of commit 3e5dc2c: a manifest has a second note (journal/journal_format.h)
  *   1-2abfcd8  0.1.0 as of commit 2abfcd8: a node keeps more records (membership/identity.h)
  *   1-e87614a  0.1.0 as of commit e87614a
  *   1-d99fd80  0.1.0 as of commit d99fd80: the cluster has a strong keyspace

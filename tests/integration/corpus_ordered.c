@@ -13,7 +13,7 @@
 
 #include "api/store.h"
 #include "integration/corpus.h"
-#include "lsm/file_names.h"
+#include "manifest/file_names.h"
 
 #define SEED         11u
 #define SPACES       3u
@@ -200,7 +200,7 @@ static void note_table(void *user, const char *name)
 {
     uint64_t number;
 
-    if (kvi_lsm_name_parse(name, &number) == KVI_LSM_NAME_IS_TABLE)
+    if (kvi_file_name_parse(name, &number) == KVI_FILE_NAME_IS_TABLE)
         (void)snprintf(user, KVI_OS_NAME_MAX + 1, "%s", name);
 }
 

@@ -29,7 +29,7 @@
 #include <kv.h>
 
 #include "base/bytes.h"
-#include "lsm/journal_format.h"
+#include "journal/journal_format.h"
 
 #define PAGE         4096u
 #define QUIET        (PAGE / KVI_JOURNAL_ALIGN)

@@ -16,8 +16,8 @@
 #include "base/bytes.h"
 #include "base/hash.h"
 #include "integration/corpus.h"
-#include "lsm/journal_check.h"
-#include "lsm/manifest_format.h"
+#include "journal/journal_check.h"
+#include "manifest/manifest_format.h"
 #include "support/tmpdir.h"
 
 #define OK(call) cr_assert_eq((call), KV_OK, "%s: %s: %s", place, #call, kv_error_detail())
@@ -225,7 +225,7 @@ static void make_newer(void *user, const char *dir, const char *name)
         kvi_put_u64(b.data + b.len - 8, kvi_hash64(b.data, b.len - 8, 0));
     } else {
         kvi_put_u32(b.data + KVI_JOURNAL_AT_FORMAT, KVI_JOURNAL_FORMAT + 1);
-        kvi_put_u64(b.data + KVI_JOURNAL_AT_CHECKSUM, kvi_lsm_journal_header_sum(b.data));
+        kvi_put_u64(b.data + KVI_JOURNAL_AT_CHECKSUM, kvi_journal_header_sum(b.data));
     }
     write_file(file, &b);
     kvi_buf_deinit(&b);

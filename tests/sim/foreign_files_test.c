@@ -21,7 +21,7 @@
 
 #include "api/store.h"
 #include "lsm/engine.h"
-#include "lsm/file_names.h"
+#include "manifest/file_names.h"
 #include "sim/scale.h"
 #include "sim/workload.h"
 #include "support/check.h"
@@ -35,7 +35,7 @@
 enum filling { TEXT, NOISE, ZEROS, FILLINGS };
 
 typedef struct foreign_file {
-    kvi_lsm_name name;
+    kvi_file_name name;
     enum filling filling;
     size_t len;
 } foreign_file;
@@ -79,7 +79,7 @@ static bool is_foreign(const void *user, const char *name)
 }
 
 typedef struct names {
-    kvi_lsm_name at[FILES_MAX + 200];
+    kvi_file_name at[FILES_MAX + 200];
     size_t count;
 } names;
 
@@ -263,7 +263,7 @@ static void destroy_each_log(sharing *s)
 
     list(&all, s->w.m.env.fs);
     for (size_t i = 0; i < all.count; i++)
-        if (kvi_lsm_name_parse(all.at[i], &number) == KVI_LSM_NAME_IS_LOG &&
+        if (kvi_file_name_parse(all.at[i], &number) == KVI_FILE_NAME_IS_LOG &&
             !is_foreign(s, all.at[i]))
             destroy_log(s, all.at[i]);
 }
@@ -277,7 +277,7 @@ static void salvage_without(sharing *s, const char *lost)
     start_copy(s, &m, &plan);
     OK(kvi_sim_fs_remove_file(m.env.fs, KVT_STORE_PATH, lost));
     open_copy(s, &m, "a salvage");
-    if (strcmp(lost, KVI_LSM_NAME_CURRENT) == 0)
+    if (strcmp(lost, KVI_FILE_NAME_CURRENT) == 0)
         check_contents(s, m.db, "a salvage");
     OK(kvt_machine_close(&m));
     check_untouched(s, m.env.fs, "by a salvage");
@@ -324,15 +324,15 @@ static void use_closed(sharing *s)
     for (unsigned i = 0; i < NEAR; i++) {
         foreign_file f = {.filling = (enum filling)draw(s, FILLINGS), .len = PAGE * draw(s, 3)};
 
-        kvi_lsm_name_log(f.name, kvi_max_u64(s->next + draw(s, 2 * NEAR), NEAR + 1) - NEAR);
+        kvi_file_name_log(f.name, kvi_max_u64(s->next + draw(s, 2 * NEAR), NEAR + 1) - NEAR);
         create(s, disk, &f);
     }
     read_and_copy(s);
     list(&all, disk);
     for (size_t i = 0; i < all.count; i++) {
-        enum kvi_lsm_name_kind kind = kvi_lsm_name_parse(all.at[i], &number);
+        enum kvi_file_name_kind kind = kvi_file_name_parse(all.at[i], &number);
 
-        if ((kind == KVI_LSM_NAME_IS_CURRENT || kind == KVI_LSM_NAME_IS_MANIFEST) &&
+        if ((kind == KVI_FILE_NAME_IS_CURRENT || kind == KVI_FILE_NAME_IS_MANIFEST) &&
             !is_foreign(s, all.at[i]))
             salvage_without(s, all.at[i]);
     }

@@ -9,7 +9,7 @@
 #include "api/store.h"
 #include "base/check.h"
 #include "lsm/engine.h"
-#include "lsm/file_names.h"
+#include "manifest/file_names.h"
 #include "sim/sim_disk.h"
 
 void kvt_plan_tiny(kvt_plan *p)
@@ -107,7 +107,7 @@ uint64_t kvt_machine_manifest(const kvt_machine *m)
 typedef struct inventory {
     const kvt_plan *plan;
     const kvi_lsm *lsm;
-    const kvi_lsm_version *version;
+    const kvi_version *version;
     size_t tables, logs; /* files of the store that exist */
     char *why;
     size_t why_len;
@@ -128,7 +128,7 @@ static bool is_segment(const kvi_lsm *l, uint64_t number)
            (l->ready && l->ready->journal.file_no == number);
 }
 
-static bool is_table(const kvi_lsm_version *v, uint64_t number)
+static bool is_table(const kvi_version *v, uint64_t number)
 {
     for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
         for (uint32_t i = 0; i < v->level[level].count; i++)
@@ -145,26 +145,26 @@ static void take_stock(void *user, const char *name)
 
     if (inv->plan->is_foreign && inv->plan->is_foreign(inv->plan->foreign_user, name))
         return;
-    switch (kvi_lsm_name_parse(name, &number)) {
-    case KVI_LSM_NAME_IS_LOCK:
-    case KVI_LSM_NAME_IS_CURRENT:
-    case KVI_LSM_NAME_IS_KEPT:
+    switch (kvi_file_name_parse(name, &number)) {
+    case KVI_FILE_NAME_IS_LOCK:
+    case KVI_FILE_NAME_IS_CURRENT:
+    case KVI_FILE_NAME_IS_KEPT:
         known = true;
         break;
-    case KVI_LSM_NAME_IS_MANIFEST:
+    case KVI_FILE_NAME_IS_MANIFEST:
         known = number == inv->lsm->manifest.journal.file_no;
         break;
-    case KVI_LSM_NAME_IS_LOG:
+    case KVI_FILE_NAME_IS_LOG:
         known = is_segment(inv->lsm, number);
         inv->logs += known;
         break;
-    case KVI_LSM_NAME_IS_TABLE:
+    case KVI_FILE_NAME_IS_TABLE:
         known = is_table(inv->version, number);
         inv->tables += known;
         break;
-    case KVI_LSM_NAME_OTHER:
-    case KVI_LSM_NAME_IS_TMP:
-    case KVI_LSM_NAME_IS_NEW:
+    case KVI_FILE_NAME_OTHER:
+    case KVI_FILE_NAME_IS_TMP:
+    case KVI_FILE_NAME_IS_NEW:
         break;
     }
     if (known || inv->bad)

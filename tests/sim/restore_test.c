@@ -5,7 +5,7 @@
 #define MACHINES 3
 
 #include "api/store.h"
-#include "lsm/file_names.h"
+#include "manifest/file_names.h"
 #include "node/impl.h"
 #include "sim/copied_dirs.h"
 #include "sim/sim_cluster.h"
@@ -317,7 +317,7 @@ static void remove_log(kv_sim *of, unsigned machine, const char *dir, const char
 {
     uint64_t number;
 
-    if (kvi_lsm_name_parse(name, &number) == KVI_LSM_NAME_IS_LOG)
+    if (kvi_file_name_parse(name, &number) == KVI_FILE_NAME_IS_LOG)
         OK(kvi_sim_fs_remove_file(of->machines[machine].env.fs, dir, name));
 }
 

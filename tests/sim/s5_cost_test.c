@@ -12,7 +12,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "lsm/file_names.h"
+#include "manifest/file_names.h"
 #include "sim/scale.h"
 #include "sim/scene.h"
 
@@ -22,7 +22,7 @@
 #define BLOCK_KEYS 32u /* more than any block in this scene has */
 
 typedef struct tables {
-    kvi_lsm_name names[FILES_MAX];
+    kvi_file_name names[FILES_MAX];
     size_t count;
 } tables;
 
@@ -31,7 +31,7 @@ static void note_table(void *user, const char *name)
     tables *t = user;
     uint64_t number;
 
-    if (kvi_lsm_name_parse(name, &number) != KVI_LSM_NAME_IS_TABLE)
+    if (kvi_file_name_parse(name, &number) != KVI_FILE_NAME_IS_TABLE)
         return;
     cr_assert_lt(t->count, FILES_MAX);
     (void)snprintf(t->names[t->count++], sizeof t->names[0], "%s", name);

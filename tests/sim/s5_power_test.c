@@ -9,7 +9,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "lsm/file_names.h"
+#include "manifest/file_names.h"
 #include "sim/machine.h"
 #include "sim/scale.h"
 #include "support/check.h"
@@ -38,7 +38,7 @@ static void search_log(void *user, const char *name)
     uint64_t number;
     kvi_buf bytes;
 
-    if (kvi_lsm_name_parse(name, &number) != KVI_LSM_NAME_IS_LOG)
+    if (kvi_file_name_parse(name, &number) != KVI_FILE_NAME_IS_LOG)
         return;
     kvi_buf_init(&bytes, kvt_machine_mem());
     OK(kvi_sim_fs_file_bytes(v->disk, KVT_STORE_PATH, name, &bytes));

@@ -35,10 +35,10 @@ static const char *const out_of_reach[] = {
     "GHOST_CLOCK_START",
     /* Limits of formats, against which readers check damaged files. */
     "KVI_SEQ_MAX",
-    "KVI_LSM_FILE_BYTES_MAX",
-    "KVI_LSM_FILE_ENTRIES_MAX",
+    "KVI_VERSION_FILE_BYTES_MAX",
+    "KVI_VERSION_FILE_ENTRIES_MAX",
     /* Limits that keep products from overflowing; no write is as large. */
-    "KVI_LSM_MEMTABLE_MAX",
+    "KVI_MEMTABLE_MAX",
     "SPEND_MAX",
     "BYTES_MAX",
     "LOWERED_MAX",

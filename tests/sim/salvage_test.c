@@ -18,7 +18,7 @@
  *
  * SEED: the first seed. SEEDS / 100 stores (sim/scale.h).
  */
-#include "lsm/dir_listing.h"
+#include "manifest/dir_listing.h"
 #include "sim/scale.h"
 #include "unit/lsm/fixture.h"
 
@@ -129,14 +129,14 @@ static void read_all(engine *s, uint8_t out[KEYS])
 
 /* plain: the results without a salvage, if a table was damaged. */
 static void judge(const model *m, const uint8_t found[KEYS], const uint8_t plain[KEYS],
-                  enum kvi_lsm_name_kind kind, const char *what)
+                  enum kvi_file_name_kind kind, const char *what)
 {
     for (unsigned i = 0; i < KEYS; i++) {
         uint64_t allowed = UINT64_C(1) << m->now[i];
 
-        if (kind == KVI_LSM_NAME_IS_LOG)
+        if (kind == KVI_FILE_NAME_IS_LOG)
             allowed = m->recent[i];
-        if (kind == KVI_LSM_NAME_IS_TABLE && plain[i] == DAMAGED)
+        if (kind == KVI_FILE_NAME_IS_TABLE && plain[i] == DAMAGED)
             allowed |=
                 ((UINT64_C(1) << m->next[i]) - 1) | UINT64_C(1) << NONE | UINT64_C(1) << DAMAGED;
         cr_assert(allowed >> found[i] & 1, "%s: key %u has %u, not %u", what, i, found[i],
@@ -252,14 +252,14 @@ static void fail_calls(const model *m, kvi_sim_fs *disk, const uint8_t wanted[KE
 
 static unsigned salvages; /* damaged stores that needed a salvage */
 
-static void try(kvi_sim_fs *disk, const model *m, enum kvi_lsm_name_kind kind, const char *what)
+static void try(kvi_sim_fs *disk, const model *m, enum kvi_file_name_kind kind, const char *what)
 {
     uint8_t found[KEYS], again[KEYS], plain[KEYS];
     uint64_t before, after;
     static shots taken;
     engine s;
 
-    if (kind == KVI_LSM_NAME_IS_TABLE)
+    if (kind == KVI_FILE_NAME_IS_TABLE)
         read_plain(disk, plain);
     open_on(&s, disk, true, true);
     OK(kvi_sim_fs_hash(disk, &before));
@@ -292,7 +292,7 @@ static const char *const harm_names[] = {"removed", "cut", "with a flipped bit",
 
 static void run_seed(uint64_t seed)
 {
-    kvi_lsm_dir_listing files;
+    kvi_dir_listing files;
     kvi_os_dir *dir;
     model m;
     bool made;
@@ -300,17 +300,17 @@ static void run_seed(uint64_t seed)
 
     draw_store(&s, &m, seed);
     OK(s.env.os.fs->ops->open_dir(s.env.os.fs, ENGINE_PATH, false, &made, &dir));
-    OK(kvi_lsm_dir_listing_read(&files, engine_mem(), dir));
+    OK(kvi_dir_listing_read(&files, engine_mem(), dir));
     OK(dir->ops->close(dir));
     for (size_t i = 0; i < files.count; i++)
         for (unsigned how = 0; how < HARMS; how++) {
             kvi_sim_fs *disk;
-            kvi_lsm_name name;
+            kvi_file_name name;
             char what[100];
 
-            if (files.files[i].kind == KVI_LSM_NAME_IS_LOCK)
+            if (files.files[i].kind == KVI_FILE_NAME_IS_LOCK)
                 continue;
-            kvi_lsm_dir_entry_name(&files.files[i], name);
+            kvi_dir_entry_name(&files.files[i], name);
             (void)snprintf(what, sizeof what, "SEED=%llu: %s %s", (unsigned long long)seed, name,
                            harm_names[how]);
             OK(kvi_sim_fs_crash_copy(s.env.fs, KVI_SIM_KEEP, seed, &disk));
@@ -318,7 +318,7 @@ static void run_seed(uint64_t seed)
             try(disk, &m, files.files[i].kind, what);
             kvi_sim_fs_free(disk);
         }
-    kvi_lsm_dir_listing_free(&files);
+    kvi_dir_listing_free(&files);
     engine_end(&s);
 }
 

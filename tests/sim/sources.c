@@ -263,6 +263,10 @@ const kvt_sources *kvt_sources_read(void)
     read_files(r, "include/kv.h", true);
     read_files(r, "lib/api/*.[ch]", true);
     read_files(r, "lib/lsm/*.[ch]", true);
+    read_files(r, "lib/manifest/*.[ch]", true);
+    read_files(r, "lib/memtable/*.[ch]", true);
+    read_files(r, "lib/journal/*.[ch]", true);
+    read_files(r, "lib/base/sort.[ch]", true);
     read_files(r, "lib/sstable/*.[ch]", true);
     read_files(r, "lib/base/*.h", false);
     read_files(r, "lib/os/*.h", false);

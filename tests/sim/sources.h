@@ -3,8 +3,9 @@
  * names of the public calls. A test that draws its sizes from here meets a new threshold without
  * being changed.
  *
- * 1. The numbers are all macros without arguments in lib/lsm, lib/sstable, lib/api and kv.h. So a
- *    threshold must have a name.
+ * 1. The numbers are all macros without arguments in kv.h, lib/api and the engine: lib/lsm,
+ *    lib/manifest, lib/memtable, lib/journal, lib/sstable and the sort of lib/base. So a threshold
+ *    must have a name.
  * 2. Texts, characters, masks, magic numbers and the extreme values of types are no thresholds, and
  *    are left out.
  * 3. The working directory must be the top of the source tree.

@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "base/bytes.h"
-#include "lsm/file_names.h"
+#include "manifest/file_names.h"
 
 /* Parts of a model by age: memtable, two immutable ones, three tables, three levels. */
 #define KVT_LSM_PARTS    9u
@@ -35,19 +35,19 @@ static int64_t clock_wall(kvi_os_clock *c)
     return clock->wall_ms;
 }
 
-static kvi_lsm_memtable *new_memtable(kvt_lsm *f, size_t capacity)
+static kvi_memtable *new_memtable(kvt_lsm *f, size_t capacity)
 {
-    kvi_lsm_memtable *m = NULL;
+    kvi_memtable *m = NULL;
 
-    need(kvi_lsm_memtable_new(&f->s.mem, &f->s.budget, capacity, &m) == KV_OK, "no memtable");
+    need(kvi_memtable_new(&f->s.mem, &f->s.budget, capacity, &m) == KV_OK, "no memtable");
     return m;
 }
 
-static kvi_lsm_version *new_version(kvt_lsm *f)
+static kvi_version *new_version(kvt_lsm *f)
 {
-    kvi_lsm_version *v = NULL;
+    kvi_version *v = NULL;
 
-    need(kvi_lsm_version_new(&f->s.mem, &v) == KV_OK, "no version");
+    need(kvi_version_new(&f->s.mem, &v) == KV_OK, "no version");
     return v;
 }
 
@@ -115,18 +115,18 @@ void kvt_lsm_clear(kvt_lsm *f)
     kvt_lsm_set_view(f, kvt_lsm_memtable(f, NULL, 0), NULL, 0, new_version(f));
 }
 
-void kvt_lsm_set_view(kvt_lsm *f, kvi_lsm_memtable *active, kvi_lsm_memtable **imm,
-                      uint32_t imm_count, kvi_lsm_version *version)
+void kvt_lsm_set_view(kvt_lsm *f, kvi_memtable *active, kvi_memtable **imm, uint32_t imm_count,
+                      kvi_version *version)
 {
     kvi_lsm_view *old = atomic_load(&f->l->view);
     kvi_lsm_view *view = kvi_lsm_view_new(&f->s.mem);
 
     need(view != NULL, "no view");
     kvi_lsm_view_fill(view, active, imm, imm_count, version);
-    kvi_lsm_memtable_unref(active);
+    kvi_memtable_unref(active);
     for (uint32_t i = 0; i < imm_count; i++)
-        kvi_lsm_memtable_unref(imm[i]);
-    kvi_lsm_version_unref(version);
+        kvi_memtable_unref(imm[i]);
+    kvi_version_unref(version);
     atomic_store(&f->l->view, view);
     if (old)
         kvi_lsm_view_retire(f->l->epoch, old);
@@ -200,37 +200,37 @@ const kvt_entry *kvt_lsm_visible(const kvt_model *m, kvi_slice key, uint64_t seq
 
 /* --- parts of a store --------------------------------------------------------------------- */
 
-void kvt_lsm_add(kvi_lsm_memtable *m, const kvt_entry *e)
+void kvt_lsm_add(kvi_memtable *m, const kvt_entry *e)
 {
     int64_t expires_ms;
     kvi_slice value = kvt_lsm_content(e, &expires_ms);
 
-    need(kvi_lsm_memtable_claim(m, kvi_lsm_memtable_need(e->key.len, e->value.len)),
+    need(kvi_memtable_claim(m, kvi_memtable_need(e->key.len, e->value.len)),
          "no room in the memtable");
-    kvi_lsm_memtable_add(m, e->key, e->tag, expires_ms, value);
+    kvi_memtable_add(m, e->key, e->tag, expires_ms, value);
 }
 
-kvi_lsm_memtable *kvt_lsm_memtable(kvt_lsm *f, const kvt_model *m, size_t more)
+kvi_memtable *kvt_lsm_memtable(kvt_lsm *f, const kvt_model *m, size_t more)
 {
     size_t capacity = 64 + more;
-    kvi_lsm_memtable *table;
+    kvi_memtable *table;
 
     for (size_t i = 0; m && i < m->count; i++)
-        capacity += kvi_lsm_memtable_need(m->entries[i].key.len, m->entries[i].value.len);
+        capacity += kvi_memtable_need(m->entries[i].key.len, m->entries[i].value.len);
     table = new_memtable(f, capacity);
     for (size_t i = 0; m && i < m->count; i++)
         kvt_lsm_add(table, &m->entries[i]);
     return table;
 }
 
-static void file_gone(kvi_lsm_file *file, void *fixture)
+static void file_gone(kvi_version_file *file, void *fixture)
 {
     kvt_lsm *f = fixture;
-    kvi_lsm_name name;
+    kvi_file_name name;
 
     kvi_lsm_tables_forget(&f->l->tables, file);
     kvi_sst_cache_drop_file(f->s.ctx.cache, file->number);
-    kvi_lsm_name_table(name, file->number);
+    kvi_file_name_table(name, file->number);
     (void)f->dir->ops->unlink(f->dir, name); /* a test may have deleted the file already */
     kvi_mem_free(&f->s.mem, file);
 }
@@ -240,9 +240,9 @@ static void build(kvt_lsm *f, const kvt_model *m, uint64_t number, kvi_sst_built
 {
     kvi_sst_builder_options o = {number, 512, number % 2 ? 1 : KV_COMPRESS_NONE};
     kvi_os_file *file = NULL;
-    kvi_lsm_name name;
+    kvi_file_name name;
 
-    kvi_lsm_name_table(name, number);
+    kvi_file_name_table(name, number);
     need(f->dir->ops->open(f->dir, name, KVI_OS_CREATE, &file) == KV_OK, "no table file");
     need(kvi_sst_builder_new(&f->s.ctx, &o, file, builder) == KV_OK, "no builder");
     for (size_t i = 0; i < m->count; i++)
@@ -253,13 +253,13 @@ static void build(kvt_lsm *f, const kvt_model *m, uint64_t number, kvi_sst_built
     need(file->ops->close(file) == KV_OK, "the table does not close");
 }
 
-kvi_lsm_file *kvt_lsm_file(kvt_lsm *f, const kvt_model *m)
+kvi_version_file *kvt_lsm_file(kvt_lsm *f, const kvt_model *m)
 {
-    uint64_t number = kvi_lsm_new_file_no(f->l, kvi_lsm_name_table);
-    kvi_lsm_file_info info = {.number = number};
+    uint64_t number = kvi_lsm_new_file_no(f->l, kvi_file_name_table);
+    kvi_version_file_info info = {.number = number};
     kvi_sst_builder *builder;
     kvi_sst_built built;
-    kvi_lsm_file *file;
+    kvi_version_file *file;
 
     build(f, m, number, &built, &builder);
     info.size = built.file_size;
@@ -269,7 +269,7 @@ kvi_lsm_file *kvt_lsm_file(kvt_lsm *f, const kvt_model *m)
     info.seq_max = built.seq_max;
     info.smallest = built.smallest;
     info.largest = built.largest;
-    file = kvi_lsm_file_new(&f->s.mem, &info, file_gone, f);
+    file = kvi_version_file_new(&f->s.mem, &info, file_gone, f);
     need(file != NULL, "no file object");
     kvi_sst_builder_free(builder);
     return file;
@@ -277,28 +277,29 @@ kvi_lsm_file *kvt_lsm_file(kvt_lsm *f, const kvt_model *m)
 
 /* --- whole stores ------------------------------------------------------------------------- */
 
-static kvi_lsm_version *apply(kvt_lsm *f, kvi_lsm_edit *e)
+static kvi_version *apply(kvt_lsm *f, kvi_version_edit *e)
 {
-    kvi_lsm_version *base = new_version(f), *v = NULL;
+    kvi_version *base = new_version(f), *v = NULL;
 
-    need(kvi_lsm_version_apply(base, e, &v) == KV_OK, "the version is not taken");
-    kvi_lsm_version_unref(base);
-    kvi_lsm_edit_deinit(e);
+    need(kvi_version_apply(base, e, &v) == KV_OK, "the version is not taken");
+    kvi_version_unref(base);
+    kvi_version_edit_deinit(e);
     return v;
 }
 
-kvi_lsm_version *kvt_lsm_version(kvt_lsm *f, kvi_lsm_file **level0, uint32_t count)
+kvi_version *kvt_lsm_version(kvt_lsm *f, kvi_version_file **level0, uint32_t count)
 {
-    kvi_lsm_edit e;
+    kvi_version_edit e;
 
-    kvi_lsm_edit_init(&e, &f->s.mem);
+    kvi_version_edit_init(&e, &f->s.mem);
     for (uint32_t i = 0; i < count; i++)
-        need(kvi_lsm_edit_add(&e, 0, level0[i]) == KV_OK, "no edit");
+        need(kvi_version_edit_add(&e, 0, level0[i]) == KV_OK, "no edit");
     return apply(f, &e);
 }
 
 /* Cuts the model into tables. All versions of a key are in one table. */
-static void add_level(kvt_lsm *f, kvi_lsm_edit *e, uint32_t level, const kvt_model *m, kvt_rng *rng)
+static void add_level(kvt_lsm *f, kvi_version_edit *e, uint32_t level, const kvt_model *m,
+                      kvt_rng *rng)
 {
     size_t begin = 0;
 
@@ -310,7 +311,7 @@ static void add_level(kvt_lsm *f, kvi_lsm_edit *e, uint32_t level, const kvt_mod
         while (end < m->count && kvi_slice_eq(m->entries[end - 1].key, m->entries[end].key))
             end++;
         part.count = end - begin;
-        need(kvi_lsm_edit_add(e, level, kvt_lsm_file(f, &part)) == KV_OK, "no edit");
+        need(kvi_version_edit_add(e, level, kvt_lsm_file(f, &part)) == KV_OK, "no edit");
         begin = end;
     }
 }
@@ -334,19 +335,19 @@ void kvt_lsm_load(kvt_lsm *f, const kvt_model *m, kvt_rng *rng, size_t more)
 {
     static const uint32_t levels[] = {6, 3, 1, 0, 0, 0};
     uint64_t cuts[KVT_LSM_PARTS + 1];
-    kvi_lsm_memtable *imm[2], *active;
+    kvi_memtable *imm[2], *active;
     uint32_t imm_count = 0;
-    kvi_lsm_edit e;
+    kvi_version_edit e;
     kvt_model part;
 
     random_cuts(rng, cuts);
-    kvi_lsm_edit_init(&e, &f->s.mem);
+    kvi_version_edit_init(&e, &f->s.mem);
     for (uint32_t i = 0; i < 6; i++) {
         kvt_model_slice(&part, m, cuts[i] + 1, cuts[i + 1]);
         if (part.count > 0 && levels[i] > 0)
             add_level(f, &e, levels[i], &part, rng);
         else if (part.count > 0)
-            need(kvi_lsm_edit_add(&e, 0, kvt_lsm_file(f, &part)) == KV_OK, "no edit");
+            need(kvi_version_edit_add(&e, 0, kvt_lsm_file(f, &part)) == KV_OK, "no edit");
         kvt_model_deinit(&part);
     }
     for (uint32_t i = 7; i >= 6; i--) {
@@ -406,7 +407,7 @@ static int by_place(const void *a, const void *b)
     return kvi_entry_cmp(x->key, x->tag, y->key, y->tag);
 }
 
-static void churn_writes(kvt_lsm *f, const kvt_churn *c, uint64_t first, kvi_lsm_memtable *active,
+static void churn_writes(kvt_lsm *f, const kvt_churn *c, uint64_t first, kvi_memtable *active,
                          kvt_entry *entries, churn_write *bytes)
 {
     for (uint64_t i = 0; i < c->rotate; i++) {
@@ -424,39 +425,39 @@ static void churn_writes(kvt_lsm *f, const kvt_churn *c, uint64_t first, kvi_lsm
     }
 }
 
-static kvi_lsm_version *with_tables(kvt_lsm *f, kvi_lsm_file **tables, uint32_t count)
+static kvi_version *with_tables(kvt_lsm *f, kvi_version_file **tables, uint32_t count)
 {
     for (uint32_t i = 0; i < count; i++)
-        kvi_lsm_file_ref(tables[i]);
+        kvi_version_file_ref(tables[i]);
     return kvt_lsm_version(f, tables, count);
 }
 
 void kvt_lsm_churn(kvt_lsm *f, const kvt_churn *c)
 {
-    size_t capacity = (size_t)c->rotate * kvi_lsm_memtable_need(8, 8);
+    size_t capacity = (size_t)c->rotate * kvi_memtable_need(8, 8);
     kvt_entry *entries = malloc((size_t)c->rotate * sizeof *entries);
     churn_write *bytes = malloc((size_t)c->rotate * sizeof *bytes);
-    kvi_lsm_file **tables = malloc((size_t)(c->writes / c->rotate) * sizeof *tables);
-    kvi_lsm_memtable *active = new_memtable(f, capacity), *full;
+    kvi_version_file **tables = malloc((size_t)(c->writes / c->rotate) * sizeof *tables);
+    kvi_memtable *active = new_memtable(f, capacity), *full;
     uint32_t count = 0;
 
     need(entries && bytes && tables, "no memory for a churn");
-    kvi_lsm_memtable_ref(active); /* a reference of this function */
+    kvi_memtable_ref(active); /* a reference of this function */
     kvt_lsm_set_view(f, active, NULL, 0, with_tables(f, tables, 0));
     for (uint64_t first = 1; first + c->rotate <= c->writes + 1; first += c->rotate) {
         churn_writes(f, c, first, active, entries, bytes);
         full = active;
         active = new_memtable(f, capacity);
-        kvi_lsm_memtable_ref(active);
+        kvi_memtable_ref(active);
         kvt_lsm_set_view(f, active, &full, 1, with_tables(f, tables, count));
         qsort(entries, (size_t)c->rotate, sizeof *entries, by_place);
         tables[count++] = kvt_lsm_file(f, &(kvt_model){entries, (size_t)c->rotate, NULL});
-        kvi_lsm_memtable_ref(active);
+        kvi_memtable_ref(active);
         kvt_lsm_set_view(f, active, NULL, 0, with_tables(f, tables, count));
     }
-    kvi_lsm_memtable_unref(active);
+    kvi_memtable_unref(active);
     for (uint32_t i = 0; i < count; i++)
-        kvi_lsm_file_unref(tables[i]);
+        kvi_version_file_unref(tables[i]);
     free(entries);
     free(bytes);
     free(tables);

@@ -39,13 +39,13 @@ void kvt_lsm_deinit(kvt_lsm *f);
 void kvt_lsm_fit(kvt_model *m);
 
 /** Adds an entry of a model. An expiring value begins with its expiry there. */
-void kvt_lsm_add(kvi_lsm_memtable *m, const kvt_entry *e);
+void kvt_lsm_add(kvi_memtable *m, const kvt_entry *e);
 
 /** Makes a memtable with the model's entries (NULL: none) and space for `more` bytes. */
-kvi_lsm_memtable *kvt_lsm_memtable(kvt_lsm *f, const kvt_model *m, size_t more);
+kvi_memtable *kvt_lsm_memtable(kvt_lsm *f, const kvt_model *m, size_t more);
 
 /** Makes a table with the model's entries. The caller gets one reference. */
-kvi_lsm_file *kvt_lsm_file(kvt_lsm *f, const kvt_model *m);
+kvi_version_file *kvt_lsm_file(kvt_lsm *f, const kvt_model *m);
 
 /** Selects the entries with first <= sequence <= last. They point into the bytes of m. Free out
  *  with kvt_model_deinit(). */
@@ -57,11 +57,11 @@ void kvt_model_slice(kvt_model *out, const kvt_model *m, uint64_t first, uint64_
 void kvt_lsm_load(kvt_lsm *f, const kvt_model *m, kvt_rng *rng, size_t more);
 
 /** Makes a version with these files in level 0. Takes over the references. */
-kvi_lsm_version *kvt_lsm_version(kvt_lsm *f, kvi_lsm_file **level0, uint32_t count);
+kvi_version *kvt_lsm_version(kvt_lsm *f, kvi_version_file **level0, uint32_t count);
 
 /** Makes these the current view. Takes over the references. */
-void kvt_lsm_set_view(kvt_lsm *f, kvi_lsm_memtable *active, kvi_lsm_memtable **imm,
-                      uint32_t imm_count, kvi_lsm_version *version);
+void kvt_lsm_set_view(kvt_lsm *f, kvi_memtable *active, kvi_memtable **imm, uint32_t imm_count,
+                      kvi_version *version);
 
 /** Writes while other threads read: sequence n (1 to writes) sets key n % keys to n, both as 8
  *  bytes big-endian. After every `rotate` writes the memtable becomes immutable, and then a table

@@ -3,8 +3,8 @@
 
 #include "base/bytes.h"
 #include "base/hash.h"
-#include "lsm/journal.h"
-#include "lsm/journal_check.h"
+#include "journal/journal.h"
+#include "journal/journal_check.h"
 #include "sstable/block_cursor.h"
 
 #define CHECKSUM_LEN 8u
@@ -105,12 +105,12 @@ size_t kvt_reseal_records(uint64_t seed, uint8_t *file, size_t len)
 
         if (payload_len == 0 || payload_len > left)
             break;
-        record_len = kvi_lsm_journal_record_len(payload_len);
+        record_len = kvi_journal_record_len(payload_len);
         if (record_len > left)
             break;
         kvi_put_u64(record + KVI_JOURNAL_RECORD_AT_CHECKSUM,
-                    kvi_lsm_journal_record_sum(seed, at, record + KVI_JOURNAL_RECORD_HEADER,
-                                               payload_len, count));
+                    kvi_journal_record_sum(seed, at, record + KVI_JOURNAL_RECORD_HEADER,
+                                           payload_len, count));
         at += record_len;
     }
     return kvi_min_size(at, len);
@@ -120,14 +120,14 @@ void kvt_reseal_journal(enum kvi_journal_kind kind, const uint8_t store_id[16], 
                         uint8_t *file, size_t len)
 {
     static const uint32_t slots[] = {KVI_JOURNAL_SLOT_A, KVI_JOURNAL_SLOT_B};
-    uint64_t seed = kvi_lsm_journal_seed(kind, store_id, file_no);
+    uint64_t seed = kvi_journal_seed(kind, store_id, file_no);
 
     if (len < KVI_JOURNAL_HEADER_LEN)
         return;
-    kvi_put_u64(file + KVI_JOURNAL_AT_CHECKSUM, kvi_lsm_journal_header_sum(file));
+    kvi_put_u64(file + KVI_JOURNAL_AT_CHECKSUM, kvi_journal_header_sum(file));
     for (size_t i = 0; i < sizeof slots / sizeof slots[0]; i++)
         if (kvi_get_u64(file + slots[i]) > 0)
             kvi_put_u64(file + slots[i] + KVI_JOURNAL_SLOT_AT_CHECKSUM,
-                        kvi_lsm_journal_slot_sum(seed, slots[i], file + slots[i]));
+                        kvi_journal_slot_sum(seed, slots[i], file + slots[i]));
     (void)kvt_reseal_records(seed, file, len);
 }

@@ -5,7 +5,7 @@
 #ifndef KVT_SUPPORT_RESEAL_H
 #define KVT_SUPPORT_RESEAL_H
 
-#include "lsm/journal_format.h"
+#include "journal/journal_format.h"
 #include "sstable/block.h"
 
 /** The parts to reseal. */

@@ -4,7 +4,7 @@
 #include "support/rot.h"
 
 #include "base/check.h"
-#include "lsm/file_names.h"
+#include "manifest/file_names.h"
 
 void kvt_rot_flip(kvi_sim_fs *fs, const char *path, const char *name, uint64_t at)
 {
@@ -27,18 +27,18 @@ static void find_first(void *user, const char *name)
 {
     uint64_t number, *first = user;
 
-    if (kvi_lsm_name_parse(name, &number) == KVI_LSM_NAME_IS_TABLE && number < *first)
+    if (kvi_file_name_parse(name, &number) == KVI_FILE_NAME_IS_TABLE && number < *first)
         *first = number;
 }
 
 void kvt_rot_first(kvi_sim_fs *fs, const char *path, uint64_t at)
 {
     uint64_t first = UINT64_MAX;
-    kvi_lsm_name name;
+    kvi_file_name name;
     int err = kvi_sim_fs_each_file(fs, path, find_first, &first);
 
     KVI_ASSERT(err == KV_OK && first < UINT64_MAX);
-    kvi_lsm_name_table(name, first);
+    kvi_file_name_table(name, first);
     kvt_rot_flip(fs, path, name, at);
 }
 
@@ -46,7 +46,7 @@ void kvt_rot_first(kvi_sim_fs *fs, const char *path, uint64_t at)
 typedef struct choice {
     kvt_rng *rng;
     uint64_t count;
-    kvi_lsm_name name;
+    kvi_file_name name;
 } choice;
 
 static void consider(void *user, const char *name)
@@ -54,9 +54,9 @@ static void consider(void *user, const char *name)
     choice *c = user;
     uint64_t number;
 
-    if (kvi_lsm_name_parse(name, &number) == KVI_LSM_NAME_IS_TABLE &&
+    if (kvi_file_name_parse(name, &number) == KVI_FILE_NAME_IS_TABLE &&
         kvt_rng_below(c->rng, ++c->count) == 0)
-        kvi_lsm_name_table(c->name, number);
+        kvi_file_name_table(c->name, number);
 }
 
 bool kvt_rot_any(kvi_sim_fs *fs, const char *path, kvt_rng *rng)

@@ -15,8 +15,8 @@
 #include "base/bytes.h"
 #include "base/hash.h"
 #include "lsm/engine.h"
-#include "lsm/file_names.h"
-#include "lsm/manifest_format.h"
+#include "manifest/file_names.h"
+#include "manifest/manifest_format.h"
 #include "support/tmpdir.h"
 #include "unit/api/fixture.h"
 #include "unit/os/in_child.h"
@@ -306,7 +306,7 @@ static void read_current(uint8_t *current)
     char path[300];
     FILE *f;
 
-    (void)snprintf(path, sizeof path, "%s/%s", store, KVI_LSM_NAME_CURRENT);
+    (void)snprintf(path, sizeof path, "%s/%s", store, KVI_FILE_NAME_CURRENT);
     f = fopen(path, "rb");
     cr_assert_not_null(f);
     cr_assert_eq(fread(current, 1, KVI_CURRENT_LEN, f), KVI_CURRENT_LEN);
@@ -317,7 +317,7 @@ static void write_current(const uint8_t *current)
 {
     char path[300];
 
-    (void)snprintf(path, sizeof path, "%s/%s", store, KVI_LSM_NAME_CURRENT);
+    (void)snprintf(path, sizeof path, "%s/%s", store, KVI_FILE_NAME_CURRENT);
     write_file(path, current, KVI_CURRENT_LEN);
 }
 
@@ -344,7 +344,7 @@ DISK_TEST(a_damaged_directory_is_refused)
     read_current(current);
     current[20] ^= 1;
     write_current(current);
-    refused(KV_ECORRUPT, KVI_LSM_NAME_CURRENT);
+    refused(KV_ECORRUPT, KVI_FILE_NAME_CURRENT);
     current[20] ^= 1;
     write_current(current);
     make_store();

@@ -2,7 +2,7 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
-#include "lsm/file_names.h"
+#include "manifest/file_names.h"
 #include "support/loglines.h"
 #include "support/tmpdir.h"
 #include "unit/api/fixture.h"
@@ -75,7 +75,7 @@ static void find_table(void *user, const char *name)
     uint64_t number;
 
     (void)user;
-    if (kvi_lsm_name_parse(name, &number) == KVI_LSM_NAME_IS_TABLE)
+    if (kvi_file_name_parse(name, &number) == KVI_FILE_NAME_IS_TABLE)
         memcpy(table, name, strlen(name) + 1);
 }
 

@@ -48,7 +48,7 @@ Test(lsm_ballast, it_is_held_over_a_close_and_by_the_next_session)
     engine_open(&t);
     bytes = held();
     cr_assert_geq(bytes, 64 << 10);
-    cr_assert_eq(engine_count(&t, KVI_LSM_NAME_IS_TMP), 1);
+    cr_assert_eq(engine_count(&t, KVI_FILE_NAME_IS_TMP), 1);
     cr_assert_eq(engine_stats(&t).disk_bytes + 48, kvi_sim_fs_used(t.env.fs), "it counts as used");
     engine_check(&t, 0, n, 0);
     engine_end(&t);
@@ -75,6 +75,6 @@ Test(lsm_ballast, it_is_given_up_when_a_flush_needs_it_or_nobody_does)
     engine_mend(&t);
     kvi_lsm_disk_space_measure(t.l);
     cr_assert_eq(held(), 0);
-    cr_assert_eq(engine_count(&t, KVI_LSM_NAME_IS_TMP), 0);
+    cr_assert_eq(engine_count(&t, KVI_FILE_NAME_IS_TMP), 0);
     engine_end(&t);
 }

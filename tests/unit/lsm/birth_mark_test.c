@@ -42,9 +42,9 @@ PLACE_TEST(is_another_one_where_files_were_copied)
 {
     uint64_t mark = mark_of(0);
 
-    OK(kvi_sim_fs_put_file(e.env.fs, ENGINE_PATH, KVI_LSM_NAME_BIRTH_MARK, NULL, 0));
+    OK(kvi_sim_fs_put_file(e.env.fs, ENGINE_PATH, KVI_FILE_NAME_BIRTH_MARK, NULL, 0));
     cr_assert_neq(mark_of(mark), mark, "cp -r");
-    OK(kvi_sim_fs_remove_file(e.env.fs, ENGINE_PATH, KVI_LSM_NAME_BIRTH_MARK));
+    OK(kvi_sim_fs_remove_file(e.env.fs, ENGINE_PATH, KVI_FILE_NAME_BIRTH_MARK));
     cr_assert_neq(mark_of(mark), mark, "only the files that a store must have");
 }
 
@@ -58,7 +58,7 @@ static void expect_durable(uint64_t mark)
 
     OK(kvi_sim_fs_crash_copy(e.env.fs, KVI_SIM_DROP, 1, &disk));
     OK(kvi_sim_fs_os(disk)->ops->open_dir(kvi_sim_fs_os(disk), ENGINE_PATH, false, &created, &dir));
-    cr_assert_eq(dir->ops->birth(dir, KVI_LSM_NAME_BIRTH_MARK, &left), KV_OK, "the file is lost");
+    cr_assert_eq(dir->ops->birth(dir, KVI_FILE_NAME_BIRTH_MARK, &left), KV_OK, "the file is lost");
     cr_assert_eq(left, mark);
     OK(dir->ops->close(dir));
     kvi_sim_fs_free(disk);
@@ -69,8 +69,8 @@ PLACE_TEST(outlives_power_once_it_is_known)
     kvi_os_file *file;
 
     expect_durable(mark_of(0));
-    OK(kvi_sim_fs_remove_file(e.env.fs, ENGINE_PATH, KVI_LSM_NAME_BIRTH_MARK));
-    OK(e.l->dir->ops->open(e.l->dir, KVI_LSM_NAME_BIRTH_MARK, KVI_OS_CREATE, &file));
+    OK(kvi_sim_fs_remove_file(e.env.fs, ENGINE_PATH, KVI_FILE_NAME_BIRTH_MARK));
+    OK(e.l->dir->ops->open(e.l->dir, KVI_FILE_NAME_BIRTH_MARK, KVI_OS_CREATE, &file));
     OK(file->ops->close(file)); /* as if the process had ended before the sync */
     expect_durable(mark_of(0));
 }
@@ -78,7 +78,7 @@ PLACE_TEST(outlives_power_once_it_is_known)
 PLACE_TEST(outlives_power_whatever_call_has_failed_before)
 {
     for (uint64_t n = 0; n < 40; n++) { /* several times each: a failed sync is random */
-        (void)e.l->dir->ops->unlink(e.l->dir, KVI_LSM_NAME_BIRTH_MARK);
+        (void)e.l->dir->ops->unlink(e.l->dir, KVI_FILE_NAME_BIRTH_MARK);
         engine_fail(&e, KVI_SIM_CALL_ANY, n % 5, KV_EIO);
         (void)!kvi_lsm_birth_mark(e.l, 0, &(uint64_t){0});
         engine_mend(&e);

@@ -18,12 +18,12 @@ static void teardown(void)
 
 static uint64_t newest_table(uint32_t level)
 {
-    kvi_lsm_version *v = kvi_lsm_version_current(e.l);
+    kvi_version *v = kvi_lsm_version_current(e.l);
     uint64_t number;
 
     cr_assert_gt(v->level[level].count, 0);
     number = v->level[level].files[0]->number;
-    kvi_lsm_version_unref(v);
+    kvi_version_unref(v);
     return number;
 }
 
@@ -40,12 +40,12 @@ static void flush_value(const char *value)
 /* Returns the number of tables in the current version. */
 static size_t current_tables(void)
 {
-    kvi_lsm_version *v = kvi_lsm_version_current(e.l);
+    kvi_version *v = kvi_lsm_version_current(e.l);
     size_t n = 0;
 
     for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
         n += v->level[level].count;
-    kvi_lsm_version_unref(v);
+    kvi_version_unref(v);
     return n;
 }
 
@@ -137,7 +137,7 @@ Test(lsm_clean, a_reader_of_a_view_keeps_its_tables, .init = setup, .fini = tear
 
 Test(lsm_clean, a_version_keeps_its_tables, .init = setup, .fini = teardown)
 {
-    kvi_lsm_version *v;
+    kvi_version *v;
     uint64_t first;
 
     flush_value("1");
@@ -147,7 +147,7 @@ Test(lsm_clean, a_version_keeps_its_tables, .init = setup, .fini = teardown)
     clean();
     cr_assert(engine_has_table(&e, first));
     cr_assert(atomic_load(&v->level[0].files[0]->doomed));
-    kvi_lsm_version_unref(v);
+    kvi_version_unref(v);
     cr_assert(engine_has_table(&e, first));
     cr_assert_not_null(atomic_load(&e.l->obsolete_files), "it waits for the cleaner");
     engine_idle(&e);
@@ -159,7 +159,7 @@ Test(lsm_clean, a_version_keeps_its_tables, .init = setup, .fini = teardown)
  * store. */
 Test(lsm_clean, what_is_not_doomed_stays_on_the_disk, .init = setup, .fini = teardown)
 {
-    kvi_lsm_version *v;
+    kvi_version *v;
     uint64_t first;
 
     flush_value("1");
@@ -168,7 +168,7 @@ Test(lsm_clean, what_is_not_doomed_stays_on_the_disk, .init = setup, .fini = tea
     flush_value("2");
     clean();
     atomic_store(&v->level[0].files[0]->doomed, false);
-    kvi_lsm_version_unref(v);
+    kvi_version_unref(v);
     clean();
     cr_assert_null(atomic_load(&e.l->obsolete_files));
     cr_assert(engine_has_table(&e, first));

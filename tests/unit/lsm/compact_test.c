@@ -250,7 +250,7 @@ Test(lsm_compact, keeps_what_an_iterator_sees_and_deletes_inputs, .init = setup,
     engine_put_all(&t, 0, 300, 1);
     flush_and_run();
     cr_assert_eq(tables_in(0), 0);
-    cr_assert_eq(engine_count(&t, KVI_LSM_NAME_IS_TABLE), tables_in(1));
+    cr_assert_eq(engine_count(&t, KVI_FILE_NAME_IS_TABLE), tables_in(1));
     while (kvi_lsm_iter_next(it, &entry) == KV_OK) {
         char key[16], value[ENGINE_VALUE_LEN];
 
@@ -367,12 +367,12 @@ Test(lsm_compact, refuses_inputs_with_another_number_of_entries)
     unsigned tables;
 
     begin_full(disk, 1);
-    tables = engine_count(&t, KVI_LSM_NAME_IS_TABLE);
+    tables = engine_count(&t, KVI_FILE_NAME_IS_TABLE);
     engine_version(&t)->level[0].files[1]->entries++; /* as if the manifest had recorded it */
     engine_idle(&t);
     cr_assert(strstr(t.env.log_last, "entries, but its tables have"), "%s", t.env.log_last);
     cr_assert_eq(tables_in(0), 3);
-    cr_assert_eq(engine_count(&t, KVI_LSM_NAME_IS_TABLE), tables, "the outputs stay");
+    cr_assert_eq(engine_count(&t, KVI_FILE_NAME_IS_TABLE), tables, "the outputs stay");
     cr_assert_eq(engine_stats(&t).compactions, 0);
     check_entries();
     engine_end(&t);
@@ -411,14 +411,14 @@ Test(lsm_compact, is_given_up_where_the_store_is_closed)
     }
     OK(engine_close(&t));
     kvi_sim_env_restart(&t.env);
-    tables = engine_count(&t, KVI_LSM_NAME_IS_TABLE);
+    tables = engine_count(&t, KVI_FILE_NAME_IS_TABLE);
     t.options.shape.level0_compact = 2;
     engine_open(&t);
     while (!t.l->compaction)
         cr_assert_eq(kvi_sim_exec_run_all(&t.env.exec, 1), 1);
-    cr_assert_gt(engine_count(&t, KVI_LSM_NAME_IS_TABLE), tables);
+    cr_assert_gt(engine_count(&t, KVI_FILE_NAME_IS_TABLE), tables);
     OK(engine_close(&t));
-    cr_assert_eq(engine_count(&t, KVI_LSM_NAME_IS_TABLE), tables);
+    cr_assert_eq(engine_count(&t, KVI_FILE_NAME_IS_TABLE), tables);
     kvi_sim_env_restart(&t.env);
     engine_open(&t);
     engine_check(&t, 0, 12000, 1);

@@ -103,22 +103,22 @@ static unsigned lost_keys(void)
 /* --- damage ------------------------------------------------------------------------------- */
 
 /* Writes the name of table number i of the level and returns its size. */
-static uint64_t find_table(uint32_t level, uint32_t i, kvi_lsm_name name)
+static uint64_t find_table(uint32_t level, uint32_t i, kvi_file_name name)
 {
-    kvi_lsm_version *v = kvi_lsm_version_current(e.l);
+    kvi_version *v = kvi_lsm_version_current(e.l);
     uint64_t size;
 
     cr_assert_gt(v->level[level].count, i);
     size = v->level[level].files[i]->size;
-    kvi_lsm_name_table(name, v->level[level].files[i]->number);
-    kvi_lsm_version_unref(v);
+    kvi_file_name_table(name, v->level[level].files[i]->number);
+    kvi_version_unref(v);
     return size;
 }
 
 /* Flips a bit of a table of the level. A negative offset counts from the end. */
 static void damage(uint32_t level, uint32_t i, int64_t at)
 {
-    kvi_lsm_name name;
+    kvi_file_name name;
     uint64_t size = find_table(level, i, name);
 
     kvt_rot_flip(e.env.fs, ENGINE_PATH, name, at < 0 ? size - (uint64_t)-at : (uint64_t)at);
@@ -126,21 +126,21 @@ static void damage(uint32_t level, uint32_t i, int64_t at)
 
 static uint32_t deepest(void)
 {
-    kvi_lsm_version *v = kvi_lsm_version_current(e.l);
+    kvi_version *v = kvi_lsm_version_current(e.l);
     uint32_t level = KVI_LSM_LEVELS - 1;
 
     while (level > 0 && v->level[level].count == 0)
         level--;
-    kvi_lsm_version_unref(v);
+    kvi_version_unref(v);
     return level;
 }
 
 static uint32_t count_in(uint32_t level)
 {
-    kvi_lsm_version *v = kvi_lsm_version_current(e.l);
+    kvi_version *v = kvi_lsm_version_current(e.l);
     uint32_t count = v->level[level].count;
 
-    kvi_lsm_version_unref(v);
+    kvi_version_unref(v);
     return count;
 }
 
@@ -406,7 +406,7 @@ DAMAGE_TEST(a_walk_may_go_around_it)
 /* A table that is missing, empty, or not a table. */
 DAMAGE_TEST(a_table_may_be_lost_as_a_whole)
 {
-    kvi_lsm_name name;
+    kvi_file_name name;
     unsigned lost;
 
     for (unsigned how = 0; how < 3; how++) {
@@ -436,7 +436,7 @@ DAMAGE_TEST(a_table_that_was_cut_has_lost_its_end)
     unsigned before = KEYS;
 
     for (uint64_t eighths = 1; eighths < 8; eighths += 2) {
-        kvi_lsm_name name;
+        kvi_file_name name;
         uint64_t size;
         unsigned lost;
 
@@ -470,7 +470,7 @@ static void write_a_third(unsigned edition)
 DAMAGE_TEST(what_the_disk_does_not_give_is_kept)
 {
     enum { TABLES = 3 };
-    kvi_lsm_name names[TABLES];
+    kvi_file_name names[TABLES];
     kv_verify_report r;
     unsigned unread;
 
@@ -500,7 +500,7 @@ DAMAGE_TEST(what_the_disk_does_not_give_is_kept)
 /* The same for a table that was opened without its index, and is still open. */
 DAMAGE_TEST(what_the_disk_gives_again_is_read_again)
 {
-    kvi_lsm_name name;
+    kvi_file_name name;
     uint64_t size;
 
     fill_levels();

@@ -77,7 +77,7 @@ Test(lsm_disk_space, a_store_without_a_log_opens_on_a_full_disk_and_is_read)
     engine_put_all(&t, 0, 60, 0);
     OK(engine_close(&t));
     kvi_sim_env_restart(&t.env);
-    cr_assert_eq(engine_count(&t, KVI_LSM_NAME_IS_LOG), 0);
+    cr_assert_eq(engine_count(&t, KVI_FILE_NAME_IS_LOG), 0);
     t.options.log = true;
     fill_disk();
     engine_open(&t);
@@ -95,7 +95,7 @@ Test(lsm_disk_space, a_store_without_a_log_opens_on_a_full_disk_and_is_read)
 /* A store that had no log gets its first segment after changes of its tables. */
 Test(lsm_disk_space, a_log_that_could_not_be_made_at_once_is_read_again)
 {
-    kvi_lsm_edit e;
+    kvi_version_edit e;
 
     engine_begin(&t);
     t.options.log = false;
@@ -109,9 +109,9 @@ Test(lsm_disk_space, a_log_that_could_not_be_made_at_once_is_read_again)
     engine_mend(&t);
     kvi_lsm_segment_run(t.l);
     cr_assert(t.l->ready);
-    kvi_lsm_edit_init(&e, t.l->mem);
+    kvi_version_edit_init(&e, t.l->mem);
     OK(kvi_lsm_install(t.l, &e, false)); /* as at the end of a compaction */
-    kvi_lsm_edit_deinit(&e);
+    kvi_version_edit_deinit(&e);
     engine_put(&t, 60, 0);
     OK(engine_sync(&t));
     OK(engine_close(&t));

@@ -11,7 +11,7 @@
 #ifndef KVT_UNIT_LSM_FIXTURE_H
 #define KVT_UNIT_LSM_FIXTURE_H
 
-#include "lsm/file_names.h"
+#include "manifest/file_names.h"
 #include "unit/lsm/machine.h"
 
 /* --- numbered entries ----------------------------------------------------------------------- */
@@ -133,7 +133,7 @@ static inline void engine_check_none(engine *e, unsigned from, unsigned to)
 
 /** The numbers of the files of one kind, ascending. */
 typedef struct engine_files {
-    enum kvi_lsm_name_kind kind;
+    enum kvi_file_name_kind kind;
     unsigned count;
     uint64_t numbers[ENGINE_FILES_MAX];
 } engine_files;
@@ -143,13 +143,13 @@ static inline void engine_note_file(void *user, const char *name)
     engine_files *f = user;
     uint64_t number = 0;
 
-    if (kvi_lsm_name_parse(name, &number) != f->kind)
+    if (kvi_file_name_parse(name, &number) != f->kind)
         return;
     cr_assert_lt(f->count, ENGINE_FILES_MAX);
     f->numbers[f->count++] = number;
 }
 
-static inline engine_files engine_list(engine *e, enum kvi_lsm_name_kind kind)
+static inline engine_files engine_list(engine *e, enum kvi_file_name_kind kind)
 {
     engine_files f = {.kind = kind};
 
@@ -157,19 +157,19 @@ static inline engine_files engine_list(engine *e, enum kvi_lsm_name_kind kind)
     return f;
 }
 
-static inline unsigned engine_count(engine *e, enum kvi_lsm_name_kind kind)
+static inline unsigned engine_count(engine *e, enum kvi_file_name_kind kind)
 {
     return engine_list(e, kind).count;
 }
 
 static inline unsigned engine_tables(engine *e)
 {
-    return engine_count(e, KVI_LSM_NAME_IS_TABLE);
+    return engine_count(e, KVI_FILE_NAME_IS_TABLE);
 }
 
 static inline bool engine_has_table(engine *e, uint64_t number)
 {
-    engine_files f = engine_list(e, KVI_LSM_NAME_IS_TABLE);
+    engine_files f = engine_list(e, KVI_FILE_NAME_IS_TABLE);
     unsigned i = 0;
 
     while (i < f.count && f.numbers[i] != number)
@@ -198,7 +198,7 @@ static inline kv_statistics engine_stats(engine *e)
 }
 
 /** Returns the current version. It is borrowed, until background tasks or a write run. */
-static inline const kvi_lsm_version *engine_version(const engine *e)
+static inline const kvi_version *engine_version(const engine *e)
 {
     return atomic_load(&e->l->view)->version;
 }
@@ -284,10 +284,10 @@ static inline void engine_check_tidy(engine *e)
         tables += engine_version(e)->level[level].count;
     logs += engine_segments(e) + engine_list_len(&e->l->spare);
     cr_assert_eq(engine_tables(e), tables, "a table too many or too few");
-    cr_assert_eq(engine_count(e, KVI_LSM_NAME_IS_LOG), logs, "a log too many or too few");
-    cr_assert_eq(engine_count(e, KVI_LSM_NAME_IS_MANIFEST), 1);
-    cr_assert_eq(engine_count(e, KVI_LSM_NAME_IS_TMP), 0);
-    cr_assert_eq(engine_count(e, KVI_LSM_NAME_IS_NEW), 0);
+    cr_assert_eq(engine_count(e, KVI_FILE_NAME_IS_LOG), logs, "a log too many or too few");
+    cr_assert_eq(engine_count(e, KVI_FILE_NAME_IS_MANIFEST), 1);
+    cr_assert_eq(engine_count(e, KVI_FILE_NAME_IS_TMP), 0);
+    cr_assert_eq(engine_count(e, KVI_FILE_NAME_IS_NEW), 0);
 }
 
 /* --- disk errors ---------------------------------------------------------------------------- */

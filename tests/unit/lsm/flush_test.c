@@ -31,7 +31,7 @@ Test(lsm_flush, an_empty_memtable_is_flushed_already, .init = setup, .fini = tea
 
 Test(lsm_flush, makes_one_table_of_level_0, .init = setup, .fini = teardown)
 {
-    const kvi_lsm_file *f;
+    const kvi_version_file *f;
 
     engine_put_all(&t, 0, 50, 0);
     engine_put_all(&t, 10, 20, 1);
@@ -50,7 +50,7 @@ Test(lsm_flush, makes_one_table_of_level_0, .init = setup, .fini = teardown)
     cr_assert(f->entries == 1 && f->deletes == 1, "this one hides something");
     engine_crash(&t, KVI_SIM_DROP, 1);
     engine_open(&t);
-    cr_assert_eq(kvi_lsm_memtable_count(t.l->active), 0);
+    cr_assert_eq(kvi_memtable_count(t.l->active), 0);
     engine_check(&t, 0, 10, 0);
     engine_check(&t, 10, 20, 1);
     engine_check_none(&t, 30, 32);
@@ -66,7 +66,7 @@ Test(lsm_flush, nothing_is_left_of_what_was_deleted_at_once, .init = setup, .fin
     }
     OK(engine_flush(&t));
     engine_idle(&t);
-    cr_assert_eq(engine_count(&t, KVI_LSM_NAME_IS_TABLE), 0);
+    cr_assert_eq(engine_count(&t, KVI_FILE_NAME_IS_TABLE), 0);
     cr_assert_eq(engine_flushed_seq(&t), 40);
     engine_crash(&t, KVI_SIM_DROP, 1);
     engine_open(&t);
@@ -155,7 +155,7 @@ Test(lsm_flush, is_what_closing_does_without_a_log)
     engine_put_all(&t, 0, 500, 0); /* also fills memtables */
     engine_put_all(&t, 0, 10, 1);
     OK(engine_close(&t));
-    cr_assert_eq(engine_count(&t, KVI_LSM_NAME_IS_LOG), 0);
+    cr_assert_eq(engine_count(&t, KVI_FILE_NAME_IS_LOG), 0);
     OK(kvi_sim_env_crash(&t.env, KVI_SIM_DROP, 1));
     engine_open(&t);
     engine_check(&t, 0, 10, 1);
@@ -214,7 +214,7 @@ static bool flush_failing(kvi_sim_fs *disk, uint64_t n, int err, enum kvi_sim_cr
         FAILS(kvi_lsm_restore_failure_detail(t.l, err), err, "(simulated)");
         cr_assert_eq(engine_flushed_seq(&t), ENTRIES);
         if (!broken)
-            cr_assert_eq(engine_count(&t, KVI_LSM_NAME_IS_TABLE), 1, "its table stays");
+            cr_assert_eq(engine_count(&t, KVI_FILE_NAME_IS_TABLE), 1, "its table stays");
     }
     check_entries();
     if (w[0].result < 0 && !broken && n % 2) {
@@ -348,11 +348,11 @@ Test(lsm_flush, leaves_nothing_when_closed_between_slices)
     begin_sliced();
     engine_put_all(&t, 0, 4000, 0);
     cr_assert_eq(kvi_lsm_flush(t.l, &w.waiter), KVI_PENDING);
-    while (engine_count(&t, KVI_LSM_NAME_IS_TABLE) == 0)
+    while (engine_count(&t, KVI_FILE_NAME_IS_TABLE) == 0)
         cr_assert_eq(kvi_sim_exec_run_all(&t.env.exec, 1), 1);
     cr_assert_not_null(t.l->flushing);
     OK(engine_close(&t));
-    cr_assert_eq(engine_count(&t, KVI_LSM_NAME_IS_TABLE), 0);
+    cr_assert_eq(engine_count(&t, KVI_FILE_NAME_IS_TABLE), 0);
     kvi_sim_env_restart(&t.env);
     engine_open(&t);
     engine_check(&t, 0, 4000, 0);

@@ -107,6 +107,6 @@ FOREIGN_TEST(a_damaged_store_is_no_foreign_one)
     OK(open_at("mine", true, false));
     OK(kvi_sim_fs_put_file(e.env.fs, "mine", "data.mdb", "", 0));
     OK(open_at("mine", true, false));
-    OK(kvi_sim_fs_truncate(e.env.fs, "mine", KVI_LSM_NAME_CURRENT, 9));
-    expect_refused("mine", KV_ECORRUPT, KVI_LSM_NAME_CURRENT);
+    OK(kvi_sim_fs_truncate(e.env.fs, "mine", KVI_FILE_NAME_CURRENT, 9));
+    expect_refused("mine", KV_ECORRUPT, KVI_FILE_NAME_CURRENT);
 }

@@ -41,7 +41,7 @@ static uint64_t calls_of_flush(enum kvi_sim_fs_call call)
 
 static bool is_there(uint64_t number)
 {
-    engine_files tables = engine_list(&t, KVI_LSM_NAME_IS_TABLE);
+    engine_files tables = engine_list(&t, KVI_FILE_NAME_IS_TABLE);
 
     for (unsigned i = 0; i < tables.count; i++)
         if (tables.numbers[i] == number)
@@ -65,12 +65,12 @@ static void break_flush(enum kvi_sim_fs_call call, uint64_t n, enum kvi_sim_cras
     cr_assert(engine_failed(&t));
     cr_assert_eq(kvi_lsm_check_broken(t.l), KV_EIO);
     cr_assert_eq(engine_stats(&t).table_files[0], 1, "a change shows that is not in force");
-    cr_assert_eq(engine_count(&t, KVI_LSM_NAME_IS_TABLE), 2);
+    cr_assert_eq(engine_count(&t, KVI_FILE_NAME_IS_TABLE), 2);
     check_refused(KV_EIO);
     engine_idle(&t);
-    cr_assert_eq(engine_count(&t, KVI_LSM_NAME_IS_TABLE), 2, "the manifest may name it");
+    cr_assert_eq(engine_count(&t, KVI_FILE_NAME_IS_TABLE), 2, "the manifest may name it");
     (void)engine_close(&t);
-    cr_assert_eq(engine_count(&t, KVI_LSM_NAME_IS_TABLE), 2, "the manifest may name it");
+    cr_assert_eq(engine_count(&t, KVI_FILE_NAME_IS_TABLE), 2, "the manifest may name it");
     OK(kvi_sim_env_crash(&t.env, variant, n));
     engine_open(&t);
     check_entries();
@@ -132,7 +132,7 @@ static void break_compaction(uint64_t n, uint64_t *of, enum kvi_sim_crash varian
     t.options.shape.level0_compact = 2;
     t.options.log = false; /* no segment is prepared at the same time */
     engine_open(&t);
-    before = engine_list(&t, KVI_LSM_NAME_IS_TABLE);
+    before = engine_list(&t, KVI_FILE_NAME_IS_TABLE);
     engine_fail(&t, KVI_SIM_CALL_SYNC, n, KV_EIO);
     engine_idle(&t);
     *of = kvi_sim_fs_get_counts(t.env.fs)->calls[KVI_SIM_CALL_SYNC];
@@ -142,7 +142,7 @@ static void break_compaction(uint64_t n, uint64_t *of, enum kvi_sim_crash varian
         (void)engine_close(&t);
         for (unsigned i = 0; i < before.count; i++)
             cr_assert(is_there(before.numbers[i]), "an input is gone");
-        after = engine_list(&t, KVI_LSM_NAME_IS_TABLE);
+        after = engine_list(&t, KVI_FILE_NAME_IS_TABLE);
         cr_assert_gt(after.count, before.count, "an output is gone");
         OK(kvi_sim_env_crash(&t.env, variant, n));
         engine_open(&t);
@@ -217,7 +217,7 @@ Test(lsm_install, a_long_manifest_is_rolled)
         engine_check_tidy(&t);
     }
     cr_assert(now > first && rolls > 0);
-    cr_assert_leq(most, KVI_LSM_MANIFEST_ROLL + (1 << 20));
+    cr_assert_leq(most, KVI_MANIFEST_ROLL + (1 << 20));
     engine_crash(&t, KVI_SIM_DROP, 1);
     engine_open(&t);
     cr_assert_eq(kvi_lsm_last_seq(t.l), 60);
@@ -236,7 +236,7 @@ Test(lsm_install, a_roll_that_fails_is_no_harm)
         uint64_t warnings = t.env.log_counts[KV_LOG_WARN];
 
         write_long(i % 3);
-        if (t.l->manifest.end + (512 << 10) > KVI_LSM_MANIFEST_ROLL && failures < 3) {
+        if (t.l->manifest.end + (512 << 10) > KVI_MANIFEST_ROLL && failures < 3) {
             /* The first file that is created is the table, the second the new manifest. */
             engine_fail(&t, KVI_SIM_CALL_CREATE, 1, KV_ENOSPC);
         }

@@ -8,7 +8,7 @@
 #include <string.h>
 
 #include "base/bytes.h"
-#include "lsm/file_names.h"
+#include "manifest/file_names.h"
 #include "support/lsm_fixture.h"
 
 static kvt_lsm f;
@@ -74,21 +74,21 @@ Test(lsm_iter_open, stands_still_while_others_write, .init = setup, .fini = tear
 /* Three tables with neighbouring keys, the middle one missing. */
 static void load_gap(void)
 {
-    kvi_lsm_file *file[3];
-    kvi_lsm_edit e;
-    kvi_lsm_version *base = kvt_lsm_version(&f, NULL, 0), *v = NULL;
-    kvi_lsm_name name;
+    kvi_version_file *file[3];
+    kvi_version_edit e;
+    kvi_version *base = kvt_lsm_version(&f, NULL, 0), *v = NULL;
+    kvi_file_name name;
 
     kvt_model_counted(&model, 30, 20);
-    kvi_lsm_edit_init(&e, &f.s.mem);
+    kvi_version_edit_init(&e, &f.s.mem);
     for (size_t i = 0; i < 3; i++) {
         file[i] = kvt_lsm_file(&f, &(kvt_model){model.entries + 10 * i, 10, NULL});
-        cr_assert_eq(kvi_lsm_edit_add(&e, 1, file[i]), KV_OK);
+        cr_assert_eq(kvi_version_edit_add(&e, 1, file[i]), KV_OK);
     }
-    cr_assert_eq(kvi_lsm_version_apply(base, &e, &v), KV_OK);
-    kvi_lsm_version_unref(base);
-    kvi_lsm_edit_deinit(&e);
-    kvi_lsm_name_table(name, file[1]->number);
+    cr_assert_eq(kvi_version_apply(base, &e, &v), KV_OK);
+    kvi_version_unref(base);
+    kvi_version_edit_deinit(&e);
+    kvi_file_name_table(name, file[1]->number);
     cr_assert_eq(f.dir->ops->unlink(f.dir, name), KV_OK);
     kvt_lsm_set_view(&f, kvt_lsm_memtable(&f, NULL, 0), NULL, 0, v);
     kvt_lsm_publish(&f, 1000);
@@ -126,7 +126,7 @@ Test(lsm_iter_open, an_error_stays_until_it_is_moved_elsewhere, .init = setup, .
 
 static void forget_tables(void)
 {
-    const kvi_lsm_version *v = atomic_load(&f.l->view)->version;
+    const kvi_version *v = atomic_load(&f.l->view)->version;
 
     for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
         for (uint32_t i = 0; i < v->level[level].count; i++)

@@ -377,7 +377,7 @@ Test(lsm_iter, an_entry_that_makes_no_sense_is_corrupt, .init = setup, .fini = t
         {{"b", 1}, kvi_tag(7, KVI_KIND_PUT_EXPIRING), {"1234567", 7}},
         {{"c", 1}, kvi_tag(7, KVI_KIND_PUT), {"fine", 4}},
     };
-    kvi_lsm_file *file = kvt_lsm_file(&f, &(kvt_model){e, 3, NULL});
+    kvi_version_file *file = kvt_lsm_file(&f, &(kvt_model){e, 3, NULL});
     kvi_lsm_iter *it;
 
     kvt_lsm_publish(&f, 7);

@@ -7,7 +7,7 @@
 
 #include <string.h>
 
-#include "lsm/file_names.h"
+#include "manifest/file_names.h"
 #include "support/cursors.h"
 #include "support/lsm_fixture.h"
 
@@ -15,7 +15,7 @@
 
 static kvt_lsm f;
 static kvt_model model;
-static kvi_lsm_file *files[FILES_MAX];
+static kvi_version_file *files[FILES_MAX];
 static size_t begins[FILES_MAX + 1]; /* index of the first entry of each file */
 static uint32_t file_count;
 
@@ -29,7 +29,7 @@ static void setup(void)
 static void drop(void)
 {
     for (uint32_t i = 0; i < file_count; i++)
-        kvi_lsm_file_unref(files[i]);
+        kvi_version_file_unref(files[i]);
     file_count = 0;
     kvt_model_deinit(&model);
 }
@@ -121,13 +121,13 @@ Test(lsm_level_cursor, opens_a_table_when_it_gets_there, .init = setup, .fini = 
 Test(lsm_level_cursor, an_error_surfaces_where_it_is, .init = setup, .fini = teardown)
 {
     static const kvt_shape shape = {200, 6, 1, 20, 4};
-    kvi_lsm_name name;
+    kvi_file_name name;
     kvi_cursor *c;
     kvt_rng rng;
 
     kvt_rng_init(&rng, 7);
     make(&rng, &shape, 20);
-    kvi_lsm_name_table(name, files[2]->number);
+    kvi_file_name_table(name, files[2]->number);
     cr_assert_eq(f.dir->ops->unlink(f.dir, name), KV_OK);
     c = level(KVI_SST_CACHED);
 

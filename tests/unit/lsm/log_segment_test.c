@@ -39,7 +39,7 @@ Test(lsm_log_segment, flushed_ones_are_used_again, .init = setup, .fini = teardo
         engine_idle(&t);
     }
     cr_assert_gt(calls(KVI_SIM_CALL_RENAME), 19);
-    cr_assert_lt(engine_count(&t, KVI_LSM_NAME_IS_LOG), 12);
+    cr_assert_lt(engine_count(&t, KVI_FILE_NAME_IS_LOG), 12);
     engine_check_tidy(&t);
 }
 

@@ -52,7 +52,7 @@ static void flush(void)
 
 static void check_rests(void)
 {
-    cr_assert_eq(engine_count(&t, KVI_LSM_NAME_IS_LOG), 1);
+    cr_assert_eq(engine_count(&t, KVI_FILE_NAME_IS_LOG), 1);
     cr_assert_leq(newest()->file_bytes, 2 << 20);
     engine_check_tidy(&t);
 }
@@ -62,13 +62,13 @@ Test(lsm_log_shrink, a_flush_of_everything_leaves_one_small_segment, .init = set
 {
     for (unsigned round = 0; round < 3; round++) {
         put_large(80, (char)('a' + round));
-        cr_assert_gt(engine_count(&t, KVI_LSM_NAME_IS_LOG), 1);
+        cr_assert_gt(engine_count(&t, KVI_FILE_NAME_IS_LOG), 1);
         flush();
         check_rests();
     }
     engine_put_all(&t, 100, 200, 1);
     engine_idle(&t);
-    cr_assert_eq(engine_count(&t, KVI_LSM_NAME_IS_LOG), 1, "a few writes need no other");
+    cr_assert_eq(engine_count(&t, KVI_FILE_NAME_IS_LOG), 1, "a few writes need no other");
     engine_crash(&t, KVI_SIM_DROP, 1);
     engine_open(&t);
     put_large(80, 'z');

@@ -149,7 +149,7 @@ Test(lsm_merge, of_one_source_is_that_source, .init = setup, .fini = teardown)
 typedef struct growing_cursor {
     kvi_cursor c;
     kvi_cursor *of;
-    kvi_lsm_memtable *m;
+    kvi_memtable *m;
     char last; /* the last key that was added: one letter, descending */
 } growing_cursor;
 
@@ -229,11 +229,11 @@ static void check_growing(const char *high)
 
     kvi_budget_init(&budget, 1 << 20);
     kvt_model_cursor_init(&other, &one);
-    cr_assert_eq(kvi_lsm_memtable_new(&mem, &budget, 10000, &g.m), KV_OK);
+    cr_assert_eq(kvi_memtable_new(&mem, &budget, 10000, &g.m), KV_OK);
     kvt_lsm_add(g.m, &low);
     if (high)
         kvt_lsm_add(g.m, &top);
-    cr_assert_eq(kvi_lsm_memtable_cursor(g.m, &mem, &g.of), KV_OK);
+    cr_assert_eq(kvi_memtable_cursor(g.m, &mem, &g.of), KV_OK);
     cr_assert_eq(kvi_lsm_merge_cursor(&mem, sources, 2, &c), KV_OK);
     cr_assert_eq(c->ops->first(c), KV_OK);
     cr_assert_eq(c->ops->next(c), KV_OK);
@@ -243,7 +243,7 @@ static void check_growing(const char *high)
     cr_assert_eq(c->ops->next(c), KV_OK);
     cr_assert(c->valid && kvi_slice_eq(c->key, middle.key));
     c->ops->close(c);
-    kvi_lsm_memtable_unref(g.m);
+    kvi_memtable_unref(g.m);
 }
 
 Test(lsm_merge, turns_where_a_source_grows, .init = setup, .fini = teardown)

@@ -35,7 +35,7 @@ static int fill(kvi_lsm_output *o)
 }
 
 /* Makes a whole table, or returns the error. Nothing stays open. */
-static int make(uint32_t level, kvi_lsm_file **out)
+static int make(uint32_t level, kvi_version_file **out)
 {
     kvi_lsm_output o = {0};
     int r = kvi_lsm_output_open(&o, e.l, level);
@@ -51,18 +51,18 @@ static int make(uint32_t level, kvi_lsm_file **out)
 }
 
 /* Deletes the table's file, as after an edit that was never installed. */
-static void drop(kvi_lsm_file *f)
+static void drop(kvi_version_file *f)
 {
     atomic_store(&f->doomed, true);
-    kvi_lsm_file_unref(f);
+    kvi_version_file_unref(f);
     engine_idle(&e);
 }
 
 Test(lsm_output, a_finished_one_says_what_it_holds, .init = setup, .fini = teardown)
 {
-    kvi_lsm_file *f = NULL;
+    kvi_version_file *f = NULL;
     kvi_os_file *file;
-    kvi_lsm_name name;
+    kvi_file_name name;
     uint64_t size;
 
     OK(make(1, &f));
@@ -74,7 +74,7 @@ Test(lsm_output, a_finished_one_says_what_it_holds, .init = setup, .fini = teard
     cr_assert_eq(kvi_get_be64(f->largest.data), ENTRIES - 1);
     cr_assert_eq(atomic_load(&f->refs), 1);
     cr_assert(engine_has_table(&e, f->number));
-    kvi_lsm_name_table(name, f->number);
+    kvi_file_name_table(name, f->number);
     OK(e.l->dir->ops->open(e.l->dir, name, KVI_OS_READ, &file));
     OK(file->ops->size(file, &size));
     OK(file->ops->close(file));
@@ -86,8 +86,8 @@ Test(lsm_output, a_finished_one_says_what_it_holds, .init = setup, .fini = teard
 Test(lsm_output, its_bytes_are_on_the_disk, .init = setup, .fini = teardown)
 {
     kvi_buf now, later;
-    kvi_lsm_name name;
-    kvi_lsm_file *f = NULL;
+    kvi_file_name name;
+    kvi_version_file *f = NULL;
     kvi_sim_fs *disk;
 
     kvi_buf_init(&now, engine_mem());
@@ -95,7 +95,7 @@ Test(lsm_output, its_bytes_are_on_the_disk, .init = setup, .fini = teardown)
     OK(make(0, &f));
     OK(e.l->dir->ops->sync(e.l->dir)); /* the caller must sync the names */
     OK(kvi_sim_fs_crash_copy(e.env.fs, KVI_SIM_DROP, 1, &disk));
-    kvi_lsm_name_table(name, f->number);
+    kvi_file_name_table(name, f->number);
     OK(kvi_sim_fs_file_bytes(e.env.fs, ENGINE_PATH, name, &now));
     OK(kvi_sim_fs_file_bytes(disk, ENGINE_PATH, name, &later));
     cr_assert(kvi_slice_eq(kvi_buf_slice(&now), kvi_buf_slice(&later)));
@@ -107,7 +107,7 @@ Test(lsm_output, its_bytes_are_on_the_disk, .init = setup, .fini = teardown)
 
 static unsigned unfinished(void)
 {
-    return engine_count(&e, KVI_LSM_NAME_IS_NEW);
+    return engine_count(&e, KVI_FILE_NAME_IS_NEW);
 }
 
 Test(lsm_output, an_abandoned_one_leaves_no_file, .init = setup, .fini = teardown)
@@ -134,7 +134,7 @@ Test(lsm_output, an_abandoned_one_leaves_no_file, .init = setup, .fini = teardow
 Test(lsm_output, a_failed_one_leaves_no_file, .init = setup, .fini = teardown)
 {
     size_t open_before = kvi_sim_fs_open_count(e.env.fs);
-    kvi_lsm_file *f = NULL;
+    kvi_version_file *f = NULL;
     bool failed = true;
 
     for (uint64_t n = 1; failed; n++) {
@@ -157,7 +157,7 @@ Test(lsm_output, a_failed_one_leaves_no_file, .init = setup, .fini = teardown)
 Test(lsm_output, without_memory_it_leaves_no_file, .init = setup, .fini = teardown)
 {
     size_t open_before = kvi_sim_fs_open_count(e.env.fs);
-    kvi_lsm_file *f = NULL;
+    kvi_version_file *f = NULL;
     int r = KV_ENOMEM;
 
     for (size_t n = 0; r == KV_ENOMEM; n++) {

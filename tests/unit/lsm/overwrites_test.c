@@ -21,7 +21,7 @@ static void teardown(void)
 /* Flushes these keys as one table. Returns the estimated percentage of replacements. */
 static uint64_t flush_keys(unsigned from, unsigned to, unsigned edition)
 {
-    const kvi_lsm_file *f;
+    const kvi_version_file *f;
 
     engine_put_all(&t, from, to, edition);
     OK(engine_flush(&t));

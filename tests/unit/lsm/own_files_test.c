@@ -72,7 +72,7 @@ static off_t size_of(const char *name)
 }
 
 /** Returns the number of names in the directory. *highest: the highest number of this kind. */
-static unsigned count_names(const char *where, enum kvi_lsm_name_kind kind, uint64_t *highest)
+static unsigned count_names(const char *where, enum kvi_file_name_kind kind, uint64_t *highest)
 {
     DIR *stream = opendir(where);
     unsigned count = 0;
@@ -80,7 +80,7 @@ static unsigned count_names(const char *where, enum kvi_lsm_name_kind kind, uint
 
     *highest = 0;
     for (const struct dirent *e; (e = readdir(stream)) != NULL; count += e->d_name[0] != '.')
-        if (kvi_lsm_name_parse(e->d_name, &number) == kind)
+        if (kvi_file_name_parse(e->d_name, &number) == kind)
             *highest = kvi_max_u64(*highest, number);
     (void)closedir(stream);
     return count;
@@ -89,14 +89,14 @@ static unsigned count_names(const char *where, enum kvi_lsm_name_kind kind, uint
 /** Makes directories, links and pipes with every free name up to this number. Returns how many. */
 static unsigned make_special(uint64_t from, uint64_t to)
 {
-    static void (*const names[])(kvi_lsm_name, uint64_t) = {
-        kvi_lsm_name_log, kvi_lsm_name_table, kvi_lsm_name_manifest, kvi_lsm_name_kept,
-        kvi_lsm_name_log_tmp};
+    static void (*const names[])(kvi_file_name, uint64_t) = {
+        kvi_file_name_log, kvi_file_name_table, kvi_file_name_manifest, kvi_file_name_kept,
+        kvi_file_name_log_tmp};
     unsigned made = 0;
 
     for (uint64_t number = from; number <= to; number++)
         for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
-            kvi_lsm_name name;
+            kvi_file_name name;
 
             names[i](name, number);
             made += (number % 4 == 0   ? mkdirat(dir, name, 0700)
@@ -121,7 +121,7 @@ Test(lsm_own_files, directories_links_and_pipes_are_left_alone, .init = setup, .
     OK(kv_close(db));
     use_store(true);
     OK(kv_remove(path));
-    cr_assert_eq(count_names(path, KVI_LSM_NAME_OTHER, &unused), made);
+    cr_assert_eq(count_names(path, KVI_FILE_NAME_OTHER, &unused), made);
 }
 
 Test(lsm_own_files, a_lock_file_of_another_program_keeps_its_contents, .init = setup,
@@ -146,7 +146,7 @@ Test(lsm_own_files, names_alone_make_no_store, .init = setup, .fini = teardown)
         put(names[i], "some text", 9);
     cr_assert_eq(open_store(KV_SALVAGE, &db), KV_ECORRUPT);
     cr_assert_eq(kv_remove(path), KV_ENOENT);
-    cr_assert_eq(count_names(path, KVI_LSM_NAME_OTHER, &unused), 4);
+    cr_assert_eq(count_names(path, KVI_FILE_NAME_OTHER, &unused), 4);
     for (size_t i = 0; i < 4; i++)
         cr_assert_eq(size_of(names[i]), 9);
 }
@@ -171,7 +171,7 @@ Test(lsm_own_files, a_table_without_its_end_is_an_orphan, .init = setup, .fini =
     static uint8_t bytes[10000];
     char original[256], table[400];
     kv *db = open_original(original);
-    kvi_lsm_name name;
+    kvi_file_name name;
     uint64_t number;
     int fd;
 
@@ -179,8 +179,8 @@ Test(lsm_own_files, a_table_without_its_end_is_an_orphan, .init = setup, .fini =
         OK(kv_put(db, &key, sizeof key, bytes, 100, NULL, NULL));
     OK(kv_flush(db));
     OK(kv_close(db));
-    (void)count_names(original, KVI_LSM_NAME_IS_TABLE, &number);
-    kvi_lsm_name_table(name, number);
+    (void)count_names(original, KVI_FILE_NAME_IS_TABLE, &number);
+    kvi_file_name_table(name, number);
     (void)snprintf(table, sizeof table, "%s/%s", original, name);
     fd = open(table, O_RDONLY);
     cr_assert(read(fd, bytes, sizeof bytes) == sizeof bytes && close(fd) == 0);
@@ -196,17 +196,17 @@ Test(lsm_own_files, a_table_without_its_end_is_an_orphan, .init = setup, .fini =
 Test(lsm_own_files, a_destroyed_file_that_the_manifest_names_is_damage, .init = setup,
      .fini = teardown)
 {
-    kvi_lsm_name name;
+    kvi_file_name name;
     uint64_t number;
     kv *db;
 
     use_store(false);
-    (void)count_names(path, KVI_LSM_NAME_IS_LOG, &number);
-    kvi_lsm_name_log(name, number);
+    (void)count_names(path, KVI_FILE_NAME_IS_LOG, &number);
+    kvi_file_name_log(name, number);
     put(name, "some text", 9);
     cr_assert_eq(open_store(0, &db), KV_ECORRUPT);
-    (void)count_names(path, KVI_LSM_NAME_IS_TABLE, &number);
-    kvi_lsm_name_table(name, number);
+    (void)count_names(path, KVI_FILE_NAME_IS_TABLE, &number);
+    kvi_file_name_table(name, number);
     put(name, "", 0);
     OK(kv_remove(path));
     cr_assert_eq(access(path, F_OK), -1);
@@ -215,16 +215,16 @@ Test(lsm_own_files, a_destroyed_file_that_the_manifest_names_is_damage, .init = 
 /* A checkpoint is not marked as closed, so it is like a store after a crash. */
 Test(lsm_own_files, an_ambiguous_file_is_reported_but_not_changed, .init = setup, .fini = teardown)
 {
-    kvi_lsm_name near, far;
+    kvi_file_name near, far;
     char original[256];
     kv *db = open_original(original);
     uint64_t manifest;
 
     OK(kv_close(db));
     kvt_rmtree(original);
-    (void)count_names(path, KVI_LSM_NAME_IS_MANIFEST, &manifest);
-    kvi_lsm_name_log(near, manifest + 1 + KVI_LSM_LOG_DISTANCE_MAX);
-    kvi_lsm_name_log(far, manifest + 2 + KVI_LSM_LOG_DISTANCE_MAX);
+    (void)count_names(path, KVI_FILE_NAME_IS_MANIFEST, &manifest);
+    kvi_file_name_log(near, manifest + 1 + KVI_LSM_LOG_DISTANCE_MAX);
+    kvi_file_name_log(far, manifest + 2 + KVI_LSM_LOG_DISTANCE_MAX);
     put(far, "", 0);
     OK(open_store(KV_READ_ONLY, &db));
     OK(kv_close(db));

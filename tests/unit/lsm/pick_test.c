@@ -4,7 +4,7 @@
 #include "lsm/pick.h"
 
 #include "support/check.h"
-#include "unit/lsm/versions.h"
+#include "unit/manifest/versions.h"
 
 /* Target sizes: 100 000 bytes in level 1, then 400 000, 1 600 000 … */
 static const kvi_lsm_sizes shape = {
@@ -17,8 +17,8 @@ static const kvi_lsm_sizes shape = {
 typedef struct world {
     kvi_mem mem;
     owner owner;
-    kvi_lsm_edit edit;
-    kvi_lsm_version *base, *version;
+    kvi_version_edit edit;
+    kvi_version *base, *version;
     uint64_t next_number;
 } world;
 
@@ -30,15 +30,15 @@ static void setup(void)
     kvi_mem_init(&w.mem, NULL);
     w.owner.mem = &w.mem;
     w.next_number = 1;
-    kvi_lsm_edit_init(&w.edit, &w.mem);
-    OK(kvi_lsm_version_new(&w.mem, &w.base));
+    kvi_version_edit_init(&w.edit, &w.mem);
+    OK(kvi_version_new(&w.mem, &w.base));
 }
 
 static void teardown(void)
 {
-    kvi_lsm_edit_deinit(&w.edit);
-    kvi_lsm_version_unref(w.version);
-    kvi_lsm_version_unref(w.base);
+    kvi_version_edit_deinit(&w.edit);
+    kvi_version_unref(w.version);
+    kvi_version_unref(w.base);
     cr_assert_eq(w.owner.obsolete, w.next_number - 1);
 }
 
@@ -46,7 +46,7 @@ static void teardown(void)
 static uint64_t add_with(uint32_t level, uint64_t from, uint64_t to, uint64_t size,
                          uint64_t deletes)
 {
-    const kvi_lsm_file_info info = {
+    const kvi_version_file_info info = {
         .number = w.next_number,
         .size = size,
         .entries = 10,
@@ -56,10 +56,10 @@ static uint64_t add_with(uint32_t level, uint64_t from, uint64_t to, uint64_t si
         .smallest = key_of(from),
         .largest = key_of(to),
     };
-    kvi_lsm_file *f = kvi_lsm_file_new(&w.mem, &info, owner_obsolete, &w.owner);
+    kvi_version_file *f = kvi_version_file_new(&w.mem, &info, owner_obsolete, &w.owner);
 
     cr_assert_not_null(f);
-    OK(kvi_lsm_edit_add(&w.edit, level, f));
+    OK(kvi_version_edit_add(&w.edit, level, f));
     return w.next_number++;
 }
 
@@ -72,9 +72,9 @@ static kvi_lsm_pick pick_as(bool rewrite)
 {
     kvi_lsm_pick p;
 
-    kvi_lsm_version_unref(w.version);
+    kvi_version_unref(w.version);
     w.version = NULL;
-    OK(kvi_lsm_version_apply(w.base, &w.edit, &w.version));
+    OK(kvi_version_apply(w.base, &w.edit, &w.version));
     kvi_lsm_pick_compaction(w.version, &shape, rewrite, UINT64_MAX, &p);
     return p;
 }
@@ -365,9 +365,9 @@ static kvi_lsm_pick reclaim(uint64_t left)
     kvi_lsm_pick p;
 
     tables.table_bytes = 10000; /* limit of a part: it overlaps 40 000 bytes, or one table */
-    kvi_lsm_version_unref(w.version);
+    kvi_version_unref(w.version);
     w.version = NULL;
-    OK(kvi_lsm_version_apply(w.base, &w.edit, &w.version));
+    OK(kvi_version_apply(w.base, &w.edit, &w.version));
     kvi_lsm_pick_reclaim(w.version, &tables, false, left, left, &p);
     return p;
 }
@@ -396,9 +396,9 @@ static kvi_lsm_pick pick_deleted_if(bool quiet, uint64_t left)
 {
     kvi_lsm_pick p;
 
-    kvi_lsm_version_unref(w.version);
+    kvi_version_unref(w.version);
     w.version = NULL;
-    OK(kvi_lsm_version_apply(w.base, &w.edit, &w.version));
+    OK(kvi_version_apply(w.base, &w.edit, &w.version));
     kvi_lsm_pick_deleted(w.version, quiet, left, &p);
     return p;
 }

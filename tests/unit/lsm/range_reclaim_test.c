@@ -3,7 +3,7 @@
  * covered as a whole are dropped unread; others are rewritten. Nothing is reclaimed while a reader
  * can still see the deleted entries.
  */
-#include "lsm/dir_listing.h"
+#include "manifest/dir_listing.h"
 #include "unit/lsm/fixture.h"
 
 #define ALL 600u
@@ -216,13 +216,13 @@ ENGINE_TEST(a_failure_leaves_all_as_it_was)
 
 static size_t count_tables(void)
 {
-    kvi_lsm_dir_listing files;
+    kvi_dir_listing files;
     size_t count = 0;
 
-    OK(kvi_lsm_dir_listing_read(&files, t.l->mem, t.l->dir));
+    OK(kvi_dir_listing_read(&files, t.l->mem, t.l->dir));
     for (size_t i = 0; i < files.count; i++)
-        count += files.files[i].kind == KVI_LSM_NAME_IS_TABLE;
-    kvi_lsm_dir_listing_free(&files);
+        count += files.files[i].kind == KVI_FILE_NAME_IS_TABLE;
+    kvi_dir_listing_free(&files);
     return count;
 }
 

@@ -59,7 +59,7 @@ ENGINE_TEST(a_full_share_of_them_ends_a_memtable)
     engine_put_all(&t, 0, 200, 1);
     for (unsigned i = 0; i <= KVI_LSM_RANGES_MEMTABLE; i++)
         engine_delete_range(&t, 2 * i, 2 * i + 1);
-    cr_assert_eq(kvi_lsm_memtable_ranges(t.l->active)->count, 1);
+    cr_assert_eq(kvi_memtable_ranges(t.l->active)->count, 1);
     for (unsigned i = 0; i < 100; i++) {
         if (i <= KVI_LSM_RANGES_MEMTABLE)
             engine_check_none(&t, 2 * i, 2 * i + 1);

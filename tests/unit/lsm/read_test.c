@@ -8,7 +8,7 @@
 #include <string.h>
 
 #include "base/bytes.h"
-#include "lsm/file_names.h"
+#include "manifest/file_names.h"
 #include "support/lsm_fixture.h"
 
 static kvt_lsm f;
@@ -162,7 +162,7 @@ Test(lsm_read, small_values_are_copied_large_ones_pinned, .init = setup, .fini =
     for (size_t len = KVI_LSM_COPY_MAX; len <= sizeof bytes; len++) {
         kvt_entry e = {{"key", 3}, kvi_tag(7, KVI_KIND_PUT), {bytes, len}};
         kvt_model m = {&e, 1, NULL};
-        kvi_lsm_file *file = kvt_lsm_file(&f, &m);
+        kvi_version_file *file = kvt_lsm_file(&f, &m);
 
         kvt_lsm_set_view(&f, kvt_lsm_memtable(&f, &m, 0), NULL, 0, kvt_lsm_version(&f, NULL, 0));
         check_pinned(&e, empty);
@@ -179,7 +179,7 @@ Test(lsm_read, nothing_is_lost_where_there_is_no_memory_for_a_copy, .init = setu
         {"some value that is longer than the first buffer, which is of sixty-four bytes or so",
          82}};
     kvt_model m = {&e, 1, NULL};
-    kvi_lsm_file *file = kvt_lsm_file(&f, &m);
+    kvi_version_file *file = kvt_lsm_file(&f, &m);
     kvi_lsm_value v = {.seq = 99};
 
     kvt_lsm_set_view(&f, kvt_lsm_memtable(&f, NULL, 0), NULL, 0, kvt_lsm_version(&f, &file, 1));
@@ -199,7 +199,7 @@ Test(lsm_read, asked_for_memory_only_it_does_not_read, .init = setup, .fini = te
 {
     kvi_lsm_get g = {kvi_slice_of("key00000007", 11), 100, 0, true};
     kvi_lsm_value v = {.seq = 99};
-    kvi_lsm_file *file;
+    kvi_version_file *file;
 
     kvt_model_counted(&model, 50, 100);
     file = kvt_lsm_file(&f, &model);
@@ -218,12 +218,12 @@ Test(lsm_read, asked_for_memory_only_it_does_not_read, .init = setup, .fini = te
 Test(lsm_read, a_missing_table_is_corrupt, .init = setup, .fini = teardown)
 {
     kvi_lsm_value v = {.seq = 99};
-    kvi_lsm_file *file;
-    kvi_lsm_name name;
+    kvi_version_file *file;
+    kvi_file_name name;
 
     kvt_model_counted(&model, 50, 100);
     file = kvt_lsm_file(&f, &model);
-    kvi_lsm_name_table(name, file->number);
+    kvi_file_name_table(name, file->number);
     kvt_lsm_set_view(&f, kvt_lsm_memtable(&f, NULL, 0), NULL, 0, kvt_lsm_version(&f, &file, 1));
     cr_assert_eq(f.dir->ops->unlink(f.dir, name), KV_OK);
     cr_assert_eq(get(model.entries[3].key, 100, 0, &v), KV_ECORRUPT);
@@ -238,7 +238,7 @@ Test(lsm_read, an_entry_that_makes_no_sense_is_corrupt, .init = setup, .fini = t
         {{"c", 1}, kvi_tag(7, KVI_KIND_PUT_EXPIRING), {"1234567", 7}},
         {{"d", 1}, kvi_tag(7, KVI_KIND_PUT), {"fine", 4}},
     };
-    kvi_lsm_file *file = kvt_lsm_file(&f, &(kvt_model){e, 2, NULL});
+    kvi_version_file *file = kvt_lsm_file(&f, &(kvt_model){e, 2, NULL});
     kvi_lsm_value v = {.seq = 99};
 
     kvt_lsm_set_view(&f, kvt_lsm_memtable(&f, NULL, 0), NULL, 0, kvt_lsm_version(&f, &file, 1));
@@ -263,7 +263,7 @@ static uint64_t counted(size_t figure)
 Test(lsm_read, filters_are_counted, .init = setup, .fini = teardown)
 {
     uint64_t checked, skipped, wrong;
-    kvi_lsm_file *file;
+    kvi_version_file *file;
     kvi_lsm_value v;
 
     kvt_model_counted(&model, 1000, 10);

@@ -2,7 +2,7 @@
  * Creation and recovery: directories that are refused, the state after a failure, and the removal
  * of leftovers.
  */
-#include "lsm/dir_listing.h"
+#include "manifest/dir_listing.h"
 #include "unit/lsm/fixture.h"
 
 static engine t;
@@ -19,17 +19,17 @@ static void teardown(void)
 
 /* --- creation ------------------------------------------------------------------------------- */
 
-static void remove_all(enum kvi_lsm_name_kind kind)
+static void remove_all(enum kvi_file_name_kind kind)
 {
     engine_files files = engine_list(&t, kind);
 
     for (unsigned i = 0; i < files.count; i++) {
-        kvi_lsm_name name;
+        kvi_file_name name;
 
-        if (kind == KVI_LSM_NAME_IS_LOG)
-            kvi_lsm_name_log(name, files.numbers[i]);
+        if (kind == KVI_FILE_NAME_IS_LOG)
+            kvi_file_name_log(name, files.numbers[i]);
         else
-            kvi_lsm_name_table(name, files.numbers[i]);
+            kvi_file_name_table(name, files.numbers[i]);
         OK(kvi_sim_fs_remove_file(t.env.fs, ENGINE_PATH, name));
     }
 }
@@ -50,10 +50,10 @@ Test(lsm_recover, makes_no_new_store_where_the_remains_of_one_are, .init = setup
     OK(engine_flush(&t));
     engine_put_all(&t, 20, 40, 0);
     OK(engine_close(&t));
-    OK(kvi_sim_fs_remove_file(t.env.fs, ENGINE_PATH, KVI_LSM_NAME_CURRENT));
+    OK(kvi_sim_fs_remove_file(t.env.fs, ENGINE_PATH, KVI_FILE_NAME_CURRENT));
     refuses(KV_ECORRUPT, "CURRENT is missing");
-    remove_all(KVI_LSM_NAME_IS_LOG);
-    cr_assert_eq(engine_count(&t, KVI_LSM_NAME_IS_TABLE), 1);
+    remove_all(KVI_FILE_NAME_IS_LOG);
+    cr_assert_eq(engine_count(&t, KVI_FILE_NAME_IS_TABLE), 1);
     refuses(KV_ECORRUPT, "CURRENT is missing");
 }
 
@@ -62,8 +62,8 @@ Test(lsm_recover, a_log_alone_is_remains_too, .init = setup, .fini = teardown)
     engine_open(&t);
     engine_put_all(&t, 0, 20, 0);
     OK(engine_close(&t));
-    OK(kvi_sim_fs_remove_file(t.env.fs, ENGINE_PATH, KVI_LSM_NAME_CURRENT));
-    cr_assert_eq(engine_count(&t, KVI_LSM_NAME_IS_TABLE), 0);
+    OK(kvi_sim_fs_remove_file(t.env.fs, ENGINE_PATH, KVI_FILE_NAME_CURRENT));
+    cr_assert_eq(engine_count(&t, KVI_FILE_NAME_IS_TABLE), 0);
     refuses(KV_ECORRUPT, "CURRENT is missing");
 }
 
@@ -287,7 +287,7 @@ Test(lsm_recover, keeps_spilled_tables_that_a_manifest_may_name)
     engine_begin_on(&s, disk, 1);
     spill_on_open(&s);
     kvi_sim_fs_reset_counts(s.env.fs);
-    before = engine_count(&s, KVI_LSM_NAME_IS_TABLE);
+    before = engine_count(&s, KVI_FILE_NAME_IS_TABLE);
     engine_open(&s);
     engine_end(&s);
     do { /* the first sync after the rename */
@@ -295,13 +295,13 @@ Test(lsm_recover, keeps_spilled_tables_that_a_manifest_may_name)
         spill_on_open(&s);
         engine_fail(&s, KVI_SIM_CALL_SYNC_DIR, syncs++, KV_EIO);
         FAILS(engine_try_open(&s), KV_EIO, "");
-        if (engine_count(&s, KVI_LSM_NAME_IS_MANIFEST) > 1) /* the new one was not taken back */
+        if (engine_count(&s, KVI_FILE_NAME_IS_MANIFEST) > 1) /* the new one was not taken back */
             break;
-        cr_assert_eq(engine_count(&s, KVI_LSM_NAME_IS_TABLE), before,
+        cr_assert_eq(engine_count(&s, KVI_FILE_NAME_IS_TABLE), before,
                      "tables that nothing names were left");
         engine_end(&s);
     } while (syncs < 10);
-    cr_assert_gt(engine_count(&s, KVI_LSM_NAME_IS_TABLE), before);
+    cr_assert_gt(engine_count(&s, KVI_FILE_NAME_IS_TABLE), before);
     engine_crash(&s, KVI_SIM_KEEP, 1);
     engine_open(&s);
     check_disk(&s);
@@ -317,14 +317,14 @@ static void put_file(const char *name)
 }
 
 /** Copies the first of the store's files of this kind. */
-static void put_copy(const char *name, enum kvi_lsm_name_kind kind)
+static void put_copy(const char *name, enum kvi_file_name_kind kind)
 {
-    const kvi_lsm_dir_entry own = {
-        kind == KVI_LSM_NAME_IS_CURRENT ? 0 : engine_list(&t, kind).numbers[0], kind};
-    kvi_lsm_name original;
+    const kvi_dir_entry own = {
+        kind == KVI_FILE_NAME_IS_CURRENT ? 0 : engine_list(&t, kind).numbers[0], kind};
+    kvi_file_name original;
     kvi_buf bytes;
 
-    kvi_lsm_dir_entry_name(&own, original);
+    kvi_dir_entry_name(&own, original);
     kvi_buf_init(&bytes, engine_mem());
     OK(kvi_sim_fs_file_bytes(t.env.fs, ENGINE_PATH, original, &bytes));
     OK(kvi_sim_fs_put_file(t.env.fs, ENGINE_PATH, name, bytes.data, bytes.len));
@@ -347,10 +347,10 @@ Test(lsm_recover, deletes_orphans_and_nothing_else, .init = setup, .fini = teard
     static const char *const orphans[] = {"CURRENT.tmp",     "MANIFEST-000776", "MANIFEST-000777",
                                           "000001.log",      "000778.log.tmp",  "000779.sst",
                                           "000775.libkv-new"};
-    static const enum kvi_lsm_name_kind copied[] = {
-        KVI_LSM_NAME_IS_CURRENT, KVI_LSM_NAME_IS_MANIFEST, KVI_LSM_NAME_IS_MANIFEST,
-        KVI_LSM_NAME_IS_LOG,     KVI_LSM_NAME_IS_LOG,      KVI_LSM_NAME_IS_TABLE,
-        KVI_LSM_NAME_IS_TABLE};
+    static const enum kvi_file_name_kind copied[] = {
+        KVI_FILE_NAME_IS_CURRENT, KVI_FILE_NAME_IS_MANIFEST, KVI_FILE_NAME_IS_MANIFEST,
+        KVI_FILE_NAME_IS_LOG,     KVI_FILE_NAME_IS_LOG,      KVI_FILE_NAME_IS_TABLE,
+        KVI_FILE_NAME_IS_TABLE};
     static const char *const foreign[] = {"notes.txt",  "00780.sst",   "000780.sst.bak",
                                           "000780.LOG", "MANIFEST-1x", "current"};
 
@@ -418,19 +418,19 @@ Test(lsm_recover, refuses_another_layout_than_the_store_has, .init = setup, .fin
 Test(lsm_recover, refuses_a_layout_that_it_does_not_know, .init = setup, .fini = teardown)
 {
     kvi_os_fs *fs = kvi_sim_fs_os(t.env.fs);
-    kvi_lsm_state state = {.store = {.layout = 9}, .next_file = 2};
-    kvi_lsm_manifest m;
+    kvi_manifest_state state = {.store = {.layout = 9}, .next_file = 2};
+    kvi_manifest m;
     kvi_os_dir *dir;
     bool created;
 
     OK(fs->ops->open_dir(fs, ENGINE_PATH, true, &created, &dir));
-    OK(kvi_lsm_version_new(engine_mem(), &state.version));
-    kvi_lsm_manifest_init(&m, engine_mem(), dir);
-    OK(kvi_lsm_manifest_roll(&m, &state, 1));
-    kvi_lsm_manifest_close(&m);
-    kvi_lsm_version_unref(state.version);
+    OK(kvi_version_new(engine_mem(), &state.version));
+    kvi_manifest_init(&m, engine_mem(), dir);
+    OK(kvi_manifest_roll(&m, &state, 1));
+    kvi_manifest_close(&m);
+    kvi_version_unref(state.version);
     OK(dir->ops->close(dir));
-    OK(kvi_sim_fs_put_file(t.env.fs, ENGINE_PATH, KVI_LSM_NAME_LOCK, "", 0));
+    OK(kvi_sim_fs_put_file(t.env.fs, ENGINE_PATH, KVI_FILE_NAME_LOCK, "", 0));
 
     refuses(KV_ELAYOUT, "layout 9");
     t.options.layout = KV_ORDERED;

@@ -100,11 +100,11 @@ Test(lsm_replay, brings_back_puts_deletes_and_expiries, .init = setup, .fini = t
 
 Test(lsm_replay, refuses_a_log_that_misses_its_oldest_segment, .init = setup, .fini = teardown)
 {
-    kvi_lsm_name oldest;
+    kvi_file_name oldest;
 
     engine_open(&t);
     (void)fill_segments(3, true);
-    kvi_lsm_name_log(oldest, segment_at(0)->journal.file_no);
+    kvi_file_name_log(oldest, segment_at(0)->journal.file_no);
     OK(engine_close(&t));
     OK(kvi_sim_fs_remove_file(t.env.fs, ENGINE_PATH, oldest));
     refuses("missing");
@@ -112,11 +112,11 @@ Test(lsm_replay, refuses_a_log_that_misses_its_oldest_segment, .init = setup, .f
 
 Test(lsm_replay, refuses_a_log_that_misses_a_segment_in_between, .init = setup, .fini = teardown)
 {
-    kvi_lsm_name middle;
+    kvi_file_name middle;
 
     engine_open(&t);
     (void)fill_segments(4, true);
-    kvi_lsm_name_log(middle, segment_at(1)->journal.file_no);
+    kvi_file_name_log(middle, segment_at(1)->journal.file_no);
     OK(engine_close(&t));
     OK(kvi_sim_fs_remove_file(t.env.fs, ENGINE_PATH, middle));
     refuses("missing");
@@ -124,13 +124,13 @@ Test(lsm_replay, refuses_a_log_that_misses_a_segment_in_between, .init = setup, 
 
 Test(lsm_replay, refuses_a_log_that_misses_its_newest_segment, .init = setup, .fini = teardown)
 {
-    kvi_lsm_name newest;
+    kvi_file_name newest;
     kvi_buf bytes;
 
     engine_open(&t);
     (void)fill_segments(3, true);
     for (unsigned i = 0; i < 3; i++) { /* also if nothing is written, or no edit is made */
-        kvi_lsm_name_log(newest, kvi_lsm_segment_newest(t.l)->journal.file_no);
+        kvi_file_name_log(newest, kvi_lsm_segment_newest(t.l)->journal.file_no);
         OK(engine_close(&t));
         kvi_buf_init(&bytes, engine_mem());
         OK(kvi_sim_fs_file_bytes(t.env.fs, ENGINE_PATH, newest, &bytes));
@@ -144,7 +144,7 @@ Test(lsm_replay, refuses_a_log_that_misses_its_newest_segment, .init = setup, .f
             engine_put_all(&t, 1000, 1100, 0);
     }
     OK(engine_flush(&t)); /* everything is in tables */
-    kvi_lsm_name_log(newest, kvi_lsm_segment_newest(t.l)->journal.file_no);
+    kvi_file_name_log(newest, kvi_lsm_segment_newest(t.l)->journal.file_no);
     OK(engine_close(&t));
     OK(kvi_sim_fs_remove_file(t.env.fs, ENGINE_PATH, newest));
     kvi_sim_env_restart(&t.env);
@@ -158,14 +158,14 @@ Test(lsm_replay, refuses_one_that_misses_the_last_before_an_empty_one, .init = s
      .fini = teardown)
 {
     const kvi_lsm_segment *last;
-    kvi_lsm_name name;
+    kvi_file_name name;
     bool taken;
 
     engine_open(&t);
     (void)fill_segments(3, true);
     engine_idle(&t);
     last = kvi_lsm_segment_newest(t.l);
-    kvi_lsm_name_log(name, last->journal.file_no);
+    kvi_file_name_log(name, last->journal.file_no);
     kvi_os_mutex_lock(&t.l->write_lock);
     taken = kvi_lsm_segment_has_space(t.l, last->capacity - last->used + KVI_JOURNAL_ALIGN);
     kvi_os_mutex_unlock(&t.l->write_lock);
@@ -178,11 +178,11 @@ Test(lsm_replay, refuses_one_that_misses_the_last_before_an_empty_one, .init = s
 Test(lsm_replay, refuses_a_bad_byte_among_what_was_synced, .init = setup, .fini = teardown)
 {
     uint64_t end;
-    kvi_lsm_name name;
+    kvi_file_name name;
 
     engine_open(&t);
     (void)fill_segments(3, true);
-    kvi_lsm_name_log(name, segment_at(1)->journal.file_no);
+    kvi_file_name_log(name, segment_at(1)->journal.file_no);
     end = segment_at(1)->synced;
     cr_assert_gt(end, KVI_JOURNAL_HEADER_LEN);
     OK(engine_close(&t));
@@ -201,7 +201,7 @@ static bool drop_behind_torn_tail(uint64_t n)
 {
     unsigned first = 0, all;
     uint64_t end;
-    kvi_lsm_name name;
+    kvi_file_name name;
     bool failed;
 
     engine_open(&t);
@@ -210,7 +210,7 @@ static bool drop_behind_torn_tail(uint64_t n)
     first -= 2; /* one entry is in the second segment, one will be torn */
     for (all = first + 2; engine_segments(&t) < 4; all++)
         engine_put(&t, all, 0);
-    kvi_lsm_name_log(name, segment_at(0)->journal.file_no);
+    kvi_file_name_log(name, segment_at(0)->journal.file_no);
     end = segment_at(0)->used;
     engine_crash(&t, KVI_SIM_KEEP, 1);
     damage(name, end - KVI_JOURNAL_ALIGN);
@@ -264,7 +264,7 @@ static void put_sized(unsigned i, unsigned edition, size_t len)
  * with its mark, exactly where they begin, and their sequence numbers would follow its own. */
 Test(lsm_replay, whole_records_behind_a_torn_one_never_come_back, .init = setup, .fini = teardown)
 {
-    kvi_lsm_name name;
+    kvi_file_name name;
     uint64_t torn;
 
     t.options.shape.segment_bytes = 64 << 10;
@@ -272,7 +272,7 @@ Test(lsm_replay, whole_records_behind_a_torn_one_never_come_back, .init = setup,
         engine_open(&t);
         engine_put_all(&t, 0, 3, edition);
         OK(engine_sync(&t));
-        kvi_lsm_name_log(name, segment_at(0)->journal.file_no);
+        kvi_file_name_log(name, segment_at(0)->journal.file_no);
         torn = segment_at(0)->used;
         for (unsigned i = 10; i < 20; i++)
             put_sized(i, 0, 100);
@@ -308,7 +308,7 @@ Test(lsm_replay, after_a_close_opening_changes_nothing, .init = setup, .fini = t
     OK(engine_flush(&t));
     engine_put_all(&t, 20, 60, 1);
     OK(engine_close(&t));
-    log_files = engine_count(&t, KVI_LSM_NAME_IS_LOG);
+    log_files = engine_count(&t, KVI_FILE_NAME_IS_LOG);
     for (unsigned i = 0; i < 5; i++) {
         uint64_t before = engine_hash(&t);
 
@@ -330,7 +330,7 @@ Test(lsm_replay, after_a_close_opening_changes_nothing, .init = setup, .fini = t
         engine_put(&t, i, 2);
         OK(engine_close(&t));
     }
-    cr_assert_leq(engine_count(&t, KVI_LSM_NAME_IS_LOG), log_files + 1);
+    cr_assert_leq(engine_count(&t, KVI_FILE_NAME_IS_LOG), log_files + 1);
     kvi_sim_env_restart(&t.env);
     engine_open(&t);
     engine_check(&t, 0, 50, 2);
@@ -424,13 +424,13 @@ Test(lsm_replay, a_long_log_is_replayed_once, .init = setup, .fini = teardown)
     engine_put_all(&t, 0, 12000, 0);
     OK(engine_flush(&t));
     engine_put_all(&t, 0, 12000, 1);
-    cr_assert_gt(kvi_lsm_memtable_claimed(t.l->active), 1 << 20);
+    cr_assert_gt(kvi_memtable_claimed(t.l->active), 1 << 20);
     engine_reopen(&t);
     engine_idle(&t);
     engine_check(&t, 0, 12000, 1);
     for (int i = 0; i < 2; i++) {
         engine_reopen(&t);
-        cr_assert_eq(kvi_lsm_memtable_count(t.l->active), 0);
+        cr_assert_eq(kvi_memtable_count(t.l->active), 0);
         cr_assert_eq(engine_full_memtables(&t), 0);
     }
     engine_check(&t, 0, 12000, 1);
@@ -491,7 +491,7 @@ Test(lsm_replay, passes_over_what_is_in_tables, .init = setup, .fini = teardown)
     cr_assert_eq(engine_segments(&t), 1, "the flushed records are no longer in the log");
     for (int i = 0; i < 3; i++) {
         engine_reopen(&t);
-        cr_assert_eq(kvi_lsm_memtable_count(t.l->active), 10);
+        cr_assert_eq(kvi_memtable_count(t.l->active), 10);
         cr_assert_eq(engine_flushed_seq(&t), 20);
         cr_assert_eq(kvi_lsm_last_seq(t.l), last);
         engine_check(&t, 0, 15, 0);

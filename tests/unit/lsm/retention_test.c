@@ -227,17 +227,17 @@ Test(lsm_retention, snapshots_of_the_beginning_count, .init = setup, .fini = tea
 Test(lsm_retention, deleted_ranges_hide_as_newer_entries_do, .init = setup, .fini = teardown)
 {
     const uint64_t seqs[] = {10, 30, 60};
-    kvi_lsm_range_edit e;
-    kvi_lsm_ranges *ranges;
-    kvi_lsm_range *t;
+    kvi_range_tombstone_edit e;
+    kvi_range_tombstones *ranges;
+    kvi_range_tombstone *t;
     kvi_lsm_retention s;
 
     memset(keys, 0, sizeof keys);
     set_readers(seqs, 3);
-    kvi_lsm_range_edit_init(&e, &f.s.mem);
-    OK(kvi_lsm_range_new(&f.s.mem, kvi_slice_of("\1", 1), kvi_slice_of("\3", 1), 40, &t));
-    OK(kvi_lsm_range_edit_add(&e, t));
-    OK(kvi_lsm_ranges_change(&f.s.mem, NULL, &e, &ranges));
+    kvi_range_tombstone_edit_init(&e, &f.s.mem);
+    OK(kvi_range_tombstone_new(&f.s.mem, kvi_slice_of("\1", 1), kvi_slice_of("\3", 1), 40, &t));
+    OK(kvi_range_tombstone_edit_add(&e, t));
+    OK(kvi_range_tombstones_change(&f.s.mem, NULL, &e, &ranges));
     OK(kvi_lsm_retention_init(&s, f.l, beneath, NULL));
     s.ranges = ranges;
     for (size_t key = 0; key < 4; key++) {
@@ -253,8 +253,8 @@ Test(lsm_retention, deleted_ranges_hide_as_newer_entries_do, .init = setup, .fin
                      in_range ? NOTHING : KVI_KIND_PUT);
     }
     kvi_lsm_retention_deinit(&s);
-    kvi_lsm_ranges_unref(ranges);
-    kvi_lsm_range_edit_deinit(&e);
+    kvi_range_tombstones_unref(ranges);
+    kvi_range_tombstone_edit_deinit(&e);
 }
 
 Test(lsm_retention, says_when_there_is_no_memory, .init = setup, .fini = teardown)

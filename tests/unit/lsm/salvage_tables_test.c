@@ -16,7 +16,7 @@ static void teardown(void)
 }
 
 /* Entries 0 to 99 of edition 0 in one table, 50 to 149 of edition 1 in a newer one. */
-static void make_two_tables(kvi_lsm_name newer)
+static void make_two_tables(kvi_file_name newer)
 {
     engine_files tables;
 
@@ -27,9 +27,9 @@ static void make_two_tables(kvi_lsm_name newer)
     OK(engine_flush(&t));
     OK(engine_close(&t));
     kvi_sim_env_restart(&t.env);
-    tables = engine_list(&t, KVI_LSM_NAME_IS_TABLE);
+    tables = engine_list(&t, KVI_FILE_NAME_IS_TABLE);
     cr_assert_eq(tables.count, 2);
-    kvi_lsm_name_table(newer, kvi_max_u64(tables.numbers[0], tables.numbers[1]));
+    kvi_file_name_table(newer, kvi_max_u64(tables.numbers[0], tables.numbers[1]));
 }
 
 static unsigned count_entries(void)
@@ -58,7 +58,7 @@ static void check_older(void)
  * set_apart: an open has already replaced it by a table with missing ranges. */
 static void lose_newer_table(bool set_apart)
 {
-    kvi_lsm_name name;
+    kvi_file_name name;
     unsigned edition;
 
     make_two_tables(name);
@@ -103,16 +103,16 @@ Test(lsm_salvage_tables, older_values_stand_in_for_a_lost_table, .init = setup, 
 Test(lsm_salvage_tables, a_table_that_was_cut_keeps_its_beginning, .init = setup, .fini = teardown)
 {
     engine_files before, after;
-    kvi_lsm_name name;
+    kvi_file_name name;
     unsigned newer = 0, edition;
 
     t.options.shape.block_bytes = 256;
     make_two_tables(name);
     OK(kvi_sim_fs_truncate(t.env.fs, ENGINE_PATH, name, 1000));
-    before = engine_list(&t, KVI_LSM_NAME_IS_TABLE);
+    before = engine_list(&t, KVI_FILE_NAME_IS_TABLE);
     t.options.salvage = true;
     engine_open(&t);
-    after = engine_list(&t, KVI_LSM_NAME_IS_TABLE);
+    after = engine_list(&t, KVI_FILE_NAME_IS_TABLE);
     cr_assert_eq(after.count, 2);
     cr_assert_eq(after.numbers[0], before.numbers[0]);
     engine_check(&t, 0, 50, 0);

@@ -66,7 +66,7 @@ static void check_ordinary(void)
 /* Requires that the damaged file was renamed. */
 static void check_kept(const char *name)
 {
-    char kept[sizeof(kvi_lsm_name) + 10];
+    char kept[sizeof(kvi_file_name) + 10];
     kvi_buf bytes;
 
     (void)snprintf(kept, sizeof kept, "%s.damaged", name);
@@ -87,25 +87,25 @@ static unsigned count_there(unsigned from, unsigned to)
 }
 
 /* Returns the name of the newest log with entries. */
-static void last_log(kvi_lsm_name out)
+static void last_log(kvi_file_name out)
 {
-    engine_files logs = engine_list(&t, KVI_LSM_NAME_IS_LOG);
+    engine_files logs = engine_list(&t, KVI_FILE_NAME_IS_LOG);
     uint64_t newest = 0;
 
     for (unsigned i = 0; i < logs.count; i++)
         newest = kvi_max_u64(newest, logs.numbers[i]);
     cr_assert_gt(newest, 0);
-    kvi_lsm_name_log(out, newest);
+    kvi_file_name_log(out, newest);
 }
 
 static void remove_logs(void)
 {
-    engine_files logs = engine_list(&t, KVI_LSM_NAME_IS_LOG);
+    engine_files logs = engine_list(&t, KVI_FILE_NAME_IS_LOG);
 
     for (unsigned i = 0; i < logs.count; i++) {
-        kvi_lsm_name name;
+        kvi_file_name name;
 
-        kvi_lsm_name_log(name, logs.numbers[i]);
+        kvi_file_name_log(name, logs.numbers[i]);
         OK(kvi_sim_fs_remove_file(t.env.fs, ENGINE_PATH, name));
     }
 }
@@ -150,7 +150,7 @@ Test(lsm_salvage, changes_nothing_of_a_whole_store, .init = setup, .fini = teard
 
 Test(lsm_salvage, one_damaged_record_costs_no_other, .init = setup, .fini = teardown)
 {
-    kvi_lsm_name name;
+    kvi_file_name name;
 
     make_store();
     last_log(name);
@@ -167,7 +167,7 @@ Test(lsm_salvage, one_damaged_record_costs_no_other, .init = setup, .fini = tear
 Test(lsm_salvage, a_damaged_header_costs_no_record, .init = setup, .fini = teardown)
 {
     static const uint8_t zeros[512];
-    kvi_lsm_name name;
+    kvi_file_name name;
 
     make_store();
     last_log(name);
@@ -180,7 +180,7 @@ Test(lsm_salvage, a_damaged_header_costs_no_record, .init = setup, .fini = teard
 
 Test(lsm_salvage, a_log_that_was_cut_keeps_its_beginning, .init = setup, .fini = teardown)
 {
-    kvi_lsm_name name;
+    kvi_file_name name;
     unsigned left;
 
     make_store();
@@ -231,27 +231,27 @@ static void check_levels(void)
     engine_check(&t, 350, 400, 3);
 }
 
-static void manifest(kvi_lsm_name out)
+static void manifest(kvi_file_name out)
 {
-    engine_files found = engine_list(&t, KVI_LSM_NAME_IS_MANIFEST);
+    engine_files found = engine_list(&t, KVI_FILE_NAME_IS_MANIFEST);
 
     cr_assert_eq(found.count, 1);
-    kvi_lsm_name_manifest(out, found.numbers[0]);
+    kvi_file_name_manifest(out, found.numbers[0]);
 }
 
 static void lose_current(void)
 {
-    OK(kvi_sim_fs_remove_file(t.env.fs, ENGINE_PATH, KVI_LSM_NAME_CURRENT));
+    OK(kvi_sim_fs_remove_file(t.env.fs, ENGINE_PATH, KVI_FILE_NAME_CURRENT));
 }
 
 static void damage_current(void)
 {
-    flip(KVI_LSM_NAME_CURRENT, 10);
+    flip(KVI_FILE_NAME_CURRENT, 10);
 }
 
 static void lose_manifest(void)
 {
-    kvi_lsm_name name;
+    kvi_file_name name;
 
     manifest(name);
     OK(kvi_sim_fs_remove_file(t.env.fs, ENGINE_PATH, name));
@@ -259,7 +259,7 @@ static void lose_manifest(void)
 
 static void damage_manifest_header(void)
 {
-    kvi_lsm_name name;
+    kvi_file_name name;
 
     manifest(name);
     flip(name, 3);
@@ -267,7 +267,7 @@ static void damage_manifest_header(void)
 
 static void damage_manifest_record(void)
 {
-    kvi_lsm_name name;
+    kvi_file_name name;
 
     manifest(name);
     flip(name, KVI_JOURNAL_HEADER_LEN + 20);
@@ -276,9 +276,9 @@ static void damage_manifest_record(void)
 /* Damages the manifest's last edit. Everything before it stays readable. */
 static void damage_last_edit(void)
 {
-    kvi_lsm_journal_reader r;
-    kvi_lsm_record record;
-    kvi_lsm_name name;
+    kvi_journal_reader r;
+    kvi_journal_record record;
+    kvi_file_name name;
     kvi_os_file *file;
     kvi_os_dir *dir;
     uint8_t id[16];
@@ -287,12 +287,12 @@ static void damage_last_edit(void)
 
     manifest(name);
     OK(t.env.os.fs->ops->open_dir(t.env.os.fs, ENGINE_PATH, false, &made, &dir));
-    OK(kvi_lsm_current_read(dir, id, &number));
+    OK(kvi_current_read(dir, id, &number));
     OK(dir->ops->open(dir, name, KVI_OS_READ, &file));
-    OK(kvi_lsm_journal_reader_open(&r, engine_mem(), file, name, KVI_JOURNAL_MANIFEST, id, number));
-    while (kvi_lsm_journal_reader_next(&r, &record) == KV_OK)
+    OK(kvi_journal_reader_open(&r, engine_mem(), file, name, KVI_JOURNAL_MANIFEST, id, number));
+    while (kvi_journal_reader_next(&r, &record) == KV_OK)
         last = record.offset;
-    kvi_lsm_journal_reader_close(&r);
+    kvi_journal_reader_close(&r);
     OK(file->ops->close(file));
     OK(dir->ops->close(dir));
     flip(name, last + 20);
@@ -300,7 +300,7 @@ static void damage_last_edit(void)
 
 static void cut_manifest(void)
 {
-    kvi_lsm_name name;
+    kvi_file_name name;
 
     manifest(name);
     OK(kvi_sim_fs_truncate(t.env.fs, ENGINE_PATH, name, KVI_JOURNAL_HEADER_LEN + 200));
@@ -406,15 +406,15 @@ Test(lsm_salvage, another_layout_is_refused_and_nothing_changed, .init = setup, 
 static void make_leftover(void)
 {
     engine_files before, after;
-    kvi_lsm_name name;
+    kvi_file_name name;
     kvi_buf bytes;
 
     engine_open(&t);
     engine_put_all(&t, 0, 50, 0);
     OK(engine_flush(&t));
-    before = engine_list(&t, KVI_LSM_NAME_IS_TABLE);
+    before = engine_list(&t, KVI_FILE_NAME_IS_TABLE);
     cr_assert_eq(before.count, 1);
-    kvi_lsm_name_table(name, before.numbers[0]);
+    kvi_file_name_table(name, before.numbers[0]);
     kvi_buf_init(&bytes, engine_mem());
     OK(kvi_sim_fs_file_bytes(t.env.fs, ENGINE_PATH, name, &bytes));
     for (unsigned i = 10; i < 20; i++)
@@ -423,7 +423,7 @@ static void make_leftover(void)
     engine_compact_at(&t, 1);
     engine_request_compaction(&t);
     engine_idle(&t);
-    after = engine_list(&t, KVI_LSM_NAME_IS_TABLE);
+    after = engine_list(&t, KVI_FILE_NAME_IS_TABLE);
     cr_assert_eq(after.count, 1);
     engine_put(&t, 60, 0);
     OK(engine_flush(&t));

@@ -10,7 +10,7 @@
 #include <string.h>
 
 #include "base/hash.h"
-#include "lsm/file_names.h"
+#include "manifest/file_names.h"
 #include "support/lsm_fixture.h"
 
 #define FILES   20u
@@ -18,7 +18,7 @@
 
 static kvt_lsm f;
 static kvt_model model; /* every file has the same entries */
-static kvi_lsm_file *files[KVI_LSM_TABLES_OPEN + 50];
+static kvi_version_file *files[KVI_LSM_TABLES_OPEN + 50];
 static uint32_t file_count;
 
 static void setup(void)
@@ -37,7 +37,7 @@ static void make(uint32_t count)
 static void teardown(void)
 {
     for (uint32_t i = 0; i < file_count; i++)
-        kvi_lsm_file_unref(files[i]);
+        kvi_version_file_unref(files[i]);
     file_count = 0;
     kvt_model_deinit(&model);
     kvt_lsm_deinit(&f);
@@ -96,18 +96,18 @@ Test(lsm_tables, a_table_is_opened_once, .init = setup, .fini = teardown)
 Test(lsm_tables, one_that_is_missing_is_corrupt_and_a_damaged_one_is_read, .init = setup,
      .fini = teardown)
 {
-    kvi_lsm_name name;
+    kvi_file_name name;
     kvi_os_file *file;
     uint64_t size;
 
     make(2);
-    kvi_lsm_name_table(name, files[0]->number);
+    kvi_file_name_table(name, files[0]->number);
     cr_assert_eq(f.dir->ops->unlink(f.dir, name), KV_OK);
     cr_assert_eq(use(0, 0), KV_ECORRUPT);
     cr_assert(strstr(kvi_error_detail(), "table 000001.sst is missing; it has the keys from \""),
               "%s", kvi_error_detail());
 
-    kvi_lsm_name_table(name, files[1]->number);
+    kvi_file_name_table(name, files[1]->number);
     cr_assert_eq(f.dir->ops->open(f.dir, name, KVI_OS_WRITE, &file), KV_OK);
     cr_assert_eq(file->ops->size(file, &size), KV_OK);
     cr_assert_eq(file->ops->write(file, size - 3, "x", 1), KV_OK);

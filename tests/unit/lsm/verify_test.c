@@ -72,17 +72,17 @@ static void expect_bad(uint64_t problems, uint64_t tables, const char *what)
 }
 
 /* Returns name and size of table number i of the deepest level. */
-static void deepest(uint32_t i, kvi_lsm_name name, uint64_t *size)
+static void deepest(uint32_t i, kvi_file_name name, uint64_t *size)
 {
-    kvi_lsm_version *v = kvi_lsm_version_current(e.l);
+    kvi_version *v = kvi_lsm_version_current(e.l);
     uint32_t level = KVI_LSM_LEVELS - 1;
 
     while (level > 0 && v->level[level].count == 0)
         level--;
     cr_assert_gt(v->level[level].count, i);
-    kvi_lsm_name_table(name, v->level[level].files[i]->number);
+    kvi_file_name_table(name, v->level[level].files[i]->number);
     *size = v->level[level].files[i]->size;
-    kvi_lsm_version_unref(v);
+    kvi_version_unref(v);
 }
 
 static void flip(const char *name, uint64_t at)
@@ -119,7 +119,7 @@ VERIFY_TEST(a_good_store_is_good)
 /* Neither a cached block nor an open table may hide damage to the file. */
 VERIFY_TEST(damage_is_found_behind_caches)
 {
-    kvi_lsm_name name;
+    kvi_file_name name;
     uint64_t size, tables;
 
     fill_levels();
@@ -144,7 +144,7 @@ VERIFY_TEST(damage_is_found_behind_caches)
 
 VERIFY_TEST(a_missing_table_is_found)
 {
-    kvi_lsm_name name;
+    kvi_file_name name;
     uint64_t size;
 
     fill_levels();
@@ -156,7 +156,7 @@ VERIFY_TEST(a_missing_table_is_found)
 /* One table has the name of another. Each checksum includes the file number, so this is found. */
 VERIFY_TEST(a_table_in_the_place_of_another_is_found)
 {
-    kvi_lsm_name first, second;
+    kvi_file_name first, second;
     uint64_t size;
     kvi_buf bytes;
 
@@ -174,13 +174,13 @@ static void find_manifest(void *user, const char *name)
 {
     uint64_t number;
 
-    if (kvi_lsm_name_parse(name, &number) == KVI_LSM_NAME_IS_MANIFEST)
+    if (kvi_file_name_parse(name, &number) == KVI_FILE_NAME_IS_MANIFEST)
         memcpy(user, name, strlen(name) + 1);
 }
 
 VERIFY_TEST(a_damaged_manifest_is_found)
 {
-    kvi_lsm_name name = "";
+    kvi_file_name name = "";
 
     fill_levels();
     OK(kvi_sim_fs_each_file(e.env.fs, ENGINE_PATH, find_manifest, name));

@@ -20,11 +20,11 @@ static void teardown(void)
     kvt_lsm_deinit(&f);
 }
 
-static kvi_lsm_memtable *memtable(void)
+static kvi_memtable *memtable(void)
 {
-    kvi_lsm_memtable *m = NULL;
+    kvi_memtable *m = NULL;
 
-    cr_assert_eq(kvi_lsm_memtable_new(&f.s.mem, &f.s.budget, 1000, &m), KV_OK);
+    cr_assert_eq(kvi_memtable_new(&f.s.mem, &f.s.budget, 1000, &m), KV_OK);
     return m;
 }
 
@@ -42,18 +42,18 @@ Test(lsm_view, an_empty_one_is_given_up_like_any_other, .init = setup, .fini = t
 Test(lsm_view, holds_its_parts, .init = setup, .fini = teardown)
 {
     size_t held = kvi_budget_held(&f.s.budget, KVI_BUDGET_MEMTABLE), held_all;
-    kvi_lsm_memtable *active = memtable(), *imm[KVI_LSM_IMM_MAX];
+    kvi_memtable *active = memtable(), *imm[KVI_LSM_IMM_MAX];
     kvi_lsm_view *v = kvi_lsm_view_new(&f.s.mem);
-    kvi_lsm_version *version = NULL;
+    kvi_version *version = NULL;
 
     for (uint32_t i = 0; i < KVI_LSM_IMM_MAX; i++)
         imm[i] = memtable();
-    cr_assert_eq(kvi_lsm_version_new(&f.s.mem, &version), KV_OK);
+    cr_assert_eq(kvi_version_new(&f.s.mem, &version), KV_OK);
     kvi_lsm_view_fill(v, active, imm, KVI_LSM_IMM_MAX, version);
-    kvi_lsm_version_unref(version);
-    kvi_lsm_memtable_unref(active);
+    kvi_version_unref(version);
+    kvi_memtable_unref(active);
     for (uint32_t i = 0; i < KVI_LSM_IMM_MAX; i++)
-        kvi_lsm_memtable_unref(imm[i]);
+        kvi_memtable_unref(imm[i]);
     held_all = kvi_budget_held(&f.s.budget, KVI_BUDGET_MEMTABLE);
     cr_assert(held_all >= held + (1 + KVI_LSM_IMM_MAX) * 1000);
     cr_assert(v->mem == active && v->imm_count == KVI_LSM_IMM_MAX && v->version == version);
@@ -76,11 +76,11 @@ Test(lsm_view, a_reader_within_its_epoch_keeps_one_that_was_replaced, .init = se
     cr_assert(atomic_load(&f.l->view) != before);
     held_both = kvi_budget_held(&f.s.budget, KVI_BUDGET_MEMTABLE);
     cr_assert(held_both >= held + 1000);
-    cr_assert_eq(kvi_lsm_memtable_count(before->mem), 0);
+    cr_assert_eq(kvi_memtable_count(before->mem), 0);
     kvi_lsm_view_ref(before); /* the reader takes a reference, so the view outlives the epoch */
     kvi_epoch_leave(f.l->epoch, guard);
     cr_assert_not(kvi_epoch_poll(f.l->epoch), "nothing waits any more");
-    cr_assert_eq(kvi_lsm_memtable_count(before->mem), 0);
+    cr_assert_eq(kvi_memtable_count(before->mem), 0);
     kvi_lsm_view_unref(before);
     cr_assert_eq(kvi_budget_held(&f.s.budget, KVI_BUDGET_MEMTABLE), held_both - held);
 }

@@ -4,7 +4,7 @@
  */
 #include "base/bytes.h"
 #include "lsm/engine.h"
-#include "lsm/file_names.h"
+#include "manifest/file_names.h"
 #include "support/nodes.h"
 
 static nodes *begin(void)
@@ -179,7 +179,7 @@ static void never_woken(kvi_lsm_waiter *w, int result)
 static uint64_t flush(machine *m)
 {
     kvi_lsm_waiter waiter = {.wake = never_woken};
-    const kvi_lsm_version *v;
+    const kvi_version *v;
 
     kvi_list_init(&waiter.link);
     while (kvi_lsm_flush(m->lsm, &waiter) != KV_OK)
@@ -206,13 +206,13 @@ Test(membership_record, one_without_a_copy_is_absent_where_all_have_one)
 {
     nodes *n = begin();
     machine *m = &n->m[0];
-    kvi_lsm_name name;
+    kvi_file_name name;
     kvi_buf bytes;
 
     kvi_buf_init(&bytes, &n->mem);
     nodes_put_record(m, KVI_RECORD_IDENTITY, "own", 3);
     nodes_put_record(m, KVI_RECORD_VOTE, "own", 3);
-    kvi_lsm_name_table(name, flush(m));
+    kvi_file_name_table(name, flush(m));
     nodes_close_engine(m);
     OK(kvi_sim_fs_remove_file(m->env.fs, "store", name));
     nodes_open_engine(m);

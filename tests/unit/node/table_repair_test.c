@@ -6,7 +6,7 @@
 #define MACHINES 3
 
 #include "api/store.h"
-#include "lsm/file_names.h"
+#include "manifest/file_names.h"
 #include "node/impl.h"
 #include "sim/scale.h"
 #include "sim/sim_cluster.h"
@@ -71,7 +71,7 @@ static void check_all(void)
 /* --- damage ------------------------------------------------------------------------------- */
 
 typedef struct tables {
-    kvi_lsm_name names[64];
+    kvi_file_name names[64];
     size_t count;
 } tables;
 
@@ -80,8 +80,8 @@ static void take_table(void *user, const char *name)
     tables *t = user;
     uint64_t number;
 
-    if (kvi_lsm_name_parse(name, &number) == KVI_LSM_NAME_IS_TABLE && t->count < 64)
-        (void)snprintf(t->names[t->count++], sizeof(kvi_lsm_name), "%s", name);
+    if (kvi_file_name_parse(name, &number) == KVI_FILE_NAME_IS_TABLE && t->count < 64)
+        (void)snprintf(t->names[t->count++], sizeof(kvi_file_name), "%s", name);
 }
 
 static kvi_sim_fs *disk(unsigned machine)

@@ -1,0 +1,235 @@
+/*
+ * The memtable; see the header for the contract, memtable_node.h for the layout of its entries.
+ *
+ * Why claimed space never runs out: `claimed` is the sum of the actual sizes of all added entries
+ * and the largest possible sizes of all entries still to be added. An insertion moves its entry
+ * from the second part to the first in one atomic step. So used <= claimed <= capacity always
+ * holds, and claimed equals used when no insertion is pending.
+ */
+#include "base/check.h"
+#include "base/error.h"
+#include "base/pages.h"
+#include "memtable/memtable_node.h"
+
+#define ROOM_CLAIMED_SHIFT 32
+
+int kvi_memtable_new(const kvi_mem *mem, kvi_budget *budget, size_t capacity, kvi_memtable **out)
+{
+    size_t buckets = kvi_memtable_index_buckets(capacity);
+    size_t bytes = capacity + buckets * sizeof(kvi_memtable_bucket);
+    kvi_memtable *m = NULL;
+    uint8_t *memory;
+    int err;
+
+    KVI_ASSERT(capacity > 0 && capacity <= KVI_MEMTABLE_MAX);
+    err = kvi_budget_reserve(budget, KVI_BUDGET_MEMTABLE, bytes);
+    if (err)
+        return err;
+    m = kvi_mem_zalloc_aligned(mem, sizeof *m);
+    if (!m)
+        goto no_memory;
+    memory = kvi_pages_alloc(mem, bytes, bytes - capacity);
+    if (!memory)
+        goto no_memory;
+    m->index = (void *)memory;
+    m->block = memory + (bytes - capacity);
+    KVI_ASSERT((uintptr_t)m->block % KVI_MEMTABLE_NODE_ALIGN == 0);
+    m->index_mask = buckets - 1;
+    m->mem = mem;
+    m->budget = budget;
+    m->capacity = capacity;
+    m->charged = bytes;
+    for (unsigned level = 0; level < KVI_MEMTABLE_HEIGHT_MAX; level++)
+        atomic_init(&m->head[level], 0);
+    atomic_init(&m->ranges, NULL);
+    atomic_init(&m->room, 0);
+    atomic_init(&m->count, 0);
+    atomic_init(&m->left, false);
+    atomic_init(&m->refs, 1);
+    *out = m;
+    return KV_OK;
+
+no_memory:
+    kvi_mem_free_aligned(mem, m);
+    kvi_budget_release(budget, KVI_BUDGET_MEMTABLE, bytes);
+    return kvi_error_set(KV_ENOMEM, "cannot allocate %zu bytes for a memtable", bytes);
+}
+
+void kvi_memtable_ref(kvi_memtable *m)
+{
+    uint32_t before = atomic_fetch_add_explicit(&m->refs, 1, memory_order_relaxed);
+
+    KVI_ASSERT(before > 0);
+}
+
+void kvi_memtable_unref(kvi_memtable *m)
+{
+    uint32_t before;
+
+    if (!m)
+        return;
+    before = atomic_fetch_sub_explicit(&m->refs, 1, memory_order_acq_rel);
+    KVI_ASSERT(before > 0);
+    if (before > 1)
+        return;
+    kvi_range_tombstones_unref(atomic_load(&m->ranges));
+    if (atomic_load(&m->left))
+        kvi_budget_end_lend(m->budget, m->charged);
+    kvi_pages_free(m->mem, m->index, m->charged);
+    kvi_budget_release(m->budget, KVI_BUDGET_MEMTABLE, m->charged);
+    kvi_mem_free_aligned(m->mem, m);
+}
+
+void kvi_memtable_mark_flushed(kvi_memtable *m)
+{
+    bool before = atomic_exchange(&m->left, true);
+
+    KVI_ASSERT(!before);
+    kvi_budget_lend(m->budget, m->charged);
+}
+
+kvi_range_tombstones *kvi_memtable_ranges(const kvi_memtable *m)
+{
+    return atomic_load(&m->ranges);
+}
+
+kvi_range_tombstones *kvi_memtable_set_ranges(kvi_memtable *m, kvi_range_tombstones *next)
+{
+    return atomic_exchange(&m->ranges, next);
+}
+
+/* --- space -------------------------------------------------------------------------------- */
+
+static size_t claimed_of(uint64_t room)
+{
+    return (size_t)(room >> ROOM_CLAIMED_SHIFT);
+}
+
+static size_t entry_len(unsigned height, size_t key_len, size_t value_len)
+{
+    size_t rest = sizeof(kvi_memtable_node) + key_len + KVI_MEMTABLE_NODE_TAIL + value_len;
+
+    return (size_t)kvi_align_up(kvi_memtable_links_len(height) + rest, KVI_MEMTABLE_NODE_ALIGN);
+}
+
+size_t kvi_memtable_need(size_t key_len, size_t value_len)
+{
+    return entry_len(KVI_MEMTABLE_HEIGHT_MAX, key_len, value_len);
+}
+
+bool kvi_memtable_claim(kvi_memtable *m, size_t bytes)
+{
+    uint64_t room = atomic_load_explicit(&m->room, memory_order_relaxed);
+    uint64_t after;
+
+    do {
+        if (bytes > m->capacity - claimed_of(room))
+            return false;
+        after = room + ((uint64_t)bytes << ROOM_CLAIMED_SHIFT);
+    } while (!atomic_compare_exchange_weak_explicit(&m->room, &room, after, memory_order_relaxed,
+                                                    memory_order_relaxed));
+    return true;
+}
+
+size_t kvi_memtable_claimed(const kvi_memtable *m)
+{
+    return claimed_of(atomic_load_explicit(&m->room, memory_order_relaxed));
+}
+
+uint64_t kvi_memtable_count(const kvi_memtable *m)
+{
+    return atomic_load_explicit(&m->count, memory_order_relaxed);
+}
+
+/* Turns the claim of an entry into used space. Returns where the entry begins. */
+static size_t take_room(kvi_memtable *m, unsigned height, size_t key_len, size_t value_len)
+{
+    uint64_t bytes = entry_len(height, key_len, value_len);
+    uint64_t slack = kvi_memtable_need(key_len, value_len) - bytes;
+    uint64_t change = bytes - (slack << ROOM_CLAIMED_SHIFT);
+    uint64_t before = atomic_fetch_add_explicit(&m->room, change, memory_order_relaxed);
+    uint64_t after = before + change;
+
+    KVI_ASSERT((uint32_t)after <= claimed_of(after) && claimed_of(after) <= m->capacity);
+    return (uint32_t)before;
+}
+
+/* --- entries ------------------------------------------------------------------------------ */
+
+/* Writes an entry, except its links. */
+static void write_entry(kvi_memtable *m, uint32_t at, kvi_slice key, uint64_t tag, kvi_slice expiry,
+                        kvi_slice value)
+{
+    kvi_memtable_node *n = kvi_memtable_node_at(m, at);
+    uint8_t *p = n->bytes;
+
+    atomic_init(&n->newest, at);
+    atomic_init(&n->chain, 0);
+    n->key_len = (uint32_t)key.len;
+    memcpy(p, key.data, key.len);
+    p += key.len;
+    kvi_put_u64(p, tag);
+    kvi_put_u32(p + sizeof(uint64_t), (uint32_t)(expiry.len + value.len));
+    p += KVI_MEMTABLE_NODE_TAIL;
+    memcpy(p, expiry.data, expiry.len);
+    if (value.len > 0)
+        memcpy(p + expiry.len, value.data, value.len);
+}
+
+static void add(kvi_memtable *m, const kvi_memtable_addition *e, uint64_t hash,
+                kvi_memtable_splice *splice)
+{
+    bool expiring = kvi_tag_kind(e->tag) == KVI_KIND_PUT_EXPIRING;
+    unsigned height = kvi_memtable_list_height(e->tag);
+    uint8_t bytes[KVI_EXPIRES_LEN];
+    kvi_slice expiry = kvi_slice_of(bytes, expiring ? sizeof bytes : 0);
+    size_t begin;
+    uint32_t at;
+
+    KVI_ASSERT(e->key.len > 0 && kvi_kind_known(kvi_tag_kind(e->tag)));
+    begin = take_room(m, height, e->key.len, expiry.len + e->value.len);
+    at = (uint32_t)(begin + kvi_memtable_links_len(height));
+    kvi_put_u64(bytes, (uint64_t)e->expires_ms);
+    write_entry(m, at, e->key, e->tag, expiry, e->value);
+    kvi_memtable_list_add(m, at, height, e->key, e->tag, splice);
+    kvi_memtable_index_add(m, at, e->key, hash, e->tag);
+    atomic_fetch_add_explicit(&m->count, 1, memory_order_relaxed);
+}
+
+void kvi_memtable_add(kvi_memtable *m, kvi_slice key, uint64_t tag, int64_t expires_ms,
+                      kvi_slice value)
+{
+    kvi_memtable_add_many(m, &(kvi_memtable_addition){key, value, tag, expires_ms}, 1);
+}
+
+void kvi_memtable_add_many(kvi_memtable *m, const kvi_memtable_addition *entries, unsigned count)
+{
+    kvi_memtable_splice splices[KVI_MEMTABLE_ADDITIONS_MAX];
+    uint64_t hashes[KVI_MEMTABLE_ADDITIONS_MAX];
+
+    KVI_ASSERT(count <= KVI_MEMTABLE_ADDITIONS_MAX);
+    for (unsigned i = 0; i < count; i++) {
+        hashes[i] = kvi_memtable_hash(entries[i].key);
+        kvi_memtable_index_prefetch(m, hashes[i]);
+    }
+    if (count == 1) /* its search prefetches for itself */
+        kvi_memtable_list_find_splice(m, entries->key, entries->tag, splices);
+    else
+        kvi_memtable_list_find_splices(m, entries, count, splices);
+    for (unsigned i = 0; i < count; i++)
+        add(m, &entries[i], hashes[i], &splices[i]);
+}
+
+bool kvi_memtable_get(const kvi_memtable *m, kvi_slice key, uint64_t hash, uint64_t max_tag,
+                      uint64_t *tag, kvi_slice *value)
+{
+    uint32_t at = kvi_memtable_index_get(m, key, hash, max_tag);
+    const kvi_memtable_node *n;
+
+    if (at == 0)
+        return false;
+    n = kvi_memtable_node_at(m, at);
+    *tag = kvi_memtable_node_tag(n);
+    *value = kvi_memtable_node_value(n);
+    return true;
+}
