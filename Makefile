@@ -541,6 +541,8 @@ lint-man: | $(DEPS_GOALS)
 	@$(if $(MAN),mandoc -T lint -W warning $(MAN))
 	@echo 'lint: man pages ok'
 	@sh .ci/lint-man
+	@sh .ci/lint-events
+	@sh .ci/lint-paths
 	@CC='$(CC)' sh tests/support/man_examples.sh
 
 # One stamp per file, so that -j runs them in parallel and a second run checks only changed files. The analyzer's limit
