@@ -278,16 +278,16 @@ static void deliver(struct endpoint *e, struct message *m)
 static int loop_step(void *self, uint64_t timeout_ns)
 {
     struct endpoint *e = self;
-    struct queue come;
+    struct queue arrived;
 
-    queue_init(&come);
+    queue_init(&arrived);
     lock(e->loop);
     kvi_loop_event_wait(&e->due, &e->loop->lock, timeout_ns);
     e->woken = false;
-    queue_move(&come, &e->ready);
+    queue_move(&arrived, &e->ready);
     settle(e);
     unlock(e->loop);
-    for (struct message *m; (m = queue_take(&come)) != NULL;)
+    for (struct message *m; (m = queue_take(&arrived)) != NULL;)
         deliver(e, m);
     return KV_OK;
 }

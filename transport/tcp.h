@@ -98,8 +98,8 @@ enum kvi_tcp_counter {
 };
 
 struct kvi_tcp_note {
-    uint64_t next_ns; /* no line of this kind before this time */
-    uint64_t untold;  /* events since the last line */
+    uint64_t next_ns;  /* no line of this kind before this time */
+    uint64_t unlogged; /* events since the last line */
 };
 
 struct kvi_tcp_peer;
@@ -227,7 +227,7 @@ struct kvi_tcp_connection {
     void *owner;
     struct kvi_tls_session *tls; /* NULL: plain text */
     bool proved;                 /* the TLS handshake is complete, or there is no TLS */
-    uint32_t come;               /* bytes received during the handshake */
+    uint32_t received;           /* bytes received during the handshake */
     const char *why;             /* why the last call failed; valid until the next call */
 };
 
@@ -248,8 +248,8 @@ int kvi_tcp_connection_handshake(struct kvi_tcp_connection *line);
 /** With TLS: receives ciphertext into the session. KV_ENOTFOUND: the peer has closed the
  *  connection; KV_EIO, KV_EACCES. */
 int kvi_tcp_connection_fetch(struct kvi_tcp_connection *line);
-/** Receives up to room bytes; 0: none are available. Errors as for fetch. */
-int kvi_tcp_connection_receive(struct kvi_tcp_connection *line, void *out, size_t room,
+/** Receives up to capacity bytes; 0: none are available. Errors as for fetch. */
+int kvi_tcp_connection_receive(struct kvi_tcp_connection *line, void *out, size_t capacity,
                                size_t *got);
 /** Sends as much of the queue as possible. KV_OK: all; KV_EBUSY: not all, and the connection waits
  *  for UV_WRITABLE; KV_EIO, KV_EACCES. *moved: some bytes were sent. */

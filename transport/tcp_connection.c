@@ -130,13 +130,13 @@ int kvi_tcp_connection_watch(struct kvi_tcp_connection *line, int events)
 
 /* --- the socket --------------------------------------------------------------------------- */
 
-static int receive(struct kvi_tcp_connection *line, void *out, size_t room, size_t *got)
+static int receive(struct kvi_tcp_connection *line, void *out, size_t capacity, size_t *got)
 {
     ssize_t n;
 
     *got = 0;
     do
-        n = recv(line->fd, out, room, 0);
+        n = recv(line->fd, out, capacity, 0);
     while (n < 0 && errno == EINTR);
     if (n > 0) {
         *got = (size_t)n;
@@ -250,21 +250,21 @@ int kvi_tcp_connection_handshake(struct kvi_tcp_connection *line)
 int kvi_tcp_connection_fetch(struct kvi_tcp_connection *line)
 {
     kv_tcp *t = line->tcp;
-    size_t got, taken = 0, room = KVI_TCP_CIPHER;
+    size_t got, taken = 0, capacity = KVI_TCP_CIPHER;
     int err;
 
     if (!line->tls)
         return KV_OK;
-    if (!line->proved && room > t->limits.handshake_bytes - line->come)
-        room = t->limits.handshake_bytes - line->come;
-    err = room > 0 ? receive(line, t->cipher, room, &got) : KV_EACCES;
+    if (!line->proved && capacity > t->limits.handshake_bytes - line->received)
+        capacity = t->limits.handshake_bytes - line->received;
+    err = capacity > 0 ? receive(line, t->cipher, capacity, &got) : KV_EACCES;
     if (err) {
         if (err == KV_EACCES)
             line->why = "the peer sent too much data before the end of the handshake";
         return err;
     }
     if (!line->proved)
-        line->come += (uint32_t)got;
+        line->received += (uint32_t)got;
     if (got == 0)
         return KV_OK;
     err = kvi_tls_feed(line->tls, t->cipher, got, &taken);
@@ -277,14 +277,15 @@ int kvi_tcp_connection_fetch(struct kvi_tcp_connection *line)
     return KV_OK;
 }
 
-int kvi_tcp_connection_receive(struct kvi_tcp_connection *line, void *out, size_t room, size_t *got)
+int kvi_tcp_connection_receive(struct kvi_tcp_connection *line, void *out, size_t capacity,
+                               size_t *got)
 {
     int err;
 
     *got = 0;
     if (!line->tls)
-        return receive(line, out, room, got);
-    err = kvi_tls_read(line->tls, out, room, got);
+        return receive(line, out, capacity, got);
+    err = kvi_tls_read(line->tls, out, capacity, got);
     if (err == KV_ENOTFOUND)
         line->why = "the peer closed the connection";
     else if (err)

@@ -54,15 +54,15 @@ void kvi_tcp_frame_head(uint8_t out[KVI_TCP_FRAME_HEAD], size_t message_len)
 
 enum kvi_tcp_scan kvi_tcp_frame_scan(const uint8_t *bytes, size_t len, size_t *message_len)
 {
-    uint32_t said = 0;
+    uint32_t announced = 0;
 
     *message_len = 0;
     if (len < KVI_TCP_FRAME_HEAD)
         return KVI_TCP_MORE;
     for (unsigned i = 0; i < KVI_TCP_FRAME_HEAD; i++)
-        said |= (uint32_t)bytes[i] << (8 * i);
-    *message_len = said;
-    if (said == 0 || said > KVI_TCP_MESSAGE_MAX)
+        announced |= (uint32_t)bytes[i] << (8 * i);
+    *message_len = announced;
+    if (announced == 0 || announced > KVI_TCP_MESSAGE_MAX)
         return KVI_TCP_WRONG;
-    return len - KVI_TCP_FRAME_HEAD < said ? KVI_TCP_MORE : KVI_TCP_WHOLE;
+    return len - KVI_TCP_FRAME_HEAD < announced ? KVI_TCP_MORE : KVI_TCP_WHOLE;
 }

@@ -18,7 +18,8 @@
 #include <string.h>
 #include <unistd.h>
 
-#define ROOM_MIN ((size_t)16 << 10) /* free space in which the rest of a message is received */
+/* Free space in which the rest of a message is received. */
+#define FREE_SPACE_MIN ((size_t)16 << 10)
 
 struct kvi_tcp_inbound {
     kv_tcp *tcp;
@@ -28,7 +29,7 @@ struct kvi_tcp_inbound {
     struct kvi_tcp_chunk *kept; /* received bytes that are still to be processed, from `from` to
                                    `end`; NULL: none */
     bool proved, held, is_resumed;
-    size_t come;       /* bytes received before it was authenticated */
+    size_t received;   /* bytes received before it was authenticated */
     uint64_t deadline; /* for the authentication; afterwards for the current message; 0: none */
     enum kvi_tcp_counter fault;
     char from[KVI_TCP_SOCKADDR_TEXT];      /* the numeric address that it comes from */
@@ -228,14 +229,14 @@ static int digest_kept(struct kvi_tcp_inbound *c)
 }
 
 /* Makes space after the kept bytes: moves them to the start of their chunk, or to a large chunk. */
-static int make_room(struct kvi_tcp_inbound *c)
+static int make_space(struct kvi_tcp_inbound *c)
 {
     struct kvi_tcp_chunk *old = c->kept, *kept = old;
     size_t len = old->end - old->from;
 
-    if (old->size - old->end >= ROOM_MIN)
+    if (old->size - old->end >= FREE_SPACE_MIN)
         return KV_OK;
-    if (old->size - len < ROOM_MIN && old->size < KVI_TCP_CHUNK_LARGE) {
+    if (old->size - len < FREE_SPACE_MIN && old->size < KVI_TCP_CHUNK_LARGE) {
         kept = kvi_tcp_pool_take(&c->tcp->pool, KVI_TCP_CHUNK_LARGE);
         if (!kept)
             return KV_ENOMEM;
@@ -253,21 +254,21 @@ static int make_room(struct kvi_tcp_inbound *c)
 
 /* --- reading ------------------------------------------------------------------------------ */
 
-static int take(struct kvi_tcp_inbound *c, void *out, size_t room, size_t *got)
+static int take(struct kvi_tcp_inbound *c, void *out, size_t capacity, size_t *got)
 {
-    size_t limit = c->tcp->limits.handshake_bytes - c->come;
+    size_t limit = c->tcp->limits.handshake_bytes - c->received;
     int err;
 
-    if (!c->proved && room > limit)
-        room = limit;
-    if (room == 0) {
+    if (!c->proved && capacity > limit)
+        capacity = limit;
+    if (capacity == 0) {
         c->fault = KVI_TCP_FAILED_HANDSHAKE;
         c->line->why = "the peer sent too much data before it identified itself";
         return KV_EACCES;
     }
-    err = kvi_tcp_connection_receive(c->line, out, room, got);
+    err = kvi_tcp_connection_receive(c->line, out, capacity, got);
     if (!err && !c->proved)
-        c->come += *got;
+        c->received += *got;
     return err;
 }
 
@@ -278,7 +279,7 @@ static int read_some(struct kvi_tcp_inbound *c, size_t *got)
     int err;
 
     if (c->kept) {
-        err = make_room(c);
+        err = make_space(c);
         if (!err)
             err = take(c, c->kept->data + c->kept->end, c->kept->size - c->kept->end, got);
         if (err || *got == 0)

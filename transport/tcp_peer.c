@@ -93,7 +93,7 @@ static bool is_idle(const struct kvi_tcp_peer *p)
 }
 
 /* Removes the idle peer that has been unused for the longest time. */
-static bool make_room(kv_tcp *t)
+static bool make_space(kv_tcp *t)
 {
     struct kvi_tcp_peer *oldest = NULL;
 
@@ -113,7 +113,7 @@ static int create(kv_tcp *t, const char *text, uint32_t hash, struct kvi_tcp_pee
 
     if (!kvi_tcp_address_parse(text, &address))
         return kv_fail(KV_EINVAL, "the peer's address is invalid: use host:port");
-    if (t->peer_count >= t->limits.peers && !make_room(t)) {
+    if (t->peer_count >= t->limits.peers && !make_space(t)) {
         kvi_tcp_note(t, KVI_TCP_REFUSED_BUSY, KV_LOG_WARN, "tcp-too-many-addresses", NULL);
         return kv_fail(KV_EBUSY, "too many peer addresses are in use");
     }
@@ -201,7 +201,7 @@ static void line_failed(struct kvi_tcp_peer *p, int err, const char *why)
 
 /* Checks whether the peer has closed the connection. It must not send anything on a connection that
  * this node opened. */
-static void look_for_end(struct kvi_tcp_peer *p)
+static void check_for_end(struct kvi_tcp_peer *p)
 {
     struct kvi_tcp_connection *line = p->line;
     size_t got = 0;
@@ -225,7 +225,7 @@ static void write_failed(struct kvi_tcp_peer *p, int err)
 
     (void)snprintf(why, sizeof why, "%s", p->line->why);
     if (p->line->tls && err == KV_EIO)
-        look_for_end(p);
+        check_for_end(p);
     if (p->state == KVI_TCP_READY)
         line_failed(p, err, why);
 }
@@ -296,7 +296,7 @@ static bool is_full(const struct kvi_tcp_peer *p, size_t len, bool urgent)
 
 /* Closes a connection to this node itself. Its host name stands for several nodes, and may have led
  * here because the others were down. The next message looks it up again. */
-static void leave_oneself(struct kvi_tcp_peer *p)
+static void disconnect_from_self(struct kvi_tcp_peer *p)
 {
     if (p->state != KVI_TCP_READY || !p->is_own || p->queue.bytes > 0 ||
         uv_hrtime() < p->ready_at + OWN_NS)
@@ -308,7 +308,7 @@ static void leave_oneself(struct kvi_tcp_peer *p)
 /* Returns true if the peer is connected, or is being connected. */
 static bool is_reachable(struct kvi_tcp_peer *p)
 {
-    leave_oneself(p);
+    disconnect_from_self(p);
     if (p->state != KVI_TCP_IDLE)
         return true;
     p->tcp->now = uv_hrtime();
@@ -467,7 +467,7 @@ void kvi_tcp_peer_event(void *owner, int status, int events)
         return;
     }
     if (status || (events & UV_READABLE))
-        look_for_end(p);
+        check_for_end(p);
     if (p->state == KVI_TCP_READY && status)
         kvi_tcp_peer_fail(p, KVI_TCP_FAILED_RESET, "the connection failed");
     if (p->state == KVI_TCP_READY && (events & UV_WRITABLE))

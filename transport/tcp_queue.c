@@ -7,9 +7,9 @@
 
 #include "tcp_frame.h"
 
-#define WASTE_MAX  ((size_t)64 << 10)
-#define STEP       ((size_t)4 << 10)
-#define SMALL_ROOM (KVI_TCP_CHUNK_BYTES - sizeof(struct kvi_tcp_chunk))
+#define WASTE_MAX      ((size_t)64 << 10)
+#define STEP           ((size_t)4 << 10)
+#define SMALL_CAPACITY (KVI_TCP_CHUNK_BYTES - sizeof(struct kvi_tcp_chunk))
 
 /* --- the pool ----------------------------------------------------------------------------- */
 
@@ -62,11 +62,11 @@ static size_t round_up(size_t size, size_t step)
 
 static struct kvi_tcp_chunk *take(struct kvi_tcp_pool *pool, size_t size, bool thrifty)
 {
-    bool small = size <= SMALL_ROOM;
+    bool small = size <= SMALL_CAPACITY;
     struct kvi_tcp_chunk *c = NULL;
 
     if (small)
-        size = thrifty ? round_up(size, STEP) : SMALL_ROOM;
+        size = thrifty ? round_up(size, STEP) : SMALL_CAPACITY;
     if (!thrifty || !small)
         c = shelf_take(pool, small ? &pool->small : &pool->large, size);
     if (!c) {
@@ -91,10 +91,10 @@ struct kvi_tcp_chunk *kvi_tcp_pool_take(struct kvi_tcp_pool *pool, size_t size)
 
 void kvi_tcp_pool_give(struct kvi_tcp_pool *pool, struct kvi_tcp_chunk *chunk)
 {
-    bool small = chunk->size == SMALL_ROOM;
+    bool small = chunk->size == SMALL_CAPACITY;
     struct kvi_tcp_free_chunks *shelf = small ? &pool->small : &pool->large;
 
-    if (chunk->size < SMALL_ROOM || shelf->count >= KVI_TCP_POOL_FREE ||
+    if (chunk->size < SMALL_CAPACITY || shelf->count >= KVI_TCP_POOL_FREE ||
         (pool->keep > 0 && pool->kept + memory_of(chunk) > pool->keep)) {
         pool->memory->free(pool->memory->user, chunk);
         return;
@@ -202,9 +202,9 @@ int kvi_tcp_queue_add(struct kvi_tcp_queue *q, struct kvi_tcp_pool *pool, const 
                       size_t count, size_t len, bool urgent)
 {
     size_t size = KVI_TCP_FRAME_HEAD + len;
-    enum kvi_tcp_class class = urgent              ? KVI_TCP_URGENT
-                               : size > SMALL_ROOM ? KVI_TCP_LONG
-                                                   : KVI_TCP_SHORT;
+    enum kvi_tcp_class class = urgent                  ? KVI_TCP_URGENT
+                               : size > SMALL_CAPACITY ? KVI_TCP_LONG
+                                                       : KVI_TCP_SHORT;
     struct kvi_tcp_chunk *c = chunk_for(q, pool, size, class);
     uint8_t *at;
 

@@ -149,7 +149,7 @@ static void put_number(struct line *l, const char *name, uint64_t number)
     put_field(l, name, text);
 }
 
-static void tell(const kv_tcp *t, int level, struct line *l)
+static void log_line(const kv_tcp *t, int level, struct line *l)
 {
     l->text[l->len] = '\0';
     t->log(t->log_user, level, l->text);
@@ -165,7 +165,7 @@ void kvi_tcp_log(kv_tcp *t, int level, const char *event, ...)
     va_start(fields, event);
     put_fields(&l, event, fields);
     va_end(fields);
-    tell(t, level, &l);
+    log_line(t, level, &l);
 }
 
 void kvi_tcp_note(kv_tcp *t, enum kvi_tcp_counter what, int level, const char *event, ...)
@@ -175,16 +175,16 @@ void kvi_tcp_note(kv_tcp *t, enum kvi_tcp_counter what, int level, const char *e
     va_list fields;
 
     kvi_tcp_count(t, what, 1);
-    note->untold++;
+    note->unlogged++;
     if (!t->log || t->now < note->next_ns)
         return;
     va_start(fields, event);
     put_fields(&l, event, fields);
     va_end(fields);
-    put_number(&l, "count", note->untold);
+    put_number(&l, "count", note->unlogged);
     put_number(&l, "total", get(t, what));
-    tell(t, level, &l);
-    note->untold = 0;
+    log_line(t, level, &l);
+    note->unlogged = 0;
     note->next_ns = t->now + QUIET_NS;
 }
 

@@ -73,7 +73,7 @@ int kvi_tls_handshake(struct kvi_tls_session *s);
  *  has closed the stream properly. KV_EACCES: the data is not from the peer, or the peer has
  *  refused this side (the detail tells which). KV_ENOMEM. If the connection ends without
  *  KV_ENOTFOUND, the stream is truncated, which the caller must detect. */
-int kvi_tls_read(struct kvi_tls_session *s, void *out, size_t room, size_t *got);
+int kvi_tls_read(struct kvi_tls_session *s, void *out, size_t capacity, size_t *got);
 
 /** Encrypts *taken bytes, as many as fit. KV_EACCES: the session has failed; KV_ENOMEM. */
 int kvi_tls_write(struct kvi_tls_session *s, const void *bytes, size_t len, size_t *taken);

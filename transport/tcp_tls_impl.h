@@ -71,10 +71,10 @@ int kvi_tls_pem_use(struct kvi_tls *t, const kv_tls *tls);
 void *kvi_tls_alloc(const kv_allocator *memory, size_t bytes);
 void kvi_tls_release(const kv_allocator *memory, void *old);
 
-/** Makes space for len more bytes, within the limit of KVI_TLS_PENDING_MAX. *room is the space
+/** Makes space for len more bytes, within the limit of KVI_TLS_PENDING_MAX. *capacity is the space
  *  available then, possibly less than len. KV_ENOMEM, without a detail. */
 int kvi_tls_queue_reserve(struct kvi_tls_queue *q, const kv_allocator *memory, size_t len,
-                          size_t *room);
+                          size_t *capacity);
 /** Appends bytes to space that was reserved. */
 void kvi_tls_queue_put(struct kvi_tls_queue *q, const void *bytes, size_t len);
 /** Removes the first len bytes, or all if there are fewer. */

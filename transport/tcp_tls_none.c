@@ -56,11 +56,11 @@ int kvi_tls_handshake(struct kvi_tls_session *s)
     return no_tls();
 }
 
-int kvi_tls_read(struct kvi_tls_session *s, void *out, size_t room, size_t *got)
+int kvi_tls_read(struct kvi_tls_session *s, void *out, size_t capacity, size_t *got)
 {
     (void)s;
     (void)out;
-    (void)room;
+    (void)capacity;
     (void)got;
     return no_tls();
 }

@@ -5,9 +5,9 @@
  *    ciphertext, perhaps an alert, can still be sent.
  * 2. OpenSSL's error queue is cleared before each call that SSL_get_error() evaluates, and before
  *    returning.
- * 3. Plaintext is encrypted only if there is space for the whole record and for CONTROL_ROOM bytes,
- *    which are reserved for OpenSSL's own messages (alerts, key updates). So no partly written
- *    record waits inside OpenSSL.
+ * 3. Plaintext is encrypted only if there is space for the whole record and for CONTROL_SPACE
+ *    bytes, which are reserved for OpenSSL's own messages (alerts, key updates). So no partly
+ *    written record waits inside OpenSSL.
  *
  * Runs on the thread of the caller.
  */
@@ -21,10 +21,11 @@
 #include <openssl/crypto.h>
 #include <openssl/err.h>
 
-#define RECORD_MAX   ((size_t)16 << 10) /* plaintext per record; RFC 8446, 5.1 */
-#define RECORD_MORE  ((size_t)64) /* overhead of a record: header, type and tag have 22 bytes */
-#define RECORD_LEAST ((size_t)1 << 10) /* a smaller record is written only if it has all the rest */
-#define CONTROL_ROOM ((size_t)1 << 10)
+#define RECORD_MAX    ((size_t)16 << 10) /* plaintext per record; RFC 8446, 5.1 */
+#define RECORD_MORE   ((size_t)64) /* overhead of a record: header, type and tag have 22 bytes */
+/* A smaller record is written only if it has all the rest. */
+#define RECORD_LEAST  ((size_t)1 << 10)
+#define CONTROL_SPACE ((size_t)1 << 10)
 
 /* --- Errors ----------------------------------------------------------------------------------- */
 
@@ -106,16 +107,16 @@ void kvi_tls_session_free(struct kvi_tls_session *s)
 
 int kvi_tls_feed(struct kvi_tls_session *s, const void *bytes, size_t len, size_t *taken)
 {
-    size_t room = 0;
+    size_t capacity = 0;
 
     if (s->failed)
         return failed(s);
-    if (kvi_tls_queue_reserve(&s->in, &s->tls->memory, len, &room))
+    if (kvi_tls_queue_reserve(&s->in, &s->tls->memory, len, &capacity))
         return fail_by(s, KV_ENOMEM, "cannot allocate memory for TLS");
-    if (room > len)
-        room = len;
-    kvi_tls_queue_put(&s->in, bytes, room);
-    *taken = room;
+    if (capacity > len)
+        capacity = len;
+    kvi_tls_queue_put(&s->in, bytes, capacity);
+    *taken = capacity;
     return KV_OK;
 }
 
@@ -186,24 +187,24 @@ int kvi_tls_handshake(struct kvi_tls_session *s)
 
 /* --- Plaintext -------------------------------------------------------------------------------- */
 
-int kvi_tls_read(struct kvi_tls_session *s, void *out, size_t room, size_t *got)
+int kvi_tls_read(struct kvi_tls_session *s, void *out, size_t capacity, size_t *got)
 {
     int err = s->failed ? failed(s) : not_yet(s);
     size_t done = 0;
 
-    while (!err && done < room) {
+    while (!err && done < capacity) {
         size_t n = 0;
         int ok;
 
         ERR_clear_error();
-        ok = SSL_read_ex(s->ssl, (char *)out + done, room - done, &n);
+        ok = SSL_read_ex(s->ssl, (char *)out + done, capacity - done, &n);
         switch (SSL_get_error(s->ssl, ok)) {
         case SSL_ERROR_NONE:
             done += n;
             continue;
         case SSL_ERROR_WANT_READ:
         case SSL_ERROR_WANT_WRITE:
-            room = done;
+            capacity = done;
             break;
         case SSL_ERROR_ZERO_RETURN:
             err = KV_ENOTFOUND;
@@ -238,22 +239,23 @@ int kvi_tls_write(struct kvi_tls_session *s, const void *bytes, size_t len, size
     if (!err && s->closed)
         err = kv_fail(KV_EINVAL, "the TLS stream is closed");
     while (!err && done < len) {
-        size_t left = len - done, records = left / RECORD_MAX + 1, room = 0, n = 0;
+        size_t left = len - done, records = left / RECORD_MAX + 1, capacity = 0, n = 0;
 
         if (kvi_tls_queue_reserve(&s->out, &s->tls->memory,
-                                  left + records * RECORD_MORE + CONTROL_ROOM, &room)) {
+                                  left + records * RECORD_MORE + CONTROL_SPACE, &capacity)) {
             err = fail_by(s, KV_ENOMEM, "cannot allocate memory for TLS");
             break;
         }
-        room = room > RECORD_MORE + CONTROL_ROOM ? room - RECORD_MORE - CONTROL_ROOM : 0;
+        capacity =
+            capacity > RECORD_MORE + CONTROL_SPACE ? capacity - RECORD_MORE - CONTROL_SPACE : 0;
         if (left > RECORD_MAX)
             left = RECORD_MAX;
-        if (room < left && room < RECORD_LEAST)
+        if (capacity < left && capacity < RECORD_LEAST)
             break;
         err = renew(s);
         ERR_clear_error();
-        if (!err &&
-            !SSL_write_ex(s->ssl, (const char *)bytes + done, room < left ? room : left, &n))
+        if (!err && !SSL_write_ex(s->ssl, (const char *)bytes + done,
+                                  capacity < left ? capacity : left, &n))
             err = fail(s);
         done += n;
         s->records++;
@@ -271,7 +273,7 @@ void kvi_tls_close(struct kvi_tls_session *s)
         return;
     s->closed = true;
     ERR_clear_error();
-    SSL_shutdown(s->ssl); /* the one record that this writes fits into CONTROL_ROOM */
+    SSL_shutdown(s->ssl); /* the one record that this writes fits into CONTROL_SPACE */
     ERR_clear_error();
 }
 

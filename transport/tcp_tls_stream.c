@@ -54,7 +54,7 @@ static int grow(struct kvi_tls_queue *q, const kv_allocator *memory, size_t want
 }
 
 int kvi_tls_queue_reserve(struct kvi_tls_queue *q, const kv_allocator *memory, size_t len,
-                          size_t *room)
+                          size_t *capacity)
 {
     size_t waiting = q->end - q->start;
     size_t most = KVI_TLS_PENDING_MAX - waiting;
@@ -71,7 +71,7 @@ int kvi_tls_queue_reserve(struct kvi_tls_queue *q, const kv_allocator *memory, s
                 return err;
         }
     }
-    *room = q->cap - q->end;
+    *capacity = q->cap - q->end;
     return KV_OK;
 }
 
@@ -125,23 +125,23 @@ static int stream_read(BIO *bio, char *out, int len)
 static int stream_write(BIO *bio, const char *bytes, int len)
 {
     struct kvi_tls_session *s = BIO_get_data(bio);
-    size_t room = 0;
+    size_t capacity = 0;
 
     BIO_clear_retry_flags(bio);
     if (len <= 0)
         return 0;
-    if (kvi_tls_queue_reserve(&s->out, &s->tls->memory, (size_t)len, &room)) {
+    if (kvi_tls_queue_reserve(&s->out, &s->tls->memory, (size_t)len, &capacity)) {
         s->no_memory = true;
         return -1;
     }
-    if (room == 0) {
+    if (capacity == 0) {
         BIO_set_retry_write(bio);
         return -1;
     }
-    if (room > (size_t)len)
-        room = (size_t)len;
-    kvi_tls_queue_put(&s->out, bytes, room);
-    return (int)room;
+    if (capacity > (size_t)len)
+        capacity = (size_t)len;
+    kvi_tls_queue_put(&s->out, bytes, capacity);
+    return (int)capacity;
 }
 
 static long stream_ctrl(BIO *bio, int what, long number, void *pointer)

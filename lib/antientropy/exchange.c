@@ -31,7 +31,7 @@ void kvi_exchange_init(kvi_exchange *s, kvi_replica *r, kvi_trees *trees, uint64
     s->trees = trees;
     s->period_ns = period_ns ? period_ns : KVI_EXCHANGE_PERIOD_NS;
     kvi_list_init(&s->repairs);
-    kvi_list_init(&s->mends);
+    kvi_list_init(&s->key_repairs);
     kvi_buf_init(&s->keys.after, r->mem);
     kvi_buf_init(&s->keys.theirs, r->mem);
     kvi_digests_init(&s->keys.own, r->mem);
@@ -46,7 +46,7 @@ void kvi_exchange_init(kvi_exchange *s, kvi_replica *r, kvi_trees *trees, uint64
 void kvi_exchange_deinit(kvi_exchange *s)
 {
     KVI_ASSERT(kvi_list_empty(&s->repairs));
-    KVI_ASSERT(s->fetch.under_way == 0 && !s->fetch.syncing);
+    KVI_ASSERT(s->fetch.in_flight == 0 && !s->fetch.syncing);
     kvi_key_repair_drop_waiting(s);
     kvi_buf_deinit(&s->fetch.after);
     kvi_buf_deinit(&s->fetch.page);
@@ -106,7 +106,7 @@ void kvi_exchange_send_request(kvi_exchange *s)
 
 /* --- the end of an exchange ------------------------------------------------------------------ */
 
-static void tell(const kvi_exchange *s)
+static void log_result(const kvi_exchange *s)
 {
     const kvi_exchange_counts *c = &s->counts;
 
@@ -127,7 +127,7 @@ static void end_session(kvi_exchange *s)
     stats->syncs_failed += err != KV_OK;
     stats->sync_received += s->counts.received;
     stats->sync_sent += s->counts.sent;
-    tell(s);
+    log_result(s);
     s->peer = 0;
     s->err = KV_OK;
     s->range_count = 0;
@@ -144,7 +144,7 @@ static void end_session(kvi_exchange *s)
 void kvi_exchange_end_if_idle(kvi_exchange *s)
 {
     KVI_ASSERT(s->peer && s->err);
-    if (!s->keys.reading && s->mend_count == 0 && s->fetch.under_way == 0 && !s->fetch.syncing)
+    if (!s->keys.reading && s->repair_count == 0 && s->fetch.in_flight == 0 && !s->fetch.syncing)
         end_session(s);
 }
 
@@ -340,7 +340,7 @@ void kvi_exchange_continue(kvi_exchange *s)
             kvi_exchange_fetch_begin(s, &range);
         else
             kvi_exchange_keys_begin(s, &range);
-    } else if (s->mend_count == 0) {
+    } else if (s->repair_count == 0) {
         end_session(s);
     }
 }

@@ -141,7 +141,7 @@ typedef struct kvi_exchange_fetch {
     kvi_buf page;
     uint64_t generation;    /* of the page (replica/generations.h) */
     kvi_wire_items_iter it; /* over the entries of the page that are still to be written */
-    uint32_t under_way;     /* updates in progress */
+    uint32_t in_flight;     /* updates in progress */
     bool more, syncing;
     kvi_store_sync sync;
     uint64_t asked_ns, resume_ns; /* when the last page was requested, and when the next will be */
@@ -193,9 +193,9 @@ typedef struct kvi_exchange {
 
     kvi_exchange_keys keys;
     kvi_exchange_fetch fetch;
-    kvi_list mends;
-    uint32_t mend_count;
-    uint64_t mend_bytes;
+    kvi_list key_repairs;
+    uint32_t repair_count;
+    uint64_t repair_bytes;
 } kvi_exchange;
 
 /** period_ns: see kvi_replication_config. */

@@ -109,7 +109,7 @@ static void free_piece(piece *p)
 {
     const kvi_mem *mem = p->sync->replica->mem;
 
-    p->sync->fetch.under_way--;
+    p->sync->fetch.in_flight--;
     kvi_update_release(&p->update, mem);
     kvi_object_deinit(&p->incoming);
     kvi_mem_free(mem, p);
@@ -155,7 +155,7 @@ static int begin_piece(kvi_exchange *s, const kvi_wire_entry *entry)
     if (!p)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for an incoming object");
     p->sync = s;
-    s->fetch.under_way++;
+    s->fetch.in_flight++;
     kvi_object_init(&p->incoming, r->mem);
     err = kvi_apply_decode(r, &p->incoming, entry->object);
     if (!err)
@@ -182,12 +182,12 @@ static void pump(kvi_exchange *s)
     kvi_exchange_fetch *f = &s->fetch;
     kvi_wire_entry entry;
 
-    while (f->under_way < KVI_EXCHANGE_FETCH_UPDATES && kvi_wire_entries_next(&f->it, &entry)) {
+    while (f->in_flight < KVI_EXCHANGE_FETCH_UPDATES && kvi_wire_entries_next(&f->it, &entry)) {
         s->counts.compared++;
         s->counts.different++;
         s->counts.failed += begin_piece(s, &entry) != KV_OK;
     }
-    if (f->under_way == 0)
+    if (f->in_flight == 0)
         end_page(s);
 }
 
@@ -205,10 +205,10 @@ static int check_page(kvi_exchange *s, const kvi_wire_scan_answer *m)
 
     kvi_wire_items_begin(&it, m->items);
     while (kvi_wire_entries_next(&it, &entry)) {
-        bool behind = entry.token != f->token_from ? entry.token > f->token_from
-                                                   : kvi_slice_cmp(entry.key, last) > 0;
+        bool past = entry.token != f->token_from ? entry.token > f->token_from
+                                                 : kvi_slice_cmp(entry.key, last) > 0;
 
-        if (!behind || entry.token > f->token_to || entry.token != kvi_ring_token(ring, entry.key))
+        if (!past || entry.token > f->token_to || entry.token != kvi_ring_token(ring, entry.key))
             return kvi_error_set(KV_ECORRUPT, "a node has sent objects that were not requested");
         f->token_from = entry.token;
         last = entry.key;

@@ -76,7 +76,7 @@ static void leave(kvi_exchange *s)
     kvi_exchange_continue(s);
 }
 
-static void begin_mending(kvi_exchange *s)
+static void begin_repairs(kvi_exchange *s)
 {
     kvi_exchange_keys *k = &s->keys;
     int err;
@@ -109,7 +109,7 @@ static void own_read(kvi_digests *d)
     } else if (s->err) {
         kvi_exchange_end_if_idle(s);
     } else {
-        begin_mending(s);
+        begin_repairs(s);
     }
 }
 
@@ -124,7 +124,7 @@ void kvi_exchange_keys_answered(kvi_exchange *s, const kvi_wire_digests_answer *
     if (err)
         kvi_exchange_abort(s, err);
     else
-        begin_mending(s);
+        begin_repairs(s);
 }
 
 static void ask_pages(kvi_exchange *s)
@@ -178,7 +178,7 @@ static bool is_too_long(const kvi_exchange *s, const kvi_wire_digest *own)
            c->too_long(c->user, s->peer, own->bytes + own->key.len);
 }
 
-/* Returns true if the exchange repairs a key that only one node has. c: as in look(). */
+/* Returns true if the exchange repairs a key that only one node has. c: as in compare_next(). */
 static bool is_wanted(const kvi_exchange *s, int c)
 {
     return c < 0 ? s->purpose != KVI_EXCHANGE_INCOMING : s->purpose != KVI_EXCHANGE_ORPHANS;
@@ -195,11 +195,11 @@ static bool is_included(const kvi_exchange *s, uint64_t token)
 }
 
 /* Compares the lowest key that is left, and starts to repair it if the nodes differ. */
-static int look(kvi_exchange *s)
+static int compare_next(kvi_exchange *s)
 {
     kvi_exchange_keys *k = &s->keys;
     side *own = &k->sides[0], *theirs = &k->sides[1], *first;
-    bool gives = s->purpose == KVI_EXCHANGE_ORPHANS, included;
+    bool outgoing = s->purpose == KVI_EXCHANGE_ORPHANS, included;
     uint64_t bytes;
     int c, err = KV_OK;
 
@@ -217,7 +217,7 @@ static int look(kvi_exchange *s)
             s->counts.failed++;
         else
             err = kvi_key_repair_begin(s, k->space, first->token, first->next.key, bytes,
-                                       c >= 0 && !gives);
+                                       c >= 0 && !outgoing);
     }
     if (!err && c <= 0)
         err = advance(s, own);
@@ -226,9 +226,9 @@ static int look(kvi_exchange *s)
     return err;
 }
 
-static bool has_room(const kvi_exchange *s)
+static bool can_start_repair(const kvi_exchange *s)
 {
-    return s->mend_count < KVI_KEY_REPAIRS_MAX && s->mend_bytes < KVI_KEY_REPAIRS_BYTES_MAX;
+    return s->repair_count < KVI_KEY_REPAIRS_MAX && s->repair_bytes < KVI_KEY_REPAIRS_BYTES_MAX;
 }
 
 /* Requests the next pages if a limit has ended one of these: they begin where it ended, because
@@ -254,8 +254,8 @@ void kvi_exchange_keys_pump(kvi_exchange *s)
     int err = KV_OK;
 
     KVI_ASSERT(k->ready);
-    while (!err && has_room(s) && !is_through(&k->sides[0], &k->sides[1]))
-        err = look(s);
+    while (!err && can_start_repair(s) && !is_through(&k->sides[0], &k->sides[1]))
+        err = compare_next(s);
     if (err) {
         kvi_exchange_abort(s, err);
         return;

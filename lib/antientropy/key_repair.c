@@ -15,7 +15,7 @@
 #include "base/error.h"
 #include "tombstones/gc_scan.h"
 
-typedef struct mend {
+typedef struct key_repair {
     kvi_list link;
     kvi_exchange *sync;
     uint32_t space;
@@ -30,18 +30,18 @@ typedef struct mend {
     uint64_t id;         /* of the request in flight; 0: none */
     unsigned sends;
     uint64_t resend_ns;
-} mend;
+} key_repair;
 
 /* --- the end --------------------------------------------------------------------------------- */
 
-static void free_mend(mend *m)
+static void free_repair(key_repair *m)
 {
     kvi_exchange *s = m->sync;
     const kvi_mem *mem = s->replica->mem;
 
     kvi_list_remove(&m->link);
-    s->mend_count--;
-    s->mend_bytes -= m->bytes;
+    s->repair_count--;
+    s->repair_bytes -= m->bytes;
     kvi_update_release(&m->update, mem);
     kvi_object_deinit(&m->incoming);
     kvi_buf_deinit(&m->key);
@@ -49,12 +49,12 @@ static void free_mend(mend *m)
     kvi_mem_free(mem, m);
 }
 
-static void end(mend *m, int err)
+static void end(key_repair *m, int err)
 {
     kvi_exchange *s = m->sync;
 
     s->counts.failed += err != KV_OK;
-    free_mend(m);
+    free_repair(m);
     if (s->err)
         kvi_exchange_end_if_idle(s);
     else
@@ -68,7 +68,7 @@ bool kvi_key_repair_store_refuses(int err)
 
 /* Ends a repair with err. If one of the two stores accepts no writes, aborts the exchange, because
  * it could repair no other key either. why: the error of that store. */
-static void end_refused(mend *m, int err, int why)
+static void end_refused(key_repair *m, int err, int why)
 {
     kvi_exchange *s = m->sync;
 
@@ -81,24 +81,24 @@ void kvi_key_repair_drop_waiting(kvi_exchange *s)
 {
     kvi_list *next;
 
-    for (kvi_list *l = s->mends.next; l != &s->mends; l = next) {
-        mend *m = KVI_CONTAINER_OF(l, mend, link);
+    for (kvi_list *l = s->key_repairs.next; l != &s->key_repairs; l = next) {
+        key_repair *m = KVI_CONTAINER_OF(l, key_repair, link);
 
         next = l->next;
         if (!m->updating)
-            free_mend(m);
+            free_repair(m);
     }
 }
 
 /* --- requests -------------------------------------------------------------------------------- */
 
-static bool is_merged(const mend *m)
+static bool is_merged(const key_repair *m)
 {
     return m->update.items != NULL;
 }
 
 /* Before the merge: requests the peer's version. After it: sends the merged version to the peer. */
-static int send_question(mend *m)
+static int send_question(key_repair *m)
 {
     kvi_replica *r = m->sync->replica;
     kvi_slice key = kvi_buf_slice(&m->key);
@@ -118,17 +118,17 @@ static int send_question(mend *m)
     return err;
 }
 
-static int ask(mend *m)
+static int ask(key_repair *m)
 {
     m->id = kvi_replica_new_id(m->sync->replica);
     m->sends = 0;
     return send_question(m);
 }
 
-static mend *find(const kvi_exchange *s, uint64_t id)
+static key_repair *find(const kvi_exchange *s, uint64_t id)
 {
-    KVI_LIST_EACH(l, &s->mends) {
-        mend *m = KVI_CONTAINER_OF(l, mend, link);
+    KVI_LIST_EACH(l, &s->key_repairs) {
+        key_repair *m = KVI_CONTAINER_OF(l, key_repair, link);
 
         if (m->id == id && id != 0)
             return m;
@@ -167,7 +167,7 @@ static bool has_same_siblings(const kvi_object *a, const kvi_object *b)
  * again. Never true while the ring changes: then nothing is collected, but a node may have just
  * received the generation of another one, and new owners need everything that the old ones have.
  * Nor for orphaned data, which is deleted after the exchange. */
-static bool is_going(const mend *m, const kvi_object *own)
+static bool is_to_be_deleted(const key_repair *m, const kvi_object *own)
 {
     const kvi_replica *r = m->sync->replica;
     kvi_generation at = kvi_generations_at(&r->generations, m->token);
@@ -198,10 +198,10 @@ int kvi_key_repair_merge(const kvi_exchange *s, kvi_update_item *item, const kvi
 
 static int merge_decide(kvi_update *u)
 {
-    mend *m = u->user;
+    key_repair *m = u->user;
     int err = KV_OK;
 
-    m->young = is_going(m, &u->items[0].object);
+    m->young = is_to_be_deleted(m, &u->items[0].object);
     if (!m->young)
         err = kvi_key_repair_merge(m->sync, &u->items[0], &m->incoming, &m->young);
 
@@ -211,7 +211,7 @@ static int merge_decide(kvi_update *u)
 
 static void merge_done(kvi_update *u, int err)
 {
-    mend *m = u->user;
+    key_repair *m = u->user;
     kvi_exchange *s = m->sync;
     kvi_slice now = kvi_buf_slice(&u->items[0].bytes);
     bool lacks = now.len > 0 && !kvi_slice_eq(now, kvi_buf_slice(&m->theirs)); /* the peer */
@@ -231,7 +231,7 @@ static void merge_done(kvi_update *u, int err)
         end_refused(m, err, err);
 }
 
-static int merge(mend *m)
+static int merge(key_repair *m)
 {
     kvi_replica *r = m->sync->replica;
     int err =
@@ -258,7 +258,7 @@ static int merge(mend *m)
 
 void kvi_key_repair_answered(kvi_exchange *s, const kvi_wire_read_answer *answer)
 {
-    mend *m = find(s, answer->id);
+    key_repair *m = find(s, answer->id);
     int err;
 
     if (!m || is_merged(m))
@@ -278,7 +278,7 @@ void kvi_key_repair_answered(kvi_exchange *s, const kvi_wire_read_answer *answer
 
 void kvi_key_repair_acked(kvi_exchange *s, const kvi_wire_apply_ack *ack)
 {
-    mend *m = find(s, ack->id);
+    key_repair *m = find(s, ack->id);
 
     if (!m || !is_merged(m))
         return;
@@ -291,7 +291,7 @@ void kvi_key_repair_acked(kvi_exchange *s, const kvi_wire_apply_ack *ack)
 
 static void refreshed(kvi_refresh *refresh)
 {
-    mend *m = KVI_CONTAINER_OF(refresh, mend, refresh);
+    key_repair *m = KVI_CONTAINER_OF(refresh, key_repair, refresh);
 
     m->updating = false;
     if (refresh->err == KV_ECANCELED)
@@ -301,7 +301,7 @@ static void refreshed(kvi_refresh *refresh)
     end(m, refresh->err);
 }
 
-static int refresh(mend *m)
+static int refresh(key_repair *m)
 {
     kvi_replica_proposer *proposer = &m->sync->replica->proposer;
     int err;
@@ -321,7 +321,7 @@ int kvi_key_repair_begin(kvi_exchange *s, uint32_t space, uint64_t token, kvi_sl
                          uint64_t bytes, bool there)
 {
     const kvi_mem *mem = s->replica->mem;
-    mend *m = kvi_mem_zalloc(mem, 1, sizeof *m);
+    key_repair *m = kvi_mem_zalloc(mem, 1, sizeof *m);
     int err;
 
     if (!m)
@@ -331,9 +331,9 @@ int kvi_key_repair_begin(kvi_exchange *s, uint32_t space, uint64_t token, kvi_sl
     m->token = token;
     m->bytes = bytes;
     m->generation = KVI_GENERATION_FRESH;
-    kvi_list_push_back(&s->mends, &m->link);
-    s->mend_count++;
-    s->mend_bytes += bytes;
+    kvi_list_push_back(&s->key_repairs, &m->link);
+    s->repair_count++;
+    s->repair_bytes += bytes;
     kvi_buf_init(&m->key, mem);
     kvi_buf_init(&m->theirs, mem);
     kvi_object_init(&m->incoming, mem);
@@ -343,17 +343,17 @@ int kvi_key_repair_begin(kvi_exchange *s, uint32_t space, uint64_t token, kvi_sl
     else if (!err)
         err = there ? ask(m) : merge(m);
     if (err)
-        free_mend(m);
+        free_repair(m);
     return err;
 }
 
 /* Returns the first repair whose answer is overdue; NULL: none. */
-static mend *late(const kvi_exchange *s)
+static key_repair *late(const kvi_exchange *s)
 {
     const kvi_cluster *c = s->replica->cluster;
 
-    KVI_LIST_EACH(l, &s->mends) {
-        mend *m = KVI_CONTAINER_OF(l, mend, link);
+    KVI_LIST_EACH(l, &s->key_repairs) {
+        key_repair *m = KVI_CONTAINER_OF(l, key_repair, link);
 
         if (!m->id || m->resend_ns > c->now_ns)
             continue;
@@ -366,7 +366,7 @@ static mend *late(const kvi_exchange *s)
 
 void kvi_key_repair_tick(kvi_exchange *s)
 {
-    mend *m;
+    key_repair *m;
 
     while (s->peer && !s->err && (m = late(s)) != NULL)
         if (m->sends >= KVI_EXCHANGE_SENDS || send_question(m))
@@ -377,8 +377,8 @@ uint64_t kvi_key_repair_deadline(const kvi_exchange *s)
 {
     uint64_t due = UINT64_MAX;
 
-    KVI_LIST_EACH(l, &s->mends) {
-        const mend *m = KVI_CONTAINER_OF(l, mend, link);
+    KVI_LIST_EACH(l, &s->key_repairs) {
+        const key_repair *m = KVI_CONTAINER_OF(l, key_repair, link);
 
         if (m->id)
             due = kvi_min_u64(due, m->resend_ns);

@@ -15,7 +15,7 @@ static bool is_link(const kvi_cluster *c, const uint64_t *list, unsigned a, unsi
 }
 
 /* Spreads the rare exchanges over the rounds, differently after each restart. */
-static bool is_rare_turn(const kvi_cluster *c, uint64_t node, uint64_t round)
+static bool is_rare_round(const kvi_cluster *c, uint64_t node, uint64_t round)
 {
     return kvi_mix64(c->session_id ^ node) % KVI_PARTNERS_RARE_ROUNDS ==
            round % KVI_PARTNERS_RARE_ROUNDS;
@@ -37,7 +37,7 @@ static uint64_t next_in_chains(const kvi_trees *t, uint64_t after, uint64_t roun
                 own++;
             for (unsigned i = 0; i < count && own < count; i++)
                 if (i != own && list[i] > after && (least == 0 || list[i] < least) &&
-                    (is_rare_turn(c, list[i], round) || is_link(c, list, own, i)) &&
+                    (is_rare_round(c, list[i], round) || is_link(c, list, own, i)) &&
                     c->reachable(c->user, list[i]))
                     least = list[i];
         }

@@ -53,7 +53,7 @@ typedef struct kvi_trees_slot {
     uint32_t partition;
     bool known;
     bool doubted;         /* the last run has built a different tree */
-    bool cramped;         /* there was not enough memory for the depth that it should have */
+    bool low_memory;      /* there was not enough memory for the depth that it should have */
     uint8_t wanted_depth; /* the depth that the last run has found necessary; 0: none */
     uint64_t since;       /* includes all writes up to this sequence number */
     kvi_tree tree;
@@ -81,8 +81,8 @@ typedef struct kvi_trees_space {
     /* Instead of slots: */
     bool summarized;
     bool rescan; /* the summary is to be built again, to get its shares */
-    /* All stored objects, also those of other nodes' partitions. `cramped`: there was no memory for
-     * slots. */
+    /* All stored objects, also those of other nodes' partitions. `low_memory`: there was no memory
+     * for slots. */
     kvi_trees_slot whole;
     kvi_trees_summary summary;
 } kvi_trees_space;
@@ -245,8 +245,8 @@ void kvi_trees_release(kvi_trees *t, size_t bytes);
  *  them. */
 static inline bool kvi_trees_wants_slots(const kvi_trees_space *space)
 {
-    return !space->whole.cramped && (space->space == KVI_RING_SPACE_DEFAULT ||
-                                     space->whole.tree.keys > KVI_TREES_SUMMARY_KEYS);
+    return !space->whole.low_memory && (space->space == KVI_RING_SPACE_DEFAULT ||
+                                        space->whole.tree.keys > KVI_TREES_SUMMARY_KEYS);
 }
 /** Replace the summary of a keyspace by slots with unknown trees, or its slots by an unknown
  *  summary. The slots match the ring, and no run may go on with this keyspace. false: there is no
@@ -269,7 +269,7 @@ enum kvi_trees_say kvi_trees_summary_sum(const kvi_trees *t, const kvi_trees_spa
                                          kvi_sum *sum);
 bool kvi_trees_summary_is_empty(const kvi_trees_summary *s, uint64_t first, uint64_t last);
 /** Returns true if the budget of the summaries allows this number of further shares. */
-bool kvi_trees_summary_has_room(const kvi_trees *t, size_t shares);
+bool kvi_trees_summary_has_space(const kvi_trees *t, size_t shares);
 void kvi_trees_summary_drop_shares(kvi_trees *t, kvi_trees_summary *s);
 /** Makes it the summary of an empty keyspace, which holds no memory. */
 void kvi_trees_summary_clear(kvi_trees *t, kvi_trees_summary *s);

@@ -49,8 +49,8 @@ void kvi_trees_balance(kvi_trees *t)
     for (kvi_trees_space *space = t->spaces; space < t->spaces + t->count; space++) {
         if (!space->summarized)
             continue;
-        space->whole.cramped = false;
-        if (space->summary.lacks_shares && kvi_trees_summary_has_room(t, shares += KVI_RING_N_MAX))
+        space->whole.low_memory = false;
+        if (space->summary.lacks_shares && kvi_trees_summary_has_space(t, shares += KVI_RING_N_MAX))
             space->rescan = true;
         if (kvi_trees_wants_slots(space) &&
             (!largest || space->whole.tree.keys > largest->whole.tree.keys))
@@ -61,6 +61,6 @@ void kvi_trees_balance(kvi_trees *t)
         keys >= largest->whole.tree.keys / DISPLACE_FACTOR)
         return;
     kvi_trees_take_slots(t, smallest);
-    largest->whole.cramped = false;
+    largest->whole.low_memory = false;
     (void)kvi_trees_give_slots(t, largest);
 }

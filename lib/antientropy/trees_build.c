@@ -46,7 +46,8 @@ kvi_tree *kvi_trees_building(kvi_trees *t, const kvi_trees_space *space, const k
 
 static bool is_due(const kvi_trees_slot *slot)
 {
-    return !slot->known || slot->doubted || (kvi_tree_is_too_coarse(&slot->tree) && !slot->cramped);
+    return !slot->known || slot->doubted ||
+           (kvi_tree_is_too_coarse(&slot->tree) && !slot->low_memory);
 }
 
 static unsigned depth_wanted(const kvi_trees_slot *slot)
@@ -301,7 +302,7 @@ static bool too_coarse(kvi_trees *t, uint64_t token)
     depth = kvi_tree_depth_for((tree->keys << 16) / (part + 1));
     if (depth <= tree->depth + 1u || tree->keys < KVI_TREES_PAGE_KEYS / 2)
         return false;
-    if (slot_at(t, t->run.done)->cramped)
+    if (slot_at(t, t->run.done)->low_memory)
         return false;
     slot_at(t, t->run.done)->wanted_depth = (uint8_t)depth;
     return true;
@@ -396,7 +397,7 @@ static int begin_trees(kvi_trees *t)
             run->count = i;
             return err;
         }
-        slot->cramped = depth < wanted;
+        slot->low_memory = depth < wanted;
     }
     return KV_OK;
 }

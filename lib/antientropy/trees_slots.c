@@ -268,8 +268,8 @@ bool kvi_trees_give_slots(kvi_trees *t, kvi_trees_space *space)
     kvi_trees_space with = {.space = space->space, .n = space->n};
 
     KVI_ASSERT(space->summarized && kvi_trees_match_ring(t));
-    if (space->whole.cramped || !make_slots(t, t->cluster->ring, NULL, 0, &with)) {
-        space->whole.cramped = true;
+    if (space->whole.low_memory || !make_slots(t, t->cluster->ring, NULL, 0, &with)) {
+        space->whole.low_memory = true;
         return false;
     }
     t->unknown += space->whole.known ? with.count : 0;
@@ -309,8 +309,8 @@ static void follow_space(kvi_trees *t, const kvi_ring_space *from, kvi_trees_spa
     }
     *out = (kvi_trees_space){.space = from->id, .n = from->policy.n};
     if (old || from->id == KVI_RING_SPACE_DEFAULT)
-        out->whole.cramped = !make_slots(t, ring, old, splits, out);
-    out->summarized = out->whole.cramped || (!old && from->id != KVI_RING_SPACE_DEFAULT);
+        out->whole.low_memory = !make_slots(t, ring, old, splits, out);
+    out->summarized = out->whole.low_memory || (!old && from->id != KVI_RING_SPACE_DEFAULT);
     if (!old)
         return;
     if (splits > 0)

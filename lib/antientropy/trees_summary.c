@@ -29,7 +29,7 @@ void kvi_trees_summary_clear(kvi_trees *t, kvi_trees_summary *s)
     *s = (kvi_trees_summary){0};
 }
 
-bool kvi_trees_summary_has_room(const kvi_trees *t, size_t shares)
+bool kvi_trees_summary_has_space(const kvi_trees *t, size_t shares)
 {
     return !t->budget || t->share_bytes + shares * sizeof(kvi_trees_share) <=
                              t->budget->limit / KVI_TREES_BUDGET_DIVISOR;
@@ -48,7 +48,7 @@ static kvi_trees_share *add_share(kvi_trees *t, kvi_trees_summary *s, uint64_t n
 {
     kvi_trees_share *grown;
 
-    if (!kvi_trees_summary_has_room(t, 1) ||
+    if (!kvi_trees_summary_has_space(t, 1) ||
         (t->budget && kvi_budget_reserve(t->budget, KVI_BUDGET_TREE, sizeof *grown)))
         return NULL;
     grown = kvi_mem_resize(t->mem, s->shares, (s->count + (size_t)1) * sizeof *grown);

@@ -15,7 +15,7 @@
 #include "os/cancel.h"
 
 typedef struct explanation {
-    kvi_api_owner_call turn;
+    kvi_api_owner_call owner_call;
     kvi_explain ask;
     const kvi_node *node; /* used by the owner thread only */
     kv_replica *replicas;
@@ -49,14 +49,14 @@ static void end(explanation *x, int err)
     x->err = err;
     if (err)
         (void)snprintf(x->detail, sizeof x->detail, "%s", kvi_error_detail());
-    kvi_api_owner_call_end(&x->turn);
+    kvi_api_owner_call_end(&x->owner_call);
 }
 
 static void done(kvi_explain *ask)
 {
     explanation *x = ask->user;
 
-    for (size_t i = 0; !ask->err && i < kvi_min_size(ask->room, ask->count); i++)
+    for (size_t i = 0; !ask->err && i < kvi_min_size(ask->capacity, ask->count); i++)
         fill(kvi_struct_array_at(x->replicas, i), x->node, &ask->replicas[i]);
     end(x, ask->err);
 }
@@ -64,7 +64,7 @@ static void done(kvi_explain *ask)
 static void run(kvi_post *post, kvi_node *n)
 {
     explanation *x =
-        KVI_CONTAINER_OF(KVI_CONTAINER_OF(post, kvi_api_owner_call, post), explanation, turn);
+        KVI_CONTAINER_OF(KVI_CONTAINER_OF(post, kvi_api_owner_call, post), explanation, owner_call);
     int err;
 
     x->node = n;
@@ -104,12 +104,12 @@ int kv_explain(kv *db, const void *key, size_t key_len, const kv_op *op, kv_repl
     x.ask.space = db->space;
     x.ask.flags = op ? op->flags : 0;
     x.ask.key = kvi_slice_of(key, key_len);
-    x.ask.room = replicas ? *count : 0;
+    x.ask.capacity = replicas ? *count : 0;
     x.ask.timeout_ns = kvi_api_timeout_ns(db->store, op);
     x.ask.done = done;
     x.ask.user = &x;
     x.replicas = replicas;
-    kvi_api_owner_call_run(db->store, &x.turn, run);
+    kvi_api_owner_call_run(db->store, &x.owner_call, run);
     if (x.err)
         return kvi_error_set(x.err, "%s", x.detail);
     *count = x.ask.count;

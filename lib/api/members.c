@@ -6,11 +6,11 @@
 #include "base/error.h"
 #include "os/cancel.h"
 
-typedef struct look {
-    kvi_api_owner_call turn;
+typedef struct listing {
+    kvi_api_owner_call owner_call;
     kv_member *members; /* or NULL */
-    size_t room, count;
-} look;
+    size_t capacity, count;
+} listing;
 
 static void copy_text(char *out, size_t size, const char *text)
 {
@@ -67,25 +67,26 @@ static void count_partitions(kv_member *out, const kvi_ring_member *members, siz
 
 static void run(kvi_post *post, kvi_node *n)
 {
-    look *l = KVI_CONTAINER_OF(KVI_CONTAINER_OF(post, kvi_api_owner_call, post), look, turn);
+    listing *l =
+        KVI_CONTAINER_OF(KVI_CONTAINER_OF(post, kvi_api_owner_call, post), listing, owner_call);
     const kvi_ring *ring = kvi_node_ring(n);
     uint32_t count = 0;
 
     if (ring) {
         const kvi_ring_member *members = kvi_ring_members(ring, &count);
-        size_t shown = kvi_min_size(l->room, count);
+        size_t shown = kvi_min_size(l->capacity, count);
 
         for (size_t i = 0; i < shown; i++)
             fill(kvi_struct_array_at(l->members, i), n, &members[i]);
         count_partitions(l->members, members, shown, ring);
     }
     l->count = count;
-    kvi_api_owner_call_end(&l->turn);
+    kvi_api_owner_call_end(&l->owner_call);
 }
 
 int kv_members(kv *db, kv_member *members, size_t *count)
 {
-    look l = {0};
+    listing l = {0};
     int err = kvi_api_check_may_block(db);
 
     kvi_os_cancel_point();
@@ -98,8 +99,8 @@ int kv_members(kv *db, kv_member *members, size_t *count)
     if (err)
         return err;
     l.members = members;
-    l.room = members ? *count : 0;
-    kvi_api_owner_call_run(db->store, &l.turn, run);
+    l.capacity = members ? *count : 0;
+    kvi_api_owner_call_run(db->store, &l.owner_call, run);
     *count = l.count;
     return KV_OK;
 }

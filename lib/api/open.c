@@ -39,7 +39,7 @@ struct kvi_api_machine_env {
 };
 
 /** Called when a job was submitted that a call of the host must run. */
-static void job_came(void *user)
+static void job_submitted(void *user)
 {
     struct kvi_api_machine_env *home = user;
 
@@ -63,8 +63,8 @@ static int home_new(const kvi_api_settings *set, struct kvi_api_machine_env **ou
     kvi_os_fs_posix_init(&home->files, &home->mem);
     home->files.use_umask = set->use_umask;
     home->host_works = set->workers == 0;
-    err = home->host_works ? kvi_os_step_executor_new(&home->mem, kvi_os_clock_real(), job_came,
-                                                      home, &home->exec)
+    err = home->host_works ? kvi_os_step_executor_new(&home->mem, kvi_os_clock_real(),
+                                                      job_submitted, home, &home->exec)
                            : kvi_os_pool_new(&home->mem, set->workers, &home->exec);
     if (err) {
         kvi_mem_free(&mem, home);

@@ -5,7 +5,7 @@
 #include "base/error.h"
 
 typedef struct batch {
-    kvi_api_owner_call turn;
+    kvi_api_owner_call owner_call;
     kvi_request request;
 } batch;
 
@@ -13,7 +13,7 @@ static void batch_done(kvi_request *q)
 {
     batch *b = KVI_CONTAINER_OF(q, batch, request);
 
-    kvi_api_owner_call_end(&b->turn);
+    kvi_api_owner_call_end(&b->owner_call);
 }
 
 /** Checks that all spaces of the batch have the same number of replicas, so that the same nodes
@@ -40,7 +40,8 @@ static int check_spaces(const kvi_node *n, const kvi_request *q)
 
 static void batch_begin(kvi_post *post, kvi_node *n)
 {
-    batch *b = KVI_CONTAINER_OF(KVI_CONTAINER_OF(post, kvi_api_owner_call, post), batch, turn);
+    batch *b =
+        KVI_CONTAINER_OF(KVI_CONTAINER_OF(post, kvi_api_owner_call, post), batch, owner_call);
     kvi_request *q = &b->request;
     int err = check_spaces(n, q);
 
@@ -50,7 +51,7 @@ static void batch_begin(kvi_post *post, kvi_node *n)
     }
     q->err = err;
     memcpy(q->detail, kvi_error_detail(), strlen(kvi_error_detail()) + 1);
-    kvi_api_owner_call_end(&b->turn);
+    kvi_api_owner_call_end(&b->owner_call);
 }
 
 int kvi_api_placed_batch(const kv *db, kvi_wire_items ops, const kv_op *op, kv_result *result)
@@ -67,7 +68,7 @@ int kvi_api_placed_batch(const kv *db, kvi_wire_items ops, const kv_op *op, kv_r
     b.request.key = first.key; /* all keys have the same replicas as the first */
     b.request.items = ops;
     b.request.done = batch_done;
-    kvi_api_owner_call_run(db->store, &b.turn, batch_begin);
+    kvi_api_owner_call_run(db->store, &b.owner_call, batch_begin);
     err = kvi_api_request_code(&b.request);
     kvi_api_placed_fill_acks(&b.request, result);
     kvi_api_request_deinit(&b.request);

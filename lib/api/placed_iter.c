@@ -19,13 +19,13 @@
 #define PAGE_ENTRIES 256u
 #define PAGE_BYTES   ((size_t)256 << 10) /* a page has at least one entry, however large */
 
-enum stand { AT_BEGIN, BEHIND_KEY, BEHIND_PAGE, BEFORE_KEY, AT_END };
+enum position { AT_BEGIN, AFTER_KEY, AFTER_PAGE, BEFORE_KEY, AT_END };
 
 struct kvi_api_placed_iter {
     kv space;
     bool part; /* the range lies within one hash tag */
     kvi_buf prefix, from, to;
-    enum stand stand;
+    enum position position;
     kvi_buf at; /* the key, or the position that the page returned */
     /* The current page: an ended request, and the entries not returned yet. */
     kvi_request page;
@@ -73,7 +73,7 @@ static bool past_end(const kvi_api_placed_iter *w, kvi_slice key)
     return w->to.len > 0 && kvi_slice_cmp(key, kvi_buf_slice(&w->to)) >= 0;
 }
 
-static int stand_before(kvi_api_placed_iter *w, kvi_slice key)
+static int position_before(kvi_api_placed_iter *w, kvi_slice key)
 {
     kvi_buf at; /* a new buffer, because key may point into the old one */
     int err;
@@ -84,16 +84,16 @@ static int stand_before(kvi_api_placed_iter *w, kvi_slice key)
         return err;
     kvi_buf_deinit(&w->at);
     w->at = at;
-    w->stand = BEFORE_KEY;
+    w->position = BEFORE_KEY;
     w->in_page = false;
     return KV_OK;
 }
 
-static int stand_at_begin(kvi_api_placed_iter *w)
+static int position_at_begin(kvi_api_placed_iter *w)
 {
     if (w->from.len > 0 && kvi_slice_cmp(kvi_buf_slice(&w->from), kvi_buf_slice(&w->prefix)) > 0)
         return kvi_api_placed_iter_seek(w, kvi_buf_slice(&w->from));
-    w->stand = AT_BEGIN;
+    w->position = AT_BEGIN;
     w->in_page = false;
     return KV_OK;
 }
@@ -105,9 +105,9 @@ static void page_ask(const kvi_api_placed_iter *w, kvi_request *q)
 {
     kvi_api_request_init_empty(q, &w->space, KVI_REQUEST_SCAN, NULL, mem_of(w));
     q->scan.prefix = kvi_buf_slice(&w->prefix);
-    q->scan.has_after = w->stand != AT_BEGIN;
-    q->scan.after_is_position = w->stand == BEHIND_PAGE;
-    q->scan.after = w->stand == AT_BEGIN ? kvi_slice_of(NULL, 0) : kvi_buf_slice(&w->at);
+    q->scan.has_after = w->position != AT_BEGIN;
+    q->scan.after_is_position = w->position == AFTER_PAGE;
+    q->scan.after = w->position == AT_BEGIN ? kvi_slice_of(NULL, 0) : kvi_buf_slice(&w->at);
     q->scan.limit = PAGE_ENTRIES;
     q->scan.bytes = PAGE_BYTES;
 }
@@ -141,7 +141,7 @@ static int page_end(kvi_api_placed_iter *w)
 
     if (!w->page.more) {
         w->in_page = false;
-        w->stand = AT_END;
+        w->position = AT_END;
         return KV_OK;
     }
     KVI_ASSERT(w->page.resume.len > 0);
@@ -149,7 +149,7 @@ static int page_end(kvi_api_placed_iter *w)
     if (err)
         return err;
     w->in_page = false;
-    w->stand = BEHIND_PAGE;
+    w->position = AFTER_PAGE;
     return KV_OK;
 }
 
@@ -233,14 +233,14 @@ int kvi_api_placed_iter_next(kvi_api_placed_iter *w, kv_entry *entry)
 {
     int err;
 
-    if (w->stand == BEFORE_KEY) {
+    if (w->position == BEFORE_KEY) {
         err = show_sought(w, entry);
         if (!err || err == KV_ENOTFOUND)
-            w->stand = BEHIND_KEY;
+            w->position = AFTER_KEY;
         if (err != KV_ENOTFOUND)
             return err;
     }
-    while (w->stand != AT_END) {
+    while (w->position != AT_END) {
         err = w->in_page ? KV_OK : page_fetch(w);
         if (err)
             return err;
@@ -259,21 +259,21 @@ int kvi_api_placed_iter_seek(kvi_api_placed_iter *w, kvi_slice key)
     kvi_slice prefix = kvi_buf_slice(&w->prefix);
 
     if (key.len == 0)
-        return stand_at_begin(w);
+        return position_at_begin(w);
     if (!w->part)
-        return stand_before(w, key);
+        return position_before(w, key);
     if (kvi_slice_cmp(key, kvi_buf_slice(&w->from)) < 0)
         key = kvi_buf_slice(&w->from);
     if (kvi_slice_cmp(key, prefix) < 0) {
-        w->stand = AT_BEGIN;
+        w->position = AT_BEGIN;
         w->in_page = false;
         return KV_OK;
     }
     if (past_end(w, key) || !begins_with(key, prefix)) {
-        w->stand = AT_END;
+        w->position = AT_END;
         return KV_OK;
     }
-    return stand_before(w, key);
+    return position_before(w, key);
 }
 
 /* --- opening ---------------------------------------------------------------------------------- */
@@ -313,7 +313,7 @@ static int walk_init(kvi_api_placed_iter *w, const kv *db, const kv_range *range
     if (!err)
         err = kvi_buf_set(&w->to, range->to.data, range->to.len);
     if (!err)
-        err = stand_at_begin(w);
+        err = position_at_begin(w);
     if (err)
         walk_deinit(w);
     return err;
@@ -348,7 +348,7 @@ int kvi_api_placed_iter_renew(kvi_api_placed_iter *w, const kv_range *range)
     int err;
 
     if (!range)
-        return stand_at_begin(w);
+        return position_at_begin(w);
     err = kvi_api_placed_iter_open(&w->space, range, &fresh);
     if (err)
         return err;

@@ -8,7 +8,7 @@
 /* --- blocking requests ------------------------------------------------------------------------ */
 
 typedef struct waited {
-    kvi_api_owner_call turn;
+    kvi_api_owner_call owner_call;
     kvi_request *requests;
     size_t count;
     size_t left; /* not ended yet; used by the owner thread only */
@@ -20,15 +20,15 @@ static void waited_done(kvi_request *q)
 
     KVI_ASSERT(w->left > 0);
     if (--w->left == 0)
-        kvi_api_owner_call_end(&w->turn);
+        kvi_api_owner_call_end(&w->owner_call);
 }
 
 /* Starts all requests. w is on the caller's stack and becomes invalid when the last request
  * ends. That may happen inside kvi_node_begin(), so the loop does not use w. */
 static void waited_begin(kvi_post *post, kvi_node *n)
 {
-    kvi_api_owner_call *turn = KVI_CONTAINER_OF(post, kvi_api_owner_call, post);
-    const waited *w = KVI_CONTAINER_OF(turn, waited, turn);
+    kvi_api_owner_call *owner_call = KVI_CONTAINER_OF(post, kvi_api_owner_call, post);
+    const waited *w = KVI_CONTAINER_OF(owner_call, waited, owner_call);
     kvi_request *q = w->requests;
 
     for (size_t count = w->count; count > 0; count--)
@@ -46,7 +46,7 @@ void kvi_api_request_run_all(kvi_api_store *s, kvi_request *q, size_t count)
         q[i].done = waited_done;
         q[i].user = &w;
     }
-    kvi_api_owner_call_run(s, &w.turn, waited_begin);
+    kvi_api_owner_call_run(s, &w.owner_call, waited_begin);
 }
 
 void kvi_api_request_run(kvi_api_store *s, kvi_request *q)

@@ -13,8 +13,8 @@
 #include "os/cancel.h"
 #include "vclock/object.h"
 
-#define MERGE_TRIES_MAX 8u /* each with the buffer size that the callback asked for */
-#define MERGE_ROOM_MIN  256u
+#define MERGE_TRIES_MAX    8u /* each with the buffer size that the callback asked for */
+#define MERGE_CAPACITY_MIN 256u
 
 /* --- the request ------------------------------------------------------------------------------ */
 
@@ -121,13 +121,13 @@ static int collect(const kv *db, const kvi_request *q, answer *a)
 
 /* --- merging ---------------------------------------------------------------------------------- */
 
-static size_t first_room(const kv_value *values, uint32_t count)
+static size_t first_capacity(const kv_value *values, uint32_t count)
 {
-    size_t room = MERGE_ROOM_MIN;
+    size_t capacity = MERGE_CAPACITY_MIN;
 
     for (uint32_t i = 0; i < count; i++)
-        room = kvi_max_size(room, values[i].len);
-    return room;
+        capacity = kvi_max_size(capacity, values[i].len);
+    return capacity;
 }
 
 /** Returns the expiry time of a merged value: the latest one of the siblings. */
@@ -147,12 +147,12 @@ static bool call_merge(const kv *db, kvi_slice key, answer *a, size_t *len)
 {
     const kvi_api_store *s = db->store;
     const kv_value *values = (const kv_value *)(const void *)a->values.data;
-    size_t room = first_room(values, a->count);
+    size_t capacity = first_capacity(values, a->count);
 
-    for (unsigned tries = 0; tries < MERGE_TRIES_MAX && room <= s->value_max; tries++) {
+    for (unsigned tries = 0; tries < MERGE_TRIES_MAX && capacity <= s->value_max; tries++) {
         int err, cancel;
 
-        if (kvi_buf_reserve(&a->merged, room))
+        if (kvi_buf_reserve(&a->merged, capacity))
             return false;
         *len = 0;
         cancel = kvi_os_cancel_defer();
@@ -162,7 +162,7 @@ static bool call_merge(const kv *db, kvi_slice key, answer *a, size_t *len)
             return *len <= a->merged.cap && *len <= s->value_max;
         if (err != KV_ETOOBIG || *len <= a->merged.cap)
             return false;
-        room = *len;
+        capacity = *len;
     }
     return false;
 }

@@ -8,7 +8,7 @@
 #include "base/error.h"
 
 typedef struct asked {
-    kvi_api_owner_call turn;
+    kvi_api_owner_call owner_call;
     kvi_space_request ask;
     bool may_make;
     unsigned nodes; /* number of nodes that store data, for the warning */
@@ -21,12 +21,13 @@ static void ask_done(kvi_space_request *ask)
     const kvi_ring *ring = kvi_node_ring(a->node);
 
     a->nodes = ring ? kvi_ring_weighted(ring) : 0;
-    kvi_api_owner_call_end(&a->turn);
+    kvi_api_owner_call_end(&a->owner_call);
 }
 
 static void ask_begin(kvi_post *post, kvi_node *n)
 {
-    asked *a = KVI_CONTAINER_OF(KVI_CONTAINER_OF(post, kvi_api_owner_call, post), asked, turn);
+    asked *a =
+        KVI_CONTAINER_OF(KVI_CONTAINER_OF(post, kvi_api_owner_call, post), asked, owner_call);
     const kvi_ring *ring = kvi_node_ring(n);
 
     a->node = n;
@@ -55,7 +56,7 @@ int kvi_api_placed_space(kv *handle, kvi_api_store *s, const char *name, const k
     a.ask.timeout_ns = kvi_api_timeout_ns(s, NULL);
     a.ask.done = ask_done;
     a.may_make = !s->read_only;
-    kvi_api_owner_call_run(s, &a.turn, ask_begin);
+    kvi_api_owner_call_run(s, &a.owner_call, ask_begin);
     if (a.ask.err && !a.may_make)
         return kvi_api_no_space_error(kvi_slice_of(name, strlen(name)));
     if (a.ask.err)
@@ -74,6 +75,6 @@ int kvi_api_placed_space_drop(kvi_api_store *s, const char *name)
     a.ask.name = name;
     a.ask.timeout_ns = kvi_api_timeout_ns(s, NULL);
     a.ask.done = ask_done;
-    kvi_api_owner_call_run(s, &a.turn, ask_begin);
+    kvi_api_owner_call_run(s, &a.owner_call, ask_begin);
     return a.ask.err ? kvi_error_set(a.ask.err, "%s", a.ask.detail) : KV_OK;
 }

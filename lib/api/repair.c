@@ -10,26 +10,26 @@
 #include "os/cancel.h"
 
 typedef struct repairing {
-    kvi_api_owner_call turn;
+    kvi_api_owner_call owner_call;
     kvi_repair repair;
 } repairing;
 
 static void done(kvi_repair *repair)
 {
-    kvi_api_owner_call_end(&KVI_CONTAINER_OF(repair, repairing, repair)->turn);
+    kvi_api_owner_call_end(&KVI_CONTAINER_OF(repair, repairing, repair)->owner_call);
 }
 
 static void run(kvi_post *post, kvi_node *n)
 {
     repairing *x =
-        KVI_CONTAINER_OF(KVI_CONTAINER_OF(post, kvi_api_owner_call, post), repairing, turn);
+        KVI_CONTAINER_OF(KVI_CONTAINER_OF(post, kvi_api_owner_call, post), repairing, owner_call);
     int err = kvi_node_repair(n, &x->repair);
 
     if (!err)
         return;
     x->repair.err = err;
     (void)snprintf(x->repair.detail, sizeof x->repair.detail, "%s", kvi_error_detail());
-    kvi_api_owner_call_end(&x->turn);
+    kvi_api_owner_call_end(&x->owner_call);
 }
 
 static void fill(kv_repair_report *out, const kvi_repair *repair)
@@ -80,7 +80,7 @@ int kv_repair(kv *db, const kv_op *op, kv_repair_report *given)
         return kvi_error_set(KV_EINVAL, "kv_op.flags has no meaning for kv_repair()");
     x.repair.timeout_ns = kvi_api_timeout_ns(db->store, op);
     x.repair.done = done;
-    kvi_api_owner_call_run(db->store, &x.turn, run);
+    kvi_api_owner_call_run(db->store, &x.owner_call, run);
     if (report)
         fill(report, &x.repair);
     kvi_struct_copy_out(given, report);

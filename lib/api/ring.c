@@ -25,7 +25,7 @@ _Static_assert((int)KV_RING_WEIGHT == KVI_RING_STEP_WEIGHT &&
 /* --- requests to the node --------------------------------------------------------------------- */
 
 typedef struct asking {
-    kvi_api_owner_call turn;
+    kvi_api_owner_call owner_call;
     kvi_plan_request ask;
     kvi_node *node; /* used by the owner thread only */
     kvi_buf steps;  /* encoded steps of ask.plan */
@@ -36,7 +36,7 @@ typedef struct asking {
     int err; /* of encoding the document */
 } asking;
 
-static void look(asking *x)
+static void read_state(asking *x)
 {
     const kvi_ring *ring = kvi_node_ring(x->node);
 
@@ -52,13 +52,14 @@ static void done(kvi_plan_request *ask)
     asking *x = KVI_CONTAINER_OF(ask, asking, ask);
 
     if (!ask->err && ask->what == KVI_PLAN_REQUEST_PROGRESS)
-        look(x);
-    kvi_api_owner_call_end(&x->turn);
+        read_state(x);
+    kvi_api_owner_call_end(&x->owner_call);
 }
 
 static void run(kvi_post *post, kvi_node *n)
 {
-    asking *x = KVI_CONTAINER_OF(KVI_CONTAINER_OF(post, kvi_api_owner_call, post), asking, turn);
+    asking *x =
+        KVI_CONTAINER_OF(KVI_CONTAINER_OF(post, kvi_api_owner_call, post), asking, owner_call);
 
     x->node = n;
     kvi_node_ask_plan(n, &x->ask);
@@ -89,7 +90,7 @@ static int ask(const kv *db, asking *x, enum kvi_plan_request_kind what, const k
     x->ask.timeout_ns = kvi_api_timeout_ns(db->store, op);
     x->ask.done = done;
     x->ask.plan.steps.bytes = kvi_buf_slice(&x->steps);
-    kvi_api_owner_call_run(db->store, &x->turn, run);
+    kvi_api_owner_call_run(db->store, &x->owner_call, run);
     if (x->ask.err)
         return kvi_error_set(x->ask.err, "%s", x->ask.detail);
     return x->err ? kvi_error_set(x->err, "cannot allocate memory for a copy of the ring") : KV_OK;

@@ -8,7 +8,7 @@
 #include "api/wait.h"
 #include "base/error.h"
 
-#define TURN_MAX 1024u /* requests in one iteration, before their callbacks run */
+#define ITERATION_MAX 1024u /* requests in one iteration, before their callbacks run */
 
 void kvi_api_runner_init(kvi_api_store *s)
 {
@@ -24,11 +24,11 @@ void kvi_api_runner_deinit(kvi_api_store *s)
 
 /* --- one iteration ------------------------------------------------------------------------ */
 
-/** Moves up to TURN_MAX waiting requests to mine. */
+/** Moves up to ITERATION_MAX waiting requests to mine. */
 static void take(kvi_api_store *s, kvi_list *mine)
 {
     kvi_os_mutex_lock(&s->calls.lock);
-    for (unsigned n = 0; n < TURN_MAX && !kvi_list_empty(&s->runner.waiting); n++) {
+    for (unsigned n = 0; n < ITERATION_MAX && !kvi_list_empty(&s->runner.waiting); n++) {
         kvi_api_submitted *call = KVI_LIST_FIRST(&s->runner.waiting, kvi_api_submitted, link);
 
         kvi_list_remove(&call->link);
@@ -75,7 +75,7 @@ static void synced(kvi_list *mine, int err)
 }
 
 /** Runs one iteration. Returns false if no request was waiting. */
-static bool turn(kvi_api_store *s)
+static bool iterate(kvi_api_store *s)
 {
     uint64_t sync_seq = 0;
     kvi_list mine, *next;
@@ -108,7 +108,7 @@ static void thread_main(void *user)
     while (!atomic_load(&s->runner.stop)) {
         (void)kvi_os_notifier_wait(&s->runner.work, KVI_OS_NOTIFIER_FOREVER);
         kvi_os_notifier_clear(&s->runner.work);
-        while (!atomic_load(&s->runner.stop) && turn(s))
+        while (!atomic_load(&s->runner.stop) && iterate(s))
             deliver_here(s);
         deliver_here(s); /* the callbacks of canceled requests */
     }

@@ -231,7 +231,7 @@ static int record_check_policy(const record *r, kvi_slice name, const kv_policy 
 }
 
 /** Logs that the policy of the default keyspace is lost. The rest of its record is constant. */
-static void tell_default_lost(const kvi_api_store *s, const kv_policy *policy)
+static void log_default_lost(const kvi_api_store *s, const kv_policy *policy)
 {
     kvi_os_log(&s->env, KV_LOG_ERROR, "default-policy-lost",
                kvi_log_number("ttl_ms", policy_ttl(policy)),
@@ -257,7 +257,7 @@ static int record_find_or_make(kvi_api_store *s, kvi_slice name, const kv_policy
         return record_check_policy(out, name, policy);
     lost = err == KV_ECORRUPT && name.len == 0;
     if (lost)
-        tell_default_lost(s, policy);
+        log_default_lost(s, policy);
     if (err == KV_ENOTFOUND && s->read_only && name.len > 0)
         return kvi_api_no_space_error(name);
     if (err == KV_ENOTFOUND && name.len > 0)

@@ -81,14 +81,15 @@ static int list_ordered(const kvi_api_store *s, uint64_t seq, kvi_buf *out)
 /* --- placed: from the ring document --------------------------------------------------------- */
 
 typedef struct listing {
-    kvi_api_owner_call turn;
+    kvi_api_owner_call owner_call;
     kvi_buf *out;
     int err;
 } listing;
 
 static void list_ring(kvi_post *post, kvi_node *n)
 {
-    listing *l = KVI_CONTAINER_OF(KVI_CONTAINER_OF(post, kvi_api_owner_call, post), listing, turn);
+    listing *l =
+        KVI_CONTAINER_OF(KVI_CONTAINER_OF(post, kvi_api_owner_call, post), listing, owner_call);
     const kvi_ring *ring = kvi_node_ring(n);
     const kvi_ring_space *spaces = NULL;
     uint32_t count = 0;
@@ -109,7 +110,7 @@ static void list_ring(kvi_post *post, kvi_node *n)
         l->err = add(l->out, spaces[i].id, kvi_slice_of(spaces[i].name, strlen(spaces[i].name)),
                      &policy);
     }
-    kvi_api_owner_call_end(&l->turn);
+    kvi_api_owner_call_end(&l->owner_call);
 }
 
 int kvi_api_space_list(kvi_api_store *s, uint64_t seq, kvi_buf *out)
@@ -123,7 +124,7 @@ int kvi_api_space_list(kvi_api_store *s, uint64_t seq, kvi_buf *out)
     err = kvi_api_placed_space(&root, s, "", NULL); /* waits until there is a ring */
     if (err)
         return err;
-    kvi_api_owner_call_run(s, &l.turn, list_ring);
+    kvi_api_owner_call_run(s, &l.owner_call, list_ring);
     if (l.err == KV_ENOMEM)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a list of keyspaces");
     return l.err ? kvi_error_set(l.err, "this node is not a member of a cluster yet") : KV_OK;

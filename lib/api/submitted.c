@@ -113,7 +113,7 @@ static const char *way_out(const kvi_api_store *s)
 
 /** Checks the limits of requests in flight. Called with the lock held. A request that is alone is
  *  never refused for its size, because kv_options.memory already limits that. */
-static int check_room(const kvi_api_store *s, const kvi_api_submitted *call)
+static int check_capacity(const kvi_api_store *s, const kvi_api_submitted *call)
 {
     const kvi_api_submitted_state *c = &s->calls;
     size_t most = s->budget.limit / KVI_API_SUBMITTED_BUDGET_DIVISOR;
@@ -138,7 +138,7 @@ int kvi_api_submitted_admit(kvi_api_store *s, kvi_api_submitted *call)
     int err;
 
     kvi_os_mutex_lock(&c->lock);
-    err = check_room(s, call);
+    err = check_capacity(s, call);
     if (!err) {
         call->ticket = c->last_ticket + 1;
         err = kvi_map_insert(&c->by_ticket, call->ticket, call);

@@ -56,9 +56,9 @@ bool kvi_budget_try(kvi_budget *b, enum kvi_budget_consumer consumer, size_t byt
 static size_t shortfall(const kvi_budget *b, size_t bytes)
 {
     size_t used = atomic_load_explicit(&b->used, memory_order_relaxed);
-    size_t room = b->limit - bytes;
+    size_t allowed = b->limit - bytes;
 
-    return used > room ? used - room : 0;
+    return used > allowed ? used - allowed : 0;
 }
 
 /* Returns the limit for a pressed writer. The reclaimer has just failed, so readers have pinned all

@@ -166,7 +166,7 @@ static void release_all(kvi_epoch *e, kvi_retired *thing)
 
 /* Like drained(). If a reader is inside, that reader will see `held_up`: it checks the flag after
  * it has left, and this function checks the counters again after setting the flag. */
-static bool drained_or_told(kvi_epoch *e, uint32_t parity)
+static bool drained_or_will_notify(kvi_epoch *e, uint32_t parity)
 {
     if (drained(e, parity))
         return true;
@@ -181,7 +181,7 @@ static bool poll_round(kvi_epoch *e, bool all)
 
     stamp_incoming(e);
     for (int step = 0; step < EPOCH_GRACE_STEPS; step++) {
-        if (!e->waiting || !drained_or_told(e, (e->phase + 1) & 1))
+        if (!e->waiting || !drained_or_will_notify(e, (e->phase + 1) & 1))
             break;
         e->phase++;
         atomic_store(&e->parity, (uint32_t)(e->phase & 1));

@@ -14,7 +14,7 @@
 #define MAP_SLOTS_MIN 16
 
 /* Returns the number of entries that a table of slot_count slots can serve. */
-static uint32_t room(uint32_t slot_count)
+static uint32_t entries_max(uint32_t slot_count)
 {
     return slot_count / 4 * 3;
 }
@@ -70,15 +70,15 @@ static void rehash(kvi_map *m, uint32_t *slots, uint32_t slot_count)
  * than necessary. */
 static int grow(kvi_map *m, uint32_t slot_count)
 {
-    size_t bytes = (size_t)room(slot_count) * sizeof(kvi_map_entry);
+    size_t bytes = (size_t)entries_max(slot_count) * sizeof(kvi_map_entry);
     kvi_map_entry *entries = NULL;
     uint32_t *slots;
 
-    if (bytes / sizeof(kvi_map_entry) == room(slot_count))
+    if (bytes / sizeof(kvi_map_entry) == entries_max(slot_count))
         entries = kvi_mem_resize(m->mem, m->entries, bytes);
     if (!entries)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a map of %u entries",
-                             (unsigned)room(slot_count));
+                             (unsigned)entries_max(slot_count));
     m->entries = entries;
     slots = kvi_mem_zalloc(m->mem, slot_count, sizeof *slots);
     if (!slots)
@@ -95,7 +95,7 @@ int kvi_map_reserve(kvi_map *m, uint32_t extra)
     if (extra > KVI_MAP_COUNT_MAX - m->count)
         return kvi_error_set(KV_ENOMEM, "cannot extend a map of %u entries by %u",
                              (unsigned)m->count, (unsigned)extra);
-    while (room(slot_count) < m->count + extra)
+    while (entries_max(slot_count) < m->count + extra)
         slot_count *= 2;
     return extra == 0 || slot_count == m->slot_count ? KV_OK : grow(m, slot_count);
 }

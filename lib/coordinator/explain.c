@@ -280,7 +280,7 @@ static int place(explainer *x, kvi_explain *e)
     e->count = plan.n;
     if (!(e->flags & KV_PRIMARIES_ONLY) && !kvi_cluster_is_strong(cluster, e->space))
         e->count = (unsigned)kvi_min_size(plan.count, 2 * (size_t)plan.n);
-    x->asked = (unsigned)kvi_min_size(e->room, e->count);
+    x->asked = (unsigned)kvi_min_size(e->capacity, e->count);
     memset(e->replicas, 0, sizeof e->replicas);
     for (unsigned i = 0; i < x->asked; i++) {
         e->replicas[i].node = plan.nodes[i];

@@ -38,12 +38,12 @@ typedef struct kvi_explain {
     uint32_t space;
     uint32_t flags; /* KV_PRIMARIES_ONLY */
     kvi_slice key;
-    size_t room; /* number of nodes to ask, in the order of the ring; the others are skipped */
+    size_t capacity; /* number of nodes to ask, in the order of the ring; the others are skipped */
     uint64_t timeout_ns; /* since begin; not 0 */
 
     int err;        /* KV_OK; KV_ECANCELED: the other results are not set */
     unsigned count; /* number of nodes of the key */
-    kvi_explained replicas[KVI_EXPLAIN_MAX]; /* the first `room` of these */
+    kvi_explained replicas[KVI_EXPLAIN_MAX]; /* the first `capacity` of these */
 
     /** Called once, by kvi_coordinator_tick(). The error detail is that of this thread. */
     void (*done)(struct kvi_explain *e);

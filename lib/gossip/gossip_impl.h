@@ -106,7 +106,7 @@ typedef struct kvi_gossip_relay {
 typedef struct kvi_gossip_probe {
     uint64_t node; /* 0: no probe is running */
     uint64_t start_ns, indirect_ns;
-    uint64_t told_beat; /* the target's heartbeat, as known at the start */
+    uint64_t reported_beat; /* the target's heartbeat, as known at the start */
     uint32_t seq;
     uint32_t asked, nacks; /* the relays that were asked, and their nacks */
     bool answered, indirect;

@@ -131,7 +131,7 @@ static int compare(const kvi_gossip_record *r, enum kvi_gossip_state state,
 static void reborn(kvi_gossip_slot *s, const kvi_gossip_record *r)
 {
     s->session_id = r->session_id;
-    s->beat = s->told_beat = 0;
+    s->beat = s->reported_beat = 0;
     s->heard_ns = 0;
     s->rtt_us = s->rtt_dev_us = 0;
     s->spared = false;
@@ -288,7 +288,7 @@ void kvi_gossip_suspect_slot(kvi_gossip *g, kvi_gossip_slot *s, const kvi_gossip
 }
 
 /* Ends a suspicion whose time is over. */
-static void condemn(kvi_gossip *g, kvi_gossip_slot *s, const kvi_gossip_port *port)
+static void declare_dead(kvi_gossip *g, kvi_gossip_slot *s, const kvi_gossip_port *port)
 {
     /* The suspect has sent something meanwhile, so it is alive, and only has not heard of the
      * suspicion. */
@@ -320,7 +320,7 @@ void kvi_gossip_expire_suspicions(kvi_gossip *g, const kvi_gossip_port *port)
 
         i = s->next;
         if (g->now_ns >= s->due_ns) {
-            condemn(g, s, port);
+            declare_dead(g, s, port);
         } else if (g->now_ns + KVI_GOSSIP_LAST_PERIODS * g->period_ns >= s->due_ns &&
                    calls < KVI_GOSSIP_LAST_PINGS) {
             kvi_gossip_ping_now(g, s, port);

@@ -139,7 +139,7 @@ void kvi_gossip_next_beat(const kvi_gossip_message *m, const uint8_t **at, uint6
     KVI_ASSERT(*at != NULL);
 }
 
-static size_t room(const kvi_gossip_writer *w)
+static size_t space_left(const kvi_gossip_writer *w)
 {
     return (size_t)(w->end - w->at);
 }
@@ -147,7 +147,7 @@ static size_t room(const kvi_gossip_writer *w)
 /* Starts a section. Its count is updated as elements are added. */
 static void open_section(kvi_gossip_writer *w)
 {
-    KVI_ASSERT(room(w) >= KVI_GOSSIP_COUNT_LEN);
+    KVI_ASSERT(space_left(w) >= KVI_GOSSIP_COUNT_LEN);
     w->count = w->at;
     kvi_put_u16(w->at, 0);
     w->at += KVI_GOSSIP_COUNT_LEN;
@@ -202,7 +202,7 @@ void kvi_gossip_write_sums(kvi_gossip_writer *w, const uint32_t *sums, uint32_t 
     KVI_ASSERT(count <= KVI_GOSSIP_SUMS_MAX && (count & (count - 1)) == 0);
     open_section(w);
     /* Keep space for the counts of the two sections that follow. */
-    if (room(w) < (size_t)count * KVI_GOSSIP_SUM_LEN + (size_t)2 * KVI_GOSSIP_COUNT_LEN)
+    if (space_left(w) < (size_t)count * KVI_GOSSIP_SUM_LEN + (size_t)2 * KVI_GOSSIP_COUNT_LEN)
         return;
     kvi_put_u16(w->count, (uint16_t)count);
     for (uint32_t i = 0; i < count; i++, w->at += KVI_GOSSIP_SUM_LEN)
@@ -216,7 +216,7 @@ void kvi_gossip_write_beats(kvi_gossip_writer *w)
 
 bool kvi_gossip_write_beat(kvi_gossip_writer *w, uint64_t node, uint64_t heartbeat)
 {
-    if (room(w) < KVI_GOSSIP_BEAT_MAX + KVI_GOSSIP_COUNT_LEN ||
+    if (space_left(w) < KVI_GOSSIP_BEAT_MAX + KVI_GOSSIP_COUNT_LEN ||
         kvi_get_u16(w->count) == KVI_GOSSIP_BEATS_MAX)
         return false;
     kvi_put_u64(w->at, node);
@@ -233,7 +233,7 @@ void kvi_gossip_write_records(kvi_gossip_writer *w)
 bool kvi_gossip_write_record(kvi_gossip_writer *w, const kvi_gossip_record *r)
 {
     KVI_ASSERT(r->state != KVI_GOSSIP_UNKNOWN && r->address.len <= KVI_GOSSIP_ADDRESS_MAX);
-    if (room(w) < record_len(r))
+    if (space_left(w) < record_len(r))
         return false;
     w->at = put_record(w->at, r);
     count_one(w);

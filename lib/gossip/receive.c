@@ -217,7 +217,7 @@ static bool learn_all(kvi_gossip *g, const kvi_gossip_message *m, const kvi_goss
         kvi_gossip_next_beat(m, &at, &node, &beat);
         s = kvi_gossip_table_find(&g->table, node);
         if (s)
-            s->told_beat = kvi_max_u64(s->told_beat, beat);
+            s->reported_beat = kvi_max_u64(s->reported_beat, beat);
     }
     return fresh;
 }

@@ -23,7 +23,7 @@ static kvi_gossip_record record_of(const kvi_gossip_slot *s)
 
 /* Returns the number of parts of an outgoing digest: about eight members each. While all records
  * are equal, the shortest digest shows that as well as a long one. */
-static uint32_t parts_told(const kvi_gossip *g)
+static uint32_t parts_reported(const kvi_gossip *g)
 {
     uint32_t n = 4;
 
@@ -70,19 +70,19 @@ bool kvi_gossip_differs(const kvi_gossip *g, const kvi_gossip_message *m)
 static void write_beats(kvi_gossip *g, kvi_gossip_writer *w)
 {
     kvi_gossip_table *t = &g->table;
-    uint32_t told = 0;
+    uint32_t sent = 0;
 
     if (t->count > KVI_GOSSIP_BEATS_MEMBERS)
         return;
-    for (uint32_t i = 0; i < t->count && told < KVI_GOSSIP_MESSAGE_BEATS; i++) {
+    for (uint32_t i = 0; i < t->count && sent < KVI_GOSSIP_MESSAGE_BEATS; i++) {
         const kvi_gossip_slot *s = &t->slots[t->by_id[g->beat_cursor++ % t->count]];
-        uint64_t beat = kvi_max_u64(s->beat, s->told_beat);
+        uint64_t beat = kvi_max_u64(s->beat, s->reported_beat);
 
         if (s->state != KVI_GOSSIP_ALIVE || beat == 0)
             continue;
         if (!kvi_gossip_write_beat(w, s->node, beat))
             return;
-        told++;
+        sent++;
     }
 }
 
@@ -112,7 +112,7 @@ static void write_differing(kvi_gossip *g, kvi_gossip_writer *w, const kvi_gossi
 static void write_queued(kvi_gossip *g, kvi_gossip_writer *w)
 {
     kvi_gossip_table *t = &g->table;
-    kvi_gossip_slot *told[KVI_GOSSIP_MESSAGE_RECORDS_MAX], *s;
+    kvi_gossip_slot *sent[KVI_GOSSIP_MESSAGE_RECORDS_MAX], *s;
     uint32_t limit = KVI_GOSSIP_RECORD_SENDS_MIN + (kvi_gossip_log2(t->count) + 1) / 2;
     uint32_t n = 0;
 
@@ -124,11 +124,11 @@ static void write_queued(kvi_gossip *g, kvi_gossip_writer *w)
             break;
         }
         s->tells++;
-        told[n++] = s;
+        sent[n++] = s;
     }
     /* Requeue them only now, so that no record is in a message twice. */
     for (uint32_t i = 0; i < n; i++)
-        kvi_gossip_table_requeue(t, told[i], limit);
+        kvi_gossip_table_requeue(t, sent[i], limit);
 }
 
 static void write_records(kvi_gossip *g, kvi_gossip_writer *w, kvi_gossip_slot *s,
@@ -167,7 +167,7 @@ void kvi_gossip_send(kvi_gossip *g, kvi_gossip_slot *s, uint64_t node, const cha
     bool lean = letter->answer && *used >= for_answers / 2;
     bool sums = letter->kind == KVI_GOSSIP_SYNC || letter->kind == KVI_GOSSIP_SYNC_ANSWER;
     uint32_t ours[KVI_GOSSIP_SUMS_MAX];
-    uint32_t sum_count = sums ? parts_told(g) : 0;
+    uint32_t sum_count = sums ? parts_reported(g) : 0;
     kvi_gossip_message header = {.kind = letter->kind, .seq = letter->seq};
     kvi_gossip_writer w;
 

@@ -29,7 +29,7 @@ typedef struct kvi_gossip_slot {
     uint64_t node, session_id;
     char *address;             /* owned; NULL: unknown */
     uint64_t beat;             /* heartbeat of the last message from the member itself */
-    uint64_t told_beat;        /* the highest heartbeat of this session that others have reported */
+    uint64_t reported_beat;    /* the highest heartbeat of this session that others have reported */
     uint64_t heard_ns;         /* last sign of life from the member itself; 0: none */
     uint64_t since_ns;         /* when it entered its state */
     uint64_t due_ns;           /* SUSPECT: when it is declared dead. DEAD: next probe */

@@ -96,7 +96,7 @@ static void conclude_probe(kvi_gossip *g, const kvi_gossip_port *port)
         be_worse(g, 1);
     /* Others have heard from it since the probe began. This saves it once, but not the next
      * time. */
-    if (s->told_beat > p->told_beat && !s->spared) {
+    if (s->reported_beat > p->reported_beat && !s->spared) {
         s->spared = true;
         return;
     }
@@ -149,7 +149,7 @@ static void begin_probe(kvi_gossip *g, const kvi_gossip_port *port)
     g->probe.seq = kvi_gossip_next_seq(g);
     g->probe.start_ns = g->now_ns;
     g->probe.indirect_ns = g->now_ns + kvi_gossip_timeout_ns(g, s);
-    g->probe.told_beat = kvi_max_u64(s->beat, s->told_beat);
+    g->probe.reported_beat = kvi_max_u64(s->beat, s->reported_beat);
     s->probe_seq = g->probe.seq;
     s->probe_ns = g->now_ns;
     ping.seq = g->probe.seq;

@@ -183,15 +183,15 @@ int kvi_journal_resume(kvi_journal *j, uint64_t *end)
 /** Writes the bytes [at, end) of the file again, and compares them with those that were read. */
 static int rewrite(const kvi_journal *j, const kvi_mem *mem, uint64_t at, uint64_t end)
 {
-    size_t room = (size_t)kvi_min_u64(end - at, SETTLE_BYTES), got;
-    uint8_t *bytes = kvi_mem_alloc(mem, room);
+    size_t capacity = (size_t)kvi_min_u64(end - at, SETTLE_BYTES), got;
+    uint8_t *bytes = kvi_mem_alloc(mem, capacity);
     uint64_t sum = 0;
     int err = KV_OK;
 
     if (!bytes)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory to open the store");
     for (; !err && at < end; at += got) {
-        err = j->file->ops->read(j->file, at, bytes, (size_t)kvi_min_u64(end - at, room), &got);
+        err = j->file->ops->read(j->file, at, bytes, (size_t)kvi_min_u64(end - at, capacity), &got);
         if (!err && got == 0)
             err =
                 kvi_error_set(KV_EIO, "log or manifest %llu ended at offset %llu while it was read",

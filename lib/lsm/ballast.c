@@ -34,7 +34,7 @@ static uint64_t table_bytes_written(const kvi_lsm *l)
     uint64_t bytes = 0;
 
     for (size_t i = 0; i < KVI_LSM_BUILDING; i++)
-        bytes += atomic_load(&l->room.building[i]);
+        bytes += atomic_load(&l->disk_space.building[i]);
     return bytes;
 }
 
@@ -45,9 +45,9 @@ void kvi_lsm_ballast_create(kvi_lsm *l, uint64_t left)
     kvi_file_name name;
     int err;
 
-    if (l->ephemeral || bytes == 0 || left <= atomic_load(&l->room.given) ||
-        table_bytes_written(l) > 0 || atomic_load(&l->room.compacting) > 0 ||
-        atomic_exchange(&l->room.holding, true))
+    if (l->ephemeral || bytes == 0 || left <= atomic_load(&l->disk_space.given) ||
+        table_bytes_written(l) > 0 || atomic_load(&l->disk_space.compacting) > 0 ||
+        atomic_exchange(&l->disk_space.holding, true))
         return;
     kvi_file_name_log_tmp(name, KVI_LSM_BALLAST_NO);
     err = kvi_os_dir_lookup(l->dir, name) == KV_OK
@@ -62,26 +62,26 @@ void kvi_lsm_ballast_create(kvi_lsm *l, uint64_t left)
             kvi_new_file_abandon(l->dir, KVI_LSM_BALLAST_NO);
     }
     if (err) {
-        atomic_store(&l->room.holding, false);
+        atomic_store(&l->disk_space.holding, false);
         return;
     }
     kvi_lsm_disk_space_add(l, bytes);
-    atomic_store(&l->room.held, bytes);
+    atomic_store(&l->disk_space.held, bytes);
 }
 
 bool kvi_lsm_ballast_release(kvi_lsm *l)
 {
-    uint64_t bytes = atomic_exchange(&l->room.held, 0), left = 0;
+    uint64_t bytes = atomic_exchange(&l->disk_space.held, 0), left = 0;
     kvi_file_name name;
 
     if (bytes == 0)
         return false;
-    if (l->dir->ops->room && l->dir->ops->room(l->dir, &left) == KV_OK)
-        atomic_store(&l->room.given, left + bytes + table_bytes_written(l));
+    if (l->dir->ops->free_space && l->dir->ops->free_space(l->dir, &left) == KV_OK)
+        atomic_store(&l->disk_space.given, left + bytes + table_bytes_written(l));
     kvi_file_name_log_tmp(name, KVI_LSM_BALLAST_NO);
     kvi_os_dir_unlink_quietly(l->dir, name); /* if that fails, the next session takes it over */
     kvi_lsm_disk_space_sub(l, bytes);
-    atomic_store(&l->room.holding, false);
+    atomic_store(&l->disk_space.holding, false);
     return true;
 }
 
@@ -103,7 +103,7 @@ bool kvi_lsm_ballast_adopt(kvi_lsm *l, const kvi_dir_entry *listed)
     if (err || bytes == 0)
         return false;
     kvi_lsm_disk_space_add(l, bytes);
-    atomic_store(&l->room.holding, true);
-    atomic_store(&l->room.held, bytes);
+    atomic_store(&l->disk_space.holding, true);
+    atomic_store(&l->disk_space.held, bytes);
     return true;
 }

@@ -77,8 +77,8 @@ static void compaction_free(struct kvi_lsm_compaction *c)
     l = c->lsm;
     atomic_fetch_sub(&l->unfinished, 1);
     kvi_lsm_output_abandon(&c->output);
-    atomic_store(&l->room.building[KVI_LSM_BUILDING_COMPACTION], 0);
-    atomic_store(&l->room.compacting, 0);
+    atomic_store(&l->disk_space.building[KVI_LSM_BUILDING_COMPACTION], 0);
+    atomic_store(&l->disk_space.compacting, 0);
     if (c->input)
         c->input->ops->close(c->input);
     kvi_lsm_retention_deinit(&c->retention);
@@ -146,7 +146,7 @@ static int note_inputs(struct kvi_lsm_compaction *c)
 /** Returns the space left beyond the reserve, for compactions that are larger than necessary. */
 static uint64_t spare_disk_space(kvi_lsm *l)
 {
-    uint64_t left = atomic_load(&l->room.left), reserve = atomic_load(&l->room.reserve);
+    uint64_t left = atomic_load(&l->disk_space.left), reserve = atomic_load(&l->disk_space.reserve);
 
     return left > reserve ? left - reserve : 0;
 }
@@ -168,26 +168,26 @@ static bool is_quiet(kvi_lsm *l)
 static void pick(kvi_lsm *l, const kvi_version *v, const kvi_lsm_retention *retention,
                  kvi_lsm_pick *out)
 {
-    bool scarce = atomic_load(&l->room.scarce);
+    bool low_space = atomic_load(&l->disk_space.low);
     uint64_t left = kvi_lsm_disk_space_for_compaction(l, v);
 
     *out = (kvi_lsm_pick){.level = KVI_LSM_PICK_NONE};
-    if (scarce)
+    if (low_space)
         kvi_lsm_expiry_pick(v, &l->shape, retention->now_ms, true, left, out);
-    if (scarce && out->level == KVI_LSM_PICK_NONE)
+    if (low_space && out->level == KVI_LSM_PICK_NONE)
         kvi_lsm_pick_reclaim(v, &l->shape, l->ephemeral || l->store.layout == KV_PLACED, left,
                              kvi_lsm_disk_space_available(l), out);
     if (out->level == KVI_LSM_PICK_NONE)
         kvi_lsm_pick_compaction(v, &l->shape, l->compression != KV_COMPRESS_NONE,
-                                scarce ? 0 : spare_disk_space(l), out);
+                                low_space ? 0 : spare_disk_space(l), out);
     if (out->level != KVI_LSM_PICK_NONE && out->level > 0 && out->to > out->level)
         kvi_lsm_pick_limit(v, &l->shape, left, out);
     kvi_lsm_ranges_pick(l, v, retention, left, out);
-    if (out->level == KVI_LSM_PICK_NONE && !scarce)
+    if (out->level == KVI_LSM_PICK_NONE && !low_space)
         kvi_lsm_pick_deleted(v, is_quiet(l), spare_disk_space(l), out);
-    if (out->level == KVI_LSM_PICK_NONE && !scarce)
+    if (out->level == KVI_LSM_PICK_NONE && !low_space)
         kvi_lsm_expiry_pick(v, &l->shape, retention->now_ms, is_quiet(l), spare_disk_space(l), out);
-    if (out->level == KVI_LSM_PICK_NONE && !scarce)
+    if (out->level == KVI_LSM_PICK_NONE && !low_space)
         kvi_lsm_read_compaction_pick(l, v, out);
 }
 
@@ -260,7 +260,7 @@ static int compaction_begin(kvi_lsm *l, struct kvi_lsm_compaction **out)
     c->cover_max = c->pick.to > c->pick.level ? UINT64_MAX
                    : c->pick.cover            ? c->pick.cover
                                               : kvi_lsm_pick_overlap_max(&l->shape);
-    atomic_store(&l->room.compacting, kvi_lsm_pick_bytes(&c->pick));
+    atomic_store(&l->disk_space.compacting, kvi_lsm_pick_bytes(&c->pick));
     if (kvi_lsm_disk_space_check(l, kvi_lsm_pick_bytes(&c->pick)) < 0)
         (void)kvi_lsm_ballast_release(l); /* the ballast was included when it was picked */
     r = note_inputs(c);

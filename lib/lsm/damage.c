@@ -83,7 +83,7 @@ static void settle(kvi_lsm_damage *d, uint64_t table, uint64_t other,
     kvi_os_mutex_unlock(&d->lock);
 }
 
-uint32_t kvi_lsm_damage_lossy_tables(kvi_lsm_damage *d)
+uint32_t kvi_lsm_damage_incomplete_tables(kvi_lsm_damage *d)
 {
     uint32_t places = 0;
 
@@ -136,20 +136,20 @@ static void failed(kvi_lsm *l, const kvi_lsm_damage_work *w, int err)
 {
     kvi_lsm_damaged *x;
     kvi_file_name name;
-    bool told;
+    bool logged;
 
-    atomic_store(&w->f->lossy, true);
+    atomic_store(&w->f->incomplete, true);
     kvi_os_mutex_lock(&l->damage.lock);
     x = find(&l->damage, w->f->number);
-    told = !x || x->told;
+    logged = !x || x->logged;
     if (x) {
-        x->told = true;
+        x->logged = true;
         x->failed_ns = err == KV_EIO || err == KV_EACCES ? kvi_os_mono_ns(l->env.clock) : 0;
     }
     recount(&l->damage);
     kvi_os_mutex_unlock(&l->damage.lock);
     kvi_file_name_table(name, w->f->number);
-    if (!told)
+    if (!logged)
         kvi_os_log(&l->env, KV_LOG_WARN, "damage-left", kvi_log_text("file", name),
                    kvi_log_text("reason", kvi_error_name(err)),
                    kvi_log_text("error", kvi_error_detail()));
@@ -160,7 +160,7 @@ static bool work_on(kvi_lsm *l, const kvi_lsm_damaged *x)
 {
     kvi_lsm_damage_work w = {
         .l = l, .version = kvi_lsm_version_current(l), .rechecked = x->failed_ns > 0};
-    uint64_t lossy = 0;
+    uint64_t incomplete = 0;
     bool again = false;
     int err;
 
@@ -173,14 +173,14 @@ static bool work_on(kvi_lsm *l, const kvi_lsm_damaged *x)
     if (err == KV_ECORRUPT) /* the file is missing */
         err = KV_OK;
     if (!err)
-        err = x->state == KVI_LSM_DAMAGE_FOUND ? kvi_lsm_damage_quarantine(&w, &lossy)
+        err = x->state == KVI_LSM_DAMAGE_FOUND ? kvi_lsm_damage_quarantine(&w, &incomplete)
                                                : kvi_lsm_damage_repair(&w, &again);
     if (again)
         settle(&l->damage, x->table, x->table, KVI_LSM_DAMAGE_FOUND);
     else if (err)
         failed(l, &w, err);
     else
-        settle(&l->damage, x->table, lossy, KVI_LSM_DAMAGE_LOST);
+        settle(&l->damage, x->table, incomplete, KVI_LSM_DAMAGE_LOST);
     if (w.file)
         (void)w.file->ops->close(w.file); /* it was only read */
     kvi_version_unref(w.version);
@@ -207,7 +207,7 @@ static bool has_to_wait(const kvi_lsm *l, const kvi_lsm_damaged *x)
 }
 
 /** Handles each table once. Returns whether some were handled and others were not. */
-static bool tend_all(kvi_lsm *l)
+static bool handle_all(kvi_lsm *l)
 {
     kvi_lsm_damaged x = {.table = 0};
     bool done = false, left = false;
@@ -226,12 +226,12 @@ static bool tend_all(kvi_lsm *l)
 
 void kvi_lsm_damage_process(kvi_lsm *l)
 {
-    if (atomic_load(&l->damage.kept) > 0 && atomic_load(&l->room.scarce))
+    if (atomic_load(&l->damage.kept) > 0 && atomic_load(&l->disk_space.low))
         kvi_lsm_damage_drop_kept(l);
     atomic_store(&l->damage.fresh, false);
     if (atomic_load(&l->damage.lost) > 0)
         forget_gone(l);
-    while (tend_all(l)) /* one that lies over another has to wait for it */
+    while (handle_all(l)) /* one that lies over another has to wait for it */
         ;
 }
 

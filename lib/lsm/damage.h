@@ -5,9 +5,9 @@
  *   node -> removed
  *
  * 1. Quarantine copies the readable entries to other tables of the same level. A small table with
- *    missing ranges (`lossy`, table_format.h) takes the place of the rest, between newer and older
- *    data, as the lost blocks were. So a key in these ranges is KV_ECORRUPT until it has a newer
- *    version: never "not found", and never an older version from below. The table is in the
+ *    missing ranges (`incomplete`, table_format.h) takes the place of the rest, between newer and
+ *    older data, as the lost blocks were. So a key in these ranges is KV_ECORRUPT until it has a
+ *    newer version: never "not found", and never an older version from below. The table is in the
  *    manifest like any other, so it survives a crash.
  * 2. The damaged file is kept under another name for inspection, as long as all such files have at
  *    most KVI_LSM_KEPT_BYTES. They count towards the store's disk usage, and are the first to be
@@ -49,7 +49,7 @@ enum kvi_lsm_damage_state {
 typedef struct kvi_lsm_damaged {
     uint64_t table;
     enum kvi_lsm_damage_state state;
-    bool told;          /* it was logged that handling it failed */
+    bool logged;        /* it was logged that handling it failed */
     uint64_t failed_ns; /* when the disk last failed to read it; 0: it did not */
 } kvi_lsm_damaged;
 
@@ -62,7 +62,7 @@ typedef struct kvi_lsm_damage {
     /* When the next table that the disk failed to read may be checked again; UINT64_MAX: none. */
     _Atomic uint64_t recheck_ns;
     /* Number of damaged tables, and of those that were repaired completely. */
-    _Atomic uint64_t met, mended;
+    _Atomic uint64_t met, repaired;
     /* Files kept for inspection, including those of earlier sessions. */
     _Atomic uint64_t kept, kept_bytes;
 } kvi_lsm_damage;
@@ -71,7 +71,7 @@ void kvi_lsm_damage_init(kvi_lsm_damage *d, kvi_os_jitter *jitter);
 void kvi_lsm_damage_deinit(kvi_lsm_damage *d);
 
 /** Returns the number of tables with missing ranges. */
-uint32_t kvi_lsm_damage_lossy_tables(kvi_lsm_damage *d);
+uint32_t kvi_lsm_damage_incomplete_tables(kvi_lsm_damage *d);
 
 /** Adds a damaged table to the list. Used as kvi_sst_env.damaged; lsm is the engine. Any
  *  thread, which may be within an epoch but holds no lock. */
@@ -100,9 +100,9 @@ typedef struct kvi_lsm_damage_work {
     bool rechecked;    /* the disk failed to read it at the last check */
 } kvi_lsm_damage_work;
 
-/** Copies the readable entries to other tables. *lossy: number of the table with the missing
+/** Copies the readable entries to other tables. *incomplete: number of the table with the missing
  *  ranges, or 0 if nothing is lost. */
-int kvi_lsm_damage_quarantine(kvi_lsm_damage_work *w, uint64_t *lossy) KVI_NODISCARD;
+int kvi_lsm_damage_quarantine(kvi_lsm_damage_work *w, uint64_t *incomplete) KVI_NODISCARD;
 /** Removes the table with missing ranges after its repair. *again, with an error: the table itself
  *  has become damaged, and needs another quarantine. */
 int kvi_lsm_damage_repair(kvi_lsm_damage_work *w, bool *again) KVI_NODISCARD;

@@ -17,7 +17,7 @@ bool kvi_lsm_damage_keep_file(kvi_lsm *l, const kvi_version_file *f)
 
     if (!atomic_load(&f->kept) ||
         atomic_load(&l->damage.kept_bytes) + f->size > KVI_LSM_KEPT_BYTES ||
-        atomic_load(&l->room.scarce))
+        atomic_load(&l->disk_space.low))
         return false;
     kvi_file_name_table(from, f->number);
     kvi_file_name_kept(to, f->number);

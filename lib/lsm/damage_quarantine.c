@@ -12,9 +12,9 @@
 #include "manifest/file_names.h"
 #include "sstable/table_salvage.h"
 
-enum part { BELOW, LOSSY, BEHIND };
+enum part { BELOW, INCOMPLETE, ABOVE };
 
-typedef struct apart {
+typedef struct quarantine {
     kvi_lsm_damage_work *w;
     kvi_sst_table_salvage left;
     bool open;            /* `left` is open */
@@ -25,11 +25,11 @@ typedef struct apart {
     enum part part;       /* part that the output is for */
     kvi_lsm_output output;
     kvi_version_edit edit;
-    uint64_t lossy; /* number of the table with missing ranges; 0: not written yet */
-} apart;
+    uint64_t incomplete; /* number of the table with missing ranges; 0: not written yet */
+} quarantine;
 
 /* Returns whether a block that the disk failed to read with err is lost (damage.h, 5). */
-static bool is_lost(const apart *a, int err)
+static bool is_lost(const quarantine *a, int err)
 {
     kvi_lsm *l = a->w->l;
 
@@ -39,7 +39,7 @@ static bool is_lost(const apart *a, int err)
 
 /* Finds the damaged blocks. Fails for other errors, which do not tell whether a block is
  * damaged. */
-static int survey(apart *a)
+static int survey(quarantine *a)
 {
     for (uint32_t i = 0; i < kvi_sst_table_salvage_blocks(&a->left); i++) {
         int err = kvi_sst_table_salvage_read(&a->left, i);
@@ -58,7 +58,7 @@ static int survey(apart *a)
 
 /* Chooses the key range of the table with missing ranges. A key with versions that may be damaged
  * belongs to it, with all of its versions. */
-static void choose_range(apart *a)
+static void choose_range(quarantine *a)
 {
     const kvi_version_file *f = a->w->f;
 
@@ -70,7 +70,7 @@ static void choose_range(apart *a)
 
 /* --- tables ------------------------------------------------------------------------------- */
 
-static int close_output(apart *a)
+static int close_output(quarantine *a)
 {
     kvi_version_file *f;
     int err = kvi_lsm_output_finish(&a->output, &f);
@@ -79,15 +79,15 @@ static int close_output(apart *a)
         return err;
     atomic_store(&f->doomed, true); /* until it is installed */
     f->cleared_seq = a->w->f->cleared_seq;
-    if (a->part == LOSSY) {
-        atomic_store(&f->lossy, true);
-        a->lossy = f->number;
+    if (a->part == INCOMPLETE) {
+        atomic_store(&f->incomplete, true);
+        a->incomplete = f->number;
     }
     return kvi_version_edit_add(&a->edit, a->w->level, f);
 }
 
 /* Switches the output to the table of a part. */
-static int enter(apart *a, enum part part)
+static int enter(quarantine *a, enum part part)
 {
     int err = KV_OK;
 
@@ -102,14 +102,14 @@ static int enter(apart *a, enum part part)
     return err;
 }
 
-static enum part part_of(const apart *a, kvi_slice key)
+static enum part part_of(const quarantine *a, kvi_slice key)
 {
     if (!a->any || kvi_slice_cmp(key, a->from) < 0)
         return BELOW;
-    return kvi_slice_cmp(key, a->to) <= 0 ? LOSSY : BEHIND;
+    return kvi_slice_cmp(key, a->to) <= 0 ? INCOMPLETE : ABOVE;
 }
 
-static int copy_block(apart *a)
+static int copy_block(quarantine *a)
 {
     const kvi_cursor *c = &a->left.entries.c;
     int err = KV_OK;
@@ -124,31 +124,31 @@ static int copy_block(apart *a)
     return err;
 }
 
-static int lose_block(apart *a, uint32_t block)
+static int lose_block(quarantine *a, uint32_t block)
 {
     kvi_sst_fence end = kvi_sst_table_salvage_fence(&a->left, block);
     const kvi_sst_missing_range lost = {a->from,          end.key,
                                         end.tag,          a->w->f->seq_min,
                                         a->w->f->seq_max, kvi_sst_table_salvage_filter(&a->left)};
-    int err = enter(a, LOSSY);
+    int err = enter(a, INCOMPLETE);
 
     return err ? err : kvi_sst_builder_add_missing_range(a->output.builder, &lost);
 }
 
 /* Records the whole table as lost: there is no file. */
-static int lose_all(apart *a)
+static int lose_all(quarantine *a)
 {
     const kvi_version_file *f = a->w->f;
     const kvi_sst_missing_range lost = {f->smallest, f->largest, 0,
                                         f->seq_min,  f->seq_max, {NULL, 0}};
-    int err = enter(a, LOSSY);
+    int err = enter(a, INCOMPLETE);
 
     if (!err)
         err = kvi_sst_builder_add_missing_range(a->output.builder, &lost);
     return err ? err : close_output(a);
 }
 
-static int copy(apart *a)
+static int copy(quarantine *a)
 {
     int err = KV_OK;
 
@@ -166,7 +166,7 @@ static int copy(apart *a)
 
 /* --- installing the change ---------------------------------------------------------------- */
 
-static void tell(const apart *a)
+static void log_quarantine(const quarantine *a)
 {
     const kvi_lsm_damage_work *w = a->w;
     const kvi_sst_env *sst = &w->l->sst;
@@ -176,7 +176,7 @@ static void tell(const apart *a)
 
     kvi_lsm_count(&w->l->damage.met, 1);
     kvi_file_name_table(name, w->f->number);
-    if (!a->lossy)
+    if (!a->incomplete)
         kvi_os_log(&w->l->env, KV_LOG_ERROR, "table-set-apart", kvi_log_text("file", name),
                    kvi_log_number("level", w->level), kvi_log_number("blocks", 0));
     else
@@ -187,7 +187,7 @@ static void tell(const apart *a)
                    kvi_log_text("to", kvi_sst_key_text(sst, last, to)));
 }
 
-static int replace(apart *a)
+static int replace(quarantine *a)
 {
     kvi_lsm *l = a->w->l;
     int err = kvi_version_edit_remove(&a->edit, a->w->level, a->w->f->number);
@@ -204,14 +204,14 @@ static int replace(apart *a)
         atomic_store(&a->w->f->kept, false);
         return err;
     }
-    tell(a);
-    if (!a->lossy)
-        kvi_lsm_count(&l->damage.mended, 1);
+    log_quarantine(a);
+    if (!a->incomplete)
+        kvi_lsm_count(&l->damage.repaired, 1);
     return KV_OK;
 }
 
 /* Returns whether the table can be used unchanged, because the damage was not on the disk. */
-static bool is_whole(const apart *a)
+static bool is_whole(const quarantine *a)
 {
     kvi_lsm *l = a->w->l;
     kvi_os_file *file;
@@ -229,7 +229,7 @@ static bool is_whole(const apart *a)
 
 /* Returns whether the table already has only missing ranges, from an earlier quarantine that this
  * session has just noticed. */
-static bool is_apart(const apart *a)
+static bool is_quarantined(const quarantine *a)
 {
     const kvi_version_file *f = a->w->f;
 
@@ -237,7 +237,7 @@ static bool is_apart(const apart *a)
            kvi_slice_cmp(a->to, f->largest) >= 0;
 }
 
-static int set_apart(apart *a)
+static int run_quarantine(quarantine *a)
 {
     int err = a->open ? survey(a) : KV_OK;
 
@@ -245,24 +245,24 @@ static int set_apart(apart *a)
         return err;
     if (a->any)
         choose_range(a);
-    if (is_apart(a)) {
-        a->lossy = a->w->f->number;
-        atomic_store(&a->w->f->lossy, true);
+    if (is_quarantined(a)) {
+        a->incomplete = a->w->f->number;
+        atomic_store(&a->w->f->incomplete, true);
         kvi_lsm_count(&a->w->l->damage.met, 1);
         return KV_OK;
     }
     if (!a->open || !is_whole(a))
         return replace(a);
     /* It was set if the table could not be checked for a while. */
-    atomic_store(&a->w->f->lossy, false);
+    atomic_store(&a->w->f->incomplete, false);
     kvi_lsm_tables_reopen(&a->w->l->tables, a->w->f);
     return KV_OK;
 }
 
-int kvi_lsm_damage_quarantine(kvi_lsm_damage_work *w, uint64_t *lossy)
+int kvi_lsm_damage_quarantine(kvi_lsm_damage_work *w, uint64_t *incomplete)
 {
     const kvi_sst_built recorded = kvi_lsm_file_recorded(w->f);
-    apart a = {.w = w};
+    quarantine a = {.w = w};
     int err = KV_ECORRUPT;
 
     if (w->file)
@@ -271,11 +271,11 @@ int kvi_lsm_damage_quarantine(kvi_lsm_damage_work *w, uint64_t *lossy)
         return err;
     a.open = err == KV_OK;
     kvi_version_edit_init(&a.edit, w->l->mem);
-    err = set_apart(&a);
+    err = run_quarantine(&a);
     if (!err)
-        *lossy = a.lossy;
+        *incomplete = a.incomplete;
     kvi_lsm_output_abandon(&a.output);
-    atomic_store(&w->l->room.building[KVI_LSM_BUILDING_COMPACTION], 0);
+    atomic_store(&w->l->disk_space.building[KVI_LSM_BUILDING_COMPACTION], 0);
     kvi_version_edit_deinit(&a.edit);
     if (a.open)
         kvi_sst_table_salvage_close(&a.left);

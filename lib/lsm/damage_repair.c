@@ -117,7 +117,7 @@ static int next_key(ending *e, bool *any)
     return least ? kvi_buf_set(&e->key, least->key.data, least->key.len) : KV_OK;
 }
 
-static bool stands_on_key(const ending *e, const kvi_cursor *c)
+static bool is_on_key(const ending *e, const kvi_cursor *c)
 {
     return c->valid && kvi_slice_eq(c->key, kvi_buf_slice(&e->key));
 }
@@ -135,9 +135,9 @@ static int is_hidden(ending *e, uint64_t *seq, bool *hidden)
     const kvi_lsm_get g = {kvi_buf_slice(&e->key), f->seq_max, INT64_MIN, false};
     int err;
 
-    if (stands_on_key(e, &e->left.entries.c))
+    if (is_on_key(e, &e->left.entries.c))
         newest = kvi_tag_seq(e->left.entries.c.tag);
-    if (stands_on_key(e, e->beneath))
+    if (is_on_key(e, e->beneath))
         newest = kvi_max_u64(newest, kvi_tag_seq(e->beneath->tag));
     *seq = kvi_max_u64(f->seq_min, newest + 1);
     *hidden = false;
@@ -169,13 +169,13 @@ static int take_key(ending *e)
 
     if (!err && hidden)
         err = put(e, kvi_tag(seq, KVI_KIND_DELETE), kvi_slice_of(NULL, 0));
-    while (!err && stands_on_key(e, own)) {
+    while (!err && is_on_key(e, own)) {
         if (!hidden)
             err = put(e, own->tag, own->value);
         if (!err)
             err = next_own(e);
     }
-    while (!err && stands_on_key(e, e->beneath))
+    while (!err && is_on_key(e, e->beneath))
         err = e->beneath->ops->next(e->beneath);
     return err;
 }
@@ -234,12 +234,12 @@ int kvi_lsm_damage_repair(kvi_lsm_damage_work *w, bool *again)
     kvi_version_edit_init(&e.edit, l->mem);
     err = rewrite(&e);
     if (!err) {
-        kvi_lsm_count(&l->damage.mended, 1);
+        kvi_lsm_count(&l->damage.repaired, 1);
         kvi_file_name_table(name, w->f->number);
         kvi_os_log(&l->env, KV_LOG_INFO, "damage-mended", kvi_log_text("file", name));
     }
     kvi_lsm_output_abandon(&e.output);
-    atomic_store(&l->room.building[KVI_LSM_BUILDING_COMPACTION], 0);
+    atomic_store(&l->disk_space.building[KVI_LSM_BUILDING_COMPACTION], 0);
     kvi_version_edit_deinit(&e.edit);
     if (e.beneath)
         e.beneath->ops->close(e.beneath);

@@ -153,8 +153,8 @@ static void extend(const kvi_lsm *l, runs *t, uint32_t i, kvi_slice to, uint64_t
     watch(l, t, i);
 }
 
-static void tell(const kvi_lsm *l, runs *t, const kvi_lsm_run_key *from, kvi_slice to, uint64_t seq,
-                 bool create)
+static void report(const kvi_lsm *l, runs *t, const kvi_lsm_run_key *from, kvi_slice to,
+                   uint64_t seq, bool create)
 {
     uint32_t i = count_up_to(t, kvi_lsm_run_key_slice(from));
 
@@ -178,8 +178,8 @@ static runs *allocate(kvi_lsm *l)
     return found;
 }
 
-void kvi_lsm_deleted_runs_tell(kvi_lsm *l, const kvi_lsm_run_key *from, kvi_slice to, uint64_t seq,
-                               bool create)
+void kvi_lsm_deleted_runs_report(kvi_lsm *l, const kvi_lsm_run_key *from, kvi_slice to,
+                                 uint64_t seq, bool create)
 {
     runs *t = atomic_load(&l->deleted_runs);
 
@@ -187,7 +187,7 @@ void kvi_lsm_deleted_runs_tell(kvi_lsm *l, const kvi_lsm_run_key *from, kvi_slic
         t = allocate(l);
     if (!t || !kvi_os_mutex_try(&l->write_lock))
         return;
-    tell(l, t, from, to, seq, create);
+    report(l, t, from, to, seq, create);
     kvi_os_mutex_unlock(&l->write_lock);
 }
 

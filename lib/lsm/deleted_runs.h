@@ -40,8 +40,8 @@ bool kvi_lsm_deleted_runs_find(kvi_lsm *l, kvi_slice key, uint64_t seq, kvi_lsm_
 
 /** Tells that no key in [from, to) is visible at seq, whatever the time. Extends the runs there.
  *  create: creates one if none includes from. Without memory it does nothing. */
-void kvi_lsm_deleted_runs_tell(kvi_lsm *l, const kvi_lsm_run_key *from, kvi_slice to, uint64_t seq,
-                               bool create);
+void kvi_lsm_deleted_runs_report(kvi_lsm *l, const kvi_lsm_run_key *from, kvi_slice to,
+                                 uint64_t seq, bool create);
 
 /** Shortens the runs that the ops of w put into. Called when w is reserved. Requires
  *  `write_lock`. */

@@ -45,7 +45,7 @@ static uint64_t compaction_bytes(const kvi_lsm *l, const kvi_version *v)
     uint64_t lower = kvi_lsm_pick_overlap_max(&l->shape) + 2 * table;
     uint64_t next = kvi_min_u64(kvi_lsm_version_bytes(v), kvi_max_u64(upper, lower));
 
-    return kvi_max_u64(next, atomic_load(&l->room.compacting));
+    return kvi_max_u64(next, atomic_load(&l->disk_space.compacting));
 }
 
 /** Returns the bytes that other work writes until that compaction is done: the memtables, the next
@@ -79,7 +79,7 @@ static uint64_t reserve_bytes(kvi_lsm *l)
     kvi_version *v = kvi_lsm_version_current(l);
     uint64_t bytes = compaction_bytes(l, v) + meanwhile_bytes(l, v);
 
-    atomic_store(&l->room.entry_bytes, entry_bytes(v));
+    atomic_store(&l->disk_space.entry_bytes, entry_bytes(v));
     kvi_version_unref(v);
     return bytes;
 }
@@ -90,7 +90,7 @@ static uint64_t disk_left(const kvi_lsm *l)
 {
     uint64_t left = UINT64_MAX;
 
-    if (!l->dir->ops->room || l->dir->ops->room(l->dir, &left) < 0)
+    if (!l->dir->ops->free_space || l->dir->ops->free_space(l->dir, &left) < 0)
         return UINT64_MAX;
     return left;
 }
@@ -109,7 +109,7 @@ int kvi_lsm_disk_space_check(kvi_lsm *l, uint64_t bytes)
  *  includes them. */
 static uint64_t bytes_left(const kvi_lsm *l)
 {
-    const kvi_lsm_disk_space *r = &l->room;
+    const kvi_lsm_disk_space *r = &l->disk_space;
     uint64_t used = atomic_load(&r->used) + atomic_load(&r->manifest), left = disk_left(l);
 
     if (r->limit < UINT64_MAX)
@@ -124,8 +124,8 @@ uint64_t kvi_lsm_disk_space_available(kvi_lsm *l)
     uint64_t disk = disk_left(l);
 
     if (disk < UINT64_MAX)
-        disk += atomic_load(&l->room.held);
-    return kvi_min_u64(disk, kvi_max_u64(bytes_left(l), atomic_load(&l->room.reserve)));
+        disk += atomic_load(&l->disk_space.held);
+    return kvi_min_u64(disk, kvi_max_u64(bytes_left(l), atomic_load(&l->disk_space.reserve)));
 }
 
 uint64_t kvi_lsm_disk_space_for_compaction(kvi_lsm *l, const kvi_version *v)
@@ -139,10 +139,10 @@ void kvi_lsm_disk_space_keep_ballast(kvi_lsm *l)
 {
     uint64_t disk;
 
-    if (!atomic_load(&l->room.scarce))
+    if (!atomic_load(&l->disk_space.low))
         return;
     (void)kvi_lsm_ballast_release(l); /* there may be space for a larger one now */
-    atomic_store(&l->room.given, 0);
+    atomic_store(&l->disk_space.given, 0);
     disk = disk_left(l);
     if (disk < reserve_bytes(l))
         kvi_lsm_ballast_create(l, disk);
@@ -160,43 +160,42 @@ static bool has_stalled_writers(kvi_lsm *l)
 
 void kvi_lsm_disk_space_measure(kvi_lsm *l)
 {
-    kvi_lsm_disk_space *r = &l->room;
+    kvi_lsm_disk_space *r = &l->disk_space;
     uint64_t reserve = reserve_bytes(l), left = bytes_left(l), disk = disk_left(l);
-    bool scarce = left < reserve, was;
+    bool low = left < reserve, was;
 
-    if (!scarce)
+    if (!low)
         (void)kvi_lsm_ballast_release(l);
     else if (disk < reserve)
         kvi_lsm_ballast_create(l, disk);
     atomic_store(&r->left, left);
     atomic_store(&r->reserve, reserve);
-    was = atomic_exchange(&r->scarce, scarce);
-    atomic_fetch_add(&r->looks, 1);
+    was = atomic_exchange(&r->low, low);
+    atomic_fetch_add(&r->measurements, 1);
     /* Compaction may find deletes to process. It is not requested after every measurement: a
      * compaction that fails deletes its tables, which leads here again. */
-    if (scarce && (!was || has_stalled_writers(l)))
+    if (low && (!was || has_stalled_writers(l)))
         kvi_lsm_task_request(&l->compact_task);
-    if (scarce == was)
+    if (low == was)
         return;
     if (!l->ephemeral) /* there it changes whenever values are replaced */
-        kvi_os_log(&l->env, scarce ? KV_LOG_WARN : KV_LOG_INFO,
-                   scarce ? "room-scarce" : "room-ample", kvi_log_number("left", left),
-                   kvi_log_number("reserve", reserve));
-    if (!scarce)
+        kvi_os_log(&l->env, low ? KV_LOG_WARN : KV_LOG_INFO, low ? "room-scarce" : "room-ample",
+                   kvi_log_number("left", left), kvi_log_number("reserve", reserve));
+    if (!low)
         kvi_lsm_unstall(l);
 }
 
 bool kvi_lsm_disk_space_is_low_in_memory(kvi_lsm *l)
 {
-    if (!l->ephemeral || bytes_left(l) >= atomic_load(&l->room.reserve))
+    if (!l->ephemeral || bytes_left(l) >= atomic_load(&l->disk_space.reserve))
         return false;
-    atomic_store(&l->room.scarce, true);
+    atomic_store(&l->disk_space.low, true);
     return true;
 }
 
 bool kvi_lsm_disk_space_is_freed_by(const kvi_lsm *l, const kvi_lsm_write *w)
 {
-    uint64_t each = kvi_max_u64(atomic_load(&l->room.entry_bytes), ENTRY_LEAST), put = 0;
+    uint64_t each = kvi_max_u64(atomic_load(&l->disk_space.entry_bytes), ENTRY_LEAST), put = 0;
     uint32_t deletes = 0;
 
     for (uint32_t i = 0; i < w->count; i++) {
@@ -214,7 +213,7 @@ bool kvi_lsm_disk_space_is_freed_by(const kvi_lsm *l, const kvi_lsm_write *w)
 
 bool kvi_lsm_disk_space_work_failed(kvi_lsm *l, int err)
 {
-    kvi_lsm_disk_space *r = &l->room;
+    kvi_lsm_disk_space *r = &l->disk_space;
     bool first;
 
     KVI_ASSERT(err < 0);
@@ -226,43 +225,45 @@ bool kvi_lsm_disk_space_work_failed(kvi_lsm *l, int err)
                   kvi_min_u64(PAUSE_MAX_NS, PAUSE_MIN_NS << kvi_min_u64(r->failures - 1, 16));
     (void)snprintf(r->why, sizeof r->why, "%s", kvi_error_detail());
     kvi_os_mutex_unlock(&l->write_lock);
-    atomic_store(&r->scarce, true);
+    atomic_store(&r->low, true);
     return first;
 }
 
 void kvi_lsm_disk_space_work_succeeded(kvi_lsm *l)
 {
     kvi_os_mutex_lock(&l->write_lock);
-    l->room.failures = 0;
+    l->disk_space.failures = 0;
     kvi_os_mutex_unlock(&l->write_lock);
 }
 
 bool kvi_lsm_disk_space_in_backoff(const kvi_lsm *l)
 {
     KVI_ASSERT(kvi_os_mutex_held(&l->write_lock));
-    return KVI_UNLIKELY(l->room.failures > 0) && kvi_os_mono_ns(l->env.clock) < l->room.retry_ns;
+    return KVI_UNLIKELY(l->disk_space.failures > 0) &&
+           kvi_os_mono_ns(l->env.clock) < l->disk_space.retry_ns;
 }
 
 bool kvi_lsm_disk_space_was_checked(const kvi_lsm *l)
 {
-    return kvi_lsm_disk_space_in_backoff(l) || kvi_os_mono_ns(l->env.clock) < l->room.look_ns;
+    return kvi_lsm_disk_space_in_backoff(l) ||
+           kvi_os_mono_ns(l->env.clock) < l->disk_space.next_check_ns;
 }
 
 void kvi_lsm_disk_space_defer_check(kvi_lsm *l)
 {
     KVI_ASSERT(kvi_os_mutex_held(&l->write_lock));
-    l->room.look_ns = kvi_os_mono_ns(l->env.clock) + PAUSE_MIN_NS;
+    l->disk_space.next_check_ns = kvi_os_mono_ns(l->env.clock) + PAUSE_MIN_NS;
 }
 
 void kvi_lsm_disk_space_allow_check(kvi_lsm *l)
 {
     KVI_ASSERT(kvi_os_mutex_held(&l->write_lock));
-    l->room.look_ns = l->room.retry_ns = 0;
+    l->disk_space.next_check_ns = l->disk_space.retry_ns = 0;
 }
 
 int kvi_lsm_disk_space_refuse(const kvi_lsm *l)
 {
-    const kvi_lsm_disk_space *r = &l->room;
+    const kvi_lsm_disk_space *r = &l->disk_space;
     unsigned long long reserve = atomic_load(&r->reserve);
 
     KVI_ASSERT(kvi_os_mutex_held(&l->write_lock));

@@ -35,7 +35,7 @@ enum kvi_lsm_building { KVI_LSM_BUILDING_FLUSH, KVI_LSM_BUILDING_COMPACTION, KVI
 
 typedef struct kvi_lsm_disk_space {
     uint64_t limit;            /* kv_options.disk in bytes; UINT64_MAX: none. Fixed after open */
-    _Atomic bool scarce;       /* disk space is low: see 1 */
+    _Atomic bool low;          /* disk space is low: see 1 */
     _Atomic uint64_t used;     /* bytes of tables and logs on the disk */
     _Atomic uint64_t manifest; /* bytes of the manifest */
     /* Part of `used`: tables that are not installed yet. */
@@ -46,11 +46,11 @@ typedef struct kvi_lsm_disk_space {
     _Atomic bool holding;           /* the ballast exists, or a thread is creating it */
     _Atomic uint64_t left, reserve; /* bytes, as last measured */
     _Atomic uint64_t entry_bytes;   /* average size of entries with a value, as last measured */
-    _Atomic uint32_t looks;         /* number of measurements */
+    _Atomic uint32_t measurements;  /* number of measurements */
     /* `write_lock` guards the rest. */
     uint32_t failures;              /* consecutive failures of background work for lack of space */
     uint64_t retry_ns;              /* if failures > 0: earliest time of the next attempt */
-    uint64_t look_ns;               /* puts are refused without another check until then */
+    uint64_t next_check_ns;         /* puts are refused without another check until then */
     bool freeing;                   /* the active memtable has writes that free space */
     char why[KVI_ERROR_DETAIL_MAX]; /* detail of the last failure */
 } kvi_lsm_disk_space;

@@ -6,12 +6,12 @@
 
 void kvi_lsm_disk_space_add(kvi_lsm *l, uint64_t bytes)
 {
-    atomic_fetch_add(&l->room.used, bytes);
+    atomic_fetch_add(&l->disk_space.used, bytes);
 }
 
 void kvi_lsm_disk_space_sub(kvi_lsm *l, uint64_t bytes)
 {
-    uint64_t before = atomic_fetch_sub(&l->room.used, bytes);
+    uint64_t before = atomic_fetch_sub(&l->disk_space.used, bytes);
 
     KVI_ASSERT(before >= bytes);
 }

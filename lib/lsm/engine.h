@@ -113,7 +113,7 @@ struct kvi_lsm {
 
     _Atomic int broken;                    /* KV_OK, or the reason why writes are refused */
     char broken_why[KVI_ERROR_DETAIL_MAX]; /* written once, before `broken` */
-    kvi_lsm_disk_space room;
+    kvi_lsm_disk_space disk_space;
     kvi_lsm_rate_limit rate_limit;
     kvi_lsm_damage damage;
     kvi_lsm_salvage salvage;     /* of the opening of this session */
@@ -174,7 +174,7 @@ struct kvi_lsm {
     kvi_list spare;                     /* flushed segments, to be reused */
     uint32_t spare_count;
     uint64_t ready_min_bytes; /* minimum size of the next segment, if above the usual one */
-    kvi_lsm_throttle brake;
+    kvi_lsm_throttle throttle;
 
     kvi_os_mutex snapshot_lock; /* guards `snapshots` and `iters` */
     kvi_list snapshots;         /* ascending by seq; includes the snapshots of iterators */

@@ -12,7 +12,7 @@
 
 static bool is_usable(const kvi_version_file *f)
 {
-    return !atomic_load_explicit(&f->lossy, memory_order_relaxed);
+    return !atomic_load_explicit(&f->incomplete, memory_order_relaxed);
 }
 
 /* --- after opening the store -------------------------------------------------------------- */

@@ -150,7 +150,7 @@ static void flushing_free(kvi_lsm *l, struct kvi_lsm_flushing *f)
 {
     atomic_fetch_sub(&l->unfinished, 1);
     build_deinit(&f->build);
-    atomic_store(&l->room.building[KVI_LSM_BUILDING_FLUSH], 0);
+    atomic_store(&l->disk_space.building[KVI_LSM_BUILDING_FLUSH], 0);
     if (f->table)
         kvi_version_file_unref(f->table);
     kvi_version_edit_deinit(&f->edit);
@@ -325,7 +325,7 @@ void kvi_lsm_flush_run(void *lsm)
 
 /** Stalls a flush until an immutable memtable was flushed, or until helper has checked whether
  *  readers released memory. Requires `write_lock`. */
-static int wait_for_room(kvi_lsm *l, kvi_lsm_waiter *waiter, kvi_lsm_task *helper)
+static int wait_for_space(kvi_lsm *l, kvi_lsm_waiter *waiter, kvi_lsm_task *helper)
 {
     kvi_list_push_back(&l->stalled, &waiter->link);
     kvi_lsm_task_request(helper);
@@ -338,16 +338,16 @@ static int rotate(kvi_lsm *l, kvi_lsm_waiter *waiter)
     int r;
 
     if (l->imm_count == KVI_LSM_IMM_MAX)
-        return wait_for_room(l, waiter, &l->flush_task);
+        return wait_for_space(l, waiter, &l->flush_task);
     r = kvi_lsm_rotate(l, 0);
     if (r != KV_ENOMEM)
         return r;
     if (l->imm_count > 0)
-        return wait_for_room(l, waiter, &l->flush_task);
+        return wait_for_space(l, waiter, &l->flush_task);
     /* Active readers may hold flushed memtables. They finish soon, or have just done so. A running
      * compaction holds buffers, which are large if its values are. */
-    if (kvi_epoch_poll(l->epoch) || atomic_load(&l->room.compacting) > 0)
-        return wait_for_room(l, waiter, &l->clean_task);
+    if (kvi_epoch_poll(l->epoch) || atomic_load(&l->disk_space.compacting) > 0)
+        return wait_for_space(l, waiter, &l->clean_task);
     return kvi_lsm_rotate_pressed(l, 0);
 }
 

@@ -54,12 +54,12 @@ static const char *engine_of_file(kvi_os_dir *dir, const char *name)
 
 /* --- by the file names in a directory ----------------------------------------------------- */
 
-typedef struct sight {
+typedef struct evidence {
     const char *engine; /* engine that has the directory to itself, or NULL */
     /* Other files, which may be databases of single-file engines. */
     char others[PEEKS_MAX][KVI_OS_NAME_MAX + 1];
     size_t other_count;
-} sight;
+} evidence;
 
 /** Matches a name. In the pattern, '#' is a digit, and a leading '*' matches anything. */
 static bool matches(const char *name, const char *pattern)
@@ -89,7 +89,7 @@ static void see(void *user, const char *name)
         {"OPTIONS-######", "RocksDB"},
         {"*.bitcask.data", "Bitcask"},
     };
-    sight *s = user;
+    evidence *s = user;
     uint64_t number;
 
     for (size_t i = 0; i < sizeof names / sizeof names[0]; i++)
@@ -127,7 +127,7 @@ static int refuse(const char *path, const char *engine)
 
 int kvi_lsm_foreign_check(kvi_os_dir *dir, const char *path, int current, bool may_create)
 {
-    sight s = {.engine = NULL};
+    evidence s = {.engine = NULL};
 
     if (dir->ops->list(dir, see, &s) < 0)
         return KV_OK;

@@ -206,7 +206,7 @@ static bool any_retried(const kvi_list *failed, int err)
 
 /** Wakes the writers on failed with their results, except own. Returns the result of own, or
  *  KVI_PENDING if it is not on the list. */
-static int tell_failed(kvi_list *failed, const kvi_lsm_write *own, int err)
+static int notify_failed(kvi_list *failed, const kvi_lsm_write *own, int err)
 {
     int mine = KVI_PENDING;
 
@@ -226,7 +226,7 @@ static int tell_failed(kvi_list *failed, const kvi_lsm_write *own, int err)
 
 /** Fails lost and all writes after it, which the log did not take because of err and this thread's
  *  detail. Ends this thread's lead. torn: part of the record of lost was written. Returns the
- *  result of own, as tell_failed(). */
+ *  result of own, as notify_failed(). */
 static int fail(kvi_lsm *l, kvi_lsm_write *lost, bool torn, kvi_lsm_write *own, int err)
 {
     bool refused = err == KV_ENOSPC || err == KV_ENOMEM;
@@ -251,20 +251,20 @@ static int fail(kvi_lsm *l, kvi_lsm_write *lost, bool torn, kvi_lsm_write *own, 
     lost->segment->full |= any_retried(&failed, err);
     atomic_store_explicit(&l->logging, false, memory_order_relaxed);
     kvi_os_mutex_unlock(&l->write_lock);
-    return tell_failed(&failed, own, err);
+    return notify_failed(&failed, own, err);
 }
 
 /* --- leading ------------------------------------------------------------------------------ */
 
 void kvi_lsm_write_spin(kvi_lsm *l, const kvi_lsm_write *w)
 {
-    uint32_t turn = 0;
+    uint32_t iteration = 0;
 
     /* The lead was given to it: it would wait for itself. */
     if (w->synced || w->state == KVI_LSM_WRITE_NEXT_LEADER)
         return;
     while (atomic_load_explicit(&l->logging, memory_order_relaxed) &&
-           kvi_os_spin(l->env.exec, &turn))
+           kvi_os_spin(l->env.exec, &iteration))
         ;
 }
 

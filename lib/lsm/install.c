@@ -92,7 +92,7 @@ static void roll_if_long(kvi_lsm *l, kvi_version *version, uint64_t log_floor)
     kvi_file_name name;
 
     if (!kvi_manifest_needs_roll(&l->manifest, l->shape.manifest_bytes,
-                                 atomic_load(&l->room.scarce)))
+                                 atomic_load(&l->disk_space.low)))
         return;
     no = kvi_lsm_new_file_no(l, kvi_file_name_manifest);
     state.next_file = atomic_load(&l->next_file);
@@ -145,7 +145,7 @@ int kvi_lsm_install(kvi_lsm *l, kvi_version_edit *edit, bool flushed)
     kvi_lsm_segments_retire(l, edit->log_floor);
     kvi_os_mutex_unlock(&l->write_lock);
     roll_if_long(l, version, edit->log_floor);
-    atomic_store(&l->room.manifest, l->manifest.bytes);
+    atomic_store(&l->disk_space.manifest, l->manifest.bytes);
     kvi_os_mutex_unlock(&l->manifest_lock);
     kvi_version_unref(base);
     kvi_version_unref(version); /* the view holds a reference */

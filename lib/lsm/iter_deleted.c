@@ -27,8 +27,8 @@ int kvi_lsm_iter_skip_run(kvi_lsm_iter *it, kvi_lsm_iter_stretch *s, bool *skipp
     return it->c->ops->seek(it->c, kvi_lsm_run_key_slice(&end), KVI_TAG_SEEK(it->seq));
 }
 
-void kvi_lsm_iter_tell_run(const kvi_lsm_iter *it, const kvi_lsm_iter_stretch *s)
+void kvi_lsm_iter_report_run(const kvi_lsm_iter *it, const kvi_lsm_iter_stretch *s)
 {
-    kvi_lsm_deleted_runs_tell(it->l, &s->from, kvi_buf_slice(&it->key), it->seq,
-                              s->deleted >= CREATE_AFTER);
+    kvi_lsm_deleted_runs_report(it->l, &s->from, kvi_buf_slice(&it->key), it->seq,
+                                s->deleted >= CREATE_AFTER);
 }

@@ -114,12 +114,12 @@ static inline void kvi_lsm_iter_stretch_begin(kvi_lsm_iter_stretch *s)
 /** Moves the cursor to the end of the run that includes `key`, if there is one. */
 int kvi_lsm_iter_skip_run(kvi_lsm_iter *it, kvi_lsm_iter_stretch *s, bool *skipped) KVI_NODISCARD;
 /** Tells the runs of a stretch that ends before `key`, or with it. */
-void kvi_lsm_iter_tell_run(const kvi_lsm_iter *it, const kvi_lsm_iter_stretch *s);
+void kvi_lsm_iter_report_run(const kvi_lsm_iter *it, const kvi_lsm_iter_stretch *s);
 
 static inline void kvi_lsm_iter_stretch_end(kvi_lsm_iter *it, kvi_lsm_iter_stretch *s)
 {
     if (KVI_UNLIKELY(s->from.len > 0))
-        kvi_lsm_iter_tell_run(it, s);
+        kvi_lsm_iter_report_run(it, s);
     kvi_lsm_iter_stretch_begin(s);
 }
 

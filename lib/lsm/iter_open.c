@@ -105,7 +105,7 @@ static int open_iter(kvi_lsm *l, const kvi_lsm_bounds *b, uint64_t seq, enum kvi
 
 int kvi_lsm_iter_open(kvi_lsm *l, const kvi_lsm_bounds *b, uint64_t seq, kvi_lsm_iter **out)
 {
-    bool around = l->salvage.mixed || l->salvage.lossy;
+    bool around = l->salvage.mixed || l->salvage.incomplete;
 
     return open_iter(l, b, seq, around ? KVI_SST_SKIP_DAMAGED : KVI_SST_CACHED, out);
 }

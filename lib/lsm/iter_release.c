@@ -47,7 +47,7 @@ void kvi_lsm_iter_end_loan(kvi_lsm_iter *it)
 
 /* Makes the iterator's position depend only on the key of its entry. lending: the entry is still
  * lent. Returns false if there is no memory. */
-static bool stand_on_key(kvi_lsm_iter *it, bool lending)
+static bool position_on_key(kvi_lsm_iter *it, bool lending)
 {
     if (it->place == ITER_ON_ENTRY && !it->c->cached) {
         if (kvi_buf_set(&it->key, it->c->key.data, it->c->key.len) != KV_OK)
@@ -86,7 +86,7 @@ int kvi_lsm_iter_resume(kvi_lsm_iter *it)
     int err;
 
     kvi_lsm_iter_claim(it);
-    if (it->c && (it->view == atomic_load(&l->view) || !stand_on_key(it, false))) {
+    if (it->c && (it->view == atomic_load(&l->view) || !position_on_key(it, false))) {
         kvi_lsm_iter_end_loan(it);
         return KV_OK;
     }
@@ -135,7 +135,7 @@ static uint32_t take_some(kvi_lsm *l, taken *out)
 
         if (count == TAKEN_MAX)
             break;
-        if (!can_take(l, it) || !stand_on_key(it, true))
+        if (!can_take(l, it) || !position_on_key(it, true))
             continue;
         out[count++] = (taken){it->c, it->view, it->shade};
         it->c = NULL;

@@ -171,22 +171,23 @@ uint64_t kvi_lsm_segment_first_bytes(const kvi_lsm *l)
  *  none. */
 static bool go_on(kvi_lsm *l, kvi_lsm_segment *s, size_t record_len)
 {
-    uint64_t room = kvi_lsm_segment_bytes(s);
+    uint64_t segment_bytes = kvi_lsm_segment_bytes(s);
     bool first = s->journal.salt != 0;
 
     if (s->full)
         return false;
     if (first) {
-        if (room - s->used < KVI_JOURNAL_MARK_LEN || kvi_journal_resume(&s->journal, &s->used) < 0)
+        if (segment_bytes - s->used < KVI_JOURNAL_MARK_LEN ||
+            kvi_journal_resume(&s->journal, &s->used) < 0)
             return false; /* try the next one */
         s->capacity = s->published = s->used;
     }
-    if (room - s->used < record_len)
+    if (segment_bytes - s->used < record_len)
         return false;
-    s->capacity = first ? s->used + (room - s->used) / 2 : room;
+    s->capacity = first ? s->used + (segment_bytes - s->used) / 2 : segment_bytes;
     if (s->capacity - s->used < record_len)
-        s->capacity = room;
-    if (s->capacity == room)
+        s->capacity = segment_bytes;
+    if (s->capacity == segment_bytes)
         kvi_lsm_task_request(&l->segment_task);
     return true;
 }

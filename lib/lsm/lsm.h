@@ -176,12 +176,13 @@ typedef struct kvi_lsm_write {
     /* KVI_PENDING was returned because the write is queued: it has its sequence, and other threads
      * complete it. False: it is stalled and has written nothing. */
     bool waiting;
-    bool frees;     /* it frees disk space in the end */
-    bool retried;   /* it was retried after the log had no disk space for it */
-    bool starved;   /* it has waited for memory */
-    bool crowded;   /* it has waited for disk space */
-    bool rested;    /* background work was idle during that wait */
-    uint32_t looks; /* kvi_lsm_disk_space.looks when that wait began, or was last reconsidered */
+    bool frees;   /* it frees disk space in the end */
+    bool retried; /* it was retried after the log had no disk space for it */
+    bool starved; /* it has waited for memory */
+    bool crowded; /* it has waited for disk space */
+    bool rested;  /* background work was idle during that wait */
+    /* kvi_lsm_disk_space.measurements when that wait began, or was last reconsidered. */
+    uint32_t measurements;
     bool waits_for_segment;  /* it waits for the next log segment */
     uint8_t stalled;         /* reasons of its stalls: a bit for each kvi_lsm_stall */
     uint32_t memory_wait_ms; /* when it began to wait for memory; 0: it did not */

@@ -211,7 +211,7 @@ static kvi_lsm *engine_new(const kvi_lsm_options *o)
     l->compression = o->compression;
     l->log = o->log;
     l->ephemeral = o->ephemeral;
-    l->room.limit = o->disk ? o->disk : UINT64_MAX;
+    l->disk_space.limit = o->disk ? o->disk : UINT64_MAX;
     l->read_only = o->read_only;
     kvi_lsm_salvage_init(l, o->salvage, o->layout);
     if (l->ephemeral)
@@ -274,7 +274,7 @@ static void engine_free(kvi_lsm *l)
 }
 
 /** Checks whether there is a store, and whether it may be opened. Changes nothing. */
-static int look(kvi_lsm *l, const kvi_lsm_options *o, bool *exists)
+static int check_directory(kvi_lsm *l, const kvi_lsm_options *o, bool *exists)
 {
     uint8_t id[16];
     uint64_t manifest_no;
@@ -355,12 +355,12 @@ static int open_dir(kvi_lsm *l, const kvi_lsm_options *o, bool *exists)
 
     if (r < 0)
         return kvi_lsm_foreign_explain(l->env.fs, o->path, r);
-    r = look(l, o, exists);
+    r = check_directory(l, o, exists);
     if (r == KV_OK)
         r = lock_dir(l, o);
     if (r == KV_OK)
         /* Another process may have created or changed the store meanwhile. */
-        r = look(l, o, exists);
+        r = check_directory(l, o, exists);
     if (r == KV_OK && !*exists && !made)
         r = kvi_os_dir_sync_name(l->dir);
     return r;
@@ -371,10 +371,10 @@ static int start(kvi_lsm *l, const kvi_lsm_options *o)
 {
     int r;
 
-    atomic_store(&l->room.left, UINT64_MAX); /* unknown */
+    atomic_store(&l->disk_space.left, UINT64_MAX); /* unknown */
     if (l->read_only)
         return KV_OK;
-    atomic_store(&l->room.manifest, l->manifest.bytes);
+    atomic_store(&l->disk_space.manifest, l->manifest.bytes);
     l->rate_limit.rate = o->write_rate; /* before any task is requested; recovery is not limited */
     kvi_lsm_throttle_start(l);
     if (l->log) {

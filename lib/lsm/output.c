@@ -16,7 +16,7 @@ static void count(kvi_lsm_output *o, uint64_t size)
 
     KVI_ASSERT(size >= o->counted);
     kvi_lsm_disk_space_add(o->lsm, more);
-    atomic_fetch_add(&o->lsm->room.building[o->work], more);
+    atomic_fetch_add(&o->lsm->disk_space.building[o->work], more);
     o->counted = size;
     kvi_lsm_rate_limit_charge(o->lsm, more);
     while (o->work == KVI_LSM_BUILDING_FLUSH &&

@@ -90,7 +90,7 @@ uint64_t kvi_lsm_level_score(const kvi_version *v, const kvi_lsm_sizes *shape, u
 
 /** Extends a pick of level 0 beyond level 1 if that is cheap: through levels with little data under
  *  it, which it takes along, and past full levels that it does not overlap. */
-static void reach_down(const kvi_version *v, const kvi_lsm_sizes *shape, uint64_t room,
+static void reach_down(const kvi_version *v, const kvi_lsm_sizes *shape, uint64_t spare_bytes,
                        kvi_lsm_extent e, kvi_lsm_pick *out)
 {
     uint64_t own = kvi_lsm_run_bytes(&out->run[0]), lower = kvi_lsm_run_bytes(&out->run[1]);
@@ -102,8 +102,8 @@ static void reach_down(const kvi_version *v, const kvi_lsm_sizes *shape, uint64_
         const kvi_lsm_pick through = {.run = {run}};
         uint64_t bytes = kvi_lsm_run_bytes(&run);
 
-        if (lower + bytes > REACH * own || own + lower + bytes > room ||
-            kvi_lsm_pick_is_lossy(&through))
+        if (lower + bytes > REACH * own || own + lower + bytes > spare_bytes ||
+            kvi_lsm_pick_has_missing_ranges(&through))
             return;
         if (run.count == 0 && kept + own + lower <= level_target(shape, out->to))
             continue; /* there may be overlapping tables further down */
@@ -153,7 +153,7 @@ static bool pick_deeper(const kvi_version *v, uint32_t level, uint64_t target, k
         if (c >= best_cost)
             continue;
         kvi_lsm_pick_down(v, level, v->level[level].files + i, 1, &found);
-        if (kvi_lsm_pick_is_lossy(&found))
+        if (kvi_lsm_pick_has_missing_ranges(&found))
             continue;
         best_cost = c;
         *out = found;
@@ -192,7 +192,7 @@ static uint32_t fullest(const kvi_version *v, const kvi_lsm_sizes *shape, uint32
 }
 
 void kvi_lsm_pick_compaction(const kvi_version *v, const kvi_lsm_sizes *shape, bool rewrite,
-                             uint64_t room, kvi_lsm_pick *out)
+                             uint64_t spare_bytes, kvi_lsm_pick *out)
 {
     uint32_t level, blocked = 0;
     kvi_lsm_extent e;
@@ -206,12 +206,12 @@ void kvi_lsm_pick_compaction(const kvi_version *v, const kvi_lsm_sizes *shape, b
         if (level > 0)
             continue;
         e = pick_level0(v, out);
-        if (!kvi_lsm_pick_is_lossy(out))
+        if (!kvi_lsm_pick_has_missing_ranges(out))
             break;
         if (kvi_lsm_pick_unblock(v, out))
             return;
     }
-    reach_down(v, shape, room, e, out);
+    reach_down(v, shape, spare_bytes, e, out);
     out->trivial = !rewrite && lower_count(out) == 0 && disjoint(&out->run[0]);
 }
 
@@ -223,7 +223,7 @@ void kvi_lsm_pick_rewrite(const kvi_version *v, uint32_t level, uint32_t at, kvi
         (void)pick_level0(v, out);
     else
         out->run[level] = (kvi_lsm_run){v->level[level].files + at, 1};
-    if (kvi_lsm_pick_is_lossy(out))
+    if (kvi_lsm_pick_has_missing_ranges(out))
         out->level = KVI_LSM_PICK_NONE;
 }
 
@@ -296,7 +296,7 @@ static void pick_deletes(const kvi_version *v, const kvi_lsm_sizes *shape, bool 
             if (share <= best)
                 continue;
             pick_table(v, level, i, &found);
-            if (kvi_lsm_pick_is_lossy(&found))
+            if (kvi_lsm_pick_has_missing_ranges(&found))
                 continue;
             kvi_lsm_pick_limit(v, shape, left, &found);
             if (found.level == KVI_LSM_PICK_NONE)
@@ -317,7 +317,7 @@ void kvi_lsm_pick_reclaim(const kvi_version *v, const kvi_lsm_sizes *shape, bool
         deletes += v->level[0].files[i]->deletes;
     if (deletes > 0 || v->level[0].count > (hidden ? 0 : 1)) {
         (void)pick_level0(v, &top);
-        if (kvi_lsm_pick_is_lossy(&top) && !kvi_lsm_pick_unblock(v, &top))
+        if (kvi_lsm_pick_has_missing_ranges(&top) && !kvi_lsm_pick_unblock(v, &top))
             top.level = KVI_LSM_PICK_NONE;
     }
     *out = (kvi_lsm_pick){.level = KVI_LSM_PICK_NONE};
@@ -345,7 +345,8 @@ static bool is_worth(const kvi_lsm_pick *pick)
             entries += pick->run[level].files[i]->entries;
             deletes += level == pick->level ? pick->run[level].files[i]->deletes : 0;
         }
-    return deletes > 0 && deletes * DELETES_WORTH >= entries && !kvi_lsm_pick_is_lossy(pick);
+    return deletes > 0 && deletes * DELETES_WORTH >= entries &&
+           !kvi_lsm_pick_has_missing_ranges(pick);
 }
 
 void kvi_lsm_pick_deleted(const kvi_version *v, bool quiet, uint64_t left, kvi_lsm_pick *out)

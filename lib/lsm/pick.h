@@ -45,10 +45,10 @@ static inline uint64_t kvi_lsm_pick_overlap_max(const kvi_lsm_sizes *shape)
 }
 
 /** Picks a compaction. rewrite: tables of level 0 are not moved unchanged, because they are to be
- *  compressed. room: bytes on disk beyond the reserve; with too few, level 0 goes down only one
- *  level. */
+ *  compressed. spare_bytes: bytes on disk beyond the reserve; with too few, level 0 goes down only
+ *  one level. */
 void kvi_lsm_pick_compaction(const kvi_version *v, const kvi_lsm_sizes *shape, bool rewrite,
-                             uint64_t room, kvi_lsm_pick *out);
+                             uint64_t spare_bytes, kvi_lsm_pick *out);
 
 /** Picks the rewrite of one table: one of level 0 with all others there, into level 1; a deeper one
  *  alone, within its level. Sets KVI_LSM_PICK_NONE if a table with missing ranges prevents it. */
@@ -80,7 +80,7 @@ void kvi_lsm_pick_down(const kvi_version *v, uint32_t level, kvi_version_file **
 
 /** Returns whether a table of the input has missing ranges (damage.h), so that the compaction is
  *  impossible. */
-bool kvi_lsm_pick_is_lossy(const kvi_lsm_pick *pick);
+bool kvi_lsm_pick_has_missing_ranges(const kvi_lsm_pick *pick);
 /** Replaces *out, a pick of level 0 with a table that has missing ranges, by a step that moves this
  *  table out of the way. Returns false if there is none. */
 bool kvi_lsm_pick_unblock(const kvi_version *v, kvi_lsm_pick *out);

@@ -37,19 +37,20 @@ void kvi_lsm_extent_add(kvi_lsm_extent *e, const kvi_lsm_run *run)
     }
 }
 
-uint32_t kvi_lsm_run_first_lossy(const kvi_lsm_run *run)
+uint32_t kvi_lsm_run_first_incomplete(const kvi_lsm_run *run)
 {
     uint32_t i = 0;
 
-    while (i < run->count && !atomic_load_explicit(&run->files[i]->lossy, memory_order_relaxed))
+    while (i < run->count &&
+           !atomic_load_explicit(&run->files[i]->incomplete, memory_order_relaxed))
         i++;
     return i;
 }
 
-bool kvi_lsm_pick_is_lossy(const kvi_lsm_pick *pick)
+bool kvi_lsm_pick_has_missing_ranges(const kvi_lsm_pick *pick)
 {
     for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
-        if (kvi_lsm_run_first_lossy(&pick->run[level]) < pick->run[level].count)
+        if (kvi_lsm_run_first_incomplete(&pick->run[level]) < pick->run[level].count)
             return true;
     return false;
 }

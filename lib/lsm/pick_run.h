@@ -22,6 +22,6 @@ uint64_t kvi_lsm_run_bytes(const kvi_lsm_run *run);
 void kvi_lsm_extent_add(kvi_lsm_extent *e, const kvi_lsm_run *run);
 
 /** Returns the index of the first table with missing ranges in a run, or the run's count. */
-uint32_t kvi_lsm_run_first_lossy(const kvi_lsm_run *run);
+uint32_t kvi_lsm_run_first_incomplete(const kvi_lsm_run *run);
 
 #endif

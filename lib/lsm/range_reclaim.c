@@ -113,14 +113,14 @@ static bool find_file(const kvi_version *v, const kvi_range_tombstones *s,
 
 /* --- removing tables and tombstones ------------------------------------------------------- */
 
-typedef struct tidy {
+typedef struct reclaim_scan {
     kvi_lsm *l;
     kvi_version *version; /* referenced */
     kvi_lsm_retention readers;
     kvi_version_edit edit;
-} tidy;
+} reclaim_scan;
 
-static int drop_tables(tidy *t)
+static int drop_tables(reclaim_scan *t)
 {
     const kvi_version *v = t->version;
     uint32_t level = 0, at = 0;
@@ -132,7 +132,7 @@ static int drop_tables(tidy *t)
 }
 
 /* Returns whether a table that is kept may have entries that this tombstone hides. */
-static bool is_needed(const tidy *t, const kvi_range_tombstone *range)
+static bool is_needed(const reclaim_scan *t, const kvi_range_tombstone *range)
 {
     const kvi_version *v = t->version;
 
@@ -173,7 +173,7 @@ static const kvi_range_tombstone *range_at(const kvi_range_tombstones *s, uint64
 /* Returns whether a newer tombstone covers the range of this one, and hides its entries from every
  * reader. A snapshot between the two would still need this one. Snapshots can keep any number of
  * tombstones, so this looks only at those that contain the beginning of the range. */
-static bool is_covered(const tidy *t, uint32_t i)
+static bool is_covered(const reclaim_scan *t, uint32_t i)
 {
     const kvi_range_tombstones *s = t->version->ranges;
     const kvi_range_tombstone *range = s->list[i];
@@ -189,7 +189,7 @@ static bool is_covered(const tidy *t, uint32_t i)
     return false;
 }
 
-static int drop_ranges(tidy *t)
+static int drop_ranges(reclaim_scan *t)
 {
     const kvi_range_tombstones *s = t->version->ranges;
     int err = KV_OK;
@@ -201,7 +201,7 @@ static int drop_ranges(tidy *t)
 }
 
 /* Flushes the active memtable if its tombstones hide whole tables. */
-static void flush_for_ranges(tidy *t)
+static void flush_for_ranges(reclaim_scan *t)
 {
     kvi_lsm *l = t->l;
     kvi_epoch_guard guard = kvi_epoch_enter(l->epoch);
@@ -222,7 +222,7 @@ static void flush_for_ranges(tidy *t)
 
 int kvi_lsm_ranges_reclaim(kvi_lsm *l)
 {
-    tidy t = {.l = l};
+    reclaim_scan t = {.l = l};
     int err;
 
     if (!atomic_load(&l->ranged))
@@ -252,7 +252,7 @@ void kvi_lsm_ranges_pick(kvi_lsm *l, const kvi_version *v, const kvi_lsm_retenti
 {
     uint32_t count = kvi_range_tombstones_count(v->ranges), level = 0, at = 0;
     bool wanted = count > 0 && (pick->level == KVI_LSM_PICK_NONE || count >= KVI_LSM_RANGES_URGENT);
-    bool found = false, behind;
+    bool found = false, past;
 
     for (; wanted && !found && find_file(v, v->ranges, retention, has_hidden, &level, &at); at++) {
         kvi_lsm_pick rewrite;
@@ -263,8 +263,8 @@ void kvi_lsm_ranges_pick(kvi_lsm *l, const kvi_version *v, const kvi_lsm_retenti
         if (found)
             *pick = rewrite;
     }
-    behind = found && count >= KVI_LSM_RANGES_STALL;
-    if (atomic_exchange(&l->ranges_overdue, behind) && !behind)
+    past = found && count >= KVI_LSM_RANGES_STALL;
+    if (atomic_exchange(&l->ranges_overdue, past) && !past)
         /* The remaining tombstones may be needed until snapshots end. Writers do not wait for
          * that. */
         kvi_lsm_unstall(l);

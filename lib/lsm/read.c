@@ -37,25 +37,25 @@ typedef struct hit {
 
 /* --- searching ---------------------------------------------------------------------------- */
 
-static bool look_in_memtable(const lookup *k, const kvi_memtable *m, uint64_t hash, hit *out)
+static bool search_memtable(const lookup *k, const kvi_memtable *m, uint64_t hash, hit *out)
 {
     out->found = kvi_memtable_get(m, k->key, hash, k->max_tag, &out->tag, &out->value);
     return out->found;
 }
 
-static bool look_in_memtables(const lookup *k, const kvi_lsm_view *v, hit *out)
+static bool search_memtables(const lookup *k, const kvi_lsm_view *v, hit *out)
 {
     uint64_t hash = kvi_memtable_hash(k->key);
 
-    if (look_in_memtable(k, v->mem, hash, out))
+    if (search_memtable(k, v->mem, hash, out))
         return true;
     for (uint32_t i = 0; i < v->imm_count; i++)
-        if (look_in_memtable(k, v->imm[i], hash, out))
+        if (search_memtable(k, v->imm[i], hash, out))
             return true;
     return false;
 }
 
-static int look_in_file(lookup *k, kvi_version_file *f, hit *out)
+static int search_file(lookup *k, kvi_version_file *f, hit *out)
 {
     kvi_sst_get_info info = {0};
     kvi_lsm_table *table;
@@ -81,19 +81,19 @@ static bool may_hold(const kvi_version_file *f, kvi_slice key)
     return kvi_slice_cmp(f->smallest, key) <= 0 && kvi_slice_cmp(key, f->largest) <= 0;
 }
 
-static int look_in_level0(lookup *k, const kvi_version *v, hit *out)
+static int search_level0(lookup *k, const kvi_version *v, hit *out)
 {
     int r = KV_OK;
 
     for (uint32_t i = 0; r == KV_OK && !out->found && i < v->level[0].count; i++)
         if (may_hold(v->level[0].files[i], k->key))
-            r = look_in_file(k, v->level[0].files[i], out);
+            r = search_file(k, v->level[0].files[i], out);
     return r;
 }
 
-static int look_in_version(lookup *k, const kvi_version *v, hit *out)
+static int search_version(lookup *k, const kvi_version *v, hit *out)
 {
-    int r = look_in_level0(k, v, out);
+    int r = search_level0(k, v, out);
 
     for (uint32_t level = 1; r == KV_OK && !out->found && level < KVI_LSM_LEVELS; level++) {
         uint32_t at, count = v->level[level].count;
@@ -102,7 +102,7 @@ static int look_in_version(lookup *k, const kvi_version *v, hit *out)
             continue;
         at = kvi_version_find(v, level, k->key);
         if (at < count && kvi_slice_cmp(v->level[level].files[at]->smallest, k->key) <= 0)
-            r = look_in_file(k, v->level[level].files[at], out);
+            r = search_file(k, v->level[level].files[at], out);
     }
     return r;
 }
@@ -119,7 +119,7 @@ static int search_unordered(lookup *k, const kvi_version *v, hit *out)
 
             if (!may_hold(v->level[level].files[i], k->key))
                 continue;
-            r = look_in_file(k, v->level[level].files[i], &found);
+            r = search_file(k, v->level[level].files[i], &found);
             if (r == KV_ECORRUPT) /* another table may have an older value */
                 r = KV_OK;
             older = found;
@@ -160,14 +160,14 @@ static void count(const lookup *k, uint32_t slot)
         kvi_lsm_count(&reads->peeked, k->peeked);
 }
 
-static int look(lookup *k, const kvi_lsm_view *v, hit *out)
+static int search_view(lookup *k, const kvi_lsm_view *v, hit *out)
 {
-    if (look_in_memtables(k, v, out))
+    if (search_memtables(k, v, out))
         return KV_OK;
     k->hash = kvi_hash64(k->key.data, k->key.len, k->l->sst.filter_seed);
-    if (KVI_UNLIKELY(k->l->salvage.mixed || k->l->salvage.lossy))
+    if (KVI_UNLIKELY(k->l->salvage.mixed || k->l->salvage.incomplete))
         return search_unordered(k, v->version, out);
-    return look_in_version(k, v->version, out);
+    return search_version(k, v->version, out);
 }
 
 /* --- returning the value ------------------------------------------------------------------ */
@@ -256,7 +256,7 @@ int kvi_lsm_get_from(kvi_lsm *l, const kvi_lsm_view *view, kvi_epoch_guard guard
     int r;
 
     KVI_ASSERT(g->key.len > 0 && g->seq <= KVI_SEQ_MAX);
-    r = look(&k, view, &h);
+    r = search_view(&k, view, &h);
     if (k.filters_asked > 0)
         count(&k, guard.slot);
     if (r == KV_OK && h.found &&

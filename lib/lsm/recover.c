@@ -21,11 +21,12 @@
  *  invalidates anything that a crash may have left after the end. A full segment stays full. */
 static int revive(kvi_lsm_segment *s)
 {
-    uint64_t room = kvi_lsm_segment_bytes(s);
+    uint64_t segment_bytes = kvi_lsm_segment_bytes(s);
 
-    if (kvi_journal_is_finished(&s->journal, s->used) || room - s->used < KVI_JOURNAL_MARK_LEN)
+    if (kvi_journal_is_finished(&s->journal, s->used) ||
+        segment_bytes - s->used < KVI_JOURNAL_MARK_LEN)
         return KV_OK;
-    s->capacity = room;
+    s->capacity = segment_bytes;
     return kvi_journal_resume(&s->journal, &s->used);
 }
 
@@ -108,7 +109,7 @@ static int make_salvage_durable(kvi_lsm *l, kvi_lsm_replay *replay)
 
     if (r == KV_OK && l->salvage.mixed)
         r = kvi_lsm_salvage_merge(l, &replay->version);
-    else if (r == KV_OK && l->salvage.lossy)
+    else if (r == KV_OK && l->salvage.incomplete)
         r = kvi_lsm_salvage_rewrite(l, &replay->version);
     if (r == KV_OK)
         r = kvi_lsm_salvage_mark_as_copy(l);
@@ -302,8 +303,8 @@ static int check_last_log(kvi_lsm *l, const kvi_manifest_state *state, const kvi
 /** Warns if there is no log, although the previous session may have had one. After a crash, that is
  *  the only sign that a log was deleted by mistake; but a session with KV_MEMORY has no log either.
  *  If the host application asked for a salvage, it counts as a loss. */
-static int tell_missing_log(kvi_lsm *l, const kvi_manifest_state *state,
-                            const kvi_dir_listing *files)
+static int report_missing_log(kvi_lsm *l, const kvi_manifest_state *state,
+                              const kvi_dir_listing *files)
 {
     uint64_t expected =
         state->finished ? state->closed.newest_log : kvi_max_u64(state->log_floor, 1);
@@ -331,7 +332,7 @@ static int recover_state(kvi_lsm *l, const kvi_manifest_state *state, const kvi_
     l->log_floor = state->log_floor;
     r = check_last_log(l, state, files);
     if (r == KV_OK)
-        r = tell_missing_log(l, state, files);
+        r = report_missing_log(l, state, files);
     if (r == KV_OK)
         r = recover_from(l, state, files);
     if (r == KV_OK && !l->read_only)

@@ -115,7 +115,7 @@ static int spill(kvi_lsm_replay *r)
         kvi_memtable_unref(oldest);
         r->version = next;
     }
-    atomic_store(&l->room.building[KVI_LSM_BUILDING_FLUSH], 0);
+    atomic_store(&l->disk_space.building[KVI_LSM_BUILDING_FLUSH], 0);
     kvi_version_edit_deinit(&edit);
     return result;
 }
@@ -130,7 +130,7 @@ static int replace_empty(kvi_lsm_replay *r, size_t capacity)
 }
 
 /** Creates a memtable with space for need bytes, in a read-only session. */
-static int make_room_reading(kvi_lsm_replay *r, size_t need)
+static int make_space_reading(kvi_lsm_replay *r, size_t need)
 {
     const kvi_lsm *l = r->lsm;
     size_t capacity = kvi_max_size(l->shape.memtable_bytes, need);
@@ -150,13 +150,13 @@ static int make_room_reading(kvi_lsm_replay *r, size_t need)
 }
 
 /** Creates a memtable with space for need bytes. */
-static int make_room(kvi_lsm_replay *r, size_t need)
+static int make_space(kvi_lsm_replay *r, size_t need)
 {
     size_t capacity = kvi_max_size(r->lsm->shape.memtable_bytes, need);
     int result;
 
     if (r->lsm->read_only)
-        return make_room_reading(r, need);
+        return make_space_reading(r, need);
     result = r->full_count == KVI_LSM_IMM_MAX ? spill(r) : KV_OK;
     while (result == KV_OK) {
         result = set_aside(r, capacity);
@@ -259,7 +259,7 @@ static int replay_record(kvi_lsm_replay *r, const kvi_journal_record *record, bo
     result = measure_ops(record->payload, record->count, &need);
     if (result == KV_OK && !kvi_memtable_claim(r->memtable, need)) {
         kvi_memtable_batch_end(&r->batch, r->memtable);
-        result = make_room(r, need);
+        result = make_space(r, need);
         if (result == KV_OK) {
             bool claimed = kvi_memtable_claim(r->memtable, need);
 
@@ -340,8 +340,8 @@ static int open_reader(kvi_lsm_replay *r, kvi_os_file *file, const char *name, u
 }
 
 /** Replays a record although the sequences before it are lost, if this is a salvage. */
-static int replay_behind_gap(kvi_lsm_replay *r, const kvi_journal_record *record, const char *name,
-                             bool *end)
+static int replay_after_gap(kvi_lsm_replay *r, const kvi_journal_record *record, const char *name,
+                            bool *end)
 {
     uint64_t first = kvi_get_u64(record->payload.data);
     int result = kvi_error_set(KV_ECORRUPT,
@@ -373,7 +373,7 @@ static int replay_next(kvi_lsm_replay *r, kvi_journal_reader *reader, bool recor
     if (result == KV_OK && *end &&
         (records || record.offset < reader->synced || l->salvage.begun ||
          r->files->ambiguous > r->last_with_records))
-        result = replay_behind_gap(r, &record, reader->name, end);
+        result = replay_after_gap(r, &record, reader->name, end);
     return kvi_lsm_salvage_accept_loss(l, reader->name, result);
 }
 
@@ -467,7 +467,7 @@ int kvi_lsm_replay_run(kvi_lsm_replay *r)
 
 int kvi_lsm_replay_flush(kvi_lsm_replay *r)
 {
-    int result = make_room(r, 0);
+    int result = make_space(r, 0);
 
     while (result == KV_OK && r->full_count > 0)
         result = spill(r);

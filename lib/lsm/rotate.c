@@ -46,7 +46,7 @@ int kvi_lsm_rotate(kvi_lsm *l, size_t need)
     l->imm_log_end[0] = kvi_lsm_log_end(l);
     l->imm_count++;
     l->active = fresh;
-    l->room.freeing = false;
+    l->disk_space.freeing = false;
     kvi_memtable_unref(fresh); /* the view holds a reference */
     kvi_lsm_view_retire(l->epoch, old);
     kvi_lsm_throttle_update(l);

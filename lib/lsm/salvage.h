@@ -37,9 +37,9 @@ typedef struct kvi_lsm_salvage {
      * may have newer entries, and two tables may have the same ones. It stays so in a read-only
      * session. */
     bool mixed;
-    bool lossy;     /* the version has damaged tables, and reads skip their missing ranges */
-    bool guessed;   /* the layout was lost with the manifest, and is derived from the keys */
-    uint8_t layout; /* as kvi_lsm_options.layout */
+    bool incomplete; /* the version has damaged tables, and reads skip their missing ranges */
+    bool guessed;    /* the layout was lost with the manifest, and is derived from the keys */
+    uint8_t layout;  /* as kvi_lsm_options.layout */
 } kvi_lsm_salvage;
 
 void kvi_lsm_salvage_init(kvi_lsm *l, bool wanted, uint8_t layout);

@@ -166,7 +166,7 @@ int kvi_lsm_salvage_merge(kvi_lsm *l, kvi_version **version)
         r = replace(&w, version);
     l->sst.damaged = kvi_lsm_damage_report;
     kvi_lsm_output_abandon(&w.output);
-    atomic_store(&l->room.building[KVI_LSM_BUILDING_COMPACTION], 0);
+    atomic_store(&l->disk_space.building[KVI_LSM_BUILDING_COMPACTION], 0);
     kvi_lsm_retention_deinit(&w.retention);
     kvi_version_edit_deinit(&w.edit);
     kvi_buf_deinit(&w.last_key);

@@ -39,8 +39,8 @@ static int check_table(const kvi_lsm *l, const kvi_version_file *f)
 }
 
 /** Records the table if it is damaged or missing. Adds the removal of a missing one to the edit. */
-static int look_at(kvi_lsm *l, const kvi_dir_listing *files, uint32_t level,
-                   const kvi_version_file *f, kvi_version_edit *missing)
+static int examine_table(kvi_lsm *l, const kvi_dir_listing *files, uint32_t level,
+                         const kvi_version_file *f, kvi_version_edit *missing)
 {
     kvi_file_name name;
     int r;
@@ -54,7 +54,7 @@ static int look_at(kvi_lsm *l, const kvi_dir_listing *files, uint32_t level,
     r = check_table(l, f);
     if (r == KV_ECORRUPT) {
         r = kvi_lsm_salvage_accept_loss(l, name, r);
-        l->salvage.lossy = true;
+        l->salvage.incomplete = true;
     }
     return r == KV_EIO || r == KV_EACCES ? KV_OK : r; /* a later read may succeed */
 }
@@ -71,7 +71,7 @@ int kvi_lsm_salvage_tables(kvi_lsm *l, const kvi_dir_listing *files, kvi_version
     l->sst.damaged = NULL; /* background work must not handle them meanwhile */
     for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
         for (uint32_t i = 0; r == KV_OK && i < v->level[level].count; i++)
-            r = look_at(l, files, level, v->level[level].files[i], &missing);
+            r = examine_table(l, files, level, v->level[level].files[i], &missing);
     l->sst.damaged = kvi_lsm_damage_report;
     if (r == KV_OK && missing.remove_count > 0) {
         r = kvi_version_apply(*version, &missing, &next);
@@ -146,10 +146,10 @@ int kvi_lsm_salvage_rewrite(kvi_lsm *l, kvi_version **version)
         kvi_lsm_salvage_log_losses(l, *version, NULL);
         kvi_version_unref(*version);
         *version = next;
-        l->salvage.lossy = false;
+        l->salvage.incomplete = false;
     }
-    atomic_store(&l->room.building[KVI_LSM_BUILDING_COMPACTION], 0);
-    atomic_store(&l->room.building[KVI_LSM_BUILDING_FLUSH], 0);
+    atomic_store(&l->disk_space.building[KVI_LSM_BUILDING_COMPACTION], 0);
+    atomic_store(&l->disk_space.building[KVI_LSM_BUILDING_FLUSH], 0);
     kvi_version_edit_deinit(&edit);
     return r;
 }

@@ -60,9 +60,9 @@ static void fill_disk(kvi_lsm *l, kv_statistics *out)
         out->table_bytes[level] = v->level[level].bytes;
     }
     kvi_version_unref(v);
-    out->disk_bytes = now_of(&l->room.used) + now_of(&l->room.manifest);
-    out->disk_left = now_of(&l->room.left);
-    out->disk_reserve = now_of(&l->room.reserve);
+    out->disk_bytes = now_of(&l->disk_space.used) + now_of(&l->disk_space.manifest);
+    out->disk_left = now_of(&l->disk_space.left);
+    out->disk_reserve = now_of(&l->disk_space.reserve);
 
     kvi_os_mutex_lock(&l->write_lock);
     out->deleted_ranges = count_ranges(atomic_load(&l->view));
@@ -72,8 +72,8 @@ static void fill_disk(kvi_lsm *l, kv_statistics *out)
 static void fill_damage(kvi_lsm *l, kv_statistics *out)
 {
     out->damaged_tables = now_of(&l->damage.met);
-    out->damaged_mended = now_of(&l->damage.mended);
-    out->damaged_places = kvi_lsm_damage_lossy_tables(&l->damage);
+    out->damaged_mended = now_of(&l->damage.repaired);
+    out->damaged_places = kvi_lsm_damage_incomplete_tables(&l->damage);
     out->damaged_files = now_of(&l->damage.kept);
     out->damaged_bytes = now_of(&l->damage.kept_bytes);
 }

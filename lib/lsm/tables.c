@@ -102,9 +102,9 @@ static bool spared(kvi_lsm_table *table)
  * removes keep. */
 static void evict(kvi_lsm_tables *t, const kvi_lsm_table *keep, kvi_list *evicted)
 {
-    uint32_t looks = 2 * t->open_count;
+    uint32_t checks = 2 * t->open_count;
 
-    for (; looks > 0; looks--) {
+    for (; checks > 0; checks--) {
         kvi_lsm_table *table = KVI_LIST_FIRST(&t->clock, kvi_lsm_table, link);
 
         if (t->open_count <= t->open_max && t->memory <= t->memory_max)

@@ -9,7 +9,7 @@
 
 /** Subtracts 1 from the group's count. If it reaches 0, wakes the thread that stops the group,
  *  which may free the group at once. */
-static void crew_leave(kvi_lsm_task_group *c)
+static void group_leave(kvi_lsm_task_group *c)
 {
     uint32_t before = atomic_fetch_sub(&c->busy, 1);
 
@@ -34,7 +34,7 @@ void kvi_lsm_task_group_stop(kvi_lsm_task_group *c)
 {
     KVI_ASSERT(!atomic_load(&c->stopping));
     atomic_store(&c->stopping, true);
-    crew_leave(c);
+    group_leave(c);
     (void)kvi_os_event_wait(&c->idle, c->exec);
     kvi_os_event_deinit(&c->idle);
 }
@@ -55,11 +55,11 @@ static void task_main(void *user)
     }
     if (kvi_lsm_task_group_is_stopping(c)) {
         atomic_store(&t->requests, 0);
-        crew_leave(c);
+        group_leave(c);
         return;
     }
     if (atomic_compare_exchange_strong(&t->requests, &seen, 0)) {
-        crew_leave(c);
+        group_leave(c);
         return;
     }
     c->exec->ops->submit(c->exec, &t->job);

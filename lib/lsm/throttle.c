@@ -6,15 +6,15 @@
 #include "base/check.h"
 #include "lsm/engine.h"
 
-#define NS_PER_S    KVI_SECOND_NS
-#define US_PER_S    (KVI_SECOND_NS / KVI_US_NS)
-#define LATELY_US   US_PER_S /* time after which measurements lose half of their weight */
-#define BYTES_MAX   (UINT64_C(1) << 32) /* of one call: no product overflows */
+#define NS_PER_S     KVI_SECOND_NS
+#define US_PER_S     (KVI_SECOND_NS / KVI_US_NS)
+#define HALF_LIFE_US US_PER_S /* time after which measurements lose half of their weight */
+#define BYTES_MAX    (UINT64_C(1) << 32) /* of one call: no product overflows */
 /* Limit of the sum, which only grows while the clock stands still. */
-#define LOWERED_MAX (UINT64_C(1) << 40)
-#define RATE_MAX    (UINT64_C(1) << 40) /* no product overflows */
-#define TABLE       KVI_LSM_THROTTLE_TABLE_PARTS
-#define SLOWEST     8u /* writers always get at least this fraction of the rate */
+#define LOWERED_MAX  (UINT64_C(1) << 40)
+#define RATE_MAX     (UINT64_C(1) << 40) /* no product overflows */
+#define TABLE        KVI_LSM_THROTTLE_TABLE_PARTS
+#define SLOWEST      8u /* writers always get at least this fraction of the rate */
 
 /** Returns rate, measured over a short time, capped at kv_options.write_rate. */
 static uint64_t allowed(const kvi_lsm *l, uint64_t rate)
@@ -26,7 +26,7 @@ static uint64_t allowed(const kvi_lsm *l, uint64_t rate)
  *  measurement, returns a fraction of the flush rate, because flushes go first. */
 static uint64_t lowering_rate(const kvi_lsm *l)
 {
-    const kvi_lsm_throttle *b = &l->brake;
+    const kvi_lsm_throttle *b = &l->throttle;
 
     if (b->lowered == 0 || b->compacted_us == 0)
         return b->flush_rate / SLOWEST;
@@ -40,7 +40,7 @@ static uint64_t settling_rate(const kvi_lsm *l, uint64_t rate)
     uint64_t from = kvi_max_u64(stall / 5, l->shape.level0_compact * TABLE);
     uint64_t full = kvi_max_u64(3 * stall / 5, from + TABLE);
     uint64_t tables = atomic_load(&l->level0_count) * TABLE;
-    uint64_t waiting = tables > l->brake.merged ? tables - l->brake.merged : 0;
+    uint64_t waiting = tables > l->throttle.merged ? tables - l->throttle.merged : 0;
 
     if (waiting <= from)
         return 0;
@@ -54,16 +54,16 @@ static uint64_t settling_rate(const kvi_lsm *l, uint64_t rate)
 static uint64_t lasting_rate(const kvi_lsm *l, uint64_t rate)
 {
     uint64_t tables = atomic_load(&l->level0_count), stall = l->shape.level0_stall;
-    uint64_t coming = l->brake.coming ? l->brake.coming : tables * TABLE;
+    uint64_t unmerged = l->throttle.unmerged ? l->throttle.unmerged : tables * TABLE;
     uint64_t memtable = l->shape.memtable_bytes;
     uint64_t claimed = kvi_min_u64(kvi_memtable_claimed(l->active), memtable);
-    uint64_t room = (memtable - claimed) * TABLE / memtable;
+    uint64_t headroom = (memtable - claimed) * TABLE / memtable;
 
     if (tables + l->imm_count < stall)
-        room += (stall - tables - l->imm_count) * TABLE;
-    if (tables < l->shape.level0_compact || room >= coming)
+        headroom += (stall - tables - l->imm_count) * TABLE;
+    if (tables < l->shape.level0_compact || headroom >= unmerged)
         return 0;
-    return kvi_min_u64(rate, RATE_MAX) * room / coming + 1;
+    return kvi_min_u64(rate, RATE_MAX) * headroom / unmerged + 1;
 }
 
 static void slow_down(kvi_lsm_throttle *b, uint64_t rate, enum kvi_lsm_throttle_reason why)
@@ -76,7 +76,7 @@ static void slow_down(kvi_lsm_throttle *b, uint64_t rate, enum kvi_lsm_throttle_
 
 void kvi_lsm_throttle_update(kvi_lsm *l)
 {
-    kvi_lsm_throttle *b = &l->brake;
+    kvi_lsm_throttle *b = &l->throttle;
     uint64_t lowering = lowering_rate(l);
 
     KVI_ASSERT(kvi_os_mutex_held(&l->write_lock));
@@ -92,33 +92,33 @@ void kvi_lsm_throttle_update(kvi_lsm *l)
 void kvi_lsm_throttle_start(kvi_lsm *l)
 {
     kvi_os_mutex_lock(&l->write_lock);
-    l->brake.flush_rate = l->rate_limit.rate;
+    l->throttle.flush_rate = l->rate_limit.rate;
     kvi_lsm_throttle_update(l);
     kvi_os_mutex_unlock(&l->write_lock);
 }
 
 void kvi_lsm_throttle_compacted(kvi_lsm *l, uint64_t ns, uint64_t bytes, uint64_t merged,
-                                uint64_t coming)
+                                uint64_t unmerged)
 {
-    kvi_lsm_throttle *b = &l->brake;
+    kvi_lsm_throttle *b = &l->throttle;
     /* Old measurements fade only after a full level 0 was compacted, because work on deeper levels
-     * may take longer than LATELY_US. */
+     * may take longer than HALF_LIFE_US. */
     uint64_t some = (uint64_t)l->shape.level0_compact * l->shape.memtable_bytes;
 
     kvi_os_mutex_lock(&l->write_lock);
     b->lowered = kvi_min_u64(b->lowered + kvi_min_u64(bytes, BYTES_MAX), LOWERED_MAX);
     b->compacted_us += ns / 1000;
-    for (; b->compacted_us > LATELY_US && b->lowered > some; b->compacted_us /= 2)
+    for (; b->compacted_us > HALF_LIFE_US && b->lowered > some; b->compacted_us /= 2)
         b->lowered /= 2;
     b->merged = merged;
-    b->coming = coming;
+    b->unmerged = unmerged;
     kvi_lsm_throttle_update(l);
     kvi_os_mutex_unlock(&l->write_lock);
 }
 
 void kvi_lsm_throttle_flushed(kvi_lsm *l, uint64_t ns, uint64_t bytes)
 {
-    kvi_lsm_throttle *b = &l->brake;
+    kvi_lsm_throttle *b = &l->throttle;
     uint64_t rate;
 
     if (ns == 0 || bytes == 0)
@@ -132,7 +132,7 @@ void kvi_lsm_throttle_flushed(kvi_lsm *l, uint64_t ns, uint64_t bytes)
 
 uint64_t kvi_lsm_throttle_delay(kvi_lsm *l, uint64_t bytes)
 {
-    kvi_lsm_throttle *b = &l->brake;
+    kvi_lsm_throttle *b = &l->throttle;
     uint64_t now, debt;
 
     KVI_ASSERT(kvi_os_mutex_held(&l->write_lock));

@@ -46,7 +46,7 @@ typedef struct kvi_lsm_throttle {
     uint64_t paid_ns;               /* monotonic time at which the debt is paid off */
     uint64_t lowered, compacted_us; /* bytes that left level 0 recently, and the time that took */
     uint64_t merged;     /* fractions of level 0 tables that the running compaction has merged */
-    uint64_t coming;     /* fractions that it still has to merge; 0: none */
+    uint64_t unmerged;   /* fractions that it still has to merge; 0: none */
     uint64_t flush_rate; /* bytes per second of recent flushes; 0: unknown */
 } kvi_lsm_throttle;
 
@@ -58,10 +58,10 @@ void kvi_lsm_throttle_start(kvi_lsm *l);
  *  measurements, has changed. Requires `write_lock`. */
 void kvi_lsm_throttle_update(kvi_lsm *l);
 
-/** Records that a compaction worked for ns and moved bytes out of level 0. merged and coming:
+/** Records that a compaction worked for ns and moved bytes out of level 0. merged and unmerged:
  *  fractions, done and to do, of the level 0 tables that it will remove. */
 void kvi_lsm_throttle_compacted(kvi_lsm *l, uint64_t ns, uint64_t bytes, uint64_t merged,
-                                uint64_t coming);
+                                uint64_t unmerged);
 
 /** Records that a flush wrote bytes in ns. */
 void kvi_lsm_throttle_flushed(kvi_lsm *l, uint64_t ns, uint64_t bytes);

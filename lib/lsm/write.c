@@ -14,10 +14,10 @@
  */
 #include "base/check.h"
 #include "base/error.h"
+#include "lsm/admission.h"
 #include "lsm/deleted_runs.h"
 #include "lsm/engine.h"
 #include "lsm/log_record.h"
-#include "lsm/make_room.h"
 
 #define EXPIRY_WRITES 256u /* writes between two readings of the clock; a power of two */
 
@@ -73,7 +73,7 @@ static int reserve(kvi_lsm *l, kvi_lsm_write *w, const kvi_lsm_write_size *size)
         return KVI_STALE;
     if (l->next_seq + w->count > KVI_SEQ_MAX)
         return kvi_error_set(KV_ENOTSUP, "the store has no sequence numbers left");
-    r = kvi_lsm_make_room(l, w, size);
+    r = kvi_lsm_admit_write(l, w, size);
     if (r == KV_OK && size->ranges > 0)
         r = kvi_lsm_ranges_write(l, w);
     if (r != KV_OK)
@@ -85,7 +85,7 @@ static int reserve(kvi_lsm *l, kvi_lsm_write *w, const kvi_lsm_write_size *size)
     w->last_seq = l->next_seq - 1;
     if (KVI_UNLIKELY((w->last_seq ^ (w->last_seq - w->count)) >= EXPIRY_WRITES))
         kvi_lsm_expiry_check(l, kvi_os_wall_ms(l->env.clock));
-    l->room.freeing |= size->deletes > 0 || w->needed;
+    l->disk_space.freeing |= size->deletes > 0 || w->needed;
     w->frees = w->needed || size->deletes == w->count;
     if (l->ephemeral && size->deletes > 0)
         kvi_lsm_disk_space_allow_check(l);

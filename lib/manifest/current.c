@@ -18,8 +18,8 @@ static int corrupt(const char *why)
     return kvi_error_set(KV_ECORRUPT, "%s: %s", KVI_FILE_NAME_CURRENT, why);
 }
 
-/* Reads the whole file, which has at most room bytes. */
-static int read_all(kvi_os_dir *dir, uint8_t *bytes, size_t room, size_t *len)
+/* Reads the whole file, which has at most capacity bytes. */
+static int read_all(kvi_os_dir *dir, uint8_t *bytes, size_t capacity, size_t *len)
 {
     kvi_os_file *file;
     uint64_t size;
@@ -28,7 +28,7 @@ static int read_all(kvi_os_dir *dir, uint8_t *bytes, size_t room, size_t *len)
     if (err)
         return err;
     err = file->ops->size(file, &size);
-    if (!err && (size < KVI_CURRENT_LEN || size > room))
+    if (!err && (size < KVI_CURRENT_LEN || size > capacity))
         err = kvi_error_set(KV_ECORRUPT, "%s: its size is %" PRIu64 " bytes, not %u",
                             KVI_FILE_NAME_CURRENT, size, KVI_CURRENT_LEN);
     if (!err)

@@ -125,7 +125,7 @@ static int roll(kvi_manifest *m, const kvi_manifest_store *store, uint64_t manif
 
 /* Writes zeros after the end: enough for a record of len bytes and, if the disk has space, for
  * later ones. A failure does no harm: there are only zeros, or nothing, after the last record. */
-static int make_room(kvi_manifest *m, uint64_t len)
+static int make_space(kvi_manifest *m, uint64_t len)
 {
     static const uint8_t zeros[KVI_MANIFEST_AHEAD];
     uint64_t need = m->end + len;
@@ -170,7 +170,7 @@ int kvi_manifest_roll(kvi_manifest *m, const kvi_manifest_state *state, uint64_t
         m->journal = j;
         m->end = m->full_end = m->prepared = m->bytes = KVI_JOURNAL_HEADER_LEN + record.len;
         /* Now, before the disk may be full; if it fails, the first edit tries again. */
-        (void)make_room(m, 0);
+        (void)make_space(m, 0);
     } else if (switching) {
         m->broken = err;
     }
@@ -178,9 +178,9 @@ int kvi_manifest_roll(kvi_manifest *m, const kvi_manifest_state *state, uint64_t
     return err;
 }
 
-bool kvi_manifest_needs_roll(const kvi_manifest *m, uint64_t bytes, bool scarce)
+bool kvi_manifest_needs_roll(const kvi_manifest *m, uint64_t bytes, bool low_space)
 {
-    uint64_t most = scarce ? kvi_min_u64(bytes, KVI_MANIFEST_AHEAD) : bytes;
+    uint64_t most = low_space ? kvi_min_u64(bytes, KVI_MANIFEST_AHEAD) : bytes;
 
     return m->end >= most && m->end / 2 >= m->full_end;
 }
@@ -204,7 +204,7 @@ static int append_record(kvi_manifest *m, kvi_buf *record, uint32_t count)
     int err = m->journal.salt ? put_mark(m) : KV_OK;
 
     if (!err)
-        err = make_room(m, kvi_journal_record_len(record->len - KVI_JOURNAL_RECORD_HEADER));
+        err = make_space(m, kvi_journal_record_len(record->len - KVI_JOURNAL_RECORD_HEADER));
     if (err)
         return err;
     err = write_record(&m->journal, record, count, m->end);

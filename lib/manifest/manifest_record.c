@@ -17,16 +17,16 @@ typedef struct encoder {
     uint32_t count;
 } encoder;
 
-/* Begins a field with at most room bytes after its id. *p: where they go. */
-static int begin_field(encoder *w, enum kvi_manifest_field id, size_t room, uint8_t **p)
+/* Begins a field with at most max_len bytes after its id. *p: where they go. */
+static int begin_field(encoder *w, enum kvi_manifest_field id, size_t max_len, uint8_t **p)
 {
     int err;
 
-    if (w->out->len - w->start + 1 + room > KVI_JOURNAL_PAYLOAD_MAX)
+    if (w->out->len - w->start + 1 + max_len > KVI_JOURNAL_PAYLOAD_MAX)
         return kvi_error_set(KV_ETOOBIG,
                              "a manifest record would exceed the limit of %" PRIu32 " bytes",
                              KVI_JOURNAL_PAYLOAD_MAX);
-    err = kvi_buf_reserve(w->out, 1 + room);
+    err = kvi_buf_reserve(w->out, 1 + max_len);
     if (err)
         return err;
     *p = w->out->data + w->out->len;
@@ -79,9 +79,9 @@ static uint8_t *put_key(uint8_t *p, kvi_slice key)
 
 static int put_add(encoder *w, uint32_t level, const kvi_version_file *f)
 {
-    size_t room = 1 + 8 * KVI_VARINT64_MAX + f->smallest.len + f->largest.len;
+    size_t max_len = 1 + 8 * KVI_VARINT64_MAX + f->smallest.len + f->largest.len;
     uint8_t *p;
-    int err = begin_field(w, KVI_MANIFEST_ADD, room, &p);
+    int err = begin_field(w, KVI_MANIFEST_ADD, max_len, &p);
 
     if (err)
         return err;

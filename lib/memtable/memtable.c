@@ -11,7 +11,7 @@
 #include "base/pages.h"
 #include "memtable/memtable_node.h"
 
-#define ROOM_CLAIMED_SHIFT 32
+#define USAGE_CLAIMED_SHIFT 32
 
 int kvi_memtable_new(const kvi_mem *mem, kvi_budget *budget, size_t capacity, kvi_memtable **out)
 {
@@ -42,7 +42,7 @@ int kvi_memtable_new(const kvi_mem *mem, kvi_budget *budget, size_t capacity, kv
     for (unsigned level = 0; level < KVI_MEMTABLE_HEIGHT_MAX; level++)
         atomic_init(&m->head[level], 0);
     atomic_init(&m->ranges, NULL);
-    atomic_init(&m->room, 0);
+    atomic_init(&m->usage, 0);
     atomic_init(&m->count, 0);
     atomic_init(&m->left, false);
     atomic_init(&m->refs, 1);
@@ -100,9 +100,9 @@ kvi_range_tombstones *kvi_memtable_set_ranges(kvi_memtable *m, kvi_range_tombsto
 
 /* --- space -------------------------------------------------------------------------------- */
 
-static size_t claimed_of(uint64_t room)
+static size_t claimed_of(uint64_t usage)
 {
-    return (size_t)(room >> ROOM_CLAIMED_SHIFT);
+    return (size_t)(usage >> USAGE_CLAIMED_SHIFT);
 }
 
 static size_t entry_len(unsigned height, size_t key_len, size_t value_len)
@@ -119,21 +119,21 @@ size_t kvi_memtable_need(size_t key_len, size_t value_len)
 
 bool kvi_memtable_claim(kvi_memtable *m, size_t bytes)
 {
-    uint64_t room = atomic_load_explicit(&m->room, memory_order_relaxed);
+    uint64_t usage = atomic_load_explicit(&m->usage, memory_order_relaxed);
     uint64_t after;
 
     do {
-        if (bytes > m->capacity - claimed_of(room))
+        if (bytes > m->capacity - claimed_of(usage))
             return false;
-        after = room + ((uint64_t)bytes << ROOM_CLAIMED_SHIFT);
-    } while (!atomic_compare_exchange_weak_explicit(&m->room, &room, after, memory_order_relaxed,
+        after = usage + ((uint64_t)bytes << USAGE_CLAIMED_SHIFT);
+    } while (!atomic_compare_exchange_weak_explicit(&m->usage, &usage, after, memory_order_relaxed,
                                                     memory_order_relaxed));
     return true;
 }
 
 size_t kvi_memtable_claimed(const kvi_memtable *m)
 {
-    return claimed_of(atomic_load_explicit(&m->room, memory_order_relaxed));
+    return claimed_of(atomic_load_explicit(&m->usage, memory_order_relaxed));
 }
 
 uint64_t kvi_memtable_count(const kvi_memtable *m)
@@ -142,12 +142,12 @@ uint64_t kvi_memtable_count(const kvi_memtable *m)
 }
 
 /* Turns the claim of an entry into used space. Returns where the entry begins. */
-static size_t take_room(kvi_memtable *m, unsigned height, size_t key_len, size_t value_len)
+static size_t take_space(kvi_memtable *m, unsigned height, size_t key_len, size_t value_len)
 {
     uint64_t bytes = entry_len(height, key_len, value_len);
     uint64_t slack = kvi_memtable_need(key_len, value_len) - bytes;
-    uint64_t change = bytes - (slack << ROOM_CLAIMED_SHIFT);
-    uint64_t before = atomic_fetch_add_explicit(&m->room, change, memory_order_relaxed);
+    uint64_t change = bytes - (slack << USAGE_CLAIMED_SHIFT);
+    uint64_t before = atomic_fetch_add_explicit(&m->usage, change, memory_order_relaxed);
     uint64_t after = before + change;
 
     KVI_ASSERT((uint32_t)after <= claimed_of(after) && claimed_of(after) <= m->capacity);
@@ -187,7 +187,7 @@ static void add(kvi_memtable *m, const kvi_memtable_addition *e, uint64_t hash,
     uint32_t at;
 
     KVI_ASSERT(e->key.len > 0 && kvi_kind_known(kvi_tag_kind(e->tag)));
-    begin = take_room(m, height, e->key.len, expiry.len + e->value.len);
+    begin = take_space(m, height, e->key.len, expiry.len + e->value.len);
     at = (uint32_t)(begin + kvi_memtable_links_len(height));
     kvi_put_u64(bytes, (uint64_t)e->expires_ms);
     write_entry(m, at, e->key, e->tag, expiry, e->value);

@@ -19,7 +19,7 @@ static memtable_cursor *of(kvi_cursor *c)
     return KVI_CONTAINER_OF(c, memtable_cursor, c);
 }
 
-static int stand_on(memtable_cursor *mc, uint32_t at)
+static int position_on(memtable_cursor *mc, uint32_t at)
 {
     mc->at = at;
     mc->c.valid = at != 0;
@@ -36,29 +36,29 @@ static int stand_on(memtable_cursor *mc, uint32_t at)
 
 static int cursor_first(kvi_cursor *c)
 {
-    return stand_on(of(c), kvi_memtable_link_next(of(c)->m, 0, 0));
+    return position_on(of(c), kvi_memtable_link_next(of(c)->m, 0, 0));
 }
 
 static int cursor_last(kvi_cursor *c)
 {
-    return stand_on(of(c), kvi_memtable_list_last(of(c)->m));
+    return position_on(of(c), kvi_memtable_list_last(of(c)->m));
 }
 
 static int cursor_seek(kvi_cursor *c, kvi_slice key, uint64_t tag)
 {
-    return stand_on(of(c), kvi_memtable_list_ceiling(of(c)->m, key, tag));
+    return position_on(of(c), kvi_memtable_list_ceiling(of(c)->m, key, tag));
 }
 
 static int cursor_next(kvi_cursor *c)
 {
     KVI_ASSERT(c->valid);
-    return stand_on(of(c), kvi_memtable_link_next(of(c)->m, of(c)->at, 0));
+    return position_on(of(c), kvi_memtable_link_next(of(c)->m, of(c)->at, 0));
 }
 
 static int cursor_prev(kvi_cursor *c)
 {
     KVI_ASSERT(c->valid);
-    return stand_on(of(c), kvi_memtable_list_below(of(c)->m, c->key, c->tag));
+    return position_on(of(c), kvi_memtable_list_below(of(c)->m, c->key, c->tag));
 }
 
 static void cursor_close(kvi_cursor *c)

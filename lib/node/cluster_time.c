@@ -391,7 +391,7 @@ void kvi_cluster_time_clock_offset(const kvi_node *n, uint64_t *ahead_ms, uint64
 
 /* --- timers --------------------------------------------------------------------------------- */
 
-static void tell(kvi_node *n)
+static void log_state(kvi_node *n)
 {
     static const char *const events[] = {
         [KVI_CLOCK_SELECT_RIGHT] = "clock-right",
@@ -401,18 +401,19 @@ static void tell(kvi_node *n)
     kvi_cluster_time *c = &n->clocks;
     uint64_t ahead_ms, behind_ms;
 
-    if (c->wall.state == c->told || n->cluster.now_ns < c->changed_ns + KVI_CLUSTER_TIME_LOG_NS)
+    if (c->wall.state == c->logged || n->cluster.now_ns < c->changed_ns + KVI_CLUSTER_TIME_LOG_NS)
         return;
-    c->told = c->wall.state;
+    c->logged = c->wall.state;
     kvi_cluster_time_clock_offset(n, &ahead_ms, &behind_ms);
-    kvi_node_log(n, c->told == KVI_CLOCK_SELECT_RIGHT ? KV_LOG_INFO : KV_LOG_WARN, events[c->told],
-                 kvi_log_number("ahead_ms", ahead_ms), kvi_log_number("behind_ms", behind_ms));
+    kvi_node_log(n, c->logged == KVI_CLOCK_SELECT_RIGHT ? KV_LOG_INFO : KV_LOG_WARN,
+                 events[c->logged], kvi_log_number("ahead_ms", ahead_ms),
+                 kvi_log_number("behind_ms", behind_ms));
 }
 
 void kvi_cluster_time_tick(kvi_node *n)
 {
     uint64_t now_ns = n->cluster.now_ns;
-    bool quiet = n->clocks.wall.known && n->clocks.wall.state == n->clocks.told;
+    bool quiet = n->clocks.wall.known && n->clocks.wall.state == n->clocks.logged;
 
     n->clocks.due_ns =
         now_ns + (quiet ? KVI_CLUSTER_TIME_IDLE_CHECK_NS : KVI_CLUSTER_TIME_CHECK_NS);
@@ -425,7 +426,7 @@ void kvi_cluster_time_tick(kvi_node *n)
     }
     judge(n);
     (void)kvi_cluster_time_judge_trust(n); /* notes since when each member is awaited */
-    tell(n);
+    log_state(n);
 }
 
 uint64_t kvi_cluster_time_deadline(const kvi_node *n)

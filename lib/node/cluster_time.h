@@ -56,8 +56,8 @@ typedef struct kvi_cluster_time {
     bool answered;        /* a member has told its time */
     bool checked;         /* invariant 3 */
     uint64_t due_ns;
-    enum kvi_clock_select_state told; /* the state that was last logged */
-    uint64_t changed_ns;              /* when wall.state last changed */
+    enum kvi_clock_select_state logged; /* the state that was last logged */
+    uint64_t changed_ns;                /* when wall.state last changed */
 } kvi_cluster_time;
 
 /** Updates cluster->wall_ms and apart_ms, after cluster->now_ns was set. */

@@ -74,11 +74,11 @@ static int open_gossip(kvi_node *n, const kvi_node_config *c)
                                 .insists = c->restored,
                                 .address = n->has_transport ? n->advertise : NOWHERE,
                                 .seed = kvi_rng_next(&n->cluster.rng)};
-    size_t room = n->has_transport ? n->transport.max_message : KVI_GOSSIP_MESSAGE_DEFAULT;
+    size_t payload_max = n->has_transport ? n->transport.max_message : KVI_GOSSIP_MESSAGE_DEFAULT;
     int err;
 
-    room -= kvi_min_size(room, KVI_WIRE_FRAGMENT_OVERHEAD);
-    config.message_max = kvi_min_size(room, KVI_GOSSIP_MESSAGE_DEFAULT);
+    payload_max -= kvi_min_size(payload_max, KVI_WIRE_FRAGMENT_OVERHEAD);
+    config.message_max = kvi_min_size(payload_max, KVI_GOSSIP_MESSAGE_DEFAULT);
     n->gossip_port = (kvi_gossip_port){n, kvi_node_gossip_send, kvi_node_gossip_changed,
                                        kvi_node_gossip_persist, kvi_node_gossip_duplicate};
     err = kvi_gossip_new(&n->gossip, n->env->mem, &config, n->cluster.now_ns);

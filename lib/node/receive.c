@@ -432,7 +432,7 @@ static void envelope(kvi_node *n, const kvi_mail *mail, kvi_slice bytes, bool wh
     if (standing == STRANGER && kvi_missed_meets(&n->membership, &h, mail->address))
         standing = NEWER;
     if (standing == APPLICANT) {
-        kvi_watermarks_tell_applicant(&n->watermarks, &h, mail->address);
+        kvi_watermarks_send_to_applicant(&n->watermarks, &h, mail->address);
         kvi_client_session_introduce(&n->membership, &h, mail->address, reader);
     }
     if (standing == STRANGER) {

@@ -172,17 +172,17 @@ static void refusal_line(kvi_node *n, unsigned i, uint64_t count, uint64_t total
     }
 }
 
-static void tell_refusals(kvi_node *n, const uint64_t *v)
+static void log_refusals(kvi_node *n, const uint64_t *v)
 {
     for (unsigned i = 0; i < REFUSALS; i++) {
         kvi_node_refusal *r = &n->refusals[i];
         uint64_t total = v[refusals[i].figure];
 
-        if (KVI_LIKELY(total == r->told) || n->cluster.now_ns < r->next_ns)
+        if (KVI_LIKELY(total == r->logged) || n->cluster.now_ns < r->next_ns)
             continue;
         r->next_ns = n->cluster.now_ns + REFUSAL_PAUSE_NS;
-        refusal_line(n, i, total - r->told, total);
-        r->told = total;
+        refusal_line(n, i, total - r->logged, total);
+        r->logged = total;
     }
 }
 
@@ -198,7 +198,7 @@ void kvi_node_publish_stats(kvi_node *n)
     fill_own(n, v);
     fill_peers(&n->peers, v);
     fill_modules(n, v);
-    tell_refusals(n, v);
+    log_refusals(n, v);
     if (!n->figures)
         return;
     for (unsigned i = 0; i < KVI_NODE_STATS; i++)

@@ -118,7 +118,8 @@ static void send_to_neighbours(kvi_watermarks *w, uint32_t limit, bool ask)
     }
 }
 
-void kvi_watermarks_tell_applicant(kvi_watermarks *w, const kvi_wire_header *h, const char *address)
+void kvi_watermarks_send_to_applicant(kvi_watermarks *w, const kvi_wire_header *h,
+                                      const char *address)
 {
     kvi_peers *peers = &w->node->peers;
     const kvi_peer *peer = kvi_peers_find(peers, h->from_node);

@@ -79,8 +79,8 @@ void kvi_watermarks_receive(kvi_watermarks *w, const kvi_wire_header *h, const c
                             const kvi_wire_watermarks *m);
 /** Tells a node that asks to join its watermark, if it is a member that is away. address: that of
  *  its JOIN; "": unknown. */
-void kvi_watermarks_tell_applicant(kvi_watermarks *w, const kvi_wire_header *h,
-                                   const char *address);
+void kvi_watermarks_send_to_applicant(kvi_watermarks *w, const kvi_wire_header *h,
+                                      const char *address);
 /** Takes note that a member has sent an envelope during the wait of 3. */
 void kvi_watermarks_sign_of_life(kvi_watermarks *w, uint64_t node);
 /** Takes note that a member has become reachable, or has announced its features. */

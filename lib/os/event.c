@@ -46,9 +46,9 @@ static bool is_set(const kvi_os_event *e)
 
 void kvi_os_event_spin(const kvi_os_event *e, kvi_os_executor *exec)
 {
-    uint32_t turn = 0;
+    uint32_t iteration = 0;
 
-    while (!is_set(e) && kvi_os_spin(exec, &turn))
+    while (!is_set(e) && kvi_os_spin(exec, &iteration))
         ;
 }
 

@@ -43,7 +43,7 @@ struct kvi_os_executor_ops {
      * briefly and returns true. Returns false if the caller has spun for long enough, or if the
      * other thread may need this processor; the caller should then sleep. turn counts the calls of
      * this wait from 0. */
-    bool (*linger)(kvi_os_executor *e, uint32_t turn);
+    bool (*linger)(kvi_os_executor *e, uint32_t iteration);
 };
 
 struct kvi_os_executor {
@@ -55,9 +55,9 @@ struct kvi_os_executor {
 };
 
 /** Calls linger() if the executor has it. *turn must be 0 before the first call. */
-static inline bool kvi_os_spin(kvi_os_executor *e, uint32_t *turn)
+static inline bool kvi_os_spin(kvi_os_executor *e, uint32_t *iteration)
 {
-    return e->ops->linger && e->ops->linger(e, (*turn)++);
+    return e->ops->linger && e->ops->linger(e, (*iteration)++);
 }
 
 #define KVI_OS_SLICE (16u << 10) /* slice of an executor that the host application steps */

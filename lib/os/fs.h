@@ -126,7 +126,7 @@ struct kvi_os_dir_ops {
     int (*close)(kvi_os_dir *d);
     /* Optional (NULL: unknown). Returns the disk space that is available to files of the directory.
      * Other programs may be using the same disk. */
-    int (*room)(kvi_os_dir *d, uint64_t *bytes);
+    int (*free_space)(kvi_os_dir *d, uint64_t *bytes);
     /* Optional (NULL: unknown). Returns a number that identifies the file. It stays the same if the
      * file system is mounted elsewhere or the directory is moved, and no copy of the file has the
      * same one. 0: the file system does not provide one. KV_ENOENT. */

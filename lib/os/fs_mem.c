@@ -308,7 +308,7 @@ static int mem_dir_close(kvi_os_dir *base)
 }
 
 /* Returns the free part of the budget plus the memory that the block cache could release. */
-static int mem_room(kvi_os_dir *base, uint64_t *bytes)
+static int mem_free_space(kvi_os_dir *base, uint64_t *bytes)
 {
     const kvi_budget *b = ((mem_dir *)(void *)base)->budget;
     size_t used = atomic_load(&b->used), cached = kvi_budget_held(b, KVI_BUDGET_CACHE);
@@ -326,7 +326,7 @@ static int mem_open_dir(kvi_os_fs *base, const char *path, bool create, bool *cr
         mem_unlink,    NULL,
         mem_list,      mem_dir_sync,
         mem_lock,      NULL,
-        mem_dir_close, mem_room,
+        mem_dir_close, mem_free_space,
         NULL,          NULL,
         mem_stat,      kvi_os_dir_check_and_rename,
     };

@@ -318,7 +318,7 @@ static int posix_dir_close(kvi_os_dir *base)
     return err;
 }
 
-static int posix_room(kvi_os_dir *base, uint64_t *bytes)
+static int posix_free_space(kvi_os_dir *base, uint64_t *bytes)
 {
     posix_dir *d = (posix_dir *)(void *)base;
     struct statvfs st;
@@ -402,7 +402,7 @@ static int posix_sync_name(kvi_os_dir *base)
 
 static const struct kvi_os_dir_ops dir_ops = {
     posix_open,     posix_rename,    posix_unlink, posix_link,       posix_list,
-    posix_dir_sync, posix_lock,      posix_share,  posix_dir_close,  posix_room,
+    posix_dir_sync, posix_lock,      posix_share,  posix_dir_close,  posix_free_space,
     posix_birth,    posix_sync_name, posix_stat,   posix_rename_new,
 };
 

@@ -145,13 +145,13 @@ static void pause_processor(void)
 
 /** The thread that the caller waits for may have been preempted, so the last turns yield the
  *  processor. */
-static bool pool_linger(kvi_os_executor *e, uint32_t turn)
+static bool pool_linger(kvi_os_executor *e, uint32_t iteration)
 {
     const pool *p = (const pool *)(const void *)e;
 
-    if (!p->parallel || turn >= PAUSES + YIELDS)
+    if (!p->parallel || iteration >= PAUSES + YIELDS)
         return false;
-    if (turn < PAUSES)
+    if (iteration < PAUSES)
         pause_processor();
     else
         kvi_os_yield();

@@ -7,7 +7,7 @@
 
 static const kvi_paxos_ballot NONE = {0, 0};
 
-static uint32_t everyone(const kvi_paxos_proposer *p)
+static uint32_t all_voters(const kvi_paxos_proposer *p)
 {
     return (UINT32_C(1) << p->voter_count) - 1;
 }
@@ -18,7 +18,7 @@ void kvi_paxos_init(kvi_paxos_proposer *p, const kvi_mem *mem, uint64_t node, ui
     KVI_ASSERT(voter_count > 0 && voter_count <= KVI_PAXOS_VOTERS_MAX);
     *p = (kvi_paxos_proposer){
         .ballot = {after, node}, .voters = voters, .voter_count = voter_count, .highest = after};
-    p->groups[0] = (kvi_paxos_group){everyone(p), voter_count / 2 + 1};
+    p->groups[0] = (kvi_paxos_group){all_voters(p), voter_count / 2 + 1};
     kvi_buf_init(&p->value, mem);
 }
 
@@ -51,7 +51,7 @@ static enum kvi_paxos_next ask(kvi_paxos_proposer *p, enum kvi_paxos_kind kind)
 }
 
 /** Starts an attempt with a new ballot. Forgets earlier answers. */
-static enum kvi_paxos_next ask_afresh(kvi_paxos_proposer *p, enum kvi_paxos_kind kind)
+static enum kvi_paxos_next ask_again(kvi_paxos_proposer *p, enum kvi_paxos_kind kind)
 {
     p->open = false;
     p->ballot.counter = kvi_max_u64(p->ballot.counter, p->highest) + 1;
@@ -65,7 +65,7 @@ enum kvi_paxos_next kvi_paxos_begin(kvi_paxos_proposer *p, bool read)
 {
     p->reading = read;
     p->sent_count = 0;
-    return ask_afresh(p, read ? KVI_PAXOS_READ : KVI_PAXOS_PREPARE);
+    return ask_again(p, read ? KVI_PAXOS_READ : KVI_PAXOS_PREPARE);
 }
 
 enum kvi_paxos_next kvi_paxos_begin_open(kvi_paxos_proposer *p)
@@ -92,7 +92,7 @@ enum kvi_paxos_next kvi_paxos_begin_promised(kvi_paxos_proposer *p, kvi_paxos_ba
 
 enum kvi_paxos_next kvi_paxos_retry(kvi_paxos_proposer *p)
 {
-    return ask_afresh(p, KVI_PAXOS_PREPARE);
+    return ask_again(p, KVI_PAXOS_PREPARE);
 }
 
 kvi_paxos_request kvi_paxos_request_of(const kvi_paxos_proposer *p)
@@ -214,12 +214,12 @@ enum kvi_paxos_next kvi_paxos_receive(kvi_paxos_proposer *p, uint64_t voter,
         p->refused |= bit;
     if (!answer->granted)
         p->highest = kvi_max_u64(p->highest, answer->seen.counter);
-    if (!is_quorum(p, everyone(p) & ~p->refused))
+    if (!is_quorum(p, all_voters(p) & ~p->refused))
         return end(p, KVI_PAXOS_RETRY);
     if (p->asked == KVI_PAXOS_READ) {
         if (is_quorum(p, p->agreed))
             return end(p, KVI_PAXOS_DONE);
-        return p->granted == everyone(p) ? kvi_paxos_retry(p) : KVI_PAXOS_WAIT;
+        return p->granted == all_voters(p) ? kvi_paxos_retry(p) : KVI_PAXOS_WAIT;
     }
     if (!is_quorum(p, p->granted))
         return KVI_PAXOS_WAIT;

@@ -66,22 +66,22 @@ static bool is_wanted(const kvi_ring *ring)
 static void follow(kvi_incoming *m)
 {
     const kvi_cluster *c = cluster_of(m);
-    uint64_t told = m->told;
+    uint64_t start_epoch = m->start_epoch;
 
     if (!is_wanted(c->ring) || m->epoch == kvi_ring_epoch(c->ring))
         return;
     *m = (kvi_incoming){.replica = m->replica, .sync = m->sync, .relay = m->relay};
-    m->told = told;
+    m->start_epoch = start_epoch;
     m->epoch = kvi_ring_epoch(c->ring);
     m->all = count_all(c->ring, c->self);
 }
 
-static bool is_under_way(const kvi_incoming *m)
+static bool is_in_progress(const kvi_incoming *m)
 {
     const kvi_ring *ring = cluster_of(m)->ring;
 
-    return is_wanted(ring) && m->told == kvi_ring_epoch(ring) &&
-           (m->epoch != m->told || m->done < m->all);
+    return is_wanted(ring) && m->start_epoch == kvi_ring_epoch(ring) &&
+           (m->epoch != m->start_epoch || m->done < m->all);
 }
 
 /* Finds the next partitions, as far as one step allows. */
@@ -89,12 +89,12 @@ static void find_ranges(kvi_incoming *m)
 {
     const kvi_cluster *c = cluster_of(m);
     unsigned bits = kvi_ring_bits(c->ring);
-    uint32_t spaces, looked = 0;
+    uint32_t spaces, checked = 0;
     const kvi_ring_space *space = kvi_ring_spaces(c->ring, &spaces);
 
     m->donor = 0;
     while (m->next_space < spaces && m->count < KVI_EXCHANGE_REQUEST_RANGES &&
-           looked++ < KVI_INCOMING_STEP_PARTITIONS) {
+           checked++ < KVI_INCOMING_STEP_PARTITIONS) {
         uint32_t p = m->next_partition++;
 
         if (is_gained(c->ring, p, space[m->next_space].policy.n, c->self))
@@ -228,7 +228,7 @@ static uint64_t next(void *user)
     uint64_t donor;
 
     follow(m);
-    if (!is_under_way(m) || c->now_ns < m->retry_ns)
+    if (!is_in_progress(m) || c->now_ns < m->retry_ns)
         return 0;
     if (!kvi_trees_match_ring(m->sync->trees)) {
         pause_for(m, KV_ENOMEM, 0);
@@ -281,7 +281,7 @@ static uint64_t deadline(void *user)
 {
     const kvi_incoming *m = user;
 
-    return is_under_way(m) ? m->retry_ns : UINT64_MAX;
+    return is_in_progress(m) ? m->retry_ns : UINT64_MAX;
 }
 
 static uint32_t ranges(void *user, uint64_t donor,
@@ -311,7 +311,7 @@ void kvi_incoming_init(kvi_incoming *m, kvi_replica *r, kvi_exchange *sync, kvi_
 void kvi_incoming_start(kvi_incoming *m)
 {
     if (cluster_of(m)->ring)
-        m->told = kvi_ring_epoch(cluster_of(m)->ring);
+        m->start_epoch = kvi_ring_epoch(cluster_of(m)->ring);
 }
 
 void kvi_incoming_progress(const kvi_incoming *m, kvi_rebalance_progress *out)
@@ -322,7 +322,7 @@ void kvi_incoming_progress(const kvi_incoming *m, kvi_rebalance_progress *out)
     out->complete = ring != NULL;
     if (!is_wanted(ring))
         return;
-    out->complete = m->epoch == out->epoch && m->told == out->epoch && m->done == m->all;
+    out->complete = m->epoch == out->epoch && m->start_epoch == out->epoch && m->done == m->all;
     if (m->epoch != out->epoch)
         return;
     out->partitions_all = m->all;

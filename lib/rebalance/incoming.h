@@ -43,8 +43,8 @@ typedef struct kvi_incoming {
     kvi_replica *replica;
     kvi_exchange *sync;
     kvi_relay *relay;
-    uint64_t told;  /* epoch for which this node may start; 0: none */
-    uint64_t epoch; /* of the ring that the fields below are for; 0: none */
+    uint64_t start_epoch; /* epoch for which this node may start; 0: none */
+    uint64_t epoch;       /* of the ring that the fields below are for; 0: none */
     uint64_t all, done;
     uint64_t bytes;
     int err;               /* of the last exchange */

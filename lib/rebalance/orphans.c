@@ -51,7 +51,7 @@ static bool may_walk(const kvi_orphans *s)
 
 /* Returns true if hints can be delivered, or are not counted yet. The scan waits for them, because
  * their objects are deleted with them. */
-static bool hints_go_home(const kvi_orphans *s)
+static bool hints_are_deliverable(const kvi_orphans *s)
 {
     const kvi_replica *r = s->replica;
 
@@ -166,7 +166,7 @@ static bool next_run(kvi_orphans *s, const kvi_ring_space *space, uint32_t *firs
     return true;
 }
 
-static void looked(kvi_store_scan *scan)
+static void scan_done(kvi_store_scan *scan)
 {
     kvi_orphans *s = KVI_CONTAINER_OF(scan, kvi_orphans, scan);
     kvi_slice key, value;
@@ -177,7 +177,7 @@ static void looked(kvi_store_scan *scan)
 
     s->busy = false;
     s->resume_ns = cluster_of(s)->now_ns + KVI_ORPHANS_READ_PAUSE_NS;
-    s->spent_ns += s->resume_ns - s->look_ns;
+    s->spent_ns += s->resume_ns - s->read_began_ns;
     if (err == KV_ECANCELED)
         s->replica->closing = true;
     if (err) {
@@ -198,7 +198,7 @@ static void looked(kvi_store_scan *scan)
 
 /* Searches these partitions for their first object. The position of the scan is then after its
  * partition, or after all of them if there is no object. */
-static void look(kvi_orphans *s, uint32_t space, uint32_t first, uint32_t last)
+static void start_scan(kvi_orphans *s, uint32_t space, uint32_t first, uint32_t last)
 {
     uint64_t from, to;
 
@@ -208,14 +208,14 @@ static void look(kvi_orphans *s, uint32_t space, uint32_t first, uint32_t last)
         return;
     }
     s->partition = last + 1;
-    s->look_ns = cluster_of(s)->now_ns;
+    s->read_began_ns = cluster_of(s)->now_ns;
     s->busy = true;
     s->scan = (kvi_store_scan){.from = kvi_buf_slice(&s->from),
                                .to = kvi_buf_slice(&s->to),
                                .limit = 1,
                                .bytes_max = 1,
                                .entries = &s->entries,
-                               .done = looked};
+                               .done = scan_done};
     s->replica->effects->ops->scan(s->replica->effects, &s->scan);
 }
 
@@ -226,7 +226,7 @@ static void give(kvi_orphans *s)
     s->owner = s->asked = 0;
 }
 
-static void run_looking(kvi_orphans *s)
+static void run_scanning(kvi_orphans *s)
 {
     uint32_t spaces, first = 0, last = 0;
     const kvi_ring_space *space = kvi_ring_spaces(cluster_of(s)->ring, &spaces);
@@ -241,7 +241,7 @@ static void run_looking(kvi_orphans *s)
         s->partition = 0;
     }
     if (s->space_at < spaces && next_run(s, &space[s->space_at], &first, &last)) {
-        look(s, space[s->space_at].id, first, last);
+        start_scan(s, space[s->space_at].id, first, last);
         return;
     }
     if (s->space_at < spaces) {
@@ -418,17 +418,17 @@ static void clear(kvi_orphans *s)
 
     spare_updates(s);
     for (uint32_t i = 0; i < s->count; i++) {
-        kvi_buf *from = &s->bounds[(size_t)2 * n], *behind = from + 1;
+        kvi_buf *from = &s->bounds[(size_t)2 * n], *after = from + 1;
         uint64_t first, last;
 
         if (s->changed >> i & 1)
             continue;
         tokens_of(s, s->partitions[i], s->partitions[i], &first, &last);
-        if (kvi_key_range(from, behind, s->space, first, kvi_slice_of(NULL, 0), last))
+        if (kvi_key_range(from, after, s->space, first, kvi_slice_of(NULL, 0), last))
             break;
         raise_floors(s, first, last);
         s->puts[n++] = (kvi_store_put){
-            .key = kvi_buf_slice(from), .value = kvi_buf_slice(behind), .remove = true};
+            .key = kvi_buf_slice(from), .value = kvi_buf_slice(after), .remove = true};
     }
     if (n < s->count)
         s->left = true;
@@ -529,13 +529,13 @@ void kvi_orphans_tick(kvi_orphans *s)
     if (s->epoch != kvi_ring_epoch(c->ring)) { /* the partitions were found for another ring */
         begin_walk(s);
     } else if (s->state == KVI_ORPHANS_PAUSED && c->now_ns >= s->resume_ns) {
-        if (!is_leaving(c) && hints_go_home(s))
+        if (!is_leaving(c) && hints_are_deliverable(s))
             rest(s, KVI_ORPHANS_RETRY_NS);
         else
             begin_walk(s);
     }
     if (s->state == KVI_ORPHANS_SCANNING && c->now_ns >= s->resume_ns)
-        run_looking(s);
+        run_scanning(s);
 }
 
 uint64_t kvi_orphans_deadline(const kvi_orphans *s)

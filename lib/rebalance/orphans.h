@@ -57,8 +57,8 @@ typedef struct kvi_orphans {
     unsigned bits;  /* of that ring, in which the partitions are counted */
     uint64_t given; /* last epoch in which a scan has left nothing that other nodes lack; 0: none */
     uint64_t heard; /* epoch that all members have adopted; 0: unknown */
-    uint64_t look_ns;  /* when the last read began */
-    uint64_t spent_ns; /* total duration of the reads of this scan */
+    uint64_t read_began_ns; /* when the last read began */
+    uint64_t spent_ns;      /* total duration of the reads of this scan */
     uint64_t resume_ns;
     bool left;         /* some data has to stay until the next scan */
     uint64_t retry_ns; /* the last pause after such a scan in this epoch; 0: none */

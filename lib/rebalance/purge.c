@@ -53,7 +53,7 @@ static void deleted(kvi_store_write *w)
 }
 
 /* A range that cannot be read is deleted, too. */
-static void looked(kvi_store_scan *scan)
+static void scan_done(kvi_store_scan *scan)
 {
     kvi_purge *p = KVI_CONTAINER_OF(scan, kvi_purge, scan);
     kvi_effects *e = p->replica->effects;
@@ -78,7 +78,7 @@ static int bound_of(const kvi_purge *p, uint32_t space, kvi_buf *out)
     return kvi_buf_set(out, prefix, kvi_keyspace_put_prefix(prefix, space));
 }
 
-static void look(kvi_purge *p)
+static void start_scan(kvi_purge *p)
 {
     kvi_effects *e = p->replica->effects;
 
@@ -92,7 +92,7 @@ static void look(kvi_purge *p)
                                .limit = 1,
                                .bytes_max = 1,
                                .entries = &p->entries,
-                               .done = looked};
+                               .done = scan_done};
     e->ops->scan(e, &p->scan);
 }
 
@@ -124,7 +124,7 @@ void kvi_purge_tick(kvi_purge *p)
         p->next = KVI_RING_SPACE_NAMED;
     }
     if (p->trees || find_gap(p, c->ring))
-        look(p);
+        start_scan(p);
     else
         p->next = 0;
 }

@@ -118,7 +118,7 @@ static void repaired(kvi_repair *repair)
     kvi_mem_free(r->mem, job);
 }
 
-static bool is_under_way(const kvi_relay *relay, uint64_t from, uint64_t id)
+static bool is_in_progress(const kvi_relay *relay, uint64_t from, uint64_t id)
 {
     KVI_LIST_EACH(l, &relay->jobs) {
         const relay_job *job = KVI_CONTAINER_OF(l, relay_job, link);
@@ -160,7 +160,7 @@ static int begin(kvi_relay *relay, uint64_t from, const kvi_wire_compare *m)
 
 void kvi_relay_asked(kvi_relay *relay, uint64_t from, const kvi_wire_compare *m)
 {
-    int err = is_under_way(relay, from, m->id) ? KV_OK : begin(relay, from, m);
+    int err = is_in_progress(relay, from, m->id) ? KV_OK : begin(relay, from, m);
 
     if (err)
         answer(relay->replica, from, m->id, err);

@@ -166,7 +166,7 @@ uint32_t kvi_hint_records_puts_max(const kvi_update *u)
 }
 
 /* Returns the size that a hint for this item records. */
-static uint64_t stands_for(const kvi_update_item *item)
+static uint64_t hinted_size(const kvi_update_item *item)
 {
     return (uint64_t)item->key.len + item->bytes.len;
 }
@@ -183,8 +183,8 @@ static int note(kvi_update *u, kvi_store_put *puts, uint32_t *count)
         if (mark->there && !item->changed)
             continue;
         more += !mark->there;
-        bytes += (int64_t)stands_for(item) - (int64_t)mark->bytes;
-        kvi_key_hint_value(mark->fresh, u->owner->cluster->wall_ms, stands_for(item));
+        bytes += (int64_t)hinted_size(item) - (int64_t)mark->bytes;
+        kvi_key_hint_value(mark->fresh, u->owner->cluster->wall_ms, hinted_size(item));
         puts[n].key = kvi_buf_slice(&mark->key);
         puts[n++].value = kvi_slice_of(mark->fresh, sizeof mark->fresh);
     }
@@ -200,7 +200,7 @@ static int note(kvi_update *u, kvi_store_put *puts, uint32_t *count)
     return KV_OK;
 }
 
-static bool goes(const kvi_update *u, const kvi_hint_record *mark)
+static bool is_removed(const kvi_update *u, const kvi_hint_record *mark)
 {
     return mark->owner == u->delete_hints_for && mark->there &&
            mark->made_ms <= u->delete_hints_until_ms;
@@ -217,12 +217,12 @@ static uint32_t take_back(kvi_update *u, kvi_store_put *puts)
         kvi_update_item *item = &u->items[mark->item];
 
         item->drop =
-            item->drop && (mark->owner == u->delete_hints_for ? goes(u, mark) : !mark->there);
+            item->drop && (mark->owner == u->delete_hints_for ? is_removed(u, mark) : !mark->there);
     }
     for (uint32_t i = 0; i < u->hint_record_count; i++) {
         const kvi_hint_record *mark = &u->marks[i];
 
-        if (!goes(u, mark))
+        if (!is_removed(u, mark))
             continue;
         puts[n].key = kvi_buf_slice(&mark->key);
         puts[n++].remove = true;

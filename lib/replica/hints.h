@@ -103,7 +103,7 @@ struct kvi_updates {
     unsigned listener_count;
     kvi_map holders; /* token -> the kvi_update that has its lock */
     uint64_t last_seq;
-    uint64_t under_way;
+    uint64_t in_flight;
     /* The last document of a plan for which this node has the generations (placement.h); 0:
      * none. */
     uint64_t handed_epoch;

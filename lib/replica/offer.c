@@ -140,7 +140,7 @@ void kvi_offer_written(kvi_offer *o, const kvi_update *u)
 }
 
 /* Answers NOT_COVERED, with the objects of this replica that the offer does not cover. */
-static void answer_behind(const kvi_offer *o, const kvi_update *u)
+static void answer_not_covered(const kvi_offer *o, const kvi_update *u)
 {
     kvi_wire_items objects = {0, {NULL, 0}};
     kvi_buf bytes;
@@ -188,7 +188,7 @@ void kvi_offer_done(kvi_offer *o, const kvi_update *u, int err, bool outdated)
         promise(o);
         answer_alone(o, 0);
     } else if (!err && o->said == KVI_WIRE_VERDICT_NOT_COVERED) {
-        answer_behind(o, u);
+        answer_not_covered(o, u);
     } else if (!err) {
         answer_alone(o, u->durability == KV_DISK ? KV_DISK : KV_OS);
     } /* after other errors the coordinator repeats the offer, or goes on without this witness */

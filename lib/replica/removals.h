@@ -26,7 +26,7 @@
 
 /* A vote has the counter in kvi_wire_register_answer.epoch, with this bit. Voters of version 0.1.0
  * send the epoch of their ring there, which no proposer reads. */
-#define KVI_REMOVALS_TOLD (UINT64_C(1) << 63)
+#define KVI_REMOVALS_REPORTED (UINT64_C(1) << 63)
 
 typedef struct kvi_removals {
     const kvi_generations *generations;
@@ -49,9 +49,9 @@ int kvi_removals_note(kvi_removals *r, uint64_t token, uint64_t hash, uint64_t c
 uint64_t kvi_removals_bound(const kvi_removals *r, uint64_t token, uint64_t hash);
 
 /** Returns the counter that a vote tells; UINT64_MAX: it tells none. */
-static inline uint64_t kvi_removals_told(uint64_t epoch)
+static inline uint64_t kvi_removals_reported(uint64_t epoch)
 {
-    return epoch & KVI_REMOVALS_TOLD ? epoch & ~KVI_REMOVALS_TOLD : UINT64_MAX;
+    return epoch & KVI_REMOVALS_REPORTED ? epoch & ~KVI_REMOVALS_REPORTED : UINT64_MAX;
 }
 
 #endif

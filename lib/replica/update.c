@@ -83,7 +83,7 @@ void kvi_updates_free(kvi_updates *all)
 {
     if (!all)
         return;
-    KVI_ASSERT(all->under_way == 0 && kvi_map_count(&all->holders) == 0);
+    KVI_ASSERT(all->in_flight == 0 && kvi_map_count(&all->holders) == 0);
     kvi_map_deinit(&all->holders);
     kvi_mem_free(all->mem, all);
 }
@@ -122,8 +122,8 @@ static void unlock(kvi_update *u)
 
 static void end(kvi_update *u, int err)
 {
-    KVI_ASSERT(!u->locked && u->owner->under_way > 0);
-    u->owner->under_way--;
+    KVI_ASSERT(!u->locked && u->owner->in_flight > 0);
+    u->owner->in_flight--;
     u->done(u, err);
 }
 
@@ -423,7 +423,7 @@ void kvi_update_begin(kvi_updates *all, kvi_update *u)
 
     KVI_ASSERT(u->items && u->decide && u->done && !u->owner);
     u->owner = all;
-    all->under_way++;
+    all->in_flight++;
     if (first) {
         kvi_list_push_back(&first->link, &u->link);
         return;

@@ -365,7 +365,7 @@ static void answer(kvi_replica *r, uint64_t to, uint64_t id, const kvi_vote *v, 
         uint64_t hash = kvi_register_hash(v->space, v->token, v->key);
 
         if (r->cluster->ring)
-            a->epoch = KVI_REMOVALS_TOLD | kvi_removals_bound(&r->removals, v->token, hash);
+            a->epoch = KVI_REMOVALS_REPORTED | kvi_removals_bound(&r->removals, v->token, hash);
         a->counter = v->answer.ballot.counter;
         a->granted = v->answer.granted;
         a->restored = r->cluster->restored;

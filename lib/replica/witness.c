@@ -98,7 +98,7 @@ static void forget_half(kvi_witness *w, origin *o)
 }
 
 /* Makes room for one more write. */
-static void make_room(kvi_witness *w, origin *o)
+static void make_space(kvi_witness *w, origin *o)
 {
     uint32_t count = kvi_map_count(&o->writes);
 
@@ -203,7 +203,7 @@ static int note(kvi_witness *w, origin *o, uint64_t number, void *value)
 {
     int err;
 
-    make_room(w, o);
+    make_space(w, o);
     if (number < o->least)
         return kvi_error_set(KV_ENOMEM, "the table of known writes is full");
     err = kvi_map_insert(&o->writes, number, value);

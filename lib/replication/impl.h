@@ -19,7 +19,7 @@ struct kvi_replication {
     kvi_gc collect;
     kvi_relay relay;
     kvi_incoming moves;
-    kvi_orphans strays;
+    kvi_orphans orphans;
     kvi_purge purge;
     bool recount; /* the hints are to be counted again */
 };

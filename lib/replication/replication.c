@@ -49,12 +49,12 @@ int kvi_replication_new(const kvi_replication_config *config, kvi_replication **
     kvi_handoff_init(&r->handoff, &r->replica);
     kvi_relay_init(&r->relay, &r->replica, &r->sync);
     kvi_incoming_init(&r->moves, &r->replica, &r->sync, &r->relay);
-    kvi_orphans_init(&r->strays, &r->replica, &r->sync, &r->handoff);
+    kvi_orphans_init(&r->orphans, &r->replica, &r->sync, &r->handoff);
     kvi_purge_init(&r->purge, &r->replica);
     if (config->sync_period_ns == UINT64_MAX)
         kvi_trees_stop(&r->trees);
     r->trees.locked = &updates->holders;
-    kvi_updates_listen(updates, kvi_orphans_updated, &r->strays);
+    kvi_updates_listen(updates, kvi_orphans_updated, &r->orphans);
     kvi_updates_listen(updates, kvi_trees_updated, &r->trees);
     kvi_updates_listen(updates, kvi_purge_updated, &r->purge);
     if (config->collects)
@@ -74,7 +74,7 @@ void kvi_replication_free(kvi_replication *r)
     kvi_gc_deinit(&r->collect);
     kvi_exchange_deinit(&r->sync);
     kvi_relay_deinit(&r->relay);
-    kvi_orphans_deinit(&r->strays);
+    kvi_orphans_deinit(&r->orphans);
     kvi_purge_deinit(&r->purge);
     kvi_trees_deinit(&r->trees);
     kvi_handoff_deinit(&r->handoff);
@@ -203,7 +203,7 @@ void kvi_replication_recount(kvi_replication *r)
 /* An update in progress may have counted some of its hints already. */
 static bool may_recount(const kvi_replication *r)
 {
-    return r->recount && r->replica.hints.counted && r->replica.updates->under_way == 0;
+    return r->recount && r->replica.hints.counted && r->replica.updates->in_flight == 0;
 }
 
 static void recount(kvi_replication *r)
@@ -223,7 +223,7 @@ void kvi_replication_tick(kvi_replication *r)
         kvi_hints_count(&r->replica.hints);
     kvi_handoff_tick(&r->handoff);
     kvi_trees_tick(&r->trees);
-    kvi_orphans_tick(&r->strays);
+    kvi_orphans_tick(&r->orphans);
     kvi_purge_tick(&r->purge);
     kvi_exchange_tick(&r->sync);
     kvi_gc_tick(&r->collect);
@@ -239,7 +239,7 @@ uint64_t kvi_replication_deadline(const kvi_replication *r)
     due = kvi_min_u64(due, kvi_handoff_deadline(&r->handoff));
     due = kvi_min_u64(due, kvi_trees_deadline(&r->trees));
     due = kvi_min_u64(due, kvi_gc_deadline(&r->collect));
-    due = kvi_min_u64(due, kvi_orphans_deadline(&r->strays));
+    due = kvi_min_u64(due, kvi_orphans_deadline(&r->orphans));
     due = kvi_min_u64(due, kvi_purge_deadline(&r->purge));
     return kvi_min_u64(due, kvi_exchange_deadline(&r->sync));
 }
@@ -254,7 +254,7 @@ void kvi_replication_start_incoming(kvi_replication *r)
 void kvi_replication_rebalance_progress(const kvi_replication *r, kvi_rebalance_progress *out)
 {
     kvi_incoming_progress(&r->moves, out);
-    out->complete = out->complete && kvi_orphans_all_sent(&r->strays) &&
+    out->complete = out->complete && kvi_orphans_all_sent(&r->orphans) &&
                     !kvi_placement_awaits_handover(r->replica.updates);
 }
 

@@ -179,7 +179,7 @@ static int remake(const kvi_ring *ring, uint32_t at, bool drop, const kvi_ring_m
 {
     kvi_ring_tables tables = kvi_ring_tables_of(ring);
     kvi_ring_head head = kvi_ring_next_head(ring);
-    uint32_t behind = at + drop;           /* index in ring of the first member after the change */
+    uint32_t after = at + drop;            /* index in ring of the first member after the change */
     uint32_t ahead = at + (put ? 1u : 0u); /* its index in the new document */
     kvi_ring_member *members;
     kvi_ring *made;
@@ -191,10 +191,9 @@ static int remake(const kvi_ring *ring, uint32_t at, bool drop, const kvi_ring_m
     memcpy(members, ring->members, at * sizeof *members);
     if (put)
         members[at] = *put;
-    memcpy(members + ahead, ring->members + behind,
-           (ring->member_count - behind) * sizeof *members);
+    memcpy(members + ahead, ring->members + after, (ring->member_count - after) * sizeof *members);
     tables.members = members;
-    tables.member_count = ahead + ring->member_count - behind;
+    tables.member_count = ahead + ring->member_count - after;
     err = kvi_ring_make(ring->mem, &head, &tables, &made);
     kvi_mem_free(ring->mem, members);
     if (err)
@@ -202,8 +201,8 @@ static int remake(const kvi_ring *ring, uint32_t at, bool drop, const kvi_ring_m
     for (uint32_t p = 0; p < ring->partitions; p++) {
         uint32_t owner = ring->owners[p];
 
-        if (owner >= behind)
-            owner = owner - behind + ahead;
+        if (owner >= after)
+            owner = owner - after + ahead;
         else if (owner >= at && !put)
             owner = KVI_RING_NO_OWNER;
         made->owners[p] = (uint16_t)owner;

@@ -72,17 +72,18 @@ static unsigned without(const uint64_t *nodes, unsigned count, const uint64_t *o
 static int add_partitions(moves *m, const kvi_ring *ring, const kvi_ring *target, unsigned n,
                           uint32_t spaces)
 {
-    uint64_t old[KVI_RING_N_MAX], new[KVI_RING_N_MAX], gone[KVI_RING_N_MAX], come[KVI_RING_N_MAX];
+    uint64_t old[KVI_RING_N_MAX], new[KVI_RING_N_MAX], removed[KVI_RING_N_MAX],
+        added[KVI_RING_N_MAX];
     int err = KV_OK;
 
     for (uint32_t p = 0; p < ring->partitions && !err; p++) {
         unsigned olds = kvi_ring_walk(ring, p, n, old, kvi_ring_effective_n(ring, n));
         unsigned news = kvi_ring_walk(target, p, n, new, kvi_ring_effective_n(target, n));
-        unsigned from = without(old, olds, new, news, gone);
-        unsigned to = without(new, news, old, olds, come);
+        unsigned from = without(old, olds, new, news, removed);
+        unsigned to = without(new, news, old, olds, added);
 
         for (unsigned i = 0; i < to && !err; i++)
-            err = add(m, i < from ? gone[i] : 0, come[i], spaces);
+            err = add(m, i < from ? removed[i] : 0, added[i], spaces);
     }
     return err;
 }

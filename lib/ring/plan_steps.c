@@ -82,7 +82,7 @@ int kvi_ring_join_all(const kvi_ring *ring, const kvi_ring_member *members, uint
 }
 
 /* Returns the first member that waits for its weight and is not missed; NULL: there is none. */
-static const kvi_ring_member *who_waits(const kvi_ring *ring)
+static const kvi_ring_member *first_waiting(const kvi_ring *ring)
 {
     for (uint32_t i = 0; i < ring->member_count; i++)
         if (ring->members[i].wanted > 0 && !ring->members[i].missed)
@@ -92,7 +92,7 @@ static const kvi_ring_member *who_waits(const kvi_ring *ring)
 
 bool kvi_ring_has_waiting(const kvi_ring *ring)
 {
-    return who_waits(ring) != NULL;
+    return first_waiting(ring) != NULL;
 }
 
 int kvi_ring_admit_waiting(const kvi_ring *ring, kvi_ring **out)
@@ -100,7 +100,7 @@ int kvi_ring_admit_waiting(const kvi_ring *ring, kvi_ring **out)
     const kvi_ring_member *m;
     kvi_ring *last = NULL;
 
-    while ((m = who_waits(last ? last : ring)) != NULL) {
+    while ((m = first_waiting(last ? last : ring)) != NULL) {
         kvi_ring *made = NULL;
         int err = kvi_ring_reweight(last ? last : ring, m->node_id, m->wanted, &made);
 

@@ -113,7 +113,7 @@ static int rot(kvi_sim_fs *fs, kvi_sim_inode *n, uint64_t offset, size_t len)
     return kvi_sim_inode_patch(n, where, &byte, 1);
 }
 
-static bool can_stand_in(const kvi_sim_inode *n, size_t len)
+static bool can_substitute(const kvi_sim_inode *n, size_t len)
 {
     return n->named && n->cur_size >= len;
 }
@@ -124,7 +124,7 @@ static void misdirect(kvi_sim_fs *fs, kvi_sim_inode **n, uint64_t *offset, size_
     size_t count = 0, skip;
 
     KVI_LIST_EACH(at, &fs->nodes)
-        count += can_stand_in(KVI_CONTAINER_OF(at, kvi_sim_inode, link), len);
+        count += can_substitute(KVI_CONTAINER_OF(at, kvi_sim_inode, link), len);
     if (count == 0)
         return;
     skip = (size_t)kvi_sim_rng_below(&fs->rng, count);
@@ -132,7 +132,7 @@ static void misdirect(kvi_sim_fs *fs, kvi_sim_inode **n, uint64_t *offset, size_
         kvi_sim_inode *other = KVI_CONTAINER_OF(at, kvi_sim_inode, link);
         uint64_t sectors, place;
 
-        if (!can_stand_in(other, len) || skip-- > 0)
+        if (!can_substitute(other, len) || skip-- > 0)
             continue;
         sectors = (other->cur_size - len) / KVI_SIM_SECTOR + 1;
         place = kvi_sim_rng_below(&fs->rng, sectors) * KVI_SIM_SECTOR;

@@ -281,7 +281,7 @@ static int dir_sync_name(kvi_os_dir *base)
 }
 
 /* Takes the exclusive or a shared lock. Only the exclusive lock creates the lock file. */
-static int take_lock(kvi_os_dir *base, const char *name, bool shared, enum kvi_os_locked *who)
+static int take_lock(kvi_os_dir *base, const char *name, bool shared, enum kvi_os_locked *holder)
 {
     kvi_sim_dir_handle *h = handle_of(base);
     kvi_sim_dir *d = h->dir;
@@ -297,7 +297,7 @@ static int take_lock(kvi_os_dir *base, const char *name, bool shared, enum kvi_o
     if (err)
         return err;
     if (d->locked_elsewhere || (node && (node->lock || (node->sharers > 0 && !shared)))) {
-        *who = d->locked_elsewhere ? KVI_OS_LOCKED_BY_OTHER : KVI_OS_LOCKED_BY_US;
+        *holder = d->locked_elsewhere ? KVI_OS_LOCKED_BY_OTHER : KVI_OS_LOCKED_BY_US;
         return kvi_error_set(KV_EINUSE, "%s: locked (simulated)", name);
     }
     if (!node && shared)
@@ -314,14 +314,14 @@ static int take_lock(kvi_os_dir *base, const char *name, bool shared, enum kvi_o
     return KV_OK;
 }
 
-static int dir_lock(kvi_os_dir *base, const char *name, enum kvi_os_locked *who)
+static int dir_lock(kvi_os_dir *base, const char *name, enum kvi_os_locked *holder)
 {
-    return take_lock(base, name, false, who);
+    return take_lock(base, name, false, holder);
 }
 
-static int dir_share(kvi_os_dir *base, const char *name, enum kvi_os_locked *who)
+static int dir_share(kvi_os_dir *base, const char *name, enum kvi_os_locked *holder)
 {
-    return take_lock(base, name, true, who);
+    return take_lock(base, name, true, holder);
 }
 
 static int dir_close(kvi_os_dir *base)
@@ -345,7 +345,7 @@ static int dir_close(kvi_os_dir *base)
 }
 
 /* Not counted as a call, because it does not access the disk. */
-static int dir_room(kvi_os_dir *base, uint64_t *bytes)
+static int dir_free_space(kvi_os_dir *base, uint64_t *bytes)
 {
     const kvi_sim_fs *fs = handle_of(base)->dir->fs;
     uint64_t capacity = fs->faults.capacity, used = kvi_sim_fs_used(fs);
@@ -387,7 +387,7 @@ static const struct kvi_os_dir_ops dir_ops = {
     dir_unlink, dir_link,
     dir_list,   dir_sync,
     dir_lock,   dir_share,
-    dir_close,  dir_room,
+    dir_close,  dir_free_space,
     dir_birth,  dir_sync_name,
     dir_stat,   kvi_os_dir_check_and_rename,
 };

@@ -34,11 +34,11 @@ struct kvi_sst_block_allocator {
     kvi_os_mutex lock;
     const kvi_mem *mem;
     size_t chunk_bytes;
-    uint32_t cells;         /* cells in a chunk; a multiple of WORD */
-    uint32_t count, room;   /* number of chunks; capacity of the lists */
-    uint32_t empty;         /* chunks without allocations */
-    kvi_sst_chunk **chunks; /* oldest first */
-    uint32_t *longest;      /* for each chunk, an upper bound for its longest run of free cells */
+    uint32_t cells;           /* cells in a chunk; a multiple of WORD */
+    uint32_t count, capacity; /* number of chunks; capacity of the lists */
+    uint32_t empty;           /* chunks without allocations */
+    kvi_sst_chunk **chunks;   /* oldest first */
+    uint32_t *longest;        /* for each chunk, an upper bound for its longest run of free cells */
     spare spares[SPARES];
     uint32_t spare_count;
 };
@@ -93,12 +93,12 @@ static uint32_t find_run(const uint64_t *used, uint32_t from, uint32_t end, uint
 {
     *longest = 0;
     while ((from = next_cell(used, from, end, false)) < end) {
-        uint32_t behind = next_cell(used, from, (uint32_t)kvi_min_u64(from + n, end), true);
+        uint32_t after = next_cell(used, from, (uint32_t)kvi_min_u64(from + n, end), true);
 
-        if (behind - from == n)
+        if (after - from == n)
             return from;
-        *longest = behind - from > *longest ? behind - from : *longest;
-        from = behind;
+        *longest = after - from > *longest ? after - from : *longest;
+        from = after;
     }
     return end;
 }
@@ -133,19 +133,19 @@ static uint8_t *take_run(kvi_sst_block_allocator *a, uint32_t n, kvi_sst_chunk *
 
 static bool add_chunk(kvi_sst_block_allocator *a, kvi_sst_chunk *c)
 {
-    if (a->count == a->room) {
-        uint32_t room = a->room ? 2 * a->room : CHUNKS_USUAL;
-        kvi_sst_chunk **chunks = kvi_mem_resize(a->mem, a->chunks, room * sizeof *chunks);
+    if (a->count == a->capacity) {
+        uint32_t capacity = a->capacity ? 2 * a->capacity : CHUNKS_USUAL;
+        kvi_sst_chunk **chunks = kvi_mem_resize(a->mem, a->chunks, capacity * sizeof *chunks);
         uint32_t *longest;
 
         if (!chunks)
             return false;
         a->chunks = chunks;
-        longest = kvi_mem_resize(a->mem, a->longest, room * sizeof *longest);
+        longest = kvi_mem_resize(a->mem, a->longest, capacity * sizeof *longest);
         if (!longest)
             return false;
         a->longest = longest;
-        a->room = room;
+        a->capacity = capacity;
     }
     c->no = a->count;
     a->chunks[a->count] = c;

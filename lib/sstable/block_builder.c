@@ -64,7 +64,7 @@ static int widen_gap(kvi_sst_block_builder *b)
 }
 
 /* Allocates the space for one more entry, so that adding it cannot fail. */
-static int make_room(kvi_sst_block_builder *b, kvi_slice key, kvi_slice value)
+static int make_space(kvi_sst_block_builder *b, kvi_slice key, kvi_slice value)
 {
     int err = KV_OK;
 
@@ -94,7 +94,7 @@ static uint8_t *put_bytes(uint8_t *p, const void *data, size_t n)
 int kvi_sst_block_builder_add(kvi_sst_block_builder *b, kvi_slice key, uint64_t tag,
                               kvi_slice value)
 {
-    int err = make_room(b, key, value);
+    int err = make_space(b, key, value);
     uint8_t *p;
 
     if (err)

@@ -31,10 +31,10 @@ struct kvi_sst_cache {
     const kvi_mem *mem;
     kvi_budget *budget;
     kvi_epoch *epoch;
-    _Atomic size_t kept;     /* bytes of the budget reserved for other consumers */
-    _Atomic uint32_t turn;   /* the shard from which to evict next */
-    _Atomic uint32_t loose;  /* cached blocks without a slot */
-    _Atomic uint64_t peeked; /* hits by peeking, without a lock */
+    _Atomic size_t kept;         /* bytes of the budget reserved for other consumers */
+    _Atomic uint32_t next_shard; /* the shard from which to evict next */
+    _Atomic uint32_t loose;      /* cached blocks without a slot */
+    _Atomic uint64_t peeked;     /* hits by peeking, without a lock */
 };
 
 /* --- a shard: the caller holds its lock --------------------------------------------------- */
@@ -189,8 +189,8 @@ size_t kvi_sst_cache_reclaim(void *cache, size_t want)
     unsigned idle = 0; /* consecutive shards from which nothing could be evicted */
 
     while (total < want && idle < KVI_SST_CACHE_SHARDS) {
-        uint32_t turn = atomic_fetch_add_explicit(&c->turn, 1, memory_order_relaxed);
-        shard *s = &c->shards[turn % KVI_SST_CACHE_SHARDS];
+        uint32_t next_shard = atomic_fetch_add_explicit(&c->next_shard, 1, memory_order_relaxed);
+        shard *s = &c->shards[next_shard % KVI_SST_CACHE_SHARDS];
         size_t bytes = evict(c, s, kvi_min_size(share, want - total), true);
 
         idle = bytes > 0 ? 0 : idle + 1;
@@ -260,7 +260,7 @@ static bool welcomes(kvi_sst_cache *c, shard *s, uint64_t hash)
 
 /* Evicts until the budget is met, beginning with the shard of the new block, so that the shards
  * keep their sizes. */
-static bool make_room(kvi_sst_cache *c, shard *s)
+static bool make_space(kvi_sst_cache *c, shard *s)
 {
     size_t over = over_limit(c);
 
@@ -288,7 +288,7 @@ int kvi_sst_cache_new(const kvi_mem *mem, kvi_budget *budget, kvi_epoch *epoch,
     c->budget = budget;
     c->epoch = epoch;
     atomic_init(&c->kept, 0);
-    atomic_init(&c->turn, 0);
+    atomic_init(&c->next_shard, 0);
     atomic_init(&c->loose, 0);
     atomic_init(&c->peeked, 0);
     kvi_budget_charge(budget, KVI_BUDGET_CACHE, sizeof *c);
@@ -391,7 +391,7 @@ void kvi_sst_cache_put(kvi_sst_cache *c, uint64_t file_no, uint64_t offset, kvi_
 
     KVI_ASSERT(block->consumer == KVI_BUDGET_CACHE);
     keep_for_others(c, block->charged);
-    if (!welcomes(c, s, hash) || !make_room(c, s))
+    if (!welcomes(c, s, hash) || !make_space(c, s))
         return;
     kvi_os_mutex_lock(&s->lock);
     if (s->policy.count > s->mask && s->mask < BUCKETS_MAX - 1)
@@ -410,7 +410,7 @@ void kvi_sst_cache_put(kvi_sst_cache *c, uint64_t file_no, uint64_t offset, kvi_
         attach(c, *link, slot);
     kvi_os_mutex_unlock(&s->lock);
     if (grown)
-        (void)make_room(c, s);
+        (void)make_space(c, s);
 }
 
 void kvi_sst_cache_detach(kvi_sst_cache *c, uint64_t file_no, uint64_t offset, kvi_sst_slot *slot)

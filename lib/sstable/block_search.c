@@ -25,8 +25,8 @@ static uint32_t first_slot(const kvi_sst_layout *l, uint32_t from, uint64_t slot
 
 /* Reads entry i into out. Sets *order to how it sorts relative to (key, tag), <0 if before, and
  * *alike to the length of the common prefix of both keys. */
-static int look_at(const kvi_sst_layout *l, uint32_t i, kvi_slice key, uint64_t tag,
-                   kvi_sst_position *out, int *order, size_t *alike)
+static int compare_at(const kvi_sst_layout *l, uint32_t i, kvi_slice key, uint64_t tag,
+                      kvi_sst_position *out, int *order, size_t *alike)
 {
     kvi_sst_entry *e = &out->entry;
     const uint8_t *a, *b = key.data;
@@ -59,14 +59,14 @@ static int first_entry(const kvi_sst_layout *l, uint32_t low, uint32_t high, kvi
     while (!err && low < high) {
         uint32_t middle = low + (high - low) / 2;
 
-        err = look_at(l, middle, key, tag, out, &order, &alike);
+        err = compare_at(l, middle, key, tag, out, &order, &alike);
         if (!err && order < 0)
             low = middle + 1;
         else
             high = middle;
     }
     if (!err && low < l->count)
-        return look_at(l, low, key, tag, out, &order, &alike);
+        return compare_at(l, low, key, tag, out, &order, &alike);
     out->at = l->count;
     return err;
 }
@@ -85,7 +85,7 @@ int kvi_sst_layout_search(const kvi_sst_layout *l, kvi_slice key, uint64_t tag,
         key.data = l->base; /* avoids pointer arithmetic on NULL */
     head = kvi_sst_head(key, l->skip);
     low = first_slot(l, 0, (uint64_t)head << 32);
-    err = look_at(l, low < l->count ? low : low - 1, key, tag, out, &order, &alike);
+    err = compare_at(l, low < l->count ? low : low - 1, key, tag, out, &order, &alike);
     if (err)
         return err;
     /* The key does not share the common prefix, so heads are meaningless: the key sorts before or

@@ -185,9 +185,9 @@ kvi_sst_block *kvi_sst_policy_victim(kvi_sst_policy *p)
 {
     /* Upper bound for the search: each block leaves the small queue once, and is inserted into the
      * main queue again at most freq times. If it still is not a victim then, readers hold it. */
-    uint64_t looks = (uint64_t)p->count * (KVI_SST_POLICY_FREQ_MAX + 2);
+    uint64_t checks = (uint64_t)p->count * (KVI_SST_POLICY_FREQ_MAX + 2);
 
-    for (; looks > 0; looks--) {
+    for (; checks > 0; checks--) {
         bool small_due = p->small_bytes >= (p->small_bytes + p->main_bytes) / SMALL_PART;
         bool from_small = !kvi_list_empty(&p->small) && (small_due || kvi_list_empty(&p->main));
         kvi_sst_block *victim = from_small ? try_small(p) : try_main(p);

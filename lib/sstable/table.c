@@ -36,7 +36,7 @@ bool kvi_sst_table_has_missing_ranges(const kvi_sst_table *t)
     for (uint32_t i = 0; t->gaps && i < t->index.count; i++)
         if (t->gaps[i] != KVI_SST_NO_GAP)
             return true;
-    return t->index.lossy;
+    return t->index.incomplete;
 }
 
 uint32_t kvi_sst_table_blocks_before(const kvi_sst_table *t, kvi_slice key, uint32_t *all)

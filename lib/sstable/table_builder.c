@@ -34,7 +34,7 @@ struct kvi_sst_builder {
     kvi_sst_handle closed;
     kvi_sst_built built;
     kvi_sst_expiry_count expiry;
-    bool lossy;       /* the table has missing ranges; only `filter` knows their keys */
+    bool incomplete;  /* the table has missing ranges; only `filter` knows their keys */
     kvi_slice filter; /* borrowed; see kvi_sst_missing_range */
     bool keep;        /* add the current data block to the cache */
     bool kept;        /* some block was added to the cache */
@@ -380,7 +380,7 @@ int kvi_sst_builder_add_missing_range(kvi_sst_builder *b, const kvi_sst_missing_
     if (!err) {
         count_entry(b, kvi_tag(lost->seq_min, KVI_KIND_PUT), lost->upto.len);
         b->built.seq_max = kvi_max_u64(b->built.seq_max, lost->seq_max);
-        b->lossy = true;
+        b->incomplete = true;
         b->filter = lost->filter;
     }
     b->ended = err != KV_OK;
@@ -395,9 +395,9 @@ static int put_filter(kvi_sst_builder *b, kvi_sst_handle *at)
     int err;
 
     *at = (kvi_sst_handle){0, 0};
-    if (b->lossy && b->filter.len == 0)
+    if (b->incomplete && b->filter.len == 0)
         return KV_OK;
-    if (b->lossy)
+    if (b->incomplete)
         return put_block(b, KVI_SST_FILTER, KV_COMPRESS_NONE, b->filter, at);
     err = kvi_sst_bloom_build(hashes, b->hashes.len / sizeof *hashes, &b->scratch);
     if (err)

@@ -64,7 +64,7 @@ static bool take_entry(kvi_sst_index *x, uint32_t i, uint64_t data_end)
         !kvi_sst_index_value(e.value, data_end, &block) || block.offset != x->places[i].offset)
         return false;
     x->places[i + 1].offset = block.offset + block.len;
-    x->lossy = x->lossy || block.len == KVI_SST_LOST_LEN;
+    x->incomplete = x->incomplete || block.len == KVI_SST_LOST_LEN;
     atomic_init(&x->places[i].slot.block, NULL);
     if (i == 0)
         return true;

@@ -27,9 +27,9 @@ typedef struct kvi_sst_block_location {
 } kvi_sst_block_location;
 
 typedef struct kvi_sst_index {
-    uint32_t count; /* number of data blocks */
-    bool lossy;     /* the table has missing ranges */
-    uint32_t skip;  /* length of the prefix that all keys share */
+    uint32_t count;  /* number of data blocks */
+    bool incomplete; /* the table has missing ranges */
+    uint32_t skip;   /* length of the prefix that all keys share */
     const uint8_t *prefix;
     /* Has one more entry than there are blocks, for the end of the last one. */
     kvi_sst_block_location *places;

@@ -66,7 +66,8 @@ static int open_table(const kvi_sst_env *ctx, kvi_os_file *file, uint64_t file_n
         return err;
     }
     KVI_ASSERT(t->index.count > 0 && (left || t->meta_block));
-    if (t->index.lossy || left) /* report missing ranges immediately, not only when they are read */
+    /* Report missing ranges immediately, not only when they are read. */
+    if (t->index.incomplete || left)
         (void)kvi_sst_table_report_damage(t, KV_ECORRUPT);
     *out = t;
     return KV_OK;

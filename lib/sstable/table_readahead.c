@@ -40,7 +40,7 @@ static void shrink(kvi_sst_readahead *b, kvi_buf *buf, size_t len)
 }
 
 /* Empties the buffer and makes space for len bytes, which the caller writes. */
-static int make_room(kvi_sst_readahead *b, kvi_buf *buf, size_t len)
+static int make_space(kvi_sst_readahead *b, kvi_buf *buf, size_t len)
 {
     size_t before;
     int err;
@@ -67,7 +67,7 @@ static int fill_window(kvi_sst_readahead *b, kvi_sst_handle at)
     uint64_t end = backwards ? block_end : at.offset + kvi_min_u64(wanted, t->data_end - at.offset);
     uint64_t start = backwards ? block_end - kvi_min_u64(wanted, block_end) : at.offset;
     size_t len = (size_t)(end - start), got = 0;
-    int err = make_room(b, &b->window, len);
+    int err = make_space(b, &b->window, len);
 
     KVI_ASSERT(start <= at.offset && end >= block_end && end <= t->data_end);
     if (!err)
@@ -117,7 +117,7 @@ static int unpack(kvi_sst_readahead *b, kvi_sst_handle at, kvi_slice bytes, kvi_
         *raw = stored.payload;
         return KV_OK;
     }
-    err = make_room(b, &b->unpacked, stored.raw_len);
+    err = make_space(b, &b->unpacked, stored.raw_len);
     if (!err)
         err = kvi_sst_decompress(t->ctx->codec, stored.payload, b->unpacked.data, stored.raw_len);
     if (err == KV_ECORRUPT)

@@ -27,19 +27,19 @@
 #define OVERLAP     KVI_SST_TRAILER_LEN  /* of consecutive windows */
 #define FRAMES_MAX  8u                   /* number of possible starts that are remembered */
 #define FRAME_MAGIC UINT32_C(0xfd2fb528) /* a compressed payload begins with it */
-/* Limit on the bytes read without a result: VAIN_MIN plus VAIN_TIMES the size of the file. */
-#define VAIN_MIN    (UINT64_C(16) << 20)
-#define VAIN_TIMES  8u
+/* Limit on the bytes read without a result: WASTE_MIN plus WASTE_TIMES the size of the file. */
+#define WASTE_MIN   (UINT64_C(16) << 20)
+#define WASTE_TIMES 8u
 #define PAGE        4096u /* unit that is skipped if the disk fails to read it */
 /* Maximum number of skipped pages; if more fail, the disk is defective, not the file. */
 #define UNREAD_MAX  64u
 
-typedef struct hunt {
+typedef struct block_search {
     kvi_sst_table *t;
     const kvi_sst_built *recorded;
-    uint64_t end;  /* no block extends past this offset */
-    uint64_t at;   /* the search has reached this offset */
-    uint64_t vain; /* bytes that may still be read without a result */
+    uint64_t end;        /* no block extends past this offset */
+    uint64_t at;         /* the search has reached this offset */
+    uint64_t waste_left; /* bytes that may still be read without a result */
     kvi_buf window;
     uint64_t window_at;
     uint32_t unread_pages; /* number of pages that the disk failed to read */
@@ -54,7 +54,7 @@ typedef struct hunt {
     uint64_t entries;  /* number of entries found, counted like the builder does */
     uint64_t data_end; /* end of the data blocks, valid if `known` is set */
     bool known;
-} hunt;
+} block_search;
 
 typedef struct finding {
     kvi_sst_handle at;
@@ -65,7 +65,7 @@ typedef struct finding {
 /* --- searching for blocks ----------------------------------------------------------------- */
 
 /** Fills the window from h->at on. KVI_AGAIN: the page cannot be read and was skipped. */
-static int fill_window(hunt *h)
+static int fill_window(block_search *h)
 {
     kvi_os_file *file = h->t->file;
     size_t want = (size_t)kvi_min_u64(WINDOW + OVERLAP, h->end - h->at);
@@ -85,7 +85,7 @@ static int fill_window(hunt *h)
 
 /** Returns the bytes at h->at, at least as many as a trailer has, or NULL at the end of the file.
  *  KVI_AGAIN: as for fill_window(). */
-static int look(hunt *h, const uint8_t **out)
+static int peek(block_search *h, const uint8_t **out)
 {
     int err = KV_OK;
 
@@ -100,18 +100,18 @@ static int look(hunt *h, const uint8_t **out)
 }
 
 /** Reads [from, end) as a block of this kind. Sets out->block if there is one. */
-static int try_block(hunt *h, uint64_t from, uint64_t end, enum kvi_sst_block_kind kind,
+static int try_block(block_search *h, uint64_t from, uint64_t end, enum kvi_sst_block_kind kind,
                      finding *out)
 {
     const kvi_sst_table *t = h->t;
     const kvi_sst_handle at = {from, end - from};
     int err;
 
-    if (at.len > h->vain)
+    if (at.len > h->waste_left)
         return KV_OK;
     err = kvi_sst_block_read(t->ctx, t->file, t->file_no, at, kind, KVI_BUDGET_WORK, &out->block);
     if (err == KV_ECORRUPT || err == KV_EIO)
-        h->vain -= at.len;
+        h->waste_left -= at.len;
     h->unread = h->unread || err == KV_EIO;
     out->at = at;
     out->kind = kind;
@@ -120,7 +120,7 @@ static int try_block(hunt *h, uint64_t from, uint64_t end, enum kvi_sst_block_ki
 
 /** Tries a sequence of bytes that looks like a trailer. Sets out->block if it belongs to a
  *  block. */
-static int try_trailer(hunt *h, const uint8_t *trailer, finding *out)
+static int try_trailer(block_search *h, const uint8_t *trailer, finding *out)
 {
     uint64_t raw_len = kvi_get_u32(trailer + 4), end = h->at + KVI_SST_TRAILER_LEN;
     enum kvi_sst_block_kind kind = (enum kvi_sst_block_kind)trailer[1];
@@ -143,13 +143,13 @@ static bool looks_like_trailer(const uint8_t *p)
 }
 
 /** Finds the next block of any kind that ends after h->at. out->block is NULL if there is none. */
-static int find_block(hunt *h, finding *out)
+static int find_block(block_search *h, finding *out)
 {
     h->frame_count = 0;
     out->block = NULL;
     while (!out->block) {
         const uint8_t *p;
-        int err = look(h, &p);
+        int err = peek(h, &p);
 
         if (err == KVI_AGAIN)
             continue;
@@ -182,7 +182,7 @@ static int read_filter(kvi_sst_table *t, kvi_sst_handle at)
 
 /* --- building the index ------------------------------------------------------------------- */
 
-static int add(hunt *h, kvi_slice key, uint64_t tag, kvi_sst_handle at, bool is_gap)
+static int add(block_search *h, kvi_slice key, uint64_t tag, kvi_sst_handle at, bool is_gap)
 {
     uint8_t value[2 * KVI_VARINT64_MAX];
     uint8_t gap = is_gap ? (h->unread ? KVI_SST_GAP_UNREAD : KVI_SST_GAP) : KVI_SST_NO_GAP;
@@ -197,7 +197,7 @@ static int add(hunt *h, kvi_slice key, uint64_t tag, kvi_sst_handle at, bool is_
 }
 
 /** Adds a data block to the index. If its entries are malformed, it stays part of a gap. */
-static int take_data(hunt *h, kvi_sst_handle at, const kvi_sst_block *b)
+static int take_data(block_search *h, kvi_sst_handle at, const kvi_sst_block *b)
 {
     kvi_sst_block_cursor first = {0}, last = {0};
     int err = kvi_sst_block_cursor_set(&first, kvi_sst_block_raw(b));
@@ -214,7 +214,7 @@ static int take_data(hunt *h, kvi_sst_handle at, const kvi_sst_block *b)
 }
 
 /** Uses the index block, which is intact if only the footer was damaged. */
-static int take_index(hunt *h, kvi_sst_handle at)
+static int take_index(block_search *h, kvi_sst_handle at)
 {
     kvi_sst_table *t = h->t;
     int err = kvi_sst_table_read_index(t, at);
@@ -230,7 +230,7 @@ static int take_index(hunt *h, kvi_sst_handle at)
     return err == KV_ECORRUPT || err == KV_EIO ? KV_OK : err;
 }
 
-static int take(hunt *h, const finding *f)
+static int take(block_search *h, const finding *f)
 {
     if (f->kind == KVI_SST_DATA)
         return take_data(h, f->at, f->block);
@@ -249,7 +249,7 @@ static int take(hunt *h, const finding *f)
 
 /** Adds a gap at the end of the data blocks if entries up to the largest key may be missing
  *  there. */
-static int close_gap(hunt *h)
+static int close_gap(block_search *h)
 {
     uint64_t end = h->known ? h->data_end : h->end;
     bool whole = h->entries == h->recorded->entries || (h->known && h->gap_at == end);
@@ -262,7 +262,7 @@ static int close_gap(hunt *h)
 }
 
 /** Passes the new index to the table. */
-static int use_index(hunt *h)
+static int use_index(block_search *h)
 {
     kvi_sst_table *t = h->t;
     int err = close_gap(h);
@@ -285,7 +285,7 @@ static int use_index(hunt *h)
     return KV_OK;
 }
 
-static int search(hunt *h)
+static int search(block_search *h)
 {
     finding f;
     int err = kvi_buf_reserve(&h->window, WINDOW + OVERLAP);
@@ -305,14 +305,14 @@ static int search(hunt *h)
 static int make_index(kvi_sst_table *t, const kvi_sst_built *recorded, bool has_footer)
 {
     const kvi_mem *mem = t->ctx->mem;
-    hunt h = {.t = t, .recorded = recorded, .known = has_footer, .data_end = t->data_end};
+    block_search h = {.t = t, .recorded = recorded, .known = has_footer, .data_end = t->data_end};
     uint64_t size;
     int err = t->file->ops->size(t->file, &size);
 
     if (err)
         return err;
     h.end = has_footer ? t->data_end : size;
-    h.vain = VAIN_MIN + VAIN_TIMES * size;
+    h.waste_left = WASTE_MIN + WASTE_TIMES * size;
     kvi_buf_init(&h.window, mem);
     kvi_buf_init(&h.gaps, mem);
     kvi_sst_block_builder_init(&h.index, mem);

@@ -263,25 +263,25 @@ static int note_difference(walk *w, const kvi_sst_built *a, const kvi_sst_built 
 static int check_accounts(walk *w, const kvi_sst_built *recorded, uint64_t file_size)
 {
     const kvi_sst_meta *m = &w->t.meta;
-    kvi_sst_built said = *recorded;
+    kvi_sst_built claimed = *recorded;
     int err = KV_OK;
 
     if (w->has_meta) {
-        said = (kvi_sst_built){file_size,    m->entries,  m->deletes, m->seq_min, m->seq_max,
-                               m->raw_bytes, m->smallest, m->largest, m->expiry};
+        claimed = (kvi_sst_built){file_size,    m->entries,  m->deletes, m->seq_min, m->seq_max,
+                                  m->raw_bytes, m->smallest, m->largest, m->expiry};
     } else {
-        said.file_size = file_size;
-        said.raw_bytes = w->seen.raw_bytes;
+        claimed.file_size = file_size;
+        claimed.raw_bytes = w->seen.raw_bytes;
     }
     if (w->whole) {
-        w->seen.file_size = said.file_size;
+        w->seen.file_size = claimed.file_size;
         w->seen.smallest = kvi_buf_slice(&w->smallest);
         w->seen.largest = kvi_buf_slice(&w->last);
-        err = note_difference(w, &w->seen, &said, "its entries do not match its meta block");
+        err = note_difference(w, &w->seen, &claimed, "its entries do not match its meta block");
     }
-    said.raw_bytes = recorded->raw_bytes;
+    claimed.raw_bytes = recorded->raw_bytes;
     if (!err)
-        err = note_difference(w, &said, recorded, "it does not match the manifest");
+        err = note_difference(w, &claimed, recorded, "it does not match the manifest");
     return err;
 }
 

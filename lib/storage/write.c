@@ -6,7 +6,7 @@
 #include "base/error.h"
 #include "storage/storage.h"
 
-static int ops_room(kvi_storage *s, uint32_t count)
+static int reserve_ops(kvi_storage *s, uint32_t count)
 {
     kvi_lsm_op *grown;
 
@@ -60,7 +60,7 @@ static int group_fill(kvi_storage *s)
         if (s->grouped > 0 && (s->apart > 0 || bytes > KVI_STORAGE_GROUP_BYTES ||
                                s->write.count + w->count > KVI_STORAGE_GROUP_OPS))
             break;
-        err = ops_room(s, s->write.count + w->count);
+        err = reserve_ops(s, s->write.count + w->count);
         if (err)
             break;
         ops_add(s, w);

@@ -224,7 +224,7 @@ void kvi_strong_take_vote(kvi_strong *s, unsigned i, const kvi_wire_register_ans
                                .value = a->version};
 
     kvi_strong_hear(s, i);
-    s->removed = kvi_max_u64(s->removed, kvi_removals_told(a->epoch));
+    s->removed = kvi_max_u64(s->removed, kvi_removals_reported(a->epoch));
     if (a->restored && !s->whole && s->state != KVI_STRONG_LINGERING) {
         s->restored |= bit;
         return;

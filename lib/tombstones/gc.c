@@ -64,7 +64,7 @@ void kvi_gc_init(kvi_gc *c, kvi_replica *r, bool off)
     kvi_gc_scan_init(&c->garbage, r->mem, r->effects, r->cluster);
     c->resume_ns = r->cluster->now_ns + KVI_GC_SCAN_FIRST_NS;
     kvi_buf_init(&c->items, r->mem);
-    kvi_list_init(&c->looks);
+    kvi_list_init(&c->checks);
     kvi_map_init(&c->answers, r->mem);
     kvi_map_init(&c->held, r->mem);
     r->held = &c->held;
@@ -323,14 +323,14 @@ static int list_agreed(kvi_gc *c)
     int err = KV_OK;
 
     kvi_buf_clear(&c->items);
-    c->item_count = c->fold_count = 0;
+    c->item_count = c->prune_count = 0;
     kvi_wire_items_begin(&it, (kvi_wire_items){g->item_count, kvi_buf_slice(&g->items)});
     for (uint32_t i = 0; !err && kvi_wire_digests_next(&it, &item); i++) {
         if (!c->agreed[i])
             continue;
         err = kvi_wire_digests_put(&c->items, &item);
         c->item_count += !err;
-        c->fold_count += !err && item.bytes == 0;
+        c->prune_count += !err && item.bytes == 0;
     }
     return err;
 }
@@ -350,8 +350,8 @@ static void all_answered(kvi_gc *c)
     const kvi_gc_scan *g = &c->garbage;
 
     if (c->state == KVI_GC_REMOVING) {
-        c->removed += c->item_count - c->fold_count;
-        c->folded += c->fold_count;
+        c->removed += c->item_count - c->prune_count;
+        c->folded += c->prune_count;
         if (c->item_count == g->item_count)
             hold_up_next(c, 0);
         rest(c, 0);

@@ -140,12 +140,12 @@ typedef struct kvi_gc {
     uint32_t member_count, waiting; /* number of members without an answer */
     bool agreed[KVI_GC_BATCH_KEYS];
     kvi_buf items; /* the keys that all have agreed to, as kvi_wire_digest */
-    uint32_t item_count, fold_count;
+    uint32_t item_count, prune_count;
 
     /* gc_member.c */
 
-    kvi_list looks; /* checks in progress */
-    uint32_t look_count;
+    kvi_list checks; /* checks in progress */
+    uint32_t check_count;
     uint32_t expiring; /* values of strong keyspaces that are being replaced by tombstones */
     kvi_map answers;   /* node -> the last answer sent to it, in case it repeats the request */
     kvi_map held;      /* token -> the first kvi_gc_hold of it, to which the others are linked */

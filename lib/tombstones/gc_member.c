@@ -20,16 +20,16 @@
 #include "tombstones/gc.h"
 
 /** One key of a COLLECT. */
-typedef struct look_key {
-    struct look *look;
+typedef struct checked_key {
+    struct key_check *key_check;
     uint64_t digest; /* of the leader's object */
-    bool fold;       /* the key has a value: only the version vector is pruned */
+    bool prune;      /* the key has a value: only the version vector is pruned */
     uint8_t has;     /* KVI_WIRE_HAS_… */
     kvi_update update;
-} look_key;
+} checked_key;
 
 /** A COLLECT that is being handled. */
-typedef struct look {
+typedef struct key_check {
     kvi_list link;
     kvi_gc *collect;
     uint64_t from, id, epoch, generation; /* from: the leader */
@@ -37,11 +37,11 @@ typedef struct look {
     bool remove;
     kvi_buf items;        /* copy of the request's keys */
     uint32_t count, left; /* keys; those not checked yet */
-    look_key *keys;
+    checked_key *keys;
     uint32_t *ranges; /* of the keys' partitions, in their order */
     uint32_t range_count;
     kvi_generations_write write;
-} look;
+} key_check;
 
 /** The last answer to a leader. */
 typedef struct given {
@@ -91,7 +91,7 @@ static void remember(kvi_gc *c, uint64_t from, uint64_t id, kvi_slice has)
 
 void kvi_gc_forget_answers(kvi_gc *c)
 {
-    KVI_ASSERT(c->look_count == 0);
+    KVI_ASSERT(c->check_count == 0);
     KVI_MAP_EACH(i, &c->answers) {
         given *g = kvi_map_at(&c->answers, i)->value;
 
@@ -137,7 +137,7 @@ void kvi_gc_hold_end(kvi_gc *c, kvi_gc_hold *held)
 
 /* --- the end ---------------------------------------------------------------------------------- */
 
-static void free_look(look *l)
+static void free_check(key_check *l)
 {
     kvi_gc *c = l->collect;
     kvi_replica *r = c->replica;
@@ -148,12 +148,12 @@ static void free_look(look *l)
     kvi_mem_free(r->mem, l->keys);
     kvi_mem_free(r->mem, l->ranges);
     kvi_buf_deinit(&l->items);
-    c->look_count--;
+    c->check_count--;
     r->jobs--;
     kvi_mem_free(r->mem, l);
 }
 
-static void end(look *l, int err, uint64_t generation)
+static void end(key_check *l, int err, uint64_t generation)
 {
     kvi_gc *c = l->collect;
     uint64_t to = l->from, id = l->id;
@@ -164,7 +164,7 @@ static void end(look *l, int err, uint64_t generation)
         has[i] = l->keys[i].has;
     if (!err && !l->remove)
         remember(c, to, id, a.has);
-    free_look(l);
+    free_check(l);
     if (c->replica->closing)
         return;
     if (err)
@@ -188,7 +188,7 @@ static bool is_of_ring(const kvi_replica *r, uint64_t epoch)
  * since. That member has no floor yet, and would accept them. */
 static void kept(kvi_generations_write *w)
 {
-    look *l = KVI_CONTAINER_OF(w, look, write);
+    key_check *l = KVI_CONTAINER_OF(w, key_check, write);
 
     if (w->err == KV_ECANCELED)
         l->collect->replica->closing = true;
@@ -196,7 +196,7 @@ static void kept(kvi_generations_write *w)
 }
 
 /* Continues after all keys were checked. */
-static void looked(look *l)
+static void check_done(key_check *l)
 {
     kvi_replica *r = l->collect->replica;
     uint64_t own = 0;
@@ -224,13 +224,13 @@ static void looked(look *l)
 
 /* Returns true if a tombstone of a strong keyspace may be removed: after that the voters refuse
  * every ballot that it knew (replica/vote.h). */
-static bool is_removable_register(const look *l, const kvi_object *o)
+static bool is_removable_register(const key_check *l, const kvi_object *o)
 {
     return !kvi_gc_has_value(o) && kvi_register_is_before(o, l->generation);
 }
 
 /* Notes that this member agrees to remove a register. Returns false if it cannot. */
-static bool note_removal(const look *l, const kvi_update *u)
+static bool note_removal(const key_check *l, const kvi_update *u)
 {
     kvi_replica *r = l->collect->replica;
     const kvi_update_item *item = &u->items[0];
@@ -245,29 +245,29 @@ static bool note_removal(const look *l, const kvi_update *u)
 
 static int key_decide(kvi_update *u)
 {
-    look_key *k = u->user;
-    const kvi_cluster *c = k->look->collect->replica->cluster;
+    checked_key *k = u->user;
+    const kvi_cluster *c = k->key_check->collect->replica->cluster;
     kvi_update_item *item = &u->items[0];
     kvi_slice found = kvi_buf_slice(&item->found);
     kvi_sum sum = kvi_sum_of(kvi_digests_seed(c->ring), kvi_buf_slice(&item->physical), found);
 
     if (found.len == 0)
         k->has = KVI_WIRE_HAS_NOTHING;
-    else if (sum.low == k->digest && (k->fold || kvi_gc_is_removable(&item->object, c->wall_ms)) &&
+    else if (sum.low == k->digest && (k->prune || kvi_gc_is_removable(&item->object, c->wall_ms)) &&
              (!kvi_cluster_is_strong(c, item->space) ||
-              is_removable_register(k->look, &item->object)))
+              is_removable_register(k->key_check, &item->object)))
         k->has = KVI_WIRE_HAS_IT;
     else
         k->has = KVI_WIRE_HAS_OTHER;
-    if (!k->look->remove && kvi_map_find(&k->look->collect->held, u->token))
+    if (!k->key_check->remove && kvi_map_find(&k->key_check->collect->held, u->token))
         k->has = KVI_WIRE_HAS_OTHER;
-    if (k->has == KVI_WIRE_HAS_IT && !note_removal(k->look, u))
+    if (k->has == KVI_WIRE_HAS_IT && !note_removal(k->key_check, u))
         k->has = KVI_WIRE_HAS_OTHER;
-    if (!k->look->remove || k->has != KVI_WIRE_HAS_IT)
+    if (!k->key_check->remove || k->has != KVI_WIRE_HAS_IT)
         return KV_OK;
-    item->drop = !k->fold;
-    item->changed = k->fold;
-    if (k->fold)
+    item->drop = !k->prune;
+    item->changed = k->prune;
+    if (k->prune)
         kvi_object_prune_actors(&item->object);
     return KV_OK;
 }
@@ -276,8 +276,8 @@ static int key_decide(kvi_update *u)
  * another one. */
 static void key_done(kvi_update *u, int err)
 {
-    look_key *k = u->user;
-    look *l = k->look;
+    checked_key *k = u->user;
+    key_check *l = k->key_check;
 
     if (err == KV_ECANCELED)
         l->collect->replica->closing = true;
@@ -285,7 +285,7 @@ static void key_done(kvi_update *u, int err)
         k->has = KVI_WIRE_HAS_OTHER;
     KVI_ASSERT(l->left > 0);
     if (--l->left == 0)
-        looked(l);
+        check_done(l);
 }
 
 /* --- the beginning ---------------------------------------------------------------------------- */
@@ -297,7 +297,7 @@ static int check(const kvi_gc *c, const kvi_wire_collect *m)
                              "this node's ring is not of the requested epoch, or is being changed");
     if (c->replica->cluster->now_ns < c->replica->cluster->time_ns) /* gc.h, 8 */
         return kvi_error_set(KV_EBUSY, "this node is checking its clock");
-    if (c->look_count >= KVI_GC_CHECKS_MAX)
+    if (c->check_count >= KVI_GC_CHECKS_MAX)
         return kvi_error_set(
             KV_EBUSY,
             "this node takes part in %u tombstone collections of other nodes, which is the limit",
@@ -308,7 +308,7 @@ static int check(const kvi_gc *c, const kvi_wire_collect *m)
 }
 
 /* Prepares an update for each key, and lists the partitions. */
-static int take_keys(look *l)
+static int take_keys(key_check *l)
 {
     kvi_replica *r = l->collect->replica;
     const kvi_ring *ring = r->cluster->ring;
@@ -318,16 +318,16 @@ static int take_keys(look *l)
 
     kvi_wire_items_begin(&it, (kvi_wire_items){l->count, kvi_buf_slice(&l->items)});
     for (uint32_t i = 0; !err && kvi_wire_digests_next(&it, &from); i++) {
-        look_key *k = &l->keys[i];
+        checked_key *k = &l->keys[i];
         kvi_update *u = &k->update;
         uint32_t range;
 
         err = kvi_update_init(u, r->mem, 1);
         if (err)
             break;
-        k->look = l;
+        k->key_check = l;
         k->digest = from.digest;
-        k->fold = from.bytes == 0;
+        k->prune = from.bytes == 0;
         u->token = kvi_ring_token(ring, from.key);
         u->durability = KV_MEMORY; /* the generation is written later, and synced */
         u->items[0].space = l->space;
@@ -345,7 +345,7 @@ static int take_keys(look *l)
 /* Begins the generation of a check by raising the floors of its partitions. KV_ECONFLICT: the same
  * generation or a later one has begun already, and *generation is the latest. For a removal, only
  * checks that this node has reached the generation. */
-static int begin_generation(look *l, uint64_t *generation)
+static int begin_generation(key_check *l, uint64_t *generation)
 {
     kvi_generations *all = &l->collect->replica->generations;
     const kvi_ring *ring = all->cluster->ring;
@@ -373,7 +373,7 @@ static int begin_generation(look *l, uint64_t *generation)
 static int begin(kvi_gc *c, uint64_t from, const kvi_wire_collect *m, uint64_t *generation)
 {
     kvi_replica *r = c->replica;
-    look *l;
+    key_check *l;
     int err = check(c, m);
 
     if (err)
@@ -390,8 +390,8 @@ static int begin(kvi_gc *c, uint64_t from, const kvi_wire_collect *m, uint64_t *
     l->remove = m->remove;
     l->count = l->left = m->items.count;
     kvi_buf_init(&l->items, r->mem);
-    kvi_list_push_back(&c->looks, &l->link);
-    c->look_count++;
+    kvi_list_push_back(&c->checks, &l->link);
+    c->check_count++;
     r->jobs++;
     l->keys = kvi_mem_zalloc(r->mem, l->count, sizeof *l->keys);
     l->ranges = kvi_mem_zalloc(r->mem, l->count, sizeof *l->ranges);
@@ -404,7 +404,7 @@ static int begin(kvi_gc *c, uint64_t from, const kvi_wire_collect *m, uint64_t *
     if (!err)
         err = begin_generation(l, generation);
     if (err) {
-        free_look(l);
+        free_check(l);
         return err;
     }
     for (uint32_t i = 0; i < l->count; i++)
@@ -418,8 +418,8 @@ static bool is_known(kvi_gc *c, uint64_t from, uint64_t id)
     const given *g = kvi_map_find(&c->answers, from);
     kvi_wire_collect_answer a = {.id = id};
 
-    KVI_LIST_EACH(at, &c->looks) {
-        const look *l = KVI_CONTAINER_OF(at, look, link);
+    KVI_LIST_EACH(at, &c->checks) {
+        const key_check *l = KVI_CONTAINER_OF(at, key_check, link);
 
         if (l->from == from && l->id == id)
             return true;

@@ -69,17 +69,17 @@ static int64_t later(int64_t ms, int64_t by_ms)
 }
 
 /* Returns when the version vector of o may be pruned; INT64_MAX: there is too little to prune. */
-static int64_t fold_ms(const kvi_object *o)
+static int64_t prune_ms(const kvi_object *o)
 {
     int64_t last = INT64_MIN;
 
-    if (o->seen.count < KVI_GC_FOLD_ACTORS ||
-        kvi_object_count_prunable_actors(o) < KVI_GC_FOLD_ACTORS ||
+    if (o->seen.count < KVI_GC_PRUNE_ACTORS ||
+        kvi_object_count_prunable_actors(o) < KVI_GC_PRUNE_ACTORS ||
         kvi_object_values(o, INT64_MIN) == 0)
         return INT64_MAX;
     for (uint32_t i = 0; i < o->count; i++)
         last = o->siblings[i].written_ms > last ? o->siblings[i].written_ms : last;
-    return later(last, KVI_GC_FOLD_PAUSE_MS);
+    return later(last, KVI_GC_PRUNE_PAUSE_MS);
 }
 
 /* Returns when o may be removed or pruned; INT64_MAX: never, unless it changes. The history of a
@@ -87,9 +87,9 @@ static int64_t fold_ms(const kvi_object *o)
 static int64_t ripe_ms(const kvi_gc_scan *g, uint32_t space, const kvi_object *o)
 {
     int64_t gone = later(end_ms(o), KVI_GC_GRACE_MS);
-    int64_t fold = kvi_cluster_is_strong(g->cluster, space) ? INT64_MAX : fold_ms(o);
+    int64_t prune = kvi_cluster_is_strong(g->cluster, space) ? INT64_MAX : prune_ms(o);
 
-    return gone < fold ? gone : fold;
+    return gone < prune ? gone : prune;
 }
 
 bool kvi_gc_is_removable(const kvi_object *o, int64_t wall_ms)
@@ -311,9 +311,9 @@ static bool is_full(const kvi_gc_scan *g)
            g->object_bytes >= KVI_GC_BATCH_OBJECT_BYTES;
 }
 
-static int take(kvi_gc_scan *g, kvi_slice physical, kvi_slice key, kvi_slice object, bool fold)
+static int take(kvi_gc_scan *g, kvi_slice physical, kvi_slice key, kvi_slice object, bool prune)
 {
-    kvi_wire_digest digest = {.key = key, .bytes = fold ? 0 : object.len};
+    kvi_wire_digest digest = {.key = key, .bytes = prune ? 0 : object.len};
     int err;
 
     digest.digest = kvi_sum_of(kvi_digests_seed(g->cluster->ring), physical, object).low;
@@ -327,7 +327,7 @@ static int take(kvi_gc_scan *g, kvi_slice physical, kvi_slice key, kvi_slice obj
     return KV_OK;
 }
 
-static int look_at(kvi_gc_scan *g, kvi_object *o, kvi_slice physical, kvi_slice object)
+static int check_object(kvi_gc_scan *g, kvi_object *o, kvi_slice physical, kvi_slice object)
 {
     kvi_slice key;
     uint32_t space;
@@ -353,7 +353,7 @@ static int look_at(kvi_gc_scan *g, kvi_object *o, kvi_slice physical, kvi_slice 
 }
 
 /* Checks the objects of a page, until the batch is full. */
-static int look_at_page(kvi_gc_scan *g, bool *more)
+static int check_page(kvi_gc_scan *g, bool *more)
 {
     kvi_slice physical, object;
     kvi_object o;
@@ -363,7 +363,7 @@ static int look_at_page(kvi_gc_scan *g, bool *more)
     kvi_object_init(&o, g->mem);
     kvi_page_begin(&page, &g->entries, g->scan.count);
     while (!err && !is_full(g) && kvi_page_next(&page, &physical, &object)) {
-        err = look_at(g, &o, physical, object);
+        err = check_object(g, &o, physical, object);
         if (err == KV_ECORRUPT) /* a corrupt object is not garbage; it is repaired elsewhere */
             err = KV_OK;
     }
@@ -425,7 +425,7 @@ static void page_done(kvi_store_scan *scan)
 
     g->scanning = false;
     if (!err)
-        err = look_at_page(g, &more);
+        err = check_page(g, &more);
     if (err || !more)
         end_walk(g, !err);
     if (err == KV_ECANCELED) { /* the store is closing */

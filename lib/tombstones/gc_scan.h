@@ -1,7 +1,7 @@
 /*
  * Garbage: data that is kept only until all nodes know of it. There are two kinds. Objects without
  * a value, because all of it was deleted or has expired, are to be removed. Version vectors with
- * actors whose writes were all replaced are to be pruned (kvi_object_prune_actors(); `fold` in
+ * actors whose writes were all replaced are to be pruned (kvi_object_prune_actors(); `prune` in
  * names). An object is ripe when that may be done. This module knows which partitions have garbage,
  * if this node leads their collection (gc.h), and finds it by scans.
  *
@@ -29,8 +29,8 @@
 #include "replica/update.h"
 
 #define KVI_GC_GRACE_MS           (10 * KVI_MINUTE_MS)
-#define KVI_GC_FOLD_ACTORS        8u /* replaced actors from which a vector is pruned */
-#define KVI_GC_FOLD_PAUSE_MS      (10 * KVI_SECOND_MS) /* after an object's last write */
+#define KVI_GC_PRUNE_ACTORS       8u /* replaced actors from which a vector is pruned */
+#define KVI_GC_PRUNE_PAUSE_MS     (10 * KVI_SECOND_MS) /* after an object's last write */
 #define KVI_GC_BATCH_KEYS         256u                 /* keys of a batch */
 #define KVI_GC_BATCH_BYTES        (size_t)(256u << 10) /* of these keys; the last may exceed it */
 #define KVI_GC_BATCH_OBJECT_BYTES (size_t)(4u << 20)   /* of their objects, all read at once */

@@ -316,7 +316,8 @@ static uint64_t pick_partner(kvi_cluster *c)
 
 static uint64_t exchange_ns(const kvi_reports *s)
 {
-    return s->told_ns + (s->told != s->holders.changes ? KVI_REPORTS_PAUSE_NS : s->pause_ns);
+    return s->sent_ns +
+           (s->sent_changes != s->holders.changes ? KVI_REPORTS_PAUSE_NS : s->pause_ns);
 }
 
 static void exchange(kvi_reports *s)
@@ -324,11 +325,11 @@ static void exchange(kvi_reports *s)
     kvi_cluster *c = s->replica->cluster;
     uint64_t partner = pick_partner(c);
 
-    s->pause_ns = s->told != s->holders.changes
+    s->pause_ns = s->sent_changes != s->holders.changes
                       ? KVI_REPORTS_PAUSE_NS
                       : kvi_min_u64(2 * s->pause_ns, KVI_REPORTS_PAUSE_MAX_NS);
-    s->told = s->holders.changes;
-    s->told_ns = c->now_ns;
+    s->sent_changes = s->holders.changes;
+    s->sent_ns = c->now_ns;
     if (partner != c->self && c->reachable(c->user, partner))
         send_knowledge(s, partner, false);
 }
@@ -358,7 +359,7 @@ void kvi_reports_tick(kvi_reports *s)
     if (!takes_part(s))
         return;
     if (!kvi_holders_follow(&s->holders)) {
-        s->told_ns = now_ns; /* no memory: the next attempt is made after a pause */
+        s->sent_ns = now_ns; /* no memory: the next attempt is made after a pause */
         return;
     }
     if (now_ns >= exchange_ns(s))
@@ -380,7 +381,7 @@ uint64_t kvi_reports_deadline(const kvi_reports *s)
     if (!takes_part(s))
         return UINT64_MAX;
     if (s->holders.epoch == 0)
-        return s->told_ns + KVI_REPORTS_PAUSE_NS;
+        return s->sent_ns + KVI_REPORTS_PAUSE_NS;
     if (s->holders.epoch != kvi_ring_epoch(cluster_of(s)->ring) || (!s->loaded && !s->busy))
         return 0;
     due = exchange_ns(s);

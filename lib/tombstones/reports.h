@@ -51,8 +51,8 @@ typedef struct kvi_reports {
     kvi_buf from, to, entries;
     kvi_store_scan scan;
 
-    uint64_t told; /* holders.changes at the last exchange */
-    uint64_t told_ns, pause_ns;
+    uint64_t sent_changes; /* holders.changes at the last exchange */
+    uint64_t sent_ns, pause_ns;
 
     uint64_t saved; /* holders.changes at the last write */
     uint64_t save_ns;

@@ -221,7 +221,7 @@ static bool is_pruning(const c1_cluster *c)
         const kv *db = c->machines[i].db;
         const kvi_gc *gc = db ? &db->store->node->replication->collect : NULL;
 
-        if (gc && gc->state == KVI_GC_REMOVING && gc->fold_count > 0)
+        if (gc && gc->state == KVI_GC_REMOVING && gc->prune_count > 0)
             return true;
     }
     return false;

@@ -32,7 +32,7 @@ static void question_init(kvt_cluster *cl, question *q, const char *key)
     q->cluster = cl;
     q->e.space = KVI_RING_SPACE_DEFAULT;
     q->e.key = kvi_slice_of(key, strlen(key));
-    q->e.room = KVI_EXPLAIN_MAX;
+    q->e.capacity = KVI_EXPLAIN_MAX;
     q->e.timeout_ns = 3 * SECOND;
     q->e.done = done;
     q->e.user = q;
@@ -142,13 +142,13 @@ Test(coordinator_explain, lists_as_many_stand_ins_as_primaries)
     /* With room for no replica, only their number is reported, and no node is asked. */
     sent = cl->delivered[KVI_WIRE_READ];
     question_init(cl, &q, "key");
-    q.e.room = 0;
+    q.e.capacity = 0;
     begin(&q, 0);
     finish(&q);
     cr_assert_eq(q.e.count, 4);
     cr_assert_eq(cl->delivered[KVI_WIRE_READ], sent);
     question_init(cl, &q, "key");
-    q.e.room = 1;
+    q.e.capacity = 1;
     begin(&q, 5);
     finish(&q);
     cr_assert_eq(q.e.count, 4);

@@ -17,7 +17,7 @@ static void set_capacity(uint64_t bytes)
 
 static uint64_t held(void)
 {
-    return atomic_load(&t.l->room.held);
+    return atomic_load(&t.l->disk_space.held);
 }
 
 static unsigned fill(void)

@@ -346,7 +346,7 @@ DAMAGE_TEST(files_aside_give_way)
     engine_idle(&e);
     kvi_lsm_stats(e.l, &s);
     cr_assert(s.damaged_files == 0 && s.damaged_bytes == 0);
-    cr_assert_leq(s.disk_bytes - atomic_load(&e.l->room.held) + before.damaged_bytes,
+    cr_assert_leq(s.disk_bytes - atomic_load(&e.l->disk_space.held) + before.damaged_bytes,
                   before.disk_bytes);
     kvi_sim_fs_set_faults(e.env.fs, NULL);
     engine_idle(&e);

@@ -158,7 +158,7 @@ Test(lsm_disk_space, a_limit_may_come_late)
     engine_put_all(&t, 0, 8000, 0);
     t.options.disk = LIMIT;
     engine_reopen(&t);
-    cr_assert_gt(atomic_load(&t.l->room.used), LIMIT);
+    cr_assert_gt(atomic_load(&t.l->disk_space.used), LIMIT);
     FAILS(engine_try_put(&t, 0, 1), KV_ENOSPC, "kv_options.disk");
     engine_check(&t, 0, 8000, 0);
     for (unsigned i = 0; i < 7500; i++)
@@ -234,7 +234,7 @@ Test(lsm_disk_space, a_batch_that_deletes_more_than_it_puts_is_accepted)
  * next write starts one. */
 static void fail_to_compact(void)
 {
-    cr_assert(atomic_load(&t.l->room.scarce));
+    cr_assert(atomic_load(&t.l->disk_space.low));
     cr_assert_lt(kvi_sim_exec_run_all(&t.env.exec, 10000), 1000, "it is tried for ever");
     cr_assert_eq(engine_stats(&t).compactions, 0);
 }

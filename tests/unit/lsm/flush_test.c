@@ -292,14 +292,14 @@ static unsigned run_slices(void)
     unsigned runs = 0;
 
     for (;; runs++) {
-        uint64_t before = atomic_load(&t.l->room.building[KVI_LSM_BUILDING_FLUSH]) +
-                          atomic_load(&t.l->room.building[KVI_LSM_BUILDING_COMPACTION]);
+        uint64_t before = atomic_load(&t.l->disk_space.building[KVI_LSM_BUILDING_FLUSH]) +
+                          atomic_load(&t.l->disk_space.building[KVI_LSM_BUILDING_COMPACTION]);
         uint64_t after;
 
         if (kvi_sim_exec_run_all(&t.env.exec, 1) == 0)
             return runs;
-        after = atomic_load(&t.l->room.building[KVI_LSM_BUILDING_FLUSH]) +
-                atomic_load(&t.l->room.building[KVI_LSM_BUILDING_COMPACTION]);
+        after = atomic_load(&t.l->disk_space.building[KVI_LSM_BUILDING_FLUSH]) +
+                atomic_load(&t.l->disk_space.building[KVI_LSM_BUILDING_COMPACTION]);
         cr_assert_leq(after, before + (64u << 10) + SLICE, "tables are counted in steps of 64 KiB");
     }
 }

@@ -437,7 +437,7 @@ static void lose(uint64_t number)
 {
     for (uint32_t i = 0; i < w.edit.add_count; i++)
         if (w.edit.adds[i].file->number == number)
-            atomic_store(&w.edit.adds[i].file->lossy, true);
+            atomic_store(&w.edit.adds[i].file->incomplete, true);
 }
 
 /* The oldest overlapping table of level 0 must leave the level before the others can move down. */

@@ -179,7 +179,7 @@ ENGINE_TEST(too_many_on_a_full_disk_are_waited_for_by_nobody)
     full.capacity = kvi_sim_fs_used(t.env.fs) + (64 << 10);
     kvi_sim_fs_set_faults(t.env.fs, &full);
     kvi_lsm_disk_space_measure(t.l);
-    cr_assert(atomic_load(&t.l->room.scarce));
+    cr_assert(atomic_load(&t.l->disk_space.low));
     kvi_lsm_snapshot_drop(t.l, &snap);
     engine_idle(&t);
     cr_assert_geq(engine_stats(&t).deleted_ranges, KVI_LSM_RANGES_STALL);

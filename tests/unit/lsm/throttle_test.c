@@ -103,8 +103,8 @@ Test(lsm_throttle, a_long_compaction_counts_as_long_as_it_takes)
     set_level0(20);
     for (unsigned i = 0; i < 95; i++)
         kvi_lsm_throttle_compacted(t.l, SECOND / 10, 0, 0, 0);
-    cr_assert(t.l->brake.rate > RATE / 22 && t.l->brake.rate < RATE / 18, "%llu",
-              (unsigned long long)t.l->brake.rate);
+    cr_assert(t.l->throttle.rate > RATE / 22 && t.l->throttle.rate < RATE / 18, "%llu",
+              (unsigned long long)t.l->throttle.rate);
     engine_pretend_level0(&t, 0);
     t.l->shape.memtable_bytes = t.options.shape.memtable_bytes;
     engine_end(&t);

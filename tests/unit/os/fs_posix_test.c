@@ -382,7 +382,7 @@ static int ask_unlimited(void *arg)
         return 77;
     if (open_dir(root, false, &created, &d))
         return 1;
-    return d->ops->room(d, &bytes) == KV_OK && bytes == UINT64_MAX ? 0 : 2;
+    return d->ops->free_space(d, &bytes) == KV_OK && bytes == UINT64_MAX ? 0 : 2;
 }
 
 Test(os_fs_posix, a_disk_that_reports_no_size_is_not_full, .init = setup, .fini = teardown)

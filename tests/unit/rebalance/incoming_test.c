@@ -76,7 +76,7 @@ static void take_over(kvt_change *c, bool crashes, unsigned uses)
     }
 }
 
-static unsigned strays(const kvt_change *c)
+static unsigned orphans(const kvt_change *c)
 {
     unsigned found = 0;
 
@@ -108,9 +108,9 @@ Test(rebalance_incoming, loses_nothing_and_leaves_nothing_behind)
         take_over(&c, seed % 4 == 0, 1);
         change_to(&c, KVT_TURNED);
         change_to(&c, KVT_AFTER);
-        for (unsigned i = 0; i < 200 && strays(&c) > 0; i++)
+        for (unsigned i = 0; i < 200 && orphans(&c) > 0; i++)
             kvt_cluster_run_ns(c.cl, SECOND);
-        cr_assert_eq(strays(&c), 0, "seed %u", (unsigned)seed);
+        cr_assert_eq(orphans(&c), 0, "seed %u", (unsigned)seed);
         use(&c, 100);
         kvt_change_end(&c);
     }
@@ -137,9 +137,9 @@ Test(rebalance_incoming, what_all_have_is_deleted_without_looking_at_keys)
     kvt_cluster_run_ns(c.cl, 60 * SECOND); /* differences are repaired */
     before = c.cl->delivered[KVI_WIRE_DIGESTS];
     kvt_change_adopt_all(&c, KVT_AFTER);
-    cr_assert_gt(strays(&c), 0);
+    cr_assert_gt(orphans(&c), 0);
     kvt_cluster_run_ns(c.cl, 10 * SECOND);
-    cr_assert_eq(strays(&c), 0);
+    cr_assert_eq(orphans(&c), 0);
     cr_assert_eq(c.cl->delivered[KVI_WIRE_DIGESTS], before);
     kvt_change_end(&c);
 }
@@ -156,14 +156,14 @@ Test(rebalance_incoming, after_a_split_nothing_is_deleted_until_all_have_the_doc
     kvi_ring_free(c.docs[KVT_AFTER]);
     c.docs[KVT_AFTER] = split;
     kvt_change_adopt_all(&c, KVT_AFTER);
-    before = strays(&c);
+    before = orphans(&c);
     kvt_cluster_run_ns(c.cl, 10 * SECOND);
-    cr_assert(before > 0 && strays(&c) == before, "data was deleted too early");
+    cr_assert(before > 0 && orphans(&c) == before, "data was deleted too early");
     cr_assert(c.cl->nodes[0].fx.cluster.asks_adopted_by_all);
     for (unsigned i = 0; i < c.cl->count; i++)
         c.cl->nodes[i].fx.cluster.adopted_by_all = kvi_ring_epoch(split);
     kvt_cluster_run_ns(c.cl, 10 * SECOND);
-    cr_assert_eq(strays(&c), 0);
+    cr_assert_eq(orphans(&c), 0);
     kvt_change_end(&c);
 }
 
@@ -277,14 +277,14 @@ Test(rebalance_incoming, who_waited_for_others_soon_looks_again)
     usual = c.cl->delay_max_ns;
     c.cl->delay_max_ns = SECOND / 2;
     kvt_change_adopt_all(&c, KVT_AFTER);
-    for (unsigned i = 0; i < 200 && strays(&c) > 0; i++)
+    for (unsigned i = 0; i < 200 && orphans(&c) > 0; i++)
         kvt_cluster_run_ns(c.cl, SECOND);
-    cr_assert_eq(strays(&c), 0);
+    cr_assert_eq(orphans(&c), 0);
     c.cl->delay_max_ns = usual;
     plant(&c, "key1", nodes_of(&c, KVT_AFTER, "key1", false));
-    cr_assert_gt(strays(&c), 0);
+    cr_assert_gt(orphans(&c), 0);
     kvt_cluster_run_ns(c.cl, 2 * KVI_ORPHANS_PERIOD_NS);
-    cr_assert_eq(strays(&c), 0);
+    cr_assert_eq(orphans(&c), 0);
     kvt_change_end(&c);
 }
 

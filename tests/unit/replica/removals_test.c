@@ -62,6 +62,6 @@ REMOVALS_TEST(a_note_concerns_one_key_until_there_are_too_many)
 
 Test(replica_removals, the_vote_of_an_older_node_tells_nothing)
 {
-    cr_assert_eq(kvi_removals_told(12), UINT64_MAX);
-    cr_assert_eq(kvi_removals_told(KVI_REMOVALS_TOLD | 12), 12);
+    cr_assert_eq(kvi_removals_reported(12), UINT64_MAX);
+    cr_assert_eq(kvi_removals_reported(KVI_REMOVALS_REPORTED | 12), 12);
 }

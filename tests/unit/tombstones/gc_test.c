@@ -301,20 +301,20 @@ COLLECT_TEST(old_actors_go_when_all_have_the_same)
     char a[16], b[16];
     kvi_slice many = led_key(0, a), few = led_key(1, b);
 
-    store(many, rewritten(KVI_GC_FOLD_ACTORS, 0));
-    store(few, rewritten(KVI_GC_FOLD_ACTORS - 1, 0));
+    store(many, rewritten(KVI_GC_PRUNE_ACTORS, 0));
+    store(few, rewritten(KVI_GC_PRUNE_ACTORS - 1, 0));
     wait_for_question(2 * KVI_GC_SCAN_FIRST_NS);
     cr_assert_eq(asked(2)->items.count, 1);
     cr_assert_eq(kvi_replication_gc_stats(t.r).waiting, 0); /* it is not a deleted key */
     all_answer(KVI_WIRE_HAS_OTHER);
-    cr_assert_eq(actors_of(many), KVI_GC_FOLD_ACTORS + 1);
+    cr_assert_eq(actors_of(many), KVI_GC_PRUNE_ACTORS + 1);
     kvt_effects_forget_sent(&t.fx);
     wait_for_question(3 * KVI_GC_PAUSE_NS);
     all_answer(KVI_WIRE_HAS_IT);
     cr_assert_eq(actors_of(many), 1);
     cr_assert(asked(2)->remove);
     all_answer(KVI_WIRE_HAS_IT);
-    cr_assert_eq(actors_of(few), KVI_GC_FOLD_ACTORS);
+    cr_assert_eq(actors_of(few), KVI_GC_PRUNE_ACTORS);
     cr_assert_eq(kvi_replication_gc_stats(t.r).folded, 1);
     cr_assert_eq(kvi_replication_gc_stats(t.r).removed, 0);
 }

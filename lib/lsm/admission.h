@@ -1,5 +1,5 @@
 /*
- * Makes room for a write: the one place that decides whether a write has to wait, and for what.
+ * Admits a write: the one place that decides whether a write has to wait, and for what.
  *
  *   reason, in the order of the checks       ends by                      in kv_stats()
  *   disk space is low (disk_space.h)         compactions that free some   stalls_disk
@@ -11,8 +11,8 @@
  *
  * A write that does not have to wait may still be throttled (throttle.h).
  */
-#ifndef KVI_LSM_MAKE_ROOM_H
-#define KVI_LSM_MAKE_ROOM_H
+#ifndef KVI_LSM_ADMISSION_H
+#define KVI_LSM_ADMISSION_H
 
 #include "lsm/lsm.h"
 
@@ -29,6 +29,6 @@ typedef struct kvi_lsm_write_size {
  *  there is space in the log and on the disk. KVI_PENDING: w was put on the list of stalled
  *  writers, and is woken to try again. KV_ENOSPC, KV_ENOMEM: waiting would not help. Requires
  *  `write_lock`. */
-int kvi_lsm_make_room(kvi_lsm *l, kvi_lsm_write *w, const kvi_lsm_write_size *size) KVI_NODISCARD;
+int kvi_lsm_admit_write(kvi_lsm *l, kvi_lsm_write *w, const kvi_lsm_write_size *size) KVI_NODISCARD;
 
 #endif

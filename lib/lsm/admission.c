@@ -1,14 +1,14 @@
 /*
- * Makes room for a write; see the header for the reasons to wait.
+ * Admits a write; see the header for the reasons to wait.
  */
-#include "lsm/make_room.h"
+#include "lsm/admission.h"
 
 #include "base/check.h"
 #include "base/error.h"
 #include "lsm/engine.h"
 
-#define SCARCE_LEVEL0 2u
-#define READERS_MS    1000u /* longest wait for readers to release flushed memtables */
+#define LOW_SPACE_LEVEL0 2u
+#define READERS_MS       1000u /* longest wait for readers to release flushed memtables */
 
 /** Puts the writer on the list of stalled writers and requests helper, the task that can free what
  *  it needs. Returns KVI_PENDING, or KV_ENOSPC if background work has just run out of disk space.
@@ -68,24 +68,24 @@ static bool background_rests(kvi_lsm *l)
 /** Stalls a write that frees no disk space while disk space is low: background work may free some
  *  by flushing deletes and compacting them with the entries they hide. Returns KV_ENOSPC if
  *  background work has done what it can. Requires `write_lock`. */
-static int wait_for_room(kvi_lsm *l, kvi_lsm_write *w)
+static int wait_for_space(kvi_lsm *l, kvi_lsm_write *w)
 {
-    uint32_t looks = atomic_load(&l->room.looks);
+    uint32_t measurements = atomic_load(&l->disk_space.measurements);
 
     if (kvi_lsm_disk_space_was_checked(l))
         return kvi_lsm_disk_space_refuse(l);
-    if (w->crowded && looks != w->looks && background_rests(l)) {
+    if (w->crowded && measurements != w->measurements && background_rests(l)) {
         if (w->rested) {
             kvi_lsm_disk_space_defer_check(l);
             return kvi_lsm_disk_space_refuse(l);
         }
         w->rested = true; /* the last measurement may be older than the last deletion */
-        w->looks = looks;
+        w->measurements = measurements;
     }
     if (!w->crowded)
-        w->looks = looks; /* if woken before another measurement, it waits again */
+        w->measurements = measurements; /* if woken before another measurement, it waits again */
     w->crowded = true;
-    if (l->room.freeing && l->imm_count < KVI_LSM_IMM_MAX)
+    if (l->disk_space.freeing && l->imm_count < KVI_LSM_IMM_MAX)
         /* Without memory for that, the deletes stay in the active memtable. */
         (void)!kvi_lsm_rotate(l, 0);
     if (l->imm_count > 0)
@@ -97,7 +97,7 @@ static int wait_for_room(kvi_lsm *l, kvi_lsm_write *w)
  *  low, because deletes free space only by compaction. */
 static uint32_t level0_stall(const kvi_lsm *l)
 {
-    return atomic_load(&l->room.scarce) ? SCARCE_LEVEL0 : l->shape.level0_stall;
+    return atomic_load(&l->disk_space.low) ? LOW_SPACE_LEVEL0 : l->shape.level0_stall;
 }
 
 /** Claims space in the active memtable. Rotates a memtable that is full, or stalls the write if
@@ -119,7 +119,7 @@ static int claim_memtable(kvi_lsm *l, kvi_lsm_write *w, const kvi_lsm_write_size
         return stall(l, w, KVI_LSM_STALL_LEVEL0, &l->compact_task);
     if (!w->needed && !kvi_lsm_disk_space_is_freed_by(l, w) &&
         kvi_lsm_disk_space_is_low_in_memory(l))
-        return wait_for_room(l, w);
+        return wait_for_space(l, w);
     r = kvi_lsm_rotate(l, need);
     if (r == KV_ENOMEM)
         r = wait_for_memory(l, w);
@@ -132,12 +132,12 @@ static int claim_memtable(kvi_lsm *l, kvi_lsm_write *w, const kvi_lsm_write_size
     return KV_OK;
 }
 
-int kvi_lsm_make_room(kvi_lsm *l, kvi_lsm_write *w, const kvi_lsm_write_size *size)
+int kvi_lsm_admit_write(kvi_lsm *l, kvi_lsm_write *w, const kvi_lsm_write_size *size)
 {
     KVI_ASSERT(kvi_os_mutex_held(&l->write_lock));
-    if (KVI_UNLIKELY(atomic_load_explicit(&l->room.scarce, memory_order_relaxed)) && !w->needed &&
-        !kvi_lsm_disk_space_is_freed_by(l, w)) {
-        int r = wait_for_room(l, w);
+    if (KVI_UNLIKELY(atomic_load_explicit(&l->disk_space.low, memory_order_relaxed)) &&
+        !w->needed && !kvi_lsm_disk_space_is_freed_by(l, w)) {
+        int r = wait_for_space(l, w);
 
         if (r != KV_OK)
             return r;
