@@ -27,8 +27,10 @@
  *   the end  All primaries hold the same bytes, and there are no hints.
  *   spread   If no machine went down, the primaries are equal without read or anti-entropy: a write
  *            continues until each of them has it, whether it was acknowledged or not. A primary
- *            may lack only a version that stays with a witness: its request ended as KV_EUNCERTAIN,
- *            and no coordinator has sent it to the replicas.
+ *            may lack only two kinds of version. The first stays with a witness: its request ended
+ *            as KV_EUNCERTAIN, and no coordinator has sent it to the replicas. The second cannot be
+ *            renewed: its coordinator was a fallback replica and has delivered its copy, and a new
+ *            generation has begun since (coordinator/write_renew.c).
  *
  * Keys of C1_CONTEXTS are written and deleted only with the context of an earlier call. So the
  * oracle knows which requests each write replaces: those whose dots its context covers.
@@ -122,6 +124,10 @@ typedef struct c1_content {
     kvi_dot dot;
     uint32_t id;     /* of the request; 0: a tombstone */
     bool replicated; /* a coordinator has sent it to a replica */
+    /* Only if it is replicated: */
+    unsigned coordinator; /* the machine that sent it first */
+    uint64_t generation;  /* of that message */
+    bool delivered;       /* that machine has delivered it as a fallback replica */
 } c1_content;
 
 typedef struct c1_contents {
@@ -151,6 +157,7 @@ typedef struct c1_oracle {
     c1_collected collected[C1_KEYS];
     uint64_t removals;   /* of deleted keys, ordered by collections */
     uint64_t collect_ns; /* when the last COLLECT was sent; 0: never */
+    uint64_t generation; /* the highest that a COLLECT has named */
     kvi_buf look;
     bool final; /* the final state is being checked */
     uint64_t violations;
@@ -214,7 +221,10 @@ void c1_oracle_report(c1_oracle *o, const char *format, ...) KVI_PRINTF(2, 3);
  *  */
 bool c1_oracle_learn(c1_oracle *o, unsigned key, kvi_slice encoded);
 /** c1_oracle_learn.c: records that a coordinator has sent this object, whose dots are learned. */
-void c1_oracle_saw_replicated(c1_oracle *o, unsigned key, kvi_slice encoded);
+void c1_oracle_saw_replicated(c1_oracle *o, unsigned key, kvi_slice encoded, unsigned machine,
+                              uint64_t generation);
+/** c1_oracle_learn.c: records that a fallback replica has delivered this object. */
+void c1_oracle_saw_delivered(c1_oracle *o, unsigned key, kvi_slice encoded, unsigned machine);
 /** c1_oracle_learn.c: returns what a dot stands for. NULL: the dot was never seen. */
 c1_content *c1_oracle_content(const c1_oracle *o, unsigned key, const kvi_dot *dot);
 /** c1_oracle_learn.c: reads the object of a machine to o->look, and learns its dots. Returns false

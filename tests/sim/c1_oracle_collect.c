@@ -132,6 +132,8 @@ void c1_oracle_saw_collect(c1_oracle *o, const kvi_wire_collect *m)
     kvi_wire_digest item;
 
     o->collect_ns = kv_sim_now(o->cluster->sim);
+    if (m->generation > o->generation)
+        o->generation = m->generation;
     kvi_wire_items_begin(&it, m->items);
     while (m->space == KVI_RING_SPACE_DEFAULT && kvi_wire_digests_next(&it, &item)) {
         unsigned key = c1_key_named(item.key);

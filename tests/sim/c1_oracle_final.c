@@ -115,6 +115,15 @@ static void check_state(c1_oracle *o, unsigned key, const kvi_object *object)
 
 /* --- replicas --------------------------------------------------------------------------------- */
 
+/* Returns true if the coordinator of this version may have left it to anti-entropy. Replicas refuse
+ * the object that the coordinator read in an older generation, and it has no copy to read again. */
+static bool cannot_be_renewed(const c1_oracle *o, unsigned key, const kvi_dot *dot)
+{
+    const c1_content *c = c1_oracle_content(o, key, dot);
+
+    return c && c->delivered && c->generation < o->generation;
+}
+
 /* Returns true if a witness may have taken this version, and its coordinator has given it up
  * because no client waited any more. Such a version stays with the witness until the key is read or
  * the replicas are compared. A tombstone does not show its request, so any delete of the key
@@ -146,7 +155,7 @@ static unsigned count_lacking(const c1_oracle *o, unsigned key, const kvi_object
         if (c1_oracle_has_dot(o, key, at, dot))
             continue;
         lacking++;
-        *resting += may_rest(o, key, dot);
+        *resting += may_rest(o, key, dot) || cannot_be_renewed(o, key, dot);
     }
     return lacking;
 }
@@ -168,6 +177,15 @@ static bool differ_by_resting(c1_oracle *o, unsigned key, kvi_slice first, kvi_s
     return resting == lacking && (resting > 0 || o->collected[key].dead.count > 0);
 }
 
+static bool lacks_write(const c1_oracle *o, const c1_op *op, const kvi_object *object)
+{
+    for (uint32_t i = 0; i < op->made.count; i++)
+        if (!c1_oracle_has_dot(o, op->key, object, &op->made.entries[i]) &&
+            !cannot_be_renewed(o, op->key, &op->made.entries[i]))
+            return true;
+    return false;
+}
+
 /* Checks that a primary has every acknowledged write, whatever the receipts say. */
 static void check_acknowledged_at(c1_oracle *o, unsigned key, unsigned machine)
 {
@@ -177,7 +195,7 @@ static void check_acknowledged_at(c1_oracle *o, unsigned key, unsigned machine)
     if (o->look.len == 0 || kvi_object_decode(&object, kvi_buf_slice(&o->look)) == KV_OK)
         for (unsigned i = 0; i < o->count; i++)
             if (o->ops[i].key == key && o->ops[i].call != KV_REQUEST_GET && o->ops[i].end_ns != 0 &&
-                o->ops[i].err == KV_OK && !c1_oracle_has(o, key, &object, &o->ops[i].made))
+                o->ops[i].err == KV_OK && lacks_write(o, &o->ops[i], &object))
                 c1_oracle_report(o,
                                  "spread: machine %u lacks request %u of %s, acknowledged before",
                                  machine, o->ops[i].id, c1_key_name(key));

@@ -177,7 +177,8 @@ bool c1_oracle_learn(c1_oracle *o, unsigned key, kvi_slice encoded)
     return good;
 }
 
-void c1_oracle_saw_replicated(c1_oracle *o, unsigned key, kvi_slice encoded)
+void c1_oracle_saw_replicated(c1_oracle *o, unsigned key, kvi_slice encoded, unsigned machine,
+                              uint64_t generation)
 {
     kvi_object object;
 
@@ -188,8 +189,27 @@ void c1_oracle_saw_replicated(c1_oracle *o, unsigned key, kvi_slice encoded)
         for (uint32_t i = 0; i < object.count; i++) {
             c1_content *c = c1_oracle_content(o, key, &object.siblings[i].dot);
 
-            if (c)
-                c->replicated = true;
+            if (!c || c->replicated)
+                continue;
+            c->replicated = true;
+            c->coordinator = machine;
+            c->generation = generation;
+        }
+    kvi_object_deinit(&object);
+}
+
+void c1_oracle_saw_delivered(c1_oracle *o, unsigned key, kvi_slice encoded, unsigned machine)
+{
+    kvi_object object;
+
+    o->handed_ns[key][machine] = kv_sim_now(o->cluster->sim);
+    kvi_object_init(&object, &o->cluster->mem);
+    if (kvi_object_decode(&object, encoded) == KV_OK)
+        for (uint32_t i = 0; i < object.count; i++) {
+            c1_content *c = c1_oracle_content(o, key, &object.siblings[i].dot);
+
+            if (c && c->replicated && c->coordinator == machine)
+                c->delivered = true;
         }
     kvi_object_deinit(&object);
 }

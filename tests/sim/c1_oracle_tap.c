@@ -16,9 +16,9 @@ static void saw_objects(c1_oracle *o, unsigned from, const kvi_wire_apply *apply
             continue;
         (void)c1_oracle_learn(o, key, object.object);
         if (apply->flags == 0)
-            c1_oracle_saw_replicated(o, key, object.object);
+            c1_oracle_saw_replicated(o, key, object.object, from, apply->generation);
         if (apply->flags & KVI_WIRE_APPLY_HANDOFF)
-            o->handed_ns[key][from] = kv_sim_now(o->cluster->sim);
+            c1_oracle_saw_delivered(o, key, object.object, from);
     }
 }
 
