@@ -10,6 +10,7 @@
 #define STEPS_MAX 1000000u
 
 typedef struct submitted {
+    kvt_twin *twin;
     kv_request request;
     unsigned space;
     size_t key;
@@ -17,6 +18,7 @@ typedef struct submitted {
     bool canceled;
     unsigned ends; /* calls of its callback */
     int err;
+    bool full;      /* it was refused, and the store was full then */
     kv_value value; /* of a get; it lies in `copy` */
     void *copy;
     uint32_t count;
@@ -28,6 +30,7 @@ static void on_done(void *user, uint64_t ticket, int err, const kv_result *resul
 
     s->ends += ticket == s->ticket ? 1 : 2;
     s->err = err;
+    s->full = kvt_twin_is_full(s->twin, err); /* later requests may free memory */
     s->count = result->count;
     if (s->request.call != KV_REQUEST_GET || result->count == 0)
         return;
@@ -46,6 +49,7 @@ static bool submit_one(kvt_twin *m, submitted *s, uint64_t write, bool small)
     kv_op op = KV_OP_INIT;
     int r;
 
+    s->twin = m;
     s->request = (kv_request)KV_REQUEST_INIT;
     s->request.call = (uint8_t)(KV_REQUEST_GET + kvt_twin_draw(m, 3));
     s->space = kvt_twin_draw_space(m);
@@ -96,7 +100,7 @@ static bool await(kvt_twin *m, const submitted *s)
 /** Makes the request the next write of the array. Gets and refused requests are empty writes. */
 static bool take(kvt_twin *m, const submitted *s, int64_t begin_ms)
 {
-    bool done = s->ticket != 0 && s->err != KV_ECANCELED && !kvt_twin_is_full(m, s->err);
+    bool done = s->ticket != 0 && s->err != KV_ECANCELED && !s->full;
     const kvt_version *v = kvt_history_get(&m->h, s->space, s->key, m->h.writes, begin_ms);
     kv_result r = KV_RESULT_INIT;
 
