@@ -245,8 +245,12 @@ bool kvi_lsm_disk_space_in_backoff(const kvi_lsm *l)
 
 bool kvi_lsm_disk_space_was_checked(const kvi_lsm *l)
 {
-    return kvi_lsm_disk_space_in_backoff(l) ||
-           kvi_os_mono_ns(l->env.clock) < l->disk_space.next_check_ns;
+    if (kvi_lsm_disk_space_in_backoff(l))
+        return true;
+    /* A closed iterator or a freed batch makes space in an in-memory store, without a write. */
+    if (l->ephemeral && bytes_left(l) >= atomic_load(&l->disk_space.reserve))
+        return false;
+    return kvi_os_mono_ns(l->env.clock) < l->disk_space.next_check_ns;
 }
 
 void kvi_lsm_disk_space_defer_check(kvi_lsm *l)
