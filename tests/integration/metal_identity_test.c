@@ -168,7 +168,9 @@ static void salvage_node(const char *lost, unsigned node, bool knows)
     metal_close(m, node);
     metal_open(m, node); /* a restart moves its data into tables */
     metal_meet(m, 3);
+    like.w = KV_ALL; /* otherwise the kill may leave the third copy of a write to anti-entropy */
     metal_write_keys(m, 2, &like);
+    like = metal_in_time();
     metal_kill(m, node);
     lose_files(m->nodes[node].setup.dir, lost);
     m->nodes[node].setup.salvage = true;

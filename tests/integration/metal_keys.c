@@ -63,7 +63,9 @@ void metal_read_keys(metal *m, unsigned node, unsigned version, uint8_t r, uint3
         cr_assert(err == KV_OK, "%s at node %u with r %u: %s: %s", metal_key_of(i), node, r,
                   kv_strerror(err), a.detail);
         cr_assert(a.u.op.count == 1 && a.u.op.values[0].intact);
-        cr_assert_str_eq(a.u.op.values[0].text, metal_text_of(i, version));
+        cr_assert(strcmp(a.u.op.values[0].text, metal_text_of(i, version)) == 0,
+                  "node %u reads \"%s\" with r %u, not version %u", node, a.u.op.values[0].text, r,
+                  version);
     }
 }
 

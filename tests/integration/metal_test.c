@@ -222,7 +222,9 @@ Test(metal, a_node_in_memory_comes_back_as_another, .fini = metal_fini, .timeout
     }
     metal_open_all(m);
     metal_meet(m, 3);
+    like.w = KV_ALL; /* otherwise the kill may leave the third copy of a write to anti-entropy */
     metal_write_keys(m, 1, &like);
+    like = metal_in_time();
     metal_kill(m, 2);
     metal_open(m, 2);
     metal_meet(m, 3);
