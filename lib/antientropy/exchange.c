@@ -412,8 +412,26 @@ static bool is_ready(const kvi_exchange *s)
     return ring && kvi_ring_stage(ring) == KVI_RING_SERVING;
 }
 
-void kvi_exchange_tick(kvi_exchange *s)
+static uint64_t due_ns(const void *module)
 {
+    const kvi_exchange *s = module;
+    uint64_t due = kvi_repair_deadline(s);
+
+    if (!is_ready(s))
+        return due;
+    if (!s->peer) {
+        due = kvi_min_u64(due, s->round_ns);
+        return s->incoming.next ? kvi_min_u64(due, s->incoming.deadline(s->incoming.user)) : due;
+    }
+    if (s->id)
+        due = kvi_min_u64(due, s->resend_ns);
+    due = kvi_min_u64(due, s->fetch.resume_ns);
+    return kvi_min_u64(due, kvi_key_repair_deadline(s));
+}
+
+static void tick(void *module)
+{
+    kvi_exchange *s = module;
     const kvi_cluster *c = cluster_of(s);
 
     kvi_repair_tick(s);
@@ -439,21 +457,7 @@ void kvi_exchange_tick(kvi_exchange *s)
     }
 }
 
-uint64_t kvi_exchange_deadline(const kvi_exchange *s)
-{
-    uint64_t due = kvi_repair_deadline(s);
-
-    if (!is_ready(s))
-        return due;
-    if (!s->peer) {
-        due = kvi_min_u64(due, s->round_ns);
-        return s->incoming.next ? kvi_min_u64(due, s->incoming.deadline(s->incoming.user)) : due;
-    }
-    if (s->id)
-        due = kvi_min_u64(due, s->resend_ns);
-    due = kvi_min_u64(due, s->fetch.resume_ns);
-    return kvi_min_u64(due, kvi_key_repair_deadline(s));
-}
+const kvi_timer kvi_exchange_timer = {.due_ns = due_ns, .run = tick, .follows = true};
 
 void kvi_exchange_receive(kvi_exchange *s, uint64_t from, const kvi_wire_message *m)
 {

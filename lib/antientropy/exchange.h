@@ -37,6 +37,7 @@
 
 #include "antientropy/trees.h"
 #include "base/error.h"
+#include "port/timer.h"
 #include "replica/digests.h"
 #include "replica/replica.h"
 
@@ -220,8 +221,9 @@ static inline void kvi_exchange_tokens(const kvi_exchange_range *range, uint64_t
     *to = *from | (range->level > 0 ? UINT64_MAX >> range->level : UINT64_MAX);
 }
 
-void kvi_exchange_tick(kvi_exchange *s);
-uint64_t kvi_exchange_deadline(const kvi_exchange *s);
+/** Starts the exchanges of a kvi_exchange, repeats their requests, and ends the exchange with a
+ *  peer that has become unreachable. */
+extern const kvi_timer kvi_exchange_timer;
 
 /** Handles a TREE_ANSWER, DIGESTS_ANSWER, READ_ANSWER, SCAN_ANSWER or APPLY_ACK. */
 void kvi_exchange_receive(kvi_exchange *s, uint64_t from, const kvi_wire_message *m);

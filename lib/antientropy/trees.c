@@ -42,6 +42,13 @@ static kvi_trees_slot *slot_for(const kvi_trees *t, kvi_trees_space *space, uint
                              : kvi_trees_find_slot(space, kvi_trees_partition(t, token));
 }
 
+static void note_due(kvi_trees *t)
+{
+    if (!t->maybe_due)
+        kvi_timers_invalidate(t->cluster);
+    t->maybe_due = true;
+}
+
 static void change_summary(kvi_trees *t, kvi_trees_space *space, uint64_t token, kvi_sum old,
                            kvi_sum new)
 {
@@ -52,7 +59,8 @@ static void change_summary(kvi_trees *t, kvi_trees_space *space, uint64_t token,
         kvi_trees_summary_clear(t, &space->summary);
     if (had_shares && space->summary.lacks_shares && !kvi_trees_match_ring(t))
         space->rescan = true;
-    t->maybe_due = t->maybe_due || kvi_trees_wants_slots(space);
+    if (!t->maybe_due && kvi_trees_wants_slots(space))
+        note_due(t);
 }
 
 void kvi_trees_changed(kvi_trees *t, uint32_t space_id, uint64_t token, kvi_slice physical,
@@ -76,8 +84,8 @@ void kvi_trees_changed(kvi_trees *t, uint32_t space_id, uint64_t token, kvi_slic
         kvi_tree_change(&slot->tree, token, old, new);
         if (space->summarized)
             change_summary(t, space, token, old, new);
-        else
-            t->maybe_due = t->maybe_due || kvi_tree_is_too_coarse(&slot->tree);
+        else if (kvi_tree_is_too_coarse(&slot->tree))
+            note_due(t);
     }
     if (building && space->summarized)
         kvi_trees_summary_change(t, &t->run.summary, space->n, token, old, new);
@@ -113,7 +121,7 @@ void kvi_trees_invalidate(kvi_trees *t, uint32_t space_id, uint64_t token)
     if (slot->known)
         t->unknown += space->summarized ? t->placements[space->n].count : 1;
     slot->known = false;
-    t->maybe_due = true;
+    note_due(t);
     if (kvi_trees_building(t, space, slot))
         t->run.stale = true;
 }

@@ -33,6 +33,7 @@
 #include "base/map.h"
 #include "port/cluster.h"
 #include "port/effects.h"
+#include "port/timer.h"
 #include "replica/update.h"
 
 #define KVI_TREES_BUDGET_DIVISOR 16u   /* the trees use at most 1/16 of the budget */
@@ -186,8 +187,8 @@ bool kvi_trees_compares(const kvi_trees *t, uint64_t with, uint32_t space, uint3
 /** Returns true if there is any such partition. */
 bool kvi_trees_compares_any(const kvi_trees *t, uint64_t with);
 
-void kvi_trees_tick(kvi_trees *t);
-uint64_t kvi_trees_deadline(const kvi_trees *t);
+/** Builds and verifies the trees of a kvi_trees, page by page. */
+extern const kvi_timer kvi_trees_timer;
 
 /** Ends the run, and starts no other. No scan may be in progress. */
 void kvi_trees_stop(kvi_trees *t);

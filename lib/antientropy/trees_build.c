@@ -435,12 +435,23 @@ static void begin_run(kvi_trees *t)
         next_page(t);
 }
 
-void kvi_trees_tick(kvi_trees *t)
+static uint64_t due_ns(const void *module)
 {
+    const kvi_trees *t = module;
+    const kvi_ring *ring = t->cluster->ring;
+
+    if (t->closing || t->run.scanning || !ring || kvi_ring_stage(ring) != KVI_RING_SERVING)
+        return UINT64_MAX;
+    if (t->run.active || t->maybe_due || !kvi_trees_match_ring(t))
+        return t->resume_ns;
+    return kvi_max_u64(t->resume_ns, t->verify_ns);
+}
+
+static void tick(void *module)
+{
+    kvi_trees *t = module;
     uint64_t now = t->cluster->now_ns;
 
-    if (t->closing || t->run.scanning || now < kvi_trees_deadline(t))
-        return;
     kvi_trees_follow_ring(t);
     if (!kvi_trees_match_ring(t)) {
         t->resume_ns = now + KVI_TREES_RETRY_NS;
@@ -458,13 +469,4 @@ void kvi_trees_tick(kvi_trees *t)
     }
 }
 
-uint64_t kvi_trees_deadline(const kvi_trees *t)
-{
-    const kvi_ring *ring = t->cluster->ring;
-
-    if (t->closing || t->run.scanning || !ring || kvi_ring_stage(ring) != KVI_RING_SERVING)
-        return UINT64_MAX;
-    if (t->run.active || t->maybe_due || !kvi_trees_match_ring(t))
-        return t->resume_ns;
-    return kvi_max_u64(t->resume_ns, t->verify_ns);
-}
+const kvi_timer kvi_trees_timer = {.due_ns = due_ns, .run = tick};

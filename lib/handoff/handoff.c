@@ -187,7 +187,7 @@ static bool may_scan(const kvi_handoff *h, const kvi_hint_owner *o)
 }
 
 /* Returns when there is work for this owner by time alone; UINT64_MAX: never. */
-static uint64_t due_ns(const kvi_handoff *h, const kvi_hint_owner *o)
+static uint64_t owner_due_ns(const kvi_handoff *h, const kvi_hint_owner *o)
 {
     const kvi_cluster *c = h->replica->cluster;
     int64_t expiry = expiry_ms(h, o->oldest_ms);
@@ -195,6 +195,7 @@ static uint64_t due_ns(const kvi_handoff *h, const kvi_hint_owner *o)
 
     if (!may_scan(h, o))
         return UINT64_MAX;
+    kvi_timers_invalidate(h->replica->cluster); /* the result depends on the wall clock */
     if (!is_member(c, o) || kvi_handoff_reachable(h, o) || c->wall_ms > expiry)
         return o->resume_ns;
     if (expiry == INT64_MAX)
@@ -209,7 +210,7 @@ void kvi_handoff_pump(kvi_handoff *h, kvi_hint_owner *o)
 {
     kvi_effects *e = h->replica->effects;
 
-    if (due_ns(h, o) > h->replica->cluster->now_ns)
+    if (owner_due_ns(h, o) > h->replica->cluster->now_ns)
         return;
     if (!o->walking && !o->judged && o->scan_settled == 0) {
         kvi_handoff_pause(h, o);
@@ -249,13 +250,21 @@ void kvi_handoff_tick(kvi_handoff *h)
     }
 }
 
-uint64_t kvi_handoff_deadline(const kvi_handoff *h)
+static uint64_t due_ns(const void *module)
 {
+    const kvi_handoff *h = module;
     const kvi_map *owners = &h->replica->hints.owners;
     const kvi_heap_node *first = kvi_heap_peek(&h->timers);
     uint64_t due = first ? first->key : UINT64_MAX;
 
     KVI_MAP_EACH(i, owners)
-        due = kvi_min_u64(due, due_ns(h, kvi_map_at(owners, i)->value));
+        due = kvi_min_u64(due, owner_due_ns(h, kvi_map_at(owners, i)->value));
     return due;
 }
+
+static void tick(void *module)
+{
+    kvi_handoff_tick(module);
+}
+
+const kvi_timer kvi_handoff_timer = {.due_ns = due_ns, .run = tick, .follows = true};

@@ -15,6 +15,7 @@
 #define KVI_HANDOFF_HANDOFF_H
 
 #include "base/heap.h"
+#include "port/timer.h"
 #include "replica/replica.h"
 
 #define KVI_HANDOFF_IN_FLIGHT_MAX 64u /* deliveries in flight, per owner */
@@ -38,8 +39,8 @@ void kvi_handoff_deinit(kvi_handoff *h);
 
 /** Resends what is due, and continues or starts the scans of the owners' hints. */
 void kvi_handoff_tick(kvi_handoff *h);
-/** Returns when tick is next due, monotonic ns; UINT64_MAX: never. */
-uint64_t kvi_handoff_deadline(const kvi_handoff *h);
+/** Calls kvi_handoff_tick() for a kvi_handoff. */
+extern const kvi_timer kvi_handoff_timer;
 /** Takes an APPLY_ACK, which may be that of another module. */
 void kvi_handoff_acked(kvi_handoff *h, uint64_t from, const kvi_wire_apply_ack *m);
 

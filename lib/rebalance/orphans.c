@@ -520,12 +520,24 @@ void kvi_orphans_init(kvi_orphans *s, kvi_replica *r, kvi_exchange *sync,
 
 /* --- time ------------------------------------------------------------------------------------- */
 
-void kvi_orphans_tick(kvi_orphans *s)
+static uint64_t due_ns(const void *module)
 {
-    const kvi_cluster *c = cluster_of(s);
+    const kvi_orphans *s = module;
 
     if (s->busy || !may_walk(s))
-        return;
+        return UINT64_MAX;
+    if (s->epoch != kvi_ring_epoch(cluster_of(s)->ring))
+        return 0;
+    if (s->state == KVI_ORPHANS_PAUSED || s->state == KVI_ORPHANS_SCANNING)
+        return s->resume_ns;
+    return s->sync->peer ? UINT64_MAX : 0;
+}
+
+static void tick(void *module)
+{
+    kvi_orphans *s = module;
+    const kvi_cluster *c = cluster_of(s);
+
     if (s->epoch != kvi_ring_epoch(c->ring)) { /* the partitions were found for another ring */
         begin_walk(s);
     } else if (s->state == KVI_ORPHANS_PAUSED && c->now_ns >= s->resume_ns) {
@@ -538,13 +550,4 @@ void kvi_orphans_tick(kvi_orphans *s)
         run_scanning(s);
 }
 
-uint64_t kvi_orphans_deadline(const kvi_orphans *s)
-{
-    if (s->busy || !may_walk(s))
-        return UINT64_MAX;
-    if (s->epoch != kvi_ring_epoch(cluster_of(s)->ring))
-        return 0;
-    if (s->state == KVI_ORPHANS_PAUSED || s->state == KVI_ORPHANS_SCANNING)
-        return s->resume_ns;
-    return s->sync->peer ? UINT64_MAX : 0;
-}
+const kvi_timer kvi_orphans_timer = {.due_ns = due_ns, .run = tick};

@@ -32,6 +32,7 @@
 
 #include "antientropy/exchange.h"
 #include "handoff/handoff.h"
+#include "port/timer.h"
 
 /* The pause between two scans: the period or KVI_ORPHANS_PAUSE_FACTOR times the duration of the
  * last scan's reads, whichever is longer. If data had to stay, the pause doubles with each scan,
@@ -87,8 +88,8 @@ void kvi_orphans_init(kvi_orphans *s, kvi_replica *r, kvi_exchange *sync,
 /** No effect may be pending. */
 void kvi_orphans_deinit(kvi_orphans *s);
 
-void kvi_orphans_tick(kvi_orphans *s);
-uint64_t kvi_orphans_deadline(const kvi_orphans *s);
+/** Starts and continues the scans of a kvi_orphans. */
+extern const kvi_timer kvi_orphans_timer;
 
 /** Follows the changes of an update whose write has ended (kvi_updates_listen()). user is a
  *  kvi_orphans. */

@@ -28,8 +28,10 @@ void kvi_purge_updated(void *user, const kvi_update *u)
 
     for (uint32_t i = 0; i < u->count; i++)
         if (u->items[i].changed &&
-            kvi_ring_is_dropped(p->replica->cluster->ring, u->items[i].space))
+            kvi_ring_is_dropped(p->replica->cluster->ring, u->items[i].space)) {
             p->again = true;
+            kvi_timers_invalidate(p->replica->cluster);
+        }
 }
 
 /* After an error the same range is tried again. */
@@ -112,12 +114,19 @@ static bool is_due(const kvi_purge *p)
     return p->again || p->dropped != kvi_ring_dropped_count(p->replica->cluster->ring);
 }
 
-void kvi_purge_tick(kvi_purge *p)
+static uint64_t due_ns(const void *module)
 {
+    const kvi_purge *p = module;
+    bool has_work = p->replica->cluster->ring && (p->next != 0 || is_due(p));
+
+    return has_work && !p->busy && !p->replica->closing ? p->resume_ns : UINT64_MAX;
+}
+
+static void tick(void *module)
+{
+    kvi_purge *p = module;
     const kvi_cluster *c = p->replica->cluster;
 
-    if (c->now_ns < kvi_purge_deadline(p))
-        return;
     if (p->next == 0) {
         p->dropped = kvi_ring_dropped_count(c->ring);
         p->again = false;
@@ -129,9 +138,4 @@ void kvi_purge_tick(kvi_purge *p)
         p->next = 0;
 }
 
-uint64_t kvi_purge_deadline(const kvi_purge *p)
-{
-    bool has_work = p->replica->cluster->ring && (p->next != 0 || is_due(p));
-
-    return has_work && !p->busy && !p->replica->closing ? p->resume_ns : UINT64_MAX;
-}
+const kvi_timer kvi_purge_timer = {.due_ns = due_ns, .run = tick};

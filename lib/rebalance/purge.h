@@ -14,6 +14,7 @@
 #ifndef KVI_REBALANCE_PURGE_H
 #define KVI_REBALANCE_PURGE_H
 
+#include "port/timer.h"
 #include "replica/replica.h"
 
 #define KVI_PURGE_RETRY_NS KVI_SECOND_NS
@@ -37,8 +38,8 @@ void kvi_purge_init(kvi_purge *p, kvi_replica *r);
 /** No effect may be pending. */
 void kvi_purge_deinit(kvi_purge *p);
 
-void kvi_purge_tick(kvi_purge *p);
-uint64_t kvi_purge_deadline(const kvi_purge *p);
+/** Starts and continues the deletions of a kvi_purge. */
+extern const kvi_timer kvi_purge_timer;
 
 /** Follows an update whose write has ended (kvi_updates_listen()). user is a kvi_purge. */
 void kvi_purge_updated(void *user, const kvi_update *u);

@@ -6,6 +6,7 @@
 #include "base/bytes.h"
 #include "base/check.h"
 #include "base/error.h"
+#include "port/timer.h"
 #include "replica/key.h"
 #include "replica/page.h"
 #include "replica/replica.h"
@@ -72,6 +73,7 @@ static int find_or_make(kvi_hints *h, uint64_t node, kvi_hint_owner **out)
 
 static void add(kvi_hints *h, kvi_hint_owner *o, int64_t count, int64_t bytes)
 {
+    kvi_timers_invalidate(h->cluster);
     o->count += (uint64_t)count;
     o->bytes += (uint64_t)bytes;
     h->count += (uint64_t)count;

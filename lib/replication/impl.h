@@ -21,6 +21,7 @@ struct kvi_replication {
     kvi_incoming moves;
     kvi_orphans orphans;
     kvi_purge purge;
+    kvi_timers timers;
     bool recount; /* the hints are to be counted again */
 };
 

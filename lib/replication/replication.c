@@ -9,6 +9,8 @@
 #include "replica/vote.h"
 #include "replication/impl.h"
 
+static void add_timers(kvi_replication *r);
+
 static void set_hints(kvi_replication *r, const kvi_replication_config *config)
 {
     kvi_hints *h = &r->replica.hints;
@@ -59,6 +61,7 @@ int kvi_replication_new(const kvi_replication_config *config, kvi_replication **
     kvi_updates_listen(updates, kvi_purge_updated, &r->purge);
     if (config->collects)
         kvi_updates_listen(updates, kvi_gc_scan_updated, &r->collect.garbage);
+    add_timers(r);
     kvi_hints_count(&r->replica.hints);
     *out = r;
     return KV_OK;
@@ -206,42 +209,50 @@ static bool may_recount(const kvi_replication *r)
     return r->recount && r->replica.hints.counted && r->replica.updates->in_flight == 0;
 }
 
-static void recount(kvi_replication *r)
+static uint64_t count_due_ns(const void *module)
 {
-    if (!may_recount(r))
-        return;
-    r->recount = r->replica.hints.counted = false;
+    const kvi_replication *r = module;
+
+    if (r->recount) /* the end of any update may allow it */
+        kvi_timers_invalidate(r->replica.cluster);
+    return may_recount(r) ? 0 : r->replica.hints.retry_ns;
+}
+
+static void count_hints(void *module)
+{
+    kvi_replication *r = module;
+
+    if (may_recount(r))
+        r->recount = r->replica.hints.counted = false;
     kvi_hints_count(&r->replica.hints);
+}
+
+static void add_timers(kvi_replication *r)
+{
+    static const kvi_timer COUNT_HINTS = {.due_ns = count_due_ns, .run = count_hints};
+    kvi_timers *t = &r->timers;
+
+    kvi_timers_init(t, r->replica.cluster);
+    kvi_timers_add(t, &COUNT_HINTS, r);
+    kvi_timers_add(t, &kvi_handoff_timer, &r->handoff);
+    kvi_timers_add(t, &kvi_trees_timer, &r->trees);
+    kvi_timers_add(t, &kvi_orphans_timer, &r->orphans);
+    kvi_timers_add(t, &kvi_purge_timer, &r->purge);
+    kvi_timers_add(t, &kvi_exchange_timer, &r->sync);
+    kvi_timers_add(t, &kvi_handover_timer, &r->collect.handover);
+    kvi_timers_add(t, &kvi_reports_timer, &r->collect.reports);
+    kvi_timers_add(t, &kvi_gc_timer, &r->collect);
 }
 
 void kvi_replication_tick(kvi_replication *r)
 {
-    if (r->replica.closing)
-        return;
-    recount(r);
-    if (r->replica.cluster->now_ns >= r->replica.hints.retry_ns)
-        kvi_hints_count(&r->replica.hints);
-    kvi_handoff_tick(&r->handoff);
-    kvi_trees_tick(&r->trees);
-    kvi_orphans_tick(&r->orphans);
-    kvi_purge_tick(&r->purge);
-    kvi_exchange_tick(&r->sync);
-    kvi_gc_tick(&r->collect);
+    if (!r->replica.closing)
+        (void)kvi_timers_run(&r->timers);
 }
 
 uint64_t kvi_replication_deadline(const kvi_replication *r)
 {
-    uint64_t due;
-
-    if (r->replica.closing)
-        return UINT64_MAX;
-    due = may_recount(r) ? 0 : r->replica.hints.retry_ns;
-    due = kvi_min_u64(due, kvi_handoff_deadline(&r->handoff));
-    due = kvi_min_u64(due, kvi_trees_deadline(&r->trees));
-    due = kvi_min_u64(due, kvi_gc_deadline(&r->collect));
-    due = kvi_min_u64(due, kvi_orphans_deadline(&r->orphans));
-    due = kvi_min_u64(due, kvi_purge_deadline(&r->purge));
-    return kvi_min_u64(due, kvi_exchange_deadline(&r->sync));
+    return r->replica.closing ? UINT64_MAX : kvi_timers_due(&r->timers);
 }
 
 /* --- partitions that move, repairs ------------------------------------------------------------ */

@@ -464,8 +464,9 @@ static bool is_outdated(const kvi_gc *c)
 }
 
 /* Returns when the leader has to act next. */
-static uint64_t leader_deadline(const kvi_gc *c)
+static uint64_t due_ns(const void *module)
 {
+    const kvi_gc *c = module;
     const kvi_gc_scan *g = &c->garbage;
 
     if (c->off)
@@ -475,14 +476,10 @@ static uint64_t leader_deadline(const kvi_gc *c)
     return c->state == KVI_GC_GATHERING ? kvi_gc_scan_deadline(g) : c->resend_ns;
 }
 
-void kvi_gc_tick(kvi_gc *c)
+static void tick(void *module)
 {
-    uint64_t now_ns = c->replica->cluster->now_ns;
+    kvi_gc *c = module;
 
-    kvi_handover_tick(&c->handover);
-    kvi_reports_tick(&c->reports);
-    if (now_ns < leader_deadline(c))
-        return;
     if (c->state == KVI_GC_PAUSED)
         resume(c);
     else if (c->state == KVI_GC_GATHERING)
@@ -495,8 +492,4 @@ void kvi_gc_tick(kvi_gc *c)
         give_up(c, missing(c));
 }
 
-uint64_t kvi_gc_deadline(const kvi_gc *c)
-{
-    return kvi_min_u64(leader_deadline(c), kvi_min_u64(kvi_handover_deadline(&c->handover),
-                                                       kvi_reports_deadline(&c->reports)));
-}
+const kvi_timer kvi_gc_timer = {.due_ns = due_ns, .run = tick};

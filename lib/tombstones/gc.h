@@ -78,6 +78,7 @@
 #ifndef KVI_TOMBSTONES_GC_H
 #define KVI_TOMBSTONES_GC_H
 
+#include "port/timer.h"
 #include "replica/replica.h"
 #include "tombstones/gc_scan.h"
 #include "tombstones/handover.h"
@@ -156,8 +157,8 @@ void kvi_gc_init(kvi_gc *c, kvi_replica *r, bool off);
 /** Nothing may be in progress. Only answers of other nodes may be outstanding. */
 void kvi_gc_deinit(kvi_gc *c);
 
-void kvi_gc_tick(kvi_gc *c);
-uint64_t kvi_gc_deadline(const kvi_gc *c);
+/** Takes the next step of the collection that a kvi_gc leads. */
+extern const kvi_timer kvi_gc_timer;
 
 /** Handles a COLLECT_ANSWER; from may be this node. */
 void kvi_gc_answered(kvi_gc *c, uint64_t from, const kvi_wire_collect_answer *m);

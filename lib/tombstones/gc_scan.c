@@ -5,6 +5,7 @@
 
 #include "base/check.h"
 #include "base/error.h"
+#include "port/timer.h"
 #include "replica/digests.h"
 #include "replica/key.h"
 #include "replica/page.h"
@@ -124,6 +125,7 @@ static kvi_gc_scan_range *add_range(kvi_gc_scan *g, uint32_t space, uint32_t par
         kvi_mem_free(g->mem, range);
         return NULL;
     }
+    kvi_timers_invalidate(g->cluster);
     return range;
 }
 

@@ -207,8 +207,20 @@ void kvi_handover_receive(kvi_handover *h, uint64_t from, const kvi_wire_handove
 
 /* --- time ------------------------------------------------------------------------------------- */
 
-void kvi_handover_tick(kvi_handover *h)
+static uint64_t due_ns(const void *module)
 {
+    const kvi_handover *h = module;
+
+    if (!kvi_placement_awaits_handover(h->replica->updates))
+        return UINT64_MAX;
+    if (h->epoch != 0 && h->epoch != kvi_ring_epoch(h->replica->cluster->ring))
+        return 0;
+    return kvi_min_u64(h->ask_ns, h->poll_ns);
+}
+
+static void tick(void *module)
+{
+    kvi_handover *h = module;
     kvi_updates *all = h->replica->updates;
     const kvi_cluster *c = h->replica->cluster;
 
@@ -219,7 +231,7 @@ void kvi_handover_tick(kvi_handover *h)
             kvi_handover_deinit(h);
         return;
     }
-    if (c->now_ns < kvi_handover_deadline(h))
+    if (c->now_ns < due_ns(h))
         return;
     if (h->epoch != kvi_ring_epoch(c->ring) && !list_items(h)) {
         h->ask_ns = c->now_ns + KVI_HANDOVER_PAUSE_MAX_NS;
@@ -233,11 +245,4 @@ void kvi_handover_tick(kvi_handover *h)
         ask_round(h);
 }
 
-uint64_t kvi_handover_deadline(const kvi_handover *h)
-{
-    if (!kvi_placement_awaits_handover(h->replica->updates))
-        return UINT64_MAX;
-    if (h->epoch != 0 && h->epoch != kvi_ring_epoch(h->replica->cluster->ring))
-        return 0;
-    return kvi_min_u64(h->ask_ns, h->poll_ns);
-}
+const kvi_timer kvi_handover_timer = {.due_ns = due_ns, .run = tick, .follows = true};

@@ -18,6 +18,7 @@
 #ifndef KVI_TOMBSTONES_HANDOVER_H
 #define KVI_TOMBSTONES_HANDOVER_H
 
+#include "port/timer.h"
 #include "replica/replica.h"
 
 /* Pause before other donors are asked. It doubles each time, up to the maximum. */
@@ -46,8 +47,8 @@ typedef struct kvi_handover {
 void kvi_handover_init(kvi_handover *h, kvi_replica *r);
 void kvi_handover_deinit(kvi_handover *h);
 
-void kvi_handover_tick(kvi_handover *h);
-uint64_t kvi_handover_deadline(const kvi_handover *h);
+/** Repeats the requests of a kvi_handover, and follows the ring. */
+extern const kvi_timer kvi_handover_timer;
 
 /** Handles a HANDOVER message: a request or an answer. */
 void kvi_handover_receive(kvi_handover *h, uint64_t from, const kvi_wire_handover *m);

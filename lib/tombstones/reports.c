@@ -352,8 +352,28 @@ void kvi_reports_receive(kvi_reports *s, uint64_t from, const kvi_wire_holders *
 
 /* --- time ------------------------------------------------------------------------------------- */
 
-void kvi_reports_tick(kvi_reports *s)
+static uint64_t due_ns(const void *module)
 {
+    const kvi_reports *s = module;
+    uint64_t due;
+
+    if (!takes_part(s))
+        return UINT64_MAX;
+    if (s->holders.epoch == 0)
+        return s->sent_ns + KVI_REPORTS_PAUSE_NS;
+    if (s->holders.epoch != kvi_ring_epoch(cluster_of(s)->ring) || (!s->loaded && !s->busy))
+        return 0;
+    due = exchange_ns(s);
+    if (!s->busy && has_to_report(s))
+        due = kvi_min_u64(due, s->scan_ns);
+    if (!s->busy && s->saved != s->holders.changes)
+        due = kvi_min_u64(due, s->save_ns);
+    return due;
+}
+
+static void tick(void *module)
+{
+    kvi_reports *s = module;
     uint64_t now_ns = cluster_of(s)->now_ns;
 
     if (!takes_part(s))
@@ -374,20 +394,4 @@ void kvi_reports_tick(kvi_reports *s)
         save(s);
 }
 
-uint64_t kvi_reports_deadline(const kvi_reports *s)
-{
-    uint64_t due;
-
-    if (!takes_part(s))
-        return UINT64_MAX;
-    if (s->holders.epoch == 0)
-        return s->sent_ns + KVI_REPORTS_PAUSE_NS;
-    if (s->holders.epoch != kvi_ring_epoch(cluster_of(s)->ring) || (!s->loaded && !s->busy))
-        return 0;
-    due = exchange_ns(s);
-    if (!s->busy && has_to_report(s))
-        due = kvi_min_u64(due, s->scan_ns);
-    if (!s->busy && s->saved != s->holders.changes)
-        due = kvi_min_u64(due, s->save_ns);
-    return due;
-}
+const kvi_timer kvi_reports_timer = {.due_ns = due_ns, .run = tick, .follows = true};

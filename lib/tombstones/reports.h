@@ -21,6 +21,7 @@
 #define KVI_TOMBSTONES_REPORTS_H
 
 #include "lsm/keyspace.h"
+#include "port/timer.h"
 #include "replica/replica.h"
 #include "tombstones/holders.h"
 
@@ -68,8 +69,8 @@ void kvi_reports_init(kvi_reports *s, kvi_replica *r, const kvi_map *held);
 /** No effect may be pending. */
 void kvi_reports_deinit(kvi_reports *s);
 
-void kvi_reports_tick(kvi_reports *s);
-uint64_t kvi_reports_deadline(const kvi_reports *s);
+/** Makes, exchanges and saves the reports of a kvi_reports, and follows the ring. */
+extern const kvi_timer kvi_reports_timer;
 
 /** Handles a HOLDERS message. */
 void kvi_reports_receive(kvi_reports *s, uint64_t from, const kvi_wire_holders *m);
