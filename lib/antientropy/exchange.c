@@ -94,13 +94,13 @@ static void send_question(kvi_exchange *s)
     if (!err) /* otherwise it is sent later */
         e->ops->send(e, s->peer, &m);
     kvi_buf_deinit(&spans);
-    s->resend_ns = kvi_exchange_resend_ns(cluster_of(s), s->peer, ++s->sends);
+    kvi_retry_sent(&s->resend, KVI_EXCHANGE_BACKOFF, cluster_of(s), s->peer);
 }
 
 void kvi_exchange_send_request(kvi_exchange *s)
 {
     s->id = kvi_replica_new_id(s->replica);
-    s->sends = 0;
+    kvi_retry_reset(&s->resend);
     send_question(s);
 }
 
@@ -424,7 +424,7 @@ static uint64_t due_ns(const void *module)
         return s->incoming.next ? kvi_min_u64(due, s->incoming.deadline(s->incoming.user)) : due;
     }
     if (s->id)
-        due = kvi_min_u64(due, s->resend_ns);
+        due = kvi_min_u64(due, s->resend.due_ns);
     due = kvi_min_u64(due, s->fetch.resume_ns);
     return kvi_min_u64(due, kvi_key_repair_deadline(s));
 }
@@ -447,10 +447,8 @@ static void tick(void *module)
     }
     kvi_key_repair_tick(s);
     kvi_exchange_fetch_tick(s);
-    if (s->id && c->now_ns >= s->resend_ns) {
-        if (c->in_transit(c->user, s->peer, s->id))
-            s->resend_ns = kvi_exchange_resend_ns(c, s->peer, s->sends);
-        else if (s->sends >= KVI_EXCHANGE_SENDS)
+    if (s->id && kvi_retry_is_overdue(&s->resend, c, s->peer, s->id)) {
+        if (s->resend.tries >= KVI_EXCHANGE_SENDS)
             kvi_exchange_abort(s, KV_EUNAVAILABLE);
         else
             send_question(s);

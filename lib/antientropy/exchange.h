@@ -37,6 +37,7 @@
 
 #include "antientropy/trees.h"
 #include "base/error.h"
+#include "port/resend.h"
 #include "port/timer.h"
 #include "replica/digests.h"
 #include "replica/replica.h"
@@ -45,7 +46,8 @@
 #define KVI_EXCHANGE_RECENT_MS (int64_t) KV_TIMEOUT_DEFAULT_MS
 #define KVI_EXCHANGE_SENDS     6u                /* how often a request is sent */
 #define KVI_EXCHANGE_RESEND_NS (200 * KVI_MS_NS) /* pause after it was sent first, then doubled */
-#define KVI_EXCHANGE_DOUBLINGS 3u                /* how often the pause is doubled */
+#define KVI_EXCHANGE_BACKOFF \
+    ((kvi_backoff){.first_ns = KVI_EXCHANGE_RESEND_NS, .max_ns = 8 * KVI_EXCHANGE_RESEND_NS})
 
 #define KVI_EXCHANGE_REQUEST_RANGES 16u /* ranges of one request */
 #define KVI_EXCHANGE_SPLIT_BITS     4u  /* each range is split into 2^4 parts */
@@ -186,8 +188,7 @@ typedef struct kvi_exchange {
 
     /* The request in flight. */
     uint64_t id; /* 0: none */
-    unsigned sends;
-    uint64_t resend_ns;
+    kvi_retry resend;
     kvi_exchange_range asked[KVI_EXCHANGE_REQUEST_RANGES];
     uint8_t asked_levels[KVI_EXCHANGE_REQUEST_RANGES]; /* level of the parts of each */
     uint32_t asked_count;
@@ -203,15 +204,6 @@ typedef struct kvi_exchange {
 void kvi_exchange_init(kvi_exchange *s, kvi_replica *r, kvi_trees *trees, uint64_t period_ns);
 /** Nothing may be in progress. Only answers of other nodes may be outstanding. */
 void kvi_exchange_deinit(kvi_exchange *s);
-
-/** Returns when to repeat a request that was sent to the peer `sends` times. */
-static inline uint64_t kvi_exchange_resend_ns(const kvi_cluster *c, uint64_t peer, unsigned sends)
-{
-    return kvi_cluster_repeat_ns(c, peer,
-                                 KVI_EXCHANGE_RESEND_NS
-                                     << (sends <= KVI_EXCHANGE_DOUBLINGS ? sends - 1
-                                                                         : KVI_EXCHANGE_DOUBLINGS));
-}
 
 /** Computes the first and the last token of a range. */
 static inline void kvi_exchange_tokens(const kvi_exchange_range *range, uint64_t *from,
@@ -234,7 +226,7 @@ void kvi_answer_digests(kvi_replica *r, uint64_t from, const kvi_wire_digests *m
 
 /* --- between the files of the exchange -------------------------------------------------------- */
 
-/** Sends a new request, and sets id, sends and resend_ns. */
+/** Sends a new request, and sets id and resend. */
 void kvi_exchange_send_request(kvi_exchange *s);
 /** Aborts the exchange with err. It ends as soon as nothing is in progress. */
 void kvi_exchange_abort(kvi_exchange *s, int err);

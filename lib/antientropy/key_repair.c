@@ -28,8 +28,7 @@ typedef struct key_repair {
     kvi_update update;
     kvi_refresh refresh; /* strong keyspaces */
     uint64_t id;         /* of the request in flight; 0: none */
-    unsigned sends;
-    uint64_t resend_ns;
+    kvi_retry resend;
 } key_repair;
 
 /* --- the end --------------------------------------------------------------------------------- */
@@ -114,14 +113,14 @@ static int send_question(key_repair *m)
     } else {
         r->effects->ops->send(r->effects, m->sync->peer, &ask);
     }
-    m->resend_ns = kvi_exchange_resend_ns(r->cluster, m->sync->peer, ++m->sends);
+    kvi_retry_sent(&m->resend, KVI_EXCHANGE_BACKOFF, r->cluster, m->sync->peer);
     return err;
 }
 
 static int ask(key_repair *m)
 {
     m->id = kvi_replica_new_id(m->sync->replica);
-    m->sends = 0;
+    kvi_retry_reset(&m->resend);
     return send_question(m);
 }
 
@@ -355,11 +354,8 @@ static key_repair *late(const kvi_exchange *s)
     KVI_LIST_EACH(l, &s->key_repairs) {
         key_repair *m = KVI_CONTAINER_OF(l, key_repair, link);
 
-        if (!m->id || m->resend_ns > c->now_ns)
-            continue;
-        if (!c->in_transit(c->user, s->peer, m->id))
+        if (m->id && kvi_retry_is_overdue(&m->resend, c, s->peer, m->id))
             return m;
-        m->resend_ns = kvi_exchange_resend_ns(c, s->peer, m->sends);
     }
     return NULL;
 }
@@ -369,7 +365,7 @@ void kvi_key_repair_tick(kvi_exchange *s)
     key_repair *m;
 
     while (s->peer && !s->err && (m = late(s)) != NULL)
-        if (m->sends >= KVI_EXCHANGE_SENDS || send_question(m))
+        if (m->resend.tries >= KVI_EXCHANGE_SENDS || send_question(m))
             end(m, KV_EUNAVAILABLE);
 }
 
@@ -381,7 +377,7 @@ uint64_t kvi_key_repair_deadline(const kvi_exchange *s)
         const key_repair *m = KVI_CONTAINER_OF(l, key_repair, link);
 
         if (m->id)
-            due = kvi_min_u64(due, m->resend_ns);
+            due = kvi_min_u64(due, m->resend.due_ns);
     }
     return due;
 }

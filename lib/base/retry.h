@@ -22,6 +22,7 @@
 /** 0 < first_ns <= max_ns <= KVI_BACKOFF_UNLIMITED_NS. */
 typedef struct kvi_backoff {
     uint64_t first_ns, max_ns;
+    bool by_half; /* a pause is only one and a half times the previous one */
 } kvi_backoff;
 
 typedef struct kvi_retry {
@@ -36,14 +37,20 @@ typedef struct kvi_retry {
 /** Returns the pause that follows pause_ns, or the first one if pause_ns is 0. */
 static inline uint64_t kvi_backoff_next_ns(kvi_backoff b, uint64_t pause_ns)
 {
-    return pause_ns == 0 ? b.first_ns : kvi_min_u64(2 * pause_ns, b.max_ns);
+    if (pause_ns == 0)
+        return b.first_ns;
+    return kvi_min_u64(pause_ns + (b.by_half ? pause_ns / 2 : pause_ns), b.max_ns);
 }
 
 /** Returns the pause that follows `earlier` other pauses. It is for owners that keep only a
  *  count. */
 static inline uint64_t kvi_backoff_ns(kvi_backoff b, uint64_t earlier)
 {
-    return earlier < 64 && b.first_ns <= b.max_ns >> earlier ? b.first_ns << earlier : b.max_ns;
+    uint64_t pause_ns = b.first_ns;
+
+    for (; earlier > 0 && pause_ns < b.max_ns; earlier--)
+        pause_ns = kvi_backoff_next_ns(b, pause_ns);
+    return pause_ns;
 }
 
 /** Returns a random pause from a half to one and a half times kvi_backoff_ns(), so that nodes that

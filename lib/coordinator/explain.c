@@ -12,8 +12,7 @@
 /* The request to one node. */
 typedef struct question {
     bool answered;
-    uint8_t sends; /* since the node became reachable */
-    uint64_t resend_ns, pause_ns;
+    kvi_retry resend; /* counts since the node became reachable */
 } question;
 
 typedef struct explainer {
@@ -93,7 +92,7 @@ static void take(explainer *x, unsigned i, int err, kvi_slice encoded)
 
 static void take_answer(explainer *x, unsigned i, const kvi_wire_read_answer *a)
 {
-    if (kvi_error_is_temporary(a->err) && x->questions[i].sends < KVI_EXPLAIN_SENDS)
+    if (kvi_error_is_temporary(a->err) && x->questions[i].resend.tries < KVI_EXPLAIN_SENDS)
         x->ask->replicas[i].err = a->err; /* asked again later */
     else if (a->err)
         take(x, i, a->err, a->object);
@@ -175,12 +174,10 @@ static void put_question(explainer *x, unsigned i)
     question *q = &x->questions[i];
     bool own = x->ask->replicas[i].node == cluster->self;
 
-    if (own || q->sends >= KVI_EXPLAIN_SENDS) {
-        q->resend_ns = KVI_NEVER;
+    if (own || q->resend.tries >= KVI_EXPLAIN_SENDS) {
+        q->resend.due_ns = KVI_NEVER;
     } else {
-        q->pause_ns = q->sends == 0 ? KVI_REQUEST_RESEND_NS : q->pause_ns * 2;
-        q->resend_ns = cluster->now_ns + q->pause_ns;
-        q->sends++;
+        kvi_retry_tried(&q->resend, KVI_REQUEST_BACKOFF, cluster->now_ns);
         send(x, x->ask->replicas[i].node);
     }
     if (own)
@@ -201,14 +198,13 @@ static bool ask_all(explainer *x)
             continue;
         if (!kvi_node_reachable(cluster, x->ask->replicas[i].node)) {
             x->ask->replicas[i].err = KV_EUNAVAILABLE;
-            q->sends = 0; /* ask again when it returns */
-            q->resend_ns = 0;
+            kvi_retry_reset(&q->resend); /* ask again when it returns */
             continue;
         }
         open = true;
-        if (cluster->now_ns >= q->resend_ns)
+        if (kvi_retry_is_due(&q->resend, cluster->now_ns))
             put_question(x, i);
-        next = kvi_min_u64(next, q->resend_ns);
+        next = kvi_min_u64(next, q->resend.due_ns);
     }
     if (open)
         kvi_job_wake(&x->job, next);

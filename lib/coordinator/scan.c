@@ -150,9 +150,7 @@ static void send(kvi_scanner *s, kvi_replica_page *p)
     m.u.scan.limit = entries_left(s);
     m.u.scan.bytes = bytes_left(s);
     m.u.scan.around = s->request->scan.others;
-    p->sends++;
-    p->pause_ns = p->sends == 1 ? KVI_REQUEST_RESEND_NS : p->pause_ns * 2;
-    p->resend_ns = kvi_cluster_repeat_ns(jobs->cluster, p->node, p->pause_ns);
+    kvi_retry_sent(&p->resend, KVI_REQUEST_BACKOFF, jobs->cluster, p->node);
     jobs->effects->ops->send(jobs->effects, p->node, &m);
 }
 
@@ -203,7 +201,7 @@ static void scan_own(kvi_scanner *s, kvi_replica_page *p)
         s->failure = err;
         return;
     }
-    p->resend_ns = KVI_NEVER;
+    p->resend.due_ns = KVI_NEVER;
     p->generation = kvi_replication_generation_between(jobs->replication, s->token, s->token_to);
     s->scanning = true;
     s->scan_id = s->job.id;
@@ -225,7 +223,7 @@ static void ask(kvi_scanner *s, kvi_replica_page *p)
     p->behind = kvi_scanner_latest(s);
     p->state = KVI_PAGE_ASKED;
     p->slow = false;
-    p->sends = 0;
+    kvi_retry_forgive(&p->resend);
     /* p95 is that of reading a single key. A page takes longer. */
     p->slow_ns = jobs->cluster->now_ns + 4 * kvi_max_u64(p95_ns, KVI_REQUEST_HEDGE_MIN_NS);
     if (p->node == jobs->cluster->self)
@@ -289,20 +287,18 @@ static uint64_t step_page(kvi_scanner *s, kvi_replica_page *p)
 
     if (p->state != KVI_PAGE_ASKED)
         return KVI_NEVER;
-    if (now_ns >= kvi_min_u64(p->slow_ns, p->resend_ns) && p->node != cluster->self &&
-        cluster->in_transit(cluster->user, p->node, s->job.id)) { /* a large page takes time */
+    if (now_ns >= kvi_min_u64(p->slow_ns, p->resend.due_ns) &&
+        kvi_retry_awaits_transit(&p->resend, cluster, p->node, s->job.id))
         p->slow_ns = kvi_max_u64(p->slow_ns, now_ns + KVI_REQUEST_POLL_NS);
-        p->resend_ns = kvi_cluster_repeat_ns(cluster, p->node, p->pause_ns);
-    }
     if (now_ns >= p->slow_ns || !kvi_node_reachable(s->job.cluster, p->node))
         p->slow = true;
-    if (now_ns >= p->resend_ns) {
-        if (p->sends >= KVI_SCANNER_SENDS)
-            p->resend_ns = KVI_NEVER;
+    if (kvi_retry_is_due(&p->resend, now_ns)) {
+        if (p->resend.tries >= KVI_SCANNER_SENDS)
+            p->resend.due_ns = KVI_NEVER;
         else
             send(s, p);
     }
-    return p->slow ? p->resend_ns : kvi_min_u64(p->slow_ns, p->resend_ns);
+    return p->slow ? p->resend.due_ns : kvi_min_u64(p->slow_ns, p->resend.due_ns);
 }
 
 /* --- rounds ----------------------------------------------------------------------------------- */
@@ -489,7 +485,7 @@ static void run_round(kvi_scanner *s)
             continue;
         hoped++;
         open++;
-        next = kvi_min_u64(next, kvi_min_u64(p->slow_ns, p->resend_ns));
+        next = kvi_min_u64(next, kvi_min_u64(p->slow_ns, p->resend.due_ns));
     }
     if (open > 0)
         kvi_job_wake(&s->job, next);

@@ -32,8 +32,8 @@ typedef struct kvi_replica_page {
     uint64_t node;
     uint8_t state;
     bool slow;
-    uint8_t sends;
-    uint64_t slow_ns, resend_ns, pause_ns;
+    uint64_t slow_ns;
+    kvi_retry resend;
     kvi_buf items; /* kvi_wire_entry */
     uint32_t count;
     bool more;

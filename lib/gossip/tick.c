@@ -3,6 +3,7 @@
  * See gossip_impl.h.
  */
 #include "base/check.h"
+#include "base/retry.h"
 #include "gossip/gossip_impl.h"
 
 /* Extends a timeout if this node itself is unhealthy (Lifeguard's local health aware probe). */
@@ -160,18 +161,21 @@ static void begin_probe(kvi_gossip *g, const kvi_gossip_port *port)
 /* Probes one of the dead nodes whose probe is due. */
 static void probe_dead(kvi_gossip *g, const kvi_gossip_port *port)
 {
+    const kvi_backoff backoff = {.first_ns = kvi_min_u64(g->period_ns, KVI_GOSSIP_DEAD_PROBE_NS),
+                                 .max_ns = KVI_GOSSIP_DEAD_PROBE_NS};
     kvi_gossip_table *t = &g->table;
 
     for (uint32_t n = 0; n < KVI_GOSSIP_DEAD_SCAN && t->dead.first != KVI_GOSSIP_NONE; n++) {
         kvi_gossip_slot *s = &t->slots[t->dead.first];
-        uint64_t wait = g->period_ns << s->back_off;
+        uint64_t wait_ns;
 
         kvi_gossip_table_to_back(t, s);
         if (g->now_ns < s->due_ns || (kvi_gossip_is_distant(g, s) && g->neighbours_away == 0))
             continue;
-        if (wait < KVI_GOSSIP_DEAD_PROBE_NS)
+        wait_ns = kvi_backoff_ns(backoff, s->back_off);
+        if (wait_ns < backoff.max_ns)
             s->back_off++;
-        s->due_ns = g->now_ns + kvi_min_u64(wait, KVI_GOSSIP_DEAD_PROBE_NS);
+        s->due_ns = g->now_ns + wait_ns;
         kvi_gossip_ping_now(g, s, port);
         return;
     }

@@ -8,8 +8,12 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "handoff/handoff.h"
+#include "port/resend.h"
 #include "replica/key.h"
 #include "ring/preference.h"
+
+static const kvi_backoff RESEND = {.first_ns = KVI_HANDOFF_RESEND_NS,
+                                   .max_ns = KVI_BACKOFF_UNLIMITED_NS};
 
 typedef struct replay {
     kvi_handoff *handoff;
@@ -24,7 +28,7 @@ typedef struct replay {
     uint64_t generation; /* of that object (replica/generations.h) */
     kvi_store_read read;
     uint64_t id; /* key in handoff->replays; 0: no answer is expected */
-    unsigned sends;
+    kvi_retry resend;
     kvi_heap_node timer;
     kvi_update update;
 } replay;
@@ -145,15 +149,8 @@ static int send_object(replay *p)
     if (err)
         return err;
     r->stats.replays++;
-    p->sends++;
+    kvi_retry_sent(&p->resend, RESEND, r->cluster, p->owner->node);
     return KV_OK;
-}
-
-/* Returns when to resend an object that was just sent. */
-static uint64_t resend_ns(const replay *p)
-{
-    return kvi_cluster_repeat_ns(p->handoff->replica->cluster, p->owner->node,
-                                 KVI_HANDOFF_RESEND_NS << (p->sends - 1));
 }
 
 static void begin_sending(replay *p)
@@ -167,7 +164,7 @@ static void begin_sending(replay *p)
         err = send_object(p);
     }
     if (!err)
-        err = kvi_heap_push(&h->timers, &p->timer, resend_ns(p));
+        err = kvi_heap_push(&h->timers, &p->timer, p->resend.due_ns);
     if (err)
         give_up(p, err);
 }
@@ -215,15 +212,12 @@ static void resend(replay *p)
         end(p);
         return;
     }
-    if (c->in_transit(c->user, p->owner->node, p->id)) {
-        kvi_heap_change(&h->timers, &p->timer, resend_ns(p));
-        return;
-    }
-    if (p->sends > KVI_HANDOFF_RESENDS || send_object(p)) {
+    if (kvi_retry_is_overdue(&p->resend, c, p->owner->node, p->id) &&
+        (p->resend.tries > KVI_HANDOFF_RESENDS || send_object(p))) {
         give_up(p, KV_EUNAVAILABLE);
         return;
     }
-    kvi_heap_change(&h->timers, &p->timer, resend_ns(p));
+    kvi_heap_change(&h->timers, &p->timer, p->resend.due_ns);
 }
 
 /* --- the beginning ---------------------------------------------------------------------------- */

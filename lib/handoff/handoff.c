@@ -27,6 +27,9 @@
 #define BYTES_MAX  (UINT64_C(4) << 20)   /* objects in flight per owner, unless one is larger */
 #define PAGE_BYTES (UINT32_C(256) << 10) /* of hints */
 
+static const kvi_backoff BACKOFF = {.first_ns = KVI_HANDOFF_PAUSE_NS,
+                                    .max_ns = KVI_HANDOFF_PAUSE_MAX_NS};
+
 /* --- pauses between deliveries --------------------------------------------------------------- */
 
 /* Several failures during one pause count as one. */
@@ -35,17 +38,14 @@ void kvi_handoff_pause(kvi_handoff *h, kvi_hint_owner *o)
     uint64_t now = h->replica->cluster->now_ns;
 
     o->judged = true;
-    if (now < o->resume_ns)
-        return;
-    o->pause_ns =
-        o->pause_ns ? kvi_min_u64(o->pause_ns * 2, KVI_HANDOFF_PAUSE_MAX_NS) : KVI_HANDOFF_PAUSE_NS;
-    o->resume_ns = now + o->pause_ns;
+    if (kvi_retry_is_due(&o->retry, now))
+        kvi_retry_tried(&o->retry, BACKOFF, now);
 }
 
 void kvi_handoff_shorten_pause(kvi_handoff *h, kvi_hint_owner *o)
 {
-    o->pause_ns = 0;
-    o->resume_ns = kvi_min_u64(o->resume_ns, h->replica->cluster->now_ns + KVI_HANDOFF_PAUSE_NS);
+    kvi_retry_forgive(&o->retry);
+    o->retry.due_ns = kvi_min_u64(o->retry.due_ns, h->replica->cluster->now_ns + BACKOFF.first_ns);
 }
 
 static bool is_member(const kvi_cluster *c, const kvi_hint_owner *o)
@@ -197,7 +197,7 @@ static uint64_t owner_due_ns(const kvi_handoff *h, const kvi_hint_owner *o)
         return UINT64_MAX;
     kvi_timers_invalidate(h->replica->cluster); /* the result depends on the wall clock */
     if (!is_member(c, o) || kvi_handoff_reachable(h, o) || c->wall_ms > expiry)
-        return o->resume_ns;
+        return o->retry.due_ns;
     if (expiry == INT64_MAX)
         return UINT64_MAX;
     left_ms = (uint64_t)expiry - (uint64_t)c->wall_ms + 1;
@@ -242,7 +242,7 @@ void kvi_handoff_tick(kvi_handoff *h)
         bool reachable = h->replica->cluster->ring && kvi_handoff_reachable(h, o);
 
         if (reachable && !o->was_reachable) { /* it is back: earlier failures do not count */
-            o->pause_ns = o->resume_ns = 0;
+            kvi_retry_reset(&o->retry);
             o->judged = true;
         }
         o->was_reachable = reachable;

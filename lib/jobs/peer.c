@@ -47,8 +47,7 @@ void kvi_jobs_peer_took(kvi_jobs *jobs, uint64_t node, uint64_t ns)
 
 /* --- lost writes ------------------------------------------------------------------------------ */
 
-#define TRY_MIN_NS KVI_SECOND_NS
-#define TRY_MAX_NS (30 * KVI_SECOND_NS)
+static const kvi_backoff AVOID = {.first_ns = KVI_SECOND_NS, .max_ns = 30 * KVI_SECOND_NS};
 
 static kvi_jobs_peer *find(const kvi_jobs *jobs, uint64_t node)
 {
@@ -59,11 +58,9 @@ void kvi_jobs_peer_lost_write(kvi_jobs *jobs, uint64_t node)
 {
     kvi_jobs_peer *p = find(jobs, node);
 
-    if (!p || (p->lost && jobs->cluster->now_ns < p->try_ns))
-        return; /* writes that were lost at the same time count once */
-    p->try_pause_ns = p->lost ? kvi_min_u64(2 * p->try_pause_ns, TRY_MAX_NS) : TRY_MIN_NS;
-    p->try_ns = jobs->cluster->now_ns + p->try_pause_ns;
-    p->lost = true;
+    /* Writes that were lost at the same time count once. */
+    if (p && kvi_retry_is_due(&p->lost, jobs->cluster->now_ns))
+        kvi_retry_tried(&p->lost, AVOID, jobs->cluster->now_ns);
 }
 
 void kvi_jobs_peer_answered(kvi_jobs *jobs, uint64_t node)
@@ -73,29 +70,27 @@ void kvi_jobs_peer_answered(kvi_jobs *jobs, uint64_t node)
     if (!p)
         return;
     p->answered_ns = jobs->cluster->now_ns;
-    p->lost = false;
+    kvi_retry_reset(&p->lost);
 }
 
 bool kvi_jobs_peer_loses_writes(const kvi_jobs *jobs, uint64_t node)
 {
     const kvi_jobs_peer *p = find(jobs, node);
 
-    return p && p->lost;
+    return p && p->lost.tries > 0;
 }
 
 bool kvi_jobs_peer_is_avoided(const kvi_jobs *jobs, uint64_t node)
 {
     const kvi_jobs_peer *p = find(jobs, node);
 
-    return p && p->lost && jobs->cluster->now_ns < p->try_ns;
+    return p && !kvi_retry_is_due(&p->lost, jobs->cluster->now_ns);
 }
 
 void kvi_jobs_peer_tried(kvi_jobs *jobs, uint64_t node)
 {
     kvi_jobs_peer *p = find(jobs, node);
 
-    if (p && p->lost && jobs->cluster->now_ns >= p->try_ns) {
-        p->try_pause_ns = kvi_min_u64(2 * p->try_pause_ns, TRY_MAX_NS);
-        p->try_ns = jobs->cluster->now_ns + p->try_pause_ns;
-    }
+    if (p && p->lost.tries > 0 && kvi_retry_is_due(&p->lost, jobs->cluster->now_ns))
+        kvi_retry_tried(&p->lost, AVOID, jobs->cluster->now_ns);
 }

@@ -14,17 +14,16 @@ typedef struct kvi_jobs_peer {
     kvi_latency votes;      /* of promises in strong keyspaces, which may be synced */
     kvi_latency forwarding; /* of writes that the peer coordinates */
     uint64_t answered_ns;   /* when it last answered such a write */
-    bool lost;              /* a write was not answered in time, and none has been since */
-    uint64_t try_ns;        /* lost: when the next write may go to it although another node is
-                               available */
-    uint64_t try_pause_ns;  /* lost: the pause after that attempt */
-    uint64_t introduced;    /* clients only: the session of the peer that knows this client as an
+    /* Has tries if a write was not answered in time, and none has been since. When it is due, a
+     * write may go to the peer although another node is available. */
+    kvi_retry lost;
+    uint64_t introduced;   /* clients only: the session of the peer that knows this client as an
                                origin */
-    uint64_t introduce_ns;  /* clients only: when to introduce this client again */
-    uint64_t next_seq;      /* of FORWARDs to the peer. Starts at a random number, which no earlier
+    uint64_t introduce_ns; /* clients only: when to introduce this client again */
+    uint64_t next_seq;     /* of FORWARDs to the peer. Starts at a random number, which no earlier
                                session has used */
-    kvi_map forwards;       /* sequence number -> the kvi_job that waits for the answer */
-    uint64_t least_seq;     /* no lower sequence number is in `forwards` */
+    kvi_map forwards;      /* sequence number -> the kvi_job that waits for the answer */
+    uint64_t least_seq;    /* no lower sequence number is in `forwards` */
 } kvi_jobs_peer;
 
 void kvi_jobs_peers_deinit(kvi_jobs *jobs);

@@ -9,12 +9,15 @@
 #include "base/buf.h"
 #include "base/error.h"
 #include "base/list.h"
+#include "port/resend.h"
 #include "wire/items.h"
 
-#define KVI_REQUESTS_MAX         65536u
-#define KVI_REQUEST_RESEND_NS    (200 * KVI_MS_NS) /* pause before the first retransmission */
-#define KVI_REQUEST_POLL_NS      (50 * KVI_MS_NS)  /* between checks while no node is reachable */
-#define KVI_REQUEST_RESENDS      6u              /* retransmissions; the pause doubles each time */
+#define KVI_REQUESTS_MAX      65536u
+#define KVI_REQUEST_RESEND_NS (200 * KVI_MS_NS) /* pause before the first retransmission */
+#define KVI_REQUEST_POLL_NS   (50 * KVI_MS_NS)  /* between checks while no node is reachable */
+#define KVI_REQUEST_RESENDS   6u                /* retransmissions; the pause doubles each time */
+#define KVI_REQUEST_BACKOFF \
+    ((kvi_backoff){.first_ns = KVI_REQUEST_RESEND_NS, .max_ns = KVI_BACKOFF_UNLIMITED_NS})
 #define KVI_REQUEST_HEDGE_MIN_NS (2 * KVI_MS_NS) /* least delay of a hedged read; else the p95 */
 
 /** Upper bound of the time that is subtracted from a client's timeout for another coordinator. It

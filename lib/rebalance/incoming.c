@@ -6,6 +6,9 @@
 #include "base/check.h"
 #include "base/error.h"
 
+static const kvi_backoff BACKOFF = {.first_ns = KVI_INCOMING_PAUSE_NS,
+                                    .max_ns = KVI_INCOMING_PAUSE_MAX_NS};
+
 static const kvi_cluster *cluster_of(const kvi_incoming *m)
 {
     return m->replica->cluster;
@@ -216,9 +219,7 @@ static void pause_for(kvi_incoming *m, int err, uint64_t donor)
         m->unreached_ns = now_ns;
     if (m->unreached != 0 && now_ns - m->unreached_ns >= KVI_RELAY_PATIENCE_NS)
         ask_relay(m, donor);
-    m->pause_ns = m->pause_ns ? kvi_min_u64(2 * m->pause_ns, KVI_INCOMING_PAUSE_MAX_NS)
-                              : KVI_INCOMING_PAUSE_NS;
-    m->retry_ns = cluster_of(m)->now_ns + m->pause_ns;
+    kvi_retry_tried(&m->retry, BACKOFF, now_ns);
 }
 
 static uint64_t next(void *user)
@@ -228,7 +229,7 @@ static uint64_t next(void *user)
     uint64_t donor;
 
     follow(m);
-    if (!is_in_progress(m) || c->now_ns < m->retry_ns)
+    if (!is_in_progress(m) || !kvi_retry_is_due(&m->retry, c->now_ns))
         return 0;
     if (!kvi_trees_match_ring(m->sync->trees)) {
         pause_for(m, KV_ENOMEM, 0);
@@ -259,12 +260,12 @@ static void ended(void *user, uint64_t donor, int err, const kvi_exchange_counts
     if (err || counts->failed > 0 || counts->unknown > 0) {
         pause_for(m, err ? err : counts->failed > 0 ? KV_EUNAVAILABLE : KV_EBUSY, donor);
         m->without_trees =
-            m->without_trees || (counts->unknown > 0 && m->pause_ns == KVI_INCOMING_PAUSE_MAX_NS);
+            m->without_trees || (counts->unknown > 0 && m->retry.pause_ns == BACKOFF.max_ns);
         return;
     }
     m->err = KV_OK;
     m->unreached = 0;
-    m->pause_ns = 0;
+    kvi_retry_forgive(&m->retry);
     m->donor = m->relayed ? 0 : donor;
     m->relayed = false;
 }
@@ -273,15 +274,14 @@ void kvi_incoming_relayed(kvi_incoming *m)
 {
     m->donor = 0;
     m->relayed = true; /* also if one of them is being asked */
-    m->pause_ns = 0;
-    m->retry_ns = cluster_of(m)->now_ns;
+    kvi_retry_reset(&m->retry);
 }
 
 static uint64_t deadline(void *user)
 {
     const kvi_incoming *m = user;
 
-    return is_in_progress(m) ? m->retry_ns : UINT64_MAX;
+    return is_in_progress(m) ? m->retry.due_ns : UINT64_MAX;
 }
 
 static uint32_t ranges(void *user, uint64_t donor,

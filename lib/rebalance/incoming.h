@@ -22,6 +22,7 @@
 #define KVI_REBALANCE_INCOMING_H
 
 #include "antientropy/exchange.h"
+#include "base/retry.h"
 #include "rebalance/relay.h"
 
 #define KVI_INCOMING_PAUSE_NS        (20 * KVI_MS_NS) /* after a failure, doubled each time */
@@ -58,7 +59,7 @@ typedef struct kvi_incoming {
     uint32_t count;
     uint64_t donor; /* the last one that they were compared with */
     uint32_t next_space, next_partition;
-    uint64_t retry_ns, pause_ns;
+    kvi_retry retry;
 } kvi_incoming;
 
 void kvi_incoming_init(kvi_incoming *m, kvi_replica *r, kvi_exchange *sync, kvi_relay *relay);

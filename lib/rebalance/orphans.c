@@ -7,8 +7,12 @@
 
 #include "base/check.h"
 #include "base/error.h"
+#include "base/retry.h"
 #include "replica/key.h"
 #include "replica/page.h"
+
+static const kvi_backoff RESCAN = {.first_ns = 2 * KVI_ORPHANS_RETRY_NS,
+                                   .max_ns = KVI_ORPHANS_PERIOD_NS};
 
 static const kvi_cluster *cluster_of(const kvi_orphans *s)
 {
@@ -91,8 +95,7 @@ static void end_walk(kvi_orphans *s)
     } else if (is_leaving(cluster_of(s))) { /* the ring waits for this node */
         rest(s, KVI_ORPHANS_RETRY_NS);
     } else { /* most obstacles are brief, such as a write to the partition */
-        s->retry_ns =
-            kvi_min_u64(2 * kvi_max_u64(s->retry_ns, KVI_ORPHANS_RETRY_NS), KVI_ORPHANS_PERIOD_NS);
+        s->retry_ns = kvi_backoff_next_ns(RESCAN, s->retry_ns);
         rest(s, s->retry_ns);
     }
 }

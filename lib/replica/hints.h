@@ -16,6 +16,7 @@
 #define KVI_REPLICA_HINTS_H
 
 #include "base/map.h"
+#include "base/retry.h"
 #include "replica/update.h"
 
 #define KVI_HINTS_COUNT_MAX  (1u << 20)          /* hints of this node, for all owners */
@@ -41,7 +42,7 @@ typedef struct kvi_hint_owner {
     uint32_t scan_settled; /* hints that the current scan has delivered or deleted */
     uint64_t delivered;    /* hints delivered since the last log line about them */
     int64_t scan_began_ms, scan_oldest_ms;
-    uint64_t pause_ns, resume_ns;
+    kvi_retry retry;
 } kvi_hint_owner;
 
 typedef struct kvi_hints {

@@ -30,9 +30,9 @@ enum kvi_strong_state {
 
 /** A voter in the current round. */
 typedef struct kvi_strong_voter {
-    uint8_t sends;
     bool answered;
-    uint64_t asked_ns, resend_ns;
+    uint64_t asked_ns;
+    kvi_retry resend;
 } kvi_strong_voter;
 
 /** What this node remembers of a key that it has written, and the queue of its writes. */

@@ -6,6 +6,9 @@
 #include "replica/removals.h"
 #include "strong/impl.h"
 
+static const kvi_backoff BACKOFF = {.first_ns = KVI_STRONG_PAUSE_NS,
+                                    .max_ns = KVI_STRONG_PAUSE_MAX_NS};
+
 /* Tries again because another proposer was faster, or the voters had different ballots. From the
  * second time on, after a random pause. There is also a pause if a version was refused: the voters
  * have then promised to accept that of another node, which needs the time of a round for it. */
@@ -13,7 +16,7 @@ static void back_off(kvi_strong *s)
 {
     kvi_cluster *cluster = s->job.cluster;
     unsigned pauses = s->tries++;
-    uint64_t longest = KVI_STRONG_PAUSE_NS << kvi_min_size(pauses, KVI_STRONG_PAUSE_DOUBLINGS);
+    uint64_t longest = kvi_backoff_ns(BACKOFF, pauses);
 
     if (s->state == KVI_STRONG_ACCEPTING)
         longest = kvi_max_u64(longest, 2 * kvi_strong_votes_ns(s));

@@ -5,10 +5,8 @@
 #include "base/error.h"
 #include "strong/impl.h"
 
-static uint64_t pause_ns(const kvi_strong_voter *voter)
-{
-    return KVI_REQUEST_RESEND_NS << kvi_min_size(voter->sends - 1u, KVI_STRONG_DOUBLINGS);
-}
+static const kvi_backoff RESEND = {.first_ns = KVI_REQUEST_RESEND_NS,
+                                   .max_ns = KVI_STRONG_RESEND_MAX_NS};
 
 /* Asks a voter for its vote in the current round. */
 static void ask(kvi_strong *s, unsigned i)
@@ -36,18 +34,16 @@ static void ask(kvi_strong *s, unsigned i)
         /* A put that was proposed needs the promise to learn its outcome. */
         if (request.kind == KVI_PAXOS_PREPARE && kvi_strong_puts(s) && !s->first)
             r->flags = KVI_WIRE_REGISTER_PUTS;
-    } else if (s->request && s->reads == 1 && voter->sends == 0 && i != s->full) {
+    } else if (s->request && s->reads == 1 && voter->resend.tries == 0 && i != s->full) {
         r->flags = KVI_WIRE_REGISTER_BRIEF; /* one version is enough */
     }
-    voter->asked_ns = voter->sends == 0 ? kvi_strong_now(s) : voter->asked_ns;
-    if (voter->sends < UINT8_MAX)
-        voter->sends++;
-    voter->resend_ns = kvi_cluster_repeat_ns(jobs->cluster, node, pause_ns(voter));
+    voter->asked_ns = voter->resend.tries == 0 ? kvi_strong_now(s) : voter->asked_ns;
+    kvi_retry_sent(&voter->resend, RESEND, jobs->cluster, node);
     if (node != jobs->cluster->self)
         jobs->effects->ops->send(jobs->effects, node, &m);
     else if (kvi_replication_vote(jobs->replication, r,
                                   s->state == KVI_STRONG_ACCEPTING && kvi_strong_regains(s)))
-        voter->resend_ns = kvi_strong_now(s) + KVI_STRONG_REFUSED_NS;
+        voter->resend.due_ns = kvi_strong_now(s) + KVI_STRONG_REFUSED_NS;
 }
 
 /* --- which voters ----------------------------------------------------------------------------- */
@@ -108,7 +104,7 @@ void kvi_strong_note_latency(kvi_strong *s, unsigned i)
 {
     kvi_latency *latency = s->state <= KVI_STRONG_PREPARING ? latency_of(s, i) : NULL;
 
-    if (latency && s->voter[i].sends == 1)
+    if (latency && s->voter[i].resend.tries == 1)
         kvi_latency_took(latency, kvi_strong_now(s) - s->voter[i].asked_ns);
 }
 
@@ -141,12 +137,10 @@ uint64_t kvi_strong_ask_due(kvi_strong *s)
 
         if (voter->answered || !(s->asked >> i & 1) || !kvi_node_reachable(cluster, node))
             continue; /* the job runs when a node has become reachable */
-        if (voter->sends > 0 && cluster->now_ns >= voter->resend_ns && node != cluster->self &&
-            cluster->in_transit(cluster->user, node, s->job.id)) /* a large version takes time */
-            voter->resend_ns = kvi_cluster_repeat_ns(cluster, node, pause_ns(voter));
-        if (voter->sends == 0 || cluster->now_ns >= voter->resend_ns)
+        if (voter->resend.tries == 0 ||
+            kvi_retry_is_overdue(&voter->resend, cluster, node, s->job.id))
             ask(s, i);
-        next = kvi_min_u64(next, voter->resend_ns);
+        next = kvi_min_u64(next, voter->resend.due_ns);
     }
     return next;
 }

@@ -279,7 +279,7 @@ static void follow_ring(kvi_strong *s)
         kvi_electorate_equal(&now, &s->voters)) {
         s->voters.epoch = now.epoch;
         for (unsigned i = 0; i < s->voters.count; i++)
-            s->voter[i].resend_ns = 0;
+            s->voter[i].resend.due_ns = 0;
     } else {
         s->state = KVI_STRONG_WAITING;
         s->resume_ns = 0;
@@ -354,7 +354,7 @@ static void take_error(kvi_strong *s, unsigned i, int err)
 
     s->unreadable |= err == KV_ECORRUPT ? bit : 0;
     s->no_space |= err == KV_ENOSPC ? bit : 0;
-    s->voter[i].resend_ns = kvi_strong_now(s) + KVI_STRONG_REFUSED_NS;
+    s->voter[i].resend.due_ns = kvi_strong_now(s) + KVI_STRONG_REFUSED_NS;
     s->ask_all_ns = 0;
     if (err == KV_ENOSPC && kvi_strong_puts(s) &&
         !kvi_electorate_is_quorum(&s->voters, kvi_electorate_all(&s->voters) & ~s->no_space))

@@ -55,21 +55,21 @@
 #include "jobs/job.h"
 #include "replica/register.h"
 
-#define KVI_STRONG_READS           3u        /* rounds of READING before PREPARING */
-#define KVI_STRONG_PAUSE_NS        KVI_MS_NS /* after the first interruption; doubled */
-#define KVI_STRONG_PAUSE_DOUBLINGS 8u        /* how often */
-#define KVI_STRONG_DOUBLINGS       6u        /* of the pause before a message is sent again */
-#define KVI_STRONG_SKIP_MAX        4096u /* ballots that an attempt skips, one per ms of its age */
-#define KVI_STRONG_RESERVE_NS      (2 * KVI_SECOND_NS) /* 6: or a quarter of the time-out */
+#define KVI_STRONG_READS         3u        /* rounds of READING before PREPARING */
+#define KVI_STRONG_PAUSE_NS      KVI_MS_NS /* after the first interruption; doubled */
+#define KVI_STRONG_PAUSE_MAX_NS  (256 * KVI_MS_NS)
+#define KVI_STRONG_RESEND_MAX_NS (64 * KVI_REQUEST_RESEND_NS) /* longest pause before a resend */
+#define KVI_STRONG_SKIP_MAX      4096u /* ballots that an attempt skips, one per ms of its age */
+#define KVI_STRONG_RESERVE_NS    (2 * KVI_SECOND_NS) /* 6: or a quarter of the time-out */
 /* For how long a write uses the promise that came with the last one. */
-#define KVI_STRONG_PROMISE_NS      (5 * KVI_SECOND_NS)
+#define KVI_STRONG_PROMISE_NS    (5 * KVI_SECOND_NS)
 /* Pause before a voter that could not vote is asked again. */
-#define KVI_STRONG_REFUSED_NS      (10 * KVI_MS_NS)
-#define KVI_STRONG_LATE_NS         (10 * KVI_MS_NS) /* least time for the last voters of a round */
+#define KVI_STRONG_REFUSED_NS    (10 * KVI_MS_NS)
+#define KVI_STRONG_LATE_NS       (10 * KVI_MS_NS) /* least time for the last voters of a round */
 /* Longest wait of a refresh for all replicas. */
-#define KVI_STRONG_LINGER_NS       (500 * KVI_MS_NS)
-#define KVI_STRONG_REFRESH_NS      (5 * KVI_SECOND_NS) /* time-out of a refresh */
-#define KVI_STRONG_KEYS_BYTES      ((size_t)4 << 20)   /* of idle keys that are remembered */
+#define KVI_STRONG_LINGER_NS     (500 * KVI_MS_NS)
+#define KVI_STRONG_REFRESH_NS    (5 * KVI_SECOND_NS) /* time-out of a refresh */
+#define KVI_STRONG_KEYS_BYTES    ((size_t)4 << 20)   /* of idle keys that are remembered */
 
 _Static_assert(KVI_STRONG_PROMISE_NS / KVI_MS_NS + KV_TIMEOUT_DEFAULT_MS <=
                    KVI_REGISTER_KEEP_MS / 2,

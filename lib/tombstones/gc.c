@@ -9,6 +9,9 @@
 #include "replica/register.h"
 #include "ring/preference.h"
 
+static const kvi_backoff RESEND = {.first_ns = KVI_GC_RESEND_NS,
+                                   .max_ns = KVI_BACKOFF_UNLIMITED_NS};
+
 static void gathered(kvi_gc_scan *g);
 
 /* --- expired values of strong keyspaces ------------------------------------------------------- */
@@ -174,7 +177,7 @@ static void send_question(kvi_gc *c)
 
     m.u.collect.items.count = remove ? c->item_count : g->item_count;
     m.u.collect.items.bytes = kvi_buf_slice(remove ? &c->items : &g->items);
-    c->resend_ns = r->cluster->now_ns + (KVI_GC_RESEND_NS << c->sends++);
+    kvi_retry_tried(&c->resend, RESEND, r->cluster->now_ns);
     for (uint32_t i = 0; i < c->member_count; i++) {
         if (c->members[i].answered)
             continue;
@@ -191,7 +194,7 @@ static void ask(kvi_gc *c, enum kvi_gc_state state)
 {
     c->state = state;
     c->id = kvi_replica_new_id(c->replica);
-    c->sends = 0;
+    kvi_retry_forgive(&c->resend);
     send_question(c);
 }
 
@@ -473,7 +476,7 @@ static uint64_t due_ns(const void *module)
         return UINT64_MAX;
     if (c->state == KVI_GC_PAUSED)
         return kvi_gc_scan_may_find(g) ? c->resume_ns : UINT64_MAX;
-    return c->state == KVI_GC_GATHERING ? kvi_gc_scan_deadline(g) : c->resend_ns;
+    return c->state == KVI_GC_GATHERING ? kvi_gc_scan_deadline(g) : c->resend.due_ns;
 }
 
 static void tick(void *module)
@@ -486,7 +489,7 @@ static void tick(void *module)
         kvi_gc_scan_tick(&c->garbage);
     else if (is_outdated(c))
         give_up(c, 0);
-    else if (c->sends < KVI_GC_SENDS)
+    else if (c->resend.tries < KVI_GC_SENDS)
         send_question(c);
     else
         give_up(c, missing(c));

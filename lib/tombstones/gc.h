@@ -78,6 +78,7 @@
 #ifndef KVI_TOMBSTONES_GC_H
 #define KVI_TOMBSTONES_GC_H
 
+#include "base/retry.h"
 #include "port/timer.h"
 #include "replica/replica.h"
 #include "tombstones/gc_scan.h"
@@ -135,8 +136,8 @@ typedef struct kvi_gc {
     uint64_t folded;      /* version vectors pruned by them */
 
     uint64_t id, epoch, generation, least; /* least: the next generation has to be higher */
-    unsigned sends, tries;
-    uint64_t resend_ns;
+    unsigned tries;
+    kvi_retry resend;
     kvi_gc_member *members;
     uint32_t member_count, waiting; /* number of members without an answer */
     bool agreed[KVI_GC_BATCH_KEYS];

@@ -13,6 +13,9 @@
 #include "ring/preference.h"
 #include "vclock/hlc.h"
 
+static const kvi_backoff RESCAN = {.first_ns = KVI_GC_SCAN_PAUSE_NS,
+                                   .max_ns = KVI_GC_SCAN_PAUSE_MAX_NS};
+
 _Static_assert(KVI_GC_GRACE_MS >= KVI_HLC_DRIFT_MAX_MS,
                "what has expired here has expired everywhere");
 _Static_assert(KVI_GC_BATCH_KEYS <= KVI_WIRE_COLLECT_MAX, "a batch is one message");
@@ -236,7 +239,8 @@ static int begin_walk(kvi_gc_scan *g, uint32_t space, uint32_t partition)
 
 static bool is_due(const kvi_gc_scan *g, const kvi_gc_scan_range *range)
 {
-    return range->ripe_ms <= g->cluster->wall_ms && range->next_ns <= g->cluster->now_ns &&
+    return range->ripe_ms <= g->cluster->wall_ms &&
+           kvi_retry_is_due(&range->rescan, g->cluster->now_ns) &&
            (g->item_count == 0 || range->space == g->item_space);
 }
 
@@ -400,10 +404,9 @@ static void end_walk(kvi_gc_scan *g, bool through)
         range->ripe_ms = g->cluster->wall_ms;
     else
         range->ripe_ms = g->ripe_ms < range->ripe_ms ? g->ripe_ms : range->ripe_ms;
-    range->rest_ns = worth || range->rest_ns == 0
-                         ? KVI_GC_SCAN_PAUSE_NS
-                         : kvi_min_u64(2 * range->rest_ns, KVI_GC_SCAN_PAUSE_MAX_NS);
-    range->next_ns = g->cluster->now_ns + range->rest_ns;
+    if (worth)
+        kvi_retry_reset(&range->rescan);
+    kvi_retry_tried(&range->rescan, RESCAN, g->cluster->now_ns);
 }
 
 static void next_page(kvi_gc_scan *g);

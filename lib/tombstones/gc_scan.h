@@ -26,6 +26,7 @@
 #define KVI_TOMBSTONES_GC_SCAN_H
 
 #include "base/map.h"
+#include "base/retry.h"
 #include "replica/update.h"
 
 #define KVI_GC_GRACE_MS           (10 * KVI_MINUTE_MS)
@@ -49,7 +50,7 @@ typedef struct kvi_gc_scan_range {
     uint64_t fresh, gone; /* added and removed since the last scan began */
     bool noted;           /* something that is garbage, or will be, was written since then */
     int64_t ripe_ms;      /* nothing is ripe before this time */
-    uint64_t next_ns, rest_ns;
+    kvi_retry rescan;
 } kvi_gc_scan_range;
 
 typedef struct kvi_gc_scan {

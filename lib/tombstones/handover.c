@@ -7,9 +7,15 @@
 #include "base/bytes.h"
 #include "replica/placement.h"
 
+static const kvi_backoff ASK = {.first_ns = KVI_HANDOVER_PAUSE_NS,
+                                .max_ns = KVI_HANDOVER_PAUSE_MAX_NS};
+
+static const kvi_backoff POLL = {.first_ns = KVI_HANDOVER_POLL_NS,
+                                 .max_ns = KVI_HANDOVER_PAUSE_MAX_NS};
+
 void kvi_handover_init(kvi_handover *h, kvi_replica *r)
 {
-    *h = (kvi_handover){.replica = r, .poll_ns = UINT64_MAX};
+    *h = (kvi_handover){.replica = r, .poll.due_ns = UINT64_MAX};
 }
 
 void kvi_handover_deinit(kvi_handover *h)
@@ -53,7 +59,7 @@ static uint64_t pick_donor(const kvi_handover *h, uint32_t partition)
     uint64_t donor = 0;
 
     for (unsigned i = 0; i < list.count; i++) {
-        uint64_t node = list.nodes[(h->round + i) % list.count];
+        uint64_t node = list.nodes[(h->ask.tries + i) % list.count];
 
         if (kvi_ring_is_lost_or_missed(c->ring, node))
             continue;
@@ -119,9 +125,7 @@ static void ask_round(kvi_handover *h)
     for (uint32_t i = 0; i < h->count; i++)
         if (!h->items[i].asked)
             ask_donor(h, pick_donor(h, h->items[i].partition), i);
-    h->pause_ns = h->round++ == 0 ? KVI_HANDOVER_PAUSE_NS
-                                  : kvi_min_u64(2 * h->pause_ns, KVI_HANDOVER_PAUSE_MAX_NS);
-    h->ask_ns = h->replica->cluster->now_ns + h->pause_ns;
+    kvi_retry_tried(&h->ask, ASK, h->replica->cluster->now_ns);
 }
 
 /* Stores the generations that were answered, again if that has failed. Removes the items whose
@@ -131,8 +135,8 @@ static void store_answers(kvi_handover *h)
     kvi_generations *all = &h->replica->generations;
     const kvi_cluster *c = h->replica->cluster;
     uint32_t kept = 0;
+    bool waits = false;
 
-    h->poll_ns = UINT64_MAX;
     for (uint32_t i = 0; i < h->count; i++) {
         const kvi_handover_item *item = &h->items[i];
         kvi_wire_generation heard = {range_of(c->ring, item->partition), item->generation};
@@ -141,12 +145,15 @@ static void store_answers(kvi_handover *h)
             continue;
         if (item->answered) {
             kvi_generations_receive(all, &heard);
-            h->poll_ns = c->now_ns + h->poll_pause_ns;
+            waits = true;
         }
         h->items[kept++] = *item;
     }
     h->count = kept;
-    h->poll_pause_ns = kvi_min_u64(2 * h->poll_pause_ns, KVI_HANDOVER_PAUSE_MAX_NS);
+    if (waits)
+        kvi_retry_tried(&h->poll, POLL, c->now_ns);
+    else
+        h->poll.due_ns = UINT64_MAX;
 }
 
 /* --- messages --------------------------------------------------------------------------------- */
@@ -188,8 +195,7 @@ static void take_answer(kvi_handover *h, uint64_t from, kvi_slice list)
             continue;
         item->answered = true;
         item->generation = kvi_get_u64(bytes + 4);
-        h->poll_ns = c->now_ns;
-        h->poll_pause_ns = KVI_HANDOVER_POLL_NS;
+        kvi_retry_reset(&h->poll);
     }
 }
 
@@ -215,7 +221,7 @@ static uint64_t due_ns(const void *module)
         return UINT64_MAX;
     if (h->epoch != 0 && h->epoch != kvi_ring_epoch(h->replica->cluster->ring))
         return 0;
-    return kvi_min_u64(h->ask_ns, h->poll_ns);
+    return kvi_min_u64(h->ask.due_ns, h->poll.due_ns);
 }
 
 static void tick(void *module)
@@ -234,14 +240,14 @@ static void tick(void *module)
     if (c->now_ns < due_ns(h))
         return;
     if (h->epoch != kvi_ring_epoch(c->ring) && !list_items(h)) {
-        h->ask_ns = c->now_ns + KVI_HANDOVER_PAUSE_MAX_NS;
+        h->ask.due_ns = c->now_ns + KVI_HANDOVER_PAUSE_MAX_NS;
         return;
     }
-    if (c->now_ns >= h->poll_ns)
+    if (kvi_retry_is_due(&h->poll, c->now_ns))
         store_answers(h);
     if (h->count == 0)
         all->handed_epoch = h->epoch;
-    else if (c->now_ns >= h->ask_ns)
+    else if (kvi_retry_is_due(&h->ask, c->now_ns))
         ask_round(h);
 }
 

@@ -18,6 +18,7 @@
 #ifndef KVI_TOMBSTONES_HANDOVER_H
 #define KVI_TOMBSTONES_HANDOVER_H
 
+#include "base/retry.h"
 #include "port/timer.h"
 #include "replica/replica.h"
 
@@ -39,9 +40,8 @@ typedef struct kvi_handover {
     uint64_t epoch;           /* of the document that the items are for; 0: none */
     kvi_handover_item *items; /* sorted by partition */
     uint32_t count;
-    unsigned round;
-    uint64_t ask_ns, pause_ns;
-    uint64_t poll_ns, poll_pause_ns;
+    kvi_retry ask;  /* each try asks other donors */
+    kvi_retry poll; /* each try checks whether the answers are durable */
 } kvi_handover;
 
 void kvi_handover_init(kvi_handover *h, kvi_replica *r);

@@ -5,9 +5,13 @@
 
 #include "base/bytes.h"
 #include "base/check.h"
+#include "base/retry.h"
 #include "replica/key.h"
 #include "replica/page.h"
 #include "ring/preference.h"
+
+static const kvi_backoff BACKOFF = {.first_ns = KVI_REPORTS_PAUSE_NS,
+                                    .max_ns = KVI_REPORTS_PAUSE_MAX_NS};
 
 _Static_assert(KVI_REPORTS_SENT_MAX <= KVI_WIRE_FORMER_MAX, "the knowledge is one message");
 
@@ -325,9 +329,8 @@ static void exchange(kvi_reports *s)
     kvi_cluster *c = s->replica->cluster;
     uint64_t partner = pick_partner(c);
 
-    s->pause_ns = s->sent_changes != s->holders.changes
-                      ? KVI_REPORTS_PAUSE_NS
-                      : kvi_min_u64(2 * s->pause_ns, KVI_REPORTS_PAUSE_MAX_NS);
+    s->pause_ns =
+        kvi_backoff_next_ns(BACKOFF, s->sent_changes != s->holders.changes ? 0 : s->pause_ns);
     s->sent_changes = s->holders.changes;
     s->sent_ns = c->now_ns;
     if (partner != c->self && c->reachable(c->user, partner))

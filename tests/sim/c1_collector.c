@@ -40,7 +40,7 @@ static void hurry(c1_cluster *c)
             continue;
         gc->resume_ns = gc->garbage.first_ns = 0;
         KVI_MAP_EACH(at, &gc->garbage.ranges)
-            ((kvi_gc_scan_range *)kvi_map_at(&gc->garbage.ranges, at)->value)->next_ns = 0;
+            ((kvi_gc_scan_range *)kvi_map_at(&gc->garbage.ranges, at)->value)->rescan.due_ns = 0;
     }
 }
 

@@ -5,7 +5,7 @@
 
 #include <criterion/criterion.h>
 
-static const kvi_backoff BACKOFF = {10, 70};
+static const kvi_backoff BACKOFF = {.first_ns = 10, .max_ns = 70};
 
 Test(retry, pause_doubles_up_to_the_limit)
 {
@@ -23,9 +23,18 @@ Test(retry, pause_doubles_up_to_the_limit)
     }
 }
 
+Test(retry, pause_can_grow_by_half)
+{
+    const kvi_backoff slow = {.first_ns = 8, .max_ns = 20, .by_half = true};
+
+    cr_assert_eq(kvi_backoff_next_ns(slow, 8), 12);
+    cr_assert_eq(kvi_backoff_ns(slow, 2), 18);
+    cr_assert_eq(kvi_backoff_ns(slow, 3), 20);
+}
+
 Test(retry, many_tries_do_not_overflow)
 {
-    const kvi_backoff unlimited = {3, KVI_BACKOFF_UNLIMITED_NS};
+    const kvi_backoff unlimited = {.first_ns = 3, .max_ns = KVI_BACKOFF_UNLIMITED_NS};
     kvi_retry r = {0};
 
     for (unsigned i = 0; i < 200; i++) {

@@ -7,7 +7,7 @@
 
 enum { SELF = 1, NEAR, FAR, ROUND_TRIP = 300, ID = 77 };
 
-static const kvi_backoff BACKOFF = {10, 40};
+static const kvi_backoff BACKOFF = {.first_ns = 10, .max_ns = 40};
 static uint64_t id_in_transit;
 static kvi_cluster cluster;
 
