@@ -2,7 +2,7 @@
  * Opens and closes the node above the engine of a placed store; see placed.h for the contract.
  *
  * The identity of the new session is on disk before the node sends its first message
- * (membership/identity.h). The node cannot ensure that itself, because it never blocks.
+ * (identity/record.h). The node cannot ensure that itself, because it never blocks.
  */
 #include "api/placed.h"
 #include "api/policy.h"
@@ -10,8 +10,8 @@
 #include "api/wait.h"
 #include "base/check.h"
 #include "base/error.h"
-#include "membership/backup.h"
-#include "membership/lineage.h"
+#include "identity/backup.h"
+#include "identity/lineage.h"
 
 #define RECORDS  5u /* records that opening a store may write, each with a copy */
 #define UPGRADED 4u /* other records, of which a store of 9eb56f1 has no copies */
@@ -93,7 +93,7 @@ static int split(kvi_api_store *s)
 }
 
 /** Notes where the last session has ended, and whether it has lost votes because it had no log
- *  (membership/lineage.h). Durable by the write of the identity. */
+ *  (identity/lineage.h). Durable by the write of the identity. */
 static int continue_lineage(kvi_api_store *s, const kvi_api_settings *set,
                             const kvi_node_identity *id)
 {
@@ -123,7 +123,7 @@ static int continue_lineage(kvi_api_store *s, const kvi_api_settings *set,
     return kvi_api_write(s, &w);
 }
 
-/** Records that the store is opened from a backup (membership/backup.h). Durable by the write of
+/** Records that the store is opened from a backup (identity/backup.h). Durable by the write of
  *  the identity. */
 static int note_backup(kvi_api_store *s, const kvi_api_settings *set, const kvi_node_config *c)
 {

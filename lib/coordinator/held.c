@@ -1,6 +1,6 @@
 /*
  * Holds the requests of clients while a node that has restarted asks the other members whether its
- * directory is up to date (node/watermarks.h).
+ * directory is up to date (identity/watermarks.h).
  *
  * A request waits for at most half of its time-out. So a node that no member answers still serves
  * the requests that need no other replica.

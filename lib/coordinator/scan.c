@@ -190,7 +190,7 @@ static void scan_own(kvi_scanner *s, kvi_replica_page *p)
 {
     kvi_jobs *jobs = s->job.jobs;
     bool may_lack = jobs->cluster->restored && !s->request->alone &&
-                    kvi_cluster_is_strong(jobs->cluster, s->request->space); /* node/restored.h */
+                    kvi_cluster_is_strong(jobs->cluster, s->request->space); /* repair/restored.h */
     int err = KV_EBUSY; /* or the scan of an earlier, slow round is still running */
 
     if (!s->scanning && !may_lack)

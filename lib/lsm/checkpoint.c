@@ -10,7 +10,7 @@
  *    (kvi_manifest_roll()). Before that the directory has no store; after it, a complete one.
  * 4. The new directory is locked meanwhile, like that of an open store.
  * 5. The copy of a placed store is marked as a copy, with a number of its own, because the node
- *    identity in it belongs to the original directory (membership/identity.h).
+ *    identity in it belongs to the original directory (identity/record.h).
  * 6. A store that is open read-only cannot flush. Its logs are included, and the copy replays them.
  *    They are copied, not linked, because the next session writes to them.
  */

@@ -14,9 +14,9 @@
  *    deleted when disk space is low.
  * 3. Compactions skip tables with missing ranges and work around them (pick_unblock.c).
  * 4. The node of a placed store asks which ranges are missing, fetches their data from other
- *    replicas, writes it again, and reports that (node/table_repair.h). Then the table with missing
- *    ranges is removed. Data under it is older than the lost data. So if the table may have had a
- *    version of a key, and no newer one exists, a delete replaces the lost version.
+ *    replicas, writes it again, and reports that (repair/table_repair.h). Then the table with
+ *    missing ranges is removed. Data under it is older than the lost data. So if the table may have
+ *    had a version of a key, and no newer one exists, a delete replaces the lost version.
  * 5. A table that the disk fails to read stays in place, because a later read may succeed. Until
  *    then, reads of that part fail, and the table is checked again from time to time. Only a placed
  *    store treats a block that the disk cannot read as lost, because replicas can have all of it.

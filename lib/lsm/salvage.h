@@ -8,7 +8,7 @@
  *    manifest is in force, no file in the directory is changed or deleted, so after a crash the
  *    directory can be salvaged again.
  * 3. After that, each damaged file is renamed to NAME.damaged. The store never opens it again.
- * 4. A placed store counts as a copy afterwards (membership/directory.h), because it may have
+ * 4. A placed store counts as a copy afterwards (identity/directory.h), because it may have
  *    forgotten its votes and acknowledged writes.
  * 5. A read-only salvage changes nothing on disk: everything that was read stays in memory.
  *

@@ -32,9 +32,10 @@
 
 static int create_ring(kvi_membership *m, kvi_ring **out)
 {
-    kvi_os_rand *rand = m->env->rand;
-    kvi_ring_params p = {.bits = m->founding.ring_bits ? m->founding.ring_bits : RING_BITS_DEFAULT,
-                         .policy = m->founding.policy};
+    kvi_os_rand *rand = m->local->rand;
+    kvi_ring_params p = {.bits =
+                             m->bootstrap.ring_bits ? m->bootstrap.ring_bits : RING_BITS_DEFAULT,
+                         .policy = m->bootstrap.policy};
     int err = rand->fill(rand, p.uuid, sizeof p.uuid);
 
     if (!err)
@@ -43,9 +44,14 @@ static int create_ring(kvi_membership *m, kvi_ring **out)
         err = kvi_os_rand_numbers(rand, p.secret, 2);
     if (err)
         return err;
-    p.first =
-        (kvi_ring_member){m->identity.node_id, m->weight, m->zone, m->advertise, 0, false, false};
-    return kvi_ring_create(m->env->mem, &p, out);
+    p.first = (kvi_ring_member){m->cluster->self,
+                                m->local->join.weight,
+                                m->local->join.zone,
+                                m->local->advertise,
+                                0,
+                                false,
+                                false};
+    return kvi_ring_create(m->mem, &p, out);
 }
 
 static int create(kvi_membership *m)
@@ -55,12 +61,12 @@ static int create(kvi_membership *m)
 
     if (err)
         return err;
-    if (!kvi_adopt_begin(m, ring)) { /* it comes into force in the next step */
+    if (!kvi_document_write(m, ring)) { /* it comes into force in the next step */
         kvi_ring_free(ring);
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a ring document");
     }
-    m->join_at = UINT64_MAX;
-    (void)snprintf(m->why, sizeof m->why, "the cluster is being created");
+    m->local->join.at = UINT64_MAX;
+    (void)snprintf(m->local->why, sizeof m->local->why, "the cluster is being created");
     return KV_OK;
 }
 
@@ -69,37 +75,19 @@ static int create(kvi_membership *m)
 bool kvi_bootstrap_is_unused(const kvi_membership *m)
 {
 
-    return m->ring && m->transport && !m->gone && !m->client.is &&
-           !kvi_membership_is_used(m->ring) && kvi_ring_member_of(m->ring, m->identity.node_id);
+    return m->ring && m->local->has_network && !m->local->gone && !m->cluster->outside &&
+           !kvi_ring_is_used(m->ring) && kvi_ring_member_of(m->ring, m->cluster->self);
 }
 
 /** Returns true if cluster `a` comes before `b` (4). */
 static bool comes_before(const kvi_ring *a, const kvi_ring *b)
 {
-    int rank_a = kvi_membership_is_used(a) ? 2 : kvi_ring_epoch(a) > 1;
-    int rank_b = kvi_membership_is_used(b) ? 2 : kvi_ring_epoch(b) > 1;
+    int rank_a = kvi_ring_is_used(a) ? 2 : kvi_ring_epoch(a) > 1;
+    int rank_b = kvi_ring_is_used(b) ? 2 : kvi_ring_epoch(b) > 1;
 
     if (rank_a != rank_b)
         return rank_a > rank_b;
     return memcmp(kvi_ring_uuid(a), kvi_ring_uuid(b), KVI_WIRE_UUID_LEN) < 0;
-}
-
-/** Returns true if the keyspaces from `first` up to, but not including, `end` have any entry, or
- *  cannot be read. */
-static bool has_any(const kvi_membership *m, uint32_t first, uint32_t end)
-{
-    uint8_t from[KVI_KEYSPACE_PREFIX_MAX], to[KVI_KEYSPACE_PREFIX_MAX];
-    const kvi_lsm_bounds bounds = {{from, kvi_keyspace_put_prefix(from, first)},
-                                   {to, kvi_keyspace_put_prefix(to, end)}};
-    kvi_lsm_iter *it;
-    kvi_lsm_entry e;
-    int err = kvi_lsm_iter_open(m->lsm, &bounds, KVI_LSM_SEQ_LATEST, &it);
-
-    if (err)
-        return true;
-    err = kvi_lsm_iter_next(it, &e);
-    kvi_lsm_iter_close(it);
-    return err != KV_ENOTFOUND;
 }
 
 bool kvi_bootstrap_may_switch(const kvi_membership *m, const kvi_ring *other)
@@ -107,22 +95,18 @@ bool kvi_bootstrap_may_switch(const kvi_membership *m, const kvi_ring *other)
 
     return kvi_bootstrap_is_unused(m) &&
            kvi_ring_first_bits(other) == kvi_ring_first_bits(m->ring) &&
-           comes_before(other, m->ring) && m->vote_count == 0 && m->port->is_idle(m->user) &&
-           !has_any(m, KVI_KEYSPACE_DEFAULT, KVI_KEYSPACE_TREES) &&
-           !has_any(m, KVI_KEYSPACE_PLACED_NAMED, KVI_KEYSPACE_COPIES);
-}
-
-bool kvi_bootstrap_is_switching(const kvi_membership *m)
-{
-    return m->next && m->ring &&
-           memcmp(kvi_ring_uuid(m->next), kvi_ring_uuid(m->ring), KVI_WIRE_UUID_LEN) != 0;
+           comes_before(other, m->ring) && m->decisions->vote_count == 0 &&
+           m->local->port->is_idle(m->local->user) &&
+           !m->local->port->has_data(m->local->user, KVI_KEYSPACE_DEFAULT, KVI_KEYSPACE_TREES) &&
+           !m->local->port->has_data(m->local->user, KVI_KEYSPACE_PLACED_NAMED,
+                                     KVI_KEYSPACE_COPIES);
 }
 
 /* --- asking for admission --------------------------------------------------------------------- */
 
 static bool is_other(const kvi_membership *m, uint32_t seed)
 {
-    return strcmp(m->seeds[seed], m->advertise) != 0;
+    return strcmp(m->local->join.seeds[seed], m->local->advertise) != 0;
 }
 
 /** Returns true if a reachable member of this node's cluster has this address. */
@@ -133,18 +117,18 @@ static bool is_ours(const kvi_membership *m, const char *address)
 
     for (uint32_t i = 0; i < count; i++)
         if (strcmp(members[i].address, address) == 0 &&
-            kvi_membership_reaches(m, members[i].node_id))
+            kvi_local_reaches(m->local, members[i].node_id))
             return true;
     return false;
 }
 
 static void ask_seeds(kvi_membership *m)
 {
-    if (m->join_proof == 0)
-        m->join_proof = KVI_JOIN_BOOTSTRAP;
-    for (uint32_t i = 0; i < m->seed_count; i++)
-        if (is_other(m, i) && !is_ours(m, m->seeds[i]))
-            kvi_membership_send_join(m, m->seeds[i]);
+    if (m->local->join.proof == 0)
+        m->local->join.proof = KVI_JOIN_BOOTSTRAP;
+    for (uint32_t i = 0; i < m->local->join.seed_count; i++)
+        if (is_other(m, i) && !is_ours(m, m->local->join.seeds[i]))
+            kvi_local_send_join(m->local, m->local->join.seeds[i]);
 }
 
 static void ask_silent_members(kvi_membership *m)
@@ -153,19 +137,19 @@ static void ask_silent_members(kvi_membership *m)
     const kvi_ring_member *members = kvi_ring_members(m->ring, &count);
 
     for (uint32_t i = 0; i < count; i++)
-        if (!kvi_membership_reaches(m, members[i].node_id))
-            kvi_membership_send_join(m, members[i].address);
+        if (!kvi_local_reaches(m->local, members[i].node_id))
+            kvi_local_send_join(m->local, members[i].address);
 }
 
 void kvi_bootstrap_tick_unused(kvi_membership *m)
 {
-    if (m->cluster->now_ns < m->founding.ask_again_at)
+    if (m->cluster->now_ns < m->bootstrap.ask_again_at)
         return;
-    m->founding.ask_again_at = UINT64_MAX;
+    m->bootstrap.ask_again_at = UINT64_MAX;
     if (!kvi_bootstrap_is_unused(m))
         return;
-    m->founding.ask_again_at = m->cluster->now_ns + KVI_BOOTSTRAP_UNUSED_PERIOD_NS;
-    if (m->next)
+    m->bootstrap.ask_again_at = m->cluster->now_ns + KVI_BOOTSTRAP_UNUSED_PERIOD_NS;
+    if (m->local->next)
         return;
     ask_seeds(m);
     ask_silent_members(m);
@@ -180,12 +164,12 @@ static void ask_back(kvi_membership *m, kvi_slice address)
         return;
     memcpy(text, address.data, address.len);
     text[address.len] = '\0';
-    kvi_membership_send_join(m, text);
+    kvi_local_send_join(m->local, text);
 }
 
 bool kvi_bootstrap_yields(kvi_membership *m, const kvi_wire_join *join)
 {
-    if (join->proof != KVI_JOIN_BOOTSTRAP || join->node_id >= m->identity.node_id ||
+    if (join->proof != KVI_JOIN_BOOTSTRAP || join->node_id >= m->cluster->self ||
         !kvi_bootstrap_is_unused(m) || kvi_ring_epoch(m->ring) != 1)
         return false;
     ask_back(m, join->address);
@@ -196,14 +180,14 @@ int kvi_bootstrap_open(kvi_membership *m, const kvi_membership_config *config)
 {
     bool asks = false;
 
-    m->founding = (kvi_bootstrap){.policy = config->policy, .ring_bits = config->ring_bits};
-    for (uint32_t i = 0; i < m->seed_count; i++)
+    m->bootstrap = (kvi_bootstrap){.policy = config->policy, .ring_bits = config->ring_bits};
+    for (uint32_t i = 0; i < m->local->join.seed_count; i++)
         asks |= is_other(m, i);
     if (!asks)
         return create(m);
-    m->founding.at = m->cluster->now_ns + KVI_BOOTSTRAP_ASK_NS;
-    m->join_at = 0;
-    (void)snprintf(m->why, sizeof m->why,
+    m->bootstrap.at = m->cluster->now_ns + KVI_BOOTSTRAP_ASK_NS;
+    m->local->join.at = 0;
+    (void)snprintf(m->local->why, sizeof m->local->why,
                    "the seeds are asked for an existing cluster before a new one is created");
     return KV_OK;
 }
@@ -212,38 +196,38 @@ void kvi_bootstrap_tick(kvi_membership *m)
 {
     uint64_t now = m->cluster->now_ns;
 
-    KVI_ASSERT(!m->ring && m->founding.at != 0);
-    if (m->next)
+    KVI_ASSERT(!m->ring && m->bootstrap.at != 0);
+    if (m->local->next)
         return;
-    if (now >= m->founding.at) {
-        m->founding.at = 0;
+    if (now >= m->bootstrap.at) {
+        m->bootstrap.at = 0;
         if (!create(m))
             return;
-        (void)snprintf(m->why, sizeof m->why, "%s", kvi_error_detail());
-        kvi_membership_log(m, KV_LOG_ERROR, "cluster-not-created",
-                           kvi_log_text("error", kvi_error_detail()));
-        m->founding.at = now + KVI_BOOTSTRAP_ASK_NS;
+        (void)snprintf(m->local->why, sizeof m->local->why, "%s", kvi_error_detail());
+        kvi_local_log(m->local, KV_LOG_ERROR, "cluster-not-created",
+                      kvi_log_text("error", kvi_error_detail()));
+        m->bootstrap.at = now + KVI_BOOTSTRAP_ASK_NS;
     }
-    if (now < m->join_at)
+    if (now < m->local->join.at)
         return;
     ask_seeds(m);
-    m->join_at = now + KVI_BOOTSTRAP_PERIOD_NS;
+    m->local->join.at = now + KVI_BOOTSTRAP_PERIOD_NS;
 }
 
 void kvi_bootstrap_join_received(kvi_membership *m, const kvi_wire_join *join)
 {
-    if (m->founding.at == 0 || join->proof != KVI_JOIN_BOOTSTRAP ||
-        join->node_id >= m->identity.node_id)
+    if (m->bootstrap.at == 0 || join->proof != KVI_JOIN_BOOTSTRAP ||
+        join->node_id >= m->cluster->self)
         return;
-    m->founding.at = m->cluster->now_ns + KVI_BOOTSTRAP_ASK_NS;
+    m->bootstrap.at = m->cluster->now_ns + KVI_BOOTSTRAP_ASK_NS;
     ask_back(m, join->address);
 }
 
 void kvi_bootstrap_cancel(kvi_membership *m)
 {
-    if (m->founding.at == 0)
+    if (m->bootstrap.at == 0)
         return;
-    m->founding.at = 0;
-    kvi_membership_log(m, KV_LOG_WARN, "joins-instead-of-creating",
-                       kvi_log_id("node", m->identity.node_id));
+    m->bootstrap.at = 0;
+    kvi_local_log(m->local, KV_LOG_WARN, "joins-instead-of-creating",
+                  kvi_log_id("node", m->cluster->self));
 }

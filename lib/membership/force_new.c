@@ -28,58 +28,60 @@ static void written(kvi_record_write *w, int err)
 {
     kvi_membership *m = w->user;
 
-    m->lost_busy = false;
+    m->lost.writing = false;
     if (!err)
-        m->lost_written = (uint32_t)((w->bytes.len - HEAD_LEN) / 8);
+        m->lost.written = (uint32_t)((w->bytes.len - HEAD_LEN) / 8);
     if (err)
-        kvi_membership_log(m, KV_LOG_ERROR, "record-not-written", kvi_log_text("record", "lost"),
-                           kvi_log_text("error", kvi_error_name(err)));
-    if (!err && m->lost_written != m->lost_count)
+        kvi_local_log(m->local, KV_LOG_ERROR, "record-not-written", kvi_log_text("record", "lost"),
+                      kvi_log_text("error", kvi_error_name(err)));
+    if (!err && m->lost.written != m->lost.count)
         begin_write(m);
     else
-        kvi_plans_loss_recorded(m, err);
+        m->lost.done(m, err);
 }
 
 static void begin_write(kvi_membership *m)
 {
-    kvi_record_write *w = &m->lost_write;
+    kvi_record_write *w = &m->lost.write;
 
     KVI_ASSERT(w->bytes.cap >= KVI_RECORD_LOST_MAX);
-    m->lost_busy = true;
+    m->lost.writing = true;
     w->bytes.data[0] = KVI_RECORD_VERSION;
-    kvi_put_u64(w->bytes.data + 1, m->lost_epoch);
-    for (uint32_t i = 0; i < m->lost_count; i++)
-        kvi_put_u64(w->bytes.data + HEAD_LEN + 8 * (size_t)i, m->lost[i]);
-    w->bytes.len = HEAD_LEN + 8 * (size_t)m->lost_count;
+    kvi_put_u64(w->bytes.data + 1, m->lost.epoch);
+    for (uint32_t i = 0; i < m->lost.count; i++)
+        kvi_put_u64(w->bytes.data + HEAD_LEN + 8 * (size_t)i, m->lost.nodes[i]);
+    w->bytes.len = HEAD_LEN + 8 * (size_t)m->lost.count;
     w->done = written;
     w->user = m;
-    kvi_record_begin(m, KVI_RECORD_LOST, w);
+    kvi_record_begin(m->identity, KVI_RECORD_LOST, w);
 }
 
 static bool is_noted(const kvi_membership *m, uint64_t node)
 {
-    for (uint32_t i = 0; i < m->lost_count; i++)
-        if (m->lost[i] == node)
+    for (uint32_t i = 0; i < m->lost.count; i++)
+        if (m->lost.nodes[i] == node)
             return true;
     return false;
 }
 
-bool kvi_force_new_record_lost(kvi_membership *m, uint64_t node)
+bool kvi_force_new_record_lost(kvi_membership *m, uint64_t node,
+                               void (*done)(kvi_membership *m, int err))
 {
     uint64_t epoch = kvi_ring_epoch(m->ring);
 
-    if (kvi_voters_reach_majority(m) || kvi_membership_reaches(m, node) ||
+    if (kvi_voters_reach_majority(m->decisions) || kvi_local_reaches(m->local, node) ||
         !kvi_ring_member_of(m->ring, node))
         return false;
-    if (m->lost_epoch != epoch)
-        m->lost_count = m->lost_written = 0;
-    m->lost_epoch = epoch;
+    if (m->lost.epoch != epoch)
+        m->lost.count = m->lost.written = 0;
+    m->lost.epoch = epoch;
+    m->lost.done = done;
     if (!is_noted(m, node)) {
-        if (m->lost_count == KVI_RING_STEPS_MAX)
+        if (m->lost.count == KVI_RING_STEPS_MAX)
             return false;
-        m->lost[m->lost_count++] = node;
+        m->lost.nodes[m->lost.count++] = node;
     }
-    if (!m->lost_busy && m->lost_written != m->lost_count) /* also after a failed write */
+    if (!m->lost.writing && m->lost.written != m->lost.count) /* also after a failed write */
         begin_write(m);
     return true;
 }
@@ -87,7 +89,7 @@ bool kvi_force_new_record_lost(kvi_membership *m, uint64_t node)
 /* Reads the record. Ignores it if it is of another epoch. */
 static int read_noted(kvi_membership *m, kvi_lsm *lsm, const kvi_ring *ring)
 {
-    kvi_buf *bytes = &m->lost_write.bytes;
+    kvi_buf *bytes = &m->lost.write.bytes;
     int err = kvi_record_read(lsm, KVI_RECORD_LOST, bytes);
 
     if (!err && (bytes->len < HEAD_LEN || bytes->len > KVI_RECORD_LOST_MAX ||
@@ -97,10 +99,10 @@ static int read_noted(kvi_membership *m, kvi_lsm *lsm, const kvi_ring *ring)
         return err == KV_ENOTFOUND ? KV_OK : err;
     if (kvi_get_u64(bytes->data + 1) != kvi_ring_epoch(ring))
         return KV_OK;
-    m->lost_epoch = kvi_ring_epoch(ring);
-    m->lost_count = m->lost_written = (uint32_t)((bytes->len - HEAD_LEN) / 8);
-    for (uint32_t i = 0; i < m->lost_count; i++)
-        m->lost[i] = kvi_get_u64(bytes->data + HEAD_LEN + 8 * (size_t)i);
+    m->lost.epoch = kvi_ring_epoch(ring);
+    m->lost.count = m->lost.written = (uint32_t)((bytes->len - HEAD_LEN) / 8);
+    for (uint32_t i = 0; i < m->lost.count; i++)
+        m->lost.nodes[i] = kvi_get_u64(bytes->data + HEAD_LEN + 8 * (size_t)i);
     return KV_OK;
 }
 
@@ -120,21 +122,22 @@ int kvi_force_new_open(kvi_membership *m, kvi_lsm *lsm, bool restored, const kvi
     kvi_ring *next;
     int err = read_noted(m, lsm, ring);
 
-    if (err || !restored || m->lost_count == 0 || m->gone)
+    if (err || !restored || m->lost.count == 0 || m->local->gone)
         return err;
     if (!majority_is_lost(m, ring)) {
-        kvi_membership_log(m, KV_LOG_WARN, "majority-not-lost",
-                           kvi_log_number("declared_lost", m->lost_count));
+        kvi_local_log(m->local, KV_LOG_WARN, "majority-not-lost",
+                      kvi_log_number("declared_lost", m->lost.count));
         return KV_OK;
     }
-    err = kvi_ring_force_new(ring, m->lost, m->lost_count, &next);
+    err = kvi_ring_force_new(ring, m->lost.nodes, m->lost.count, &next);
     if (err)
         return err;
-    kvi_membership_log(m, KV_LOG_WARN, "goes-on-without-majority",
-                       kvi_log_number("declared_lost", m->lost_count),
-                       kvi_log_number("epoch", kvi_ring_epoch(next)));
-    (void)snprintf(m->why, sizeof m->why, "the cluster continues without the nodes that are lost");
-    if (!kvi_adopt_begin(m, next)) {
+    kvi_local_log(m->local, KV_LOG_WARN, "goes-on-without-majority",
+                  kvi_log_number("declared_lost", m->lost.count),
+                  kvi_log_number("epoch", kvi_ring_epoch(next)));
+    (void)snprintf(m->local->why, sizeof m->local->why,
+                   "the cluster continues without the nodes that are lost");
+    if (!kvi_document_write(m, next)) {
         kvi_ring_free(next);
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a ring document");
     }

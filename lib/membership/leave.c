@@ -19,17 +19,17 @@
 #include "base/bytes.h"
 #include "base/check.h"
 #include "base/error.h"
+#include "decisions/join_proof.h"
 #include "membership/impl.h"
-#include "membership/join_proof.h"
 
 static void set_removed(kvi_membership *m)
 {
-    m->gone = true;
-    (void)snprintf(m->why, sizeof m->why,
+    m->local->gone = true;
+    (void)snprintf(m->local->why, sizeof m->local->why,
                    "node %016" PRIx64
                    " was removed from the cluster: to join as a new node, open the store again, or,"
                    " after kv_leave(), one in a new directory",
-                   m->identity.node_id);
+                   m->cluster->self);
 }
 
 static void written(kvi_record_write *w, int err)
@@ -37,34 +37,35 @@ static void written(kvi_record_write *w, int err)
     const kvi_membership *m = w->user;
 
     if (err)
-        kvi_membership_log(m, KV_LOG_ERROR, "record-not-written", kvi_log_text("record", "removed"),
-                           kvi_log_text("error", kvi_error_name(err)));
+        kvi_local_log(m->local, KV_LOG_ERROR, "record-not-written",
+                      kvi_log_text("record", "removed"),
+                      kvi_log_text("error", kvi_error_name(err)));
 }
 
 void kvi_leave_removed(kvi_membership *m, uint64_t epoch)
 {
     kvi_record_write *w = &m->removed_write;
 
-    if (m->gone || m->closing || kvi_client_members_rejoin(m))
+    if (m->local->gone || m->local->closing || kvi_rejoin_begin(m))
         return;
     KVI_ASSERT(m->ring && epoch > kvi_ring_epoch(m->ring) &&
                w->bytes.cap >= KVI_RECORD_REMOVED_LEN);
     set_removed(m);
-    kvi_membership_log(m, KV_LOG_INFO, "removed-from-cluster",
-                       kvi_log_id("node", m->identity.node_id), kvi_log_number("epoch", epoch));
+    kvi_local_log(m->local, KV_LOG_INFO, "removed-from-cluster",
+                  kvi_log_id("node", m->cluster->self), kvi_log_number("epoch", epoch));
     w->bytes.data[0] = KVI_RECORD_VERSION;
     kvi_put_u64(w->bytes.data + 1, epoch);
     w->bytes.len = KVI_RECORD_REMOVED_LEN;
     w->done = written;
     w->user = m;
-    kvi_record_begin(m, KVI_RECORD_REMOVED, w);
-    m->port->cancel(m->user);
+    kvi_record_begin(m->identity, KVI_RECORD_REMOVED, w);
+    m->local->port->cancel(m->local->user);
     kvi_plans_end_fulfilled(m);
 }
 
 bool kvi_leave_notice_received(kvi_membership *m, uint64_t from)
 {
-    const kvi_peer *peer = kvi_peers_find(m->peers, from);
+    const kvi_peer *peer = kvi_peers_find(m->local->peers, from);
 
     if (!m->ring || !peer || peer->epoch <= kvi_ring_epoch(m->ring))
         return false;
@@ -76,16 +77,7 @@ bool kvi_leave_is_proved(const kvi_membership *m, const kvi_wire_join_answer *an
 {
 
     return answer->err == KV_ENOENT &&
-           answer->proof == kvi_join_proof(m->ring, KVI_JOIN_ANY, m->identity.node_id, "");
-}
-
-void kvi_leave_end_client(kvi_membership *m)
-{
-
-    KVI_ASSERT(m->client.is);
-    m->gone = true;
-    (void)snprintf(m->why, sizeof m->why, "the client has left the cluster: open the store again");
-    m->port->cancel(m->user);
+           answer->proof == kvi_join_proof(m->ring, KVI_JOIN_ANY, m->cluster->self, "");
 }
 
 int kvi_leave_open(kvi_membership *m, kvi_lsm *lsm)
@@ -102,7 +94,7 @@ int kvi_leave_open(kvi_membership *m, kvi_lsm *lsm)
 
 bool kvi_leave_is_removal(const kvi_membership *m, const kvi_ring *ring)
 {
-    const kvi_ring_member *self = kvi_ring_member_of(ring, m->identity.node_id);
+    const kvi_ring_member *self = kvi_ring_member_of(ring, m->cluster->self);
 
     return m->ring && (!self || self->lost) &&
            memcmp(kvi_ring_uuid(ring), kvi_ring_uuid(m->ring), KVI_WIRE_UUID_LEN) == 0 &&
@@ -120,14 +112,14 @@ void kvi_leave_notify(kvi_membership *m, uint64_t node, const char *address, uin
                           .detail = {detail, sizeof detail - 1},
                           .proof = kvi_join_proof(m->ring, KVI_JOIN_ANY, node, "")}};
 
-    kvi_peers_send_to_session(m->peers, address, session_id, &msg);
+    kvi_peers_send_to_session(m->local->peers, address, session_id, &msg);
 }
 
 void kvi_leave_notify_sender(kvi_membership *m, const kvi_wire_header *h, const char *address)
 {
     const kvi_ring_member *member;
 
-    if (!m->ring || m->gone || m->client.is || address[0] == '\0' ||
+    if (!m->ring || m->local->gone || m->cluster->outside || address[0] == '\0' ||
         m->cluster->now_ns < m->notify_sender_at || h->epoch >= kvi_ring_epoch(m->ring) ||
         memcmp(h->uuid, kvi_ring_uuid(m->ring), KVI_WIRE_UUID_LEN) != 0)
         return;

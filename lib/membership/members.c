@@ -15,17 +15,17 @@ static void member_changed(kvi_membership *m, kvi_peer *peer, enum kvi_gossip_st
     };
 
     m->members_changed = true;
-    m->counters.suspicions += state == KVI_GOSSIP_SUSPECT;
-    m->counters.deaths += state == KVI_GOSSIP_DEAD;
-    m->counters.returns += state == KVI_GOSSIP_ALIVE && peer->state != KVI_GOSSIP_UNKNOWN;
+    m->local->counters.suspicions += state == KVI_GOSSIP_SUSPECT;
+    m->local->counters.deaths += state == KVI_GOSSIP_DEAD;
+    m->local->counters.returns += state == KVI_GOSSIP_ALIVE && peer->state != KVI_GOSSIP_UNKNOWN;
     peer->state = (uint8_t)state;
-    kvi_membership_log(m, KV_LOG_INFO, events[state], kvi_log_id("node", peer->node),
-                       kvi_log_text("address", peer->address));
+    kvi_local_log(m->local, KV_LOG_INFO, events[state], kvi_log_id("node", peer->node),
+                  kvi_log_text("address", peer->address));
 }
 
 void kvi_members_report_change(kvi_membership *m, kvi_peer *peer)
 {
-    enum kvi_gossip_state state = kvi_gossip_state(m->gossip, peer->node);
+    enum kvi_gossip_state state = kvi_gossip_state(m->local->gossip, peer->node);
 
     KVI_ASSERT(peer->member);
     if (peer->state != (uint8_t)state)
@@ -34,34 +34,26 @@ void kvi_members_report_change(kvi_membership *m, kvi_peer *peer)
 
 void kvi_members_follow_gossip(kvi_membership *m, kvi_peer *peer)
 {
-    const char *address = kvi_gossip_address(m->gossip, peer->node);
-    uint64_t session_id = kvi_gossip_session_id(m->gossip, peer->node), last;
+    const char *address = kvi_gossip_address(m->local->gossip, peer->node);
+    uint64_t session_id = kvi_gossip_session_id(m->local->gossip, peer->node), last;
     uint32_t incarnation;
 
     if (address && address[0] != '\0')
         kvi_peer_set_address(peer, address);
-    if (peer->member && kvi_gossip_last_session(m->gossip, peer->node, &last, &incarnation) &&
+    if (peer->member &&
+        kvi_gossip_last_session(m->local->gossip, peer->node, &last, &incarnation) &&
         incarnation != peer->incarnation) {
         peer->incarnation = incarnation;
-        kvi_last_sessions_changed(m);
+        kvi_last_sessions_changed(m->identity);
     }
     if (peer->member && session_id != 0 && peer->session_id != 0 &&
         peer->session_id != session_id) {
         m->cluster->restarts++;
-        if (m->client.is)
+        if (m->cluster->outside)
             peer->epoch = 0;
     }
     if (session_id != 0)
-        kvi_peer_set_session(m->peers, peer, session_id);
+        kvi_peer_set_session(m->local->peers, peer, session_id);
     if (peer->member)
         kvi_members_report_change(m, peer);
-}
-
-const char *kvi_addresses_current(const kvi_membership *m, const kvi_ring_member *member)
-{
-    const char *known = member->node_id == m->identity.node_id && !m->transport
-                            ? NULL
-                            : kvi_gossip_address(m->gossip, member->node_id);
-
-    return known && known[0] != '\0' ? known : member->address;
 }

@@ -13,8 +13,6 @@
 #include "ring/ring.h"
 #include "wire/message.h"
 
-#define KVI_SEEDS_MAX 64u
-
 /** Finds a named keyspace, or creates it. Ends when it is in the ring document of this node, or
  *  with an error: KV_ECONFLICT (it has another policy), KV_ETOOBIG (there are too many),
  *  KV_EUNAVAILABLE (no majority of the voters answered in time).
@@ -74,19 +72,5 @@ typedef struct kvi_plan_request {
     bool granted; /* a voter has answered that the change is decided */
     bool noted;   /* ends when the record of lost nodes is written (force_new.c) */
 } kvi_plan_request;
-
-#define KVI_BLOCKER_TEXT_MAX 400u
-
-/** How far the plan in progress has got, by what this node has heard from the members. */
-typedef struct kvi_plan_state {
-    uint64_t epoch, plan;
-    uint64_t bytes_done, bytes;
-    uint64_t partitions_done, partitions;
-    uint32_t ring_partitions, splits;
-    uint64_t stored;                /* estimated bytes in the stores of all members */
-    uint32_t held;                  /* number of members that the next stage waits for */
-    uint64_t waits_for;             /* if held is not 0: one of them */
-    char why[KVI_BLOCKER_TEXT_MAX]; /* if held is not 0: why it is waited for, as a text */
-} kvi_plan_state;
 
 #endif

@@ -7,8 +7,8 @@
 
 #include "base/check.h"
 #include "base/error.h"
-#include "membership/features.h"
 #include "membership/impl.h"
+#include "peers/features.h"
 
 static void ask_end(kvi_space_request *ask, int err)
 {
@@ -72,7 +72,7 @@ static int send_add(kvi_membership *m, kvi_space_request *ask)
                                     .policy =
                                         wire_policy(ask->policy ? ask->policy : &space->policy)};
 
-    return kvi_requests_send(m, &change, ask->tries++);
+    return kvi_decisions_request(m->decisions, &change, ask->tries++);
 }
 
 /** An older voter would take the message for a malformed one, and could not answer. */
@@ -80,15 +80,15 @@ static int send_drop(kvi_membership *m, kvi_space_request *ask)
 {
     const kvi_wire_change change = {
         .id = ask->change_id, .what = KVI_WIRE_CHANGE_DROP_SPACE, .space = ask->id};
-    uint64_t voter = kvi_voters_pick(m, ask->tries);
+    uint64_t voter = kvi_voters_pick(m->decisions, ask->tries);
 
-    if (kvi_features_known(m, voter) && !kvi_features_has(m, voter, KVI_FEATURE_DROP))
+    if (kvi_features_known(m->local, voter) && !kvi_features_has(m->local, voter, KVI_FEATURE_DROP))
         return kvi_error_set(KV_ENOTSUP,
                              "the node at %s runs an older version, which does not support "
                              "dropping keyspaces: upgrade it first",
                              kvi_ring_member_of(m->ring, voter)->address);
-    if (!kvi_features_unanswered(m, voter))
-        return kvi_requests_send(m, &change, ask->tries++);
+    if (!kvi_features_unanswered(m->local, voter))
+        return kvi_decisions_request(m->decisions, &change, ask->tries++);
     ask->tries++;
     return KV_OK;
 }
@@ -96,7 +96,7 @@ static int send_drop(kvi_membership *m, kvi_space_request *ask)
 /** Sends the request to a voter. May end it. */
 static void ask_send(kvi_membership *m, kvi_space_request *ask)
 {
-    int err = kvi_voters_check_majority(m);
+    int err = kvi_voters_check_majority(m->decisions);
 
     ask->resend_at = m->cluster->now_ns + KVI_CHANGE_RESEND_NS;
     if (!err)
@@ -110,7 +110,7 @@ void kvi_spaces_request(kvi_membership *m, kvi_space_request *ask)
     uint64_t now = m->cluster->now_ns;
 
     KVI_ASSERT(ask->timeout_ns > 0);
-    kvi_list_push_back(&m->asks, &ask->link);
+    kvi_list_push_back(&m->space_requests, &ask->link);
     ask->deadline = ask->timeout_ns > UINT64_MAX - now ? UINT64_MAX : now + ask->timeout_ns;
     ask->change_id = ++m->next_change_id;
     ask->resend_at = now;
@@ -128,7 +128,7 @@ static void ask_tick(kvi_membership *m, kvi_space_request *ask)
         return;
     if (now >= ask->deadline && !m->ring)
         ask_end(ask, kvi_error_set(KV_EUNAVAILABLE, "this node is not a member of a cluster: %s",
-                                   m->why));
+                                   m->local->why));
     else if (now >= ask->deadline)
         ask_end(ask, kvi_error_set(KV_EUNAVAILABLE, "%s",
                                    ask->detail[0] ? ask->detail
@@ -139,7 +139,7 @@ static void ask_tick(kvi_membership *m, kvi_space_request *ask)
 
 bool kvi_spaces_receive_answer(kvi_membership *m, const kvi_wire_change_answer *answer)
 {
-    KVI_LIST_EACH(l, &m->asks) {
+    KVI_LIST_EACH(l, &m->space_requests) {
         kvi_space_request *ask = KVI_CONTAINER_OF(l, kvi_space_request, link);
 
         if (ask->change_id != answer->id)
@@ -157,9 +157,9 @@ bool kvi_spaces_receive_answer(kvi_membership *m, const kvi_wire_change_answer *
 
 void kvi_spaces_end_fulfilled(kvi_membership *m)
 {
-    kvi_list *l = m->asks.next;
+    kvi_list *l = m->space_requests.next;
 
-    while (l != &m->asks) {
+    while (l != &m->space_requests) {
         kvi_space_request *ask = KVI_CONTAINER_OF(l, kvi_space_request, link);
 
         l = l->next;
@@ -169,9 +169,9 @@ void kvi_spaces_end_fulfilled(kvi_membership *m)
 
 void kvi_spaces_tick(kvi_membership *m)
 {
-    kvi_list *l = m->asks.next;
+    kvi_list *l = m->space_requests.next;
 
-    while (l != &m->asks) {
+    while (l != &m->space_requests) {
         kvi_space_request *ask = KVI_CONTAINER_OF(l, kvi_space_request, link);
 
         l = l->next;
@@ -183,7 +183,7 @@ uint64_t kvi_spaces_deadline(const kvi_membership *m)
 {
     uint64_t first = UINT64_MAX;
 
-    KVI_LIST_EACH(l, &m->asks) {
+    KVI_LIST_EACH(l, &m->space_requests) {
         const kvi_space_request *ask = KVI_CONTAINER_OF(l, kvi_space_request, link);
 
         first = kvi_min_u64(first, ask->deadline);
@@ -195,7 +195,7 @@ uint64_t kvi_spaces_deadline(const kvi_membership *m)
 
 void kvi_spaces_close(kvi_membership *m)
 {
-    while (!kvi_list_empty(&m->asks))
-        ask_end(KVI_LIST_FIRST(&m->asks, kvi_space_request, link),
+    while (!kvi_list_empty(&m->space_requests))
+        ask_end(KVI_LIST_FIRST(&m->space_requests, kvi_space_request, link),
                 kvi_error_set(KV_ECANCELED, "the store is being closed"));
 }

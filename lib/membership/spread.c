@@ -6,7 +6,7 @@
  *    on within their ranges in the same way, at once. So no node sends to more than a few others.
  * 2. Nothing is repeated. A member that was missed by that gets the document from the next node
  *    that it talks to, because each envelope names its sender's epoch
- *    (kvi_membership_compare_epoch()). For that each node keeps the deltas of its last
+ *    (kvi_spread_compare_epoch()). For that each node keeps the deltas of its last
  *    KVI_SPREAD_DELTAS documents.
  * 3. A node gets the whole document if its version knows no deltas, if it is further behind, or if
  *    it asks for it because the result of a delta had the wrong checksum.
@@ -15,9 +15,9 @@
  */
 #include <string.h>
 
-#include "membership/features.h"
 #include "membership/impl.h"
-#include "membership/neighbours.h"
+#include "peers/features.h"
+#include "peers/neighbours.h"
 
 #define FANOUT 8u
 
@@ -37,7 +37,7 @@ static kvi_delta *make_room(kvi_membership *m, kvi_delta list[KVI_SPREAD_DELTAS]
     drop(&list[0]);
     memmove(list, list + 1, (KVI_SPREAD_DELTAS - 1) * sizeof *list);
     *last = (kvi_delta){.base = 0};
-    kvi_buf_init(&last->bytes, m->env->mem);
+    kvi_buf_init(&last->bytes, m->mem);
     return last;
 }
 
@@ -53,8 +53,8 @@ static kvi_delta *find(kvi_delta list[KVI_SPREAD_DELTAS], uint64_t base)
 void kvi_spread_open(kvi_membership *m)
 {
     for (unsigned i = 0; i < KVI_SPREAD_DELTAS; i++) {
-        kvi_buf_init(&m->deltas_made[i].bytes, m->env->mem);
-        kvi_buf_init(&m->deltas_received[i].bytes, m->env->mem);
+        kvi_buf_init(&m->deltas_made[i].bytes, m->mem);
+        kvi_buf_init(&m->deltas_received[i].bytes, m->mem);
     }
 }
 
@@ -72,7 +72,7 @@ static void send_delta(kvi_membership *m, uint64_t node, const kvi_wire_ring_del
 {
     const kvi_wire_message msg = {.kind = KVI_WIRE_RING_DELTA, .u.ring_delta = *delta};
 
-    kvi_membership_send(m, node, &msg);
+    kvi_local_send(m->local, node, &msg);
 }
 
 static void send_kept(kvi_membership *m, uint64_t node, const kvi_delta *d)
@@ -82,13 +82,26 @@ static void send_kept(kvi_membership *m, uint64_t node, const kvi_delta *d)
     send_delta(m, node, &delta);
 }
 
+static void send_ring(kvi_membership *m, uint64_t node)
+{
+    kvi_wire_message msg = {.kind = KVI_WIRE_RING};
+    kvi_buf document;
+
+    kvi_buf_init(&document, m->mem);
+    if (!kvi_ring_encode(m->ring, &document)) {
+        msg.u.ring.document = kvi_buf_slice(&document);
+        kvi_local_send(m->local, node, &msg);
+    }
+    kvi_buf_deinit(&document);
+}
+
 void kvi_spread_send(kvi_membership *m, uint64_t node, uint64_t epoch)
 {
     const kvi_delta *d =
-        kvi_features_has(m, node, KVI_FEATURE_DELTAS) ? find(m->deltas_made, epoch) : NULL;
+        kvi_features_has(m->local, node, KVI_FEATURE_DELTAS) ? find(m->deltas_made, epoch) : NULL;
 
     if (!d)
-        kvi_membership_send_ring(m, node);
+        send_ring(m, node);
     for (; d && d < m->deltas_made + KVI_SPREAD_DELTAS; d++)
         send_kept(m, node, d);
 }
@@ -101,8 +114,8 @@ static void send_to_group(kvi_membership *m, const kvi_ring_member *member,
 {
     delta.last = 0;
     for (; member < end && delta.last == 0; member++) {
-        if (member->lost || member->node_id == m->identity.node_id ||
-            !kvi_membership_reaches(m, member->node_id))
+        if (member->lost || member->node_id == m->cluster->self ||
+            !kvi_local_reaches(m->local, member->node_id))
             continue;
         if (member->weight > 0 && !member->missed)
             delta.last = last;
@@ -141,7 +154,7 @@ static void announce(kvi_membership *m, const kvi_ring *old, const kvi_delta *d)
     for (uint32_t i = 0; i < count; i++) {
         uint64_t node = members[i].node_id;
 
-        if (kvi_peers_find(m->peers, node) && (!by_tree || kvi_ring_is_voter(m->ring, node)))
+        if (kvi_peers_find(m->local->peers, node) && (!by_tree || kvi_ring_is_voter(m->ring, node)))
             kvi_spread_send(m, node, kvi_ring_epoch(old));
     }
     if (by_tree)
@@ -163,8 +176,48 @@ void kvi_spread_adopted(kvi_membership *m, const kvi_ring *old)
         kvi_spread_forget(m);
         d = NULL;
     }
-    if (m->proposal.epoch != 0 && m->proposal.decided)
+    if (kvi_propose_is_decided(m->decisions))
         announce(m, old, d);
+}
+
+/* --- comparing documents ---------------------------------------------------------------------- */
+
+void kvi_spread_compare_epoch(kvi_membership *m, uint64_t from, uint64_t epoch)
+{
+    uint64_t mine = kvi_ring_epoch(m->ring);
+    kvi_peer *peer = kvi_peers_find(m->local->peers, from);
+    kvi_wire_message msg = {.kind = KVI_WIRE_RING_ASK, .u.ring_ask = {mine}};
+
+    if (peer)
+        peer->epoch = epoch;
+    if (!peer || epoch == mine)
+        return;
+    if (m->local->next && epoch == kvi_ring_epoch(m->local->next))
+        return;
+    /* In a large ring the new document is still on its way to most members. */
+    if (epoch < mine && kvi_delegates_are_used(m->decisions) &&
+        m->cluster->now_ns - m->decisions->adopted_at < KVI_MEMBERSHIP_REPEAT_NS)
+        return;
+    if (epoch > mine && m->cluster->now_ns >= peer->ask_at) {
+        peer->ask_at = m->cluster->now_ns + KVI_MEMBERSHIP_REPEAT_NS;
+        kvi_local_send(m->local, from, &msg);
+    } else if (epoch < mine && !m->cluster->outside && m->cluster->now_ns >= peer->ring_at) {
+        peer->ring_at = m->cluster->now_ns + KVI_MEMBERSHIP_REPEAT_NS;
+        kvi_spread_send(m, from, epoch);
+    }
+}
+
+void kvi_spread_to_client(kvi_membership *m, const kvi_wire_header *h)
+{
+    kvi_peer *peer = kvi_peers_find(m->local->peers, h->from_node);
+
+    if (!peer)
+        return;
+    kvi_features_announce(m->local, peer);
+    if (h->epoch < kvi_ring_epoch(m->ring) && m->cluster->now_ns >= peer->ring_at) {
+        peer->ring_at = m->cluster->now_ns + KVI_CLIENT_SESSION_RESEND_NS;
+        kvi_spread_send(m, h->from_node, h->epoch);
+    }
 }
 
 /* --- receiving -------------------------------------------------------------------------------- */
@@ -173,11 +226,11 @@ void kvi_spread_receive(kvi_membership *m, uint64_t from, const kvi_wire_ring_de
 {
     kvi_delta *d;
 
-    if (!m->ring || m->gone)
+    if (!m->ring || m->local->gone)
         return;
-    if (delta->last != 0 && kvi_ring_member_of(m->ring, from) && !m->client.is)
-        pass_on(m, m->ring, m->identity.node_id, delta);
-    if (delta->base < kvi_ring_epoch(m->next ? m->next : m->ring) ||
+    if (delta->last != 0 && kvi_ring_member_of(m->ring, from) && !m->cluster->outside)
+        pass_on(m, m->ring, m->cluster->self, delta);
+    if (delta->base < kvi_ring_epoch(m->local->next ? m->local->next : m->ring) ||
         find(m->deltas_received, delta->base))
         return;
     d = make_room(m, m->deltas_received);
@@ -195,8 +248,8 @@ bool kvi_spread_take(kvi_membership *m, kvi_buf *document)
     int err = d ? kvi_ring_patch(m->ring, kvi_buf_slice(&d->bytes), document) : KV_ENOTFOUND;
 
     if (err == KV_ECORRUPT) {
-        m->counters.malformed++;
-        kvi_membership_send(m, d->from, &whole);
+        m->local->counters.malformed++;
+        kvi_local_send(m->local, d->from, &whole);
     }
     for (unsigned i = 0; i < KVI_SPREAD_DELTAS; i++)
         if (m->deltas_received[i].base <= epoch)

@@ -6,10 +6,10 @@
 #include "base/bytes.h"
 #include "base/error.h"
 
-void kvi_ballot_bound_init(kvi_ballot_bound *b, kvi_membership *m)
+void kvi_ballot_bound_init(kvi_ballot_bound *b, kvi_identity *identity)
 {
-    *b = (kvi_ballot_bound){.membership = m};
-    kvi_buf_init(&b->write.bytes, m->env->mem);
+    *b = (kvi_ballot_bound){.identity = identity};
+    kvi_buf_init(&b->write.bytes, identity->mem);
 }
 
 void kvi_ballot_bound_deinit(kvi_ballot_bound *b)
@@ -19,7 +19,7 @@ void kvi_ballot_bound_deinit(kvi_ballot_bound *b)
 
 int kvi_ballot_bound_open(kvi_ballot_bound *b, kvi_lsm *lsm)
 {
-    kvi_cluster *c = b->membership->cluster;
+    kvi_cluster *c = b->identity->cluster;
     kvi_buf *bytes = &b->write.bytes;
     int err = kvi_record_read(lsm, KVI_RECORD_BALLOTS, bytes);
 
@@ -40,11 +40,11 @@ static void raised(kvi_record_write *w, int err)
 
     b->busy = false;
     if (err)
-        kvi_effects_log(b->membership->effects, KV_LOG_ERROR, "record-not-written",
-                        kvi_log_text("record", "ballots"),
-                        kvi_log_text("error", kvi_error_name(err)));
+        kvi_local_log(b->identity->local, KV_LOG_ERROR, "record-not-written",
+                      kvi_log_text("record", "ballots"),
+                      kvi_log_text("error", kvi_error_name(err)));
     else
-        b->membership->cluster->ballots.bound = b->written;
+        b->identity->cluster->ballots.bound = b->written;
 }
 
 void kvi_ballot_bound_raise(kvi_ballot_bound *b, uint32_t bound)
@@ -60,5 +60,5 @@ void kvi_ballot_bound_raise(kvi_ballot_bound *b, uint32_t bound)
     b->busy = true;
     b->write.done = raised;
     b->write.user = b;
-    kvi_record_begin(b->membership, KVI_RECORD_BALLOTS, &b->write);
+    kvi_record_begin(b->identity, KVI_RECORD_BALLOTS, &b->write);
 }

@@ -8,16 +8,16 @@
 #ifndef KVI_NODE_BALLOT_BOUND_H
 #define KVI_NODE_BALLOT_BOUND_H
 
-#include "membership/membership.h"
+#include "identity/identity.h"
 
 typedef struct kvi_ballot_bound {
-    kvi_membership *membership;
+    kvi_identity *identity;
     kvi_record_write write; /* its bytes are the newest record; empty: there is none */
     uint32_t written;       /* the bound in these bytes, durable or not */
     bool busy;
 } kvi_ballot_bound;
 
-void kvi_ballot_bound_init(kvi_ballot_bound *b, kvi_membership *m);
+void kvi_ballot_bound_init(kvi_ballot_bound *b, kvi_identity *identity);
 /** No write may be in progress. */
 void kvi_ballot_bound_deinit(kvi_ballot_bound *b);
 

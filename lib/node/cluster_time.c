@@ -3,8 +3,8 @@
  */
 #include "node/cluster_time.h"
 
-#include "membership/features.h"
 #include "node/impl.h"
+#include "peers/features.h"
 #include "vclock/hlc.h"
 
 /* Returns the time of a clock that cannot be set, and that continues while the machine is
@@ -50,7 +50,7 @@ static bool is_near(const kvi_node *n, const kvi_peer *peer)
     bool near = !peer->distant;
 
     for (unsigned i = 0; i < KVI_CLIENT_SOURCES; i++)
-        near |= n->membership.client.hosts[i].node == peer->node;
+        near |= n->client.hosts[i].node == peer->node;
     return near;
 }
 
@@ -137,9 +137,9 @@ static bool agrees(const kvi_cluster_time *c, kvi_clock_vote vote)
 static bool lacks_clock(kvi_node *n, const kvi_peer *peer)
 {
     if (peer->features_known)
-        return !kvi_features_has(&n->membership, peer->node, KVI_FEATURE_CLOCK);
+        return !kvi_features_has(&n->local, peer->node, KVI_FEATURE_CLOCK);
     return peer->features_pause >= KVI_CLUSTER_TIME_WAIT_NS &&
-           kvi_features_unanswered(&n->membership, peer->node) && kvi_node_can_reach(n, peer->node);
+           kvi_features_unanswered(&n->local, peer->node) && kvi_node_can_reach(n, peer->node);
 }
 
 /* The clocks of the other members, for invariant 3. */
@@ -257,7 +257,7 @@ static void ask(kvi_node *n, kvi_peer *peer)
 static bool is_asked(kvi_node *n, const kvi_peer *peer)
 {
     return peer->features_known && (is_near(n, peer) || !n->clocks.wall.known) && counts(n, peer) &&
-           kvi_features_has(&n->membership, peer->node, KVI_FEATURE_CLOCK);
+           kvi_features_has(&n->local, peer->node, KVI_FEATURE_CLOCK);
 }
 
 void kvi_cluster_time_sign_of_life(kvi_node *n, kvi_peer *peer)

@@ -20,7 +20,7 @@
  * 4. Members without data are not asked, because they are programs on any machine. For the same
  *    reason, their own clock and that of a client have no vote once another node has answered.
  *    Nodes whose version does not know CLOCK are not asked either. A distant member
- *    (membership/neighbours.h) is asked only when this node meets it and does not know the time
+ *    (peers/neighbours.h) is asked only when this node meets it and does not know the time
  *    yet, or if it is a source of this client.
  * 5. A store without other nodes uses its own clock.
  * 6. A change between right, wrong and disputed is logged once it has lasted for

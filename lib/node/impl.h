@@ -9,20 +9,19 @@
 #include <stdatomic.h>
 
 #include "gossip/gossip.h"
-#include "membership/client_session.h"
+#include "identity/watermarks.h"
 #include "membership/membership.h"
 #include "node/ballot_bound.h"
 #include "node/cluster_time.h"
 #include "node/mailbox.h"
 #include "node/node.h"
-#include "node/restored.h"
-#include "node/scrub.h"
-#include "node/table_repair.h"
 #include "node/transport_allocator.h"
-#include "node/watermarks.h"
 #include "os/notifier.h"
 #include "os/thread.h"
 #include "peers/peers.h"
+#include "repair/restored.h"
+#include "repair/scrub.h"
+#include "repair/table_repair.h"
 #include "storage/storage.h"
 
 /** A write of a number to one of the node's own records. Its bytes are reserved when the node is
@@ -57,6 +56,10 @@ struct kvi_node {
     kvi_gossip_port gossip_port;
     kvi_replication *replication;
     kvi_coordinator *coordinator;
+    kvi_local local;
+    kvi_identity identity;
+    kvi_client client;
+    kvi_decisions decisions;
     kvi_membership membership;
     kvi_table_repair refetch;
     kvi_scrub scrub;
@@ -150,6 +153,11 @@ void kvi_node_send(kvi_node *n, uint64_t node, const kvi_wire_message *m);
 
 extern const kvi_membership_port kvi_node_membership_port;
 extern const kvi_mover kvi_node_mover;
+
+/* records.c */
+
+/** Implements kvi_record_encode (repair/table_repair.h). */
+int kvi_node_encode_record(void *user, char letter, kvi_buf *out);
 
 /* oversized.c */
 

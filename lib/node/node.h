@@ -19,8 +19,9 @@
 #define KVI_NODE_NODE_H
 
 #include "coordinator/coordinator.h"
+#include "decisions/decisions.h"
+#include "identity/directory.h"
 #include "lsm/lsm.h"
-#include "membership/directory.h"
 #include "membership/requests.h"
 #include "node/stats.h"
 
@@ -41,7 +42,7 @@ typedef struct kvi_node_config {
     bool ephemeral; /* the store ends with the process */
     uint8_t durability;
     size_t value_max, batch_max;
-    kvi_node_identity identity;    /* of this session, already durable (membership/identity.h) */
+    kvi_node_identity identity;    /* of this session, already durable (identity/record.h) */
     kvi_directory origin;          /* already durable, too */
     bool restored;                 /* KV_RESTORED: this session prevails over all others */
     kvi_ring_policy policy;        /* of the default keyspace of a new cluster; resolved */
@@ -113,7 +114,7 @@ const kvi_replication *kvi_node_replication(const kvi_node *n);
 /** See kvi_replication_repair(). */
 int kvi_node_repair(kvi_node *n, kvi_repair *repair) KVI_NODISCARD;
 /** Starts a request, like kvi_coordinator_begin(). Refuses it if the node was removed from its
- *  cluster, or its directory is a copy (membership/duplicate.c): then done is called from inside
+ *  cluster, or its directory is a copy (identity/duplicate.c): then done is called from inside
  *  this call. */
 void kvi_node_begin(kvi_node *n, kvi_request *request);
 /** Returns KV_MEMBER_…. */

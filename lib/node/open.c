@@ -9,9 +9,9 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "base/hash.h"
-#include "membership/features.h"
 #include "node/impl.h"
 #include "os/cancel.h"
+#include "peers/features.h"
 
 #define CLIENTS_MIN 16u         /* sessions that a node keeps with the smallest budget */
 #define QUEUE_SLACK (64u << 10) /* bytes of the largest value's key, context and fragments */
@@ -68,9 +68,9 @@ static int set_seeds(kvi_node *n, const kvi_node_config *c)
 
 static int open_gossip(kvi_node *n, const kvi_node_config *c)
 {
-    kvi_gossip_config config = {.node_id = n->membership.identity.node_id,
-                                .session_id = n->membership.identity.session_id,
-                                .incarnation = n->membership.identity.incarnation,
+    kvi_gossip_config config = {.node_id = n->cluster.self,
+                                .session_id = n->cluster.session_id,
+                                .incarnation = n->identity.stored.incarnation,
                                 .insists = c->restored,
                                 .address = n->has_transport ? n->advertise : NOWHERE,
                                 .seed = kvi_rng_next(&n->cluster.rng)};
@@ -82,7 +82,7 @@ static int open_gossip(kvi_node *n, const kvi_node_config *c)
     n->gossip_port = (kvi_gossip_port){n, kvi_node_gossip_send, kvi_node_gossip_changed,
                                        kvi_node_gossip_persist, kvi_node_gossip_duplicate};
     err = kvi_gossip_new(&n->gossip, n->env->mem, &config, n->cluster.now_ns);
-    n->membership.gossip = n->gossip;
+    n->local.gossip = n->gossip;
     return err ? err : set_seeds(n, c);
 }
 
@@ -112,14 +112,17 @@ static int open_modules(kvi_node *n, const kvi_node_config *config)
     coordinator.replication = n->replication;
     n->hlc_write.number = coordinator.hlc_bound;
     err = kvi_coordinator_new(&coordinator, &n->coordinator);
-    if (!err)
-        n->peers.last_write = kvi_coordinator_last_write(n->coordinator);
-    return err;
+    if (err)
+        return err;
+    n->peers.last_write = kvi_coordinator_last_write(n->coordinator);
+    kvi_table_repair_open(&n->refetch, config->lsm, n->replication, n->coordinator);
+    return KV_OK;
 }
 
 static int open_membership(kvi_node *n, const kvi_node_config *c)
 {
-    const kvi_membership_config config = {.seeds = c->seeds,
+    const kvi_membership_config config = {.lsm = c->lsm,
+                                          .seeds = c->seeds,
                                           .seed_count = c->seed_count,
                                           .zone = c->zone,
                                           .weight = c->weight,
@@ -168,11 +171,11 @@ static void save_watermarks(void *user)
 
 static void init_cluster(kvi_node *n, const kvi_node_config *config)
 {
-    uint64_t seed = n->membership.identity.session_id;
+    uint64_t seed = config->identity.session_id;
 
-    n->cluster.self = n->membership.identity.node_id;
-    n->cluster.session_id = n->membership.identity.session_id;
-    n->cluster.incarnation = n->membership.identity.incarnation;
+    n->cluster.self = config->identity.node_id;
+    n->cluster.session_id = config->identity.session_id;
+    n->cluster.incarnation = config->identity.incarnation;
     n->cluster.logged = config->logged;
     n->cluster.durability = config->durability;
     n->cluster.value_max = config->value_max;
@@ -205,8 +208,6 @@ static int reserve_records(kvi_node *n)
 {
     kvi_buf_init(&n->hlc_write.base.bytes, n->env->mem);
     kvi_buf_init(&n->incarnation_write.base.bytes, n->env->mem);
-    if (kvi_membership_init(&n->membership))
-        return KV_ENOMEM;
     if (kvi_buf_reserve(&n->hlc_write.base.bytes, KVI_RECORD_HLC_LEN))
         return KV_ENOMEM;
     return kvi_buf_reserve(&n->incarnation_write.base.bytes, KVI_RECORD_IDENTITY_LEN);
@@ -233,28 +234,32 @@ static void limit_peers(kvi_peers *p, const kvi_node_config *config, size_t long
                                             kvi_max_size(share / sizeof(kvi_peer), CLIENTS_MIN));
 }
 
+/** Initializes the folders of membership, from the bottom up. Needs n->cluster. */
 static void init_membership(kvi_node *n, const kvi_node_config *config)
 {
-    n->membership = (kvi_membership){.port = &kvi_node_membership_port,
-                                     .mover = config->transport ? &kvi_node_mover : NULL,
-                                     .user = n,
-                                     .env = config->env,
-                                     .effects = &n->effects,
-                                     .cluster = &n->cluster,
-                                     .peers = &n->peers,
-                                     .gossip_port = &n->gossip_port,
-                                     .lsm = config->lsm,
-                                     .transport = config->transport ? &n->transport : NULL,
-                                     .advertise = n->advertise,
-                                     .ephemeral = config->ephemeral,
-                                     .identity = config->identity,
-                                     .origin = config->origin};
+    n->local = (kvi_local){.port = &kvi_node_membership_port,
+                           .user = n,
+                           .mem = n->env->mem,
+                           .rand = n->env->rand,
+                           .effects = &n->effects,
+                           .cluster = &n->cluster,
+                           .peers = &n->peers,
+                           .gossip_port = &n->gossip_port,
+                           .advertise = n->advertise,
+                           .has_network = n->has_transport,
+                           .ephemeral = config->ephemeral};
+    kvi_identity_init(&n->identity, &n->local, &config->identity, &config->origin);
+    kvi_watermarks_init(&n->watermarks, &n->identity, &n->storage);
+    kvi_client_init(&n->client, &n->local);
+    kvi_decisions_init(&n->decisions, &n->identity, n->has_transport ? &kvi_node_mover : NULL,
+                       kvi_membership_outlet(&n->membership));
+    kvi_membership_init(&n->membership, &n->client, &n->decisions);
 }
 
-/** Needs n->membership and n->lender. inbox: the bytes that the mailbox holds. */
+/** Needs n->lender. inbox: the bytes that the mailbox holds. */
 static void init_peers(kvi_node *n, const kvi_node_config *config, size_t inbox)
 {
-    const kvi_node_identity *identity = &n->membership.identity;
+    const kvi_node_identity *identity = &config->identity;
     size_t longest = config->batch_max + KVI_NODE_ENVELOPE_SLACK;
 
     kvi_mem_init(&n->peer_mem, &n->lender.allocator);
@@ -287,7 +292,6 @@ static int node_new(const kvi_node_config *config, kvi_node **out)
     }
     n->env = env;
     n->effects.ops = &kvi_node_effects_ops;
-    init_membership(n, config);
     n->after_step = config->after_step;
     n->callbacks_due = config->callbacks_due;
     n->user = config->user;
@@ -313,12 +317,10 @@ static int node_new(const kvi_node_config *config, kvi_node **out)
     init_peers(n, config, inbox);
     kvi_storage_init(&n->storage, env, config->lsm, config->logged, wake, n);
     init_cluster(n, config);
-    kvi_table_repair_init(&n->refetch, n);
-    kvi_scrub_init(&n->scrub, n);
-    kvi_ballot_bound_init(&n->ballot_bound, &n->membership);
-    n->restored.node = n;
-    n->watermarks = (kvi_watermarks){.node = n, .send_ns = UINT64_MAX, .save_ns = UINT64_MAX};
-    kvi_buf_init(&n->watermarks.entry.bytes, env->mem);
+    init_membership(n, config);
+    kvi_table_repair_init(&n->refetch, &n->local, kvi_node_encode_record, n);
+    kvi_scrub_init(&n->scrub, &n->local, &n->storage);
+    kvi_ballot_bound_init(&n->ballot_bound, &n->identity);
     *out = n;
     return KV_OK;
 }
@@ -337,6 +339,10 @@ static void node_free(kvi_node *n)
         kvi_os_cancel_restore(cancel);
     }
     kvi_membership_close(&n->membership);
+    kvi_decisions_deinit(&n->decisions);
+    kvi_client_deinit(&n->client);
+    kvi_identity_deinit(&n->identity);
+    kvi_local_deinit(&n->local);
     if (n->coordinator)
         kvi_coordinator_free(n->coordinator);
     if (n->replication)
@@ -348,7 +354,7 @@ static void node_free(kvi_node *n)
     kvi_peers_deinit(&n->peers);
     kvi_mailbox_deinit(&n->mailbox);
     kvi_buf_deinit(&n->whole);
-    kvi_buf_deinit(&n->watermarks.entry.bytes);
+    kvi_watermarks_deinit(&n->watermarks);
     kvi_ballot_bound_deinit(&n->ballot_bound);
     kvi_buf_deinit(&n->hlc_write.base.bytes);
     kvi_buf_deinit(&n->incarnation_write.base.bytes);
@@ -374,7 +380,7 @@ void kvi_node_close(kvi_node *n)
     KVI_ASSERT(!n->threaded && !n->stepping);
     if (n->coordinator && n->started)
         give_back(n);
-    n->closing = n->membership.closing = true;
+    n->closing = n->local.closing = true;
     n->storage.closing = true;
     if (n->replication)
         kvi_replication_cancel(n->replication);
@@ -405,7 +411,7 @@ int kvi_node_open(const kvi_node_config *config, kvi_node **out)
     if (!err)
         err = open_modules(n, config);
     if (!err)
-        err = kvi_restored_open(&n->restored, config->lsm);
+        err = kvi_restored_open(&n->restored, &n->local, n->replication, config->lsm);
     if (!err)
         err = kvi_ballot_bound_open(&n->ballot_bound, config->lsm);
     if (!err)
@@ -426,8 +432,8 @@ int kvi_node_open(const kvi_node_config *config, kvi_node **out)
         return kvi_error_set(err, "%s", detail);
     }
     kvi_node_publish_stats(n);
-    kvi_node_log(n, KV_LOG_INFO, "node-opened", kvi_log_id("node", n->membership.identity.node_id),
-                 kvi_log_id("opening", n->membership.identity.session_id),
+    kvi_node_log(n, KV_LOG_INFO, "node-opened", kvi_log_id("node", n->cluster.self),
+                 kvi_log_id("opening", n->cluster.session_id),
                  kvi_log_text("address", n->advertise),
                  kvi_log_text("cluster", n->cluster.ring ? "known" : "joining"));
     *out = n;
@@ -448,12 +454,12 @@ const kvi_ring *kvi_node_ring(const kvi_node *n)
 
 uint64_t kvi_node_id(const kvi_node *n)
 {
-    return n->membership.identity.node_id;
+    return n->cluster.self;
 }
 
 const char *kvi_node_joining_detail(const kvi_node *n)
 {
-    return n->membership.why;
+    return n->local.why;
 }
 
 const kvi_replication *kvi_node_replication(const kvi_node *n)
@@ -468,12 +474,12 @@ int kvi_node_repair(kvi_node *n, kvi_repair *repair)
 
 void kvi_node_begin(kvi_node *n, kvi_request *request)
 {
-    if (!n->membership.gone) {
+    if (!n->local.gone) {
         kvi_coordinator_begin(n->coordinator, request);
         return;
     }
     request->err = KV_EUNAVAILABLE;
-    (void)snprintf(request->detail, sizeof request->detail, "%s", n->membership.why);
+    (void)snprintf(request->detail, sizeof request->detail, "%s", n->local.why);
     request->done(request);
 }
 
@@ -484,7 +490,7 @@ void kvi_node_ask_plan(kvi_node *n, kvi_plan_request *ask)
 
 void kvi_node_plan_state(const kvi_node *n, kvi_plan_state *out)
 {
-    kvi_advance_state(&n->membership, out);
+    kvi_progress_state(&n->decisions, out);
 }
 
 void kvi_node_ask_space(kvi_node *n, kvi_space_request *ask)
@@ -494,7 +500,7 @@ void kvi_node_ask_space(kvi_node *n, kvi_space_request *ask)
 
 uint64_t kvi_node_digest(const kvi_node *n)
 {
-    uint64_t digest = kvi_mix64(n->membership.identity.node_id);
+    uint64_t digest = kvi_mix64(n->cluster.self);
     kvi_buf bytes;
 
     kvi_buf_init(&bytes, n->env->mem);
@@ -509,7 +515,7 @@ uint64_t kvi_node_digest(const kvi_node *n)
         digest = kvi_mix64(digest ^ (uint64_t)member.state);
     }
     kvi_buf_deinit(&bytes);
-    if (n->membership.voted.len > 0)
-        digest = kvi_hash64(n->membership.voted.data, n->membership.voted.len, digest);
+    if (n->decisions.voted.len > 0)
+        digest = kvi_hash64(n->decisions.voted.data, n->decisions.voted.len, digest);
     return digest;
 }

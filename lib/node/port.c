@@ -6,9 +6,9 @@
 #include "base/bytes.h"
 #include "base/check.h"
 #include "base/error.h"
-#include "membership/address_check.h"
-#include "membership/features.h"
 #include "node/impl.h"
+#include "peers/address_check.h"
+#include "peers/features.h"
 
 #define ROUND_TRIP_MAX_NS (3 * KVI_SECOND_NS) /* more is measured only if a node was suspended */
 
@@ -28,13 +28,13 @@ void kvi_node_send(kvi_node *n, uint64_t node, const kvi_wire_message *m)
 {
     kvi_peer *peer = kvi_peers_find(&n->peers, node);
 
-    KVI_ASSERT(node != n->membership.identity.node_id);
-    if (!peer || n->closing || n->membership.disowned ||
+    KVI_ASSERT(node != n->cluster.self);
+    if (!peer || n->closing || n->local.disowned ||
         n->cluster.directory == KVI_DIRECTORY_CHECKING) {
         n->peers.dropped++;
         return;
     }
-    kvi_address_check_send(&n->membership, peer);
+    kvi_address_check_send(&n->local, peer);
     kvi_watermarks_precede(&n->watermarks, peer);
     kvi_peers_send(&n->peers, peer, m);
 }
@@ -94,7 +94,7 @@ bool kvi_node_can_reach(void *user, uint64_t node)
     enum kvi_gossip_state state;
     kvi_peer *peer;
 
-    if (node == n->membership.identity.node_id)
+    if (node == n->cluster.self)
         return true;
     peer = kvi_peers_find(&n->peers, node);
     state = kvi_gossip_state(n->gossip, node);
@@ -111,7 +111,7 @@ bool kvi_node_has(void *user, uint64_t node, uint64_t features)
 {
     const kvi_node *n = user;
 
-    return kvi_features_has(&n->membership, node, features);
+    return kvi_features_has(&n->local, node, features);
 }
 
 uint64_t kvi_node_serves(void *user, uint64_t node)
@@ -140,8 +140,7 @@ bool kvi_node_dead_member(void *user, uint64_t node)
 {
     const kvi_node *n = user;
 
-    return node != n->membership.identity.node_id &&
-           kvi_gossip_state(n->gossip, node) == KVI_GOSSIP_DEAD;
+    return node != n->cluster.self && kvi_gossip_state(n->gossip, node) == KVI_GOSSIP_DEAD;
 }
 
 void kvi_node_want_member(void *user, uint64_t node)
@@ -180,8 +179,8 @@ uint64_t kvi_node_open_id_of(void *user, uint64_t node)
     kvi_node *n = user;
     const kvi_peer *peer = kvi_peers_find(&n->peers, node);
 
-    if (node == n->membership.identity.node_id)
-        return n->membership.identity.session_id;
+    if (node == n->cluster.self)
+        return n->cluster.session_id;
     return peer ? peer->session_id : 0;
 }
 
@@ -189,7 +188,7 @@ unsigned kvi_node_member_state(const kvi_node *n, uint64_t node)
 {
     if (n->cluster.ring && kvi_ring_is_lost(n->cluster.ring, node))
         return KV_MEMBER_LOST;
-    if (node == n->membership.identity.node_id)
+    if (node == n->cluster.self)
         return KV_MEMBER_ALIVE;
     switch (kvi_gossip_state(n->gossip, node)) {
     case KVI_GOSSIP_ALIVE:
@@ -222,7 +221,7 @@ static void number_begin(kvi_node *n, char letter, kvi_number_write *w, uint64_t
     w->base.user = n;
     memcpy(w->base.bytes.data, bytes, len);
     w->base.bytes.len = len;
-    kvi_record_begin(&n->membership, letter, &w->base);
+    kvi_record_begin(&n->identity, letter, &w->base);
 }
 
 static void hlc_done(kvi_record_write *base, int err)
@@ -262,8 +261,8 @@ static void incarnation_done(kvi_record_write *base, int err)
         n->raise_at = 0;
         return;
     }
-    if (w->number > n->membership.identity.incarnation)
-        n->membership.identity.incarnation = (uint32_t)w->number;
+    if (w->number > n->identity.stored.incarnation)
+        n->identity.stored.incarnation = (uint32_t)w->number;
     kvi_gossip_persisted(n->gossip, (uint32_t)w->number);
     if (n->incarnation_wanted > w->number) /* not less than a vote has written meanwhile */
         incarnation_begin(n, kvi_gossip_highest_incarnation(n->gossip));
@@ -271,7 +270,7 @@ static void incarnation_done(kvi_record_write *base, int err)
 
 static void incarnation_begin(kvi_node *n, uint32_t incarnation)
 {
-    kvi_node_identity id = n->membership.identity;
+    kvi_node_identity id = n->identity.stored;
     uint8_t bytes[KVI_RECORD_IDENTITY_LEN];
 
     id.incarnation = incarnation;
@@ -284,9 +283,8 @@ void kvi_node_gossip_persist(void *user, uint32_t incarnation)
 {
     kvi_node *n = user;
 
-    n->membership.counters.accusations++;
-    kvi_node_log(n, KV_LOG_INFO, "suspected-by-others",
-                 kvi_log_id("node", n->membership.identity.node_id),
+    n->local.counters.accusations++;
+    kvi_node_log(n, KV_LOG_INFO, "suspected-by-others", kvi_log_id("node", n->cluster.self),
                  kvi_log_number("incarnation", incarnation));
     n->incarnation_wanted = incarnation;
     if (!n->incarnation_write.busy)
@@ -313,15 +311,14 @@ void kvi_node_gossip_send(void *user, uint64_t node, const char *address, kvi_sl
     kvi_wire_message m = {.kind = KVI_WIRE_GOSSIP, .u.gossip = {body}};
     kvi_peer *peer = kvi_peers_find(&n->peers, node);
 
-    if (!n->cluster.ring || n->membership.disowned ||
-        n->cluster.directory == KVI_DIRECTORY_CHECKING)
+    if (!n->cluster.ring || n->local.disowned || n->cluster.directory == KVI_DIRECTORY_CHECKING)
         return;
-    if (n->membership.client.is)
-        kvi_client_request_list(&n->membership, node, address);
+    if (n->cluster.outside)
+        kvi_client_request_list(&n->client, node, address);
     else
         kvi_peers_send_urgent(&n->peers, address, node, &m);
     if (peer)
-        kvi_address_check_send(&n->membership, peer);
+        kvi_address_check_send(&n->local, peer);
 }
 
 void kvi_node_gossip_changed(void *user, uint64_t node, enum kvi_gossip_state state)
@@ -332,7 +329,7 @@ void kvi_node_gossip_changed(void *user, uint64_t node, enum kvi_gossip_state st
     if (!peer)
         return;
     kvi_members_follow_gossip(&n->membership, peer);
-    kvi_addresses_changed(&n->membership, node);
+    kvi_addresses_changed(&n->decisions, node);
     kvi_watermarks_meet(&n->watermarks, peer);
     if (n->coordinator)
         kvi_coordinator_peer_changed(n->coordinator, node);
@@ -346,5 +343,5 @@ void kvi_node_gossip_duplicate(void *user, uint64_t session_id, kvi_slice addres
 {
     kvi_node *n = user;
 
-    kvi_duplicate_found(&n->membership, session_id, address, stop);
+    kvi_duplicate_found(&n->identity, session_id, address, stop);
 }

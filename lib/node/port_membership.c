@@ -35,6 +35,37 @@ static bool is_idle(void *user)
     return kvi_storage_idle(&n->storage);
 }
 
+static void directory_trusted(void *user)
+{
+    const kvi_node *n = user;
+
+    kvi_coordinator_ring_changed(n->coordinator);
+}
+
+static bool has_data(void *user, uint32_t first, uint32_t end)
+{
+    const kvi_node *n = user;
+    uint8_t from[KVI_KEYSPACE_PREFIX_MAX], to[KVI_KEYSPACE_PREFIX_MAX];
+    const kvi_lsm_bounds bounds = {{from, kvi_keyspace_put_prefix(from, first)},
+                                   {to, kvi_keyspace_put_prefix(to, end)}};
+    kvi_lsm_iter *it;
+    kvi_lsm_entry e;
+    int err = kvi_lsm_iter_open(n->storage.lsm, &bounds, KVI_LSM_SEQ_LATEST, &it);
+
+    if (err)
+        return true;
+    err = kvi_lsm_iter_next(it, &e);
+    kvi_lsm_iter_close(it);
+    return err != KV_ENOTFOUND;
+}
+
+static uint64_t stored_bytes(void *user)
+{
+    const kvi_node *n = user;
+
+    return kvi_lsm_size(n->storage.lsm);
+}
+
 static uint64_t generation(void *user, const kvi_ring *ring, uint32_t range)
 {
     const kvi_node *n = user;
@@ -68,7 +99,10 @@ const kvi_membership_port kvi_node_membership_port = {
     .adopted = adopted,
     .cancel = cancel,
     .forgotten = forgotten,
+    .directory_trusted = directory_trusted,
     .is_idle = is_idle,
+    .has_data = has_data,
+    .stored_bytes = stored_bytes,
     .generation = generation,
     .generation_epoch = generation_epoch,
     .recount = recount,

@@ -6,7 +6,7 @@
  * counter:
  *
  * 1. It is complete and has libkv's format. If this node is on probation, it is from another copy
- *    (membership/probation.h).
+ *    (identity/probation.h).
  * 2. It is not from this node itself.
  * 3. It is of this cluster and from a member, at the address that the transport names. While this
  *    node or the sender is in no cluster yet, only the messages of joining are accepted. From a
@@ -17,16 +17,16 @@
  * A node that has just restarted takes only WATERMARKS at first (watermarks.h, 3).
  *
  * A member whose messages come from another address may have moved, or may be a copy. Gossip tells
- * which (membership/addresses.c). So until then only its gossip is accepted, if it names the same
+ * which (decisions/addresses.c). So until then only its gossip is accepted, if it names the same
  * address as the transport.
  */
 #include <string.h>
 
 #include "base/check.h"
 #include "base/error.h"
-#include "membership/address_check.h"
-#include "membership/features.h"
 #include "node/impl.h"
+#include "peers/address_check.h"
+#include "peers/features.h"
 
 /** The kinds of senders, which determine what a sender may send. From RETURNING on, the sender is a
  *  member at its own address. */
@@ -36,9 +36,9 @@ enum standing {
     HOST,      /* may let this node join its cluster; may answer that request */
     ELSEWHERE, /* says that it is a member, which is known at another address; may send GOSSIP that
                   names its new address, and IDENTIFY */
-    NEWER,     /* unknown, but has a newer ring document; may send that (membership/missed.c) */
-    CLIENT,    /* may send what concerns its own requests (membership/client_session.h) */
-    RETURNING, /* a missed member; may ask for the newest ring document (membership/missed.c) */
+    NEWER,     /* unknown, but has a newer ring document; may send that (decisions/missed.c) */
+    CLIENT,    /* may send what concerns its own requests (clients/client_session.h) */
+    RETURNING, /* a missed member; may ask for the newest ring document (decisions/missed.c) */
     MEMBER     /* may send everything */
 };
 
@@ -67,7 +67,7 @@ static bool is_foreign(const kvi_node *n, const kvi_wire_header *h)
 static bool address_fits(const kvi_node *n, const kvi_ring_member *member, const kvi_mail *mail)
 {
     return mail->address[0] == '\0' ||
-           strcmp(mail->address, kvi_addresses_current(&n->membership, member)) == 0;
+           strcmp(mail->address, kvi_local_address_of(&n->local, member)) == 0;
 }
 
 /** Returns the counter for a refused envelope. While a cluster forms, joining nodes have each other
@@ -78,17 +78,17 @@ static uint64_t *counter_of(kvi_node *n, const kvi_wire_header *h)
     const kvi_ring *ring = n->cluster.ring;
 
     if (is_foreign(n, h))
-        return &n->membership.counters.foreign;
+        return &n->local.counters.foreign;
     if (!ring || (h->epoch > kvi_ring_epoch(ring) && !kvi_ring_member_of(ring, h->from_node)))
-        return &n->membership.counters.misdirected;
-    return &n->membership.counters.strangers;
+        return &n->local.counters.misdirected;
+    return &n->local.counters.strangers;
 }
 
 /** A member of an unused cluster may change to another one, and so may a client that searches its
  *  cluster. */
 static bool may_change_cluster(const kvi_node *n)
 {
-    return kvi_bootstrap_is_unused(&n->membership) || kvi_client_searches_cluster(&n->membership);
+    return kvi_bootstrap_is_unused(&n->membership) || kvi_client_searches_cluster(&n->client);
 }
 
 static enum standing standing_of(const kvi_node *n, const kvi_wire_header *h, const kvi_mail *mail)
@@ -97,14 +97,14 @@ static enum standing standing_of(const kvi_node *n, const kvi_wire_header *h, co
     const kvi_ring_member *member;
 
     if (!ring && uuid_is_zero(h->uuid)) /* nodes that may create a cluster ask each other */
-        return n->membership.founding.at != 0 ? APPLICANT : STRANGER;
+        return n->membership.bootstrap.at != 0 ? APPLICANT : STRANGER;
     if (!ring)
         return HOST;
     if (uuid_is_zero(h->uuid))
         return APPLICANT;
     if (is_foreign(n, h))
         return may_change_cluster(n) ? HOST : STRANGER;
-    if (kvi_bootstrap_is_switching(&n->membership))
+    if (kvi_local_is_switching(&n->local))
         return STRANGER;
     member = kvi_ring_member_of(ring, h->from_node);
     if (!member || member->lost)
@@ -121,7 +121,7 @@ static bool may_say(const kvi_node *n, enum standing standing, const kvi_wire_he
 
     switch (standing) {
     case CLIENT:
-        return kvi_client_session_may_send(&n->membership, kind, h->epoch);
+        return kvi_client_session_may_send(&n->local, kind, h->epoch);
     case APPLICANT:
         return kind == KVI_WIRE_JOIN || kind == KVI_WIRE_FRAGMENT_ACK ||
                kind == KVI_WIRE_IDENTIFY || kind == KVI_WIRE_GENERATIONS ||
@@ -133,10 +133,10 @@ static bool may_say(const kvi_node *n, enum standing standing, const kvi_wire_he
     case NEWER:
         return kind == KVI_WIRE_RING || kind == KVI_WIRE_RING_DELTA || kind == KVI_WIRE_FRAGMENT ||
                kind == KVI_WIRE_IDENTIFY ||
-               (kind == KVI_WIRE_JOIN_ANSWER && kvi_client_members_rejoins(&n->membership));
+               (kind == KVI_WIRE_JOIN_ANSWER && kvi_rejoin_is_asking(&n->membership));
     case ELSEWHERE:
         return kind == KVI_WIRE_IDENTIFY || (kind == KVI_WIRE_WATERMARKS && m->u.watermarks.ask) ||
-               (n->membership.client.is && kind == KVI_WIRE_SESSION_ANSWER) ||
+               (n->cluster.outside && kind == KVI_WIRE_SESSION_ANSWER) ||
                (kind == KVI_WIRE_GOSSIP && kvi_gossip_is_from(m->u.gossip.body, mail->address));
     case RETURNING:
         return kvi_missed_may_send(kind);
@@ -186,13 +186,13 @@ static void dispatch_of_nodes(kvi_node *n, const kvi_mail *mail, const kvi_wire_
 {
     switch ((int)m->kind) {
     case KVI_WIRE_FEATURES:
-        kvi_features_receive(&n->membership, h->from_node, &m->u.features);
+        kvi_features_receive(&n->local, h->from_node, &m->u.features);
         break;
     case KVI_WIRE_IDENTIFY:
-        kvi_address_check_receive(&n->membership, h, mail->address, &m->u.identify);
+        kvi_address_check_receive(&n->local, h, mail->address, &m->u.identify);
         break;
     case KVI_WIRE_FORMER:
-        kvi_missed_former_received(&n->membership, h->from_node, &m->u.former);
+        kvi_missed_former_received(&n->decisions, h->from_node, &m->u.former);
         break;
     case KVI_WIRE_WATERMARKS:
         kvi_watermarks_receive(&n->watermarks, h,
@@ -204,15 +204,15 @@ static void dispatch_of_nodes(kvi_node *n, const kvi_mail *mail, const kvi_wire_
         break;
     case KVI_WIRE_SESSION:
         if (n->cluster.ring) /* a client may ask before this node has created the cluster */
-            kvi_client_session_send_list(&n->membership, h->from_node, &m->u.session);
+            kvi_client_session_send_list(&n->local, h->from_node, &m->u.session);
         break;
     case KVI_WIRE_SESSION_ANSWER:
-        kvi_client_list_received(&n->membership, h->from_node, &m->u.session_answer);
+        kvi_client_list_received(&n->client, h->from_node, &m->u.session_answer);
         break;
     case KVI_WIRE_GOSSIP:
         if (kvi_gossip_receive(n->gossip, n->cluster.now_ns, h->from_node, m->u.gossip.body,
                                &n->gossip_port))
-            refuse(n, &n->membership.counters.malformed, mail);
+            refuse(n, &n->local.counters.malformed, mail);
         break;
     default:
         break;
@@ -289,7 +289,7 @@ static void dispatch(kvi_node *n, const kvi_mail *mail, const kvi_wire_header *h
         break;
     case KVI_WIRE_FRAGMENT:
         if (whole)
-            refuse(n, &n->membership.counters.malformed, mail); /* no sender nests fragments */
+            refuse(n, &n->local.counters.malformed, mail); /* no sender nests fragments */
         else
             fragment(n, mail, h->from_node, &m->u.fragment);
         break;
@@ -317,8 +317,8 @@ static void heard(kvi_node *n, const kvi_wire_header *h)
 {
     kvi_peer *peer = kvi_peers_find(&n->peers, h->from_node);
 
-    if (n->membership.client.is)
-        kvi_client_sign_of_life(&n->membership, h);
+    if (n->cluster.outside)
+        kvi_client_sign_of_life(&n->client, h);
     else
         kvi_gossip_sign_of_life(n->gossip, n->cluster.now_ns, h->from_node, h->from_session_id,
                                 &n->gossip_port);
@@ -326,9 +326,9 @@ static void heard(kvi_node *n, const kvi_wire_header *h)
         kvi_peer_set_session(&n->peers, peer, h->from_session_id);
     if (peer) {
         kvi_cluster_time_sign_of_life(n, peer);
-        kvi_features_announce(&n->membership, peer);
+        kvi_features_announce(&n->local, peer);
     }
-    kvi_membership_compare_epoch(&n->membership, h->from_node, h->epoch);
+    kvi_spread_compare_epoch(&n->membership, h->from_node, h->epoch);
 }
 
 /** Refuses a message in the name of a member that is known at another address. Pings the address of
@@ -337,7 +337,7 @@ static void elsewhere(kvi_node *n, const kvi_wire_header *h, const kvi_mail *mai
 {
     kvi_peer *peer = kvi_peers_find(&n->peers, h->from_node);
 
-    refuse(n, &n->membership.counters.strangers, mail);
+    refuse(n, &n->local.counters.strangers, mail);
     if (!peer || n->cluster.now_ns < peer->ping_sender_at)
         return;
     peer->ping_sender_at = n->cluster.now_ns + KVI_MEMBERSHIP_REPEAT_NS;
@@ -349,9 +349,8 @@ static void elsewhere(kvi_node *n, const kvi_wire_header *h, const kvi_mail *mai
  *  for its watermark (watermarks.h). So it takes a document that is meant for any session. */
 static bool is_for_this_session(const kvi_node *n, const kvi_wire_header *h, enum standing standing)
 {
-    return h->to_session_id == 0 || h->to_session_id == n->membership.identity.session_id ||
-           (standing == NEWER && !n->watermarks.entered && !n->ephemeral &&
-            !n->membership.client.is);
+    return h->to_session_id == 0 || h->to_session_id == n->cluster.session_id ||
+           (standing == NEWER && !n->watermarks.entered && !n->ephemeral && !n->cluster.outside);
 }
 
 /** Refuses an envelope for another session, usually an earlier one of this store. Answers with an
@@ -360,7 +359,7 @@ static void misdirected(kvi_node *n, const kvi_wire_header *h, const kvi_mail *m
 {
     kvi_peer *peer = kvi_peers_find(&n->peers, h->from_node);
 
-    refuse(n, &n->membership.counters.misdirected, mail);
+    refuse(n, &n->local.counters.misdirected, mail);
     if (!peer || n->cluster.now_ns < peer->hello_at)
         return;
     peer->hello_at = n->cluster.now_ns + KVI_MEMBERSHIP_REPEAT_NS;
@@ -380,7 +379,7 @@ static bool identify_only(kvi_node *n, const kvi_wire_header *h, const kvi_mail 
         err = kvi_wire_next(&reader, &m);
     if (err || m.kind != KVI_WIRE_IDENTIFY)
         return false;
-    kvi_address_check_receive(&n->membership, h, mail->address, &m.u.identify);
+    kvi_address_check_receive(&n->local, h, mail->address, &m.u.identify);
     return true;
 }
 
@@ -408,18 +407,16 @@ static void envelope(kvi_node *n, const kvi_mail *mail, kvi_slice bytes, bool wh
 
     if (!err && kvi_membership_take_answer(&n->membership, &h, mail->address, reader))
         return;
-    if (!err && !kvi_probation_admits(&n->membership, &h)) {
-        refuse(n, &n->membership.counters.foreign, mail);
+    if (!err && !kvi_probation_admits(&n->identity, &h)) {
+        refuse(n, &n->local.counters.foreign, mail);
         return;
     }
-    if (!err && h.from_session_id == n->membership.identity.session_id &&
-        h.from_node == n->membership.identity.node_id) {
+    if (!err && h.from_session_id == n->cluster.session_id && h.from_node == n->cluster.self) {
         (void)identify_only(n, &h, mail, reader); /* a seed may be this node's own address */
         return;
     }
-    if (err || h.from_node == 0 || h.from_session_id == 0 ||
-        h.from_node == n->membership.identity.node_id) {
-        refuse(n, &n->membership.counters.malformed, mail);
+    if (err || h.from_node == 0 || h.from_session_id == 0 || h.from_node == n->cluster.self) {
+        refuse(n, &n->local.counters.malformed, mail);
         return;
     }
     standing = standing_of(n, &h, mail);
@@ -427,13 +424,14 @@ static void envelope(kvi_node *n, const kvi_mail *mail, kvi_slice bytes, bool wh
         watermarks_only(n, &h, mail, standing, reader);
         return;
     }
-    if (standing == STRANGER && kvi_client_session_admit(&n->membership, &h, mail->address, reader))
+    if (standing == STRANGER && kvi_client_session_admit(&n->local, &h, mail->address, reader))
         standing = CLIENT;
-    if (standing == STRANGER && kvi_missed_meets(&n->membership, &h, mail->address))
+    if (standing == STRANGER && kvi_missed_meets(&n->decisions, &h, mail->address))
         standing = NEWER;
     if (standing == APPLICANT) {
         kvi_watermarks_send_to_applicant(&n->watermarks, &h, mail->address);
-        kvi_client_session_introduce(&n->membership, &h, mail->address, reader);
+        if (kvi_client_session_introduce(&n->local, &h, mail->address, reader))
+            kvi_spread_to_client(&n->membership, &h);
     }
     if (standing == STRANGER) {
         if (identify_only(n, &h, mail, reader))
@@ -449,9 +447,9 @@ static void envelope(kvi_node *n, const kvi_mail *mail, kvi_slice bytes, bool wh
     if (standing >= RETURNING && !whole)
         heard(n, &h);
     if (standing == CLIENT && !whole)
-        kvi_client_session_sign_of_life(&n->membership, &h);
+        kvi_spread_to_client(&n->membership, &h);
     while (!(err = kvi_wire_next(&reader, &m))) {
-        if (n->membership.disowned) /* by an earlier message of this envelope */
+        if (n->local.disowned) /* by an earlier message of this envelope */
             return;
         if (standing == NEWER && m.kind == KVI_WIRE_JOIN_ANSWER &&
             kvi_leave_is_proved(&n->membership, &m.u.join_answer))
@@ -463,19 +461,19 @@ static void envelope(kvi_node *n, const kvi_mail *mail, kvi_slice bytes, bool wh
         else /* a member may know that this node has joined before this node does */
             refuse(n,
                    standing == HOST || standing == NEWER ? counter_of(n, &h)
-                                                         : &n->membership.counters.strangers,
+                                                         : &n->local.counters.strangers,
                    mail);
         if (standing == ELSEWHERE)
             standing = standing_of(n, &h, mail); /* its gossip may have shown that it has moved */
     }
     if (err != KV_ENOTFOUND)
-        refuse(n, &n->membership.counters.malformed, mail);
+        refuse(n, &n->local.counters.malformed, mail);
 }
 
 void kvi_node_receive(kvi_node *n, const kvi_mail *mail)
 {
-    n->membership.counters.received++;
-    n->membership.counters.received_bytes += mail->bytes.len;
-    if (!n->membership.disowned)
+    n->local.counters.received++;
+    n->local.counters.received_bytes += mail->bytes.len;
+    if (!n->local.disowned)
         envelope(n, mail, mail->bytes, false);
 }

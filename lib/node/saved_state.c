@@ -37,7 +37,7 @@ static void keep_next(keeping *k)
     const kvi_node *n = k->node;
 
     k->done = kvi_trees_save(kvi_replication_trees(n->replication), &k->at,
-                             n->membership.identity.incarnation, &k->key, &k->value) != KV_OK;
+                             n->identity.stored.incarnation, &k->key, &k->value) != KV_OK;
     if (k->done)
         return;
     k->put = (kvi_store_put){kvi_buf_slice(&k->key), kvi_buf_slice(&k->value), false};
@@ -111,7 +111,7 @@ int kvi_node_restore_trees(kvi_node *n, kvi_lsm *lsm)
         return kvi_sst_is_damage(err) ? KV_OK : err;
     while (kvi_lsm_iter_next(it, &e) == KV_OK)
         kvi_trees_restore(kvi_replication_trees(n->replication), e.key, e.value,
-                          n->membership.identity.incarnation, since);
+                          n->identity.stored.incarnation, since);
     kvi_lsm_iter_close(it);
     return KV_OK;
 }

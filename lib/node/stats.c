@@ -19,7 +19,7 @@ static void count_members(kvi_node *n)
     uint32_t count = 0;
     const kvi_ring_member *members =
         n->cluster.ring ? kvi_ring_members(n->cluster.ring, &count) : NULL;
-    kvi_membership_counters *c = &n->membership.counters;
+    kvi_membership_counters *c = &n->local.counters;
 
     c->members = count;
     c->members_alive = 0;
@@ -30,7 +30,7 @@ static void count_members(kvi_node *n)
 
 static void fill_own(const kvi_node *n, uint64_t *v)
 {
-    const kvi_membership_counters *c = &n->membership.counters;
+    const kvi_membership_counters *c = &n->local.counters;
     const kvi_mailbox *m = &n->mailbox;
 
     v[KVI_NODE_STAT_stalls] = n->storage.stalls;
@@ -160,9 +160,9 @@ static void refusal_line(kvi_node *n, unsigned i, uint64_t count, uint64_t total
     case JOIN:
         kvi_node_log(n, level, "refused", kvi_log_text("what", name),
                      kvi_log_number("count", count), kvi_log_number("total", total),
-                     kvi_log_id("node", n->membership.refused_join.node),
-                     kvi_log_text("address", n->membership.refused_join.address),
-                     kvi_log_text("error", n->membership.refused_join.error));
+                     kvi_log_id("node", n->decisions.refused_join.node),
+                     kvi_log_text("address", n->decisions.refused_join.address),
+                     kvi_log_text("error", n->decisions.refused_join.error));
         break;
     case NOTHING:
     default:

@@ -11,10 +11,10 @@
  */
 #include "base/check.h"
 #include "base/error.h"
-#include "membership/features.h"
-#include "membership/neighbours.h"
 #include "node/impl.h"
 #include "os/cancel.h"
+#include "peers/features.h"
+#include "peers/neighbours.h"
 
 /** Longest wait for the executor in one iteration while the node closes. */
 #define CLOSE_WAIT_NS (10 * KVI_MS_NS)
@@ -134,8 +134,8 @@ static void suspect_refused(kvi_node *n)
 
         if (peer->client)
             kvi_peers_forget(&n->peers, peer);
-        else if (n->membership.client.is)
-            kvi_client_suspect(&n->membership, node);
+        else if (n->cluster.outside)
+            kvi_client_suspect(&n->client, node);
         else if (n->cluster.ring)
             kvi_gossip_suspect(n->gossip, n->cluster.now_ns, node, &n->gossip_port);
     }
@@ -144,7 +144,7 @@ static void suspect_refused(kvi_node *n)
 /** Returns when gossip is next due; UINT64_MAX: never. A client takes no part in gossip. */
 static uint64_t gossip_deadline(const kvi_node *n)
 {
-    bool takes_part = n->cluster.ring && !n->membership.gone && !n->membership.client.is;
+    bool takes_part = n->cluster.ring && !n->local.gone && !n->cluster.outside;
 
     return takes_part ? kvi_gossip_deadline(n->gossip) : UINT64_MAX;
 }
@@ -154,7 +154,7 @@ static uint64_t gossip_deadline(const kvi_node *n)
 static void choose_neighbours(kvi_node *n)
 {
     if (!n->neighbours_current && n->cluster.ring && n->membership.adopt_retry_at == UINT64_MAX)
-        n->neighbours_current = kvi_neighbours_update(&n->membership) == KV_OK;
+        n->neighbours_current = kvi_neighbours_update(&n->local) == KV_OK;
 }
 
 static bool tick(kvi_node *n)
@@ -174,14 +174,14 @@ static bool tick(kvi_node *n)
     kvi_node_ping_needed(n);
     if (gossip_deadline(n) <= t) {
         kvi_gossip_tick(n->gossip, t, &n->gossip_port);
-        kvi_features_poll(&n->membership);
+        kvi_features_poll(&n->local);
         any = true;
     }
-    if (kvi_client_deadline(&n->membership) <= t) {
-        kvi_client_tick(&n->membership);
+    if (kvi_client_deadline(&n->client) <= t) {
+        kvi_client_tick(&n->client);
         any = true;
     }
-    kvi_client_session_expire(&n->membership);
+    kvi_client_session_expire(&n->local);
     if (kvi_membership_deadline(&n->membership) <= t) {
         kvi_membership_tick(&n->membership);
         any = true;
@@ -223,8 +223,8 @@ static uint64_t next_timer(const kvi_node *n)
         return t;
     t = kvi_min_u64(t, kvi_membership_deadline(&n->membership));
     t = kvi_min_u64(t, gossip_deadline(n));
-    t = kvi_min_u64(t, kvi_min_u64(kvi_client_deadline(&n->membership),
-                                   kvi_client_session_deadline(&n->membership)));
+    t = kvi_min_u64(
+        t, kvi_min_u64(kvi_client_deadline(&n->client), kvi_client_session_deadline(&n->local)));
     t = kvi_min_u64(t, kvi_replication_deadline(n->replication));
     t = kvi_min_u64(t, kvi_table_repair_deadline(&n->refetch));
     t = kvi_min_u64(t, kvi_scrub_deadline(&n->scrub));

@@ -23,7 +23,7 @@
  *    is not acknowledged, so it is sent again.
  * 7. All memory comes from `mem`, which the node charges to the memory budget.
  * 8. Peers are the members of the ring, the clients that have a client session with this node
- *    (membership/client_session.h) and, while this node is joining, up to KVI_PEERS_STRANGERS_MAX
+ *    (clients/client_session.h) and, while this node is joining, up to KVI_PEERS_STRANGERS_MAX
  *    others: the strangers.
  *
  * All functions run on the node's owner thread.
@@ -70,8 +70,8 @@ typedef struct kvi_peers_oversized {
 
 typedef struct kvi_peer {
     uint64_t node;
-    bool member;  /* of the ring */
-    bool distant; /* a member, but no neighbour (membership/neighbours.h) */
+    bool member;                             /* of the ring */
+    bool distant;                            /* a member, but no neighbour (peers/neighbours.h) */
     char address[KVI_PEERS_ADDRESS_MAX + 1]; /* "": unknown */
     uint64_t session_id;                     /* the session id; 0: unknown */
     kvi_list dirty;                          /* in kvi_peers.dirty while the outbox is not empty */
@@ -93,14 +93,14 @@ typedef struct kvi_peer {
     uint64_t features;                    /* KVI_FEATURE_… of the peer's session */
     bool features_known;                  /* the peer has announced its features */
     uint64_t features_at, features_pause; /* when to announce this node's again; the last pause */
-    uint64_t address_check_token; /* pending IDENTIFY (membership/address_check.h); 0: none */
+    uint64_t address_check_token;         /* pending IDENTIFY (peers/address_check.h); 0: none */
     uint64_t address_check_at,
         address_check_pause;      /* when to send the next IDENTIFY; the last pause */
     uint32_t address_check_sends; /* how often the pending IDENTIFY was sent */
     bool astray;                  /* the address has led to another node */
     bool wanted;                  /* a request needs it, see kvi_node_ping_needed() */
     uint64_t ping_needed_at;
-    bool client; /* not a member, but has a client session here (membership/client_session.h) */
+    bool client; /* not a member, but has a client session here (clients/client_session.h) */
     kvi_list client_link; /* in kvi_peers.clients */
     uint64_t heard_at;    /* when this client last sent something */
     uint64_t first_write; /* the number that its next write had when the client session began */
@@ -110,10 +110,10 @@ typedef struct kvi_peer {
     uint8_t state;        /* of a member: enum kvi_gossip_state, as last logged */
     uint64_t there_at;    /* when a member without data was last known to be alive */
     uint64_t epoch;       /* the highest ring epoch that it has named */
-    kvi_wire_progress progress;   /* its last report (membership/advance.c); epoch 0: none */
+    kvi_wire_progress progress;   /* its last report (decisions/advance.c); epoch 0: none */
     uint64_t progress_at;         /* when `progress` arrived */
     kvi_wire_unreached unreached; /* the member that it could not reach, by its last report */
-    kvi_wire_former former;       /* the former node id of its directory (membership/missed.c) */
+    kvi_wire_former former;       /* the former node id of its directory (decisions/missed.c) */
     bool former_known;            /* it has sent `former` */
     struct {
         bool known;          /* it has answered with its time (node/cluster_time.h) */
@@ -126,7 +126,7 @@ typedef struct kvi_peer {
         uint64_t awaited_ns; /* since when it is alive and has not answered; 0: it is not */
     } clock;
     struct {
-        kvi_wire_watermark known; /* the last one of the peer (node/watermarks.h) */
+        kvi_wire_watermark known; /* the last one of the peer (identity/watermarks.h) */
         bool judged;              /* this node has judged the one that the peer knows of it */
         uint64_t sent, confirmed; /* of this node: the last one sent; the one that the peer has */
         uint64_t repeat_ns;       /* when to send the same one again */
@@ -151,9 +151,11 @@ typedef struct kvi_peers {
     uint64_t next_fragmenter_id;
     size_t reassembly_bytes_max;              /* limit for the fragments of one peer */
     kvi_wire_reassembly_pool reassembly_pool; /* limit for those of all peers */
-    uint64_t expire_at;        /* the next search for envelopes that make no progress */
-    uint64_t now_ns;           /* of the last flush */
-    uint64_t features_poll_at; /* the next call for distant members (membership/features.h) */
+    uint64_t expire_at; /* the next search for envelopes that make no progress */
+    uint64_t now_ns;    /* of the last flush */
+    /* When the next node that is no member may be answered (address_check.h). */
+    uint64_t address_check_answer_at;
+    uint64_t features_poll_at; /* the next call for distant members (peers/features.h) */
     /* Returns the longest usual round trip as measured by gossip; 0: unknown. May be NULL. */
     uint64_t (*round_trip_ns)(void *user, uint64_t node);
     void *user;
@@ -188,7 +190,7 @@ void kvi_peers_forget_strangers(kvi_peers *p);
 /** Sets the address. NULL: it is unknown. */
 void kvi_peer_set_address(kvi_peer *peer, const char *address);
 /** Takes note that the peer's address may lead to another node, so that it is checked again
- *  (membership/address_check.h). */
+ *  (peers/address_check.h). */
 void kvi_peer_recheck_address(kvi_peer *peer);
 /** Sets the peer's session. Drops everything that was meant for the previous one. */
 void kvi_peer_set_session(kvi_peers *p, kvi_peer *peer, uint64_t session_id);

@@ -28,7 +28,7 @@ enum kvi_time_trust {
     KVI_TIME_UNCHECKED /* the members that could confirm it cannot be reached */
 };
 
-/** Whether the directory has all writes that this node has synced (node/watermarks.h). */
+/** Whether the directory has all writes that this node has synced (identity/watermarks.h). */
 enum kvi_directory_state {
     KVI_DIRECTORY_TRUSTED,  /* no member has said otherwise */
     KVI_DIRECTORY_CHECKING, /* the node has restarted, and asks the members */
@@ -36,7 +36,7 @@ enum kvi_directory_state {
 };
 
 /** The id of a keyspace that a restore has lost, and that a client may still use for that keyspace
- *  (membership/client_restore.c). */
+ *  (clients/client_restore.c). */
 typedef struct kvi_lost_space {
     uint64_t id;
     uint64_t name; /* kvi_lost_space_name(); 0: the keyspace was dropped */
@@ -58,7 +58,7 @@ typedef struct kvi_cluster {
      * available keyspaces that depends on the wall clock waits. 0: the check is over. */
     uint64_t time_ns;
     enum kvi_directory_state directory;
-    bool restored;      /* this node may have forgotten votes on registers (node/restored.h) */
+    bool restored;      /* this node may have forgotten votes on registers (repair/restored.h) */
     bool outside;       /* this node is a client: not a member, and no ring change waits for it */
     bool logged;        /* the store has a log to sync; false: it lives in memory only */
     uint8_t durability; /* of requests that do not name one; 0 at a client: that of the nodes */
@@ -67,7 +67,7 @@ typedef struct kvi_cluster {
     const char *why;
     const char *astray; /* appended to details that say that replicas are dead; or NULL */
     /* The last epoch whose ring document all members are known to have adopted. A module that waits
-     * for that sets the flag, again and again (membership/adopted_by_all.c). */
+     * for that sets the flag, again and again (decisions/adopted_by_all.c). */
     uint64_t adopted_by_all;
     bool asks_adopted_by_all;
     bool timers_known; /* private to port/timer.h */

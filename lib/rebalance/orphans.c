@@ -304,7 +304,7 @@ static uint32_t ranges_of(const kvi_orphans *s, uint64_t owner,
 /* Returns true if a lost or missed member may be skipped. If it owns some of these partitions,
  * their data stays here until it has returned or another node has its place; only a leaving node
  * cannot wait for that. If it owns none, only its ring document matters: a missed member is heard
- * again only after it has adopted the newest one (membership/missed.c). */
+ * again only after it has adopted the newest one (decisions/missed.c). */
 static bool is_passed_over(const kvi_ring *ring, uint64_t node, bool owns, bool leaving)
 {
     return kvi_ring_is_lost_or_missed(ring, node) && (leaving || !owns);

@@ -15,7 +15,7 @@
  *    write below the least number it answers UNKNOWN: it neither takes the write nor promises
  *    anything.
  * 4. It also answers UNKNOWN for writes of an earlier session of the origin, and of nodes that are
- *    neither members nor clients with a session on this node (membership/client_session.h). The
+ *    neither members nor clients with a session on this node (clients/client_session.h). The
  *    record of a client may be dropped when its session ends. It is created again only by a claim,
  *    because that comes from the client itself, and only for writes since its session began.
  * 5. Writes that were decided together are taken or refused together.

@@ -447,4 +447,11 @@ int kvi_ring_delta(const kvi_ring *base, const kvi_ring *next, kvi_buf *out) KVI
  *  from another base. KV_ENOMEM. */
 int kvi_ring_patch(const kvi_ring *base, kvi_slice delta, kvi_buf *document) KVI_NODISCARD;
 
+/** Returns true if the cluster serves requests, or has had named keyspaces. */
+static inline bool kvi_ring_is_used(const kvi_ring *ring)
+{
+    return kvi_ring_stage(ring) != KVI_RING_FORMING ||
+           kvi_ring_next_space_id(ring) > KVI_RING_SPACE_NAMED;
+}
+
 #endif

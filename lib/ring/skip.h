@@ -1,6 +1,6 @@
 /*
  * Makes a document whose epoch and next keyspace id are far above those of the previous one
- * (membership/skip.h). The ids in between count as those of dropped keyspaces.
+ * (decisions/skip.h). The ids in between count as those of dropped keyspaces.
  */
 #ifndef KVI_RING_SKIP_H
 #define KVI_RING_SKIP_H

@@ -34,7 +34,7 @@
  *    its time-out if too many voters have a full disk.
  * 7. If the ring changes, a request goes on with the new voters. If a proposal of it may still be
  *    pending at former ones, the two must overlap (electorate.h).
- * 8. The answers of voters that continue from a backup (node/restored.h) do not count. If the
+ * 8. The answers of voters that continue from a backup (repair/restored.h) do not count. If the
  *    others are no quorum, the request starts again and needs the answers of all voters.
  * 9. Reads and promises are first requested from a quorum, with this node if it is a voter. The
  *    other voters are asked when one of these is late, and in every round after an interruption.

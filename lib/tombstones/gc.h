@@ -43,7 +43,7 @@
  *    finds them and spreads them again, and they are collected another time. A crash of another
  *    member changes nothing, because what it had answered was durable.
  * 5. A member that stays offline blocks the partitions that it may hold, until it is back or
- *    removed from the ring, even if another node has replaced it meanwhile (membership/missed.c).
+ *    removed from the ring, even if another node has replaced it meanwhile (decisions/missed.c).
  *    The log names the member every KVI_GC_LOG_BLOCKED_NS. While a plan moves partitions, there is
  *    no collection. A member refuses if it knows a newer ring, which may have holders that the
  *    leader has not asked, also if it learns of that ring during its check. So if all members were
@@ -62,11 +62,12 @@
  * 9. A member whose directory was replaced by an older copy has forgotten that it had agreed. But
  *    its answer told the leader how far it had synced, and no member removes a key before it has
  *    written what it knows of that. Other members learn it within seconds. The member stops before
- *    it takes a generation from any of them, so its old objects are refused (node/watermarks.h).
+ *    it takes a generation from any of them, so its old objects are refused
+ *    (identity/watermarks.h).
  * 10. A member that is removed from the ring may have begun generations that no other node has
  *    heard of. So a copy of its directory does not rely on its own numbers. It deletes each
  *    partition in which a generation has begun in a later epoch than its own
- *    (membership/copied_survey.h, 5).
+ *    (identity/copied_survey.h, 5).
  *
  * The work is bounded: a leader has one batch at a time, and a member checks KVI_GC_CHECKS_MAX of
  * them. A new generation costs the writes in flight in its partitions another round trip, after

@@ -296,7 +296,7 @@ static void send_knowledge(kvi_reports *s, uint64_t to, bool answer)
     kvi_buf_deinit(&bytes);
 }
 
-/* Returns a neighbour (membership/neighbours.h), to which this node is connected anyway: the owner
+/* Returns a neighbour (peers/neighbours.h), to which this node is connected anyway: the owner
  * after a random partition of this node. If it owns none, that is the member that stands a random
  * power of two after it in the document. */
 static uint64_t pick_partner(kvi_cluster *c)

@@ -21,7 +21,7 @@
 #include "wire/message_ring.h"
 #include "wire/wire_format.h"
 
-/* ---- clients that are not members: membership/client_session.h ----------------------------------
+/* ---- clients that are not members: clients/client_session.h ----------------------------------
  * */
 
 /** The first message of each envelope from a client: identifies it. */
@@ -199,7 +199,7 @@ typedef struct kvi_wire_register_answer {
     uint32_t floor;   /* the highest that the sender knows (replica/ballot_floor.h) */
     uint64_t counter; /* of the ballot that it has voted on */
     bool granted;
-    bool restored;      /* the replica may have forgotten earlier votes (node/restored.h) */
+    bool restored;      /* the replica may have forgotten earlier votes (repair/restored.h) */
     uint8_t durability; /* of what the vote has changed */
     uint64_t seen_counter, seen_node; /* the ballot that was accepted last; if not granted, the one
                                          that was promised */

@@ -124,7 +124,7 @@ typedef struct kvi_wire_progress {
     uint64_t stored; /* total size of the stored data, an estimate */
 } kvi_wire_progress;
 
-/** A PROGRESS_ASK, or its answer, that a delegate passes on (membership/delegates.c). */
+/** A PROGRESS_ASK, or its answer, that a delegate passes on (decisions/delegates.c). */
 typedef struct kvi_wire_progress_via {
     uint64_t asker, member;
     bool answer;
@@ -134,7 +134,7 @@ typedef struct kvi_wire_progress_via {
 } kvi_wire_progress_via;
 
 /** Asks whether all members have adopted the ring document of this epoch, or answers that they have
- *  (membership/adopted_by_all.c). */
+ *  (decisions/adopted_by_all.c). */
 typedef struct kvi_wire_adopted {
     uint64_t epoch;
     bool answer;
@@ -160,7 +160,7 @@ typedef struct kvi_wire_unreached {
 } kvi_wire_unreached;
 
 /** Sent by a member that waits for its weight: the former node id of its directory
- *  (membership/missed.c). */
+ *  (decisions/missed.c). */
 typedef struct kvi_wire_former {
     uint64_t node; /* 0: none */
     bool gone;     /* the directory is the original of that node and not a copy, so that node cannot
@@ -168,13 +168,13 @@ typedef struct kvi_wire_former {
 } kvi_wire_former;
 
 /** The features of the sender. Each node sends them to each session of each peer
- *  (membership/features.h). */
+ *  (peers/features.h). */
 typedef struct kvi_wire_features {
     uint64_t features; /* KVI_FEATURE_…; unknown bits belong to later versions */
     bool answer;       /* the sender knows the receiver's features */
 } kvi_wire_features;
 
-/** Asks for the receiver's node id. The header of the answer has it (membership/address_check.h).
+/** Asks for the receiver's node id. The header of the answer has it (peers/address_check.h).
  *  */
 typedef struct kvi_wire_identify {
     uint64_t token; /* random; the answer repeats it */
@@ -190,7 +190,7 @@ typedef struct kvi_wire_clock {
     bool answer;
 } kvi_wire_clock;
 
-/** How far a session of a node has synced its writes (node/watermarks.h). */
+/** How far a session of a node has synced its writes (identity/watermarks.h). */
 typedef struct kvi_wire_watermark {
     uint64_t session_id, era;
     uint64_t seq; /* a sequence number of its engine; 0: there is no watermark */

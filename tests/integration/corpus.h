@@ -9,12 +9,12 @@
  *
  *   1          0.1.0 as of commit 9eb56f1
  *   1-3e5dc2c  0.1.0 as of commit 3e5dc2c: a manifest has a second note (journal/journal_format.h)
- *   1-2abfcd8  0.1.0 as of commit 2abfcd8: a node keeps more records (membership/identity.h)
+ *   1-2abfcd8  0.1.0 as of commit 2abfcd8: a node keeps more records (identity/record.h)
  *   1-e87614a  0.1.0 as of commit e87614a
  *   1-d99fd80  0.1.0 as of commit d99fd80: the cluster has a strong keyspace
  *   1-e9a7010  0.1.0 as of commit e9a7010: all kinds, and a cluster whose ring was split
  *   1-e6dac48  0.2.0 as of commit e6dac48: a node records its sessions and the watermarks of
- *              others (membership/identity.h); registers have longer histories
+ *              others (identity/record.h); registers have longer histories
  */
 #ifndef KVT_CORPUS_H
 #define KVT_CORPUS_H

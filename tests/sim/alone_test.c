@@ -1,6 +1,6 @@
 /*
  * A cluster of one node is copied, and both copies are used. From then on each one has its own data
- * and accepts members of its own (membership/directory.h, 4).
+ * and accepts members of its own (identity/directory.h, 4).
  */
 #define MACHINES 4
 
@@ -80,8 +80,7 @@ Test(alone, a_copy_of_the_only_node_is_a_cluster_of_its_own, .init = begin_alone
     copy_store();
     open_at(1, "m0");
     kv_sim_run(sim, 20 * SECOND);
-    cr_assert_eq(machines[1]->store->node->membership.identity.node_id,
-                 machines[0]->store->node->membership.identity.node_id);
+    cr_assert_eq(machines[1]->store->node->cluster.self, machines[0]->store->node->cluster.self);
     cr_assert_neq(memcmp(kvi_ring_uuid(ring_of(0)), kvi_ring_uuid(ring_of(1)), 16), 0,
                   "they take each other for one cluster");
     for (unsigned i = 0; i < 2; i++) {

@@ -255,7 +255,7 @@ static bool may_forget(c1_backups *b)
     for (unsigned i = 0; i < c->plan->machines; i++) {
         const kvi_node *n = node_of(b, i);
 
-        if (!n || !n->cluster.ring || n->membership.gone || n->cluster.restored)
+        if (!n || !n->cluster.ring || n->local.gone || n->cluster.restored)
             return false;
     }
     if (!c1_cluster_quiet(c, &hints))
@@ -271,7 +271,7 @@ bool c1_backups_watch(c1_backups *b)
     for (unsigned i = 0; i < c->plan->machines; i++) {
         const kvi_node *n = node_of(b, i);
 
-        if (!n || !n->membership.disowned)
+        if (!n || !n->local.disowned)
             continue;
         if (c->machines[i].node != b->reset) {
             (void)snprintf(c->why, sizeof c->why, "machine %u has stopped, but has lost nothing",

@@ -79,7 +79,7 @@ static bool pick(c1_changes *x, unsigned *out)
         const kvi_node *n = node_of(x, (at + i) % count);
 
         *out = (at + i) % count;
-        if (n && n->cluster.ring && !n->membership.gone)
+        if (n && n->cluster.ring && !n->local.gone)
             return true;
     }
     return false;
@@ -199,7 +199,7 @@ static bool can_miss(const c1_changes *x, unsigned machine)
 }
 
 /* Gives a new machine the address of one that goes down, and thereby its place in the ring. The old
- * one returns at another address, with all its data, as the same node (membership/missed.c). */
+ * one returns at another address, with all its data, as the same node (decisions/missed.c). */
 static bool take_place(c1_changes *x, unsigned heir)
 {
     c1_cluster *c = x->cluster;
@@ -223,7 +223,7 @@ static bool come_back(c1_changes *x, unsigned i)
     const kvi_node *n = node_of(x, i);
     uint64_t now = kv_sim_now(x->cluster->sim);
 
-    if (n && n->membership.gone) {
+    if (n && n->local.gone) {
         c1_cluster_kill(x->cluster, i, c1_chance(&x->rng, 70));
         m->dead = true;
         x->leaves++;
@@ -409,12 +409,12 @@ bool c1_has_orphans(kvi_node *n)
 static const char *fault_of(const c1_changes *x, unsigned i, const kvi_ring *ring)
 {
     const kvi_node *n = node_of(x, i);
-    const kvi_ring_member *m = n ? kvi_ring_member_of(ring, n->membership.identity.node_id) : NULL;
+    const kvi_ring_member *m = n ? kvi_ring_member_of(ring, n->cluster.self) : NULL;
 
     if (!n || x->cluster->machines[i].dead)
         return "is down";
     if (!m)
-        return n->membership.gone ? "was removed" : "is no member";
+        return n->local.gone ? "was removed" : "is no member";
     if (m->weight == 0)
         return "has no weight";
     if (!n->cluster.ring || kvi_ring_epoch(n->cluster.ring) != kvi_ring_epoch(ring))
@@ -432,7 +432,7 @@ static const char *awaited(const c1_changes *x)
         const kvi_node *n = node_of(x, i);
         kvi_plan_state state;
 
-        if (!n || !n->cluster.ring || n->membership.gone)
+        if (!n || !n->cluster.ring || n->local.gone)
             continue;
         kvi_node_plan_state(n, &state);
         if (state.held < best.held)

@@ -6,17 +6,17 @@
 #include <string.h>
 
 #include "api/store.h"
-#include "membership/impl.h"
 #include "node/impl.h"
 
 #define PAUSE_MAX_NS (25 * C1_S)
 
 static unsigned wanted_bits; /* kvi_change_decide has no argument for it */
 
-static int decide(const kvi_membership *m, kvi_ring **out)
+static int decide(const kvi_decisions *d, kvi_ring **out)
 {
     *out = NULL;
-    return kvi_ring_bits(m->ring) < wanted_bits ? kvi_ring_split(m->ring, out) : KV_OK;
+    return kvi_ring_bits(d->cluster->ring) < wanted_bits ? kvi_ring_split(d->cluster->ring, out)
+                                                         : KV_OK;
 }
 
 static uint64_t token_of(const kvi_node *n, unsigned key)
@@ -43,11 +43,11 @@ static void queue_split(kvi_post *post, kvi_node *n)
     c1_splits *s = KVI_CONTAINER_OF(post, c1_splits, post);
 
     s->posted = false;
-    if (n->closing || !kvi_voters_has_self(&n->membership) || n->membership.gone)
+    if (n->closing || !kvi_local_is_voter(&n->local) || n->local.gone)
         return;
     raise_generation(n, (unsigned)kvt_rng_below(&s->rng, C1_KEYS));
     wanted_bits = (unsigned)kvi_min_size(kvi_ring_bits(n->cluster.ring) + 1, C1_SPLIT_BITS_MAX);
-    if (!kvi_changes_queue_own(&n->membership, decide))
+    if (!kvi_changes_queue_own(&n->decisions, decide))
         s->split_at = kv_sim_now(s->cluster->sim) + kvt_rng_below(&s->rng, PAUSE_MAX_NS);
 }
 

@@ -38,7 +38,7 @@ static const kvi_ring *ring_of(const c3_world *w, unsigned machine)
 
 uint64_t c3_node(const c3_world *w, unsigned machine)
 {
-    return w->db[machine]->store->node->membership.identity.node_id;
+    return w->db[machine]->store->node->cluster.self;
 }
 
 const kvi_ring *c3_ring(const c3_world *w)

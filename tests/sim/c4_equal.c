@@ -11,7 +11,6 @@
 #include "base/check.h"
 #include "node/node.h"
 #include "replica/key.h"
-#include "sim/c4_equal.h"
 
 typedef struct look {
     c1_cluster *cluster;

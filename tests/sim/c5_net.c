@@ -8,7 +8,7 @@
 #include <stdlib.h>
 
 #include "base/hash.h"
-#include "membership/neighbours.h"
+#include "peers/neighbours.h"
 
 #define DISTANCES 16u /* of a node's neighbours */
 

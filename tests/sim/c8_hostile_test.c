@@ -10,8 +10,8 @@
 
 #include "api/store.h"
 #include "base/hash.h"
+#include "identity/watermarks.h"
 #include "node/node.h"
-#include "node/watermarks.h"
 #include "sim/c8_lies.h"
 #include "sim/scale.h"
 #include "sim/sim_cluster.h"

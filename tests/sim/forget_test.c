@@ -1,5 +1,5 @@
 /*
- * What the watermarks of the members (lib/node/watermarks.h) cost an ordinary restart, and the
+ * What the watermarks of the members (lib/identity/watermarks.h) cost an ordinary restart, and the
  * cases of old directories that the swarm (c1_backups.h) does not draw.
  */
 #define MACHINES 3
@@ -32,7 +32,7 @@ static void cut_off(unsigned machine)
 
 static bool has_stopped(unsigned machine)
 {
-    return machines[machine]->store->node->membership.disowned;
+    return machines[machine]->store->node->local.disowned;
 }
 
 /* Gets a key at machine 1. Returns the result, and sets *took_ns. */

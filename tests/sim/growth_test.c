@@ -290,7 +290,7 @@ Test(growth, from_one_node_without_a_failed_request)
 
 /* --- faults ----------------------------------------------------------------------------------- */
 
-#define LARGE 70u /* nodes: enough for delegates (membership/delegates.c) */
+#define LARGE 70u /* nodes: enough for delegates (decisions/delegates.c) */
 
 static void run_until(cluster *c, bool (*done)(const cluster *), unsigned seconds)
 {

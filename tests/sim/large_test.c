@@ -21,9 +21,9 @@
 
 #include "api/store.h"
 #include "base/error.h"
-#include "membership/features.h"
-#include "membership/neighbours.h"
 #include "node/impl.h"
+#include "peers/features.h"
+#include "peers/neighbours.h"
 #include "sim/sim_cluster.h"
 #include "support/check.h"
 #include "support/rng.h"
@@ -134,10 +134,10 @@ static void check_reach(const cluster *c)
 {
     for (unsigned i = 0; i < c->count; i++)
         for (unsigned to = 0; to < c->count; to++)
-            cr_assert(kvi_node_can_reach(c->db[i]->store->node,
-                                         c->db[to]->store->node->membership.identity.node_id),
-                      "SEED=%llu: node %u does not use node %u, which is alive",
-                      (unsigned long long)c->seed, i, to);
+            cr_assert(
+                kvi_node_can_reach(c->db[i]->store->node, c->db[to]->store->node->cluster.self),
+                "SEED=%llu: node %u does not use node %u, which is alive",
+                (unsigned long long)c->seed, i, to);
 }
 
 static cluster *form(void)

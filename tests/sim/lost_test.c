@@ -59,7 +59,7 @@ static unsigned count_of(unsigned machine)
 
 static uint64_t node_of(unsigned machine)
 {
-    return machines[machine]->store->node->membership.identity.node_id;
+    return machines[machine]->store->node->cluster.self;
 }
 
 static const kvi_ring *ring_of(unsigned machine)

@@ -2,7 +2,7 @@
  * A member is cut off and then down, while a new machine gets its address and its place in the
  * ring. When it restarts at another address, it is the same node as before. Data that only its disk
  * had are present, and keys that the others have deleted in the meantime stay deleted
- * (membership/missed.c).
+ * (decisions/missed.c).
  */
 #define MACHINES 4
 
@@ -115,7 +115,7 @@ static void write_alone(unsigned machine)
 Test(missed, who_is_replaced_while_it_is_away_brings_its_data_back, .init = begin_three,
      .fini = end_cluster)
 {
-    uint64_t node = machines[AWAY]->store->node->membership.identity.node_id;
+    uint64_t node = machines[AWAY]->store->node->cluster.self;
 
     put_all(0, 'd', NULL);
     put_all(0, 'k', NULL);
@@ -130,8 +130,7 @@ Test(missed, who_is_replaced_while_it_is_away_brings_its_data_back, .init = begi
     cr_assert_eq(removed(), 0, "deleted keys were forgotten that its disk still has");
     open_at(AWAY, "spare");
     kv_sim_run(sim, 120 * SECOND);
-    cr_assert_eq(machines[AWAY]->store->node->membership.identity.node_id, node,
-                 "it is another node");
+    cr_assert_eq(machines[AWAY]->store->node->cluster.self, node, "it is another node");
     cr_assert(kvi_ring_member_of(ring(), node) && !kvi_ring_is_missed(ring(), node));
     cr_assert_eq(kvi_ring_weighted(ring()), MACHINES);
     for (unsigned i = 0; i < MACHINES; i++) {

@@ -1,7 +1,7 @@
 /*
  * Members that return at other addresses, as containers do. Each one continues as the same node
  * with all its data, because an address says where a node is, not which node it is
- * (membership/addresses.c).
+ * (decisions/addresses.c).
  */
 #define MACHINES 3
 
@@ -33,7 +33,7 @@ static void open_at(unsigned machine, const char *address, const char *const *se
 
 static uint64_t node_of(unsigned machine)
 {
-    return machines[machine]->store->node->membership.identity.node_id;
+    return machines[machine]->store->node->cluster.self;
 }
 
 /* Requires that machine 0 lists each node as alive, with its old id and this address. */

@@ -1,5 +1,5 @@
 /*
- * Backups that are opened at other addresses (membership/probation.h, backup.h): real restores of
+ * Backups that are opened at other addresses (identity/probation.h, backup.h): real restores of
  * some or all nodes must take effect, and drills must not. The swarm has the random cases
  * (c1_copies.h).
  */

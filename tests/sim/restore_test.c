@@ -83,7 +83,7 @@ static unsigned state_of(unsigned machine, unsigned of)
 static uint64_t node_of(unsigned machine)
 {
     return kvi_node_ring(machines[machine]->store->node)
-               ? machines[machine]->store->node->membership.identity.node_id
+               ? machines[machine]->store->node->cluster.self
                : 0;
 }
 

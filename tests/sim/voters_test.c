@@ -116,7 +116,7 @@ static void ask(world *w, unsigned i)
 static uint64_t suspense(const world *w, unsigned i)
 {
     const kvi_node *node = w->n->m[i].node;
-    const kvi_buf *voted = node ? &node->membership.voted : NULL;
+    const kvi_buf *voted = node ? &node->decisions.voted : NULL;
     uint64_t epoch = voted && voted->len > 100 ? kvi_get_u64(voted->data) : 0;
 
     return epoch > 0 && epoch == nodes_epoch(w->n, i) + 1 ? epoch : 0;

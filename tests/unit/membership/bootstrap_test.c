@@ -1,4 +1,5 @@
 /* lib/membership/bootstrap.c: when a member of an unused cluster moves to another cluster. */
+#include "decisions/impl.h"
 #include "membership/impl.h"
 #include "replica/key.h"
 #include "support/nodes.h"
@@ -83,15 +84,15 @@ Test(membership_bootstrap, votes_are_of_one_cluster)
         nodes_open(n, i);
         nodes_run(n, 500);
     }
-    while (n->m[voter].node->membership.voted.len == 0)
+    while (n->m[voter].node->decisions.voted.len == 0)
         cr_assert_lt(++voter, 4, "nobody has voted");
     offer(n, voter, FIRST);
     cr_assert(is_of(n, voter, FIRST));
-    cr_assert_eq(n->m[voter].node->membership.voted.len, 0);
+    cr_assert_eq(n->m[voter].node->decisions.voted.len, 0);
     nodes_close(n, voter);
     nodes_open(n, voter);
     cr_assert(is_of(n, voter, FIRST));
-    cr_assert_eq(n->m[voter].node->membership.voted.len, 0, "a vote came back from the disk");
+    cr_assert_eq(n->m[voter].node->decisions.voted.len, 0, "a vote came back from the disk");
     nodes_end(n);
 }
 
@@ -140,7 +141,7 @@ Test(membership_bootstrap, a_client_follows_its_node_to_another_cluster)
         open_creator(n, 0);
         OK(nodes_open_as(n, 3, 0));
         nodes_run(n, 1000);
-        cr_assert(n->m[3].node->membership.client.is);
+        cr_assert(n->m[3].node->cluster.outside);
         open_creator(n, 1);
         open_creator(n, 2);
         nodes_run(n, 20000);

@@ -34,7 +34,7 @@ Test(membership_leave, who_leaves_is_out_when_it_is_done)
         cr_assert(strstr(q.detail, "was removed from the cluster"), "%s", q.detail);
         crash(i);
         open_node(i);
-        cr_assert(n->m[i].node->membership.gone, "it stays so");
+        cr_assert(n->m[i].node->local.gone, "it stays so");
         run(1000);
         end();
     }
@@ -47,7 +47,7 @@ Test(membership_leave, the_last_one_stays)
     OK(leave(0));
     OK(leave(1));
     cr_assert_eq(leave(2), KV_EINVAL);
-    cr_assert_not(n->m[2].node->membership.gone);
+    cr_assert_not(n->m[2].node->local.gone);
     end();
 }
 
@@ -66,10 +66,10 @@ Test(membership_leave, who_was_removed_unheard_is_told_later)
     OK(wait_for(&p));
     run(3000);
     cr_assert_not(has(0, 3));
-    cr_assert_not(n->m[3].node->membership.gone);
+    cr_assert_not(n->m[3].node->local.gone);
     memset(n->net.cuts, 0, sizeof *n->net.cuts * 16);
     run(20000);
-    cr_assert(n->m[3].node->membership.gone);
+    cr_assert(n->m[3].node->local.gone);
     end();
 }
 
@@ -90,9 +90,9 @@ Test(membership_leave, a_farewell_is_for_one_session)
     memset(n->net.cuts, 0, sizeof *n->net.cuts * 9);
     kvi_leave_notify(&n->m[0].node->membership, n->m[2].identity.node_id, "m2", session_id + 1);
     run(1);
-    cr_assert_not(n->m[2].node->membership.gone);
+    cr_assert_not(n->m[2].node->local.gone);
     kvi_leave_notify(&n->m[0].node->membership, n->m[2].identity.node_id, "m2", session_id);
     run(1);
-    cr_assert(n->m[2].node->membership.gone, "it is one, if it is meant");
+    cr_assert(n->m[2].node->local.gone, "it is one, if it is meant");
     end();
 }

@@ -2,6 +2,7 @@
  * How nodes get their first ring document and newer ones: creating and joining clusters, creating
  * keyspaces, starting to serve, and refused requests.
  */
+#include "decisions/impl.h"
 #include "membership/impl.h"
 #include "support/nodes.h"
 

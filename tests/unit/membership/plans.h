@@ -6,6 +6,7 @@
 #ifndef KVT_UNIT_MEMBERSHIP_PLANS_H
 #define KVT_UNIT_MEMBERSHIP_PLANS_H
 
+#include "decisions/impl.h"
 #include "membership/impl.h"
 #include "support/nodes.h"
 
@@ -25,7 +26,7 @@ static inline unsigned index_of(const kvi_node *node)
 {
     unsigned i = 0;
 
-    while (n->m[i].identity.node_id != node->membership.identity.node_id)
+    while (n->m[i].identity.node_id != node->cluster.self)
         i++;
     return i;
 }
@@ -56,7 +57,7 @@ static const kvi_mover mover = {move_now, move_look, NULL};
 static inline void open_node(unsigned i)
 {
     nodes_open(n, i);
-    n->m[i].node->membership.mover = &mover;
+    n->m[i].node->decisions.mover = &mover;
 }
 
 /* --- the invariant ---------------------------------------------------------------------------- */
@@ -73,15 +74,15 @@ static inline bool counts(unsigned i)
 {
     const kvi_node *node = n->m[i].node;
 
-    if (!node || !node->cluster.ring || node->membership.gone)
+    if (!node || !node->cluster.ring || node->local.gone)
         return false;
     for (unsigned k = 0; k < n->count; k++) {
         const kvi_ring *ring = n->m[k].node ? kvi_node_ring(n->m[k].node) : NULL;
 
         if (ring && kvi_ring_epoch(ring) > kvi_ring_epoch(node->cluster.ring) &&
-            (!kvi_ring_member_of(ring, node->membership.identity.node_id) ||
-             kvi_ring_is_lost(ring, node->membership.identity.node_id) ||
-             kvi_ring_is_missed(ring, node->membership.identity.node_id)))
+            (!kvi_ring_member_of(ring, node->cluster.self) ||
+             kvi_ring_is_lost(ring, node->cluster.self) ||
+             kvi_ring_is_missed(ring, node->cluster.self)))
             return false;
     }
     return true;
@@ -275,7 +276,7 @@ static inline void crash(unsigned i)
 /* Returns the voter that drives the plan now. */
 static inline unsigned driver(void)
 {
-    uint64_t first = kvi_voters_pick(&n->m[0].node->membership, 0);
+    uint64_t first = kvi_voters_pick(&n->m[0].node->decisions, 0);
     unsigned i = 0;
 
     while (n->m[i].identity.node_id != first)

@@ -62,7 +62,7 @@ Test(membership_plans, what_cannot_move_data_refuses_to)
 
     begin_four();
     for (unsigned i = 0; i < 4; i++)
-        n->m[i].node->membership.mover = NULL;
+        n->m[i].node->decisions.mover = NULL;
     more = weight(0, 200);
     plan(&p, 0, &more);
     cr_assert_eq(wait_for(&p), KV_ENOTSUP, "%d: %s", p.ask.err, p.ask.detail);
@@ -119,6 +119,6 @@ Test(membership_plans, a_lost_node_is_noted_before_the_answer)
     cr_assert_not(p.ended, "it was answered before it was written");
     cr_assert_eq(wait_for(&p), KV_EUNAVAILABLE);
     cr_assert(strstr(p.ask.detail, "has recorded the declaration"), "%s", p.ask.detail);
-    cr_assert_eq(n->m[0].node->membership.lost_written, 1);
+    cr_assert_eq(n->m[0].node->membership.lost.written, 1);
     end();
 }

@@ -1,5 +1,6 @@
 /* lib/membership/spread.c and adopted_by_all.c: how members get documents, and learn that all
  * have. */
+#include "decisions/impl.h"
 #include "membership/impl.h"
 #include "support/nodes.h"
 

@@ -93,7 +93,7 @@ Test(node_receive, what_is_no_envelope_is_malformed)
 {
     nodes *n = nodes_form(3);
     kvi_wire_header h = header_of(n, 1);
-    uint64_t malformed = n->m[0].node->membership.counters.malformed;
+    uint64_t malformed = n->m[0].node->local.counters.malformed;
     state before = state_of(n);
     kvt_rng rng;
     kvi_buf b;
@@ -102,7 +102,7 @@ Test(node_receive, what_is_no_envelope_is_malformed)
     kvt_rng_init(&rng, 1);
     for (size_t cut = 1; cut < b.len; cut++)
         give(n, "m1", b.data, cut);
-    cr_assert_eq(n->m[0].node->membership.counters.malformed, malformed + b.len - 1);
+    cr_assert_eq(n->m[0].node->local.counters.malformed, malformed + b.len - 1);
     for (unsigned i = 0; i < 500; i++) {
         size_t at = (size_t)kvt_rng_below(&rng, b.len);
         unsigned bit = (unsigned)kvt_rng_below(&rng, 8);
@@ -111,7 +111,7 @@ Test(node_receive, what_is_no_envelope_is_malformed)
         give(n, "m1", b.data, b.len);
         b.data[at] ^= (uint8_t)(1u << bit);
     }
-    cr_assert_eq(n->m[0].node->membership.counters.malformed, malformed + b.len - 1 + 500);
+    cr_assert_eq(n->m[0].node->local.counters.malformed, malformed + b.len - 1 + 500);
     check_same(n, &before);
     kvi_buf_deinit(&b);
     cr_assert_not(serves(n));
@@ -122,11 +122,11 @@ Test(node_receive, who_is_nobody_or_claims_to_be_us_is_malformed)
 {
     nodes *n = nodes_form(3);
     kvi_wire_header h = header_of(n, 0);
-    uint64_t malformed = n->m[0].node->membership.counters.malformed;
+    uint64_t malformed = n->m[0].node->local.counters.malformed;
     state before = state_of(n);
 
     say(n, "m0", &h, &SERVE); /* the node's own message, sent to an address that leads back to it */
-    cr_assert_eq(n->m[0].node->membership.counters.malformed, malformed);
+    cr_assert_eq(n->m[0].node->local.counters.malformed, malformed);
     h.from_session_id++;
     say(n, "m0", &h, &SERVE);
     h = header_of(n, 1);
@@ -135,7 +135,7 @@ Test(node_receive, who_is_nobody_or_claims_to_be_us_is_malformed)
     h = header_of(n, 1);
     h.from_session_id = 0;
     say(n, "m1", &h, &SERVE);
-    cr_assert_eq(n->m[0].node->membership.counters.malformed, malformed + 3);
+    cr_assert_eq(n->m[0].node->local.counters.malformed, malformed + 3);
     check_same(n, &before);
     cr_assert_not(serves(n));
     nodes_end(n);
@@ -155,7 +155,7 @@ Test(node_receive, a_cluster_that_forms_suspects_nobody_of_pretending)
     }
     nodes_run(n, 30000);
     for (unsigned i = 0; i < 3; i++) {
-        const kvi_membership_counters *c = &n->m[i].node->membership.counters;
+        const kvi_membership_counters *c = &n->m[i].node->local.counters;
 
         cr_assert_eq(kvi_ring_weighted(kvi_node_ring(n->m[i].node)), 3);
         cr_assert_eq(c->strangers + c->malformed + c->foreign, 0);
@@ -166,8 +166,8 @@ Test(node_receive, a_cluster_that_forms_suspects_nobody_of_pretending)
 Test(node_receive, strangers_are_counted)
 {
     nodes *n = nodes_form(3);
-    uint64_t strangers = n->m[0].node->membership.counters.strangers;
-    uint64_t foreign = n->m[0].node->membership.counters.foreign;
+    uint64_t strangers = n->m[0].node->local.counters.strangers;
+    uint64_t foreign = n->m[0].node->local.counters.foreign;
     state before = state_of(n);
     kvi_wire_header h = header_of(n, 1);
 
@@ -181,8 +181,8 @@ Test(node_receive, strangers_are_counted)
     h = header_of(n, 1);
     memset(h.uuid, 0, sizeof h.uuid); /* a node without a cluster may not ask for this */
     say(n, "m1", &h, &SERVE);
-    cr_assert_eq(n->m[0].node->membership.counters.strangers, strangers + 3);
-    cr_assert_eq(n->m[0].node->membership.counters.foreign, foreign + 1);
+    cr_assert_eq(n->m[0].node->local.counters.strangers, strangers + 3);
+    cr_assert_eq(n->m[0].node->local.counters.foreign, foreign + 1);
     check_same(n, &before);
     cr_assert_not(serves(n));
     nodes_end(n);
@@ -198,11 +198,11 @@ Test(node_receive, an_address_that_is_named_is_the_members_proved_or_not)
 
     n->m[0].node->mailbox.trusted = true;
     envelope(&b, n, &h, &SERVE);
-    strangers = n->m[0].node->membership.counters.strangers;
+    strangers = n->m[0].node->local.counters.strangers;
     from.address = "of a copy"; /* as a copy of the member's directory would have */
     OK(kv_deliver(&n->m[0].node->mailbox.base, &from, b.data, b.len));
     cr_assert_not(serves(n));
-    cr_assert_gt(n->m[0].node->membership.counters.strangers, strangers);
+    cr_assert_gt(n->m[0].node->local.counters.strangers, strangers);
     from.address = NULL; /* the transport does not know the address */
     OK(kv_deliver(&n->m[0].node->mailbox.base, &from, b.data, b.len));
     kvi_buf_deinit(&b);
@@ -221,16 +221,16 @@ Test(node_receive, messages_for_another_session_are_ignored)
     h.epoch = 1000; /* the epoch must be ignored, too */
     h.from_session_id++;
     say(n, "m1", &h, &SERVE);
-    cr_assert_eq(n->m[0].node->membership.counters.misdirected, 1);
+    cr_assert_eq(n->m[0].node->local.counters.misdirected, 1);
     check_same(n, &before);
     cr_assert_eq(n->net.sent, sent + 1, "who says it is told who is here");
     say(n, "m1", &h, &SERVE);
     cr_assert_eq(n->net.sent, sent + 1, "not each time");
-    cr_assert_eq(n->m[0].node->membership.counters.misdirected, 2);
+    cr_assert_eq(n->m[0].node->local.counters.misdirected, 2);
     cr_assert_not(serves(n));
     nodes_run(n, 1000);
     say(n, "m1", &h, &SERVE);
-    cr_assert_eq(n->m[0].node->membership.counters.misdirected, 3);
+    cr_assert_eq(n->m[0].node->local.counters.misdirected, 3);
     h = header_of(n, 1);
     h.to_session_id = 0; /* any session */
     say(n, "m1", &h, &SERVE);
@@ -243,8 +243,8 @@ Test(node_receive, a_member_that_lies_about_the_ring_is_not_believed)
     nodes *n = nodes_form(3);
     kvi_wire_header h;
     kvi_wire_message m = {.kind = KVI_WIRE_RING, .u.ring = {{"nonsense", 8}}};
-    uint64_t malformed = n->m[0].node->membership.counters.malformed;
-    uint64_t misdirected = n->m[0].node->membership.counters.misdirected;
+    uint64_t malformed = n->m[0].node->local.counters.malformed;
+    uint64_t misdirected = n->m[0].node->local.counters.misdirected;
     kvi_ring *newer;
     kvi_buf document;
     state before;
@@ -258,12 +258,11 @@ Test(node_receive, a_member_that_lies_about_the_ring_is_not_believed)
     OK(kvi_ring_encode(newer, &document));
     before = state_of(n);
     say(n, "m1", &h, &m);
-    cr_assert_eq(n->m[0].node->membership.counters.malformed, malformed + 1);
+    cr_assert_eq(n->m[0].node->local.counters.malformed, malformed + 1);
     m = (kvi_wire_message){.kind = KVI_WIRE_JOIN_ANSWER,
                            .u.join_answer = {0, {NULL, 0}, kvi_buf_slice(&document), 0}};
     say(n, "m1", &h, &m);
-    cr_assert_eq(n->m[0].node->membership.counters.misdirected, misdirected + 1,
-                 "it is late at best");
+    cr_assert_eq(n->m[0].node->local.counters.misdirected, misdirected + 1, "it is late at best");
     check_same(n, &before);
     kvi_ring_free(newer);
     kvi_buf_deinit(&document);
@@ -276,7 +275,7 @@ Test(node_receive, a_fragment_in_a_fragment_is_malformed)
     nodes *n = nodes_form(3);
     kvi_wire_header h = header_of(n, 1);
     kvi_wire_message m = {.kind = KVI_WIRE_FRAGMENT};
-    uint64_t malformed = n->m[0].node->membership.counters.malformed;
+    uint64_t malformed = n->m[0].node->local.counters.malformed;
     kvi_buf inner;
 
     m.u.fragment = (kvi_wire_fragment){9, 0, 2, 4000, {BYTES, 2000}};
@@ -288,7 +287,7 @@ Test(node_receive, a_fragment_in_a_fragment_is_malformed)
         m.u.fragment = (kvi_wire_fragment){8, i, 2, (uint32_t)inner.len, {inner.data + at, len}};
         say(n, "m1", &h, &m);
     }
-    cr_assert_eq(n->m[0].node->membership.counters.malformed, malformed + 1);
+    cr_assert_eq(n->m[0].node->local.counters.malformed, malformed + 1);
     kvi_buf_deinit(&inner);
     nodes_end(n);
 }
@@ -378,13 +377,13 @@ Test(node_receive, who_joins_listens_to_nobody_without_a_cluster)
     OK(kv_deliver(&node->mailbox.base, &from, b.data, b.len));
     kvi_buf_deinit(&b);
     nodes_run(n, 1);
-    cr_assert_eq(node->membership.counters.misdirected, 1);
+    cr_assert_eq(node->local.counters.misdirected, 1);
     h.uuid[0] = 1;
     envelope(&b, n, &h, &SERVE); /* from a cluster, but not an answer to a joining node */
     OK(kv_deliver(&node->mailbox.base, &from, b.data, b.len));
     kvi_buf_deinit(&b);
     nodes_run(n, 1);
-    cr_assert_eq(node->membership.counters.misdirected, 2);
+    cr_assert_eq(node->local.counters.misdirected, 2);
     for (unsigned i = 0; i < KVI_PEERS_STRANGERS_MAX + 5; i++) {
         h.from_node = 100 + i;
         m.u.fragment = (kvi_wire_fragment){1, 0, 2, 4000, {BYTES, 2000}};
@@ -419,6 +418,6 @@ Test(node_receive, a_client_may_ask_before_there_is_a_cluster)
     cr_assert_null(kvi_node_ring(n->m[0].node));
     nodes_run(n, 10000);
     cr_assert_not_null(kvi_node_ring(n->m[0].node));
-    cr_assert(n->m[1].node->membership.client.is);
+    cr_assert(n->m[1].node->cluster.outside);
     nodes_end(n);
 }

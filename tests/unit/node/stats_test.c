@@ -2,6 +2,7 @@
  * The counters that a node publishes (node/stats.h), and its log lines about them. The counters
  * of the coordinator and of replication have tests of their own.
  */
+#include "decisions/impl.h"
 #include "membership/impl.h"
 #include "peers/impl.h"
 #include "support/loglines.h"

@@ -210,8 +210,7 @@ Test(node_step, a_thread_is_stopped_and_started_again)
 /* Steps a node until no work is due or in progress. */
 static void settle(kvi_node *n)
 {
-    while (kvi_node_deadline(n) == 0 || n->storage.jobs > 0 || n->storage.syncing ||
-           n->membership.next)
+    while (kvi_node_deadline(n) == 0 || n->storage.jobs > 0 || n->storage.syncing || n->local.next)
         kvi_node_step(n, SECOND / 100, SECOND);
     kvi_node_step(n, 0, SECOND);
 }

@@ -1,0 +1,94 @@
+/*
+ * Compares the data of a node that continues from a backup; see the header for the contract.
+ */
+#include "repair/restored.h"
+
+#include "replica/ballot_floor.h"
+
+int kvi_restored_open(kvi_restored *r, kvi_local *local, kvi_replication *replication, kvi_lsm *lsm)
+{
+    kvi_buf bytes;
+    int err;
+
+    r->local = local;
+    r->cluster = local->cluster;
+    r->replication = replication;
+    kvi_buf_init(&bytes, r->local->mem);
+    err = kvi_record_read(lsm, KVI_RECORD_RESTORED, &bytes);
+    kvi_buf_deinit(&bytes);
+    r->cluster->restored = err == KV_OK;
+    if (!r->cluster->logged)
+        r->due_ns = r->cluster->now_ns + KVI_RESTORED_UNLOGGED_NS;
+    return err == KV_ENOTFOUND ? KV_OK : err;
+}
+
+static void retry(kvi_restored *r)
+{
+    r->busy = false;
+    r->due_ns = r->cluster->now_ns + KVI_RESTORED_RETRY_NS;
+}
+
+static void forgotten(kvi_store_write *w)
+{
+    kvi_restored *r = KVI_CONTAINER_OF(w, kvi_restored, write);
+
+    retry(r);
+    r->cluster->restored = w->err != KV_OK;
+}
+
+/* Deletes the record. If a crash undoes that, the next session compares the data again. */
+static void forget(kvi_restored *r)
+{
+    kvi_record_key(KVI_RECORD_RESTORED, r->key);
+    kvi_record_copy_key(KVI_RECORD_RESTORED, r->copy_key);
+    r->puts[0] = (kvi_store_put){.key = {r->key, sizeof r->key}, .remove = true};
+    r->puts[1] = (kvi_store_put){.key = {r->copy_key, sizeof r->copy_key}, .remove = true};
+    r->write = (kvi_store_write){.puts = r->puts, .count = 2, .needed = true, .done = forgotten};
+    r->local->effects->ops->write(r->local->effects, &r->write);
+}
+
+static void compared(kvi_repair *repair)
+{
+    kvi_restored *r = KVI_CONTAINER_OF(repair, kvi_restored, repair);
+    kvi_cluster *c = r->cluster;
+
+    if (repair->err || r->local->closing) {
+        retry(r);
+        return;
+    }
+    kvi_local_log(r->local, KV_LOG_INFO, "backup-compared",
+                  kvi_log_number("nodes", repair->nodes_done),
+                  kvi_log_number("different", repair->counts.different));
+    kvi_ballot_floor_raise(c, c->ballots.highest + KVI_BALLOT_FLOOR_STEP);
+    kvi_ballot_floor_extend(c);
+    forget(r);
+}
+
+/* Returns true if no other node can have a newer version of a register. */
+static bool is_alone(const kvi_ring *ring)
+{
+    uint32_t count;
+
+    (void)kvi_ring_members(ring, &count);
+    return count == 1 || !kvi_ring_has_strong(ring);
+}
+
+uint64_t kvi_restored_deadline(const kvi_restored *r)
+{
+    if (r->busy || r->local->closing || !r->cluster->restored || !r->cluster->ring ||
+        (!r->local->has_network && !is_alone(r->cluster->ring)))
+        return UINT64_MAX;
+    return r->tried || !is_alone(r->cluster->ring) ? r->due_ns : 0;
+}
+
+void kvi_restored_tick(kvi_restored *r)
+{
+    if (kvi_restored_deadline(r) > r->cluster->now_ns)
+        return;
+    r->busy = r->tried = true;
+    r->repair = (kvi_repair){.timeout_ns = KVI_RESTORED_TIMEOUT_NS, .done = compared};
+    if (is_alone(r->cluster->ring))
+        forget(r);
+    else if (kvi_replication_repair(r->replication, &r->repair))
+        retry(r);
+}

@@ -1,0 +1,444 @@
+/*
+ * Repairs damaged tables from other replicas; see the header for the contract.
+ */
+#include "repair/table_repair.h"
+
+#include "antientropy/trees.h"
+#include "base/bytes.h"
+#include "base/check.h"
+#include "base/error.h"
+#include "replica/key.h"
+#include "replica/placement.h"
+
+void kvi_table_repair_init(kvi_table_repair *r, kvi_local *local, kvi_record_encode *encode_record,
+                           void *user)
+{
+    const kvi_mem *mem = local->mem;
+
+    r->local = local;
+    r->cluster = local->cluster;
+    r->encode_record = encode_record;
+    r->user = user;
+    r->pause_ns = KVI_TABLE_REPAIR_RETRY_NS;
+    kvi_buf_init(&r->from, mem);
+    kvi_buf_init(&r->to, mem);
+    kvi_buf_init(&r->resume, mem);
+    kvi_buf_init(&r->request.object, mem);
+    kvi_buf_init(&r->request.sealed, mem);
+    kvi_buf_init(&r->request.entries, mem);
+    kvi_buf_init(&r->request.resume, mem);
+    kvi_object_init(&r->theirs, mem);
+    for (size_t i = 0; i < KVI_TABLE_REPAIR_RECORDS; i++)
+        kvi_buf_init(&r->records[i].bytes, mem);
+}
+
+void kvi_table_repair_open(kvi_table_repair *r, kvi_lsm *lsm, kvi_replication *replication,
+                           kvi_coordinator *coordinator)
+{
+    r->lsm = lsm;
+    r->replication = replication;
+    r->coordinator = coordinator;
+}
+
+void kvi_table_repair_deinit(kvi_table_repair *r)
+{
+    KVI_ASSERT(r->table == 0);
+    kvi_buf_deinit(&r->from);
+    kvi_buf_deinit(&r->to);
+    kvi_buf_deinit(&r->resume);
+    kvi_buf_deinit(&r->request.object);
+    kvi_buf_deinit(&r->request.sealed);
+    kvi_buf_deinit(&r->request.entries);
+    kvi_buf_deinit(&r->request.resume);
+    kvi_object_deinit(&r->theirs);
+    for (size_t i = 0; i < KVI_TABLE_REPAIR_RECORDS; i++)
+        kvi_buf_deinit(&r->records[i].bytes);
+}
+
+/* --- the end of a repair ------------------------------------------------------------------ */
+
+/* Ends the work on a table. If it is not repaired, the next pass tries it again. Single failures
+ * are not logged, because gossip reports the nodes that are offline. */
+static void leave(kvi_table_repair *r)
+{
+    r->after = r->table;
+    r->table = 0;
+}
+
+/* Gives all keys a new actor. This node may have issued dots for lost objects that no other node
+ * has, and an old version with such a dot may still arrive. */
+static void raise_births(kvi_cluster *c)
+{
+    for (uint32_t i = 0; i < KVI_BIRTH_FLOORS; i++)
+        c->birth_floors[i] = c->next_birth + 1;
+}
+
+/* --- the lost range ----------------------------------------------------------------------- */
+
+/* Returns the token in a bound of the lost range. The bounds are from the index of the table, where
+ * keys may be truncated: `missing` stands for each byte that is cut off. */
+static uint64_t token_at(kvi_slice key, size_t prefix, uint8_t missing)
+{
+    uint8_t token[sizeof(uint64_t)];
+
+    memset(token, missing, sizeof token);
+    if (key.len > prefix)
+        memcpy(token, kvi_slice_bytes(key) + prefix, kvi_min_size(key.len - prefix, sizeof token));
+    return kvi_get_be64(token);
+}
+
+/* Finds the tokens of a keyspace that may be in the lost range. Returns false if there are none. */
+static bool tokens_of(const kvi_table_repair *r, uint32_t space, uint64_t *first, uint64_t *last)
+{
+    uint8_t prefix[KVI_KEYSPACE_PREFIX_MAX];
+    kvi_slice begin = {prefix, kvi_keyspace_put_prefix(prefix, space)};
+    kvi_slice from = kvi_buf_slice(&r->from), to = kvi_buf_slice(&r->to);
+    bool in_from = kvi_slice_has_prefix(from, begin), in_to = kvi_slice_has_prefix(to, begin);
+
+    if ((!in_from && kvi_slice_cmp(from, begin) > 0) || (!in_to && kvi_slice_cmp(to, begin) < 0))
+        return false;
+    *first = in_from ? token_at(from, begin.len, 0) : 0;
+    *last = in_to ? token_at(to, begin.len, UINT8_MAX) : UINT64_MAX;
+    return true;
+}
+
+/* Returns true if the lost range may include keys of this keyspace. */
+static bool reaches(const kvi_table_repair *r, uint32_t space)
+{
+    uint64_t first, last;
+
+    return tokens_of(r, space, &first, &last);
+}
+
+static void next_page(kvi_table_repair *r);
+
+/* --- completing a table ------------------------------------------------------------------- */
+
+static void synced(kvi_store_sync *s)
+{
+    kvi_table_repair *r = KVI_CONTAINER_OF(s, kvi_table_repair, sync);
+    uint32_t count;
+    const kvi_ring_space *spaces;
+
+    if (s->err) {
+        leave(r);
+        return;
+    }
+    spaces = kvi_ring_spaces(r->cluster->ring, &count);
+    for (uint32_t i = 0; i < count; i++) {
+        uint64_t first, last;
+
+        if (tokens_of(r, spaces[i].id, &first, &last))
+            kvi_trees_invalidate_between(kvi_replication_trees(r->replication), spaces[i].id, first,
+                                         last);
+    }
+    kvi_local_log(r->local, KV_LOG_INFO, "lost-refetched", kvi_log_number("table", r->table),
+                  kvi_log_number("objects", r->objects));
+    if (reaches(r, KVI_KEYSPACE_HINTS))
+        kvi_replication_recount(r->replication);
+    raise_births(r->cluster);
+    kvi_lsm_lost_repaired(r->lsm, r->table);
+    r->pause_ns = KVI_TABLE_REPAIR_RETRY_NS;
+    leave(r);
+}
+
+/* Syncs everything that was written. */
+static void sync_all(kvi_table_repair *r)
+{
+    /* Other updates may have written lost keys. */
+    r->sync.seq = kvi_lsm_last_seq(r->lsm);
+    r->sync.done = synced;
+    r->local->effects->ops->sync(r->local->effects, &r->sync);
+}
+
+static void next_space(kvi_table_repair *r);
+
+static void promises_renewed(kvi_generations_write *w)
+{
+    kvi_table_repair *r = KVI_CONTAINER_OF(w, kvi_table_repair, generations);
+
+    if (w->err || r->local->closing) {
+        leave(r);
+        return;
+    }
+    r->renewed = kvi_max_u64(r->renewed, r->table);
+    next_space(r);
+}
+
+/* Starts with the strong keyspaces. Begins a new generation in the partitions where promises to
+ * proposers may be lost: see table_repair_registers.c. */
+static void begin_strong(kvi_table_repair *r)
+{
+    const kvi_ring *ring = r->cluster->ring;
+    uint32_t count;
+    const kvi_ring_space *spaces = kvi_ring_spaces(ring, &count);
+    uint64_t first = UINT64_MAX, last = 0;
+
+    r->strong = true;
+    r->space = 0;
+    for (uint32_t i = 0; i < count; i++) {
+        uint64_t from, to;
+
+        if (spaces[i].policy.mode != KV_STRONG || !tokens_of(r, spaces[i].id, &from, &to))
+            continue;
+        first = kvi_min_u64(first, from);
+        last = kvi_max_u64(last, to);
+    }
+    r->generations.done = promises_renewed;
+    if (first > last || r->table <= r->renewed)
+        next_space(r);
+    else if (kvi_replication_raise_generations(r->replication, &r->generations, first, last))
+        leave(r);
+}
+
+/* Starts with the next keyspace that has lost keys. */
+static void next_space(kvi_table_repair *r)
+{
+    const kvi_ring *ring = r->cluster->ring;
+    const kvi_ring_space *next = kvi_ring_space_from(ring, r->space + 1);
+    uint64_t first;
+
+    while (next && ((next->policy.mode == KV_STRONG) != r->strong ||
+                    !tokens_of(r, next->id, &first, &r->token_to)))
+        next = kvi_ring_space_from(ring, next->id + 1);
+    if (!next) {
+        if (r->strong)
+            sync_all(r);
+        else
+            begin_strong(r);
+        return;
+    }
+    r->space = next->id;
+    kvi_put_be64(r->start, first);
+    r->request.scan.after = kvi_slice_of(r->start, sizeof r->start);
+    next_page(r);
+}
+
+/* --- objects ------------------------------------------------------------------------------ */
+
+static int decide(kvi_update *u)
+{
+    kvi_table_repair *r = u->user;
+    kvi_update_item *item = &u->items[0];
+    unsigned merged = 0;
+    int err;
+
+    /* A readable object is left to anti-entropy. A missing one may have been deleted and
+     * collected. The object of a partition that does not list this node belongs to other nodes. */
+    if (!item->lost || !kvi_placement_allows(u->owner, u->token))
+        return KV_OK;
+    err = kvi_object_merge(&item->object, &r->theirs, &merged);
+    item->changed = !err && (merged & KVI_MERGE_GAINED) != 0;
+    r->objects += item->changed;
+    return err;
+}
+
+static void next_object(kvi_table_repair *r);
+
+static void repaired(kvi_table_repair *r, int err)
+{
+    if (err)
+        leave(r);
+    else
+        next_object(r);
+}
+
+static void updated(kvi_update *u, int err)
+{
+    kvi_table_repair *r = u->user;
+
+    /* The other nodes have missed a generation. The next pass reads their objects again. */
+    if (err == KV_EBUSY)
+        kvi_replication_send_generations(r->replication, u->token, r->token_to);
+    kvi_update_release(u, r->local->mem);
+    repaired(r, err);
+}
+
+static int begin_update(kvi_table_repair *r, const kvi_wire_entry *entry)
+{
+    int err = kvi_object_decode(&r->theirs, entry->object);
+
+    if (!err)
+        err = kvi_update_init(&r->update, r->local->mem, 1);
+    if (err)
+        return err;
+    r->update.token = entry->token;
+    r->update.durability = KV_MEMORY; /* one sync at the end covers all objects */
+    r->update.regains = true;
+    r->update.generation = r->request.scan.generation;
+    r->update.items[0].space = r->space;
+    r->update.items[0].key = entry->key;
+    r->update.decide = decide;
+    r->update.done = updated;
+    r->update.user = r;
+    kvi_update_begin(kvi_replication_updates(r->replication), &r->update);
+    return KV_OK;
+}
+
+/* Continues with the next object of the page, the next page, or the next keyspace. */
+static void next_object(kvi_table_repair *r)
+{
+    kvi_wire_entry entry;
+    bool any = kvi_wire_entries_next(&r->it, &entry);
+
+    if (r->local->closing) {
+        leave(r);
+        return;
+    }
+    if (any && entry.token <= r->token_to) {
+        if (kvi_cluster_is_strong(r->cluster, r->space))
+            kvi_table_repair_register(r, &entry, repaired);
+        else if (begin_update(r, &entry))
+            leave(r);
+        return;
+    }
+    if (any || !r->request.more || kvi_get_be64(r->request.resume.data) > r->token_to) {
+        next_space(r);
+        return;
+    }
+    if (r->local->closing ||
+        kvi_buf_set(&r->resume, r->request.resume.data, r->request.resume.len)) {
+        leave(r);
+        return;
+    }
+    r->request.scan.after = kvi_buf_slice(&r->resume);
+    next_page(r);
+}
+
+/* --- pages -------------------------------------------------------------------------------- */
+
+static void page_done(kvi_request *request)
+{
+    kvi_table_repair *r = request->user;
+    kvi_wire_items items = {request->entry_count, kvi_buf_slice(&request->entries)};
+
+    if (request->err || r->local->closing) {
+        leave(r);
+        return;
+    }
+    kvi_wire_items_begin(&r->it, items);
+    next_object(r);
+}
+
+static void next_page(kvi_table_repair *r)
+{
+    kvi_request *q = &r->request;
+
+    q->call = KVI_REQUEST_SCAN;
+    q->space = r->space;
+    q->timeout_ns = KVI_TABLE_REPAIR_PAGE_TIMEOUT_NS;
+    q->scan.has_after = q->scan.after_is_position = q->scan.others = true;
+    q->scan.limit = KVI_TABLE_REPAIR_PAGE_ENTRIES;
+    q->scan.bytes = KVI_TABLE_REPAIR_PAGE_BYTES;
+    q->done = page_done;
+    q->user = r;
+    q->err = KV_OK;
+    q->more = false;
+    q->entry_count = 0;
+    kvi_buf_clear(&q->entries);
+    kvi_buf_clear(&q->resume);
+    kvi_coordinator_begin(r->coordinator, q);
+}
+
+/* Continues when the lost data that no other node has was written again. */
+static void recorded(kvi_table_repair *r, int err)
+{
+    if (err || r->local->closing) {
+        leave(r);
+        return;
+    }
+    r->recorded = kvi_max_u64(r->recorded, r->table);
+    next_space(r);
+}
+
+static void generations_written(kvi_generations_write *w)
+{
+    recorded(KVI_CONTAINER_OF(w, kvi_table_repair, generations), w->err);
+}
+
+/* Writes the generations of partitions again if some may be lost. Without them, deleted keys could
+ * return (replica/generations.h). */
+static void keep_generations(kvi_table_repair *r)
+{
+    int err = KV_ENOTFOUND;
+
+    r->generations.done = generations_written;
+    if (reaches(r, KVI_KEYSPACE_GENERATIONS) || reaches(r, KVI_KEYSPACE_COPIES))
+        err = kvi_replication_save_generations(r->replication, &r->generations);
+    if (err)
+        recorded(r, err == KV_ENOTFOUND ? KV_OK : err);
+}
+
+static void own_synced(kvi_store_sync *s)
+{
+    kvi_table_repair *r = KVI_CONTAINER_OF(s, kvi_table_repair, sync);
+
+    if (s->err || r->local->closing)
+        leave(r);
+    else
+        keep_generations(r);
+}
+
+/* Syncs the node's own records before the rest, which may take long: the store cannot be opened
+ * without them. */
+static void own_written(kvi_store_write *w)
+{
+    kvi_table_repair *r = KVI_CONTAINER_OF(w, kvi_table_repair, write);
+
+    if (w->err || r->local->closing) {
+        leave(r);
+        return;
+    }
+    r->sync.seq = w->seq;
+    r->sync.done = own_synced;
+    r->local->effects->ops->sync(r->local->effects, &r->sync);
+}
+
+/* --- starting a repair -------------------------------------------------------------------- */
+
+void kvi_table_repair_retry_now(kvi_table_repair *r)
+{
+    r->due_ns = 0;
+    r->pause_ns = KVI_TABLE_REPAIR_RETRY_NS;
+}
+
+static uint64_t next_table_due(const kvi_table_repair *r)
+{
+    if (r->table || !r->cluster->ring || r->local->closing || r->local->disowned ||
+        kvi_ring_stage(r->cluster->ring) != KVI_RING_SERVING || kvi_lsm_lost_count(r->lsm) == 0)
+        return UINT64_MAX;
+    return r->due_ns;
+}
+
+uint64_t kvi_table_repair_deadline(const kvi_table_repair *r)
+{
+    return kvi_min_u64(next_table_due(r), kvi_lsm_recheck_deadline(r->lsm));
+}
+
+void kvi_table_repair_tick(kvi_table_repair *r)
+{
+    uint64_t table;
+    int err;
+
+    if (kvi_lsm_recheck_deadline(r->lsm) <= r->cluster->now_ns)
+        kvi_lsm_recheck(r->lsm);
+    if (next_table_due(r) > r->cluster->now_ns)
+        return;
+    err = kvi_lsm_lost_next(r->lsm, r->after, &r->from, &r->to, &table);
+    if (err) { /* the pass is over; the next one tries the tables that are left */
+        r->after = 0;
+        r->due_ns = r->cluster->now_ns + r->pause_ns;
+        r->pause_ns = kvi_min_u64(2 * r->pause_ns, KVI_TABLE_REPAIR_RETRY_MAX_NS);
+        return;
+    }
+    r->table = table;
+    r->space = 0;
+    r->strong = false;
+    r->objects = 0;
+    if (table <= r->recorded)
+        next_space(r);
+    else if (!reaches(r, KVI_KEYSPACE_OWN) && !reaches(r, KVI_KEYSPACE_COPIES))
+        keep_generations(r);
+    else if (kvi_table_repair_write_records(r, own_written))
+        leave(r);
+}
