@@ -12,7 +12,7 @@
  * 2. The damaged file is kept under another name for inspection, as long as all such files have at
  *    most KVI_LSM_KEPT_BYTES. They count towards the store's disk usage, and are the first to be
  *    deleted when disk space is low.
- * 3. Compactions skip tables with missing ranges and work around them (pick_unblock.c).
+ * 3. Compactions skip tables with missing ranges and work around them (pick.c).
  * 4. The node of a placed store asks which ranges are missing, fetches their data from other
  *    replicas, writes it again, and reports that (repair/table_repair.h). Then the table with
  *    missing ranges is removed. Data under it is older than the lost data. So if the table may have

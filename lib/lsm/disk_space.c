@@ -43,7 +43,7 @@ static uint64_t compaction_bytes(const kvi_lsm *l, const kvi_version *v)
     uint64_t upper = v->level[0].bytes + v->level[1].bytes;
     uint64_t table = l->shape.table_bytes + l->shape.memtable_bytes;
     uint64_t lower = kvi_lsm_pick_overlap_max(&l->shape) + 2 * table;
-    uint64_t next = kvi_min_u64(kvi_lsm_version_bytes(v), kvi_max_u64(upper, lower));
+    uint64_t next = kvi_min_u64(kvi_version_bytes(v), kvi_max_u64(upper, lower));
 
     return kvi_max_u64(next, atomic_load(&l->disk_space.compacting));
 }
@@ -59,7 +59,7 @@ static uint64_t meanwhile_bytes(kvi_lsm *l, const kvi_version *v)
     bytes = unflushed_bytes(l) + KVI_MANIFEST_AHEAD;
     for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
         bytes += (uint64_t)v->level[level].count * MANIFEST_RECORD;
-    bytes += kvi_min_u64(kvi_lsm_version_bytes(v) / 8, 2 * (uint64_t)l->shape.memtable_bytes);
+    bytes += kvi_min_u64(kvi_version_bytes(v) / 8, 2 * (uint64_t)l->shape.memtable_bytes);
     return bytes + (l->log ? l->shape.segment_bytes : 0);
 }
 
@@ -71,7 +71,7 @@ static uint64_t entry_bytes(const kvi_version *v)
     for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
         for (uint32_t i = 0; i < v->level[level].count; i++)
             values += v->level[level].files[i]->entries - v->level[level].files[i]->deletes;
-    return values > 0 ? kvi_lsm_version_bytes(v) / values : 0;
+    return values > 0 ? kvi_version_bytes(v) / values : 0;
 }
 
 static uint64_t reserve_bytes(kvi_lsm *l)

@@ -55,9 +55,6 @@ typedef struct kvi_lsm_disk_space {
     char why[KVI_ERROR_DETAIL_MAX]; /* detail of the last failure */
 } kvi_lsm_disk_space;
 
-/** Returns the size of a version's tables. */
-uint64_t kvi_lsm_version_bytes(const struct kvi_version *v);
-
 /** Returns the bytes that new tables can use: the space left plus the ballast, and, if the disk
  *  itself has as much, no less than the reserve (4). Like the next two functions, it asks the file
  *  system. */
@@ -79,10 +76,6 @@ void kvi_lsm_disk_space_measure(kvi_lsm *l);
 /** Keeps ballast for the next session if the disk is full (ballast.h). For closing: no task
  *  runs. */
 void kvi_lsm_disk_space_keep_ballast(kvi_lsm *l);
-
-/** Add or subtract the size of files that were created or deleted. */
-void kvi_lsm_disk_space_add(kvi_lsm *l, uint64_t bytes);
-void kvi_lsm_disk_space_sub(kvi_lsm *l, uint64_t bytes);
 
 /** Returns whether the write is accepted while disk space is low: it only deletes, or it deletes
  *  more keys than it puts, and at least as many bytes. A delete counts as an average entry of the

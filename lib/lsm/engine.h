@@ -22,6 +22,7 @@
 
 #include <stdatomic.h>
 
+#include "base/check.h"
 #include "base/error.h"
 #include "base/histogram.h"
 #include "lsm/damage.h"
@@ -491,6 +492,19 @@ void kvi_lsm_file_obsolete(kvi_version_file *f, void *lsm);
  *  its name. *out is NULL if no entry is left. beneath: the version with all other tables. */
 int kvi_lsm_build_level0(kvi_lsm *l, kvi_memtable *m, kvi_version *beneath, kvi_version_file **out)
     KVI_NODISCARD;
+
+/** Add or subtract the size of files that were created or deleted (disk_space.h). */
+static inline void kvi_lsm_disk_space_add(kvi_lsm *l, uint64_t bytes)
+{
+    atomic_fetch_add(&l->disk_space.used, bytes);
+}
+
+static inline void kvi_lsm_disk_space_sub(kvi_lsm *l, uint64_t bytes)
+{
+    uint64_t before = atomic_fetch_sub(&l->disk_space.used, bytes);
+
+    KVI_ASSERT(before >= bytes);
+}
 
 /** Returns a file number that was never used, and whose name no other program has taken. */
 static inline uint64_t kvi_lsm_new_file_no(kvi_lsm *l, kvi_file_name_fn *name_of)

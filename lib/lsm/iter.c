@@ -123,6 +123,58 @@ static int failed_before(const kvi_lsm_iter *it)
                          "an earlier call failed on this iterator: seek or renew it first");
 }
 
+/* --- deleted keys ------------------------------------------------------------------------- */
+
+/* Moving forward, an iterator skips the runs of deleted keys that are known, and reports those that
+ * it finds (deleted_runs.h). One that skips damaged blocks does neither, because it does not see
+ * all keys. */
+
+#define CREATE_AFTER 64u /* deleted keys in a row that are worth a run */
+#define ASK_AFTER    8u  /* deleted keys in a row that cost more than a seek */
+
+/** The deleted keys that one move has passed in a row. The last one is kvi_lsm_iter.key. */
+typedef struct deleted_stretch {
+    uint64_t deleted;     /* their number */
+    uint64_t ask_at;      /* the number at which the iterator looks for a run */
+    kvi_lsm_run_key from; /* one of the first; empty: there is nothing to tell */
+} deleted_stretch;
+
+static inline void stretch_begin(deleted_stretch *s)
+{
+    s->deleted = 0;
+    s->ask_at = ASK_AFTER;
+    s->from.len = 0;
+}
+
+/** Moves the cursor to the end of the run that includes `key`, if there is one. */
+static int skip_run(kvi_lsm_iter *it, deleted_stretch *s, bool *skipped)
+{
+    kvi_slice key = kvi_buf_slice(&it->key);
+    kvi_lsm_run_key end;
+
+    *skipped = false;
+    if (it->how == KVI_SST_SKIP_DAMAGED) {
+        s->ask_at = UINT64_MAX;
+        return KV_OK;
+    }
+    if (s->from.len == 0 && key.len <= KVI_LSM_RUN_KEY_MAX)
+        kvi_lsm_run_key_set(&s->from, key);
+    *skipped = kvi_lsm_deleted_runs_find(it->l, key, it->seq, &end);
+    s->ask_at = s->deleted + (*skipped ? ASK_AFTER : s->deleted);
+    if (!*skipped)
+        return KV_OK;
+    return it->c->ops->seek(it->c, kvi_lsm_run_key_slice(&end), KVI_TAG_SEEK(it->seq));
+}
+
+/** Reports the run of a stretch that ends before `key`, or with it, and begins the next one. */
+static inline void stretch_end(kvi_lsm_iter *it, deleted_stretch *s)
+{
+    if (KVI_UNLIKELY(s->from.len > 0))
+        kvi_lsm_deleted_runs_report(it->l, &s->from, kvi_buf_slice(&it->key), it->seq,
+                                    s->deleted >= CREATE_AFTER);
+    stretch_begin(s);
+}
+
 /* --- forward ------------------------------------------------------------------------------ */
 
 /* Skips the current entry: moves one step or, after many of them, seeks to (`key`, tag). */
@@ -136,7 +188,7 @@ static int pass(kvi_lsm_iter *it, uint64_t tag, unsigned *passed)
 
 /* Begins to skip the current key, which is deleted or has expired. *passing: the cursor may still
  * be on that key. */
-static int pass_key(kvi_lsm_iter *it, kvi_lsm_iter_stretch *s, unsigned *passed, bool *passing)
+static int pass_key(kvi_lsm_iter *it, deleted_stretch *s, unsigned *passed, bool *passing)
 {
     bool skipped = false;
     int err = save_key(it, it->c->key);
@@ -144,9 +196,9 @@ static int pass_key(kvi_lsm_iter *it, kvi_lsm_iter_stretch *s, unsigned *passed,
     if (err)
         return err;
     if (kvi_tag_kind(it->c->tag) == KVI_KIND_PUT_EXPIRING) /* the clock may be set back */
-        kvi_lsm_iter_stretch_end(it, s);
+        stretch_end(it, s);
     else if (++s->deleted == s->ask_at)
-        err = kvi_lsm_iter_skip_run(it, s, &skipped);
+        err = skip_run(it, s, &skipped);
     *passing = !skipped;
     return err || skipped ? err : pass(it, 0, passed);
 }
@@ -154,11 +206,11 @@ static int pass_key(kvi_lsm_iter *it, kvi_lsm_iter_stretch *s, unsigned *passed,
 /* Finds the first visible entry from the cursor's position on. passing: skips entries of `key`. */
 static int find_up(kvi_lsm_iter *it, bool passing, kvi_lsm_content *found)
 {
-    kvi_lsm_iter_stretch stretch;
+    deleted_stretch stretch;
     unsigned passed = 0;
     int err = KV_OK;
 
-    kvi_lsm_iter_stretch_begin(&stretch);
+    stretch_begin(&stretch);
     while (!err && it->c->valid && !above_range(it, it->c->key)) {
         if (passing && on_saved_key(it)) {
             err = pass(it, 0, &passed);
@@ -170,7 +222,7 @@ static int find_up(kvi_lsm_iter *it, bool passing, kvi_lsm_content *found)
         } else {
             err = open_entry(it, found);
             if (err != KV_ENOTFOUND) {
-                kvi_lsm_iter_stretch_end(it, &stretch);
+                stretch_end(it, &stretch);
                 it->place = ITER_ON_ENTRY;
                 return err;
             }
@@ -178,7 +230,7 @@ static int find_up(kvi_lsm_iter *it, bool passing, kvi_lsm_content *found)
         }
     }
     if (!err)
-        kvi_lsm_iter_stretch_end(it, &stretch);
+        stretch_end(it, &stretch);
     it->place = ITER_END;
     return err ? err : KV_ENOTFOUND;
 }

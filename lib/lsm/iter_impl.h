@@ -1,7 +1,7 @@
 /*
  * The internals of an iterator, shared only by iter_sources.c (the cursor that it moves),
- * iter_release.c (releasing the view while it is idle), iter_open.c (opening and closing),
- * iter_deleted.c (skipping deleted keys) and iter.c (its moves).
+ * iter_release.c (releasing the view while it is idle), iter_open.c (opening and closing)
+ * and iter.c (its moves).
  *
  * 1. `c` is a cursor over all entries in the parts of the view, of any sequence, within the bounds
  *    and possibly beyond them.
@@ -92,36 +92,6 @@ static inline void kvi_lsm_iter_swap_shades(kvi_lsm_range_filter *a, kvi_lsm_ran
 /** Switches to a cursor over view at the same sequence, taking over the reference to view. On
  *  failure nothing changes. */
 int kvi_lsm_iter_switch_view(kvi_lsm_iter *it, kvi_lsm_view *view) KVI_NODISCARD;
-
-/* --- iter_deleted.c ------------------------------------------------------------------------- */
-
-#define KVI_LSM_ITER_ASK_AFTER 8u /* deleted keys in a row that cost more than a seek */
-
-/** The deleted keys that one move has passed in a row. The last one is kvi_lsm_iter.key. */
-typedef struct kvi_lsm_iter_stretch {
-    uint64_t deleted;     /* their number */
-    uint64_t ask_at;      /* the number at which the iterator looks for a run */
-    kvi_lsm_run_key from; /* one of the first; empty: there is nothing to tell */
-} kvi_lsm_iter_stretch;
-
-static inline void kvi_lsm_iter_stretch_begin(kvi_lsm_iter_stretch *s)
-{
-    s->deleted = 0;
-    s->ask_at = KVI_LSM_ITER_ASK_AFTER;
-    s->from.len = 0;
-}
-
-/** Moves the cursor to the end of the run that includes `key`, if there is one. */
-int kvi_lsm_iter_skip_run(kvi_lsm_iter *it, kvi_lsm_iter_stretch *s, bool *skipped) KVI_NODISCARD;
-/** Tells the runs of a stretch that ends before `key`, or with it. */
-void kvi_lsm_iter_report_run(const kvi_lsm_iter *it, const kvi_lsm_iter_stretch *s);
-
-static inline void kvi_lsm_iter_stretch_end(kvi_lsm_iter *it, kvi_lsm_iter_stretch *s)
-{
-    if (KVI_UNLIKELY(s->from.len > 0))
-        kvi_lsm_iter_report_run(it, s);
-    kvi_lsm_iter_stretch_begin(s);
-}
 
 /* --- iter_release.c ------------------------------------------------------------------------- */
 

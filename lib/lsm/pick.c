@@ -4,7 +4,6 @@
 #include "lsm/pick.h"
 
 #include "base/check.h"
-#include "lsm/pick_run.h"
 
 /* Limit of the data that a compaction of level 0 takes along from deeper levels, as a multiple of
  * its own size. Each byte of level 0 then costs up to this many bytes of rewriting, once. To go
@@ -24,9 +23,149 @@ static uint64_t level_target(const kvi_lsm_sizes *shape, uint32_t level)
     return target;
 }
 
+/* --- runs: adjacent tables of one level --------------------------------------------------- */
+
+/** The keys from smallest to largest. */
+typedef struct key_extent {
+    kvi_slice smallest, largest;
+} key_extent;
+
+/** Returns the files of a level from 1 on that overlap [smallest, largest]. */
+static kvi_lsm_run run_overlapping(const kvi_version *v, uint32_t level, kvi_slice smallest,
+                                   kvi_slice largest)
+{
+    uint32_t first = kvi_version_find(v, level, smallest), end = first;
+
+    while (end < v->level[level].count &&
+           kvi_slice_cmp(v->level[level].files[end]->smallest, largest) <= 0)
+        end++;
+    return (kvi_lsm_run){v->level[level].files + first, end - first};
+}
+
+static uint64_t run_bytes(const kvi_lsm_run *run)
+{
+    uint64_t bytes = 0;
+
+    for (uint32_t i = 0; i < run->count; i++)
+        bytes += run->files[i]->size;
+    return bytes;
+}
+
+/** Extends the extent to the keys of the run. */
+static void extent_add(key_extent *e, const kvi_lsm_run *run)
+{
+    for (uint32_t i = 0; i < run->count; i++) {
+        const kvi_version_file *f = run->files[i];
+
+        if (kvi_slice_cmp(f->smallest, e->smallest) < 0)
+            e->smallest = f->smallest;
+        if (kvi_slice_cmp(f->largest, e->largest) > 0)
+            e->largest = f->largest;
+    }
+}
+
+/** Returns the index of the first table with missing ranges in a run, or the run's count. */
+static uint32_t run_first_incomplete(const kvi_lsm_run *run)
+{
+    uint32_t i = 0;
+
+    while (i < run->count &&
+           !atomic_load_explicit(&run->files[i]->incomplete, memory_order_relaxed))
+        i++;
+    return i;
+}
+
+bool kvi_lsm_pick_has_missing_ranges(const kvi_lsm_pick *pick)
+{
+    for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
+        if (run_first_incomplete(&pick->run[level]) < pick->run[level].count)
+            return true;
+    return false;
+}
+
+void kvi_lsm_pick_down(const kvi_version *v, uint32_t level, kvi_version_file **files,
+                       uint32_t count, kvi_lsm_pick *out)
+{
+    key_extent e = {files[0]->smallest, files[0]->largest};
+
+    KVI_ASSERT(level + 1 < KVI_LSM_LEVELS && count > 0);
+    *out = (kvi_lsm_pick){.level = level, .to = level + 1};
+    out->run[level] = (kvi_lsm_run){files, count};
+    extent_add(&e, &out->run[level]);
+    out->run[out->to] = run_overlapping(v, out->to, e.smallest, e.largest);
+    out->trivial = level > 0 && out->run[out->to].count == 0;
+}
+
 static kvi_lsm_run under(const kvi_version *v, uint32_t level, const kvi_version_file *f)
 {
-    return kvi_lsm_run_overlapping(v, level + 1, f->smallest, f->largest);
+    return run_overlapping(v, level + 1, f->smallest, f->largest);
+}
+
+/* --- tables with missing ranges ----------------------------------------------------------- */
+
+/* No compaction reads a table with missing ranges (damage.h): newer data must stay above it, and
+ * older data below. Level 0 is compacted as a whole, so such a table blocks it. Then the table
+ * sinks: first the tables under it are compacted down, then it is moved unchanged. In a deeper
+ * level it blocks only the few tables over it, and these wait. */
+
+static bool sink(const kvi_version *v, uint32_t level, uint32_t at, kvi_lsm_pick *out);
+
+/** Picks the tables of a run to go down. If a table with missing ranges in this level or the next
+ *  blocks them, picks a step for that one first. */
+static bool push_down(const kvi_version *v, uint32_t level, const kvi_lsm_run *run,
+                      kvi_lsm_pick *out)
+{
+    uint32_t incomplete = run_first_incomplete(run),
+             first = (uint32_t)(run->files - v->level[level].files);
+    const kvi_lsm_run *under;
+
+    if (incomplete < run->count)
+        return sink(v, level, first + incomplete, out);
+    if (level + 1 >= KVI_LSM_LEVELS)
+        return false;
+    kvi_lsm_pick_down(v, level, run->files, level == 0 ? run->count : 1, out);
+    under = &out->run[level + 1];
+    incomplete = run_first_incomplete(under);
+    if (incomplete < under->count)
+        return sink(v, level + 1, (uint32_t)(under->files - v->level[level + 1].files) + incomplete,
+                    out);
+    return true;
+}
+
+/** Picks the next step to move a table one level down. Returns false if it is in the last level. */
+static bool sink(const kvi_version *v, uint32_t level, uint32_t at, kvi_lsm_pick *out)
+{
+    kvi_version_file **f = &v->level[level].files[at];
+    kvi_lsm_run older = {f + 1, v->level[0].count - at - 1}, under;
+
+    KVI_ASSERT(at < v->level[level].count);
+    if (level + 1 >= KVI_LSM_LEVELS)
+        return false;
+    if (level == 0 && older.count > 0)
+        return push_down(v, 0, &older, out);
+    kvi_lsm_pick_down(v, level, f, 1, out);
+    under = out->run[level + 1];
+    if (under.count > 0)
+        return push_down(v, level + 1, &under, out);
+    out->trivial = true;
+    return true;
+}
+
+/** Replaces *out, a pick of level 0 with a table that has missing ranges, by a step that moves this
+ *  table out of the way. Returns false if there is none. */
+static bool unblock(const kvi_version *v, kvi_lsm_pick *out)
+{
+    uint32_t oldest = v->level[0].count;
+
+    while (oldest > 0 && !atomic_load(&v->level[0].files[oldest - 1]->incomplete))
+        oldest--;
+    if (oldest > 0)
+        return sink(v, 0, oldest - 1, out);
+    KVI_ASSERT(run_first_incomplete(&out->run[1]) < out->run[1].count);
+    return sink(v, 1,
+                (uint32_t)(out->run[1].files - v->level[1].files) +
+                    run_first_incomplete(&out->run[1]),
+                out);
 }
 
 /* --- level 0 ------------------------------------------------------------------------------ */
@@ -47,16 +186,16 @@ static bool disjoint(const kvi_lsm_run *run)
 }
 
 /** Picks all of level 0, with the files under it in level 1. Returns their extent. */
-static kvi_lsm_extent pick_level0(const kvi_version *v, kvi_lsm_pick *out)
+static key_extent pick_level0(const kvi_version *v, kvi_lsm_pick *out)
 {
     const kvi_version_file *first = v->level[0].files[0];
-    kvi_lsm_extent e = {first->smallest, first->largest};
+    key_extent e = {first->smallest, first->largest};
 
     out->level = 0;
     out->to = 1;
     out->run[0] = (kvi_lsm_run){v->level[0].files, v->level[0].count};
-    kvi_lsm_extent_add(&e, &out->run[0]);
-    out->run[1] = kvi_lsm_run_overlapping(v, 1, e.smallest, e.largest);
+    extent_add(&e, &out->run[0]);
+    out->run[1] = run_overlapping(v, 1, e.smallest, e.largest);
     return e;
 }
 
@@ -75,7 +214,7 @@ static uint64_t garbage_score(const kvi_version *v, const kvi_lsm_sizes *shape)
     if (garbage == 0 || garbage < shape->memtable_bytes / GARBAGE_LEAST)
         return 0;
     (void)pick_level0(v, &all);
-    bytes = kvi_max_u64(kvi_lsm_run_bytes(&all.run[0]) + kvi_lsm_run_bytes(&all.run[1]), garbage);
+    bytes = kvi_max_u64(run_bytes(&all.run[0]) + run_bytes(&all.run[1]), garbage);
     return garbage * 100 / ((bytes - garbage) / 100 * shape->overwrite_percent + 1);
 }
 
@@ -91,16 +230,16 @@ uint64_t kvi_lsm_level_score(const kvi_version *v, const kvi_lsm_sizes *shape, u
 /** Extends a pick of level 0 beyond level 1 if that is cheap: through levels with little data under
  *  it, which it takes along, and past full levels that it does not overlap. */
 static void reach_down(const kvi_version *v, const kvi_lsm_sizes *shape, uint64_t spare_bytes,
-                       kvi_lsm_extent e, kvi_lsm_pick *out)
+                       key_extent e, kvi_lsm_pick *out)
 {
-    uint64_t own = kvi_lsm_run_bytes(&out->run[0]), lower = kvi_lsm_run_bytes(&out->run[1]);
+    uint64_t own = run_bytes(&out->run[0]), lower = run_bytes(&out->run[1]);
     uint64_t kept = v->level[1].bytes - lower; /* bytes that stay in the level of the output */
 
-    kvi_lsm_extent_add(&e, &out->run[1]);
+    extent_add(&e, &out->run[1]);
     for (uint32_t level = 2; level < KVI_LSM_LEVELS; level++) {
-        kvi_lsm_run run = kvi_lsm_run_overlapping(v, level, e.smallest, e.largest);
+        kvi_lsm_run run = run_overlapping(v, level, e.smallest, e.largest);
         const kvi_lsm_pick through = {.run = {run}};
-        uint64_t bytes = kvi_lsm_run_bytes(&run);
+        uint64_t bytes = run_bytes(&run);
 
         if (lower + bytes > REACH * own || own + lower + bytes > spare_bytes ||
             kvi_lsm_pick_has_missing_ranges(&through))
@@ -109,7 +248,7 @@ static void reach_down(const kvi_version *v, const kvi_lsm_sizes *shape, uint64_
             continue; /* there may be overlapping tables further down */
         out->run[level] = run;
         out->to = level;
-        kvi_lsm_extent_add(&e, &run);
+        extent_add(&e, &run);
         lower += bytes;
         kept = v->level[level].bytes - bytes;
     }
@@ -124,7 +263,7 @@ static uint64_t cost(const kvi_version *v, uint32_t level, const kvi_version_fil
     kvi_lsm_run run = under(v, level, f);
     uint64_t gain = f->size + 2 * f->size / (f->entries + 1) * f->deletes;
 
-    return kvi_lsm_run_bytes(&run) * 1024 / (gain + 1);
+    return run_bytes(&run) * 1024 / (gain + 1);
 }
 
 /** Adds neighbours that can also be moved unchanged to a trivial move, until the level is down to
@@ -195,7 +334,7 @@ void kvi_lsm_pick_compaction(const kvi_version *v, const kvi_lsm_sizes *shape, b
                              uint64_t spare_bytes, kvi_lsm_pick *out)
 {
     uint32_t level, blocked = 0;
-    kvi_lsm_extent e;
+    key_extent e;
 
     for (;; blocked |= 1u << level) {
         *out = (kvi_lsm_pick){.level = KVI_LSM_PICK_NONE};
@@ -208,7 +347,7 @@ void kvi_lsm_pick_compaction(const kvi_version *v, const kvi_lsm_sizes *shape, b
         e = pick_level0(v, out);
         if (!kvi_lsm_pick_has_missing_ranges(out))
             break;
-        if (kvi_lsm_pick_unblock(v, out))
+        if (unblock(v, out))
             return;
     }
     reach_down(v, shape, spare_bytes, e, out);
@@ -232,7 +371,7 @@ void kvi_lsm_pick_rewrite(const kvi_version *v, uint32_t level, uint32_t at, kvi
 static bool any_beneath(const kvi_version *v, uint32_t level, const kvi_version_file *f)
 {
     for (; level < KVI_LSM_LEVELS; level++)
-        if (kvi_lsm_run_overlapping(v, level, f->smallest, f->largest).count > 0)
+        if (run_overlapping(v, level, f->smallest, f->largest).count > 0)
             return true;
     return false;
 }
@@ -242,7 +381,7 @@ uint64_t kvi_lsm_pick_bytes(const kvi_lsm_pick *pick)
     uint64_t bytes = 0;
 
     for (uint32_t level = 0; !pick->trivial && level < KVI_LSM_LEVELS; level++)
-        bytes += kvi_lsm_run_bytes(&pick->run[level]);
+        bytes += run_bytes(&pick->run[level]);
     return bytes;
 }
 
@@ -270,7 +409,7 @@ void kvi_lsm_pick_limit(const kvi_version *v, const kvi_lsm_sizes *shape, uint64
     beneath = &pick->run[pick->to];
     most = beneath->count ? beneath->files[beneath->count - 1]->size : 0;
     most += cover; /* with more than that under it, a rewrite splits the table */
-    if (from->count == 1 && kvi_lsm_run_bytes(beneath) > most && from->files[0]->size <= left) {
+    if (from->count == 1 && run_bytes(beneath) > most && from->files[0]->size <= left) {
         kvi_lsm_pick_rewrite(v, pick->level, (uint32_t)(from->files - v->level[pick->level].files),
                              pick);
         pick->cover = kvi_max_u64(cover, 1);
@@ -317,7 +456,7 @@ void kvi_lsm_pick_reclaim(const kvi_version *v, const kvi_lsm_sizes *shape, bool
         deletes += v->level[0].files[i]->deletes;
     if (deletes > 0 || v->level[0].count > (hidden ? 0 : 1)) {
         (void)pick_level0(v, &top);
-        if (kvi_lsm_pick_has_missing_ranges(&top) && !kvi_lsm_pick_unblock(v, &top))
+        if (kvi_lsm_pick_has_missing_ranges(&top) && !unblock(v, &top))
             top.level = KVI_LSM_PICK_NONE;
     }
     *out = (kvi_lsm_pick){.level = KVI_LSM_PICK_NONE};

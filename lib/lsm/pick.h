@@ -81,9 +81,6 @@ void kvi_lsm_pick_down(const kvi_version *v, uint32_t level, kvi_version_file **
 /** Returns whether a table of the input has missing ranges (damage.h), so that the compaction is
  *  impossible. */
 bool kvi_lsm_pick_has_missing_ranges(const kvi_lsm_pick *pick);
-/** Replaces *out, a pick of level 0 with a table that has missing ranges, by a step that moves this
- *  table out of the way. Returns false if there is none. */
-bool kvi_lsm_pick_unblock(const kvi_version *v, kvi_lsm_pick *out);
 
 /** Returns the largest possible size of the new tables. A trivial move makes none. */
 uint64_t kvi_lsm_pick_bytes(const kvi_lsm_pick *pick);

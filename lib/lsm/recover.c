@@ -15,7 +15,7 @@
 #include "lsm/own_files.h"
 #include "lsm/replay.h"
 #include "manifest/file_names.h"
-#include "manifest/manifest_check.h"
+#include "manifest/manifest.h"
 
 /** Continues the newest segment of a log that was not finished. Writes a session mark first, which
  *  invalidates anything that a crash may have left after the end. A full segment stays full. */
@@ -395,7 +395,7 @@ static int recover(kvi_lsm *l, uint8_t layout, kvi_dir_listing *files)
         return r;
     r = l->salvage.guessed ? KV_OK : check_layout(&state.store, layout);
     if (r == KV_OK) {
-        kvi_lsm_disk_space_add(l, kvi_lsm_version_bytes(state.version));
+        kvi_lsm_disk_space_add(l, kvi_version_bytes(state.version));
         r = recover_state(l, &state, files);
     }
     kvi_version_unref(state.version);

@@ -24,7 +24,7 @@
 
 #include "lsm/engine.h"
 #include "manifest/dir_listing.h"
-#include "memtable/memtable_batch.h"
+#include "memtable/memtable.h"
 
 #define KVI_LSM_LOGS_MAX 65536u /* limit of log files in a directory */
 

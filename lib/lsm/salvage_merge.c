@@ -143,8 +143,7 @@ static int replace(rewrite *w, kvi_version **version)
     if (r < 0)
         return r;
     kvi_lsm_salvage_log_losses(w->l, *version, NULL);
-    kvi_lsm_disk_space_sub(w->l,
-                           kvi_lsm_version_bytes(*version)); /* these tables are orphans now */
+    kvi_lsm_disk_space_sub(w->l, kvi_version_bytes(*version)); /* these tables are orphans now */
     kvi_version_unref(*version);
     *version = next;
     w->l->salvage.mixed = w->l->sst.ignore_filters = false;

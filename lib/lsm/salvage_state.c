@@ -17,7 +17,7 @@
 #include "lsm/keyspace.h"
 #include "lsm/own_files.h"
 #include "lsm/recover.h"
-#include "manifest/manifest_check.h"
+#include "manifest/manifest.h"
 #include "manifest/version_impl.h"
 #include "sstable/table.h"
 

@@ -9,7 +9,7 @@
 #include "lsm/engine.h"
 #include "lsm/output.h"
 #include "manifest/file_names.h"
-#include "manifest/manifest_check.h"
+#include "manifest/manifest.h"
 
 /* --- finding damaged tables --------------------------------------------------------------- */
 

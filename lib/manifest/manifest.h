@@ -28,6 +28,7 @@
 
 #include "journal/journal.h"
 #include "manifest/current.h"
+#include "manifest/dir_listing.h"
 #include "manifest/manifest_format.h"
 #include "manifest/version.h"
 
@@ -85,6 +86,19 @@ int kvi_manifest_load(const kvi_mem *mem, kvi_os_dir *dir, kvi_version_obsolete_
 int kvi_manifest_salvage(const kvi_mem *mem, kvi_os_dir *dir, uint64_t manifest_no,
                          kvi_version_obsolete_fn *on_obsolete, void *user,
                          kvi_manifest_state *state, kvi_buf *removed, bool *whole) KVI_NODISCARD;
+
+/** Compares a loaded version with the files in the directory. Returns KV_ECORRUPT if the manifest
+ *  may be out of date.
+ *
+ *  A table is deleted only after the edit that removes it is in force. So if the current manifest
+ *  names a table that is missing, the store did not delete it. If the directory has other tables
+ *  instead, the manifest may be an older copy, restored from a backup, and opening the store with
+ *  it would delete the newer tables as orphans. Otherwise the missing table is damage of its own
+ *  (lsm/damage.h). */
+int kvi_manifest_check_tables(const kvi_dir_listing *files, const kvi_version *v) KVI_NODISCARD;
+
+/** Returns whether the table's file exists. */
+bool kvi_manifest_table_exists(const kvi_dir_listing *files, const kvi_version_file *f);
 
 /** Initializes m without an open file. kvi_manifest_open() or the first roll opens one. */
 void kvi_manifest_init(kvi_manifest *m, const kvi_mem *mem, kvi_os_dir *dir);

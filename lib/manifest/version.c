@@ -254,3 +254,12 @@ bool kvi_version_overlaps(const kvi_version *v, uint32_t level, kvi_slice smalle
     }
     return false;
 }
+
+uint64_t kvi_version_bytes(const kvi_version *v)
+{
+    uint64_t bytes = 0;
+
+    for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
+        bytes += v->level[level].bytes;
+    return bytes;
+}

@@ -127,6 +127,9 @@ int kvi_version_apply(kvi_version *base, const kvi_version_edit *e, kvi_version 
 void kvi_version_ref(kvi_version *v);
 void kvi_version_unref(kvi_version *v); /* NULL is allowed */
 
+/** Returns the size of its tables. */
+uint64_t kvi_version_bytes(const kvi_version *v);
+
 /** Returns the index of the first file that ends at or above key, in a level from 1 on, or count if
  *  there is none. */
 uint32_t kvi_version_find(const kvi_version *v, uint32_t level, kvi_slice key);

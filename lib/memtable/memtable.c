@@ -6,6 +6,8 @@
  * from the second part to the first in one atomic step. So used <= claimed <= capacity always
  * holds, and claimed equals used when no insertion is pending.
  */
+#include <string.h>
+
 #include "base/check.h"
 #include "base/error.h"
 #include "base/pages.h"
@@ -232,4 +234,80 @@ bool kvi_memtable_get(const kvi_memtable *m, kvi_slice key, uint64_t hash, uint6
     *tag = kvi_memtable_node_tag(n);
     *value = kvi_memtable_node_value(n);
     return true;
+}
+
+/* --- batches ------------------------------------------------------------------------------ */
+
+static kvi_slice keep(kvi_memtable_batch *b, kvi_slice bytes)
+{
+    uint8_t *copy = b->bytes + b->used;
+
+    if (bytes.len > 0)
+        memcpy(copy, bytes.data, bytes.len);
+    b->used += bytes.len;
+    return kvi_slice_of(copy, bytes.len);
+}
+
+void kvi_memtable_batch_add(kvi_memtable_batch *b, kvi_memtable *m,
+                            const kvi_memtable_addition *entry)
+{
+    kvi_memtable_addition *e = &b->entries[b->count++];
+
+    *e = *entry;
+    if (b->count == KVI_MEMTABLE_ADDITIONS_MAX ||
+        e->key.len + e->value.len > sizeof b->bytes - b->used) {
+        kvi_memtable_batch_end(b, m); /* the last entry needs no copy */
+        return;
+    }
+    e->key = keep(b, e->key);
+    e->value = keep(b, e->value);
+}
+
+void kvi_memtable_batch_end(kvi_memtable_batch *b, kvi_memtable *m)
+{
+    if (b->count > 0)
+        kvi_memtable_add_many(m, b->entries, b->count);
+    b->count = 0;
+    b->used = 0;
+}
+
+/* --- samples ------------------------------------------------------------------------------ */
+
+/* Each level of the skip list is a random sample of the entries, with half as many as the level
+ * below. The highest level that has enough entries in the range is used. */
+#define ENOUGH 512u /* the standard error of the count is then below 5 % */
+
+static bool is_below(const kvi_memtable *m, uint32_t at, kvi_slice key)
+{
+    return at != 0 && kvi_slice_cmp(kvi_memtable_node_key(kvi_memtable_node_at(m, at)), key) < 0;
+}
+
+static bool has_enough(const kvi_memtable *m, uint32_t at, unsigned level, kvi_slice to)
+{
+    unsigned count = 0;
+
+    for (; count < ENOUGH && is_below(m, at, to); at = kvi_memtable_link_next(m, at, level))
+        count++;
+    return count == ENOUGH;
+}
+
+void kvi_memtable_sample(const kvi_memtable *m, kvi_slice from, kvi_slice to,
+                         kvi_memtable_sample_fn *fn, void *user)
+{
+    unsigned level = KVI_MEMTABLE_HEIGHT_MAX;
+    uint32_t before = 0, at;
+
+    do {
+        level--;
+        while (is_below(m, at = kvi_memtable_link_next(m, before, level), from))
+            before = at;
+    } while (level > 0 && !has_enough(m, at, level, to));
+    for (; is_below(m, at, to); at = kvi_memtable_link_next(m, at, level)) {
+        const kvi_memtable_node *n = kvi_memtable_node_at(m, at);
+        kvi_slice key = kvi_memtable_node_key(n);
+
+        if (kvi_memtable_index_get(m, key, kvi_memtable_hash(key), KVI_TAG_NEWEST) == at)
+            fn(user, kvi_memtable_node_tag(n), key.len + kvi_memtable_node_value(n).len,
+               UINT64_C(1) << level);
+    }
 }

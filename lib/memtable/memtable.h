@@ -62,6 +62,24 @@ typedef struct kvi_memtable_addition {
  *  searches wait for memory at the same time. Any thread. */
 void kvi_memtable_add_many(kvi_memtable *m, const kvi_memtable_addition *entries, unsigned count);
 
+/** Collects entries whose bytes do not outlive a call, for kvi_memtable_add_many(). Zeroed, it is
+ *  empty. One thread at a time. */
+typedef struct kvi_memtable_batch {
+    kvi_memtable_addition entries[KVI_MEMTABLE_ADDITIONS_MAX];
+    unsigned count;
+    uint8_t bytes[4096]; /* copies of their keys and values */
+    size_t used;
+} kvi_memtable_batch;
+
+/** Adds an entry to m, now or with kvi_memtable_batch_end(). The caller has claimed its
+ *  space. */
+void kvi_memtable_batch_add(kvi_memtable_batch *b, kvi_memtable *m,
+                            const kvi_memtable_addition *entry);
+
+/** Adds the entries that are left. Called before m is read, or the batch is used for another
+ *  one. */
+void kvi_memtable_batch_end(kvi_memtable_batch *b, kvi_memtable *m);
+
 /** Return the bytes claimed, and the number of entries, so far. */
 size_t kvi_memtable_claimed(const kvi_memtable *m);
 uint64_t kvi_memtable_count(const kvi_memtable *m);

@@ -1,7 +1,7 @@
 /*
  * The internals of a memtable, shared only by the files memtable*.c: memtable.c (creation, space,
- * adding and getting), memtable_list.c (the order: a skip list), memtable_index.c (hash index of
- * keys), memtable_cursor.c, memtable_sample.c.
+ * adding, getting, samples), memtable_list.c (the order: a skip list), memtable_index.c (hash index
+ * of keys), memtable_cursor.c.
  *
  * An entry is laid out as: links (one per level, the lowest last), header, key, tag u64, value
  * length u32, value. Its offset is that of the header. So the parts that a search reads, a link and

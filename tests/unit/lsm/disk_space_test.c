@@ -292,7 +292,7 @@ Test(lsm_disk_space, deletes_of_everything_free_a_full_disk)
     kvi_sim_fs_set_faults(t.env.fs, &disk);
     kvi_lsm_disk_space_measure(t.l);
     engine_idle(&t);
-    cr_assert_eq(kvi_lsm_version_bytes(engine_version(&t)), 0, "%s", t.env.log_last);
+    cr_assert_eq(kvi_version_bytes(engine_version(&t)), 0, "%s", t.env.log_last);
     engine_put(&t, 0, 2);
     engine_end(&t);
 }
@@ -324,7 +324,7 @@ Test(lsm_disk_space, a_large_compaction_keeps_its_room)
     engine_request_compaction(&t);
     while (!t.l->compaction)
         cr_assert_eq(kvi_sim_exec_run_all(&t.env.exec, 1), 1);
-    large = kvi_lsm_version_bytes(engine_version(&t)); /* the size of the output */
+    large = kvi_version_bytes(engine_version(&t)); /* the size of the output */
     disk.capacity = kvi_sim_fs_used(t.env.fs) + large + (200 << 10);
     kvi_sim_fs_set_faults(t.env.fs, &disk);
     kvi_lsm_disk_space_measure(t.l);

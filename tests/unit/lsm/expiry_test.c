@@ -30,7 +30,7 @@ static void put_expiring(unsigned i, uint64_t ttl_ms)
 
 static uint64_t table_bytes(void)
 {
-    return kvi_lsm_version_bytes(engine_version(&t));
+    return kvi_version_bytes(engine_version(&t));
 }
 
 static uint64_t written(void)

@@ -431,7 +431,7 @@ Test(lsm_pick, deletes_go_down_where_they_are_many, .init = setup, .fini = teard
     cr_assert(p.level == 0 && p.to == 1 && p.run[0].count == 1 && p.run[1].count == 1);
 }
 
-/* --- tables with missing ranges (pick_unblock.c) ------------------------------------------- */
+/* --- tables with missing ranges ------------------------------------------------------------ */
 
 static void lose(uint64_t number)
 {
