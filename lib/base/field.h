@@ -35,6 +35,12 @@ static inline size_t kvi_field_left(const kvi_field_reader *r)
     return (size_t)((uintptr_t)r->end - (uintptr_t)r->p); /* both may be NULL */
 }
 
+/** Returns the bytes that are not read yet, and does not consume them. */
+static inline kvi_slice kvi_field_rest(const kvi_field_reader *r)
+{
+    return kvi_slice_of(r->p, kvi_field_left(r));
+}
+
 /** Sets the error, unless there is one already. why may be NULL: no error. */
 static inline void kvi_field_reader_fail(kvi_field_reader *r, const char *why)
 {
@@ -133,6 +139,32 @@ static inline uint32_t kvi_field_get_varint32(kvi_field_reader *r)
 static inline uint16_t kvi_field_get_varint16(kvi_field_reader *r)
 {
     return (uint16_t)kvi_field_get_varint(r, UINT16_MAX);
+}
+
+/** Reads a varint that may be padded: some formats allow more bytes than a value needs. */
+static inline uint64_t kvi_field_get_padded64(kvi_field_reader *r)
+{
+    uint64_t v;
+    const uint8_t *next = kvi_get_varint64(r->p, r->end, &v);
+
+    if (!next) {
+        kvi_field_reader_fail(r, "a number is truncated or too large");
+        return 0;
+    }
+    r->p = next;
+    return v;
+}
+
+/** Reads a varint of at most max that may be padded to KVI_VARINT32_MAX bytes. */
+static inline uint32_t kvi_field_get_padded32(kvi_field_reader *r, uint64_t max)
+{
+    size_t left = kvi_field_left(r);
+    uint64_t v = kvi_field_get_padded64(r);
+
+    if (v <= max && v <= UINT32_MAX && left - kvi_field_left(r) <= KVI_VARINT32_MAX)
+        return (uint32_t)v;
+    kvi_field_reader_fail(r, "a number is truncated or too large");
+    return 0;
 }
 
 /** Reads an error code, which is encoded without its sign. */

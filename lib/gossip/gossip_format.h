@@ -55,7 +55,6 @@ enum {
 /* Length of the shortest record, and of the longest one with its address. */
 #define KVI_GOSSIP_RECORD_MIN 19u
 #define KVI_GOSSIP_RECORD_MAX (8u + 8u + 5u + 1u + 8u + 1u + 255u)
-#define KVI_GOSSIP_BEAT_MIN   9u
 #define KVI_GOSSIP_BEAT_MAX   18u
 
 #endif

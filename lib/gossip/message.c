@@ -6,6 +6,7 @@
 
 #include "base/check.h"
 #include "base/error.h"
+#include "base/field.h"
 #include "base/hash.h"
 
 _Static_assert(KVI_GOSSIP_HEADER_LEN + KVI_GOSSIP_RECORD_MAX + 3 * KVI_GOSSIP_COUNT_LEN +
@@ -18,88 +19,71 @@ static int malformed(const char *why)
     return kvi_error_set(KV_ECORRUPT, "a gossip message is malformed: %s", why);
 }
 
-/* Decodes the record at p. Returns the position after it; NULL: malformed. */
-static const uint8_t *read_record(const uint8_t *p, const uint8_t *end, kvi_gossip_record *r)
+static void read_record(kvi_field_reader *in, kvi_gossip_record *r)
 {
-    size_t len;
+    uint8_t state;
 
-    if ((size_t)(end - p) < KVI_GOSSIP_RECORD_MIN)
-        return NULL;
-    r->node = kvi_get_u64(p);
-    r->session_id = kvi_get_u64(p + 8);
-    p = kvi_get_varint32(p + 16, end, &r->incarnation);
-    if (!p || p == end || *p < KVI_GOSSIP_ALIVE || *p > KVI_GOSSIP_DEAD)
-        return NULL;
-    r->state = (enum kvi_gossip_state) * p++;
-    r->by = 0;
-    if (r->state == KVI_GOSSIP_SUSPECT) {
-        if ((size_t)(end - p) < 8)
-            return NULL;
-        r->by = kvi_get_u64(p);
-        p += 8;
-    }
-    if (p == end || *p > (size_t)(end - p) - 1)
-        return NULL;
-    len = *p++;
-    r->address = kvi_slice_of(p, len);
+    r->node = kvi_field_get_u64(in);
+    r->session_id = kvi_field_get_u64(in);
+    r->incarnation = kvi_field_get_padded32(in, UINT32_MAX);
+    state = kvi_field_get_u8(in);
+    r->by = state == KVI_GOSSIP_SUSPECT ? kvi_field_get_u64(in) : 0;
+    r->address = kvi_field_get_raw(in, kvi_field_get_u8(in));
     /* An address becomes a C string, so it contains no zero byte. The incarnation is 0 only if
      * there is no session id. */
-    if (r->node == 0 || (r->session_id == 0) != (r->incarnation == 0) ||
-        (r->state == KVI_GOSSIP_ALIVE && r->session_id == 0) || (len > 0 && memchr(p, 0, len)))
-        return NULL;
-    return p + len;
+    if (state < KVI_GOSSIP_ALIVE || state > KVI_GOSSIP_DEAD || r->node == 0 ||
+        (r->session_id == 0) != (r->incarnation == 0) ||
+        (state == KVI_GOSSIP_ALIVE && r->session_id == 0) ||
+        (r->address.len > 0 && memchr(r->address.data, 0, r->address.len)))
+        kvi_field_reader_fail(in, "a record is invalid");
+    r->state = in->why ? KVI_GOSSIP_UNKNOWN : (enum kvi_gossip_state)state;
 }
 
-static const uint8_t *read_beat(const uint8_t *p, const uint8_t *end, uint64_t *node,
-                                uint64_t *beat)
+static void read_beat(kvi_field_reader *in, uint64_t *node, uint64_t *beat)
 {
-    if ((size_t)(end - p) < KVI_GOSSIP_BEAT_MIN)
-        return NULL;
-    *node = kvi_get_u64(p);
-    return kvi_get_varint64(p + 8, end, beat);
+    *node = kvi_field_get_u64(in);
+    *beat = kvi_field_get_padded64(in);
 }
 
-/* Reads the count of a section, at most max, whose elements have at least size bytes each. Returns
- * NULL if the count is impossible. */
-static const uint8_t *read_count(const uint8_t *p, const uint8_t *end, size_t size, size_t max,
-                                 uint32_t *count)
+/* Reads the count of a section, which is at most max. */
+static uint32_t read_count(kvi_field_reader *in, uint32_t max)
 {
-    if ((size_t)(end - p) < KVI_GOSSIP_COUNT_LEN)
-        return NULL;
-    *count = kvi_get_u16(p);
-    p += KVI_GOSSIP_COUNT_LEN;
-    return *count <= max && *count <= (size_t)(end - p) / size ? p : NULL;
+    uint32_t count = kvi_field_get_u16(in);
+
+    if (count > max)
+        kvi_field_reader_fail(in, "a section is too long");
+    return count;
 }
 
-static int read_sections(const uint8_t *p, const uint8_t *end, kvi_gossip_message *m)
+static int read_sections(kvi_field_reader *in, kvi_gossip_message *m)
 {
     kvi_gossip_record record;
     uint64_t node, beat;
 
-    p = read_count(p, end, KVI_GOSSIP_SUM_LEN, KVI_GOSSIP_SUMS_MAX, &m->sum_count);
-    if (!p || (m->sum_count & (m->sum_count - 1)) != 0)
+    m->sum_count = read_count(in, KVI_GOSSIP_SUMS_MAX);
+    m->sums = kvi_field_get_raw(in, (size_t)m->sum_count * KVI_GOSSIP_SUM_LEN).data;
+    if (in->why || (m->sum_count & (m->sum_count - 1)) != 0)
         return malformed("its sums are out of range");
-    m->sums = p;
-    p += (size_t)m->sum_count * KVI_GOSSIP_SUM_LEN;
-    p = read_count(p, end, KVI_GOSSIP_BEAT_MIN, KVI_GOSSIP_BEATS_MAX, &m->beat_count);
-    m->beats = p;
-    for (uint32_t i = 0; p && i < m->beat_count; i++)
-        p = read_beat(p, end, &node, &beat);
-    if (!p)
+    m->beat_count = read_count(in, KVI_GOSSIP_BEATS_MAX);
+    m->beats = in->p;
+    for (uint32_t i = 0; !in->why && i < m->beat_count; i++)
+        read_beat(in, &node, &beat);
+    if (in->why)
         return malformed("its heartbeats are out of range");
-    p = read_count(p, end, KVI_GOSSIP_RECORD_MIN, UINT16_MAX, &m->record_count);
-    m->records = p;
-    for (uint32_t i = 0; p && i < m->record_count; i++)
-        p = read_record(p, end, &record);
-    if (!p)
+    m->record_count = read_count(in, UINT16_MAX);
+    m->records = in->p;
+    for (uint32_t i = 0; !in->why && i < m->record_count; i++)
+        read_record(in, &record);
+    if (in->why)
         return malformed("its records are out of range");
-    return p == end ? KV_OK : malformed("it has extra bytes at its end");
+    return kvi_field_reader_finish(in) ? KV_OK : malformed(in->why);
 }
 
 int kvi_gossip_decode(kvi_slice body, kvi_gossip_message *out)
 {
-    const uint8_t *start = kvi_slice_bytes(body), *p, *end;
+    const uint8_t *start = kvi_slice_bytes(body), *end;
     kvi_gossip_message m = {0};
+    kvi_field_reader in;
     int r;
 
     if (body.len < KVI_GOSSIP_HEADER_LEN + KVI_GOSSIP_RECORD_MIN + KVI_GOSSIP_CHECK_LEN ||
@@ -117,10 +101,11 @@ int kvi_gossip_decode(kvi_slice body, kvi_gossip_message *out)
     m.subject = kvi_get_u64(start + KVI_GOSSIP_AT_SUBJECT);
     m.heartbeat = kvi_get_u64(start + KVI_GOSSIP_AT_HEARTBEAT);
     m.end = end;
-    p = read_record(start + KVI_GOSSIP_HEADER_LEN, end, &m.sender);
-    if (!p || m.sender.state != KVI_GOSSIP_ALIVE || m.sender.address.len == 0)
+    in = (kvi_field_reader){start + KVI_GOSSIP_HEADER_LEN, end, NULL};
+    read_record(&in, &m.sender);
+    if (in.why || m.sender.state != KVI_GOSSIP_ALIVE || m.sender.address.len == 0)
         return malformed("its sender is malformed");
-    r = read_sections(p, end, &m);
+    r = read_sections(&in, &m);
     if (r == KV_OK)
         *out = m;
     return r;
@@ -128,15 +113,21 @@ int kvi_gossip_decode(kvi_slice body, kvi_gossip_message *out)
 
 void kvi_gossip_next_record(const kvi_gossip_message *m, const uint8_t **at, kvi_gossip_record *out)
 {
-    *at = read_record(*at, m->end, out);
-    KVI_ASSERT(*at != NULL);
+    kvi_field_reader in = {*at, m->end, NULL};
+
+    read_record(&in, out);
+    KVI_ASSERT(!in.why);
+    *at = in.p;
 }
 
 void kvi_gossip_next_beat(const kvi_gossip_message *m, const uint8_t **at, uint64_t *node,
                           uint64_t *heartbeat)
 {
-    *at = read_beat(*at, m->end, node, heartbeat);
-    KVI_ASSERT(*at != NULL);
+    kvi_field_reader in = {*at, m->end, NULL};
+
+    read_beat(&in, node, heartbeat);
+    KVI_ASSERT(!in.why);
+    *at = in.p;
 }
 
 static size_t space_left(const kvi_gossip_writer *w)

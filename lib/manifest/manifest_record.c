@@ -8,6 +8,7 @@
 #include "base/bytes.h"
 #include "base/check.h"
 #include "base/error.h"
+#include "base/field.h"
 
 /* --- encoding ----------------------------------------------------------------------------- */
 
@@ -193,7 +194,7 @@ int kvi_manifest_encode_state(const kvi_manifest_state *s, kvi_buf *out, uint32_
 /* --- decoding ----------------------------------------------------------------------------- */
 
 typedef struct decoder {
-    const uint8_t *p, *end;
+    kvi_field_reader in;
     uint32_t field; /* from 1 */
     const kvi_mem *mem;
     kvi_version_obsolete_fn *on_obsolete;
@@ -213,17 +214,15 @@ static int truncated(const decoder *r)
 
 static int get_number(decoder *r, uint64_t max, uint64_t *number)
 {
-    uint64_t value;
+    uint64_t value = kvi_field_get_u64(&r->in);
 
-    if (r->end - r->p < 8)
+    if (r->in.why)
         return truncated(r);
-    value = kvi_get_u64(r->p);
     if (value == 0 || value > max)
         return corrupt(r, "its number is out of range");
     if (*number != 0)
         return corrupt(r, "it occurs twice");
     *number = value;
-    r->p += 8;
     return KV_OK;
 }
 
@@ -231,48 +230,28 @@ static int get_store(decoder *r)
 {
     kvi_manifest_store *store = &r->out->store;
 
-    if (r->end - r->p < 17)
+    store->layout = kvi_field_get_u8(&r->in);
+    store->filter_seed = kvi_field_get_u64(&r->in);
+    store->context_seed = kvi_field_get_u64(&r->in);
+    if (r->in.why)
         return truncated(r);
     if (r->out->has_store)
         return corrupt(r, "it occurs twice");
     r->out->has_store = true;
-    store->layout = r->p[0];
-    store->filter_seed = kvi_get_u64(r->p + 1);
-    store->context_seed = kvi_get_u64(r->p + 9);
-    r->p += 17;
     return KV_OK;
 }
 
-static int get_level(decoder *r, uint32_t *level)
+static kvi_slice get_key(decoder *r)
 {
-    if (r->p == r->end)
-        return truncated(r);
-    *level = *r->p++;
-    return *level < KVI_LSM_LEVELS ? KV_OK : corrupt(r, "its level is out of range");
+    return kvi_field_get_raw(&r->in, kvi_field_get_padded64(&r->in));
 }
 
-static int get_varint(decoder *r, uint64_t *value)
+/* Checks a field that begins with a level, after all of it was read. */
+static int check_level(const decoder *r, uint32_t level)
 {
-    const uint8_t *p = kvi_get_varint64(r->p, r->end, value);
-
-    if (!p)
-        return truncated(r);
-    r->p = p;
-    return KV_OK;
-}
-
-static int get_key(decoder *r, kvi_slice *key)
-{
-    uint64_t len;
-    int err = get_varint(r, &len);
-
-    if (err)
-        return err;
-    if (len > (size_t)(r->end - r->p))
-        return truncated(r);
-    *key = kvi_slice_of(r->p, (size_t)len);
-    r->p += (size_t)len;
-    return KV_OK;
+    if (level >= KVI_LSM_LEVELS)
+        return corrupt(r, "its level is out of range");
+    return r->in.why ? truncated(r) : KV_OK;
 }
 
 static int get_add(decoder *r)
@@ -282,15 +261,14 @@ static int get_add(decoder *r)
                                  &info.deletes, &info.seq_min, &info.seq_max};
     const char *fault;
     kvi_version_file *f;
-    uint32_t level;
-    int err = get_level(r, &level);
+    uint32_t level = kvi_field_get_u8(&r->in);
+    int err;
 
-    for (size_t i = 0; i < sizeof numbers / sizeof numbers[0] && !err; i++)
-        err = get_varint(r, numbers[i]);
-    if (!err)
-        err = get_key(r, &info.smallest);
-    if (!err)
-        err = get_key(r, &info.largest);
+    for (size_t i = 0; i < sizeof numbers / sizeof numbers[0]; i++)
+        *numbers[i] = kvi_field_get_padded64(&r->in);
+    info.smallest = get_key(r);
+    info.largest = get_key(r);
+    err = check_level(r, level);
     if (err)
         return err;
     fault = kvi_version_file_info_fault(&info);
@@ -306,28 +284,22 @@ static int get_add(decoder *r)
 
 static int get_remove(decoder *r)
 {
-    uint64_t number;
-    uint32_t level;
-    int err = get_level(r, &level);
+    uint32_t level = kvi_field_get_u8(&r->in);
+    uint64_t number = kvi_field_get_padded64(&r->in);
+    int err = check_level(r, level);
 
-    if (!err)
-        err = get_varint(r, &number);
     return err ? err : kvi_version_edit_remove(&r->out->edit, level, number);
 }
 
 static int get_range(decoder *r)
 {
-    kvi_slice from, to;
+    uint64_t seq = kvi_field_get_padded64(&r->in);
+    kvi_slice from = get_key(r), to = get_key(r);
     kvi_range_tombstone *t;
-    uint64_t seq;
-    int err = get_varint(r, &seq);
+    int err;
 
-    if (!err)
-        err = get_key(r, &from);
-    if (!err)
-        err = get_key(r, &to);
-    if (err)
-        return err;
+    if (r->in.why)
+        return truncated(r);
     if (seq == 0 || seq > KVI_SEQ_MAX)
         return corrupt(r, "its sequence number is out of range");
     if (from.len == 0 || from.len > KVI_LSM_KEY_MAX || to.len > KVI_LSM_KEY_MAX)
@@ -340,16 +312,15 @@ static int get_range(decoder *r)
 
 static int get_remove_range(decoder *r)
 {
-    uint64_t seq;
-    int err = get_varint(r, &seq);
+    uint64_t seq = kvi_field_get_padded64(&r->in);
 
-    return err ? err : kvi_range_tombstone_edit_remove(&r->out->edit.ranges, seq);
+    return r->in.why ? truncated(r) : kvi_range_tombstone_edit_remove(&r->out->edit.ranges, seq);
 }
 
 static int get_field(decoder *r)
 {
     kvi_version_edit *e = &r->out->edit;
-    uint8_t id = *r->p++;
+    uint8_t id = kvi_field_get_u8(&r->in);
 
     switch (id) {
     case KVI_MANIFEST_STORE:
@@ -382,13 +353,12 @@ int kvi_manifest_decode(const kvi_mem *mem, kvi_slice payload, uint32_t count,
                         kvi_version_obsolete_fn *on_obsolete, void *user, kvi_manifest_record *out)
 {
     kvi_manifest_record record = {.has_store = false};
-    const uint8_t *bytes = kvi_slice_bytes(payload);
-    decoder r = {bytes, bytes + payload.len, 0, mem, on_obsolete, user, &record};
+    decoder r = {kvi_field_reader_of(payload), 0, mem, on_obsolete, user, &record};
     int err = KV_OK;
 
     KVI_ASSERT(payload.len > 0);
     kvi_version_edit_init(&record.edit, mem);
-    while (r.p < r.end && !err) {
+    while (kvi_field_left(&r.in) > 0 && !err) {
         r.field++;
         err = get_field(&r);
     }

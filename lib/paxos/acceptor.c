@@ -6,6 +6,7 @@
 #include "base/bytes.h"
 #include "base/check.h"
 #include "base/error.h"
+#include "base/field.h"
 #include "paxos/paxos_format.h"
 
 /* --- voting ------------------------------------------------------------------------------- */
@@ -76,16 +77,15 @@ int kvi_paxos_encode(const kvi_paxos_state *state, kvi_buf *out)
     return KV_OK;
 }
 
-/** Decodes a ballot. Returns the byte after it; NULL: there is no valid one. */
-static const uint8_t *get_ballot(const uint8_t *p, const uint8_t *end, kvi_paxos_ballot *out)
+static kvi_paxos_ballot get_ballot(kvi_field_reader *in)
 {
-    const uint8_t *next = kvi_get_varint64(p, end, &out->counter);
+    kvi_paxos_ballot ballot;
 
-    if (!next || out->counter == 0 || (size_t)(next - p) != kvi_varint_len(out->counter) ||
-        end - next < 8)
-        return NULL;
-    out->node = kvi_get_u64(next);
-    return next + 8;
+    ballot.counter = kvi_field_get_varint64(in);
+    ballot.node = kvi_field_get_u64(in);
+    if (ballot.counter == 0)
+        kvi_field_reader_fail(in, "a ballot is 0");
+    return ballot;
 }
 
 static int corrupt(void)
@@ -95,30 +95,26 @@ static int corrupt(void)
 
 int kvi_paxos_decode(kvi_slice bytes, kvi_paxos_state *state)
 {
-    const uint8_t *p = kvi_slice_bytes(bytes), *end;
+    kvi_field_reader in = kvi_field_reader_of(bytes);
     kvi_paxos_state s = {{0, 0}, {0, 0}, {NULL, 0}};
-    unsigned flags;
+    unsigned first = kvi_field_get_u8(&in), version = first >> 4, flags = first & 0xfu;
 
-    if (bytes.len == 0)
-        return corrupt();
-    if (*p >> 4 > KVI_PAXOS_VERSION)
+    if (version > KVI_PAXOS_VERSION)
         return kvi_error_set(
             KV_EFORMAT, "the state of a register has version %u, which this libkv does not support",
-            *p >> 4);
-    end = p + bytes.len;
-    flags = *p & 0xfu;
-    if (*p >> 4 != KVI_PAXOS_VERSION || flags > (KVI_PAXOS_ACCEPTED | KVI_PAXOS_AS_PROMISED) ||
+            version);
+    if (version != KVI_PAXOS_VERSION || flags > (KVI_PAXOS_ACCEPTED | KVI_PAXOS_AS_PROMISED) ||
         flags == KVI_PAXOS_AS_PROMISED)
         return corrupt();
-    p = get_ballot(p + 1, end, &s.promised);
-    if (p && flags == KVI_PAXOS_ACCEPTED)
-        p = get_ballot(p, end, &s.accepted);
+    s.promised = get_ballot(&in);
+    if (flags == KVI_PAXOS_ACCEPTED)
+        s.accepted = get_ballot(&in);
     else if (flags & KVI_PAXOS_AS_PROMISED)
         s.accepted = s.promised;
-    if (!p || (flags == KVI_PAXOS_ACCEPTED && kvi_paxos_compare(s.accepted, s.promised) >= 0) ||
-        (flags == 0 && p != end))
+    s.value = kvi_field_rest(&in);
+    if (in.why || (flags == KVI_PAXOS_ACCEPTED && kvi_paxos_compare(s.accepted, s.promised) >= 0) ||
+        (flags == 0 && s.value.len > 0))
         return corrupt();
-    s.value = kvi_slice_of(p, (size_t)(end - p));
     *state = s;
     return KV_OK;
 }

@@ -8,6 +8,7 @@
 
 #include "base/bytes.h"
 #include "base/error.h"
+#include "base/field.h"
 #include "base/hash.h"
 #include "ring/ring_format.h"
 #include "ring/ring_impl.h"
@@ -15,7 +16,7 @@
 #define NAME_SLOTS (2 * KVI_RING_SPACES_MAX)
 
 typedef struct reader {
-    const uint8_t *p, *end; /* end of the bytes that the checksum covers */
+    kvi_field_reader in; /* the bytes that the checksum covers */
     uint32_t format;
     bool has_target, turned;
     kvi_ring_head head;
@@ -32,11 +33,6 @@ typedef struct reader {
 static int corrupt(const char *why)
 {
     return kvi_error_set(KV_ECORRUPT, "a ring document is corrupt: %s", why);
-}
-
-static bool has(const reader *r, size_t len)
-{
-    return (size_t)(r->end - r->p) >= len;
 }
 
 /* --- the frame ------------------------------------------------------------------------------- */
@@ -59,14 +55,13 @@ static int open_frame(reader *r, kvi_slice bytes)
                              "a ring document has format %" PRIu32
                              ", which this libkv does not support: use a newer version",
                              r->format);
-    r->p = p;
-    r->end = p + len;
+    r->in = kvi_field_reader_of(kvi_slice_of(p, len));
     return KV_OK;
 }
 
 static int get_head(reader *r)
 {
-    const uint8_t *p = r->p;
+    const uint8_t *p = kvi_field_get_raw(&r->in, KVI_RING_HEAD_LEN).data;
     kvi_ring_head *h = &r->head;
 
     memcpy(h->uuid, p + KVI_RING_AT_UUID, sizeof h->uuid);
@@ -84,7 +79,6 @@ static int get_head(reader *r)
     h->next_space_id = kvi_get_u32(p + KVI_RING_AT_NEXT_SPACE);
     r->member_count = kvi_get_u32(p + KVI_RING_AT_MEMBER_COUNT);
     r->space_count = kvi_get_u32(p + KVI_RING_AT_SPACE_COUNT);
-    r->p += KVI_RING_HEAD_LEN;
     if (h->epoch < 1 || h->epoch > KVI_RING_EPOCH_MAX)
         return corrupt("its epoch is out of range");
     if (h->stage != KVI_RING_FORMING && h->stage != KVI_RING_SERVING)
@@ -123,14 +117,15 @@ static int check_counts(const reader *r)
     least = (r->format > 1 ? KVI_RING_PLAN_LEN : 0) + h->voter_count * (size_t)KVI_RING_VOTER_LEN +
             r->member_count * member_len(r) + r->space_count * (size_t)KVI_RING_SPACE_LEN +
             ((size_t)1 << h->bits) * kvi_ring_owner_len(r->member_count);
-    return has(r, least) ? KV_OK : corrupt("it is too short for its number of items");
+    return least <= kvi_field_left(&r->in) ? KV_OK
+                                           : corrupt("it is too short for its number of items");
 }
 
 static int new_scratch(reader *r, const kvi_mem *mem)
 {
     size_t members = r->member_count * sizeof *r->members;
     size_t spaces = r->space_count * sizeof *r->spaces;
-    size_t texts = (size_t)(r->end - r->p) + 2 * (size_t)r->member_count + r->space_count;
+    size_t texts = kvi_field_left(&r->in) + 2 * (size_t)r->member_count + r->space_count;
     char *block;
 
     members = (size_t)kvi_align_up(members, 16);
@@ -149,26 +144,26 @@ static int new_scratch(reader *r, const kvi_mem *mem)
 
 static int get_text(reader *r, size_t len, const char **text)
 {
-    if (!has(r, len))
+    kvi_slice bytes = kvi_field_get_raw(&r->in, len);
+
+    if (r->in.why)
         return corrupt("a text is truncated");
-    if (len > 0 && memchr(r->p, 0, len))
-        return corrupt("a text has a NUL byte");
-    memcpy(r->text, r->p, len);
+    if (bytes.len > 0) {
+        if (memchr(bytes.data, 0, bytes.len))
+            return corrupt("a text has a NUL byte");
+        memcpy(r->text, bytes.data, bytes.len);
+    }
     *text = r->text;
     r->text += len + 1;
-    r->p += len;
     return KV_OK;
 }
 
 static int get_voters(reader *r)
 {
-    if (r->format > 1) {
-        r->head.plan = kvi_get_u64(r->p);
-        r->p += KVI_RING_PLAN_LEN;
-    }
+    if (r->format > 1)
+        r->head.plan = kvi_field_get_u64(&r->in);
     for (uint32_t i = 0; i < r->head.voter_count; i++) {
-        r->head.voters[i] = kvi_get_u64(r->p);
-        r->p += KVI_RING_VOTER_LEN;
+        r->head.voters[i] = kvi_field_get_u64(&r->in);
         if (i > 0 && r->head.voters[i] <= r->head.voters[i - 1])
             return corrupt("its voters are out of order");
     }
@@ -182,22 +177,22 @@ static int get_member(reader *r, uint32_t i)
     const char *fault;
     int err;
 
-    if (!has(r, member_len(r)))
-        return corrupt("a member is truncated");
-    m->node_id = kvi_get_u64(r->p);
-    m->weight = kvi_get_u16(r->p + 8);
-    zone_len = r->p[10];
-    address_len = r->p[11];
+    m->node_id = kvi_field_get_u64(&r->in);
+    m->weight = kvi_field_get_u16(&r->in);
+    zone_len = kvi_field_get_u8(&r->in);
+    address_len = kvi_field_get_u8(&r->in);
     if (r->format > 1) {
-        uint8_t state = r->p[KVI_RING_MEMBER_LEN + 2];
+        uint8_t state;
 
-        m->wanted = kvi_get_u16(r->p + KVI_RING_MEMBER_LEN);
+        m->wanted = kvi_field_get_u16(&r->in);
+        state = kvi_field_get_u8(&r->in);
         m->lost = state == KVI_RING_STATE_LOST;
         m->missed = state == KVI_RING_STATE_MISSED;
         if (state > (r->format > 2 ? KVI_RING_STATE_MISSED : KVI_RING_STATE_LOST))
             return corrupt("the state of a member is unknown");
     }
-    r->p += member_len(r);
+    if (r->in.why)
+        return corrupt("a member is truncated");
     err = get_text(r, zone_len, &m->zone);
     if (!err)
         err = get_text(r, address_len, &m->address);
@@ -246,17 +241,16 @@ static int get_space(reader *r, uint32_t i)
     size_t name_len;
     int err;
 
-    if (!has(r, KVI_RING_SPACE_LEN))
+    s->id = kvi_field_get_u32(&r->in);
+    s->policy.n = kvi_field_get_u8(&r->in);
+    s->policy.r = kvi_field_get_u8(&r->in);
+    s->policy.w = kvi_field_get_u8(&r->in);
+    s->policy.mode = kvi_field_get_u8(&r->in);
+    s->policy.conflict = kvi_field_get_u8(&r->in);
+    name_len = kvi_field_get_u8(&r->in);
+    s->policy.ttl_ms = kvi_field_get_u64(&r->in);
+    if (r->in.why)
         return corrupt("a keyspace is truncated");
-    s->id = kvi_get_u32(r->p);
-    s->policy.n = r->p[4];
-    s->policy.r = r->p[5];
-    s->policy.w = r->p[6];
-    s->policy.mode = r->p[7];
-    s->policy.conflict = r->p[8];
-    name_len = r->p[9];
-    s->policy.ttl_ms = kvi_get_u64(r->p + 10);
-    r->p += KVI_RING_SPACE_LEN;
     err = get_text(r, name_len, &s->name);
     return err ? err : check_space(r, i);
 }
@@ -276,14 +270,14 @@ static int check_owners(const kvi_ring *ring, bool *owns)
 static int get_owners(reader *r, kvi_ring *ring)
 {
     size_t len = kvi_ring_owner_len(ring->member_count);
+    const uint8_t *table = kvi_field_get_raw(&r->in, ring->partitions * len).data;
     bool *owns;
     int err;
 
-    if (!has(r, ring->partitions * len) ||
-        (!r->has_target && (size_t)(r->end - r->p) != ring->partitions * len))
+    if (r->in.why || (!r->has_target && !kvi_field_reader_finish(&r->in)))
         return corrupt("its length does not match its number of partitions");
-    for (uint32_t p = 0; p < ring->partitions; p++, r->p += len) {
-        ring->owners[p] = len == 1 ? *r->p : kvi_get_u16(r->p);
+    for (uint32_t p = 0; p < ring->partitions; p++) {
+        ring->owners[p] = len == 1 ? table[p] : kvi_get_u16(table + p * len);
         if (ring->owners[p] >= ring->member_count)
             return corrupt("the owner of a partition is not a member");
     }
@@ -320,13 +314,13 @@ static int check_missed(const kvi_ring *ring)
  * recursion ends there. */
 static int get_target(reader *r, kvi_ring *ring)
 {
-    kvi_slice rest = kvi_slice_of(r->p, (size_t)(r->end - r->p));
+    kvi_slice rest = kvi_field_rest(&r->in);
     const char *fault;
     int err;
 
     if (!r->has_target)
         return KV_OK;
-    if (rest.len > KVI_RING_AT_HAS_TARGET && r->p[KVI_RING_AT_HAS_TARGET] != 0)
+    if (rest.len > KVI_RING_AT_HAS_TARGET && kvi_slice_bytes(rest)[KVI_RING_AT_HAS_TARGET] != 0)
         return corrupt("its target has a target, too");
     err = kvi_ring_decode(ring->mem, rest, &ring->target);
     if (err)

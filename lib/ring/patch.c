@@ -6,13 +6,14 @@
 
 #include "base/bytes.h"
 #include "base/error.h"
+#include "base/field.h"
 #include "base/hash.h"
 #include "ring/delta_format.h"
 #include "ring/ring_format.h"
 #include "ring/ring_impl.h"
 
 typedef struct reader {
-    const uint8_t *p, *end; /* p NULL: the delta is malformed */
+    kvi_field_reader in; /* the delta */
     const kvi_ring *base;
     kvi_slice encoded; /* the base */
     kvi_buf *out;
@@ -21,23 +22,14 @@ typedef struct reader {
 /* Returns the next number; 0 if there is none, or it is above max. */
 static uint32_t get_number(reader *r, size_t max)
 {
-    uint32_t number = 0;
-
-    if (r->p)
-        r->p = kvi_get_varint32(r->p, r->end, &number);
-    if (number > max)
-        r->p = NULL;
-    return r->p ? number : 0;
+    return kvi_field_get_padded32(&r->in, max);
 }
 
 static int append_literal(reader *r)
 {
-    uint32_t len = get_number(r, KVI_DELTA_RESULT_MAX);
+    kvi_slice bytes = kvi_field_get_raw(&r->in, get_number(r, KVI_DELTA_RESULT_MAX));
 
-    if (!r->p || len > (size_t)(r->end - r->p))
-        return KV_ECORRUPT;
-    r->p += len;
-    return kvi_buf_append(r->out, r->p - len, len);
+    return r->in.why ? KV_ECORRUPT : kvi_buf_append(r->out, bytes.data, bytes.len);
 }
 
 static int append_copy(reader *r)
@@ -103,7 +95,7 @@ static int run_instruction(reader *r)
               : what == KVI_DELTA_COPY  ? append_copy(r)
                                         : append_owners(r);
 
-    return !err && (!r->p || r->out->len > KVI_DELTA_RESULT_MAX) ? KV_ECORRUPT : err;
+    return !err && (r->in.why || r->out->len > KVI_DELTA_RESULT_MAX) ? KV_ECORRUPT : err;
 }
 
 static bool has_checksum(const kvi_buf *document)
@@ -116,18 +108,17 @@ static bool has_checksum(const kvi_buf *document)
 
 int kvi_ring_patch(const kvi_ring *base, kvi_slice delta, kvi_buf *document)
 {
-    reader r = {.p = kvi_slice_bytes(delta), .base = base, .out = document};
+    reader r = {.in = kvi_field_reader_of(delta), .base = base, .out = document};
     kvi_buf encoded;
     int err;
 
     if (delta.len == 0)
         return kvi_error_set(KV_ECORRUPT, "the delta of a ring document is empty");
-    r.end = r.p + delta.len;
     kvi_buf_init(&encoded, base->mem);
     kvi_buf_clear(document);
     err = kvi_ring_encode(base, &encoded);
     r.encoded = kvi_buf_slice(&encoded);
-    while (!err && r.p != r.end)
+    while (!err && kvi_field_left(&r.in) > 0)
         err = run_instruction(&r);
     kvi_buf_deinit(&encoded);
     if (err == KV_ECORRUPT || (!err && !has_checksum(document)))

@@ -5,10 +5,10 @@
 #include "base/bytes.h"
 #include "base/check.h"
 #include "base/error.h"
+#include "base/field.h"
 #include "base/hash.h"
 #include "vclock/object.h"
 #include "vclock/object_impl.h"
-#include "vclock/slice_reader.h"
 
 /* Seed of the digests. Nodes compare digests, so the seed is the same everywhere and not secret. */
 #define DIGEST_SEED UINT64_C(0x6a626f766b)
@@ -139,34 +139,36 @@ static int corrupt(const char *why)
     return kvi_error_set(KV_ECORRUPT, "a stored object is corrupt: %s", why);
 }
 
-static int decode_body(kvi_slice *in, kvi_sibling *s)
+static int decode_body(kvi_field_reader *in, kvi_sibling *s)
 {
-    uint64_t expires, written, len;
+    uint64_t expires, written;
 
-    if (!kvi_vclock_take_u8(in, &s->flags) || !kvi_vclock_take_varint(in, &expires) ||
-        !kvi_vclock_take_varint(in, &written) || !kvi_vclock_take_varint(in, &len) || len > in->len)
+    s->flags = kvi_field_get_u8(in);
+    expires = kvi_field_get_varint64(in);
+    written = kvi_field_get_varint64(in);
+    s->value = kvi_field_get_bytes(in, SIZE_MAX);
+    if (in->why)
         return corrupt("a sibling is truncated or malformed");
     if (s->flags & ~(unsigned)KVI_SIBLING_TOMBSTONE)
         return corrupt("a sibling has unknown flags");
     if (expires > INT64_MAX)
         return corrupt("an expiry time is out of range");
-    if (s->flags & KVI_SIBLING_TOMBSTONE && (len > 0 || expires > 0))
+    if (s->flags & KVI_SIBLING_TOMBSTONE && (s->value.len > 0 || expires > 0))
         return corrupt("a tombstone has a value or an expiry time");
     s->expires_ms = (int64_t)expires;
     s->written_ms = unzigzag(written);
-    s->value = kvi_slice_of(in->data, (size_t)len);
-    kvi_vclock_skip(in, (size_t)len);
     return KV_OK;
 }
 
-static int decode_stamped(kvi_object *o, kvi_slice *in)
+static int decode_stamped(kvi_object *o, kvi_field_reader *in)
 {
     kvi_sibling s;
     int err;
 
-    if (!kvi_vclock_take_u64(in, &s.dot.actor.session_id) ||
-        !kvi_vclock_take_varint(in, &s.dot.actor.birth) ||
-        !kvi_vclock_take_varint(in, &s.dot.counter))
+    s.dot.actor.session_id = kvi_field_get_u64(in);
+    s.dot.actor.birth = kvi_field_get_varint64(in);
+    s.dot.counter = kvi_field_get_varint64(in);
+    if (in->why)
         return corrupt("a timestamp is truncated or malformed");
     if (s.dot.counter == 0)
         return corrupt("a timestamp is 0");
@@ -180,11 +182,12 @@ static int decode_stamped(kvi_object *o, kvi_slice *in)
     return KV_OK;
 }
 
-static int decode_dot(const kvi_object *o, kvi_slice *in, kvi_dot *dot)
+static int decode_dot(const kvi_object *o, kvi_field_reader *in, kvi_dot *dot)
 {
-    uint64_t actor;
+    uint64_t actor = kvi_field_get_varint64(in);
 
-    if (!kvi_vclock_take_varint(in, &actor) || !kvi_vclock_take_varint(in, &dot->counter))
+    dot->counter = kvi_field_get_varint64(in);
+    if (in->why)
         return corrupt("a dot is truncated or malformed");
     if (actor >= o->seen.count || dot->counter == 0 ||
         dot->counter > o->seen.entries[actor].counter)
@@ -195,16 +198,19 @@ static int decode_dot(const kvi_object *o, kvi_slice *in, kvi_dot *dot)
     return KV_OK;
 }
 
-static int decode_siblings(kvi_object *o, kvi_slice *in)
+static int decode_siblings(kvi_object *o, kvi_field_reader *in)
 {
+    kvi_slice rest = kvi_field_rest(in);
     uint64_t count;
-    int err = kvi_vv_decode(&o->seen, in);
+    int err = kvi_vv_decode(&o->seen, &rest);
 
     if (err)
         return err;
-    if (!kvi_vclock_take_varint(in, &count))
+    *in = kvi_field_reader_of(rest);
+    count = kvi_field_get_varint64(in);
+    if (in->why)
         return corrupt("the number of siblings is truncated or malformed");
-    if (count > KVI_OBJECT_SIBLINGS_MAX || count > in->len / KVI_OBJECT_SIBLING_MIN)
+    if (count > KVI_OBJECT_SIBLINGS_MAX || count > kvi_field_left(in) / KVI_OBJECT_SIBLING_MIN)
         return corrupt("it has more siblings than its length or the limit allows");
     err = kvi_object_reserve(o, (size_t)count);
     while (!err && o->count < count) {
@@ -221,18 +227,18 @@ static int decode_siblings(kvi_object *o, kvi_slice *in)
 
 int kvi_object_decode(kvi_object *o, kvi_slice encoded)
 {
-    kvi_slice in = encoded;
-    uint8_t format, flags;
+    kvi_field_reader in = kvi_field_reader_of(encoded);
+    uint8_t format = kvi_field_get_u8(&in), flags = kvi_field_get_u8(&in);
     kvi_object fresh;
     int err;
 
-    if (!kvi_vclock_take_u8(&in, &format) || !kvi_vclock_take_u8(&in, &flags))
+    if (in.why)
         return corrupt("it is truncated");
     if (format != KVI_OBJECT_FORMAT || flags & ~(unsigned)KVI_OBJECT_LWW)
         return corrupt("its format is unknown");
     kvi_object_init(&fresh, o->mem);
     err = flags & KVI_OBJECT_LWW ? decode_stamped(&fresh, &in) : decode_siblings(&fresh, &in);
-    if (!err && in.len > 0)
+    if (!err && kvi_field_left(&in) > 0)
         err = corrupt("it has extra bytes at its end");
     if (err) {
         kvi_object_deinit(&fresh);

@@ -7,8 +7,8 @@
 
 #include "base/check.h"
 #include "base/error.h"
+#include "base/field.h"
 #include "vclock/object_format.h"
-#include "vclock/slice_reader.h"
 
 /* Size of the first allocation, enough for the number of actors of most keys. */
 #define CLOCK_CAP_MIN 4u
@@ -225,11 +225,12 @@ int kvi_vv_encode(const kvi_vv *c, kvi_buf *out)
     return KV_OK;
 }
 
-static int decode_entry(kvi_slice *in, const kvi_dot *before, kvi_dot *entry)
+static int decode_entry(kvi_field_reader *in, const kvi_dot *before, kvi_dot *entry)
 {
-    if (!kvi_vclock_take_u64(in, &entry->actor.session_id) ||
-        !kvi_vclock_take_varint(in, &entry->actor.birth) ||
-        !kvi_vclock_take_varint(in, &entry->counter))
+    entry->actor.session_id = kvi_field_get_u64(in);
+    entry->actor.birth = kvi_field_get_varint64(in);
+    entry->counter = kvi_field_get_varint64(in);
+    if (in->why)
         return kvi_error_set(KV_ECORRUPT, "a version vector is truncated or malformed");
     if (entry->counter == 0)
         return kvi_error_set(KV_ECORRUPT, "a version vector has a counter of 0");
@@ -240,14 +241,14 @@ static int decode_entry(kvi_slice *in, const kvi_dot *before, kvi_dot *entry)
 
 int kvi_vv_decode(kvi_vv *c, kvi_slice *in)
 {
-    kvi_slice rest = *in;
+    kvi_field_reader rest = kvi_field_reader_of(*in);
+    uint64_t count = kvi_field_get_varint64(&rest);
     kvi_vv fresh;
-    uint64_t count;
     int err;
 
-    if (!kvi_vclock_take_varint(&rest, &count))
+    if (rest.why)
         return kvi_error_set(KV_ECORRUPT, "a version vector is truncated or malformed");
-    if (count > KVI_VV_ACTORS_MAX || count > rest.len / KVI_OBJECT_ENTRY_MIN)
+    if (count > KVI_VV_ACTORS_MAX || count > kvi_field_left(&rest) / KVI_OBJECT_ENTRY_MIN)
         return kvi_error_set(
             KV_ECORRUPT,
             "a version vector has more actors than its length or the limit of %u allows",
@@ -267,6 +268,6 @@ int kvi_vv_decode(kvi_vv *c, kvi_slice *in)
     }
     kvi_vv_deinit(c);
     *c = fresh;
-    *in = rest;
+    *in = kvi_field_rest(&rest);
     return KV_OK;
 }

@@ -165,3 +165,24 @@ Test(field, varint_of_one_byte_keeps_its_limit)
     cr_assert_eq(kvi_field_get_varint(&c, 2), 2);
     cr_assert(kvi_field_get_varint(&c, 2) == 0 && c.why);
 }
+
+Test(field, padded_numbers_keep_their_limits)
+{
+    static const uint8_t five[] = {0x85, 0x80, 0x80, 0x80, 0, 'x'},
+                         six[] = {0x85, 0x80, 0x80, 0x80, 0x80, 0},
+                         above32[] = {0x80, 0x80, 0x80, 0x80, 0x10};
+    kvi_field_reader c = over(five, sizeof five);
+
+    cr_assert(kvi_field_get_padded32(&c, 5) == 5 && !c.why);
+    cr_assert(kvi_slice_eq(kvi_field_rest(&c), kvi_slice_of("x", 1)));
+    c = over(five, sizeof five);
+    cr_assert(kvi_field_get_padded32(&c, 4) == 0 && c.why);
+    c = over(six, sizeof six);
+    cr_assert(kvi_field_get_padded32(&c, UINT32_MAX) == 0 && c.why);
+    c = over(above32, sizeof above32);
+    cr_assert(kvi_field_get_padded32(&c, UINT64_MAX) == 0 && c.why);
+    c = over(six, sizeof six);
+    cr_assert(kvi_field_get_padded64(&c) == 5 && kvi_field_reader_finish(&c));
+    c = over(six, sizeof six - 1);
+    cr_assert(kvi_field_get_padded64(&c) == 0 && c.why);
+}
