@@ -54,7 +54,7 @@ kvi_version_file *kvi_version_file_new(const kvi_mem *mem, const kvi_version_fil
     atomic_init(&f->table, NULL);
     atomic_init(&f->doomed, false);
     atomic_init(&f->kept, false);
-    atomic_init(&f->lossy, false);
+    atomic_init(&f->incomplete, false);
     f->number = info->number;
     f->size = info->size;
     f->entries = info->entries;

@@ -53,7 +53,7 @@ struct kvi_version_file {
     _Atomic(struct kvi_lsm_table *) table; /* the open table, or NULL; see tables.h */
     _Atomic bool doomed;      /* removed by an edit in force: its file is to be deleted */
     _Atomic bool kept;        /* if doomed: its file is kept for inspection instead (damage.h) */
-    _Atomic bool lossy;       /* some of it cannot be read: no compaction uses it (damage.h) */
+    _Atomic bool incomplete;  /* some of it cannot be read: no compaction uses it (damage.h) */
     _Atomic int64_t stale_ms; /* sstable/expiry.h; 0, for both: not known yet in this session */
     _Atomic int64_t dead_ms;
     kvi_version_file *next_obsolete; /* the engine's list of obsolete files */
