@@ -102,7 +102,7 @@ static int add(kvi_version_builder *b, uint32_t level, kvi_version_file *file)
     return KV_OK;
 }
 
-static int take_away(kvi_version_builder *b, uint32_t level, uint64_t number)
+static int remove_table(kvi_version_builder *b, uint32_t level, uint64_t number)
 {
     struct kvi_version_builder_entry *entry = find(b, number);
 
@@ -122,7 +122,7 @@ int kvi_version_builder_apply(kvi_version_builder *b, const kvi_version_edit *e)
     int err = KV_OK;
 
     for (uint32_t i = 0; i < e->remove_count && !err; i++)
-        err = take_away(b, e->removes[i].level, e->removes[i].number);
+        err = remove_table(b, e->removes[i].level, e->removes[i].number);
     for (uint32_t i = 0; i < e->add_count && !err; i++)
         err = add(b, e->adds[i].level, e->adds[i].file);
     return err ? err : kvi_range_tombstone_edit_append(&b->ranges, &e->ranges);
