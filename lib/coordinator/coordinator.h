@@ -3,7 +3,7 @@
  *
  * 1. The first reachable primary of a key puts its writes in order. If this node is another
  *    primary, it usually coordinates a write itself, and the first one checks the version
- *    (write_direct.c). Otherwise the write is sent there as a FORWARD, with a sequence number of
+ *    (origin_direct.c). Otherwise the write is sent there as a FORWARD, with a sequence number of
  *    this session. The node that receives a read from its client also coordinates it.
  * 2. A FORWARD is executed at most once: the receiver keeps a window of the sequence numbers that
  *    each origin has used (dedup.h). The origin repeats it to the same session of the same node.

@@ -126,6 +126,10 @@ static void refuse(const served *s, int err)
 static void execute(const served *s, const kvi_wire_message *m)
 {
     kvi_coordinator *c = s->c;
+    kvi_write_ask ask = {.kind = m->kind == KVI_WIRE_FINISH ? KVI_WRITE_FINISH : KVI_WRITE_ORDINARY,
+                         .message = &m->u.forward,
+                         .counted = true,
+                         .on_outcome = told};
     served *kept;
     kvi_job *job;
     int err;
@@ -140,9 +144,8 @@ static void execute(const served *s, const kvi_wire_message *m)
         refuse(s, kvi_error_set(KV_ENOMEM, "cannot allocate memory for a forwarded write"));
         return;
     }
-    err = m->kind == KVI_WIRE_FINISH
-              ? kvi_writer_begin_finish(c, &m->u.forward, true, told, kept, &job)
-              : kvi_writer_begin(c, &m->u.forward, true, told, kept, &job);
+    ask.user = kept;
+    err = kvi_writer_begin(c, &ask, &job);
     c->jobs.stats.forwards_served += err == KV_OK;
     if (err) {
         refuse(s, err);

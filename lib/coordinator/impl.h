@@ -63,18 +63,22 @@ void kvi_origin_introduced(kvi_coordinator *c, uint64_t from, uint64_t from_sess
  *  to it permanently. */
 bool kvi_origin_keep(kvi_job *job, uint64_t from, uint64_t from_session_id, uint64_t seq);
 
-/** Starts a write that this node coordinates. Copies everything that ask points to. */
-int kvi_writer_begin(kvi_coordinator *c, const kvi_wire_forward *ask, bool counted,
-                     kvi_write_outcome_fn *told, void *user, kvi_job **out) KVI_NODISCARD;
+enum kvi_write_kind {
+    KVI_WRITE_ORDINARY,
+    KVI_WRITE_DIRECT, /* its only witness is its arbiter (origin_direct.c) */
+    KVI_WRITE_FINISH  /* this node has taken it as a witness, and its coordinator has failed */
+};
 
-/** Makes a write direct (write_direct.c) that was just begun, with its arbiter as the only
- *  witness. */
-void kvi_writer_make_direct(kvi_job *job);
+typedef struct kvi_write_ask {
+    enum kvi_write_kind kind;
+    const kvi_wire_forward *message; /* copied, with everything that it points to */
+    bool counted;
+    kvi_write_outcome_fn *on_outcome;
+    void *user;
+} kvi_write_ask;
 
-/** Starts to replicate a write that this node has taken as a witness. Errors as above. If it cannot
- *  do that, `told` gets a definitive refusal. */
-int kvi_writer_begin_finish(kvi_coordinator *c, const kvi_wire_forward *ask, bool counted,
-                            kvi_write_outcome_fn *told, void *user, kvi_job **out) KVI_NODISCARD;
+/** Starts a write that this node coordinates or finishes. On failure nothing has begun. */
+int kvi_writer_begin(kvi_coordinator *c, const kvi_write_ask *ask, kvi_job **out) KVI_NODISCARD;
 /** The job no longer calls `told`. */
 void kvi_writer_detach(kvi_job *job);
 

@@ -309,17 +309,20 @@ static uint64_t choose(const origin *o, const kvi_preflist *plan)
 
 static void begin_local(origin *o)
 {
-    kvi_wire_forward ask;
+    kvi_wire_forward message;
+    kvi_write_ask ask = {.kind =
+                             o->way == KVI_ORIGIN_DIRECT ? KVI_WRITE_DIRECT : KVI_WRITE_ORDINARY,
+                         .message = &message,
+                         .on_outcome = told,
+                         .user = o};
     int err;
 
     kvi_origin_set_state(o, KVI_ORIGIN_LOCAL);
-    kvi_origin_fill_forward(o, &ask);
-    kvi_origin_add_witnesses(o, &ask);
-    err = kvi_writer_begin(kvi_coordinator_of(&o->job), &ask, false, told, o, &o->writer);
+    kvi_origin_fill_forward(o, &message);
+    kvi_origin_add_witnesses(o, &message);
+    err = kvi_writer_begin(kvi_coordinator_of(&o->job), &ask, &o->writer);
     if (err)
         kvi_origin_refuse(o, err);
-    else if (o->way == KVI_ORIGIN_DIRECT)
-        kvi_writer_make_direct(o->writer);
 }
 
 static void begin_remote(origin *o, uint64_t node)

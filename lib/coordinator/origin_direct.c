@@ -1,13 +1,27 @@
 /*
- * Decides whether a client's write is direct: its origin coordinates it although another primary
- * comes first. That saves the two messages of forwarding, and half of the time. See write_direct.c
- * for the protocol, which keeps the order that forwarding gives.
+ * A direct write is one that its origin coordinates although another primary comes first. That
+ * saves the two messages of forwarding, and half of the time. The first primary is its only
+ * witness, and is called its arbiter.
  *
- * 1. The origin is a primary, w is more than 1, the ring is not changing, and no node has refused
+ * Writes without a context must replace each other, also if they are concurrent. Forwarding
+ * achieves that because one node decides them all. Here the same node checks them all:
+ *
+ * 1. The arbiter takes a version only if it covers all that the arbiter has stored, and if the
+ *    arbiter is not offering a version of the token itself (replica/offer.c). So the version is one
+ *    that the arbiter could have decided at that moment. No other node gets it before.
+ * 2. Otherwise the arbiter promises never to take it. The write then gives way: it is refused, and
+ *    its origin forwards it. So do the direct writes that are queued after it, in their order.
+ * 3. If the arbiter does not answer, the version is written without it, as after any silence of
+ *    witnesses (write_offer.h). It may then become the sibling of a concurrent write, as if two
+ *    nodes had taken over from a failed coordinator. Later writes avoid the arbiter.
+ *
+ * This file decides whether a write is direct:
+ *
+ * 4. The origin is a primary, w is more than 1, the ring is not changing, and no node has refused
  *    the write so far.
- * 2. A direct write that fails before anything was written is forwarded, whatever the error. So the
+ * 5. A direct write that fails before anything was written is forwarded, whatever the error. So the
  *    client gets the answer of the first primary, also if the replica here is stale or damaged.
- * 3. Its token is then contended, until no forwarded write of it is left here. Further writes of
+ * 6. Its token is then contended, until no forwarded write of it is left here. Further writes of
  *    such a token are forwarded at once. So they do not overtake it, and a key that several nodes
  *    write all the time costs no refused offers.
  */

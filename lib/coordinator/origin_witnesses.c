@@ -109,7 +109,8 @@ static bool choose_witnesses(origin *o, const kvi_preflist *plan, uint64_t node,
 
 /* Returns true if the write is one of last-write-wins that other replicas must confirm. Without a
  * witness, concurrent writes may reach them first. Then it is unknown which write was the later
- * one, and this one ends as uncertain (write.h, 5). The keyspaces of a batch have one policy. */
+ * one, and this one ends as uncertain (write_replicate.h, 3). The keyspaces of a batch have one
+ * policy. */
 static bool needs_witness(const origin *o, const kvi_preflist *plan)
 {
     kvi_wire_op op = {.space = o->request->space};
@@ -343,7 +344,12 @@ static void finish_at(origin *o, const kvi_origin_witness *w)
 
     describe_finish(o, &m.u.forward);
     if (w->node == c->jobs.cluster->self) {
-        if (kvi_writer_begin_finish(c, &m.u.forward, false, finished_here, o, &o->finishes))
+        kvi_write_ask ask = {.kind = KVI_WRITE_FINISH,
+                             .message = &m.u.forward,
+                             .on_outcome = finished_here,
+                             .user = o};
+
+        if (kvi_writer_begin(c, &ask, &o->finishes))
             o->finishes = NULL;
         return;
     }

@@ -1,474 +1,67 @@
 /*
- * The states of a write at its coordinator; see write.h for the contract.
+ * The way of a write at its coordinator, in the order in which it happens; see the header for the
+ * contract and the reasons.
  */
 #include "coordinator/write.h"
 
 #include "base/error.h"
 
-/* The legal transitions from each state. */
-static const uint16_t legal[] = {
-    [KVI_WRITER_WAITING] = 1u << KVI_WRITER_READING_CONTEXT | 1u << KVI_WRITER_QUEUED |
-                           1u << KVI_WRITER_DECIDING | 1u << KVI_WRITER_ENDING,
-    [KVI_WRITER_READING_CONTEXT] =
-        1u << KVI_WRITER_QUEUED | 1u << KVI_WRITER_DECIDING | 1u << KVI_WRITER_ENDING,
-    [KVI_WRITER_QUEUED] =
-        1u << KVI_WRITER_JOINED | 1u << KVI_WRITER_DECIDING | 1u << KVI_WRITER_ENDING,
-    [KVI_WRITER_JOINED] = 1u << KVI_WRITER_QUEUED | 1u << KVI_WRITER_ENDING,
-    [KVI_WRITER_DECIDING] = 1u << KVI_WRITER_QUEUED | 1u << KVI_WRITER_BOUNDING |
-                            1u << KVI_WRITER_OFFERING | 1u << KVI_WRITER_REPLICATING |
-                            1u << KVI_WRITER_ENDING,
-    [KVI_WRITER_BOUNDING] = 1u << KVI_WRITER_QUEUED | 1u << KVI_WRITER_DECIDING |
-                            1u << KVI_WRITER_REPLICATING | 1u << KVI_WRITER_ENDING,
-    [KVI_WRITER_OFFERING] = 1u << KVI_WRITER_QUEUED | 1u << KVI_WRITER_DECIDING |
-                            1u << KVI_WRITER_REPLICATING | 1u << KVI_WRITER_ENDING,
-    [KVI_WRITER_REPLICATING] = 1u << KVI_WRITER_DECIDING | 1u << KVI_WRITER_ENDING,
-    [KVI_WRITER_ENDING] = 0,
+static void step(kvi_job *job);
+static void receive(kvi_job *job, uint64_t from, const kvi_wire_message *m);
+static void run_waiting(kvi_writer *w);
+static void run_reading_context(kvi_writer *w);
+static void begin_update(kvi_writer *w);
+static void update_done(kvi_update *u, int err);
+static void run_offering(kvi_writer *w);
+static void update_written(kvi_update *u);
+static void run_replicating(kvi_writer *w);
+static void end(kvi_writer *w);
+
+/* What most writes never meet is at the end of the file. */
+static void give_up_if_over(kvi_writer *w);
+static void update_failed(kvi_writer *w, int err);
+static void run_bounding(kvi_writer *w);
+static void ask_origins(kvi_writer *w);
+static void take_keep_answer(kvi_writer *w, bool kept);
+static void decide_again(kvi_writer *w);
+static void give_way(kvi_writer *w);
+static void answer_group(kvi_writer *w, const char *why_uncertain);
+static void leave_group(kvi_writer *w);
+static void requeue_group(kvi_writer *w);
+
+#define TO(state) (1u << KVI_WRITER_##state)
+
+/* The legal transitions from each state. Each except ENDING may also go to ENDING. */
+static const uint8_t legal[] = {
+    [KVI_WRITER_WAITING] = TO(READING_CONTEXT) | TO(QUEUED) | TO(DECIDING),
+    [KVI_WRITER_READING_CONTEXT] = TO(QUEUED) | TO(DECIDING),
+    [KVI_WRITER_QUEUED] = TO(DECIDING),
+    [KVI_WRITER_DECIDING] = TO(QUEUED) | TO(BOUNDING) | TO(OFFERING) | TO(REPLICATING),
+    [KVI_WRITER_BOUNDING] = TO(QUEUED) | TO(DECIDING) | TO(REPLICATING),
+    [KVI_WRITER_OFFERING] = TO(QUEUED) | TO(DECIDING) | TO(REPLICATING),
+    [KVI_WRITER_REPLICATING] = TO(DECIDING),
 };
 
-void kvi_writer_set_state(kvi_writer *w, enum kvi_writer_state to)
+static void set_state(kvi_writer *w, enum kvi_writer_state to)
 {
-    KVI_ASSERT(legal[w->state] & 1u << to);
+    KVI_ASSERT(w->state != KVI_WRITER_ENDING);
+    KVI_ASSERT(to == KVI_WRITER_ENDING || legal[w->state] & 1u << to);
     w->state = to;
 }
 
-/* --- the answer ------------------------------------------------------------------------------- */
-
-void kvi_writer_answer(kvi_writer *w, int err, bool definitive)
+/* Ends the write with err: nothing was written, and nothing will be. */
+static void refuse(kvi_writer *w, int err)
 {
-    const kvi_writer *lead = w->leader ? w->leader : w;
-    kvi_write_outcome_fn *told = w->told;
-    kvi_write_outcome out = {0};
-
-    if (!told)
-        return;
-    w->told = NULL;
-    out.err = err;
-    out.definitive = definitive;
-    if (lead->round > 0) {
-        kvi_write_acks tally = kvi_writer_count(lead);
-
-        out.acks = tally.acks;
-        out.primaries = tally.primaries;
-        out.fallbacks = tally.fallbacks;
-        out.context = kvi_buf_slice(w->leader ? &w->making : &w->made);
-    } else if (err == KV_OK) { /* there was nothing to delete */
-        out.acks = w->context_read_acks;
-        out.primaries = w->context_read_primaries;
-        out.fallbacks = (uint8_t)(out.acks - out.primaries);
-        out.context = kvi_buf_slice(&w->made);
-    } else if (err == KV_ESIBLINGS) {
-        out.object = kvi_buf_slice(&w->refused_by);
-        out.context = kvi_buf_slice(&w->refused_seen);
-    }
-    out.durability = out.acks > 0 ? w->durability : 0;
-    if (err)
-        out.detail = kvi_slice_of(kvi_error_detail(), strlen(kvi_error_detail()));
-    kvi_job_count(&w->job);
-    told(w->user, &out);
-}
-
-int kvi_writer_uncertain(const kvi_writer *w, const char *why)
-{
-    kvi_write_acks tally = kvi_writer_count(w->leader ? w->leader : w);
-
-    return kvi_error_set(KV_EUNCERTAIN, "%s: %u of %u replicas have confirmed the write", why,
-                         tally.acks, tally.wanted);
-}
-
-void kvi_writer_refuse(kvi_writer *w, int err)
-{
-    KVI_ASSERT(w->round == 0 && err);
+    KVI_ASSERT(!kvi_writer_has_written(w) && err);
     kvi_writer_answer(w, err, true);
-    kvi_writer_set_state(w, KVI_WRITER_ENDING);
+    set_state(w, KVI_WRITER_ENDING);
 }
 
-/* Ends the client's wait. If nothing was written, that is definitive: decide refuses a write whose
- * `told` was called. */
-static void give_up(kvi_writer *w, int err, const char *why)
-{
-    if (w->round > 0 || w->decided || w->real || w->leader) {
-        kvi_writer_answer(w, kvi_writer_uncertain(w, why), false);
-        return;
-    }
-    err = kvi_error_set(err, "%s, and nothing was written", why);
-    if (w->updating)
-        kvi_writer_answer(w, err, true);
-    else
-        kvi_writer_refuse(w, err);
-}
+/* --- the job ---------------------------------------------------------------------------------- */
 
-/* --- this node's replica ---------------------------------------------------------------------- */
+static const kvi_job_ops writer_ops = {step, receive};
 
-/* Starts to replicate a version that now exists. */
-static void begin_replicating(kvi_writer *w)
-{
-    kvi_buf made = w->making;
-
-    w->making = w->made;
-    w->made = made;
-    w->round++;
-    w->again = false;
-    kvi_writer_set_state(w, KVI_WRITER_REPLICATING);
-}
-
-static void own_written(kvi_update *u)
-{
-    kvi_writer *w = u->user;
-
-    begin_replicating(w);
-    kvi_writer_release(w);
-    kvi_write_queue_leave(w);
-    if (w->finishes)
-        kvi_writer_drop_missing_keys(w);
-    kvi_writer_replicate_begin(w);
-    kvi_writer_step(w); /* does not free w before `done` was called */
-}
-
-/* Handles an update that has failed before its write was readable. */
-static void own_failed(kvi_writer *w, int err)
-{
-    kvi_coordinator *c = kvi_coordinator_of(&w->job);
-
-    if (w->wants_bound && w->told) {
-        w->bound = kvi_hlc_next_bound(&c->hlc, c->jobs.cluster->wall_ms);
-        kvi_writer_set_state(w, KVI_WRITER_BOUNDING);
-        return;
-    }
-    if (kvi_writer_drops_witness_objects(w, err)) {
-        kvi_writer_set_state(w, KVI_WRITER_QUEUED);
-        return;
-    }
-    if (w->round > 0) {
-        kvi_writer_answer(
-            w,
-            kvi_writer_uncertain(
-                w, "a replica has a newer timestamp, and this node could not issue a higher one"),
-            false);
-        kvi_writer_set_state(w, KVI_WRITER_REPLICATING);
-        return;
-    }
-    if (w->real && !w->finishes) { /* a witness has the version, or may have it */
-        kvi_write_queue_leave(w);
-        begin_replicating(w);
-        kvi_writer_replicate_offered(w);
-        return;
-    }
-    if (w->decided && err == KV_EIO) { /* the write may be in the log */
-        kvi_writer_answer(
-            w,
-            kvi_error_set(
-                KV_EUNCERTAIN,
-                "the store of the node that coordinates the write failed during the write"),
-            false);
-        kvi_writer_set_state(w, KVI_WRITER_ENDING);
-        return;
-    }
-    kvi_writer_refuse(w, err);
-}
-
-static void own_done(kvi_update *u, int err)
-{
-    kvi_writer *w = u->user;
-
-    w->updating = false;
-    if (w->state == KVI_WRITER_REPLICATING)
-        w->own->state = err ? KVI_HOLDER_FAILED
-                        : kvi_cluster_durability(w->job.cluster, w->durability) < w->durability
-                            ? KVI_HOLDER_WEAK
-                            : KVI_HOLDER_HELD;
-    else if (!err)
-        kvi_writer_offer(w);
-    else
-        own_failed(w, err);
-    kvi_writer_step(w);
-}
-
-/* Prepares the update: it creates a version and offers it to witnesses, or writes the version that
- * was offered, or creates and writes one in a single step. */
-static void own_prepare(kvi_writer *w)
-{
-    kvi_update *u = &w->update;
-
-    u->token = w->plan.token;
-    if (kvi_writer_offers(w)) {
-        kvi_group_gather(w);
-        u->durability = KV_MEMORY;
-        u->generation = w->theirs_count > 0 ? w->theirs_generation : KVI_GENERATION_FRESH;
-        u->decide = kvi_writer_decide_offer;
-        return;
-    }
-    u->durability = w->durability;
-    u->hint_for = kvi_writer_own_primary(w);
-    u->written = own_written;
-    u->decide = kvi_writer_decide;
-    if (w->finishes) {
-        u->decide = kvi_writer_decide_finish;
-    } else if (w->real) {
-        u->decide = kvi_writer_decide_taken;
-    }
-}
-
-/* Starts the update of a new round or a new offer. */
-static int own_begin(kvi_writer *w)
-{
-    kvi_jobs *jobs = w->job.jobs;
-    kvi_update *u = &w->update;
-    int err;
-
-    KVI_ASSERT(!w->updating);
-    if (w->round > 0 || (w->rounds > 0 && !w->real)) {
-        err = kvi_job_renew_id(&w->job);
-        if (err)
-            return err;
-    }
-    kvi_update_release(u, jobs->mem);
-    err = kvi_update_init(u, jobs->mem, w->count);
-    if (err)
-        return err;
-    for (uint32_t i = 0; i < w->count; i++) {
-        u->items[i].space = w->items[i].space;
-        u->items[i].key = w->items[i].key;
-    }
-    own_prepare(w);
-    u->done = own_done;
-    u->user = w;
-    w->decided = w->wants_bound = w->outrun = false;
-    w->updating = true;
-    kvi_update_begin(kvi_replication_updates(jobs->replication), u);
-    return KV_OK;
-}
-
-static void decide_now(kvi_writer *w)
-{
-    int err = kvi_write_queue_enter(w);
-
-    if (err == KVI_PENDING) {
-        kvi_writer_set_state(w, KVI_WRITER_QUEUED);
-        return;
-    }
-    if (!err && w->round == 0 && !kvi_writer_may_keep(w)) /* the ring has changed meanwhile */
-        err = kvi_error_set(KV_EUNAVAILABLE, "the ring no longer assigns the key to this node");
-    if (!err)
-        err = own_begin(w);
-    if (!err)
-        kvi_writer_set_state(w, KVI_WRITER_DECIDING);
-    else if (w->round == 0)
-        own_failed(w, err);
-    else if (w->state != KVI_WRITER_REPLICATING)
-        kvi_writer_set_state(w, KVI_WRITER_REPLICATING);
-}
-
-/* --- the states ------------------------------------------------------------------------------- */
-
-static int unavailable(const kvi_writer *w)
-{
-    return kvi_error_set(KV_EUNAVAILABLE,
-                         "fewer than %u nodes that may hold the key can be reached; nothing was "
-                         "written",
-                         (unsigned)kvi_max_size(w->plan.w, w->plan.other_w));
-}
-
-/* Returns true if a wrong clock would do harm, through a stamp or an early expiry. */
-static bool needs_time(const kvi_writer *w)
-{
-    for (uint32_t i = 0; i < w->count; i++)
-        if (w->items[i].lww || w->items[i].expires_ms > 0)
-            return true;
-    return false;
-}
-
-static bool is_dropped(const kvi_writer *w)
-{
-    for (uint32_t i = 0; i < w->count; i++)
-        if (kvi_ring_is_dropped(w->job.cluster->ring, w->items[i].space))
-            return true;
-    return false;
-}
-
-/* Waits for another ring document, but only as long as a client waits. A write that is to be
- * finished here is not refused when its client gives up, and would wait for ever. */
-static void await_ring(kvi_writer *w)
-{
-    if (!w->told)
-        kvi_writer_set_state(w, KVI_WRITER_ENDING);
-}
-
-static void run_waiting(kvi_writer *w)
-{
-    const kvi_cluster *cluster = w->job.cluster;
-    int err;
-
-    if (!cluster->ring || kvi_ring_stage(cluster->ring) != KVI_RING_SERVING) {
-        cluster->want_serving(cluster->user);
-        await_ring(w);
-        return;
-    }
-    err = kvi_writer_init_preflist(w);
-    if (err == KV_ENOENT) { /* the forwarding node knows the keyspace */
-        await_ring(w);
-        return;
-    }
-    if (!err && !kvi_writer_can_reach_w(w))
-        err = unavailable(w);
-    if (err) {
-        kvi_writer_refuse(w, err);
-        return;
-    }
-    if (cluster->now_ns < cluster->time_ns && needs_time(w)) {
-        kvi_job_wake(&w->job, cluster->time_ns);
-        return;
-    }
-    if (!w->finishes && kvi_writer_needs_context(w))
-        kvi_writer_set_state(w, KVI_WRITER_READING_CONTEXT);
-    else
-        decide_now(w);
-}
-
-static void run_reading_context(kvi_writer *w)
-{
-    if (!kvi_writer_read_context(w))
-        return;
-    if (w->context_read_err) {
-        kvi_error_note(
-            "the values to delete could not be read from %u replicas, and nothing was written",
-            w->plan.r);
-        kvi_writer_refuse(w, w->context_read_err);
-    } else if (w->count == 0) {
-        kvi_writer_answer(w, KV_OK, false);
-        kvi_writer_set_state(w, KVI_WRITER_ENDING);
-    } else if (!kvi_writer_can_reach_w(w)) {
-        kvi_writer_refuse(w, unavailable(w));
-    } else {
-        decide_now(w);
-    }
-}
-
-static void run_bounding(kvi_writer *w)
-{
-    kvi_coordinator *c = kvi_coordinator_of(&w->job);
-
-    if (c->hlc.bound >= w->bound) {
-        w->bound = 0;
-        decide_now(w);
-        return;
-    }
-    if (c->hlc_asked == 0 && !w->wants_bound) { /* persisting the bound has failed */
-        int err = kvi_error_set(KV_EIO, "the upper bound of timestamps could not be stored");
-
-        if (w->round == 0) {
-            kvi_writer_refuse(w, err);
-            return;
-        }
-        kvi_writer_answer(
-            w, kvi_writer_uncertain(w, "the upper bound of timestamps could not be stored"), false);
-        kvi_writer_set_state(w, KVI_WRITER_REPLICATING);
-        return;
-    }
-    w->wants_bound = false;
-    if (c->hlc_asked == 0) {
-        c->hlc_asked = w->bound;
-        c->config.persist_hlc(c->config.user, w->bound);
-    } else {
-        w->bound = c->hlc_asked;
-    }
-}
-
-/* Frees the copies of the objects that only a new decision would need. */
-static void enter_backlog(kvi_writer *w)
-{
-    kvi_update_release(&w->update, w->job.jobs->mem);
-    kvi_buf_deinit(&w->offered);
-    kvi_buf_deinit(&w->theirs);
-    kvi_backlog_enter(&w->job,
-                      sizeof *w + w->count * sizeof *w->items + w->bytes.cap + w->apply.cap);
-}
-
-static void run_replicating(kvi_writer *w)
-{
-    kvi_write_acks tally = kvi_writer_count(w);
-
-    if (tally.acks >= tally.wanted) {
-        kvi_writer_answer(w, KV_OK, false);
-        kvi_group_answer(w, KV_OK, NULL);
-    }
-    if (w->job.jobs->closing || w->job.hurried)
-        kvi_writer_hint_rest(w);
-    if (w->again && w->told && !w->updating) {
-        decide_now(w);
-        if (w->state != KVI_WRITER_REPLICATING)
-            return;
-        w->again = false;
-    }
-    kvi_job_wake(&w->job, kvi_writer_replicate(w));
-    if (kvi_group_waits(w) && kvi_writer_has_no_more_acks(w)) {
-        kvi_writer_answer(w, kvi_writer_uncertain(w, "the replicas have refused the write"), false);
-        kvi_group_answer(w, KV_EUNCERTAIN, "the replicas have refused the write");
-    }
-    if (kvi_group_waits(w) || w->updating)
-        return;
-    if (kvi_writer_settled(w))
-        kvi_writer_set_state(w, KVI_WRITER_ENDING);
-    else if (w->job.backlog_bytes == 0)
-        enter_backlog(w);
-}
-
-static void end(kvi_writer *w)
-{
-    kvi_jobs *jobs = w->job.jobs;
-
-    KVI_ASSERT(!w->told);
-    kvi_group_refused(w); /* if the version was not offered */
-    kvi_writer_release(w);
-    kvi_write_queue_leave(w);
-    kvi_list_remove(&w->waits);
-    kvi_job_end(&w->job);
-    kvi_update_release(&w->update, jobs->mem);
-    kvi_writer_deinit(w);
-    kvi_mem_free(jobs->mem, w);
-}
-
-void kvi_writer_step(kvi_writer *w)
-{
-    enum kvi_writer_state before;
-
-    kvi_writer_follow_ring(w);
-    if (w->told && w->job.canceled)
-        give_up(w, KV_ECANCELED, "the request was canceled");
-    else if (w->told && w->job.cluster->now_ns >= w->deadline_ns)
-        give_up(w, KV_EUNAVAILABLE, "the time-out is over");
-    else if (w->told && is_dropped(w))
-        give_up(w, KV_ENOENT, "the keyspace was dropped");
-    if (w->state == KVI_WRITER_JOINED && !w->told)
-        kvi_group_leave(w);
-    do {
-        before = w->state;
-        if (w->state == KVI_WRITER_WAITING)
-            run_waiting(w);
-        else if (w->state == KVI_WRITER_READING_CONTEXT)
-            run_reading_context(w);
-        else if ((w->state == KVI_WRITER_QUEUED && w->turn) ||
-                 (w->state == KVI_WRITER_OFFERING && kvi_writer_run_offering(w)))
-            decide_now(w);
-        else if (w->state == KVI_WRITER_BOUNDING)
-            run_bounding(w);
-        else if (w->state == KVI_WRITER_REPLICATING)
-            run_replicating(w);
-    } while (w->state != before);
-    if (w->told)
-        kvi_job_wake(&w->job, w->deadline_ns);
-    if (w->state == KVI_WRITER_ENDING && !w->updating && !w->marking && w->reads == 0)
-        end(w);
-}
-
-static void due(kvi_job *job)
-{
-    kvi_writer_step(KVI_CONTAINER_OF(job, kvi_writer, job));
-}
-
-static const kvi_job_ops writer_ops = {due, kvi_writer_receive};
-
-int kvi_writer_begin(kvi_coordinator *c, const kvi_wire_forward *ask, bool counted,
-                     kvi_write_outcome_fn *told, void *user, kvi_job **out)
+int kvi_writer_begin(kvi_coordinator *c, const kvi_write_ask *ask, kvi_job **out)
 {
     kvi_writer *w = kvi_mem_zalloc(c->jobs.mem, 1, sizeof *w);
     int err;
@@ -476,27 +69,23 @@ int kvi_writer_begin(kvi_coordinator *c, const kvi_wire_forward *ask, bool count
     if (!w)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a write");
     w->job.jobs = &c->jobs;
-    kvi_buf_init(&w->bytes, c->jobs.mem);
-    kvi_buf_init(&w->apply, c->jobs.mem);
-    kvi_buf_init(&w->made, c->jobs.mem);
-    kvi_buf_init(&w->making, c->jobs.mem);
-    kvi_buf_init(&w->refused_by, c->jobs.mem);
-    kvi_buf_init(&w->refused_seen, c->jobs.mem);
-    kvi_buf_init(&w->offered, c->jobs.mem);
-    kvi_buf_init(&w->theirs, c->jobs.mem);
-    kvi_list_init(&w->behind);
-    kvi_list_init(&w->waits);
-    kvi_list_init(&w->group);
-    kvi_buf_init(&w->writes, c->jobs.mem);
-    w->witness_count = ask->witness_count;
-    w->told = told;
-    w->user = user;
-    w->deadline_ns = c->jobs.cluster->now_ns + kvi_min_u64(ask->timeout_ns, KVI_NEVER / 2);
-    err = kvi_writer_copy_request(w, ask);
+    w->job.cluster = c->jobs.cluster;
+    w->on_outcome = ask->on_outcome;
+    w->user = ask->user;
+    kvi_list_init(&w->queue.waiting);
+    kvi_list_init(&w->queue.link);
+    kvi_list_init(&w->group.members);
+    err = kvi_write_request_init(&w->request, &w->job, ask);
+    kvi_decision_init(&w->decision, &w->request);
+    kvi_write_offer_init(&w->offer, &w->decision);
+    kvi_replicator_init(&w->replicator, &w->offer);
+    if (!err && ask->kind == KVI_WRITE_FINISH)
+        err = kvi_decision_recall(&w->decision);
     if (!err)
-        err = kvi_job_begin(&c->jobs, &w->job, &writer_ops, counted);
+        err = kvi_job_begin(&c->jobs, &w->job, &writer_ops, ask->counted);
     if (err) {
-        kvi_writer_deinit(w);
+        kvi_decision_deinit(&w->decision);
+        kvi_write_request_deinit(&w->request);
         kvi_mem_free(c->jobs.mem, w);
         return err;
     }
@@ -506,5 +95,448 @@ int kvi_writer_begin(kvi_coordinator *c, const kvi_wire_forward *ask, bool count
 
 void kvi_writer_detach(kvi_job *job)
 {
-    KVI_CONTAINER_OF(job, kvi_writer, job)->told = NULL;
+    KVI_CONTAINER_OF(job, kvi_writer, job)->on_outcome = NULL;
+}
+
+/* Goes on until the write has to wait. May free it. */
+static void step(kvi_job *job)
+{
+    kvi_writer *w = KVI_CONTAINER_OF(job, kvi_writer, job);
+    enum kvi_writer_state before;
+
+    if (w->state != KVI_WRITER_WAITING && kvi_write_request_follow_ring(&w->request))
+        kvi_replicator_follow_ring(&w->replicator);
+    if (w->on_outcome)
+        give_up_if_over(w);
+    if (w->group.leader && !w->on_outcome)
+        leave_group(w);
+    do {
+        before = w->state;
+        if (w->state == KVI_WRITER_WAITING)
+            run_waiting(w);
+        else if (w->state == KVI_WRITER_READING_CONTEXT)
+            run_reading_context(w);
+        else if (w->state == KVI_WRITER_QUEUED && w->queue.at_head)
+            begin_update(w);
+        else if (w->state == KVI_WRITER_BOUNDING)
+            run_bounding(w);
+        else if (w->state == KVI_WRITER_OFFERING)
+            run_offering(w);
+        else if (w->state == KVI_WRITER_REPLICATING)
+            run_replicating(w);
+    } while (w->state != before);
+    if (w->on_outcome)
+        kvi_job_wake(job, w->request.deadline_ns);
+    if (w->state == KVI_WRITER_ENDING && !w->updating && !w->replicator.updating &&
+        w->context_read.pending == 0)
+        end(w);
+}
+
+static void receive(kvi_job *job, uint64_t from, const kvi_wire_message *m)
+{
+    kvi_writer *w = KVI_CONTAINER_OF(job, kvi_writer, job);
+    bool replicating = w->state == KVI_WRITER_REPLICATING;
+    unsigned witness;
+
+    if (m->kind == KVI_WIRE_OFFER_ANSWER) {
+        if (kvi_write_offer_receive(&w->offer, from, &m->u.offer_answer, &witness) && replicating)
+            kvi_replicator_count_witness(&w->replicator, witness);
+    } else if (m->kind == KVI_WIRE_APPLY_ACK && replicating) {
+        kvi_replicator_receive(&w->replicator, from, &m->u.apply_ack, w->on_outcome != NULL);
+    } else if (m->kind == KVI_WIRE_KEEP_ANSWER) {
+        take_keep_answer(w, m->u.keep_answer.kept);
+    } else {
+        return;
+    }
+    kvi_replicator_count_newer(&w->replicator);
+    step(job);
+}
+
+/* --- 1. find the replicas --------------------------------------------------------------------- */
+
+static void run_waiting(kvi_writer *w)
+{
+    int err = kvi_write_request_place(&w->request);
+
+    if (err == KVI_PENDING) {
+        /* A write that is to be finished here is not refused when its client gives up, and would
+         * wait for ever. */
+        if (!w->on_outcome)
+            set_state(w, KVI_WRITER_ENDING);
+    } else if (err) {
+        refuse(w, err);
+    } else if (kvi_write_request_awaits_time(&w->request)) {
+        kvi_job_wake(&w->job, w->job.cluster->time_ns);
+    } else if (kvi_context_read_is_needed(&w->request)) {
+        set_state(w, KVI_WRITER_READING_CONTEXT);
+    } else {
+        begin_update(w);
+    }
+}
+
+static void run_reading_context(kvi_writer *w)
+{
+    int err = kvi_context_read_step(&w->context_read, &w->request, &w->decision.written_context);
+
+    if (err == KVI_PENDING)
+        return;
+    if (!err && w->request.count == 0) { /* there is nothing to delete */
+        kvi_writer_answer(w, KV_OK, false);
+        set_state(w, KVI_WRITER_ENDING);
+        return;
+    }
+    if (!err)
+        err = kvi_write_request_check_reachable(&w->request);
+    if (err)
+        refuse(w, err);
+    else
+        begin_update(w);
+}
+
+/* --- 2. make the version ---------------------------------------------------------------------- */
+
+/* Begins an update of this node's replica, unless the write has to queue. The update makes a
+ * version for the witnesses, or stores the one that they have taken. Without witnesses it does
+ * both. */
+static void begin_update(kvi_writer *w)
+{
+    int err = kvi_write_queue_enter(w);
+
+    if (err == KVI_PENDING) {
+        set_state(w, KVI_WRITER_QUEUED);
+        return;
+    }
+    if (!err)
+        err = kvi_writer_prepare_update(w, update_written);
+    if (!err) {
+        w->update.done = update_done;
+        w->updating = true;
+        set_state(w, KVI_WRITER_DECIDING);
+        kvi_update_begin(kvi_replication_updates(w->job.jobs->replication), &w->update);
+    } else if (!kvi_writer_has_written(w)) {
+        update_failed(w, err);
+    } else if (w->state != KVI_WRITER_REPLICATING) { /* the write keeps the stamp that it has */
+        set_state(w, KVI_WRITER_REPLICATING);
+    }
+}
+
+static void update_done(kvi_update *u, int err)
+{
+    kvi_writer *w = u->user;
+
+    w->updating = false;
+    if (w->state == KVI_WRITER_REPLICATING) { /* the version was stored, and is now durable */
+        kvi_replicator_count_own(&w->replicator, err);
+    } else if (err) {
+        update_failed(w, err);
+    } else {
+        w->group.keep_denied = false;
+        kvi_write_offer_begin(&w->offer);
+        set_state(w, KVI_WRITER_OFFERING);
+    }
+    step(&w->job);
+}
+
+/* --- 3. offer it to the witnesses ------------------------------------------------------------- */
+
+static void run_offering(kvi_writer *w)
+{
+    if (!w->offer.may_commit && !kvi_group_is_awaited(w)) {
+        set_state(w, KVI_WRITER_ENDING);
+        return;
+    }
+    switch (kvi_write_offer_check(&w->offer)) {
+    case KVI_OFFER_OPEN:
+        break;
+    case KVI_OFFER_TAKEN:
+        begin_update(w);
+        return;
+    case KVI_OFFER_UNANSWERED:
+        ask_origins(w);
+        break;
+    case KVI_OFFER_REFUSED:
+        decide_again(w);
+        return;
+    case KVI_OFFER_OVERRULED:
+        give_way(w);
+        return;
+    }
+    if (w->group.kept && kvi_group_is_kept(w)) {
+        kvi_write_offer_waive(&w->offer);
+        begin_update(w);
+    } else {
+        kvi_write_offer_send(&w->offer, kvi_group_has_no_context(w));
+    }
+}
+
+/* --- 4. store it here ------------------------------------------------------------------------- */
+
+/* The version is readable here. The replicas get it while this node's log is synced. */
+static void update_written(kvi_update *u)
+{
+    kvi_writer *w = u->user;
+
+    kvi_decision_commit(&w->decision);
+    kvi_write_offer_release(&w->offer);
+    if (w->request.kind == KVI_WRITE_FINISH)
+        kvi_write_request_drop_missing(&w->request, u);
+    kvi_replicator_begin(&w->replicator, u);
+    kvi_write_queue_leave(w);
+    set_state(w, KVI_WRITER_REPLICATING);
+    step(&w->job); /* does not free w before update_done() */
+}
+
+/* --- 5. replicate it, and answer -------------------------------------------------------------- */
+
+static void run_replicating(kvi_writer *w)
+{
+    kvi_replicator *r = &w->replicator;
+    enum kvi_replicator_result result = kvi_replicator_step(r, kvi_group_is_awaited(w));
+
+    if (result == KVI_REPLICATOR_CONFIRMED) {
+        answer_group(w, NULL);
+        result = kvi_replicator_step(r, false);
+    } else if (result == KVI_REPLICATOR_NEEDS_NEW_STAMP) {
+        begin_update(w);
+        if (w->state != KVI_WRITER_REPLICATING)
+            return;
+        kvi_replicator_keep_stamp(r);
+        result = kvi_replicator_step(r, true);
+    }
+    if (result == KVI_REPLICATOR_REFUSED)
+        answer_group(w, "the replicas have refused the write");
+    if (kvi_group_is_awaited(w) || w->updating)
+        return;
+    if (kvi_replicator_is_settled(r)) {
+        set_state(w, KVI_WRITER_ENDING);
+    } else if (w->job.backlog_bytes == 0) { /* it keeps only what the last replicas need */
+        kvi_update_release(&w->update, w->job.jobs->mem);
+        kvi_write_offer_shrink(&w->offer);
+        kvi_backlog_enter(&w->job,
+                          sizeof *w + kvi_write_request_bytes(&w->request) + r->version.bytes.cap);
+    }
+}
+
+static void end(kvi_writer *w)
+{
+    const kvi_mem *mem = w->job.jobs->mem;
+
+    KVI_ASSERT(!w->on_outcome);
+    requeue_group(w); /* if the version was not offered */
+    kvi_write_offer_release(&w->offer);
+    kvi_write_queue_leave(w);
+    kvi_list_remove(&w->queue.link);
+    kvi_job_end(&w->job);
+    kvi_update_release(&w->update, mem);
+    kvi_replicator_deinit(&w->replicator);
+    kvi_write_offer_deinit(&w->offer);
+    kvi_decision_deinit(&w->decision);
+    kvi_write_request_deinit(&w->request);
+    kvi_mem_free(mem, w);
+}
+
+/* --- if the client's wait is over ------------------------------------------------------------- */
+
+/* Answers the client. If nothing was written, that is definitive, because an update refuses a write
+ * that has answered. */
+static void give_up(kvi_writer *w, int err, const char *why)
+{
+    if (kvi_writer_has_written(w) || w->decision.decided || w->offer.may_commit ||
+        w->group.leader) {
+        kvi_writer_answer_uncertain(w, why);
+        return;
+    }
+    err = kvi_error_set(err, "%s, and nothing was written", why);
+    if (w->updating)
+        kvi_writer_answer(w, err, true);
+    else
+        refuse(w, err);
+}
+
+static void give_up_if_over(kvi_writer *w)
+{
+    if (w->job.canceled)
+        give_up(w, KV_ECANCELED, "the request was canceled");
+    else if (w->job.cluster->now_ns >= w->request.deadline_ns)
+        give_up(w, KV_EUNAVAILABLE, "the time-out is over");
+    else if (kvi_write_request_is_dropped(&w->request))
+        give_up(w, KV_ENOENT, "the keyspace was dropped");
+}
+
+/* --- if this node's replica fails ------------------------------------------------------------- */
+
+/* Handles an update that has failed before its version was readable. */
+static void update_failed(kvi_writer *w, int err)
+{
+    if (w->decision.wants_bound && w->on_outcome) {
+        kvi_decision_choose_bound(&w->decision);
+        set_state(w, KVI_WRITER_BOUNDING);
+    } else if (kvi_write_offer_drop_outdated(&w->offer, err)) {
+        set_state(w, KVI_WRITER_QUEUED);
+    } else if (kvi_writer_has_written(w)) {
+        kvi_writer_answer_uncertain(
+            w, "a replica has a newer timestamp, and this node could not issue a higher one");
+        set_state(w, KVI_WRITER_REPLICATING);
+    } else if (w->offer.may_commit && w->request.kind != KVI_WRITE_FINISH) {
+        /* A witness has the version, or may have it. */
+        kvi_write_queue_leave(w);
+        kvi_decision_commit(&w->decision);
+        kvi_replicator_begin_unstored(&w->replicator, &w->offer.version);
+        set_state(w, KVI_WRITER_REPLICATING);
+    } else if (w->decision.decided && err == KV_EIO) { /* the write may be in the log */
+        err = kvi_error_set(KV_EUNCERTAIN, "the store of the node that coordinates the write "
+                                           "failed during the write");
+        kvi_writer_answer(w, err, false);
+        set_state(w, KVI_WRITER_ENDING);
+    } else {
+        refuse(w, err);
+    }
+}
+
+static void run_bounding(kvi_writer *w)
+{
+    static const char why[] = "the upper bound of timestamps could not be stored";
+    int err = kvi_decision_await_bound(&w->decision);
+
+    if (err == KVI_PENDING)
+        return;
+    if (!err) {
+        begin_update(w);
+    } else if (!kvi_writer_has_written(w)) {
+        refuse(w, kvi_error_set(err, "%s", why));
+    } else {
+        kvi_writer_answer_uncertain(w, why);
+        set_state(w, KVI_WRITER_REPLICATING);
+    }
+}
+
+/* --- if no witness takes the version ---------------------------------------------------------- */
+
+static int withdrawn_error(void)
+{
+    return kvi_error_set(KV_EUNAVAILABLE, "the client's node has withdrawn the write");
+}
+
+static void refuse_direct(kvi_writer *w)
+{
+    refuse(w, kvi_error_set(KV_EUNAVAILABLE, "another node is writing the same key"));
+}
+
+/* Refuses the direct writes of a group or a queue. Their origins may begin other writes meanwhile,
+ * which do not run before the next tick. */
+static void refuse_all_direct(kvi_list *writes)
+{
+    for (kvi_list *n = writes->next, *next; n != writes; n = next) {
+        kvi_writer *w = kvi_writer_of_link(n);
+
+        next = n->next;
+        if (w->request.kind != KVI_WRITE_DIRECT)
+            continue;
+        kvi_group_remove(w);
+        refuse_direct(w);
+        kvi_job_wake(&w->job, w->job.cluster->now_ns);
+    }
+}
+
+/* The witnesses are silent, so the write needs the word of its origin instead. */
+static void ask_origins(kvi_writer *w)
+{
+    if (kvi_group_is_kept(w))
+        return;
+    kvi_group_ask_origins(w);
+    if (w->request.kind == KVI_WRITE_DIRECT) {
+        kvi_write_offer_avoid_arbiter(&w->offer);
+        refuse_all_direct(&w->queue.waiting);
+    }
+}
+
+static void take_keep_answer(kvi_writer *w, bool kept)
+{
+    if (w->state != KVI_WRITER_OFFERING && !w->group.leader)
+        return;
+    w->group.kept = kept;
+    if (!kept) {
+        int err = kvi_error_set(KV_EUNCERTAIN, "the client's node has passed the write to another "
+                                               "node, or no longer waits for it");
+
+        w->group.keep_denied = true;
+        kvi_writer_answer(w, err, false);
+    } else if (w->group.leader) {
+        kvi_job_wake(&w->group.leader->job, w->job.cluster->now_ns);
+    }
+}
+
+/* All witnesses have refused the version. The next one covers what they hold instead. */
+static void decide_again(kvi_writer *w)
+{
+    bool withdrawn = kvi_write_offer_all_bar(&w->offer, 0) && !w->group.kept;
+
+    w->group.alone = kvi_write_offer_any_bars(&w->offer, 0);
+    requeue_group(w);
+    kvi_write_offer_retry(&w->offer, w->group.kept);
+    if (withdrawn)
+        refuse(w, withdrawn_error());
+    else
+        begin_update(w);
+}
+
+/* The arbiter has refused a direct write. It is forwarded, and so are those that wait for it. */
+static void give_way(kvi_writer *w)
+{
+    refuse_direct(w);
+    refuse_all_direct(&w->group.members);
+    refuse_all_direct(&w->queue.waiting);
+}
+
+/* --- the members of a group ------------------------------------------------------------------- */
+
+/* Answers the clients of w and of its members: KV_OK, or KV_EUNCERTAIN for the given reason. */
+static void answer_group(kvi_writer *w, const char *why_uncertain)
+{
+    for (kvi_writer *one = w;; one = kvi_writer_of_link(w->group.members.next)) {
+        if (why_uncertain)
+            kvi_writer_answer_uncertain(one, why_uncertain);
+        else
+            kvi_writer_answer(one, KV_OK, false);
+        if (one != w)
+            leave_group(one);
+        if (kvi_list_empty(&w->group.members))
+            return;
+    }
+}
+
+/* Ends a member that has answered. Its leader ends, too, if no client waits any more. */
+static void leave_group(kvi_writer *w)
+{
+    kvi_writer *leader = w->group.leader;
+
+    if (!w->group.kept && !kvi_write_request_is_own(&w->request))
+        leader->group.keep_denied = true;
+    kvi_job_wake(&leader->job, w->job.cluster->now_ns);
+    kvi_group_remove(w);
+    set_state(w, KVI_WRITER_ENDING);
+    kvi_job_wake(&w->job, w->job.cluster->now_ns);
+}
+
+/* Sends the members back to the queue, because no witness takes the version or ever will. */
+static void requeue_group(kvi_writer *w)
+{
+    while (!kvi_list_empty(&w->group.members)) {
+        kvi_writer *member = kvi_writer_of_link(w->group.members.next);
+        unsigned index = member->group.index;
+        int err;
+
+        member->group.alone = kvi_write_offer_any_bars(&w->offer, index);
+        kvi_group_remove(member);
+        err = kvi_write_queue_enter(member);
+        if (err && err != KVI_PENDING)
+            refuse(member, err);
+        if (err != KVI_PENDING)
+            kvi_job_wake(&member->job, w->job.cluster->now_ns);
+        if (member->state != KVI_WRITER_ENDING && !member->group.kept &&
+            kvi_write_offer_all_bar(&w->offer, index)) {
+            refuse(member, withdrawn_error());
+            kvi_job_wake(&member->job, w->job.cluster->now_ns);
+        }
+    }
 }

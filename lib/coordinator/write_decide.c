@@ -1,33 +1,57 @@
 /*
- * Creates the new version of each object: the rules of kv_put(), and the dots; see write.h. Runs
- * under the lock of the token, between the read and the write of this node's replica, so no two
- * writes derive a dot from the same object.
- *
- * All memory that the write needs until its answer, except for messages, is allocated here. So a
- * lack of memory is noticed before anything is written.
+ * The decision of a write; see the header for the contract.
  */
-#include "base/bytes.h"
-#include "base/error.h"
-#include "coordinator/write.h"
+#include "coordinator/write_decide.h"
 
-/* Overhead of one object in an APPLY, besides key and object. */
-#define OBJECT_EXTRA ((size_t)3 * KVI_VARINT64_MAX)
+#include "base/error.h"
 
 /* Generous allowance for the rest of an envelope. */
 #define ENVELOPE_EXTRA (UINT32_C(1) << 20)
 
+void kvi_decision_init(kvi_decision *d, const kvi_write_request *request)
+{
+    const kvi_mem *mem = request->job->jobs->mem;
+
+    d->job = request->job;
+    d->request = request;
+    kvi_buf_init(&d->context, mem);
+    kvi_buf_init(&d->written_context, mem);
+    kvi_buf_init(&d->siblings, mem);
+    kvi_buf_init(&d->siblings_context, mem);
+}
+
+void kvi_decision_deinit(kvi_decision *d)
+{
+    kvi_buf_deinit(&d->context);
+    kvi_buf_deinit(&d->written_context);
+    kvi_buf_deinit(&d->siblings);
+    kvi_buf_deinit(&d->siblings_context);
+}
+
+int kvi_decision_recall(kvi_decision *d)
+{
+    kvi_slice context;
+
+    if (!kvi_replication_taken(d->job->jobs->replication, &d->request->ask.write, &d->dot,
+                               &context))
+        return kvi_error_set(KV_EUNAVAILABLE, "this node no longer knows the write");
+    return kvi_buf_set(&d->context, context.data, context.len);
+}
+
+/* --- the version ------------------------------------------------------------------------------ */
+
 /* Refuses a write because of siblings, which the answer includes. */
-static int siblings(kvi_writer *w, const kvi_writer_item *item, const kvi_object *o,
+static int siblings(kvi_decision *d, const kvi_write_item *item, const kvi_object *o,
                     const char *why)
 {
     char name[64];
     size_t len = kvi_min_size(item->key.len, sizeof name - 1);
     int err;
 
-    kvi_buf_clear(&w->refused_by);
-    err = kvi_object_encode(o, &w->refused_by);
+    kvi_buf_clear(&d->siblings);
+    err = kvi_object_encode(o, &d->siblings);
     if (!err)
-        err = kvi_seal_object(w->job.jobs, item->space, item->key, o, &w->refused_seen);
+        err = kvi_seal_object(d->job->jobs, item->space, item->key, o, &d->siblings_context);
     if (err)
         return err;
     for (size_t i = 0; i < len; i++) {
@@ -44,12 +68,12 @@ static int siblings(kvi_writer *w, const kvi_writer_item *item, const kvi_object
 
 /* Sets context to the versions that the write replaces: those in the client's context, or those
  * that the delete has read; otherwise all that exist. */
-static int context_of(const kvi_writer *w, const kvi_writer_item *item, const kvi_object *o,
+static int context_of(const kvi_decision *d, const kvi_write_item *item, const kvi_object *o,
                       kvi_vv *context)
 {
-    if (w->context.len > 0)
-        return kvi_unseal(w->job.jobs, item->space, item->key, w->context, context);
-    return item->collected ? kvi_vv_copy(context, &item->seen) : kvi_vv_copy(context, &o->seen);
+    if (d->request->context.len > 0)
+        return kvi_unseal(d->job->jobs, item->space, item->key, d->request->context, context);
+    return item->was_read ? kvi_vv_copy(context, &item->seen) : kvi_vv_copy(context, &o->seen);
 }
 
 static uint32_t left_over(const kvi_object *o, const kvi_vv *context)
@@ -61,18 +85,18 @@ static uint32_t left_over(const kvi_object *o, const kvi_vv *context)
     return n;
 }
 
-static int check_siblings(kvi_writer *w, const kvi_writer_item *item, const kvi_object *o,
+static int check_siblings(kvi_decision *d, const kvi_write_item *item, const kvi_object *o,
                           const kvi_vv *context)
 {
-    bool unseen = w->context.len == 0 && !item->collected;
+    bool unseen = d->request->context.len == 0 && !item->was_read;
 
     /* A put that was repeated after an uncertain outcome leaves the same value twice, which is no
      * conflict. */
-    if (unseen && item->op == KVI_WIRE_PUT && !(w->ask.flags & KV_OVERWRITE) &&
-        kvi_object_has_distinct_values(o, w->job.cluster->wall_ms))
-        return siblings(w, item, o, "put with the context of a get, or with KV_OVERWRITE");
+    if (unseen && item->op == KVI_WIRE_PUT && !(d->request->ask.flags & KV_OVERWRITE) &&
+        kvi_object_has_distinct_values(o, d->job->cluster->wall_ms))
+        return siblings(d, item, o, "put with the context of a get, or with KV_OVERWRITE");
     if (left_over(o, context) >= KVI_OBJECT_SIBLINGS_CLIENT_MAX)
-        return siblings(w, item, o, "no more can be added; put with a context that covers them");
+        return siblings(d, item, o, "no more can be added; put with a context that covers them");
     return KV_OK;
 }
 
@@ -80,11 +104,12 @@ static int check_siblings(kvi_writer *w, const kvi_writer_item *item, const kvi_
  * wrong clock and is far ahead, the new stamp is the next higher one, for this key only; the node's
  * own clock is not advanced. If a replica has refused a batch because of such a stamp, the key is
  * unknown, so all keys of the batch are stamped above it. */
-static int stamp(kvi_writer *w, const kvi_object *o, const kvi_vv *context, kvi_dot *dot)
+static int stamp(kvi_decision *d, const kvi_object *o, const kvi_vv *context, kvi_dot *dot)
 {
-    kvi_coordinator *c = kvi_coordinator_of(&w->job);
+    kvi_coordinator *c = kvi_coordinator_of(d->job);
     kvi_cluster *cluster = c->jobs.cluster;
-    uint64_t stamp = 0, birth, known = kvi_max_u64(kvi_object_max_stamp(o, context), w->newer);
+    uint64_t stamp = 0, birth,
+             known = kvi_max_u64(kvi_object_max_stamp(o, context), d->newer_stamp);
     int64_t latest_ms = cluster->wall_ms + cluster->apart_ms;
     int err;
 
@@ -101,7 +126,7 @@ static int stamp(kvi_writer *w, const kvi_object *o, const kvi_vv *context, kvi_
         err = kvi_hlc_next(&c->hlc, cluster->wall_ms, &stamp);
     }
     if (err == KVI_AGAIN) {
-        w->wants_bound = true;
+        d->wants_bound = true;
         return kvi_error_set(KV_EBUSY, "the upper bound of timestamps is being stored");
     }
     *dot = kvi_object_lww_dot(cluster->session_id, stamp);
@@ -111,23 +136,23 @@ static int stamp(kvi_writer *w, const kvi_object *o, const kvi_vv *context, kvi_
 
 /* The clock of this node does not follow a stamp that is too far ahead. Then only this writer
  * stamps above it. */
-void kvi_writer_learn_stamp(kvi_writer *w, kvi_slice object)
+void kvi_decision_learn_stamp(kvi_decision *d, kvi_slice object)
 {
-    kvi_coordinator *c = kvi_coordinator_of(&w->job);
+    kvi_coordinator *c = kvi_coordinator_of(d->job);
     kvi_object o;
 
     kvi_object_init(&o, c->jobs.mem);
     if (kvi_object_decode(&o, object) == KV_OK && o.lww) {
-        w->newer = kvi_max_u64(w->newer, kvi_object_max_stamp(&o, NULL));
-        (void)!kvi_hlc_observe(&c->hlc, w->newer, c->jobs.cluster->wall_ms);
+        d->newer_stamp = kvi_max_u64(d->newer_stamp, kvi_object_max_stamp(&o, NULL));
+        (void)!kvi_hlc_observe(&c->hlc, d->newer_stamp, c->jobs.cluster->wall_ms);
     }
     kvi_object_deinit(&o);
 }
 
-static int mint(kvi_writer *w, const kvi_writer_item *item, kvi_object *o, const kvi_vv *context,
+static int mint(kvi_decision *d, const kvi_write_item *item, kvi_object *o, const kvi_vv *context,
                 kvi_dot *dot)
 {
-    kvi_cluster *cluster = w->job.cluster;
+    kvi_cluster *cluster = d->job->cluster;
 
     if (!kvi_object_empty(o) && o->lww != item->lww)
         return kvi_error_set(
@@ -135,26 +160,26 @@ static int mint(kvi_writer *w, const kvi_writer_item *item, kvi_object *o, const
             "an object in the store does not match the conflict policy of its keyspace");
     if (item->lww) {
         o->lww = true;
-        return stamp(w, o, context, dot);
+        return stamp(d, o, context, dot);
     }
     *dot = kvi_object_next_dot_from(o, context, cluster->session_id,
-                                    *kvi_cluster_birth_floor(cluster, w->plan.token),
+                                    *kvi_cluster_birth_floor(cluster, d->request->preflist.token),
                                     &cluster->next_birth);
     return KV_OK;
 }
 
 /* Adds one item to the existing object. */
-static int put(kvi_writer *w, const kvi_writer_item *item, kvi_object *o, const kvi_vv *context,
+static int put(kvi_decision *d, const kvi_write_item *item, kvi_object *o, const kvi_vv *context,
                kvi_dot *dot)
 {
     kvi_sibling s = {0};
-    int err = item->lww ? KV_OK : check_siblings(w, item, o, context);
+    int err = item->lww ? KV_OK : check_siblings(d, item, o, context);
 
     if (!err)
-        err = mint(w, item, o, context, &s.dot);
+        err = mint(d, item, o, context, &s.dot);
     if (err)
         return err;
-    s.written_ms = w->job.cluster->wall_ms;
+    s.written_ms = d->job->cluster->wall_ms;
     if (item->op == KVI_WIRE_DELETE) {
         s.flags = KVI_SIBLING_TOMBSTONE;
     } else {
@@ -184,81 +209,96 @@ static bool replaces_others(const kvi_object *o, const kvi_vv *context, const kv
  * one of these is a sibling, which the client has never seen, the answer contains only what the
  * client has seen. Its next write will then be a sibling of this one, which is better than to
  * replace the unseen sibling. */
-static int seal_made(kvi_writer *w, const kvi_writer_item *item, const kvi_object *o,
+static int seal_made(kvi_decision *d, const kvi_write_item *item, const kvi_object *o,
                      const kvi_vv *context, const kvi_dot *dot)
 {
     kvi_vv known;
     int err;
 
-    kvi_vv_init(&known, w->job.jobs->mem);
+    kvi_vv_init(&known, d->job->jobs->mem);
     err = kvi_vv_copy(&known, context);
     if (!err)
         err = kvi_vv_add_dot(&known, dot);
     if (!err)
-        err = kvi_seal(w->job.jobs, item->space, item->key,
-                       replaces_others(o, &known, dot) ? context : &known, &w->making);
+        err = kvi_seal(d->job->jobs, item->space, item->key,
+                       replaces_others(o, &known, dot) ? context : &known, &d->context);
     kvi_vv_deinit(&known);
     return err;
 }
 
 /* Applies one item. *part: `out` contains the write, even if an error followed. */
-static int decide_item(kvi_writer *w, const kvi_writer_item *item, kvi_update_item *out, bool *part)
+static int decide_item(kvi_decision *d, const kvi_write_item *item, kvi_update_item *out,
+                       bool *part)
 {
     kvi_vv context;
     kvi_dot dot = {{0, 0}, 0};
     int err;
 
-    kvi_vv_init(&context, w->job.jobs->mem);
-    err = context_of(w, item, &out->object, &context);
+    kvi_vv_init(&context, d->job->jobs->mem);
+    err = context_of(d, item, &out->object, &context);
     if (!err)
-        err = put(w, item, &out->object, &context, &dot);
+        err = put(d, item, &out->object, &context, &dot);
     *part = err == KV_OK;
-    if (!err && w->ask.op != KVI_WIRE_BATCH)
+    if (!err && d->request->ask.op != KVI_WIRE_BATCH)
         err = item->lww
-                  ? kvi_seal_object(w->job.jobs, item->space, item->key, &out->object, &w->making)
-                  : seal_made(w, item, &out->object, &context, &dot);
-    w->dot = dot;
+                  ? kvi_seal_object(d->job->jobs, item->space, item->key, &out->object, &d->context)
+                  : seal_made(d, item, &out->object, &context, &dot);
+    d->dot = dot;
     out->changed = err == KV_OK;
     kvi_vv_deinit(&context);
     return err;
 }
 
-int kvi_writer_decide_part(kvi_writer *w, kvi_update_item *item, bool *part)
+int kvi_decision_add(kvi_decision *d, kvi_update_item *item, bool *part)
 {
-    return decide_item(w, &w->items[0], item, part);
+    return decide_item(d, &d->request->items[0], item, part);
 }
 
-size_t kvi_writer_object_bytes(const kvi_update_item *item)
+int kvi_decision_make(kvi_decision *d, kvi_update *u, size_t *bytes)
 {
-    return item->key.len + kvi_object_bytes(&item->object) + OBJECT_EXTRA;
-}
-
-int kvi_writer_decide(kvi_update *u)
-{
-    kvi_writer *w = u->user;
     size_t need = 0;
-    int err = KV_OK;
     bool part;
 
-    if (!w->told)
-        return kvi_error_set(KV_ECANCELED, "the request was canceled before anything was written");
-    for (uint32_t i = 0; i < w->count; i++) {
-        err = decide_item(w, &w->items[i], &u->items[i], &part);
+    for (uint32_t i = 0; i < d->request->count; i++) {
+        int err = decide_item(d, &d->request->items[i], &u->items[i], &part);
+
         if (err)
             return err;
-        need += kvi_writer_object_bytes(&u->items[i]);
+        need += kvi_write_object_bytes(&u->items[i]);
     }
     if (need > KVI_WIRE_ENVELOPE_MAX - ENVELOPE_EXTRA)
         return kvi_error_set(KV_ETOOBIG, "the write and the siblings of its keys are larger than a "
                                          "message between nodes can be");
-    if (need > w->job.cluster->batch_max)
+    if (need > d->job->cluster->batch_max)
         return kvi_error_set(
             KV_ETOOBIG,
             "the write and the siblings of its keys have %zu bytes, more than the limit of %zu",
-            need, w->job.cluster->batch_max);
-    /* w->apply still holds the previous round's version, which is sent until this one is
-     * readable. */
-    err = kvi_buf_reserve(&w->apply, need);
-    w->decided = err == KV_OK;
-    return err;
+            need, d->job->cluster->batch_max);
+    *bytes = need;
+    return KV_OK;
+}
+
+/* --- the bound of the clock ------------------------------------------------------------------- */
+
+void kvi_decision_choose_bound(kvi_decision *d)
+{
+    d->bound = kvi_hlc_next_bound(&kvi_coordinator_of(d->job)->hlc, d->job->cluster->wall_ms);
+}
+
+int kvi_decision_await_bound(kvi_decision *d)
+{
+    kvi_coordinator *c = kvi_coordinator_of(d->job);
+
+    if (c->hlc.bound >= d->bound)
+        return KV_OK;
+    if (c->hlc_asked == 0 && !d->wants_bound) /* persisting the bound has failed */
+        return KV_EIO;
+    d->wants_bound = false;
+    if (c->hlc_asked == 0) {
+        c->hlc_asked = d->bound;
+        c->config.persist_hlc(c->config.user, d->bound);
+    } else {
+        d->bound = c->hlc_asked;
+    }
+    return KVI_PENDING;
 }

@@ -2,176 +2,152 @@
  * Decides queued writes of the same key together: one version contains them all, and the witnesses
  * take or refuse it as a whole; see write.h.
  *
- * The write at the head of the token's queue is the leader. The others (JOINED) contribute to the
- * version, and then wait until the leader reports its outcome. If the witnesses refuse the version,
- * they are queued again. Those that caused the refusal are decided alone the next time.
+ * The write at the head of the token's queue is the leader. The others, its members, contribute to
+ * the version, and stay QUEUED until the leader answers for them. If the witnesses refuse the
+ * version, they return to the queue. Those that caused the refusal are decided alone the next time.
  */
-#include "base/error.h"
 #include "coordinator/write.h"
 
 #define BYTES_MAX ((size_t)1 << 20) /* of the version; above it no more writes join */
 
-#define MEMBER(node) KVI_CONTAINER_OF(node, kvi_writer, waits)
-
 static bool has_same_witnesses(const kvi_writer *a, const kvi_writer *b)
 {
-    bool same = a->witness_count == b->witness_count && a->direct == b->direct;
+    const kvi_wire_witness *of_a = a->request.ask.witnesses, *of_b = b->request.ask.witnesses;
+    bool same =
+        a->offer.witness_count == b->offer.witness_count && a->request.kind == b->request.kind;
 
-    for (unsigned i = 0; same && i < a->witness_count; i++)
-        same = a->ask.witnesses[i].node == b->ask.witnesses[i].node &&
-               a->ask.witnesses[i].session_id == b->ask.witnesses[i].session_id;
+    for (unsigned i = 0; same && i < a->offer.witness_count; i++)
+        same = of_a[i].node == of_b[i].node && of_a[i].session_id == of_b[i].session_id;
     return same;
+}
+
+static bool may_share(const kvi_writer *w)
+{
+    return !w->group.alone && w->request.count == 1 && w->request.ask.op != KVI_WIRE_BATCH;
 }
 
 /* Returns true if the leader's version is sent to the same nodes, and needs the same
  * acknowledgements, as w would require. */
-static bool may_join(const kvi_writer *lead, const kvi_writer *w)
+static bool may_join(const kvi_writer *leader, const kvi_writer *w)
 {
-    return w->told && !w->job.canceled && !w->alone && w->count == 1 &&
-           w->ask.op != KVI_WIRE_BATCH && w->items[0].space == lead->items[0].space &&
-           kvi_slice_eq(w->items[0].key, lead->items[0].key) &&
-           kvi_writer_is_own(w) == kvi_writer_is_own(lead) && w->durability == lead->durability &&
-           w->plan.w == lead->plan.w && w->plan.epoch == lead->plan.epoch &&
-           ((w->ask.flags ^ lead->ask.flags) & KV_PRIMARIES_ONLY) == 0 &&
-           has_same_witnesses(lead, w);
+    const kvi_write_request *a = &leader->request, *b = &w->request;
+
+    return w->on_outcome && !w->job.canceled && may_share(w) &&
+           a->items[0].space == b->items[0].space &&
+           kvi_slice_eq(a->items[0].key, b->items[0].key) &&
+           kvi_write_request_is_own(a) == kvi_write_request_is_own(b) &&
+           a->durability == b->durability && a->preflist.w == b->preflist.w &&
+           a->preflist.epoch == b->preflist.epoch &&
+           ((a->ask.flags ^ b->ask.flags) & KV_PRIMARIES_ONLY) == 0 &&
+           has_same_witnesses(leader, w);
 }
 
 void kvi_group_gather(kvi_writer *w)
 {
-    kvi_list *next;
+    kvi_list *waiting = &w->queue.waiting, *next;
     unsigned count = 1;
 
-    if (w->alone || w->count != 1 || w->ask.op == KVI_WIRE_BATCH || !w->turn)
+    KVI_ASSERT(w->queue.at_head);
+    if (!may_share(w))
         return;
-    KVI_LIST_EACH(n, &w->group) /* left over from a decision that failed */
+    KVI_LIST_EACH(n, &w->group.members) /* left over from a decision that failed */
         count++;
-    for (kvi_list *n = w->behind.next; n != &w->behind && count < KVI_WIRE_OFFERED_MAX; n = next) {
-        kvi_writer *other = MEMBER(n);
+    for (kvi_list *n = waiting->next; n != waiting && count < KVI_WIRE_OFFERED_MAX; n = next) {
+        kvi_writer *other = kvi_writer_of_link(n);
 
         next = n->next;
         if (!may_join(w, other))
             continue;
         kvi_list_remove(n);
-        kvi_list_push_back(&w->group, n);
-        other->leader = w;
-        kvi_writer_set_state(other, KVI_WRITER_JOINED);
+        kvi_list_push_back(&w->group.members, n);
+        other->group.leader = w;
         count++;
     }
 }
 
-/* Queues the write again. */
-static void leave(kvi_writer *w)
+void kvi_group_remove(kvi_writer *member)
 {
-    int err;
-
-    kvi_list_remove(&w->waits);
-    w->leader = NULL;
-    w->wants_bound = false;
-    kvi_writer_set_state(w, KVI_WRITER_QUEUED);
-    err = kvi_write_queue_enter(w);
-    if (err && err != KVI_PENDING)
-        kvi_writer_refuse(w, err);
-    if (err != KVI_PENDING)
-        kvi_job_wake(&w->job, w->job.cluster->now_ns);
+    kvi_list_remove(&member->queue.link);
+    member->group.leader = NULL;
+    kvi_decision_drop_bound(&member->decision);
 }
 
 int kvi_group_decide(kvi_writer *w, kvi_update_item *item)
 {
     kvi_list *next;
-    unsigned place = 1; /* the leader has index 0 */
+    unsigned index = 1; /* the leader has index 0 */
 
-    for (kvi_list *n = w->group.next; n != &w->group; n = next) {
-        kvi_writer *other = MEMBER(n);
+    for (kvi_list *n = w->group.members.next; n != &w->group.members; n = next) {
+        kvi_writer *other = kvi_writer_of_link(n);
         bool full = kvi_object_bytes(&item->object) > BYTES_MAX, part = false;
-        int err = full ? KV_ETOOBIG : kvi_writer_decide_part(other, item, &part);
+        int err = full ? KV_ETOOBIG : kvi_decision_add(&other->decision, item, &part);
 
         next = n->next;
         if (err && part)
             return err;
-        other->place = (uint8_t)place;
+        other->group.index = (uint8_t)index;
         if (err) {
-            other->alone = !full;
-            leave(other);
+            other->group.alone = !full;
+            kvi_group_remove(other);
+            kvi_list_push_back(&w->queue.waiting, n);
         } else {
-            place++;
+            index++;
         }
     }
     return KV_OK;
 }
 
-void kvi_group_refused(kvi_writer *w)
+int kvi_group_describe(kvi_writer *w)
 {
-    while (!kvi_list_empty(&w->group)) {
-        kvi_writer *other = MEMBER(w->group.next);
-        bool taken_back = w->refused_all >> other->place & 1 && !other->kept;
+    kvi_list *members = &w->group.members;
+    int err;
 
-        other->alone = w->refused_any >> other->place & 1;
-        leave(other);
-        if (!taken_back || other->state == KVI_WRITER_ENDING)
-            continue;
-        kvi_writer_refuse(other, kvi_writer_taken_back());
-        kvi_job_wake(&other->job, other->job.cluster->now_ns);
-    }
-    w->refused_any = w->refused_all = 0;
-}
-
-bool kvi_group_waits(const kvi_writer *w)
-{
-    return w->told || !kvi_list_empty(&w->group);
+    kvi_write_offer_clear_writes(&w->offer);
+    err = kvi_write_offer_add_write(&w->offer, &w->decision);
+    for (kvi_list *n = members->next; !err && n != members; n = n->next)
+        err = kvi_write_offer_add_write(&w->offer, &kvi_writer_of_link(n)->decision);
+    return err;
 }
 
 bool kvi_group_has_no_context(const kvi_writer *w)
 {
-    if (w->context.len > 0)
+    if (w->request.context.len > 0)
         return false;
-    KVI_LIST_EACH(n, &w->group)
-        if (MEMBER(n)->context.len > 0)
+    KVI_LIST_EACH(n, &w->group.members)
+        if (kvi_writer_of_link(n)->request.context.len > 0)
             return false;
     return true;
 }
 
-static int describe(const kvi_writer *w, kvi_buf *writes)
-{
-    kvi_wire_offered one = {w->ask.write, w->dot.actor.session_id, w->dot.actor.birth,
-                            w->dot.counter, kvi_buf_slice(&w->making)};
+/* --- the origins (write_offer.h, 4) ----------------------------------------------------------- */
 
-    return kvi_wire_offered_put(writes, &one);
+static void ask_origin(const kvi_writer *w)
+{
+    kvi_effects *effects = w->job.jobs->effects;
+    kvi_wire_message m = {.kind = KVI_WIRE_KEEP};
+
+    m.u.keep = (kvi_wire_keep){w->job.id, w->request.ask.seq};
+    if (w->on_outcome && !w->group.kept)
+        effects->ops->send(effects, w->request.ask.write.origin, &m);
 }
 
-int kvi_group_describe(kvi_writer *w)
+void kvi_group_ask_origins(kvi_writer *w)
 {
-    int err;
-
-    kvi_buf_clear(&w->writes);
-    w->writes_count = 0;
-    err = describe(w, &w->writes);
-    w->writes_count++;
-    for (kvi_list *n = w->group.next; !err && n != &w->group; n = n->next) {
-        err = describe(MEMBER(n), &w->writes);
-        w->writes_count++;
+    if (kvi_write_request_is_own(&w->request)) {
+        w->group.kept = true;
+        return;
     }
-    return err;
+    kvi_write_queue_leave(w);
+    ask_origin(w);
+    KVI_LIST_EACH(n, &w->group.members)
+        ask_origin(kvi_writer_of_link(n));
 }
 
-void kvi_group_leave(kvi_writer *w)
+bool kvi_group_is_kept(const kvi_writer *w)
 {
-    kvi_writer *lead = w->leader;
+    bool kept = w->group.kept && !w->group.keep_denied;
 
-    if (!w->kept && !kvi_writer_is_own(w))
-        lead->denied = true;
-    kvi_job_wake(&lead->job, lead->job.cluster->now_ns); /* it ends if no client waits any more */
-    kvi_list_remove(&w->waits);
-    w->leader = NULL;
-    kvi_writer_set_state(w, KVI_WRITER_ENDING);
-    kvi_job_wake(&w->job, w->job.cluster->now_ns);
-}
-
-void kvi_group_answer(kvi_writer *w, int err, const char *why)
-{
-    while (!kvi_list_empty(&w->group)) {
-        kvi_writer *other = MEMBER(w->group.next);
-
-        kvi_writer_answer(other, err ? kvi_writer_uncertain(other, why) : KV_OK, false);
-        kvi_group_leave(other);
-    }
+    KVI_LIST_EACH(n, &w->group.members)
+        kept = kept && (kvi_writer_of_link(n)->group.kept || kvi_write_request_is_own(&w->request));
+    return kept;
 }

@@ -1,45 +1,65 @@
 /*
- * OFFERING: offers a new version to its witnesses (replica/witness.h) before it is written here;
- * see write.h.
- *
- * 1. The version is written here when the first witness has taken it, or when the origin has left
- *    the write to this node permanently. From then on everything is as without witnesses.
- * 2. A witness refuses the version if it holds another one that this version does not cover, and
- *    that the client has not seen either. If all witnesses have refused it, none will ever take it,
- *    and the write is decided again, based on the versions that they hold. After ROUNDS offers, or
- *    after FORCE_NS, witnesses are asked to store it as a sibling instead. A last-write-wins
- *    version is always stamped again.
- * 3. If all witnesses have promised never to take the write, the origin has given it to another
- *    node, so it is refused here.
- * 4. If the witnesses do not answer, the origin is asked to leave the write to this node. Other
- *    writes of the same key then wait no longer. Their versions get new actors, so that they do not
- *    cover this one, which a witness may have taken.
- * 5. The version holds its token until it is written here (kvi_replication_hold()). So if a
- *    tombstone collection begins meanwhile, the version remains valid in the new generation.
+ * The offer of a write to its witnesses; see the header for the contract.
  */
-#include "base/bytes.h"
-#include "base/error.h"
-#include "coordinator/write.h"
+#include "coordinator/write_offer.h"
 
 #define RESEND_NS (100 * KVI_MS_NS)
 #define FORCE_NS  (100 * KVI_MS_NS)
 #define KEEP_NS   (200 * KVI_MS_NS)
 #define ROUNDS    2u
 
-static uint64_t now_of(const kvi_writer *w)
+static uint64_t now_of(const kvi_write_offer *o)
 {
-    return w->job.cluster->now_ns;
+    return o->job->cluster->now_ns;
 }
 
-/* --- deciding ------------------------------------------------------------------------------- */
+static uint64_t node_of(const kvi_write_offer *o, unsigned witness)
+{
+    return o->request->ask.witnesses[witness].node;
+}
 
-static int merge_theirs(kvi_writer *w, kvi_update *u)
+static bool is_lww(const kvi_write_offer *o)
+{
+    return o->request->items[0].lww;
+}
+
+static bool is_direct(const kvi_write_offer *o)
+{
+    return o->request->kind == KVI_WRITE_DIRECT;
+}
+
+void kvi_write_offer_init(kvi_write_offer *o, kvi_decision *decision)
+{
+    const kvi_write_request *request = decision->request;
+    const kvi_mem *mem = request->job->jobs->mem;
+
+    o->job = request->job;
+    o->request = request;
+    o->decision = decision;
+    o->witness_count = request->ask.witness_count;
+    o->may_commit = request->kind == KVI_WRITE_FINISH;
+    kvi_buf_init(&o->version.bytes, mem);
+    kvi_buf_init(&o->theirs.bytes, mem);
+    kvi_buf_init(&o->writes, mem);
+}
+
+void kvi_write_offer_deinit(kvi_write_offer *o)
+{
+    kvi_write_offer_shrink(o);
+    kvi_buf_deinit(&o->writes);
+}
+
+/* --- the version ------------------------------------------------------------------------------ */
+
+int kvi_write_offer_merge_theirs(const kvi_write_offer *o, kvi_update *u)
 {
     kvi_wire_items_iter it;
     kvi_wire_object from;
     int err = KV_OK;
 
-    kvi_wire_items_begin(&it, (kvi_wire_items){w->theirs_count, kvi_buf_slice(&w->theirs)});
+    if (o->theirs.count == 0)
+        return KV_OK;
+    kvi_wire_items_begin(&it, kvi_write_objects_items(&o->theirs));
     while (!err && kvi_wire_objects_next(&it, &from))
         for (uint32_t i = 0; !err && i < u->count; i++) {
             unsigned merged = 0;
@@ -50,38 +70,31 @@ static int merge_theirs(kvi_writer *w, kvi_update *u)
     return err;
 }
 
-static int hold(kvi_writer *w)
+bool kvi_write_offer_drop_outdated(kvi_write_offer *o, int err)
 {
+    if (err != KV_EBUSY || o->theirs.count == 0 || !kvi_write_offer_is_needed(o))
+        return false;
+    kvi_write_objects_clear(&o->theirs);
+    return true;
+}
+
+int kvi_write_offer_add_write(kvi_write_offer *o, const kvi_decision *d)
+{
+    kvi_wire_offered one = {d->request->ask.write, d->dot.actor.session_id, d->dot.actor.birth,
+                            d->dot.counter, kvi_buf_slice(&d->context)};
+
+    o->writes_count++;
+    return kvi_wire_offered_put(&o->writes, &one);
+}
+
+int kvi_write_offer_take_version(kvi_write_offer *o, kvi_update *u)
+{
+    kvi_jobs *jobs = o->job->jobs;
+    kvi_buf object;
     int err = KV_OK;
 
-    if (!w->holds)
-        err = kvi_replication_hold(w->job.jobs->replication, w->plan.token, &w->held);
-    w->holds = !err;
-    return err;
-}
-
-void kvi_writer_release(kvi_writer *w)
-{
-    if (w->holds)
-        kvi_replication_release(w->job.jobs->replication, &w->held);
-    w->holds = false;
-}
-
-int kvi_writer_decide_offer(kvi_update *u)
-{
-    kvi_writer *w = u->user;
-    kvi_buf object;
-    int err = merge_theirs(w, u);
-
-    if (!err)
-        err = kvi_writer_decide(u);
-    if (!err)
-        err = kvi_group_decide(w, &u->items[0]);
-    if (!err)
-        err = kvi_group_describe(w);
-    kvi_buf_init(&object, w->job.jobs->mem);
-    kvi_buf_clear(&w->offered);
-    w->offered_count = 0;
+    kvi_buf_init(&object, jobs->mem);
+    kvi_write_objects_clear(&o->version);
     for (uint32_t i = 0; !err && i < u->count; i++) {
         kvi_update_item *item = &u->items[i];
 
@@ -90,302 +103,225 @@ int kvi_writer_decide_offer(kvi_update *u)
         if (!err) {
             kvi_wire_object one = {item->space, item->key, kvi_buf_slice(&object)};
 
-            err = kvi_wire_objects_put(&w->offered, &one);
-            w->offered_count++;
+            err = kvi_wire_objects_put(&o->version.bytes, &one);
+            o->version.count++;
         }
         item->changed = false;
     }
     kvi_buf_deinit(&object);
-    if (!err)
-        err = hold(w);
-    w->decided = err == KV_OK;
+    if (!err && !o->holds) {
+        err = kvi_replication_hold(jobs->replication, o->request->preflist.token, &o->hold);
+        o->holds = !err;
+    }
     return err;
 }
 
-int kvi_writer_decide_taken(kvi_update *u)
-{
-    kvi_writer *w = u->user;
-    kvi_wire_items_iter it;
-    kvi_wire_object from;
-    size_t need = 0;
-    int err = KV_OK;
+/* --- a round ---------------------------------------------------------------------------------- */
 
-    kvi_wire_items_begin(&it, (kvi_wire_items){w->offered_count, kvi_buf_slice(&w->offered)});
-    for (uint32_t i = 0; !err && kvi_wire_objects_next(&it, &from); i++) {
-        kvi_update_item *item = &u->items[i];
-        unsigned merged = 0;
-
-        err = kvi_object_merge_encoded(&item->object, from.object, &merged);
-        item->changed = merged & KVI_MERGE_GAINED;
-        w->outrun = w->outrun || (item->object.lww && (merged & KVI_MERGE_AHEAD));
-        need += kvi_writer_object_bytes(item);
-    }
-    return err ? err : kvi_buf_reserve(&w->apply, need);
-}
-
-/* --- the witnesses -------------------------------------------------------------------------- */
-
-static bool refuses(const kvi_writer *w, uint8_t said)
-{
-    return said == KVI_WIRE_VERDICT_NEVER || (said == KVI_WIRE_VERDICT_NOT_COVERED && !w->forced);
-}
-
-static void send_offer(kvi_writer *w, unsigned i)
-{
-    kvi_jobs *jobs = w->job.jobs;
-    kvi_wire_message m = {.kind = KVI_WIRE_OFFER};
-    kvi_wire_offer *offer = &m.u.offer;
-
-    offer->apply.id = w->job.id;
-    offer->apply.space = w->items[0].space;
-    offer->apply.token = w->plan.token;
-    offer->apply.durability = w->durability;
-    offer->apply.generation = w->offered_generation;
-    offer->apply.items = (kvi_wire_items){w->offered_count, kvi_buf_slice(&w->offered)};
-    offer->witness_session_id = w->ask.witnesses[i].session_id;
-    offer->direct = w->direct;
-    offer->strict = w->direct || (!w->forced && (w->items[0].lww || kvi_group_has_no_context(w)));
-    offer->offered = (kvi_wire_items){w->writes_count, kvi_buf_slice(&w->writes)};
-    jobs->effects->ops->send(jobs->effects, w->ask.witnesses[i].node, &m);
-}
-
-static uint64_t generation_of(const kvi_writer *w)
-{
-    return kvi_replication_generation(w->job.jobs->replication, w->plan.token);
-}
-
-/* How long the offer takes to the witness with the slowest link. */
-static uint64_t sending_ns(const kvi_writer *w)
+/* Returns how long the offer takes to the witness with the slowest link. */
+static uint64_t sending_ns(const kvi_write_offer *o)
 {
     uint64_t longest = 0;
 
-    for (unsigned i = 0; i < w->witness_count; i++)
+    for (unsigned i = 0; i < o->witness_count; i++)
         longest = kvi_max_u64(
-            longest, kvi_transmission_ns(w->job.cluster, w->ask.witnesses[i].node, w->offered.len));
+            longest, kvi_transmission_ns(o->job->cluster, node_of(o, i), o->version.bytes.len));
     return longest;
 }
 
-static void send_offers(kvi_writer *w)
+void kvi_write_offer_begin(kvi_write_offer *o)
 {
-    w->offered_generation = generation_of(w);
-    w->outdated = false;
-    for (unsigned i = 0; i < w->witness_count; i++)
-        if (w->witnesses[i].said == 0)
-            send_offer(w, i);
-    w->offer_pause_ns = w->offer_pause_ns ? 2 * w->offer_pause_ns : RESEND_NS + 2 * sending_ns(w);
-    w->offer_ns = now_of(w) + w->offer_pause_ns;
+    o->rounds++;
+    memset(o->witnesses, 0, sizeof o->witnesses);
+    kvi_write_objects_clear(&o->theirs);
+    o->theirs.generation = KVI_GENERATION_FRESH;
+    o->barred_by_any = 0;
+    o->barred_by_all = UINT64_MAX;
+    o->origins_asked = o->outdated = false;
+    o->begun_ns = o->resend_ns = now_of(o);
+    o->pause_ns = 0;
+    o->unanswered_ns = o->begun_ns + KEEP_NS + 2 * sending_ns(o);
 }
 
-void kvi_writer_offer(kvi_writer *w)
+/* Returns when the witnesses that hold another version are asked to store this one as a sibling;
+ * KVI_NEVER: they are not. */
+static uint64_t force_ns(const kvi_write_offer *o)
 {
-    kvi_writer_set_state(w, KVI_WRITER_OFFERING);
-    memset(w->witnesses, 0, sizeof w->witnesses);
-    w->refused_any = 0;
-    w->refused_all = UINT64_MAX;
-    w->rounds++;
-    w->offered_ns = w->offer_ns = now_of(w);
-    w->offer_pause_ns = 0;
-    w->asked = w->denied = w->outdated = false;
-    w->keep_ns = w->offered_ns + KEEP_NS + 2 * sending_ns(w);
-    kvi_buf_clear(&w->theirs);
-    w->theirs_count = 0;
-    w->theirs_generation = KVI_GENERATION_FRESH;
+    for (unsigned i = 0; i < o->witness_count; i++)
+        if (o->witnesses[i].verdict == KVI_WIRE_VERDICT_NOT_COVERED && !o->forced && !is_lww(o))
+            return o->begun_ns + FORCE_NS;
+    return KVI_NEVER;
 }
 
-/* Keeps the objects that a witness holds instead, for the next decision. */
-static void keep_theirs(kvi_writer *w, const kvi_wire_offer_answer *answer)
+static void force(kvi_write_offer *o)
+{
+    o->forced = true;
+    for (unsigned i = 0; i < o->witness_count; i++)
+        if (o->witnesses[i].verdict == KVI_WIRE_VERDICT_NOT_COVERED)
+            o->witnesses[i].verdict = 0;
+    o->resend_ns = now_of(o);
+}
+
+/* Returns true if the version is still being transmitted to a witness, because it is large or the
+ * link is slow. */
+static bool is_in_transit(const kvi_write_offer *o)
+{
+    const kvi_cluster *cluster = o->job->cluster;
+
+    for (unsigned i = 0; i < o->witness_count; i++)
+        if (o->witnesses[i].verdict == 0 &&
+            cluster->in_transit(cluster->user, node_of(o, i), o->job->id))
+            return true;
+    return false;
+}
+
+enum kvi_offer_result kvi_write_offer_check(kvi_write_offer *o)
+{
+    unsigned refused = 0, silent = 0;
+
+    if (o->may_commit)
+        return KVI_OFFER_TAKEN;
+    for (unsigned i = 0; i < o->witness_count; i++) {
+        uint8_t verdict = o->witnesses[i].verdict;
+
+        silent += verdict == 0;
+        refused += verdict == KVI_WIRE_VERDICT_NEVER ||
+                   (verdict == KVI_WIRE_VERDICT_NOT_COVERED && !o->forced);
+    }
+    if (refused == o->witness_count) {
+        if (!is_direct(o))
+            return KVI_OFFER_REFUSED;
+        o->rounds = 0; /* no node has the version, so its dot may be issued again */
+        return KVI_OFFER_OVERRULED;
+    }
+    if (refused > 0 && now_of(o) >= force_ns(o))
+        force(o);
+    if (!o->origins_asked && now_of(o) >= o->unanswered_ns && is_in_transit(o))
+        o->unanswered_ns = now_of(o) + KEEP_NS;
+    if (now_of(o) < o->unanswered_ns && (silent > 0 || o->origins_asked) &&
+        (!is_direct(o) || kvi_node_reachable(o->job->cluster, node_of(o, 0))))
+        return KVI_OFFER_OPEN;
+    o->origins_asked = true;
+    o->unanswered_ns = now_of(o) + RESEND_NS;
+    return KVI_OFFER_UNANSWERED;
+}
+
+static void send_offer(const kvi_write_offer *o, unsigned witness, bool blind)
+{
+    const kvi_write_request *request = o->request;
+    kvi_effects *effects = o->job->jobs->effects;
+    kvi_wire_message m = {.kind = KVI_WIRE_OFFER};
+    kvi_wire_offer *offer = &m.u.offer;
+
+    offer->apply.id = o->job->id;
+    offer->apply.space = request->items[0].space;
+    offer->apply.token = request->preflist.token;
+    offer->apply.durability = request->durability;
+    offer->apply.generation = o->version.generation;
+    offer->apply.items = kvi_write_objects_items(&o->version);
+    offer->witness_session_id = request->ask.witnesses[witness].session_id;
+    offer->direct = is_direct(o);
+    offer->strict = offer->direct || (!o->forced && (is_lww(o) || blind));
+    offer->offered = (kvi_wire_items){o->writes_count, kvi_buf_slice(&o->writes)};
+    effects->ops->send(effects, node_of(o, witness), &m);
+}
+
+/* Returns true if a witness waits for a generation that has now begun here. */
+static bool has_caught_up(const kvi_write_offer *o)
+{
+    return o->outdated && kvi_write_request_generation(o->request) > o->version.generation;
+}
+
+void kvi_write_offer_send(kvi_write_offer *o, bool blind)
+{
+    if (now_of(o) >= o->resend_ns || has_caught_up(o)) {
+        o->version.generation = kvi_write_request_generation(o->request);
+        o->outdated = false;
+        for (unsigned i = 0; i < o->witness_count; i++)
+            if (o->witnesses[i].verdict == 0)
+                send_offer(o, i, blind);
+        o->pause_ns = o->pause_ns ? 2 * o->pause_ns : RESEND_NS + 2 * sending_ns(o);
+        o->resend_ns = now_of(o) + o->pause_ns;
+    }
+    kvi_job_wake(o->job, kvi_min_u64(o->resend_ns, o->unanswered_ns));
+    if (o->outdated)
+        kvi_job_wake(o->job, now_of(o) + KVI_WRITE_GENERATION_POLL_NS);
+    kvi_job_wake(o->job, force_ns(o));
+}
+
+/* Keeps the objects that a witness holds instead, for the next version. */
+static void keep_theirs(kvi_write_offer *o, const kvi_wire_offer_answer *answer)
 {
     kvi_slice objects = answer->objects.bytes;
     kvi_wire_items_iter it;
     kvi_wire_object one;
 
     kvi_wire_items_begin(&it, answer->objects);
-    while (w->items[0].lww && kvi_wire_objects_next(&it, &one))
-        kvi_writer_learn_stamp(w, one.object);
-    if (objects.len == 0 || kvi_buf_append(&w->theirs, objects.data, objects.len))
+    while (is_lww(o) && kvi_wire_objects_next(&it, &one))
+        kvi_decision_learn_stamp(o->decision, one.object);
+    if (objects.len == 0 || kvi_buf_append(&o->theirs.bytes, objects.data, objects.len))
         return; /* without them the next version is refused as well */
-    w->theirs_count += answer->objects.count;
-    w->theirs_generation = kvi_min_u64(w->theirs_generation, answer->generation);
+    o->theirs.count += answer->objects.count;
+    o->theirs.generation = kvi_min_u64(o->theirs.generation, answer->generation);
 }
 
-bool kvi_writer_drops_witness_objects(kvi_writer *w, int err)
-{
-    if (err != KV_EBUSY || w->theirs_count == 0 || !kvi_writer_offers(w))
-        return false;
-    w->theirs_count = 0;
-    kvi_buf_clear(&w->theirs);
-    return true;
-}
-
-void kvi_writer_offered(kvi_writer *w, uint64_t from, const kvi_wire_offer_answer *answer)
+bool kvi_write_offer_receive(kvi_write_offer *o, uint64_t from, const kvi_wire_offer_answer *answer,
+                             unsigned *witness)
 {
     unsigned i = 0;
 
-    while (i < w->witness_count && w->ask.witnesses[i].node != from)
+    while (i < o->witness_count && node_of(o, i) != from)
         i++;
-    if (i == w->witness_count || w->witnesses[i].held)
-        return;
-    if (w->direct)
-        kvi_jobs_peer_answered(w->job.jobs, from);
-    if (answer->said == KVI_WIRE_VERDICT_NOT_COVERED && w->forced)
-        return; /* a late answer to an offer before force() */
+    if (i == o->witness_count || o->witnesses[i].held)
+        return false;
+    if (is_direct(o))
+        kvi_jobs_peer_answered(o->job->jobs, from);
+    if (answer->said == KVI_WIRE_VERDICT_NOT_COVERED && o->forced)
+        return false; /* a late answer to an offer before force() */
     if (answer->said == KVI_WIRE_VERDICT_OUTDATED) {
-        w->outdated = true;
+        o->outdated = true;
     } else if (answer->said == KVI_WIRE_VERDICT_TAKEN) {
-        w->witnesses[i].said = answer->said;
-        w->witnesses[i].held = answer->durability >= w->durability;
-        w->real = true;
-    } else if (w->witnesses[i].said == 0) {
-        w->witnesses[i].said = answer->said;
-        w->refused_any |= answer->refused;
-        w->refused_all &= answer->refused;
-        if (answer->said == KVI_WIRE_VERDICT_NOT_COVERED && w->state == KVI_WRITER_OFFERING)
-            keep_theirs(w, answer);
+        o->witnesses[i].verdict = answer->said;
+        o->witnesses[i].held = answer->durability >= o->request->durability;
+        o->may_commit = true;
+    } else if (o->witnesses[i].verdict == 0) {
+        o->witnesses[i].verdict = answer->said;
+        o->barred_by_any |= answer->refused;
+        o->barred_by_all &= answer->refused;
+        if (answer->said == KVI_WIRE_VERDICT_NOT_COVERED && !o->may_commit)
+            keep_theirs(o, answer);
     }
-    if (w->state == KVI_WRITER_REPLICATING)
-        kvi_writer_count_witness(w, i);
-}
-
-/* --- if they do not take it ----------------------------------------------------------------- */
-
-static void ask_origin(kvi_writer *w)
-{
-    kvi_jobs *jobs = w->job.jobs;
-    kvi_wire_message m = {.kind = KVI_WIRE_KEEP};
-
-    m.u.keep = (kvi_wire_keep){w->job.id, w->ask.seq};
-    if (w->told && !w->kept)
-        jobs->effects->ops->send(jobs->effects, w->ask.write.origin, &m);
-}
-
-/* Asks the origins of all writes in the version. */
-static void ask_origins(kvi_writer *w)
-{
-    if (kvi_writer_is_own(w)) {
-        w->kept = true;
-        if (w->direct)
-            kvi_writer_pass_arbiter(w);
-        return;
-    }
-    w->asked = true;
-    kvi_write_queue_leave(w);
-    ask_origin(w);
-    KVI_LIST_EACH(n, &w->group)
-        ask_origin(KVI_CONTAINER_OF(n, kvi_writer, waits));
-    w->keep_ns = now_of(w) + RESEND_NS;
-}
-
-static bool is_kept(const kvi_writer *w)
-{
-    bool kept = w->kept && !w->denied;
-
-    KVI_LIST_EACH(n, &w->group)
-        kept = kept && (KVI_CONTAINER_OF(n, kvi_writer, waits)->kept || kvi_writer_is_own(w));
-    return kept;
-}
-
-void kvi_writer_kept(kvi_writer *w, bool kept)
-{
-    if (w->state != KVI_WRITER_OFFERING && w->state != KVI_WRITER_JOINED)
-        return;
-    w->kept = kept;
-    if (kept) {
-        if (w->leader)
-            kvi_job_wake(&w->leader->job, now_of(w));
-        return;
-    }
-    w->denied = true;
-    kvi_writer_answer(
-        w,
-        kvi_error_set(
-            KV_EUNCERTAIN,
-            "the client's node has passed the write to another node, or no longer waits for it"),
-        false);
-}
-
-int kvi_writer_taken_back(void)
-{
-    return kvi_error_set(KV_EUNAVAILABLE, "the client's node has withdrawn the write");
-}
-
-/* Handles a refusal by all witnesses. Returns true if the write is to be decided again. */
-static bool decides_again(kvi_writer *w)
-{
-    bool taken_back = (w->refused_all & 1) && !w->kept;
-
-    if (w->direct) {
-        kvi_writer_give_way(w);
-        return false;
-    }
-    w->alone = w->refused_any & 1;
-    kvi_group_refused(w);
-    if (taken_back) {
-        kvi_writer_refuse(w, kvi_writer_taken_back());
-        return false;
-    }
-    if (w->kept)
-        w->witness_count = 0;
-    w->forced = w->rounds >= ROUNDS && !w->items[0].lww;
+    *witness = i;
     return true;
 }
 
-/* Asks the witnesses that hold another version to store this one as a sibling. */
-static void force(kvi_writer *w)
+/* --- after a round ---------------------------------------------------------------------------- */
+
+void kvi_write_offer_avoid_arbiter(const kvi_write_offer *o)
 {
-    w->forced = true;
-    for (unsigned i = 0; i < w->witness_count; i++)
-        if (w->witnesses[i].said == KVI_WIRE_VERDICT_NOT_COVERED)
-            w->witnesses[i].said = 0;
-    w->offer_ns = now_of(w);
+    const kvi_jobs_peer *peer = kvi_jobs_peer_of(o->job->jobs, node_of(o, 0));
+
+    if (peer && peer->answered_ns <= o->begun_ns)
+        kvi_jobs_peer_lost_write(o->job->jobs, node_of(o, 0));
 }
 
-/* Returns true if the version is still being transmitted to a witness, because it is large or the
- * link is slow. */
-static bool is_on_its_way(const kvi_writer *w)
+void kvi_write_offer_retry(kvi_write_offer *o, bool kept)
 {
-    const kvi_cluster *cluster = w->job.cluster;
-
-    for (unsigned i = 0; i < w->witness_count; i++)
-        if (w->witnesses[i].said == 0 &&
-            cluster->in_transit(cluster->user, w->ask.witnesses[i].node, w->job.id))
-            return true;
-    return false;
+    o->barred_by_any = o->barred_by_all = 0;
+    o->forced = o->rounds >= ROUNDS && !is_lww(o);
+    if (kept)
+        o->witness_count = 0;
 }
 
-bool kvi_writer_run_offering(kvi_writer *w)
+void kvi_write_offer_release(kvi_write_offer *o)
 {
-    unsigned refused = 0, open = 0, behind = 0;
+    if (o->holds)
+        kvi_replication_release(o->job->jobs->replication, &o->hold);
+    o->holds = false;
+}
 
-    if (w->real)
-        return true;
-    if (!kvi_group_waits(w)) {
-        kvi_writer_set_state(w, KVI_WRITER_ENDING);
-        return false;
-    }
-    for (unsigned i = 0; i < w->witness_count; i++) {
-        refused += refuses(w, w->witnesses[i].said);
-        open += w->witnesses[i].said == 0;
-        behind += w->witnesses[i].said == KVI_WIRE_VERDICT_NOT_COVERED;
-    }
-    if (refused == w->witness_count)
-        return decides_again(w);
-    if (behind > 0 && !w->forced && !w->items[0].lww && now_of(w) >= w->offered_ns + FORCE_NS)
-        force(w);
-    if (!w->asked && now_of(w) >= w->keep_ns && is_on_its_way(w))
-        w->keep_ns = now_of(w) + KEEP_NS;
-    if (!is_kept(w) &&
-        (now_of(w) >= w->keep_ns || (open == 0 && !w->asked) || kvi_writer_lost_arbiter(w)))
-        ask_origins(w);
-    if (is_kept(w)) {
-        w->real = true;
-        return true;
-    }
-    if (now_of(w) >= w->offer_ns || (w->outdated && generation_of(w) > w->offered_generation))
-        send_offers(w);
-    kvi_job_wake(&w->job, kvi_min_u64(w->offer_ns, w->keep_ns));
-    if (w->outdated)
-        kvi_job_wake(&w->job, now_of(w) + KVI_WRITER_RENEW_NS);
-    if (behind > 0 && !w->forced && !w->items[0].lww)
-        kvi_job_wake(&w->job, w->offered_ns + FORCE_NS);
-    return false;
+void kvi_write_offer_shrink(kvi_write_offer *o)
+{
+    kvi_buf_deinit(&o->version.bytes);
+    kvi_buf_deinit(&o->theirs.bytes);
 }

@@ -7,25 +7,24 @@
  * The others wait in order. A write without witnesses needs no queue if there is none, because it
  * is decided and written in one step.
  */
-#include "base/error.h"
 #include "coordinator/write.h"
 
 int kvi_write_queue_enter(kvi_writer *w)
 {
     kvi_map *turns = &kvi_coordinator_of(&w->job)->turns;
-    kvi_writer *holder = kvi_map_find(turns, w->plan.token);
+    kvi_writer *holder = kvi_map_find(turns, w->request.preflist.token);
     int err;
 
-    if (w->turn || w->real || w->round > 0)
+    if (w->queue.at_head || w->offer.may_commit || kvi_writer_has_written(w))
         return KV_OK;
     if (holder) {
-        kvi_list_push_back(&holder->behind, &w->waits);
+        kvi_list_push_back(&holder->queue.waiting, &w->queue.link);
         return KVI_PENDING;
     }
-    if (!kvi_writer_offers(w))
+    if (!kvi_write_offer_is_needed(&w->offer))
         return KV_OK;
-    err = kvi_map_insert(turns, w->plan.token, w);
-    w->turn = err == KV_OK;
+    err = kvi_map_insert(turns, w->request.preflist.token, w);
+    w->queue.at_head = err == KV_OK;
     return err;
 }
 
@@ -34,7 +33,7 @@ static void raise_floor(const kvi_writer *w)
 {
     kvi_cluster *cluster = w->job.cluster;
 
-    *kvi_cluster_birth_floor(cluster, w->plan.token) = cluster->next_birth + 1;
+    *kvi_cluster_birth_floor(cluster, w->request.preflist.token) = cluster->next_birth + 1;
 }
 
 void kvi_write_queue_leave(kvi_writer *w)
@@ -43,19 +42,20 @@ void kvi_write_queue_leave(kvi_writer *w)
     kvi_writer *next;
     int err;
 
-    if (!w->turn)
+    if (!w->queue.at_head)
         return;
-    if (w->rounds > 0 && w->round == 0) /* other nodes may have the version, but this one has not */
+    /* Other nodes may have the version, but this one has not. */
+    if (w->offer.rounds > 0 && !kvi_writer_has_written(w))
         raise_floor(w);
-    w->turn = false;
-    (void)kvi_map_remove(turns, w->plan.token);
-    if (kvi_list_empty(&w->behind))
+    w->queue.at_head = false;
+    (void)kvi_map_remove(turns, w->request.preflist.token);
+    if (kvi_list_empty(&w->queue.waiting))
         return;
-    next = KVI_LIST_FIRST(&w->behind, kvi_writer, waits);
-    kvi_list_remove(&next->waits);
-    kvi_list_move(&next->behind, &w->behind);
-    err = kvi_map_insert(turns, next->plan.token, next);
+    next = KVI_LIST_FIRST(&w->queue.waiting, kvi_writer, queue.link);
+    kvi_list_remove(&next->queue.link);
+    kvi_list_move(&next->queue.waiting, &w->queue.waiting);
+    err = kvi_map_insert(turns, next->request.preflist.token, next);
     KVI_ASSERT(err == KV_OK); /* the map has space, because an entry was just removed */
-    next->turn = true;
+    next->queue.at_head = true;
     kvi_job_wake(&next->job, next->job.cluster->now_ns);
 }

@@ -1,51 +1,32 @@
 /*
- * Reads the versions that a delete without a context replaces, from r replicas; see write.h.
- *
- * If there are none, nothing is written, and the delete has succeeded. A tombstone replaces only
- * the versions that its context covers. This context is empty, so a tombstone would have no effect.
- * The read can miss an acknowledged write if r + w <= n, or if only a fallback replica has the
- * write. Such a tombstone would not delete that write either. A write that is still in progress is
- * concurrent, so either order is correct.
- *
- * If any version is found, even only tombstones, the delete is written to w replicas, because
- * another replica may still hold the versions that these tombstones replaced.
- *
- * A last-write-wins delete reads nothing and is always written, because its stamp also wins over
- * versions that this node does not know.
+ * Reads the versions that a delete without a context replaces; see the header for the contract.
  */
+#include "coordinator/write_read_context.h"
+
 #include "base/error.h"
-#include "coordinator/write.h"
 
-bool kvi_writer_needs_context(const kvi_writer *w)
+static void on_result(void *user, const kvi_read_result *result)
 {
-    for (uint32_t i = 0; i < w->count; i++)
-        if (w->items[i].collect)
-            return true;
-    return false;
-}
-
-static void collected(void *user, const kvi_read_result *result)
-{
-    kvi_writer_item *item = user;
-    kvi_writer *w = item->writer;
+    kvi_write_item *item = user;
+    kvi_context_read *read = item->read;
     int err = result->err;
 
-    KVI_ASSERT(w->reads > 0);
-    w->reads--;
+    KVI_ASSERT(read->pending > 0);
+    read->pending--;
     if (!err)
         err = kvi_object_context(result->merged, &item->seen);
     if (err) {
-        w->context_read_err = w->context_read_err ? w->context_read_err : err;
+        read->err = read->err ? read->err : err;
     } else {
-        item->collected = true;
-        item->nothing = kvi_object_empty(result->merged);
-        w->context_read_acks = result->answered;
-        w->context_read_primaries = result->primaries;
+        item->was_read = true;
+        item->missing = kvi_object_empty(result->merged);
+        read->answered = result->answered;
+        read->primaries = result->primaries;
     }
-    kvi_job_wake(&w->job, w->job.cluster->now_ns);
+    kvi_job_wake(read->job, read->job->cluster->now_ns);
 }
 
-static int begin_read(kvi_writer *w, kvi_writer_item *item)
+static int begin_read(kvi_context_read *read, const kvi_write_request *r, kvi_write_item *item)
 {
     kvi_read_ask ask = {0};
     kvi_job *job;
@@ -53,47 +34,52 @@ static int begin_read(kvi_writer *w, kvi_writer_item *item)
 
     ask.space = item->space;
     ask.key = item->key;
-    ask.r = w->ask.r;
-    ask.flags = w->ask.flags;
-    ask.deadline_ns = w->deadline_ns;
-    ask.told = collected;
+    ask.r = r->ask.r;
+    ask.flags = r->ask.flags;
+    ask.deadline_ns = r->deadline_ns;
+    ask.told = on_result;
     ask.user = item;
-    err = kvi_reader_begin(kvi_coordinator_of(&w->job), &ask, &job);
-    w->reads += !err;
+    item->read = read;
+    err = kvi_reader_begin(kvi_coordinator_of(r->job), &ask, &job);
+    read->pending += !err;
     return err;
 }
 
 /* Removes the items that have nothing to delete. */
-static void settle(kvi_writer *w)
+static void drop_missing(kvi_write_request *r)
 {
     uint32_t kept = 0;
 
-    for (uint32_t i = 0; i < w->count; i++) {
-        kvi_writer_item *item = &w->items[i];
+    for (uint32_t i = 0; i < r->count; i++) {
+        kvi_write_item *item = &r->items[i];
 
-        if (item->collected && item->nothing)
+        if (item->was_read && item->missing)
             kvi_vv_deinit(&item->seen);
         else
-            w->items[kept++] = *item;
+            r->items[kept++] = *item;
     }
-    w->count = kept;
+    r->count = kept;
 }
 
-bool kvi_writer_read_context(kvi_writer *w)
+int kvi_context_read_step(kvi_context_read *read, kvi_write_request *r, kvi_buf *sealed)
 {
-    while (w->context_read_next < w->count && w->reads < KVI_WRITER_CONTEXT_READS &&
-           !w->context_read_err) {
-        kvi_writer_item *item = &w->items[w->context_read_next++];
+    read->job = r->job;
+    while (read->next < r->count && read->pending < KVI_CONTEXT_READS_MAX && !read->err) {
+        kvi_write_item *item = &r->items[read->next++];
 
-        if (item->collect)
-            w->context_read_err = begin_read(w, item);
+        if (item->needs_read)
+            read->err = begin_read(read, r, item);
     }
-    if (w->reads > 0)
-        return false;
-    if (!w->context_read_err && w->ask.op == KVI_WIRE_DELETE && w->items[0].nothing)
-        w->context_read_err =
-            kvi_seal(w->job.jobs, w->items[0].space, w->items[0].key, &w->items[0].seen, &w->made);
-    if (!w->context_read_err)
-        settle(w);
-    return true;
+    if (read->pending > 0)
+        return KVI_PENDING;
+    if (!read->err && r->ask.op == KVI_WIRE_DELETE && r->items[0].missing)
+        read->err =
+            kvi_seal(r->job->jobs, r->items[0].space, r->items[0].key, &r->items[0].seen, sealed);
+    if (!read->err)
+        drop_missing(r);
+    else
+        kvi_error_note(
+            "the values to delete could not be read from %u replicas, and nothing was written",
+            r->preflist.r);
+    return read->err;
 }

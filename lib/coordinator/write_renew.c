@@ -2,56 +2,56 @@
  * Renews a write that is being replicated when a tombstone collection begins
  * (replica/generations.h): replicas no longer accept the object, because it was read before. This
  * node's replica holds the version, or a later one that has replaced it, so the object is read and
- * sent again; see write.h. A version that a witness has taken and this node's store has refused is
- * held (kvi_replication_hold()), and is sent unchanged.
+ * sent again. A version that a witness has taken and this node's store has refused is held
+ * (kvi_replication_hold()), and is sent unchanged.
  *
  * If this node has lost a part of the write, it was a fallback replica, and dropped its copy with
  * the hint when the primary had it. The rest must not be acknowledged as the whole write. The other
  * replicas get it from that primary, through anti-entropy.
  */
-#include "base/bytes.h"
 #include "base/error.h"
-#include "coordinator/write.h"
+#include "coordinator/write_replicate.h"
 
 /* Checks the stored objects, and changes nothing. KV_ENOTFOUND: a part of the version is neither
  * here nor replaced by a later one. */
-static int look(kvi_update *u)
+static int check_stored(kvi_update *u)
 {
-    kvi_writer *w = u->user;
+    kvi_replicator *r = u->user;
     kvi_wire_items_iter it;
     kvi_wire_object from;
     int err = KV_OK;
 
-    kvi_wire_items_begin(&it, (kvi_wire_items){w->applied, kvi_buf_slice(&w->apply)});
+    kvi_wire_items_begin(&it, kvi_write_objects_items(&r->version));
     for (uint32_t i = 0; !err && kvi_wire_objects_next(&it, &from); i++) {
         unsigned merged = 0;
         kvi_object sent;
 
-        kvi_object_init(&sent, w->job.jobs->mem);
+        kvi_object_init(&sent, r->job->jobs->mem);
         err = kvi_object_decode(&sent, from.object);
         if (!err)
             err = kvi_object_merge(&sent, &u->items[i].object, &merged);
         if (!err && (merged & KVI_MERGE_AHEAD))
             err = kvi_error_set(KV_ENOTFOUND, "a fallback replica has already delivered its copy");
-        w->outrun = w->outrun || (sent.lww && (merged & KVI_MERGE_GAINED));
+        if (sent.lww && (merged & KVI_MERGE_GAINED))
+            r->decision->superseded = true;
         kvi_object_deinit(&sent);
     }
     return err;
 }
 
 /* Gives up all replicas that do not hold the write yet. */
-static void give_up_rest(kvi_writer *w)
+static void give_up_rest(kvi_replicator *r)
 {
-    w->fallbacks_used = UINT32_MAX; /* no further fallback replicas */
-    for (unsigned i = 0; i < w->slot_count; i++) {
-        kvi_slot *s = &w->slots[i];
+    r->fallbacks_used = UINT32_MAX; /* no further fallback replicas */
+    for (unsigned i = 0; i < r->slot_count; i++) {
+        kvi_slot *s = &r->slots[i];
 
-        if (&s->primary != w->own && s->primary.state != KVI_HOLDER_HELD)
+        if (&s->primary != r->own && s->primary.state != KVI_HOLDER_HELD)
             s->primary.state = KVI_HOLDER_FAILED;
-        if (&s->fallback_holder != w->own && s->fallback_holder.state != KVI_HOLDER_HELD)
-            s->fallback_holder.state = KVI_HOLDER_FAILED;
-        if (s->marker == KVI_WRITE_HINT_NONE)
-            s->marker = KVI_WRITE_HINT_FAILED;
+        if (&s->fallback != r->own && s->fallback.state != KVI_HOLDER_HELD)
+            s->fallback.state = KVI_HOLDER_FAILED;
+        if (s->hint == KVI_WRITE_HINT_NONE)
+            s->hint = KVI_WRITE_HINT_FAILED;
     }
 }
 
@@ -60,93 +60,83 @@ static size_t bytes_of(const kvi_update *u)
     size_t bytes = 0;
 
     for (uint32_t i = 0; i < u->count; i++)
-        bytes += u->items[i].key.len + u->items[i].bytes.len + (size_t)3 * KVI_VARINT64_MAX;
+        bytes += u->items[i].key.len + u->items[i].bytes.len + KVI_WRITE_OBJECT_EXTRA;
     return bytes;
 }
 
-/* Replaces the version that is sent by the objects that u has read. u has all of them. On failure
- * nothing changes. */
-static int take(kvi_writer *w, const kvi_update *u)
+void kvi_replicator_take_version(kvi_replicator *r, const kvi_update *u)
 {
-    int err = kvi_buf_reserve(&w->apply, bytes_of(u));
-
-    if (err)
-        return err;
-    kvi_buf_clear(&w->apply);
-    w->applied = 0;
-    w->generation = u->generation;
-    for (uint32_t i = 0; i < u->count; i++) {
+    kvi_write_objects_clear(&r->version);
+    r->version.generation = u->generation;
+    for (uint32_t i = 0; i < r->request->count; i++) {
         const kvi_update_item *item = &u->items[i];
         kvi_wire_object object = {item->space, item->key, kvi_buf_slice(&item->bytes)};
+        int err = kvi_wire_objects_put(&r->version.bytes, &object);
 
-        err = kvi_wire_objects_put(&w->apply, &object);
-        KVI_ASSERT(err == KV_OK); /* space was reserved */
-        w->applied++;
+        KVI_ASSERT(err == KV_OK);
+        r->version.count++;
     }
-    return KV_OK;
 }
 
 /* Sends the new objects at once to the replicas that were sent the old ones. */
-static void send_again(kvi_writer *w)
+static void send_again(kvi_replicator *r)
 {
-    for (unsigned i = 0; i < w->slot_count; i++) {
-        kvi_holder *both[2] = {&w->slots[i].primary, &w->slots[i].fallback_holder};
+    for (unsigned i = 0; i < r->slot_count; i++) {
+        kvi_holder *both[2] = {&r->slots[i].primary, &r->slots[i].fallback};
 
         for (unsigned k = 0; k < 2; k++)
-            if (both[k] != w->own && both[k]->state == KVI_HOLDER_SENT)
-                both[k]->resend_ns = w->job.cluster->now_ns;
+            if (both[k] != r->own && both[k]->state == KVI_HOLDER_SENT)
+                both[k]->resend_ns = r->job->cluster->now_ns;
     }
 }
 
 static void renewed(kvi_update *u, int err)
 {
-    kvi_writer *w = u->user;
+    kvi_replicator *r = u->user;
 
-    w->marking = false;
+    r->updating = false;
     if (!err)
-        err = take(w, u);
-    kvi_update_release(u, w->job.jobs->mem);
-    if (err && err != KV_ENOTFOUND && ++w->renewals_failed < KVI_WRITER_HINT_TRIES) {
-        kvi_job_wake(&w->job, w->job.cluster->now_ns + KVI_REQUEST_RESEND_NS);
+        err = kvi_replicator_reserve(r, bytes_of(u));
+    if (!err)
+        kvi_replicator_take_version(r, u);
+    kvi_update_release(u, r->job->jobs->mem);
+    if (err && err != KV_ENOTFOUND && ++r->renewals_failed < KVI_REPLICATOR_UPDATE_TRIES) {
+        kvi_job_wake(r->job, r->job->cluster->now_ns + KVI_REQUEST_RESEND_NS);
         return;
     }
     if (err)
-        give_up_rest(w);
+        give_up_rest(r);
     else
-        send_again(w);
-    kvi_writer_step(w);
+        send_again(r);
+    kvi_job_run(r->job);
 }
 
-bool kvi_writer_renews(kvi_writer *w)
+bool kvi_replicator_renews(kvi_replicator *r)
 {
-    kvi_jobs *jobs = w->job.jobs;
-    uint64_t generation = kvi_replication_generation(jobs->replication, w->plan.token);
-    kvi_update *u = &w->marker;
+    kvi_jobs *jobs = r->job->jobs;
+    uint64_t generation = kvi_write_request_generation(r->request);
+    kvi_update *u = &r->update;
 
-    if (w->marking)
-        return w->marked == NULL;
-    if (w->holds && w->generation < generation) { /* this node's store has refused the version */
-        w->generation = generation;
-        send_again(w);
+    if (r->updating)
+        return r->hinted == NULL;
+    /* The offer still holds the token if this node's store has refused the version. */
+    if (r->offer->holds && r->version.generation < generation) {
+        r->version.generation = generation;
+        send_again(r);
     }
-    if (w->generation >= generation || w->renewals_failed >= KVI_WRITER_HINT_TRIES ||
-        kvi_writer_settled(w))
+    if (r->version.generation >= generation || r->renewals_failed >= KVI_REPLICATOR_UPDATE_TRIES ||
+        kvi_replicator_is_settled(r))
         return false;
-    if (kvi_update_init(u, jobs->mem, w->count)) {
-        w->renewals_failed++;
+    if (kvi_write_request_init_update(r->request, u)) {
+        r->renewals_failed++;
         return true;
     }
-    for (uint32_t i = 0; i < w->count; i++) {
-        u->items[i].space = w->items[i].space;
-        u->items[i].key = w->items[i].key;
-    }
-    u->token = w->plan.token;
     u->durability = KV_MEMORY;
-    u->decide = look;
+    u->decide = check_stored;
     u->done = renewed;
-    u->user = w;
-    w->marking = true;
-    w->marked = NULL;
+    u->user = r;
+    r->updating = true;
+    r->hinted = NULL;
     kvi_update_begin(kvi_replication_updates(jobs->replication), u);
     return true;
 }

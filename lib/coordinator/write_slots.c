@@ -1,124 +1,98 @@
 /*
  * The slots of a write: the primaries that must hold it, by each ring document in force, and which
- * of them do; see write.h.
+ * of them do; see write_replicate.h.
  *
- * A slot does not move while the write exists, because w->own and w->marked point to slots. If a
+ * A slot does not move while the write exists, because r->own and r->hinted point to slots. If a
  * slot's node is no longer a primary, its `lists` is 0, and it is reused when nothing points to it.
  */
-#include "coordinator/write.h"
-#include "ring/preference.h"
+#include "coordinator/write_replicate.h"
 
 _Static_assert(KVI_RING_LIST_MAX + KVI_RING_N_MAX <= 32,
-               "the nodes of a plan are bits of fallbacks_used");
+               "the nodes of a preference list are bits of fallbacks_used");
 
-static const kvi_cluster *cluster_of(const kvi_writer *w)
+static const kvi_cluster *cluster_of(const kvi_replicator *r)
 {
-    return w->job.cluster;
+    return r->job->cluster;
 }
 
-static bool reachable(const kvi_writer *w, uint64_t node)
+static bool reachable(const kvi_replicator *r, uint64_t node)
 {
-    return kvi_node_reachable(cluster_of(w), node);
+    return kvi_node_reachable(cluster_of(r), node);
 }
 
-static unsigned wanted(const kvi_writer *w, unsigned list)
+static unsigned wanted(const kvi_replicator *r, unsigned list)
 {
-    return list == 0 ? w->plan.w : w->plan.other_w;
-}
-
-/* --- whether w is possible -------------------------------------------------------------------- */
-
-bool kvi_writer_may_keep(const kvi_writer *w)
-{
-    const kvi_cluster *cluster = cluster_of(w);
-    unsigned own = kvi_preflist_index(&w->plan, cluster->self);
-
-    if (own == w->plan.count && kvi_preference_is_bounded(cluster->ring))
-        return false;
-    return own < w->plan.holders ||
-           (!(w->ask.flags & KV_PRIMARIES_ONLY) && !kvi_cluster_leaves(cluster, cluster->self));
-}
-
-bool kvi_writer_can_reach_w(const kvi_writer *w)
-{
-    const kvi_cluster *cluster = cluster_of(w);
-    bool fallbacks = !(w->ask.flags & KV_PRIMARIES_ONLY);
-    unsigned own = kvi_preflist_index(&w->plan, cluster->self);
-
-    if (!kvi_writer_may_keep(w))
-        return false;
-    return kvi_preflist_is_enough(cluster, &w->plan, fallbacks, own == w->plan.count,
-                                  kvi_node_reachable);
+    return list == 0 ? r->request->preflist.w : r->request->preflist.other_w;
 }
 
 /* --- slots ------------------------------------------------------------------------------------ */
 
 /* Returns the slot of this primary; NULL: there is none. */
-static kvi_slot *find(kvi_writer *w, uint64_t node)
+static kvi_slot *find(kvi_replicator *r, uint64_t node)
 {
-    for (unsigned i = 0; i < w->slot_count; i++)
-        if (w->slots[i].lists && w->slots[i].primary.node == node)
-            return &w->slots[i];
+    for (unsigned i = 0; i < r->slot_count; i++)
+        if (r->slots[i].lists && r->slots[i].primary.node == node)
+            return &r->slots[i];
     return NULL;
 }
 
-static bool is_pinned(const kvi_writer *w, const kvi_slot *s)
+static bool is_pinned(const kvi_replicator *r, const kvi_slot *s)
 {
-    return w->own == &s->primary || w->own == &s->fallback_holder || w->marked == s;
+    return r->own == &s->primary || r->own == &s->fallback || r->hinted == s;
 }
 
-static kvi_slot *unused(kvi_writer *w)
+static kvi_slot *unused(kvi_replicator *r)
 {
-    for (unsigned i = 0; i < w->slot_count; i++)
-        if (w->slots[i].lists == 0 && !is_pinned(w, &w->slots[i]))
-            return &w->slots[i];
-    KVI_ASSERT(w->slot_count < KVI_WRITER_SLOTS);
-    return &w->slots[w->slot_count++];
+    for (unsigned i = 0; i < r->slot_count; i++)
+        if (r->slots[i].lists == 0 && !is_pinned(r, &r->slots[i]))
+            return &r->slots[i];
+    KVI_ASSERT(r->slot_count < KVI_REPLICATOR_SLOTS);
+    return &r->slots[r->slot_count++];
 }
 
 /* Adds slots for the primaries that have none. Those that are in both lists come first, so they get
  * a fallback replica first if there are few. */
-static void add_slots(kvi_writer *w)
+static void add_slots(kvi_replicator *r)
 {
     for (unsigned lists = KVI_PLAN_READS | KVI_PLAN_OTHER; lists > 0; lists--)
-        for (unsigned i = 0; i < w->plan.holders; i++) {
+        for (unsigned i = 0; i < r->request->preflist.holders; i++) {
             kvi_slot *s;
 
-            if (w->plan.lists[i] != lists || find(w, w->plan.nodes[i]))
+            if (r->request->preflist.lists[i] != lists || find(r, r->request->preflist.nodes[i]))
                 continue;
-            s = unused(w);
-            *s = (kvi_slot){.primary.node = w->plan.nodes[i], .lists = (uint8_t)lists};
+            s = unused(r);
+            *s = (kvi_slot){.primary.node = r->request->preflist.nodes[i], .lists = (uint8_t)lists};
         }
 }
 
 /* Finds this node's place in the slots of a new write. */
-static void take_place(kvi_writer *w)
+static void take_place(kvi_replicator *r)
 {
-    uint64_t self = cluster_of(w)->self;
-    unsigned place = kvi_preflist_index(&w->plan, self), i = 0;
-    kvi_slot *mine = find(w, self);
+    uint64_t self = cluster_of(r)->self;
+    unsigned place = kvi_preflist_index(&r->request->preflist, self), i = 0;
+    kvi_slot *mine = find(r, self);
 
     if (mine) {
-        w->own = &mine->primary;
+        r->own = &mine->primary;
         return;
     }
-    while (i < w->slot_count && reachable(w, w->slots[i].primary.node))
+    while (i < r->slot_count && reachable(r, r->slots[i].primary.node))
         i++;
-    w->own = &w->slots[i < w->slot_count ? i : 0].fallback_holder;
-    w->own->node = self;
-    if (place < w->plan.count)
-        w->fallbacks_used |= UINT32_C(1) << place;
+    r->own = &r->slots[i < r->slot_count ? i : 0].fallback;
+    r->own->node = self;
+    if (place < r->request->preflist.count)
+        r->fallbacks_used |= UINT32_C(1) << place;
 }
 
-uint64_t kvi_writer_own_primary(kvi_writer *w)
+uint64_t kvi_replicator_place_own(kvi_replicator *r)
 {
-    if (!w->own) {
-        add_slots(w);
-        take_place(w);
+    if (!r->own) {
+        add_slots(r);
+        take_place(r);
     }
-    for (unsigned i = 0; i < w->slot_count; i++)
-        if (w->own == &w->slots[i].fallback_holder && w->slots[i].lists)
-            return w->slots[i].primary.node;
+    for (unsigned i = 0; i < r->slot_count; i++)
+        if (r->own == &r->slots[i].fallback && r->slots[i].lists)
+            return r->slots[i].primary.node;
     return 0;
 }
 
@@ -126,49 +100,48 @@ uint64_t kvi_writer_own_primary(kvi_writer *w)
 
 /* A node that has become a primary is no longer a fallback replica, because it would count twice.
  * It keeps the hints that it has. */
-static void settle_fallback(kvi_writer *w, kvi_slot *s)
+static void settle_fallback(kvi_replicator *r, kvi_slot *s)
 {
-    unsigned place = kvi_preflist_index(&w->plan, s->fallback_holder.node);
+    unsigned place = kvi_preflist_index(&r->request->preflist, s->fallback.node);
 
-    if (s->fallback_holder.node == 0 || w->own == &s->fallback_holder)
+    if (s->fallback.node == 0 || r->own == &s->fallback)
         return;
-    if (place >= w->plan.holders && place < w->plan.count)
-        w->fallbacks_used |= UINT32_C(1) << place;
+    if (place >= r->request->preflist.holders && place < r->request->preflist.count)
+        r->fallbacks_used |= UINT32_C(1) << place;
     else
-        s->fallback_holder = (kvi_holder){0};
+        s->fallback = (kvi_holder){0};
 }
 
 /* Moves this node's copy to its own slot if it has become a primary. */
-static void settle_own(kvi_writer *w)
+static void settle_own(kvi_replicator *r)
 {
-    kvi_slot *mine = find(w, cluster_of(w)->self);
-    kvi_holder *before = w->own;
+    kvi_slot *mine = find(r, cluster_of(r)->self);
+    kvi_holder *before = r->own;
 
     if (!mine || before == &mine->primary)
         return;
     mine->primary = *before;
-    w->own = &mine->primary;
+    r->own = &mine->primary;
     *before = (kvi_holder){0};
 }
 
-void kvi_writer_follow_ring(kvi_writer *w)
+void kvi_replicator_follow_ring(kvi_replicator *r)
 {
-    if (w->state == KVI_WRITER_WAITING || w->plan.epoch == kvi_ring_epoch(cluster_of(w)->ring) ||
-        kvi_writer_renew_preflist(w) || !w->own)
+    if (!r->own)
         return;
-    for (unsigned i = 0; i < w->slot_count; i++) {
-        kvi_slot *s = &w->slots[i];
-        unsigned place = kvi_preflist_index(&w->plan, s->primary.node);
+    for (unsigned i = 0; i < r->slot_count; i++) {
+        kvi_slot *s = &r->slots[i];
+        unsigned place = kvi_preflist_index(&r->request->preflist, s->primary.node);
 
-        s->lists = place < w->plan.holders ? w->plan.lists[place] : 0;
-        if (s->lists == 0 && !is_pinned(w, s))
+        s->lists = place < r->request->preflist.holders ? r->request->preflist.lists[place] : 0;
+        if (s->lists == 0 && !is_pinned(r, s))
             *s = (kvi_slot){0};
     }
-    add_slots(w);
-    settle_own(w);
-    w->fallbacks_used = 0;
-    for (unsigned i = 0; i < w->slot_count; i++)
-        settle_fallback(w, &w->slots[i]);
+    add_slots(r);
+    settle_own(r);
+    r->fallbacks_used = 0;
+    for (unsigned i = 0; i < r->slot_count; i++)
+        settle_fallback(r, &r->slots[i]);
 }
 
 /* --- acknowledgements ------------------------------------------------------------------------- */
@@ -176,34 +149,44 @@ void kvi_writer_follow_ring(kvi_writer *w)
 /* Counts the acknowledgements of one list. The coordinator may have been a primary when it offered
  * the write to witnesses, and no longer be one when it stores it. That copy does not count if only
  * primaries may hold the write. */
-static kvi_write_acks count_list(const kvi_writer *w, unsigned list)
+static kvi_write_acks count_list(const kvi_replicator *r, unsigned list)
 {
-    kvi_write_acks t = {.wanted = (uint8_t)wanted(w, list)};
+    kvi_write_acks t = {.wanted = (uint8_t)wanted(r, list)};
 
-    for (unsigned i = 0; i < w->slot_count; i++) {
-        const kvi_slot *s = &w->slots[i];
+    for (unsigned i = 0; i < r->slot_count; i++) {
+        const kvi_slot *s = &r->slots[i];
 
         if (!(s->lists >> list & 1))
             continue;
         if (s->primary.state == KVI_HOLDER_HELD)
             t.primaries++;
-        else if (s->fallback_holder.state == KVI_HOLDER_HELD)
+        else if (s->fallback.state == KVI_HOLDER_HELD)
             t.fallbacks++;
     }
     t.acks = (uint8_t)(t.primaries + t.fallbacks);
     return t;
 }
 
-kvi_write_acks kvi_writer_count(const kvi_writer *w)
+kvi_write_acks kvi_replicator_count(const kvi_replicator *r)
 {
-    kvi_write_acks reads = count_list(w, 0), other;
+    kvi_write_acks reads = count_list(r, 0), other;
     int more; /* acknowledgements that `other` lacks in addition */
 
-    if (w->plan.other_n == 0)
+    if (r->request->preflist.other_n == 0)
         return reads;
-    other = count_list(w, 1);
+    other = count_list(r, 1);
     more = (other.wanted - other.acks) - (reads.wanted - reads.acks);
     if (more == 0 && other.wanted != reads.wanted) /* of KV_ALL in a ring that grows or shrinks */
         return other.wanted > reads.wanted ? other : reads;
     return more > 0 || (more == 0 && other.fallbacks > reads.fallbacks) ? other : reads;
+}
+
+bool kvi_replicator_is_settled(const kvi_replicator *r)
+{
+    if (r->updating)
+        return false;
+    for (unsigned i = 0; i < r->slot_count; i++)
+        if (!kvi_slot_is_settled(&r->slots[i]))
+            return false;
+    return true;
 }

@@ -101,6 +101,11 @@ static inline void kvi_job_wake(kvi_job *job, uint64_t at_ns)
     if (at_ns < job->timer.key)
         kvi_heap_change(&job->jobs->timers, &job->timer, at_ns);
 }
+/** Runs the job now, because an effect that it requested has completed. That may free it. */
+static inline void kvi_job_run(kvi_job *job)
+{
+    job->ops->due(job);
+}
 /** Counts the job from now on, even above the limit, because it continues after its answer. */
 void kvi_job_count(kvi_job *job);
 /** Gives the job a new id. KV_ENOMEM. */

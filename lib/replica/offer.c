@@ -3,7 +3,7 @@
  * (apply.c), but only if the witness may take it. That is decided under the lock of the token,
  * between the read and the write.
  *
- * A direct offer (coordinator/write_direct.c) is refused with a promise, because a version of this
+ * A direct offer (coordinator/origin_direct.c) is refused with a promise, because a version of this
  * node that is in its way may be given up, and a copy of the offer may arrive after that.
  */
 #include "base/check.h"

@@ -1,5 +1,5 @@
 /*
- * Direct writes (coordinator/write_direct.c) in a cluster whose three nodes are all replicas: they
+ * Direct writes (coordinator/origin_direct.c) in a cluster whose three nodes are all replicas: they
  * are not forwarded, and still replace each other as if one node had coordinated them all.
  */
 #include <criterion/criterion.h>
