@@ -1,6 +1,6 @@
 /*
  * A client's write at its origin: finds a node to coordinate it, and returns the answer to the
- * client.
+ * client. The functions are in the order in which they run.
  *
  *   PARKED -> CHOOSING -> LOCAL -> CHOOSING (refused)
  *                      -> QUEUED -> FORWARDED -> CHOOSING (refused)
@@ -21,9 +21,32 @@
  *    many nodes are dead that no coordinator can succeed.
  */
 #include "coordinator/origin.h"
+
 #include "base/error.h"
 
 typedef kvi_origin_job origin;
+
+static void due(kvi_job *job);
+static void receive(kvi_job *job, uint64_t from, const kvi_wire_message *m);
+static bool run_parked(origin *o);
+static void run_choosing(origin *o);
+static void begin_local(origin *o);
+static void begin_remote(origin *o, uint64_t node);
+static void run_queued(origin *o);
+static void run_forwarded(origin *o);
+static void take(void *user, const kvi_write_outcome *answer);
+static void answer_client(origin *o, const kvi_write_outcome *outcome);
+static void end(origin *o, int err);
+
+/* What most writes never meet is at the end of the file. */
+static void refuse(origin *o, int err);
+static void try_next(origin *o, int err, kvi_slice detail);
+static void forward_instead(origin *o);
+static bool may_be_finished(const origin *o, const kvi_write_outcome *outcome);
+static void find_out(origin *o, const kvi_write_outcome *outcome);
+static void run_claiming(origin *o);
+static void take_from_finisher(origin *o, const kvi_write_outcome *outcome);
+static void give_up(origin *o);
 
 static const uint8_t legal[] = {
     [KVI_ORIGIN_PARKED] = 1u << KVI_ORIGIN_CHOOSING,
@@ -34,24 +57,16 @@ static const uint8_t legal[] = {
     [KVI_ORIGIN_CLAIMING] = 1u << KVI_ORIGIN_CHOOSING,
 };
 
-void kvi_origin_set_state(origin *o, enum kvi_origin_state to)
+static void set_state(origin *o, enum kvi_origin_state to)
 {
     KVI_ASSERT(legal[o->state] & 1u << to);
     o->state = to;
 }
 
-void kvi_origin_finish(origin *o, int err)
+static bool is_over(const origin *o)
 {
-    kvi_jobs *jobs = o->job.jobs;
-
-    kvi_origin_drop_coordinator(o);
-    kvi_origin_end_contention(o);
-    kvi_job_end(&o->job);
-    kvi_request_finish(jobs, o->request, err);
-    kvi_mem_free(jobs->mem, o);
+    return o->job.canceled || o->job.cluster->now_ns >= o->deadline_ns;
 }
-
-/* --- answers ---------------------------------------------------------------------------------- */
 
 /* Returns true if an error concerns the write itself. KV_ECONFLICT does not: 9eb56f1 refuses to
  * write over a stamp that is ahead of its own clock. */
@@ -69,23 +84,213 @@ static void take_detail(origin *o, kvi_slice detail)
     o->request->detail[len] = 0;
 }
 
-void kvi_origin_try_next(origin *o, int err, kvi_slice detail)
+/* Drops all state that belongs to the current coordinator. */
+static void drop_coordinator(origin *o)
 {
-    uint64_t node = o->state == KVI_ORIGIN_LOCAL ? o->job.cluster->self : o->to.node;
-
-    kvi_origin_drop_coordinator(o);
-    if (o->tried_count == KVI_RING_LIST_MAX)
-        o->tried_count = 0;
-    o->tried[o->tried_count++] = node;
-    o->refusal = err;
-    take_detail(o, detail);
-    o->request->acks = o->request->primaries = o->request->fallbacks = o->request->reached = 0;
-    o->writer = NULL;
-    kvi_origin_set_state(o, KVI_ORIGIN_CHOOSING);
-    kvi_job_wake(&o->job, o->job.cluster->now_ns);
+    if (o->finishes)
+        kvi_writer_detach(o->finishes);
+    o->finishes = NULL;
+    kvi_route_close(&o->to);
+    kvi_route_close(&o->finisher);
+    kvi_list_remove(&o->numbered);
+    o->write = (kvi_wire_write_id){0};
+    o->witness_count = o->finishers = 0;
+    o->finish_ns = o->finish_pause_ns = 0;
+    o->kept = false;
 }
 
-void kvi_origin_ended(origin *o, const kvi_write_outcome *outcome)
+/* --- the job ---------------------------------------------------------------------------------- */
+
+static const kvi_job_ops origin_ops = {due, receive};
+
+int kvi_origin_begin(kvi_coordinator *c, kvi_request *request)
+{
+    origin *o = kvi_mem_zalloc(c->jobs.mem, 1, sizeof *o);
+    int err;
+
+    if (!o)
+        return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a write");
+    o->request = request;
+    kvi_list_init(&o->numbered);
+    o->deadline_ns = c->jobs.cluster->now_ns + kvi_min_u64(request->timeout_ns, KVI_NEVER / 2);
+    err = kvi_job_begin(&c->jobs, &o->job, &origin_ops, true);
+    if (err) {
+        kvi_mem_free(c->jobs.mem, o);
+        return err;
+    }
+    request->state = &o->job;
+    return KV_OK;
+}
+
+static void due(kvi_job *job)
+{
+    origin *o = KVI_CONTAINER_OF(job, origin, job);
+
+    if (is_over(o)) {
+        give_up(o);
+        return;
+    }
+    kvi_job_wake(job, o->deadline_ns);
+    if (o->state == KVI_ORIGIN_PARKED && !run_parked(o))
+        return;
+    if (o->state == KVI_ORIGIN_CHOOSING)
+        run_choosing(o);
+    else if (o->state == KVI_ORIGIN_QUEUED)
+        run_queued(o);
+    else if (o->state == KVI_ORIGIN_FORWARDED)
+        run_forwarded(o);
+    else if (o->state == KVI_ORIGIN_CLAIMING)
+        run_claiming(o);
+}
+
+static void receive(kvi_job *job, uint64_t from, const kvi_wire_message *m)
+{
+    if (m->kind == KVI_WIRE_CLAIM_ANSWER)
+        kvi_origin_claimed(KVI_CONTAINER_OF(job, origin, job), from, &m->u.claim_answer);
+}
+
+/* --- 1. choose a coordinator ------------------------------------------------------------------ */
+
+static bool run_parked(origin *o)
+{
+    const kvi_cluster *cluster = o->job.cluster;
+
+    if (!cluster->ring || kvi_ring_stage(cluster->ring) != KVI_RING_SERVING) {
+        cluster->want_serving(cluster->user);
+        return false;
+    }
+    set_state(o, KVI_ORIGIN_CHOOSING);
+    return true;
+}
+
+static void run_choosing(origin *o)
+{
+    kvi_preflist plan;
+    uint64_t node = 0;
+    int err = kvi_origin_choose(o, &plan, &node);
+
+    if (err) {
+        end(o, err);
+    } else if (node == 0) { /* try all nodes again, until enough are reachable or the timeout
+                               passes */
+        o->tried_count = 0;
+        kvi_job_wake(&o->job, o->job.cluster->now_ns + KVI_REQUEST_POLL_NS);
+    } else if (kvi_origin_go_direct(o, &plan, node)) {
+        begin_local(o);
+    } else if (kvi_origin_choose_witnesses(o, &plan, node)) {
+        if (node == o->job.cluster->self)
+            begin_local(o);
+        else
+            begin_remote(o, node);
+    }
+}
+
+/* --- 2. give it the write --------------------------------------------------------------------- */
+
+static void begin_local(origin *o)
+{
+    kvi_wire_forward message;
+    kvi_write_ask ask = {.kind =
+                             o->way == KVI_ORIGIN_DIRECT ? KVI_WRITE_DIRECT : KVI_WRITE_ORDINARY,
+                         .message = &message,
+                         .on_outcome = take,
+                         .user = o};
+    int err;
+
+    set_state(o, KVI_ORIGIN_LOCAL);
+    kvi_origin_fill_forward(o, &message);
+    kvi_origin_add_witnesses(o, &message);
+    err = kvi_writer_begin(kvi_coordinator_of(&o->job), &ask, &o->writer);
+    if (err)
+        refuse(o, err);
+}
+
+static void begin_remote(origin *o, uint64_t node)
+{
+    o->to = (kvi_route){.node = node, .known_peer = kvi_jobs_peer_of(o->job.jobs, node)};
+    if (!o->to.known_peer) {
+        end(o, kvi_error_set(KV_ENOMEM, "cannot allocate memory for the state of a node"));
+        return;
+    }
+    kvi_jobs_peer_tried(o->job.jobs, node);
+    set_state(o, KVI_ORIGIN_QUEUED);
+    run_queued(o);
+}
+
+static void run_queued(origin *o)
+{
+    int err = kvi_origin_forward(o);
+
+    if (!err) {
+        set_state(o, KVI_ORIGIN_FORWARDED);
+        run_forwarded(o);
+    } else if (err == KV_EUNAVAILABLE) { /* nothing was sent, so this is not a refusal */
+        drop_coordinator(o);
+        set_state(o, KVI_ORIGIN_CHOOSING);
+        kvi_job_wake(&o->job, o->job.cluster->now_ns);
+    } else if (err != KVI_AGAIN) {
+        refuse(o, err);
+    }
+}
+
+static void run_forwarded(origin *o)
+{
+    if (o->witness_count > 0 && kvi_origin_must_claim(o)) {
+        set_state(o, KVI_ORIGIN_CLAIMING);
+        run_claiming(o);
+    } else if (kvi_origin_is_lost(o, o->to.node, o->to.session_id, &o->to.lost_ns)) {
+        end(o, kvi_error_set(KV_EUNCERTAIN, "the node that coordinates the write was restarted, "
+                                            "or can no longer be reached"));
+    } else {
+        kvi_origin_resend(o);
+    }
+}
+
+/* --- 3. pass its answer to the client --------------------------------------------------------- */
+
+void kvi_origin_receive(kvi_job *job, uint64_t from, uint64_t from_session_id,
+                        const kvi_wire_forward_answer *answer)
+{
+    origin *o = KVI_CONTAINER_OF(job, origin, job);
+    bool finishes = o->finisher.node == from && o->finisher.seq == answer->seq;
+    const kvi_route *route = finishes ? &o->finisher : &o->to;
+    uint64_t now_ns = o->job.cluster->now_ns;
+
+    KVI_ASSERT(route->node == from && route->seq == answer->seq);
+    if (from_session_id != route->session_id)
+        return;
+    kvi_jobs_peer_answered(o->job.jobs, from);
+    if (!finishes && o->sends == 1)
+        kvi_latency_took(&route->known_peer->forwarding, now_ns - o->sent_ns);
+    if (finishes)
+        take_from_finisher(o, answer);
+    else if (may_be_finished(o, answer))
+        find_out(o, answer);
+    else
+        take(o, answer);
+}
+
+/* Takes the outcome from the coordinator, which may be this node. */
+static void take(void *user, const kvi_write_outcome *answer)
+{
+    origin *o = user;
+    kvi_write_outcome mine = *answer;
+    const kvi_write_outcome *outcome = &mine;
+    bool again;
+
+    if (mine.err == KV_ECANCELED && !o->job.canceled) /* canceled by the coordinator, which is
+                                                         closing */
+        mine.err = KV_EUNAVAILABLE;
+    again = outcome->err && outcome->definitive && !is_over(o);
+    if (again && o->way == KVI_ORIGIN_DIRECT)
+        forward_instead(o);
+    else if (again && !is_verdict(outcome->err) && o->tried_count < KVI_RING_LIST_MAX)
+        try_next(o, outcome->err, outcome->detail);
+    else
+        answer_client(o, outcome);
+}
+
+static void answer_client(origin *o, const kvi_write_outcome *outcome)
 {
     kvi_request *r = o->request;
     int err = outcome->err;
@@ -108,48 +313,61 @@ void kvi_origin_ended(origin *o, const kvi_write_outcome *outcome)
     } else if (err) {
         kvi_error_note("%s", r->detail);
     }
-    kvi_origin_finish(o, err);
+    end(o, err);
 }
 
-static bool is_over(const origin *o)
+static void end(origin *o, int err)
 {
-    return o->job.canceled || o->job.cluster->now_ns >= o->deadline_ns;
+    kvi_jobs *jobs = o->job.jobs;
+
+    drop_coordinator(o);
+    kvi_origin_end_contention(o);
+    kvi_job_end(&o->job);
+    kvi_request_finish(jobs, o->request, err);
+    kvi_mem_free(jobs->mem, o);
 }
 
-static void run_choosing(origin *o);
+/* --- if the coordinator refuses --------------------------------------------------------------- */
+
+/* Handles a refusal by this node, with err and this thread's detail. */
+static void refuse(origin *o, int err)
+{
+    kvi_write_outcome outcome = {0};
+
+    outcome.err = err;
+    outcome.definitive = true;
+    outcome.detail = kvi_slice_of(kvi_error_detail(), strlen(kvi_error_detail()));
+    take(o, &outcome);
+}
+
+/* Gives the write to another node, because the coordinator has done nothing and never will. */
+static void try_next(origin *o, int err, kvi_slice detail)
+{
+    uint64_t node = o->state == KVI_ORIGIN_LOCAL ? o->job.cluster->self : o->to.node;
+
+    drop_coordinator(o);
+    if (o->tried_count == KVI_RING_LIST_MAX)
+        o->tried_count = 0;
+    o->tried[o->tried_count++] = node;
+    o->refusal = err;
+    take_detail(o, detail);
+    o->request->acks = o->request->primaries = o->request->fallbacks = o->request->reached = 0;
+    o->writer = NULL;
+    set_state(o, KVI_ORIGIN_CHOOSING);
+    kvi_job_wake(&o->job, o->job.cluster->now_ns);
+}
 
 /* Chooses again at once, so that the write stays ahead of those that begin in this step. */
 static void forward_instead(origin *o)
 {
-    kvi_origin_drop_coordinator(o);
+    drop_coordinator(o);
     kvi_origin_end_direct(o);
     o->writer = NULL;
-    kvi_origin_set_state(o, KVI_ORIGIN_CHOOSING);
+    set_state(o, KVI_ORIGIN_CHOOSING);
     run_choosing(o);
 }
 
-static void take(origin *o, const kvi_write_outcome *answer)
-{
-    kvi_write_outcome mine = *answer;
-    const kvi_write_outcome *outcome = &mine;
-    bool again;
-
-    if (mine.err == KV_ECANCELED && !o->job.canceled) /* canceled by the coordinator, which is
-                                                         closing */
-        mine.err = KV_EUNAVAILABLE;
-    again = outcome->err && outcome->definitive && !is_over(o);
-    if (again && o->way == KVI_ORIGIN_DIRECT)
-        forward_instead(o);
-    else if (again && !is_verdict(outcome->err) && o->tried_count < KVI_RING_LIST_MAX)
-        kvi_origin_try_next(o, outcome->err, outcome->detail);
-    else
-        kvi_origin_ended(o, outcome);
-}
-
-static void told(void *user, const kvi_write_outcome *outcome)
-{
-    take(user, outcome);
-}
+/* --- if it is slow or has failed -------------------------------------------------------------- */
 
 /* Returns true if the coordinator does not know whether w replicas hold the write, and there is
  * time left to finish it. */
@@ -171,223 +389,47 @@ static void find_out(origin *o, const kvi_write_outcome *outcome)
     r->reached = outcome->durability;
     kvi_route_close(&o->to);
     if (o->state == KVI_ORIGIN_FORWARDED) {
-        kvi_origin_set_state(o, KVI_ORIGIN_CLAIMING);
+        set_state(o, KVI_ORIGIN_CLAIMING);
         o->claim_ns = o->job.cluster->now_ns;
     }
     kvi_job_wake(&o->job, o->job.cluster->now_ns);
 }
 
-void kvi_origin_receive(kvi_job *job, uint64_t from, uint64_t from_session_id,
-                        const kvi_wire_forward_answer *answer)
+static void finished_here(void *user, const kvi_write_outcome *outcome)
 {
-    origin *o = KVI_CONTAINER_OF(job, origin, job);
-    bool finishes = o->finisher.node == from && o->finisher.seq == answer->seq;
-    const kvi_route *route = finishes ? &o->finisher : &o->to;
-    uint64_t now_ns = o->job.cluster->now_ns;
+    origin *o = user;
 
-    KVI_ASSERT(route->node == from && route->seq == answer->seq);
-    if (from_session_id != route->session_id)
-        return;
-    kvi_jobs_peer_answered(o->job.jobs, from);
-    if (!finishes && o->sends == 1)
-        kvi_latency_took(&route->known_peer->forwarding, now_ns - o->sent_ns);
-    if (finishes)
-        kvi_origin_finished(o, answer);
-    else if (may_be_finished(o, answer))
-        find_out(o, answer);
+    o->finishes = NULL;
+    take_from_finisher(o, outcome);
+}
+
+static void run_claiming(origin *o)
+{
+    static const char why[] =
+        "the node that coordinates the write did not answer, and nothing was written";
+
+    switch (kvi_origin_claim(o, finished_here)) {
+    case KVI_CLAIM_OPEN:
+        break;
+    case KVI_CLAIM_BARRED:
+        o->job.jobs->stats.forwards_moved++;
+        try_next(o, KV_EUNAVAILABLE, kvi_slice_of(why, sizeof why - 1));
+        break;
+    case KVI_CLAIM_HOPELESS:
+        end(o, kvi_error_set(KV_EUNCERTAIN, "the node that coordinates the write and one that may "
+                                            "have taken it over can no longer be reached"));
+        break;
+    }
+}
+
+/* Takes the outcome from the witness that was asked to finish the write. */
+static void take_from_finisher(origin *o, const kvi_write_outcome *outcome)
+{
+    kvi_route_close(&o->finisher);
+    if (outcome->err && outcome->definitive)
+        kvi_origin_finish_later(o);
     else
-        take(o, answer);
-}
-
-void kvi_origin_refuse(origin *o, int err)
-{
-    kvi_write_outcome outcome = {0};
-
-    outcome.err = err;
-    outcome.definitive = true;
-    outcome.detail = kvi_slice_of(kvi_error_detail(), strlen(kvi_error_detail()));
-    take(o, &outcome);
-}
-
-/* --- choosing --------------------------------------------------------------------------------- */
-
-static bool was_tried(const origin *o, uint64_t node)
-{
-    for (unsigned i = 0; i < o->tried_count; i++)
-        if (o->tried[i] == node)
-            return true;
-    return false;
-}
-
-/* Finds the preference list of the write. A batch uses that of its first key. */
-static int place(const origin *o, kvi_preflist *plan)
-{
-    const kvi_cluster *cluster = o->job.cluster;
-    const kvi_request *r = o->request;
-    uint32_t space = r->space;
-    kvi_slice key = r->key;
-    int err;
-
-    if (r->call == KVI_REQUEST_BATCH) {
-        kvi_wire_items_iter it;
-        kvi_wire_op op = {0};
-
-        kvi_wire_items_begin(&it, r->items);
-        if (!kvi_wire_ops_next(&it, &op))
-            return kvi_error_set(KV_EINVAL, "a batch has no writes");
-        space = op.space;
-        key = op.key;
-    }
-    err = kvi_preflist_init(cluster, space, r->r, r->w, plan);
-    if (!err)
-        kvi_preflist_fill(cluster, kvi_ring_token(cluster->ring, key), plan);
-    return err;
-}
-
-/* Returns true if a key is deleted without a context, so that r replicas are read first. */
-static bool reads_first(const origin *o)
-{
-    const kvi_request *r = o->request;
-    const kvi_ring *ring = o->job.cluster->ring;
-    kvi_wire_op op = {.op = r->call == KVI_REQUEST_DELETE ? KVI_WIRE_DELETE : KVI_WIRE_PUT,
-                      .space = r->space};
-    kvi_wire_items_iter it;
-
-    if (r->call == KVI_REQUEST_BATCH) {
-        kvi_wire_items_begin(&it, r->items);
-        while (kvi_wire_ops_next(&it, &op) && op.op != KVI_WIRE_DELETE)
-            ;
-    }
-    return op.op == KVI_WIRE_DELETE && r->context.len == 0 && kvi_ring_space_of(ring, op.space) &&
-           kvi_ring_space_of(ring, op.space)->policy.conflict != KV_LAST_WRITE_WINS;
-}
-
-/* Returns KV_EUNAVAILABLE if too few nodes are alive for any coordinator to succeed. */
-static int check_living(const origin *o, const kvi_preflist *plan)
-{
-    const kvi_cluster *cluster = o->job.cluster;
-    kvi_preflist holders = *plan;
-    unsigned dead = 0;
-
-    for (unsigned i = 0; i < plan->n; i++)
-        dead += kvi_node_dead(cluster, plan->nodes[i]);
-    if (dead == 0)
-        return KV_OK;
-    if (o->refusal && plan->r <= plan->n && plan->n - dead < plan->r && reads_first(o))
-        return kvi_preflist_unavailable_error(cluster, plan, "r", plan->r);
-    kvi_preflist_add_fallbacks(cluster, &holders);
-    return kvi_preflist_check_reachable(cluster, &holders, o->request->flags);
-}
-
-/* Returns the first node that may coordinate the write; 0: none is left. A node whose session id is
- * unknown counts as unreachable, because the message must name the session. */
-static uint64_t choose_from(const origin *o, const kvi_preflist *plan, bool all)
-{
-    const kvi_cluster *cluster = o->job.cluster;
-    bool primaries_only = o->request->flags & KV_PRIMARIES_ONLY;
-    unsigned count = primaries_only ? plan->n : plan->count;
-
-    for (unsigned i = kvi_preflist_next_reachable(cluster, plan, 0); i < count;
-         i = kvi_preflist_next_reachable(cluster, plan, i + 1)) {
-        uint64_t node = plan->nodes[i];
-
-        if (was_tried(o, node) || (!all && kvi_jobs_peer_is_avoided(o->job.jobs, node)))
-            continue;
-        if (node == cluster->self || cluster->session_id_of(cluster->user, node) != 0)
-            return node;
-    }
-    return 0;
-}
-
-/* Returns the node to coordinate the write. Nodes that have lost a write of this one come last. */
-static uint64_t choose(const origin *o, const kvi_preflist *plan)
-{
-    uint64_t node = choose_from(o, plan, false);
-
-    return node ? node : choose_from(o, plan, true);
-}
-
-static void begin_local(origin *o)
-{
-    kvi_wire_forward message;
-    kvi_write_ask ask = {.kind =
-                             o->way == KVI_ORIGIN_DIRECT ? KVI_WRITE_DIRECT : KVI_WRITE_ORDINARY,
-                         .message = &message,
-                         .on_outcome = told,
-                         .user = o};
-    int err;
-
-    kvi_origin_set_state(o, KVI_ORIGIN_LOCAL);
-    kvi_origin_fill_forward(o, &message);
-    kvi_origin_add_witnesses(o, &message);
-    err = kvi_writer_begin(kvi_coordinator_of(&o->job), &ask, &o->writer);
-    if (err)
-        kvi_origin_refuse(o, err);
-}
-
-static void begin_remote(origin *o, uint64_t node)
-{
-    o->to = (kvi_route){.node = node, .known_peer = kvi_jobs_peer_of(o->job.jobs, node)};
-    if (!o->to.known_peer) {
-        kvi_origin_finish(
-            o, kvi_error_set(KV_ENOMEM, "cannot allocate memory for the state of a node"));
-        return;
-    }
-    kvi_jobs_peer_tried(o->job.jobs, node);
-    kvi_origin_set_state(o, KVI_ORIGIN_QUEUED);
-    kvi_origin_run_queued(o);
-}
-
-/* Returns true if the write was refused before, and a further refusal might arrive after the
- * timeout. */
-static bool is_late(const origin *o)
-{
-    uint64_t margin_ns = kvi_request_margin(o->request->timeout_ns);
-
-    return o->refusal && o->job.cluster->now_ns + margin_ns >= o->deadline_ns;
-}
-
-static void run_choosing(origin *o)
-{
-    kvi_preflist plan;
-    uint64_t node;
-    int err = place(o, &plan);
-
-    node = err || is_late(o) ? 0 : choose(o, &plan);
-    if (!err && (node == 0 || o->refusal == KV_EUNAVAILABLE))
-        err = check_living(o, &plan);
-    if (err) {
-        kvi_origin_finish(o, err);
-        return;
-    }
-    if (node == 0 && o->refusal && o->refusal != KV_EUNAVAILABLE) {
-        kvi_origin_finish(o, kvi_error_set(o->refusal, "%s", o->request->detail));
-    } else if (node == 0) { /* try all nodes again, until enough are reachable or the timeout
-                               passes */
-        o->tried_count = 0;
-        kvi_job_wake(&o->job, o->job.cluster->now_ns + KVI_REQUEST_POLL_NS);
-    } else if (kvi_origin_go_direct(o, &plan, node)) {
-        begin_local(o);
-    } else if (kvi_origin_choose_witnesses(o, &plan, node)) {
-        if (node == o->job.cluster->self)
-            begin_local(o);
-        else
-            begin_remote(o, node);
-    }
-}
-
-/* --- the job ---------------------------------------------------------------------------------- */
-
-static bool run_parked(origin *o)
-{
-    const kvi_cluster *cluster = o->job.cluster;
-
-    if (!cluster->ring || kvi_ring_stage(cluster->ring) != KVI_RING_SERVING) {
-        cluster->want_serving(cluster->user);
-        return false;
-    }
-    kvi_origin_set_state(o, KVI_ORIGIN_CHOOSING);
-    return true;
+        answer_client(o, outcome);
 }
 
 /* Ends a write that was canceled or has timed out. */
@@ -396,69 +438,18 @@ static void give_up(origin *o)
     int err = o->job.canceled ? KV_ECANCELED : KV_EUNAVAILABLE;
 
     if (o->state == KVI_ORIGIN_FORWARDED || o->state == KVI_ORIGIN_CLAIMING)
-        kvi_origin_finish(
-            o,
+        end(o,
             kvi_error_set(
                 KV_EUNCERTAIN,
                 "the write was sent to the node that coordinates it, but no answer has arrived"));
     else if (o->state == KVI_ORIGIN_PARKED && !o->job.canceled)
-        kvi_origin_finish(
-            o, kvi_error_set(err, "the cluster does not serve yet: %s", o->job.cluster->why));
+        end(o, kvi_error_set(err, "the cluster does not serve yet: %s", o->job.cluster->why));
     else if (o->state != KVI_ORIGIN_LOCAL && o->refusal && !o->job.canceled)
-        kvi_origin_finish(o, kvi_error_set(o->refusal, "%s", o->request->detail));
+        end(o, kvi_error_set(o->refusal, "%s", o->request->detail));
     else if (o->state != KVI_ORIGIN_LOCAL)
-        kvi_origin_finish(
-            o, kvi_error_set(err, "no node that can coordinate the write can be reached"));
+        end(o, kvi_error_set(err, "no node that can coordinate the write can be reached"));
     else if (o->job.canceled) { /* after a timeout, the writer ends by itself */
         o->writer->canceled = true;
         kvi_job_wake(o->writer, o->job.cluster->now_ns);
     }
-}
-
-static void due(kvi_job *job)
-{
-    origin *o = KVI_CONTAINER_OF(job, origin, job);
-
-    if (is_over(o)) {
-        give_up(o);
-        return;
-    }
-    kvi_job_wake(job, o->deadline_ns);
-    if (o->state == KVI_ORIGIN_PARKED && !run_parked(o))
-        return;
-    if (o->state == KVI_ORIGIN_CHOOSING)
-        run_choosing(o);
-    else if (o->state == KVI_ORIGIN_QUEUED)
-        kvi_origin_run_queued(o);
-    else if (o->state == KVI_ORIGIN_FORWARDED)
-        kvi_origin_run_forwarded(o);
-    else if (o->state == KVI_ORIGIN_CLAIMING)
-        kvi_origin_run_claiming(o);
-}
-
-static void receive(kvi_job *job, uint64_t from, const kvi_wire_message *m)
-{
-    if (m->kind == KVI_WIRE_CLAIM_ANSWER)
-        kvi_origin_claimed(KVI_CONTAINER_OF(job, origin, job), from, &m->u.claim_answer);
-}
-
-static const kvi_job_ops origin_ops = {due, receive};
-
-int kvi_origin_begin(kvi_coordinator *c, kvi_request *request)
-{
-    origin *o = kvi_mem_zalloc(c->jobs.mem, 1, sizeof *o);
-    int err;
-
-    if (!o)
-        return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a write");
-    o->request = request;
-    kvi_list_init(&o->numbered);
-    o->deadline_ns = c->jobs.cluster->now_ns + kvi_min_u64(request->timeout_ns, KVI_NEVER / 2);
-    err = kvi_job_begin(&c->jobs, &o->job, &origin_ops, true);
-    if (err) {
-        kvi_mem_free(c->jobs.mem, o);
-        return err;
-    }
-    request->state = &o->job;
-    return KV_OK;
 }

@@ -1,10 +1,12 @@
 /*
  * A client's write at its origin, the node where the client is. Shared by the origin*.c files.
  *
- *   origin.c            the states, the choice of a coordinator, the answer
- *   origin_direct.c     decides whether this node coordinates the write, not the first primary
+ *   origin.c            the way of the write, from top to bottom. Only it changes the state
+ *   origin_choice.c     chooses the node that coordinates the write
+ *   origin_direct.c     decides whether this node does that in place of the first primary
+ *   origin_witnesses.c  chooses the witnesses
  *   origin_forward.c    sends the write to another node that coordinates it
- *   origin_witnesses.c  asks the write's witnesses if the coordinator is slow or has failed
+ *   origin_claim.c      asks the witnesses if that node is slow or has failed
  */
 #ifndef KVI_COORDINATOR_ORIGIN_H
 #define KVI_COORDINATOR_ORIGIN_H
@@ -13,6 +15,10 @@
 
 /* A node that is unreachable for this time is not expected to answer. */
 #define KVI_ORIGIN_LOST_NS (50 * KVI_MS_NS)
+
+/* Bounds of the wait for a coordinator, before the witnesses are asked. */
+#define KVI_ORIGIN_HEDGE_MIN_NS (20 * KVI_MS_NS)
+#define KVI_ORIGIN_HEDGE_MAX_NS (250 * KVI_MS_NS)
 
 enum kvi_origin_state {
     KVI_ORIGIN_PARKED,
@@ -59,7 +65,7 @@ typedef struct kvi_origin_job {
     unsigned sends;
     uint64_t sent_ns, resend_ns, pause_ns;
 
-    /* Set if there are witnesses (origin_witnesses.c): */
+    /* Set if there are witnesses: */
     kvi_origin_witness witnesses[KVI_WIRE_WITNESSES];
     unsigned witness_count;
     uint64_t meet_ns; /* until when a client waits for its first witness; 0: it has not waited */
@@ -75,17 +81,11 @@ typedef struct kvi_origin_job {
                                  longer would never be finished */
 } kvi_origin_job;
 
-/* origin.c */
+/* origin_choice.c */
 
-void kvi_origin_set_state(kvi_origin_job *o, enum kvi_origin_state to);
-void kvi_origin_finish(kvi_origin_job *o, int err);
-/** Ends the write with this outcome. */
-void kvi_origin_ended(kvi_origin_job *o, const kvi_write_outcome *outcome);
-/** Gives the write to another node, because the coordinator has done nothing and never will. */
-void kvi_origin_try_next(kvi_origin_job *o, int err, kvi_slice detail);
-/** Handles a refusal by this node, with err and this thread's detail: ends the write, or gives it
- *  to another node. */
-void kvi_origin_refuse(kvi_origin_job *o, int err);
+/** Finds the preference list and the coordinator. *node 0: none can be asked at the moment. After
+ *  an error the write is to end with it. */
+int kvi_origin_choose(const kvi_origin_job *o, kvi_preflist *plan, uint64_t *node) KVI_NODISCARD;
 
 /* origin_direct.c */
 
@@ -101,8 +101,11 @@ void kvi_origin_end_contention(kvi_origin_job *o);
 
 /** Fills in the message of the write, except seq and witnesses. */
 void kvi_origin_fill_forward(const kvi_origin_job *o, kvi_wire_forward *f);
-void kvi_origin_run_queued(kvi_origin_job *o);
-void kvi_origin_run_forwarded(kvi_origin_job *o);
+/** Sends the write to o->to. KVI_AGAIN: no sequence number is free, and the job is woken later.
+ *  KV_EUNAVAILABLE, without a detail: the node cannot be reached. KV_ENOMEM. */
+int kvi_origin_forward(kvi_origin_job *o) KVI_NODISCARD;
+/** Sends the write again if that is due, and has the job woken for the next time. */
+void kvi_origin_resend(kvi_origin_job *o);
 /** Assigns a sequence number for the node of a route. KVI_AGAIN: too many are in use there.
  *  KV_ENOMEM. */
 int kvi_route_open(kvi_origin_job *o, kvi_route *route) KVI_NODISCARD;
@@ -123,14 +126,25 @@ bool kvi_origin_choose_witnesses(kvi_origin_job *o, const kvi_preflist *plan, ui
     KVI_NODISCARD;
 /** Adds the write's witnesses to the message for its coordinator. */
 void kvi_origin_add_witnesses(kvi_origin_job *o, kvi_wire_forward *f);
+/** Returns the name of the write for its witnesses. */
+kvi_wire_write_id kvi_origin_write_id(const kvi_origin_job *o);
+
+/* origin_claim.c */
+
+enum kvi_claim_result {
+    KVI_CLAIM_OPEN,    /* the job is woken later */
+    KVI_CLAIM_BARRED,  /* all witnesses have promised never to take the write */
+    KVI_CLAIM_HOPELESS /* no node that may know the outcome can be reached */
+};
+
 /** FORWARDED: returns true if it is time to ask the witnesses. */
 bool kvi_origin_must_claim(kvi_origin_job *o);
-/** CLAIMING: does the work that is due. */
-void kvi_origin_run_claiming(kvi_origin_job *o);
+/** CLAIMING: asks the witnesses, and has one that has taken the write finish it. If that is this
+ *  node, finished_here gets o and the outcome. */
+enum kvi_claim_result kvi_origin_claim(kvi_origin_job *o, kvi_write_outcome_fn *finished_here)
+    KVI_NODISCARD;
 void kvi_origin_claimed(kvi_origin_job *o, uint64_t from, const kvi_wire_claim_answer *answer);
-/** Takes the outcome from the witness that was asked to finish the write. */
-void kvi_origin_finished(kvi_origin_job *o, const kvi_write_outcome *outcome);
-/** Drops all state that belongs to the current coordinator. */
-void kvi_origin_drop_coordinator(kvi_origin_job *o);
+/** Asks a witness again later, because one cannot finish the write now, although it exists. */
+void kvi_origin_finish_later(kvi_origin_job *o);
 
 #endif

@@ -2,7 +2,6 @@
  * Sends a client's write to the node that coordinates it; see origin.h. Repeats the message to the
  * same session of that node until the node answers.
  */
-#include "base/error.h"
 #include "coordinator/origin.h"
 
 #define ORIGIN_QUEUE_NS KVI_MS_NS /* pause between checks for a free sequence number */
@@ -87,37 +86,26 @@ void kvi_route_close(kvi_route *route)
     route->seq = 0;
 }
 
-/* --- states --------------------------------------------------------------------------------- */
+/* --- sending -------------------------------------------------------------------------------- */
 
-void kvi_origin_run_queued(origin *o)
+int kvi_origin_forward(origin *o)
 {
-    kvi_jobs *jobs = o->job.jobs;
+    const kvi_cluster *cluster = o->job.cluster;
     int err;
 
-    o->to.session_id = jobs->cluster->session_id_of(jobs->cluster->user, o->to.node);
-    if (o->to.session_id == 0 ||
-        !kvi_node_reachable(jobs->cluster, o->to.node)) { /* nothing was sent, so this is not a
-                                                          refusal */
-        kvi_origin_drop_coordinator(o);
-        kvi_origin_set_state(o, KVI_ORIGIN_CHOOSING);
-        kvi_job_wake(&o->job, jobs->cluster->now_ns);
-        return;
-    }
+    o->to.session_id = cluster->session_id_of(cluster->user, o->to.node);
+    if (o->to.session_id == 0 || !kvi_node_reachable(cluster, o->to.node))
+        return KV_EUNAVAILABLE;
     err = kvi_route_open(o, &o->to);
-    if (err == KVI_AGAIN) {
-        kvi_job_wake(&o->job, jobs->cluster->now_ns + ORIGIN_QUEUE_NS);
-        return;
-    }
-    if (err) {
-        kvi_origin_refuse(o, err);
-        return;
-    }
+    if (err == KVI_AGAIN)
+        kvi_job_wake(&o->job, cluster->now_ns + ORIGIN_QUEUE_NS);
+    if (err)
+        return err;
     o->sends = 0;
-    o->sent_ns = jobs->cluster->now_ns;
-    jobs->stats.forwards++;
-    kvi_origin_set_state(o, KVI_ORIGIN_FORWARDED);
+    o->sent_ns = cluster->now_ns;
+    o->job.jobs->stats.forwards++;
     send(o);
-    kvi_origin_run_forwarded(o);
+    return KV_OK;
 }
 
 bool kvi_origin_is_lost(const origin *o, uint64_t node, uint64_t session_id, uint64_t *lost_ns)
@@ -143,23 +131,10 @@ uint64_t kvi_origin_after_transit(const origin *o, uint64_t pause_ns)
                                  pause_ns + 2 * (cluster->now_ns - o->sent_ns));
 }
 
-void kvi_origin_run_forwarded(origin *o)
+void kvi_origin_resend(origin *o)
 {
     kvi_jobs *jobs = o->job.jobs;
 
-    if (o->witness_count > 0 && kvi_origin_must_claim(o)) {
-        kvi_origin_set_state(o, KVI_ORIGIN_CLAIMING);
-        kvi_origin_run_claiming(o);
-        return;
-    }
-    if (kvi_origin_is_lost(o, o->to.node, o->to.session_id, &o->to.lost_ns)) {
-        kvi_origin_finish(
-            o,
-            kvi_error_set(
-                KV_EUNCERTAIN,
-                "the node that coordinates the write was restarted, or can no longer be reached"));
-        return;
-    }
     if (jobs->cluster->now_ns >= o->resend_ns) {
         if (jobs->cluster->in_transit(jobs->cluster->user, o->to.node, o->to.seq))
             o->resend_ns = kvi_origin_after_transit(o, o->pause_ns);

@@ -7,6 +7,8 @@
 #include "base/error.h"
 #include "replica/key.h"
 
+static void step(kvi_reader *r);
+
 static const uint8_t legal[] = {
     [KVI_READER_WAITING] = 1u << KVI_READER_ASKING | 1u << KVI_READER_ENDING,
     [KVI_READER_ASKING] =
@@ -15,7 +17,7 @@ static const uint8_t legal[] = {
     [KVI_READER_ENDING] = 0,
 };
 
-void kvi_reader_set_state(kvi_reader *r, enum kvi_reader_state to)
+static void set_state(kvi_reader *r, enum kvi_reader_state to)
 {
     KVI_ASSERT(legal[r->state] & 1u << to);
     r->state = to;
@@ -42,7 +44,7 @@ static void tell(kvi_reader *r, const kvi_read_result *result)
 static void fail(kvi_reader *r, int err)
 {
     tell(r, &(kvi_read_result){.err = err});
-    kvi_reader_set_state(r, KVI_READER_ENDING);
+    set_state(r, KVI_READER_ENDING);
 }
 
 /* Returns true if the digest is that of a received object. Otherwise the replica's version is
@@ -129,7 +131,7 @@ static void end_well(kvi_reader *r)
     }
     tell(r, &result);
     kvi_object_deinit(&merged);
-    kvi_reader_set_state(r, repair ? KVI_READER_REPAIRING : KVI_READER_ENDING);
+    set_state(r, repair ? KVI_READER_REPAIRING : KVI_READER_ENDING);
 }
 
 /* --- answers ---------------------------------------------------------------------------------- */
@@ -180,7 +182,7 @@ static void own_read(kvi_store_read *read)
         else
             take_object(r, p);
     }
-    kvi_reader_step(r);
+    step(r);
 }
 
 static void take_answer(kvi_reader *r, kvi_read_replica *p, const kvi_wire_read_answer *a)
@@ -217,7 +219,7 @@ static void receive(kvi_job *job, uint64_t from, const kvi_wire_message *m)
         for (unsigned i = 0; i < r->plan.count; i++)
             if (r->replicas[i].node == from && r->replicas[i].state == KVI_REPLICA_ASKED)
                 take_answer(r, &r->replicas[i], &m->u.read_answer);
-    kvi_reader_step(r);
+    step(r);
 }
 
 /* --- requests --------------------------------------------------------------------------------- */
@@ -478,7 +480,7 @@ static void run_waiting(kvi_reader *r)
         r->replicas[i].primary = i < r->plan.n;
         kvi_buf_init(&r->replicas[i].object, r->job.jobs->mem);
     }
-    kvi_reader_set_state(r, KVI_READER_ASKING);
+    set_state(r, KVI_READER_ASKING);
 }
 
 static void end(kvi_reader *r)
@@ -531,10 +533,10 @@ static void begin_again(kvi_reader *r)
     r->asked_full = false;
     r->failure = KV_OK;
     r->plan.count = 0;
-    kvi_reader_set_state(r, KVI_READER_WAITING);
+    set_state(r, KVI_READER_WAITING);
 }
 
-void kvi_reader_step(kvi_reader *r)
+static void step(kvi_reader *r)
 {
     if (r->state == KVI_READER_ASKING)
         begin_again(r);
@@ -546,7 +548,7 @@ void kvi_reader_step(kvi_reader *r)
         run_asking(r);
     if (r->state == KVI_READER_REPAIRING &&
         (r->job.canceled || r->job.hurried || kvi_reader_repair(r)))
-        kvi_reader_set_state(r, KVI_READER_ENDING);
+        set_state(r, KVI_READER_ENDING);
     if (r->told)
         kvi_job_wake(&r->job, r->deadline_ns);
     if (r->state == KVI_READER_ENDING && !r->reading && !r->updating)
@@ -555,7 +557,7 @@ void kvi_reader_step(kvi_reader *r)
 
 static void due(kvi_job *job)
 {
-    kvi_reader_step(KVI_CONTAINER_OF(job, kvi_reader, job));
+    step(KVI_CONTAINER_OF(job, kvi_reader, job));
 }
 
 static const kvi_job_ops reader_ops = {due, receive};

@@ -111,10 +111,6 @@ typedef struct kvi_reader {
     uint64_t repair_ns, repair_pause_ns;
 } kvi_reader;
 
-/* read.c */
-void kvi_reader_set_state(kvi_reader *r, enum kvi_reader_state to);
-void kvi_reader_step(kvi_reader *r);
-
 /* read_repair.c: returns true if the answers differ. */
 bool kvi_reader_differs(const kvi_reader *r);
 /* Starts to repair the stale replicas, after merged was answered. Returns true if there are any. */

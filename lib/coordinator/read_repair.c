@@ -86,7 +86,7 @@ static void updated(kvi_update *u, int err)
 
     (void)err;
     r->updating = false;
-    kvi_reader_step(r);
+    kvi_job_run(&r->job);
 }
 
 static void repair_own(kvi_reader *r)

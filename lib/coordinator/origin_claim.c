@@ -1,0 +1,212 @@
+/*
+ * Claims: asks the witnesses of a client's write what has become of it, when its coordinator is
+ * slow or has failed; see origin.h.
+ *
+ * Each witness is asked whether it has taken the write. One that has is told to finish it. If all
+ * promise never to take it, nothing was written and nothing ever will be, so another node gets the
+ * write, under a new number. A write that was left to its coordinator (kept) is never given to
+ * another node.
+ */
+#include "coordinator/origin.h"
+
+#define CLAIM_RESEND_NS (100 * KVI_MS_NS)
+
+typedef kvi_origin_job origin;
+
+/* --- claims --------------------------------------------------------------------------------- */
+
+/* Returns true if the coordinator has answered other writes meanwhile. Then it is slow but alive,
+ * and gets more time. */
+static bool answers_others(const origin *o)
+{
+    return o->to.known_peer->answered_ns > o->sent_ns;
+}
+
+bool kvi_origin_must_claim(origin *o)
+{
+    const kvi_jobs *jobs = o->job.jobs;
+    uint64_t now_ns = jobs->cluster->now_ns;
+
+    if (!kvi_node_reachable(jobs->cluster, o->to.node) ||
+        jobs->cluster->session_id_of(jobs->cluster->user, o->to.node) != o->to.session_id) {
+        o->claim_ns = now_ns;
+        return true;
+    }
+    if (now_ns >= o->claim_ns &&
+        jobs->cluster->in_transit(jobs->cluster->user, o->to.node, o->to.seq))
+        o->claim_ns = kvi_origin_after_transit(o, KVI_ORIGIN_HEDGE_MIN_NS);
+    if (now_ns >= o->claim_ns && answers_others(o))
+        o->claim_ns = kvi_max_u64(o->claim_ns, o->sent_ns + KVI_ORIGIN_HEDGE_MAX_NS);
+    kvi_job_wake(&o->job, o->claim_ns);
+    if (now_ns < o->claim_ns)
+        return false;
+    if (!answers_others(o))
+        kvi_jobs_peer_lost_write(o->job.jobs, o->to.node);
+    return true;
+}
+
+static void ask(origin *o, kvi_origin_witness *w)
+{
+    kvi_jobs *jobs = o->job.jobs;
+    kvi_wire_message m = {.kind = KVI_WIRE_CLAIM};
+
+    m.u.claim = (kvi_wire_claim){o->job.id, kvi_origin_write_id(o), w->session_id};
+    if (w->node == jobs->cluster->self)
+        w->said = (uint8_t)kvi_replication_claim(jobs->replication, &m.u.claim);
+    else if (jobs->cluster->session_id_of(jobs->cluster->user, w->node) != w->session_id)
+        w->said = KVI_WIRE_VERDICT_UNKNOWN;
+    else
+        jobs->effects->ops->send(jobs->effects, w->node, &m);
+}
+
+static unsigned count_said(const origin *o, enum kvi_wire_verdict said)
+{
+    unsigned n = 0;
+
+    for (unsigned i = 0; i < o->witness_count; i++)
+        n += o->witnesses[i].said == said;
+    return n;
+}
+
+void kvi_origin_claimed(origin *o, uint64_t from, const kvi_wire_claim_answer *answer)
+{
+    if (o->state != KVI_ORIGIN_CLAIMING || answer->number != o->write.number)
+        return;
+    for (unsigned i = 0; i < o->witness_count; i++)
+        if (o->witnesses[i].node == from && o->witnesses[i].said == 0)
+            o->witnesses[i].said = answer->said;
+    kvi_job_wake(&o->job, o->job.cluster->now_ns);
+}
+
+bool kvi_origin_keep(kvi_job *job, uint64_t from, uint64_t from_session_id, uint64_t seq)
+{
+    origin *o = KVI_CONTAINER_OF(job, origin, job);
+
+    if (o->to.node != from || o->to.seq != seq || o->to.session_id != from_session_id)
+        return false;
+    o->kept = true;
+    for (unsigned i = 0; i < o->witness_count; i++) { /* the witnesses may have forgotten this
+                                                         client */
+        kvi_jobs_peer *p = kvi_map_find(&o->job.jobs->peers, o->witnesses[i].node);
+
+        if (p)
+            p->introduced = 0;
+    }
+    return true;
+}
+
+/* --- finishing through a witness ------------------------------------------------------------ */
+
+void kvi_origin_finish_later(origin *o)
+{
+    o->finish_ns = o->job.cluster->now_ns + CLAIM_RESEND_NS;
+    kvi_job_wake(&o->job, o->finish_ns);
+}
+
+/* Returns the next reachable witness that has taken the write; NULL: none. */
+static kvi_origin_witness *pick_finisher(origin *o)
+{
+    for (unsigned i = 0; i < o->witness_count; i++) {
+        kvi_origin_witness *w = &o->witnesses[o->finishers++ % o->witness_count];
+
+        if (w->said == KVI_WIRE_VERDICT_TAKEN &&
+            !kvi_origin_is_lost(o, w->node, w->session_id, &w->lost_ns))
+            return w;
+    }
+    return NULL;
+}
+
+static void describe_finish(origin *o, kvi_wire_forward *f)
+{
+    kvi_origin_fill_forward(o, f);
+    f->timeout_ns -= kvi_request_margin(f->timeout_ns);
+    f->value = kvi_slice_of(NULL, 0); /* the witness has the value */
+    f->write = kvi_origin_write_id(o);
+}
+
+static void finish_at(origin *o, const kvi_origin_witness *w, kvi_write_outcome_fn *finished_here)
+{
+    kvi_coordinator *c = kvi_coordinator_of(&o->job);
+    kvi_wire_message m = {.kind = KVI_WIRE_FINISH};
+
+    describe_finish(o, &m.u.forward);
+    if (w->node == c->jobs.cluster->self) {
+        kvi_write_ask ask = {.kind = KVI_WRITE_FINISH,
+                             .message = &m.u.forward,
+                             .on_outcome = finished_here,
+                             .user = o};
+
+        if (kvi_writer_begin(c, &ask, &o->finishes))
+            o->finishes = NULL;
+        return;
+    }
+    o->finisher = (kvi_route){.node = w->node, .session_id = w->session_id};
+    o->finisher.known_peer = kvi_jobs_peer_of(&c->jobs, w->node);
+    if (!o->finisher.known_peer || kvi_route_open(o, &o->finisher))
+        return; /* try again later */
+    m.u.forward.seq = o->finisher.seq;
+    c->jobs.effects->ops->send(c->jobs.effects, w->node, &m);
+}
+
+static void run_finisher(origin *o, kvi_write_outcome_fn *finished_here)
+{
+    uint64_t now_ns = o->job.cluster->now_ns;
+    const kvi_origin_witness *w;
+
+    if (o->finishes)
+        return;
+    if (o->finisher.seq != 0 &&
+        kvi_origin_is_lost(o, o->finisher.node, o->finisher.session_id, &o->finisher.lost_ns)) {
+        kvi_route_close(&o->finisher);
+        o->finish_ns = now_ns;
+    }
+    if (now_ns >= o->finish_ns) {
+        w = pick_finisher(o);
+        if (w) {
+            kvi_route_close(&o->finisher);
+            finish_at(o, w, finished_here);
+            o->finish_pause_ns *= 2;
+        }
+        o->finish_pause_ns = kvi_max_u64(o->finish_pause_ns, KVI_ORIGIN_HEDGE_MAX_NS);
+        o->finish_ns = now_ns + o->finish_pause_ns;
+    }
+    kvi_job_wake(&o->job, o->finish_ns);
+}
+
+/* --- CLAIMING ------------------------------------------------------------------------------- */
+
+/* Returns true if no answer can be expected: neither from the coordinator nor from a witness that
+ * may have taken the write. */
+static bool is_hopeless(origin *o)
+{
+    if (o->to.seq != 0 && !kvi_origin_is_lost(o, o->to.node, o->to.session_id, &o->to.lost_ns))
+        return false;
+    for (unsigned i = 0; i < o->witness_count; i++) {
+        kvi_origin_witness *w = &o->witnesses[i];
+
+        if ((w->said == 0 || w->said == KVI_WIRE_VERDICT_TAKEN) &&
+            !kvi_origin_is_lost(o, w->node, w->session_id, &w->lost_ns))
+            return false;
+    }
+    return true;
+}
+
+enum kvi_claim_result kvi_origin_claim(origin *o, kvi_write_outcome_fn *finished_here)
+{
+    uint64_t now_ns = o->job.cluster->now_ns;
+
+    if (now_ns >= o->claim_ns) {
+        for (unsigned i = 0; i < o->witness_count; i++)
+            if (o->witnesses[i].said == 0)
+                ask(o, &o->witnesses[i]);
+        o->claim_ns = now_ns + CLAIM_RESEND_NS;
+    }
+    if (count_said(o, KVI_WIRE_VERDICT_NEVER) == o->witness_count && !o->kept)
+        return KVI_CLAIM_BARRED;
+    if (is_hopeless(o))
+        return KVI_CLAIM_HOPELESS;
+    if (count_said(o, KVI_WIRE_VERDICT_TAKEN) > 0)
+        run_finisher(o, finished_here);
+    kvi_job_wake(&o->job, kvi_min_u64(o->claim_ns, now_ns + KVI_ORIGIN_LOST_NS));
+    return KVI_CLAIM_OPEN;
+}
