@@ -266,24 +266,24 @@ static int check_ring(const kvi_coordinator *c)
 static int place(explainer *x, kvi_explain *e)
 {
     const kvi_cluster *cluster = x->job.cluster;
-    kvi_preflist plan;
-    int err = kvi_preflist_init(cluster, e->space, 0, 0, &plan);
+    kvi_preflist preflist;
+    int err = kvi_preflist_init(cluster, e->space, 0, 0, &preflist);
 
     if (err)
         return err;
-    kvi_preflist_fill(cluster, kvi_ring_token(cluster->ring, e->key), &plan);
-    x->token = plan.token;
-    e->count = plan.n;
+    kvi_preflist_fill(cluster, kvi_ring_token(cluster->ring, e->key), &preflist);
+    x->token = preflist.token;
+    e->count = preflist.n;
     if (!(e->flags & KV_PRIMARIES_ONLY) && !kvi_cluster_is_strong(cluster, e->space))
-        e->count = (unsigned)kvi_min_size(plan.count, 2 * (size_t)plan.n);
+        e->count = (unsigned)kvi_min_size(preflist.count, 2 * (size_t)preflist.n);
     x->asked = (unsigned)kvi_min_size(e->capacity, e->count);
     memset(e->replicas, 0, sizeof e->replicas);
     for (unsigned i = 0; i < x->asked; i++) {
-        e->replicas[i].node = plan.nodes[i];
-        e->replicas[i].primary = i < plan.n;
+        e->replicas[i].node = preflist.nodes[i];
+        e->replicas[i].primary = i < preflist.n;
         e->replicas[i].err = KV_EUNAVAILABLE;
     }
-    return kvi_key_data(&x->physical, e->space, plan.token, e->key);
+    return kvi_key_data(&x->physical, e->space, preflist.token, e->key);
 }
 
 int kvi_explain_begin(kvi_coordinator *c, kvi_explain *e)

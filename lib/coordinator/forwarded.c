@@ -104,7 +104,7 @@ static void answer(const served *s, const kvi_write_outcome *outcome)
     send(s, &a);
 }
 
-static void told(void *user, const kvi_write_outcome *outcome)
+static void on_outcome(void *user, const kvi_write_outcome *outcome)
 {
     served *s = user;
 
@@ -129,7 +129,7 @@ static void execute(const served *s, const kvi_wire_message *m)
     kvi_write_ask ask = {.kind = m->kind == KVI_WIRE_FINISH ? KVI_WRITE_FINISH : KVI_WRITE_ORDINARY,
                          .message = &m->u.forward,
                          .counted = true,
-                         .on_outcome = told};
+                         .on_outcome = on_outcome};
     served *kept;
     kvi_job *job;
     int err;

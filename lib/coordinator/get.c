@@ -18,7 +18,7 @@ static int judge(const kvi_cluster *cluster, const kvi_object *o, bool *timed)
     return *timed || kvi_object_values(o, cluster->wall_ms) > 0 ? KV_OK : KV_ENOTFOUND;
 }
 
-static void told(void *user, const kvi_read_result *result)
+static void on_result(void *user, const kvi_read_result *result)
 {
     get g = *(get *)user;
     int err = result->err;
@@ -60,7 +60,7 @@ int kvi_get_begin(kvi_coordinator *c, kvi_request *request)
     ask.flags = request->flags;
     ask.deadline_ns = c->jobs.cluster->now_ns + kvi_min_u64(request->timeout_ns, KVI_NEVER / 2);
     ask.counted = true;
-    ask.told = told;
+    ask.on_result = on_result;
     ask.user = g;
     err = kvi_reader_begin(c, &ask, &job);
     if (err)

@@ -79,7 +79,7 @@ typedef struct kvi_write_ask {
 
 /** Starts a write that this node coordinates or finishes. On failure nothing has begun. */
 int kvi_writer_begin(kvi_coordinator *c, const kvi_write_ask *ask, kvi_job **out) KVI_NODISCARD;
-/** The job no longer calls `told`. */
+/** The job no longer calls on_outcome. */
 void kvi_writer_detach(kvi_job *job);
 
 /** Handles a FORWARD, FORWARD_WITNESSED or FINISH from a peer. */
@@ -107,7 +107,7 @@ typedef struct kvi_read_ask {
     uint32_t flags; /* those of the request */
     uint64_t deadline_ns;
     bool counted;
-    kvi_read_fn *told; /* called once */
+    kvi_read_fn *on_result; /* called once */
     void *user;
 } kvi_read_ask;
 

@@ -165,9 +165,9 @@ static bool run_parked(origin *o)
 
 static void run_choosing(origin *o)
 {
-    kvi_preflist plan;
+    kvi_preflist preflist;
     uint64_t node = 0;
-    int err = kvi_origin_choose(o, &plan, &node);
+    int err = kvi_origin_choose(o, &preflist, &node);
 
     if (err) {
         end(o, err);
@@ -175,9 +175,9 @@ static void run_choosing(origin *o)
                                passes */
         o->tried_count = 0;
         kvi_job_wake(&o->job, o->job.cluster->now_ns + KVI_REQUEST_POLL_NS);
-    } else if (kvi_origin_go_direct(o, &plan, node)) {
+    } else if (kvi_origin_go_direct(o, &preflist, node)) {
         begin_local(o);
-    } else if (kvi_origin_choose_witnesses(o, &plan, node)) {
+    } else if (kvi_origin_choose_witnesses(o, &preflist, node)) {
         if (node == o->job.cluster->self)
             begin_local(o);
         else

@@ -42,7 +42,7 @@ typedef struct kvi_route {
 typedef struct kvi_origin_witness {
     uint64_t node, session_id;
     uint64_t lost_ns; /* see kvi_route */
-    uint8_t said;     /* enum kvi_wire_verdict; 0: no answer yet */
+    uint8_t verdict;  /* enum kvi_wire_verdict; 0: no answer yet */
 } kvi_origin_witness;
 
 typedef struct kvi_origin_job {
@@ -68,7 +68,8 @@ typedef struct kvi_origin_job {
     /* Set if there are witnesses: */
     kvi_origin_witness witnesses[KVI_WIRE_WITNESSES];
     unsigned witness_count;
-    uint64_t meet_ns; /* until when a client waits for its first witness; 0: it has not waited */
+    /* Until when a client waits for its first witness; 0: it has not waited. */
+    uint64_t witness_wait_ns;
     kvi_wire_write_id write;  /* identifies the write for the witnesses */
     kvi_list numbered;        /* in kvi_coordinator.numbered, by write.number */
     bool kept;                /* left to the coordinator permanently: no other node gets it */
@@ -85,13 +86,14 @@ typedef struct kvi_origin_job {
 
 /** Finds the preference list and the coordinator. *node 0: none can be asked at the moment. After
  *  an error the write is to end with it. */
-int kvi_origin_choose(const kvi_origin_job *o, kvi_preflist *plan, uint64_t *node) KVI_NODISCARD;
+int kvi_origin_choose(const kvi_origin_job *o, kvi_preflist *preflist, uint64_t *node)
+    KVI_NODISCARD;
 
 /* origin_direct.c */
 
 /** Returns true if this node is to coordinate the write in place of `first`, which is then its only
  *  witness. */
-bool kvi_origin_go_direct(kvi_origin_job *o, const kvi_preflist *plan, uint64_t first);
+bool kvi_origin_go_direct(kvi_origin_job *o, const kvi_preflist *preflist, uint64_t first);
 /** Takes note that a direct write was refused. */
 void kvi_origin_end_direct(kvi_origin_job *o);
 /** Called when the write ends. */
@@ -122,7 +124,7 @@ bool kvi_origin_is_lost(const kvi_origin_job *o, uint64_t node, uint64_t session
 
 /** Chooses witnesses for a write that `node` is to coordinate, if it can have any. Returns false if
  *  the write has to wait for one. Then its job is woken later. */
-bool kvi_origin_choose_witnesses(kvi_origin_job *o, const kvi_preflist *plan, uint64_t node)
+bool kvi_origin_choose_witnesses(kvi_origin_job *o, const kvi_preflist *preflist, uint64_t node)
     KVI_NODISCARD;
 /** Adds the write's witnesses to the message for its coordinator. */
 void kvi_origin_add_witnesses(kvi_origin_job *o, kvi_wire_forward *f);

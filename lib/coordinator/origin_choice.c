@@ -16,7 +16,7 @@ static bool was_tried(const origin *o, uint64_t node)
 }
 
 /* Finds the preference list of the write. A batch uses that of its first key. */
-static int place(const origin *o, kvi_preflist *plan)
+static int place(const origin *o, kvi_preflist *preflist)
 {
     const kvi_cluster *cluster = o->job.cluster;
     const kvi_request *r = o->request;
@@ -34,9 +34,9 @@ static int place(const origin *o, kvi_preflist *plan)
         space = op.space;
         key = op.key;
     }
-    err = kvi_preflist_init(cluster, space, r->r, r->w, plan);
+    err = kvi_preflist_init(cluster, space, r->r, r->w, preflist);
     if (!err)
-        kvi_preflist_fill(cluster, kvi_ring_token(cluster->ring, key), plan);
+        kvi_preflist_fill(cluster, kvi_ring_token(cluster->ring, key), preflist);
     return err;
 }
 
@@ -59,33 +59,34 @@ static bool reads_first(const origin *o)
 }
 
 /* Returns KV_EUNAVAILABLE if too few nodes are alive for any coordinator to succeed. */
-static int check_living(const origin *o, const kvi_preflist *plan)
+static int check_living(const origin *o, const kvi_preflist *preflist)
 {
     const kvi_cluster *cluster = o->job.cluster;
-    kvi_preflist holders = *plan;
+    kvi_preflist holders = *preflist;
     unsigned dead = 0;
 
-    for (unsigned i = 0; i < plan->n; i++)
-        dead += kvi_node_dead(cluster, plan->nodes[i]);
+    for (unsigned i = 0; i < preflist->n; i++)
+        dead += kvi_node_dead(cluster, preflist->nodes[i]);
     if (dead == 0)
         return KV_OK;
-    if (o->refusal && plan->r <= plan->n && plan->n - dead < plan->r && reads_first(o))
-        return kvi_preflist_unavailable_error(cluster, plan, "r", plan->r);
+    if (o->refusal && preflist->r <= preflist->n && preflist->n - dead < preflist->r &&
+        reads_first(o))
+        return kvi_preflist_unavailable_error(cluster, preflist, "r", preflist->r);
     kvi_preflist_add_fallbacks(cluster, &holders);
     return kvi_preflist_check_reachable(cluster, &holders, o->request->flags);
 }
 
 /* Returns the first node that may coordinate the write; 0: none is left. A node whose session id is
  * unknown counts as unreachable, because the message must name the session. */
-static uint64_t choose_from(const origin *o, const kvi_preflist *plan, bool all)
+static uint64_t choose_from(const origin *o, const kvi_preflist *preflist, bool all)
 {
     const kvi_cluster *cluster = o->job.cluster;
     bool primaries_only = o->request->flags & KV_PRIMARIES_ONLY;
-    unsigned count = primaries_only ? plan->n : plan->count;
+    unsigned count = primaries_only ? preflist->n : preflist->count;
 
-    for (unsigned i = kvi_preflist_next_reachable(cluster, plan, 0); i < count;
-         i = kvi_preflist_next_reachable(cluster, plan, i + 1)) {
-        uint64_t node = plan->nodes[i];
+    for (unsigned i = kvi_preflist_next_reachable(cluster, preflist, 0); i < count;
+         i = kvi_preflist_next_reachable(cluster, preflist, i + 1)) {
+        uint64_t node = preflist->nodes[i];
 
         if (was_tried(o, node) || (!all && kvi_jobs_peer_is_avoided(o->job.jobs, node)))
             continue;
@@ -96,11 +97,11 @@ static uint64_t choose_from(const origin *o, const kvi_preflist *plan, bool all)
 }
 
 /* Returns the node to coordinate the write. Nodes that have lost a write of this one come last. */
-static uint64_t choose(const origin *o, const kvi_preflist *plan)
+static uint64_t choose(const origin *o, const kvi_preflist *preflist)
 {
-    uint64_t node = choose_from(o, plan, false);
+    uint64_t node = choose_from(o, preflist, false);
 
-    return node ? node : choose_from(o, plan, true);
+    return node ? node : choose_from(o, preflist, true);
 }
 
 /* Returns true if the write was refused before, and a further refusal might arrive after the
@@ -112,15 +113,15 @@ static bool is_late(const origin *o)
     return o->refusal && o->job.cluster->now_ns + margin_ns >= o->deadline_ns;
 }
 
-int kvi_origin_choose(const origin *o, kvi_preflist *plan, uint64_t *node)
+int kvi_origin_choose(const origin *o, kvi_preflist *preflist, uint64_t *node)
 {
-    int err = place(o, plan);
+    int err = place(o, preflist);
 
     if (err)
         return err;
-    *node = is_late(o) ? 0 : choose(o, plan);
+    *node = is_late(o) ? 0 : choose(o, preflist);
     if (*node == 0 || o->refusal == KV_EUNAVAILABLE)
-        err = check_living(o, plan);
+        err = check_living(o, preflist);
     if (!err && *node == 0 && o->refusal && o->refusal != KV_EUNAVAILABLE)
         err = kvi_error_set(o->refusal, "%s", o->request->detail);
     return err;

@@ -52,19 +52,19 @@ static void ask(origin *o, kvi_origin_witness *w)
 
     m.u.claim = (kvi_wire_claim){o->job.id, kvi_origin_write_id(o), w->session_id};
     if (w->node == jobs->cluster->self)
-        w->said = (uint8_t)kvi_replication_claim(jobs->replication, &m.u.claim);
+        w->verdict = (uint8_t)kvi_replication_claim(jobs->replication, &m.u.claim);
     else if (jobs->cluster->session_id_of(jobs->cluster->user, w->node) != w->session_id)
-        w->said = KVI_WIRE_VERDICT_UNKNOWN;
+        w->verdict = KVI_WIRE_VERDICT_UNKNOWN;
     else
         jobs->effects->ops->send(jobs->effects, w->node, &m);
 }
 
-static unsigned count_said(const origin *o, enum kvi_wire_verdict said)
+static unsigned count_verdicts(const origin *o, enum kvi_wire_verdict verdict)
 {
     unsigned n = 0;
 
     for (unsigned i = 0; i < o->witness_count; i++)
-        n += o->witnesses[i].said == said;
+        n += o->witnesses[i].verdict == verdict;
     return n;
 }
 
@@ -73,8 +73,8 @@ void kvi_origin_claimed(origin *o, uint64_t from, const kvi_wire_claim_answer *a
     if (o->state != KVI_ORIGIN_CLAIMING || answer->number != o->write.number)
         return;
     for (unsigned i = 0; i < o->witness_count; i++)
-        if (o->witnesses[i].node == from && o->witnesses[i].said == 0)
-            o->witnesses[i].said = answer->said;
+        if (o->witnesses[i].node == from && o->witnesses[i].verdict == 0)
+            o->witnesses[i].verdict = answer->said;
     kvi_job_wake(&o->job, o->job.cluster->now_ns);
 }
 
@@ -109,7 +109,7 @@ static kvi_origin_witness *pick_finisher(origin *o)
     for (unsigned i = 0; i < o->witness_count; i++) {
         kvi_origin_witness *w = &o->witnesses[o->finishers++ % o->witness_count];
 
-        if (w->said == KVI_WIRE_VERDICT_TAKEN &&
+        if (w->verdict == KVI_WIRE_VERDICT_TAKEN &&
             !kvi_origin_is_lost(o, w->node, w->session_id, &w->lost_ns))
             return w;
     }
@@ -184,7 +184,7 @@ static bool is_hopeless(origin *o)
     for (unsigned i = 0; i < o->witness_count; i++) {
         kvi_origin_witness *w = &o->witnesses[i];
 
-        if ((w->said == 0 || w->said == KVI_WIRE_VERDICT_TAKEN) &&
+        if ((w->verdict == 0 || w->verdict == KVI_WIRE_VERDICT_TAKEN) &&
             !kvi_origin_is_lost(o, w->node, w->session_id, &w->lost_ns))
             return false;
     }
@@ -197,15 +197,15 @@ enum kvi_claim_result kvi_origin_claim(origin *o, kvi_write_outcome_fn *finished
 
     if (now_ns >= o->claim_ns) {
         for (unsigned i = 0; i < o->witness_count; i++)
-            if (o->witnesses[i].said == 0)
+            if (o->witnesses[i].verdict == 0)
                 ask(o, &o->witnesses[i]);
         o->claim_ns = now_ns + CLAIM_RESEND_NS;
     }
-    if (count_said(o, KVI_WIRE_VERDICT_NEVER) == o->witness_count && !o->kept)
+    if (count_verdicts(o, KVI_WIRE_VERDICT_NEVER) == o->witness_count && !o->kept)
         return KVI_CLAIM_BARRED;
     if (is_hopeless(o))
         return KVI_CLAIM_HOPELESS;
-    if (count_said(o, KVI_WIRE_VERDICT_TAKEN) > 0)
+    if (count_verdicts(o, KVI_WIRE_VERDICT_TAKEN) > 0)
         run_finisher(o, finished_here);
     kvi_job_wake(&o->job, kvi_min_u64(o->claim_ns, now_ns + KVI_ORIGIN_LOST_NS));
     return KVI_CLAIM_OPEN;

@@ -50,7 +50,7 @@ void kvi_origin_end_contention(origin *o)
     o->contends = false;
 }
 
-bool kvi_origin_go_direct(origin *o, const kvi_preflist *plan, uint64_t first)
+bool kvi_origin_go_direct(origin *o, const kvi_preflist *preflist, uint64_t first)
 {
     kvi_coordinator *c = kvi_coordinator_of(&o->job);
     const kvi_cluster *cluster = c->jobs.cluster;
@@ -58,14 +58,14 @@ bool kvi_origin_go_direct(origin *o, const kvi_preflist *plan, uint64_t first)
     if (o->way != KVI_ORIGIN_UNDECIDED)
         return false;
     o->way = KVI_ORIGIN_INDIRECT;
-    o->token = plan->token;
+    o->token = preflist->token;
     if (kvi_map_find(&c->contended, o->token)) {
         count_in(o);
         return false;
     }
-    if (first == cluster->self || plan->w < 2 || kvi_ring_target(cluster->ring) ||
-        kvi_preflist_index(plan, cluster->self) >= plan->n ||
-        kvi_preflist_index(plan, first) >= plan->n ||
+    if (first == cluster->self || preflist->w < 2 || kvi_ring_target(cluster->ring) ||
+        kvi_preflist_index(preflist, cluster->self) >= preflist->n ||
+        kvi_preflist_index(preflist, first) >= preflist->n ||
         !kvi_cluster_has(cluster, first, KVI_FEATURE_ARBITER) ||
         !kvi_jobs_peer_of(&c->jobs, first) || kvi_jobs_peer_loses_writes(&c->jobs, first))
         return false;

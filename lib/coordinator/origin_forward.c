@@ -56,7 +56,7 @@ static void send(origin *o)
 /* --- sequence numbers ----------------------------------------------------------------------- */
 
 /* Returns true if the peer's window has space for one more sequence number. */
-static bool has_room(kvi_jobs_peer *p)
+static bool has_free_seq(kvi_jobs_peer *p)
 {
     while (p->least_seq < p->next_seq && !kvi_map_find(&p->forwards, p->least_seq))
         p->least_seq++;
@@ -69,7 +69,7 @@ int kvi_route_open(origin *o, kvi_route *route)
     int err;
 
     KVI_ASSERT(route->seq == 0);
-    if (!has_room(p))
+    if (!has_free_seq(p))
         return KVI_AGAIN;
     err = kvi_map_insert(&p->forwards, p->next_seq, &o->job);
     if (err)

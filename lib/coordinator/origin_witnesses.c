@@ -8,14 +8,14 @@ typedef kvi_origin_job origin;
 
 /* Returns true if the write can have witnesses. A write that this node coordinates for its own
  * client has them only if other nodes must confirm it anyway. */
-static bool may_have_witnesses(const origin *o, const kvi_preflist *plan, uint64_t node)
+static bool may_have_witnesses(const origin *o, const kvi_preflist *preflist, uint64_t node)
 {
     const kvi_cluster *cluster = o->job.cluster;
 
-    if (kvi_preflist_index(plan, node) >= plan->n)
+    if (kvi_preflist_index(preflist, node) >= preflist->n)
         return false;
     if (node == cluster->self)
-        return plan->w > 1;
+        return preflist->w > 1;
     return cluster->outside || kvi_ring_member_of(cluster->ring, cluster->self);
 }
 
@@ -75,13 +75,14 @@ static bool supports_witnesses(const origin *o, uint64_t node)
 
 /* Chooses reachable primaries. lost: also those that have recently lost a write. They may have
  * recovered, which nothing has tested since. Returns true if one does not know this client yet. */
-static bool choose_witnesses(origin *o, const kvi_preflist *plan, uint64_t node, bool lost)
+static bool choose_witnesses(origin *o, const kvi_preflist *preflist, uint64_t node, bool lost)
 {
     const kvi_cluster *cluster = o->job.cluster;
     bool unknown = false;
 
-    for (unsigned i = 0; i < plan->n && o->witness_count < KVI_WIRE_WITNESSES; i++) {
-        uint64_t other = plan->nodes[i], session_id = cluster->session_id_of(cluster->user, other);
+    for (unsigned i = 0; i < preflist->n && o->witness_count < KVI_WIRE_WITNESSES; i++) {
+        uint64_t other = preflist->nodes[i],
+                 session_id = cluster->session_id_of(cluster->user, other);
 
         if (other == node || session_id == 0 || !kvi_node_reachable(cluster, other) ||
             (!lost && kvi_jobs_peer_loses_writes(o->job.jobs, other)))
@@ -99,7 +100,7 @@ static bool choose_witnesses(origin *o, const kvi_preflist *plan, uint64_t node,
  * witness, concurrent writes may reach them first. Then it is unknown which write was the later
  * one, and this one ends as uncertain (write_replicate.h, 3). The keyspaces of a batch have one
  * policy. */
-static bool needs_witness(const origin *o, const kvi_preflist *plan)
+static bool needs_witness(const origin *o, const kvi_preflist *preflist)
 {
     kvi_wire_op op = {.space = o->request->space};
     const kvi_ring_space *space;
@@ -111,28 +112,29 @@ static bool needs_witness(const origin *o, const kvi_preflist *plan)
             return false;
     }
     space = kvi_ring_space_of(o->job.cluster->ring, op.space);
-    return plan->w > 1 && space && space->policy.conflict == KV_LAST_WRITE_WINS;
+    return preflist->w > 1 && space && space->policy.conflict == KV_LAST_WRITE_WINS;
 }
 
-bool kvi_origin_choose_witnesses(origin *o, const kvi_preflist *plan, uint64_t node)
+bool kvi_origin_choose_witnesses(origin *o, const kvi_preflist *preflist, uint64_t node)
 {
     uint64_t now_ns = o->job.cluster->now_ns;
     bool unknown = o->job.cluster->outside;
 
     KVI_ASSERT(o->witness_count == 0);
-    if (!may_have_witnesses(o, plan, node))
+    if (!may_have_witnesses(o, preflist, node))
         return true;
     if (supports_witnesses(o, node)) {
-        (void)choose_witnesses(o, plan, node, false);
-        unknown = o->witness_count == 0 && choose_witnesses(o, plan, node, true);
+        (void)choose_witnesses(o, preflist, node, false);
+        unknown = o->witness_count == 0 && choose_witnesses(o, preflist, node, true);
     }
-    if (o->witness_count > 0 || !unknown || !needs_witness(o, plan))
+    if (o->witness_count > 0 || !unknown || !needs_witness(o, preflist))
         return true;
-    if (o->meet_ns == 0)
-        o->meet_ns = now_ns + kvi_min_u64(KVI_ORIGIN_HEDGE_MAX_NS, (o->deadline_ns - now_ns) / 4);
-    if (now_ns >= o->meet_ns)
+    if (o->witness_wait_ns == 0)
+        o->witness_wait_ns =
+            now_ns + kvi_min_u64(KVI_ORIGIN_HEDGE_MAX_NS, (o->deadline_ns - now_ns) / 4);
+    if (now_ns >= o->witness_wait_ns)
         return true;
-    kvi_job_wake(&o->job, o->meet_ns);
+    kvi_job_wake(&o->job, o->witness_wait_ns);
     return false;
 }
 

@@ -32,13 +32,13 @@ static bool reachable(const kvi_reader *r, const kvi_read_replica *p)
 
 static void tell(kvi_reader *r, const kvi_read_result *result)
 {
-    kvi_read_fn *told = r->told;
+    kvi_read_fn *on_result = r->on_result;
 
-    if (!told)
+    if (!on_result)
         return;
-    r->told = NULL;
+    r->on_result = NULL;
     kvi_job_count(&r->job);
-    told(r->user, result);
+    on_result(r->user, result);
 }
 
 static void fail(kvi_reader *r, int err)
@@ -51,7 +51,7 @@ static void fail(kvi_reader *r, int err)
  * unknown. */
 static bool explained(const kvi_reader *r, uint64_t digest)
 {
-    for (unsigned i = 0; i < r->plan.count; i++)
+    for (unsigned i = 0; i < r->preflist.count; i++)
         if (r->replicas[i].state == KVI_REPLICA_OBJECT && r->replicas[i].digest == digest)
             return true;
     return false;
@@ -73,7 +73,7 @@ static uint64_t latest(const kvi_reader *r)
 {
     uint64_t generation = 0;
 
-    for (unsigned i = 0; i < r->plan.count; i++)
+    for (unsigned i = 0; i < r->preflist.count; i++)
         if (has_answered(&r->replicas[i]))
             generation = kvi_max_u64(generation, r->replicas[i].generation);
     return generation;
@@ -89,7 +89,7 @@ static int merge_all(const kvi_reader *r, kvi_object *into)
 {
     int err = KV_OK;
 
-    for (unsigned i = 0; i < r->plan.count && !err; i++) {
+    for (unsigned i = 0; i < r->preflist.count && !err; i++) {
         const kvi_read_replica *p = &r->replicas[i];
         unsigned merged;
 
@@ -102,19 +102,19 @@ static int merge_all(const kvi_reader *r, kvi_object *into)
 /* Returns the object that all answers agree on, which needs no merging; empty: there is none. */
 static kvi_slice agreed(const kvi_reader *r)
 {
-    for (unsigned i = 0; i < r->plan.count; i++)
+    for (unsigned i = 0; i < r->preflist.count; i++)
         if (r->replicas[i].state == KVI_REPLICA_OBJECT && !kvi_reader_differs(r))
             return kvi_buf_slice(&r->replicas[i].object);
     return kvi_slice_of(NULL, 0);
 }
 
-static void end_well(kvi_reader *r)
+static void succeed(kvi_reader *r)
 {
     kvi_read_result result = {.encoded = agreed(r)};
     kvi_object merged;
     bool repair = false;
 
-    for (unsigned i = 0; i < r->plan.count; i++) {
+    for (unsigned i = 0; i < r->preflist.count; i++) {
         const kvi_read_replica *p = &r->replicas[i];
 
         if (settled(r, p) && counts(p)) {
@@ -176,7 +176,7 @@ static void own_read(kvi_store_read *read)
     if (p->state == KVI_REPLICA_ASKED) {
         kvi_jobs_peer_took(r->job.jobs, p->node, r->job.cluster->now_ns - p->asked_ns);
         if (read->err == KV_ENOTFOUND)
-            take_nothing(p, kvi_cluster_holds(r->job.cluster, r->space, r->plan.token));
+            take_nothing(p, kvi_cluster_holds(r->job.cluster, r->space, r->preflist.token));
         else if (read->err)
             take_failure(r, p, read->err);
         else
@@ -216,7 +216,7 @@ static void receive(kvi_job *job, uint64_t from, const kvi_wire_message *m)
     if (m->kind == KVI_WIRE_APPLY_ACK && r->state == KVI_READER_REPAIRING)
         kvi_reader_repaired(r, from, &m->u.apply_ack);
     if (m->kind == KVI_WIRE_READ_ANSWER && r->state == KVI_READER_ASKING)
-        for (unsigned i = 0; i < r->plan.count; i++)
+        for (unsigned i = 0; i < r->preflist.count; i++)
             if (r->replicas[i].node == from && r->replicas[i].state == KVI_REPLICA_ASKED)
                 take_answer(r, &r->replicas[i], &m->u.read_answer);
     step(r);
@@ -232,7 +232,7 @@ static void send(kvi_reader *r, kvi_read_replica *p)
     m.kind = KVI_WIRE_READ;
     m.u.read.id = r->job.id;
     m.u.read.space = r->space;
-    m.u.read.token = r->plan.token;
+    m.u.read.token = r->preflist.token;
     m.u.read.flags = p->full ? 0 : KVI_WIRE_READ_DIGEST;
     m.u.read.key = kvi_buf_slice(&r->key);
     p->sends++;
@@ -249,7 +249,7 @@ static void read_own(kvi_reader *r, kvi_read_replica *p)
         return;
     r->own = p;
     r->reading = true;
-    p->generation = kvi_replication_generation(jobs->replication, r->plan.token);
+    p->generation = kvi_replication_generation(jobs->replication, r->preflist.token);
     r->read.key = kvi_buf_slice(&r->physical);
     r->read.value = &p->object;
     r->read.done = own_read;
@@ -263,7 +263,7 @@ static void ask(kvi_reader *r, kvi_read_replica *p, bool full)
     kvi_jobs_peer *known_peer = kvi_jobs_peer_of(jobs, p->node);
     uint64_t p95_ns = known_peer ? known_peer->latency.p95_ns : KVI_LATENCY_START_NS;
 
-    p->behind = latest(r);
+    p->known_generation = latest(r);
     p->state = KVI_REPLICA_ASKED;
     p->full = full || p->node == jobs->cluster->self;
     p->slow = false;
@@ -282,11 +282,11 @@ static void ask(kvi_reader *r, kvi_read_replica *p, bool full)
 static kvi_read_replica *pick(kvi_reader *r)
 {
     bool primaries_only = r->flags & KV_PRIMARIES_ONLY;
-    unsigned own = kvi_preflist_index(&r->plan, r->job.cluster->self);
+    unsigned own = kvi_preflist_index(&r->preflist, r->job.cluster->self);
 
-    if (own < r->plan.n && r->replicas[own].state == KVI_REPLICA_UNASKED)
+    if (own < r->preflist.n && r->replicas[own].state == KVI_REPLICA_UNASKED)
         return &r->replicas[own];
-    for (unsigned i = 0; i < (primaries_only ? r->plan.n : r->plan.count); i++)
+    for (unsigned i = 0; i < (primaries_only ? r->preflist.n : r->preflist.count); i++)
         if (r->replicas[i].state == KVI_REPLICA_UNASKED && reachable(r, &r->replicas[i]))
             return &r->replicas[i];
     return NULL;
@@ -295,7 +295,7 @@ static kvi_read_replica *pick(kvi_reader *r)
 /* Returns true if an object was received, or is expected from a replica that is not late. */
 static bool has_full(const kvi_reader *r)
 {
-    for (unsigned i = 0; i < r->plan.count; i++) {
+    for (unsigned i = 0; i < r->preflist.count; i++) {
         const kvi_read_replica *p = &r->replicas[i];
 
         if (p->state == KVI_REPLICA_OBJECT || p->state == KVI_REPLICA_NOTHING ||
@@ -309,10 +309,10 @@ static bool has_full(const kvi_reader *r)
  * digests. */
 static void ask_digests(kvi_reader *r)
 {
-    for (unsigned i = 0; i < r->plan.count; i++)
+    for (unsigned i = 0; i < r->preflist.count; i++)
         if (r->replicas[i].state == KVI_REPLICA_ASKED && !r->replicas[i].slow)
             return;
-    for (unsigned i = 0; i < r->plan.count; i++) {
+    for (unsigned i = 0; i < r->preflist.count; i++) {
         kvi_read_replica *p = &r->replicas[i];
 
         if (p->state == KVI_REPLICA_DIGEST && !explained(r, p->digest))
@@ -327,10 +327,11 @@ static bool ask_outdated(kvi_reader *r)
     uint64_t generation = latest(r), now_ns = r->job.cluster->now_ns;
     bool outdated[KVI_RING_LIST_MAX] = {false}, any = false;
 
-    for (unsigned i = 0; i < r->plan.count; i++) {
+    for (unsigned i = 0; i < r->preflist.count; i++) {
         const kvi_read_replica *p = &r->replicas[i];
 
-        outdated[i] = has_answered(p) && p->generation < generation && p->behind < generation;
+        outdated[i] =
+            has_answered(p) && p->generation < generation && p->known_generation < generation;
         any = any || outdated[i];
     }
     if (!any || !kvi_reader_differs(r))
@@ -340,7 +341,7 @@ static bool ask_outdated(kvi_reader *r)
         kvi_job_wake(&r->job, now_ns + KVI_REQUEST_POLL_NS);
         return true;
     }
-    for (unsigned i = 0; i < r->plan.count; i++) {
+    for (unsigned i = 0; i < r->preflist.count; i++) {
         kvi_read_replica *p = &r->replicas[i];
 
         if (outdated[i])
@@ -353,7 +354,7 @@ static bool ask_outdated(kvi_reader *r)
 }
 
 /* Returns when to check a replica again. */
-static uint64_t next_look(const kvi_read_replica *p)
+static uint64_t next_check_ns(const kvi_read_replica *p)
 {
     if (p->state != KVI_REPLICA_ASKED)
         return KVI_NEVER;
@@ -387,10 +388,10 @@ static void step_replica(kvi_reader *r, kvi_read_replica *p)
 static bool too_few_live(const kvi_reader *r)
 {
     const kvi_cluster *cluster = r->job.cluster;
-    unsigned asked = r->flags & KV_PRIMARIES_ONLY ? r->plan.n : r->plan.count;
+    unsigned asked = r->flags & KV_PRIMARIES_ONLY ? r->preflist.n : r->preflist.count;
     unsigned may = 0, dead = 0;
 
-    for (unsigned i = 0; i < r->plan.count; i++) {
+    for (unsigned i = 0; i < r->preflist.count; i++) {
         const kvi_read_replica *p = &r->replicas[i];
 
         if (settled(r, p))
@@ -409,12 +410,12 @@ static void run_asking(kvi_reader *r)
     uint64_t next = KVI_NEVER;
     kvi_read_replica *p;
 
-    for (unsigned i = 0; i < r->plan.count; i++)
+    for (unsigned i = 0; i < r->preflist.count; i++)
         step_replica(r, &r->replicas[i]);
     ask_digests(r);
-    for (unsigned i = 0; i < r->plan.count; i++) {
+    for (unsigned i = 0; i < r->preflist.count; i++) {
         p = &r->replicas[i];
-        next = kvi_min_u64(next, next_look(p));
+        next = kvi_min_u64(next, next_check_ns(p));
         if (settled(r, p))
             done += counts(p);
         else if (p->state == KVI_REPLICA_DIGEST || (p->state == KVI_REPLICA_ASKED && !p->slow))
@@ -424,11 +425,11 @@ static void run_asking(kvi_reader *r)
     }
     if (done >= r->r) {
         if (!ask_outdated(r))
-            end_well(r);
+            succeed(r);
         return;
     }
     if (too_few_live(r)) {
-        fail(r, kvi_preflist_unavailable_error(r->job.cluster, &r->plan, "r", r->r));
+        fail(r, kvi_preflist_unavailable_error(r->job.cluster, &r->preflist, "r", r->r));
         return;
     }
     while (done + hoped < r->r && (p = pick(r))) {
@@ -439,7 +440,7 @@ static void run_asking(kvi_reader *r)
         }
         hoped++;
         open++;
-        next = kvi_min_u64(next, next_look(p));
+        next = kvi_min_u64(next, next_check_ns(p));
     }
     if (open == 0 && r->failure)
         fail(r, kvi_error_set(r->failure, "the replicas could not read the key: %s",
@@ -464,20 +465,20 @@ static void run_waiting(kvi_reader *r)
         cluster->want_serving(cluster->user);
         return;
     }
-    err = kvi_preflist_init(cluster, r->space, r->asked_r, 0, &r->plan);
+    err = kvi_preflist_init(cluster, r->space, r->asked_r, 0, &r->preflist);
     if (!err) {
-        kvi_preflist_fill(cluster, kvi_ring_token(cluster->ring, key), &r->plan);
-        err = kvi_key_data(&r->physical, r->space, r->plan.token, key);
+        kvi_preflist_fill(cluster, kvi_ring_token(cluster->ring, key), &r->preflist);
+        err = kvi_key_data(&r->physical, r->space, r->preflist.token, key);
     }
     if (err) {
-        r->plan.count = 0;
+        r->preflist.count = 0;
         fail(r, err);
         return;
     }
-    r->r = r->plan.r;
-    for (unsigned i = 0; i < r->plan.count; i++) {
-        r->replicas[i].node = r->plan.nodes[i];
-        r->replicas[i].primary = i < r->plan.n;
+    r->r = r->preflist.r;
+    for (unsigned i = 0; i < r->preflist.count; i++) {
+        r->replicas[i].node = r->preflist.nodes[i];
+        r->replicas[i].primary = i < r->preflist.n;
         kvi_buf_init(&r->replicas[i].object, r->job.jobs->mem);
     }
     set_state(r, KVI_READER_ASKING);
@@ -487,10 +488,10 @@ static void end(kvi_reader *r)
 {
     kvi_coordinator *c = kvi_coordinator_of(&r->job);
 
-    KVI_ASSERT(!r->told);
+    KVI_ASSERT(!r->on_result);
     c->repairs -= r->repairing;
     kvi_job_end(&r->job);
-    for (unsigned i = 0; i < r->plan.count; i++)
+    for (unsigned i = 0; i < r->preflist.count; i++)
         kvi_buf_deinit(&r->replicas[i].object);
     kvi_update_release(&r->update, c->jobs.mem);
     kvi_object_deinit(&r->fresh);
@@ -519,7 +520,7 @@ static void begin_again(kvi_reader *r)
     const kvi_cluster *cluster = r->job.cluster;
     int err;
 
-    if (!cluster->outside || r->plan.epoch == kvi_ring_epoch(cluster->ring))
+    if (!cluster->outside || r->preflist.epoch == kvi_ring_epoch(cluster->ring))
         return;
     err = kvi_job_renew_id(&r->job); /* the new id distinguishes late answers */
     if (err) {
@@ -527,12 +528,12 @@ static void begin_again(kvi_reader *r)
         return;
     }
     KVI_ASSERT(!r->reading);
-    for (unsigned i = 0; i < r->plan.count; i++)
+    for (unsigned i = 0; i < r->preflist.count; i++)
         kvi_buf_deinit(&r->replicas[i].object);
     memset(r->replicas, 0, sizeof r->replicas);
     r->asked_full = false;
     r->failure = KV_OK;
-    r->plan.count = 0;
+    r->preflist.count = 0;
     set_state(r, KVI_READER_WAITING);
 }
 
@@ -540,7 +541,7 @@ static void step(kvi_reader *r)
 {
     if (r->state == KVI_READER_ASKING)
         begin_again(r);
-    if (r->told && (r->job.canceled || r->job.cluster->now_ns >= r->deadline_ns))
+    if (r->on_result && (r->job.canceled || r->job.cluster->now_ns >= r->deadline_ns))
         give_up(r);
     if (r->state == KVI_READER_WAITING)
         run_waiting(r);
@@ -549,7 +550,7 @@ static void step(kvi_reader *r)
     if (r->state == KVI_READER_REPAIRING &&
         (r->job.canceled || r->job.hurried || kvi_reader_repair(r)))
         set_state(r, KVI_READER_ENDING);
-    if (r->told)
+    if (r->on_result)
         kvi_job_wake(&r->job, r->deadline_ns);
     if (r->state == KVI_READER_ENDING && !r->reading && !r->updating)
         end(r);
@@ -574,7 +575,7 @@ int kvi_reader_begin(kvi_coordinator *c, const kvi_read_ask *ask, kvi_job **out)
     kvi_buf_init(&r->merged, c->jobs.mem);
     kvi_buf_init(&r->objects, c->jobs.mem);
     kvi_object_init(&r->fresh, c->jobs.mem);
-    r->told = ask->told;
+    r->on_result = ask->on_result;
     r->user = ask->user;
     r->space = ask->space;
     r->flags = ask->flags;

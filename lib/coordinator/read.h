@@ -67,8 +67,8 @@ typedef struct kvi_read_replica {
     uint64_t asked_ns, slow_ns, resend_ns, pause_ns;
     uint64_t digest; /* set in DIGEST and OBJECT */
     kvi_buf object;
-    uint64_t generation; /* at which the answer was read */
-    uint64_t behind;     /* the latest one known here when the request was sent */
+    uint64_t generation;       /* at which the answer was read */
+    uint64_t known_generation; /* the latest one known here when the request was sent */
     /* read_repair.c */
     bool stale;
     uint8_t repairs;
@@ -84,13 +84,13 @@ typedef struct kvi_reader_other {
 typedef struct kvi_reader {
     kvi_job job;
     enum kvi_reader_state state;
-    kvi_read_fn *told; /* NULL after it was called */
+    kvi_read_fn *on_result; /* NULL after it was called */
     void *user;
     uint32_t space, flags;
     uint8_t r, asked_r; /* as a number of replicas, and as requested */
     uint64_t deadline_ns;
     kvi_buf key, physical;
-    kvi_preflist plan;
+    kvi_preflist preflist;
     kvi_read_replica replicas[KVI_RING_LIST_MAX];
     kvi_read_replica *own; /* this node's replica; NULL: it is not asked */
     kvi_store_read read;

@@ -12,7 +12,7 @@ static bool mark_stale(kvi_reader *r)
     uint64_t digest = kvi_object_digest(kvi_buf_slice(&r->merged));
     bool any = false;
 
-    for (unsigned i = 0; i < r->plan.n; i++) {
+    for (unsigned i = 0; i < r->preflist.n; i++) {
         kvi_read_replica *p = &r->replicas[i];
 
         p->stale =
@@ -28,16 +28,16 @@ static bool mark_stale(kvi_reader *r)
 static void add_others(kvi_reader *r)
 {
     const kvi_cluster *cluster = r->job.cluster;
-    kvi_preflist plan;
+    kvi_preflist preflist;
 
-    if (!kvi_ring_target(cluster->ring) || kvi_preflist_init(cluster, r->space, r->r, 0, &plan))
+    if (!kvi_ring_target(cluster->ring) || kvi_preflist_init(cluster, r->space, r->r, 0, &preflist))
         return;
-    kvi_preflist_fill(cluster, r->plan.token, &plan);
-    kvi_preflist_add_fallbacks(cluster, &plan);
-    for (unsigned i = 0; i < plan.holders; i++)
-        if (plan.lists[i] == KVI_PLAN_OTHER &&
-            kvi_preflist_index(&r->plan, plan.nodes[i]) >= r->plan.n)
-            r->others[r->other_count++] = (kvi_reader_other){plan.nodes[i], true, 0};
+    kvi_preflist_fill(cluster, r->preflist.token, &preflist);
+    kvi_preflist_add_fallbacks(cluster, &preflist);
+    for (unsigned i = 0; i < preflist.holders; i++)
+        if (preflist.lists[i] == KVI_PREFLIST_OTHER &&
+            kvi_preflist_index(&r->preflist, preflist.nodes[i]) >= r->preflist.n)
+            r->others[r->other_count++] = (kvi_reader_other){preflist.nodes[i], true, 0};
 }
 
 /* Compares the answers, which is cheaper than encoding the merged object. */
@@ -46,7 +46,7 @@ bool kvi_reader_differs(const kvi_reader *r)
     const kvi_read_replica *first = NULL;
     bool nothing = false;
 
-    for (unsigned i = 0; i < r->plan.count; i++) {
+    for (unsigned i = 0; i < r->preflist.count; i++) {
         const kvi_read_replica *p = &r->replicas[i];
 
         nothing = nothing || p->state == KVI_REPLICA_NOTHING;
@@ -64,7 +64,7 @@ static uint64_t oldest(const kvi_reader *r)
 {
     uint64_t least = KVI_GENERATION_FRESH;
 
-    for (unsigned i = 0; i < r->plan.count; i++)
+    for (unsigned i = 0; i < r->preflist.count; i++)
         if (r->replicas[i].state == KVI_REPLICA_OBJECT)
             least = kvi_min_u64(least, r->replicas[i].generation);
     return least;
@@ -98,7 +98,7 @@ static void repair_own(kvi_reader *r)
         return;
     u->items[0].space = r->space;
     u->items[0].key = kvi_buf_slice(&r->key);
-    u->token = r->plan.token;
+    u->token = r->preflist.token;
     u->durability = kvi_cluster_durability(jobs->cluster, 0);
     u->generation = r->generation;
     u->decide = decide;
@@ -112,7 +112,7 @@ static size_t bytes_held(const kvi_reader *r)
 {
     size_t bytes = sizeof *r + r->merged.cap + r->objects.cap;
 
-    for (unsigned i = 0; i < r->plan.count; i++)
+    for (unsigned i = 0; i < r->preflist.count; i++)
         bytes += r->replicas[i].object.cap;
     return bytes;
 }
@@ -137,7 +137,7 @@ bool kvi_reader_repair_begin(kvi_reader *r, const kvi_object *merged)
     c->jobs.stats.read_repairs++;
     r->repair_ns = c->jobs.cluster->now_ns;
     add_others(r);
-    for (unsigned i = 0; i < r->plan.n; i++) {
+    for (unsigned i = 0; i < r->preflist.n; i++) {
         if (!r->replicas[i].stale || r->replicas[i].node != c->jobs.cluster->self)
             continue;
         r->replicas[i].stale = false;
@@ -160,7 +160,7 @@ static void send(kvi_reader *r, uint64_t node)
     m.kind = KVI_WIRE_APPLY;
     m.u.apply.id = r->job.id;
     m.u.apply.space = r->space;
-    m.u.apply.token = r->plan.token;
+    m.u.apply.token = r->preflist.token;
     m.u.apply.durability = kvi_cluster_durability(jobs->cluster, 0);
     m.u.apply.flags = KVI_WIRE_APPLY_REPAIR;
     m.u.apply.generation = r->generation;
@@ -190,10 +190,10 @@ bool kvi_reader_repair(kvi_reader *r)
     uint64_t now_ns = jobs->cluster->now_ns;
     bool due = now_ns >= r->repair_ns, waits = false;
 
-    if (r->generation < kvi_replication_generation(jobs->replication, r->plan.token))
+    if (r->generation < kvi_replication_generation(jobs->replication, r->preflist.token))
         return true; /* the merged object is from before a tombstone collection: a node must not
                         send those */
-    for (unsigned i = 0; i < r->plan.n; i++) {
+    for (unsigned i = 0; i < r->preflist.n; i++) {
         kvi_read_replica *p = &r->replicas[i];
 
         if (p->stale && due)
@@ -218,7 +218,7 @@ bool kvi_reader_repair(kvi_reader *r)
 
 void kvi_reader_repaired(kvi_reader *r, uint64_t from, const kvi_wire_apply_ack *ack)
 {
-    for (unsigned i = 0; i < r->plan.n; i++)
+    for (unsigned i = 0; i < r->preflist.n; i++)
         if (r->replicas[i].node == from && !kvi_error_is_temporary(ack->err))
             r->replicas[i].stale = false;
     for (unsigned i = 0; i < r->other_count; i++)

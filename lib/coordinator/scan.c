@@ -172,7 +172,7 @@ static void own_scanned(kvi_store_scan *scan)
     kvi_scanner *s = KVI_CONTAINER_OF(scan, kvi_scanner, scan);
 
     s->scanning = false;
-    for (unsigned i = 0; s->asking && i < s->plan.n; i++) {
+    for (unsigned i = 0; s->asking && i < s->preflist.n; i++) {
         kvi_replica_page *p = &s->pages[i];
         int err;
 
@@ -220,7 +220,7 @@ static void ask(kvi_scanner *s, kvi_replica_page *p)
     kvi_jobs_peer *known_peer = kvi_jobs_peer_of(jobs, p->node);
     uint64_t p95_ns = known_peer ? known_peer->latency.p95_ns : KVI_LATENCY_START_NS;
 
-    p->behind = kvi_scanner_latest(s);
+    p->known_generation = kvi_scanner_latest(s);
     p->state = KVI_PAGE_ASKED;
     p->slow = false;
     kvi_retry_forgive(&p->resend);
@@ -235,12 +235,12 @@ static void ask(kvi_scanner *s, kvi_replica_page *p)
 static kvi_replica_page *pick(kvi_scanner *s)
 {
     const kvi_cluster *cluster = s->job.cluster;
-    unsigned own = kvi_preflist_index(&s->plan, cluster->self);
+    unsigned own = kvi_preflist_index(&s->preflist, cluster->self);
     bool others = s->request->scan.others;
 
-    if (!others && own < s->plan.n && s->pages[own].state == KVI_PAGE_UNASKED)
+    if (!others && own < s->preflist.n && s->pages[own].state == KVI_PAGE_UNASKED)
         return &s->pages[own];
-    for (unsigned i = 0; i < s->plan.n; i++)
+    for (unsigned i = 0; i < s->preflist.n; i++)
         if (!(others && i == own) && s->pages[i].state == KVI_PAGE_UNASKED &&
             kvi_node_reachable(cluster, s->pages[i].node))
             return &s->pages[i];
@@ -274,7 +274,7 @@ static void receive(kvi_job *job, uint64_t from, const kvi_wire_message *m)
 
     if (m->kind != KVI_WIRE_SCAN_ANSWER || !s->asking)
         return;
-    for (unsigned i = 0; i < s->plan.n; i++)
+    for (unsigned i = 0; i < s->preflist.n; i++)
         if (s->pages[i].node == from && s->pages[i].state == KVI_PAGE_ASKED)
             take_answer(s, &s->pages[i], &m->u.scan_answer);
     step(s);
@@ -323,9 +323,9 @@ static unsigned count_others(const kvi_scanner *s)
     const kvi_cluster *cluster = s->job.cluster;
     unsigned count = 0;
 
-    for (unsigned i = 0; i < s->plan.n; i++)
-        count += s->plan.nodes[i] != cluster->self &&
-                 !kvi_ring_is_lost_or_missed(cluster->ring, s->plan.nodes[i]);
+    for (unsigned i = 0; i < s->preflist.n; i++)
+        count += s->preflist.nodes[i] != cluster->self &&
+                 !kvi_ring_is_lost_or_missed(cluster->ring, s->preflist.nodes[i]);
     return count;
 }
 
@@ -333,7 +333,7 @@ static void begin_round(kvi_scanner *s)
 {
     const kvi_cluster *cluster = s->job.cluster;
     const kvi_request *r = s->request;
-    int err = kvi_preflist_init(cluster, r->space, r->r, 0, &s->plan);
+    int err = kvi_preflist_init(cluster, r->space, r->r, 0, &s->preflist);
 
     if (!err)
         err = kvi_job_renew_id(&s->job);
@@ -341,7 +341,7 @@ static void begin_round(kvi_scanner *s)
         finish(s, err);
         return;
     }
-    kvi_preflist_fill(cluster, s->token, &s->plan);
+    kvi_preflist_fill(cluster, s->token, &s->preflist);
     s->token_to = s->one_part ? s->token : partition_end(cluster->ring, s->token);
     /* Skip partitions that this node need not store. One that it is fetching is not skipped: keys
      * lost here would be missing when this node becomes an owner. */
@@ -350,13 +350,13 @@ static void begin_round(kvi_scanner *s)
         return;
     }
     if (r->scan.others)
-        s->plan.r = (uint8_t)count_others(s);
-    if (s->plan.r == 0) {
+        s->preflist.r = (uint8_t)count_others(s);
+    if (s->preflist.r == 0) {
         finish(s, kvi_error_set(KV_EUNAVAILABLE, "no other node has replicas of these keys"));
         return;
     }
-    for (unsigned i = 0; i < s->plan.n; i++) {
-        s->pages[i].node = s->plan.nodes[i];
+    for (unsigned i = 0; i < s->preflist.n; i++) {
+        s->pages[i].node = s->preflist.nodes[i];
         s->pages[i].state = KVI_PAGE_UNASKED;
         kvi_buf_clear(&s->pages[i].items);
         s->pages[i].count = 0;
@@ -373,7 +373,7 @@ static bool ask_outdated(kvi_scanner *s)
     uint64_t now_ns = s->job.cluster->now_ns;
     bool outdated[KVI_RING_N_MAX] = {false}, any = false;
 
-    for (unsigned i = 0; i < s->plan.n; i++) {
+    for (unsigned i = 0; i < s->preflist.n; i++) {
         outdated[i] = kvi_scanner_outdated(s, &s->pages[i]);
         any = any || outdated[i];
     }
@@ -384,7 +384,7 @@ static bool ask_outdated(kvi_scanner *s)
         kvi_job_wake(&s->job, now_ns + KVI_REQUEST_POLL_NS);
         return true;
     }
-    for (unsigned i = 0; i < s->plan.n; i++) {
+    for (unsigned i = 0; i < s->preflist.n; i++) {
         kvi_replica_page *p = &s->pages[i];
 
         if (outdated[i]) {
@@ -405,7 +405,7 @@ static uint64_t least_generation(const kvi_scanner *s)
 {
     uint64_t least = UINT64_MAX;
 
-    for (unsigned i = 0; i < s->plan.n; i++)
+    for (unsigned i = 0; i < s->preflist.n; i++)
         if (s->pages[i].state == KVI_PAGE_ANSWERED)
             least = kvi_min_u64(least, s->pages[i].generation);
     return least;
@@ -415,7 +415,7 @@ static uint64_t least_generation(const kvi_scanner *s)
  * they must not be reported as absent. */
 static int check_holes(const kvi_scanner *s)
 {
-    for (unsigned i = 0; i < s->plan.n; i++)
+    for (unsigned i = 0; i < s->preflist.n; i++)
         if (s->pages[i].state == KVI_PAGE_ANSWERED && !s->pages[i].holes)
             return KV_OK;
     return kvi_error_set(KV_ECORRUPT, "every other node has lost some of these keys too");
@@ -447,10 +447,11 @@ static bool too_few_live(const kvi_scanner *s)
 {
     unsigned dead = 0;
 
-    for (unsigned i = 0; i < s->plan.n; i++)
+    for (unsigned i = 0; i < s->preflist.n; i++)
         dead += s->pages[i].state != KVI_PAGE_ANSWERED && s->pages[i].state != KVI_PAGE_FAILED &&
                 kvi_node_dead(s->job.cluster, s->pages[i].node);
-    return !s->request->scan.others && s->plan.r <= s->plan.n && s->plan.n - dead < s->plan.r;
+    return !s->request->scan.others && s->preflist.r <= s->preflist.n &&
+           s->preflist.n - dead < s->preflist.r;
 }
 
 static void run_round(kvi_scanner *s)
@@ -459,14 +460,14 @@ static void run_round(kvi_scanner *s)
     uint64_t next = KVI_NEVER;
     kvi_replica_page *p;
 
-    for (unsigned i = 0; i < s->plan.n; i++) {
+    for (unsigned i = 0; i < s->preflist.n; i++) {
         p = &s->pages[i];
         next = kvi_min_u64(next, step_page(s, p));
         done += p->state == KVI_PAGE_ANSWERED;
         hoped += p->state == KVI_PAGE_ASKED && !p->slow;
         open += p->state == KVI_PAGE_ASKED;
     }
-    if (done >= s->plan.r) {
+    if (done >= s->preflist.r) {
         if (!ask_outdated(s))
             end_round(s);
         return;
@@ -476,10 +477,11 @@ static void run_round(kvi_scanner *s)
             finish_here(s); /* the entries so far are complete; the next page will report the
                                error */
         else
-            finish(s, kvi_preflist_unavailable_error(s->job.cluster, &s->plan, "r", s->plan.r));
+            finish(s, kvi_preflist_unavailable_error(s->job.cluster, &s->preflist, "r",
+                                                     s->preflist.r));
         return;
     }
-    while (done + hoped < s->plan.r && (p = pick(s))) {
+    while (done + hoped < s->preflist.r && (p = pick(s))) {
         ask(s, p);
         if (p->state != KVI_PAGE_ASKED)
             continue;
@@ -536,7 +538,7 @@ static void step(kvi_scanner *s)
     while (s->request && s->begun) {
         /* After a ring change other nodes are asked, because former owners may have deleted their
          * entries. */
-        if (s->asking && s->plan.epoch != kvi_ring_epoch(jobs->cluster->ring)) {
+        if (s->asking && s->preflist.epoch != kvi_ring_epoch(jobs->cluster->ring)) {
             if (s->scanning)
                 break; /* wait for this node's replica, which runs one scan at a time */
             s->asking = false;

@@ -37,9 +37,9 @@ typedef struct kvi_replica_page {
     kvi_buf items; /* kvi_wire_entry */
     uint32_t count;
     bool more;
-    uint64_t generation; /* at which it was read */
-    uint64_t behind;     /* the latest one known here when the page was requested */
-    bool holes;          /* some keys could not be read; only with request.scan.others */
+    uint64_t generation;       /* at which it was read */
+    uint64_t known_generation; /* the latest one known here when the page was requested */
+    bool holes;                /* some keys could not be read; only with request.scan.others */
 } kvi_replica_page;
 
 typedef struct kvi_scanner {
@@ -54,7 +54,7 @@ typedef struct kvi_scanner {
     uint64_t token_to;           /* end of the round: the last token of the partition, or the scan's
                                     only token */
     unsigned partitions, rounds; /* completed in this page */
-    kvi_preflist plan;
+    kvi_preflist preflist;
     kvi_replica_page pages[KVI_RING_N_MAX];
     int failure;
 

@@ -23,7 +23,7 @@ static bool frontier(const kvi_scanner *s, kvi_wire_entry *out)
 {
     bool any = false;
 
-    for (unsigned i = 0; i < s->plan.n; i++) {
+    for (unsigned i = 0; i < s->preflist.n; i++) {
         const kvi_replica_page *p = &s->pages[i];
         kvi_wire_items items = {p->count, kvi_buf_slice(&p->items)};
         kvi_wire_items_iter it;
@@ -43,7 +43,7 @@ static bool frontier(const kvi_scanner *s, kvi_wire_entry *out)
 
 static void begin(const kvi_scanner *s, cursor *cursors)
 {
-    for (unsigned i = 0; i < s->plan.n; i++) {
+    for (unsigned i = 0; i < s->preflist.n; i++) {
         const kvi_replica_page *p = &s->pages[i];
         kvi_wire_items items = {p->count, kvi_buf_slice(&p->items)};
 
@@ -79,10 +79,10 @@ static int put_entry(kvi_scanner *s, const cursor *cursors, const kvi_wire_entry
 
     kvi_object_init(&merged, mem);
     kvi_buf_init(&bytes, mem);
-    for (unsigned i = 0; i < s->plan.n; i++)
+    for (unsigned i = 0; i < s->preflist.n; i++)
         same = same && (!cursors[i].there || place_cmp(&cursors[i].entry, at) != 0 ||
                         kvi_slice_eq(cursors[i].entry.object, at->object));
-    for (unsigned i = 0; i < s->plan.n && !same && !err; i++)
+    for (unsigned i = 0; i < s->preflist.n && !same && !err; i++)
         if (cursors[i].there && place_cmp(&cursors[i].entry, at) == 0)
             err = kvi_object_merge_encoded(&merged, cursors[i].entry.object, &found);
     if (!err && !same) {
@@ -114,7 +114,7 @@ uint64_t kvi_scanner_latest(const kvi_scanner *s)
 {
     uint64_t generation = 0;
 
-    for (unsigned i = 0; i < s->plan.n; i++)
+    for (unsigned i = 0; i < s->preflist.n; i++)
         if (s->pages[i].state == KVI_PAGE_ANSWERED)
             generation = kvi_max_u64(generation, s->pages[i].generation);
     return generation;
@@ -124,9 +124,10 @@ bool kvi_scanner_outdated(const kvi_scanner *s, const kvi_replica_page *p)
 {
     uint64_t generation = kvi_scanner_latest(s);
 
-    if (p->state != KVI_PAGE_ANSWERED || p->generation >= generation || p->behind >= generation)
+    if (p->state != KVI_PAGE_ANSWERED || p->generation >= generation ||
+        p->known_generation >= generation)
         return false;
-    for (unsigned i = 0; i < s->plan.n; i++)
+    for (unsigned i = 0; i < s->preflist.n; i++)
         if (s->pages[i].state == KVI_PAGE_ANSWERED &&
             !kvi_slice_eq(kvi_buf_slice(&s->pages[i].items), kvi_buf_slice(&p->items)))
             return true;
@@ -149,7 +150,7 @@ int kvi_scanner_merge(kvi_scanner *s, enum kvi_scanner_end *end)
     int err = KV_OK;
 
     begin(s, cursors);
-    while ((next = least(cursors, s->plan.n))) {
+    while ((next = least(cursors, s->preflist.n))) {
         at = next->entry;
         if (bounded && place_cmp(&at, &bound) > 0)
             break;
@@ -167,7 +168,7 @@ int kvi_scanner_merge(kvi_scanner *s, enum kvi_scanner_end *end)
             err = stand_at(s, &at);
         if (err)
             return err;
-        pass(cursors, s->plan.n, &at);
+        pass(cursors, s->preflist.n, &at);
     }
     *end = bounded ? KVI_SCANNER_FRONTIER : KVI_SCANNER_THROUGH;
     return bounded ? stand_at(s, &bound) : KV_OK;

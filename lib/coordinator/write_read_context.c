@@ -37,7 +37,7 @@ static int begin_read(kvi_context_read *read, const kvi_write_request *r, kvi_wr
     ask.r = r->ask.r;
     ask.flags = r->ask.flags;
     ask.deadline_ns = r->deadline_ns;
-    ask.told = on_result;
+    ask.on_result = on_result;
     ask.user = item;
     item->read = read;
     err = kvi_reader_begin(kvi_coordinator_of(r->job), &ask, &job);

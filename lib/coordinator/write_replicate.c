@@ -304,7 +304,7 @@ static bool is_latest(const kvi_replicator *r)
     for (unsigned i = 0; i < r->slot_count; i++) {
         const kvi_holder *h = &r->slots[i].primary;
 
-        taken += (r->slots[i].lists & KVI_PLAN_READS) &&
+        taken += (r->slots[i].lists & KVI_PREFLIST_READS) &&
                  (h == r->own || (h->state == KVI_HOLDER_HELD && !h->newer));
     }
     return taken >= 2 || r->request->kind == KVI_WRITE_FINISH;

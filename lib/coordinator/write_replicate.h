@@ -83,7 +83,7 @@ typedef struct kvi_slot {
     uint8_t hint;       /* enum kvi_write_hint_state */
     uint8_t hint_tries; /* attempts to write the hint */
     uint64_t hint_ns;   /* earliest time of the next attempt */
-    uint8_t lists; /* KVI_PLAN_…; 0: it is no longer a primary, and nothing is required of the
+    uint8_t lists; /* KVI_PREFLIST_…; 0: it is no longer a primary, and nothing is required of the
                          slot */
 } kvi_slot;
 

@@ -54,7 +54,7 @@ static kvi_slot *unused(kvi_replicator *r)
  * a fallback replica first if there are few. */
 static void add_slots(kvi_replicator *r)
 {
-    for (unsigned lists = KVI_PLAN_READS | KVI_PLAN_OTHER; lists > 0; lists--)
+    for (unsigned lists = KVI_PREFLIST_READS | KVI_PREFLIST_OTHER; lists > 0; lists--)
         for (unsigned i = 0; i < r->request->preflist.holders; i++) {
             kvi_slot *s;
 

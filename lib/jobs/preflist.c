@@ -44,134 +44,136 @@ int kvi_preflist_init(const kvi_cluster *cluster, uint32_t space, uint8_t r, uin
 {
     const kvi_ring_space *s = kvi_cluster_space_of(cluster, space);
     const kvi_ring *other = other_of(cluster->ring);
-    kvi_preflist plan = {0};
+    kvi_preflist preflist = {0};
     unsigned n;
     int err;
 
     if (!s)
         return kvi_cluster_no_space_error(cluster, space);
     n = kvi_ring_effective_n(kvi_ring_for_reads(cluster->ring), s->policy.n);
-    plan.epoch = kvi_ring_epoch(cluster->ring);
-    plan.n = (uint8_t)n;
-    err = number(r, s->policy.r, s->policy.n, n, "r", &plan.r);
+    preflist.epoch = kvi_ring_epoch(cluster->ring);
+    preflist.n = (uint8_t)n;
+    err = number(r, s->policy.r, s->policy.n, n, "r", &preflist.r);
     if (!err)
-        err = number(w, s->policy.w, s->policy.n, n, "w", &plan.w);
+        err = number(w, s->policy.w, s->policy.n, n, "w", &preflist.w);
     if (!err && other) {
-        plan.other_n = (uint8_t)kvi_ring_effective_n(other, s->policy.n);
-        err = number(w, s->policy.w, s->policy.n, plan.other_n, "w", &plan.other_w);
+        preflist.other_n = (uint8_t)kvi_ring_effective_n(other, s->policy.n);
+        err = number(w, s->policy.w, s->policy.n, preflist.other_n, "w", &preflist.other_w);
     }
     if (!err)
-        *out = plan;
+        *out = preflist;
     return err;
 }
 
-void kvi_preflist_fill(const kvi_cluster *cluster, uint64_t token, kvi_preflist *plan)
+void kvi_preflist_fill(const kvi_cluster *cluster, uint64_t token, kvi_preflist *preflist)
 {
     bool bounded = kvi_preference_is_bounded(cluster->ring); /* the same list for every n */
 
-    plan->token = token;
-    plan->count = (uint8_t)kvi_ring_walk(kvi_ring_for_reads(cluster->ring),
-                                         kvi_ring_partition(cluster->ring, token),
-                                         bounded ? KVI_RING_N_MAX : plan->n, plan->nodes,
-                                         bounded ? KVI_PREFERENCE_MAX : KVI_RING_LIST_MAX);
-    plan->holders = plan->n;
-    KVI_ASSERT(plan->count >= plan->n);
+    preflist->token = token;
+    preflist->count = (uint8_t)kvi_ring_walk(
+        kvi_ring_for_reads(cluster->ring), kvi_ring_partition(cluster->ring, token),
+        bounded ? KVI_RING_N_MAX : preflist->n, preflist->nodes,
+        bounded ? KVI_PREFERENCE_MAX : KVI_RING_LIST_MAX);
+    preflist->holders = preflist->n;
+    KVI_ASSERT(preflist->count >= preflist->n);
 }
 
 /* Moves the node at index `from` to index `to`, which is not higher. */
-static void move_up(kvi_preflist *plan, unsigned from, unsigned to)
+static void move_up(kvi_preflist *preflist, unsigned from, unsigned to)
 {
-    uint64_t node = plan->nodes[from];
+    uint64_t node = preflist->nodes[from];
 
-    memmove(&plan->nodes[to + 1], &plan->nodes[to], (from - to) * sizeof *plan->nodes);
-    plan->nodes[to] = node;
+    memmove(&preflist->nodes[to + 1], &preflist->nodes[to], (from - to) * sizeof *preflist->nodes);
+    preflist->nodes[to] = node;
 }
 
 /* Adds a primary of the other document. */
-static void add_holder(kvi_preflist *plan, uint64_t node)
+static void add_holder(kvi_preflist *preflist, uint64_t node)
 {
-    unsigned at = kvi_preflist_index(plan, node);
+    unsigned at = kvi_preflist_index(preflist, node);
 
-    if (at >= plan->holders) {
-        if (at == plan->count)
-            plan->nodes[plan->count++] = node;
-        move_up(plan, at, plan->holders);
-        at = plan->holders++;
-        plan->lists[at] = 0;
+    if (at >= preflist->holders) {
+        if (at == preflist->count)
+            preflist->nodes[preflist->count++] = node;
+        move_up(preflist, at, preflist->holders);
+        at = preflist->holders++;
+        preflist->lists[at] = 0;
     }
-    plan->lists[at] |= KVI_PLAN_OTHER;
+    preflist->lists[at] |= KVI_PREFLIST_OTHER;
 }
 
 /* Removes fallback replicas that are leaving the ring: they would have to deliver their hints
  * first. */
-static void drop_leaving(const kvi_cluster *cluster, kvi_preflist *plan)
+static void drop_leaving(const kvi_cluster *cluster, kvi_preflist *preflist)
 {
-    unsigned kept = plan->holders;
+    unsigned kept = preflist->holders;
 
-    for (unsigned i = kept; i < plan->count; i++)
-        if (!kvi_cluster_leaves(cluster, plan->nodes[i]))
-            plan->nodes[kept++] = plan->nodes[i];
-    plan->count = (uint8_t)kept;
+    for (unsigned i = kept; i < preflist->count; i++)
+        if (!kvi_cluster_leaves(cluster, preflist->nodes[i]))
+            preflist->nodes[kept++] = preflist->nodes[i];
+    preflist->count = (uint8_t)kept;
 }
 
 /* Removes lost primaries as long as w others remain in each list, so that no write waits for them
  * or keeps hints for them. */
-static void drop_lost(const kvi_cluster *cluster, kvi_preflist *plan)
+static void drop_lost(const kvi_cluster *cluster, kvi_preflist *preflist)
 {
-    unsigned reads = plan->n, others = plan->other_n, i = 0;
+    unsigned reads = preflist->n, others = preflist->other_n, i = 0;
 
-    while (i < plan->holders) {
-        bool read = plan->lists[i] & KVI_PLAN_READS, other = plan->lists[i] & KVI_PLAN_OTHER;
+    while (i < preflist->holders) {
+        bool read = preflist->lists[i] & KVI_PREFLIST_READS,
+             other = preflist->lists[i] & KVI_PREFLIST_OTHER;
 
-        if (!kvi_ring_is_lost(cluster->ring, plan->nodes[i]) || (read && reads <= plan->w) ||
-            (other && others <= plan->other_w)) {
+        if (!kvi_ring_is_lost(cluster->ring, preflist->nodes[i]) ||
+            (read && reads <= preflist->w) || (other && others <= preflist->other_w)) {
             i++;
             continue;
         }
         reads -= read;
         others -= other;
-        plan->holders--;
-        plan->count--;
-        memmove(&plan->lists[i], &plan->lists[i + 1], plan->holders - i);
-        memmove(&plan->nodes[i], &plan->nodes[i + 1], (plan->count - i) * sizeof *plan->nodes);
+        preflist->holders--;
+        preflist->count--;
+        memmove(&preflist->lists[i], &preflist->lists[i + 1], preflist->holders - i);
+        memmove(&preflist->nodes[i], &preflist->nodes[i + 1],
+                (preflist->count - i) * sizeof *preflist->nodes);
     }
 }
 
-static void add_other(const kvi_cluster *cluster, const kvi_ring *other, kvi_preflist *plan)
+static void add_other(const kvi_cluster *cluster, const kvi_ring *other, kvi_preflist *preflist)
 {
     uint64_t more[KVI_RING_N_MAX];
 
-    KVI_ASSERT(plan->other_n > 0 && plan->holders == plan->n);
-    kvi_ring_walk(other, kvi_ring_partition(other, plan->token), plan->other_n, more,
-                  plan->other_n);
-    for (unsigned i = 0; i < plan->other_n; i++)
-        add_holder(plan, more[i]);
-    drop_leaving(cluster, plan);
+    KVI_ASSERT(preflist->other_n > 0 && preflist->holders == preflist->n);
+    kvi_ring_walk(other, kvi_ring_partition(other, preflist->token), preflist->other_n, more,
+                  preflist->other_n);
+    for (unsigned i = 0; i < preflist->other_n; i++)
+        add_holder(preflist, more[i]);
+    drop_leaving(cluster, preflist);
 }
 
-void kvi_preflist_add_fallbacks(const kvi_cluster *cluster, kvi_preflist *plan)
+void kvi_preflist_add_fallbacks(const kvi_cluster *cluster, kvi_preflist *preflist)
 {
     const kvi_ring *other = other_of(cluster->ring);
 
-    memset(plan->lists, KVI_PLAN_READS, plan->n);
+    memset(preflist->lists, KVI_PREFLIST_READS, preflist->n);
     if (other)
-        add_other(cluster, other, plan);
-    drop_lost(cluster, plan);
+        add_other(cluster, other, preflist);
+    drop_lost(cluster, preflist);
 }
 
-unsigned kvi_preflist_next_reachable(const kvi_cluster *cluster, const kvi_preflist *plan,
+unsigned kvi_preflist_next_reachable(const kvi_cluster *cluster, const kvi_preflist *preflist,
                                      unsigned from)
 {
-    while (from < plan->count && !kvi_node_reachable(cluster, plan->nodes[from]))
+    while (from < preflist->count && !kvi_node_reachable(cluster, preflist->nodes[from]))
         from++;
     return from;
 }
 
-unsigned kvi_preflist_index(const kvi_preflist *plan, uint64_t node)
+unsigned kvi_preflist_index(const kvi_preflist *preflist, uint64_t node)
 {
     unsigned i = 0;
 
-    while (i < plan->count && plan->nodes[i] != node)
+    while (i < preflist->count && preflist->nodes[i] != node)
         i++;
     return i;
 }
@@ -187,15 +189,16 @@ typedef struct census {
     unsigned away; /* nodes that are primaries by both documents and fail the test */
 } census;
 
-static census take_census(const kvi_cluster *cluster, const kvi_preflist *plan, kvi_node_test *test)
+static census take_census(const kvi_cluster *cluster, const kvi_preflist *preflist,
+                          kvi_node_test *test)
 {
     census c = {0};
 
-    for (unsigned i = 0; i < plan->count; i++) {
-        unsigned lists = i < plan->holders ? plan->lists[i] : 0;
+    for (unsigned i = 0; i < preflist->count; i++) {
+        unsigned lists = i < preflist->holders ? preflist->lists[i] : 0;
 
-        if (!test(cluster, plan->nodes[i])) {
-            c.away += lists == (KVI_PLAN_READS | KVI_PLAN_OTHER);
+        if (!test(cluster, preflist->nodes[i])) {
+            c.away += lists == (KVI_PREFLIST_READS | KVI_PREFLIST_OTHER);
             continue;
         }
         c.others += lists == 0;
@@ -205,14 +208,14 @@ static census take_census(const kvi_cluster *cluster, const kvi_preflist *plan, 
     return c;
 }
 
-bool kvi_preflist_is_enough(const kvi_cluster *cluster, const kvi_preflist *plan, bool fallbacks,
-                            unsigned more, kvi_node_test *test)
+bool kvi_preflist_is_enough(const kvi_cluster *cluster, const kvi_preflist *preflist,
+                            bool fallbacks, unsigned more, kvi_node_test *test)
 {
-    const unsigned wanted[LISTS] = {plan->w, plan->other_w};
-    census c = take_census(cluster, plan, test);
+    const unsigned wanted[LISTS] = {preflist->w, preflist->other_w};
+    census c = take_census(cluster, preflist, test);
     unsigned lacks[LISTS];
 
-    if (plan->w > plan->n || plan->other_w > plan->other_n)
+    if (preflist->w > preflist->n || preflist->other_w > preflist->other_n)
         return false;
     c.others = fallbacks ? c.others + more : 0;
     for (unsigned l = 0; l < LISTS; l++)
@@ -226,29 +229,29 @@ static bool may_live(const kvi_cluster *cluster, uint64_t node)
     return !kvi_node_dead(cluster, node);
 }
 
-int kvi_preflist_check_reachable(const kvi_cluster *cluster, const kvi_preflist *plan,
+int kvi_preflist_check_reachable(const kvi_cluster *cluster, const kvi_preflist *preflist,
                                  uint32_t flags)
 {
     /* If there are fewer members than w, the write waits for new ones. */
-    if (plan->w > plan->n || plan->other_w > plan->other_n ||
-        kvi_preflist_is_enough(cluster, plan, !(flags & KV_PRIMARIES_ONLY), 0, may_live))
+    if (preflist->w > preflist->n || preflist->other_w > preflist->other_n ||
+        kvi_preflist_is_enough(cluster, preflist, !(flags & KV_PRIMARIES_ONLY), 0, may_live))
         return KV_OK;
-    return kvi_preflist_unavailable_error(cluster, plan, "w",
-                                          plan->w > plan->other_w ? plan->w : plan->other_w);
+    return kvi_preflist_unavailable_error(
+        cluster, preflist, "w", preflist->w > preflist->other_w ? preflist->w : preflist->other_w);
 }
 
-int kvi_preflist_unavailable_error(const kvi_cluster *cluster, const kvi_preflist *plan,
+int kvi_preflist_unavailable_error(const kvi_cluster *cluster, const kvi_preflist *preflist,
                                    const char *name, unsigned wanted)
 {
-    unsigned replicas = plan->n > plan->holders ? plan->n : plan->holders, dead = 0;
+    unsigned replicas = preflist->n > preflist->holders ? preflist->n : preflist->holders, dead = 0;
     const kvi_ring_member *first = NULL;
 
-    for (unsigned i = 0; i < plan->count; i++) {
-        if (!kvi_node_dead(cluster, plan->nodes[i]))
+    for (unsigned i = 0; i < preflist->count; i++) {
+        if (!kvi_node_dead(cluster, preflist->nodes[i]))
             continue;
-        cluster->want_member(cluster->user, plan->nodes[i]);
+        cluster->want_member(cluster->user, preflist->nodes[i]);
         if (!first)
-            first = kvi_ring_member_of(cluster->ring, plan->nodes[i]);
+            first = kvi_ring_member_of(cluster->ring, preflist->nodes[i]);
         dead += i < replicas;
     }
     return kvi_error_set(

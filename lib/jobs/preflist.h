@@ -9,7 +9,7 @@
 
 /* The documents by which a node is a primary while the ring changes, as bits: the one that reads
  * use, and the other one. */
-enum { KVI_PLAN_READS = 1u << 0, KVI_PLAN_OTHER = 1u << 1 };
+enum { KVI_PREFLIST_READS = 1u << 0, KVI_PREFLIST_OTHER = 1u << 1 };
 
 /** The preference list of a key: its primaries, then the fallback replicas, with the quorums. It
  *  follows the document that reads use, which is the ring itself unless the ring changes. */
@@ -23,7 +23,7 @@ typedef struct kvi_preflist {
     uint8_t other_n, other_w;            /* n and w by the other document; 0: there is none */
     uint8_t holders;                     /* number of nodes that are primaries by either document;
                                             they come first */
-    uint8_t lists[KVI_RING_HOLDERS_MAX]; /* KVI_PLAN_… of each of these */
+    uint8_t lists[KVI_RING_HOLDERS_MAX]; /* KVI_PREFLIST_… of each of these */
     uint64_t nodes[KVI_RING_LIST_MAX + KVI_RING_N_MAX];
 } kvi_preflist;
 
@@ -33,30 +33,30 @@ typedef struct kvi_preflist {
 int kvi_preflist_init(const kvi_cluster *cluster, uint32_t space, uint8_t r, uint8_t w,
                       kvi_preflist *out) KVI_NODISCARD;
 /** Fills in the nodes for a token. n was set before. */
-void kvi_preflist_fill(const kvi_cluster *cluster, uint64_t token, kvi_preflist *plan);
+void kvi_preflist_fill(const kvi_cluster *cluster, uint64_t token, kvi_preflist *preflist);
 /** Extends the list for a write: adds the primaries of the other document, and removes fallback
  *  replicas that are leaving the ring. Removes lost primaries, too, as long as w others remain. */
-void kvi_preflist_add_fallbacks(const kvi_cluster *cluster, kvi_preflist *plan);
+void kvi_preflist_add_fallbacks(const kvi_cluster *cluster, kvi_preflist *preflist);
 
-/** Returns the index of the first reachable node, starting at `from`; plan->count: none. */
-unsigned kvi_preflist_next_reachable(const kvi_cluster *cluster, const kvi_preflist *plan,
+/** Returns the index of the first reachable node, starting at `from`; preflist->count: none. */
+unsigned kvi_preflist_next_reachable(const kvi_cluster *cluster, const kvi_preflist *preflist,
                                      unsigned from);
-/** Returns the index of a node; plan->count: it is not in the list. */
-unsigned kvi_preflist_index(const kvi_preflist *plan, uint64_t node);
+/** Returns the index of a node; preflist->count: it is not in the list. */
+unsigned kvi_preflist_index(const kvi_preflist *preflist, uint64_t node);
 
 typedef bool kvi_node_test(const kvi_cluster *cluster, uint64_t node);
 
 /** Returns true if the nodes that pass the test are enough for the w of both documents. fallbacks:
  *  fallback replicas count as well, including `more` that are not in the list. */
-bool kvi_preflist_is_enough(const kvi_cluster *cluster, const kvi_preflist *plan, bool fallbacks,
-                            unsigned more, kvi_node_test *test);
+bool kvi_preflist_is_enough(const kvi_cluster *cluster, const kvi_preflist *preflist,
+                            bool fallbacks, unsigned more, kvi_node_test *test);
 /** Returns KV_EUNAVAILABLE if the living nodes are fewer than the w of a write. The list was
  *  extended for a write. */
-int kvi_preflist_check_reachable(const kvi_cluster *cluster, const kvi_preflist *plan,
+int kvi_preflist_check_reachable(const kvi_cluster *cluster, const kvi_preflist *preflist,
                                  uint32_t flags) KVI_NODISCARD;
 /** Returns KV_EUNAVAILABLE. The detail says how many replicas are dead, and that `name` (r or w)
  *  requires `wanted` of them. Requests that the dead ones are pinged. */
-int kvi_preflist_unavailable_error(const kvi_cluster *cluster, const kvi_preflist *plan,
+int kvi_preflist_unavailable_error(const kvi_cluster *cluster, const kvi_preflist *preflist,
                                    const char *name, unsigned wanted) KVI_NODISCARD;
 /** Returns KV_EUNAVAILABLE. The detail says why the cluster does not serve. */
 int kvi_preflist_not_serving_error(const kvi_cluster *cluster) KVI_NODISCARD;
