@@ -477,10 +477,10 @@ coverage: $(call test_programs,coverage) $(call workers,coverage)  ## line cover
 # ---- lint ---------------------------------------------------------------------------------
 
 LINT  = $(BUILD)/lint
-STEPS = format warnings floors map claims planted symbols header size man words python tidy
+STEPS = format warnings floors map protocol claims planted symbols header size man words python tidy
 
 .PHONY: lint format check-all objects $(STEPS:%=lint-%) lint-analyzer lint-gcc lint-clang
-lint: $(STEPS:%=lint-%)  ## format, warnings, floors, map, claims, planted bugs, symbols, header, sizes, manual, words, Python, clang-tidy
+lint: $(STEPS:%=lint-%)  ## format, warnings, floors, map, protocol, claims, planted bugs, symbols, header, sizes, manual, words, Python, clang-tidy
 	@echo 'lint: all clean'
 
 lint-format: | $(DEPS_GOALS)
@@ -505,6 +505,9 @@ lint-floors: | $(DEPS_GOALS)
 
 lint-map: | $(DEPS_GOALS)
 	@sh .ci/lint-map
+
+lint-protocol:
+	@sh .ci/lint-protocol
 
 lint-claims:
 	@sh .ci/lint-claims

@@ -168,28 +168,6 @@ bool kvi_coordinator_idle(const kvi_coordinator *c)
     return kvi_jobs_idle(&c->jobs);
 }
 
-/* Finds the id of the request that m answers. Returns false if m is not such an answer. */
-static bool answered_id(const kvi_wire_message *m, uint64_t *id)
-{
-    if (m->kind == KVI_WIRE_APPLY_ACK)
-        *id = m->u.apply_ack.id;
-    else if (m->kind == KVI_WIRE_READ_ANSWER)
-        *id = m->u.read_answer.id;
-    else if (m->kind == KVI_WIRE_SCAN_ANSWER)
-        *id = m->u.scan_answer.id;
-    else if (m->kind == KVI_WIRE_OFFER_ANSWER)
-        *id = m->u.offer_answer.id;
-    else if (m->kind == KVI_WIRE_CLAIM_ANSWER)
-        *id = m->u.claim_answer.id;
-    else if (m->kind == KVI_WIRE_KEEP_ANSWER)
-        *id = m->u.keep_answer.id;
-    else if (m->kind == KVI_WIRE_REGISTER_ANSWER)
-        *id = m->u.reg_answer.id;
-    else
-        return false;
-    return true;
-}
-
 static void receive_forward_answer(kvi_coordinator *c, uint64_t from, uint64_t from_session_id,
                                    const kvi_wire_forward_answer *answer)
 {
@@ -217,7 +195,6 @@ void kvi_coordinator_receive(kvi_coordinator *c, uint64_t from, uint64_t from_se
                              const kvi_wire_message *m)
 {
     kvi_job *job;
-    uint64_t id;
 
     if (m->kind == KVI_WIRE_FORWARD || m->kind == KVI_WIRE_FORWARD_WITNESSED ||
         m->kind == KVI_WIRE_FINISH) {
@@ -238,7 +215,7 @@ void kvi_coordinator_receive(kvi_coordinator *c, uint64_t from, uint64_t from_se
     }
     if (m->kind == KVI_WIRE_REGISTER_ANSWER) /* also if its request has ended */
         kvi_ballot_floor_learn(c->jobs.cluster, m->u.reg_answer.floor);
-    job = answered_id(m, &id) ? kvi_map_find(&c->jobs.by_id, id) : NULL;
+    job = kvi_map_find(&c->jobs.by_id, kvi_wire_id_of(m));
     if (job && job->ops->receive)
         job->ops->receive(job, from, m);
 }

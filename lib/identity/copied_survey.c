@@ -6,7 +6,7 @@
 #include "base/bytes.h"
 #include "base/error.h"
 #include "ring/preference.h"
-#include "wire/wire_format.h"
+#include "wire/tombstones_format.h"
 
 /* The flags of partitions and members. */
 enum {

@@ -3,7 +3,7 @@
  * how old objects are. It is the time of the node's own clock, unless the other nodes' clocks show
  * that this one is wrong (vclock/clock_select.h).
  *
- * 1. Nodes ask each other for the time with CLOCK messages (wire/wire_format.h): soon after they
+ * 1. Nodes ask each other for the time with CLOCK messages (wire/node_format.h): soon after they
  *    meet, seldom after that, and at once when a clock was set. The round trip bounds the error.
  * 2. If the clocks do not agree on a time, cluster->wall_ms is the earliest time that is possible,
  *    and wall_ms + apart_ms the latest. So no timestamp lies in the future, and no value expires

@@ -2,7 +2,7 @@
  * Which features the other nodes have. Their versions may differ, because a cluster can be upgraded
  * node by node.
  *
- * A node sends FEATURES (wire/wire_format.h) to each session of a member that it hears from, and
+ * A node sends FEATURES (wire/kinds.h) to each session of a member that it hears from, and
  * repeats it until that session has answered. Nodes of 9eb56f1 ignore the message, and have no
  * features.
  *

@@ -61,8 +61,7 @@ bool kvi_peer_is_sending(const kvi_peer *peer, const kvi_wire_message *m)
 /* Returns true if this node sends requests of this kind, so the ids are its own. */
 static bool is_question(enum kvi_wire_kind kind)
 {
-    return kind == KVI_WIRE_FORWARD || kind == KVI_WIRE_FORWARD_WITNESSED ||
-           kind == KVI_WIRE_APPLY || kind == KVI_WIRE_OFFER;
+    return kvi_wire_row_of(kind)->id_use == KVI_WIRE_ID_LONG_REQUEST;
 }
 
 bool kvi_peer_in_transit(const kvi_peer *peer, uint64_t id, uint64_t now_ns)

@@ -33,7 +33,7 @@
 #define KVI_REPORTS_SAVED_MAX    65536u              /* former partitions in the record */
 
 /* The record: key = prefix of KVI_KEYSPACE_HOLDERS; value = format u8, epoch u64, generation u64,
- * then the bytes of `known` and of `former` as in HOLDERS (wire/wire_format.h); little-endian. */
+ * then the bytes of `known` and of `former` as in HOLDERS (wire/kinds.h); little-endian. */
 #define KVI_REPORTS_FORMAT   1u
 #define KVI_REPORTS_HEAD_LEN 17u
 

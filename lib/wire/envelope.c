@@ -7,7 +7,6 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "base/hash.h"
-#include "wire/codec.h"
 
 /* the shortest message: a length of 1 and a kind */
 #define MESSAGE_LEN_MIN 2u
@@ -21,46 +20,12 @@ static uint64_t checksum(const uint8_t *envelope, size_t len)
 
 /* ---- labels ------------------------------------------------------------------------------ */
 
-/* Returns true if messages of this kind are answers. These may be long, and begin with the id of
- * their request. */
-static bool is_answer(unsigned kind)
-{
-    switch (kind) {
-    case KVI_WIRE_FORWARD_ANSWER:
-    case KVI_WIRE_APPLY_ACK:
-    case KVI_WIRE_READ_ANSWER:
-    case KVI_WIRE_SCAN_ANSWER:
-    case KVI_WIRE_TREE_ANSWER:
-    case KVI_WIRE_DIGESTS_ANSWER:
-        return true;
-    default:
-        return false;
-    }
-}
-
 kvi_wire_label kvi_wire_label_of(const kvi_wire_message *m)
 {
-    kvi_wire_label label = {m->kind, 0};
+    unsigned use = kvi_wire_row_of(m->kind)->id_use;
+    bool labels = use == KVI_WIRE_ID_LONG_REQUEST || use == KVI_WIRE_ID_LONG_ANSWER;
 
-    if (m->kind == KVI_WIRE_FORWARD || m->kind == KVI_WIRE_FORWARD_WITNESSED)
-        label.id = m->u.forward.seq;
-    else if (m->kind == KVI_WIRE_OFFER)
-        label.id = m->u.offer.apply.id;
-    else if (m->kind == KVI_WIRE_FORWARD_ANSWER)
-        label.id = m->u.forward_answer.seq;
-    else if (m->kind == KVI_WIRE_APPLY)
-        label.id = m->u.apply.id;
-    else if (m->kind == KVI_WIRE_APPLY_ACK)
-        label.id = m->u.apply_ack.id;
-    else if (m->kind == KVI_WIRE_READ_ANSWER)
-        label.id = m->u.read_answer.id;
-    else if (m->kind == KVI_WIRE_SCAN_ANSWER)
-        label.id = m->u.scan_answer.id;
-    else if (m->kind == KVI_WIRE_TREE_ANSWER)
-        label.id = m->u.tree_answer.id;
-    else if (m->kind == KVI_WIRE_DIGESTS_ANSWER)
-        label.id = m->u.digests_answer.id;
-    return label;
+    return (kvi_wire_label){m->kind, labels ? kvi_wire_id_of(m) : 0};
 }
 
 kvi_wire_label kvi_wire_peek(kvi_slice beginning)
@@ -74,7 +39,7 @@ kvi_wire_label kvi_wire_peek(kvi_slice beginning)
         return label;
     (void)kvi_field_get_varint32(&c); /* the message's length */
     kind = kvi_field_get_u8(&c);
-    if (!is_answer(kind))
+    if (kvi_wire_row_of(kind)->id_use != KVI_WIRE_ID_LONG_ANSWER)
         return label;
     label.kind = (enum kvi_wire_kind)kind;
     label.id = kvi_field_get_varint64(&c);
@@ -106,53 +71,49 @@ int kvi_wire_begin(kvi_buf *b, const kvi_wire_header *header)
     return KV_OK;
 }
 
-/* Adds the length of kind and body to w, which also takes the first error. NULL: unknown kind. */
-static const kvi_wire_codec *measure(const kvi_wire_message *m, kvi_field_writer *w)
+/* Adds the length of kind and body to w, which also takes the first error. */
+static void measure(const kvi_wire_row *row, const kvi_wire_message *m, kvi_field_writer *w)
 {
-    const kvi_wire_codec *codec = kvi_wire_codec_of((unsigned)m->kind);
-    const char *why;
+    const char *why = "the operation has an unknown kind";
 
-    if (!codec) {
-        kvi_field_writer_fail(w, KV_EINVAL, "the operation has an unknown kind");
-        return NULL;
-    }
-    kvi_field_put_u8(w, (uint8_t)m->kind);
-    codec->encode(w, m);
-    why = !w->err && codec->wrong ? codec->wrong(m) : NULL;
+    w->len++; /* the kind */
+    if (row->encode)
+        why = row->encode(w, m);
     if (why)
         kvi_field_writer_fail(w, KV_EINVAL, why);
     if (w->len > KVI_WIRE_ENVELOPE_MAX - KVI_WIRE_HEADER_LEN - KVI_VARINT32_MAX)
         kvi_field_writer_fail(w, KV_ETOOBIG, "it is longer than the limit");
-    return codec;
 }
 
 size_t kvi_wire_message_len(const kvi_wire_message *message)
 {
     kvi_field_writer w = {NULL, 0, KV_OK, NULL};
 
-    (void)measure(message, &w);
+    measure(kvi_wire_row_of(message->kind), message, &w);
     return w.err ? 0 : kvi_varint_len(w.len) + w.len;
 }
 
 int kvi_wire_add_within(kvi_buf *b, const kvi_wire_message *message, size_t len_max)
 {
     kvi_field_writer w = {NULL, 0, KV_OK, NULL};
-    const kvi_wire_codec *codec = measure(message, &w);
+    const kvi_wire_row *row = kvi_wire_row_of(message->kind);
     uint32_t count = kvi_wire_count(b);
-    size_t body = w.len, total = kvi_varint_len(body) + body;
+    size_t body, total;
     int err;
 
-    if (!codec || w.err)
-        return kvi_error_set(w.err, "cannot send a %s message: %s",
-                             kvi_wire_kind_name(message->kind), w.why);
+    measure(row, message, &w);
+    if (w.err || !row->encode)
+        return kvi_error_set(w.err, "cannot send a %s message: %s", row->name, w.why);
+    body = w.len;
+    total = kvi_varint_len(body) + body;
     if (count == KVI_WIRE_MESSAGES_MAX || b->len + total > len_max)
         return KVI_AGAIN;
     err = kvi_buf_reserve(b, total);
     if (err)
         return err;
     w.p = kvi_put_varint(b->data + b->len, body);
-    kvi_field_put_u8(&w, (uint8_t)message->kind);
-    codec->encode(&w, message);
+    *w.p++ = (uint8_t)message->kind;
+    (void)row->encode(&w, message);
     b->len += total;
     KVI_ASSERT(w.p == b->data + b->len);
     kvi_put_u32(b->data + KVI_WIRE_AT_COUNT, count + 1);
@@ -244,17 +205,14 @@ static int spoil(kvi_wire_reader *r, const char *name, const char *why)
     return kvi_error_set(KV_ECORRUPT, "a message %s from another node is malformed: %s", name, why);
 }
 
-static int decode(kvi_wire_reader *r, const kvi_wire_codec *codec, kvi_slice body,
-                  kvi_wire_message *m)
+static int decode(kvi_wire_reader *r, const kvi_wire_row *row, kvi_slice body, kvi_wire_message *m)
 {
     kvi_field_reader c = {kvi_slice_bytes(body), kvi_slice_bytes(body) + body.len, NULL};
-    const char *why;
+    const char *why = row->decode(&c, m);
 
-    codec->decode(&c, m);
     if (!kvi_field_reader_finish(&c))
-        return spoil(r, codec->name, c.why);
-    why = codec->wrong ? codec->wrong(m) : NULL;
-    return why ? spoil(r, codec->name, why) : KV_OK;
+        why = c.why;
+    return why ? spoil(r, row->name, why) : KV_OK;
 }
 
 int kvi_wire_next(kvi_wire_reader *reader, kvi_wire_message *out)
@@ -262,7 +220,7 @@ int kvi_wire_next(kvi_wire_reader *reader, kvi_wire_message *out)
     while (reader->left > 0) {
         kvi_field_reader c = {reader->p, reader->end, NULL};
         kvi_slice body = kvi_field_get_bytes(&c, KVI_WIRE_ENVELOPE_MAX);
-        const kvi_wire_codec *codec;
+        const kvi_wire_row *row;
         kvi_wire_message m;
         unsigned kind;
         int err;
@@ -272,12 +230,12 @@ int kvi_wire_next(kvi_wire_reader *reader, kvi_wire_message *out)
         reader->p = c.p;
         reader->left--;
         kind = *kvi_slice_bytes(body);
-        codec = kvi_wire_codec_of(kind);
-        if (!codec)
+        row = kvi_wire_row_of(kind);
+        if (!row->decode)
             continue;
         memset(&m, 0, sizeof m);
         m.kind = (enum kvi_wire_kind)kind;
-        err = decode(reader, codec, kvi_slice_of(kvi_slice_bytes(body) + 1, body.len - 1), &m);
+        err = decode(reader, row, kvi_slice_of(kvi_slice_bytes(body) + 1, body.len - 1), &m);
         if (!err)
             *out = m;
         return err;

@@ -9,7 +9,6 @@
 
 #include "base/check.h"
 #include "base/error.h"
-#include "wire/codec.h"
 
 /* ---- sending ----------------------------------------------------------------------------- */
 

@@ -4,7 +4,6 @@
  */
 #include "support/nodes.h"
 #include "support/rng.h"
-#include "wire/codec.h"
 
 /* Returns the header of an envelope from this machine to machine 0. */
 static kvi_wire_header header_of(const nodes *n, unsigned from)

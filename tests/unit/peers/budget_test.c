@@ -8,7 +8,6 @@
 #include "node/transport_allocator.h"
 #include "peers/peers.h"
 #include "support/nodes.h"
-#include "wire/codec.h"
 
 #define SECOND  UINT64_C(1000000000)
 #define PEERS   64u

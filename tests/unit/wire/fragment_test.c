@@ -8,7 +8,6 @@
 #include "support/check.h"
 #include "support/failmem.h"
 #include "support/rng.h"
-#include "wire/codec.h"
 
 #define MESSAGE   1024u
 #define RESEND_NS 1000u

@@ -509,6 +509,7 @@ static void draw_of_members(kvt_messages *d, kvi_wire_message *m)
         m->u.gossip.body = some(d, 0, KVI_WIRE_GOSSIP_MAX);
         break;
     default:
+        kvt_draw_by_codec(d, m);
         break;
     }
 }

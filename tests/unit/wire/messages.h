@@ -7,7 +7,6 @@
 
 #include "base/buf.h"
 #include "support/rng.h"
-#include "wire/codec.h"
 #include "wire/fragment.h"
 
 /* The bytes that slices of drawn messages point to, and a buf for their items. */

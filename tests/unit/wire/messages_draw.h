@@ -41,4 +41,9 @@ kvi_wire_register_answer kvt_draw_register_answer(kvt_messages *d);
 /** Fills in a PLAN, PROGRESS_ASK or PROGRESS. */
 void kvt_draw_of_plans(kvt_messages *d, kvi_wire_message *m);
 
+/** Fills in a message of m->kind with any fields that its codec accepts. */
+void kvt_draw_by_codec(kvt_messages *d, kvi_wire_message *m);
+/** Returns true if both messages have the same encoding. */
+bool kvt_same_by_codec(const kvi_wire_message *a, const kvi_wire_message *b);
+
 #endif

@@ -1,5 +1,5 @@
 /* Compares two messages, and builds an envelope with a single message; see messages.h. */
-#include "unit/wire/messages.h"
+#include "unit/wire/messages_draw.h"
 
 #include "base/check.h"
 
@@ -133,7 +133,7 @@ static bool same_later(const kvi_wire_message *a, const kvi_wire_message *b)
     case KVI_WIRE_SESSION_ANSWER:
         return SAME(u.session_answer.known) && SAME_ITEMS(u.session_answer.items);
     default:
-        return false;
+        return kvt_same_by_codec(a, b);
     }
 }
 

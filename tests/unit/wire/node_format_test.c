@@ -1,4 +1,4 @@
-/* lib/wire/codec_session.c: limits the length of addresses to what nodes can store. */
+/* lib/wire/node_format.h: limits the length of addresses to what nodes can store. */
 #include <criterion/criterion.h>
 
 #include "base/bytes.h"

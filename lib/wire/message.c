@@ -1,0 +1,37 @@
+/*
+ * Makes the rows of message.h from the table of kinds.h.
+ */
+#include "wire/message.h"
+
+/* The two directions of a codec. An encoder may drop the const, because it changes nothing. */
+#define DIRECTIONS(number, name, type, member, codec, ...)                                    \
+    static const char *kvi_wire_encode_##name(kvi_field_writer *w, const kvi_wire_message *m) \
+    {                                                                                         \
+        return codec(KVI_WIRE_WRITING(w), (type *)(uintptr_t)&m->u.member);                   \
+    }                                                                                         \
+    static const char *kvi_wire_decode_##name(kvi_field_reader *r, kvi_wire_message *m)       \
+    {                                                                                         \
+        return codec(KVI_WIRE_READING(r), &m->u.member);                                      \
+    }                                                                                         \
+    _Static_assert((number) == KVI_WIRE_POSITION_##number, "the rows are numbered from 1");
+
+KVI_WIRE_TABLE(DIRECTIONS)
+
+/* The words of the columns `id` and `senders`. */
+#define NO_ID               KVI_WIRE_ID_NONE, 0
+#define ID(field)           KVI_WIRE_ID_PLAIN, offsetof(kvi_wire_message, u.field)
+#define LONG_REQUEST(field) KVI_WIRE_ID_LONG_REQUEST, offsetof(kvi_wire_message, u.field)
+#define LONG_ANSWER(field)  KVI_WIRE_ID_LONG_ANSWER, offsetof(kvi_wire_message, u.field)
+#define MEMBER              KVI_WIRE_FROM_MEMBER
+#define APPLICANT           KVI_WIRE_FROM_APPLICANT
+#define HOST                KVI_WIRE_FROM_HOST
+#define ELSEWHERE           KVI_WIRE_FROM_ELSEWHERE
+#define NEWER               KVI_WIRE_FROM_NEWER
+#define CLIENT              KVI_WIRE_FROM_CLIENT
+#define CURRENT_CLIENT      KVI_WIRE_FROM_CURRENT_CLIENT
+#define RETURNING           KVI_WIRE_FROM_RETURNING
+
+#define ROW(number, name, type, member, codec, handler, id, senders) \
+    {#name, kvi_wire_encode_##name, kvi_wire_decode_##name, id, senders},
+
+const kvi_wire_row kvi_wire_rows[KVI_WIRE_KINDS] = {{.name = "?"}, KVI_WIRE_TABLE(ROW)};
