@@ -92,31 +92,9 @@ bool kvi_client_session_admit(kvi_local *local, const kvi_wire_header *h, const 
 
 bool kvi_client_session_may_send(const kvi_local *local, enum kvi_wire_kind kind, uint64_t epoch)
 {
-    switch ((int)kind) {
-    case KVI_WIRE_SESSION:
-    case KVI_WIRE_RING_ASK:
-    case KVI_WIRE_CHANGE:
-    case KVI_WIRE_PLAN:
-    case KVI_WIRE_PROGRESS_ASK:
-    case KVI_WIRE_FEATURES:
-    case KVI_WIRE_IDENTIFY:
-    case KVI_WIRE_CLOCK:
-    case KVI_WIRE_FORWARD:
-    case KVI_WIRE_FORWARD_WITNESSED:
-    case KVI_WIRE_FINISH:
-    case KVI_WIRE_CLAIM:
-    case KVI_WIRE_KEEP_ANSWER:
-    case KVI_WIRE_FRAGMENT:
-    case KVI_WIRE_FRAGMENT_ACK:
-        return true;
-    case KVI_WIRE_READ:
-    case KVI_WIRE_SCAN:
-    case KVI_WIRE_APPLY:
-    case KVI_WIRE_REGISTER:
-        return epoch >= kvi_ring_epoch(local->cluster->ring);
-    default:
-        return false;
-    }
+    return kvi_wire_may_send(kind, KVI_WIRE_FROM_CLIENT) ||
+           (kvi_wire_may_send(kind, KVI_WIRE_FROM_CURRENT_CLIENT) &&
+            epoch >= kvi_ring_epoch(local->cluster->ring));
 }
 
 /* --- which members are alive ------------------------------------------------------------------ */

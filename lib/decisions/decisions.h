@@ -234,8 +234,6 @@ void kvi_addresses_tick(kvi_decisions *d);
 /** Handles a FORMER message: a member that waits for its weight names the node that its directory
  *  belonged to before. */
 void kvi_missed_former_received(kvi_decisions *d, uint64_t from, const kvi_wire_former *former);
-/** Returns true if a missed member without the newest document may send messages of this kind. */
-bool kvi_missed_may_send(enum kvi_wire_kind kind);
 /** Handles an envelope of an unknown node. Returns true if that node has a newer document of this
  *  cluster, and introduces this node to it, at its address, so that it sends the document. */
 bool kvi_missed_meets(kvi_decisions *d, const kvi_wire_header *h, const char *address);

@@ -160,13 +160,6 @@ void kvi_missed_former_received(kvi_decisions *d, uint64_t from, const kvi_wire_
 
 /* --- taking a member back --------------------------------------------------------------------- */
 
-bool kvi_missed_may_send(enum kvi_wire_kind kind)
-{
-    return kind == KVI_WIRE_GOSSIP || kind == KVI_WIRE_IDENTIFY || kind == KVI_WIRE_FEATURES ||
-           kind == KVI_WIRE_RING_ASK || kind == KVI_WIRE_FRAGMENT ||
-           kind == KVI_WIRE_FRAGMENT_ACK || kind == KVI_WIRE_JOIN || kind == KVI_WIRE_WATERMARKS;
-}
-
 bool kvi_missed_meets(kvi_decisions *d, const kvi_wire_header *h, const char *address)
 {
 

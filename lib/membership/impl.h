@@ -31,10 +31,6 @@ bool kvi_document_write(kvi_membership *m, kvi_ring *ring);
 void kvi_adopt_written(kvi_record_write *w, int err);
 /** Implements kvi_decisions_outlet.decided. */
 int kvi_adopt_decided(kvi_membership *m, kvi_slice document) KVI_NODISCARD;
-/** Handles an encoded document of another node: decodes it, and adopts it if this node may. */
-void kvi_adopt_encoded(kvi_membership *m, kvi_slice document);
-/** Adopts the document of a delta that has waited for the current one, if there is any. */
-void kvi_adopt_delta(kvi_membership *m);
 /** Passes the members of the ring to peers and gossip, and tells former members that they were
  *  removed. KV_ENOMEM: peers or gossip lack some members. */
 int kvi_adopt_update_peers(kvi_membership *m);
@@ -46,13 +42,9 @@ void kvi_adopt_retry(kvi_membership *m);
 void kvi_spread_open(kvi_membership *m);
 /** Drops all deltas. */
 void kvi_spread_forget(kvi_membership *m);
-/** Sends this node's document to a member or a client that has the one of this epoch; 0: none. */
-void kvi_spread_send(kvi_membership *m, uint64_t node, uint64_t epoch);
 /** Keeps the delta from `old`, which may be NULL, to the document that has come into force. Sends
  *  that to the members if this node has decided on it. */
 void kvi_spread_adopted(kvi_membership *m, const kvi_ring *old);
-/** Handles a RING_DELTA message: passes it on, and keeps it for kvi_spread_take(). */
-void kvi_spread_receive(kvi_membership *m, uint64_t from, const kvi_wire_ring_delta *delta);
 /** Sets document to the result of a received delta whose base is this node's document. Returns
  *  false if there is none. */
 bool kvi_spread_take(kvi_membership *m, kvi_buf *document);
@@ -61,11 +53,6 @@ bool kvi_spread_take(kvi_membership *m, kvi_buf *document);
 
 /** Asks the next seed for admission. */
 void kvi_join_ask_next_seed(kvi_membership *m);
-/** Handles a JOIN: queues it if this node is a voter, or else forwards it to one. */
-void kvi_join_receive(kvi_membership *m, uint64_t from, const kvi_wire_join *join,
-                      const kvi_wire_message *msg);
-/** Handles a JOIN_ANSWER message. */
-void kvi_join_receive_answer(kvi_membership *m, uint64_t from, const kvi_wire_join_answer *answer);
 
 /** A node says that this one is no member. Returns false if that node does not have a newer
  *  document, and so cannot know. */
@@ -90,8 +77,6 @@ uint64_t kvi_rejoin_deadline(const kvi_membership *m);
 
 /* --- requesting changes ----------------------------------------------------------------------- */
 
-/** Handles a voter's answer to a change that this node has requested. */
-void kvi_requests_receive_answer(kvi_membership *m, const kvi_wire_change_answer *answer);
 /** Ends the requests that a new ring document fulfils. */
 void kvi_requests_end_fulfilled(kvi_membership *m);
 /** Repeats the request to begin serving. */
@@ -107,8 +92,6 @@ void kvi_spaces_close(kvi_membership *m);
 
 /** Handles a voter's answer. Returns false if it is not about a plan. */
 bool kvi_plans_receive_answer(kvi_membership *m, const kvi_wire_change_answer *answer);
-/** Ends the requests that are fulfilled. */
-void kvi_plans_end_fulfilled(kvi_membership *m);
 /** Returns true if a request to leave the cluster is in progress. */
 bool kvi_plans_is_leaving(const kvi_membership *m);
 void kvi_plans_tick(kvi_membership *m);

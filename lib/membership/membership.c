@@ -1,6 +1,6 @@
 /*
- * Opens and closes the membership of a node, and passes on its messages and timers. See the header
- * for the contract.
+ * Opens and closes the membership of a node, and passes on its timers. See the header for the
+ * contract.
  */
 #include "membership/membership.h"
 
@@ -12,75 +12,6 @@
 #include "membership/impl.h"
 
 /* --- receiving ---------------------------------------------------------------------------- */
-
-void kvi_membership_receive(kvi_membership *m, uint64_t from, const kvi_wire_message *msg)
-{
-    switch ((int)msg->kind) {
-    case KVI_WIRE_JOIN:
-        kvi_join_receive(m, from, &msg->u.join, msg);
-        break;
-    case KVI_WIRE_JOIN_ANSWER:
-        kvi_join_receive_answer(m, from, &msg->u.join_answer);
-        break;
-    case KVI_WIRE_RING_ASK:
-        if (m->ring && kvi_ring_epoch(m->ring) > msg->u.ring_ask.epoch_have)
-            kvi_spread_send(m, from, msg->u.ring_ask.epoch_have);
-        break;
-    case KVI_WIRE_RING:
-        kvi_adopt_encoded(m, msg->u.ring.document);
-        break;
-    case KVI_WIRE_RING_DELTA:
-        kvi_spread_receive(m, from, &msg->u.ring_delta);
-        kvi_adopt_delta(m);
-        break;
-    case KVI_WIRE_PROGRESS_VIA:
-        if (!kvi_delegates_pass_on(m->decisions, from, msg) &&
-            kvi_advance_receive_via(m->decisions, from, &msg->u.progress_via))
-            kvi_plans_end_fulfilled(m);
-        break;
-    case KVI_WIRE_ADOPTED:
-        kvi_adopted_by_all_receive(m->decisions, from, &msg->u.adopted);
-        break;
-    case KVI_WIRE_CHANGE:
-        if (kvi_local_is_voter(m->local) &&
-            kvi_changes_queue_change(m->decisions, from, &msg->u.change))
-            kvi_local_log(m->local, KV_LOG_WARN, "ring-change-refused", kvi_log_id("from", from),
-                          kvi_log_text("error", kvi_error_detail()));
-        break;
-    case KVI_WIRE_CHANGE_ANSWER:
-        if (msg->u.change_answer.document.len > 0)
-            kvi_adopt_encoded(m, msg->u.change_answer.document);
-        kvi_requests_receive_answer(m, &msg->u.change_answer);
-        break;
-    case KVI_WIRE_PROPOSE:
-        kvi_vote_receive_propose(m->decisions, from, &msg->u.propose);
-        break;
-    case KVI_WIRE_VOTE:
-        kvi_propose_receive_vote(m->decisions, from, &msg->u.vote);
-        break;
-    case KVI_WIRE_PLAN:
-        if (kvi_local_is_voter(m->local) &&
-            kvi_changes_queue_plan(m->decisions, from, &msg->u.plan))
-            kvi_local_log(m->local, KV_LOG_WARN, "ring-change-refused", kvi_log_id("from", from),
-                          kvi_log_text("error", kvi_error_detail()));
-        break;
-    case KVI_WIRE_GENERATIONS:
-        kvi_copied_data_receive(m->identity, from, &msg->u.generations);
-        break;
-    case KVI_WIRE_PROGRESS_ASK:
-        kvi_advance_receive_progress_ask(m->decisions, from, &msg->u.progress_ask);
-        break;
-    case KVI_WIRE_PROGRESS:
-        if (kvi_advance_receive_progress(m->decisions, from, &msg->u.progress))
-            kvi_plans_end_fulfilled(m);
-        break;
-    case KVI_WIRE_UNREACHED:
-        kvi_advance_receive_unreached(m->decisions, from, &msg->u.unreached);
-        break;
-    default:
-        KVI_ASSERT(false);
-    }
-}
 
 bool kvi_membership_take_answer(kvi_membership *m, const kvi_wire_header *h, const char *address,
                                 kvi_wire_reader messages)

@@ -159,10 +159,23 @@ int kvi_membership_open(kvi_membership *m, const kvi_membership_config *config) 
  *  progress. */
 void kvi_membership_close(kvi_membership *m);
 
-/** Handles a message: JOIN, JOIN_ANSWER, RING_ASK, RING, RING_DELTA, CHANGE, CHANGE_ANSWER,
- *  PROPOSE, VOTE, PLAN, GENERATIONS, PROGRESS_ASK, PROGRESS, PROGRESS_VIA, UNREACHED, ADOPTED.
- *  from: the sender of the envelope. */
-void kvi_membership_receive(kvi_membership *m, uint64_t from, const kvi_wire_message *msg);
+/** Handles a JOIN: queues it if this node is a voter, or else forwards it to one. */
+void kvi_join_receive(kvi_membership *m, uint64_t from, const kvi_wire_join *join,
+                      const kvi_wire_message *msg);
+/** Handles a JOIN_ANSWER message. */
+void kvi_join_receive_answer(kvi_membership *m, uint64_t from, const kvi_wire_join_answer *answer);
+/** Sends this node's document to a member or a client that has the one of this epoch; 0: none. */
+void kvi_spread_send(kvi_membership *m, uint64_t node, uint64_t epoch);
+/** Handles an encoded document of another node: decodes it, and adopts it if this node may. */
+void kvi_adopt_encoded(kvi_membership *m, kvi_slice document);
+/** Handles a RING_DELTA message: passes it on, and keeps it for kvi_adopt_delta(). */
+void kvi_spread_receive(kvi_membership *m, uint64_t from, const kvi_wire_ring_delta *delta);
+/** Adopts the document of a delta that has waited for the current one, if there is any. */
+void kvi_adopt_delta(kvi_membership *m);
+/** Handles a voter's answer to a change that this node has requested. */
+void kvi_requests_receive_answer(kvi_membership *m, const kvi_wire_change_answer *answer);
+/** Ends the requests about plans that are fulfilled. */
+void kvi_plans_end_fulfilled(kvi_membership *m);
 /** Takes note of the epoch in an envelope of a member. If that is not the epoch of this node, asks
  *  for the newer document, or sends it. */
 void kvi_spread_compare_epoch(kvi_membership *m, uint64_t from, uint64_t epoch);

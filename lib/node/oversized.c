@@ -7,6 +7,7 @@
  *
  * Runs on the owner thread.
  */
+#include "node/handlers.h"
 #include "node/impl.h"
 
 bool kvi_node_too_long(void *user, uint64_t node, uint64_t bytes)
@@ -22,11 +23,9 @@ static void refuse_apply(kvi_node *n, const kvi_peers_oversized *u)
 {
     kvi_wire_message m = {.kind = KVI_WIRE_APPLY_ACK,
                           .u.apply_ack = {.id = u->label.id, .err = KV_ETOOBIG}};
+    kvi_sender from = {.node = u->node, .header.from_session_id = kvi_node_open_id_of(n, u->node)};
 
-    if (u->label.id & KVI_REPLICATION_ID)
-        kvi_replication_receive(n->replication, u->node, &m);
-    else
-        kvi_coordinator_receive(n->coordinator, u->node, kvi_node_open_id_of(n, u->node), &m);
+    kvi_node_to_asker(n, &from, &m);
 }
 
 /** Answers the node's request for an object or a page with an error. */

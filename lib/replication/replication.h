@@ -49,11 +49,6 @@ void kvi_replication_free(kvi_replication *r);
 /** Returns the updates of this node's own replica, for the coordinator. */
 kvi_updates *kvi_replication_updates(kvi_replication *r);
 
-/** Handles a message from a member: APPLY, READ, SCAN, TREE, TREE_ANSWER, DIGESTS, DIGESTS_ANSWER,
- *  COLLECT, COLLECT_ANSWER, GENERATION, OFFER, CLAIM, COMPARE, COMPARED, REGISTER, or an
- *  APPLY_ACK, READ_ANSWER or SCAN_ANSWER whose id has KVI_REPLICATION_ID. m is borrowed. */
-void kvi_replication_receive(kvi_replication *r, uint64_t from, const kvi_wire_message *m);
-
 /** Answers a CLAIM of this node's own coordinator: this node is a witness of its clients' writes,
  *  too. */
 enum kvi_wire_verdict kvi_replication_claim(kvi_replication *r, const kvi_wire_claim *claim);

@@ -70,21 +70,21 @@
       kvi_node_on_apply, LONG_REQUEST(apply.id), MEMBER | CURRENT_CLIENT)                          \
     /* The replica, when the objects are as durable as requested, or refused. */                   \
     X(11, APPLY_ACK, kvi_wire_apply_ack, apply_ack, kvi_wire_code_apply_ack,                       \
-      kvi_node_on_apply_ack, LONG_ANSWER(apply_ack.id), MEMBER)                                    \
+      kvi_node_to_asker, LONG_ANSWER(apply_ack.id), MEMBER)                                        \
     /* The coordinator of a get, or anti-entropy, to a replica: asks for an object or its digest.  \
      * Answer: READ_ANSWER. */                                                                     \
     X(12, READ, kvi_wire_read, read, kvi_wire_code_read,                                           \
       kvi_node_on_read, ID(read.id), MEMBER | CURRENT_CLIENT)                                      \
     /* The replica: the object, its digest, or that it has none. */                                \
     X(13, READ_ANSWER, kvi_wire_read_answer, read_answer, kvi_wire_code_read_answer,               \
-      kvi_node_on_read_answer, LONG_ANSWER(read_answer.id), MEMBER)                                \
+      kvi_node_to_asker, LONG_ANSWER(read_answer.id), MEMBER)                                      \
     /* The coordinator of a scan, or a replica that fetches a range, to a replica: asks for a page \
      * of objects. Answer: SCAN_ANSWER. */                                                         \
     X(14, SCAN, kvi_wire_scan, scan, kvi_wire_code_scan,                                           \
       kvi_node_on_scan, ID(scan.id), MEMBER | CURRENT_CLIENT)                                      \
     /* The replica: the page. */                                                                   \
     X(15, SCAN_ANSWER, kvi_wire_scan_answer, scan_answer, kvi_wire_code_scan_answer,               \
-      kvi_node_on_scan_answer, LONG_ANSWER(scan_answer.id), MEMBER)                                \
+      kvi_node_to_asker, LONG_ANSWER(scan_answer.id), MEMBER)                                      \
     /* Any node whose envelope is too long for the transport: a part of it.                        \
      * Answer: FRAGMENT_ACK. */                                                                    \
     X(16, FRAGMENT, kvi_wire_fragment, fragment, kvi_wire_code_fragment,                           \
@@ -98,13 +98,13 @@
       kvi_node_on_tree, ID(tree.id), MEMBER)                                                       \
     /* The other replica: the sums. */                                                             \
     X(19, TREE_ANSWER, kvi_wire_tree_answer, tree_answer, kvi_wire_code_tree_answer,               \
-      kvi_node_on_exchange_answer, LONG_ANSWER(tree_answer.id), MEMBER)                            \
+      kvi_node_to_exchange, LONG_ANSWER(tree_answer.id), MEMBER)                                   \
     /* A replica to another one, for a range whose sums differ. Answer: DIGESTS_ANSWER. */         \
     X(20, DIGESTS, kvi_wire_digests, digests, kvi_wire_code_digests,                               \
       kvi_node_on_digests, ID(digests.id), MEMBER)                                                 \
     /* The other replica: a page of keys with their digests. */                                    \
     X(21, DIGESTS_ANSWER, kvi_wire_digests_answer, digests_answer, kvi_wire_code_digests_answer,   \
-      kvi_node_on_exchange_answer, LONG_ANSWER(digests_answer.id), MEMBER)                         \
+      kvi_node_to_exchange, LONG_ANSWER(digests_answer.id), MEMBER)                                \
     /* A voter to the other voters, in both phases of Paxos for the next ring document.            \
      * Answer: VOTE. */                                                                            \
     X(22, PROPOSE, kvi_wire_propose, propose, kvi_wire_code_propose,                               \

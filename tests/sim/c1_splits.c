@@ -7,6 +7,7 @@
 
 #include "api/store.h"
 #include "node/impl.h"
+#include "support/receive.h"
 
 #define PAUSE_MAX_NS (25 * C1_S)
 
@@ -35,7 +36,7 @@ static void raise_generation(kvi_node *n, unsigned key)
         .u.generation = {kvi_ring_range(n->cluster.ring, token),
                          kvi_replication_generation(n->replication, token) + 1}};
 
-    kvi_replication_receive(n->replication, n->cluster.self, &m);
+    kvt_receive(n->replication, n->cluster.self, &m);
 }
 
 static void queue_split(kvi_post *post, kvi_node *n)

@@ -113,8 +113,7 @@ void cl_set_generation(kvt_cluster *cl, unsigned node, const char *key, uint64_t
 
     m.u.generation.range = kvi_ring_range(cl->ring, token);
     m.u.generation.generation = generation;
-    kvi_replication_receive(cl->nodes[node].r, cl->nodes[(node + 1) % cl->count].fx.cluster.self,
-                            &m);
+    kvt_receive(cl->nodes[node].r, cl->nodes[(node + 1) % cl->count].fx.cluster.self, &m);
 }
 
 /* --- nodes ------------------------------------------------------------------------------------ */

@@ -20,6 +20,7 @@
 
 #include "coordinator/coordinator.h"
 #include "support/fake_effects.h"
+#include "support/receive.h"
 #include "vclock/object.h"
 
 #define CL_NODES_MAX 6u

@@ -91,7 +91,7 @@ static void cl_receive(kvt_cluster *cl, const cl_parcel *p)
         n->known_session_ids[p->from] != p->from_session_id)
         cl_set_view(n, p->from, n->believes[p->from], p->from_session_id);
     if (for_replica(cl, m))
-        kvi_replication_receive(n->r, p->from + 1, m);
+        kvt_receive(n->r, p->from + 1, m);
     else
         kvi_coordinator_receive(n->c, p->from + 1, p->from_session_id, m);
 }

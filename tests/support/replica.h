@@ -13,6 +13,7 @@
 #include "support/check.h"
 #include "support/failmem.h"
 #include "support/fake_effects.h"
+#include "support/receive.h"
 
 #define KVT_SECOND UINT64_C(1000000000)
 
@@ -157,7 +158,7 @@ static inline uint64_t kvt_apply(kvt_replica *t, kvi_slice key, const kvi_buf *o
     m.u.apply.hint_for = hint_for;
     m.u.apply.items.count = 1;
     m.u.apply.items.bytes = kvi_buf_slice(&items);
-    kvi_replication_receive(t->r, 2, &m);
+    kvt_receive(t->r, 2, &m);
     /* The items were borrowed for the call only. */
     memset(items.data, 0xa5, items.len);
     kvi_buf_deinit(&items);
@@ -303,7 +304,7 @@ static inline void kvt_answer(kvt_replica *t, uint64_t from, uint64_t id, int er
     m.u.apply_ack.id = id;
     m.u.apply_ack.err = err;
     m.u.apply_ack.durability = durability;
-    kvi_replication_receive(t->r, from, &m);
+    kvt_receive(t->r, from, &m);
 }
 
 /** Receives an OFFER of generation 0 from node 2. Returns the verdict. */
@@ -329,7 +330,7 @@ static inline unsigned kvt_offer(kvt_replica *t, kvi_slice key, const kvi_buf *o
                                  .strict = direct,
                                  .direct = direct,
                                  .offered = {1, kvi_buf_slice(&writes)}};
-    kvi_replication_receive(t->r, 2, &m);
+    kvt_receive(t->r, 2, &m);
     kvt_effects_run(&t->fx);
     kvi_buf_deinit(&items);
     kvi_buf_deinit(&writes);

@@ -66,7 +66,7 @@ static bool deliver(unsigned from)
         messages++;
         bytes += t->fx.sent[i].bytes.len;
         if (lose == 0 || kvt_rng_below(&t->fx.rng, lose) > 0)
-            kvi_replication_receive(to->r, from + 1, &t->fx.sent[i].m);
+            kvt_receive(to->r, from + 1, &t->fx.sent[i].m);
     }
     kvt_effects_forget_sent(&t->fx);
     return any;
@@ -258,7 +258,7 @@ SYNC_TEST(who_takes_a_partition_over_comes_to_its_generation)
     start();
     for (unsigned i = 0; i < 2; i++)
         kvt_begin_plan(&side[i]);
-    kvi_replication_receive(side[1].r, 1, &m);
+    kvt_receive(side[1].r, 1, &m);
     pass(5 * KVT_SECOND);
     repair_within(&a, KVT_SECOND);
     cr_assert(a.repair.err == KV_OK && same_sum());

@@ -441,7 +441,7 @@ static void plant(kvt_cluster *cl, unsigned node, kvi_slice key, int64_t ahead_m
     m.u.apply.token = kvi_ring_token(cl->ring, key);
     m.u.apply.items.count = 1;
     m.u.apply.items.bytes = kvi_buf_slice(&items);
-    kvi_replication_receive(n->r, node + 1, &m);
+    kvt_receive(n->r, node + 1, &m);
     kvt_cluster_run_ns(cl, 10000000);
     cr_assert_eq(cl_holders(cl, CL_LWW, key, "planted"), 1);
     kvi_object_deinit(&o);

@@ -234,12 +234,14 @@ Test(decisions_missed, a_ring_document_with_another_secret_is_refused)
  * to get that document. */
 Test(decisions_missed, a_missed_member_is_heard_only_about_the_ring)
 {
-    cr_assert(kvi_missed_may_send(KVI_WIRE_GOSSIP) && kvi_missed_may_send(KVI_WIRE_RING_ASK));
-    cr_assert(kvi_missed_may_send(KVI_WIRE_FRAGMENT_ACK), "the document may need fragments");
-    cr_assert_not(kvi_missed_may_send(KVI_WIRE_APPLY));
-    cr_assert_not(kvi_missed_may_send(KVI_WIRE_READ_ANSWER));
-    cr_assert_not(kvi_missed_may_send(KVI_WIRE_APPLY_ACK));
-    cr_assert_not(kvi_missed_may_send(KVI_WIRE_VOTE));
+    cr_assert(kvi_wire_may_send(KVI_WIRE_GOSSIP, KVI_WIRE_FROM_RETURNING) &&
+              kvi_wire_may_send(KVI_WIRE_RING_ASK, KVI_WIRE_FROM_RETURNING));
+    cr_assert(kvi_wire_may_send(KVI_WIRE_FRAGMENT_ACK, KVI_WIRE_FROM_RETURNING),
+              "the document may need fragments");
+    cr_assert_not(kvi_wire_may_send(KVI_WIRE_APPLY, KVI_WIRE_FROM_RETURNING));
+    cr_assert_not(kvi_wire_may_send(KVI_WIRE_READ_ANSWER, KVI_WIRE_FROM_RETURNING));
+    cr_assert_not(kvi_wire_may_send(KVI_WIRE_APPLY_ACK, KVI_WIRE_FROM_RETURNING));
+    cr_assert_not(kvi_wire_may_send(KVI_WIRE_VOTE, KVI_WIRE_FROM_RETURNING));
 }
 
 /* Older versions cannot read a ring document with a missed member, so the newcomer waits until all

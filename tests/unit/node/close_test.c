@@ -3,6 +3,7 @@
  * nodes, so that those can finish them.
  */
 #include "support/nodes.h"
+#include "support/receive.h"
 
 #define PUTS 40u
 
@@ -85,7 +86,7 @@ Test(node_close, waits_for_no_pause_of_a_write, .timeout = 20)
     for (unsigned i = 0; i < PUTS; i++) {
         m.u.generation.range =
             kvi_ring_range(node->cluster.ring, kvi_ring_token(node->cluster.ring, puts[i].r.key));
-        kvi_replication_receive(node->replication, kvi_node_id(n->m[1].node), &m);
+        kvt_receive(node->replication, kvi_node_id(n->m[1].node), &m);
     }
     nodes_run(n, 5);
     node->storage.closing = true; /* reads fail from now on */

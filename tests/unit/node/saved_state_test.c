@@ -3,6 +3,7 @@
  */
 #include "replica/key.h"
 #include "support/nodes.h"
+#include "support/receive.h"
 
 /* A read around damage finds an older record, or none. */
 Test(node_saved_state, a_generation_outlives_its_record_or_its_copy)
@@ -16,7 +17,7 @@ Test(node_saved_state, a_generation_outlives_its_record_or_its_copy)
     m.u.generation.range = kvi_ring_range(kvi_node_ring(n->m[0].node), 0);
     for (unsigned copy = 0; copy < 2; copy++) {
         m.u.generation.generation = 5 + copy;
-        kvi_replication_receive(n->m[0].node->replication, kvi_node_id(n->m[1].node), &m);
+        kvt_receive(n->m[0].node->replication, kvi_node_id(n->m[1].node), &m);
         nodes_run(n, 10);
         OK((copy ? kvi_key_generation_copy : kvi_key_generation)(&key, m.u.generation.range));
         nodes_put(&n->m[0], kvi_buf_slice(&key), kvi_slice_of(older, sizeof older));

@@ -36,7 +36,7 @@ static inline void plant_sibling(kvt_change *c, const char *key, unsigned nodes,
     m.u.apply.items = (kvi_wire_items){1, kvi_buf_slice(&items)};
     for (unsigned i = 0; i < c->cl->count; i++)
         if (nodes >> i & 1)
-            kvi_replication_receive(c->cl->nodes[i].r, (i + 1) % c->cl->count + 1, &m);
+            kvt_receive(c->cl->nodes[i].r, (i + 1) % c->cl->count + 1, &m);
     kvt_cluster_run_ns(c->cl, SECOND / 100);
     kvi_object_deinit(&o);
     kvi_buf_deinit(&bytes);

@@ -32,7 +32,7 @@ static const kvi_wire_read_answer *ask(kvi_slice key, uint8_t flags, uint64_t to
     m.u.read.token = token;
     m.u.read.flags = flags;
     m.u.read.key = key;
-    kvi_replication_receive(t.r, 3, &m);
+    kvt_receive(t.r, 3, &m);
     kvt_effects_run(&t.fx);
     sent = kvt_effects_last(&t.fx, 3, KVI_WIRE_READ_ANSWER);
     cr_assert_not_null(sent);
@@ -92,7 +92,7 @@ static const kvi_wire_scan_answer *scan(uint64_t from, uint64_t to, kvi_slice af
     m.u.scan.key_after = after;
     m.u.scan.limit = limit;
     m.u.scan.bytes = bytes;
-    kvi_replication_receive(t.r, 3, &m);
+    kvt_receive(t.r, 3, &m);
     kvt_effects_run(&t.fx);
     sent = kvt_effects_last(&t.fx, 3, KVI_WIRE_SCAN_ANSWER);
     cr_assert_not_null(sent);
@@ -188,9 +188,9 @@ ANSWER_TEST(more_than_the_limit_is_refused)
     m.u.read.token = kvt_token(&t, K);
     m.u.read.key = K;
     for (m.u.read.id = 0; m.u.read.id < KVI_REPLICA_JOBS_MAX; m.u.read.id++)
-        kvi_replication_receive(t.r, 3, &m);
+        kvt_receive(t.r, 3, &m);
     cr_assert_eq(t.fx.sent_count, 0);
-    kvi_replication_receive(t.r, 3, &m);
+    kvt_receive(t.r, 3, &m);
     sent = kvt_effects_last(&t.fx, 3, KVI_WIRE_READ_ANSWER);
     cr_assert(sent && sent->m.u.read_answer.err == KV_EBUSY);
     kvt_effects_cancel(&t.fx);

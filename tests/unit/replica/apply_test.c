@@ -123,7 +123,7 @@ static const kvi_wire_apply_ack *batch(const kvi_buf *items, uint32_t count, uin
     m.u.apply.token = token;
     m.u.apply.items.count = count;
     m.u.apply.items.bytes = kvi_buf_slice(items);
-    kvi_replication_receive(t.r, 2, &m);
+    kvt_receive(t.r, 2, &m);
     kvt_effects_run(&t.fx);
     cr_assert_not_null(kvt_ack(&t, m.u.apply.id));
     return kvt_ack(&t, m.u.apply.id);
@@ -195,7 +195,7 @@ APPLY_TEST(without_a_ring_nothing_is_taken)
     m.u.apply.id = t.next_id++;
     m.u.apply.items.count = 1;
     t.fx.cluster.ring = NULL;
-    kvi_replication_receive(t.r, 2, &m);
+    kvt_receive(t.r, 2, &m);
     t.fx.cluster.ring = ring;
     cr_assert_eq(kvt_ack(&t, m.u.apply.id)->err, KV_EUNAVAILABLE);
 }

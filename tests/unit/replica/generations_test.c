@@ -34,7 +34,7 @@ static void hear(kvi_slice key, uint64_t generation)
     kvi_wire_message m = {.kind = KVI_WIRE_GENERATION, .u.generation = {0, generation}};
 
     m.u.generation.range = range_of(key);
-    kvi_replication_receive(t.r, 2, &m);
+    kvt_receive(t.r, 2, &m);
 }
 
 /* Receives an APPLY of this generation from node 2. Returns the error of the answer. */
@@ -54,7 +54,7 @@ static int apply_at(kvi_slice key, const kvi_buf *object, uint64_t generation, u
                                  .hint_for = hint_for,
                                  .generation = generation,
                                  .items = {1, kvi_buf_slice(&items)}};
-    kvi_replication_receive(t.r, 2, &m);
+    kvt_receive(t.r, 2, &m);
     kvt_effects_run(&t.fx);
     kvi_buf_deinit(&items);
     ack = kvt_ack(&t, m.u.apply.id);
@@ -159,12 +159,12 @@ GENERATIONS_TEST(answers_say_how_old_they_may_be)
     ask.u.read = (kvi_wire_read){
         .id = 1, .space = KVI_KEYSPACE_DEFAULT, .token = kvt_token(&t, key), .key = key};
     hear(key, 5);
-    kvi_replication_receive(t.r, 2, &ask);
+    kvt_receive(t.r, 2, &ask);
     kvt_effects_run(&t.fx);
     sent = kvt_effects_last(&t.fx, 2, KVI_WIRE_READ_ANSWER);
     cr_assert_eq(sent->m.u.read_answer.generation, 0);
     ask.u.read.id = 2;
-    kvi_replication_receive(t.r, 2, &ask);
+    kvt_receive(t.r, 2, &ask);
     kvt_effects_run(&t.fx);
     sent = kvt_effects_last(&t.fx, 2, KVI_WIRE_READ_ANSWER);
     cr_assert_eq(sent->m.u.read_answer.generation, 5);
@@ -245,14 +245,14 @@ GENERATIONS_TEST(a_scan_of_both_halves_has_the_lower_one)
                                   .token_to = kvi_ring_first_token(t.fx.cluster.ring, 1) - 1,
                                   .limit = 1,
                                   .bytes = 100};
-    kvi_replication_receive(t.r, 2, &lower);
+    kvt_receive(t.r, 2, &lower);
     OK(kvi_ring_split(t.fx.cluster.ring, &split));
     kvt_adopt(&t, split);
     lower.u.generation = (kvi_wire_generation){kvi_ring_range(split, 0), 9};
-    kvi_replication_receive(t.r, 2, &lower);
+    kvt_receive(t.r, 2, &lower);
     kvt_effects_run(&t.fx);
     cr_assert_eq(kvi_replication_generation(t.r, 0), 9);
-    kvi_replication_receive(t.r, 2, &scan);
+    kvt_receive(t.r, 2, &scan);
     kvt_effects_run(&t.fx);
     cr_assert_eq(kvt_effects_last(&t.fx, 2, KVI_WIRE_SCAN_ANSWER)->m.u.scan_answer.generation, 5);
 }

@@ -76,7 +76,7 @@ static void pass(kvi_wire_register r, const char *value, bool regains)
     if (regains)
         OK(kvi_replication_vote(t.r, &m.u.reg, true));
     else
-        kvi_replication_receive(t.r, r.node == 4 ? 4 : 3, &m);
+        kvt_receive(t.r, r.node == 4 ? 4 : 3, &m);
     kvi_object_deinit(&o);
     kvi_buf_deinit(&version);
 }
@@ -395,7 +395,7 @@ VOTE_TEST(ballots_of_earlier_generations_are_refused)
     m.u.generation.range = kvi_ring_range(t.fx.cluster.ring, kvt_token(&t, key));
     m.u.generation.generation = 2;
     cr_assert(prepare(5, 3)->granted);
-    kvi_replication_receive(t.r, 2, &m);
+    kvt_receive(t.r, 2, &m);
     kvt_effects_run(&t.fx);
     cr_assert_not(propose(5, 3, "late")->granted);
     cr_assert_not(propose(first - 1, 3, "late")->granted);
@@ -425,7 +425,7 @@ VOTE_TEST(a_regained_register_accepts_nothing_that_it_may_have_promised)
     kvt_effects_fail(&t.fx, KVT_READ, 0, 2, KV_ECORRUPT);
     cr_assert_eq(propose(5, 3, "value")->err, KV_ECORRUPT);
     m.u.generation.range = kvi_ring_range(t.fx.cluster.ring, kvt_token(&t, key));
-    kvi_replication_receive(t.r, 2, &m);
+    kvt_receive(t.r, 2, &m);
     kvt_effects_run(&t.fx);
     kvi_replication_set_proposer(t.r, &proposer);
     pass(request(KVI_WIRE_REGISTER_ACCEPT, later, 3), "value", true);

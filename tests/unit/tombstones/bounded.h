@@ -124,7 +124,7 @@ static inline void hear_reports(uint16_t nodes, uint64_t generation)
     m.u.holders = (kvi_wire_holders){.epoch = kvi_ring_epoch(ring()),
                                      .generation = generation,
                                      .known = kvi_slice_of(known, sizeof known)};
-    kvi_replication_receive(t.r, 2, &m);
+    kvt_receive(t.r, 2, &m);
 }
 
 #endif

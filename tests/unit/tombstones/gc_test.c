@@ -99,7 +99,7 @@ static void answer(uint64_t node, int err, uint64_t generation, uint8_t has)
     a.u.collect_answer.generation = generation;
     if (!err)
         a.u.collect_answer.has = kvi_slice_of(all, m->items.count);
-    kvi_replication_receive(t.r, node, &a);
+    kvt_receive(t.r, node, &a);
     kvt_effects_run(&t.fx);
 }
 
@@ -433,7 +433,7 @@ static void send_question(uint64_t id, uint64_t generation, bool remove, kvi_sli
                                      .remove = remove,
                                      .items = {1, kvi_buf_slice(&items)}};
     kvt_effects_forget_sent(&t.fx);
-    kvi_replication_receive(t.r, 2, &m);
+    kvt_receive(t.r, 2, &m);
     kvi_buf_deinit(&items);
     kvi_buf_deinit(&physical);
 }

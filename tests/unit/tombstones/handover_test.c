@@ -27,7 +27,7 @@ static void deliver(uint64_t from, uint64_t epoch, bool answer, kvi_slice list)
 {
     kvi_wire_message m = {.kind = KVI_WIRE_HANDOVER, .u.handover = {epoch, answer, list}};
 
-    kvi_replication_receive(t.r, from, &m);
+    kvt_receive(t.r, from, &m);
 }
 
 /* Answers the last request to each node but `silent` with GENERATION, and lets a moment pass. */
@@ -149,7 +149,7 @@ HANDOVER_TEST(a_donor_answers_only_with_the_plan_and_for_its_own_lists)
 
     told.u.generation =
         (kvi_wire_generation){kvi_ring_range(ring(), kvt_token(&t, key)), GENERATION};
-    kvi_replication_receive(t.r, 3, &told);
+    kvt_receive(t.r, 3, &told);
     kvt_effects_run(&t.fx);
     kvi_put_u32(asked[0], partition_of(key));
     kvi_put_u32(asked[1], partition_of(key_with(is_unlisted, text)));

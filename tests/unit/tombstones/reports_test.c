@@ -85,7 +85,7 @@ REPORTS_TEST(objects_of_listed_partitions_prevent_no_report)
         if (is_listed(partition_of(kvt_text(text))))
             cr_assert_eq(apply_value(kvt_text(text), 0), KV_OK);
     }
-    kvi_replication_receive(t.r, 2, &told);
+    kvt_receive(t.r, 2, &told);
     adopt(kvi_ring_split);
     kvt_pass(&t, KVT_SECOND);
     cr_assert(has_reported());

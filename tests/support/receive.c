@@ -1,0 +1,16 @@
+/* See receive.h. */
+#include "support/receive.h"
+
+#include "node/handlers.h"
+#include "node/impl.h"
+
+void kvt_receive(kvi_replication *r, uint64_t from, const kvi_wire_message *m)
+{
+    /* A node that has only these modules, and no watermarks to save. */
+    static _Thread_local kvi_node n;
+    kvi_sender sender = {.node = from, .address = "", .standing = KVI_WIRE_FROM_MEMBER};
+
+    n.replication = r;
+    n.watermarks.save_ns = UINT64_MAX;
+    kvi_node_handle(&n, &sender, m);
+}
