@@ -86,7 +86,7 @@ static void says(c7_history *h, const char *what)
     c7_history_free(h);
 }
 
-Test(c7_judge, finds_nothing_wrong_where_nothing_is)
+Test(c7_judge, correct_history_has_no_violation)
 {
     c7_history *h = history(C7_CONTEXTS);
     uint32_t a, b, c, lost, d;
@@ -116,7 +116,7 @@ Test(c7_judge, a_write_that_is_lost)
     says(h, "truths 3 and 4");
 }
 
-Test(c7_judge, a_write_that_somebody_replaced_who_is_lost)
+Test(c7_judge, write_replaced_by_a_lost_write)
 {
     c7_history *h = history(C7_CONTEXTS);
     uint32_t a = puts_value(h, 0);
@@ -181,7 +181,7 @@ Test(c7_judge, a_receipt_that_is_too_small)
     says(h, "truth 2");
 }
 
-Test(c7_judge, what_was_deleted_comes_back)
+Test(c7_judge, deleted_value_that_returns)
 {
     c7_history *h = history(C7_CONTEXTS);
     uint32_t a = puts_value(h, 0);
@@ -191,7 +191,7 @@ Test(c7_judge, what_was_deleted_comes_back)
     says(h, "truth 5");
 }
 
-Test(c7_judge, what_was_replaced_is_shown)
+Test(c7_judge, replaced_value_that_is_returned)
 {
     c7_history *h = history(C7_CONTEXTS);
     uint32_t a = puts_value(h, 0), b = puts_value(h, a);
@@ -201,7 +201,7 @@ Test(c7_judge, what_was_replaced_is_shown)
     says(h, "truth 5");
 }
 
-Test(c7_judge, a_get_that_has_not_seen)
+Test(c7_judge, get_that_misses_an_earlier_write)
 {
     c7_history *h = history(C7_CONTEXTS);
     uint32_t a = puts_value(h, 0);
@@ -211,7 +211,7 @@ Test(c7_judge, a_get_that_has_not_seen)
     says(h, "seen");
 }
 
-Test(c7_judge, a_get_that_need_not_have_seen)
+Test(c7_judge, get_that_may_miss_a_write)
 {
     c7_history *h = history(C7_CONTEXTS);
     uint32_t a = puts_value(h, 0);
@@ -254,7 +254,7 @@ Test(c7_judge, a_request_that_took_too_long)
     says(h, "live");
 }
 
-Test(c7_judge, values_of_nobody)
+Test(c7_judge, values_that_no_client_wrote)
 {
     c7_history *h = history(C7_CONTEXTS);
     c7_set set = {.count = 0};
@@ -300,7 +300,7 @@ Test(c7_judge, blind_writes)
     says(h, "truths 3 and 4");
 }
 
-Test(c7_judge, a_blind_delete_and_what_it_had_seen)
+Test(c7_judge, blind_delete_and_the_values_it_read)
 {
     c7_history *h = history(C7_BLIND);
 

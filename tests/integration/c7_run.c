@@ -367,7 +367,7 @@ static void run_init(run *r, const c7_plan *plan)
         s->durability = i == 2 ? KV_DISK : KV_OS;
         s->has_policy = i == 0 && plan->last_write_wins;
         s->conflict = KV_LAST_WRITE_WINS;
-        s->clock_shift_ms = plan->clocks_apart ? (int64_t)i * 12000 - 12000 : 0;
+        s->clock_shift_ms = plan->clock_skew ? (int64_t)i * 12000 - 12000 : 0;
         if (s->clock_shift_ms)
             s->mode = KV_THREADED;
     }

@@ -16,7 +16,7 @@ typedef struct c7_plan {
     uint64_t seed;
     unsigned seconds; /* duration of the faults, without recovery and checks */
     unsigned nodes;
-    bool last_write_wins, clocks_apart;
+    bool last_write_wins, clock_skew;
     bool links; /* faults of links as well */
     /* Upgrades (c7_enemy.h) instead of other faults. `seconds` is ignored then. */
     const char *release; /* first version of the nodes; NULL: today's */

@@ -39,11 +39,11 @@ Test(c7, broken_links, .fini = metal_fini, .timeout = 600)
         c7_run(&plan);
 }
 
-Test(c7, last_write_wins_and_clocks_are_apart, .fini = metal_fini, .timeout = 600)
+Test(c7, last_write_wins_with_clock_skew, .fini = metal_fini, .timeout = 600)
 {
     c7_plan plan = plan_of(3);
 
-    plan.last_write_wins = plan.clocks_apart = true;
+    plan.last_write_wins = plan.clock_skew = true;
     plan.links = true;
     if (!metal_without_tcp())
         c7_run(&plan);

@@ -238,7 +238,7 @@ Test(hostile, a_frame_that_is_too_long, .fini = metal_fini, .timeout = 60)
 }
 
 /** A hello of another version or protocol, or with an invalid address. */
-Test(hostile, a_hello_of_somebody_else, .fini = metal_fini, .timeout = 60)
+Test(hostile, hello_with_another_identity, .fini = metal_fini, .timeout = 60)
 {
     static const char *const hellos[] = {"kvtc\x02\x0b"
                                          "127.0.0.1:9",
@@ -284,7 +284,7 @@ static bool drips_out(metal *m, void *user)
     return is_closed(m, &d->fd);
 }
 
-Test(hostile, a_byte_a_second_and_not_even_that, .fini = metal_fini, .timeout = 60)
+Test(hostile, peers_that_send_a_byte_a_second_or_less, .fini = metal_fini, .timeout = 60)
 {
     uint64_t begin = metal_now_ms(), spent;
     drip d = {.sent = 0};
@@ -309,7 +309,7 @@ Test(hostile, a_byte_a_second_and_not_even_that, .fini = metal_fini, .timeout = 
 }
 
 /** Far more silent connections than the limit for unauthenticated ones. */
-Test(hostile, a_crowd_that_says_nothing, .fini = metal_fini, .timeout = 60)
+Test(hostile, many_silent_connections, .fini = metal_fini, .timeout = 60)
 {
     int fds[300];
     metal *m;
@@ -584,7 +584,7 @@ Test(hostile, certificates, .fini = metal_fini, .timeout = 120)
     end_well(m, 2);
 }
 
-Test(hostile, who_proves_nothing_is_asked_for_trust, .fini = metal_fini, .timeout = 60)
+Test(hostile, node_without_credentials_needs_trusted_network, .fini = metal_fini, .timeout = 60)
 {
     metal *m;
 

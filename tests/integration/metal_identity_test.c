@@ -105,7 +105,7 @@ Test(identity, a_copy_of_a_directory_that_is_gone, .fini = metal_fini, .timeout 
 }
 
 /** All nodes stop, and each restarts at the former address of another. */
-Test(identity, all_in_each_others_places, .fini = metal_fini, .timeout = 120)
+Test(identity, all_nodes_swap_addresses, .fini = metal_fini, .timeout = 120)
 {
     char places[3][METAL_ADDRESS_MAX];
     metal_request like = metal_in_time();
@@ -200,7 +200,7 @@ Test(identity, a_salvaged_directory_without_log, .fini = metal_fini, .timeout = 
 }
 
 /** A node of another cluster runs at the address of a former member. */
-Test(identity, a_strangers_cluster, .fini = metal_fini, .timeout = 120)
+Test(identity, node_of_another_cluster, .fini = metal_fini, .timeout = 120)
 {
     metal_request like = metal_in_time(), hasty = {.timeout_ms = METAL_TIMEOUT_MS};
     static metal_answer a;
@@ -248,7 +248,7 @@ Test(identity, a_strangers_cluster, .fini = metal_fini, .timeout = 120)
 }
 
 /** A cluster that already has data accepts a new member. */
-Test(identity, who_comes_later, .fini = metal_fini, .timeout = 120)
+Test(identity, cluster_with_data_admits_a_new_member, .fini = metal_fini, .timeout = 120)
 {
     metal_request like = metal_in_time();
     metal *m;

@@ -13,7 +13,7 @@
 
 /* --- kill -9, SIGSTOP ------------------------------------------------------------------------- */
 
-Test(metal, killed_and_its_hints_come_home, .fini = metal_fini, .timeout = 120)
+Test(metal, killed_node_gets_its_hints_after_restart, .fini = metal_fini, .timeout = 120)
 {
     metal_request like = metal_in_time();
     metal *m;
@@ -80,7 +80,7 @@ static void write_early(metal *m, const metal_request *like)
     cr_assert(e.uncertain < METAL_KEYS / 2, "%u of %u are uncertain", e.uncertain, METAL_KEYS);
 }
 
-Test(metal, a_node_that_stands_still_holds_up_nobody, .fini = metal_fini, .timeout = 120)
+Test(metal, stopped_node_blocks_no_request, .fini = metal_fini, .timeout = 120)
 {
     metal_request like = metal_in_time();
     metal *m;
@@ -105,7 +105,7 @@ Test(metal, a_node_that_stands_still_holds_up_nobody, .fini = metal_fini, .timeo
 
 /** Two of three nodes are gone. Nothing is acknowledged, and no request waits longer than its
  *  time-out. */
-Test(metal, without_a_quorum_it_says_so_in_time, .fini = metal_fini, .timeout = 120)
+Test(metal, request_without_a_quorum_fails_in_time, .fini = metal_fini, .timeout = 120)
 {
     metal_request like = metal_in_time(), hasty = {.timeout_ms = KVT_SLOW * 700u};
     static metal_answer a;
@@ -159,13 +159,13 @@ static void all_killed_at_once(uint8_t durability)
     metal_free(m);
 }
 
-Test(metal, what_was_acknowledged_survives_all_their_deaths, .fini = metal_fini, .timeout = 120)
+Test(metal, acknowledged_writes_survive_a_kill_of_all_nodes, .fini = metal_fini, .timeout = 120)
 {
     if (!metal_without_tcp())
         all_killed_at_once(KV_OS);
 }
 
-Test(metal, also_on_disk, .fini = metal_fini, .timeout = 120)
+Test(metal, disk_durable_writes_survive_a_kill_of_all_nodes, .fini = metal_fini, .timeout = 120)
 {
     if (!metal_without_tcp())
         all_killed_at_once(KV_DISK);
@@ -194,14 +194,13 @@ static void forgetful_dies(unsigned who)
     metal_free(m);
 }
 
-Test(metal, without_a_log_it_is_the_same_member_still, .fini = metal_fini, .timeout = 120)
+Test(metal, node_without_a_log_keeps_its_identity, .fini = metal_fini, .timeout = 120)
 {
     if (!metal_without_tcp())
         forgetful_dies(2);
 }
 
-Test(metal, without_a_log_neither_does_the_first_one_found_another_cluster, .fini = metal_fini,
-     .timeout = 120)
+Test(metal, creator_without_a_log_creates_no_second_cluster, .fini = metal_fini, .timeout = 120)
 {
     if (!metal_without_tcp())
         forgetful_dies(0);
@@ -259,7 +258,7 @@ Test(metal, an_address_that_is_taken, .fini = metal_fini, .timeout = 60)
     metal_free(m);
 }
 
-Test(metal, addresses_that_cannot_be, .fini = metal_fini, .timeout = 60)
+Test(metal, invalid_addresses, .fini = metal_fini, .timeout = 60)
 {
     static const char *const bad[] = {
         "nonsense",  "127.0.0.1", "127.0.0.1:0",  "127.0.0.1:99999", "no-such-host.invalid:4000",
@@ -355,7 +354,7 @@ static metal *three_with_clocks(int64_t first_ms, int64_t second_ms, int64_t thi
 }
 
 /** The last write wins, although every clock shows another time. */
-Test(metal, clocks_apart, .fini = metal_fini, .timeout = 120)
+Test(metal, clock_skew, .fini = metal_fini, .timeout = 120)
 {
     metal_request like = metal_in_time();
     metal *m;
@@ -376,7 +375,7 @@ Test(metal, clocks_apart, .fini = metal_fini, .timeout = 120)
 
 /** The clock of one node is ten minutes ahead. Its writes are accepted, and later writes replace
  *  them. */
-Test(metal, a_clock_that_nobody_believes, .fini = metal_fini, .timeout = 120)
+Test(metal, writes_of_a_node_with_a_fast_clock_are_replaceable, .fini = metal_fini, .timeout = 120)
 {
     metal_request like = metal_in_time();
     static metal_answer a;

@@ -182,7 +182,7 @@ Test(s4_calls, signals_interrupt_each)
     live();
 }
 
-Test(s4_calls, each_moves_half)
+Test(s4_calls, short_reads_and_writes)
 {
     mode = SHORT;
     live();

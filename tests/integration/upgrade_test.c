@@ -48,7 +48,7 @@ Test(upgrade, node_by_node, .fini = metal_fini, .timeout = 300)
     upgrade(1, FIRST, steps, sizeof steps / sizeof *steps);
 }
 
-Test(upgrade, node_by_node_where_the_last_write_wins, .fini = metal_fini, .timeout = 300)
+Test(upgrade, node_by_node_with_last_write_wins, .fini = metal_fini, .timeout = 300)
 {
     static const c7_step steps[] = {
         {0, NULL, false}, {1, NULL, true}, {0, SECOND, false}, {2, NULL, false}, {0, NULL, false}};
@@ -65,7 +65,7 @@ Test(upgrade, node_by_node_from_a_later_release, .fini = metal_fini, .timeout = 
 }
 
 /* Nodes of three versions are witnesses of each other's writes. */
-Test(upgrade, node_by_node_through_a_later_release_where_the_last_write_wins, .fini = metal_fini,
+Test(upgrade, node_by_node_through_a_later_release_with_last_write_wins, .fini = metal_fini,
      .timeout = 300)
 {
     static const c7_step steps[] = {
@@ -82,7 +82,7 @@ Test(upgrade, node_by_node_with_a_strong_keyspace, .fini = metal_fini, .timeout 
     upgrade(5, SIXTH, steps, sizeof steps / sizeof *steps);
 }
 
-Test(upgrade, node_by_node_with_a_strong_keyspace_and_where_the_last_write_wins, .fini = metal_fini,
+Test(upgrade, node_by_node_with_a_strong_keyspace_and_last_write_wins, .fini = metal_fini,
      .timeout = 300)
 {
     static const c7_step steps[] = {

@@ -5,7 +5,7 @@
 
 #include <criterion/criterion.h>
 
-Test(c1_floors, a_count_of_nothing_fails_as_soon_as_chance_cannot_explain_it)
+Test(c1_floors, zero_count_fails_as_soon_as_chance_cannot_explain_it)
 {
     cr_assert_not(c1_is_below_floor(0, 0, 90));
     cr_assert_not(c1_is_below_floor(0, 1, 99));

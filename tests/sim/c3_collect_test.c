@@ -414,7 +414,7 @@ static void lose_power(world *w, uint64_t seed)
     c1_cluster_deinit(&w->cluster);
 }
 
-Test(c3_collect, who_agrees_has_it_on_the_disk)
+Test(c3_collect, member_agrees_only_to_durable_tombstones)
 {
     uint64_t first = kvt_env_u64("SEED", 1);
     static world w;

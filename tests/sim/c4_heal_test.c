@@ -187,7 +187,7 @@ static int repair(world *w, unsigned machine, kv_repair_report *report)
 }
 
 /* Repairs each node in turn. Later repairs also complete the earlier ones. */
-Test(c4, a_repair_mends_at_once)
+Test(c4, requested_repair_converges_at_once)
 {
     uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(WORTH, SEEDS);
     uint64_t mended = 0;

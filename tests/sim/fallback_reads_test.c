@@ -41,7 +41,7 @@ static int iterate(kv_slice prefix, unsigned *found)
     return err;
 }
 
-Test(fallback_reads, no_call_takes_their_silence_for_absence, .init = begin_partition,
+Test(fallback_reads, no_call_takes_an_empty_fallback_replica_for_absence, .init = begin_partition,
      .fini = end_cluster)
 {
     unsigned refused = 0, found;

@@ -294,7 +294,7 @@ static void run_seeds(uint32_t reopen_one_in)
     }
 }
 
-Test(full_disk, goes_on_when_there_is_room)
+Test(full_disk, writes_resume_when_disk_space_is_freed)
 {
     run_seeds(UINT32_MAX);
 }
@@ -312,7 +312,7 @@ static void run_large(uint64_t seed, bool in_order)
 }
 
 /* A table of tombstones is small, but may cover more data than the disk can hold at a time. */
-Test(full_disk, large_values_make_room_too)
+Test(full_disk, deleting_large_values_frees_disk_space)
 {
     uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(WORTH, SEEDS);
 
@@ -324,7 +324,7 @@ Test(full_disk, large_values_make_room_too)
 
 /* Regression test: a compaction began while the tables that the previous one had replaced still
  * existed, and found no space beside them. */
-Test(full_disk, what_was_replaced_is_room)
+Test(full_disk, replaced_tables_count_as_free_space)
 {
     run_large(118, false);
 }

@@ -152,7 +152,7 @@ static void run(uint64_t seed)
     end(&r);
 }
 
-Test(full_memory, deletes_make_room_again)
+Test(full_memory, deletes_free_memory_for_puts)
 {
     uint64_t seed = kvt_env_u64("SEED", 1);
 

@@ -73,7 +73,7 @@ static bool same_cluster(unsigned a, unsigned b)
            memcmp(kvi_ring_uuid(ring_of(a)), kvi_ring_uuid(ring_of(b)), 16) == 0;
 }
 
-LOST_TEST(who_created_the_cluster_comes_back_to_it)
+LOST_TEST(creator_rejoins_its_cluster)
 {
     put_all(0, NULL);
     wipe(0);
@@ -85,7 +85,7 @@ LOST_TEST(who_created_the_cluster_comes_back_to_it)
 }
 
 /* The node writes as soon as it is started, and one replica would be enough for its policy. */
-LOST_TEST(who_created_the_cluster_writes_to_it_at_once)
+LOST_TEST(returning_creator_writes_to_its_cluster_at_once)
 {
     kv_policy one = KV_POLICY_INIT;
 
@@ -102,7 +102,7 @@ LOST_TEST(who_created_the_cluster_writes_to_it_at_once)
 }
 
 /* The node starts long before the others, and has already created a cluster when they come. */
-LOST_TEST(who_created_the_cluster_comes_back_first)
+LOST_TEST(creator_restarts_before_the_other_members)
 {
     put_all(0, NULL);
     kv_sim_run(sim, 5 * SECOND);
@@ -135,7 +135,7 @@ static unsigned count_clusters(void)
 }
 
 /* No node has a cluster. The one with the smallest node id creates it for all. */
-LOST_TEST(of_several_that_create_one_does)
+LOST_TEST(only_one_of_several_creators_creates_the_cluster)
 {
     for (unsigned i = 0; i < MACHINES; i++)
         wipe(i);

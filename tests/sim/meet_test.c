@@ -159,7 +159,7 @@ Test(meet, nodes_that_all_create_end_up_in_one_cluster)
     (void)meet_all(false);
 }
 
-Test(meet, no_node_gives_up_what_it_has_acknowledged)
+Test(meet, no_node_discards_acknowledged_writes)
 {
     fprintf(stderr, "meet: %u puts were acknowledged\n", meet_all(true));
 }

@@ -112,7 +112,7 @@ static void write_alone(unsigned machine)
     kv_sim_heal(sim);
 }
 
-Test(missed, who_is_replaced_while_it_is_away_brings_its_data_back, .init = begin_three,
+Test(missed, member_replaced_while_offline_returns_its_data, .init = begin_three,
      .fini = end_cluster)
 {
     uint64_t node = machines[AWAY]->store->node->cluster.self;

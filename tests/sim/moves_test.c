@@ -57,7 +57,7 @@ static void expect_members(const uint64_t *nodes, const char *const *addresses)
     }
 }
 
-MOVES_TEST(all_at_once_go_on_as_themselves)
+MOVES_TEST(all_nodes_move_at_once_and_keep_their_identities)
 {
     static const char *const there[] = {"n0", "n1", "n2"}, *const back[] = {"m0", "m1", "m2"};
     uint64_t nodes[MACHINES];
@@ -101,7 +101,7 @@ MOVES_TEST(one_seed_that_is_alive_is_enough)
 
 /* One after the other, each node returns at the former address of another, so no address means the
  * same node as before. */
-MOVES_TEST(one_by_one_and_in_each_others_places)
+MOVES_TEST(nodes_move_one_by_one_and_swap_addresses)
 {
     static const char *const there[] = {"spare", "m0", "m1"};
     uint64_t nodes[MACHINES];

@@ -174,7 +174,7 @@ PROBATION_TEST(an_original_that_was_seen_is_not_replaced_when_it_stops)
 }
 
 /* With KV_RESTORED nothing tells this from a real restore. */
-PROBATION_TEST(a_new_cluster_stays_apart_although_the_old_one_was_out_of_reach)
+PROBATION_TEST(new_cluster_stays_separate_from_an_unreachable_old_one)
 {
     keep_apart();
     for (unsigned round = 0; round < 2; round++) /* the second time changes nothing */

@@ -214,7 +214,7 @@ UNMARKED_TEST(an_image_that_has_forgotten_votes_counts_for_nothing)
     expect_successor(before, 1);
 }
 
-RESTORE_TEST(old_files_may_stand_for_the_node_if_so_asked)
+RESTORE_TEST(old_files_keep_the_identity_on_request)
 {
     put_back_old_files(KV_RESTORED);
     cr_assert_eq(state_of(0, 1), KV_MEMBER_ALIVE);
@@ -266,7 +266,7 @@ RESTORE_TEST(a_checkpoint_takes_the_place_of_its_node_at_any_address)
 
 /* Writes that only the restored node has acknowledged must not be lost when it becomes a new
  * node. */
-RESTORE_TEST(a_copy_keeps_what_it_alone_has)
+RESTORE_TEST(copy_keeps_data_that_no_other_node_has)
 {
     kv_op one = KV_OP_INIT;
     uint64_t before = node_of(1);
@@ -351,7 +351,7 @@ static void expect_none(unsigned machine)
 }
 
 /* The node returns long after the others have removed the tombstones. */
-RESTORE_TEST(what_was_deleted_since_does_not_return)
+RESTORE_TEST(keys_deleted_after_the_backup_do_not_return)
 {
     kv_statistics s = KV_STATISTICS_INIT;
 

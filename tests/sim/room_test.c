@@ -108,17 +108,17 @@ static void alone(uint8_t layout, const char *what)
     kv_sim_free(s.sim);
 }
 
-Test(room, of_an_ordered_store_comes_back)
+Test(room, ordered_store_frees_disk_space)
 {
     alone(KV_ORDERED, "an ordered store");
 }
 
-Test(room, of_a_placed_store_comes_back)
+Test(room, placed_store_frees_disk_space)
 {
     alone(KV_PLACED, "a placed store");
 }
 
-Test(room, of_a_cluster_comes_back)
+Test(room, cluster_frees_disk_space)
 {
     static c1_cluster cluster;
     static c1_plan plan;

@@ -322,7 +322,7 @@ static void run_seed(uint64_t seed)
     engine_end(&s);
 }
 
-Test(salvage, one_harmed_file_costs_what_it_alone_has)
+Test(salvage, damaged_file_loses_only_its_own_data)
 {
     uint64_t first = kvt_env_u64("SEED", 1), runs = kvt_seeds(WORTH, 2);
 

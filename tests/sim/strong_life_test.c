@@ -222,7 +222,7 @@ LIFE_TEST(an_old_image_of_a_node_shows_no_old_value)
 
 /* The replicas of some keys differ when a third one is cut off. No answer has to wait until that
  * one is considered dead. */
-LIFE_TEST(a_replica_that_has_just_failed_holds_nothing_up)
+LIFE_TEST(replica_that_has_just_failed_blocks_no_request)
 {
     uint64_t began;
 

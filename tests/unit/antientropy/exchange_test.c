@@ -248,7 +248,7 @@ SYNC_TEST(lost_messages_are_repeated)
 
 /* A new owner adopts the partition's generation, and from then on accepts no older objects of it.
  * */
-SYNC_TEST(who_takes_a_partition_over_comes_to_its_generation)
+SYNC_TEST(new_owner_adopts_the_generation_of_the_partition)
 {
     kvi_wire_message m = {.kind = KVI_WIRE_GENERATION, .u.generation = {PARTITION, 5}};
     item *one = make_items(1);
@@ -332,7 +332,7 @@ static void write_at_one(const char *key, int64_t ahead_ms)
 }
 
 /* The key was written by a node whose clock was ahead. */
-SYNC_TEST(keys_from_a_time_to_come_are_compared)
+SYNC_TEST(keys_with_future_timestamps_are_compared)
 {
     item *items = make_items(2);
     kvi_slice found;
@@ -369,7 +369,7 @@ static bool refuse_all(void *user, uint64_t node, uint64_t size)
 }
 
 /* The peer has less memory than before. It still sends the long objects that it has. */
-SYNC_TEST(what_is_too_long_for_the_peer_is_still_received)
+SYNC_TEST(objects_too_long_to_send_are_still_received)
 {
     item *items = make_items(3);
     kvi_slice found;

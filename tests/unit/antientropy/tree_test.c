@@ -56,7 +56,7 @@ TREE_TEST(an_object_is_summed_up_with_its_key)
 
 /* Trees with the same objects are equal, whatever the order of changes, and whether objects were
  * overwritten or not. */
-TREE_TEST(trees_of_any_depth_say_the_same_of_a_range)
+TREE_TEST(trees_of_any_depth_have_the_same_sum_for_a_range)
 {
     kvt_rng r;
     kvi_tree deep, flat, none;

@@ -81,7 +81,7 @@ static void assert_exact(void)
     cr_assert_eq(trees()->stats.wrong, 0);
 }
 
-TREES_TEST(what_is_not_built_is_unknown)
+TREES_TEST(unbuilt_tree_is_unknown)
 {
     kvi_sum sum;
 
@@ -129,7 +129,7 @@ static void write_and_look(void)
 
 /* A tree also does not count as wrong if it was verified before the end of an update was
  * reported. */
-TREES_TEST(they_are_exact_whatever_is_written_meanwhile)
+TREES_TEST(trees_are_exact_despite_concurrent_writes)
 {
     for (uint64_t seed = 1; seed <= 10; seed++) {
         end();
@@ -138,7 +138,7 @@ TREES_TEST(they_are_exact_whatever_is_written_meanwhile)
     }
 }
 
-TREES_TEST(one_that_is_wrong_is_replaced)
+TREES_TEST(wrong_tree_is_replaced)
 {
     kvi_trees_slot *slot;
 
@@ -185,7 +185,7 @@ static void put_kept(kvi_slice key, kvi_slice value, uint32_t incarnation)
 }
 
 /* Saved by incarnation 5: only incarnation 6 may use them, and only if no byte is missing. */
-TREES_TEST(what_a_close_keeps_is_for_the_next_opening)
+TREES_TEST(trees_saved_at_close_serve_only_the_next_session)
 {
     kvi_trees_position at = {0, 0};
     kvi_buf keys[128], values[128];
@@ -230,7 +230,7 @@ TREES_TEST(what_a_close_keeps_is_for_the_next_opening)
     }
 }
 
-TREES_TEST(their_memory_is_of_the_budget)
+TREES_TEST(trees_are_charged_to_the_budget)
 {
     kvi_budget budget;
     size_t held;
@@ -266,7 +266,7 @@ static void reopen_with(kvi_budget *budget, size_t limit)
     kvt_replica_open(&t);
 }
 
-TREES_TEST(a_summary_is_exact_whatever_is_written_meanwhile)
+TREES_TEST(summary_is_exact_despite_concurrent_writes)
 {
     static kvi_budget budget;
 

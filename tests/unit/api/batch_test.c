@@ -65,7 +65,7 @@ STORE_TEST(the_last_write_of_a_key_counts)
     cr_assert(kvt_has(t.db, "k", "2") && kvt_has(t.db, "gone", NULL));
 }
 
-STORE_TEST(it_copies_what_it_is_given)
+STORE_TEST(batch_copies_keys_and_values)
 {
     char key[] = "key", value[] = "value";
 
@@ -123,7 +123,7 @@ STORE_TEST(a_ttl_counts_from_the_commit)
     OK(kv_close(space));
 }
 
-STORE_TEST(what_is_refused_leaves_it_as_it_was)
+STORE_TEST(refused_write_leaves_the_batch_unchanged)
 {
     static const uint8_t big[65536];
     kv_op op = KV_OP_INIT;
@@ -231,7 +231,7 @@ STORE_TEST(an_open_one_keeps_the_store_open)
 }
 
 /* A batch is charged to the store's budget, and released with kv_batch_free(). */
-STORE_TEST(its_memory_is_the_stores)
+STORE_TEST(batch_is_charged_to_the_store)
 {
     static uint8_t value[1 << 20];
     kv_statistics empty = KV_STATISTICS_INIT, full = KV_STATISTICS_INIT;

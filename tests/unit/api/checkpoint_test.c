@@ -28,7 +28,7 @@ Test(api_checkpoint, wrong_arguments_are_named, .init = begin, .fini = end)
     FAILS(kv_checkpoint(t.db, "store"), KV_EEXIST, "in store: the directory is not empty");
 }
 
-Test(api_checkpoint, what_was_acknowledged_is_in_it, .init = begin, .fini = end)
+Test(api_checkpoint, checkpoint_has_all_acknowledged_writes, .init = begin, .fini = end)
 {
     kv *copy, *space, *copied;
 

@@ -65,7 +65,7 @@ STORE_TEST(if_present)
     FAILS(del("k"), KV_ECONFLICT, "KV_IF_PRESENT");
 }
 
-STORE_TEST(what_has_expired_is_absent)
+STORE_TEST(expired_key_is_absent)
 {
     kv_op with_ttl = KV_OP_INIT;
 
@@ -132,7 +132,7 @@ STORE_TEST(a_write_answers_with_the_context_of_the_next)
     FAILS(put("k", "no"), KV_ECONFLICT, "kv_op.context");
 }
 
-STORE_TEST(a_context_of_nothing_holds_whenever_there_is_nothing)
+STORE_TEST(context_of_an_absent_key_holds_whenever_it_is_absent)
 {
     uint8_t kept[64];
 

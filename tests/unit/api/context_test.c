@@ -19,7 +19,7 @@ static void begin(void)
     store.context_seed = UINT64_C(0x1234567890abcdef);
 }
 
-Test(api_context, what_was_sealed_opens, .init = begin)
+Test(api_context, sealed_context_opens, .init = begin)
 {
     static const uint64_t seqs[] = {0, 1, 255, 256, KVI_SEQ_MAX};
     kv db = handle_of(1);

@@ -107,7 +107,7 @@ STORE_TEST(of_nothing_is_the_whole_space_and_no_other)
     OK(kv_close(right));
 }
 
-STORE_TEST(snapshots_and_iterators_see_what_was_there)
+STORE_TEST(snapshots_and_iterators_still_see_the_deleted_keys)
 {
     kv_entry e = KV_ENTRY_INIT;
     kv_op op = KV_OP_INIT;
@@ -194,7 +194,7 @@ STORE_TEST(in_a_batch_has_its_place_among_the_writes)
     cr_assert_str_eq(keys_of(t.db, NULL, false), "a ax c e ex ");
 }
 
-STORE_TEST(what_makes_no_sense_is_refused)
+STORE_TEST(invalid_arguments_are_refused)
 {
     static char long_key[65536];
     kv_range range = KV_RANGE_INIT;
@@ -237,7 +237,7 @@ STORE_TEST(without_memory_nothing_is_deleted)
     }
 }
 
-Test(api_delete_range, a_placed_store_says_that_it_has_none)
+Test(api_delete_range, placed_store_does_not_support_it)
 {
     kv_options o = KV_OPTIONS_INIT;
     kv_batch *b;

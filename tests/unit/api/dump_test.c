@@ -170,7 +170,7 @@ Test(api_dump, from_placed_to_ordered)
     go(KV_PLACED, KV_ORDERED);
 }
 
-Test(api_dump, what_was_loaded_survives_power_loss, .init = begin, .fini = end)
+Test(api_dump, loaded_data_survives_power_loss, .init = begin, .fini = end)
 {
     kv_options o = KV_OPTIONS_INIT;
 
@@ -275,7 +275,7 @@ static int take_and_write(void *user, const void *data, size_t len)
     return take(user, data, len);
 }
 
-Test(api_dump, it_is_of_one_moment, .init = begin, .fini = end)
+Test(api_dump, dump_is_a_consistent_snapshot, .init = begin, .fini = end)
 {
     fill(from);
     OK(kv_dump(from, take_and_write, NULL, NULL));
@@ -323,7 +323,7 @@ static size_t chunk_at(unsigned n)
     return at;
 }
 
-Test(api_dump, a_chunk_that_is_missing_is_missed, .init = begin, .fini = end)
+Test(api_dump, missing_chunk_is_detected, .init = begin, .fini = end)
 {
     size_t second, third;
 
@@ -351,7 +351,7 @@ static int refuse_to_give(void *user, void *out, size_t capacity, size_t *len)
     return 7;
 }
 
-Test(api_dump, errors_are_told, .init = begin, .fini = end)
+Test(api_dump, errors_are_reported, .init = begin, .fini = end)
 {
     static char large[600000];
     kv_options o = KV_OPTIONS_INIT;
@@ -381,7 +381,7 @@ Test(api_dump, errors_are_told, .init = begin, .fini = end)
 
 /* --- the policy of a dump --------------------------------------------------------------------- */
 
-Test(api_dump, its_head_tells_the_policy_or_is_refused, .fini = end)
+Test(api_dump, header_has_the_policy_or_is_refused, .fini = end)
 {
     kv_policy policy = KV_POLICY_INIT;
     size_t needed = 0;

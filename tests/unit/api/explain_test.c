@@ -74,7 +74,7 @@ EXPLAIN_TEST(a_space_has_its_own_keys)
     OK(kv_close(space));
 }
 
-EXPLAIN_TEST(it_fills_what_there_is_room_for)
+EXPLAIN_TEST(fills_no_more_than_the_capacity)
 {
     OK(put("key", "value"));
     memset(replicas, 0, sizeof replicas);
@@ -86,7 +86,7 @@ EXPLAIN_TEST(it_fills_what_there_is_room_for)
     cr_assert_eq(count, 1);
 }
 
-EXPLAIN_TEST(what_makes_no_sense_is_refused_by_name)
+EXPLAIN_TEST(invalid_arguments_are_refused_by_name)
 {
     kv *ordered;
 
@@ -197,7 +197,7 @@ CLUSTER_TEST(a_strong_keyspace_has_no_fallback_replicas)
     OK(kv_close(space));
 }
 
-CLUSTER_TEST(a_node_that_is_away_is_shown_with_its_stand_in_and_hints)
+CLUSTER_TEST(offline_node_is_shown_with_its_fallback_replica_and_hints)
 {
     unsigned away, fallback_holder, asking;
     uint64_t began;
@@ -286,7 +286,7 @@ CLUSTER_TEST(it_takes_no_longer_than_the_timeout_of_the_store)
         kv_sim_pause(sim, i, 0);
 }
 
-CLUSTER_TEST(a_node_that_stands_still_is_waited_for)
+CLUSTER_TEST(paused_node_is_waited_for)
 {
     uint64_t began;
     unsigned asking, still;
@@ -309,7 +309,7 @@ CLUSTER_TEST(a_node_that_stands_still_is_waited_for)
     kv_sim_run(sim, 20 * SECOND);
 }
 
-Test(api_explain, a_node_that_was_not_let_in_says_so)
+Test(api_explain, node_that_was_not_admitted_reports_that)
 {
     static const char *const seeds[] = {"m1"};
     kv_sim_options o = KV_SIM_OPTIONS_INIT;

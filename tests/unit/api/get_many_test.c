@@ -236,7 +236,7 @@ static void *write_batches(void *unused)
     return NULL;
 }
 
-Test(api_get_many, no_batch_is_seen_by_half)
+Test(api_get_many, no_batch_is_seen_in_part)
 {
     kv_options o = KV_OPTIONS_INIT;
     uint32_t first = 0, last = 0;

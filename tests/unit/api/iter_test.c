@@ -69,7 +69,7 @@ STORE_TEST(without_bounds_it_walks_over_the_whole_space)
     kv_iter_close(NULL);
 }
 
-STORE_TEST(it_stands_at_both_ends_at_first)
+STORE_TEST(new_iterator_starts_from_either_end)
 {
     kv_entry e = KV_ENTRY_INIT;
     kv_iter *it;
@@ -110,7 +110,7 @@ STORE_TEST(from_is_in_and_to_is_out)
     kv_iter_close(it);
 }
 
-STORE_TEST(seek_stands_before_the_key_and_stays_in_the_range)
+STORE_TEST(seek_positions_before_the_key_and_stays_in_the_range)
 {
     kv_range range = KV_RANGE_INIT;
     kv_entry e = KV_ENTRY_INIT;
@@ -139,7 +139,7 @@ STORE_TEST(seek_stands_before_the_key_and_stays_in_the_range)
     kv_iter_close(it);
 }
 
-STORE_TEST(it_sees_what_was_readable_then)
+STORE_TEST(iterator_sees_the_state_at_its_creation)
 {
     kv_iter *it;
 
@@ -179,7 +179,7 @@ STORE_TEST(a_snapshot_outlives_its_owner_while_one_reads_it)
     kv_iter_close(it);
 }
 
-STORE_TEST(an_entry_tells_its_expiry_and_expired_ones_are_passed_over)
+STORE_TEST(entry_has_its_expiry_and_expired_entries_are_skipped)
 {
     kv_op op = KV_OP_INIT;
     kv_entry e = KV_ENTRY_INIT;
@@ -200,7 +200,7 @@ STORE_TEST(an_entry_tells_its_expiry_and_expired_ones_are_passed_over)
 }
 
 /* A file on disk can have any contents with valid checksums. */
-STORE_TEST(an_entry_that_nobody_can_have_written_is_damage)
+STORE_TEST(malformed_entry_is_corrupt)
 {
     kvi_lsm_op op = {KVI_KIND_PUT, {t.db->prefix, t.db->prefix_len}, {"x", 1}, 0};
     kvi_lsm_write w = {.ops = &op, .count = 1};
@@ -361,7 +361,7 @@ static void wander(kv_iter *it, kvt_rng *rng, const model_key *keys, size_t low,
     }
 }
 
-STORE_TEST(any_range_gives_what_lies_in_it)
+STORE_TEST(any_range_returns_exactly_its_keys)
 {
     static model_key keys[KEYS_MAX], other[KEYS_MAX];
     kv_iter *it;

@@ -15,7 +15,7 @@ static kvi_slice prefix_of(uint8_t *p, uint32_t id)
     return kvi_slice_of(p, kvi_keyspace_put_prefix(p, id));
 }
 
-Test(api_key, prefixes_are_what_the_format_says)
+Test(api_key, prefixes_match_the_format)
 {
     uint8_t p[KVI_KEYSPACE_PREFIX_MAX];
 
@@ -91,7 +91,7 @@ Test(api_key, long_keys_are_allocated_and_short_ones_are_not)
     }
 }
 
-Test(api_key, a_successor_drops_what_cannot_grow)
+Test(api_key, successor_drops_trailing_0xff_bytes)
 {
     kvi_api_store s;
     kvi_mem mem;

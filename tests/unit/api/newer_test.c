@@ -31,7 +31,7 @@ static void end(void)
     kvt_store_end(&t);
 }
 
-Test(api_newer, what_opens_is_refused)
+Test(api_newer, newer_options_are_refused)
 {
     NEWER(kv_options, options, KV_OPTIONS_INIT);
     NEWER(kv_policy, policy, KV_POLICY_INIT);

@@ -37,7 +37,7 @@ static void fill_result(void)
 
 #define STORE_TEST(name) Test(api_op, name, .init = begin, .fini = end)
 
-STORE_TEST(what_was_put_is_got_until_it_is_deleted)
+STORE_TEST(get_returns_the_value_until_it_is_deleted)
 {
     FAILS(kv_get(t.db, "k", 1, NULL, NULL), KV_ENOTFOUND, "");
     cr_assert(kvt_has(t.db, "k", NULL));
@@ -55,7 +55,7 @@ STORE_TEST(what_was_put_is_got_until_it_is_deleted)
     cr_assert(kvt_has(t.db, "k", NULL));
 }
 
-STORE_TEST(a_result_says_all)
+STORE_TEST(result_has_all_fields_set)
 {
     OK(kv_put(t.db, "k", 1, "v", 1, NULL, &r));
     cr_assert_eq(r.count, 0);
@@ -338,7 +338,7 @@ STORE_TEST(without_a_log_nothing_more_than_memory_is_promised)
     cr_assert(kvt_has(t.db, "closed", "v"));
 }
 
-STORE_TEST(a_failed_sync_is_told_and_ends_writing)
+STORE_TEST(failed_sync_is_reported_and_ends_writing)
 {
     kvi_sim_fs_faults f = {
         .fail_call = KVI_SIM_CALL_SYNC, .from_then_on = true, .fail_with = KV_EIO};
@@ -361,7 +361,7 @@ STORE_TEST(a_failed_sync_is_told_and_ends_writing)
     kvt_put(t.db, "k", "v");
 }
 
-STORE_TEST(the_first_failed_allocation_is_told_and_nothing_leaks)
+STORE_TEST(first_failed_allocation_is_reported_and_nothing_leaks)
 {
     static uint8_t key[1000], value[10000];
 

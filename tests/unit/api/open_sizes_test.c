@@ -56,7 +56,7 @@ SIZE_TEST(a_store_with_one_key_takes_at_most_64_kib)
     }
 }
 
-SIZE_TEST(the_log_limit_bounds_what_is_in_no_table)
+SIZE_TEST(log_limit_bounds_unflushed_data)
 {
     static const char value[(size_t)2 << 20];
     kv_options options = KV_OPTIONS_INIT;

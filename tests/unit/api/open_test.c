@@ -69,7 +69,7 @@ static void make_store(void)
 
 /* A missing key does not have the detail of a file lookup that failed harmlessly in an earlier
  * call. */
-DISK_TEST(what_succeeds_leaves_no_detail)
+DISK_TEST(success_leaves_no_error_detail)
 {
     char copy[300];
     kv *db = opened();

@@ -70,7 +70,7 @@ static void log_line(void *user, int level, const char *message)
     (void)message;
 }
 
-Test(api_options, what_is_given_is_taken, .init = begin)
+Test(api_options, given_options_are_used, .init = begin)
 {
     options.flags = KV_MUST_EXIST;
     options.memory = (size_t)4 << 20;
@@ -312,7 +312,7 @@ Test(api_options, a_placed_store_alone_creates_its_cluster, .init = begin)
     cr_assert_eq(set.layout, KV_PLACED);
 }
 
-Test(api_options, without_a_transport_it_is_tcp_that_proves_who_speaks, .init = begin_node)
+Test(api_options, default_transport_is_authenticated_tcp, .init = begin_node)
 {
     static const kv_tls tls = KV_TLS_INIT;
 
@@ -407,7 +407,7 @@ static int no_merge(void *user, kv_slice key, const kv_value *siblings, uint32_t
     return KV_EIO;
 }
 
-Test(api_options, what_only_a_node_has_is_refused_elsewhere, .init = begin)
+Test(api_options, node_options_are_refused_for_other_stores, .init = begin)
 {
     options.advertise = "me:1";
     refused("x", "kv_options.advertise has no meaning without listen");

@@ -108,7 +108,7 @@ PLACED_TEST(a_submitted_request_can_be_canceled)
     cr_assert_eq(get("key"), KV_ENOTFOUND);
 }
 
-Test(api_placed_async, closing_ends_what_was_submitted, .init = begin)
+Test(api_placed_async, close_ends_submitted_requests, .init = begin)
 {
     uint64_t ticket;
 

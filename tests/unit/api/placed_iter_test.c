@@ -85,7 +85,7 @@ PART_TEST(a_walk_within_a_part_is_in_the_order_of_keys)
     kv_iter_close(it);
 }
 
-PART_TEST(a_seek_stands_before_the_key_or_the_next)
+PART_TEST(seek_positions_before_the_key_or_the_next)
 {
     kv_range range = range_of("{u}", "{u}b", "{u}d");
     kv_entry e = KV_ENTRY_INIT;

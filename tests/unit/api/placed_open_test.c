@@ -37,7 +37,7 @@ PLACED_TEST(a_space_is_an_entry_of_the_ring)
     OK(kv_close(space));
 }
 
-Test(api_placed_open, a_policy_that_promises_little_is_told, .init = begin_machine, .fini = end)
+Test(api_placed_open, weak_policy_logs_a_warning, .init = begin_machine, .fini = end)
 {
     kv *space;
 

@@ -87,7 +87,7 @@ MERGE_TEST(a_merge_makes_one_of_siblings_for_the_get)
     cr_assert(merges == 2 && value_is(0, "merged"));
 }
 
-MERGE_TEST(a_merge_gets_the_room_that_it_asks_for)
+MERGE_TEST(merge_gets_the_buffer_size_that_it_requests)
 {
     merge_wants = 10000;
     OK(get("key"));

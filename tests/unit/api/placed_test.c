@@ -27,7 +27,7 @@ PLACED_TEST(a_put_is_read_back_and_has_a_receipt)
     OK(kv_delete(t.db, "none", 4, NULL, NULL));
 }
 
-PLACED_TEST(it_is_there_after_opening_again)
+PLACED_TEST(value_survives_a_restart)
 {
     OK(put("key", "value"));
     OK(reopen());
@@ -73,7 +73,7 @@ PLACED_TEST(a_large_value_is_the_results_own)
     kv_result_free(&other);
 }
 
-PLACED_TEST(what_makes_no_sense_is_refused_by_name)
+PLACED_TEST(invalid_arguments_are_refused_by_name)
 {
     uint8_t context[256];
 
@@ -107,7 +107,7 @@ PLACED_TEST(what_makes_no_sense_is_refused_by_name)
     OK(kv_get(t.db, "key", 3, &op, &r));
 }
 
-PLACED_TEST(what_is_not_offered_says_so)
+PLACED_TEST(unsupported_calls_are_refused)
 {
     kv_snap *snap;
     kv_iter *it;

@@ -125,7 +125,7 @@ static uint64_t read_untouched(const kvi_lsm_sizes *shape)
 }
 
 /* Memtables of 64 KiB. The log may contain three of them. */
-SIM_TEST(it_has_what_a_writer_will_have)
+SIM_TEST(reader_sees_the_same_data_as_the_next_writer)
 {
     for (uint64_t seed = 0; seed < 60; seed++) {
         kvi_rng rng;
@@ -160,7 +160,7 @@ static void fill_log(size_t bytes)
     close_store();
 }
 
-SIM_TEST(a_log_that_does_not_fit_is_told)
+SIM_TEST(log_larger_than_the_budget_is_reported)
 {
     fill_log((size_t)6 << 20);
     kvi_sim_env_restart(&t.env);
@@ -187,7 +187,7 @@ static unsigned put_until_stalled(unsigned most)
 }
 
 /* Small entries need more space in memory than in the log. */
-SIM_TEST(what_a_writer_had_room_for_a_reader_has)
+SIM_TEST(reader_opens_with_the_budget_of_the_writer)
 {
     kvi_lsm_sizes shape = {.memtable_bytes = 200 << 10, .segment_bytes = 100 << 10};
     unsigned n;
@@ -239,7 +239,7 @@ SIM_TEST(writes_are_refused)
     close_store();
 }
 
-SIM_TEST(all_that_reads_works)
+SIM_TEST(all_read_calls_work)
 {
     kv_verify_report report = KV_VERIFY_REPORT_INIT;
     kv_statistics stats = KV_STATISTICS_INIT;
@@ -340,7 +340,7 @@ SIM_TEST(a_placed_store_is_read_too)
     close_store();
 }
 
-SIM_TEST(where_there_is_no_store_none_is_made)
+SIM_TEST(missing_store_is_not_created)
 {
     FAILS(kvi_api_open("store", &reading, &t.env.os, NULL, &t.db), KV_ENOENT, "store");
     reading.flags |= KV_MUST_CREATE;
@@ -422,7 +422,7 @@ static int open_unprivileged(void *unused)
     return open_elsewhere(&reading);
 }
 
-DISK_TEST(no_permission_but_to_read_is_needed)
+DISK_TEST(needs_only_read_permission)
 {
     char command[600], lock[300];
 

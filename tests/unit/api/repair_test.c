@@ -13,7 +13,7 @@
 
 static kv_repair_report report = KV_REPAIR_REPORT_INIT;
 
-REPAIR_TEST(a_store_alone_reaches_nobody)
+REPAIR_TEST(single_node_compares_with_no_peer)
 {
     FAILS(kv_repair(t.db, NULL, &report), KV_EUNAVAILABLE, "not a member");
     OK(put("key", "value"));
@@ -21,7 +21,7 @@ REPAIR_TEST(a_store_alone_reaches_nobody)
     cr_assert_eq(report.nodes, 0);
 }
 
-REPAIR_TEST(what_makes_no_sense_is_refused_by_name)
+REPAIR_TEST(invalid_arguments_are_refused_by_name)
 {
     kv *ordered;
 
@@ -60,7 +60,7 @@ static void put_all(unsigned machine)
     cr_assert_gt(written, KEYS / 2);
 }
 
-CLUSTER_TEST(it_tells_what_it_has_compared)
+CLUSTER_TEST(report_counts_the_comparisons)
 {
     FAILS(kv_repair(machines[0], NULL, NULL), KV_EUNAVAILABLE, "does not serve yet");
     put_all(0);
@@ -75,7 +75,7 @@ CLUSTER_TEST(it_tells_what_it_has_compared)
 }
 
 /* kv_repair() runs before the hints are delivered. */
-CLUSTER_TEST(it_tells_what_it_has_mended)
+CLUSTER_TEST(report_counts_the_repairs)
 {
     put_all(0);
     for (unsigned i = 0; i < 2; i++) {

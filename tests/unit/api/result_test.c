@@ -131,7 +131,7 @@ Test(api_result, idle_ones_keep_no_memtable)
     write_beside_idle_results(LARGE, 1600, 16);
 }
 
-Test(api_result, writes_go_on_whatever_idle_ones_show)
+Test(api_result, idle_results_block_no_write)
 {
     write_beside_idle_results(400 << 10, 32, 16);
 }

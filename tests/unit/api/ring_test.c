@@ -38,7 +38,7 @@ static void plan_of(uint8_t what, uint64_t node)
 
 /* --- a single node ---------------------------------------------------------------------------- */
 
-RING_TEST(what_makes_no_sense_is_refused_by_name)
+RING_TEST(invalid_arguments_are_refused_by_name)
 {
     kv *ordered;
 
@@ -194,7 +194,7 @@ CLUSTER_TEST(a_plan_is_given_up_or_is_of_another_ring)
     OK(kv_ring_abort(machines[2], plan.id, NULL)); /* the plan was never started */
 }
 
-CLUSTER_TEST(a_node_leaves_and_its_machine_joins_anew)
+CLUSTER_TEST(node_leaves_and_its_machine_joins_again)
 {
     kv_op how = KV_OP_INIT;
 

@@ -34,7 +34,7 @@ static bool had(kv *db, kv_snap *snap, const char *key, const char *value)
     return same;
 }
 
-STORE_TEST(it_keeps_what_was_there_in_all_spaces)
+STORE_TEST(snapshot_keeps_the_old_values_of_all_keyspaces)
 {
     kv_snap *first, *second;
     kv *space;

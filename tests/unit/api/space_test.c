@@ -79,7 +79,7 @@ STORE_TEST(it_is_there_after_power_loss_if_an_entry_of_it_is)
     OK(kv_close(b));
 }
 
-STORE_TEST(many_are_apart_also_where_prefixes_grow)
+STORE_TEST(keyspaces_stay_separate_when_prefixes_grow)
 {
     enum { COUNT = 300 };
     char name[32];
@@ -130,7 +130,7 @@ STORE_TEST(names_are_checked)
     OK(kv_close(space));
 }
 
-STORE_TEST(a_policy_stays_what_it_was)
+STORE_TEST(policy_cannot_change)
 {
     kv_policy policy = KV_POLICY_INIT;
     kv *space = NULL, *again;
@@ -189,7 +189,7 @@ static void write_own(const void *key, size_t key_len, const void *value, size_t
     OK(kvi_api_write(t.db->store, &w));
 }
 
-STORE_TEST(a_record_that_cannot_be_read_is_told)
+STORE_TEST(unreadable_record_is_reported)
 {
     uint8_t value[KVI_KEYSPACE_RECORD_LEN + 9] = {KVI_KEYSPACE_VERSION + 1};
     kv *space = NULL;
@@ -205,7 +205,7 @@ STORE_TEST(a_record_that_cannot_be_read_is_told)
     kvt_put(t.db, "k", "v");
 }
 
-STORE_TEST(there_is_a_greatest_number_of_them)
+STORE_TEST(number_of_keyspaces_is_limited)
 {
     uint8_t counter[KVI_KEYSPACE_COUNTER_LEN] = {KVI_KEYSPACE_VERSION};
     kv *last, *none = NULL;

@@ -22,7 +22,7 @@ static void end(void)
 
 #define STORE_TEST(name) Test(api_stats, name, .init = begin, .fini = end)
 
-STORE_TEST(requests_are_counted_where_they_succeed)
+STORE_TEST(requests_are_counted_if_they_succeed)
 {
     kv_statistics s = KV_STATISTICS_INIT;
     kv_iter *it;
@@ -77,7 +77,7 @@ STORE_TEST(wrong_arguments_are_named)
 }
 
 /* There is only one thread, so flushes run only when a writer waits. */
-STORE_TEST(a_writer_waits_for_room_and_is_told_in_stalls)
+STORE_TEST(waiting_writer_is_counted_in_stalls)
 {
     static uint8_t value[4000];
     kv_statistics s = KV_STATISTICS_INIT;
@@ -104,7 +104,7 @@ STORE_TEST(a_writer_waits_for_room_and_is_told_in_stalls)
 
 /* Each reading of the clock advances it by a microsecond. A timed call reads it twice, so it
  * takes one. */
-STORE_TEST(what_is_timed_is_in_the_histograms)
+STORE_TEST(timed_requests_are_in_the_histograms)
 {
     kv_statistics s = KV_STATISTICS_INIT;
     kv_batch *b;
@@ -135,7 +135,7 @@ STORE_TEST(what_is_timed_is_in_the_histograms)
     cr_assert_gt(s.sync_latency.sum_ns, 0);
 }
 
-STORE_TEST(of_quick_requests_one_in_so_many_is_timed)
+STORE_TEST(quick_requests_are_timed_by_sampling)
 {
     enum { GETS = 100 * KV_LATENCY_SAMPLE };
     kv_statistics s = KV_STATISTICS_INIT;
@@ -238,7 +238,7 @@ static int wait_for_figure(kv *db, const uint64_t *field, kv_statistics *s)
 }
 
 /* Three replicas are required, but there is only one node. */
-Test(api_stats_alone, a_cluster_that_does_not_come_about_is_unavailable)
+Test(api_stats_alone, cluster_that_never_forms_is_unavailable)
 {
     kv_statistics s = KV_STATISTICS_INIT;
     kv_transport transport = KV_TRANSPORT_INIT;
@@ -266,7 +266,7 @@ Test(api_stats_alone, a_cluster_that_does_not_come_about_is_unavailable)
 
 /* --- ordered stores --------------------------------------------------------------------------- */
 
-STORE_TEST(what_is_of_a_cluster_is_zero_in_an_ordered_store)
+STORE_TEST(cluster_counters_are_zero_in_an_ordered_store)
 {
     kv_statistics s = KV_STATISTICS_INIT;
     kv_tcp_statistics none = KV_TCP_STATISTICS_INIT;

@@ -130,18 +130,18 @@ static void check_peak(bool random)
     cr_assert_eq(atomic_load(&c.used), 0);
 }
 
-Test(api_store, keeps_to_its_memory_with_large_values)
+Test(api_store, keeps_its_budget_with_large_values)
 {
     check_peak(true);
 }
 
-Test(api_store, keeps_to_it_where_they_compress)
+Test(api_store, keeps_its_budget_with_compressible_values)
 {
     check_peak(false);
 }
 
 /* The results are reused, so each call replaces as many large values as it reads. */
-Test(api_store, keeps_to_it_where_results_are_used_again)
+Test(api_store, keeps_its_budget_with_reused_results)
 {
     enum { COUNT = 16 };
     counted c = {0};
@@ -175,7 +175,7 @@ Test(api_store, keeps_to_it_where_results_are_used_again)
 }
 
 /* A batch of the maximum size with small values, while the cache uses the rest of the budget. */
-Test(api_store, keeps_to_it_with_large_batches)
+Test(api_store, keeps_its_budget_with_large_batches)
 {
     enum { SMALL = 100, COUNT = 150000 };
     counted c = {0};
@@ -248,7 +248,7 @@ static void remove_manifest(const char *top)
 }
 
 /* The salvage merges all tables at once. */
-Test(api_store, keeps_to_it_in_a_salvage)
+Test(api_store, keeps_its_budget_in_a_salvage)
 {
     enum { COUNT = 100 };
     counted c = {0};
@@ -436,12 +436,12 @@ static int step_down(kv_iter *it, kv_entry *e)
     return err && err != KV_ENOTFOUND ? err : kv_iter_prev(it, e);
 }
 
-Test(api_store, takes_writes_whatever_idle_iterators_show, .description = "one thread")
+Test(api_store, idle_iterators_block_no_write, .description = "one thread")
 {
     check_shown(kv_iter_next);
 }
 
-Test(api_store, takes_writes_whatever_they_show_downwards, .description = "one thread")
+Test(api_store, idle_reverse_iterators_block_no_write, .description = "one thread")
 {
     check_shown(step_down);
 }

@@ -42,7 +42,7 @@ static int look(const char *key)
     return err;
 }
 
-STRONG_TEST(it_has_what_was_written_last)
+STRONG_TEST(get_returns_the_last_write)
 {
     cr_assert(kvt_has(space, "k", NULL));
     OK(try_put("k", "one"));
@@ -189,7 +189,7 @@ STRONG_TEST(an_iterator_returns_each_key_once)
     kv_iter_close(it);
 }
 
-STRONG_TEST(what_has_no_meaning_is_refused)
+STRONG_TEST(meaningless_options_are_refused)
 {
     kv_batch *batch;
     kv *other;

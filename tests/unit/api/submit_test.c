@@ -320,7 +320,7 @@ static void refused(kv_request q, int code, const char *detail)
     cr_assert_eq(ticket, 77);
 }
 
-SUBMIT_TEST(a_wrong_argument_is_told_at_once)
+SUBMIT_TEST(wrong_argument_is_reported_at_once)
 {
     kv_request q = request_of(KV_REQUEST_PUT, "key", "value");
     kv_op op = KV_OP_INIT;
@@ -355,7 +355,7 @@ SUBMIT_TEST(a_wrong_argument_is_told_at_once)
     cr_assert_eq(atomic_load(&end_count), 0);
 }
 
-SUBMIT_TEST(all_that_was_given_is_copied)
+SUBMIT_TEST(all_arguments_are_copied)
 {
     char key[] = "key", value[] = "value", context[64];
     kv_request q = request_of(KV_REQUEST_PUT, key, value);
@@ -387,7 +387,7 @@ SUBMIT_TEST(all_that_was_given_is_copied)
     OK(kv_close(space));
 }
 
-SUBMIT_TEST(what_is_under_way_is_bounded)
+SUBMIT_TEST(requests_in_flight_are_bounded)
 {
     static char value[8 << 10];
     kv_request q = KV_REQUEST_INIT;
@@ -445,7 +445,7 @@ static void submit_at_the_end(void *user, uint64_t ticket, int err, const kv_res
     cr_assert_eq(kv_cancel(db, ticket), KV_ENOTFOUND);
 }
 
-Test(api_submit, closing_ends_what_is_under_way, .init = begin)
+Test(api_submit, close_ends_requests_in_flight, .init = begin)
 {
     kv_request q = request_of(KV_REQUEST_PUT, "key", "value");
 
@@ -461,7 +461,7 @@ Test(api_submit, closing_ends_what_is_under_way, .init = begin)
     end();
 }
 
-Test(api_submit, closing_waits_for_what_has_begun, .init = begin)
+Test(api_submit, close_waits_for_started_requests, .init = begin)
 {
     OK(kv_open(path, NULL, &db));
     for (int i = 0; i < 200; i++)

@@ -86,7 +86,7 @@ static void on_log(void *user, int level, const char *message)
         told++;
 }
 
-Test(api_verify, damage_is_told, .init = begin, .fini = end)
+Test(api_verify, damage_is_reported, .init = begin, .fini = end)
 {
     static const uint8_t junk[4] = {1, 2, 3, 4};
 

@@ -8,7 +8,7 @@
 
 #define RATE UINT64_C(2000000) /* compaction rate in bytes per second */
 
-Test(api_wait, a_slow_down_is_many_short_waits_and_told)
+Test(api_wait, throttling_is_many_short_waits_and_is_counted)
 {
     uint64_t begin, longest = 0;
     kv_statistics s = KV_STATISTICS_INIT;

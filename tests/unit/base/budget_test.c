@@ -114,7 +114,7 @@ static void cache_init(cache *c, kvi_budget *b, size_t step)
     kvi_budget_charge(b, KVI_BUDGET_CACHE, c->holds);
 }
 
-Test(base_budget, reclaimer_is_asked_for_what_lacks)
+Test(base_budget, reclaimer_is_asked_for_the_missing_bytes)
 {
     kvi_budget b;
     cache c;
@@ -168,7 +168,7 @@ Test(base_budget, reclaimer_is_not_asked_for_ever)
     cr_assert_eq(c.calls, 0, "in vain");
 }
 
-Test(base_budget, reclaimer_covers_what_was_charged_over)
+Test(base_budget, reclaimer_covers_charges_over_the_limit)
 {
     kvi_budget b;
     cache c;
@@ -179,7 +179,7 @@ Test(base_budget, reclaimer_covers_what_was_charged_over)
     cr_assert_eq(c.asked, 40, "30 over the limit, and 10");
 }
 
-Test(base_budget, releasing_what_is_not_held_is_a_bug, .signal = SIGABRT)
+Test(base_budget, releasing_more_than_is_held_is_a_bug, .signal = SIGABRT)
 {
     kvi_budget b;
 

@@ -59,7 +59,7 @@ Test(base_buf, begins_empty_and_ends_empty)
     kvi_buf_deinit(&b);
 }
 
-Test(base_buf, append_keeps_what_was_there)
+Test(base_buf, append_keeps_the_old_content)
 {
     char model[5000];
     size_t len = 0;
@@ -98,7 +98,7 @@ Test(base_buf, grows_by_doubling)
     kvi_buf_deinit(&b);
 }
 
-Test(base_buf, reserve_makes_room_without_content)
+Test(base_buf, reserve_adds_capacity_without_content)
 {
     uint8_t *data;
     kvi_mem mem;
@@ -116,7 +116,7 @@ Test(base_buf, reserve_makes_room_without_content)
     kvi_buf_deinit(&b);
 }
 
-Test(base_buf, set_replaces_and_clear_keeps_the_room)
+Test(base_buf, set_replaces_and_clear_keeps_the_capacity)
 {
     size_t cap;
     kvi_mem mem;

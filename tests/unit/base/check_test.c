@@ -7,7 +7,7 @@
 
 #include <signal.h>
 
-Test(base_check, what_holds_passes)
+Test(base_check, true_condition_passes)
 {
     int evaluated = 0;
 
@@ -15,7 +15,7 @@ Test(base_check, what_holds_passes)
     cr_assert_eq(evaluated, 1, "once");
 }
 
-Test(base_check, what_does_not_hold_aborts, .signal = SIGABRT)
+Test(base_check, false_condition_aborts, .signal = SIGABRT)
 {
     KVI_ASSERT(1 + 1 == 3);
 }

@@ -50,7 +50,7 @@ Test(base_epoch, without_readers_it_is_released_at_once, .init = setup, .fini = 
     }
 }
 
-Test(base_epoch, a_reader_holds_it_back, .init = setup, .fini = teardown)
+Test(base_epoch, reader_delays_the_release, .init = setup, .fini = teardown)
 {
     kvi_epoch_guard guard;
     thing t = {.released = 0};
@@ -71,7 +71,7 @@ Test(base_epoch, a_reader_holds_it_back, .init = setup, .fini = teardown)
 }
 
 /* Without this hint, no later caller might poll. */
-Test(base_epoch, a_reader_that_was_in_the_way_is_told, .init = setup, .fini = teardown)
+Test(base_epoch, reader_that_delayed_a_release_is_asked_to_poll, .init = setup, .fini = teardown)
 {
     for (int turn = 0; turn < 8; turn++) {
         kvi_epoch_guard guard = kvi_epoch_enter(epoch);
@@ -87,7 +87,7 @@ Test(base_epoch, a_reader_that_was_in_the_way_is_told, .init = setup, .fini = te
     }
 }
 
-Test(base_epoch, every_one_of_several_readers_holds_it_back, .init = setup, .fini = teardown)
+Test(base_epoch, each_of_several_readers_delays_the_release, .init = setup, .fini = teardown)
 {
     kvi_epoch_guard first = kvi_epoch_enter(epoch), second;
     thing a = {.released = 0}, b = {.released = 0};
@@ -153,7 +153,7 @@ Test(base_epoch, a_release_may_retire, .init = setup, .fini = teardown)
         cr_assert_eq(chain[i].released, 1, "link %d", i);
 }
 
-Test(base_epoch, free_releases_what_waits)
+Test(base_epoch, free_releases_all_retired_objects)
 {
     kvi_epoch_guard guard;
     thing t = {.released = 0};
@@ -261,7 +261,7 @@ static void *swap_objects(void *arg)
     return NULL;
 }
 
-Test(base_epoch, readers_are_not_robbed_under_threads, .init = setup)
+Test(base_epoch, nothing_is_released_under_concurrent_readers, .init = setup)
 {
     pthread_t threads[READERS + WRITERS];
     unsigned numbers[READERS + WRITERS];

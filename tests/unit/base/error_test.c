@@ -24,7 +24,7 @@ Test(base_error, every_code_has_a_text_of_its_own)
     cr_assert_eq(strncmp(kvi_error_name(KV_EREADONLY), "KV_EREADONLY: ", 14), 0);
 }
 
-Test(base_error, what_is_no_code_has_a_text_too)
+Test(base_error, unknown_code_has_a_text_too)
 {
     const int codes[] = {1, KVI_PENDING, KVI_LEAD, LAST_CODE - 1, INT32_MAX, INT32_MIN};
 
@@ -47,7 +47,7 @@ Test(base_error, set_may_quote_the_old_detail)
     cr_assert_str_eq(kvi_error_detail(), "outer (inner)");
 }
 
-Test(base_error, a_long_detail_is_cut)
+Test(base_error, long_detail_is_truncated)
 {
     char text[2 * KVI_ERROR_DETAIL_MAX];
 

@@ -11,7 +11,7 @@ static kvi_field_reader over(const void *bytes, size_t len)
     return kvi_field_reader_of(kvi_slice_of(bytes, len));
 }
 
-Test(field, what_is_counted_is_written)
+Test(field, counted_length_equals_written_length)
 {
     uint8_t bytes[100];
     kvi_field_writer w = {NULL, 0, KV_OK, NULL};
@@ -50,7 +50,7 @@ Test(field, what_is_counted_is_written)
     cr_assert(kvi_field_reader_finish(&c));
 }
 
-Test(field, writers_refuse_what_passes_a_limit)
+Test(field, writers_refuse_values_over_a_limit)
 {
     kvi_field_writer w = {NULL, 0, KV_OK, NULL};
 
@@ -66,7 +66,7 @@ Test(field, writers_refuse_what_passes_a_limit)
     cr_assert_eq(w.err, KV_EINVAL);
 }
 
-Test(field, nothing_is_read_behind_the_end)
+Test(field, nothing_is_read_past_the_end)
 {
     static const uint8_t bytes[8] = {0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80};
     kvi_field_reader c;

@@ -85,7 +85,7 @@ Test(base_heap, equals_keep_their_order, .init = set_up, .fini = tear_down)
         cr_assert_eq(pop(), i < COUNT / 2 ? 2 * i : 2 * (i - COUNT / 2) + 1);
 }
 
-Test(base_heap, a_change_goes_behind_its_equals, .init = set_up, .fini = tear_down)
+Test(base_heap, changed_entry_sorts_after_its_equals, .init = set_up, .fini = tear_down)
 {
     timer timers[4];
 
@@ -142,7 +142,7 @@ static void step(timer *timers, int count, int number, kvt_rng *r)
     }
 }
 
-Test(base_heap, does_what_a_search_through_all_does, .init = set_up, .fini = tear_down)
+Test(base_heap, agrees_with_a_linear_search, .init = set_up, .fini = tear_down)
 {
     enum { COUNT = 60, STEPS = 20000 };
     timer timers[COUNT] = {{0}};
@@ -186,7 +186,7 @@ Test(base_heap, without_memory_it_stays_as_it_was, .init = set_up, .fini = tear_
         cr_assert_eq(pop(), i);
 }
 
-Test(base_heap, what_is_reserved_or_was_taken_out_cannot_fail, .init = set_up, .fini = tear_down)
+Test(base_heap, insert_after_reserve_or_removal_cannot_fail, .init = set_up, .fini = tear_down)
 {
     timer timers[100];
 

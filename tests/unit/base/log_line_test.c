@@ -20,7 +20,7 @@ static void format(const char *event, const kvi_log_field *fields)
     cr_assert_str_eq(l.event, event);
 }
 
-Test(base_log_line, plain_values_stand_as_they_are)
+Test(base_log_line, plain_values_are_not_quoted)
 {
     format("member-dead",
            KVI_LOG_FIELDS(kvi_log_id("node", 0x5d1c0c2f7a3e9b04), kvi_log_number("count", 17),
@@ -57,7 +57,7 @@ Test(base_log_line, others_are_quoted)
 }
 
 /* Texts of any length, plain or quoted, in every position. */
-Test(base_log_line, what_is_too_long_is_cut_and_still_a_line)
+Test(base_log_line, long_line_is_truncated_and_stays_valid)
 {
     static char text[2 * KVI_LOG_LINE_MAX];
 

@@ -46,7 +46,7 @@ Test(base_map, empty_finds_nothing_and_needs_nothing, .init = set_up, .fini = te
     cr_assert_eq(kvt_failmem_calls(&fm), 0);
 }
 
-Test(base_map, finds_what_was_inserted, .init = set_up, .fini = tear_down)
+Test(base_map, finds_inserted_keys, .init = set_up, .fini = tear_down)
 {
     insert(0, 1);
     insert(UINT64_MAX, 2);
@@ -84,7 +84,7 @@ Test(base_map, order_is_that_of_its_history, .init = set_up, .fini = tear_down)
     cr_assert(kvi_map_find(&map, 30) == &cells[4]);
 }
 
-Test(base_map, a_walk_from_the_last_may_remove_where_it_stands, .init = set_up, .fini = tear_down)
+Test(base_map, reverse_iteration_may_remove_the_current_entry, .init = set_up, .fini = tear_down)
 {
     enum { COUNT = 1000 };
     unsigned visits[COUNT] = {0};
@@ -163,7 +163,7 @@ static void run_against_model(uint64_t seed, uint64_t keys, uint64_t stride)
     compare(&m);
 }
 
-Test(base_map, does_what_an_array_does, .init = set_up, .fini = tear_down)
+Test(base_map, agrees_with_an_array, .init = set_up, .fini = tear_down)
 {
     const uint64_t keys[] = {4, 16, 100, 1000}, strides[] = {1, UINT64_C(1) << 32, 4093};
 
@@ -224,7 +224,7 @@ Test(base_map, without_memory_it_stays_as_it_was, .init = set_up, .fini = tear_d
     }
 }
 
-Test(base_map, what_is_reserved_cannot_fail, .init = set_up, .fini = tear_down)
+Test(base_map, insert_after_reserve_cannot_fail, .init = set_up, .fini = tear_down)
 {
     cr_assert_eq(kvi_map_reserve(&map, 1000), KV_OK);
     kvt_failmem_arm(&fm, 0, true);

@@ -143,7 +143,7 @@ Test(base_mem, a_product_that_overflows_is_null_and_not_asked_for)
     cr_assert_eq(c.calls, 0);
 }
 
-Test(base_mem, nothing_is_still_a_block)
+Test(base_mem, zero_bytes_are_still_a_block)
 {
     counting c;
     kvi_mem mem;

@@ -13,7 +13,7 @@ typedef struct thing {
 
 static const uint32_t had = offsetof(thing, c);
 
-Test(base_struct_size, one_of_today_is_the_programs_own)
+Test(base_struct_size, current_struct_is_used_in_place)
 {
     thing t = {sizeof t, 0, 1, 2, 3}, own;
 
@@ -23,7 +23,7 @@ Test(base_struct_size, one_of_today_is_the_programs_own)
     cr_assert(t.size == sizeof t && t.c == 3);
 }
 
-Test(base_struct_size, an_older_one_has_zeros_for_what_it_lacks)
+Test(base_struct_size, older_struct_gets_zeros_for_missing_fields)
 {
     thing t = {had, 4, 1, 2, 3}, own = {0, 0, 9, 9, 9}, *today = KVI_CURRENT_STRUCT(&t, &own);
 

@@ -58,7 +58,7 @@ static bool has_session(unsigned at, unsigned client)
 }
 
 /* Gossip needs at least three seconds to detect that a node is silent. */
-Test(clients_client_session, a_client_learns_who_is_away_and_who_is_back)
+Test(clients_client_session, client_learns_which_members_are_offline_or_back)
 {
     begin_with_client(4);
     cut(1, true);
@@ -136,7 +136,7 @@ Test(clients_client_session, of_too_many_clients_the_silent_ones_go)
 /* --- messages that a client may send ---------------------------------------------------------- */
 
 /* All messages that concern the client's own requests are accepted, and no others. */
-Test(clients_client_session, a_client_says_what_concerns_its_requests)
+Test(clients_client_session, only_messages_about_its_requests_are_accepted_from_a_client)
 {
     static const enum kvi_wire_kind may[] = {
         KVI_WIRE_SESSION,  KVI_WIRE_RING_ASK,     KVI_WIRE_CHANGE,
@@ -164,7 +164,7 @@ Test(clients_client_session, a_client_says_what_concerns_its_requests)
 /* The ring determines which node has a key. So a client whose ring document is older than that of
  * the node may not read, scan or apply there. It may forward a write, which the node coordinates.
  * */
-Test(clients_client_session, what_goes_by_the_ring_needs_a_new_one)
+Test(clients_client_session, client_with_an_old_ring_may_only_forward)
 {
     uint64_t epoch;
 
@@ -211,7 +211,7 @@ Test(clients_client_session, beside_an_older_node_a_client_is_a_member)
 
 /* Node 2 tells the client that it is not a member. The client ignores that if the version of node 2
  * has client sessions, and otherwise avoids node 2. */
-Test(clients_client_session, a_node_that_knows_no_sessions_is_passed_by)
+Test(clients_client_session, node_without_session_support_is_skipped)
 {
     kvi_node *client;
     uint64_t node;

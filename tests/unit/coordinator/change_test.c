@@ -81,7 +81,7 @@ Test(coordinator_change, w_of_one_list_is_not_enough)
     }
 }
 
-Test(coordinator_change, who_is_missing_in_either_list_has_a_stand_in)
+Test(coordinator_change, node_missing_in_either_list_gets_a_fallback_replica)
 {
     cl_request q;
     char key[16];
@@ -103,7 +103,7 @@ Test(coordinator_change, who_is_missing_in_either_list_has_a_stand_in)
 
 /* The ring changes between the stages of a write, so the new document decides about its
  * acknowledgement. */
-Test(coordinator_change, a_write_under_way_follows_the_ring)
+Test(coordinator_change, write_in_flight_follows_the_ring)
 {
     unsigned overtaken = 0;
     cl_request q;
@@ -159,7 +159,7 @@ Test(coordinator_change, reads_ask_the_old_owners_until_it_has_turned)
 
 /* If the disk loses keys that the node has fetched, they would be missing as soon as the ring
  * turns. */
-Test(coordinator_change, who_takes_over_can_ask_all_owners)
+Test(coordinator_change, new_owner_can_read_from_all_owners)
 {
     uint8_t token[8];
     char key[16];
@@ -187,7 +187,7 @@ Test(coordinator_change, who_takes_over_can_ask_all_owners)
 
 /* A node that is not an owner by its own document may have deleted the key, so its answer without
  * an object does not count. */
-Test(coordinator_change, the_nothing_of_who_let_go_does_not_count)
+Test(coordinator_change, empty_answer_of_a_former_owner_does_not_count)
 {
     char key[16];
     kvt_change c;
@@ -236,7 +236,7 @@ Test(coordinator_change, a_read_of_a_client_begins_again_by_the_new_ring)
 }
 
 /* A lost node never fetches its hints, and they would use up the space for other hints. */
-Test(coordinator_change, no_hints_are_kept_for_who_is_lost)
+Test(coordinator_change, no_hints_are_kept_for_a_lost_member)
 {
     kvt_cluster *cl = kvt_cluster_new(5, 5, 3, NULL);
     unsigned nodes[CL_NODES_MAX];

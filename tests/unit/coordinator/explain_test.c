@@ -94,7 +94,7 @@ static kvi_slice stored(kvt_cluster *cl, unsigned node, const char *key, kvi_buf
     return value;
 }
 
-Test(coordinator_explain, lists_primaries_then_stand_ins_with_what_each_has)
+Test(coordinator_explain, lists_primaries_then_fallback_replicas_with_their_versions)
 {
     kvt_cluster *cl = kvt_cluster_new(31, 5, 3, NULL);
     unsigned nodes[KVI_RING_LIST_MAX];
@@ -126,7 +126,7 @@ Test(coordinator_explain, lists_primaries_then_stand_ins_with_what_each_has)
     kvt_cluster_free(cl);
 }
 
-Test(coordinator_explain, lists_as_many_stand_ins_as_primaries)
+Test(coordinator_explain, lists_as_many_fallback_replicas_as_primaries)
 {
     kvt_cluster *cl = kvt_cluster_new(32, 6, 2, NULL);
     uint64_t sent;
@@ -158,7 +158,7 @@ Test(coordinator_explain, lists_as_many_stand_ins_as_primaries)
     kvt_cluster_free(cl);
 }
 
-Test(coordinator_explain, shows_what_is_stale_and_leaves_it)
+Test(coordinator_explain, shows_stale_replicas_without_repairing_them)
 {
     kvt_cluster *cl = kvt_cluster_new(33, 3, 3, NULL);
     unsigned nodes[KVI_RING_LIST_MAX];
@@ -248,7 +248,7 @@ Test(coordinator_explain, works_on_a_space_of_last_write_wins)
     kvt_cluster_free(cl);
 }
 
-Test(coordinator_explain, finds_the_stand_in_of_one_that_is_away_and_does_not_wait_for_that)
+Test(coordinator_explain, finds_the_fallback_of_an_offline_node_without_waiting)
 {
     kvt_cluster *cl = kvt_cluster_new(36, 5, 3, NULL);
     unsigned nodes[KVI_RING_LIST_MAX];
@@ -281,7 +281,7 @@ Test(coordinator_explain, finds_the_stand_in_of_one_that_is_away_and_does_not_wa
     kvt_cluster_free(cl);
 }
 
-Test(coordinator_explain, waits_for_who_is_silent_until_the_time_is_over)
+Test(coordinator_explain, waits_for_a_silent_node_until_the_timeout)
 {
     kvt_cluster *cl = kvt_cluster_new(37, 3, 3, NULL);
     unsigned nodes[KVI_RING_LIST_MAX];
@@ -312,7 +312,7 @@ Test(coordinator_explain, waits_for_who_is_silent_until_the_time_is_over)
     kvt_cluster_free(cl);
 }
 
-Test(coordinator_explain, asks_who_comes_back_meanwhile)
+Test(coordinator_explain, asks_a_node_that_returns_meanwhile)
 {
     kvt_cluster *cl = kvt_cluster_new(38, 3, 3, NULL);
     unsigned nodes[KVI_RING_LIST_MAX];
@@ -337,7 +337,7 @@ Test(coordinator_explain, asks_who_comes_back_meanwhile)
     kvt_cluster_free(cl);
 }
 
-Test(coordinator_explain, tells_an_error_as_an_error)
+Test(coordinator_explain, reports_an_error_as_an_error)
 {
     kvt_cluster *cl = kvt_cluster_new(39, 3, 3, NULL);
     unsigned nodes[KVI_RING_LIST_MAX];
@@ -400,7 +400,7 @@ Test(coordinator_explain, survives_a_network_that_loses_and_doubles)
     }
 }
 
-Test(coordinator_explain, ends_where_its_node_does)
+Test(coordinator_explain, ends_when_its_node_closes)
 {
     kvt_cluster *cl = kvt_cluster_new(40, 3, 3, NULL);
     question q[2];
@@ -425,7 +425,7 @@ Test(coordinator_explain, ends_where_its_node_does)
     kvt_cluster_free(cl);
 }
 
-Test(coordinator_explain, is_over_in_time_though_the_own_disk_is_not)
+Test(coordinator_explain, ends_in_time_although_the_local_disk_hangs)
 {
     kvt_cluster *cl = kvt_cluster_new(41, 3, 3, NULL);
     kvi_coordinator *c = cl->nodes[0].c;
@@ -469,7 +469,7 @@ Test(coordinator_explain, needs_a_ring_that_serves)
     kvt_cluster_free(cl);
 }
 
-Test(coordinator_explain, leaves_nothing_behind_where_memory_runs_out)
+Test(coordinator_explain, leaks_nothing_if_memory_runs_out)
 {
     bool failed = true;
 

@@ -8,7 +8,7 @@
 #include "coordinator/impl.h"
 #include "support/cluster.h"
 
-Test(coordinator_forward, doubled_ones_are_executed_once)
+Test(coordinator_forward, duplicates_are_executed_once)
 {
     kvt_cluster *cl = kvt_cluster_new(31, 5, 3, NULL);
     unsigned nodes[16];
@@ -35,7 +35,7 @@ Test(coordinator_forward, doubled_ones_are_executed_once)
     kvt_cluster_free(cl);
 }
 
-Test(coordinator_forward, what_a_stand_in_dropped_is_not_minted_again)
+Test(coordinator_forward, dot_dropped_by_a_fallback_replica_is_not_minted_again)
 {
     kvt_cluster *cl = kvt_cluster_new(32, 4, 3, NULL);
     unsigned nodes[16];
@@ -67,7 +67,7 @@ Test(coordinator_forward, what_a_stand_in_dropped_is_not_minted_again)
 }
 
 /* All nodes refuse the write again and again, until its timeout at any moment. */
-Test(coordinator_forward, what_all_have_refused_is_not_uncertain_in_the_end)
+Test(coordinator_forward, write_refused_by_all_is_not_uncertain)
 {
     kvt_cluster *cl = kvt_cluster_new(33, 4, 3, NULL);
     unsigned nodes[16];

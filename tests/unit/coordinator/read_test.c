@@ -42,7 +42,7 @@ static int get(kvt_cluster *cl, unsigned node, const char *key, uint8_t r, uint3
     return err;
 }
 
-Test(coordinator_read, finds_what_was_acknowledged_at_any_node)
+Test(coordinator_read, finds_acknowledged_writes_at_any_node)
 {
     kvt_cluster *cl = kvt_cluster_new(21, 5, 3, NULL);
     char out[64] = {0};
@@ -56,7 +56,7 @@ Test(coordinator_read, finds_what_was_acknowledged_at_any_node)
     kvt_cluster_free(cl);
 }
 
-Test(coordinator_read, nothing_of_a_stand_in_does_not_count)
+Test(coordinator_read, empty_answer_of_a_fallback_replica_does_not_count)
 {
     kvt_cluster *cl = kvt_cluster_new(22, 5, 3, NULL);
     char out[64] = {0};
@@ -81,7 +81,7 @@ Test(coordinator_read, nothing_of_a_stand_in_does_not_count)
     kvt_cluster_free(cl);
 }
 
-Test(coordinator_read, repairs_what_it_finds_stale)
+Test(coordinator_read, repairs_stale_replicas)
 {
     kvt_cluster *cl = kvt_cluster_new(23, 3, 3, NULL);
     char out[64] = {0};
@@ -275,7 +275,7 @@ static void read_around_a_collection(kvt_cluster *cl, cl_request *q)
         cr_assert(kvt_cluster_step(cl));
 }
 
-Test(coordinator_read, what_was_deleted_and_collected_meanwhile_does_not_return)
+Test(coordinator_read, key_collected_during_a_get_does_not_return)
 {
     kvt_cluster *cl = kvt_cluster_new(27, 5, 3, NULL);
     cl_request q;
@@ -287,7 +287,7 @@ Test(coordinator_read, what_was_deleted_and_collected_meanwhile_does_not_return)
     kvt_cluster_free(cl);
 }
 
-Test(coordinator_read, nor_does_it_in_a_walk)
+Test(coordinator_read, key_collected_during_a_scan_does_not_return)
 {
     kvt_cluster *cl = kvt_cluster_new(28, 5, 3, NULL);
     kvi_wire_items_iter it;
@@ -328,7 +328,7 @@ static int walk_others(kvt_cluster *cl)
     return err;
 }
 
-Test(coordinator_read, all_others_are_those_that_are_not_lost)
+Test(coordinator_read, read_of_all_others_skips_lost_members)
 {
     kvt_cluster *cl = kvt_cluster_new(29, 3, 3, NULL);
     kvi_ring *without;
@@ -343,7 +343,7 @@ Test(coordinator_read, all_others_are_those_that_are_not_lost)
 }
 
 /* The plan that replaces the missed member may need the keys that this scan finds. */
-Test(coordinator_read, nor_is_a_member_asked_that_is_missed)
+Test(coordinator_read, read_of_all_others_skips_missed_members)
 {
     static const kvi_ring_member newcomer = {9, 0, "", "m9", 100, false, false};
     static const kvi_ring_step step = {

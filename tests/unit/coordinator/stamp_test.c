@@ -139,7 +139,7 @@ Test(coordinator_stamp, stamps_follow_a_clock_that_is_set_right)
 
 /* Nodes of 9eb56f1 refuse to write over such a stamp, and refuse objects that were written over
  * it. */
-Test(coordinator_stamp, a_node_that_refuses_by_its_clock_holds_up_nobody)
+Test(coordinator_stamp, node_that_refuses_by_its_clock_blocks_no_write)
 {
     for (unsigned at = 0; at < 3; at++) {
         kvt_cluster *cl = kvt_cluster_new(17, 4, 3, NULL);

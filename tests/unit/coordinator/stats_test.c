@@ -97,7 +97,7 @@ Test(coordinator_stats, a_coordinator_that_ran_out_of_time_answers_for_it)
     kvt_cluster_free(cl);
 }
 
-Test(coordinator_stats, what_ends_early_is_no_time_out)
+Test(coordinator_stats, early_failure_is_no_timeout)
 {
     kvt_cluster *cl = kvt_cluster_new(44, 3, 3, NULL);
     unsigned nodes[16];

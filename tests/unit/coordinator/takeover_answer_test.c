@@ -141,7 +141,7 @@ static void check(enum what what, enum loss loss, unsigned steps, uint64_t limit
     end();
 }
 
-Test(coordinator_takeover_answer, is_well_where_a_link_is_broken)
+Test(coordinator_takeover_answer, is_success_if_a_link_is_broken)
 {
     for (enum what what = BLIND; what < KINDS; what++)
         for (enum loss loss = NEVER_GOT; loss <= CUT_OFF; loss++)
@@ -150,7 +150,7 @@ Test(coordinator_takeover_answer, is_well_where_a_link_is_broken)
 
 /* The coordinator's connection is reset, or it announces a new session. Then the origin does not
  * wait for the hedging delay. */
-Test(coordinator_takeover_answer, comes_at_once_where_the_coordinator_is_known_to_be_gone)
+Test(coordinator_takeover_answer, comes_at_once_if_the_coordinator_is_known_to_be_gone)
 {
     for (enum what what = BLIND; what < KINDS; what++)
         for (enum loss loss = CRASHED; loss < LOSSES; loss++)
@@ -160,7 +160,7 @@ Test(coordinator_takeover_answer, comes_at_once_where_the_coordinator_is_known_t
 
 /* The witness that finishes the write waits for the coordinator, which is a replica too, before a
  * fallback replica takes its place. */
-Test(coordinator_takeover_answer, is_well_where_all_replicas_must_confirm)
+Test(coordinator_takeover_answer, is_success_if_all_replicas_must_confirm)
 {
     begin(BLIND, 8);
     q.r.w = KV_ALL;

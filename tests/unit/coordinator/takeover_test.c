@@ -153,7 +153,7 @@ Test(coordinator_takeover, costs_one_write_and_not_all)
 
 /* The coordinator reaches neither witness, and no other node can find out whether they have the
  * write. */
-Test(coordinator_takeover, is_not_needed_where_the_coordinator_keeps_the_write)
+Test(coordinator_takeover, is_not_needed_if_the_coordinator_keeps_the_write)
 {
     begin(76);
     for (unsigned i = 1; i < 3; i++)
@@ -214,7 +214,7 @@ Test(coordinator_takeover, of_a_write_that_its_witnesses_have_forgotten_is_refus
 }
 
 /* The coordinator was isolated while the key was written. */
-Test(coordinator_takeover, witnesses_have_a_blind_put_replace_what_its_coordinator_missed)
+Test(coordinator_takeover, blind_put_replaces_versions_that_only_witnesses_have)
 {
     cl_request before;
 
@@ -232,7 +232,7 @@ Test(coordinator_takeover, witnesses_have_a_blind_put_replace_what_its_coordinat
 
 /* The same for a write of the coordinator's own client: its node was isolated or has restarted, and
  * has not received yet what it missed. */
-Test(coordinator_takeover, is_not_needed_for_a_blind_put_to_replace_what_its_own_node_missed)
+Test(coordinator_takeover, is_not_needed_for_a_blind_put_at_a_stale_node)
 {
     cl_request before;
 
@@ -300,7 +300,7 @@ Test(coordinator_takeover, a_version_that_was_given_up_is_replaced_by_none_that_
 
 /* The client gives up before its node or the coordinator learns that the witnesses have the write.
  * The write stays with them until a read or anti-entropy finds it. */
-Test(coordinator_takeover, of_a_write_that_nobody_waits_for_is_left_to_reads)
+Test(coordinator_takeover, of_an_abandoned_write_is_left_to_reads)
 {
     cl_request get;
 
@@ -322,7 +322,7 @@ Test(coordinator_takeover, of_a_write_that_nobody_waits_for_is_left_to_reads)
 
 /* After a restart, witnesses have forgotten their promises. So they take nothing that was offered
  * before it. */
-Test(coordinator_takeover, witnesses_that_were_opened_again_take_nothing_from_before)
+Test(coordinator_takeover, restarted_witnesses_take_no_earlier_write)
 {
     begin(80);
     for (unsigned i = 0; i < 5; i++)
@@ -353,7 +353,7 @@ static void take_unheard(unsigned witnesses)
 }
 
 /* The only witness also holds another value when it is asked again. */
-Test(coordinator_takeover, witnesses_remember_what_they_took_from_a_nodes_own_client)
+Test(coordinator_takeover, witnesses_remember_writes_of_a_nodes_own_client)
 {
     begin(85);
     cl_isolate(cl, nodes[2], true);
@@ -517,7 +517,7 @@ Test(coordinator_takeover, of_writes_that_were_decided_together)
 }
 
 /* The other nodes do not support witnesses. */
-Test(coordinator_takeover, older_nodes_coordinate_as_ever)
+Test(coordinator_takeover, older_nodes_coordinate_without_witnesses)
 {
     begin(81);
     cl->old = 1u << nodes[0];

@@ -43,7 +43,7 @@ static void half_gone_home(kvt_cluster *cl, unsigned *nodes, cl_request *q, kvi_
     cl_set_generation(cl, self, "{p}a", 1);
 }
 
-Test(coordinator_renew, of_which_a_part_is_left_does_not_count_as_the_whole)
+Test(coordinator_renew, partly_renewed_write_does_not_count_as_complete)
 {
     kvt_cluster *cl = kvt_cluster_new(13, 6, 3, NULL);
     unsigned nodes[16];
@@ -62,7 +62,7 @@ Test(coordinator_renew, of_which_a_part_is_left_does_not_count_as_the_whole)
     kvt_cluster_free(cl);
 }
 
-Test(coordinator_renew, of_which_a_part_is_left_goes_under_no_other_key)
+Test(coordinator_renew, partly_renewed_write_is_stored_under_no_other_key)
 {
     kvt_cluster *cl = kvt_cluster_new(14, 6, 3, NULL);
     unsigned nodes[16];
@@ -177,7 +177,7 @@ Test(coordinator_renew, witnesses_take_it_when_its_coordinator_has_the_generatio
 }
 
 /* The witnesses have taken the version, but it is not in the coordinator's store yet. */
-Test(coordinator_renew, what_witnesses_have_taken_is_written_in_the_next_generation)
+Test(coordinator_renew, witnessed_write_is_stored_in_the_next_generation)
 {
     for (unsigned steps = 1; steps < 40; steps++) {
         unsigned nodes[16];
@@ -196,7 +196,7 @@ Test(coordinator_renew, what_witnesses_have_taken_is_written_in_the_next_generat
 }
 
 /* The coordinator's disk is full. */
-Test(coordinator_renew, what_a_witness_alone_has_taken_goes_on_in_the_next_generation)
+Test(coordinator_renew, write_taken_by_one_witness_continues_in_the_next_generation)
 {
     unsigned nodes[16];
     cl_request q;
@@ -265,7 +265,7 @@ static void begin_generation_after(unsigned steps)
 
 /* The coordinator was isolated while the key was written. The witnesses' objects are being sent to
  * it when a generation begins, and many writes wait. */
-Test(coordinator_renew, what_witnesses_have_instead_is_asked_for_again)
+Test(coordinator_renew, objects_of_witnesses_are_requested_again_in_a_new_generation)
 {
     for (unsigned steps = 0; steps < 40; steps++)
         begin_generation_after(steps);

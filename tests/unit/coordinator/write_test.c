@@ -59,7 +59,7 @@ Test(coordinator_write, from_a_node_without_a_log_is_as_durable_as_those_that_ke
     kvt_cluster_free(cl);
 }
 
-Test(coordinator_write, goes_round_an_unreachable_primary_with_a_hint)
+Test(coordinator_write, bypasses_an_unreachable_primary_with_a_hint)
 {
     kvt_cluster *cl = kvt_cluster_new(2, 5, 3, NULL);
     unsigned nodes[16];
@@ -83,7 +83,7 @@ Test(coordinator_write, goes_round_an_unreachable_primary_with_a_hint)
     kvt_cluster_free(cl);
 }
 
-Test(coordinator_write, is_unavailable_where_w_cannot_be_reached_and_leaves_nothing)
+Test(coordinator_write, is_unavailable_and_stores_nothing_if_w_is_unreachable)
 {
     kvt_cluster *cl = kvt_cluster_new(3, 5, 3, NULL);
     unsigned nodes[16];
@@ -114,7 +114,7 @@ Test(coordinator_write, is_unavailable_where_w_cannot_be_reached_and_leaves_noth
     kvt_cluster_free(cl);
 }
 
-Test(coordinator_write, is_uncertain_where_w_does_not_confirm)
+Test(coordinator_write, is_uncertain_if_fewer_than_w_confirm)
 {
     kvt_cluster *cl = kvt_cluster_new(4, 3, 3, NULL);
     unsigned nodes[16];
@@ -205,7 +205,7 @@ Test(coordinator_write, over_siblings_is_refused_with_them)
     kvt_cluster_free(cl);
 }
 
-Test(coordinator_write, delete_removes_what_r_replicas_hold_and_an_absent_key_is_ok)
+Test(coordinator_write, delete_removes_the_values_of_r_replicas_and_accepts_an_absent_key)
 {
     kvt_cluster *cl = kvt_cluster_new(6, 5, 3, NULL);
     cl_request q;
@@ -305,7 +305,7 @@ Test(coordinator_write, waits_for_the_ring_to_serve)
     kvt_cluster_free(cl);
 }
 
-Test(coordinator_write, is_uncertain_at_once_when_its_coordinator_is_opened_again)
+Test(coordinator_write, is_uncertain_at_once_when_its_coordinator_restarts)
 {
     kvt_cluster *cl = kvt_cluster_new(9, 5, 3, NULL);
     unsigned nodes[16];
@@ -384,7 +384,7 @@ Test(coordinator_write, canceled_before_it_was_begun_leaves_nothing_and_later_is
     kvt_cluster_free(cl);
 }
 
-Test(coordinator_write, last_write_wins_stamps_above_what_replicas_hold)
+Test(coordinator_write, last_write_wins_stamps_above_the_versions_of_replicas)
 {
     kvt_cluster *cl = kvt_cluster_new(11, 3, 3, NULL);
     unsigned nodes[16];
@@ -484,7 +484,7 @@ static uint64_t stamp_of(kvt_cluster *cl, const cl_request *q)
 
 /* The version of the second round cannot be written, so the answer has the context of the first
  * one. */
-Test(coordinator_write, stamped_again_in_vain_tells_what_is_there)
+Test(coordinator_write, stamped_again_without_success_returns_the_first_context)
 {
     kvt_cluster *cl = kvt_cluster_new(13, 3, 3, NULL);
     unsigned nodes[16];

@@ -21,7 +21,7 @@ Test(decisions_advance, a_newcomer_gets_its_share_by_itself)
 
 /* No message reaches the joining node. It does not become a member, so the cluster does not wait
  * for it. */
-Test(decisions_advance, who_does_not_hear_is_not_let_in)
+Test(decisions_advance, node_that_receives_nothing_is_not_admitted)
 {
     uint64_t epoch;
 
@@ -68,7 +68,7 @@ Test(decisions_advance, a_newcomer_that_dies_is_removed)
 
 /* --- members that hold up a plan -------------------------------------------------------------- */
 
-Test(decisions_advance, who_is_away_holds_it_up_and_is_named)
+Test(decisions_advance, offline_member_blocks_the_plan_and_is_named)
 {
     kvi_wire_step more;
     kvi_plan_state state;
@@ -128,7 +128,7 @@ static void reach(unsigned stage)
 
 /* A member goes down for good, once in each stage. The plan continues when that member is declared
  * lost. */
-Test(decisions_advance, who_is_declared_lost_is_not_waited_for)
+Test(decisions_advance, lost_member_is_not_waited_for)
 {
     for (unsigned stage = 1; stage <= 2; stage++) {
         unsigned dead, other;

@@ -36,7 +36,7 @@ static bool asks_for_space(unsigned i, const char *name)
     return a.ended == 1 && a.ask.err == KV_OK;
 }
 
-Test(decisions_client_members, one_that_has_crashed_is_removed_and_holds_up_no_newcomer)
+Test(decisions_client_members, crashed_client_is_removed_and_blocks_no_newcomer)
 {
     begin_with_client(5);
     crash(3);
@@ -80,7 +80,7 @@ Test(decisions_client_members, another_at_the_address_takes_the_place)
     end();
 }
 
-Test(decisions_client_members, one_that_was_cut_off_is_let_in_again)
+Test(decisions_client_members, partitioned_client_is_admitted_again)
 {
     begin_with_client(4);
     cut(3, true);
@@ -97,7 +97,7 @@ Test(decisions_client_members, one_that_was_cut_off_is_let_in_again)
 
 /* While the client is disconnected, all members that it knows leave the ring. New nodes start at
  * the addresses of two of them. */
-Test(decisions_client_members, one_that_knows_no_member_any_more_is_let_in_again)
+Test(decisions_client_members, client_that_knows_no_current_member_is_admitted_again)
 {
     begin_with_client(5);
     cut(3, true);
@@ -133,7 +133,7 @@ Test(decisions_client_members, one_that_knows_no_member_any_more_is_let_in_again
 
 /* All voters are disconnected from each other and from the client. Without a majority, no voter may
  * remove the client. */
-Test(decisions_client_members, a_minority_removes_nobody)
+Test(decisions_client_members, minority_removes_no_client)
 {
     uint64_t epoch;
 

@@ -180,7 +180,7 @@ Test(decisions_missed, a_missed_member_comes_back_elsewhere_by_a_seed_that_it_do
     end();
 }
 
-Test(decisions_missed, a_lost_member_is_told_so_though_all_that_it_knows_are_gone)
+Test(decisions_missed, lost_member_is_notified_although_its_known_peers_are_gone)
 {
     const kvi_wire_join_answer lie = {.err = KV_ENOENT};
 

@@ -61,7 +61,7 @@ Test(decisions_voters, the_others_go_on_without_the_creator)
     nodes_end(n);
 }
 
-Test(decisions_voters, newcomers_are_let_in_without_the_creator)
+Test(decisions_voters, newcomers_are_admitted_without_the_creator)
 {
     nodes *n = nodes_begin(4);
 
@@ -150,7 +150,7 @@ Test(decisions_voters, changes_that_meet_all_take_effect)
 
 /* Another voter has accepted a proposal, but the proposer closes before any node learns that the
  * document is decided. The next proposal must complete it. */
-Test(decisions_voters, what_was_decided_unheard_is_finished)
+Test(decisions_voters, unannounced_decision_is_finished)
 {
     asking a, b;
     uint64_t first;
@@ -225,7 +225,7 @@ Test(decisions_voters, of_two_documents_one_wins)
     nodes_end(n);
 }
 
-Test(decisions_voters, what_nobody_heard_of_will_never_be)
+Test(decisions_voters, proposal_that_no_voter_received_is_unavailable)
 {
     nodes *n = nodes_form(3);
 
@@ -238,7 +238,7 @@ Test(decisions_voters, what_nobody_heard_of_will_never_be)
     nodes_end(n);
 }
 
-Test(decisions_voters, what_others_may_have_accepted_is_uncertain)
+Test(decisions_voters, possibly_accepted_proposal_is_uncertain)
 {
     nodes *n = nodes_form(3);
 
@@ -267,7 +267,7 @@ static void lie(nodes *n, unsigned i, bool granted, uint64_t seen, const kvi_buf
 
 /* A voter lies: it claims to have accepted an outdated document, and to have seen a ballot near the
  * highest possible one. */
-Test(decisions_voters, one_that_lies_holds_up_nothing)
+Test(decisions_voters, lying_voter_blocks_nothing)
 {
     nodes *n = nodes_form(3);
     kvi_buf stale, none;
@@ -325,7 +325,7 @@ Test(decisions_voters, a_promise_outlives_its_node)
     nodes_end(n);
 }
 
-Test(decisions_voters, who_cannot_write_abstains)
+Test(decisions_voters, voter_that_cannot_write_abstains)
 {
     kvi_sim_fs_faults faults = {.error_ppm = {[KVI_SIM_CALL_SYNC] = 1000000}};
     asking a;
@@ -355,7 +355,7 @@ static void count_unwritten(void *user, int level, const char *line)
 
 /* The only voter decides by writing the document. If that fails, it tries again only when it is
  * asked again, not all the time. */
-Test(decisions_voters, an_only_one_that_cannot_write_is_not_busy_with_it)
+Test(decisions_voters, sole_voter_that_cannot_write_does_not_spin)
 {
     kvi_sim_fs_faults faults = {.error_ppm = {[KVI_SIM_CALL_ANY] = 1000000}};
     nodes *n = nodes_form(1);

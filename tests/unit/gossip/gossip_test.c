@@ -26,7 +26,7 @@ Test(gossip, refuses_a_bad_configuration)
     kvi_gossip_free(NULL);
 }
 
-Test(gossip, knows_who_speaks_to_it_and_answers)
+Test(gossip, learns_the_sender_and_answers)
 {
     recorder r;
 
@@ -76,7 +76,7 @@ Test(gossip, a_dead_stranger_is_not_learnt)
     recorder_deinit(&r);
 }
 
-Test(gossip, what_is_told_by_a_digest_condemns_nobody)
+Test(gossip, death_reported_by_a_digest_is_only_a_suspicion)
 {
     kvi_gossip_record dead = record(3, 4, KVI_GOSSIP_DEAD);
     recorder r;
@@ -91,7 +91,7 @@ Test(gossip, what_is_told_by_a_digest_condemns_nobody)
 
 /* A false record could use up all incarnations. An incarnation that could not be persisted is
  * requested again. */
-Test(gossip, leaps_of_no_number_and_repeats_what_failed)
+Test(gossip, bounds_incarnation_leaps_and_retries_a_failed_write)
 {
     recorder r;
 
@@ -131,7 +131,7 @@ Test(gossip, no_incarnation_is_written_twice)
 }
 
 /* Node 2's record of node 3 may be older than node 3's last vote. */
-Test(gossip, a_late_record_of_a_remembered_opening_condemns_nobody)
+Test(gossip, late_record_of_a_remembered_session_kills_no_member)
 {
     kvi_gossip_peer peers[] = {{1, "me"}, {2, "there"}, {3, "there"}};
     kvi_gossip_record before = record(3, 3, KVI_GOSSIP_ALIVE);
@@ -197,7 +197,7 @@ Test(gossip, of_two_directories_with_one_identity_the_later_stops)
     recorder_deinit(&r);
 }
 
-Test(gossip, others_stay_with_the_opening_that_was_there_first)
+Test(gossip, others_keep_the_first_session)
 {
     kvi_gossip_record first = record(3, 4, KVI_GOSSIP_ALIVE), copy = first;
     recorder r;
@@ -310,7 +310,7 @@ Test(gossip, a_refused_connection_is_suspicion_at_once)
     recorder_deinit(&r);
 }
 
-Test(gossip, who_speaks_is_not_condemned)
+Test(gossip, member_that_sends_is_not_declared_dead)
 {
     recorder r;
 
@@ -331,7 +331,7 @@ Test(gossip, who_speaks_is_not_condemned)
     recorder_deinit(&r);
 }
 
-Test(gossip, who_slept_condemns_nobody)
+Test(gossip, suspended_node_declares_no_member_dead)
 {
     recorder r;
 
@@ -348,7 +348,7 @@ Test(gossip, who_slept_condemns_nobody)
     recorder_deinit(&r);
 }
 
-Test(gossip, pings_for_others_and_says_when_it_waits_in_vain)
+Test(gossip, pings_for_others_and_reports_a_missing_answer)
 {
     const sent *ping, *pong;
     recorder r;
@@ -394,7 +394,7 @@ Test(gossip, a_ring_names_members_that_were_not_heard_of)
     recorder_deinit(&r);
 }
 
-Test(gossip, knocks_at_its_seeds_while_alone)
+Test(gossip, contacts_its_seeds_while_alone)
 {
     const char *seeds[] = {"s1", "s2"};
     recorder r;
@@ -412,7 +412,7 @@ Test(gossip, knocks_at_its_seeds_while_alone)
     recorder_deinit(&r);
 }
 
-Test(gossip, greets_all_where_it_has_come_up)
+Test(gossip, greets_all_members_after_its_start)
 {
     const kvi_gossip_peer peers[] = {{2, "a"}, {3, "b"}};
     recorder r;
@@ -428,7 +428,7 @@ Test(gossip, greets_all_where_it_has_come_up)
 
 /* An older copy of node 2 sends from another address. It is answered there, with node id 0, so that
  * a failure to deliver does not count against the real node 2. */
-Test(gossip, an_older_opening_is_told_where_it_is)
+Test(gossip, older_session_is_answered_at_its_address)
 {
     kvi_gossip_record newer = record(2, 9, KVI_GOSSIP_ALIVE), told;
     const uint8_t *at;
@@ -453,7 +453,7 @@ Test(gossip, an_older_opening_is_told_where_it_is)
     recorder_deinit(&r);
 }
 
-Test(gossip, a_message_says_where_its_sender_lives)
+Test(gossip, message_has_the_address_of_its_sender)
 {
     uint8_t buf[KVI_GOSSIP_MESSAGE_DEFAULT];
     kvi_gossip_message header = {
@@ -487,7 +487,7 @@ Test(gossip, a_flood_is_not_answered_without_bound)
     recorder_deinit(&r);
 }
 
-Test(gossip, refuses_what_another_signed)
+Test(gossip, refuses_a_message_signed_by_another_node)
 {
     uint8_t buf[KVI_GOSSIP_MESSAGE_DEFAULT];
     kvi_gossip_message header = {
@@ -531,7 +531,7 @@ Test(gossip, survives_lack_of_memory)
 }
 
 /* A node that takes no part in gossip gets the states from several members, whose views differ. */
-Test(gossip, who_takes_no_part_believes_the_last_word_of_one_incarnation)
+Test(gossip, passive_node_takes_the_last_state_of_an_incarnation)
 {
     static const kvi_gossip_peer peers[] = {{2, "a"}, {3, "b"}};
     kvi_gossip_member m = {

@@ -121,7 +121,7 @@ Test(gossip_message, lies_with_a_checksum_are_bounded)
     }
 }
 
-Test(gossip_message, records_that_cannot_be_are_refused)
+Test(gossip_message, invalid_records_are_refused)
 {
     for (int which = 0; which < 4; which++) {
         uint8_t buf[KVI_GOSSIP_MESSAGE_MIN];
@@ -146,7 +146,7 @@ Test(gossip_message, records_that_cannot_be_are_refused)
     }
 }
 
-Test(gossip_message, never_exceeds_its_room)
+Test(gossip_message, never_exceeds_its_capacity)
 {
     uint8_t buf[KVI_GOSSIP_MESSAGE_MIN + 16];
     uint32_t sums[KVI_GOSSIP_SUMS_MAX] = {0};

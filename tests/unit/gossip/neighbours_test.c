@@ -174,7 +174,7 @@ Test(gossip_neighbours, a_distant_suspect_is_left_to_its_neighbours_at_first)
 }
 
 /* No other node is left to probe the distant members, or to notice their return. */
-Test(gossip_neighbours, a_node_that_is_cut_off_probes_all_members)
+Test(gossip_neighbours, isolated_node_probes_all_members)
 {
     net *n = settled();
 

@@ -17,7 +17,7 @@ static kvi_gossip_slot *add(kvi_gossip_table *t, uint64_t node)
 }
 
 /* Adds and drops random nodes, and compares the table with an array of flags. */
-Test(gossip_table, finds_what_is_there)
+Test(gossip_table, finds_inserted_members)
 {
     enum { NODES = 300 };
     bool there[NODES + 1] = {false};
@@ -52,7 +52,7 @@ Test(gossip_table, finds_what_is_there)
     kvi_gossip_table_deinit(&t);
 }
 
-Test(gossip_table, sums_depend_on_what_is_known_alone)
+Test(gossip_table, sums_depend_only_on_the_records)
 {
     kvi_gossip_table a, b;
     kvi_mem mem;
@@ -82,7 +82,7 @@ Test(gossip_table, sums_depend_on_what_is_known_alone)
     kvi_gossip_table_deinit(&b);
 }
 
-Test(gossip_table, newest_and_least_told_comes_first)
+Test(gossip_table, newest_and_least_sent_record_comes_first)
 {
     kvi_gossip_table t;
     kvi_gossip_slot *s;
@@ -108,7 +108,7 @@ Test(gossip_table, newest_and_least_told_comes_first)
     kvi_gossip_table_deinit(&t);
 }
 
-Test(gossip_table, survives_lack_of_memory_and_of_room)
+Test(gossip_table, survives_lack_of_memory_and_a_full_table)
 {
     kvt_failmem fm;
     kvi_gossip_table t;

@@ -54,7 +54,7 @@ HANDOFF_TEST(a_hint_is_written_with_its_object_and_counted)
     kvi_buf_deinit(&b);
 }
 
-HANDOFF_TEST(a_hint_comes_home_and_goes_with_its_object)
+HANDOFF_TEST(delivered_hint_is_deleted_with_its_object)
 {
     kvi_buf a = kvt_object(&t, false, 9, 1, "x");
     kvi_slice key = hint(false, &a), found;
@@ -148,7 +148,7 @@ HANDOFF_TEST(only_a_durable_answer_of_its_owner_to_its_last_message_counts)
     kvi_buf_deinit(&a);
 }
 
-HANDOFF_TEST(what_changed_meanwhile_is_sent_again)
+HANDOFF_TEST(object_changed_meanwhile_is_sent_again)
 {
     kvi_buf a = kvt_object(&t, false, 9, 1, "x"), b = kvt_object(&t, false, 8, 1, "y");
     kvi_slice key = hint(false, &a), found;
@@ -174,7 +174,7 @@ HANDOFF_TEST(what_changed_meanwhile_is_sent_again)
     kvi_buf_deinit(&a);
 }
 
-HANDOFF_TEST(what_is_not_answered_is_sent_again_while_its_owner_is_there)
+HANDOFF_TEST(unanswered_hint_is_resent_while_its_owner_is_reachable)
 {
     kvi_buf a = kvt_object(&t, false, 9, 1, "x");
     kvi_slice key = hint(false, &a);
@@ -218,7 +218,7 @@ static size_t answer_all(unsigned rounds)
     return most;
 }
 
-HANDOFF_TEST(many_come_home_at_their_pace)
+HANDOFF_TEST(many_hints_are_delivered_at_the_rate_limit)
 {
     enum { HINTS = 1000 };
     kvi_buf a = kvt_object(&t, false, 9, 1, "x");
@@ -307,7 +307,7 @@ HANDOFF_TEST(hints_are_counted_again_when_the_store_is_opened)
     kvi_buf_deinit(&a);
 }
 
-HANDOFF_TEST(what_passes_a_cap_is_refused_and_nothing_written)
+HANDOFF_TEST(hint_over_a_cap_is_refused_and_nothing_is_written)
 {
     kvi_buf a = kvt_object(&t, false, 9, 1, "x"), b = kvt_object(&t, false, 9, 2, "y");
     kvi_slice found;
@@ -337,7 +337,7 @@ HANDOFF_TEST(what_passes_a_cap_is_refused_and_nothing_written)
     kvi_buf_deinit(&b);
 }
 
-HANDOFF_TEST(what_fails_to_be_written_is_not_counted)
+HANDOFF_TEST(hint_that_fails_to_be_written_is_not_counted)
 {
     kvi_buf a = kvt_object(&t, false, 9, 1, "x");
 
@@ -369,7 +369,7 @@ HANDOFF_TEST(a_hint_that_is_too_old_is_dropped_and_its_object_stays)
     kvi_buf_deinit(&b);
 }
 
-HANDOFF_TEST(a_hint_for_one_who_left_is_dropped_and_its_object_stays)
+HANDOFF_TEST(hint_for_a_former_member_is_dropped_and_its_object_stays)
 {
     kvi_buf a = kvt_object(&t, false, 9, 1, "x");
     kvi_slice key = hint(false, &a);
@@ -403,7 +403,7 @@ HANDOFF_TEST(without_a_ring_hints_wait)
     kvi_buf_deinit(&a);
 }
 
-HANDOFF_TEST(what_fails_on_the_way_leaves_the_hint)
+HANDOFF_TEST(failed_delivery_keeps_the_hint)
 {
     kvi_buf a = kvt_object(&t, false, 9, 1, "x");
     kvi_slice key = hint(false, &a);
@@ -430,7 +430,7 @@ HANDOFF_TEST(what_fails_on_the_way_leaves_the_hint)
     kvi_buf_deinit(&a);
 }
 
-HANDOFF_TEST(memory_may_end_anywhere)
+HANDOFF_TEST(survives_running_out_of_memory_anywhere)
 {
     kvi_buf a = kvt_object(&t, false, 9, 1, "x");
     kvi_slice key = hint(false, &a);
@@ -457,7 +457,7 @@ HANDOFF_TEST(memory_may_end_anywhere)
     kvi_buf_deinit(&a);
 }
 
-HANDOFF_TEST(closing_leaves_what_waits_for_an_answer)
+HANDOFF_TEST(close_keeps_unanswered_hints)
 {
     kvi_buf a = kvt_object(&t, false, 9, 1, "x");
     kvi_slice key = hint(false, &a);

@@ -100,7 +100,7 @@ static kvi_slice record(const home *h, char letter, kvi_buf *out)
     return kvi_buf_slice(out);
 }
 
-Test(identity_directory, a_directory_stays_who_it_is)
+Test(identity_directory, directory_keeps_its_identity)
 {
     home h = begin(3);
     uint64_t node = h.id.node_id;
@@ -187,7 +187,7 @@ Test(identity_directory, a_copy_remembers_the_old_node_until_it_has_weight)
     end(&h);
 }
 
-Test(identity_directory, who_was_alone_stays_who_it_was)
+Test(identity_directory, single_node_restored_at_its_address_keeps_its_identity)
 {
     home h = begin(1);
     uint64_t node = h.id.node_id;
@@ -201,7 +201,7 @@ Test(identity_directory, who_was_alone_stays_who_it_was)
 }
 
 /* The original may still be in use at its own address. */
-Test(identity_directory, a_copy_of_who_was_alone_is_another_cluster)
+Test(identity_directory, copy_of_a_single_node_is_another_cluster)
 {
     home h = begin(1);
     uint64_t node = h.id.node_id;
@@ -322,7 +322,7 @@ static kvi_ring *last_document(home *h, int says)
 /* A node with data that was removed while it was away had been declared lost, so it may return as a
  * new node. A node that waits for its weight may have left by kv_leave(), which needs no plan, so
  * it stays out. */
-Test(identity_directory, who_was_declared_lost_returns_as_a_new_node_and_who_has_left_does_not)
+Test(identity_directory, lost_node_returns_as_a_new_one_and_a_departed_node_does_not)
 {
     static const uint8_t gone[KVI_RECORD_REMOVED_LEN] = {KVI_RECORD_VERSION, 99};
 

@@ -100,7 +100,7 @@ Test(identity_record, without_random_bytes_there_is_no_identity)
     end(n);
 }
 
-Test(identity_record, reads_what_is_there)
+Test(identity_record, reads_the_stored_records)
 {
     static const uint8_t LONG[20000] = {1, 2, 3};
     nodes *n = begin();
@@ -202,7 +202,7 @@ static void put_copy(machine *m, char letter, kvi_slice value)
 
 /* If all records have copies, an unreadable record without one does not exist. In a store of libkv
  * 9eb56f1, which has no copies, it may exist. */
-Test(identity_record, one_without_a_copy_is_absent_where_all_have_one)
+Test(identity_record, record_without_a_copy_is_absent_if_all_others_have_one)
 {
     nodes *n = begin();
     machine *m = &n->m[0];
@@ -226,7 +226,7 @@ Test(identity_record, one_without_a_copy_is_absent_where_all_have_one)
     end(n);
 }
 
-Test(identity_record, a_newer_copy_counts_where_a_salvage_left_an_older_record)
+Test(identity_record, newer_copy_counts_if_a_salvage_left_an_older_record)
 {
     nodes *n = begin();
     machine *m = &n->m[0];

@@ -91,7 +91,7 @@ Test(journal_header, a_header_of_another_number_is_no_journal)
     }
 }
 
-Test(journal_header, a_header_that_was_lost_is_told_by_what_follows_it)
+Test(journal_header, lost_header_is_detected_by_the_records_after_it)
 {
     const content nothing = {.count = 0};
 
@@ -162,7 +162,7 @@ Test(journal_header, a_newer_format_is_refused)
 
 /* --- wrong watermarks --------------------------------------------------------------------- */
 
-Test(journal_header, a_watermark_stands_at_a_record)
+Test(journal_header, watermark_must_point_at_a_record)
 {
     const uint64_t seed = kvi_journal_seed(KVI_JOURNAL_LOG, STORE, NUMBER);
     kvt_memfile f;
@@ -185,7 +185,7 @@ Test(journal_header, a_watermark_stands_at_a_record)
     kvt_memfile_deinit(&f);
 }
 
-Test(journal_header, watermarks_that_none_writes_are_not_taken)
+Test(journal_header, invalid_watermarks_are_ignored)
 {
     const uint64_t seed = kvi_journal_seed(KVI_JOURNAL_LOG, STORE, NUMBER);
     kvi_journal_reader r;
@@ -211,7 +211,7 @@ Test(journal_header, watermarks_that_none_writes_are_not_taken)
     kvt_memfile_deinit(&f);
 }
 
-Test(journal_header, what_stands_elsewhere_is_not_taken)
+Test(journal_header, misplaced_watermark_or_record_is_not_accepted)
 {
     const size_t lens[] = {40, 40};
     uint8_t slot_a[KVI_JOURNAL_SLOT_LEN], record[64];
@@ -266,7 +266,7 @@ static void take_over(kvi_journal *j, kvt_memfile *f, uint32_t records, uint64_t
     kvi_journal_reader_close(&r);
 }
 
-Test(journal_header, goes_on_behind_marks)
+Test(journal_header, continues_after_marks)
 {
     kvi_journal j;
     kvt_memfile f;
@@ -306,7 +306,7 @@ Test(journal_header, goes_on_behind_marks)
     kvt_memfile_deinit(&f);
 }
 
-Test(journal_header, a_shortcut_is_taken_by_who_knows_what_it_leaves_out)
+Test(journal_header, shortcut_is_taken_only_over_known_records)
 {
     kvi_journal_position to = {.file_no = NUMBER, .seq = 10};
     kvi_journal_reader r;

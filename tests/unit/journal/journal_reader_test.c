@@ -150,7 +150,7 @@ Test(journal_reader, every_truncation_is_a_torn_tail_or_corruption)
     kvt_memfile_deinit(&f);
 }
 
-Test(journal_reader, nothing_behind_a_torn_record_is_read)
+Test(journal_reader, nothing_after_a_torn_record_is_read)
 {
     kvt_memfile f;
     content c;
@@ -218,7 +218,7 @@ Test(journal_reader, a_wild_length_takes_no_memory)
     }
 }
 
-Test(journal_reader, without_memory_it_says_so_and_can_go_on)
+Test(journal_reader, reports_lack_of_memory_and_can_continue)
 {
     const size_t lens[] = {10, 300000, 400000, 10};
     kvt_failmem fm;

@@ -86,7 +86,7 @@ Test(journal, a_record_takes_its_header_and_padding)
                  (size_t)KVI_JOURNAL_PAYLOAD_MAX + 16);
 }
 
-Test(journal, padding_is_zero_whatever_was_there)
+Test(journal, padding_is_always_zero)
 {
     kvi_journal j;
     kvt_memfile f;
@@ -135,7 +135,7 @@ Test(journal, a_failed_begin_leaves_the_file_to_the_caller)
     kvt_memfile_deinit(&f);
 }
 
-Test(journal, watermarks_take_turns)
+Test(journal, watermarks_alternate_between_slots)
 {
     kvi_journal j;
     kvt_memfile f;
@@ -168,7 +168,7 @@ Test(journal, watermarks_take_turns)
     kvt_memfile_deinit(&f);
 }
 
-Test(journal, close_says_what_the_file_says_and_is_over)
+Test(journal, close_returns_the_error_of_the_file)
 {
     const kvi_sim_fs_faults fault = {
         .fail_call = KVI_SIM_CALL_CLOSE, .fail_at = 0, .fail_with = KV_EIO};

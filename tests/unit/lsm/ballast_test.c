@@ -54,7 +54,7 @@ Test(lsm_ballast, it_is_held_over_a_close_and_by_the_next_session)
     engine_end(&t);
 }
 
-Test(lsm_ballast, it_is_given_up_when_a_flush_needs_it_or_nobody_does)
+Test(lsm_ballast, ballast_is_released_for_a_flush_or_if_unneeded)
 {
     unsigned n = fill();
 

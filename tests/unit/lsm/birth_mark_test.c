@@ -28,7 +28,7 @@ static void reopen(void)
     engine_restart(&e);
 }
 
-PLACE_TEST(is_the_same_at_every_opening)
+PLACE_TEST(is_the_same_in_every_session)
 {
     uint64_t mark = mark_of(0);
 
@@ -38,7 +38,7 @@ PLACE_TEST(is_the_same_at_every_opening)
     cr_assert_eq(mark_of(mark), mark);
 }
 
-PLACE_TEST(is_another_one_where_files_were_copied)
+PLACE_TEST(differs_if_files_were_copied)
 {
     uint64_t mark = mark_of(0);
 

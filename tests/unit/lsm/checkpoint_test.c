@@ -94,7 +94,7 @@ CHECKPOINT_TEST(it_opens_beside_the_original)
 }
 
 /* Later changes of the original do not affect the copy, and the other way round. */
-CHECKPOINT_TEST(both_go_their_ways)
+CHECKPOINT_TEST(original_and_copy_are_independent)
 {
     OK(kvi_lsm_checkpoint(e.l, COPY));
     for (unsigned round = 2; round < 5; round++) { /* compaction replaces all tables */
@@ -216,7 +216,7 @@ CHECKPOINT_TEST(a_failed_call_of_a_copy_leaves_no_wrong_store)
 }
 
 /* After a failed attempt only the directory remains, empty. */
-CHECKPOINT_TEST(what_a_failure_left_does_not_hinder_the_next)
+CHECKPOINT_TEST(remains_of_a_failure_do_not_block_the_next_checkpoint)
 {
     kvi_sim_fs_faults faults = {.fail_call = KVI_SIM_CALL_LINK, .fail_with = KV_ENOSPC};
     unsigned names = 0;
@@ -231,7 +231,7 @@ CHECKPOINT_TEST(what_a_failure_left_does_not_hinder_the_next)
     OK(try_copy(&e.env, COPY));
 }
 
-CHECKPOINT_TEST(it_ends_where_memory_does)
+CHECKPOINT_TEST(fails_cleanly_without_memory)
 {
     size_t n = 0;
     int err;

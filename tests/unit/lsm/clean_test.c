@@ -58,7 +58,7 @@ static void clean(void)
     }
 }
 
-Test(lsm_clean, what_nobody_reads_goes, .init = setup, .fini = teardown)
+Test(lsm_clean, unreferenced_tables_are_deleted, .init = setup, .fini = teardown)
 {
     uint64_t first;
 
@@ -157,7 +157,7 @@ Test(lsm_clean, a_version_keeps_its_tables, .init = setup, .fini = teardown)
 
 /* A file that no edit has removed is released but not deleted, because it may belong to the
  * store. */
-Test(lsm_clean, what_is_not_doomed_stays_on_the_disk, .init = setup, .fini = teardown)
+Test(lsm_clean, live_tables_stay_on_the_disk, .init = setup, .fini = teardown)
 {
     kvi_version *v;
     uint64_t first;
@@ -177,7 +177,7 @@ Test(lsm_clean, what_is_not_doomed_stays_on_the_disk, .init = setup, .fini = tea
     cr_assert(engine_has(&e, text("k"), KVI_LSM_SEQ_LATEST, "2"));
 }
 
-Test(lsm_clean, what_cannot_be_deleted_goes_with_the_next_open, .init = setup, .fini = teardown)
+Test(lsm_clean, undeletable_file_is_deleted_by_the_next_open, .init = setup, .fini = teardown)
 {
     kvi_sim_fs_faults faults = {
         .fail_call = KVI_SIM_CALL_UNLINK, .fail_with = KV_EIO, .from_then_on = true};
@@ -215,7 +215,7 @@ static bool help_nobody(kvi_os_executor *unused)
 }
 
 /* The failed open releases tables that it had read from the manifest, before there was a view. */
-Test(lsm_clean, runs_while_an_opening_fails, .init = setup, .fini = teardown)
+Test(lsm_clean, runs_while_an_open_fails, .init = setup, .fini = teardown)
 {
     static const struct kvi_os_executor_ops ops = {.submit = run_at_once, .help = help_nobody};
     kvi_os_executor eager = {.ops = &ops};

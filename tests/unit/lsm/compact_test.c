@@ -88,7 +88,7 @@ static uint64_t cache_misses(void)
 
 /* After a compaction, blocks that were cached are cached again, and blocks that no reader had used
  * are not. */
-Test(lsm_compact, what_was_cached_stays_cached, .init = setup, .fini = teardown)
+Test(lsm_compact, cached_blocks_stay_cached, .init = setup, .fini = teardown)
 {
     uint64_t before;
 
@@ -105,7 +105,7 @@ Test(lsm_compact, what_was_cached_stays_cached, .init = setup, .fini = teardown)
     cr_assert_gt(cache_misses(), before + 5);
 }
 
-Test(lsm_compact, gives_back_the_room_of_what_was_deleted, .init = setup, .fini = teardown)
+Test(lsm_compact, frees_the_disk_space_of_deleted_keys, .init = setup, .fini = teardown)
 {
     uint64_t full;
 
@@ -123,7 +123,7 @@ Test(lsm_compact, gives_back_the_room_of_what_was_deleted, .init = setup, .fini 
     engine_check_tidy(&t);
 }
 
-Test(lsm_compact, gives_it_back_though_nobody_writes_any_more, .init = setup, .fini = teardown)
+Test(lsm_compact, frees_disk_space_without_further_writes, .init = setup, .fini = teardown)
 {
     uint64_t full;
 
@@ -141,7 +141,7 @@ Test(lsm_compact, gives_it_back_though_nobody_writes_any_more, .init = setup, .f
     engine_check_tidy(&t);
 }
 
-Test(lsm_compact, keeps_what_snapshots_see, .init = setup, .fini = teardown)
+Test(lsm_compact, keeps_entries_visible_to_snapshots, .init = setup, .fini = teardown)
 {
     kvi_lsm_snapshot first, second;
 
@@ -169,7 +169,7 @@ Test(lsm_compact, keeps_what_snapshots_see, .init = setup, .fini = teardown)
 }
 
 /* All versions of a key are in one table, however many there are. */
-Test(lsm_compact, does_not_cut_a_key_in_two, .init = setup, .fini = teardown)
+Test(lsm_compact, does_not_split_a_key_between_tables, .init = setup, .fini = teardown)
 {
     enum { EDITIONS = 90 };
     static kvi_lsm_snapshot snapshots[EDITIONS];
@@ -191,7 +191,7 @@ Test(lsm_compact, does_not_cut_a_key_in_two, .init = setup, .fini = teardown)
         kvi_lsm_snapshot_drop(t.l, &snapshots[n]);
 }
 
-Test(lsm_compact, moves_a_table_that_nothing_lies_under)
+Test(lsm_compact, moves_a_table_without_overlap)
 {
     uint64_t number;
 
@@ -237,7 +237,8 @@ Test(lsm_compact, fills_deeper_levels)
 }
 
 /* An iterator keeps its tables. They are deleted after it has let go of them. */
-Test(lsm_compact, keeps_what_an_iterator_sees_and_deletes_inputs, .init = setup, .fini = teardown)
+Test(lsm_compact, keeps_entries_visible_to_an_iterator_and_deletes_inputs, .init = setup,
+     .fini = teardown)
 {
     kvi_lsm_bounds all = {{NULL, 0}, {NULL, 0}};
     kvi_lsm_iter *it;
@@ -397,7 +398,7 @@ Test(lsm_compact, refuses_inputs_with_many_more_entries_than_were_named)
 }
 
 /* Closing abandons a running compaction and deletes its output. */
-Test(lsm_compact, is_given_up_where_the_store_is_closed)
+Test(lsm_compact, is_abandoned_when_the_store_closes)
 {
     unsigned tables;
 
@@ -489,7 +490,7 @@ Test(lsm_compact, level0_goes_down_in_parts_if_it_has_more_tables_than_can_be_op
 }
 
 /* Each attempt opens the input tables again, so there is always a table that can be closed. */
-Test(lsm_compact, a_lack_of_descriptors_is_told_to_writers_that_wait, .init = setup,
+Test(lsm_compact, lack_of_descriptors_is_reported_to_stalled_writers, .init = setup,
      .fini = teardown)
 {
     kvi_sim_fs_faults faults = {

@@ -307,7 +307,7 @@ DAMAGE_TEST(lost_keys_may_be_deleted_unread)
 }
 
 /* The footer, the properties, the index and the filter can be rebuilt from the entries. */
-DAMAGE_TEST(what_is_not_an_entry_is_mended_at_once)
+DAMAGE_TEST(damaged_metadata_is_repaired_at_once)
 {
     static const int64_t places[] = {-10, -70, -300, -600};
     kv_statistics s = KV_STATISTICS_INIT;
@@ -325,7 +325,7 @@ DAMAGE_TEST(what_is_not_an_entry_is_mended_at_once)
 }
 
 /* Quarantined files count as disk usage, and are the first to be deleted when disk space is low. */
-DAMAGE_TEST(files_aside_give_way)
+DAMAGE_TEST(quarantined_files_are_deleted_when_disk_space_is_low)
 {
     kv_statistics before = KV_STATISTICS_INIT, s = KV_STATISTICS_INIT;
     kvi_sim_fs_faults full = {.capacity = 0};
@@ -353,7 +353,7 @@ DAMAGE_TEST(files_aside_give_way)
 }
 
 /* A scrub finds the missing ranges before a reader asks for one of the keys. */
-DAMAGE_TEST(what_is_lost_is_soon_known_again)
+DAMAGE_TEST(scrub_finds_missing_ranges_before_a_reader)
 {
     kvi_lsm_scrub_at at = {0, 0};
 
@@ -370,7 +370,7 @@ DAMAGE_TEST(what_is_lost_is_soon_known_again)
 }
 
 /* An iterator that skips damage returns exactly the keys that a get can read. */
-DAMAGE_TEST(a_walk_may_go_around_it)
+DAMAGE_TEST(iterator_may_skip_a_missing_range)
 {
     const kvi_lsm_bounds all = {{NULL, 0}, {NULL, 0}};
     unsigned met = 0, readable = 0;
@@ -431,7 +431,7 @@ DAMAGE_TEST(a_table_may_be_lost_as_a_whole)
     }
 }
 
-DAMAGE_TEST(a_table_that_was_cut_has_lost_its_end)
+DAMAGE_TEST(truncated_table_has_lost_its_end)
 {
     unsigned before = KEYS;
 
@@ -467,7 +467,7 @@ static void write_a_third(unsigned edition)
 
 /* Bad sectors in the entries, in the index, and in both. The disk may read them another time, so
  * nothing is given up. */
-DAMAGE_TEST(what_the_disk_does_not_give_is_kept)
+DAMAGE_TEST(unreadable_table_is_kept)
 {
     enum { TABLES = 3 };
     kvi_file_name names[TABLES];
@@ -498,7 +498,7 @@ DAMAGE_TEST(what_the_disk_does_not_give_is_kept)
 }
 
 /* The same for a table that was opened without its index, and is still open. */
-DAMAGE_TEST(what_the_disk_gives_again_is_read_again)
+DAMAGE_TEST(unreadable_table_is_read_again_when_the_disk_recovers)
 {
     kvi_file_name name;
     uint64_t size;
@@ -518,7 +518,7 @@ DAMAGE_TEST(what_the_disk_gives_again_is_read_again)
 }
 
 /* The lost entries are tombstones, and no replica has a value of these keys. */
-DAMAGE_TEST(what_is_beneath_does_not_come_back)
+DAMAGE_TEST(older_values_under_a_missing_range_do_not_return)
 {
     fill_levels();
     put_all(100, 900, 0);

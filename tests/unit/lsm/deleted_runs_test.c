@@ -74,7 +74,7 @@ static void delete_all(unsigned from, unsigned to)
         engine_delete(&e, i);
 }
 
-RUNS_TEST(the_first_item_of_a_queue_costs_the_same_in_each_turn)
+RUNS_TEST(first_item_of_a_queue_costs_the_same_in_each_iteration)
 {
     engine_put_all(&e, 0, 100, 1);
     for (unsigned head = 0; head < 1000; head++) {

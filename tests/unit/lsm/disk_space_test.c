@@ -299,7 +299,7 @@ Test(lsm_disk_space, deletes_of_everything_free_a_full_disk)
 
 /* With enough disk space a compaction of level 0 includes deeper levels, which takes more than the
  * reserve. Until it ends, writers cannot use the space that it needs. */
-Test(lsm_disk_space, a_large_compaction_keeps_its_room)
+Test(lsm_disk_space, large_compaction_keeps_its_disk_space)
 {
     kvi_sim_fs_faults disk = {0};
     unsigned next = 10000;

@@ -45,7 +45,7 @@ Test(lsm_entry, a_value_is_there_until_it_expires)
     cr_assert_eq(kvi_lsm_entry_open(tag, kvi_slice_of(bytes, 10), INT64_MAX, &c), KV_ENOTFOUND);
 }
 
-Test(lsm_entry, what_no_writer_writes_is_corrupt)
+Test(lsm_entry, malformed_entry_is_corrupt)
 {
     kvi_lsm_content c = {{NULL, 77}, 0};
 

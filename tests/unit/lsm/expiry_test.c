@@ -69,7 +69,7 @@ Test(lsm_expiry, keys_in_order_of_time_take_the_space_of_live_ones)
 }
 
 /* One key in ten never expires, so no table can be dropped unread. */
-Test(lsm_expiry, what_lives_among_them_stays)
+Test(lsm_expiry, live_keys_among_expired_ones_stay)
 {
     begin();
     for (unsigned i = 0; i < 4000; i++)
@@ -138,7 +138,7 @@ Test(lsm_expiry, a_snapshot_holds_older_values_alone)
     engine_end(&t);
 }
 
-Test(lsm_expiry, it_is_known_again_after_an_opening)
+Test(lsm_expiry, expiry_is_known_after_a_restart)
 {
     begin();
     for (unsigned i = 0; i < 4000; i++)

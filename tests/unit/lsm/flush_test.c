@@ -58,7 +58,7 @@ Test(lsm_flush, makes_one_table_of_level_0, .init = setup, .fini = teardown)
 }
 
 /* The flush writes no table, but frees the log. */
-Test(lsm_flush, nothing_is_left_of_what_was_deleted_at_once, .init = setup, .fini = teardown)
+Test(lsm_flush, keys_deleted_before_the_flush_leave_nothing, .init = setup, .fini = teardown)
 {
     for (unsigned i = 0; i < 20; i++) {
         engine_put(&t, i, 0);
@@ -75,7 +75,7 @@ Test(lsm_flush, nothing_is_left_of_what_was_deleted_at_once, .init = setup, .fin
     engine_check_none(&t, 0, 20);
 }
 
-Test(lsm_flush, keeps_what_a_snapshot_sees, .init = setup, .fini = teardown)
+Test(lsm_flush, keeps_entries_visible_to_a_snapshot, .init = setup, .fini = teardown)
 {
     kvi_lsm_snapshot old;
 
@@ -92,7 +92,7 @@ Test(lsm_flush, keeps_what_a_snapshot_sees, .init = setup, .fini = teardown)
     kvi_lsm_snapshot_drop(t.l, &old);
 }
 
-Test(lsm_flush, tells_all_who_wait, .init = setup, .fini = teardown)
+Test(lsm_flush, notifies_all_waiters, .init = setup, .fini = teardown)
 {
     engine_waiter w[3] = {engine_waiter_new(), engine_waiter_new(), engine_waiter_new()};
 
@@ -109,7 +109,7 @@ Test(lsm_flush, tells_all_who_wait, .init = setup, .fini = teardown)
 }
 
 /* At most two memtables can be full, so the third flush waits for one of them to finish. */
-Test(lsm_flush, waits_where_two_memtables_wait, .init = setup, .fini = teardown)
+Test(lsm_flush, waits_if_two_memtables_are_full, .init = setup, .fini = teardown)
 {
     engine_waiter w[3] = {engine_waiter_new(), engine_waiter_new(), engine_waiter_new()};
 
@@ -147,7 +147,7 @@ Test(lsm_flush, waits_for_memory_that_a_reader_holds, .init = setup, .fini = tea
     engine_check(&t, 1, 3, 0);
 }
 
-Test(lsm_flush, is_what_closing_does_without_a_log)
+Test(lsm_flush, close_flushes_a_store_without_a_log)
 {
     engine_begin(&t);
     t.options.log = false;
@@ -315,7 +315,7 @@ static void begin_sliced(void)
     engine_idle(&t);
 }
 
-Test(lsm_flush, goes_on_slice_by_slice_where_the_host_steps)
+Test(lsm_flush, runs_slice_by_slice_in_a_stepped_store)
 {
     engine_waiter w = engine_waiter_new();
     unsigned entries = 4000, least = entries * ENGINE_VALUE_LEN / SLICE;

@@ -141,7 +141,7 @@ static void check_under_way(bool first)
     cr_assert_eq(seen_in_between, KV_OK, "a write to another slot is no matter");
 }
 
-Test(lsm_guard, not_to_be_had_while_a_write_is_under_way, .init = setup, .fini = teardown)
+Test(lsm_guard, unavailable_while_a_write_is_in_flight, .init = setup, .fini = teardown)
 {
     check_under_way(true);
     check_under_way(false);
@@ -169,7 +169,7 @@ Test(lsm_guard, stale_from_the_reservation_on, .init = setup, .fini = teardown)
     cr_assert(engine_has(&e, text("k"), KVI_LSM_SEQ_LATEST, "early"));
 }
 
-Test(lsm_guard, says_when_there_is_no_memory, .init = setup, .fini = teardown)
+Test(lsm_guard, reports_lack_of_memory, .init = setup, .fini = teardown)
 {
     kvi_lsm_guard g;
 

@@ -46,7 +46,7 @@ static void load_small(void)
     kvt_lsm_load(&f, &model, &rng, 100000);
 }
 
-Test(lsm_iter_open, stands_still_while_others_write, .init = setup, .fini = teardown)
+Test(lsm_iter_open, keeps_its_view_while_others_write, .init = setup, .fini = teardown)
 {
     kvi_lsm_iter *it;
 
@@ -133,7 +133,7 @@ static void forget_tables(void)
             kvi_lsm_tables_forget(&f.l->tables, v->level[level].files[i]);
 }
 
-Test(lsm_iter_open, where_it_cannot_be_opened_nothing_is_left, .init = setup, .fini = teardown)
+Test(lsm_iter_open, failed_open_leaks_nothing, .init = setup, .fini = teardown)
 {
     kvi_lsm_bounds b = {{"key00000002", 11}, {"key00000009", 11}};
     kvi_lsm_iter *it;

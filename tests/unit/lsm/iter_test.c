@@ -219,7 +219,7 @@ static void check_shape(uint64_t seed, const kvt_shape *shape)
     kvt_model_deinit(&model);
 }
 
-Test(lsm_iter, shows_what_a_model_shows, .init = setup, .fini = teardown)
+Test(lsm_iter, agrees_with_a_model, .init = setup, .fini = teardown)
 {
     static const kvt_shape shapes[] = {
         {3, 2, 4, 30, 2},       /* almost empty */
@@ -247,7 +247,7 @@ static void load_small(void)
 
 /* Before the iterator changes direction, its current entry is overwritten, and keys are added on
  * both sides. */
-Test(lsm_iter, turns_where_others_write, .init = setup, .fini = teardown)
+Test(lsm_iter, changes_direction_during_concurrent_writes, .init = setup, .fini = teardown)
 {
     kvi_lsm_iter *it;
     kvi_lsm_entry e;
@@ -273,7 +273,7 @@ Test(lsm_iter, turns_where_others_write, .init = setup, .fini = teardown)
     kvi_lsm_iter_close(it);
 }
 
-Test(lsm_iter, may_seek_what_it_lent, .init = setup, .fini = teardown)
+Test(lsm_iter, may_seek_to_its_own_key, .init = setup, .fini = teardown)
 {
     kvi_lsm_iter *it;
     kvi_lsm_entry e;
@@ -318,7 +318,7 @@ Test(lsm_iter, allocates_nothing_once_warm, .init = setup, .fini = teardown)
     kvi_lsm_iter_close(it);
 }
 
-Test(lsm_iter, reads_the_clock_once_a_move_and_where_it_matters, .init = setup, .fini = teardown)
+Test(lsm_iter, reads_the_clock_once_a_move_and_only_for_expiry, .init = setup, .fini = teardown)
 {
     static const uint8_t value[KVI_EXPIRES_LEN + 1] = {100, 0, 0, 0, 0, 0, 0, 0, 'v'};
     kvt_entry e[40];
@@ -370,7 +370,7 @@ Test(lsm_iter, a_large_value_is_charged_while_it_is_kept, .init = setup, .fini =
     cr_assert_eq(kvi_budget_held(&f.s.budget, KVI_BUDGET_WORK), 0);
 }
 
-Test(lsm_iter, an_entry_that_makes_no_sense_is_corrupt, .init = setup, .fini = teardown)
+Test(lsm_iter, malformed_entry_is_corrupt, .init = setup, .fini = teardown)
 {
     kvt_entry e[] = {
         {{"a", 1}, kvi_tag(7, KVI_KIND_PUT), {"fine", 4}},

@@ -223,7 +223,7 @@ Test(lsm_log_record, damaged_bytes_are_read_within_bounds)
     }
 }
 
-Test(lsm_log_record, what_is_no_op_is_corruption)
+Test(lsm_log_record, unknown_operation_is_corrupt)
 {
 #define SEQ "\1\0\0\0\0\0\0\0"
 #define CASE(text, count)            \

@@ -99,7 +99,7 @@ Test(lsm_log_segment, they_grow_to_the_usual_size, .init = setup, .fini = teardo
 }
 
 /* All threads of the executor are busy with long tasks. */
-Test(lsm_log_segment, who_waits_for_one_may_prepare_it, .init = setup, .fini = teardown)
+Test(lsm_log_segment, waiting_writer_may_prepare_a_segment, .init = setup, .fini = teardown)
 {
     char key[16], value[ENGINE_VALUE_LEN];
     kvi_lsm_op op = {.kind = KVI_KIND_PUT, .key = engine_key(key, 1)};

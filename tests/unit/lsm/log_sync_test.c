@@ -244,7 +244,7 @@ Test(lsm_log_sync, serves_those_in_time_and_hands_over_to_the_next, .init = setu
     engine_check(&t, 100, 102, 0);
 }
 
-Test(lsm_log_sync, a_failure_is_told_to_all_who_wait, .init = setup, .fini = teardown)
+Test(lsm_log_sync, failure_is_reported_to_all_waiters, .init = setup, .fini = teardown)
 {
     engine_fail(&t, KVI_SIM_CALL_SYNC, 0, KV_EIO);
     cr_assert_eq(sync_while_others_come(), KV_EIO);

@@ -246,7 +246,7 @@ static void check_growing(const char *high)
     kvi_memtable_unref(g.m);
 }
 
-Test(lsm_merge, turns_where_a_source_grows, .init = setup, .fini = teardown)
+Test(lsm_merge, changes_direction_while_a_source_grows, .init = setup, .fini = teardown)
 {
     check_growing("x");
     check_growing(NULL);
@@ -306,7 +306,7 @@ Test(lsm_merge, an_error_of_a_source_surfaces, .init = setup, .fini = teardown)
     drop();
 }
 
-Test(lsm_merge, where_it_cannot_be_made_its_sources_are_closed, .init = setup, .fini = teardown)
+Test(lsm_merge, failed_creation_closes_the_sources, .init = setup, .fini = teardown)
 {
     static const kvt_shape shape = {10, 2, 1, 2, 2};
     kvi_cursor *sources[3], *c = NULL, **many;

@@ -58,7 +58,7 @@ static void drop(kvi_version_file *f)
     engine_idle(&e);
 }
 
-Test(lsm_output, a_finished_one_says_what_it_holds, .init = setup, .fini = teardown)
+Test(lsm_output, finished_table_reports_its_contents, .init = setup, .fini = teardown)
 {
     kvi_version_file *f = NULL;
     kvi_os_file *file;
@@ -172,7 +172,7 @@ Test(lsm_output, without_memory_it_leaves_no_file, .init = setup, .fini = teardo
 }
 
 /* A file that cannot be deleted is an orphan. The next open deletes it. */
-Test(lsm_output, what_cannot_be_deleted_goes_with_the_next_open, .init = setup, .fini = teardown)
+Test(lsm_output, undeletable_file_is_deleted_by_the_next_open, .init = setup, .fini = teardown)
 {
     kvi_sim_fs_faults faults = {
         .fail_call = KVI_SIM_CALL_UNLINK, .fail_with = KV_EIO, .from_then_on = true};

@@ -31,7 +31,7 @@ static uint64_t flush_keys(unsigned from, unsigned to, unsigned edition)
     return f->replaced * 100 / f->entries;
 }
 
-Test(lsm_overwrites, old_keys_are_told_from_new_ones, .init = setup, .fini = teardown)
+Test(lsm_overwrites, old_keys_are_distinguished_from_new_ones, .init = setup, .fini = teardown)
 {
     uint64_t half;
 
@@ -60,7 +60,7 @@ Test(lsm_overwrites, those_of_level_1_count, .init = setup, .fini = teardown)
 }
 
 /* The sample is uniform for any number of entries. */
-Test(lsm_overwrites, a_sample_has_room_for_any_number)
+Test(lsm_overwrites, sample_is_uniform_for_any_number_of_entries)
 {
     static kvi_lsm_overwrites g;
     uint64_t even = 0;

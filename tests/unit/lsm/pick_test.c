@@ -140,7 +140,7 @@ Test(lsm_pick, garbage_has_level_0_compacted, .init = setup, .fini = teardown)
                  "so little is left alone: three tables");
 }
 
-Test(lsm_pick, a_table_is_written_anew_in_its_level, .init = setup, .fini = teardown)
+Test(lsm_pick, table_is_rewritten_in_its_level, .init = setup, .fini = teardown)
 {
     kvi_lsm_pick p;
 
@@ -260,7 +260,7 @@ Test(lsm_pick, deletes_count, .init = setup, .fini = teardown)
     cr_assert_eq(pick_one(), full);
 }
 
-Test(lsm_pick, what_lies_over_nothing_moves, .init = setup, .fini = teardown)
+Test(lsm_pick, table_without_overlap_is_moved_not_rewritten, .init = setup, .fini = teardown)
 {
     uint64_t alone;
     kvi_lsm_pick p;
@@ -328,7 +328,7 @@ Test(lsm_pick, level_0_takes_small_levels_along, .init = setup, .fini = teardown
 }
 
 /* A compaction of level 0 skips a full level if none of its tables overlap. */
-Test(lsm_pick, level_0_goes_where_there_is_room, .init = setup, .fini = teardown)
+Test(lsm_pick, level_0_skips_a_full_level_without_overlap, .init = setup, .fini = teardown)
 {
     kvi_lsm_pick p;
 
@@ -372,7 +372,7 @@ static kvi_lsm_pick reclaim(uint64_t left)
     return p;
 }
 
-Test(lsm_pick, a_table_over_too_much_is_cut_up, .init = setup, .fini = teardown)
+Test(lsm_pick, table_with_too_much_overlap_is_split, .init = setup, .fini = teardown)
 {
     kvi_lsm_pick p;
 
@@ -408,7 +408,7 @@ static kvi_lsm_pick pick_deleted(uint64_t left)
     return pick_deleted_if(true, left);
 }
 
-Test(lsm_pick, deletes_go_down_where_they_are_many, .init = setup, .fini = teardown)
+Test(lsm_pick, table_with_many_deletes_is_compacted, .init = setup, .fini = teardown)
 {
     kvi_lsm_pick p;
 
@@ -441,7 +441,7 @@ static void lose(uint64_t number)
 }
 
 /* The oldest overlapping table of level 0 must leave the level before the others can move down. */
-Test(lsm_pick, a_lossy_table_of_level_0_sinks, .init = setup, .fini = teardown)
+Test(lsm_pick, incomplete_table_of_level_0_sinks, .init = setup, .fini = teardown)
 {
     uint64_t under, oldest, lossy;
     kvi_lsm_pick p;
@@ -467,7 +467,7 @@ Test(lsm_pick, a_lossy_table_of_level_0_sinks, .init = setup, .fini = teardown)
 }
 
 /* From level 2 on a table with missing ranges blocks few others. */
-Test(lsm_pick, lossy_tables_hold_up_what_lies_over_them, .init = setup, .fini = teardown)
+Test(lsm_pick, incomplete_tables_block_the_tables_above, .init = setup, .fini = teardown)
 {
     uint64_t lossy = add(2, 50, 51, 10), free;
     kvi_lsm_pick p;
@@ -487,7 +487,7 @@ Test(lsm_pick, lossy_tables_hold_up_what_lies_over_them, .init = setup, .fini = 
     cr_assert_eq(p.level, KVI_LSM_PICK_NONE);
 }
 
-Test(lsm_pick, a_lossy_table_sinks_from_under_level_0, .init = setup, .fini = teardown)
+Test(lsm_pick, incomplete_table_sinks_from_under_level_0, .init = setup, .fini = teardown)
 {
     uint64_t lossy = add(1, 50, 51, 10), under = add(2, 0, 100, 10);
     kvi_lsm_pick p;

@@ -65,7 +65,7 @@ ENGINE_TEST(whole_tables_go_unread_and_without_a_flush)
     engine_check_none(&t, 0, ALL);
 }
 
-ENGINE_TEST(what_lies_in_part_of_a_table_goes_too)
+ENGINE_TEST(range_in_part_of_a_table_is_reclaimed_too)
 {
     engine_delete_range(&t, 5, 10);
     engine_delete_range(&t, 100, 400);
@@ -158,7 +158,7 @@ ENGINE_TEST(too_many_make_writers_of_more_wait_but_not_for_a_snapshot)
 
 /* The only table with the ranges cannot be rewritten. Writers of further ranges do not wait for
  * that, and other background work continues. */
-ENGINE_TEST(too_many_on_a_full_disk_are_waited_for_by_nobody)
+ENGINE_TEST(too_many_on_a_full_disk_stall_no_writer)
 {
     kvi_sim_fs_faults full = {.capacity = 0};
     kvi_lsm_snapshot snap;

@@ -19,7 +19,7 @@ static void teardown(void)
 
 #define ENGINE_TEST(name) Test(lsm_range_write, name, .init = setup, .fini = teardown)
 
-ENGINE_TEST(hides_what_is_older_and_nothing_newer)
+ENGINE_TEST(hides_older_entries_and_no_newer_ones)
 {
     uint64_t before;
 

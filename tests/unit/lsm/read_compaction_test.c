@@ -95,7 +95,7 @@ Test(lsm_read_compaction, gets_pay_for_it, .init = setup, .fini = teardown)
     engine_check(&t, 1, 300, 0);
 }
 
-Test(lsm_read_compaction, each_table_is_paid_for_anew, .init = setup, .fini = teardown)
+Test(lsm_read_compaction, each_table_is_paid_for_separately, .init = setup, .fini = teardown)
 {
     cr_assert_eq(kvi_lsm_read_compaction_cost(engine_version(&t)), KVI_LSM_READ_COMPACTION_NEVER);
     add_table(0);

@@ -100,7 +100,7 @@ static int64_t no_time(kvi_os_clock *c)
     return 0;
 }
 
-Test(lsm_read_many, what_leaves_the_cache_is_freed_on_the_way)
+Test(lsm_read_many, evicted_blocks_are_freed_during_the_call)
 {
     static char names[MANY][16];
     static kvi_lsm_read many[MANY];

@@ -101,8 +101,7 @@ static void check_shape(uint64_t seed, const kvt_shape *shape)
     kvt_model_deinit(&model);
 }
 
-Test(lsm_read, finds_what_a_model_finds, .init = setup, .fini = teardown,
-     .description = "one thread")
+Test(lsm_read, agrees_with_a_model, .init = setup, .fini = teardown, .description = "one thread")
 {
     static const kvt_shape shapes[] = {
         {3, 2, 4, 30, 2},    {200, 4, 6, 60, 4},     {2000, 10, 4, 60, 8},
@@ -113,7 +112,7 @@ Test(lsm_read, finds_what_a_model_finds, .init = setup, .fini = teardown,
         check_shape(seed, &shapes[seed % (sizeof shapes / sizeof shapes[0])]);
 }
 
-Test(lsm_read, what_is_not_published_is_not_seen, .init = setup, .fini = teardown)
+Test(lsm_read, unpublished_write_is_invisible, .init = setup, .fini = teardown)
 {
     kvt_entry e[2] = {{{"k", 1}, kvi_tag(6, KVI_KIND_PUT), {"new", 3}},
                       {{"k", 1}, kvi_tag(5, KVI_KIND_PUT), {"old", 3}}};
@@ -171,7 +170,7 @@ Test(lsm_read, small_values_are_copied_large_ones_pinned, .init = setup, .fini =
     }
 }
 
-Test(lsm_read, nothing_is_lost_where_there_is_no_memory_for_a_copy, .init = setup, .fini = teardown)
+Test(lsm_read, nothing_is_lost_without_memory_for_a_copy, .init = setup, .fini = teardown)
 {
     kvt_entry e = {
         {"key", 3},
@@ -232,7 +231,7 @@ Test(lsm_read, a_missing_table_is_corrupt, .init = setup, .fini = teardown)
 }
 
 /* A valid block with a valid checksum, and an entry in it that no writer makes. */
-Test(lsm_read, an_entry_that_makes_no_sense_is_corrupt, .init = setup, .fini = teardown)
+Test(lsm_read, malformed_entry_is_corrupt, .init = setup, .fini = teardown)
 {
     kvt_entry e[] = {
         {{"c", 1}, kvi_tag(7, KVI_KIND_PUT_EXPIRING), {"1234567", 7}},
@@ -344,7 +343,7 @@ static void *read_many(void *arg)
     return NULL;
 }
 
-Test(lsm_read, threads_read_what_one_writes, .init = setup, .fini = teardown)
+Test(lsm_read, threads_read_while_one_writes, .init = setup, .fini = teardown)
 {
     pthread_t threads[4];
 

@@ -43,7 +43,7 @@ static void refuses(int code, const char *text)
     cr_assert_eq(engine_hash(&t), before, "the directory is not what it was");
 }
 
-Test(lsm_recover, makes_no_new_store_where_the_remains_of_one_are, .init = setup, .fini = teardown)
+Test(lsm_recover, creates_no_store_over_the_remains_of_one, .init = setup, .fini = teardown)
 {
     engine_open(&t);
     engine_put_all(&t, 0, 20, 0);
@@ -68,7 +68,7 @@ Test(lsm_recover, a_log_alone_is_remains_too, .init = setup, .fini = teardown)
 }
 
 /* An interrupted creation leaves at most a manifest. */
-Test(lsm_recover, creates_again_where_a_creation_was_cut_short, .init = setup, .fini = teardown)
+Test(lsm_recover, creates_again_after_an_interrupted_creation, .init = setup, .fini = teardown)
 {
     for (uint64_t n = 0;; n++) {
         int r;
@@ -177,12 +177,12 @@ static void fail_each(enum kvi_sim_fs_call call, int err, unsigned least)
 
 /* The open syncs the directory twice for the roll: for the names of the tables and the manifest,
  * and for the rename. */
-Test(lsm_recover, loses_nothing_where_a_sync_of_the_directory_fails)
+Test(lsm_recover, loses_nothing_if_a_sync_of_the_directory_fails)
 {
     fail_each(KVI_SIM_CALL_SYNC_DIR, KV_EIO, 2);
 }
 
-Test(lsm_recover, loses_nothing_where_a_rename_fails)
+Test(lsm_recover, loses_nothing_if_a_rename_fails)
 {
     fail_each(KVI_SIM_CALL_RENAME, KV_EIO, 1);
 }
@@ -377,7 +377,7 @@ Test(lsm_recover, deletes_orphans_and_nothing_else, .init = setup, .fini = teard
     engine_check_tidy(&t);
 }
 
-Test(lsm_recover, opens_where_an_orphan_cannot_be_deleted, .init = setup, .fini = teardown)
+Test(lsm_recover, opens_if_an_orphan_cannot_be_deleted, .init = setup, .fini = teardown)
 {
     kvi_sim_fs_faults faults = {
         .fail_call = KVI_SIM_CALL_UNLINK, .from_then_on = true, .fail_with = KV_EIO};

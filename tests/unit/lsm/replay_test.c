@@ -175,7 +175,7 @@ Test(lsm_replay, refuses_one_that_misses_the_last_before_an_empty_one, .init = s
     refuses("newest writes");
 }
 
-Test(lsm_replay, refuses_a_bad_byte_among_what_was_synced, .init = setup, .fini = teardown)
+Test(lsm_replay, refuses_a_bad_byte_in_synced_records, .init = setup, .fini = teardown)
 {
     uint64_t end;
     kvi_file_name name;
@@ -235,7 +235,7 @@ static bool drop_behind_torn_tail(uint64_t n)
     return failed;
 }
 
-Test(lsm_replay, drops_the_segments_behind_a_torn_tail)
+Test(lsm_replay, drops_the_segments_after_a_torn_tail)
 {
     bool failed = true;
 
@@ -262,7 +262,7 @@ static void put_sized(unsigned i, unsigned edition, size_t len)
 
 /* A record is torn, and the records after it are valid. The next session writes a record that ends,
  * with its mark, exactly where they begin, and their sequence numbers would follow its own. */
-Test(lsm_replay, whole_records_behind_a_torn_one_never_come_back, .init = setup, .fini = teardown)
+Test(lsm_replay, whole_records_after_a_torn_one_never_return, .init = setup, .fini = teardown)
 {
     kvi_file_name name;
     uint64_t torn;
@@ -366,7 +366,7 @@ static void kill_process(void)
 
 /* Records that a replay makes readable were perhaps not synced before. They are durable after
  * it. */
-Test(lsm_replay, makes_durable_what_it_shows, .init = setup, .fini = teardown)
+Test(lsm_replay, makes_replayed_writes_durable, .init = setup, .fini = teardown)
 {
     unsigned all;
 
@@ -437,7 +437,7 @@ Test(lsm_replay, a_long_log_is_replayed_once, .init = setup, .fini = teardown)
 }
 
 /* A record that is larger than a memtable of this shape. */
-Test(lsm_replay, makes_room_for_a_record_larger_than_the_memtable, .init = setup, .fini = teardown)
+Test(lsm_replay, replays_a_record_larger_than_the_memtable, .init = setup, .fini = teardown)
 {
     static char big[40 << 10];
     kvi_lsm_op op = {.kind = KVI_KIND_PUT, .key = {"big", 3}, .value = {big, sizeof big}};
@@ -479,7 +479,7 @@ Test(lsm_replay, keeps_no_log_of_which_all_is_in_tables, .init = setup, .fini = 
     engine_check(&t, 15, 25, 1);
 }
 
-Test(lsm_replay, passes_over_what_is_in_tables, .init = setup, .fini = teardown)
+Test(lsm_replay, skips_flushed_records, .init = setup, .fini = teardown)
 {
     uint64_t last;
 

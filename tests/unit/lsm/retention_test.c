@@ -164,7 +164,7 @@ static void random_history(kvt_rng *rng, history *h, uint64_t newest)
         h->older_seq = 1; /* otherwise `beneath` would have been wrong */
 }
 
-Test(lsm_retention, readers_see_no_difference_and_nothing_stays_in_vain, .init = setup,
+Test(lsm_retention, readers_see_no_difference_and_no_invisible_entry_stays, .init = setup,
      .fini = teardown)
 {
     kvt_rng rng;
@@ -257,7 +257,7 @@ Test(lsm_retention, deleted_ranges_hide_as_newer_entries_do, .init = setup, .fin
     kvi_range_tombstone_edit_deinit(&e);
 }
 
-Test(lsm_retention, says_when_there_is_no_memory, .init = setup, .fini = teardown)
+Test(lsm_retention, reports_lack_of_memory, .init = setup, .fini = teardown)
 {
     const uint64_t seqs[] = {10, 60};
     bool failed = true;

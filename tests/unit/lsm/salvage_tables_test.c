@@ -72,7 +72,8 @@ static void lose_newer_table(bool set_apart)
     kvi_sim_env_restart(&t.env);
 }
 
-Test(lsm_salvage_tables, older_values_stand_in_for_a_lost_table, .init = setup, .fini = teardown)
+Test(lsm_salvage_tables, older_values_replace_those_of_a_lost_table, .init = setup,
+     .fini = teardown)
 {
     for (unsigned set_apart = 0; set_apart < 2; set_apart++) {
         uint64_t before;
@@ -100,7 +101,7 @@ Test(lsm_salvage_tables, older_values_stand_in_for_a_lost_table, .init = setup, 
 }
 
 /* The readable part of a damaged table is kept. No other table is rewritten. */
-Test(lsm_salvage_tables, a_table_that_was_cut_keeps_its_beginning, .init = setup, .fini = teardown)
+Test(lsm_salvage_tables, truncated_table_keeps_its_beginning, .init = setup, .fini = teardown)
 {
     engine_files before, after;
     kvi_file_name name;

@@ -178,7 +178,7 @@ Test(lsm_salvage, a_damaged_header_costs_no_record, .init = setup, .fini = teard
     engine_check(&t, 0, 150, 0);
 }
 
-Test(lsm_salvage, a_log_that_was_cut_keeps_its_beginning, .init = setup, .fini = teardown)
+Test(lsm_salvage, truncated_log_keeps_its_beginning, .init = setup, .fini = teardown)
 {
     kvi_file_name name;
     unsigned left;

@@ -39,7 +39,7 @@ static size_t count_live(void)
     return n;
 }
 
-Test(lsm_snapshot, is_what_was_published_when_it_was_taken, .init = setup, .fini = teardown)
+Test(lsm_snapshot, has_the_writes_published_before_it, .init = setup, .fini = teardown)
 {
     kvi_lsm_snapshot s[4];
 

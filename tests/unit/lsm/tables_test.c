@@ -118,7 +118,7 @@ Test(lsm_tables, one_that_is_missing_is_corrupt_and_a_damaged_one_is_read, .init
     cr_assert_eq(kvi_budget_held(&f.s.budget, KVI_BUDGET_TABLE), 0);
 }
 
-Test(lsm_tables, no_more_than_so_many_stay_open, .init = setup, .fini = teardown)
+Test(lsm_tables, open_tables_are_limited, .init = setup, .fini = teardown)
 {
     make(KVI_LSM_TABLES_OPEN + 50);
     for (uint32_t i = 0; i < file_count; i++) {

@@ -189,7 +189,7 @@ static void *stop(void *arg)
     return NULL;
 }
 
-Test(lsm_task, stop_waits_for_what_runs)
+Test(lsm_task, stop_waits_for_running_jobs)
 {
     kvi_os_executor *pool;
     pthread_t stopper;

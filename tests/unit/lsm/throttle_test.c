@@ -132,7 +132,7 @@ Test(lsm_throttle, the_last_memtable_fills_slowly)
 }
 
 /* The delay of one write has an upper limit, however large the write is. */
-Test(lsm_throttle, no_write_is_held_for_long)
+Test(lsm_throttle, no_write_is_delayed_for_long)
 {
     uint64_t hold;
 
@@ -285,7 +285,7 @@ Test(lsm_throttle, a_full_level_0_is_known_from_the_beginning)
 }
 
 /* A node writes for all its clients, and must not sleep. */
-Test(lsm_throttle, who_cannot_wait_is_not_told_to)
+Test(lsm_throttle, writer_that_must_not_sleep_is_not_throttled)
 {
     kv_statistics s;
 

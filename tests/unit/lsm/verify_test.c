@@ -117,7 +117,7 @@ VERIFY_TEST(a_good_store_is_good)
 }
 
 /* Neither a cached block nor an open table may hide damage to the file. */
-VERIFY_TEST(damage_is_found_behind_caches)
+VERIFY_TEST(damage_is_found_despite_caches)
 {
     kvi_file_name name;
     uint64_t size, tables;
@@ -201,7 +201,7 @@ static void verify_in_between(void)
 
 /* A referenced version keeps its tables during any compaction. Here verification runs while a write
  * is reserved and not yet readable. */
-VERIFY_TEST(writers_and_it_do_not_mind_each_other)
+VERIFY_TEST(runs_beside_writers)
 {
     fill_levels();
     e.while_writing = verify_in_between;
@@ -218,7 +218,7 @@ VERIFY_TEST(writers_and_it_do_not_mind_each_other)
     expect_good();
 }
 
-VERIFY_TEST(what_cannot_be_read_is_a_problem)
+VERIFY_TEST(read_error_is_a_problem)
 {
     kvi_sim_fs_faults faults = {.fail_call = KVI_SIM_CALL_READ, .fail_with = KV_EIO};
     uint64_t tables;
@@ -242,7 +242,7 @@ VERIFY_TEST(what_cannot_be_read_is_a_problem)
     expect_good();
 }
 
-VERIFY_TEST(memory_and_descriptors_that_lack_are_no_damage)
+VERIFY_TEST(lack_of_memory_or_descriptors_is_no_damage)
 {
     kvi_sim_fs_faults faults = {.fail_call = KVI_SIM_CALL_OPEN, .fail_with = KV_EMFILE};
     kv_verify_report untouched = KV_VERIFY_REPORT_INIT;

@@ -63,7 +63,7 @@ Test(lsm_write, a_batch_takes_one_sequence_per_op, .init = setup, .fini = teardo
     cr_assert_eq(w.last_seq, 6);
 }
 
-Test(lsm_write, too_big_begins_right_behind_the_limit, .init = setup, .fini = teardown)
+Test(lsm_write, too_big_begins_just_past_the_limit, .init = setup, .fini = teardown)
 {
     size_t max = kvi_lsm_write_max(e.l);
     char *bytes = filled(max + 1);
@@ -144,7 +144,7 @@ static void write_late(void)
     cr_assert(engine_has(&e, text("early"), LATEST, NULL));
 }
 
-Test(lsm_write, nothing_is_readable_before_what_is_earlier, .init = setup, .fini = teardown)
+Test(lsm_write, no_write_is_readable_before_earlier_ones, .init = setup, .fini = teardown)
 {
     e.while_writing = write_late;
     OK(engine_put_pair(&e, text("early"), text("1")));
@@ -197,7 +197,7 @@ Test(lsm_write, a_failed_log_write_breaks_the_engine, .init = setup, .fini = tea
 }
 
 /* The later write is reserved while the earlier one is written to the log, and waits for it. */
-Test(lsm_write, what_waits_behind_a_failure_fails, .init = setup, .fini = teardown_broken)
+Test(lsm_write, writes_queued_after_a_failure_fail, .init = setup, .fini = teardown_broken)
 {
     OK(engine_put_pair(&e, text("before"), text("0")));
     fail_log_write(0);
@@ -278,7 +278,7 @@ Test(lsm_write, waits_for_level_0)
     engine_end(&e);
 }
 
-Test(lsm_write, who_waits_is_told_of_a_failed_flush)
+Test(lsm_write, stalled_writer_gets_the_error_of_a_failed_flush)
 {
     kvi_sim_fs_faults faults = {
         .fail_call = KVI_SIM_CALL_CREATE, .fail_with = KV_ENOSPC, .from_then_on = true};
@@ -299,7 +299,7 @@ Test(lsm_write, who_waits_is_told_of_a_failed_flush)
 }
 
 /* No background task could free memory, so waiting would never end. */
-Test(lsm_write, who_waits_for_memory_that_never_comes_is_told)
+Test(lsm_write, stalled_writer_fails_if_no_memory_is_freed)
 {
     kvi_lsm_sizes shape = kvt_small_sizes;
     kvi_lsm_write w;
@@ -321,7 +321,7 @@ Test(lsm_write, who_waits_for_memory_that_never_comes_is_told)
 }
 
 /* A slow reader keeps memtables that were flushed in the meantime. */
-Test(lsm_write, who_waits_for_memory_that_a_reader_holds_gets_it)
+Test(lsm_write, stalled_writer_gets_memory_that_a_reader_releases)
 {
     kvi_slice value = kvi_slice_of(filled(20000), 20000);
     kvi_lsm_op op = put_of(text("key"), value);

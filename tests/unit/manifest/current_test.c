@@ -92,7 +92,7 @@ Test(current, any_damage_is_corruption)
     kvi_sim_fs_free(fs);
 }
 
-Test(current, a_newer_format_is_told_from_damage)
+Test(current, newer_format_is_distinguished_from_damage)
 {
     static const size_t lens[] = {KVI_CURRENT_LEN, KVI_CURRENT_LEN + 1, 64, KVI_CURRENT_LEN_MAX};
     kvi_sim_fs *fs = disk_new(1);
@@ -147,7 +147,7 @@ Test(current, fields_that_format_1_does_not_have_are_corruption)
     kvi_sim_fs_free(fs);
 }
 
-Test(current, what_a_crash_left_is_replaced)
+Test(current, remains_of_a_crash_are_replaced)
 {
     kvi_sim_fs *fs = disk_new(1);
     kvi_os_dir *d = dir_open(fs);

@@ -55,7 +55,7 @@ Test(file_names, any_number_comes_back)
         check_number(1 + (kvt_rng_next(&rng) >> kvt_rng_below(&rng, 64)) % UINT64_MAX);
 }
 
-Test(file_names, what_we_do_not_make_is_not_ours)
+Test(file_names, foreign_names_are_not_parsed)
 {
     static const char *const others[] = {
         "",

@@ -39,7 +39,7 @@ static void damage_each_byte(stage *s, const char *name, const uint8_t *bytes, s
     cr_assert_geq(corrupt, 2 * (len - KVI_JOURNAL_HEADER_LEN) * 4 / 5, "%zu of %zu", corrupt, len);
 }
 
-Test(manifest_damage, any_damage_to_what_is_in_force_is_seen)
+Test(manifest_damage, any_damage_to_edits_in_force_is_detected)
 {
     kvi_sim_fs *fs = disk_new(1);
     kvi_manifest_state got;
@@ -236,7 +236,7 @@ Test(manifest_damage, numbers_only_grow_and_are_above_all_that_is_named)
     kvi_sim_fs_free(fs);
 }
 
-Test(manifest_damage, a_torn_edit_behind_the_watermark_is_cut)
+Test(manifest_damage, torn_edit_after_the_watermark_is_truncated)
 {
     static const raw records[] = {
         RAW(IDENTITY ADD("\1", "\7", "a", "b"), 2),

@@ -262,7 +262,7 @@ Test(manifest_record, every_truncation_is_corruption, .init = setup)
     kvi_buf_deinit(&b);
 }
 
-Test(manifest_record, what_is_no_edit_is_refused, .init = setup)
+Test(manifest_record, malformed_edit_is_refused, .init = setup)
 {
 #define N8(n) #n "\0\0\0\0\0\0\0"
 #define ZEROS "\0\0\0\0\0\0\0\0"

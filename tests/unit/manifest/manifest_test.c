@@ -88,7 +88,7 @@ Test(manifest, an_edit_that_changes_nothing_is_not_written)
     kvi_sim_fs_free(fs);
 }
 
-Test(manifest, what_a_crash_left_does_not_stop_a_roll)
+Test(manifest, remains_of_a_crash_do_not_stop_a_roll)
 {
     kvi_sim_fs *fs = disk_new(1);
     kvi_manifest_state got;
@@ -135,7 +135,7 @@ static void crash_here(void *user, kvi_sim_fs *fs, uint64_t n)
         }
 }
 
-Test(manifest, a_power_loss_at_any_mutation_leaves_what_was_acknowledged)
+Test(manifest, power_loss_at_any_mutation_keeps_acknowledged_edits)
 {
     kvi_sim_fs *fs = disk_new(1);
     stage s;

@@ -327,7 +327,7 @@ static void refused(kvi_version *base, kvi_version_edit *e, const char *detail)
     kvi_version_edit_deinit(e);
 }
 
-Test(version, what_does_not_fit_is_refused, .init = setup)
+Test(version, inconsistent_edit_is_refused, .init = setup)
 {
     owner o = {&plain, 0};
     kvi_version *empty, *v;

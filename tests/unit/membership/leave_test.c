@@ -18,7 +18,7 @@ static void refused(kvi_request *q)
 }
 
 /* Each node can leave, including the voter that drives or decides the plan. */
-Test(membership_leave, who_leaves_is_out_when_it_is_done)
+Test(membership_leave, leaving_member_is_removed_when_its_data_has_moved)
 {
     for (unsigned i = 0; i < 3; i++) {
         kvi_request q = {.call = KVI_REQUEST_GET, .done = refused, .user = &q};
@@ -52,7 +52,7 @@ Test(membership_leave, the_last_one_stays)
 }
 
 /* The node is cut off while it is removed. When it can send again, the other nodes tell it. */
-Test(membership_leave, who_was_removed_unheard_is_told_later)
+Test(membership_leave, member_removed_while_offline_is_notified_later)
 {
     kvi_wire_step gone;
     planning p;

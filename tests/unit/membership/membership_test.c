@@ -108,7 +108,7 @@ Test(membership_membership, the_address_is_taken)
     nodes_end(n);
 }
 
-Test(membership_membership, no_cluster_is_created_at_an_address_that_cannot_be)
+Test(membership_membership, no_cluster_is_created_at_an_invalid_address)
 {
     nodes *n = nodes_begin(1);
     kvi_node_config config;
@@ -194,7 +194,7 @@ Test(membership_membership, alone_it_serves_at_once)
     nodes_end(n);
 }
 
-Test(membership_membership, who_is_told_to_be_unreachable_is_suspected_at_once)
+Test(membership_membership, member_reported_unreachable_is_suspected_at_once)
 {
     nodes *n = nodes_form(3);
     kvi_node *a = n->m[0].node;
@@ -209,7 +209,7 @@ Test(membership_membership, who_is_told_to_be_unreachable_is_suspected_at_once)
     nodes_end(n);
 }
 
-Test(membership_membership, who_was_away_catches_up)
+Test(membership_membership, offline_member_catches_up)
 {
     asking a;
     nodes *n = nodes_form(3);
@@ -229,7 +229,7 @@ Test(membership_membership, who_was_away_catches_up)
     nodes_end(n);
 }
 
-Test(membership_membership, who_restarts_goes_on_in_its_cluster)
+Test(membership_membership, restarted_member_continues_in_its_cluster)
 {
     asking a;
     uint64_t id;
@@ -302,7 +302,7 @@ Test(membership_membership, two_ask_for_the_same_at_once)
     nodes_end(n);
 }
 
-Test(membership_membership, another_policy_is_a_conflict_whoever_knew_of_it)
+Test(membership_membership, another_policy_is_a_conflict_at_any_node)
 {
     const kvi_ring_policy mine = {3, 2, 2, KV_AP, KV_SIBLINGS, 0},
                           other = {1, 1, 1, KV_AP, KV_SIBLINGS, 0};
@@ -333,7 +333,7 @@ Test(membership_membership, another_policy_is_a_conflict_whoever_knew_of_it)
     nodes_end(n);
 }
 
-Test(membership_membership, what_voters_refuse_is_told)
+Test(membership_membership, refusal_of_the_voters_is_reported)
 {
     const kvi_ring_policy wrong = {9, 1, 1, KV_AP, KV_SIBLINGS, 0};
     asking a, b;
@@ -350,7 +350,7 @@ Test(membership_membership, what_voters_refuse_is_told)
     nodes_end(n);
 }
 
-Test(membership_membership, who_is_no_member_has_no_spaces)
+Test(membership_membership, non_member_has_no_keyspaces)
 {
     asking a, b;
     nodes *n = nodes_begin(2);
@@ -394,7 +394,7 @@ Test(membership_membership, changes_that_wait_are_bounded)
     nodes_end(n);
 }
 
-Test(membership_membership, closing_ends_all_that_is_under_way)
+Test(membership_membership, close_ends_all_changes_in_flight)
 {
     asking a, b;
     nodes *n = nodes_form(3);
@@ -453,7 +453,7 @@ Test(membership_membership, without_memory_nothing_is_opened_and_nothing_leaks)
     nodes_end(n);
 }
 
-Test(membership_membership, the_longest_envelope_has_room)
+Test(membership_membership, longest_envelope_fits_the_reassembly_limit)
 {
     nodes *n = nodes_form(2);
 

@@ -55,7 +55,7 @@ Test(membership_plans, an_abort_comes_in_time_or_not)
     cr_assert(aborted > 0 && late > 0, "%u %u", aborted, late);
 }
 
-Test(membership_plans, what_cannot_move_data_refuses_to)
+Test(membership_plans, node_that_cannot_move_data_refuses_a_plan)
 {
     kvi_wire_step more;
     planning p;

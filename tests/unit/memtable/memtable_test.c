@@ -125,8 +125,7 @@ static void check_shape(uint64_t seed, const kvt_shape *shape)
     kvt_model_deinit(&m);
 }
 
-Test(memtable, holds_what_a_model_holds, .init = setup, .fini = teardown,
-     .description = "one thread")
+Test(memtable, agrees_with_a_model, .init = setup, .fini = teardown, .description = "one thread")
 {
     static const kvt_shape shapes[] = {
         {0, 4, 1, 4, 2},        /* empty */
@@ -221,7 +220,7 @@ Test(memtable, keys_that_share_a_bucket_are_found_all_the_same, .init = setup, .
     cr_assert_not(get(kvi_slice_of(absent, 8), KVI_TAG_NEWEST, &tag, &value));
 }
 
-Test(memtable, the_expiry_stands_in_front_of_the_value, .init = setup, .fini = teardown)
+Test(memtable, expiry_precedes_the_value, .init = setup, .fini = teardown)
 {
     uint64_t tag;
     kvi_slice value;
@@ -256,7 +255,7 @@ Test(memtable, a_table_made_for_one_entry_takes_it, .init = setup, .fini = teard
     }
 }
 
-Test(memtable, what_an_entry_did_not_need_is_given_back, .init = setup, .fini = teardown)
+Test(memtable, unused_space_of_an_entry_is_returned, .init = setup, .fini = teardown)
 {
     const size_t capacity = 100000;
     size_t need = kvi_memtable_need(8, 20), count = 0;

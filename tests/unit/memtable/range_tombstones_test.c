@@ -119,7 +119,7 @@ static void run_round(kvt_rng *rng)
     kvi_range_tombstone_edit_deinit(&e);
 }
 
-Test(range_tombstones, tell_what_holds_for_a_key)
+Test(range_tombstones, return_the_sequence_that_covers_a_key)
 {
     kvt_rng rng;
 
@@ -166,7 +166,7 @@ static void refused(const kvi_range_tombstones *base, kvi_range_tombstone_edit *
     kvi_range_tombstone_edit_init(e, &mem);
 }
 
-Test(range_tombstones, refuse_what_is_not_newer_or_not_there)
+Test(range_tombstones, refuse_an_older_addition_or_an_unknown_removal)
 {
     kvi_range_tombstone_edit e;
     kvi_range_tombstones *s;

@@ -53,7 +53,7 @@ static unsigned wait_for(nodes *n, put *puts)
 
 /* The coordinator closes when the writes have already reached it. They must end sooner than if the
  * other nodes had to ask for their outcome. */
-Test(node_close, others_finish_at_once_what_it_coordinates)
+Test(node_close, others_finish_its_writes_at_once)
 {
     for (unsigned later = 2; later < 5; later++) {
         nodes *n = nodes_form(4);

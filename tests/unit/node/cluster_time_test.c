@@ -51,7 +51,7 @@ Test(node_cluster_time, one_that_is_set_wrong_is_not_followed_for_a_moment)
 }
 
 /* A restarted node cannot know that its clock is wrong before other nodes answer. */
-Test(node_cluster_time, one_that_starts_wrong_is_found_out)
+Test(node_cluster_time, clock_that_starts_wrong_is_detected)
 {
     nodes *n = nodes_form(3);
     unsigned ms = 0;
@@ -143,7 +143,7 @@ static void hear(void *user, int level, const char *line)
     (void)snprintf(said.line, sizeof said.line, "%s", line);
 }
 
-Test(node_cluster_time, the_log_is_told_once)
+Test(node_cluster_time, clock_state_is_logged_once)
 {
     nodes *n = nodes_form(3);
 

@@ -35,7 +35,7 @@ static void lose_it(struct kv_inbox *inbox, const char *address)
     ((catcher *)inbox)->lost = address;
 }
 
-Test(node_inbox, passes_on_and_answers_what_the_store_does)
+Test(node_inbox, forwards_messages_and_returns_the_result_of_the_store)
 {
     catcher c = {.inbox = {catch_it, lose_it}, .answer = KV_EBUSY};
     kv_peer from = KV_PEER_INIT;
@@ -71,7 +71,7 @@ Test(node_inbox, arguments_are_checked)
     cr_assert_eq(c.count, 0);
 }
 
-Test(node_inbox, who_is_unreachable_is_told)
+Test(node_inbox, unreachable_peer_is_reported)
 {
     catcher c = {.inbox = {catch_it, lose_it}};
     char longest[257];

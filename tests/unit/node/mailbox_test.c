@@ -82,7 +82,7 @@ static unsigned take(scene *s)
     return count;
 }
 
-Test(node_mailbox, refuses_what_is_wrong_with_the_arguments)
+Test(node_mailbox, refuses_invalid_arguments)
 {
     static const char BYTES[MESSAGE_MAX + 1];
     kv_peer from = KV_PEER_INIT;
@@ -112,7 +112,7 @@ Test(node_mailbox, refuses_what_is_wrong_with_the_arguments)
     end(&s);
 }
 
-Test(node_mailbox, believes_who_has_an_identity_or_everyone)
+Test(node_mailbox, accepts_authenticated_senders_or_all_if_trusted)
 {
     scene s;
     kvi_list all;
@@ -141,7 +141,7 @@ Test(node_mailbox, believes_who_has_an_identity_or_everyone)
     end(&s);
 }
 
-Test(node_mailbox, what_waits_is_bounded_and_the_refused_are_resumed_once)
+Test(node_mailbox, queue_is_bounded_and_refused_senders_are_resumed_once)
 {
     unsigned count;
     char *address;
@@ -165,7 +165,7 @@ Test(node_mailbox, what_waits_is_bounded_and_the_refused_are_resumed_once)
     end(&s);
 }
 
-Test(node_mailbox, a_message_over_the_bound_has_room_where_nothing_waits)
+Test(node_mailbox, message_over_the_bound_fits_an_empty_mailbox)
 {
     static const char BYTES[MESSAGE_MAX];
     scene s;
@@ -177,7 +177,7 @@ Test(node_mailbox, a_message_over_the_bound_has_room_where_nothing_waits)
     end(&s);
 }
 
-Test(node_mailbox, who_cannot_be_remembered_is_not_told_to_wait)
+Test(node_mailbox, sender_that_cannot_be_resumed_loses_its_message)
 {
     unsigned count, busy = 0, lost = 0;
     char *address;
@@ -302,7 +302,7 @@ Test(node_mailbox, many_deliver_while_the_owner_takes)
     end(&s);
 }
 
-Test(node_mailbox, the_unreachable_are_told_once_and_are_bounded)
+Test(node_mailbox, unreachable_peers_are_reported_once_and_bounded)
 {
     char name[16];
     char *address;

@@ -88,7 +88,7 @@ Test(node_receive, a_member_may_ask_for_changes)
     nodes_end(n);
 }
 
-Test(node_receive, what_is_no_envelope_is_malformed)
+Test(node_receive, invalid_envelope_is_malformed)
 {
     nodes *n = nodes_form(3);
     kvi_wire_header h = header_of(n, 1);
@@ -117,7 +117,7 @@ Test(node_receive, what_is_no_envelope_is_malformed)
     nodes_end(n);
 }
 
-Test(node_receive, who_is_nobody_or_claims_to_be_us_is_malformed)
+Test(node_receive, sender_with_no_id_or_the_own_id_is_malformed)
 {
     nodes *n = nodes_form(3);
     kvi_wire_header h = header_of(n, 0);
@@ -141,7 +141,7 @@ Test(node_receive, who_is_nobody_or_claims_to_be_us_is_malformed)
 }
 
 /* Each node has all nodes as seeds, including itself, and the network is slow. */
-Test(node_receive, a_cluster_that_forms_suspects_nobody_of_pretending)
+Test(node_receive, forming_cluster_counts_no_message_as_foreign)
 {
     nodes *n = nodes_begin(3);
 
@@ -299,7 +299,7 @@ static kvi_wire_message join_of(uint64_t node, const char *address)
     return m;
 }
 
-Test(node_receive, who_wants_to_join_has_an_identity_and_an_address)
+Test(node_receive, joining_node_needs_an_identity_and_an_address)
 {
     nodes *n = nodes_form(2);
     kvi_wire_header h = header_of(n, 1);
@@ -335,7 +335,7 @@ Test(node_receive, who_wants_to_join_has_an_identity_and_an_address)
     nodes_end(n);
 }
 
-Test(node_receive, a_copy_of_a_member_learns_why_it_is_not_let_in)
+Test(node_receive, copy_of_a_member_learns_why_it_is_not_admitted)
 {
     uint8_t bytes[KVI_RECORD_IDENTITY_LEN];
     kvi_node_config config;
@@ -358,7 +358,7 @@ Test(node_receive, a_copy_of_a_member_learns_why_it_is_not_let_in)
     nodes_end(n);
 }
 
-Test(node_receive, who_joins_listens_to_nobody_without_a_cluster)
+Test(node_receive, joining_node_accepts_only_answers_of_a_cluster)
 {
     static const uint8_t BYTES[2000];
     nodes *n = nodes_begin(2);

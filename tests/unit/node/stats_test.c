@@ -130,7 +130,7 @@ Test(node_stats, messages_and_members_are_counted)
     nodes_end(n);
 }
 
-Test(node_stats, what_is_refused_of_what_comes)
+Test(node_stats, refused_incoming_messages_are_counted)
 {
     nodes *n = begin();
     kvi_wire_header h = header_of(n, 1);
@@ -187,7 +187,7 @@ Test(node_stats, refusals_have_one_line_in_ten_seconds)
     nodes_end(n);
 }
 
-Test(node_stats, a_full_mailbox_holds_back_or_loses)
+Test(node_stats, full_mailbox_defers_or_drops_messages)
 {
     nodes *n = begin();
     kvi_mailbox *box = &n->m[0].node->mailbox;
@@ -221,7 +221,7 @@ static int send_badly(void *self, const char *address, const kv_slice *parts, si
     return send_answer;
 }
 
-Test(node_stats, what_is_not_sent_is_counted_by_what_the_transport_said)
+Test(node_stats, unsent_messages_are_counted_by_transport_error)
 {
     static const struct {
         int err;
@@ -279,7 +279,7 @@ Test(node_stats, members_come_and_go)
     nodes_end(n);
 }
 
-Test(node_stats, who_is_not_let_in_is_counted_and_told)
+Test(node_stats, refused_join_is_counted_and_logged)
 {
     nodes *n = begin();
     kvi_node_config config;
@@ -304,7 +304,7 @@ Test(node_stats, who_is_not_let_in_is_counted_and_told)
     nodes_end(n);
 }
 
-Test(node_stats, the_life_of_a_node_is_told)
+Test(node_stats, lifecycle_of_a_node_is_logged)
 {
     nodes *n = begin();
     int level = 0;

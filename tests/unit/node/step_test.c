@@ -264,7 +264,7 @@ Test(node_step, a_host_steps_a_node_that_is_alone)
     stepped(NULL);
 }
 
-Test(node_step, what_comes_is_acted_on_in_the_step_that_it_wakes)
+Test(node_step, incoming_message_is_handled_in_the_step_that_it_wakes)
 {
     kv_loop *loop;
     home *a, *b;
@@ -315,7 +315,7 @@ static void pending_written(kvi_store_write *w)
     kvi_storage_sync(&p->node->storage, &p->y);
 }
 
-Test(node_step, closing_waits_for_effects_and_runs_what_was_posted)
+Test(node_step, close_waits_for_effects_and_runs_posted_calls)
 {
     home *h = home_open(NULL, NULL, NULL);
     unsigned order = 0;
@@ -342,7 +342,7 @@ Test(node_step, closing_waits_for_effects_and_runs_what_was_posted)
     kvi_os_event_deinit(&x.event);
 }
 
-Test(node_step, one_that_joins_nobody_is_closed)
+Test(node_step, node_that_never_joins_can_be_closed)
 {
     kv_loop *loop;
     home *h;

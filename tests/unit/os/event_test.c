@@ -108,7 +108,7 @@ static bool help(kvi_os_executor *e)
     return true;
 }
 
-Test(os_event, waiter_runs_the_jobs_where_nobody_else_does)
+Test(os_event, waiter_runs_the_jobs_if_there_is_no_worker)
 {
     static const struct kvi_os_executor_ops ops = {.help = help};
     kvi_os_event e;
@@ -130,7 +130,7 @@ static bool linger(kvi_os_executor *e, uint32_t turn)
     return turn < 5;
 }
 
-Test(os_event, whoever_expects_it_soon_lingers_for_a_while)
+Test(os_event, waiter_that_expects_it_soon_lingers)
 {
     static const struct kvi_os_executor_ops ops = {.linger = linger};
     kvi_os_event e;

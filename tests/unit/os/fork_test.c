@@ -114,7 +114,7 @@ Test(os_fork, a_child_keeps_no_descriptor, .init = begin, .fini = end)
 
 /* The library has closed a descriptor, and the host application may have reused its number before
  * the fork. */
-Test(os_fork, a_child_keeps_what_is_the_hosts, .init = begin, .fini = end)
+Test(os_fork, child_keeps_the_descriptors_of_the_host, .init = begin, .fini = end)
 {
     kvi_os_dir *d = open_root();
     int before = kvt_open_fds(root), ends[2];

@@ -138,7 +138,7 @@ Test(os_fs_mem, a_file_too_long_is_enospc, .init = setup, .fini = teardown)
     cr_assert_eq(f->ops->close(f), KV_OK);
 }
 
-Test(os_fs_mem, each_directory_begins_empty_and_apart)
+Test(os_fs_mem, each_directory_begins_empty_and_separate)
 {
     kvi_os_file *f, *g = NULL;
     kvi_os_dir *other = NULL;

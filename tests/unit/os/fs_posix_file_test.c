@@ -89,7 +89,7 @@ static int write_one(void *arg)
     return -f->ops->write(f, 0, "x", 1);
 }
 
-Test(os_fs_posix_file, writing_what_was_opened_to_read_is_a_bug, .init = setup, .fini = teardown)
+Test(os_fs_posix_file, writing_a_read_only_file_is_a_bug, .init = setup, .fini = teardown)
 {
     kvi_os_file *f = NULL;
 

@@ -161,7 +161,7 @@ Test(os_fs_posix, the_path_may_lead_through_links, .init = setup, .fini = teardo
     close_ok(d);
 }
 
-Test(os_fs_posix, works_where_the_directory_is_moved, .init = setup, .fini = teardown)
+Test(os_fs_posix, works_after_the_directory_is_moved, .init = setup, .fini = teardown)
 {
     kvi_os_dir *d = open_ok(at("before"));
     kvi_os_file *f;
@@ -182,7 +182,7 @@ static void count_name(void *user, const char *name)
     ++*(int *)user;
 }
 
-Test(os_fs_posix, lists_what_others_put_there, .init = setup, .fini = teardown)
+Test(os_fs_posix, lists_files_of_other_programs, .init = setup, .fini = teardown)
 {
     char long_name[201];
     kvi_os_dir *d = open_ok(root);

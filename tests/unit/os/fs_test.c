@@ -186,14 +186,14 @@ TEST_BOTH(create_makes_an_empty_file)
     expect_content(d, "a", "abc");
 }
 
-TEST_BOTH(create_refuses_what_is_there)
+TEST_BOTH(create_refuses_an_existing_file)
 {
     create(d, "a", "abc");
     expect_open_error(d, "a", KVI_OS_CREATE, KV_EEXIST);
     expect_content(d, "a", "abc");
 }
 
-TEST_BOTH(open_refuses_what_is_not_there)
+TEST_BOTH(open_refuses_a_missing_file)
 {
     expect_open_error(d, "a", KVI_OS_READ, KV_ENOENT);
     expect_open_error(d, "a", KVI_OS_WRITE, KV_ENOENT);
@@ -314,7 +314,7 @@ TEST_BOTH(rename_moves_and_replaces)
     cr_assert_eq(d->ops->sync(d), KV_OK);
 }
 
-TEST_BOTH(rename_and_unlink_refuse_what_is_not_there)
+TEST_BOTH(rename_and_unlink_refuse_a_missing_file)
 {
     create(d, "b", "of b");
     kvi_error_clear();

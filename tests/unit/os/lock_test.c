@@ -149,7 +149,7 @@ Test(os_lock, equal_ranks_are_a_bug, .signal = SIGABRT)
     lock_two(KVI_RANK_SNAPSHOT, KVI_RANK_SNAPSHOT);
 }
 
-Test(os_lock, unlocking_what_another_holds_is_a_bug, .signal = SIGABRT)
+Test(os_lock, unlocking_the_mutex_of_another_thread_is_a_bug, .signal = SIGABRT)
 {
     kvi_os_mutex a, b;
 

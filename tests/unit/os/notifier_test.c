@@ -71,7 +71,7 @@ Test(os_notifier, the_descriptor_says_the_same, .init = set_up, .fini = tear_dow
     cr_assert_not(readable(fd));
 }
 
-Test(os_notifier, a_late_descriptor_knows_what_is_set, .init = set_up, .fini = tear_down)
+Test(os_notifier, late_descriptor_has_the_current_state, .init = set_up, .fini = tear_down)
 {
     int fd;
 
@@ -126,13 +126,13 @@ static int open_without_descriptors(void *arg)
     return 0;
 }
 
-Test(os_notifier, needs_a_descriptor_only_where_one_is_asked_for)
+Test(os_notifier, creates_a_descriptor_only_on_request)
 {
     if (!getenv("KVT_WRAPPER")) /* valgrind does not allow such a low limit */
         cr_assert_eq(kvt_in_child(open_without_descriptors, NULL), 0);
 }
 
-Test(os_notifier, waits_as_long_as_it_was_told, .init = set_up, .fini = tear_down)
+Test(os_notifier, waits_for_the_given_timeout, .init = set_up, .fini = tear_down)
 {
     uint64_t begin = kvi_os_mono_ns(kvi_os_clock_real());
 
@@ -224,7 +224,7 @@ static void ask_descriptor(void *user)
     *(int *)user = wake_fd();
 }
 
-Test(os_notifier, all_who_ask_get_the_same_descriptor, .init = set_up, .fini = tear_down)
+Test(os_notifier, all_callers_get_the_same_descriptor, .init = set_up, .fini = tear_down)
 {
     kvi_os_thread threads[4];
     int fds[4];

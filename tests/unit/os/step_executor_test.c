@@ -140,7 +140,7 @@ Test(os_step_exec, urgent_jobs_go_first_and_each_kind_in_order)
     free_exec(exec);
 }
 
-Test(os_step_exec, nobody_need_be_told)
+Test(os_step_exec, wake_callback_is_optional)
 {
     kvi_os_executor *exec = NULL;
     atomic_int ran = 0;
@@ -205,7 +205,7 @@ static void set_done(void *user)
     kvi_os_event_set(user, KV_OK);
 }
 
-Test(os_step_exec, who_waits_for_an_event_helps)
+Test(os_step_exec, thread_waiting_for_an_event_runs_jobs)
 {
     kvi_os_executor *exec = new_exec();
     atomic_int ended = 0;
@@ -223,7 +223,7 @@ Test(os_step_exec, who_waits_for_an_event_helps)
     free_exec(exec);
 }
 
-Test(os_step_exec, stop_drops_what_waits)
+Test(os_step_exec, stop_drops_queued_jobs)
 {
     kvi_os_executor *exec = new_exec();
     atomic_int ran = 0;
@@ -279,7 +279,7 @@ static void *open_gate(void *arg)
     return NULL;
 }
 
-Test(os_step_exec, stop_waits_for_what_others_run_and_drops_what_that_submits)
+Test(os_step_exec, stop_waits_for_running_jobs_and_drops_their_submissions)
 {
     pthread_t helper, opener;
     atomic_int ran = 0;

@@ -128,7 +128,7 @@ static void *stop_pool(void *arg)
     return NULL;
 }
 
-Test(os_pool, stop_waits_for_what_runs)
+Test(os_pool, stop_waits_for_running_jobs)
 {
     stopper s = {.pool = new_pool(2), .stopped = false};
     pthread_t thread;
@@ -145,7 +145,7 @@ Test(os_pool, stop_waits_for_what_runs)
     gate_deinit(&g);
 }
 
-Test(os_pool, stop_drops_what_waits)
+Test(os_pool, stop_drops_queued_jobs)
 {
     kvi_os_executor *pool = new_pool(2);
     kvi_os_job jobs[1000], late;
@@ -206,7 +206,7 @@ static void submit_forever(void *user)
     s->pool->ops->submit(s->pool, &s->job);
 }
 
-Test(os_pool, stop_ends_what_submits_itself_for_ever)
+Test(os_pool, stop_ends_a_job_that_resubmits_itself)
 {
     kvi_os_executor *pool = new_pool(2);
     stepper s[2];

@@ -179,7 +179,7 @@ static int start_without_room(void *arg)
     return p.ran ? 3 : 0;
 }
 
-Test(os_thread, there_may_be_no_room_for_one)
+Test(os_thread, creation_may_fail_for_lack_of_resources)
 {
     cr_assert_eq(kvt_in_child(start_without_room, NULL), 0);
 }

@@ -31,7 +31,7 @@ Test(paxos_acceptor, ballots_are_ordered_by_counter_then_node)
     cr_assert(kvi_paxos_compare(c, a) > 0 && kvi_paxos_compare(c, c) == 0);
 }
 
-Test(paxos_acceptor, promises_once_and_tells_what_it_accepted)
+Test(paxos_acceptor, promises_once_and_returns_the_accepted_value)
 {
     kvi_paxos_state s = {{0, 0}, {0, 0}, {NULL, 0}};
     kvi_paxos_ballot two = {2, 1}, three = {3, 1};

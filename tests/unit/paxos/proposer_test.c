@@ -130,7 +130,7 @@ Test(paxos_proposer, answers_that_are_not_for_it_count_nothing)
     kvi_paxos_deinit(&p);
 }
 
-Test(paxos_proposer, who_is_overtaken_goes_above)
+Test(paxos_proposer, overtaken_proposer_takes_a_higher_ballot)
 {
     kvi_paxos_proposer p;
     group g;
@@ -167,7 +167,7 @@ static void half_way(group *g, kvi_paxos_proposer *p, unsigned mask)
     cr_assert_eq(kvi_paxos_retry(p), KVI_PAXOS_SEND);
 }
 
-Test(paxos_proposer, what_nobody_accepted_is_tried_again)
+Test(paxos_proposer, unaccepted_proposal_is_retried)
 {
     kvi_paxos_proposer p;
     group g;
@@ -182,7 +182,7 @@ Test(paxos_proposer, what_nobody_accepted_is_tried_again)
     change(&g, 2, "mine again", "b", 0x1f);
 }
 
-Test(paxos_proposer, its_own_is_finished)
+Test(paxos_proposer, own_accepted_proposal_is_finished)
 {
     kvi_paxos_proposer p;
     group g;
@@ -195,7 +195,7 @@ Test(paxos_proposer, its_own_is_finished)
     kvi_paxos_deinit(&p);
 }
 
-Test(paxos_proposer, what_others_built_on_is_uncertain)
+Test(paxos_proposer, proposal_that_others_may_have_built_on_is_uncertain)
 {
     enum kvi_paxos_next next;
     kvi_paxos_proposer p;
@@ -243,7 +243,7 @@ static void read_begin(group *g, kvi_paxos_proposer *p)
     cr_assert_eq(kvi_paxos_request_of(p).kind, KVI_PAXOS_READ);
 }
 
-Test(paxos_proposer, reads_in_one_round_trip_where_a_majority_agrees)
+Test(paxos_proposer, reads_in_one_round_trip_if_a_majority_agrees)
 {
     kvi_paxos_proposer p;
     group g;
@@ -260,7 +260,7 @@ Test(paxos_proposer, reads_in_one_round_trip_where_a_majority_agrees)
     kvi_paxos_deinit(&p);
 }
 
-Test(paxos_proposer, a_read_finishes_what_is_under_way)
+Test(paxos_proposer, read_finishes_a_pending_proposal)
 {
     kvi_paxos_proposer p;
     group g;
@@ -281,7 +281,7 @@ Test(paxos_proposer, a_read_finishes_what_is_under_way)
     change(&g, 1, "b", "c", 0x0f);
 }
 
-Test(paxos_proposer, what_there_is_no_memory_for_was_not_heard)
+Test(paxos_proposer, answer_without_memory_is_ignored)
 {
     kvi_paxos_answer a = {KVI_PAXOS_PREPARE, {1, 1}, true, {1, 2}, {"a", 1}};
     uint64_t voter = 10;

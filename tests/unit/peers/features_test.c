@@ -52,7 +52,7 @@ Test(peers_features, a_restarted_node_announces_them_again)
 }
 
 /* A node of a version without features ignores the question, so it is asked less and less often. */
-Test(peers_features, who_does_not_answer_is_asked_ever_more_seldom)
+Test(peers_features, silent_peer_is_asked_with_back_off)
 {
     nodes *n = nodes_form(2);
     kvi_node *node = n->m[0].node;

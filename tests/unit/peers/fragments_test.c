@@ -172,7 +172,7 @@ static void send_small(scene *s)
     kvi_peers_send(&s->a.p, s->a.other, &m);
 }
 
-Test(peers_fragments, a_long_message_is_sent_once_however_long_the_way)
+Test(peers_fragments, long_message_is_sent_once_at_any_latency)
 {
     static const uint64_t delays[] = {MS / 10, 50 * MS, 500 * MS, 1500 * MS};
 
@@ -267,7 +267,7 @@ Test(peers_fragments, the_rate_of_the_link_is_measured)
 }
 
 /* The receiver has too little memory for the message. */
-Test(peers_fragments, what_the_peer_never_takes_is_sent_once)
+Test(peers_fragments, message_too_large_for_the_peer_is_sent_once)
 {
     scene *s = begin(MS, 10);
     size_t len = (size_t)4 << 20;
@@ -304,7 +304,7 @@ Test(peers_fragments, what_the_peer_never_takes_is_sent_once)
 }
 
 /* Merged siblings can be longer than all messages that this node may send in fragments. */
-Test(peers_fragments, what_never_fits_here_is_reported)
+Test(peers_fragments, message_too_large_for_this_node_is_reported)
 {
     scene *s = begin(MS, 10);
     size_t len = (size_t)4 << 20;
@@ -322,7 +322,7 @@ Test(peers_fragments, what_never_fits_here_is_reported)
     finish(s);
 }
 
-Test(peers_fragments, what_is_on_its_way_is_not_sent_again)
+Test(peers_fragments, message_in_flight_is_not_sent_again)
 {
     scene *s = begin(100 * MS, 100);
     size_t len = (size_t)4 << 20;
@@ -349,7 +349,7 @@ Test(peers_fragments, what_is_on_its_way_is_not_sent_again)
 }
 
 /* A link may carry short messages only. */
-Test(peers_fragments, what_nobody_acknowledges_is_counted_as_lost)
+Test(peers_fragments, unacknowledged_message_is_counted_as_lost)
 {
     scene *s = begin(100 * SECOND, 0);
 

@@ -147,7 +147,7 @@ static unsigned count_in(const sent *s)
     return count;
 }
 
-Test(peers_peers, what_one_step_says_is_one_message_for_each_peer)
+Test(peers_peers, one_step_sends_one_envelope_to_each_peer)
 {
     kvi_wire_header h;
     kvi_wire_reader reader;
@@ -254,7 +254,7 @@ Test(peers_peers, more_messages_than_an_envelope_takes)
     finish(s);
 }
 
-Test(peers_peers, what_the_transport_says_is_counted_and_told)
+Test(peers_peers, transport_errors_are_counted_and_reported)
 {
     scene *s = begin();
     kvi_peer *b = peer(&s->a, 2, "b");
@@ -405,7 +405,7 @@ Test(peers_peers, a_long_one_goes_in_fragments)
     fragments(0, 1);
 }
 
-Test(peers_peers, fragments_are_sent_until_they_have_come)
+Test(peers_peers, fragments_are_sent_until_acknowledged)
 {
     fragments(25, 2);
     fragments(40, 3);

@@ -128,7 +128,7 @@ static void begin_turned(kvt_change *c)
 }
 
 /* Without new writes, sums are enough to show that all other nodes have the data. */
-Test(rebalance_incoming, what_all_have_is_deleted_without_looking_at_keys)
+Test(rebalance_incoming, data_that_all_owners_have_is_deleted_without_a_key_scan)
 {
     uint64_t before;
     kvt_change c;
@@ -169,7 +169,7 @@ Test(rebalance_incoming, after_a_split_nothing_is_deleted_until_all_have_the_doc
 
 /* The newcomer cannot reach the node that has the only copy of some writes. It asks other owners to
  * compare with that node, which they can reach only later. */
-Test(rebalance_incoming, what_an_unreached_owner_has_comes_through_another)
+Test(rebalance_incoming, data_of_an_unreachable_owner_is_relayed)
 {
     unsigned owner = 3;
     char key[KEYS][16]; /* in several partitions, which are not all fetched at once */
@@ -268,7 +268,7 @@ Test(rebalance_incoming, a_donor_deletes_nothing_that_an_owner_lacks)
 
 /* The pause before the next scan depends on the cost of the last one for this node, not on the time
  * spent waiting for others. */
-Test(rebalance_incoming, who_waited_for_others_soon_looks_again)
+Test(rebalance_incoming, waiting_for_peers_does_not_delay_the_next_orphan_scan)
 {
     uint64_t usual;
     kvt_change c;
@@ -315,7 +315,7 @@ Test(rebalance_incoming, data_that_had_to_stay_is_soon_sent_again)
 }
 
 /* All old owners are asked, because an object may be on only one of them. */
-Test(rebalance_incoming, takes_over_what_any_old_owner_has)
+Test(rebalance_incoming, fetches_the_data_of_every_old_owner)
 {
     unsigned taken = 0;
     kvt_change c;
@@ -352,7 +352,7 @@ Test(rebalance_incoming, takes_over_what_any_old_owner_has)
 
 /* A leaving node has nothing that the remaining nodes lack, even if none of them gets partitions
  * from it. */
-Test(rebalance_incoming, who_leaves_is_not_the_only_one_with_anything)
+Test(rebalance_incoming, leaving_member_holds_no_only_copy)
 {
     kvt_change c;
     cl_request q;
@@ -387,7 +387,7 @@ Test(rebalance_incoming, who_leaves_is_not_the_only_one_with_anything)
 
 /* A new owner learns the generation only now. It must not take that for a collection in progress,
  * because an old owner may still have the deleted value. */
-Test(rebalance_incoming, what_was_deleted_long_ago_is_taken_over_as_well)
+Test(rebalance_incoming, old_tombstones_are_fetched_too)
 {
     char key[16], other[16];
     unsigned owners;
@@ -409,7 +409,7 @@ Test(rebalance_incoming, what_was_deleted_long_ago_is_taken_over_as_well)
 }
 
 /* An old owner learns the generation while it compares with another one for the newcomer. */
-Test(rebalance_incoming, what_was_deleted_long_ago_comes_through_another_owner)
+Test(rebalance_incoming, old_tombstones_are_relayed)
 {
     char key[16], other[16];
     kvt_change c;
@@ -429,7 +429,7 @@ Test(rebalance_incoming, what_was_deleted_long_ago_comes_through_another_owner)
 }
 
 /* Also while a tombstone collection begins: all owners have what a donor deletes. */
-Test(rebalance_incoming, a_donor_gives_what_was_deleted_long_ago)
+Test(rebalance_incoming, a_donor_sends_old_tombstones)
 {
     char key[16];
     unsigned donors;
@@ -452,7 +452,7 @@ Test(rebalance_incoming, a_donor_gives_what_was_deleted_long_ago)
 
 /* A plan has begun before all members have reached the generation of a collection. There are no
  * writes, so no other node would tell the old owners. */
-Test(rebalance_incoming, who_has_missed_a_generation_holds_nobody_up)
+Test(rebalance_incoming, member_that_missed_a_generation_blocks_no_plan)
 {
     char key[16];
     kvt_change c;
@@ -550,7 +550,7 @@ Test(rebalance_incoming, a_full_disk_of_the_newcomer_is_reported)
 
 /* A node that has sent all its data and leaves would take the object with it, after the fallback
  * replica has deleted its own copy. */
-Test(rebalance_incoming, no_hint_goes_home_to_who_leaves)
+Test(rebalance_incoming, no_hint_is_delivered_to_a_leaving_member)
 {
     const kvi_sibling s = {.dot = {{77, 1}, 1}, .value = {"only here", 9}};
     unsigned leaver = 3, fallback_holder = 0;

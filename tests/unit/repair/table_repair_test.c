@@ -215,7 +215,7 @@ REFETCH_TEST(an_idle_node_checks_a_bad_sector_again)
 }
 
 /* The scrubber (repair/scrub.h) finds the damage before a client reads the lost keys. */
-REFETCH_TEST(what_nobody_reads_is_found_as_well)
+REFETCH_TEST(unread_damage_is_found_too)
 {
     tables t = {.count = 0};
 
@@ -353,7 +353,7 @@ REFETCH_TEST(two_that_have_lost_the_same_do_not_wait_for_each_other)
 
 /* A lost member leaves the ring only after this node has its data again. So this node must not wait
  * for the lost one. */
-REFETCH_TEST(who_is_lost_for_ever_is_not_waited_for)
+REFETCH_TEST(lost_member_is_not_waited_for)
 {
     uint64_t gone = machines[2]->store->node->cluster.self;
 
@@ -393,7 +393,7 @@ REFETCH_TEST(a_store_opens_before_it_has_all_back)
     check_all();
 }
 
-REFETCH_TEST(what_everybody_has_lost_is_not_absent)
+REFETCH_TEST(key_lost_by_all_replicas_is_not_absent)
 {
     unsigned unread = 0;
 

@@ -58,7 +58,7 @@ ANSWER_TEST(a_read_answers_the_object_or_its_digest)
     kvi_buf_deinit(&a);
 }
 
-ANSWER_TEST(a_read_that_fails_is_not_nothing)
+ANSWER_TEST(failed_read_is_not_absence)
 {
     const kvi_wire_read_answer *answer;
 

@@ -38,7 +38,7 @@ APPLY_TEST(it_is_answered_when_it_is_durable)
     kvi_buf_deinit(&a);
 }
 
-APPLY_TEST(a_store_without_a_log_says_so)
+APPLY_TEST(store_without_a_log_reports_its_durability)
 {
     kvi_buf a = kvt_object(&t, false, 9, 1, "x");
 
@@ -47,7 +47,7 @@ APPLY_TEST(a_store_without_a_log_says_so)
     kvi_buf_deinit(&a);
 }
 
-APPLY_TEST(what_is_concurrent_becomes_siblings_in_any_order)
+APPLY_TEST(concurrent_versions_become_siblings_in_any_order)
 {
     kvi_buf a = kvt_object(&t, false, 9, 1, "x"), b = kvt_object(&t, false, 8, 1, "y");
     uint64_t seq;
@@ -65,7 +65,7 @@ APPLY_TEST(what_is_concurrent_becomes_siblings_in_any_order)
     kvi_buf_deinit(&a);
 }
 
-APPLY_TEST(a_newer_stamp_is_told_and_kept)
+APPLY_TEST(newer_stamp_is_reported_and_kept)
 {
     uint64_t now = (uint64_t)t.fx.cluster.wall_ms << KVI_HLC_LOGICAL_BITS;
     kvi_buf old = kvt_object(&t, true, 9, now, "old");
@@ -163,7 +163,7 @@ APPLY_TEST(one_bad_item_refuses_all)
     kvi_buf_deinit(&a);
 }
 
-APPLY_TEST(what_gains_of_a_batch_is_kept_and_the_newest_told)
+APPLY_TEST(batch_keeps_newer_items_and_reports_the_newest_conflict)
 {
     uint64_t now = (uint64_t)t.fx.cluster.wall_ms << KVI_HLC_LOGICAL_BITS;
     kvi_buf one = kvt_object(&t, true, 9, now, "one"), two = kvt_object(&t, true, 9, now + 2, "2");
@@ -200,7 +200,7 @@ APPLY_TEST(without_a_ring_nothing_is_taken)
     cr_assert_eq(kvt_ack(&t, m.u.apply.id)->err, KV_EUNAVAILABLE);
 }
 
-APPLY_TEST(storage_that_fails_is_told)
+APPLY_TEST(storage_failure_is_reported)
 {
     kvi_buf a = kvt_object(&t, false, 9, 1, "x");
     static const unsigned kinds[] = {KVT_READ, KVT_WRITE, KVT_SYNC};
@@ -212,7 +212,7 @@ APPLY_TEST(storage_that_fails_is_told)
     kvi_buf_deinit(&a);
 }
 
-APPLY_TEST(memory_may_end_anywhere)
+APPLY_TEST(survives_running_out_of_memory_anywhere)
 {
     kvi_buf a = kvt_object(&t, false, 9, 1, "x"), items;
     uint64_t token = kvt_token(&t, kvt_text("{p}1"));

@@ -62,7 +62,7 @@ static int apply_at(kvi_slice key, const kvi_buf *object, uint64_t generation, u
     return ack->err;
 }
 
-GENERATIONS_TEST(what_is_older_is_refused)
+GENERATIONS_TEST(older_generation_is_refused)
 {
     char text[16];
     kvi_slice key = kvt_key_where(&t, true, 2, 0, text), found;
@@ -86,7 +86,7 @@ GENERATIONS_TEST(what_is_older_is_refused)
 }
 
 /* Not at once: the collection itself is distributing the generation. */
-GENERATIONS_TEST(who_is_refused_is_told_why)
+GENERATIONS_TEST(refused_sender_is_sent_the_floor)
 {
     char text[16];
     kvi_slice key = kvt_key_where(&t, true, 2, 0, text);

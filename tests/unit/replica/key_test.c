@@ -22,7 +22,7 @@ static void end(void)
 
 #define KEY_TEST(name) Test(replica_key, name, .init = begin, .fini = end)
 
-KEY_TEST(what_is_made_is_taken_apart)
+KEY_TEST(keys_round_trip)
 {
     static const uint32_t spaces[] = {1, 16, 239, 240, 255, 256, 65535, 65536, UINT32_MAX};
     static const uint64_t numbers[] = {1, 0x0102030405060708, UINT64_MAX};
@@ -55,7 +55,7 @@ KEY_TEST(keys_lie_in_the_order_of_tokens)
     cr_assert_lt(kvi_slice_cmp(kvi_buf_slice(&a), kvi_buf_slice(&b)), 0);
 }
 
-KEY_TEST(a_range_ends_behind_all_that_begin_so)
+KEY_TEST(range_ends_after_all_keys_with_its_prefix)
 {
     OK(kvi_key_data(&a, 1, UINT64_MAX, kvt_text("")));
     kvi_key_end(&a);
@@ -95,7 +95,7 @@ KEY_TEST(other_bytes_are_no_keys)
     cr_assert(space == 77 && token == 77 && owner == 77);
 }
 
-KEY_TEST(a_hint_says_when_and_how_much)
+KEY_TEST(hint_has_its_time_and_size)
 {
     uint8_t value[KVI_KEY_HINT_VALUE_LEN];
     int64_t made_ms = 0;

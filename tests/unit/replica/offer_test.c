@@ -52,7 +52,7 @@ OFFER_TEST(a_version_that_would_be_a_sibling_is_refused)
 
 /* The origin forwards a refused write. If a late copy of the offer were taken, it would be written
  * twice. */
-OFFER_TEST(a_refusal_outlasts_the_version_that_was_in_the_way)
+OFFER_TEST(refusal_outlasts_the_conflicting_version)
 {
     kvi_gc_hold held;
     kvi_slice found;

@@ -80,7 +80,7 @@ REGISTER_TEST(a_promise_needs_no_version)
     cr_assert_eq(keep((kvi_paxos_ballot){0, 0}, (kvi_paxos_ballot){1, 7}), 1);
 }
 
-REGISTER_TEST(the_history_tells_what_became_of_a_write)
+REGISTER_TEST(history_has_the_outcome_of_a_write)
 {
     const uint64_t first = 100;
 

@@ -107,7 +107,7 @@ static uint64_t counter_of(const char *key, uint64_t token)
     return counter;
 }
 
-UPDATE_TEST(nothing_is_told_inside_begin)
+UPDATE_TEST(no_callback_runs_inside_begin)
 {
     step s;
 
@@ -152,7 +152,7 @@ UPDATE_TEST(an_unreadable_object_is_not_decided_upon)
     cr_assert_eq(counter_of("a", 5), 1);
 }
 
-UPDATE_TEST(an_object_that_is_none_is_not_decided_upon)
+UPDATE_TEST(malformed_object_is_not_decided_upon)
 {
     kvi_buf physical;
     step s;
@@ -188,7 +188,7 @@ UPDATE_TEST(a_refusal_writes_nothing_and_frees_the_lock)
     cr_assert_eq(kvi_replication_hints(t.r, 0), 0);
 }
 
-UPDATE_TEST(whatever_fails_ends_once_and_frees_the_lock)
+UPDATE_TEST(any_failure_ends_once_and_frees_the_lock)
 {
     static const unsigned kinds[] = {KVT_READ, KVT_WRITE, KVT_SYNC};
     step s[6];
@@ -216,7 +216,7 @@ UPDATE_TEST(whatever_fails_ends_once_and_frees_the_lock)
     cr_assert_eq(s[0].err, KV_OK);
 }
 
-UPDATE_TEST(memory_may_end_anywhere)
+UPDATE_TEST(survives_running_out_of_memory_anywhere)
 {
     step s[2];
 
@@ -246,7 +246,7 @@ UPDATE_TEST(memory_may_end_anywhere)
     }
 }
 
-UPDATE_TEST(what_did_not_change_is_made_durable_too)
+UPDATE_TEST(unchanged_object_is_made_durable_too)
 {
     kvi_buf object = kvt_object(&t, false, 9, 1, "x");
     uint64_t id;

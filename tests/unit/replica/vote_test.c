@@ -214,7 +214,7 @@ VOTE_TEST(votes_are_durable_before_they_are_answered)
     }
 }
 
-VOTE_TEST(a_read_shows_only_what_is_durable)
+VOTE_TEST(read_shows_only_durable_state)
 {
     for (uint64_t counter = 1; counter < 50; counter++) {
         kvi_wire_register r = request(KVI_WIRE_REGISTER_ACCEPT, counter, 3);
@@ -289,7 +289,7 @@ VOTE_TEST(no_crash_breaks_a_promise_near_the_bound)
     }
 }
 
-VOTE_TEST(a_promise_shows_only_what_is_durable)
+VOTE_TEST(promise_shows_only_durable_state)
 {
     t.fx.cluster.ballots.bound = 1000;
     for (uint64_t counter = 1; counter < 100; counter += 3) {

@@ -87,7 +87,7 @@ Test(replica_witness, a_promise_holds, .init = begin, .fini = end)
     cr_assert_eq(claim(write_of(5, 1)), KVI_WIRE_VERDICT_NEVER);
 }
 
-Test(replica_witness, what_is_taken_stays_so_as_one_version, .init = begin, .fini = end)
+Test(replica_witness, taken_write_stays_taken_as_one_version, .init = begin, .fini = end)
 {
     kvi_wire_write_id write = write_of(5, 1);
     kvi_slice context;
@@ -103,7 +103,7 @@ Test(replica_witness, what_is_taken_stays_so_as_one_version, .init = begin, .fin
     cr_assert(kvi_slice_eq(context, kvi_slice_of("context", 7)));
 }
 
-Test(replica_witness, nothing_is_known_below_what_the_origin_waits_for, .init = begin, .fini = end)
+Test(replica_witness, writes_before_the_oldest_pending_one_are_unknown, .init = begin, .fini = end)
 {
     cr_assert_eq(claim(write_of(5, 1)), KVI_WIRE_VERDICT_NEVER);
     cr_assert_eq(offer_one(write_of(9, 7), 1), KVI_WIRE_VERDICT_TAKEN);
@@ -113,7 +113,7 @@ Test(replica_witness, nothing_is_known_below_what_the_origin_waits_for, .init = 
     cr_assert_eq(offer_one(write_of(8, 1), 1), KVI_WIRE_VERDICT_TAKEN);
 }
 
-Test(replica_witness, a_later_opening_ends_the_one_before, .init = begin, .fini = end)
+Test(replica_witness, later_session_ends_the_one_before, .init = begin, .fini = end)
 {
     kvi_wire_write_id later = {ORIGIN, 200, 2, 1, 1};
 
@@ -163,8 +163,7 @@ Test(replica_witness, writes_are_taken_together_or_not_at_all, .init = begin, .f
 }
 
 /* The second write says that the origin does not wait for the first one any more. */
-Test(replica_witness, what_an_offer_says_of_its_origins_is_known_before_it_is_judged, .init = begin,
-     .fini = end)
+Test(replica_witness, origins_of_an_offer_are_noted_before_it_is_judged, .init = begin, .fini = end)
 {
     kvi_wire_offered two[2] = {offered_of(write_of(5, 1), 1), offered_of(write_of(9, 9), 2)};
     uint64_t refused;
@@ -174,7 +173,7 @@ Test(replica_witness, what_an_offer_says_of_its_origins_is_known_before_it_is_ju
     cr_assert_eq(claim(write_of(9, 9)), KVI_WIRE_VERDICT_NEVER);
 }
 
-Test(replica_witness, what_could_not_be_written_is_never_taken, .init = begin, .fini = end)
+Test(replica_witness, write_that_failed_to_be_stored_is_never_taken, .init = begin, .fini = end)
 {
     kvi_wire_offered one = offered_of(write_of(5, 1), 1), other = offered_of(write_of(6, 1), 2);
     kvi_wire_items items;

@@ -25,7 +25,7 @@ static void refused(int got, int err, const char *why)
     cr_assert(strstr(kvi_error_detail(), why), "\"%s\" in \"%s\"", why, kvi_error_detail());
 }
 
-RING_TEST(a_new_document_says_what_it_was_created_with)
+RING_TEST(new_document_has_its_creation_parameters)
 {
     kvi_ring_params p = params(6, 3);
     uint32_t count;
@@ -49,7 +49,7 @@ RING_TEST(a_new_document_says_what_it_was_created_with)
         cr_assert_eq(kvi_ring_owner(ring, i), id_of(0));
 }
 
-RING_TEST(what_a_cluster_cannot_be_created_with)
+RING_TEST(invalid_creation_parameters_are_refused)
 {
     char text[KVI_RING_ADDRESS_MAX + 2];
     kvi_ring *made = ring;
@@ -151,7 +151,7 @@ RING_TEST(a_leaver_is_gone_and_owns_nothing)
     cr_assert_null(made, "it is gone already");
 }
 
-RING_TEST(who_cannot_leave)
+RING_TEST(impossible_leaves_are_refused)
 {
     kvi_ring *made = ring;
 
@@ -176,7 +176,7 @@ static void reweight(unsigned i, unsigned weight)
     replace(&ring, made);
 }
 
-RING_TEST(weights_move_what_they_say)
+RING_TEST(weights_move_proportional_shares)
 {
     join(&ring, 1, 1);
     join(&ring, 2, 1);

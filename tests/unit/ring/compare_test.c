@@ -57,7 +57,7 @@ COMPARE_TEST(each_replica_comes_from_one_that_had_it)
                   (moves[k - 1].to == moves[k].to && moves[k - 1].from < moves[k].from));
 }
 
-COMPARE_TEST(one_replica_more_comes_from_nobody)
+COMPARE_TEST(additional_replica_has_no_donor)
 {
     kvi_ring *two = ring_of(&mem, 8, 3, 2, 1);
 
@@ -69,7 +69,7 @@ COMPARE_TEST(one_replica_more_comes_from_nobody)
     cr_assert(moves[0].from == 0 && moves[0].to == id_of(2) && moves[0].partitions == 256);
 }
 
-COMPARE_TEST(nothing_moves_where_nothing_changes)
+COMPARE_TEST(nothing_moves_if_nothing_changes)
 {
     OK(kvi_ring_serve(ring, &target));
     OK(kvi_ring_compare(ring, target, &moves, &count));

@@ -106,7 +106,7 @@ static void expect_u64(size_t at, uint64_t value, const char *why)
     expect_changed(at, word, 8, KV_ECORRUPT, why);
 }
 
-CODEC_TEST(all_that_a_document_says_comes_back)
+CODEC_TEST(all_fields_round_trip)
 {
     kvi_ring *ring = NULL;
     kvi_ring_policy policy;
@@ -182,7 +182,7 @@ CODEC_TEST(every_flipped_bit_is_found)
     }
 }
 
-CODEC_TEST(a_newer_format_is_told_apart)
+CODEC_TEST(newer_format_is_distinguished_from_damage)
 {
     expect_changed(KVI_RING_AT_FORMAT, "\6\0\0\0", 4, KV_EFORMAT, "use a newer version");
     expect_u32(KVI_RING_AT_MAGIC, 0, "magic number");

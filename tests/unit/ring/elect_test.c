@@ -48,7 +48,7 @@ ELECT_TEST(an_odd_number_up_to_seven)
     }
 }
 
-ELECT_TEST(who_leaves_or_has_no_weight_is_replaced)
+ELECT_TEST(leaving_or_weightless_voter_is_replaced)
 {
     kvi_ring *made;
 
@@ -68,7 +68,7 @@ ELECT_TEST(who_leaves_or_has_no_weight_is_replaced)
     cr_assert_eq(voters(), 1);
 }
 
-ELECT_TEST(a_zone_has_no_majority_where_it_need_not)
+ELECT_TEST(no_zone_has_an_avoidable_majority)
 {
     for (unsigned i = 1; i < 12; i++) {
         uint32_t count, most = 0, in[3] = {0, 0, 0};

@@ -153,7 +153,7 @@ Test(ring_lookup, walks_end_at_the_limit_of_a_list, .init = setup)
     kvi_ring_free(ring);
 }
 
-Test(ring_lookup, who_is_no_member_is_no_primary, .init = setup)
+Test(ring_lookup, non_member_is_no_primary, .init = setup)
 {
     kvi_ring *ring = ring_of(&mem, 6, 3, 2, 1);
 

@@ -60,7 +60,7 @@ STEPS_TEST(they_lead_to_the_next_epoch_however_many_they_are)
     cr_assert_null(made);
 }
 
-STEPS_TEST(one_that_cannot_be_undoes_all)
+STEPS_TEST(invalid_step_undoes_all)
 {
     kvi_ring_step steps[KVI_RING_STEPS_MAX + 1] = {
         {.what = KVI_RING_STEP_WEIGHT, .node_id = id_of(0), .weight = 2 * WEIGHT},
@@ -76,7 +76,7 @@ STEPS_TEST(one_that_cannot_be_undoes_all)
 }
 
 /* If no data has to move, a plan is complete as soon as it begins. */
-STEPS_TEST(a_plan_has_stages_only_where_data_moves)
+STEPS_TEST(plan_has_stages_only_if_data_moves)
 {
     const kvi_ring_step heavier = {.what = KVI_RING_STEP_WEIGHT,
                                    .node_id = id_of(0),
@@ -109,7 +109,7 @@ STEPS_TEST(a_plan_has_stages_only_where_data_moves)
     replace(&ring, made);
 }
 
-STEPS_TEST(without_steps_those_who_wait_are_welcomed)
+STEPS_TEST(plan_without_steps_gives_weight_to_waiting_members)
 {
     kvi_ring *made = ring;
 
@@ -124,7 +124,7 @@ STEPS_TEST(without_steps_those_who_wait_are_welcomed)
 }
 
 /* Leaving members are not needed to complete the plan. */
-STEPS_TEST(who_stays_decides)
+STEPS_TEST(voters_are_members_that_stay)
 {
     kvi_ring_step steps[3];
     kvi_ring *made = NULL;
@@ -147,7 +147,7 @@ STEPS_TEST(who_stays_decides)
 
 /* All old members leave. They begin the plan, and the new one completes it, whatever has become of
  * them. */
-STEPS_TEST(a_successor_ends_what_it_inherits)
+STEPS_TEST(successor_ends_the_plan_that_it_inherits)
 {
     const kvi_ring_step all = {
         .what = KVI_RING_STEP_REPLACE, .node_id = id_of(0), .newcomer = id_of(9)};

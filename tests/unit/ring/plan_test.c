@@ -146,7 +146,7 @@ Test(ring_plan, cannot_be_aborted_once_it_is_read, .init = setup, .fini = teardo
 }
 
 /* New members wait for their weight until one plan gives it to all of them. */
-Test(ring_plan, gives_weight_to_those_who_wait, .init = setup, .fini = teardown)
+Test(ring_plan, gives_weight_to_waiting_members, .init = setup, .fini = teardown)
 {
     kvi_ring *made = NULL, *target = NULL;
 
@@ -174,7 +174,7 @@ Test(ring_plan, gives_weight_to_those_who_wait, .init = setup, .fini = teardown)
 }
 
 /* A lost member never votes again, and cannot return. */
-Test(ring_plan, names_who_is_lost, .init = setup, .fini = teardown)
+Test(ring_plan, names_lost_members, .init = setup, .fini = teardown)
 {
     const uint64_t gone[] = {id_of(1), id_of(2), id_of(3), id_of(0)};
     kvi_ring *made = NULL, *target = NULL;
@@ -254,7 +254,7 @@ Test(ring_plan, refuses_another_rings_target, .init = setup, .fini = teardown)
     kvi_ring_free(grown);
 }
 
-Test(ring_plan, who_replaces_another_takes_all_of_its_place, .init = setup, .fini = teardown)
+Test(ring_plan, replacement_takes_all_partitions_of_the_member, .init = setup, .fini = teardown)
 {
     kvi_ring *made = NULL;
 
@@ -312,7 +312,7 @@ static void commit(void)
     replace(&ring, made);
 }
 
-Test(ring_plan, who_is_replaced_while_it_is_away_is_missed, .init = setup, .fini = teardown)
+Test(ring_plan, member_replaced_while_offline_is_missed, .init = setup, .fini = teardown)
 {
     kvi_ring *made = NULL;
     const kvi_ring_member *m;
@@ -340,7 +340,7 @@ Test(ring_plan, who_is_replaced_while_it_is_away_is_missed, .init = setup, .fini
     cr_assert(strstr(kvi_error_detail(), "when it has returned"), "%s", kvi_error_detail());
 }
 
-Test(ring_plan, who_returns_waits_for_the_weight_that_it_had, .init = setup, .fini = teardown)
+Test(ring_plan, returning_member_waits_for_its_former_weight, .init = setup, .fini = teardown)
 {
     kvi_ring *made = NULL, *target = NULL;
 
@@ -361,7 +361,7 @@ Test(ring_plan, who_returns_waits_for_the_weight_that_it_had, .init = setup, .fi
     kvi_ring_free(target);
 }
 
-Test(ring_plan, who_was_not_replaced_after_all_is_not_missed, .init = setup, .fini = teardown)
+Test(ring_plan, member_is_not_missed_if_its_replacement_is_aborted, .init = setup, .fini = teardown)
 {
     kvi_ring *made = NULL;
 
@@ -375,7 +375,7 @@ Test(ring_plan, who_was_not_replaced_after_all_is_not_missed, .init = setup, .fi
 }
 
 /* Otherwise the only member that can vote might be the one that is away. */
-Test(ring_plan, who_is_missed_does_not_count_as_left, .init = setup, .fini = teardown)
+Test(ring_plan, missed_member_does_not_count_as_remaining, .init = setup, .fini = teardown)
 {
     kvi_ring *made = NULL;
 
@@ -387,7 +387,7 @@ Test(ring_plan, who_is_missed_does_not_count_as_left, .init = setup, .fini = tea
     cr_assert_eq(kvi_ring_mark_lost(ring, id_of(3), &made), KV_EINVAL, "none would be left");
 }
 
-Test(ring_plan, who_is_missed_can_be_declared_lost, .init = setup, .fini = teardown)
+Test(ring_plan, missed_member_can_be_declared_lost, .init = setup, .fini = teardown)
 {
     kvi_ring *made = NULL;
 

@@ -13,7 +13,7 @@ static void setup(void)
     kvi_mem_init(&mem, &a.host);
 }
 
-Test(sim_alloc, knows_what_is_outstanding, .init = setup)
+Test(sim_alloc, counts_outstanding_blocks, .init = setup)
 {
     void *p = kvi_mem_alloc(&mem, 10), *q = kvi_mem_alloc(&mem, 20);
 
@@ -72,7 +72,7 @@ Test(sim_alloc, the_call_that_is_named_fails_once, .init = setup)
     cr_assert_eq(a.blocks, 0);
 }
 
-Test(sim_alloc, or_all_from_it_on, .init = setup)
+Test(sim_alloc, all_calls_from_the_named_one_fail, .init = setup)
 {
     void *p;
 
@@ -87,7 +87,7 @@ Test(sim_alloc, or_all_from_it_on, .init = setup)
     kvi_mem_free(&mem, p);
 }
 
-Test(sim_alloc, a_size_that_cannot_be_is_refused, .init = setup)
+Test(sim_alloc, impossible_size_is_refused, .init = setup)
 {
     cr_assert_null(kvi_mem_alloc(&mem, SIZE_MAX));
     cr_assert_eq(a.blocks, 0);

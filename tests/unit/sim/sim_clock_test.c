@@ -6,7 +6,7 @@
 
 #include "sim/sim_clock.h"
 
-Test(sim_clock, time_passes_only_when_told)
+Test(sim_clock, time_passes_only_when_advanced)
 {
     kvi_sim_clock c;
 

@@ -216,7 +216,7 @@ Test(sim_cluster, a_call_that_waits_ends_by_time_though_nothing_comes)
     end(&s);
 }
 
-Test(sim_cluster, one_way_of_a_cut_is_enough_to_be_left_out)
+Test(sim_cluster, one_way_partition_excludes_a_node)
 {
     scene s;
 
@@ -233,7 +233,7 @@ Test(sim_cluster, one_way_of_a_cut_is_enough_to_be_left_out)
 
 /* --- machines ----------------------------------------------------------------------------- */
 
-Test(sim_cluster, what_was_acknowledged_survives_any_crash_of_all)
+Test(sim_cluster, acknowledged_writes_survive_any_crash_of_all_nodes)
 {
     scene s;
 
@@ -256,7 +256,7 @@ Test(sim_cluster, what_was_acknowledged_survives_any_crash_of_all)
     end(&s);
 }
 
-Test(sim_cluster, a_crash_takes_no_time_and_ends_what_was_under_way)
+Test(sim_cluster, crash_takes_no_time_and_ends_requests_in_flight)
 {
     uint64_t before;
     scene s;
@@ -390,7 +390,7 @@ Test(sim_cluster, wall_clocks_jump_and_all_clocks_drift)
     end(&s);
 }
 
-Test(sim_cluster, disks_fail_as_often_as_they_are_told)
+Test(sim_cluster, disks_fail_at_the_configured_rate)
 {
     scene s;
 
@@ -531,7 +531,7 @@ Test(sim_cluster, a_value_that_is_read_from_the_disk)
     end(&s);
 }
 
-Test(sim_cluster, what_is_the_simulators_is_not_the_options)
+Test(sim_cluster, options_that_the_simulator_sets_are_ignored)
 {
     kv_options o = KV_OPTIONS_INIT;
     kv_transport t = KV_TRANSPORT_INIT;

@@ -276,7 +276,7 @@ Test(sim_crash, the_same_seed_leaves_the_same_disk)
     }
 }
 
-Test(sim_crash, keep_is_what_is_read_and_a_copy_is_wholly_durable)
+Test(sim_crash, keep_preserves_readable_bytes_and_a_copy_is_durable)
 {
     for (uint64_t seed = 1; seed <= 20; seed++) {
         kvi_sim_fs *fs = busy_disk(seed);
@@ -349,7 +349,7 @@ static int use_disk(kvi_sim_fs *fs)
 }
 
 /* The simulator returns an error if its own memory runs out, and leaks nothing. */
-Test(sim_crash, a_disk_without_memory_says_so)
+Test(sim_crash, disk_reports_lack_of_memory)
 {
     kvi_sim_alloc alloc;
     kvi_mem mem;
@@ -394,7 +394,7 @@ static void take_copy(void *user, kvi_sim_fs *fs, uint64_t n)
     w->copies[w->next++] = crash(fs, KVI_SIM_KEEP, 1);
 }
 
-Test(sim_crash, the_hook_is_told_before_each_mutation)
+Test(sim_crash, hook_is_called_before_each_mutation)
 {
     kvi_sim_fs *fs = disk_new(1);
     struct watch w = {.next = 0};

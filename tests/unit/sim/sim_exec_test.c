@@ -47,7 +47,7 @@ static void submit(struct run *r, int i)
     r->exec.base.ops->submit(&r->exec.base, &r->steps[i].job);
 }
 
-Test(sim_exec, a_job_waits_until_somebody_helps)
+Test(sim_exec, job_waits_until_a_caller_helps)
 {
     struct run r;
 
@@ -130,7 +130,7 @@ Test(sim_exec, a_submit_can_be_made_to_run_a_job)
     cr_assert_eq(kvi_sim_exec_run_all(&r.exec, 10), 1);
 }
 
-Test(sim_exec, stop_drops_what_waits)
+Test(sim_exec, stop_drops_queued_jobs)
 {
     struct run r;
 

@@ -187,7 +187,7 @@ Test(sim_faults, calls_that_fail_otherwise_do_nothing)
     end(fs, d, f);
 }
 
-Test(sim_faults, what_a_failed_sync_did_not_write_is_lost_for_good)
+Test(sim_faults, bytes_of_a_failed_sync_are_lost_for_good)
 {
     size_t lost_sectors = 0, kept_sectors = 0;
 
@@ -347,7 +347,7 @@ Test(sim_faults, a_change_of_a_name_that_fails_may_take_effect)
 
 /* --- the disk's own faults ------------------------------------------------------------------ */
 
-Test(sim_faults, a_full_disk_takes_what_fits)
+Test(sim_faults, full_disk_takes_the_bytes_that_fit)
 {
     kvi_sim_fs *fs = disk_new(1);
     kvi_os_dir *d = dir_open(fs);

@@ -171,7 +171,7 @@ Test(sim_fs, nothing_is_locked_after_a_crash)
     kvi_sim_fs_free(fs);
 }
 
-Test(sim_fs, open_count_counts_what_must_be_closed)
+Test(sim_fs, open_count_counts_open_handles)
 {
     kvi_sim_fs *fs = disk_new(1);
     kvi_os_dir *d = dir_open(fs);
@@ -212,7 +212,7 @@ Test(sim_fs, surgery_changes_written_and_durable_state_at_once)
     kvi_sim_fs_free(fs);
 }
 
-Test(sim_fs, truncation_leaves_zeros_behind_the_new_end)
+Test(sim_fs, truncation_leaves_zeros_past_the_new_end)
 {
     kvi_sim_fs *fs = disk_new(1);
     char text[16];
@@ -225,7 +225,7 @@ Test(sim_fs, truncation_leaves_zeros_behind_the_new_end)
     kvi_sim_fs_free(fs);
 }
 
-Test(sim_fs, a_patch_spares_what_was_not_synced)
+Test(sim_fs, patch_spares_unsynced_writes)
 {
     kvi_sim_fs *fs = disk_new(1), *copy;
     kvi_os_dir *d = dir_open(fs);

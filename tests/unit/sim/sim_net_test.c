@@ -214,7 +214,7 @@ Test(sim_net, a_narrow_path_loses_large_messages_alone)
     end(&s);
 }
 
-Test(sim_net, loses_as_many_as_it_is_told)
+Test(sim_net, loses_messages_at_the_configured_rate)
 {
     scene s;
 
@@ -258,7 +258,7 @@ Test(sim_net, doubles_and_reorders)
     end(&s);
 }
 
-Test(sim_net, a_cut_is_one_way_and_holds_what_is_under_way)
+Test(sim_net, partition_is_one_way_and_holds_messages_in_flight)
 {
     scene s;
 
@@ -280,7 +280,7 @@ Test(sim_net, a_cut_is_one_way_and_holds_what_is_under_way)
     end(&s);
 }
 
-Test(sim_net, what_was_under_way_to_one_who_stopped_never_arrives)
+Test(sim_net, messages_in_flight_to_a_stopped_endpoint_never_arrive)
 {
     scene s;
 
@@ -303,7 +303,7 @@ Test(sim_net, what_was_under_way_to_one_who_stopped_never_arrives)
     end(&s);
 }
 
-Test(sim_net, what_was_refused_waits_for_resume_in_order)
+Test(sim_net, refused_messages_wait_for_resume_in_order)
 {
     scene s;
 
@@ -342,7 +342,7 @@ Test(sim_net, a_step_that_waits_lets_the_world_go_on)
     end(&s);
 }
 
-Test(sim_net, one_who_is_paused_gets_nothing_until_it_goes_on)
+Test(sim_net, paused_endpoint_gets_nothing_until_it_resumes)
 {
     scene s;
 

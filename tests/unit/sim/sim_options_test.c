@@ -4,7 +4,7 @@
 
 #include "support/check.h"
 
-Test(sim_options, refuses_options_that_make_no_sense)
+Test(sim_options, refuses_invalid_options)
 {
     kv_sim_options o = KV_SIM_OPTIONS_INIT;
     kv_sim *sim;
@@ -30,7 +30,7 @@ Test(sim_options, refuses_options_that_make_no_sense)
     kv_sim_free(NULL);
 }
 
-Test(sim_options, refuses_a_network_that_makes_no_sense)
+Test(sim_options, refuses_an_invalid_network)
 {
     const kv_sim_network good = KV_SIM_NETWORK_INIT;
     kv_sim_network n = good;
@@ -83,7 +83,7 @@ Test(sim_options, refuses_machines_that_are_not_there)
     kv_sim_free(sim);
 }
 
-Test(sim_options, refuses_addresses_that_cannot_be)
+Test(sim_options, refuses_invalid_addresses)
 {
     kv_sim_options o = KV_SIM_OPTIONS_INIT;
     kv_sim *sim;

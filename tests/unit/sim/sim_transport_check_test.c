@@ -108,7 +108,7 @@ static void must_fail(enum kvt_fault fault, const char *clause)
 
 /* --- correct transports ----------------------------------------------------------------------- */
 
-Test(sim_transport_check, passes_what_wraps)
+Test(sim_transport_check, passes_a_wrapping_transport)
 {
     must_pass(KVT_NO_FAULT, 0);
 }
@@ -175,7 +175,7 @@ Test(sim_transport_check, finds_out_addresses)
     must_fail(KVT_LOSES_REROUTED, "reroute");
 }
 
-Test(sim_transport_check, finds_out_what_a_flush_loses)
+Test(sim_transport_check, finds_out_messages_lost_by_a_flush)
 {
     must_fail(KVT_KEEPS_LAST, "flush");
     must_fail(KVT_LOSES_URGENT, "flush");
@@ -216,7 +216,7 @@ Test(sim_transport_check, finds_out_descriptors_that_fall_silent)
     must_fail(KVT_SILENT_OUTPUT, "pollfd and backlog");
 }
 
-Test(sim_transport_check, finds_out_what_becomes_of_the_refused)
+Test(sim_transport_check, finds_out_mishandled_refusals)
 {
     must_fail(KVT_LOSES_REFUSED, "busy and resume");
     must_fail(KVT_ASKS_AGAIN, "busy and resume");
@@ -270,7 +270,7 @@ static void release_nothing(void *user, unsigned index, kv_transport *transport)
     cr_assert_lt(index, *(unsigned *)user, "only what was made");
 }
 
-Test(sim_transport_check, answers_what_make_answers)
+Test(sim_transport_check, returns_the_error_of_make)
 {
     kv_transport_check_config config = configure(NULL);
     unsigned which = 2;

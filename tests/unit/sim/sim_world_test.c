@@ -78,7 +78,7 @@ Test(sim_world, runs_in_the_order_of_time_and_then_of_scheduling)
     kvi_sim_world_deinit(&s.w);
 }
 
-Test(sim_world, what_is_queued_moves_only_to_an_earlier_time)
+Test(sim_world, queued_event_moves_only_to_an_earlier_time)
 {
     scene s;
 
@@ -96,7 +96,7 @@ Test(sim_world, what_is_queued_moves_only_to_an_earlier_time)
     kvi_sim_world_deinit(&s.w);
 }
 
-Test(sim_world, what_is_over_happens_now)
+Test(sim_world, event_in_the_past_runs_now)
 {
     scene s;
 
@@ -111,7 +111,7 @@ Test(sim_world, what_is_over_happens_now)
     kvi_sim_world_deinit(&s.w);
 }
 
-Test(sim_world, cancels_what_is_queued_and_what_is_not)
+Test(sim_world, cancels_queued_and_unqueued_events)
 {
     scene s;
 
@@ -154,7 +154,7 @@ static bool stop(void *user)
     return s->count >= s->stop_at;
 }
 
-Test(sim_world, stops_when_it_is_told_to)
+Test(sim_world, stops_on_request)
 {
     scene s;
 
@@ -174,7 +174,7 @@ Test(sim_world, stops_when_it_is_told_to)
     kvi_sim_world_deinit(&s.w);
 }
 
-Test(sim_world, the_trace_tells_what_when_and_by_which_seed)
+Test(sim_world, trace_depends_on_events_times_and_seed)
 {
     scene a, b, c;
 

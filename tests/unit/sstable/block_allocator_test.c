@@ -73,7 +73,7 @@ static void churn(uint64_t seed, size_t steps)
             give(&all[i]);
 }
 
-Test(sst_arena, keeps_apart_what_is_taken, .init = setup, .fini = teardown,
+Test(sst_arena, allocated_blocks_do_not_overlap, .init = setup, .fini = teardown,
      .description = "one thread")
 {
     for (uint64_t seed = 1; seed <= 5; seed++)
@@ -98,8 +98,7 @@ Test(sst_arena, serves_threads_side_by_side, .init = setup, .fini = teardown)
 
 /* A full cache evicts the oldest block for each new one of about the same size. The allocator must
  * reuse that memory; the distinct addresses show how much it has used in total. */
-Test(sst_arena, uses_again_what_was_given_back, .init = setup, .fini = teardown,
-     .description = "one thread")
+Test(sst_arena, reuses_freed_blocks, .init = setup, .fini = teardown, .description = "one thread")
 {
     enum { LIVE = 500, ALL = 50 * LIVE };
     static taken ring[LIVE];
@@ -128,7 +127,7 @@ Test(sst_arena, uses_again_what_was_given_back, .init = setup, .fini = teardown,
 }
 
 /* Adjacent free blocks are merged, so that memory of many small blocks can hold large ones. */
-Test(sst_arena, joins_what_lies_side_by_side, .init = setup, .fini = teardown)
+Test(sst_arena, joins_adjacent_free_blocks, .init = setup, .fini = teardown)
 {
     static taken small[60], large[3];
 

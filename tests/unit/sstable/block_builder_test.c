@@ -69,7 +69,7 @@ Test(block_builder, without_entries_has_a_head_alone, .init = setup, .fini = tea
     finishes_as(expected, sizeof expected);
 }
 
-Test(block_builder, starts_afresh_after_reset, .init = setup, .fini = teardown)
+Test(block_builder, is_empty_after_reset, .init = setup, .fini = teardown)
 {
     uint8_t first[64];
     kvi_slice raw;
@@ -84,7 +84,7 @@ Test(block_builder, starts_afresh_after_reset, .init = setup, .fini = teardown)
     finishes_as(first, raw.len);
 }
 
-Test(block_builder, refuses_what_passes_the_limit, .init = setup, .fini = teardown)
+Test(block_builder, refuses_an_entry_over_the_limit, .init = setup, .fini = teardown)
 {
     size_t len = KVI_SST_BLOCK_MAX / 2;
     char *value = calloc(1, len);

@@ -82,7 +82,7 @@ static size_t used(void)
     return atomic_load(&s.budget.used);
 }
 
-Test(cache, gives_what_was_put, .init = setup, .fini = teardown)
+Test(cache, returns_inserted_blocks, .init = setup, .fini = teardown)
 {
     kvi_sst_block *b = read_block(), *other = read_block(), *got;
     uint64_t hits, misses;
@@ -145,7 +145,7 @@ Test(cache, never_passes_the_limit, .init = setup, .fini = teardown)
 }
 
 /* With the 65th block of a shard its hash tables grow, here by more than the budget has left. */
-Test(cache, never_passes_the_limit_where_it_grows, .init = setup, .fini = teardown)
+Test(cache, never_passes_the_limit_while_it_grows, .init = setup, .fini = teardown)
 {
     size_t empty = used(), blocks = 0;
 
@@ -160,7 +160,7 @@ Test(cache, never_passes_the_limit_where_it_grows, .init = setup, .fini = teardo
     cr_assert(used() <= s.budget.limit, "%zu of %zu", used(), s.budget.limit);
 }
 
-Test(cache, gives_back_what_others_reserve, .init = setup, .fini = teardown)
+Test(cache, releases_memory_that_others_reserve, .init = setup, .fini = teardown)
 {
     size_t half = s.budget.limit / 2;
 
@@ -176,7 +176,7 @@ Test(cache, gives_back_what_others_reserve, .init = setup, .fini = teardown)
 }
 
 /* While memtables come and go, the cache does not take the memory that they need again. */
-Test(cache, leaves_room_for_who_comes_again, .init = setup, .fini = teardown)
+Test(cache, leaves_memory_for_the_next_memtable, .init = setup, .fini = teardown)
 {
     size_t half = s.budget.limit / 2, blocks = s.budget.limit / BLOCK_LEN;
 
@@ -217,7 +217,7 @@ Test(cache, reclaims_all_that_is_not_pinned, .init = setup, .fini = teardown)
     cr_assert_eq(used(), empty);
 }
 
-Test(cache, declines_where_nothing_can_go, .init = setup, .fini = teardown)
+Test(cache, declines_if_nothing_can_be_evicted, .init = setup, .fini = teardown)
 {
     kvi_sst_block *b;
     size_t empty = used();
@@ -253,7 +253,7 @@ Test(cache, drops_one_file_and_leaves_pinned_blocks_alive, .init = setup, .fini 
 
 /* --- slots -------------------------------------------------------------------------------- */
 
-Test(cache, slots_lead_to_what_is_cached_and_no_longer, .init = setup, .fini = teardown)
+Test(cache, slots_lead_to_blocks_only_while_they_are_cached, .init = setup, .fini = teardown)
 {
     kvi_sst_slot slot = {NULL}, second = {NULL};
     kvi_sst_block *b = read_block(), *other;
@@ -279,7 +279,7 @@ Test(cache, slots_lead_to_what_is_cached_and_no_longer, .init = setup, .fini = t
     cr_assert_null(kvi_sst_cache_peek(&slot));
 }
 
-Test(cache, what_is_peeked_at_stays_until_the_epoch_is_left, .init = setup, .fini = teardown)
+Test(cache, peeked_block_stays_until_the_epoch_is_left, .init = setup, .fini = teardown)
 {
     size_t empty = kvt_failmem_live(&s.failmem), nothing = used();
     kvi_sst_slot slot = {NULL};
@@ -304,7 +304,7 @@ Test(cache, what_is_peeked_at_stays_until_the_epoch_is_left, .init = setup, .fin
  * counts that memory. */
 /* A reader that sleeps inside of an epoch delays the release of all evicted blocks. Their number
  * must stay limited. */
-Test(cache, lets_none_in_for_who_cannot_leave, .init = setup, .fini = teardown)
+Test(cache, admits_no_block_while_evicted_ones_cannot_be_freed, .init = setup, .fini = teardown)
 {
     kvi_epoch_guard sleeper = kvi_epoch_enter(s.ctx.epoch);
     size_t room = s.budget.limit / BLOCK_LEN;
@@ -319,7 +319,7 @@ Test(cache, lets_none_in_for_who_cannot_leave, .init = setup, .fini = teardown)
     cr_assert(has(2, 1), "nobody comes in any more");
 }
 
-Test(cache, charges_what_is_pinned_on_its_way_out, .init = setup, .fini = teardown)
+Test(cache, charges_evicted_blocks_while_they_are_pinned, .init = setup, .fini = teardown)
 {
     kvi_sst_slot slot = {NULL};
     size_t nothing = used();
@@ -341,7 +341,7 @@ Test(cache, charges_what_is_pinned_on_its_way_out, .init = setup, .fini = teardo
 }
 
 /* Blocks that are read only once do not displace others in a full cache. */
-Test(cache, lets_nobody_go_for_who_comes_once, .init = setup, .fini = teardown)
+Test(cache, block_read_once_evicts_no_other, .init = setup, .fini = teardown)
 {
     size_t fits = s.budget.limit / (BLOCK_LEN + sizeof(kvi_sst_block)), kept = 0, missing = 0;
 
@@ -417,7 +417,7 @@ Test(cache, comes_with_all_its_memory_or_not_at_all, .init = setup, .fini = tear
     cr_assert(n > KVI_SST_CACHE_SHARDS);
 }
 
-Test(cache, works_on_where_it_cannot_grow, .init = setup, .fini = teardown)
+Test(cache, keeps_working_if_it_cannot_grow, .init = setup, .fini = teardown)
 {
     kvi_sst_block *b[200];
 

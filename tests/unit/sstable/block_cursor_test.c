@@ -182,7 +182,7 @@ Test(block_cursor, takes_keys_of_64_kib_and_values_of_1_mib, .init = setup, .fin
         check_place(raw, model.entries[i].key, model.entries[i].tag);
 }
 
-Test(block_cursor, over_nothing_stands_nowhere, .init = setup, .fini = teardown)
+Test(block_cursor, is_invalid_over_an_empty_block, .init = setup, .fini = teardown)
 {
     for (int i = 0; i < 2; i++) {
         kvi_slice raw = i == 0 ? kvi_slice_of(NULL, 0) : build();
@@ -227,7 +227,7 @@ static void survives(kvi_slice raw)
     cr_assert(steps <= 2 * raw.len);
 }
 
-Test(block_cursor, survives_each_flipped_bit_and_each_cut, .init = setup, .fini = teardown)
+Test(block_cursor, survives_each_flipped_bit_and_each_truncation, .init = setup, .fini = teardown)
 {
     kvi_slice raw;
     uint8_t *copy;

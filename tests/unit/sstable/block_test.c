@@ -141,7 +141,7 @@ Test(block, writes_the_format, .init = setup, .fini = teardown)
     cr_assert(seed == kvi_sst_block_seed(s.ctx.store_seed, FILE_NO, LEAD, KVI_SST_META));
 }
 
-Test(block, is_corrupt_where_any_bit_is_wrong, .init = setup, .fini = teardown)
+Test(block, is_corrupt_if_any_bit_is_wrong, .init = setup, .fini = teardown)
 {
     for (int level = -1; level <= 1; level += 2) {
         kvi_sst_handle at = store(kvi_slice_of(letters(300, 4), 300), KVI_SST_DATA, level);
@@ -225,7 +225,7 @@ Test(block, believes_no_trailer, .init = setup, .fini = teardown)
     }
 }
 
-Test(block, passes_on_what_the_disk_says, .init = setup, .fini = teardown)
+Test(block, returns_disk_errors, .init = setup, .fini = teardown)
 {
     kvi_sst_handle at = store(kvi_slice_of("payload", 7), KVI_SST_DATA, 1);
     kvi_sst_block *b;

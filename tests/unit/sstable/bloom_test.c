@@ -97,7 +97,7 @@ Test(bloom, bits_stay_where_they_are, .init = setup, .fini = teardown)
     }
 }
 
-Test(bloom, refuses_what_is_no_filter, .init = setup, .fini = teardown)
+Test(bloom, refuses_a_malformed_filter, .init = setup, .fini = teardown)
 {
     kvi_sst_bloom b = build(100);
     size_t tail = filter.len - TAIL;
@@ -121,7 +121,7 @@ Test(bloom, refuses_what_is_no_filter, .init = setup, .fini = teardown)
     cr_assert_eq(kvi_sst_bloom_open(kvi_buf_slice(&filter), &b), KV_ECORRUPT);
 }
 
-Test(bloom, says_when_memory_is_out, .init = setup, .fini = teardown)
+Test(bloom, reports_lack_of_memory, .init = setup, .fini = teardown)
 {
     uint64_t hash = 1;
 

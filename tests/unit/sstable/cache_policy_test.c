@@ -64,7 +64,7 @@ Test(cache_policy, lets_newcomers_go_in_order, .init = setup, .fini = teardown)
     cr_assert_eq(policy.count, 0);
 }
 
-Test(cache_policy, moves_what_was_asked_twice_to_main, .init = setup, .fini = teardown)
+Test(cache_policy, moves_entries_read_twice_to_main, .init = setup, .fini = teardown)
 {
     for (unsigned i = 0; i < 10; i++)
         admit(i);
@@ -106,7 +106,7 @@ Test(cache_policy, forgets_old_ghosts, .init = setup, .fini = teardown)
     cr_assert(!blocks[0].node.in_main);
 }
 
-Test(cache_policy, goes_round_main_by_what_was_asked, .init = setup, .fini = teardown)
+Test(cache_policy, scans_main_by_access_frequency, .init = setup, .fini = teardown)
 {
     for (unsigned i = 0; i < 4; i++) {
         admit(i);
@@ -139,7 +139,7 @@ Test(cache_policy, takes_from_main_while_small_is_small, .init = setup, .fini = 
     cr_assert(blocks[29].node.in_main);
 }
 
-Test(cache_policy, passes_over_what_readers_hold, .init = setup, .fini = teardown)
+Test(cache_policy, skips_pinned_entries, .init = setup, .fini = teardown)
 {
     for (unsigned i = 0; i < 4; i++)
         admit(i);
@@ -153,7 +153,7 @@ Test(cache_policy, passes_over_what_readers_hold, .init = setup, .fini = teardow
     cr_assert_eq(victim(), 0);
 }
 
-Test(cache_policy, welcomes_who_comes_back, .init = setup, .fini = teardown)
+Test(cache_policy, admits_an_entry_that_is_read_again, .init = setup, .fini = teardown)
 {
     uint64_t hash = kvi_sst_policy_hash(0, 20);
 

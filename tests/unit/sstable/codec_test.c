@@ -55,7 +55,7 @@ static bool round_trip(const uint8_t *raw, size_t len, int level, kvi_buf *packe
     return true;
 }
 
-Test(codec, gives_back_what_it_took, .init = setup, .fini = teardown)
+Test(codec, data_round_trips, .init = setup, .fini = teardown)
 {
     static const int levels[] = {1, 3, 9, 19};
     static uint8_t raw[RAW_MAX];
@@ -73,7 +73,7 @@ Test(codec, gives_back_what_it_took, .init = setup, .fini = teardown)
 }
 
 /* Zeros have the highest compression ratio. */
-Test(codec, what_comes_out_is_within_the_bound, .init = setup, .fini = teardown,
+Test(codec, output_is_within_the_bound, .init = setup, .fini = teardown,
      .description = "one thread")
 {
     size_t max = (size_t)16 << 20;
@@ -94,7 +94,7 @@ Test(codec, what_comes_out_is_within_the_bound, .init = setup, .fini = teardown,
     free(zeros);
 }
 
-Test(codec, says_what_does_not_shrink, .init = setup, .fini = teardown)
+Test(codec, reports_incompressible_data, .init = setup, .fini = teardown)
 {
     static uint8_t raw[RAW_MAX];
     kvi_buf packed;

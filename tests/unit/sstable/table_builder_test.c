@@ -30,7 +30,7 @@ static void teardown(void)
     kvt_sst_deinit(&s);
 }
 
-Test(builder, reports_what_it_wrote, .init = setup, .fini = teardown)
+Test(builder, reports_the_table_that_it_wrote, .init = setup, .fini = teardown)
 {
     static const kvt_shape shape = {300, 20, 3, 50, 3};
     kvi_sst_built built;
@@ -58,7 +58,7 @@ Test(builder, reports_what_it_wrote, .init = setup, .fini = teardown)
     cr_assert(kvi_slice_eq(built.largest, model.entries[model.count - 1].key));
 }
 
-Test(builder, compresses_what_shrinks, .init = setup, .fini = teardown)
+Test(builder, compresses_blocks_that_shrink, .init = setup, .fini = teardown)
 {
     kvi_sst_built small, large;
 

@@ -255,7 +255,7 @@ Test(table_cursor, through_the_cache_reads_ahead_in_a_row, .init = setup, .fini 
 }
 
 /* If other work uses much memory, or a block is large by itself, a cursor does not read ahead. */
-Test(table_cursor, reads_ahead_only_where_there_is_memory, .init = setup, .fini = teardown)
+Test(table_cursor, reads_ahead_only_if_there_is_memory, .init = setup, .fini = teardown)
 {
     size_t work = s.budget.limit / 32, reads;
 
@@ -276,7 +276,7 @@ Test(table_cursor, reads_ahead_only_where_there_is_memory, .init = setup, .fini 
 }
 
 /* An error in the blocks that are read ahead does not matter until the cursor reaches them. */
-Test(table_cursor, what_is_read_ahead_may_be_missing, .init = setup, .fini = teardown)
+Test(table_cursor, readahead_error_matters_only_when_reached, .init = setup, .fini = teardown)
 {
     size_t n = 0, whole = file.len;
     int err;
@@ -325,7 +325,7 @@ static void rest_and_damage(uint64_t offset, bool forward)
     file.data[offset] ^= 1;
 }
 
-Test(table_cursor, wakes_beside_what_was_damaged_since, .init = setup, .fini = teardown)
+Test(table_cursor, wakes_beside_a_block_damaged_meanwhile, .init = setup, .fini = teardown)
 {
     size_t len = s.budget.limit / 100;
 
@@ -426,7 +426,7 @@ Test(table_cursor, survives_each_failed_allocation_past_the_cache, .init = setup
     check_failed_allocations(KVI_SST_BYPASS_CACHE);
 }
 
-Test(table_cursor, passes_on_what_the_disk_says, .init = setup, .fini = teardown)
+Test(table_cursor, returns_disk_errors, .init = setup, .fini = teardown)
 {
     for (int i = 0; i < 2; i++) {
         kvt_model_counted(&model, 100, 60);

@@ -82,7 +82,7 @@ Test(table_damage, notices_each_wrong_byte_of_a_compressed_one, .init = setup, .
     check_each_byte(1);
 }
 
-Test(table_damage, notices_each_cut, .init = setup, .fini = teardown)
+Test(table_damage, notices_each_truncation, .init = setup, .fini = teardown)
 {
     size_t whole;
 

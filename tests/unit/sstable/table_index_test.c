@@ -78,7 +78,7 @@ static void compare_with_model(const kvt_shape *shape)
     kvt_model_deinit(&asked);
 }
 
-Test(table_index, finds_what_a_search_finds, .init = setup, .fini = teardown)
+Test(table_index, agrees_with_a_linear_search, .init = setup, .fini = teardown)
 {
     static const kvt_shape shapes[] = {
         {200, 4, 1, 0, 26}, {200, 30, 1, 0, 1}, {200, 12, 3, 0, 2},
@@ -90,7 +90,7 @@ Test(table_index, finds_what_a_search_finds, .init = setup, .fini = teardown)
             compare_with_model(&shapes[i]);
 }
 
-Test(table_index, begins_behind_what_all_keys_have_in_common, .init = setup, .fini = teardown)
+Test(table_index, skips_the_common_prefix_of_all_keys, .init = setup, .fini = teardown)
 {
     add(kvi_slice_of("common/a", 8), 0, 0, 100);
     add(kvi_slice_of("common/c", 8), 0, 100, 100);
@@ -103,7 +103,7 @@ Test(table_index, begins_behind_what_all_keys_have_in_common, .init = setup, .fi
     kvi_sst_index_deinit(&idx, &s.ctx);
 }
 
-Test(table_index, refuses_what_is_none, .init = setup, .fini = teardown)
+Test(table_index, refuses_a_malformed_index, .init = setup, .fini = teardown)
 {
     static const struct {
         const char *first, *second;

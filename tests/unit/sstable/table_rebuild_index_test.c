@@ -114,7 +114,7 @@ FIND_TEST(a_wrong_byte_costs_its_block_at_most)
     check_each_byte(KV_COMPRESS_NONE);
 }
 
-FIND_TEST(a_wrong_byte_of_a_compressed_one_does_too)
+FIND_TEST(wrong_byte_of_a_compressed_table_costs_its_block_at_most)
 {
     check_each_byte(1);
 }
@@ -141,17 +141,17 @@ static void check_each_byte_without_index(int compression)
     }
 }
 
-FIND_TEST(without_an_index_that_is_so_too)
+FIND_TEST(wrong_byte_costs_one_block_without_an_index)
 {
     check_each_byte_without_index(KV_COMPRESS_NONE);
 }
 
-FIND_TEST(without_an_index_of_compressed_blocks_too)
+FIND_TEST(wrong_byte_costs_one_compressed_block_without_an_index)
 {
     check_each_byte_without_index(1);
 }
 
-FIND_TEST(a_cut_costs_what_is_behind_it)
+FIND_TEST(truncation_costs_only_the_blocks_after_it)
 {
     size_t before = KEYS, whole;
 
@@ -238,7 +238,7 @@ FIND_TEST(of_a_foreign_file_nothing_is_found)
 }
 
 /* Values that look like block trailers everywhere cost time, but only a limited amount. */
-FIND_TEST(what_looks_like_blocks_is_none)
+FIND_TEST(values_that_resemble_blocks_are_not_taken_for_blocks)
 {
     static const uint8_t trailer[8] = {KVI_SST_ZSTD, KVI_SST_DATA, 0, 0, 0, 0, 1, 0};
 

@@ -73,7 +73,7 @@ SALVAGE_TEST(all_of_a_good_table_is_whole)
     kvi_sst_table_salvage_close(&left);
 }
 
-SALVAGE_TEST(damage_is_told_block_by_block)
+SALVAGE_TEST(damage_is_reported_block_by_block)
 {
     cr_assert_eq(open_salvage(), KV_OK);
     damage(0);
@@ -195,7 +195,7 @@ static uint32_t ask_absent(void)
     return lost;
 }
 
-SALVAGE_TEST(what_is_lost_is_neither_there_nor_absent)
+SALVAGE_TEST(lost_key_is_neither_present_nor_absent)
 {
     uint64_t entries;
 

@@ -77,7 +77,7 @@ Test(table, takes_keys_of_64_kib_and_values_of_1_mib, .init = setup, .fini = tea
     check_model();
 }
 
-Test(table, says_what_it_holds, .init = setup, .fini = teardown)
+Test(table, reports_its_properties, .init = setup, .fini = teardown)
 {
     static const kvt_shape shape = {300, 20, 3, 50, 3};
     kvi_sst_builder_options o = {KVT_ONE_FILE_NO, 4096, 1};

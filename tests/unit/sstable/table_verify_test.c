@@ -96,7 +96,7 @@ static void make_expiries(void)
             one.model.entries[i].value = kvi_slice_of(expiry, sizeof expiry);
 }
 
-Test(table_verify, finds_nothing_in_what_was_written, .init = setup, .fini = teardown)
+Test(table_verify, finds_no_problem_in_an_intact_table, .init = setup, .fini = teardown)
 {
     static const kvt_shape shapes[] = {{1, 5, 1, 40, 26},
                                        {300, 12, 1, 60, 3},
@@ -148,7 +148,7 @@ Test(table_verify, finds_each_wrong_byte_of_a_compressed_one_once, .init = setup
     check_each_byte(1);
 }
 
-Test(table_verify, goes_on_behind_damage, .init = setup, .fini = teardown)
+Test(table_verify, continues_after_damage, .init = setup, .fini = teardown)
 {
     uint64_t blocks, entries;
 
@@ -290,7 +290,7 @@ Test(table_verify, an_unreadable_file_is_a_problem, .init = setup, .fini = teard
     expect_good();
 }
 
-Test(table_verify, ends_where_memory_does, .init = setup, .fini = teardown)
+Test(table_verify, fails_cleanly_without_memory, .init = setup, .fini = teardown)
 {
     size_t n = 0;
     int err;

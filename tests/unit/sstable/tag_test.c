@@ -3,7 +3,7 @@
 
 #include "sstable/tag.h"
 
-Test(tag, takes_apart_what_it_put_together)
+Test(tag, tags_round_trip)
 {
     uint64_t tag = kvi_tag(KVI_SEQ_MAX, KVI_KIND_PUT_EXPIRING);
 

@@ -5,7 +5,7 @@
 #include "storage/job.h"
 #include "unit/storage/storages.h"
 
-Test(storage_storage, what_memory_can_answer_completes_at_the_next_turn)
+Test(storage_storage, read_from_memory_completes_in_the_next_iteration)
 {
     reading a, b, c;
     scene *s = begin(true);
@@ -32,7 +32,7 @@ Test(storage_storage, what_memory_can_answer_completes_at_the_next_turn)
     end(s);
 }
 
-Test(storage_storage, what_needs_the_disk_is_a_job)
+Test(storage_storage, read_from_disk_is_a_job)
 {
     char big[9000];
     reading a, b;
@@ -167,7 +167,7 @@ Test(storage_storage, several_puts_are_one_write)
     end(s);
 }
 
-Test(storage_storage, a_write_that_is_too_big_holds_up_nobody)
+Test(storage_storage, oversized_write_blocks_no_other)
 {
     static const char small[20];
     size_t len = SIZE_MAX / 8; /* refused before any of its bytes is read */
@@ -185,7 +185,7 @@ Test(storage_storage, a_write_that_is_too_big_holds_up_nobody)
     end(s);
 }
 
-Test(storage_storage, a_turn_that_the_engine_refuses_as_one_write_is_tried_one_by_one)
+Test(storage_storage, group_refused_as_one_write_is_retried_one_by_one)
 {
     static const char large[2000]; /* three of them need a larger buffer for the log */
     writing w[6];
@@ -209,7 +209,7 @@ Test(storage_storage, a_turn_that_the_engine_refuses_as_one_write_is_tried_one_b
     end(s);
 }
 
-Test(storage_storage, the_writes_of_a_turn_are_one_write_of_the_engine_each_with_its_own_sequence)
+Test(storage_storage, writes_of_an_iteration_are_one_engine_write_with_own_sequences)
 {
     kvi_store_put puts[2] = {{{"a", 1}, {"1", 1}, false}, {{"b", 1}, {"2", 1}, false}};
     writing first, pair = {.w = {.puts = puts, .count = 2, .done = write_done}}, last;

@@ -55,7 +55,7 @@ Test(storage_storage, seq_0_waits_for_nothing)
     end(s);
 }
 
-Test(storage_storage, without_a_log_a_sync_brings_what_was_written_into_tables)
+Test(storage_storage, sync_without_a_log_flushes_to_tables)
 {
     kvi_sim_fs_faults faults = {.error_ppm = {[KVI_SIM_CALL_SYNC] = 1000000}};
     syncing y, failed;
@@ -82,7 +82,7 @@ Test(storage_storage, without_a_log_a_sync_brings_what_was_written_into_tables)
     end(s);
 }
 
-Test(storage_storage, a_sync_that_failed_says_so_to_all)
+Test(storage_storage, failed_sync_is_reported_to_all_waiters)
 {
     kvi_sim_fs_faults faults = {.error_ppm = {[KVI_SIM_CALL_SYNC] = 1000000}};
     syncing y[3];

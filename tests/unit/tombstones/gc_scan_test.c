@@ -34,7 +34,7 @@ Test(tombstones_gc_scan, a_tombstone_goes_when_it_is_old_enough)
 
 /* The tombstone has the stamp of a clock that is ahead. If it was removed now, a later put would
  * get a lower stamp, and would lose against a copy of the tombstone that a crash has left. */
-Test(tombstones_gc_scan, a_tombstone_with_a_stamp_of_a_time_to_come_stays_until_then)
+Test(tombstones_gc_scan, tombstone_with_a_future_stamp_stays_until_then)
 {
     cr_assert_not(ripe(true, NOW + YEAR_MS, NOW + KVI_GC_GRACE_MS));
     cr_assert_not(ripe(true, NOW + YEAR_MS, NOW + YEAR_MS));

@@ -109,7 +109,7 @@ static void all_answer(uint8_t has)
         answer(node, KV_OK, 0, has);
 }
 
-COLLECT_TEST(what_all_agree_to_goes)
+COLLECT_TEST(tombstones_confirmed_by_all_are_removed)
 {
     char text[16];
     kvi_slice key = led_key(0, text), found;
@@ -167,7 +167,7 @@ COLLECT_TEST(large_values_that_have_expired_go_a_few_at_a_time)
         cr_assert(!kvt_stored(&t, led_key(i, text), &found));
 }
 
-COLLECT_TEST(one_who_has_something_else_holds_it_up)
+COLLECT_TEST(member_with_another_version_blocks_collection)
 {
     char a[16], b[16];
     kvi_slice key = led_key(0, a), live = led_key(1, b), found;
@@ -190,7 +190,7 @@ COLLECT_TEST(one_who_has_something_else_holds_it_up)
 }
 
 /* Like a member that was away and is still catching up. */
-COLLECT_TEST(who_has_something_else_of_many_keys_is_not_asked_all_the_time)
+COLLECT_TEST(member_that_differs_in_many_keys_is_asked_with_back_off)
 {
     const uint64_t took_ns = 20000000;
     char text[16];
@@ -208,7 +208,7 @@ COLLECT_TEST(who_has_something_else_of_many_keys_is_not_asked_all_the_time)
     cr_assert_eq(asked(2)->items.count, 1);
 }
 
-COLLECT_TEST(one_who_is_away_holds_it_up)
+COLLECT_TEST(offline_member_blocks_collection)
 {
     char text[16];
     kvi_slice key = led_key(0, text), found;
@@ -228,7 +228,7 @@ COLLECT_TEST(one_who_is_away_holds_it_up)
     cr_assert_eq(kvi_replication_gc_stats(t.r).blocked_by, 4);
 }
 
-COLLECT_TEST(a_generation_that_somebody_has_heard_of_collects_nothing)
+COLLECT_TEST(generation_already_known_to_a_member_collects_nothing)
 {
     char text[16];
     kvi_slice key = led_key(0, text), found;
@@ -332,7 +332,7 @@ static void replace_node_4(void)
     kvt_adopt(&t, next);
 }
 
-COLLECT_TEST(a_member_that_is_missed_holds_it_up_until_it_returns)
+COLLECT_TEST(missed_member_blocks_collection_until_it_returns)
 {
     char text[16];
     kvi_slice key, found;
@@ -451,7 +451,7 @@ static int ask_about(uint64_t id, uint64_t generation, bool remove, kvi_slice ke
     return a->err ? a->err : ((const uint8_t *)a->has.data)[0];
 }
 
-COLLECT_TEST(a_member_says_what_it_has)
+COLLECT_TEST(member_reports_its_versions)
 {
     char a[16], b[16], c[16];
     kvi_slice nothing = kvt_key_where(&t, true, 2, 0, a), old = kvt_key_where(&t, true, 2, 1, b);
@@ -482,7 +482,7 @@ COLLECT_TEST(a_member_says_what_it_has)
 
 /* After a crash, the member must still know the generation and the tombstones that it has agreed
  * to. */
-COLLECT_TEST(a_member_answers_when_what_it_has_seen_is_durable)
+COLLECT_TEST(member_answers_when_the_checked_objects_are_durable)
 {
     char text[16];
     kvi_slice key = kvt_key_where(&t, true, 2, 0, text);
@@ -521,7 +521,7 @@ COLLECT_TEST(a_member_that_holds_a_version_has_something_else)
 
 /* The member may have sent objects to a new member in the meantime, which does not know the
  * generation. */
-COLLECT_TEST(a_member_that_learns_of_another_while_it_looks_refuses)
+COLLECT_TEST(member_that_learns_of_another_during_its_check_refuses)
 {
     char text[16];
     kvi_slice key = kvt_key_where(&t, true, 2, 0, text);

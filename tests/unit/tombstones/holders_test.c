@@ -139,7 +139,7 @@ HOLDERS_TEST(bounded_lists_change_only_by_a_plan)
 
 /* --- other nodes ------------------------------------------------------------------------------ */
 
-HOLDERS_TEST(former_partitions_are_told_of_members_that_are_away)
+HOLDERS_TEST(former_partitions_of_offline_members_are_reported)
 {
     kvi_wire_holders told;
     kvi_holders other;

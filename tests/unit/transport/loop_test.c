@@ -35,7 +35,7 @@ static void report(void *user, const char *clause, int passed, const char *detai
                  passed, detail);
 }
 
-Test(transport_loop, keeps_the_treaty)
+Test(transport_loop, passes_the_transport_check)
 {
     kv_transport_check_config config = KV_TRANSPORT_CHECK_CONFIG_INIT;
     kv_loop *loop = NULL;
@@ -126,7 +126,7 @@ static void step(unsigned i)
     cr_assert_eq(end[i].step(end[i].self, 0), KV_OK);
 }
 
-Test(transport_loop, a_message_says_who_sent_it, .init = setup, .fini = teardown)
+Test(transport_loop, message_names_its_sender, .init = setup, .fini = teardown)
 {
     cr_assert_eq(post(0, "one", "x", 1), KV_OK);
     cr_assert_eq(at[1].count, 0, "only a step delivers");
@@ -136,7 +136,7 @@ Test(transport_loop, a_message_says_who_sent_it, .init = setup, .fini = teardown
     cr_assert_eq(at[1].identity_len, strlen("zero"));
 }
 
-Test(transport_loop, nobody_there_is_told_at_once, .init = setup, .fini = teardown)
+Test(transport_loop, unknown_address_is_reported_at_once, .init = setup, .fini = teardown)
 {
     cr_assert_eq(post(0, "three", "x", 1), KV_EUNAVAILABLE);
     cr_assert_eq(post(0, "", "x", 1), KV_EUNAVAILABLE);
@@ -196,7 +196,7 @@ Test(transport_loop, parts_are_judged, .init = setup, .fini = teardown)
     free(big);
 }
 
-Test(transport_loop, who_is_refused_waits_alone_and_in_order, .init = setup, .fini = teardown)
+Test(transport_loop, refused_sender_waits_alone_and_in_order, .init = setup, .fini = teardown)
 {
     at[1].refuse = "zero";
     cr_assert_eq(post(0, "one", "a", 1), KV_OK);
@@ -222,7 +222,8 @@ Test(transport_loop, who_is_refused_waits_alone_and_in_order, .init = setup, .fi
     cr_assert_str_eq(at[1].log, "xabcd");
 }
 
-Test(transport_loop, what_is_held_back_counts, .init = setup, .fini = teardown)
+Test(transport_loop, refused_messages_count_against_the_queue_limit, .init = setup,
+     .fini = teardown)
 {
     at[1].refuse = "zero";
     for (unsigned i = 0; i < QUEUE_MESSAGES; i++) {
@@ -239,7 +240,7 @@ Test(transport_loop, what_is_held_back_counts, .init = setup, .fini = teardown)
     cr_assert_eq(post(0, "one", "x", 1), KV_OK);
 }
 
-Test(transport_loop, stop_loses_what_waits, .init = setup, .fini = teardown)
+Test(transport_loop, stop_drops_queued_messages, .init = setup, .fini = teardown)
 {
     at[1].refuse = "zero";
     cr_assert_eq(post(0, "one", "a", 1), KV_OK);

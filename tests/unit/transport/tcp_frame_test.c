@@ -43,7 +43,7 @@ Test(transport_tcp_frame, a_hello_comes_in_pieces)
     cr_assert_str_eq(text, long_one);
 }
 
-Test(transport_tcp_frame, what_is_no_hello_is_told_at_once)
+Test(transport_tcp_frame, invalid_hello_is_reported_at_once)
 {
     uint8_t hello[KVI_TCP_HELLO_MAX];
     char text[KVI_TCP_ADDRESS_MAX + 1];

@@ -74,7 +74,7 @@ Test(transport_tcp_hostile, strangers_are_refused, .fini = kvt_ends_close)
     others_are_unharmed(e);
 }
 
-Test(transport_tcp_hostile, frames_that_cannot_be, .fini = kvt_ends_close)
+Test(transport_tcp_hostile, invalid_frames, .fini = kvt_ends_close)
 {
     struct kvt_end *e = kvt_end_open(NULL);
 
@@ -169,7 +169,7 @@ Test(transport_tcp_hostile, large_messages_in_small_pieces, .fini = kvt_ends_clo
 }
 
 /* An announced length allocates no memory before the bytes arrive. */
-Test(transport_tcp_hostile, a_length_is_only_a_promise, .fini = kvt_ends_close)
+Test(transport_tcp_hostile, announced_length_allocates_no_memory, .fini = kvt_ends_close)
 {
     struct kvt_end *e = kvt_end_open(NULL);
     uint8_t head[KVI_TCP_FRAME_HEAD + 1] = {0};
@@ -408,7 +408,7 @@ Test(transport_tcp_hostile, many_connections, .fini = kvt_ends_close)
 
 /* --- outbound connections ----------------------------------------------------------------- */
 
-Test(transport_tcp_hostile, who_answers_is_not_a_node, .fini = kvt_ends_close)
+Test(transport_tcp_hostile, peer_with_another_protocol_is_unreachable, .fini = kvt_ends_close)
 {
     struct kvt_end *e = kvt_end_open(NULL);
     char address[64];
@@ -424,7 +424,8 @@ Test(transport_tcp_hostile, who_answers_is_not_a_node, .fini = kvt_ends_close)
     (void)close(listener);
 }
 
-Test(transport_tcp_hostile, who_always_hangs_up_is_not_called_all_the_time, .fini = kvt_ends_close)
+Test(transport_tcp_hostile, peer_that_always_disconnects_is_retried_with_back_off,
+     .fini = kvt_ends_close)
 {
     struct kvt_end *e = kvt_end_open(NULL);
     char address[64];

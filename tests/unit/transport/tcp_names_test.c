@@ -205,7 +205,7 @@ Test(transport_tcp_names, all_numbers_of_a_name_have_to_be_free, .fini = forget)
     cr_assert_eq(kvt_end_start(b, address), KV_OK, "%s", kv_error_detail());
 }
 
-Test(transport_tcp_names, a_name_for_loopback_is_told, .fini = forget)
+Test(transport_tcp_names, name_for_loopback_is_logged, .fini = forget)
 {
     kvt_name_is("db1.test", "127.0.1.1");
     cr_assert_not_null(strstr(open_at("db1.test")->lines, "2 tcp-loopback-only address=db1.test:"));

@@ -349,7 +349,7 @@ Test(transport_tcp_queue, dropping_counts, .init = setup, .fini = teardown)
 }
 
 /* Many peers accept no data, and each has one or two heartbeats in its queue. */
-Test(transport_tcp_queue, what_may_wait_for_long_takes_little_memory, .init = setup,
+Test(transport_tcp_queue, frames_that_may_wait_long_take_little_memory, .init = setup,
      .fini = teardown)
 {
     static char message[100001];

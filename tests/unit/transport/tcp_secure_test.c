@@ -316,7 +316,8 @@ static void keep_sending(struct kvt_end *a, struct kvt_end *b, const char *bytes
     }
 }
 
-Test(transport_tcp_secure, much_in_both_directions_and_held_back, .fini = kvt_ends_close)
+Test(transport_tcp_secure, bulk_traffic_in_both_directions_with_back_pressure,
+     .fini = kvt_ends_close)
 {
     kv_tcp_options o = with_key(KEY);
     struct kvt_end *a = kvt_end_open(&o), *b = kvt_end_open(&o);

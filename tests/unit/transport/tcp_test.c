@@ -71,7 +71,7 @@ static void must_refuse(const char *address, int want, const char *word, const c
     kvt_ends_close();
 }
 
-Test(transport_tcp, start_says_what_is_wrong, .fini = kvt_ends_close)
+Test(transport_tcp, start_explains_its_errors, .fini = kvt_ends_close)
 {
     must_refuse("", KV_EINVAL, "not an address", "host:port");
     must_refuse("127.0.0.1:0", KV_EINVAL, "127.0.0.1:0", "1 to 65535");
@@ -96,7 +96,7 @@ Test(transport_tcp, a_port_that_is_taken, .fini = kvt_ends_close)
 
 /* --- messages ----------------------------------------------------------------------------- */
 
-Test(transport_tcp, counts_and_tells_who, .fini = kvt_ends_close)
+Test(transport_tcp, counts_messages_and_names_the_sender, .fini = kvt_ends_close)
 {
     struct kvt_end *a = kvt_end_open(NULL), *b = kvt_end_open(NULL);
     kv_tcp_statistics s;
@@ -121,7 +121,7 @@ Test(transport_tcp, counts_and_tells_who, .fini = kvt_ends_close)
     cr_assert_eq(kvt_stats_of(a).messages_sent, 1, "since kv_tcp_new()");
 }
 
-Test(transport_tcp, one_write_and_one_read_for_what_was_sent_together, .fini = kvt_ends_close)
+Test(transport_tcp, messages_sent_together_take_one_write_and_one_read, .fini = kvt_ends_close)
 {
     struct kvt_end *a = kvt_end_open(NULL), *b = kvt_end_open(NULL);
     kv_tcp_statistics before_a, before_b;
@@ -179,7 +179,7 @@ Test(transport_tcp, by_a_name_that_is_looked_up, .fini = kvt_ends_close)
 
 /* --- unreachable peers -------------------------------------------------------------------- */
 
-Test(transport_tcp, refused_is_told_at_once, .fini = kvt_ends_close)
+Test(transport_tcp, refused_connection_is_reported_at_once, .fini = kvt_ends_close)
 {
     struct kvt_end *a = kvt_end_open(NULL);
     char nobody[64];
@@ -231,7 +231,7 @@ Test(transport_tcp, stops_while_a_name_is_looked_up, .fini = kvt_ends_close)
     cr_assert_eq(kvt_end_start(a, a->address), KV_OK);
 }
 
-Test(transport_tcp, plain_text_stays_at_home, .fini = kvt_ends_close)
+Test(transport_tcp, plain_text_is_sent_only_to_loopback, .fini = kvt_ends_close)
 {
     struct kvt_end *a = kvt_end_open(NULL);
 
@@ -265,7 +265,7 @@ Test(transport_tcp, a_peer_goes_and_comes_back, .fini = kvt_ends_close)
 
 /* After a failed attempt the next one would follow an hour later. A connection from the peer shows
  * that the peer is there again. */
-Test(transport_tcp, who_connects_is_answered_at_once, .fini = kvt_ends_close)
+Test(transport_tcp, peer_that_connects_is_answered_at_once, .fini = kvt_ends_close)
 {
     struct kvt_end *a = kvt_end_new(NULL), *b = kvt_end_open(NULL);
     char address[64];
@@ -319,7 +319,7 @@ Test(transport_tcp, an_idle_connection_is_closed_without_a_failure, .fini = kvt_
 
 /* --- flow control ------------------------------------------------------------------------- */
 
-Test(transport_tcp, who_is_refused_waits_alone_and_in_order, .fini = kvt_ends_close)
+Test(transport_tcp, refused_sender_waits_alone_and_in_order, .fini = kvt_ends_close)
 {
     struct kvt_end *a = kvt_end_open(NULL), *b = kvt_end_open(NULL), *c = kvt_end_open(NULL);
 
@@ -352,7 +352,7 @@ Test(transport_tcp, who_is_refused_waits_alone_and_in_order, .fini = kvt_ends_cl
 
 /* A connection stays open while the store refuses its messages, even for longer than the time that
  * one message may take. */
-Test(transport_tcp, what_is_held_back_is_not_slow, .fini = kvt_ends_close)
+Test(transport_tcp, back_pressure_does_not_time_out_a_connection, .fini = kvt_ends_close)
 {
     struct kvt_end *a = kvt_end_open(NULL), *b = kvt_end_new(NULL);
     char *big = malloc(KVI_TCP_MESSAGE_MAX);
@@ -552,7 +552,7 @@ Test(transport_tcp, warm_it_allocates_nothing, .fini = kvt_ends_close)
     cr_assert_eq(c.alive, 0);
 }
 
-Test(transport_tcp, memory_may_end_anywhere, .fini = kvt_ends_close)
+Test(transport_tcp, survives_running_out_of_memory_anywhere, .fini = kvt_ends_close)
 {
     counter c = {0};
     kv_allocator allocator = counting(&c);

@@ -63,7 +63,7 @@ static void transfer(struct kvi_tls_session *from, struct kvi_tls_session *to, s
     free(heard);
 }
 
-Test(tls_stream, large_through_small_rooms)
+Test(tls_stream, large_message_through_small_buffers)
 {
     static const struct {
         size_t step, room;
@@ -92,7 +92,7 @@ Test(tls_stream, nothing_is_kept_but_a_small_buffer)
     kvi_tls_free(tls);
 }
 
-Test(tls_stream, what_is_not_taken_is_bounded)
+Test(tls_stream, unread_bytes_are_bounded)
 {
     struct kvi_tls *tls = tls_of_key(KEY);
     struct tls_pair p = tls_pair_ready(tls, tls);
@@ -209,7 +209,7 @@ Test(tls_stream, cut_off)
     kvi_tls_free(tls);
 }
 
-Test(tls_stream, changed_on_its_way)
+Test(tls_stream, modified_in_transit)
 {
     struct kvi_tls *tls = tls_of_key(KEY);
 

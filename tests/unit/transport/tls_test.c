@@ -424,7 +424,7 @@ Test(tls, alerts_in_words)
     kvt_authority_free(ca);
 }
 
-Test(tls, nobody_without_proof)
+Test(tls, peer_without_credentials_is_refused)
 {
     struct kvt_authority *ca = kvt_authority_new("the cluster");
     struct kvt_pem pem = kvt_certificate(ca, NULL);

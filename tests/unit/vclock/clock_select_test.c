@@ -43,7 +43,7 @@ Test(vclock_clock_select, a_majority_outvotes_the_own_clock, .init = begin)
     cr_assert_eq(wall.latest_ms, 0);
 }
 
-Test(vclock_clock_select, without_a_majority_nobody_knows, .init = begin)
+Test(vclock_clock_select, without_a_majority_the_time_is_unknown, .init = begin)
 {
     cr_assert_eq(JUDGE(0, HOUR), KVI_CLOCK_SELECT_DISPUTED);
     cr_assert(wall.earliest_ms == 0 && wall.latest_ms == HOUR);

@@ -111,7 +111,7 @@ Test(vclock_hlc, asks_for_a_bound_before_it_is_needed)
 
 /* A node that raises the bound whenever kvi_hlc_needs_bound() returns true never has to wait for a
  * new bound. In 50 seconds of wall time it raises the bound fewer than 15 times. */
-Test(vclock_hlc, who_asks_in_time_never_waits)
+Test(vclock_hlc, bound_requested_in_time_causes_no_wait)
 {
     int64_t wall_ms = NOW;
     unsigned persisted = 0;
@@ -158,7 +158,7 @@ Test(vclock_hlc, goes_back_with_a_wall_clock_that_was_far_ahead)
     cr_assert_lt(h.bound, at(NOW + 2 * KVI_HLC_AHEAD_MS, 0), "nor does it begin there again");
 }
 
-Test(vclock_hlc, counts_where_the_time_may_be_an_earlier_one)
+Test(vclock_hlc, counts_if_the_time_may_be_an_earlier_one)
 {
     kvi_hlc h;
 

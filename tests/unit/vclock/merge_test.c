@@ -78,7 +78,7 @@ Test(vclock_merge, an_actors_own_siblings_stay, .init = setup, .fini = teardown)
     cr_assert_eq(b.count, 2);
 }
 
-Test(vclock_merge, what_was_replaced_goes, .init = setup, .fini = teardown)
+Test(vclock_merge, replaced_versions_are_dropped, .init = setup, .fini = teardown)
 {
     put_text(&a, NULL, dot_of(1, 1, 1), "old");
     put_text(&a, NULL, dot_of(3, 1, 1), "unseen");
@@ -90,7 +90,7 @@ Test(vclock_merge, what_was_replaced_goes, .init = setup, .fini = teardown)
     has(&a, 1, dot_of(3, 1, 1), "unseen");
 }
 
-Test(vclock_merge, what_a_delete_had_seen_never_comes_back, .init = setup, .fini = teardown)
+Test(vclock_merge, versions_seen_by_a_delete_never_return, .init = setup, .fini = teardown)
 {
     put_text(&b, NULL, dot_of(1, 1, 1), "late");
     put_text(&a, &b.seen, dot_of(2, 1, 1), NULL); /* although the value itself was never received */
@@ -101,7 +101,7 @@ Test(vclock_merge, what_a_delete_had_seen_never_comes_back, .init = setup, .fini
     cr_assert_eq(b.count, 1);
 }
 
-Test(vclock_merge, of_what_was_seen_alone_is_a_gain, .init = setup, .fini = teardown)
+Test(vclock_merge, larger_version_vector_alone_is_a_gain, .init = setup, .fini = teardown)
 {
     kvi_dot dot = dot_of(2, 1, 1);
 

@@ -194,7 +194,7 @@ static bool taken_tail(const char *tail, size_t len)
 
 #define TAKEN(tail) taken_tail(tail, sizeof(tail) - 1)
 
-Test(vclock_object_codec, refuses_what_is_not_canonical, .init = setup, .fini = teardown)
+Test(vclock_object_codec, refuses_a_non_canonical_encoding, .init = setup, .fini = teardown)
 {
     /* Number of siblings. For each: node, counter, flags, expiry, time of writing, length. */
     cr_assert(TAKEN("\1"

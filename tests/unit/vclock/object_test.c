@@ -51,7 +51,7 @@ Test(vclock_object, begins_empty, .init = setup, .fini = teardown)
 
 /* --- new dots --------------------------------------------------------------------------------- */
 
-Test(vclock_object, mints_a_new_actor_where_there_is_no_object, .init = setup, .fini = teardown)
+Test(vclock_object, mints_a_new_actor_if_there_is_no_object, .init = setup, .fini = teardown)
 {
     births = 6;
     cr_assert(minted(kvi_object_next_dot(&o, NULL, 9, &births), 9, 7, 1));
@@ -82,7 +82,7 @@ Test(vclock_object, mints_a_new_actor_above_the_floor, .init = setup, .fini = te
     cr_assert(minted(kvi_object_next_dot_from(&o, NULL, 9, 6, &births), 9, 7, 1));
 }
 
-Test(vclock_object, mints_above_what_the_context_saw_of_a_new_actor, .init = setup,
+Test(vclock_object, mints_above_the_counter_of_a_new_actor_in_the_context, .init = setup,
      .fini = teardown)
 {
     see(9, 1, 6);
@@ -115,7 +115,8 @@ Test(vclock_object, a_put_without_context_is_a_sibling, .init = setup, .fini = t
     cr_assert_eq(o.seen.count, 3);
 }
 
-Test(vclock_object, a_put_replaces_exactly_what_its_context_covers, .init = setup, .fini = teardown)
+Test(vclock_object, put_replaces_exactly_the_siblings_that_its_context_covers, .init = setup,
+     .fini = teardown)
 {
     put_text(&o, NULL, dot_of(1, 1, 1), "a");
     put_text(&o, NULL, dot_of(2, 1, 1), "b");
@@ -132,7 +133,7 @@ Test(vclock_object, a_put_replaces_exactly_what_its_context_covers, .init = setu
 
 /* --- shortening the version vector ------------------------------------------------------------ */
 
-Test(vclock_object, folding_forgets_who_was_replaced, .init = setup, .fini = teardown)
+Test(vclock_object, pruning_forgets_replaced_actors, .init = setup, .fini = teardown)
 {
     kvi_actor gone = {3, 1}, lives = {1, 1};
 

@@ -50,7 +50,7 @@ Test(vclock_version_vector, dots_are_ordered_by_actor_then_counter, .init = setu
         }
 }
 
-Test(vclock_version_vector, covers_all_up_to_what_was_raised, .init = setup, .fini = teardown)
+Test(vclock_version_vector, covers_all_up_to_the_raised_counter, .init = setup, .fini = teardown)
 {
     cr_assert_not(covers(&a, 7, 1, 1));
     lift(&a, 7, 1, 3);
@@ -201,7 +201,7 @@ Test(vclock_version_vector, decodes_from_the_front, .init = setup, .fini = teard
     cr_assert(kvi_slice_eq(in, kvi_slice_of("rest", 4)));
 }
 
-Test(vclock_version_vector, refuses_what_is_not_canonical, .init = setup, .fini = teardown)
+Test(vclock_version_vector, refuses_a_non_canonical_encoding, .init = setup, .fini = teardown)
 {
     static const uint8_t long_count[] = {0x81, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 1};
     static const uint8_t zero[] = {1, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0};

@@ -16,7 +16,7 @@ static kvi_wire_items read_list(kvi_field_reader *c)
     return items;
 }
 
-Test(wire_codec, a_detail_is_cut)
+Test(wire_codec, long_detail_is_truncated)
 {
     static char text[KVI_WIRE_DETAIL_MAX + 10];
     kvi_slice detail = kvi_slice_of(text, sizeof text);

@@ -117,7 +117,7 @@ WIRE_TEST(an_envelope_is_finished_again_after_more_was_added)
     cr_assert_eq(kvi_wire_count(&b), 2);
 }
 
-WIRE_TEST(a_cut_envelope_is_corrupt)
+WIRE_TEST(truncated_envelope_is_corrupt)
 {
     kvi_wire_message m = kvt_message(&draw, KVI_WIRE_FORWARD), got;
 
@@ -163,7 +163,7 @@ WIRE_TEST(another_format_may_be_of_any_length)
 }
 
 /* Truncates a message at each byte, and extends it by one byte, under a correct checksum. */
-WIRE_TEST(a_cut_message_is_corrupt)
+WIRE_TEST(truncated_message_is_corrupt)
 {
     for (unsigned kind = 1; kind < KVI_WIRE_KINDS; kind++) {
         for (int round = 0; round < 3; round++) {
@@ -200,7 +200,7 @@ WIRE_TEST(a_cut_message_is_corrupt)
 
 /* Changes bytes under a correct checksum. The result is either refused, or is the canonical
  * encoding of another message. */
-WIRE_TEST(what_is_taken_is_canonical)
+WIRE_TEST(accepted_envelopes_are_canonical)
 {
     size_t taken = 0, refused = 0;
     kvi_buf again;
@@ -286,7 +286,7 @@ WIRE_TEST(malformed_messages_end_the_walk)
     cr_assert_eq(kvi_wire_next(&r, &m), KV_ECORRUPT);
 }
 
-WIRE_TEST(what_no_reader_takes_is_not_written)
+WIRE_TEST(invalid_input_is_not_encoded)
 {
     kvi_slice none = {NULL, 0}, x = {"x", 1};
     kvi_wire_items junk = {1, {"junk", 4}};

@@ -82,7 +82,7 @@ WIRE_TEST(places_cover_the_whole_once)
     }
 }
 
-WIRE_TEST(places_that_cannot_be)
+WIRE_TEST(invalid_places_are_refused)
 {
     uint32_t at, len;
 
@@ -95,7 +95,7 @@ WIRE_TEST(places_that_cannot_be)
     cr_assert(kvi_wire_fragment_range(1, 2, KVI_WIRE_ENVELOPE_MAX, &at, &len));
 }
 
-WIRE_TEST(only_what_is_too_long_is_cut)
+WIRE_TEST(only_long_envelopes_are_fragmented)
 {
     kvi_wire_fragmenter s;
     kvi_buf b;
@@ -204,7 +204,7 @@ WIRE_TEST(envelopes_arrive_whole_once_over_a_bad_line)
     }
 }
 
-WIRE_TEST(a_window_is_on_its_way_and_waits_longer_each_time)
+WIRE_TEST(one_window_is_in_flight_and_its_timeout_grows)
 {
     uint64_t now_ns = 5, wait = RESEND_NS;
     uint32_t sent = 0, resent = 0;
@@ -284,7 +284,7 @@ static kvi_wire_fragment piece(uint64_t id, uint32_t index, uint32_t count, uint
     return f;
 }
 
-WIRE_TEST(what_a_peer_makes_us_hold_is_bounded)
+WIRE_TEST(memory_held_for_a_peer_is_bounded)
 {
     kvi_wire_reassembler_limits limits = {3000, 2, AGE_NS, NULL};
     kvi_wire_fragment a = piece(1, 0, 2, 2000), big = piece(2, 0, 2, 3000),
@@ -312,7 +312,7 @@ WIRE_TEST(what_a_peer_makes_us_hold_is_bounded)
     kvi_buf_deinit(&whole);
 }
 
-WIRE_TEST(what_is_too_old_is_dropped)
+WIRE_TEST(old_fragments_are_dropped)
 {
     kvi_wire_fragment a = piece(1, 0, 3, 300), b = piece(1, 1, 3, 300), c = piece(1, 2, 3, 300);
     kvi_wire_reassembler g;
@@ -354,7 +354,7 @@ WIRE_TEST(contradictions_are_corrupt)
     kvi_buf_deinit(&whole);
 }
 
-WIRE_TEST(what_came_out_lately_is_known)
+WIRE_TEST(recently_completed_envelopes_are_remembered)
 {
     kvi_wire_reassembler g;
     kvi_buf whole;

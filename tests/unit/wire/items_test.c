@@ -88,7 +88,7 @@ Test(wire_items, an_empty_list_is_one)
     cr_assert(kvi_wire_entries_valid(none));
 }
 
-Test(wire_items, what_no_reader_takes_is_not_written, .init = setup)
+Test(wire_items, invalid_input_is_not_encoded, .init = setup)
 {
     static char long_key[KVI_WIRE_KEY_MAX + 1];
     kvi_slice none = {NULL, 0}, too_long = kvi_slice_of(long_key, sizeof long_key);
