@@ -1,33 +1,20 @@
 /*
  * APPLY: merges objects that other nodes send into those of this replica, and sends an object of
- * this replica to another node. An OFFER is applied in the same way, if offer.c agrees.
+ * this replica to another node. offer.c uses the same job for an OFFER (apply.h).
  *
  * 1. All objects of a message are decoded before any of them is used. If one cannot be decoded, the
  *    whole message is refused.
  * 2. The message is copied, because it is borrowed and the update outlives it.
  * 3. Each APPLY is answered exactly once, whatever its outcome.
  */
+#include "replica/apply.h"
+
 #include "base/check.h"
 #include "base/error.h"
 #include "replica/key.h"
-#include "replica/replica.h"
 #include "vclock/hlc.h"
 
 #define NONE UINT32_MAX
-
-typedef struct apply_job {
-    kvi_replica *replica;
-    uint64_t from, id, generation;
-    uint8_t flags;
-    kvi_buf bytes; /* copy of the items */
-    uint32_t count;
-    kvi_object *incoming; /* one for each item; its values borrow from bytes */
-    uint32_t newer;       /* the newest item whose stored stamp is newer; NONE: there is none */
-    uint64_t newer_stamp; /* the stamp of `newer` */
-    kvi_map seen;         /* hashes of the keys, to find duplicates */
-    kvi_offer *offer;     /* NULL for an APPLY */
-    kvi_update update;
-} apply_job;
 
 static void answer(kvi_replica *r, uint64_t to, uint64_t id, int err, uint8_t durability,
                    kvi_slice newer)
@@ -43,7 +30,7 @@ static void answer(kvi_replica *r, uint64_t to, uint64_t id, int err, uint8_t du
     r->effects->ops->send(r->effects, to, &m);
 }
 
-static void free_job(apply_job *job)
+void kvi_apply_job_free(kvi_apply_job *job)
 {
     const kvi_mem *mem = job->replica->mem;
 
@@ -53,14 +40,13 @@ static void free_job(apply_job *job)
     kvi_mem_free(mem, job->incoming);
     kvi_map_deinit(&job->seen);
     kvi_buf_deinit(&job->bytes);
-    kvi_offer_free(job->offer);
     job->replica->jobs--;
     kvi_mem_free(mem, job);
 }
 
 /* --- the update ------------------------------------------------------------------------------ */
 
-static int merge_one(apply_job *job, uint32_t i, bool *newer)
+static int merge_one(kvi_apply_job *job, uint32_t i, bool *newer)
 {
     kvi_update_item *item = &job->update.items[i];
     unsigned merged = 0;
@@ -82,53 +68,9 @@ static int merge_one(apply_job *job, uint32_t i, bool *newer)
     return KV_OK;
 }
 
-/* Accepts all objects of an offer, or none. */
-static int offer_decide(kvi_update *u)
-{
-    apply_job *job = u->user;
-    bool ahead = false;
-    int err = KV_OK;
-
-    for (uint32_t i = 0; !err && i < u->count; i++) {
-        unsigned merged = 0;
-
-        err = kvi_object_merge(&u->items[i].object, &job->incoming[i], &merged);
-        u->items[i].changed = (merged & KVI_MERGE_GAINED) != 0;
-        ahead = ahead || (merged & KVI_MERGE_AHEAD);
-    }
-    if (!err)
-        err = kvi_offer_decide(job->offer, ahead);
-    if (err || kvi_offer_is_taken(job->offer))
-        return err;
-    for (uint32_t i = 0; i < u->count; i++)
-        u->items[i].changed = false;
-    u->durability = KV_MEMORY;
-    return KV_OK;
-}
-
-static void offer_written(kvi_update *u)
-{
-    const apply_job *job = u->user;
-
-    kvi_offer_written(job->offer, u);
-}
-
-static void offer_done(kvi_update *u, int err)
-{
-    apply_job *job = u->user;
-    kvi_replica *r = job->replica;
-    bool outdated = err && job->generation < kvi_generations_floor(&r->generations, u->token);
-
-    if (outdated)
-        kvi_generations_send(&r->generations, job->from, u->token);
-    r->stats.applied += !err && kvi_offer_is_taken(job->offer) ? u->count : 0;
-    kvi_offer_done(job->offer, u, err, outdated);
-    free_job(job);
-}
-
 static int apply_decide(kvi_update *u)
 {
-    apply_job *job = u->user;
+    kvi_apply_job *job = u->user;
     uint32_t refused = 0;
 
     for (uint32_t i = 0; i < u->count; i++) {
@@ -144,9 +86,19 @@ static int apply_decide(kvi_update *u)
     return KV_OK;
 }
 
+bool kvi_apply_job_report_outdated(const kvi_apply_job *job)
+{
+    kvi_generations *g = &job->replica->generations;
+
+    if (job->generation >= kvi_generations_floor(g, job->update.token))
+        return false;
+    kvi_generations_send(g, job->from, job->update.token);
+    return true;
+}
+
 static void apply_done(kvi_update *u, int err)
 {
-    apply_job *job = u->user;
+    kvi_apply_job *job = u->user;
     kvi_replica *r = job->replica;
     const kvi_cluster *c = r->cluster;
     uint8_t reached = u->durability == KV_DISK ? KV_DISK : KV_OS;
@@ -158,11 +110,11 @@ static void apply_done(kvi_update *u, int err)
             newer = kvi_buf_slice(&u->items[job->newer].bytes);
             err = kvi_error_set(KV_ECONFLICT, "the key has a newer write");
         }
-    } else if (job->generation < kvi_generations_floor(&r->generations, u->token)) {
-        kvi_generations_send(&r->generations, job->from, u->token);
+    } else {
+        (void)kvi_apply_job_report_outdated(job);
     }
     answer(r, job->from, job->id, err, c->logged ? reached : KV_MEMORY, newer);
-    free_job(job);
+    kvi_apply_job_free(job);
 }
 
 /* --- receiving ------------------------------------------------------------------------------- */
@@ -191,7 +143,7 @@ static int check_message(kvi_replica *r, const kvi_wire_apply *m)
 
 /* Checks that no key occurs twice in the update. If two different keys have the same hash, the
  * later one moves to the next hash. */
-static int check_distinct(apply_job *job, uint32_t i)
+static int check_distinct(kvi_apply_job *job, uint32_t i)
 {
     kvi_update_item *item = &job->update.items[i];
     uint64_t hash = kvi_hash64(item->key.data, item->key.len, item->space);
@@ -221,7 +173,7 @@ int kvi_apply_decode(kvi_replica *r, kvi_object *o, kvi_slice bytes)
     return kvi_error_set(KV_ECONFLICT, "an object has a timestamp that no clock can have issued");
 }
 
-static int take_object(apply_job *job, uint32_t i, const kvi_wire_object *from, uint64_t token)
+static int take_object(kvi_apply_job *job, uint32_t i, const kvi_wire_object *from, uint64_t token)
 {
     kvi_replica *r = job->replica;
     int err;
@@ -239,7 +191,7 @@ static int take_object(apply_job *job, uint32_t i, const kvi_wire_object *from, 
     return check_distinct(job, i);
 }
 
-static int take_items(apply_job *job, const kvi_wire_apply *m)
+static int take_items(kvi_apply_job *job, const kvi_wire_apply *m)
 {
     const kvi_mem *mem = job->replica->mem;
     kvi_wire_items items = {m->items.count, {NULL, 0}};
@@ -267,10 +219,10 @@ static int take_items(apply_job *job, const kvi_wire_apply *m)
     return err;
 }
 
-int kvi_apply_begin(kvi_replica *r, uint64_t from, const kvi_wire_apply *m, kvi_offer *offer)
+int kvi_apply_job_new(kvi_replica *r, uint64_t from, const kvi_wire_apply *m, kvi_apply_job **out)
 {
     int err = check_message(r, m);
-    apply_job *job;
+    kvi_apply_job *job;
 
     if (err)
         return err;
@@ -288,28 +240,30 @@ int kvi_apply_begin(kvi_replica *r, uint64_t from, const kvi_wire_apply *m, kvi_
     kvi_map_init(&job->seen, r->mem);
     err = take_items(job, m);
     if (err) {
-        free_job(job);
+        kvi_apply_job_free(job);
         return err;
     }
     job->update.token = m->token;
     job->update.durability = kvi_cluster_durability(r->cluster, m->durability);
     job->update.hint_for = m->hint_for;
     job->update.generation = m->generation;
-    job->update.decide = offer ? offer_decide : apply_decide;
-    job->update.written = offer ? offer_written : NULL;
-    job->update.done = offer ? offer_done : apply_done;
-    job->update.user = job;
-    job->offer = offer;
-    kvi_update_begin(r->updates, &job->update);
+    *out = job;
     return KV_OK;
 }
 
 void kvi_apply_receive(kvi_replica *r, uint64_t from, const kvi_wire_apply *m)
 {
-    int err = kvi_apply_begin(r, from, m, NULL);
+    kvi_apply_job *job = NULL;
+    int err = kvi_apply_job_new(r, from, m, &job);
 
-    if (err)
+    if (err) {
         answer(r, from, m->id, err, 0, kvi_slice_of(NULL, 0));
+        return;
+    }
+    job->update.decide = apply_decide;
+    job->update.done = apply_done;
+    job->update.user = job;
+    kvi_update_begin(r->updates, &job->update);
 }
 
 /* --- sending --------------------------------------------------------------------------------- */

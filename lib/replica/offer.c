@@ -8,10 +8,11 @@
  */
 #include "base/check.h"
 #include "base/error.h"
-#include "replica/replica.h"
+#include "replica/apply.h"
 
-struct kvi_offer {
+typedef struct kvi_offer {
     kvi_replica *replica;
+    kvi_apply_job *job; /* NULL until the objects are decoded */
     uint64_t from, id, token;
     bool strict, direct;
     kvi_buf offered; /* copy of the offered writes, kvi_wire_offered */
@@ -20,7 +21,7 @@ struct kvi_offer {
     uint64_t refused;
     bool taken;   /* by this copy of the offer, not by an earlier one */
     bool written; /* the objects are readable */
-};
+} kvi_offer;
 
 static kvi_wire_items offered_of(const kvi_offer *o)
 {
@@ -50,42 +51,10 @@ static void answer_alone(const kvi_offer *o, uint8_t durability)
 
 /* --- offers --------------------------------------------------------------------------------- */
 
-void kvi_offer_receive(kvi_replica *r, uint64_t from, const kvi_wire_offer *m)
+static void free_offer(kvi_offer *o)
 {
-    kvi_offer *o = kvi_mem_zalloc(r->mem, 1, sizeof *o);
-
-    if (!o)
-        return; /* the coordinator repeats the offer */
-    o->replica = r;
-    o->from = from;
-    o->id = m->apply.id;
-    o->token = m->apply.token;
-    o->strict = m->strict;
-    o->direct = m->direct;
-    o->count = m->offered.count;
-    kvi_buf_init(&o->offered, r->mem);
-    if (m->witness_session_id != r->cluster->session_id) {
-        o->said = KVI_WIRE_VERDICT_UNKNOWN;
-        answer_alone(o, 0);
-    } else {
-        int err = kvi_buf_set(&o->offered, m->offered.bytes.data, m->offered.bytes.len);
-
-        if (!err)
-            err = kvi_apply_begin(r, from, &m->apply, o);
-        if (!err)
-            return;
-        if (err != KV_ENOMEM && err != KV_EBUSY && err != KV_EUNAVAILABLE) {
-            o->said = KVI_WIRE_VERDICT_UNKNOWN;
-            answer_alone(o, 0);
-        } /* after other errors the coordinator repeats the offer, and it may be taken then */
-    }
-    kvi_offer_free(o);
-}
-
-void kvi_offer_free(kvi_offer *o)
-{
-    if (!o)
-        return;
+    if (o->job)
+        kvi_apply_job_free(o->job);
     kvi_buf_deinit(&o->offered);
     kvi_mem_free(o->replica->mem, o);
 }
@@ -104,7 +73,8 @@ static void promise(kvi_offer *o)
     o->refused = 1;
 }
 
-int kvi_offer_decide(kvi_offer *o, bool ahead)
+/* Decides whether the offer is taken. ahead: this replica has versions that it does not cover. */
+static int judge(kvi_offer *o, bool ahead)
 {
     const kvi_map *held = o->replica->held;
     kvi_witness *w = &o->replica->witness;
@@ -127,15 +97,41 @@ int kvi_offer_decide(kvi_offer *o, bool ahead)
     return err;
 }
 
-bool kvi_offer_is_taken(const kvi_offer *o)
+static bool is_taken(const kvi_offer *o)
 {
     return o->said == KVI_WIRE_VERDICT_TAKEN;
 }
 
-void kvi_offer_written(kvi_offer *o, const kvi_update *u)
+/* Accepts all objects of an offer, or none. */
+static int offer_decide(kvi_update *u)
 {
+    kvi_offer *o = u->user;
+    bool ahead = false;
+    int err = KV_OK;
+
+    for (uint32_t i = 0; !err && i < u->count; i++) {
+        unsigned merged = 0;
+
+        err = kvi_object_merge(&u->items[i].object, &o->job->incoming[i], &merged);
+        u->items[i].changed = (merged & KVI_MERGE_GAINED) != 0;
+        ahead = ahead || (merged & KVI_MERGE_AHEAD);
+    }
+    if (!err)
+        err = judge(o, ahead);
+    if (err || is_taken(o))
+        return err;
+    for (uint32_t i = 0; i < u->count; i++)
+        u->items[i].changed = false;
+    u->durability = KV_MEMORY;
+    return KV_OK;
+}
+
+static void offer_written(kvi_update *u)
+{
+    kvi_offer *o = u->user;
+
     o->written = true;
-    if (kvi_offer_is_taken(o) && u->durability >= KV_DISK && o->replica->cluster->logged)
+    if (is_taken(o) && u->durability >= KV_DISK && o->replica->cluster->logged)
         answer_alone(o, KV_OS); /* the coordinator goes on meanwhile; KV_DISK follows */
 }
 
@@ -171,8 +167,12 @@ static uint8_t outdated_verdict(const kvi_offer *o)
                : KVI_WIRE_VERDICT_NOT_COVERED;
 }
 
-void kvi_offer_done(kvi_offer *o, const kvi_update *u, int err, bool outdated)
+static void offer_done(kvi_update *u, int err)
 {
+    kvi_offer *o = u->user;
+    bool outdated = err && kvi_apply_job_report_outdated(o->job);
+
+    o->replica->stats.applied += !err && is_taken(o) ? u->count : 0;
     if (err == KV_EIO && o->taken && !o->written) { /* unknown whether the objects were written */
         kvi_witness_set_unknown(&o->replica->witness, offered_of(o));
     } else if (err && o->taken && !o->written) {
@@ -192,6 +192,45 @@ void kvi_offer_done(kvi_offer *o, const kvi_update *u, int err, bool outdated)
     } else if (!err) {
         answer_alone(o, u->durability == KV_DISK ? KV_DISK : KV_OS);
     } /* after other errors the coordinator repeats the offer, or goes on without this witness */
+    free_offer(o);
+}
+
+void kvi_offer_receive(kvi_replica *r, uint64_t from, const kvi_wire_offer *m)
+{
+    kvi_offer *o = kvi_mem_zalloc(r->mem, 1, sizeof *o);
+
+    if (!o)
+        return; /* the coordinator repeats the offer */
+    o->replica = r;
+    o->from = from;
+    o->id = m->apply.id;
+    o->token = m->apply.token;
+    o->strict = m->strict;
+    o->direct = m->direct;
+    o->count = m->offered.count;
+    kvi_buf_init(&o->offered, r->mem);
+    if (m->witness_session_id != r->cluster->session_id) {
+        o->said = KVI_WIRE_VERDICT_UNKNOWN;
+        answer_alone(o, 0);
+    } else {
+        int err = kvi_buf_set(&o->offered, m->offered.bytes.data, m->offered.bytes.len);
+
+        if (!err)
+            err = kvi_apply_job_new(r, from, &m->apply, &o->job);
+        if (!err) {
+            o->job->update.decide = offer_decide;
+            o->job->update.written = offer_written;
+            o->job->update.done = offer_done;
+            o->job->update.user = o;
+            kvi_update_begin(r->updates, &o->job->update);
+            return;
+        }
+        if (err != KV_ENOMEM && err != KV_EBUSY && err != KV_EUNAVAILABLE) {
+            o->said = KVI_WIRE_VERDICT_UNKNOWN;
+            answer_alone(o, 0);
+        } /* after other errors the coordinator repeats the offer, and it may be taken then */
+    }
+    free_offer(o);
 }
 
 /* --- claims --------------------------------------------------------------------------------- */

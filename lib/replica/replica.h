@@ -140,26 +140,9 @@ int kvi_answer_check_ready(kvi_replica *r) KVI_NODISCARD;
 
 /* --- offer.c: this replica as a witness (witness.h) ------------------------------------------- */
 
-typedef struct kvi_offer kvi_offer;
-
-/** Starts to apply m. If offer is not NULL, it decides whether the objects may be written, and
- *  sends the answer; the callee owns it from then on. On failure nothing was started. */
-int kvi_apply_begin(kvi_replica *r, uint64_t from, const kvi_wire_apply *m, kvi_offer *offer)
-    KVI_NODISCARD;
-
 void kvi_offer_receive(kvi_replica *r, uint64_t from, const kvi_wire_offer *m);
 void kvi_offer_claimed(kvi_replica *r, uint64_t from, const kvi_wire_claim *m);
 /** Answers a CLAIM of this node's own coordinator. */
 enum kvi_wire_verdict kvi_offer_claim(kvi_replica *r, const kvi_wire_claim *claim);
-/** NULL is allowed. */
-void kvi_offer_free(kvi_offer *o);
-/** Decides whether the offer is taken, under the lock of the token. ahead: this replica has
- *  versions that the offer does not cover. */
-int kvi_offer_decide(kvi_offer *o, bool ahead) KVI_NODISCARD;
-/** Returns true if the offer was accepted, so that its objects are to be merged. */
-bool kvi_offer_is_taken(const kvi_offer *o);
-void kvi_offer_written(kvi_offer *o, const kvi_update *u);
-/** Sends the answer. outdated: the objects are from before a tombstone collection. */
-void kvi_offer_done(kvi_offer *o, const kvi_update *u, int err, bool outdated);
 
 #endif

@@ -1,0 +1,35 @@
+/*
+ * The objects of an APPLY or an OFFER, checked and decoded, with the update that merges them into
+ * this replica. apply.c merges all that it receives. offer.c first asks the witness.
+ *
+ * Private to this folder; the node's owner thread.
+ */
+#ifndef KVI_REPLICA_APPLY_H
+#define KVI_REPLICA_APPLY_H
+
+#include "replica/replica.h"
+
+typedef struct kvi_apply_job {
+    kvi_replica *replica;
+    uint64_t from, id, generation;
+    uint8_t flags;
+    kvi_buf bytes; /* copy of the items */
+    uint32_t count;
+    kvi_object *incoming; /* one for each item; its values borrow from bytes */
+    uint32_t newer;       /* the newest item whose stored stamp is newer; NONE: there is none */
+    uint64_t newer_stamp; /* the stamp of `newer` */
+    kvi_map seen;         /* hashes of the keys, to find duplicates */
+    kvi_update update;
+} kvi_apply_job;
+
+/** Checks and copies m, and prepares the update. The caller sets its callbacks and `user`, and
+ *  begins it. The job counts towards KVI_REPLICA_JOBS_MAX until it is freed. */
+int kvi_apply_job_new(kvi_replica *r, uint64_t from, const kvi_wire_apply *m, kvi_apply_job **out)
+    KVI_NODISCARD;
+void kvi_apply_job_free(kvi_apply_job *job);
+
+/** For an update that has failed: returns true if the objects are from before a tombstone
+ *  collection. Then it sends the generation to their sender, which has missed that collection. */
+bool kvi_apply_job_report_outdated(const kvi_apply_job *job);
+
+#endif
