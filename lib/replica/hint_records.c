@@ -12,18 +12,6 @@
 #include "replica/hints.h"
 #include "replica/key.h"
 
-typedef struct kvi_hint_record {
-    kvi_update *update;
-    uint64_t owner;
-    uint32_t item;
-    bool there; /* the hint exists; made_ms and bytes are those of its record */
-    int64_t made_ms;
-    uint64_t bytes;
-    kvi_buf key, value;
-    kvi_store_read read;
-    uint8_t fresh[KVI_KEY_HINT_VALUE_LEN]; /* the new record */
-} kvi_hint_record;
-
 static bool others_matter(const kvi_update *u)
 {
     for (uint32_t i = 0; i < u->count; i++) {
@@ -87,8 +75,7 @@ static int add_others(kvi_update *u, uint32_t item)
     return err;
 }
 
-/* Lists the hints to read. */
-static int list_marks(kvi_update *u)
+int kvi_hint_records_list(kvi_update *u)
 {
     uint64_t n = count_needed(u);
     bool others = u->delete_hints_for && others_matter(u);
@@ -109,55 +96,6 @@ static int list_marks(kvi_update *u)
             err = add_others(u, i);
     }
     return err;
-}
-
-static void mark_read(kvi_store_read *r)
-{
-    kvi_hint_record *mark = KVI_CONTAINER_OF(r, kvi_hint_record, read);
-    kvi_update *u = mark->update;
-    int err = r->err;
-
-    if (!err)
-        err = kvi_key_parse_hint_value(kvi_buf_slice(&mark->value), &mark->made_ms, &mark->bytes);
-    mark->there = err == KV_OK;
-    if (err && err != KV_ENOTFOUND && !u->err)
-        u->err = err;
-    KVI_ASSERT(u->locked && u->reads_left > 0);
-    if (--u->reads_left == 0)
-        kvi_update_hints_read(u, u->err);
-}
-
-int kvi_hint_records_read(kvi_update *u)
-{
-    kvi_effects *e = u->owner->effects;
-    int err = list_marks(u);
-
-    if (err || u->hint_record_count == 0)
-        return err;
-    u->reads_left = u->hint_record_count;
-    for (uint32_t i = 0; i < u->hint_record_count; i++) {
-        kvi_hint_record *mark = &u->marks[i];
-
-        mark->read.key = kvi_buf_slice(&mark->key);
-        mark->read.value = &mark->value;
-        mark->read.done = mark_read;
-        e->ops->read(e, &mark->read);
-    }
-    return KVI_PENDING;
-}
-
-int kvi_hint_records_begin(kvi_update *u)
-{
-    kvi_hints *hints = u->owner->hints;
-
-    if (u->hint_for == u->owner->cluster->self)
-        u->hint_for = 0;
-    KVI_ASSERT(!u->hint_for || !u->delete_hints_for);
-    for (uint32_t i = 0; i < u->count; i++)
-        KVI_ASSERT(!u->items[i].drop || !u->delete_hints_for || hints);
-    if (!u->hint_for && !u->delete_hints_for)
-        return KV_OK;
-    return hints && !hints->counted ? kvi_hints_park(hints, u) : kvi_hint_records_read(u);
 }
 
 uint32_t kvi_hint_records_puts_max(const kvi_update *u)

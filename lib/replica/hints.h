@@ -17,6 +17,7 @@
 
 #include "base/map.h"
 #include "base/retry.h"
+#include "replica/key.h"
 #include "replica/update.h"
 
 #define KVI_HINTS_COUNT_MAX  (1u << 20)          /* hints of this node, for all owners */
@@ -71,7 +72,7 @@ typedef struct kvi_hints {
 void kvi_hints_init(kvi_hints *h);
 void kvi_hints_deinit(kvi_hints *h);
 
-/** Starts to count the hints, unless they are counted or being counted. */
+/** Starts to count the hints, unless they are counted or being counted (hints_scan.c). */
 void kvi_hints_count(kvi_hints *h);
 
 /** Parks u until the hints are counted. KVI_PENDING: kvi_update_unpark() continues it. KV_EBUSY: no
@@ -88,6 +89,10 @@ int kvi_hints_admit(kvi_hints *h, uint64_t owner, int64_t count, int64_t bytes) 
 /** Subtracts hints and bytes that were deleted, or were not written after all; negative numbers
  *  add. Cannot fail, because owner is known. */
 void kvi_hints_subtract(kvi_hints *h, uint64_t owner, int64_t count, int64_t bytes);
+
+/** Counts a hint that the scan has found in the store. KV_ENOMEM. */
+int kvi_hints_add_stored(kvi_hints *h, uint64_t owner, int64_t made_ms, uint64_t bytes)
+    KVI_NODISCARD;
 
 /** Returns NULL if no hint was ever kept for the node. */
 kvi_hint_owner *kvi_hints_owner(const kvi_hints *h, uint64_t node);
@@ -113,12 +118,21 @@ struct kvi_updates {
 /** Continues a parked update, or ends it with err. */
 void kvi_update_unpark(kvi_update *u, int err);
 
-/** Reads the hints that u would change. KVI_PENDING: kvi_update_hints_read() continues u. KV_OK: it
- *  changes none. */
-int kvi_hint_records_begin(kvi_update *u) KVI_NODISCARD;
-/** Does the same for an update that was parked. */
-int kvi_hint_records_read(kvi_update *u) KVI_NODISCARD;
-void kvi_update_hints_read(kvi_update *u, int err);
+/** A hint that an update reads, and may then write or delete. */
+typedef struct kvi_hint_record {
+    kvi_update *update;
+    uint64_t owner;
+    uint32_t item;
+    bool there; /* the hint exists; made_ms and bytes are those of its record */
+    int64_t made_ms;
+    uint64_t bytes;
+    kvi_buf key, value;
+    kvi_store_read read;
+    uint8_t fresh[KVI_KEY_HINT_VALUE_LEN]; /* the new record */
+} kvi_hint_record;
+
+/** Lists the hints that u would change, with their keys. KV_ENOMEM. */
+int kvi_hint_records_list(kvi_update *u) KVI_NODISCARD;
 
 /** Returns the maximum number of puts that the hints of u need. */
 uint32_t kvi_hint_records_puts_max(const kvi_update *u);

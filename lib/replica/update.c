@@ -301,7 +301,8 @@ static int write_all(kvi_update *u)
     return KV_OK;
 }
 
-void kvi_update_hints_read(kvi_update *u, int err)
+/* Writes, unless a step before has failed with err. */
+static void write_or_finish(kvi_update *u, int err)
 {
     if (!err)
         err = write_all(u);
@@ -309,12 +310,65 @@ void kvi_update_hints_read(kvi_update *u, int err)
         finish(u, err);
 }
 
+/* --- hints -------------------------------------------------------------------------------- */
+
+static void hint_read(kvi_store_read *r)
+{
+    kvi_hint_record *mark = KVI_CONTAINER_OF(r, kvi_hint_record, read);
+    kvi_update *u = mark->update;
+    int err = r->err;
+
+    if (!err)
+        err = kvi_key_parse_hint_value(kvi_buf_slice(&mark->value), &mark->made_ms, &mark->bytes);
+    mark->there = err == KV_OK;
+    if (err && err != KV_ENOTFOUND && !u->err)
+        u->err = err;
+    KVI_ASSERT(u->locked && u->reads_left > 0);
+    if (--u->reads_left == 0)
+        write_or_finish(u, u->err);
+}
+
+/* KVI_PENDING: hint_read() continues u. KV_OK: it changes no hint. */
+static int read_hints(kvi_update *u)
+{
+    kvi_effects *e = u->owner->effects;
+    int err = kvi_hint_records_list(u);
+
+    if (err || u->hint_record_count == 0)
+        return err;
+    u->reads_left = u->hint_record_count;
+    for (uint32_t i = 0; i < u->hint_record_count; i++) {
+        kvi_hint_record *mark = &u->marks[i];
+
+        mark->read.key = kvi_buf_slice(&mark->key);
+        mark->read.value = &mark->value;
+        mark->read.done = hint_read;
+        e->ops->read(e, &mark->read);
+    }
+    return KVI_PENDING;
+}
+
+/* Reads the hints that u would change, as soon as the hints are counted. */
+static int begin_hints(kvi_update *u)
+{
+    kvi_hints *hints = u->owner->hints;
+
+    if (u->hint_for == u->owner->cluster->self)
+        u->hint_for = 0;
+    KVI_ASSERT(!u->hint_for || !u->delete_hints_for);
+    for (uint32_t i = 0; i < u->count; i++)
+        KVI_ASSERT(!u->items[i].drop || !u->delete_hints_for || hints);
+    if (!u->hint_for && !u->delete_hints_for)
+        return KV_OK;
+    return hints && !hints->counted ? kvi_hints_park(hints, u) : read_hints(u);
+}
+
 void kvi_update_unpark(kvi_update *u, int err)
 {
     if (!err)
-        err = kvi_hint_records_read(u);
+        err = read_hints(u);
     if (err != KVI_PENDING)
-        kvi_update_hints_read(u, err);
+        write_or_finish(u, err);
 }
 
 /* --- reading -------------------------------------------------------------------------------- */
@@ -386,9 +440,9 @@ static void item_read(kvi_store_read *r)
         return;
     err = u->err ? u->err : decide(u);
     if (!err)
-        err = kvi_hint_records_begin(u);
+        err = begin_hints(u);
     if (err != KVI_PENDING)
-        kvi_update_hints_read(u, err);
+        write_or_finish(u, err);
 }
 
 /* Starts the reads of an update that has the lock. */

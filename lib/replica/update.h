@@ -66,7 +66,7 @@ typedef struct kvi_update_item {
     kvi_update *update;
 } kvi_update_item;
 
-struct kvi_hint_record; /* hint_records.c */
+struct kvi_hint_record; /* hints.h */
 
 struct kvi_update {
     uint64_t token;
