@@ -1,13 +1,14 @@
 /*
- * The delivery of one hint; see handoff.c for the contract.
+ * The delivery of one hint; see the header for the contract.
  *
  *   read -> send, resend -> acked -> settle (an update of the token) -> end
  *
  * The removal of a hint that is not delivered begins at settle.
  */
+#include "handoff/delivery.h"
+
 #include "base/check.h"
 #include "base/error.h"
-#include "handoff/handoff.h"
 #include "port/resend.h"
 #include "replica/key.h"
 #include "ring/preference.h"
@@ -16,7 +17,7 @@ static const kvi_backoff RESEND = {.first_ns = KVI_HANDOFF_RESEND_NS,
                                    .max_ns = KVI_BACKOFF_UNLIMITED_NS};
 
 typedef struct replay {
-    kvi_handoff *handoff;
+    kvi_deliveries *all;
     kvi_hint_owner *owner;
     uint32_t space;
     uint64_t token;
@@ -38,14 +39,14 @@ typedef struct replay {
 static void stop_waiting(replay *p)
 {
     if (p->id)
-        kvi_map_remove(&p->handoff->replays, p->id);
+        kvi_map_remove(&p->all->replays, p->id);
     p->id = 0;
-    kvi_heap_remove(&p->handoff->timers, &p->timer);
+    kvi_heap_remove(&p->all->timers, &p->timer);
 }
 
 static void free_replay(replay *p)
 {
-    const kvi_mem *mem = p->handoff->replica->mem;
+    const kvi_mem *mem = p->all->replica->mem;
 
     stop_waiting(p);
     p->owner->active--;
@@ -57,22 +58,21 @@ static void free_replay(replay *p)
     kvi_mem_free(mem, p);
 }
 
-static void end(replay *p)
+static void end(replay *p, enum kvi_delivery_outcome outcome)
 {
-    kvi_handoff *h = p->handoff;
+    kvi_deliveries *all = p->all;
     kvi_hint_owner *o = p->owner;
 
     free_replay(p);
-    kvi_handoff_pump(h, o);
+    all->done(o, outcome);
 }
 
 /* Ends without success. The hint stays. */
 static void give_up(replay *p, int err)
 {
     if (err == KV_ECANCELED)
-        p->handoff->replica->closing = true;
-    kvi_handoff_pause(p->handoff, p->owner);
-    end(p);
+        p->all->replica->closing = true;
+    end(p, KVI_DELIVERY_FAILED);
 }
 
 /* --- deleting the hint ----------------------------------------------------------------------- */
@@ -88,40 +88,34 @@ static int settle_decide(kvi_update *u)
     if (p->drop)
         u->delete_hints_until_ms = p->made_ms;
     else
-        item->drop = item->found.len > 0 &&
-                     !kvi_cluster_holds(p->handoff->replica->cluster, p->space, p->token);
+        item->drop =
+            item->found.len > 0 && !kvi_cluster_holds(p->all->replica->cluster, p->space, p->token);
     return KV_OK;
 }
 
 static void settle_done(kvi_update *u, int err)
 {
     replay *p = u->user;
-    kvi_replication_stats *stats = &p->handoff->replica->stats;
+    kvi_replication_stats *stats = &p->all->replica->stats;
 
     if (err) {
         give_up(p, err);
         return;
     }
-    if (u->unhinted > 0) {
-        p->owner->scan_settled++;
-        kvi_handoff_shorten_pause(p->handoff, p->owner);
-        stats->objects_dropped += u->items[0].drop;
-        if (p->drop) {
-            stats->hints_dropped++;
-        } else {
-            stats->hints_settled++;
-            p->owner->delivered++;
-        }
-        if (p->owner->count == 0)
-            kvi_handoff_log_progress(p->handoff, p->owner);
+    if (u->unhinted == 0) {
+        end(p, KVI_DELIVERY_POSTPONED);
+        return;
     }
-    end(p);
+    stats->objects_dropped += u->items[0].drop;
+    stats->hints_dropped += p->drop;
+    stats->hints_settled += !p->drop;
+    end(p, p->drop ? KVI_DELIVERY_DISCARDED : KVI_DELIVERY_DELIVERED);
 }
 
 /* The removal need not be durable: a hint that a crash brings back is delivered again. */
 static void settle(replay *p)
 {
-    kvi_replica *r = p->handoff->replica;
+    kvi_replica *r = p->all->replica;
     int err = kvi_update_init(&p->update, r->mem, 1);
 
     if (err) {
@@ -140,9 +134,15 @@ static void settle(replay *p)
 
 /* --- sending --------------------------------------------------------------------------------- */
 
+bool kvi_delivery_is_possible(const kvi_cluster *c, const kvi_hint_owner *o)
+{
+    return kvi_ring_member_of(c->ring, o->node) && !kvi_cluster_leaves(c, o->node) &&
+           c->reachable(c->user, o->node);
+}
+
 static int send_object(replay *p)
 {
-    kvi_replica *r = p->handoff->replica;
+    kvi_replica *r = p->all->replica;
     kvi_wire_object object = {p->space, kvi_buf_slice(&p->key), kvi_buf_slice(&p->sent)};
     int err = kvi_apply_send(r, p->owner->node, p->id, p->token, p->generation, &object);
 
@@ -155,16 +155,16 @@ static int send_object(replay *p)
 
 static void begin_sending(replay *p)
 {
-    kvi_handoff *h = p->handoff;
-    uint64_t id = kvi_replica_new_id(h->replica);
-    int err = kvi_map_insert(&h->replays, id, p);
+    kvi_deliveries *all = p->all;
+    uint64_t id = kvi_replica_new_id(all->replica);
+    int err = kvi_map_insert(&all->replays, id, p);
 
     if (!err) {
         p->id = id;
         err = send_object(p);
     }
     if (!err)
-        err = kvi_heap_push(&h->timers, &p->timer, p->resend.due_ns);
+        err = kvi_heap_push(&all->timers, &p->timer, p->resend.due_ns);
     if (err)
         give_up(p, err);
 }
@@ -185,9 +185,9 @@ static void object_read(kvi_store_read *read)
     }
 }
 
-void kvi_handoff_acked(kvi_handoff *h, uint64_t from, const kvi_wire_apply_ack *m)
+void kvi_deliveries_acked(kvi_deliveries *all, uint64_t from, const kvi_wire_apply_ack *m)
 {
-    replay *p = kvi_map_find(&h->replays, m->id);
+    replay *p = kvi_map_find(&all->replays, m->id);
 
     if (!p || p->owner->node != from)
         return;
@@ -195,7 +195,7 @@ void kvi_handoff_acked(kvi_handoff *h, uint64_t from, const kvi_wire_apply_ack *
     /* A store without a log answers with the best durability that it has. The owner's error code
      * says nothing about this node. */
     if (m->err || (m->durability != KV_DISK && m->durability != KV_MEMORY) ||
-        kvi_cluster_leaves(h->replica->cluster, from))
+        kvi_cluster_leaves(all->replica->cluster, from))
         give_up(p, KV_EUNAVAILABLE);
     else
         settle(p);
@@ -204,12 +204,12 @@ void kvi_handoff_acked(kvi_handoff *h, uint64_t from, const kvi_wire_apply_ack *
 /* The answer is overdue. */
 static void resend(replay *p)
 {
-    kvi_handoff *h = p->handoff;
-    const kvi_cluster *c = h->replica->cluster;
+    kvi_deliveries *all = p->all;
+    const kvi_cluster *c = all->replica->cluster;
 
-    if (!kvi_handoff_reachable(h, p->owner)) {
+    if (!kvi_delivery_is_possible(c, p->owner)) {
         stop_waiting(p);
-        end(p);
+        end(p, KVI_DELIVERY_POSTPONED);
         return;
     }
     if (kvi_retry_is_overdue(&p->resend, c, p->owner->node, p->id) &&
@@ -217,16 +217,16 @@ static void resend(replay *p)
         give_up(p, KV_EUNAVAILABLE);
         return;
     }
-    kvi_heap_change(&h->timers, &p->timer, p->resend.due_ns);
+    kvi_heap_change(&all->timers, &p->timer, p->resend.due_ns);
 }
 
 /* --- the beginning ---------------------------------------------------------------------------- */
 
 /* Returns NULL, and the reason in *err, on failure. */
-static replay *new_replay(kvi_handoff *h, kvi_hint_owner *o, kvi_slice physical, uint64_t weight,
-                          int *err)
+static replay *new_replay(kvi_deliveries *all, kvi_hint_owner *o, kvi_slice physical,
+                          uint64_t weight, int *err)
 {
-    const kvi_mem *mem = h->replica->mem;
+    const kvi_mem *mem = all->replica->mem;
     replay *p = kvi_mem_zalloc(mem, 1, sizeof *p);
     uint64_t node = 0;
     kvi_slice key = {NULL, 0};
@@ -235,7 +235,7 @@ static replay *new_replay(kvi_handoff *h, kvi_hint_owner *o, kvi_slice physical,
         *err = kvi_error_set(KV_ENOMEM, "cannot allocate memory to deliver a hint");
         return NULL;
     }
-    p->handoff = h;
+    p->all = all;
     p->owner = o;
     p->weight = weight;
     o->active++;
@@ -268,12 +268,12 @@ static void discard(replay *p, int64_t made_ms)
     settle(p);
 }
 
-int kvi_delivery_begin(kvi_handoff *h, kvi_hint_owner *o, kvi_slice physical, uint64_t bytes)
+int kvi_delivery_begin(kvi_deliveries *all, kvi_hint_owner *o, kvi_slice physical, uint64_t bytes)
 {
-    kvi_replica *r = h->replica;
+    kvi_replica *r = all->replica;
     const kvi_ring *ring = r->cluster->ring;
     int err = KV_OK;
-    replay *p = new_replay(h, o, physical, bytes, &err);
+    replay *p = new_replay(all, o, physical, bytes, &err);
 
     if (!p)
         return or_skip(err);
@@ -290,11 +290,11 @@ int kvi_delivery_begin(kvi_handoff *h, kvi_hint_owner *o, kvi_slice physical, ui
     return KV_OK;
 }
 
-int kvi_delivery_begin_discard(kvi_handoff *h, kvi_hint_owner *o, kvi_slice physical,
+int kvi_delivery_begin_discard(kvi_deliveries *all, kvi_hint_owner *o, kvi_slice physical,
                                int64_t made_ms)
 {
     int err = KV_OK;
-    replay *p = new_replay(h, o, physical, 0, &err);
+    replay *p = new_replay(all, o, physical, 0, &err);
 
     if (!p)
         return or_skip(err);
@@ -304,26 +304,28 @@ int kvi_delivery_begin_discard(kvi_handoff *h, kvi_hint_owner *o, kvi_slice phys
 
 /* --- all of them ------------------------------------------------------------------------------ */
 
-void kvi_handoff_init(kvi_handoff *h, kvi_replica *r)
+void kvi_deliveries_init(kvi_deliveries *all, kvi_replica *r, kvi_delivery_done_fn *done)
 {
-    h->replica = r;
-    kvi_map_init(&h->replays, r->mem);
-    kvi_heap_init(&h->timers, r->mem);
+    all->replica = r;
+    all->done = done;
+    kvi_map_init(&all->replays, r->mem);
+    kvi_heap_init(&all->timers, r->mem);
 }
 
-void kvi_handoff_deinit(kvi_handoff *h)
+void kvi_deliveries_deinit(kvi_deliveries *all)
 {
-    while (kvi_heap_count(&h->timers) > 0)
-        free_replay(KVI_CONTAINER_OF(kvi_heap_peek(&h->timers), replay, timer));
-    KVI_ASSERT(kvi_map_count(&h->replays) == 0);
-    kvi_map_deinit(&h->replays);
-    kvi_heap_deinit(&h->timers);
+    while (kvi_heap_count(&all->timers) > 0)
+        free_replay(KVI_CONTAINER_OF(kvi_heap_peek(&all->timers), replay, timer));
+    KVI_ASSERT(kvi_map_count(&all->replays) == 0);
+    kvi_map_deinit(&all->replays);
+    kvi_heap_deinit(&all->timers);
 }
 
-void kvi_delivery_tick(kvi_handoff *h)
+void kvi_deliveries_tick(kvi_deliveries *all)
 {
     kvi_heap_node *first;
 
-    while ((first = kvi_heap_peek(&h->timers)) != NULL && first->key <= h->replica->cluster->now_ns)
+    while ((first = kvi_heap_peek(&all->timers)) != NULL &&
+           first->key <= all->replica->cluster->now_ns)
         resend(KVI_CONTAINER_OF(first, replay, timer));
 }

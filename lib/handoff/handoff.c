@@ -32,8 +32,9 @@ static const kvi_backoff BACKOFF = {.first_ns = KVI_HANDOFF_PAUSE_NS,
 
 /* --- pauses between deliveries --------------------------------------------------------------- */
 
-/* Several failures during one pause count as one. */
-void kvi_handoff_pause(kvi_handoff *h, kvi_hint_owner *o)
+/* Backs off from o, because it refused a hint or a step of its scan failed. Several failures during
+ * one pause count as one. */
+static void back_off(kvi_handoff *h, kvi_hint_owner *o)
 {
     uint64_t now = h->replica->cluster->now_ns;
 
@@ -42,7 +43,9 @@ void kvi_handoff_pause(kvi_handoff *h, kvi_hint_owner *o)
         kvi_retry_tried(&o->retry, BACKOFF, now);
 }
 
-void kvi_handoff_shorten_pause(kvi_handoff *h, kvi_hint_owner *o)
+/* Forgets earlier failures of o, because a hint was settled. A pause in progress becomes as short
+ * as the first one, so the order of the answers to one scan does not matter. */
+static void shorten_pause(kvi_handoff *h, kvi_hint_owner *o)
 {
     kvi_retry_forgive(&o->retry);
     o->retry.due_ns = kvi_min_u64(o->retry.due_ns, h->replica->cluster->now_ns + BACKOFF.first_ns);
@@ -51,13 +54,6 @@ void kvi_handoff_shorten_pause(kvi_handoff *h, kvi_hint_owner *o)
 static bool is_member(const kvi_cluster *c, const kvi_hint_owner *o)
 {
     return kvi_ring_member_of(c->ring, o->node) != NULL;
-}
-
-bool kvi_handoff_reachable(const kvi_handoff *h, const kvi_hint_owner *o)
-{
-    const kvi_cluster *c = h->replica->cluster;
-
-    return is_member(c, o) && !kvi_cluster_leaves(c, o->node) && c->reachable(c->user, o->node);
 }
 
 /* Returns the wall clock time at which a hint made at this time is too old. */
@@ -73,7 +69,8 @@ static bool is_old(const kvi_handoff *h, int64_t made_ms)
     return h->replica->cluster->wall_ms > expiry_ms(h, made_ms);
 }
 
-void kvi_handoff_log_progress(kvi_handoff *h, kvi_hint_owner *o)
+/* Logs how many hints were delivered to o since the last such line, if any. */
+static void log_progress(kvi_handoff *h, kvi_hint_owner *o)
 {
     if (o->delivered == 0)
         return;
@@ -96,8 +93,10 @@ static int meet(kvi_handoff *h, kvi_hint_owner *o, kvi_slice physical, int64_t m
     if (made_ms < o->scan_oldest_ms)
         o->scan_oldest_ms = made_ms;
     if (drop)
-        return kvi_delivery_begin_discard(h, o, physical, made_ms);
-    return kvi_handoff_reachable(h, o) ? kvi_delivery_begin(h, o, physical, bytes) : KV_OK;
+        return kvi_delivery_begin_discard(&h->deliveries, o, physical, made_ms);
+    return kvi_delivery_is_possible(h->replica->cluster, o)
+               ? kvi_delivery_begin(&h->deliveries, o, physical, bytes)
+               : KV_OK;
 }
 
 /* Starts work on the hints of the page, up to the limit of bytes. Sets *more if hints are left. */
@@ -124,6 +123,8 @@ static int meet_page(kvi_handoff *h, kvi_hint_owner *o, bool *more)
     return err ? err : kvi_page_resume(&page, &o->from);
 }
 
+static void pump(kvi_handoff *h, kvi_hint_owner *o);
+
 static void end_walk(kvi_hint_owner *o)
 {
     o->walking = false;
@@ -146,19 +147,19 @@ static void page_done(kvi_store_scan *s)
         h->replica->closing = true;
     if (err) {
         o->walking = false;
-        kvi_handoff_pause(h, o);
+        back_off(h, o);
     } else if (!more) {
         end_walk(o);
         kvi_buf_deinit(&o->entries);
     }
-    kvi_handoff_pump(h, o);
+    pump(h, o);
 }
 
 static int begin_walk(kvi_handoff *h, kvi_hint_owner *o)
 {
     int err;
 
-    kvi_handoff_log_progress(h, o);
+    log_progress(h, o);
     kvi_buf_clear(&o->from);
     kvi_buf_clear(&o->to);
     err = kvi_key_hints_of(&o->from, o->node);
@@ -196,7 +197,7 @@ static uint64_t owner_due_ns(const kvi_handoff *h, const kvi_hint_owner *o)
     if (!may_scan(h, o))
         return UINT64_MAX;
     kvi_timers_invalidate(h->replica->cluster); /* the result depends on the wall clock */
-    if (!is_member(c, o) || kvi_handoff_reachable(h, o) || c->wall_ms > expiry)
+    if (!is_member(c, o) || kvi_delivery_is_possible(h->replica->cluster, o) || c->wall_ms > expiry)
         return o->retry.due_ns;
     if (expiry == INT64_MAX)
         return UINT64_MAX;
@@ -206,18 +207,19 @@ static uint64_t owner_due_ns(const kvi_handoff *h, const kvi_hint_owner *o)
     return c->now_ns + left_ms * KVI_MS_NS;
 }
 
-void kvi_handoff_pump(kvi_handoff *h, kvi_hint_owner *o)
+/* Starts the work that is due for o. */
+static void pump(kvi_handoff *h, kvi_hint_owner *o)
 {
     kvi_effects *e = h->replica->effects;
 
     if (owner_due_ns(h, o) > h->replica->cluster->now_ns)
         return;
     if (!o->walking && !o->judged && o->scan_settled == 0) {
-        kvi_handoff_pause(h, o);
+        back_off(h, o);
         return;
     }
     if (!o->walking && begin_walk(h, o)) {
-        kvi_handoff_pause(h, o);
+        back_off(h, o);
         return;
     }
     o->scan.from = kvi_buf_slice(&o->from);
@@ -230,23 +232,53 @@ void kvi_handoff_pump(kvi_handoff *h, kvi_hint_owner *o)
     e->ops->scan(e, &o->scan);
 }
 
+/* --- deliveries --------------------------------------------------------------------------- */
+
+static void delivery_done(kvi_hint_owner *o, enum kvi_delivery_outcome outcome)
+{
+    kvi_handoff *h = o->handoff;
+
+    if (outcome == KVI_DELIVERY_FAILED) {
+        back_off(h, o);
+    } else if (outcome != KVI_DELIVERY_POSTPONED) {
+        o->scan_settled++;
+        o->delivered += outcome == KVI_DELIVERY_DELIVERED;
+        shorten_pause(h, o);
+        if (o->count == 0)
+            log_progress(h, o);
+    }
+    pump(h, o);
+}
+
+void kvi_handoff_init(kvi_handoff *h, kvi_replica *r)
+{
+    h->replica = r;
+    kvi_deliveries_init(&h->deliveries, r, delivery_done);
+}
+
+void kvi_handoff_deinit(kvi_handoff *h)
+{
+    kvi_deliveries_deinit(&h->deliveries);
+}
+
 /* --- time ------------------------------------------------------------------------------------ */
 
 void kvi_handoff_tick(kvi_handoff *h)
 {
     const kvi_map *owners = &h->replica->hints.owners;
 
-    kvi_delivery_tick(h);
+    kvi_deliveries_tick(&h->deliveries);
     KVI_MAP_EACH(i, owners) {
         kvi_hint_owner *o = kvi_map_at(owners, i)->value;
-        bool reachable = h->replica->cluster->ring && kvi_handoff_reachable(h, o);
+        bool reachable =
+            h->replica->cluster->ring && kvi_delivery_is_possible(h->replica->cluster, o);
 
         if (reachable && !o->was_reachable) { /* it is back: earlier failures do not count */
             kvi_retry_reset(&o->retry);
             o->judged = true;
         }
         o->was_reachable = reachable;
-        kvi_handoff_pump(h, o);
+        pump(h, o);
     }
 }
 
@@ -254,7 +286,7 @@ static uint64_t due_ns(const void *module)
 {
     const kvi_handoff *h = module;
     const kvi_map *owners = &h->replica->hints.owners;
-    const kvi_heap_node *first = kvi_heap_peek(&h->timers);
+    const kvi_heap_node *first = kvi_heap_peek(&h->deliveries.timers);
     uint64_t due = first ? first->key : UINT64_MAX;
 
     KVI_MAP_EACH(i, owners)

@@ -68,7 +68,7 @@ void kvi_node_to_asker(kvi_node *n, const kvi_sender *from, const kvi_wire_messa
         return;
     }
     if (m->kind == KVI_WIRE_APPLY_ACK && replicates(n))
-        kvi_handoff_acked(&n->replication->handoff, from->node, &m->u.apply_ack);
+        kvi_deliveries_acked(&n->replication->handoff.deliveries, from->node, &m->u.apply_ack);
     kvi_node_to_exchange(n, from, m);
 }
 

@@ -8,6 +8,7 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "base/retry.h"
+#include "handoff/delivery.h"
 #include "replica/key.h"
 #include "replica/page.h"
 
@@ -64,7 +65,7 @@ static bool hints_are_deliverable(const kvi_orphans *s)
     KVI_MAP_EACH(i, &r->hints.owners) {
         const kvi_hint_owner *o = kvi_map_at(&r->hints.owners, i)->value;
 
-        if (o->count > 0 && kvi_handoff_reachable(s->handoff, o))
+        if (o->count > 0 && kvi_delivery_is_possible(s->replica->cluster, o))
             return true;
     }
     return false;
@@ -505,13 +506,11 @@ static uint32_t ranges(void *user, uint64_t owner,
     return ranges_of(user, owner, out);
 }
 
-void kvi_orphans_init(kvi_orphans *s, kvi_replica *r, kvi_exchange *sync,
-                      const kvi_handoff *handoff)
+void kvi_orphans_init(kvi_orphans *s, kvi_replica *r, kvi_exchange *sync)
 {
     memset(s, 0, sizeof *s);
     s->replica = r;
     s->sync = sync;
-    s->handoff = handoff;
     sync->outgoing =
         (kvi_exchange_source){.user = s, .next = next, .ranges = ranges, .ended = ended};
     kvi_buf_init(&s->from, r->mem);

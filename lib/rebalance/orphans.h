@@ -31,7 +31,6 @@
 #define KVI_REBALANCE_ORPHANS_H
 
 #include "antientropy/exchange.h"
-#include "handoff/handoff.h"
 #include "port/timer.h"
 
 /* The pause between two scans: the period or KVI_ORPHANS_PAUSE_FACTOR times the duration of the
@@ -52,7 +51,6 @@ enum kvi_orphans_state {
 typedef struct kvi_orphans {
     kvi_replica *replica;
     kvi_exchange *sync;
-    const kvi_handoff *handoff;
     enum kvi_orphans_state state;
     uint64_t epoch; /* of the ring that the scan is for */
     unsigned bits;  /* of that ring, in which the partitions are counted */
@@ -83,8 +81,7 @@ typedef struct kvi_orphans {
     kvi_store_write write;
 } kvi_orphans;
 
-void kvi_orphans_init(kvi_orphans *s, kvi_replica *r, kvi_exchange *sync,
-                      const kvi_handoff *handoff);
+void kvi_orphans_init(kvi_orphans *s, kvi_replica *r, kvi_exchange *sync);
 /** No effect may be pending. */
 void kvi_orphans_deinit(kvi_orphans *s);
 

@@ -51,7 +51,7 @@ int kvi_replication_new(const kvi_replication_config *config, kvi_replication **
     kvi_handoff_init(&r->handoff, &r->replica);
     kvi_relay_init(&r->relay, &r->replica, &r->sync);
     kvi_incoming_init(&r->moves, &r->replica, &r->sync, &r->relay);
-    kvi_orphans_init(&r->orphans, &r->replica, &r->sync, &r->handoff);
+    kvi_orphans_init(&r->orphans, &r->replica, &r->sync);
     kvi_purge_init(&r->purge, &r->replica);
     if (config->sync_period_ns == UINT64_MAX)
         kvi_trees_stop(&r->trees);
