@@ -11,6 +11,8 @@
 #include "base/check.h"
 #include "base/error.h"
 
+static void advance(kvi_exchange *s, int err);
+
 static const kvi_cluster *cluster_of(const kvi_exchange *s)
 {
     return s->replica->cluster;
@@ -29,6 +31,7 @@ void kvi_exchange_init(kvi_exchange *s, kvi_replica *r, kvi_trees *trees, uint64
     memset(s, 0, sizeof *s);
     s->replica = r;
     s->trees = trees;
+    s->step_done = advance;
     s->period_ns = period_ns ? period_ns : KVI_EXCHANGE_PERIOD_NS;
     kvi_list_init(&s->repairs);
     kvi_list_init(&s->key_repairs);
@@ -54,54 +57,6 @@ void kvi_exchange_deinit(kvi_exchange *s)
     kvi_buf_deinit(&s->keys.theirs);
     kvi_digests_deinit(&s->keys.own);
     kvi_mem_free(s->replica->mem, s->ranges);
-}
-
-/* --- requests -------------------------------------------------------------------------------- */
-
-static int put_spans(const kvi_exchange *s, kvi_buf *out)
-{
-    int err = KV_OK;
-
-    for (uint32_t i = 0; i < s->asked_count && !err; i++) {
-        const kvi_exchange_range *range = &s->asked[i];
-        unsigned bits = s->asked_levels[i] - range->level;
-        kvi_wire_span span = {range->space, s->asked_levels[i], range->index << bits, 1u << bits};
-
-        err = kvi_wire_spans_put(out, &span);
-    }
-    return err;
-}
-
-static void send_question(kvi_exchange *s)
-{
-    kvi_effects *e = s->replica->effects;
-    kvi_wire_message m = {0};
-    kvi_buf spans;
-    int err = KV_OK;
-
-    kvi_buf_init(&spans, s->replica->mem);
-    if (s->fetch.active) {
-        kvi_exchange_fetch_request(s, &m);
-    } else if (s->keys.active) {
-        kvi_exchange_keys_request(s, &m);
-    } else {
-        m.kind = KVI_WIRE_TREE;
-        m.u.tree.id = s->id;
-        m.u.tree.epoch = kvi_ring_epoch(cluster_of(s)->ring);
-        err = put_spans(s, &spans);
-        m.u.tree.spans = (kvi_wire_items){s->asked_count, kvi_buf_slice(&spans)};
-    }
-    if (!err) /* otherwise it is sent later */
-        e->ops->send(e, s->peer, &m);
-    kvi_buf_deinit(&spans);
-    kvi_retry_sent(&s->resend, KVI_EXCHANGE_BACKOFF, cluster_of(s), s->peer);
-}
-
-void kvi_exchange_send_request(kvi_exchange *s)
-{
-    s->id = kvi_replica_new_id(s->replica);
-    kvi_retry_reset(&s->resend);
-    send_question(s);
 }
 
 /* --- the end of an exchange ------------------------------------------------------------------ */
@@ -139,22 +94,6 @@ static void end_session(kvi_exchange *s)
         s->incoming.ended(s->incoming.user, peer, err, &counts);
     else if (s->purpose == KVI_EXCHANGE_ORPHANS)
         s->outgoing.ended(s->outgoing.user, peer, err, &counts);
-}
-
-void kvi_exchange_end_if_idle(kvi_exchange *s)
-{
-    KVI_ASSERT(s->peer && s->err);
-    if (!s->keys.reading && s->repair_count == 0 && s->fetch.in_flight == 0 && !s->fetch.syncing)
-        end_session(s);
-}
-
-void kvi_exchange_abort(kvi_exchange *s, int err)
-{
-    if (!s->err)
-        s->err = err;
-    s->id = 0;
-    kvi_key_repair_drop_waiting(s);
-    kvi_exchange_end_if_idle(s);
 }
 
 /* --- ranges ---------------------------------------------------------------------------------- */
@@ -298,16 +237,6 @@ static int judge_answer(kvi_exchange *s, const kvi_wire_tree_answer *m)
     return err;
 }
 
-static void answered(kvi_exchange *s, const kvi_wire_tree_answer *m)
-{
-    int err = m->err ? KV_EUNAVAILABLE : judge_answer(s, m);
-
-    if (err)
-        kvi_exchange_abort(s, err);
-    else
-        kvi_exchange_continue(s);
-}
-
 /* Takes ranges off the stack for one request. A range of which only keys are left ends the request,
  * and stays on top of the stack. */
 static void take_ranges(kvi_exchange *s)
@@ -326,31 +255,45 @@ static void take_ranges(kvi_exchange *s)
     }
 }
 
-void kvi_exchange_continue(kvi_exchange *s)
+/* Continues with the next ranges, while keys are still being repaired. If nothing is left, ends the
+ * exchange. */
+static int next_ranges(kvi_exchange *s)
 {
-    kvi_exchange_range range;
-
-    KVI_ASSERT(s->peer && !s->err && !s->keys.active && !s->fetch.active);
     take_ranges(s);
     if (s->asked_count > 0) {
         kvi_exchange_send_request(s);
     } else if (s->range_count > 0) {
-        range = s->ranges[--s->range_count];
-        if (range.fetch)
-            kvi_exchange_fetch_begin(s, &range);
-        else
-            kvi_exchange_keys_begin(s, &range);
+        kvi_exchange_range range = s->ranges[--s->range_count];
+
+        if (!range.fetch)
+            return kvi_exchange_keys_begin(s, &range);
+        kvi_exchange_fetch_begin(s, &range);
     } else if (s->repair_count == 0) {
         end_session(s);
     }
+    return KV_OK;
 }
 
-void kvi_exchange_key_repaired(kvi_exchange *s)
+/* Does whatever can be done after a step has ended with err. An error aborts the exchange, which
+ * ends as soon as nothing is in progress. */
+static void advance(kvi_exchange *s, int err)
 {
-    if (s->keys.ready)
-        kvi_exchange_keys_pump(s);
-    else if (!s->id && !s->keys.active && !s->fetch.active)
-        kvi_exchange_continue(s);
+    KVI_ASSERT(s->peer);
+    if (!s->err) {
+        if (!err && s->keys.ready)
+            err = kvi_exchange_keys_pump(s);
+        if (!err && !s->id && !s->keys.active && !s->fetch.active)
+            err = next_ranges(s);
+        if (!err)
+            return;
+        s->err = err;
+    }
+    if (err) {
+        s->id = 0;
+        kvi_key_repair_drop_waiting(s);
+    }
+    if (!s->keys.reading && s->repair_count == 0 && s->fetch.in_flight == 0 && !s->fetch.syncing)
+        end_session(s);
 }
 
 /* --- rounds ---------------------------------------------------------------------------------- */
@@ -442,16 +385,16 @@ static void tick(void *module)
         return;
     }
     if (!c->reachable(c->user, s->peer)) {
-        kvi_exchange_abort(s, KV_EUNAVAILABLE);
+        advance(s, KV_EUNAVAILABLE);
         return;
     }
     kvi_key_repair_tick(s);
     kvi_exchange_fetch_tick(s);
     if (s->id && kvi_retry_is_overdue(&s->resend, c, s->peer, s->id)) {
         if (s->resend.tries >= KVI_EXCHANGE_SENDS)
-            kvi_exchange_abort(s, KV_EUNAVAILABLE);
+            advance(s, KV_EUNAVAILABLE);
         else
-            send_question(s);
+            kvi_exchange_repeat_request(s);
     }
 }
 
@@ -466,19 +409,19 @@ void kvi_exchange_receive(kvi_exchange *s, uint64_t from, const kvi_wire_message
         if (m->u.tree_answer.id != s->id || s->keys.active || s->fetch.active)
             return;
         s->id = 0;
-        answered(s, &m->u.tree_answer);
+        advance(s, m->u.tree_answer.err ? KV_EUNAVAILABLE : judge_answer(s, &m->u.tree_answer));
         break;
     case KVI_WIRE_DIGESTS_ANSWER:
         if (m->u.digests_answer.id != s->id || !s->keys.active)
             return;
         s->id = 0;
-        kvi_exchange_keys_answered(s, &m->u.digests_answer);
+        advance(s, kvi_exchange_keys_answered(s, &m->u.digests_answer));
         break;
     case KVI_WIRE_SCAN_ANSWER:
         if (m->u.scan_answer.id != s->id || !s->fetch.active)
             return;
         s->id = 0;
-        kvi_exchange_fetch_answered(s, &m->u.scan_answer);
+        advance(s, kvi_exchange_fetch_answered(s, &m->u.scan_answer));
         break;
     case KVI_WIRE_READ_ANSWER:
         kvi_key_repair_answered(s, &m->u.read_answer);

@@ -28,9 +28,11 @@
  * 6. Memory is bounded: pending ranges (KVI_EXCHANGE_RANGES_MAX), one page of keys from each node,
  *    key repairs in progress.
  *
- * exchange.c compares ranges, exchange_keys.c the keys of one range; exchange_fetch.c fetches
- * pages, key_repair.c repairs one key, repair.c handles requested repairs. Used by replication
- * alone; the node's owner thread.
+ * exchange.c compares ranges, and alone decides what comes next and when an exchange ends. The
+ * files below it do one step each, and return or report its result: exchange_keys.c compares the
+ * keys of one range, exchange_fetch.c fetches pages, key_repair.c repairs one key, and
+ * exchange_request.c sends the request in flight. repair.c handles requested repairs. Used by
+ * replication alone; the node's owner thread.
  */
 #ifndef KVI_ANTIENTROPY_EXCHANGE_H
 #define KVI_ANTIENTROPY_EXCHANGE_H
@@ -172,6 +174,9 @@ typedef struct kvi_exchange {
     kvi_replica *replica;
     kvi_trees *trees;
     kvi_exchange_source incoming, outgoing;
+    /** Takes the end of a step that has waited for the store or for a key's answer. An error aborts
+     *  the exchange. The exchange may have ended when the call returns. */
+    void (*step_done)(struct kvi_exchange *s, int err);
     uint64_t period_ns;
     uint64_t round_ns;        /* when the next round begins or continues */
     uint64_t rounds;          /* that are over */
@@ -226,28 +231,22 @@ void kvi_answer_digests(kvi_replica *r, uint64_t from, const kvi_wire_digests *m
 
 /* --- between the files of the exchange -------------------------------------------------------- */
 
+/* exchange_request.c */
+
 /** Sends a new request, and sets id and resend. */
 void kvi_exchange_send_request(kvi_exchange *s);
-/** Aborts the exchange with err. It ends as soon as nothing is in progress. */
-void kvi_exchange_abort(kvi_exchange *s, int err);
-/** Ends an aborted exchange if nothing is in progress. */
-void kvi_exchange_end_if_idle(kvi_exchange *s);
-/** Continues with the next ranges, while keys are still being repaired. */
-void kvi_exchange_continue(kvi_exchange *s);
-/** Continues after the repair of a key has ended. */
-void kvi_exchange_key_repaired(kvi_exchange *s);
+void kvi_exchange_repeat_request(kvi_exchange *s);
 
-/* exchange_keys.c */
-void kvi_exchange_keys_begin(kvi_exchange *s, const kvi_exchange_range *range);
-void kvi_exchange_keys_answered(kvi_exchange *s, const kvi_wire_digests_answer *m);
-void kvi_exchange_keys_request(const kvi_exchange *s, kvi_wire_message *m);
-/** Starts more key repairs. Called when both pages have arrived, and when a repair has ended. */
-void kvi_exchange_keys_pump(kvi_exchange *s);
+/* exchange_keys.c and exchange_fetch.c. Each clears its `active` when the range is complete. An
+ * error means that the exchange has to be aborted. */
 
-/* exchange_fetch.c */
+int kvi_exchange_keys_begin(kvi_exchange *s, const kvi_exchange_range *range) KVI_NODISCARD;
+int kvi_exchange_keys_answered(kvi_exchange *s, const kvi_wire_digests_answer *m) KVI_NODISCARD;
+/** Starts more key repairs, or requests the next pages. Both pages have arrived. */
+int kvi_exchange_keys_pump(kvi_exchange *s) KVI_NODISCARD;
+
 void kvi_exchange_fetch_begin(kvi_exchange *s, const kvi_exchange_range *range);
-void kvi_exchange_fetch_answered(kvi_exchange *s, const kvi_wire_scan_answer *m);
-void kvi_exchange_fetch_request(const kvi_exchange *s, kvi_wire_message *m);
+int kvi_exchange_fetch_answered(kvi_exchange *s, const kvi_wire_scan_answer *m) KVI_NODISCARD;
 void kvi_exchange_fetch_tick(kvi_exchange *s);
 
 /* key_repair.c */

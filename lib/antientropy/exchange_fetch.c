@@ -25,20 +25,6 @@ static uint64_t now_of(const kvi_exchange *s)
     return s->replica->cluster->now_ns;
 }
 
-void kvi_exchange_fetch_request(const kvi_exchange *s, kvi_wire_message *m)
-{
-    const kvi_exchange_fetch *f = &s->fetch;
-
-    m->kind = KVI_WIRE_SCAN;
-    m->u.scan = (kvi_wire_scan){.id = s->id,
-                                .space = f->space,
-                                .token_from = f->token_from,
-                                .token_to = f->token_to,
-                                .key_after = kvi_buf_slice(&f->after),
-                                .limit = KVI_EXCHANGE_FETCH_KEYS,
-                                .bytes = KVI_EXCHANGE_FETCH_BYTES};
-}
-
 static void ask_page(kvi_exchange *s)
 {
     s->fetch.resume_ns = UINT64_MAX;
@@ -64,7 +50,6 @@ static void leave(kvi_exchange *s)
 {
     s->fetch.active = false;
     kvi_buf_deinit(&s->fetch.page);
-    kvi_exchange_continue(s);
 }
 
 /* --- the end of a page ------------------------------------------------------------------------ */
@@ -79,14 +64,13 @@ static void page_synced(kvi_store_sync *y)
     f->rest_ns = now + kvi_min_u64(now - f->asked_ns, KVI_EXCHANGE_FETCH_PAUSE_MAX_NS);
     if (y->err == KV_ECANCELED)
         s->replica->closing = true;
-    if (s->err)
-        kvi_exchange_end_if_idle(s);
-    else if (y->err)
-        kvi_exchange_abort(s, y->err);
-    else if (!f->more)
-        leave(s);
-    else
-        f->resume_ns = f->rest_ns;
+    if (!s->err && !y->err) {
+        if (f->more)
+            f->resume_ns = f->rest_ns;
+        else
+            leave(s);
+    }
+    s->step_done(s, y->err);
 }
 
 /* All objects of the page are readable. Waits until they are durable, too, before the next page. */
@@ -137,10 +121,8 @@ static void piece_done(kvi_update *u, int err)
         s->counts.failed++;
     }
     free_piece(p);
-    if (s->err)
-        kvi_exchange_end_if_idle(s);
-    else if (kvi_key_repair_store_refuses(err))
-        kvi_exchange_abort(s, err); /* more pages would be useless */
+    if (s->err || kvi_key_repair_store_refuses(err)) /* more pages would be useless */
+        s->step_done(s, err);
     else
         pump(s);
 }
@@ -232,7 +214,7 @@ static bool is_outdated(kvi_exchange *s, const kvi_wire_scan_answer *m)
     return true;
 }
 
-void kvi_exchange_fetch_answered(kvi_exchange *s, const kvi_wire_scan_answer *m)
+int kvi_exchange_fetch_answered(kvi_exchange *s, const kvi_wire_scan_answer *m)
 {
     kvi_exchange_fetch *f = &s->fetch;
     int err;
@@ -240,20 +222,19 @@ void kvi_exchange_fetch_answered(kvi_exchange *s, const kvi_wire_scan_answer *m)
     if (m->err || is_outdated(s, m)) { /* the other ranges can still be fetched */
         s->counts.failed++;
         leave(s);
-        return;
+        return KV_OK;
     }
     err = check_page(s, m);
     if (!err)
         err = kvi_buf_set(&f->page, m->items.bytes.data, m->items.bytes.len);
-    if (err) {
-        kvi_exchange_abort(s, err);
-        return;
-    }
+    if (err)
+        return err;
     f->more = m->more;
     f->generation = m->generation;
     kvi_generations_adopt(&s->replica->generations, f->token_from, m->generation);
     kvi_wire_items_begin(&f->it, (kvi_wire_items){m->items.count, kvi_buf_slice(&f->page)});
     pump(s);
+    return KV_OK;
 }
 
 void kvi_exchange_fetch_tick(kvi_exchange *s)

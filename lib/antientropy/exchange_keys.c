@@ -25,19 +25,6 @@ static int compare(uint64_t a_token, kvi_slice a, uint64_t b_token, kvi_slice b)
 
 /* --- pages ----------------------------------------------------------------------------------- */
 
-void kvi_exchange_keys_request(const kvi_exchange *s, kvi_wire_message *m)
-{
-    const kvi_exchange_keys *k = &s->keys;
-
-    m->kind = KVI_WIRE_DIGESTS;
-    m->u.digests = (kvi_wire_digests){.id = s->id,
-                                      .space = k->space,
-                                      .token_from = k->token_from,
-                                      .token_to = k->token_to,
-                                      .key_after = kvi_buf_slice(&k->after),
-                                      .limit = KVI_DIGESTS_LIMIT_MAX};
-}
-
 /* Advances to the next digest of a page. Refuses digests of the peer that are out of order or
  * outside the range. */
 static int advance(const kvi_exchange *s, side *of)
@@ -70,32 +57,24 @@ static int open_side(const kvi_exchange *s, side *of, uint32_t count, const kvi_
     return advance(s, of);
 }
 
-static void leave(kvi_exchange *s)
-{
-    s->keys.active = s->keys.ready = false;
-    kvi_exchange_continue(s);
-}
-
-static void begin_repairs(kvi_exchange *s)
+/* Opens the two pages, if both have arrived. */
+static int open_pages(kvi_exchange *s)
 {
     kvi_exchange_keys *k = &s->keys;
     int err;
 
     if (k->reading || s->id)
-        return;
+        return KV_OK;
     if (k->own.err || k->theirs_err) { /* the other ranges can still be compared */
         s->counts.failed++;
-        leave(s);
-        return;
+        k->active = false;
+        return KV_OK;
     }
     err = open_side(s, &k->sides[0], k->own.count, &k->own.items, k->own.more);
     if (!err)
         err = open_side(s, &k->sides[1], k->theirs_count, &k->theirs, k->theirs_more);
     k->ready = err == KV_OK;
-    if (err)
-        kvi_exchange_abort(s, err);
-    else
-        kvi_exchange_keys_pump(s);
+    return err;
 }
 
 static void own_read(kvi_digests *d)
@@ -105,15 +84,13 @@ static void own_read(kvi_digests *d)
     s->keys.reading = false;
     if (d->err == KV_ECANCELED) {
         s->replica->closing = true;
-        kvi_exchange_abort(s, d->err);
-    } else if (s->err) {
-        kvi_exchange_end_if_idle(s);
+        s->step_done(s, d->err);
     } else {
-        begin_repairs(s);
+        s->step_done(s, s->err ? KV_OK : open_pages(s));
     }
 }
 
-void kvi_exchange_keys_answered(kvi_exchange *s, const kvi_wire_digests_answer *m)
+int kvi_exchange_keys_answered(kvi_exchange *s, const kvi_wire_digests_answer *m)
 {
     kvi_exchange_keys *k = &s->keys;
     int err = kvi_buf_set(&k->theirs, m->items.bytes.data, m->items.bytes.len);
@@ -121,13 +98,10 @@ void kvi_exchange_keys_answered(kvi_exchange *s, const kvi_wire_digests_answer *
     k->theirs_err = m->err;
     k->theirs_count = m->items.count;
     k->theirs_more = m->more;
-    if (err)
-        kvi_exchange_abort(s, err);
-    else
-        begin_repairs(s);
+    return err ? err : open_pages(s);
 }
 
-static void ask_pages(kvi_exchange *s)
+static int ask_pages(kvi_exchange *s)
 {
     kvi_exchange_keys *k = &s->keys;
     kvi_replica *r = s->replica;
@@ -139,13 +113,12 @@ static void ask_pages(kvi_exchange *s)
                            k->token_from, kvi_buf_slice(&k->after), k->token_to,
                            KVI_DIGESTS_LIMIT_MAX);
     k->reading = err == KV_OK;
-    if (err)
-        kvi_exchange_abort(s, err);
-    else
+    if (!err)
         kvi_exchange_send_request(s);
+    return err;
 }
 
-void kvi_exchange_keys_begin(kvi_exchange *s, const kvi_exchange_range *range)
+int kvi_exchange_keys_begin(kvi_exchange *s, const kvi_exchange_range *range)
 {
     kvi_exchange_keys *k = &s->keys;
 
@@ -153,7 +126,7 @@ void kvi_exchange_keys_begin(kvi_exchange *s, const kvi_exchange_range *range)
     k->space = range->space;
     kvi_exchange_tokens(range, &k->token_from, &k->token_to);
     kvi_buf_clear(&k->after);
-    ask_pages(s);
+    return ask_pages(s);
 }
 
 /* --- differences ----------------------------------------------------------------------------- */
@@ -232,23 +205,23 @@ static bool can_start_repair(const kvi_exchange *s)
 }
 
 /* Requests the next pages if a limit has ended one of these: they begin where it ended, because
- * later keys were not compared. Returns false if the range is complete. */
-static bool next_pages(kvi_exchange *s)
+ * later keys were not compared. Otherwise the range is complete. */
+static int next_pages(kvi_exchange *s)
 {
     kvi_exchange_keys *k = &s->keys;
     const side *ended = breaks_off(&k->sides[0]) ? &k->sides[0] : &k->sides[1];
 
-    if (!breaks_off(ended))
-        return false;
+    if (!breaks_off(ended)) {
+        k->active = k->ready = false;
+        return KV_OK;
+    }
     k->token_from = ended->token;
     if (kvi_buf_set(&k->after, ended->next.key.data, ended->next.key.len))
-        kvi_exchange_abort(s, KV_ENOMEM);
-    else
-        ask_pages(s);
-    return true;
+        return KV_ENOMEM;
+    return ask_pages(s);
 }
 
-void kvi_exchange_keys_pump(kvi_exchange *s)
+int kvi_exchange_keys_pump(kvi_exchange *s)
 {
     kvi_exchange_keys *k = &s->keys;
     int err = KV_OK;
@@ -256,11 +229,5 @@ void kvi_exchange_keys_pump(kvi_exchange *s)
     KVI_ASSERT(k->ready);
     while (!err && can_start_repair(s) && !is_through(&k->sides[0], &k->sides[1]))
         err = compare_next(s);
-    if (err) {
-        kvi_exchange_abort(s, err);
-        return;
-    }
-    if (!is_through(&k->sides[0], &k->sides[1]) || next_pages(s))
-        return;
-    leave(s);
+    return err || !is_through(&k->sides[0], &k->sides[1]) ? err : next_pages(s);
 }

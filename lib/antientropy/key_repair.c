@@ -54,10 +54,7 @@ static void end(key_repair *m, int err)
 
     s->counts.failed += err != KV_OK;
     free_repair(m);
-    if (s->err)
-        kvi_exchange_end_if_idle(s);
-    else
-        kvi_exchange_key_repaired(s);
+    s->step_done(s, KV_OK);
 }
 
 bool kvi_key_repair_store_refuses(int err)
@@ -73,7 +70,7 @@ static void end_refused(key_repair *m, int err, int why)
 
     end(m, err);
     if (kvi_key_repair_store_refuses(why) && s->peer && !s->err)
-        kvi_exchange_abort(s, err);
+        s->step_done(s, err);
 }
 
 void kvi_key_repair_drop_waiting(kvi_exchange *s)
