@@ -17,18 +17,14 @@ void kvi_trees_init(kvi_trees *t, const kvi_mem *mem, kvi_effects *effects, kvi_
     t->budget = budget;
     t->run_max = KVI_TREES_RUN_MAX;
     t->verify_ns = cluster->now_ns + KVI_TREES_VERIFY_NS;
-    kvi_buf_init(&t->run.from, mem);
-    kvi_buf_init(&t->run.to, mem);
-    kvi_buf_init(&t->run.entries, mem);
+    kvi_pager_init(&t->run.pager, mem);
 }
 
 void kvi_trees_deinit(kvi_trees *t)
 {
     kvi_trees_stop(t);
     kvi_trees_free_spaces(t);
-    kvi_buf_deinit(&t->run.from);
-    kvi_buf_deinit(&t->run.to);
-    kvi_buf_deinit(&t->run.entries);
+    kvi_pager_deinit(&t->run.pager);
 }
 
 /* --- updates --------------------------------------------------------------------------------- */

@@ -33,6 +33,7 @@
 #include "base/map.h"
 #include "port/cluster.h"
 #include "port/effects.h"
+#include "port/pager.h"
 #include "port/timer.h"
 #include "replica/update.h"
 
@@ -105,8 +106,7 @@ typedef struct kvi_trees_run {
     bool summarizes; /* it builds `summary`, and trees[0] for the whole keyspace; count is 0 */
     kvi_trees_summary summary;
     kvi_store_snapshot snapshot;
-    kvi_store_scan scan;
-    kvi_buf from, to, entries;
+    kvi_pager pager;
 } kvi_trees_run;
 
 typedef struct kvi_trees_stats {

@@ -13,7 +13,6 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "replica/key.h"
-#include "replica/page.h"
 
 #define DEPTH_FIRST 3u /* of a tree about which nothing is known */
 
@@ -150,7 +149,7 @@ static void end_run(kvi_trees *t, uint32_t resume, uint64_t pause_ns)
     kvi_trees_summary_clear(t, &run->summary);
     t->effects->ops->release(t->effects, &run->snapshot);
     run->active = false;
-    kvi_buf_deinit(&run->entries);
+    kvi_pager_free_page(&run->pager);
     t->due_space = run->space_at;
     t->due_slot = run->first + resume;
     t->resume_ns = t->cluster->now_ns + pause_ns;
@@ -267,7 +266,7 @@ static int add_page(kvi_trees *t, uint64_t *last_token)
     kvi_slice physical, object, key;
     kvi_page page;
 
-    kvi_page_begin(&page, &run->entries, run->scan.count);
+    page = kvi_pager_page(&run->pager);
     while (kvi_page_next(&page, &physical, &object)) {
         uint32_t space = 0, partition;
         int err = kvi_key_parse_data(physical, &space, last_token, &key);
@@ -288,7 +287,7 @@ static int add_page(kvi_trees *t, uint64_t *last_token)
             kvi_tree_change(&run->trees[run->done], *last_token, (kvi_sum){0, 0},
                             kvi_sum_of(t->seed, physical, object));
     }
-    return kvi_page_resume(&page, &run->from);
+    return kvi_pager_resume(&run->pager, &page);
 }
 
 /* Returns true if the tree that the scan has reached should have been started with more buckets.
@@ -320,7 +319,7 @@ static void summary_page_done(kvi_trees *t, int err)
         end_run(t, 0, KVI_TREES_PAUSE_NS);
     } else if (err) {
         end_run(t, 1, KVI_TREES_RETRY_NS);
-    } else if (t->run.scan.more) {
+    } else if (t->run.pager.scan.more) {
         t->resume_ns = t->cluster->now_ns + KVI_TREES_PAUSE_NS;
     } else {
         complete_summary(t);
@@ -330,7 +329,7 @@ static void summary_page_done(kvi_trees *t, int err)
 
 static void page_done(kvi_store_scan *scan)
 {
-    kvi_trees *t = KVI_CONTAINER_OF(scan, kvi_trees, run.scan);
+    kvi_trees *t = KVI_CONTAINER_OF(scan, kvi_trees, run.pager.scan);
     kvi_trees_run *run = &t->run;
     uint64_t token = 0;
     int err = scan->err;
@@ -368,15 +367,9 @@ static void next_page(kvi_trees *t)
 {
     kvi_trees_run *run = &t->run;
 
-    run->scan.from = kvi_buf_slice(&run->from);
-    run->scan.to = kvi_buf_slice(&run->to);
-    run->scan.at = &run->snapshot;
-    run->scan.limit = KVI_TREES_PAGE_KEYS;
-    run->scan.bytes_max = KVI_TREES_PAGE_BYTES;
-    run->scan.entries = &run->entries;
-    run->scan.done = page_done;
+    run->pager.scan.at = &run->snapshot;
     run->scanning = true;
-    t->effects->ops->scan(t->effects, &run->scan);
+    kvi_pager_read(&run->pager, t->effects, KVI_TREES_PAGE_KEYS, KVI_TREES_PAGE_BYTES, page_done);
 }
 
 /* --- the beginning --------------------------------------------------------------------------- */
@@ -413,8 +406,8 @@ static int begin_range(kvi_trees *t)
     uint64_t end =
         run->summarizes ? 0 : (slot_at(t, run->count - 1)->partition + UINT64_C(1)) * size;
 
-    return kvi_key_range(&run->from, &run->to, space_of(t)->space, first, kvi_slice_of(NULL, 0),
-                         end - 1);
+    return kvi_key_range(&run->pager.from, &run->pager.to, space_of(t)->space, first,
+                         kvi_slice_of(NULL, 0), end - 1);
 }
 
 static void begin_run(kvi_trees *t)

@@ -7,7 +7,6 @@
 #include "base/bytes.h"
 #include "base/error.h"
 #include "replica/key.h"
-#include "replica/page.h"
 
 /* --- the result ------------------------------------------------------------------------------- */
 
@@ -52,9 +51,7 @@ static void end(kvi_scanner *s)
     for (unsigned i = 0; i < KVI_RING_N_MAX; i++)
         kvi_buf_deinit(&s->pages[i].items);
     kvi_buf_deinit(&s->after);
-    kvi_buf_deinit(&s->from);
-    kvi_buf_deinit(&s->to);
-    kvi_buf_deinit(&s->found);
+    kvi_pager_deinit(&s->pager);
     kvi_mem_free(mem, s);
 }
 
@@ -158,18 +155,18 @@ static void step(kvi_scanner *s);
 
 static int take_own(kvi_scanner *s, kvi_replica_page *p)
 {
-    int err = s->scan.err;
+    int err = s->pager.scan.err;
 
     if (!err)
-        err = kvi_page_entries(&s->found, s->scan.count, s->request->space, &p->items);
-    p->count = s->scan.count;
-    p->more = s->scan.more;
+        err = kvi_answer_put_entries(&s->pager, s->request->space, &p->items);
+    p->count = s->pager.scan.count;
+    p->more = s->pager.scan.more;
     return err;
 }
 
 static void own_scanned(kvi_store_scan *scan)
 {
-    kvi_scanner *s = KVI_CONTAINER_OF(scan, kvi_scanner, scan);
+    kvi_scanner *s = KVI_CONTAINER_OF(scan, kvi_scanner, pager.scan);
 
     s->scanning = false;
     for (unsigned i = 0; s->asking && i < s->preflist.n; i++) {
@@ -194,8 +191,8 @@ static void scan_own(kvi_scanner *s, kvi_replica_page *p)
     int err = KV_EBUSY; /* or the scan of an earlier, slow round is still running */
 
     if (!s->scanning && !may_lack)
-        err = kvi_key_range(&s->from, &s->to, s->request->space, s->token, kvi_buf_slice(&s->after),
-                            s->token_to);
+        err = kvi_key_range(&s->pager.from, &s->pager.to, s->request->space, s->token,
+                            kvi_buf_slice(&s->after), s->token_to);
     if (err) {
         p->state = KVI_PAGE_FAILED;
         s->failure = err;
@@ -205,13 +202,7 @@ static void scan_own(kvi_scanner *s, kvi_replica_page *p)
     p->generation = kvi_replication_generation_between(jobs->replication, s->token, s->token_to);
     s->scanning = true;
     s->scan_id = s->job.id;
-    s->scan.from = kvi_buf_slice(&s->from);
-    s->scan.to = kvi_buf_slice(&s->to);
-    s->scan.limit = entries_left(s);
-    s->scan.bytes_max = bytes_left(s);
-    s->scan.entries = &s->found;
-    s->scan.done = own_scanned;
-    jobs->effects->ops->scan(jobs->effects, &s->scan);
+    kvi_pager_read(&s->pager, jobs->effects, entries_left(s), bytes_left(s), own_scanned);
 }
 
 static void ask(kvi_scanner *s, kvi_replica_page *p)
@@ -576,9 +567,7 @@ int kvi_scanner_begin(kvi_coordinator *c, kvi_request *request)
     for (unsigned i = 0; i < KVI_RING_N_MAX; i++)
         kvi_buf_init(&s->pages[i].items, c->jobs.mem);
     kvi_buf_init(&s->after, c->jobs.mem);
-    kvi_buf_init(&s->from, c->jobs.mem);
-    kvi_buf_init(&s->to, c->jobs.mem);
-    kvi_buf_init(&s->found, c->jobs.mem);
+    kvi_pager_init(&s->pager, c->jobs.mem);
     err = kvi_job_begin(&c->jobs, &s->job, &scanner_ops, true);
     if (err) {
         kvi_mem_free(c->jobs.mem, s);

@@ -20,6 +20,7 @@
 #define KVI_COORDINATOR_SCAN_H
 
 #include "coordinator/impl.h"
+#include "port/pager.h"
 
 #define KVI_SCANNER_PARTITIONS 64u /* partitions per page */
 #define KVI_SCANNER_SENDS      4u
@@ -59,8 +60,7 @@ typedef struct kvi_scanner {
     int failure;
 
     /* this node's replica: */
-    kvi_store_scan scan;
-    kvi_buf from, to, found;
+    kvi_pager pager;
     bool scanning;
     uint64_t scan_id; /* the round that it belongs to */
 } kvi_scanner;

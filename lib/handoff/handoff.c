@@ -22,7 +22,6 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "replica/key.h"
-#include "replica/page.h"
 
 #define BYTES_MAX  (UINT64_C(4) << 20)   /* objects in flight per owner, unless one is larger */
 #define PAGE_BYTES (UINT32_C(256) << 10) /* of hints */
@@ -106,7 +105,7 @@ static int meet_page(kvi_handoff *h, kvi_hint_owner *o, bool *more)
     kvi_slice key, value;
     int err = KV_OK;
 
-    kvi_page_begin(&page, &o->entries, o->scan.count);
+    page = kvi_pager_page(&o->pager);
     for (before = page; !err && kvi_page_next(&page, &key, &value); before = page) {
         int64_t made_ms = 0;
         uint64_t bytes = 0;
@@ -120,7 +119,7 @@ static int meet_page(kvi_handoff *h, kvi_hint_owner *o, bool *more)
         }
         err = meet(h, o, key, made_ms, bytes);
     }
-    return err ? err : kvi_page_resume(&page, &o->from);
+    return err ? err : kvi_pager_resume(&o->pager, &page);
 }
 
 static void pump(kvi_handoff *h, kvi_hint_owner *o);
@@ -134,7 +133,7 @@ static void end_walk(kvi_hint_owner *o)
 
 static void page_done(kvi_store_scan *s)
 {
-    kvi_hint_owner *o = KVI_CONTAINER_OF(s, kvi_hint_owner, scan);
+    kvi_hint_owner *o = KVI_CONTAINER_OF(s, kvi_hint_owner, pager.scan);
     kvi_handoff *h = o->handoff;
     bool more = s->more && s->count > 0;
     int err = s->err;
@@ -150,7 +149,7 @@ static void page_done(kvi_store_scan *s)
         back_off(h, o);
     } else if (!more) {
         end_walk(o);
-        kvi_buf_deinit(&o->entries);
+        kvi_pager_free_page(&o->pager);
     }
     pump(h, o);
 }
@@ -160,14 +159,14 @@ static int begin_walk(kvi_handoff *h, kvi_hint_owner *o)
     int err;
 
     log_progress(h, o);
-    kvi_buf_clear(&o->from);
-    kvi_buf_clear(&o->to);
-    err = kvi_key_hints_of(&o->from, o->node);
+    kvi_buf_clear(&o->pager.from);
+    kvi_buf_clear(&o->pager.to);
+    err = kvi_key_hints_of(&o->pager.from, o->node);
     if (!err)
-        err = kvi_key_hints_of(&o->to, o->node);
+        err = kvi_key_hints_of(&o->pager.to, o->node);
     if (err)
         return err;
-    kvi_key_end(&o->to);
+    kvi_key_end(&o->pager.to);
     o->walking = true;
     o->judged = false;
     o->scan_settled = 0;
@@ -222,14 +221,8 @@ static void pump(kvi_handoff *h, kvi_hint_owner *o)
         back_off(h, o);
         return;
     }
-    o->scan.from = kvi_buf_slice(&o->from);
-    o->scan.to = kvi_buf_slice(&o->to);
-    o->scan.limit = KVI_HANDOFF_IN_FLIGHT_MAX - o->active;
-    o->scan.bytes_max = PAGE_BYTES;
-    o->scan.entries = &o->entries;
-    o->scan.done = page_done;
     o->scanning = true;
-    e->ops->scan(e, &o->scan);
+    kvi_pager_read(&o->pager, e, KVI_HANDOFF_IN_FLIGHT_MAX - o->active, PAGE_BYTES, page_done);
 }
 
 /* --- deliveries --------------------------------------------------------------------------- */

@@ -10,7 +10,6 @@
 #include "base/retry.h"
 #include "handoff/delivery.h"
 #include "replica/key.h"
-#include "replica/page.h"
 
 static const kvi_backoff RESCAN = {.first_ns = 2 * KVI_ORPHANS_RETRY_NS,
                                    .max_ns = KVI_ORPHANS_PERIOD_NS};
@@ -23,9 +22,7 @@ static const kvi_cluster *cluster_of(const kvi_orphans *s)
 void kvi_orphans_deinit(kvi_orphans *s)
 {
     KVI_ASSERT(!s->busy);
-    kvi_buf_deinit(&s->from);
-    kvi_buf_deinit(&s->to);
-    kvi_buf_deinit(&s->entries);
+    kvi_pager_deinit(&s->pager);
     for (unsigned i = 0; i < 2 * KVI_EXCHANGE_REQUEST_RANGES; i++)
         kvi_buf_deinit(&s->bounds[i]);
 }
@@ -172,9 +169,8 @@ static bool next_run(kvi_orphans *s, const kvi_ring_space *space, uint32_t *firs
 
 static void scan_done(kvi_store_scan *scan)
 {
-    kvi_orphans *s = KVI_CONTAINER_OF(scan, kvi_orphans, scan);
+    kvi_orphans *s = KVI_CONTAINER_OF(scan, kvi_orphans, pager.scan);
     kvi_slice key, value;
-    kvi_page page;
     uint32_t space;
     uint64_t token;
     int err = scan->err;
@@ -188,8 +184,7 @@ static void scan_done(kvi_store_scan *scan)
         rest(s, KVI_ORPHANS_RETRY_NS);
         return;
     }
-    kvi_page_begin(&page, &s->entries, scan->count);
-    if (!kvi_page_next(&page, &key, &value))
+    if (!kvi_pager_found(&s->pager, &key))
         return;
     if (kvi_key_parse_data(key, &space, &token, &value)) {
         rest(s, KVI_ORPHANS_PERIOD_NS);
@@ -207,20 +202,14 @@ static void start_scan(kvi_orphans *s, uint32_t space, uint32_t first, uint32_t 
     uint64_t from, to;
 
     tokens_of(s, first, last, &from, &to);
-    if (kvi_key_range(&s->from, &s->to, space, from, kvi_slice_of(NULL, 0), to)) {
+    if (kvi_key_range(&s->pager.from, &s->pager.to, space, from, kvi_slice_of(NULL, 0), to)) {
         rest(s, KVI_ORPHANS_RETRY_NS);
         return;
     }
     s->partition = last + 1;
     s->read_began_ns = cluster_of(s)->now_ns;
     s->busy = true;
-    s->scan = (kvi_store_scan){.from = kvi_buf_slice(&s->from),
-                               .to = kvi_buf_slice(&s->to),
-                               .limit = 1,
-                               .bytes_max = 1,
-                               .entries = &s->entries,
-                               .done = scan_done};
-    s->replica->effects->ops->scan(s->replica->effects, &s->scan);
+    kvi_pager_find(&s->pager, s->replica->effects, scan_done);
 }
 
 static void give(kvi_orphans *s)
@@ -513,9 +502,7 @@ void kvi_orphans_init(kvi_orphans *s, kvi_replica *r, kvi_exchange *sync)
     s->sync = sync;
     sync->outgoing =
         (kvi_exchange_source){.user = s, .next = next, .ranges = ranges, .ended = ended};
-    kvi_buf_init(&s->from, r->mem);
-    kvi_buf_init(&s->to, r->mem);
-    kvi_buf_init(&s->entries, r->mem);
+    kvi_pager_init(&s->pager, r->mem);
     for (unsigned i = 0; i < 2 * KVI_EXCHANGE_REQUEST_RANGES; i++)
         kvi_buf_init(&s->bounds[i], r->mem);
 }

@@ -31,6 +31,7 @@
 #define KVI_REBALANCE_ORPHANS_H
 
 #include "antientropy/exchange.h"
+#include "port/pager.h"
 #include "port/timer.h"
 
 /* The pause between two scans: the period or KVI_ORPHANS_PAUSE_FACTOR times the duration of the
@@ -74,8 +75,7 @@ typedef struct kvi_orphans {
     uint64_t asked; /* node of the exchange in progress; 0: none */
 
     bool busy; /* scan or write is in progress */
-    kvi_buf from, to, entries;
-    kvi_store_scan scan;
+    kvi_pager pager;
     kvi_buf bounds[2 * KVI_EXCHANGE_REQUEST_RANGES];
     kvi_store_put puts[KVI_EXCHANGE_REQUEST_RANGES];
     kvi_store_write write;

@@ -9,17 +9,13 @@
 void kvi_purge_init(kvi_purge *p, kvi_replica *r)
 {
     *p = (kvi_purge){.replica = r};
-    kvi_buf_init(&p->from, r->mem);
-    kvi_buf_init(&p->to, r->mem);
-    kvi_buf_init(&p->entries, r->mem);
+    kvi_pager_init(&p->pager, r->mem);
 }
 
 void kvi_purge_deinit(kvi_purge *p)
 {
     KVI_ASSERT(!p->busy);
-    kvi_buf_deinit(&p->from);
-    kvi_buf_deinit(&p->to);
-    kvi_buf_deinit(&p->entries);
+    kvi_pager_deinit(&p->pager);
 }
 
 void kvi_purge_updated(void *user, const kvi_update *u)
@@ -57,10 +53,10 @@ static void deleted(kvi_store_write *w)
 /* A range that cannot be read is deleted, too. */
 static void scan_done(kvi_store_scan *scan)
 {
-    kvi_purge *p = KVI_CONTAINER_OF(scan, kvi_purge, scan);
+    kvi_purge *p = KVI_CONTAINER_OF(scan, kvi_purge, pager.scan);
     kvi_effects *e = p->replica->effects;
 
-    kvi_buf_deinit(&p->entries);
+    kvi_pager_free_page(&p->pager);
     if (scan->err ? scan->err != KV_ECORRUPT : scan->count == 0 && !scan->more) {
         end_range(p, scan->err);
         return;
@@ -84,18 +80,12 @@ static void start_scan(kvi_purge *p)
 {
     kvi_effects *e = p->replica->effects;
 
-    if (bound_of(p, p->next, &p->from) || bound_of(p, p->end, &p->to)) {
+    if (bound_of(p, p->next, &p->pager.from) || bound_of(p, p->end, &p->pager.to)) {
         end_range(p, KV_ENOMEM);
         return;
     }
     p->busy = true;
-    p->scan = (kvi_store_scan){.from = kvi_buf_slice(&p->from),
-                               .to = kvi_buf_slice(&p->to),
-                               .limit = 1,
-                               .bytes_max = 1,
-                               .entries = &p->entries,
-                               .done = scan_done};
-    e->ops->scan(e, &p->scan);
+    kvi_pager_find(&p->pager, e, scan_done);
 }
 
 /* Sets [next, end) to the next gap. Returns false if there is none. */

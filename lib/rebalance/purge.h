@@ -14,6 +14,7 @@
 #ifndef KVI_REBALANCE_PURGE_H
 #define KVI_REBALANCE_PURGE_H
 
+#include "port/pager.h"
 #include "port/timer.h"
 #include "replica/replica.h"
 
@@ -28,8 +29,7 @@ typedef struct kvi_purge {
     bool busy;        /* scan or write is in progress */
     bool trees;       /* the range is that of the gap's trees, not of its objects */
     uint64_t resume_ns;
-    kvi_buf from, to, entries;
-    kvi_store_scan scan;
+    kvi_pager pager;
     kvi_store_put range;
     kvi_store_write write;
 } kvi_purge;

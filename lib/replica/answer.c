@@ -5,7 +5,6 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "replica/key.h"
-#include "replica/page.h"
 #include "replica/replica.h"
 
 typedef struct read_job {
@@ -22,8 +21,8 @@ typedef struct scan_job {
     kvi_replica *replica;
     uint64_t from, id, generation;
     uint32_t space;
-    kvi_buf begin, end, page, entries;
-    kvi_store_scan scan;
+    kvi_pager pager;
+    kvi_buf entries;
 } scan_job;
 
 int kvi_answer_check_ready(kvi_replica *r)
@@ -144,9 +143,7 @@ void kvi_answer_read(kvi_replica *r, uint64_t from, const kvi_wire_read *m)
 static void free_scan(scan_job *job)
 {
     job->replica->jobs--;
-    kvi_buf_deinit(&job->begin);
-    kvi_buf_deinit(&job->end);
-    kvi_buf_deinit(&job->page);
+    kvi_pager_deinit(&job->pager);
     kvi_buf_deinit(&job->entries);
     kvi_mem_free(job->replica->mem, job);
 }
@@ -159,13 +156,13 @@ static void refuse_scan(kvi_replica *r, uint64_t to, uint64_t id, int err)
     r->effects->ops->send(r->effects, to, &m);
 }
 
-int kvi_page_entries(const kvi_buf *entries, uint32_t count, uint32_t space, kvi_buf *items)
+int kvi_answer_put_entries(const kvi_pager *pager, uint32_t space, kvi_buf *items)
 {
     kvi_page page;
     kvi_slice physical, value;
     int err = KV_OK;
 
-    kvi_page_begin(&page, entries, count);
+    page = kvi_pager_page(pager);
     while (!err && kvi_page_next(&page, &physical, &value)) {
         kvi_wire_entry entry = {0, {NULL, 0}, value};
         uint32_t of = 0;
@@ -181,13 +178,13 @@ int kvi_page_entries(const kvi_buf *entries, uint32_t count, uint32_t space, kvi
 
 static void scan_done(kvi_store_scan *scan)
 {
-    scan_job *job = KVI_CONTAINER_OF(scan, scan_job, scan);
+    scan_job *job = KVI_CONTAINER_OF(scan, scan_job, pager.scan);
     kvi_replica *r = job->replica;
     kvi_wire_message m = {.kind = KVI_WIRE_SCAN_ANSWER};
     int err = scan->err;
 
     if (!err)
-        err = kvi_page_entries(&job->page, scan->count, job->space, &job->entries);
+        err = kvi_answer_put_entries(&job->pager, job->space, &job->entries);
     if (err) {
         refuse_scan(r, job->from, job->id, err);
     } else {
@@ -195,7 +192,6 @@ static void scan_done(kvi_store_scan *scan)
         m.u.scan_answer.more = scan->more;
         m.u.scan_answer.generation = job->generation;
         m.u.scan_answer.holes = scan->holes;
-        m.u.scan_answer.generation = job->generation;
         m.u.scan_answer.items = (kvi_wire_items){scan->count, kvi_buf_slice(&job->entries)};
         r->effects->ops->send(r->effects, job->from, &m);
     }
@@ -222,23 +218,18 @@ static int begin_scan(kvi_replica *r, uint64_t from, const kvi_wire_scan *m)
     job->id = m->id;
     job->space = m->space;
     job->generation = kvi_generations_own_between(&r->generations, m->token_from, m->token_to);
-    kvi_buf_init(&job->begin, r->mem);
-    kvi_buf_init(&job->end, r->mem);
-    kvi_buf_init(&job->page, r->mem);
+    kvi_pager_init(&job->pager, r->mem);
     kvi_buf_init(&job->entries, r->mem);
-    err = kvi_key_range(&job->begin, &job->end, m->space, m->token_from, m->key_after, m->token_to);
+    err = kvi_key_range(&job->pager.from, &job->pager.to, m->space, m->token_from, m->key_after,
+                        m->token_to);
     if (err) {
         free_scan(job);
         return err;
     }
-    job->scan.from = kvi_buf_slice(&job->begin);
-    job->scan.to = kvi_buf_slice(&job->end);
-    job->scan.limit = m->limit < KVI_SCAN_LIMIT_MAX ? m->limit : KVI_SCAN_LIMIT_MAX;
-    job->scan.bytes_max = m->bytes < KVI_SCAN_BYTES_MAX ? m->bytes : KVI_SCAN_BYTES_MAX;
-    job->scan.around = m->around;
-    job->scan.entries = &job->page;
-    job->scan.done = scan_done;
-    r->effects->ops->scan(r->effects, &job->scan);
+    job->pager.scan.around = m->around;
+    kvi_pager_read(&job->pager, r->effects,
+                   m->limit < KVI_SCAN_LIMIT_MAX ? m->limit : KVI_SCAN_LIMIT_MAX,
+                   m->bytes < KVI_SCAN_BYTES_MAX ? m->bytes : KVI_SCAN_BYTES_MAX, scan_done);
     return KV_OK;
 }
 

@@ -4,7 +4,6 @@
 #include "replica/digests.h"
 
 #include "replica/key.h"
-#include "replica/page.h"
 #include "replica/sum.h"
 
 #define SEED_SALT UINT64_C(0x74726565)
@@ -18,17 +17,13 @@ void kvi_digests_init(kvi_digests *d, const kvi_mem *mem)
 {
     memset(d, 0, sizeof *d);
     kvi_buf_init(&d->items, mem);
-    kvi_buf_init(&d->from, mem);
-    kvi_buf_init(&d->to, mem);
-    kvi_buf_init(&d->entries, mem);
+    kvi_pager_init(&d->pager, mem);
 }
 
 void kvi_digests_deinit(kvi_digests *d)
 {
     kvi_buf_deinit(&d->items);
-    kvi_buf_deinit(&d->from);
-    kvi_buf_deinit(&d->to);
-    kvi_buf_deinit(&d->entries);
+    kvi_pager_deinit(&d->pager);
 }
 
 static int digest_page(kvi_digests *d)
@@ -37,7 +32,7 @@ static int digest_page(kvi_digests *d)
     kvi_page page;
     int err = KV_OK;
 
-    kvi_page_begin(&page, &d->entries, d->scan.count);
+    page = kvi_pager_page(&d->pager);
     while (!err && kvi_page_next(&page, &physical, &object)) {
         kvi_wire_digest digest = {.bytes = object.len};
         uint64_t token;
@@ -53,31 +48,25 @@ static int digest_page(kvi_digests *d)
 
 static void scanned(kvi_store_scan *scan)
 {
-    kvi_digests *d = KVI_CONTAINER_OF(scan, kvi_digests, scan);
+    kvi_digests *d = KVI_CONTAINER_OF(scan, kvi_digests, pager.scan);
 
     d->err = scan->err ? scan->err : digest_page(d);
     d->count = scan->count;
     d->more = scan->more;
-    kvi_buf_deinit(&d->entries);
+    kvi_pager_free_page(&d->pager);
     d->done(d);
 }
 
 int kvi_digests_read(kvi_digests *d, kvi_effects *e, uint64_t seed, uint32_t space,
                      uint64_t token_from, kvi_slice key_after, uint64_t token_to, uint32_t limit)
 {
-    int err = kvi_key_range(&d->from, &d->to, space, token_from, key_after, token_to);
+    int err = kvi_key_range(&d->pager.from, &d->pager.to, space, token_from, key_after, token_to);
 
     if (err)
         return err;
     kvi_buf_clear(&d->items);
     d->seed = seed;
-    d->scan =
-        (kvi_store_scan){.from = kvi_buf_slice(&d->from),
-                         .to = kvi_buf_slice(&d->to),
-                         .limit = limit < KVI_DIGESTS_LIMIT_MAX ? limit : KVI_DIGESTS_LIMIT_MAX,
-                         .bytes_max = KVI_DIGESTS_BYTES_MAX,
-                         .entries = &d->entries,
-                         .done = scanned};
-    e->ops->scan(e, &d->scan);
+    kvi_pager_read(&d->pager, e, limit < KVI_DIGESTS_LIMIT_MAX ? limit : KVI_DIGESTS_LIMIT_MAX,
+                   KVI_DIGESTS_BYTES_MAX, scanned);
     return KV_OK;
 }

@@ -12,6 +12,7 @@
 #define KVI_REPLICA_DIGESTS_H
 
 #include "port/effects.h"
+#include "port/pager.h"
 #include "ring/ring.h"
 
 #define KVI_DIGESTS_LIMIT_MAX 1024u                 /* keys in a page */
@@ -25,8 +26,7 @@ typedef struct kvi_digests {
     void (*done)(struct kvi_digests *d);
     /* private */
     uint64_t seed;
-    kvi_buf from, to, entries;
-    kvi_store_scan scan;
+    kvi_pager pager;
 } kvi_digests;
 
 /** Returns the seed of all sums and digests in a cluster. */

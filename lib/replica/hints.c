@@ -11,9 +11,7 @@
 void kvi_hints_init(kvi_hints *h)
 {
     kvi_map_init(&h->owners, h->mem);
-    kvi_buf_init(&h->from, h->mem);
-    kvi_buf_init(&h->to, h->mem);
-    kvi_buf_init(&h->entries, h->mem);
+    kvi_pager_init(&h->pager, h->mem);
     kvi_list_init(&h->parked);
     h->retry_ns = UINT64_MAX;
 }
@@ -25,15 +23,11 @@ void kvi_hints_deinit(kvi_hints *h)
         kvi_hint_owner *o = kvi_map_at(&h->owners, i)->value;
 
         KVI_ASSERT(!o->scanning);
-        kvi_buf_deinit(&o->from);
-        kvi_buf_deinit(&o->to);
-        kvi_buf_deinit(&o->entries);
+        kvi_pager_deinit(&o->pager);
         kvi_mem_free(h->mem, o);
     }
     kvi_map_deinit(&h->owners);
-    kvi_buf_deinit(&h->from);
-    kvi_buf_deinit(&h->to);
-    kvi_buf_deinit(&h->entries);
+    kvi_pager_deinit(&h->pager);
 }
 
 kvi_hint_owner *kvi_hints_owner(const kvi_hints *h, uint64_t node)
@@ -56,9 +50,7 @@ static int find_or_make(kvi_hints *h, uint64_t node, kvi_hint_owner **out)
         o->handoff = h->handoff;
         o->oldest_ms = INT64_MAX;
         o->judged = true;
-        kvi_buf_init(&o->from, h->mem);
-        kvi_buf_init(&o->to, h->mem);
-        kvi_buf_init(&o->entries, h->mem);
+        kvi_pager_init(&o->pager, h->mem);
     }
     *out = o;
     return KV_OK;

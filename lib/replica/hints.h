@@ -17,6 +17,7 @@
 
 #include "base/map.h"
 #include "base/retry.h"
+#include "port/pager.h"
 #include "replica/key.h"
 #include "replica/update.h"
 
@@ -32,8 +33,7 @@ typedef struct kvi_hint_owner {
 
     /* Private to lib/handoff: the scan of this node's hints. */
     struct kvi_handoff *handoff;
-    kvi_buf from, to, entries;
-    kvi_store_scan scan;
+    kvi_pager pager;
     bool scanning;         /* a page is being read */
     bool walking;          /* between the first and the last page of a scan */
     bool judged;           /* the outcome of the last scan was evaluated */
@@ -62,8 +62,7 @@ typedef struct kvi_hints {
     bool counted, counting;
     uint64_t retry_ns; /* when to repeat it after a failure */
     kvi_list parked;   /* kvi_update.parked */
-    kvi_buf from, to, entries;
-    kvi_store_scan scan;
+    kvi_pager pager;
     void (*on_counted)(struct kvi_handoff *h);
 } kvi_hints;
 

@@ -6,7 +6,6 @@
 #include "base/error.h"
 #include "replica/hints.h"
 #include "replica/key.h"
-#include "replica/page.h"
 
 #define PAGE_LIMIT     1024u
 #define PAGE_BYTES_MAX (UINT32_C(1) << 20)
@@ -27,7 +26,7 @@ static void ended(kvi_hints *h, int err)
 {
     h->counting = false;
     h->counted = err == KV_OK;
-    kvi_buf_deinit(&h->entries);
+    kvi_pager_free_page(&h->pager);
     /* No retry while the store is closing. */
     h->retry_ns = err && err != KV_ECANCELED ? h->cluster->now_ns + RETRY_NS : UINT64_MAX;
     if (err && err != KV_ECANCELED)
@@ -67,17 +66,17 @@ static void next_page(kvi_hints *h);
 
 static void page_done(kvi_store_scan *s)
 {
-    kvi_hints *h = KVI_CONTAINER_OF(s, kvi_hints, scan);
+    kvi_hints *h = KVI_CONTAINER_OF(s, kvi_hints, pager.scan);
     kvi_page page;
     kvi_slice key, value;
     int err = s->err;
 
     if (!err) {
-        kvi_page_begin(&page, &h->entries, s->count);
+        page = kvi_pager_page(&h->pager);
         while (!err && kvi_page_next(&page, &key, &value))
             err = count_one(h, key, value);
         if (!err)
-            err = kvi_page_resume(&page, &h->from);
+            err = kvi_pager_resume(&h->pager, &page);
     }
     if (!err && s->more && s->count > 0)
         next_page(h);
@@ -87,13 +86,7 @@ static void page_done(kvi_store_scan *s)
 
 static void next_page(kvi_hints *h)
 {
-    h->scan.from = kvi_buf_slice(&h->from);
-    h->scan.to = kvi_buf_slice(&h->to);
-    h->scan.limit = PAGE_LIMIT;
-    h->scan.bytes_max = PAGE_BYTES_MAX;
-    h->scan.entries = &h->entries;
-    h->scan.done = page_done;
-    h->effects->ops->scan(h->effects, &h->scan);
+    kvi_pager_read(&h->pager, h->effects, PAGE_LIMIT, PAGE_BYTES_MAX, page_done);
 }
 
 void kvi_hints_count(kvi_hints *h)
@@ -103,12 +96,12 @@ void kvi_hints_count(kvi_hints *h)
     if (h->counted || h->counting)
         return;
     reset(h);
-    if (kvi_buf_set(&h->from, prefix, sizeof prefix) ||
-        kvi_buf_set(&h->to, prefix, sizeof prefix)) {
+    if (kvi_buf_set(&h->pager.from, prefix, sizeof prefix) ||
+        kvi_buf_set(&h->pager.to, prefix, sizeof prefix)) {
         h->retry_ns = h->cluster->now_ns + RETRY_NS;
         return;
     }
-    kvi_key_end(&h->to);
+    kvi_key_end(&h->pager.to);
     h->counting = true;
     h->retry_ns = UINT64_MAX;
     next_page(h);

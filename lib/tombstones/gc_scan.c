@@ -8,7 +8,6 @@
 #include "port/timer.h"
 #include "replica/digests.h"
 #include "replica/key.h"
-#include "replica/page.h"
 #include "replica/sum.h"
 #include "ring/preference.h"
 #include "vclock/hlc.h"
@@ -29,9 +28,7 @@ void kvi_gc_scan_init(kvi_gc_scan *g, const kvi_mem *mem, kvi_effects *effects,
     g->cluster = cluster;
     g->first_ns = cluster->now_ns + KVI_GC_SCAN_FIRST_NS;
     kvi_map_init(&g->ranges, mem);
-    kvi_buf_init(&g->from, mem);
-    kvi_buf_init(&g->to, mem);
-    kvi_buf_init(&g->entries, mem);
+    kvi_pager_init(&g->pager, mem);
     kvi_buf_init(&g->items, mem);
 }
 
@@ -41,9 +38,7 @@ void kvi_gc_scan_deinit(kvi_gc_scan *g)
     KVI_MAP_EACH(i, &g->ranges)
         kvi_mem_free(g->mem, kvi_map_at(&g->ranges, i)->value);
     kvi_map_deinit(&g->ranges);
-    kvi_buf_deinit(&g->from);
-    kvi_buf_deinit(&g->to);
-    kvi_buf_deinit(&g->entries);
+    kvi_pager_deinit(&g->pager);
     kvi_buf_deinit(&g->items);
 }
 
@@ -220,7 +215,8 @@ static int begin_walk(kvi_gc_scan *g, uint32_t space, uint32_t partition)
     unsigned bits = kvi_ring_bits(g->cluster->ring);
     uint64_t first = bits > 0 ? (uint64_t)partition << (64 - bits) : 0;
     uint64_t last = first | (bits > 0 ? UINT64_MAX >> bits : UINT64_MAX);
-    int err = kvi_key_range(&g->from, &g->to, space, first, kvi_slice_of(NULL, 0), last);
+    int err =
+        kvi_key_range(&g->pager.from, &g->pager.to, space, first, kvi_slice_of(NULL, 0), last);
 
     if (err)
         return err;
@@ -367,15 +363,15 @@ static int check_page(kvi_gc_scan *g, bool *more)
     int err = KV_OK;
 
     kvi_object_init(&o, g->mem);
-    kvi_page_begin(&page, &g->entries, g->scan.count);
+    page = kvi_pager_page(&g->pager);
     while (!err && !is_full(g) && kvi_page_next(&page, &physical, &object)) {
         err = check_object(g, &o, physical, object);
         if (err == KV_ECORRUPT) /* a corrupt object is not garbage; it is repaired elsewhere */
             err = KV_OK;
     }
     kvi_object_deinit(&o);
-    *more = g->scan.more || page.left > 0;
-    return err ? err : kvi_page_resume(&page, &g->from);
+    *more = g->pager.scan.more || page.left > 0;
+    return err ? err : kvi_pager_resume(&g->pager, &page);
 }
 
 /* Ends the scan of a range. through: the scan was completed, not given up. */
@@ -424,7 +420,7 @@ static void go_on(kvi_gc_scan *g)
 
 static void page_done(kvi_store_scan *scan)
 {
-    kvi_gc_scan *g = KVI_CONTAINER_OF(scan, kvi_gc_scan, scan);
+    kvi_gc_scan *g = KVI_CONTAINER_OF(scan, kvi_gc_scan, pager.scan);
     bool more = false;
     int err = scan->err;
 
@@ -447,14 +443,8 @@ static void page_done(kvi_store_scan *scan)
 
 static void next_page(kvi_gc_scan *g)
 {
-    g->scan = (kvi_store_scan){.from = kvi_buf_slice(&g->from),
-                               .to = kvi_buf_slice(&g->to),
-                               .limit = KVI_GC_SCAN_PAGE_KEYS,
-                               .bytes_max = KVI_GC_SCAN_PAGE_BYTES,
-                               .entries = &g->entries,
-                               .done = page_done};
     g->scanning = true;
-    g->effects->ops->scan(g->effects, &g->scan);
+    kvi_pager_read(&g->pager, g->effects, KVI_GC_SCAN_PAGE_KEYS, KVI_GC_SCAN_PAGE_BYTES, page_done);
 }
 
 bool kvi_gc_scan_gather(kvi_gc_scan *g)

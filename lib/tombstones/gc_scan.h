@@ -27,6 +27,7 @@
 
 #include "base/map.h"
 #include "base/retry.h"
+#include "port/pager.h"
 #include "replica/update.h"
 
 #define KVI_GC_GRACE_MS           (10 * KVI_MINUTE_MS)
@@ -74,8 +75,7 @@ typedef struct kvi_gc_scan {
     uint64_t seen, due, found, taken; /* objects: read; ripe some day; without a value; taken */
     int64_t ripe_ms;                  /* when the next of those not taken is ripe */
     uint64_t resume_ns;
-    kvi_buf from, to, entries;
-    kvi_store_scan scan;
+    kvi_pager pager;
 
     /* The batch: garbage of one keyspace, from one or several ranges. */
     kvi_buf items; /* encoded as in a COLLECT */

@@ -7,7 +7,6 @@
 #include "base/check.h"
 #include "base/retry.h"
 #include "replica/key.h"
-#include "replica/page.h"
 #include "ring/preference.h"
 
 static const kvi_backoff BACKOFF = {.first_ns = KVI_REPORTS_PAUSE_NS,
@@ -24,9 +23,7 @@ void kvi_reports_init(kvi_reports *s, kvi_replica *r, const kvi_map *held)
 {
     *s = (kvi_reports){.replica = r, .held = held};
     kvi_holders_init(&s->holders, r->mem, r->cluster);
-    kvi_buf_init(&s->from, r->mem);
-    kvi_buf_init(&s->to, r->mem);
-    kvi_buf_init(&s->entries, r->mem);
+    kvi_pager_init(&s->pager, r->mem);
     kvi_buf_init(&s->record, r->mem);
     s->put.key = kvi_slice_of(s->key, kvi_keyspace_put_prefix(s->key, KVI_KEYSPACE_HOLDERS));
 }
@@ -35,9 +32,7 @@ void kvi_reports_deinit(kvi_reports *s)
 {
     KVI_ASSERT(!s->busy);
     kvi_holders_deinit(&s->holders);
-    kvi_buf_deinit(&s->from);
-    kvi_buf_deinit(&s->to);
-    kvi_buf_deinit(&s->entries);
+    kvi_pager_deinit(&s->pager);
     kvi_buf_deinit(&s->record);
 }
 
@@ -205,9 +200,10 @@ static int skip_listed(kvi_reports *s, uint32_t space, uint64_t token)
     while (p < partitions && kvi_preference_names(c->ring, p, c->self))
         p++;
     if (p == partitions)
-        return set_prefix(&s->from, space + 1);
-    kvi_buf_clear(&s->from);
-    return kvi_key_data(&s->from, space, kvi_ring_first_token(c->ring, p), kvi_slice_of(NULL, 0));
+        return set_prefix(&s->pager.from, space + 1);
+    kvi_buf_clear(&s->pager.from);
+    return kvi_key_data(&s->pager.from, space, kvi_ring_first_token(c->ring, p),
+                        kvi_slice_of(NULL, 0));
 }
 
 /* Moves the scan past the key that it has found. Returns false if the key prevents a report. */
@@ -218,7 +214,7 @@ static bool pass_key(kvi_reports *s, kvi_slice physical)
     uint64_t token;
 
     if (!kvi_key_holds_data(kvi_keyspace_id(physical)))
-        return set_prefix(&s->from, KVI_KEYSPACE_PLACED_NAMED) == KV_OK;
+        return set_prefix(&s->pager.from, KVI_KEYSPACE_PLACED_NAMED) == KV_OK;
     return kvi_key_parse_data(physical, &space, &token, &key) == KV_OK &&
            is_listed(cluster_of(s), token) && skip_listed(s, space, token) == KV_OK;
 }
@@ -227,16 +223,14 @@ static void read_next(kvi_reports *s);
 
 static void page_done(kvi_store_scan *scan)
 {
-    kvi_reports *s = KVI_CONTAINER_OF(scan, kvi_reports, scan);
-    kvi_slice key, value;
-    kvi_page page;
+    kvi_reports *s = KVI_CONTAINER_OF(scan, kvi_reports, pager.scan);
+    kvi_slice key;
 
     if (!end_effect(s, scan->err) || !is_current(s) || s->replica->closing) {
         pause_scan(s);
         return;
     }
-    kvi_page_begin(&page, &s->entries, scan->count);
-    if (!kvi_page_next(&page, &key, &value)) {
+    if (!kvi_pager_found(&s->pager, &key)) {
         s->state = KVI_REPORTS_SYNCING;
         save(s);
     } else if (pass_key(s, key)) {
@@ -245,19 +239,13 @@ static void page_done(kvi_store_scan *scan)
         pause_scan(s);
     }
     if (s->state != KVI_REPORTS_SCANNING)
-        kvi_buf_deinit(&s->entries); /* it may be as long as the largest object */
+        kvi_pager_free_page(&s->pager);
 }
 
 static void read_next(kvi_reports *s)
 {
     s->busy = true;
-    s->scan = (kvi_store_scan){.from = kvi_buf_slice(&s->from),
-                               .to = kvi_buf_slice(&s->to),
-                               .limit = 1,
-                               .bytes_max = 1,
-                               .entries = &s->entries,
-                               .done = page_done};
-    s->replica->effects->ops->scan(s->replica->effects, &s->scan);
+    kvi_pager_find(&s->pager, s->replica->effects, page_done);
 }
 
 /* The scan covers all keyspaces in the store. A node with a newer document may have sent objects of
@@ -267,7 +255,8 @@ static void begin_scan(kvi_reports *s)
     const kvi_cluster *c = cluster_of(s);
 
     if (!are_listed(c, &s->replica->updates->holders) || !are_listed(c, s->held) ||
-        set_prefix(&s->from, KVI_KEYSPACE_DEFAULT) || set_prefix(&s->to, KVI_KEYSPACE_COPIES)) {
+        set_prefix(&s->pager.from, KVI_KEYSPACE_DEFAULT) ||
+        set_prefix(&s->pager.to, KVI_KEYSPACE_COPIES)) {
         pause_scan(s);
         return;
     }

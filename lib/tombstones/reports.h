@@ -21,6 +21,7 @@
 #define KVI_TOMBSTONES_REPORTS_H
 
 #include "lsm/keyspace.h"
+#include "port/pager.h"
 #include "port/timer.h"
 #include "replica/replica.h"
 #include "tombstones/holders.h"
@@ -49,8 +50,7 @@ typedef struct kvi_reports {
     enum kvi_reports_state state;
     uint64_t epoch;   /* of the document that the scan is for */
     uint64_t scan_ns; /* when PAUSED ends */
-    kvi_buf from, to, entries;
-    kvi_store_scan scan;
+    kvi_pager pager;
 
     uint64_t sent_changes; /* holders.changes at the last exchange */
     uint64_t sent_ns, pause_ns;
