@@ -191,7 +191,7 @@ void kvi_membership_init(kvi_membership *m, kvi_client *client, kvi_decisions *d
     kvi_list_init(&m->plan_requests);
     kvi_spread_open(m);
     kvi_buf_init(&m->ring_write.bytes, m->mem);
-    kvi_buf_init(&m->rejoin.entries, m->mem);
+    kvi_pager_init(&m->rejoin.pager, m->mem);
     kvi_buf_init(&m->removed_write.bytes, m->mem);
     kvi_buf_init(&m->lost.write.bytes, m->mem);
 }
@@ -236,7 +236,7 @@ void kvi_membership_close(kvi_membership *m)
     kvi_plans_close(m);
     kvi_spread_forget(m);
     kvi_buf_deinit(&m->ring_write.bytes);
-    kvi_buf_deinit(&m->rejoin.entries);
+    kvi_pager_deinit(&m->rejoin.pager);
     kvi_buf_deinit(&m->removed_write.bytes);
     kvi_buf_deinit(&m->lost.write.bytes);
 }

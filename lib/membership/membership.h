@@ -43,6 +43,7 @@
 #include "clients/client.h"
 #include "decisions/decisions.h"
 #include "membership/requests.h"
+#include "port/pager.h"
 
 #define KVI_RECORD_LOST_MAX (9u + 8 * KVI_RING_STEPS_MAX) /* bytes */
 #define KVI_SPREAD_DELTAS   4u
@@ -78,8 +79,7 @@ enum kvi_rejoin_state {
  *  (rejoin.c). */
 typedef struct kvi_rejoin {
     enum kvi_rejoin_state state;
-    kvi_store_scan scan;
-    kvi_buf entries;
+    kvi_pager pager;
     uint8_t from[KVI_KEYSPACE_PREFIX_MAX], to[KVI_KEYSPACE_PREFIX_MAX];
     uint32_t asked; /* index in the ring of the member that was asked last */
     uint64_t ask_at, pause_ns;

@@ -15,24 +15,22 @@
 #include "decisions/join_proof.h"
 #include "membership/impl.h"
 
+static void looked(kvi_store_scan *scan);
+
 /** Starts to search for data in the keyspaces from `from` up to, but not including, `to`. */
 static void look_for_data(kvi_membership *m, uint32_t from, uint32_t to)
 {
     kvi_rejoin *r = &m->rejoin;
 
     r->state = KVI_REJOIN_SEARCHING_DATA;
-    r->scan = (kvi_store_scan){.from = {r->from, kvi_keyspace_put_prefix(r->from, from)},
-                               .to = {r->to, kvi_keyspace_put_prefix(r->to, to)},
-                               .limit = 1,
-                               .bytes_max = 1,
-                               .entries = &r->entries,
-                               .done = r->scan.done};
-    m->local->effects->ops->scan(m->local->effects, &r->scan);
+    kvi_pager_find_between(&r->pager, m->local->effects,
+                           kvi_slice_of(r->from, kvi_keyspace_put_prefix(r->from, from)),
+                           kvi_slice_of(r->to, kvi_keyspace_put_prefix(r->to, to)), looked);
 }
 
 static void looked(kvi_store_scan *scan)
 {
-    kvi_rejoin *r = KVI_CONTAINER_OF(scan, kvi_rejoin, scan);
+    kvi_rejoin *r = KVI_CONTAINER_OF(scan, kvi_rejoin, pager.scan);
     kvi_membership *m = KVI_CONTAINER_OF(r, kvi_membership, rejoin);
 
     if (scan->err || scan->count > 0) { /* with data, the next notice removes this node */
@@ -58,7 +56,6 @@ bool kvi_rejoin_begin(kvi_membership *m)
         return false;
     if (r->state == KVI_REJOIN_NONE) {
         m->local->port->forgotten(m->local->user);
-        r->scan.done = looked;
         look_for_data(m, KVI_KEYSPACE_DEFAULT, KVI_KEYSPACE_TREES);
     }
     return true;
