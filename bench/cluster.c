@@ -27,6 +27,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "base/base.h"
 #include "cluster_host.h"
 #include "cluster_nodes.h"
 #include "cluster_process.h"
@@ -34,11 +35,11 @@
 #include "cluster_system.h"
 #include "interrupts.h"
 
-#define WARM_NS           UINT64_C(200000000)
-#define TRACE_NS          UINT64_C(100000000)
+#define WARM_NS           (200 * KVI_MS_NS)
+#define TRACE_NS          (100 * KVI_MS_NS)
 #define FILL_FLIGHT       64
 #define IDLE_S            1
-#define OUTAGE_NS         UINT64_C(8000000000)
+#define OUTAGE_NS         (8 * KVI_SECOND_NS)
 #define OUTAGE_FLIGHT     16
 /* Timeout of each request. Some systems would otherwise retry for longer. */
 #define OUTAGE_TIMEOUT_MS 1000
@@ -204,7 +205,7 @@ static load make_load(const comparison *c, const cluster_cell *cell, const syste
               .keys = count,
               .first = written,
               .warm_ns = WARM_NS,
-              .run_ns = c->options->seconds * UINT64_C(1000000000)};
+              .run_ns = c->options->seconds * KVI_SECOND_NS};
     if (!cell->put)
         l.keys = written < count ? written : count;
     if (cell->shared != CLUSTER_DISTINCT) {

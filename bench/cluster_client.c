@@ -14,6 +14,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "base/base.h"
 #include "cluster_process.h"
 #include "socket_io.h"
 #include "temp_store.h"
@@ -151,7 +152,7 @@ static void conns_expire(driver *d, uint64_t now)
 {
     for (unsigned i = 0; i < d->count; i++) {
         conn *k = &d->conns[i];
-        if (k->state == CONN_WAITS && now > k->begun_ns + d->load->timeout_ms * UINT64_C(1000000))
+        if (k->state == CONN_WAITS && now > k->begun_ns + d->load->timeout_ms * KVI_MS_NS)
             conn_broke(d, k, "no answer in time");
     }
 }
@@ -202,7 +203,7 @@ static void driver_deinit(driver *d)
 static void drive(driver *d)
 {
     struct epoll_event events[EVENTS];
-    uint64_t patience = UINT64_C(1000000000) * LAST_WAIT_S;
+    uint64_t patience = KVI_SECOND_NS * LAST_WAIT_S;
     uint64_t retried = 0;
     for (unsigned i = 0; i < d->count; i++)
         conn_next(d, &d->conns[i]);
@@ -212,7 +213,7 @@ static void drive(driver *d)
                     (d->meter.out->failed > 0 && !d->load->tolerates_failures);
         if (over && (d->waits == 0 || now > d->meter.until_ns + patience))
             return;
-        if (!over && d->pauses > 0 && now - retried >= UINT64_C(1000000) * RETRY_MS) {
+        if (!over && d->pauses > 0 && now - retried >= KVI_MS_NS * RETRY_MS) {
             retried = now;
             conns_retry(d);
         }
@@ -245,7 +246,7 @@ size_t client_ask(unsigned port, const void *request, size_t len, char *answer, 
                   bool (*complete)(const char *answer, size_t len), unsigned timeout_ms)
 {
     size_t got = 0;
-    uint64_t until = clock_ns() + timeout_ms * UINT64_C(1000000);
+    uint64_t until = clock_ns() + timeout_ms * KVI_MS_NS;
     int fd = process_connect(port);
     if (fd < 0)
         return 0;
@@ -253,7 +254,7 @@ size_t client_ask(unsigned port, const void *request, size_t len, char *answer, 
     while (ok && (got == 0 || !complete(answer, got))) {
         struct pollfd p = {.fd = fd, .events = POLLIN};
         uint64_t now = clock_ns();
-        ok = now < until && poll(&p, 1, (int)((until - now) / 1000000u) + 1) > 0;
+        ok = now < until && poll(&p, 1, (int)((until - now) / KVI_MS_NS) + 1) > 0;
         ssize_t n = ok && got + 1 < room ? recv(fd, answer + got, room - 1 - got, 0) : 0;
         ok = n > 0;
         got += ok ? (size_t)n : 0;

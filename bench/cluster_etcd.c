@@ -15,11 +15,12 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "base/base.h"
 #include "cluster_client.h"
 #include "cluster_process.h"
 
-#define SERVE_LIMIT_NS UINT64_C(20000000000)
-#define POLL_NS        2000000L
+#define SERVE_LIMIT_NS (20 * KVI_SECOND_NS)
+#define POLL_NS        (2 * (long)KVI_MS_NS)
 #define ASK_MS         3000
 #define TEXT_MAX       4200
 #define BASE64_MAX     ((LOAD_VALUE_MAX + 2) / 3 * 4 + 1)

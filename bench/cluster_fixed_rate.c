@@ -7,9 +7,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/base.h"
 #include "temp_store.h"
 
-#define NS_PER_S UINT64_C(1000000000)
+#define NS_PER_S KVI_SECOND_NS
 
 typedef struct fixed_rate_worker {
     kv *db;

@@ -7,11 +7,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/base.h"
 #include "cluster_report.h"
 #include "cluster_system.h"
 #include "interrupts.h"
 
-#define NS_PER_S     UINT64_C(1000000000)
+#define NS_PER_S     KVI_SECOND_NS
 #define WARM_NS      (NS_PER_S / 5)
 #define SMALL_BYTES  100u
 #define LARGE_BYTES  10000000u

@@ -15,13 +15,14 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/base.h"
 #include "cluster_nodes.h"
 #include "interrupts.h"
 #include "temp_store.h"
 
 #define NODES       4
 #define NEWCOMER    3
-#define SLICE_NS    UINT64_C(1000000000)
+#define SLICE_NS    KVI_SECOND_NS
 #define FILL_FLIGHT 64
 #define FILL_S      600 /* limit for filling the cluster, which ends when all records are written */
 #define THREADS     32

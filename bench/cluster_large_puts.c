@@ -6,9 +6,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/base.h"
 #include "temp_store.h"
 
-#define PERIOD_NS UINT64_C(1000000000)
+#define PERIOD_NS KVI_SECOND_NS
 #define KEYS      5u
 
 static void *put_all(void *user)

@@ -6,9 +6,10 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/base.h"
 #include "temp_store.h"
 
-#define SILENCE_NS UINT64_C(500000000)
+#define SILENCE_NS (500 * KVI_MS_NS)
 
 void meter_start(meter *m, const load *l, load_outcome *out)
 {

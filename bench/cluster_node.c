@@ -18,15 +18,16 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "base/base.h"
 #include "cluster_fixed_rate.h"
 #include "cluster_large_puts.h"
 #include "socket_io.h"
 #include "temp_store.h"
 
-#define FIRST_LIMIT_NS UINT64_C(30000000000)
-#define FIRST_PAUSE_NS 1000000L
-#define STEP_NS        UINT64_C(1000000)
-#define NS_PER_S       UINT64_C(1000000000)
+#define FIRST_LIMIT_NS (30 * KVI_SECOND_NS)
+#define FIRST_PAUSE_NS ((long)KVI_MS_NS)
+#define STEP_NS        KVI_MS_NS
+#define NS_PER_S       KVI_SECOND_NS
 #define MEMBERS_MAX    16
 
 typedef struct node_run node_run;

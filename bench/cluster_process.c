@@ -17,6 +17,8 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "base/base.h"
+
 #define TREE_FILES 16 /* maximum number of directories open while a tree is removed */
 
 static void complain(const char *what, const char *which)
@@ -105,7 +107,7 @@ uint64_t process_cpu_ns(pid_t pid)
     struct timespec t;
     if (pid <= 0 || clock_getcpuclockid(pid, &clock) != 0 || clock_gettime(clock, &t) != 0)
         return 0;
-    return (uint64_t)t.tv_sec * 1000000000u + (uint64_t)t.tv_nsec;
+    return (uint64_t)t.tv_sec * KVI_SECOND_NS + (uint64_t)t.tv_nsec;
 }
 
 uint64_t process_resident(pid_t pid)

@@ -19,11 +19,12 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "base/base.h"
 #include "cluster_client.h"
 #include "cluster_process.h"
 
-#define SERVE_LIMIT_NS UINT64_C(20000000000)
-#define POLL_NS        2000000L
+#define SERVE_LIMIT_NS (20 * KVI_SECOND_NS)
+#define POLL_NS        (2 * (long)KVI_MS_NS)
 #define ASK_MS         500
 /* Time after which sentinels consider a primary dead; the default is 30 s. */
 #define DOWN_AFTER_MS  1000

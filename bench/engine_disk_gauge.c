@@ -6,11 +6,13 @@
 #include <stdio.h>
 #include <time.h>
 
+#include "base/base.h"
+
 #define GAUGE_MS 10
 
 static void *weigh_on(void *of)
 {
-    const struct timespec pause = {0, GAUGE_MS * 1000000L};
+    const struct timespec pause = {0, GAUGE_MS * (long)KVI_MS_NS};
     engine_disk_gauge *g = of;
     while (!atomic_load(&g->stopping)) {
         uint64_t bytes = engine_store_disk(g->store);

@@ -12,6 +12,7 @@
 #include <stdio.h>
 #include <sys/statvfs.h>
 
+#include "base/base.h"
 #include "engine_report.h"
 
 #define VALUE_SIZE 100u
@@ -95,7 +96,7 @@ static void show_step(const engine_schedule *t, FILE *values)
 /** Runs all steps, except those that would begin after the time limit. */
 static bool grow(engine_schedule *t, FILE *values)
 {
-    uint64_t end = clock_ns() + t->options->seconds * UINT64_C(1000000000);
+    uint64_t end = clock_ns() + t->options->seconds * KVI_SECOND_NS;
     for (unsigned step = 0; step < ENGINE_GROWTH_STEPS; step++) {
         if (clock_ns() > end) {
             fprintf(stderr,

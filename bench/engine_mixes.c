@@ -8,11 +8,13 @@
 #include <stdlib.h>
 #include <time.h>
 
+#include "base/base.h"
+
 #define NEXTS        10u
 #define SCAN_MAX     100u /* maximum length of a scan in YCSB E */
 #define PAUSE_NS     50000
 #define WRITER_INDEX BENCH_THREADS_MAX
-#define NS           UINT64_C(1000000000)
+#define NS           KVI_SECOND_NS
 
 bool engine_job_run(engine_job *job, team_op *op, uint64_t count, bool in_sequence,
                     unsigned threads, team_outcome *out)

@@ -5,8 +5,10 @@
 
 #include <stdio.h>
 
+#include "base/base.h"
+
 /* A fixed number of turns would take minutes with an engine whose turns get slower. */
-#define RUN_NS UINT64_C(500000000)
+#define RUN_NS (500 * KVI_MS_NS)
 
 static int turn(team_member *m, uint64_t head)
 {

@@ -13,14 +13,15 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "base/base.h"
 #include "interrupts.h"
 #include "memory_limit.h"
 
 /* A store has settled when, for QUIET_NS, its process has written nothing to disk and has used at
  * most QUIET_CPU_NS of processor time. */
-#define QUIET_NS      UINT64_C(150000000)
-#define QUIET_CPU_NS  UINT64_C(6000000)
-#define SETTLE_MAX_NS UINT64_C(300000000000)
+#define QUIET_NS      (150 * KVI_MS_NS)
+#define QUIET_CPU_NS  (6 * KVI_MS_NS)
+#define SETTLE_MAX_NS (5 * KVI_MINUTE_NS)
 #define BLOCK_BYTES   512u /* unit of st_blocks */
 
 /* ---- resource use ----------------------------------------------------------------------- */
@@ -46,7 +47,7 @@ engine_usage engine_usage_now(void)
     struct rusage u;
     getrusage(RUSAGE_SELF, &u);
     return (engine_usage){
-        .cpu_ns = ((uint64_t)u.ru_utime.tv_sec + (uint64_t)u.ru_stime.tv_sec) * 1000000000u +
+        .cpu_ns = ((uint64_t)u.ru_utime.tv_sec + (uint64_t)u.ru_stime.tv_sec) * KVI_SECOND_NS +
                   ((uint64_t)u.ru_utime.tv_usec + (uint64_t)u.ru_stime.tv_usec) * 1000u,
         .written = read_proc("/proc/self/io", "write_bytes:", 1)};
 }

@@ -181,7 +181,7 @@ static bool plug_in(cluster *c, unsigned i)
 
 static bool pause_ms(unsigned ms)
 {
-    struct timespec t = {ms / 1000, (long)(ms % 1000) * 1000000};
+    struct timespec t = {ms / 1000, (long)(ms % 1000) * (long)KVI_MS_NS};
 
     return nanosleep(&t, NULL) == 0 && !interrupts_pending();
 }

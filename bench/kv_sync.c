@@ -26,7 +26,7 @@
 #define BITS      5u /* the smallest ring for two members */
 #define PARTITION 0u
 #define VALUE_LEN 100u
-#define S         UINT64_C(1000000000)
+#define S         KVI_SECOND_NS
 #define AWAY      (60 * S) /* long enough for all nodes to notice the absence */
 #define TRIES     600u     /* maximum number of seconds until a repair must have ended */
 

@@ -12,6 +12,8 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "base/base.h"
+
 #define RATE_FILE_BYTES ((size_t)4 << 20)
 #define NAME_ROOM       512u /* reserved for names inside the directory */
 
@@ -19,7 +21,7 @@ uint64_t clock_ns(void)
 {
     struct timespec t;
     clock_gettime(CLOCK_MONOTONIC, &t);
-    return (uint64_t)t.tv_sec * 1000000000u + (uint64_t)t.tv_nsec;
+    return (uint64_t)t.tv_sec * KVI_SECOND_NS + (uint64_t)t.tv_nsec;
 }
 
 static bool complain(const char *what, const char *path)
@@ -30,7 +32,7 @@ static bool complain(const char *what, const char *path)
 
 void clock_sleep_until(uint64_t at_ns)
 {
-    const struct timespec at = {(time_t)(at_ns / 1000000000u), (long)(at_ns % 1000000000u)};
+    const struct timespec at = {(time_t)(at_ns / KVI_SECOND_NS), (long)(at_ns % KVI_SECOND_NS)};
     clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &at, NULL);
 }
 

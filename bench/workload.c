@@ -9,14 +9,16 @@
 #include <sys/resource.h>
 #include <time.h>
 
+#include "base/base.h"
+
 /* Duration of measuring the disk's own rate, before and after. */
-#define SYNC_RATE_NS     UINT64_C(500000000)
-#define LOG_RECORD_EXTRA 24u                 /* approximate overhead of a record in the log */
-#define SCAN_SAMPLE      32u                 /* one in SCAN_SAMPLE steps is timed */
-#define QUIET_NS         UINT64_C(200000000) /* settled: there was no activity for this time */
+#define SYNC_RATE_NS     (500 * KVI_MS_NS)
+#define LOG_RECORD_EXTRA 24u               /* approximate overhead of a record in the log */
+#define SCAN_SAMPLE      32u               /* one in SCAN_SAMPLE steps is timed */
+#define QUIET_NS         (200 * KVI_MS_NS) /* settled: there was no activity for this time */
 /* And the process has used no more processor time than this. */
-#define QUIET_CPU_NS     UINT64_C(10000000)
-#define SETTLE_MAX_NS    UINT64_C(600000000000)
+#define QUIET_CPU_NS     (10 * KVI_MS_NS)
+#define SETTLE_MAX_NS    (10 * KVI_MINUTE_NS)
 
 static bool failed(const char *what, int err)
 {
@@ -219,7 +221,7 @@ static uint64_t cpu_ns(void)
 {
     struct rusage u;
     getrusage(RUSAGE_SELF, &u);
-    return ((uint64_t)u.ru_utime.tv_sec + (uint64_t)u.ru_stime.tv_sec) * 1000000000u +
+    return ((uint64_t)u.ru_utime.tv_sec + (uint64_t)u.ru_stime.tv_sec) * KVI_SECOND_NS +
            ((uint64_t)u.ru_utime.tv_usec + (uint64_t)u.ru_stime.tv_usec) * 1000u;
 }
 

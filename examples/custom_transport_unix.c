@@ -32,13 +32,16 @@
 #include <time.h>
 #include <unistd.h>
 
+#define NS_PER_MS INT64_C(1000000)
+#define NS_PER_S  (1000 * NS_PER_MS)
+
 #define MESSAGE_MAX 61440 /* below the kernel's limit for one message */
 #define ADDRESS_MAX UNIX_ADDRESS_MAX
 #define PARTS_MAX   64
 #define LINKS_MAX   256 /* limit of connections of one endpoint, opened and accepted ones */
 #define TURN        64  /* messages of one peer before others are read */
 #define EVENTS      32
-#define DEAF_NS     UINT64_C(100000000) /* pause after a connection could not be accepted */
+#define DEAF_NS     (100 * NS_PER_MS) /* pause after a connection could not be accepted */
 
 /* A connection. */
 struct link {
@@ -223,7 +226,7 @@ static uint64_t now_ns(void)
     struct timespec t;
 
     (void)clock_gettime(CLOCK_MONOTONIC, &t);
-    return (uint64_t)t.tv_sec * 1000000000 + (uint64_t)t.tv_nsec;
+    return (uint64_t)(t.tv_sec * NS_PER_S + t.tv_nsec);
 }
 
 /* Accepts all pending connections. If no descriptor is left, the connection stays pending and
@@ -312,7 +315,7 @@ static int unix_step(void *self, uint64_t timeout_ns)
 {
     unix_end *e = self;
     struct epoll_event ready[EVENTS];
-    int ms = timeout_ns > UINT64_C(1000000000000) ? -1 : (int)((timeout_ns + 999999) / 1000000);
+    int ms = timeout_ns > 1000 * NS_PER_S ? -1 : (int)((timeout_ns + NS_PER_MS - 1) / NS_PER_MS);
     uint64_t rings;
     int count;
 

@@ -33,11 +33,14 @@
 #include <sys/timerfd.h>
 #include <unistd.h>
 
+#define NS_PER_MS INT64_C(1000000)
+#define NS_PER_S  (1000 * NS_PER_MS)
+
 #define EVENTS    32
-#define STEP_NS   1000000   /* time for a store before the rest of the program continues */
-#define TICK_NS   100000000 /* interval of the program's own timer */
-#define TICKS_MAX 600       /* the test takes much less */
-#define PORTS_MAX 10        /* attempts, because another process may take a port first */
+#define STEP_NS   NS_PER_MS         /* time for a store before the rest of the program continues */
+#define TICK_NS   (100 * NS_PER_MS) /* interval of the program's own timer */
+#define TICKS_MAX 600               /* the test takes much less */
+#define PORTS_MAX 10                /* attempts, because another process may take a port first */
 
 /* --- The loop --------------------------------------------------------------------------------- */
 
@@ -59,7 +62,7 @@ void event_loop_watch(struct host *h, struct source *s, uint32_t events)
  * the last millisecond. */
 static int may_sleep_ms(struct host *h)
 {
-    int64_t soonest = INT64_C(10000000000);
+    int64_t soonest = 10 * NS_PER_S;
 
     for (int i = 0; i < NODES; i++) {
         int64_t due = kv_next_deadline(h->node[i]);
@@ -67,7 +70,7 @@ static int may_sleep_ms(struct host *h)
         if (due >= 0 && due < soonest)
             soonest = due;
     }
-    return (int)((soonest + 999999) / 1000000);
+    return (int)((soonest + NS_PER_MS - 1) / NS_PER_MS);
 }
 
 static void turn(struct host *h)

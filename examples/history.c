@@ -12,6 +12,9 @@
 #include <stdlib.h>
 #include <string.h>
 
+#define NS_PER_MS INT64_C(1000000)
+#define NS_PER_S  (1000 * NS_PER_MS)
+
 #define CLIENTS    8
 #define INCREMENTS 50 /* of each client */
 
@@ -124,9 +127,10 @@ int main(void)
         clients[i].left = INCREMENTS;
     }
     for (int crashes = 0; crashes < 3; crashes++)
-        if (run(sim, clients, 20000000) || must(kv_sim_crash(sim, 0, KV_SIM_POWER_LOSS), "crash"))
+        if (run(sim, clients, 20 * NS_PER_MS) ||
+            must(kv_sim_crash(sim, 0, KV_SIM_POWER_LOSS), "crash"))
             return 1;
-    if (run(sim, clients, 10000000000) || must(kv_close(clients[0].db), "close"))
+    if (run(sim, clients, 10 * NS_PER_S) || must(kv_close(clients[0].db), "close"))
         return 1;
     for (int i = 0; i < CLIENTS; i++)
         if (clients[i].left > 0) {

@@ -43,7 +43,7 @@
 #include "tcp_queue.h"
 #include "tcp_tls.h"
 
-#define KVI_TCP_MS(ms)         ((uint64_t)(ms)*1000000u)
+#define KVI_TCP_MS(ms)         ((uint64_t)(ms)*1000 * 1000)
 #define KVI_TCP_TRIM_NS        KVI_TCP_MS(5000) /* memory that was unused for this time is freed */
 #define KVI_TCP_NEVER          UINT64_MAX
 #define KVI_TCP_BUCKETS        1024u               /* of the hash table of peers; a power of two */

@@ -8,11 +8,11 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define REPEATS_MAX 50                    /* attempts for one record; then it is an error */
-#define SILENCE_NS  UINT64_C(30000000000) /* without any answer; then the client gives up */
-#define TENTHS_FROM 10000u                /* records; a smaller pass prints no tenths */
+#define REPEATS_MAX 50              /* attempts for one record; then it is an error */
+#define SILENCE_NS  (30 * NS_PER_S) /* without any answer; then the client gives up */
+#define TENTHS_FROM 10000u          /* records; a smaller pass prints no tenths */
 #define TASKS       ((size_t)NODES * WINDOW)
-#define LOOK_NS     UINT64_C(200000000) /* interval between queries of the ring's progress */
+#define LOOK_NS     (200 * NS_PER_MS) /* interval between queries of the ring's progress */
 #define STEADY_MAX  ((size_t)1 << 20) /* limit of recorded latencies in a pass of unknown length */
 
 /** A record in progress, with one request at a time. Its index in run.tasks is the id of the

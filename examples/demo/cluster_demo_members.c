@@ -18,8 +18,8 @@
 #define FLIPPED  2u
 #define NEWCOMER 3u
 
-#define MEND_NS UINT64_C(60000000000)
-#define LOOK_NS 50000000
+#define MEND_NS (60 * NS_PER_S)
+#define LOOK_NS (50 * NS_PER_MS)
 
 static const kv_slice none = {NULL, 0};
 

@@ -14,6 +14,7 @@
 
 #include "cluster_demo_partition.h"
 #include "cluster_demo_protocol.h"
+#include "measure.h"
 
 #define MEMBERS_MAX 16
 #define NO_FD_MS    1 /* polling interval if the transport has no descriptor */
@@ -195,7 +196,7 @@ static void tell_figures(node *n, const message *m)
     if (err == KV_OK)
         err = kv_tcp_stats(n->tcp, &f.net);
     if (clock_gettime(CLOCK_PROCESS_CPUTIME_ID, &cpu) == 0)
-        f.cpu_ns = (uint64_t)cpu.tv_sec * 1000000000u + (uint64_t)cpu.tv_nsec;
+        f.cpu_ns = (uint64_t)(cpu.tv_sec * NS_PER_S + cpu.tv_nsec);
     if (getrusage(RUSAGE_SELF, &used) == 0)
         f.memory_bytes = (uint64_t)used.ru_maxrss * 1024;
     answer(n, m, err, &f, sizeof f);
@@ -294,10 +295,10 @@ static void wait_for_work(node *n)
     if (n->db != NULL) {
         fds[1].fd = kv_pollfd(n->db);
         ns = kv_next_deadline(n->db);
-        if (fds[1].fd < 0 && (ns < 0 || ns > NO_FD_MS * 1000000))
-            ns = NO_FD_MS * 1000000;
+        if (fds[1].fd < 0 && (ns < 0 || ns > NO_FD_MS * NS_PER_MS))
+            ns = NO_FD_MS * NS_PER_MS;
     }
-    struct timespec limit = {(time_t)(ns / 1000000000), (long)(ns % 1000000000)};
+    struct timespec limit = {(time_t)(ns / NS_PER_S), (long)(ns % NS_PER_S)};
     ppoll(fds, 2, ns < 0 ? NULL : &limit, NULL);
     if (fds[0].revents & (POLLIN | POLLHUP | POLLERR))
         link_fill(&n->link);

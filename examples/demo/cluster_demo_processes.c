@@ -19,8 +19,8 @@
 
 #include "measure.h"
 
-#define ANSWER_NS      UINT64_C(30000000000) /* a slower node is considered hung */
-#define START_ATTEMPTS 3 /* another process may take a port before the node does */
+#define ANSWER_NS      (30 * NS_PER_S) /* a slower node is considered hung */
+#define START_ATTEMPTS 3               /* another process may take a port before the node does */
 
 /* ---- directory and ports ---------------------------------------------------------------- */
 

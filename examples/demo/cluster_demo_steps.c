@@ -13,8 +13,8 @@
 #include "measure.h"
 
 #define VICTIM        1u /* neither the node that created the cluster nor the last one */
-#define WAIT_NS       UINT64_C(60000000000)
-#define LOOK_NS       20000000 /* interval between checks of a condition */
+#define WAIT_NS       (60 * NS_PER_S)
+#define LOOK_NS       (20 * NS_PER_MS) /* interval between checks of a condition */
 #define REPAIR_ROUNDS 5
 
 static const kv_slice none = {NULL, 0};

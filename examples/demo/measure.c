@@ -20,7 +20,7 @@ uint64_t now_ns(void)
 {
     struct timespec t;
     clock_gettime(CLOCK_MONOTONIC, &t);
-    return (uint64_t)t.tv_sec * 1000000000u + (uint64_t)t.tv_nsec;
+    return (uint64_t)(t.tv_sec * NS_PER_S + t.tv_nsec);
 }
 
 uint64_t random_next(uint64_t *state)
@@ -244,7 +244,7 @@ const char *show_micros(number out, uint64_t ns)
 {
     if (ns < 10000)
         snprintf(out, NUMBER_MAX, "%.2f", (double)ns / 1e3);
-    else if (ns < 1000000)
+    else if (ns < NS_PER_MS)
         snprintf(out, NUMBER_MAX, "%.1f", (double)ns / 1e3);
     else
         show_count(out, (ns + 500) / 1000);
@@ -253,7 +253,7 @@ const char *show_micros(number out, uint64_t ns)
 
 const char *show_seconds(number out, uint64_t ns)
 {
-    if (ns < 100000000)
+    if (ns < 100 * NS_PER_MS)
         snprintf(out, NUMBER_MAX, "%.2f ms", (double)ns / 1e6);
     else
         snprintf(out, NUMBER_MAX, "%.2f s", (double)ns / 1e9);

@@ -9,6 +9,9 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#define NS_PER_MS INT64_C(1000000)
+#define NS_PER_S  (1000 * NS_PER_MS)
+
 /** Returns monotonic time in nanoseconds. */
 uint64_t now_ns(void);
 

@@ -21,8 +21,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#define SYNCED_MAX     1000u                /* limit of records loaded with a sync each */
-#define SYNCED_MAX_NS  UINT64_C(3000000000) /* and of the time that this takes */
+#define SYNCED_MAX     1000u          /* limit of records loaded with a sync each */
+#define SYNCED_MAX_NS  (3 * NS_PER_S) /* and of the time that this takes */
 #define PATH_MAX_BYTES 4096
 
 /** Measurements that are taken once. */

@@ -20,6 +20,9 @@
 #include <sys/eventfd.h>
 #include <unistd.h>
 
+#define NS_PER_MS INT64_C(1000000)
+#define NS_PER_S  (1000 * NS_PER_MS)
+
 #define MESSAGE_MAX 16384
 #define QUEUE_MAX   (256u << 10) /* for each peer */
 #define CHANNELS    2            /* one for each urgency, so that heartbeats do not wait */
@@ -137,14 +140,14 @@ static int64_t end_next(void *self)
 
     for (size_t i = 0; i < host->peerCount; i++)
         if (host->peers[i].state != ENET_PEER_STATE_DISCONNECTED)
-            return left_ms > 0 ? left_ms * INT64_C(1000000) : 0;
+            return left_ms > 0 ? left_ms * NS_PER_MS : 0;
     return -1;
 }
 
 /* The store limits the timeout by end_next(). */
 static int end_step(void *self, uint64_t timeout_ns)
 {
-    int ms = timeout_ns > UINT64_C(1000000000000) ? -1 : (int)((timeout_ns + 999999) / 1000000);
+    int ms = timeout_ns > 1000 * NS_PER_S ? -1 : (int)((timeout_ns + NS_PER_MS - 1) / NS_PER_MS);
     enet_end *e = self;
     struct epoll_event ready;
     ENetEvent event;

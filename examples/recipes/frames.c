@@ -9,7 +9,7 @@
 
 #include "recipe.h"
 
-#define FRAME_NS (1000000000 / 60)
+#define FRAME_NS (NS_PER_S / 60)
 #define STEP_NS  200000 /* a frame begins at most about this much too late */
 #define FRAMES   30
 

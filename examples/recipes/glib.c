@@ -14,7 +14,7 @@ typedef struct store_source {
 static gboolean dispatch(GSource *source, GSourceFunc callback, gpointer user)
 {
     (void)callback, (void)user;
-    MUST(kv_step(((store_source *)source)->db, 1000000));
+    MUST(kv_step(((store_source *)source)->db, NS_PER_MS));
     return G_SOURCE_CONTINUE;
 }
 
@@ -24,7 +24,7 @@ static gboolean prepare(GSource *source, gint *timeout_ms)
 {
     int64_t ns = kv_next_deadline(((store_source *)source)->db);
 
-    *timeout_ms = ns < 0 ? -1 : (gint)MIN((ns + 999999) / 1000000, G_MAXINT);
+    *timeout_ms = ns < 0 ? -1 : (gint)MIN((ns + NS_PER_MS - 1) / NS_PER_MS, G_MAXINT);
     return ns == 0;
 }
 

@@ -18,10 +18,10 @@ static void step(evutil_socket_t fd, short what, void *user)
     int64_t ns;
 
     (void)fd, (void)what;
-    MUST(kv_step(s->db, 1000000));
+    MUST(kv_step(s->db, NS_PER_MS));
     ns = kv_next_deadline(s->db);
-    timeout.tv_sec = (time_t)((ns + 999) / 1000000000);
-    timeout.tv_usec = (suseconds_t)((ns + 999) % 1000000000 / 1000);
+    timeout.tv_sec = (time_t)((ns + 999) / NS_PER_S);
+    timeout.tv_usec = (suseconds_t)((ns + 999) % NS_PER_S / 1000);
     EXPECT(event_add(s->event, ns < 0 ? NULL : &timeout) == 0);
 }
 

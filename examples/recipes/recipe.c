@@ -86,7 +86,7 @@ int64_t recipe_now_ns(void)
     struct timespec t;
 
     (void)clock_gettime(CLOCK_MONOTONIC, &t);
-    return (int64_t)t.tv_sec * 1000000000 + t.tv_nsec;
+    return (int64_t)t.tv_sec * NS_PER_S + t.tv_nsec;
 }
 
 static bool is_complete(kv *db, size_t wanted)
@@ -107,7 +107,7 @@ static bool is_complete(kv *db, size_t wanted)
 
 void recipe_await_members(kv *db, size_t count)
 {
-    int64_t late_ns = recipe_now_ns() + PATIENCE_MS * INT64_C(1000000);
+    int64_t late_ns = recipe_now_ns() + PATIENCE_MS * NS_PER_MS;
 
     while (!is_complete(db, count)) {
         EXPECT(recipe_now_ns() < late_ns);

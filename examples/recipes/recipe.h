@@ -9,6 +9,9 @@
 #include <kv.h>
 #include <stdbool.h>
 
+#define NS_PER_MS INT64_C(1000000)
+#define NS_PER_S  (1000 * NS_PER_MS)
+
 /** End the program with status 1 if a call of libkv fails, or a condition does not hold. */
 #define MUST(call)        recipe_check((call) == KV_OK, #call, __LINE__)
 #define EXPECT(condition) recipe_check((condition), #condition, __LINE__)

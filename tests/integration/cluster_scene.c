@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <time.h>
 
+#include "base/base.h"
 #include "support/tmpdir.h"
 
 /* --- Waiting ---------------------------------------------------------------------------------- */
@@ -14,7 +15,7 @@ static uint64_t now_ms(void)
     struct timespec t;
 
     (void)clock_gettime(CLOCK_MONOTONIC, &t);
-    return (uint64_t)t.tv_sec * 1000 + (uint64_t)t.tv_nsec / 1000000;
+    return (uint64_t)t.tv_sec * 1000 + (uint64_t)t.tv_nsec / KVI_MS_NS;
 }
 
 bool is_late(const scene *s)
@@ -31,8 +32,8 @@ void turn(scene *s, int most_ms)
 
     if (err || p.fd < 0)
         VIOLATION(s, "a turn of the loop: descriptor %d, %s", p.fd, kv_strerror(err));
-    if (ns >= 0 && ns / 1000000 < most_ms)
-        most_ms = (int)(ns / 1000000) + (ns > 0);
+    if (ns >= 0 && ns / (int64_t)KVI_MS_NS < most_ms)
+        most_ms = (int)(ns / (int64_t)KVI_MS_NS) + (ns > 0);
     (void)poll(&p, 1, most_ms);
 }
 

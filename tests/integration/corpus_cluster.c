@@ -21,7 +21,7 @@
 #define NODES    3u
 #define KEYS     60u
 #define AWAY     2u /* the last of three rounds, during which m2 is away */
-#define SECOND   UINT64_C(1000000000)
+#define SECOND   KVI_SECOND_NS
 #define TEXT_MAX 64u
 
 typedef struct cluster {

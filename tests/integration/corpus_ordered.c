@@ -22,7 +22,7 @@
 #define LARGE        8192u
 #define VALUE_MAX    90u
 #define TEXT_MAX     320u
-#define YEARS_100_MS UINT64_C(3155760000000)
+#define YEARS_100_MS (UINT64_C(36525) * 24 * 3600 * 1000)
 
 static const char *const SPACE_NAMES[SPACES] = {"-", "other", "third"};
 
@@ -159,7 +159,7 @@ static void live(life *l)
         if (round == 0)
             put(l, 0, 3, LARGE, 0);
         put(l, 1, 4, 10, 1000);
-        kvi_sim_clock_advance(&l->m.env.clock, UINT64_C(2000000000));
+        kvi_sim_clock_advance(&l->m.env.clock, 2 * KVI_SECOND_NS);
         l->keys[1][4] = (known){0}; /* has expired */
         delete_key(l, 0, 20 + round);
         delete_range(l, NULL, 0, 40 + 5 * round, 44 + 5 * round);

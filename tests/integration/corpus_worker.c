@@ -22,7 +22,7 @@
 #include "sim/scene.h"
 
 #define SEED         7u
-#define YEARS_100_MS UINT64_C(3155760000000)
+#define YEARS_100_MS (UINT64_C(36525) * 24 * 3600 * 1000)
 
 _Noreturn void corpus_fail(const char *what, const char *why)
 {

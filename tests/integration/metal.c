@@ -16,6 +16,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "base/base.h"
 #include "integration/metal_proxy.h"
 #include "support/tmpdir.h"
 
@@ -30,7 +31,7 @@ uint64_t metal_now_ms(void)
     struct timespec t;
 
     (void)clock_gettime(CLOCK_MONOTONIC, &t);
-    return (uint64_t)t.tv_sec * 1000 + (uint64_t)t.tv_nsec / 1000000;
+    return (uint64_t)t.tv_sec * 1000 + (uint64_t)t.tv_nsec / KVI_MS_NS;
 }
 
 bool metal_without_tcp(void)

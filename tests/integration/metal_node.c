@@ -15,6 +15,8 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "base/base.h"
+
 #define VALUE_MAX (8u << 20)
 
 static metal_setup setup;
@@ -60,8 +62,8 @@ static void log_line(void *user, int level, const char *message)
 
     (void)user;
     (void)clock_gettime(CLOCK_MONOTONIC, &t);
-    len = snprintf(line, sizeof line, "%ld.%03ld %d %s\n", (long)t.tv_sec, t.tv_nsec / 1000000,
-                   level, message);
+    len = snprintf(line, sizeof line, "%ld.%03ld %d %s\n", (long)t.tv_sec,
+                   t.tv_nsec / (long)KVI_MS_NS, level, message);
     if (len > (int)sizeof line - 1) {
         len = (int)sizeof line - 1;
         line[len - 1] = '\n';
@@ -330,8 +332,8 @@ static void turn(void)
     if (err)
         fatal("kv_step");
     wait_ns = kv_next_deadline(db);
-    if (poll(fds, fds[1].fd >= 0 ? 2 : 1, wait_ns < 0 ? -1 : (int)((wait_ns + 999999) / 1000000)) <
-            0 &&
+    if (poll(fds, fds[1].fd >= 0 ? 2 : 1,
+             wait_ns < 0 ? -1 : (int)(((uint64_t)wait_ns + KVI_MS_NS - 1) / KVI_MS_NS)) < 0 &&
         errno != EINTR)
         fatal("poll");
     while (hear(&q, sizeof q, MSG_DONTWAIT))

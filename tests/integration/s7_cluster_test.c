@@ -15,7 +15,7 @@
 #include "support/check.h"
 
 #define NODES  3u
-#define SECOND UINT64_C(1000000000)
+#define SECOND KVI_SECOND_NS
 
 typedef struct cluster {
     kv_sim *sim;

@@ -13,7 +13,7 @@
 #include "tombstones/gc_scan.h"
 #include "wire/envelope.h"
 
-#define MS            UINT64_C(1000000)
+#define MS            KVI_MS_NS
 #define SECOND        (1000 * MS)
 #define SEEDS         KVT_SCALED(24u)
 #define WORTH         6u    /* seeds of the swarm for one calm seed */

@@ -13,7 +13,7 @@
 #define LONG_MAX    (40 * C1_S)
 #define RESTART_MAX (2 * C1_S)
 #define BETWEEN_MAX (3 * C1_S) /* between two restarts */
-#define MINUTE_MS   INT64_C(60000)
+#define MINUTE_MS   KVI_MINUTE_MS
 #define DOUBLINGS   19u /* from one minute to one year */
 #define NARROW_MIN  1400u
 #define NARROW_MAX  30000u

@@ -9,10 +9,11 @@
 #include <kv_sim.h>
 #include <stdbool.h>
 
+#include "base/base.h"
 #include "support/rng.h"
 
 #define C1_MACHINES_MAX 7u
-#define C1_MS           UINT64_C(1000000)
+#define C1_MS           KVI_MS_NS
 #define C1_S            (1000 * C1_MS)
 
 /* With C1_COPIES: the most nodes before a clone joins, and the first of the machines for a drill or

@@ -19,7 +19,7 @@
 #define C3_FOUNDERS 14u
 #define C3_MACHINES 20u
 #define C3_KEYS     400u
-#define C3_S        UINT64_C(1000000000)
+#define C3_S        KVI_SECOND_NS
 
 enum c3_state { C3_UNUSED, C3_UNCERTAIN, C3_PUT, C3_DELETED };
 

@@ -30,7 +30,7 @@
 /* Keyspaces times partitions. A join and a table repair ask for each of them. */
 #define JOIN_RANGES (KVI_RING_SPACES_MAX << 7)
 #define WAIT_S      240u
-#define HINT_AGE_MS (INT64_C(8) * 24 * 3600 * 1000)
+#define HINT_AGE_MS (8 * KVI_DAY_MS)
 #define TTL_MS      (4 * HINT_AGE_MS)
 #define OK(call)    cr_assert_eq(call, KV_OK, "%s", kv_error_detail())
 

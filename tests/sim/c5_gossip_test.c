@@ -21,7 +21,7 @@
 /* Average bytes per node and round while nothing happens except lost messages. */
 #define STEADY_BYTES_MAX 4096u
 
-#define SLEEP_NS         UINT64_C(10000000000)
+#define SLEEP_NS         (10 * KVI_SECOND_NS)
 #define PARTITION_ROUNDS 300u
 /* Dead nodes are probed at least every 30 s. */
 #define NOTICE_ROUNDS    30u
@@ -60,7 +60,7 @@ static void must_be_just(const c5_net *net, uint64_t seed, const char *what)
                  "SEED=%llu, %u nodes, %s: %u false verdicts, the last by node %u on node %u at "
                  "%llu ms",
                  (unsigned long long)seed, net->count, what, net->false_verdicts, net->unjust_by,
-                 net->unjust_to, (unsigned long long)(net->unjust_at_ns / 1000000));
+                 net->unjust_to, (unsigned long long)(net->unjust_at_ns / KVI_MS_NS));
 }
 
 /* All nodes join, one in twenty dies, and those return. */

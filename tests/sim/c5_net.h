@@ -23,9 +23,9 @@
 
 #define C5_ROUND_NS   KVI_GOSSIP_PERIOD_NS
 #define C5_LOSS_PPM   100000u
-#define C5_DELAY_MIN  UINT64_C(500000)
-#define C5_DELAY_MAX  UINT64_C(60000000)
-#define C5_PERSIST_NS UINT64_C(5000000)
+#define C5_DELAY_MIN  (500 * KVI_US_NS)
+#define C5_DELAY_MAX  (60 * KVI_MS_NS)
+#define C5_PERSIST_NS (5 * KVI_MS_NS)
 
 /** Maximum bytes that a node sends in a round. A round is a period of the network's clock, and may
  *  overlap two periods of the node. */

@@ -10,12 +10,13 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/base.h"
 #include "sim/scale.h"
 
 #define SEEDS    KVT_SCALED(5u)
 #define WORTH    200u
 #define MACHINES 5u
-#define MS       UINT64_C(1000000)
+#define MS       KVI_MS_NS
 #define SECOND   (1000 * MS)
 #define IN_TIME  (500 * MS)
 #define BEFORE   (300 * MS) /* puts from this time are still in progress when the fault begins */

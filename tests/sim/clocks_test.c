@@ -10,10 +10,11 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/base.h"
 #include "kv_sim.h"
 
-#define SECOND    UINT64_C(1000000000)
-#define MINUTE_MS INT64_C(60000)
+#define SECOND    KVI_SECOND_NS
+#define MINUTE_MS KVI_MINUTE_MS
 #define HOUR_MS   (60 * MINUTE_MS)
 #define DAY_MS    (24 * HOUR_MS)
 #define NODES     4u

@@ -6,9 +6,11 @@
 #include <kv_sim.h>
 #include <string.h>
 
+#include "base/base.h"
+
 #define MACHINES 3u
 #define KEYS     12u
-#define MS       UINT64_C(1000000)
+#define MS       KVI_MS_NS
 
 static kv_sim *sim;
 static kv *db[MACHINES];

@@ -15,7 +15,7 @@
 #define MACHINES 5u /* the last one joins during the run */
 #define ROUNDS   4u
 #define KEYS     40u
-#define MS       UINT64_C(1000000)
+#define MS       KVI_MS_NS
 
 static kv_sim *sim;
 static kv *db[MACHINES];

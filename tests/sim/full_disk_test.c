@@ -23,7 +23,7 @@
 #define SEEDS     (KVT_SCALED(2u) + 1)
 #define ROUNDS    3u
 #define DISK      (512u << 10)
-#define PAUSE_NS  UINT64_C(20000000) /* after this time a refused put checks the disk again */
+#define PAUSE_NS  (20 * KVI_MS_NS) /* after this time a refused put checks the disk again */
 
 typedef struct disk_run {
     kvt_machine m;
@@ -372,7 +372,7 @@ Test(full_disk, survives_others_that_fill_it)
         check_all(&r, key);
         faults.capacity = 0;
         kvi_sim_fs_set_faults(r.m.env.fs, &faults);
-        kvi_sim_clock_advance(&r.m.env.clock, UINT64_C(1000000000));
+        kvi_sim_clock_advance(&r.m.env.clock, KVI_SECOND_NS);
     }
     cr_assert_gt(deletes, 500, "%u: they go on as long as log and memory have room", deletes);
     cr_assert_eq(kvt_machine_close(&r.m), KV_OK);

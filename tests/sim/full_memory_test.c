@@ -19,7 +19,7 @@
 #define ROUNDS    3u
 #define VALUE_MAX 20000u
 #define TICK_NS   UINT64_C(1000)
-#define PAUSE_NS  UINT64_C(20000000) /* after which a refused put looks again */
+#define PAUSE_NS  (20 * KVI_MS_NS) /* after which a refused put looks again */
 
 typedef struct memory_run {
     kvi_mem mem;

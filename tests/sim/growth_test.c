@@ -21,7 +21,7 @@
 #define NODES_DEFAULT 104u
 #define KEYS          KVT_SCALED(600u)
 #define WAVE_MIN      100u /* nodes; a larger cluster doubles */
-#define S             UINT64_C(1000000000)
+#define S             KVI_SECOND_NS
 #define PAUSE_NS      (S / 100) /* between two requests */
 #define JOIN_NS       (5 * S)   /* longest time until the nodes of a wave are members */
 /* Longest time until the new members have their data, and the donors have dropped it. */

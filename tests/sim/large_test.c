@@ -29,7 +29,7 @@
 #include "support/rng.h"
 
 #define NODES_DEFAULT 80u
-#define S             UINT64_C(1000000000)
+#define S             KVI_SECOND_NS
 #define BYTES_MAX     2000u /* that an idle node sends in a second */
 #define PEERS_MAX     64u
 #define NOTICE_NS     (6 * S)
@@ -240,7 +240,7 @@ static void crash_and_return(cluster *c)
     cr_assert_eq(stats_of(c, 0).suspicions - suspicions, CRASHES, "SEED=%llu: false suspicions",
                  (unsigned long long)c->seed);
     fprintf(stderr, "large: all nodes know of a crash after at most %u ms\n",
-            (unsigned)(slowest / 1000000));
+            (unsigned)(slowest / KVI_MS_NS));
 }
 
 static void cut_off_and_heal(cluster *c)

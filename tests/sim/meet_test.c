@@ -18,8 +18,8 @@
 #include "support/rng.h"
 
 #define MACHINES_MAX 6u
-#define SECOND       UINT64_C(1000000000)
-#define MS           UINT64_C(1000000)
+#define SECOND       KVI_SECOND_NS
+#define MS           KVI_MS_NS
 #define PUTS_MAX     16u
 
 typedef struct meeting {

@@ -23,7 +23,7 @@
 #define WORTH    2000u
 #define ERRORS   3u
 /* Longer than any delay until free disk space is checked again. */
-#define PAUSE_NS UINT64_C(2000000000)
+#define PAUSE_NS (2 * KVI_SECOND_NS)
 #define WAYS     (4u * ERRORS) /* once or from then on; pages evicted after a failed sync or not */
 
 static const int errors[ERRORS] = {KV_EIO, KV_ENOSPC, KV_EMFILE};

@@ -19,7 +19,7 @@
 #define APART    8u  /* nodes that a network partition separates */
 #define SETTLE_S 60u /* longest time until replicas are equal again */
 #define WORTH    2000u
-#define S        UINT64_C(1000000000)
+#define S        KVI_SECOND_NS
 
 typedef struct cluster {
     kv_sim *sim;

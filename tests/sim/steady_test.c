@@ -16,7 +16,7 @@
 #include "sim/machine.h"
 #include "support/rng.h"
 
-#define MINUTE_NS    UINT64_C(60000000000)
+#define MINUTE_NS    KVI_MINUTE_NS
 #define MINUTE_MS    UINT64_C(60000)
 #define PER_MINUTE   40u /* keys per minute */
 #define LIVE         50u /* lifetime in minutes */

@@ -5,10 +5,11 @@
 #include <kv_sim.h>
 #include <stdio.h>
 
+#include "base/base.h"
 #include "support/rng.h"
 
 #define MACHINES 3
-#define MS       UINT64_C(1000000)
+#define MS       KVI_MS_NS
 
 static kv_sim *sim;
 static kv *db[MACHINES];

@@ -7,8 +7,10 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/base.h"
+
 #define MACHINES 5
-#define MS       UINT64_C(1000000)
+#define MS       KVI_MS_NS
 #define SECOND   (1000 * MS)
 
 static kv_sim *sim;

@@ -7,8 +7,10 @@
 #include <kv_sim.h>
 #include <string.h>
 
+#include "base/base.h"
+
 #define MACHINES 3
-#define MS       UINT64_C(1000000)
+#define MS       KVI_MS_NS
 
 static kv_sim *sim;
 static kv *db[MACHINES];

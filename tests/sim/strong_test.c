@@ -13,12 +13,13 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/base.h"
 #include "sim/register_clients.h"
 #include "sim/scale.h"
 #include "support/rng.h"
 
 #define MACHINES 5
-#define MS       UINT64_C(1000000)
+#define MS       KVI_MS_NS
 #define SECOND   (1000 * MS)
 #define WORTH    10u
 

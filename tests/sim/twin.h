@@ -29,7 +29,7 @@
 #define KVT_LENT         4u
 #define KVT_CONTEXT_MAX  64u
 #define KVT_KEY_MAX      65535u /* as kv.h promises */
-#define KVT_NS_PER_MS    UINT64_C(1000000)
+#define KVT_NS_PER_MS    KVI_MS_NS
 #define KVT_CALL_SLOTS   1024u
 
 enum kvt_twin_kind {

@@ -29,7 +29,7 @@
 #define PLACES  6u /* machines on which clients run */
 #define CLIENTS KVT_SCALED(150u)
 #define KEYS    4u /* of each client */
-#define SECOND  UINT64_C(1000000000)
+#define SECOND  KVI_SECOND_NS
 #define RIPE_S  900u /* after this time tombstones may be collected */
 #define DELETED 1u
 

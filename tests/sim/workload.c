@@ -525,7 +525,7 @@ static bool step(kvt_workload *w)
     if (dice < 860)
         return do_hold(w);
     if (dice < 890) {
-        kvi_sim_clock_advance(&w->m.env.clock, draw(w, 400) * 1000000);
+        kvi_sim_clock_advance(&w->m.env.clock, draw(w, 400) * KVI_MS_NS);
         return true;
     }
     if (dice < 960) {

@@ -6,6 +6,8 @@
 
 #include "replica/key.h"
 
+#define WALL_START_MS (1000 * 1000 * KVI_SECOND_MS)
+
 /* --- knowledge of other nodes ----------------------------------------------------------------- */
 
 static bool cl_reachable(void *user, uint64_t node)
@@ -84,7 +86,7 @@ void cl_time(kvt_cluster *cl)
     for (unsigned i = 0; i < cl->count; i++) {
         cl->nodes[i].fx.cluster.now_ns = cl->now_ns;
         cl->nodes[i].fx.cluster.wall_ms =
-            1000000000 + (int64_t)(cl->now_ns / 1000000) + 7 * (int)i + cl->ahead_ms[i];
+            WALL_START_MS + (int64_t)(cl->now_ns / KVI_MS_NS) + 7 * (int)i + cl->ahead_ms[i];
     }
 }
 
@@ -273,8 +275,8 @@ kvt_cluster *kvt_cluster_new(uint64_t seed, unsigned count, uint8_t n, const kvi
     else
         kvi_mem_init(&cl->mem, NULL);
     cl->count = count;
-    cl->now_ns = 1000000000;
-    cl->delay_max_ns = 1000000;
+    cl->now_ns = KVI_SECOND_NS;
+    cl->delay_max_ns = KVI_MS_NS;
     for (unsigned i = 0; i < count; i++) {
         cl_node *node = &cl->nodes[i];
 

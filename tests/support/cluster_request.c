@@ -29,7 +29,7 @@ void cl_request_init(kvt_cluster *cl, cl_request *q, enum kvi_request_call call,
     snprintf(q->value, sizeof q->value, "%s", value ? value : "");
     q->r.call = call;
     q->r.space = KVI_RING_SPACE_DEFAULT;
-    q->r.timeout_ns = UINT64_C(3000000000);
+    q->r.timeout_ns = 3 * KVI_SECOND_NS;
     q->r.key = kvi_slice_of(q->key, strlen(q->key));
     q->r.value = kvi_slice_of(q->value, strlen(q->value));
     kvi_buf_init(&q->r.object, &cl->nodes[0].fx.mem);

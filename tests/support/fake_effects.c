@@ -517,7 +517,7 @@ void kvt_effects_init(kvt_effects *e, uint64_t seed)
     e->port.ops = &ops;
     c->self = 1;
     c->session_id = 101;
-    c->now_ns = 1000000000;
+    c->now_ns = KVI_SECOND_NS;
     c->wall_ms = 1000000000;
     c->logged = true;
     c->why = "it is only a test";

@@ -10,7 +10,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#define LONG_NS 50000000u /* a step with this timeout or more waits until it is woken */
+#define LONG_NS (50 * KVI_MS_NS) /* a step with this timeout or more waits until it is woken */
 
 static void must(bool ok)
 {
@@ -353,7 +353,7 @@ static int faulty_send(void *self, const char *address, const kv_slice *parts, s
 
 static void sleep_on(kvt_faulty_end *e, uint64_t timeout_ns)
 {
-    for (uint64_t slept = 0; slept < timeout_ns && !atomic_load(&e->woken); slept += 5000000)
+    for (uint64_t slept = 0; slept < timeout_ns && !atomic_load(&e->woken); slept += 5 * KVI_MS_NS)
         nap(5);
     atomic_store(&e->woken, false);
 }
@@ -396,7 +396,7 @@ static int64_t faulty_next(void *self)
     kvt_faulty_end *e = self;
 
     if (has(e, KVT_DELIVERS_BY_TIME) && e->waiting.count > 0)
-        return 1000000;
+        return KVI_MS_NS;
     return has(e, KVT_ALWAYS_DUE) ? 0 : e->in.next(e->in.self);
 }
 

@@ -18,7 +18,7 @@
 #include "support/check.h"
 
 #define NODES_MAX 5
-#define MS        UINT64_C(1000000)
+#define MS        KVI_MS_NS
 
 typedef struct machine {
     kvi_sim_env env;

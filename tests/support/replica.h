@@ -15,7 +15,7 @@
 #include "support/fake_effects.h"
 #include "support/receive.h"
 
-#define KVT_SECOND UINT64_C(1000000000)
+#define KVT_SECOND KVI_SECOND_NS
 
 typedef struct kvt_replica {
     kvt_effects fx;
@@ -240,13 +240,13 @@ static inline void kvt_pass(kvt_replica *t, uint64_t ns)
         if (due > end)
             break;
         if (due > t->fx.cluster.now_ns) {
-            t->fx.cluster.wall_ms += (int64_t)((due - t->fx.cluster.now_ns) / 1000000);
+            t->fx.cluster.wall_ms += (int64_t)((due - t->fx.cluster.now_ns) / KVI_MS_NS);
             t->fx.cluster.now_ns = due;
         }
         kvi_replication_tick(t->r);
         kvt_effects_run(&t->fx);
     }
-    t->fx.cluster.wall_ms += (int64_t)((end - t->fx.cluster.now_ns) / 1000000);
+    t->fx.cluster.wall_ms += (int64_t)((end - t->fx.cluster.now_ns) / KVI_MS_NS);
     t->fx.cluster.now_ns = end;
 }
 

@@ -150,7 +150,7 @@ static uint64_t now_ms(void)
     struct timespec now;
 
     (void)clock_gettime(CLOCK_MONOTONIC, &now);
-    return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
+    return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / KVI_MS_NS;
 }
 
 bool kvt_until(bool (*holds)(void *), void *user)

@@ -89,7 +89,7 @@ static void tick_at(uint64_t now)
     for (unsigned i = 0; i < 2; i++) {
         kvi_cluster *c = &side[i].fx.cluster;
 
-        c->wall_ms += (int64_t)((now - c->now_ns) / 1000000);
+        c->wall_ms += (int64_t)((now - c->now_ns) / KVI_MS_NS);
         c->now_ns = now;
         kvi_replication_tick(side[i].r);
     }

@@ -209,7 +209,7 @@ static int step(void)
     int err = KV_OK;
 
     while (!err && atomic_load(&ended) == 0)
-        err = kv_step(db, 1000000);
+        err = kv_step(db, KVI_MS_NS);
     return err;
 }
 

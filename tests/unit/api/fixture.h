@@ -54,7 +54,7 @@ static inline void kvt_store_end(kvt_store *t)
 
 static inline void kvt_pass_ms(kvt_store *t, uint64_t ms)
 {
-    kvi_sim_clock_advance(&t->env.clock, ms * 1000000);
+    kvi_sim_clock_advance(&t->env.clock, ms * KVI_MS_NS);
 }
 
 static inline kv_statistics kvt_stats(kv *db)

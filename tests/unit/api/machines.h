@@ -9,7 +9,7 @@
 
 #include "unit/api/fixture.h"
 
-#define SECOND UINT64_C(1000000000)
+#define SECOND KVI_SECOND_NS
 
 static kv_sim *sim;
 static kv *machines[MACHINES]; /* NULL: closed */

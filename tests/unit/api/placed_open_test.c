@@ -78,7 +78,7 @@ static uint64_t begun;
  * next. */
 static void check_took(const char *call, uint64_t ms)
 {
-    uint64_t took = (kv_sim_now(sim) - begun) / 1000000;
+    uint64_t took = (kv_sim_now(sim) - begun) / KVI_MS_NS;
 
     cr_assert(took >= ms && took < ms + 50, "%s took %llu ms, not %llu", call,
               (unsigned long long)took, (unsigned long long)ms);

@@ -9,7 +9,7 @@
 #include "unit/api/fixture.h"
 
 #define KEYS   100u
-#define SECOND UINT64_C(1000000000)
+#define SECOND KVI_SECOND_NS
 
 static kv_sim *sim;
 static kv *node[4];

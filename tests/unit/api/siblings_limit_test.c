@@ -7,7 +7,7 @@
 
 #include "unit/api/fixture.h"
 
-#define SECOND UINT64_C(1000000000)
+#define SECOND KVI_SECOND_NS
 #define BYTES  40000u /* size of a value; a simulated store accepts writes of about 128 KB */
 
 static kv_sim *sim;

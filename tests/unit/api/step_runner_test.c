@@ -138,7 +138,7 @@ Test(api_steps, throttled_requests_go_on_in_a_later_step)
     l = t.db->store->lsm;
     kvi_lsm_segment_run(l); /* so that no put waits for a worker */
     atomic_store(&l->level0_count, l->shape.level0_stall - 1); /* as seen by writers */
-    kvi_lsm_throttle_compacted(l, 500000000, 1000000, 0, 0);
+    kvi_lsm_throttle_compacted(l, 500 * KVI_MS_NS, 1000 * 1000, 0, 0);
     for (unsigned i = 0; i < 40; i++)
         OK(submit_put(i, 1000, 0, NULL));
     OK(kv_step(t.db, BUDGET));

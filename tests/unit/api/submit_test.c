@@ -276,7 +276,7 @@ SUBMIT_TEST(a_stepped_store_without_workers_does_not_hang)
     OK(kv_sync(db));
     for (int i = 0; kv_next_deadline(db) == 0; i++) {
         cr_assert_lt(i, 100000);
-        OK(kv_step(db, 1000000));
+        OK(kv_step(db, KVI_MS_NS));
     }
 }
 
@@ -286,7 +286,7 @@ SUBMIT_TEST(a_blocking_call_leaves_callbacks_to_the_next_step)
     submit(KV_REQUEST_PUT, "key", "value");
     kvt_put(db, "other", "value");
     cr_assert_eq(atomic_load(&end_count), 0);
-    OK(kv_step(db, 1000000));
+    OK(kv_step(db, KVI_MS_NS));
     cr_assert_eq(atomic_load(&end_count), 1);
 }
 

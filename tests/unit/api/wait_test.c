@@ -18,7 +18,7 @@ Test(api_wait, throttling_is_many_short_waits_and_is_counted)
     kvt_store_start(&t, NULL);
     l = t.db->store->lsm;
     atomic_store(&l->level0_count, l->shape.level0_stall - 1); /* as seen by writers */
-    kvi_lsm_throttle_compacted(l, 500000000, RATE / 2, 0, 0);
+    kvi_lsm_throttle_compacted(l, 500 * KVI_MS_NS, RATE / 2, 0, 0);
     begin = t.env.clock.now_ns;
     for (unsigned i = 0; i < 1000; i++) {
         uint64_t before = t.env.clock.now_ns;

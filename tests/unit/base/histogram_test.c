@@ -32,7 +32,7 @@ Test(base_histogram, buckets_are_as_the_header_says)
             cr_assert_leq((bound(i + 1) - bound(i)) * 8, bound(i));
     }
     cr_assert_leq(bound(1), 1000, "from 1 us or below");
-    cr_assert_eq(bound(KV_LATENCY_BUCKETS - 1) / 1000000000, 257, "to 4 min 17 s");
+    cr_assert_eq(bound(KV_LATENCY_BUCKETS - 1) / KVI_SECOND_NS, 257, "to 4 min 17 s");
     cr_assert_eq(kvi_histogram_bucket(UINT64_MAX), KV_LATENCY_BUCKETS - 1);
     cr_assert_eq(kvi_histogram_bucket(bound(KV_LATENCY_BUCKETS)), KV_LATENCY_BUCKETS - 1);
 }
@@ -96,9 +96,9 @@ Test(base_histogram, the_longest_is_exact)
     kv_latency l;
 
     h = (kvi_histogram){0};
-    kvi_histogram_add(&h, UINT64_C(3600000000000)); /* above the last bound */
+    kvi_histogram_add(&h, KVI_HOUR_NS); /* above the last bound */
     l = folded();
     cr_assert_eq(l.buckets[KV_LATENCY_BUCKETS - 1], 1);
-    cr_assert_eq(kv_latency_percentile(&l, 100), UINT64_C(3600000000000));
-    cr_assert_leq(kv_latency_percentile(&l, 99.9), UINT64_C(3600000000000));
+    cr_assert_eq(kv_latency_percentile(&l, 100), KVI_HOUR_NS);
+    cr_assert_leq(kv_latency_percentile(&l, 99.9), KVI_HOUR_NS);
 }

@@ -9,7 +9,7 @@
 #include "support/change.h"
 #include "support/check.h"
 
-#define SECOND UINT64_C(1000000000)
+#define SECOND KVI_SECOND_NS
 
 Test(coordinator_change, a_write_is_held_by_w_of_both_lists)
 {

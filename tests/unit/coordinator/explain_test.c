@@ -11,7 +11,7 @@
 #include "support/cluster.h"
 #include "support/failmem.h"
 
-#define MS     UINT64_C(1000000)
+#define MS     KVI_MS_NS
 #define SECOND (1000 * MS)
 
 typedef struct question {

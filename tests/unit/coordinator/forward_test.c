@@ -26,7 +26,7 @@ Test(coordinator_forward, duplicates_are_executed_once)
         cr_assert_eq(kvt_cluster_call(cl, nodes[3 + i % 2], &q), KV_OK);
         cl_request_deinit(&q);
     }
-    kvt_cluster_run_ns(cl, UINT64_C(10000000000));
+    kvt_cluster_run_ns(cl, 10 * KVI_SECOND_NS);
     kvi_object_init(&o, &cl->mem);
     cr_assert(cl_object(cl, nodes[0], 1, kvi_slice_of("key", 3), &o));
     cr_assert_eq(o.count, 20, "a doubled forward was applied twice: %u siblings of 20 writes",
@@ -51,10 +51,10 @@ Test(coordinator_forward, dot_dropped_by_a_fallback_replica_is_not_minted_again)
         q.r.w = 1;
         cr_assert_eq(kvt_cluster_call(cl, nodes[3], &q), KV_OK, "%s", q.r.detail);
         cr_assert_eq(q.r.fallbacks, 1);
-        kvt_cluster_run_ns(cl, 10000000);
+        kvt_cluster_run_ns(cl, 10 * KVI_MS_NS);
         for (unsigned i = 0; i < 3; i++)
             cl_isolate(cl, nodes[i], false);
-        kvt_cluster_run_ns(cl, UINT64_C(100000000000));
+        kvt_cluster_run_ns(cl, 100 * KVI_SECOND_NS);
         cr_assert_eq(kvi_replication_hints(cl->nodes[nodes[3]].r, 0), 0,
                      "hints do not come home: a dot was minted twice");
         cl_request_deinit(&q);
@@ -82,7 +82,7 @@ Test(coordinator_forward, write_refused_by_all_is_not_uncertain)
         cl_request_init(cl, &q, KVI_REQUEST_PUT, "key", "value");
         q.r.w = KV_ALL;
         q.r.flags = KV_PRIMARIES_ONLY;
-        q.r.timeout_ns = UINT64_C(500000000) + i * UINT64_C(100000);
+        q.r.timeout_ns = 500 * KVI_MS_NS + i * UINT64_C(100000);
         cr_assert_eq(kvt_cluster_call(cl, nodes[3], &q), KV_EUNAVAILABLE, "%u: %s", i, q.r.detail);
         cl_request_deinit(&q);
     }
@@ -102,10 +102,10 @@ Test(coordinator_forward, one_that_waits_for_a_sequence_number_goes_to_another_n
     cl_request_init(cl, &q, KVI_REQUEST_PUT, "key", "value");
     cl->cut[nodes[3]][nodes[0]] = true;
     kvt_cluster_begin(cl, nodes[3], &first);
-    kvt_cluster_run_ns(cl, 1000000);
+    kvt_cluster_run_ns(cl, KVI_MS_NS);
     kvi_jobs_peer_of(&cl->nodes[nodes[3]].c->jobs, nodes[0] + 1)->next_seq += KVI_DEDUP_WINDOW;
     kvt_cluster_begin(cl, nodes[3], &q);
-    kvt_cluster_run_ns(cl, 5000000);
+    kvt_cluster_run_ns(cl, 5 * KVI_MS_NS);
     cr_assert_eq(q.dones, 0);
     cl_isolate(cl, nodes[0], true);
     while (first.dones == 0 || q.dones == 0)

@@ -64,7 +64,7 @@ Test(coordinator_read, empty_answer_of_a_fallback_replica_does_not_count)
 
     cl_preflist(cl, "key", 3, nodes);
     put(cl, nodes[0], "key", "a");
-    kvt_cluster_run_ns(cl, 1000000000);
+    kvt_cluster_run_ns(cl, KVI_SECOND_NS);
     cl_isolate(cl, nodes[0], true);
     cl_isolate(cl, nodes[1], true);
     cr_assert_eq(get(cl, nodes[3], "key", 2, 0, out), KV_EUNAVAILABLE,
@@ -91,7 +91,7 @@ Test(coordinator_read, repairs_stale_replicas)
 
     cl_preflist(cl, "key", 3, nodes);
     put(cl, nodes[0], "key", "a");
-    kvt_cluster_run_ns(cl, 1000000000);
+    kvt_cluster_run_ns(cl, KVI_SECOND_NS);
     kvi_buf_init(&physical, &cl->mem);
     cr_assert_eq(kvi_key_data(&physical, 1, kvi_ring_token(cl->ring, key), key), KV_OK);
     cr_assert(kvt_effects_get(&cl->nodes[nodes[1]].fx, kvi_buf_slice(&physical), &value));
@@ -102,14 +102,14 @@ Test(coordinator_read, repairs_stale_replicas)
         kvi_buf_init(&old, &cl->mem);
         cr_assert_eq(kvi_buf_set(&old, value.data, value.len), KV_OK);
         put(cl, nodes[0], "key", "b");
-        kvt_cluster_run_ns(cl, 1000000000);
+        kvt_cluster_run_ns(cl, KVI_SECOND_NS);
         kvt_effects_put(&cl->nodes[nodes[1]].fx, kvi_buf_slice(&physical), kvi_buf_slice(&old));
         kvt_effects_put(&cl->nodes[nodes[0]].fx, kvi_buf_slice(&physical), kvi_buf_slice(&old));
         kvi_buf_deinit(&old);
     }
     cr_assert_eq(get(cl, nodes[0], "key", 3, 0, out), KV_OK);
     cr_assert_str_eq(out, "b");
-    kvt_cluster_run_ns(cl, 1000000000);
+    kvt_cluster_run_ns(cl, KVI_SECOND_NS);
     cr_assert_eq(cl_holders(cl, 1, key, "b"), 3);
     cr_assert_eq(cl_holders(cl, 1, key, "a"), 0);
     kvi_buf_deinit(&physical);
@@ -124,7 +124,7 @@ Test(coordinator_read, a_replica_that_cannot_read_is_replaced)
 
     cl_preflist(cl, "key", 3, nodes);
     put(cl, nodes[0], "key", "a");
-    kvt_cluster_run_ns(cl, 1000000000);
+    kvt_cluster_run_ns(cl, KVI_SECOND_NS);
     kvt_effects_fail(&cl->nodes[nodes[0]].fx, KVT_READ, 0, 1, KV_ECORRUPT);
     cr_assert_eq(get(cl, nodes[0], "key", 2, 0, out), KV_OK);
     cr_assert_str_eq(out, "a");
@@ -142,12 +142,12 @@ Test(coordinator_read, asks_another_when_one_is_slow)
 
     cl_preflist(cl, "key", 3, nodes);
     put(cl, nodes[0], "key", "a");
-    kvt_cluster_run_ns(cl, 1000000000);
+    kvt_cluster_run_ns(cl, KVI_SECOND_NS);
     cl->delay_max_ns = 10000;
     cl->cut[nodes[0]][nodes[4]] = true; /* no node notices */
     begin = cl->now_ns;
     cr_assert_eq(get(cl, nodes[4], "key", 2, 0, out), KV_OK);
-    cr_assert_lt(cl->now_ns - begin, 50000000);
+    cr_assert_lt(cl->now_ns - begin, 50 * KVI_MS_NS);
     kvt_cluster_free(cl);
 }
 
@@ -260,15 +260,15 @@ static void read_around_a_collection(kvt_cluster *cl, cl_request *q)
     cl_request_init(cl, &dead, KVI_REQUEST_DELETE, "other", NULL);
     cr_assert_eq(kvt_cluster_call(cl, 0, &dead), KV_OK);
     cl_request_deinit(&dead);
-    kvt_cluster_run_ns(cl, 1000000000);
+    kvt_cluster_run_ns(cl, KVI_SECOND_NS);
     cl->cut[nodes[1]][nodes[3]] = cl->cut[nodes[2]][nodes[3]] = true;
     q->r.r = 2;
     kvt_cluster_begin(cl, nodes[3], q);
-    kvt_cluster_run_ns(cl, 20000000);
+    kvt_cluster_run_ns(cl, 20 * KVI_MS_NS);
     give(cl, nodes[0], KEY, "other");
     for (unsigned i = 0; i < 3; i++)
         cl_set_generation(cl, nodes[i], KEY, 1);
-    kvt_cluster_run_ns(cl, 20000000);
+    kvt_cluster_run_ns(cl, 20 * KVI_MS_NS);
     cl->cut[nodes[1]][nodes[3]] = cl->cut[nodes[2]][nodes[3]] = false;
     cr_assert_eq(q->dones, 0);
     while (q->dones == 0)
@@ -319,7 +319,7 @@ static int walk_others(kvt_cluster *cl)
     int err;
 
     cl_request_init(cl, &q, KVI_REQUEST_SCAN, "", NULL);
-    q.r.timeout_ns = 500000000;
+    q.r.timeout_ns = 500 * KVI_MS_NS;
     q.r.scan.others = true;
     q.r.scan.limit = 10;
     q.r.scan.bytes = 100000;

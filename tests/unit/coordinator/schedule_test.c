@@ -131,7 +131,7 @@ static void begin_write(world *w)
     wr->kind = k < 2 ? PILE : k < 4 ? CHAIN : STAMPED;
     wr->q.user = w;
     wr->q.check = check_acks;
-    wr->q.r.timeout_ns = 500000000 + kvt_rng_below(&cl->rng, UINT64_C(4000000000));
+    wr->q.r.timeout_ns = 500 * KVI_MS_NS + kvt_rng_below(&cl->rng, 4 * KVI_SECOND_NS);
     wr->q.r.w = (uint8_t)kvt_rng_below(&cl->rng, 4);
     if (kvt_rng_below(&cl->rng, 8) == 0)
         wr->q.r.flags |= KV_PRIMARIES_ONLY;
@@ -242,9 +242,9 @@ static void heal(world *w)
     for (unsigned i = 0; w->changes && !kvt_driver_is_quiet(&w->driver); i++) {
         MUST(i < 100000, "the ring does not come to rest", SEED(w));
         kvt_driver_step(&w->driver);
-        kvt_cluster_run_ns(cl, 10000000);
+        kvt_cluster_run_ns(cl, 10 * KVI_MS_NS);
     }
-    kvt_cluster_run_ns(cl, UINT64_C(120000000000));
+    kvt_cluster_run_ns(cl, 2 * KVI_MINUTE_NS);
 }
 
 /* Returns true if reads of the key ask this node. */
@@ -341,7 +341,7 @@ static void schedule(uint64_t seed)
     cl = w->cl = kvt_cluster_new(seed, 3 + seed % 3, 3, &mem);
     cl->loss_ppm = (unsigned)kvt_rng_below(&cl->rng, 4) * 60000;
     cl->double_ppm = (unsigned)kvt_rng_below(&cl->rng, 4) * 150000;
-    cl->delay_max_ns = 1000 + kvt_rng_below(&cl->rng, 20000000);
+    cl->delay_max_ns = 1000 + kvt_rng_below(&cl->rng, 20 * KVI_MS_NS);
     w->fails = seed % 4 == 0;
     w->changes = cl->compares = seed % 3 == 0;
     for (unsigned i = 0; seed % 2 == 0 && i < cl->count; i++)
@@ -354,7 +354,7 @@ static void schedule(uint64_t seed)
             trouble(w);
         if (w->changes && kvt_rng_below(&cl->rng, 3) == 0)
             kvt_driver_step(&w->driver);
-        (void)cl_step(cl, cl->now_ns + 20000000);
+        (void)cl_step(cl, cl->now_ns + 20 * KVI_MS_NS);
     }
     heal(w);
     for (unsigned i = 0; i < w->count; i++)

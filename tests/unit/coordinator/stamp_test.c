@@ -9,7 +9,7 @@
 #include "support/cluster.h"
 #include "vclock/hlc.h"
 
-#define YEAR_MS (INT64_C(365) * 86400 * 1000)
+#define YEAR_MS (365 * KVI_DAY_MS)
 
 static void put(kvt_cluster *cl, cl_request *q, const char *key, const char *value)
 {
@@ -173,7 +173,7 @@ Test(coordinator_stamp, a_version_that_a_witness_has_taken_is_not_stamped_again)
     cl->old = 1u << nodes[2];
     plant(cl, nodes[2], "key", planted);
     cr_assert_eq(kvt_cluster_call(cl, nodes[0], &q), KV_OK, "%s", q.r.detail);
-    kvt_cluster_run_ns(cl, UINT64_C(5000000000));
+    kvt_cluster_run_ns(cl, 5 * KVI_SECOND_NS);
     cr_assert_lt(dot_at(cl, nodes[1], q.r.key).counter, planted);
     cl_request_deinit(&q);
     kvt_cluster_free(cl);

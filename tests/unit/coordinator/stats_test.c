@@ -122,7 +122,7 @@ Test(coordinator_stats, hedged_reads)
     cl->delay_max_ns = 10000;
     cl_preflist(cl, "key", 3, nodes);
     cr_assert_eq(put(cl, nodes[0], "a"), KV_OK);
-    kvt_cluster_run_ns(cl, 1000000000);
+    kvt_cluster_run_ns(cl, KVI_SECOND_NS);
     cr_assert_eq(get(cl, nodes[4], 2), KV_OK);
     cr_assert_eq(of(cl, nodes[4])->hedged_reads, 0);
     cl->cut[nodes[0]][nodes[4]] = true; /* no node notices */
@@ -140,7 +140,7 @@ Test(coordinator_stats, read_repairs)
     cl->cut[nodes[0]][nodes[2]] = true;
     cr_assert_eq(put(cl, nodes[0], "a"), KV_OK);
     cr_assert_eq(get(cl, nodes[1], 3), KV_OK);
-    kvt_cluster_run_ns(cl, 10000000);
+    kvt_cluster_run_ns(cl, 10 * KVI_MS_NS);
     cr_assert_eq(of(cl, nodes[1])->read_repairs, 1);
     cr_assert_eq(cl_holders(cl, 1, kvi_slice_of("key", 3), "a"), 3);
     cr_assert_eq(get(cl, nodes[1], 3), KV_OK);

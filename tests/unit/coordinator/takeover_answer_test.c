@@ -8,7 +8,7 @@
 
 #include "support/cluster.h"
 
-#define MS         UINT64_C(1000000)
+#define MS         KVI_MS_NS
 #define LIMIT_MS   400u /* the hedging delay and some round trips, one of which may be slow */
 #define AT_ONCE_MS 15u  /* less than the hedging delay */
 

@@ -9,7 +9,7 @@
 #include "replication/impl.h"
 #include "support/cluster.h"
 
-#define MS UINT64_C(1000000)
+#define MS KVI_MS_NS
 
 static kvt_cluster *cl;
 static unsigned nodes[16];

@@ -6,7 +6,7 @@
 
 #include "support/cluster.h"
 
-#define SECOND UINT64_C(1000000000)
+#define SECOND KVI_SECOND_NS
 #define SOON   (SECOND / 20) /* limit for "at once", including a round trip to the coordinator */
 
 static const enum kvi_request_call calls[] = {KVI_REQUEST_GET, KVI_REQUEST_PUT, KVI_REQUEST_DELETE,

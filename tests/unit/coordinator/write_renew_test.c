@@ -21,7 +21,7 @@ static void half_gone_home(kvt_cluster *cl, unsigned *nodes, cl_request *q, kvi_
     cl_request_init(cl, q, KVI_REQUEST_PUT, "{p}b", "before");
     q->r.w = 1;
     cr_assert_eq(kvt_cluster_call(cl, self, q), KV_OK, "%s", q->r.detail);
-    kvt_cluster_run_ns(cl, 1000000000);
+    kvt_cluster_run_ns(cl, KVI_SECOND_NS);
     cr_assert_eq(kvi_replication_hints(cl->nodes[self].r, 0), 3);
     cl_request_deinit(q);
 
@@ -32,12 +32,12 @@ static void half_gone_home(kvt_cluster *cl, unsigned *nodes, cl_request *q, kvi_
     cl_batch_add(ops, &q->r, KVI_WIRE_PUT, 1, "{p}a", "1");
     cl_batch_add(ops, &q->r, KVI_WIRE_PUT, 1, "{p}b", "2");
     q->r.w = 2;
-    q->r.timeout_ns = UINT64_C(10000000000);
+    q->r.timeout_ns = 10 * KVI_SECOND_NS;
     kvt_cluster_begin(cl, self, q);
-    kvt_cluster_run_ns(cl, 20000000);
+    kvt_cluster_run_ns(cl, 20 * KVI_MS_NS);
     cl->cut[self][nodes[0]] = cl->cut[nodes[0]][self] = false;
     cl_set_view(&cl->nodes[self], nodes[0], true, cl->nodes[nodes[0]].fx.cluster.session_id);
-    kvt_cluster_run_ns(cl, 100000000);
+    kvt_cluster_run_ns(cl, 100 * KVI_MS_NS);
     cr_assert_eq(cl_holders(cl, 1, kvi_slice_of("{p}a", 4), "1"), 1);
     cr_assert_eq(cl_holders(cl, 1, kvi_slice_of("{p}b", 4), "2"), 2);
     cl_set_generation(cl, self, "{p}a", 1);
@@ -73,7 +73,7 @@ Test(coordinator_renew, partly_renewed_write_is_stored_under_no_other_key)
     half_gone_home(cl, nodes, &q, &ops);
     while (q.dones == 0)
         cr_assert(kvt_cluster_step(cl));
-    kvt_cluster_run_ns(cl, UINT64_C(10000000000));
+    kvt_cluster_run_ns(cl, 10 * KVI_SECOND_NS);
     cr_assert_eq(cl_holders(cl, 1, kvi_slice_of("{p}a", 4), "2"), 0);
     cl_request_deinit(&q);
     kvi_buf_deinit(&ops);
@@ -83,7 +83,7 @@ Test(coordinator_renew, partly_renewed_write_is_stored_under_no_other_key)
 /* The other replicas refuse the coordinator's object until the new generation is on its disk. */
 Test(coordinator_renew, does_not_wait_long_for_a_generation_that_begins)
 {
-    const uint64_t disk_ns = 5000000;
+    const uint64_t disk_ns = 5 * KVI_MS_NS;
     kvt_cluster *cl = kvt_cluster_new(15, 3, 3, NULL);
     uint64_t begun_ns;
     cl_request q;
@@ -91,7 +91,7 @@ Test(coordinator_renew, does_not_wait_long_for_a_generation_that_begins)
     kvt_effects_fail(&cl->nodes[0].fx, KVT_SYNC, 0, 1, KV_EIO); /* the first attempt fails */
     for (unsigned node = 0; node < 3; node++)
         cl_set_generation(cl, node, "key", 1);
-    kvt_cluster_run_ns(cl, 1000000);
+    kvt_cluster_run_ns(cl, KVI_MS_NS);
     begun_ns = cl->now_ns;
     cl_request_init(cl, &q, KVI_REQUEST_PUT, "key", "value");
     kvt_cluster_begin(cl, 0, &q);
@@ -114,16 +114,16 @@ Test(coordinator_renew, keeps_a_hint_while_a_generation_begins)
 
     kvt_effects_fail(&cl->nodes[0].fx, KVT_SYNC, 0, 1, KV_EIO); /* the first attempt fails */
     cl_set_generation(cl, 0, "key", 1);
-    kvt_cluster_run_ns(cl, 1000000);
+    kvt_cluster_run_ns(cl, KVI_MS_NS);
     cl_isolate(cl, 2, true);
     cl_request_init(cl, &q, KVI_REQUEST_PUT, "key", "value");
     kvt_cluster_begin(cl, 0, &q);
-    kvt_cluster_run_ns(cl, 5000000);
+    kvt_cluster_run_ns(cl, 5 * KVI_MS_NS);
     cl_set_generation(cl, 0, "key", 1);
     while (q.dones == 0)
         cr_assert(kvt_cluster_step(cl));
     cr_assert_eq(q.r.err, KV_OK, "%s", q.r.detail);
-    kvt_cluster_run_ns(cl, UINT64_C(1000000000));
+    kvt_cluster_run_ns(cl, KVI_SECOND_NS);
     cr_assert_eq(kvi_replication_hints(cl->nodes[0].r, 3), 1);
     cl_request_deinit(&q);
     kvt_cluster_free(cl);
@@ -131,7 +131,7 @@ Test(coordinator_renew, keeps_a_hint_while_a_generation_begins)
 
 /* --- offers to witnesses ---------------------------------------------------------------------- */
 
-#define MS UINT64_C(1000000)
+#define MS KVI_MS_NS
 
 /* Starts a write of a client at nodes[3], which nodes[0] coordinates. The other two primaries are
  * witnesses. */

@@ -31,7 +31,7 @@ Test(coordinator_write, is_held_by_w_when_it_is_acknowledged_and_by_all_afterwar
         cr_assert_eq(q.r.reached, KV_DISK);
         cr_assert(cl_holders(cl, 1, q.r.key, value) >= 2);
         cr_assert_gt(q.r.sealed.len, 0);
-        kvt_cluster_run_ns(cl, 1000000000);
+        kvt_cluster_run_ns(cl, KVI_SECOND_NS);
         cr_assert_eq(cl_holders(cl, 1, q.r.key, value), 3);
         cl_request_deinit(&q);
     }
@@ -73,10 +73,10 @@ Test(coordinator_write, bypasses_an_unreachable_primary_with_a_hint)
     cr_assert_eq(q.r.acks, 3);
     cr_assert_eq(q.r.primaries, 2);
     cr_assert_eq(q.r.fallbacks, 1);
-    kvt_cluster_run_ns(cl, 1000000000);
+    kvt_cluster_run_ns(cl, KVI_SECOND_NS);
     cr_assert_eq(kvi_replication_hints(cl->nodes[nodes[3]].r, nodes[0] + 1), 1);
     cl_isolate(cl, nodes[0], false);
-    kvt_cluster_run_ns(cl, UINT64_C(60000000000));
+    kvt_cluster_run_ns(cl, KVI_MINUTE_NS);
     cr_assert_eq(kvi_replication_hints(cl->nodes[nodes[3]].r, 0), 0);
     cr_assert_eq(cl_holders(cl, 1, q.r.key, "value"), 3);
     cl_request_deinit(&q);
@@ -100,7 +100,7 @@ Test(coordinator_write, is_unavailable_and_stores_nothing_if_w_is_unreachable)
     put(cl, &q, "key", "value");
     q.r.w = 2;
     cr_assert_eq(kvt_cluster_call(cl, nodes[0], &q), KV_EUNAVAILABLE);
-    kvt_cluster_run_ns(cl, 1000000000);
+    kvt_cluster_run_ns(cl, KVI_SECOND_NS);
     cr_assert_eq(cl_holders(cl, 1, q.r.key, "value"), 0);
     cl_request_deinit(&q);
     put(cl, &q, "key", "value");
@@ -127,7 +127,7 @@ Test(coordinator_write, is_uncertain_if_fewer_than_w_confirm)
     cr_assert_eq(q.r.acks, 1);
     cr_assert_eq(q.r.primaries, 1);
     cl->cut[nodes[0]][nodes[1]] = cl->cut[nodes[0]][nodes[2]] = false;
-    kvt_cluster_run_ns(cl, UINT64_C(60000000000));
+    kvt_cluster_run_ns(cl, KVI_MINUTE_NS);
     cr_assert_eq(cl_holders(cl, 1, q.r.key, "value"), 3, "a write goes on after its answer");
     cl_request_deinit(&q);
     kvt_cluster_free(cl);
@@ -145,11 +145,11 @@ Test(coordinator_write, over_equal_siblings_is_taken)
         cr_assert_eq(kvt_cluster_call(cl, i, &q), KV_OK);
         cl_request_deinit(&q);
     }
-    kvt_cluster_run_ns(cl, 1000000000);
+    kvt_cluster_run_ns(cl, KVI_SECOND_NS);
     put(cl, &q, "key", "next");
     cr_assert_eq(kvt_cluster_call(cl, 2, &q), KV_OK, "%s", q.r.detail);
     cl_request_deinit(&q);
-    kvt_cluster_run_ns(cl, 1000000000);
+    kvt_cluster_run_ns(cl, KVI_SECOND_NS);
     cr_assert_eq(cl_holders(cl, 1, kvi_slice_of("key", 3), "same"), 0);
     kvt_cluster_free(cl);
 }
@@ -166,7 +166,7 @@ Test(coordinator_write, over_siblings_is_refused_with_them)
         cr_assert_eq(kvt_cluster_call(cl, i, &q), KV_OK);
         cl_request_deinit(&q);
     }
-    kvt_cluster_run_ns(cl, 1000000000);
+    kvt_cluster_run_ns(cl, KVI_SECOND_NS);
     put(cl, &q, "key", "c");
     cr_assert_eq(kvt_cluster_call(cl, 2, &q), KV_ESIBLINGS);
     kvi_object_init(&o, &cl->mem);
@@ -214,7 +214,7 @@ Test(coordinator_write, delete_removes_the_values_of_r_replicas_and_accepts_an_a
     cr_assert_eq(kvt_cluster_call(cl, 0, &q), KV_OK);
     cr_assert_eq(q.r.acks, 2);
     cr_assert_gt(q.r.sealed.len, 0);
-    kvt_cluster_run_ns(cl, 1000000000);
+    kvt_cluster_run_ns(cl, KVI_SECOND_NS);
     cr_assert_eq(cl_holders(cl, 1, q.r.key, ""), 0, "nothing was written");
     cl_request_deinit(&q);
     for (unsigned i = 0; i < 2; i++) {
@@ -253,7 +253,7 @@ Test(coordinator_write, batch_is_of_one_part_and_the_last_write_to_a_key_counts)
     cl_batch_add(&ops, &q.r, KVI_WIRE_DELETE, 1, "{p}absent", "");
     cr_assert_eq(kvt_cluster_call(cl, 0, &q), KV_OK, "%s", q.r.detail);
     cr_assert_eq(q.r.acks, 2);
-    kvt_cluster_run_ns(cl, 1000000000);
+    kvt_cluster_run_ns(cl, KVI_SECOND_NS);
     cr_assert_eq(cl_holders(cl, 1, kvi_slice_of("{p}a", 4), "3"), 3);
     cr_assert_eq(cl_holders(cl, 1, kvi_slice_of("{p}a", 4), "1"), 0);
     cr_assert_eq(cl_holders(cl, 1, kvi_slice_of("{p}b", 4), "2"), 3);
@@ -292,11 +292,11 @@ Test(coordinator_write, waits_for_the_ring_to_serve)
     cl_set_ring(cl, cl_ring(cl, 3, false));
     put(cl, &q, "key", "value");
     kvt_cluster_begin(cl, 0, &q);
-    kvt_cluster_run_ns(cl, 100000000);
+    kvt_cluster_run_ns(cl, 100 * KVI_MS_NS);
     cr_assert_eq(q.dones, 0);
     cr_assert_gt(cl->wanted, 0);
     cl_set_ring(cl, cl_ring(cl, 3, true));
-    kvt_cluster_run_ns(cl, 100000000);
+    kvt_cluster_run_ns(cl, 100 * KVI_MS_NS);
     cr_assert_eq(q.dones, 1);
     cr_assert_eq(q.r.err, KV_OK);
     cl_set_ring(cl, cl_ring(cl, 3, false));
@@ -316,16 +316,16 @@ Test(coordinator_write, is_uncertain_at_once_when_its_coordinator_restarts)
     cl->cut[nodes[0]][nodes[4]] = true; /* the answer is lost */
     put(cl, &q, "key", "value");
     kvt_cluster_begin(cl, nodes[4], &q);
-    kvt_cluster_run_ns(cl, 500000000);
+    kvt_cluster_run_ns(cl, 500 * KVI_MS_NS);
     cr_assert_eq(q.dones, 0);
     kvt_cluster_crash(cl, nodes[0]);
     kvt_cluster_notice(cl, nodes[4]);
-    kvt_cluster_run_ns(cl, 1000000);
+    kvt_cluster_run_ns(cl, KVI_MS_NS);
     cr_assert_eq(q.dones, 0, "its answer may be on its way");
     kvt_cluster_reopen(cl, nodes[0]);
     cl->cut[nodes[0]][nodes[4]] = false;
     kvt_cluster_notice(cl, nodes[4]);
-    kvt_cluster_run_ns(cl, 1000000);
+    kvt_cluster_run_ns(cl, KVI_MS_NS);
     cr_assert_eq(q.dones, 1);
     cr_assert_eq(q.r.err, KV_EUNCERTAIN);
     cl_request_deinit(&q);
@@ -344,15 +344,15 @@ Test(coordinator_write, is_uncertain_soon_when_its_coordinator_is_out_of_reach_a
     cl->cut[nodes[0]][nodes[4]] = true; /* the answer is lost */
     put(cl, &q, "key", "value");
     kvt_cluster_begin(cl, nodes[4], &q);
-    kvt_cluster_run_ns(cl, 10000000);
+    kvt_cluster_run_ns(cl, 10 * KVI_MS_NS);
     session_id = cl->nodes[nodes[4]].known_session_ids[nodes[0]];
     cl_set_view(&cl->nodes[nodes[4]], nodes[0], false, session_id);
-    kvt_cluster_run_ns(cl, 40000000);
+    kvt_cluster_run_ns(cl, 40 * KVI_MS_NS);
     cl_set_view(&cl->nodes[nodes[4]], nodes[0], true, session_id);
-    kvt_cluster_run_ns(cl, 500000000);
+    kvt_cluster_run_ns(cl, 500 * KVI_MS_NS);
     cr_assert_eq(q.dones, 0, "it was refuted");
     cl_set_view(&cl->nodes[nodes[4]], nodes[0], false, session_id);
-    kvt_cluster_run_ns(cl, 300000000);
+    kvt_cluster_run_ns(cl, 300 * KVI_MS_NS);
     cr_assert_eq(q.dones, 1);
     cr_assert_eq(q.r.err, KV_EUNCERTAIN);
     cl_request_deinit(&q);
@@ -369,7 +369,7 @@ Test(coordinator_write, canceled_before_it_was_begun_leaves_nothing_and_later_is
     put(cl, &q, "key", "value");
     kvt_cluster_begin(cl, nodes[0], &q);
     kvi_coordinator_cancel(cl->nodes[nodes[0]].c, &q.r);
-    kvt_cluster_run_ns(cl, 1000000000);
+    kvt_cluster_run_ns(cl, KVI_SECOND_NS);
     cr_assert_eq(q.dones, 1);
     cr_assert_eq(q.r.err, KV_ECANCELED);
     cr_assert_eq(cl_holders(cl, 1, q.r.key, "value"), 0);
@@ -400,18 +400,18 @@ Test(coordinator_write, last_write_wins_stamps_above_the_versions_of_replicas)
     cl->nodes[nodes[1]].fx.cluster.wall_ms += 20000;
     kvi_coordinator_tick(cl->nodes[nodes[1]].c);
     while (q.dones == 0) {
-        cl->nodes[nodes[1]].fx.cluster.wall_ms = 1000020000 + (int64_t)(cl->now_ns / 1000000);
+        cl->nodes[nodes[1]].fx.cluster.wall_ms = 1000020000 + (int64_t)(cl->now_ns / KVI_MS_NS);
         kvt_cluster_step(cl);
     }
     cr_assert_eq(q.r.err, KV_OK, "%s", q.r.detail);
     cl_request_deinit(&q);
-    kvt_cluster_run_ns(cl, 100000000);
+    kvt_cluster_run_ns(cl, 100 * KVI_MS_NS);
     cl_isolate(cl, nodes[0], false);
     put(cl, &q, "key", "later");
     q.r.space = CL_LWW;
     cr_assert_eq(kvt_cluster_call(cl, nodes[0], &q), KV_OK, "%s", q.r.detail);
     cr_assert(cl_holders(cl, CL_LWW, q.r.key, "later") >= 2);
-    kvt_cluster_run_ns(cl, UINT64_C(60000000000));
+    kvt_cluster_run_ns(cl, KVI_MINUTE_NS);
     cr_assert_eq(cl_holders(cl, CL_LWW, q.r.key, "later"), 3);
     cl_request_deinit(&q);
     kvt_cluster_free(cl);
@@ -442,7 +442,7 @@ static void plant(kvt_cluster *cl, unsigned node, kvi_slice key, int64_t ahead_m
     m.u.apply.items.count = 1;
     m.u.apply.items.bytes = kvi_buf_slice(&items);
     kvt_receive(n->r, node + 1, &m);
-    kvt_cluster_run_ns(cl, 10000000);
+    kvt_cluster_run_ns(cl, 10 * KVI_MS_NS);
     cr_assert_eq(cl_holders(cl, CL_LWW, key, "planted"), 1);
     kvi_object_deinit(&o);
     kvi_buf_deinit(&object);
@@ -517,16 +517,16 @@ Test(coordinator_write, stamped_again_reaches_a_primary_that_was_away_both_times
     put(cl, &q, "key", "later");
     q.r.space = CL_LWW;
     q.r.w = KV_ALL;
-    q.r.timeout_ns = UINT64_C(30000000000);
+    q.r.timeout_ns = 30 * KVI_SECOND_NS;
     plant(cl, nodes[1], q.r.key, 500);
     kvt_cluster_begin(cl, nodes[0], &q);
     kvt_cluster_step(cl);
     cl_isolate(cl, nodes[1], true);
     cl_isolate(cl, nodes[2], true);
-    kvt_cluster_run_ns(cl, UINT64_C(1000000000));
+    kvt_cluster_run_ns(cl, KVI_SECOND_NS);
     cr_assert_eq(kvi_replication_hints(cl->nodes[nodes[0]].r, nodes[2] + 1), 1);
     cl_isolate(cl, nodes[2], false);
-    kvt_cluster_run_ns(cl, UINT64_C(15000000000));
+    kvt_cluster_run_ns(cl, 15 * KVI_SECOND_NS);
     cr_assert_eq(kvi_replication_hints(cl->nodes[nodes[0]].r, nodes[2] + 1), 0);
     cr_assert_eq(q.dones, 0);
 
@@ -537,7 +537,7 @@ Test(coordinator_write, stamped_again_reaches_a_primary_that_was_away_both_times
     cr_assert_eq(q.r.err, KV_EUNCERTAIN, "%s", q.r.detail);
     cr_assert_eq(cl_holders(cl, CL_LWW, q.r.key, "later"), 3);
     cl_isolate(cl, nodes[2], false);
-    kvt_cluster_run_ns(cl, UINT64_C(60000000000));
+    kvt_cluster_run_ns(cl, KVI_MINUTE_NS);
     for (unsigned i = 0; i < 3; i++)
         cr_assert_eq(stamp_at(cl, i, q.r.key), stamp_at(cl, nodes[0], q.r.key), "node %u", i);
     cl_request_deinit(&q);

@@ -9,7 +9,7 @@
 
 #include "gossip/gossip_impl.h"
 
-#define SECOND UINT64_C(1000000000)
+#define SECOND KVI_SECOND_NS
 #define SENT   64u
 
 typedef struct sent {

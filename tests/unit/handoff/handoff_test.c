@@ -63,7 +63,7 @@ HANDOFF_TEST(delivered_hint_is_deleted_with_its_object)
     kvi_wire_object item;
 
     cr_assert_eq(kvi_replication_deadline(t.r),
-                 t.fx.cluster.now_ns + (uint64_t)(KVI_HINTS_AGE_MAX_MS + 1) * 1000000);
+                 t.fx.cluster.now_ns + (uint64_t)(KVI_HINTS_AGE_MAX_MS + 1) * KVI_MS_NS);
     kvt_pass(&t, 60 * KVT_SECOND);
     cr_assert_null(kvt_replayed(&t, 2));
     t.fx.cluster.next_birth = 41;
@@ -355,13 +355,13 @@ HANDOFF_TEST(a_hint_that_is_too_old_is_dropped_and_its_object_stays)
     kvi_slice key = hint(false, &a);
     kvi_slice other = kvt_text("other");
 
-    kvt_pass(&t, (uint64_t)KVI_HINTS_AGE_MAX_MS / 2 * 1000000);
+    kvt_pass(&t, (uint64_t)KVI_HINTS_AGE_MAX_MS / 2 * KVI_MS_NS);
     kvt_applied(&t, other, &b, 2);
-    kvt_pass(&t, (uint64_t)(KVI_HINTS_AGE_MAX_MS / 2 + 1000) * 1000000);
+    kvt_pass(&t, (uint64_t)(KVI_HINTS_AGE_MAX_MS / 2 + 1000) * KVI_MS_NS);
     cr_assert(!kvt_hinted(&t, key, 2) && kvt_holds(&t, key, &a));
     cr_assert(kvt_hinted(&t, other, 2));
     cr_assert_eq(kvi_replication_statistics(t.r)->hints_dropped, 1);
-    kvt_pass(&t, (uint64_t)KVI_HINTS_AGE_MAX_MS * 1000000);
+    kvt_pass(&t, (uint64_t)KVI_HINTS_AGE_MAX_MS * KVI_MS_NS);
     cr_assert_not(kvt_hinted(&t, other, 2));
     cr_assert_eq(kvi_replication_deadline(t.r), UINT64_MAX);
     cr_assert_null(kvt_replayed(&t, 2));

@@ -8,7 +8,7 @@
 
 #include "support/cluster.h"
 
-#define MS     UINT64_C(1000000)
+#define MS     KVI_MS_NS
 #define KEYS   40u
 #define VALUE  20000u
 #define BUDGET (2u << 20)

@@ -67,7 +67,7 @@ Test(lsm_ballast, ballast_is_released_for_a_flush_or_if_unneeded)
     OK(engine_flush(&t));
     for (unsigned i = 1; i < n; i++)
         engine_delete(&t, i);
-    kvi_sim_clock_advance(&t.env.clock, UINT64_C(1000000000));
+    kvi_sim_clock_advance(&t.env.clock, KVI_SECOND_NS);
     engine_put(&t, n, 0);
     engine_idle(&t);
     engine_check_none(&t, 0, n);

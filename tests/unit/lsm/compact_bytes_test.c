@@ -94,7 +94,7 @@ Test(lsm_compact_bytes, overwritten_ones_give_their_space_back, .init = setup, .
     before = (written() - before) * 100 / (5 * USER);
     cr_assert_leq(before, 360, "%llu %%", (unsigned long long)before);
     hash = engine_hash(&t);
-    kvi_sim_clock_advance(&t.env.clock, UINT64_C(3600000000000));
+    kvi_sim_clock_advance(&t.env.clock, KVI_HOUR_NS);
     engine_idle(&t);
     cr_assert_eq(engine_hash(&t), hash, "an idle store writes");
 }

@@ -460,7 +460,7 @@ Test(lsm_compact, tables_stay_open_again_after_a_lack_of_descriptors)
     engine_check(&t, 0, 40, 1);
     cr_assert_lt(t.l->tables.open_count, 5);
     for (int times = 0; times < 10; times++) {
-        kvi_sim_clock_advance(&t.env.clock, UINT64_C(10000000000));
+        kvi_sim_clock_advance(&t.env.clock, 10 * KVI_SECOND_NS);
         engine_check(&t, 0, 40, 1);
     }
     cr_assert_eq(t.l->tables.open_count, 40);

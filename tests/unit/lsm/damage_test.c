@@ -491,7 +491,7 @@ DAMAGE_TEST(unreadable_table_is_kept)
     for (uint32_t i = 0; i < TABLES; i++)
         (void)!kvi_sim_fs_set_bad_range(e.env.fs, ENGINE_PATH, names[i], 0,
                                         0); /* fails if a compaction has replaced the table */
-    kvi_sim_clock_advance(&e.env.clock, UINT64_C(61000000000));
+    kvi_sim_clock_advance(&e.env.clock, 61 * KVI_SECOND_NS);
     write_a_third(20);
     cr_assert_eq(lost_keys(), 0);
     cr_assert_eq(verify(&r), KV_OK, "%s", kvi_error_detail());
@@ -511,7 +511,7 @@ DAMAGE_TEST(unreadable_table_is_read_again_when_the_disk_recovers)
     cr_assert_gt(lost_keys(), 0);
     engine_idle(&e);
     OK(kvi_sim_fs_set_bad_range(e.env.fs, ENGINE_PATH, name, 0, 0));
-    kvi_sim_clock_advance(&e.env.clock, UINT64_C(61000000000));
+    kvi_sim_clock_advance(&e.env.clock, 61 * KVI_SECOND_NS);
     write_key(0);
     settle();
     cr_assert_eq(lost_keys(), 0);

@@ -140,7 +140,7 @@ Test(lsm_disk_space, a_limit_is_kept_as_if_the_disk_were_full)
     for (unsigned i = 0; i < full; i++)
         if (i % 10 > 0)
             engine_delete(&t, i);
-    kvi_sim_clock_advance(&t.env.clock, UINT64_C(1000000000));
+    kvi_sim_clock_advance(&t.env.clock, KVI_SECOND_NS);
     again = put_until_refused(full);
     cr_assert_gt(again - full, full / 2);
     engine_check(&t, full, again, 0);
@@ -163,7 +163,7 @@ Test(lsm_disk_space, a_limit_may_come_late)
     engine_check(&t, 0, 8000, 0);
     for (unsigned i = 0; i < 7500; i++)
         engine_delete(&t, i);
-    kvi_sim_clock_advance(&t.env.clock, UINT64_C(1000000000));
+    kvi_sim_clock_advance(&t.env.clock, KVI_SECOND_NS);
     engine_put(&t, 0, 1);
     engine_idle(&t);
     check_within();

@@ -4,7 +4,7 @@
 #include "lsm/expiry.h"
 #include "unit/lsm/fixture.h"
 
-#define SECOND_NS UINT64_C(1000000000)
+#define SECOND_NS KVI_SECOND_NS
 
 static engine t;
 

@@ -306,7 +306,7 @@ static inline void engine_fail(engine *e, enum kvi_sim_fs_call call, uint64_t n,
 static inline void engine_mend(engine *e)
 {
     kvi_sim_fs_set_faults(e->env.fs, NULL);
-    kvi_sim_clock_advance(&e->env.clock, UINT64_C(1000000000));
+    kvi_sim_clock_advance(&e->env.clock, KVI_SECOND_NS);
 }
 
 /** Does the same, and returns whether a call had failed. */

@@ -15,7 +15,7 @@ typedef struct slow_clock {
 /* Advances by a millisecond at each call. */
 static uint64_t slow_mono_ns(kvi_os_clock *c)
 {
-    return ((slow_clock *)(void *)c)->now_ns += 1000000;
+    return ((slow_clock *)(void *)c)->now_ns += KVI_MS_NS;
 }
 
 static int64_t slow_wall_ms(kvi_os_clock *c)

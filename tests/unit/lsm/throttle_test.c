@@ -7,7 +7,7 @@
 static engine t;
 
 #define RATE   UINT64_C(8000000) /* bytes per second that compaction removes from level 0 */
-#define SECOND UINT64_C(1000000000)
+#define SECOND KVI_SECOND_NS
 
 /** Writes for a tenth of a second of virtual time, with the delays that the engine asks for.
  *  Returns the bytes per second, or 0 if there was no delay. */
@@ -22,7 +22,7 @@ static uint64_t speed(void)
         hold = kvi_lsm_throttle_delay(t.l, payload);
         kvi_os_mutex_unlock(&t.l->write_lock);
         cr_assert(hold == 0 || hold >= KVI_LSM_THROTTLE_MIN_NS);
-        cr_assert_leq(hold, KVI_LSM_THROTTLE_MIN_NS + 1000000, "one by one they owe little");
+        cr_assert_leq(hold, KVI_LSM_THROTTLE_MIN_NS + KVI_MS_NS, "one by one they owe little");
         bytes += payload;
         held += hold;
         kvi_sim_clock_advance(&t.env.clock, hold + 1000);
@@ -153,8 +153,8 @@ Test(lsm_throttle, no_write_is_delayed_for_long)
 /* --- writers above the write rate ----------------------------------------------------------- */
 
 #define WRITE_NS UINT64_C(20000)
-#define SLICE_NS UINT64_C(1000000)
-#define LONG_NS  UINT64_C(50000000)
+#define SLICE_NS KVI_MS_NS
+#define LONG_NS  (50 * KVI_MS_NS)
 
 /** A writer on a thread of its own. It writes while a background task sleeps. */
 static struct {
@@ -245,7 +245,7 @@ static void write_on(uint64_t rate, uint64_t seconds)
             sleep_while_it_writes(&t.env.clock.base, SLICE_NS);
     kvi_lsm_stats(t.l, &s);
     cr_assert_lt(writer.longest_ns, LONG_NS, "%llu ms; %u written, %llu stalls, %llu of level 0",
-                 (unsigned long long)writer.longest_ns / 1000000, writer.written,
+                 (unsigned long long)writer.longest_ns / KVI_MS_NS, writer.written,
                  (unsigned long long)s.stalls_memtable, (unsigned long long)s.stalls_level0);
     cr_assert_eq(s.stalls_level0, 0);
     cr_assert_gt(s.compactions, 0);

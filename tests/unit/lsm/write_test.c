@@ -293,7 +293,7 @@ Test(lsm_write, stalled_writer_gets_the_error_of_a_failed_flush)
     cr_assert_eq(engine_await(&e, &t, KVI_PENDING), KV_ENOSPC);
     kvi_sim_fs_set_faults(e.env.fs, NULL);
     cr_assert_eq(engine_write(&e, &w), KV_ENOSPC, "it is tried again after a pause");
-    kvi_sim_clock_advance(&e.env.clock, UINT64_C(1000000000));
+    kvi_sim_clock_advance(&e.env.clock, KVI_SECOND_NS);
     OK(engine_write(&e, &w));
     engine_end(&e);
 }

@@ -4,7 +4,7 @@
 
 #include "support/nodes.h"
 
-#define HOUR_MS INT64_C(3600000)
+#define HOUR_MS KVI_HOUR_MS
 #define YEAR_MS (365 * 24 * HOUR_MS)
 
 static void set(nodes *n, unsigned i, int64_t by_ms)

@@ -13,7 +13,7 @@
 #include "support/faulty_transport.h"
 #include "support/readable.h"
 
-#define SECOND UINT64_C(1000000000)
+#define SECOND KVI_SECOND_NS
 
 /* A node and its engine, with files in memory and a thread pool for disk work. */
 typedef struct home {

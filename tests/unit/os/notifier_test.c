@@ -20,7 +20,7 @@
 #include "support/readable.h"
 #include "unit/os/in_child.h"
 
-#define MS UINT64_C(1000000)
+#define MS KVI_MS_NS
 
 static kvi_os_notifier wake;
 

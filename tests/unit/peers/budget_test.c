@@ -9,7 +9,7 @@
 #include "peers/peers.h"
 #include "support/nodes.h"
 
-#define SECOND  UINT64_C(1000000000)
+#define SECOND  KVI_SECOND_NS
 #define PEERS   64u
 #define LARGE   ((size_t)1 << 20)
 #define POOL    (3 * LARGE)

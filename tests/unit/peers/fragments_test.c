@@ -10,7 +10,7 @@
 #include "peers/peers.h"
 #include "support/check.h"
 
-#define MS      UINT64_C(1000000)
+#define MS      KVI_MS_NS
 #define SECOND  (1000 * MS)
 #define FLIGHTS 4096u
 #define LONG_ID 7u
@@ -250,16 +250,16 @@ Test(peers_fragments, the_rate_of_the_link_is_measured)
 
     for (unsigned i = 0; i < sizeof ns_per_byte / sizeof *ns_per_byte; i++) {
         scene *s = begin(5 * MS, ns_per_byte[i]);
-        uint64_t real = ns_per_byte[i] * 1000000, told;
+        uint64_t real = ns_per_byte[i] * 1000 * 1000, told;
 
-        cr_assert_eq(kvi_wire_window_sending_ns(&s->a.other->window, 1000000),
+        cr_assert_eq(kvi_wire_window_sending_ns(&s->a.other->window, 1000 * 1000),
                      KVI_WIRE_RATE_UNKNOWN);
         for (unsigned k = 0; k < 3; k++) {
             send_long(s, LONG_ID + k, (size_t)16 << 20);
             run(s, s->now_ns + 100 * SECOND); /* includes idle time */
         }
         cr_assert_eq(s->wholes, 3);
-        told = kvi_wire_window_sending_ns(&s->a.other->window, 1000000);
+        told = kvi_wire_window_sending_ns(&s->a.other->window, 1000 * 1000);
         cr_assert(told > real * 3 / 4 && told < real * 3 / 2, "%llu us for a megabyte, not %llu",
                   (unsigned long long)(told / 1000), (unsigned long long)(real / 1000));
         finish(s);

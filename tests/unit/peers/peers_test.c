@@ -13,7 +13,7 @@
 #define MAX_MESSAGE 1200u
 #define GATHER      (8u << 20)
 #define SENT_MAX    8192
-#define MS          UINT64_C(1000000)
+#define MS          KVI_MS_NS
 
 typedef struct sent {
     char address[16];

@@ -12,7 +12,7 @@
 #include "support/change.h"
 #include "support/check.h"
 
-#define SECOND UINT64_C(1000000000)
+#define SECOND KVI_SECOND_NS
 
 /* Stores an object on these nodes only, a bit for each. hint_for: also a hint for this node. */
 static inline void plant_sibling(kvt_change *c, const char *key, unsigned nodes,

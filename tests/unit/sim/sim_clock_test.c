@@ -24,10 +24,10 @@ Test(sim_clock, the_wall_jumps_and_monotonic_time_does_not)
     kvi_sim_clock c;
 
     kvi_sim_clock_init(&c, 1000);
-    kvi_sim_clock_advance(&c, 5000000);
+    kvi_sim_clock_advance(&c, 5 * KVI_MS_NS);
     kvi_sim_clock_jump(&c, -3000);
     cr_assert_eq(kvi_os_wall_ms(&c.base), -1995);
-    cr_assert_eq(kvi_os_mono_ns(&c.base), 5000000);
+    cr_assert_eq(kvi_os_mono_ns(&c.base), 5 * KVI_MS_NS);
     kvi_sim_clock_jump(&c, 10000);
     cr_assert_eq(kvi_os_wall_ms(&c.base), 8005);
 }

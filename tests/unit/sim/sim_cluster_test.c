@@ -9,7 +9,7 @@
 #include "support/check.h"
 
 #define MACHINES 3
-#define MS       UINT64_C(1000000)
+#define MS       KVI_MS_NS
 #define SECOND   (1000 * MS)
 
 typedef struct scene {

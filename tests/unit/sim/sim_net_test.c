@@ -11,7 +11,7 @@
 #include "support/check.h"
 
 #define MACHINES 3
-#define MS       UINT64_C(1000000)
+#define MS       KVI_MS_NS
 
 /* The part of a store that the network sees. */
 typedef struct store {

@@ -11,7 +11,7 @@
 #include "sim/sim_history.h"
 #include "support/cluster.h"
 
-#define MS      UINT64_C(1000000)
+#define MS      KVI_MS_NS
 #define MINUTE  (60000 * MS)
 #define SEEDS   60u
 #define CLIENTS 10u

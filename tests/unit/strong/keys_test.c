@@ -11,7 +11,7 @@
 #include "strong/strong.h"
 #include "support/cluster.h"
 
-#define MS        UINT64_C(1000000)
+#define MS        KVI_MS_NS
 #define ONE_ROUND 2u /* requests to the other two nodes */
 #define LONG_KEY  60000u
 #define TWO       3u /* one promise is enough, with that of this node */

@@ -10,7 +10,7 @@
 #include "support/failmem.h"
 #include "tombstones/gc_scan.h"
 
-#define MS    UINT64_C(1000000)
+#define MS    KVI_MS_NS
 #define SEEDS 60u
 
 /* Starts a cluster with a strong keyspace, and returns the id of that. mem: as for

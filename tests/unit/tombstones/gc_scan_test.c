@@ -6,7 +6,7 @@
 #include "vclock/hlc.h"
 
 #define NOW     INT64_C(1700000000000)
-#define YEAR_MS (INT64_C(365) * 86400 * 1000)
+#define YEAR_MS (365 * KVI_DAY_MS)
 
 static bool ripe(bool lww, int64_t stamp_ms, int64_t at_ms)
 {

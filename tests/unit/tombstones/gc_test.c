@@ -118,7 +118,7 @@ COLLECT_TEST(tombstones_confirmed_by_all_are_removed)
     kvt_pass(&t, KVI_GC_SCAN_FIRST_NS + KVI_GC_PAUSE_NS);
     cr_assert_null(asked(2)); /* the tombstone is too young */
     cr_assert_eq(kvi_replication_gc_stats(t.r).waiting, 1);
-    wait_for_question((uint64_t)KVI_GC_GRACE_MS * 1000000);
+    wait_for_question((uint64_t)KVI_GC_GRACE_MS * KVI_MS_NS);
     cr_assert(asked(2)->items.count == 1 && asked(2)->generation == 1 && !asked(2)->remove);
     for (uint64_t node = 2; node < NODES; node++) {
         answer(node, KV_OK, 0, KVI_WIRE_HAS_NOTHING + node % 2);
@@ -192,7 +192,7 @@ COLLECT_TEST(member_with_another_version_blocks_collection)
 /* Like a member that was away and is still catching up. */
 COLLECT_TEST(member_that_differs_in_many_keys_is_asked_with_back_off)
 {
-    const uint64_t took_ns = 20000000;
+    const uint64_t took_ns = 20 * KVI_MS_NS;
     char text[16];
 
     for (unsigned i = 0; i <= KVI_GC_BATCH_KEYS; i++)

@@ -11,7 +11,7 @@
 #define HANDOVER_TEST(name) Test(tombstones_handover, name, .init = begin, .fini = end)
 
 #define GENERATION 6u
-#define MS         UINT64_C(1000000)
+#define MS         KVI_MS_NS
 
 static bool is_entered(uint32_t partition)
 {

@@ -403,9 +403,10 @@ static bool poll_both(struct kvt_end *a, struct kvt_end *b, const unsigned *coun
     }
     if (*counter >= want)
         return true;
-    if (wait_ns < 0 || wait_ns > INT64_C(5000000000))
-        wait_ns = INT64_C(5000000000);
-    cr_assert(poll(p, 2, (int)((wait_ns + 999999) / 1000000)) > 0 || wait_ns < INT64_C(5000000000),
+    if (wait_ns < 0 || wait_ns > 5 * (int64_t)KVI_SECOND_NS)
+        wait_ns = 5 * (int64_t)KVI_SECOND_NS;
+    cr_assert(poll(p, 2, (int)(((uint64_t)wait_ns + KVI_MS_NS - 1) / KVI_MS_NS)) > 0 ||
+                  wait_ns < 5 * (int64_t)KVI_SECOND_NS,
               "it sleeps, and there is something to do");
     return false;
 }

@@ -3,7 +3,7 @@
 
 #include <criterion/criterion.h>
 
-#define HOUR INT64_C(3600000)
+#define HOUR KVI_HOUR_MS
 
 static kvi_clock_select wall;
 

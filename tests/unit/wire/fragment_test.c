@@ -11,7 +11,7 @@
 
 #define MESSAGE   1024u
 #define RESEND_NS 1000u
-#define AGE_NS    1000000u
+#define AGE_NS    KVI_MS_NS
 #define MANY      (1u << 20)
 
 static const kvi_wire_header header = {{7}, 1, 2, 3, 4};
