@@ -1,55 +1,16 @@
 /*
  * How a voter decides on changes of the ring (membership/membership.h). Requested changes wait in a
- * queue. The first one is applied to the newest document, and the result is proposed as the next
- * document (propose.c). If another document was decided instead, the change is applied to that one,
- * and so on. The change ends when the newest document contains it, when it is not possible, or when
- * it has expired.
- *
- * 1. The document for a join also admits the other new nodes that wait.
- * 2. If the ring is full, a document that splits the partitions comes first. The first split waits
- *    until every member has announced that it can read such a document.
+ * queue. The first one is applied to the newest document (change.h), and the result is proposed as
+ * the next document (propose.c). If another document was decided instead, the change is applied to
+ * that one, and so on. The change ends when the newest document contains it, when it is not
+ * possible, or when it has expired.
  */
 #include <string.h>
 
-#include "base/check.h"
 #include "base/error.h"
-#include "decisions/impl.h"
+#include "decisions/change.h"
 #include "decisions/join_proof.h"
 #include "decisions/skip.h"
-#include "peers/features.h"
-
-enum change_kind {
-    CHANGE_JOIN,
-    CHANGE_SERVE,
-    CHANGE_SPACE,
-    CHANGE_DROP,
-    CHANGE_PLAN,
-    CHANGE_OWN /* no node has requested it */
-};
-
-struct kvi_change {
-    kvi_list link;
-    enum change_kind kind;
-    uint64_t from; /* the requesting node; 0: this one */
-    uint64_t id;
-    uint64_t expires_at; /* renewed when the requester repeats the request */
-    /* CHANGE_JOIN */
-    uint64_t node_id;
-    uint16_t weight;
-    char zone[KVI_RING_ZONE_MAX + 1];
-    char address[KVI_RING_ADDRESS_MAX + 1];
-    enum kvi_join_level level; /* that the node has proved */
-    /* CHANGE_SPACE */
-    char name[KVI_RING_NAME_MAX + 1];
-    kvi_ring_policy policy;
-    /* CHANGE_DROP */
-    uint32_t space;
-    /* CHANGE_PLAN */
-    kvi_wire_plan plan;
-    kvi_buf steps; /* of plan */
-    /* CHANGE_OWN; otherwise NULL */
-    kvi_change_decide *decide;
-};
 
 void kvi_changes_count_refused_join(kvi_decisions *d, uint64_t node, kvi_slice address)
 {
@@ -132,9 +93,9 @@ static void change_end(kvi_decisions *d, kvi_change *c, int err)
     kvi_buf_init(&document, d->mem);
     if (!err && c->from != 0)
         err = kvi_ring_encode(d->cluster->ring, &document);
-    if (err && c->kind == CHANGE_JOIN)
+    if (err && c->kind == KVI_CHANGE_JOIN)
         kvi_changes_count_refused_join(d, c->node_id, kvi_slice_of(c->address, strlen(c->address)));
-    if (c->kind == CHANGE_JOIN)
+    if (c->kind == KVI_CHANGE_JOIN)
         answer_join(d, c, err, kvi_buf_slice(&document));
     else
         answer_change(d, c, err, kvi_buf_slice(&document));
@@ -143,154 +104,6 @@ static void change_end(kvi_decisions *d, kvi_change *c, int err)
 }
 
 /* --- deciding ----------------------------------------------------------------------------- */
-
-/** Checks that every member has announced a feature without which it could not read the new
- *  document. does: what the feature is for. KV_ENOTSUP: a member has announced that it lacks the
- *  feature. KV_EUNAVAILABLE: not known. */
-static int require_feature(const kvi_decisions *d, uint64_t feature, const char *does)
-{
-    uint32_t count;
-    const kvi_ring_member *members = kvi_ring_members(d->cluster->ring, &count);
-
-    if (kvi_ring_splits(d->cluster->ring) > 0 && (feature & KVI_FEATURES_OF_LARGE_RINGS))
-        return KV_OK; /* no version without these features reads this document */
-    for (uint32_t i = 0; i < count; i++) {
-        if (members[i].lost || kvi_features_has(d->local, members[i].node_id, feature))
-            continue;
-        if (kvi_features_known(d->local, members[i].node_id))
-            return kvi_error_set(KV_ENOTSUP,
-                                 "the node at %s runs an older version, which does not support "
-                                 "%s: upgrade it first",
-                                 members[i].address, does);
-        return kvi_error_set(KV_EUNAVAILABLE,
-                             "the node at %s has not announced that it supports %s: it runs an "
-                             "older version, or is offline",
-                             members[i].address, does);
-    }
-    return KV_OK;
-}
-
-/** Makes room for more members by splitting all partitions. */
-static int decide_split(const kvi_decisions *d, kvi_ring **out)
-{
-    int err = require_feature(d, KVI_FEATURE_SPLIT, "more partitions");
-
-    return err ? err : kvi_ring_split(d->cluster->ring, out);
-}
-
-static kvi_ring_member newcomer_of(const kvi_ring *ring, const kvi_change *c)
-{
-    kvi_ring_member member = {c->node_id, c->weight, c->zone, c->address, 0, false, false};
-
-    if (kvi_ring_stage(ring) != KVI_RING_FORMING) {
-        member.weight = 0; /* data has to move first; a plan gives it its weight */
-        member.wanted = c->weight;
-    }
-    return member;
-}
-
-/** Admits the node of the first change, and the other new nodes that wait. */
-static int decide_admit(const kvi_decisions *d, kvi_ring **out)
-{
-    kvi_ring_member *members = kvi_mem_alloc(d->mem, d->change_count * sizeof *members);
-    uint32_t count = 0;
-    int err;
-
-    if (!members)
-        return kvi_error_set(KV_ENOMEM, "cannot allocate memory for the nodes that join");
-    KVI_LIST_EACH(l, &d->changes) {
-        const kvi_change *c = KVI_CONTAINER_OF(l, kvi_change, link);
-
-        if (c->kind == CHANGE_JOIN && !kvi_ring_member_of(d->cluster->ring, c->node_id))
-            members[count++] = newcomer_of(d->cluster->ring, c);
-    }
-    err = kvi_ring_join_all(d->cluster->ring, members, count, out);
-    kvi_mem_free(d->mem, members);
-    return err;
-}
-
-static int decide_join(const kvi_decisions *d, const kvi_change *c, kvi_ring **out)
-{
-    const kvi_ring *ring = d->cluster->ring;
-    const kvi_ring_member member = {c->node_id, c->weight, c->zone, c->address, 0, false, false};
-    const kvi_ring_member *there = kvi_ring_member_of(ring, c->node_id);
-
-    if (!there && kvi_ring_is_full(ring) && kvi_ring_can_split(ring))
-        return decide_split(d, out); /* then the change is decided again */
-    if (!there)
-        return decide_admit(d, out);
-    if (there->lost)
-        return kvi_error_set(
-            KV_EEXIST, "the node was declared lost: open its store again to join as a new node");
-    if (!kvi_local_reaches(d->local, c->node_id)) { /* it has restarted at another address */
-        const kvi_ring_address now = {c->node_id, c->address};
-
-        return kvi_ring_readdress(ring, &now, 1, out);
-    }
-    return kvi_ring_join(ring, &member, out);
-}
-
-static int decide_serve(const kvi_decisions *d, const kvi_ring *ring, kvi_ring **out)
-{
-    const kvi_ring_space *space = kvi_ring_space_of(ring, KVI_RING_SPACE_DEFAULT);
-
-    KVI_ASSERT(space != NULL);
-    if (d->local->has_network && kvi_ring_stage(ring) == KVI_RING_FORMING &&
-        kvi_ring_weighted(ring) < space->policy.n)
-        return kvi_error_set(KV_EUNAVAILABLE,
-                             "the cluster is forming: it has %u of the %u nodes that the replicas "
-                             "of the default keyspace need",
-                             (unsigned)kvi_ring_weighted(ring), (unsigned)space->policy.n);
-    return kvi_ring_serve(ring, out);
-}
-
-static int decide_space(const kvi_decisions *d, const kvi_change *c, kvi_ring **out)
-{
-    const kvi_ring *ring = d->cluster->ring;
-    int err = c->policy.mode == KV_STRONG
-                  ? require_feature(d, KVI_FEATURE_STRONG, "strong keyspaces (KV_STRONG)")
-                  : KV_OK;
-
-    if (err)
-        return err;
-    if (c->name[0] != '\0' && kvi_ring_space_named(ring, c->name)) {
-        *out = NULL; /* the requester compares the policy itself */
-        return KV_OK;
-    }
-    return kvi_ring_add_space(ring, c->name, &c->policy, out);
-}
-
-static int decide_drop(const kvi_decisions *d, const kvi_change *c, kvi_ring **out)
-{
-    int err = kvi_ring_is_dropped(d->cluster->ring, c->space)
-                  ? KV_OK
-                  : require_feature(d, KVI_FEATURE_DROP, "dropping keyspaces");
-
-    if (!err && c->space >= kvi_ring_next_space_id(d->cluster->ring))
-        err = kvi_error_set(KV_EUNAVAILABLE, "the voter does not know the keyspace yet");
-    return err ? err : kvi_ring_drop_space(d->cluster->ring, c->space, out);
-}
-
-static int decide_change(kvi_decisions *d, const kvi_change *c, kvi_ring **out)
-{
-    const kvi_ring *ring = d->cluster->ring;
-
-    switch (c->kind) {
-    case CHANGE_JOIN:
-        return decide_join(d, c, out);
-    case CHANGE_SERVE:
-        return decide_serve(d, ring, out);
-    case CHANGE_DROP:
-        return decide_drop(d, c, out);
-    case CHANGE_PLAN:
-        return kvi_plan_decide(d, &c->plan, out);
-    case CHANGE_OWN:
-        return c->decide(d, out);
-    case CHANGE_SPACE:
-    default:
-        return decide_space(d, c, out);
-    }
-}
 
 /** Ends the first change, which was not decided in time and is not requested any more. */
 static void change_expires(kvi_decisions *d)
@@ -333,7 +146,7 @@ static void end_settled_joins(kvi_decisions *d)
         const kvi_ring_member *there = kvi_ring_member_of(d->cluster->ring, c->node_id);
 
         l = l->next;
-        if (c->kind != CHANGE_JOIN)
+        if (c->kind != KVI_CHANGE_JOIN)
             continue;
         if (there && !there->lost && strcmp(there->address, c->address) == 0) {
             change_end(d, c, KV_OK);
@@ -374,17 +187,17 @@ void kvi_changes_decide_next(kvi_decisions *d)
     while (has_next(d)) {
         kvi_change *c = first_change(d);
         kvi_ring *ring = NULL;
-        int err = decide_change(d, c, &ring);
+        int err = kvi_change_apply(d, c, &ring);
 
         if (!err && ring)
-            err = kvi_skip_if_restored(d, c->kind == CHANGE_SPACE, &ring);
+            err = kvi_skip_if_restored(d, c->kind == KVI_CHANGE_SPACE, &ring);
         if (!err && ring) {
             err = kvi_propose(d, ring, c->expires_at, proposed);
             kvi_ring_free(ring);
             if (!err)
                 return;
         }
-        if (err == KV_EUNAVAILABLE && c->kind == CHANGE_JOIN)
+        if (err == KV_EUNAVAILABLE && c->kind == KVI_CHANGE_JOIN)
             split_waits(d, c);
         else
             change_end(d, c, err);
@@ -393,7 +206,7 @@ void kvi_changes_decide_next(kvi_decisions *d)
 
 /* --- queueing changes --------------------------------------------------------------------- */
 
-static int change_new(kvi_decisions *d, enum change_kind kind, uint64_t from, kvi_change **out)
+static int change_new(kvi_decisions *d, enum kvi_change_kind kind, uint64_t from, kvi_change **out)
 {
     kvi_change *c;
 
@@ -476,7 +289,7 @@ static bool is_proved(kvi_decisions *d, kvi_change *c, uint64_t sent, int *err)
 int kvi_changes_queue_join(kvi_decisions *d, uint64_t from, const kvi_wire_join *join)
 {
     kvi_change *c;
-    int err = change_new(d, CHANGE_JOIN, from, &c);
+    int err = change_new(d, KVI_CHANGE_JOIN, from, &c);
 
     if (err)
         return err;
@@ -497,9 +310,9 @@ int kvi_changes_queue_join(kvi_decisions *d, uint64_t from, const kvi_wire_join 
 
 int kvi_changes_queue_change(kvi_decisions *d, uint64_t from, const kvi_wire_change *change)
 {
-    enum change_kind kind = change->what == KVI_WIRE_CHANGE_SERVE        ? CHANGE_SERVE
-                            : change->what == KVI_WIRE_CHANGE_DROP_SPACE ? CHANGE_DROP
-                                                                         : CHANGE_SPACE;
+    enum kvi_change_kind kind = change->what == KVI_WIRE_CHANGE_SERVE        ? KVI_CHANGE_SERVE
+                                : change->what == KVI_WIRE_CHANGE_DROP_SPACE ? KVI_CHANGE_DROP
+                                                                             : KVI_CHANGE_SPACE;
     kvi_change *c;
     int err = change_new(d, kind, from, &c);
 
@@ -522,7 +335,7 @@ int kvi_changes_queue_change(kvi_decisions *d, uint64_t from, const kvi_wire_cha
 int kvi_changes_queue_plan(kvi_decisions *d, uint64_t from, const kvi_wire_plan *plan)
 {
     kvi_change *c;
-    int err = change_new(d, CHANGE_PLAN, from, &c);
+    int err = change_new(d, KVI_CHANGE_PLAN, from, &c);
 
     if (err)
         return err;
@@ -541,7 +354,7 @@ int kvi_changes_queue_plan(kvi_decisions *d, uint64_t from, const kvi_wire_plan 
 int kvi_changes_queue_own(kvi_decisions *d, kvi_change_decide *decide)
 {
     kvi_change *c;
-    int err = change_new(d, CHANGE_OWN, 0, &c);
+    int err = change_new(d, KVI_CHANGE_OWN, 0, &c);
 
     if (err)
         return err;

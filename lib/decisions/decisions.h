@@ -2,7 +2,7 @@
  * The decisions on the ring: how the voters turn a change into the next ring document
  * (membership/membership.h, 2, 3 and 6), and how all members report to them.
  *
- *   a request waits in the queue, and is applied to the newest document      changes.c, plan.c
+ *   a request waits in the queue, and is applied to the newest document      changes.c, change.h
  *   -> the voters decide on the result by Paxos                              propose.c, vote.c
  *   -> this node adopts the document, and the requester gets its answer      the outlet
  *
@@ -89,7 +89,7 @@ struct kvi_decisions {
     uint64_t adopted_at; /* when the ring document came into force */
 
     /* Deciding on changes, as a voter. */
-    kvi_list changes; /* kvi_change (changes.c); a document is proposed for the first one */
+    kvi_list changes; /* kvi_change (change.h); a document is proposed for the first one */
     uint32_t change_count;
     struct {
         uint64_t node;

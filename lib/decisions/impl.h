@@ -34,9 +34,6 @@
 #define KVI_CLIENT_MEMBERS_SILENT_OLD_NS (10 * KVI_MINUTE_NS)
 #define KVI_CLIENT_MEMBERS_PERIOD_NS     (5 * KVI_SECOND_NS) /* between these checks */
 
-/** A change of the ring that waits for the decision of this voter (changes.c). */
-typedef struct kvi_change kvi_change;
-
 /** Returns the driver: the voter whose turn it is to make the changes that no node has
  *  requested. */
 uint64_t kvi_voters_pick_driver(const kvi_decisions *d);

@@ -1,0 +1,54 @@
+/*
+ * One change of the ring, and the document that it makes of the newest one. changes.c has the queue
+ * in which it waits.
+ *
+ * 1. The document for a join also admits the other new nodes that wait.
+ * 2. If the ring is full, a document that splits the partitions comes first. The first split waits
+ *    until every member has announced that it can read such a document.
+ *
+ * The node's owner thread.
+ */
+#ifndef KVI_DECISIONS_CHANGE_H
+#define KVI_DECISIONS_CHANGE_H
+
+#include "decisions/impl.h"
+#include "decisions/join_proof.h"
+
+enum kvi_change_kind {
+    KVI_CHANGE_JOIN,
+    KVI_CHANGE_SERVE,
+    KVI_CHANGE_SPACE,
+    KVI_CHANGE_DROP,
+    KVI_CHANGE_PLAN,
+    KVI_CHANGE_OWN /* no node has requested it */
+};
+
+typedef struct kvi_change {
+    kvi_list link;
+    enum kvi_change_kind kind;
+    uint64_t from; /* the requesting node; 0: this one */
+    uint64_t id;
+    uint64_t expires_at; /* renewed when the requester repeats the request */
+    /* KVI_CHANGE_JOIN */
+    uint64_t node_id;
+    uint16_t weight;
+    char zone[KVI_RING_ZONE_MAX + 1];
+    char address[KVI_RING_ADDRESS_MAX + 1];
+    enum kvi_join_level level; /* that the node has proved */
+    /* KVI_CHANGE_SPACE */
+    char name[KVI_RING_NAME_MAX + 1];
+    kvi_ring_policy policy;
+    /* KVI_CHANGE_DROP */
+    uint32_t space;
+    /* KVI_CHANGE_PLAN */
+    kvi_wire_plan plan;
+    kvi_buf steps; /* of plan */
+    /* KVI_CHANGE_OWN; otherwise NULL */
+    kvi_change_decide *decide;
+} kvi_change;
+
+/** Makes the next ring document for the first change in the queue. *out is NULL if the newest
+ *  document has the change already. An error is the answer to the requester. */
+int kvi_change_apply(kvi_decisions *d, const kvi_change *c, kvi_ring **out) KVI_NODISCARD;
+
+#endif
