@@ -47,7 +47,7 @@
 #define UPDATED_KEYS      4 /* of CLUSTER_UPDATES, for each request in flight */
 #define SYSTEMS_MAX       6
 #define UPKEEP_MAX        (2 * SYSTEMS_MAX)
-#define PATH_ROOM         4096
+#define PATH_SPACE        4096
 
 static const size_t sizes[] = {100, 1024};
 static const unsigned flights[] = {1, 16, 64};
@@ -83,7 +83,7 @@ static const system_variant contestants[] = {
 typedef struct comparison {
     const options *options;
     place place;
-    char node[PATH_ROOM];                 /* path of the node program */
+    char node[PATH_SPACE];                /* path of the node program */
     bool counts;                          /* system calls can be counted */
     cluster_system *systems[SYSTEMS_MAX]; /* NULL: not installed or not selected */
     bool up[SYSTEMS_MAX];

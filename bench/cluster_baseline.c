@@ -32,7 +32,7 @@
 #define ECHOES       2
 #define BUFFER_BYTES ((size_t)1 << 20) /* more than all requests in flight need */
 #define FILE_BYTES   ((size_t)4 << 20)
-#define PATH_ROOM    4200
+#define PATH_SPACE   4200
 
 typedef struct head {
     uint32_t bytes;  /* length of the body */
@@ -95,7 +95,7 @@ static void drop_front(stream *s, size_t len)
 
 static bool file_make(record_file *f, const bare *b, unsigned number)
 {
-    char path[PATH_ROOM];
+    char path[PATH_SPACE];
     static const unsigned char page[4096];
     *f = (record_file){.fd = -1};
     if (!b->disk)
@@ -201,7 +201,7 @@ typedef struct asker {
     size_t len; /* bytes of out that this iteration sends to each peer */
     uint64_t counts[LOAD_IN_FLIGHT_MAX];
     uint64_t begun_ns[LOAD_IN_FLIGHT_MAX];
-    unsigned under_way;
+    unsigned in_flight;
 } asker;
 
 static void begin_one(asker *a, unsigned slot, uint64_t now)
@@ -215,7 +215,7 @@ static void begin_one(asker *a, unsigned slot, uint64_t now)
                     .mark = ++a->counts[slot] << 8 | slot};
     add_message(a->out, &a->len, &h);
     a->begun_ns[slot] = now;
-    a->under_way++;
+    a->in_flight++;
 }
 
 static void take_answers(asker *a, stream *s)
@@ -227,7 +227,7 @@ static void take_answers(asker *a, stream *s)
         if (a->counts[slot] != h.mark >> 8)
             continue; /* the other peer has answered first */
         a->counts[slot]++;
-        a->under_way--;
+        a->in_flight--;
         uint64_t now = clock_ns();
         meter_done(&a->meter, a->begun_ns[slot], now, NULL);
         begin_one(a, slot, now);
@@ -254,7 +254,7 @@ static bool ask_all(asker *a)
     for (unsigned i = 0; i < a->load->in_flight; i++)
         begin_one(a, i, clock_ns());
     bool ok = send_turn(a);
-    while (ok && a->under_way > 0) {
+    while (ok && a->in_flight > 0) {
         ok = poll(p, ECHOES, -1) > 0;
         for (unsigned i = 0; ok && i < ECHOES; i++)
             if (p[i].revents != 0) {
@@ -326,7 +326,7 @@ static void bare_stop(cluster_system *s)
     for (unsigned i = 0; i < ECHOES; i++)
         process_kill(&s->pids[i]);
     for (unsigned i = 0; b->dir != NULL && b->disk && i <= ECHOES; i++) {
-        char path[PATH_ROOM];
+        char path[PATH_SPACE];
         snprintf(path, sizeof path, "%s/bare-%u", b->dir, i);
         unlink(path);
     }

@@ -242,7 +242,7 @@ void client_drive(const client_protocol *p, const load *l, load_outcome *out)
     free(d);
 }
 
-size_t client_ask(unsigned port, const void *request, size_t len, char *answer, size_t room,
+size_t client_ask(unsigned port, const void *request, size_t len, char *answer, size_t capacity,
                   bool (*complete)(const char *answer, size_t len), unsigned timeout_ms)
 {
     size_t got = 0;
@@ -255,7 +255,7 @@ size_t client_ask(unsigned port, const void *request, size_t len, char *answer, 
         struct pollfd p = {.fd = fd, .events = POLLIN};
         uint64_t now = clock_ns();
         ok = now < until && poll(&p, 1, (int)((until - now) / KVI_MS_NS) + 1) > 0;
-        ssize_t n = ok && got + 1 < room ? recv(fd, answer + got, room - 1 - got, 0) : 0;
+        ssize_t n = ok && got + 1 < capacity ? recv(fd, answer + got, capacity - 1 - got, 0) : 0;
         ok = n > 0;
         got += ok ? (size_t)n : 0;
         answer[got] = '\0';

@@ -52,7 +52,7 @@ void client_drive(const client_protocol *p, const load *l, load_outcome *out);
 /** Sends a request over a new connection and receives one answer, within timeout_ms. complete
  *  returns whether the answer is complete. Returns its length, or 0 if there was none. For
  *  setup. */
-size_t client_ask(unsigned port, const void *request, size_t len, char *answer, size_t room,
+size_t client_ask(unsigned port, const void *request, size_t len, char *answer, size_t capacity,
                   bool (*complete)(const char *answer, size_t len), unsigned timeout_ms);
 
 /** A running client process. */

@@ -166,11 +166,11 @@ static enum client_answer etcd_answer(const client_group *g, const unsigned char
 
 /* ---- requests during setup -------------------------------------------------------------- */
 
-static bool ask(unsigned port, const char *path, const char *body, char *answer, size_t room)
+static bool ask(unsigned port, const char *path, const char *body, char *answer, size_t capacity)
 {
     char request[512];
     size_t len = post(request, path, body, strlen(body));
-    return client_ask(port, request, len, answer, room, answer_complete, ASK_MS) > 0 &&
+    return client_ask(port, request, len, answer, capacity, answer_complete, ASK_MS) > 0 &&
            memcmp(answer, "HTTP/1.1 200", 12) == 0;
 }
 

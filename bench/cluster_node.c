@@ -44,7 +44,7 @@ struct node_run {
     kv *db;
     const load *load;
     meter meter;
-    unsigned under_way;
+    unsigned in_flight;
     slot slots[LOAD_IN_FLIGHT_MAX];
     unsigned char value[LOAD_VALUE_MAX];
     pthread_mutex_t lock;
@@ -56,10 +56,10 @@ struct node_run {
 
 static void ended(void *user, uint64_t ticket, int err, const kv_result *result);
 
-static void describe(char *text, size_t room, int err)
+static void describe(char *text, size_t capacity, int err)
 {
     const char *detail = kv_error_detail();
-    snprintf(text, room, "%s%s%s", kv_strerror(err), *detail == '\0' ? "" : ": ", detail);
+    snprintf(text, capacity, "%s%s%s", kv_strerror(err), *detail == '\0' ? "" : ": ", detail);
 }
 
 static void submit(slot *s, uint8_t call, kv_slice value, kv_op *op)
@@ -76,7 +76,7 @@ static void submit(slot *s, uint8_t call, kv_slice value, kv_op *op)
     q.value = value;
     int err = kv_submit(r->db, &q, ended, s, NULL);
     if (err == KV_OK) {
-        r->under_way++;
+        r->in_flight++;
         return;
     }
     describe(error, sizeof error, err);
@@ -130,7 +130,7 @@ static bool add_one(slot *s, int err, const kv_result *result)
 
 static void end_where_idle(node_run *r)
 {
-    if (r->under_way > 0)
+    if (r->in_flight > 0)
         return;
     pthread_mutex_lock(&r->lock);
     r->over = true;
@@ -157,7 +157,7 @@ static void ended(void *user, uint64_t ticket, int err, const kv_result *result)
     (void)ticket;
     if (err != KV_OK)
         describe(error, sizeof error, err);
-    r->under_way--;
+    r->in_flight--;
     if (!r->load->counts || add_one(s, err, result)) {
         meter_done(&r->meter, s->begun_ns, now, well ? NULL : error);
         if (r->load->frame_ns == 0)
@@ -212,7 +212,7 @@ static int run_frame(node_run *r, uint64_t begin)
     int err = KV_OK;
     for (unsigned i = 0; i < r->load->in_flight; i++)
         begin_next(&r->slots[i], begin);
-    while (err == KV_OK && (now < end || r->under_way > 0)) {
+    while (err == KV_OK && (now < end || r->in_flight > 0)) {
         err = kv_step(r->db, STEP_NS);
         uint64_t stepped = clock_ns();
         spent += stepped - now;

@@ -15,7 +15,7 @@
 
 #define GROUP_ROWS_MAX 40u
 #define MEMORY_LEAST   ((size_t)4 << 20)
-#define DATA_ROOM      2u /* upper bound for the size of a store, relative to its initial data */
+#define DATA_SPACE     2u /* upper bound for the size of a store, relative to its initial data */
 
 /* For groups in which the system limits the memory: the limit of a process, and the maximum number
  * of reads. */
@@ -190,8 +190,8 @@ static void measure_out(const options *o, const group *g, engine_store *s, engin
     s->value_size = g->value_size;
     s->settings = (engine_settings){.memory = memory < MEMORY_LEAST ? MEMORY_LEAST : memory,
                                     .compressed = g->compressed,
-                                    .scarce = g->confined,
-                                    .data_bytes = data * DATA_ROOM};
+                                    .small_cache = g->confined,
+                                    .data_bytes = data * DATA_SPACE};
     *e = (engine_amount){.records = records,
                          .sync_records = o->sync_num,
                          .reads = o->reads,

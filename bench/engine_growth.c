@@ -17,7 +17,7 @@
 
 #define VALUE_SIZE 100u
 /* Upper bound for the size of a store during compaction, relative to its data. */
-#define DISK_ROOM  3u
+#define DISK_SPACE 3u
 
 static void print_step(const engine_ops *engine, const engine_outcome *out)
 {
@@ -64,13 +64,14 @@ static void begin(const engine_schedule *t, const engine_store *s, FILE *values)
 }
 
 /** Returns whether there is disk space for the final size of all stores together. */
-static bool has_room(const engine_schedule *t)
+static bool has_space(const engine_schedule *t)
 {
     struct statvfs disk;
     unsigned stores = 0;
     for (unsigned i = 0; i < ENGINES; i++)
         stores += t->there[i];
-    double needed = (double)t->options->growth * (RECORD_KEY_LEN + VALUE_SIZE) * DISK_ROOM * stores;
+    double needed =
+        (double)t->options->growth * (RECORD_KEY_LEN + VALUE_SIZE) * DISK_SPACE * stores;
     if (statvfs(t->place.dir, &disk) != 0 ||
         needed <= (double)disk.f_bavail * (double)disk.f_frsize)
         return true;
@@ -123,7 +124,7 @@ bool engine_growth_run(const options *o)
     s.seed = o->seed;
     s.value_size = VALUE_SIZE;
     s.settings = (engine_settings){.memory = o->memory, .data_bytes = data};
-    bool ok = has_room(t) && engine_values_open(&values, o);
+    bool ok = has_space(t) && engine_values_open(&values, o);
     if (ok) {
         begin(t, &s, values.out);
         ok = engine_schedule_start(t, &s, &e) && grow(t, values.out);

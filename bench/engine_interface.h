@@ -25,7 +25,7 @@ typedef struct engine_settings {
     size_t memory;
     bool compressed;
     bool sync;
-    bool scarce;         /* the page cache is too small for read-ahead to be useful */
+    bool small_cache;    /* the page cache is too small for read-ahead to be useful */
     uint64_t data_bytes; /* upper bound for the keys and values that the store will contain */
 } engine_settings;
 

@@ -85,9 +85,9 @@ static int open_table(store *s)
 
 static void *open_store(const char *path, const engine_settings *settings, bool create)
 {
-    uint64_t room = settings->data_bytes * MAP_FACTOR;
+    uint64_t map_bytes = settings->data_bytes * MAP_FACTOR;
     unsigned flags = MDB_NOTLS | (settings->sync ? 0 : MDB_NOSYNC | MDB_WRITEMAP) |
-                     (settings->scarce ? MDB_NORDAHEAD : 0);
+                     (settings->small_cache ? MDB_NORDAHEAD : 0);
     store *s = calloc(1, sizeof *s);
     if (s == NULL)
         return NULL;
@@ -98,7 +98,7 @@ static void *open_store(const char *path, const engine_settings *settings, bool 
     }
     int err = mdb_env_create(&s->env);
     if (err == 0)
-        err = mdb_env_set_mapsize(s->env, (size_t)(room < MAP_LEAST ? MAP_LEAST : room));
+        err = mdb_env_set_mapsize(s->env, (size_t)(map_bytes < MAP_LEAST ? MAP_LEAST : map_bytes));
     if (err == 0)
         err = mdb_env_set_maxreaders(s->env, READERS_MAX);
     if (err == 0)

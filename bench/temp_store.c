@@ -15,7 +15,7 @@
 #include "base/base.h"
 
 #define RATE_FILE_BYTES ((size_t)4 << 20)
-#define NAME_ROOM       512u /* reserved for names inside the directory */
+#define NAME_SPACE      512u /* reserved for names inside the directory */
 
 uint64_t clock_ns(void)
 {
@@ -42,7 +42,7 @@ bool place_make(place *p, const char *parent)
         parent = getenv("TMPDIR");
     if (parent == NULL || *parent == '\0')
         parent = "/tmp";
-    if (strlen(parent) > PLACE_PATH_MAX - NAME_ROOM) {
+    if (strlen(parent) > PLACE_PATH_MAX - NAME_SPACE) {
         errno = ENAMETOOLONG;
         return complain("cannot use", parent);
     }

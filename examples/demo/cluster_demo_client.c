@@ -67,7 +67,7 @@ static void count_out(run *u, const task *t)
     u->in_flight_bytes[t->node] -= record_of(u, t)->key_len + record_of(u, t)->value_len;
 }
 
-static bool has_room(const run *u, unsigned node)
+static bool has_capacity(const run *u, unsigned node)
 {
     unsigned window = u->w->kind == WORK_STEADY ? STEADY_WINDOW : WINDOW;
 
@@ -145,7 +145,7 @@ static void fill_windows(run *u)
 
     while (refused < NODES) {
         unsigned node = u->turn++ % NODES;
-        if (cluster_serves(u->c, node) && has_room(u, node) && begin_task(u, node))
+        if (cluster_serves(u->c, node) && has_capacity(u, node) && begin_task(u, node))
             refused = 0;
         else
             refused++;

@@ -18,8 +18,8 @@
 #define FLIPPED  2u
 #define NEWCOMER 3u
 
-#define MEND_NS (60 * NS_PER_S)
-#define LOOK_NS (50 * NS_PER_MS)
+#define REPAIR_NS (60 * NS_PER_S)
+#define LOOK_NS   (50 * NS_PER_MS)
 
 static const kv_slice none = {NULL, 0};
 
@@ -174,7 +174,7 @@ static bool flip(const char *path)
     return done;
 }
 
-static bool await_mended(story *s)
+static bool await_repaired(story *s)
 {
     static const head h = {.call = CALL_FIGURES};
     progress p;
@@ -183,7 +183,7 @@ static bool await_mended(story *s)
     char outcome[100];
 
     progress_begin(&p, "repair from the others", 1, false);
-    for (uint64_t limit = now_ns() + MEND_NS; now_ns() < limit && !interrupted();) {
+    for (uint64_t limit = now_ns() + REPAIR_NS; now_ns() < limit && !interrupted();) {
         struct timespec pause = {0, LOOK_NS};
         if (cluster_ask(&s->c, FLIPPED, &h, none, none, none, &m) != KV_OK ||
             m.body.len != sizeof f)
@@ -221,5 +221,5 @@ bool step_flip_bit(story *s)
     memcpy(&report, m.body.data, sizeof report);
     printf("  kv_verify has read all of its tables: %s, damaged places: %" PRIu64 "\n",
            show_bytes(n, report.bytes), report.problems);
-    return await_mended(s);
+    return await_repaired(s);
 }

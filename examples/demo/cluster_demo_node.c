@@ -162,7 +162,7 @@ static void submit(node *n, const message *m)
     }
 }
 
-static void tell_members(node *n, const message *m)
+static void report_members(node *n, const message *m)
 {
     kv_member members[MEMBERS_MAX];
     size_t count = MEMBERS_MAX;
@@ -174,7 +174,7 @@ static void tell_members(node *n, const message *m)
     answer(n, m, err, members, (count < MEMBERS_MAX ? count : MEMBERS_MAX) * sizeof *members);
 }
 
-static void tell_replicas(node *n, const message *m)
+static void report_replicas(node *n, const message *m)
 {
     kv_replica replicas[MEMBERS_MAX];
     size_t count = MEMBERS_MAX;
@@ -186,7 +186,7 @@ static void tell_replicas(node *n, const message *m)
     answer(n, m, err, replicas, (count < MEMBERS_MAX ? count : MEMBERS_MAX) * sizeof *replicas);
 }
 
-static void tell_figures(node *n, const message *m)
+static void report_figures(node *n, const message *m)
 {
     figures f = {KV_STATISTICS_INIT, KV_TCP_STATISTICS_INIT, n->net.dropped, 0, 0};
     struct rusage used;
@@ -212,7 +212,7 @@ static kv_op within(uint32_t timeout_ms)
     return op;
 }
 
-static void tell_ring(node *n, const message *m)
+static void report_ring(node *n, const message *m)
 {
     kv_ring_status status = KV_RING_STATUS_INIT;
     const kv_op op = within(LOOK_MS);
@@ -262,15 +262,15 @@ static void serve(node *n, const message *m)
     } else if (m->head.call == CALL_GET || m->head.call == CALL_PUT) {
         submit(n, m);
     } else if (m->head.call == CALL_MEMBERS) {
-        tell_members(n, m);
+        report_members(n, m);
     } else if (m->head.call == CALL_EXPLAIN) {
-        tell_replicas(n, m);
+        report_replicas(n, m);
     } else if (m->head.call == CALL_CUT) {
         answer(n, m, partition_net_set(&n->net, m->body) ? KV_OK : KV_EINVAL, NULL, 0);
     } else if (m->head.call == CALL_FIGURES) {
-        tell_figures(n, m);
+        report_figures(n, m);
     } else if (m->head.call == CALL_RING) {
-        tell_ring(n, m);
+        report_ring(n, m);
     } else if (m->head.call == CALL_LEAVE) {
         leave(n, m);
     } else if (m->head.call == CALL_REPAIR) {

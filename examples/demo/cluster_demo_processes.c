@@ -161,7 +161,7 @@ static void reap(peer *p, int *status)
     p->pid = 0;
 }
 
-static void tell_end(cluster *c, unsigned i)
+static void report_end(cluster *c, unsigned i)
 {
     int status;
 
@@ -303,7 +303,7 @@ static int await_answer(cluster *c, unsigned i, uint64_t id, message *out)
         if (answered(l, id, out))
             return KV_OK;
         if (link_gone(l)) {
-            tell_end(c, i);
+            report_end(c, i);
             return KV_EUNAVAILABLE;
         }
         struct pollfd fd = {l->fd, (short)(link_waiting(l) ? POLLIN | POLLOUT : POLLIN), 0};

@@ -41,41 +41,43 @@ struct kvi_api_machine_env {
 /** Called when a job was submitted that a call of the host must run. */
 static void job_submitted(void *user)
 {
-    struct kvi_api_machine_env *home = user;
+    struct kvi_api_machine_env *machine_env = user;
 
-    if (home->store)
-        kvi_api_wake_host(home->store);
+    if (machine_env->store)
+        kvi_api_wake_host(machine_env->store);
 }
 
-static int home_new(const kvi_api_settings *set, struct kvi_api_machine_env **out)
+static int machine_env_new(const kvi_api_settings *set, struct kvi_api_machine_env **out)
 {
-    struct kvi_api_machine_env *home;
+    struct kvi_api_machine_env *machine_env;
     kvi_mem mem;
     int err;
 
     kvi_mem_init(&mem, set->allocator);
-    home = kvi_mem_zalloc(&mem, 1, sizeof *home);
-    if (!home)
-        return kvi_error_set(KV_ENOMEM, "cannot allocate %zu bytes for a store", sizeof *home);
-    home->mem = mem;
-    kvi_mem_recycle(&home->mem, &home->recycler,
+    machine_env = kvi_mem_zalloc(&mem, 1, sizeof *machine_env);
+    if (!machine_env)
+        return kvi_error_set(KV_ENOMEM, "cannot allocate %zu bytes for a store",
+                             sizeof *machine_env);
+    machine_env->mem = mem;
+    kvi_mem_recycle(&machine_env->mem, &machine_env->recycler,
                     kvi_min_size(set->memory / RECYCLED_DIVISOR, RECYCLED_MAX));
-    kvi_os_fs_posix_init(&home->files, &home->mem);
-    home->files.use_umask = set->use_umask;
-    home->host_works = set->workers == 0;
-    err = home->host_works ? kvi_os_step_executor_new(&home->mem, kvi_os_clock_real(),
-                                                      job_submitted, home, &home->exec)
-                           : kvi_os_pool_new(&home->mem, set->workers, &home->exec);
+    kvi_os_fs_posix_init(&machine_env->files, &machine_env->mem);
+    machine_env->files.use_umask = set->use_umask;
+    machine_env->host_works = set->workers == 0;
+    err = machine_env->host_works
+              ? kvi_os_step_executor_new(&machine_env->mem, kvi_os_clock_real(), job_submitted,
+                                         machine_env, &machine_env->exec)
+              : kvi_os_pool_new(&machine_env->mem, set->workers, &machine_env->exec);
     if (err) {
-        kvi_mem_free(&mem, home);
+        kvi_mem_free(&mem, machine_env);
         return err;
     }
-    *out = home;
+    *out = machine_env;
     return KV_OK;
 }
 
 /** Creates the TCP transport if the store listens and the host brought no transport. */
-static int home_network(struct kvi_api_machine_env *home, kvi_api_settings *set)
+static int machine_env_network(struct kvi_api_machine_env *machine_env, kvi_api_settings *set)
 {
     static const kv_transport unset = KV_TRANSPORT_INIT;
     kv_tcp_options o = KV_TCP_OPTIONS_INIT;
@@ -88,32 +90,32 @@ static int home_network(struct kvi_api_machine_env *home, kvi_api_settings *set)
     o.advertise = set->advertise == set->listen ? NULL : set->advertise;
     o.tls = set->tls;
     o.cluster_key = set->cluster_key;
-    err = kv_tcp_new(&o, &home->tcp);
+    err = kv_tcp_new(&o, &machine_env->tcp);
     if (err)
         return err;
-    home->transport = unset;
-    err = kv_tcp_transport(home->tcp, &home->transport);
+    machine_env->transport = unset;
+    err = kv_tcp_transport(machine_env->tcp, &machine_env->transport);
     if (!err)
-        set->transport = &home->transport;
+        set->transport = &machine_env->transport;
     return err;
 }
 
 /** Frees the environment. The store no longer uses it. home may be NULL. */
-static void home_free(struct kvi_api_machine_env *home)
+static void machine_env_free(struct kvi_api_machine_env *machine_env)
 {
     kvi_mem mem;
 
-    if (!home)
+    if (!machine_env)
         return;
-    mem = home->mem;
-    home->store = NULL;
-    kv_tcp_free(home->tcp);
-    if (home->host_works)
-        kvi_os_step_executor_free(home->exec);
+    mem = machine_env->mem;
+    machine_env->store = NULL;
+    kv_tcp_free(machine_env->tcp);
+    if (machine_env->host_works)
+        kvi_os_step_executor_free(machine_env->exec);
     else
-        kvi_os_pool_free(home->exec);
+        kvi_os_pool_free(machine_env->exec);
     kvi_mem_trim(&mem);
-    kvi_mem_free(&mem, home);
+    kvi_mem_free(&mem, machine_env);
 }
 
 static int store_new(const kvi_api_settings *set, const kvi_api_open_env *seams,
@@ -288,13 +290,14 @@ static uint32_t tables_open(void)
     return (uint32_t)kvi_max_u64(TABLES_OPEN_MIN, kvi_min_u64(TABLES_OPEN_MAX, share));
 }
 
-static kvi_os_env home_env(struct kvi_api_machine_env *home, const kvi_api_settings *set)
+static kvi_os_env machine_env_of(struct kvi_api_machine_env *machine_env,
+                                 const kvi_api_settings *set)
 {
     return (kvi_os_env){
-        .mem = &home->mem,
-        .fs = &home->files.base,
+        .mem = &machine_env->mem,
+        .fs = &machine_env->files.base,
         .clock = kvi_os_clock_real(),
-        .exec = home->exec,
+        .exec = machine_env->exec,
         .rand = kvi_os_rand_real(),
         .log = set->log,
         .log_user = set->user,
@@ -303,7 +306,7 @@ static kvi_os_env home_env(struct kvi_api_machine_env *home, const kvi_api_setti
 
 int kv_open(const char *path, const kv_options *options, kv **out)
 {
-    struct kvi_api_machine_env *home;
+    struct kvi_api_machine_env *machine_env;
     kvi_api_open_env seams = {0};
     kvi_api_settings set;
     kvi_api_store *s;
@@ -313,23 +316,23 @@ int kv_open(const char *path, const kv_options *options, kv **out)
     if (!err)
         err = kvi_api_options_resolve(path, options, &set);
     if (!err)
-        err = home_new(&set, &home);
+        err = machine_env_new(&set, &machine_env);
     if (err)
         return err;
-    env = home_env(home, &set);
+    env = machine_env_of(machine_env, &set);
     seams.env = &env;
-    seams.host_works = home->host_works;
+    seams.host_works = machine_env->host_works;
     set.tables_open = tables_open();
-    err = home_network(home, &set);
+    err = machine_env_network(machine_env, &set);
     if (!err)
         err = open_over(path, &set, &seams, &s);
     if (err) {
-        home_free(home);
+        machine_env_free(machine_env);
         return err;
     }
-    s->home = home;
-    s->tcp = home->tcp;
-    home->store = s;
+    s->machine_env = machine_env;
+    s->tcp = machine_env->tcp;
+    machine_env->store = s;
     *out = &s->root;
     return KV_OK;
 }
@@ -368,7 +371,7 @@ static void calls_close(kvi_api_store *s)
 
 static int store_close(kvi_api_store *s)
 {
-    struct kvi_api_machine_env *home = s->home;
+    struct kvi_api_machine_env *machine_env = s->machine_env;
     bool in_memory = s->memory_files.mem != NULL;
     int err = kvi_api_check_not_in_callback(s);
 
@@ -377,13 +380,13 @@ static int store_close(kvi_api_store *s)
     if (err)
         return err;
     calls_close(s);
-    if (home)
-        home->store = NULL;
+    if (machine_env)
+        machine_env->store = NULL;
     err = kvi_lsm_close(s->lsm);
     if (in_memory)
         err = KV_OK; /* the store is in memory: there was no data to save */
     store_free(s);
-    home_free(home);
+    machine_env_free(machine_env);
     return err;
 }
 

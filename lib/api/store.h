@@ -92,8 +92,8 @@ struct kvi_api_store {
     /** The executor was made by kv_open() and has no threads: calls of the host run its jobs. */
     bool host_works;
     kvi_os_fs_mem memory_files; /* used if the store has no path */
-    struct kvi_api_machine_env *home;
-    const kv_tcp *tcp; /* the network that kv_open() made, owned by `home`; NULL: none */
+    struct kvi_api_machine_env *machine_env;
+    const kv_tcp *tcp; /* the network that kv_open() made, owned by `machine_env`; NULL: none */
     struct kv root;
     kvi_os_mutex spaces_lock;
     kvi_list spaces_used, spaces_dropping; /* space_use.h; under spaces_lock */

@@ -123,7 +123,7 @@ static void write_queued(kvi_gossip *g, kvi_gossip_writer *w)
             kvi_gossip_table_requeue(t, s, limit);
             break;
         }
-        s->tells++;
+        s->sends++;
         sent[n++] = s;
     }
     /* Requeue them only now, so that no record is in a message twice. */

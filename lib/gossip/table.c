@@ -10,16 +10,20 @@
 #define FIRST_CAP 8u
 
 /* A slot is on up to three lists. Each has its own pair of links in the slot. */
-enum links { LINK_STATE, LINK_TELL, LINK_PART };
+enum links { LINK_STATE, LINK_PENDING, LINK_PART };
 
 static uint32_t *next_of(kvi_gossip_slot *s, enum links links)
 {
-    return links == LINK_STATE ? &s->next : links == LINK_TELL ? &s->tell_next : &s->part_next;
+    return links == LINK_STATE     ? &s->next
+           : links == LINK_PENDING ? &s->pending_next
+                                   : &s->part_next;
 }
 
 static uint32_t *prev_of(kvi_gossip_slot *s, enum links links)
 {
-    return links == LINK_STATE ? &s->prev : links == LINK_TELL ? &s->tell_prev : &s->part_prev;
+    return links == LINK_STATE     ? &s->prev
+           : links == LINK_PENDING ? &s->pending_prev
+                                   : &s->part_prev;
 }
 
 static void push_back(kvi_gossip_table *t, kvi_gossip_chain *c, kvi_gossip_slot *s, enum links l)
@@ -76,7 +80,7 @@ void kvi_gossip_table_init(kvi_gossip_table *t, const kvi_mem *mem, uint64_t see
     chain_init(&t->suspects);
     chain_init(&t->dead);
     for (uint32_t i = 0; i < KVI_GOSSIP_RECORD_SENDS_MAX; i++)
-        chain_init(&t->tells[i]);
+        chain_init(&t->sends[i]);
     for (uint32_t i = 0; i < KVI_GOSSIP_SUMS_MAX; i++)
         chain_init(&t->parts[i]);
 }
@@ -255,8 +259,8 @@ void kvi_gossip_table_drop(kvi_gossip_table *t, kvi_gossip_slot *s)
     kvi_gossip_table_set_state(t, s, KVI_GOSSIP_UNKNOWN);
     kvi_gossip_table_resum(t, s);
     if (s->queued) {
-        take_out(t, &t->tells[s->tells], s, LINK_TELL);
-        t->tell_count--;
+        take_out(t, &t->sends[s->sends], s, LINK_PENDING);
+        t->pending_count--;
     }
     take_out(t, &t->parts[part], s, LINK_PART);
     kvi_mem_free(t->mem, s->address);
@@ -321,16 +325,16 @@ void kvi_gossip_table_resum(kvi_gossip_table *t, kvi_gossip_slot *s)
     *sum += s->sum;
 }
 
-void kvi_gossip_table_queue(kvi_gossip_table *t, kvi_gossip_slot *s, uint8_t tells)
+void kvi_gossip_table_queue(kvi_gossip_table *t, kvi_gossip_slot *s, uint8_t sends)
 {
-    KVI_ASSERT(tells < KVI_GOSSIP_RECORD_SENDS_MAX);
+    KVI_ASSERT(sends < KVI_GOSSIP_RECORD_SENDS_MAX);
     if (s->queued)
-        take_out(t, &t->tells[s->tells], s, LINK_TELL);
+        take_out(t, &t->sends[s->sends], s, LINK_PENDING);
     else
-        t->tell_count++;
+        t->pending_count++;
     s->queued = true;
-    s->tells = tells;
-    push_front(t, &t->tells[tells], s, LINK_TELL);
+    s->sends = sends;
+    push_front(t, &t->sends[sends], s, LINK_PENDING);
 }
 
 kvi_gossip_slot *kvi_gossip_table_unqueue(kvi_gossip_table *t)
@@ -338,14 +342,14 @@ kvi_gossip_slot *kvi_gossip_table_unqueue(kvi_gossip_table *t)
     kvi_gossip_slot *s;
     uint32_t i = 0;
 
-    if (t->tell_count == 0)
+    if (t->pending_count == 0)
         return NULL;
-    while (t->tells[i].first == KVI_GOSSIP_NONE)
+    while (t->sends[i].first == KVI_GOSSIP_NONE)
         i++;
     KVI_ASSERT(i < KVI_GOSSIP_RECORD_SENDS_MAX);
-    s = &t->slots[t->tells[i].first];
-    take_out(t, &t->tells[i], s, LINK_TELL);
-    t->tell_count--;
+    s = &t->slots[t->sends[i].first];
+    take_out(t, &t->sends[i], s, LINK_PENDING);
+    t->pending_count--;
     s->queued = false;
     return s;
 }
@@ -353,11 +357,11 @@ kvi_gossip_slot *kvi_gossip_table_unqueue(kvi_gossip_table *t)
 void kvi_gossip_table_requeue(kvi_gossip_table *t, kvi_gossip_slot *s, uint32_t limit)
 {
     KVI_ASSERT(!s->queued);
-    if (s->tells >= limit || s->tells >= KVI_GOSSIP_RECORD_SENDS_MAX)
+    if (s->sends >= limit || s->sends >= KVI_GOSSIP_RECORD_SENDS_MAX)
         return;
     s->queued = true;
-    t->tell_count++;
-    push_back(t, &t->tells[s->tells], s, LINK_TELL);
+    t->pending_count++;
+    push_back(t, &t->sends[s->sends], s, LINK_PENDING);
 }
 
 void kvi_gossip_table_to_back(kvi_gossip_table *t, kvi_gossip_slot *s)

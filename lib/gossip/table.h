@@ -38,18 +38,18 @@ typedef struct kvi_gossip_slot {
     uint32_t past_incarnation; /* the incarnation of that session; 0: none was known */
     uint32_t incarnation;
     uint32_t rtt_us, rtt_dev_us;
-    uint32_t probe_seq;            /* of the last probe until its pong arrives; 0: none */
-    uint64_t probe_ns;             /* when that probe began */
-    uint32_t next, prev;           /* list by state */
-    uint32_t tell_next, tell_prev; /* list by `tells` */
-    uint32_t part_next, part_prev; /* list by part of the digest */
+    uint32_t probe_seq;                  /* of the last probe until its pong arrives; 0: none */
+    uint64_t probe_ns;                   /* when that probe began */
+    uint32_t next, prev;                 /* list by state */
+    uint32_t pending_next, pending_prev; /* list by `sends` */
+    uint32_t part_next, part_prev;       /* list by part of the digest */
     uint32_t sum;
     uint32_t contacted; /* the period in which it was last pinged out of turn */
     uint32_t confirmers[KVI_GOSSIP_CONFIRMERS + 1]; /* node ids folded to 32 bits; the first one
                                                        began the suspicion */
     uint8_t state;                                  /* enum kvi_gossip_state */
     uint8_t confirms;                               /* SUSPECT: entries in confirmers */
-    uint8_t tells;                                  /* how often its record was sent since the last
+    uint8_t sends;                                  /* how often its record was sent since the last
                                                        change */
     uint8_t back_off;
     uint8_t address_len;
@@ -78,8 +78,8 @@ typedef struct kvi_gossip_table {
     uint32_t cursor;
     uint32_t alive; /* slots in state ALIVE */
     kvi_gossip_chain suspects, dead;
-    kvi_gossip_chain tells[KVI_GOSSIP_RECORD_SENDS_MAX]; /* by number of times sent */
-    uint32_t tell_count;
+    kvi_gossip_chain sends[KVI_GOSSIP_RECORD_SENDS_MAX]; /* by number of times sent */
+    uint32_t pending_count;
     kvi_gossip_chain parts[KVI_GOSSIP_SUMS_MAX];
     uint32_t sums[KVI_GOSSIP_SUMS_MAX];
 } kvi_gossip_table;
@@ -109,14 +109,14 @@ void kvi_gossip_table_set_state(kvi_gossip_table *t, kvi_gossip_slot *s,
 /** Restores invariant 3 after a change of session_id, incarnation, state or in_ring. */
 void kvi_gossip_table_resum(kvi_gossip_table *t, kvi_gossip_slot *s);
 
-/** Queues the record to be sent, first among those that were sent `tells` times (0 or more). */
-void kvi_gossip_table_queue(kvi_gossip_table *t, kvi_gossip_slot *s, uint8_t tells);
+/** Queues the record to be sent, first among those that were sent `sends` times (0 or more). */
+void kvi_gossip_table_queue(kvi_gossip_table *t, kvi_gossip_slot *s, uint8_t sends);
 
 /** Removes and returns the slot whose record was sent the fewest times, the newest of these; NULL:
  *  the queue is empty. */
 kvi_gossip_slot *kvi_gossip_table_unqueue(kvi_gossip_table *t);
 
-/** Queues the slot again, last among those that were sent s->tells times, unless that has reached
+/** Queues the slot again, last among those that were sent s->sends times, unless that has reached
  *  `limit`. */
 void kvi_gossip_table_requeue(kvi_gossip_table *t, kvi_gossip_slot *s, uint32_t limit);
 

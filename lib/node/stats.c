@@ -99,7 +99,7 @@ static void fill_modules(const kvi_node *n, uint64_t *v)
     v[KVI_NODE_STAT_tombstones] = garbage.waiting;
     v[KVI_NODE_STAT_tombstones_held_by] = garbage.blocked_by;
     v[KVI_NODE_STAT_tombstones_removed] = garbage.removed;
-    v[KVI_NODE_STAT_keys_folded] = garbage.folded;
+    v[KVI_NODE_STAT_keys_folded] = garbage.pruned;
 }
 
 /* --- the log ---------------------------------------------------------------------------------- */

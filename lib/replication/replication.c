@@ -244,7 +244,7 @@ kvi_replication_gc kvi_replication_gc_stats(const kvi_replication *r)
 
     return (kvi_replication_gc){.waiting = c->garbage.count,
                                 .removed = c->removed,
-                                .folded = c->folded,
+                                .pruned = c->pruned,
                                 .blocked_by = c->garbage.count > 0 ? c->blocked_by : 0};
 }
 

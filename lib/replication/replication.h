@@ -37,7 +37,7 @@ typedef struct kvi_replication_config {
 typedef struct kvi_replication_gc {
     uint64_t waiting;    /* deleted and expired keys that are still stored; an estimate */
     uint64_t removed;    /* keys removed since kvi_replication_new() */
-    uint64_t folded;     /* keys with a value whose version vector was shortened, since then */
+    uint64_t pruned;     /* keys with a value whose version vector was shortened, since then */
     uint64_t blocked_by; /* the member that the collection waits for; 0: none */
 } kvi_replication_gc;
 

@@ -354,7 +354,7 @@ static void all_answered(kvi_gc *c)
 
     if (c->state == KVI_GC_REMOVING) {
         c->removed += c->item_count - c->prune_count;
-        c->folded += c->prune_count;
+        c->pruned += c->prune_count;
         if (c->item_count == g->item_count)
             hold_up_next(c, 0);
         rest(c, 0);

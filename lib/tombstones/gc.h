@@ -134,7 +134,7 @@ typedef struct kvi_gc {
     uint64_t complain_ns; /* when to log the member that blocks collection again */
     uint64_t blocked_by;  /* the member that the last batch, or the next one, waits for; 0: none */
     uint64_t removed;     /* keys removed by the collections that this node has led */
-    uint64_t folded;      /* version vectors pruned by them */
+    uint64_t pruned;      /* version vectors pruned by them */
 
     uint64_t id, epoch, generation, least; /* least: the next generation has to be higher */
     unsigned tries;

@@ -90,7 +90,7 @@ bool c7_enemy_is_up(const c7_enemy *e, unsigned node)
 {
     const metal_node *n = &e->m->nodes[node];
 
-    return !is_troubled(&e->troubles[node]) && n->pid && n->told && !n->open_err;
+    return !is_troubled(&e->troubles[node]) && n->pid && n->open_reported && !n->open_err;
 }
 
 /* --- links ------------------------------------------------------------------------------------ */
@@ -194,12 +194,12 @@ bool c7_enemy_ends(c7_enemy *e)
     return true;
 }
 
-void c7_enemy_check_openings(c7_enemy *e)
+void c7_enemy_check_opens(c7_enemy *e)
 {
     for (unsigned i = 0; i < e->m->count; i++) {
         metal_node *n = &e->m->nodes[i];
 
-        if (!n->told || !n->open_err)
+        if (!n->open_reported || !n->open_err)
             continue;
         cr_assert(n->release && n->open_err == KV_EFORMAT, "node %u: kv_open: %s: %s", i,
                   kv_strerror(n->open_err), n->open_detail);

@@ -58,6 +58,6 @@ bool c7_enemy_ends(c7_enemy *e);
 
 /** Fails the test if a restarted node could not open. An older version may refuse the data of a
  *  newer one (KV_EFORMAT). In that case starts the newer version again. */
-void c7_enemy_check_openings(c7_enemy *e);
+void c7_enemy_check_opens(c7_enemy *e);
 
 #endif

@@ -191,7 +191,7 @@ static bool pick_node(run *r, unsigned *out)
     for (unsigned tries = 0; tries < 8; tries++) {
         const metal_node *n = &r->m->nodes[ *out = (unsigned)kvt_rng_below(&r->rng, r->m->count)];
 
-        if (n->pid && n->told && !n->open_err && !r->enemy.troubles[*out].closing &&
+        if (n->pid && n->open_reported && !n->open_err && !r->enemy.troubles[*out].closing &&
             (!n->stopped || chance(r, 10)))
             return true;
     }
@@ -230,7 +230,7 @@ static bool all_quiet(metal *m, void *user)
 {
     run *r = user;
 
-    c7_enemy_check_openings(&r->enemy);
+    c7_enemy_check_opens(&r->enemy);
     return c7_enemy_ends(&r->enemy) && m->pending_count == 0;
 }
 
@@ -238,7 +238,7 @@ static void heal(run *r)
 {
     metal_until(r->m, all_quiet, r, "all to be up again, and requests to end");
     metal_meet(r->m, r->m->count);
-    metal_hints_home(r->m);
+    metal_hints_delivered(r->m);
 }
 
 /** Reads the values that a node has of a key. Returns false if the read must be repeated. */
@@ -404,7 +404,7 @@ void c7_run(const c7_plan *plan)
     while (!is_over(&r, begin_ms)) {
         c7_enemy_turn(&r.enemy);
         clients_turn(&r);
-        c7_enemy_check_openings(&r.enemy);
+        c7_enemy_check_opens(&r.enemy);
         metal_turn(r.m, 5);
     }
     heal(&r);

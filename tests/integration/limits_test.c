@@ -359,7 +359,7 @@ static int free_without_maps(void *unused)
     return 0;
 }
 
-Test(limits, frees_memory_where_the_process_has_too_many_maps)
+Test(limits, frees_memory_if_the_process_has_too_many_maps)
 {
     cr_assert_eq(kvt_in_child(free_without_maps, NULL), 0);
 }

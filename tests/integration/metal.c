@@ -107,7 +107,7 @@ static bool take(metal *m, unsigned node, bool *ended)
         hand_out(m, &a);
         return true;
     }
-    n->told = true;
+    n->open_reported = true;
     n->open_err = a.err;
     memcpy(n->open_detail, a.detail, sizeof n->open_detail);
     return true;
@@ -225,13 +225,13 @@ void metal_start(metal *m, unsigned node)
         become(program, library, pair[1], parent);
     (void)close(pair[1]);
     n->fd = pair[0];
-    n->told = false;
+    n->open_reported = false;
     cr_assert(send(n->fd, &n->setup, sizeof n->setup, MSG_NOSIGNAL) == sizeof n->setup);
 }
 
 static bool has_told(metal *m, void *user)
 {
-    return m->nodes[*(unsigned *)user].told;
+    return m->nodes[*(unsigned *)user].open_reported;
 }
 
 static bool has_ended(metal *m, void *user)
@@ -306,7 +306,7 @@ void metal_close(metal *m, unsigned node)
 
 void metal_ask(metal *m, unsigned node, metal_request *q, metal_done *done, void *user)
 {
-    cr_assert(m->nodes[node].pid && m->nodes[node].told && !m->nodes[node].open_err);
+    cr_assert(m->nodes[node].pid && m->nodes[node].open_reported && !m->nodes[node].open_err);
     if (m->pending_count == m->pending_cap) {
         m->pending_cap = m->pending_cap ? 2 * m->pending_cap : 64;
         m->pending = realloc(m->pending, m->pending_cap * sizeof *m->pending);

@@ -50,11 +50,11 @@ typedef struct metal_node {
     metal_setup setup;
     const char *release; /* commit of the libkv version that the node runs; NULL: today's */
     unsigned port;
-    int held;     /* the socket that reserves the port */
-    pid_t pid;    /* 0: not running */
-    int fd;       /* socket to the process */
-    bool stopped; /* by SIGSTOP */
-    bool told;    /* it has reported the result of its open, which is in open_err */
+    int held;           /* the socket that reserves the port */
+    pid_t pid;          /* 0: not running */
+    int fd;             /* socket to the process */
+    bool stopped;       /* by SIGSTOP */
+    bool open_reported; /* it has reported the result of its open, which is in open_err */
     int open_err;
     char open_detail[METAL_DETAIL_MAX];
 } metal_node;
@@ -123,7 +123,7 @@ void metal_sees(metal *m, unsigned node, unsigned other, unsigned state);
 /** Returns the number of hints that node has for other. METAL_NODES_MAX: for all nodes. */
 uint64_t metal_hints(metal *m, unsigned node, unsigned other);
 /** Waits until no running node has any hints. */
-void metal_hints_home(metal *m);
+void metal_hints_delivered(metal *m);
 
 /** Returns whether the node's log contains this text. */
 bool metal_logged(const metal *m, unsigned node, const char *text);

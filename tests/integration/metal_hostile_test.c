@@ -81,7 +81,7 @@ static void end_well(metal *m, unsigned version)
 {
     metal_meet(m, 3);
     write_some(m, version);
-    metal_hints_home(m);
+    metal_hints_delivered(m);
     read_some(m, version);
     metal_free(m);
 }

@@ -70,7 +70,7 @@ Test(identity, a_directory_that_was_copied, .fini = metal_fini, .timeout = 120)
     metal_meet(m, 4);
     for (unsigned version = 3; version < 6; version++)
         metal_write_keys(m, version, &like);
-    metal_hints_home(m);
+    metal_hints_delivered(m);
     metal_all_have(m, 5);
     metal_free(m);
 }
@@ -242,7 +242,7 @@ Test(identity, node_of_another_cluster, .fini = metal_fini, .timeout = 120)
     metal_open(m, 2);
     m->count = 3;
     metal_meet(m, 3);
-    metal_hints_home(m);
+    metal_hints_delivered(m);
     metal_all_have(m, 4);
     metal_free(m);
 }

@@ -103,7 +103,7 @@ typedef struct metal_answer {
         kv_tcp_statistics tcp;
         uint64_t walked; /* number of entries */
         /* Larger than today's structs of kv.h, which may grow. */
-        uint64_t room[METAL_ANSWER_MAX / sizeof(uint64_t)];
+        uint64_t storage[METAL_ANSWER_MAX / sizeof(uint64_t)];
     } u;
 } metal_answer;
 

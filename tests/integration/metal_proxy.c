@@ -21,7 +21,7 @@ enum link { LINK_WELL, LINK_STALLED, LINK_CUT };
 typedef struct way {
     size_t at, len; /* the bytes that wait to be written */
     bool ended;     /* the sender has closed its side */
-    bool told;      /* the receiver has been told */
+    bool notified;  /* the receiver has been told */
     uint8_t bytes[BUFFER_SIZE];
 } way;
 
@@ -96,7 +96,7 @@ static bool is_over(const duct *d, unsigned from, unsigned to)
 {
     (void)from;
     (void)to;
-    return d->in < 0 || (d->there.told && d->back.told);
+    return d->in < 0 || (d->there.notified && d->back.notified);
 }
 
 static bool is_any(const duct *d, unsigned from, unsigned to)
@@ -183,9 +183,9 @@ static bool pour(metal_proxy *p, way *w, int fd)
     }
     if (w->at == w->len)
         w->at = w->len = 0;
-    if (w->ended && !w->told && w->at == w->len) {
+    if (w->ended && !w->notified && w->at == w->len) {
         (void)shutdown(fd, SHUT_WR);
-        w->told = true;
+        w->notified = true;
     }
     return true;
 }

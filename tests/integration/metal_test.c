@@ -32,7 +32,7 @@ Test(metal, killed_node_gets_its_hints_after_restart, .fini = metal_fini, .timeo
     cr_assert(metal_hints(m, 0, 2) + metal_hints(m, 1, 2) > 0, "nobody keeps anything for it");
     metal_open(m, 2);
     metal_meet(m, 3);
-    metal_hints_home(m);
+    metal_hints_delivered(m);
     metal_all_have(m, 2);
     metal_free(m);
 }
@@ -98,7 +98,7 @@ Test(metal, stopped_node_blocks_no_request, .fini = metal_fini, .timeout = 120)
     metal_write_keys(m, 2, &like);
     metal_continue(m, 1);
     metal_meet(m, 3);
-    metal_hints_home(m);
+    metal_hints_delivered(m);
     metal_all_have(m, 2);
     metal_free(m);
 }
@@ -131,7 +131,7 @@ Test(metal, request_without_a_quorum_fails_in_time, .fini = metal_fini, .timeout
     metal_open(m, 1);
     metal_meet(m, 3);
     metal_write_keys(m, 3, &like); /* replaces the results of uncertain writes */
-    metal_hints_home(m);
+    metal_hints_delivered(m);
     metal_all_have(m, 3);
     metal_free(m);
 }
@@ -152,7 +152,7 @@ static void all_killed_at_once(uint8_t durability)
         metal_kill(m, i);
     metal_open_all(m);
     metal_meet(m, 3);
-    metal_hints_home(m);
+    metal_hints_delivered(m);
     metal_read_keys(m, 0, 1, KV_QUORUM, 0);
     metal_read_keys(m, 1, 1, KV_ALL, 0);
     metal_all_have(m, 1);
@@ -368,7 +368,7 @@ Test(metal, clock_skew, .fini = metal_fini, .timeout = 120)
     metal_write_keys(m, 4, &like);
     metal_open(m, 0);
     metal_meet(m, 3);
-    metal_hints_home(m);
+    metal_hints_delivered(m);
     metal_all_have(m, 4);
     metal_free(m);
 }

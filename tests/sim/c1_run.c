@@ -136,7 +136,7 @@ static bool faulty(run *r)
     return true;
 }
 
-static bool all_mended(run *r)
+static bool all_repaired(run *r)
 {
     bool all = true;
 
@@ -195,7 +195,7 @@ static bool calm(run *r)
         if ((r->oracle.open > 0 || r->cluster.crashes + r->cluster.closes == 0) &&
             kv_sim_now(r->cluster.sim) < end)
             continue; /* writes in progress may take this long */
-        if (c1_cluster_quiet(&r->cluster, &hints) && hints == 0 && all_mended(r))
+        if (c1_cluster_quiet(&r->cluster, &hints) && hints == 0 && all_repaired(r))
             break;
     }
     return kv_sim_set_network(r->cluster.sim, NULL) == KV_OK; /* the loop may have ended before the
@@ -274,7 +274,7 @@ static void play(run *r)
             broken(r);
         return;
     }
-    if (!all_mended(r))
+    if (!all_repaired(r))
         c1_oracle_report(&r->oracle,
                          "truth 9: a disk has lost something, and it does not come back");
     if (r->cluster.crashes + r->cluster.closes + r->cluster.rots == 0 && !r->plan.changes)

@@ -46,7 +46,7 @@ typedef struct world {
     bool ended[VALUES];           /* its put has ended */
     bool replaced[VALUES];        /* by a successful write, so it must never be seen again */
     unsigned puts, deletes, open; /* successful ones; requests in progress */
-    uint64_t removed, folded;
+    uint64_t removed, pruned;
 } world;
 
 /* A get, and the write that uses its context. */
@@ -174,7 +174,7 @@ static void count_removed(world *w, unsigned machine)
         return;
     cr_assert_eq(kv_stats(w->cluster.machines[machine].db, &s), KV_OK);
     w->removed += s.tombstones_removed;
-    w->folded += s.keys_folded;
+    w->pruned += s.keys_folded;
 }
 
 static void reopen(world *w, unsigned machine)
@@ -353,19 +353,19 @@ static void run(world *w, uint64_t seed)
 
 Test(c3_collect, deleted_keys_never_return)
 {
-    uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(WORTH, SEEDS), folded = 0;
+    uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(WORTH, SEEDS), pruned = 0;
     static world w;
 
     for (uint64_t seed = first; seed < first + seeds; seed++) {
         run(&w, seed);
-        folded += w.folded;
+        pruned += w.pruned;
         fprintf(
             stderr,
             "c3: SEED=%llu: %u machines, %u puts, %u deletes, %llu keys collected, %llu folded\n",
             (unsigned long long)seed, w.plan.machines, w.puts, w.deletes,
-            (unsigned long long)w.removed, (unsigned long long)w.folded);
+            (unsigned long long)w.removed, (unsigned long long)w.pruned);
     }
-    cr_assert(folded > 0 || seeds < 10, "no key was ever folded");
+    cr_assert(pruned > 0 || seeds < 10, "no key was ever folded");
 }
 
 /* --- power ------------------------------------------------------------------------------------ */

@@ -190,7 +190,7 @@ static int repair(world *w, unsigned machine, kv_repair_report *report)
 Test(c4, requested_repair_converges_at_once)
 {
     uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(WORTH, SEEDS);
-    uint64_t mended = 0;
+    uint64_t repaired = 0;
     static world w;
     char why[256];
 
@@ -208,7 +208,7 @@ Test(c4, requested_repair_converges_at_once)
             cr_assert_eq(err, KV_OK, "SEED=%llu: machine %u: %s", (unsigned long long)seed, i,
                          kv_error_detail());
             cr_assert(report.nodes > 0 && report.nodes_compared == report.nodes);
-            mended += report.keys_received + report.keys_sent;
+            repaired += report.keys_received + report.keys_sent;
         }
         print("by repair", seed, &w, before);
         cr_assert_eq(c4_differences(&w.cluster), 0, "SEED=%llu", (unsigned long long)seed);
@@ -219,5 +219,5 @@ Test(c4, requested_repair_converges_at_once)
         cr_assert(report.keys_compared == 0 && report.keys_different == 0);
         c1_cluster_deinit(&w.cluster);
     }
-    cr_assert_gt(mended, 0);
+    cr_assert_gt(repaired, 0);
 }

@@ -171,7 +171,7 @@ static void disturb(world *w)
     }
 }
 
-static void mend(world *w)
+static void end_disturbance(world *w)
 {
     kv_sim_heal(w->sim);
     kv_sim_pause(w->sim, w->one, 0);
@@ -191,7 +191,7 @@ static void play(world *w, enum kind kind)
     put_for(w, BEFORE);
     disturb(w);
     put_for(w, DURING);
-    mend(w);
+    end_disturbance(w);
     cr_assert_eq(w->ended, w->count, "%s: %u puts have not ended", NAMES[kind],
                  w->count - w->ended);
 }

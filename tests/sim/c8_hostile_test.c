@@ -98,7 +98,7 @@ static void lie_and_compare(world *w)
                  (unsigned long long)w->plan.seed);
 }
 
-static void run_seed(uint64_t seed, uint64_t *told)
+static void run_seed(uint64_t seed, uint64_t *sent)
 {
     world *w = calloc(1, sizeof *w);
     uint64_t hints;
@@ -116,7 +116,7 @@ static void run_seed(uint64_t seed, uint64_t *told)
               "SEED=%llu: the members do not take each other for alive", (unsigned long long)seed);
     write_some(w);
     for (unsigned i = 0; i < C8_LIES; i++)
-        told[i] += w->liar.told[i];
+        sent[i] += w->liar.sent[i];
     c1_cluster_deinit(&w->cluster);
     c8_liar_deinit(&w->liar);
     free(w);
@@ -125,12 +125,12 @@ static void run_seed(uint64_t seed, uint64_t *told)
 Test(c8, hostile)
 {
     uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(WORTH, SEEDS);
-    uint64_t told[C8_LIES] = {0};
+    uint64_t sent[C8_LIES] = {0};
 
     for (uint64_t seed = first; seed < first + seeds; seed++)
-        run_seed(seed, told);
+        run_seed(seed, sent);
     fprintf(stderr, "c8: %llu seeds, lies by kind:", (unsigned long long)seeds);
     for (unsigned i = 0; i < C8_LIES; i++)
-        fprintf(stderr, " %llu", (unsigned long long)told[i]);
+        fprintf(stderr, " %llu", (unsigned long long)sent[i]);
     fprintf(stderr, "\n");
 }

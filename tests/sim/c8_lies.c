@@ -171,7 +171,7 @@ void c8_liar_tell(c8_liar *l)
         (void)snprintf(from, sizeof from, "m%u", h->from);
     err = kvi_sim_net_inject(&l->cluster->sim->net, from, to, l->out.data, l->out.len);
     KVI_ASSERT(err == KV_OK);
-    l->told[lie]++;
+    l->sent[lie]++;
 }
 
 void c8_liar_init(c8_liar *l, c1_cluster *c, uint64_t seed)

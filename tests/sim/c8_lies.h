@@ -34,7 +34,7 @@ typedef struct c8_liar {
     c8_heard heard[C8_HEARD_MAX];
     uint64_t count; /* total number of intercepted messages */
     kvi_buf out;
-    uint64_t told[C8_LIES];
+    uint64_t sent[C8_LIES];
 } c8_liar;
 
 void c8_liar_init(c8_liar *l, c1_cluster *c, uint64_t seed);

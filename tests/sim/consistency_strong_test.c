@@ -5,7 +5,7 @@
 
 /* Requires that a write at this place fails, either without an effect or with an unknown
  * outcome. */
-static void put_in_vain(row_world *w, unsigned place)
+static void put_that_fails(row_world *w, unsigned place)
 {
     int err = row_try_put(w, place, &STRONG, "vain");
 
@@ -53,7 +53,7 @@ ROW(deaf_strong, 3, false)
 {
     row_cut(w, OTHERS(LAST), LAST);
     kv_sim_run(w->cluster.sim, KNOWN_NS);
-    put_in_vain(w, 2);
+    put_that_fails(w, 2);
     serve(w, 1, OTHERS(LAST));
     heal(w, "new");
 }
@@ -63,7 +63,7 @@ ROW(mute_strong, 3, false)
 {
     row_cut(w, LAST, OTHERS(LAST));
     kv_sim_run(w->cluster.sim, KNOWN_NS);
-    put_in_vain(w, 2);
+    put_that_fails(w, 2);
     serve(w, 1, OTHERS(LAST));
     heal(w, "new");
 }

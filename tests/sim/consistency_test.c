@@ -143,7 +143,7 @@ ROW(mute_one, 3, false)
     row_heal(w, err ? "a" : "a+b");
 }
 
-static void put_in_vain(row_world *w, const row_setting *s)
+static void put_that_fails(row_world *w, const row_setting *s)
 {
     int err = row_try_put(w, 2, s, "vain");
 
@@ -155,8 +155,8 @@ static void put_in_vain(row_world *w, const row_setting *s)
 ROW(mute_quorum, 3, true)
 {
     mute(w);
-    put_in_vain(w, &QUORUM);
-    put_in_vain(w, &MAJORITY);
+    put_that_fails(w, &QUORUM);
+    put_that_fails(w, &MAJORITY);
     row_put(w, 1, &QUORUM, "new", KV_OK);
     row_get(w, 0, &QUORUM, "new");
     row_get(w, 1, &MAJORITY, "new");
@@ -166,8 +166,8 @@ ROW(mute_quorum, 3, true)
 ROW(mute_all, 3, false)
 {
     mute(w);
-    put_in_vain(w, &ALL);
-    put_in_vain(w, &UNANIMOUS);
+    put_that_fails(w, &ALL);
+    put_that_fails(w, &UNANIMOUS);
     for (unsigned i = 0; i < 2; i++) {
         row_put(w, i, &ALL, "lost", KV_EUNAVAILABLE);
         row_put(w, i, &UNANIMOUS, "lost", KV_EUNAVAILABLE);

@@ -37,7 +37,7 @@ typedef struct cluster {
     unsigned versions, requests, split_lines;
     uint64_t documents, deltas, delta_bytes; /* messages RING and RING_DELTA */
     /* [from][to]: a message about the change of the ring was sent. */
-    bool told[KV_SIM_MACHINES_MAX][KV_SIM_MACHINES_MAX];
+    bool sent[KV_SIM_MACHINES_MAX][KV_SIM_MACHINES_MAX];
 } cluster;
 
 static kvi_node *node_of(const cluster *c, unsigned i)
@@ -63,7 +63,7 @@ static void count_messages(void *user, unsigned from, unsigned to, kvi_slice env
         c->documents += m.kind == KVI_WIRE_RING;
         c->deltas += m.kind == KVI_WIRE_RING_DELTA;
         c->delta_bytes += m.kind == KVI_WIRE_RING_DELTA ? m.u.ring_delta.bytes.len : 0;
-        c->told[from][to] |= m.kind == KVI_WIRE_RING || m.kind == KVI_WIRE_RING_DELTA ||
+        c->sent[from][to] |= m.kind == KVI_WIRE_RING || m.kind == KVI_WIRE_RING_DELTA ||
                              m.kind == KVI_WIRE_PROGRESS_ASK || m.kind == KVI_WIRE_PROGRESS ||
                              m.kind == KVI_WIRE_PROGRESS_VIA || m.kind == KVI_WIRE_ADOPTED ||
                              (m.kind == KVI_WIRE_TREE && m.u.tree.spans.count == 0);
@@ -71,7 +71,7 @@ static void count_messages(void *user, unsigned from, unsigned to, kvi_slice env
 }
 
 /* Returns the most nodes that one node has exchanged such messages with. */
-static unsigned most_told(const cluster *c)
+static unsigned most_sent(const cluster *c)
 {
     unsigned most = 0;
 
@@ -79,7 +79,7 @@ static unsigned most_told(const cluster *c)
         unsigned count = 0;
 
         for (unsigned b = 0; b < c->count; b++)
-            count += c->told[a][b] || c->told[b][a];
+            count += c->sent[a][b] || c->sent[b][a];
         most = count > most ? count : most;
     }
     return most;
@@ -212,7 +212,7 @@ static void grow(cluster *c, unsigned count)
     double start = kvt_seconds();
 
     c->documents = c->deltas = c->delta_bytes = 0;
-    memset(c->told, 0, sizeof c->told);
+    memset(c->sent, 0, sizeof c->sent);
     while (c->count < count)
         open_node(c);
     joined = load_until(c, all_joined, JOIN_NS, "members");
@@ -230,7 +230,7 @@ static void grow(cluster *c, unsigned count)
         count, document_len(c), (double)joined / S, (double)moved / S, (double)cleared / S,
         (unsigned long long)(kvi_ring_epoch(node_of(c, 0)->cluster.ring) - epoch),
         (unsigned long long)c->documents, (unsigned long long)c->deltas,
-        (unsigned long long)c->delta_bytes, most_told(c), c->requests, kvt_seconds() - start);
+        (unsigned long long)c->delta_bytes, most_sent(c), c->requests, kvt_seconds() - start);
 }
 
 static void expect_splits(cluster *c)
@@ -283,7 +283,7 @@ Test(growth, from_one_node_without_a_failed_request)
         grow(c, (unsigned)kvi_min_size(c->count + kvi_max_size(WAVE_MIN, c->count), nodes - 1));
     grow(c, nodes); /* the cost of a single join */
     cr_assert_eq(c->documents, 0, "members have got whole documents");
-    cr_assert_leq(most_told(c), 64 + nodes / 50, "one node has told too many others");
+    cr_assert_leq(most_sent(c), 64 + nodes / 50, "one node has told too many others");
     expect_splits(c);
     end(c);
 }

@@ -143,13 +143,13 @@ static void asked(model *m, message *in)
 }
 
 /* Completes the oldest write. told: then sends its answer. */
-static void written(model *m, voter *v, bool told)
+static void written(model *m, voter *v, bool reported)
 {
     writing w = v->writing[0];
 
     memmove(v->writing, v->writing + 1, --v->lagging * sizeof w);
     DO(kvi_buf_set(&v->disk, w.bytes.data, w.bytes.len));
-    if (told)
+    if (reported)
         send(m, &w.answer, kvi_buf_slice(&w.answer.value));
     kvi_buf_deinit(&w.answer.value);
     kvi_buf_deinit(&w.bytes);

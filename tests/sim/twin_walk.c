@@ -82,7 +82,7 @@ void kvt_twin_walk_close(kvt_twin *m, kvt_walk *w)
 
 /* --- seeking and moving ------------------------------------------------------------------- */
 
-static void stand_before(kvt_walk *w, size_t key)
+static void position_before(kvt_walk *w, size_t key)
 {
     w->where = KVT_BEFORE;
     w->key = kvi_min_size(kvi_max_size(key, w->low), w->high);
@@ -91,7 +91,7 @@ static void stand_before(kvt_walk *w, size_t key)
 
 static bool seek(kvt_twin *m, kvt_walk *w, kvi_slice key)
 {
-    stand_before(w, kvt_history_rank(&m->h, key));
+    position_before(w, kvt_history_rank(&m->h, key));
     return EXPECT(m, KV_OK, kv_iter_seek, w->it, key.data, key.len);
 }
 
@@ -168,7 +168,7 @@ static bool walk_once(kvt_twin *m, kvt_walk *w)
         return true;
     }
     if (dice < 15) {
-        stand_before(w, w->high);
+        position_before(w, w->high);
         return EXPECT(m, KV_OK, kv_iter_seek_last, w->it);
     }
     if (dice < 40)

@@ -87,7 +87,7 @@ static size_t key_of(unsigned client, unsigned key, char out[24])
 }
 
 /* Leaves a put in progress when the client ends. It may be done or not, and is not checked. */
-static void leave_one_under_way(kv *db, unsigned client)
+static void leave_one_in_flight(kv *db, unsigned client)
 {
     kv_request q = KV_REQUEST_INIT;
     char key[24];
@@ -128,7 +128,7 @@ static void live(unsigned client)
         cr_assert_eq(err, KV_OK, "client %u cannot delete: %s", client, kv_error_detail());
         w->there[before][DELETED] = false;
     }
-    leave_one_under_way(w->db[at], client);
+    leave_one_in_flight(w->db[at], client);
     if (kvt_rng_below(&w->rng, 8) == 0)
         cr_assert_eq(kv_close(w->db[at]), KV_OK);
     else

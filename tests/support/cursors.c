@@ -93,7 +93,7 @@ void kvt_model_cursor_init(kvt_model_cursor *mc, const kvt_model *m)
 /* --- comparison with a model -------------------------------------------------------------- */
 
 /* Returns whether c is at entry number at. Past the last entry, it must be invalid. */
-static bool stands_on(const kvi_cursor *c, const kvt_model *m, size_t at)
+static bool is_on_entry(const kvi_cursor *c, const kvt_model *m, size_t at)
 {
     if (at >= m->count)
         return !c->valid;
@@ -105,7 +105,7 @@ static const char *check_walks(kvi_cursor *c, const kvt_model *m)
     if (c->ops->first(c) != KV_OK)
         return "first failed";
     for (size_t i = 0; i <= m->count; i++) {
-        if (!stands_on(c, m, i))
+        if (!is_on_entry(c, m, i))
             return "upwards, it stands elsewhere";
         if (c->valid && c->ops->next(c) != KV_OK)
             return "next failed";
@@ -113,7 +113,7 @@ static const char *check_walks(kvi_cursor *c, const kvt_model *m)
     if (c->ops->last(c) != KV_OK)
         return "last failed";
     for (size_t i = m->count; i-- > 0;) {
-        if (!stands_on(c, m, i))
+        if (!is_on_entry(c, m, i))
             return "downwards, it stands elsewhere";
         if (c->ops->prev(c) != KV_OK)
             return "prev failed";
@@ -191,7 +191,7 @@ const char *kvt_cursor_check(kvi_cursor *c, const kvt_model *m, kvt_rng *rng, si
     for (size_t i = 0; !wrong && i < moves; i++) {
         if (random_move(c, m, rng, &at) != KV_OK)
             return "a random move failed";
-        if (!stands_on(c, m, at))
+        if (!is_on_entry(c, m, at))
             return "after a random move it stands elsewhere";
     }
     return wrong;

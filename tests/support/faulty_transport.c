@@ -260,8 +260,8 @@ static int deliver_now(kvt_faulty_end *e, kvt_faulty_end *to, const kv_slice *pa
     return err;
 }
 
-static int wait_for_room(kvt_faulty_end *e, const char *address, const kv_slice *parts,
-                         size_t count)
+static int wait_for_space(kvt_faulty_end *e, const char *address, const kv_slice *parts,
+                          size_t count)
 {
     int err;
 
@@ -345,7 +345,7 @@ static int faulty_send(void *self, const char *address, const kv_slice *parts, s
     if (has(e, KVT_BLOCKS_WHEN_FULL) && err == KV_EBUSY)
         nap(150);
     if (has(e, KVT_WAITS_FOR_RECEIVER) && err == KV_EBUSY)
-        return wait_for_room(e, address, parts, count);
+        return wait_for_space(e, address, parts, count);
     return err;
 }
 

@@ -335,7 +335,7 @@ Test(api_explain, node_that_was_not_admitted_reports_that)
 #define LIMIT_S 30
 
 /* Returns the number of replicas that have answered. */
-static unsigned told(void)
+static unsigned reported(void)
 {
     unsigned n = 0;
 
@@ -352,7 +352,7 @@ static void explain_whole(kv *db)
     for (;;) {
         OK(explain(db, "key"));
         cr_assert_eq(count, NODES);
-        if (told() == NODES)
+        if (reported() == NODES)
             return;
         cr_assert_lt(time(NULL), limit, "it never hears of the others");
         sched_yield();

@@ -79,9 +79,9 @@ static inline int get(const char *key)
 }
 
 /** Saves the context of the last get, for a put that concurrent writes will precede. */
-static inline kv_slice keep_context(uint8_t *out, size_t room)
+static inline kv_slice keep_context(uint8_t *out, size_t capacity)
 {
-    cr_assert_leq(r.context.len, room);
+    cr_assert_leq(r.context.len, capacity);
     memcpy(out, r.context.data, r.context.len);
     return kvi_slice_of(out, r.context.len);
 }

@@ -229,7 +229,7 @@ CLUSTER_TEST(a_client_takes_requests_and_keeps_nothing)
     OK(kv_close(machines[3]));
     OK(kv_sim_wipe(sim, 3));
     open_machine_as(3, KV_CLIENT);
-    for (unsigned opening = 0; opening < 2; opening++) { /* it stays a client after a restart */
+    for (unsigned session = 0; session < 2; session++) { /* it stays a client after a restart */
         kv_sim_run(sim, 5 * SECOND);
         cr_assert_eq(stage(0), KV_RING_SETTLED);
         look(machines[3]);

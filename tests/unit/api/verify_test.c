@@ -67,7 +67,7 @@ Test(api_verify, a_report_replaces_the_one_before, .init = begin, .fini = end)
 /* --- damage ------------------------------------------------------------------------------- */
 
 static char table[64];
-static unsigned told;
+static unsigned reported;
 static kvt_logline line;
 
 static void find_table(void *user, const char *name)
@@ -83,7 +83,7 @@ static void on_log(void *user, int level, const char *message)
 {
     (void)user;
     if (level == KV_LOG_ERROR && kvt_logline_parse(message, &line))
-        told++;
+        reported++;
 }
 
 Test(api_verify, damage_is_reported, .init = begin, .fini = end)
@@ -97,12 +97,12 @@ Test(api_verify, damage_is_reported, .init = begin, .fini = end)
     fill(t.db, 3000);
     OK(kv_flush(t.db));
     table[0] = '\0';
-    told = 0;
+    reported = 0;
     OK(kvi_sim_fs_each_file(t.env.fs, "store", find_table, NULL));
     OK(kvi_sim_fs_patch(t.env.fs, "store", table, 100, junk, sizeof junk));
     FAILS(kv_verify(t.db, &r), KV_ECORRUPT, table);
     cr_assert(r.problems == 1 && r.damaged_tables == 1 && r.tables > 0);
-    cr_assert_eq(told, 1);
+    cr_assert_eq(reported, 1);
     cr_assert_str_eq(line.event, "table-damaged");
     cr_assert_str_eq(kvt_logline_value(&line, "file"), table);
     cr_assert_not_null(strstr(kvt_logline_value(&line, "error"), "checksum"));

@@ -302,12 +302,12 @@ Test(membership_session, a_client_follows_its_cluster_to_another_uuid)
         rename_cluster(c, i);
         nodes_open(c, i);
     }
-    for (unsigned opening = 0; opening < 2; opening++) {
+    for (unsigned session = 0; session < 2; session++) {
         OK(nodes_open_as(c, 3, 0));
-        nodes_run(c, opening == 0 ? 6000 : 1000);
+        nodes_run(c, session == 0 ? 6000 : 1000);
         cr_assert(shares_cluster(c, 3, 0), "the client stays with a cluster that is gone");
         cr_assert(c->m[3].node->cluster.outside);
-        nodes_ask(c, 3, &a, opening == 0 ? "one" : "two", NULL);
+        nodes_ask(c, 3, &a, session == 0 ? "one" : "two", NULL);
         nodes_run(c, 2500);
         cr_assert(a.ended == 1 && a.ask.err == KV_OK, "%s", a.ask.detail);
         nodes_close(c, 3);

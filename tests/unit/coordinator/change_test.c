@@ -259,7 +259,7 @@ Test(coordinator_change, no_hints_are_kept_for_a_lost_member)
 
 /* The coordinator offers the write to witnesses, and is no longer a primary when the first one
  * answers. */
-Test(coordinator_change, a_former_primary_does_not_count_where_only_primaries_may)
+Test(coordinator_change, former_primary_does_not_count_with_primaries_only)
 {
     unsigned nodes[16], former;
     char key[16];

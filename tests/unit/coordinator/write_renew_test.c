@@ -9,7 +9,7 @@
 /* nodes[3] is the fallback replica for all primaries of a batch, and reaches no other node that
  * could be. When a generation begins, one key of the batch has been delivered to its primaries and
  * dropped here. The other key stays because of an earlier hint. */
-static void half_gone_home(kvt_cluster *cl, unsigned *nodes, cl_request *q, kvi_buf *ops)
+static void half_delivered(kvt_cluster *cl, unsigned *nodes, cl_request *q, kvi_buf *ops)
 {
     unsigned self;
 
@@ -51,7 +51,7 @@ Test(coordinator_renew, partly_renewed_write_does_not_count_as_complete)
     cl_request q;
 
     kvi_buf_init(&ops, &cl->mem);
-    half_gone_home(cl, nodes, &q, &ops);
+    half_delivered(cl, nodes, &q, &ops);
     cl->cut[nodes[3]][nodes[4]] = cl->cut[nodes[3]][nodes[5]] = false;
     while (q.dones == 0)
         cr_assert(kvt_cluster_step(cl));
@@ -70,7 +70,7 @@ Test(coordinator_renew, partly_renewed_write_is_stored_under_no_other_key)
     cl_request q;
 
     kvi_buf_init(&ops, &cl->mem);
-    half_gone_home(cl, nodes, &q, &ops);
+    half_delivered(cl, nodes, &q, &ops);
     while (q.dones == 0)
         cr_assert(kvt_cluster_step(cl));
     kvt_cluster_run_ns(cl, 10 * KVI_SECOND_NS);

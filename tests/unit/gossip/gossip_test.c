@@ -171,7 +171,7 @@ Test(gossip, a_remembered_session_is_answered_at_its_own_address)
     recorder_deinit(&r);
 }
 
-static void tell_opening(recorder *r, uint64_t session_id, uint32_t incarnation)
+static void announce_session(recorder *r, uint64_t session_id, uint32_t incarnation)
 {
     kvi_gossip_record other = record(1, incarnation, KVI_GOSSIP_ALIVE);
 
@@ -185,14 +185,14 @@ Test(gossip, of_two_directories_with_one_identity_the_later_stops)
     recorder r;
 
     recorder_init(&r);
-    tell_opening(&r, 7, 4);
+    announce_session(&r, 7, 4);
     cr_assert(r.claimed == 0 && r.persist == 0, "an opening before this one");
-    tell_opening(&r, 7, 5);
+    announce_session(&r, 7, 5);
     cr_assert(r.claimed == 7 && r.stop && r.persist == 0, "it was there first, and is not refuted");
-    tell_opening(&r, 77, 5);
+    announce_session(&r, 77, 5);
     cr_assert(r.claimed == 77 && !r.stop && r.persist == 6);
     kvi_gossip_persisted(r.g, 6);
-    tell_opening(&r, 78, 9);
+    announce_session(&r, 78, 9);
     cr_assert(r.claimed == 78 && !r.stop && r.persist == 10, "a copy that was opened often");
     recorder_deinit(&r);
 }
@@ -430,7 +430,7 @@ Test(gossip, greets_all_members_after_its_start)
  * a failure to deliver does not count against the real node 2. */
 Test(gossip, older_session_is_answered_at_its_address)
 {
-    kvi_gossip_record newer = record(2, 9, KVI_GOSSIP_ALIVE), told;
+    kvi_gossip_record newer = record(2, 9, KVI_GOSSIP_ALIVE), announced;
     const uint8_t *at;
     recorder r;
 
@@ -445,8 +445,8 @@ Test(gossip, older_session_is_answered_at_its_address)
     cr_assert_str_eq(r.sent[0].address, "there");
     cr_assert_gt(r.sent[0].m.record_count, 0);
     at = r.sent[0].m.records;
-    kvi_gossip_next_record(&r.sent[0].m, &at, &told);
-    cr_assert(told.node == 2 && told.session_id == 77, "… what is known of its node");
+    kvi_gossip_next_record(&r.sent[0].m, &at, &announced);
+    cr_assert(announced.node == 2 && announced.session_id == 77, "… what is known of its node");
     cr_assert_str_eq(kvi_gossip_address(r.g, 2), "far");
     kvi_gossip_ping_address(r.g, r.now, "there", &r.port);
     cr_assert(r.sent[1].node == 0 && r.sent[1].m.kind == KVI_GOSSIP_PING);

@@ -136,7 +136,7 @@ Test(gossip_neighbours, a_suspicion_is_passed_on_at_once_but_not_without_limit)
     net *n = settled();
 
     for (unsigned i = 0; i <= KVI_GOSSIP_PERIOD_PUSHES; i++) {
-        unsigned told = 0;
+        unsigned announced = 0;
 
         hear(n, DISTANT + i, KVI_GOSSIP_SUSPECT);
         kvi_gossip_tick(n->r.g, n->r.now, &n->r.port);
@@ -147,11 +147,11 @@ Test(gossip_neighbours, a_suspicion_is_passed_on_at_once_but_not_without_limit)
 
             for (uint32_t left = m->record_count; left > 0; left--) {
                 kvi_gossip_next_record(m, &at, &r);
-                told += r.node == DISTANT + i && r.state == KVI_GOSSIP_SUSPECT;
+                announced += r.node == DISTANT + i && r.state == KVI_GOSSIP_SUSPECT;
             }
         }
-        cr_assert_eq(told, i < KVI_GOSSIP_PERIOD_PUSHES ? KVI_GOSSIP_RELAYS : 0,
-                     "the suspicion was passed on %u times", told);
+        cr_assert_eq(announced, i < KVI_GOSSIP_PERIOD_PUSHES ? KVI_GOSSIP_RELAYS : 0,
+                     "the suspicion was passed on %u times", announced);
         answer(n);
     }
     end(n);

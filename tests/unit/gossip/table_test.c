@@ -96,13 +96,13 @@ Test(gossip_table, newest_and_least_sent_record_comes_first)
         kvi_gossip_table_queue(&t, kvi_gossip_table_find(&t, i), 0);
     s = kvi_gossip_table_unqueue(&t);
     cr_assert_eq(s->node, 3);
-    s->tells++;
+    s->sends++;
     kvi_gossip_table_requeue(&t, s, 2);
     cr_assert_eq(kvi_gossip_table_unqueue(&t)->node, 2);
     cr_assert_eq(kvi_gossip_table_unqueue(&t)->node, 1);
     s = kvi_gossip_table_unqueue(&t);
     cr_assert_eq(s->node, 3);
-    s->tells++;
+    s->sends++;
     kvi_gossip_table_requeue(&t, s, 2);
     cr_assert_null(kvi_gossip_table_unqueue(&t), "told often enough");
     kvi_gossip_table_deinit(&t);

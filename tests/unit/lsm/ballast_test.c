@@ -72,7 +72,7 @@ Test(lsm_ballast, ballast_is_released_for_a_flush_or_if_unneeded)
     engine_idle(&t);
     engine_check_none(&t, 0, n);
     engine_check(&t, n, n + 1, 0);
-    engine_mend(&t);
+    engine_repair(&t);
     kvi_lsm_disk_space_measure(t.l);
     cr_assert_eq(held(), 0);
     cr_assert_eq(engine_count(&t, KVI_FILE_NAME_IS_TMP), 0);

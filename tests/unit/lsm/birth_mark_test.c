@@ -81,7 +81,7 @@ PLACE_TEST(outlives_power_whatever_call_has_failed_before)
         (void)e.l->dir->ops->unlink(e.l->dir, KVI_FILE_NAME_BIRTH_MARK);
         engine_fail(&e, KVI_SIM_CALL_ANY, n % 5, KV_EIO);
         (void)!kvi_lsm_birth_mark(e.l, 0, &(uint64_t){0});
-        engine_mend(&e);
+        engine_repair(&e);
         expect_durable(mark_of(0));
     }
 }

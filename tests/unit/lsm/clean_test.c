@@ -208,7 +208,7 @@ static void run_at_once(kvi_os_executor *unused, kvi_os_job *job)
     job->fn(job->user);
 }
 
-static bool help_nobody(kvi_os_executor *unused)
+static bool help_nothing(kvi_os_executor *unused)
 {
     (void)unused;
     return false;
@@ -217,7 +217,7 @@ static bool help_nobody(kvi_os_executor *unused)
 /* The failed open releases tables that it had read from the manifest, before there was a view. */
 Test(lsm_clean, runs_while_an_open_fails, .init = setup, .fini = teardown)
 {
-    static const struct kvi_os_executor_ops ops = {.submit = run_at_once, .help = help_nobody};
+    static const struct kvi_os_executor_ops ops = {.submit = run_at_once, .help = help_nothing};
     kvi_os_executor eager = {.ops = &ops};
     kvi_os_env env = e.env.os;
     const kvi_lsm_options o = {.env = &env,

@@ -172,7 +172,7 @@ static void crash(kvt_rng *rng)
 /* --- repair by the owner ------------------------------------------------------------------ */
 
 /* Does for one damaged table what a node with replicas does. The model plays the replicas. */
-static bool mend_next(void)
+static bool repair_next(void)
 {
     kvi_buf from, to;
     uint64_t table;
@@ -197,11 +197,11 @@ static bool mend_next(void)
     return r == KV_OK;
 }
 
-static void mend_all(void)
+static void repair_all(void)
 {
     for (unsigned tries = 0; kvi_lsm_lost_count(e.l) > 0; tries++) {
         cr_assert_lt(tries, 100, "damage is never mended");
-        while (mend_next())
+        while (repair_next())
             ;
         engine_idle(&e);
     }
@@ -244,7 +244,7 @@ DAMAGE_TEST(a_block_is_lost_and_nothing_else)
     cr_assert_eq(lost_keys(), lost, "it outlives an opening");
     engine_idle(&e);
     cr_assert_eq(kvi_lsm_lost_count(e.l), 1);
-    mend_all();
+    repair_all();
     expect_whole();
 }
 
@@ -426,7 +426,7 @@ DAMAGE_TEST(a_table_may_be_lost_as_a_whole)
         reopen();
         cr_assert_eq(lost_keys(), lost);
         engine_idle(&e);
-        mend_all();
+        repair_all();
         expect_whole();
     }
 }
@@ -448,7 +448,7 @@ DAMAGE_TEST(truncated_table_has_lost_its_end)
         cr_assert_lt(lost, before);
         engine_idle(&e);
         cr_assert_eq(lost_keys(), lost);
-        mend_all();
+        repair_all();
         expect_whole();
         before = lost;
         teardown();
@@ -527,7 +527,7 @@ DAMAGE_TEST(older_values_under_a_missing_range_do_not_return)
         damage(0, 0, at);
     reopen();
     cr_assert_gt(lost_keys(), 100);
-    mend_all();
+    repair_all();
     expect_whole();
     settle();
     reopen();
@@ -563,7 +563,7 @@ static void live(uint64_t seed)
             crash(&rng);
         (void)lost_keys();
         if (kvt_rng_below(&rng, 3) == 0)
-            mend_all();
+            repair_all();
         (void)lost_keys();
     }
     reopen();
@@ -574,7 +574,7 @@ static void live(uint64_t seed)
 
         (void)verify(&r);
         engine_idle(&e);
-        mend_all();
+        repair_all();
     }
     expect_whole();
 }

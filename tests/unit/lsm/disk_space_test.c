@@ -63,7 +63,7 @@ Test(lsm_disk_space, a_store_opens_on_a_full_disk_and_deletes_go_on)
         engine_check_none(&t, 0, i + 1);
         FAILS(engine_try_put(&t, 1000, 0), KV_ENOSPC, "");
     }
-    engine_mend(&t);
+    engine_repair(&t);
     engine_put(&t, 1000, 0);
     engine_end(&t);
 }
@@ -83,7 +83,7 @@ Test(lsm_disk_space, a_store_without_a_log_opens_on_a_full_disk_and_is_read)
     engine_open(&t);
     engine_check(&t, 0, 60, 0);
     FAILS(engine_try_put(&t, 60, 0), KV_ENOSPC, "");
-    engine_mend(&t);
+    engine_repair(&t);
     engine_put(&t, 60, 0);
     OK(engine_sync(&t));
     engine_crash(&t, KVI_SIM_DROP, 1);
@@ -106,7 +106,7 @@ Test(lsm_disk_space, a_log_that_could_not_be_made_at_once_is_read_again)
     t.options.log = true;
     fill_disk();
     engine_open(&t);
-    engine_mend(&t);
+    engine_repair(&t);
     kvi_lsm_segment_run(t.l);
     cr_assert(t.l->ready);
     kvi_version_edit_init(&e, t.l->mem);
@@ -260,7 +260,7 @@ Test(lsm_disk_space, a_compaction_that_fails_is_not_tried_for_ever)
     engine_request_compaction(&t);
     fail_to_compact();
     engine_version(&t)->level[0].files[3]->entries--;
-    engine_mend(&t);
+    engine_repair(&t);
     engine_put_all(&t, 0, 2000, 4);
     engine_check(&t, 0, 2000, 4);
     engine_end(&t);

@@ -303,7 +303,7 @@ static inline void engine_fail(engine *e, enum kvi_sim_fs_call call, uint64_t n,
 
 /** Ends all disk errors, and lets a second pass: then the engine retries work that failed for lack
  *  of disk space. */
-static inline void engine_mend(engine *e)
+static inline void engine_repair(engine *e)
 {
     kvi_sim_fs_set_faults(e->env.fs, NULL);
     kvi_sim_clock_advance(&e->env.clock, KVI_SECOND_NS);
@@ -314,7 +314,7 @@ static inline bool engine_failed(engine *e)
 {
     bool failed = kvi_sim_fs_get_counts(e->env.fs)->failed > 0;
 
-    engine_mend(e);
+    engine_repair(e);
     return failed;
 }
 

@@ -275,7 +275,7 @@ Test(lsm_flush, a_full_disk_stops_writers_for_as_long_as_it_is_full)
     cr_assert_eq(engine_full_memtables(&t), KVI_LSM_IMM_MAX);
     cr_assert_eq(engine_try_put(&t, i, 0), KV_ENOSPC);
     engine_check(&t, 0, i - 1, 0);
-    engine_mend(&t);
+    engine_repair(&t);
     engine_put_all(&t, i - 1, i + 1000, 0);
     engine_check(&t, 0, i + 1000, 0);
     engine_end(&t);

@@ -52,7 +52,7 @@ Test(lsm_group_commit, a_write_without_disk_space_is_refused_and_the_store_goes_
         cr_assert_eq(put_zeros(100), KV_ENOSPC);
         cr_assert_eq(kvi_lsm_last_seq(t.l), 10 + seed);
         cr_assert_eq(t.l->next_seq, 11 + seed);
-        engine_mend(&t);
+        engine_repair(&t);
         engine_check_none(&t, 100, 101);
         if (seed % 3 > 0) /* some later writes, or none */
             engine_put_all(&t, 200, 201 + seed % 3, 1);
@@ -76,7 +76,7 @@ Test(lsm_group_commit, a_delete_without_disk_space_goes_to_the_next_segment, .in
     engine_fail(&t, KVI_SIM_CALL_WRITE, 0, KV_ENOSPC);
     engine_delete(&t, 5);
     cr_assert_eq(engine_segments(&t), 2);
-    engine_mend(&t);
+    engine_repair(&t);
     engine_put(&t, 6, 1);
     OK(engine_sync(&t));
     engine_crash(&t, KVI_SIM_DROP, 1);
@@ -101,7 +101,7 @@ Test(lsm_group_commit, a_deleted_range_without_disk_space_deletes_nothing, .init
     engine_fail(&t, KVI_SIM_CALL_WRITE, 0, KV_ENOSPC);
     write.waiter = &w.waiter;
     cr_assert_eq(kvi_lsm_write_ops(t.l, &write), KV_ENOSPC);
-    engine_mend(&t);
+    engine_repair(&t);
     engine_put(&t, 10, 0); /* gets the sequence number that the refused range delete had */
     engine_check(&t, 0, 11, 0);
 }
@@ -130,7 +130,7 @@ Test(lsm_group_commit, a_write_whose_sync_fails_is_never_readable, .init = setup
     engine_put_all(&t, 0, 10, 0); /* without a sync */
     engine_fail(&t, KVI_SIM_CALL_SYNC, 0, KV_EIO);
     cr_assert_eq(put_synced(10), KV_EIO);
-    engine_mend(&t);
+    engine_repair(&t);
     engine_check_none(&t, 10, 11);
     engine_check(&t, 0, 10, 0);
     cr_assert_eq(engine_try_put(&t, 11, 0), KV_EIO);

@@ -126,7 +126,7 @@ static void take_in_between(void)
 }
 
 /* first: the guards are created while a write is in progress. */
-static void check_under_way(bool first)
+static void check_in_flight(bool first)
 {
     char other[16];
 
@@ -143,8 +143,8 @@ static void check_under_way(bool first)
 
 Test(lsm_guard, unavailable_while_a_write_is_in_flight, .init = setup, .fini = teardown)
 {
-    check_under_way(true);
-    check_under_way(false);
+    check_in_flight(true);
+    check_in_flight(false);
 }
 
 static kvi_lsm_guard guard_in_between;

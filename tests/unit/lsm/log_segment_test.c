@@ -219,7 +219,7 @@ Test(lsm_log_segment, a_full_disk_fails_the_write_and_no_more, .init = setup, .f
         engine_idle(&t);
         engine_check_tidy(&t); /* no files of failed segments */
 
-        engine_mend(&t);
+        engine_repair(&t);
         engine_put_all(&t, full, full + 100, 0);
         engine_check(&t, (unsigned)times * 1000, full + 100, 0);
     }

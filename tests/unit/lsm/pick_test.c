@@ -443,16 +443,16 @@ static void lose(uint64_t number)
 /* The oldest overlapping table of level 0 must leave the level before the others can move down. */
 Test(lsm_pick, incomplete_table_of_level_0_sinks, .init = setup, .fini = teardown)
 {
-    uint64_t under, oldest, lossy;
+    uint64_t under, oldest, incomplete;
     kvi_lsm_pick p;
 
     (void)add(2, 0, 100, 10);
     under = add(1, 30, 60, 10);
     oldest = add(0, 0, 100, 10);
-    lossy = add(0, 50, 51, 10);
+    incomplete = add(0, 50, 51, 10);
     for (unsigned i = 0; i < 3; i++)
         (void)add(0, 0, 100, 10);
-    lose(lossy);
+    lose(incomplete);
     p = pick();
     cr_assert(p.level == 0 && p.to == 1 && p.run[0].count == 1 && p.run[1].count == 1);
     cr_assert_eq(p.run[0].files[0]->number, oldest, "what is older goes first");
@@ -463,16 +463,16 @@ Test(lsm_pick, incomplete_table_of_level_0_sinks, .init = setup, .fini = teardow
     w.edit.adds[1].level = 3; /* that one has moved too */
     p = pick();
     cr_assert(p.level == 0 && p.to == 1 && p.trivial && p.run[0].count == 1);
-    cr_assert_eq(p.run[0].files[0]->number, lossy);
+    cr_assert_eq(p.run[0].files[0]->number, incomplete);
 }
 
 /* From level 2 on a table with missing ranges blocks few others. */
 Test(lsm_pick, incomplete_tables_block_the_tables_above, .init = setup, .fini = teardown)
 {
-    uint64_t lossy = add(2, 50, 51, 10), free;
+    uint64_t incomplete = add(2, 50, 51, 10), free;
     kvi_lsm_pick p;
 
-    lose(lossy);
+    lose(incomplete);
     (void)add(1, 40, 60, 100000);
     free = add(1, 70, 80, 100000);
     (void)add(2, 70, 90, 90000);
@@ -489,10 +489,10 @@ Test(lsm_pick, incomplete_tables_block_the_tables_above, .init = setup, .fini = 
 
 Test(lsm_pick, incomplete_table_sinks_from_under_level_0, .init = setup, .fini = teardown)
 {
-    uint64_t lossy = add(1, 50, 51, 10), under = add(2, 0, 100, 10);
+    uint64_t incomplete = add(1, 50, 51, 10), under = add(2, 0, 100, 10);
     kvi_lsm_pick p;
 
-    lose(lossy);
+    lose(incomplete);
     for (unsigned i = 0; i < 4; i++)
         (void)add(0, 0, 100, 10);
     cr_assert_eq(pick_one(), under);

@@ -217,7 +217,7 @@ static bool open_after_a_death(kvi_sim_fs *disk, enum kvi_sim_fs_call call, uint
     if (engine_try_open(&s) == KV_OK)
         (void)engine_close(&s);
     died = engine_failed(&s);
-    engine_mend(&s);
+    engine_repair(&s);
     kvi_sim_env_restart(&s.env);
     engine_open(&s);
     check_disk(&s);

@@ -197,7 +197,7 @@ Test(lsm_replay, refuses_a_bad_byte_in_synced_records, .init = setup, .fini = te
  * segments no longer belong to the log. Makes the deletion of segment number n fail. The open must
  * fail then, because it would otherwise reuse sequence numbers of records that still exist. Returns
  * whether there was such a deletion. */
-static bool drop_behind_torn_tail(uint64_t n)
+static bool drop_after_torn_tail(uint64_t n)
 {
     unsigned first = 0, all;
     uint64_t end;
@@ -241,7 +241,7 @@ Test(lsm_replay, drops_the_segments_after_a_torn_tail)
 
     for (uint64_t n = 0; failed; n++) {
         engine_begin(&t);
-        failed = drop_behind_torn_tail(n);
+        failed = drop_after_torn_tail(n);
         engine_end(&t);
         cr_assert(failed || n > 2);
     }
@@ -298,7 +298,7 @@ static uint64_t calls(enum kvi_sim_fs_call call)
     return kvi_sim_fs_get_counts(t.env.fs)->calls[call];
 }
 
-Test(lsm_replay, after_a_close_opening_changes_nothing, .init = setup, .fini = teardown)
+Test(lsm_replay, open_after_a_close_changes_nothing, .init = setup, .fini = teardown)
 {
     unsigned log_files;
 
@@ -338,7 +338,7 @@ Test(lsm_replay, after_a_close_opening_changes_nothing, .init = setup, .fini = t
 }
 
 /* One sync of the log, one of the manifest, and one of the directory. */
-Test(lsm_replay, after_a_crash_opening_syncs_three_times, .init = setup, .fini = teardown)
+Test(lsm_replay, open_after_a_crash_syncs_three_times, .init = setup, .fini = teardown)
 {
     t.options.shape.segment_bytes = 64 << 10;
     engine_open(&t);

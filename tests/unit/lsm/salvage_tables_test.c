@@ -55,15 +55,15 @@ static void check_older(void)
 }
 
 /* Deletes the newer table. Without KV_SALVAGE, all keys that it may have had return KV_ECORRUPT.
- * set_apart: an open has already replaced it by a table with missing ranges. */
-static void lose_newer_table(bool set_apart)
+ * quarantined: an open has already replaced it by a table with missing ranges. */
+static void lose_newer_table(bool quarantined)
 {
     kvi_file_name name;
     unsigned edition;
 
     make_two_tables(name);
     OK(kvi_sim_fs_remove_file(t.env.fs, ENGINE_PATH, name));
-    if (!set_apart)
+    if (!quarantined)
         return;
     engine_open(&t);
     FAILS(engine_get(&t, 60, KVI_LSM_SEQ_LATEST, &edition), KV_ECORRUPT, "missing");
@@ -75,10 +75,10 @@ static void lose_newer_table(bool set_apart)
 Test(lsm_salvage_tables, older_values_replace_those_of_a_lost_table, .init = setup,
      .fini = teardown)
 {
-    for (unsigned set_apart = 0; set_apart < 2; set_apart++) {
+    for (unsigned quarantined = 0; quarantined < 2; quarantined++) {
         uint64_t before;
 
-        lose_newer_table(set_apart);
+        lose_newer_table(quarantined);
         before = engine_hash(&t);
         t.options.salvage = t.options.read_only = true;
         t.options.may_create = t.options.log = false;

@@ -21,7 +21,7 @@ typedef struct crowd {
     unsigned again; /* runs that request another run */
     _Atomic unsigned inside, runs, afters, asked, seen;
     unsigned all;      /* expected number of requests; 0: the event is never set */
-    bool told;         /* written only by the runs, which never overlap */
+    bool reported;     /* written only by the runs, which never overlap */
     kvi_os_event done; /* set after a run has seen all requests */
     kvi_os_event begun, gate;
     _Atomic bool ended, stopped;
@@ -51,9 +51,9 @@ static void run(void *user)
             kvi_lsm_task_request(&c->task);
     }
     atomic_fetch_sub(&c->inside, 1);
-    if (c->all == 0 || c->told || atomic_load(&c->seen) < c->all)
+    if (c->all == 0 || c->reported || atomic_load(&c->seen) < c->all)
         return;
-    c->told = true;
+    c->reported = true;
     kvi_os_event_set(&c->done, KV_OK);
 }
 

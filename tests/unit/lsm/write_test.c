@@ -126,19 +126,19 @@ Test(lsm_write, the_largest_value_goes_into_the_smallest_budget)
 
 static kvi_lsm_op late_op;
 static kvi_lsm_write late;
-static engine_waiter late_told;
+static engine_waiter late_waiter;
 static int late_result;
 
 /* Starts the later write while the earlier one is in progress. */
 static void write_late(void)
 {
     late_op = put_of(text("late"), text("2"));
-    late = (kvi_lsm_write){.ops = &late_op, .count = 1, .waiter = &late_told.waiter};
-    late_told = engine_waiter_new();
+    late = (kvi_lsm_write){.ops = &late_op, .count = 1, .waiter = &late_waiter.waiter};
+    late_waiter = engine_waiter_new();
     late_result = kvi_lsm_write_ops(e.l, &late);
     if (late_result != KVI_PENDING)
         return;
-    cr_assert_eq(late_told.woken, 0);
+    cr_assert_eq(late_waiter.woken, 0);
     cr_assert_eq(late.last_seq, kvi_lsm_last_seq(e.l) + 2);
     cr_assert(engine_has(&e, text("late"), LATEST, NULL), "not before the earlier one");
     cr_assert(engine_has(&e, text("early"), LATEST, NULL));
@@ -149,8 +149,8 @@ Test(lsm_write, no_write_is_readable_before_earlier_ones, .init = setup, .fini =
     e.while_writing = write_late;
     OK(engine_put_pair(&e, text("early"), text("1")));
     cr_assert_eq(late_result, KVI_PENDING);
-    cr_assert_eq(late_told.woken, 1);
-    cr_assert_eq(late_told.result, KV_OK);
+    cr_assert_eq(late_waiter.woken, 1);
+    cr_assert_eq(late_waiter.result, KV_OK);
     cr_assert_eq(kvi_lsm_last_seq(e.l), 2);
     cr_assert(engine_has(&e, text("early"), 1, "1") && engine_has(&e, text("late"), 1, NULL));
     cr_assert(engine_has(&e, text("late"), 2, "2"));
@@ -204,8 +204,8 @@ Test(lsm_write, writes_queued_after_a_failure_fail, .init = setup, .fini = teard
     e.while_writing = write_late;
     cr_assert_eq(engine_put_pair(&e, text("early"), text("1")), KV_EIO);
     cr_assert_eq(late_result, KVI_PENDING);
-    cr_assert_eq(late_told.woken, 1);
-    cr_assert_eq(late_told.result, KV_EIO);
+    cr_assert_eq(late_waiter.woken, 1);
+    cr_assert_eq(late_waiter.result, KV_EIO);
     check_broken();
 }
 

@@ -214,7 +214,7 @@ static bool random_edit(world *w, kvi_version_edit *e, model *after)
 }
 
 /* Builds a new version from the current version and this edit, with a version builder. */
-static int build_anew(world *w, const kvi_version_edit *e, kvi_version **out)
+static int rebuild(world *w, const kvi_version_edit *e, kvi_version **out)
 {
     kvi_version_builder b;
     kvi_version_edit all;
@@ -260,7 +260,7 @@ static void step(world *w, size_t *good, size_t *bad)
     fits = random_edit(w, &e, &after) && model_disjoint(&after);
     err = kvi_version_apply(w->version, &e, &next);
     cr_assert_eq(err, fits ? KV_OK : KV_ECORRUPT, "%s", kvi_error_detail());
-    cr_assert_eq(build_anew(w, &e, &other), err);
+    cr_assert_eq(rebuild(w, &e, &other), err);
     check_version(w->version, &w->model); /* unchanged */
     if (err == KV_OK) {
         cr_assert(version_same(next, other));

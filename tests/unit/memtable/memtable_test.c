@@ -47,7 +47,7 @@ static bool get(kvi_slice key, uint64_t max_tag, uint64_t *tag, kvi_slice *value
     return kvi_memtable_get(table, key, kvi_memtable_hash(key), max_tag, tag, value);
 }
 
-static size_t room_for(const kvt_model *m)
+static size_t space_for(const kvt_model *m)
 {
     size_t bytes = 8;
 
@@ -112,7 +112,7 @@ static void check_shape(uint64_t seed, const kvt_shape *shape)
     kvt_rng_init(&rng, seed);
     kvt_model_random(&m, &rng, shape);
     kvt_lsm_fit(&m);
-    start(room_for(&m));
+    start(space_for(&m));
     add_shuffled(&m, &rng);
     cr_assert_eq(kvi_memtable_count(table), m.count);
     check_gets(&m, &rng);

@@ -5,13 +5,13 @@
 
 #include "support/check.h"
 
-static char told[32];
+static char reported[32];
 
 /* Notes the advertised address, and refuses to start. */
 static int start(void *self, kv_inbox *inbox, const kv_host *host, const char *listen)
 {
     (void)self, (void)inbox, (void)listen;
-    (void)snprintf(told, sizeof told, "%s", host->advertise);
+    (void)snprintf(reported, sizeof reported, "%s", host->advertise);
     return KV_EIO;
 }
 
@@ -41,8 +41,8 @@ Test(node_open, a_transport_learns_the_address_that_its_node_advertises)
     o.start = KV_CREATE;
     o.listen = "inside:1";
     cr_assert_eq(kv_open(NULL, &o, &db), KV_EIO);
-    cr_assert_str_eq(told, "inside:1");
+    cr_assert_str_eq(reported, "inside:1");
     o.advertise = "outside:1";
     cr_assert_eq(kv_open(NULL, &o, &db), KV_EIO);
-    cr_assert_str_eq(told, "outside:1");
+    cr_assert_str_eq(reported, "outside:1");
 }

@@ -104,7 +104,7 @@ static kvi_wire_header header_of(const nodes *n, unsigned from)
 
 /* Checks that one refused message was logged, under the name of its counter and with its sender.
  * from NULL: does not check the sender. */
-static void check_told(const char *name, int level, const char *from)
+static void check_logged(const char *name, int level, const char *from)
 {
     int at = 0;
     const kvt_logline *l = last_line("refused", name, &at);
@@ -140,22 +140,22 @@ Test(node_stats, refused_incoming_messages_are_counted)
               FIGURE(received_misdirected) == 0);
     give_from(n, "m1", true, "nonsense", 8);
     cr_assert_eq(FIGURE(received_malformed), 1);
-    check_told("received_malformed", KV_LOG_WARN, "m1");
+    check_logged("received_malformed", KV_LOG_WARN, "m1");
     h.uuid[3] ^= 1;
     say_as(n, "somebody else", &h);
     cr_assert_eq(FIGURE(received_foreign), 1);
-    check_told("received_foreign", KV_LOG_WARN, "somebody else");
+    check_logged("received_foreign", KV_LOG_WARN, "somebody else");
     h = header_of(n, 1);
     say_as(n, "m2", &h);
     cr_assert_eq(FIGURE(received_strangers), 1);
-    check_told("received_strangers", KV_LOG_WARN, "m2");
+    check_logged("received_strangers", KV_LOG_WARN, "m2");
     h.to_session_id++;
     say_as(n, "m1", &h);
     cr_assert_eq(FIGURE(received_misdirected), 1);
-    check_told("received_misdirected", KV_LOG_DEBUG, "m1");
+    check_logged("received_misdirected", KV_LOG_DEBUG, "m1");
     give_from(n, "m9", false, "x", 1);
     cr_assert_eq(FIGURE(received_unbelieved), 1);
-    check_told("received_unbelieved", KV_LOG_WARN, "m9");
+    check_logged("received_unbelieved", KV_LOG_WARN, "m9");
     nodes_end(n);
 }
 
@@ -166,7 +166,7 @@ Test(node_stats, refusals_have_one_line_in_ten_seconds)
     int level;
 
     give_from(n, "m1", true, "nonsense", 8);
-    check_told("received_malformed", KV_LOG_WARN, "m1");
+    check_logged("received_malformed", KV_LOG_WARN, "m1");
     before = line_count;
     for (unsigned i = 0; i < 20; i++)
         give_from(n, "m2", true, "nonsense", 8);
@@ -201,13 +201,13 @@ Test(node_stats, full_mailbox_defers_or_drops_messages)
     cr_assert_eq(kv_deliver(&box->base, &from, bytes, sizeof bytes), KV_EBUSY);
     kvi_node_step(n->m[0].node, 0, 1);
     cr_assert(FIGURE(received_busy) == 1 && FIGURE(received_lost) == 0);
-    check_told("received_busy", KV_LOG_WARN, "m1");
+    check_logged("received_busy", KV_LOG_WARN, "m1");
     OK(kv_deliver(&box->base, &from, bytes, sizeof bytes));
     from.address = NULL;
     cr_assert_eq(kv_deliver(&box->base, &from, bytes, sizeof bytes), KV_EBUSY);
     kvi_node_step(n->m[0].node, 0, 1);
     cr_assert(FIGURE(received_busy) == 1 && FIGURE(received_lost) == 1);
-    check_told("received_lost", KV_LOG_WARN, "");
+    check_logged("received_lost", KV_LOG_WARN, "");
     nodes_end(n);
 }
 
@@ -294,7 +294,7 @@ Test(node_stats, refused_join_is_counted_and_logged)
     OK(kvi_node_open(&config, &n->m[3].node));
     nodes_run(n, KVI_JOIN_PAUSE_NS / MS - 50); /* it has asked to join once */
     cr_assert_eq(FIGURE(joins_refused), 1);
-    check_told("joins_refused", KV_LOG_WARN, NULL);
+    check_logged("joins_refused", KV_LOG_WARN, NULL);
     (void)snprintf(id, sizeof id, "%016llx", (unsigned long long)n->m[3].identity.node_id);
     cr_assert_str_eq(kvt_logline_value(last_line("refused", "joins_refused", &level), "node"), id);
     cr_assert_str_eq(kvt_logline_value(last_line("refused", "joins_refused", &level), "address"),

@@ -16,7 +16,7 @@
 
 static kvt_failmem fm;
 static kvi_mem mem;
-static atomic_int told;
+static atomic_int reported;
 
 static void tell(void *user)
 {
@@ -28,8 +28,9 @@ static kvi_os_executor *new_exec(void)
     kvi_os_executor *exec = NULL;
 
     kvt_failmem_init(&fm, &mem);
-    atomic_store(&told, 0);
-    cr_assert_eq(kvi_os_step_executor_new(&mem, kvi_os_clock_real(), tell, &told, &exec), KV_OK);
+    atomic_store(&reported, 0);
+    cr_assert_eq(kvi_os_step_executor_new(&mem, kvi_os_clock_real(), tell, &reported, &exec),
+                 KV_OK);
     return exec;
 }
 
@@ -54,7 +55,7 @@ Test(os_step_exec, nothing_runs_before_help)
     cr_assert_not(kvi_os_step_executor_due(exec) == 0);
     exec->ops->submit(exec, &job);
     cr_assert_eq(ran, 0);
-    cr_assert_eq(told, 1);
+    cr_assert_eq(reported, 1);
     cr_assert(kvi_os_step_executor_due(exec) == 0);
     cr_assert(exec->ops->help(exec));
     cr_assert_eq(ran, 1);
@@ -196,7 +197,7 @@ Test(os_step_exec, a_job_may_submit_itself_again_or_free_itself)
         steps++;
     cr_assert_eq(steps, 4);
     cr_assert_eq(ended, 2);
-    cr_assert_eq(told, 4, "each submit is told, a job's own too");
+    cr_assert_eq(reported, 4, "each submit is told, a job's own too");
     free_exec(exec);
 }
 
@@ -238,7 +239,7 @@ Test(os_step_exec, stop_drops_queued_jobs)
     cr_assert_not(exec->ops->help(exec));
     exec->ops->submit(exec, &late);
     cr_assert_not(exec->ops->help(exec));
-    cr_assert_eq(told, 10, "nobody is told of what is dropped");
+    cr_assert_eq(reported, 10, "nobody is told of what is dropped");
     exec->ops->stop(exec);
     free_exec(exec);
     cr_assert_eq(ran, 0);
@@ -346,7 +347,7 @@ Test(os_step_exec, every_job_of_many_threads_runs)
     while (exec->ops->help(exec))
         ;
     cr_assert_eq(atomic_load(&ran), SUBMITTERS * JOBS);
-    cr_assert_eq(atomic_load(&told), SUBMITTERS * JOBS);
+    cr_assert_eq(atomic_load(&reported), SUBMITTERS * JOBS);
     free_exec(exec);
     free(submitters);
 }

@@ -164,7 +164,7 @@ Test(os_thread, the_hosts_crash_handler_runs)
 }
 
 /* Returns 0 if the start fails as it should. No system has memory for such a stack. */
-static int start_without_room(void *arg)
+static int start_without_resources(void *arg)
 {
     pthread_attr_t attr;
     probe p = {.other = NULL};
@@ -181,5 +181,5 @@ static int start_without_room(void *arg)
 
 Test(os_thread, creation_may_fail_for_lack_of_resources)
 {
-    cr_assert_eq(kvt_in_child(start_without_room, NULL), 0);
+    cr_assert_eq(kvt_in_child(start_without_resources, NULL), 0);
 }

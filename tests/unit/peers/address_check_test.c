@@ -11,7 +11,7 @@
  * another machine since. */
 typedef struct names {
     kv_transport net;      /* the transport below, which has the real addresses */
-    unsigned told[3];      /* for each name, the machine that the name service returns */
+    unsigned reported[3];  /* for each name, the machine that the name service returns */
     unsigned connected[3]; /* for each name, the machine that the connection leads to */
     unsigned rerouted, looked_up;
 } names;
@@ -33,7 +33,7 @@ static void look_up_again(void *self, const char *address, int certain)
 
     s->rerouted += certain != 0;
     s->looked_up += certain == 0;
-    s->connected[i] = s->told[i];
+    s->connected[i] = s->reported[i];
 }
 
 static int start(void *self, kv_inbox *inbox, const kv_host *host, const char *listen)
@@ -69,7 +69,7 @@ static nodes *form(names *s)
 {
     nodes *n = nodes_begin(3);
 
-    *s = (names){.net = n->m[0].transport, .told = {0, 1, 2}, .connected = {0, 1, 2}};
+    *s = (names){.net = n->m[0].transport, .reported = {0, 1, 2}, .connected = {0, 1, 2}};
     n->m[0].transport = (kv_transport)KV_TRANSPORT_INIT;
     n->m[0].transport.max_message = s->net.max_message;
     n->m[0].transport.self = s;
@@ -110,11 +110,11 @@ static void restart_behind(unsigned other)
     nodes *n = form(&s);
 
     nodes_close(n, 1);
-    s.connected[1] = s.told[1] = other;
+    s.connected[1] = s.reported[1] = other;
     nodes_open(n, 1);
     nodes_run(n, 2000);
     cr_assert_geq(s.rerouted, 1);
-    s.told[1] = 1;
+    s.reported[1] = 1;
     nodes_run(n, 1000);
     cr_assert_eq(s.connected[1], 1);
     s.rerouted = 0;
@@ -158,11 +158,11 @@ Test(peers_address_check, without_an_answer_the_name_is_looked_up_again)
     n->net.cuts[2 * n->count + 0] = true;
     kvi_peer_recheck_address(peer_of(n, 1));
     s.connected[1] = 2;
-    s.told[1] = 2;
+    s.reported[1] = 2;
     nodes_run(n, 3000);
     cr_assert_gt(s.looked_up, 1);
     cr_assert_eq(s.rerouted, 0);
-    s.told[1] = 1;
+    s.reported[1] = 1;
     nodes_run(n, 7000);
     cr_assert_eq(s.connected[1], 1);
     nodes_end(n);

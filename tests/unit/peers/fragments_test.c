@@ -250,7 +250,7 @@ Test(peers_fragments, the_rate_of_the_link_is_measured)
 
     for (unsigned i = 0; i < sizeof ns_per_byte / sizeof *ns_per_byte; i++) {
         scene *s = begin(5 * MS, ns_per_byte[i]);
-        uint64_t real = ns_per_byte[i] * 1000 * 1000, told;
+        uint64_t real = ns_per_byte[i] * 1000 * 1000, reported;
 
         cr_assert_eq(kvi_wire_window_sending_ns(&s->a.other->window, 1000 * 1000),
                      KVI_WIRE_RATE_UNKNOWN);
@@ -259,9 +259,10 @@ Test(peers_fragments, the_rate_of_the_link_is_measured)
             run(s, s->now_ns + 100 * SECOND); /* includes idle time */
         }
         cr_assert_eq(s->wholes, 3);
-        told = kvi_wire_window_sending_ns(&s->a.other->window, 1000 * 1000);
-        cr_assert(told > real * 3 / 4 && told < real * 3 / 2, "%llu us for a megabyte, not %llu",
-                  (unsigned long long)(told / 1000), (unsigned long long)(real / 1000));
+        reported = kvi_wire_window_sending_ns(&s->a.other->window, 1000 * 1000);
+        cr_assert(reported > real * 3 / 4 && reported < real * 3 / 2,
+                  "%llu us for a megabyte, not %llu", (unsigned long long)(reported / 1000),
+                  (unsigned long long)(real / 1000));
         finish(s);
     }
 }

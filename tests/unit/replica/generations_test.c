@@ -91,7 +91,7 @@ GENERATIONS_TEST(refused_sender_is_sent_the_floor)
     char text[16];
     kvi_slice key = kvt_key_where(&t, true, 2, 0, text);
     kvi_buf object = kvt_object(&t, false, 7, 1, "value");
-    const kvt_sent *told;
+    const kvt_sent *announced;
 
     hear(key, 5);
     kvt_effects_run(&t.fx);
@@ -99,10 +99,10 @@ GENERATIONS_TEST(refused_sender_is_sent_the_floor)
     cr_assert_null(kvt_effects_last(&t.fx, 2, KVI_WIRE_GENERATION));
     t.fx.cluster.now_ns += KVI_GENERATION_SEND_AFTER_NS;
     cr_assert_eq(apply_at(key, &object, 0, 0), KV_EBUSY);
-    told = kvt_effects_last(&t.fx, 2, KVI_WIRE_GENERATION);
-    cr_assert_not_null(told);
-    cr_assert_eq(told->m.u.generation.generation, 5);
-    cr_assert_eq(told->m.u.generation.range, range_of(key));
+    announced = kvt_effects_last(&t.fx, 2, KVI_WIRE_GENERATION);
+    cr_assert_not_null(announced);
+    cr_assert_eq(announced->m.u.generation.generation, 5);
+    cr_assert_eq(announced->m.u.generation.range, range_of(key));
     kvi_buf_deinit(&object);
 }
 

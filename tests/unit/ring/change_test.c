@@ -312,20 +312,20 @@ RING_TEST(without_memory_nothing_changes_and_nothing_leaks)
     char texts[2][32];
     kvi_ring_member m = member(2, 2, texts);
     kvt_failmem fm;
-    kvi_mem scarce;
+    kvi_mem limited;
     unsigned refusals = 0;
 
-    kvt_failmem_init(&fm, &scarce);
+    kvt_failmem_init(&fm, &limited);
     for (int call = 0; call < 6; call++) {
         for (size_t n = 0;; n++) {
             kvi_ring *base = NULL, *made = NULL;
             int err = KV_OK;
 
-            base = ring_of(&scarce, 6, 3, 2, 2);
+            base = ring_of(&limited, 6, 3, 2, 2);
             kvt_failmem_arm(&fm, n, false);
             switch (call) {
             case 0:
-                err = kvi_ring_create(&scarce, &p, &made);
+                err = kvi_ring_create(&limited, &p, &made);
                 break;
             case 1:
                 err = kvi_ring_join(base, &m, &made);

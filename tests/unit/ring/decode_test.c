@@ -284,16 +284,16 @@ CODEC_TEST(damage_is_refused_or_another_document)
 CODEC_TEST(without_memory_nothing_is_decoded_and_nothing_leaks)
 {
     kvt_failmem fm;
-    kvi_mem scarce;
+    kvi_mem limited;
     bool failed = true;
 
-    kvt_failmem_init(&fm, &scarce);
+    kvt_failmem_init(&fm, &limited);
     for (size_t n = 0; failed; n++) {
         kvi_ring *ring = NULL;
         int err;
 
         kvt_failmem_arm(&fm, n, false);
-        err = kvi_ring_decode(&scarce, kvi_buf_slice(&bytes), &ring);
+        err = kvi_ring_decode(&limited, kvi_buf_slice(&bytes), &ring);
         failed = kvt_failmem_disarm(&fm);
         cr_assert_eq(err, failed ? KV_ENOMEM : KV_OK);
         kvi_ring_free(ring);

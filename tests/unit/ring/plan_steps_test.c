@@ -182,12 +182,13 @@ STEPS_TEST(without_memory_nothing_changes_and_nothing_leaks)
         {.what = KVI_RING_STEP_REMOVE, .node_id = id_of(1), .lost = true},
     };
     kvt_failmem fm;
-    kvi_mem scarce;
+    kvi_mem limited;
     bool failed = true;
 
-    kvt_failmem_init(&fm, &scarce);
+    kvt_failmem_init(&fm, &limited);
     for (size_t n = 0; failed; n++) {
-        kvi_ring *base = ring_of(&scarce, 6, 3, 4, 1), *served = NULL, *made = NULL, *turned = NULL;
+        kvi_ring *base = ring_of(&limited, 6, 3, 4, 1), *served = NULL, *made = NULL,
+                 *turned = NULL;
         int err;
 
         OK(kvi_ring_serve(base, &served));

@@ -14,7 +14,7 @@
 
 typedef struct verdict {
     kvt_faulty_net net;
-    unsigned told, failed, not_applying;
+    unsigned reported, failed, not_applying;
     unsigned released;
     char failures[256]; /* names of the failed clauses */
     char last[256];     /* detail of the last failed clause */
@@ -40,7 +40,7 @@ static void report(void *user, const char *clause, int passed, const char *detai
 {
     verdict *v = user;
 
-    v->told++;
+    v->reported++;
     if (passed < 0)
         v->not_applying++;
     if (passed != 0)
@@ -78,7 +78,7 @@ static void must_pass(enum kvt_fault fault, unsigned not_applying)
     config.slack_ms = 500;
     err = kv_transport_check(&config);
     cr_assert_eq(err, KV_OK, "fault %d: %d: %s", (int)fault, err, kv_error_detail());
-    cr_assert_eq(v.told, CLAUSES);
+    cr_assert_eq(v.reported, CLAUSES);
     cr_assert_eq(v.failed, 0);
     cr_assert_eq(v.not_applying, not_applying, "%u", v.not_applying);
     cr_assert_eq(v.released, KVT_FAULTY_ENDS);
@@ -248,7 +248,7 @@ Test(sim_transport_check, goes_on_after_a_failure)
     kvt_faulty_open(&v.net, KVT_FLIPS);
     config.patience_ms = 400;
     cr_assert_eq(kv_transport_check(&config), KV_ECONFLICT);
-    cr_assert_eq(v.told, CLAUSES);
+    cr_assert_eq(v.reported, CLAUSES);
     cr_assert_gt(v.failed, 1);
     cr_assert_lt(v.failed, CLAUSES);
     cr_assert_not_null(strstr(kv_error_detail(), "\"content\""), "the first, not the last: %s",
@@ -313,5 +313,5 @@ Test(sim_transport_check, arguments_are_checked)
     bad.only = "nothing";
     cr_assert_eq(kv_transport_check(&bad), KV_EINVAL);
     cr_assert_not_null(strstr(kv_error_detail(), "nothing"), "%s", kv_error_detail());
-    cr_assert_eq(v.told, 0);
+    cr_assert_eq(v.reported, 0);
 }

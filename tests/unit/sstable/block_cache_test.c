@@ -307,11 +307,12 @@ Test(cache, peeked_block_stays_until_the_epoch_is_left, .init = setup, .fini = t
 Test(cache, admits_no_block_while_evicted_ones_cannot_be_freed, .init = setup, .fini = teardown)
 {
     kvi_epoch_guard sleeper = kvi_epoch_enter(s.ctx.epoch);
-    size_t room = s.budget.limit / BLOCK_LEN;
+    size_t capacity = s.budget.limit / BLOCK_LEN;
 
-    for (uint64_t i = 0; i < 20 * room; i++) {
+    for (uint64_t i = 0; i < 20 * capacity; i++) {
         touch(1, i / 2); /* a block is admitted at its second read */
-        cr_assert_lt(kvt_failmem_live(&s.failmem), room + room / 8 + 100, "after %zu", (size_t)i);
+        cr_assert_lt(kvt_failmem_live(&s.failmem), capacity + capacity / 8 + 100, "after %zu",
+                     (size_t)i);
     }
     kvi_epoch_leave(s.ctx.epoch, sleeper);
     for (uint64_t i = 0; i < 4 && !touch(2, 1); i++)

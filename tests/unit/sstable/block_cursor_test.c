@@ -55,7 +55,7 @@ static uint8_t *tight_copy(kvi_slice raw)
     return copy;
 }
 
-static void stands_on(size_t i)
+static void is_on_entry(size_t i)
 {
     if (i >= model.count) {
         cr_assert(!cursor.c.valid, "stands although nothing is there");
@@ -70,13 +70,13 @@ static void check_walks(void)
 {
     cr_assert_eq(kvi_sst_block_cursor_first(&cursor), KV_OK);
     for (size_t i = 0; i <= model.count; i++) {
-        stands_on(i);
+        is_on_entry(i);
         if (cursor.c.valid)
             cr_assert_eq(kvi_sst_block_cursor_next(&cursor), KV_OK);
     }
     cr_assert_eq(kvi_sst_block_cursor_last(&cursor), KV_OK);
     for (size_t i = model.count; i-- > 0;) {
-        stands_on(i);
+        is_on_entry(i);
         cr_assert_eq(kvi_sst_block_cursor_prev(&cursor), KV_OK);
     }
     cr_assert(!cursor.c.valid);
@@ -92,13 +92,13 @@ static void check_place(kvi_slice raw, kvi_slice key, uint64_t tag)
     kvi_slice value = {NULL, 0};
 
     cr_assert_eq(kvi_sst_block_cursor_seek(&cursor, key, tag), KV_OK);
-    stands_on(i);
+    is_on_entry(i);
     if (cursor.c.valid) {
         cr_assert_eq(kvi_sst_block_cursor_prev(&cursor), KV_OK);
-        stands_on(i > 0 ? i - 1 : model.count);
+        is_on_entry(i > 0 ? i - 1 : model.count);
         cr_assert_eq(kvi_sst_block_cursor_seek(&cursor, key, tag), KV_OK);
         cr_assert_eq(kvi_sst_block_cursor_next(&cursor), KV_OK);
-        stands_on(i + 1);
+        is_on_entry(i + 1);
     }
     cr_assert_eq(kvi_sst_block_get(raw, key, tag, &found, &found_tag, &value), KV_OK);
     cr_assert_eq(found, wanted != NULL);

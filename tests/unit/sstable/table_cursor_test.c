@@ -52,7 +52,7 @@ static void start(uint32_t block_size, int compression, enum kvi_sst_scan how)
     cr_assert(!cursor->valid);
 }
 
-static void stands_on(size_t i)
+static void is_on_entry(size_t i)
 {
     if (i >= model.count) {
         cr_assert(!cursor->valid);
@@ -67,13 +67,13 @@ static void check_walks(void)
 {
     cr_assert_eq(cursor->ops->first(cursor), KV_OK);
     for (size_t i = 0; i <= model.count; i++) {
-        stands_on(i);
+        is_on_entry(i);
         if (cursor->valid)
             cr_assert_eq(cursor->ops->next(cursor), KV_OK);
     }
     cr_assert_eq(cursor->ops->last(cursor), KV_OK);
     for (size_t i = model.count; i-- > 0;) {
-        stands_on(i);
+        is_on_entry(i);
         cr_assert_eq(cursor->ops->prev(cursor), KV_OK);
     }
     cr_assert(!cursor->valid);
@@ -84,13 +84,13 @@ static void check_seek(kvi_slice key, uint64_t tag)
     size_t i = kvt_model_seek(&model, key, tag);
 
     cr_assert_eq(cursor->ops->seek(cursor, key, tag), KV_OK);
-    stands_on(i);
+    is_on_entry(i);
     if (cursor->valid && tag % 2) {
         cr_assert_eq(cursor->ops->next(cursor), KV_OK);
-        stands_on(i + 1);
+        is_on_entry(i + 1);
     } else if (cursor->valid) {
         cr_assert_eq(cursor->ops->prev(cursor), KV_OK);
-        stands_on(i > 0 ? i - 1 : model.count);
+        is_on_entry(i > 0 ? i - 1 : model.count);
     }
 }
 
@@ -127,7 +127,7 @@ static void check_wandering(kvt_rng *rng)
     for (size_t n = 0; n < 2000; n++) {
         bool up = kvt_rng_below(rng, 100) < 50;
 
-        stands_on(i);
+        is_on_entry(i);
         if ((up && i + 1 == model.count) || (!up && i == 0))
             continue;
         cr_assert_eq(up ? cursor->ops->next(cursor) : cursor->ops->prev(cursor), KV_OK);
@@ -286,7 +286,7 @@ Test(table_cursor, readahead_error_matters_only_when_reached, .init = setup, .fi
     whole = file.len;
     file.len = 40 * 4096;
     for (err = cursor->ops->first(cursor); !err && cursor->valid; n++) {
-        stands_on(n);
+        is_on_entry(n);
         err = cursor->ops->next(cursor);
     }
     cr_assert_eq(err, KV_ECORRUPT);
@@ -333,10 +333,10 @@ Test(table_cursor, wakes_beside_a_block_damaged_meanwhile, .init = setup, .fini 
     start(512, KV_COMPRESS_NONE, KVI_SST_SKIP_DAMAGED);
     cr_assert_eq(cursor->ops->first(cursor), KV_OK);
     rest_and_damage(len / 2, true);
-    stands_on(1);
+    is_on_entry(1);
     cr_assert_eq(cursor->ops->last(cursor), KV_OK);
     rest_and_damage(3 * len + len / 2, false);
-    stands_on(2);
+    is_on_entry(2);
     cr_assert_eq(cursor->ops->last(cursor), KV_OK);
     rest_and_damage(3 * len + len / 2, true);
     cr_assert(!cursor->valid);
@@ -353,7 +353,7 @@ static void check_errors(enum kvi_sst_scan how)
     start(512, KV_COMPRESS_NONE, how);
     file.data[block] ^= 1;
     for (err = cursor->ops->first(cursor); !err && cursor->valid; n++) {
-        stands_on(n);
+        is_on_entry(n);
         err = cursor->ops->next(cursor);
     }
     cr_assert_eq(err, KV_ECORRUPT);
@@ -362,9 +362,9 @@ static void check_errors(enum kvi_sst_scan how)
     cr_assert_eq(cursor->ops->seek(cursor, model.entries[n].key, KVI_TAG_NEWEST), KV_ECORRUPT);
     cr_assert(!cursor->valid);
     cr_assert_eq(cursor->ops->first(cursor), KV_OK);
-    stands_on(0);
+    is_on_entry(0);
     for (n = 0, err = cursor->ops->last(cursor); !err && cursor->valid; n++) {
-        stands_on(model.count - 1 - n);
+        is_on_entry(model.count - 1 - n);
         err = cursor->ops->prev(cursor);
     }
     cr_assert_eq(err, KV_ECORRUPT);

@@ -37,7 +37,7 @@ static void teardown(void)
 
 #define FIND_TEST(name) Test(sst_table_find, name, .init = setup, .fini = teardown)
 
-static void walk(enum kvi_sst_scan how, bool lossy)
+static void walk(enum kvi_sst_scan how, bool incomplete)
 {
     size_t seen = 0;
     kvi_cursor *c;
@@ -46,11 +46,11 @@ static void walk(enum kvi_sst_scan how, bool lossy)
     cr_assert_eq(kvi_sst_table_cursor(one.table, how, &c), KV_OK);
     for (err = c->ops->first(c); !err && c->valid; err = c->ops->next(c), seen++)
         cr_assert(kvt_entry_same(&one.model.entries[seen], c->key, c->tag, c->value));
-    cr_assert_eq(err, lossy ? KV_ECORRUPT : KV_OK);
+    cr_assert_eq(err, incomplete ? KV_ECORRUPT : KV_OK);
     cr_assert(err || seen == one.model.count);
     for (err = c->ops->last(c); !err && c->valid;)
         err = c->ops->prev(c);
-    cr_assert_eq(err, lossy ? KV_ECORRUPT : KV_OK);
+    cr_assert_eq(err, incomplete ? KV_ECORRUPT : KV_OK);
     c->ops->close(c);
 }
 

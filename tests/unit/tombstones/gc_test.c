@@ -315,7 +315,7 @@ COLLECT_TEST(old_actors_go_when_all_have_the_same)
     cr_assert(asked(2)->remove);
     all_answer(KVI_WIRE_HAS_IT);
     cr_assert_eq(actors_of(few), KVI_GC_PRUNE_ACTORS);
-    cr_assert_eq(kvi_replication_gc_stats(t.r).folded, 1);
+    cr_assert_eq(kvi_replication_gc_stats(t.r).pruned, 1);
     cr_assert_eq(kvi_replication_gc_stats(t.r).removed, 0);
 }
 

@@ -142,14 +142,14 @@ HANDOVER_TEST(it_lasts_for_one_plan)
 
 HANDOVER_TEST(a_donor_answers_only_with_the_plan_and_for_its_own_lists)
 {
-    kvi_wire_message told = {.kind = KVI_WIRE_GENERATION};
+    kvi_wire_message announced = {.kind = KVI_WIRE_GENERATION};
     uint8_t asked[3][KVI_WIRE_GENERATION_LEN] = {{0}, {0}, {0xff, 0xff}};
     char text[16];
     kvi_slice key = key_with(is_listed, text), list;
 
-    told.u.generation =
+    announced.u.generation =
         (kvi_wire_generation){kvi_ring_range(ring(), kvt_token(&t, key)), GENERATION};
-    kvt_receive(t.r, 3, &told);
+    kvt_receive(t.r, 3, &announced);
     kvt_effects_run(&t.fx);
     kvi_put_u32(asked[0], partition_of(key));
     kvi_put_u32(asked[1], partition_of(key_with(is_unlisted, text)));

@@ -141,7 +141,7 @@ HOLDERS_TEST(bounded_lists_change_only_by_a_plan)
 
 HOLDERS_TEST(former_partitions_of_offline_members_are_reported)
 {
-    kvi_wire_holders told;
+    kvi_wire_holders announced;
     kvi_holders other;
     kvi_buf bytes;
 
@@ -152,8 +152,8 @@ HOLDERS_TEST(former_partitions_of_offline_members_are_reported)
     kvi_buf_init(&bytes, &t.mem);
     kvi_holders_init(&other, &t.mem, &t.fx.cluster);
     cr_assert(kvi_holders_follow(&other));
-    OK(kvi_holders_describe(&h, KVI_WIRE_FORMER_MAX, true, &bytes, &told));
-    cr_assert(kvi_holders_merge(&other, &told));
+    OK(kvi_holders_describe(&h, KVI_WIRE_FORMER_MAX, true, &bytes, &announced));
+    cr_assert(kvi_holders_merge(&other, &announced));
     cr_assert_eq(other.generation, 70);
     cr_assert(kvi_holders_has_reported(&other, 1));
     for (uint32_t p = 0; p < 512; p++)

@@ -77,7 +77,7 @@ REPORTS_TEST(a_hint_for_a_node_that_is_not_listed_is_discarded)
 
 REPORTS_TEST(objects_of_listed_partitions_prevent_no_report)
 {
-    kvi_wire_message told = {.kind = KVI_WIRE_GENERATION, .u.generation = {3, 17}};
+    kvi_wire_message announced = {.kind = KVI_WIRE_GENERATION, .u.generation = {3, 17}};
     char text[16];
 
     for (unsigned i = 0; i < 200; i++) {
@@ -85,7 +85,7 @@ REPORTS_TEST(objects_of_listed_partitions_prevent_no_report)
         if (is_listed(partition_of(kvt_text(text))))
             cr_assert_eq(apply_value(kvt_text(text), 0), KV_OK);
     }
-    kvt_receive(t.r, 2, &told);
+    kvt_receive(t.r, 2, &announced);
     adopt(kvi_ring_split);
     kvt_pass(&t, KVT_SECOND);
     cr_assert(has_reported());

@@ -39,7 +39,7 @@ static const char *port_of(const struct kvt_end *e)
 
 /* Looks up more names than libuv has threads. They differ in the port only, and each is looked up
  * separately. */
-Test(transport_tcp_names, unanswered_ones_delay_nobody, .fini = forget, .timeout = 20)
+Test(transport_tcp_names, unanswered_lookups_delay_no_other, .fini = forget, .timeout = 20)
 {
     struct kvt_end *a = kvt_end_open(NULL), *b = kvt_end_open(NULL);
     char name[64];

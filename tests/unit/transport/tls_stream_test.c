@@ -37,7 +37,7 @@ static unsigned char *pattern(size_t len)
 /* Writes len bytes to one session and reads them from the other, moving step bytes and reading room
  * bytes at a time. */
 static void transfer(struct kvi_tls_session *from, struct kvi_tls_session *to, size_t len,
-                     size_t step, size_t room)
+                     size_t step, size_t capacity)
 {
     unsigned char *bytes = pattern(len), *heard = malloc(len);
     size_t written = 0, read = 0;
@@ -51,7 +51,7 @@ static void transfer(struct kvi_tls_session *from, struct kvi_tls_session *to, s
         cr_assert_leq(kvi_tls_pending(from).len, KVI_TLS_PENDING_MAX);
         tls_move(from, to, step);
         do {
-            size_t want = room < len - read ? room : len - read;
+            size_t want = capacity < len - read ? capacity : len - read;
             cr_assert_eq(kvi_tls_read(to, heard + read, want, &n), KV_OK, "%s", kv_error_detail());
             cr_assert_leq(n, want);
             read += n;
@@ -66,14 +66,14 @@ static void transfer(struct kvi_tls_session *from, struct kvi_tls_session *to, s
 Test(tls_stream, large_message_through_small_buffers)
 {
     static const struct {
-        size_t step, room;
+        size_t step, capacity;
     } cases[] = {{SIZE_MAX, SIZE_MAX}, {SIZE_MAX, 1000}, {1460, 4096}, {100000, 1 << 20}};
     struct kvi_tls *tls = tls_of_key(KEY);
     struct tls_pair p = tls_pair_ready(tls, tls);
 
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
-        transfer(p.client, p.server, LARGE, cases[i].step, cases[i].room);
-        transfer(p.server, p.client, LARGE, cases[i].step, cases[i].room);
+        transfer(p.client, p.server, LARGE, cases[i].step, cases[i].capacity);
+        transfer(p.server, p.client, LARGE, cases[i].step, cases[i].capacity);
     }
     transfer(p.client, p.server, 40000, 1, SIZE_MAX);
     tls_pair_free(&p);

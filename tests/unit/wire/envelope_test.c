@@ -408,21 +408,21 @@ WIRE_TEST(without_memory_nothing_changes)
     kvi_wire_header h = {{0}, 1, 2, 3, 4};
     kvt_failmem fm;
     kvi_mem mem;
-    kvi_buf scarce;
+    kvi_buf limited;
 
     kvt_failmem_init(&fm, &mem);
-    kvi_buf_init(&scarce, &mem);
+    kvi_buf_init(&limited, &mem);
     kvt_failmem_arm(&fm, 0, false);
-    cr_assert_eq(kvi_wire_begin(&scarce, &h), KV_ENOMEM);
-    cr_assert_eq(scarce.len, 0);
-    OK(kvi_wire_begin(&scarce, &h));
+    cr_assert_eq(kvi_wire_begin(&limited, &h), KV_ENOMEM);
+    cr_assert_eq(limited.len, 0);
+    OK(kvi_wire_begin(&limited, &h));
     m.u.join.address = kvi_slice_of(draw.bytes, KVI_WIRE_ADDRESS_MAX);
     kvt_failmem_arm(&fm, 0, false);
-    cr_assert_eq(kvi_wire_add(&scarce, &m), KV_ENOMEM);
-    cr_assert(kvt_failmem_disarm(&fm) && scarce.len == KVI_WIRE_HEADER_LEN);
-    cr_assert_eq(kvi_wire_count(&scarce), 0);
-    OK(kvi_wire_add(&scarce, &m));
-    kvi_buf_deinit(&scarce);
+    cr_assert_eq(kvi_wire_add(&limited, &m), KV_ENOMEM);
+    cr_assert(kvt_failmem_disarm(&fm) && limited.len == KVI_WIRE_HEADER_LEN);
+    cr_assert_eq(kvi_wire_count(&limited), 0);
+    OK(kvi_wire_add(&limited, &m));
+    kvi_buf_deinit(&limited);
     cr_assert_eq(kvt_failmem_live(&fm), 0);
 }
 

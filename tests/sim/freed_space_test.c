@@ -108,17 +108,17 @@ static void alone(uint8_t layout, const char *what)
     kv_sim_free(s.sim);
 }
 
-Test(room, ordered_store_frees_disk_space)
+Test(freed_space, ordered_store_frees_disk_space)
 {
     alone(KV_ORDERED, "an ordered store");
 }
 
-Test(room, placed_store_frees_disk_space)
+Test(freed_space, placed_store_frees_disk_space)
 {
     alone(KV_PLACED, "a placed store");
 }
 
-Test(room, cluster_frees_disk_space)
+Test(freed_space, cluster_frees_disk_space)
 {
     static c1_cluster cluster;
     static c1_plan plan;

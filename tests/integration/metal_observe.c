@@ -36,7 +36,7 @@ static bool is_asked(const metal *m, unsigned node)
 {
     const metal_node *n = &m->nodes[node];
 
-    return n->pid && !n->stopped && n->told && !n->open_err;
+    return n->pid && !n->stopped && n->open_reported && !n->open_err;
 }
 
 typedef struct meeting {
@@ -117,7 +117,7 @@ uint64_t metal_hints(metal *m, unsigned node, unsigned other)
     return hints;
 }
 
-static bool are_home(metal *m, void *user)
+static bool are_delivered(metal *m, void *user)
 {
     (void)user;
     for (unsigned i = 0; i < m->count; i++)
@@ -126,9 +126,9 @@ static bool are_home(metal *m, void *user)
     return true;
 }
 
-void metal_hints_home(metal *m)
+void metal_hints_delivered(metal *m)
 {
-    metal_until(m, are_home, NULL, "the hints to come home");
+    metal_until(m, are_delivered, NULL, "the hints to come home");
 }
 
 /* --- logs ------------------------------------------------------------------------------------- */
