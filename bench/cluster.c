@@ -106,17 +106,17 @@ static bool is_wanted(const comparison *c, const char *figure)
 
 static cluster_system *make_system(const comparison *c, enum who who)
 {
-    const cluster_kv_options kv = {.program = c->node,
-                                   .memory = c->options->memory,
-                                   .strong = who == STRONG,
-                                   .tls = who == TLS};
+    const cluster_kv_options kv_setup = {.program = c->node,
+                                         .memory = c->options->memory,
+                                         .strong = who == STRONG,
+                                         .tls = who == TLS};
     switch (who) {
     case BARE:
         return cluster_baseline_new();
     case LIBKV:
     case TLS:
     case STRONG:
-        return cluster_kv_new(&kv);
+        return cluster_kv_new(&kv_setup);
     case REDIS:
         return cluster_redis_new();
     case ETCD:

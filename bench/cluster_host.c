@@ -105,12 +105,12 @@ static bool measure_frames(host_figure *f)
 }
 
 /** Starts a cluster, measures, and stops it. */
-static bool with_cluster(const options *o, const char *dir, const cluster_kv_options *kv,
+static bool with_cluster(const options *o, const char *dir, const cluster_kv_options *kv_setup,
                          bool (*measure)(host_figure *f))
 {
     static host_figure f;
     f.options = o;
-    f.system = cluster_kv_new(kv);
+    f.system = cluster_kv_new(kv_setup);
     if (f.system == NULL)
         return false;
     bool ok = f.system->start(f.system, dir, false) && measure(&f);
