@@ -26,8 +26,7 @@ Test(c7, three_processes, .fini = metal_fini, .timeout = 600)
 {
     c7_plan plan = plan_of(1);
 
-    if (!metal_without_tcp())
-        c7_run(&plan);
+    c7_run(&plan);
 }
 
 Test(c7, broken_links, .fini = metal_fini, .timeout = 600)
@@ -35,8 +34,7 @@ Test(c7, broken_links, .fini = metal_fini, .timeout = 600)
     c7_plan plan = plan_of(2);
 
     plan.links = true;
-    if (!metal_without_tcp())
-        c7_run(&plan);
+    c7_run(&plan);
 }
 
 Test(c7, last_write_wins_with_clock_skew, .fini = metal_fini, .timeout = 600)
@@ -45,6 +43,5 @@ Test(c7, last_write_wins_with_clock_skew, .fini = metal_fini, .timeout = 600)
 
     plan.last_write_wins = plan.clock_skew = true;
     plan.links = true;
-    if (!metal_without_tcp())
-        c7_run(&plan);
+    c7_run(&plan);
 }

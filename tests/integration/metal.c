@@ -18,6 +18,7 @@
 
 #include "base/base.h"
 #include "integration/metal_proxy.h"
+#include "support/skip.h"
 #include "support/tmpdir.h"
 
 #define PORT_FIRST 10000u /* below the range that the kernel gives to outgoing connections */
@@ -422,8 +423,11 @@ static void node_init(metal *m, unsigned i)
 
 metal *metal_new(unsigned count)
 {
-    metal *m = calloc(1, sizeof *m);
+    metal *m;
 
+    if (metal_without_tcp())
+        SKIP("this build has no TCP");
+    m = calloc(1, sizeof *m);
     cr_assert(m && count <= METAL_NODES_MAX && !unfinished);
     unfinished = m;
     for (unsigned i = 0; i < METAL_NODES_MAX; i++)

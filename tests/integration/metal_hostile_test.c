@@ -15,6 +15,7 @@
 #include "integration/metal_proxy.h"
 #include "support/certificates.h"
 #include "support/rng.h"
+#include "support/skip.h"
 
 #define TIMEOUT_MS (KVT_SLOW * 3000u)
 #define KEYS       40u
@@ -173,8 +174,6 @@ Test(hostile, noise, .fini = metal_fini, .timeout = 60)
     kvt_rng rng;
     metal *m;
 
-    if (metal_without_tcp())
-        return;
     kvt_rng_init(&rng, kvt_env_u64("SEED", 1));
     m = three();
     for (unsigned i = 0; i < 60; i++) {
@@ -196,8 +195,6 @@ Test(hostile, frames_of_noise, .fini = metal_fini, .timeout = 60)
     metal *m;
     int fd;
 
-    if (metal_without_tcp())
-        return;
     kvt_rng_init(&rng, kvt_env_u64("SEED", 1));
     m = three();
     fd = raw_connect(m, 0);
@@ -222,8 +219,6 @@ Test(hostile, a_frame_that_is_too_long, .fini = metal_fini, .timeout = 60)
     static const uint32_t lengths[] = {UINT32_MAX, 0x7fffffff, (1u << 20) + 1};
     metal *m;
 
-    if (metal_without_tcp())
-        return;
     m = three();
     for (size_t i = 0; i < sizeof lengths / sizeof *lengths; i++) {
         int fd = raw_connect(m, 0);
@@ -249,8 +244,6 @@ Test(hostile, hello_with_another_identity, .fini = metal_fini, .timeout = 60)
                                          "GET / HTTP/1.1\r\n\r\n", "\x16\x03\x01\x02\x00\x01"};
     metal *m;
 
-    if (metal_without_tcp())
-        return;
     m = three();
     for (size_t i = 0; i < sizeof hellos / sizeof *hellos; i++) {
         int fd = raw_connect(m, 0);
@@ -291,8 +284,6 @@ Test(hostile, peers_that_send_a_byte_a_second_or_less, .fini = metal_fini, .time
     metal *m;
     int mute;
 
-    if (metal_without_tcp())
-        return;
     m = three();
     begin = metal_now_ms();
     mute = raw_connect(m, 0);
@@ -314,8 +305,6 @@ Test(hostile, many_silent_connections, .fini = metal_fini, .timeout = 60)
     int fds[300];
     metal *m;
 
-    if (metal_without_tcp())
-        return;
     m = three();
     for (unsigned i = 0; i < 300; i++) {
         fds[i] = raw_connect(m, 0);
@@ -363,8 +352,6 @@ Test(hostile, a_peer_that_never_reads, .fini = metal_fini, .timeout = 120)
     deaf d = {0};
     metal *m;
 
-    if (metal_without_tcp())
-        return;
     m = three();
     metal_kill(m, 2);
     d.listening = m->nodes[2].held;
@@ -448,8 +435,6 @@ Test(hostile, a_member_that_does_not_read, .fini = metal_fini, .timeout = 120)
 {
     metal *m;
 
-    if (metal_without_tcp())
-        return;
     m = metal_new(3);
     metal_use_proxy(m);
     m->nodes[0].setup.memory = 64u << 20;
@@ -501,8 +486,8 @@ Test(hostile, a_wrong_key, .fini = metal_fini, .timeout = 120)
     static metal_answer a;
     metal *m;
 
-    if (metal_without_tcp() || without_tls())
-        return;
+    if (without_tls())
+        SKIP("this build has no TLS");
     m = metal_new(4);
     m->count = 3;
     for (unsigned i = 0; i < 3; i++)
@@ -553,8 +538,8 @@ Test(hostile, certificates, .fini = metal_fini, .timeout = 120)
     struct kvt_authority *ours, *theirs;
     metal *m;
 
-    if (metal_without_tcp() || without_tls())
-        return;
+    if (without_tls())
+        SKIP("this build has no TLS");
     ours = kvt_authority_new("ours");
     theirs = kvt_authority_new("theirs");
     m = metal_new(4);
@@ -588,8 +573,6 @@ Test(hostile, node_without_credentials_needs_trusted_network, .fini = metal_fini
 {
     metal *m;
 
-    if (metal_without_tcp())
-        return;
     m = metal_new(1);
     m->nodes[0].setup.trusted = false;
     m->nodes[0].setup.own_tcp = false;

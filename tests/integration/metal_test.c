@@ -10,6 +10,8 @@
 #include <unistd.h>
 
 #include "integration/metal_keys.h"
+#include "support/ports.h"
+#include "support/skip.h"
 
 /* --- kill -9, SIGSTOP ------------------------------------------------------------------------- */
 
@@ -18,8 +20,6 @@ Test(metal, killed_node_gets_its_hints_after_restart, .fini = metal_fini, .timeo
     metal_request like = metal_in_time();
     metal *m;
 
-    if (metal_without_tcp())
-        return;
     m = metal_new(3);
     m->nodes[1].setup.own_tcp = false;   /* uses the transport that kv_open() makes */
     m->nodes[2].setup.mode = KV_STEPPED; /* runs in an event loop of the host application */
@@ -85,8 +85,6 @@ Test(metal, stopped_node_blocks_no_request, .fini = metal_fini, .timeout = 120)
     metal_request like = metal_in_time();
     metal *m;
 
-    if (metal_without_tcp())
-        return;
     m = metal_three();
     metal_write_keys(m, 1, &like);
     metal_stop(m, 1);
@@ -113,8 +111,6 @@ Test(metal, request_without_a_quorum_fails_in_time, .fini = metal_fini, .timeout
     metal *m;
     int err;
 
-    if (metal_without_tcp())
-        return;
     m = metal_three();
     hasty.flags = KV_PRIMARIES_ONLY;
     metal_write_keys(m, 1, &like);
@@ -161,14 +157,12 @@ static void all_killed_at_once(uint8_t durability)
 
 Test(metal, acknowledged_writes_survive_a_kill_of_all_nodes, .fini = metal_fini, .timeout = 120)
 {
-    if (!metal_without_tcp())
-        all_killed_at_once(KV_OS);
+    all_killed_at_once(KV_OS);
 }
 
 Test(metal, disk_durable_writes_survive_a_kill_of_all_nodes, .fini = metal_fini, .timeout = 120)
 {
-    if (!metal_without_tcp())
-        all_killed_at_once(KV_DISK);
+    all_killed_at_once(KV_DISK);
 }
 
 /** Directories without a log: a node that dies loses its writes but not its identity. The others
@@ -196,14 +190,12 @@ static void forgetful_dies(unsigned who)
 
 Test(metal, node_without_a_log_keeps_its_identity, .fini = metal_fini, .timeout = 120)
 {
-    if (!metal_without_tcp())
-        forgetful_dies(2);
+    forgetful_dies(2);
 }
 
 Test(metal, creator_without_a_log_creates_no_second_cluster, .fini = metal_fini, .timeout = 120)
 {
-    if (!metal_without_tcp())
-        forgetful_dies(0);
+    forgetful_dies(0);
 }
 
 /** Stores in memory: a node that dies is lost, and restarts as a new node that takes its place. */
@@ -212,8 +204,6 @@ Test(metal, a_node_in_memory_comes_back_as_another, .fini = metal_fini, .timeout
     metal_request like = metal_in_time();
     metal *m;
 
-    if (metal_without_tcp())
-        return;
     m = metal_new(3);
     for (unsigned i = 0; i < m->count; i++) {
         *m->nodes[i].setup.dir = '\0';
@@ -240,8 +230,6 @@ Test(metal, an_address_that_is_taken, .fini = metal_fini, .timeout = 60)
     struct stat st;
     metal *m;
 
-    if (metal_without_tcp())
-        return;
     m = metal_new(2);
     cr_assert(listen(m->nodes[0].held, 1) == 0);
     cr_assert(metal_try(m, 0) == KV_EINUSE, "%s: %s", kv_strerror(m->nodes[0].open_err),
@@ -265,8 +253,6 @@ Test(metal, invalid_addresses, .fini = metal_fini, .timeout = 60)
         "[::1:4000", ":4000",     "0.0.0.0:4000", "[::]:4000"};
     metal *m;
 
-    if (metal_without_tcp())
-        return;
     m = metal_new(1);
     for (size_t i = 0; i < sizeof bad / sizeof *bad; i++) {
         (void)snprintf(m->nodes[0].setup.listen, METAL_ADDRESS_MAX, "%s", bad[i]);
@@ -278,34 +264,31 @@ Test(metal, invalid_addresses, .fini = metal_fini, .timeout = 60)
     metal_free(m);
 }
 
+static void serve_at(const char *host)
+{
+    metal_request like = metal_in_time();
+    metal *m = metal_new(3);
+
+    for (unsigned i = 0; i < m->count; i++) {
+        metal_setup *s = &m->nodes[i].setup;
+
+        (void)snprintf(s->listen, sizeof s->listen, "%s:%u", host, m->nodes[i].port);
+        if (i > 0)
+            memcpy(s->seeds[0], m->nodes[0].setup.listen, METAL_ADDRESS_MAX);
+    }
+    metal_open_all(m);
+    metal_meet(m, 3);
+    metal_write_keys(m, 1, &like);
+    metal_all_have(m, 1);
+    metal_free(m);
+}
+
 Test(metal, an_address_by_name_and_one_of_ipv6, .fini = metal_fini, .timeout = 60)
 {
-    static const char *const hosts[] = {"localhost", "[::1]"};
-    metal_request like = metal_in_time();
-    metal *m;
-    int six;
-
-    if (metal_without_tcp())
-        return;
-    six = socket(AF_INET6, SOCK_STREAM, 0);
-    for (unsigned h = 0; h < 2; h++) {
-        if (h == 1 && (six < 0 || access("/proc/net/if_inet6", R_OK) != 0))
-            continue; /* this machine has no IPv6 */
-        m = metal_new(3);
-        for (unsigned i = 0; i < m->count; i++) {
-            metal_setup *s = &m->nodes[i].setup;
-
-            (void)snprintf(s->listen, sizeof s->listen, "%s:%u", hosts[h], m->nodes[i].port);
-            if (i > 0)
-                memcpy(s->seeds[0], m->nodes[0].setup.listen, METAL_ADDRESS_MAX);
-        }
-        metal_open_all(m);
-        metal_meet(m, 3);
-        metal_write_keys(m, 1, &like);
-        metal_all_have(m, 1);
-        metal_free(m);
-    }
-    (void)close(six);
+    serve_at("localhost");
+    if (!kvt_has_ipv6())
+        SKIP("this machine has no IPv6");
+    serve_at("[::1]");
 }
 
 Test(metal, a_seed_that_is_down_at_first, .fini = metal_fini, .timeout = 120)
@@ -315,8 +298,6 @@ Test(metal, a_seed_that_is_down_at_first, .fini = metal_fini, .timeout = 120)
     uint64_t begin;
     metal *m;
 
-    if (metal_without_tcp())
-        return;
     m = metal_new(3);
     /* Also a seed whose name cannot be resolved, which only shows when the node connects. */
     (void)snprintf(m->nodes[2].setup.seeds[1], METAL_ADDRESS_MAX, "no-such-host.invalid:4000");
@@ -359,8 +340,6 @@ Test(metal, clock_skew, .fini = metal_fini, .timeout = 120)
     metal_request like = metal_in_time();
     metal *m;
 
-    if (metal_without_tcp())
-        return;
     m = three_with_clocks(20000, 0, -20000);
     for (unsigned version = 1; version <= 3; version++)
         metal_write_keys(m, version, &like);
@@ -381,8 +360,6 @@ Test(metal, writes_of_a_node_with_a_fast_clock_are_replaceable, .fini = metal_fi
     static metal_answer a;
     metal *m;
 
-    if (metal_without_tcp())
-        return;
     m = three_with_clocks(0, 0, 600000);
     for (unsigned i = 0; i < METAL_KEYS; i++) {
         int err = metal_put(m, i % 3, metal_key_of(i), metal_text_of(i, 1), &like, &a);

@@ -19,6 +19,7 @@
 #include <kv.h>
 
 #include "support/check.h"
+#include "support/skip.h"
 #include "support/tmpdir.h"
 
 #define KEYS 200
@@ -240,7 +241,7 @@ Test(s4_calls, a_write_that_is_refused_for_lack_of_space_is_not_stored)
         if (full.armed) { /* no write was synced by its own system call */
             full.armed = false;
             cr_assert(!has_synced_writes(), "the library does not use RWF_DSYNC");
-            return;
+            SKIP("this kernel has no RWF_DSYNC");
         }
         cr_assert(err != KV_ENOSPC || !there, "way %d: a refused write is in the store", way);
         cr_assert_eq(err, !lasts ? KV_OK : late ? KV_EIO : KV_ENOSPC, "way %d: %d", way, err);

@@ -36,8 +36,7 @@ static void upgrade(unsigned number, const char *release, const c7_step *steps, 
 
     plan.last_write_wins = number % 2 == 0;
     plan.strong = strcmp(release, SIXTH) == 0;
-    if (!metal_without_tcp())
-        c7_run(&plan);
+    c7_run(&plan);
 }
 
 Test(upgrade, node_by_node, .fini = metal_fini, .timeout = 300)
@@ -119,8 +118,6 @@ Test(upgrade, clients_of_any_version, .fini = metal_fini, .timeout = 300)
     unsigned version = 1;
     metal *m;
 
-    if (metal_without_tcp())
-        return;
     m = metal_new(5);
     for (unsigned i = 0; i < 3; i++)
         m->nodes[i].release = i == 1 ? SECOND : FIRST;
@@ -147,8 +144,6 @@ Test(upgrade, nodes_in_memory, .fini = metal_fini, .timeout = 300)
     metal_request like = metal_in_time();
     metal *m;
 
-    if (metal_without_tcp())
-        return;
     m = metal_new(3);
     for (unsigned i = 0; i < 3; i++) {
         m->nodes[i].release = i == 1 ? SECOND : FIRST;

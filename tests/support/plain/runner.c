@@ -4,7 +4,8 @@
  *   program [--filter SUITE/NAME] [--seed N] [--list] [--leaks]
  *
  * 1. The seed gives the order of the tests. It is 1 by default, so that a run is repeatable.
- * 2. The last line is Criterion's summary. The exit status is 1 if any test failed.
+ * 2. The last line is Criterion's summary. The exit status is 1 if any test failed. A skipped
+ *    test has neither passed nor failed.
  * 3. At exit LeakSanitizer reports every leak, with the place of the allocation. With --leaks, the
  *    first test that leaks also fails by name. Later tests cannot be judged, because the leaked
  *    memory stays leaked. A check after each test takes minutes in total.
@@ -32,6 +33,8 @@
 #define SLOW_S     1.0 /* a slow test takes more processor time than this */
 #define SLOW_SHOWN 10u
 
+enum outcome { PASSED, FAILED, SKIPPED, OUTCOMES };
+
 /* Defined if a sanitizer with leak detection is linked in. */
 extern int __lsan_do_recoverable_leak_check(void) __attribute__((weak));
 
@@ -43,7 +46,7 @@ static pthread_t main_thread;
 static jmp_buf unwind;
 static const struct kvt_plain_test *running;
 static atomic_bool failed;
-static bool leaks_by_name, leaked;
+static bool skipped, leaks_by_name, leaked;
 
 void kvt_plain_register(struct kvt_plain_test *test)
 {
@@ -68,6 +71,12 @@ void kvt_plain_fail(bool fatal, const char *file, int line, const char *what, co
         fprintf(stderr, "[----] on a thread of the test: the run ends here\n");
         _exit(1);
     }
+    longjmp(unwind, 1);
+}
+
+void kvt_plain_skip(void)
+{
+    skipped = true;
     longjmp(unwind, 1);
 }
 
@@ -126,11 +135,12 @@ static bool has_one_thread(const struct kvt_plain_test *test)
     return test->description && strcmp(test->description, "one thread") == 0;
 }
 
-static bool run_one(struct kvt_plain_test *test)
+static enum outcome run_one(struct kvt_plain_test *test)
 {
     double begin = processor_seconds();
     unsigned threads = kvt_plain_threads();
     running = test;
+    skipped = false;
     atomic_store(&failed, false);
     if (test->signal || test->exit_code)
         run_in_child(test);
@@ -151,9 +161,10 @@ static bool run_one(struct kvt_plain_test *test)
         leaked = true;
         atomic_store(&failed, true);
     }
-    if (atomic_load(&failed))
-        fprintf(stderr, "[FAIL] %s::%s\n", test->suite, test->name);
-    return !atomic_load(&failed);
+    if (!atomic_load(&failed))
+        return skipped ? SKIPPED : PASSED;
+    fprintf(stderr, "[FAIL] %s::%s\n", test->suite, test->name);
+    return FAILED;
 }
 
 static int by_name(const void *a, const void *b)
@@ -171,7 +182,7 @@ static void collect(const char *filter, uint64_t seed)
     for (struct kvt_plain_test *test = registered; test; test = test->next) {
         char path[512];
         snprintf(path, sizeof path, "%s/%s", test->suite, test->name);
-        if (test->disabled || (kvt_plain_has_tsan() && has_one_thread(test)) ||
+        if ((kvt_plain_has_tsan() && has_one_thread(test)) ||
             (filter && fnmatch(filter, path, 0) != 0))
             continue;
         if (tests_len == MAX_TESTS) {
@@ -263,20 +274,20 @@ int main(int argc, char **argv)
     main_thread = pthread_self();
     collect(filter, seed);
     keep_share(part, parts);
-    size_t passed = 0;
+    size_t count[OUTCOMES] = {0};
     for (size_t i = 0; i < tests_len; i++) {
         if (list)
             printf("%s/%s\n", tests[i]->suite, tests[i]->name);
-        else if (run_one(tests[i]))
-            passed++;
+        else
+            count[run_one(tests[i])]++;
     }
     if (list)
         return 0;
     fflush(stdout);
     print_slow();
-    if (passed < tests_len)
+    if (count[FAILED] > 0)
         fprintf(stderr, "[====] order: --seed %llu\n", (unsigned long long)seed);
-    fprintf(stderr, "[====] Synthesis: Tested: %zu | Passing: %zu | Failing: %zu | Crashing: 0\n",
-            tests_len, passed, tests_len - passed);
-    return passed == tests_len ? 0 : 1;
+    fprintf(stderr, "[====] Synthesis: Tested: %zu | Passing: %zu | Failing: %zu | Skipped: %zu\n",
+            count[PASSED] + count[FAILED], count[PASSED], count[FAILED], count[SKIPPED]);
+    return count[FAILED] > 0;
 }

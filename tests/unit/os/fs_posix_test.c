@@ -2,6 +2,7 @@
  * The POSIX file system: behaviour that the contract of os/fs.h leaves open, and errors. fs_test.c
  * tests the contract.
  */
+#include "support/skip.h"
 #include "unit/os/fs_posix_fixture.h"
 
 #include <dirent.h>
@@ -360,13 +361,15 @@ Test(os_fs_posix, waits_for_a_lease, .init = setup, .fini = teardown)
     if (server == 0)
         serve_file(ready[1]);
     cr_assert_eq(read(ready[0], &ok, 1), 1);
-    if (ok) { /* some file systems have no leases */
+    if (ok) {
         cr_assert_eq(d->ops->open(d, "a", KVI_OS_WRITE, &f), KV_OK, "%s", kvi_error_detail());
         cr_assert_eq(f->ops->close(f), KV_OK);
     }
     kvt_bystander_end(server);
     cr_assert(close(ready[0]) == 0 && close(ready[1]) == 0);
     close_ok(d);
+    if (!ok)
+        SKIP("this file system has no leases");
 }
 
 /* Returns 0: correct; 77: this machine does not allow mounts. */
@@ -390,9 +393,8 @@ Test(os_fs_posix, a_disk_that_reports_no_size_is_not_full, .init = setup, .fini 
     int result = kvt_in_child(ask_unlimited, NULL);
 
     if (result == 77)
-        (void)printf("skipped: a_disk_that_reports_no_size_is_not_full: no permission to mount\n");
-    else
-        cr_assert_eq(result, 0);
+        SKIP("no permission to mount");
+    cr_assert_eq(result, 0);
 }
 
 /* --- links ---------------------------------------------------------------------------------- */
@@ -440,7 +442,7 @@ Test(fs_posix, there_are_no_links_to_another_file_system, .init = setup, .fini =
 
     if (stat(root, &here) < 0 || stat("/dev/shm", &there) < 0 || here.st_dev == there.st_dev ||
         open_dir("/dev/shm", false, &made, &to) != KV_OK)
-        return;
+        SKIP("/dev/shm is no second file system");
     from = open_ok(at("from"));
     f = open_file(from, "a", KVI_OS_CREATE);
     cr_assert_eq(f->ops->close(f), KV_OK);

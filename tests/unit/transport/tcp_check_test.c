@@ -13,6 +13,7 @@
 
 #include "support/certificates.h"
 #include "support/ports.h"
+#include "support/skip.h"
 
 #define ENDS KV_TRANSPORT_CHECK_ENDPOINTS
 
@@ -77,8 +78,9 @@ Test(transport_tcp_check, over_ipv6)
 {
     kv_tcp_options options = KV_TCP_OPTIONS_INIT;
 
-    if (kvt_has_ipv6())
-        check("[::1]", &options);
+    if (!kvt_has_ipv6())
+        SKIP("this machine has no IPv6");
+    check("[::1]", &options);
 }
 
 Test(transport_tcp_check, by_name)

@@ -2,6 +2,7 @@
  * Host names: those that no server answers for, those with several numeric addresses, and those of
  * this host.
  */
+#include "support/skip.h"
 #include "support/tcp_ends.h"
 
 #ifndef KV_WITHOUT_TCP
@@ -96,7 +97,7 @@ Test(transport_tcp_names, all_numbers_of_a_name_are_listened_at, .fini = forget)
         cr_assert(kvt_until_taken(b, ++taken));
     }
     if (!kvt_has_ipv6())
-        return;
+        SKIP("this machine has no IPv6");
     kvt_name_is("localhost", "::1 127.0.0.1");
     b = open_at("localhost");
     (void)snprintf(address, sizeof address, "[::1]%s", port_of(b));

@@ -34,7 +34,6 @@ struct kvt_plain_test {
     void (*fini)(void);
     int signal;
     int exit_code;
-    bool disabled;
     const char *description;
     double timeout; /* ignored: the whole program has a time limit */
 };
@@ -45,6 +44,9 @@ void kvt_plain_register(struct kvt_plain_test *test);
 __attribute__((format(printf, 5, 6))) void kvt_plain_fail(bool fatal, const char *file, int line,
                                                           const char *what, const char *format,
                                                           ...);
+
+/* Ends the running test as skipped. */
+_Noreturn void kvt_plain_skip(void);
 
 #define KVT_PLAIN_ID(suite, name, suffix) kvt_plain_##suite##_##name##_##suffix
 
@@ -80,6 +82,7 @@ __attribute__((format(printf, 5, 6))) void kvt_plain_fail(bool fatal, const char
 
 #define cr_fail(...)        kvt_plain_fail(false, __FILE__, __LINE__, "failure", " " __VA_ARGS__)
 #define cr_assert_fail(...) kvt_plain_fail(true, __FILE__, __LINE__, "failure", " " __VA_ARGS__)
+#define cr_skip_test()      kvt_plain_skip()
 #define cr_fatal            cr_assert_fail
 #define cr_log_info(...)     \
     do {                     \
