@@ -6,8 +6,11 @@
 
 #include <criterion/criterion.h>
 
+#include <netdb.h>
 #include <stdio.h>
+#include <string.h>
 #include <time.h>
+#include <unistd.h>
 
 #include <kv.h>
 
@@ -102,6 +105,20 @@ Test(names, two_nodes_exchange_their_addresses, .timeout = 200)
     for (unsigned i = 0; i < NODES; i++)
         cr_assert_eq(kv_close(world.db[i]), KV_OK);
     kvt_rmtree(world.dir);
+}
+
+/* A machine knows its own name as a rule. A test program must not learn it from the machine. */
+Test(names, the_resolver_of_the_machine_is_not_asked)
+{
+    struct addrinfo *found = NULL;
+    char own[256] = "";
+
+    cr_assert_eq(gethostname(own, sizeof own - 1), 0);
+    if (strcmp(own, "localhost") != 0)
+        cr_assert_eq(getaddrinfo(own, NULL, NULL, &found), EAI_NONAME);
+    cr_assert_eq(getaddrinfo("ip6-localhost", NULL, NULL, &found), EAI_NONAME);
+    cr_assert_eq(getaddrinfo("localhost", NULL, NULL, &found), 0);
+    freeaddrinfo(found);
 }
 
 #endif

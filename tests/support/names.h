@@ -1,5 +1,8 @@
 /*
- * Host names of a test program. Its getaddrinfo() looks here first, then asks the C library.
+ * Host names of a test program. No test asks the machine's resolver, whose answers and delays
+ * differ between machines. Every test program and worker is linked with the getaddrinfo() of
+ * names.c. That knows numeric addresses, the names that the test has set, and localhost, which is
+ * 127.0.0.1 unless the test sets it. Any other name does not exist.
  */
 #ifndef KVT_NAMES_H
 #define KVT_NAMES_H
