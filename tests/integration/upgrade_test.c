@@ -17,11 +17,11 @@
 #include "support/rng.h"
 
 #define FIRST  "9eb56f1"
-#define SECOND "3e5dc2c"
-#define THIRD  "2abfcd8"
-#define FOURTH "e87614a"
-#define FIFTH  "d99fd80"
-#define SIXTH  "e9a7010"
+#define SECOND "e9a7010"
+
+/* Runs with an even number have last-write-wins. Runs from this number on have a strong keyspace,
+ * which the first release lacks. */
+#define FIRST_STRONG 5u
 
 /** During an upgrade only a few requests may fail: those that the closing or dying node
  *  coordinated. */
@@ -35,7 +35,7 @@ static void upgrade(unsigned number, const char *release, const c7_step *steps, 
                     .step_count = count};
 
     plan.last_write_wins = number % 2 == 0;
-    plan.strong = strcmp(release, SIXTH) == 0;
+    plan.strong = number >= FIRST_STRONG;
     c7_run(&plan);
 }
 
@@ -50,17 +50,17 @@ Test(upgrade, node_by_node, .fini = metal_fini, .timeout = 300)
 Test(upgrade, node_by_node_with_last_write_wins, .fini = metal_fini, .timeout = 300)
 {
     static const c7_step steps[] = {
-        {0, NULL, false}, {1, NULL, true}, {0, SECOND, false}, {2, NULL, false}, {0, NULL, false}};
+        {0, NULL, false}, {1, NULL, true}, {0, FIRST, false}, {2, NULL, false}, {0, NULL, false}};
 
-    upgrade(2, SECOND, steps, sizeof steps / sizeof *steps);
+    upgrade(2, FIRST, steps, sizeof steps / sizeof *steps);
 }
 
 Test(upgrade, node_by_node_from_a_later_release, .fini = metal_fini, .timeout = 300)
 {
     static const c7_step steps[] = {
-        {1, NULL, true}, {0, NULL, false}, {1, FIFTH, false}, {2, NULL, false}, {1, NULL, false}};
+        {1, NULL, true}, {0, NULL, false}, {1, SECOND, false}, {2, NULL, false}, {1, NULL, false}};
 
-    upgrade(3, FIFTH, steps, sizeof steps / sizeof *steps);
+    upgrade(3, SECOND, steps, sizeof steps / sizeof *steps);
 }
 
 /* Nodes of three versions are witnesses of each other's writes. */
@@ -68,26 +68,26 @@ Test(upgrade, node_by_node_through_a_later_release_with_last_write_wins, .fini =
      .timeout = 300)
 {
     static const c7_step steps[] = {
-        {0, NULL, false}, {1, FOURTH, true}, {0, THIRD, false}, {2, NULL, false}, {0, NULL, false}};
+        {0, NULL, false}, {1, SECOND, true}, {0, FIRST, false}, {2, NULL, false}, {0, NULL, false}};
 
-    upgrade(4, THIRD, steps, sizeof steps / sizeof *steps);
+    upgrade(4, FIRST, steps, sizeof steps / sizeof *steps);
 }
 
 Test(upgrade, node_by_node_with_a_strong_keyspace, .fini = metal_fini, .timeout = 300)
 {
     static const c7_step steps[] = {
-        {1, NULL, true}, {0, NULL, false}, {1, SIXTH, false}, {2, NULL, true}, {1, NULL, false}};
+        {1, NULL, true}, {0, NULL, false}, {1, SECOND, false}, {2, NULL, true}, {1, NULL, false}};
 
-    upgrade(5, SIXTH, steps, sizeof steps / sizeof *steps);
+    upgrade(5, SECOND, steps, sizeof steps / sizeof *steps);
 }
 
 Test(upgrade, node_by_node_with_a_strong_keyspace_and_last_write_wins, .fini = metal_fini,
      .timeout = 300)
 {
     static const c7_step steps[] = {
-        {2, NULL, false}, {0, SIXTH, true}, {0, NULL, false}, {2, NULL, true}, {1, NULL, false}};
+        {2, NULL, false}, {0, SECOND, true}, {0, NULL, false}, {2, NULL, true}, {1, NULL, false}};
 
-    upgrade(6, SIXTH, steps, sizeof steps / sizeof *steps);
+    upgrade(6, SECOND, steps, sizeof steps / sizeof *steps);
 }
 
 static void be_client(metal *m, unsigned i, const char *release)
