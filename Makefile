@@ -14,6 +14,10 @@
 #   V=1             show commands
 #   WERROR=-Werror  make warnings fatal, as lint does
 #   PLAIN=1         run the tests without Criterion
+#   TESTS=FILES     run only the tests of these sources
+#   LANE=clock      run only the tests that depend on the wall clock; LANE=compute: only the others
+#   ASAN_CC=clang   the compiler of the asan profile
+#   AGGRESSIVE=1    let gcc optimize the debug profile as `make optimized` does
 #   SEED= SEEDS= SECONDS= OPS= KILLS=   are passed to the tests that use them
 
 VERSION := $(shell sh build-aux/version)
@@ -25,6 +29,7 @@ LIBDIR  ?= $(PREFIX)/lib
 INCLUDEDIR ?= $(PREFIX)/include
 MANDIR  ?= $(PREFIX)/share/man
 INSTALL ?= install
+ASAN_CC ?= $(CC)
 FUZZ_CC ?= clang
 FUZZ_SECONDS = $(or $(SECONDS),20)
 PROFILE ?= debug
@@ -53,7 +58,7 @@ EXAMPLE_SRC = $(wildcard examples/*.c examples/demo/*.c)
 RECIPE_SRC  = $(wildcard examples/recipes/*.c)
 BENCH_SRC   = $(wildcard bench/*.c)
 FUZZ_SRC    = $(wildcard tests/fuzz/*_fuzz.c)
-UNIT_SRC    = $(wildcard tests/unit/*/*.c)
+UNIT_SRC    = $(wildcard tests/unit/*/*_test.c)
 UPGRADE_SRC = tests/integration/upgrade_test.c
 SUITE_SRC   = $(filter-out $(UPGRADE_SRC),$(wildcard tests/integration/*_test.c tests/sim/*_test.c))
 SIMTEST_SRC = $(wildcard tests/sim/*_test.c)
@@ -64,8 +69,9 @@ PLANTED_SRC = $(wildcard tests/planted/*.c)
 PLAIN_SRC   = $(wildcard tests/support/plain/*.c)
 # Helpers of tests go into an archive that every test program is linked with.
 HELPER_SRC  = $(wildcard tests/support/*.c) \
-              $(filter-out %_test.c %_worker.c,$(wildcard tests/integration/*.c tests/sim/*.c)) \
+              $(filter-out %_test.c %_worker.c,$(wildcard tests/integration/*.c tests/sim/*.c tests/unit/*/*.c)) \
               $(filter-out %_fuzz.c,$(wildcard tests/fuzz/*.c))
+PROGRAM_SRC = $(UNIT_SRC) $(SUITE_SRC) $(UPGRADE_SRC) $(WORKER_SRC) $(PLANTED_SRC)
 
 HEADERS = $(wildcard include/*.h lib/*/*.h transport/*.h examples/*.h examples/*/*.h bench/*.h \
             tests/*/*.h tests/*/*/*.h tests/support/plain/criterion/*.h)
@@ -115,7 +121,7 @@ PROFILES = release debug asan tsan fuzz valgrind coverage optimized
 
 CHECKS       = -DKVI_CHECK_LOCKS -fno-omit-frame-pointer
 OPT.release  = -O2 -g
-OPT.debug    = -O1 -g $(CHECKS)
+OPT.debug    = $(if $(AGGRESSIVE),-O2,-O1) -g $(CHECKS)
 OPT.asan     = -O1 -g $(CHECKS) -fsanitize=address,undefined \
                -fno-sanitize-recover=all
 OPT.tsan     = -O1 -g $(CHECKS) -fsanitize=thread
@@ -123,7 +129,10 @@ OPT.fuzz     = -O1 -g $(CHECKS) -fsanitize=fuzzer-no-link,address,undefined \
                -fno-sanitize-recover=all
 OPT.valgrind = -O1 -g $(CHECKS)
 OPT.coverage = -O0 -g $(CHECKS) --coverage -fprofile-update=atomic
-OPT.optimized = -O2 -finline-limit=1000 -fstrict-aliasing -Wno-maybe-uninitialized $(CHECKS)
+OPT.optimized = -O2 $(INLINING) $(CHECKS)
+# So much inlining makes gcc warn of paths that no call takes.
+INLINING     = -finline-limit=1000 -fstrict-aliasing -Wno-maybe-uninitialized -Wno-null-dereference
+LIBRARY.debug = $(if $(AGGRESSIVE),$(INLINING))
 
 PLAIN.release  = $(PLAIN)
 PLAIN.debug    = $(PLAIN)
@@ -133,9 +142,9 @@ PLAIN.fuzz     = 1
 PLAIN.valgrind = 1
 PLAIN.coverage = 1
 
-CC.of    = $(if $(filter fuzz,$1),$(FUZZ_CC),$(CC))
+CC.of    = $(if $(filter fuzz,$1),$(FUZZ_CC),$(if $(filter asan,$1),$(ASAN_CC),$(CC)))
 # Optimizing a unit test takes longer than running it.
-flags_of = $(OPT.$1) $(if $(filter tests/unit/%,$<),-O0) $(CFLAGS)
+flags_of = $(OPT.$1) $(if $(filter lib/% transport/%,$<),$(LIBRARY.$1)) $(if $(filter tests/unit/%,$<),-O0) $(CFLAGS)
 
 # ---- rules of every profile ---------------------------------------------------------------
 
@@ -152,19 +161,48 @@ THREADED = api/cancel api/checkpoint api/condition api/delete_range api/delete_r
            sim/sim_transport_check sstable/block_allocator sstable/block_cache sstable/codec sstable/table \
            storage/sync transport/loop transport/tcp_check transport/tcp_names transport/tcp_process \
            transport/tcp_secure transport/tcp transport/tls
-UNIT.tsan = $(THREADED:%=tests/unit/%_test.c) $(filter-out %_test.c,$(UNIT_SRC))
+THREADED_SRC = $(THREADED:%=tests/unit/%_test.c)
+# The tests that depend on the wall clock, because they use real threads, processes, sockets or time limits. They run in a
+# lane of their own (tests/support/run.sh).
+CLOCK_SRC = $(THREADED_SRC) tests/integration/% tests/unit/os/% tests/unit/transport/% \
+            tests/unit/api/wait_test.c tests/unit/node/close_test.c
+
+# $1 profile, $2 sources: those that a test run uses. TSan runs only tests with threads. SKIP= names sources to leave out.
+ONLY.tsan = $(THREADED_SRC) tests/integration/%
+UNUSED.tsan = $(wildcard tests/sim/c[0-9]_*.c tests/sim/twin*.c)
+selected  = $(filter-out $(SKIP),$(filter $(or $(TESTS),%),$(filter $(or $(ONLY.$1),%),$2)))
+# $1 profile, $2 sources, $3 name: one program for all their unit tests, and one for each other test.
+programs_of = $(if $(filter $(UNIT_SRC),$2),$(BUILD)/$1/$3) $(call programs,$1,$(filter-out $(UNIT_SRC),$2))
+# The longest programs start first, so that no processor is idle at the end.
+LONGEST  = $(wildcard $(patsubst %,tests/%_test.c,sim/c1_swarm sim/s1_power sim/s6_model sim/c4_spaces \
+             sim/lost_history sim/c3_collect integration/c7 integration/limits integration/s8_threads))
+ALL_SRC  = $(UNIT_SRC) $(LONGEST) $(filter-out $(LONGEST),$(SUITE_SRC))
+clock_src   = $(call selected,$1,$(filter $(CLOCK_SRC),$(ALL_SRC)))
+compute_src = $(call selected,$1,$(filter-out $(CLOCK_SRC),$(ALL_SRC)))
+clock_programs   = $(call programs_of,$1,$(call clock_src,$1),clock_unit_tests)
+compute_programs = $(call programs_of,$1,$(call compute_src,$1),unit_tests)
 
 # The programs of a test run, and the programs that these start.
-test_programs = $(if $(UNIT_SRC),$(BUILD)/$1/unit_tests) $(call programs,$1,$(SUITE_SRC))
-workers       = $(call programs,$1,$(WORKER_SRC))
+test_programs = $(foreach lane,$(or $(LANE),clock compute),$(call $(lane)_programs,$1))
+workers       = $(if $(call selected,$1,$(filter tests/integration/%,$(SUITE_SRC))),$(call all_workers,$1))
+all_workers   = $(call programs,$1,$(WORKER_SRC))
+
+# These take the place of functions of the C library in every test program, so that none asks the machine's resolver. A
+# program of OWN_RESOLVER has another getaddrinfo() that does not either.
+INTERPOSED   = tests/support/names.c tests/support/session.c
+OWN_RESOLVER = tests/integration/closed_descriptors_test.c
 
 # Rewrites a file only if its text has changed, so that a change of options rebuilds the targets that depend on
 # it. Options may contain quotes.
 quote  = '$(subst ','\'',$1)'
 record = $(call record_lines,$(call quote,$1))
-record_lines = @mkdir -p $(@D); printf '%s\n' $1 >$@.new; \
-               if cmp -s $@.new $@; then rm -f $@.new; else mv -f $@.new $@; fi
+record_lines = @mkdir -p $(@D); new=$@.$$$$; printf '%s\n' $1 >$$new; \
+               if cmp -s $$new $@; then rm -f $$new; else mv -f $$new $@; fi
 
+# Follows a compiler's command. Shows its messages, and keeps them beside the object for lint.
+keep_warnings = 2>$(@:.o=.warnings); status=$$?; [ ! -s $(@:.o=.warnings) ] || cat $(@:.o=.warnings) >&2; exit $$status
+
+# PATCH_CFLAGS is not recorded: .ci/planted compiles the files that a bug changes with it, and keeps the other objects.
 define PROFILE_RULES
 $(BUILD)/$1/flags: FORCE | $(DEPS_GOALS)
 	$$(call record,$$(call CC.of,$1) $$(call flags_of,$1) $$(CPPFLAGS) $$(WERROR) \
@@ -174,25 +212,31 @@ $(BUILD)/$1/flags: FORCE | $(DEPS_GOALS)
 $(BUILD)/$1/contents: FORCE | $(DEPS_GOALS)
 	$$(call record,$$(KV_SRC) $$(SIM_SRC) $$(HELPER_SRC) $$(UNIT_SRC) $$(PLAIN_SRC) $$(BENCH_SRC))
 
+$(BUILD)/$1/selection: FORCE | $(DEPS_GOALS)
+	$$(call record,$$(call selected,$1,$$(UNIT_SRC)) $$(CLOCK_SRC))
+
 $(BUILD)/$1/%.o: %.c $(BUILD)/$1/flags
 	@mkdir -p $$(@D)
 	$$(call say,CC,$$@)$$(call CC.of,$1) $$(if $$(PLAIN.$1),-Itests/support/plain) \
 	  $$(FLAGS.$$(firstword $$(subst /, ,$$<))) $$(WERROR) $$(call flags_of,$1) $$(CPPFLAGS) \
-	  -MMD -MP -c -o $$@ $$<
+	  $$(PATCH_CFLAGS) -MMD -MP -c -o $$@ $$< $$(keep_warnings)
 
 $(BUILD)/$1/libkv.a: $(call objects,$1,$(KV_SRC))
 $(BUILD)/$1/libkvsim.a: $(call objects,$1,$(KV_SRC) $(SIM_SRC))
-$(BUILD)/$1/libkvtest.a: $(call objects,$1,$(HELPER_SRC) $(if $(PLAIN.$1),$(PLAIN_SRC)))
+$(BUILD)/$1/libkvtest.a: $(call objects,$1,$(filter-out $(UNUSED.$1),$(HELPER_SRC)) $(if $(PLAIN.$1),$(PLAIN_SRC)))
 # T: an archive that is not installed only names its objects.
 $(BUILD)/$1/libkv.a $(BUILD)/$1/libkvsim.a $(BUILD)/$1/libkvtest.a: $(BUILD)/$1/contents
 	@rm -f $$@
 	$$(call say,AR,$$@)$$(AR) rcs$(if $(filter-out release,$1),T) $$@ $$(filter %.o,$$^)
 
-$(BUILD)/$1/unit_tests: $(call objects,$1,$(or $(UNIT.$1),$(UNIT_SRC)))
-$(call programs,$1,$(UNIT_SRC) $(SUITE_SRC) $(UPGRADE_SRC) $(WORKER_SRC) $(PLANTED_SRC) $(FUZZ_SRC)): %: %.o
-$(BUILD)/$1/unit_tests $(call programs,$1,$(UNIT_SRC) $(SUITE_SRC) $(UPGRADE_SRC) $(WORKER_SRC) $(PLANTED_SRC)): \
+$(BUILD)/$1/unit_tests: $(call objects,$1,$(filter $(UNIT_SRC),$(call compute_src,$1))) $(BUILD)/$1/selection
+$(BUILD)/$1/clock_unit_tests: $(call objects,$1,$(filter $(UNIT_SRC),$(call clock_src,$1))) $(BUILD)/$1/selection
+$(call programs,$1,$(PROGRAM_SRC) $(FUZZ_SRC)): %: %.o
+$(BUILD)/$1/unit_tests $(BUILD)/$1/clock_unit_tests $(call programs,$1,$(filter-out $(OWN_RESOLVER),$(PROGRAM_SRC))): \
+  $(call objects,$1,$(INTERPOSED))
+$(BUILD)/$1/unit_tests $(BUILD)/$1/clock_unit_tests $(call programs,$1,$(PROGRAM_SRC)): \
   $(BUILD)/$1/libkvtest.a $(BUILD)/$1/libkvsim.a $(BUILD)/$1/contents
-	$$(call say,LINK,$$@)$$(call CC.of,$1) $$(call flags_of,$1) $$(LDFLAGS) -o $$@ \
+	$$(call say,LINK,$$@)$$(call CC.of,$1) $$(call flags_of,$1) $$(LDFLAGS) $$(TEST_LDFLAGS) -o $$@ \
 	  $$(filter %.o,$$^) $$(filter %.a,$$^) $$(if $$(PLAIN.$1),,-lcriterion) $$(LDLIBS)
 endef
 $(foreach p,$(PROFILES),$(eval $(call PROFILE_RULES,$p)))
@@ -362,7 +406,7 @@ TEST_LIMIT_S = 1500
 ENV.asan = ASAN_OPTIONS=detect_leaks=1:strict_string_checks=1:detect_stack_use_after_return=1 \
            UBSAN_OPTIONS=print_stacktrace=1 OPS=$(or $(OPS),400000) KILLS=$(or $(KILLS),20) \
            SECONDS=$(or $(SECONDS),10) \
-           KVT_THREADED='$(UNIT.tsan) $(filter-out $(SIMTEST_SRC),$(SUITE_SRC))'
+           KVT_THREADED='$(THREADED_SRC) $(filter-out $(SIMTEST_SRC),$(SUITE_SRC))'
 # Some tests fork while libuv's threads run; TSan would kill the child.
 ENV.tsan = TSAN_OPTIONS=second_deadlock_stack=1:die_after_fork=0 OPS=$(or $(OPS),300000) KILLS=$(or $(KILLS),10) \
            SECONDS=$(or $(SECONDS),10)
@@ -375,44 +419,45 @@ ENV.valgrind = KVT_WRAPPER='valgrind -q --error-exitcode=9 --child-silent-after-
 # $1 profile, $2 programs. Criterion runs two tests of a program at a time. Without it, the unit tests run in
 # several parts.
 run_tests = @KVT_BIN_DIR='$(abspath $(BUILD)/$1/tests/integration)' $(ENV.$1) \
-            sh tests/support/run.sh -t $(TEST_LIMIT_S) -a '-j2 $(ARGS)' \
-            $(if $(PLAIN.$1),$(if $(filter %/unit_tests,$(firstword $2)),-s 6)) $2
+            sh tests/support/run.sh -t $(TEST_LIMIT_S) -a '-j2 $(ARGS)' -c '$(call clock_programs,$1)' \
+            $(if $(PLAIN.$1),$(patsubst %unit_tests,%unit_tests:6,$2),$2)
 
-.PHONY: test test-one upgrade abi asan tsan valgrind sim soak fuzz corpus models planted planted-sanitizers coverage
+.PHONY: test test-one check upgrade abi asan asan-programs tsan valgrind sim soak fuzz corpus models planted \
+        planted-sanitizers self-test coverage
 test: $(call test_programs,debug) $(call workers,debug)  ## unit, integration, simulator
 	$(call run_tests,debug,$(call test_programs,debug))
 
-test-one: $(BUILD)/$(PROFILE)/$(T) $(if $(filter tests/integration/%,$(T)),$(call workers,$(PROFILE)))  ## T=tests/sim/x_test PROFILE= ARGS=
+test-one: $(BUILD)/$(PROFILE)/$(T) $(if $(filter tests/integration/%,$(T)),$(call all_workers,$(PROFILE)))  ## T=tests/sim/x_test PROFILE= ARGS=
 	$(call run_tests,$(PROFILE),$<)
 
-asan: $(call test_programs,asan) $(call workers,asan)  ## the tests under ASan, UBSan, LeakSanitizer
+check:  ## lint and test what has changed since BASE= (HEAD), in about three minutes
+	+@MAKE='$(MAKE)' BUILD='$(BUILD)' bash .ci/check $(BASE)
+
+asan-programs: $(call test_programs,asan) $(call workers,asan)
+asan: asan-programs  ## the tests under ASan, UBSan, LeakSanitizer
 	$(call run_tests,asan,$(call test_programs,asan))
 
-# Released versions, whose nodes run in one cluster with this version. Only their shared libraries are built: the node
-# is one program, compiled with an older kv.h, that runs with each of them.
-RELEASED     = 9eb56f1 3e5dc2c 2abfcd8 e87614a d99fd80 e9a7010
+tsan: $(call test_programs,tsan) $(call workers,tsan)  ## the tests with threads, under ThreadSanitizer
+	$(call run_tests,tsan,$(call test_programs,tsan))
+
+# The releases. Their nodes run in one cluster with this version, and their programs run with its library. Only their
+# shared libraries are built: the node is one program, compiled with the oldest kv.h, that runs with each of them.
+RELEASED     = 9eb56f1 e9a7010
 RELEASED_DIR = $(BUILD)/debug/released
 RELEASED_LIB = $(RELEASED:%=$(RELEASED_DIR)/%/$(SONAME))
-OLDER_NODE   = tests/older/node.c tests/integration/metal_node.c
-$(RELEASED_LIB): $(RELEASED_DIR)/%/$(SONAME): | $(DEPS_GOALS)
-	$(call say,RELEASED,$*)MAKE='$(MAKE)' sh .ci/released $* '$(@D)'
+OLDER_NODE   = tests/older/node.c tests/integration/metal_node.c tests/support/names.c
+$(RELEASED_LIB): $(RELEASED_DIR)/%/$(SONAME): .ci/released | $(DEPS_GOALS)
+	+$(call say,RELEASED,$*)MAKE='$(MAKE)' sh .ci/released $* '$(@D)'
 $(RELEASED_DIR)/node: $(OLDER_NODE) tests/older/kv.h tests/integration/metal_node.h \
   tests/integration/metal_protocol.h $(firstword $(RELEASED_LIB))
 	$(call say,LINK,$@)$(CC) -Itests/older $(FLAGS.tests) -O1 -g $(CFLAGS) -o $@ $(OLDER_NODE) \
-	  $(firstword $(RELEASED_LIB))
+	  $(firstword $(RELEASED_LIB)) -lpthread -ldl
 
-upgrade: $(call programs,debug,$(UPGRADE_SRC)) $(call workers,debug) $(RELEASED_LIB) $(RELEASED_DIR)/node  ## nodes of released versions and of this one in one cluster
+upgrade: $(call programs,debug,$(UPGRADE_SRC)) $(call all_workers,debug) $(RELEASED_LIB) $(RELEASED_DIR)/node  ## nodes of the releases and of this version in one cluster
 	$(call run_tests,debug,$<)
 
-abi:  ## compare the binary interface with that of the last released version
-	@CC='$(CC)' bash .ci/abi $(lastword $(RELEASED))
-
-# Skips programs with a single thread: the simulator's tests, and the unit tests that are not THREADED. SKIP= names more
-# sources to skip.
-threaded_tests = $(filter-out $(call programs,$1,$(SIMTEST_SRC) $(SKIP)),$(call test_programs,$1))
-
-tsan: $(call threaded_tests,tsan) $(call workers,tsan)  ## the tests with threads, under ThreadSanitizer
-	$(call run_tests,tsan,$(call threaded_tests,tsan))
+abi: $(RELEASED_LIB)  ## compare the binary interface with those of the releases
+	@CC='$(CC)' bash .ci/abi $(RELEASED:%=$(RELEASED_DIR)/%)
 
 $(BUILD)/optimized/amalgamation.o: amalgamation
 	@mkdir -p $(@D)
@@ -424,7 +469,7 @@ OPTIMIZED       ?= $(KV_SRC)
 OPTIMIZED_TESTS ?= c1_swarm_test s6_model_test
 OPTIMIZED_RUN    = $(OPTIMIZED_TESTS:%=$(BUILD)/optimized/%)
 $(OPTIMIZED_RUN): $(BUILD)/optimized/%: $(BUILD)/debug/tests/sim/%.o $(call objects,optimized,$(OPTIMIZED)) \
-  $(BUILD)/debug/libkvtest.a $(BUILD)/debug/libkvsim.a FORCE
+  $(call objects,debug,$(INTERPOSED)) $(BUILD)/debug/libkvtest.a $(BUILD)/debug/libkvsim.a FORCE
 	$(call say,LINK,$@)$(CC) $(call flags_of,debug) $(LDFLAGS) -o $@ $(filter %.o %.a,$^) \
 	  $(if $(PLAIN),,-lcriterion) $(LDLIBS)
 
@@ -432,19 +477,28 @@ $(OPTIMIZED_RUN): $(BUILD)/optimized/%: $(BUILD)/debug/tests/sim/%.o $(call obje
 optimized: $(OPTIMIZED_RUN)  ## simulations with a library that gcc has optimized aggressively
 	$(call run_tests,debug,$^)
 
-valgrind: $(if $(UNIT_SRC),$(BUILD)/valgrind/unit_tests)  ## the unit tests under valgrind
+valgrind: $(filter %unit_tests,$(call test_programs,valgrind))  ## the unit tests under valgrind
 	$(call run_tests,valgrind,$^)
 
-sim: $(call programs,debug,$(SIMTEST_SRC)) $(call workers,debug)  ## the simulator's tests; SEEDS= SEED=
+sim: $(call programs,debug,$(SIMTEST_SRC))  ## the simulator's tests; SEEDS= SEED=
 	$(call run_tests,debug,$(call programs,debug,$(SIMTEST_SRC)))
 
-$(call programs,fuzz,$(FUZZ_SRC)): $(BUILD)/fuzz/libkvtest.a $(BUILD)/fuzz/libkvsim.a
-	$(call say,LINK,$@)$(FUZZ_CC) $(call flags_of,fuzz) -fsanitize=fuzzer $(LDFLAGS) -o $@ \
+# The counters that guide a fuzzer halve the speed of a test, so the tests under ASan do without them. If both profiles
+# have the same compiler, the fuzzers take the folders that no fuzzer enters, and the helpers, from the asan profile.
+NOT_FUZZED = $(patsubst %,lib/%/%,antientropy clients coordinator decisions handoff identity jobs membership node peers \
+               rebalance repair strong tombstones) transport/%
+ifeq ($(ASAN_CC),$(FUZZ_CC))
+FUZZ_LIBS = $(call objects,fuzz,$(filter-out $(NOT_FUZZED),$(KV_SRC))) $(BUILD)/asan/libkvtest.a $(BUILD)/asan/libkvsim.a
+else
+FUZZ_LIBS = $(BUILD)/fuzz/libkvtest.a $(BUILD)/fuzz/libkvsim.a
+endif
+$(call programs,fuzz,$(FUZZ_SRC)): $(FUZZ_LIBS)
+	$(call say,LINK,$@)$(FUZZ_CC) $(call flags_of,fuzz) -fsanitize=fuzzer $(LDFLAGS) $(TEST_LDFLAGS) -o $@ \
 	  $(filter %.o,$^) $(filter %.a,$^) $(LDLIBS)
 
 # SOAK= names other test programs, such as SOAK='tests/sim/s1_power_test tests/sim/s5_damage_test'.
 SOAK ?= $(basename $(SIMTEST_SRC) $(wildcard tests/integration/s[28]_*_test.c))
-soak: $(addprefix $(BUILD)/$(PROFILE)/,$(SOAK)) $(call workers,$(PROFILE))  ## new seeds for HOURS= (1); writes build/soak/report.txt
+soak: $(addprefix $(BUILD)/$(PROFILE)/,$(SOAK)) $(call all_workers,$(PROFILE))  ## new seeds for HOURS= (1); writes build/soak/report.txt
 	@KVT_BIN_DIR='$(abspath $(BUILD)/$(PROFILE)/tests/integration)' $(ENV.$(PROFILE)) \
 	  sh .ci/soak $(or $(HOURS),1) '$(BUILD)/soak' $(addprefix $(BUILD)/$(PROFILE)/,$(SOAK))
 
@@ -458,12 +512,18 @@ corpus: $(BUILD)/debug/tests/integration/corpus_worker  ## add the stores that t
 	@mkdir -p tests/corpus
 	$< $(CORPUS)
 
-planted: $(call test_programs,debug) $(call workers,debug)  ## every planted bug must be caught
-	@CC='$(CC)' CFLAGS='$(CFLAGS)' BUILD='$(BUILD)' sh .ci/planted $(wildcard tests/planted/*.bug)
+BUGS ?= $(wildcard tests/planted/*.bug)
+# The copies in which the bugs are planted begin with the objects of these tests.
+BUG_TESTS = $(patsubst T=%,%.c,$(filter T=%,$(shell grep -h '^Check:' /dev/null $(BUGS))))
+planted: $(call objects,debug,$(if $(filter planted,$(MAKECMDGOALS)),$(BUG_TESTS))) $(call all_workers,debug)  ## every planted bug must be caught; BUGS= names some
+	@CC='$(CC)' CFLAGS='$(CFLAGS)' BUILD='$(BUILD)' sh .ci/planted $(BUGS)
 
 MODELS = $(wildcard tests/models/*.py)
 models:  ## search the models of protocols for schedules that break them; FULL=1: deeper
 	@for model in $(MODELS); do python3 $$model $(if $(FULL),--full) || exit 1; done
+
+self-test: $(BUILD)/debug/tests/planted/skip $(BUILD)/asan/tests/planted/skip
+	@bash .ci/self-test $^
 
 planted-sanitizers: $(BUILD)/asan/tests/planted/leak $(BUILD)/tsan/tests/planted/race
 	@sh .ci/must-fail 'LeakSanitizer: detected memory leaks' $(BUILD)/asan/tests/planted/leak
@@ -477,10 +537,10 @@ coverage: $(call test_programs,coverage) $(call workers,coverage)  ## line cover
 # ---- lint ---------------------------------------------------------------------------------
 
 LINT  = $(BUILD)/lint
-STEPS = format warnings floors map protocol claims planted symbols header size man words python tidy
+STEPS = format warnings floors map protocol claims planted symbols header size man words tests python tidy
 
 .PHONY: lint format check-all objects $(STEPS:%=lint-%) lint-analyzer lint-gcc lint-clang
-lint: $(STEPS:%=lint-%)  ## format, warnings, floors, map, protocol, claims, planted bugs, symbols, header, sizes, manual, words, Python, clang-tidy
+lint: $(STEPS:%=lint-%)  ## format, warnings, floors, map, protocol, claims, planted bugs, symbols, header, sizes, manual, words, tests, Python, clang-tidy
 	@echo 'lint: all clean'
 
 lint-format: | $(DEPS_GOALS)
@@ -488,16 +548,31 @@ lint-format: | $(DEPS_GOALS)
 	@echo 'lint: format ok'
 
 # Compiles everything with both compilers. lint-symbols uses the objects, too.
-objects: all $(call objects,release,$(filter-out $(LINT_SKIP),$(SOURCES)))
+# LINT_ONLY= names the only sources that are compiled, and that clang-tidy reads.
+linted = $(filter $(or $(LINT_ONLY),%),$1)
+objects: $(if $(LINT_SKIP)$(LINT_ONLY),,all) $(call objects,release,$(call linted,$(filter-out $(LINT_SKIP),$(SOURCES))))
 # gcc finds some warnings only when it optimizes; clang finds all of its own without.
-# TESTS_CHECKED=1: the caller has checked that gcc gave no warning in `make test`.
-LINT_SKIP.gcc  = $(if $(TESTS_CHECKED),tests/unit/% tests/sim/%)
 LINT_OPT.gcc   = -g0
 LINT_OPT.clang = -g0 -O0
+LINT_REL       = $(LINT)/gcc/release
+
+# SHARED=1, for .ci/run: gcc has built the release and debug profiles, and clang the asan profile. Lint reads the warnings
+# of these builds, and compiles only the other sources. lock.c has code that only the release profile compiles.
+ifdef SHARED
+BUILT_TESTS     = $(UNIT_SRC) $(SUITE_SRC) $(WORKER_SRC) $(HELPER_SRC)
+BUILT_RELEASE   = $(KV_SRC) $(SIM_SRC) $(EXAMPLE_SRC)
+BUILT_ASAN      = $(KV_SRC) $(SIM_SRC) $(BUILT_TESTS) $(PLAIN_SRC)
+LINT_SKIP.gcc   = $(BUILT_RELEASE) $(BUILT_TESTS)
+LINT_SKIP.clang = $(filter-out lib/os/lock.c,$(BUILT_ASAN))
+LINT_REL        = $(REL)
+LINT_KEPT       = $(patsubst %.o,%.warnings,$(call objects,release,$(BUILT_RELEASE)) \
+                    $(call objects,debug,$(BUILT_TESTS)) $(call objects,asan,$(BUILT_ASAN)))
+endif
 lint-gcc lint-clang: lint-%: | $(DEPS_GOALS)
 	+@$(MAKE) --no-print-directory BUILD=$(LINT)/$* CC=$* CFLAGS='$(LINT_OPT.$*)' WERROR=-Werror \
 	  FUZZ_CC=clang LINT_SKIP='$(LINT_SKIP.$*)' objects
 lint-warnings: lint-gcc lint-clang
+	@grep . /dev/null $(LINT_KEPT); [ $$? -eq 1 ]
 	@echo 'lint: no warning from gcc and clang'
 
 lint-floors: | $(DEPS_GOALS)
@@ -517,9 +592,9 @@ lint-planted:  ## check that each planted bug still fits the sources
 	@echo 'lint: planted bugs ok'
 
 lint-symbols: lint-gcc
-	@sh .ci/lint-symbols $(LINT)/gcc/release $(SONAME) \
-	  $(patsubst %.c,$(LINT)/gcc/release/%.o,$(KV_SRC) $(SIM_SRC))
-	@sh .ci/lint-rings $(patsubst %.c,$(LINT)/gcc/release/%.o,$(KV_SRC) $(SIM_SRC))
+	@sh .ci/lint-symbols $(LINT_REL) $(SONAME) \
+	  $(patsubst %.c,$(LINT_REL)/%.o,$(KV_SRC) $(SIM_SRC))
+	@sh .ci/lint-rings $(patsubst %.c,$(LINT_REL)/%.o,$(KV_SRC) $(SIM_SRC))
 
 lint-header: | $(DEPS_GOALS)
 	@sh build-aux/version --check >/dev/null
@@ -532,6 +607,12 @@ lint-size: | $(DEPS_GOALS)
 lint-words:
 	@grep -nE '(/\*+|^ *\*|//) (Who|Whoever|What|So many)\b' $(filter-out tests/older/%,$(sort $(SOURCES) $(HEADERS))) || :
 	@echo 'lint: words listed'
+
+# Finds other ways to the machine's resolver than getaddrinfo(), and skips that tests/support/run.sh would not count.
+lint-tests:
+	@! grep -nE '\b(gethostby(name|addr)\w*|getaddrinfo_a|(uv_)?getnameinfo|res_n?(query|search))\(' $(SOURCES) $(HEADERS)
+	@! grep -nE '\bcr_skip|\.disabled\b' $(filter-out tests/support/skip.h tests/support/plain/%,$(filter tests/%,$(SOURCES) $(HEADERS)))
+	@echo 'lint: tests ok'
 
 PYTHON_SRC = $(MODELS) $(wildcard build-aux/*.py bindings/python/src/*/*.py bindings/python/tests/*.py \
                bindings/python/examples/*.py)
@@ -557,8 +638,8 @@ $(TIDY): $(LINT)/tidy/%.ok: %.c .clang-tidy $(filter include/% lib/%,$(HEADERS))
 	$(call say,TIDY,$<)clang-tidy --quiet $< -- $(FLAGS.$(firstword $(subst /, ,$<))) \
 	  -Xclang -analyzer-config -Xclang max-nodes=$(TIDY_STATES) >$@.log 2>&1 || { cat $@.log; exit 1; }
 	@touch $@
-lint-tidy: $(TIDY) | $(DEPS_GOALS)
-	@clang-tidy --quiet --header-filter='kv\.hpp' $(filter %.cpp,$(CPP_SRC)) -- -std=c++17 -Iinclude -Ibindings/cpp \
+lint-tidy: $(filter $(or $(LINT_ONLY:%.c=$(LINT)/tidy/%.ok),%),$(TIDY)) | $(DEPS_GOALS)
+	@[ -n '$(LINT_ONLY)' ] || clang-tidy --quiet --header-filter='kv\.hpp' $(filter %.cpp,$(CPP_SRC)) -- -std=c++17 -Iinclude -Ibindings/cpp \
 	  -Xclang -analyzer-config -Xclang max-nodes=$(TIDY_STATES)
 	@echo 'lint: clang-tidy ok'
 
