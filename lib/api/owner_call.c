@@ -33,11 +33,9 @@ static void step_until(kvi_api_store *s, const bool *done)
         kvi_api_wake_host(s);
 }
 
-void kvi_api_owner_call_run(kvi_api_store *s, kvi_api_owner_call *t,
-                            void (*run)(kvi_post *post, kvi_node *n))
+void kvi_api_owner_call_post(kvi_api_store *s, kvi_api_owner_call *t)
 {
     kvi_list_init(&t->post.link);
-    t->post.run = run;
     t->store = s;
     t->done = false;
     if (s->stepped) {
@@ -50,6 +48,13 @@ void kvi_api_owner_call_run(kvi_api_store *s, kvi_api_owner_call *t,
     kvi_node_post(s->node, &t->post);
     (void)kvi_os_event_wait(&t->event, NULL);
     kvi_os_event_deinit(&t->event);
+}
+
+void kvi_api_owner_call_run(kvi_api_store *s, kvi_api_owner_call *t,
+                            void (*run)(kvi_post *post, kvi_node *n))
+{
+    t->post = (kvi_post){.run = run};
+    kvi_api_owner_call_post(s, t);
 }
 
 void kvi_api_owner_call_end(kvi_api_owner_call *t)

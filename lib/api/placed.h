@@ -31,6 +31,8 @@ typedef struct kvi_api_owner_call {
  *  holds no lock and is not inside a callback. */
 void kvi_api_owner_call_run(kvi_api_store *s, kvi_api_owner_call *t,
                             void (*run)(kvi_post *post, kvi_node *n));
+/** The same, for a caller that has set t->post itself. */
+void kvi_api_owner_call_post(kvi_api_store *s, kvi_api_owner_call *t);
 /** Ends the wait. Called once, on the owner thread. t may be invalid when this returns. */
 void kvi_api_owner_call_end(kvi_api_owner_call *t);
 

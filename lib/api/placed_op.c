@@ -46,7 +46,8 @@ void kvi_api_request_run_all(kvi_api_store *s, kvi_request *q, size_t count)
         q[i].done = waited_done;
         q[i].user = &w;
     }
-    kvi_api_owner_call_run(s, &w.owner_call, waited_begin);
+    w.owner_call.post = (kvi_post){.run = waited_begin, .for_client = true};
+    kvi_api_owner_call_post(s, &w.owner_call);
 }
 
 void kvi_api_request_run(kvi_api_store *s, kvi_request *q)
@@ -108,6 +109,7 @@ void kvi_api_placed_begin(kvi_api_submitted *call)
     call->placed.request.user = call;
     kvi_list_init(&call->placed.begin.link);
     call->placed.begin.run = submitted_begin;
+    call->placed.begin.for_client = true;
     kvi_node_post(call->space.store->node, &call->placed.begin);
 }
 
@@ -136,5 +138,6 @@ void kvi_api_placed_cancel(kvi_api_submitted *call)
 {
     kvi_list_init(&call->placed.cancel.link);
     call->placed.cancel.run = cancel_arrived;
+    call->placed.cancel.for_client = false;
     kvi_node_post(call->space.store->node, &call->placed.cancel);
 }

@@ -264,8 +264,16 @@ static void ask_seed(kvi_client *c)
         kvi_local_send_join(c->local, seed);
 }
 
-void kvi_client_tick(kvi_client *c)
+static uint64_t due_ns(const void *module)
 {
+    const kvi_client *c = module;
+
+    return c->cluster->outside && c->cluster->ring && !c->local->gone ? c->ask_at : UINT64_MAX;
+}
+
+static void tick(void *module)
+{
+    kvi_client *c = module;
     unsigned count = c->known == 0 ? KVI_CLIENT_SOURCES : 1; /* no valid list: all of them */
 
     c->ask_at = c->cluster->now_ns + KVI_CLIENT_ASK_NS;
@@ -275,7 +283,4 @@ void kvi_client_tick(kvi_client *c)
         ask_next(c);
 }
 
-uint64_t kvi_client_deadline(const kvi_client *c)
-{
-    return c->cluster->outside && c->cluster->ring && !c->local->gone ? c->ask_at : UINT64_MAX;
-}
+const kvi_timer kvi_client_timer = {.due_ns = due_ns, .run = tick};

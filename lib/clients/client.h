@@ -7,6 +7,7 @@
 #define KVI_CLIENTS_CLIENT_H
 
 #include "clients/client_session.h"
+#include "port/timer.h"
 
 #define KVI_CLIENT_SOURCES    3u
 #define KVI_CLIENT_ASK_NS     KVI_SECOND_NS
@@ -69,8 +70,8 @@ bool kvi_client_searches_cluster(const kvi_client *c);
 /** Returns true if the client may adopt this document of such a cluster. If not, error details tell
  *  from now on what to do. */
 bool kvi_client_may_follow(kvi_client *c, const kvi_ring *other);
-void kvi_client_tick(kvi_client *c);
-uint64_t kvi_client_deadline(const kvi_client *c);
+/** Asks the next nodes for their lists of members, for a kvi_client. */
+extern const kvi_timer kvi_client_timer;
 
 /* --- the client of a restored cluster (client_restore.c) -------------------------------------- */
 

@@ -143,15 +143,9 @@ void kvi_client_session_send_list(kvi_local *local, uint64_t from, const kvi_wir
 
 /* --- ending ----------------------------------------------------------------------------------- */
 
-void kvi_client_session_expire(kvi_local *local)
+static uint64_t due_ns(const void *module)
 {
-    while (kvi_client_session_deadline(local) <= local->cluster->now_ns)
-        kvi_peers_forget(local->peers,
-                         KVI_LIST_FIRST(&local->peers->clients, kvi_peer, client_link));
-}
-
-uint64_t kvi_client_session_deadline(const kvi_local *local)
-{
+    const kvi_local *local = module;
     const kvi_list *clients = &local->peers->clients;
 
     if (kvi_list_empty(clients))
@@ -159,3 +153,14 @@ uint64_t kvi_client_session_deadline(const kvi_local *local)
     return KVI_CONTAINER_OF(clients->next, kvi_peer, client_link)->heard_at +
            KVI_CLIENT_SESSION_TIMEOUT_NS;
 }
+
+static void tick(void *module)
+{
+    kvi_local *local = module;
+
+    while (due_ns(local) <= local->cluster->now_ns)
+        kvi_peers_forget(local->peers,
+                         KVI_LIST_FIRST(&local->peers->clients, kvi_peer, client_link));
+}
+
+const kvi_timer kvi_client_session_timer = {.due_ns = due_ns, .run = tick};

@@ -39,6 +39,7 @@
 #define KVI_CLIENTS_CLIENT_SESSION_H
 
 #include "peers/local.h"
+#include "port/timer.h"
 #include "wire/envelope.h"
 
 #define KVI_CLIENT_SESSION_TIMEOUT_NS (5 * KVI_MINUTE_NS)
@@ -60,9 +61,7 @@ bool kvi_client_session_admit(kvi_local *local, const kvi_wire_header *h, const 
 bool kvi_client_session_may_send(const kvi_local *local, enum kvi_wire_kind kind, uint64_t epoch);
 /** Answers a SESSION that asks which members are alive. */
 void kvi_client_session_send_list(kvi_local *local, uint64_t from, const kvi_wire_session *session);
-/** Ends the sessions of clients that have been silent for too long. */
-void kvi_client_session_expire(kvi_local *local);
-/** Returns when the next session ends by that; UINT64_MAX: there is none. */
-uint64_t kvi_client_session_deadline(const kvi_local *local);
+/** Ends the sessions of clients that have been silent for too long. Its module is a kvi_local. */
+extern const kvi_timer kvi_client_session_timer;
 
 #endif

@@ -252,6 +252,7 @@ static void read_own(kvi_reader *r, kvi_read_replica *p)
     p->generation = kvi_replication_generation(jobs->replication, r->preflist.token);
     r->read.key = kvi_buf_slice(&r->physical);
     r->read.value = &p->object;
+    r->read.for_client = true;
     r->read.done = own_read;
     p->resend_ns = KVI_NEVER;
     jobs->effects->ops->read(jobs->effects, &r->read);

@@ -209,6 +209,7 @@ static void begin_update(kvi_writer *w)
     if (!err)
         err = kvi_writer_prepare_update(w, update_written);
     if (!err) {
+        w->update.for_client = true;
         w->update.done = update_done;
         w->updating = true;
         set_state(w, KVI_WRITER_DECIDING);

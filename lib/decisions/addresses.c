@@ -77,12 +77,18 @@ static bool any_moved(const kvi_decisions *d)
     return false;
 }
 
-void kvi_addresses_tick(kvi_decisions *d)
+static uint64_t due_ns(const void *module)
 {
+    const kvi_decisions *d = module;
+
+    return d->moved_at;
+}
+
+static void tick(void *module)
+{
+    kvi_decisions *d = module;
     const kvi_ring_member *self;
 
-    if (d->cluster->now_ns < d->moved_at)
-        return;
     d->moved_at = UINT64_MAX;
     if (!d->cluster->ring || d->local->gone || !d->local->has_network || !any_moved(d))
         return;
@@ -98,3 +104,5 @@ void kvi_addresses_tick(kvi_decisions *d)
         kvi_local_log(d->local, KV_LOG_WARN, "ring-change-not-decided",
                       kvi_log_text("error", kvi_error_detail()));
 }
+
+const kvi_timer kvi_addresses_timer = {.due_ns = due_ns, .run = tick};

@@ -58,10 +58,19 @@ void kvi_adopted_by_all_receive(kvi_decisions *d, uint64_t from, const kvi_wire_
         send_adopted(d, from, true);
 }
 
-void kvi_adopted_by_all_tick(kvi_decisions *d)
+static uint64_t due_ns(const void *module)
 {
-    if (!d->cluster->asks_adopted_by_all)
-        return;
+    const kvi_decisions *d = module;
+
+    return d->cluster->asks_adopted_by_all ? 0 : UINT64_MAX;
+}
+
+static void tick(void *module)
+{
+    kvi_decisions *d = module;
+
     d->cluster->asks_adopted_by_all = false;
     find_out(d, false);
 }
+
+const kvi_timer kvi_adopted_by_all_timer = {.due_ns = due_ns, .run = tick};

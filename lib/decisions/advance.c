@@ -256,8 +256,16 @@ void kvi_advance_adopted(kvi_decisions *d)
     report_adopted(d);
 }
 
-void kvi_advance_tick(kvi_decisions *d)
+static uint64_t due_ns(const void *module)
 {
+    const kvi_decisions *d = module;
+
+    return kvi_min_u64(d->look_at, d->advance_at);
+}
+
+static void tick(void *module)
+{
+    kvi_decisions *d = module;
     uint64_t now = d->cluster->now_ns;
     bool watched = now < d->poll_until, collects = now < d->collect_until;
 
@@ -276,3 +284,5 @@ void kvi_advance_tick(kvi_decisions *d)
         ask_members(d, watched);
     look(d);
 }
+
+const kvi_timer kvi_advance_timer = {.due_ns = due_ns, .run = tick};

@@ -166,13 +166,20 @@ static bool note_clients(kvi_decisions *d, bool blind)
     return any;
 }
 
-void kvi_client_members_tick(kvi_decisions *d)
+static uint64_t due_ns(const void *module)
 {
+    const kvi_decisions *d = module;
+
+    return d->client_members_at;
+}
+
+static void tick(void *module)
+{
+    kvi_decisions *d = module;
+
     kvi_ring_step steps[KVI_RING_STEPS_MAX];
     bool slept = d->cluster->now_ns - d->client_members_at > KVI_CLIENT_MEMBERS_PERIOD_NS;
 
-    if (d->cluster->now_ns < d->client_members_at)
-        return;
     d->client_members_at = UINT64_MAX;
     if (!d->cluster->ring || d->local->gone || !kvi_local_is_voter(d->local) ||
         !note_clients(d, slept || !kvi_voters_reach_majority(d)))
@@ -185,3 +192,5 @@ void kvi_client_members_tick(kvi_decisions *d)
         kvi_local_log(d->local, KV_LOG_WARN, "ring-change-not-decided",
                       kvi_log_text("error", kvi_error_detail()));
 }
+
+const kvi_timer kvi_client_members_timer = {.due_ns = due_ns, .run = tick};

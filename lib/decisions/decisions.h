@@ -18,6 +18,7 @@
 
 #include "identity/identity.h"
 #include "paxos/proposer.h"
+#include "port/timer.h"
 
 #define KVI_CHANGES_MAX 256u /* that wait for the decision of a voter */
 
@@ -173,8 +174,8 @@ void kvi_propose_receive_vote(kvi_decisions *d, uint64_t from, const kvi_wire_vo
 bool kvi_propose_is_decided(const kvi_decisions *d);
 /** Takes note that the adoption of a document, from any source, has ended with err. */
 void kvi_propose_adopted(kvi_decisions *d, int err, kvi_slice document);
-void kvi_propose_tick(kvi_decisions *d);
-uint64_t kvi_propose_deadline(const kvi_decisions *d);
+/** Repeats the proposal, or ends it at its time-out. */
+extern const kvi_timer kvi_propose_timer;
 
 /** Reads the record of this node's last vote. KV_ECORRUPT, KV_EIO. */
 int kvi_vote_open(kvi_decisions *d, kvi_lsm *lsm) KVI_NODISCARD;
@@ -212,7 +213,8 @@ void kvi_advance_receive_unreached(kvi_decisions *d, uint64_t from,
                                    const kvi_wire_unreached *unreached);
 /** Another ring document is in force, or the first one. */
 void kvi_advance_adopted(kvi_decisions *d);
-void kvi_advance_tick(kvi_decisions *d);
+/** Asks the members for their progress, and checks whether the plan can advance. */
+extern const kvi_timer kvi_advance_timer;
 
 /** Returns true if the ring is so large that this node asks members through delegates. */
 bool kvi_delegates_are_used(const kvi_decisions *d);
@@ -221,7 +223,8 @@ bool kvi_delegates_pass_on(kvi_decisions *d, uint64_t from, const kvi_wire_messa
 
 /** Handles an ADOPTED message. */
 void kvi_adopted_by_all_receive(kvi_decisions *d, uint64_t from, const kvi_wire_adopted *adopted);
-void kvi_adopted_by_all_tick(kvi_decisions *d);
+/** Finds out whether all members have the document, when a module has asked for that. */
+extern const kvi_timer kvi_adopted_by_all_timer;
 
 /* --- regular checks of the members ------------------------------------------------------------ */
 
@@ -229,7 +232,8 @@ void kvi_adopted_by_all_tick(kvi_decisions *d);
 void kvi_addresses_changed(kvi_decisions *d, uint64_t node);
 /** Announces the new address of this node again, because the members have refused its pings. */
 void kvi_addresses_announce(kvi_decisions *d);
-void kvi_addresses_tick(kvi_decisions *d);
+/** Greets the members from a new address, and proposes a document with the addresses. */
+extern const kvi_timer kvi_addresses_timer;
 
 /** Handles a FORMER message: a member that waits for its weight names the node that its directory
  *  belonged to before. */
@@ -237,10 +241,12 @@ void kvi_missed_former_received(kvi_decisions *d, uint64_t from, const kvi_wire_
 /** Handles an envelope of an unknown node. Returns true if that node has a newer document of this
  *  cluster, and introduces this node to it, at its address, so that it sends the document. */
 bool kvi_missed_meets(kvi_decisions *d, const kvi_wire_header *h, const char *address);
-void kvi_missed_tick(kvi_decisions *d);
+/** Checks whether missed members have returned. */
+extern const kvi_timer kvi_missed_timer;
 
 /** Returns true if the member has no data, and is not going to get any. */
 bool kvi_client_members_is_client(const kvi_ring *ring, const kvi_ring_member *member);
-void kvi_client_members_tick(kvi_decisions *d);
+/** Proposes to remove the members that are clients and are gone. */
+extern const kvi_timer kvi_client_members_timer;
 
 #endif

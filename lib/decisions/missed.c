@@ -213,11 +213,17 @@ static bool any_missed(const kvi_ring *ring)
     return false;
 }
 
-void kvi_missed_tick(kvi_decisions *d)
+static uint64_t due_ns(const void *module)
 {
+    const kvi_decisions *d = module;
 
-    if (d->cluster->now_ns < d->missed_at)
-        return;
+    return d->missed_at;
+}
+
+static void tick(void *module)
+{
+    kvi_decisions *d = module;
+
     d->missed_at = UINT64_MAX;
     if (!d->cluster->ring || d->local->gone ||
         (!waits_for_place(d) && !any_missed(d->cluster->ring)))
@@ -230,3 +236,5 @@ void kvi_missed_tick(kvi_decisions *d)
         kvi_local_log(d->local, KV_LOG_WARN, "ring-change-not-decided",
                       kvi_log_text("error", kvi_error_detail()));
 }
+
+const kvi_timer kvi_missed_timer = {.due_ns = due_ns, .run = tick};

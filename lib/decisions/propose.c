@@ -177,27 +177,28 @@ void kvi_propose_receive_vote(kvi_decisions *d, uint64_t from, const kvi_wire_vo
     receive(d, from, vote->epoch, &answer);
 }
 
-void kvi_propose_tick(kvi_decisions *d)
+static uint64_t due_ns(const void *module)
 {
-    kvi_proposal *p = &d->proposal;
-    uint64_t now = d->cluster->now_ns;
+    const kvi_decisions *d = module;
+    const kvi_proposal *p = &d->proposal;
 
-    if (p->epoch == 0 || p->decided)
-        return;
-    if (now >= p->deadline) {
+    return p->epoch == 0 || p->decided ? UINT64_MAX : kvi_min_u64(p->retry_at, p->deadline);
+}
+
+static void tick(void *module)
+{
+    kvi_decisions *d = module;
+    kvi_proposal *p = &d->proposal;
+
+    if (d->cluster->now_ns >= p->deadline) {
         end(d, p->sent ? KV_EUNCERTAIN : KV_EUNAVAILABLE);
-    } else if (now >= p->retry_at) {
+    } else {
         p->tries++;
         advance(d, kvi_paxos_begin(&p->paxos, false));
     }
 }
 
-uint64_t kvi_propose_deadline(const kvi_decisions *d)
-{
-    const kvi_proposal *p = &d->proposal;
-
-    return p->epoch == 0 || p->decided ? UINT64_MAX : kvi_min_u64(p->retry_at, p->deadline);
-}
+const kvi_timer kvi_propose_timer = {.due_ns = due_ns, .run = tick};
 
 void kvi_propose_open(kvi_decisions *d)
 {

@@ -19,6 +19,7 @@
 #include "identity/probation.h"
 #include "identity/record.h"
 #include "peers/local.h"
+#include "port/timer.h"
 #include "wire/envelope.h"
 
 /* New sessions of other members are collected for this time before they are recorded. */
@@ -105,7 +106,8 @@ int kvi_last_sessions_open(kvi_identity *me, kvi_lsm *lsm) KVI_NODISCARD;
 void kvi_last_sessions_changed(kvi_identity *me);
 /** Encodes the record of other members' sessions. KV_ENOMEM. */
 int kvi_last_sessions_encode(const kvi_identity *me, kvi_buf *out) KVI_NODISCARD;
-void kvi_last_sessions_tick(kvi_identity *me);
+/** Writes the record of the last sessions of a kvi_identity when it has changed. */
+extern const kvi_timer kvi_last_sessions_timer;
 /** Handles the report of gossip that another session uses the identity of this node, at this
  *  address. stop: this session is the one that must stop (gossip.h, 7). */
 void kvi_duplicate_found(kvi_identity *me, uint64_t session_id, kvi_slice address, bool stop);

@@ -69,12 +69,18 @@ static void written(kvi_record_write *w, int err)
                       kvi_log_text("error", kvi_error_name(err)));
 }
 
-void kvi_last_sessions_tick(kvi_identity *me)
+static uint64_t due_ns(const void *module)
 {
+    const kvi_identity *me = module;
+
+    return me->last_sessions_at;
+}
+
+static void tick(void *module)
+{
+    kvi_identity *me = module;
     kvi_record_write *w = &me->last_sessions_write;
 
-    if (me->cluster->now_ns < me->last_sessions_at)
-        return;
     me->last_sessions_at =
         me->last_sessions_writing ? me->cluster->now_ns + KVI_LAST_SESSIONS_PERIOD_NS : UINT64_MAX;
     if (me->last_sessions_writing || !me->cluster->ring || me->local->gone ||
@@ -85,3 +91,5 @@ void kvi_last_sessions_tick(kvi_identity *me)
     w->user = me;
     kvi_record_begin(me, KVI_RECORD_LAST_SESSIONS, w);
 }
+
+const kvi_timer kvi_last_sessions_timer = {.due_ns = due_ns, .run = tick};

@@ -324,8 +324,6 @@ bool kvi_probation_tick(kvi_identity *me)
     kvi_probation *p = &me->probation;
     uint64_t now = me->cluster->now_ns, silent_ns = now - p->answered_at;
 
-    if (now < kvi_probation_deadline(me))
-        return false;
     p->ask_at = now + KVI_INQUIRY_PERIOD_NS;
     if (follows_document(me) && !(p->seed_leads_out && p->original_runs)) {
         end(me, "the ring has its address");

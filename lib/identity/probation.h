@@ -72,7 +72,7 @@ bool kvi_probation_admits(const kvi_identity *me, kvi_wire_header *h);
 /** Returns true if the new addresses of members must not be recorded yet (4). */
 bool kvi_probation_keeps_addresses(const kvi_identity *me);
 
-/** Does the work that is due. Returns true if that has ended the probation. */
+/** Takes the step that is due. Returns true if that has ended the probation. */
 bool kvi_probation_tick(kvi_identity *me);
 /** Returns when tick is next due; UINT64_MAX: never. */
 uint64_t kvi_probation_deadline(const kvi_identity *me);

@@ -77,11 +77,21 @@ static void tell(kvi_membership *m)
     m->adopt_retry_at = m->cluster->now_ns + KVI_ADOPT_RETRY_NS;
 }
 
-void kvi_adopt_retry(kvi_membership *m)
+static uint64_t due_ns(const void *module)
 {
-    if (m->cluster->now_ns >= m->adopt_retry_at)
-        tell(m);
+    const kvi_membership *m = module;
+
+    return m->adopt_retry_at;
 }
+
+static void tick(void *module)
+{
+    kvi_membership *m = module;
+
+    tell(m);
+}
+
+const kvi_timer kvi_adopt_timer = {.due_ns = due_ns, .run = tick};
 
 /** Forgets the peers and votes of this node's unused cluster, because it switches to another. */
 static void forget_cluster(kvi_membership *m, const kvi_ring *ring)

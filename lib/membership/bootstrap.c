@@ -141,10 +141,17 @@ static void ask_silent_members(kvi_membership *m)
             kvi_local_send_join(m->local, members[i].address);
 }
 
-void kvi_bootstrap_tick_unused(kvi_membership *m)
+static uint64_t due_ns(const void *module)
 {
-    if (m->cluster->now_ns < m->bootstrap.ask_again_at)
-        return;
+    const kvi_membership *m = module;
+
+    return m->bootstrap.ask_again_at;
+}
+
+static void tick(void *module)
+{
+    kvi_membership *m = module;
+
     m->bootstrap.ask_again_at = UINT64_MAX;
     if (!kvi_bootstrap_is_unused(m))
         return;
@@ -154,6 +161,8 @@ void kvi_bootstrap_tick_unused(kvi_membership *m)
     ask_seeds(m);
     ask_silent_members(m);
 }
+
+const kvi_timer kvi_bootstrap_unused_timer = {.due_ns = due_ns, .run = tick};
 
 /** Asks a node for admission at the address that it has sent. */
 static void ask_back(kvi_membership *m, kvi_slice address)

@@ -6,6 +6,7 @@
 #define KVI_MEMBERSHIP_IMPL_H
 
 #include "membership/membership.h"
+#include "port/timer.h"
 
 /* Pause after a failure of kvi_adopt_update_peers(). */
 #define KVI_ADOPT_RETRY_NS (200 * KVI_MS_NS)
@@ -34,8 +35,8 @@ int kvi_adopt_decided(kvi_membership *m, kvi_slice document) KVI_NODISCARD;
 /** Passes the members of the ring to peers and gossip, and tells former members that they were
  *  removed. KV_ENOMEM: peers or gossip lack some members. */
 int kvi_adopt_update_peers(kvi_membership *m);
-/** Calls kvi_adopt_update_peers() again after a failure, when m->adopt_retry_at has passed. */
-void kvi_adopt_retry(kvi_membership *m);
+/** Calls kvi_adopt_update_peers() again after a failure. */
+extern const kvi_timer kvi_adopt_timer;
 
 /* --- spreading documents ---------------------------------------------------------------------- */
 
@@ -72,30 +73,30 @@ bool kvi_rejoin_begin(kvi_membership *m);
 void kvi_rejoin_refused(kvi_membership *m, const kvi_wire_join_answer *answer);
 /** Takes note that another ring document is in force. */
 void kvi_rejoin_adopted(kvi_membership *m);
-void kvi_rejoin_tick(kvi_membership *m);
-uint64_t kvi_rejoin_deadline(const kvi_membership *m);
+/** Asks for admission again, unless this node has begun to leave. */
+extern const kvi_timer kvi_rejoin_timer;
 
 /* --- requesting changes ----------------------------------------------------------------------- */
 
 /** Ends the requests that a new ring document fulfils. */
 void kvi_requests_end_fulfilled(kvi_membership *m);
 /** Repeats the request to begin serving. */
-void kvi_requests_tick(kvi_membership *m);
+extern const kvi_timer kvi_requests_timer;
 
 /** Handles a voter's answer. Returns false if it is not about a keyspace. */
 bool kvi_spaces_receive_answer(kvi_membership *m, const kvi_wire_change_answer *answer);
 /** Ends the requests whose keyspace is in the ring. */
 void kvi_spaces_end_fulfilled(kvi_membership *m);
-void kvi_spaces_tick(kvi_membership *m);
-uint64_t kvi_spaces_deadline(const kvi_membership *m);
+/** Repeats the requests for keyspaces, and ends those that are fulfilled or too late. */
+extern const kvi_timer kvi_spaces_timer;
 void kvi_spaces_close(kvi_membership *m);
 
 /** Handles a voter's answer. Returns false if it is not about a plan. */
 bool kvi_plans_receive_answer(kvi_membership *m, const kvi_wire_change_answer *answer);
 /** Returns true if a request to leave the cluster is in progress. */
 bool kvi_plans_is_leaving(const kvi_membership *m);
-void kvi_plans_tick(kvi_membership *m);
-uint64_t kvi_plans_deadline(const kvi_membership *m);
+/** Repeats the requests for plans, and ends those that are fulfilled or hopeless. */
+extern const kvi_timer kvi_plans_timer;
 void kvi_plans_close(kvi_membership *m);
 
 /* --- creating a cluster, and continuing without a majority ------------------------------------ */
@@ -104,7 +105,8 @@ void kvi_plans_close(kvi_membership *m);
  *  KV_ENOMEM. */
 int kvi_bootstrap_open(kvi_membership *m, const kvi_membership_config *config) KVI_NODISCARD;
 void kvi_bootstrap_tick(kvi_membership *m);
-void kvi_bootstrap_tick_unused(kvi_membership *m);
+/** Looks for another cluster while this one is unused. */
+extern const kvi_timer kvi_bootstrap_unused_timer;
 /** Returns true if this node switches from its unused cluster to that of this document. Reads the
  *  store. */
 bool kvi_bootstrap_may_switch(const kvi_membership *m, const kvi_ring *other);

@@ -32,47 +32,65 @@ bool kvi_membership_take_answer(kvi_membership *m, const kvi_wire_header *h, con
 
 /* --- time --------------------------------------------------------------------------------- */
 
-void kvi_membership_tick(kvi_membership *m)
+static uint64_t entry_due_ns(const void *module)
 {
-    kvi_adopt_retry(m);
-    if (!m->ring && m->bootstrap.at != 0)
-        kvi_bootstrap_tick(m);
-    else if (!m->ring && m->cluster->now_ns >= m->local->join.at)
-        kvi_join_ask_next_seed(m);
-    kvi_spaces_tick(m);
-    kvi_requests_tick(m);
-    kvi_plans_tick(m);
-    kvi_adopted_by_all_tick(m->decisions);
-    kvi_advance_tick(m->decisions);
-    kvi_client_members_tick(m->decisions);
-    kvi_rejoin_tick(m);
-    if (kvi_probation_tick(m->identity))
-        kvi_addresses_announce(m->decisions);
-    kvi_addresses_tick(m->decisions);
-    kvi_missed_tick(m->decisions);
-    kvi_bootstrap_tick_unused(m);
-    kvi_last_sessions_tick(m->identity);
-    kvi_propose_tick(m->decisions);
+    const kvi_membership *m = module;
+
+    if (m->ring)
+        return UINT64_MAX;
+    if (m->bootstrap.at != 0 && !m->local->next)
+        return kvi_min_u64(m->local->join.at, m->bootstrap.at);
+    return m->local->join.at;
 }
 
-uint64_t kvi_membership_deadline(const kvi_membership *m)
+/** Takes the next step towards a cluster: creates one, or asks to join one. */
+static void enter_cluster(void *module)
 {
-    uint64_t first = m->ring ? m->adopt_retry_at : m->local->join.at;
+    kvi_membership *m = module;
 
-    if (!m->ring && !m->local->next && m->bootstrap.at != 0)
-        first = kvi_min_u64(first, m->bootstrap.at);
-    first = kvi_min_u64(first,
-                        kvi_min_u64(kvi_spaces_deadline(m), kvi_probation_deadline(m->identity)));
-    first = kvi_min_u64(first, m->cluster->asks_adopted_by_all ? 0 : m->decisions->look_at);
-    if (m->serve.wanted && m->ring)
-        first = kvi_min_u64(first, m->serve.at);
-    first = kvi_min_u64(first, kvi_min_u64(kvi_plans_deadline(m), m->decisions->advance_at));
-    first =
-        kvi_min_u64(first, kvi_min_u64(m->decisions->client_members_at, m->decisions->missed_at));
-    first = kvi_min_u64(first, kvi_rejoin_deadline(m));
-    first = kvi_min_u64(kvi_min_u64(first, m->identity->last_sessions_at),
-                        kvi_min_u64(m->decisions->moved_at, m->bootstrap.ask_again_at));
-    return kvi_min_u64(first, kvi_propose_deadline(m->decisions));
+    if (m->bootstrap.at != 0)
+        kvi_bootstrap_tick(m);
+    else
+        kvi_join_ask_next_seed(m);
+}
+
+static uint64_t probation_due_ns(const void *module)
+{
+    const kvi_decisions *d = module;
+
+    return kvi_probation_deadline(d->identity);
+}
+
+static void continue_probation(void *module)
+{
+    kvi_decisions *d = module;
+
+    if (kvi_probation_tick(d->identity))
+        kvi_addresses_announce(d);
+}
+
+static void add_timers(kvi_membership *m)
+{
+    static const kvi_timer ENTRY = {.due_ns = entry_due_ns, .run = enter_cluster};
+    static const kvi_timer PROBATION = {.due_ns = probation_due_ns, .run = continue_probation};
+    kvi_timers *t = &m->timers;
+
+    kvi_timers_init(t, m->cluster);
+    kvi_timers_add(t, &kvi_adopt_timer, m);
+    kvi_timers_add(t, &ENTRY, m);
+    kvi_timers_add(t, &kvi_spaces_timer, m);
+    kvi_timers_add(t, &kvi_requests_timer, m);
+    kvi_timers_add(t, &kvi_plans_timer, m);
+    kvi_timers_add(t, &kvi_adopted_by_all_timer, m->decisions);
+    kvi_timers_add(t, &kvi_advance_timer, m->decisions);
+    kvi_timers_add(t, &kvi_client_members_timer, m->decisions);
+    kvi_timers_add(t, &kvi_rejoin_timer, m);
+    kvi_timers_add(t, &PROBATION, m->decisions);
+    kvi_timers_add(t, &kvi_addresses_timer, m->decisions);
+    kvi_timers_add(t, &kvi_missed_timer, m->decisions);
+    kvi_timers_add(t, &kvi_bootstrap_unused_timer, m);
+    kvi_timers_add(t, &kvi_last_sessions_timer, m->identity);
+    kvi_timers_add(t, &kvi_propose_timer, m->decisions);
 }
 
 /* --- opening ------------------------------------------------------------------------------ */
@@ -189,6 +207,7 @@ void kvi_membership_init(kvi_membership *m, kvi_client *client, kvi_decisions *d
     m->local->join.at = UINT64_MAX;
     kvi_list_init(&m->space_requests);
     kvi_list_init(&m->plan_requests);
+    add_timers(m);
     kvi_spread_open(m);
     kvi_buf_init(&m->ring_write.bytes, m->mem);
     kvi_pager_init(&m->rejoin.pager, m->mem);

@@ -44,6 +44,7 @@
 #include "decisions/decisions.h"
 #include "membership/requests.h"
 #include "port/pager.h"
+#include "port/timer.h"
 
 #define KVI_RECORD_LOST_MAX (9u + 8 * KVI_RING_STEPS_MAX) /* bytes */
 #define KVI_SPREAD_DELTAS   4u
@@ -114,6 +115,7 @@ struct kvi_membership {
     /* Adopting and spreading documents. */
     kvi_ring *ring;              /* cluster->ring, owned */
     kvi_record_write ring_write; /* of local->next */
+    kvi_timers timers; /* also those of the identity and the decisions; the node runs them */
     /* When to pass the members to gossip and peers again, after a failure; UINT64_MAX: never. */
     uint64_t adopt_retry_at;
     /* Those that have led to this node's last documents, and those that wait; the oldest first. */
@@ -193,9 +195,6 @@ bool kvi_membership_take_answer(kvi_membership *m, const kvi_wire_header *h, con
 void kvi_membership_want_serving(kvi_membership *m);
 /** Starts a request for a keyspace. ask->done() may be called from inside. */
 void kvi_spaces_request(kvi_membership *m, kvi_space_request *ask);
-/** Does the work that is due. */
-void kvi_membership_tick(kvi_membership *m);
-uint64_t kvi_membership_deadline(const kvi_membership *m);
 
 /* --- functions named after their files -------------------------------------------------------- */
 

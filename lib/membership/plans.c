@@ -236,20 +236,9 @@ bool kvi_plans_is_leaving(const kvi_membership *m)
     return false;
 }
 
-void kvi_plans_tick(kvi_membership *m)
+static uint64_t due_ns(const void *module)
 {
-    kvi_list *l = m->plan_requests.next;
-
-    while (l != &m->plan_requests) {
-        kvi_plan_request *ask = KVI_CONTAINER_OF(l, kvi_plan_request, link);
-
-        l = l->next;
-        ask_tick(m, ask);
-    }
-}
-
-uint64_t kvi_plans_deadline(const kvi_membership *m)
-{
+    const kvi_membership *m = module;
     uint64_t first = UINT64_MAX;
 
     KVI_LIST_EACH(l, &m->plan_requests) {
@@ -263,6 +252,21 @@ uint64_t kvi_plans_deadline(const kvi_membership *m)
     }
     return first;
 }
+
+static void tick(void *module)
+{
+    kvi_membership *m = module;
+    kvi_list *l = m->plan_requests.next;
+
+    while (l != &m->plan_requests) {
+        kvi_plan_request *ask = KVI_CONTAINER_OF(l, kvi_plan_request, link);
+
+        l = l->next;
+        ask_tick(m, ask);
+    }
+}
+
+const kvi_timer kvi_plans_timer = {.due_ns = due_ns, .run = tick, .follows = true};
 
 void kvi_plans_close(kvi_membership *m)
 {

@@ -110,8 +110,17 @@ void kvi_rejoin_adopted(kvi_membership *m)
         m->rejoin.state = KVI_REJOIN_NONE;
 }
 
-void kvi_rejoin_tick(kvi_membership *m)
+static uint64_t due_ns(const void *module)
 {
+    const kvi_membership *m = module;
+
+    return m->rejoin.state == KVI_REJOIN_ASKING ? m->rejoin.ask_at : UINT64_MAX;
+}
+
+static void tick(void *module)
+{
+    kvi_membership *m = module;
+
     if (m->rejoin.state != KVI_REJOIN_ASKING)
         return;
     if (kvi_plans_is_leaving(m)) /* the next notice then ends its membership */
@@ -120,7 +129,4 @@ void kvi_rejoin_tick(kvi_membership *m)
         ask(m);
 }
 
-uint64_t kvi_rejoin_deadline(const kvi_membership *m)
-{
-    return m->rejoin.state == KVI_REJOIN_ASKING ? m->rejoin.ask_at : UINT64_MAX;
-}
+const kvi_timer kvi_rejoin_timer = {.due_ns = due_ns, .run = tick, .follows = true};

@@ -32,13 +32,24 @@ void kvi_membership_want_serving(kvi_membership *m)
     m->serve.tries = 0;
     /* The next tick sends the request, because the caller may be in the middle of another one. */
     m->serve.at = m->cluster->now_ns;
+    kvi_timers_invalidate(m->cluster);
 }
 
-void kvi_requests_tick(kvi_membership *m)
+static uint64_t due_ns(const void *module)
 {
-    if (m->serve.wanted && m->ring && m->cluster->now_ns >= m->serve.at)
-        serve_send(m);
+    const kvi_membership *m = module;
+
+    return m->serve.wanted && m->ring ? m->serve.at : UINT64_MAX;
 }
+
+static void tick(void *module)
+{
+    kvi_membership *m = module;
+
+    serve_send(m);
+}
+
+const kvi_timer kvi_requests_timer = {.due_ns = due_ns, .run = tick};
 
 /* --- the end of requests ---------------------------------------------------------------------- */
 

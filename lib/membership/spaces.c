@@ -167,20 +167,9 @@ void kvi_spaces_end_fulfilled(kvi_membership *m)
     }
 }
 
-void kvi_spaces_tick(kvi_membership *m)
+static uint64_t due_ns(const void *module)
 {
-    kvi_list *l = m->space_requests.next;
-
-    while (l != &m->space_requests) {
-        kvi_space_request *ask = KVI_CONTAINER_OF(l, kvi_space_request, link);
-
-        l = l->next;
-        ask_tick(m, ask);
-    }
-}
-
-uint64_t kvi_spaces_deadline(const kvi_membership *m)
-{
+    const kvi_membership *m = module;
     uint64_t first = UINT64_MAX;
 
     KVI_LIST_EACH(l, &m->space_requests) {
@@ -192,6 +181,21 @@ uint64_t kvi_spaces_deadline(const kvi_membership *m)
     }
     return first;
 }
+
+static void tick(void *module)
+{
+    kvi_membership *m = module;
+    kvi_list *l = m->space_requests.next;
+
+    while (l != &m->space_requests) {
+        kvi_space_request *ask = KVI_CONTAINER_OF(l, kvi_space_request, link);
+
+        l = l->next;
+        ask_tick(m, ask);
+    }
+}
+
+const kvi_timer kvi_spaces_timer = {.due_ns = due_ns, .run = tick, .follows = true};
 
 void kvi_spaces_close(kvi_membership *m)
 {

@@ -228,6 +228,7 @@ static void judge(kvi_node *n)
     if (c->wall.state != before) {
         c->changed_ns = n->cluster.now_ns;
         c->due_ns = kvi_min_u64(c->due_ns, n->cluster.now_ns + KVI_CLUSTER_TIME_CHECK_NS);
+        kvi_timers_invalidate(&n->cluster);
     }
     set_time(n);
 }
@@ -369,6 +370,7 @@ void kvi_cluster_time_update(kvi_node *n)
     }
     if (is_set(c, own_ms)) {
         c->own_ms = own_ms;
+        kvi_timers_invalidate(&n->cluster);
         judge(n);
         ask_all(n);
     }
@@ -410,8 +412,16 @@ static void log_state(kvi_node *n)
                  kvi_log_number("behind_ms", behind_ms));
 }
 
-void kvi_cluster_time_tick(kvi_node *n)
+static uint64_t due_ns(const void *module)
 {
+    const kvi_node *n = module;
+
+    return kvi_map_count(&n->peers.map) > 0 ? n->clocks.due_ns : UINT64_MAX;
+}
+
+static void tick(void *module)
+{
+    kvi_node *n = module;
     uint64_t now_ns = n->cluster.now_ns;
     bool quiet = n->clocks.wall.known && n->clocks.wall.state == n->clocks.logged;
 
@@ -429,7 +439,4 @@ void kvi_cluster_time_tick(kvi_node *n)
     log_state(n);
 }
 
-uint64_t kvi_cluster_time_deadline(const kvi_node *n)
-{
-    return kvi_map_count(&n->peers.map) > 0 ? n->clocks.due_ns : UINT64_MAX;
-}
+const kvi_timer kvi_cluster_time_timer = {.due_ns = due_ns, .run = tick};

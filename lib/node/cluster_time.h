@@ -33,6 +33,7 @@
 
 #include "node/node.h"
 #include "peers/peers.h"
+#include "port/timer.h"
 #include "vclock/clock_select.h"
 
 #define KVI_CLUSTER_TIME_CHECK_NS          KVI_SECOND_NS       /* between checks for nodes to ask */
@@ -72,8 +73,8 @@ void kvi_cluster_time_sign_of_life(kvi_node *n, kvi_peer *peer);
 void kvi_cluster_time_request(kvi_node *n, kvi_peer *peer);
 void kvi_cluster_time_receive(kvi_node *n, uint64_t from, const kvi_wire_clock *m);
 
-void kvi_cluster_time_tick(kvi_node *n);
-uint64_t kvi_cluster_time_deadline(const kvi_node *n);
+/** Asks the members for their time, and judges the clocks. Its module is the kvi_node. */
+extern const kvi_timer kvi_cluster_time_timer;
 
 /** Returns how far this node's clock is ahead of the others' and behind them. Both can be above 0
  *  if the clocks do not agree on a time. 0 and 0: this clock is right. */

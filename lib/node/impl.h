@@ -42,6 +42,7 @@ struct kvi_node {
     kvi_effects effects; /* the port of replication and the coordinator */
     const kvi_os_env *env;
     kvi_cluster cluster;
+    kvi_timers timers;
     kv_transport transport;
     bool has_transport;
     _Atomic bool started; /* the transport is started; threads that wake the owner read it, too */
@@ -98,6 +99,10 @@ struct kvi_node {
 bool kvi_node_has_posts(kvi_node *n);
 /** Updates cluster->now_ns, wall_ms and apart_ms. */
 void kvi_node_update_time(kvi_node *n);
+/** Adds the timers of all modules to n->timers. The modules must exist. */
+void kvi_node_timers_init(kvi_node *n);
+/** Returns when the first of n->timers is due, monotonic ns; UINT64_MAX: never. */
+uint64_t kvi_node_timers_next(kvi_node *n);
 /** Runs one iteration, without the transport's step. Returns true if there was any work. */
 bool kvi_node_iterate(kvi_node *n);
 /** Runs the node while it closes, until all effects have completed. */

@@ -92,6 +92,7 @@ int kvi_node_pollfd(kvi_node *n);
 typedef struct kvi_post {
     kvi_list link;
     void (*run)(struct kvi_post *p, kvi_node *n);
+    bool for_client; /* run only begins requests of clients (port/timer.h, 4) */
 } kvi_post;
 
 /** Queues a post. The posts of one thread run in order. Each one runs, at the latest in

@@ -431,6 +431,7 @@ int kvi_node_open(const kvi_node_config *config, kvi_node **out)
         kvi_node_close(n);
         return kvi_error_set(err, "%s", detail);
     }
+    kvi_node_timers_init(n);
     kvi_node_publish_stats(n);
     kvi_node_log(n, KV_LOG_INFO, "node-opened", kvi_log_id("node", n->cluster.self),
                  kvi_log_id("opening", n->cluster.session_id),

@@ -20,11 +20,24 @@
 #include "node/impl.h"
 #include "peers/features.h"
 
+/** Returns true for messages of gets and puts, whose handlers change no timer (port/timer.h, 4).
+ *  A kind that is missing here only costs time. */
+static bool is_for_client(const kvi_wire_message *m, kvi_node_handler *handler)
+{
+    if (handler == kvi_node_to_asker)
+        return !(kvi_wire_id_of(m) & KVI_REPLICATION_ID);
+    return handler == kvi_node_to_coordinator || handler == kvi_node_on_read ||
+           handler == kvi_node_on_offer || handler == kvi_node_on_apply ||
+           handler == kvi_node_on_register;
+}
+
 void kvi_node_handle(kvi_node *n, const kvi_sender *from, const kvi_wire_message *m)
 {
 #define HANDLER(number, name, type, member, codec, handler, ...) handler,
     static kvi_node_handler *const handlers[KVI_WIRE_KINDS] = {NULL, KVI_WIRE_TABLE(HANDLER)};
 
+    if (!is_for_client(m, handlers[m->kind]))
+        kvi_timers_invalidate(&n->cluster);
     handlers[m->kind](n, from, m);
 }
 
@@ -194,6 +207,7 @@ static void receive_envelope(kvi_node *n, const char *address, kvi_slice bytes, 
     kvi_sender from;
     kvi_wire_reader reader;
     kvi_wire_message m;
+    bool accepted;
     int err;
 
     from.address = address;
@@ -204,7 +218,11 @@ static void receive_envelope(kvi_node *n, const char *address, kvi_slice bytes, 
         return;
     }
     from.node = from.header.from_node;
-    if (!check_header(n, &from, &reader) || !check_sender(n, &from, &reader))
+    accepted = check_header(n, &from, &reader) && check_sender(n, &from, &reader);
+    /* Except between members, an envelope alone may start a session or end an inquiry. */
+    if (!accepted || from.standing != KVI_WIRE_FROM_MEMBER || n->cluster.outside)
+        kvi_timers_invalidate(&n->cluster);
+    if (!accepted)
         return;
     if (kvi_sender_is_member(&from) && !reassembled)
         heard(n, &from.header);

@@ -13,7 +13,6 @@
 #include "base/error.h"
 #include "node/impl.h"
 #include "os/cancel.h"
-#include "peers/features.h"
 #include "peers/neighbours.h"
 
 /** Longest wait for the executor in one iteration while the node closes. */
@@ -78,6 +77,8 @@ static bool run_posts(kvi_node *n)
         kvi_post *p = KVI_LIST_FIRST(&mine, kvi_post, link);
 
         kvi_list_remove(&p->link);
+        if (!p->for_client)
+            kvi_timers_invalidate(&n->cluster);
         p->run(p, n);
     }
     return true;
@@ -132,6 +133,7 @@ static void suspect_refused(kvi_node *n)
     while ((node = kvi_peers_take_unreachable(&n->peers)) != 0) {
         kvi_peer *peer = kvi_peers_find(&n->peers, node);
 
+        kvi_timers_invalidate(&n->cluster);
         if (peer->client)
             kvi_peers_forget(&n->peers, peer);
         else if (n->cluster.outside)
@@ -141,22 +143,18 @@ static void suspect_refused(kvi_node *n)
     }
 }
 
-/** Returns when gossip is next due; UINT64_MAX: never. A client takes no part in gossip. */
-static uint64_t gossip_deadline(const kvi_node *n)
-{
-    bool takes_part = n->cluster.ring && !n->local.gone && !n->cluster.outside;
-
-    return takes_part ? kvi_gossip_deadline(n->gossip) : UINT64_MAX;
-}
-
 /** Chooses the neighbours when a new ring document is in force, and the peers of all its members
  *  exist. Without memory, the next iteration tries again. */
 static void choose_neighbours(kvi_node *n)
 {
-    if (!n->neighbours_current && n->cluster.ring && n->membership.adopt_retry_at == UINT64_MAX)
+    if (!n->neighbours_current && n->cluster.ring && n->membership.adopt_retry_at == UINT64_MAX) {
         n->neighbours_current = kvi_neighbours_update(&n->local) == KV_OK;
+        kvi_timers_invalidate(&n->cluster);
+    }
 }
 
+/** Does the work that is due. The watermarks and the coordinator are not in n->timers: each write
+ *  changes their times, and they go on while the node checks its directory. */
 static bool tick(kvi_node *n)
 {
     uint64_t t = n->cluster.now_ns;
@@ -172,40 +170,8 @@ static bool tick(kvi_node *n)
     suspect_refused(n);
     kvi_node_report_oversized(n);
     kvi_node_ping_needed(n);
-    if (gossip_deadline(n) <= t) {
-        kvi_gossip_tick(n->gossip, t, &n->gossip_port);
-        kvi_features_poll(&n->local);
-        any = true;
-    }
-    if (kvi_client_deadline(&n->client) <= t) {
-        kvi_client_tick(&n->client);
-        any = true;
-    }
-    kvi_client_session_expire(&n->local);
-    if (kvi_membership_deadline(&n->membership) <= t) {
-        kvi_membership_tick(&n->membership);
-        any = true;
-    }
-    if (kvi_replication_deadline(n->replication) <= t) {
-        kvi_replication_tick(n->replication);
-        any = true;
-    }
-    if (kvi_table_repair_deadline(&n->refetch) <= t) {
-        kvi_table_repair_tick(&n->refetch);
-        any = true;
-    }
-    if (kvi_cluster_time_deadline(n) <= t) {
-        kvi_cluster_time_tick(n);
-        any = true;
-    }
-    if (kvi_restored_deadline(&n->restored) <= t) {
-        kvi_restored_tick(&n->restored);
-        any = true;
-    }
-    if (kvi_scrub_deadline(&n->scrub) <= t) {
-        kvi_scrub_tick(&n->scrub);
-        any = true;
-    }
+    if (kvi_node_timers_next(n) <= t)
+        any = kvi_timers_run(&n->timers);
     if (kvi_coordinator_deadline(n->coordinator) <= t) {
         kvi_coordinator_tick(n->coordinator);
         any = true;
@@ -214,22 +180,14 @@ static bool tick(kvi_node *n)
 }
 
 /** Returns when the next timer is due, monotonic ns; UINT64_MAX: there is none. */
-static uint64_t next_timer(const kvi_node *n)
+static uint64_t next_timer(kvi_node *n)
 {
     uint64_t t = kvi_min_u64(kvi_watermarks_deadline(&n->watermarks),
                              kvi_coordinator_deadline(n->coordinator));
 
     if (n->cluster.directory == KVI_DIRECTORY_CHECKING)
         return t;
-    t = kvi_min_u64(t, kvi_membership_deadline(&n->membership));
-    t = kvi_min_u64(t, gossip_deadline(n));
-    t = kvi_min_u64(
-        t, kvi_min_u64(kvi_client_deadline(&n->client), kvi_client_session_deadline(&n->local)));
-    t = kvi_min_u64(t, kvi_replication_deadline(n->replication));
-    t = kvi_min_u64(t, kvi_table_repair_deadline(&n->refetch));
-    t = kvi_min_u64(t, kvi_scrub_deadline(&n->scrub));
-    t = kvi_min_u64(t, kvi_restored_deadline(&n->restored));
-    t = kvi_min_u64(t, kvi_cluster_time_deadline(n));
+    t = kvi_min_u64(t, kvi_node_timers_next(n));
     return kvi_min_u64(t, kvi_peers_deadline(&n->peers));
 }
 

@@ -73,18 +73,20 @@ static bool is_alone(const kvi_ring *ring)
     return count == 1 || !kvi_ring_has_strong(ring);
 }
 
-uint64_t kvi_restored_deadline(const kvi_restored *r)
+static uint64_t due_ns(const void *module)
 {
+    const kvi_restored *r = module;
+
     if (r->busy || r->local->closing || !r->cluster->restored || !r->cluster->ring ||
         (!r->local->has_network && !is_alone(r->cluster->ring)))
         return UINT64_MAX;
     return r->tried || !is_alone(r->cluster->ring) ? r->due_ns : 0;
 }
 
-void kvi_restored_tick(kvi_restored *r)
+static void tick(void *module)
 {
-    if (kvi_restored_deadline(r) > r->cluster->now_ns)
-        return;
+    kvi_restored *r = module;
+
     r->busy = r->tried = true;
     r->repair = (kvi_repair){.timeout_ns = KVI_RESTORED_TIMEOUT_NS, .done = compared};
     if (is_alone(r->cluster->ring))
@@ -92,3 +94,5 @@ void kvi_restored_tick(kvi_restored *r)
     else if (kvi_replication_repair(r->replication, &r->repair))
         retry(r);
 }
+
+const kvi_timer kvi_restored_timer = {.due_ns = due_ns, .run = tick};

@@ -30,6 +30,7 @@
 #include "identity/record.h"
 #include "peers/local.h"
 #include "port/effects.h"
+#include "port/timer.h"
 #include "replication/replication.h"
 
 #define KVI_RESTORED_TIMEOUT_NS  KVI_MINUTE_NS                               /* of one comparison */
@@ -53,8 +54,7 @@ typedef struct kvi_restored {
 int kvi_restored_open(kvi_restored *r, kvi_local *local, kvi_replication *replication, kvi_lsm *lsm)
     KVI_NODISCARD;
 
-void kvi_restored_tick(kvi_restored *r);
-/** Returns when tick is next due, monotonic ns; UINT64_MAX: never. */
-uint64_t kvi_restored_deadline(const kvi_restored *r);
+/** Starts the comparison of a kvi_restored, again after a failure. */
+extern const kvi_timer kvi_restored_timer;
 
 #endif

@@ -33,16 +33,20 @@ static void back(kvi_storage_job *job)
     s->due_ns = s->began_ns = kvi_max_u64(next, s->began_ns + KVI_SCRUB_PERIOD_NS);
 }
 
-uint64_t kvi_scrub_deadline(const kvi_scrub *s)
+static uint64_t due_ns(const void *module)
 {
+    const kvi_scrub *s = module;
+
     return s->busy || s->local->closing || !s->cluster->ring || !s->local->has_network ? UINT64_MAX
                                                                                        : s->due_ns;
 }
 
-void kvi_scrub_tick(kvi_scrub *s)
+static void tick(void *module)
 {
-    if (kvi_scrub_deadline(s) > s->cluster->now_ns)
-        return;
+    kvi_scrub *s = module;
+
     s->busy = true;
     kvi_storage_job_begin(s->storage, &s->job, run, back);
 }
+
+const kvi_timer kvi_scrub_timer = {.due_ns = due_ns, .run = tick};

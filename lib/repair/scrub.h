@@ -9,6 +9,7 @@
 #define KVI_REPAIR_SCRUB_H
 
 #include "peers/local.h"
+#include "port/timer.h"
 #include "storage/job.h"
 #include "storage/storage.h"
 
@@ -29,8 +30,7 @@ typedef struct kvi_scrub {
 } kvi_scrub;
 
 void kvi_scrub_init(kvi_scrub *s, kvi_local *local, kvi_storage *storage);
-void kvi_scrub_tick(kvi_scrub *s);
-/** Returns when tick is next due, monotonic ns; UINT64_MAX: never by time. */
-uint64_t kvi_scrub_deadline(const kvi_scrub *s);
+/** Starts the next read of a kvi_scrub. */
+extern const kvi_timer kvi_scrub_timer;
 
 #endif

@@ -402,25 +402,40 @@ void kvi_table_repair_retry_now(kvi_table_repair *r)
     r->pause_ns = KVI_TABLE_REPAIR_RETRY_NS;
 }
 
+void kvi_table_repair_poll(kvi_table_repair *r)
+{
+    uint32_t lost_count = kvi_lsm_lost_count(r->lsm);
+    uint64_t recheck_ns = kvi_lsm_recheck_deadline(r->lsm);
+
+    if (lost_count == r->lost_count && recheck_ns == r->recheck_ns)
+        return;
+    r->lost_count = lost_count;
+    r->recheck_ns = recheck_ns;
+    kvi_timers_invalidate(r->cluster);
+}
+
 static uint64_t next_table_due(const kvi_table_repair *r)
 {
     if (r->table || !r->cluster->ring || r->local->closing || r->local->disowned ||
-        kvi_ring_stage(r->cluster->ring) != KVI_RING_SERVING || kvi_lsm_lost_count(r->lsm) == 0)
+        kvi_ring_stage(r->cluster->ring) != KVI_RING_SERVING || r->lost_count == 0)
         return UINT64_MAX;
     return r->due_ns;
 }
 
-uint64_t kvi_table_repair_deadline(const kvi_table_repair *r)
+static uint64_t due_ns(const void *module)
 {
-    return kvi_min_u64(next_table_due(r), kvi_lsm_recheck_deadline(r->lsm));
+    const kvi_table_repair *r = module;
+
+    return kvi_min_u64(next_table_due(r), r->recheck_ns);
 }
 
-void kvi_table_repair_tick(kvi_table_repair *r)
+static void tick(void *module)
 {
+    kvi_table_repair *r = module;
     uint64_t table;
     int err;
 
-    if (kvi_lsm_recheck_deadline(r->lsm) <= r->cluster->now_ns)
+    if (r->recheck_ns <= r->cluster->now_ns)
         kvi_lsm_recheck(r->lsm);
     if (next_table_due(r) > r->cluster->now_ns)
         return;
@@ -442,3 +457,5 @@ void kvi_table_repair_tick(kvi_table_repair *r)
     else if (kvi_table_repair_write_records(r, own_written))
         leave(r);
 }
+
+const kvi_timer kvi_table_repair_timer = {.due_ns = due_ns, .run = tick};

@@ -27,6 +27,7 @@
 #include "coordinator/coordinator.h"
 #include "identity/record.h"
 #include "peers/local.h"
+#include "port/timer.h"
 #include "replica/generations.h"
 
 #define KVI_TABLE_REPAIR_PAGE_ENTRIES    256u /* of one page */
@@ -49,6 +50,8 @@ typedef int kvi_record_encode(void *user, char letter, kvi_buf *out);
 typedef struct kvi_table_repair {
     kvi_local *local;
     kvi_cluster *cluster; /* that of local */
+    uint32_t lost_count;  /* of the engine, at the last poll */
+    uint64_t recheck_ns;  /* of the engine, at the last poll */
     kvi_lsm *lsm;
     kvi_replication *replication;
     kvi_coordinator *coordinator;
@@ -98,9 +101,11 @@ void kvi_table_repair_open(kvi_table_repair *r, kvi_lsm *lsm, kvi_replication *r
 /** No repair may be in progress. */
 void kvi_table_repair_deinit(kvi_table_repair *r);
 
-void kvi_table_repair_tick(kvi_table_repair *r);
-/** Returns when tick is next due, monotonic ns; UINT64_MAX: never, unless damage is found. */
-uint64_t kvi_table_repair_deadline(const kvi_table_repair *r);
+/** Starts the repair of the next damaged table, and has the engine check damage again. */
+extern const kvi_timer kvi_table_repair_timer;
+/** Tells the timer of the damage that the engine knows of. The engine's threads find damage without
+ *  an event at the node, so the node calls this before it asks the timers. */
+void kvi_table_repair_poll(kvi_table_repair *r);
 
 /** Ends the pause between two passes, because a node has returned that they may have waited for. */
 void kvi_table_repair_retry_now(kvi_table_repair *r);

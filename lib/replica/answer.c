@@ -125,6 +125,7 @@ static int begin_read(kvi_replica *r, uint64_t from, const kvi_wire_read *m)
     }
     job->read.key = kvi_buf_slice(&job->key);
     job->read.value = &job->value;
+    job->read.for_client = true;
     job->read.done = read_done;
     r->effects->ops->read(r->effects, &job->read);
     return KV_OK;

@@ -247,6 +247,7 @@ int kvi_apply_job_new(kvi_replica *r, uint64_t from, const kvi_wire_apply *m, kv
     job->update.durability = kvi_cluster_durability(r->cluster, m->durability);
     job->update.hint_for = m->hint_for;
     job->update.generation = m->generation;
+    job->update.for_client = true;
     *out = job;
     return KV_OK;
 }

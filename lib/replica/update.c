@@ -176,6 +176,7 @@ static void written(kvi_update *u)
         end(u, KV_OK);
         return;
     }
+    u->sync.for_client = u->for_client;
     u->sync.done = sync_done;
     e->ops->sync(e, &u->sync);
 }
@@ -296,6 +297,7 @@ static int write_all(kvi_update *u)
     u->write.puts = u->puts;
     u->write.count = n;
     u->write.needed = u->needed || (!u->optional && frees_space(u));
+    u->write.for_client = u->for_client;
     u->write.done = write_done;
     e->ops->write(e, &u->write);
     return KV_OK;
@@ -466,6 +468,7 @@ static void start(kvi_update *u)
 
         item->read.key = kvi_buf_slice(&item->physical);
         item->read.value = &item->found;
+        item->read.for_client = u->for_client;
         item->read.done = item_read;
         e->ops->read(e, &item->read);
     }

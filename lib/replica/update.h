@@ -84,6 +84,7 @@ struct kvi_update {
     bool regains;
     bool needed;                   /* accepted on a full disk, like a delete (kvi_store_write) */
     bool optional;                 /* refused on a full disk, even if it writes no value */
+    bool for_client;               /* as in port/effects.h, 5 */
     int64_t delete_hints_until_ms; /* deletes only hints made no later than this; INT64_MAX: all */
     uint32_t unhinted;             /* from `written` on: number of hints deleted */
     uint64_t generation; /* least generation of the objects from other nodes that decide merges;

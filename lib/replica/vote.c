@@ -236,6 +236,7 @@ static int begin_update(kvi_vote *v)
     v->update.items[0].space = v->space;
     v->update.items[0].key = v->key;
     v->update.decide = decide;
+    v->update.for_client = true;
     v->update.done = updated;
     v->update.user = v;
     if (writes && r->cluster->raise)
@@ -300,6 +301,7 @@ static int begin_read(kvi_vote *v)
         return err;
     v->read.key = kvi_buf_slice(&v->physical);
     v->read.value = &v->value;
+    v->read.for_client = true;
     v->read.done = was_read;
     r->effects->ops->read(r->effects, &v->read);
     return KV_OK;

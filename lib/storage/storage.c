@@ -198,6 +198,7 @@ static void collect_jobs(kvi_storage *s, kvi_list *back)
         kvi_list_remove(&job->link);
         KVI_ASSERT(s->jobs > 0);
         s->jobs--;
+        s->background_done = true;
         job->back(job);
     }
 }
@@ -242,16 +243,31 @@ bool kvi_storage_complete(kvi_storage *s)
     kvi_list *l;
 
     collect(s);
-    for (; (l = take(&s->reads)) != NULL; any = true)
-        KVI_CONTAINER_OF(l, kvi_store_read, link)->done(KVI_CONTAINER_OF(l, kvi_store_read, link));
+    for (; (l = take(&s->reads)) != NULL; any = true) {
+        kvi_store_read *r = KVI_CONTAINER_OF(l, kvi_store_read, link);
+
+        s->background_done |= !r->for_client;
+        r->done(r);
+    }
     kvi_storage_write_next(s); /* the writes of all these reads form one write of the engine */
-    for (; (l = take(&s->writes)) != NULL; any = true)
-        KVI_CONTAINER_OF(l, kvi_store_write, link)
-            ->done(KVI_CONTAINER_OF(l, kvi_store_write, link));
-    for (; (l = take(&s->scans)) != NULL; any = true)
-        KVI_CONTAINER_OF(l, kvi_store_scan, link)->done(KVI_CONTAINER_OF(l, kvi_store_scan, link));
-    for (; (l = take(&s->syncs)) != NULL; any = true)
-        KVI_CONTAINER_OF(l, kvi_store_sync, link)->done(KVI_CONTAINER_OF(l, kvi_store_sync, link));
+    for (; (l = take(&s->writes)) != NULL; any = true) {
+        kvi_store_write *w = KVI_CONTAINER_OF(l, kvi_store_write, link);
+
+        s->background_done |= !w->for_client;
+        w->done(w);
+    }
+    for (; (l = take(&s->scans)) != NULL; any = true) {
+        kvi_store_scan *q = KVI_CONTAINER_OF(l, kvi_store_scan, link);
+
+        s->background_done = true;
+        q->done(q);
+    }
+    for (; (l = take(&s->syncs)) != NULL; any = true) {
+        kvi_store_sync *y = KVI_CONTAINER_OF(l, kvi_store_sync, link);
+
+        s->background_done |= !y->for_client;
+        y->done(y);
+    }
     return any;
 }
 

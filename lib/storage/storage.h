@@ -59,6 +59,8 @@ typedef struct kvi_storage {
     kvi_list back;
     bool write_back, sync_back;
     int write_result, sync_result;
+    /* Set when a job, or a request without `for_client`, has completed. The owner clears it. */
+    bool background_done;
 } kvi_storage;
 
 void kvi_storage_init(kvi_storage *s, const kvi_os_env *env, kvi_lsm *lsm, bool logged,

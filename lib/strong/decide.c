@@ -3,6 +3,7 @@
  * strong.h.
  */
 #include "base/error.h"
+#include "port/timer.h"
 #include "strong/impl.h"
 
 int kvi_strong_check(const kvi_request *r)
@@ -263,6 +264,7 @@ void kvi_strong_fail(kvi_strong *s, int err)
     if (request)
         kvi_request_finish(s->job.jobs, request, err);
     if (refresh) {
+        kvi_timers_invalidate(s->job.cluster); /* its owner is a module in the background */
         refresh->err = err;
         refresh->done(refresh);
     }

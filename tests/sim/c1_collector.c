@@ -38,6 +38,7 @@ static void hurry(c1_cluster *c)
 
         if (!gc || gc->state != KVI_GC_PAUSED)
             continue;
+        kvi_timers_invalidate(gc->replica->cluster);
         gc->resume_ns = gc->garbage.first_ns = 0;
         KVI_MAP_EACH(at, &gc->garbage.ranges)
             ((kvi_gc_scan_range *)kvi_map_at(&gc->garbage.ranges, at)->value)->rescan.due_ns = 0;

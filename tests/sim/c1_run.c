@@ -232,8 +232,12 @@ static bool is_pruning(const c1_cluster *c)
 static void set_next_round(run *r, uint64_t at_ns)
 {
     for (unsigned i = 0; i < r->plan.machines && c1_plan_keeps_machines(&r->plan); i++)
-        if (r->cluster.machines[i].db)
-            r->cluster.machines[i].db->store->node->replication->sync.round_ns = at_ns;
+        if (r->cluster.machines[i].db) {
+            kvi_node *n = r->cluster.machines[i].db->store->node;
+
+            n->replication->sync.round_ns = at_ns;
+            kvi_timers_invalidate(&n->cluster);
+        }
 }
 
 /* C4: checks that replicas become equal without any reads. */

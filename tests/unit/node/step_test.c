@@ -125,6 +125,7 @@ static void post_init(post *x, unsigned *order)
     memset(x, 0, sizeof *x);
     kvi_list_init(&x->base.link);
     x->base.run = run;
+    x->base.for_client = false;
     x->order = order;
     kvi_os_event_init(&x->event);
 }
