@@ -13,8 +13,8 @@
 
 /* Pause between two attempts to decide on a document: random, from half to one and a half of this.
  * It doubles with each attempt, up to the maximum. */
-#define KVI_PROPOSE_PAUSE_NS (100 * KVI_MS_NS)
-#define KVI_PROPOSE_DOUBLED  4u /* maximum number of times */
+#define KVI_PROPOSE_PAUSE_NS     (100 * KVI_MS_NS)
+#define KVI_PROPOSE_PAUSE_MAX_NS (16 * KVI_PROPOSE_PAUSE_NS)
 
 /* Pause after a failure of kvi_adopt_update_peers(). */
 #define KVI_ADDRESSES_PERIOD_NS KVI_SECOND_NS /* between checks for new addresses */

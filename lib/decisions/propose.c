@@ -12,7 +12,11 @@
 
 #include "base/check.h"
 #include "base/error.h"
+#include "base/retry.h"
 #include "decisions/impl.h"
+
+static const kvi_backoff BACKOFF = {.first_ns = KVI_PROPOSE_PAUSE_NS,
+                                    .max_ns = KVI_PROPOSE_PAUSE_MAX_NS};
 
 bool kvi_propose_is_busy(const kvi_decisions *d)
 {
@@ -27,21 +31,12 @@ static void end(kvi_decisions *d, int err)
     p->done(d, err);
 }
 
-/** Returns the pause before the next attempt. It is random, so that two competing proposers do not
- *  collide again and again. It grows with each attempt, because the round trip to the voters is
- *  unknown. */
-static uint64_t pause_ns(kvi_decisions *d)
-{
-    unsigned doubled =
-        d->proposal.tries < KVI_PROPOSE_DOUBLED ? d->proposal.tries : KVI_PROPOSE_DOUBLED;
-    uint64_t most = KVI_PROPOSE_PAUSE_NS << doubled;
-
-    return most / 2 + kvi_rng_next(&d->cluster->rng) % most;
-}
-
+/** Plans the next attempt. The pause is random, so that two competing proposers do not collide
+ *  again and again. It grows with each attempt, because the round trip to the voters is unknown. */
 static void try_later(kvi_decisions *d)
 {
-    d->proposal.retry_at = d->cluster->now_ns + pause_ns(d);
+    d->proposal.retry_at =
+        d->cluster->now_ns + kvi_backoff_jittered_ns(BACKOFF, d->proposal.tries, &d->cluster->rng);
 }
 
 /* --- a decision --------------------------------------------------------------------------- */

@@ -39,7 +39,7 @@ static int check_voters(const kvi_decisions *d)
         if (kvi_features_has(d->local, voters[i], KVI_FEATURE_WATERMARKS))
             able++;
         else if (kvi_features_known(d->local, voters[i]) ||
-                 (peer && peer->features_pause > 4 * KVI_FEATURES_PAUSE_NS))
+                 (peer && peer->features_retry.pause_ns > 4 * KVI_FEATURES_PAUSE_NS))
             older = true; /* a node of 9eb56f1 leaves all requests for its features unanswered */
     }
     if (2 * able > count)

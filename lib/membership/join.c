@@ -22,8 +22,7 @@ void kvi_join_ask_next_seed(kvi_membership *m)
     if (m->local->join.seed_next != 0)
         return;
     kvi_peers_forget_strangers(m->local->peers); /* makes room for the nodes that answer now */
-    m->local->join.pause_ns =
-        kvi_min_u64(m->local->join.pause_ns + m->local->join.pause_ns / 2, KVI_JOIN_PAUSE_MAX_NS);
+    m->local->join.pause_ns = kvi_backoff_next_ns(KVI_JOIN_BACKOFF, m->local->join.pause_ns);
 }
 
 void kvi_join_receive_answer(kvi_membership *m, uint64_t from, const kvi_wire_join_answer *answer)

@@ -40,6 +40,7 @@
 #ifndef KVI_MEMBERSHIP_MEMBERSHIP_H
 #define KVI_MEMBERSHIP_MEMBERSHIP_H
 
+#include "base/retry.h"
 #include "clients/client.h"
 #include "decisions/decisions.h"
 #include "membership/requests.h"
@@ -83,7 +84,7 @@ typedef struct kvi_rejoin {
     kvi_pager pager;
     uint8_t from[KVI_KEYSPACE_PREFIX_MAX], to[KVI_KEYSPACE_PREFIX_MAX];
     uint32_t asked; /* index in the ring of the member that was asked last */
-    uint64_t ask_at, pause_ns;
+    kvi_retry ask;
 } kvi_rejoin;
 
 /** The members that were declared lost while no majority could decide that (force_new.c). */

@@ -39,8 +39,7 @@ static void looked(kvi_store_scan *scan)
         look_for_data(m, KVI_KEYSPACE_PLACED_NAMED, KVI_KEYSPACE_COPIES);
     } else {
         r->state = KVI_REJOIN_ASKING;
-        r->ask_at = m->cluster->now_ns;
-        r->pause_ns = KVI_JOIN_PAUSE_NS;
+        kvi_retry_reset(&r->ask);
         kvi_local_log(m->local, KV_LOG_INFO, "joins-again", kvi_log_id("node", m->cluster->self),
                       kvi_log_number("epoch", kvi_ring_epoch(m->ring)));
     }
@@ -70,8 +69,7 @@ static void ask(kvi_membership *m)
     const kvi_ring_member *self = kvi_ring_member_of(m->ring, m->cluster->self);
     kvi_wire_message msg = {.kind = KVI_WIRE_JOIN};
 
-    r->ask_at = m->cluster->now_ns + r->pause_ns;
-    r->pause_ns = kvi_min_u64(r->pause_ns + r->pause_ns / 2, KVI_JOIN_PAUSE_MAX_NS);
+    kvi_retry_tried(&r->ask, KVI_JOIN_BACKOFF, m->cluster->now_ns);
     do {
         r->asked = (r->asked + 1) % count;
     } while (members[r->asked].weight == 0); /* at least one member has weight */
@@ -95,7 +93,7 @@ void kvi_rejoin_refused(kvi_membership *m, const kvi_wire_join_answer *answer)
 
         if (proof != m->local->join.proof) { /* asks the same member again, with the proof */
             r->asked--;
-            r->ask_at = m->cluster->now_ns;
+            r->ask.due_ns = m->cluster->now_ns;
         }
         m->local->join.proof = proof;
     } else {
@@ -114,7 +112,7 @@ static uint64_t due_ns(const void *module)
 {
     const kvi_membership *m = module;
 
-    return m->rejoin.state == KVI_REJOIN_ASKING ? m->rejoin.ask_at : UINT64_MAX;
+    return m->rejoin.state == KVI_REJOIN_ASKING ? m->rejoin.ask.due_ns : UINT64_MAX;
 }
 
 static void tick(void *module)
@@ -125,7 +123,7 @@ static void tick(void *module)
         return;
     if (kvi_plans_is_leaving(m)) /* the next notice then ends its membership */
         m->rejoin.state = KVI_REJOIN_NONE;
-    else if (m->cluster->now_ns >= m->rejoin.ask_at)
+    else if (kvi_retry_is_due(&m->rejoin.ask, m->cluster->now_ns))
         ask(m);
 }
 

@@ -7,6 +7,9 @@
 #include "peers/features.h"
 #include "vclock/hlc.h"
 
+static const kvi_backoff ASK = {.first_ns = KVI_CLUSTER_TIME_CHECK_NS,
+                                .max_ns = KVI_CLUSTER_TIME_REQUEST_NS};
+
 /* Returns the time of a clock that cannot be set, and that continues while the machine is
  * suspended; as of cluster->now_ns. */
 static int64_t steady_ms(const kvi_node *n)
@@ -138,7 +141,7 @@ static bool lacks_clock(kvi_node *n, const kvi_peer *peer)
 {
     if (peer->features_known)
         return !kvi_features_has(&n->local, peer->node, KVI_FEATURE_CLOCK);
-    return peer->features_pause >= KVI_CLUSTER_TIME_WAIT_NS &&
+    return peer->features_retry.pause_ns >= KVI_CLUSTER_TIME_WAIT_NS &&
            kvi_features_unanswered(&n->local, peer->node) && kvi_node_can_reach(n, peer->node);
 }
 
@@ -248,10 +251,7 @@ static void say(kvi_node *n, uint64_t to, uint64_t asked_ns, bool answer)
 /* Asks a peer for its time. If there is no answer, it is asked again soon, with growing pauses. */
 static void ask(kvi_node *n, kvi_peer *peer)
 {
-    peer->clock.pause_ns = peer->clock.pause_ns == 0
-                               ? KVI_CLUSTER_TIME_CHECK_NS
-                               : kvi_min_u64(2 * peer->clock.pause_ns, KVI_CLUSTER_TIME_REQUEST_NS);
-    peer->clock.ask_ns = n->cluster.now_ns + peer->clock.pause_ns;
+    kvi_retry_tried(&peer->clock.ask, ASK, n->cluster.now_ns);
     say(n, peer->node, n->cluster.now_ns, false);
 }
 
@@ -271,7 +271,7 @@ void kvi_cluster_time_sign_of_life(kvi_node *n, kvi_peer *peer)
 
 void kvi_cluster_time_request(kvi_node *n, kvi_peer *peer)
 {
-    peer->clock.ask_ns = peer->clock.pause_ns = 0;
+    kvi_retry_reset(&peer->clock.ask);
     if (is_asked(n, peer))
         ask(n, peer);
 }
@@ -316,9 +316,9 @@ static void take(kvi_node *n, kvi_peer *peer, const kvi_wire_clock *m)
     n->clocks.answered = true;
     judge(n);
     trust = kvi_cluster_time_judge_trust(n);
-    peer->clock.pause_ns =
+    peer->clock.ask.pause_ns =
         n->clocks.checked ? KVI_CLUSTER_TIME_REQUEST_NS : KVI_CLUSTER_TIME_IDLE_CHECK_NS;
-    peer->clock.ask_ns = now_ns + peer->clock.pause_ns;
+    kvi_retry_postpone(&peer->clock.ask, now_ns);
     if (trust == KVI_TIME_AWAITED || n->cluster.time_ns == 0)
         return;
     n->cluster.time_ns = 0;
@@ -335,7 +335,7 @@ static void answer(kvi_node *n, kvi_peer *peer, const kvi_wire_clock *m)
     say(n, peer->node, m->asked_ns, true);
     if ((!peer->clock.known || off_ms > KVI_CLOCK_SELECT_TOLERANCE_MS ||
          off_ms < -KVI_CLOCK_SELECT_TOLERANCE_MS) &&
-        peer->clock.ask_ns > n->cluster.now_ns + KVI_CLUSTER_TIME_CHECK_NS)
+        peer->clock.ask.due_ns > n->cluster.now_ns + KVI_CLUSTER_TIME_CHECK_NS)
         kvi_cluster_time_request(n, peer);
 }
 
@@ -430,7 +430,7 @@ static void tick(void *module)
     KVI_MAP_EACH(i, &n->peers.map) {
         kvi_peer *peer = kvi_map_at(&n->peers.map, i)->value;
 
-        if (peer->clock.ask_ns <= now_ns && is_near(n, peer) && is_asked(n, peer) &&
+        if (kvi_retry_is_due(&peer->clock.ask, now_ns) && is_near(n, peer) && is_asked(n, peer) &&
             kvi_node_can_reach(n, peer->node))
             ask(n, peer);
     }

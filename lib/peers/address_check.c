@@ -5,6 +5,12 @@
 
 #include <string.h>
 
+static const kvi_backoff FREQUENT = {.first_ns = KVI_ADDRESS_CHECK_PAUSE_NS,
+                                     .max_ns = KVI_ADDRESS_CHECK_FREQUENT_NS};
+
+static const kvi_backoff RARE = {.first_ns = KVI_ADDRESS_CHECK_PAUSE_NS,
+                                 .max_ns = KVI_ADDRESS_CHECK_PERIOD_NS};
+
 /** Returns a number that no other node can guess, not 0. */
 static uint64_t draw_token(kvi_local *local)
 {
@@ -37,27 +43,22 @@ void kvi_address_check_send(kvi_local *local, kvi_peer *peer)
     kvi_wire_message msg = {.kind = KVI_WIRE_IDENTIFY};
     uint64_t now = local->cluster->now_ns;
 
-    if (KVI_LIKELY(now < peer->address_check_at) || !local->peers->transport ||
+    if (KVI_LIKELY(!kvi_retry_is_due(&peer->address_check, now)) || !local->peers->transport ||
         !local->peers->transport->reroute || !peer->member)
         return;
     if (is_taken(local, peer)) {
         kvi_peer_recheck_address(peer); /* ignores an answer in transit */
-        peer->address_check_at = now + KVI_ADDRESS_CHECK_PERIOD_NS;
+        peer->address_check.due_ns = now + KVI_ADDRESS_CHECK_PERIOD_NS;
         return;
     }
     if (peer->address_check_token == 0) {
         peer->address_check_token = draw_token(local);
-        peer->address_check_pause = KVI_ADDRESS_CHECK_PAUSE_NS;
-        peer->address_check_sends = 0;
+        kvi_retry_reset(&peer->address_check);
     } else {
-        peer->address_check_pause = kvi_min_u64(
-            2 * peer->address_check_pause, peer->address_check_sends < KVI_ADDRESS_CHECK_FREQUENT
-                                               ? KVI_ADDRESS_CHECK_FREQUENT_NS
-                                               : KVI_ADDRESS_CHECK_PERIOD_NS);
         local->peers->transport->reroute(local->peers->transport->self, peer->address, false);
     }
-    peer->address_check_sends++;
-    peer->address_check_at = now + peer->address_check_pause;
+    kvi_retry_tried(&peer->address_check,
+                    peer->address_check.tries < KVI_ADDRESS_CHECK_FREQUENT ? FREQUENT : RARE, now);
     msg.u.identify.token = peer->address_check_token;
     kvi_peers_send_urgent(local->peers, peer->address, peer->node, &msg);
 }
@@ -100,7 +101,7 @@ static void answered(kvi_local *local, uint64_t from, uint64_t token)
             return;
         }
         kvi_peer_recheck_address(peer); /* the next request has another token */
-        peer->address_check_at = local->cluster->now_ns + KVI_ADDRESS_CHECK_PERIOD_NS;
+        peer->address_check.due_ns = local->cluster->now_ns + KVI_ADDRESS_CHECK_PERIOD_NS;
         peer->astray = false;
         return;
     }

@@ -15,7 +15,7 @@ kvi_peer *kvi_peers_find(const kvi_peers *p, uint64_t node)
 void kvi_peer_recheck_address(kvi_peer *peer)
 {
     peer->address_check_token = 0;
-    peer->address_check_at = peer->address_check_pause = 0;
+    kvi_retry_reset(&peer->address_check);
 }
 
 static void mark_refused(kvi_peers *p, uint64_t node)

@@ -5,6 +5,9 @@
 
 #include "peers/neighbours.h"
 
+static const kvi_backoff BACKOFF = {.first_ns = KVI_FEATURES_PAUSE_NS,
+                                    .max_ns = KVI_FEATURES_PAUSE_MAX_NS};
+
 static uint64_t own(const kvi_local *local)
 {
     return KVI_FEATURES | (local->ephemeral ? KVI_FEATURE_IN_MEMORY : 0);
@@ -30,12 +33,9 @@ void kvi_features_announce(kvi_local *local, kvi_peer *peer)
 {
     uint64_t now = local->cluster->now_ns;
 
-    if (peer->features_known || now < peer->features_at)
+    if (peer->features_known || !kvi_retry_is_due(&peer->features_retry, now))
         return;
-    peer->features_pause = peer->features_pause == 0
-                               ? KVI_FEATURES_PAUSE_NS
-                               : kvi_min_u64(2 * peer->features_pause, KVI_FEATURES_PAUSE_MAX_NS);
-    peer->features_at = now + peer->features_pause;
+    kvi_retry_tried(&peer->features_retry, BACKOFF, now);
     announce(local, peer->node, false);
 }
 
@@ -50,7 +50,8 @@ void kvi_features_poll(kvi_local *local)
     for (uint32_t i = 0; i < local->peers->map.count && asked < KVI_FEATURES_POLL_MEMBERS; i++) {
         kvi_peer *peer = kvi_map_at(&local->peers->map, i)->value;
 
-        if (!peer->distant || peer->features_known || now < peer->features_at ||
+        if (!peer->distant || peer->features_known ||
+            !kvi_retry_is_due(&peer->features_retry, now) ||
             kvi_gossip_state(local->gossip, peer->node) != KVI_GOSSIP_ALIVE)
             continue;
         kvi_features_announce(local, peer);
@@ -94,5 +95,5 @@ bool kvi_features_unanswered(const kvi_local *local, uint64_t member)
 {
     const kvi_peer *peer = kvi_peers_find(local->peers, member);
 
-    return peer && !peer->features_known && peer->features_pause > 0 && proved(local) == 0;
+    return peer && !peer->features_known && peer->features_retry.pause_ns > 0 && proved(local) == 0;
 }

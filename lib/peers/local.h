@@ -12,6 +12,7 @@
 #define KVI_PEERS_LOCAL_H
 
 #include "base/error.h"
+#include "base/retry.h"
 #include "gossip/gossip.h"
 #include "os/rand.h"
 #include "peers/peers.h"
@@ -29,6 +30,8 @@
  * maximum. */
 #define KVI_JOIN_PAUSE_NS     (200 * KVI_MS_NS)
 #define KVI_JOIN_PAUSE_MAX_NS (5 * KVI_SECOND_NS)
+#define KVI_JOIN_BACKOFF \
+    ((kvi_backoff){.first_ns = KVI_JOIN_PAUSE_NS, .max_ns = KVI_JOIN_PAUSE_MAX_NS, .by_half = true})
 
 /** Counts received messages, refusals and changes of members, for kv_stats() (node/stats.h). */
 typedef struct kvi_membership_counters {

@@ -211,7 +211,7 @@ void kvi_peer_set_session(kvi_peers *p, kvi_peer *peer, uint64_t session_id)
     peer->refuses = false;
     peer->features = 0;
     peer->features_known = false;
-    peer->features_at = peer->features_pause = 0;
+    kvi_retry_reset(&peer->features_retry);
 }
 
 static int outbox_begin(kvi_peers *p, kvi_peer *peer)

@@ -33,6 +33,7 @@
 
 #include "base/list.h"
 #include "base/map.h"
+#include "base/retry.h"
 #include "vclock/clock_select.h"
 #include "wire/fragment.h"
 #include "wire/message.h"
@@ -89,14 +90,12 @@ typedef struct kvi_peer {
      * id. */
     uint64_t confirmed_session_id; /* at a client: by another member (client_restore.c) */
     uint64_t hello_at, ring_at, ask_at, ping_sender_at;
-    uint32_t incarnation;                 /* the highest one that gossip has reported */
-    uint64_t features;                    /* KVI_FEATURE_… of the peer's session */
-    bool features_known;                  /* the peer has announced its features */
-    uint64_t features_at, features_pause; /* when to announce this node's again; the last pause */
-    uint64_t address_check_token;         /* pending IDENTIFY (peers/address_check.h); 0: none */
-    uint64_t address_check_at,
-        address_check_pause;      /* when to send the next IDENTIFY; the last pause */
-    uint32_t address_check_sends; /* how often the pending IDENTIFY was sent */
+    uint32_t incarnation;         /* the highest one that gossip has reported */
+    uint64_t features;            /* KVI_FEATURE_… of the peer's session */
+    bool features_known;          /* the peer has announced its features */
+    kvi_retry features_retry;     /* of the announcement of this node's features */
+    uint64_t address_check_token; /* pending IDENTIFY (peers/address_check.h); 0: none */
+    kvi_retry address_check;      /* of IDENTIFY */
     bool astray;                  /* the address has led to another node */
     bool wanted;                  /* a request needs it, see kvi_node_ping_needed() */
     uint64_t ping_needed_at;
@@ -121,7 +120,7 @@ typedef struct kvi_peer {
         bool sure;           /* it knows the cluster time */
         int64_t sure_ms;     /* the cluster time, as a vote */
         uint64_t at_ns;      /* when it answered */
-        uint64_t ask_ns, pause_ns;
+        kvi_retry ask;
         bool waited;         /* its first message has started a wait for the time */
         uint64_t awaited_ns; /* since when it is alive and has not answered; 0: it is not */
     } clock;

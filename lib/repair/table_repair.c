@@ -10,6 +10,9 @@
 #include "replica/key.h"
 #include "replica/placement.h"
 
+static const kvi_backoff BACKOFF = {.first_ns = KVI_TABLE_REPAIR_RETRY_NS,
+                                    .max_ns = KVI_TABLE_REPAIR_RETRY_MAX_NS};
+
 void kvi_table_repair_init(kvi_table_repair *r, kvi_local *local, kvi_record_encode *encode_record,
                            void *user)
 {
@@ -19,7 +22,6 @@ void kvi_table_repair_init(kvi_table_repair *r, kvi_local *local, kvi_record_enc
     r->cluster = local->cluster;
     r->encode_record = encode_record;
     r->user = user;
-    r->pause_ns = KVI_TABLE_REPAIR_RETRY_NS;
     kvi_buf_init(&r->from, mem);
     kvi_buf_init(&r->to, mem);
     kvi_buf_init(&r->resume, mem);
@@ -138,7 +140,7 @@ static void synced(kvi_store_sync *s)
         kvi_replication_recount(r->replication);
     raise_births(r->cluster);
     kvi_lsm_lost_repaired(r->lsm, r->table);
-    r->pause_ns = KVI_TABLE_REPAIR_RETRY_NS;
+    kvi_retry_forgive(&r->pass);
     leave(r);
 }
 
@@ -398,8 +400,7 @@ static void own_written(kvi_store_write *w)
 
 void kvi_table_repair_retry_now(kvi_table_repair *r)
 {
-    r->due_ns = 0;
-    r->pause_ns = KVI_TABLE_REPAIR_RETRY_NS;
+    kvi_retry_reset(&r->pass);
 }
 
 void kvi_table_repair_poll(kvi_table_repair *r)
@@ -419,7 +420,7 @@ static uint64_t next_table_due(const kvi_table_repair *r)
     if (r->table || !r->cluster->ring || r->local->closing || r->local->disowned ||
         kvi_ring_stage(r->cluster->ring) != KVI_RING_SERVING || r->lost_count == 0)
         return UINT64_MAX;
-    return r->due_ns;
+    return r->pass.due_ns;
 }
 
 static uint64_t due_ns(const void *module)
@@ -442,8 +443,7 @@ static void tick(void *module)
     err = kvi_lsm_lost_next(r->lsm, r->after, &r->from, &r->to, &table);
     if (err) { /* the pass is over; the next one tries the tables that are left */
         r->after = 0;
-        r->due_ns = r->cluster->now_ns + r->pause_ns;
-        r->pause_ns = kvi_min_u64(2 * r->pause_ns, KVI_TABLE_REPAIR_RETRY_MAX_NS);
+        kvi_retry_tried(&r->pass, BACKOFF, r->cluster->now_ns);
         return;
     }
     r->table = table;

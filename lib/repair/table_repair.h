@@ -24,6 +24,7 @@
 #ifndef KVI_REPAIR_TABLE_REPAIR_H
 #define KVI_REPAIR_TABLE_REPAIR_H
 
+#include "base/retry.h"
 #include "coordinator/coordinator.h"
 #include "identity/record.h"
 #include "peers/local.h"
@@ -60,8 +61,7 @@ typedef struct kvi_table_repair {
 
     uint64_t table;      /* the table that is being repaired; 0: none */
     uint64_t after;      /* this pass has tried the tables up to this number */
-    uint64_t due_ns;     /* when to try the next table */
-    uint64_t pause_ns;   /* the next pause between two passes */
+    kvi_retry pass;      /* when the next pass is due */
     kvi_buf from, to;    /* the table's key range: physical keys, both inclusive */
     uint32_t space;      /* id of the keyspace that is being repaired */
     uint64_t token_to;   /* last token of the key range in that keyspace */

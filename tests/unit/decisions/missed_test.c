@@ -357,8 +357,8 @@ Test(decisions_missed, nodes_in_memory_can_be_upgraded_one_by_one)
 
         peer->features = 0;
         peer->features_known = false;
-        peer->features_pause = KVI_FEATURES_PAUSE_MAX_NS;
-        peer->features_at = UINT64_MAX;
+        peer->features_retry.pause_ns = KVI_FEATURES_PAUSE_MAX_NS;
+        peer->features_retry.due_ns = UINT64_MAX;
     }
     replace_at_its_address();
     for (unsigned ms = 0; ms < 15000; ms++) {

@@ -62,13 +62,13 @@ Test(peers_features, silent_peer_is_asked_with_back_off)
 
     peer->features = 0;
     peer->features_known = false;
-    peer->features_at = peer->features_pause = 0;
+    peer->features_retry.due_ns = peer->features_retry.pause_ns = 0;
     for (unsigned s = 0; s < 600; s++) {
-        uint64_t at = peer->features_at;
+        uint64_t at = peer->features_retry.due_ns;
 
         node->cluster.now_ns = begin + s * 1000 * MS;
         kvi_features_announce(&node->local, peer);
-        asked += peer->features_at != at;
+        asked += peer->features_retry.due_ns != at;
     }
     cr_assert(asked > 10 && asked < 20, "asked %u times in 10 minutes", asked);
     cr_assert_not(kvi_features_has(&node->local, peer->node, UNKNOWN));
@@ -94,14 +94,14 @@ Test(peers_features, a_strong_keyspace_waits_until_all_members_support_it)
     cr_assert_not_null(strstr(a.ask.detail, "m1 runs an older version"), "%s", a.ask.detail);
     peer->features = 0;
     peer->features_known = false;
-    peer->features_at = UINT64_MAX; /* it does not answer */
+    peer->features_retry.due_ns = UINT64_MAX; /* it does not answer */
     nodes_ask(n, 0, &a, "strong", &strong);
     nodes_run(n, 1000);
     cr_assert_eq(a.ended, 0, "it may answer yet");
     nodes_run(n, 2000);
     cr_assert(a.ended && a.ask.err == KV_EUNAVAILABLE);
     cr_assert_not_null(strstr(a.ask.detail, "m1 has not announced"), "%s", a.ask.detail);
-    peer->features_at = 0;
+    peer->features_retry.due_ns = 0;
     nodes_ask(n, 0, &a, "strong", &strong);
     nodes_run(n, 1900);
     OK(a.ask.err);
@@ -188,7 +188,8 @@ Test(peers_features, a_voter_asks_distant_members)
         for (unsigned distant = 0; distant <= 1; distant++) {
             peer->distant = distant;
             peer->features_known = false;
-            peer->features_at = peer->features_pause = node->peers.features_poll_at = 0;
+            peer->features_retry.due_ns = peer->features_retry.pause_ns =
+                node->peers.features_poll_at = 0;
             kvi_features_poll(&node->local);
             cr_assert_eq(kvi_features_unanswered(&node->local, peer->node),
                          distant && kvi_local_is_voter(&node->local));
