@@ -95,7 +95,7 @@ static void drop_coordinator(origin *o)
     kvi_list_remove(&o->numbered);
     o->write = (kvi_wire_write_id){0};
     o->witness_count = o->finishers = 0;
-    o->finish_ns = o->finish_pause_ns = 0;
+    kvi_retry_reset(&o->finish);
     o->kept = false;
 }
 
@@ -260,7 +260,7 @@ void kvi_origin_receive(kvi_job *job, uint64_t from, uint64_t from_session_id,
     if (from_session_id != route->session_id)
         return;
     kvi_jobs_peer_answered(o->job.jobs, from);
-    if (!finishes && o->sends == 1)
+    if (!finishes && o->resend.tries == 1)
         kvi_latency_took(&route->known_peer->forwarding, now_ns - o->sent_ns);
     if (finishes)
         take_from_finisher(o, answer);

@@ -62,24 +62,24 @@ typedef struct kvi_origin_job {
 
     /* QUEUED, FORWARDED and CLAIMING: */
     kvi_route to; /* the coordinator */
-    unsigned sends;
-    uint64_t sent_ns, resend_ns, pause_ns;
+    uint64_t sent_ns;
+    kvi_retry resend;
 
     /* Set if there are witnesses: */
     kvi_origin_witness witnesses[KVI_WIRE_WITNESSES];
     unsigned witness_count;
     /* Until when a client waits for its first witness; 0: it has not waited. */
     uint64_t witness_wait_ns;
-    kvi_wire_write_id write;  /* identifies the write for the witnesses */
-    kvi_list numbered;        /* in kvi_coordinator.numbered, by write.number */
-    bool kept;                /* left to the coordinator permanently: no other node gets it */
-    uint64_t claim_ns;        /* when the witnesses are asked, or asked again */
-    kvi_route finisher;       /* a witness that has taken the write and now replicates it */
-    kvi_job *finishes;        /* the same, if that witness is this node */
-    unsigned finishers;       /* number of witnesses that were asked to finish the write */
-    uint64_t finish_ns;       /* when to ask one, or another one */
-    uint64_t finish_pause_ns; /* time until then. Doubles each time, because a write that needs
-                                 longer would never be finished */
+    kvi_wire_write_id write; /* identifies the write for the witnesses */
+    kvi_list numbered;       /* in kvi_coordinator.numbered, by write.number */
+    bool kept;               /* left to the coordinator permanently: no other node gets it */
+    uint64_t claim_ns;       /* when the witnesses are asked, or asked again */
+    kvi_route finisher;      /* a witness that has taken the write and now replicates it */
+    kvi_job *finishes;       /* the same, if that witness is this node */
+    unsigned finishers;      /* number of witnesses that were asked to finish the write */
+    /* When to ask one, or another one. The pause doubles, because a write that needs longer than
+     * the pause would never be finished. */
+    kvi_retry finish;
 } kvi_origin_job;
 
 /* origin_choice.c */

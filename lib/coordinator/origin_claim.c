@@ -11,6 +11,9 @@
 
 #define CLAIM_RESEND_NS (100 * KVI_MS_NS)
 
+static const kvi_backoff FINISH = {.first_ns = KVI_ORIGIN_HEDGE_MAX_NS,
+                                   .max_ns = KVI_BACKOFF_UNLIMITED_NS};
+
 typedef kvi_origin_job origin;
 
 /* --- claims --------------------------------------------------------------------------------- */
@@ -99,8 +102,8 @@ bool kvi_origin_keep(kvi_job *job, uint64_t from, uint64_t from_session_id, uint
 
 void kvi_origin_finish_later(origin *o)
 {
-    o->finish_ns = o->job.cluster->now_ns + CLAIM_RESEND_NS;
-    kvi_job_wake(&o->job, o->finish_ns);
+    o->finish.due_ns = o->job.cluster->now_ns + CLAIM_RESEND_NS;
+    kvi_job_wake(&o->job, o->finish.due_ns);
 }
 
 /* Returns the next reachable witness that has taken the write; NULL: none. */
@@ -158,19 +161,20 @@ static void run_finisher(origin *o, kvi_write_outcome_fn *finished_here)
     if (o->finisher.seq != 0 &&
         kvi_origin_is_lost(o, o->finisher.node, o->finisher.session_id, &o->finisher.lost_ns)) {
         kvi_route_close(&o->finisher);
-        o->finish_ns = now_ns;
+        o->finish.due_ns = now_ns;
     }
-    if (now_ns >= o->finish_ns) {
+    if (kvi_retry_is_due(&o->finish, now_ns)) {
         w = pick_finisher(o);
         if (w) {
             kvi_route_close(&o->finisher);
             finish_at(o, w, finished_here);
-            o->finish_pause_ns *= 2;
         }
-        o->finish_pause_ns = kvi_max_u64(o->finish_pause_ns, KVI_ORIGIN_HEDGE_MAX_NS);
-        o->finish_ns = now_ns + o->finish_pause_ns;
+        if (w || o->finish.tries == 0)
+            kvi_retry_tried(&o->finish, FINISH, now_ns);
+        else
+            kvi_retry_postpone(&o->finish, now_ns);
     }
-    kvi_job_wake(&o->job, o->finish_ns);
+    kvi_job_wake(&o->job, o->finish.due_ns);
 }
 
 /* --- CLAIMING ------------------------------------------------------------------------------- */

@@ -47,9 +47,7 @@ static void send(origin *o)
         m.kind = KVI_WIRE_FORWARD_WITNESSED;
         kvi_origin_add_witnesses(o, &m.u.forward);
     }
-    o->pause_ns = o->sends == 0 ? KVI_REQUEST_RESEND_NS : o->pause_ns * 2;
-    o->sends++;
-    o->resend_ns = jobs->cluster->now_ns + o->pause_ns;
+    kvi_retry_tried(&o->resend, KVI_REQUEST_BACKOFF, jobs->cluster->now_ns);
     jobs->effects->ops->send(jobs->effects, o->to.node, &m);
 }
 
@@ -101,7 +99,7 @@ int kvi_origin_forward(origin *o)
         kvi_job_wake(&o->job, cluster->now_ns + ORIGIN_QUEUE_NS);
     if (err)
         return err;
-    o->sends = 0;
+    kvi_retry_reset(&o->resend);
     o->sent_ns = cluster->now_ns;
     o->job.jobs->stats.forwards++;
     send(o);
@@ -127,25 +125,25 @@ uint64_t kvi_origin_after_transit(const origin *o, uint64_t pause_ns)
 {
     const kvi_cluster *cluster = o->job.cluster;
 
-    return kvi_cluster_repeat_ns(cluster, o->to.node,
-                                 pause_ns + 2 * (cluster->now_ns - o->sent_ns));
+    return kvi_resend_answer_ns(cluster, o->to.node) + pause_ns +
+           2 * (cluster->now_ns - o->sent_ns);
 }
 
 void kvi_origin_resend(origin *o)
 {
     kvi_jobs *jobs = o->job.jobs;
 
-    if (jobs->cluster->now_ns >= o->resend_ns) {
+    if (kvi_retry_is_due(&o->resend, jobs->cluster->now_ns)) {
         if (jobs->cluster->in_transit(jobs->cluster->user, o->to.node, o->to.seq))
-            o->resend_ns = kvi_origin_after_transit(o, o->pause_ns);
-        else if (o->sends > KVI_REQUEST_RESENDS)
-            o->resend_ns = KVI_NEVER;
+            o->resend.due_ns = kvi_origin_after_transit(o, o->resend.pause_ns);
+        else if (o->resend.tries > KVI_REQUEST_RESENDS)
+            o->resend.due_ns = KVI_NEVER;
         else if (o->to.lost_ns == 0)
             send(o);
         else
-            o->resend_ns = jobs->cluster->now_ns + o->pause_ns;
+            kvi_retry_postpone(&o->resend, jobs->cluster->now_ns);
     }
-    kvi_job_wake(&o->job, o->resend_ns);
+    kvi_job_wake(&o->job, o->resend.due_ns);
     if (o->to.lost_ns != 0)
         kvi_job_wake(&o->job, o->to.lost_ns + KVI_ORIGIN_LOST_NS);
 }

@@ -187,7 +187,7 @@ static void own_read(kvi_store_read *read)
 
 static void take_answer(kvi_reader *r, kvi_read_replica *p, const kvi_wire_read_answer *a)
 {
-    if (p->sends == 1)
+    if (p->resend.tries == 1)
         kvi_jobs_peer_took(r->job.jobs, p->node, r->job.cluster->now_ns - p->asked_ns);
     p->generation = a->generation;
     if (kvi_error_is_temporary(a->err)) {
@@ -235,9 +235,7 @@ static void send(kvi_reader *r, kvi_read_replica *p)
     m.u.read.token = r->preflist.token;
     m.u.read.flags = p->full ? 0 : KVI_WIRE_READ_DIGEST;
     m.u.read.key = kvi_buf_slice(&r->key);
-    p->sends++;
-    p->pause_ns = p->sends == 1 ? KVI_REQUEST_RESEND_NS : p->pause_ns * 2;
-    p->resend_ns = kvi_cluster_repeat_ns(jobs->cluster, p->node, p->pause_ns);
+    kvi_retry_sent(&p->resend, KVI_REQUEST_BACKOFF, jobs->cluster, p->node);
     jobs->effects->ops->send(jobs->effects, p->node, &m);
 }
 
@@ -254,7 +252,7 @@ static void read_own(kvi_reader *r, kvi_read_replica *p)
     r->read.value = &p->object;
     r->read.for_client = true;
     r->read.done = own_read;
-    p->resend_ns = KVI_NEVER;
+    p->resend.due_ns = KVI_NEVER;
     jobs->effects->ops->read(jobs->effects, &r->read);
 }
 
@@ -268,7 +266,7 @@ static void ask(kvi_reader *r, kvi_read_replica *p, bool full)
     p->state = KVI_REPLICA_ASKED;
     p->full = full || p->node == jobs->cluster->self;
     p->slow = false;
-    p->sends = 0;
+    kvi_retry_forgive(&p->resend);
     p->asked_ns = jobs->cluster->now_ns;
     p->slow_ns = p->asked_ns + kvi_max_u64(p95_ns, KVI_REQUEST_HEDGE_MIN_NS);
     r->asked_full = r->asked_full || p->full;
@@ -359,7 +357,7 @@ static uint64_t next_check_ns(const kvi_read_replica *p)
 {
     if (p->state != KVI_REPLICA_ASKED)
         return KVI_NEVER;
-    return p->slow ? p->resend_ns : kvi_min_u64(p->slow_ns, p->resend_ns);
+    return p->slow ? p->resend.due_ns : kvi_min_u64(p->slow_ns, p->resend.due_ns);
 }
 
 /* Resends what is due, and stops waiting for slow or unreachable replicas. */
@@ -370,16 +368,14 @@ static void step_replica(kvi_reader *r, kvi_read_replica *p)
 
     if (p->state != KVI_REPLICA_ASKED)
         return;
-    if (now_ns >= kvi_min_u64(p->slow_ns, p->resend_ns) && p->node != cluster->self &&
-        cluster->in_transit(cluster->user, p->node, r->job.id)) { /* a large object takes time */
+    if (now_ns >= kvi_min_u64(p->slow_ns, p->resend.due_ns) &&
+        kvi_retry_awaits_transit(&p->resend, cluster, p->node, r->job.id))
         p->slow_ns = kvi_max_u64(p->slow_ns, now_ns + KVI_REQUEST_POLL_NS);
-        p->resend_ns = kvi_cluster_repeat_ns(cluster, p->node, p->pause_ns);
-    }
     if (now_ns >= p->slow_ns || !reachable(r, p))
         p->slow = true;
-    if (now_ns >= p->resend_ns) {
-        if (p->sends >= KVI_READER_SENDS)
-            p->resend_ns = KVI_NEVER;
+    if (kvi_retry_is_due(&p->resend, now_ns)) {
+        if (p->resend.tries >= KVI_READER_SENDS)
+            p->resend.due_ns = KVI_NEVER;
         else
             send(r, p);
     }

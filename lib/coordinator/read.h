@@ -63,8 +63,8 @@ typedef struct kvi_read_replica {
     uint8_t state;
     bool full; /* ASKED: for the object, not only its digest */
     bool slow; /* ASKED, but no longer waited for */
-    uint8_t sends;
-    uint64_t asked_ns, slow_ns, resend_ns, pause_ns;
+    uint64_t asked_ns, slow_ns;
+    kvi_retry resend;
     uint64_t digest; /* set in DIGEST and OBJECT */
     kvi_buf object;
     uint64_t generation;       /* at which the answer was read */
@@ -108,7 +108,7 @@ typedef struct kvi_reader {
     kvi_object fresh; /* borrows from merged */
     bool updating;
     bool repairing; /* counted in kvi_coordinator.repairs */
-    uint64_t repair_ns, repair_pause_ns;
+    kvi_retry repair;
 } kvi_reader;
 
 /* read_repair.c: returns true if the answers differ. */

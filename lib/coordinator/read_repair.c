@@ -135,7 +135,7 @@ bool kvi_reader_repair_begin(kvi_reader *r, const kvi_object *merged)
     c->repairs++;
     kvi_backlog_enter(&r->job, bytes_held(r));
     c->jobs.stats.read_repairs++;
-    r->repair_ns = c->jobs.cluster->now_ns;
+    r->repair.due_ns = c->jobs.cluster->now_ns;
     add_others(r);
     for (unsigned i = 0; i < r->preflist.n; i++) {
         if (!r->replicas[i].stale || r->replicas[i].node != c->jobs.cluster->self)
@@ -188,7 +188,7 @@ bool kvi_reader_repair(kvi_reader *r)
 {
     kvi_jobs *jobs = r->job.jobs;
     uint64_t now_ns = jobs->cluster->now_ns;
-    bool due = now_ns >= r->repair_ns, waits = false;
+    bool due = kvi_retry_is_due(&r->repair, now_ns), waits = false;
 
     if (r->generation < kvi_replication_generation(jobs->replication, r->preflist.token))
         return true; /* the merged object is from before a tombstone collection: a node must not
@@ -207,12 +207,10 @@ bool kvi_reader_repair(kvi_reader *r)
             repair(r, p->node, &p->stale, &p->repairs);
         waits = waits || p->stale;
     }
-    if (due) {
-        r->repair_pause_ns = r->repair_pause_ns ? r->repair_pause_ns * 2 : KVI_REQUEST_RESEND_NS;
-        r->repair_ns = now_ns + r->repair_pause_ns;
-    }
+    if (due)
+        kvi_retry_tried(&r->repair, KVI_REQUEST_BACKOFF, now_ns);
     if (waits)
-        kvi_job_wake(&r->job, r->repair_ns);
+        kvi_job_wake(&r->job, r->repair.due_ns);
     return !waits;
 }
 

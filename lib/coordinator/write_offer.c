@@ -129,6 +129,12 @@ static uint64_t sending_ns(const kvi_write_offer *o)
     return longest;
 }
 
+static kvi_backoff backoff_of(const kvi_write_offer *o)
+{
+    return (kvi_backoff){.first_ns = RESEND_NS + 2 * sending_ns(o),
+                         .max_ns = KVI_BACKOFF_UNLIMITED_NS};
+}
+
 void kvi_write_offer_begin(kvi_write_offer *o)
 {
     o->rounds++;
@@ -138,8 +144,8 @@ void kvi_write_offer_begin(kvi_write_offer *o)
     o->barred_by_any = 0;
     o->barred_by_all = UINT64_MAX;
     o->origins_asked = o->outdated = false;
-    o->begun_ns = o->resend_ns = now_of(o);
-    o->pause_ns = 0;
+    o->begun_ns = now_of(o);
+    kvi_retry_reset(&o->resend);
     o->unanswered_ns = o->begun_ns + KEEP_NS + 2 * sending_ns(o);
 }
 
@@ -159,7 +165,7 @@ static void force(kvi_write_offer *o)
     for (unsigned i = 0; i < o->witness_count; i++)
         if (o->witnesses[i].verdict == KVI_WIRE_VERDICT_NOT_COVERED)
             o->witnesses[i].verdict = 0;
-    o->resend_ns = now_of(o);
+    o->resend.due_ns = now_of(o);
 }
 
 /* Returns true if the version is still being transmitted to a witness, because it is large or the
@@ -234,16 +240,15 @@ static bool has_caught_up(const kvi_write_offer *o)
 
 void kvi_write_offer_send(kvi_write_offer *o, bool blind)
 {
-    if (now_of(o) >= o->resend_ns || has_caught_up(o)) {
+    if (kvi_retry_is_due(&o->resend, now_of(o)) || has_caught_up(o)) {
         o->version.generation = kvi_write_request_generation(o->request);
         o->outdated = false;
         for (unsigned i = 0; i < o->witness_count; i++)
             if (o->witnesses[i].verdict == 0)
                 send_offer(o, i, blind);
-        o->pause_ns = o->pause_ns ? 2 * o->pause_ns : RESEND_NS + 2 * sending_ns(o);
-        o->resend_ns = now_of(o) + o->pause_ns;
+        kvi_retry_tried(&o->resend, backoff_of(o), now_of(o));
     }
-    kvi_job_wake(o->job, kvi_min_u64(o->resend_ns, o->unanswered_ns));
+    kvi_job_wake(o->job, kvi_min_u64(o->resend.due_ns, o->unanswered_ns));
     if (o->outdated)
         kvi_job_wake(o->job, now_of(o) + KVI_WRITE_GENERATION_POLL_NS);
     kvi_job_wake(o->job, force_ns(o));

@@ -27,6 +27,7 @@
 #ifndef KVI_COORDINATOR_WRITE_OFFER_H
 #define KVI_COORDINATOR_WRITE_OFFER_H
 
+#include "base/retry.h"
 #include "coordinator/write_decide.h"
 
 enum kvi_offer_result {
@@ -65,7 +66,8 @@ typedef struct kvi_write_offer {
     uint64_t barred_by_any, barred_by_all;           /* a bit for each of the writes (3) */
     bool outdated;      /* a witness waits for the version in a later generation */
     bool origins_asked; /* the result was UNANSWERED */
-    uint64_t begun_ns, resend_ns, pause_ns;
+    uint64_t begun_ns;
+    kvi_retry resend;
     uint64_t unanswered_ns; /* when the result is UNANSWERED next */
 } kvi_write_offer;
 

@@ -86,7 +86,7 @@ static void send_again(kvi_replicator *r)
 
         for (unsigned k = 0; k < 2; k++)
             if (both[k] != r->own && both[k]->state == KVI_HOLDER_SENT)
-                both[k]->resend_ns = r->job->cluster->now_ns;
+                both[k]->resend.due_ns = r->job->cluster->now_ns;
     }
 }
 

@@ -5,6 +5,9 @@
  */
 #include "coordinator/write_replicate.h"
 
+static const kvi_backoff RESEND = {.first_ns = KVI_REQUEST_RESEND_NS,
+                                   .max_ns = 32 * KVI_REQUEST_RESEND_NS};
+
 static bool reachable(const kvi_replicator *r, uint64_t node)
 {
     return kvi_node_reachable(r->job->cluster, node);
@@ -17,7 +20,7 @@ static void reset_holder(kvi_holder *h)
     if (h->state == KVI_HOLDER_FAILED)
         return;
     h->state = KVI_HOLDER_NONE;
-    h->sends = 0;
+    kvi_retry_forgive(&h->resend);
     h->newer = false;
 }
 
@@ -50,7 +53,7 @@ void kvi_replicator_begin(kvi_replicator *r, const kvi_update *u)
     kvi_replicator_take_version(r, u);
     begin_round(r);
     r->own->state = KVI_HOLDER_SENT;
-    r->own->resend_ns = KVI_NEVER;
+    r->own->resend.due_ns = KVI_NEVER;
 }
 
 void kvi_replicator_begin_unstored(kvi_replicator *r, kvi_write_objects *version)
@@ -79,13 +82,8 @@ static void send(kvi_replicator *r, kvi_holder *h, uint64_t hint_for)
     m.u.apply.hint_for = hint_for;
     m.u.apply.generation = r->version.generation;
     m.u.apply.items = kvi_write_objects_items(&r->version);
-    h->pause_ns = h->sends == 0 ? KVI_REQUEST_RESEND_NS : h->pause_ns * 2;
-    if (h->sends < KVI_REQUEST_RESENDS)
-        h->sends++;
-    else
-        h->pause_ns /= 2; /* the pause has reached its maximum */
     h->state = KVI_HOLDER_SENT;
-    h->resend_ns = kvi_cluster_repeat_ns(jobs->cluster, h->node, h->pause_ns);
+    kvi_retry_sent(&h->resend, RESEND, jobs->cluster, h->node);
     jobs->effects->ops->send(jobs->effects, h->node, &m);
 }
 
@@ -93,14 +91,8 @@ static void send(kvi_replicator *r, kvi_holder *h, uint64_t hint_for)
  * overdue. */
 static bool late(const kvi_replicator *r, kvi_holder *h)
 {
-    const kvi_cluster *cluster = r->job->cluster;
-
-    if (h->state != KVI_HOLDER_SENT || cluster->now_ns < h->resend_ns)
-        return false;
-    if (!cluster->in_transit(cluster->user, h->node, r->job->id))
-        return true;
-    h->resend_ns = kvi_cluster_repeat_ns(cluster, h->node, h->pause_ns);
-    return false;
+    return h->state == KVI_HOLDER_SENT &&
+           kvi_retry_is_overdue(&h->resend, r->job->cluster, h->node, r->job->id);
 }
 
 static void step_primary(kvi_replicator *r, kvi_holder *h, bool awaited)
@@ -110,12 +102,12 @@ static void step_primary(kvi_replicator *r, kvi_holder *h, bool awaited)
     if (h->state == KVI_HOLDER_NONE && reachable(r, h->node)) {
         send(r, h, 0);
     } else if (late(r, h)) {
-        if (!awaited && h->sends >= KVI_REQUEST_RESENDS)
+        if (!awaited && h->resend.tries >= KVI_REQUEST_RESENDS)
             h->state = KVI_HOLDER_FAILED;
         else if (reachable(r, h->node))
             send(r, h, 0);
         else
-            h->resend_ns = r->job->cluster->now_ns + h->pause_ns;
+            kvi_retry_postpone(&h->resend, r->job->cluster->now_ns);
     }
 }
 
@@ -123,7 +115,7 @@ static void step_primary(kvi_replicator *r, kvi_holder *h, bool awaited)
 static bool is_away(const kvi_replicator *r, const kvi_holder *h)
 {
     return h->state == KVI_HOLDER_FAILED || !reachable(r, h->node) ||
-           h->sends > KVI_REPLICATOR_SENDS_BEFORE_FALLBACK;
+           h->resend.tries > KVI_REPLICATOR_SENDS_BEFORE_FALLBACK;
 }
 
 /* Finds the next node that was not used as a fallback replica yet. Returns false if there is
@@ -142,7 +134,7 @@ static bool pick(kvi_replicator *r, kvi_holder *h)
         r->fallbacks_used |= UINT32_C(1) << i;
         h->node = node;
         h->state = KVI_HOLDER_NONE;
-        h->sends = 0;
+        kvi_retry_forgive(&h->resend);
         return true;
     }
     return false;
@@ -158,7 +150,7 @@ static bool step_fallback(kvi_replicator *r, kvi_slot *s)
     if (h->state == KVI_HOLDER_SENT && reachable(r, h->node)) {
         if (!late(r, h))
             return true;
-        if (h->sends < KVI_REPLICATOR_FALLBACK_SENDS) {
+        if (h->resend.tries < KVI_REPLICATOR_FALLBACK_SENDS) {
             send(r, h, s->primary.node);
             return true;
         }
@@ -188,12 +180,12 @@ static uint64_t step_slot(kvi_replicator *r, kvi_slot *s, bool awaited)
         return next;
     step_primary(r, &s->primary, awaited);
     if (s->primary.state == KVI_HOLDER_SENT)
-        next = s->primary.resend_ns;
+        next = s->primary.resend.due_ns;
     if (is_away(r, &s->primary) && !kvi_holder_has(&s->fallback)) {
         if (!step_fallback(r, s))
             kvi_replicator_hint(r, s);
         else
-            next = kvi_min_u64(next, s->fallback.resend_ns);
+            next = kvi_min_u64(next, s->fallback.resend.due_ns);
     }
     if (s->hint == KVI_WRITE_HINT_NONE && s->hint_tries > 0)
         next = kvi_min_u64(next, now_ns + KVI_REQUEST_RESEND_NS);
@@ -281,12 +273,13 @@ void kvi_replicator_count_witness(kvi_replicator *r, unsigned i)
             h->newer = false; /* that came after it */
         } else if (verdict == 0 || verdict == KVI_WIRE_VERDICT_TAKEN) {
             h->state = KVI_HOLDER_SENT;
-            h->sends = h->sends ? h->sends : 1;
-            h->pause_ns = KVI_REQUEST_RESEND_NS;
-            h->resend_ns = cluster->now_ns + h->pause_ns +
-                           kvi_transmission_ns(cluster, h->node, r->version.bytes.len);
-        } else if (h->sends <= 1) { /* it has refused the offer, but not the object that is sent
-                                       now */
+            h->resend.tries = h->resend.tries ? h->resend.tries : 1;
+            h->resend.pause_ns = KVI_REQUEST_RESEND_NS;
+            kvi_retry_postpone(&h->resend,
+                               cluster->now_ns +
+                                   kvi_transmission_ns(cluster, h->node, r->version.bytes.len));
+        } else if (h->resend.tries <= 1) {
+            /* It has refused the offer, but not the object that is sent now. */
             h->state = KVI_HOLDER_NONE;
         }
     }
@@ -378,7 +371,7 @@ void kvi_replicator_receive(kvi_replicator *r, uint64_t from, const kvi_wire_app
         kvi_holder *both[2] = {&r->slots[i].primary, &r->slots[i].fallback};
 
         for (unsigned k = 0; k < 2; k++)
-            if (both[k] != r->own && both[k]->node == from && both[k]->sends > 0 &&
+            if (both[k] != r->own && both[k]->node == from && both[k]->resend.tries > 0 &&
                 both[k]->state != KVI_HOLDER_HELD)
                 take_ack(r, both[k], ack, awaited);
     }

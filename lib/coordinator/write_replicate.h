@@ -31,6 +31,7 @@
 #ifndef KVI_COORDINATOR_WRITE_REPLICATE_H
 #define KVI_COORDINATOR_WRITE_REPLICATE_H
 
+#include "base/retry.h"
 #include "coordinator/write_offer.h"
 
 /* Attempts to exceed the stamps of the replicas. */
@@ -65,9 +66,8 @@ enum kvi_holder_state {
 typedef struct kvi_holder {
     uint64_t node;
     uint8_t state;
-    uint8_t sends;
     bool newer; /* it has a newer stamp instead, with the durability that was asked for */
-    uint64_t resend_ns, pause_ns;
+    kvi_retry resend;
 } kvi_holder;
 
 enum kvi_write_hint_state {

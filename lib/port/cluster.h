@@ -210,12 +210,6 @@ static inline bool kvi_cluster_leaves(const kvi_cluster *c, uint64_t node)
     return target && (!member || member->weight == 0);
 }
 
-/** Returns when to resend a request to a member: pause_ns after the response could have arrived. */
-static inline uint64_t kvi_cluster_repeat_ns(const kvi_cluster *c, uint64_t node, uint64_t pause_ns)
-{
-    return c->now_ns + pause_ns + c->round_trip_ns(c->user, node);
-}
-
 /** Returns the durability that this node reaches for a request that asks for `asked` (0: the
  *  default). */
 static inline uint8_t kvi_cluster_durability(const kvi_cluster *c, uint8_t asked)

@@ -14,10 +14,16 @@
 #include "base/retry.h"
 #include "port/cluster.h"
 
+/** Returns when the answer to a request that is sent now can be here. */
+static inline uint64_t kvi_resend_answer_ns(const kvi_cluster *c, uint64_t node)
+{
+    return c->now_ns + c->round_trip_ns(c->user, node);
+}
+
 /** Counts a copy of the request that is sent now, and starts the next pause (1). */
 static inline void kvi_retry_sent(kvi_retry *r, kvi_backoff b, const kvi_cluster *c, uint64_t node)
 {
-    kvi_retry_tried(r, b, c->now_ns + c->round_trip_ns(c->user, node));
+    kvi_retry_tried(r, b, kvi_resend_answer_ns(c, node));
 }
 
 /** Returns true if the request with this id or its answer is in transit. The current pause then
@@ -27,7 +33,7 @@ static inline bool kvi_retry_awaits_transit(kvi_retry *r, const kvi_cluster *c, 
 {
     if (node == c->self || !c->in_transit(c->user, node, id))
         return false;
-    kvi_retry_postpone(r, c->now_ns + c->round_trip_ns(c->user, node));
+    kvi_retry_postpone(r, kvi_resend_answer_ns(c, node));
     return true;
 }
 
