@@ -20,7 +20,7 @@
 #include "base/hash.h"
 #include "kv_sim.h"
 #include "node/impl.h"
-#include "replication/impl.h"
+#include "node/replication.h"
 
 #define NODES     2u
 #define BITS      5u /* the smallest ring for two members */

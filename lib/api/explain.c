@@ -32,7 +32,7 @@ static void fill(kv_replica *out, const kvi_node *n, const kvi_explained *found)
     shown.role = found->primary ? KV_PRIMARY : KV_FALLBACK;
     shown.state = (uint8_t)kvi_node_member_state(n, found->node);
     shown.answer = found->err;
-    shown.hints = kvi_replication_hints(kvi_node_replication(n), found->node);
+    shown.hints = kvi_hints_kept_for(&kvi_node_replication(n)->replica.hints, found->node);
     if (m)
         (void)snprintf(shown.address, sizeof shown.address, "%s", m->address);
     if (!found->err) {

@@ -27,7 +27,7 @@ static void fill(kv_member *out, const kvi_node *n, const kvi_ring_member *m)
     shown.node = m->node_id;
     shown.weight = m->weight;
     shown.state = (uint8_t)kvi_node_member_state(n, m->node_id);
-    shown.hints = kvi_replication_hints(kvi_node_replication(n), m->node_id);
+    shown.hints = kvi_hints_kept_for(&kvi_node_replication(n)->replica.hints, m->node_id);
     copy_text(shown.zone, sizeof shown.zone, m->zone);
     copy_text(shown.address, sizeof shown.address, m->address);
     kvi_struct_copy_out(out, &shown);

@@ -41,7 +41,8 @@ int kvi_coordinator_new(const kvi_coordinator_config *config, kvi_coordinator **
     c->jobs = (kvi_jobs){.mem = config->mem,
                          .effects = config->effects,
                          .cluster = config->cluster,
-                         .replication = config->replication,
+                         .replica = config->replica,
+                         .gc = config->gc,
                          .budget = config->budget,
                          .restart = restart};
     kvi_jobs_init(&c->jobs);
@@ -50,8 +51,7 @@ int kvi_coordinator_new(const kvi_coordinator_config *config, kvi_coordinator **
     kvi_map_init(&c->turns, c->jobs.mem);
     kvi_map_init(&c->contended, c->jobs.mem);
     kvi_hlc_init(&c->hlc, config->hlc_bound);
-    kvi_replication_set_proposer(config->replication,
-                                 &(kvi_replica_proposer){voted, begin_refresh, c});
+    config->replica->proposer = (kvi_replica_proposer){voted, begin_refresh, c};
     *out = c;
     return KV_OK;
 }

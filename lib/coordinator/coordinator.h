@@ -28,17 +28,19 @@
 #define KVI_COORDINATOR_COORDINATOR_H
 
 #include "jobs/request.h"
-#include "replication/replication.h"
+#include "replica/replica.h"
+#include "tombstones/gc.h"
 
 typedef struct kvi_coordinator kvi_coordinator;
 
 typedef struct kvi_coordinator_config {
     const kvi_mem *mem;
     kvi_effects *effects;
-    kvi_cluster *cluster;         /* the coordinator raises its births through the updates */
-    kvi_replication *replication; /* this node's own replica */
-    kvi_budget *budget;           /* for jobs that go on after their answer */
-    uint64_t hlc_bound;           /* persisted: stamps up to it may have been used */
+    kvi_cluster *cluster; /* the coordinator raises its births through the updates */
+    kvi_replica *replica; /* this node's own */
+    kvi_gc *gc;           /* holds the tokens of versions that are not stored yet */
+    kvi_budget *budget;   /* for jobs that go on after their answer */
+    uint64_t hlc_bound;   /* persisted: stamps up to it may have been used */
     /** Persists a new bound. Later calls kvi_coordinator_hlc_bounded() with the bound, or with 0 if
      *  that failed. */
     void (*persist_hlc)(void *user, uint64_t bound);

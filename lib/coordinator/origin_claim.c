@@ -55,7 +55,7 @@ static void ask(origin *o, kvi_origin_witness *w)
 
     m.u.claim = (kvi_wire_claim){o->job.id, kvi_origin_write_id(o), w->session_id};
     if (w->node == jobs->cluster->self)
-        w->verdict = (uint8_t)kvi_replication_claim(jobs->replication, &m.u.claim);
+        w->verdict = (uint8_t)kvi_offer_claim(jobs->replica, &m.u.claim);
     else if (jobs->cluster->session_id_of(jobs->cluster->user, w->node) != w->session_id)
         w->verdict = KVI_WIRE_VERDICT_UNKNOWN;
     else

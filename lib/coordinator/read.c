@@ -247,7 +247,7 @@ static void read_own(kvi_reader *r, kvi_read_replica *p)
         return;
     r->own = p;
     r->reading = true;
-    p->generation = kvi_replication_generation(jobs->replication, r->preflist.token);
+    p->generation = kvi_generations_own(&jobs->replica->generations, r->preflist.token);
     r->read.key = kvi_buf_slice(&r->physical);
     r->read.value = &p->object;
     r->read.for_client = true;

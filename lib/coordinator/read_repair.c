@@ -105,7 +105,7 @@ static void repair_own(kvi_reader *r)
     u->done = updated;
     u->user = r;
     r->updating = true;
-    kvi_update_begin(kvi_replication_updates(jobs->replication), u);
+    kvi_update_begin(jobs->replica->updates, u);
 }
 
 static size_t bytes_held(const kvi_reader *r)
@@ -190,7 +190,7 @@ bool kvi_reader_repair(kvi_reader *r)
     uint64_t now_ns = jobs->cluster->now_ns;
     bool due = kvi_retry_is_due(&r->repair, now_ns), waits = false;
 
-    if (r->generation < kvi_replication_generation(jobs->replication, r->preflist.token))
+    if (r->generation < kvi_generations_own(&jobs->replica->generations, r->preflist.token))
         return true; /* the merged object is from before a tombstone collection: a node must not
                         send those */
     for (unsigned i = 0; i < r->preflist.n; i++) {

@@ -199,7 +199,7 @@ static void scan_own(kvi_scanner *s, kvi_replica_page *p)
         return;
     }
     p->resend.due_ns = KVI_NEVER;
-    p->generation = kvi_replication_generation_between(jobs->replication, s->token, s->token_to);
+    p->generation = kvi_generations_own_between(&jobs->replica->generations, s->token, s->token_to);
     s->scanning = true;
     s->scan_id = s->job.id;
     kvi_pager_read(&s->pager, jobs->effects, entries_left(s), bytes_left(s), own_scanned);

@@ -213,7 +213,7 @@ static void begin_update(kvi_writer *w)
         w->update.done = update_done;
         w->updating = true;
         set_state(w, KVI_WRITER_DECIDING);
-        kvi_update_begin(kvi_replication_updates(w->job.jobs->replication), &w->update);
+        kvi_update_begin(w->job.jobs->replica->updates, &w->update);
     } else if (!kvi_writer_has_written(w)) {
         update_failed(w, err);
     } else if (w->state != KVI_WRITER_REPLICATING) { /* the write keeps the stamp that it has */

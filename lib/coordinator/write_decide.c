@@ -32,8 +32,8 @@ int kvi_decision_recall(kvi_decision *d)
 {
     kvi_slice context;
 
-    if (!kvi_replication_taken(d->job->jobs->replication, &d->request->ask.write, &d->dot,
-                               &context))
+    if (!kvi_witness_taken(&d->job->jobs->replica->witness, &d->request->ask.write, &d->dot,
+                           &context))
         return kvi_error_set(KV_EUNAVAILABLE, "this node no longer knows the write");
     return kvi_buf_set(&d->context, context.data, context.len);
 }

@@ -64,7 +64,7 @@ void kvi_replicator_hint(kvi_replicator *r, kvi_slot *s)
     r->hinted = s;
     r->hint_round = r->round;
     s->hint = KVI_WRITE_HINT_WRITING;
-    kvi_update_begin(kvi_replication_updates(jobs->replication), u);
+    kvi_update_begin(jobs->replica->updates, u);
 }
 
 void kvi_replicator_hint_rest(kvi_replicator *r)

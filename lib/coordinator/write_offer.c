@@ -110,7 +110,7 @@ int kvi_write_offer_take_version(kvi_write_offer *o, kvi_update *u)
     }
     kvi_buf_deinit(&object);
     if (!err && !o->holds) {
-        err = kvi_replication_hold(jobs->replication, o->request->preflist.token, &o->hold);
+        err = kvi_gc_hold_begin(jobs->gc, o->request->preflist.token, &o->hold);
         o->holds = !err;
     }
     return err;
@@ -321,7 +321,7 @@ void kvi_write_offer_retry(kvi_write_offer *o, bool kept)
 void kvi_write_offer_release(kvi_write_offer *o)
 {
     if (o->holds)
-        kvi_replication_release(o->job->jobs->replication, &o->hold);
+        kvi_gc_hold_end(o->job->jobs->gc, &o->hold);
     o->holds = false;
 }
 

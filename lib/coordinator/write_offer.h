@@ -20,7 +20,7 @@
  * 4. If the witnesses do not answer, the origin is asked to leave the write to this node. Other
  *    writes of the same key then wait no longer. Their versions get new actors, so that they do not
  *    cover this one, which a witness may have taken.
- * 5. The version holds its token until it is stored here (kvi_replication_hold()). So if a
+ * 5. The version holds its token until it is stored here (kvi_gc_hold_begin()). So if a
  *    tombstone collection begins meanwhile, the version remains valid in the new generation.
  * 6. The only witness of a direct write is its arbiter (origin_direct.c). Its refusal is final.
  */

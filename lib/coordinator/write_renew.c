@@ -3,7 +3,7 @@
  * (replica/generations.h): replicas no longer accept the object, because it was read before. This
  * node's replica holds the version, or a later one that has replaced it, so the object is read and
  * sent again. A version that a witness has taken and this node's store has refused is held
- * (kvi_replication_hold()), and is sent unchanged.
+ * (kvi_gc_hold_begin()), and is sent unchanged.
  *
  * If this node has lost a part of the write, it was a fallback replica, and dropped its copy with
  * the hint when the primary had it. The rest must not be acknowledged as the whole write. The other
@@ -137,6 +137,6 @@ bool kvi_replicator_renews(kvi_replicator *r)
     u->user = r;
     r->updating = true;
     r->hinted = NULL;
-    kvi_update_begin(kvi_replication_updates(jobs->replication), u);
+    kvi_update_begin(jobs->replica->updates, u);
     return true;
 }

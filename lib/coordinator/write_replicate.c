@@ -205,7 +205,7 @@ static uint64_t step_slots(kvi_replicator *r, bool awaited)
     /* Other nodes refuse the object while a generation begins. Check soon whether it can be
      * renewed, without waiting for the next retransmission. */
     if (next != KVI_NEVER &&
-        kvi_replication_generation_is_rising(jobs->replication, r->request->preflist.token))
+        kvi_generations_is_rising(&jobs->replica->generations, r->request->preflist.token))
         next = kvi_min_u64(next, jobs->cluster->now_ns + KVI_WRITE_GENERATION_POLL_NS);
     return next;
 }

@@ -100,7 +100,7 @@ static inline size_t kvi_write_request_bytes(const kvi_write_request *r)
 /** Returns the current generation of the write's token (replica/generations.h). */
 static inline uint64_t kvi_write_request_generation(const kvi_write_request *r)
 {
-    return kvi_replication_generation(r->job->jobs->replication, r->preflist.token);
+    return kvi_generations_own(&r->job->jobs->replica->generations, r->preflist.token);
 }
 
 /* --- the objects of a write in a message ------------------------------------------------------ */

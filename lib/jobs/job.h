@@ -21,7 +21,8 @@
 #include "base/heap.h"
 #include "base/map.h"
 #include "jobs/request.h"
-#include "replication/replication.h"
+#include "replica/replica.h"
+#include "tombstones/gc.h"
 
 #define KVI_NEVER UINT64_MAX
 
@@ -62,8 +63,9 @@ struct kvi_jobs {
     const kvi_mem *mem;
     kvi_effects *effects;
     kvi_cluster *cluster;
-    kvi_replication *replication; /* this node's own replica */
-    kvi_budget *budget;           /* for the backlog */
+    kvi_replica *replica; /* this node's own */
+    kvi_gc *gc;           /* holds the tokens of versions that are not stored yet */
+    kvi_budget *budget;   /* for the backlog */
     /** Begins a request again that a job has given back. */
     void (*restart)(kvi_jobs *jobs, kvi_request *request);
 

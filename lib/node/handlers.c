@@ -8,7 +8,6 @@
 #include "peers/address_check.h"
 #include "peers/features.h"
 #include "replica/vote.h"
-#include "replication/impl.h"
 
 /* --- requests of clients ---------------------------------------------------------------------- */
 
@@ -77,7 +76,7 @@ void kvi_node_to_asker(kvi_node *n, const kvi_sender *from, const kvi_wire_messa
 void kvi_node_to_exchange(kvi_node *n, const kvi_sender *from, const kvi_wire_message *m)
 {
     if (replicates(n))
-        kvi_exchange_receive(&n->replication->sync, from->node, m);
+        kvi_exchange_receive(&n->replication->exchange, from->node, m);
 }
 
 void kvi_node_on_tree(kvi_node *n, const kvi_sender *from, const kvi_wire_message *m)
@@ -97,25 +96,25 @@ void kvi_node_on_collect(kvi_node *n, const kvi_sender *from, const kvi_wire_mes
     if (m->u.collect.remove) /* the leader of a collection may forget it, too (gc.h, 9) */
         kvi_watermarks_save(&n->watermarks);
     if (replicates(n))
-        kvi_gc_asked(&n->replication->collect, from->node, &m->u.collect);
+        kvi_gc_asked(&n->replication->gc, from->node, &m->u.collect);
 }
 
 void kvi_node_on_collect_answer(kvi_node *n, const kvi_sender *from, const kvi_wire_message *m)
 {
     if (replicates(n))
-        kvi_gc_answered(&n->replication->collect, from->node, &m->u.collect_answer);
+        kvi_gc_answered(&n->replication->gc, from->node, &m->u.collect_answer);
 }
 
 void kvi_node_on_holders(kvi_node *n, const kvi_sender *from, const kvi_wire_message *m)
 {
     if (replicates(n))
-        kvi_reports_receive(&n->replication->collect.reports, from->node, &m->u.holders);
+        kvi_reports_receive(&n->replication->gc.reports, from->node, &m->u.holders);
 }
 
 void kvi_node_on_handover(kvi_node *n, const kvi_sender *from, const kvi_wire_message *m)
 {
     if (replicates(n))
-        kvi_handover_receive(&n->replication->collect.handover, from->node, &m->u.handover);
+        kvi_handover_receive(&n->replication->gc.handover, from->node, &m->u.handover);
 }
 
 void kvi_node_on_generation(kvi_node *n, const kvi_sender *from, const kvi_wire_message *m)
@@ -134,7 +133,7 @@ void kvi_node_on_compare(kvi_node *n, const kvi_sender *from, const kvi_wire_mes
 void kvi_node_on_compared(kvi_node *n, const kvi_sender *from, const kvi_wire_message *m)
 {
     if (replicates(n) && kvi_relay_answered(&n->replication->relay, from->node, &m->u.compared))
-        kvi_incoming_relayed(&n->replication->moves);
+        kvi_incoming_relayed(&n->replication->incoming);
 }
 
 /* --- the ring --------------------------------------------------------------------------------- */

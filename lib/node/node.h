@@ -23,6 +23,7 @@
 #include "identity/directory.h"
 #include "lsm/lsm.h"
 #include "membership/requests.h"
+#include "node/replication.h"
 #include "node/stats.h"
 
 /* Bytes of waiting messages; an eighth of the budget is another limit. */
@@ -112,7 +113,7 @@ uint64_t kvi_node_id(const kvi_node *n);
 /** Returns the reason why this node is not a member yet, for a person. */
 const char *kvi_node_joining_detail(const kvi_node *n);
 const kvi_replication *kvi_node_replication(const kvi_node *n);
-/** See kvi_replication_repair(). */
+/** See kvi_repair_begin(). */
 int kvi_node_repair(kvi_node *n, kvi_repair *repair) KVI_NODISCARD;
 /** Starts a request, like kvi_coordinator_begin(). Refuses it if the node was removed from its
  *  cluster, or its directory is a copy (identity/duplicate.c): then done is called from inside

@@ -109,13 +109,15 @@ static int open_modules(kvi_node *n, const kvi_node_config *config)
         err = kvi_node_restore_generations(n, config->lsm);
     if (err)
         return err;
-    coordinator.replication = n->replication;
+    coordinator.replica = &n->replication->replica;
+    coordinator.gc = &n->replication->gc;
     n->hlc_write.number = coordinator.hlc_bound;
     err = kvi_coordinator_new(&coordinator, &n->coordinator);
     if (err)
         return err;
     n->peers.last_write = kvi_coordinator_last_write(n->coordinator);
-    kvi_table_repair_open(&n->refetch, config->lsm, n->replication, n->coordinator);
+    kvi_table_repair_open(&n->refetch, config->lsm, &n->replication->replica,
+                          &n->replication->trees, n->coordinator);
     return KV_OK;
 }
 
@@ -411,7 +413,7 @@ int kvi_node_open(const kvi_node_config *config, kvi_node **out)
     if (!err)
         err = open_modules(n, config);
     if (!err)
-        err = kvi_restored_open(&n->restored, &n->local, n->replication, config->lsm);
+        err = kvi_restored_open(&n->restored, &n->local, &n->replication->exchange, config->lsm);
     if (!err)
         err = kvi_ballot_bound_open(&n->ballot_bound, config->lsm);
     if (!err)
@@ -470,7 +472,7 @@ const kvi_replication *kvi_node_replication(const kvi_node *n)
 
 int kvi_node_repair(kvi_node *n, kvi_repair *repair)
 {
-    return kvi_replication_repair(n->replication, repair);
+    return kvi_repair_begin(&n->replication->exchange, repair);
 }
 
 void kvi_node_begin(kvi_node *n, kvi_request *request)

@@ -70,21 +70,21 @@ static uint64_t generation(void *user, const kvi_ring *ring, uint32_t range)
 {
     const kvi_node *n = user;
 
-    return kvi_replication_generation_of(n->replication, ring, range);
+    return kvi_generations_of(&n->replication->replica.generations, ring, range).own;
 }
 
 static uint64_t generation_epoch(void *user, const kvi_ring *ring, uint32_t range)
 {
     const kvi_node *n = user;
 
-    return kvi_replication_generation_epoch(n->replication, ring, range);
+    return kvi_generations_of(&n->replication->replica.generations, ring, range).epoch;
 }
 
 static void recount(void *user)
 {
     const kvi_node *n = user;
 
-    kvi_replication_recount(n->replication);
+    kvi_hints_recount(&n->replication->replica.hints);
 }
 
 static void met(void *user, kvi_peer *peer)
@@ -113,7 +113,7 @@ static void move_now(void *user)
 {
     const kvi_node *n = user;
 
-    kvi_replication_start_incoming(n->replication);
+    kvi_incoming_start(&n->replication->incoming);
 }
 
 static void move_look(void *user, kvi_wire_progress *out)

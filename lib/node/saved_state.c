@@ -36,8 +36,8 @@ static void keep_next(keeping *k)
 {
     const kvi_node *n = k->node;
 
-    k->done = kvi_trees_save(kvi_replication_trees(n->replication), &k->at,
-                             n->identity.stored.incarnation, &k->key, &k->value) != KV_OK;
+    k->done = kvi_trees_save(&n->replication->trees, &k->at, n->identity.stored.incarnation,
+                             &k->key, &k->value) != KV_OK;
     if (k->done)
         return;
     k->put = (kvi_store_put){kvi_buf_slice(&k->key), kvi_buf_slice(&k->value), false};
@@ -77,8 +77,9 @@ static int restore_generations(kvi_node *n, kvi_lsm *lsm, bool copies)
     if (err)
         return kvi_sst_is_damage(err) ? KV_OK : err;
     while (!restored && (err = kvi_lsm_iter_next(it, &e)) == KV_OK)
-        restored = kvi_replication_restore_generation(
-            n->replication, kvi_slice_of(kvi_slice_bytes(e.key) + skip, e.key.len - skip), e.value);
+        restored = kvi_generations_restore(
+            &n->replication->replica.generations,
+            kvi_slice_of(kvi_slice_bytes(e.key) + skip, e.key.len - skip), e.value);
     kvi_lsm_iter_close(it);
     if (kvi_sst_is_damage(err))
         return KV_OK;
@@ -110,8 +111,8 @@ int kvi_node_restore_trees(kvi_node *n, kvi_lsm *lsm)
     if (err) /* trees that cannot be read are built again */
         return kvi_sst_is_damage(err) ? KV_OK : err;
     while (kvi_lsm_iter_next(it, &e) == KV_OK)
-        kvi_trees_restore(kvi_replication_trees(n->replication), e.key, e.value,
-                          n->identity.stored.incarnation, since);
+        kvi_trees_restore(&n->replication->trees, e.key, e.value, n->identity.stored.incarnation,
+                          since);
     kvi_lsm_iter_close(it);
     return KV_OK;
 }

@@ -70,8 +70,8 @@ static void fill_peers(const kvi_peers *p, uint64_t *v)
 static void fill_modules(const kvi_node *n, uint64_t *v)
 {
     const kvi_request_stats *c = kvi_coordinator_statistics(n->coordinator);
-    const kvi_replication_stats *r = kvi_replication_statistics(n->replication);
-    kvi_replication_gc garbage = kvi_replication_gc_stats(n->replication);
+    const kvi_replication_stats *r = &n->replication->replica.stats;
+    kvi_gc_stats garbage = kvi_gc_statistics(&n->replication->gc);
 
     v[KVI_NODE_STAT_failed_timeouts] = c->timeouts;
     v[KVI_NODE_STAT_forwards] = c->forwards;
@@ -88,14 +88,14 @@ static void fill_modules(const kvi_node *n, uint64_t *v)
     v[KVI_NODE_STAT_hints_delivered] = r->hints_settled;
     v[KVI_NODE_STAT_hints_refused] = r->hints_refused;
     v[KVI_NODE_STAT_hints_dropped] = r->hints_dropped;
-    v[KVI_NODE_STAT_hints] = kvi_replication_hints(n->replication, 0);
-    v[KVI_NODE_STAT_hint_bytes] = kvi_replication_hint_bytes(n->replication);
+    v[KVI_NODE_STAT_hints] = kvi_hints_kept_for(&n->replication->replica.hints, 0);
+    v[KVI_NODE_STAT_hint_bytes] = n->replication->replica.hints.bytes;
     v[KVI_NODE_STAT_syncs] = r->syncs;
     v[KVI_NODE_STAT_syncs_failed] = r->syncs_failed;
     v[KVI_NODE_STAT_sync_received] = r->sync_received;
     v[KVI_NODE_STAT_sync_sent] = r->sync_sent;
-    v[KVI_NODE_STAT_trees_unknown] = kvi_replication_trees(n->replication)->unknown;
-    v[KVI_NODE_STAT_trees_wrong] = kvi_replication_trees(n->replication)->stats.wrong;
+    v[KVI_NODE_STAT_trees_unknown] = n->replication->trees.unknown;
+    v[KVI_NODE_STAT_trees_wrong] = n->replication->trees.stats.wrong;
     v[KVI_NODE_STAT_tombstones] = garbage.waiting;
     v[KVI_NODE_STAT_tombstones_held_by] = garbage.blocked_by;
     v[KVI_NODE_STAT_tombstones_removed] = garbage.removed;

@@ -5,14 +5,14 @@
 
 #include "replica/ballot_floor.h"
 
-int kvi_restored_open(kvi_restored *r, kvi_local *local, kvi_replication *replication, kvi_lsm *lsm)
+int kvi_restored_open(kvi_restored *r, kvi_local *local, kvi_exchange *exchange, kvi_lsm *lsm)
 {
     kvi_buf bytes;
     int err;
 
     r->local = local;
     r->cluster = local->cluster;
-    r->replication = replication;
+    r->exchange = exchange;
     kvi_buf_init(&bytes, r->local->mem);
     err = kvi_record_read(lsm, KVI_RECORD_RESTORED, &bytes);
     kvi_buf_deinit(&bytes);
@@ -91,7 +91,7 @@ static void tick(void *module)
     r->repair = (kvi_repair){.timeout_ns = KVI_RESTORED_TIMEOUT_NS, .done = compared};
     if (is_alone(r->cluster->ring))
         forget(r);
-    else if (kvi_replication_repair(r->replication, &r->repair))
+    else if (kvi_repair_begin(r->exchange, &r->repair))
         retry(r);
 }
 

@@ -31,7 +31,6 @@
 #include "peers/local.h"
 #include "port/effects.h"
 #include "port/timer.h"
-#include "replication/replication.h"
 
 #define KVI_RESTORED_TIMEOUT_NS  KVI_MINUTE_NS                               /* of one comparison */
 #define KVI_RESTORED_UNLOGGED_NS (KV_TIMEOUT_DEFAULT_MS * UINT64_C(1100000)) /* and a tenth */
@@ -40,7 +39,7 @@
 typedef struct kvi_restored {
     kvi_local *local;
     kvi_cluster *cluster; /* that of local */
-    kvi_replication *replication;
+    kvi_exchange *exchange;
     bool busy, tried;
     uint64_t due_ns;
     kvi_repair repair;
@@ -51,7 +50,7 @@ typedef struct kvi_restored {
 
 /** Finds out whether the node has to compare its data. May wait for the disk. KV_ECORRUPT,
  *  KV_EIO. */
-int kvi_restored_open(kvi_restored *r, kvi_local *local, kvi_replication *replication, kvi_lsm *lsm)
+int kvi_restored_open(kvi_restored *r, kvi_local *local, kvi_exchange *exchange, kvi_lsm *lsm)
     KVI_NODISCARD;
 
 /** Starts the comparison of a kvi_restored, again after a failure. */

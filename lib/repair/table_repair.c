@@ -34,11 +34,12 @@ void kvi_table_repair_init(kvi_table_repair *r, kvi_local *local, kvi_record_enc
         kvi_buf_init(&r->records[i].bytes, mem);
 }
 
-void kvi_table_repair_open(kvi_table_repair *r, kvi_lsm *lsm, kvi_replication *replication,
-                           kvi_coordinator *coordinator)
+void kvi_table_repair_open(kvi_table_repair *r, kvi_lsm *lsm, kvi_replica *replica,
+                           kvi_trees *trees, kvi_coordinator *coordinator)
 {
     r->lsm = lsm;
-    r->replication = replication;
+    r->replica = replica;
+    r->trees = trees;
     r->coordinator = coordinator;
 }
 
@@ -131,13 +132,12 @@ static void synced(kvi_store_sync *s)
         uint64_t first, last;
 
         if (tokens_of(r, spaces[i].id, &first, &last))
-            kvi_trees_invalidate_between(kvi_replication_trees(r->replication), spaces[i].id, first,
-                                         last);
+            kvi_trees_invalidate_between(r->trees, spaces[i].id, first, last);
     }
     kvi_local_log(r->local, KV_LOG_INFO, "lost-refetched", kvi_log_number("table", r->table),
                   kvi_log_number("objects", r->objects));
     if (reaches(r, KVI_KEYSPACE_HINTS))
-        kvi_replication_recount(r->replication);
+        kvi_hints_recount(&r->replica->hints);
     raise_births(r->cluster);
     kvi_lsm_lost_repaired(r->lsm, r->table);
     kvi_retry_forgive(&r->pass);
@@ -189,7 +189,7 @@ static void begin_strong(kvi_table_repair *r)
     r->generations.done = promises_renewed;
     if (first > last || r->table <= r->renewed)
         next_space(r);
-    else if (kvi_replication_raise_generations(r->replication, &r->generations, first, last))
+    else if (kvi_generations_begin_new(&r->replica->generations, &r->generations, first, last))
         leave(r);
 }
 
@@ -251,7 +251,7 @@ static void updated(kvi_update *u, int err)
 
     /* The other nodes have missed a generation. The next pass reads their objects again. */
     if (err == KV_EBUSY)
-        kvi_replication_send_generations(r->replication, u->token, r->token_to);
+        kvi_generations_send_between(&r->replica->generations, u->token, r->token_to);
     kvi_update_release(u, r->local->mem);
     repaired(r, err);
 }
@@ -273,7 +273,7 @@ static int begin_update(kvi_table_repair *r, const kvi_wire_entry *entry)
     r->update.decide = decide;
     r->update.done = updated;
     r->update.user = r;
-    kvi_update_begin(kvi_replication_updates(r->replication), &r->update);
+    kvi_update_begin(r->replica->updates, &r->update);
     return KV_OK;
 }
 
@@ -366,7 +366,7 @@ static void keep_generations(kvi_table_repair *r)
 
     r->generations.done = generations_written;
     if (reaches(r, KVI_KEYSPACE_GENERATIONS) || reaches(r, KVI_KEYSPACE_COPIES))
-        err = kvi_replication_save_generations(r->replication, &r->generations);
+        err = kvi_generations_save_all(&r->replica->generations, &r->generations);
     if (err)
         recorded(r, err == KV_ENOTFOUND ? KV_OK : err);
 }

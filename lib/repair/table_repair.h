@@ -24,6 +24,7 @@
 #ifndef KVI_REPAIR_TABLE_REPAIR_H
 #define KVI_REPAIR_TABLE_REPAIR_H
 
+#include "antientropy/trees.h"
 #include "base/retry.h"
 #include "coordinator/coordinator.h"
 #include "identity/record.h"
@@ -54,7 +55,8 @@ typedef struct kvi_table_repair {
     uint32_t lost_count;  /* of the engine, at the last poll */
     uint64_t recheck_ns;  /* of the engine, at the last poll */
     kvi_lsm *lsm;
-    kvi_replication *replication;
+    kvi_replica *replica;
+    kvi_trees *trees;
     kvi_coordinator *coordinator;
     kvi_record_encode *encode_record;
     void *user; /* of encode_record */
@@ -96,8 +98,8 @@ void kvi_table_repair_init(kvi_table_repair *r, kvi_local *local, kvi_record_enc
                            void *user);
 /** Borrows the engine and the modules by which tables are repaired. Called before the first
  *  tick. */
-void kvi_table_repair_open(kvi_table_repair *r, kvi_lsm *lsm, kvi_replication *replication,
-                           kvi_coordinator *coordinator);
+void kvi_table_repair_open(kvi_table_repair *r, kvi_lsm *lsm, kvi_replica *replica,
+                           kvi_trees *trees, kvi_coordinator *coordinator);
 /** No repair may be in progress. */
 void kvi_table_repair_deinit(kvi_table_repair *r);
 

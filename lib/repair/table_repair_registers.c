@@ -48,7 +48,7 @@ static void checked(kvi_update *u, int err)
     r->refreshes++;
     r->refresh =
         (kvi_refresh){.space = r->space, .key = r->entry.key, .regains = true, .done = refreshed};
-    err = kvi_replication_refresh(r->replication, &r->refresh);
+    err = r->replica->proposer.refresh(r->replica->proposer.user, &r->refresh);
     if (err)
         r->repaired(r, err);
 }
@@ -69,7 +69,7 @@ static void check(kvi_table_repair *r)
     r->update.decide = note_loss;
     r->update.done = checked;
     r->update.user = r;
-    kvi_update_begin(kvi_replication_updates(r->replication), &r->update);
+    kvi_update_begin(r->replica->updates, &r->update);
 }
 
 void kvi_table_repair_register(kvi_table_repair *r, const kvi_wire_entry *entry,

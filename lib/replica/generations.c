@@ -261,6 +261,23 @@ static void heard_kept(kvi_generations_write *w)
     kvi_mem_free(w->of->mem, w); /* if the write failed, the number will be sent again */
 }
 
+void kvi_generations_send_between(kvi_generations *g, uint64_t first, uint64_t last)
+{
+    const kvi_cluster *cluster = g->cluster;
+
+    for (uint32_t partition = kvi_ring_partition(cluster->ring, first);
+         partition <= kvi_ring_partition(cluster->ring, last); partition++) {
+        uint64_t token = kvi_ring_first_token(cluster->ring, partition);
+        uint64_t nodes[KVI_RING_HOLDERS_MAX];
+        unsigned primaries,
+            count = kvi_ring_holders(cluster->ring, partition, KVI_RING_N_MAX, nodes, &primaries);
+
+        for (unsigned i = 0; i < count; i++)
+            if (nodes[i] != cluster->self)
+                kvi_generations_send(g, nodes[i], token);
+    }
+}
+
 void kvi_generations_receive(kvi_generations *g, const kvi_wire_generation *m)
 {
     const kvi_ring *ring = g->cluster->ring;

@@ -25,7 +25,7 @@
  * A record is never rewritten when its partition is split: the greatest numbers of a partition and
  * of those that it was split from apply (kvi_ring_range()).
  *
- * Used by replication, and by the coordinator through kvi_replication_generation(). The node's
+ * Used by the modules of replication, and by the coordinator. The node's
  * owner thread.
  */
 #ifndef KVI_REPLICA_GENERATIONS_H
@@ -101,6 +101,12 @@ static inline uint64_t kvi_generations_floor(const kvi_generations *g, uint64_t 
     return kvi_generations_at(g, token).floor;
 }
 
+/** Returns true while the generation of a token's partition is being raised. */
+static inline bool kvi_generations_is_rising(const kvi_generations *g, uint64_t token)
+{
+    return kvi_generations_floor(g, token) > kvi_generations_own(g, token);
+}
+
 /** Returns the generation to send with objects of the tokens from first to last: the least one. The
  *  tokens of one partition are in several here if this node has split it and the requester has
  *  not. */
@@ -130,6 +136,9 @@ int kvi_generations_begin_new(kvi_generations *g, kvi_generations_write *w, uint
 /** Tells a node the floor of a token's partition, because one of its objects was refused. Does
  *  nothing for KVI_GENERATION_SEND_AFTER_NS after the floor was raised. */
 void kvi_generations_send(kvi_generations *g, uint64_t node, uint64_t token);
+/** Does the same for the owners of the partitions between two tokens, because objects that were
+ *  read from them were too old. */
+void kvi_generations_send_between(kvi_generations *g, uint64_t first, uint64_t last);
 /** Handles a GENERATION message. */
 void kvi_generations_receive(kvi_generations *g, const kvi_wire_generation *m);
 /** Raises the floor to the generation of an object that another node has read and sent. Does so

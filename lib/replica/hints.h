@@ -18,6 +18,7 @@
 #include "base/map.h"
 #include "base/retry.h"
 #include "port/pager.h"
+#include "port/timer.h"
 #include "replica/key.h"
 #include "replica/update.h"
 
@@ -60,6 +61,7 @@ typedef struct kvi_hints {
 
     /* The scan that counts the hints after a start. */
     bool counted, counting;
+    bool recount;      /* see kvi_hints_recount() */
     uint64_t retry_ns; /* when to repeat it after a failure */
     kvi_list parked;   /* kvi_update.parked */
     kvi_pager pager;
@@ -73,6 +75,11 @@ void kvi_hints_deinit(kvi_hints *h);
 
 /** Starts to count the hints, unless they are counted or being counted (hints_scan.c). */
 void kvi_hints_count(kvi_hints *h);
+/** Counts the hints again as soon as no update is in progress, because the disk may have lost some.
+ *  Their owners get the missing objects through anti-entropy. */
+void kvi_hints_recount(kvi_hints *h);
+/** Starts a count that has failed or is to be repeated. Its module is the kvi_replica. */
+extern const kvi_timer kvi_hints_timer;
 
 /** Parks u until the hints are counted. KVI_PENDING: kvi_update_unpark() continues it. KV_EBUSY: no
  *  count is in progress. */
@@ -95,6 +102,8 @@ int kvi_hints_add_stored(kvi_hints *h, uint64_t owner, int64_t made_ms, uint64_t
 
 /** Returns NULL if no hint was ever kept for the node. */
 kvi_hint_owner *kvi_hints_owner(const kvi_hints *h, uint64_t node);
+/** Returns the number of hints kept for a member; 0: for all members. */
+uint64_t kvi_hints_kept_for(const kvi_hints *h, uint64_t node);
 
 /* --- update.c, hint_records.c ---------------------------------------------------------------- */
 

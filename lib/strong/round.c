@@ -3,6 +3,7 @@
  * see strong.h.
  */
 #include "base/error.h"
+#include "replica/vote.h"
 #include "strong/impl.h"
 
 static const kvi_backoff RESEND = {.first_ns = KVI_REQUEST_RESEND_NS,
@@ -41,8 +42,8 @@ static void ask(kvi_strong *s, unsigned i)
     kvi_retry_sent(&voter->resend, RESEND, jobs->cluster, node);
     if (node != jobs->cluster->self)
         jobs->effects->ops->send(jobs->effects, node, &m);
-    else if (kvi_replication_vote(jobs->replication, r,
-                                  s->state == KVI_STRONG_ACCEPTING && kvi_strong_regains(s)))
+    else if (kvi_vote_request(jobs->replica, r,
+                              s->state == KVI_STRONG_ACCEPTING && kvi_strong_regains(s)))
         voter->resend.due_ns = kvi_strong_now(s) + KVI_STRONG_REFUSED_NS;
 }
 

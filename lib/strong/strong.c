@@ -136,7 +136,7 @@ static void attempt(kvi_strong *s)
     kvi_jobs *jobs = s->job.jobs;
     uint64_t counter = kvi_max_u64(s->paxos.ballot.counter, s->paxos.highest);
     uint64_t least = kvi_ballot_floor_highest(
-        jobs->cluster, kvi_replication_generation(jobs->replication, s->token));
+        jobs->cluster, kvi_generations_own(&jobs->replica->generations, s->token));
     int err = kvi_electorate_find(jobs->cluster, s->space, s->token, &s->voters);
 
     if (!err && s->first && !kvi_electorate_overlap(&s->proposed, &s->voters))

@@ -36,7 +36,7 @@
  *    yet, is in the store of its coordinator, which then has another object than the one asked for.
  *    If the put is decided after that check, it still covers the versions that the deleted object
  *    had replaced. A put that its coordinator offers to witnesses first is in no store yet.
- *    Meanwhile it holds its token (kvi_replication_hold()), which also counts as another object.
+ *    Meanwhile it holds its token (kvi_gc_hold_begin()), which also counts as another object.
  * 3. A member that has learnt g from another message, without a check, answers KV_ECONFLICT. Then
  *    this generation collects nothing, and the next one is tried.
  * 4. If the leader crashes, some members may still have keys that others have removed. Anti-entropy
@@ -153,6 +153,22 @@ typedef struct kvi_gc {
     kvi_map answers;   /* node -> the last answer sent to it, in case it repeats the request */
     kvi_map held;      /* token -> the first kvi_gc_hold of it, to which the others are linked */
 } kvi_gc;
+
+/** Tombstone collection, in the partitions in which this node leads it. */
+typedef struct kvi_gc_stats {
+    uint64_t waiting;    /* deleted and expired keys that are still stored; an estimate */
+    uint64_t removed;    /* keys removed since kvi_gc_init() */
+    uint64_t pruned;     /* keys with a value whose version vector was shortened, since then */
+    uint64_t blocked_by; /* the member that the collection waits for; 0: none */
+} kvi_gc_stats;
+
+static inline kvi_gc_stats kvi_gc_statistics(const kvi_gc *c)
+{
+    return (kvi_gc_stats){.waiting = c->garbage.count,
+                          .removed = c->removed,
+                          .pruned = c->pruned,
+                          .blocked_by = c->garbage.count > 0 ? c->blocked_by : 0};
+}
 
 /** off: this node leads no collection, but takes part in those of others. */
 void kvi_gc_init(kvi_gc *c, kvi_replica *r, bool off);

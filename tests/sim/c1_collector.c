@@ -5,7 +5,7 @@
 
 #include "api/store.h"
 #include "node/impl.h"
-#include "replication/impl.h"
+#include "node/replication.h"
 #include "sim/c4_equal.h"
 #include "vclock/hlc.h"
 
@@ -34,7 +34,7 @@ static void hurry(c1_cluster *c)
 {
     for (unsigned i = 0; i < c->plan->machines; i++) {
         const kv *db = c->machines[i].db;
-        kvi_gc *gc = db ? &db->store->node->replication->collect : NULL;
+        kvi_gc *gc = db ? &db->store->node->replication->gc : NULL;
 
         if (!gc || gc->state != KVI_GC_PAUSED)
             continue;

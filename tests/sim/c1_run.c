@@ -9,7 +9,7 @@
 #include "api/store.h"
 #include "base/check.h"
 #include "node/impl.h"
-#include "replication/impl.h"
+#include "node/replication.h"
 #include "sim/c1_backups.h"
 #include "sim/c1_changes.h"
 #include "sim/c1_clients.h"
@@ -219,7 +219,7 @@ static bool is_pruning(const c1_cluster *c)
 {
     for (unsigned i = 0; i < c->plan->machines; i++) {
         const kv *db = c->machines[i].db;
-        const kvi_gc *gc = db ? &db->store->node->replication->collect : NULL;
+        const kvi_gc *gc = db ? &db->store->node->replication->gc : NULL;
 
         if (gc && gc->state == KVI_GC_REMOVING && gc->prune_count > 0)
             return true;
@@ -235,7 +235,7 @@ static void set_next_round(run *r, uint64_t at_ns)
         if (r->cluster.machines[i].db) {
             kvi_node *n = r->cluster.machines[i].db->store->node;
 
-            n->replication->sync.round_ns = at_ns;
+            n->replication->exchange.round_ns = at_ns;
             kvi_timers_invalidate(&n->cluster);
         }
 }

@@ -34,7 +34,7 @@ static void raise_generation(kvi_node *n, unsigned key)
     const kvi_wire_message m = {
         .kind = KVI_WIRE_GENERATION,
         .u.generation = {kvi_ring_range(n->cluster.ring, token),
-                         kvi_replication_generation(n->replication, token) + 1}};
+                         kvi_generations_own(&n->replication->replica.generations, token) + 1}};
 
     kvt_receive(n->replication, n->cluster.self, &m);
 }
@@ -87,7 +87,8 @@ static void check_machine(c1_splits *s, unsigned machine, c1_oracle *oracle)
         memset(seen, 0, sizeof s->generations[machine]);
     s->nodes[machine] = m->node;
     for (unsigned key = 0; key < C1_KEYS; key++) {
-        uint64_t generation = kvi_replication_generation(n->replication, token_of(n, key));
+        uint64_t generation =
+            kvi_generations_own(&n->replication->replica.generations, token_of(n, key));
 
         if (generation < seen[key])
             c1_oracle_report(oracle, "the generation of %s at machine %u fell from %llu to %llu",

@@ -9,8 +9,8 @@
 
 #include "api/store.h"
 #include "node/impl.h"
+#include "node/replication.h"
 #include "replica/key.h"
-#include "replication/impl.h"
 #include "ring/preference.h"
 #include "sim/sim_cluster.h"
 #include "support/check.h"
@@ -112,7 +112,7 @@ static void check_knowledge(const c3_world *w, unsigned leader, unsigned machine
                             const uint8_t has[C3_KEYS])
 {
     const kvi_ring *ring = ring_of(w, leader);
-    const kvi_holders *h = &w->db[leader]->store->node->replication->collect.reports.holders;
+    const kvi_holders *h = &w->db[leader]->store->node->replication->gc.reports.holders;
     const kvi_ring_member *member = kvi_ring_member_of(ring, c3_node(w, machine));
     uint32_t count;
 

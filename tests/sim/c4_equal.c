@@ -93,8 +93,8 @@ static kvi_sum sum_of_store(look *l, unsigned a, unsigned b)
 static void look_at_trees(look *l, unsigned a, unsigned b)
 {
     const c1_machine *m = l->cluster->machines;
-    const kvi_trees *of_a = kvi_replication_trees(kvi_node_replication(m[a].db->store->node));
-    const kvi_trees *of_b = kvi_replication_trees(kvi_node_replication(m[b].db->store->node));
+    const kvi_trees *of_a = &kvi_node_replication(m[a].db->store->node)->trees;
+    const kvi_trees *of_b = &kvi_node_replication(m[b].db->store->node)->trees;
     kvi_sum sum_a, sum_b;
     kvi_slice none = {"", 0};
 

@@ -360,7 +360,7 @@ Test(c4_spaces, every_keyspace_is_reached)
 
 static bool has_slots(const world *w, unsigned space)
 {
-    const kvi_trees *trees = kvi_replication_trees(kvi_node_replication(w->db[0]->store->node));
+    const kvi_trees *trees = &kvi_node_replication(w->db[0]->store->node)->trees;
 
     return !trees->spaces[space].summarized;
 }

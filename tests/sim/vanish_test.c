@@ -19,7 +19,7 @@
 #include "api/store.h"
 #include "base/error.h"
 #include "node/impl.h"
-#include "replication/impl.h"
+#include "node/replication.h"
 #include "sim/scale.h"
 #include "support/rng.h"
 
@@ -150,7 +150,7 @@ static uint64_t collected(void)
     uint64_t all = 0;
 
     for (unsigned i = 0; i < NODES; i++)
-        all += kvi_node_replication(node_at(i))->collect.removed;
+        all += kvi_node_replication(node_at(i))->gc.removed;
     return all;
 }
 

@@ -132,8 +132,8 @@ static void cl_restore_generations(cl_node *n)
         kvi_buf_clear(&key);
         KVI_ASSERT(kvi_key_generation(&key, p) == KV_OK);
         if (kvt_effects_get(&n->fx, kvi_buf_slice(&key), &value))
-            KVI_ASSERT(kvi_replication_restore_generation(n->r, kvi_buf_slice(&key), value) ==
-                       KV_OK);
+            KVI_ASSERT(kvi_generations_restore(&n->r->replica.generations, kvi_buf_slice(&key),
+                                               value) == KV_OK);
     }
     kvi_buf_deinit(&key);
 }
@@ -161,7 +161,8 @@ static void cl_open(kvt_cluster *cl, unsigned node)
     cc.mem = &cl->mem;
     cc.effects = &n->fx.port;
     cc.cluster = &n->fx.cluster;
-    cc.replication = n->r;
+    cc.replica = &n->r->replica;
+    cc.gc = &n->r->gc;
     cc.budget = &n->budget;
     cc.hlc_bound = n->hlc_bound;
     cc.persist_hlc = cl_persist;

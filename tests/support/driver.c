@@ -59,7 +59,7 @@ static bool all_moved(const kvt_driver *d)
             continue;
         if (!d->cl->nodes[i].up)
             return false;
-        kvi_replication_start_incoming(d->cl->nodes[i].r);
+        kvi_incoming_start(&d->cl->nodes[i].r->incoming);
         kvi_replication_rebalance_progress(d->cl->nodes[i].r, &moved);
         if (!moved.complete || moved.epoch != kvi_ring_epoch(kvt_driver_ring(d)))
             return false;

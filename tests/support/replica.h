@@ -1,5 +1,5 @@
 /*
- * A replica (replication/replication.h) on a port that records its effects, and helpers for the
+ * A replica (node/replication.h) on a port that records its effects, and helpers for the
  * tests of its modules. It is node 1 of five, and each key has three replicas.
  */
 #ifndef KVT_SUPPORT_REPLICA_H
@@ -8,8 +8,8 @@
 #include <criterion/criterion.h>
 #include <stdio.h>
 
+#include "node/replication.h"
 #include "replica/key.h"
-#include "replication/replication.h"
 #include "support/check.h"
 #include "support/failmem.h"
 #include "support/fake_effects.h"

@@ -155,9 +155,8 @@ static bool same_sum(void)
 {
     kvi_sum a, b;
 
-    return kvi_trees_sum(kvi_replication_trees(side[0].r), 2, 0, 0, 0, &a) == KVI_TREES_KNOWN &&
-           kvi_trees_sum(kvi_replication_trees(side[1].r), 1, 0, 0, 0, &b) == KVI_TREES_KNOWN &&
-           kvi_sum_eq(a, b);
+    return kvi_trees_sum(&side[0].r->trees, 2, 0, 0, 0, &a) == KVI_TREES_KNOWN &&
+           kvi_trees_sum(&side[1].r->trees, 1, 0, 0, 0, &b) == KVI_TREES_KNOWN && kvi_sum_eq(a, b);
 }
 
 typedef struct asked {
@@ -176,7 +175,7 @@ static void repair_within(asked *a, uint64_t ns)
     a->repair.timeout_ns = ns;
     a->repair.done = repaired;
     bytes = messages = 0;
-    OK(kvi_replication_repair(side[0].r, &a->repair));
+    OK(kvi_repair_begin(&side[0].r->exchange, &a->repair));
     for (unsigned i = 0; i < 1000 && a->done == 0; i++)
         pass(KVT_SECOND / 100);
     cr_assert_eq(a->done, 1);
@@ -262,7 +261,7 @@ SYNC_TEST(new_owner_adopts_the_generation_of_the_partition)
     pass(5 * KVT_SECOND);
     repair_within(&a, KVT_SECOND);
     cr_assert(a.repair.err == KV_OK && same_sum());
-    cr_assert_eq(kvi_replication_generation(side[0].r, one->token), 5);
+    cr_assert_eq(kvi_generations_own(&side[0].r->replica.generations, one->token), 5);
     free(one);
 }
 

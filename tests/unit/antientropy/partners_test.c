@@ -18,7 +18,7 @@ static void begin(uint32_t nodes)
     kvt_replica_open(&t);
     kvi_replication_tick(t.r);
     kvt_effects_run(&t.fx);
-    cr_assert_gt(kvi_replication_trees(t.r)->count, 0);
+    cr_assert_gt(t.r->trees.count, 0);
 }
 
 static void end(void)
@@ -32,7 +32,7 @@ static unsigned rounds_with(uint64_t node)
     unsigned rounds = 0;
 
     for (uint64_t round = 0; round < KVI_PARTNERS_RARE_ROUNDS; round++)
-        rounds += kvi_partners_next(kvi_replication_trees(t.r), node - 1, round) == node;
+        rounds += kvi_partners_next(&t.r->trees, node - 1, round) == node;
     return rounds;
 }
 
@@ -40,7 +40,7 @@ Test(antientropy_partners, in_a_small_ring_all_replicas_meet_in_every_round, .fi
 {
     begin(KVI_PARTNERS_ALL_MAX);
     for (uint64_t node = 2; node <= KVI_PARTNERS_ALL_MAX; node++) {
-        bool shares = kvi_trees_compares_any(kvi_replication_trees(t.r), node);
+        bool shares = kvi_trees_compares_any(&t.r->trees, node);
 
         cr_assert_eq(rounds_with(node), shares ? KVI_PARTNERS_RARE_ROUNDS : 0);
     }

@@ -34,7 +34,7 @@ static void end(void)
 
 static const kvi_trees *trees(void)
 {
-    return kvi_replication_trees(t.r);
+    return &t.r->trees;
 }
 
 /* Returns the sum of the stored objects in the partitions that this node shares with node 2. */
@@ -152,7 +152,7 @@ TREES_TEST(wrong_tree_is_replaced)
     kvt_pass(&t, 4 * MINUTE);
     cr_assert_eq(trees()->stats.wrong, 1);
     cr_assert_eq(t.fx.logged, 1);
-    kvi_replication_trees(t.r)->stats.wrong = 0;
+    t.r->trees.stats.wrong = 0;
     assert_exact();
 }
 
@@ -181,7 +181,7 @@ TREES_TEST(an_update_that_ends_in_doubt_leaves_its_tree_unknown)
 
 static void put_kept(kvi_slice key, kvi_slice value, uint32_t incarnation)
 {
-    kvi_trees_restore(kvi_replication_trees(t.r), key, value, incarnation, t.fx.seq);
+    kvi_trees_restore(&t.r->trees, key, value, incarnation, t.fx.seq);
 }
 
 /* Saved by incarnation 5: only incarnation 6 may use them, and only if no byte is missing. */
@@ -345,6 +345,6 @@ TREES_TEST(all_parts_of_a_split_partition_are_invalidated)
     split();
     split();
     cr_assert_eq(trees()->unknown, 0, "the parts of an empty tree are known");
-    kvi_trees_invalidate_between(kvi_replication_trees(t.r), KVI_KEYSPACE_DEFAULT, first, last);
+    kvi_trees_invalidate_between(&t.r->trees, KVI_KEYSPACE_DEFAULT, first, last);
     cr_assert_eq(trees()->unknown, 4);
 }

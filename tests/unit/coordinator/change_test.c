@@ -253,7 +253,7 @@ Test(coordinator_change, no_hints_are_kept_for_a_lost_member)
     kvt_cluster_run_ns(cl, 5 * SECOND);
     cr_assert_eq(cl_holders(cl, KVI_RING_SPACE_DEFAULT, kvi_slice_of("key", 3), "value"), 2);
     for (unsigned i = 0; i < cl->count; i++)
-        cr_assert_eq(kvi_replication_hints(cl->nodes[i].r, 0), 0);
+        cr_assert_eq(kvi_hints_kept_for(&cl->nodes[i].r->replica.hints, 0), 0);
     kvt_cluster_free(cl);
 }
 

@@ -55,7 +55,7 @@ Test(coordinator_forward, dot_dropped_by_a_fallback_replica_is_not_minted_again)
         for (unsigned i = 0; i < 3; i++)
             cl_isolate(cl, nodes[i], false);
         kvt_cluster_run_ns(cl, 100 * KVI_SECOND_NS);
-        cr_assert_eq(kvi_replication_hints(cl->nodes[nodes[3]].r, 0), 0,
+        cr_assert_eq(kvi_hints_kept_for(&cl->nodes[nodes[3]].r->replica.hints, 0), 0,
                      "hints do not come home: a dot was minted twice");
         cl_request_deinit(&q);
     }

@@ -366,7 +366,8 @@ static void schedule(uint64_t seed)
         if (!cl->nodes[i].up) /* the node is lost */
             continue;
         MUST(kvi_coordinator_idle(cl->nodes[i].c), "node %u is not idle", SEED(w), i);
-        MUST(kvi_replication_hints(cl->nodes[i].r, 0) == 0, "node %u has hints", SEED(w), i);
+        MUST(kvi_hints_kept_for(&cl->nodes[i].r->replica.hints, 0) == 0, "node %u has hints",
+             SEED(w), i);
     }
     for (unsigned i = 0; i < w->count; i++) {
         cl_request_deinit(&w->writes[i].q);

@@ -6,7 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "replication/impl.h"
+#include "node/replication.h"
 #include "support/cluster.h"
 
 #define MS KVI_MS_NS

@@ -22,7 +22,7 @@ static void half_delivered(kvt_cluster *cl, unsigned *nodes, cl_request *q, kvi_
     q->r.w = 1;
     cr_assert_eq(kvt_cluster_call(cl, self, q), KV_OK, "%s", q->r.detail);
     kvt_cluster_run_ns(cl, KVI_SECOND_NS);
-    cr_assert_eq(kvi_replication_hints(cl->nodes[self].r, 0), 3);
+    cr_assert_eq(kvi_hints_kept_for(&cl->nodes[self].r->replica.hints, 0), 3);
     cl_request_deinit(q);
 
     cl_isolate(cl, nodes[4], false);
@@ -124,7 +124,7 @@ Test(coordinator_renew, keeps_a_hint_while_a_generation_begins)
         cr_assert(kvt_cluster_step(cl));
     cr_assert_eq(q.r.err, KV_OK, "%s", q.r.detail);
     kvt_cluster_run_ns(cl, KVI_SECOND_NS);
-    cr_assert_eq(kvi_replication_hints(cl->nodes[0].r, 3), 1);
+    cr_assert_eq(kvi_hints_kept_for(&cl->nodes[0].r->replica.hints, 3), 1);
     cl_request_deinit(&q);
     kvt_cluster_free(cl);
 }

@@ -74,10 +74,10 @@ Test(coordinator_write, bypasses_an_unreachable_primary_with_a_hint)
     cr_assert_eq(q.r.primaries, 2);
     cr_assert_eq(q.r.fallbacks, 1);
     kvt_cluster_run_ns(cl, KVI_SECOND_NS);
-    cr_assert_eq(kvi_replication_hints(cl->nodes[nodes[3]].r, nodes[0] + 1), 1);
+    cr_assert_eq(kvi_hints_kept_for(&cl->nodes[nodes[3]].r->replica.hints, nodes[0] + 1), 1);
     cl_isolate(cl, nodes[0], false);
     kvt_cluster_run_ns(cl, KVI_MINUTE_NS);
-    cr_assert_eq(kvi_replication_hints(cl->nodes[nodes[3]].r, 0), 0);
+    cr_assert_eq(kvi_hints_kept_for(&cl->nodes[nodes[3]].r->replica.hints, 0), 0);
     cr_assert_eq(cl_holders(cl, 1, q.r.key, "value"), 3);
     cl_request_deinit(&q);
     kvt_cluster_free(cl);
@@ -524,10 +524,10 @@ Test(coordinator_write, stamped_again_reaches_a_primary_that_was_away_both_times
     cl_isolate(cl, nodes[1], true);
     cl_isolate(cl, nodes[2], true);
     kvt_cluster_run_ns(cl, KVI_SECOND_NS);
-    cr_assert_eq(kvi_replication_hints(cl->nodes[nodes[0]].r, nodes[2] + 1), 1);
+    cr_assert_eq(kvi_hints_kept_for(&cl->nodes[nodes[0]].r->replica.hints, nodes[2] + 1), 1);
     cl_isolate(cl, nodes[2], false);
     kvt_cluster_run_ns(cl, 15 * KVI_SECOND_NS);
-    cr_assert_eq(kvi_replication_hints(cl->nodes[nodes[0]].r, nodes[2] + 1), 0);
+    cr_assert_eq(kvi_hints_kept_for(&cl->nodes[nodes[0]].r->replica.hints, nodes[2] + 1), 0);
     cr_assert_eq(q.dones, 0);
 
     cl_isolate(cl, nodes[1], false);

@@ -250,7 +250,8 @@ static void check(world *w, unsigned long long seed)
 {
     kvi_slice found;
 
-    cr_assert_eq(kvi_replication_hints(w->t.r, 0), 0, "seed %llu: hints are left", seed);
+    cr_assert_eq(kvi_hints_kept_for(&w->t.r->replica.hints, 0), 0, "seed %llu: hints are left",
+                 seed);
     cr_assert_eq(kvt_effects_count(&w->t.fx, kvt_text("\x02")), 0, "seed %llu", seed);
     for (unsigned k = 0; k < KEYS; k++) {
         for (unsigned o = 0; o < OWNERS; o++)

@@ -39,16 +39,17 @@ HANDOFF_TEST(a_hint_is_written_with_its_object_and_counted)
     kvi_slice key = hint(false, &a);
 
     cr_assert_eq(t.fx.seq, 1, "one write for both");
-    cr_assert_eq(kvi_replication_hints(t.r, 2), 1);
-    cr_assert_eq(kvi_replication_hints(t.r, 3), 0);
+    cr_assert_eq(kvi_hints_kept_for(&t.r->replica.hints, 2), 1);
+    cr_assert_eq(kvi_hints_kept_for(&t.r->replica.hints, 3), 0);
     kvt_applied(&t, key, &a, 2);
     cr_assert_eq(t.fx.seq, 1, "a doubled one was written again");
     kvt_applied(&t, key, &b, 2);
     kvt_applied(&t, key, &b, 3);
     kvt_applied(&t, key, &b, 1);
     cr_assert(kvt_hinted(&t, key, 3) && !kvt_hinted(&t, key, 1));
-    cr_assert(kvi_replication_hints(t.r, 2) == 1 && kvi_replication_hints(t.r, 3) == 1);
-    cr_assert_eq(kvi_replication_hints(t.r, 0), 2);
+    cr_assert(kvi_hints_kept_for(&t.r->replica.hints, 2) == 1 &&
+              kvi_hints_kept_for(&t.r->replica.hints, 3) == 1);
+    cr_assert_eq(kvi_hints_kept_for(&t.r->replica.hints, 0), 2);
     cr_assert_eq(kvt_applied(&t, key, &b, 77)->err, KV_EBUSY, "nobody of the ring");
     kvi_buf_deinit(&a);
     kvi_buf_deinit(&b);
@@ -80,9 +81,9 @@ HANDOFF_TEST(delivered_hint_is_deleted_with_its_object)
     kvt_effects_run(&t.fx);
     cr_assert(!kvt_hinted(&t, key, 2) && !kvt_stored(&t, key, &found));
     cr_assert_eq(*kvi_cluster_birth_floor(&t.fx.cluster, kvt_token(&t, key)), 42);
-    cr_assert_eq(kvi_replication_hints(t.r, 0), 0);
+    cr_assert_eq(kvi_hints_kept_for(&t.r->replica.hints, 0), 0);
     cr_assert_eq(kvi_replication_deadline(t.r), UINT64_MAX);
-    cr_assert_eq(kvi_replication_statistics(t.r)->objects_dropped, 1);
+    cr_assert_eq(t.r->replica.stats.objects_dropped, 1);
     kvi_buf_deinit(&a);
 }
 
@@ -182,11 +183,11 @@ HANDOFF_TEST(unanswered_hint_is_resent_while_its_owner_is_reachable)
 
     kvt_turn(&t, 2, true);
     kvt_pass(&t, 300 * KVT_SECOND);
-    sent = kvi_replication_statistics(t.r)->replays;
+    sent = t.r->replica.stats.replays;
     cr_assert(sent > 10 && sent < 200, "%llu times", (unsigned long long)sent);
     kvt_turn(&t, 2, false);
     kvt_pass(&t, 300 * KVT_SECOND);
-    cr_assert_leq(kvi_replication_statistics(t.r)->replays, sent + 1);
+    cr_assert_leq(t.r->replica.stats.replays, sent + 1);
     kvt_turn(&t, 2, true);
     kvt_answer(&t, 2, kvt_replayed(&t, 2)->id, KV_OK, KV_DISK);
     kvt_effects_run(&t.fx);
@@ -230,11 +231,11 @@ HANDOFF_TEST(many_hints_are_delivered_at_the_rate_limit)
         kvt_apply(&t, kvt_text(key), &a, 2, 0, KV_OS);
     }
     kvt_effects_run(&t.fx);
-    cr_assert_eq(kvi_replication_hints(t.r, 2), HINTS);
+    cr_assert_eq(kvi_hints_kept_for(&t.r->replica.hints, 2), HINTS);
     kvt_effects_forget_sent(&t.fx);
     kvt_turn(&t, 2, true);
     cr_assert_leq(answer_all(100), KVI_HANDOFF_IN_FLIGHT_MAX + KVI_HANDOFF_IN_FLIGHT_MAX / 2);
-    cr_assert_eq(kvi_replication_hints(t.r, 0), 0);
+    cr_assert_eq(kvi_hints_kept_for(&t.r->replica.hints, 0), 0);
     cr_assert_eq(kvt_effects_count(&t.fx, kvt_text("\x02")), 0);
     kvi_buf_deinit(&a);
 }
@@ -266,9 +267,17 @@ HANDOFF_TEST(a_delivery_shortens_the_pause_after_a_refusal)
         kvt_pass(&t, KVI_HANDOFF_PAUSE_NS << i);
     }
     refuse_first_of_two(KV_OK);
-    cr_assert_eq(kvi_replication_hints(t.r, 2), 1);
+    cr_assert_eq(kvi_hints_kept_for(&t.r->replica.hints, 2), 1);
     cr_assert_eq(kvi_replication_deadline(t.r), t.fx.cluster.now_ns + KVI_HANDOFF_PAUSE_NS);
     kvi_buf_deinit(&a);
+}
+
+/* Returns true if a hint for an object of this size would be accepted now. */
+static bool hint_fits(int64_t bytes)
+{
+    const kvi_hints *h = &t.r->replica.hints;
+
+    return (h->counted || h->counting) && kvi_hints_fit(h, 1, bytes);
 }
 
 HANDOFF_TEST(hints_are_counted_again_when_the_store_is_opened)
@@ -294,15 +303,15 @@ HANDOFF_TEST(hints_are_counted_again_when_the_store_is_opened)
     id = kvt_apply(&t, key, &a, 3, 0, KV_DISK); /* waits for the count, which fails */
     kvt_effects_run(&t.fx);
     cr_assert_eq(kvt_ack(&t, id)->err, KV_EIO);
-    cr_assert_not(kvi_replication_hint_fits(t.r, 1));
+    cr_assert_not(hint_fits(1));
     cr_assert_eq(kvt_applied(&t, key, &a, 3)->err, KV_EBUSY);
     t.fx.cluster.now_ns = kvi_replication_deadline(t.r);
     kvi_replication_tick(t.r);
     id = kvt_apply(&t, key, &a, 3, 0, KV_DISK); /* waits for the count, and is counted */
     kvt_effects_run(&t.fx);
     cr_assert_eq(kvt_ack(&t, id)->err, KV_OK);
-    cr_assert_eq(kvi_replication_hints(t.r, 2), HINTS / 2);
-    cr_assert_eq(kvi_replication_hints(t.r, 3), HINTS / 2 + 1);
+    cr_assert_eq(kvi_hints_kept_for(&t.r->replica.hints, 2), HINTS / 2);
+    cr_assert_eq(kvi_hints_kept_for(&t.r->replica.hints, 3), HINTS / 2 + 1);
     cr_assert_eq(t.fx.logged, 2, "a failure, and what is no hint");
     kvi_buf_deinit(&a);
 }
@@ -321,13 +330,13 @@ HANDOFF_TEST(hint_over_a_cap_is_refused_and_nothing_is_written)
     kvt_effects_run(&t.fx);
     cr_assert_eq(kvt_applied(&t, kvt_text("k1"), &a, 2)->err, KV_OK);
     cr_assert_eq(kvt_applied(&t, kvt_text("k2"), &a, 2)->err, KV_OK);
-    cr_assert(kvi_replication_hint_fits(t.r, 5) && !kvi_replication_hint_fits(t.r, 500));
+    cr_assert(hint_fits(5) && !hint_fits(500));
     cr_assert_eq(kvt_applied(&t, kvt_text("k3"), &a, 3)->err, KV_OK);
-    cr_assert_not(kvi_replication_hint_fits(t.r, 1));
+    cr_assert_not(hint_fits(1));
     seq = t.fx.seq;
     cr_assert_eq(kvt_applied(&t, kvt_text("k4"), &a, 3)->err, KV_ENOSPC);
     cr_assert(t.fx.seq == seq && !kvt_stored(&t, kvt_text("k4"), &found));
-    cr_assert_eq(kvi_replication_statistics(t.r)->hints_refused, 1);
+    cr_assert_eq(t.r->replica.stats.hints_refused, 1);
     cr_assert_eq(kvt_applied(&t, kvt_text("k1"), &b, 2)->err, KV_OK, "it is there already");
     cr_assert_eq(kvt_applied(&t, kvt_text("k4"), &a, 0)->err, KV_OK);
     kvi_buf_deinit(&b);
@@ -344,7 +353,7 @@ HANDOFF_TEST(hint_that_fails_to_be_written_is_not_counted)
     for (unsigned i = 0; i < 5; i++) {
         kvt_effects_fail(&t.fx, KVT_WRITE | KVT_READ, i % 3, 1, KV_ENOSPC);
         cr_assert_eq(kvt_applied(&t, kvt_text("k"), &a, 2)->err, KV_ENOSPC);
-        cr_assert_eq(kvi_replication_hints(t.r, 0), 0);
+        cr_assert_eq(kvi_hints_kept_for(&t.r->replica.hints, 0), 0);
     }
     kvi_buf_deinit(&a);
 }
@@ -360,7 +369,7 @@ HANDOFF_TEST(a_hint_that_is_too_old_is_dropped_and_its_object_stays)
     kvt_pass(&t, (uint64_t)(KVI_HINTS_AGE_MAX_MS / 2 + 1000) * KVI_MS_NS);
     cr_assert(!kvt_hinted(&t, key, 2) && kvt_holds(&t, key, &a));
     cr_assert(kvt_hinted(&t, other, 2));
-    cr_assert_eq(kvi_replication_statistics(t.r)->hints_dropped, 1);
+    cr_assert_eq(t.r->replica.stats.hints_dropped, 1);
     kvt_pass(&t, (uint64_t)KVI_HINTS_AGE_MAX_MS * KVI_MS_NS);
     cr_assert_not(kvt_hinted(&t, other, 2));
     cr_assert_eq(kvi_replication_deadline(t.r), UINT64_MAX);
@@ -380,7 +389,7 @@ HANDOFF_TEST(hint_for_a_former_member_is_dropped_and_its_object_stays)
     t.fx.cluster.ring = ring;
     kvt_pass(&t, KVT_SECOND);
     cr_assert(!kvt_hinted(&t, key, 2) && kvt_holds(&t, key, &a));
-    cr_assert_eq(kvi_replication_hints(t.r, 0), 0);
+    cr_assert_eq(kvi_hints_kept_for(&t.r->replica.hints, 0), 0);
     kvi_buf_deinit(&a);
 }
 
@@ -418,9 +427,9 @@ HANDOFF_TEST(failed_delivery_keeps_the_hint)
         }
         if (kvt_hinted(&t, key, 2)) {
             cr_assert(kvt_holds(&t, key, &a));
-            cr_assert_eq(kvi_replication_hints(t.r, 2), 1);
+            cr_assert_eq(kvi_hints_kept_for(&t.r->replica.hints, 2), 1);
         } else {
-            cr_assert_eq(kvi_replication_hints(t.r, 2), 0);
+            cr_assert_eq(kvi_hints_kept_for(&t.r->replica.hints, 2), 0);
             kvt_effects_fail(&t.fx, 0, 0, 0, 0);
             kvt_effects_reachable(&t.fx, 2, false);
             hint(false, &a);
@@ -452,7 +461,7 @@ HANDOFF_TEST(survives_running_out_of_memory_anywhere)
             kvt_effects_reachable(&t.fx, 2, false);
             hint(false, &a);
         }
-        cr_assert_eq(kvi_replication_hints(t.r, 2), 1);
+        cr_assert_eq(kvi_hints_kept_for(&t.r->replica.hints, 2), 1);
     }
     kvi_buf_deinit(&a);
 }

@@ -65,7 +65,7 @@ static size_t request_all(enum kvi_request_call call, unsigned count)
 
 static uint64_t hints(void)
 {
-    return kvi_replication_hints(cl->nodes[0].r, SILENT + 1);
+    return kvi_hints_kept_for(&cl->nodes[0].r->replica.hints, SILENT + 1);
 }
 
 static unsigned keys_at(unsigned node)

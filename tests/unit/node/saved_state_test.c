@@ -23,7 +23,8 @@ Test(node_saved_state, a_generation_outlives_its_record_or_its_copy)
         nodes_put(&n->m[0], kvi_buf_slice(&key), kvi_slice_of(older, sizeof older));
         nodes_close(n, 0);
         nodes_open(n, 0);
-        cr_assert_eq(kvi_replication_generation(n->m[0].node->replication, 0), 5 + copy);
+        cr_assert_eq(kvi_generations_own(&n->m[0].node->replication->replica.generations, 0),
+                     5 + copy);
     }
     kvi_buf_deinit(&key);
     nodes_end(n);

@@ -64,7 +64,7 @@ static void take_over(kvt_change *c, bool crashes, unsigned uses)
     for (unsigned i = 0; !all_moved(c); i++) {
         cr_assert_lt(i, 3000, "nobody takes over");
         for (unsigned k = 0; k < c->cl->count; k++)
-            kvi_replication_start_incoming(c->cl->nodes[k].r);
+            kvi_incoming_start(&c->cl->nodes[k].r->incoming);
         kvt_cluster_run_ns(c->cl, SECOND / 50);
         if (crashes && i == 3) {
             kvt_cluster_crash(c->cl, c->newcomer);
@@ -188,7 +188,7 @@ Test(rebalance_incoming, data_of_an_unreachable_owner_is_relayed)
     for (unsigned i = 0; c.cl->delivered[KVI_WIRE_COMPARE] == 0; i++) {
         cr_assert_lt(i, 30, "no other owner is asked");
         for (unsigned k = 0; k < 4; k++)
-            kvi_replication_start_incoming(c.cl->nodes[k].r);
+            kvi_incoming_start(&c.cl->nodes[k].r->incoming);
         kvt_cluster_run_ns(c.cl, SECOND);
     }
     for (unsigned i = 0; i < 4; i++)
@@ -215,7 +215,7 @@ static void wait_for_relay(kvt_change *c)
 
     for (unsigned i = 0; c->cl->delivered[KVI_WIRE_COMPARED] == before; i++) {
         cr_assert_lt(i, 3000, "no other owner has compared");
-        kvi_replication_start_incoming(c->cl->nodes[c->newcomer].r);
+        kvi_incoming_start(&c->cl->nodes[c->newcomer].r->incoming);
         kvt_cluster_run_ns(c->cl, SECOND / 100);
     }
 }
@@ -484,7 +484,7 @@ Test(rebalance_incoming, old_owners_need_no_trees)
     }
     kvt_cluster_run_ns(c.cl, SECOND);
     for (unsigned i = 0; i < c.newcomer; i++)
-        kvi_trees_stop(kvi_replication_trees(c.cl->nodes[i].r));
+        kvi_trees_stop(&c.cl->nodes[i].r->trees);
     kvt_change_adopt_all(&c, KVT_BEGUN);
     neighbour(&c, key, 0, other);
     plant(&c, other, 1u << c.newcomer); /* there keys are compared */
@@ -534,7 +534,7 @@ static void expect_full_disk_is_reported(bool by_keys)
     if (by_keys)
         plant(&c, key, 1u << c.newcomer);
     kvt_effects_fail(&c.cl->nodes[c.newcomer].fx, KVT_WRITE, 0, SIZE_MAX, KV_ENOSPC);
-    kvi_replication_start_incoming(c.cl->nodes[c.newcomer].r);
+    kvi_incoming_start(&c.cl->nodes[c.newcomer].r->incoming);
     kvt_cluster_run_ns(c.cl, 10 * SECOND);
     kvi_replication_rebalance_progress(c.cl->nodes[c.newcomer].r, &moved);
     cr_assert(!moved.complete && moved.err == KV_ENOSPC && moved.unreached == 0, "%d, node %u",

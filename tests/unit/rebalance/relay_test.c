@@ -1,7 +1,7 @@
 /* Requests for relayed comparisons (rebalance/relay.c). Whole plans: incoming_test.c. */
 #include "rebalance/relay.h"
 
-#include "replication/impl.h"
+#include "node/replication.h"
 #include "support/replica.h"
 
 /* A node without links to very many owners needs more pairs than it remembers. */

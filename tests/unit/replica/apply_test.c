@@ -99,7 +99,7 @@ APPLY_TEST(a_stamp_that_no_clock_has_made_is_refused_and_counted)
 
     cr_assert(ack->err == KV_ECONFLICT && ack->newer.len == 0);
     cr_assert(!kvt_stored(&t, K, &found));
-    cr_assert_eq(kvi_replication_statistics(t.r)->drift_refused, 1);
+    cr_assert_eq(t.r->replica.stats.drift_refused, 1);
     cr_assert_eq(kvt_applied(&t, K, &near, 0)->err, KV_OK);
     kvi_buf_deinit(&near);
     kvi_buf_deinit(&far);

@@ -25,7 +25,7 @@ static uint32_t range_of(kvi_slice key)
 
 static uint64_t own(kvi_slice key)
 {
-    return kvi_replication_generation(t.r, kvt_token(&t, key));
+    return kvi_generations_own(&t.r->replica.generations, kvt_token(&t, key));
 }
 
 /* Receives a GENERATION message from node 2. */
@@ -123,11 +123,12 @@ GENERATIONS_TEST(it_is_used_when_it_is_durable)
     kvi_buf_init(&record, &t.fx.mem);
     OK(kvi_key_generation(&record, range_of(key)));
     cr_assert(kvt_effects_get(&t.fx, kvi_buf_slice(&record), &value));
-    OK(kvi_replication_restore_generation(t.r, kvi_buf_slice(&record), value));
+    OK(kvi_generations_restore(&t.r->replica.generations, kvi_buf_slice(&record), value));
     cr_assert_eq(own(key), 5);
     cr_assert_eq(apply_at(key, &object, 4, 0), KV_EBUSY);
-    cr_assert_eq(kvi_replication_restore_generation(t.r, kvi_buf_slice(&record), key), KV_ECORRUPT);
-    cr_assert_eq(kvi_replication_restore_generation(t.r, key, value), KV_ECORRUPT);
+    cr_assert_eq(kvi_generations_restore(&t.r->replica.generations, kvi_buf_slice(&record), key),
+                 KV_ECORRUPT);
+    cr_assert_eq(kvi_generations_restore(&t.r->replica.generations, key, value), KV_ECORRUPT);
     kvi_buf_deinit(&record);
     kvi_buf_deinit(&object);
 }
@@ -227,7 +228,7 @@ GENERATIONS_TEST(it_never_falls_when_partitions_are_split)
     for (unsigned i = 0; i < 2; i++) {
         OK(kvi_key_generation(&record, i == 0 ? range_of(key) : whole));
         cr_assert(kvt_effects_get(&t.fx, kvi_buf_slice(&record), &value));
-        OK(kvi_replication_restore_generation(t.r, kvi_buf_slice(&record), value));
+        OK(kvi_generations_restore(&t.r->replica.generations, kvi_buf_slice(&record), value));
         cr_assert_eq(own(key), 6);
     }
     kvi_buf_deinit(&record);
@@ -251,7 +252,7 @@ GENERATIONS_TEST(a_scan_of_both_halves_has_the_lower_one)
     lower.u.generation = (kvi_wire_generation){kvi_ring_range(split, 0), 9};
     kvt_receive(t.r, 2, &lower);
     kvt_effects_run(&t.fx);
-    cr_assert_eq(kvi_replication_generation(t.r, 0), 9);
+    cr_assert_eq(kvi_generations_own(&t.r->replica.generations, 0), 9);
     kvt_receive(t.r, 2, &scan);
     kvt_effects_run(&t.fx);
     cr_assert_eq(kvt_effects_last(&t.fx, 2, KVI_WIRE_SCAN_ANSWER)->m.u.scan_answer.generation, 5);

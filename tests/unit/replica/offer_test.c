@@ -57,9 +57,9 @@ OFFER_TEST(refusal_outlasts_the_conflicting_version)
     kvi_gc_hold held;
     kvi_slice found;
 
-    OK(kvi_replication_hold(t.r, kvt_token(&t, key), &held));
+    OK(kvi_gc_hold_begin(&t.r->gc, kvt_token(&t, key), &held));
     cr_assert_eq(offer_direct(1), KVI_WIRE_VERDICT_NEVER);
-    kvi_replication_release(t.r, &held);
+    kvi_gc_hold_end(&t.r->gc, &held);
     cr_assert_eq(offer_direct(1), KVI_WIRE_VERDICT_NEVER);
     cr_assert(!kvt_stored(&t, key, &found));
     cr_assert_eq(offer_direct(2), KVI_WIRE_VERDICT_TAKEN);

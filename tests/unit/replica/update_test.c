@@ -112,7 +112,7 @@ UPDATE_TEST(no_callback_runs_inside_begin)
     step s;
 
     OK(step_init(&s, 5, three, 3));
-    kvi_update_begin(kvi_replication_updates(t.r), &s.u);
+    kvi_update_begin(t.r->replica.updates, &s.u);
     cr_assert_eq(s.decided + s.written + s.done, 0);
     kvt_effects_run(&t.fx);
     cr_assert(s.decided == 1 && s.written == 1 && s.done == 1 && s.err == KV_OK);
@@ -128,7 +128,7 @@ UPDATE_TEST(those_of_one_token_run_in_their_order)
     decisions = 0;
     for (unsigned i = 0; i < 20; i++) {
         OK(step_init(&s[i], 5, i % 2 ? one : three, i % 2 ? 1 : 3));
-        kvi_update_begin(kvi_replication_updates(t.r), &s[i].u);
+        kvi_update_begin(t.r->replica.updates, &s[i].u);
     }
     kvt_effects_run(&t.fx);
     for (unsigned i = 0; i < 20; i++)
@@ -144,8 +144,8 @@ UPDATE_TEST(an_unreadable_object_is_not_decided_upon)
     OK(step_init(&s, 5, three, 3));
     OK(step_init(&after, 5, three, 3));
     kvt_effects_fail(&t.fx, KVT_READ, 1, 1, KV_EIO);
-    kvi_update_begin(kvi_replication_updates(t.r), &s.u);
-    kvi_update_begin(kvi_replication_updates(t.r), &after.u);
+    kvi_update_begin(t.r->replica.updates, &s.u);
+    kvi_update_begin(t.r->replica.updates, &after.u);
     kvt_effects_run(&t.fx);
     cr_assert(s.done == 1 && s.err == KV_EIO && s.decided == 0 && s.written == 0);
     cr_assert(after.done == 1 && after.err == KV_OK);
@@ -161,12 +161,12 @@ UPDATE_TEST(malformed_object_is_not_decided_upon)
     OK(kvi_key_data(&physical, KVI_KEYSPACE_DEFAULT, 5, kvt_text("a")));
     kvt_effects_put(&t.fx, kvi_buf_slice(&physical), kvt_text("garbage"));
     OK(step_init(&s, 5, one, 1));
-    kvi_update_begin(kvi_replication_updates(t.r), &s.u);
+    kvi_update_begin(t.r->replica.updates, &s.u);
     kvt_effects_run(&t.fx);
     cr_assert(s.err == KV_ECORRUPT && s.decided == 0);
     kvt_effects_put(&t.fx, kvi_buf_slice(&physical), kvt_text(""));
     OK(step_init(&s, 5, one, 1));
-    kvi_update_begin(kvi_replication_updates(t.r), &s.u);
+    kvi_update_begin(t.r->replica.updates, &s.u);
     kvt_effects_run(&t.fx);
     cr_assert(s.err == KV_ECORRUPT && s.decided == 0);
     kvi_buf_deinit(&physical);
@@ -180,12 +180,12 @@ UPDATE_TEST(a_refusal_writes_nothing_and_frees_the_lock)
     OK(step_init(&after, 5, one, 1));
     s.refuse = KV_ESIBLINGS;
     s.u.hint_for = 3;
-    kvi_update_begin(kvi_replication_updates(t.r), &s.u);
-    kvi_update_begin(kvi_replication_updates(t.r), &after.u);
+    kvi_update_begin(t.r->replica.updates, &s.u);
+    kvi_update_begin(t.r->replica.updates, &after.u);
     kvt_effects_run(&t.fx);
     cr_assert(s.err == KV_ESIBLINGS && s.written == 0 && after.err == KV_OK);
     cr_assert(counter_of("b", 5) == 0 && counter_of("a", 5) == 1);
-    cr_assert_eq(kvi_replication_hints(t.r, 0), 0);
+    cr_assert_eq(kvi_hints_kept_for(&t.r->replica.hints, 0), 0);
 }
 
 UPDATE_TEST(any_failure_ends_once_and_frees_the_lock)
@@ -199,7 +199,7 @@ UPDATE_TEST(any_failure_ends_once_and_frees_the_lock)
             for (unsigned i = 0; i < 6; i++) {
                 OK(step_init(&s[i], i % 2, three, 3));
                 s[i].u.hint_for = i % 3 == 0 ? 3 : 0;
-                kvi_update_begin(kvi_replication_updates(t.r), &s[i].u);
+                kvi_update_begin(t.r->replica.updates, &s[i].u);
             }
             kvt_effects_run(&t.fx);
             for (unsigned i = 0; i < 6; i++) {
@@ -211,7 +211,7 @@ UPDATE_TEST(any_failure_ends_once_and_frees_the_lock)
     }
     kvt_effects_fail(&t.fx, 0, 0, 0, 0);
     OK(step_init(&s[0], 0, three, 3));
-    kvi_update_begin(kvi_replication_updates(t.r), &s[0].u);
+    kvi_update_begin(t.r->replica.updates, &s[0].u);
     kvt_effects_run(&t.fx);
     cr_assert_eq(s[0].err, KV_OK);
 }
@@ -229,7 +229,7 @@ UPDATE_TEST(survives_running_out_of_memory_anywhere)
             ready[i] = step_init(&s[i], token, three, 3) == KV_OK;
             s[i].u.hint_for = 4;
             if (ready[i])
-                kvi_update_begin(kvi_replication_updates(t.r), &s[i].u);
+                kvi_update_begin(t.r->replica.updates, &s[i].u);
         }
         kvt_effects_run(&t.fx);
         if (!kvt_failmem_disarm(&t.fail))
@@ -268,7 +268,7 @@ UPDATE_TEST(closing_ends_those_that_wait)
     for (unsigned i = 0; i < 8; i++) {
         OK(step_init(&s[i], 5, three, 3));
         s[i].u.hint_for = 2;
-        kvi_update_begin(kvi_replication_updates(t.r), &s[i].u);
+        kvi_update_begin(t.r->replica.updates, &s[i].u);
     }
     for (unsigned i = 0; i < 4; i++)
         kvt_effects_step(&t.fx);
@@ -304,7 +304,7 @@ static void against_counters(uint64_t seed)
         s[i].refuse = kvt_rng_below(&rng, 8) ? KV_OK : KV_ECONFLICT;
         for (uint32_t k = first; k < first + count && !s[i].refuse; k++)
             want[token][k]++;
-        kvi_update_begin(kvi_replication_updates(t.r), &s[i].u);
+        kvi_update_begin(t.r->replica.updates, &s[i].u);
         for (uint64_t steps = kvt_rng_below(&rng, 12); steps > 0; steps--)
             kvt_effects_step(&t.fx);
     }
@@ -319,7 +319,8 @@ static void against_counters(uint64_t seed)
             cr_assert_eq(counter_of(keys[k], token), want[token][k], "seed %llu",
                          (unsigned long long)seed);
     }
-    cr_assert_eq(kvi_replication_hints(t.r, 0), kvt_effects_count(&t.fx, kvt_text("\x02")));
+    cr_assert_eq(kvi_hints_kept_for(&t.r->replica.hints, 0),
+                 kvt_effects_count(&t.fx, kvt_text("\x02")));
 }
 
 UPDATE_TEST(many_at_once_are_as_one_after_the_other)

@@ -3,6 +3,7 @@
  * messages of two proposers, nodes 3 and 4.
  */
 #include "replica/ballot_floor.h"
+#include "replica/vote.h"
 #include "support/replica.h"
 
 #define VOTE_TEST(name) Test(replica_vote, name, .init = begin, .fini = end)
@@ -74,7 +75,7 @@ static void pass(kvi_wire_register r, const char *value, bool regains)
     m.u.reg = r;
     m.u.reg.version = kvi_buf_slice(&version);
     if (regains)
-        OK(kvi_replication_vote(t.r, &m.u.reg, true));
+        OK(kvi_vote_request(&t.r->replica, &m.u.reg, true));
     else
         kvt_receive(t.r, r.node == 4 ? 4 : 3, &m);
     kvi_object_deinit(&o);
@@ -427,7 +428,7 @@ VOTE_TEST(a_regained_register_accepts_nothing_that_it_may_have_promised)
     m.u.generation.range = kvi_ring_range(t.fx.cluster.ring, kvt_token(&t, key));
     kvt_receive(t.r, 2, &m);
     kvt_effects_run(&t.fx);
-    kvi_replication_set_proposer(t.r, &proposer);
+    t.r->replica.proposer = proposer;
     pass(request(KVI_WIRE_REGISTER_ACCEPT, later, 3), "value", true);
     kvt_effects_run(&t.fx);
     cr_assert(granted);

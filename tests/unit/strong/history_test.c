@@ -216,7 +216,7 @@ static uint64_t finish(scene *s, uint64_t seed)
     cr_assert_neq(kv_history_check(s->history, &report), KV_ECONFLICT, "seed %llu: %s",
                   (unsigned long long)seed, report.text);
     for (unsigned i = 0; i < s->cl->count; i++)
-        removed += kvi_replication_gc_stats(s->cl->nodes[i].r).removed;
+        removed += kvi_gc_statistics(&s->cl->nodes[i].r->gc).removed;
     kv_history_free(s->history);
     kvt_cluster_free(s->cl);
     return removed;

@@ -407,7 +407,7 @@ Test(strong_outcome, a_write_is_not_repeated_after_its_register_was_removed)
     while (cl->now_ns < end_ns)
         step_without_votes(cl, &proposed);
     for (unsigned i = 0; i < cl->count; i++)
-        removed += kvi_replication_gc_stats(cl->nodes[i].r).removed;
+        removed += kvi_gc_statistics(&cl->nodes[i].r->gc).removed;
     cr_assert(removal.r.err == KV_OK && removed == 1 && put.dones == 0);
     while (put.dones == 0)
         cr_assert(kvt_cluster_step(cl));

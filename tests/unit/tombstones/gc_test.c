@@ -117,7 +117,7 @@ COLLECT_TEST(tombstones_confirmed_by_all_are_removed)
     store(key, tombstone(1, 0));
     kvt_pass(&t, KVI_GC_SCAN_FIRST_NS + KVI_GC_PAUSE_NS);
     cr_assert_null(asked(2)); /* the tombstone is too young */
-    cr_assert_eq(kvi_replication_gc_stats(t.r).waiting, 1);
+    cr_assert_eq(kvi_gc_statistics(&t.r->gc).waiting, 1);
     wait_for_question((uint64_t)KVI_GC_GRACE_MS * KVI_MS_NS);
     cr_assert(asked(2)->items.count == 1 && asked(2)->generation == 1 && !asked(2)->remove);
     for (uint64_t node = 2; node < NODES; node++) {
@@ -129,8 +129,8 @@ COLLECT_TEST(tombstones_confirmed_by_all_are_removed)
     cr_assert(!kvt_stored(&t, key, &found));
     cr_assert(asked(3)->remove && !asked(2)->remove); /* only members that have the key */
     answer(3, KV_OK, 0, KVI_WIRE_HAS_IT);
-    cr_assert_eq(kvi_replication_gc_stats(t.r).removed, 1);
-    cr_assert_eq(kvi_replication_gc_stats(t.r).waiting, 0);
+    cr_assert_eq(kvi_gc_statistics(&t.r->gc).removed, 1);
+    cr_assert_eq(kvi_gc_statistics(&t.r->gc).waiting, 0);
     kvt_effects_forget_sent(&t.fx);
     kvt_pass(&t, HOUR);
     cr_assert_null(asked(2));
@@ -180,13 +180,13 @@ COLLECT_TEST(member_with_another_version_blocks_collection)
     answer(4, KV_OK, 0, KVI_WIRE_HAS_NOTHING);
     answer(5, KV_OK, 0, KVI_WIRE_HAS_NOTHING);
     cr_assert(kvt_stored(&t, key, &found));
-    cr_assert_eq(kvi_replication_gc_stats(t.r).blocked_by, 3);
+    cr_assert_eq(kvi_gc_statistics(&t.r->gc).blocked_by, 3);
     kvt_effects_forget_sent(&t.fx);
     wait_for_question(3 * KVI_GC_PAUSE_NS);
     cr_assert(asked(2)->items.count == 1 && asked(2)->generation > 1); /* the next attempt */
     all_answer(KVI_WIRE_HAS_NOTHING);
     cr_assert(!kvt_stored(&t, key, &found) && kvt_stored(&t, live, &found));
-    cr_assert_eq(kvi_replication_gc_stats(t.r).blocked_by, 0);
+    cr_assert_eq(kvi_gc_statistics(&t.r->gc).blocked_by, 0);
 }
 
 /* Like a member that was away and is still catching up. */
@@ -217,7 +217,7 @@ COLLECT_TEST(offline_member_blocks_collection)
     kvt_turn(&t, 4, false);
     kvt_pass(&t, HOUR);
     cr_assert_null(asked(2));
-    cr_assert_eq(kvi_replication_gc_stats(t.r).blocked_by, 4);
+    cr_assert_eq(kvi_gc_statistics(&t.r->gc).blocked_by, 4);
     kvt_turn(&t, 4, true);
     wait_for_question(KVI_GC_PAUSE_NS);
     for (uint64_t node = 2; node < 4; node++)
@@ -225,7 +225,7 @@ COLLECT_TEST(offline_member_blocks_collection)
     answer(5, KV_OK, 0, KVI_WIRE_HAS_IT);
     kvt_pass(&t, 15 * KVT_SECOND); /* node 4 does not answer */
     cr_assert(kvt_stored(&t, key, &found));
-    cr_assert_eq(kvi_replication_gc_stats(t.r).blocked_by, 4);
+    cr_assert_eq(kvi_gc_statistics(&t.r->gc).blocked_by, 4);
 }
 
 COLLECT_TEST(generation_already_known_to_a_member_collects_nothing)
@@ -305,7 +305,7 @@ COLLECT_TEST(old_actors_go_when_all_have_the_same)
     store(few, rewritten(KVI_GC_PRUNE_ACTORS - 1, 0));
     wait_for_question(2 * KVI_GC_SCAN_FIRST_NS);
     cr_assert_eq(asked(2)->items.count, 1);
-    cr_assert_eq(kvi_replication_gc_stats(t.r).waiting, 0); /* it is not a deleted key */
+    cr_assert_eq(kvi_gc_statistics(&t.r->gc).waiting, 0); /* it is not a deleted key */
     all_answer(KVI_WIRE_HAS_OTHER);
     cr_assert_eq(actors_of(many), KVI_GC_PRUNE_ACTORS + 1);
     kvt_effects_forget_sent(&t.fx);
@@ -315,8 +315,8 @@ COLLECT_TEST(old_actors_go_when_all_have_the_same)
     cr_assert(asked(2)->remove);
     all_answer(KVI_WIRE_HAS_IT);
     cr_assert_eq(actors_of(few), KVI_GC_PRUNE_ACTORS);
-    cr_assert_eq(kvi_replication_gc_stats(t.r).pruned, 1);
-    cr_assert_eq(kvi_replication_gc_stats(t.r).removed, 0);
+    cr_assert_eq(kvi_gc_statistics(&t.r->gc).pruned, 1);
+    cr_assert_eq(kvi_gc_statistics(&t.r->gc).removed, 0);
 }
 
 /* --- while the ring changes ------------------------------------------------------------------- */
@@ -344,7 +344,7 @@ COLLECT_TEST(missed_member_blocks_collection_until_it_returns)
     store(key, tombstone(1, 2 * KVI_GC_GRACE_MS));
     kvt_pass(&t, HOUR); /* node 4 can be reached, but may have an older ring */
     cr_assert_null(asked(2));
-    cr_assert_eq(kvi_replication_gc_stats(t.r).blocked_by, 4);
+    cr_assert_eq(kvi_gc_statistics(&t.r->gc).blocked_by, 4);
     said = t.fx.logged;
     cr_assert_gt(said, 0);
     kvt_pass(&t, 3 * HOUR);
@@ -388,7 +388,7 @@ COLLECT_TEST(a_plan_that_begins_ends_the_batch)
     kvt_effects_forget_sent(&t.fx);
     kvt_pass(&t, 20 * KVT_SECOND);
     cr_assert_null(asked(2), "the request is repeated");
-    cr_assert_eq(kvi_replication_gc_stats(t.r).blocked_by, 0);
+    cr_assert_eq(kvi_gc_statistics(&t.r->gc).blocked_by, 0);
 }
 
 COLLECT_TEST(nothing_is_collected_while_partitions_move)
@@ -467,7 +467,7 @@ COLLECT_TEST(member_reports_its_versions)
     cr_assert_eq(ask_about(4, 4, false, old, &dead), KVI_WIRE_HAS_IT);
     cr_assert_eq(ask_about(4, 4, false, old, &dead), KVI_WIRE_HAS_IT); /* a repetition */
     cr_assert_eq(ask_about(5, 4, false, old, &dead), KV_ECONFLICT);
-    cr_assert_eq(kvi_replication_generation(t.r, kvt_token(&t, old)), 4);
+    cr_assert_eq(kvi_generations_own(&t.r->replica.generations, kvt_token(&t, old)), 4);
     cr_assert_eq(kvt_applied(&t, old, &other, 0)->err, KV_EBUSY); /* from before the generation */
     cr_assert_eq(ask_about(6, 5, true, old, &dead), KV_EINVAL);   /* it has not reached 5 */
     cr_assert(kvt_stored(&t, old, &found));
@@ -508,13 +508,13 @@ COLLECT_TEST(a_member_that_holds_a_version_has_something_else)
 
     OK(kvt_applied(&t, key, &dead, 0)->err);
     OK(kvt_applied(&t, other, &dead, 0)->err);
-    OK(kvi_replication_hold(t.r, kvt_token(&t, key), &first));
-    OK(kvi_replication_hold(t.r, kvt_token(&t, key), &second));
+    OK(kvi_gc_hold_begin(&t.r->gc, kvt_token(&t, key), &first));
+    OK(kvi_gc_hold_begin(&t.r->gc, kvt_token(&t, key), &second));
     cr_assert_eq(ask_about(1, 1, false, key, &dead), KVI_WIRE_HAS_OTHER);
     cr_assert_eq(ask_about(2, 2, false, other, &dead), KVI_WIRE_HAS_IT);
-    kvi_replication_release(t.r, &first);
+    kvi_gc_hold_end(&t.r->gc, &first);
     cr_assert_eq(ask_about(3, 3, false, key, &dead), KVI_WIRE_HAS_OTHER);
-    kvi_replication_release(t.r, &second);
+    kvi_gc_hold_end(&t.r->gc, &second);
     cr_assert_eq(ask_about(4, 4, false, key, &dead), KVI_WIRE_HAS_IT);
     kvi_buf_deinit(&dead);
 }
@@ -559,6 +559,6 @@ COLLECT_TEST(a_member_that_cannot_read_agrees_to_nothing)
     cr_assert_eq(ask_about(2, 2, false, key, &dead), KV_EBUSY);
     kvt_effects_fail(&t.fx, KVT_SYNC, 0, 1, KV_EIO);
     cr_assert_eq(ask_about(3, 3, false, key, &dead), KV_EBUSY);
-    cr_assert_eq(kvi_replication_generation(t.r, kvt_token(&t, key)), 1);
+    cr_assert_eq(kvi_generations_own(&t.r->replica.generations, kvt_token(&t, key)), 1);
     kvi_buf_deinit(&dead);
 }

@@ -4,8 +4,8 @@
  */
 #include "tombstones/handover.h"
 
+#include "node/replication.h"
 #include "replica/placement.h"
-#include "replication/impl.h"
 #include "unit/tombstones/bounded.h"
 
 #define HANDOVER_TEST(name) Test(tombstones_handover, name, .init = begin, .fini = end)
@@ -75,8 +75,9 @@ HANDOVER_TEST(nothing_is_stored_before_the_generation_is_durable)
     kvt_pass(&t, KVT_SECOND);
     cr_assert_not(awaits());
     for (uint32_t p = 0; p < 512; p++)
-        cr_assert_eq(kvi_replication_generation(t.r, kvi_ring_first_token(ring(), p)),
-                     is_entered(p) ? GENERATION : 0);
+        cr_assert_eq(
+            kvi_generations_own(&t.r->replica.generations, kvi_ring_first_token(ring(), p)),
+            is_entered(p) ? GENERATION : 0);
     cr_assert(kvi_placement_allows(t.r->replica.updates, kvt_token(&t, key)));
     cr_assert_eq(apply_value(key, 0), KV_EBUSY);
     cr_assert_not(kvt_stored(&t, key, &stored));
@@ -93,7 +94,7 @@ HANDOVER_TEST(the_plan_waits_for_the_handover)
     adopt(kvi_ring_split);
     OK(kvi_ring_plan(ring(), 1, &step, 1, &next));
     kvt_adopt(&t, next);
-    kvi_replication_start_incoming(t.r);
+    kvi_incoming_start(&t.r->incoming);
     kvt_pass(&t, KVT_SECOND);
     kvi_replication_rebalance_progress(t.r, &progress);
     cr_assert_not(progress.complete, "the plan may turn before the handover");

@@ -274,7 +274,7 @@ LEADER_TEST(an_offline_member_without_a_report_blocks_all_partitions)
     hear_reports(ALL_NODES & ~2u, 0);
     kvt_effects_reachable(&t.fx, 2, false);
     cr_assert_eq(asked_nodes(NULL), 0);
-    cr_assert_eq(kvi_replication_gc_stats(t.r).blocked_by, 2);
+    cr_assert_eq(kvi_gc_statistics(&t.r->gc).blocked_by, 2);
 }
 
 LEADER_TEST(an_offline_member_with_a_report_blocks_only_its_partitions)

@@ -5,14 +5,14 @@
 #include "tombstones/reports.h"
 
 #include "base/check.h"
-#include "replication/impl.h"
+#include "node/replication.h"
 #include "unit/tombstones/bounded.h"
 
 #define REPORTS_TEST(name) Test(tombstones_reports, name, .init = begin_unbounded, .fini = end)
 
 static const kvi_holders *holders(void)
 {
-    return &t.r->collect.reports.holders;
+    return &t.r->gc.reports.holders;
 }
 
 static bool has_reported(void)
@@ -57,7 +57,7 @@ REPORTS_TEST(only_listed_nodes_store_a_key)
     adopt(kvi_ring_split);
     cr_assert_eq(apply_value(key, 2), KV_EBUSY, "a node stores a key whose list does not name it");
     cr_assert_not(kvt_stored(&t, key, &stored) || kvt_hinted(&t, key, 2));
-    cr_assert_eq(kvi_replication_hold(t.r, kvt_token(&t, key), &held), KV_EBUSY);
+    cr_assert_eq(kvi_gc_hold_begin(&t.r->gc, kvt_token(&t, key), &held), KV_EBUSY);
     cr_assert_eq(apply_value(key_with(is_listed, text), 2), KV_OK);
 }
 
@@ -129,11 +129,11 @@ REPORTS_TEST(a_held_version_prevents_the_report)
     char text[16];
     kvi_gc_hold held;
 
-    OK(kvi_replication_hold(t.r, kvt_token(&t, key_with(is_unlisted, text)), &held));
+    OK(kvi_gc_hold_begin(&t.r->gc, kvt_token(&t, key_with(is_unlisted, text)), &held));
     adopt(kvi_ring_split);
     kvt_pass(&t, 10 * KVT_SECOND);
     cr_assert_not(has_reported(), "a node reports although it holds a version");
-    kvi_replication_release(t.r, &held);
+    kvi_gc_hold_end(&t.r->gc, &held);
     kvt_pass(&t, KVI_REPORTS_RESCAN_NS);
     cr_assert(has_reported());
 }

@@ -37,7 +37,7 @@ static void end(void)
 
 static const kvi_replication_stats *stats(void)
 {
-    return kvi_replication_statistics(t.r);
+    return &t.r->replica.stats;
 }
 
 static const char *value_of(const char *event, const char *name)
@@ -58,8 +58,8 @@ STATS_TEST(hints_are_kept_sent_and_delivered)
     cr_assert_eq(kvt_applied(&t, k1, &a, 2)->err, KV_OK);
     cr_assert_eq(kvt_applied(&t, k2, &a, 2)->err, KV_OK);
     cr_assert_eq(kvt_applied(&t, k2, &a, 2)->err, KV_OK, "the same again");
-    cr_assert(stats()->hints_kept == 2 && kvi_replication_hints(t.r, 0) == 2);
-    cr_assert_geq(kvi_replication_hint_bytes(t.r), 2 * a.len);
+    cr_assert(stats()->hints_kept == 2 && kvi_hints_kept_for(&t.r->replica.hints, 0) == 2);
+    cr_assert_geq(t.r->replica.hints.bytes, 2 * a.len);
     cr_assert(stats()->replays == 0 && stats()->hints_settled == 0);
     kvt_turn(&t, 2, true);
     cr_assert_eq(stats()->replays, 2);
@@ -68,7 +68,7 @@ STATS_TEST(hints_are_kept_sent_and_delivered)
             kvt_answer(&t, 2, t.fx.sent[i].m.u.apply.id, KV_OK, KV_DISK);
     kvt_effects_run(&t.fx);
     cr_assert_eq(stats()->hints_settled, 2);
-    cr_assert_eq(kvi_replication_hint_bytes(t.r), 0);
+    cr_assert_eq(t.r->replica.hints.bytes, 0);
     cr_assert_eq(level, KV_LOG_INFO);
     cr_assert_str_eq(value_of("hints-delivered", "node"), "0000000000000002");
     cr_assert_str_eq(value_of("hints-delivered", "count"), "2");
@@ -92,7 +92,7 @@ STATS_TEST(hints_are_refused_over_the_cap_and_dropped_by_age)
     cr_assert(stats()->hints_kept == 1 && stats()->hints_refused == 1);
     t.fx.cluster.wall_ms += KVI_HINTS_AGE_MAX_MS + 1;
     kvt_pass(&t, 60 * KVT_SECOND);
-    cr_assert(stats()->hints_dropped == 1 && kvi_replication_hints(t.r, 0) == 0);
+    cr_assert(stats()->hints_dropped == 1 && kvi_hints_kept_for(&t.r->replica.hints, 0) == 0);
     cr_assert_str_eq(line, "", "that is told with what is refused, by the node");
     kvi_buf_deinit(&a);
 }
