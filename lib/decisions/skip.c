@@ -6,7 +6,6 @@
 #include "base/error.h"
 #include "decisions/impl.h"
 #include "peers/features.h"
-#include "ring/skip.h"
 
 #define IDS_PER_MINUTE 64u
 #define IDS_MIN        65536u /* that are skipped */

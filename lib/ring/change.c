@@ -414,3 +414,20 @@ int kvi_ring_replace_missed(const kvi_ring *ring, uint64_t node_id, uint64_t new
 {
     return replace(ring, node_id, newcomer, true, out);
 }
+
+int kvi_ring_skip(const kvi_ring *ring, uint64_t epoch, uint32_t next_space_id, kvi_ring **out)
+{
+    kvi_ring *made = NULL;
+    int err = kvi_ring_copy(ring, epoch, &made);
+
+    KVI_ASSERT(epoch >= ring->head.epoch && next_space_id >= ring->head.next_space_id);
+    if (!err && ring->target)
+        err = kvi_ring_continue_plan(ring, KV_OK, made, NULL, &made);
+    if (err)
+        return err;
+    made->head.next_space_id = next_space_id;
+    if (made->target)
+        made->target->head.next_space_id = next_space_id;
+    *out = made;
+    return KV_OK;
+}

@@ -178,6 +178,12 @@ int kvi_ring_separate(const kvi_ring *ring, kvi_ring **out) KVI_NODISCARD;
 int kvi_ring_force_new(const kvi_ring *ring, const uint64_t *lost, uint32_t count, kvi_ring **out)
     KVI_NODISCARD;
 
+/** Returns the same ring, with its plan, with this epoch and this id for the next keyspace
+ *  (decisions/skip.h). Neither may be lower than that of ring. The ids in between count as those of
+ *  dropped keyspaces. KV_ENOMEM. */
+int kvi_ring_skip(const kvi_ring *ring, uint64_t epoch, uint32_t next_space_id, kvi_ring **out)
+    KVI_NODISCARD;
+
 /** Sets the stage to SERVING, for good. */
 int kvi_ring_serve(const kvi_ring *ring, kvi_ring **out) KVI_NODISCARD;
 
