@@ -40,7 +40,7 @@
  * The value of an expiring put begins with the 8 bytes of its expiry, which the length includes.
  * The value of a deleted range is its exclusive end.
  *
- * Payload of a manifest record: see manifest_format.h.
+ * Payload of a manifest record: see manifest/manifest_format.h.
  */
 #ifndef KVI_JOURNAL_JOURNAL_FORMAT_H
 #define KVI_JOURNAL_JOURNAL_FORMAT_H

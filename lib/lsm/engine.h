@@ -409,7 +409,7 @@ typedef struct kvi_lsm_range_filter {
     uint32_t count;
     struct kvi_lsm_range_filter_part {
         kvi_range_tombstones *ranges; /* referenced */
-        uint32_t place;               /* fragment of the last key (range_tombstones.h) */
+        uint32_t place;               /* fragment of the last key (memtable/range_tombstones.h) */
         uint64_t newest;              /* newest tombstone there; 0: none */
     } of[KVI_LSM_FULL_MAX + 2];
 } kvi_lsm_range_filter;

@@ -1,6 +1,6 @@
 /*
- * The payload of a log record: ops in sequence order (format: journal_format.h). The write path
- * encodes it, recovery decodes it. Pure.
+ * The payload of a log record: ops in sequence order (format: journal/journal_format.h). The write
+ * path encodes it, recovery decodes it. Pure.
  */
 #ifndef KVI_LSM_LOG_RECORD_H
 #define KVI_LSM_LOG_RECORD_H

@@ -11,10 +11,10 @@
  *    that a crash interrupted.
  * 3. Numbers ascend in the order of use.
  * 4. A segment becomes spare only when all of its records are in tables and no sync is using it.
- * 5. A new session continues the newest segment that it finds (journal.h, 5). After a clean close,
- *    the session's mark is written with its first record, so a session that only reads leaves the
- *    log unchanged. The mark is written even if that record goes to the next segment. So a finished
- *    segment without a mark proves that no later one has records.
+ * 5. A new session continues the newest segment that it finds (journal/journal.h, 5). After a clean
+ *    close, the session's mark is written with its first record, so a session that only reads
+ *    leaves the log unchanged. The mark is written even if that record goes to the next segment. So
+ *    a finished segment without a mark proves that no later one has records.
  */
 #include <string.h>
 

@@ -5,7 +5,7 @@
  * 1. A file is the store's if CURRENT or the manifest names it, whatever it contains. So damage to
  *    such a file is found when it is read.
  * 2. Any other file is the store's if its contents prove it (file_proof.h), or if it has the
- *    temporary name of new_file.h.
+ *    temporary name of manifest/new_file.h.
  * 3. The manifest does not name every log. So a log that was emptied or completely overwritten has
  *    no proof. A file without proof is *ambiguous* if a needed log could have its number, and if it
  *    has the size of such a damaged log or the number of the oldest needed one. An ambiguous file

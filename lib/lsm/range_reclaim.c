@@ -22,7 +22,7 @@
 
 /* --- hidden entries ----------------------------------------------------------------------- */
 
-/* The fragments (range_tombstones.h) that a table overlaps. */
+/* The fragments (memtable/range_tombstones.h) that a table overlaps. */
 typedef struct reach {
     uint32_t first, last;
 } reach;

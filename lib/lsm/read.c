@@ -1,6 +1,7 @@
 /*
  * Point reads. A get searches from the newest data to the oldest, and the first entry that it finds
- * is the answer, because for each key, data that is searched earlier is newer (view.h, version.h).
+ * is the answer, because for each key, data that is searched earlier is newer (view.h,
+ * manifest/version.h).
  *
  * 1. The whole get runs within one epoch, so everything that the view refers to stays valid. A
  *    pinned value, which outlives the call, is referenced within it.

@@ -57,7 +57,7 @@ static int check_manifest(verify *v)
         err = kvi_error_set(KV_ECORRUPT, "%s is missing", KVI_FILE_NAME_CURRENT);
     if (err)
         return err;
-    /* A broken manifest may or may not have the last edit: see manifest.h. */
+    /* A broken manifest may or may not have the last edit: see manifest/manifest.h. */
     if (memcmp(state.store.id, l->store.id, sizeof state.store.id) != 0 ||
         (!l->manifest.broken && !same_tables(state.version, v->version)))
         err = kvi_error_set(KV_ECORRUPT,

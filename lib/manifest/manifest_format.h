@@ -11,8 +11,8 @@
  *                 (varints), smallest key's length varint, its bytes, largest key's length varint,
  *                 its bytes
  *   6 REMOVE      level u8, number varint
- *   7 ADD_RANGE   a range tombstone (range_tombstones.h): sequence varint, length varint and bytes
- *                 of the range's first key, length varint and bytes of its exclusive end
+ *   7 ADD_RANGE   a range tombstone (memtable/range_tombstones.h): sequence varint, length varint
+ *                 and bytes of the range's first key, length varint and bytes of its exclusive end
  *   8 REMOVE_RANGE  sequence varint
  *   9 COPY        u64, not 0: random number of a directory that was made as a copy of another
  *

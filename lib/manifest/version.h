@@ -31,7 +31,7 @@
 #define KVI_VERSION_FILE_ENTRIES_MAX (UINT64_C(1) << 42)
 
 typedef struct kvi_version_file kvi_version_file;
-struct kvi_lsm_table; /* tables.h */
+struct kvi_lsm_table; /* lsm/tables.h */
 
 /** Called when the last reference to f is released, on any thread. Must free f in the end, by
  *  kvi_mem_free(). */
@@ -47,13 +47,13 @@ struct kvi_version_file {
      * once more. */
     uint64_t cleared_seq;
     /* Estimate of how many entries of a table of level 0 replace older ones in levels 0 and 1
-     * (overwrites.h). Fixed before the table is in a version. Not recorded in the manifest: 0 after
-     * a restart. */
+     * (lsm/overwrites.h). Fixed before the table is in a version. Not recorded in the manifest: 0
+     * after a restart. */
     uint64_t replaced;
-    _Atomic(struct kvi_lsm_table *) table; /* the open table, or NULL; see tables.h */
-    _Atomic bool doomed;      /* removed by an edit in force: its file is to be deleted */
-    _Atomic bool kept;        /* if doomed: its file is kept for inspection instead (damage.h) */
-    _Atomic bool incomplete;  /* some of it cannot be read: no compaction uses it (damage.h) */
+    _Atomic(struct kvi_lsm_table *) table; /* the open table, or NULL; see lsm/tables.h */
+    _Atomic bool doomed;     /* removed by an edit in force: its file is to be deleted */
+    _Atomic bool kept;       /* if doomed: its file is kept for inspection instead (lsm/damage.h) */
+    _Atomic bool incomplete; /* some of it cannot be read: no compaction uses it (lsm/damage.h) */
     _Atomic int64_t stale_ms; /* sstable/expiry.h; 0, for both: not known yet in this session */
     _Atomic int64_t dead_ms;
     kvi_version_file *next_obsolete; /* the engine's list of obsolete files */
