@@ -1,6 +1,9 @@
 /*
  * Leads a collection: finds a batch of garbage, asks its holders about it, and has them remove it.
  * See the header for the contract.
+ *
+ * The leader is a member, too. Its question to itself and the answer are calls instead of messages,
+ * so this file and gc_member.c call each other.
  */
 #include "tombstones/gc.h"
 
