@@ -472,6 +472,7 @@ const kvi_replication *kvi_node_replication(const kvi_node *n)
 
 int kvi_node_repair(kvi_node *n, kvi_repair *repair)
 {
+    kvi_timers_invalidate(&n->cluster);
     return kvi_repair_begin(&n->replication->exchange, repair);
 }
 
@@ -488,6 +489,7 @@ void kvi_node_begin(kvi_node *n, kvi_request *request)
 
 void kvi_node_ask_plan(kvi_node *n, kvi_plan_request *ask)
 {
+    kvi_timers_invalidate(&n->cluster);
     kvi_plans_request(&n->membership, ask);
 }
 
@@ -498,6 +500,7 @@ void kvi_node_plan_state(const kvi_node *n, kvi_plan_state *out)
 
 void kvi_node_ask_space(kvi_node *n, kvi_space_request *ask)
 {
+    kvi_timers_invalidate(&n->cluster);
     kvi_spaces_request(&n->membership, ask);
 }
 

@@ -16,6 +16,7 @@ static int join(nodes *n, uint64_t node, uint64_t proof)
     const kvi_wire_join ask = {node, 0, {NULL, 0}, {address, 3}, proof};
 
     (void)snprintf(address, sizeof address, "m%u", (unsigned)node % 100);
+    kvi_timers_invalidate(&n->m[0].node->cluster);
     return kvi_changes_queue_join(&n->m[0].node->decisions, node, &ask);
 }
 

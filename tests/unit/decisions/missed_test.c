@@ -223,6 +223,7 @@ Test(decisions_missed, a_ring_document_with_another_secret_is_refused)
     kvi_buf_init(&bytes, &n->mem);
     OK(kvi_ring_encode(forged, &bytes));
     kvi_adopt_encoded(&n->m[1].node->membership, kvi_buf_slice(&bytes));
+    kvi_timers_invalidate(&n->m[1].node->cluster);
     run(100);
     cr_assert_eq(nodes_epoch(n, 1), epoch, "a forged document was adopted");
     kvi_buf_deinit(&bytes);

@@ -25,6 +25,7 @@ static void offer(nodes *n, unsigned i, const uint8_t uuid[KVI_WIRE_UUID_LEN])
     kvi_buf_init(&bytes, &n->mem);
     OK(kvi_ring_encode(both, &bytes));
     kvi_adopt_encoded(&n->m[i].node->membership, kvi_buf_slice(&bytes));
+    kvi_timers_invalidate(&n->m[i].node->cluster);
     nodes_run(n, 5);
     kvi_buf_deinit(&bytes);
     kvi_ring_free(both);

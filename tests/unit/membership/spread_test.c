@@ -109,6 +109,7 @@ static bool adopted_by_all(unsigned i)
 
     for (unsigned round = 0; round < 3; round++) {
         c->asks_adopted_by_all = true;
+        kvi_timers_invalidate(c);
         nodes_run(n, 400);
     }
     return c->adopted_by_all == nodes_epoch(n, i);
