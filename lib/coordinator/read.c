@@ -136,77 +136,14 @@ static void succeed(kvi_reader *r)
 
 /* --- answers ---------------------------------------------------------------------------------- */
 
-static void take_failure(kvi_reader *r, kvi_read_replica *p, int err)
-{
-    p->state = KVI_REPLICA_FAILED;
-    r->failure = err;
-}
-
-/* owned: the replica is a primary by its own ring document. If it is not, it may have deleted the
- * object. */
-static void take_nothing(kvi_read_replica *p, bool owned)
-{
-    p->state = KVI_REPLICA_NOTHING;
-    p->primary = p->primary && owned;
-}
-
-/* Checks the received object in p->object. If it cannot be decoded, the replica has failed. */
-static void take_object(kvi_reader *r, kvi_read_replica *p)
-{
-    kvi_object o;
-    int err;
-
-    kvi_object_init(&o, r->job.jobs->mem);
-    err = kvi_object_decode(&o, kvi_buf_slice(&p->object));
-    kvi_object_deinit(&o);
-    if (err) {
-        take_failure(r, p, err);
-        return;
-    }
-    p->state = KVI_REPLICA_OBJECT;
-    p->digest = kvi_object_digest(kvi_buf_slice(&p->object));
-}
-
 static void own_read(kvi_store_read *read)
 {
     kvi_reader *r = KVI_CONTAINER_OF(read, kvi_reader, read);
-    kvi_read_replica *p = r->own;
 
     r->reading = false;
-    if (p->state == KVI_REPLICA_ASKED) {
-        kvi_jobs_peer_took(r->job.jobs, p->node, r->job.cluster->now_ns - p->asked_ns);
-        if (read->err == KV_ENOTFOUND)
-            take_nothing(p, kvi_cluster_holds(r->job.cluster, r->space, r->preflist.token));
-        else if (read->err)
-            take_failure(r, p, read->err);
-        else
-            take_object(r, p);
-    }
+    if (r->own->state == KVI_REPLICA_ASKED)
+        kvi_reader_take_own(r);
     step(r);
-}
-
-static void take_answer(kvi_reader *r, kvi_read_replica *p, const kvi_wire_read_answer *a)
-{
-    if (p->resend.tries == 1)
-        kvi_jobs_peer_took(r->job.jobs, p->node, r->job.cluster->now_ns - p->asked_ns);
-    p->generation = a->generation;
-    if (kvi_error_is_temporary(a->err)) {
-        p->slow = true; /* asked again later */
-    } else if (a->err) {
-        take_failure(r, p, a->err);
-    } else if (a->holds == KVI_WIRE_HOLDS_NONE || a->holds == KVI_WIRE_HOLDS_NOT_OWNED) {
-        take_nothing(p, a->holds == KVI_WIRE_HOLDS_NONE);
-    } else if (a->holds == KVI_WIRE_HOLDS_OBJECT) {
-        int err = kvi_buf_set(&p->object, a->object.data, a->object.len);
-
-        if (err)
-            take_failure(r, p, err);
-        else
-            take_object(r, p);
-    } else if (!p->full) {
-        p->state = KVI_REPLICA_DIGEST;
-        p->digest = a->digest;
-    } /* otherwise it is a late answer to the previous request */
 }
 
 static void receive(kvi_job *job, uint64_t from, const kvi_wire_message *m)
@@ -218,7 +155,7 @@ static void receive(kvi_job *job, uint64_t from, const kvi_wire_message *m)
     if (m->kind == KVI_WIRE_READ_ANSWER && r->state == KVI_READER_ASKING)
         for (unsigned i = 0; i < r->preflist.count; i++)
             if (r->replicas[i].node == from && r->replicas[i].state == KVI_REPLICA_ASKED)
-                take_answer(r, &r->replicas[i], &m->u.read_answer);
+                kvi_reader_take_answer(r, &r->replicas[i], &m->u.read_answer);
     step(r);
 }
 

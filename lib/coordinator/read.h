@@ -3,8 +3,9 @@
  *
  *   WAITING (no ring yet) -> ASKING -> REPAIRING -> ENDING
  *
- *   read.c         chooses the replicas to ask, and computes the result
- *   read_repair.c  updates stale replicas after the answer
+ *   read.c          chooses the replicas to ask, and computes the result
+ *   read_answers.c  records what each replica has answered
+ *   read_repair.c   updates stale replicas after the answer
  *
  * 1. A replica is settled when its version of the object is known here: none, an object, or a
  *    digest that equals that of an object received from another replica. The read ends when r
@@ -110,6 +111,11 @@ typedef struct kvi_reader {
     bool repairing; /* counted in kvi_coordinator.repairs */
     kvi_retry repair;
 } kvi_reader;
+
+/* read_answers.c */
+/** Takes the result of r->read as the answer of this node's replica, which was asked. */
+void kvi_reader_take_own(kvi_reader *r);
+void kvi_reader_take_answer(kvi_reader *r, kvi_read_replica *p, const kvi_wire_read_answer *a);
 
 /* read_repair.c: returns true if the answers differ. */
 bool kvi_reader_differs(const kvi_reader *r);
