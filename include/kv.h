@@ -352,7 +352,10 @@ enum {
     /* The umask alone limits the modes of new files and directories, also of checkpoints, so that a
        group can read them. Without this flag they are at most 0600 and 0700. */
     KV_USE_UMASK = 1u << 8,
-    KV_NEW_CLUSTER = 1u << 9 /* open backups as a cluster of their own: see kv_checkpoint() */
+    KV_NEW_CLUSTER = 1u << 9, /* open backups as a cluster of their own: see kv_checkpoint() */
+    /* Placed: log each decision about a put, delete or get at KV_LOG_DEBUG, with its key: see
+       kv_events(7). */
+    KV_LOG_REQUESTS = 1u << 10
 };
 
 /*

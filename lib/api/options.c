@@ -11,7 +11,7 @@
 
 #define FLAGS                                                                                    \
     (KV_MUST_EXIST | KV_MUST_CREATE | KV_CALLBACKS_IN_STEP | KV_TRUSTED_NETWORK | KV_READ_ONLY | \
-     KV_RESTORED | KV_CLIENT | KV_SALVAGE | KV_USE_UMASK | KV_NEW_CLUSTER)
+     KV_RESTORED | KV_CLIENT | KV_SALVAGE | KV_USE_UMASK | KV_NEW_CLUSTER | KV_LOG_REQUESTS)
 
 static int check_read_only(const char *path, const kv_options *o)
 {
@@ -299,6 +299,7 @@ static void resolve_cluster(const kv_options *o, kvi_api_settings *out)
     if (!o->listen)
         return;
     out->layout = KV_PLACED;
+    out->logs_requests = o->flags & KV_LOG_REQUESTS;
     out->trusted = (o->flags & KV_TRUSTED_NETWORK) != 0;
     out->restored = (o->flags & (KV_RESTORED | KV_NEW_CLUSTER)) != 0;
     out->new_cluster = (o->flags & KV_NEW_CLUSTER) != 0;

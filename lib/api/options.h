@@ -46,7 +46,7 @@ typedef struct kvi_api_settings {
     void *user;
     uint32_t timeout_ms; /* placed: default of calls */
     /* For the node. Without listen all are NULL or 0, except create. */
-    bool create, trusted, restored, new_cluster;
+    bool create, trusted, restored, new_cluster, logs_requests;
     const kv_transport *transport; /* NULL with listen: TCP, with the next two */
     const kv_tls *tls;
     kv_slice cluster_key;

@@ -237,6 +237,7 @@ static kvi_node_config config_of(kvi_api_store *s, const kvi_api_settings *set)
         .zone = set->zone ? set->zone : "",
         .weight = set->weight,
         .trusted = set->trusted,
+        .logs_requests = set->logs_requests,
         .restored = set->restored,
         .after_step = s->callbacks_in_step ? NULL : after_step,
         .callbacks_due = s->callbacks_in_step ? NULL : callbacks_due,

@@ -128,6 +128,8 @@ static void execute(const served *s, const kvi_wire_message *m)
     kvi_coordinator *c = s->c;
     kvi_write_ask ask = {.kind = m->kind == KVI_WIRE_FINISH ? KVI_WRITE_FINISH : KVI_WRITE_ORDINARY,
                          .message = &m->u.forward,
+                         .origin = s->origin,
+                         .link = s->seq,
                          .counted = true,
                          .on_outcome = on_outcome};
     served *kept;

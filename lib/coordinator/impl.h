@@ -72,6 +72,7 @@ enum kvi_write_kind {
 typedef struct kvi_write_ask {
     enum kvi_write_kind kind;
     const kvi_wire_forward *message; /* copied, with everything that it points to */
+    uint64_t origin, link; /* for the story: the node that asks, and its id of the write */
     bool counted;
     kvi_write_outcome_fn *on_outcome;
     void *user;
@@ -106,6 +107,7 @@ typedef struct kvi_read_ask {
     uint8_t r;
     uint32_t flags; /* those of the request */
     uint64_t deadline_ns;
+    uint64_t link; /* for the story: the id of the write that reads; 0: a get */
     bool counted;
     kvi_read_fn *on_result; /* called once */
     void *user;

@@ -119,6 +119,7 @@ int kvi_origin_begin(kvi_coordinator *c, kvi_request *request)
         return err;
     }
     request->state = &o->job;
+    KVI_ORIGIN_STORY(o, "%s", kvi_request_call_name(request->call));
     return KV_OK;
 }
 
@@ -156,6 +157,7 @@ static bool run_parked(origin *o)
     const kvi_cluster *cluster = o->job.cluster;
 
     if (!cluster->ring || kvi_ring_stage(cluster->ring) != KVI_RING_SERVING) {
+        KVI_ORIGIN_STORY(o, "wait until the cluster serves");
         cluster->want_serving(cluster->user);
         return false;
     }
@@ -173,6 +175,7 @@ static void run_choosing(origin *o)
         end(o, err);
     } else if (node == 0) { /* try all nodes again, until enough are reachable or the timeout
                                passes */
+        KVI_ORIGIN_STORY(o, "no node can coordinate it now: wait");
         o->tried_count = 0;
         kvi_job_wake(&o->job, o->job.cluster->now_ns + KVI_REQUEST_POLL_NS);
     } else if (kvi_origin_go_direct(o, &preflist, node)) {
@@ -193,6 +196,8 @@ static void begin_local(origin *o)
     kvi_write_ask ask = {.kind =
                              o->way == KVI_ORIGIN_DIRECT ? KVI_WRITE_DIRECT : KVI_WRITE_ORDINARY,
                          .message = &message,
+                         .origin = o->job.cluster->self,
+                         .link = o->job.id,
                          .on_outcome = take,
                          .user = o};
     int err;
@@ -236,6 +241,8 @@ static void run_queued(origin *o)
 static void run_forwarded(origin *o)
 {
     if (o->witness_count > 0 && kvi_origin_must_claim(o)) {
+        KVI_ORIGIN_STORY(o, "%s does not answer: ask the witnesses",
+                         kvi_job_name(&o->job, o->to.node));
         set_state(o, KVI_ORIGIN_CLAIMING);
         run_claiming(o);
     } else if (kvi_origin_is_lost(o, o->to.node, o->to.session_id, &o->to.lost_ns)) {
@@ -320,6 +327,7 @@ static void end(origin *o, int err)
 {
     kvi_jobs *jobs = o->job.jobs;
 
+    KVI_ORIGIN_STORY(o, "answer %s", kvi_error_name(err));
     drop_coordinator(o);
     kvi_origin_end_contention(o);
     kvi_job_end(&o->job);
@@ -345,6 +353,8 @@ static void try_next(origin *o, int err, kvi_slice detail)
 {
     uint64_t node = o->state == KVI_ORIGIN_LOCAL ? o->job.cluster->self : o->to.node;
 
+    KVI_ORIGIN_STORY(o, "%s has not done it (%s): choose again", kvi_job_name(&o->job, node),
+                     kvi_error_name(err));
     drop_coordinator(o);
     if (o->tried_count == KVI_RING_LIST_MAX)
         o->tried_count = 0;
@@ -360,6 +370,7 @@ static void try_next(origin *o, int err, kvi_slice detail)
 /* Chooses again at once, so that the write stays ahead of those that begin in this step. */
 static void forward_instead(origin *o)
 {
+    KVI_ORIGIN_STORY(o, "the direct write has failed: forward it");
     drop_coordinator(o);
     kvi_origin_end_direct(o);
     o->writer = NULL;
@@ -383,6 +394,7 @@ static void find_out(origin *o, const kvi_write_outcome *outcome)
 {
     kvi_request *r = o->request;
 
+    KVI_ORIGIN_STORY(o, "%s is uncertain: ask the witnesses", kvi_job_name(&o->job, o->to.node));
     r->acks = outcome->acks;
     r->primaries = outcome->primaries;
     r->fallbacks = outcome->fallbacks;

@@ -82,8 +82,12 @@ typedef struct kvi_origin_job {
     kvi_retry finish;
 } kvi_origin_job;
 
+/** Logs a step of the write (port/story.h). */
+#define KVI_ORIGIN_STORY(o, ...) KVI_STORY((o)->job.cluster, kvi_origin_subject, o, 0, __VA_ARGS__)
+
 /* origin_choice.c */
 
+kvi_story_subject kvi_origin_subject(const void *origin_job);
 /** Finds the preference list and the coordinator. *node 0: none can be asked at the moment. After
  *  an error the write is to end with it. */
 int kvi_origin_choose(const kvi_origin_job *o, kvi_preflist *preflist, uint64_t *node)

@@ -126,3 +126,16 @@ int kvi_origin_choose(const origin *o, kvi_preflist *preflist, uint64_t *node)
         err = kvi_error_set(o->refusal, "%s", o->request->detail);
     return err;
 }
+
+kvi_story_subject kvi_origin_subject(const void *origin_job)
+{
+    const origin *o = origin_job;
+    kvi_wire_op op = {.space = o->request->space, .key = o->request->key};
+    kvi_wire_items_iter it;
+
+    if (o->request->call == KVI_REQUEST_BATCH) {
+        kvi_wire_items_begin(&it, o->request->items);
+        (void)!kvi_wire_ops_next(&it, &op);
+    }
+    return kvi_job_subject(&o->job, "origin", op.space, op.key);
+}

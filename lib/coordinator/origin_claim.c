@@ -75,6 +75,7 @@ void kvi_origin_claimed(origin *o, uint64_t from, const kvi_wire_claim_answer *a
 {
     if (o->state != KVI_ORIGIN_CLAIMING || answer->number != o->write.number)
         return;
+    KVI_ORIGIN_STORY(o, "%s %s", kvi_job_name(&o->job, from), kvi_story_verdict(answer->said));
     for (unsigned i = 0; i < o->witness_count; i++)
         if (o->witnesses[i].node == from && o->witnesses[i].verdict == 0)
             o->witnesses[i].verdict = answer->said;
@@ -87,6 +88,7 @@ bool kvi_origin_keep(kvi_job *job, uint64_t from, uint64_t from_session_id, uint
 
     if (o->to.node != from || o->to.seq != seq || o->to.session_id != from_session_id)
         return false;
+    KVI_ORIGIN_STORY(o, "leave it to %s for good", kvi_job_name(&o->job, from));
     o->kept = true;
     for (unsigned i = 0; i < o->witness_count; i++) { /* the witnesses may have forgotten this
                                                          client */
@@ -136,6 +138,8 @@ static void finish_at(origin *o, const kvi_origin_witness *w, kvi_write_outcome_
     if (w->node == c->jobs.cluster->self) {
         kvi_write_ask ask = {.kind = KVI_WRITE_FINISH,
                              .message = &m.u.forward,
+                             .origin = w->node,
+                             .link = o->job.id,
                              .on_outcome = finished_here,
                              .user = o};
 
@@ -148,6 +152,8 @@ static void finish_at(origin *o, const kvi_origin_witness *w, kvi_write_outcome_
     if (!o->finisher.known_peer || kvi_route_open(o, &o->finisher))
         return; /* try again later */
     m.u.forward.seq = o->finisher.seq;
+    KVI_STORY(o->job.cluster, kvi_origin_subject, o, o->finisher.seq, "ask %s to finish it",
+              kvi_job_name(&o->job, w->node));
     c->jobs.effects->ops->send(c->jobs.effects, w->node, &m);
 }
 

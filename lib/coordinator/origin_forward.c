@@ -39,6 +39,8 @@ static void send(origin *o)
     kvi_jobs *jobs = o->job.jobs;
     kvi_wire_message m = {0};
 
+    KVI_STORY(jobs->cluster, kvi_origin_subject, o, o->to.seq, "forward to %s",
+              kvi_job_name(&o->job, o->to.node));
     m.kind = KVI_WIRE_FORWARD;
     kvi_origin_fill_forward(o, &m.u.forward);
     m.u.forward.seq = o->to.seq;

@@ -43,6 +43,7 @@ static void tell(kvi_reader *r, const kvi_read_result *result)
 
 static void fail(kvi_reader *r, int err)
 {
+    KVI_READ_STORY(r, "answer %s: %s", kvi_error_name(err), kvi_error_detail());
     tell(r, &(kvi_read_result){.err = err});
     set_state(r, KVI_READER_ENDING);
 }
@@ -122,6 +123,8 @@ static void succeed(kvi_reader *r)
             result.primaries += p->primary;
         }
     }
+    KVI_READ_STORY(r, "%u of %u: answer%s", result.answered, r->r,
+                   kvi_reader_differs(r) ? " with the merged versions" : "");
     kvi_object_init(&merged, r->job.jobs->mem);
     result.err =
         result.encoded.len > 0 ? kvi_object_decode(&merged, result.encoded) : merge_all(r, &merged);
@@ -166,6 +169,8 @@ static void send(kvi_reader *r, kvi_read_replica *p)
     kvi_jobs *jobs = r->job.jobs;
     kvi_wire_message m = {0};
 
+    KVI_READ_STORY(r, "ask %s for its %s", kvi_job_name(&r->job, p->node),
+                   p->full ? "object" : "digest");
     m.kind = KVI_WIRE_READ;
     m.u.read.id = r->job.id;
     m.u.read.space = r->space;
@@ -174,6 +179,17 @@ static void send(kvi_reader *r, kvi_read_replica *p)
     m.u.read.key = kvi_buf_slice(&r->key);
     kvi_retry_sent(&p->resend, KVI_REQUEST_BACKOFF, jobs->cluster, p->node);
     jobs->effects->ops->send(jobs->effects, p->node, &m);
+}
+
+/* Gives the read a new id, so that late answers to its earlier requests are dropped. */
+static int renew_id(kvi_reader *r)
+{
+    uint64_t old_id = r->job.id;
+    int err = kvi_job_renew_id(&r->job);
+
+    if (!err)
+        KVI_STORY(r->job.cluster, kvi_read_subject, r, old_id, "answers are outdated: ask again");
+    return err;
 }
 
 static void read_own(kvi_reader *r, kvi_read_replica *p)
@@ -272,8 +288,7 @@ static bool ask_outdated(kvi_reader *r)
     }
     if (!any || !kvi_reader_differs(r))
         return false;
-    if (kvi_job_renew_id(&r->job)) { /* the new id distinguishes late answers to the first
-                                        request */
+    if (renew_id(r)) {
         kvi_job_wake(&r->job, now_ns + KVI_REQUEST_POLL_NS);
         return true;
     }
@@ -308,8 +323,11 @@ static void step_replica(kvi_reader *r, kvi_read_replica *p)
     if (now_ns >= kvi_min_u64(p->slow_ns, p->resend.due_ns) &&
         kvi_retry_awaits_transit(&p->resend, cluster, p->node, r->job.id))
         p->slow_ns = kvi_max_u64(p->slow_ns, now_ns + KVI_REQUEST_POLL_NS);
-    if (now_ns >= p->slow_ns || !reachable(r, p))
+    if (now_ns >= p->slow_ns || !reachable(r, p)) {
+        if (!p->slow)
+            KVI_READ_STORY(r, "%s is late: do not wait for it", kvi_job_name(&r->job, p->node));
         p->slow = true;
+    }
     if (kvi_retry_is_due(&p->resend, now_ns)) {
         if (p->resend.tries >= KVI_READER_SENDS)
             p->resend.due_ns = KVI_NEVER;
@@ -456,7 +474,7 @@ static void begin_again(kvi_reader *r)
 
     if (!cluster->outside || r->preflist.epoch == kvi_ring_epoch(cluster->ring))
         return;
-    err = kvi_job_renew_id(&r->job); /* the new id distinguishes late answers */
+    err = renew_id(r);
     if (err) {
         fail(r, err);
         return;
@@ -523,6 +541,8 @@ int kvi_reader_begin(kvi_coordinator *c, const kvi_read_ask *ask, kvi_job **out)
         kvi_mem_free(c->jobs.mem, r);
         return err;
     }
+    KVI_STORY(r->job.cluster, kvi_read_subject, r, ask->link, "%s",
+              ask->link ? "read what the delete replaces" : "get");
     *out = &r->job;
     return KV_OK;
 }

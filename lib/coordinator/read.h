@@ -112,6 +112,16 @@ typedef struct kvi_reader {
     kvi_retry repair;
 } kvi_reader;
 
+/** Logs a step of the read (port/story.h). */
+#define KVI_READ_STORY(r, ...) KVI_STORY((r)->job.cluster, kvi_read_subject, r, 0, __VA_ARGS__)
+
+static inline kvi_story_subject kvi_read_subject(const void *reader)
+{
+    const kvi_reader *r = reader;
+
+    return kvi_job_subject(&r->job, "reader", r->space, kvi_buf_slice(&r->key));
+}
+
 /* read_answers.c */
 /** Takes the result of r->read as the answer of this node's replica, which was asked. */
 void kvi_reader_take_own(kvi_reader *r);

@@ -34,6 +34,23 @@ static void take_object(kvi_reader *r, kvi_read_replica *p)
     p->digest = kvi_object_digest(kvi_buf_slice(&p->object));
 }
 
+/* Returns what the story says of a replica that has answered. */
+static const char *standing(const kvi_read_replica *p)
+{
+    switch (p->state) {
+    case KVI_REPLICA_NOTHING:
+        return p->primary ? "has nothing" : "has nothing, which does not count";
+    case KVI_REPLICA_DIGEST:
+        return "has given its digest";
+    case KVI_REPLICA_OBJECT:
+        return "has given its object";
+    case KVI_REPLICA_FAILED:
+        return "has failed";
+    default:
+        return "has not given its object yet";
+    }
+}
+
 void kvi_reader_take_own(kvi_reader *r)
 {
     kvi_read_replica *p = r->own;
@@ -45,6 +62,7 @@ void kvi_reader_take_own(kvi_reader *r)
         take_failure(r, p, r->read.err);
     else
         take_object(r, p);
+    KVI_READ_STORY(r, "this node %s", standing(p));
 }
 
 void kvi_reader_take_answer(kvi_reader *r, kvi_read_replica *p, const kvi_wire_read_answer *a)
@@ -69,4 +87,5 @@ void kvi_reader_take_answer(kvi_reader *r, kvi_read_replica *p, const kvi_wire_r
         p->state = KVI_REPLICA_DIGEST;
         p->digest = a->digest;
     } /* otherwise it is a late answer to the previous request */
+    KVI_READ_STORY(r, "%s %s", kvi_job_name(&r->job, p->node), standing(p));
 }

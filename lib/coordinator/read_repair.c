@@ -105,6 +105,7 @@ static void repair_own(kvi_reader *r)
     u->done = updated;
     u->user = r;
     r->updating = true;
+    KVI_READ_STORY(r, "repair this node");
     kvi_update_begin(jobs->replica->updates, u);
 }
 
@@ -157,6 +158,7 @@ static void send(kvi_reader *r, uint64_t node)
     kvi_jobs *jobs = r->job.jobs;
     kvi_wire_message m = {0};
 
+    KVI_READ_STORY(r, "repair %s", kvi_job_name(&r->job, node));
     m.kind = KVI_WIRE_APPLY;
     m.u.apply.id = r->job.id;
     m.u.apply.space = r->space;

@@ -29,7 +29,8 @@ static void answer_group(kvi_writer *w, const char *why_uncertain);
 static void leave_group(kvi_writer *w);
 static void requeue_group(kvi_writer *w);
 
-#define TO(state) (1u << KVI_WRITER_##state)
+#define STORY(w, ...) KVI_STORY((w)->job.cluster, kvi_write_subject, &(w)->request, 0, __VA_ARGS__)
+#define TO(state)     (1u << KVI_WRITER_##state)
 
 /* The legal transitions from each state. Each except ENDING may also go to ENDING. */
 static const uint8_t legal[] = {
@@ -60,6 +61,9 @@ static void refuse(kvi_writer *w, int err)
 /* --- the job ---------------------------------------------------------------------------------- */
 
 static const kvi_job_ops writer_ops = {step, receive};
+static const char *const verbs[] = {[KVI_WRITE_ORDINARY] = "coordinate it",
+                                    [KVI_WRITE_DIRECT] = "coordinate it directly",
+                                    [KVI_WRITE_FINISH] = "finish it"};
 
 int kvi_writer_begin(kvi_coordinator *c, const kvi_write_ask *ask, kvi_job **out)
 {
@@ -89,6 +93,8 @@ int kvi_writer_begin(kvi_coordinator *c, const kvi_write_ask *ask, kvi_job **out
         kvi_mem_free(c->jobs.mem, w);
         return err;
     }
+    KVI_STORY(w->job.cluster, kvi_write_subject, &w->request, ask->link, "%s for %s",
+              verbs[ask->kind], kvi_job_name(&w->job, ask->origin));
     *out = &w->job;
     return KV_OK;
 }
@@ -166,6 +172,7 @@ static void run_waiting(kvi_writer *w)
     } else if (err) {
         refuse(w, err);
     } else if (kvi_write_request_awaits_time(&w->request)) {
+        STORY(w, "wait until the clock is checked");
         kvi_job_wake(&w->job, w->job.cluster->time_ns);
     } else if (kvi_context_read_is_needed(&w->request)) {
         set_state(w, KVI_WRITER_READING_CONTEXT);
@@ -180,7 +187,8 @@ static void run_reading_context(kvi_writer *w)
 
     if (err == KVI_PENDING)
         return;
-    if (!err && w->request.count == 0) { /* there is nothing to delete */
+    if (!err && w->request.count == 0) {
+        STORY(w, "there is nothing to delete");
         kvi_writer_answer(w, KV_OK, false);
         set_state(w, KVI_WRITER_ENDING);
         return;
@@ -203,6 +211,7 @@ static void begin_update(kvi_writer *w)
     int err = kvi_write_queue_enter(w);
 
     if (err == KVI_PENDING) {
+        STORY(w, "wait for an earlier write");
         set_state(w, KVI_WRITER_QUEUED);
         return;
     }
@@ -277,6 +286,7 @@ static void update_written(kvi_update *u)
 {
     kvi_writer *w = u->user;
 
+    STORY(w, "written here");
     kvi_decision_commit(&w->decision);
     kvi_write_offer_release(&w->offer);
     if (w->request.kind == KVI_WRITE_FINISH)
@@ -309,6 +319,7 @@ static void run_replicating(kvi_writer *w)
     if (kvi_group_is_awaited(w) || w->updating)
         return;
     if (kvi_replicator_is_settled(r)) {
+        STORY(w, "nothing is left to send");
         set_state(w, KVI_WRITER_ENDING);
     } else if (w->job.backlog_bytes == 0) { /* it keeps only what the last replicas need */
         kvi_update_release(&w->update, w->job.jobs->mem);
@@ -369,6 +380,7 @@ static void give_up_if_over(kvi_writer *w)
 /* Handles an update that has failed before its version was readable. */
 static void update_failed(kvi_writer *w, int err)
 {
+    STORY(w, "not written here: %s", kvi_error_name(err));
     if (w->decision.wants_bound && w->on_outcome) {
         kvi_decision_choose_bound(&w->decision);
         set_state(w, KVI_WRITER_BOUNDING);
@@ -444,6 +456,7 @@ static void ask_origins(kvi_writer *w)
 {
     if (kvi_group_is_kept(w))
         return;
+    STORY(w, "no witness has taken it: ask the origin to leave it here");
     kvi_group_ask_origins(w);
     if (w->request.kind == KVI_WRITE_DIRECT) {
         kvi_write_offer_avoid_arbiter(&w->offer);
@@ -455,6 +468,7 @@ static void take_keep_answer(kvi_writer *w, bool kept)
 {
     if (w->state != KVI_WRITER_OFFERING && !w->group.leader)
         return;
+    STORY(w, "the origin %s", kept ? "leaves it here" : "does not leave it here");
     w->group.kept = kept;
     if (!kept) {
         int err = kvi_error_set(KV_EUNCERTAIN, "the client's node has passed the write to another "
@@ -472,6 +486,7 @@ static void decide_again(kvi_writer *w)
 {
     bool withdrawn = kvi_write_offer_all_bar(&w->offer, 0) && !w->group.kept;
 
+    STORY(w, "all witnesses have refused it");
     w->group.alone = kvi_write_offer_any_bars(&w->offer, 0);
     requeue_group(w);
     kvi_write_offer_retry(&w->offer, w->group.kept);

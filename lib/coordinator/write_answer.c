@@ -10,6 +10,19 @@ static const kvi_writer *leader_of(const kvi_writer *w)
     return w->group.leader ? w->group.leader : w;
 }
 
+KVI_COLD static void tell(const kvi_writer *w, const kvi_write_outcome *out)
+{
+    const char *name = kvi_error_name(out->err);
+
+    if (out->err)
+        KVI_WRITE_STORY(&w->request, "answer %s: %s", name, kvi_error_detail());
+    else if (kvi_writer_has_written(leader_of(w)))
+        KVI_WRITE_STORY(&w->request, "%u of %u: answer %s", out->acks,
+                        kvi_replicator_count(&leader_of(w)->replicator).wanted, name);
+    else
+        KVI_WRITE_STORY(&w->request, "answer %s", name);
+}
+
 void kvi_writer_answer(kvi_writer *w, int err, bool definitive)
 {
     const kvi_decision *d = &w->decision;
@@ -40,6 +53,8 @@ void kvi_writer_answer(kvi_writer *w, int err, bool definitive)
     out.durability = out.acks > 0 ? w->request.durability : 0;
     if (err)
         out.detail = kvi_slice_of(kvi_error_detail(), strlen(kvi_error_detail()));
+    if (KVI_UNLIKELY(kvi_story_is_on(w->job.cluster)))
+        tell(w, &out);
     kvi_job_count(&w->job);
     on_outcome(w->user, &out);
 }

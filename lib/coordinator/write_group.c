@@ -61,6 +61,8 @@ void kvi_group_gather(kvi_writer *w)
         kvi_list_remove(n);
         kvi_list_push_back(&w->group.members, n);
         other->group.leader = w;
+        KVI_STORY(w->job.cluster, kvi_write_subject, &other->request, w->job.id,
+                  "join the version of an earlier write");
         count++;
     }
 }

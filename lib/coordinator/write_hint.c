@@ -64,6 +64,7 @@ void kvi_replicator_hint(kvi_replicator *r, kvi_slot *s)
     r->hinted = s;
     r->hint_round = r->round;
     s->hint = KVI_WRITE_HINT_WRITING;
+    KVI_WRITE_STORY(r->request, "keep a hint for %s", kvi_job_name(r->job, s->primary.node));
     kvi_update_begin(jobs->replica->updates, u);
 }
 

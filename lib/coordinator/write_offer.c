@@ -232,6 +232,20 @@ static void send_offer(const kvi_write_offer *o, unsigned witness, bool blind)
     effects->ops->send(effects, node_of(o, witness), &m);
 }
 
+KVI_COLD static void tell_offers(const kvi_write_offer *o)
+{
+    uint64_t nodes[KVI_WIRE_WITNESSES] = {0};
+    uint32_t silent = 0;
+
+    for (unsigned i = 0; i < o->witness_count; i++) {
+        nodes[i] = node_of(o, i);
+        silent |= (uint32_t)(o->witnesses[i].verdict == 0) << i;
+    }
+    if (silent != 0)
+        kvi_story_tell_nodes(kvi_write_subject, o->request, 0,
+                             o->forced ? "offer as a sibling to" : "offer to", nodes, silent);
+}
+
 /* Returns true if a witness waits for a generation that has now begun here. */
 static bool has_caught_up(const kvi_write_offer *o)
 {
@@ -243,6 +257,8 @@ void kvi_write_offer_send(kvi_write_offer *o, bool blind)
     if (kvi_retry_is_due(&o->resend, now_of(o)) || has_caught_up(o)) {
         o->version.generation = kvi_write_request_generation(o->request);
         o->outdated = false;
+        if (KVI_UNLIKELY(kvi_story_is_on(o->job->cluster)))
+            tell_offers(o);
         for (unsigned i = 0; i < o->witness_count; i++)
             if (o->witnesses[i].verdict == 0)
                 send_offer(o, i, blind);
@@ -283,6 +299,11 @@ bool kvi_write_offer_receive(kvi_write_offer *o, uint64_t from, const kvi_wire_o
         kvi_jobs_peer_answered(o->job->jobs, from);
     if (answer->said == KVI_WIRE_VERDICT_NOT_COVERED && o->forced)
         return false; /* a late answer to an offer before force() */
+    KVI_WRITE_STORY(
+        o->request, "%s %s%s", kvi_job_name(o->job, from), kvi_story_verdict(answer->said),
+        answer->said == KVI_WIRE_VERDICT_TAKEN && answer->durability < o->request->durability
+            ? ", but not durably yet"
+            : "");
     if (answer->said == KVI_WIRE_VERDICT_OUTDATED) {
         o->outdated = true;
     } else if (answer->said == KVI_WIRE_VERDICT_TAKEN) {

@@ -39,6 +39,7 @@ static int begin_read(kvi_context_read *read, const kvi_write_request *r, kvi_wr
     ask.deadline_ns = r->deadline_ns;
     ask.on_result = on_result;
     ask.user = item;
+    ask.link = r->job->id;
     item->read = read;
     err = kvi_reader_begin(kvi_coordinator_of(r->job), &ask, &job);
     read->pending += !err;

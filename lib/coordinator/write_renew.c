@@ -137,6 +137,7 @@ bool kvi_replicator_renews(kvi_replicator *r)
     u->user = r;
     r->updating = true;
     r->hinted = NULL;
+    KVI_WRITE_STORY(r->request, "a tombstone collection has begun: read it again");
     kvi_update_begin(jobs->replica->updates, u);
     return true;
 }

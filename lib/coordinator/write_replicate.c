@@ -74,6 +74,9 @@ static void send(kvi_replicator *r, kvi_holder *h, uint64_t hint_for)
     kvi_jobs *jobs = r->job->jobs;
     kvi_wire_message m = {0};
 
+    KVI_WRITE_STORY(r->request, "send to %s%s%s", kvi_job_name(r->job, h->node),
+                    hint_for ? " in place of " : "",
+                    hint_for ? kvi_job_name(r->job, hint_for) : "");
     m.kind = KVI_WIRE_APPLY;
     m.u.apply.id = r->job->id;
     m.u.apply.space = r->request->items[0].space;
@@ -245,6 +248,16 @@ enum kvi_replicator_result kvi_replicator_step(kvi_replicator *r, bool awaited)
 
 /* --- acknowledgements ------------------------------------------------------------------------- */
 
+/* Returns what the story says of a node that has answered with err. */
+static const char *standing(const kvi_holder *h, int err)
+{
+    if (h->state == KVI_HOLDER_HELD)
+        return "holds it";
+    if (h->state == KVI_HOLDER_WEAK)
+        return err || h->newer ? "has a newer version" : "holds it with less durability";
+    return h->state == KVI_HOLDER_FAILED ? "has failed" : "cannot store it now";
+}
+
 void kvi_replicator_count_own(kvi_replicator *r, int err)
 {
     if (err)
@@ -254,6 +267,7 @@ void kvi_replicator_count_own(kvi_replicator *r, int err)
         r->own->state = KVI_HOLDER_WEAK;
     else
         r->own->state = KVI_HOLDER_HELD;
+    KVI_WRITE_STORY(r->request, "this node %s", standing(r->own, err));
 }
 
 void kvi_replicator_count_witness(kvi_replicator *r, unsigned i)
@@ -362,6 +376,7 @@ static void take_ack(kvi_replicator *r, kvi_holder *h, const kvi_wire_apply_ack 
         h->state = ack->durability >= r->request->durability ? KVI_HOLDER_HELD : KVI_HOLDER_WEAK;
         h->newer = false;
     }
+    KVI_WRITE_STORY(r->request, "%s %s", kvi_job_name(r->job, h->node), standing(h, ack->err));
 }
 
 void kvi_replicator_receive(kvi_replicator *r, uint64_t from, const kvi_wire_apply_ack *ack,

@@ -255,6 +255,9 @@ int kvi_write_request_place(kvi_write_request *r)
     r->durability = r->ask.durability ? r->ask.durability : kvi_cluster_durability(cluster, 0);
     kvi_preflist_fill(cluster, r->preflist.token, &r->preflist);
     kvi_preflist_add_fallbacks(cluster, &r->preflist);
+    if (KVI_UNLIKELY(kvi_story_is_on(cluster)))
+        kvi_story_tell_nodes(kvi_write_subject, r, 0, "the primaries are", r->preflist.nodes,
+                             (UINT32_C(1) << r->preflist.holders) - 1);
     return kvi_write_request_check_reachable(r);
 }
 

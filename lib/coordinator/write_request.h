@@ -103,6 +103,16 @@ static inline uint64_t kvi_write_request_generation(const kvi_write_request *r)
     return kvi_generations_own(&r->job->jobs->replica->generations, r->preflist.token);
 }
 
+/** Logs a step of the write (port/story.h). */
+#define KVI_WRITE_STORY(r, ...) KVI_STORY((r)->job->cluster, kvi_write_subject, r, 0, __VA_ARGS__)
+
+static inline kvi_story_subject kvi_write_subject(const void *request)
+{
+    const kvi_write_request *r = request;
+
+    return kvi_job_subject(r->job, "coordinator", r->items[0].space, r->items[0].key);
+}
+
 /* --- the objects of a write in a message ------------------------------------------------------ */
 
 /* Overhead of one object in a message, besides key and object. */

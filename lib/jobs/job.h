@@ -21,6 +21,7 @@
 #include "base/heap.h"
 #include "base/map.h"
 #include "jobs/request.h"
+#include "port/story.h"
 #include "replica/replica.h"
 #include "tombstones/gc.h"
 
@@ -107,6 +108,17 @@ static inline void kvi_job_wake(kvi_job *job, uint64_t at_ns)
 static inline void kvi_job_run(kvi_job *job)
 {
     job->ops->due(job);
+}
+/** Returns what the lines of the job's story have in common (port/story.h). */
+static inline kvi_story_subject kvi_job_subject(const kvi_job *job, const char *role,
+                                                uint32_t space, kvi_slice key)
+{
+    return (kvi_story_subject){job->jobs->effects, job->cluster, role, job->id, space, key};
+}
+/** Returns the name of a node for the job's story. */
+static inline const char *kvi_job_name(const kvi_job *job, uint64_t node)
+{
+    return kvi_story_name(job->cluster, node);
 }
 /** Counts the job from now on, even above the limit, because it continues after its answer. */
 void kvi_job_count(kvi_job *job);

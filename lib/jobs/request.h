@@ -37,6 +37,17 @@ enum kvi_request_call {
     KVI_REQUEST_SCAN   /* one page */
 };
 
+static inline const char *kvi_request_call_name(enum kvi_request_call call)
+{
+    static const char *const names[] = {[KVI_REQUEST_GET] = "get",
+                                        [KVI_REQUEST_PUT] = "put",
+                                        [KVI_REQUEST_DELETE] = "delete",
+                                        [KVI_REQUEST_BATCH] = "batch",
+                                        [KVI_REQUEST_SCAN] = "scan"};
+
+    return names[call];
+}
+
 typedef struct kvi_request kvi_request;
 
 struct kvi_request {

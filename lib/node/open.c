@@ -179,6 +179,7 @@ static void init_cluster(kvi_node *n, const kvi_node_config *config)
     n->cluster.session_id = config->identity.session_id;
     n->cluster.incarnation = config->identity.incarnation;
     n->cluster.logged = config->logged;
+    n->cluster.logs_requests = config->logs_requests && n->env->log;
     n->cluster.durability = config->durability;
     n->cluster.value_max = config->value_max;
     n->cluster.batch_max = config->batch_max;

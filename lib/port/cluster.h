@@ -60,6 +60,7 @@ typedef struct kvi_cluster {
     enum kvi_directory_state directory;
     bool restored;      /* this node may have forgotten votes on registers (repair/restored.h) */
     bool outside;       /* this node is a client: not a member, and no ring change waits for it */
+    bool logs_requests; /* KV_LOG_REQUESTS (story.h) */
     bool logged;        /* the store has a log to sync; false: it lives in memory only */
     uint8_t durability; /* of requests that do not name one; 0 at a client: that of the nodes */
     size_t value_max, batch_max; /* bytes */

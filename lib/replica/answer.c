@@ -4,6 +4,7 @@
  */
 #include "base/check.h"
 #include "base/error.h"
+#include "port/story.h"
 #include "replica/key.h"
 #include "replica/replica.h"
 
@@ -131,10 +132,30 @@ static int begin_read(kvi_replica *r, uint64_t from, const kvi_wire_read *m)
     return KV_OK;
 }
 
+static kvi_story_subject subject(const void *of)
+{
+    const kvi_story_subject *s = of;
+
+    return *s;
+}
+
+KVI_COLD static void tell(const kvi_replica *r, uint64_t from, const kvi_wire_read *m, int err)
+{
+    kvi_story_subject s = {r->effects, r->cluster, "replica", m->id, m->space, m->key};
+    const char *name = kvi_story_name(r->cluster, from);
+
+    if (err)
+        kvi_story_tell(subject, &s, 0, "not read for %s: %s", name, kvi_error_name(err));
+    else
+        kvi_story_tell(subject, &s, 0, "read for %s", name);
+}
+
 void kvi_answer_read(kvi_replica *r, uint64_t from, const kvi_wire_read *m)
 {
     int err = begin_read(r, from, m);
 
+    if (KVI_UNLIKELY(kvi_story_is_on(r->cluster)))
+        tell(r, from, m, err);
     if (err)
         answer_read(r, from, m->id, err, false, 0, kvi_slice_of(NULL, 0), true);
 }

@@ -113,6 +113,12 @@ static void apply_done(kvi_update *u, int err)
     } else {
         (void)kvi_apply_job_report_outdated(job);
     }
+    KVI_APPLY_STORY(job, "%s for %s%s%s", err ? "not stored" : "stored",
+                    kvi_story_name(c, job->from),
+                    err           ? ": "
+                    : u->hint_for ? ", with a hint"
+                                  : "",
+                    err ? kvi_error_name(err) : "");
     answer(r, job->from, job->id, err, c->logged ? reached : KV_MEMORY, newer);
     kvi_apply_job_free(job);
 }

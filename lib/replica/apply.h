@@ -7,6 +7,7 @@
 #ifndef KVI_REPLICA_APPLY_H
 #define KVI_REPLICA_APPLY_H
 
+#include "port/story.h"
 #include "replica/replica.h"
 
 typedef struct kvi_apply_job {
@@ -31,5 +32,22 @@ void kvi_apply_job_free(kvi_apply_job *job);
 /** For an update that has failed: returns true if the objects are from before a tombstone
  *  collection. Then it sends the generation to their sender, which has missed that collection. */
 bool kvi_apply_job_report_outdated(const kvi_apply_job *job);
+
+/** Logs a step of the job (port/story.h), unless it delivers a hint or serves anti-entropy. */
+#define KVI_APPLY_STORY(job, ...)                                     \
+    do {                                                              \
+        if (KVI_UNLIKELY(kvi_story_is_on((job)->replica->cluster)) && \
+            !((job)->flags & KVI_WIRE_APPLY_HANDOFF))                 \
+            kvi_story_tell(kvi_apply_subject, job, 0, __VA_ARGS__);   \
+    } while (0)
+
+static inline kvi_story_subject kvi_apply_subject(const void *apply_job)
+{
+    const kvi_apply_job *job = apply_job;
+    const kvi_update_item *first = &job->update.items[0];
+
+    return (kvi_story_subject){
+        job->replica->effects, job->replica->cluster, "replica", job->id, first->space, first->key};
+}
 
 #endif

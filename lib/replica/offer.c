@@ -172,6 +172,11 @@ static void offer_done(kvi_update *u, int err)
     kvi_offer *o = u->user;
     bool outdated = err && kvi_apply_job_report_outdated(o->job);
 
+    KVI_APPLY_STORY(o->job, "%s the offer of %s",
+                    err           ? "cannot take"
+                    : is_taken(o) ? "take"
+                                  : "refuse",
+                    kvi_story_name(o->replica->cluster, o->from));
     o->replica->stats.applied += !err && is_taken(o) ? u->count : 0;
     if (err == KV_EIO && o->taken && !o->written) { /* unknown whether the objects were written */
         kvi_witness_set_unknown(&o->replica->witness, offered_of(o));

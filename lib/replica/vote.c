@@ -9,6 +9,7 @@
 #include "base/arena.h"
 #include "base/check.h"
 #include "base/error.h"
+#include "port/story.h"
 #include "replica/ballot_floor.h"
 #include "replica/key.h"
 
@@ -382,6 +383,26 @@ static void answer(kvi_replica *r, uint64_t to, uint64_t id, const kvi_vote *v, 
         r->effects->ops->send(r->effects, to, &m);
 }
 
+static kvi_story_subject subject(const void *of)
+{
+    const job *j = of;
+    const kvi_replica *r = j->vote.replica;
+
+    return (kvi_story_subject){r->effects, r->cluster, "voter", j->id, j->vote.space, j->vote.key};
+}
+
+/* Returns what the story says of a vote. */
+static const char *deed(const kvi_vote *v)
+{
+    if (v->err)
+        return "no vote";
+    if (v->request.kind == KVI_PAXOS_READ)
+        return "read";
+    if (!v->answer.granted)
+        return "refused";
+    return v->request.kind == KVI_PAXOS_PREPARE ? "promised" : "accepted";
+}
+
 static void free_job(job *j)
 {
     kvi_replica *r = j->vote.replica;
@@ -397,6 +418,8 @@ static void voted(kvi_vote *v)
 {
     job *j = KVI_CONTAINER_OF(v, job, vote);
 
+    KVI_STORY(v->replica->cluster, subject, j, 0, "%s for %s", deed(v),
+              kvi_story_name(v->replica->cluster, j->from));
     answer(v->replica, j->from, j->id, v, v->err);
     free_job(j);
 }

@@ -244,6 +244,8 @@ void kvi_strong_answer(kvi_strong *s, const kvi_object *o)
     r->judged = true;
     r->acks = r->primaries = (uint8_t)kvi_count_bits(s->accepted ? s->accepted : s->agreed);
     r->reached = s->durability;
+    KVI_STRONG_STORY(s, "%u of %u voters: answer %s", r->acks, s->voters.count,
+                     kvi_error_name(err));
     s->request = NULL;
     kvi_request_finish(s->job.jobs, r, err);
 }
@@ -257,6 +259,7 @@ void kvi_strong_fail(kvi_strong *s, int err)
     s->refresh = NULL;
     if (request)
         err = error_of(s, err);
+    KVI_STRONG_STORY(s, "end with %s", kvi_error_name(err));
     if (request && err == KV_EUNCERTAIN && s->own && s->accepted) {
         request->acks = request->primaries = (uint8_t)kvi_count_bits(s->accepted);
         request->reached = s->durability;

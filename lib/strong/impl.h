@@ -111,6 +111,16 @@ typedef struct kvi_strong {
     KVI_ARENA_REGION(region, 1536); /* the last field: it is not initialized */
 } kvi_strong;
 
+/** Logs a step of the request (port/story.h). */
+#define KVI_STRONG_STORY(s, ...) KVI_STORY((s)->job.cluster, kvi_strong_subject, s, 0, __VA_ARGS__)
+
+static inline kvi_story_subject kvi_strong_subject(const void *strong)
+{
+    const kvi_strong *s = strong;
+
+    return kvi_job_subject(&s->job, "proposer", s->space, kvi_buf_slice(&s->key));
+}
+
 /* --- propose.c -------------------------------------------------------------------------------- */
 
 /** Does what the proposer has to do next. */

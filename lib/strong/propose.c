@@ -18,6 +18,7 @@ static void back_off(kvi_strong *s)
     unsigned pauses = s->tries++;
     uint64_t longest = kvi_backoff_ns(BACKOFF, pauses);
 
+    KVI_STRONG_STORY(s, "no majority agrees: try again");
     if (s->state == KVI_STRONG_ACCEPTING)
         longest = kvi_max_u64(longest, 2 * kvi_strong_votes_ns(s));
     else if (pauses == 0)
@@ -217,6 +218,16 @@ static void drop_older_generation(kvi_strong *s, kvi_paxos_answer *answer)
     }
 }
 
+/* Returns what the story says of a voter that has answered. */
+static const char *standing(const kvi_strong *s, const kvi_wire_register_answer *a)
+{
+    if (s->state == KVI_STRONG_READING)
+        return a->seen_counter ? "has a version" : "has nothing";
+    if (!a->granted)
+        return "knows a higher ballot";
+    return s->state == KVI_STRONG_PREPARING ? "has promised" : "has accepted it";
+}
+
 void kvi_strong_take_vote(kvi_strong *s, unsigned i, const kvi_wire_register_answer *a)
 {
     uint32_t bit = UINT32_C(1) << i;
@@ -226,6 +237,7 @@ void kvi_strong_take_vote(kvi_strong *s, unsigned i, const kvi_wire_register_ans
                                .seen = {a->seen_counter, a->seen_node},
                                .value = a->version};
 
+    KVI_STRONG_STORY(s, "%s %s", kvi_job_name(&s->job, s->voters.nodes[i]), standing(s, a));
     kvi_strong_hear(s, i);
     s->removed = kvi_max_u64(s->removed, kvi_removals_reported(a->epoch));
     if (a->restored && !s->whole && s->state != KVI_STRONG_LINGERING) {

@@ -9,6 +9,10 @@
 static const kvi_backoff RESEND = {.first_ns = KVI_REQUEST_RESEND_NS,
                                    .max_ns = KVI_STRONG_RESEND_MAX_NS};
 
+static const char *const questions[] = {[KVI_WIRE_REGISTER_READ] = "for its version",
+                                        [KVI_WIRE_REGISTER_PREPARE] = "for a promise",
+                                        [KVI_WIRE_REGISTER_ACCEPT] = "to accept the version"};
+
 /* Asks a voter for its vote in the current round. */
 static void ask(kvi_strong *s, unsigned i)
 {
@@ -38,6 +42,8 @@ static void ask(kvi_strong *s, unsigned i)
     } else if (s->request && s->reads == 1 && voter->resend.tries == 0 && i != s->full) {
         r->flags = KVI_WIRE_REGISTER_BRIEF; /* one version is enough */
     }
+    KVI_STORY(jobs->cluster, kvi_strong_subject, s, s->begun, "ask %s %s",
+              kvi_job_name(&s->job, node), questions[r->what]);
     voter->asked_ns = voter->resend.tries == 0 ? kvi_strong_now(s) : voter->asked_ns;
     kvi_retry_sent(&voter->resend, RESEND, jobs->cluster, node);
     if (node != jobs->cluster->self)

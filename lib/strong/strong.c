@@ -306,6 +306,7 @@ static void answer_replaced(kvi_strong *s)
 {
     kvi_object none;
 
+    KVI_STRONG_STORY(s, "a later write has replaced it");
     kvi_object_init(&none, &s->arena.mem);
     s->outcome = KV_OK;
     kvi_strong_answer(s, &none);
@@ -352,6 +353,8 @@ static void take_error(kvi_strong *s, unsigned i, int err)
 {
     uint32_t bit = UINT32_C(1) << i;
 
+    KVI_STRONG_STORY(s, "%s cannot vote: %s", kvi_job_name(&s->job, s->voters.nodes[i]),
+                     kvi_error_name(err));
     s->unreadable |= err == KV_ECORRUPT ? bit : 0;
     s->no_space |= err == KV_ENOSPC ? bit : 0;
     s->voter[i].resend.due_ns = kvi_strong_now(s) + KVI_STRONG_REFUSED_NS;
@@ -441,6 +444,7 @@ int kvi_strong_begin(kvi_strong_proposer *proposer, kvi_request *request)
     s->request = request;
     s->reads = request->call == KVI_REQUEST_GET ? 0 : KVI_STRONG_READS;
     request->state = &s->job;
+    KVI_STRONG_STORY(s, "%s", kvi_request_call_name(request->call));
     return KV_OK;
 }
 
@@ -453,6 +457,7 @@ int kvi_strong_refresh(kvi_strong_proposer *proposer, kvi_refresh *refresh)
         return err;
     refresh->wrote = false;
     s->refresh = refresh;
+    KVI_STRONG_STORY(s, "bring the replicas up to date");
     s->reads = refresh->regains ? KVI_STRONG_READS : 0;
     return KV_OK;
 }
