@@ -17,17 +17,19 @@
 #ifdef KVI_CHECK_LOCKS
 
 static _Thread_local const kvi_os_mutex *held[KVI_RANK_LEAF + 1];
+static _Thread_local uint32_t held_ranks; /* bit n is set if held[n] is */
 
 static void check_lock(const kvi_os_mutex *m)
 {
-    for (int rank = (int)m->rank; rank <= KVI_RANK_LEAF; rank++)
-        KVI_ASSERT(!held[rank]);
+    KVI_ASSERT(held_ranks >> m->rank == 0);
+    held_ranks |= UINT32_C(1) << m->rank;
     held[m->rank] = m;
 }
 
 static void check_unlock(const kvi_os_mutex *m)
 {
     KVI_ASSERT(held[m->rank] == m);
+    held_ranks &= ~(UINT32_C(1) << m->rank);
     held[m->rank] = NULL;
 }
 
