@@ -18,6 +18,7 @@
 #   LANE=clock      run only the tests that depend on the wall clock; LANE=compute: only the others
 #   ASAN_CC=clang   the compiler of the asan profile
 #   AGGRESSIVE=1    let gcc optimize the debug profile as `make optimized` does
+#   QUICK_LINK=1    link the tests with gold, or with lld for clang
 #   SEED= SEEDS= SECONDS= OPS= KILLS=   are passed to the tests that use them
 
 VERSION := $(shell sh build-aux/version)
@@ -143,6 +144,8 @@ PLAIN.valgrind = 1
 PLAIN.coverage = 1
 
 CC.of    = $(if $(filter fuzz,$1),$(FUZZ_CC),$(if $(filter asan,$1),$(ASAN_CC),$(CC)))
+# gold cannot export the symbols of clang's sanitizers.
+linker_of = $(if $(QUICK_LINK),-fuse-ld=$(if $(findstring clang,$(call CC.of,$1)),lld,gold))
 # Optimizing a unit test takes longer than running it.
 flags_of = $(OPT.$1) $(if $(filter lib/% transport/%,$<),$(LIBRARY.$1)) $(if $(filter tests/unit/%,$<),-O0) $(CFLAGS)
 
@@ -187,9 +190,9 @@ test_programs = $(foreach lane,$(or $(LANE),clock compute),$(call $(lane)_progra
 workers       = $(if $(call selected,$1,$(filter tests/integration/%,$(SUITE_SRC))),$(call all_workers,$1))
 all_workers   = $(call programs,$1,$(WORKER_SRC))
 
-# These take the place of functions of the C library in every test program, so that none asks the machine's resolver. A
+# These take the place of functions of other libraries in every test program. So none asks the machine's resolver: a
 # program of OWN_RESOLVER has another getaddrinfo() that does not either.
-INTERPOSED   = tests/support/names.c tests/support/session.c
+INTERPOSED   = tests/support/names.c tests/support/criterion_workers.c
 OWN_RESOLVER = tests/integration/closed_descriptors_test.c
 
 # Rewrites a file only if its text has changed, so that a change of options rebuilds the targets that depend on
@@ -236,7 +239,7 @@ $(BUILD)/$1/unit_tests $(BUILD)/$1/clock_unit_tests $(call programs,$1,$(filter-
   $(call objects,$1,$(INTERPOSED))
 $(BUILD)/$1/unit_tests $(BUILD)/$1/clock_unit_tests $(call programs,$1,$(PROGRAM_SRC)): \
   $(BUILD)/$1/libkvtest.a $(BUILD)/$1/libkvsim.a $(BUILD)/$1/contents
-	$$(call say,LINK,$$@)$$(call CC.of,$1) $$(call flags_of,$1) $$(LDFLAGS) $$(TEST_LDFLAGS) -o $$@ \
+	$$(call say,LINK,$$@)$$(call CC.of,$1) $$(call flags_of,$1) $$(LDFLAGS) $$(call linker_of,$1) -o $$@ \
 	  $$(filter %.o,$$^) $$(filter %.a,$$^) $$(if $$(PLAIN.$1),,-lcriterion) $$(LDLIBS)
 endef
 $(foreach p,$(PROFILES),$(eval $(call PROFILE_RULES,$p)))
@@ -403,7 +406,8 @@ bench-sync: $(REL)/bench/kv_sync $(REL)/bench/kv_merkle  ## cost of Merkle trees
 # Time limit of a test program, in seconds.
 TEST_LIMIT_S = 1500
 
-ENV.asan = ASAN_OPTIONS=detect_leaks=1:strict_string_checks=1:detect_stack_use_after_return=1 \
+# ASAN_MORE= adds options.
+ENV.asan = ASAN_OPTIONS=detect_leaks=1:strict_string_checks=1:detect_stack_use_after_return=1:$(ASAN_MORE) \
            UBSAN_OPTIONS=print_stacktrace=1 OPS=$(or $(OPS),400000) KILLS=$(or $(KILLS),20) \
            SECONDS=$(or $(SECONDS),10) \
            KVT_THREADED='$(THREADED_SRC) $(filter-out $(SIMTEST_SRC),$(SUITE_SRC))'
@@ -493,7 +497,7 @@ else
 FUZZ_LIBS = $(BUILD)/fuzz/libkvtest.a $(BUILD)/fuzz/libkvsim.a
 endif
 $(call programs,fuzz,$(FUZZ_SRC)): $(FUZZ_LIBS)
-	$(call say,LINK,$@)$(FUZZ_CC) $(call flags_of,fuzz) -fsanitize=fuzzer $(LDFLAGS) $(TEST_LDFLAGS) -o $@ \
+	$(call say,LINK,$@)$(FUZZ_CC) $(call flags_of,fuzz) -fsanitize=fuzzer $(LDFLAGS) $(call linker_of,fuzz) -o $@ \
 	  $(filter %.o,$^) $(filter %.a,$^) $(LDLIBS)
 
 # SOAK= names other test programs, such as SOAK='tests/sim/s1_power_test tests/sim/s5_damage_test'.
