@@ -314,6 +314,7 @@ static void page_done(kvi_request *request)
     kvi_table_repair *r = request->user;
     kvi_wire_items items = {request->entry_count, kvi_buf_slice(&request->entries)};
 
+    kvi_timers_invalidate(r->cluster); /* the node takes the scan for a client's request */
     if (request->err || r->local->closing) {
         leave(r);
         return;

@@ -145,6 +145,7 @@ static int join(nodes *n, uint64_t proof)
     kvi_wire_join ask = {77, 100, {NULL, 0}, {"m77", 3}, proof};
     int err = kvi_changes_queue_join(&n->m[0].node->decisions, 77, &ask);
 
+    kvi_timers_invalidate(&n->m[0].node->cluster);
     nodes_run(n, 100);
     return err;
 }
