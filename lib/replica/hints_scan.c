@@ -6,6 +6,7 @@
 #include "base/error.h"
 #include "replica/hints.h"
 #include "replica/key.h"
+#include "replica/replica.h"
 
 #define PAGE_LIMIT     1024u
 #define PAGE_BYTES_MAX (UINT32_C(1) << 20)
@@ -106,3 +107,34 @@ void kvi_hints_count(kvi_hints *h)
     h->retry_ns = UINT64_MAX;
     next_page(h);
 }
+
+void kvi_hints_recount(kvi_hints *h)
+{
+    h->recount = true;
+}
+
+/* An update in progress may have counted some of its hints already. */
+static bool may_recount(const kvi_replica *r)
+{
+    return r->hints.recount && r->hints.counted && r->updates->in_flight == 0;
+}
+
+static uint64_t count_due_ns(const void *module)
+{
+    const kvi_replica *r = module;
+
+    if (r->hints.recount) /* the end of any update may allow it */
+        kvi_timers_invalidate(r->cluster);
+    return may_recount(r) ? 0 : r->hints.retry_ns;
+}
+
+static void count_when_due(void *module)
+{
+    kvi_replica *r = module;
+
+    if (may_recount(r))
+        r->hints.recount = r->hints.counted = false;
+    kvi_hints_count(&r->hints);
+}
+
+const kvi_timer kvi_hints_timer = {.due_ns = count_due_ns, .run = count_when_due};
