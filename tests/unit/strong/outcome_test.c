@@ -5,6 +5,7 @@
 #include <criterion/criterion.h>
 #include <string.h>
 
+#include "coordinator/impl.h"
 #include "strong/strong.h"
 #include "support/cluster.h"
 #include "support/failmem.h"
@@ -360,7 +361,7 @@ Test(strong_outcome, no_refresh_begins_while_a_node_closes)
 
     refresh.space = start(&cl, 1, 3, 3, NULL);
     kvi_coordinator_cancel_all(cl->nodes[0].c);
-    cr_assert_eq(kvi_strong_refresh(cl->nodes[0].c, &refresh), KV_ECANCELED);
+    cr_assert_eq(kvi_strong_refresh(&cl->nodes[0].c->proposer, &refresh), KV_ECANCELED);
     cr_assert(kvi_coordinator_idle(cl->nodes[0].c));
     kvt_cluster_free(cl);
 }
