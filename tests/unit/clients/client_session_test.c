@@ -293,7 +293,7 @@ static bool shares_cluster(const nodes *c, unsigned a, unsigned b)
                   kvi_ring_uuid(kvi_node_ring(c->m[b].node)), KVI_WIRE_UUID_LEN) == 0;
 }
 
-Test(membership_session, a_client_follows_its_cluster_to_another_uuid)
+Test(clients_client_session, a_client_follows_its_cluster_to_another_uuid)
 {
     nodes *c = begin_and_close();
     asking a;
@@ -337,7 +337,7 @@ Test(clients_client_session, a_client_finds_its_cluster_by_any_seed)
 
 /* The client's requests contain tokens and keyspace ids, which mean something else in another
  * cluster. */
-Test(membership_session, a_client_never_goes_to_a_cluster_with_other_data)
+Test(clients_client_session, a_client_never_goes_to_a_cluster_with_other_data)
 {
     nodes *c = begin_and_close();
     kvi_node_config alone;
