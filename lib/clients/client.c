@@ -17,6 +17,7 @@ _Static_assert(KVI_WIRE_CONTACT_MAX <= KVI_PEERS_ADDRESS_MAX, "an address is cop
 void kvi_client_init(kvi_client *c, kvi_local *local)
 {
     *c = (kvi_client){.local = local, .cluster = local->cluster, .mem = local->mem};
+    c->part = kvi_peers_add_part(local->peers, sizeof(kvi_client_view));
     kvi_buf_init(&c->lost_spaces, c->mem);
 }
 
@@ -120,7 +121,7 @@ void kvi_client_sign_of_life(kvi_client *c, const kvi_wire_header *h)
         }
         return;
     }
-    peer->doubt_until = 0;
+    kvi_client_view_of(c, peer)->doubt_until = 0;
     known.state = KVI_GOSSIP_ALIVE;
     kvi_gossip_set_member(c->local->gossip, c->cluster->now_ns, &known, c->local->gossip_port);
 }
@@ -146,7 +147,8 @@ void kvi_client_list_received(kvi_client *c, uint64_t from, const kvi_wire_sessi
                                     .state = (enum kvi_gossip_state)contact.state};
 
         if (!peer || !kvi_client_restore_check_session(c, from, peer, &contact) ||
-            (contact.node != from && c->cluster->now_ns < peer->doubt_until &&
+            (contact.node != from &&
+             c->cluster->now_ns < kvi_client_view_of(c, peer)->doubt_until &&
              (peer->session_id == 0 || peer->session_id == contact.session_id))) {
             whole = false;
             continue;
@@ -166,7 +168,7 @@ void kvi_client_suspect(kvi_client *c, uint64_t node)
     kvi_peer *peer = kvi_peers_find(c->local->peers, node);
 
     if (peer)
-        peer->doubt_until = c->cluster->now_ns + KVI_CLIENT_SUSPECT_NS;
+        kvi_client_view_of(c, peer)->doubt_until = c->cluster->now_ns + KVI_CLIENT_SUSPECT_NS;
     c->known = 0;
     kvi_gossip_suspect(c->local->gossip, c->cluster->now_ns, node, c->local->gossip_port);
 }

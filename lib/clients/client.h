@@ -21,11 +21,18 @@ typedef struct kvi_client_source {
     bool waits;    /* it was asked, and has not answered yet */
 } kvi_client_source;
 
+/** What a client has noticed of a member; a part of its peer. */
+typedef struct kvi_client_view {
+    uint64_t doubt_until; /* until then the client ignores what others report of the member */
+    uint64_t confirmed_session_id; /* by another member (client_restore.c) */
+} kvi_client_view;
+
 /** This node as a client. kvi_cluster.outside says whether it is one. */
 typedef struct kvi_client {
     kvi_local *local;
     kvi_cluster *cluster; /* that of local, like mem */
     const kvi_mem *mem;
+    kvi_peer_part part;
 
     bool wants; /* was opened as a client, and is neither one nor a member yet */
     kvi_client_source hosts[KVI_CLIENT_SOURCES];
@@ -40,6 +47,11 @@ typedef struct kvi_client {
     uint64_t check_at;         /* when a member may be asked for its document again */
     kvi_buf lost_spaces;       /* kvi_cluster.lost_spaces */
 } kvi_client;
+
+static inline kvi_client_view *kvi_client_view_of(const kvi_client *c, const kvi_peer *peer)
+{
+    return kvi_peer_part_of(peer, c->part);
+}
 
 void kvi_client_init(kvi_client *c, kvi_local *local);
 void kvi_client_deinit(kvi_client *c);

@@ -38,6 +38,7 @@ static void ask_contact(kvi_client *c, kvi_peer *peer, const kvi_wire_contact *c
 bool kvi_client_restore_check_session(kvi_client *c, uint64_t from, kvi_peer *peer,
                                       const kvi_wire_contact *contact)
 {
+    kvi_client_view *view = kvi_client_view_of(c, peer);
     kvi_gossip_member known;
     uint32_t count;
 
@@ -46,12 +47,12 @@ bool kvi_client_restore_check_session(kvi_client *c, uint64_t from, kvi_peer *pe
         return true;
     (void)kvi_ring_members(c->cluster->ring, &count);
     if (contact->node != from && contact->state == KVI_GOSSIP_ALIVE) {
-        peer->confirmed_session_id = contact->session_id;
+        view->confirmed_session_id = contact->session_id;
         ask_contact(c, peer, contact);
     }
-    if (contact->node != from || (count > 1 && peer->confirmed_session_id != contact->session_id))
+    if (contact->node != from || (count > 1 && view->confirmed_session_id != contact->session_id))
         return false;
-    peer->confirmed_session_id = 0;
+    view->confirmed_session_id = 0;
     kvi_gossip_forget_incarnation(c->local->gossip, contact->node);
     return true;
 }

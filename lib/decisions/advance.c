@@ -59,7 +59,7 @@ static void ask_members(kvi_decisions *d, bool all)
     for (uint32_t i = 0; i < count; i++, member++) {
         const kvi_peer *peer = kvi_peers_find(d->local->peers, member->node_id);
 
-        if (peer && (all || !is_done(d->cluster->ring, &peer->progress)))
+        if (peer && (all || !is_done(d->cluster->ring, &kvi_reports_of(d, peer)->progress)))
             ask_member(d, member->node_id, many ? kvi_delegates_pick(d, member) : 0, move);
     }
 }
@@ -193,10 +193,10 @@ bool kvi_advance_receive_progress(kvi_decisions *d, uint64_t from,
 {
     kvi_peer *peer = kvi_peers_find(d->local->peers, from);
 
-    if (!peer || progress->epoch < peer->progress.epoch)
+    if (!peer || progress->epoch < kvi_reports_of(d, peer)->progress.epoch)
         return false; /* a later report has arrived before this one */
-    peer->progress = *progress;
-    peer->progress_at = d->cluster->now_ns;
+    kvi_reports_of(d, peer)->progress = *progress;
+    kvi_reports_of(d, peer)->progress_at = d->cluster->now_ns;
     if (!kvi_delegates_are_used(d))
         look(d);
     else if (d->look_at == UINT64_MAX) /* checking all members for each report is too slow */
@@ -215,8 +215,9 @@ bool kvi_advance_receive_via(kvi_decisions *d, uint64_t from, const kvi_wire_pro
     }
     if (!peer || !peer->member)
         return false;
-    if (via->progress.epoch >= peer->progress.epoch)
-        peer->unreached = (kvi_wire_unreached){via->progress.epoch, via->unreached};
+    if (via->progress.epoch >= kvi_reports_of(d, peer)->progress.epoch)
+        kvi_reports_of(d, peer)->unreached =
+            (kvi_wire_unreached){via->progress.epoch, via->unreached};
     return kvi_advance_receive_progress(d, via->member, &via->progress);
 }
 
@@ -226,7 +227,7 @@ void kvi_advance_receive_unreached(kvi_decisions *d, uint64_t from,
     kvi_peer *peer = kvi_peers_find(d->local->peers, from);
 
     if (peer)
-        peer->unreached = *unreached;
+        kvi_reports_of(d, peer)->unreached = *unreached;
 }
 
 /** Reports a new document to the driver, so that it need not ask. A member that waits for its

@@ -73,7 +73,8 @@ static bool is_gone(const kvi_decisions *d, const kvi_ring_member *member)
     if (!peer || !kvi_client_members_is_client(d->cluster->ring, member) ||
         is_there(d, member->node_id))
         return false;
-    return d->cluster->now_ns - peer->there_at >= limit_ns || is_replaced(d, member);
+    return d->cluster->now_ns - kvi_reports_of(d, peer)->alive_at >= limit_ns ||
+           is_replaced(d, member);
 }
 
 /** Lists the members to remove, at most as many as one document can remove. Returns their
@@ -160,8 +161,8 @@ static bool note_clients(kvi_decisions *d, bool blind)
         if (!peer || !kvi_client_members_is_client(d->cluster->ring, member))
             continue;
         any = true;
-        if (blind || peer->there_at == 0 || is_there(d, member->node_id))
-            peer->there_at = d->cluster->now_ns;
+        if (blind || kvi_reports_of(d, peer)->alive_at == 0 || is_there(d, member->node_id))
+            kvi_reports_of(d, peer)->alive_at = d->cluster->now_ns;
     }
     return any;
 }

@@ -4,18 +4,20 @@
  */
 #include "decisions/impl.h"
 
-void kvi_decisions_init(kvi_decisions *d, kvi_identity *identity, const kvi_mover *mover,
-                        kvi_decisions_outlet outlet)
+void kvi_decisions_init(kvi_decisions *d, kvi_identity *identity, const kvi_watermarks *watermarks,
+                        const kvi_mover *mover, kvi_decisions_outlet outlet)
 {
     *d = (kvi_decisions){.local = identity->local,
                          .cluster = identity->cluster,
                          .mem = identity->mem,
                          .identity = identity,
+                         .watermarks = watermarks,
                          .mover = mover,
                          .outlet = outlet,
                          .advance_at = UINT64_MAX,
                          .look_at = UINT64_MAX,
                          .client_members_at = UINT64_MAX};
+    d->reports = kvi_peers_add_part(d->local->peers, sizeof(kvi_peer_reports));
     kvi_list_init(&d->changes);
     kvi_list_init(&d->votes);
     kvi_buf_init(&d->voted, d->mem);

@@ -16,7 +16,7 @@
 #ifndef KVI_DECISIONS_DECISIONS_H
 #define KVI_DECISIONS_DECISIONS_H
 
-#include "identity/identity.h"
+#include "identity/watermarks.h"
 #include "paxos/proposer.h"
 #include "port/timer.h"
 
@@ -85,9 +85,11 @@ struct kvi_decisions {
     kvi_cluster *cluster; /* that of local, like mem */
     const kvi_mem *mem;
     kvi_identity *identity;
+    const kvi_watermarks *watermarks;
     const kvi_mover *mover; /* NULL: there is no network to move data by */
     kvi_decisions_outlet outlet;
-    uint64_t adopted_at; /* when the ring document came into force */
+    kvi_peer_part reports; /* kvi_peer_reports (impl.h) */
+    uint64_t adopted_at;   /* when the ring document came into force */
 
     /* Deciding on changes, as a voter. */
     kvi_list changes; /* kvi_change (change.h); a document is proposed for the first one */
@@ -118,8 +120,8 @@ struct kvi_decisions {
     bool greeted;               /* this node has announced its new address to the others */
 };
 
-void kvi_decisions_init(kvi_decisions *d, kvi_identity *identity, const kvi_mover *mover,
-                        kvi_decisions_outlet outlet);
+void kvi_decisions_init(kvi_decisions *d, kvi_identity *identity, const kvi_watermarks *watermarks,
+                        const kvi_mover *mover, kvi_decisions_outlet outlet);
 /** Drops all changes and votes. No write of a vote may be in progress. */
 void kvi_decisions_deinit(kvi_decisions *d);
 /** Requests a change from a voter, which may be this node. tries: see kvi_voters_pick().

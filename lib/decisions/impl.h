@@ -34,6 +34,22 @@
 #define KVI_CLIENT_MEMBERS_SILENT_OLD_NS (10 * KVI_MINUTE_NS)
 #define KVI_CLIENT_MEMBERS_PERIOD_NS     (5 * KVI_SECOND_NS) /* between these checks */
 
+/** What a member has reported to this node; a part of its peer. */
+typedef struct kvi_peer_reports {
+    kvi_wire_progress progress;   /* the last report (advance.c); epoch 0: none */
+    uint64_t progress_at;         /* when `progress` arrived */
+    kvi_wire_unreached unreached; /* the member that it could not reach, by its last report */
+    kvi_wire_former former;       /* the former node id of its directory (missed.c) */
+    bool former_known;            /* it has sent `former` */
+    /* When a member without data was last known to be alive (client_members.c). */
+    uint64_t alive_at;
+} kvi_peer_reports;
+
+static inline kvi_peer_reports *kvi_reports_of(const kvi_decisions *d, const kvi_peer *peer)
+{
+    return kvi_peer_part_of(peer, d->reports);
+}
+
 /** Returns the driver: the voter whose turn it is to make the changes that no node has
  *  requested. */
 uint64_t kvi_voters_pick_driver(const kvi_decisions *d);

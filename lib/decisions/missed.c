@@ -69,7 +69,7 @@ static const kvi_ring_member *find_place(const kvi_decisions *d, const kvi_ring_
     const kvi_ring_member *found = NULL;
     uint32_t count;
     const kvi_ring_member *members = kvi_ring_members(d->cluster->ring, &count);
-    bool told = peer && (peer->former_known ||
+    bool told = peer && (kvi_reports_of(d, peer)->former_known ||
                          !kvi_features_has(d->local, newcomer->node_id, KVI_FEATURE_MISSED));
 
     if (!peer)
@@ -80,7 +80,7 @@ static const kvi_ring_member *find_place(const kvi_decisions *d, const kvi_ring_
         if (before == newcomer || before->weight == 0 ||
             kvi_local_reaches(d->local, before->node_id))
             continue;
-        if (peer->former.node == before->node_id &&
+        if (kvi_reports_of(d, peer)->former.node == before->node_id &&
             (before->lost || kvi_local_knows_dead(d->local, before->node_id)))
             return before;
         if (strcmp(before->address, newcomer->address) == 0 && (told || before->lost))
@@ -97,7 +97,8 @@ static bool is_gone(const kvi_decisions *d, const kvi_ring_member *before, uint6
     const kvi_peer *peer = kvi_peers_find(d->local->peers, newcomer);
 
     return before->lost || kvi_features_has(d->local, before->node_id, KVI_FEATURE_IN_MEMORY) ||
-           (peer && peer->former.gone && peer->former.node == before->node_id) ||
+           (peer && kvi_reports_of(d, peer)->former.gone &&
+            kvi_reports_of(d, peer)->former.node == before->node_id) ||
            (kvi_features_unanswered(d->local, before->node_id) &&
             kvi_features_has(d->local, newcomer, KVI_FEATURE_IN_MEMORY));
 }
@@ -154,8 +155,8 @@ void kvi_missed_former_received(kvi_decisions *d, uint64_t from, const kvi_wire_
 
     if (!peer)
         return;
-    peer->former = *former;
-    peer->former_known = true;
+    kvi_reports_of(d, peer)->former = *former;
+    kvi_reports_of(d, peer)->former_known = true;
 }
 
 /* --- taking a member back --------------------------------------------------------------------- */

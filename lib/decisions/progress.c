@@ -30,16 +30,18 @@ static void progress_of(const kvi_decisions *d, uint64_t node, kvi_wire_progress
     if (node == d->cluster->self)
         kvi_progress_own(d, out);
     else if (peer)
-        *out = peer->progress;
+        *out = kvi_reports_of(d, peer)->progress;
 }
 
 uint64_t kvi_progress_unreached_by(const kvi_decisions *d, uint64_t node)
 {
     const kvi_peer *peer = kvi_peers_find(d->local->peers, node);
+    const kvi_peer_reports *reports = peer ? kvi_reports_of(d, peer) : NULL;
 
     if (node == d->cluster->self)
         return d->mover && d->mover->unreached ? d->mover->unreached(d->local->user) : 0;
-    return peer && peer->unreached.epoch == peer->progress.epoch ? peer->unreached.node : 0;
+    return reports && reports->unreached.epoch == reports->progress.epoch ? reports->unreached.node
+                                                                          : 0;
 }
 
 /** Returns true if the steps declare the member lost, or make it missed. */
@@ -191,7 +193,8 @@ bool kvi_progress_all_reported(const kvi_decisions *d, uint64_t since_ns)
     KVI_MAP_EACH(i, &d->local->peers->map) {
         const kvi_peer *peer = kvi_map_at(&d->local->peers->map, i)->value;
 
-        if (peer->member && peer->progress_at < since_ns && kvi_local_reaches(d->local, peer->node))
+        if (peer->member && kvi_reports_of(d, peer)->progress_at < since_ns &&
+            kvi_local_reaches(d->local, peer->node))
             return false;
     }
     return true;

@@ -14,13 +14,8 @@
  *  0: it knows of none. */
 static uint64_t last_restore(const kvi_decisions *d)
 {
-    uint64_t era = d->identity->era;
+    uint64_t era = kvi_watermarks_last_era(d->watermarks);
 
-    KVI_MAP_EACH(i, &d->local->peers->map) {
-        const kvi_peer *peer = kvi_map_at(&d->local->peers->map, i)->value;
-
-        era = kvi_max_u64(era, peer->watermark.known.era);
-    }
     return era == 0 ? 0 : (era >> (64 - KVI_SESSION_ID_MINUTE_BITS)) + 1;
 }
 

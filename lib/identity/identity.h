@@ -56,7 +56,6 @@ struct kvi_identity {
     kvi_node_identity stored; /* with the highest incarnation that is durable */
     kvi_directory directory;
     uint64_t opened_epoch; /* of the document that the store had when it was opened; 0: none */
-    uint64_t era;          /* of the lineage (lineage.h, 3); 0: the store was not restored */
     kvi_copy copy;
     kvi_probation probation;
 

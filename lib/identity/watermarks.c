@@ -50,42 +50,48 @@ static void enter(kvi_watermarks *w)
 
 static kvi_wire_message message_for(const kvi_watermarks *w, const kvi_peer *peer, bool ask)
 {
+    const kvi_peer_watermarks *marks = kvi_watermarks_of(w, peer);
+
     return (kvi_wire_message){.kind = KVI_WIRE_WATERMARKS,
                               .u.watermarks = {.era = w->lineage.era,
-                                               .seq = peer->watermark.judged ? own_seq(w) : 0,
+                                               .seq = marks->judged ? own_seq(w) : 0,
                                                .to = peer->node,
-                                               .yours = peer->watermark.known,
+                                               .yours = marks->known,
                                                .ask = ask}};
 }
 
 static void send_now(kvi_watermarks *w, kvi_peer *peer, bool ask)
 {
+    kvi_peer_watermarks *marks = kvi_watermarks_of(w, peer);
     const kvi_wire_message m = message_for(w, peer, ask);
 
-    peer->watermark.sent = m.u.watermarks.seq;
-    peer->watermark.repeat_ns = w->cluster->now_ns + KVI_WATERMARKS_REPEAT_NS;
+    marks->sent = m.u.watermarks.seq;
+    marks->repeat_ns = w->cluster->now_ns + KVI_WATERMARKS_REPEAT_NS;
     kvi_peers_send_urgent(w->local->peers, peer->address, peer->node, &m);
 }
 
 /* Returns true if the member takes watermarks, and has not confirmed the last one of this node. */
 static bool is_behind(const kvi_watermarks *w, const kvi_peer *peer)
 {
-    if (peer->watermark.judged)
-        return peer->watermark.confirmed < own_seq(w);
+    const kvi_peer_watermarks *marks = kvi_watermarks_of(w, peer);
+
+    if (marks->judged)
+        return marks->confirmed < own_seq(w);
     return peer->member && peer->features & KVI_FEATURE_WATERMARKS && !w->cluster->outside;
 }
 
 void kvi_watermarks_precede(kvi_watermarks *w, kvi_peer *peer)
 {
-    const kvi_wire_watermark *known = &peer->watermark.known;
+    kvi_peer_watermarks *marks = kvi_watermarks_of(w, peer);
+    const kvi_wire_watermark *known = &marks->known;
     kvi_wire_message m;
 
     if (!is_behind(w, peer) && (known->seq == 0 || known->session_id == peer->session_id))
         return;
-    m = message_for(w, peer, !peer->watermark.judged);
-    if (!kvi_list_empty(&peer->dirty) && peer->watermark.sent == m.u.watermarks.seq)
+    m = message_for(w, peer, !marks->judged);
+    if (!kvi_list_empty(&peer->dirty) && marks->sent == m.u.watermarks.seq)
         return; /* the outbox has it already */
-    peer->watermark.sent = m.u.watermarks.seq;
+    marks->sent = m.u.watermarks.seq;
     kvi_peers_send(w->local->peers, peer, &m);
 }
 
@@ -100,13 +106,13 @@ static void send_to_neighbours(kvi_watermarks *w, uint32_t limit, bool ask)
     for (uint32_t i = 0; i < peers->count && !w->local->gone; i++) {
         uint32_t at = (first + i) % peers->count;
         kvi_peer *peer = kvi_map_at(peers, at)->value;
+        kvi_peer_watermarks *marks = kvi_watermarks_of(w, peer);
 
         if (peer->distant || !is_behind(w, peer) ||
             kvi_gossip_state(w->local->gossip, peer->node) != KVI_GOSSIP_ALIVE)
             continue;
         send_soon(w);
-        if (limit == 0 || (ask && peer->watermark.sent == w->noted &&
-                           w->cluster->now_ns < peer->watermark.repeat_ns))
+        if (limit == 0 || (ask && marks->sent == w->noted && w->cluster->now_ns < marks->repeat_ns))
             continue;
         send_now(w, peer, ask);
         w->cursor = at + 1;
@@ -121,8 +127,8 @@ void kvi_watermarks_send_to_applicant(kvi_watermarks *w, const kvi_wire_header *
     const kvi_peer *peer = kvi_peers_find(peers, h->from_node);
     kvi_wire_message m;
 
-    if (!peer || peer->watermark.known.seq == 0 ||
-        peer->watermark.known.session_id == h->from_session_id ||
+    if (!peer || kvi_watermarks_of(w, peer)->known.seq == 0 ||
+        kvi_watermarks_of(w, peer)->known.session_id == h->from_session_id ||
         kvi_gossip_state(w->local->gossip, peer->node) == KVI_GOSSIP_ALIVE)
         return;
     m = message_for(w, peer, false);
@@ -132,27 +138,39 @@ void kvi_watermarks_send_to_applicant(kvi_watermarks *w, const kvi_wire_header *
 
 void kvi_watermarks_meet(kvi_watermarks *w, kvi_peer *peer)
 {
+    kvi_peer_watermarks *marks = kvi_watermarks_of(w, peer);
+
     /* An older version may restore a backup without a new era. */
     if (peer->features_known && !(peer->features & KVI_FEATURE_WATERMARKS)) {
-        if (peer->watermark.known.seq > 0)
+        if (marks->known.seq > 0)
             w->save_ns = kvi_min_u64(w->save_ns, w->cluster->now_ns);
-        memset(&peer->watermark, 0, sizeof peer->watermark);
+        memset(marks, 0, sizeof *marks);
     }
     if (is_behind(w, peer))
         send_soon(w);
+}
+
+uint64_t kvi_watermarks_last_era(const kvi_watermarks *w)
+{
+    const kvi_map *peers = &w->local->peers->map;
+    uint64_t era = w->lineage.era;
+
+    KVI_MAP_EACH(i, peers)
+        era = kvi_max_u64(era, kvi_watermarks_of(w, kvi_map_at(peers, i)->value)->known.era);
+    return era;
 }
 
 /* --- the wait of a restarting node ------------------------------------------------------------ */
 
 static bool is_awaited(const kvi_watermarks *w, const kvi_peer *peer)
 {
+    const kvi_peer_watermarks *marks = kvi_watermarks_of(w, peer);
     const kvi_ring_member *member = kvi_ring_member_of(w->cluster->ring, peer->node);
-    bool older = peer->watermark.known.seq == 0 && peer->watermark.heard_ns != 0 &&
-                 w->cluster->now_ns - peer->watermark.heard_ns >= KVI_WATERMARKS_OLDER_NS;
+    bool older = marks->known.seq == 0 && marks->heard_ns != 0 &&
+                 w->cluster->now_ns - marks->heard_ns >= KVI_WATERMARKS_OLDER_NS;
 
     return member && !member->lost && !member->missed && !peer->distant &&
-           (member->weight > 0 || member->wanted > 0) && !peer->watermark.judged &&
-           !peer->refused && !older;
+           (member->weight > 0 || member->wanted > 0) && !marks->judged && !peer->refused && !older;
 }
 
 /* Returns true if this node still waits for a member. ask: asks each of these. */
@@ -200,8 +218,8 @@ void kvi_watermarks_sign_of_life(kvi_watermarks *w, uint64_t node)
 {
     kvi_peer *peer = kvi_peers_find(w->local->peers, node);
 
-    if (peer && peer->watermark.heard_ns == 0)
-        peer->watermark.heard_ns = w->cluster->now_ns;
+    if (peer && kvi_watermarks_of(w, peer)->heard_ns == 0)
+        kvi_watermarks_of(w, peer)->heard_ns = w->cluster->now_ns;
 }
 
 /* --- receiving -------------------------------------------------------------------------------- */
@@ -221,7 +239,7 @@ static void judge(kvi_watermarks *w, uint64_t member, const kvi_wire_watermark *
 
 static void remember(kvi_watermarks *w, kvi_peer *peer, const kvi_wire_watermark *theirs)
 {
-    kvi_wire_watermark *known = &peer->watermark.known;
+    kvi_wire_watermark *known = &kvi_watermarks_of(w, peer)->known;
 
     if (theirs->seq == 0 ||
         theirs->session_id != kvi_gossip_session_id(w->local->gossip, peer->node) ||
@@ -239,14 +257,14 @@ void kvi_watermarks_receive(kvi_watermarks *w, const kvi_wire_header *h, const c
 
     if (m->to != w->cluster->self || w->cluster->outside || w->local->gone)
         return;
-    if (!elsewhere && !(peer && peer->watermark.judged))
+    if (!elsewhere && !(peer && kvi_watermarks_of(w, peer)->judged))
         judge(w, h->from_node, &m->yours);
     if (!peer || !w->cluster->ring || w->local->gone)
         return;
     if (!elsewhere) {
-        peer->watermark.judged = true;
+        kvi_watermarks_of(w, peer)->judged = true;
         /* It decreases if the member has restarted without its last watermarks. */
-        peer->watermark.confirmed =
+        kvi_watermarks_of(w, peer)->confirmed =
             m->yours.session_id == w->cluster->session_id ? m->yours.seq : 0;
         remember(w, peer, &(kvi_wire_watermark){h->from_session_id, m->era, m->seq});
         enter(w);
@@ -296,6 +314,7 @@ void kvi_watermarks_init(kvi_watermarks *w, kvi_identity *identity, kvi_storage 
                           .storage = storage,
                           .send_ns = UINT64_MAX,
                           .save_ns = UINT64_MAX};
+    w->part = kvi_peers_add_part(w->local->peers, sizeof(kvi_peer_watermarks));
     kvi_buf_init(&w->entry.bytes, identity->mem);
 }
 
@@ -311,7 +330,6 @@ int kvi_watermarks_open(kvi_watermarks *w, kvi_lsm *lsm, bool restored)
     w->insists = restored;
     if (!err)
         err = kvi_lineage_read(lsm, w->local->mem, &w->lineage);
-    w->identity->era = w->lineage.era;
     if (!err)
         err = kvi_watermarks_load(w, lsm);
     if (err || !w->local->has_network || !w->cluster->ring || w->local->ephemeral || restored ||

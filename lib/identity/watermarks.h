@@ -45,11 +45,21 @@
 #define KVI_WATERMARKS_REPEAT_NS (500 * KVI_MS_NS) /* before a message is sent again unchanged */
 #define KVI_WATERMARKS_SAVE_NS   KVI_SECOND_NS
 
+/** The watermarks that this node and one member know of each other; a part of its peer. */
+typedef struct kvi_peer_watermarks {
+    kvi_wire_watermark known; /* the last one of the peer */
+    bool judged;              /* this node has judged the one that the peer knows of it */
+    uint64_t sent, confirmed; /* of this node: the last one sent; the one that the peer has */
+    uint64_t repeat_ns;       /* when to send the same one again */
+    uint64_t heard_ns;        /* its first envelope while this node checks its directory */
+} kvi_peer_watermarks;
+
 typedef struct kvi_watermarks {
     kvi_local *local;
     kvi_cluster *cluster; /* that of local */
     kvi_identity *identity;
     kvi_storage *storage;
+    kvi_peer_part part;
     kvi_lineage lineage;
     bool insists;           /* KV_RESTORED */
     bool entering, entered; /* this session is being added to the stored lineage; it is there */
@@ -62,6 +72,11 @@ typedef struct kvi_watermarks {
     kvi_store_sync sync;    /* of those */
     bool syncing;
 } kvi_watermarks;
+
+static inline kvi_peer_watermarks *kvi_watermarks_of(const kvi_watermarks *w, const kvi_peer *peer)
+{
+    return kvi_peer_part_of(peer, w->part);
+}
 
 void kvi_watermarks_init(kvi_watermarks *w, kvi_identity *identity, kvi_storage *storage);
 /** No write may be in progress. */
@@ -95,6 +110,9 @@ void kvi_watermarks_meet(kvi_watermarks *w, kvi_peer *peer);
 void kvi_watermarks_tick(kvi_watermarks *w);
 /** Returns when tick is next due, monotonic ns; UINT64_MAX: never. */
 uint64_t kvi_watermarks_deadline(const kvi_watermarks *w);
+
+/** Returns the latest era (lineage.h, 3) of this node and of the members, by their watermarks. */
+uint64_t kvi_watermarks_last_era(const kvi_watermarks *w);
 
 /* --- watermarks_record.c ---------------------------------------------------------------------- */
 

@@ -34,7 +34,7 @@ int kvi_watermarks_load(kvi_watermarks *w, kvi_lsm *lsm)
         kvi_peer *peer = kvi_peers_find(w->local->peers, kvi_get_u64(item));
 
         if (peer)
-            peer->watermark.known = (kvi_wire_watermark){
+            kvi_watermarks_of(w, peer)->known = (kvi_wire_watermark){
                 kvi_get_u64(item + 8), kvi_get_u64(item + 16), kvi_get_u64(item + 24)};
     }
     kvi_buf_deinit(&bytes);
@@ -49,14 +49,15 @@ int kvi_watermarks_encode(const kvi_watermarks *w, kvi_buf *out)
 
     for (uint32_t i = 0; !err && i < peers->count; i++) {
         const kvi_peer *peer = kvi_map_at(peers, i)->value;
+        const kvi_peer_watermarks *marks = kvi_watermarks_of(w, peer);
         uint8_t item[ITEM_LEN];
 
-        if (peer->watermark.known.seq == 0)
+        if (marks->known.seq == 0)
             continue;
         kvi_put_u64(item, peer->node);
-        kvi_put_u64(item + 8, peer->watermark.known.session_id);
-        kvi_put_u64(item + 16, peer->watermark.known.era);
-        kvi_put_u64(item + 24, peer->watermark.known.seq);
+        kvi_put_u64(item + 8, marks->known.session_id);
+        kvi_put_u64(item + 16, marks->known.era);
+        kvi_put_u64(item + 24, marks->known.seq);
         err = kvi_buf_append(out, item, sizeof item);
     }
     return err;

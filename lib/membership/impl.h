@@ -19,6 +19,19 @@
 /* A node that may create a cluster sends this instead of a proof, which it has not received yet. */
 #define KVI_JOIN_BOOTSTRAP             UINT64_C(1)
 
+/** What this folder keeps of each peer; a part of it. */
+typedef struct kvi_peer_membership {
+    /* When to send these again, at the earliest: the ring document; a request for a newer one. */
+    uint64_t ring_at, ask_at;
+    uint32_t incarnation; /* the highest one that gossip has reported */
+    uint8_t state;        /* of a member: enum kvi_gossip_state, as last logged */
+} kvi_peer_membership;
+
+static inline kvi_peer_membership *kvi_membership_of(const kvi_membership *m, const kvi_peer *peer)
+{
+    return kvi_peer_part_of(peer, m->part);
+}
+
 /* --- adopting a document ---------------------------------------------------------------------- */
 
 /** Reads the document in the record with this letter. KV_ENOTFOUND, KV_ECORRUPT, KV_EIO. */

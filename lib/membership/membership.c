@@ -205,6 +205,7 @@ void kvi_membership_init(kvi_membership *m, kvi_client *client, kvi_decisions *d
                           .adopt_retry_at = UINT64_MAX,
                           .members_changed = true};
     m->local->join.at = UINT64_MAX;
+    m->part = kvi_peers_add_part(m->local->peers, sizeof(kvi_peer_membership));
     kvi_list_init(&m->space_requests);
     kvi_list_init(&m->plan_requests);
     add_timers(m);

@@ -112,6 +112,7 @@ struct kvi_membership {
     kvi_identity *identity;
     kvi_client *client;
     kvi_decisions *decisions;
+    kvi_peer_part part; /* kvi_peer_membership (impl.h) */
 
     /* Adopting and spreading documents. */
     kvi_ring *ring;              /* cluster->ring, owned */

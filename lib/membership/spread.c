@@ -198,11 +198,12 @@ void kvi_spread_compare_epoch(kvi_membership *m, uint64_t from, uint64_t epoch)
     if (epoch < mine && kvi_delegates_are_used(m->decisions) &&
         m->cluster->now_ns - m->decisions->adopted_at < KVI_MEMBERSHIP_REPEAT_NS)
         return;
-    if (epoch > mine && m->cluster->now_ns >= peer->ask_at) {
-        peer->ask_at = m->cluster->now_ns + KVI_MEMBERSHIP_REPEAT_NS;
+    if (epoch > mine && m->cluster->now_ns >= kvi_membership_of(m, peer)->ask_at) {
+        kvi_membership_of(m, peer)->ask_at = m->cluster->now_ns + KVI_MEMBERSHIP_REPEAT_NS;
         kvi_local_send(m->local, from, &msg);
-    } else if (epoch < mine && !m->cluster->outside && m->cluster->now_ns >= peer->ring_at) {
-        peer->ring_at = m->cluster->now_ns + KVI_MEMBERSHIP_REPEAT_NS;
+    } else if (epoch < mine && !m->cluster->outside &&
+               m->cluster->now_ns >= kvi_membership_of(m, peer)->ring_at) {
+        kvi_membership_of(m, peer)->ring_at = m->cluster->now_ns + KVI_MEMBERSHIP_REPEAT_NS;
         kvi_spread_send(m, from, epoch);
     }
 }
@@ -214,8 +215,9 @@ void kvi_spread_to_client(kvi_membership *m, const kvi_wire_header *h)
     if (!peer)
         return;
     kvi_features_announce(m->local, peer);
-    if (h->epoch < kvi_ring_epoch(m->ring) && m->cluster->now_ns >= peer->ring_at) {
-        peer->ring_at = m->cluster->now_ns + KVI_CLIENT_SESSION_RESEND_NS;
+    if (h->epoch < kvi_ring_epoch(m->ring) &&
+        m->cluster->now_ns >= kvi_membership_of(m, peer)->ring_at) {
+        kvi_membership_of(m, peer)->ring_at = m->cluster->now_ns + KVI_CLIENT_SESSION_RESEND_NS;
         kvi_spread_send(m, h->from_node, h->epoch);
     }
 }

@@ -60,8 +60,10 @@ static bool is_near(const kvi_node *n, const kvi_peer *peer)
 /* Returns true if the peer's last answer is ignored, because no later one will correct it. */
 static bool is_stale(const kvi_node *n, const kvi_peer *peer)
 {
-    return !is_near(n, peer) && (!peer->clock.known || n->cluster.now_ns - peer->clock.at_ns >
-                                                           2 * KVI_CLUSTER_TIME_REQUEST_NS);
+    const kvi_peer_clock *theirs = kvi_cluster_time_of(&n->clocks, peer);
+
+    return !is_near(n, peer) &&
+           (!theirs->known || n->cluster.now_ns - theirs->at_ns > 2 * KVI_CLUSTER_TIME_REQUEST_NS);
 }
 
 /* Sets the cluster time by the last verdict. */
@@ -82,10 +84,11 @@ static void set_time(kvi_node *n)
  * grows. */
 static kvi_clock_vote vote_of(const kvi_node *n, const kvi_peer *peer)
 {
-    kvi_clock_vote vote = peer->clock.vote;
+    const kvi_peer_clock *theirs = kvi_cluster_time_of(&n->clocks, peer);
+    kvi_clock_vote vote = theirs->vote;
 
     vote.error_ms +=
-        (int64_t)((n->cluster.now_ns - peer->clock.at_ns) / KVI_MS_NS / KVI_CLUSTER_TIME_DRIFT);
+        (int64_t)((n->cluster.now_ns - theirs->at_ns) / KVI_MS_NS / KVI_CLUSTER_TIME_DRIFT);
     return vote;
 }
 
@@ -110,16 +113,17 @@ static void learn_known(kvi_node *n)
 
     KVI_MAP_EACH(i, &n->peers.map) {
         const kvi_peer *peer = kvi_map_at(&n->peers.map, i)->value;
-        int64_t apart_ms = peer->clock.sure_ms - found_ms;
+        const kvi_peer_clock *theirs = kvi_cluster_time_of(&n->clocks, peer);
+        int64_t apart_ms = theirs->sure_ms - found_ms;
 
-        if (!peer->clock.sure || is_stale(n, peer) || !counts(n, peer) ||
+        if (!theirs->sure || is_stale(n, peer) || !counts(n, peer) ||
             vote_of(n, peer).error_ms > KVI_CLOCK_SELECT_TOLERANCE_MS)
             continue;
         if (found &&
             (apart_ms > KVI_CLOCK_SELECT_TOLERANCE_MS || apart_ms < -KVI_CLOCK_SELECT_TOLERANCE_MS))
             return;
         found = true;
-        found_ms = peer->clock.sure_ms;
+        found_ms = theirs->sure_ms;
     }
     if (!found)
         return;
@@ -154,9 +158,10 @@ typedef struct census {
 
 static void count_clock(kvi_node *n, kvi_peer *peer, census *all)
 {
+    kvi_peer_clock *theirs = kvi_cluster_time_of(&n->clocks, peer);
     uint64_t now_ns = n->cluster.now_ns;
 
-    if (peer->clock.known) {
+    if (theirs->known) {
         all->answered++;
         all->agreeing += agrees(&n->clocks, vote_of(n, peer));
         return;
@@ -165,12 +170,12 @@ static void count_clock(kvi_node *n, kvi_peer *peer, census *all)
         return;
     all->silent++;
     if (kvi_node_dead_member(n, peer->node)) {
-        peer->clock.awaited_ns = 0;
+        theirs->awaited_ns = 0;
         return;
     }
-    if (peer->clock.awaited_ns == 0 || !n->clocks.answered)
-        peer->clock.awaited_ns = now_ns;
-    all->awaited += now_ns - peer->clock.awaited_ns < KVI_CLUSTER_TIME_ROUND_TRIP_MAX_NS;
+    if (theirs->awaited_ns == 0 || !n->clocks.answered)
+        theirs->awaited_ns = now_ns;
+    all->awaited += now_ns - theirs->awaited_ns < KVI_CLUSTER_TIME_ROUND_TRIP_MAX_NS;
 }
 
 enum kvi_time_trust kvi_cluster_time_judge_trust(void *user)
@@ -215,7 +220,8 @@ static void judge(kvi_node *n)
         others++;
         if (count == KVI_CLOCK_SELECT_VOTES_MAX || is_stale(n, peer))
             continue;
-        if (!peer->clock.known) { /* so the first few answers cannot outvote a checked time */
+        if (!kvi_cluster_time_of(&n->clocks, peer)->known) {
+            /* So the first few answers cannot outvote a checked time. */
             if (c->checked && c->wall.known && !lacks_clock(n, peer))
                 all[count++] = (kvi_clock_vote){c->wall.known_ms, 0};
             continue;
@@ -251,7 +257,7 @@ static void say(kvi_node *n, uint64_t to, uint64_t asked_ns, bool answer)
 /* Asks a peer for its time. If there is no answer, it is asked again soon, with growing pauses. */
 static void ask(kvi_node *n, kvi_peer *peer)
 {
-    kvi_retry_tried(&peer->clock.ask, ASK, n->cluster.now_ns);
+    kvi_retry_tried(&kvi_cluster_time_of(&n->clocks, peer)->ask, ASK, n->cluster.now_ns);
     say(n, peer->node, n->cluster.now_ns, false);
 }
 
@@ -263,15 +269,17 @@ static bool is_asked(kvi_node *n, const kvi_peer *peer)
 
 void kvi_cluster_time_sign_of_life(kvi_node *n, kvi_peer *peer)
 {
-    if (n->clocks.checked || peer->clock.waited || !counts(n, peer))
+    kvi_peer_clock *theirs = kvi_cluster_time_of(&n->clocks, peer);
+
+    if (n->clocks.checked || theirs->waited || !counts(n, peer))
         return;
-    peer->clock.waited = true;
+    theirs->waited = true;
     n->cluster.time_ns = n->cluster.now_ns + KVI_CLUSTER_TIME_WAIT_NS;
 }
 
 void kvi_cluster_time_request(kvi_node *n, kvi_peer *peer)
 {
-    kvi_retry_reset(&peer->clock.ask);
+    kvi_retry_reset(&kvi_cluster_time_of(&n->clocks, peer)->ask);
     if (is_asked(n, peer))
         ask(n, peer);
 }
@@ -291,12 +299,13 @@ static bool is_vague(const kvi_node *n, const kvi_peer *peer, const kvi_clock_vo
     kvi_clock_vote old = vote_of(n, peer);
     int64_t apart_ms = vote->ms > old.ms ? vote->ms - old.ms : old.ms - vote->ms;
 
-    return peer->clock.known && vote->error_ms > old.error_ms &&
+    return kvi_cluster_time_of(&n->clocks, peer)->known && vote->error_ms > old.error_ms &&
            apart_ms <= vote->error_ms + old.error_ms;
 }
 
 static void take(kvi_node *n, kvi_peer *peer, const kvi_wire_clock *m)
 {
+    kvi_peer_clock *theirs = kvi_cluster_time_of(&n->clocks, peer);
     uint64_t now_ns = n->cluster.now_ns;
     enum kvi_time_trust trust;
     kvi_clock_vote vote;
@@ -307,18 +316,18 @@ static void take(kvi_node *n, kvi_peer *peer, const kvi_wire_clock *m)
     half_ms = (int64_t)((now_ns - m->asked_ns) / 2 / KVI_MS_NS);
     vote = (kvi_clock_vote){(int64_t)m->wall_ms + half_ms - steady_ms(n), half_ms + 1};
     if (!is_vague(n, peer, &vote)) {
-        peer->clock.known = true;
-        peer->clock.vote = vote;
-        peer->clock.at_ns = now_ns;
+        theirs->known = true;
+        theirs->vote = vote;
+        theirs->at_ns = now_ns;
     }
-    peer->clock.sure = m->time_ms != 0;
-    peer->clock.sure_ms = (int64_t)m->time_ms + half_ms - steady_ms(n);
+    theirs->sure = m->time_ms != 0;
+    theirs->sure_ms = (int64_t)m->time_ms + half_ms - steady_ms(n);
     n->clocks.answered = true;
     judge(n);
     trust = kvi_cluster_time_judge_trust(n);
-    peer->clock.ask.pause_ns =
+    theirs->ask.pause_ns =
         n->clocks.checked ? KVI_CLUSTER_TIME_REQUEST_NS : KVI_CLUSTER_TIME_IDLE_CHECK_NS;
-    kvi_retry_postpone(&peer->clock.ask, now_ns);
+    kvi_retry_postpone(&theirs->ask, now_ns);
     if (trust == KVI_TIME_AWAITED || n->cluster.time_ns == 0)
         return;
     n->cluster.time_ns = 0;
@@ -330,12 +339,13 @@ static void take(kvi_node *n, kvi_peer *peer, const kvi_wire_clock *m)
  * exact time. */
 static void answer(kvi_node *n, kvi_peer *peer, const kvi_wire_clock *m)
 {
-    int64_t now_ms = (int64_t)m->wall_ms - steady_ms(n), off_ms = now_ms - peer->clock.vote.ms;
+    kvi_peer_clock *theirs = kvi_cluster_time_of(&n->clocks, peer);
+    int64_t now_ms = (int64_t)m->wall_ms - steady_ms(n), off_ms = now_ms - theirs->vote.ms;
 
     say(n, peer->node, m->asked_ns, true);
-    if ((!peer->clock.known || off_ms > KVI_CLOCK_SELECT_TOLERANCE_MS ||
+    if ((!theirs->known || off_ms > KVI_CLOCK_SELECT_TOLERANCE_MS ||
          off_ms < -KVI_CLOCK_SELECT_TOLERANCE_MS) &&
-        peer->clock.ask.due_ns > n->cluster.now_ns + KVI_CLUSTER_TIME_CHECK_NS)
+        theirs->ask.due_ns > n->cluster.now_ns + KVI_CLUSTER_TIME_CHECK_NS)
         kvi_cluster_time_request(n, peer);
 }
 
@@ -430,8 +440,8 @@ static void tick(void *module)
     KVI_MAP_EACH(i, &n->peers.map) {
         kvi_peer *peer = kvi_map_at(&n->peers.map, i)->value;
 
-        if (kvi_retry_is_due(&peer->clock.ask, now_ns) && is_near(n, peer) && is_asked(n, peer) &&
-            kvi_node_can_reach(n, peer->node))
+        if (kvi_retry_is_due(&kvi_cluster_time_of(&n->clocks, peer)->ask, now_ns) &&
+            is_near(n, peer) && is_asked(n, peer) && kvi_node_can_reach(n, peer->node))
             ask(n, peer);
     }
     judge(n);

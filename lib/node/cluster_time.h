@@ -49,7 +49,20 @@
 /* The error of a measurement grows by 1 ms in this many ms. */
 #define KVI_CLUSTER_TIME_DRIFT             2000
 
+/** What this node knows of a member's clock; a part of its peer. */
+typedef struct kvi_peer_clock {
+    bool known;          /* it has answered with its time */
+    kvi_clock_vote vote; /* its clock */
+    bool sure;           /* it knows the cluster time */
+    int64_t sure_ms;     /* the cluster time, as a vote */
+    uint64_t at_ns;      /* when it answered */
+    kvi_retry ask;
+    bool waited;         /* its first message has started a wait for the time */
+    uint64_t awaited_ns; /* since when it is alive and has not answered; 0: it is not */
+} kvi_peer_clock;
+
 typedef struct kvi_cluster_time {
+    kvi_peer_part part;
     kvi_clock_select wall;
     int64_t own_ms;       /* this node's own vote (vclock/clock_select.h) */
     int64_t suspended_ms; /* kvi_os_boot_ns() minus kvi_os_mono_ns(): how long the machine was
@@ -60,6 +73,11 @@ typedef struct kvi_cluster_time {
     enum kvi_clock_select_state logged; /* the state that was last logged */
     uint64_t changed_ns;                /* when wall.state last changed */
 } kvi_cluster_time;
+
+static inline kvi_peer_clock *kvi_cluster_time_of(const kvi_cluster_time *t, const kvi_peer *peer)
+{
+    return kvi_peer_part_of(peer, t->part);
+}
 
 /** Updates cluster->wall_ms and apart_ms, after cluster->now_ns was set. */
 void kvi_cluster_time_update(kvi_node *n);

@@ -38,6 +38,12 @@ typedef struct kvi_node_refusal {
     uint64_t logged, next_ns; /* refusals that are logged already; when to log further ones */
 } kvi_node_refusal;
 
+/** Whether requests need a member that was not heard from yet; a part of its peer. */
+typedef struct kvi_peer_need {
+    bool wanted;             /* see kvi_node_ping_needed() */
+    uint64_t ping_needed_at; /* when a request may ask for the next ping */
+} kvi_peer_need;
+
 struct kvi_node {
     kvi_effects effects; /* the port of replication and the coordinator */
     const kvi_os_env *env;
@@ -52,6 +58,7 @@ struct kvi_node {
     char *advertise;                /* "": there is no transport */
     kvi_mailbox mailbox;
     kvi_peers peers;
+    kvi_peer_part needs; /* kvi_peer_need */
     kvi_storage storage;
     kvi_gossip *gossip;
     kvi_gossip_port gossip_port;

@@ -226,15 +226,17 @@ static uint64_t queue_memory(const kvi_node_config *config)
 }
 
 /** The shares of the budget that peers may have: two largest values in each direction, so that one
- *  slow peer does not hold up the others, and a sixteenth for clients that have a session. */
-static void limit_peers(kvi_peers *p, const kvi_node_config *config, size_t longest)
+ *  slow peer does not hold up the others, and a sixteenth for clients that have a session.
+ *  Called when all modules have added their parts of a peer. */
+static void limit_peers(kvi_peers *p, const kvi_node_config *config)
 {
+    size_t longest = config->batch_max + KVI_NODE_ENVELOPE_SLACK;
     size_t largest = config->value_max + QUEUE_SLACK, share = config->budget->limit / 16;
 
     p->fragmenter_bytes_max = kvi_max_size(kvi_max_size(share, longest), 2 * largest);
     p->reassembly_pool.bytes = kvi_max_size(p->reassembly_bytes_max, 2 * largest);
     p->clients_max = (uint32_t)kvi_min_size(KVI_PEERS_CLIENTS_MAX,
-                                            kvi_max_size(share / sizeof(kvi_peer), CLIENTS_MIN));
+                                            kvi_max_size(share / p->peer_bytes, CLIENTS_MIN));
 }
 
 /** Initializes the folders of membership, from the bottom up. Needs n->cluster. */
@@ -254,7 +256,8 @@ static void init_membership(kvi_node *n, const kvi_node_config *config)
     kvi_identity_init(&n->identity, &n->local, &config->identity, &config->origin);
     kvi_watermarks_init(&n->watermarks, &n->identity, &n->storage);
     kvi_client_init(&n->client, &n->local);
-    kvi_decisions_init(&n->decisions, &n->identity, n->has_transport ? &kvi_node_mover : NULL,
+    kvi_decisions_init(&n->decisions, &n->identity, &n->watermarks,
+                       n->has_transport ? &kvi_node_mover : NULL,
                        kvi_membership_outlet(&n->membership));
     kvi_membership_init(&n->membership, &n->client, &n->decisions);
 }
@@ -267,7 +270,8 @@ static void init_peers(kvi_node *n, const kvi_node_config *config, size_t inbox)
 
     kvi_mem_init(&n->peer_mem, &n->lender.allocator);
     kvi_peers_init(&n->peers, &n->peer_mem, kvi_max_size(inbox, longest));
-    limit_peers(&n->peers, config, longest);
+    n->needs = kvi_peers_add_part(&n->peers, sizeof(kvi_peer_need));
+    n->clocks.part = kvi_peers_add_part(&n->peers, sizeof(kvi_peer_clock));
     n->peers.round_trip_ns = kvi_node_round_trip_ns;
     n->peers.user = n;
     /* The id differs from those of other sessions. */
@@ -321,6 +325,7 @@ static int node_new(const kvi_node_config *config, kvi_node **out)
     kvi_storage_init(&n->storage, env, config->lsm, config->logged, wake, n);
     init_cluster(n, config);
     init_membership(n, config);
+    limit_peers(&n->peers, config);
     kvi_table_repair_init(&n->refetch, &n->local, kvi_node_encode_record, n);
     kvi_scrub_init(&n->scrub, &n->local, &n->storage);
     kvi_ballot_bound_init(&n->ballot_bound, &n->identity);

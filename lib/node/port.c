@@ -34,7 +34,8 @@ void kvi_node_send(kvi_node *n, uint64_t node, const kvi_wire_message *m)
         n->peers.dropped++;
         return;
     }
-    kvi_address_check_send(&n->local, peer);
+    if (KVI_UNLIKELY(kvi_address_check_is_due(peer, n->cluster.now_ns))) /* saves a call */
+        kvi_address_check_send(&n->local, peer);
     kvi_watermarks_precede(&n->watermarks, peer);
     kvi_peers_send(&n->peers, peer, m);
 }
@@ -88,6 +89,11 @@ const struct kvi_effects_ops kvi_node_effects_ops = {
 
 /* --- what the node knows ------------------------------------------------------------------ */
 
+static kvi_peer_need *need_of(const kvi_node *n, const kvi_peer *peer)
+{
+    return kvi_peer_part_of(peer, n->needs);
+}
+
 bool kvi_node_can_reach(void *user, uint64_t node)
 {
     kvi_node *n = user;
@@ -99,9 +105,10 @@ bool kvi_node_can_reach(void *user, uint64_t node)
     peer = kvi_peers_find(&n->peers, node);
     state = kvi_gossip_state(n->gossip, node);
     if (peer && peer->member && state == KVI_GOSSIP_UNKNOWN &&
-        n->cluster.now_ns >= peer->ping_needed_at) {
-        peer->wanted = n->wanted = true; /* by a request, and this node has just started */
-        peer->ping_needed_at = n->cluster.now_ns + KVI_GOSSIP_PERIOD_NS;
+        n->cluster.now_ns >= need_of(n, peer)->ping_needed_at) {
+        /* A request wants it, and this node has just started. */
+        need_of(n, peer)->wanted = n->wanted = true;
+        need_of(n, peer)->ping_needed_at = n->cluster.now_ns + KVI_GOSSIP_PERIOD_NS;
     }
     return peer && peer->session_id != 0 && peer->address[0] != '\0' && !peer->refuses &&
            state == KVI_GOSSIP_ALIVE;
@@ -130,9 +137,9 @@ void kvi_node_ping_needed(kvi_node *n)
     KVI_MAP_EACH(i, &n->peers.map) {
         kvi_peer *peer = kvi_map_at(&n->peers.map, i)->value;
 
-        if (peer->wanted)
+        if (need_of(n, peer)->wanted)
             kvi_gossip_ping_needed(n->gossip, n->cluster.now_ns, peer->node, &n->gossip_port);
-        peer->wanted = false;
+        need_of(n, peer)->wanted = false;
     }
 }
 

@@ -43,7 +43,7 @@ void kvi_address_check_send(kvi_local *local, kvi_peer *peer)
     kvi_wire_message msg = {.kind = KVI_WIRE_IDENTIFY};
     uint64_t now = local->cluster->now_ns;
 
-    if (KVI_LIKELY(!kvi_retry_is_due(&peer->address_check, now)) || !local->peers->transport ||
+    if (!kvi_address_check_is_due(peer, now) || !local->peers->transport ||
         !local->peers->transport->reroute || !peer->member)
         return;
     if (is_taken(local, peer)) {

@@ -35,6 +35,11 @@
 #define KVI_ADDRESS_CHECK_FREQUENT_NS (5 * KVI_SECOND_NS)
 #define KVI_ADDRESS_CHECK_PERIOD_NS   KVI_MINUTE_NS /* pause after an answer */
 
+static inline bool kvi_address_check_is_due(const kvi_peer *peer, uint64_t now_ns)
+{
+    return kvi_retry_is_due(&peer->address_check, now_ns);
+}
+
 /** Sends IDENTIFY to the address of a peer if that is due. Called whenever something is sent to the
  *  peer. */
 void kvi_address_check_send(kvi_local *local, kvi_peer *peer);

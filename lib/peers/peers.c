@@ -9,9 +9,16 @@
 #include "base/error.h"
 #include "peers/impl.h"
 
+/** Rounds a size up, so that the next part is aligned for its widest fields. */
+static size_t aligned(size_t bytes)
+{
+    return (bytes + sizeof(uint64_t) - 1) / sizeof(uint64_t) * sizeof(uint64_t);
+}
+
 void kvi_peers_init(kvi_peers *p, const kvi_mem *mem, size_t reassembly_bytes_max)
 {
     *p = (kvi_peers){.mem = mem,
+                     .peer_bytes = aligned(sizeof(kvi_peer)),
                      .clients_max = KVI_PEERS_CLIENTS_MAX,
                      .fragmenter_bytes_max = SIZE_MAX,
                      .reassembly_bytes_max = reassembly_bytes_max,
@@ -21,6 +28,15 @@ void kvi_peers_init(kvi_peers *p, const kvi_mem *mem, size_t reassembly_bytes_ma
     kvi_list_init(&p->dirty);
     kvi_list_init(&p->clients);
     kvi_buf_init(&p->urgent, mem);
+}
+
+kvi_peer_part kvi_peers_add_part(kvi_peers *p, size_t bytes)
+{
+    kvi_peer_part part = {p->peer_bytes - aligned(sizeof(kvi_peer))};
+
+    KVI_ASSERT(p->map.count == 0);
+    p->peer_bytes += aligned(bytes);
+    return part;
 }
 
 static void peer_free(kvi_peers *p, kvi_peer *peer)
@@ -75,7 +91,7 @@ static void set_client(kvi_peers *p, kvi_peer *peer, bool client)
 /** Creates a peer, which is a stranger at first. The caller has checked the limits. */
 static int peer_new(kvi_peers *p, uint64_t node, const char *address, kvi_peer **out)
 {
-    kvi_peer *peer = kvi_mem_zalloc(p->mem, 1, sizeof *peer);
+    kvi_peer *peer = kvi_mem_zalloc(p->mem, 1, p->peer_bytes);
     int err;
 
     if (!peer)
@@ -86,6 +102,7 @@ static int peer_new(kvi_peers *p, uint64_t node, const char *address, kvi_peer *
         return err;
     }
     peer->node = node;
+    peer->parts = (unsigned char *)peer + aligned(sizeof *peer);
     p->strangers++;
     kvi_list_init(&peer->dirty);
     kvi_list_init(&peer->client_link);

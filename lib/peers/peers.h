@@ -25,6 +25,8 @@
  * 8. Peers are the members of the ring, the clients that have a client session with this node
  *    (clients/client_session.h) and, while this node is joining, up to KVI_PEERS_STRANGERS_MAX
  *    others: the strangers.
+ * 9. A module of a higher floor keeps what it knows of a peer in a part of that peer, whose type
+ *    only the module knows. A part is all zero at first, and is freed with its peer.
  *
  * All functions run on the node's owner thread.
  */
@@ -34,7 +36,6 @@
 #include "base/list.h"
 #include "base/map.h"
 #include "base/retry.h"
-#include "vclock/clock_select.h"
 #include "wire/fragment.h"
 #include "wire/message.h"
 #include "wire/window.h"
@@ -85,59 +86,36 @@ typedef struct kvi_peer {
     kvi_wire_window window; /* for the fragments of all long envelopes */
     uint64_t acked_at;      /* when a fragment was last acknowledged, or the first one was sent */
     kvi_wire_reassembler *gather; /* NULL: the peer has sent no fragment */
-    /* When to send these again, at the earliest: an empty envelope that names this session; the
-     * ring document; a request for a newer one; a ping to another address that uses the peer's
-     * id. */
-    uint64_t confirmed_session_id; /* at a client: by another member (client_restore.c) */
-    uint64_t hello_at, ring_at, ask_at, ping_sender_at;
-    uint32_t incarnation;         /* the highest one that gossip has reported */
+    /* When to send these again, at the earliest: an empty envelope that names this session; a ping
+     * to another address that uses the peer's id. */
+    uint64_t hello_at, ping_sender_at;
     uint64_t features;            /* KVI_FEATURE_… of the peer's session */
     bool features_known;          /* the peer has announced its features */
     kvi_retry features_retry;     /* of the announcement of this node's features */
     uint64_t address_check_token; /* pending IDENTIFY (peers/address_check.h); 0: none */
     kvi_retry address_check;      /* of IDENTIFY */
     bool astray;                  /* the address has led to another node */
-    bool wanted;                  /* a request needs it, see kvi_node_ping_needed() */
-    uint64_t ping_needed_at;
     bool client; /* not a member, but has a client session here (clients/client_session.h) */
     kvi_list client_link; /* in kvi_peers.clients */
     uint64_t heard_at;    /* when this client last sent something */
     uint64_t first_write; /* the number that its next write had when the client session began */
-    uint64_t doubt_until; /* as a client, ignore others' reports of this peer until then */
     bool refuses;         /* this peer supports no client sessions */
     bool refused;         /* the transport could not reach it */
-    uint8_t state;        /* of a member: enum kvi_gossip_state, as last logged */
-    uint64_t there_at;    /* when a member without data was last known to be alive */
     uint64_t epoch;       /* the highest ring epoch that it has named */
-    kvi_wire_progress progress;   /* its last report (decisions/advance.c); epoch 0: none */
-    uint64_t progress_at;         /* when `progress` arrived */
-    kvi_wire_unreached unreached; /* the member that it could not reach, by its last report */
-    kvi_wire_former former;       /* the former node id of its directory (decisions/missed.c) */
-    bool former_known;            /* it has sent `former` */
-    struct {
-        bool known;          /* it has answered with its time (node/cluster_time.h) */
-        kvi_clock_vote vote; /* its clock */
-        bool sure;           /* it knows the cluster time */
-        int64_t sure_ms;     /* the cluster time, as a vote */
-        uint64_t at_ns;      /* when it answered */
-        kvi_retry ask;
-        bool waited;         /* its first message has started a wait for the time */
-        uint64_t awaited_ns; /* since when it is alive and has not answered; 0: it is not */
-    } clock;
-    struct {
-        kvi_wire_watermark known; /* the last one of the peer (identity/watermarks.h) */
-        bool judged;              /* this node has judged the one that the peer knows of it */
-        uint64_t sent, confirmed; /* of this node: the last one sent; the one that the peer has */
-        uint64_t repeat_ns;       /* when to send the same one again */
-        uint64_t heard_ns;        /* its first envelope while this node checks its directory */
-    } watermark;
+    unsigned char *parts; /* of higher floors, after this struct in the same block */
 } kvi_peer;
+
+/** Where each peer has the part of one module (9). */
+typedef struct kvi_peer_part {
+    size_t offset;
+} kvi_peer_part;
 
 typedef struct kvi_peers {
     const kvi_mem *mem;            /* borrowed */
     const kv_transport *transport; /* started; NULL: there is none */
     kvi_wire_header header; /* of every envelope, except to_session_id; updated by the node */
     kvi_map map;            /* node id -> kvi_peer */
+    size_t peer_bytes;      /* of one peer with all its parts */
     kvi_list dirty;
     kvi_list clients;                   /* the one that was silent for longest is first */
     uint32_t client_count, clients_max; /* KVI_PEERS_CLIENTS_MAX at most */
@@ -174,6 +152,14 @@ typedef struct kvi_peers {
  *  fragmenter_bytes_max, reassembly_pool.bytes and clients_max. */
 void kvi_peers_init(kvi_peers *p, const kvi_mem *mem, size_t reassembly_bytes_max);
 void kvi_peers_deinit(kvi_peers *p);
+
+/** Adds a part of this size to each future peer. Called before the first peer is added. */
+kvi_peer_part kvi_peers_add_part(kvi_peers *p, size_t bytes);
+
+static inline void *kvi_peer_part_of(const kvi_peer *peer, kvi_peer_part part)
+{
+    return peer->parts + part.offset;
+}
 
 kvi_peer *kvi_peers_find(const kvi_peers *p, uint64_t node);
 /** Finds or creates a peer. KV_EBUSY: there are too many strangers; KV_ENOMEM. */

@@ -166,9 +166,10 @@ FORGET_TEST(a_member_that_has_missed_many_sessions_stops_no_node)
     open_machine(2);
     kv_sim_run(sim, 5 * SECOND);
     cr_assert_not(has_stopped(1));
-    cr_assert(
-        kvi_peers_find(&machines[1]->store->node->peers, kvi_node_id(machines[2]->store->node))
-            ->watermark.judged);
+    cr_assert(kvi_watermarks_of(&machines[1]->store->node->watermarks,
+                                kvi_peers_find(&machines[1]->store->node->peers,
+                                               kvi_node_id(machines[2]->store->node)))
+                  ->judged);
 }
 
 static void count_watermarks(void *user, unsigned from, unsigned to, kvi_slice envelope)

@@ -284,7 +284,6 @@ Test(lost_history, a_running_client_refuses_an_id_that_is_used_again)
     for (unsigned i = 0; i < h.nodes; i++) {
         kvt_copy_dir(sim, i, "backup", KVT_STORE_DIR);
         start(i, KV_RESTORED);
-        machines[i]->store->node->identity.era = 0;
         machines[i]->store->node->watermarks.lineage.era = 0;
     }
     kv_sim_run(sim, 8 * SECOND);

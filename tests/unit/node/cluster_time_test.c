@@ -176,11 +176,12 @@ Test(node_cluster_time, nodes_that_do_not_know_the_question_are_not_asked)
 
     nodes_run(n, 1000);
     peer->features = 0;
-    memset(&peer->clock, 0, sizeof peer->clock);
+    memset(kvi_cluster_time_of(&node->clocks, peer), 0, sizeof(kvi_peer_clock));
     node->clocks.wall.known = false;
-    ask_ns = peer->clock.ask.due_ns;
+    ask_ns = kvi_cluster_time_of(&node->clocks, peer)->ask.due_ns;
     nodes_run(n, 30000);
-    cr_assert(!peer->clock.known && peer->clock.ask.due_ns == ask_ns);
+    cr_assert(!kvi_cluster_time_of(&node->clocks, peer)->known &&
+              kvi_cluster_time_of(&node->clocks, peer)->ask.due_ns == ask_ns);
     set(n, 0, HOUR_MS);
     cr_assert_geq(off_ms(n, 0), HOUR_MS, "its own is all that it knows");
     nodes_end(n);

@@ -162,11 +162,11 @@ Test(peers_budget, a_node_counts_its_peers_and_limits_them_by_its_budget)
         size_t limit = n->m[i].budget.limit;
 
         cr_assert_geq(kvi_budget_held(&n->m[i].budget, KVI_BUDGET_NET),
-                      p->map.count * sizeof(kvi_peer));
+                      p->map.count * p->peer_bytes);
         cr_assert_gt(p->map.count, 0);
         cr_assert_leq(p->fragmenter_bytes_max, limit / 2);
         cr_assert_leq(p->reassembly_pool.bytes, limit / 2);
-        cr_assert_leq(p->clients_max * sizeof(kvi_peer), limit / 16);
+        cr_assert_leq(p->clients_max * p->peer_bytes, limit / 16);
     }
     nodes_end(n);
 }

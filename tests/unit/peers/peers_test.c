@@ -485,3 +485,41 @@ Test(peers_peers, without_memory_messages_are_lost_and_nothing_else)
         cr_assert_lt(n, 100);
     }
 }
+
+Test(peers_peers, parts_start_as_zero_and_share_no_byte_with_each_other_or_the_peer)
+{
+    static const uint8_t zero[3] = {0, 0, 0};
+    scene *s = begin();
+    kvi_peer_part odd = kvi_peers_add_part(&s->a.p, sizeof zero);
+    kvi_peer_part wide = kvi_peers_add_part(&s->a.p, sizeof(uint64_t));
+    kvi_peer *b = peer(&s->a, 2, "b"), *c = peer(&s->a, 3, "c");
+    uint64_t *number = kvi_peer_part_of(b, wide);
+    uint8_t before[sizeof *b];
+
+    cr_assert_eq((uintptr_t)number % _Alignof(uint64_t), 0);
+    cr_assert_leq((uintptr_t)(number + 1) - (uintptr_t)b, s->a.p.peer_bytes);
+    memcpy(before, b, sizeof before);
+    memset(kvi_peer_part_of(b, odd), 0xff, sizeof zero);
+    cr_assert_eq(*number, 0);
+    *number = UINT64_MAX;
+    cr_assert_eq(memcmp(before, (const uint8_t *)b, sizeof before), 0);
+    cr_assert_eq(memcmp(kvi_peer_part_of(c, odd), zero, sizeof zero), 0);
+    finish(s);
+}
+
+Test(peers_peers, a_part_outlives_a_session_but_not_its_peer)
+{
+    scene *s = begin();
+    kvi_peer_part part = kvi_peers_add_part(&s->a.p, sizeof(uint64_t));
+    kvi_peer *b = peer(&s->a, 2, "b");
+    uint64_t *number = kvi_peer_part_of(b, part);
+
+    kvi_peer_set_session(&s->a.p, b, 200);
+    *number = 7;
+    kvi_peer_set_session(&s->a.p, b, 201);
+    cr_assert_eq(*number, 7);
+    kvi_peers_forget(&s->a.p, b);
+    number = kvi_peer_part_of(peer(&s->a, 2, "b"), part);
+    cr_assert_eq(*number, 0);
+    finish(s);
+}
