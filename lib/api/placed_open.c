@@ -129,7 +129,7 @@ static int note_backup(kvi_api_store *s, const kvi_api_settings *set, const kvi_
 {
     static const char letters[2] = {KVI_RECORD_BACKUP, KVI_RECORD_RING};
     const kvi_backup_options ask = {set->advertise, set->new_cluster, c->identity.node_id,
-                                    &c->origin};
+                                    &c->directory};
     uint8_t keys[2][KVI_RECORD_KEY_LEN], copies[2][KVI_RECORD_COPY_KEY_LEN];
     uint8_t record[KVI_RECORD_BACKUP_LEN];
     kvi_lsm_op ops[4];
@@ -179,10 +179,10 @@ static int identify(kvi_api_store *s, const kvi_api_settings *set, kvi_node_conf
     if (err || s->read_only)
         return err;
     was = c->identity.node_id;
-    err = kvi_directory_check(s->lsm, &s->env, &ask, &c->identity, &c->origin);
+    err = kvi_directory_check(s->lsm, &s->env, &ask, &c->identity, &c->directory);
     if (!err)
         err = continue_lineage(s, set, &c->identity);
-    if (!err && c->origin.split)
+    if (!err && c->directory.needs_new_uuid)
         err = split(s);
     if (!err && set->restored && set->transport)
         err = note_backup(s, set, c);
@@ -190,8 +190,8 @@ static int identify(kvi_api_store *s, const kvi_api_settings *set, kvi_node_conf
         return err;
     removed = c->identity.node_id != was;
     kvi_identity_encode(&c->identity, id);
-    kvi_directory_encode(&c->origin, origin);
-    kvi_directory_encode_birth_mark(&c->origin, place);
+    kvi_directory_encode(&c->directory, origin);
+    kvi_directory_encode_birth_mark(&c->directory, place);
     for (size_t i = 0; i < RECORDS; i++) {
         const enum kvi_kind kind = values[i].len > 0 ? KVI_KIND_PUT : KVI_KIND_DELETE;
 

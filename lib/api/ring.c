@@ -326,7 +326,7 @@ static void fill_status(kv_ring_status *out, const asking *x)
     out->ring_partitions = s->ring_partitions;
     out->splits = s->splits;
     out->waits_for = s->waits_for;
-    out->waiting = s->held;
+    out->waiting = s->blockers;
     (void)snprintf(out->why, sizeof out->why, "%s", s->why);
 }
 

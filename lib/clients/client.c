@@ -28,14 +28,14 @@ void kvi_client_deinit(kvi_client *c)
 
 void kvi_client_resume(kvi_client *c)
 {
-    c->wants = c->unmet = c->stored = true;
+    c->pending = c->no_member_answered = c->stored = true;
 }
 
 void kvi_client_forget_cluster(kvi_client *c)
 {
-    c->unmet = false;
+    c->no_member_answered = false;
     c->known = 0;
-    c->cluster->astray = NULL;
+    c->cluster->wrong_cluster_advice = NULL;
 }
 
 void kvi_client_leave(kvi_client *c)
@@ -52,7 +52,7 @@ void kvi_client_leave(kvi_client *c)
 static bool is_source(const kvi_client *c, uint64_t node)
 {
     for (unsigned i = 0; i < KVI_CLIENT_SOURCES; i++)
-        if (c->hosts[i].node == node)
+        if (c->sources[i].node == node)
             return true;
     return false;
 }
@@ -83,22 +83,23 @@ static uint64_t choose_source(kvi_client *c)
  *  replaced. */
 static void ask_next(kvi_client *c)
 {
-    kvi_client_source *host = &c->hosts[c->turn++ % KVI_CLIENT_SOURCES];
+    kvi_client_source *source = &c->sources[c->turn++ % KVI_CLIENT_SOURCES];
     const kvi_peer *peer;
 
-    if (host->waits)
-        kvi_client_suspect(c, host->node);
-    if (host->waits || host->node == 0 || !kvi_peers_find(c->local->peers, host->node)) {
+    if (source->awaits_answer)
+        kvi_client_suspect(c, source->node);
+    if (source->awaits_answer || source->node == 0 ||
+        !kvi_peers_find(c->local->peers, source->node)) {
         uint64_t node = choose_source(c);
 
         if (node != 0)
-            host->node = node;
+            source->node = node;
     }
-    peer = kvi_peers_find(c->local->peers, host->node);
+    peer = kvi_peers_find(c->local->peers, source->node);
     if (!peer)
         return;
-    host->waits = true;
-    kvi_client_request_list(c, host->node, peer->address);
+    source->awaits_answer = true;
+    kvi_client_request_list(c, source->node, peer->address);
 }
 
 /* --- what members say ------------------------------------------------------------------------- */
@@ -108,8 +109,8 @@ void kvi_client_sign_of_life(kvi_client *c, const kvi_wire_header *h)
     kvi_peer *peer = kvi_peers_find(c->local->peers, h->from_node);
     kvi_gossip_member known;
 
-    c->unmet = false;
-    c->cluster->astray = NULL;
+    c->no_member_answered = false;
+    c->cluster->wrong_cluster_advice = NULL;
     if (!peer || !kvi_gossip_find(c->local->gossip, h->from_node, &known))
         return;
     if (peer->session_id == 0)
@@ -121,7 +122,7 @@ void kvi_client_sign_of_life(kvi_client *c, const kvi_wire_header *h)
         }
         return;
     }
-    kvi_client_view_of(c, peer)->doubt_until = 0;
+    kvi_client_view_of(c, peer)->suspect_until = 0;
     known.state = KVI_GOSSIP_ALIVE;
     kvi_gossip_set_member(c->local->gossip, c->cluster->now_ns, &known, c->local->gossip_port);
 }
@@ -135,7 +136,7 @@ void kvi_client_list_received(kvi_client *c, uint64_t from, const kvi_wire_sessi
     if (!c->cluster->outside) /* the first ring document has not arrived yet */
         return;
     for (unsigned i = 0; i < KVI_CLIENT_SOURCES; i++)
-        c->hosts[i].waits = c->hosts[i].waits && c->hosts[i].node != from;
+        c->sources[i].awaits_answer = c->sources[i].awaits_answer && c->sources[i].node != from;
     kvi_wire_items_begin(&it, answer->items);
     while (kvi_wire_contacts_next(&it, &contact)) {
         kvi_peer *peer = kvi_peers_find(c->local->peers, contact.node);
@@ -148,7 +149,7 @@ void kvi_client_list_received(kvi_client *c, uint64_t from, const kvi_wire_sessi
 
         if (!peer || !kvi_client_restore_check_session(c, from, peer, &contact) ||
             (contact.node != from &&
-             c->cluster->now_ns < kvi_client_view_of(c, peer)->doubt_until &&
+             c->cluster->now_ns < kvi_client_view_of(c, peer)->suspect_until &&
              (peer->session_id == 0 || peer->session_id == contact.session_id))) {
             whole = false;
             continue;
@@ -168,7 +169,7 @@ void kvi_client_suspect(kvi_client *c, uint64_t node)
     kvi_peer *peer = kvi_peers_find(c->local->peers, node);
 
     if (peer)
-        kvi_client_view_of(c, peer)->doubt_until = c->cluster->now_ns + KVI_CLIENT_SUSPECT_NS;
+        kvi_client_view_of(c, peer)->suspect_until = c->cluster->now_ns + KVI_CLIENT_SUSPECT_NS;
     c->known = 0;
     kvi_gossip_suspect(c->local->gossip, c->cluster->now_ns, node, c->local->gossip_port);
 }
@@ -178,7 +179,7 @@ void kvi_client_refused_by(kvi_client *c, uint64_t node)
     kvi_peer *peer = kvi_peers_find(c->local->peers, node);
 
     if (peer && !kvi_features_has(c->local, node, KVI_FEATURE_SESSIONS))
-        peer->refuses = true;
+        peer->lacks_sessions = true;
 }
 
 /* --- time ------------------------------------------------------------------------------------- */
@@ -187,12 +188,12 @@ void kvi_client_ring_adopted(kvi_client *c)
 {
     bool is = !kvi_ring_member_of(c->cluster->ring, c->cluster->self);
 
-    KVI_ASSERT(!is || c->cluster->outside || c->wants);
-    if (c->wants && is) {
+    KVI_ASSERT(!is || c->cluster->outside || c->pending);
+    if (c->pending && is) {
         c->cluster->outside = true;
         c->ask_at = c->cluster->now_ns;
     }
-    c->wants = false;
+    c->pending = false;
     c->local->peers->is_client = c->cluster->outside;
 }
 
@@ -210,9 +211,9 @@ static bool any_alive(const kvi_client *c)
 
 bool kvi_client_searches_cluster(const kvi_client *c)
 {
-    if (!c->cluster->outside || c->local->join.seed_count == 0 || c->cluster->now_ns < c->seek_at)
+    if (!c->cluster->outside || c->local->join.seed_count == 0 || c->cluster->now_ns < c->search_at)
         return false;
-    return c->unmet || (!kvi_ring_is_used(c->cluster->ring) && !any_alive(c));
+    return c->no_member_answered || (!kvi_ring_is_used(c->cluster->ring) && !any_alive(c));
 }
 
 /** Returns true if a key has the same token in both rings, and each keyspace of `ring` has the same
@@ -241,10 +242,10 @@ bool kvi_client_may_follow(kvi_client *c, const kvi_ring *other)
     if (kvi_ring_first_bits(other) == kvi_ring_first_bits(c->cluster->ring) &&
         (!kvi_ring_is_used(c->cluster->ring) || has_data_of(other, c->cluster->ring)))
         return true;
-    if (!c->cluster->astray)
+    if (!c->cluster->wrong_cluster_advice)
         kvi_local_log(c->local, KV_LOG_WARN, "seeds-of-another-cluster",
                       kvi_log_id("node", c->cluster->self));
-    c->cluster->astray =
+    c->cluster->wrong_cluster_advice =
         "; the seeds are of another cluster: to use that one, open the client with an "
         "empty directory";
     return false;

@@ -17,13 +17,13 @@
 
 /** A source: a member that the client asks which members are alive. */
 typedef struct kvi_client_source {
-    uint64_t node; /* 0: not chosen yet */
-    bool waits;    /* it was asked, and has not answered yet */
+    uint64_t node;      /* 0: not chosen yet */
+    bool awaits_answer; /* it was asked, and has not answered yet */
 } kvi_client_source;
 
 /** What a client has noticed of a member; a part of its peer. */
 typedef struct kvi_client_view {
-    uint64_t doubt_until; /* until then the client ignores what others report of the member */
+    uint64_t suspect_until; /* until then the client ignores what others report of the member */
     uint64_t confirmed_session_id; /* by another member (client_restore.c) */
 } kvi_client_view;
 
@@ -34,13 +34,14 @@ typedef struct kvi_client {
     const kvi_mem *mem;
     kvi_peer_part part;
 
-    bool wants; /* was opened as a client, and is neither one nor a member yet */
-    kvi_client_source hosts[KVI_CLIENT_SOURCES];
+    bool pending; /* was opened as a client, and is neither one nor a member yet */
+    kvi_client_source sources[KVI_CLIENT_SOURCES];
     unsigned turn;
     uint64_t ask_at;
     uint64_t known; /* of the last SESSION_ANSWER, if all of it was accepted; else 0 */
-    bool unmet;     /* no member of the ring document has responded since the store was opened */
-    uint64_t seek_at;
+    /* No member of the ring document has responded since the store was opened. */
+    bool no_member_answered;
+    uint64_t search_at;
     /* client_restore.c */
     bool stored;               /* the document is from the disk, and was not compared yet */
     uint64_t restarts_checked; /* kvi_cluster.restarts when it was last compared */
@@ -94,7 +95,7 @@ bool kvi_client_restore_check_session(kvi_client *c, uint64_t from, kvi_peer *pe
 void kvi_client_restore_ask(kvi_client *c, uint64_t member);
 /** Takes a document of this client's cluster, decoded and encoded. Returns true if the client must
  *  adopt it although its epoch is not higher. */
-bool kvi_client_restore_goes_back(kvi_client *c, const kvi_ring *ring, kvi_slice document);
+bool kvi_client_restore_rolls_back(kvi_client *c, const kvi_ring *ring, kvi_slice document);
 /** Notes the keyspaces that are lost by the document that the client adopts next. KV_ENOMEM. */
 int kvi_client_restore_bind_spaces(kvi_client *c, const kvi_ring *ring) KVI_NODISCARD;
 

@@ -4,7 +4,7 @@
  *
  * The restored cluster has the same UUID, but counts its epochs, incarnations and keyspace ids
  * again from those of the backups. So the higher number is not the newer one, until the cluster
- * has skipped the lost epochs and ids (skip.h).
+ * has skipped the lost epochs and ids (decisions/skip.h).
  *
  * 1. A restore restarts most voters. After as many restarts, and after its own start with a stored
  *    document, the client asks a member for the whole ring document. It adopts that whatever its
@@ -102,7 +102,7 @@ static bool differs(const kvi_client *c, kvi_slice document)
     return !same;
 }
 
-bool kvi_client_restore_goes_back(kvi_client *c, const kvi_ring *ring, kvi_slice document)
+bool kvi_client_restore_rolls_back(kvi_client *c, const kvi_ring *ring, kvi_slice document)
 {
     uint64_t epoch = kvi_ring_epoch(ring), own = kvi_ring_epoch(c->cluster->ring);
 

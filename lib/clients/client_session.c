@@ -43,8 +43,8 @@ static bool renew(kvi_local *local, const kvi_wire_header *h, const char *addres
 }
 
 /** Does the same if the first message is a SESSION. */
-static bool renew_by_word(kvi_local *local, const kvi_wire_header *h, const char *address,
-                          kvi_wire_reader *messages)
+static bool renew_by_message(kvi_local *local, const kvi_wire_header *h, const char *address,
+                             kvi_wire_reader *messages)
 {
     char said[KVI_PEERS_ADDRESS_MAX + 1];
     kvi_wire_message first;
@@ -70,7 +70,7 @@ bool kvi_client_session_introduce(kvi_local *local, const kvi_wire_header *h, co
                                   kvi_wire_reader messages)
 {
     return may_have_session(local, h) && all_know_sessions(local) &&
-           renew_by_word(local, h, address, &messages);
+           renew_by_message(local, h, address, &messages);
 }
 
 bool kvi_client_session_admit(kvi_local *local, const kvi_wire_header *h, const char *address,
@@ -81,7 +81,7 @@ bool kvi_client_session_admit(kvi_local *local, const kvi_wire_header *h, const 
     if (!may_have_session(local, h) ||
         memcmp(h->uuid, kvi_ring_uuid(local->cluster->ring), sizeof h->uuid) != 0)
         return false;
-    if (renew_by_word(local, h, address, &messages))
+    if (renew_by_message(local, h, address, &messages))
         return true;
     peer = kvi_peers_find(local->peers, h->from_node);
     return peer && peer->client && peer->session_id == h->from_session_id &&

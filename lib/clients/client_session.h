@@ -20,16 +20,16 @@
  *    KVI_CLIENT_ASK_NS. What the client has noticed itself takes precedence for
  *    KVI_CLIENT_SUSPECT_NS, unless the member has restarted.
  * 5. If a living member runs a version without client sessions, the client joins as a member
- *    without data (client_members.c). A node of such a version that starts later does not serve the
- *    client, which then avoids that node.
+ *    without data (decisions/client_members.c). A node of such a version that starts later does not
+ *    serve the client, which then avoids that node.
  * 6. A store on disk keeps the ring document of its client. While it was closed, its cluster may
  *    have been restored with another UUID. So until a member that the document names has responded,
  *    the client also asks its seeds, as a node without a cluster does. It follows the cluster that
  *    responds if that has the same data (kvi_client_may_follow()), because requests in progress
  *    contain tokens and keyspace ids.
- * 7. The members of an unused cluster may switch to another one (bootstrap.c), and do not respond
- *    to the client then. So if no member of an unused cluster is alive, the client also asks its
- *    seeds, and follows any cluster that responds. It has no requests in progress yet.
+ * 7. The members of an unused cluster may switch to another one (membership/bootstrap.c), and do
+ *    not respond to the client then. So if no member of an unused cluster is alive, the client also
+ *    asks its seeds, and follows any cluster that responds. It has no requests in progress yet.
  * 8. A client follows a cluster that was restored with the same UUID (client_restore.c).
  *
  * This header has the side of the node, client.h that of the client. All functions run on the owner

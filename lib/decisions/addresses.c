@@ -28,13 +28,14 @@ void kvi_addresses_changed(kvi_decisions *d, uint64_t node)
         d->cluster->ring ? kvi_ring_member_of(d->cluster->ring, node) : NULL;
 
     if (member && has_moved(d, member))
-        d->moved_at = kvi_min_u64(d->moved_at, d->cluster->now_ns + KVI_ADDRESSES_PERIOD_NS);
+        d->addresses_at =
+            kvi_min_u64(d->addresses_at, d->cluster->now_ns + KVI_ADDRESSES_PERIOD_NS);
 }
 
 void kvi_addresses_announce(kvi_decisions *d)
 {
-    d->greeted = false;
-    d->moved_at = d->cluster->now_ns;
+    d->address_announced = false;
+    d->addresses_at = d->cluster->now_ns;
 }
 
 /* Lists the members that have moved. Returns their number. `out` has space for all members. */
@@ -81,7 +82,7 @@ static uint64_t due_ns(const void *module)
 {
     const kvi_decisions *d = module;
 
-    return d->moved_at;
+    return d->addresses_at;
 }
 
 static void tick(void *module)
@@ -89,16 +90,16 @@ static void tick(void *module)
     kvi_decisions *d = module;
     const kvi_ring_member *self;
 
-    d->moved_at = UINT64_MAX;
+    d->addresses_at = UINT64_MAX;
     if (!d->cluster->ring || d->local->gone || !d->local->has_network || !any_moved(d))
         return;
     /* Before any other message, which members would refuse from a new address. If all nodes pinged
      * each other, they would have no messages left to answer probes. */
     self = kvi_ring_member_of(d->cluster->ring, d->cluster->self);
-    if (!d->greeted && self && has_moved(d, self))
+    if (!d->address_announced && self && has_moved(d, self))
         kvi_gossip_ping_all(d->local->gossip, d->cluster->now_ns, d->local->gossip_port);
-    d->greeted = true;
-    d->moved_at = d->cluster->now_ns + KVI_ADDRESSES_PERIOD_NS;
+    d->address_announced = true;
+    d->addresses_at = d->cluster->now_ns + KVI_ADDRESSES_PERIOD_NS;
     if (!kvi_probation_keeps_addresses(d->identity) && kvi_local_is_voter(d->local) &&
         kvi_voters_is_driver(d) && kvi_voters_reach_majority(d) && kvi_changes_queue_own(d, decide))
         kvi_local_log(d->local, KV_LOG_WARN, "ring-change-not-decided",

@@ -45,16 +45,16 @@ static void ask_members(kvi_decisions *d, bool all)
 {
     uint32_t count;
     const kvi_ring_member *member = kvi_ring_members(d->cluster->ring, &count);
-    kvi_blocker hold = {.why = KVI_BLOCKER_OUTDATED};
-    uint32_t held = kvi_progress_find_blocker(d, NULL, 0, &hold);
+    kvi_blocker blocker = {.why = KVI_BLOCKER_OUTDATED};
+    uint32_t blockers = kvi_progress_find_blocker(d, NULL, 0, &blocker);
     bool move =
-        kvi_ring_target(d->cluster->ring) && (held == 0 || hold.why != KVI_BLOCKER_OUTDATED);
-    bool many = all || held > KVI_DELEGATE_GROUP;
+        kvi_ring_target(d->cluster->ring) && (blockers == 0 || blocker.why != KVI_BLOCKER_OUTDATED);
+    bool many = all || blockers > KVI_DELEGATE_GROUP;
 
     if (move) {
-        d->moving = kvi_ring_epoch(d->cluster->ring);
+        d->moving_epoch = kvi_ring_epoch(d->cluster->ring);
         if (d->mover)
-            d->mover->now(d->local->user);
+            d->mover->start(d->local->user);
     }
     for (uint32_t i = 0; i < count; i++, member++) {
         const kvi_peer *peer = kvi_peers_find(d->local->peers, member->node_id);
@@ -68,7 +68,7 @@ static void ask_members(kvi_decisions *d, bool all)
  *  place (missed.c). No plan waits for a lost member, and its loss can make a new voter the driver.
  *  So the name goes ahead of the report that lets the plan begin. Otherwise this node would get
  *  other partitions, and the only copies of strong values that it has would be lost. */
-static void tell_lost_former(kvi_decisions *d, uint64_t driver)
+static void send_lost_former(kvi_decisions *d, uint64_t driver)
 {
     const kvi_wire_message msg = {
         .kind = KVI_WIRE_FORMER,
@@ -86,11 +86,11 @@ static void tell_lost_former(kvi_decisions *d, uint64_t driver)
         kvi_local_send(d->local, driver, &msg);
 }
 
-static void tell(kvi_decisions *d, uint64_t node)
+static void report(kvi_decisions *d, uint64_t node)
 {
     kvi_wire_message msg = {.kind = KVI_WIRE_PROGRESS}, link = {.kind = KVI_WIRE_UNREACHED};
 
-    tell_lost_former(d, node);
+    send_lost_former(d, node);
     kvi_progress_own(d, &msg.u.progress);
     link.u.unreached.epoch = msg.u.progress.epoch;
     link.u.unreached.node = kvi_progress_unreached_by(d, d->cluster->self);
@@ -100,51 +100,51 @@ static void tell(kvi_decisions *d, uint64_t node)
     kvi_local_send(d->local, node, &msg);
 }
 
-static void tell_via(kvi_decisions *d, uint64_t node, uint64_t delegate)
+static void report_via(kvi_decisions *d, uint64_t node, uint64_t delegate)
 {
     kvi_wire_message msg = {
         .kind = KVI_WIRE_PROGRESS_VIA,
         .u.progress_via = {node, d->cluster->self, .answer = true,
                            .unreached = kvi_progress_unreached_by(d, d->cluster->self)}};
 
-    tell_lost_former(d, node);
+    send_lost_former(d, node);
     kvi_progress_own(d, &msg.u.progress_via.progress);
     kvi_local_send(d->local, delegate, &msg);
 }
 
 /** Starts to move data, if a voter says that all members have the plan of this epoch. */
-static void take_order(kvi_decisions *d, uint64_t from, uint64_t epoch, bool move)
+static void start_moving(kvi_decisions *d, uint64_t from, uint64_t epoch, bool move)
 {
     const kvi_ring *ring = d->cluster->ring;
 
     if (move && epoch == kvi_ring_epoch(ring) && kvi_ring_target(ring) &&
         kvi_ring_is_voter(ring, from) && d->mover)
-        d->mover->now(d->local->user);
+        d->mover->start(d->local->user);
 }
 
 void kvi_advance_receive_progress_ask(kvi_decisions *d, uint64_t from,
                                       const kvi_wire_progress_ask *ask)
 {
-    take_order(d, from, ask->epoch, ask->move);
-    tell(d, from);
+    start_moving(d, from, ask->epoch, ask->move);
+    report(d, from);
 }
 
 /* --- driving ---------------------------------------------------------------------------------- */
 
-static bool is_under_way(const kvi_ring *ring)
+static bool is_in_progress(const kvi_ring *ring)
 {
     return kvi_ring_target(ring) || kvi_ring_has_waiting(ring);
 }
 
 /** Logs the member that the plan waits for, at most once in KVI_ADVANCE_LOG_BLOCKED_NS. */
-static void complain(kvi_decisions *d, const kvi_blocker *hold)
+static void log_blocker(kvi_decisions *d, const kvi_blocker *blocker)
 {
     char why[KVI_BLOCKER_TEXT_MAX];
 
     if (d->cluster->now_ns < d->log_blocked_at)
         return;
     d->log_blocked_at = d->cluster->now_ns + KVI_ADVANCE_LOG_BLOCKED_NS;
-    kvi_progress_explain_blocker(d, hold, why, sizeof why);
+    kvi_progress_explain_blocker(d, blocker, why, sizeof why);
     kvi_local_log(d->local, KV_LOG_WARN, "ring-change-waits",
                   kvi_log_number("epoch", kvi_ring_epoch(d->cluster->ring)),
                   kvi_log_text("for", why));
@@ -156,14 +156,14 @@ static int decide(const kvi_decisions *d, kvi_ring **out)
 {
     const kvi_ring *ring = d->cluster->ring;
     kvi_ring_step step;
-    kvi_blocker hold;
+    kvi_blocker blocker;
     uint32_t steps;
 
     *out = NULL;
-    if (!is_under_way(ring))
+    if (!is_in_progress(ring))
         return KV_OK;
     steps = kvi_missed_find_replacement(d, &step);
-    if (kvi_progress_find_blocker(d, &step, steps, &hold) > 0)
+    if (kvi_progress_find_blocker(d, &step, steps, &blocker) > 0)
         return KV_OK;
     if (!kvi_ring_target(ring))
         return kvi_ring_plan(ring, kvi_rng_next(&d->cluster->rng) | 1, &step, steps, out);
@@ -171,18 +171,19 @@ static int decide(const kvi_decisions *d, kvi_ring **out)
 }
 
 /** As the driver, queues the next stage if no member holds it up. */
-static void look(kvi_decisions *d)
+static void check_reports(kvi_decisions *d)
 {
-    kvi_blocker hold;
+    kvi_blocker blocker;
     kvi_ring_step step;
 
-    if (!is_under_way(d->cluster->ring) || !kvi_local_is_voter(d->local) ||
+    if (!is_in_progress(d->cluster->ring) || !kvi_local_is_voter(d->local) ||
         !kvi_voters_is_driver(d))
         return;
-    if (kvi_progress_find_blocker(d, &step, kvi_missed_find_replacement(d, &step), &hold) > 0) {
-        if (hold.why == KVI_BLOCKER_MOVING_DATA && d->moving != kvi_ring_epoch(d->cluster->ring))
+    if (kvi_progress_find_blocker(d, &step, kvi_missed_find_replacement(d, &step), &blocker) > 0) {
+        if (blocker.why == KVI_BLOCKER_MOVING_DATA &&
+            d->moving_epoch != kvi_ring_epoch(d->cluster->ring))
             d->advance_at = d->cluster->now_ns; /* all have the plan: the next tick tells them */
-        complain(d, &hold);
+        log_blocker(d, &blocker);
     } else if (kvi_changes_queue_own(d, decide))
         kvi_local_log(d->local, KV_LOG_WARN, "ring-change-not-decided",
                       kvi_log_text("error", kvi_error_detail()));
@@ -198,9 +199,9 @@ bool kvi_advance_receive_progress(kvi_decisions *d, uint64_t from,
     kvi_reports_of(d, peer)->progress = *progress;
     kvi_reports_of(d, peer)->progress_at = d->cluster->now_ns;
     if (!kvi_delegates_are_used(d))
-        look(d);
-    else if (d->look_at == UINT64_MAX) /* checking all members for each report is too slow */
-        d->look_at = d->cluster->now_ns + KVI_ADVANCE_LOOK_NS;
+        check_reports(d);
+    else if (d->check_reports_at == UINT64_MAX) /* a check for each report is too slow */
+        d->check_reports_at = d->cluster->now_ns + KVI_ADVANCE_CHECK_REPORTS_NS;
     return true;
 }
 
@@ -209,8 +210,8 @@ bool kvi_advance_receive_via(kvi_decisions *d, uint64_t from, const kvi_wire_pro
     kvi_peer *peer = kvi_peers_find(d->local->peers, via->member);
 
     if (!via->answer) {
-        take_order(d, via->asker, via->progress.epoch, via->move);
-        tell_via(d, via->asker, from);
+        start_moving(d, via->asker, via->progress.epoch, via->move);
+        report_via(d, via->asker, from);
         return false;
     }
     if (!peer || !peer->member)
@@ -241,9 +242,9 @@ static void report_adopted(kvi_decisions *d)
     if (driver == d->cluster->self)
         return;
     if (delegate != 0)
-        tell_via(d, driver, delegate);
+        report_via(d, driver, delegate);
     else
-        tell(d, driver);
+        report(d, driver);
 }
 
 void kvi_advance_adopted(kvi_decisions *d)
@@ -251,7 +252,7 @@ void kvi_advance_adopted(kvi_decisions *d)
     d->adopted_at = d->cluster->now_ns;
     d->client_members_at = d->cluster->now_ns;
     d->log_blocked_at = d->cluster->now_ns + KVI_ADVANCE_LOG_BLOCKED_NS;
-    if (!is_under_way(d->cluster->ring) || d->cluster->outside)
+    if (!is_in_progress(d->cluster->ring) || d->cluster->outside)
         return;
     d->advance_at = d->cluster->now_ns + (kvi_delegates_are_used(d) ? KVI_ADVANCE_PERIOD_NS : 0);
     report_adopted(d);
@@ -261,7 +262,7 @@ static uint64_t due_ns(const void *module)
 {
     const kvi_decisions *d = module;
 
-    return kvi_min_u64(d->look_at, d->advance_at);
+    return kvi_min_u64(d->check_reports_at, d->advance_at);
 }
 
 static void tick(void *module)
@@ -270,20 +271,20 @@ static void tick(void *module)
     uint64_t now = d->cluster->now_ns;
     bool watched = now < d->poll_until, collects = now < d->collect_until;
 
-    if (now >= d->look_at) {
-        d->look_at = UINT64_MAX;
-        look(d);
+    if (now >= d->check_reports_at) {
+        d->check_reports_at = UINT64_MAX;
+        check_reports(d);
     }
     if (now < d->advance_at)
         return;
     d->advance_at = UINT64_MAX;
     if (!d->cluster->ring || d->local->gone ||
-        (!watched && !collects && !is_under_way(d->cluster->ring)))
+        (!watched && !collects && !is_in_progress(d->cluster->ring)))
         return;
     d->advance_at = now + KVI_ADVANCE_PERIOD_NS;
     if (watched || collects || kvi_voters_is_driver(d))
         ask_members(d, watched);
-    look(d);
+    check_reports(d);
 }
 
 const kvi_timer kvi_advance_timer = {.due_ns = due_ns, .run = tick};

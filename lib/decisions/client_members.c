@@ -42,7 +42,7 @@ static bool is_lost_for_good(const kvi_ring *ring, const kvi_ring_member *member
     return member->lost && owns_nothing(ring, member);
 }
 
-static bool is_there(const kvi_decisions *d, uint64_t node)
+static bool may_be_alive(const kvi_decisions *d, uint64_t node)
 {
     enum kvi_gossip_state state = kvi_gossip_state(d->local->gossip, node);
 
@@ -57,7 +57,7 @@ static bool is_replaced(const kvi_decisions *d, const kvi_ring_member *member)
 
     for (uint32_t i = 0; i < count; i++, other++)
         if (other->node_id != member->node_id && strcmp(other->address, member->address) == 0 &&
-            (other->node_id == d->cluster->self || is_there(d, other->node_id)))
+            (other->node_id == d->cluster->self || may_be_alive(d, other->node_id)))
             return true;
     return false;
 }
@@ -71,7 +71,7 @@ static bool is_gone(const kvi_decisions *d, const kvi_ring_member *member)
     if (is_lost_for_good(d->cluster->ring, member))
         return true;
     if (!peer || !kvi_client_members_is_client(d->cluster->ring, member) ||
-        is_there(d, member->node_id))
+        may_be_alive(d, member->node_id))
         return false;
     return d->cluster->now_ns - kvi_reports_of(d, peer)->alive_at >= limit_ns ||
            is_replaced(d, member);
@@ -161,7 +161,7 @@ static bool note_clients(kvi_decisions *d, bool blind)
         if (!peer || !kvi_client_members_is_client(d->cluster->ring, member))
             continue;
         any = true;
-        if (blind || kvi_reports_of(d, peer)->alive_at == 0 || is_there(d, member->node_id))
+        if (blind || kvi_reports_of(d, peer)->alive_at == 0 || may_be_alive(d, member->node_id))
             kvi_reports_of(d, peer)->alive_at = d->cluster->now_ns;
     }
     return any;

@@ -15,7 +15,7 @@ void kvi_decisions_init(kvi_decisions *d, kvi_identity *identity, const kvi_wate
                          .mover = mover,
                          .outlet = outlet,
                          .advance_at = UINT64_MAX,
-                         .look_at = UINT64_MAX,
+                         .check_reports_at = UINT64_MAX,
                          .client_members_at = UINT64_MAX};
     d->reports = kvi_peers_add_part(d->local->peers, sizeof(kvi_peer_reports));
     kvi_list_init(&d->changes);
@@ -47,7 +47,7 @@ void kvi_decisions_adopted(kvi_decisions *d)
     kvi_advance_adopted(d);
     d->missed_at = d->cluster->now_ns + KVI_MISSED_PERIOD_NS;
     /* The document may lack new addresses of members. */
-    d->moved_at = d->cluster->now_ns + KVI_ADDRESSES_PERIOD_NS;
+    d->addresses_at = d->cluster->now_ns + KVI_ADDRESSES_PERIOD_NS;
 }
 
 void kvi_decisions_forget_cluster(kvi_decisions *d)

@@ -49,7 +49,7 @@ typedef struct kvi_proposal {
     kvi_paxos_proposer paxos;
     bool sent;    /* some voters may have accepted it */
     bool decided; /* the register has decided on this document or another; it is being written */
-    bool foreign; /* this node has switched to another cluster since (bootstrap.c) */
+    bool foreign; /* this node has switched to another cluster since (membership/bootstrap.c) */
     unsigned tries;
     uint64_t retry_at, deadline;
     void (*done)(kvi_decisions *d, int err);
@@ -75,9 +75,9 @@ typedef struct kvi_plan_state {
     uint64_t partitions_done, partitions;
     uint32_t ring_partitions, splits;
     uint64_t stored;                /* estimated bytes in the stores of all members */
-    uint32_t held;                  /* number of members that the next stage waits for */
-    uint64_t waits_for;             /* if held is not 0: one of them */
-    char why[KVI_BLOCKER_TEXT_MAX]; /* if held is not 0: why it is waited for, as a text */
+    uint32_t blockers;              /* number of members that the next stage waits for */
+    uint64_t waits_for;             /* if blockers is not 0: one of them */
+    char why[KVI_BLOCKER_TEXT_MAX]; /* if blockers is not 0: why it is waited for, as a text */
 } kvi_plan_state;
 
 struct kvi_decisions {
@@ -104,20 +104,20 @@ struct kvi_decisions {
     kvi_buf voted; /* the record of this node's last vote; empty: there is none */
 
     /* Collecting reports, and advancing plans. */
-    uint64_t advance_at;     /* next check of the members' progress; UINT64_MAX: none is needed */
-    uint64_t poll_until;     /* until then this node asks all members for their progress */
-    uint64_t collect_until;  /* until then it asks those without its document */
-    uint64_t look_at;        /* when to check the reports that have arrived; UINT64_MAX: never */
-    uint64_t moving;         /* epoch for which this node has told the members to move data */
-    uint64_t log_blocked_at; /* when the log may name again the member that a plan waits for */
-    uint64_t ask_adopted_at; /* when to ask again whether all have adopted the document */
+    uint64_t advance_at;       /* next check of the members' progress; UINT64_MAX: none is needed */
+    uint64_t poll_until;       /* until then this node asks all members for their progress */
+    uint64_t collect_until;    /* until then it asks those without its document */
+    uint64_t check_reports_at; /* when to check the reports that have arrived; UINT64_MAX: never */
+    uint64_t moving_epoch;     /* epoch for which this node has told the members to move data */
+    uint64_t log_blocked_at;   /* when the log may name again the member that a plan waits for */
+    uint64_t ask_adopted_at;   /* when to ask again whether all have adopted the document */
 
     /* Regular checks of the members. UINT64_MAX: there are no such members. */
     uint64_t client_members_at; /* next check of the members without data */
-    uint64_t moved_at;          /* next check for members with new addresses */
+    uint64_t addresses_at;      /* next check for members with new addresses */
     uint64_t missed_at;         /* next check of the missed members */
-    uint64_t meet_at;           /* next introduction to a node with a newer document (missed.c) */
-    bool greeted;               /* this node has announced its new address to the others */
+    uint64_t introduce_at;      /* next introduction to a node with a newer document (missed.c) */
+    bool address_announced;     /* this node has announced its new address to the others */
 };
 
 void kvi_decisions_init(kvi_decisions *d, kvi_identity *identity, const kvi_watermarks *watermarks,
@@ -195,7 +195,7 @@ void kvi_vote_resume(kvi_decisions *d);
 uint32_t kvi_progress_find_blocker(const kvi_decisions *d, const kvi_ring_step *steps,
                                    uint32_t count, kvi_blocker *out);
 /** Writes a text for a person: which member the plan waits for, why, and what can be done. */
-void kvi_progress_explain_blocker(const kvi_decisions *d, const kvi_blocker *hold, char *out,
+void kvi_progress_explain_blocker(const kvi_decisions *d, const kvi_blocker *blocker, char *out,
                                   size_t size);
 /** Reports the progress of the plan in progress. This node has a ring. */
 void kvi_progress_state(const kvi_decisions *d, kvi_plan_state *out);
@@ -242,7 +242,7 @@ extern const kvi_timer kvi_addresses_timer;
 void kvi_missed_former_received(kvi_decisions *d, uint64_t from, const kvi_wire_former *former);
 /** Handles an envelope of an unknown node. Returns true if that node has a newer document of this
  *  cluster, and introduces this node to it, at its address, so that it sends the document. */
-bool kvi_missed_meets(kvi_decisions *d, const kvi_wire_header *h, const char *address);
+bool kvi_missed_has_newer_document(kvi_decisions *d, const kvi_wire_header *h, const char *address);
 /** Checks whether missed members have returned. */
 extern const kvi_timer kvi_missed_timer;
 

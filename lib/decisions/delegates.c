@@ -7,7 +7,7 @@
  *    repeated like any other (advance.c).
  * 2. The members of a group take turns, as the drivers do. So one that is reachable but does
  *    nothing cannot block a plan.
- * 3. A ring is large if it has distant members (neighbours.h). All of its members understand
+ * 3. A ring is large if it has distant members (peers/neighbours.h). All of its members understand
  *    PROGRESS_VIA. A client that is no member asks each member itself.
  */
 #include "decisions/impl.h"

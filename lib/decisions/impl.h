@@ -25,8 +25,10 @@
 #define KVI_ADVANCE_TURN_NS        (10 * KVI_SECOND_NS) /* for which each voter is the driver */
 #define KVI_ADVANCE_LOG_BLOCKED_NS (30 * KVI_SECOND_NS) /* between log lines about a waiting plan */
 
-#define KVI_ADVANCE_LOOK_NS (50 * KVI_MS_NS) /* between checks of the reports, in a large ring */
-#define KVI_DELEGATE_GROUP  32u              /* members with one delegate (delegates.c) */
+/* Pause between two checks of the reports, in a large ring. */
+#define KVI_ADVANCE_CHECK_REPORTS_NS (50 * KVI_MS_NS)
+
+#define KVI_DELEGATE_GROUP 32u /* members with one delegate (delegates.c) */
 
 /* How long a member without data may be silent before the voters remove it (client_members.c): one
  * that joins again by itself if it was only unreachable, and one of a version that may not. */

@@ -31,7 +31,8 @@ enum kvi_join_level {
 /** Returns the level that a new member of this ring needs. */
 enum kvi_join_level kvi_join_level_of(const kvi_ring *ring);
 
-/** Returns the proof of a node at this address; never 0. address "": of a notice (leave.c, 4). */
+/** Returns the proof of a node at this address; never 0. address "": of a notice
+ *  (membership/leave.c, 4). */
 uint64_t kvi_join_proof(const kvi_ring *ring, enum kvi_join_level level, uint64_t node_id,
                         const char *address);
 

@@ -2,16 +2,16 @@
  * Replaces members that are away, and takes them back if they return (membership/membership.h).
  *
  * 1. A newcomer takes the place of a member that is away. That is the former node of the newcomer's
- *    directory (directory.h), at any address, or else a member that had the newcomer's address. If
- *    the replaced member can never return (is_gone), it is marked as lost, otherwise as missed. A
- *    voter cannot tell whether the disk of that member was wiped or its address was given to
- *    another machine. In the second case, that disk may have the only copy of a write.
+ *    directory (identity/directory.h), at any address, or else a member that had the newcomer's
+ *    address. If the replaced member can never return (is_gone), it is marked as lost, otherwise as
+ *    missed. A voter cannot tell whether the disk of that member was wiped or its address was given
+ *    to another machine. In the second case, that disk may have the only copy of a write.
  * 2. A missed member that returns has an older ring document, in which it is still an owner. Until
  *    it has the newest one, other nodes accept only the messages that it needs to get it. Then its
  *    data goes to the owners (rebalance/orphans.h). Plans do not wait for it, so all members that
  *    it knows may have left meanwhile. It therefore accepts a newer document from any node of its
  *    cluster, and introduces itself to a node that has one. The secret in the document shows that a
- *    member has made it (adopt.c).
+ *    member has made it (membership/adopt.c).
  * 3. Once it has that document, a voter writes a new one in which the member is not missed any
  *    more. The member then waits for the weight that it had, like a newcomer.
  * 4. A value of a strong keyspace is on a majority of its replicas. If one replica is a majority,
@@ -69,8 +69,9 @@ static const kvi_ring_member *find_place(const kvi_decisions *d, const kvi_ring_
     const kvi_ring_member *found = NULL;
     uint32_t count;
     const kvi_ring_member *members = kvi_ring_members(d->cluster->ring, &count);
-    bool told = peer && (kvi_reports_of(d, peer)->former_known ||
-                         !kvi_features_has(d->local, newcomer->node_id, KVI_FEATURE_MISSED));
+    bool former_settled =
+        peer && (kvi_reports_of(d, peer)->former_known ||
+                 !kvi_features_has(d->local, newcomer->node_id, KVI_FEATURE_MISSED));
 
     if (!peer)
         return NULL;
@@ -83,7 +84,7 @@ static const kvi_ring_member *find_place(const kvi_decisions *d, const kvi_ring_
         if (kvi_reports_of(d, peer)->former.node == before->node_id &&
             (before->lost || kvi_local_knows_dead(d->local, before->node_id)))
             return before;
-        if (strcmp(before->address, newcomer->address) == 0 && (told || before->lost))
+        if (strcmp(before->address, newcomer->address) == 0 && (former_settled || before->lost))
             found = before;
     }
     return found;
@@ -136,7 +137,7 @@ static bool waits_for_place(const kvi_decisions *d)
 
 /** Sends the former node of this directory to all voters. Any of them may be the one that gives
  *  this node its place, and may have restarted since the last time. */
-static void tell_former(kvi_decisions *d)
+static void send_former(kvi_decisions *d)
 {
     const kvi_wire_message msg = {
         .kind = KVI_WIRE_FORMER,
@@ -161,7 +162,7 @@ void kvi_missed_former_received(kvi_decisions *d, uint64_t from, const kvi_wire_
 
 /* --- taking a member back --------------------------------------------------------------------- */
 
-bool kvi_missed_meets(kvi_decisions *d, const kvi_wire_header *h, const char *address)
+bool kvi_missed_has_newer_document(kvi_decisions *d, const kvi_wire_header *h, const char *address)
 {
 
     if (!d->cluster->ring || d->local->gone || d->cluster->outside ||
@@ -169,8 +170,8 @@ bool kvi_missed_meets(kvi_decisions *d, const kvi_wire_header *h, const char *ad
         kvi_ring_member_of(d->cluster->ring, h->from_node) ||
         memcmp(h->uuid, kvi_ring_uuid(d->cluster->ring), KVI_WIRE_UUID_LEN) != 0)
         return false;
-    if (address[0] != '\0' && d->cluster->now_ns >= d->meet_at) {
-        d->meet_at = d->cluster->now_ns + KVI_MEMBERSHIP_REPEAT_NS;
+    if (address[0] != '\0' && d->cluster->now_ns >= d->introduce_at) {
+        d->introduce_at = d->cluster->now_ns + KVI_MEMBERSHIP_REPEAT_NS;
         kvi_gossip_ping_address(d->local->gossip, d->cluster->now_ns, address,
                                 d->local->gossip_port);
     }
@@ -231,7 +232,7 @@ static void tick(void *module)
         return;
     d->missed_at = d->cluster->now_ns + KVI_MISSED_PERIOD_NS;
     if (waits_for_place(d))
-        tell_former(d);
+        send_former(d);
     if (kvi_local_is_voter(d->local) && find_returned(d) && kvi_voters_is_driver(d) &&
         kvi_changes_queue_own(d, decide))
         kvi_local_log(d->local, KV_LOG_WARN, "ring-change-not-decided",

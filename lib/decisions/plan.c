@@ -47,13 +47,13 @@ static int read_steps(const kvi_wire_plan *plan, steps *out)
 static int check_all_have_document(kvi_decisions *d, const steps *s)
 {
     char why[KVI_BLOCKER_TEXT_MAX];
-    kvi_blocker hold;
+    kvi_blocker blocker;
 
     if (kvi_ring_stage(d->cluster->ring) == KVI_RING_FORMING ||
-        kvi_progress_find_blocker(d, s->step, s->count, &hold) == 0)
+        kvi_progress_find_blocker(d, s->step, s->count, &blocker) == 0)
         return KV_OK;
     kvi_progress_poll(d);
-    kvi_progress_explain_blocker(d, &hold, why, sizeof why);
+    kvi_progress_explain_blocker(d, &blocker, why, sizeof why);
     return kvi_error_set(KV_EUNAVAILABLE, "a change of the ring needs all members: %s", why);
 }
 

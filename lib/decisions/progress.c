@@ -16,7 +16,7 @@ void kvi_progress_own(const kvi_decisions *d, kvi_wire_progress *out)
     if (kvi_ring_target(ring)) {
         out->complete = false;
         if (d->mover)
-            d->mover->look(d->local->user, out);
+            d->mover->progress(d->local->user, out);
     }
     out->stored = d->local->port->stored_bytes(d->local->user);
 }
@@ -58,46 +58,46 @@ uint32_t kvi_progress_find_blocker(const kvi_decisions *d, const kvi_ring_step *
                                    uint32_t count, kvi_blocker *out)
 {
     const kvi_ring *ring = d->cluster->ring;
-    uint32_t members, held = 0;
+    uint32_t members, blockers = 0;
     const kvi_ring_member *member = kvi_ring_members(ring, &members);
 
     for (uint32_t i = 0; i < members; i++, member++) {
-        kvi_blocker hold = {.node = member->node_id};
+        kvi_blocker blocker = {.node = member->node_id};
 
         if (member->lost || member->missed || is_given_up(steps, count, member->node_id))
             continue;
-        progress_of(d, member->node_id, &hold.progress);
-        if (hold.progress.epoch != kvi_ring_epoch(ring))
-            hold.why = KVI_BLOCKER_OUTDATED;
-        else if (kvi_ring_target(ring) && !hold.progress.complete)
-            hold.why = KVI_BLOCKER_MOVING_DATA;
+        progress_of(d, member->node_id, &blocker.progress);
+        if (blocker.progress.epoch != kvi_ring_epoch(ring))
+            blocker.why = KVI_BLOCKER_OUTDATED;
+        else if (kvi_ring_target(ring) && !blocker.progress.complete)
+            blocker.why = KVI_BLOCKER_MOVING_DATA;
         else
             continue;
-        if (hold.why == KVI_BLOCKER_MOVING_DATA && hold.progress.err == KV_EUNAVAILABLE)
-            hold.unreached = kvi_progress_unreached_by(d, member->node_id);
-        held++;
+        if (blocker.why == KVI_BLOCKER_MOVING_DATA && blocker.progress.err == KV_EUNAVAILABLE)
+            blocker.unreached = kvi_progress_unreached_by(d, member->node_id);
+        blockers++;
         /* A member without the current document is reported first. */
-        if (held == 1 || hold.why < out->why)
-            *out = hold;
+        if (blockers == 1 || blocker.why < out->why)
+            *out = blocker;
     }
-    return held;
+    return blockers;
 }
 
-void kvi_progress_explain_blocker(const kvi_decisions *d, const kvi_blocker *hold, char *out,
+void kvi_progress_explain_blocker(const kvi_decisions *d, const kvi_blocker *blocker, char *out,
                                   size_t size)
 {
-    const kvi_ring_member *member = kvi_ring_member_of(d->cluster->ring, hold->node);
-    const kvi_ring_member *other = kvi_ring_member_of(d->cluster->ring, hold->unreached);
-    const kvi_wire_progress *p = &hold->progress;
-    int len = snprintf(out, size, "node %016" PRIx64 " at %s ", hold->node,
+    const kvi_ring_member *member = kvi_ring_member_of(d->cluster->ring, blocker->node);
+    const kvi_ring_member *other = kvi_ring_member_of(d->cluster->ring, blocker->unreached);
+    const kvi_wire_progress *p = &blocker->progress;
+    int len = snprintf(out, size, "node %016" PRIx64 " at %s ", blocker->node,
                        member ? member->address : "?");
     size_t at = kvi_min_size(len > 0 ? (size_t)len : 0, size - 1);
 
-    if (!kvi_local_reaches(d->local, hold->node))
+    if (!kvi_local_reaches(d->local, blocker->node))
         (void)snprintf(out + at, size - at,
                        "cannot be reached from %s: start it, or declare it lost",
                        kvi_gossip_address(d->local->gossip, d->cluster->self));
-    else if (hold->why == KVI_BLOCKER_OUTDATED)
+    else if (blocker->why == KVI_BLOCKER_OUTDATED)
         (void)snprintf(out + at, size - at, "has not adopted the newest ring document yet");
     else if (other)
         (void)snprintf(out + at, size - at,
@@ -120,7 +120,7 @@ static uint64_t estimate_stored(const kvi_decisions *d)
 {
     uint32_t members;
     const kvi_ring_member *member = kvi_ring_members(d->cluster->ring, &members);
-    uint64_t stored = 0, told = 0, all = 0;
+    uint64_t stored = 0, reported = 0, all = 0;
 
     for (uint32_t i = 0; i < members; i++, member++) {
         kvi_wire_progress p;
@@ -130,9 +130,9 @@ static uint64_t estimate_stored(const kvi_decisions *d)
         if (p.epoch == 0 || member->weight == 0)
             continue;
         stored += p.stored;
-        told += member->weight;
+        reported += member->weight;
     }
-    return told > 0 ? stored / told * all + stored % told * all / told : 0;
+    return reported > 0 ? stored / reported * all + stored % reported * all / reported : 0;
 }
 
 void kvi_progress_state(const kvi_decisions *d, kvi_plan_state *out)
@@ -140,7 +140,7 @@ void kvi_progress_state(const kvi_decisions *d, kvi_plan_state *out)
     const kvi_ring *ring = d->cluster->ring;
     uint32_t members;
     const kvi_ring_member *member = kvi_ring_members(ring, &members);
-    kvi_blocker hold;
+    kvi_blocker blocker;
 
     *out = (kvi_plan_state){.epoch = kvi_ring_epoch(ring), .plan = kvi_ring_plan_id(ring)};
     for (uint32_t i = 0; i < members; i++, member++) {
@@ -157,11 +157,11 @@ void kvi_progress_state(const kvi_decisions *d, kvi_plan_state *out)
     out->ring_partitions = UINT32_C(1) << kvi_ring_bits(ring);
     out->splits = kvi_ring_splits(ring);
     out->stored = estimate_stored(d);
-    out->held = kvi_progress_find_blocker(d, NULL, 0, &hold);
-    if (out->held == 0)
+    out->blockers = kvi_progress_find_blocker(d, NULL, 0, &blocker);
+    if (out->blockers == 0)
         return;
-    out->waits_for = hold.node;
-    kvi_progress_explain_blocker(d, &hold, out->why, sizeof out->why);
+    out->waits_for = blocker.node;
+    kvi_progress_explain_blocker(d, &blocker, out->why, sizeof out->why);
 }
 
 void kvi_progress_poll(kvi_decisions *d)

@@ -9,8 +9,8 @@
  *    lost document has reached. So a node with a lost document adopts the new one. The lost
  *    keyspaces then count as dropped, and members that were admitted since the backups as removed.
  * 2. Both numbers follow from the minute of the restore, which is in the era of the restored nodes
- *    (lineage.h, 3). So the document shows whether it has skipped, and no record is needed. A
- *    later restore of the same backups skips further.
+ *    (identity/lineage.h, 3). So the document shows whether it has skipped, and no record is
+ *    needed. A later restore of the same backups skips further.
  * 3. Such a document is decided in the Paxos register of the next epoch, like any other.
  * 4. Voters of older versions do not accept it. If they are needed for a majority, nothing is
  *    skipped.

@@ -69,7 +69,8 @@ int kvi_vote_open(kvi_decisions *d, kvi_lsm *lsm)
     err = kvi_vote_check_document(d, kvi_get_u64(d->voted.data), state.value);
     if (err != KV_ECORRUPT)
         return err;
-    kvi_buf_clear(&d->voted); /* it is of a cluster that this node has left since (bootstrap.c) */
+    /* It is of a cluster that this node has left since (membership/bootstrap.c). */
+    kvi_buf_clear(&d->voted);
     return KV_OK;
 }
 

@@ -127,24 +127,24 @@ void kvi_copied_data_receive(kvi_identity *me, uint64_t from, const kvi_wire_gen
 /* The kinds of keyspaces, as bits. */
 enum { ONE_REPLICA = 1, MORE_REPLICAS = 2 };
 
-typedef struct shed_space {
+typedef struct deletion_space {
     uint32_t id;
     uint8_t kind;
-} shed_space;
+} deletion_space;
 
-typedef struct shedding {
+typedef struct deletion {
     kvi_identity *me;
     uint8_t *stale; /* by partition: the kinds of keyspaces in which it must be deleted */
     unsigned bits;
-    shed_space *spaces;
+    deletion_space *spaces;
     uint32_t space_count, at;
     kvi_buf *bounds; /* of the ranges to delete, two for each */
     kvi_store_put *puts;
     uint32_t ranges;
     kvi_store_write write;
-} shedding;
+} deletion;
 
-static void free_ranges(shedding *s)
+static void free_ranges(deletion *s)
 {
     const kvi_mem *mem = s->me->mem;
 
@@ -157,7 +157,7 @@ static void free_ranges(shedding *s)
     s->ranges = 0;
 }
 
-static void end(shedding *s, int err)
+static void end(deletion *s, int err)
 {
     kvi_identity *me = s->me;
     const kvi_mem *mem = me->mem;
@@ -180,7 +180,7 @@ static void end(shedding *s, int err)
     kvi_mem_free(mem, s);
 }
 
-static int reserve(shedding *s, uint32_t ranges)
+static int reserve(deletion *s, uint32_t ranges)
 {
     const kvi_mem *mem = s->me->mem;
 
@@ -194,7 +194,7 @@ static int reserve(shedding *s, uint32_t ranges)
     return KV_OK;
 }
 
-static void put_range(shedding *s, uint32_t i)
+static void put_range(deletion *s, uint32_t i)
 {
     s->puts[i] = (kvi_store_put){.key = kvi_buf_slice(&s->bounds[(size_t)2 * i]),
                                  .value = kvi_buf_slice(&s->bounds[(size_t)2 * i + 1]),
@@ -203,7 +203,7 @@ static void put_range(shedding *s, uint32_t i)
 
 /** Lists the ranges of the hints and Merkle trees, which belong to the copied node, and of the
  *  reserved keyspaces. The generations stay. */
-static int own_ranges(shedding *s)
+static int own_ranges(deletion *s)
 {
     static const uint32_t bounds[] = {KVI_KEYSPACE_HINTS, KVI_KEYSPACE_GENERATIONS,
                                       KVI_KEYSPACE_GENERATIONS + 1, KVI_KEYSPACE_PLACED_NAMED};
@@ -221,7 +221,7 @@ static int own_ranges(shedding *s)
 
 /** Finds the next run of adjacent stale partitions, starting at *at. *first is the first of them,
  *  and *at becomes the one after the last. Returns false if there is none. */
-static bool next_run(const shedding *s, uint8_t kind, uint32_t *at, uint32_t *first)
+static bool next_run(const deletion *s, uint8_t kind, uint32_t *at, uint32_t *first)
 {
     uint32_t partitions = UINT32_C(1) << s->bits;
 
@@ -233,12 +233,12 @@ static bool next_run(const shedding *s, uint8_t kind, uint32_t *at, uint32_t *fi
     return *first < *at;
 }
 
-static uint64_t first_token(const shedding *s, uint32_t partition)
+static uint64_t first_token(const deletion *s, uint32_t partition)
 {
     return s->bits == 0 ? 0 : (uint64_t)partition << (64 - s->bits); /* after the last one: 0 */
 }
 
-static int data_ranges(shedding *s, shed_space space)
+static int data_ranges(deletion *s, deletion_space space)
 {
     uint32_t first, runs = 0;
     int err;
@@ -257,20 +257,20 @@ static int data_ranges(shedding *s, shed_space space)
     return err;
 }
 
-static void go_on(shedding *s);
+static void delete_next(deletion *s);
 
 static void written(kvi_store_write *w)
 {
-    shedding *s = KVI_CONTAINER_OF(w, shedding, write);
+    deletion *s = KVI_CONTAINER_OF(w, deletion, write);
 
     free_ranges(s);
     if (w->err)
         end(s, w->err);
     else
-        go_on(s);
+        delete_next(s);
 }
 
-static void go_on(shedding *s)
+static void delete_next(deletion *s)
 {
     int err = KV_OK;
 
@@ -299,7 +299,7 @@ static bool was_passed_on(const kvi_identity *me, uint32_t partition)
 }
 
 /** Marks the partitions that must be deleted. Returns their number. */
-static uint32_t mark_stale(shedding *s, bool original_runs)
+static uint32_t mark_stale(deletion *s, bool original_runs)
 {
     uint32_t count = 0;
 
@@ -334,7 +334,7 @@ void kvi_copied_data_delete(kvi_identity *me, const kvi_ring *ring)
     uint32_t count, cleared;
     const kvi_ring_space *spaces = kvi_ring_spaces(ring, &count);
     enum kvi_original_state original = KVI_ORIGINAL_GONE;
-    shedding *s;
+    deletion *s;
 
     KVI_ASSERT(!me->cluster->ring && !me->copy.deleted);
     if (me->copy.deleting || ask(me, ring))
@@ -357,10 +357,10 @@ void kvi_copied_data_delete(kvi_identity *me, const kvi_ring *ring)
     }
     for (uint32_t i = 0; i < count; i++)
         s->spaces[s->space_count++] =
-            (shed_space){spaces[i].id, spaces[i].policy.n > 1 ? MORE_REPLICAS : ONE_REPLICA};
+            (deletion_space){spaces[i].id, spaces[i].policy.n > 1 ? MORE_REPLICAS : ONE_REPLICA};
     cleared = mark_stale(s, original == KVI_ORIGINAL_RUNS);
     kvi_local_log(me->local, KV_LOG_INFO, "copy-keeps-data",
                   kvi_log_number("partitions", UINT64_C(1) << s->bits),
                   kvi_log_number("cleared", cleared));
-    go_on(s);
+    delete_next(s);
 }

@@ -20,7 +20,7 @@ void kvi_directory_encode(const kvi_directory *o, uint8_t out[KVI_RECORD_DIRECTO
 void kvi_directory_encode_birth_mark(const kvi_directory *o, uint8_t out[KVI_RECORD_BIRTH_MARK_LEN])
 {
     out[0] = KVI_RECORD_VERSION;
-    kvi_put_u64(out + 1, o->place);
+    kvi_put_u64(out + 1, o->birth_mark);
 }
 
 int kvi_directory_read_numbers(kvi_lsm *lsm, const kvi_mem *mem, char letter, uint64_t *numbers,
@@ -41,15 +41,15 @@ int kvi_directory_read_numbers(kvi_lsm *lsm, const kvi_mem *mem, char letter, ui
 
 /* Reads the recorded directory. If there is no record, its numbers are 0, like those of a directory
  * that no checkpoint has made. */
-static int read_origin(kvi_lsm *lsm, const kvi_mem *mem, kvi_directory *out)
+static int read_directory(kvi_lsm *lsm, const kvi_mem *mem, kvi_directory *out)
 {
-    uint64_t numbers[2] = {0, 0}, place = 0;
+    uint64_t numbers[2] = {0, 0}, birth_mark = 0;
     int err = kvi_directory_read_numbers(lsm, mem, KVI_RECORD_DIRECTORY, numbers, 2);
 
     if (!err)
-        err = kvi_directory_read_numbers(lsm, mem, KVI_RECORD_BIRTH_MARK, &place, 1);
+        err = kvi_directory_read_numbers(lsm, mem, KVI_RECORD_BIRTH_MARK, &birth_mark, 1);
     if (!err)
-        *out = (kvi_directory){numbers[0], numbers[1], place, false, false};
+        *out = (kvi_directory){numbers[0], numbers[1], birth_mark, false, false};
     return err;
 }
 
@@ -69,8 +69,8 @@ int kvi_directory_read_ring(kvi_lsm *lsm, const kvi_mem *mem, kvi_ring **out)
 
 /* The directory that is being opened. */
 typedef struct directory {
-    uint64_t copy, place; /* as in kvi_directory */
-    bool gone;            /* its node was removed from the cluster */
+    uint64_t copy, birth_mark; /* as in kvi_directory */
+    bool gone;                 /* its node was removed from the cluster */
 } directory;
 
 /* Returns true if the directory is a copy, so other nodes may know more about this member than the
@@ -79,7 +79,8 @@ static bool is_copy(const kvi_ring *ring, const kvi_directory *o, const kvi_dire
                     uint64_t node_id, const directory *here)
 {
     const kvi_ring_member *self = ring ? kvi_ring_member_of(ring, node_id) : NULL;
-    bool elsewhere = o->place != 0 && here->place != 0 && o->place != here->place;
+    bool elsewhere =
+        o->birth_mark != 0 && here->birth_mark != 0 && o->birth_mark != here->birth_mark;
 
     return o->copy != here->copy || (elsewhere && self && strcmp(self->address, ask->address) != 0);
 }
@@ -102,18 +103,19 @@ static bool was_given_up(const kvi_ring *ring, uint64_t node_id)
  * recorded another number (duplicate.c). */
 static bool is_salvaged(const kvi_directory *o, const directory *here)
 {
-    return here->place != 0 && here->place == o->place && here->copy != o->copy &&
+    return here->birth_mark != 0 && here->birth_mark == o->birth_mark && here->copy != o->copy &&
            here->copy != ~o->copy;
 }
 
 /* For the only member of a ring: returns true if the directory is a copy, and its original may be
  * in use at the member's address. */
-static bool is_split(const kvi_ring *ring, const kvi_directory *o, const kvi_directory_options *ask,
-                     uint64_t node_id, const directory *here)
+static bool needs_new_uuid(const kvi_ring *ring, const kvi_directory *o,
+                           const kvi_directory_options *ask, uint64_t node_id,
+                           const directory *here)
 {
     const kvi_ring_member *self = kvi_ring_member_of(ring, node_id);
-    bool copied =
-        o->copy != here->copy || (o->place != 0 && here->place != 0 && o->place != here->place);
+    bool copied = o->copy != here->copy || (o->birth_mark != 0 && here->birth_mark != 0 &&
+                                            o->birth_mark != here->birth_mark);
 
     return copied && !is_salvaged(o, here) && self && strcmp(self->address, ask->address) != 0;
 }
@@ -133,9 +135,9 @@ static int decide(const kvi_ring *ring, const kvi_os_env *env, const kvi_directo
     if (ask->restored && o->former && !self)
         id->node_id = o->former;
     if (ask->restored || (members == 1 && ask->address)) {
-        bool split = !ask->restored && is_split(ring, o, ask, was, here);
+        bool split = !ask->restored && needs_new_uuid(ring, o, ask, was, here);
 
-        *o = (kvi_directory){here->copy, 0, o->place, false, split};
+        *o = (kvi_directory){here->copy, 0, o->birth_mark, false, split};
         return KV_OK;
     }
     if (!ask->address || !(is_copy(ring, o, ask, id->node_id, here) ||
@@ -145,8 +147,8 @@ static int decide(const kvi_ring *ring, const kvi_os_env *env, const kvi_directo
     if (err)
         return err;
     former = !ring ? 0 : o->former && !self ? o->former : was;
-    *o =
-        (kvi_directory){here->copy, former, o->place, former == was && is_salvaged(o, here), false};
+    *o = (kvi_directory){here->copy, former, o->birth_mark, former == was && is_salvaged(o, here),
+                         false};
     kvi_os_log(env, KV_LOG_WARN, "directory-is-a-copy", kvi_log_id("of", was),
                kvi_log_id("node", id->node_id));
     return KV_OK;
@@ -160,13 +162,13 @@ int kvi_directory_check(kvi_lsm *lsm, const kvi_os_env *env, const kvi_directory
     uint64_t epoch = 0;
     kvi_directory o;
     kvi_ring *ring;
-    int err = read_origin(lsm, env->mem, &o);
+    int err = read_directory(lsm, env->mem, &o);
 
     if (!err)
         err = kvi_directory_read_numbers(lsm, env->mem, KVI_RECORD_REMOVED, &epoch, 1);
     here.gone = epoch != 0;
     if (!err && ask->address)
-        err = kvi_lsm_birth_mark(lsm, o.place, &here.place);
+        err = kvi_lsm_birth_mark(lsm, o.birth_mark, &here.birth_mark);
     if (err)
         return err;
     err = kvi_directory_read_ring(lsm, env->mem, &ring);
@@ -176,8 +178,8 @@ int kvi_directory_check(kvi_lsm *lsm, const kvi_os_env *env, const kvi_directory
     kvi_ring_free(ring);
     if (err)
         return err;
-    if (here.place != 0)
-        o.place = here.place;
+    if (here.birth_mark != 0)
+        o.birth_mark = here.birth_mark;
     *id = next;
     *out = o;
     return KV_OK;

@@ -33,11 +33,11 @@
 typedef struct kvi_directory {
     uint64_t copy; /* its kvi_lsm_copy(); the open directory is a copy if it has another one */
     /* The member that this node was before it got a new identity, until the new node has weight
-     * (missed.c). 0: it has no earlier identity. */
+     * (decisions/missed.c). 0: it has no earlier identity. */
     uint64_t former;
-    uint64_t place; /* its kvi_lsm_birth_mark(), which has a record of its own; 0: unknown */
-    bool salvaged;  /* the directory is that of `former`, not a copy, so `former` cannot return */
-    bool split;     /* a copy of the only member: its cluster needs another UUID */
+    uint64_t birth_mark; /* its kvi_lsm_birth_mark(), which has a record of its own; 0: unknown */
+    bool salvaged; /* the directory is that of `former`, not a copy, so `former` cannot return */
+    bool needs_new_uuid; /* a copy of the only member: its cluster needs another UUID */
 } kvi_directory;
 
 typedef struct kvi_directory_options {
@@ -50,9 +50,9 @@ typedef struct kvi_directory_options {
 int kvi_directory_check(kvi_lsm *lsm, const kvi_os_env *env, const kvi_directory_options *ask,
                         kvi_node_identity *id, kvi_directory *out) KVI_NODISCARD;
 
-/** Encodes the ring document under a new UUID, for a copy whose `split` is set. The caller writes
- *  it before the record of the directory. After a crash between the two, the next session repeats
- *  both. KV_ECORRUPT, KV_EIO, KV_ENOMEM. */
+/** Encodes the ring document under a new UUID, for a copy whose `needs_new_uuid` is set. The caller
+ *  writes it before the record of the directory. After a crash between the two, the next session
+ *  repeats both. KV_ECORRUPT, KV_EIO, KV_ENOMEM. */
 int kvi_directory_new_cluster(kvi_lsm *lsm, const kvi_os_env *env, kvi_buf *out) KVI_NODISCARD;
 
 /** Reads a record of `count` numbers. Leaves them unchanged if there is no record. */

@@ -14,7 +14,7 @@
 #include "base/error.h"
 #include "identity/identity.h"
 
-#define TELL_NS KVI_MINUTE_NS /* between two log lines about the other node */
+#define LOG_PERIOD_NS KVI_MINUTE_NS /* between two log lines about the other node */
 
 static void written(kvi_record_write *w, int err)
 {
@@ -27,11 +27,11 @@ static void written(kvi_record_write *w, int err)
 
 /* Stops this node, and records that its directory is a copy. The recorded number is from no
  * checkpoint: it only has to differ from that of the directory. */
-static void disown(kvi_identity *me)
+static void stop_as_duplicate(kvi_identity *me)
 {
     kvi_record_write *w = &me->directory_write;
 
-    me->local->disowned = me->local->gone = true;
+    me->local->is_duplicate = me->local->gone = true;
     (void)snprintf(me->local->why, sizeof me->local->why,
                    "the directory is an older copy of that of node %016" PRIx64
                    ": open the store again to join as a new node",
@@ -39,7 +39,7 @@ static void disown(kvi_identity *me)
     me->local->port->cancel(me->local->user);
     /* A copy that is still joining has only the ring document that names its former node. */
     me->directory = (kvi_directory){~me->copy_number, me->cluster->ring ? 0 : me->directory.former,
-                                    me->directory.place, false, false};
+                                    me->directory.birth_mark, false, false};
     kvi_directory_encode(&me->directory, w->bytes.data);
     w->bytes.len = KVI_RECORD_DIRECTORY_LEN;
     w->done = written;
@@ -51,15 +51,15 @@ void kvi_duplicate_found(kvi_identity *me, uint64_t session_id, kvi_slice addres
 {
     char where[KVI_GOSSIP_ADDRESS_MAX + 1] = "";
 
-    if (me->local->disowned || me->local->closing ||
+    if (me->local->is_duplicate || me->local->closing ||
         (!stop && me->cluster->now_ns < me->duplicate_log_at))
         return;
-    me->duplicate_log_at = me->cluster->now_ns + TELL_NS;
+    me->duplicate_log_at = me->cluster->now_ns + LOG_PERIOD_NS;
     if (address.len > 0)
         memcpy(where, address.data, address.len);
     kvi_local_log(me->local, KV_LOG_ERROR, stop ? "directory-is-a-copy" : "copy-in-use",
                   kvi_log_id("of", me->cluster->self), kvi_log_id("opening", session_id),
                   kvi_log_text("address", where));
     if (stop)
-        disown(me);
+        stop_as_duplicate(me);
 }

@@ -3,7 +3,7 @@
  *
  * A copy of a directory must know whether its original is running before it acts in its place. A
  * message under the node id of the original would already disturb the cluster. So the inquiry is
- * the request of a client (client_session.h), under a node id and a session id of its own.
+ * the request of a client (clients/client_session.h), under a node id and a session id of its own.
  *
  * 1. An inquiry changes nothing at the receiver, except that it opens a client session.
  * 2. Each inquiry has a tag, which its answer has, too. So the asking node knows which address has

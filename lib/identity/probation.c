@@ -102,7 +102,7 @@ static bool are_complete(const kvi_identity *me)
     for (uint32_t i = 0; me->probation.original_runs && i < me->local->join.seed_count; i++)
         if (!is_copy_seed(me, i))
             return false;
-    return !me->probation.seed_leads_out;
+    return !me->probation.seed_is_no_copy;
 }
 
 bool kvi_probation_keeps_addresses(const kvi_identity *me)
@@ -171,7 +171,7 @@ static void take_list(kvi_identity *me, kvi_wire_items list)
     } else if (p->gone_since == 0) {
         p->gone_since = now;
     } else if (now - p->gone_since >= KVI_INQUIRY_STEADY_NS && !p->original_runs &&
-               (p->seed_leads_out || !expects_copies(me))) {
+               (p->seed_is_no_copy || !expects_copies(me))) {
         end(me, "the members have no contact with the original");
     }
 }
@@ -216,7 +216,7 @@ static void resume(kvi_identity *me, kvi_wire_items list)
     if (p->known_since == 0)
         p->known_since = me->cluster->now_ns;
     /* The sender may have restarted, too, and not have heard of all members yet. */
-    if (!(p->seed_leads_out && p->original_runs) &&
+    if (!(p->seed_is_no_copy && p->original_runs) &&
         (are_complete(me) || me->cluster->now_ns - p->known_since >= KVI_INQUIRY_STEADY_NS))
         end(me, "a member knows it at this address");
 }
@@ -241,7 +241,7 @@ bool kvi_probation_answered(kvi_identity *me, const kvi_wire_header *h, const ch
         return false;
     }
     p->answered_at = me->cluster->now_ns;
-    p->seed_leads_out = p->seed_leads_out || tag != KVI_INQUIRY_NO_SEED;
+    p->seed_is_no_copy = p->seed_is_no_copy || tag != KVI_INQUIRY_NO_SEED;
     if (copy)
         found_original(me, h->from_node, address);
     else
@@ -325,7 +325,7 @@ bool kvi_probation_tick(kvi_identity *me)
     uint64_t now = me->cluster->now_ns, silent_ns = now - p->answered_at;
 
     p->ask_at = now + KVI_INQUIRY_PERIOD_NS;
-    if (follows_document(me) && !(p->seed_leads_out && p->original_runs)) {
+    if (follows_document(me) && !(p->seed_is_no_copy && p->original_runs)) {
         end(me, "the ring has its address");
         return true;
     }

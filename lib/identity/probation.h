@@ -43,7 +43,7 @@ typedef struct kvi_identity kvi_identity;
 typedef struct kvi_probation {
     bool on;
     bool original_runs;   /* the original of a copy has answered */
-    bool seed_leads_out;  /* a seed has led to a node that is no copy */
+    bool seed_is_no_copy; /* a seed has led to a node that is no copy */
     bool logged;          /* the log says that this node waits */
     uint32_t turn;        /* counts the rounds of inquiries */
     uint64_t copy_seeds;  /* the seeds that have led to a copy; a bit for each */

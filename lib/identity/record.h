@@ -4,22 +4,23 @@
  * The records are in keyspace KVI_KEYSPACE_OWN (lsm/keyspace.h), each under a key of one letter.
  * Numbers are little-endian:
  *
- *   'I'  u8 version, u64 node id, u32 incarnation   the identity
- *   'R'  a ring document (ring/ring.h)              the newest one that this node has adopted
- *   'H'  u8 version, u64 timestamp                  the upper bound of the hybrid logical clock
- *   'V'  u64 epoch, state of an acceptor (paxos/)   the vote on the next ring document
- *   'O'  u8 version, u64 copy, u64 former node id   the directory of the identity: directory.h
- *   'G'  u8 version, u64 epoch                      the document that removed this node: leave.c
- *   'K'  u8 version, then u64 node id, u64 session id, u32 incarnation of each other member
- *                                                   the last known sessions: last_sessions.c
- *   'L'  u8 version, u64 epoch, u64 node ids        declared lost without a majority: force_new.c
- *   'P'  u8 version, u64 mark                       the directory that was last opened: directory.h
- *   'B'  u8 version            continues from a backup, and is not compared yet: repair/restored.h
- *   'F'  u8 version, u32 bound                      of promises without a sync: node/ballot_bound.h
- *   'S'  see lineage.h                              the last sessions of this directory
- *   'M'  see identity/watermarks_record.c               how far the other members have synced
- *   'A'  u8 version, u64 hash, u64 hash             was opened from a backup: backup.h
- *   'C'  a ring document                            of a client that is no member: client_session.h
+ *   'I'  the identity: u8 version, u64 node id, u32 incarnation
+ *   'R'  the newest ring document (ring/ring.h) that this node has adopted
+ *   'C'  the same, of a client that is no member (clients/client_session.h)
+ *   'H'  the upper bound of the hybrid logical clock: u8 version, u64 timestamp
+ *   'V'  the vote on the next ring document: u64 epoch, state of an acceptor (paxos/)
+ *   'O'  the directory of the identity (directory.h): u8 version, u64 copy, u64 former node id
+ *   'P'  the directory that was last opened (directory.h): u8 version, u64 mark
+ *   'G'  the document that removed this node (membership/leave.c): u8 version, u64 epoch
+ *   'K'  the last known sessions (last_sessions.c): u8 version, then u64 node id, u64 session id
+ *        and u32 incarnation of each other member
+ *   'L'  the members declared lost without a majority (membership/force_new.c): u8 version,
+ *        u64 epoch, u64 node ids
+ *   'B'  continues from a backup, and is not compared yet (repair/restored.h): u8 version
+ *   'A'  was opened from a backup (backup.h): u8 version, u64 hash, u64 hash
+ *   'F'  the bound of promises without a sync (node/ballot_bound.h): u8 version, u32 bound
+ *   'S'  the last sessions of this directory: see lineage.h
+ *   'M'  how far the other members have synced: see watermarks_record.c
  *
  * If the disk loses records, the running node writes all of them again from memory
  * (repair/table_repair_records.c), except 'A', which matters only just after a restore.

@@ -102,7 +102,7 @@ static void send_to_neighbours(kvi_watermarks *w, uint32_t limit, bool ask)
     uint32_t first = w->cursor;
 
     w->send_ns = UINT64_MAX;
-    w->noted = own_seq(w);
+    w->sent_seq = own_seq(w);
     for (uint32_t i = 0; i < peers->count && !w->local->gone; i++) {
         uint32_t at = (first + i) % peers->count;
         kvi_peer *peer = kvi_map_at(peers, at)->value;
@@ -112,7 +112,8 @@ static void send_to_neighbours(kvi_watermarks *w, uint32_t limit, bool ask)
             kvi_gossip_state(w->local->gossip, peer->node) != KVI_GOSSIP_ALIVE)
             continue;
         send_soon(w);
-        if (limit == 0 || (ask && marks->sent == w->noted && w->cluster->now_ns < marks->repeat_ns))
+        if (limit == 0 ||
+            (ask && marks->sent == w->sent_seq && w->cluster->now_ns < marks->repeat_ns))
             continue;
         send_now(w, peer, ask);
         w->cursor = at + 1;
@@ -170,7 +171,8 @@ static bool is_awaited(const kvi_watermarks *w, const kvi_peer *peer)
                  w->cluster->now_ns - marks->heard_ns >= KVI_WATERMARKS_OLDER_NS;
 
     return member && !member->lost && !member->missed && !peer->distant &&
-           (member->weight > 0 || member->wanted > 0) && !marks->judged && !peer->refused && !older;
+           (member->weight > 0 || member->wanted > 0) && !marks->judged && !peer->unreachable &&
+           !older;
 }
 
 /* Returns true if this node still waits for a member. ask: asks each of these. */
@@ -186,7 +188,7 @@ static bool awaits_any(kvi_watermarks *w, bool ask)
             continue;
         if (ask)
             send_now(w, peer, true);
-        any = any || !peer->refused;
+        any = any || !peer->unreachable;
     }
     return any;
 }
@@ -201,7 +203,7 @@ static void end_wait(kvi_watermarks *w)
     w->local->port->directory_trusted(w->local->user);
 }
 
-static void go_on_waiting(kvi_watermarks *w)
+static void continue_wait(kvi_watermarks *w)
 {
     uint64_t now = w->cluster->now_ns;
     bool ask = now >= w->send_ns;
@@ -227,7 +229,7 @@ void kvi_watermarks_sign_of_life(kvi_watermarks *w, uint64_t node)
 /* Stops this node if it lacks writes up to a watermark that a member remembers. */
 static void judge(kvi_watermarks *w, uint64_t member, const kvi_wire_watermark *proof)
 {
-    if (w->insists || !kvi_lineage_lacks(&w->lineage, proof))
+    if (w->restored || !kvi_lineage_lacks(&w->lineage, proof))
         return;
     kvi_local_log(w->local, KV_LOG_ERROR, "directory-lacks-writes",
                   kvi_log_id("opening", proof->session_id), kvi_log_number("synced", proof->seq),
@@ -284,10 +286,10 @@ void kvi_watermarks_tick(kvi_watermarks *w)
     const kvi_cluster *c = w->cluster;
 
     if (c->directory == KVI_DIRECTORY_CHECKING) {
-        go_on_waiting(w);
+        continue_wait(w);
         return;
     }
-    if (w->noted != own_seq(w))
+    if (w->sent_seq != own_seq(w))
         send_soon(w);
     if (c->now_ns >= w->send_ns)
         send_to_neighbours(w, KVI_WATERMARKS_FANOUT, true);
@@ -299,7 +301,7 @@ uint64_t kvi_watermarks_deadline(const kvi_watermarks *w)
 {
     if (w->cluster->directory == KVI_DIRECTORY_CHECKING)
         return w->send_ns;
-    if (w->send_ns == UINT64_MAX && w->noted != own_seq(w))
+    if (w->send_ns == UINT64_MAX && w->sent_seq != own_seq(w))
         return 0;
     return kvi_min_u64(w->send_ns, w->save_ns);
 }
@@ -327,7 +329,7 @@ int kvi_watermarks_open(kvi_watermarks *w, kvi_lsm *lsm, bool restored)
 {
     int err = kvi_buf_reserve(&w->entry.bytes, KVI_RECORD_LINEAGE_MAX);
 
-    w->insists = restored;
+    w->restored = restored;
     if (!err)
         err = kvi_lineage_read(lsm, w->local->mem, &w->lineage);
     if (!err)

@@ -61,12 +61,12 @@ typedef struct kvi_watermarks {
     kvi_storage *storage;
     kvi_peer_part part;
     kvi_lineage lineage;
-    bool insists;           /* KV_RESTORED */
+    bool restored;          /* KV_RESTORED */
     bool entering, entered; /* this session is being added to the stored lineage; it is there */
     kvi_record_write entry; /* the write of the lineage */
     uint64_t wait_until_ns; /* the end of 3 */
     uint64_t send_ns;       /* when to send to neighbours; UINT64_MAX: all have confirmed */
-    uint64_t noted;         /* the watermark of this node when it last did so */
+    uint64_t sent_seq;      /* the watermark of this node when it last did so */
     uint32_t cursor;        /* index of the peer whose turn it is */
     uint64_t save_ns;       /* when to store the others' watermarks; UINT64_MAX: they are stored */
     kvi_store_sync sync;    /* of those */

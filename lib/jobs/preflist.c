@@ -258,7 +258,7 @@ int kvi_preflist_unavailable_error(const kvi_cluster *cluster, const kvi_preflis
         KV_EUNAVAILABLE,
         "%s is %u, but too few replicas are alive: %u of %u are dead, such as %s%s", name, wanted,
         dead, replicas, first ? first->address : "a former member",
-        cluster->astray ? cluster->astray : "");
+        cluster->wrong_cluster_advice ? cluster->wrong_cluster_advice : "");
 }
 
 int kvi_preflist_not_serving_error(const kvi_cluster *cluster)

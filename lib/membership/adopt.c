@@ -65,7 +65,7 @@ int kvi_adopt_update_peers(kvi_membership *m)
     return err;
 }
 
-static void tell(kvi_membership *m)
+static void update_peers_or_retry(kvi_membership *m)
 {
     m->adopt_retry_at = UINT64_MAX;
     if (!kvi_adopt_update_peers(m))
@@ -88,7 +88,7 @@ static void tick(void *module)
 {
     kvi_membership *m = module;
 
-    tell(m);
+    update_peers_or_retry(m);
 }
 
 const kvi_timer kvi_adopt_timer = {.due_ns = due_ns, .run = tick};
@@ -132,7 +132,7 @@ static void come_into_force(kvi_membership *m, kvi_ring *ring)
         kvi_log_text("plan", kvi_ring_is_turned(ring) ? "turned"
                              : kvi_ring_target(ring)  ? "begun"
                                                       : "none"));
-    tell(m);
+    update_peers_or_retry(m);
     kvi_spread_adopted(m, old);
     kvi_ring_free(old);
     kvi_requests_end_fulfilled(m);
@@ -177,7 +177,7 @@ static bool is_forged(const kvi_membership *m, const kvi_ring *ring)
 static bool acceptable(kvi_membership *m, const kvi_ring *ring)
 {
     bool may =
-        m->client->wants || m->cluster->outside || kvi_ring_member_of(ring, m->cluster->self);
+        m->client->pending || m->cluster->outside || kvi_ring_member_of(ring, m->cluster->self);
 
     if (!may || m->local->gone)
         return false;
@@ -194,7 +194,7 @@ static bool acceptable(kvi_membership *m, const kvi_ring *ring)
 /** Returns true if this node, a client, adopts a document of its own cluster. */
 static bool client_takes(kvi_membership *m, const kvi_ring *ring, kvi_slice document)
 {
-    return (kvi_client_restore_goes_back(m->client, ring, document) || acceptable(m, ring)) &&
+    return (kvi_client_restore_rolls_back(m->client, ring, document) || acceptable(m, ring)) &&
            !m->local->gone && kvi_client_restore_bind_spaces(m->client, ring) == KV_OK;
 }
 

@@ -56,7 +56,7 @@ static void begin_write(kvi_membership *m)
     kvi_record_begin(m->identity, KVI_RECORD_LOST, w);
 }
 
-static bool is_noted(const kvi_membership *m, uint64_t node)
+static bool is_declared_lost(const kvi_membership *m, uint64_t node)
 {
     for (uint32_t i = 0; i < m->lost.count; i++)
         if (m->lost.nodes[i] == node)
@@ -76,7 +76,7 @@ bool kvi_force_new_record_lost(kvi_membership *m, uint64_t node,
         m->lost.count = m->lost.written = 0;
     m->lost.epoch = epoch;
     m->lost.done = done;
-    if (!is_noted(m, node)) {
+    if (!is_declared_lost(m, node)) {
         if (m->lost.count == KVI_RING_STEPS_MAX)
             return false;
         m->lost.nodes[m->lost.count++] = node;
@@ -87,7 +87,7 @@ bool kvi_force_new_record_lost(kvi_membership *m, uint64_t node,
 }
 
 /* Reads the record. Ignores it if it is of another epoch. */
-static int read_noted(kvi_membership *m, kvi_lsm *lsm, const kvi_ring *ring)
+static int read_lost(kvi_membership *m, kvi_lsm *lsm, const kvi_ring *ring)
 {
     kvi_buf *bytes = &m->lost.write.bytes;
     int err = kvi_record_read(lsm, KVI_RECORD_LOST, bytes);
@@ -112,7 +112,7 @@ static bool majority_is_lost(const kvi_membership *m, const kvi_ring *ring)
     const uint64_t *voters = kvi_ring_voters(ring, &count);
 
     for (uint32_t i = 0; i < count; i++)
-        lost += is_noted(m, voters[i]);
+        lost += is_declared_lost(m, voters[i]);
     return 2 * lost >= count;
 }
 
@@ -120,7 +120,7 @@ int kvi_force_new_open(kvi_membership *m, kvi_lsm *lsm, bool restored, const kvi
                        bool *survives)
 {
     kvi_ring *next;
-    int err = read_noted(m, lsm, ring);
+    int err = read_lost(m, lsm, ring);
 
     if (err || !restored || m->lost.count == 0 || m->local->gone)
         return err;

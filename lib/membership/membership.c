@@ -124,7 +124,7 @@ static int read_ring(kvi_membership *m, kvi_lsm *lsm, kvi_ring **out)
         err = kvi_document_read(m, lsm, KVI_RECORD_CLIENT, out);
         if (!err)
             kvi_client_resume(m->client);
-        m->client->seek_at = m->cluster->now_ns + KVI_CLIENT_SEEDS_NS;
+        m->client->search_at = m->cluster->now_ns + KVI_CLIENT_SEEDS_NS;
         return err;
     }
     if (err)
@@ -169,7 +169,7 @@ static int open_member(kvi_membership *m, const kvi_membership_config *config, k
         err = kvi_probation_open(m->identity, config->lsm);
     if (!err)
         err = kvi_adopt_update_peers(m);
-    if (!err && !m->identity->probation.on) /* probation.h, 8 */
+    if (!err && !m->identity->probation.on) /* identity/probation.h, 8 */
         err = kvi_last_sessions_open(m->identity, config->lsm);
     if (!err)
         kvi_advance_adopted(m->decisions);
@@ -241,9 +241,9 @@ int kvi_membership_open(kvi_membership *m, const kvi_membership_config *config)
             return kvi_error_set(KV_EINVAL, "the store does not belong to a cluster yet, and has "
                                             "no seed to join one: set kv_options.seeds");
         m->local->join.at = 0;
-        m->client->wants =
+        m->client->pending =
             m->local->join.weight == 0 && m->local->has_network && !m->identity->copy.ring;
-        m->local->peers->is_client = m->client->wants;
+        m->local->peers->is_client = m->client->pending;
         return KV_OK;
     }
     return kvi_bootstrap_open(m, config);

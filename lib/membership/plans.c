@@ -66,10 +66,10 @@ static bool is_done(const kvi_membership *m, const kvi_plan_request *ask)
 static int leave_timeout_error(const kvi_membership *m)
 {
     char why[KVI_BLOCKER_TEXT_MAX] = "all members can be reached";
-    kvi_blocker hold;
+    kvi_blocker blocker;
 
-    if (kvi_progress_find_blocker(m->decisions, NULL, 0, &hold) > 0)
-        kvi_progress_explain_blocker(m->decisions, &hold, why, sizeof why);
+    if (kvi_progress_find_blocker(m->decisions, NULL, 0, &blocker) > 0)
+        kvi_progress_explain_blocker(m->decisions, &blocker, why, sizeof why);
     return kvi_error_set(KV_EUNAVAILABLE,
                          "the time-out is over, but the change of the ring continues: %s", why);
 }
@@ -93,7 +93,7 @@ static void end_recorded(kvi_plan_request *ask, int err)
  *  is recorded. */
 static void end_when_recorded(const kvi_membership *m, kvi_plan_request *ask)
 {
-    ask->noted = true;
+    ask->awaits_record = true;
     if (!m->lost.writing)
         end_recorded(ask, KV_OK);
 }
@@ -107,7 +107,7 @@ static void loss_recorded(kvi_membership *m, int err)
         kvi_plan_request *ask = KVI_CONTAINER_OF(l, kvi_plan_request, link);
 
         l = l->next;
-        if (ask->noted)
+        if (ask->awaits_record)
             end_recorded(ask, err);
     }
 }
@@ -156,7 +156,7 @@ static void ask_tick(kvi_membership *m, kvi_plan_request *ask)
 {
     uint64_t now = m->cluster->now_ns;
 
-    if (ask->noted)
+    if (ask->awaits_record)
         return;
     if (is_done(m, ask))
         end(ask, KV_OK);
@@ -178,7 +178,7 @@ void kvi_plans_request(kvi_membership *m, kvi_plan_request *ask)
     ask->deadline = ask->timeout_ns > UINT64_MAX - now ? UINT64_MAX : now + ask->timeout_ns;
     ask->plan.id = ++m->next_change_id;
     ask->tries = 0;
-    ask->granted = ask->noted = false;
+    ask->granted = ask->awaits_record = false;
     ask->detail[0] = '\0';
     if (ask->what == KVI_PLAN_REQUEST_LEAVE && m->cluster->outside && !m->local->gone)
         kvi_client_leave(m->client);
@@ -244,7 +244,7 @@ static uint64_t due_ns(const void *module)
     KVI_LIST_EACH(l, &m->plan_requests) {
         const kvi_plan_request *ask = KVI_CONTAINER_OF(l, kvi_plan_request, link);
 
-        if (ask->noted)
+        if (ask->awaits_record)
             continue;
         first = kvi_min_u64(first, ask->deadline);
         if (m->ring && ask->what != KVI_PLAN_REQUEST_PROGRESS)

@@ -15,20 +15,20 @@
 #include "decisions/join_proof.h"
 #include "membership/impl.h"
 
-static void looked(kvi_store_scan *scan);
+static void searched(kvi_store_scan *scan);
 
 /** Starts to search for data in the keyspaces from `from` up to, but not including, `to`. */
-static void look_for_data(kvi_membership *m, uint32_t from, uint32_t to)
+static void search_data(kvi_membership *m, uint32_t from, uint32_t to)
 {
     kvi_rejoin *r = &m->rejoin;
 
     r->state = KVI_REJOIN_SEARCHING_DATA;
     kvi_pager_find_between(&r->pager, m->local->effects,
                            kvi_slice_of(r->from, kvi_keyspace_put_prefix(r->from, from)),
-                           kvi_slice_of(r->to, kvi_keyspace_put_prefix(r->to, to)), looked);
+                           kvi_slice_of(r->to, kvi_keyspace_put_prefix(r->to, to)), searched);
 }
 
-static void looked(kvi_store_scan *scan)
+static void searched(kvi_store_scan *scan)
 {
     kvi_rejoin *r = KVI_CONTAINER_OF(scan, kvi_rejoin, pager.scan);
     kvi_membership *m = KVI_CONTAINER_OF(r, kvi_membership, rejoin);
@@ -36,7 +36,7 @@ static void looked(kvi_store_scan *scan)
     if (scan->err || scan->count > 0) { /* with data, the next notice removes this node */
         r->state = scan->count > 0 ? KVI_REJOIN_NEVER : KVI_REJOIN_NONE;
     } else if (kvi_slice_bytes(scan->from)[0] == KVI_KEYSPACE_DEFAULT) {
-        look_for_data(m, KVI_KEYSPACE_PLACED_NAMED, KVI_KEYSPACE_COPIES);
+        search_data(m, KVI_KEYSPACE_PLACED_NAMED, KVI_KEYSPACE_COPIES);
     } else {
         r->state = KVI_REJOIN_ASKING;
         kvi_retry_reset(&r->ask);
@@ -55,7 +55,7 @@ bool kvi_rejoin_begin(kvi_membership *m)
         return false;
     if (r->state == KVI_REJOIN_NONE) {
         m->local->port->forgotten(m->local->user);
-        look_for_data(m, KVI_KEYSPACE_DEFAULT, KVI_KEYSPACE_TREES);
+        search_data(m, KVI_KEYSPACE_DEFAULT, KVI_KEYSPACE_TREES);
     }
     return true;
 }

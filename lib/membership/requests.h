@@ -69,8 +69,8 @@ typedef struct kvi_plan_request {
     /* private */
     uint64_t begun_at, deadline, resend_at;
     unsigned tries;
-    bool granted; /* a voter has answered that the change is decided */
-    bool noted;   /* ends when the record of lost nodes is written (force_new.c) */
+    bool granted;       /* a voter has answered that the change is decided */
+    bool awaits_record; /* ends when the record of lost nodes is written (force_new.c) */
 } kvi_plan_request;
 
 #endif

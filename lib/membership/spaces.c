@@ -25,7 +25,8 @@ static bool same_policy(const kvi_ring_policy *a, const kvi_ring_policy *b)
 }
 
 /** The first ring document that a drop sees determines the id of its keyspace. */
-static bool drop_look(const kvi_ring *ring, const kvi_ring_space *named, kvi_space_request *ask)
+static bool end_if_dropped(const kvi_ring *ring, const kvi_ring_space *named,
+                           kvi_space_request *ask)
 {
     if (ask->id == 0 && named)
         ask->id = named->id;
@@ -38,13 +39,13 @@ static bool drop_look(const kvi_ring *ring, const kvi_ring_space *named, kvi_spa
 }
 
 /** Ends the request if the ring answers it. Returns true if it has. */
-static bool ask_look(kvi_membership *m, kvi_space_request *ask)
+static bool end_if_fulfilled(kvi_membership *m, kvi_space_request *ask)
 {
     const kvi_ring *ring = m->ring;
     const kvi_ring_space *space = ring ? kvi_ring_space_named(ring, ask->name) : NULL;
 
     if (ring && ask->drop)
-        return drop_look(ring, space, ask);
+        return end_if_dropped(ring, space, ask);
     if (!space)
         return false;
     ask->id = space->id;
@@ -116,7 +117,7 @@ void kvi_spaces_request(kvi_membership *m, kvi_space_request *ask)
     ask->resend_at = now;
     ask->tries = ask->id = 0;
     ask->detail[0] = '\0';
-    if (!ask_look(m, ask) && m->ring)
+    if (!end_if_fulfilled(m, ask) && m->ring)
         ask_send(m, ask);
 }
 
@@ -124,7 +125,7 @@ static void ask_tick(kvi_membership *m, kvi_space_request *ask)
 {
     uint64_t now = m->cluster->now_ns;
 
-    if (ask_look(m, ask))
+    if (end_if_fulfilled(m, ask))
         return;
     if (now >= ask->deadline && !m->ring)
         ask_end(ask, kvi_error_set(KV_EUNAVAILABLE, "this node is not a member of a cluster: %s",
@@ -163,7 +164,7 @@ void kvi_spaces_end_fulfilled(kvi_membership *m)
         kvi_space_request *ask = KVI_CONTAINER_OF(l, kvi_space_request, link);
 
         l = l->next;
-        (void)ask_look(m, ask);
+        (void)end_if_fulfilled(m, ask);
     }
 }
 

@@ -30,7 +30,7 @@ static void drop(kvi_delta *d)
 }
 
 /** Drops the oldest delta of a list, and returns the empty place at its end. */
-static kvi_delta *make_room(kvi_membership *m, kvi_delta list[KVI_SPREAD_DELTAS])
+static kvi_delta *drop_oldest(kvi_membership *m, kvi_delta list[KVI_SPREAD_DELTAS])
 {
     kvi_delta *last = &list[KVI_SPREAD_DELTAS - 1];
 
@@ -170,7 +170,7 @@ void kvi_spread_adopted(kvi_membership *m, const kvi_ring *old)
         kvi_spread_forget(m);
         return;
     }
-    d = make_room(m, m->deltas_made);
+    d = drop_oldest(m, m->deltas_made);
     d->base = kvi_ring_epoch(old);
     if (kvi_ring_delta(old, m->ring, &d->bytes)) { /* the earlier ones lead to an old document */
         kvi_spread_forget(m);
@@ -235,7 +235,7 @@ void kvi_spread_receive(kvi_membership *m, uint64_t from, const kvi_wire_ring_de
     if (delta->base < kvi_ring_epoch(m->local->next ? m->local->next : m->ring) ||
         find(m->deltas_received, delta->base))
         return;
-    d = make_room(m, m->deltas_received);
+    d = drop_oldest(m, m->deltas_received);
     if (kvi_buf_set(&d->bytes, delta->bytes.data, delta->bytes.len))
         return;
     d->base = delta->base;

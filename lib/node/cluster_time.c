@@ -53,7 +53,7 @@ static bool is_near(const kvi_node *n, const kvi_peer *peer)
     bool near = !peer->distant;
 
     for (unsigned i = 0; i < KVI_CLIENT_SOURCES; i++)
-        near |= n->client.hosts[i].node == peer->node;
+        near |= n->client.sources[i].node == peer->node;
     return near;
 }
 

@@ -69,7 +69,7 @@ struct kvi_node {
     kvi_client client;
     kvi_decisions decisions;
     kvi_membership membership;
-    kvi_table_repair refetch;
+    kvi_table_repair table_repair;
     kvi_scrub scrub;
     kvi_restored restored;
     kvi_watermarks watermarks;

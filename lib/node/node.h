@@ -44,7 +44,7 @@ typedef struct kvi_node_config {
     uint8_t durability;
     size_t value_max, batch_max;
     kvi_node_identity identity;    /* of this session, already durable (identity/record.h) */
-    kvi_directory origin;          /* already durable, too */
+    kvi_directory directory;       /* already durable, too */
     bool restored;                 /* KV_RESTORED: this session prevails over all others */
     kvi_ring_policy policy;        /* of the default keyspace of a new cluster; resolved */
     bool create;                   /* if the store is in no cluster: creates one, does not join */

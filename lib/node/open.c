@@ -116,7 +116,7 @@ static int open_modules(kvi_node *n, const kvi_node_config *config)
     if (err)
         return err;
     n->peers.last_write = kvi_coordinator_last_write(n->coordinator);
-    kvi_table_repair_open(&n->refetch, config->lsm, &n->replication->replica,
+    kvi_table_repair_open(&n->table_repair, config->lsm, &n->replication->replica,
                           &n->replication->trees, n->coordinator);
     return KV_OK;
 }
@@ -253,7 +253,7 @@ static void init_membership(kvi_node *n, const kvi_node_config *config)
                            .advertise = n->advertise,
                            .has_network = n->has_transport,
                            .ephemeral = config->ephemeral};
-    kvi_identity_init(&n->identity, &n->local, &config->identity, &config->origin);
+    kvi_identity_init(&n->identity, &n->local, &config->identity, &config->directory);
     kvi_watermarks_init(&n->watermarks, &n->identity, &n->storage);
     kvi_client_init(&n->client, &n->local);
     kvi_decisions_init(&n->decisions, &n->identity, &n->watermarks,
@@ -326,7 +326,7 @@ static int node_new(const kvi_node_config *config, kvi_node **out)
     init_cluster(n, config);
     init_membership(n, config);
     limit_peers(&n->peers, config);
-    kvi_table_repair_init(&n->refetch, &n->local, kvi_node_encode_record, n);
+    kvi_table_repair_init(&n->table_repair, &n->local, kvi_node_encode_record, n);
     kvi_scrub_init(&n->scrub, &n->local, &n->storage);
     kvi_ballot_bound_init(&n->ballot_bound, &n->identity);
     *out = n;
@@ -355,7 +355,7 @@ static void node_free(kvi_node *n)
         kvi_coordinator_free(n->coordinator);
     if (n->replication)
         kvi_replication_free(n->replication);
-    kvi_table_repair_deinit(&n->refetch);
+    kvi_table_repair_deinit(&n->table_repair);
     kvi_gossip_free(n->gossip);
     kvi_ring_free(n->membership.ring);
     kvi_storage_deinit(&n->storage);

@@ -46,7 +46,7 @@ static void answer(kvi_node *n, const kvi_peers_oversized *u)
 void kvi_node_report_oversized(kvi_node *n)
 {
     while (n->peers.oversized_count > 0) {
-        kvi_peers_oversized u = n->peers.unsent[--n->peers.oversized_count];
+        kvi_peers_oversized u = n->peers.oversized[--n->peers.oversized_count];
 
         if (u.first)
             kvi_node_log(n, KV_LOG_WARN, "value-too-long-to-send", kvi_log_id("node", u.node),

@@ -29,7 +29,7 @@ void kvi_node_send(kvi_node *n, uint64_t node, const kvi_wire_message *m)
     kvi_peer *peer = kvi_peers_find(&n->peers, node);
 
     KVI_ASSERT(node != n->cluster.self);
-    if (!peer || n->closing || n->local.disowned ||
+    if (!peer || n->closing || n->local.is_duplicate ||
         n->cluster.directory == KVI_DIRECTORY_CHECKING) {
         n->peers.dropped++;
         return;
@@ -110,7 +110,7 @@ bool kvi_node_can_reach(void *user, uint64_t node)
         need_of(n, peer)->wanted = n->wanted = true;
         need_of(n, peer)->ping_needed_at = n->cluster.now_ns + KVI_GOSSIP_PERIOD_NS;
     }
-    return peer && peer->session_id != 0 && peer->address[0] != '\0' && !peer->refuses &&
+    return peer && peer->session_id != 0 && peer->address[0] != '\0' && !peer->lacks_sessions &&
            state == KVI_GOSSIP_ALIVE;
 }
 
@@ -318,7 +318,7 @@ void kvi_node_gossip_send(void *user, uint64_t node, const char *address, kvi_sl
     kvi_wire_message m = {.kind = KVI_WIRE_GOSSIP, .u.gossip = {body}};
     kvi_peer *peer = kvi_peers_find(&n->peers, node);
 
-    if (!n->cluster.ring || n->local.disowned || n->cluster.directory == KVI_DIRECTORY_CHECKING)
+    if (!n->cluster.ring || n->local.is_duplicate || n->cluster.directory == KVI_DIRECTORY_CHECKING)
         return;
     if (n->cluster.outside)
         kvi_client_request_list(&n->client, node, address);
@@ -342,7 +342,7 @@ void kvi_node_gossip_changed(void *user, uint64_t node, enum kvi_gossip_state st
         kvi_coordinator_peer_changed(n->coordinator, node);
     if (n->replication && state == KVI_GOSSIP_ALIVE) {
         kvi_replication_tick(n->replication);
-        kvi_table_repair_retry_now(&n->refetch);
+        kvi_table_repair_retry_now(&n->table_repair);
     }
 }
 

@@ -87,7 +87,7 @@ static void recount(void *user)
     kvi_hints_recount(&n->replication->replica.hints);
 }
 
-static void met(void *user, kvi_peer *peer)
+static void features_known(void *user, kvi_peer *peer)
 {
     kvi_node *n = user;
 
@@ -106,17 +106,17 @@ const kvi_membership_port kvi_node_membership_port = {
     .generation = generation,
     .generation_epoch = generation_epoch,
     .recount = recount,
-    .met = met,
+    .features_known = features_known,
 };
 
-static void move_now(void *user)
+static void move_start(void *user)
 {
     const kvi_node *n = user;
 
     kvi_incoming_start(&n->replication->incoming);
 }
 
-static void move_look(void *user, kvi_wire_progress *out)
+static void move_progress(void *user, kvi_wire_progress *out)
 {
     const kvi_node *n = user;
     kvi_rebalance_progress moved;
@@ -141,4 +141,4 @@ static uint64_t move_unreached(void *user)
     return moved.epoch == kvi_ring_epoch(n->cluster.ring) ? moved.unreached : 0;
 }
 
-const kvi_mover kvi_node_mover = {move_now, move_look, move_unreached};
+const kvi_mover kvi_node_mover = {move_start, move_progress, move_unreached};

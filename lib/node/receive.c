@@ -14,7 +14,7 @@
  * 4. It is meant for this session. A node that no member has answered yet takes a newer document
  *    that is meant for any session.
  *
- * A node that has just restarted takes only WATERMARKS at first (watermarks.h, 3).
+ * A node that has just restarted takes only WATERMARKS at first (identity/watermarks.h, 3).
  */
 #include "node/handlers.h"
 #include "node/impl.h"
@@ -76,7 +76,8 @@ static void elsewhere(kvi_node *n, const kvi_sender *from)
 
 /** Members keep addressing the lost session of a node whose disk was reset. If all members that
  *  this node knows have left, it needs the newer ring document before it can ask the present ones
- *  for its watermark (watermarks.h). So it takes a document that is meant for any session. */
+ *  for its watermark (identity/watermarks.h). So it takes a document that is meant for any
+ *  session. */
 static bool is_for_this_session(const kvi_node *n, const kvi_sender *from)
 {
     uint64_t to = from->header.to_session_id;
@@ -151,7 +152,7 @@ static bool meet_stranger(kvi_node *n, kvi_sender *from, kvi_wire_reader reader)
 {
     if (kvi_client_session_admit(&n->local, &from->header, from->address, reader)) {
         from->standing = KVI_WIRE_FROM_CLIENT;
-    } else if (kvi_missed_meets(&n->decisions, &from->header, from->address)) {
+    } else if (kvi_missed_has_newer_document(&n->decisions, &from->header, from->address)) {
         from->standing = KVI_WIRE_FROM_NEWER;
     } else if (!identify_only(n, from, reader)) {
         kvi_sender_refuse_unknown(n, from);
@@ -229,7 +230,7 @@ static void receive_envelope(kvi_node *n, const char *address, kvi_slice bytes, 
     if (from.standing == KVI_WIRE_FROM_CLIENT && !reassembled)
         kvi_spread_to_client(&n->membership, &from.header);
     while (!(err = kvi_wire_next(&reader, &m))) {
-        if (n->local.disowned) /* by an earlier message of this envelope */
+        if (n->local.is_duplicate) /* by an earlier message of this envelope */
             return;
         receive_message(n, &from, &m);
         if (from.standing == KVI_WIRE_FROM_ELSEWHERE) /* its gossip may show that it has moved */
@@ -258,6 +259,6 @@ void kvi_node_receive(kvi_node *n, const kvi_mail *mail)
 {
     n->local.counters.received++;
     n->local.counters.received_bytes += mail->bytes.len;
-    if (!n->local.disowned)
+    if (!n->local.is_duplicate)
         receive_envelope(n, mail->address, mail->bytes, false);
 }

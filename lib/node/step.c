@@ -193,7 +193,7 @@ static uint64_t next_timer(kvi_node *n)
 
 static bool work_waits(kvi_node *n)
 {
-    bool of_peers = n->peers.refused > 0 || n->peers.oversized_count > 0 || n->wanted;
+    bool of_peers = n->peers.unreachable_count > 0 || n->peers.oversized_count > 0 || n->wanted;
 
     return n->flush_due || kvi_node_has_posts(n) || kvi_storage_ready(&n->storage) ||
            (of_peers && n->cluster.directory != KVI_DIRECTORY_CHECKING) ||

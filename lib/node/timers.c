@@ -44,7 +44,7 @@ void kvi_node_timers_init(kvi_node *n)
     kvi_timers_add(t, &kvi_client_session_timer, &n->local);
     kvi_timers_add(t, &kvi_timers_nested, &n->membership.timers);
     kvi_timers_add(t, &REPLICATION, n->replication);
-    kvi_timers_add(t, &kvi_table_repair_timer, &n->refetch);
+    kvi_timers_add(t, &kvi_table_repair_timer, &n->table_repair);
     kvi_timers_add(t, &kvi_cluster_time_timer, n);
     kvi_timers_add(t, &kvi_restored_timer, &n->restored);
     kvi_timers_add(t, &kvi_scrub_timer, &n->scrub);
@@ -56,6 +56,6 @@ uint64_t kvi_node_timers_next(kvi_node *n)
         n->storage.background_done = false;
         kvi_timers_invalidate(&n->cluster);
     }
-    kvi_table_repair_poll(&n->refetch);
+    kvi_table_repair_poll(&n->table_repair);
     return kvi_timers_next(&n->timers);
 }

@@ -81,10 +81,10 @@ static void answer(kvi_local *local, const kvi_wire_header *h, const char *addre
 /** Handles an answer which shows that the address of `peer` leads to the node `other`. */
 static void reroute(kvi_local *local, kvi_peer *peer, uint64_t other)
 {
-    if (!peer->astray)
+    if (!peer->misrouted)
         kvi_local_log(local, KV_LOG_INFO, "address-of-other-node", kvi_log_id("node", peer->node),
                       kvi_log_text("address", peer->address), kvi_log_id("reached", other));
-    peer->astray = true;
+    peer->misrouted = true;
     kvi_peer_recheck_address(peer);
     local->peers->transport->reroute(local->peers->transport->self, peer->address, true);
 }
@@ -102,7 +102,7 @@ static void answered(kvi_local *local, uint64_t from, uint64_t token)
         }
         kvi_peer_recheck_address(peer); /* the next request has another token */
         peer->address_check.due_ns = local->cluster->now_ns + KVI_ADDRESS_CHECK_PERIOD_NS;
-        peer->astray = false;
+        peer->misrouted = false;
         return;
     }
 }
@@ -110,7 +110,7 @@ static void answered(kvi_local *local, uint64_t from, uint64_t token)
 void kvi_address_check_receive(kvi_local *local, const kvi_wire_header *h, const char *address,
                                const kvi_wire_identify *msg)
 {
-    if (local->disowned || local->closing)
+    if (local->is_duplicate || local->closing)
         return;
     if (h->from_node == local->cluster->self || msg->answer) {
         if (msg->token != 0 && local->peers->transport && local->peers->transport->reroute)

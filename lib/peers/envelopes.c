@@ -18,15 +18,15 @@ void kvi_peer_recheck_address(kvi_peer *peer)
     kvi_retry_reset(&peer->address_check);
 }
 
-static void mark_refused(kvi_peers *p, uint64_t node)
+static void mark_unreachable(kvi_peers *p, uint64_t node)
 {
     kvi_peer *peer = node == 0 ? NULL : kvi_peers_find(p, node);
 
     if (peer)
         kvi_peer_recheck_address(peer);
-    if (peer && !peer->refused) {
-        peer->refused = true;
-        p->refused++;
+    if (peer && !peer->unreachable) {
+        peer->unreachable = true;
+        p->unreachable_count++;
     }
 }
 
@@ -50,7 +50,7 @@ int kvi_peers_send_envelope(kvi_peers *p, const char *address, uint64_t node, kv
     }
     if (err == KV_EUNAVAILABLE) {
         p->dropped_unreachable++;
-        mark_refused(p, node);
+        mark_unreachable(p, node);
     } else if (err == KV_EBUSY) {
         p->dropped_busy++;
     } else if (err) {
@@ -70,18 +70,18 @@ void kvi_peers_mark_unreachable(kvi_peers *p, const char *address)
         const kvi_peer *peer = kvi_map_at(&p->map, i)->value;
 
         if (strcmp(peer->address, address) == 0)
-            mark_refused(p, peer->node);
+            mark_unreachable(p, peer->node);
     }
 }
 
 uint64_t kvi_peers_take_unreachable(kvi_peers *p)
 {
-    for (uint32_t i = 0; i < p->map.count && p->refused > 0; i++) {
+    for (uint32_t i = 0; i < p->map.count && p->unreachable_count > 0; i++) {
         kvi_peer *peer = kvi_map_at(&p->map, i)->value;
 
-        if (peer->refused) {
-            peer->refused = false;
-            p->refused--;
+        if (peer->unreachable) {
+            peer->unreachable = false;
+            p->unreachable_count--;
             return peer->node;
         }
     }

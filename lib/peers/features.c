@@ -67,7 +67,7 @@ void kvi_features_receive(kvi_local *local, uint64_t from, const kvi_wire_featur
         return;
     peer->features = features->features;
     peer->features_known = true;
-    local->port->met(local->user, peer);
+    local->port->features_known(local->user, peer);
     if (!features->answer)
         announce(local, from, true);
 }

@@ -8,22 +8,22 @@
 /* About the least length of an envelope with one object, without the object and its key. */
 #define OBJECT_OVERHEAD (KVI_WIRE_HEADER_LEN + 32u)
 
-static void split_free(kvi_peers *p, kvi_peer *peer, kvi_peer_fragmenter *s)
+static void fragmenter_free(kvi_peers *p, kvi_peer *peer, kvi_peer_fragmenter *s)
 {
     kvi_list_remove(&s->link);
     KVI_ASSERT(peer->fragmenter_count > 0);
     peer->fragmenter_count--;
-    peer->fragmenter_bytes -= s->split.envelope.len;
-    p->fragmenter_bytes -= s->split.envelope.len;
-    p->splits--;
-    kvi_wire_fragmenter_deinit(&s->split);
+    peer->fragmenter_bytes -= s->fragmenter.envelope.len;
+    p->fragmenter_bytes -= s->fragmenter.envelope.len;
+    p->fragmenter_count--;
+    kvi_wire_fragmenter_deinit(&s->fragmenter);
     kvi_mem_free(p->mem, s);
 }
 
 void kvi_peer_drop_fragmented(kvi_peers *p, kvi_peer *peer)
 {
-    while (!kvi_list_empty(&peer->splits))
-        split_free(p, peer, KVI_LIST_FIRST(&peer->splits, kvi_peer_fragmenter, link));
+    while (!kvi_list_empty(&peer->fragmenters))
+        fragmenter_free(p, peer, KVI_LIST_FIRST(&peer->fragmenters, kvi_peer_fragmenter, link));
 }
 
 void kvi_peer_note_oversized(kvi_peers *p, kvi_peer *peer, kvi_wire_label label, size_t bytes)
@@ -34,7 +34,7 @@ void kvi_peer_note_oversized(kvi_peers *p, kvi_peer *peer, kvi_wire_label label,
     if (first)
         peer->too_long = bytes;
     if (p->oversized_count < KVI_PEERS_OVERSIZED_MAX)
-        p->unsent[p->oversized_count++] = (kvi_peers_oversized){peer->node, label, bytes, first};
+        p->oversized[p->oversized_count++] = (kvi_peers_oversized){peer->node, label, bytes, first};
 }
 
 bool kvi_peer_refuses(const kvi_peer *peer, uint64_t bytes)
@@ -49,7 +49,7 @@ bool kvi_peer_is_sending(const kvi_peer *peer, const kvi_wire_message *m)
     if (peer->fragmenter_count == 0)
         return false;
     label = kvi_wire_label_of(m);
-    KVI_LIST_EACH(n, &peer->splits) {
+    KVI_LIST_EACH(n, &peer->fragmenters) {
         const kvi_peer_fragmenter *s = KVI_CONTAINER_OF(n, kvi_peer_fragmenter, link);
 
         if (label.id != 0 && s->label.kind == label.kind && s->label.id == label.id)
@@ -59,23 +59,23 @@ bool kvi_peer_is_sending(const kvi_peer *peer, const kvi_wire_message *m)
 }
 
 /* Returns true if this node sends requests of this kind, so the ids are its own. */
-static bool is_question(enum kvi_wire_kind kind)
+static bool is_request(enum kvi_wire_kind kind)
 {
     return kvi_wire_row_of(kind)->id_use == KVI_WIRE_ID_LONG_REQUEST;
 }
 
 bool kvi_peer_in_transit(const kvi_peer *peer, uint64_t id, uint64_t now_ns)
 {
-    KVI_LIST_EACH(n, &peer->splits) {
+    KVI_LIST_EACH(n, &peer->fragmenters) {
         const kvi_peer_fragmenter *s = KVI_CONTAINER_OF(n, kvi_peer_fragmenter, link);
 
-        if (s->label.id == id && is_question(s->label.kind))
+        if (s->label.id == id && is_request(s->label.kind))
             return now_ns < peer->acked_at + KVI_PEERS_STALLED_NS;
     }
-    for (uint32_t i = 0; peer->gather && i < KVI_WIRE_REASSEMBLIES_MAX; i++) {
-        const kvi_wire_reassembly *g = &peer->gather->slot[i];
+    for (uint32_t i = 0; peer->reassembler && i < KVI_WIRE_REASSEMBLIES_MAX; i++) {
+        const kvi_wire_reassembly *g = &peer->reassembler->slot[i];
 
-        if (g->used && g->label.id == id && !is_question(g->label.kind) &&
+        if (g->used && g->label.id == id && !is_request(g->label.kind) &&
             now_ns - g->touched_ns < KVI_PEERS_STALLED_NS)
             return true;
     }
@@ -84,8 +84,8 @@ bool kvi_peer_in_transit(const kvi_peer *peer, uint64_t id, uint64_t now_ns)
 
 static bool waits_for_acks(const kvi_peer *peer)
 {
-    KVI_LIST_EACH(n, &peer->splits)
-        if (KVI_CONTAINER_OF(n, kvi_peer_fragmenter, link)->split.flights > 0)
+    KVI_LIST_EACH(n, &peer->fragmenters)
+        if (KVI_CONTAINER_OF(n, kvi_peer_fragmenter, link)->fragmenter.flights > 0)
             return true;
     return false;
 }
@@ -138,18 +138,18 @@ void kvi_peer_send_fragmented(kvi_peers *p, kvi_peer *peer, kvi_buf *envelope)
         return;
     }
     s->label = peer->first; /* the only message, except a client's SESSION */
-    if (kvi_wire_fragmenter_init(&s->split, p->next_fragmenter_id++, envelope, most,
+    if (kvi_wire_fragmenter_init(&s->fragmenter, p->next_fragmenter_id++, envelope, most,
                                  KVI_WIRE_TIMEOUT_UNMEASURED_NS)) {
         kvi_mem_free(p->mem, s);
         p->dropped++;
         return;
     }
-    s->split.window = 0; /* nothing is sent before kvi_peers_send_fragments() */
-    kvi_list_push_back(&peer->splits, &s->link);
+    s->fragmenter.window = 0; /* nothing is sent before kvi_peers_send_fragments() */
+    kvi_list_push_back(&peer->fragmenters, &s->link);
     peer->fragmenter_count++;
     peer->fragmenter_bytes += len;
     p->fragmenter_bytes += len;
-    p->splits++;
+    p->fragmenter_count++;
 }
 
 /* Returns the number of fragments in flight. Fragments that were sent again count as lost, so they
@@ -158,8 +158,8 @@ static uint32_t flights_of(const kvi_peer *peer)
 {
     uint32_t flights = 0;
 
-    KVI_LIST_EACH(n, &peer->splits)
-        flights += KVI_CONTAINER_OF(n, kvi_peer_fragmenter, link)->split.fresh;
+    KVI_LIST_EACH(n, &peer->fragmenters)
+        flights += KVI_CONTAINER_OF(n, kvi_peer_fragmenter, link)->fragmenter.fresh;
     return flights;
 }
 
@@ -168,26 +168,27 @@ static uint32_t flights_of(const kvi_peer *peer)
 static int send_one(kvi_peers *p, kvi_peer *peer, kvi_peer_fragmenter *s, uint64_t now_ns)
 {
     kvi_wire_header header = p->header;
-    uint32_t before = s->split.unsent;
+    uint32_t before = s->fragmenter.unsent;
     int err;
 
     header.to_session_id = peer->session_id;
-    s->split.window = s->split.fresh + (flights_of(peer) < kvi_wire_window_size(&peer->window));
-    err = kvi_wire_fragmenter_next(&s->split, &header, now_ns, &p->urgent);
+    s->fragmenter.window =
+        s->fragmenter.fresh + (flights_of(peer) < kvi_wire_window_size(&peer->window));
+    err = kvi_wire_fragmenter_next(&s->fragmenter, &header, now_ns, &p->urgent);
     if (!err) {
         err = kvi_peers_send_envelope(p, peer->address, peer->node, kvi_buf_slice(&p->urgent),
                                       KV_SEND_NORMAL);
         if (err)
             kvi_wire_window_refused(&peer->window, now_ns);
-        else if (s->split.unsent == before)
+        else if (s->fragmenter.unsent == before)
             kvi_wire_window_resent(&peer->window, now_ns);
     } else {
         err = KV_ENOTFOUND;
     }
-    s->split.window = s->split.fresh; /* none is due before the next acknowledgement */
-    if (kvi_wire_fragmenter_state(&s->split) != KVI_WIRE_FRAGMENTER_SENDING) {
-        p->dropped += kvi_wire_fragmenter_state(&s->split) == KVI_WIRE_FRAGMENTER_FAILED;
-        split_free(p, peer, s);
+    s->fragmenter.window = s->fragmenter.fresh; /* none is due before the next acknowledgement */
+    if (kvi_wire_fragmenter_state(&s->fragmenter) != KVI_WIRE_FRAGMENTER_SENDING) {
+        p->dropped += kvi_wire_fragmenter_state(&s->fragmenter) == KVI_WIRE_FRAGMENTER_FAILED;
+        fragmenter_free(p, peer, s);
     }
     return err;
 }
@@ -208,16 +209,17 @@ static void send_fragments(kvi_peers *p, kvi_peer *peer, uint64_t now_ns)
     if (now_ns - peer->acked_at >= KVI_PEERS_REASSEMBLY_AGE_NS)
         give_up(p, peer);
     while (any && !refused) {
-        kvi_list *n = peer->splits.next;
+        kvi_list *n = peer->fragmenters.next;
 
         any = false;
-        for (unsigned i = 0; i < KVI_PEERS_FRAGMENTERS_MAX && n != &peer->splits && !refused; i++) {
+        for (unsigned i = 0; i < KVI_PEERS_FRAGMENTERS_MAX && n != &peer->fragmenters && !refused;
+             i++) {
             kvi_peer_fragmenter *s = KVI_CONTAINER_OF(n, kvi_peer_fragmenter, link);
             int err;
 
             n = n->next;
-            s->split.first_ns = first_ns;
-            s->split.resend_ns = resend_ns;
+            s->fragmenter.first_ns = first_ns;
+            s->fragmenter.resend_ns = resend_ns;
             err = send_one(p, peer, s, now_ns);
             any = any || !err;
             refused = err && err != KV_ENOTFOUND;
@@ -227,7 +229,7 @@ static void send_fragments(kvi_peers *p, kvi_peer *peer, uint64_t now_ns)
 
 void kvi_peers_send_fragments(kvi_peers *p, uint64_t now_ns)
 {
-    if (p->splits == 0)
+    if (p->fragmenter_count == 0)
         return;
     KVI_MAP_EACH(i, &p->map) {
         kvi_peer *peer = kvi_map_at(&p->map, i)->value;
@@ -241,15 +243,15 @@ uint64_t kvi_peers_deadline(const kvi_peers *p)
 {
     uint64_t first = UINT64_MAX;
 
-    if (p->splits == 0)
+    if (p->fragmenter_count == 0)
         return first;
     KVI_MAP_EACH(i, &p->map) {
         const kvi_peer *peer = kvi_map_at(&p->map, i)->value;
 
-        KVI_LIST_EACH(n, &peer->splits) {
+        KVI_LIST_EACH(n, &peer->fragmenters) {
             const kvi_peer_fragmenter *s = KVI_CONTAINER_OF(n, kvi_peer_fragmenter, link);
 
-            first = kvi_min_u64(first, kvi_wire_fragmenter_due(&s->split));
+            first = kvi_min_u64(first, kvi_wire_fragmenter_due(&s->fragmenter));
         }
     }
     return first;
@@ -261,7 +263,7 @@ void kvi_peers_expire(kvi_peers *p)
         return;
     p->expire_at = p->now_ns + KVI_PEERS_EXPIRE_NS;
     KVI_MAP_EACH(i, &p->map) {
-        kvi_wire_reassembler *gather = ((kvi_peer *)kvi_map_at(&p->map, i)->value)->gather;
+        kvi_wire_reassembler *gather = ((kvi_peer *)kvi_map_at(&p->map, i)->value)->reassembler;
 
         if (gather) {
             gather->limits.age_ns =
@@ -276,12 +278,12 @@ void kvi_peers_expire(kvi_peers *p)
 /** Handles the report that the peer does not accept an envelope as long as this one. */
 static void too_long(kvi_peers *p, kvi_peer *peer, uint64_t id)
 {
-    KVI_LIST_EACH(n, &peer->splits) {
+    KVI_LIST_EACH(n, &peer->fragmenters) {
         kvi_peer_fragmenter *s = KVI_CONTAINER_OF(n, kvi_peer_fragmenter, link);
 
-        if (s->split.id == id) {
-            kvi_peer_note_oversized(p, peer, s->label, s->split.envelope.len);
-            split_free(p, peer, s);
+        if (s->fragmenter.id == id) {
+            kvi_peer_note_oversized(p, peer, s->label, s->fragmenter.envelope.len);
+            fragmenter_free(p, peer, s);
             return;
         }
     }
@@ -294,16 +296,16 @@ void kvi_peers_receive_fragment_ack(kvi_peers *p, kvi_peer *peer, const kvi_wire
         too_long(p, peer, ack->id);
         return;
     }
-    KVI_LIST_EACH(n, &peer->splits) {
+    KVI_LIST_EACH(n, &peer->fragmenters) {
         kvi_peer_fragmenter *s = KVI_CONTAINER_OF(n, kvi_peer_fragmenter, link);
 
         uint64_t sent_ns =
-            s->split.id == ack->id ? kvi_wire_fragmenter_ack(&s->split, ack->index) : 0;
+            s->fragmenter.id == ack->id ? kvi_wire_fragmenter_ack(&s->fragmenter, ack->index) : 0;
 
-        if (s->split.id == ack->id)
+        if (s->fragmenter.id == ack->id)
             peer->acked_at = now_ns;
         if (sent_ns != 0)
             kvi_wire_window_acked(&peer->window, sent_ns, now_ns,
-                                  s->split.envelope.len / s->split.count);
+                                  s->fragmenter.envelope.len / s->fragmenter.count);
     }
 }

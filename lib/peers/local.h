@@ -72,8 +72,8 @@ typedef struct kvi_local {
 
     /* The ring document that is being written (membership/document.c); NULL: none. */
     kvi_ring *next;
-    bool gone;     /* this node is no member any more */
-    bool disowned; /* the directory has turned out to be a copy (identity/duplicate.c) */
+    bool gone;         /* this node is no member any more */
+    bool is_duplicate; /* the directory has turned out to be a copy (identity/duplicate.c) */
     /* Why there is no ring, or why this node is no member any more. */
     char why[KVI_ERROR_DETAIL_MAX + 1];
     kvi_join_request join;

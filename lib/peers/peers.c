@@ -41,15 +41,15 @@ kvi_peer_part kvi_peers_add_part(kvi_peers *p, size_t bytes)
 
 static void peer_free(kvi_peers *p, kvi_peer *peer)
 {
-    p->refused -= peer->refused ? 1 : 0;
+    p->unreachable_count -= peer->unreachable ? 1 : 0;
     p->client_count -= peer->client ? 1 : 0;
     kvi_list_remove(&peer->client_link);
     kvi_list_remove(&peer->dirty);
     kvi_peer_drop_fragmented(p, peer);
     kvi_buf_deinit(&peer->outbox);
-    if (peer->gather)
-        kvi_wire_reassembler_deinit(peer->gather);
-    kvi_mem_free(p->mem, peer->gather);
+    if (peer->reassembler)
+        kvi_wire_reassembler_deinit(peer->reassembler);
+    kvi_mem_free(p->mem, peer->reassembler);
     kvi_mem_free(p->mem, peer);
 }
 
@@ -106,7 +106,7 @@ static int peer_new(kvi_peers *p, uint64_t node, const char *address, kvi_peer *
     p->strangers++;
     kvi_list_init(&peer->dirty);
     kvi_list_init(&peer->client_link);
-    kvi_list_init(&peer->splits);
+    kvi_list_init(&peer->fragmenters);
     kvi_buf_init(&peer->outbox, p->mem);
     kvi_peer_set_address(peer, address);
     *out = peer;
@@ -218,14 +218,14 @@ void kvi_peer_set_session(kvi_peers *p, kvi_peer *peer, uint64_t session_id)
         kvi_peer_drop_fragmented(p, peer);
         kvi_list_remove(&peer->dirty);
         outbox_empty(peer);
-        if (peer->gather)
-            kvi_wire_reassembler_reset(peer->gather);
+        if (peer->reassembler)
+            kvi_wire_reassembler_reset(peer->reassembler);
     }
     peer->session_id = session_id;
     peer->window = (kvi_wire_window){0};
     peer->too_long = 0;
     kvi_peer_recheck_address(peer);
-    peer->refuses = false;
+    peer->lacks_sessions = false;
     peer->features = 0;
     peer->features_known = false;
     kvi_retry_reset(&peer->features_retry);
@@ -340,14 +340,14 @@ int kvi_peers_receive_fragment(kvi_peers *p, kvi_peer *peer, const kvi_wire_frag
                                           KVI_PEERS_REASSEMBLY_AGE_NS, &p->reassembly_pool};
     int err;
 
-    if (!peer->gather) {
-        peer->gather = kvi_mem_zalloc(p->mem, 1, sizeof *peer->gather);
-        if (!peer->gather)
+    if (!peer->reassembler) {
+        peer->reassembler = kvi_mem_zalloc(p->mem, 1, sizeof *peer->reassembler);
+        if (!peer->reassembler)
             return kvi_error_set(KV_ENOMEM,
                                  "cannot allocate memory for the fragments of a message");
-        kvi_wire_reassembler_init(peer->gather, p->mem, &limits);
+        kvi_wire_reassembler_init(peer->reassembler, p->mem, &limits);
     }
-    err = kvi_wire_reassembler_add(peer->gather, f, now_ns, whole);
+    err = kvi_wire_reassembler_add(peer->reassembler, f, now_ns, whole);
     if (err >= 0 || err == KV_ETOOBIG) {
         uint32_t index = err >= 0 ? f->index : KVI_WIRE_FRAGMENT_TOO_LONG;
         kvi_wire_message m = {.kind = KVI_WIRE_FRAGMENT_ACK, .u.fragment_ack = {f->id, index}};

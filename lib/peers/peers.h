@@ -14,8 +14,8 @@
  *    KVI_PEERS_FRAGMENT_MAX. So a short message waits for about one fragment, because the transport
  *    may send it before long ones that have not left yet.
  * 5. A message that is longer than an envelope may be, than fragmenter_bytes_max, or than the peer
- *    accepts, is refused. kvi_peers.unsent reports it, so that the request that waits for it ends.
- *    No message of that length is sent again to that session of the peer.
+ *    accepts, is refused. kvi_peers.oversized reports it, so that the request that waits for it
+ *    ends. No message of that length is sent again to that session of the peer.
  * 6. The long envelopes to all peers together have at most fragmenter_bytes_max bytes. A further
  *    one is dropped and counted, and its sender repeats it or gives up, as after any loss.
  *    Envelopes to a peer that has acknowledged nothing for KVI_PEERS_STALLED_NS are dropped to make
@@ -56,7 +56,7 @@
 
 typedef struct kvi_peer_fragmenter {
     kvi_list link;
-    kvi_wire_fragmenter split;
+    kvi_wire_fragmenter fragmenter;
     kvi_wire_label label; /* of its message */
 } kvi_peer_fragmenter;
 
@@ -79,13 +79,13 @@ typedef struct kvi_peer {
     kvi_list dirty;                          /* in kvi_peers.dirty while the outbox is not empty */
     kvi_buf outbox;                          /* an unfinished envelope */
     kvi_wire_label first;                    /* identifies the first message in the outbox */
-    kvi_list splits;
+    kvi_list fragmenters;
     uint32_t fragmenter_count;
     size_t fragmenter_bytes; /* length of all long envelopes */
     size_t too_long; /* this session refuses envelopes of this length or more; 0: none so far */
     kvi_wire_window window; /* for the fragments of all long envelopes */
     uint64_t acked_at;      /* when a fragment was last acknowledged, or the first one was sent */
-    kvi_wire_reassembler *gather; /* NULL: the peer has sent no fragment */
+    kvi_wire_reassembler *reassembler; /* NULL: the peer has sent no fragment */
     /* When to send these again, at the earliest: an empty envelope that names this session; a ping
      * to another address that uses the peer's id. */
     uint64_t hello_at, ping_sender_at;
@@ -94,13 +94,13 @@ typedef struct kvi_peer {
     kvi_retry features_retry;     /* of the announcement of this node's features */
     uint64_t address_check_token; /* pending IDENTIFY (peers/address_check.h); 0: none */
     kvi_retry address_check;      /* of IDENTIFY */
-    bool astray;                  /* the address has led to another node */
+    bool misrouted;               /* the address has led to another node */
     bool client; /* not a member, but has a client session here (clients/client_session.h) */
     kvi_list client_link; /* in kvi_peers.clients */
     uint64_t heard_at;    /* when this client last sent something */
     uint64_t first_write; /* the number that its next write had when the client session began */
-    bool refuses;         /* this peer supports no client sessions */
-    bool refused;         /* the transport could not reach it */
+    bool lacks_sessions;  /* this peer supports no client sessions */
+    bool unreachable;     /* the transport could not reach it */
     uint64_t epoch;       /* the highest ring epoch that it has named */
     unsigned char *parts; /* of higher floors, after this struct in the same block */
 } kvi_peer;
@@ -123,7 +123,7 @@ typedef struct kvi_peers {
     kvi_wire_session session;   /* address is borrowed; next is computed when it is sent */
     const uint64_t *last_write; /* number of this node's last write with witnesses */
     uint32_t strangers;
-    uint32_t splits;                               /* long envelopes to all peers */
+    uint32_t fragmenter_count;                     /* long envelopes to all peers */
     size_t fragmenter_bytes, fragmenter_bytes_max; /* bytes of those envelopes, and their limit */
     uint64_t next_fragmenter_id;
     size_t reassembly_bytes_max;              /* limit for the fragments of one peer */
@@ -138,11 +138,11 @@ typedef struct kvi_peers {
     void *user;
     kvi_buf urgent;
     /* The node handles these. Further ones are not reported. */
-    kvi_peers_oversized unsent[KVI_PEERS_OVERSIZED_MAX];
+    kvi_peers_oversized oversized[KVI_PEERS_OVERSIZED_MAX];
     uint32_t oversized_count;
-    uint32_t refused; /* number of peers that are marked as refused */
-    int failed;       /* the transport's last unusual error; the node logs and resets it */
-    bool unflushed;   /* a message was sent since the transport's last flush */
+    uint32_t unreachable_count; /* number of peers that are marked as unreachable */
+    int failed;     /* the transport's last unusual error; the node logs and resets it */
+    bool unflushed; /* a message was sent since the transport's last flush */
     char failed_address[KVI_PEERS_ADDRESS_MAX + 1];
     uint64_t sent, dropped, sent_bytes;                         /* messages of the transport */
     uint64_t dropped_busy, dropped_unreachable, dropped_failed; /* parts of `dropped`, by error */

@@ -66,7 +66,8 @@ typedef struct kvi_cluster {
     size_t value_max, batch_max; /* bytes */
     /* For a person: why there is no ring, or why it does not serve yet; never NULL. */
     const char *why;
-    const char *astray; /* appended to details that say that replicas are dead; or NULL */
+    /* Appended to details that say that replicas are dead; or NULL. */
+    const char *wrong_cluster_advice;
     /* The last epoch whose ring document all members are known to have adopted. A module that waits
      * for that sets the flag, again and again (decisions/adopted_by_all.c). */
     uint64_t adopted_by_all;

@@ -37,17 +37,17 @@ typedef struct kvi_membership_port {
     /** Counts the hints again, because data of this store was deleted. */
     void (*recount)(void *user);
     /** A member has announced its features. */
-    void (*met)(void *user, struct kvi_peer *peer);
+    void (*features_known)(void *user, struct kvi_peer *peer);
 } kvi_membership_port;
 
 /** The functions that move data when the ring changes. user: that of the port. */
 typedef struct kvi_mover {
     /** All members have adopted the plan in progress, so this node may fetch its incoming
      *  partitions. Called repeatedly. */
-    void (*now)(void *user);
+    void (*start)(void *user);
     /** Sets the progress of this node with the plan in progress: all fields except epoch and
      *  stored. */
-    void (*look)(void *user, kvi_wire_progress *out);
+    void (*progress)(void *user, kvi_wire_progress *out);
     /** Returns the member that has data for this node, but does not answer it; 0: none. May be
      *  NULL. */
     uint64_t (*unreached)(void *user);

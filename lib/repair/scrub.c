@@ -20,7 +20,7 @@ static void run(kvi_storage_job *job)
     s->more = kvi_lsm_scrub(job->storage->lsm, &s->at, KVI_SCRUB_STEP_BYTES);
 }
 
-static void back(kvi_storage_job *job)
+static void job_done(kvi_storage_job *job)
 {
     kvi_scrub *s = KVI_CONTAINER_OF(job, kvi_scrub, job);
     uint64_t next = s->cluster->now_ns + KVI_SCRUB_STEP_NS;
@@ -46,7 +46,7 @@ static void tick(void *module)
     kvi_scrub *s = module;
 
     s->busy = true;
-    kvi_storage_job_begin(s->storage, &s->job, run, back);
+    kvi_storage_job_begin(s->storage, &s->job, run, job_done);
 }
 
 const kvi_timer kvi_scrub_timer = {.due_ns = due_ns, .run = tick};

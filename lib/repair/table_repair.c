@@ -62,7 +62,7 @@ void kvi_table_repair_deinit(kvi_table_repair *r)
 
 /* Ends the work on a table. If it is not repaired, the next pass tries it again. Single failures
  * are not logged, because gossip reports the nodes that are offline. */
-static void leave(kvi_table_repair *r)
+static void end_table(kvi_table_repair *r)
 {
     r->after = r->table;
     r->table = 0;
@@ -124,7 +124,7 @@ static void synced(kvi_store_sync *s)
     const kvi_ring_space *spaces;
 
     if (s->err) {
-        leave(r);
+        end_table(r);
         return;
     }
     spaces = kvi_ring_spaces(r->cluster->ring, &count);
@@ -141,7 +141,7 @@ static void synced(kvi_store_sync *s)
     raise_births(r->cluster);
     kvi_lsm_lost_repaired(r->lsm, r->table);
     kvi_retry_forgive(&r->pass);
-    leave(r);
+    end_table(r);
 }
 
 /* Syncs everything that was written. */
@@ -160,7 +160,7 @@ static void promises_renewed(kvi_generations_write *w)
     kvi_table_repair *r = KVI_CONTAINER_OF(w, kvi_table_repair, generations);
 
     if (w->err || r->local->closing) {
-        leave(r);
+        end_table(r);
         return;
     }
     r->renewed = kvi_max_u64(r->renewed, r->table);
@@ -190,7 +190,7 @@ static void begin_strong(kvi_table_repair *r)
     if (first > last || r->table <= r->renewed)
         next_space(r);
     else if (kvi_generations_begin_new(&r->replica->generations, &r->generations, first, last))
-        leave(r);
+        end_table(r);
 }
 
 /* Starts with the next keyspace that has lost keys. */
@@ -240,7 +240,7 @@ static void next_object(kvi_table_repair *r);
 static void repaired(kvi_table_repair *r, int err)
 {
     if (err)
-        leave(r);
+        end_table(r);
     else
         next_object(r);
 }
@@ -284,14 +284,14 @@ static void next_object(kvi_table_repair *r)
     bool any = kvi_wire_entries_next(&r->it, &entry);
 
     if (r->local->closing) {
-        leave(r);
+        end_table(r);
         return;
     }
     if (any && entry.token <= r->token_to) {
         if (kvi_cluster_is_strong(r->cluster, r->space))
             kvi_table_repair_register(r, &entry, repaired);
         else if (begin_update(r, &entry))
-            leave(r);
+            end_table(r);
         return;
     }
     if (any || !r->request.more || kvi_get_be64(r->request.resume.data) > r->token_to) {
@@ -300,7 +300,7 @@ static void next_object(kvi_table_repair *r)
     }
     if (r->local->closing ||
         kvi_buf_set(&r->resume, r->request.resume.data, r->request.resume.len)) {
-        leave(r);
+        end_table(r);
         return;
     }
     r->request.scan.after = kvi_buf_slice(&r->resume);
@@ -316,7 +316,7 @@ static void page_done(kvi_request *request)
 
     kvi_timers_invalidate(r->cluster); /* the node takes the scan for a client's request */
     if (request->err || r->local->closing) {
-        leave(r);
+        end_table(r);
         return;
     }
     kvi_wire_items_begin(&r->it, items);
@@ -347,7 +347,7 @@ static void next_page(kvi_table_repair *r)
 static void recorded(kvi_table_repair *r, int err)
 {
     if (err || r->local->closing) {
-        leave(r);
+        end_table(r);
         return;
     }
     r->recorded = kvi_max_u64(r->recorded, r->table);
@@ -377,7 +377,7 @@ static void own_synced(kvi_store_sync *s)
     kvi_table_repair *r = KVI_CONTAINER_OF(s, kvi_table_repair, sync);
 
     if (s->err || r->local->closing)
-        leave(r);
+        end_table(r);
     else
         keep_generations(r);
 }
@@ -389,7 +389,7 @@ static void own_written(kvi_store_write *w)
     kvi_table_repair *r = KVI_CONTAINER_OF(w, kvi_table_repair, write);
 
     if (w->err || r->local->closing) {
-        leave(r);
+        end_table(r);
         return;
     }
     r->sync.seq = w->seq;
@@ -418,7 +418,7 @@ void kvi_table_repair_poll(kvi_table_repair *r)
 
 static uint64_t next_table_due(const kvi_table_repair *r)
 {
-    if (r->table || !r->cluster->ring || r->local->closing || r->local->disowned ||
+    if (r->table || !r->cluster->ring || r->local->closing || r->local->is_duplicate ||
         kvi_ring_stage(r->cluster->ring) != KVI_RING_SERVING || r->lost_count == 0)
         return UINT64_MAX;
     return r->pass.due_ns;
@@ -456,7 +456,7 @@ static void tick(void *module)
     else if (!reaches(r, KVI_KEYSPACE_OWN) && !reaches(r, KVI_KEYSPACE_COPIES))
         keep_generations(r);
     else if (kvi_table_repair_write_records(r, own_written))
-        leave(r);
+        end_table(r);
 }
 
 const kvi_timer kvi_table_repair_timer = {.due_ns = due_ns, .run = tick};

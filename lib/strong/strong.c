@@ -37,13 +37,13 @@ static int unavailable(const kvi_strong *s)
         if (dead++ == 0 && member)
             first = member->address;
     }
-    return kvi_error_set(KV_EUNAVAILABLE,
-                         "a strong keyspace needs %s of the key's replicas%s: %u of %u are dead, "
-                         "such as %s%s",
-                         s->whole ? "all" : "a majority",
-                         s->whole ? " until those that were restored from backups are compared"
-                                  : "",
-                         dead, s->voters.count, first, cluster->astray ? cluster->astray : "");
+    return kvi_error_set(
+        KV_EUNAVAILABLE,
+        "a strong keyspace needs %s of the key's replicas%s: %u of %u are dead, "
+        "such as %s%s",
+        s->whole ? "all" : "a majority",
+        s->whole ? " until those that were restored from backups are compared" : "", dead,
+        s->voters.count, first, cluster->wrong_cluster_advice ? cluster->wrong_cluster_advice : "");
 }
 
 /* Returns true if the version is the same by every clock: it never expires, or is a tombstone. */

@@ -271,7 +271,7 @@ bool c1_backups_watch(c1_backups *b)
     for (unsigned i = 0; i < c->plan->machines; i++) {
         const kvi_node *n = node_of(b, i);
 
-        if (!n || !n->local.disowned)
+        if (!n || !n->local.is_duplicate)
             continue;
         if (c->machines[i].node != b->reset) {
             (void)snprintf(c->why, sizeof c->why, "machine %u has stopped, but has lost nothing",

@@ -427,7 +427,7 @@ static const char *awaited(const c1_changes *x)
 {
     static kvi_plan_state best;
 
-    best = (kvi_plan_state){.held = UINT32_MAX};
+    best = (kvi_plan_state){.blockers = UINT32_MAX};
     for (unsigned i = 0; i < x->cluster->plan->machines; i++) {
         const kvi_node *n = node_of(x, i);
         kvi_plan_state state;
@@ -435,7 +435,7 @@ static const char *awaited(const c1_changes *x)
         if (!n || !n->cluster.ring || n->local.gone)
             continue;
         kvi_node_plan_state(n, &state);
-        if (state.held < best.held)
+        if (state.blockers < best.blockers)
             best = state;
     }
     return best.why;

@@ -148,7 +148,7 @@ static bool all_repaired(run *r)
 static bool is_repairing_a_table(const c1_cluster *c)
 {
     for (unsigned i = 0; i < c->plan->machines; i++)
-        if (c->machines[i].db && c->machines[i].db->store->node->refetch.table != 0)
+        if (c->machines[i].db && c->machines[i].db->store->node->table_repair.table != 0)
             return true;
     return false;
 }

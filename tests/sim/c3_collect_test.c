@@ -240,8 +240,8 @@ static void ripen(world *w)
 
 /* Checks that an object has no value that was replaced. Counts it in *dead if it has no value at
  * all. */
-static void look_at(const world *w, uint64_t seed, unsigned machine, kvi_slice key, kvi_slice bytes,
-                    unsigned *dead)
+static void check_reports_at(const world *w, uint64_t seed, unsigned machine, kvi_slice key,
+                             kvi_slice bytes, unsigned *dead)
 {
     kvi_object o;
 
@@ -278,7 +278,7 @@ static unsigned check(const world *w, uint64_t seed)
             uint32_t space;
 
             if (kvi_key_parse_data(e.key, &space, &token, &key) == KV_OK)
-                look_at(w, seed, i, key, e.value, &dead);
+                check_reports_at(w, seed, i, key, e.value, &dead);
         }
         kvi_lsm_iter_close(it);
     }

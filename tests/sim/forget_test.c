@@ -32,7 +32,7 @@ static void cut_off(unsigned machine)
 
 static bool has_stopped(unsigned machine)
 {
-    return machines[machine]->store->node->local.disowned;
+    return machines[machine]->store->node->local.is_duplicate;
 }
 
 /* Gets a key at machine 1. Returns the result, and sets *took_ns. */

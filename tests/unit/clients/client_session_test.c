@@ -353,11 +353,11 @@ Test(clients_client_session, a_client_never_goes_to_a_cluster_with_other_data)
     OK(nodes_open_as(c, 3, 0));
     nodes_run(c, 6000);
     cr_assert_not(shares_cluster(c, 3, 4));
-    cr_assert_not_null(c->m[3].node->cluster.astray, "nothing says why");
+    cr_assert_not_null(c->m[3].node->cluster.wrong_cluster_advice, "nothing says why");
     for (unsigned i = 0; i < 3; i++)
         nodes_open(c, i);
     nodes_run(c, 6000);
-    cr_assert(shares_cluster(c, 3, 0) && !c->m[3].node->cluster.astray);
+    cr_assert(shares_cluster(c, 3, 0) && !c->m[3].node->cluster.wrong_cluster_advice);
     nodes_end(c);
 }
 

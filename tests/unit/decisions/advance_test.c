@@ -91,7 +91,7 @@ Test(decisions_advance, offline_member_blocks_the_plan_and_is_named)
     ask_begin(&p, 1, KVI_PLAN_REQUEST_PROGRESS, 2000);
     OK(wait_for(&p));
     kvi_node_plan_state(n->m[1].node, &state);
-    cr_assert_eq(state.held, 4);
+    cr_assert_eq(state.blockers, 4);
     cr_assert(state.bytes == 4000 && state.bytes_done == 1600);
     cr_assert(strstr(state.why, "4 of 10 partitions"), "%s", state.why);
     moving.stuck = false;
@@ -101,7 +101,7 @@ Test(decisions_advance, offline_member_blocks_the_plan_and_is_named)
     ask_begin(&p, 1, KVI_PLAN_REQUEST_PROGRESS, 2000);
     OK(wait_for(&p));
     kvi_node_plan_state(n->m[1].node, &state);
-    cr_assert_eq(state.held, 0, "%s", state.why);
+    cr_assert_eq(state.blockers, 0, "%s", state.why);
     end();
 }
 

@@ -9,7 +9,7 @@
 static void open_member(unsigned i)
 {
     OK(nodes_open_as(n, i, 0));
-    n->m[i].node->client.wants = n->m[i].node->peers.is_client = false;
+    n->m[i].node->client.pending = n->m[i].node->peers.is_client = false;
 }
 
 /* Forms a cluster of three nodes with data and one client, node 3. Nodes after it stay closed. */

@@ -196,7 +196,7 @@ Test(identity_directory, single_node_restored_at_its_address_keeps_its_identity)
     go_to_copy(&h, "copy");
     o = next(&h, "m0", false);
     cr_assert(h.id.node_id == node && o.former == 0 && o.copy == kvi_lsm_copy(h.m->lsm));
-    cr_assert_not(o.split, "it was restored at its address");
+    cr_assert_not(o.needs_new_uuid, "it was restored at its address");
     end(&h);
 }
 
@@ -213,10 +213,10 @@ Test(identity_directory, copy_of_a_single_node_is_another_cluster)
     memcpy(uuid, kvi_ring_uuid(ring), sizeof uuid);
     kvi_ring_free(ring);
     kvi_buf_deinit(&bytes);
-    cr_assert_not(next(&h, "elsewhere", false).split, "it has moved");
+    cr_assert_not(next(&h, "elsewhere", false).needs_new_uuid, "it has moved");
     go_to_copy(&h, "copy");
-    cr_assert_not(next(&h, NULL, false).split, "to look into it decides nothing");
-    cr_assert(next(&h, "elsewhere", false).split && h.id.node_id == node);
+    cr_assert_not(next(&h, NULL, false).needs_new_uuid, "to look into it decides nothing");
+    cr_assert(next(&h, "elsewhere", false).needs_new_uuid && h.id.node_id == node);
     kvi_buf_init(&bytes, &h.n->mem);
     OK(kvi_directory_new_cluster(h.m->lsm, &h.m->env.os, &bytes));
     OK(kvi_ring_decode(&h.n->mem, kvi_buf_slice(&bytes), &ring));
@@ -224,9 +224,9 @@ Test(identity_directory, copy_of_a_single_node_is_another_cluster)
     cr_assert_not_null(kvi_ring_member_of(ring, node));
     kvi_ring_free(ring);
     kvi_buf_deinit(&bytes);
-    cr_assert_not(next(&h, "elsewhere", false).split, "once is enough");
+    cr_assert_not(next(&h, "elsewhere", false).needs_new_uuid, "once is enough");
     go_to_copy(&h, "another");
-    cr_assert_not(next(&h, "anywhere", true).split, "the original is gone");
+    cr_assert_not(next(&h, "anywhere", true).needs_new_uuid, "the original is gone");
     end(&h);
 }
 
@@ -236,7 +236,7 @@ Test(identity_directory, a_member_may_be_at_any_address)
     uint64_t node = h.id.node_id;
     kvi_directory o = next(&h, "elsewhere", false);
 
-    cr_assert(h.id.node_id == node && o.former == 0 && o.copy == 0 && o.place != 0);
+    cr_assert(h.id.node_id == node && o.former == 0 && o.copy == 0 && o.birth_mark != 0);
     o = next(&h, "m0", false);
     cr_assert_eq(h.id.node_id, node);
     end(&h);

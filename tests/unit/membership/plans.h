@@ -31,7 +31,7 @@ static inline unsigned index_of(const kvi_node *node)
     return i;
 }
 
-static inline void move_now(void *user)
+static inline void move_start(void *user)
 {
     const kvi_node *node = user;
     const kvi_ring *ring = kvi_node_ring(node);
@@ -40,7 +40,7 @@ static inline void move_now(void *user)
     moving.now[index_of(node)] = true;
 }
 
-static inline void move_look(void *user, kvi_wire_progress *out)
+static inline void move_progress(void *user, kvi_wire_progress *out)
 {
     const kvi_node *node = user;
 
@@ -52,7 +52,7 @@ static inline void move_look(void *user, kvi_wire_progress *out)
     out->partitions_done = out->complete ? 10 : 4;
 }
 
-static const kvi_mover mover = {move_now, move_look, NULL};
+static const kvi_mover mover = {move_start, move_progress, NULL};
 
 static inline void open_node(unsigned i)
 {

@@ -85,7 +85,7 @@ Test(peers_budget, large_values_to_slow_peers_have_one_limit)
         kvi_peers_flush(&s->p, SECOND);
         cr_assert_leq(held(s), POOL + PEERS * PER_ONE + (256 << 10), "after %u peers", i + 1);
     }
-    cr_assert_eq(s->p.splits, 3);
+    cr_assert_eq(s->p.fragmenter_count, 3);
     cr_assert_eq(s->p.dropped, PEERS - 3);
     kvi_peers_flush(&s->p, SECOND + KVI_PEERS_STALLED_NS);
     say(s, PEERS - 1, LARGE - 1000);

@@ -280,8 +280,8 @@ Test(peers_fragments, message_too_large_for_the_peer_is_sent_once)
     cr_assert(s->a.sent_bytes < len / 2, "%llu bytes were sent in vain",
               (unsigned long long)s->a.sent_bytes);
     cr_assert_eq(s->a.p.oversized_count, 1);
-    cr_assert_eq(s->a.p.unsent[0].label.id, LONG_ID);
-    cr_assert(s->a.p.unsent[0].first);
+    cr_assert_eq(s->a.p.oversized[0].label.id, LONG_ID);
+    cr_assert(s->a.p.oversized[0].first);
     cr_assert(kvi_peer_refuses(s->a.other, len));
     cr_assert_not(kvi_peer_refuses(s->a.other, len / 2));
 
@@ -293,9 +293,9 @@ Test(peers_fragments, message_too_large_for_the_peer_is_sent_once)
     cr_assert(s->a.sent_bytes < len, "%llu bytes were sent again",
               (unsigned long long)s->a.sent_bytes);
     cr_assert_eq(s->a.p.oversized_count, 2);
-    cr_assert_not(s->a.p.unsent[1].first, "the log knows");
+    cr_assert_not(s->a.p.oversized[1].first, "the log knows");
 
-    s->b.other->gather->limits.bytes = (size_t)8 << 20;
+    s->b.other->reassembler->limits.bytes = (size_t)8 << 20;
     kvi_peer_set_session(&s->a.p, s->a.other, 22); /* a new session with more memory */
     cr_assert_not(kvi_peer_refuses(s->a.other, len));
     send_long(s, LONG_ID + 3, len);
@@ -315,7 +315,7 @@ Test(peers_fragments, message_too_large_for_this_node_is_reported)
     run(s, s->now_ns + SECOND);
     cr_assert_eq(s->a.sent_bytes, 0);
     cr_assert_eq(s->a.p.oversized_count, 1, "the request would wait in vain");
-    cr_assert_eq(s->a.p.unsent[0].label.id, LONG_ID);
+    cr_assert_eq(s->a.p.oversized[0].label.id, LONG_ID);
     cr_assert(kvi_peer_refuses(s->a.other, len));
     send_long(s, LONG_ID + 1, len / 2);
     run(s, s->now_ns + 10 * SECOND);

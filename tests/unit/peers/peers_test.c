@@ -274,7 +274,7 @@ Test(peers_peers, transport_errors_are_counted_and_reported)
     kvi_peers_flush(&s->a.p, 0);
     kvi_peers_send_urgent(&s->a.p, "b", 2, NULL);
     kvi_peers_send_urgent(&s->a.p, "seed", 0, NULL);
-    cr_assert_eq(s->a.p.refused, 1);
+    cr_assert_eq(s->a.p.unreachable_count, 1);
     cr_assert_eq(kvi_peers_take_unreachable(&s->a.p), 2);
     cr_assert_eq(kvi_peers_take_unreachable(&s->a.p), 0);
     cr_assert_eq(s->a.p.dropped, 5);
@@ -294,7 +294,7 @@ Test(peers_peers, an_address_that_was_lost_is_refused)
     (void)peer(&s->a, 2, "b");
     (void)peer(&s->a, 3, "c");
     kvi_peers_mark_unreachable(&s->a.p, "nobody");
-    cr_assert_eq(s->a.p.refused, 0);
+    cr_assert_eq(s->a.p.unreachable_count, 0);
     kvi_peers_mark_unreachable(&s->a.p, "c");
     kvi_peers_mark_unreachable(&s->a.p, "c");
     cr_assert_eq(kvi_peers_take_unreachable(&s->a.p), 3);
@@ -373,7 +373,8 @@ static void fragments(unsigned loss, uint64_t seed)
     say(&s->a, b, bytes, len); /* fragments in both directions */
     say(&s->b, a, bytes, 5000);
     for (uint64_t now = 0;
-         now < 60000 * MS && (out == 0 || back == 0 || s->a.p.splits > 0 || s->b.p.splits > 0);
+         now < 60000 * MS &&
+         (out == 0 || back == 0 || s->a.p.fragmenter_count > 0 || s->b.p.fragmenter_count > 0);
          now += 20 * MS) {
         kvi_peers_flush(&s->a.p, now);
         kvi_peers_flush(&s->b.p, now);
@@ -382,7 +383,7 @@ static void fragments(unsigned loss, uint64_t seed)
     }
     cr_assert_eq(out, 1, "once, though fragments were doubled");
     cr_assert_eq(back, 1);
-    cr_assert_eq(s->a.p.splits, 0);
+    cr_assert_eq(s->a.p.fragmenter_count, 0);
     cr_assert_eq(kvi_peers_deadline(&s->a.p), UINT64_MAX);
     {
         kvi_wire_header h;
@@ -424,14 +425,14 @@ Test(peers_peers, a_new_session_drops_messages_for_the_one_before)
     forget(&s->a);
     say(&s->a, b, LONG, sizeof LONG);
     kvi_peers_flush(&s->a.p, 0);
-    cr_assert_eq(s->a.p.splits, 1);
+    cr_assert_eq(s->a.p.fragmenter_count, 1);
     cr_assert_eq(kvi_peers_deadline(&s->a.p), KVI_WIRE_TIMEOUT_UNMEASURED_NS);
     forget(&s->a);
     say(&s->a, b, "y", 1);
     kvi_peer_set_session(&s->a.p, b, 200);
-    cr_assert_eq(s->a.p.splits, 1, "the same");
+    cr_assert_eq(s->a.p.fragmenter_count, 1, "the same");
     kvi_peer_set_session(&s->a.p, b, 201);
-    cr_assert_eq(s->a.p.splits, 0);
+    cr_assert_eq(s->a.p.fragmenter_count, 0);
     kvi_peers_flush(&s->a.p, 1000 * MS);
     cr_assert_eq(s->a.count, 0);
     say(&s->a, b, "z", 1);
@@ -450,14 +451,14 @@ Test(peers_peers, a_peer_that_never_answers_is_given_up)
     for (unsigned i = 0; i < KVI_PEERS_FRAGMENTERS_MAX + 3; i++)
         say(&s->a, b, LONG, sizeof LONG);
     kvi_peers_flush(&s->a.p, 0);
-    cr_assert_eq(s->a.p.splits, KVI_PEERS_FRAGMENTERS_MAX);
+    cr_assert_eq(s->a.p.fragmenter_count, KVI_PEERS_FRAGMENTERS_MAX);
     cr_assert_eq(s->a.p.dropped, 3);
     for (uint64_t due; (due = kvi_peers_deadline(&s->a.p)) != UINT64_MAX;) {
         kvi_peers_flush(&s->a.p, due);
         forget(&s->a);
         cr_assert_lt(++rounds, 10000);
     }
-    cr_assert_eq(s->a.p.splits, 0);
+    cr_assert_eq(s->a.p.fragmenter_count, 0);
     finish(s);
 }
 
