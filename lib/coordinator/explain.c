@@ -213,7 +213,7 @@ static bool ask_all(explainer *x)
 
 /* --- the job ---------------------------------------------------------------------------------- */
 
-static void tell(explainer *x, int err)
+static void report(explainer *x, int err)
 {
     kvi_explain *ask = x->ask;
 
@@ -238,9 +238,9 @@ static void due(kvi_job *job)
     explainer *x = KVI_CONTAINER_OF(job, explainer, job);
 
     if (x->ask && job->canceled)
-        tell(x, kvi_error_set(KV_ECANCELED, "the request was canceled"));
+        report(x, kvi_error_set(KV_ECANCELED, "the request was canceled"));
     else if (x->ask && (job->cluster->now_ns >= x->deadline_ns || !ask_all(x)))
-        tell(x, KV_OK);
+        report(x, KV_OK);
     if (!x->ask && !x->reading)
         end(x);
 }

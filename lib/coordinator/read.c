@@ -30,7 +30,7 @@ static bool reachable(const kvi_reader *r, const kvi_read_replica *p)
 
 /* --- the result ------------------------------------------------------------------------------- */
 
-static void tell(kvi_reader *r, const kvi_read_result *result)
+static void report(kvi_reader *r, const kvi_read_result *result)
 {
     kvi_read_fn *on_result = r->on_result;
 
@@ -44,7 +44,7 @@ static void tell(kvi_reader *r, const kvi_read_result *result)
 static void fail(kvi_reader *r, int err)
 {
     KVI_READ_STORY(r, "answer %s: %s", kvi_error_name(err), kvi_error_detail());
-    tell(r, &(kvi_read_result){.err = err});
+    report(r, &(kvi_read_result){.err = err});
     set_state(r, KVI_READER_ENDING);
 }
 
@@ -132,7 +132,7 @@ static void succeed(kvi_reader *r)
         repair = kvi_reader_repair_begin(r, &merged);
         result.merged = &merged;
     }
-    tell(r, &result);
+    report(r, &result);
     kvi_object_deinit(&merged);
     set_state(r, repair ? KVI_READER_REPAIRING : KVI_READER_ENDING);
 }

@@ -97,7 +97,7 @@ static int put_entry(kvi_scanner *s, const cursor *cursors, const kvi_wire_entry
     return err;
 }
 
-static int stand_at(kvi_scanner *s, const kvi_wire_entry *e)
+static int position_at(kvi_scanner *s, const kvi_wire_entry *e)
 {
     s->token = e->token;
     return kvi_buf_set(&s->after, e->key.data, e->key.len);
@@ -165,11 +165,11 @@ int kvi_scanner_merge(kvi_scanner *s, enum kvi_scanner_end *end)
             return KV_OK;
         }
         if (!err)
-            err = stand_at(s, &at);
+            err = position_at(s, &at);
         if (err)
             return err;
         pass(cursors, s->preflist.n, &at);
     }
     *end = bounded ? KVI_SCANNER_FRONTIER : KVI_SCANNER_THROUGH;
-    return bounded ? stand_at(s, &bound) : KV_OK;
+    return bounded ? position_at(s, &bound) : KV_OK;
 }

@@ -94,10 +94,10 @@ static bool waits_for_acks(const kvi_peer *peer)
  *  at most as much as it leaves to the others, or one envelope. */
 static bool fits(const kvi_peers *p, const kvi_peer *peer, size_t len)
 {
-    size_t room =
+    size_t share =
         p->fragmenter_bytes_max - kvi_min_size(p->fragmenter_bytes, p->fragmenter_bytes_max);
 
-    return len <= room && (peer->fragmenter_count == 0 || peer->fragmenter_bytes + len <= room);
+    return len <= share && (peer->fragmenter_count == 0 || peer->fragmenter_bytes + len <= share);
 }
 
 /** Drops all long envelopes to the peer, and counts them as lost. */

@@ -68,7 +68,7 @@ typedef struct kvi_strong {
     uint64_t restarts; /* kvi_cluster.restarts when the attempt began */
     uint64_t begun;    /* the first id of the job */
     unsigned tries;    /* interruptions so far */
-    bool looks;        /* the attempt begins with one round of reads (4) */
+    bool reads_first;  /* the attempt begins with one round of reads (4) */
 
     kvi_strong_key *turn; /* NULL: none yet, or it need not propose anything */
     kvi_list waits;       /* in kvi_strong_key.waiting */

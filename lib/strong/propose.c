@@ -25,7 +25,7 @@ static void back_off(kvi_strong *s)
         longest = 0;
     if (s->first && cluster->now_ns < s->deadline_ns) /* it needs attempts to learn its outcome */
         longest = kvi_min_u64(longest, (s->deadline_ns - cluster->now_ns) / 4);
-    s->looks = s->request && pauses > 0 && s->reads >= KVI_STRONG_READS;
+    s->reads_first = s->request && pauses > 0 && s->reads >= KVI_STRONG_READS;
     s->state = KVI_STRONG_WAITING;
     s->resume_ns = 0;
     if (longest > 0)
@@ -35,9 +35,9 @@ static void back_off(kvi_strong *s)
 /* Goes on from the reads to the promises. The voters of `top` have promised the next ballot. */
 static void end_reads(kvi_strong *s)
 {
-    if (s->looks)
+    if (s->reads_first)
         s->paxos.highest = kvi_max_u64(s->paxos.highest, s->top.counter + 1);
-    s->looks = false;
+    s->reads_first = false;
     s->reads = KVI_STRONG_READS;
     s->state = KVI_STRONG_WAITING;
     s->resume_ns = 0;
@@ -184,7 +184,7 @@ void kvi_strong_end_lost_round(kvi_strong *s)
     if (s->state < KVI_STRONG_READING || s->state > KVI_STRONG_ACCEPTING || !differ ||
         !(late || kvi_strong_heard_all(s)))
         return;
-    if (reading && s->looks) {
+    if (reading && s->reads_first) {
         end_reads(s);
         return;
     }

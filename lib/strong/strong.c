@@ -159,7 +159,7 @@ static void attempt(kvi_strong *s)
     }
     if (kvi_strong_regains(s))
         counter = kvi_max_u64(counter, least);
-    if (counter > 0 && s->tries > 0 && !s->looks)
+    if (counter > 0 && s->tries > 0 && !s->reads_first)
         counter += skip_of(s);
     s->unreadable = 0;
     s->restarts = jobs->cluster->restarts;
@@ -170,7 +170,7 @@ static void attempt(kvi_strong *s)
     kvi_paxos_set_groups(&s->paxos, s->voters.groups);
     if (use_last_write(s, least))
         return;
-    if (s->reads < KVI_STRONG_READS || s->looks)
+    if (s->reads < KVI_STRONG_READS || s->reads_first)
         kvi_strong_begin_read(s);
     else
         kvi_strong_advance(s, counter ? kvi_paxos_begin(&s->paxos, false)
