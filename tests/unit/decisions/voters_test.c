@@ -201,6 +201,7 @@ static void replace(nodes *n, unsigned i, const char *name)
     kvi_node_update_time(node);
     OK(kvi_ring_add_space(kvi_node_ring(node), name, &policy, &next));
     OK(kvi_propose(&node->decisions, next, node->cluster.now_ns + 1000 * MS, replaced));
+    kvi_timers_invalidate(&node->cluster);
     kvi_ring_free(next);
 }
 
@@ -263,6 +264,7 @@ static void lie(nodes *n, unsigned i, bool granted, uint64_t seen, const kvi_buf
                           .document = kvi_buf_slice(document)};
 
     kvi_propose_receive_vote(&n->m[i].node->decisions, n->m[1].identity.node_id, &vote);
+    kvi_timers_invalidate(&n->m[i].node->cluster);
 }
 
 /* A voter lies: it claims to have accepted an outdated document, and to have seen a ballot near the
