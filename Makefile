@@ -205,7 +205,9 @@ record_lines = @mkdir -p $(@D); new=$@.$$$$; printf '%s\n' $1 >$$new; \
 # Follows a compiler's command. Shows its messages, and keeps them beside the object for lint.
 keep_warnings = 2>$(@:.o=.warnings); status=$$?; [ ! -s $(@:.o=.warnings) ] || cat $(@:.o=.warnings) >&2; exit $$status
 
-# PATCH_CFLAGS is not recorded: .ci/planted compiles the files that a bug changes with it, and keeps the other objects.
+# This is not recorded: .ci/planted compiles the files that a bug changes with it, and keeps the other objects.
+PATCH_CFLAGS.debug = $(PATCH_CFLAGS)
+
 define PROFILE_RULES
 $(BUILD)/$1/flags: FORCE | $(DEPS_GOALS)
 	$$(call record,$$(call CC.of,$1) $$(call flags_of,$1) $$(CPPFLAGS) $$(WERROR) \
@@ -222,7 +224,7 @@ $(BUILD)/$1/%.o: %.c $(BUILD)/$1/flags
 	@mkdir -p $$(@D)
 	$$(call say,CC,$$@)$$(call CC.of,$1) $$(if $$(PLAIN.$1),-Itests/support/plain) \
 	  $$(FLAGS.$$(firstword $$(subst /, ,$$<))) $$(WERROR) $$(call flags_of,$1) $$(CPPFLAGS) \
-	  $$(PATCH_CFLAGS) -MMD -MP -c -o $$@ $$< $$(keep_warnings)
+	  $$(PATCH_CFLAGS.$1) -MMD -MP -c -o $$@ $$< $$(keep_warnings)
 
 $(BUILD)/$1/libkv.a: $(call objects,$1,$(KV_SRC))
 $(BUILD)/$1/libkvsim.a: $(call objects,$1,$(KV_SRC) $(SIM_SRC))
@@ -489,7 +491,7 @@ sim: $(call programs,debug,$(SIMTEST_SRC))  ## the simulator's tests; SEEDS= SEE
 
 # The counters that guide a fuzzer halve the speed of a test, so the tests under ASan do without them. If both profiles
 # have the same compiler, the fuzzers take the folders that no fuzzer enters, and the helpers, from the asan profile.
-NOT_FUZZED = $(patsubst %,lib/%/%,antientropy clients coordinator decisions handoff identity jobs membership node peers \
+NOT_FUZZED = $(patsubst %,lib/%/%,antientropy clients coordinator decisions handoff jobs membership node peers \
                rebalance repair strong tombstones) transport/%
 ifeq ($(ASAN_CC),$(FUZZ_CC))
 FUZZ_LIBS = $(call objects,fuzz,$(filter-out $(NOT_FUZZED),$(KV_SRC))) $(BUILD)/asan/libkvtest.a $(BUILD)/asan/libkvsim.a
