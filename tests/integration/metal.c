@@ -35,7 +35,7 @@ uint64_t metal_now_ms(void)
     return (uint64_t)t.tv_sec * 1000 + (uint64_t)t.tv_nsec / KVI_MS_NS;
 }
 
-bool metal_without_tcp(void)
+static bool lacks_tcp(void)
 {
     kv_tcp *tcp;
     int err = kv_tcp_new(NULL, &tcp);
@@ -425,7 +425,7 @@ metal *metal_new(unsigned count)
 {
     metal *m;
 
-    if (metal_without_tcp())
+    if (lacks_tcp())
         SKIP("this build has no TCP");
     m = calloc(1, sizeof *m);
     cr_assert(m && count <= METAL_NODES_MAX && !unfinished);

@@ -77,9 +77,6 @@ typedef struct metal {
     size_t pending_count, pending_cap;
 } metal;
 
-/** Returns true if this build has no TCP. */
-bool metal_without_tcp(void);
-
 /** Sets up nodes, each with a directory and an address. Node 0 creates the cluster, the others join
  *  through it (KV_TRUSTED_NETWORK, KV_OS, own_tcp). Skips the test if the build has no TCP. */
 metal *metal_new(unsigned count);

@@ -14,8 +14,6 @@ Test(identity, a_directory_that_another_process_has, .fini = metal_fini, .timeou
     metal_request like = metal_in_time();
     metal *m;
 
-    if (metal_without_tcp())
-        return;
     m = metal_new(4);
     m->count = 3;
     metal_open_all(m);
@@ -52,8 +50,6 @@ Test(identity, a_directory_that_was_copied, .fini = metal_fini, .timeout = 120)
     metal_request like = metal_in_time();
     metal *m;
 
-    if (metal_without_tcp())
-        return;
     m = metal_new(4);
     m->count = 3;
     metal_open_all(m);
@@ -82,8 +78,6 @@ Test(identity, a_copy_of_a_directory_that_is_gone, .fini = metal_fini, .timeout 
     metal_request like = metal_in_time();
     metal *m;
 
-    if (metal_without_tcp())
-        return;
     m = metal_new(4);
     m->count = 3;
     metal_open_all(m);
@@ -111,8 +105,6 @@ Test(identity, all_nodes_swap_addresses, .fini = metal_fini, .timeout = 120)
     metal_request like = metal_in_time();
     metal *m;
 
-    if (metal_without_tcp())
-        return;
     m = metal_new(3);
     metal_open_all(m);
     metal_meet(m, 3);
@@ -189,14 +181,12 @@ static void salvage_node(const char *lost, unsigned node, bool knows)
 
 Test(identity, a_salvaged_directory_without_current, .fini = metal_fini, .timeout = 120)
 {
-    if (!metal_without_tcp())
-        salvage_node("CURRENT", 2, true);
+    salvage_node("CURRENT", 2, true);
 }
 
 Test(identity, a_salvaged_directory_without_log, .fini = metal_fini, .timeout = 120)
 {
-    if (!metal_without_tcp())
-        salvage_node(".log", 1, false); /* its identity was in the log */
+    salvage_node(".log", 1, false); /* its identity was in the log */
 }
 
 /** A node of another cluster runs at the address of a former member. */
@@ -207,8 +197,6 @@ Test(identity, node_of_another_cluster, .fini = metal_fini, .timeout = 120)
     metal_setup *s;
     metal *m;
 
-    if (metal_without_tcp())
-        return;
     m = metal_new(5);
     m->count = 3;
     metal_open_all(m);
@@ -253,8 +241,6 @@ Test(identity, cluster_with_data_admits_a_new_member, .fini = metal_fini, .timeo
     metal_request like = metal_in_time();
     metal *m;
 
-    if (metal_without_tcp())
-        return;
     m = metal_new(4);
     m->count = 3;
     metal_open_all(m);
