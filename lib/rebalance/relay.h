@@ -12,7 +12,7 @@
  *    an answer cancels earlier ones about the owner that has given it. Otherwise two owners could
  *    each count as covered by the other, and the new owner would compare with neither.
  *
- * Used by lib/replication; the node's owner thread.
+ * Used by incoming.c and by the node; the node's owner thread.
  */
 #ifndef KVI_REBALANCE_RELAY_H
 #define KVI_REBALANCE_RELAY_H
