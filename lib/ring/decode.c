@@ -64,6 +64,7 @@ static int get_head(reader *r)
     const uint8_t *p = kvi_field_get_raw(&r->in, KVI_RING_HEAD_LEN).data;
     kvi_ring_head *h = &r->head;
 
+    KVI_ASSERT(p); /* open_frame() has checked the length */
     memcpy(h->uuid, p + KVI_RING_AT_UUID, sizeof h->uuid);
     h->epoch = kvi_get_u64(p + KVI_RING_AT_EPOCH);
     h->token_seed = kvi_get_u64(p + KVI_RING_AT_TOKEN_SEED);
