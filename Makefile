@@ -228,7 +228,7 @@ $(BUILD)/$1/%.o: %.c $(BUILD)/$1/flags
 
 $(BUILD)/$1/libkv.a: $(call objects,$1,$(KV_SRC))
 $(BUILD)/$1/libkvsim.a: $(call objects,$1,$(KV_SRC) $(SIM_SRC))
-$(BUILD)/$1/libkvtest.a: $(call objects,$1,$(filter-out $(UNUSED.$1),$(HELPER_SRC)) $(if $(PLAIN.$1),$(PLAIN_SRC)))
+$(BUILD)/$1/libkvtest.a: $(call objects,$1,$(filter-out $(INTERPOSED) $(UNUSED.$1),$(HELPER_SRC)) $(if $(PLAIN.$1),$(PLAIN_SRC)))
 # T: an archive that is not installed only names its objects.
 $(BUILD)/$1/libkv.a $(BUILD)/$1/libkvsim.a $(BUILD)/$1/libkvtest.a: $(BUILD)/$1/contents
 	@rm -f $$@
