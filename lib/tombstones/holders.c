@@ -277,7 +277,8 @@ bool kvi_holders_merge(kvi_holders *h, const kvi_wire_holders *theirs)
         while (at < theirs->former.len && kvi_get_u16(items + at) == i)
             at += KVI_WIRE_FORMER_LEN;
         if (known[i / 8] >> i % 8 & 1)
-            merge_member(h, &h->members[i], items + first, (at - first) / KVI_WIRE_FORMER_LEN);
+            merge_member(h, &h->members[i], at > first ? items + first : NULL,
+                         (at - first) / KVI_WIRE_FORMER_LEN);
     }
     return true;
 }
