@@ -5,7 +5,8 @@
  * from the generator's own record of its writes.
  *
  * tests/corpus/FORMAT has what the first library of that format wrote. tests/corpus/FORMAT-COMMIT
- * has what the library of that commit wrote, which is in use as a release is:
+ * has what the library of that commit wrote. The releases are 9eb56f1 and e9a7010. The stores of
+ * the commits between them show the stages of the format, and cost no build:
  *
  *   1          0.1.0 as of commit 9eb56f1
  *   1-3e5dc2c  0.1.0 as of commit 3e5dc2c: a manifest has a second note (journal/journal_format.h)
