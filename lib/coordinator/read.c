@@ -129,7 +129,7 @@ static void succeed(kvi_reader *r)
     result.err =
         result.encoded.len > 0 ? kvi_object_decode(&merged, result.encoded) : merge_all(r, &merged);
     if (!result.err) {
-        repair = kvi_reader_repair_begin(r, &merged);
+        repair = result.encoded.len == 0 && kvi_reader_repair_begin(r, &merged);
         result.merged = &merged;
     }
     report(r, &result);

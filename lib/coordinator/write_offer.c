@@ -131,7 +131,7 @@ static uint64_t sending_ns(const kvi_write_offer *o)
 
 static kvi_backoff backoff_of(const kvi_write_offer *o)
 {
-    return (kvi_backoff){.first_ns = RESEND_NS + 2 * sending_ns(o),
+    return (kvi_backoff){.first_ns = RESEND_NS + 2 * o->sending_ns,
                          .max_ns = KVI_BACKOFF_UNLIMITED_NS};
 }
 
@@ -146,7 +146,8 @@ void kvi_write_offer_begin(kvi_write_offer *o)
     o->origins_asked = o->outdated = false;
     o->begun_ns = now_of(o);
     kvi_retry_reset(&o->resend);
-    o->unanswered_ns = o->begun_ns + KEEP_NS + 2 * sending_ns(o);
+    o->sending_ns = sending_ns(o);
+    o->unanswered_ns = o->begun_ns + KEEP_NS + 2 * o->sending_ns;
 }
 
 /* Returns when the witnesses that hold another version are asked to store this one as a sibling;
@@ -262,6 +263,8 @@ void kvi_write_offer_send(kvi_write_offer *o, bool blind)
         for (unsigned i = 0; i < o->witness_count; i++)
             if (o->witnesses[i].verdict == 0)
                 send_offer(o, i, blind);
+        if (o->resend.tries > 0)
+            o->sending_ns = sending_ns(o);
         kvi_retry_tried(&o->resend, backoff_of(o), now_of(o));
     }
     kvi_job_wake(o->job, kvi_min_u64(o->resend.due_ns, o->unanswered_ns));

@@ -68,6 +68,7 @@ typedef struct kvi_write_offer {
     bool origins_asked; /* the result was UNANSWERED */
     uint64_t begun_ns;
     kvi_retry resend;
+    uint64_t sending_ns;    /* how long the version takes to the witnesses, as last estimated */
     uint64_t unanswered_ns; /* when the result is UNANSWERED next */
 } kvi_write_offer;
 

@@ -322,8 +322,11 @@ static bool is_latest(const kvi_replicator *r)
  * about the order of writes, because a later read may not ask it. */
 void kvi_replicator_count_newer(kvi_replicator *r)
 {
-    bool latest = is_latest(r);
+    bool latest;
 
+    if (!r->met_newer)
+        return;
+    latest = is_latest(r);
     for (unsigned i = 0; i < r->slot_count; i++) {
         kvi_holder *primary = &r->slots[i].primary, *fallback = &r->slots[i].fallback;
 
@@ -356,6 +359,7 @@ static bool is_stamped_again(const kvi_replicator *r, const kvi_holder *h)
 static void take_newer(kvi_replicator *r, kvi_holder *h, const kvi_wire_apply_ack *ack,
                        bool awaited)
 {
+    r->met_newer = true;
     h->state = KVI_HOLDER_WEAK;
     if (ack->newer.len > 0)
         kvi_decision_learn_stamp(r->decision, ack->newer);

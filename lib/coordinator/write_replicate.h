@@ -102,6 +102,7 @@ typedef struct kvi_replicator {
     uint32_t round;            /* 0: it has not begun */
     kvi_write_objects version; /* of this round */
     bool needs_new_stamp;
+    bool met_newer; /* some replica has answered with a newer stamp, in any round */
 
     /* write_slots.c: */
     kvi_slot slots[KVI_REPLICATOR_SLOTS];

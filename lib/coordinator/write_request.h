@@ -86,7 +86,8 @@ static inline bool kvi_write_request_awaits_time(const kvi_write_request *r)
 static inline bool kvi_write_request_is_dropped(const kvi_write_request *r)
 {
     for (uint32_t i = 0; i < r->count; i++)
-        if (kvi_ring_is_dropped(r->job->cluster->ring, r->items[i].space))
+        if (r->items[i].space >= KVI_RING_SPACE_NAMED &&
+            kvi_ring_is_dropped(r->job->cluster->ring, r->items[i].space))
             return true;
     return false;
 }

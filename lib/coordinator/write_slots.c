@@ -54,7 +54,9 @@ static kvi_slot *unused(kvi_replicator *r)
  * a fallback replica first if there are few. */
 static void add_slots(kvi_replicator *r)
 {
-    for (unsigned lists = KVI_PREFLIST_READS | KVI_PREFLIST_OTHER; lists > 0; lists--)
+    unsigned all = KVI_PREFLIST_READS | (r->request->preflist.other_n ? KVI_PREFLIST_OTHER : 0u);
+
+    for (unsigned lists = all; lists > 0; lists--)
         for (unsigned i = 0; i < r->request->preflist.holders; i++) {
             kvi_slot *s;
 
