@@ -14,7 +14,9 @@ KVI_COLD static void tell(const kvi_writer *w, const kvi_write_outcome *out)
 {
     const char *name = kvi_error_name(out->err);
 
-    if (out->err)
+    if (out->err == KV_ESIBLINGS) /* its detail quotes the key */
+        KVI_WRITE_STORY(&w->request, "answer %s", name);
+    else if (out->err)
         KVI_WRITE_STORY(&w->request, "answer %s: %s", name, kvi_error_detail());
     else if (kvi_writer_has_written(leader_of(w)))
         KVI_WRITE_STORY(&w->request, "%u of %u: answer %s", out->acks,

@@ -6,48 +6,75 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#define STEP_MAX 400u /* bytes; a longer step is cut */
+#define STEP_MAX  400u /* bytes; a longer step is cut */
+#define NAME_SIZE (3 * KVI_STORY_KEY_MAX + 1)
 
-static void escape(kvi_slice key, char out[3 * KVI_STORY_KEY_MAX + 1])
+/* Printable characters that are escaped, because they mean something in a line. */
+#define NOT_IN_STEP "%\"=\\"
+#define NOT_IN_WORD NOT_IN_STEP " "
+
+/* Writes bytes as text, as far as they fit. also: the printable characters to escape. */
+static const char *escape(kvi_slice from, const char *also, char *out, size_t size)
 {
     static const char digits[] = "0123456789ABCDEF";
-    const uint8_t *bytes = key.data;
+    const uint8_t *bytes = from.data;
+    size_t len = 0;
 
-    for (size_t i = 0; i < kvi_min_size(key.len, KVI_STORY_KEY_MAX); i++) {
+    for (size_t i = 0; i < from.len; i++) {
         uint8_t byte = bytes[i];
+        bool plain = byte >= ' ' && byte < 0x7f && !strchr(also, byte);
 
-        if (byte > ' ' && byte < 0x7f && !strchr("%\"=\\", byte)) {
-            *out++ = (char)byte;
+        if (len + (plain ? 1 : 3) >= size)
+            break;
+        if (plain) {
+            out[len++] = (char)byte;
         } else {
-            *out++ = '%';
-            *out++ = digits[byte >> 4];
-            *out++ = digits[byte & 15];
+            out[len++] = '%';
+            out[len++] = digits[byte >> 4];
+            out[len++] = digits[byte & 15];
         }
     }
-    *out = '\0';
+    out[len] = '\0';
+    return out;
 }
 
+static kvi_slice text_of(const char *text)
+{
+    return kvi_slice_of(text, strlen(text));
+}
+
+/* Adds the field of a key or a keyspace's name, and that of its length if it is cut. Returns the
+ * next field. */
+static kvi_log_field *add_name(kvi_log_field *next, const char *field, const char *length_field,
+                               kvi_slice name, char text[NAME_SIZE])
+{
+    kvi_slice start = kvi_slice_of(name.data, kvi_min_size(name.len, KVI_STORY_KEY_MAX));
+
+    *next++ = kvi_log_text(field, escape(start, NOT_IN_WORD, text, NAME_SIZE));
+    if (start.len < name.len)
+        *next++ = kvi_log_number(length_field, name.len);
+    return next;
+}
+
+/* The step comes last, because the end of a long line is cut. */
 static void write_line(const kvi_story_subject *s, uint64_t link, const char *step)
 {
     const kvi_ring *ring = s->cluster->ring;
     const kvi_ring_space *space = ring ? kvi_ring_space_of(ring, s->space) : NULL;
     const kvi_ring_member *self = ring ? kvi_ring_member_of(ring, s->cluster->self) : NULL;
-    char key[3 * KVI_STORY_KEY_MAX + 1];
-    kvi_log_field fields[9] = {0}, *next = fields;
+    char at[KVI_RING_ADDRESS_MAX + 1], key[NAME_SIZE], name[NAME_SIZE], text[STEP_MAX];
+    kvi_log_field fields[10] = {0}, *next = fields;
 
-    escape(s->key, key);
     *next++ = kvi_log_id("id", s->id);
     if (link != 0)
         *next++ = kvi_log_id("link", link);
     if (self)
-        *next++ = kvi_log_text("at", self->address);
+        *next++ = kvi_log_text("at", escape(text_of(self->address), NOT_IN_WORD, at, sizeof at));
     *next++ = kvi_log_text("role", s->role);
-    *next++ = kvi_log_text("key", key);
-    if (s->key.len > KVI_STORY_KEY_MAX)
-        *next++ = kvi_log_number("key_bytes", s->key.len);
-    *next++ = kvi_log_text("step", step);
     if (space && space->name[0] != '\0')
-        *next = kvi_log_text("space", space->name);
+        next = add_name(next, "space", "space_bytes", text_of(space->name), name);
+    next = add_name(next, "key", "key_bytes", s->key, key);
+    *next = kvi_log_text("step", escape(text_of(step), NOT_IN_STEP, text, sizeof text));
     kvi_effects_log_fields(s->effects, KV_LOG_DEBUG, "request", fields);
 }
 

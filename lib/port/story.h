@@ -10,8 +10,9 @@
  *    Its arguments must have no effects either. kvi_cluster.reachable has one.
  * 3. `id` is that of a job. A replica uses the id in the message, so no message carries anything
  *    for the story. When a request goes on under another id, a line has both, as `id` and `link`.
- * 4. A key is cut after KVI_STORY_KEY_MAX bytes. Bytes that are not printable, or that mean
- *    something in a line, are written as %XX. Values are never logged.
+ * 4. A key, or the name of a keyspace, is cut after KVI_STORY_KEY_MAX bytes. In every field, bytes
+ *    that are not printable, or that mean something in a line, are written as %XX. A step does not
+ *    repeat the key. Values are never logged.
  *
  * Thread: the node's owner.
  */

@@ -22,7 +22,7 @@ enum { P1, P2, P3, F };
 typedef struct line {
     unsigned node; /* P1 to F */
     uint64_t id, link;
-    char key[TEXT_MAX], key_bytes[24], space[24];
+    char key[TEXT_MAX], key_bytes[24], space[TEXT_MAX], space_bytes[24];
     char text[TEXT_MAX]; /* node, role and step */
     bool chosen;
 } line;
@@ -85,6 +85,8 @@ static void take_line(void *user, int level, const char *message)
         return;
     cr_assert_eq(level, KV_LOG_DEBUG);
     cr_assert_null(strstr(message, VALUE), "a value is logged: %s", message);
+    for (const char *p = message; *p; p++)
+        cr_assert(*p >= ' ' && *p < 0x7f, "not text: %s", message);
     cr_assert_lt(line_count, LINES_MAX);
     l = &lines[line_count++];
     *l = (line){.node = node_of[kvt_logline_value(&parsed, "at")[1] - '0'],
@@ -93,6 +95,7 @@ static void take_line(void *user, int level, const char *message)
     copy_field(&parsed, "key", l->key, sizeof l->key);
     copy_field(&parsed, "key_bytes", l->key_bytes, sizeof l->key_bytes);
     copy_field(&parsed, "space", l->space, sizeof l->space);
+    copy_field(&parsed, "space_bytes", l->space_bytes, sizeof l->space_bytes);
     (void)snprintf(l->text, sizeof l->text, "%s %s: ", names[l->node],
                    kvt_logline_value(&parsed, "role"));
     append_step(l->text, kvt_logline_value(&parsed, "step"));
@@ -146,6 +149,15 @@ static void expect(const char *story)
     kv_sim_run(sim, 100 * MS);
     cr_assert_eq(choose(0), line_count, "some lines are not connected with:\n%s", chosen_text());
     cr_expect(strcmp(chosen_text(), story) == 0, "the story is:\n%s", chosen_text());
+    line_count = 0;
+}
+
+/* Checks that the lines since the last check are of one request, and contain these ones. */
+static void expect_part(const char *part)
+{
+    kv_sim_run(sim, 100 * MS);
+    cr_assert_eq(choose(0), line_count, "some lines are not connected with:\n%s", chosen_text());
+    cr_expect_not_null(strstr(chosen_text(), part), "the story is:\n%s", chosen_text());
     line_count = 0;
 }
 
@@ -448,6 +460,40 @@ Test(story, key_is_escaped_and_cut, .init = begin, .fini = end)
         memcpy(logged + 3 * i, "%0A", 4);
     check_key(key, 64, logged, "");
     check_key(key, sizeof key, logged, "1000");
+}
+
+Test(story, keyspace_is_escaped_and_cut, .init = begin, .fini = end)
+{
+    char name[256] = "a\tb\n\xc2\x85=", logged[TEXT_MAX] = "a%09b%0A%C2%85%3D";
+    kv_policy policy = KV_POLICY_INIT;
+    kv *space;
+
+    for (size_t i = strlen(name); i < sizeof name - 1; i++) {
+        name[i] = '\xff';
+        append(logged, "%FF", i < 64 ? 3 : 0);
+    }
+    cr_assert_eq(kv_space(at(P1), name, &policy, &space), KV_OK, "%s", kv_error_detail());
+    put(space);
+    cr_assert_str_eq(lines[0].space, logged);
+    cr_assert_str_eq(lines[0].space_bytes, "255");
+    cr_assert_eq(kv_close(space), KV_OK);
+}
+
+Test(story, siblings_are_told_without_the_key, .init = begin, .fini = end)
+{
+    kv_result none = KV_RESULT_INIT;
+    kv_op op = KV_OP_INIT;
+
+    cr_assert_eq(kv_get(at(P1), "k", 1, NULL, &none), KV_ENOTFOUND);
+    expect_part("p1 reader: get\n");
+    op.context = none.context;
+    for (int i = 0; i < 2; i++) {
+        cr_assert_eq(kv_put(at(P1), "k", 1, &i, sizeof i, &op, NULL), KV_OK);
+        expect_part("p1 origin: put\n");
+    }
+    cr_assert_eq(kv_put(at(P1), "k", 1, "", 0, NULL, NULL), KV_ESIBLINGS);
+    expect_part("coordinator: answer KV_ESIBLINGS: concurrent writes left several values\n");
+    kv_result_free(&none);
 }
 
 /* --- the flag --------------------------------------------------------------------------------- */
