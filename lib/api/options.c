@@ -296,10 +296,10 @@ static int check(const char *path, const kv_options *o)
 static void resolve_cluster(const kv_options *o, kvi_api_settings *out)
 {
     out->create = !o->listen || o->start == KV_CREATE;
+    out->logs_requests = (o->flags & KV_LOG_REQUESTS) != 0;
     if (!o->listen)
         return;
     out->layout = KV_PLACED;
-    out->logs_requests = o->flags & KV_LOG_REQUESTS;
     out->trusted = (o->flags & KV_TRUSTED_NETWORK) != 0;
     out->restored = (o->flags & (KV_RESTORED | KV_NEW_CLUSTER)) != 0;
     out->new_cluster = (o->flags & KV_NEW_CLUSTER) != 0;

@@ -20,7 +20,7 @@
 enum { P1, P2, P3, F };
 
 typedef struct line {
-    unsigned node; /* P1 to F */
+    unsigned node; /* P1 to F; F also if the line names no machine */
     uint64_t id, link;
     char key[TEXT_MAX], key_bytes[24], space[TEXT_MAX], space_bytes[24];
     char text[TEXT_MAX]; /* node, role and step */
@@ -76,6 +76,7 @@ static void append_step(char text[TEXT_MAX], const char *step)
 
 static void take_line(void *user, int level, const char *message)
 {
+    const char *address;
     kvt_logline parsed;
     line *l;
 
@@ -89,7 +90,8 @@ static void take_line(void *user, int level, const char *message)
         cr_assert(*p >= ' ' && *p < 0x7f, "not text: %s", message);
     cr_assert_lt(line_count, LINES_MAX);
     l = &lines[line_count++];
-    *l = (line){.node = node_of[kvt_logline_value(&parsed, "at")[1] - '0'],
+    address = kvt_logline_value(&parsed, "at");
+    *l = (line){.node = address && address[0] == 'm' ? node_of[address[1] - '0'] : F,
                 .id = id_field(&parsed, "id"),
                 .link = id_field(&parsed, "link")};
     copy_field(&parsed, "key", l->key, sizeof l->key);
@@ -497,6 +499,21 @@ Test(story, siblings_are_told_without_the_key, .init = begin, .fini = end)
 }
 
 /* --- the flag --------------------------------------------------------------------------------- */
+
+Test(story, placed_store_without_a_network, .init = begin, .fini = end)
+{
+    kv_options o = KV_OPTIONS_INIT;
+
+    cr_assert_eq(kv_sim_crash(sim, 0, KV_SIM_POWER_LOSS), KV_OK);
+    cr_assert_eq(kv_sim_wipe(sim, 0), KV_OK);
+    o.flags = KV_LOG_REQUESTS;
+    o.layout = KV_PLACED;
+    cr_assert_eq(kv_sim_open(sim, 0, &o, &db[0]), KV_OK, "%s", kv_error_detail());
+    put(db[0]);
+    expect_part("coordinator: written here\n");
+    cr_assert_eq(kv_repair(db[0], NULL, NULL), KV_EUNAVAILABLE);
+    cr_assert_not_null(strstr(kv_error_detail(), "without a network"), "%s", kv_error_detail());
+}
 
 /* Returns the trace of a put, a get and a delete. */
 static uint64_t run_requests(uint32_t flags)
