@@ -18,6 +18,27 @@ static int judge(const kvi_cluster *cluster, const kvi_object *o, bool *timed)
     return *timed || kvi_object_values(o, cluster->wall_ms) > 0 ? KV_OK : KV_ENOTFOUND;
 }
 
+static kvi_story_subject subject(const void *request)
+{
+    const kvi_request *r = request;
+
+    return kvi_job_subject(r->state, "reader", r->space, r->key);
+}
+
+/* Logs the result of a get whose read has succeeded. The caller's thread merges siblings later. */
+KVI_COLD static void tell(const get *g, const kvi_object *o, int err)
+{
+    unsigned values = kvi_object_values(o, g->c->jobs.cluster->wall_ms);
+
+    if (!err && g->request->timed)
+        kvi_story_tell(subject, g->request, 0, "it may have expired: wait for the clock's check");
+    else if (!err && values > 1)
+        kvi_story_tell(subject, g->request, 0,
+                       "answer %u siblings: KV_ESIBLINGS, unless the program merges them", values);
+    else
+        kvi_story_tell(subject, g->request, 0, "answer %s", kvi_error_name(err));
+}
+
 static void on_result(void *user, const kvi_read_result *result)
 {
     get g = *(get *)user;
@@ -39,6 +60,8 @@ static void on_result(void *user, const kvi_read_result *result)
         g.request->acks = result->answered;
         g.request->primaries = result->primaries;
         g.request->fallbacks = (uint8_t)(result->answered - result->primaries);
+        if (KVI_UNLIKELY(kvi_story_is_on(g.c->jobs.cluster)))
+            tell(&g, result->merged, err);
     }
     kvi_request_finish(&g.c->jobs, g.request, err);
 }

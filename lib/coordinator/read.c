@@ -123,8 +123,8 @@ static void succeed(kvi_reader *r)
             result.primaries += p->primary;
         }
     }
-    KVI_READ_STORY(r, "%u of %u: answer%s", result.answered, r->r,
-                   kvi_reader_differs(r) ? " with the merged versions" : "");
+    KVI_READ_STORY(r, "%u of %u %s", result.answered, r->r,
+                   kvi_reader_differs(r) ? "differ: merge their versions" : "agree");
     kvi_object_init(&merged, r->job.jobs->mem);
     result.err =
         result.encoded.len > 0 ? kvi_object_decode(&merged, result.encoded) : merge_all(r, &merged);
@@ -267,8 +267,11 @@ static void ask_digests(kvi_reader *r)
     for (unsigned i = 0; i < r->preflist.count; i++) {
         kvi_read_replica *p = &r->replicas[i];
 
-        if (p->state == KVI_REPLICA_DIGEST && !explained(r, p->digest))
+        if (p->state == KVI_REPLICA_DIGEST && !explained(r, p->digest)) {
+            KVI_READ_STORY(r, "the digest of %s differs from all objects so far",
+                           kvi_job_name(&r->job, p->node));
             ask(r, p, true);
+        }
     }
 }
 

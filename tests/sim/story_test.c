@@ -276,7 +276,8 @@ Test(story, put_get_and_delete_at_a_replica, .init = begin, .fini = end)
            "p2 reader: ask p1 for its digest\n"
            "p2 reader: this node has given its object\n"
            "p2 reader: p1 has given its digest\n"
-           "p2 reader: 2 of 2: answer\n");
+           "p2 reader: 2 of 2 agree\n"
+           "p2 reader: answer KV_OK: success\n");
     cr_assert_eq(kv_delete(at(P2), "k", 1, NULL, NULL), KV_OK);
     expect("p1 replica: read for p2\n"
            "p1 replica: take the offer of p2\n"
@@ -287,7 +288,7 @@ Test(story, put_get_and_delete_at_a_replica, .init = begin, .fini = end)
            "p2 reader: ask p1 for its digest\n"
            "p2 reader: this node has given its object\n"
            "p2 reader: p1 has given its digest\n"
-           "p2 reader: 2 of 2: answer\n"
+           "p2 reader: 2 of 2 agree\n"
            "p2 coordinator: offer to p1\n"
            "p2 coordinator: p1 has taken it\n"
            "p2 coordinator: written here\n"
@@ -359,8 +360,23 @@ Test(story, get_when_a_replica_has_just_failed, .init = begin, .fini = end)
            "p2 reader: p1 is late: do not wait for it\n"
            "p2 reader: ask p3 for its digest\n"
            "p2 reader: p3 has given its digest\n"
-           "p2 reader: 2 of 2: answer\n"
+           "p2 reader: 2 of 2 agree\n"
+           "p2 reader: answer KV_OK: success\n"
            "p3 replica: read for p2\n");
+}
+
+Test(story, get_at_a_stale_replica, .init = begin, .fini = end)
+{
+    isolate(P2);
+    put(at(P1));
+    kv_sim_run(sim, 20 * MS);
+    kv_sim_heal(sim);
+    line_count = 0;
+    get(at(P2), 0);
+    expect_part("p2 reader: the digest of p1 differs from all objects so far\n"
+                "p2 reader: ask p1 for its object\n"
+                "p2 reader: p1 has given its object\n"
+                "p2 reader: 2 of 2 differ: merge their versions\n");
 }
 
 Test(story, put_and_get_in_a_strong_keyspace, .init = begin, .fini = end)
@@ -487,7 +503,7 @@ Test(story, siblings_are_told_without_the_key, .init = begin, .fini = end)
     kv_op op = KV_OP_INIT;
 
     cr_assert_eq(kv_get(at(P1), "k", 1, NULL, &none), KV_ENOTFOUND);
-    expect_part("p1 reader: get\n");
+    expect_part("p1 reader: 2 of 2 agree\np1 reader: answer KV_ENOTFOUND");
     op.context = none.context;
     for (int i = 0; i < 2; i++) {
         cr_assert_eq(kv_put(at(P1), "k", 1, &i, sizeof i, &op, NULL), KV_OK);
@@ -495,6 +511,8 @@ Test(story, siblings_are_told_without_the_key, .init = begin, .fini = end)
     }
     cr_assert_eq(kv_put(at(P1), "k", 1, "", 0, NULL, NULL), KV_ESIBLINGS);
     expect_part("coordinator: answer KV_ESIBLINGS: concurrent writes left several values\n");
+    cr_assert_eq(kv_get(at(P1), "k", 1, NULL, &none), KV_ESIBLINGS);
+    expect_part("p1 reader: answer 2 siblings: KV_ESIBLINGS");
     kv_result_free(&none);
 }
 
