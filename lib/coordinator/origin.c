@@ -119,7 +119,8 @@ int kvi_origin_begin(kvi_coordinator *c, kvi_request *request)
         return err;
     }
     request->state = &o->job;
-    KVI_ORIGIN_STORY(o, "%s", kvi_request_call_name(request->call));
+    KVI_STORY(c->jobs.cluster, kvi_origin_subject, o, c->jobs.former_id, "%s",
+              kvi_request_call_name(request->call));
     return KV_OK;
 }
 
@@ -449,6 +450,8 @@ static void give_up(origin *o)
 {
     int err = o->job.canceled ? KV_ECANCELED : KV_EUNAVAILABLE;
 
+    if (o->state == KVI_ORIGIN_PARKED)
+        KVI_ORIGIN_STORY(o, "stop waiting for the cluster: %s", o->job.cluster->why);
     if (o->state == KVI_ORIGIN_FORWARDED || o->state == KVI_ORIGIN_CLAIMING)
         end(o,
             kvi_error_set(

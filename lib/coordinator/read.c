@@ -417,6 +417,7 @@ static void run_waiting(kvi_reader *r)
     /* Nodes that serve have the newest document that moves partitions. An older one would name
      * other replicas. */
     if (!cluster->ring || kvi_ring_stage(cluster->ring) != KVI_RING_SERVING) {
+        KVI_READ_STORY(r, "wait until the cluster serves");
         cluster->want_serving(cluster->user);
         return;
     }
@@ -544,7 +545,7 @@ int kvi_reader_begin(kvi_coordinator *c, const kvi_read_ask *ask, kvi_job **out)
         kvi_mem_free(c->jobs.mem, r);
         return err;
     }
-    KVI_STORY(r->job.cluster, kvi_read_subject, r, ask->link, "%s",
+    KVI_STORY(r->job.cluster, kvi_read_subject, r, ask->link ? ask->link : c->jobs.former_id, "%s",
               ask->link ? "read what the delete replaces" : "get");
     *out = &r->job;
     return KV_OK;

@@ -70,6 +70,8 @@ struct kvi_jobs {
     /** Begins a request again that a job has given back. */
     void (*restart)(kvi_jobs *jobs, kvi_request *request);
 
+    /* For the story: during restart, the id under which the request was logged; otherwise 0. */
+    uint64_t former_id;
     kvi_list all;
     kvi_heap timers; /* all jobs; KVI_NEVER for those that wait for something else */
     kvi_map by_id;

@@ -117,8 +117,10 @@ typedef struct kvi_strong {
 static inline kvi_story_subject kvi_strong_subject(const void *strong)
 {
     const kvi_strong *s = strong;
+    /* Without a ring, the requests of all keyspaces wait here. */
+    const char *role = s->job.cluster->ring ? "proposer" : "origin";
 
-    return kvi_job_subject(&s->job, "proposer", s->space, kvi_buf_slice(&s->key));
+    return kvi_job_subject(&s->job, role, s->space, kvi_buf_slice(&s->key));
 }
 
 /* --- propose.c -------------------------------------------------------------------------------- */

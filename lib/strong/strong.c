@@ -195,6 +195,8 @@ static void give_up(kvi_strong *s)
 {
     const kvi_cluster *cluster = s->job.cluster;
 
+    if (!cluster->ring || kvi_ring_stage(cluster->ring) != KVI_RING_SERVING)
+        KVI_STRONG_STORY(s, "stop waiting for the cluster: %s", cluster->why);
     if (s->first && s->job.canceled)
         kvi_strong_fail(s, kvi_error_set(KV_EUNCERTAIN, "the request was canceled after the write "
                                                         "was proposed to the replicas"));
@@ -221,7 +223,9 @@ static void hand_over(kvi_strong *s)
     s->request = NULL;
     r->state = NULL;
     r->timeout_ns = s->deadline_ns - kvi_strong_now(s);
+    s->job.jobs->former_id = s->job.id;
     s->job.jobs->restart(s->job.jobs, r);
+    s->job.jobs->former_id = 0;
 }
 
 /* Returns when a waiting request goes on; KVI_NEVER: after the ring has changed, or when it is its
@@ -244,6 +248,7 @@ static void run_waiting(kvi_strong *s)
     int err = KV_OK;
 
     if (!cluster->ring || kvi_ring_stage(cluster->ring) != KVI_RING_SERVING) {
+        KVI_STRONG_STORY(s, "wait until the cluster serves");
         cluster->want_serving(cluster->user);
         return;
     }

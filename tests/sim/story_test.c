@@ -417,6 +417,26 @@ Test(story, put_and_get_in_a_strong_keyspace, .init = begin, .fini = end)
     cr_assert_eq(kv_close(strong), KV_OK);
 }
 
+Test(story, put_before_the_node_has_a_ring, .init = begin, .fini = end)
+{
+    kv_options o = KV_OPTIONS_INIT;
+
+    o.flags = KV_LOG_REQUESTS | KV_CLIENT;
+    o.listen = "anything";
+    o.seeds = (const char *[]){machine_of[F] == 0 ? "m1" : "m0"};
+    o.seed_count = 1;
+    cr_assert_eq(kv_close(at(F)), KV_OK);
+    cr_assert_eq(kv_sim_wipe(sim, machine_of[F]), KV_OK);
+    cr_assert_eq(kv_sim_move(sim, machine_of[F], "client"), KV_OK);
+    isolate(F);
+    cr_assert_eq(kv_sim_open(sim, machine_of[F], &o, &db[machine_of[F]]), KV_OK);
+    cr_assert_eq(kv_put(at(F), "k", 1, "", 0, NULL, NULL), KV_EUNAVAILABLE);
+    expect_part("f origin: wait until the cluster serves\nf origin: stop waiting for the cluster");
+    kv_sim_heal(sim);
+    put(at(F));
+    expect_part("f origin: wait until the cluster serves\nf origin: put\n");
+}
+
 static void got(void *user, uint64_t ticket, int err, const kv_result *result)
 {
     (void)user;
