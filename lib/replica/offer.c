@@ -118,6 +118,9 @@ static int offer_decide(kvi_update *u)
     }
     if (!err)
         err = judge(o, ahead);
+    if (!err)
+        KVI_APPLY_STORY(o->job, "%s the offer of %s", is_taken(o) ? "take" : "refuse",
+                        kvi_story_name(o->replica->cluster, o->from));
     if (err || is_taken(o))
         return err;
     for (uint32_t i = 0; i < u->count; i++)
@@ -172,11 +175,11 @@ static void offer_done(kvi_update *u, int err)
     kvi_offer *o = u->user;
     bool outdated = err && kvi_apply_job_report_outdated(o->job);
 
-    KVI_APPLY_STORY(o->job, "%s the offer of %s",
-                    err           ? "cannot take"
-                    : is_taken(o) ? "take"
-                                  : "refuse",
-                    kvi_story_name(o->replica->cluster, o->from));
+    if (err)
+        KVI_APPLY_STORY(o->job, "cannot store the offer of %s: %s",
+                        kvi_story_name(o->replica->cluster, o->from), kvi_error_name(err));
+    else if (is_taken(o) && reached(o, u->durability) == KV_DISK)
+        KVI_APPLY_STORY(o->job, "synced for %s", kvi_story_name(o->replica->cluster, o->from));
     o->replica->stats.applied += !err && is_taken(o) ? u->count : 0;
     if (err == KV_EIO && o->taken && !o->written) { /* unknown whether the objects were written */
         kvi_witness_set_unknown(&o->replica->witness, offered_of(o));

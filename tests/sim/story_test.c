@@ -347,6 +347,19 @@ Test(story, put_when_its_coordinator_has_just_failed, .init = begin, .fini = end
            "p3 replica: take the offer of p2\n");
 }
 
+Test(story, put_when_the_disk_of_a_witness_hangs, .init = begin, .fini = end)
+{
+    kv_op op = KV_OP_INIT;
+
+    op.durability = KV_DISK;
+    kv_sim_disk_pause(sim, machine_of[P2], 1);
+    cr_assert_eq(kv_put(at(P1), "k", 1, "", 0, &op, NULL), KV_OK);
+    expect_part("p2 replica: take the offer of p1\np3 replica");
+    kv_sim_disk_pause(sim, machine_of[P2], 0);
+    kv_sim_run(sim, 100 * MS);
+    expect_part("p2 replica: synced for p1\n");
+}
+
 Test(story, get_when_a_replica_has_just_failed, .init = begin, .fini = end)
 {
     put(at(P1));
