@@ -63,6 +63,11 @@ static void set_state(origin *o, enum kvi_origin_state to)
     o->state = to;
 }
 
+static uint64_t coordinator_of(const origin *o)
+{
+    return o->state == KVI_ORIGIN_LOCAL ? o->job.cluster->self : o->to.node;
+}
+
 static bool is_over(const origin *o)
 {
     return o->job.canceled || o->job.cluster->now_ns >= o->deadline_ns;
@@ -290,12 +295,15 @@ static void take(void *user, const kvi_write_outcome *answer)
                                                          closing */
         mine.err = KV_EUNAVAILABLE;
     again = outcome->err && outcome->definitive && !is_over(o);
-    if (again && o->way == KVI_ORIGIN_DIRECT)
+    if (again && o->way == KVI_ORIGIN_DIRECT) {
         forward_instead(o);
-    else if (again && !is_verdict(outcome->err) && o->tried_count < KVI_RING_LIST_MAX)
+    } else if (again && !is_verdict(outcome->err) && o->tried_count < KVI_RING_LIST_MAX) {
+        KVI_ORIGIN_STORY(o, "%s has not done it (%s): choose again",
+                         kvi_job_name(&o->job, coordinator_of(o)), kvi_error_name(outcome->err));
         try_next(o, outcome->err, outcome->detail);
-    else
+    } else {
         answer_client(o, outcome);
+    }
 }
 
 static void answer_client(origin *o, const kvi_write_outcome *outcome)
@@ -352,10 +360,8 @@ static void refuse(origin *o, int err)
 /* Gives the write to another node, because the coordinator has done nothing and never will. */
 static void try_next(origin *o, int err, kvi_slice detail)
 {
-    uint64_t node = o->state == KVI_ORIGIN_LOCAL ? o->job.cluster->self : o->to.node;
+    uint64_t node = coordinator_of(o);
 
-    KVI_ORIGIN_STORY(o, "%s has not done it (%s): choose again", kvi_job_name(&o->job, node),
-                     kvi_error_name(err));
     drop_coordinator(o);
     if (o->tried_count == KVI_RING_LIST_MAX)
         o->tried_count = 0;
@@ -425,6 +431,8 @@ static void run_claiming(origin *o)
     case KVI_CLAIM_OPEN:
         break;
     case KVI_CLAIM_BARRED:
+        KVI_ORIGIN_STORY(o, "no result from %s, and no witness will take it: choose again",
+                         kvi_job_name(&o->job, o->to.node));
         o->job.jobs->stats.forwards_moved++;
         try_next(o, KV_EUNAVAILABLE, kvi_slice_of(why, sizeof why - 1));
         break;
