@@ -1161,8 +1161,9 @@ typedef struct kv_repair_report {
  * op may be NULL, or set timeout_ms. report may be NULL. KV_OK: all replicas of this node's keys
  * are equal, except for concurrent writes. KV_EUNAVAILABLE: a node was unreachable, the call timed
  * out, or a key could not be repaired. Then report shows the progress, and the repair continues in
- * the background. The call also returns KV_EUNAVAILABLE if this node is in no cluster, or the
- * cluster is still forming. KV_ENOTSUP: the store is ordered, or a client (KV_CLIENT).
+ * the background. The call also returns KV_EUNAVAILABLE if this node is in no cluster, the cluster
+ * is still forming, or the store is placed but has no network (listen is NULL). KV_ENOTSUP: the
+ * store is ordered, or a client (KV_CLIENT).
  */
 KV_API int kv_repair(kv *db, const kv_op *op, kv_repair_report *report);
 
