@@ -12,9 +12,9 @@
  *    the write to this node permanently. From then on everything is as without witnesses.
  * 2. A witness refuses the version if it holds another one that this version does not cover, and
  *    that the client has not seen either. If all witnesses have refused it, none will ever take it,
- *    and the write is decided again, based on the versions that they hold. After ROUNDS offers, or
- *    after FORCE_NS, witnesses are asked to store it as a sibling instead. A last-write-wins
- *    version is always stamped again.
+ *    and the write is decided again, based on the versions that they hold. If that happens again,
+ *    or if one has refused and the other stays silent for a while, witnesses are asked to store it
+ *    as a sibling instead. A last-write-wins version is always stamped again.
  * 3. A witness *bars* a write if it has promised never to take it. If all witnesses do, the origin
  *    has given the write to another node, so it is refused here.
  * 4. If the witnesses do not answer, the origin is asked to leave the write to this node. Other
