@@ -355,7 +355,6 @@ Test(story, put_when_the_disk_of_a_witness_hangs, .init = begin, .fini = end)
     cr_assert_eq(kv_put(at(P1), "k", 1, "", 0, &op, NULL), KV_OK);
     expect_part("p2 replica: take the offer of p1\np3 replica");
     kv_sim_disk_pause(sim, machine_of[P2], 0);
-    kv_sim_run(sim, 100 * MS);
     expect_part("p2 replica: synced for p1\n");
 }
 
@@ -512,12 +511,21 @@ Test(story, key_is_escaped_and_cut, .init = begin, .fini = end)
     check_key(key, sizeof key, logged, "1000");
 }
 
-Test(story, keyspace_is_escaped_and_cut, .init = begin, .fini = end)
+Test(story, keyspace_and_address_are_escaped, .init = begin, .fini = end)
 {
     char name[256] = "a\tb\n\xc2\x85=", logged[TEXT_MAX] = "a%09b%0A%C2%85%3D";
     kv_policy policy = KV_POLICY_INIT;
+    kv_options o = KV_OPTIONS_INIT;
     kv *space;
 
+    o.flags = KV_LOG_REQUESTS;
+    o.listen = "anything";
+    cr_assert_eq(kv_close(at(F)), KV_OK);
+    cr_assert_eq(kv_sim_move(sim, machine_of[F], "x=\xff"), KV_OK);
+    cr_assert_eq(kv_sim_open(sim, machine_of[F], &o, &db[machine_of[F]]), KV_OK);
+    kv_sim_run(sim, 10000 * MS);
+    put(at(F));
+    expect_part("p1 coordinator: coordinate it for x%3D%FF\n");
     for (size_t i = strlen(name); i < sizeof name - 1; i++) {
         name[i] = '\xff';
         append(logged, "%FF", i < 64 ? 3 : 0);
