@@ -30,9 +30,7 @@ static void set_up(void)
         .self = SELF, .now_ns = 1000, .round_trip_ns = round_trip_ns, .in_transit = in_transit};
 }
 
-TestSuite(resend, .init = set_up);
-
-Test(resend, pause_begins_after_the_round_trip)
+Test(resend, pause_begins_after_the_round_trip, .init = set_up)
 {
     kvi_retry near = {0}, far = {0};
 
@@ -48,7 +46,7 @@ Test(resend, pause_begins_after_the_round_trip)
     cr_assert_eq(far.due_ns, cluster.now_ns + ROUND_TRIP + 20); /* the round trip is not doubled */
 }
 
-Test(resend, request_in_transit_is_never_overdue)
+Test(resend, request_in_transit_is_never_overdue, .init = set_up)
 {
     kvi_retry r = {0};
 
@@ -65,7 +63,7 @@ Test(resend, request_in_transit_is_never_overdue)
     cr_assert(kvi_retry_is_overdue(&r, &cluster, FAR, ID));
 }
 
-Test(resend, request_to_this_node_is_never_in_transit)
+Test(resend, request_to_this_node_is_never_in_transit, .init = set_up)
 {
     kvi_retry r = {0};
 

@@ -58,9 +58,7 @@ static const char *run_at(uint64_t now_ns)
     return ran;
 }
 
-TestSuite(timer, .init = set_up);
-
-Test(timer, due_timers_run_in_the_order_of_adding)
+Test(timer, due_timers_run_in_the_order_of_adding, .init = set_up)
 {
     module a = {.name = 'a', .due_ns = 20}, b = {.name = 'b', .due_ns = 30};
     module c = {.name = 'c', .due_ns = 10};
@@ -75,7 +73,7 @@ Test(timer, due_timers_run_in_the_order_of_adding)
     cr_assert_eq(kvi_timers_next(&timers), 30);
 }
 
-Test(timer, timer_made_due_by_another_runs_at_its_next_turn)
+Test(timer, timer_made_due_by_another_runs_at_its_next_turn, .init = set_up)
 {
     module a = {.name = 'a', .due_ns = UINT64_MAX};
     module c = {.name = 'c', .due_ns = UINT64_MAX, .wakes = &a};
@@ -89,7 +87,7 @@ Test(timer, timer_made_due_by_another_runs_at_its_next_turn)
     cr_assert_str_eq(run_at(10), "a");
 }
 
-Test(timer, follower_runs_with_its_own_set_only)
+Test(timer, follower_runs_with_its_own_set_only, .init = set_up)
 {
     module outer = {.name = 'o', .due_ns = 10}, inner = {.name = 'i', .due_ns = 20};
     module follower = {.name = 'f', .due_ns = UINT64_MAX};
@@ -105,7 +103,7 @@ Test(timer, follower_runs_with_its_own_set_only)
     cr_assert_str_eq(run_at(20), "fi");
 }
 
-Test(timer, changed_time_is_seen_after_invalidation)
+Test(timer, changed_time_is_seen_after_invalidation, .init = set_up)
 {
     module a = {.name = 'a', .due_ns = 20};
 
@@ -117,7 +115,7 @@ Test(timer, changed_time_is_seen_after_invalidation)
     cr_assert_eq(kvi_timers_next(&timers), 10);
 }
 
-Test(timer, timer_that_invalidates_is_asked_each_time)
+Test(timer, timer_that_invalidates_is_asked_each_time, .init = set_up)
 {
     module a = {.name = 'a', .unsteady = true};
 
@@ -127,7 +125,7 @@ Test(timer, timer_that_invalidates_is_asked_each_time)
 }
 
 #ifdef KVI_CHECK_LOCKS
-Test(timer, change_without_invalidation_aborts, .signal = SIGABRT)
+Test(timer, change_without_invalidation_aborts, .init = set_up, .signal = SIGABRT)
 {
     module a = {.name = 'a', .due_ns = 20};
 

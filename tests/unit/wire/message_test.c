@@ -30,7 +30,8 @@ Test(wire_message, members_may_send_every_kind_and_strangers_none)
 Test(wire_message, the_id_is_found_where_the_row_says)
 {
     kvi_wire_message offer = {.kind = KVI_WIRE_OFFER, .u.offer.apply.id = 7};
-    kvi_wire_message claim = {.kind = KVI_WIRE_CLAIM_ANSWER, .u.claim_answer = {8, 9}};
+    kvi_wire_message claim = {.kind = KVI_WIRE_CLAIM_ANSWER,
+                              .u.claim_answer = {.id = 8, .number = 9}};
     kvi_wire_message ask = {.kind = KVI_WIRE_RING_ASK, .u.ring_ask = {5}};
 
     cr_assert_eq(kvi_wire_id_of(&offer), 7);
