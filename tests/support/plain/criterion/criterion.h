@@ -119,5 +119,7 @@ _Noreturn void kvt_plain_skip(void);
 #define cr_expect_gt(a, b, ...)     KVT_PLAIN_OP(false, a, >, b, __VA_ARGS__)
 #define cr_expect_geq(a, b, ...)    KVT_PLAIN_OP(false, a, >=, b, __VA_ARGS__)
 #define cr_expect_str_eq(a, b, ...) KVT_PLAIN_STR(false, a, ==, b, __VA_ARGS__)
+#define cr_expect_not_null(p, ...) \
+    KVT_PLAIN_CHECK(false, (p) != NULL, #p " is not NULL", __VA_ARGS__)
 
 #endif
