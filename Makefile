@@ -520,7 +520,7 @@ corpus: $(BUILD)/debug/tests/integration/corpus_worker  ## add the stores that t
 
 BUGS ?= $(wildcard tests/planted/*.bug)
 # The copies in which the bugs are planted begin with the objects of these tests.
-BUG_TESTS = $(patsubst T=%,%.c,$(filter T=%,$(shell grep -h '^Check:' /dev/null $(BUGS))))
+BUG_TESTS = $(wildcard $(patsubst T=%,%.c,$(filter T=%,$(shell grep -h '^Check:' /dev/null $(BUGS)))))
 planted: $(call objects,debug,$(if $(filter planted,$(MAKECMDGOALS)),$(BUG_TESTS))) $(call all_workers,debug)  ## every planted bug must be caught; BUGS= names some
 	@CC='$(CC)' CFLAGS='$(CFLAGS)' BUILD='$(BUILD)' sh .ci/planted $(BUGS)
 
