@@ -142,9 +142,10 @@ static void receive(kvi_job *job, uint64_t from, const kvi_wire_message *m)
 {
     kvi_writer *w = KVI_CONTAINER_OF(job, kvi_writer, job);
     bool replicating = w->state == KVI_WRITER_REPLICATING;
-    unsigned witness;
 
     if (m->kind == KVI_WIRE_OFFER_ANSWER) {
+        unsigned witness = 0;
+
         if (kvi_write_offer_receive(&w->offer, from, &m->u.offer_answer, &witness) && replicating)
             kvi_replicator_count_witness(&w->replicator, witness);
     } else if (m->kind == KVI_WIRE_APPLY_ACK && replicating) {
