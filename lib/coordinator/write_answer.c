@@ -10,15 +10,13 @@ static const kvi_writer *leader_of(const kvi_writer *w)
     return w->group.leader ? w->group.leader : w;
 }
 
-KVI_COLD static void tell(const kvi_writer *w, const kvi_write_outcome *out)
+KVI_COLD static void log_answer(const kvi_writer *w, const kvi_write_outcome *out)
 {
     const char *name = kvi_error_name(out->err);
 
-    if (out->err == KV_ESIBLINGS) /* its detail quotes the key */
-        KVI_WRITE_STORY(&w->request, "answer %s", name);
-    else if (out->err)
+    if (out->err && out->err != KV_ESIBLINGS) /* the detail of that code quotes the key */
         KVI_WRITE_STORY(&w->request, "answer %s: %s", name, kvi_error_detail());
-    else if (kvi_writer_has_written(leader_of(w)))
+    else if (!out->err && kvi_writer_has_written(leader_of(w)))
         KVI_WRITE_STORY(&w->request, "%u of %u: answer %s", out->acks,
                         kvi_replicator_count(&leader_of(w)->replicator).wanted, name);
     else
@@ -56,7 +54,7 @@ void kvi_writer_answer(kvi_writer *w, int err, bool definitive)
     if (err)
         out.detail = kvi_slice_of(kvi_error_detail(), strlen(kvi_error_detail()));
     if (KVI_UNLIKELY(kvi_story_is_on(w->job.cluster)))
-        tell(w, &out);
+        log_answer(w, &out);
     kvi_job_count(&w->job);
     on_outcome(w->user, &out);
 }
