@@ -26,7 +26,7 @@ static kvi_story_subject subject(const void *request)
 }
 
 /* Logs the result of a get whose read has succeeded. The caller's thread merges siblings later. */
-KVI_COLD static void tell(const get *g, const kvi_object *o, int err)
+KVI_COLD static void log_answer(const get *g, const kvi_object *o, int err)
 {
     unsigned values = kvi_object_values(o, g->c->jobs.cluster->wall_ms);
 
@@ -61,7 +61,7 @@ static void on_result(void *user, const kvi_read_result *result)
         g.request->primaries = result->primaries;
         g.request->fallbacks = (uint8_t)(result->answered - result->primaries);
         if (KVI_UNLIKELY(kvi_story_is_on(g.c->jobs.cluster)))
-            tell(&g, result->merged, err);
+            log_answer(&g, result->merged, err);
     }
     kvi_request_finish(&g.c->jobs, g.request, err);
 }

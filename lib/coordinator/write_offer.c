@@ -233,7 +233,7 @@ static void send_offer(const kvi_write_offer *o, unsigned witness, bool blind)
     effects->ops->send(effects, node_of(o, witness), &m);
 }
 
-KVI_COLD static void tell_offers(const kvi_write_offer *o)
+KVI_COLD static void log_offers(const kvi_write_offer *o)
 {
     uint64_t nodes[KVI_WIRE_WITNESSES] = {0};
     uint32_t silent = 0;
@@ -259,7 +259,7 @@ void kvi_write_offer_send(kvi_write_offer *o, bool blind)
         o->version.generation = kvi_write_request_generation(o->request);
         o->outdated = false;
         if (KVI_UNLIKELY(kvi_story_is_on(o->job->cluster)))
-            tell_offers(o);
+            log_offers(o);
         for (unsigned i = 0; i < o->witness_count; i++)
             if (o->witnesses[i].verdict == 0)
                 send_offer(o, i, blind);

@@ -139,7 +139,8 @@ static kvi_story_subject subject(const void *of)
     return *s;
 }
 
-KVI_COLD static void tell(const kvi_replica *r, uint64_t from, const kvi_wire_read *m, int err)
+KVI_COLD static void log_answer(const kvi_replica *r, uint64_t from, const kvi_wire_read *m,
+                                int err)
 {
     kvi_story_subject s = {r->effects, r->cluster, "replica", m->id, m->space, m->key};
     const char *name = kvi_story_name(r->cluster, from);
@@ -155,7 +156,7 @@ void kvi_answer_read(kvi_replica *r, uint64_t from, const kvi_wire_read *m)
     int err = begin_read(r, from, m);
 
     if (KVI_UNLIKELY(kvi_story_is_on(r->cluster)))
-        tell(r, from, m, err);
+        log_answer(r, from, m, err);
     if (err)
         answer_read(r, from, m->id, err, false, 0, kvi_slice_of(NULL, 0), true);
 }
