@@ -95,7 +95,8 @@ def words(text: str) -> Iterator[Word]:
     first = ""
     for at, token in enumerate(tokens):
         if token[0].isidentifier():
-            first = first or ("" if in_directive[at] else token[0])
+            if not in_directive[at] and (not first or (token[0] == "static" and not scopes)):
+                first = token[0]  # an attribute may come before "static"
             yield Word(tokens, at, ["#", *scopes] if in_directive[at] else scopes, first)
         elif token[0] in "({[":
             near = [t[0] for t in tokens[max(at - 2, 0):at]]
