@@ -543,10 +543,10 @@ coverage: $(call test_programs,coverage) $(call workers,coverage)  ## line cover
 # ---- lint ---------------------------------------------------------------------------------
 
 LINT  = $(BUILD)/lint
-STEPS = format warnings floors map protocol claims planted symbols header size man words tests python tidy
+STEPS = format warnings floors map protocol claims planted symbols header amalgamation size man words tests python tidy
 
 .PHONY: lint format check-all objects $(STEPS:%=lint-%) lint-analyzer lint-gcc lint-clang
-lint: $(STEPS:%=lint-%)  ## format, warnings, floors, map, protocol, claims, planted bugs, symbols, header, sizes, manual, words, tests, Python, clang-tidy
+lint: $(STEPS:%=lint-%)  ## format, warnings, floors, map, protocol, claims, planted bugs, symbols, header, amalgamation, sizes, manual, words, tests, Python, clang-tidy
 	@echo 'lint: all clean'
 
 lint-format: | $(DEPS_GOALS)
@@ -605,6 +605,13 @@ lint-symbols: lint-gcc
 lint-header: | $(DEPS_GOALS)
 	@sh build-aux/version --check >/dev/null
 	@sh .ci/lint-header '$(FLAGS.lib)'
+
+# .ci/consumers builds the amalgamation only when it is its turn, but any change can break it.
+lint-amalgamation: | $(DEPS_GOALS)
+	@mkdir -p $(LINT)
+	@python3 build-aux/amalgamate.py >$(LINT)/kv.c
+	@gcc -Wall -Wextra -Werror -Iinclude -fsyntax-only $(LINT)/kv.c
+	@echo 'lint: amalgamation ok'
 
 lint-size: | $(DEPS_GOALS)
 	@sh .ci/lint-size $(sort $(SOURCES) $(HEADERS))
