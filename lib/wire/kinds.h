@@ -16,7 +16,7 @@
  *             (enum kvi_wire_id_use)
  *   senders   MEMBER, and the others that may send it (enum kvi_wire_sender)
  *
- * The comment above a row says who sends the kind to whom, when, and what answers it.
+ * The comment above a row names the sender, the receiver, the occasion and the answer.
  */
 #ifndef KVI_WIRE_KINDS_H
 #define KVI_WIRE_KINDS_H
