@@ -437,18 +437,25 @@ static void clear(kvi_orphans *s)
 
 /* --- exchanges -------------------------------------------------------------------------------- */
 
+/* Waits for a member. The partitions that were found stay, so the wait costs no reads. */
+static void await_member(kvi_orphans *s)
+{
+    s->resume_ns = cluster_of(s)->now_ns + KVI_ORPHANS_RETRY_NS;
+}
+
 static uint64_t next(void *user)
 {
     kvi_orphans *s = user;
     const kvi_cluster *c = cluster_of(s);
     uint64_t node;
 
-    if (s->state != KVI_ORPHANS_SENDING || !may_walk(s) || s->epoch != kvi_ring_epoch(c->ring))
+    if (s->state != KVI_ORPHANS_SENDING || !may_walk(s) || s->epoch != kvi_ring_epoch(c->ring) ||
+        c->now_ns < s->resume_ns)
         return 0;
     if (!all_know(s) && kvi_ring_splits(c->ring) > 0 && c->adopted_by_all != s->epoch) {
         /* There may be too many members to ask each. */
         s->replica->cluster->asks_adopted_by_all = true;
-        rest(s, KVI_ORPHANS_RETRY_NS);
+        await_member(s);
         return 0;
     }
     node = all_know(s) ? next_owner(s) : c->adopted_by_all == s->epoch ? 0 : next_member(s);
@@ -461,8 +468,8 @@ static uint64_t next(void *user)
         s->asked = node;
         return node;
     }
-    if (!all_know(s)) {
-        rest(s, KVI_ORPHANS_RETRY_NS);
+    if (!all_know(s) || (node && is_leaving(c))) {
+        await_member(s);
     } else if (node) {
         pass_over(s);
     } else if (is_leaving(c)) {
@@ -486,7 +493,7 @@ static void ended(void *user, uint64_t owner, int err, const kvi_exchange_counts
     else if (all_know(s))
         pass_over(s);
     else
-        rest(s, KVI_ORPHANS_RETRY_NS);
+        await_member(s);
 }
 
 static uint32_t ranges(void *user, uint64_t owner,
@@ -519,7 +526,7 @@ static uint64_t due_ns(const void *module)
         return 0;
     if (s->state == KVI_ORPHANS_PAUSED || s->state == KVI_ORPHANS_SCANNING)
         return s->resume_ns;
-    return s->sync->peer ? UINT64_MAX : 0;
+    return s->sync->peer ? UINT64_MAX : s->resume_ns;
 }
 
 static void tick(void *module)
