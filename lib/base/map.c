@@ -176,3 +176,19 @@ const kvi_map_entry *kvi_map_at(const kvi_map *m, uint32_t i)
     KVI_ASSERT(i < m->count);
     return &m->entries[i];
 }
+
+int kvi_map_count_up(kvi_map *m, uint64_t key)
+{
+    uintptr_t count = (uintptr_t)kvi_map_remove(m, key);
+
+    return kvi_map_insert(m, key, (void *)(count + 1)); /* a removed entry leaves a free slot */
+}
+
+void kvi_map_count_down(kvi_map *m, uint64_t key)
+{
+    uintptr_t count = (uintptr_t)kvi_map_remove(m, key);
+    int err = count > 1 ? kvi_map_insert(m, key, (void *)(count - 1)) : KV_OK;
+
+    KVI_ASSERT(count > 0 && err == KV_OK);
+    kvi_map_trim(m);
+}

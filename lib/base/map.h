@@ -8,7 +8,7 @@
  *    last entry into the gap. Iteration follows the indexes.
  * 2. The map must not change during KVI_MAP_EACH. During KVI_MAP_EACH_BACK the body may remove the
  *    current entry and no other; entries that it inserts are not visited.
- * 3. A failed insert or reserve leaves the map unchanged. The map never shrinks before deinit.
+ * 3. A failed insert or reserve leaves the map unchanged. The map never shrinks by itself.
  * 4. The map's hash function is not secret. Numbers that an outsider can choose must be hashed with
  *    a secret seed before they are used as keys.
  */
@@ -17,7 +17,8 @@
 
 #include "base/mem.h"
 
-#define KVI_MAP_COUNT_MAX (UINT32_C(1) << 30)
+#define KVI_MAP_COUNT_MAX  (UINT32_C(1) << 30)
+#define KVI_MAP_TRIM_SLOTS 4096u /* that an empty map may keep; see kvi_map_trim() */
 
 typedef struct kvi_map_entry {
     uint64_t key;
@@ -50,6 +51,29 @@ void *kvi_map_find(const kvi_map *m, uint64_t key);
 
 /** Removes the key and returns its value, or NULL if the key is not in the map. */
 void *kvi_map_remove(kvi_map *m, uint64_t key);
+
+/** Frees the memory of a map that is empty and has been large. */
+static inline void kvi_map_trim(kvi_map *m)
+{
+    const kvi_mem *mem = m->mem;
+
+    if (m->count > 0 || m->slot_count <= KVI_MAP_TRIM_SLOTS)
+        return;
+    kvi_map_deinit(m);
+    kvi_map_init(m, mem);
+}
+
+/* A map can count instead of pointing to objects. It then has the keys whose count is not 0. */
+
+/** Adds 1 to the count of a key. KV_ENOMEM: only if the count was 0. */
+int kvi_map_count_up(kvi_map *m, uint64_t key) KVI_NODISCARD;
+/** Subtracts 1 from a count that is not 0. */
+void kvi_map_count_down(kvi_map *m, uint64_t key);
+
+static inline uintptr_t kvi_map_count_of(const kvi_map *m, uint64_t key)
+{
+    return (uintptr_t)kvi_map_find(m, key);
+}
 
 static inline uint32_t kvi_map_count(const kvi_map *m)
 {

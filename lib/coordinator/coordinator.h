@@ -38,7 +38,7 @@ typedef struct kvi_coordinator_config {
     kvi_effects *effects;
     kvi_cluster *cluster; /* the coordinator raises its births through the updates */
     kvi_replica *replica; /* this node's own */
-    kvi_gc *gc;           /* holds the tokens of versions that are not stored yet */
+    kvi_gc *gc;           /* holds the keys of versions that are not stored yet */
     kvi_budget *budget;   /* for jobs that go on after their answer */
     uint64_t hlc_bound;   /* persisted: stamps up to it may have been used */
     /** Persists a new bound. Later calls kvi_coordinator_hlc_bounded() with the bound, or with 0 if

@@ -31,8 +31,9 @@ struct kvi_coordinator {
     uint32_t repairs;   /* reads that repair replicas after their answer */
     kvi_list numbered;  /* writes of clients that have witnesses, by number */
     uint64_t last_number;
-    kvi_map turns;     /* token -> the kvi_writer at the head of its queue (write_queue.c) */
-    kvi_map contended; /* tokens whose writes are not direct for now (origin_direct.c) */
+    kvi_map turns;     /* the queues of keys (write_queue.c) */
+    uint64_t entered;  /* number of writes that have entered them */
+    kvi_map contended; /* counts by key the writes that make others indirect (origin_direct.c) */
 };
 
 static inline kvi_coordinator *kvi_coordinator_of(const kvi_job *job)

@@ -7,7 +7,7 @@
  * achieves that because one node decides them all. Here the same node checks them all:
  *
  * 1. The arbiter takes a version only if it covers all that the arbiter has stored, and if the
- *    arbiter is not offering a version of the token itself (replica/offer.c). So the version is one
+ *    arbiter is not offering a version of the key itself (replica/offer.c). So the version is one
  *    that the arbiter could have decided at that moment. No other node gets it before.
  * 2. Otherwise the arbiter promises never to take it. The write then gives way: it is refused, and
  *    its origin forwards it. So do the direct writes that are queued after it, in their order.
@@ -21,32 +21,66 @@
  *    the write so far.
  * 5. A direct write that fails before anything was written is forwarded, whatever the error. So the
  *    client gets the answer of the first primary, also if the replica here is stale or damaged.
- * 6. Its token is then contended, until no forwarded write of it is left here. Further writes of
- *    such a token are forwarded at once. So they do not overtake it, and a key that several nodes
+ * 6. Its keys are then contended, until no forwarded write of them is left here. Further writes of
+ *    such a key are forwarded at once. So they do not overtake it, and a key that several nodes
  *    write all the time costs no refused offers.
  */
 #include "coordinator/origin.h"
 
+#include "replica/key.h"
+
 typedef kvi_origin_job origin;
 
-/* The map has the number of forwarded writes of each contended token, as a pointer. Without memory
- * a write is not counted, which costs only time. */
-static void count_in(origin *o)
+/* Calls visit for the hash of each key of the write, until it returns true. Returns true then. */
+static bool each_key(const origin *o, bool (*visit)(kvi_map *contended, uint64_t hash))
 {
     kvi_map *contended = &kvi_coordinator_of(&o->job)->contended;
-    uintptr_t count = (uintptr_t)kvi_map_remove(contended, o->token);
+    const kvi_request *r = o->request;
+    kvi_wire_items_iter it;
+    kvi_wire_op op;
 
-    o->contends = kvi_map_insert(contended, o->token, (void *)(count + 1)) == KV_OK;
-    KVI_ASSERT(o->contends || count == 0); /* the removed entry has left a free slot */
+    if (r->call != KVI_REQUEST_BATCH)
+        return visit(contended, kvi_key_hash(r->space, o->token, r->key));
+    kvi_wire_items_begin(&it, r->items);
+    while (kvi_wire_ops_next(&it, &op))
+        if (visit(contended, kvi_key_hash(op.space, o->token, op.key)))
+            return true;
+    return false;
+}
+
+static bool is_contended(kvi_map *contended, uint64_t hash)
+{
+    return kvi_map_find(contended, hash) != NULL;
+}
+
+static bool count_up(kvi_map *contended, uint64_t hash)
+{
+    int err = kvi_map_count_up(contended, hash);
+
+    KVI_ASSERT(err == KV_OK); /* the entry was reserved */
+    return false;
+}
+
+static bool count_down(kvi_map *contended, uint64_t hash)
+{
+    kvi_map_count_down(contended, hash);
+    return false;
+}
+
+/* Without memory a write is not counted, which costs only time. */
+static void count_in(origin *o)
+{
+    uint32_t keys = o->request->call == KVI_REQUEST_BATCH ? o->request->items.count : 1;
+
+    o->contends = kvi_map_reserve(&kvi_coordinator_of(&o->job)->contended, keys) == KV_OK;
+    if (o->contends)
+        (void)each_key(o, count_up);
 }
 
 void kvi_origin_end_contention(origin *o)
 {
-    kvi_map *contended = &kvi_coordinator_of(&o->job)->contended;
-    uintptr_t count = o->contends ? (uintptr_t)kvi_map_remove(contended, o->token) : 0;
-    int err = count > 1 ? kvi_map_insert(contended, o->token, (void *)(count - 1)) : KV_OK;
-
-    KVI_ASSERT(err == KV_OK);
+    if (o->contends)
+        (void)each_key(o, count_down);
     o->contends = false;
 }
 
@@ -59,7 +93,7 @@ bool kvi_origin_go_direct(origin *o, const kvi_preflist *preflist, uint64_t firs
         return false;
     o->way = KVI_ORIGIN_INDIRECT;
     o->token = preflist->token;
-    if (kvi_map_find(&c->contended, o->token)) {
+    if (kvi_map_count(&c->contended) > 0 && each_key(o, is_contended)) {
         count_in(o);
         return false;
     }

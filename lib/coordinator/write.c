@@ -76,8 +76,7 @@ int kvi_writer_begin(kvi_coordinator *c, const kvi_write_ask *ask, kvi_job **out
     w->job.cluster = c->jobs.cluster;
     w->on_outcome = ask->on_outcome;
     w->user = ask->user;
-    kvi_list_init(&w->queue.waiting);
-    kvi_list_init(&w->queue.link);
+    kvi_list_init(&w->group.link);
     kvi_list_init(&w->group.members);
     err = kvi_write_request_init(&w->request, &w->job, ask);
     kvi_decision_init(&w->decision, &w->request);
@@ -338,7 +337,6 @@ static void end(kvi_writer *w)
     requeue_group(w); /* if the version was not offered */
     kvi_write_offer_release(&w->offer);
     kvi_write_queue_leave(w);
-    kvi_list_remove(&w->queue.link);
     kvi_job_end(&w->job);
     kvi_update_release(&w->update, mem);
     kvi_replicator_deinit(&w->replicator);
@@ -436,19 +434,20 @@ static void refuse_direct(kvi_writer *w)
     refuse(w, kvi_error_set(KV_EUNAVAILABLE, "another node is writing the same key"));
 }
 
-/* Refuses the direct writes of a group or a queue. Their origins may begin other writes meanwhile,
- * which do not run before the next tick. */
-static void refuse_all_direct(kvi_list *writes)
+/* Refuses the direct writes that wait for w. Their origins may begin other writes meanwhile, which
+ * do not run before the next tick. */
+static void refuse_all_direct(kvi_writer *w, bool members)
 {
-    for (kvi_list *n = writes->next, *next; n != writes; n = next) {
-        kvi_writer *w = kvi_writer_of_link(n);
+    kvi_list writes;
 
-        next = n->next;
-        if (w->request.kind != KVI_WRITE_DIRECT)
-            continue;
-        kvi_group_remove(w);
-        refuse_direct(w);
-        kvi_job_wake(&w->job, w->job.cluster->now_ns);
+    kvi_list_init(&writes);
+    kvi_write_queue_take_direct(w, members, &writes);
+    while (!kvi_list_empty(&writes)) {
+        kvi_writer *other = kvi_writer_of_link(writes.next);
+
+        kvi_group_remove(other);
+        refuse_direct(other);
+        kvi_job_wake(&other->job, w->job.cluster->now_ns);
     }
 }
 
@@ -461,7 +460,7 @@ static void ask_origins(kvi_writer *w)
     kvi_group_ask_origins(w);
     if (w->request.kind == KVI_WRITE_DIRECT) {
         kvi_write_offer_avoid_arbiter(&w->offer);
-        refuse_all_direct(&w->queue.waiting);
+        refuse_all_direct(w, false);
     }
 }
 
@@ -501,8 +500,7 @@ static void decide_again(kvi_writer *w)
 static void give_way(kvi_writer *w)
 {
     refuse_direct(w);
-    refuse_all_direct(&w->group.members);
-    refuse_all_direct(&w->queue.waiting);
+    refuse_all_direct(w, true);
 }
 
 /* --- the members of a group ------------------------------------------------------------------- */
@@ -531,11 +529,12 @@ static void leave_group(kvi_writer *w)
         leader->group.keep_denied = true;
     kvi_job_wake(&leader->job, w->job.cluster->now_ns);
     kvi_group_remove(w);
+    kvi_write_queue_leave(w);
     set_state(w, KVI_WRITER_ENDING);
     kvi_job_wake(&w->job, w->job.cluster->now_ns);
 }
 
-/* Sends the members back to the queue, because no witness takes the version or ever will. */
+/* Lets the members wait in the queue again, because no witness takes the version or ever will. */
 static void requeue_group(kvi_writer *w)
 {
     while (!kvi_list_empty(&w->group.members)) {

@@ -19,7 +19,7 @@
  *
  *   WAITING            for a ring that serves
  *   (READING_CONTEXT)  a delete without a context reads what it replaces (write_read_context.h)
- *   (QUEUED)           after another write of the token, or in the group of that write
+ *   (QUEUED)           after another write of its keys, or in the group of that write
  *   DECIDING           an update of this node's replica makes the version (write_update.c)
  *   (BOUNDING)         the version needs a timestamp above the durable bound; then DECIDING again
  *   OFFERING           until a witness has taken the version. If all refuse it, DECIDING again
@@ -54,16 +54,17 @@ enum kvi_writer_state {
 
 typedef struct kvi_writer kvi_writer;
 
-/** The place of a write in the queue of its token (write_queue.c). */
+/** A write in the queues of its keys (write_queue.c). The places are in the request's items. */
 typedef struct kvi_write_queue {
-    bool at_head;
-    kvi_list waiting; /* at the head: the writes after this one */
-    kvi_list link;    /* in the `waiting` of the head, or in the `members` of a leader */
+    uint64_t number; /* in the order of entering; 0: the write is in no queue */
+    uint32_t behind; /* number of its keys in whose queue it is not the first */
+    bool at_head;    /* it is the first in all */
 } kvi_write_queue;
 
 /** The part of a write in a version that it may share with others (write_group.c). */
 typedef struct kvi_write_group {
     kvi_list members;   /* of a leader: the writes that have joined it */
+    kvi_list link;      /* of a member: in that list */
     kvi_writer *leader; /* of a member; otherwise NULL */
     uint8_t index;      /* of this write in the offer */
     bool alone;         /* witnesses have refused a version because of it, so it shares none */
@@ -95,10 +96,10 @@ static inline bool kvi_writer_has_written(const kvi_writer *w)
     return w->replicator.round > 0;
 }
 
-/** Returns the write that a node of queue.waiting or group.members belongs to. */
+/** Returns the write that a node of group.members belongs to. */
 static inline kvi_writer *kvi_writer_of_link(kvi_list *link)
 {
-    return KVI_CONTAINER_OF(link, kvi_writer, queue.link);
+    return KVI_CONTAINER_OF(link, kvi_writer, group.link);
 }
 
 /* --- write_update.c --------------------------------------------------------------------------- */
@@ -116,11 +117,16 @@ void kvi_writer_answer_uncertain(kvi_writer *w, const char *why);
 
 /* --- write_queue.c ---------------------------------------------------------------------------- */
 
-/** Enters the queue of the token. KV_OK: the write may be decided now. KVI_PENDING: it is woken
- *  when it is at the head. KV_ENOMEM. */
+/** Enters the queues of the keys, unless w is in them. KV_OK: the write may be decided now.
+ *  KVI_PENDING: it is woken when it is at the head. KV_ENOMEM. */
 int kvi_write_queue_enter(kvi_writer *w) KVI_NODISCARD;
-/** Leaves the head of the queue to the next write, if w is there. */
+/** Takes w and the members of its group out of the queues, if they are in them. */
 void kvi_write_queue_leave(kvi_writer *w);
+/** Returns the write after w in the queue of its key with this index; NULL: there is none. */
+kvi_writer *kvi_write_queue_next(const kvi_writer *w, uint32_t key);
+/** Takes the direct writes that wait for w, or for one of these, out of the queues. Appends them to
+ *  out by group.link, in the order in which they have entered. members: also those of w's group. */
+void kvi_write_queue_take_direct(kvi_writer *w, bool members, kvi_list *out);
 
 /* --- write_group.c ---------------------------------------------------------------------------- */
 
@@ -132,14 +138,14 @@ static inline bool kvi_group_is_awaited(const kvi_writer *w)
 
 /** Adds those queued writes to the group of w that can be decided with it. */
 void kvi_group_gather(kvi_writer *w);
-/** Adds the members to the version in item. Those that cannot be added return to the queue. On
+/** Adds the members to the version in item. Those that cannot be added leave the group. On
  *  failure the item must not be used. */
 int kvi_group_decide(kvi_writer *w, kvi_update_item *item) KVI_NODISCARD;
 /** Names w and its members in the offer, in the order of their indexes. KV_ENOMEM. */
 int kvi_group_describe(kvi_writer *w) KVI_NODISCARD;
 /** Returns true if no client of the group has given a context. */
 bool kvi_group_has_no_context(const kvi_writer *w);
-/** Takes a write out of its group, or out of the queue in which it waits. */
+/** Takes a write out of its group, if it is in one. It keeps its place in the queue. */
 void kvi_group_remove(kvi_writer *member);
 /** Asks the origins of all writes in the version to leave them to this node. */
 void kvi_group_ask_origins(kvi_writer *w);

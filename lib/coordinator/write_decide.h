@@ -2,7 +2,7 @@
  * The decision of a write: its new version of each object, by the rules of kv_put(), and what the
  * client learns of that version.
  *
- * A version is made under the lock of the token, between the read and the write of this node's
+ * A version is made under the lock of its keys, between the read and the write of this node's
  * replica, so no two writes derive a dot from the same object. A write is decided again if the
  * witnesses refuse its version, or if a replica has a newer stamp.
  */

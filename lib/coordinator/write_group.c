@@ -2,9 +2,10 @@
  * Decides queued writes of the same key together: one version contains them all, and the witnesses
  * take or refuse it as a whole; see write.h.
  *
- * The write at the head of the token's queue is the leader. The others, its members, contribute to
- * the version, and stay QUEUED until the leader answers for them. If the witnesses refuse the
- * version, they return to the queue. Those that caused the refusal are decided alone the next time.
+ * The write at the head of the key's queue is the leader. The others, its members, contribute to
+ * the version, and stay QUEUED until the leader answers for them. They keep their places as long as
+ * the leader does. So if the witnesses refuse the version, they are decided again in their order.
+ * Those that caused the refusal are decided alone then. No write overtakes a batch to join a group.
  */
 #include "coordinator/write.h"
 
@@ -44,7 +45,7 @@ static bool may_join(const kvi_writer *leader, const kvi_writer *w)
 
 void kvi_group_gather(kvi_writer *w)
 {
-    kvi_list *waiting = &w->queue.waiting, *next;
+    kvi_writer *other = w;
     unsigned count = 1;
 
     KVI_ASSERT(w->queue.at_head);
@@ -52,14 +53,11 @@ void kvi_group_gather(kvi_writer *w)
         return;
     KVI_LIST_EACH(n, &w->group.members) /* left over from a decision that failed */
         count++;
-    for (kvi_list *n = waiting->next; n != waiting && count < KVI_WIRE_OFFERED_MAX; n = next) {
-        kvi_writer *other = kvi_writer_of_link(n);
-
-        next = n->next;
-        if (!may_join(w, other))
+    while (count < KVI_WIRE_OFFERED_MAX && (other = kvi_write_queue_next(other, 0)) != NULL &&
+           other->request.ask.op != KVI_WIRE_BATCH) {
+        if (other->group.leader || !may_join(w, other))
             continue;
-        kvi_list_remove(n);
-        kvi_list_push_back(&w->group.members, n);
+        kvi_list_push_back(&w->group.members, &other->group.link);
         other->group.leader = w;
         KVI_STORY(w->job.cluster, kvi_write_subject, &other->request, w->job.id,
                   "join the version of an earlier write");
@@ -69,7 +67,7 @@ void kvi_group_gather(kvi_writer *w)
 
 void kvi_group_remove(kvi_writer *member)
 {
-    kvi_list_remove(&member->queue.link);
+    kvi_list_remove(&member->group.link);
     member->group.leader = NULL;
     kvi_decision_drop_bound(&member->decision);
 }
@@ -91,7 +89,6 @@ int kvi_group_decide(kvi_writer *w, kvi_update_item *item)
         if (err) {
             other->group.alone = !full;
             kvi_group_remove(other);
-            kvi_list_push_back(&w->queue.waiting, n);
         } else {
             index++;
         }

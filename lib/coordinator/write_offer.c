@@ -109,9 +109,9 @@ int kvi_write_offer_take_version(kvi_write_offer *o, kvi_update *u)
         item->changed = false;
     }
     kvi_buf_deinit(&object);
-    if (!err && !o->holds) {
-        err = kvi_gc_hold_begin(jobs->gc, o->request->preflist.token, &o->hold);
-        o->holds = !err;
+    while (!err && o->held < o->request->count) {
+        err = kvi_gc_hold_begin(jobs->gc, u->token, o->request->items[o->held].place.hash);
+        o->held += !err;
     }
     return err;
 }
@@ -344,9 +344,10 @@ void kvi_write_offer_retry(kvi_write_offer *o, bool kept)
 
 void kvi_write_offer_release(kvi_write_offer *o)
 {
-    if (o->holds)
-        kvi_gc_hold_end(o->job->jobs->gc, &o->hold);
-    o->holds = false;
+    const kvi_write_request *r = o->request;
+
+    while (o->held > 0)
+        kvi_gc_hold_end(o->job->jobs->gc, r->preflist.token, r->items[--o->held].place.hash);
 }
 
 void kvi_write_offer_shrink(kvi_write_offer *o)

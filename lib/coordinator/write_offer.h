@@ -20,7 +20,7 @@
  * 4. If the witnesses do not answer, the origin is asked to leave the write to this node. Other
  *    writes of the same key then wait no longer. Their versions get new actors, so that they do not
  *    cover this one, which a witness may have taken.
- * 5. The version holds its token until it is stored here (kvi_gc_hold_begin()). So if a
+ * 5. The version holds its keys until it is stored here (kvi_gc_hold_begin()). So if a
  *    tombstone collection begins meanwhile, the version remains valid in the new generation.
  * 6. The only witness of a direct write is its arbiter (origin_direct.c). Its refusal is final.
  */
@@ -51,9 +51,8 @@ typedef struct kvi_write_offer {
 
     uint8_t witness_count; /* 0: the write needs no offer */
     bool may_commit;       /* the version may be stored here (1) */
-    bool forced; /* witnesses are asked to store the version even if it does not cover theirs */
-    bool holds;  /* `hold` is active (5) */
-    kvi_gc_hold hold;
+    bool forced;     /* witnesses are asked to store the version even if it does not cover theirs */
+    uint32_t held;   /* number of the request's keys that it holds (5) */
     uint32_t rounds; /* versions that were offered, and that a witness may have seen */
 
     kvi_write_objects version;
@@ -145,7 +144,7 @@ static inline bool kvi_write_offer_all_bar(const kvi_write_offer *o, unsigned in
 
 /** After REFUSED: prepares for the next version. kept: it needs no witnesses any more (4). */
 void kvi_write_offer_retry(kvi_write_offer *o, bool kept);
-/** Releases the token (5): the version is in this node's store, or never will be. */
+/** Releases the keys (5): the version is in this node's store, or never will be. */
 void kvi_write_offer_release(kvi_write_offer *o);
 /** Frees the objects, when no further version will be offered or stored. */
 void kvi_write_offer_shrink(kvi_write_offer *o);

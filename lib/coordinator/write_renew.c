@@ -119,8 +119,8 @@ bool kvi_replicator_renews(kvi_replicator *r)
 
     if (r->updating)
         return r->hinted == NULL;
-    /* The offer still holds the token if this node's store has refused the version. */
-    if (r->offer->holds && r->version.generation < generation) {
+    /* The offer still holds the keys if this node's store has refused the version. */
+    if (r->offer->held > 0 && r->version.generation < generation) {
         r->version.generation = generation;
         send_again(r);
     }

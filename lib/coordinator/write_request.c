@@ -6,6 +6,7 @@
 #include "coordinator/write_request.h"
 
 #include "base/error.h"
+#include "replica/key.h"
 #include "ring/preference.h"
 
 static size_t bytes_of(const kvi_wire_forward *ask)
@@ -185,6 +186,7 @@ static int place_item(kvi_write_request *r, kvi_write_item *item)
             KV_EINVAL, "a batch cannot write to keyspaces with different numbers of replicas");
     add_to(&r->preflist, &preflist);
     r->preflist.token = preflist.token;
+    item->place.hash = kvi_key_hash(item->space, preflist.token, item->key);
     space = kvi_ring_space_of(cluster->ring, item->space);
     if (space->policy.mode == KV_STRONG)
         return kvi_error_set(

@@ -17,6 +17,7 @@ typedef struct kvi_write_item {
     uint64_t ttl_ms;
     int64_t expires_ms;
     kvi_slice key, value;
+    kvi_key_place place; /* in the queue of the key (write_queue.c) */
 
     /* A delete without a context (write_read_context.h): */
     bool needs_read;

@@ -1,6 +1,6 @@
 /*
  * The updates of this node's replica that a write makes (replica/update.h); see write.h. Each
- * function here runs under the lock of the token, between the read and the write of the objects.
+ * function here runs under the lock of the keys, between the read and the write of the objects.
  *
  * All memory that the write needs until its answer, except for messages, is allocated here. So a
  * lack of memory is noticed before anything is written.

@@ -3,7 +3,7 @@
  * follows (delivery.c):
  *
  *   read the object -> APPLY to the owner, resent if necessary -> its durable answer -> under the
- *   token's lock: is the object unchanged? Then delete the hint, and the object if no node needs it
+ *   key's lock: is the object unchanged? Then delete the hint, and the object if no node needs it
  *   here
  *
  * 1. Nothing is deleted before the owner has answered for the very bytes that are stored here. An

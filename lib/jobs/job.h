@@ -65,7 +65,7 @@ struct kvi_jobs {
     kvi_effects *effects;
     kvi_cluster *cluster;
     kvi_replica *replica; /* this node's own */
-    kvi_gc *gc;           /* holds the tokens of versions that are not stored yet */
+    kvi_gc *gc;           /* holds the keys of versions that are not stored yet */
     kvi_budget *budget;   /* for the backlog */
     /** Begins a request again that a job has given back. */
     void (*restart)(kvi_jobs *jobs, kvi_request *request);

@@ -13,7 +13,7 @@
  *    reads them again from its store, which has the write or a newer one
  *    (coordinator/write_renew.c), or gives up.
  * 2. Objects of other nodes are stored only through updates (update.h), which compare their
- *    generation with the floor under the lock of the token.
+ *    generation with the floor under the lock of its keys.
  * 3. `own` rises when the new number is durable. So after a crash no object is sent with a newer
  *    generation than it has.
  * 4. A node that sends an outdated object is told the floor, but not at once: the collection itself

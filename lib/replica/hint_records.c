@@ -1,5 +1,5 @@
 /*
- * The hint records that an update writes or deletes. They are read under the lock of their token,
+ * The hint records that an update writes or deletes. They are read under the lock of their keys,
  * so that the counts are exact: whether a hint is new, and how large the object was that an old
  * hint refers to.
  *

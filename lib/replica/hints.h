@@ -115,7 +115,8 @@ struct kvi_updates {
     const kvi_generations *generations; /* NULL: generations are not checked */
     kvi_update_listener listeners[KVI_UPDATE_LISTENERS_MAX];
     unsigned listener_count;
-    kvi_map holders; /* token -> the kvi_update that has its lock */
+    kvi_map holders; /* token -> one of the kvi_updates that have or await locks of its keys */
+    kvi_map queues;  /* for the locks (base/key_queue.h) */
     uint64_t last_seq;
     uint64_t in_flight;
     /* The last document of a plan for which this node has the generations (placement.h); 0:

@@ -16,6 +16,7 @@
 #define KVI_REPLICA_KEY_H
 
 #include "base/buf.h"
+#include "base/hash.h"
 #include "lsm/keyspace.h"
 
 #define KVI_KEY_HINT_VALUE_LEN 16u
@@ -25,6 +26,13 @@
 static inline bool kvi_key_holds_data(uint32_t space)
 {
     return space == KVI_KEYSPACE_DEFAULT || space >= KVI_KEYSPACE_PLACED_NAMED;
+}
+
+/** Returns the number that stands for a key in tables in memory. Unlike the token, it differs
+ *  between the keys of one hash tag. */
+static inline uint64_t kvi_key_hash(uint32_t space, uint64_t token, kvi_slice key)
+{
+    return kvi_hash64(key.data, key.len, token ^ space);
 }
 
 /** Append to out, which belongs to the caller. KV_ENOMEM: out is unchanged. */

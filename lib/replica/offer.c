@@ -1,6 +1,6 @@
 /*
  * OFFER and CLAIM: this replica as a witness (witness.h). An offer is applied like an APPLY
- * (apply.c), but only if the witness may take it. That is decided under the lock of the token,
+ * (apply.c), but only if the witness may take it. That is decided under the lock of its keys,
  * between the read and the write.
  *
  * A direct offer (coordinator/origin_direct.c) is refused with a promise, because a version of this
@@ -9,11 +9,12 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "replica/apply.h"
+#include "replica/key.h"
 
 typedef struct kvi_offer {
     kvi_replica *replica;
     kvi_apply_job *job; /* NULL until the objects are decoded */
-    uint64_t from, id, token;
+    uint64_t from, id;
     bool strict, direct;
     kvi_buf offered; /* copy of the offered writes, kvi_wire_offered */
     uint32_t count;
@@ -73,17 +74,25 @@ static void promise(kvi_offer *o)
     o->refused = 1;
 }
 
+/* Returns true if this node has decided a version of one of the keys that it has not stored yet. */
+static bool has_own_version(const kvi_replica *r, const kvi_update *u)
+{
+    for (uint32_t i = 0; kvi_map_count(&r->held) > 0 && i < u->count; i++)
+        if (kvi_map_find(&r->held, kvi_key_hash(u->items[i].space, u->token, u->items[i].key)))
+            return true;
+    return false;
+}
+
 /* Decides whether the offer is taken. ahead: this replica has versions that it does not cover. */
 static int judge(kvi_offer *o, bool ahead)
 {
-    const kvi_map *held = o->replica->held;
     kvi_witness *w = &o->replica->witness;
     int err = KV_OK;
 
     o->said = (uint8_t)kvi_witness_check_offer(w, offered_of(o), &o->refused);
     if (o->said)
         return KV_OK;
-    if (o->direct && (ahead || (held && kvi_map_find(held, o->token)))) {
+    if (o->direct && (ahead || has_own_version(o->replica, &o->job->update))) {
         promise(o);
         return KV_OK;
     }
@@ -212,7 +221,6 @@ void kvi_offer_receive(kvi_replica *r, uint64_t from, const kvi_wire_offer *m)
     o->replica = r;
     o->from = from;
     o->id = m->apply.id;
-    o->token = m->apply.token;
     o->strict = m->strict;
     o->direct = m->direct;
     o->count = m->offered.count;

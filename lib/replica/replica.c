@@ -35,6 +35,7 @@ int kvi_replica_init(kvi_replica *r, const kvi_mem *mem, kvi_effects *effects, k
     kvi_witness_init(&r->witness, mem, standing, r);
     kvi_promises_init(&r->promises, mem, cluster);
     kvi_removals_init(&r->removals, &r->generations);
+    kvi_map_init(&r->held, mem);
     kvi_map_init(&r->voting, mem);
     updates->hints = &r->hints;
     updates->generations = &r->generations;
@@ -48,6 +49,7 @@ void kvi_replica_deinit(kvi_replica *r)
     kvi_witness_deinit(&r->witness);
     kvi_promises_deinit(&r->promises);
     kvi_removals_deinit(&r->removals);
+    kvi_map_deinit(&r->held);
     kvi_map_deinit(&r->voting);
     kvi_updates_free(r->updates);
     kvi_hints_deinit(&r->hints);

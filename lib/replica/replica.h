@@ -98,10 +98,9 @@ typedef struct kvi_replica {
     kvi_replica_proposer proposer;
     kvi_promises promises;
     kvi_removals removals;
-    /* Tokens of versions that were decided here and are in no store yet (tombstones/gc.h).
-     * Borrowed; NULL: there are none. */
-    const kvi_map *held;
-    kvi_map voting; /* tokens of registers with votes that are not durable yet (vote.c) */
+    /* Count by kvi_key_hash(): */
+    kvi_map held;   /* versions that were decided here and are in no store yet (tombstones/gc.h) */
+    kvi_map voting; /* votes that are not durable yet (vote.c) */
     kvi_replication_stats stats;
     uint64_t next_id;
     uint32_t jobs; /* requests of other nodes in progress, at most KVI_REPLICA_JOBS_MAX */

@@ -1,12 +1,13 @@
 /*
- * Updates and the locks of their tokens; see the header for the contract.
+ * Updates and the locks of their keys; see the header for the contract.
  *
  *   begin -> (lock) -> reads -> decide -> encode -> hints (hint_records.c) -> write -> (unlock)
  *         -> written -> sync -> done
  *
- * The updates of one token are linked. The first of them is in `holders` and has the lock. Every
- * update ends through finish() or written(), which release the lock; then the next update starts
- * its reads. That calls no callback, so a long queue does not lead to deep recursion.
+ * An update has the lock when it is the first in the queues of all its keys. Most updates are the
+ * only one of their token, and enter the queues only if a second one arrives. Every update ends
+ * through finish() or written(), which release the lock; then the next updates start their reads.
+ * That calls no callback, so a long queue does not lead to deep recursion.
  */
 #include "replica/update.h"
 
@@ -75,6 +76,7 @@ int kvi_updates_new(const kvi_mem *mem, kvi_effects *effects, kvi_cluster *clust
     all->effects = effects;
     all->cluster = cluster;
     kvi_map_init(&all->holders, mem);
+    kvi_map_init(&all->queues, mem);
     *out = all;
     return KV_OK;
 }
@@ -85,6 +87,7 @@ void kvi_updates_free(kvi_updates *all)
         return;
     KVI_ASSERT(all->in_flight == 0 && kvi_map_count(&all->holders) == 0);
     kvi_map_deinit(&all->holders);
+    kvi_map_deinit(&all->queues);
     kvi_mem_free(all->mem, all);
 }
 
@@ -95,30 +98,63 @@ void kvi_updates_listen(kvi_updates *all, void (*ended)(void *user, const kvi_up
     all->listeners[all->listener_count++] = (kvi_update_listener){ended, user};
 }
 
-/* --- ends ----------------------------------------------------------------------------------- */
+/* --- locks ---------------------------------------------------------------------------------- */
+
+/* The caller has reserved the entries of the map. */
+static void enter_queues(kvi_update *u)
+{
+    u->queued = true;
+    for (uint32_t i = 0; i < u->count; i++) {
+        kvi_update_item *item = &u->items[i];
+
+        item->place.hash = kvi_key_hash(item->space, u->token, item->key);
+        u->behind += kvi_key_queue_enter(&u->owner->queues, &item->place, u);
+    }
+}
+
+/* Asks for the locks. The update has them when u->behind is 0. KV_ENOMEM. */
+static int request_locks(kvi_update *u)
+{
+    kvi_updates *all = u->owner;
+    kvi_update *other = kvi_map_find(&all->holders, u->token);
+    int err;
+
+    if (!other)
+        return kvi_map_insert(&all->holders, u->token, u);
+    err = kvi_map_reserve(&all->queues, u->count + (other->queued ? 0 : other->count));
+    if (err)
+        return err;
+    if (!other->queued)
+        enter_queues(other);
+    enter_queues(u);
+    kvi_list_push_back(&other->link, &u->link);
+    return KV_OK;
+}
 
 static void unlock(kvi_update *u)
 {
     kvi_updates *all = u->owner;
-    kvi_update *next;
-    const void *first;
-    int err;
 
     if (!u->locked)
         return;
     u->locked = false;
-    first = kvi_map_remove(&all->holders, u->token);
-    KVI_ASSERT(first == u);
-    if (kvi_list_empty(&u->link))
-        return;
-    /* The other updates stay linked; the next one is now the first. */
-    next = KVI_LIST_FIRST(&u->link, kvi_update, link);
-    kvi_list_remove(&u->link);
-    err = kvi_map_insert(&all->holders, u->token, next);
-    KVI_ASSERT(err == KV_OK); /* the removed entry has left a free slot */
-    next->locked = true;
-    start(next);
+    (void)kvi_map_remove(&all->holders, u->token);
+    if (!kvi_list_empty(&u->link)) {
+        int err =
+            kvi_map_insert(&all->holders, u->token, KVI_LIST_FIRST(&u->link, kvi_update, link));
+
+        KVI_ASSERT(err == KV_OK); /* the removed entry has left a free slot */
+        kvi_list_remove(&u->link);
+    }
+    for (uint32_t i = 0; u->queued && i < u->count; i++) {
+        kvi_update *next = kvi_key_queue_leave(&all->queues, &u->items[i].place);
+
+        if (next && --next->behind == 0)
+            start(next);
+    }
 }
+
+/* --- ends ----------------------------------------------------------------------------------- */
 
 static void end(kvi_update *u, int err)
 {
@@ -375,7 +411,7 @@ void kvi_update_unpark(kvi_update *u, int err)
 
 /* --- reading -------------------------------------------------------------------------------- */
 
-/* Called under the lock of the token. So after the floor has risen, no update merges an older
+/* Called under the lock of the keys. So after the floor has risen, no update merges an older
  * object. */
 static int check_generation(kvi_update *u)
 {
@@ -447,11 +483,12 @@ static void item_read(kvi_store_read *r)
         write_or_finish(u, err);
 }
 
-/* Starts the reads of an update that has the lock. */
+/* Gives the lock to an update, and starts its reads. */
 static void start(kvi_update *u)
 {
     kvi_effects *e = u->owner->effects;
 
+    u->locked = true;
     for (uint32_t i = 0; i < u->count && !u->err; i++) {
         kvi_update_item *item = &u->items[i];
 
@@ -476,20 +513,12 @@ static void start(kvi_update *u)
 
 void kvi_update_begin(kvi_updates *all, kvi_update *u)
 {
-    kvi_update *first = kvi_map_find(&all->holders, u->token);
-
     KVI_ASSERT(u->items && u->decide && u->done && !u->owner);
     u->owner = all;
     all->in_flight++;
-    if (first) {
-        kvi_list_push_back(&first->link, &u->link);
-        return;
-    }
-    u->err = kvi_map_insert(&all->holders, u->token, u);
-    if (u->err) {
+    u->err = request_locks(u);
+    if (u->err)
         defer(u);
-        return;
-    }
-    u->locked = true;
-    start(u);
+    else if (u->behind == 0)
+        start(u);
 }

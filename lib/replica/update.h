@@ -3,9 +3,10 @@
  * them and makes them durable. Every write of an object is an update: those of this node's
  * coordinator, of messages from other nodes, of repairs, and of hint deliveries.
  *
- * 1. The updates of one token run one after the other, in the order of their arrival. Each has the
- *    lock of the token from its first read to its write. So deciding and writing are one atomic
+ * 1. The updates of one key run one after the other, in the order of their arrival. Each has the
+ *    lock of all its keys from its first read to its write. So deciding and writing are one atomic
  *    step, even if the reads wait for the disk: no dot is issued twice, and no merge is lost.
+ *    Updates of different keys do not wait for each other, even if they have the same token.
  * 2. An unreadable object never counts as absent: a failed read ends the update before `decide`.
  *    Exception: an update that brings what all other replicas have may overwrite a corrupt object
  *    (regains).
@@ -28,6 +29,7 @@
 #ifndef KVI_REPLICA_UPDATE_H
 #define KVI_REPLICA_UPDATE_H
 
+#include "base/key_queue.h"
 #include "port/effects.h"
 #include "replica/generations.h"
 #include "vclock/object.h"
@@ -63,6 +65,7 @@ typedef struct kvi_update_item {
     /* private */
     kvi_buf physical, found;
     kvi_store_read read;
+    kvi_key_place place;
     kvi_update *update;
 } kvi_update_item;
 
@@ -98,9 +101,11 @@ struct kvi_update {
     void *user;
     /* private */
     const kvi_mem *mem; /* of kvi_update_init() */
-    kvi_list link;      /* all updates of one token in order of arrival; the first has the lock */
+    kvi_list link;      /* in a circle: the updates of one token that have or await their locks */
     kvi_list parked;    /* waits until the hints are counted */
     bool locked;
+    bool queued;     /* its items are in the queues of their keys */
+    uint32_t behind; /* number of its keys whose lock an earlier update has or awaits */
     uint32_t reads_left;
     int err;
     struct kvi_hint_record *marks;
@@ -127,7 +132,7 @@ void kvi_updates_free(kvi_updates *all);
 
 void kvi_update_begin(kvi_updates *all, kvi_update *u);
 
-/** Calls `ended` for each update whose write has ended, before the lock of its token is released.
+/** Calls `ended` for each update whose write has ended, before the lock of its keys is released.
  *  u->write.err is the outcome; after KV_EIO it is unknown which objects are stored. */
 void kvi_updates_listen(kvi_updates *all, void (*ended)(void *user, const kvi_update *u),
                         void *user);

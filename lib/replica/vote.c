@@ -1,7 +1,7 @@
 /*
  * Votes on registers; see the header for the contract.
  *
- * A vote is an update of the stored object, so it has the lock of the token. Only a READ of a key
+ * A vote is an update of the stored object, so it has the lock of the key. Only a READ of a key
  * without votes in progress goes without one: nothing of that register is waiting for the disk.
  */
 #include "replica/vote.h"
@@ -34,34 +34,19 @@ void kvi_vote_deinit(kvi_vote *v)
 
 /* --- votes that are not durable yet ----------------------------------------------------------- */
 
-/* The map has the number of votes of each token, as a pointer. */
-
 static int count_in(kvi_vote *v)
 {
-    kvi_map *voting = &v->replica->voting;
-    uintptr_t count = (uintptr_t)kvi_map_remove(voting, v->token);
-    int err = kvi_map_insert(voting, v->token, (void *)(count + 1));
+    int err = kvi_map_count_up(&v->replica->voting, v->hash);
 
-    KVI_ASSERT(!err || count == 0); /* the removed entry has left a free slot */
     v->counted = err == KV_OK;
     return err;
 }
 
 static void count_out(kvi_vote *v)
 {
-    kvi_map *voting = &v->replica->voting;
-    uintptr_t count;
-
-    if (!v->counted)
-        return;
+    if (v->counted)
+        kvi_map_count_down(&v->replica->voting, v->hash);
     v->counted = false;
-    count = (uintptr_t)kvi_map_remove(voting, v->token);
-    KVI_ASSERT(count > 0);
-    if (count > 1) {
-        int err = kvi_map_insert(voting, v->token, (void *)(count - 1));
-
-        KVI_ASSERT(err == KV_OK);
-    }
 }
 
 /* --- deciding --------------------------------------------------------------------------------- */
@@ -109,7 +94,7 @@ static void spare_disk(kvi_vote *v)
     kvi_replica *r = v->replica;
     uint64_t generation = kvi_generations_own(&r->generations, v->token);
 
-    if ((uintptr_t)kvi_map_find(&r->voting, v->token) > 1 ||
+    if (kvi_map_count_of(&r->voting, v->hash) > 1 ||
         !kvi_ballot_floor_covers(r->cluster, generation, v->answer.ballot.counter))
         return;
     v->update.durability = KV_MEMORY;
@@ -228,7 +213,6 @@ static int begin_update(kvi_vote *v)
         err = count_in(v);
     if (err)
         return err;
-    v->hash = kvi_register_hash(v->space, v->token, v->key);
     v->update.token = v->token;
     v->update.durability = kvi_cluster_durability(r->cluster, KV_DISK);
     v->update.regains = v->regains;
@@ -281,7 +265,7 @@ static void was_read(kvi_store_read *read)
         return;
     }
     /* If a vote has begun meanwhile, its version may have been read, and is not durable yet. */
-    if (kvi_map_find(&v->replica->voting, v->token) || check_epoch(v)) {
+    if (kvi_map_find(&v->replica->voting, v->hash) || check_epoch(v)) {
         err = begin_update(v);
         if (err)
             finish(v, err);
@@ -335,7 +319,8 @@ int kvi_vote_begin(kvi_vote *v)
 
     if (err)
         return err;
-    if (v->request.kind == KVI_PAXOS_READ && !kvi_map_find(&v->replica->voting, v->token))
+    v->hash = kvi_register_hash(v->space, v->token, v->key);
+    if (v->request.kind == KVI_PAXOS_READ && !kvi_map_find(&v->replica->voting, v->hash))
         return begin_read(v);
     return begin_update(v);
 }

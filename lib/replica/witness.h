@@ -24,7 +24,7 @@
  * later session answers UNKNOWN without calling this module.
  *
  * Pure, except that it allocates memory; the node's owner thread. offer.c calls it for each offer,
- * under the lock of the offer's token.
+ * under the lock of the offer's keys.
  */
 #ifndef KVI_REPLICA_WITNESS_H
 #define KVI_REPLICA_WITNESS_H

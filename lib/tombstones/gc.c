@@ -73,7 +73,6 @@ void kvi_gc_init(kvi_gc *c, kvi_replica *r, bool off)
     kvi_list_init(&c->checks);
     kvi_map_init(&c->answers, r->mem);
     kvi_map_init(&c->held, r->mem);
-    r->held = &c->held;
     kvi_reports_init(&c->reports, r, &c->held);
     kvi_handover_init(&c->handover, r);
     c->garbage.gathered = gathered;

@@ -10,8 +10,8 @@
  *   gc_scan.h finds a batch of keys, and a digest of this node's object for each
  *   -> COLLECT to every member that may hold them (holders.h): a new generation begins; what do
  *      you have of these keys?
- *   -> each member raises its floor (replica/generations.h), checks each key under the lock of its
- *      token, makes the generation durable, and with it everything that it has checked, and answers
+ *   -> each member raises its floor (replica/generations.h), checks each key under its
+ *      lock, makes the generation durable, and with it everything that it has checked, and answers
  *   -> for each key of which every member has nothing, or exactly this object, old enough by the
  *      member's own clock: COLLECT with `remove`, to the members that have it
  *
@@ -36,7 +36,7 @@
  *    yet, is in the store of its coordinator, which then has another object than the one asked for.
  *    If the put is decided after that check, it still covers the versions that the deleted object
  *    had replaced. A put that its coordinator offers to witnesses first is in no store yet.
- *    Meanwhile it holds its token (kvi_gc_hold_begin()), which also counts as another object.
+ *    Meanwhile it holds its key (kvi_gc_hold_begin()), which also counts as another object.
  * 3. A member that has learnt g from another message, without a check, answers KV_ECONFLICT. Then
  *    this generation collects nothing, and the next one is tried.
  * 4. If the leader crashes, some members may still have keys that others have removed. Anti-entropy
@@ -114,14 +114,6 @@ typedef struct kvi_gc_member {
     bool has_some;
 } kvi_gc_member;
 
-/** A version that was decided here and is in no store yet. While it holds its token, no tombstone
- *  of that token is removed anywhere. So the version stays as new as this node's store, and is sent
- *  with the store's generation, whatever collections begin. */
-typedef struct kvi_gc_hold {
-    uint64_t token;
-    kvi_list link; /* links all versions that hold this token */
-} kvi_gc_hold;
-
 typedef struct kvi_gc {
     kvi_replica *replica;
     kvi_gc_scan garbage;
@@ -151,7 +143,7 @@ typedef struct kvi_gc {
     uint32_t check_count;
     uint32_t expiring; /* values of strong keyspaces that are being replaced by tombstones */
     kvi_map answers;   /* node -> the last answer sent to it, in case it repeats the request */
-    kvi_map held;      /* token -> the first kvi_gc_hold of it, to which the others are linked */
+    kvi_map held;      /* counts the keys in kvi_replica.held by their tokens */
 } kvi_gc;
 
 /** Tombstone collection, in the partitions in which this node leads it. */
@@ -188,10 +180,12 @@ void kvi_gc_asked(kvi_gc *c, uint64_t from, const kvi_wire_collect *m);
 /** Forgets the answers that were sent. No check may be in progress. */
 void kvi_gc_forget_answers(kvi_gc *c);
 
-/** Holds a token from the moment when a version is decided, under the lock of the token. The caller
- *  owns `held` until it calls kvi_gc_hold_end(): when the version is readable here, or never will
- *  be. KV_EBUSY: this node may not store the key (replica/placement.h). KV_ENOMEM. */
-int kvi_gc_hold_begin(kvi_gc *c, uint64_t token, kvi_gc_hold *held) KVI_NODISCARD;
-void kvi_gc_hold_end(kvi_gc *c, kvi_gc_hold *held);
+/** Holds a key, given by kvi_key_hash(), from the moment when a version of it is decided under its
+ *  lock, until the version is readable here or never will be. Meanwhile no tombstone of that key is
+ *  removed anywhere. So the version stays as new as this node's store, and is sent with the store's
+ *  generation, whatever collections begin. KV_EBUSY: this node may not store the key
+ *  (replica/placement.h). KV_ENOMEM. */
+int kvi_gc_hold_begin(kvi_gc *c, uint64_t token, uint64_t hash) KVI_NODISCARD;
+void kvi_gc_hold_end(kvi_gc *c, uint64_t token, uint64_t hash);
 
 #endif

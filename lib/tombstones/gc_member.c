@@ -4,7 +4,7 @@
  * has, and begins a new generation. The second one tells it to remove the keys on which all members
  * have agreed.
  *
- *   raise the floors (replica/generations.h) -> compare each key, under the lock of its token ->
+ *   raise the floors (replica/generations.h) -> compare each key, under its lock ->
  *   make the generation durable -> answer
  *
  * The last answer to each leader is kept until that node sends another request. A repeated request
@@ -101,38 +101,32 @@ void kvi_gc_forget_answers(kvi_gc *c)
     kvi_map_deinit(&c->answers);
 }
 
-/* --- versions that hold their tokens (kvi_gc_hold) -------------------------------------------- */
+/* --- versions that hold their keys ------------------------------------------------------------ */
 
-int kvi_gc_hold_begin(kvi_gc *c, uint64_t token, kvi_gc_hold *held)
+int kvi_gc_hold_begin(kvi_gc *c, uint64_t token, uint64_t hash)
 {
-    kvi_gc_hold *first = kvi_map_find(&c->held, token);
     int err = kvi_placement_check(c->replica->updates, token);
 
-    if (!err && !first)
-        err = kvi_map_insert(&c->held, token, held);
+    if (!err)
+        err = kvi_map_count_up(&c->held, token);
     if (err)
         return err;
-    held->token = token;
-    kvi_list_init(&held->link);
-    if (first)
-        kvi_list_push_back(&first->link, &held->link);
-    return KV_OK;
+    err = kvi_map_count_up(&c->replica->held, hash);
+    if (err)
+        kvi_map_count_down(&c->held, token);
+    return err;
 }
 
-void kvi_gc_hold_end(kvi_gc *c, kvi_gc_hold *held)
+void kvi_gc_hold_end(kvi_gc *c, uint64_t token, uint64_t hash)
 {
-    kvi_map *all = &c->held;
+    kvi_map_count_down(&c->held, token);
+    kvi_map_count_down(&c->replica->held, hash);
+}
 
-    if (kvi_map_find(all, held->token) == held) {
-        (void)kvi_map_remove(all, held->token);
-        if (!kvi_list_empty(&held->link)) {
-            int err =
-                kvi_map_insert(all, held->token, KVI_LIST_FIRST(&held->link, kvi_gc_hold, link));
-
-            KVI_ASSERT(err == KV_OK); /* the removed entry has left a free slot */
-        }
-    }
-    kvi_list_remove(&held->link);
+static bool is_held(const kvi_gc *c, const kvi_update *u)
+{
+    return kvi_map_find(&c->replica->held,
+                        kvi_key_hash(u->items[0].space, u->token, u->items[0].key)) != NULL;
 }
 
 /* --- the end ---------------------------------------------------------------------------------- */
@@ -259,7 +253,7 @@ static int key_decide(kvi_update *u)
         k->has = KVI_WIRE_HAS_IT;
     else
         k->has = KVI_WIRE_HAS_OTHER;
-    if (!k->key_check->remove && kvi_map_find(&k->key_check->collect->held, u->token))
+    if (!k->key_check->remove && is_held(k->key_check->collect, u))
         k->has = KVI_WIRE_HAS_OTHER;
     if (k->has == KVI_WIRE_HAS_IT && !note_removal(k->key_check, u))
         k->has = KVI_WIRE_HAS_OTHER;

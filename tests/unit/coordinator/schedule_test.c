@@ -24,7 +24,8 @@
  * a CHAIN key replaces what an earlier one wrote. STAMPED keys use last write wins. */
 enum kind { PILE, CHAIN, STAMPED };
 
-static const char *const keys[] = {"pile0", "pile1", "chain0", "chain1", "stamped0"};
+/* Three of the keys have one hash tag. */
+static const char *const keys[] = {"pile0", "{t}pile1", "chain0", "{t}chain1", "{t}stamped0"};
 
 typedef struct attempt {
     cl_request q;

@@ -54,12 +54,12 @@ OFFER_TEST(a_version_that_would_be_a_sibling_is_refused)
  * twice. */
 OFFER_TEST(refusal_outlasts_the_conflicting_version)
 {
-    kvi_gc_hold held;
+    uint64_t token = kvt_token(&t, key), hash = kvi_key_hash(KVI_KEYSPACE_DEFAULT, token, key);
     kvi_slice found;
 
-    OK(kvi_gc_hold_begin(&t.r->gc, kvt_token(&t, key), &held));
+    OK(kvi_gc_hold_begin(&t.r->gc, token, hash));
     cr_assert_eq(offer_direct(1), KVI_WIRE_VERDICT_NEVER);
-    kvi_gc_hold_end(&t.r->gc, &held);
+    kvi_gc_hold_end(&t.r->gc, token, hash);
     cr_assert_eq(offer_direct(1), KVI_WIRE_VERDICT_NEVER);
     cr_assert(!kvt_stored(&t, key, &found));
     cr_assert_eq(offer_direct(2), KVI_WIRE_VERDICT_TAKEN);

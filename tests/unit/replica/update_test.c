@@ -1,5 +1,5 @@
 /*
- * Updates (replica/update.c): the updates of a token run one after the other, none decides on an
+ * Updates (replica/update.c): the updates of a key run one after the other, none decides on an
  * object that could not be read, and no failure leaves a lock behind.
  */
 #include "support/replica.h"
@@ -121,7 +121,7 @@ UPDATE_TEST(no_callback_runs_inside_begin)
         cr_assert_eq(counter_of(three[i], 5), 1);
 }
 
-UPDATE_TEST(those_of_one_token_run_in_their_order)
+UPDATE_TEST(those_of_one_key_run_in_their_order)
 {
     step s[20];
 
@@ -135,6 +135,20 @@ UPDATE_TEST(those_of_one_token_run_in_their_order)
         cr_assert(s[i].done == 1 && s[i].err == KV_OK && s[i].order == i + 1);
     cr_assert_eq(counter_of("a", 5), 20);
     cr_assert_eq(counter_of("b", 5), 10);
+}
+
+UPDATE_TEST(those_of_other_keys_of_the_token_do_not_wait)
+{
+    step s[4];
+
+    for (unsigned i = 0; i < 4; i++) {
+        OK(step_init(&s[i], 5, &three[i % 3], i < 3 ? 1 : 3));
+        kvi_update_begin(t.r->replica.updates, &s[i].u);
+        cr_assert_eq(s[i].u.locked, i < 3);
+    }
+    kvt_effects_run(&t.fx);
+    for (unsigned i = 0; i < 3; i++)
+        cr_assert(s[i].order < s[3].order && counter_of(three[i], 5) == 2);
 }
 
 UPDATE_TEST(an_unreadable_object_is_not_decided_upon)
@@ -285,7 +299,8 @@ static void against_counters(uint64_t seed)
     static const char *const keys[KEYS] = {"a", "b", "c", "d"};
     static step s[UPDATES];
     static uint64_t want[TOKENS][KEYS];
-    uint64_t last_order[TOKENS] = {0};
+    uint64_t last_order[TOKENS][KEYS] = {{0}};
+    uint32_t firsts[UPDATES], counts[UPDATES];
     kvt_rng rng;
 
     kvt_replica_end(&t);
@@ -298,6 +313,8 @@ static void against_counters(uint64_t seed)
         uint32_t first = (uint32_t)kvt_rng_below(&rng, KEYS);
         uint32_t count = 1 + (uint32_t)kvt_rng_below(&rng, KEYS - first);
 
+        firsts[i] = first;
+        counts[i] = count;
         OK(step_init(&s[i], token, keys + first, count));
         s[i].u.durability = kvt_rng_below(&rng, 2) ? KV_DISK : KV_OS;
         s[i].u.hint_for = kvt_rng_below(&rng, 4) ? 0 : 1 + kvt_rng_below(&rng, 4);
@@ -311,8 +328,12 @@ static void against_counters(uint64_t seed)
     kvt_effects_run(&t.fx);
     for (unsigned i = 0; i < UPDATES; i++) {
         cr_assert(s[i].done == 1 && s[i].err == s[i].refuse);
-        cr_assert_gt(s[i].order, last_order[s[i].u.token], "seed %llu", (unsigned long long)seed);
-        last_order[s[i].u.token] = s[i].order;
+        for (uint32_t k = firsts[i]; k < firsts[i] + counts[i]; k++) {
+            uint64_t *last = &last_order[s[i].u.token][k];
+
+            cr_assert_gt(s[i].order, *last, "seed %llu", (unsigned long long)seed);
+            *last = s[i].order;
+        }
     }
     for (uint64_t token = 0; token < TOKENS; token++) {
         for (unsigned k = 0; k < KEYS; k++)
