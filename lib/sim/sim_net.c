@@ -19,6 +19,7 @@ typedef struct parcel {
     unsigned to;
     uint64_t life; /* receiver's `life` at the time of sending */
     size_t len;
+    uint64_t left_ns;                          /* when it has left the sender's queue */
     char address[KVI_SIM_NET_ADDRESS_MAX + 1]; /* of the sender */
     uint8_t bytes[];
 } parcel;
@@ -73,27 +74,35 @@ static parcel *parcel_new(kvi_sim_net *net, unsigned from, const char *address, 
     return p;
 }
 
-static void launch(kvi_sim_net *net, parcel *p)
+/** Schedules the arrival, and returns its time. */
+static uint64_t launch(kvi_sim_net *net, parcel *p, bool urgent)
 {
     const kvi_sim_net_knobs *k = &net->knobs;
     kvi_sim_rng *rng = &net->world->rng;
     uint64_t delay =
         k->delay_min_ns + kvi_sim_rng_below(rng, k->delay_max_ns - k->delay_min_ns + 1);
+    uint64_t now_ns = net->world->now_ns;
+    kvi_sim_passage times = {now_ns, now_ns + delay};
 
+    if (p->from < net->count)
+        times = kvi_sim_links_pass(&net->links, p->from, p->to, p->len, urgent, now_ns, delay);
     if (kvi_sim_rng_chance(rng, k->slow_ppm))
-        delay += kvi_sim_rng_below(rng, k->slow_ns + 1);
-    kvi_sim_schedule(net->world, &p->event, net->world->now_ns + delay);
+        times.arrival_ns += kvi_sim_rng_below(rng, k->slow_ns + 1);
+    p->left_ns = times.left_ns;
+    kvi_sim_schedule(net->world, &p->event, times.arrival_ns);
+    return times.arrival_ns;
 }
 
 /** Decides randomly whether the message is lost, duplicated or delayed. Takes ownership of p. */
-static void dispatch(kvi_sim_endpoint *e, parcel *p)
+static void dispatch(kvi_sim_endpoint *e, parcel *p, bool urgent)
 {
+    kvi_sim_flight flight = {e->index, p->to, kvi_slice_of(p->bytes, p->len), urgent, 0};
     kvi_sim_net *net = e->net;
     kvi_sim_rng *rng = &net->world->rng;
 
     net->sent++;
     if (net->tap)
-        net->tap(net->tap_user, e->index, p->to, kvi_slice_of(p->bytes, p->len));
+        net->tap(net->tap_user, e->index, p->to, flight.message);
     if (is_cut(net, e->index, p->to, p->len) || kvi_sim_rng_chance(rng, net->knobs.loss_ppm)) {
         net->lost++;
         parcel_free(p);
@@ -104,10 +113,12 @@ static void dispatch(kvi_sim_endpoint *e, parcel *p)
 
         if (twin) {
             memcpy(twin->bytes, p->bytes, p->len);
-            launch(net, twin);
+            (void)launch(net, twin, urgent);
         }
     }
-    launch(net, p);
+    flight.arrival_ns = launch(net, p, urgent);
+    if (net->watch)
+        net->watch(net->watch_user, &flight);
 }
 
 /* --- the transport ------------------------------------------------------------------------ */
@@ -158,14 +169,17 @@ static int net_send(void *self, const char *address, const kv_slice *parts, size
     kvi_sim_endpoint *e = self;
     kvi_sim_endpoint *to = endpoint_at(e, address);
     size_t len = 0, at = 0;
+    bool urgent = urgency == KV_SEND_URGENT;
     parcel *p;
 
-    (void)urgency;
     if (!to)
         return kvi_error_set(KV_EUNAVAILABLE, "no machine has the address \"%s\"", address);
     for (size_t i = 0; i < count; i++)
         len += parts[i].len;
     KVI_ASSERT(len > 0 && len <= KVI_SIM_NET_MESSAGE_MAX);
+    if (!urgent &&
+        kvi_sim_links_is_full(&e->net->links, e->index, to->index, len, e->net->world->now_ns))
+        return KV_EBUSY;
     p = parcel_new(e->net, e->index, e->address, to->index, len);
     if (!p)
         return KV_EBUSY;
@@ -174,7 +188,7 @@ static int net_send(void *self, const char *address, const kv_slice *parts, size
             memcpy(p->bytes + at, parts[i].data, parts[i].len);
         at += parts[i].len;
     }
-    dispatch(e, p);
+    dispatch(e, p, urgent);
     return KV_OK;
 }
 
@@ -241,11 +255,31 @@ static void net_resume(void *self, const char *from)
     e->notify(e->user);
 }
 
+/** Drops the messages that still wait in the queues of the endpoint. */
+static void drop_queued(kvi_sim_endpoint *e)
+{
+    kvi_sim_net *net = e->net;
+    kvi_list *next;
+
+    for (kvi_list *at = net->flying.next; at != &net->flying; at = next) {
+        parcel *p = KVI_CONTAINER_OF(at, parcel, link);
+
+        next = at->next;
+        if (p->from != e->index || p->left_ns <= net->world->now_ns)
+            continue;
+        net->lost++;
+        kvi_sim_cancel(net->world, &p->event);
+        parcel_free(p);
+    }
+    kvi_sim_links_clear(&net->links, e->index);
+}
+
 static void net_stop(void *self)
 {
     kvi_sim_endpoint *e = self;
 
     e->inbox = NULL;
+    drop_queued(e);
     while (!kvi_list_empty(&e->arrived))
         parcel_free(KVI_LIST_FIRST(&e->arrived, parcel, link));
 }
@@ -276,7 +310,7 @@ int kvi_sim_net_inject(kvi_sim_net *net, const char *from, unsigned to, const vo
     if (!p)
         return kvi_error_set(KV_ENOMEM, "cannot allocate %zu bytes for a message", len);
     memcpy(p->bytes, bytes, len);
-    launch(net, p);
+    (void)launch(net, p, false);
     return KV_OK;
 }
 
@@ -298,6 +332,7 @@ int kvi_sim_net_init(kvi_sim_net *net, kvi_sim_world *world, const kvi_mem *mem,
     KVI_ASSERT(count > 0);
     *net = (kvi_sim_net){.world = world, .mem = mem, .count = count};
     kvi_list_init(&net->flying);
+    kvi_sim_links_init(&net->links, mem, count);
     net->endpoints = kvi_mem_zalloc(mem, count, sizeof *net->endpoints);
     net->cuts = kvi_mem_zalloc(mem, (size_t)count * count, sizeof *net->cuts);
     if (!net->endpoints || !net->cuts || kvi_sim_routes_init(&net->paths, mem, count)) {
@@ -331,4 +366,5 @@ void kvi_sim_net_deinit(kvi_sim_net *net)
     kvi_mem_free(net->mem, net->endpoints);
     kvi_mem_free(net->mem, net->cuts);
     kvi_sim_routes_deinit(&net->paths);
+    kvi_sim_links_deinit(&net->links);
 }

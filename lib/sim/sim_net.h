@@ -12,6 +12,8 @@
  * 3. If a store waits in a step, the simulation continues until the store has something to do.
  * 4. Senders are authenticated: the address of a message is that at which its sender listens.
  * 5. An endpoint's address changes only while no store listens at it.
+ * 6. Links may be long and narrow (sim_links.h). A send to a full queue is KV_EBUSY. If a store
+ *    stops, the messages in its queues are lost.
  *
  * One thread.
  */
@@ -20,6 +22,7 @@
 
 #include "base/list.h"
 #include "base/slice.h"
+#include "sim/sim_links.h"
 #include "sim/sim_routes.h"
 #include "sim/sim_world.h"
 
@@ -30,6 +33,17 @@ typedef struct kvi_sim_net kvi_sim_net;
 
 /** Called for every sent message, before its faults are drawn. Must not send. */
 typedef void kvi_sim_tap_fn(void *user, unsigned from, unsigned to, kvi_slice message);
+
+/** A message that a store has sent, and that is not lost so far. */
+typedef struct kvi_sim_flight {
+    unsigned from, to;
+    kvi_slice message;
+    bool urgent;
+    uint64_t arrival_ns;
+} kvi_sim_flight;
+
+/** Called when a flight begins, but not for a duplicate that the network makes. Must not send. */
+typedef void kvi_sim_flight_fn(void *user, const kvi_sim_flight *flight);
 
 /** The connection of one machine to the network. */
 typedef struct kvi_sim_endpoint {
@@ -58,10 +72,13 @@ struct kvi_sim_net {
     kvi_sim_endpoint *endpoints;
     bool *cuts; /* [from * count + to]: this direction is cut */
     kvi_sim_routes paths;
+    kvi_sim_links links;
     kvi_list flying;
     uint64_t sent, lost;
     kvi_sim_tap_fn *tap;
     void *tap_user;
+    kvi_sim_flight_fn *watch; /* set by tests; NULL: none */
+    void *watch_user;
 };
 
 /** Creates count endpoints with the addresses "m0", "m1" and so on. KV_ENOMEM. */

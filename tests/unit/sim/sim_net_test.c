@@ -409,3 +409,65 @@ Test(sim_net, a_seed_is_a_run)
     cr_assert_eq(trace_of(3), trace_of(3));
     cr_assert_neq(trace_of(3), trace_of(4));
 }
+
+static void shape(scene *s, kvi_sim_link_shape links)
+{
+    s->net.knobs.delay_max_ns = MS;
+    OK(kvi_sim_links_shape(&s->net.links, &links));
+}
+
+Test(sim_net, only_a_message_to_another_site_goes_far)
+{
+    scene s;
+
+    begin(&s, 1);
+    shape(&s, (kvi_sim_link_shape){.far_ns = 40 * MS});
+    kvi_sim_links_place(&s.net.links, 1, 0);
+    OK(say(&s, 0, "m1", "near"));
+    OK(say(&s, 0, "m2", "far"));
+    run(&s, 40 * MS);
+    cr_assert_eq(s.store[1].got, 1);
+    cr_assert_eq(s.store[2].got, 0);
+    run(&s, MS);
+    cr_assert_eq(s.store[2].got, 1);
+    end(&s);
+}
+
+Test(sim_net, a_queue_delays_and_refuses_all_but_urgent_messages)
+{
+    const kv_slice ping = {"3", 1};
+    scene s;
+
+    for (int per_peer = 0; per_peer < 2; per_peer++) {
+        begin(&s, 1);
+        shape(&s, (kvi_sim_link_shape){.rate = 1000, .queue_bytes = 25, .per_peer = per_peer});
+        OK(say(&s, 0, "m1", "1 is first"));
+        OK(say(&s, 0, "m1", "2 is later"));
+        cr_assert_eq(say(&s, 0, "m1", "is refused"), KV_EBUSY);
+        cr_assert_eq(say(&s, 0, "m2", "other peer"), per_peer ? KV_OK : KV_EBUSY);
+        OK(s.store[0].t.send(s.store[0].t.self, "m1", &ping, 1, KV_SEND_URGENT));
+        run(&s, 20 * MS);
+        cr_assert_eq(s.store[1].got, 2);
+        run(&s, MS);
+        cr_assert_eq(s.store[1].got, 3);
+        cr_assert(s.store[1].order[0] == 3 && s.store[1].order[1] == 1);
+        end(&s);
+    }
+}
+
+Test(sim_net, a_store_that_stops_loses_its_queue)
+{
+    scene s;
+
+    begin(&s, 1);
+    shape(&s, (kvi_sim_link_shape){.far_ns = 40 * MS, .rate = 1000});
+    OK(say(&s, 0, "m1", "1 has left"));
+    OK(say(&s, 0, "m1", "2 is queued"));
+    run(&s, 15 * MS);
+    stop(&s, 0);
+    start(&s, 0);
+    run(&s, 100 * MS);
+    cr_assert_eq(s.store[1].got, 1);
+    cr_assert_str_eq(s.store[1].last, "1 has left");
+    end(&s);
+}

@@ -1,0 +1,60 @@
+/*
+ * Distance and bandwidth in a simulated network. Without a shape, a link has neither.
+ *
+ * 1. Each machine is at a site, at first one of its own. A message to another site takes far_ns
+ *    longer.
+ * 2. With a rate, a message waits in a queue at its sender until the messages before it have left.
+ *    A full queue refuses it. An empty queue takes any message.
+ * 3. An urgent message overtakes the queue and is never refused, but its bytes delay later ones.
+ * 4. With a shape, the other messages from one machine to another arrive in order, as on a
+ *    connection. Only a fault of the network reorders them.
+ */
+#ifndef KVI_SIM_LINKS_H
+#define KVI_SIM_LINKS_H
+
+#include "base/mem.h"
+
+typedef struct kvi_sim_link_shape {
+    uint64_t far_ns;      /* one way, between two sites */
+    uint64_t rate;        /* bytes that leave a queue in a second; 0: no limit */
+    uint64_t queue_bytes; /* limit of a queue; 0: none */
+    bool per_peer;        /* a machine has one queue for each peer, instead of one for all */
+} kvi_sim_link_shape;
+
+/** One direction between two machines. */
+typedef struct kvi_sim_link {
+    uint64_t empty_ns;   /* when its queue is empty */
+    uint64_t arrival_ns; /* of its last message that was not urgent */
+} kvi_sim_link;
+
+typedef struct kvi_sim_links {
+    const kvi_mem *mem;
+    uint32_t count; /* number of machines */
+    kvi_sim_link_shape shape;
+    uint32_t *sites;     /* by machine; NULL: there has been no shape */
+    kvi_sim_link *links; /* [from * count + to] */
+} kvi_sim_links;
+
+/** When a message has left its sender, and when it arrives. */
+typedef struct kvi_sim_passage {
+    uint64_t left_ns, arrival_ns;
+} kvi_sim_passage;
+
+void kvi_sim_links_init(kvi_sim_links *l, const kvi_mem *mem, uint32_t count);
+void kvi_sim_links_deinit(kvi_sim_links *l);
+
+/** Sets the shape of all links. Messages in flight keep their times. KV_ENOMEM. */
+int kvi_sim_links_shape(kvi_sim_links *l, const kvi_sim_link_shape *shape) KVI_NODISCARD;
+/** Moves a machine to a site. The links have a shape. */
+void kvi_sim_links_place(kvi_sim_links *l, uint32_t machine, uint32_t site);
+
+/** Returns true if the queue has no space for a message of len bytes that is not urgent. */
+bool kvi_sim_links_is_full(const kvi_sim_links *l, uint32_t from, uint32_t to, size_t len,
+                           uint64_t now_ns);
+/** Queues a message, and returns its times. delay_ns: its delay on a link without a shape. */
+kvi_sim_passage kvi_sim_links_pass(kvi_sim_links *l, uint32_t from, uint32_t to, size_t len,
+                                   bool urgent, uint64_t now_ns, uint64_t delay_ns);
+/** Empties the queues of a machine whose store has stopped. */
+void kvi_sim_links_clear(kvi_sim_links *l, uint32_t from);
+
+#endif
