@@ -17,52 +17,6 @@ static const kvi_backoff RESEND = {.first_ns = KVI_GC_RESEND_NS,
 
 static void gathered(kvi_gc_scan *g);
 
-/* --- expired values of strong keyspaces ------------------------------------------------------- */
-
-/* The proposer of this node decides on a tombstone. */
-typedef struct expiry {
-    kvi_gc *collect;
-    kvi_refresh refresh;
-    kvi_buf key;
-} expiry;
-
-static void free_expiry(expiry *e)
-{
-    e->collect->expiring--;
-    kvi_buf_deinit(&e->key);
-    kvi_mem_free(e->collect->replica->mem, e);
-}
-
-static void expiry_done(kvi_refresh *refresh)
-{
-    free_expiry(KVI_CONTAINER_OF(refresh, expiry, refresh));
-}
-
-/* If that fails, the next scan finds the key again. */
-static void expired(kvi_gc_scan *g, kvi_slice key)
-{
-    kvi_gc *c = KVI_CONTAINER_OF(g, kvi_gc, garbage);
-    kvi_replica_proposer *proposer = &c->replica->proposer;
-    expiry *e;
-
-    if (c->expiring >= KVI_GC_EXPIRING_MAX)
-        return;
-    e = kvi_mem_zalloc(c->replica->mem, 1, sizeof *e);
-    if (!e)
-        return;
-    c->expiring++;
-    e->collect = c;
-    kvi_buf_init(&e->key, c->replica->mem);
-    if (kvi_buf_set(&e->key, key.data, key.len)) {
-        free_expiry(e);
-        return;
-    }
-    e->refresh =
-        (kvi_refresh){.space = g->space, .key = kvi_buf_slice(&e->key), .done = expiry_done};
-    if (proposer->refresh(proposer->user, &e->refresh))
-        free_expiry(e);
-}
-
 void kvi_gc_init(kvi_gc *c, kvi_replica *r, bool off)
 {
     c->replica = r;
@@ -76,7 +30,7 @@ void kvi_gc_init(kvi_gc *c, kvi_replica *r, bool off)
     kvi_reports_init(&c->reports, r, &c->held);
     kvi_handover_init(&c->handover, r);
     c->garbage.gathered = gathered;
-    c->garbage.expired = expired;
+    kvi_expiry_init(&c->garbage.expiry, r);
 }
 
 void kvi_gc_deinit(kvi_gc *c)

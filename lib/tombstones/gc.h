@@ -86,7 +86,6 @@
 #include "tombstones/handover.h"
 #include "tombstones/reports.h"
 
-#define KVI_GC_EXPIRING_MAX        64u
 #define KVI_GC_CHECKS_MAX          8u /* batches that a member checks at a time */
 /* Members that are asked about a batch if the lists are bounded. If more may hold it, the leader
  * waits for their reports. */
@@ -141,9 +140,8 @@ typedef struct kvi_gc {
 
     kvi_list checks; /* checks in progress */
     uint32_t check_count;
-    uint32_t expiring; /* values of strong keyspaces that are being replaced by tombstones */
-    kvi_map answers;   /* node -> the last answer sent to it, in case it repeats the request */
-    kvi_map held;      /* counts the keys in kvi_replica.held by their tokens */
+    kvi_map answers; /* node -> the last answer sent to it, in case it repeats the request */
+    kvi_map held;    /* counts the keys in kvi_replica.held by their tokens */
 } kvi_gc;
 
 /** Tombstone collection, in the partitions in which this node leads it. */

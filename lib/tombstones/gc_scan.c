@@ -346,10 +346,12 @@ static int check_object(kvi_gc_scan *g, kvi_object *o, kvi_slice physical, kvi_s
     g->due += ripe != INT64_MAX;
     g->found += end_ms(o) <= g->cluster->wall_ms;
     if (ripe <= g->cluster->wall_ms && kvi_cluster_is_strong(g->cluster, space) &&
-        kvi_gc_has_value(o))
-        g->expired(g, key); /* that may fail, so the object stays ripe for the next scan */
-    else if (ripe <= g->cluster->wall_ms)
+        kvi_gc_has_value(o)) {
+        kvi_expiry_add(&g->expiry, space, key, object.len);
+        g->taken++;
+    } else if (ripe <= g->cluster->wall_ms) {
         return take(g, physical, key, object, !kvi_gc_is_removable(o, g->cluster->wall_ms));
+    }
     g->ripe_ms = ripe < g->ripe_ms ? ripe : g->ripe_ms;
     return KV_OK;
 }
@@ -410,6 +412,10 @@ static void next_page(kvi_gc_scan *g);
 /* Continues to gather, or reports the batch if it is complete. */
 static void go_on(kvi_gc_scan *g)
 {
+    if (!is_full(g) && kvi_expiry_is_behind(&g->expiry)) {
+        g->resume_ns = g->cluster->now_ns + KVI_EXPIRY_POLL_NS;
+        return;
+    }
     if (!is_full(g) && (g->walking || choose(g))) {
         next_page(g);
         return;
@@ -457,7 +463,7 @@ bool kvi_gc_scan_gather(kvi_gc_scan *g)
     if (!g->walking && !choose(g))
         return false;
     g->gathering = true;
-    next_page(g);
+    go_on(g);
     return true;
 }
 

@@ -19,6 +19,8 @@
  *    there.
  * 5. In a ring with bounded preference lists a batch has keys of one partition only. So a member
  *    that is offline blocks no other partition.
+ * 6. An expired value of a strong keyspace is not taken into a batch, but ended (expiry.h). That
+ *    counts as a result of the scan (3).
  *
  * Used by replication alone; the node's owner thread.
  */
@@ -29,6 +31,7 @@
 #include "base/retry.h"
 #include "port/pager.h"
 #include "replica/update.h"
+#include "tombstones/expiry.h"
 
 #define KVI_GC_GRACE_MS           (10 * KVI_MINUTE_MS)
 #define KVI_GC_PRUNE_ACTORS       8u /* replaced actors from which a vector is pruned */
@@ -82,13 +85,12 @@ typedef struct kvi_gc_scan {
     size_t object_bytes;
     uint32_t item_count, item_space;
     void (*gathered)(struct kvi_gc_scan *g);
-    /** Asks for a tombstone in the place of an expired value of a strong keyspace. */
-    void (*expired)(struct kvi_gc_scan *g, kvi_slice key);
+    kvi_expiry expiry;
     /** Returns true if this node is known to store no object with these tokens. May be NULL. */
     bool (*is_empty)(struct kvi_gc_scan *g, uint32_t space, uint64_t first, uint64_t last);
 } kvi_gc_scan;
 
-/** The caller sets `gathered` and `expired` afterwards. */
+/** The caller sets `gathered` and initializes `expiry` afterwards. */
 void kvi_gc_scan_init(kvi_gc_scan *g, const kvi_mem *mem, kvi_effects *effects,
                       kvi_cluster *cluster);
 /** No scan may be in progress. */

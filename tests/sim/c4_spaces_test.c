@@ -122,7 +122,7 @@ static void draw_spaces(world *w, unsigned count)
     w->tagged = 1 + (unsigned)kvt_rng_below(&w->rng, count);
     w->policies[w->tagged].n = 3;
     w->policies[w->tagged].mode = KV_STRONG;
-    w->keys[w->tagged] = KVI_GC_EXPIRING_MAX + 1;
+    w->keys[w->tagged] = KVI_EXPIRY_REFRESHES_MAX + 1;
     for (unsigned i = 0; i < 3; i++) {
         unsigned space = (unsigned)kvt_rng_below(&w->rng, count);
 
