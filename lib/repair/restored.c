@@ -59,8 +59,7 @@ static void compared(kvi_repair *repair)
     kvi_local_log(r->local, KV_LOG_INFO, "backup-compared",
                   kvi_log_number("nodes", repair->nodes_done),
                   kvi_log_number("different", repair->counts.different));
-    kvi_ballot_floor_raise(c, c->ballots.highest + KVI_BALLOT_FLOOR_STEP);
-    kvi_ballot_floor_extend(c);
+    kvi_ballot_floor_inherit(c);
     forget(r);
 }
 

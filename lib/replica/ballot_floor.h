@@ -79,4 +79,18 @@ static inline void kvi_ballot_floor_extend(kvi_cluster *c)
         c->raise_ballot_bound(c->user, bound);
 }
 
+/** Raises the floor of this session above each promise that a node can have in memory, if this node
+ *  has heard of its floor since the promise (3). */
+static inline void kvi_ballot_floor_inherit(kvi_cluster *c)
+{
+    kvi_ballot_floor_raise(c, c->ballots.highest + KVI_BALLOT_FLOOR_STEP);
+    kvi_ballot_floor_extend(c);
+}
+
+/** Returns true if later sessions will have at least this floor, or will not be trusted. */
+static inline bool kvi_ballot_floor_is_durable(const kvi_cluster *c, uint32_t floor)
+{
+    return !c->logged || !c->raise_ballot_bound || c->ballots.bound >= floor;
+}
+
 #endif

@@ -48,21 +48,23 @@
 
 /** Counters since the replica was created. Each module counts its own. */
 typedef struct kvi_replication_stats {
-    uint64_t applied;         /* objects merged, whether they changed anything or not */
-    uint64_t drift_refused;   /* objects refused because their stamp cannot come from a clock */
-    uint64_t jobs_refused;    /* requests refused because of KVI_REPLICA_JOBS_MAX */
-    uint64_t hints_kept;      /* hints accepted: written, or about to be */
-    uint64_t hints_refused;   /* hints refused: by a limit, or because they are not counted yet */
-    uint64_t hints_settled;   /* hints delivered to their owner */
-    uint64_t hints_dropped;   /* hints discarded: too old, or their owner has left the ring */
-    uint64_t objects_dropped; /* objects deleted together with their last hint */
-    uint64_t replays;         /* APPLYs sent to deliver hints, including repetitions */
-    uint64_t syncs;           /* comparisons with another node that were completed */
-    uint64_t exchanges_equal; /* of these, those that found everything equal with one request */
-    uint64_t syncs_failed;    /* comparisons that were aborted */
-    uint64_t sync_received;   /* objects received through comparisons */
-    uint64_t sync_sent;       /* objects sent through comparisons */
-    uint64_t orphans_deleted; /* partitions deleted here because other nodes own them */
+    uint64_t applied;           /* objects merged, whether they changed anything or not */
+    uint64_t drift_refused;     /* objects refused because their stamp cannot come from a clock */
+    uint64_t jobs_refused;      /* requests refused because of KVI_REPLICA_JOBS_MAX */
+    uint64_t hints_kept;        /* hints accepted: written, or about to be */
+    uint64_t hints_refused;     /* hints refused: by a limit, or because they are not counted yet */
+    uint64_t hints_settled;     /* hints delivered to their owner */
+    uint64_t hints_dropped;     /* hints discarded: too old, or their owner has left the ring */
+    uint64_t objects_dropped;   /* objects deleted together with their last hint */
+    uint64_t replays;           /* APPLYs sent to deliver hints, including repetitions */
+    uint64_t syncs;             /* comparisons with another node that were completed */
+    uint64_t exchanges_equal;   /* of these, those that found everything equal with one request */
+    uint64_t syncs_failed;      /* comparisons that were aborted */
+    uint64_t sync_received;     /* objects received through comparisons */
+    uint64_t sync_sent;         /* objects sent through comparisons */
+    uint64_t orphans_deleted;   /* partitions deleted here because other nodes own them */
+    uint64_t registers_copied;  /* registers that were taken without a vote (register_copy.h) */
+    uint64_t registers_decided; /* moving or lost registers that needed a Paxos round */
 } kvi_replication_stats;
 
 /** Brings all replicas of a key of a strong keyspace up to date. Belongs to the caller, as does the
@@ -73,8 +75,13 @@ typedef struct kvi_refresh {
     bool patient; /* leaves keys alone that were written recently */
     bool regains; /* this node has lost its register, and has begun a generation since
                       (kvi_generations_begin_new()) */
-    int err;      /* out: KV_OK, also if there was nothing to do */
-    bool wrote;   /* out: some replica has changed */
+    bool moves;   /* for a key that moves to this node or from it (strong/strong.h, 12) */
+    /* With moves, out: the register, if it is decided and this node only has to copy it. The caller
+     * then starts another refresh. Otherwise unchanged. NULL: this node copies nothing. */
+    kvi_buf *copy;
+    int err;       /* out: KV_OK, also if there was nothing to do */
+    uint64_t full; /* out, with KV_ENOSPC: a replica whose disk is full */
+    bool wrote;    /* out: some replica has changed */
     void (*done)(struct kvi_refresh *refresh);
 } kvi_refresh;
 
@@ -103,9 +110,10 @@ typedef struct kvi_replica {
     kvi_map voting; /* votes that are not durable yet (vote.c) */
     kvi_replication_stats stats;
     uint64_t next_id;
-    uint32_t jobs; /* requests of other nodes in progress, at most KVI_REPLICA_JOBS_MAX */
-    bool full;     /* the last vote for a put found the disk full (vote.c) */
-    bool closing;  /* an effect was canceled: no module starts new work */
+    uint32_t jobs;  /* requests of other nodes in progress, at most KVI_REPLICA_JOBS_MAX */
+    bool full;      /* the last vote for a put found the disk full (vote.c) */
+    bool restoring; /* it continues from a backup, and copies registers (repair/restored.h) */
+    bool closing;   /* an effect was canceled: no module starts new work */
 } kvi_replica;
 
 /** Fails with KV_ENOMEM; then there is nothing to release. The limits of hints are set by the

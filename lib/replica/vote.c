@@ -12,6 +12,7 @@
 #include "port/story.h"
 #include "replica/ballot_floor.h"
 #include "replica/key.h"
+#include "replica/register_copy.h"
 
 void kvi_vote_init(kvi_vote *v, kvi_replica *r, const kvi_mem *mem)
 {
@@ -88,14 +89,16 @@ static bool vote(kvi_vote *v, kvi_register *r)
 }
 
 /* Spares a promise the sync, and if possible the write, too. Not while another vote is in progress,
- * because the version that the answer shows may not be durable then. */
+ * because the version that the answer shows may not be durable then. Nor at a newcomer, whose
+ * copies ignore the floor that would keep the promise (register_copy.h, 4). */
 static void spare_disk(kvi_vote *v)
 {
     kvi_replica *r = v->replica;
     uint64_t generation = kvi_generations_own(&r->generations, v->token);
 
     if (kvi_map_count_of(&r->voting, v->hash) > 1 ||
-        !kvi_ballot_floor_covers(r->cluster, generation, v->answer.ballot.counter))
+        !kvi_ballot_floor_covers(r->cluster, generation, v->answer.ballot.counter) ||
+        kvi_register_is_incoming(r->cluster, v->space, v->token))
         return;
     v->update.durability = KV_MEMORY;
     if (!(v->puts && r->full) &&

@@ -3,6 +3,7 @@
  * strong.h.
  */
 #include "base/error.h"
+#include "replica/register_copy.h"
 #include "replica/removals.h"
 #include "strong/impl.h"
 
@@ -91,9 +92,10 @@ static void decided(kvi_strong *s)
         kvi_strong_fail(s, err);
     } else {
         kvi_strong_remember(s, s->paxos.ballot, &o);
-        if (s->refresh)
-            s->refresh->wrote = true;
         if (s->refresh) {
+            s->job.jobs->replica->stats.registers_decided +=
+                !s->refresh->wrote && (s->refresh->moves || s->refresh->regains);
+            s->refresh->wrote = true;
             s->state = KVI_STRONG_LINGERING;
             kvi_strong_leave(s);
         } else {
@@ -144,14 +146,58 @@ void kvi_strong_advance(kvi_strong *s, enum kvi_paxos_next next)
 
 /* --- answers ---------------------------------------------------------------------------------- */
 
+/* Gives the owner of a refresh the register that the voters of `top` have. */
+static int give_copy(kvi_strong *s)
+{
+    const kvi_register ballots = {s->top, kvi_register_next(s->top)};
+    kvi_object o;
+    int err;
+
+    kvi_object_init(&o, &s->arena.mem);
+    err = kvi_object_decode(&o, kvi_buf_slice(&s->version));
+    if (!err && !kvi_register_version(&o))
+        err = kvi_error_set(KV_ECORRUPT, "a voter has sent a register without a version");
+    if (!err)
+        err = kvi_register_put(&o, &ballots);
+    if (!err)
+        err = kvi_object_encode(&o, s->refresh->copy);
+    kvi_object_deinit(&o);
+    return err;
+}
+
+/* Ends the refresh of a key that moves, if its reads show that it needs no proposal (12). Returns
+ * false if it needs one. */
+static bool end_move(kvi_strong *s)
+{
+    const kvi_cluster *c = s->job.cluster;
+    const kvi_paxos_group *old = &s->voters.groups[0];
+    bool newcomer = kvi_register_is_incoming(c, s->space, s->token), behind = false;
+
+    if (!s->refresh->moves || s->whole || s->voters.epoch != kvi_ring_epoch(c->ring))
+        return false;
+    for (unsigned i = 0; i < s->voters.count; i++) {
+        if (!(s->heard >> i & 1) && !kvi_ring_is_lost(c->ring, s->voters.nodes[i]))
+            return false;
+        behind = behind || (s->voters.nodes[i] == c->self && !(s->agreed >> i & 1));
+    }
+    if (newcomer ? kvi_count_bits(s->agreed & old->members) < old->quorum
+                 : !kvi_electorate_is_quorum(&s->voters, s->agreed))
+        return false;
+    if (newcomer && behind && !s->refresh->copy)
+        return false;
+    kvi_strong_fail(s, newcomer && behind ? give_copy(s) : KV_OK);
+    return true;
+}
+
 /* Ends a round of reads if a majority has the same version, or if all answers have come. */
 static void judge_read(kvi_strong *s)
 {
     bool equal = kvi_electorate_is_quorum(&s->voters, s->agreed);
     bool known = s->top.counter == 0 || s->version.len > 0;
 
-    if (s->refresh) { /* it writes in any case, unless the newest version is young */
-        if (kvi_strong_heard_all(s) && kvi_electorate_is_quorum(&s->voters, s->heard))
+    if (s->refresh) { /* it writes, unless the key moves or is young */
+        if (kvi_strong_heard_all(s) && kvi_electorate_is_quorum(&s->voters, s->heard) &&
+            !end_move(s))
             decide(s, kvi_buf_slice(&s->version), false, false);
     } else if (equal && known) {
         decide(s, kvi_buf_slice(&s->version), true, false);

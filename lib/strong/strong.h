@@ -46,6 +46,11 @@
  *    node nor its promise. So after each restart this node proposes as another writer, and attempts
  *    in progress start again. It then uses nothing that it remembers, and no new write has the dot,
  *    and so the context, of a lost one. A write that is pending keeps its writer.
+ * 12. A refresh decides the newest version again, so that all voters accept it. That of a key which
+ *    moves writes nothing if all voters answer its read, and a quorum has the newest version. At a
+ *    newcomer, a quorum of the old owners is enough: the version is then the newest decided one,
+ *    and the newcomer copies it (replica/register_copy.h). So a replica that is only behind costs
+ *    no proposal.
  *
  * Step functions of the node's owner thread.
  */
