@@ -30,6 +30,8 @@ typedef struct kvi_retry {
     uint64_t due_ns;
     /* The pause after the last try; 0: the next pause is the first. */
     uint64_t pause_ns;
+    /* When the last try was made; 0: there is none, or the next one is no repetition of it. */
+    uint64_t sent_ns;
     /* The tries since the last reset. The count stops at UINT32_MAX. */
     uint32_t tries;
 } kvi_retry;
@@ -80,6 +82,7 @@ static inline void kvi_retry_tried(kvi_retry *r, kvi_backoff b, uint64_t now_ns)
     r->tries += r->tries < UINT32_MAX;
     r->pause_ns = kvi_backoff_next_ns(b, r->pause_ns);
     r->due_ns = now_ns + r->pause_ns;
+    r->sent_ns = now_ns;
 }
 
 /** Starts the current pause again without counting a try, because none was possible. */

@@ -7,7 +7,12 @@
 #include "node/impl.h"
 #include "peers/address_check.h"
 #include "peers/features.h"
+#include "port/background.h"
 #include "replica/vote.h"
+
+/* A link whose round trip is longer than usual by this much holds up requests. It is more than the
+ * window of fragments aims at. */
+#define CROWDED_LINK_NS (2 * KVI_WIRE_QUEUING_DELAY_MAX_NS)
 
 /* --- requests of clients ---------------------------------------------------------------------- */
 
@@ -24,12 +29,15 @@ static bool replicates(const kvi_node *n)
 
 void kvi_node_on_apply(kvi_node *n, const kvi_sender *from, const kvi_wire_message *m)
 {
+    if (!(m->u.apply.id & KVI_REPLICATION_ID))
+        kvi_background_note_request(&n->cluster);
     if (replicates(n))
         kvi_apply_receive(&n->replication->replica, from->node, &m->u.apply);
 }
 
 void kvi_node_on_offer(kvi_node *n, const kvi_sender *from, const kvi_wire_message *m)
 {
+    kvi_background_note_request(&n->cluster);
     if (replicates(n))
         kvi_offer_receive(&n->replication->replica, from->node, &m->u.offer);
 }
@@ -42,6 +50,8 @@ void kvi_node_on_claim(kvi_node *n, const kvi_sender *from, const kvi_wire_messa
 
 void kvi_node_on_read(kvi_node *n, const kvi_sender *from, const kvi_wire_message *m)
 {
+    if (!(m->u.read.id & KVI_REPLICATION_ID))
+        kvi_background_note_request(&n->cluster);
     if (replicates(n))
         kvi_answer_read(&n->replication->replica, from->node, &m->u.read);
 }
@@ -283,6 +293,20 @@ void kvi_node_on_session(kvi_node *n, const kvi_sender *from, const kvi_wire_mes
 void kvi_node_on_session_answer(kvi_node *n, const kvi_sender *from, const kvi_wire_message *m)
 {
     kvi_client_list_received(&n->client, from->node, &m->u.session_answer);
+}
+
+void kvi_node_on_receipt(kvi_node *n, const kvi_sender *from, const kvi_wire_message *m)
+{
+    kvi_cluster *c = &n->cluster;
+    kvi_peer *peer = kvi_peers_find(&n->peers, from->node);
+
+    if (!peer || peer->session_id != from->header.from_session_id)
+        return;
+    kvi_peers_receive_receipt(&n->peers, peer, &m->u.receipt, c->now_ns);
+    if (m->u.receipt.waiting || (c->now_ns < c->load.used_until_ns &&
+                                 kvi_link_round_trip_ns(&peer->link, c->now_ns) >
+                                     kvi_node_idle_round_trip_ns(n, peer->node) + CROWDED_LINK_NS))
+        kvi_background_note_crowd(c);
 }
 
 void kvi_node_on_fragment_ack(kvi_node *n, const kvi_sender *from, const kvi_wire_message *m)

@@ -187,6 +187,7 @@ static void init_cluster(kvi_node *n, const kvi_node_config *config)
     n->cluster.user = n;
     n->cluster.reachable = kvi_node_can_reach;
     n->cluster.round_trip_ns = kvi_node_round_trip_ns;
+    n->cluster.queued = kvi_node_queued;
     n->cluster.in_transit = kvi_node_in_transit;
     n->cluster.too_long = kvi_node_too_long;
     n->cluster.sending_ns = kvi_node_transmission_ns;
@@ -272,7 +273,7 @@ static void init_peers(kvi_node *n, const kvi_node_config *config, size_t inbox)
     kvi_peers_init(&n->peers, &n->peer_mem, kvi_max_size(inbox, longest));
     n->needs = kvi_peers_add_part(&n->peers, sizeof(kvi_peer_need));
     n->clocks.part = kvi_peers_add_part(&n->peers, sizeof(kvi_peer_clock));
-    n->peers.round_trip_ns = kvi_node_round_trip_ns;
+    n->peers.round_trip_ns = kvi_node_idle_round_trip_ns;
     n->peers.user = n;
     /* The id differs from those of other sessions. */
     n->peers.next_fragmenter_id = kvi_mix64(identity->session_id);

@@ -157,12 +157,22 @@ void kvi_node_want_member(void *user, uint64_t node)
     kvi_gossip_ping_needed(n->gossip, n->cluster.now_ns, node, &n->gossip_port);
 }
 
-uint64_t kvi_node_round_trip_ns(void *user, uint64_t node)
+uint64_t kvi_node_idle_round_trip_ns(void *user, uint64_t node)
 {
     const kvi_node *n = user;
 
     return kvi_min_u64(kvi_gossip_round_trip_us(n->gossip, node) * UINT64_C(1000),
                        ROUND_TRIP_MAX_NS);
+}
+
+uint64_t kvi_node_round_trip_ns(void *user, uint64_t node)
+{
+    const kvi_node *n = user;
+    const kvi_peer *peer = kvi_peers_find(&n->peers, node);
+    uint64_t busy_ns = peer ? kvi_link_round_trip_ns(&peer->link, n->cluster.now_ns) : 0;
+
+    return kvi_max_u64(kvi_node_idle_round_trip_ns(user, node),
+                       kvi_min_u64(busy_ns, ROUND_TRIP_MAX_NS));
 }
 
 uint64_t kvi_node_transmission_ns(void *user, uint64_t node, size_t bytes)
@@ -179,6 +189,15 @@ bool kvi_node_in_transit(void *user, uint64_t node, uint64_t id)
     const kvi_peer *peer = kvi_peers_find(&n->peers, node);
 
     return peer && kvi_peer_in_transit(peer, id, n->cluster.now_ns);
+}
+
+bool kvi_node_queued(void *user, uint64_t node, uint64_t sent_ns)
+{
+    kvi_node *n = user;
+    kvi_peer *peer = kvi_peers_find(&n->peers, node);
+
+    return peer && !n->closing && kvi_gossip_state(n->gossip, node) == KVI_GOSSIP_ALIVE &&
+           kvi_peers_is_queued(&n->peers, peer, sent_ns, n->cluster.now_ns);
 }
 
 uint64_t kvi_node_open_id_of(void *user, uint64_t node)

@@ -28,7 +28,7 @@ static bool is_for_client(const kvi_wire_message *m, kvi_node_handler *handler)
         return !(kvi_wire_id_of(m) & KVI_REPLICATION_ID);
     return handler == kvi_node_to_coordinator || handler == kvi_node_on_read ||
            handler == kvi_node_on_offer || handler == kvi_node_on_apply ||
-           handler == kvi_node_on_register;
+           handler == kvi_node_on_register || handler == kvi_node_on_receipt;
 }
 
 void kvi_node_handle(kvi_node *n, const kvi_sender *from, const kvi_wire_message *m)
@@ -43,7 +43,7 @@ void kvi_node_handle(kvi_node *n, const kvi_sender *from, const kvi_wire_message
 
 /** Takes note of an envelope from a member: it is a sign of life, and names the member's session
  *  and ring epoch. */
-static void heard(kvi_node *n, const kvi_wire_header *h)
+static void heard(kvi_node *n, const kvi_wire_header *h, size_t bytes)
 {
     kvi_peer *peer = kvi_peers_find(&n->peers, h->from_node);
 
@@ -55,6 +55,7 @@ static void heard(kvi_node *n, const kvi_wire_header *h)
     if (peer && peer->session_id == 0)
         kvi_peer_set_session(&n->peers, peer, h->from_session_id);
     if (peer) {
+        kvi_link_received(&peer->link, bytes, n->cluster.now_ns);
         kvi_cluster_time_sign_of_life(n, peer);
         kvi_features_announce(&n->local, peer);
     }
@@ -226,7 +227,7 @@ static void receive_envelope(kvi_node *n, const char *address, kvi_slice bytes, 
     if (!accepted)
         return;
     if (kvi_sender_is_member(&from) && !reassembled)
-        heard(n, &from.header);
+        heard(n, &from.header, bytes.len);
     if (from.standing == KVI_WIRE_FROM_CLIENT && !reassembled)
         kvi_spread_to_client(&n->membership, &from.header);
     while (!(err = kvi_wire_next(&reader, &m))) {

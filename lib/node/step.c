@@ -20,7 +20,7 @@
 
 void kvi_node_update_time(kvi_node *n)
 {
-    n->cluster.now_ns = kvi_os_mono_ns(n->env->clock);
+    n->cluster.now_ns = n->peers.now_ns = kvi_os_mono_ns(n->env->clock);
     kvi_cluster_time_update(n);
 }
 
@@ -263,6 +263,7 @@ static void leave(kvi_node *n)
 
 void kvi_node_flush(kvi_node *n)
 {
+    n->peers.waiting = n->cluster.now_ns < n->cluster.load.waiting_until_ns;
     kvi_peers_flush(&n->peers, n->cluster.now_ns);
     if (n->peers.failed) {
         kvi_node_log(n, KV_LOG_WARN, "transport-failed", kvi_log_text("method", "send"),

@@ -178,6 +178,7 @@ static int send_one(kvi_peers *p, kvi_peer *peer, kvi_peer_fragmenter *s, uint64
     if (!err) {
         err = kvi_peers_send_envelope(p, peer->address, peer->node, kvi_buf_slice(&p->urgent),
                                       KV_SEND_NORMAL);
+        kvi_link_count(&peer->link, err ? 0 : p->urgent.len, now_ns);
         if (err)
             kvi_wire_window_refused(&peer->window, now_ns);
         else if (s->fragmenter.unsent == before)

@@ -191,19 +191,60 @@ static void outbox_empty(kvi_peer *peer)
     kvi_buf_clear(&peer->outbox);
 }
 
+/** Returns the length up to which further messages join an outbox. */
+static size_t outbox_max(const kvi_peers *p)
+{
+    return p->transport ? kvi_min_size(kvi_peers_whole_max(p), KVI_WIRE_ENVELOPE_MAX)
+                        : KVI_WIRE_ENVELOPE_MAX;
+}
+
+static kvi_wire_message receipt_for(const kvi_peers *p, kvi_peer *peer, uint64_t now_ns)
+{
+    kvi_wire_message m = {.kind = KVI_WIRE_RECEIPT,
+                          .u.receipt = kvi_link_ask(&peer->link, peer->outbox.len, now_ns)};
+
+    m.u.receipt.waiting = p->waiting;
+    return m;
+}
+
+static void send_outbox(kvi_peers *p, kvi_peer *peer)
+{
+    kvi_wire_finish(&peer->outbox);
+    (void)kvi_peers_send_envelope(p, peer->address, peer->node, kvi_buf_slice(&peer->outbox),
+                                  KV_SEND_NORMAL);
+}
+
+/** Ends the outbox with a receipt. A full outbox is sent first, and replaced. Returns false if
+ *  nothing is left to send. */
+static bool add_receipt(kvi_peers *p, kvi_peer *peer)
+{
+    kvi_wire_message m = receipt_for(p, peer, p->now_ns);
+    kvi_wire_header header = p->header;
+
+    if (kvi_wire_add_within(&peer->outbox, &m, outbox_max(p)) != KVI_AGAIN)
+        return true;
+    send_outbox(p, peer);
+    header.to_session_id = peer->session_id;
+    return !begin(p, &header, &peer->outbox) && !kvi_wire_add(&peer->outbox, &m);
+}
+
 /** Sends the outbox, as one message of the transport or in fragments. */
 static void outbox_leave(kvi_peers *p, kvi_peer *peer)
 {
     KVI_ASSERT(!kvi_list_empty(&peer->dirty));
     kvi_list_remove(&peer->dirty);
-    kvi_wire_finish(&peer->outbox);
     if (p->transport && peer->outbox.len > kvi_peers_whole_max(p)) {
+        kvi_wire_finish(&peer->outbox);
         if (p->is_client) /* its fragments have no space for a SESSION */
             kvi_peers_send_urgent(p, peer->address, peer->node, NULL);
         kvi_peer_send_fragmented(p, peer, &peer->outbox);
     } else {
-        (void)kvi_peers_send_envelope(p, peer->address, peer->node, kvi_buf_slice(&peer->outbox),
-                                      KV_SEND_NORMAL);
+        if (KVI_UNLIKELY(peer->link.ns_per_kib == 0) && p->round_trip_ns)
+            kvi_link_guess_rate(&peer->link, p->round_trip_ns(p->user, peer->node));
+        kvi_link_count(&peer->link, peer->outbox.len, p->now_ns);
+        if (!kvi_link_needs_receipt(&peer->link, p->now_ns, p->waiting) ||
+            !(peer->features & KVI_FEATURE_RECEIPTS) || add_receipt(p, peer))
+            send_outbox(p, peer);
     }
     outbox_empty(peer);
 }
@@ -223,6 +264,8 @@ void kvi_peer_set_session(kvi_peers *p, kvi_peer *peer, uint64_t session_id)
     }
     peer->session_id = session_id;
     peer->window = (kvi_wire_window){0};
+    peer->link = (kvi_link){0};
+    peer->owed.answer = false;
     peer->too_long = 0;
     kvi_peer_recheck_address(peer);
     peer->lacks_sessions = false;
@@ -241,13 +284,6 @@ static int outbox_begin(kvi_peers *p, kvi_peer *peer)
     if (!err)
         kvi_list_push_back(&p->dirty, &peer->dirty);
     return err;
-}
-
-/** Returns the length up to which further messages join an outbox. */
-static size_t outbox_max(const kvi_peers *p)
-{
-    return p->transport ? kvi_min_size(kvi_peers_whole_max(p), KVI_WIRE_ENVELOPE_MAX)
-                        : KVI_WIRE_ENVELOPE_MAX;
 }
 
 void kvi_peers_send(kvi_peers *p, kvi_peer *peer, const kvi_wire_message *m)
@@ -274,6 +310,38 @@ void kvi_peers_send(kvi_peers *p, kvi_peer *peer, const kvi_wire_message *m)
         kvi_peer_note_oversized(p, peer, kvi_wire_label_of(m), KVI_WIRE_ENVELOPE_MAX);
     else if (err)
         p->dropped++; /* like a lost message: its sender has a timeout */
+}
+
+bool kvi_peers_is_queued(kvi_peers *p, kvi_peer *peer, uint64_t sent_ns, uint64_t now_ns)
+{
+    if (!(peer->features & KVI_FEATURE_RECEIPTS) || !kvi_link_holds(&peer->link, sent_ns, now_ns))
+        return false;
+    if (peer->link.asked_ns <= sent_ns && sent_ns < now_ns) {
+        kvi_wire_message m = receipt_for(p, peer, now_ns);
+
+        kvi_peers_send(p, peer, &m);
+    }
+    return true;
+}
+
+void kvi_peers_receive_receipt(kvi_peers *p, kvi_peer *peer, const kvi_wire_receipt *receipt,
+                               uint64_t now_ns)
+{
+    if (receipt->answer) {
+        kvi_link_confirm(&peer->link, receipt, now_ns);
+    } else if (!kvi_list_empty(&peer->dirty) || !outbox_begin(p, peer)) {
+        peer->owed = *receipt;
+        peer->owed.answer = true;
+    }
+}
+
+static void return_receipt(kvi_peers *p, kvi_peer *peer)
+{
+    kvi_wire_message m = {.kind = KVI_WIRE_RECEIPT, .u.receipt = peer->owed};
+
+    peer->owed.answer = false;
+    m.u.receipt.waiting = p->waiting;
+    kvi_peers_send(p, peer, &m);
 }
 
 void kvi_peers_send_as(kvi_peers *p, const kvi_wire_header *header, const char *address,
@@ -325,8 +393,14 @@ void kvi_peers_flush(kvi_peers *p, uint64_t now_ns)
 {
     p->now_ns = now_ns;
     kvi_peers_expire(p);
-    while (!kvi_list_empty(&p->dirty))
-        outbox_leave(p, KVI_LIST_FIRST(&p->dirty, kvi_peer, dirty));
+    while (!kvi_list_empty(&p->dirty)) {
+        kvi_peer *peer = KVI_LIST_FIRST(&p->dirty, kvi_peer, dirty);
+
+        if (peer->owed.answer)
+            return_receipt(p, peer);
+        else
+            outbox_leave(p, peer);
+    }
     kvi_peers_send_fragments(p, now_ns);
     if (p->unflushed && p->transport->flush)
         p->transport->flush(p->transport->self);

@@ -36,6 +36,7 @@
 #include "base/list.h"
 #include "base/map.h"
 #include "base/retry.h"
+#include "peers/link.h"
 #include "wire/fragment.h"
 #include "wire/message.h"
 #include "wire/window.h"
@@ -83,6 +84,8 @@ typedef struct kvi_peer {
     uint32_t fragmenter_count;
     size_t fragmenter_bytes; /* length of all long envelopes */
     size_t too_long; /* this session refuses envelopes of this length or more; 0: none so far */
+    kvi_link link;   /* what is in the queues to and from this session */
+    kvi_wire_receipt owed;  /* to be returned by the next flush, if `answer` is set */
     kvi_wire_window window; /* for the fragments of all long envelopes */
     uint64_t acked_at;      /* when a fragment was last acknowledged, or the first one was sent */
     kvi_wire_reassembler *reassembler; /* NULL: the peer has sent no fragment */
@@ -129,7 +132,8 @@ typedef struct kvi_peers {
     size_t reassembly_bytes_max;              /* limit for the fragments of one peer */
     kvi_wire_reassembly_pool reassembly_pool; /* limit for those of all peers */
     uint64_t expire_at; /* the next search for envelopes that make no progress */
-    uint64_t now_ns;    /* of the last flush */
+    uint64_t now_ns;    /* of the last flush, or of the current iteration */
+    bool waiting;       /* requests wait at this node; receipts say so */
     /* When the next node that is no member may be answered (address_check.h). */
     uint64_t address_check_answer_at;
     uint64_t features_poll_at; /* the next call for distant members (peers/features.h) */
@@ -215,5 +219,14 @@ bool kvi_peer_refuses(const kvi_peer *peer, uint64_t bytes);
 /** Returns true if a long request of this node with this id, or the peer's answer to it, is being
  *  sent in fragments. One that has made no progress for KVI_PEERS_STALLED_NS does not count. */
 bool kvi_peer_in_transit(const kvi_peer *peer, uint64_t id, uint64_t now_ns);
+
+/** Returns true if a message that was sent at sent_ns, or its answer, may still be in a queue
+ *  (link.h). Sends a receipt then, unless one follows the message already. Always false for a peer
+ *  that returns no receipts. */
+bool kvi_peers_is_queued(kvi_peers *p, kvi_peer *peer, uint64_t sent_ns, uint64_t now_ns);
+/** Takes a receipt that the peer has returned, or has the next flush return one behind the answers
+ *  to the messages before it. */
+void kvi_peers_receive_receipt(kvi_peers *p, kvi_peer *peer, const kvi_wire_receipt *receipt,
+                               uint64_t now_ns);
 
 #endif

@@ -81,6 +81,9 @@ typedef struct kvi_cluster {
     struct {
         uint32_t own, highest, bound;
     } ballots; /* floors of the ballots of registers, and their bound: replica/ballot_floor.h */
+    struct {
+        uint64_t used_until_ns, crowded_until_ns, waiting_until_ns;
+    } load; /* by the requests of clients: port/background.h */
     void *user;
     /** Returns true if a member is expected to respond, judged by gossip and by the transport.
      *  Always true for this node. */
@@ -91,7 +94,8 @@ typedef struct kvi_cluster {
     /** Tells the node that a request was refused because this member is dead. The node then pings
      *  the member at once, at most once per gossip period, so that its return is noticed soon. */
     void (*want_member)(void *user, uint64_t node);
-    /** Returns the longest usual round trip to a member over an idle connection; 0: unknown. */
+    /** Returns the longest usual round trip to a member, or the last one through the queues of a
+     *  busy link if that is longer; 0: unknown. */
     uint64_t (*round_trip_ns)(void *user, uint64_t node);
     /** Returns how long a message of this size takes to a member, at the measured rate of the link.
      *  UINT64_MAX, or a NULL pointer: unknown. */
@@ -100,6 +104,9 @@ typedef struct kvi_cluster {
      *  transmitted to a member, or the response to it is being received. The request is then
      *  neither repeated nor sent to another node. */
     bool (*in_transit)(void *user, uint64_t node, uint64_t id);
+    /** Returns true if a message that was sent to a member at sent_ns, or the answer to it, may
+     *  still be in a queue (peers/link.h). The node then finds out. NULL: none is. */
+    bool (*queued)(void *user, uint64_t node, uint64_t sent_ns);
     /** Returns true if an object of this size, including its key, is longer than a member accepts.
      *  Replicas that differ by it remain different until the member is opened with more memory, or
      *  the object gets shorter. NULL: no object is too long. */

@@ -1,10 +1,16 @@
 /*
  * The retry (base/retry.h) of a request to a member: when to send it again.
  *
+ *     to one member:    kvi_retry_sent(), then kvi_retry_is_overdue()
+ *     to several:       kvi_retry_tried(), then kvi_retry_is_due(), unless
+ *                       kvi_retry_awaits_answer() for one of those that have not answered
+ *
  * 1. A pause begins when the answer could have arrived, one round trip after the request was sent.
  *    So a distant member is asked no more often than a near one.
- * 2. A resend is not due while the request or its answer is in transit (kvi_cluster.in_transit),
- *    because a second copy would only queue behind the first. Such a wait counts as no try.
+ * 2. A resend is not due while the request or its answer is in transit, because a second copy would
+ *    only queue behind the first. Such a wait counts as no try. A message is in transit while its
+ *    fragments are sent (kvi_cluster.in_transit), and while it is in a queue of the transport or of
+ *    the network (kvi_cluster.queued).
  *
  * Thread: the node's owner.
  */
@@ -20,18 +26,29 @@ static inline uint64_t kvi_resend_answer_ns(const kvi_cluster *c, uint64_t node)
     return c->now_ns + c->round_trip_ns(c->user, node);
 }
 
+/** Returns true if the last copy of the request with this id, or its answer, is in transit (2). */
+static inline bool kvi_retry_is_in_transit(const kvi_retry *r, const kvi_cluster *c, uint64_t node,
+                                           uint64_t id)
+{
+    return node != c->self && (c->in_transit(c->user, node, id) ||
+                               (c->queued && r->sent_ns && c->queued(c->user, node, r->sent_ns)));
+}
+
 /** Counts a copy of the request that is sent now, and starts the next pause (1). */
 static inline void kvi_retry_sent(kvi_retry *r, kvi_backoff b, const kvi_cluster *c, uint64_t node)
 {
     kvi_retry_tried(r, b, kvi_resend_answer_ns(c, node));
+    r->sent_ns = c->now_ns;
 }
 
 /** Returns true if the request with this id or its answer is in transit. The current pause then
- *  starts again (2). */
+ *  starts again (2). Before the pause is over only fragments count: a request that is late for
+ *  another reason may still be given to another member. */
 static inline bool kvi_retry_awaits_transit(kvi_retry *r, const kvi_cluster *c, uint64_t node,
                                             uint64_t id)
 {
-    if (node == c->self || !c->in_transit(c->user, node, id))
+    if (kvi_retry_is_due(r, c->now_ns) ? !kvi_retry_is_in_transit(r, c, node, id)
+                                       : node == c->self || !c->in_transit(c->user, node, id))
         return false;
     kvi_retry_postpone(r, kvi_resend_answer_ns(c, node));
     return true;
@@ -43,6 +60,22 @@ static inline bool kvi_retry_is_overdue(kvi_retry *r, const kvi_cluster *c, uint
                                         uint64_t id)
 {
     return kvi_retry_is_due(r, c->now_ns) && !kvi_retry_awaits_transit(r, c, node, id);
+}
+
+/** For a retry that is due, and whose last try was counted by kvi_retry_tried(). Returns true if
+ *  the answer of this member is not overdue yet (1, 2). The retry is then due later. */
+static inline bool kvi_retry_awaits_answer(kvi_retry *r, const kvi_cluster *c, uint64_t node,
+                                           uint64_t id)
+{
+    uint64_t due_ns;
+
+    if (r->sent_ns == 0 || node == c->self)
+        return false;
+    due_ns = r->sent_ns + c->round_trip_ns(c->user, node) + r->pause_ns;
+    if (c->now_ns >= due_ns)
+        return kvi_retry_awaits_transit(r, c, node, id);
+    r->due_ns = due_ns;
+    return true;
 }
 
 #endif

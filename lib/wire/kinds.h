@@ -229,7 +229,11 @@
     /* A member to members: how far both have synced their writes. A node that has restarted asks  \
      * for this first. Answer: WATERMARKS. */                                                      \
     X(55, WATERMARKS, kvi_wire_watermarks, watermarks, kvi_wire_code_watermarks,                   \
-      kvi_node_on_watermarks, NO_ID, MEMBER | HOST | ELSEWHERE | RETURNING)
+      kvi_node_on_watermarks, NO_ID, MEMBER | HOST | ELSEWHERE | RETURNING)                        \
+    /* A node to a peer, behind many bytes: asks whether these have left the queues of the link.   \
+     * Answer: RECEIPT. */                                                                         \
+    X(56, RECEIPT, kvi_wire_receipt, receipt, kvi_wire_code_receipt,                               \
+      kvi_node_on_receipt, NO_ID, MEMBER | CLIENT | RETURNING)
 /* clang-format on */
 
 /* Features that not every version of libkv has: the bits of a FEATURES message. A message that
@@ -264,6 +268,8 @@
 #define KVI_FEATURE_DROP       (UINT64_C(1) << 12)
 /* Answers WATERMARKS. */
 #define KVI_FEATURE_WATERMARKS (UINT64_C(1) << 13)
+/* Answers RECEIPT. */
+#define KVI_FEATURE_RECEIPTS   (UINT64_C(1) << 14)
 
 /* Those of the first version with rings of more than 64 members. No later feature is added. */
 #define KVI_FEATURES_OF_LARGE_RINGS                                                           \
@@ -276,6 +282,6 @@
     (KVI_FEATURE_RETURNS | KVI_FEATURE_CLOCK | KVI_FEATURE_WITNESSES | KVI_FEATURE_SESSIONS | \
      KVI_FEATURE_UNREACHED | KVI_FEATURE_MISSED | KVI_FEATURE_COMPARE | KVI_FEATURE_STRONG |  \
      KVI_FEATURE_SPLIT | KVI_FEATURE_DELTAS | KVI_FEATURE_ARBITER | KVI_FEATURE_DROP |        \
-     KVI_FEATURE_WATERMARKS)
+     KVI_FEATURE_WATERMARKS | KVI_FEATURE_RECEIPTS)
 
 #endif

@@ -91,6 +91,25 @@ KVI_WIRE_CODEC kvi_wire_code_watermarks(kvi_wire_io io, kvi_wire_watermarks *m)
     return NULL;
 }
 
+/** Travels through the queues of a link and back (peers/link.h). The answer repeats the numbers,
+ *  which only the node that asks interprets. */
+typedef struct kvi_wire_receipt {
+    uint64_t sent_ns, bytes;
+    uint32_t envelope_bytes;
+    bool answer;
+    bool waiting; /* requests wait at the sender, which is their origin (port/background.h) */
+} kvi_wire_receipt;
+
+KVI_WIRE_CODEC kvi_wire_code_receipt(kvi_wire_io io, kvi_wire_receipt *m)
+{
+    kvi_wire_varint64(io, &m->sent_ns);
+    kvi_wire_varint64(io, &m->bytes);
+    kvi_wire_varint32(io, &m->envelope_bytes);
+    kvi_wire_bool(io, &m->answer);
+    kvi_wire_bool(io, &m->waiting);
+    return NULL;
+}
+
 /** The first message of each envelope from a client: identifies it. */
 typedef struct kvi_wire_session {
     kvi_slice address; /* the client's own address */

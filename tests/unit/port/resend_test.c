@@ -63,6 +63,41 @@ Test(resend, request_in_transit_is_never_overdue, .init = set_up)
     cr_assert(kvi_retry_is_overdue(&r, &cluster, FAR, ID));
 }
 
+static bool queued(void *user, uint64_t node, uint64_t sent_ns)
+{
+    (void)user;
+    (void)node;
+    return sent_ns == 1000 && cluster.now_ns < 1000 + 10 * ROUND_TRIP;
+}
+
+Test(resend, request_in_a_queue_is_not_overdue_but_may_go_elsewhere, .init = set_up)
+{
+    kvi_retry r = {0};
+
+    cluster.queued = queued;
+    kvi_retry_sent(&r, BACKOFF, &cluster, FAR);
+    cr_assert_not(kvi_retry_awaits_transit(&r, &cluster, FAR, ID));
+    do
+        cluster.now_ns = r.due_ns;
+    while (!kvi_retry_is_overdue(&r, &cluster, FAR, ID));
+    cr_assert_geq(cluster.now_ns, 1000 + 10 * ROUND_TRIP);
+    cr_assert_eq(r.tries, 1);
+}
+
+Test(resend, request_to_several_members_waits_for_each_round_trip, .init = set_up)
+{
+    kvi_retry r = {0};
+
+    cr_assert_not(kvi_retry_awaits_answer(&r, &cluster, FAR, ID), "nothing was sent");
+    kvi_retry_tried(&r, BACKOFF, cluster.now_ns);
+    cluster.now_ns = r.due_ns;
+    cr_assert_not(kvi_retry_awaits_answer(&r, &cluster, NEAR, ID));
+    cr_assert(kvi_retry_awaits_answer(&r, &cluster, FAR, ID));
+    cr_assert_eq(r.due_ns, cluster.now_ns + ROUND_TRIP);
+    cluster.now_ns = r.due_ns;
+    cr_assert_not(kvi_retry_awaits_answer(&r, &cluster, FAR, ID));
+}
+
 Test(resend, request_to_this_node_is_never_in_transit, .init = set_up)
 {
     kvi_retry r = {0};

@@ -1,0 +1,72 @@
+/*
+ * What is still on its way to a peer; see the header for the contract.
+ */
+#include "peers/link.h"
+
+/* A receipt that takes this long may show that the link has become slower. */
+#define SLOW_NS (50 * KVI_MS_NS)
+
+static bool awaits_receipt(const kvi_link *l)
+{
+    return l->confirmed_ns < l->asked_ns || l->confirmed_bytes < l->asked_bytes;
+}
+
+/* Begins to wait for a receipt whose bytes have arrived at arrival_ns. */
+static void await(kvi_link *l, uint64_t arrival_ns, uint64_t now_ns)
+{
+    uint64_t took_ns = l->returned_ns - l->confirmed_ns;
+
+    l->stalled_ns = now_ns + KVI_LINK_STALLED_NS;
+    l->awaited_ns = kvi_min_u64(arrival_ns + 2 * took_ns + KVI_LINK_QUEUE_NS, l->stalled_ns);
+}
+
+kvi_wire_receipt kvi_link_ask(kvi_link *l, size_t envelope_bytes, uint64_t now_ns)
+{
+    if (!awaits_receipt(l)) /* a peer that has failed gains no time by further receipts */
+        await(l, kvi_max_u64(l->busy_ns, now_ns), now_ns);
+    l->asked_ns = now_ns;
+    l->asked_bytes = l->bytes;
+    return (kvi_wire_receipt){
+        .sent_ns = now_ns, .bytes = l->bytes, .envelope_bytes = (uint32_t)envelope_bytes};
+}
+
+/* The link has carried the receipt's envelope since that was sent, and all bytes after the previous
+ * receipt since that one was sent. It may be faster than both show, because it may have been idle.
+ * So only a slow receipt lowers the rate. */
+static void measure(kvi_link *l, const kvi_wire_receipt *receipt, uint64_t now_ns)
+{
+    uint64_t took_ns = now_ns - receipt->sent_ns;
+    uint64_t since_ns = kvi_min_u64(now_ns - l->confirmed_ns, 60 * KVI_MINUTE_NS);
+    uint64_t ns =
+        kvi_min_u64(kvi_min_u64(took_ns, since_ns) * 1024 / kvi_max_u64(receipt->envelope_bytes, 1),
+                    since_ns * 1024 / (receipt->bytes - l->confirmed_bytes + 1));
+
+    ns = kvi_min_u64(2 * ns + 1, KVI_LINK_SLOWEST_NS);
+    if (l->ns_per_kib == 0 || ns < l->ns_per_kib || took_ns >= SLOW_NS)
+        l->ns_per_kib = ns;
+}
+
+void kvi_link_confirm(kvi_link *l, const kvi_wire_receipt *receipt, uint64_t now_ns)
+{
+    uint64_t left;
+
+    if (!awaits_receipt(l) || receipt->sent_ns < l->confirmed_ns ||
+        receipt->sent_ns > l->asked_ns || receipt->bytes < l->confirmed_bytes ||
+        receipt->bytes > l->asked_bytes)
+        return;
+    measure(l, receipt, now_ns);
+    l->confirmed_ns = receipt->sent_ns;
+    l->confirmed_bytes = receipt->bytes;
+    l->returned_ns = now_ns;
+    left = l->bytes - l->confirmed_bytes;
+    l->busy_ns = now_ns + kvi_min_u64(kvi_link_time_ns(l, left), KVI_LINK_STALLED_NS);
+    left = kvi_min_u64(left, 2 * KVI_LINK_MANY_BYTES); /* the next receipt is within these */
+    await(l, now_ns + kvi_link_time_ns(l, left), now_ns);
+}
+
+bool kvi_link_holds(const kvi_link *l, uint64_t sent_ns, uint64_t now_ns)
+{
+    if (sent_ns < l->confirmed_ns)
+        return false;
+    return awaits_receipt(l) ? now_ns < l->awaited_ns : now_ns + KVI_LINK_QUEUE_NS < l->busy_ns;
+}

@@ -1,0 +1,98 @@
+/*
+ * What is still on its way between this node and a peer, in envelopes without fragments.
+ *
+ * A transport does not say how long its queue is, and no node sees the queues of the network. So a
+ * node that sends much puts a RECEIPT among its messages, and the peer returns it among its own.
+ *
+ * 1. If a link keeps the order, a receipt that has returned shows that all earlier messages have
+ *    arrived or are lost, and so have the answers that the peer gave at once. If it does not, a
+ *    request may be repeated too early, which costs only bytes.
+ * 2. A receipt may be lost, and the peer may have failed. So a receipt is awaited only for as long
+ *    as the bytes before it need. The rate for that is half of one that the link has reached.
+ * 3. A link with few bytes has no queue, and gets no receipts.
+ *
+ * The bytes of both directions count, because an answer waits behind those of the other one.
+ *
+ * Pure. Times are monotonic.
+ */
+#ifndef KVI_PEERS_LINK_H
+#define KVI_PEERS_LINK_H
+
+#include "wire/node_format.h"
+
+/* A receipt follows after KVI_LINK_FEW_BYTES once in a period, and after KVI_LINK_MANY_BYTES. */
+#define KVI_LINK_FEW_BYTES  (8u << 10)
+#define KVI_LINK_MANY_BYTES (128u << 10)
+#define KVI_LINK_PERIOD_NS  (100 * KVI_MS_NS)
+
+/* The time for 1 KiB on a link that has not shown that it is faster. */
+#define KVI_LINK_SLOWEST_NS (60 * KVI_MS_NS)
+/* The longest wait for the next receipt. */
+#define KVI_LINK_STALLED_NS (3 * KVI_SECOND_NS)
+/* A queue that is shorter than this is ignored. */
+#define KVI_LINK_QUEUE_NS   (20 * KVI_MS_NS)
+
+/** Zeroed: nothing was sent or received yet. */
+typedef struct kvi_link {
+    uint64_t bytes;                         /* sent and received */
+    uint64_t ns_per_kib;                    /* (2); 0: KVI_LINK_SLOWEST_NS */
+    uint64_t busy_ns;                       /* when all bytes have arrived at that rate */
+    uint64_t asked_ns, asked_bytes;         /* the last receipt that was sent */
+    uint64_t confirmed_ns, confirmed_bytes; /* the last one of those that have returned */
+    uint64_t returned_ns;                   /* when it has returned */
+    uint64_t awaited_ns;                    /* until when the next one is awaited (2) */
+    uint64_t stalled_ns;                    /* the limit of awaited_ns */
+} kvi_link;
+
+static inline uint64_t kvi_link_time_ns(const kvi_link *l, uint64_t bytes)
+{
+    return bytes * (l->ns_per_kib ? l->ns_per_kib : KVI_LINK_SLOWEST_NS) / 1024;
+}
+
+/** Takes the first rate from the round trip of a ping, which has 256 bytes with its answer. */
+static inline void kvi_link_guess_rate(kvi_link *l, uint64_t round_trip_ns)
+{
+    l->ns_per_kib = kvi_min_u64(2 * 4 * round_trip_ns, KVI_LINK_SLOWEST_NS);
+}
+
+/** Counts an envelope that was sent or received. */
+static inline void kvi_link_count(kvi_link *l, size_t bytes, uint64_t now_ns)
+{
+    l->bytes += bytes;
+    l->busy_ns = kvi_min_u64(kvi_max_u64(l->busy_ns, now_ns) + kvi_link_time_ns(l, bytes),
+                             now_ns + KVI_LINK_STALLED_NS);
+}
+
+/** Counts an envelope that was received. A receipt that is awaited may be behind it. */
+static inline void kvi_link_received(kvi_link *l, size_t bytes, uint64_t now_ns)
+{
+    kvi_link_count(l, bytes, now_ns);
+    l->awaited_ns = kvi_min_u64(l->awaited_ns + kvi_link_time_ns(l, bytes), l->stalled_ns);
+}
+
+/** Returns true if a receipt is to follow the bytes so far. eager: even if they are few. */
+static inline bool kvi_link_needs_receipt(const kvi_link *l, uint64_t now_ns, bool eager)
+{
+    uint64_t bytes = l->bytes - l->asked_bytes;
+
+    return bytes >= KVI_LINK_MANY_BYTES ||
+           ((eager || bytes >= KVI_LINK_FEW_BYTES) && now_ns - l->asked_ns >= KVI_LINK_PERIOD_NS);
+}
+
+/** Returns the receipt to send now, at the end of an envelope of this length that is counted. */
+kvi_wire_receipt kvi_link_ask(kvi_link *l, size_t envelope_bytes, uint64_t now_ns);
+
+/** Takes a receipt that has returned. Ignores one that is overtaken, or that cannot have been
+ *  sent. */
+void kvi_link_confirm(kvi_link *l, const kvi_wire_receipt *receipt, uint64_t now_ns);
+
+/** Returns true if a message that was sent at sent_ns, or its answer, may still be in a queue. */
+bool kvi_link_holds(const kvi_link *l, uint64_t sent_ns, uint64_t now_ns);
+
+/** Returns how long the last receipt took, including the queues; 0: none has returned lately. */
+static inline uint64_t kvi_link_round_trip_ns(const kvi_link *l, uint64_t now_ns)
+{
+    return now_ns - l->returned_ns < KVI_SECOND_NS ? l->returned_ns - l->confirmed_ns : 0;
+}
+
+#endif
