@@ -177,7 +177,7 @@ static void put_question(explainer *x, unsigned i)
     if (own || q->resend.tries >= KVI_EXPLAIN_SENDS) {
         q->resend.due_ns = KVI_NEVER;
     } else {
-        kvi_retry_tried(&q->resend, KVI_REQUEST_BACKOFF, cluster->now_ns);
+        kvi_retry_sent(&q->resend, KVI_REQUEST_BACKOFF, cluster, x->ask->replicas[i].node);
         send(x, x->ask->replicas[i].node);
     }
     if (own)
@@ -202,7 +202,7 @@ static bool ask_all(explainer *x)
             continue;
         }
         open = true;
-        if (kvi_retry_is_due(&q->resend, cluster->now_ns))
+        if (kvi_retry_is_overdue(&q->resend, cluster, x->ask->replicas[i].node, x->job.id))
             put_question(x, i);
         next = kvi_min_u64(next, q->resend.due_ns);
     }

@@ -274,7 +274,7 @@ void kvi_origin_receive(kvi_job *job, uint64_t from, uint64_t from_session_id,
         return;
     kvi_jobs_peer_answered(o->job.jobs, from);
     if (!finishes && o->resend.tries == 1)
-        kvi_latency_took(&route->known_peer->forwarding, now_ns - o->sent_ns);
+        kvi_jobs_peer_coordinated(route->known_peer, o->sent_ns, now_ns);
     if (finishes)
         take_from_finisher(o, answer);
     else if (may_be_finished(o, answer))

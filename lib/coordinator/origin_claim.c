@@ -35,8 +35,10 @@ bool kvi_origin_must_claim(origin *o)
         o->claim_ns = now_ns;
         return true;
     }
+    if (now_ns >= o->claim_ns)
+        o->claim_ns = kvi_jobs_peer_answer_ns(jobs, o->to.node, o->sent_ns);
     if (now_ns >= o->claim_ns &&
-        jobs->cluster->in_transit(jobs->cluster->user, o->to.node, o->to.seq))
+        kvi_retry_is_in_transit(&o->resend, jobs->cluster, o->to.node, o->to.seq))
         o->claim_ns = kvi_origin_after_transit(o, KVI_ORIGIN_HEDGE_MIN_NS);
     if (now_ns >= o->claim_ns && answers_others(o))
         o->claim_ns = kvi_max_u64(o->claim_ns, o->sent_ns + KVI_ORIGIN_HEDGE_MAX_NS);
@@ -157,6 +159,17 @@ static void finish_at(origin *o, const kvi_origin_witness *w, kvi_write_outcome_
     c->jobs.effects->ops->send(c->jobs.effects, w->node, &m);
 }
 
+/* Postpones the next FINISH while the answer to the last one is not overdue. */
+static void await_finisher(origin *o)
+{
+    const kvi_route *to = &o->finisher;
+
+    o->finish.due_ns =
+        kvi_jobs_peer_answer_ns(o->job.jobs, to->node, o->finish.sent_ns) + o->finish.pause_ns;
+    if (kvi_retry_is_due(&o->finish, o->job.cluster->now_ns))
+        (void)kvi_retry_awaits_transit(&o->finish, o->job.cluster, to->node, to->seq);
+}
+
 static void run_finisher(origin *o, kvi_write_outcome_fn *finished_here)
 {
     uint64_t now_ns = o->job.cluster->now_ns;
@@ -169,6 +182,8 @@ static void run_finisher(origin *o, kvi_write_outcome_fn *finished_here)
         kvi_route_close(&o->finisher);
         o->finish.due_ns = now_ns;
     }
+    if (kvi_retry_is_due(&o->finish, now_ns) && o->finisher.seq != 0)
+        await_finisher(o);
     if (kvi_retry_is_due(&o->finish, now_ns)) {
         w = pick_finisher(o);
         if (w) {
@@ -206,10 +221,16 @@ enum kvi_claim_result kvi_origin_claim(origin *o, kvi_write_outcome_fn *finished
     uint64_t now_ns = o->job.cluster->now_ns;
 
     if (now_ns >= o->claim_ns) {
-        for (unsigned i = 0; i < o->witness_count; i++)
-            if (o->witnesses[i].verdict == 0)
-                ask(o, &o->witnesses[i]);
-        o->claim_ns = now_ns + CLAIM_RESEND_NS;
+        uint64_t answer_ns = now_ns;
+
+        for (unsigned i = 0; i < o->witness_count; i++) {
+            if (o->witnesses[i].verdict != 0)
+                continue;
+            ask(o, &o->witnesses[i]);
+            answer_ns =
+                kvi_max_u64(answer_ns, kvi_resend_answer_ns(o->job.cluster, o->witnesses[i].node));
+        }
+        o->claim_ns = answer_ns + CLAIM_RESEND_NS;
     }
     if (count_verdicts(o, KVI_WIRE_VERDICT_NEVER) == o->witness_count && !o->kept)
         return KVI_CLAIM_BARRED;

@@ -136,8 +136,13 @@ void kvi_origin_resend(origin *o)
     kvi_jobs *jobs = o->job.jobs;
 
     if (kvi_retry_is_due(&o->resend, jobs->cluster->now_ns)) {
-        if (jobs->cluster->in_transit(jobs->cluster->user, o->to.node, o->to.seq))
+        uint64_t due_ns =
+            kvi_jobs_peer_answer_ns(jobs, o->to.node, o->resend.sent_ns) + o->resend.pause_ns;
+
+        if (kvi_retry_is_in_transit(&o->resend, jobs->cluster, o->to.node, o->to.seq))
             o->resend.due_ns = kvi_origin_after_transit(o, o->resend.pause_ns);
+        else if (jobs->cluster->now_ns < due_ns)
+            o->resend.due_ns = due_ns;
         else if (o->resend.tries > KVI_REQUEST_RESENDS)
             o->resend.due_ns = KVI_NEVER;
         else if (o->to.lost_ns == 0)

@@ -39,7 +39,7 @@ static bool is_introduced(const origin *o, uint64_t node, uint64_t session_id)
         return p != NULL;
     if (c->jobs.cluster->now_ns < p->introduce_ns)
         return false;
-    p->introduce_ns = c->jobs.cluster->now_ns + KVI_ORIGIN_HEDGE_MAX_NS;
+    p->introduce_ns = kvi_resend_answer_ns(c->jobs.cluster, node) + KVI_ORIGIN_HEDGE_MAX_NS;
     m.u.claim.witness_session_id = session_id;
     m.u.claim.write = (kvi_wire_write_id){c->jobs.cluster->self, c->jobs.cluster->session_id,
                                           c->jobs.cluster->incarnation, ++c->last_number, 0};

@@ -171,13 +171,9 @@ static void send(kvi_reader *r, uint64_t node)
     jobs->effects->ops->send(jobs->effects, node, &m);
 }
 
-/* Sends the object, unless it is still being transmitted or was sent often enough. */
+/* Sends the object, unless it was sent often enough. */
 static void repair(kvi_reader *r, uint64_t node, bool *stale, uint8_t *repairs)
 {
-    const kvi_cluster *cluster = r->job.cluster;
-
-    if (*repairs > 0 && cluster->in_transit(cluster->user, node, r->job.id))
-        return;
     if (*repairs >= KVI_READER_REPAIR_SENDS) {
         *stale = false;
         return;
@@ -186,11 +182,25 @@ static void repair(kvi_reader *r, uint64_t node, bool *stale, uint8_t *repairs)
     send(r, node);
 }
 
+/* Returns true if the answer of a replica that was sent the object is not overdue yet. */
+static bool awaits_answer(kvi_reader *r)
+{
+    for (unsigned i = 0; i < r->preflist.n; i++)
+        if (r->replicas[i].stale && r->replicas[i].repairs > 0 &&
+            kvi_retry_awaits_answer(&r->repair, r->job.cluster, r->replicas[i].node, r->job.id))
+            return true;
+    for (unsigned i = 0; i < r->other_count; i++)
+        if (r->others[i].stale && r->others[i].repairs > 0 &&
+            kvi_retry_awaits_answer(&r->repair, r->job.cluster, r->others[i].node, r->job.id))
+            return true;
+    return false;
+}
+
 bool kvi_reader_repair(kvi_reader *r)
 {
     kvi_jobs *jobs = r->job.jobs;
     uint64_t now_ns = jobs->cluster->now_ns;
-    bool due = kvi_retry_is_due(&r->repair, now_ns), waits = false;
+    bool due = kvi_retry_is_due(&r->repair, now_ns) && !awaits_answer(r), waits = false;
 
     if (r->generation < kvi_generations_own(&jobs->replica->generations, r->preflist.token))
         return true; /* the merged object is from before a tombstone collection: a node must not

@@ -150,13 +150,25 @@ void kvi_write_offer_begin(kvi_write_offer *o)
     o->unanswered_ns = o->begun_ns + KEEP_NS + 2 * o->sending_ns;
 }
 
+/* Returns the longest round trip to a witness that has not answered. */
+static uint64_t round_trip_ns(const kvi_write_offer *o)
+{
+    const kvi_cluster *cluster = o->job->cluster;
+    uint64_t longest = 0;
+
+    for (unsigned i = 0; i < o->witness_count; i++)
+        if (o->witnesses[i].verdict == 0 && kvi_node_reachable(cluster, node_of(o, i)))
+            longest = kvi_max_u64(longest, cluster->round_trip_ns(cluster->user, node_of(o, i)));
+    return longest;
+}
+
 /* Returns when the witnesses that hold another version are asked to store this one as a sibling;
  * KVI_NEVER: they are not. */
 static uint64_t force_ns(const kvi_write_offer *o)
 {
     for (unsigned i = 0; i < o->witness_count; i++)
         if (o->witnesses[i].verdict == KVI_WIRE_VERDICT_NOT_COVERED && !o->forced && !is_lww(o))
-            return o->begun_ns + FORCE_NS;
+            return o->begun_ns + kvi_max_u64(FORCE_NS, round_trip_ns(o));
     return KVI_NEVER;
 }
 
@@ -167,6 +179,7 @@ static void force(kvi_write_offer *o)
         if (o->witnesses[i].verdict == KVI_WIRE_VERDICT_NOT_COVERED)
             o->witnesses[i].verdict = 0;
     o->resend.due_ns = now_of(o);
+    o->resend.sent_ns = 0;
 }
 
 /* Returns true if the version is still being transmitted to a witness, because it is large or the
@@ -177,7 +190,7 @@ static bool is_in_transit(const kvi_write_offer *o)
 
     for (unsigned i = 0; i < o->witness_count; i++)
         if (o->witnesses[i].verdict == 0 &&
-            cluster->in_transit(cluster->user, node_of(o, i), o->job->id))
+            kvi_retry_is_in_transit(&o->resend, cluster, node_of(o, i), o->job->id))
             return true;
     return false;
 }
@@ -203,13 +216,14 @@ enum kvi_offer_result kvi_write_offer_check(kvi_write_offer *o)
     }
     if (refused > 0 && now_of(o) >= force_ns(o))
         force(o);
-    if (!o->origins_asked && now_of(o) >= o->unanswered_ns && is_in_transit(o))
-        o->unanswered_ns = now_of(o) + KEEP_NS;
+    if (!o->origins_asked && now_of(o) >= o->unanswered_ns)
+        o->unanswered_ns =
+            KEEP_NS + (is_in_transit(o) ? now_of(o) : o->begun_ns + round_trip_ns(o));
     if (now_of(o) < o->unanswered_ns && (silent > 0 || o->origins_asked) &&
         (!is_direct(o) || kvi_node_reachable(o->job->cluster, node_of(o, 0))))
         return KVI_OFFER_OPEN;
     o->origins_asked = true;
-    o->unanswered_ns = now_of(o) + RESEND_NS;
+    o->unanswered_ns = now_of(o) + round_trip_ns(o) + RESEND_NS;
     return KVI_OFFER_UNANSWERED;
 }
 
@@ -253,9 +267,21 @@ static bool has_caught_up(const kvi_write_offer *o)
     return o->outdated && kvi_write_request_generation(o->request) > o->version.generation;
 }
 
+/* Returns true if the offer was not sent yet, or if all answers that it lacks are overdue. */
+static bool is_due(kvi_write_offer *o)
+{
+    if (!kvi_retry_is_due(&o->resend, now_of(o)))
+        return false;
+    for (unsigned i = 0; i < o->witness_count; i++)
+        if (o->witnesses[i].verdict == 0 &&
+            kvi_retry_awaits_answer(&o->resend, o->job->cluster, node_of(o, i), o->job->id))
+            return false;
+    return true;
+}
+
 void kvi_write_offer_send(kvi_write_offer *o, bool blind)
 {
-    if (kvi_retry_is_due(&o->resend, now_of(o)) || has_caught_up(o)) {
+    if (is_due(o) || has_caught_up(o)) {
         o->version.generation = kvi_write_request_generation(o->request);
         o->outdated = false;
         if (KVI_UNLIKELY(kvi_story_is_on(o->job->cluster)))

@@ -54,6 +54,20 @@ static kvi_jobs_peer *find(const kvi_jobs *jobs, uint64_t node)
     return kvi_map_find(&jobs->peers, node);
 }
 
+uint64_t kvi_jobs_peer_answer_ns(const kvi_jobs *jobs, uint64_t node, uint64_t sent_ns)
+{
+    const kvi_cluster *c = jobs->cluster;
+    const kvi_jobs_peer *p = find(jobs, node);
+    uint64_t due_ns = sent_ns + 2 * c->round_trip_ns(c->user, node);
+
+    if (!p || p->answered_ns + KVI_SECOND_NS < sent_ns)
+        return due_ns;
+    due_ns = kvi_max_u64(due_ns, sent_ns + kvi_min_u64(2 * p->took_ns, KVI_SECOND_NS));
+    if (p->answered_ns > sent_ns && p->latest_sent_ns <= sent_ns) /* it is still at earlier ones */
+        due_ns = kvi_max_u64(due_ns, p->answered_ns + KVI_REQUEST_RESEND_NS);
+    return due_ns;
+}
+
 void kvi_jobs_peer_lost_write(kvi_jobs *jobs, uint64_t node)
 {
     kvi_jobs_peer *p = find(jobs, node);

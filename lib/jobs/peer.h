@@ -10,10 +10,12 @@
 
 /** What this node knows of a peer. Never freed: there are as many as members. */
 typedef struct kvi_jobs_peer {
-    kvi_latency latency;    /* of reads */
-    kvi_latency votes;      /* of promises in strong keyspaces, which may be synced */
-    kvi_latency forwarding; /* of writes that the peer coordinates */
-    uint64_t answered_ns;   /* when it last answered such a write */
+    kvi_latency latency;     /* of reads */
+    kvi_latency votes;       /* of promises in strong keyspaces, which may be synced */
+    kvi_latency forwarding;  /* of writes that the peer coordinates */
+    uint64_t answered_ns;    /* when it last answered such a write */
+    uint64_t latest_sent_ns; /* when the newest of the writes that it has answered was sent */
+    uint64_t took_ns;        /* of the last write that it has answered, and that was sent once */
     /* Has tries if a write was not answered in time, and none has been since. When it is due, a
      * write may go to the peer although another node is available. */
     kvi_retry lost;
@@ -31,6 +33,18 @@ void kvi_jobs_peers_deinit(kvi_jobs *jobs);
 /** NULL: no memory. */
 kvi_jobs_peer *kvi_jobs_peer_of(kvi_jobs *jobs, uint64_t node);
 void kvi_jobs_peer_took(kvi_jobs *jobs, uint64_t node, uint64_t ns);
+
+/** Records the answer to a write that was forwarded once, at sent_ns. */
+static inline void kvi_jobs_peer_coordinated(kvi_jobs_peer *p, uint64_t sent_ns, uint64_t now_ns)
+{
+    p->took_ns = now_ns - sent_ns;
+    p->latest_sent_ns = kvi_max_u64(p->latest_sent_ns, sent_ns);
+    kvi_latency_took(&p->forwarding, p->took_ns);
+}
+
+/** Returns until when the answer to a write that was forwarded at sent_ns is not overdue. The
+ *  coordinator needs a round trip of its own, and the write may wait there behind others. */
+uint64_t kvi_jobs_peer_answer_ns(const kvi_jobs *jobs, uint64_t node, uint64_t sent_ns);
 
 /* A node may be alive and yet lose the writes of this one, if a link is broken or drops large
  * messages. */

@@ -142,4 +142,13 @@ bool kvi_force_new_record_lost(kvi_membership *m, uint64_t node,
 int kvi_force_new_open(kvi_membership *m, kvi_lsm *lsm, bool restored, const kvi_ring *ring,
                        bool *survives) KVI_NODISCARD;
 
+/** Returns when to repeat a request that is sent to a voter now, after this many earlier tries. */
+static inline uint64_t kvi_requests_resend_ns(const kvi_membership *m, unsigned tries)
+{
+    const kvi_cluster *c = m->cluster;
+    uint64_t round_trip_ns = c->round_trip_ns(c->user, kvi_voters_pick(m->decisions, tries));
+
+    return c->now_ns + round_trip_ns + KVI_CHANGE_RESEND_NS;
+}
+
 #endif

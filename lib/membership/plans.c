@@ -33,7 +33,7 @@ static void send(kvi_membership *m, kvi_plan_request *ask)
     uint64_t voter = kvi_voters_pick(m->decisions, ask->tries++);
     int err = KV_OK;
 
-    ask->resend_at = m->cluster->now_ns + KVI_CHANGE_RESEND_NS;
+    ask->resend_at = kvi_requests_resend_ns(m, ask->tries - 1);
     if (ask->what == KVI_PLAN_REQUEST_LEAVE && kvi_ring_target(m->ring))
         return; /* waits for the plan in progress, its own or another */
     if (ask->what == KVI_PLAN_REQUEST_LEAVE)

@@ -14,6 +14,7 @@
 #include "base/error.h"
 #include "decisions/join_proof.h"
 #include "membership/impl.h"
+#include "port/resend.h"
 
 static void searched(kvi_store_scan *scan);
 
@@ -69,10 +70,10 @@ static void ask(kvi_membership *m)
     const kvi_ring_member *self = kvi_ring_member_of(m->ring, m->cluster->self);
     kvi_wire_message msg = {.kind = KVI_WIRE_JOIN};
 
-    kvi_retry_tried(&r->ask, KVI_JOIN_BACKOFF, m->cluster->now_ns);
     do {
         r->asked = (r->asked + 1) % count;
     } while (members[r->asked].weight == 0); /* at least one member has weight */
+    kvi_retry_sent(&r->ask, KVI_JOIN_BACKOFF, m->cluster, members[r->asked].node_id);
     msg.u.join = (kvi_wire_join){m->cluster->self, 0, kvi_slice_of(self->zone, strlen(self->zone)),
                                  kvi_slice_of(m->local->advertise, strlen(m->local->advertise)),
                                  m->local->join.proof};

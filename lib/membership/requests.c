@@ -14,7 +14,7 @@ static void serve_send(kvi_membership *m)
 {
     kvi_wire_change change = {.id = m->serve.id, .what = KVI_WIRE_CHANGE_SERVE};
 
-    m->serve.at = m->cluster->now_ns + KVI_CHANGE_RESEND_NS;
+    m->serve.at = kvi_requests_resend_ns(m, m->serve.tries);
     if (kvi_decisions_request(m->decisions, &change, m->serve.tries++))
         kvi_local_log(m->local, KV_LOG_WARN, "serving-not-asked",
                       kvi_log_number("epoch", kvi_ring_epoch(m->ring)),

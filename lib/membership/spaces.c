@@ -99,7 +99,7 @@ static void ask_send(kvi_membership *m, kvi_space_request *ask)
 {
     int err = kvi_voters_check_majority(m->decisions);
 
-    ask->resend_at = m->cluster->now_ns + KVI_CHANGE_RESEND_NS;
+    ask->resend_at = kvi_requests_resend_ns(m, ask->tries);
     if (!err)
         err = ask->drop ? send_drop(m, ask) : send_add(m, ask);
     if (err)

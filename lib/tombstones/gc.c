@@ -9,6 +9,7 @@
 
 #include "base/check.h"
 #include "base/error.h"
+#include "port/resend.h"
 #include "replica/register.h"
 #include "ring/preference.h"
 
@@ -435,6 +436,16 @@ static uint64_t due_ns(const void *module)
     return c->state == KVI_GC_GATHERING ? kvi_gc_scan_deadline(g) : c->resend.due_ns;
 }
 
+/* Returns true if the answer of a member is missing, but not overdue yet. */
+static bool awaits_answer(kvi_gc *c)
+{
+    for (uint32_t i = 0; i < c->member_count; i++)
+        if (!c->members[i].answered &&
+            kvi_retry_awaits_answer(&c->resend, c->replica->cluster, c->members[i].node, c->id))
+            return true;
+    return false;
+}
+
 static void tick(void *module)
 {
     kvi_gc *c = module;
@@ -445,6 +456,8 @@ static void tick(void *module)
         kvi_gc_scan_tick(&c->garbage);
     else if (is_outdated(c))
         give_up(c, 0);
+    else if (awaits_answer(c))
+        return;
     else if (c->resend.tries < KVI_GC_SENDS)
         send_question(c);
     else

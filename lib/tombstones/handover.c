@@ -4,6 +4,8 @@
  */
 #include "tombstones/handover.h"
 
+#include "port/resend.h"
+
 #include "base/bytes.h"
 #include "replica/placement.h"
 
@@ -120,12 +122,21 @@ static void ask_donor(kvi_handover *h, uint64_t donor, uint32_t first)
 
 static void ask_round(kvi_handover *h)
 {
+    const kvi_cluster *c = h->replica->cluster;
+    uint64_t answer_ns = c->now_ns;
+
     for (uint32_t i = 0; i < h->count; i++)
         h->items[i].asked = h->items[i].answered;
-    for (uint32_t i = 0; i < h->count; i++)
-        if (!h->items[i].asked)
-            ask_donor(h, pick_donor(h, h->items[i].partition), i);
-    kvi_retry_tried(&h->ask, ASK, h->replica->cluster->now_ns);
+    for (uint32_t i = 0; i < h->count; i++) {
+        uint64_t donor;
+
+        if (h->items[i].asked)
+            continue;
+        donor = pick_donor(h, h->items[i].partition);
+        ask_donor(h, donor, i);
+        answer_ns = kvi_max_u64(answer_ns, kvi_resend_answer_ns(c, donor));
+    }
+    kvi_retry_tried(&h->ask, ASK, answer_ns);
 }
 
 /* Stores the generations that were answered, again if that has failed. Removes the items whose
