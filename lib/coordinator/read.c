@@ -5,6 +5,7 @@
 #include "coordinator/read.h"
 
 #include "base/error.h"
+#include "jobs/nearest.h"
 #include "replica/key.h"
 
 static void step(kvi_reader *r);
@@ -221,7 +222,7 @@ static void ask(kvi_reader *r, kvi_read_replica *p, bool full)
     p->slow = false;
     kvi_retry_forgive(&p->resend);
     p->asked_ns = jobs->cluster->now_ns;
-    p->slow_ns = p->asked_ns + kvi_max_u64(p95_ns, KVI_REQUEST_HEDGE_MIN_NS);
+    p->slow_ns = p->asked_ns + kvi_nearest_patience_ns(jobs->cluster, p->node, p95_ns);
     r->asked_full = r->asked_full || p->full;
     if (p->node == jobs->cluster->self)
         read_own(r, p);
@@ -229,16 +230,20 @@ static void ask(kvi_reader *r, kvi_read_replica *p, bool full)
         send(r, p);
 }
 
-/* Returns the next replica to ask: this node's, then the primaries, then fallback replicas if there
- * are fewer than r primaries. NULL: none is left. */
+/* Returns the next replica to ask: the nearest primary, then fallback replicas if there are fewer
+ * than r primaries. NULL: none is left. */
 static kvi_read_replica *pick(kvi_reader *r)
 {
     bool primaries_only = r->flags & KV_PRIMARIES_ONLY;
-    unsigned own = kvi_preflist_index(&r->preflist, r->job.cluster->self);
+    uint32_t unasked = 0;
+    unsigned nearest;
 
-    if (own < r->preflist.n && r->replicas[own].state == KVI_REPLICA_UNASKED)
-        return &r->replicas[own];
-    for (unsigned i = 0; i < (primaries_only ? r->preflist.n : r->preflist.count); i++)
+    for (unsigned i = 0; i < r->preflist.n; i++)
+        unasked |= (uint32_t)(r->replicas[i].state == KVI_REPLICA_UNASKED) << i;
+    nearest = kvi_nearest(r->job.cluster, r->preflist.nodes, unasked);
+    if (nearest != KVI_NEAREST_NONE)
+        return &r->replicas[nearest];
+    for (unsigned i = r->preflist.n; !primaries_only && i < r->preflist.count; i++)
         if (r->replicas[i].state == KVI_REPLICA_UNASKED && reachable(r, &r->replicas[i]))
             return &r->replicas[i];
     return NULL;

@@ -132,8 +132,10 @@ static int open_membership(kvi_node *n, const kvi_node_config *c)
                                           .create = c->create,
                                           .policy = c->policy,
                                           .ring_bits = c->ring_bits};
+    int err = kvi_membership_open(&n->membership, &config);
 
-    return kvi_membership_open(&n->membership, &config);
+    n->cluster.zone = n->local.join.zone;
+    return err;
 }
 
 static int start_transport(kvi_node *n, const kvi_node_config *config)

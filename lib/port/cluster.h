@@ -45,6 +45,7 @@ typedef struct kvi_lost_space {
 typedef struct kvi_cluster {
     const kvi_ring *ring; /* the newest document known here; NULL: this node is not a member yet */
     uint64_t self;        /* this node's id */
+    const char *zone;     /* that this store was opened with; NULL: none */
     uint64_t session_id;  /* random id of the current session of this store */
     uint32_t incarnation; /* greater than that of every earlier session */
     /* How often this session has seen a member restart. Each may have continued from a backup. */

@@ -3,6 +3,7 @@
  * see strong.h.
  */
 #include "base/error.h"
+#include "jobs/nearest.h"
 #include "replica/vote.h"
 #include "strong/impl.h"
 
@@ -58,18 +59,18 @@ static void ask(kvi_strong *s, unsigned i)
 /* Returns the voters that the current round begins with. */
 static uint32_t choose_first(const kvi_strong *s)
 {
-    const kvi_cluster *cluster = s->job.cluster;
-    uint32_t first = 0;
+    uint32_t all = kvi_electorate_all(&s->voters), first = 0;
 
     if (s->refresh || s->tries > 0 || s->state == KVI_STRONG_ACCEPTING)
-        return kvi_electorate_all(&s->voters);
-    for (unsigned i = 0; i < s->voters.count; i++)
-        first |= s->voters.nodes[i] == cluster->self ? UINT32_C(1) << i : 0;
-    for (unsigned i = 0; i < s->voters.count; i++)
-        if (!kvi_electorate_is_quorum(&s->voters, first) &&
-            kvi_node_reachable(cluster, s->voters.nodes[i]))
-            first |= UINT32_C(1) << i;
-    return kvi_electorate_is_quorum(&s->voters, first) ? first : kvi_electorate_all(&s->voters);
+        return all;
+    while (!kvi_electorate_is_quorum(&s->voters, first)) {
+        unsigned i = kvi_nearest(s->job.cluster, s->voters.nodes, all & ~first);
+
+        if (i == KVI_NEAREST_NONE)
+            return all;
+        first |= UINT32_C(1) << i;
+    }
+    return first;
 }
 
 static kvi_latency *latency_of(const kvi_strong *s, unsigned i)
@@ -90,7 +91,10 @@ static uint64_t patience_ns(const kvi_strong *s)
     for (unsigned i = 0; i < s->voters.count; i++) {
         const kvi_latency *latency = s->asked >> i & 1 ? latency_of(s, i) : NULL;
 
-        longest = latency ? kvi_max_u64(longest, latency->p95_ns) : longest;
+        if (latency)
+            longest =
+                kvi_max_u64(longest, kvi_nearest_patience_ns(s->job.cluster, s->voters.nodes[i],
+                                                             latency->p95_ns));
     }
     return kvi_min_u64(longest, (s->deadline_ns - kvi_strong_now(s)) / 4);
 }
@@ -168,20 +172,13 @@ void kvi_strong_begin_round(kvi_strong *s, enum kvi_strong_state state)
     }
 }
 
-/* Chooses the voter that sends its version, while the others send only their ballots: this node, or
- * the first one that is reachable. */
+/* Chooses the voter that sends its version, while the others send only their ballots: the nearest
+ * one. */
 static unsigned choose_full(const kvi_strong *s)
 {
-    const kvi_cluster *cluster = s->job.cluster;
-    unsigned full = 0;
+    unsigned full = kvi_nearest(s->job.cluster, s->voters.nodes, kvi_electorate_all(&s->voters));
 
-    for (unsigned i = s->voters.count; i-- > 0;)
-        if (kvi_node_reachable(cluster, s->voters.nodes[i]))
-            full = i;
-    for (unsigned i = 0; i < s->voters.count; i++)
-        if (s->voters.nodes[i] == cluster->self)
-            full = i;
-    return full;
+    return full != KVI_NEAREST_NONE ? full : 0;
 }
 
 void kvi_strong_begin_read(kvi_strong *s)
