@@ -135,7 +135,7 @@ void c1_cluster_kill(c1_cluster *c, unsigned machine, bool closes)
     if (closes) {
         c->closes++;
         err = kv_close(db);
-        KVI_ASSERT(err == KV_OK || m->ailing);
+        KVI_ASSERT(err == KV_OK || m->ailing || (m->full && err == KV_ENOSPC));
     } else {
         c->crashes++;
         err = kv_sim_crash(c->sim, machine,
@@ -143,7 +143,7 @@ void c1_cluster_kill(c1_cluster *c, unsigned machine, bool closes)
         KVI_ASSERT(err == KV_OK);
     }
     kv_sim_disk_errors(c->sim, machine, 0);
-    m->ailing = false;
+    m->ailing = m->full = false;
 }
 
 bool c1_cluster_rename(c1_cluster *c, unsigned machine, const char *address)

@@ -35,6 +35,7 @@ typedef struct c1_machine {
     uint64_t up_at;      /* when it is to restart */
     int64_t jumped_ms;
     bool ailing;   /* its disk returns errors */
+    bool full;     /* other files have taken the space of its disk */
     bool rotten;   /* bits of its tables have flipped, and not all is repaired yet */
     bool dead;     /* its node never returns; the machine waits for a new one */
     bool renewed;  /* its node is not the original one */

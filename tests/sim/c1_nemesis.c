@@ -8,6 +8,8 @@
 #include "base/check.h"
 #include "sim/sim_cluster.h"
 
+#define FULL_MAX_NS (12 * C1_S)
+
 static unsigned any(c1_nemesis *n)
 {
     return (unsigned)kvt_rng_below(&n->rng, n->cluster->plan->machines);
@@ -126,6 +128,45 @@ static void disks(c1_nemesis *n)
     n->disks++;
 }
 
+static void free_disks(c1_nemesis *n)
+{
+    for (unsigned i = 0; i < n->cluster->plan->machines; i++) {
+        c1_machine *m = &n->cluster->machines[i];
+
+        if (m->full && !m->ailing) /* the faults of an ailing disk have replaced its size */
+            kvi_sim_fs_set_faults(n->cluster->sim->machines[i].env.fs, NULL);
+        m->full = false;
+    }
+}
+
+/* Leaves no space, or a little, on all disks or on some. A store goes on without a restart. */
+void c1_nemesis_fill(c1_nemesis *n)
+{
+    c1_cluster *c = n->cluster;
+    uint64_t now = kv_sim_now(c->sim), which;
+
+    if (!c->plan->fills)
+        return;
+    if (now >= n->free_at)
+        free_disks(n);
+    if (now < n->fill_at)
+        return;
+    n->free_at = now + c1_between(&n->fill_rng, C1_S, FULL_MAX_NS);
+    n->fill_at = n->free_at + c1_between(&n->fill_rng, C1_S, 2 * FULL_MAX_NS);
+    which = c1_chance(&n->fill_rng, 40) ? UINT64_MAX : kvt_rng_next(&n->fill_rng);
+    for (unsigned i = 0; i < c->plan->machines; i++) {
+        kvi_sim_fs *fs = c->sim->machines[i].env.fs;
+        kvi_sim_fs_faults faults = {.capacity = kvi_sim_fs_used(fs)};
+
+        if (!(which >> i & 1) || !c->machines[i].db || c->machines[i].ailing)
+            continue;
+        if (c1_chance(&n->fill_rng, 70))
+            faults.capacity += kvt_rng_below(&n->fill_rng, c1_plan_longest(c->plan));
+        kvi_sim_fs_set_faults(fs, &faults);
+        c->machines[i].full = true;
+    }
+}
+
 /* Corrupts one disk at a time, until all its data is recovered: data that two of three replicas
  * have lost may be gone. Waits also while there are hints, because a hint on a fallback replica may
  * refer to the only other copy. */
@@ -149,6 +190,19 @@ static void set_network(c1_nemesis *n, const kv_sim_network *network)
     int err = kv_sim_set_network(n->cluster->sim, network);
 
     KVI_ASSERT(err == KV_OK);
+}
+
+void c1_nemesis_set_network(c1_nemesis *n, bool planned)
+{
+    static const kvi_sim_link_shape LAN = {0};
+    const c1_plan *p = n->cluster->plan;
+    kvi_sim_links *links = &n->cluster->sim->net.links;
+    int err = kvi_sim_links_shape(links, planned ? &p->links : &LAN);
+
+    KVI_ASSERT(err == KV_OK);
+    for (unsigned i = 0; p->sites > 0 && i < links->count; i++)
+        kvi_sim_links_place(links, i, i % p->sites);
+    set_network(n, planned ? &p->network : NULL);
 }
 
 static void weather(c1_nemesis *n)
@@ -228,6 +282,8 @@ bool c1_nemesis_end(c1_nemesis *n)
     c1_cluster *c = n->cluster;
 
     kv_sim_heal(c->sim);
+    free_disks(n);
+    c1_nemesis_set_network(n, false);
     set_network(n, &c->plan->network);
     for (unsigned i = 0; i < c->plan->machines; i++) {
         c1_machine *m = &c->machines[i];
@@ -247,4 +303,5 @@ void c1_nemesis_init(c1_nemesis *n, c1_cluster *c, uint64_t seed)
     memset(n, 0, sizeof *n);
     n->cluster = c;
     kvt_rng_init(&n->rng, seed ^ UINT64_C(0x4e6d6573));
+    kvt_rng_init(&n->fill_rng, seed ^ UINT64_C(0x46696c6c));
 }

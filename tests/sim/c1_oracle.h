@@ -25,8 +25,8 @@
  *   live     A request at a machine that stays up ends within twice its timeout, not counting the
  *            time in which the machine was paused or blocked.
  *   the end  All primaries hold the same bytes, and there are no hints.
- *   spread   If no machine went down, the primaries are equal without read or anti-entropy: a write
- *            continues until each of them has it, whether it was acknowledged or not. A primary
+ *   spread   If no machine went down and no disk was full, the primaries are equal without read or
+ *            anti-entropy: a write continues until each has it, acknowledged or not. A primary
  *            may lack only two kinds of version. The first stays with a witness: its request ended
  *            as KV_EUNCERTAIN, and no coordinator has sent it to the replicas. The second cannot be
  *            renewed: its coordinator was a fallback replica and has delivered its copy, and a new

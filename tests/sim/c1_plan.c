@@ -7,6 +7,7 @@
 #include <string.h>
 
 #define DAYS_PERCENT    20u /* of the seeds of other modes */
+#define LIMIT_PERCENT   15u /* of the seeds have each limit */
 #define CHANGES_PERCENT 40u /* of the seeds with C1_OPERATORS */
 
 static const char *const NAMES[C1_KEYS] = {
@@ -137,6 +138,32 @@ static void plan_copies(c1_plan *p, kvt_rng *r)
     p->cold = p->large = p->disks = p->rot = false;
 }
 
+/* Returns true by chance, or if LIMITS in the environment names the limit. */
+static bool has_limit(kvt_rng *r, const char *name)
+{
+    const char *asked = getenv("LIMITS");
+    bool drawn = c1_chance(r, LIMIT_PERCENT);
+
+    return asked ? strstr(asked, name) != NULL : drawn;
+}
+
+/* Draws distance, narrow links and full disks. */
+static void plan_limits(c1_plan *p)
+{
+    kvt_rng r;
+
+    kvt_rng_init(&r, p->seed ^ UINT64_C(0x4c696d697473));
+    p->sites = (unsigned)c1_between(&r, 2, C1_MACHINES_MAX);
+    if (has_limit(&r, "far"))
+        p->links.far_ns = c1_between(&r, 1, 125) * C1_MS;
+    if (has_limit(&r, "narrow")) {
+        p->links.rate = (p->large ? 200000u : 8000u) << c1_between(&r, 0, 4);
+        p->links.queue_bytes = (p->large ? 64u << 10 : 4u << 10) << c1_between(&r, 0, 6);
+        p->links.per_peer = c1_chance(&r, 50);
+    }
+    p->fills = has_limit(&r, "full");
+}
+
 void c1_plan_mode(c1_plan *p, enum c1_mode mode)
 {
     kvt_rng r;
@@ -156,6 +183,8 @@ void c1_plan_mode(c1_plan *p, enum c1_mode mode)
     if (mode == C1_CHANGES || (mode == C1_OPERATORS && c1_chance(&r, CHANGES_PERCENT)))
         plan_changes(p);
     p->unreadable = p->disks && (!p->changes || c1_chance(&r, 50));
+    if (mode != C1_BACKUPS && mode != C1_COPIES)
+        plan_limits(p);
     p->sweeps = p->seed % 5 < 3;
     p->splits = p->seed % 3 == 0;
     if (p->splits) /* the smaller ring is full with two members */

@@ -10,6 +10,7 @@
 #include <stdbool.h>
 
 #include "base/base.h"
+#include "sim/sim_links.h"
 #include "support/rng.h"
 
 #define C1_MACHINES_MAX 7u
@@ -72,6 +73,8 @@ typedef struct c1_plan {
     bool large;    /* some values are longer than a message of the network */
     unsigned ops;
     kv_sim_network network;
+    kvi_sim_link_shape links; /* from the first fault while the faults go on */
+    unsigned sites;           /* over which the machines are spread */
     /* The nemesis: the mean pause between faults, and their types. */
     unsigned pause_ms;
     bool cuts, crashes, pauses, clocks, weather, disks, rot;
@@ -79,6 +82,7 @@ typedef struct c1_plan {
      * replicas (lsm/damage.h), so no machine may die permanently: it may have the only other
      * copy. */
     bool unreadable;
+    bool fills;    /* disks are full for a while */
     bool sweeps;   /* tombstones are collected while the faults go on: c1_collector.h */
     bool splits;   /* the partitions are split: c1_splits.h */
     bool copies;   /* C1_COPIES */
@@ -103,10 +107,10 @@ static inline uint32_t c1_plan_longest(const c1_plan *p)
     return c1_plan_tiny(p) ? 8 << 10 : p->large ? C1_LONGEST : 64 << 10;
 }
 
-/** Returns true if no machine goes down or loses data, and the ring stays. */
+/** Returns true if no machine goes down, loses data or refuses it, and the ring stays. */
 static inline bool c1_plan_keeps_machines(const c1_plan *p)
 {
-    return !p->crashes && !p->disks && !p->rot && !p->changes && !p->days;
+    return !p->crashes && !p->disks && !p->fills && !p->rot && !p->changes && !p->days;
 }
 
 void c1_plan_draw(c1_plan *p, uint64_t seed);

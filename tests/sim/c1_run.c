@@ -115,6 +115,7 @@ static bool faulty(run *r)
         now = kv_sim_now(r->cluster.sim);
         if (!c1_nemesis_return(&r->nemesis))
             return false;
+        c1_nemesis_fill(&r->nemesis);
         if (now >= fault_at)
             fault_at = now + c1_nemesis_step(&r->nemesis);
         if (!c1_days_step(&r->days) || !c1_backups_step(&r->backups))
@@ -190,16 +191,16 @@ static bool calm(run *r)
         return false;
     for (unsigned i = 0; i < steps; i++) {
         kv_sim_run(r->cluster.sim, CALM_STEP_NS);
-        if (i == LOSSY_STEPS && kv_sim_set_network(r->cluster.sim, NULL))
-            return false;
+        if (i == LOSSY_STEPS)
+            c1_nemesis_set_network(&r->nemesis, false);
         if ((r->oracle.open > 0 || r->cluster.crashes + r->cluster.closes == 0) &&
             kv_sim_now(r->cluster.sim) < end)
             continue; /* writes in progress may take this long */
         if (c1_cluster_quiet(&r->cluster, &hints) && hints == 0 && all_repaired(r))
             break;
     }
-    return kv_sim_set_network(r->cluster.sim, NULL) == KV_OK; /* the loop may have ended before the
-                                                                 network was reset */
+    c1_nemesis_set_network(&r->nemesis, false); /* the loop may have ended before that */
+    return true;
 }
 
 /* Returns true if any node has pruned version vectors. */
@@ -270,8 +271,7 @@ static void play(run *r)
         return;
     }
     c1_copies_begin(&r->copies);
-    if (kv_sim_set_network(r->cluster.sim, &r->plan.network))
-        c1_oracle_report(&r->oracle, "kv_sim_set_network: %s", kv_error_detail());
+    c1_nemesis_set_network(&r->nemesis, true);
     set_next_round(r, UINT64_MAX);
     if (!faulty(r) || r->oracle.violations > 0 || !calm(r) || r->oracle.violations > 0) {
         if (r->oracle.violations == 0)
@@ -281,7 +281,8 @@ static void play(run *r)
     if (!all_repaired(r))
         c1_oracle_report(&r->oracle,
                          "truth 9: a disk has lost something, and it does not come back");
-    if (r->cluster.crashes + r->cluster.closes + r->cluster.rots == 0 && !r->plan.changes)
+    if (r->cluster.crashes + r->cluster.closes + r->cluster.rots == 0 && !r->plan.changes &&
+        !r->plan.fills)
         c1_oracle_spread(&r->oracle);
     set_next_round(r, 0);
     c1_copies_clone(&r->copies);

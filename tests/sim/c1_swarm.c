@@ -58,7 +58,7 @@ static void print_days(const c1_totals *f)
 static void print_figures(const c1_totals *f, double spent)
 {
     static const int CODES[] = {KV_OK,        KV_ENOTFOUND,    KV_ESIBLINGS, KV_EUNCERTAIN,
-                                KV_ECANCELED, KV_EUNAVAILABLE, KV_EBUSY};
+                                KV_ECANCELED, KV_EUNAVAILABLE, KV_EBUSY,     KV_ENOSPC};
 
     fprintf(stderr,
             "c1: %llu seeds (%llu twice), %llu events, %.0f a second and core, %.3f s a seed; %llu "
