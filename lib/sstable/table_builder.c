@@ -18,6 +18,12 @@
 #include "sstable/bloom.h"
 #include "sstable/codec.h"
 
+/* A failed attempt to compress a block costs more than all other work for it. So from the
+ * FAILURES_TRIED-th failure in a row on, each one stores one more block untried before the next
+ * attempt. */
+#define FAILURES_TRIED 8u
+#define UNTRIED_MAX    31u
+
 struct kvi_sst_builder {
     const kvi_sst_env *ctx;
     kvi_sst_builder_options options;
@@ -34,10 +40,12 @@ struct kvi_sst_builder {
     kvi_sst_handle closed;
     kvi_sst_built built;
     kvi_sst_expiry_count expiry;
-    bool incomplete;  /* the table has missing ranges; only `filter` knows their keys */
-    kvi_slice filter; /* borrowed; see kvi_sst_missing_range */
-    bool keep;        /* add the current data block to the cache */
-    bool kept;        /* some block was added to the cache */
+    bool incomplete;         /* the table has missing ranges; only `filter` knows their keys */
+    kvi_slice filter;        /* borrowed; see kvi_sst_missing_range */
+    bool keep;               /* add the current data block to the cache */
+    bool kept;               /* some block was added to the cache */
+    uint32_t incompressible; /* data blocks in a row that zstd has not made smaller */
+    uint32_t untried;        /* data blocks that are still to be stored without an attempt */
     size_t charged;
     bool ended; /* finished or failed; only free may follow */
 };
@@ -159,10 +167,9 @@ static int put_block(kvi_sst_builder *b, enum kvi_sst_block_kind kind, int level
 
 /* Like put_block(), for a large data block that was just finished. Writes it from its own buffer
  * instead of copying it to out. */
-static int put_large(kvi_sst_builder *b, kvi_slice raw, kvi_sst_handle *at)
+static int put_large(kvi_sst_builder *b, int level, kvi_slice raw, kvi_sst_handle *at)
 {
     uint8_t *payload = b->data.bytes.data + b->data.bytes.len - raw.len;
-    int level = b->options.compression;
     size_t len = raw.len;
     bool packed = false;
     int err = KV_OK;
@@ -212,17 +219,30 @@ static void keep_block(kvi_sst_builder *b, kvi_slice raw)
     b->kept = true;
 }
 
+/* Decides how many data blocks are stored untried after the one at `closed`. */
+static void note_compression(kvi_sst_builder *b, size_t raw_len)
+{
+    if (b->untried > 0) {
+        b->untried--;
+        return;
+    }
+    b->incompressible = b->closed.len < raw_len + KVI_SST_TRAILER_LEN ? 0 : b->incompressible + 1;
+    if (b->incompressible >= FAILURES_TRIED)
+        b->untried = (uint32_t)kvi_min_u64(b->incompressible - FAILURES_TRIED + 1, UNTRIED_MAX);
+}
+
 static int close_block(kvi_sst_builder *b)
 {
     kvi_slice raw = kvi_sst_block_builder_finish(&b->data);
+    int level = b->untried > 0 ? KV_COMPRESS_NONE : b->options.compression;
     int err;
 
     KVI_ASSERT(b->closed.len == 0);
-    err = raw.len >= KVI_SST_WRITE_CHUNK
-              ? put_large(b, raw, &b->closed)
-              : put_block(b, KVI_SST_DATA, b->options.compression, raw, &b->closed);
+    err = raw.len >= KVI_SST_WRITE_CHUNK ? put_large(b, level, raw, &b->closed)
+                                         : put_block(b, KVI_SST_DATA, level, raw, &b->closed);
     if (err)
         return err;
+    note_compression(b, raw.len);
     if (b->keep)
         keep_block(b, raw);
     b->keep = false;

@@ -285,3 +285,39 @@ Test(builder, index_entries_part_the_blocks, .init = setup, .fini = teardown)
         kvt_model_deinit(&model);
     }
 }
+
+/* Returns the size of a table with values of a block each, of which the first `random` cannot be
+ * compressed. */
+static uint64_t size_with_random_blocks(size_t random, size_t all)
+{
+    kvi_sst_built built;
+    kvt_rng rng;
+
+    kvt_rng_init(&rng, 1);
+    kvt_model_counted(&model, all, zstd.block_size);
+    for (size_t i = 0; i < all; i++) {
+        uint8_t *value = (uint8_t *)(uintptr_t)model.entries[i].value.data;
+
+        for (size_t k = 0; k < zstd.block_size; k++)
+            value[k] = i < random ? (uint8_t)kvt_rng_below(&rng, 256) : 0;
+    }
+    cr_assert_eq(kvt_sst_build(&s, &model, &zstd, &file, &built), KV_OK);
+    teardown();
+    setup();
+    return built.file_size;
+}
+
+Test(builder, compresses_again_soon_after_blocks_that_it_could_not, .init = setup, .fini = teardown)
+{
+    uint64_t packed = size_with_random_blocks(0, 100) / 100, most = 0;
+
+    /* A few such blocks cost the following ones nothing. */
+    cr_assert_lt(size_with_random_blocks(7, 107), size_with_random_blocks(7, 7) + 101 * packed);
+    for (size_t random = 600; random < 632; random += 8) {
+        uint64_t more =
+            size_with_random_blocks(random, random + 100) - size_with_random_blocks(random, random);
+
+        most = kvi_max_u64(most, (more - 90 * packed) / zstd.block_size);
+    }
+    cr_assert(most >= 16 && most <= 32, "%u blocks were stored untried", (unsigned)most);
+}
