@@ -16,6 +16,7 @@
 #include "lsm/ballast.h"
 #include "lsm/engine.h"
 #include "lsm/expiry.h"
+#include "lsm/ingest.h"
 #include "lsm/keyspace.h"
 #include "lsm/merge.h"
 #include "lsm/output.h"
@@ -507,7 +508,8 @@ void kvi_lsm_compact_run(void *lsm)
 
     if (kvi_lsm_rate_limit_postpone(l, 0, &l->compact_task))
         return;
-    if (kvi_lsm_rate_limit_wait(l, 0) || (fresh && kvi_lsm_sliced(l) && kvi_lsm_clean_some(l))) {
+    if (kvi_lsm_rate_limit_wait(l, 0) || (fresh && kvi_lsm_sliced(l) && kvi_lsm_clean_some(l)) ||
+        kvi_lsm_ingest_step(l, fresh ? 0 : l->compaction->pick.to)) {
         kvi_lsm_task_request(&l->compact_task);
         return;
     }

@@ -187,7 +187,27 @@ void kvi_lsm_deleted_runs_report(kvi_lsm *l, const kvi_lsm_run_key *from, kvi_sl
         t = allocate(l);
     if (!t || !kvi_os_mutex_try(&l->write_lock))
         return;
-    report(l, t, from, to, seq, create);
+    if (seq >= l->deleted_runs_seq)
+        report(l, t, from, to, seq, create);
+    kvi_os_mutex_unlock(&l->write_lock);
+}
+
+void kvi_lsm_deleted_runs_suspend(kvi_lsm *l)
+{
+    runs *t;
+
+    kvi_os_mutex_lock(&l->write_lock);
+    t = atomic_load(&l->deleted_runs);
+    if (t)
+        t->count = 0;
+    l->deleted_runs_seq = UINT64_MAX;
+    kvi_os_mutex_unlock(&l->write_lock);
+}
+
+void kvi_lsm_deleted_runs_resume(kvi_lsm *l)
+{
+    kvi_os_mutex_lock(&l->write_lock);
+    l->deleted_runs_seq = atomic_load(&l->published) + 1;
     kvi_os_mutex_unlock(&l->write_lock);
 }
 

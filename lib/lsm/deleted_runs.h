@@ -47,6 +47,11 @@ void kvi_lsm_deleted_runs_report(kvi_lsm *l, const kvi_lsm_run_key *from, kvi_sl
  *  `write_lock`. */
 void kvi_lsm_deleted_runs_note(kvi_lsm *l, const kvi_lsm_write *w);
 
+/** Enclose a change that makes keys visible without a write (ingest.h). All runs are forgotten, and
+ *  no iterator that may have missed those keys reports another. The caller holds no lock. */
+void kvi_lsm_deleted_runs_suspend(kvi_lsm *l);
+void kvi_lsm_deleted_runs_resume(kvi_lsm *l);
+
 void kvi_lsm_deleted_runs_free(kvi_lsm *l);
 
 #endif

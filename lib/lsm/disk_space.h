@@ -31,7 +31,12 @@ struct kvi_version;
 struct kvi_lsm_write;
 
 /** Kinds of work that write tables; one of each kind at a time. */
-enum kvi_lsm_building { KVI_LSM_BUILDING_FLUSH, KVI_LSM_BUILDING_COMPACTION, KVI_LSM_BUILDING };
+enum kvi_lsm_building {
+    KVI_LSM_BUILDING_FLUSH,
+    KVI_LSM_BUILDING_COMPACTION,
+    KVI_LSM_BUILDING_INGESTION,
+    KVI_LSM_BUILDING
+};
 
 typedef struct kvi_lsm_disk_space {
     uint64_t limit;            /* kv_options.disk in bytes; UINT64_MAX: none. Fixed after open */

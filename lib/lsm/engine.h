@@ -135,6 +135,7 @@ struct kvi_lsm {
     _Atomic(kvi_version_file *) obsolete_files; /* obsolete tables, for the cleaner */
     _Atomic(struct kvi_lsm_guards *) guards;    /* NULL until the first conditional write */
     _Atomic(struct kvi_lsm_deleted_runs *) deleted_runs; /* NULL until the first one */
+    _Atomic(struct kvi_lsm_ingestion *) ingestion;       /* in progress (ingest.h), or NULL */
 
     kvi_os_mutex manifest_lock; /* held during the manifest's I/O, by background work and open */
     kvi_manifest manifest;
@@ -176,6 +177,7 @@ struct kvi_lsm {
     uint32_t spare_count;
     uint64_t ready_min_bytes; /* minimum size of the next segment, if above the usual one */
     kvi_lsm_throttle throttle;
+    uint64_t deleted_runs_seq; /* iterators below this sequence report no deleted runs */
 
     kvi_os_mutex snapshot_lock; /* guards `snapshots` and `iters` */
     kvi_list snapshots;         /* ascending by seq; includes the snapshots of iterators */

@@ -366,6 +366,20 @@ void kvi_lsm_pick_rewrite(const kvi_version *v, uint32_t level, uint32_t at, kvi
         out->level = KVI_LSM_PICK_NONE;
 }
 
+uint32_t kvi_lsm_pick_free_level(const kvi_version *v, const kvi_lsm_sizes *shape,
+                                 const uint64_t added[KVI_LSM_LEVELS], const kvi_lsm_free_place *p)
+{
+    for (uint32_t level = 2; level < KVI_LSM_LEVELS; level++) {
+        bool fits = level + 1 == KVI_LSM_LEVELS ||
+                    v->level[level].bytes + added[level] + p->bytes < level_target(shape, level);
+
+        if (fits && level != p->busy_level &&
+            !kvi_version_overlaps(v, level, p->smallest, p->largest))
+            return level;
+    }
+    return KVI_LSM_PICK_NONE;
+}
+
 /* --- when disk space is low --------------------------------------------------------------- */
 
 static bool any_beneath(const kvi_version *v, uint32_t level, const kvi_version_file *f)

@@ -78,6 +78,19 @@ void kvi_lsm_pick_deleted(const kvi_version *v, bool quiet, uint64_t left, kvi_l
 void kvi_lsm_pick_down(const kvi_version *v, uint32_t level, kvi_version_file **files,
                        uint32_t count, kvi_lsm_pick *out);
 
+/** A new table whose keys are in no other table, so that it may lie in any level (ingest.h). */
+typedef struct kvi_lsm_free_place {
+    kvi_slice smallest, largest;
+    uint64_t bytes;
+    uint32_t busy_level; /* a compaction is writing tables of this level; 0: none */
+} kvi_lsm_free_place;
+
+/** Returns the highest level from 2 on in which the table overlaps no other and causes no
+ *  compaction, or KVI_LSM_PICK_NONE. Level 1 is left out because every compaction of level 0
+ *  rewrites it. added: for each level, the bytes of further new tables, which overlap nothing. */
+uint32_t kvi_lsm_pick_free_level(const kvi_version *v, const kvi_lsm_sizes *shape,
+                                 const uint64_t added[KVI_LSM_LEVELS], const kvi_lsm_free_place *p);
+
 /** Returns whether a table of the input has missing ranges (damage.h), so that the compaction is
  *  impossible. */
 bool kvi_lsm_pick_has_missing_ranges(const kvi_lsm_pick *pick);

@@ -97,6 +97,18 @@ uint64_t kvt_machine_last_seq(const kvt_machine *m)
     return kvi_lsm_last_seq(m->db->store->lsm);
 }
 
+bool kvt_machine_find_state(const kvt_machine *m, const kvt_history *h, uint64_t *n)
+{
+    char why[384];
+
+    if (!kvt_history_find_seq(h, kvt_machine_last_seq(m), n))
+        return false;
+    while (*n < h->writes && h->last_seq[*n + 1] == h->last_seq[*n] &&
+           kvt_history_compare(h, 0, *n, kvt_machine_now_ms(m), m->db, NULL, 0, why, sizeof why))
+        ++*n;
+    return true;
+}
+
 uint64_t kvt_machine_manifest(const kvt_machine *m)
 {
     return m->db->store->lsm->manifest.journal.file_no;

@@ -10,6 +10,7 @@
 #define KVT_SIM_MACHINE_H
 
 #include "api/open.h"
+#include "sim/history.h"
 #include "sim/sim_env.h"
 
 #define KVT_STORE_PATH "store"
@@ -58,6 +59,11 @@ static inline int64_t kvt_machine_now_ms(const kvt_machine *m)
 
 /** Returns the store's newest sequence number. */
 uint64_t kvt_machine_last_seq(const kvt_machine *m);
+
+/** Finds the state of a history with one keyspace in which the store has its sequence number.
+ *  Returns false if there is none. An ingestion takes no sequence number, so there may be several:
+ *  then it is the first one whose keys the store has, or the last one. */
+bool kvt_machine_find_state(const kvt_machine *m, const kvt_history *h, uint64_t *n);
 
 /** Returns the file number of the open store's manifest. It changes with each roll. */
 uint64_t kvt_machine_manifest(const kvt_machine *m);

@@ -145,7 +145,7 @@ static bool open_and_compare(kvt_power *p, const kvt_cut *cut, const char *which
         return fail(p, cut, "%s does not open: %d: %s", which, err, kv_error_detail());
     p->opened++;
     seq = kvt_machine_last_seq(m);
-    if (!kvt_history_find_seq(p->history, seq, state))
+    if (!kvt_machine_find_state(m, p->history, state))
         return fail(p, cut, "%s ends within a write, at sequence %llu", which,
                     (unsigned long long)seq);
     if (*state < cut->low || *state > cut->high)

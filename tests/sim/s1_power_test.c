@@ -93,6 +93,27 @@ Test(s1, changing)
     run("changing", KV_COMPRESS_NONE, KV_DEFAULT);
 }
 
+/* The engine takes only keys that it does not know, so a short run has most of the ingestions. */
+Test(s1, ingestions)
+{
+    uint64_t first = kvt_env_u64("SEED", 1), runs = kvt_seeds(WORTH / 4, 1);
+
+    for (uint64_t seed = first; seed < first + runs; seed++) {
+        double begin = kvt_seconds();
+        kvt_workload w;
+        bool good;
+
+        kvt_workload_init(&w, seed);
+        w.changing = w.cutting = w.ingests = true;
+        w.life = 80;
+        good = kvt_workload_run(&w, OPS_FULL / 10);
+        report("ingestions", &w, begin);
+        kvt_workload_deinit(&w);
+        cr_assert(good, "%s", w.why);
+        cr_assert_gt(w.ingested, 0);
+    }
+}
+
 /* --- many short sessions ---------------------------------------------------------------------- */
 
 #define SHORT_OPS  200u
@@ -100,10 +121,10 @@ Test(s1, changing)
 
 /* A session inherits what the previous one has left in the page cache, and builds on it. The loss
  * shows only after a later power loss. So this test has many sessions, which end anywhere. */
-Test(s1, mishaps)
+static void run_mishaps(bool ingests, uint64_t runs)
 {
     static const uint32_t lives[] = {3, 8, 20, 100}, large[] = {2, 6, 50};
-    uint64_t first = kvt_env_u64("SEED", 1), runs = kvt_seeds(1, SHORT_RUNS), all = 0, met = 0;
+    uint64_t first = kvt_env_u64("SEED", 1), all = 0, met = 0;
 
     for (uint64_t seed = first; seed < first + runs; seed++) {
         kvt_workload w;
@@ -111,6 +132,7 @@ Test(s1, mishaps)
 
         kvt_workload_init(&w, seed);
         w.changing = w.mishaps = true;
+        w.ingests = ingests;
         w.life = lives[seed / 2 % 4];
         w.large_every = large[seed % 3];
         good = kvt_workload_run(&w, SHORT_OPS);
@@ -123,6 +145,16 @@ Test(s1, mishaps)
             (unsigned long long)first, (unsigned long long)runs, (unsigned long long)all,
             (unsigned long long)met);
     cr_assert(runs < 20 || met > all / 5, "too few sessions have met their mishap");
+}
+
+Test(s1, mishaps)
+{
+    run_mishaps(false, kvt_seeds(1, SHORT_RUNS));
+}
+
+Test(s1, mishaps_in_ingestions)
+{
+    run_mishaps(true, kvt_seeds(10, SHORT_RUNS / 10));
 }
 
 /* --- repeatable runs, on which all simulations depend ----------------------------------------- */

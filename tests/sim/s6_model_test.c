@@ -82,12 +82,13 @@ static const char *report(const kvt_twin *m, double begin)
         stderr,
         "s6: SEED=%llu: %llu operations, %zu of %zu calls, %llu writes, values up to %zu bytes, "
         "%llu checks, %llu scans, %llu failed reads, %llu reopened, %llu flushes, "
-        "%llu compactions, level %llu; %.1f s\n",
+        "%llu compactions, %llu keys ingested, level %llu; %.1f s\n",
         (unsigned long long)m->seed, (unsigned long long)m->ops, made, all,
         (unsigned long long)m->h.writes, m->longest, (unsigned long long)m->checks,
         (unsigned long long)m->scans, (unsigned long long)m->failures,
         (unsigned long long)m->reopened, (unsigned long long)m->flushes,
-        (unsigned long long)m->compactions, (unsigned long long)m->deepest, kvt_seconds() - begin);
+        (unsigned long long)m->compactions, (unsigned long long)m->ingested,
+        (unsigned long long)m->deepest, kvt_seconds() - begin);
     return missing;
 }
 
@@ -145,6 +146,7 @@ Test(s6, sweep_makes_every_call_with_every_size)
     kvt_twin_deinit(&m);
     cr_assert(good, "%s", m.why);
     cr_assert(!missing, "the twin never calls %s", missing);
+    cr_assert_gt(m.ingested, 0, "the engine has taken no key of any ingestion");
 }
 
 Test(s6, every_number_is_within_reach)

@@ -65,6 +65,7 @@ static const operation operations[] = {
     {"deleted keys in a row", kvt_twin_delete_row, 10, 0, 1, 256, 1024},
     {"deleted ranges", kvt_twin_delete_ranges, 1, RANGES | SLOW, 1, 256, 1024},
     {"ranges in a batch", kvt_twin_batch_ranges, 1, RANGES, 1, 256, KV_BATCH_RANGES_MAX},
+    {"ingested keys", kvt_twin_ingest, 10, 0, 2, 128, 128},
     {"times", kvt_twin_pass_time, 10, TIME, 1, 1000 * KVT_NS_PER_MS, 60 * MINUTE_NS},
     {"lengths of keys", kvt_twin_put_key, 20, 0, 1, 4096, KVT_KEY_MAX},
     {"budgets", kvt_twin_restart, 0, 0, KVI_API_MEMORY_MIN + 1, 0, UINT64_C(1) << 30},

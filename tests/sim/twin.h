@@ -125,6 +125,7 @@ typedef struct kvt_twin {
     const char *called[KVT_CALL_SLOTS]; /* names of the calls made, hashed by their address */
     uint64_t work;                      /* operations, weighted by their size */
     uint64_t ops, checks, reopened, scans, failures, flushes, compactions, deepest; /* statistics */
+    uint64_t ingested;                                                              /* keys */
     char why[768];
 } kvt_twin;
 

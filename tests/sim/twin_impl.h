@@ -91,6 +91,8 @@ void kvt_twin_keys_of(const kvt_twin *m, const kv_range *range, size_t *low, siz
 /** Opens a keyspace of any store. */
 int kvt_twin_open_space(kvt_twin *m, kv *db, unsigned space, kv **out);
 bool kvt_twin_open(kvt_twin *m);
+/** Closes the iterators and frees the snapshots. */
+void kvt_twin_release_readers(kvt_twin *m);
 /** Releases everything, and closes the store or kills its process. */
 bool kvt_twin_close(kvt_twin *m, bool kill);
 /** Restarts with a budget of n bytes; 0: any. */
@@ -130,6 +132,10 @@ bool kvt_twin_delete_ranges(kvt_twin *m, uint64_t n); /* n ranges */
 bool kvt_twin_batch(kvt_twin *m, uint64_t n);         /* of n puts and deletes */
 bool kvt_twin_batch_bytes(kvt_twin *m, uint64_t n);   /* of n bytes */
 bool kvt_twin_batch_ranges(kvt_twin *m, uint64_t n);  /* of n ranges, with puts in between */
+
+/* --- twin_ingest.c -------------------------------------------------------------------------- */
+
+bool kvt_twin_ingest(kvt_twin *m, uint64_t n); /* n adjacent keys */
 
 /* --- twin_submit.c -------------------------------------------------------------------------- */
 

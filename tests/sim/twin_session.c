@@ -36,8 +36,7 @@ static void free_batch(kvt_twin *m)
     m->batch = NULL;
 }
 
-/** Releases everything that keeps the store from closing. */
-static void let_go(kvt_twin *m)
+void kvt_twin_release_readers(kvt_twin *m)
 {
     for (size_t i = 0; i < KVT_WALKS; i++)
         kvt_twin_walk_close(m, &m->walks[i]);
@@ -45,6 +44,12 @@ static void let_go(kvt_twin *m)
         kv_snapshot_free(m->snaps[i].snap);
         m->snaps[i].snap = NULL;
     }
+}
+
+/** Releases everything that keeps the store from closing. */
+static void let_go(kvt_twin *m)
+{
+    kvt_twin_release_readers(m);
     for (size_t i = 0; i < KVT_LENT; i++)
         kv_result_free(&m->lent[i].result);
     CALL(m, kv_result_free)(&m->result);

@@ -7,8 +7,10 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "api/store.h"
 #include "base/check.h"
 #include "base/hash.h"
+#include "sim/ingestion.h"
 #include "sim/mishap.h"
 
 #define KEYS         500u
@@ -16,6 +18,8 @@
 #define VALUE_LARGE  6000u /* its log record is larger than a segment of the tiny shape */
 #define BATCH_MAX    8u
 #define REFUSAL_CUTS 2u
+#define INGEST_EVERY 16u /* operations */
+#define INGEST_KEYS  40u
 
 static const kvt_key_shape key_shape = {
     .count = KEYS, .len_max = 20, .long_len = 200, .letters = 5};
@@ -360,7 +364,7 @@ static bool begin_life(kvt_workload *w, uint64_t synced, uint64_t written)
         return false;
     w->names_hit = false;
     w->manifest = kvt_machine_manifest(&w->m);
-    if (!kvt_history_find_seq(&w->h, kvt_machine_last_seq(&w->m), &state) || state < written)
+    if (!kvt_machine_find_state(&w->m, &w->h, &state) || state < written)
         return fail(w, "opened at sequence %llu, which is no state from %llu on",
                     (unsigned long long)kvt_machine_last_seq(&w->m), (unsigned long long)written);
     note(w, state);
@@ -486,6 +490,32 @@ static bool do_flush(kvt_workload *w)
     return true;
 }
 
+/** Like a node, makes the earlier writes durable first. */
+static bool do_ingest(kvt_workload *w)
+{
+    size_t low = (size_t)draw(w, w->h.key_count - INGEST_KEYS);
+    kvt_ingestion g;
+    uint32_t taken;
+    bool doubtful;
+
+    release_all(w); /* they may see the keys or not */
+    if (!(w->plan.options.durability == KV_MEMORY ? do_flush(w) : do_sync(w)))
+        return false;
+    kvt_ingestion_begin(&g, &w->h, &w->rng, w->m.db, 0, low, 1 + (uint32_t)draw(w, INGEST_KEYS));
+    while (!g.ended)
+        kvt_ingestion_step(&g, &w->m);
+    doubtful = g.result < 0 && kvi_lsm_is_broken(w->m.db->store->lsm);
+    if (!kvt_ingestion_end(&g, kvt_machine_now_ms(&w->m), doubtful, &taken) && !doubtful)
+        return fail(w, "an ingestion has taken a key that has a value");
+    if (g.result < 0 && !doubtful && w->mishaps && kvt_mishap_explains(w->m.env.fs, g.result))
+        return true;
+    if (!expect(w, "ingest", g.result, KV_OK))
+        return false;
+    w->ingested += taken;
+    w->written = w->synced = w->h.writes;
+    return true;
+}
+
 static bool do_get(kvt_workload *w)
 {
     size_t key = draw_key(w);
@@ -508,6 +538,8 @@ static bool step(kvt_workload *w)
 
     if (draw(w, w->life) == 0)
         return do_reopen(w);
+    if (w->ingests && draw(w, INGEST_EVERY) == 0)
+        return do_ingest(w);
     if (dice < 450)
         return do_put(w, 0, KV_ALWAYS);
     if (dice < 530)

@@ -35,6 +35,7 @@ typedef struct kvt_workload {
     /* Sessions are stopped, or hit by a disk error, in the middle of any call (mishap.h). Not
      * together with cutting. */
     bool mishaps;
+    bool ingests;         /* some operations are ingestions (sim/ingestion.h) */
     uint32_t large_every; /* one value in this many may be larger than a page */
     uint32_t life;        /* average number of operations in a session */
     /* Optional. Called before the first open, after each operation, and after the last close. */
@@ -58,6 +59,7 @@ typedef struct kvt_workload {
     uint64_t lives, crashes, flushes, compactions, renames, deepest; /* statistics */
     uint64_t rolls;       /* sessions in which the manifest was rolled, not counting recovery */
     uint64_t mishaps_met; /* sessions in which the mishap has happened */
+    uint64_t ingested;    /* keys */
     char why[1024];
 } kvt_workload;
 
