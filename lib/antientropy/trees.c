@@ -89,6 +89,15 @@ void kvi_trees_changed(kvi_trees *t, uint32_t space_id, uint64_t token, kvi_slic
         kvi_tree_change(building, token, old, new);
 }
 
+static void note_ingested(kvi_trees *t, uint32_t space_id, uint64_t token)
+{
+    kvi_trees_space *space = t->run.active ? kvi_trees_find_space(t, space_id) : NULL;
+    const kvi_trees_slot *slot = slot_for(t, space, token);
+
+    if (slot && kvi_trees_building(t, space, slot))
+        t->run.stale = t->run.met_ingestion = true;
+}
+
 void kvi_trees_updated(void *user, const kvi_update *u)
 {
     kvi_trees *t = user;
@@ -98,6 +107,8 @@ void kvi_trees_updated(void *user, const kvi_update *u)
 
         if (!item->changed && !item->drop)
             continue;
+        if (u->ingested)
+            note_ingested(t, item->space, u->token);
         if (u->write.err == KV_EIO || item->lost)
             kvi_trees_invalidate(t, item->space, u->token);
         else if (!u->write.err)

@@ -10,7 +10,8 @@
  *    close are known.
  * 2. A tree is built by a scan of its range in a snapshot. Updates after the snapshot are added
  *    when they end, in any order (replica/sum.h). So writes continue meanwhile, and no crash leaves
- *    a wrong tree.
+ *    a wrong tree. A snapshot may or may not show ingested objects (replica/intake.h), so a run
+ *    that meets an ingestion is discarded.
  * 3. Known trees are built again from time to time, beside those in use, and compared. A wrong tree
  *    is replaced, counted and logged.
  * 4. The trees use at most a sixteenth of the memory budget, and the sums of the summaries another.
@@ -35,6 +36,7 @@
 #include "port/effects.h"
 #include "port/pager.h"
 #include "port/timer.h"
+#include "replica/intake.h"
 #include "replica/update.h"
 
 #define KVI_TREES_BUDGET_DIVISOR 16u   /* the trees use at most 1/16 of the budget */
@@ -49,6 +51,7 @@
 #define KVI_TREES_PAGE_BYTES  (size_t)(256u << 10)
 #define KVI_TREES_PAUSE_NS    UINT64_C(500000)
 #define KVI_TREES_RETRY_NS    (10 * KVI_SECOND_NS) /* pause after a run that failed */
+#define KVI_TREES_INTAKE_NS   (100 * KVI_MS_NS)    /* pause after a run that met an ingestion */
 #define KVI_TREES_VERIFY_NS   KVI_MINUTE_NS
 
 typedef struct kvi_trees_slot {
@@ -99,7 +102,9 @@ typedef struct kvi_trees_placement {
 /** A scan that builds the trees of some adjacent slots, or a summary. */
 typedef struct kvi_trees_run {
     bool active, scanning;
-    bool stale;                      /* the slots have changed, so its trees will be discarded */
+    bool stale;         /* the slots have changed, so its trees will be discarded */
+    bool met_ingestion; /* the same, because the snapshot has changed */
+    uint64_t token_first, token_last;
     uint32_t space_at, first, count; /* index in trees.spaces; range of its slots */
     uint32_t done;                   /* number of complete trees */
     kvi_tree trees[KVI_TREES_RUN_MAX];
@@ -118,11 +123,12 @@ typedef struct kvi_trees {
     const kvi_mem *mem;
     kvi_effects *effects;
     kvi_cluster *cluster;
-    kvi_budget *budget;    /* NULL: unlimited */
-    const kvi_map *locked; /* updates in progress, by token; NULL: unknown */
-    uint64_t seed;         /* of the sums */
-    uint64_t epoch;        /* of the ring that the slots match; 0: none */
-    unsigned bits;         /* of that ring */
+    kvi_budget *budget;       /* NULL: unlimited */
+    const kvi_map *locked;    /* updates in progress, by token; NULL: unknown */
+    const kvi_intake *intake; /* NULL: nothing is ingested */
+    uint64_t seed;            /* of the sums */
+    uint64_t epoch;           /* of the ring that the slots match; 0: none */
+    unsigned bits;            /* of that ring */
     uint32_t count;
     kvi_trees_space *spaces;                            /* sorted by id */
     kvi_trees_placement placements[KVI_RING_N_MAX + 1]; /* by number of replicas */

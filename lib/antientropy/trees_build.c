@@ -340,6 +340,14 @@ static void page_done(kvi_store_scan *scan)
         return;
     }
     run->stale = run->stale || (run->summarizes && !kvi_trees_match_ring(t));
+    if (!run->stale && t->intake &&
+        kvi_intake_is_ingesting(t->intake, space_of(t)->space, run->token_first, run->token_last))
+        run->stale = run->met_ingestion = true;
+    if (run->met_ingestion) {
+        t->run_max = 1; /* the other partitions need not wait */
+        end_run(t, run->summarizes ? 1 : run->done + 1, KVI_TREES_INTAKE_NS);
+        return;
+    }
     if (!run->stale && !err)
         err = add_page(t, &token);
     if (run->summarizes && !run->stale) {
@@ -406,6 +414,8 @@ static int begin_range(kvi_trees *t)
     uint64_t end =
         run->summarizes ? 0 : (slot_at(t, run->count - 1)->partition + UINT64_C(1)) * size;
 
+    run->token_first = first;
+    run->token_last = end - 1;
     return kvi_key_range(&run->pager.from, &run->pager.to, space_of(t)->space, first,
                          kvi_slice_of(NULL, 0), end - 1);
 }
@@ -421,7 +431,7 @@ static void begin_run(kvi_trees *t)
         run->count = 0;
     t->effects->ops->hold(t->effects, &run->snapshot);
     run->active = true;
-    run->stale = false;
+    run->stale = run->met_ingestion = false;
     if (err)
         end_run(t, run->count, KVI_TREES_RETRY_NS);
     else

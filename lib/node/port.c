@@ -65,6 +65,16 @@ static void port_scan(kvi_effects *e, kvi_store_scan *s)
     kvi_storage_scan(&node_of(e)->storage, s);
 }
 
+static void port_ingest(kvi_effects *e, kvi_store_ingest *g)
+{
+    kvi_storage_ingest(&node_of(e)->storage, g);
+}
+
+static kvi_lsm_ingest_sizes port_ingest_sizes(kvi_effects *e)
+{
+    return kvi_lsm_ingest_sizes_of(node_of(e)->storage.lsm);
+}
+
 static void port_hold(kvi_effects *e, kvi_store_snapshot *at)
 {
     kvi_lsm_snapshot_take(node_of(e)->storage.lsm, at);
@@ -84,7 +94,8 @@ static void port_log(kvi_effects *e, int level, const char *line)
 }
 
 const struct kvi_effects_ops kvi_node_effects_ops = {
-    port_send, port_read, port_write, port_sync, port_scan, port_hold, port_release, port_log,
+    port_send, port_read,    port_write, port_sync,   port_scan,
+    port_hold, port_release, port_log,   port_ingest, port_ingest_sizes,
 };
 
 /* --- what the node knows ------------------------------------------------------------------ */

@@ -67,6 +67,7 @@ int kvi_replication_new(const kvi_replication_config *config, kvi_replication **
     if (config->sync_period_ns == UINT64_MAX)
         kvi_trees_stop(&r->trees);
     r->trees.locked = &updates->holders;
+    r->trees.intake = &r->replica.intake;
     kvi_updates_listen(updates, kvi_orphans_updated, &r->orphans);
     kvi_updates_listen(updates, kvi_trees_updated, &r->trees);
     kvi_updates_listen(updates, kvi_purge_updated, &r->purge);

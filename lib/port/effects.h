@@ -23,6 +23,7 @@
 #include "base/buf.h"
 #include "base/list.h"
 #include "base/log_line.h"
+#include "lsm/ingest.h"
 #include "lsm/lsm.h"
 #include "wire/message.h"
 
@@ -70,6 +71,14 @@ typedef struct kvi_store_sync {
     void (*done)(struct kvi_store_sync *s);
 } kvi_store_sync;
 
+/** Puts sorted entries straight into tables, as far as lsm/ingest.h allows. It cannot fail: the
+ *  entries say whether they were taken, and come with `taken` false. One request at a time. */
+typedef struct kvi_store_ingest {
+    kvi_lsm_ingest_entry *entries;
+    uint32_t count; /* at least 1 */
+    void (*done)(struct kvi_store_ingest *g);
+} kvi_store_ingest;
+
 /** The state of the store after all writes up to the snapshot's sequence number. */
 typedef kvi_lsm_snapshot kvi_store_snapshot;
 
@@ -108,6 +117,9 @@ struct kvi_effects_ops {
     void (*release)(kvi_effects *e, kvi_store_snapshot *at);
     /** Writes a line to the host's log (base/log_line.h) at a level of KV_LOG_…. */
     void (*log)(kvi_effects *e, int level, const char *line);
+    /** Both are NULL if the store cannot ingest. */
+    void (*ingest)(kvi_effects *e, kvi_store_ingest *g);
+    kvi_lsm_ingest_sizes (*ingest_sizes)(kvi_effects *e);
 };
 
 struct kvi_effects {

@@ -115,8 +115,11 @@ struct kvi_updates {
     const kvi_generations *generations; /* NULL: generations are not checked */
     kvi_update_listener listeners[KVI_UPDATE_LISTENERS_MAX];
     unsigned listener_count;
-    kvi_map holders; /* token -> one of the kvi_updates that have or await locks of its keys */
-    kvi_map queues;  /* for the locks (base/key_queue.h) */
+    /* token -> one of the kvi_updates that have or await locks of its keys; this struct: the token
+     * is reserved */
+    kvi_map holders;
+    kvi_list waiting; /* the updates of reserved tokens, in the order of their arrival */
+    kvi_map queues;   /* for the locks (base/key_queue.h) */
     uint64_t last_seq;
     uint64_t in_flight;
     /* The last document of a plan for which this node has the generations (placement.h); 0:

@@ -37,6 +37,7 @@ int kvi_replica_init(kvi_replica *r, const kvi_mem *mem, kvi_effects *effects, k
     kvi_removals_init(&r->removals, &r->generations);
     kvi_map_init(&r->held, mem);
     kvi_map_init(&r->voting, mem);
+    kvi_intake_init(&r->intake, r, mem, effects);
     updates->hints = &r->hints;
     updates->generations = &r->generations;
     return KV_OK;

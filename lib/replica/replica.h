@@ -33,6 +33,7 @@
 #include "port/effects.h"
 #include "replica/generations.h"
 #include "replica/hints.h"
+#include "replica/intake.h"
 #include "replica/promises.h"
 #include "replica/removals.h"
 #include "replica/update.h"
@@ -105,6 +106,7 @@ typedef struct kvi_replica {
     kvi_replica_proposer proposer;
     kvi_promises promises;
     kvi_removals removals;
+    kvi_intake intake;
     /* Count by kvi_key_hash(): */
     kvi_map held;   /* versions that were decided here and are in no store yet (tombstones/gc.h) */
     kvi_map voting; /* votes that are not durable yet (vote.c) */

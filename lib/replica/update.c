@@ -77,6 +77,7 @@ int kvi_updates_new(const kvi_mem *mem, kvi_effects *effects, kvi_cluster *clust
     all->cluster = cluster;
     kvi_map_init(&all->holders, mem);
     kvi_map_init(&all->queues, mem);
+    kvi_list_init(&all->waiting);
     *out = all;
     return KV_OK;
 }
@@ -96,6 +97,12 @@ void kvi_updates_listen(kvi_updates *all, void (*ended)(void *user, const kvi_up
 {
     KVI_ASSERT(all->listener_count < KVI_UPDATE_LISTENERS_MAX);
     all->listeners[all->listener_count++] = (kvi_update_listener){ended, user};
+}
+
+void kvi_updates_announce(const kvi_updates *all, const kvi_update *u)
+{
+    for (unsigned i = 0; i < all->listener_count; i++)
+        all->listeners[i].ended(all->listeners[i].user, u);
 }
 
 /* --- locks ---------------------------------------------------------------------------------- */
@@ -121,6 +128,11 @@ static int request_locks(kvi_update *u)
 
     if (!other)
         return kvi_map_insert(&all->holders, u->token, u);
+    if ((void *)other == (void *)all) {
+        kvi_list_push_back(&all->waiting, &u->link);
+        u->behind = 1;
+        return KV_OK;
+    }
     err = kvi_map_reserve(&all->queues, u->count + (other->queued ? 0 : other->count));
     if (err)
         return err;
@@ -224,8 +236,7 @@ static void write_done(kvi_store_write *w)
     kvi_update *u = KVI_CONTAINER_OF(w, kvi_update, write);
 
     kvi_hint_records_written(u, w->err);
-    for (unsigned i = 0; i < u->owner->listener_count; i++)
-        u->owner->listeners[i].ended(u->owner->listeners[i].user, u);
+    kvi_updates_announce(u->owner, u);
     if (w->err) {
         finish(u, w->err);
         return;
@@ -511,14 +522,44 @@ static void start(kvi_update *u)
     }
 }
 
-void kvi_update_begin(kvi_updates *all, kvi_update *u)
+static inline void lock_and_start(kvi_update *u)
 {
-    KVI_ASSERT(u->items && u->decide && u->done && !u->owner);
-    u->owner = all;
-    all->in_flight++;
     u->err = request_locks(u);
     if (u->err)
         defer(u);
     else if (u->behind == 0)
         start(u);
+}
+
+void kvi_update_begin(kvi_updates *all, kvi_update *u)
+{
+    KVI_ASSERT(u->items && u->decide && u->done && !u->owner);
+    u->owner = all;
+    all->in_flight++;
+    lock_and_start(u);
+}
+
+/* --- reserved tokens ------------------------------------------------------------------------ */
+
+bool kvi_updates_reserve(kvi_updates *all, uint64_t token)
+{
+    const void *holder = kvi_map_find(&all->holders, token);
+
+    return holder ? holder == all : kvi_map_insert(&all->holders, token, all) == KV_OK;
+}
+
+void kvi_updates_end_reservations(kvi_updates *all)
+{
+    KVI_MAP_EACH_BACK(i, &all->holders)
+        if (kvi_map_at(&all->holders, i)->value == all)
+            (void)kvi_map_remove(&all->holders, kvi_map_at(&all->holders, i)->key);
+    if (kvi_map_count(&all->holders) == 0) /* a map never shrinks */
+        kvi_map_deinit(&all->holders);
+    while (!kvi_list_empty(&all->waiting)) {
+        kvi_update *u = KVI_LIST_FIRST(&all->waiting, kvi_update, link);
+
+        kvi_list_remove(&u->link);
+        u->behind = 0;
+        lock_and_start(u);
+    }
 }

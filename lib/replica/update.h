@@ -1,7 +1,8 @@
 /*
  * How the objects of a replica change. An update reads objects, decides how to change them, writes
  * them and makes them durable. Every write of an object is an update: those of this node's
- * coordinator, of messages from other nodes, of repairs, and of hint deliveries.
+ * coordinator, of messages from other nodes, of repairs, and of hint deliveries. Only the
+ * ingestion of new objects (intake.h) takes another way, with the same locks and listeners.
  *
  * 1. The updates of one key run one after the other, in the order of their arrival. Each has the
  *    lock of all its keys from its first read to its write. So deciding and writing are one atomic
@@ -85,6 +86,9 @@ struct kvi_update {
      * absent, and is overwritten. Dots that this node has issued for it may be lost; none of them
      * is issued again. */
     bool regains;
+    /* For listeners: the object was ingested (intake.h). Only token, items and write are set, and
+     * write.seq is UINT64_MAX. */
+    bool ingested;
     bool needed;                   /* accepted on a full disk, like a delete (kvi_store_write) */
     bool optional;                 /* refused on a full disk, even if it writes no value */
     bool for_client;               /* as in port/effects.h, 5 */
@@ -136,5 +140,13 @@ void kvi_update_begin(kvi_updates *all, kvi_update *u);
  *  u->write.err is the outcome; after KV_EIO it is unknown which objects are stored. */
 void kvi_updates_listen(kvi_updates *all, void (*ended)(void *user, const kvi_update *u),
                         void *user);
+/** Calls the listeners. */
+void kvi_updates_announce(const kvi_updates *all, const kvi_update *u);
+
+/** Takes the locks of all keys of a token without an update, for an ingestion. Returns false if an
+ *  update has or awaits one of them, or if there is no memory. */
+bool kvi_updates_reserve(kvi_updates *all, uint64_t token);
+/** Releases all reserved tokens, and starts the updates that wait for them. */
+void kvi_updates_end_reservations(kvi_updates *all);
 
 #endif

@@ -217,7 +217,8 @@ static void collect(kvi_storage *s)
     sync_back = s->sync_back;
     write_result = s->write_result;
     sync_result = s->sync_result;
-    s->write_back = s->sync_back = false;
+    s->ingest_ended = s->ingest_back;
+    s->write_back = s->sync_back = s->ingest_back = false;
     kvi_os_mutex_unlock(&s->lock);
     collect_jobs(s, &back);
     if (write_back)
@@ -243,6 +244,13 @@ bool kvi_storage_complete(kvi_storage *s)
     kvi_list *l;
 
     collect(s);
+    if (KVI_UNLIKELY(s->ingest_ended)) {
+        kvi_store_ingest *g = s->ingest;
+
+        s->ingest = NULL;
+        any = s->background_done = true;
+        g->done(g);
+    }
     for (; (l = take(&s->reads)) != NULL; any = true) {
         kvi_store_read *r = KVI_CONTAINER_OF(l, kvi_store_read, link);
 
@@ -280,7 +288,7 @@ bool kvi_storage_ready(kvi_storage *s)
         (!s->writing && !kvi_list_empty(&s->write_queue)))
         return true;
     kvi_os_mutex_lock(&s->lock);
-    back = !kvi_list_empty(&s->back) || s->write_back || s->sync_back;
+    back = !kvi_list_empty(&s->back) || s->write_back || s->sync_back || s->ingest_back;
     kvi_os_mutex_unlock(&s->lock);
     return back;
 }
@@ -289,7 +297,7 @@ bool kvi_storage_idle(const kvi_storage *s)
 {
     return kvi_list_empty(&s->reads) && kvi_list_empty(&s->writes) && kvi_list_empty(&s->syncs) &&
            kvi_list_empty(&s->scans) && kvi_list_empty(&s->write_queue) && !s->writing &&
-           kvi_list_empty(&s->sync_queue) && !s->syncing && s->jobs == 0;
+           kvi_list_empty(&s->sync_queue) && !s->syncing && s->jobs == 0 && !s->ingest;
 }
 
 void kvi_storage_init(kvi_storage *s, const kvi_os_env *env, kvi_lsm *lsm, bool logged,

@@ -52,12 +52,15 @@ typedef struct kvi_storage {
     const kvi_store_sync *unnoted; /* a request that does not count for synced_seq */
     unsigned sync_tries;
     bool syncing;
-    uint32_t jobs; /* submitted, and not returned yet */
-    bool closing;  /* reads and scans that are requested from now on are canceled */
+    kvi_store_ingest *ingest; /* in progress, or NULL */
+    kvi_lsm_waiter ingest_waiter;
+    bool ingest_ended; /* its `done` is due */
+    uint32_t jobs;     /* submitted, and not returned yet */
+    bool closing;      /* reads and scans that are requested from now on are canceled */
     /* Results of other threads, guarded by `lock`. */
     kvi_os_mutex lock;
     kvi_list back;
-    bool write_back, sync_back;
+    bool write_back, sync_back, ingest_back;
     int write_result, sync_result;
     /* Set when a job, or a request without `for_client`, has completed. The owner clears it. */
     bool background_done;
@@ -74,6 +77,7 @@ void kvi_storage_sync(kvi_storage *s, kvi_store_sync *y);
 /** Like kvi_storage_sync(), but leaves synced_seq unchanged. One such request at a time. */
 void kvi_storage_sync_unnoted(kvi_storage *s, kvi_store_sync *y);
 void kvi_storage_scan(kvi_storage *s, kvi_store_scan *c);
+void kvi_storage_ingest(kvi_storage *s, kvi_store_ingest *g);
 
 /** Reads a physical key into out, on the calling thread. KV_ENOTFOUND; KVI_AGAIN: the read needs
  *  the disk, and memory_only is set. */

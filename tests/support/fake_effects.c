@@ -144,6 +144,20 @@ void kvt_effects_put(kvt_effects *e, kvi_slice key, kvi_slice value)
     change(e, key, value, false);
 }
 
+bool kvt_effects_ingest(kvt_effects *e, kvi_slice key, kvi_slice value)
+{
+    kvt_change c;
+
+    if (is_at(e, lower_bound(e, key), key))
+        return false;
+    change(e, key, value, false);
+    c = e->log[e->log_count - 1];
+    c.seq = 0;
+    memmove(e->log + 1, e->log, (e->log_count - 1) * sizeof *e->log);
+    e->log[0] = c;
+    return true;
+}
+
 size_t kvt_effects_count(kvt_effects *e, kvi_slice prefix)
 {
     size_t n = 0;
