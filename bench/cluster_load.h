@@ -25,8 +25,9 @@
 #define LOAD_ERROR_MAX     256u
 
 typedef struct load {
-    bool put;    /* put, otherwise get */
-    bool counts; /* a counter load; `put` is set too */
+    bool put;           /* put, otherwise get */
+    bool counts;        /* a counter load; `put` is set too */
+    bool random_values; /* of puts and scans of libkv: no part of them can be compressed */
     bool tolerates_failures;
     bool traced;         /* a client process counts its own system calls */
     unsigned timeout_ms; /* timeout of each request; 0: the system's default */

@@ -28,6 +28,7 @@
 #define FIRST_PAUSE_NS ((long)KVI_MS_NS)
 #define STEP_NS        KVI_MS_NS
 #define NS_PER_S       KVI_SECOND_NS
+#define LEAVE_LIMIT_MS 1800000u
 #define MEMBERS_MAX    16
 
 typedef struct node_run node_run;
@@ -46,7 +47,7 @@ struct node_run {
     meter meter;
     unsigned in_flight;
     slot slots[LOAD_IN_FLIGHT_MAX];
-    unsigned char value[LOAD_VALUE_MAX];
+    unsigned char value[2 * LOAD_VALUE_MAX];
     pthread_mutex_t lock;
     pthread_cond_t changed;
     bool over; /* protected by lock */
@@ -83,6 +84,12 @@ static void submit(slot *s, uint8_t call, kv_slice value, kv_op *op)
     meter_done(&r->meter, s->begun_ns, clock_ns(), error);
 }
 
+/** value has space for twice the load's size. The first half of a record's value is random. */
+static void make_value(unsigned char *value, const load *l, uint64_t number)
+{
+    record_value(value, l->random_values ? 2 * l->value_size : l->value_size, l->seed, number);
+}
+
 static void begin_next(slot *s, uint64_t now)
 {
     node_run *r = s->run;
@@ -98,7 +105,7 @@ static void begin_next(slot *s, uint64_t now)
         return;
     }
     op.flags = KV_OVERWRITE; /* without reading first, as the other systems do */
-    record_value(r->value, l->value_size, l->seed, s->number);
+    make_value(r->value, l, s->number);
     value = (kv_slice){r->value, l->value_size};
     submit(s, KV_REQUEST_PUT, value, &op);
 }
@@ -283,12 +290,53 @@ static int look(kv *db, node_answer *a)
     return err;
 }
 
+static int scan(kv *db, const load *l, load_outcome *out)
+{
+    unsigned char value[2 * LOAD_VALUE_MAX];
+    kv_entry e = KV_ENTRY_INIT;
+    kv_iter *it;
+    uint64_t number;
+    int err = kv_iter_open(db, NULL, &it);
+    if (err != KV_OK)
+        return err;
+    while ((err = kv_iter_next(it, &e)) == KV_OK) {
+        if (!record_number(e.key.data, e.key.len, &number))
+            continue;
+        make_value(value, l, number);
+        out->all += e.value.len == l->value_size && memcmp(e.value.data, value, e.value.len) == 0;
+    }
+    kv_iter_close(it);
+    return err == KV_ENOTFOUND ? KV_OK : err;
+}
+
+static int leave(kv *db)
+{
+    kv_op op = KV_OP_INIT;
+    op.timeout_ms = LEAVE_LIMIT_MS;
+    return kv_leave(db, &op);
+}
+
+static int read_totals(kv *db, node_answer *a)
+{
+    kv_statistics s = KV_STATISTICS_INIT;
+    int err = kv_stats(db, &s);
+    a->written = s.log_bytes + s.flush_bytes + s.compaction_write_bytes;
+    a->received = s.bytes_received;
+    return err;
+}
+
 static int obey(kv *db, const node_command *c, node_answer *a)
 {
     if (c->call == NODE_FIRST)
         return put_first(db);
     if (c->call == NODE_LOOK)
         return look(db, a);
+    if (c->call == NODE_SCAN)
+        return scan(db, &c->load, &a->out);
+    if (c->call == NODE_LEAVE)
+        return leave(db);
+    if (c->call == NODE_TOTALS)
+        return read_totals(db, a);
     large_puts beside;
     int err = large_puts_start(&beside, db, &c->load);
     if (err != KV_OK)

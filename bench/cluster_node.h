@@ -30,7 +30,10 @@ typedef struct node_setup {
 enum node_call {
     NODE_FIRST, /* retries a put until it succeeds */
     NODE_LOAD,
-    NODE_LOOK /* reports the progress of a ring change */
+    NODE_LOOK, /* reports the progress of a ring change */
+    NODE_SCAN, /* counts the records of the load that a scan finds with their values, in out.all */
+    NODE_LEAVE,
+    NODE_TOTALS
 };
 
 typedef struct node_command {
@@ -45,6 +48,9 @@ typedef struct node_answer {
     bool settled;
     unsigned members;      /* members that store data */
     uint64_t moved, bytes; /* so far, and in total */
+    /* Results of NODE_TOTALS: bytes since the node has started. */
+    uint64_t written;  /* to logs and tables */
+    uint64_t received; /* from other nodes */
 } node_answer;
 
 #endif

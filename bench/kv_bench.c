@@ -7,6 +7,7 @@
  */
 #include "cluster.h"
 #include "cluster_join.h"
+#include "cluster_moving.h"
 #include "engine.h"
 #include "report.h"
 
@@ -37,10 +38,9 @@ int main(int argc, char **argv)
         return 2;
     /* If the reader of the output exits early, the stores must still be removed. */
     signal(SIGPIPE, SIG_IGN);
-    static bool (*const run[])(const options *o) = {[BENCH_ENGINES] = engine_run,
-                                                    [BENCH_ALONE] = run_alone,
-                                                    [BENCH_CLUSTER] = cluster_run,
-                                                    [BENCH_JOIN] = cluster_join_run,
-                                                    [BENCH_GROWTH] = engine_growth_run};
+    static bool (*const run[])(const options *o) = {
+        [BENCH_ENGINES] = engine_run,        [BENCH_ALONE] = run_alone,
+        [BENCH_CLUSTER] = cluster_run,       [BENCH_JOIN] = cluster_join_run,
+        [BENCH_MOVING] = cluster_moving_run, [BENCH_GROWTH] = engine_growth_run};
     return run[o.mode](&o) ? 0 : 1;
 }

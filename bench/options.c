@@ -75,6 +75,10 @@ static const char usage[] =
     "  --num=N             records (1M); --value-size=BYTES (1K); --memory=BYTES (256M)\n"
     "  --write-rate=N      requests per second, half of them gets (1K)\n"
     "  --seconds=N         time before the node joins (20)\n"
+    "usage: kv_bench --moving [--option=value …]\n"
+    "  the cost for each byte of a scan, a join and a leave in an idle cluster of libkv processes\n"
+    "  --num=N             records (200K, then 2M); --value-size=BYTES (500); --memory=BYTES "
+    "(64M)\n"
     "all:\n"
     "  --db=DIR            directory for the stores, which are removed afterwards ($TMPDIR or "
     "/tmp)\n"
@@ -297,6 +301,9 @@ static bool parse_option(options *o, int option)
     case 'J':
         o->mode = BENCH_JOIN;
         return true;
+    case 'M':
+        o->mode = BENCH_MOVING;
+        return true;
     case 'S':
         return parse_count(optarg, 1, BENCH_SECONDS_MAX, &o->seconds);
     case 'Y':
@@ -332,15 +339,15 @@ static bool parse_option(options *o, int option)
  *  parse_option(). */
 static bool check_mode(const options *o, const struct option *table, const char *given)
 {
-    static const char *const known[] = {[BENCH_ENGINES] = "EGRNYnyrWmdsTV",
-                                        [BENCH_ALONE] = "AbnyrvtmcdsT",
-                                        [BENCH_CLUSTER] = "CYFLINSnvmdsT",
-                                        [BENCH_JOIN] = "JSnvmdsW",
-                                        [BENCH_GROWTH] = "gYSrmdsTV"};
+    static const char *const known[] = {
+        [BENCH_ENGINES] = "EGRNYnyrWmdsTV", [BENCH_ALONE] = "AbnyrvtmcdsT",
+        [BENCH_CLUSTER] = "CYFLINSnvmdsT",  [BENCH_JOIN] = "JSnvmdsW",
+        [BENCH_MOVING] = "Mnvmds",          [BENCH_GROWTH] = "gYSrmdsTV"};
     static const char *const strangers[] = {[BENCH_ENGINES] = "only with --alone or --cluster",
                                             [BENCH_ALONE] = "not an option of --alone",
                                             [BENCH_CLUSTER] = "not an option of --cluster",
                                             [BENCH_JOIN] = "not an option of --join",
+                                            [BENCH_MOVING] = "not an option of --moving",
                                             [BENCH_GROWTH] = "not an option of --growth"};
     for (const char *letter = given; *letter != '\0'; letter++) {
         if (strchr(known[o->mode], *letter) != NULL)
@@ -355,17 +362,16 @@ static bool check_mode(const options *o, const struct option *table, const char 
 /** Sets the defaults of options that were not given. */
 static void fill_in(options *o)
 {
-    static const uint64_t nums[] = {[BENCH_ENGINES] = 200000,
-                                    [BENCH_ALONE] = 1000000,
-                                    [BENCH_CLUSTER] = 100000,
-                                    [BENCH_JOIN] = 1000000,
-                                    [BENCH_GROWTH] = 200000};
+    static const uint64_t nums[] = {
+        [BENCH_ENGINES] = 200000, [BENCH_ALONE] = 1000000, [BENCH_CLUSTER] = 100000,
+        [BENCH_JOIN] = 1000000,   [BENCH_MOVING] = 0, /* two sizes */
+        [BENCH_GROWTH] = 200000};
     if (o->num == 0)
         o->num = nums[o->mode];
     if (o->sync_num == 0)
         o->sync_num = o->mode == BENCH_ENGINES ? 3000 : 10000;
     if (o->value_size == SIZE_MAX && o->mode != BENCH_CLUSTER)
-        o->value_size = o->mode == BENCH_JOIN ? 1024 : 100;
+        o->value_size = o->mode == BENCH_JOIN ? 1024 : o->mode == BENCH_MOVING ? 500 : 100;
     if (o->write_rate == 0)
         o->write_rate = o->mode == BENCH_JOIN ? 1000 : 200000;
     if (o->memory == 0 && o->mode != BENCH_ENGINES)
@@ -394,6 +400,7 @@ bool options_parse(options *o, int argc, char **argv)
         {"growth", required_argument, NULL, 'g'},
         {"cluster", no_argument, NULL, 'C'},
         {"join", no_argument, NULL, 'J'},
+        {"moving", no_argument, NULL, 'M'},
         {"seconds", required_argument, NULL, 'S'},
         {"systems", required_argument, NULL, 'Y'},
         {"figures", required_argument, NULL, 'F'},

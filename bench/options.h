@@ -31,8 +31,9 @@ enum bench_mode {
     BENCH_ENGINES, /* libkv and other engines */
     BENCH_ALONE,
     BENCH_CLUSTER,
-    BENCH_JOIN,  /* a node joins a cluster under load */
-    BENCH_GROWTH /* engines while their data grows */
+    BENCH_JOIN,   /* a node joins a cluster under load */
+    BENCH_MOVING, /* the cost of scans, joins and leaves */
+    BENCH_GROWTH  /* engines while their data grows */
 };
 
 /** One entry of --benchmarks. */
