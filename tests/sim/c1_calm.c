@@ -8,6 +8,7 @@
 #include <stdlib.h>
 
 #include "replica/register.h"
+#include "sim/c1_load.h"
 #include "sim/scale.h"
 #include "sim/sim_cluster.h"
 #include "tombstones/gc_scan.h"
@@ -124,6 +125,25 @@ static bool open_spaces(c1_calm *c)
     return true;
 }
 
+/* The shape applies from the start, so that no round trip grows suddenly. */
+static void stretch_links(c1_calm *c)
+{
+    kvi_sim_link_shape links = {.far_ns = (1 + c1_calm_draw(c, 125)) * MS, .queue_bytes = 1u << 20};
+
+    if (c1_calm_draw(c, 2))
+        links.rate = 100000u << c1_calm_draw(c, 4);
+    cr_assert_eq(kvi_sim_links_shape(&c->sim->net.links, &links), KV_OK);
+    c->judge.far = true;
+}
+
+static void print_event(void *user, int level, const char *line)
+{
+    const c1_calm *c = user;
+
+    if (level <= KV_LOG_INFO)
+        fprintf(stderr, "%.3f %s\n", (double)kv_sim_now(c->sim) / 1e9, line);
+}
+
 static void begin(c1_calm *c, uint64_t seed)
 {
     static const uint64_t DELAYS_NS[] = {MS / 10, MS, MS, 3 * MS};
@@ -140,7 +160,11 @@ static void begin(c1_calm *c, uint64_t seed)
     o.machines = c->machines;
     o.partitions_log2 = 7;
     o.network = &network;
+    o.log = getenv("LOG") ? print_event : NULL;
+    o.user = c;
     cr_assert_eq(kv_sim_new(&o, &c->sim), KV_OK);
+    if (seed % C1_CALM_FAR_EVERY == 0 && c1_load_enforces(C1_RULE_UNCERTAIN))
+        stretch_links(c);
 }
 
 static void end(c1_calm *c)

@@ -7,6 +7,7 @@
  * A run has several bursts of requests, at once or in turn, with pauses between them. A burst may
  * begin just when a tombstone collection does. Batches and scans run meanwhile. One seed in
  * C1_CALM_CROWD_EVERY has a crowd instead: 100 to 200 clients, and one key of a strong keyspace.
+ * One seed in C1_CALM_FAR_EVERY has round trips of up to 250 ms, and half of those narrow links.
  *
  * c1_calm.c has the cluster and the run, c1_calm_workers.c the requests.
  */
@@ -18,6 +19,7 @@
 
 #define C1_CALM_CROWD_EVERY 16u
 #define C1_CALM_LONG_EVERY  64u /* a crowd whose first burst lasts for a time-out */
+#define C1_CALM_FAR_EVERY   5u
 #define C1_CALM_NODES_MAX   7u
 #define C1_CALM_WORKERS_MAX 200u
 #define C1_CALM_SPACES_MAX  40u

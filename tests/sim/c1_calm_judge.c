@@ -64,6 +64,11 @@ uint32_t c1_calm_begin(c1_calm_judge *j, c1_calm_op op, const kv_request *q)
     return j->count;
 }
 
+static bool is_refusal(const c1_calm_op *op, int err)
+{
+    return err == KV_EBUSY || (err == KV_EUNAVAILABLE && op->kind == C1_CALM_STRONG);
+}
+
 static bool is_earned(const c1_calm_op *op, int err, const kv_result *result)
 {
     bool get = op->call == KV_REQUEST_GET;
@@ -97,7 +102,7 @@ void c1_calm_end(c1_calm_judge *j, uint32_t number, int err, const kv_result *re
 
     op->end = ++j->now;
     op->err = err;
-    if (!is_earned(op, err, result))
+    if (!is_earned(op, err, result) && !(j->far && is_refusal(op, err)))
         c1_calm_fail(j, "without a fault, request %u (%s, %s) is %s: %s", number, CALLS[op->call],
                      KINDS[op->kind], kv_strerror(err), kv_error_detail());
     if (op->kind == C1_CALM_STRONG) {
@@ -206,7 +211,8 @@ void c1_calm_check(c1_calm_judge *j)
         if (j->ops[i].kind != C1_CALM_STRONG && has_written(&j->ops[i], j->ops[i].key))
             note_replaced(j, &j->ops[i]);
     for (uint32_t i = 1; i <= j->count; i++)
-        if (j->ops[i].kind != C1_CALM_STRONG && j->ops[i].call == KV_REQUEST_GET) {
+        if (j->ops[i].kind != C1_CALM_STRONG && j->ops[i].call == KV_REQUEST_GET &&
+            j->ops[i].err != KV_EBUSY) {
             check_values(j, i);
             check_losses(j, i);
         }

@@ -4,6 +4,8 @@
  *
  * 1. A request may fail only in a way that it has earned: KV_ENOTFOUND, KV_ESIBLINGS in a keyspace
  *    with siblings, and KV_ECONFLICT if it has a condition or a context in a strong keyspace.
+ *    Over distance the workers may ask more of a key than it can do in time. Then a request may be
+ *    refused with KV_EBUSY or, in a strong keyspace, KV_EUNAVAILABLE, but is never KV_EUNCERTAIN.
  * 2. The keys of strong keyspaces are linearizable (kv_history_check()).
  * 3. In the other keyspaces a majority reads and writes, and no fallback replica is needed. So a
  *    read returns only values that were written, none that was replaced before the read began, and
@@ -38,6 +40,7 @@ typedef struct c1_calm_judge {
     c1_calm_op *ops; /* by their numbers, from 1 */
     uint32_t count, cap;
     uint64_t now;
+    bool far;
     kv_history *history;
     char why[1024]; /* the first violation; empty: none */
 } c1_calm_judge;

@@ -51,7 +51,7 @@ static const bool PENDING[C1_RULES] = {
     /* clang-format on */
 };
 
-static bool is_enforced(unsigned rule)
+bool c1_load_enforces(unsigned rule)
 {
     const char *asked = getenv("JUDGE");
 
@@ -136,7 +136,7 @@ static bool report(const c1_load *l)
     bool good = true;
 
     for (unsigned rule = 0; rule < C1_RULES; rule++) {
-        if (!l->why[rule][0] || !is_enforced(rule))
+        if (!l->why[rule][0] || !c1_load_enforces(rule))
             continue;
         if (good)
             c1_load_plan_print(&l->plan);
