@@ -72,9 +72,12 @@ void kvi_api_run_callbacks(kvi_api_store *s, uint64_t end_ns)
 {
     kvi_list now;
 
+    if (!kvi_api_has_callbacks(s))
+        return;
     kvi_list_init(&now);
     kvi_os_mutex_lock(&s->calls.lock);
     kvi_list_move(&now, &s->calls.ended);
+    s->calls.any_ended = false;
     kvi_os_mutex_unlock(&s->calls.lock);
     while (!kvi_list_empty(&now)) {
         kvi_api_submitted *call = KVI_LIST_FIRST(&now, kvi_api_submitted, link);
@@ -89,5 +92,6 @@ void kvi_api_run_callbacks(kvi_api_store *s, uint64_t end_ns)
     kvi_os_mutex_lock(&s->calls.lock); /* put the rest back at the front */
     kvi_list_move(&now, &s->calls.ended);
     kvi_list_move(&s->calls.ended, &now);
+    s->calls.any_ended = true;
     kvi_os_mutex_unlock(&s->calls.lock);
 }

@@ -159,6 +159,7 @@ void kvi_api_submitted_end(kvi_api_submitted *call)
     KVI_ASSERT(call->state != KVI_API_SUBMITTED_ENDED);
     call->state = KVI_API_SUBMITTED_ENDED;
     kvi_list_push_back(&s->calls.ended, &call->link);
+    s->calls.any_ended = true;
     kvi_os_mutex_unlock(&s->calls.lock);
     if (s->callbacks_in_step && !s->stepped)
         kvi_api_wake_host(s);
@@ -174,12 +175,7 @@ void kvi_api_submitted_end_ordered(kvi_api_submitted *call, int err)
 
 bool kvi_api_has_callbacks(kvi_api_store *s)
 {
-    bool any;
-
-    kvi_os_mutex_lock(&s->calls.lock);
-    any = !kvi_list_empty(&s->calls.ended);
-    kvi_os_mutex_unlock(&s->calls.lock);
-    return any;
+    return s->calls.any_ended;
 }
 
 void kvi_api_wake_host(kvi_api_store *s)

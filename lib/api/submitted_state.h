@@ -25,9 +25,10 @@ typedef struct kvi_api_submitted_state {
     kvi_os_mutex lock;
     kvi_map by_ticket; /* kvi_api_submitted: from kv_submit() until its callback begins */
     uint64_t last_ticket;
-    size_t bytes;   /* memory that the calls in by_ticket use */
-    kvi_list ended; /* kvi_api_submitted.link: callback not yet run */
-    bool closing;   /* kv_close() has begun: refuse new requests */
+    size_t bytes;          /* memory that the calls in by_ticket use */
+    kvi_list ended;        /* kvi_api_submitted.link: callback not yet run */
+    atomic_bool any_ended; /* that list is not empty; may be read without the lock */
+    bool closing;          /* kv_close() has begun: refuse new requests */
     /** The thread that runs a callback of this store now (kvi_api_this_thread()); 0: none. At most
      *  one thread does. */
     _Atomic uintptr_t inside;

@@ -11,6 +11,9 @@
 /** Memory of a waiting message besides its bytes. */
 #define MAIL_OVERHEAD (sizeof(kvi_mail) + KVI_MAILBOX_ADDRESS_MAX + 1)
 
+/* The bits of kvi_mailbox.contents. */
+enum { HAS_MAIL = 1, HAS_LOST = 2, HAS_REFUSED = 4 };
+
 static kvi_mail *mail_new(const kvi_mem *mem, const kv_peer *from, const void *message, size_t len)
 {
     const char *address = from->address ? from->address : "";
@@ -46,6 +49,13 @@ static bool note(const kvi_mailbox *m, char **list, uint32_t *count, uint32_t ma
     return copy != NULL;
 }
 
+/** Tells the owner what the lists hold now. Requires `lock`. */
+static void note_contents(kvi_mailbox *m)
+{
+    m->contents = (kvi_list_empty(&m->mails) ? 0 : HAS_MAIL) | (m->lost_count > 0 ? HAS_LOST : 0) |
+                  (m->refused_count > 0 ? HAS_REFUSED : 0);
+}
+
 /** Counts a refused message, and remembers its sender. address NULL: unknown. Requires `lock`. */
 static void count_refused(kvi_mailbox *m, _Atomic uint64_t *counter, const char *address)
 {
@@ -65,6 +75,7 @@ static int refuse(kvi_mailbox *m, const char *address)
     bool noted =
         address && note(m, m->refused, &m->refused_count, KVI_MAILBOX_REFUSED_MAX, address);
 
+    note_contents(m);
     count_refused(m, noted ? &m->busy : &m->forgotten, address);
     return noted || !address ? KV_EBUSY : KV_OK;
 }
@@ -80,6 +91,7 @@ static int put(kvi_mailbox *m, const kv_peer *from, const void *message, size_t 
         return refuse(m, from->address);
     kvi_list_push_back(&m->mails, &mail->link);
     m->bytes += len + MAIL_OVERHEAD;
+    note_contents(m);
     m->wake(m->user);
     return KV_OK;
 }
@@ -117,6 +129,7 @@ static void unreachable(kv_inbox *inbox, const char *address)
 
     kvi_os_mutex_lock(&m->lock);
     (void)note(m, m->lost, &m->lost_count, KVI_MAILBOX_UNREACHABLE_MAX, address);
+    note_contents(m);
     kvi_os_mutex_unlock(&m->lock);
     m->wake(m->user);
 }
@@ -152,29 +165,30 @@ void kvi_mailbox_deinit(kvi_mailbox *m)
 
 void kvi_mailbox_take(kvi_mailbox *m, kvi_list *out)
 {
+    if (!(m->contents & HAS_MAIL))
+        return;
     kvi_os_mutex_lock(&m->lock);
     kvi_list_move(out, &m->mails);
     m->bytes = 0;
+    note_contents(m);
     kvi_os_mutex_unlock(&m->lock);
 }
 
 bool kvi_mailbox_empty(kvi_mailbox *m)
 {
-    bool empty;
-
-    kvi_os_mutex_lock(&m->lock);
-    empty = kvi_list_empty(&m->mails) && m->lost_count == 0;
-    kvi_os_mutex_unlock(&m->lock);
-    return empty;
+    return !(m->contents & (HAS_MAIL | HAS_LOST));
 }
 
 char *kvi_mailbox_take_resumable(kvi_mailbox *m)
 {
     char *address = NULL;
 
+    if (!(m->contents & HAS_REFUSED))
+        return NULL;
     kvi_os_mutex_lock(&m->lock);
     if (m->refused_count > 0 && m->bytes == 0)
         address = m->refused[--m->refused_count];
+    note_contents(m);
     kvi_os_mutex_unlock(&m->lock);
     return address;
 }
@@ -183,9 +197,12 @@ char *kvi_mailbox_take_unreachable(kvi_mailbox *m)
 {
     char *address = NULL;
 
+    if (!(m->contents & HAS_LOST))
+        return NULL;
     kvi_os_mutex_lock(&m->lock);
     if (m->lost_count > 0)
         address = m->lost[--m->lost_count];
+    note_contents(m);
     kvi_os_mutex_unlock(&m->lock);
     return address;
 }

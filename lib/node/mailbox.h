@@ -42,6 +42,9 @@ typedef struct kvi_mailbox {
     void (*wake)(void *user);
     void *user;
     kvi_os_mutex lock;
+    /* Which of the three lists are not empty. It is written under the lock, before the owner is
+     * woken. The owner reads it without the lock. */
+    atomic_uint contents;
     kvi_list mails;
     size_t bytes;
     uint32_t refused_count;

@@ -112,6 +112,8 @@ void kvi_os_notifier_set(kvi_os_notifier *w)
 
 void kvi_os_notifier_clear(kvi_os_notifier *w)
 {
+    if (!w->set)
+        return;
     kvi_os_mutex_lock(&w->lock);
     if (w->set) {
         w->set = false;

@@ -16,6 +16,8 @@
 #ifndef KVI_OS_NOTIFIER_H
 #define KVI_OS_NOTIFIER_H
 
+#include <stdatomic.h>
+
 #include "os/lock.h"
 
 #define KVI_OS_NOTIFIER_FOREVER UINT64_MAX
@@ -24,9 +26,9 @@
 typedef struct kvi_os_notifier {
     kvi_os_mutex lock;
     pthread_cond_t cond; /* uses the monotonic clock */
-    bool set;
-    int fd;    /* descriptor to poll; -1: not requested yet */
-    int tx_fd; /* descriptor to write to; equals fd if one serves both purposes */
+    atomic_bool set;     /* changed under the lock */
+    int fd;              /* descriptor to poll; -1: not requested yet */
+    int tx_fd;           /* descriptor to write to; equals fd if one serves both purposes */
 } kvi_os_notifier;
 
 /** Initializes the flag, which is not set. Cannot fail, because no descriptor is needed yet. */

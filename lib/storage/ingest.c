@@ -11,6 +11,7 @@ static void ingest_wake(kvi_lsm_waiter *self, int result)
     (void)result; /* the entries say what was taken */
     kvi_os_mutex_lock(&s->lock);
     s->ingest_back = true;
+    s->any_back = true;
     s->wake(s->user);
     kvi_os_mutex_unlock(&s->lock);
 }

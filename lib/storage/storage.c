@@ -86,6 +86,7 @@ static void job_run(void *user)
     job->run(job);
     kvi_os_mutex_lock(&s->lock);
     kvi_list_push_back(&s->back, &job->link);
+    s->any_back = true;
     s->wake(s->user); /* under the lock: once that is free, the storage may be freed */
     kvi_os_mutex_unlock(&s->lock);
 }
@@ -109,6 +110,7 @@ static void sync_hand_back(kvi_storage *s, int result)
 {
     kvi_os_mutex_lock(&s->lock);
     s->sync_back = true;
+    s->any_back = true;
     s->sync_result = result;
     s->wake(s->user);
     kvi_os_mutex_unlock(&s->lock);
@@ -210,8 +212,11 @@ static void collect(kvi_storage *s)
     int write_result, sync_result;
     kvi_list back;
 
+    if (!s->any_back)
+        return;
     kvi_list_init(&back);
     kvi_os_mutex_lock(&s->lock);
+    s->any_back = false;
     kvi_list_move(&back, &s->back);
     write_back = s->write_back;
     sync_back = s->sync_back;
@@ -281,16 +286,11 @@ bool kvi_storage_complete(kvi_storage *s)
 
 bool kvi_storage_ready(kvi_storage *s)
 {
-    bool back;
-
     if (!kvi_list_empty(&s->reads) || !kvi_list_empty(&s->writes) || !kvi_list_empty(&s->syncs) ||
         !kvi_list_empty(&s->scans) || (!s->syncing && !kvi_list_empty(&s->sync_queue)) ||
         (!s->writing && !kvi_list_empty(&s->write_queue)))
         return true;
-    kvi_os_mutex_lock(&s->lock);
-    back = !kvi_list_empty(&s->back) || s->write_back || s->sync_back || s->ingest_back;
-    kvi_os_mutex_unlock(&s->lock);
-    return back;
+    return s->any_back;
 }
 
 bool kvi_storage_idle(const kvi_storage *s)

@@ -62,6 +62,7 @@ typedef struct kvi_storage {
     kvi_list back;
     bool write_back, sync_back, ingest_back;
     int write_result, sync_result;
+    atomic_bool any_back; /* one of these results waits; the owner reads it without the lock */
     /* Set when a job, or a request without `for_client`, has completed. The owner clears it. */
     bool background_done;
 } kvi_storage;

@@ -104,6 +104,7 @@ static void write_wake(kvi_lsm_waiter *self, int result)
 
     kvi_os_mutex_lock(&s->lock);
     s->write_back = true;
+    s->any_back = true;
     s->write_result = result;
     s->wake(s->user);
     kvi_os_mutex_unlock(&s->lock);
