@@ -14,9 +14,9 @@
 
 static uint64_t skewed(const kvi_sim_machine *m, uint64_t ns)
 {
-    uint64_t us = ns / DRIFT_UNIT;
-
-    return ns + (uint64_t)((int64_t)us * m->drift_ppm / (PPM / DRIFT_UNIT));
+    if (m->drift_ppm == 0)
+        return ns;
+    return ns + (uint64_t)((int64_t)(ns / DRIFT_UNIT) * m->drift_ppm / (PPM / DRIFT_UNIT));
 }
 
 static uint64_t mono_ns(kvi_os_clock *clock)
