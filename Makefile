@@ -5,7 +5,7 @@
 #
 #   release   the libraries, examples, kv_bench      asan      address + undefined + leak
 #   debug     the tests (Criterion)                  tsan      threads
-#   fuzz      libFuzzer targets (clang)              valgrind, coverage, optimized
+#   fuzz      libFuzzer targets (clang)              valgrind, coverage, optimized, whole
 #
 # Reading this file runs no compiler or pkg-config: `make deps demo` must work before they are installed.
 #
@@ -16,8 +16,8 @@
 #   PLAIN=1         run the tests without Criterion
 #   TESTS=FILES     run only the tests of these sources
 #   LANE=clock      run only the tests that depend on the wall clock; LANE=compute: only the others
-#   ASAN_CC=clang   the compiler of the asan profile
-#   AGGRESSIVE=1    let gcc optimize the debug profile as `make optimized` does
+#   ASAN_CC=clang   the compiler of the asan profile; TSAN_CC: that of the tsan profile
+#   AGGRESSIVE=1    link the debug tests with a library that gcc has optimized aggressively, and as a whole
 #   QUICK_LINK=1    link the tests with gold, or with lld for clang
 #   SEED= SEEDS= SECONDS= OPS= KILLS=   are passed to the tests that use them
 
@@ -31,6 +31,7 @@ INCLUDEDIR ?= $(PREFIX)/include
 MANDIR  ?= $(PREFIX)/share/man
 INSTALL ?= install
 ASAN_CC ?= $(CC)
+TSAN_CC ?= $(CC)
 FUZZ_CC ?= clang
 FUZZ_SECONDS = $(or $(SECONDS),20)
 PROFILE ?= debug
@@ -118,11 +119,11 @@ FLAGS.tests    = -std=c11 -D_GNU_SOURCE -D_FILE_OFFSET_BITS=64 -Iinclude -Ilib -
 
 # Options by profile. PLAIN.x: the tests run under tests/support/plain instead of Criterion. That runs them in one
 # process, which TSan and the leak check need.
-PROFILES = release debug asan tsan fuzz valgrind coverage optimized
+PROFILES = release debug asan tsan fuzz valgrind coverage optimized whole
 
 CHECKS       = -DKVI_CHECK_LOCKS -fno-omit-frame-pointer
 OPT.release  = -O2 -g
-OPT.debug    = $(if $(AGGRESSIVE),-O2,-O1) -g $(CHECKS)
+OPT.debug    = -O1 -g $(CHECKS)
 OPT.asan     = -O1 -g $(CHECKS) -fsanitize=address,undefined \
                -fno-sanitize-recover=all
 OPT.tsan     = -O1 -g $(CHECKS) -fsanitize=thread
@@ -131,9 +132,9 @@ OPT.fuzz     = -O1 -g $(CHECKS) -fsanitize=fuzzer-no-link,address,undefined \
 OPT.valgrind = -O1 -g $(CHECKS)
 OPT.coverage = -O0 -g $(CHECKS) --coverage -fprofile-update=atomic
 OPT.optimized = -O2 $(INLINING) $(CHECKS)
+OPT.whole    = $(OPT.optimized) -g -flto
 # So much inlining makes gcc warn of paths that no call takes.
 INLINING     = -finline-limit=1000 -fstrict-aliasing -Wno-maybe-uninitialized -Wno-null-dereference
-LIBRARY.debug = $(if $(AGGRESSIVE),$(INLINING))
 
 PLAIN.release  = $(PLAIN)
 PLAIN.debug    = $(PLAIN)
@@ -143,11 +144,14 @@ PLAIN.fuzz     = 1
 PLAIN.valgrind = 1
 PLAIN.coverage = 1
 
-CC.of    = $(if $(filter fuzz,$1),$(FUZZ_CC),$(if $(filter asan,$1),$(ASAN_CC),$(CC)))
+CC.fuzz  = $(FUZZ_CC)
+CC.asan  = $(ASAN_CC)
+CC.tsan  = $(TSAN_CC)
+CC.of    = $(or $(CC.$1),$(CC))
 # gold cannot export the symbols of clang's sanitizers.
 linker_of = $(if $(QUICK_LINK),-fuse-ld=$(if $(findstring clang,$(call CC.of,$1)),lld,gold))
 # Optimizing a unit test takes longer than running it.
-flags_of = $(OPT.$1) $(if $(filter lib/% transport/%,$<),$(LIBRARY.$1)) $(if $(filter tests/unit/%,$<),-O0) $(CFLAGS)
+flags_of = $(OPT.$1) $(if $(filter tests/unit/%,$<),-O0) $(CFLAGS)
 
 # ---- rules of every profile ---------------------------------------------------------------
 
@@ -205,8 +209,11 @@ record_lines = @mkdir -p $(@D); new=$@.$$$$; printf '%s\n' $1 >$$new; \
 # Follows a compiler's command. Shows its messages, and keeps them beside the object for lint.
 keep_warnings = 2>$(@:.o=.warnings); status=$$?; [ ! -s $(@:.o=.warnings) ] || cat $(@:.o=.warnings) >&2; exit $$status
 
-# This is not recorded: .ci/planted compiles the files that a bug changes with it, and keeps the other objects.
-PATCH_CFLAGS.debug = $(PATCH_CFLAGS)
+# $1 profile: the library that its tests are linked with.
+tested_library = $(BUILD)/$(if $(and $(AGGRESSIVE),$(filter debug,$1)),whole/libkvwhole.a,$1/libkvsim.a)
+
+# clang and clang-tidy take a tenth less time if malloc() uses huge pages and keeps more blocks at hand.
+%.o %.ok: private export GLIBC_TUNABLES = glibc.malloc.hugetlb=1:glibc.malloc.top_pad=4194304:glibc.malloc.tcache_count=500
 
 define PROFILE_RULES
 $(BUILD)/$1/flags: FORCE | $(DEPS_GOALS)
@@ -215,7 +222,8 @@ $(BUILD)/$1/flags: FORCE | $(DEPS_GOALS)
 	  $$(PLAIN.$1))
 
 $(BUILD)/$1/contents: FORCE | $(DEPS_GOALS)
-	$$(call record,$$(KV_SRC) $$(SIM_SRC) $$(HELPER_SRC) $$(UNIT_SRC) $$(PLAIN_SRC) $$(BENCH_SRC))
+	$$(call record,$$(KV_SRC) $$(SIM_SRC) $$(HELPER_SRC) $$(UNIT_SRC) $$(PLAIN_SRC) $$(BENCH_SRC) \
+	  $$(call tested_library,$1))
 
 $(BUILD)/$1/selection: FORCE | $(DEPS_GOALS)
 	$$(call record,$$(call selected,$1,$$(UNIT_SRC)) $$(CLOCK_SRC))
@@ -224,7 +232,7 @@ $(BUILD)/$1/%.o: %.c $(BUILD)/$1/flags
 	@mkdir -p $$(@D)
 	$$(call say,CC,$$@)$$(call CC.of,$1) $$(if $$(PLAIN.$1),-Itests/support/plain) \
 	  $$(FLAGS.$$(firstword $$(subst /, ,$$<))) $$(WERROR) $$(call flags_of,$1) $$(CPPFLAGS) \
-	  $$(PATCH_CFLAGS.$1) -MMD -MP -c -o $$@ $$< $$(keep_warnings)
+	  -MMD -MP -c -o $$@ $$< $$(keep_warnings)
 
 $(BUILD)/$1/libkv.a: $(call objects,$1,$(KV_SRC))
 $(BUILD)/$1/libkvsim.a: $(call objects,$1,$(KV_SRC) $(SIM_SRC))
@@ -240,11 +248,16 @@ $(call programs,$1,$(PROGRAM_SRC) $(FUZZ_SRC)): %: %.o
 $(BUILD)/$1/unit_tests $(BUILD)/$1/clock_unit_tests $(call programs,$1,$(filter-out $(OWN_RESOLVER),$(PROGRAM_SRC))): \
   $(call objects,$1,$(INTERPOSED))
 $(BUILD)/$1/unit_tests $(BUILD)/$1/clock_unit_tests $(call programs,$1,$(PROGRAM_SRC)): \
-  $(BUILD)/$1/libkvtest.a $(BUILD)/$1/libkvsim.a $(BUILD)/$1/contents
+  $(BUILD)/$1/libkvtest.a $(call tested_library,$1) $(BUILD)/$1/contents
 	$$(call say,LINK,$$@)$$(call CC.of,$1) $$(call flags_of,$1) $$(LDFLAGS) $$(call linker_of,$1) -o $$@ \
 	  $$(filter %.o,$$^) $$(filter %.a,$$^) $$(if $$(PLAIN.$1),,-lcriterion) $$(LDLIBS)
 endef
 $(foreach p,$(PROFILES),$(eval $(call PROFILE_RULES,$p)))
+
+# Generates the code of the whole library once, and not at the link of each test.
+$(BUILD)/whole/libkvwhole.a: $(call objects,whole,$(KV_SRC) $(SIM_SRC)) $(BUILD)/whole/contents
+	$(call say,LINK,$@)$(CC) $(call flags_of,whole) -flto=auto -r -flinker-output=nolto-rel -o $(@:.a=.o) $(filter %.o,$^)
+	$(Q)rm -f $@ && $(AR) rcsT $@ $(@:.a=.o)
 
 -include $(foreach p,$(PROFILES),$(patsubst %.o,%.d,$(call objects,$p,$(SOURCES))))
 
@@ -521,7 +534,13 @@ corpus: $(BUILD)/debug/tests/integration/corpus_worker  ## add the stores that t
 BUGS ?= $(wildcard tests/planted/*.bug)
 # The copies in which the bugs are planted begin with the objects of these tests.
 BUG_TESTS = $(wildcard $(patsubst T=%,%.c,$(filter T=%,$(shell grep -h '^Check:' /dev/null $(BUGS)))))
-planted: $(call objects,debug,$(if $(filter planted,$(MAKECMDGOALS)),$(BUG_TESTS))) $(call all_workers,debug)  ## every planted bug must be caught; BUGS= names some
+# SHARED=1, for .ci/run: the release profile supplies the objects of the library that have no code for the tests alone.
+ifdef SHARED
+LIKE_RELEASE := $(shell grep -L KVI_CHECK_LOCKS $(KV_SRC) $(SIM_SRC))
+$(call objects,debug,$(LIKE_RELEASE)): $(BUILD)/debug/%.o: $(REL)/%.o $(BUILD)/debug/flags
+	@mkdir -p $(@D); cp $< $@; sed '1s,^[^:]*,$@,' $(<:.o=.d) >$(@:.o=.d)
+endif
+planted: $(BUILD)/debug/libkvsim.a $(call objects,debug,$(if $(filter planted,$(MAKECMDGOALS)),$(BUG_TESTS))) $(call all_workers,debug)  ## every planted bug must be caught; BUGS= names some
 	@CC='$(CC)' CFLAGS='$(CFLAGS)' BUILD='$(BUILD)' sh .ci/planted $(BUGS)
 
 MODELS = $(wildcard tests/models/*.py)
@@ -648,7 +667,7 @@ TIDY_STATES ?= 20000
 TIDY  = $(patsubst %.c,$(LINT)/tidy/%.ok,$(KV_SRC) $(SIM_SRC))
 $(TIDY): $(LINT)/tidy/%.ok: %.c .clang-tidy $(filter include/% lib/%,$(HEADERS)) | $(DEPS_GOALS)
 	@mkdir -p $(@D)
-	$(call say,TIDY,$<)clang-tidy --quiet $< -- $(FLAGS.$(firstword $(subst /, ,$<))) \
+	$(call say,TIDY,$<)clang-tidy --quiet --checks='-clang-analyzer-*cplusplus*' $< -- $(FLAGS.$(firstword $(subst /, ,$<))) \
 	  -Xclang -analyzer-config -Xclang max-nodes=$(TIDY_STATES) >$@.log 2>&1 || { cat $@.log; exit 1; }
 	@touch $@
 lint-tidy: $(filter $(or $(LINT_ONLY:%.c=$(LINT)/tidy/%.ok),%),$(TIDY)) | $(DEPS_GOALS)
