@@ -64,6 +64,11 @@ static uint64_t partition_end(const kvi_ring *ring, uint64_t token)
     return bits == 0 ? UINT64_MAX : token | UINT64_MAX >> bits;
 }
 
+static uint64_t last_token(const kvi_scanner *s)
+{
+    return s->request->scan.has_last ? s->request->scan.last : UINT64_MAX;
+}
+
 /* Sets the position at which the request continues. */
 static int start(kvi_scanner *s)
 {
@@ -284,6 +289,8 @@ static uint64_t step_page(kvi_scanner *s, kvi_replica_page *p)
     if (now_ns >= p->slow_ns || !kvi_node_reachable(s->job.cluster, p->node))
         p->slow = true;
     if (kvi_retry_is_due(&p->resend, now_ns)) {
+        if (p->resend.tries >= KVI_SCANNER_SENDS && s->request->scan.others)
+            kvi_retry_forgive(&p->resend); /* no other replica can answer in its place */
         if (p->resend.tries >= KVI_SCANNER_SENDS)
             p->resend.due_ns = KVI_NEVER;
         else
@@ -297,7 +304,7 @@ static uint64_t step_page(kvi_scanner *s, kvi_replica_page *p)
 /* Continues after token_to, because no entry is left before it. */
 static void pass_through(kvi_scanner *s)
 {
-    if (s->one_part || s->token_to == UINT64_MAX) {
+    if (s->one_part || s->token_to == last_token(s)) {
         finish(s, KV_OK);
         return;
     }
@@ -334,6 +341,7 @@ static void begin_round(kvi_scanner *s)
     }
     kvi_preflist_fill(cluster, s->token, &s->preflist);
     s->token_to = s->one_part ? s->token : partition_end(cluster->ring, s->token);
+    s->token_to = kvi_min_u64(s->token_to, last_token(s));
     /* Skip partitions that this node need not store. One that it is fetching is not skipped: keys
      * lost here would be missing when this node becomes an owner. */
     if (r->scan.others && !kvi_cluster_holds(cluster, r->space, s->token)) {

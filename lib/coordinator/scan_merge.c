@@ -65,6 +65,19 @@ static const cursor *least(const cursor *cursors, unsigned n)
     return best;
 }
 
+/* Notes whether each replica that has answered has the entry `at`, in the same generation. */
+static int note_unanimity(kvi_scanner *s, const cursor *cursors, const kvi_wire_entry *at)
+{
+    uint8_t all = true;
+
+    for (unsigned i = 0; i < s->preflist.n; i++)
+        if (s->pages[i].state == KVI_PAGE_ANSWERED)
+            all = all && s->pages[i].generation == s->request->scan.generation &&
+                  cursors[i].there && place_cmp(&cursors[i].entry, at) == 0 &&
+                  kvi_slice_eq(cursors[i].entry.object, at->object);
+    return kvi_buf_append(s->request->scan.unanimous, &all, 1);
+}
+
 /* Merges the objects of all replicas that have the entry `at`, and appends the result to the
  * page. */
 static int put_entry(kvi_scanner *s, const cursor *cursors, const kvi_wire_entry *at)
@@ -89,6 +102,8 @@ static int put_entry(kvi_scanner *s, const cursor *cursors, const kvi_wire_entry
         err = kvi_object_encode(&merged, &bytes);
         out.object = kvi_buf_slice(&bytes);
     }
+    if (!err && s->request->scan.unanimous)
+        err = note_unanimity(s, cursors, at);
     if (!err)
         err = kvi_wire_entries_put(&s->request->entries, &out);
     s->request->entry_count += !err;

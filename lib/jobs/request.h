@@ -80,6 +80,11 @@ struct kvi_request {
          * of these primaries must have read its keys without gaps. KV_EUNAVAILABLE: there is no
          * other primary. All entries are of one partition, because they have one generation. */
         bool others;
+        bool has_last;
+        uint64_t last; /* with others and has_last: the last token to read */
+        /* With others, or NULL: gets a byte for each entry. 1: all these primaries have it as it
+         * is, and have read it at `generation`. */
+        kvi_buf *unanimous;
         uint64_t generation; /* out: the lowest generation at which the entries were read
                                 (replica/generations.h) */
     } scan;

@@ -8,10 +8,11 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "replica/key.h"
-#include "replica/placement.h"
 
 static const kvi_backoff BACKOFF = {.first_ns = KVI_TABLE_REPAIR_RETRY_NS,
                                     .max_ns = KVI_TABLE_REPAIR_RETRY_MAX_NS};
+
+static void refetched(kvi_refetch *f, int err);
 
 void kvi_table_repair_init(kvi_table_repair *r, kvi_local *local, kvi_record_encode *encode_record,
                            void *user)
@@ -24,12 +25,6 @@ void kvi_table_repair_init(kvi_table_repair *r, kvi_local *local, kvi_record_enc
     r->user = user;
     kvi_buf_init(&r->from, mem);
     kvi_buf_init(&r->to, mem);
-    kvi_buf_init(&r->resume, mem);
-    kvi_buf_init(&r->request.object, mem);
-    kvi_buf_init(&r->request.sealed, mem);
-    kvi_buf_init(&r->request.entries, mem);
-    kvi_buf_init(&r->request.resume, mem);
-    kvi_object_init(&r->theirs, mem);
     for (size_t i = 0; i < KVI_TABLE_REPAIR_RECORDS; i++)
         kvi_buf_init(&r->records[i].bytes, mem);
 }
@@ -40,20 +35,20 @@ void kvi_table_repair_open(kvi_table_repair *r, kvi_lsm *lsm, kvi_replica *repli
     r->lsm = lsm;
     r->replica = replica;
     r->trees = trees;
-    r->coordinator = coordinator;
+    r->refetch = (kvi_refetch){.mem = r->local->mem,
+                               .replica = replica,
+                               .coordinator = coordinator,
+                               .budget = trees->budget ? trees->budget->limit : SIZE_MAX,
+                               .done = refetched};
 }
 
 void kvi_table_repair_deinit(kvi_table_repair *r)
 {
-    KVI_ASSERT(r->table == 0);
+    KVI_ASSERT(r->table == 0 || r->refetch.slices);
+    kvi_refetch_deinit(&r->refetch);
+    kvi_mem_free(r->local->mem, r->votes);
     kvi_buf_deinit(&r->from);
     kvi_buf_deinit(&r->to);
-    kvi_buf_deinit(&r->resume);
-    kvi_buf_deinit(&r->request.object);
-    kvi_buf_deinit(&r->request.sealed);
-    kvi_buf_deinit(&r->request.entries);
-    kvi_buf_deinit(&r->request.resume);
-    kvi_object_deinit(&r->theirs);
     for (size_t i = 0; i < KVI_TABLE_REPAIR_RECORDS; i++)
         kvi_buf_deinit(&r->records[i].bytes);
 }
@@ -113,9 +108,14 @@ static bool reaches(const kvi_table_repair *r, uint32_t space)
     return tokens_of(r, space, &first, &last);
 }
 
-static void next_page(kvi_table_repair *r);
-
 /* --- completing a table ------------------------------------------------------------------- */
+
+static void forget_fence(kvi_table_repair *r)
+{
+    kvi_mem_free(r->local->mem, r->votes);
+    r->replica->votes = r->votes = NULL;
+    r->renewed = 0;
+}
 
 static void synced(kvi_store_sync *s)
 {
@@ -135,11 +135,12 @@ static void synced(kvi_store_sync *s)
             kvi_trees_invalidate_between(r->trees, spaces[i].id, first, last);
     }
     kvi_local_log(r->local, KV_LOG_INFO, "lost-refetched", kvi_log_number("table", r->table),
-                  kvi_log_number("objects", r->objects));
+                  kvi_log_number("objects", r->refetch.objects));
     if (reaches(r, KVI_KEYSPACE_HINTS))
         kvi_hints_recount(&r->replica->hints);
     raise_births(r->cluster);
     kvi_lsm_lost_repaired(r->lsm, r->table);
+    forget_fence(r);
     kvi_retry_forgive(&r->pass);
     end_table(r);
 }
@@ -163,12 +164,26 @@ static void promises_renewed(kvi_generations_write *w)
         end_table(r);
         return;
     }
-    r->renewed = kvi_max_u64(r->renewed, r->table);
+    r->renewed = r->table;
+    r->refetch.fence = w->generation;
     next_space(r);
 }
 
+static int begin_fence(kvi_table_repair *r, uint64_t first, uint64_t last)
+{
+    uint64_t skipped = kvi_rng_below(&r->cluster->rng, KVI_LOST_REGISTER_SKIP_MAX);
+
+    forget_fence(r);
+    r->replica->votes = r->votes = kvi_mem_zalloc(r->local->mem, 1, sizeof *r->votes);
+    if (!r->votes)
+        return kvi_error_set(KV_ENOMEM, "cannot allocate memory to repair a strong keyspace");
+    r->generations.done = promises_renewed;
+    return kvi_generations_begin_new(&r->replica->generations, &r->generations, first, last,
+                                     skipped);
+}
+
 /* Starts with the strong keyspaces. Begins a new generation in the partitions where promises to
- * proposers may be lost: see table_repair_registers.c. */
+ * proposers may be lost: see table_repair_registers.h. */
 static void begin_strong(kvi_table_repair *r)
 {
     const kvi_ring *ring = r->cluster->ring;
@@ -186,10 +201,9 @@ static void begin_strong(kvi_table_repair *r)
         first = kvi_min_u64(first, from);
         last = kvi_max_u64(last, to);
     }
-    r->generations.done = promises_renewed;
-    if (first > last || r->table <= r->renewed)
+    if (first > last || r->table == r->renewed)
         next_space(r);
-    else if (kvi_generations_begin_new(&r->replica->generations, &r->generations, first, last))
+    else if (begin_fence(r, first, last))
         end_table(r);
 }
 
@@ -198,10 +212,10 @@ static void next_space(kvi_table_repair *r)
 {
     const kvi_ring *ring = r->cluster->ring;
     const kvi_ring_space *next = kvi_ring_space_from(ring, r->space + 1);
-    uint64_t first;
+    uint64_t first = 0, last = 0;
 
     while (next && ((next->policy.mode == KV_STRONG) != r->strong ||
-                    !tokens_of(r, next->id, &first, &r->token_to)))
+                    !tokens_of(r, next->id, &first, &last)))
         next = kvi_ring_space_from(ring, next->id + 1);
     if (!next) {
         if (r->strong)
@@ -211,137 +225,22 @@ static void next_space(kvi_table_repair *r)
         return;
     }
     r->space = next->id;
-    kvi_put_be64(r->start, first);
-    r->request.scan.after = kvi_slice_of(r->start, sizeof r->start);
-    next_page(r);
+    r->refetch.space = next->id;
+    if (kvi_refetch_begin(&r->refetch, first, last))
+        end_table(r);
 }
 
-/* --- objects ------------------------------------------------------------------------------ */
-
-static int decide(kvi_update *u)
+static void refetched(kvi_refetch *f, int err)
 {
-    kvi_table_repair *r = u->user;
-    kvi_update_item *item = &u->items[0];
-    unsigned merged = 0;
-    int err;
+    kvi_table_repair *r = KVI_CONTAINER_OF(f, kvi_table_repair, refetch);
 
-    /* A readable object is left to anti-entropy. A missing one may have been deleted and
-     * collected. The object of a partition that does not list this node belongs to other nodes. */
-    if (!item->lost || !kvi_placement_allows(u->owner, u->token))
-        return KV_OK;
-    err = kvi_object_merge(&item->object, &r->theirs, &merged);
-    item->changed = !err && (merged & KVI_MERGE_GAINED) != 0;
-    r->objects += item->changed;
-    return err;
-}
-
-static void next_object(kvi_table_repair *r);
-
-static void repaired(kvi_table_repair *r, int err)
-{
-    if (err)
+    if (err || r->local->closing)
         end_table(r);
     else
-        next_object(r);
-}
-
-static void updated(kvi_update *u, int err)
-{
-    kvi_table_repair *r = u->user;
-
-    /* The other nodes have missed a generation. The next pass reads their objects again. */
-    if (err == KV_EBUSY)
-        kvi_generations_send_between(&r->replica->generations, u->token, r->token_to);
-    kvi_update_release(u, r->local->mem);
-    repaired(r, err);
-}
-
-static int begin_update(kvi_table_repair *r, const kvi_wire_entry *entry)
-{
-    int err = kvi_object_decode(&r->theirs, entry->object);
-
-    if (!err)
-        err = kvi_update_init(&r->update, r->local->mem, 1);
-    if (err)
-        return err;
-    r->update.token = entry->token;
-    r->update.durability = KV_MEMORY; /* one sync at the end covers all objects */
-    r->update.regains = true;
-    r->update.generation = r->request.scan.generation;
-    r->update.items[0].space = r->space;
-    r->update.items[0].key = entry->key;
-    r->update.decide = decide;
-    r->update.done = updated;
-    r->update.user = r;
-    kvi_update_begin(r->replica->updates, &r->update);
-    return KV_OK;
-}
-
-/* Continues with the next object of the page, the next page, or the next keyspace. */
-static void next_object(kvi_table_repair *r)
-{
-    kvi_wire_entry entry;
-    bool any = kvi_wire_entries_next(&r->it, &entry);
-
-    if (r->local->closing) {
-        end_table(r);
-        return;
-    }
-    if (any && entry.token <= r->token_to) {
-        if (kvi_cluster_is_strong(r->cluster, r->space))
-            kvi_table_repair_register(r, &entry, repaired);
-        else if (begin_update(r, &entry))
-            end_table(r);
-        return;
-    }
-    if (any || !r->request.more || kvi_get_be64(r->request.resume.data) > r->token_to) {
         next_space(r);
-        return;
-    }
-    if (r->local->closing ||
-        kvi_buf_set(&r->resume, r->request.resume.data, r->request.resume.len)) {
-        end_table(r);
-        return;
-    }
-    r->request.scan.after = kvi_buf_slice(&r->resume);
-    next_page(r);
 }
 
-/* --- pages -------------------------------------------------------------------------------- */
-
-static void page_done(kvi_request *request)
-{
-    kvi_table_repair *r = request->user;
-    kvi_wire_items items = {request->entry_count, kvi_buf_slice(&request->entries)};
-
-    kvi_timers_invalidate(r->cluster); /* the node takes the scan for a client's request */
-    if (request->err || r->local->closing) {
-        end_table(r);
-        return;
-    }
-    kvi_wire_items_begin(&r->it, items);
-    next_object(r);
-}
-
-static void next_page(kvi_table_repair *r)
-{
-    kvi_request *q = &r->request;
-
-    q->call = KVI_REQUEST_SCAN;
-    q->space = r->space;
-    q->timeout_ns = KVI_TABLE_REPAIR_PAGE_TIMEOUT_NS;
-    q->scan.has_after = q->scan.after_is_position = q->scan.others = true;
-    q->scan.limit = KVI_TABLE_REPAIR_PAGE_ENTRIES;
-    q->scan.bytes = KVI_TABLE_REPAIR_PAGE_BYTES;
-    q->done = page_done;
-    q->user = r;
-    q->err = KV_OK;
-    q->more = false;
-    q->entry_count = 0;
-    kvi_buf_clear(&q->entries);
-    kvi_buf_clear(&q->resume);
-    kvi_coordinator_begin(r->coordinator, q);
-}
+/* --- data that no other node has ---------------------------------------------------------- */
 
 /* Continues when the lost data that no other node has was written again. */
 static void recorded(kvi_table_repair *r, int err)
@@ -402,6 +301,7 @@ static void own_written(kvi_store_write *w)
 void kvi_table_repair_retry_now(kvi_table_repair *r)
 {
     kvi_retry_reset(&r->pass);
+    r->renewed = 0; /* this node may have voted on many registers since the fence */
 }
 
 void kvi_table_repair_poll(kvi_table_repair *r)
@@ -428,7 +328,9 @@ static uint64_t due_ns(const void *module)
 {
     const kvi_table_repair *r = module;
 
-    return kvi_min_u64(next_table_due(r), r->recheck_ns);
+    uint64_t due = kvi_min_u64(next_table_due(r), r->recheck_ns);
+
+    return r->local->closing ? due : kvi_min_u64(due, kvi_refetch_deadline(&r->refetch));
 }
 
 static void tick(void *module)
@@ -439,6 +341,8 @@ static void tick(void *module)
 
     if (r->recheck_ns <= r->cluster->now_ns)
         kvi_lsm_recheck(r->lsm);
+    if (!r->local->closing)
+        kvi_refetch_tick(&r->refetch);
     if (next_table_due(r) > r->cluster->now_ns)
         return;
     err = kvi_lsm_lost_next(r->lsm, r->after, &r->from, &r->to, &table);
@@ -450,7 +354,7 @@ static void tick(void *module)
     r->table = table;
     r->space = 0;
     r->strong = false;
-    r->objects = 0;
+    r->refetch.objects = 0;
     if (table <= r->recorded)
         next_space(r);
     else if (!reaches(r, KVI_KEYSPACE_OWN) && !reaches(r, KVI_KEYSPACE_COPIES))

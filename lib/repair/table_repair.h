@@ -16,8 +16,8 @@
  *    node's own records. So these are written again first.
  * 3. If no other node has replicas, the table stays. Lost hints are not recovered: anti-entropy
  *    finds the differences that they were for.
- * 4. One table is repaired at a time, and in it one object. There is no hurry, because the other
- *    replicas respond meanwhile.
+ * 4. One table is repaired at a time, and in it one keyspace, in many pages at once (refetch.h).
+ *    table_repair_registers.h has the rules for strong keyspaces.
  *
  * All functions run on the node's owner thread.
  */
@@ -30,17 +30,13 @@
 #include "identity/record.h"
 #include "peers/local.h"
 #include "port/timer.h"
+#include "repair/refetch.h"
 #include "replica/generations.h"
 
-#define KVI_TABLE_REPAIR_PAGE_ENTRIES    256u /* of one page */
-#define KVI_TABLE_REPAIR_PAGE_BYTES      (size_t)(256u << 10)
-#define KVI_TABLE_REPAIR_PAGE_TIMEOUT_NS (10 * KVI_SECOND_NS) /* of the request for a page */
 /* The pause between two passes over the damaged tables. It doubles with each pass that has repaired
  * none of them. */
-#define KVI_TABLE_REPAIR_RETRY_NS        (5 * KVI_SECOND_NS)
-#define KVI_TABLE_REPAIR_RETRY_MAX_NS    (80 * KVI_SECOND_NS)
-
-#define KVI_TABLE_REPAIR_REFRESHES 3u /* tries for a register in one pass */
+#define KVI_TABLE_REPAIR_RETRY_NS     (5 * KVI_SECOND_NS)
+#define KVI_TABLE_REPAIR_RETRY_MAX_NS (80 * KVI_SECOND_NS)
 
 #define KVI_TABLE_REPAIR_RECORDS 14u /* the node's own records */
 
@@ -57,30 +53,18 @@ typedef struct kvi_table_repair {
     kvi_lsm *lsm;
     kvi_replica *replica;
     kvi_trees *trees;
-    kvi_coordinator *coordinator;
     kvi_record_encode *encode_record;
     void *user; /* of encode_record */
 
-    uint64_t table;      /* the table that is being repaired; 0: none */
-    uint64_t after;      /* this pass has tried the tables up to this number */
-    kvi_retry pass;      /* when the next pass is due */
-    kvi_buf from, to;    /* the table's key range: physical keys, both inclusive */
-    uint32_t space;      /* id of the keyspace that is being repaired */
-    uint64_t token_to;   /* last token of the key range in that keyspace */
-    kvi_request request; /* reads a page */
-    uint8_t start[8];    /* the first token of the key range in that keyspace */
-    kvi_buf resume;
-    kvi_wire_items_iter it; /* the remaining entries of the page */
-    kvi_object theirs;
-    kvi_update update;
-    bool strong;      /* the strong keyspaces are being repaired, after all others */
-    uint64_t renewed; /* a generation has begun for the tables up to this number */
-    /* The register that is being repaired, in a strong keyspace: */
-    kvi_wire_entry entry;
-    kvi_refresh refresh;
-    void (*repaired)(struct kvi_table_repair *r, int err);
-    unsigned refreshes; /* tries so far */
-    bool lost;          /* this node cannot read it */
+    uint64_t table;   /* the table that is being repaired; 0: none */
+    uint64_t after;   /* this pass has tried the tables up to this number */
+    kvi_retry pass;   /* when the next pass is due */
+    kvi_buf from, to; /* the table's key range: physical keys, both inclusive */
+    uint32_t space;   /* id of the keyspace that is being repaired */
+    kvi_refetch refetch;
+    bool strong;         /* the strong keyspaces are being repaired, after all others */
+    uint64_t renewed;    /* the table for which the generation refetch.fence has begun */
+    kvi_vote_log *votes; /* since that generation; the replica borrows it */
     kvi_store_sync sync;
     struct kvi_table_repair_record {
         uint8_t key[KVI_RECORD_KEY_LEN], copy_key[KVI_RECORD_COPY_KEY_LEN];
@@ -91,7 +75,6 @@ typedef struct kvi_table_repair {
     kvi_store_put puts[2 * KVI_TABLE_REPAIR_RECORDS]; /* each record and its copy */
     kvi_store_write write;
     kvi_generations_write generations;
-    uint64_t objects; /* objects of this table that were written again */
 } kvi_table_repair;
 
 void kvi_table_repair_init(kvi_table_repair *r, kvi_local *local, kvi_record_encode *encode_record,
@@ -111,11 +94,6 @@ void kvi_table_repair_poll(kvi_table_repair *r);
 
 /** Ends the pause between two passes, because a node has returned that they may have waited for. */
 void kvi_table_repair_retry_now(kvi_table_repair *r);
-
-/** table_repair_registers.c: repairs an object of a strong keyspace, then calls done; err: it could
- *  not be repaired now. The entry is borrowed until then. */
-void kvi_table_repair_register(kvi_table_repair *r, const kvi_wire_entry *entry,
-                               void (*done)(kvi_table_repair *r, int err));
 
 /** table_repair_records.c: writes the node's own records again, then calls done. On failure done is
  *  not called: KV_ENOMEM. */

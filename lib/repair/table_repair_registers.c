@@ -1,82 +1,89 @@
 /*
- * Repairs the registers of strong keyspaces (replica/register.h) that a damaged table has lost; see
- * table_repair.h.
- *
- * 1. The table may have had promises to proposers. So this node first begins a new generation in
- *    the lost range, and refuses every ballot of earlier ones (replica/vote.h).
- * 2. A register is not merged from other replicas. The proposer of this node proposes its version
- *    again, with a ballot of the new generation, and this replica accepts it (kvi_strong_regain()).
- *    Until then it has no vote on the register.
+ * Repairs one lost register; see the header for the contract.
  */
-#include "base/check.h"
-#include "repair/table_repair.h"
+#include "repair/table_repair_registers.h"
 
-/* --- one register ----------------------------------------------------------------------------- */
-
-static void check(kvi_table_repair *r);
+#include "replica/register_copy.h"
 
 static void refreshed(kvi_refresh *refresh)
 {
-    kvi_table_repair *r = KVI_CONTAINER_OF(refresh, kvi_table_repair, refresh);
+    kvi_lost_register *l = KVI_CONTAINER_OF(refresh, kvi_lost_register, refresh);
+    int err = refresh->err ? refresh->err : l->replica->closing ? KV_ECANCELED : KV_OK;
 
-    if (refresh->err || r->local->closing)
-        r->repaired(r, refresh->err ? refresh->err : KV_ECANCELED);
-    else
-        check(r);
+    if (!err)
+        err = kvi_lost_register_repair(l);
+    if (err)
+        l->done(l, err);
 }
 
-static int note_loss(kvi_update *u)
+/* Returns true if the entry is what all other voters had after the fence. */
+static bool is_fenced(const kvi_lost_register *l)
 {
-    kvi_table_repair *r = u->user;
+    const kvi_ring *ring = l->replica->cluster->ring;
+    uint64_t hash = kvi_register_hash(l->space, l->entry.token, l->entry.key);
 
-    r->lost = u->items[0].lost;
-    return KV_OK;
+    return l->unanimous && l->generation == l->fence && l->epoch == kvi_ring_epoch(ring) &&
+           !kvi_ring_target(ring) && l->replica->votes &&
+           !kvi_vote_log_may_have(l->replica->votes, hash) &&
+           kvi_generations_floor(&l->replica->generations, l->entry.token) == l->fence;
+}
+
+/* Finds out whether this node can read the register, and copies it if it cannot and may. */
+static int decide(kvi_update *u)
+{
+    kvi_lost_register *l = u->user;
+    kvi_update_item *item = &u->items[0];
+    kvi_register ballots;
+    int err;
+
+    l->lost = item->lost;
+    if (!l->lost || !is_fenced(l))
+        return KV_OK;
+    err = kvi_object_decode(&item->object, l->entry.object);
+    if (!err)
+        err = kvi_register_take_foreign(&item->object, &ballots);
+    if (err || ballots.accepted.counter >= kvi_register_first_of(l->fence))
+        return err;
+    item->changed = true;
+    return kvi_register_put(&item->object, &ballots);
 }
 
 static void checked(kvi_update *u, int err)
 {
-    kvi_table_repair *r = u->user;
+    kvi_lost_register *l = u->user;
+    kvi_replica *r = l->replica;
+    bool copied = u->items[0].changed;
 
-    kvi_update_release(u, r->local->mem);
-    if (!err && r->lost && r->refreshes == KVI_TABLE_REPAIR_REFRESHES)
-        err = KV_EUNAVAILABLE; /* the next pass tries again */
-    if (err || !r->lost) {
-        r->objects += !err && r->refreshes > 0;
-        r->repaired(r, err);
+    kvi_update_release(u, r->mem);
+    if (err || !l->lost || copied) {
+        r->stats.registers_copied += !err && copied;
+        l->written = copied || l->refreshes > 0;
+        l->done(l, err);
         return;
     }
-    r->refreshes++;
-    r->refresh =
-        (kvi_refresh){.space = r->space, .key = r->entry.key, .regains = true, .done = refreshed};
-    err = r->replica->proposer.refresh(r->replica->proposer.user, &r->refresh);
+    l->refresh =
+        (kvi_refresh){.space = l->space, .key = l->entry.key, .regains = true, .done = refreshed};
+    err = l->refreshes++ < KVI_LOST_REGISTER_REFRESHES
+              ? r->proposer.refresh(r->proposer.user, &l->refresh)
+              : KV_EUNAVAILABLE; /* the next pass tries again */
     if (err)
-        r->repaired(r, err);
+        l->done(l, err);
 }
 
-/* Finds out whether this node can read the register. */
-static void check(kvi_table_repair *r)
+int kvi_lost_register_repair(kvi_lost_register *l)
 {
-    int err = kvi_update_init(&r->update, r->local->mem, 1);
+    int err = kvi_update_init(&l->update, l->replica->mem, 1);
 
-    if (err) {
-        r->repaired(r, err);
-        return;
-    }
-    r->update.token = r->entry.token;
-    r->update.regains = true;
-    r->update.items[0].space = r->space;
-    r->update.items[0].key = r->entry.key;
-    r->update.decide = note_loss;
-    r->update.done = checked;
-    r->update.user = r;
-    kvi_update_begin(r->replica->updates, &r->update);
-}
-
-void kvi_table_repair_register(kvi_table_repair *r, const kvi_wire_entry *entry,
-                               void (*done)(kvi_table_repair *r, int err))
-{
-    r->repaired = done;
-    r->entry = *entry;
-    r->refreshes = 0;
-    check(r);
+    if (err)
+        return err;
+    l->update.token = l->entry.token;
+    l->update.durability = KV_MEMORY; /* the table stays until all its registers are synced */
+    l->update.regains = true;
+    l->update.items[0].space = l->space;
+    l->update.items[0].key = l->entry.key;
+    l->update.decide = decide;
+    l->update.done = checked;
+    l->update.user = l;
+    kvi_update_begin(l->replica->updates, &l->update);
+    return KV_OK;
 }

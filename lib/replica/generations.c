@@ -219,7 +219,7 @@ int kvi_generations_save_all(kvi_generations *g, kvi_generations_write *w)
 }
 
 int kvi_generations_begin_new(kvi_generations *g, kvi_generations_write *w, uint64_t first,
-                              uint64_t last)
+                              uint64_t last, uint64_t skipped)
 {
     const kvi_ring *ring = g->cluster->ring;
     uint32_t from = kvi_ring_range(ring, first), count = kvi_ring_range(ring, last) - from + 1;
@@ -234,6 +234,7 @@ int kvi_generations_begin_new(kvi_generations *g, kvi_generations_write *w, uint
         ranges[i] = from + i;
         generation = kvi_max_u64(generation, kvi_generations_of(g, ring, from + i).floor + 1);
     }
+    generation += skipped;
     for (uint32_t i = 0; i < count && !err; i++)
         err = kvi_generations_raise(g, ranges[i], generation);
     if (!err)

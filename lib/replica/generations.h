@@ -60,9 +60,9 @@ typedef struct kvi_generations {
 typedef struct kvi_generations_write {
     void (*done)(struct kvi_generations_write *w); /* set by the caller */
     int err;                                       /* out */
+    uint64_t generation;                           /* out */
     /* private */
     kvi_generations *of;
-    uint64_t generation;
     uint32_t count;
     kvi_generation **ranges;
     struct kvi_generation_record *records;
@@ -129,9 +129,9 @@ int kvi_generations_save_all(kvi_generations *g, kvi_generations_write *w) KVI_N
 
 /** Begins a generation that none of the partitions between two tokens has reached on this node, and
  *  writes it as kvi_generations_save() does. So this node refuses all that others have begun
- *  before, until they learn of it. */
+ *  before, until they learn of it. skipped: the number of further generations that are left out. */
 int kvi_generations_begin_new(kvi_generations *g, kvi_generations_write *w, uint64_t first,
-                              uint64_t last) KVI_NODISCARD;
+                              uint64_t last, uint64_t skipped) KVI_NODISCARD;
 
 /** Tells a node the floor of a token's partition, because one of its objects was refused. Does
  *  nothing for KVI_GENERATION_SEND_AFTER_NS after the floor was raised. */

@@ -8,7 +8,7 @@
  *
  *   newcomer   a plan gives it the partition, and has not turned (rebalance/incoming.h)
  *   restored   it continues from a backup, and has not begun its comparison (repair/restored.h)
- *   regained   a damaged table has lost the register (repair/table_repair_registers.c, which has
+ *   regained   a damaged table has lost the register (repair/table_repair_registers.h, which has
  *              the argument for this case)
  *
  * A newcomer or a restored replica copies from one other replica, and afterwards compares with each

@@ -37,6 +37,7 @@
 #include "replica/promises.h"
 #include "replica/removals.h"
 #include "replica/update.h"
+#include "replica/vote_log.h"
 #include "replica/witness.h"
 
 #define KVI_SCAN_LIMIT_MAX   4096u               /* entries of a SCAN_ANSWER */
@@ -110,6 +111,7 @@ typedef struct kvi_replica {
     /* Count by kvi_key_hash(): */
     kvi_map held;   /* versions that were decided here and are in no store yet (tombstones/gc.h) */
     kvi_map voting; /* votes that are not durable yet (vote.c) */
+    kvi_vote_log *votes; /* takes note of each vote. Borrowed; NULL: there is none */
     kvi_replication_stats stats;
     uint64_t next_id;
     uint32_t jobs;  /* requests of other nodes in progress, at most KVI_REPLICA_JOBS_MAX */

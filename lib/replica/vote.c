@@ -150,6 +150,8 @@ static int decide(kvi_update *u)
     if (err)
         return err;
     item->changed = vote(v, &r);
+    if (item->changed && v->replica->votes)
+        kvi_vote_log_add(v->replica->votes, v->hash);
     if (item->changed && v->request.kind == KVI_PAXOS_PREPARE)
         spare_disk(v);
     err = show_version(v, &item->object);

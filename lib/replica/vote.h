@@ -10,7 +10,7 @@
  *    has adopted a plan, no write is decided without the new owners (rebalance/incoming.h).
  * 3. A register that cannot be read has no vote: the replica may have forgotten a promise. The
  *    proposer of this node regains it (`regains`), after a generation has begun here that is
- *    above every promise (repair/table_repair_registers.c).
+ *    above every promise (repair/table_repair_registers.h).
  * 4. This replica refuses the ballots of earlier generations (generations.h,
  *    kvi_register_first_of()). Tombstones are removed at the beginning of a generation. So a late
  *    message cannot bring back what was deleted.
