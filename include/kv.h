@@ -546,7 +546,9 @@ typedef struct kv_options {
     const char *advertise;    /* address that peers connect to; NULL: listen */
     const char *const *seeds; /* addresses of members, to join and to find them again; at most 64 */
     size_t seed_count;
-    const char *zone; /* replicas are placed in different zones; at most 63 bytes; NULL: none */
+    /* Replicas are placed in different zones, and reads ask those in this zone first, also at a
+       client (KV_CLIENT). At most 63 bytes; NULL: none. */
+    const char *zone;
     /* Share of the data relative to other members; 0: 100. Ignored with KV_CLIENT. */
     uint16_t weight;
     const struct kv_transport *transport; /* NULL: TCP, created and freed by the store */
@@ -1621,7 +1623,7 @@ typedef struct kv_statistics {
        requests, to the callback. In an ordered store only one in KV_LATENCY_SAMPLE gets is
        measured, and unless the durability is KV_DISK, one in KV_LATENCY_SAMPLE puts and deletes. */
     kv_latency get_latency, put_latency, delete_latency, batch_latency;
-    kv_latency page_latency; /* placed: page fetches by iterators, up to 256 entries */
+    kv_latency page_latency; /* placed: page fetches by iterators */
     kv_latency sync_latency; /* all syncs of the log: the disk's part of the latency */
 
     /* Reads. */
