@@ -50,6 +50,21 @@ static int fill(kvi_store_scan *c, kvi_lsm_iter *it)
     return err == KV_ENOTFOUND || err == KVI_AGAIN ? KV_OK : err;
 }
 
+static int visit_all(kvi_store_scan *c, kvi_lsm_iter *it)
+{
+    kvi_lsm_entry e;
+    int err = KV_OK;
+
+    while (!err && !(err = kvi_lsm_iter_next(it, &e))) {
+        kvi_slice skip_to = {NULL, 0};
+
+        err = c->visit(c, e.key, e.value, &skip_to);
+        if (!err && skip_to.len > 0)
+            err = kvi_lsm_iter_seek(it, skip_to);
+    }
+    return err == KV_ENOTFOUND || err == KVI_AGAIN ? KV_OK : err;
+}
+
 /* Fills the page with the entries that can be read. The iterator skips damaged entries, so it may
  * return a version that is older than a lost one. Therefore each key is also read by itself, which
  * fails if its newest version is lost. */
@@ -86,7 +101,7 @@ static void scan_run(kvi_storage_job *job)
 
     c->err = kvi_lsm_iter_open(job->storage->lsm, &bounds, seq, &it);
     if (!c->err) {
-        c->err = fill(c, it);
+        c->err = c->visit ? visit_all(c, it) : fill(c, it);
         kvi_lsm_iter_close(it);
     }
     if (c->err != KV_ECORRUPT || !c->around)

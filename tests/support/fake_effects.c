@@ -5,6 +5,7 @@
 
 #include "base/bytes.h"
 #include "base/check.h"
+#include "base/error.h"
 #include "base/hash.h"
 #include "wire/envelope.h"
 
@@ -202,6 +203,21 @@ static void scan(kvt_effects *e, const kvi_store_scan *s, kvt_op *op)
     }
 }
 
+static int visit_all(kvt_effects *e, kvi_store_scan *s)
+{
+    size_t at = lower_bound(e, s->from);
+    int err = KV_OK;
+
+    while (!err && at < e->entry_count && kvi_slice_cmp(e->entries[at].key, s->to) < 0) {
+        kvi_slice skip_to = {NULL, 0};
+
+        err = s->visit(s, e->entries[at].key, e->entries[at].value, &skip_to);
+        KVI_ASSERT(err || skip_to.len == 0 || kvi_slice_cmp(skip_to, e->entries[at].key) > 0);
+        at = skip_to.len > 0 ? lower_bound(e, skip_to) : at + 1;
+    }
+    return err == KVI_AGAIN ? KV_OK : err;
+}
+
 static void free_entries(kvt_effects *e)
 {
     for (size_t i = 0; i < e->entry_count; i++) {
@@ -227,9 +243,11 @@ static void look(kvt_effects *e, kvt_op *op)
     kvi_slice value = {NULL, 0};
 
     if (op->kind == KVT_SCAN) {
-        const kvi_store_scan *s = op->what;
+        kvi_store_scan *s = op->what;
 
-        if (s->at && s->at->seq < e->seq)
+        if (s->visit)
+            op->err = visit_all(e, s);
+        else if (s->at && s->at->seq < e->seq)
             scan_back(e, s, op);
         else
             scan(e, s, op);
@@ -362,7 +380,7 @@ static void complete_scan(kvt_effects *e, kvt_op *op)
     s->err = op->err;
     s->count = op->count;
     s->more = op->more;
-    if (!op->err && kvi_buf_set(s->entries, op->value.data, op->value.len))
+    if (!op->err && !s->visit && kvi_buf_set(s->entries, op->value.data, op->value.len))
         s->err = KV_ENOMEM;
 }
 
