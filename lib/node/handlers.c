@@ -8,6 +8,7 @@
 #include "peers/address_check.h"
 #include "peers/features.h"
 #include "port/background.h"
+#include "replica/survey.h"
 #include "replica/vote.h"
 
 /* A link whose round trip is longer than usual by this much holds up requests. It is more than the
@@ -60,6 +61,12 @@ void kvi_node_on_scan(kvi_node *n, const kvi_sender *from, const kvi_wire_messag
 {
     if (replicates(n))
         kvi_answer_scan(&n->replication->replica, from->node, &m->u.scan);
+}
+
+void kvi_node_on_survey(kvi_node *n, const kvi_sender *from, const kvi_wire_message *m)
+{
+    if (replicates(n))
+        kvi_survey_receive(&n->replication->replica, from->node, &m->u.survey);
 }
 
 void kvi_node_on_register(kvi_node *n, const kvi_sender *from, const kvi_wire_message *m)

@@ -1,9 +1,9 @@
 /*
  * Handles messages that are too long to be sent, or longer than their receiver accepts
  * (peers/peers.h). They are logged once per session of the receiver, and again if a shorter one is
- * refused. An APPLY, READ or SCAN that waits for the message ends at once. Otherwise the message
- * would be sent again until the request times out. Forwarded and offered writes have timeouts of
- * their own.
+ * refused. An APPLY, READ, SCAN or SURVEY that waits for the message ends at once. Otherwise the
+ * message would be sent again until the request times out. Forwarded and offered writes have
+ * timeouts of their own.
  *
  * Runs on the owner thread.
  */
@@ -36,6 +36,8 @@ static void answer(kvi_node *n, const kvi_peers_oversized *u)
     if (m.kind == KVI_WIRE_READ_ANSWER) {
         m.u.read_answer.id = u->label.id;
         m.u.read_answer.err = KV_ETOOBIG;
+    } else if (m.kind == KVI_WIRE_SURVEY_ANSWER) {
+        m.u.survey_answer = (kvi_wire_survey_answer){.id = u->label.id, .err = KV_ETOOBIG};
     } else {
         m.u.scan_answer.id = u->label.id;
         m.u.scan_answer.err = KV_ETOOBIG;
@@ -56,7 +58,8 @@ void kvi_node_report_oversized(kvi_node *n)
                                       "memory as the others (kv_options.memory)"));
         if (u.label.kind == KVI_WIRE_APPLY)
             refuse_apply(n, &u);
-        else if (u.label.kind == KVI_WIRE_READ_ANSWER || u.label.kind == KVI_WIRE_SCAN_ANSWER)
+        else if (u.label.kind == KVI_WIRE_READ_ANSWER || u.label.kind == KVI_WIRE_SCAN_ANSWER ||
+                 u.label.kind == KVI_WIRE_SURVEY_ANSWER)
             answer(n, &u);
     }
 }

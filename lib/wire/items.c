@@ -119,6 +119,27 @@ KVI_WIRE_CODEC code_contact(kvi_wire_io io, kvi_wire_contact *contact)
     return NULL;
 }
 
+KVI_WIRE_CODEC code_cell(kvi_wire_io io, kvi_wire_cell *cell)
+{
+    kvi_wire_varint32(io, &cell->skip);
+    kvi_wire_bool(io, &cell->full);
+    return NULL;
+}
+
+KVI_WIRE_CODEC code_finding(kvi_wire_io io, kvi_wire_finding *finding)
+{
+    kvi_wire_u64(io, &finding->token);
+    kvi_wire_bytes(io, &finding->key, KVI_WIRE_KEY_MAX);
+    kvi_wire_u8(io, &finding->kind);
+    kvi_wire_varint64(io, &finding->gap);
+    kvi_wire_u64(io, &finding->digest);
+    kvi_wire_varint64(io, &finding->bytes);
+    kvi_wire_bytes(io, &finding->object, KVI_WIRE_ENVELOPE_MAX);
+    if (finding->key.len == 0)
+        return "the key of a finding is empty";
+    return finding->kind > KVI_WIRE_FOUND_DELETED ? "a finding has an unknown kind" : NULL;
+}
+
 void kvi_wire_items_begin(kvi_wire_items_iter *it, kvi_wire_items items)
 {
     it->p = kvi_slice_bytes(items.bytes);
@@ -195,3 +216,6 @@ LIST(kvi_wire_offered, code_offered, kvi_wire_offered_put, kvi_wire_offered_next
      kvi_wire_offered_valid)
 LIST(kvi_wire_contact, code_contact, kvi_wire_contacts_put, kvi_wire_contacts_next,
      kvi_wire_contacts_valid)
+LIST(kvi_wire_cell, code_cell, kvi_wire_cells_put, kvi_wire_cells_next, kvi_wire_cells_valid)
+LIST(kvi_wire_finding, code_finding, kvi_wire_findings_put, kvi_wire_findings_next,
+     kvi_wire_findings_valid)

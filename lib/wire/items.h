@@ -2,8 +2,9 @@
  * The lists inside messages: the writes of a forwarded batch (ops), the objects of an APPLY
  * (objects), the results of a SCAN_ANSWER (entries), the requests and answers for the comparison of
  * Merkle trees (spans, sums, digests), the steps of a PLAN (steps), the writes of an OFFER
- * (offered) and the members in a SESSION_ANSWER (contacts). Lists stay encoded: the put functions
- * append to a buf of the caller's, and iterating allocates nothing.
+ * (offered), the members in a SESSION_ANSWER (contacts), and the partitions and results of a SURVEY
+ * (cells, findings). Lists stay encoded: the put functions append to a buf of the caller's, and
+ * iterating allocates nothing.
  *
  *     kvi_wire_items_begin(&it, m.u.apply.items);
  *     while (kvi_wire_objects_next(&it, &object))
@@ -110,6 +111,24 @@ typedef struct kvi_wire_contact {
 
 #define KVI_WIRE_STATE_LAST 3u
 
+/** A partition of a SURVEY. */
+typedef struct kvi_wire_cell {
+    uint32_t skip; /* partitions before it, since the previous cell or the start of the range */
+    bool full;     /* objects are wanted, not only their digests */
+} kvi_wire_cell;
+
+enum kvi_wire_found { KVI_WIRE_FOUND_MARK, KVI_WIRE_FOUND_VALUE, KVI_WIRE_FOUND_DELETED };
+
+/** A result of a SURVEY (replica/survey.h). */
+typedef struct kvi_wire_finding {
+    uint64_t token;
+    kvi_slice key;
+    uint8_t kind; /* enum kvi_wire_found */
+    uint64_t gap;
+    uint64_t digest, bytes; /* of the object; 0 in a mark */
+    kvi_slice object;       /* empty: it is not sent */
+} kvi_wire_finding;
+
 /** Appends one item. The caller counts the items. On failure b is unchanged: KV_ETOOBIG: a key or
  *  value exceeds its limit; KV_EINVAL: an invalid item, such as an empty key or object, an unknown
  *  op, a delete with a value or a ttl; KV_ENOMEM. The slices of the item must not point into b. */
@@ -122,6 +141,8 @@ int kvi_wire_digests_put(kvi_buf *b, const kvi_wire_digest *digest) KVI_NODISCAR
 int kvi_wire_steps_put(kvi_buf *b, const kvi_wire_step *step) KVI_NODISCARD;
 int kvi_wire_offered_put(kvi_buf *b, const kvi_wire_offered *offered) KVI_NODISCARD;
 int kvi_wire_contacts_put(kvi_buf *b, const kvi_wire_contact *contact) KVI_NODISCARD;
+int kvi_wire_cells_put(kvi_buf *b, const kvi_wire_cell *cell) KVI_NODISCARD;
+int kvi_wire_findings_put(kvi_buf *b, const kvi_wire_finding *finding) KVI_NODISCARD;
 
 /** An iterator; the members are private to items.c. */
 typedef struct kvi_wire_items_iter {
@@ -141,6 +162,8 @@ bool kvi_wire_digests_next(kvi_wire_items_iter *it, kvi_wire_digest *out);
 bool kvi_wire_steps_next(kvi_wire_items_iter *it, kvi_wire_step *out);
 bool kvi_wire_offered_next(kvi_wire_items_iter *it, kvi_wire_offered *out);
 bool kvi_wire_contacts_next(kvi_wire_items_iter *it, kvi_wire_contact *out);
+bool kvi_wire_cells_next(kvi_wire_items_iter *it, kvi_wire_cell *out);
+bool kvi_wire_findings_next(kvi_wire_items_iter *it, kvi_wire_finding *out);
 
 /** Returns true if the bytes are a well-formed list of such items, without bytes left over. For
  *  bytes that do not come from kvi_wire_next(). */
@@ -153,5 +176,7 @@ bool kvi_wire_digests_valid(kvi_wire_items items);
 bool kvi_wire_steps_valid(kvi_wire_items items);
 bool kvi_wire_offered_valid(kvi_wire_items items);
 bool kvi_wire_contacts_valid(kvi_wire_items items);
+bool kvi_wire_cells_valid(kvi_wire_items items);
+bool kvi_wire_findings_valid(kvi_wire_items items);
 
 #endif

@@ -28,6 +28,7 @@
 #include "wire/register_format.h"
 #include "wire/request_format.h"
 #include "wire/ring_format.h"
+#include "wire/survey_format.h"
 #include "wire/tombstones_format.h"
 #include "wire/witness_format.h"
 
@@ -233,7 +234,14 @@
     /* A node to a peer, behind many bytes: asks whether these have left the queues of the link.   \
      * Answer: RECEIPT. */                                                                         \
     X(56, RECEIPT, kvi_wire_receipt, receipt, kvi_wire_code_receipt,                               \
-      kvi_node_on_receipt, NO_ID, MEMBER | CLIENT | RETURNING)
+      kvi_node_on_receipt, NO_ID, MEMBER | CLIENT | RETURNING)                                     \
+    /* The node of an iterator to a replica: asks which keys of some partitions have values.       \
+     * Answer: SURVEY_ANSWER. */                                                                   \
+    X(57, SURVEY, kvi_wire_survey, survey, kvi_wire_code_survey,                                   \
+      kvi_node_on_survey, ID(survey.id), MEMBER | CURRENT_CLIENT)                                  \
+    /* The replica: these keys, with their objects or digests. */                                  \
+    X(58, SURVEY_ANSWER, kvi_wire_survey_answer, survey_answer, kvi_wire_code_survey_answer,       \
+      kvi_node_to_coordinator, LONG_ANSWER(survey_answer.id), MEMBER)
 /* clang-format on */
 
 /* Features that not every version of libkv has: the bits of a FEATURES message. A message that
@@ -270,6 +278,8 @@
 #define KVI_FEATURE_WATERMARKS (UINT64_C(1) << 13)
 /* Answers RECEIPT. */
 #define KVI_FEATURE_RECEIPTS   (UINT64_C(1) << 14)
+/* Answers SURVEY. */
+#define KVI_FEATURE_SURVEYS    (UINT64_C(1) << 15)
 
 /* Those of the first version with rings of more than 64 members. No later feature is added. */
 #define KVI_FEATURES_OF_LARGE_RINGS                                                           \
@@ -282,6 +292,6 @@
     (KVI_FEATURE_RETURNS | KVI_FEATURE_CLOCK | KVI_FEATURE_WITNESSES | KVI_FEATURE_SESSIONS | \
      KVI_FEATURE_UNREACHED | KVI_FEATURE_MISSED | KVI_FEATURE_COMPARE | KVI_FEATURE_STRONG |  \
      KVI_FEATURE_SPLIT | KVI_FEATURE_DELTAS | KVI_FEATURE_ARBITER | KVI_FEATURE_DROP |        \
-     KVI_FEATURE_WATERMARKS | KVI_FEATURE_RECEIPTS)
+     KVI_FEATURE_WATERMARKS | KVI_FEATURE_RECEIPTS | KVI_FEATURE_SURVEYS)
 
 #endif

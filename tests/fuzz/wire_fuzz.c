@@ -45,6 +45,13 @@ static void walk_items(const kvi_wire_message *m)
         for (; kvi_wire_entries_next(&it, &entry); seen++)
             KVI_ASSERT(entry.key.len > 0 && entry.object.len > 0);
         KVI_ASSERT(seen == m->u.scan_answer.items.count);
+    } else if (m->kind == KVI_WIRE_SURVEY_ANSWER) {
+        kvi_wire_finding finding;
+
+        kvi_wire_items_begin(&it, m->u.survey_answer.findings);
+        for (; kvi_wire_findings_next(&it, &finding); seen++)
+            KVI_ASSERT(finding.key.len > 0 && finding.kind <= KVI_WIRE_FOUND_DELETED);
+        KVI_ASSERT(seen == m->u.survey_answer.findings.count);
     } else if (m->kind == KVI_WIRE_TREE) {
         kvi_wire_span span;
 

@@ -54,6 +54,7 @@ static bool for_replica(const kvt_cluster *cl, const kvi_wire_message *m)
     case KVI_WIRE_REGISTER:
     case KVI_WIRE_READ:
     case KVI_WIRE_SCAN:
+    case KVI_WIRE_SURVEY:
         return true;
     case KVI_WIRE_TREE:
     case KVI_WIRE_TREE_ANSWER:
