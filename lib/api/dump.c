@@ -2,11 +2,11 @@
  * kv_dump(): writes the entries of all spaces as chunks (dump_stream.h).
  *
  * An ordered store is read at one snapshot, including the list of spaces. In a placed store an
- * iterator over each space returns the keys. A key with siblings is read again to get all of its
- * values.
+ * iterator over each space returns the keys, and all values of those that have siblings.
  */
 #include "api/check.h"
 #include "api/dump_stream.h"
+#include "api/placed.h"
 #include "api/space.h"
 #include "base/bytes.h"
 #include "base/error.h"
@@ -47,11 +47,12 @@ static int add_entry(dump *d, const kv_entry *e)
     return err;
 }
 
-/* Adds all current values of a key. By now it may have a single value again, or none. */
-static int add_siblings(dump *d, kv *space, kvi_slice key)
+/* Adds all values of the iterator's entry. The host may merge them, and some may have expired by
+ * now. */
+static int add_siblings(dump *d, const kv_iter *it, kvi_slice key)
 {
     kv_result *r = &d->siblings;
-    int err = kv_get(space, key.data, key.len, NULL, r);
+    int err = kvi_api_placed_iter_values(kvi_api_placed_iter_of(it), key, r);
 
     if (err == KV_ENOTFOUND)
         return KV_OK;
@@ -82,7 +83,7 @@ static int dump_entries(dump *d, kv *space)
     if (err)
         return err;
     while (!err && (err = kv_iter_next(it, &e)) == KV_OK)
-        err = e.flags & KV_ENTRY_SIBLINGS ? add_siblings(d, space, e.key) : add_entry(d, &e);
+        err = e.flags & KV_ENTRY_SIBLINGS ? add_siblings(d, it, e.key) : add_entry(d, &e);
     kv_iter_close(it);
     return err == KV_ENOTFOUND ? end_entries(d) : err;
 }
@@ -160,7 +161,7 @@ int kv_dump(kv *db, kv_write_fn *write, void *user, kv_dump_report *given)
         return err;
     kvi_dump_stream_init(&d.out, db->store->env.mem, &db->store->budget, user);
     d.out.write = write;
-    cancel = kvi_os_cancel_defer(); /* for the callback `write` and the gets between its calls */
+    cancel = kvi_os_cancel_defer(); /* for the callback `write` and the pages between its calls */
     err = dump_all(&d);
     kvi_os_cancel_restore(cancel);
     if (report) {

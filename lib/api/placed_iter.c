@@ -8,16 +8,23 @@
  *    That key is read by a get of its own, because the coordinator's pages begin after the position
  *    that they are given.
  * 3. A failed read of a page does not change the position.
+ * 4. The first page after a seek is small, because many programs read only a few entries. Each
+ *    further one is larger, up to a share of the memory budget.
  */
 #include "api/check.h"
 #include "api/latency.h"
 #include "api/placed.h"
+#include "api/result.h"
 #include "base/check.h"
 #include "base/error.h"
 #include "vclock/object.h"
 
-#define PAGE_ENTRIES 256u
-#define PAGE_BYTES   ((size_t)256 << 10) /* a page has at least one entry, however large */
+#define PAGE_ENTRIES     256u
+#define PAGE_BYTES       ((size_t)256 << 10) /* a page has at least one entry, however large */
+#define PAGE_GROWTH      4u
+#define PAGE_ENTRIES_MAX 16384u
+#define PAGE_BYTES_MAX   ((size_t)1 << 20)
+#define PAGE_BUDGET_PART 64u /* a page grows to this fraction of the budget */
 
 enum position { AT_BEGIN, AFTER_KEY, AFTER_PAGE, BEFORE_KEY, AT_END };
 
@@ -33,6 +40,7 @@ struct kvi_api_placed_iter {
     bool in_page;
     /* The entry that was returned last. */
     kvi_object object;
+    kvi_slice encoded;  /* its object, in `page` or `single` */
     kvi_request single; /* the get for BEFORE_KEY */
 };
 
@@ -103,6 +111,8 @@ static int position_at_begin(kvi_api_placed_iter *w)
 /** Initializes the request for the next page. It borrows strings from the iterator. */
 static void page_ask(const kvi_api_placed_iter *w, kvi_request *q)
 {
+    size_t most;
+
     kvi_api_request_init_empty(q, &w->space, KVI_REQUEST_SCAN, NULL, mem_of(w));
     q->scan.prefix = kvi_buf_slice(&w->prefix);
     q->scan.has_after = w->position != AT_BEGIN;
@@ -110,6 +120,12 @@ static void page_ask(const kvi_api_placed_iter *w, kvi_request *q)
     q->scan.after = w->position == AT_BEGIN ? kvi_slice_of(NULL, 0) : kvi_buf_slice(&w->at);
     q->scan.limit = PAGE_ENTRIES;
     q->scan.bytes = PAGE_BYTES;
+    if (w->position != AFTER_PAGE)
+        return;
+    most = kvi_min_size(w->space.store->budget.limit / PAGE_BUDGET_PART, PAGE_BYTES_MAX);
+    q->scan.limit =
+        (uint32_t)kvi_min_size((size_t)w->page.scan.limit * PAGE_GROWTH, PAGE_ENTRIES_MAX);
+    q->scan.bytes = most > PAGE_BYTES ? most : PAGE_BYTES;
 }
 
 static int page_fetch(kvi_api_placed_iter *w)
@@ -170,6 +186,7 @@ static int show(kvi_api_placed_iter *w, const kvi_request *q, kvi_slice key, kvi
     first = kvi_object_next_value(&w->object, now_ms, &at);
     if (!first)
         return KV_ENOTFOUND;
+    w->encoded = encoded;
     if (!entry)
         return KV_OK;
     entry->key = key;
@@ -252,6 +269,22 @@ int kvi_api_placed_iter_next(kvi_api_placed_iter *w, kv_entry *entry)
             return err;
     }
     return KV_ENOTFOUND;
+}
+
+int kvi_api_placed_iter_values(const kvi_api_placed_iter *w, kvi_slice key, kv_result *result)
+{
+    const kvi_api_key_op get = {.call = KV_REQUEST_GET, .key = key};
+    kvi_request q;
+    int err = kvi_api_result_prepare(result, w->space.store);
+
+    if (err)
+        return err;
+    kvi_api_request_init(&q, &w->space, &get, result);
+    err = kvi_buf_set(&q.object, w->encoded.data, w->encoded.len);
+    if (!err)
+        err = kvi_api_placed_fill_result(&w->space, &get, &q, result);
+    kvi_api_request_deinit(&q);
+    return err;
 }
 
 int kvi_api_placed_iter_seek(kvi_api_placed_iter *w, kvi_slice key)

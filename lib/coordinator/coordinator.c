@@ -103,7 +103,8 @@ static int begin(kvi_coordinator *c, kvi_request *request)
     case KVI_REQUEST_GET:
         return kvi_get_begin(c, request);
     case KVI_REQUEST_SCAN:
-        return kvi_scanner_begin(c, request);
+        return request->scan.others ? kvi_scanner_begin(c, request)
+                                    : kvi_iteration_begin(c, request);
     case KVI_REQUEST_PUT:
     case KVI_REQUEST_DELETE:
     case KVI_REQUEST_BATCH:

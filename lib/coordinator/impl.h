@@ -2,11 +2,12 @@
  * The internals of the coordinator, shared by the files of this folder: its state, and how each
  * kind of job (jobs/job.h) begins and reports its result.
  *
- *   origin.c   a client's write, at the node of the client: finds a coordinator
- *   write.c    a write at its coordinator: creates the version, then replicates it
- *   read.c     a read of one key: for a get, or for a delete without a context
- *   scan.c     a page of a scan
- *   explain.c  reports what each node that may have a key stores of it
+ *   origin.c     a client's write, at the node of the client: finds a coordinator
+ *   write.c      a write at its coordinator: creates the version, then replicates it
+ *   read.c       a read of one key: for a get, or for a delete without a context
+ *   iteration.c  a page of an iterator
+ *   scan.c       a page of the keys that this node has lost, from all other replicas
+ *   explain.c    reports what each node that may have a key stores of it
  */
 #ifndef KVI_COORDINATOR_IMPL_H
 #define KVI_COORDINATOR_IMPL_H
@@ -89,6 +90,8 @@ void kvi_forwarded_receive(kvi_coordinator *c, uint64_t from, uint64_t from_sess
                            const kvi_wire_message *m);
 
 /** Starts to read a page for a client. */
+int kvi_iteration_begin(kvi_coordinator *c, kvi_request *request) KVI_NODISCARD;
+/** Starts to read a page with scan.others. */
 int kvi_scanner_begin(kvi_coordinator *c, kvi_request *request) KVI_NODISCARD;
 
 /** The result of a read: all objects that were received, merged. */

@@ -7,7 +7,7 @@
  *    only where all replicas of a key vote, because then one of them knows the newest version
  *    (strong/electorate.h). So if all nodes were restored from backups of different moments,
  *    all clients see the same version of each key.
- *    It returns no pages to iterators of strong keyspaces, because it may lack keys.
+ *    The same holds for its surveys of strong keyspaces, because it may lack keys.
  * 2. The comparison is a repair (antientropy/repair.c). Where the replicas of a register differ,
  *    also in a promise, a version is decided again. After that any majority knows it, and has
  *    promised its ballot. So the votes of this node count again. The comparison does not see
