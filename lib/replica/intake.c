@@ -6,6 +6,7 @@
 
 #include "base/check.h"
 #include "base/error.h"
+#include "replica/register_copy.h"
 #include "replica/replica.h"
 
 /* An object that is being merged. */
@@ -65,10 +66,14 @@ static void free_piece(piece *p)
 
 static int piece_decide(kvi_update *u)
 {
-    const piece *p = u->user;
+    piece *p = u->user;
+    kvi_replica *r = p->intake->replica;
     unsigned merged = 0;
-    int err = kvi_object_merge(&u->items[0].object, &p->incoming, &merged);
+    int err;
 
+    if (kvi_cluster_is_strong(r->cluster, u->items[0].space))
+        return kvi_register_copy(r, u->token, &u->items[0], &p->incoming);
+    err = kvi_object_merge(&u->items[0].object, &p->incoming, &merged);
     u->items[0].changed = !err && (merged & KVI_MERGE_GAINED) != 0;
     return err;
 }

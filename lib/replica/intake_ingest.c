@@ -8,6 +8,7 @@
 #include "replica/intake.h"
 #include "replica/key.h"
 #include "replica/placement.h"
+#include "replica/register_copy.h"
 #include "replica/replica.h"
 
 /* Bytes that a physical key has beyond the user's key, at most. */
@@ -110,6 +111,7 @@ static void announce_and_release(kvi_intake *in)
         c.page->received++;
         c.page->bytes += entry.object.len;
         in->ingested++;
+        r->stats.registers_copied += kvi_cluster_is_strong(r->cluster, c.page->space);
     }
     in->ingesting = false;
     kvi_updates_end_reservations(r->updates);
@@ -146,7 +148,9 @@ static bool is_acceptable(kvi_replica *r, const kvi_intake_page *page, const kvi
         return false;
     err = kvi_apply_decode(r, scratch, entry->object);
     r->stats.drift_refused = refused; /* its update counts it */
-    return !err && kvi_object_bytes(scratch) == entry->object.len;
+    return !err && kvi_object_bytes(scratch) == entry->object.len &&
+           (!kvi_cluster_is_strong(r->cluster, page->space) ||
+            kvi_register_may_ingest(r, page->space, entry, scratch));
 }
 
 /* Returns true if other data lies between two pages, or will. */

@@ -48,12 +48,27 @@ static bool may_accept(const kvi_replica *r, uint64_t hash, const kvi_register *
            !is_below(ballot, kvi_promises_find(&r->promises, hash));
 }
 
+static bool may_copy(const kvi_replica *r, uint32_t space, uint64_t token)
+{
+    return r->restoring || kvi_register_is_incoming(r->cluster, space, token);
+}
+
+bool kvi_register_may_ingest(const kvi_replica *r, uint32_t space, const kvi_wire_entry *entry,
+                             kvi_object *theirs)
+{
+    const kvi_register none = {{0, 0}, {0, 0}};
+    kvi_register other;
+
+    return may_copy(r, space, entry->token) && !kvi_register_take_foreign(theirs, &other) &&
+           may_accept(r, kvi_register_hash(space, entry->token, entry->key), &none, other.accepted);
+}
+
 int kvi_register_copy(kvi_replica *r, uint64_t token, kvi_update_item *item, kvi_object *theirs)
 {
     kvi_register own, other;
     int err;
 
-    if (!r->restoring && !kvi_register_is_incoming(r->cluster, item->space, token))
+    if (!may_copy(r, item->space, token))
         return KV_OK;
     err = kvi_register_take_foreign(theirs, &other);
     if (!err)

@@ -57,6 +57,11 @@ bool kvi_register_is_incoming(const kvi_cluster *c, uint32_t space, uint64_t tok
 int kvi_register_copy(kvi_replica *r, uint64_t token, kvi_update_item *item, kvi_object *theirs)
     KVI_NODISCARD;
 
+/** Returns true if kvi_register_copy() would store an entry as it is, if nothing is stored of its
+ *  key. theirs: the entry's object, which is left with any content. */
+bool kvi_register_may_ingest(const kvi_replica *r, uint32_t space, const kvi_wire_entry *entry,
+                             kvi_object *theirs);
+
 /** Like kvi_register_take(), for a register that another replica has sent. Also KV_ECORRUPT if no
  *  voter can have its ballots. */
 int kvi_register_take_foreign(kvi_object *o, kvi_register *out) KVI_NODISCARD;

@@ -1,0 +1,201 @@
+/*
+ * Which registers of other replicas a newcomer takes (replica/register_copy.h). Node 1 gains
+ * partitions by a plan.
+ */
+#include "replica/ballot_floor.h"
+#include "replica/register_copy.h"
+#include "replica/vote.h"
+#include "support/replica.h"
+
+#define COPY_TEST(name) Test(replica_register_copy, name, .init = begin, .fini = end)
+
+static kvt_replica t;
+static uint32_t strong;
+static char text[16];
+static kvi_slice key; /* one that node 1 gains */
+
+static void begin(void)
+{
+    const kvi_ring_policy policy = {.n = 3, .r = KV_QUORUM, .w = KV_QUORUM, .mode = KV_STRONG};
+    kvi_ring *target = NULL, *next = NULL;
+    unsigned nth = 0;
+
+    kvt_replica_start(&t, 1);
+    strong = kvi_ring_next_space_id(t.fx.cluster.ring);
+    OK(kvi_ring_add_space(t.fx.cluster.ring, "strong", &policy, &next));
+    kvt_adopt(&t, next);
+    OK(kvi_ring_reweight(t.fx.cluster.ring, 1, 3, &target));
+    OK(kvi_ring_begin(t.fx.cluster.ring, target, NULL, 0, &next));
+    kvi_ring_free(target);
+    kvt_adopt(&t, next);
+    do
+        key = kvt_key_where(&t, false, 2, nth++, text);
+    while (!kvi_register_is_incoming(&t.fx.cluster, strong, kvt_token(&t, key)));
+}
+
+static void end(void)
+{
+    kvt_replica_end(&t);
+}
+
+/* --- copies ----------------------------------------------------------------------------------- */
+
+typedef struct offer {
+    kvi_object theirs;
+    int err;
+} offer;
+
+static int decide(kvi_update *u)
+{
+    offer *o = u->user;
+
+    return kvi_register_copy(&t.r->replica, u->token, &u->items[0], &o->theirs);
+}
+
+static void done(kvi_update *u, int err)
+{
+    ((offer *)u->user)->err = err;
+}
+
+/* Offers the register of a replica that has accepted a version of node 3, with these ballots. */
+static int copy_with(uint64_t written, uint64_t accepted, uint64_t promised)
+{
+    const kvi_sibling s = {.dot = {{3, KVI_REGISTER_WRITE}, written}, .value = kvt_text("value")};
+    const kvi_register ballots = {{accepted, 3}, {promised, 3}};
+    offer o = {.err = 1};
+    kvi_update u;
+
+    kvi_object_init(&o.theirs, &t.mem);
+    OK(kvi_register_write(&o.theirs, &s));
+    OK(kvi_register_put(&o.theirs, &ballots));
+    OK(kvi_update_init(&u, &t.mem, 1));
+    u.token = kvt_token(&t, key);
+    u.items[0].space = strong;
+    u.items[0].key = key;
+    u.decide = decide;
+    u.done = done;
+    u.user = &o;
+    kvi_update_begin(t.r->replica.updates, &u);
+    kvt_effects_run(&t.fx);
+    kvi_update_release(&u, &t.mem);
+    kvi_object_deinit(&o.theirs);
+    return o.err;
+}
+
+static void copy(uint64_t counter)
+{
+    OK(copy_with(counter, counter, counter + 1));
+}
+
+static const kvi_wire_register_answer *ask(uint8_t what, uint64_t counter)
+{
+    kvi_wire_message m = {.kind = KVI_WIRE_REGISTER};
+
+    m.u.reg = (kvi_wire_register){.id = t.next_id++,
+                                  .epoch = kvi_ring_epoch(t.fx.cluster.ring),
+                                  .space = strong,
+                                  .token = kvt_token(&t, key),
+                                  .what = what,
+                                  .counter = counter,
+                                  .node = counter ? 4 : 0,
+                                  .key = key};
+    kvt_receive(t.r, 4, &m);
+    kvt_effects_run(&t.fx);
+    return &kvt_effects_last(&t.fx, 4, KVI_WIRE_REGISTER_ANSWER)->m.u.reg_answer;
+}
+
+static uint64_t accepted(void)
+{
+    return ask(KVI_WIRE_REGISTER_READ, 0)->seen_counter;
+}
+
+static bool promises(uint64_t counter)
+{
+    return ask(KVI_WIRE_REGISTER_PREPARE, counter)->granted;
+}
+
+COPY_TEST(the_newest_version_stays)
+{
+    copy(5);
+    copy(9);
+    copy(7);
+    cr_assert_eq(accepted(), 9);
+}
+
+COPY_TEST(stored_promises_are_copied)
+{
+    OK(copy_with(5, 6, 20));
+    cr_assert_eq(accepted(), 6);
+    cr_assert_not(promises(19));
+}
+
+COPY_TEST(floors_refuse_no_copy)
+{
+    kvi_ballot_floor_raise(&t.fx.cluster, 1000);
+    copy(5);
+    cr_assert_eq(accepted(), 5);
+    cr_assert_not(promises(999));
+}
+
+/* A promise in memory would be gone after the restart, and a copy ignores the floor. */
+COPY_TEST(a_promise_refuses_a_copy_after_a_restart)
+{
+    t.fx.cluster.ballots.bound = KVI_BALLOT_FLOOR_STEP;
+    cr_assert(promises(9));
+    kvt_replica_close(&t);
+    kvt_effects_reopen(&t.fx);
+    kvt_replica_open(&t);
+    kvi_ballot_floor_raise(&t.fx.cluster, KVI_BALLOT_FLOOR_STEP);
+    copy(5);
+    cr_assert_eq(accepted(), 0, "a promise is broken");
+    copy(10);
+    cr_assert_eq(accepted(), 10);
+}
+
+COPY_TEST(nothing_is_copied_after_the_plan_has_turned)
+{
+    kvi_ring *next = NULL;
+
+    OK(kvi_ring_turn(t.fx.cluster.ring, &next));
+    kvt_adopt(&t, next);
+    copy(5);
+    cr_assert_eq(accepted(), 0);
+}
+
+COPY_TEST(an_old_owner_copies_only_while_it_is_restored)
+{
+    key = kvt_key_where(&t, true, 2, 0, text);
+    copy(5);
+    cr_assert_eq(accepted(), 0);
+    t.r->replica.restoring = true;
+    copy(5);
+    cr_assert_eq(accepted(), 5);
+}
+
+/* An ingestion reads nothing, so the promises in memory have to be checked before it. */
+COPY_TEST(no_register_is_ingested_against_a_promise)
+{
+    const kvi_sibling s = {.dot = {{3, KVI_REGISTER_WRITE}, 5}, .value = kvt_text("value")};
+    kvi_wire_entry entry;
+    kvi_object o;
+
+    key = kvt_key_where(&t, true, 2, 0, text);
+    entry = (kvi_wire_entry){.token = kvt_token(&t, key), .key = key};
+    kvi_object_init(&o, &t.mem);
+    OK(kvi_register_write(&o, &s));
+    cr_assert_not(kvi_register_may_ingest(&t.r->replica, strong, &entry, &o));
+    t.r->replica.restoring = true;
+    cr_assert(kvi_register_may_ingest(&t.r->replica, strong, &entry, &o));
+    t.fx.cluster.ballots.bound = KVI_BALLOT_FLOOR_STEP;
+    cr_assert(promises(9));
+    cr_assert_not(kvi_register_may_ingest(&t.r->replica, strong, &entry, &o));
+    kvi_object_deinit(&o);
+}
+
+COPY_TEST(impossible_ballots_are_refused)
+{
+    cr_assert_eq(copy_with(5, 4, 6), KV_ECORRUPT);
+    cr_assert_eq(copy_with(5, 7, 6), KV_ECORRUPT);
+    cr_assert_eq(copy_with(5, 5, KVI_WIRE_COUNTER_MAX + 1), KV_ECORRUPT);
+    cr_assert_eq(accepted(), 0);
+}
