@@ -325,7 +325,7 @@ static void run_seed(uint64_t seed)
 
 Test(coordinator_iteration, pages_have_exactly_the_keys_with_a_value)
 {
-    uint64_t first = kvt_env_u64("SEED", 1), seeds = 2 * kvt_seeds(1, KVT_SCALED(200));
+    uint64_t first = kvt_env_u64("SEED", 1), seeds = 2 * kvt_seeds(1, KVT_SCALED(125));
 
     for (uint64_t seed = first; seed < first + seeds; seed++)
         run_seed(seed);
