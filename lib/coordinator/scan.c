@@ -6,7 +6,6 @@
 
 #include "base/bytes.h"
 #include "base/error.h"
-#include "replica/key.h"
 
 /* --- the result ------------------------------------------------------------------------------- */
 
@@ -20,11 +19,6 @@ static void finish(kvi_scanner *s, int err)
         kvi_buf_clear(&r->entries);
         r->entry_count = 0;
     }
-    if (!err && !r->scan.others && !r->alone && kvi_cluster_is_strong(s->job.cluster, r->space)) {
-        kvi_strong_page(&kvi_coordinator_of(&s->job)->proposer, r);
-        return;
-    }
-    r->timed = r->entry_count > 0 && !r->scan.others;
     kvi_request_finish(s->job.jobs, r, err);
 }
 
@@ -51,7 +45,6 @@ static void end(kvi_scanner *s)
     for (unsigned i = 0; i < KVI_RING_N_MAX; i++)
         kvi_buf_deinit(&s->pages[i].items);
     kvi_buf_deinit(&s->after);
-    kvi_pager_deinit(&s->pager);
     kvi_mem_free(mem, s);
 }
 
@@ -75,8 +68,9 @@ static int start(kvi_scanner *s)
     const kvi_request *r = s->request;
     kvi_slice after = r->scan.has_after ? r->scan.after : kvi_slice_of(NULL, 0);
 
+    KVI_ASSERT(r->scan.prefix.len == 0 && r->scan.has_after == r->scan.after_is_position);
     s->token = 0;
-    if (r->scan.has_after && r->scan.after_is_position) {
+    if (r->scan.has_after) {
         if (after.len < KVI_SCANNER_CURSOR_LEN ||
             after.len > KVI_SCANNER_CURSOR_LEN + KVI_WIRE_KEY_MAX)
             return kvi_error_set(
@@ -84,49 +78,16 @@ static int start(kvi_scanner *s)
         s->token = kvi_get_be64(after.data);
         after = kvi_slice_of(kvi_slice_bytes(after) + KVI_SCANNER_CURSOR_LEN,
                              after.len - KVI_SCANNER_CURSOR_LEN);
-    } else if (r->scan.has_after) {
-        s->token = kvi_ring_token(s->job.cluster->ring, after);
     }
     return kvi_buf_set(&s->after, after.data, after.len);
 }
 
-/* Moves the position to the single token of the scan, just before the prefix. That is the position
- * after the prefix without its last byte. */
-static int start_in_part(kvi_scanner *s)
-{
-    kvi_slice prefix = s->request->scan.prefix;
-    kvi_slice before = kvi_slice_of(prefix.data, prefix.len - 1);
-    uint64_t token = kvi_ring_token(s->job.cluster->ring, prefix);
-
-    if (s->token > token)
-        return KV_ENOTFOUND;
-    if (s->token < token || kvi_slice_cmp(kvi_buf_slice(&s->after), before) < 0) {
-        s->token = token;
-        return kvi_buf_set(&s->after, before.data, before.len);
-    }
-    return KV_OK;
-}
-
-static bool has_part(kvi_slice prefix)
-{
-    return kvi_ring_hash_tag(prefix).len != prefix.len;
-}
-
 /* --- requests --------------------------------------------------------------------------------- */
-
-/* Returns true if many entries may lack the prefix. Then each request asks for as many as a page
- * can have. */
-static bool filters(const kvi_scanner *s)
-{
-    return s->request->scan.prefix.len > 0 && !s->one_part;
-}
 
 static uint32_t entries_left(const kvi_scanner *s)
 {
     const kvi_request *r = s->request;
 
-    if (filters(s))
-        return KVI_SCAN_LIMIT_MAX;
     return (uint32_t)kvi_min_size(r->scan.limit - r->entry_count, KVI_SCAN_LIMIT_MAX);
 }
 
@@ -135,7 +96,7 @@ static uint32_t bytes_left(const kvi_scanner *s)
     const kvi_request *r = s->request;
     size_t left = r->scan.bytes > r->entries.len ? r->scan.bytes - r->entries.len : 1;
 
-    return (uint32_t)(filters(s) ? KVI_SCAN_BYTES_MAX : kvi_min_size(left, KVI_SCAN_BYTES_MAX));
+    return (uint32_t)kvi_min_size(left, KVI_SCAN_BYTES_MAX);
 }
 
 static void send(kvi_scanner *s, kvi_replica_page *p)
@@ -151,64 +112,12 @@ static void send(kvi_scanner *s, kvi_replica_page *p)
     m.u.scan.key_after = kvi_buf_slice(&s->after);
     m.u.scan.limit = entries_left(s);
     m.u.scan.bytes = bytes_left(s);
-    m.u.scan.around = s->request->scan.others;
+    m.u.scan.around = true;
     kvi_retry_sent(&p->resend, KVI_REQUEST_BACKOFF, jobs->cluster, p->node);
     jobs->effects->ops->send(jobs->effects, p->node, &m);
 }
 
 static void step(kvi_scanner *s);
-
-static int take_own(kvi_scanner *s, kvi_replica_page *p)
-{
-    int err = s->pager.scan.err;
-
-    if (!err)
-        err = kvi_answer_put_entries(&s->pager, s->request->space, &p->items);
-    p->count = s->pager.scan.count;
-    p->more = s->pager.scan.more;
-    return err;
-}
-
-static void own_scanned(kvi_store_scan *scan)
-{
-    kvi_scanner *s = KVI_CONTAINER_OF(scan, kvi_scanner, pager.scan);
-
-    s->scanning = false;
-    for (unsigned i = 0; s->asking && i < s->preflist.n; i++) {
-        kvi_replica_page *p = &s->pages[i];
-        int err;
-
-        if (p->node != s->job.cluster->self || p->state != KVI_PAGE_ASKED ||
-            s->scan_id != s->job.id)
-            continue;
-        err = take_own(s, p);
-        p->state = err ? KVI_PAGE_FAILED : KVI_PAGE_ANSWERED;
-        s->failure = err ? err : s->failure;
-    }
-    step(s);
-}
-
-static void scan_own(kvi_scanner *s, kvi_replica_page *p)
-{
-    kvi_jobs *jobs = s->job.jobs;
-    bool may_lack = jobs->cluster->restored && !s->request->alone &&
-                    kvi_cluster_is_strong(jobs->cluster, s->request->space); /* repair/restored.h */
-    int err = KV_EBUSY; /* or the scan of an earlier, slow round is still running */
-
-    if (!s->scanning && !may_lack)
-        err = kvi_key_range(&s->pager.from, &s->pager.to, s->request->space, s->token,
-                            kvi_buf_slice(&s->after), s->token_to);
-    if (err) {
-        p->state = KVI_PAGE_FAILED;
-        s->failure = err;
-        return;
-    }
-    p->resend.due_ns = KVI_NEVER;
-    p->generation = kvi_generations_own_between(&jobs->replica->generations, s->token, s->token_to);
-    s->scanning = true;
-    s->scan_id = s->job.id;
-    kvi_pager_read(&s->pager, jobs->effects, entries_left(s), bytes_left(s), own_scanned);
-}
 
 static void ask(kvi_scanner *s, kvi_replica_page *p)
 {
@@ -222,22 +131,15 @@ static void ask(kvi_scanner *s, kvi_replica_page *p)
     kvi_retry_forgive(&p->resend);
     /* p95 is that of reading a single key. A page takes longer. */
     p->slow_ns = jobs->cluster->now_ns + 4 * kvi_max_u64(p95_ns, KVI_REQUEST_HEDGE_MIN_NS);
-    if (p->node == jobs->cluster->self)
-        scan_own(s, p);
-    else
-        send(s, p);
+    send(s, p);
 }
 
 static kvi_replica_page *pick(kvi_scanner *s)
 {
     const kvi_cluster *cluster = s->job.cluster;
-    unsigned own = kvi_preflist_index(&s->preflist, cluster->self);
-    bool others = s->request->scan.others;
 
-    if (!others && own < s->preflist.n && s->pages[own].state == KVI_PAGE_UNASKED)
-        return &s->pages[own];
     for (unsigned i = 0; i < s->preflist.n; i++)
-        if (!(others && i == own) && s->pages[i].state == KVI_PAGE_UNASKED &&
+        if (s->pages[i].node != cluster->self && s->pages[i].state == KVI_PAGE_UNASKED &&
             kvi_node_reachable(cluster, s->pages[i].node))
             return &s->pages[i];
     return NULL;
@@ -289,12 +191,9 @@ static uint64_t step_page(kvi_scanner *s, kvi_replica_page *p)
     if (now_ns >= p->slow_ns || !kvi_node_reachable(s->job.cluster, p->node))
         p->slow = true;
     if (kvi_retry_is_due(&p->resend, now_ns)) {
-        if (p->resend.tries >= KVI_SCANNER_SENDS && s->request->scan.others)
-            kvi_retry_forgive(&p->resend); /* no other replica can answer in its place */
         if (p->resend.tries >= KVI_SCANNER_SENDS)
-            p->resend.due_ns = KVI_NEVER;
-        else
-            send(s, p);
+            kvi_retry_forgive(&p->resend); /* no other replica can answer in its place */
+        send(s, p);
     }
     return p->slow ? p->resend.due_ns : kvi_min_u64(p->slow_ns, p->resend.due_ns);
 }
@@ -304,7 +203,7 @@ static uint64_t step_page(kvi_scanner *s, kvi_replica_page *p)
 /* Continues after token_to, because no entry is left before it. */
 static void pass_through(kvi_scanner *s)
 {
-    if (s->one_part || s->token_to == last_token(s)) {
+    if (s->token_to == last_token(s)) {
         finish(s, KV_OK);
         return;
     }
@@ -340,16 +239,15 @@ static void begin_round(kvi_scanner *s)
         return;
     }
     kvi_preflist_fill(cluster, s->token, &s->preflist);
-    s->token_to = s->one_part ? s->token : partition_end(cluster->ring, s->token);
+    s->token_to = partition_end(cluster->ring, s->token);
     s->token_to = kvi_min_u64(s->token_to, last_token(s));
     /* Skip partitions that this node need not store. One that it is fetching is not skipped: keys
      * lost here would be missing when this node becomes an owner. */
-    if (r->scan.others && !kvi_cluster_holds(cluster, r->space, s->token)) {
+    if (!kvi_cluster_holds(cluster, r->space, s->token)) {
         pass_through(s);
         return;
     }
-    if (r->scan.others)
-        s->preflist.r = (uint8_t)count_others(s);
+    s->preflist.r = (uint8_t)count_others(s);
     if (s->preflist.r == 0) {
         finish(s, kvi_error_set(KV_EUNAVAILABLE, "no other node has replicas of these keys"));
         return;
@@ -390,10 +288,7 @@ static bool ask_outdated(kvi_scanner *s)
             kvi_buf_clear(&p->items);
             ask(s, p);
         } else if (p->state == KVI_PAGE_ASKED) {
-            if (p->node == s->job.cluster->self)
-                s->scan_id = s->job.id;
-            else
-                send(s, p);
+            send(s, p);
         }
     }
     kvi_job_wake(&s->job, now_ns);
@@ -420,7 +315,7 @@ static int check_holes(const kvi_scanner *s)
     return kvi_error_set(KV_ECORRUPT, "every other node has lost some of these keys too");
 }
 
-/* Ends a round after r replicas have answered. */
+/* Ends a round after all replicas have answered. */
 static void end_round(kvi_scanner *s)
 {
     enum kvi_scanner_end how = KVI_SCANNER_THROUGH;
@@ -431,26 +326,12 @@ static void end_round(kvi_scanner *s)
         err = kvi_scanner_merge(s, &how);
     s->asking = false;
     s->rounds++;
-    if (err || how == KVI_SCANNER_PAST)
+    if (err)
         finish(s, err);
     else if (how == KVI_SCANNER_THROUGH)
         pass_through(s);
-    if (s->request && (how == KVI_SCANNER_FULL || kvi_scanner_page_full(s->request) ||
-                       (s->request->scan.others && s->request->entry_count > 0)))
+    if (s->request && s->request->entry_count > 0)
         finish_here(s);
-}
-
-/* Returns true if too few replicas are alive for r answers. A scan that needs all others waits for
- * them. */
-static bool too_few_live(const kvi_scanner *s)
-{
-    unsigned dead = 0;
-
-    for (unsigned i = 0; i < s->preflist.n; i++)
-        dead += s->pages[i].state != KVI_PAGE_ANSWERED && s->pages[i].state != KVI_PAGE_FAILED &&
-                kvi_node_dead(s->job.cluster, s->pages[i].node);
-    return !s->request->scan.others && s->preflist.r <= s->preflist.n &&
-           s->preflist.n - dead < s->preflist.r;
 }
 
 static void run_round(kvi_scanner *s)
@@ -471,19 +352,8 @@ static void run_round(kvi_scanner *s)
             end_round(s);
         return;
     }
-    if (too_few_live(s)) {
-        if (s->rounds > 0)
-            finish_here(s); /* the entries so far are complete; the next page will report the
-                               error */
-        else
-            finish(s, kvi_preflist_unavailable_error(s->job.cluster, &s->preflist, "r",
-                                                     s->preflist.r));
-        return;
-    }
     while (done + hoped < s->preflist.r && (p = pick(s))) {
         ask(s, p);
-        if (p->state != KVI_PAGE_ASKED)
-            continue;
         hoped++;
         open++;
         next = kvi_min_u64(next, kvi_min_u64(p->slow_ns, p->resend.due_ns));
@@ -502,12 +372,9 @@ static void begin_walk(kvi_scanner *s)
 {
     int err = start(s);
 
-    s->one_part = has_part(s->request->scan.prefix);
-    if (!err && s->one_part)
-        err = start_in_part(s);
     s->begun = true;
     if (err)
-        finish(s, err == KV_ENOTFOUND ? KV_OK : err);
+        finish(s, err);
 }
 
 static void give_up(kvi_scanner *s)
@@ -537,11 +404,8 @@ static void step(kvi_scanner *s)
     while (s->request && s->begun) {
         /* After a ring change other nodes are asked, because former owners may have deleted their
          * entries. */
-        if (s->asking && s->preflist.epoch != kvi_ring_epoch(jobs->cluster->ring)) {
-            if (s->scanning)
-                break; /* wait for this node's replica, which runs one scan at a time */
+        if (s->asking && s->preflist.epoch != kvi_ring_epoch(jobs->cluster->ring))
             s->asking = false;
-        }
         if (!s->asking)
             begin_round(s);
         if (s->asking)
@@ -551,7 +415,7 @@ static void step(kvi_scanner *s)
     }
     if (s->request)
         kvi_job_wake(&s->job, s->deadline_ns);
-    else if (!s->scanning)
+    else
         end(s);
 }
 
@@ -575,7 +439,6 @@ int kvi_scanner_begin(kvi_coordinator *c, kvi_request *request)
     for (unsigned i = 0; i < KVI_RING_N_MAX; i++)
         kvi_buf_init(&s->pages[i].items, c->jobs.mem);
     kvi_buf_init(&s->after, c->jobs.mem);
-    kvi_pager_init(&s->pager, c->jobs.mem);
     err = kvi_job_begin(&c->jobs, &s->job, &scanner_ops, true);
     if (err) {
         kvi_mem_free(c->jobs.mem, s);

@@ -1,17 +1,17 @@
 /*
- * One page of a scan. Shared by the scan*.c files.
+ * One page of the keys that this node has lost (kvi_request.scan.others), with their tombstones and
+ * their generation. Shared by the scan*.c files.
  *
  *   scan.c        the position of the scan, the replicas to ask, the end of the page
  *   scan_merge.c  merges the pages of several replicas
  *
  * 1. The order is (token, key). The position is just after a (token, key); an empty key stands for
  *    the position before the first key of that token.
- * 2. Each round asks r primaries of one partition for the entries after the position. Their merged
- *    answers are complete only up to the lowest last entry of those replicas that have more. The
- *    position moves there.
+ * 2. Each round asks all other primaries of one partition for the entries after the position. Their
+ *    merged answers are complete only up to the lowest last entry of those replicas that have more.
+ *    The position moves there.
  * 3. Fallback replicas are not asked: they have only what they were given, so they cannot prove
- *    that a key is missing. If r primaries are unreachable, the scan is unavailable, although a get
- *    may still find values on fallback replicas.
+ *    that a key is missing.
  * 4. Each round has its own id, so a late answer is not taken for one of another position.
  * 5. Pages that differ are merged under the same condition as the answers of a read (read.h, 5).
  *    One from before a tombstone collection is requested again.
@@ -20,7 +20,6 @@
 #define KVI_COORDINATOR_SCAN_H
 
 #include "coordinator/impl.h"
-#include "port/pager.h"
 
 #define KVI_SCANNER_PARTITIONS 64u /* partitions per page */
 #define KVI_SCANNER_SENDS      4u
@@ -40,37 +39,29 @@ typedef struct kvi_replica_page {
     bool more;
     uint64_t generation;       /* at which it was read */
     uint64_t known_generation; /* the latest one known here when the page was requested */
-    bool holes;                /* some keys could not be read; only with request.scan.others */
+    bool holes;                /* some keys could not be read */
 } kvi_replica_page;
 
 typedef struct kvi_scanner {
     kvi_job job;
     kvi_request *request; /* NULL after it was finished */
     uint64_t deadline_ns;
-    bool begun;    /* the ring is known, and the position is set */
-    bool one_part; /* the scan covers a single token */
-    bool asking;   /* a round is in progress */
+    bool begun;  /* the ring is known, and the position is set */
+    bool asking; /* a round is in progress */
     uint64_t token;
     kvi_buf after;
-    uint64_t token_to;           /* end of the round: the last token of the partition, or the scan's
-                                    only token */
+    uint64_t token_to;           /* the last token of the partition */
     unsigned partitions, rounds; /* completed in this page */
     kvi_preflist preflist;
     kvi_replica_page pages[KVI_RING_N_MAX];
     int failure;
-
-    /* this node's replica: */
-    kvi_pager pager;
-    bool scanning;
-    uint64_t scan_id; /* the round that it belongs to */
 } kvi_scanner;
 
 /** How far a merge has got. */
 enum kvi_scanner_end {
     KVI_SCANNER_FRONTIER, /* to the last entry known to be complete; the same partition has more */
     KVI_SCANNER_THROUGH,  /* to the end of the round */
-    KVI_SCANNER_FULL,     /* the page is full */
-    KVI_SCANNER_PAST      /* past the last key of the prefix */
+    KVI_SCANNER_FULL      /* the page is full */
 };
 
 /** Merges the answers of the round, appends the entries to the request, and moves the position. */

@@ -157,7 +157,6 @@ bool kvi_scanner_page_full(const kvi_request *r)
 
 int kvi_scanner_merge(kvi_scanner *s, enum kvi_scanner_end *end)
 {
-    kvi_slice prefix = s->request->scan.prefix;
     cursor cursors[KVI_RING_N_MAX] = {0};
     kvi_wire_entry bound = {0}, at;
     bool bounded = frontier(s, &bound);
@@ -173,12 +172,7 @@ int kvi_scanner_merge(kvi_scanner *s, enum kvi_scanner_end *end)
             *end = KVI_SCANNER_FULL;
             return KV_OK;
         }
-        if (kvi_slice_has_prefix(at.key, prefix)) {
-            err = put_entry(s, cursors, &at);
-        } else if (s->one_part && kvi_slice_cmp(at.key, prefix) > 0) {
-            *end = KVI_SCANNER_PAST;
-            return KV_OK;
-        }
+        err = put_entry(s, cursors, &at);
         if (!err)
             err = position_at(s, &at);
         if (err)

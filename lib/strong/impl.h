@@ -7,7 +7,6 @@
  *   round.c    the messages of a round
  *   decide.c   what a request does with the version that it finds, and its result
  *   keys.c     the queue of each key, and what this node remembers of its last write
- *   scan.c     pages of iterators
  */
 #ifndef KVI_STRONG_IMPL_H
 #define KVI_STRONG_IMPL_H

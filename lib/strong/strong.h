@@ -96,7 +96,5 @@ void kvi_strong_proposer_deinit(kvi_strong_proposer *proposer);
 int kvi_strong_begin(kvi_strong_proposer *proposer, kvi_request *request) KVI_NODISCARD;
 /** Starts to bring the replicas of a key up to date. */
 int kvi_strong_refresh(kvi_strong_proposer *proposer, kvi_refresh *refresh) KVI_NODISCARD;
-/** Replaces each entry of a page of an iteration by the result of a get, then ends the request. */
-void kvi_strong_page(kvi_strong_proposer *proposer, kvi_request *request);
 
 #endif
