@@ -15,6 +15,7 @@
 #include "sim/scale.h"
 #include "support/check.h"
 #include "support/cluster.h"
+#include "support/failmem.h"
 
 #define KEYS_MAX  160u
 #define VALUE_MAX 3000u
@@ -23,7 +24,18 @@
 
 /* The second version of a key. The first one is a value. UNDECIDED: a tombstone of one voter. */
 enum fate { VALUE, DELETED, EXPIRED, UNDECIDED, FATES };
-enum fault { NO_FAULT, LOSS, ISOLATED, SILENT, UNREADABLE, RESTORED, SPLIT, FAULTS };
+enum fault {
+    NO_FAULT,
+    LOSS,
+    ISOLATED,
+    SILENT,
+    UNREADABLE,
+    RESTORED,
+    SPLIT,
+    NO_MEMORY,
+    CANCEL,
+    FAULTS
+};
 
 typedef struct model_key {
     char name[16];
@@ -35,6 +47,7 @@ typedef struct model_key {
 typedef struct world {
     uint64_t seed;
     kvt_rng rng;
+    kvt_failmem failmem;
     kvt_cluster *cl;
     uint32_t space;
     uint8_t n;
@@ -130,13 +143,15 @@ static void begin_world(world *w, uint64_t seed)
     kvi_ring_policy strong = {.r = KV_QUORUM, .w = KV_QUORUM, .mode = KV_STRONG};
     unsigned nodes;
     kvi_ring *ring;
+    kvi_mem mem;
 
     memset(w, 0, sizeof *w);
     w->seed = seed;
     kvt_rng_init(&w->rng, seed);
     nodes = 3 + draw(w, CL_NODES_MAX - 2);
     strong.n = w->n = (uint8_t)(draw(w, 2) ? 3 : 1 + draw(w, nodes));
-    w->cl = kvt_cluster_new(seed, nodes, w->n, NULL);
+    kvt_failmem_init(&w->failmem, &mem);
+    w->cl = kvt_cluster_new(seed, nodes, w->n, &mem);
     OK(kvi_ring_add_space(w->cl->ring, "strong", &strong, &ring));
     cl_set_ring(w->cl, ring);
     w->space = SPACES[draw(w, 4)];
@@ -205,15 +220,32 @@ static void judge_entry(world *w, walk *k, const kvi_wire_entry *e)
     kvi_object_deinit(&o);
 }
 
-/* Splits the partitions at a drawn moment of a page. */
-static void split_during(world *w, const cl_request *q)
+/* Runs a page, with the faults that come at a drawn moment of it. Returns false if it has failed
+ * because of one. */
+static bool run_page(world *w, unsigned node, cl_request *q)
 {
+    bool strikes = w->fault >= SPLIT && draw(w, 2), failed;
     kvi_ring *ring;
 
-    for (unsigned steps = draw(w, 12); steps > 0 && q->dones == 0; steps--)
+    if (strikes && w->fault == NO_MEMORY)
+        kvt_failmem_arm(&w->failmem, draw(w, 2u << draw(w, 8)), false);
+    kvt_cluster_begin(w->cl, node, q);
+    for (unsigned steps = draw(w, 16); steps > 0 && q->dones == 0; steps--)
         cr_assert(kvt_cluster_step(w->cl));
-    OK(kvi_ring_split(w->cl->ring, &ring));
-    cl_set_ring(w->cl, ring);
+    if (strikes && w->fault == SPLIT && kvi_ring_splits(w->cl->ring) < 2) {
+        OK(kvi_ring_split(w->cl->ring, &ring));
+        cl_set_ring(w->cl, ring);
+    }
+    if (strikes && w->fault == CANCEL && q->dones == 0)
+        kvi_coordinator_cancel(w->cl->nodes[node].c, &q->r);
+    while (q->dones == 0)
+        cr_assert(kvt_cluster_step(w->cl));
+    failed = kvt_failmem_disarm(&w->failmem);
+    if ((failed && q->r.err == KV_ENOMEM) ||
+        (strikes && w->fault == CANCEL && q->r.err == KV_ECANCELED))
+        return false;
+    cr_assert_eq(q->r.err, KV_OK, "SEED=%llu: %s", (unsigned long long)w->seed, q->r.detail);
+    return true;
 }
 
 /* Reads the next page at any node. Returns true if more follow. */
@@ -229,16 +261,15 @@ static bool read_page(world *w, walk *k)
     q.r.space = w->space;
     q.r.timeout_ns = KVI_MINUTE_NS;
     q.r.scan.prefix = kvi_slice_of(k->prefix, strlen(k->prefix));
-    q.r.scan.has_after = q.r.scan.after_is_position = k->pages++ > 0;
+    q.r.scan.has_after = q.r.scan.after_is_position = k->pages > 0;
     q.r.scan.after = kvi_buf_slice(&k->resume);
     q.r.scan.limit = k->limit;
     q.r.scan.bytes = k->bytes;
-    kvt_cluster_begin(w->cl, node, &q);
-    if (w->fault == SPLIT && kvi_ring_splits(w->cl->ring) < 2 && draw(w, 2))
-        split_during(w, &q);
-    while (q.dones == 0)
-        cr_assert(kvt_cluster_step(w->cl));
-    cr_assert_eq(q.r.err, KV_OK, "SEED=%llu: %s", (unsigned long long)w->seed, q.r.detail);
+    if (!run_page(w, node, &q)) {
+        cl_request_deinit(&q);
+        return true;
+    }
+    k->pages++;
     cr_assert(q.r.entry_count <= k->limit &&
               q.r.entries.len <= k->bytes + VALUE_MAX + 200 + 40 * q.r.entry_count);
     kvi_wire_items_begin(&it, (kvi_wire_items){q.r.entry_count, kvi_buf_slice(&q.r.entries)});
@@ -321,6 +352,7 @@ static void run_seed(uint64_t seed)
     judge_cost(&w, &k);
     kvi_buf_deinit(&k.resume);
     kvt_cluster_free(w.cl);
+    cr_assert_eq(kvt_failmem_live(&w.failmem), 0, "SEED=%llu: a leak", (unsigned long long)seed);
 }
 
 Test(coordinator_iteration, pages_have_exactly_the_keys_with_a_value)

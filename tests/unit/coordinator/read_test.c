@@ -252,24 +252,25 @@ static void give(kvt_cluster *cl, unsigned node, const char *key, const char *ot
 static void read_around_a_collection(kvt_cluster *cl, cl_request *q)
 {
     cl_request dead;
-    unsigned nodes[16];
+    unsigned nodes[16], origin;
 
     cl_preflist(cl, KEY, 3, nodes);
+    origin = nodes[q->r.scan.others ? 2 : 3];
     put(cl, 0, "other", "a");
     give(cl, nodes[0], KEY, "other");
     cl_request_init(cl, &dead, KVI_REQUEST_DELETE, "other", NULL);
     cr_assert_eq(kvt_cluster_call(cl, 0, &dead), KV_OK);
     cl_request_deinit(&dead);
     kvt_cluster_run_ns(cl, KVI_SECOND_NS);
-    cl->cut[nodes[1]][nodes[3]] = cl->cut[nodes[2]][nodes[3]] = true;
+    cl->cut[nodes[1]][origin] = cl->cut[nodes[2]][origin] = true;
     q->r.r = 2;
-    kvt_cluster_begin(cl, nodes[3], q);
+    kvt_cluster_begin(cl, origin, q);
     kvt_cluster_run_ns(cl, 20 * KVI_MS_NS);
     give(cl, nodes[0], KEY, "other");
     for (unsigned i = 0; i < 3; i++)
         cl_set_generation(cl, nodes[i], KEY, 1);
     kvt_cluster_run_ns(cl, 20 * KVI_MS_NS);
-    cl->cut[nodes[1]][nodes[3]] = cl->cut[nodes[2]][nodes[3]] = false;
+    cl->cut[nodes[1]][origin] = cl->cut[nodes[2]][origin] = false;
     cr_assert_eq(q->dones, 0);
     while (q->dones == 0)
         cr_assert(kvt_cluster_step(cl));
@@ -287,16 +288,21 @@ Test(coordinator_read, key_collected_during_a_get_does_not_return)
     kvt_cluster_free(cl);
 }
 
-Test(coordinator_read, key_collected_during_a_scan_does_not_return)
+static void scan_around_a_collection(bool others)
 {
     kvt_cluster *cl = kvt_cluster_new(28, 5, 3, NULL);
+    uint8_t token[8];
     kvi_wire_items_iter it;
     kvi_wire_entry e;
     kvi_object o;
     cl_request q;
 
     cl_request_init(cl, &q, KVI_REQUEST_SCAN, "", NULL);
-    q.r.scan.prefix = kvi_slice_of(KEY, 5);
+    kvi_put_be64(token, kvi_ring_token(cl->ring, kvi_slice_of(KEY, 5)));
+    q.r.scan.prefix = kvi_slice_of(KEY, others ? 0 : 5);
+    q.r.scan.has_after = q.r.scan.after_is_position = q.r.scan.has_last = q.r.scan.others = others;
+    q.r.scan.after = kvi_slice_of(token, sizeof token);
+    q.r.scan.last = kvi_get_be64(token);
     q.r.scan.limit = 10;
     q.r.scan.bytes = 100000;
     read_around_a_collection(cl, &q);
@@ -310,6 +316,12 @@ Test(coordinator_read, key_collected_during_a_scan_does_not_return)
     kvi_object_deinit(&o);
     cl_request_deinit(&q);
     kvt_cluster_free(cl);
+}
+
+Test(coordinator_read, key_collected_during_a_scan_does_not_return)
+{
+    scan_around_a_collection(false);
+    scan_around_a_collection(true);
 }
 
 /* Reads the objects of the other nodes, for a node that has lost its own. */
