@@ -222,7 +222,7 @@ static void ask(kvi_reader *r, kvi_read_replica *p, bool full)
     p->slow = false;
     kvi_retry_forgive(&p->resend);
     p->asked_ns = jobs->cluster->now_ns;
-    p->slow_ns = p->asked_ns + kvi_nearest_patience_ns(jobs->cluster, p->node, p95_ns);
+    p->slow_ns = p->asked_ns + kvi_max_u64(p95_ns, KVI_REQUEST_HEDGE_MIN_NS);
     r->asked_full = r->asked_full || p->full;
     if (p->node == jobs->cluster->self)
         read_own(r, p);
@@ -320,6 +320,14 @@ static uint64_t next_check_ns(const kvi_read_replica *p)
     return p->slow ? p->resend.due_ns : kvi_min_u64(p->slow_ns, p->resend.due_ns);
 }
 
+static uint64_t patience_ns(const kvi_reader *r, const kvi_read_replica *p)
+{
+    const kvi_jobs_peer *peer = kvi_jobs_peer_of(r->job.jobs, p->node);
+
+    return kvi_nearest_patience_ns(r->job.cluster, p->node,
+                                   peer ? peer->latency.p95_ns : KVI_LATENCY_START_NS);
+}
+
 /* Resends what is due, and stops waiting for slow or unreachable replicas. */
 static void step_replica(kvi_reader *r, kvi_read_replica *p)
 {
@@ -328,6 +336,8 @@ static void step_replica(kvi_reader *r, kvi_read_replica *p)
 
     if (p->state != KVI_REPLICA_ASKED)
         return;
+    if (now_ns >= p->slow_ns && !p->slow) /* most reads end before they need this time */
+        p->slow_ns = p->asked_ns + patience_ns(r, p);
     if (now_ns >= kvi_min_u64(p->slow_ns, p->resend.due_ns) &&
         kvi_retry_awaits_transit(&p->resend, cluster, p->node, r->job.id))
         p->slow_ns = kvi_max_u64(p->slow_ns, now_ns + KVI_REQUEST_POLL_NS);

@@ -83,20 +83,21 @@ static kvi_latency *latency_of(const kvi_strong *s, unsigned i)
 }
 
 /* Returns how long the first voters may take for their answers: as long as usual, but not most of
- * the time that is left. */
-static uint64_t patience_ns(const kvi_strong *s)
+ * the time that was left. by_distance: also by their zones and round trips, which most rounds
+ * end too early to need. */
+static uint64_t patience_ns(const kvi_strong *s, bool by_distance)
 {
     uint64_t longest = KVI_REQUEST_HEDGE_MIN_NS;
 
     for (unsigned i = 0; i < s->voters.count; i++) {
         const kvi_latency *latency = s->asked >> i & 1 ? latency_of(s, i) : NULL;
+        uint64_t ns = latency ? latency->p95_ns : 0;
 
-        if (latency)
-            longest =
-                kvi_max_u64(longest, kvi_nearest_patience_ns(s->job.cluster, s->voters.nodes[i],
-                                                             latency->p95_ns));
+        if (latency && by_distance)
+            ns = kvi_nearest_patience_ns(s->job.cluster, s->voters.nodes[i], ns);
+        longest = kvi_max_u64(longest, ns);
     }
-    return kvi_min_u64(longest, (s->deadline_ns - kvi_strong_now(s)) / 4);
+    return kvi_min_u64(longest, (s->deadline_ns - s->round_ns) / 4);
 }
 
 uint64_t kvi_strong_votes_ns(const kvi_strong *s)
@@ -127,6 +128,8 @@ static void ask_others(kvi_strong *s)
 
     for (unsigned i = 0; i < s->voters.count; i++)
         silent |= s->voter[i].answered ? 0 : UINT32_C(1) << i;
+    if (s->asked != all && s->ask_all_ns != 0 && kvi_strong_now(s) >= s->ask_all_ns)
+        s->ask_all_ns = s->round_ns + patience_ns(s, true);
     if (s->asked == all || ((silent & s->asked) && kvi_strong_now(s) < s->ask_all_ns))
         return;
     s->job.jobs->stats.hedged_reads += s->state == KVI_STRONG_READING && (silent & s->asked);
@@ -165,7 +168,7 @@ void kvi_strong_begin_round(kvi_strong *s, enum kvi_strong_state state)
     s->round_ns = kvi_strong_now(s);
     s->late_ns = KVI_NEVER;
     s->asked = choose_first(s);
-    s->ask_all_ns = kvi_strong_now(s) + patience_ns(s);
+    s->ask_all_ns = kvi_strong_now(s) + patience_ns(s, false);
     if (kvi_job_renew_id(&s->job)) { /* the id distinguishes late answers */
         s->state = KVI_STRONG_WAITING;
         s->resume_ns = kvi_strong_now(s) + KVI_REQUEST_POLL_NS;

@@ -22,6 +22,13 @@ static uint64_t round_trip_ns(void *user, uint64_t node)
     return node <= EAST ? 0 : node == NODES ? FAR_NS / 4 : FAR_NS;
 }
 
+static uint64_t always_far_ns(void *user, uint64_t node)
+{
+    (void)user;
+    (void)node;
+    return FAR_NS;
+}
+
 /* With five replicas, the east has a majority of each key. */
 static void begin_zones(void)
 {
@@ -88,8 +95,24 @@ Test(jobs_nearest, reads_leave_their_zone_only_if_they_must, .init = begin_zones
 Test(jobs_nearest, distant_replica_is_not_late_within_its_round_trip, .init = begin_zones,
      .fini = end_zones)
 {
-    const kvi_cluster *c = &cl->nodes[0].fx.cluster;
+    const kvi_request_stats *stats = kvi_coordinator_statistics(cl->nodes[EAST].c);
 
-    cr_assert_eq(kvi_nearest_patience_ns(c, EAST + 1, KVI_MS_NS), FAR_NS);
-    cr_assert_lt(kvi_nearest_patience_ns(c, 2, KVI_MS_NS), FAR_NS / 10);
+    for (unsigned i = 0; i < NODES; i++)
+        cl->cut[i][EAST] = true;
+    for (uint32_t space = CL_LWW; space <= STRONG; space++) {
+        uint64_t before = stats->hedged_reads;
+        cl_request q;
+
+        cl_request_init(cl, &q, KVI_REQUEST_GET, "key", NULL);
+        q.r.space = space;
+        cl->nodes[EAST].fx.cluster.round_trip_ns = always_far_ns;
+        kvt_cluster_begin(cl, EAST, &q);
+        kvt_cluster_run_ns(cl, FAR_NS - KVI_MS_NS);
+        cr_assert_eq(stats->hedged_reads, before, "a replica is late before it can answer");
+        kvt_cluster_run_ns(cl, 2 * KVI_MS_NS);
+        cr_assert_gt(stats->hedged_reads, before);
+        while (q.dones == 0)
+            cr_assert(kvt_cluster_step(cl));
+        cl_request_deinit(&q);
+    }
 }
