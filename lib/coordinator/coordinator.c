@@ -7,6 +7,7 @@
 #include "base/error.h"
 #include "coordinator/impl.h"
 #include "replica/ballot_floor.h"
+#include "replica/cut_off.h"
 
 /* Takes the vote of this node's own replica. */
 static void voted(void *user, const kvi_wire_message *answer)
@@ -83,6 +84,19 @@ static void no_answer(kvi_request *r)
     r->state = NULL;
 }
 
+/* Checks that this node's own replica may answer a get or a scan. */
+static int check_cut_off(const kvi_cluster *cluster, const kvi_request *r)
+{
+    uint64_t token;
+
+    if (r->call == KVI_REQUEST_SCAN)
+        return kvi_cut_off_check(cluster, r->space, 0, UINT64_MAX);
+    if (r->call != KVI_REQUEST_GET)
+        return KV_OK;
+    token = kvi_ring_token(cluster->ring, r->key);
+    return kvi_cut_off_check(cluster, r->space, token, token);
+}
+
 static int begin(kvi_coordinator *c, kvi_request *request)
 {
     bool one_key = request->call == KVI_REQUEST_GET || request->call == KVI_REQUEST_PUT ||
@@ -99,6 +113,8 @@ static int begin(kvi_coordinator *c, kvi_request *request)
         return kvi_error_set(
             KV_ENOTSUP,
             "kv_op.condition is not supported in the KV_AP keyspaces of a placed store");
+    if (kvi_cut_off_is_possible(c->jobs.cluster) && check_cut_off(c->jobs.cluster, request))
+        return KV_EUNAVAILABLE;
     switch (request->call) {
     case KVI_REQUEST_GET:
         return kvi_get_begin(c, request);

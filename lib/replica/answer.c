@@ -5,6 +5,7 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "port/story.h"
+#include "replica/cut_off.h"
 #include "replica/key.h"
 #include "replica/replica.h"
 
@@ -96,6 +97,8 @@ static int begin_read(kvi_replica *r, uint64_t from, const kvi_wire_read *m)
     int err = kvi_answer_check_ready(r);
     read_job *job;
 
+    if (!err && kvi_cut_off_is_possible(r->cluster))
+        err = kvi_cut_off_check(r->cluster, m->space, m->token, m->token);
     if (err)
         return err;
     if (r->cluster->restored && kvi_cluster_is_strong(r->cluster, m->space))
@@ -226,6 +229,8 @@ static int begin_scan(kvi_replica *r, uint64_t from, const kvi_wire_scan *m)
     int err = kvi_answer_check_ready(r);
     scan_job *job;
 
+    if (!err)
+        err = kvi_cut_off_check(r->cluster, m->space, m->token_from, m->token_to);
     if (err)
         return err;
     if (!kvi_key_holds_data(m->space) || m->token_from > m->token_to || m->limit == 0)

@@ -5,6 +5,7 @@
 
 #include "base/check.h"
 #include "base/error.h"
+#include "replica/cut_off.h"
 #include "replica/key.h"
 
 /* Reading an entry is one unit of work, and one more for each UNIT_BYTES of it. */
@@ -255,6 +256,9 @@ static int check_cells(kvi_survey *s)
 
     if (!kvi_ring_space_of(c->ring, s->ask.space))
         return KV_ENOENT;
+    for (bool any = kvi_cut_off_is_possible(c) && first_cell(s); any; any = next_cell(s))
+        if (kvi_cut_off_check(c, s->ask.space, s->first, s->last))
+            return KV_EUNAVAILABLE;
     if (s->ask.epoch == kvi_ring_epoch(c->ring))
         return KV_OK; /* the sender has chosen the cells by the same document */
     if (has_flag(s, KVI_WIRE_SURVEY_REGISTERS) && s->ask.epoch < kvi_ring_epoch(c->ring))

@@ -246,6 +246,59 @@ int kvi_ring_abort(const kvi_ring *ring, kvi_ring **out)
     return err;
 }
 
+int kvi_ring_turn_back(const kvi_ring *ring, kvi_ring **out)
+{
+    kvi_ring *made;
+    int err;
+
+    KVI_ASSERT(ring->turned && kvi_ring_eligible_voters(ring) > 0);
+    err = kvi_ring_copy(ring, ring->head.epoch + 1, &made);
+    if (!err)
+        err = kvi_ring_continue_plan(ring, KV_OK, made, NULL, &made);
+    if (err)
+        return err;
+    made->turned = false;
+    kvi_ring_elect(made);
+    *out = made;
+    return KV_OK;
+}
+
+typedef struct fates {
+    const kvi_ring *target;
+    enum kvi_ring_fate (*of)(const void *user, uint64_t newcomer);
+    const void *user;
+} fates;
+
+static void meet_fate(kvi_ring_member *member, const void *user)
+{
+    const fates *f = user;
+    const kvi_ring_member *planned = kvi_ring_member_of(f->target, member->node_id);
+    enum kvi_ring_fate fate;
+
+    if (member->weight > 0 || member->lost || !planned || planned->weight == 0) {
+        stop_waiting(member, f->target);
+        return;
+    }
+    fate = f->of(f->user, member->node_id);
+    if (fate != KVI_RING_FATE_AS_BEFORE)
+        member->wanted = fate == KVI_RING_FATE_NO_WEIGHT ? 0 : planned->weight;
+    member->missed = fate == KVI_RING_FATE_MISSED;
+}
+
+int kvi_ring_abandon(const kvi_ring *ring,
+                     enum kvi_ring_fate (*fate)(const void *user, uint64_t newcomer),
+                     const void *user, kvi_ring **out)
+{
+    const fates f = {ring->target, fate, user};
+    int err;
+
+    KVI_ASSERT(ring->target && !ring->turned);
+    err = kvi_ring_copy_with(ring, ring->head.epoch + 1, meet_fate, &f, out);
+    if (!err)
+        (*out)->head.plan = 0;
+    return err;
+}
+
 const kvi_ring *kvi_ring_target(const kvi_ring *ring)
 {
     return ring->target;

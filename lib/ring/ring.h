@@ -8,7 +8,7 @@
  * another member, each of them is split into two, which have the same nodes as before.
  *
  * The weight of a member determines its share of the partitions. A lost member is gone for good; a
- * missed one was replaced while it was away. A plan moves partitions to new owners in stages; it
+ * missed one was replaced, or has lost its plan, while it was away. A plan moves partitions to new owners in stages; it
  * has turned when reads use the new owners.
  *
  * 1. A document never changes. Each change makes a new one, whose epoch is one higher.
@@ -67,7 +67,7 @@ typedef struct kvi_ring_member {
     const char *zone, *address;
     uint16_t wanted; /* the weight that a plan will give it; 0: it waits for none */
     bool lost;       /* gone for good: other nodes neither wait for it nor accept its messages */
-    /* Replaced by another member while it was away. Its disk may have the only copy of a write, so
+    /* Replaced by another member while it was away, or a newcomer whose plan was abandoned. Its disk may have the only copy of a write, so
      * tombstone collection waits for it. Plans do not, and it has no vote. Never together with
      * `lost`. */
     bool missed;
@@ -249,6 +249,23 @@ int kvi_ring_commit(const kvi_ring *ring, kvi_ring **out) KVI_NODISCARD;
  *  any more. Lost members stay lost. A member that it would have replaced is not missed any more.
  *  If there is no plan: KV_OK, and *out is NULL. KV_EBUSY: the plan has turned. */
 int kvi_ring_abort(const kvi_ring *ring, kvi_ring **out) KVI_NODISCARD;
+
+/** Undoes the turn of a plan: reads ask the old owners again. The plan has turned, and one of the
+ *  old owners is neither lost nor missed. */
+int kvi_ring_turn_back(const kvi_ring *ring, kvi_ring **out) KVI_NODISCARD;
+
+/** What becomes of a member that an abandoned plan would have given its first weight. */
+enum kvi_ring_fate {
+    KVI_RING_FATE_AS_BEFORE, /* it waits for a weight if it did so before the plan */
+    KVI_RING_FATE_NO_WEIGHT, /* it waits for none */
+    KVI_RING_FATE_WAITS,     /* it waits for the weight that the plan would have given it */
+    KVI_RING_FATE_MISSED     /* the same, and it is missed */
+};
+
+/** Like kvi_ring_abort(), but asks `fate` about each such member. The plan has not turned. */
+int kvi_ring_abandon(const kvi_ring *ring,
+                     enum kvi_ring_fate (*fate)(const void *user, uint64_t newcomer),
+                     const void *user, kvi_ring **out) KVI_NODISCARD;
 
 /** Returns the target of the plan in progress; NULL: there is none. It has the epoch of ring, lives
  *  as long as ring, and can be used like any document. */
