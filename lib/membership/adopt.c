@@ -21,6 +21,10 @@ static void drop_former_members(kvi_membership *m)
             continue;
         if (peer->address[0] != '\0' && peer->session_id != 0) /* otherwise told when it speaks */
             kvi_leave_notify(m, peer->node, peer->address, peer->session_id);
+        if (!member) {
+            m->departed[m->departed_next++ % KVI_RING_STEPS_MAX] = peer->node;
+            m->departed_until = m->cluster->now_ns + KVI_DEPARTED_NS;
+        }
         kvi_peers_forget(m->local->peers, peer);
     }
 }

@@ -49,6 +49,7 @@
 
 #define KVI_RECORD_LOST_MAX (9u + 8 * KVI_RING_STEPS_MAX) /* bytes */
 #define KVI_SPREAD_DELTAS   4u
+#define KVI_DEPARTED_NS     (30 * KVI_SECOND_NS) /* for a node to learn that it has left */
 
 typedef struct kvi_membership kvi_membership;
 
@@ -129,6 +130,9 @@ struct kvi_membership {
     uint64_t forwarding_epoch, forwarding_since; /* of the first JOIN forwarded in that epoch */
     kvi_record_write removed_write;
     uint64_t notify_sender_at; /* when the next former member may be told that it was removed */
+    /* The last members that have left in order, and until when their messages are expected. */
+    uint64_t departed[KVI_RING_STEPS_MAX], departed_until;
+    uint32_t departed_next;
     kvi_rejoin rejoin;
     kvi_lost lost;
 

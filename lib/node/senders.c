@@ -90,9 +90,20 @@ void kvi_sender_refuse(kvi_node *n, const kvi_sender *from, uint64_t *counter)
     memcpy(n->refused_from, from->address, strlen(from->address) + 1);
 }
 
+/** Returns true if the node has just left the cluster, and may not know that yet. */
+static bool has_just_left(const kvi_node *n, uint64_t node)
+{
+    const kvi_membership *m = &n->membership;
+
+    for (uint32_t i = 0; i < KVI_RING_STEPS_MAX && n->cluster.now_ns < m->departed_until; i++)
+        if (m->departed[i] == node)
+            return true;
+    return false;
+}
+
 /** Returns the counter for a refused envelope. While a cluster forms, joining nodes have each other
- *  as seeds, and a member may send before the ring document that names it has arrived here. Such
- *  envelopes are no fault of the sender. */
+ *  as seeds, and a member may send before the ring document that names it has arrived here. A
+ *  member that leaves is the last to learn that it has. Such envelopes are no fault of the sender. */
 static uint64_t *counter_of(kvi_node *n, const kvi_wire_header *h)
 {
     const kvi_ring *ring = n->cluster.ring;
@@ -101,7 +112,8 @@ static uint64_t *counter_of(kvi_node *n, const kvi_wire_header *h)
         return &n->local.counters.foreign;
     if (!ring || (h->epoch > kvi_ring_epoch(ring) && !kvi_ring_member_of(ring, h->from_node)))
         return &n->local.counters.misdirected;
-    return &n->local.counters.strangers;
+    return has_just_left(n, h->from_node) ? &n->local.counters.misdirected
+                                          : &n->local.counters.strangers;
 }
 
 void kvi_sender_refuse_unknown(kvi_node *n, const kvi_sender *from)
