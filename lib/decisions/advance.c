@@ -56,10 +56,12 @@ static void ask_members(kvi_decisions *d, bool all)
         if (d->mover)
             d->mover->start(d->local->user);
     }
+    /* The cause of an error may be a member that is done itself (obstacle.c). */
+    all = all || (blocker.progress.err && !kvi_delegates_are_used(d));
     for (uint32_t i = 0; i < count; i++, member++) {
         const kvi_peer *peer = kvi_peers_find(d->local->peers, member->node_id);
 
-        if (peer && (all || !is_done(d->cluster->ring, &kvi_reports_of(d, peer)->progress)))
+        if (peer && (all || !is_done(d->cluster->ring, &kvi_reports_of(d, peer)->last.progress)))
             ask_member(d, member->node_id, many ? kvi_delegates_pick(d, member) : 0, move);
     }
 }
@@ -86,29 +88,43 @@ static void send_lost_former(kvi_decisions *d, uint64_t driver)
         kvi_local_send(d->local, driver, &msg);
 }
 
+/** Sends what precedes a report, and sets *out to the report. */
+static void begin_report(kvi_decisions *d, uint64_t node, kvi_report *out)
+{
+    kvi_wire_message msg = {.kind = KVI_WIRE_CONDITION};
+
+    send_lost_former(d, node);
+    kvi_progress_report_of(d, d->cluster->self, out);
+    msg.u.condition = (kvi_wire_condition){out->store_err, out->restored};
+    if ((out->store_err || out->restored) &&
+        kvi_features_has(d->local, node, KVI_FEATURE_CONDITION))
+        kvi_local_send(d->local, node, &msg);
+}
+
 static void report(kvi_decisions *d, uint64_t node)
 {
     kvi_wire_message msg = {.kind = KVI_WIRE_PROGRESS}, link = {.kind = KVI_WIRE_UNREACHED};
+    kvi_report own;
 
-    send_lost_former(d, node);
-    kvi_progress_own(d, &msg.u.progress);
-    link.u.unreached.epoch = msg.u.progress.epoch;
-    link.u.unreached.node = kvi_progress_unreached_by(d, d->cluster->self);
-    if (msg.u.progress.err == KV_EUNAVAILABLE &&
-        kvi_features_has(d->local, node, KVI_FEATURE_UNREACHED))
+    begin_report(d, node, &own);
+    msg.u.progress = own.progress;
+    link.u.unreached = (kvi_wire_unreached){own.progress.epoch, own.source};
+    if (own.progress.err &&
+        kvi_features_has(d->local, node,
+                         own.progress.err == KV_EUNAVAILABLE ? KVI_FEATURE_UNREACHED
+                                                             : KVI_FEATURE_CONDITION))
         kvi_local_send(d->local, node, &link);
     kvi_local_send(d->local, node, &msg);
 }
 
 static void report_via(kvi_decisions *d, uint64_t node, uint64_t delegate)
 {
-    kvi_wire_message msg = {
-        .kind = KVI_WIRE_PROGRESS_VIA,
-        .u.progress_via = {node, d->cluster->self, .answer = true,
-                           .unreached = kvi_progress_unreached_by(d, d->cluster->self)}};
+    kvi_wire_message msg = {.kind = KVI_WIRE_PROGRESS_VIA};
+    kvi_report own;
 
-    send_lost_former(d, node);
-    kvi_progress_own(d, &msg.u.progress_via.progress);
+    begin_report(d, node, &own);
+    msg.u.progress_via = (kvi_wire_progress_via){node, d->cluster->self, .answer = true,
+                                                 .unreached = own.source, .progress = own.progress};
     kvi_local_send(d->local, delegate, &msg);
 }
 
@@ -144,7 +160,7 @@ static void log_blocker(kvi_decisions *d, const kvi_blocker *blocker)
     if (d->cluster->now_ns < d->log_blocked_at)
         return;
     d->log_blocked_at = d->cluster->now_ns + KVI_ADVANCE_LOG_BLOCKED_NS;
-    kvi_progress_explain_blocker(d, blocker, why, sizeof why);
+    (void)kvi_obstacle_explain(d, blocker, why, sizeof why);
     kvi_local_log(d->local, KV_LOG_WARN, "ring-change-waits",
                   kvi_log_number("epoch", kvi_ring_epoch(d->cluster->ring)),
                   kvi_log_text("for", why));
@@ -193,11 +209,18 @@ bool kvi_advance_receive_progress(kvi_decisions *d, uint64_t from,
                                   const kvi_wire_progress *progress)
 {
     kvi_peer *peer = kvi_peers_find(d->local->peers, from);
+    kvi_peer_reports *reports = peer ? kvi_reports_of(d, peer) : NULL;
 
-    if (!peer || progress->epoch < kvi_reports_of(d, peer)->progress.epoch)
+    if (!reports || progress->epoch < reports->last.progress.epoch)
         return false; /* a later report has arrived before this one */
-    kvi_reports_of(d, peer)->progress = *progress;
-    kvi_reports_of(d, peer)->progress_at = d->cluster->now_ns;
+    reports->last = (kvi_report){
+        .progress = *progress,
+        .source = reports->unreached.epoch == progress->epoch ? reports->unreached.node : 0,
+        .store_err = reports->condition.store_err,
+        .restored = reports->condition.restored};
+    reports->unreached = (kvi_wire_unreached){0, 0};
+    reports->condition = (kvi_wire_condition){KV_OK, false};
+    reports->progress_at = d->cluster->now_ns;
     if (!kvi_delegates_are_used(d))
         check_reports(d);
     else if (d->check_reports_at == UINT64_MAX) /* a check for each report is too slow */
@@ -216,7 +239,7 @@ bool kvi_advance_receive_via(kvi_decisions *d, uint64_t from, const kvi_wire_pro
     }
     if (!peer || !peer->member)
         return false;
-    if (via->progress.epoch >= kvi_reports_of(d, peer)->progress.epoch)
+    if (via->progress.epoch >= kvi_reports_of(d, peer)->last.progress.epoch)
         kvi_reports_of(d, peer)->unreached =
             (kvi_wire_unreached){via->progress.epoch, via->unreached};
     return kvi_advance_receive_progress(d, via->member, &via->progress);
@@ -229,6 +252,15 @@ void kvi_advance_receive_unreached(kvi_decisions *d, uint64_t from,
 
     if (peer)
         kvi_reports_of(d, peer)->unreached = *unreached;
+}
+
+void kvi_advance_receive_condition(kvi_decisions *d, uint64_t from,
+                                   const kvi_wire_condition *condition)
+{
+    kvi_peer *peer = kvi_peers_find(d->local->peers, from);
+
+    if (peer)
+        kvi_reports_of(d, peer)->condition = *condition;
 }
 
 /** Reports a new document to the driver, so that it need not ask. A member that waits for its
@@ -285,6 +317,7 @@ static void tick(void *module)
     if (watched || collects || kvi_voters_is_driver(d))
         ask_members(d, watched);
     check_reports(d);
+    kvi_abandon_check(d);
 }
 
 const kvi_timer kvi_advance_timer = {.due_ns = due_ns, .run = tick};

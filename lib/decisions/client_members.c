@@ -124,7 +124,7 @@ static const kvi_ring_member *find_ended(const kvi_decisions *d)
         /* The next plan can replace it. */
         bool replaceable = member->weight > 0 && !kvi_ring_target(d->cluster->ring);
 
-        if (!member->lost && !member->missed && !replaceable &&
+        if (!member->lost && !replaceable &&
             !kvi_client_members_is_client(d->cluster->ring, member) &&
             kvi_local_knows_dead(d->local, member->node_id) &&
             kvi_features_has(d->local, member->node_id, KVI_FEATURE_IN_MEMORY) &&
@@ -157,7 +157,7 @@ static bool note_clients(kvi_decisions *d, bool blind)
     for (uint32_t i = 0; i < count; i++, member++) {
         kvi_peer *peer = kvi_peers_find(d->local->peers, member->node_id);
 
-        any = any || is_lost_for_good(d->cluster->ring, member);
+        any = any || is_lost_for_good(d->cluster->ring, member) || member->missed;
         if (!peer || !kvi_client_members_is_client(d->cluster->ring, member))
             continue;
         any = true;

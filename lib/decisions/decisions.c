@@ -44,6 +44,7 @@ int kvi_decisions_request(kvi_decisions *d, const kvi_wire_change *change, unsig
 
 void kvi_decisions_adopted(kvi_decisions *d)
 {
+    kvi_abandon_adopted(d);
     kvi_advance_adopted(d);
     d->missed_at = d->cluster->now_ns + KVI_MISSED_PERIOD_NS;
     /* The document may lack new addresses of members. */

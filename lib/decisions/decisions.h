@@ -7,8 +7,9 @@
  *   -> this node adopts the document, and the requester gets its answer      the outlet
  *
  * Other changes have no requester. The driver, which is each voter in turn (voters.c), queues them
- * when it finds that they are due: the next stage of a plan (advance.c), a new address
- * (addresses.c), the return of a member (missed.c), the removal of one (client_members.c).
+ * when it finds that they are due: the next stage of a plan (advance.c), the end of one whose new
+ * owners have failed (abandon.c), a new address (addresses.c), the return of a member (missed.c),
+ * the removal of one (client_members.c).
  *
  * This folder never writes or adopts a document. Functions are named after their files. The node's
  * owner thread.
@@ -65,7 +66,6 @@ typedef struct kvi_blocker {
     uint64_t node;
     enum kvi_blocker_reason why;
     kvi_wire_progress progress; /* its last report */
-    uint64_t unreached;         /* the member that it cannot reach; 0: none */
 } kvi_blocker;
 
 /** How far the plan in progress has got, by what this node has heard from the members. */
@@ -76,7 +76,7 @@ typedef struct kvi_plan_state {
     uint32_t ring_partitions, splits;
     uint64_t stored;                /* estimated bytes in the stores of all members */
     uint32_t blockers;              /* number of members that the next stage waits for */
-    uint64_t waits_for;             /* if blockers is not 0: one of them */
+    uint64_t waits_for;             /* if blockers is not 0: the cause (obstacle.c) */
     char why[KVI_BLOCKER_TEXT_MAX]; /* if blockers is not 0: why it is waited for, as a text */
 } kvi_plan_state;
 
@@ -111,6 +111,13 @@ struct kvi_decisions {
     uint64_t moving_epoch;     /* epoch for which this node has told the members to move data */
     uint64_t log_blocked_at;   /* when the log may name again the member that a plan waits for */
     uint64_t ask_adopted_at;   /* when to ask again whether all have adopted the document */
+    int adopt_err;             /* of this node's last attempt to adopt a document */
+
+    /* Abandoning plans. */
+    uint64_t watched_at;    /* the last check of the members */
+    uint64_t watch_since;   /* since then this voter has checked them without a gap */
+    uint64_t abandoned_for; /* the member that is the cause, if this voter has proposed it */
+    uint64_t turned_plan;   /* id of the plan in progress, if it has turned at some time; or 0 */
 
     /* Regular checks of the members. UINT64_MAX: there are no such members. */
     uint64_t client_members_at; /* next check of the members without data */
@@ -194,9 +201,10 @@ void kvi_vote_resume(kvi_decisions *d);
  *  of a new plan, declare lost or replace. */
 uint32_t kvi_progress_find_blocker(const kvi_decisions *d, const kvi_ring_step *steps,
                                    uint32_t count, kvi_blocker *out);
-/** Writes a text for a person: which member the plan waits for, why, and what can be done. */
-void kvi_progress_explain_blocker(const kvi_decisions *d, const kvi_blocker *blocker, char *out,
-                                  size_t size);
+/** Writes a text for a person: which member holds up the plan, why, and what can be done. Returns
+ *  that member, which is the blocker or one that the blocker waits for. */
+uint64_t kvi_obstacle_explain(const kvi_decisions *d, const kvi_blocker *blocker, char *out,
+                              size_t size);
 /** Reports the progress of the plan in progress. This node has a ring. */
 void kvi_progress_state(const kvi_decisions *d, kvi_plan_state *out);
 /** Asks all members for their progress at once, and then repeatedly for KVI_CHANGE_AGE_NS. */
@@ -208,11 +216,13 @@ bool kvi_progress_all_reported(const kvi_decisions *d, uint64_t since_ns);
 bool kvi_advance_receive_via(kvi_decisions *d, uint64_t from, const kvi_wire_progress_via *via);
 bool kvi_advance_receive_progress(kvi_decisions *d, uint64_t from,
                                   const kvi_wire_progress *progress);
-/** Handle PROGRESS_ASK and UNREACHED messages. */
+/** Handle PROGRESS_ASK, UNREACHED and CONDITION messages. */
 void kvi_advance_receive_progress_ask(kvi_decisions *d, uint64_t from,
                                       const kvi_wire_progress_ask *ask);
 void kvi_advance_receive_unreached(kvi_decisions *d, uint64_t from,
                                    const kvi_wire_unreached *unreached);
+void kvi_advance_receive_condition(kvi_decisions *d, uint64_t from,
+                                   const kvi_wire_condition *condition);
 /** Another ring document is in force, or the first one. */
 void kvi_advance_adopted(kvi_decisions *d);
 /** Asks the members for their progress, and checks whether the plan can advance. */

@@ -25,6 +25,14 @@
 #define KVI_ADVANCE_TURN_NS        (10 * KVI_SECOND_NS) /* for which each voter is the driver */
 #define KVI_ADVANCE_LOG_BLOCKED_NS (30 * KVI_SECOND_NS) /* between log lines about a waiting plan */
 
+/* How long members fail before their plan is abandoned (abandon.c): if that makes keys unavailable,
+ * and if a newcomer is only silent. A node restarts in less than the first time, a machine in less
+ * than the second. */
+#define KVI_ABANDON_HOSTAGE_NS   (30 * KVI_SECOND_NS)
+#define KVI_ABANDON_SILENT_NS    (5 * KVI_MINUTE_NS)
+#define KVI_ABANDON_PERIOD_NS    KVI_SECOND_NS       /* between two checks of the members */
+#define KVI_ABANDON_SUSPENDED_NS (5 * KVI_SECOND_NS) /* without a check: the voter was suspended */
+
 /* Pause between two checks of the reports, in a large ring. */
 #define KVI_ADVANCE_CHECK_REPORTS_NS (50 * KVI_MS_NS)
 
@@ -36,11 +44,22 @@
 #define KVI_CLIENT_MEMBERS_SILENT_OLD_NS (10 * KVI_MINUTE_NS)
 #define KVI_CLIENT_MEMBERS_PERIOD_NS     (5 * KVI_SECOND_NS) /* between these checks */
 
+/** One report of a member. */
+typedef struct kvi_report {
+    kvi_wire_progress progress;
+    uint64_t source; /* the member that progress.err comes from; 0: itself, or unknown */
+    int store_err;   /* with which it has failed to write a ring document */
+    bool restored;   /* it continues from a backup, and has not compared its data yet */
+} kvi_report;
+
 /** What a member has reported to this node; a part of its peer. */
 typedef struct kvi_peer_reports {
-    kvi_wire_progress progress;   /* the last report (advance.c); epoch 0: none */
-    uint64_t progress_at;         /* when `progress` arrived */
-    kvi_wire_unreached unreached; /* the member that it could not reach, by its last report */
+    kvi_report last;      /* the last report (advance.c); progress.epoch 0: none */
+    uint64_t progress_at; /* when it arrived */
+    /* The messages that have preceded the next PROGRESS. */
+    kvi_wire_unreached unreached;
+    kvi_wire_condition condition;
+    uint64_t reached_at, well_at; /* when it was last reachable, and did not fail (abandon.c) */
     kvi_wire_former former;       /* the former node id of its directory (missed.c) */
     bool former_known;            /* it has sent `former` */
     /* When a member without data was last known to be alive (client_members.c). */
@@ -112,13 +131,22 @@ void kvi_vote_close(kvi_decisions *d);
 
 /* --- the progress of the members -------------------------------------------------------------- */
 
-/** Sets *out to the progress of this node. */
-void kvi_progress_own(const kvi_decisions *d, kvi_wire_progress *out);
-/** Returns the member that has data for `node`, but cannot be reached from it; 0: none. */
-uint64_t kvi_progress_unreached_by(const kvi_decisions *d, uint64_t node);
+/** Sets *out to the last report of a member, or to the current one of this node. */
+void kvi_progress_report_of(const kvi_decisions *d, uint64_t node, kvi_report *out);
 /** Asks all members for their progress, repeatedly for KVI_CHANGE_AGE_NS. */
 void kvi_progress_poll(kvi_decisions *d);
 /** Does the same for the members that have not reported this node's document. */
 void kvi_progress_collect(kvi_decisions *d);
+
+/* --- abandoning a plan ------------------------------------------------------------------------ */
+
+/** Returns true if the plan in progress gives the member its first weight. */
+bool kvi_abandon_is_newcomer(const kvi_ring *ring, const kvi_ring_member *member);
+/** Returns true if the old owners have all data, so that the plan may be abandoned. */
+bool kvi_abandon_is_safe(const kvi_ring *ring);
+/** Checks the members, and abandons the plan if that is due. Called regularly during a plan. */
+void kvi_abandon_check(kvi_decisions *d);
+/** Another ring document is in force. */
+void kvi_abandon_adopted(kvi_decisions *d);
 
 #endif

@@ -53,7 +53,7 @@ static int check_all_have_document(kvi_decisions *d, const steps *s)
         kvi_progress_find_blocker(d, s->step, s->count, &blocker) == 0)
         return KV_OK;
     kvi_progress_poll(d);
-    kvi_progress_explain_blocker(d, &blocker, why, sizeof why);
+    (void)kvi_obstacle_explain(d, &blocker, why, sizeof why);
     return kvi_error_set(KV_EUNAVAILABLE, "a change of the ring needs all members: %s", why);
 }
 

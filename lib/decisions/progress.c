@@ -2,46 +2,44 @@
  * How far the members have got with the ring document and its plan, by their last reports, and
  * which member the next document has to wait for. advance.c asks for the reports.
  */
-#include <inttypes.h>
-#include <stdio.h>
-
-#include "base/error.h"
 #include "decisions/impl.h"
+#include "peers/features.h"
 
-void kvi_progress_own(const kvi_decisions *d, kvi_wire_progress *out)
+static void own_report(const kvi_decisions *d, kvi_report *out)
 {
     const kvi_ring *ring = d->cluster->ring;
 
-    *out = (kvi_wire_progress){.epoch = kvi_ring_epoch(ring), .complete = true};
+    *out = (kvi_report){.progress = {.epoch = kvi_ring_epoch(ring), .complete = true},
+                        .store_err = d->adopt_err,
+                        .restored = d->cluster->restored};
     if (kvi_ring_target(ring)) {
-        out->complete = false;
+        out->progress.complete = false;
         if (d->mover)
-            d->mover->progress(d->local->user, out);
+            d->mover->progress(d->local->user, &out->progress);
     }
-    out->stored = d->local->port->stored_bytes(d->local->user);
+    if (out->progress.err && d->mover && d->mover->unreached)
+        out->source = d->mover->unreached(d->local->user);
+    out->progress.stored = d->local->port->stored_bytes(d->local->user);
+}
+
+void kvi_progress_report_of(const kvi_decisions *d, uint64_t node, kvi_report *out)
+{
+    const kvi_peer *peer = kvi_peers_find(d->local->peers, node);
+
+    *out = (kvi_report){.source = 0};
+    if (node == d->cluster->self)
+        own_report(d, out);
+    else if (peer)
+        *out = kvi_reports_of(d, peer)->last;
 }
 
 /** Finds the last reported progress of a member; epoch 0: it has reported none. */
 static void progress_of(const kvi_decisions *d, uint64_t node, kvi_wire_progress *out)
 {
-    const kvi_peer *peer = kvi_peers_find(d->local->peers, node);
+    kvi_report report;
 
-    *out = (kvi_wire_progress){.epoch = 0};
-    if (node == d->cluster->self)
-        kvi_progress_own(d, out);
-    else if (peer)
-        *out = kvi_reports_of(d, peer)->progress;
-}
-
-uint64_t kvi_progress_unreached_by(const kvi_decisions *d, uint64_t node)
-{
-    const kvi_peer *peer = kvi_peers_find(d->local->peers, node);
-    const kvi_peer_reports *reports = peer ? kvi_reports_of(d, peer) : NULL;
-
-    if (node == d->cluster->self)
-        return d->mover && d->mover->unreached ? d->mover->unreached(d->local->user) : 0;
-    return reports && reports->unreached.epoch == reports->progress.epoch ? reports->unreached.node
-                                                                          : 0;
+    kvi_progress_report_of(d, node, &report);
+    *out = report.progress;
 }
 
 /** Returns true if the steps declare the member lost, or make it missed. */
@@ -73,8 +71,6 @@ uint32_t kvi_progress_find_blocker(const kvi_decisions *d, const kvi_ring_step *
             blocker.why = KVI_BLOCKER_MOVING_DATA;
         else
             continue;
-        if (blocker.why == KVI_BLOCKER_MOVING_DATA && blocker.progress.err == KV_EUNAVAILABLE)
-            blocker.unreached = kvi_progress_unreached_by(d, member->node_id);
         blockers++;
         /* A member without the current document is reported first. */
         if (blockers == 1 || blocker.why < out->why)
@@ -83,35 +79,10 @@ uint32_t kvi_progress_find_blocker(const kvi_decisions *d, const kvi_ring_step *
     return blockers;
 }
 
-void kvi_progress_explain_blocker(const kvi_decisions *d, const kvi_blocker *blocker, char *out,
-                                  size_t size)
+/** Returns bytes * part / whole, without overflow. */
+static uint64_t share(uint64_t bytes, uint64_t part, uint64_t whole)
 {
-    const kvi_ring_member *member = kvi_ring_member_of(d->cluster->ring, blocker->node);
-    const kvi_ring_member *other = kvi_ring_member_of(d->cluster->ring, blocker->unreached);
-    const kvi_wire_progress *p = &blocker->progress;
-    int len = snprintf(out, size, "node %016" PRIx64 " at %s ", blocker->node,
-                       member ? member->address : "?");
-    size_t at = kvi_min_size(len > 0 ? (size_t)len : 0, size - 1);
-
-    if (!kvi_local_reaches(d->local, blocker->node))
-        (void)snprintf(out + at, size - at,
-                       "cannot be reached from %s: start it, or declare it lost",
-                       kvi_gossip_address(d->local->gossip, d->cluster->self));
-    else if (blocker->why == KVI_BLOCKER_OUTDATED)
-        (void)snprintf(out + at, size - at, "has not adopted the newest ring document yet");
-    else if (other)
-        (void)snprintf(out + at, size - at,
-                       "cannot copy data from node %016" PRIx64
-                       " at %s, which does not answer it: start that node, or check the network "
-                       "between the two",
-                       other->node_id, other->address);
-    else if (p->err)
-        (void)snprintf(out + at, size - at, "cannot copy data at the moment (%s)",
-                       kvi_error_name(p->err));
-    else
-        (void)snprintf(out + at, size - at,
-                       "is copying data: %" PRIu32 " of %" PRIu32 " partitions are complete",
-                       p->partitions_done, p->partitions);
+    return whole > 0 ? bytes / whole * part + bytes % whole * part / whole : 0;
 }
 
 /** Returns the estimated size of all members' stores. Members that have not reported theirs count
@@ -132,7 +103,15 @@ static uint64_t estimate_stored(const kvi_decisions *d)
         stored += p.stored;
         reported += member->weight;
     }
-    return reported > 0 ? stored / reported * all + stored % reported * all / reported : 0;
+    return share(stored, all, reported);
+}
+
+/** Returns true if the member does not report its share of the plan's bytes as a donor. */
+static bool is_older(const kvi_decisions *d, uint64_t node)
+{
+    return kvi_features_unanswered(d->local, node) ||
+           (kvi_features_known(d->local, node) &&
+            !kvi_features_has(d->local, node, KVI_FEATURE_CONDITION));
 }
 
 void kvi_progress_state(const kvi_decisions *d, kvi_plan_state *out)
@@ -141,6 +120,7 @@ void kvi_progress_state(const kvi_decisions *d, kvi_plan_state *out)
     uint32_t members;
     const kvi_ring_member *member = kvi_ring_members(ring, &members);
     kvi_blocker blocker;
+    bool older = false;
 
     *out = (kvi_plan_state){.epoch = kvi_ring_epoch(ring), .plan = kvi_ring_plan_id(ring)};
     for (uint32_t i = 0; i < members; i++, member++) {
@@ -149,6 +129,7 @@ void kvi_progress_state(const kvi_decisions *d, kvi_plan_state *out)
         progress_of(d, member->node_id, &p);
         if (member->lost || p.epoch != out->epoch)
             continue;
+        older = older || is_older(d, member->node_id);
         out->bytes_done += p.bytes_done;
         out->bytes += p.bytes;
         out->partitions_done += p.partitions_done;
@@ -157,11 +138,14 @@ void kvi_progress_state(const kvi_decisions *d, kvi_plan_state *out)
     out->ring_partitions = UINT32_C(1) << kvi_ring_bits(ring);
     out->splits = kvi_ring_splits(ring);
     out->stored = estimate_stored(d);
+    if (out->partitions > 0 && (older || out->bytes == 0))
+        out->bytes = share(out->stored, out->partitions, kvi_ring_replicas(ring));
+    out->bytes = kvi_max_u64(out->bytes, out->bytes_done);
+    if (kvi_ring_is_turned(ring))
+        out->bytes_done = out->bytes;
     out->blockers = kvi_progress_find_blocker(d, NULL, 0, &blocker);
-    if (out->blockers == 0)
-        return;
-    out->waits_for = blocker.node;
-    kvi_progress_explain_blocker(d, &blocker, out->why, sizeof out->why);
+    if (out->blockers > 0)
+        out->waits_for = kvi_obstacle_explain(d, &blocker, out->why, sizeof out->why);
 }
 
 void kvi_progress_poll(kvi_decisions *d)

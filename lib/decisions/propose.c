@@ -61,6 +61,7 @@ void kvi_propose_adopted(kvi_decisions *d, int err, kvi_slice document)
     kvi_proposal *p = &d->proposal;
     uint64_t epoch = d->cluster->ring ? kvi_ring_epoch(d->cluster->ring) : 0;
 
+    d->adopt_err = err;
     if (p->epoch != 0 && p->foreign) {
         end(d, KV_ECONFLICT);
         return;

@@ -69,7 +69,7 @@ static int leave_timeout_error(const kvi_membership *m)
     kvi_blocker blocker;
 
     if (kvi_progress_find_blocker(m->decisions, NULL, 0, &blocker) > 0)
-        kvi_progress_explain_blocker(m->decisions, &blocker, why, sizeof why);
+        (void)kvi_obstacle_explain(m->decisions, &blocker, why, sizeof why);
     return kvi_error_set(KV_EUNAVAILABLE,
                          "the time-out is over, but the change of the ring continues: %s", why);
 }

@@ -239,6 +239,11 @@ void kvi_node_on_progress_via(kvi_node *n, const kvi_sender *from, const kvi_wir
         kvi_plans_end_fulfilled(&n->membership);
 }
 
+void kvi_node_on_condition(kvi_node *n, const kvi_sender *from, const kvi_wire_message *m)
+{
+    kvi_advance_receive_condition(&n->decisions, from->node, &m->u.condition);
+}
+
 void kvi_node_on_unreached(kvi_node *n, const kvi_sender *from, const kvi_wire_message *m)
 {
     kvi_advance_receive_unreached(&n->decisions, from->node, &m->u.unreached);

@@ -241,7 +241,11 @@
       kvi_node_on_survey, ID(survey.id), MEMBER | CURRENT_CLIENT)                                  \
     /* The replica: these keys, with their objects or digests. */                                  \
     X(58, SURVEY_ANSWER, kvi_wire_survey_answer, survey_answer, kvi_wire_code_survey_answer,       \
-      kvi_node_to_coordinator, LONG_ANSWER(survey_answer.id), MEMBER)
+      kvi_node_to_coordinator, LONG_ANSWER(survey_answer.id), MEMBER)                              \
+    /* A member, before it reports its progress: it cannot write ring documents, or continues from \
+     * a backup. */                                                                                \
+    X(59, CONDITION, kvi_wire_condition, condition, kvi_wire_code_condition,                       \
+      kvi_node_on_condition, NO_ID, MEMBER)
 /* clang-format on */
 
 /* Features that not every version of libkv has: the bits of a FEATURES message. A message that
@@ -280,6 +284,8 @@
 #define KVI_FEATURE_RECEIPTS   (UINT64_C(1) << 14)
 /* Answers SURVEY. */
 #define KVI_FEATURE_SURVEYS    (UINT64_C(1) << 15)
+/* Understands CONDITION, and UNREACHED for any error. Reports the bytes of a plan as a donor. */
+#define KVI_FEATURE_CONDITION  (UINT64_C(1) << 16)
 
 /* Those of the first version with rings of more than 64 members. No later feature is added. */
 #define KVI_FEATURES_OF_LARGE_RINGS                                                           \
@@ -292,6 +298,6 @@
     (KVI_FEATURE_RETURNS | KVI_FEATURE_CLOCK | KVI_FEATURE_WITNESSES | KVI_FEATURE_SESSIONS | \
      KVI_FEATURE_UNREACHED | KVI_FEATURE_MISSED | KVI_FEATURE_COMPARE | KVI_FEATURE_STRONG |  \
      KVI_FEATURE_SPLIT | KVI_FEATURE_DELTAS | KVI_FEATURE_ARBITER | KVI_FEATURE_DROP |        \
-     KVI_FEATURE_WATERMARKS | KVI_FEATURE_RECEIPTS | KVI_FEATURE_SURVEYS)
+     KVI_FEATURE_WATERMARKS | KVI_FEATURE_RECEIPTS | KVI_FEATURE_SURVEYS | KVI_FEATURE_CONDITION)
 
 #endif

@@ -66,7 +66,9 @@ typedef struct kvi_wire_progress {
     bool complete;  /* by that document no partition is left to fetch, nor to hand over before the
                        node leaves */
     int32_t err;    /* the error that blocks it; 0: none */
-    uint64_t bytes_done, bytes; /* estimates */
+    /* Estimates: what it has fetched, and its share of what all members fetch. The share is its part
+     * as a donor, or with a sender without KVI_FEATURE_CONDITION its part as a receiver. */
+    uint64_t bytes_done, bytes;
     uint32_t partitions_done, partitions;
     uint64_t stored; /* total size of the stored data, an estimate */
 } kvi_wire_progress;
@@ -121,7 +123,8 @@ KVI_WIRE_CODEC kvi_wire_code_adopted(kvi_wire_io io, kvi_wire_adopted *m)
 }
 
 /** Precedes a PROGRESS with KV_EUNAVAILABLE: the sender cannot reach this member, which has some of
- *  the data that it must fetch. */
+ *  the data that it must fetch. For a receiver with KVI_FEATURE_CONDITION it precedes a PROGRESS
+ *  with any error, and names the member that the error comes from; 0: the sender itself. */
 typedef struct kvi_wire_unreached {
     uint64_t epoch; /* of the ring document that the data moves by */
     uint64_t node;
@@ -131,6 +134,19 @@ KVI_WIRE_CODEC kvi_wire_code_unreached(kvi_wire_io io, kvi_wire_unreached *m)
 {
     kvi_wire_varint64(io, &m->epoch);
     kvi_wire_u64(io, &m->node);
+    return NULL;
+}
+
+/** Precedes a PROGRESS or a PROGRESS_VIA, if the sender is in a state that may hold up a plan. */
+typedef struct kvi_wire_condition {
+    int32_t store_err; /* with which it has failed to write a ring document; 0: none */
+    bool restored;     /* it continues from a backup, and has not compared its data yet */
+} kvi_wire_condition;
+
+KVI_WIRE_CODEC kvi_wire_code_condition(kvi_wire_io io, kvi_wire_condition *m)
+{
+    kvi_wire_err(io, &m->store_err);
+    kvi_wire_bool(io, &m->restored);
     return NULL;
 }
 

@@ -1,0 +1,335 @@
+/*
+ * Plans that meet a fault which does not heal by itself. A seed draws the cluster, the plan, the
+ * fault, and the stage at which it strikes. Always:
+ *
+ * 1. A key whose old owners are well is available again within HOSTAGE_S. A plan whose newcomers
+ *    are dead ends by itself, and the log says so. One whose newcomers restart goes on.
+ * 2. While a plan waits, kv_ring_progress() names the machine with the fault. The test does what
+ *    the text says, and nothing else. That ends the wait.
+ * 3. No acknowledged write is lost, and no get returns an older value, at any node.
+ *
+ * SEED: the first seed. SEEDS / 2 seeds run (sim/scale.h). LOG=1 prints the logs.
+ */
+#include <stdio.h>
+#include <string.h>
+
+#include "sim/plan_world.h"
+#include "sim/scale.h"
+#include "sim/sim_cluster.h"
+
+#define KEYS      24u
+#define HOSTAGE_S 75u  /* to notice a death, KVI_ABANDON_HOSTAGE_NS, and the turns of two drivers */
+#define SILENT_S  345u /* the same with KVI_ABANDON_SILENT_NS */
+#define NOTICE_S  18u  /* until a fault is known, and less than KVI_ABANDON_HOSTAGE_NS */
+
+enum stage { BEGUN, MOVING, TURNED, STAGES };
+
+static plan_world world, *const w = &world;
+static unsigned edition, newcomers;
+
+static void run_s(unsigned seconds)
+{
+    kv_sim_run(w->sim, seconds * KVI_SECOND_NS);
+}
+
+/* --- the keys --------------------------------------------------------------------------------- */
+
+static void put_all(void)
+{
+    edition++;
+    for (unsigned i = 0; i < w->spaces * KEYS; i++)
+        PW_OK(w,
+              kv_put(pw_space(w, 0, i / KEYS), &i, sizeof i, &edition, sizeof edition, NULL, NULL));
+}
+
+/* Returns how many keys of the first `spaces` keyspaces are unavailable at a machine. */
+static unsigned count_unavailable(unsigned machine, unsigned spaces)
+{
+    kv_op op = KV_OP_INIT;
+    unsigned count = 0;
+
+    op.timeout_ms = 150;
+    for (unsigned i = 0; i < spaces * KEYS; i++) {
+        kv_result r = KV_RESULT_INIT;
+        int err = kv_get(pw_space(w, machine, i / KEYS), &i, sizeof i, &op, &r);
+
+        count += err == KV_EUNAVAILABLE;
+        PW_MUST(w,
+                err == KV_EUNAVAILABLE ||
+                    (!err && r.count == 1 && !memcmp(r.values[0].data, &edition, sizeof edition)),
+                "machine %u does not return the last value of key %u: %d", machine, i, err);
+        kv_result_free(&r);
+    }
+    return count;
+}
+
+static void check_all(void)
+{
+    PW_MUST(w, count_unavailable(0, w->spaces) == 0, "keys are unavailable");
+}
+
+/* --- plans ------------------------------------------------------------------------------------ */
+
+static void await_stage(enum stage stage)
+{
+    for (unsigned steps = 0;; steps++) {
+        PW_MUST(w, steps < 400000, "the plan does not reach stage %d", (int)stage);
+        for (unsigned i = 0; i < w->old; i++)
+            if (w->db[i][0] && (stage == TURNED ? kvi_ring_is_turned(pw_ring(w, i))
+                                                : kvi_ring_target(pw_ring(w, i)) != NULL)) {
+                kv_sim_run(w->sim, stage == MOVING ? (2 + pw_draw(w, 3)) * KVI_MS_NS : 0);
+                return;
+            }
+        kv_sim_run(w->sim, KVI_MS_NS / 8);
+    }
+}
+
+/* Admits the newcomers. Their plan waits for a paused member, so that it is one for all. */
+static void admit(void)
+{
+    kv_sim_pause(w->sim, w->old - 1, 1);
+    for (unsigned i = 0; i < newcomers; i++)
+        pw_open(w, w->old + i, 0);
+    run_s(3);
+}
+
+static void begin_join(enum stage stage)
+{
+    admit();
+    kv_sim_pause(w->sim, w->old - 1, 0);
+    await_stage(stage);
+}
+
+static bool has_weight(unsigned machine)
+{
+    const kvi_ring_member *member = kvi_ring_member_of(pw_ring(w, 0), w->node[machine]);
+
+    return member && member->weight > 0;
+}
+
+static void set_capacity(unsigned machine, uint64_t bytes)
+{
+    const kvi_sim_fs_faults faults = {.capacity = bytes};
+
+    kvi_sim_fs_set_faults(w->sim->machines[machine].env.fs, &faults);
+}
+
+/* Checks that the status names this node, and takes one of the steps that it offers. */
+static void follow_advice(uint64_t node, unsigned machine)
+{
+    const char *why = w->status.why;
+    char id[17];
+
+    pw_look(w);
+    (void)snprintf(id, sizeof id, "%016llx", (unsigned long long)node);
+    PW_MUST(w, w->status.waits_for == node && strstr(why, id), "%s is not named: %s", id, why);
+    if (strstr(why, "free space"))
+        set_capacity(machine, 0);
+    else if (strstr(why, "start it") && !w->db[machine][0] && pw_draw(w, 2))
+        pw_open(w, machine, 0);
+    else if (strstr(why, ", or declare it lost"))
+        PW_OK(w, kv_ring_lose(w->db[0][0], node, NULL));
+    else
+        PW_MUST(w, false, "no step is named: %s", why);
+    pw_settle(w, 60);
+    PW_MUST(w, w->aborts == 0, "the plan was aborted");
+}
+
+/* Waits until the plan has ended by itself. */
+static void await_abort(void)
+{
+    bool hostages;
+
+    run_s(NOTICE_S);
+    pw_look(w);
+    PW_MUST(w, strstr(w->status.why, "aborted by itself") && w->status.waits_for != w->node[0],
+            "no newcomer is named: %s", w->status.why);
+    hostages = count_unavailable(0, w->spaces) > 0;
+    pw_settle(w, (hostages ? HOSTAGE_S : SILENT_S) - NOTICE_S);
+    run_s(1);
+    PW_MUST(w, w->aborts > 0, "the log has no abort");
+    check_all();
+    put_all();
+}
+
+/* --- the faults ------------------------------------------------------------------------------- */
+
+static void newcomers_die(enum stage stage)
+{
+    unsigned dead = newcomers > 1 && pw_draw(w, 4) == 0 ? 1 : newcomers;
+    bool returns = pw_draw(w, 2);
+
+    begin_join(stage);
+    for (unsigned i = 0; i < dead; i++)
+        pw_crash(w, w->old + i);
+    await_abort();
+    for (unsigned i = 0; i < newcomers; i++)
+        PW_MUST(w, has_weight(w->old + i) == (i >= dead), "newcomer %u has the wrong weight", i);
+    for (unsigned i = w->old; i < w->old + dead; i++)
+        if (returns)
+            pw_open(w, i, 0);
+        else
+            PW_OK(w, kv_ring_lose(w->db[0][0], w->node[i], NULL));
+    run_s(20);
+    pw_settle(w, 30);
+    for (unsigned i = w->old; i < w->old + dead; i++)
+        PW_MUST(w, returns ? has_weight(i) : !kvi_ring_member_of(pw_ring(w, 0), w->node[i]),
+                "machine %u has neither joined nor gone", i);
+}
+
+/* The newcomers go on running, and acknowledge writes that no other node has. */
+static void newcomers_are_cut_off(enum stage stage)
+{
+    unsigned last = w->old + newcomers - 1;
+    bool alone[KEYS];
+    kv_op one = KV_OP_INIT;
+
+    begin_join(stage);
+    if (stage == TURNED) { /* they get the document, but their reports are lost */
+        for (unsigned i = 0; i < w->old * newcomers; i++)
+            kv_sim_cut(w->sim, w->old + i % newcomers, i / newcomers, 1);
+        run_s(1);
+    }
+    for (unsigned i = 0; i < w->old * newcomers; i++) {
+        kv_sim_cut(w->sim, w->old + i % newcomers, i / newcomers, 1);
+        kv_sim_cut(w->sim, i / newcomers, w->old + i % newcomers, 1);
+    }
+    await_abort();
+    (void)count_unavailable(last, 1);
+    one.w = 1;
+    one.timeout_ms = 150;
+    for (unsigned i = 0, key = 1000; i < KEYS; i++, key++)
+        alone[i] = kv_put(w->db[last][0], &key, sizeof key, "", 0, &one, NULL) == KV_OK;
+    run_s(45);
+    kv_sim_heal(w->sim);
+    run_s(60);
+    pw_settle(w, 30);
+    PW_MUST(w, has_weight(last), "the newcomer has not joined");
+    for (unsigned i = 0, key = 1000; i < KEYS; i++, key++)
+        PW_MUST(w, !alone[i] || kv_get(w->db[0][0], &key, sizeof key, NULL, NULL) == KV_OK,
+                "a write that a newcomer has acknowledged is lost");
+}
+
+static void newcomers_restart(enum stage stage)
+{
+    begin_join(stage);
+    for (unsigned i = 0; i < newcomers; i++)
+        pw_crash(w, w->old + i);
+    run_s(w->spaces == 1 && stage != TURNED ? 100 : NOTICE_S);
+    for (unsigned i = 0; i < newcomers; i++)
+        pw_open(w, w->old + i, 0);
+    pw_settle(w, 30);
+    PW_MUST(w, w->aborts == 0 && has_weight(w->old), "a restart has ended the plan");
+}
+
+static void newcomers_are_full(enum stage stage)
+{
+    (void)stage;
+    newcomers = w->spaces > 1 ? newcomers : 1;
+    admit();
+    for (unsigned i = w->old; i < w->old + newcomers; i++) {
+        set_capacity(i, kvi_sim_fs_used(w->sim->machines[i].env.fs) + 4096);
+        (void)kv_flush(w->db[i][0]); /* so the store notices it */
+    }
+    kv_sim_pause(w->sim, w->old - 1, 0);
+    run_s(NOTICE_S);
+    if (newcomers == 1) {
+        follow_advice(w->node[w->old], w->old);
+        return;
+    }
+    pw_settle(w, HOSTAGE_S - NOTICE_S);
+    PW_MUST(w, w->aborts > 0, "the log has no abort");
+}
+
+static void member_dies(enum stage stage)
+{
+    unsigned machine = 1 + pw_draw(w, w->old - 1);
+
+    newcomers = 1;
+    begin_join(stage == TURNED ? MOVING : stage);
+    pw_crash(w, machine);
+    run_s(NOTICE_S + pw_draw(w, 60));
+    follow_advice(w->node[machine], machine);
+}
+
+/* The newcomer waits for a restored node, and that one for the member that it replaces. */
+static void restored_node_waits(enum stage stage)
+{
+    uint64_t gone = w->node[1];
+
+    (void)stage;
+    pw_crash(w, 1);
+    PW_OK(w, kv_sim_wipe(w->sim, 1));
+    pw_close(w, 2);
+    pw_open(w, 2, KV_RESTORED);
+    pw_open(w, 1, 0);
+    run_s(60);
+    pw_look(w);
+    if (w->status.stage != KV_RING_SETTLED)
+        follow_advice(gone, 1);
+    else
+        PW_OK(w, kv_ring_lose(w->db[0][0], gone, NULL));
+    run_s(10);
+}
+
+/* Two of five members die while one leaves; a majority of the voters remains. Keys that have only
+ * one of the two as an old owner would be available without the plan. */
+static void receivers_die(enum stage stage)
+{
+    unsigned dead[2] = {1, 1}, without_plan = 0;
+    const kvi_ring *ring;
+    kv_plan plan;
+
+    (void)stage;
+    pw_remove(w, 4, &plan);
+    ring = pw_ring(w, 0);
+    while (!kvi_ring_is_voter(ring, w->node[dead[0]]))
+        dead[0]++;
+    while (kvi_ring_is_voter(ring, w->node[dead[1]]))
+        dead[1]++;
+    for (unsigned i = 0; i < w->spaces * KEYS; i++) {
+        uint32_t p = kvi_ring_partition(ring, kvi_ring_token(ring, kvi_slice_of(&i, sizeof i)));
+
+        without_plan += kvi_ring_is_primary(ring, p, 3, w->node[dead[0]]) &&
+                        kvi_ring_is_primary(ring, p, 3, w->node[dead[1]]);
+    }
+    pw_crash(w, dead[0]);
+    pw_crash(w, dead[1]);
+    run_s(HOSTAGE_S);
+    PW_MUST(w, count_unavailable(0, w->spaces) <= without_plan, "the plan keeps keys unavailable");
+    pw_open(w, dead[0], 0);
+    pw_open(w, dead[1], 0);
+    run_s(5);
+    pw_settle(w, 30);
+}
+
+static void run_seed(uint64_t seed)
+{
+    static void (*const faults[])(enum stage) = {
+        newcomers_die, newcomers_are_cut_off, newcomers_restart, newcomers_are_full,
+        member_dies,   restored_node_waits,   receivers_die};
+    const unsigned count = sizeof faults / sizeof *faults;
+    void (*fault)(enum stage) = faults[seed % count];
+    bool needs_strong = fault == restored_node_waits || fault == receivers_die;
+    unsigned old;
+
+    pw_init(w, seed);
+    old = fault == receivers_die ? 5 : 3 + (pw_draw(w, 4) == 0);
+    newcomers = pw_draw(w, 4) == 0 ? 1 : 2;
+    pw_form(w, old, pw_draw(w, 4) > 0 || needs_strong);
+    put_all();
+    run_s(1);
+    fault((enum stage)((TURNED + seed / count) % STAGES));
+    check_all();
+    put_all();
+    check_all();
+    pw_deinit(w);
+}
+
+Test(c1_plans, a_plan_takes_no_hostages_and_names_its_obstacle)
+{
+    uint64_t first = kvt_env_u64("SEED", 1);
+
+    for (uint64_t seed = first; seed < first + kvt_seeds(2, 7); seed++)
+        run_seed(seed);
+}
