@@ -94,6 +94,7 @@ int kvi_tree_part(const kvi_tree *whole, const kvi_mem *mem, unsigned splits, ui
             out->buckets[i] = sum;
     }
     out->keys = kvi_sum_none(out->root) ? 0 : (whole->keys >> splits) + 1;
+    out->lacks_bytes = true;
     return KV_OK;
 }
 

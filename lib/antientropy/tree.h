@@ -24,7 +24,9 @@
 
 typedef struct kvi_tree {
     uint8_t bits, depth;
+    bool lacks_bytes; /* `bytes` is unknown, because a saved tree does not have it */
     uint64_t keys;
+    uint64_t bytes;   /* of the keys and objects; the owner of the tree keeps it up to date */
     kvi_sum root;     /* sum of all objects */
     kvi_sum *buckets; /* 2^depth; NULL if depth is 0: then the root is the only one */
 } kvi_tree;

@@ -65,6 +65,7 @@ void kvi_trees_changed(kvi_trees *t, uint32_t space_id, uint64_t token, kvi_slic
     kvi_trees_space *space = kvi_trees_find_space(t, space_id);
     kvi_trees_slot *slot = slot_for(t, space, token);
     kvi_tree *building;
+    uint64_t growth = kvi_trees_size_of(physical, bytes) - kvi_trees_size_of(physical, found);
     kvi_sum old, new;
 
     if (!slot)
@@ -78,6 +79,7 @@ void kvi_trees_changed(kvi_trees *t, uint32_t space_id, uint64_t token, kvi_slic
     new = kvi_sum_of(t->seed, physical, bytes);
     if (slot->known && seq > slot->since) {
         kvi_tree_change(&slot->tree, token, old, new);
+        slot->tree.bytes += growth;
         if (space->summarized)
             change_summary(t, space, token, old, new);
         else if (kvi_tree_is_too_coarse(&slot->tree))
@@ -85,8 +87,10 @@ void kvi_trees_changed(kvi_trees *t, uint32_t space_id, uint64_t token, kvi_slic
     }
     if (building && space->summarized)
         kvi_trees_summary_change(t, &t->run.summary, space->n, token, old, new);
-    if (building)
+    if (building) {
         kvi_tree_change(building, token, old, new);
+        building->bytes += growth;
+    }
 }
 
 static void note_ingested(kvi_trees *t, uint32_t space_id, uint64_t token)

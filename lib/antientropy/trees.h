@@ -160,6 +160,14 @@ void kvi_trees_updated(void *user, const kvi_update *u);
  *  write of this sequence number. */
 void kvi_trees_changed(kvi_trees *t, uint32_t space, uint64_t token, kvi_slice physical,
                        kvi_slice found, kvi_slice bytes, uint64_t seq);
+/** Returns what an object adds to kvi_tree.bytes: its size and that of the user's key. */
+static inline uint64_t kvi_trees_size_of(kvi_slice physical, kvi_slice object)
+{
+    return object.len > 0 ? physical.len - sizeof(uint64_t) - 1 + object.len : 0;
+}
+/** Builds the trees from this slot of t->spaces[space_at] on again, without waiting for their
+ *  turn. */
+void kvi_trees_verify_soon(kvi_trees *t, uint32_t space_at, uint32_t slot);
 /** A write has ended with an unknown outcome: the tree becomes unknown. */
 void kvi_trees_invalidate(kvi_trees *t, uint32_t space, uint64_t token);
 /** Does the same for each partition with a token from first to last. */

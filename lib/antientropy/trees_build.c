@@ -130,6 +130,14 @@ static bool choose_verify(kvi_trees *t)
     return false;
 }
 
+void kvi_trees_verify_soon(kvi_trees *t, uint32_t space_at, uint32_t slot)
+{
+    t->verify_space = space_at;
+    t->verify_slot = slot;
+    t->verify_ns = t->cluster->now_ns;
+    kvi_timers_invalidate(t->cluster);
+}
+
 /* --- the end of a run ------------------------------------------------------------------------ */
 
 static void free_tree(kvi_trees *t, kvi_tree *tree)
@@ -277,15 +285,18 @@ static int add_page(kvi_trees *t, uint64_t *last_token)
             kvi_sum none = {0, 0}, sum = kvi_sum_of(t->seed, physical, object);
 
             kvi_tree_change(&run->trees[0], *last_token, none, sum);
+            run->trees[0].bytes += kvi_trees_size_of(physical, object);
             kvi_trees_summary_change(t, &run->summary, space_of(t)->n, *last_token, none, sum);
             continue;
         }
         partition = kvi_trees_partition(t, *last_token);
         while (run->done < run->count && slot_at(t, run->done)->partition < partition)
             complete(t);
-        if (run->done < run->count && slot_at(t, run->done)->partition == partition)
+        if (run->done < run->count && slot_at(t, run->done)->partition == partition) {
             kvi_tree_change(&run->trees[run->done], *last_token, (kvi_sum){0, 0},
                             kvi_sum_of(t->seed, physical, object));
+            run->trees[run->done].bytes += kvi_trees_size_of(physical, object);
+        }
     }
     return kvi_pager_resume(&run->pager, &page);
 }

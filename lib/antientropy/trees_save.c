@@ -76,6 +76,7 @@ static int decode(kvi_trees *t, const uint8_t *p, kvi_tree *out)
         return err;
     }
     out->keys = kvi_get_u64(p + KVI_TREE_AT_KEYS);
+    out->lacks_bytes = out->keys > 0;
     for (size_t i = 0; i < (size_t)1 << depth; i++) {
         const uint8_t *at = p + KVI_TREE_AT_SUMS + i * KVI_TREE_SUM_LEN;
         kvi_sum sum = {kvi_get_u64(at), kvi_get_u64(at + 8)};

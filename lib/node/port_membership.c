@@ -59,11 +59,19 @@ static bool has_data(void *user, uint32_t first, uint32_t end)
     return err != KV_ENOTFOUND;
 }
 
+static const kvi_volume *volume_of(const kvi_node *n)
+{
+    kvi_volume_update(&n->replication->volume, &n->replication->trees);
+    return &n->replication->volume;
+}
+
+/* The size of the store is only a substitute. It is compressed, and includes old versions. */
 static uint64_t stored_bytes(void *user)
 {
     const kvi_node *n = user;
+    const kvi_volume *v = volume_of(n);
 
-    return kvi_lsm_size(n->storage.lsm);
+    return v->partial ? kvi_max_u64(v->owned, kvi_lsm_size(n->storage.lsm)) : v->owned;
 }
 
 static uint64_t generation(void *user, const kvi_ring *ring, uint32_t range)
@@ -126,8 +134,9 @@ static void move_progress(void *user, kvi_wire_progress *out)
         return; /* the data does not move by this ring document yet */
     out->complete = moved.complete;
     out->err = moved.complete ? KV_OK : moved.err;
-    out->bytes_done = moved.bytes_done;
-    out->bytes = moved.bytes_all;
+    /* After a restart, the data that has arrived before is not fetched again. */
+    out->bytes_done = kvi_max_u64(moved.bytes_done, volume_of(n)->gained);
+    out->bytes = volume_of(n)->outgoing;
     out->partitions_done = (uint32_t)kvi_min_u64(moved.partitions_done, UINT32_MAX);
     out->partitions = (uint32_t)kvi_min_u64(moved.partitions_all, UINT32_MAX);
 }

@@ -18,6 +18,7 @@
 #include "rebalance/incoming.h"
 #include "rebalance/orphans.h"
 #include "rebalance/purge.h"
+#include "rebalance/volume.h"
 #include "tombstones/gc.h"
 
 typedef struct kvi_replication {
@@ -30,6 +31,7 @@ typedef struct kvi_replication {
     kvi_incoming incoming;
     kvi_orphans orphans;
     kvi_purge purge;
+    kvi_volume volume;
     kvi_timers timers;
 } kvi_replication;
 
