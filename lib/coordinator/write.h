@@ -146,7 +146,13 @@ int kvi_group_describe(kvi_writer *w) KVI_NODISCARD;
 /** Returns true if no client of the group has given a context. */
 bool kvi_group_has_no_context(const kvi_writer *w);
 /** Takes a write out of its group, if it is in one. It keeps its place in the queue. */
-void kvi_group_remove(kvi_writer *member);
+static inline void kvi_group_remove(kvi_writer *member)
+{
+    kvi_list_remove(&member->group.link);
+    member->group.leader = NULL;
+    kvi_decision_drop_bound(&member->decision);
+}
+
 /** Asks the origins of all writes in the version to leave them to this node. */
 void kvi_group_ask_origins(kvi_writer *w);
 /** Returns true if all these origins have agreed. */

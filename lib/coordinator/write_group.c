@@ -65,13 +65,6 @@ void kvi_group_gather(kvi_writer *w)
     }
 }
 
-void kvi_group_remove(kvi_writer *member)
-{
-    kvi_list_remove(&member->group.link);
-    member->group.leader = NULL;
-    kvi_decision_drop_bound(&member->decision);
-}
-
 int kvi_group_decide(kvi_writer *w, kvi_update_item *item)
 {
     kvi_list *next;
