@@ -26,14 +26,6 @@
 #include "decisions/impl.h"
 #include "peers/features.h"
 
-bool kvi_abandon_is_newcomer(const kvi_ring *ring, const kvi_ring_member *member)
-{
-    const kvi_ring *target = kvi_ring_target(ring);
-    const kvi_ring_member *planned = target ? kvi_ring_member_of(target, member->node_id) : NULL;
-
-    return member->weight == 0 && !member->lost && planned && planned->weight > 0;
-}
-
 /* --- members that fail ------------------------------------------------------------------------ */
 
 /** Returns true if the member is a newcomer whose own store refuses the data. */
@@ -41,7 +33,7 @@ static bool refuses_data(const kvi_decisions *d, const kvi_ring_member *member)
 {
     kvi_report report;
 
-    if (!kvi_abandon_is_newcomer(d->cluster->ring, member))
+    if (!kvi_ring_is_newcomer(d->cluster->ring, member))
         return false;
     kvi_progress_report_of(d, member->node_id, &report);
     return report.store_err != KV_OK ||
@@ -141,24 +133,6 @@ static uint64_t find_hostages(const kvi_decisions *d)
 
 /* --- abandoning ------------------------------------------------------------------------------- */
 
-bool kvi_abandon_is_safe(const kvi_ring *ring)
-{
-    uint32_t count, lost = 0;
-    const kvi_ring_member *members = kvi_ring_members(ring, &count);
-    const kvi_ring_space *spaces;
-    bool can_vote = false;
-
-    for (uint32_t i = 0; i < count; i++) {
-        lost += members[i].weight > 0 && members[i].lost;
-        can_vote = can_vote || (members[i].weight > 0 && !members[i].lost && !members[i].missed);
-    }
-    spaces = kvi_ring_spaces(ring, &count);
-    for (uint32_t i = 0; i < count; i++)
-        if (lost > kvi_ring_effective_n(ring, spaces[i].policy.n) / 2)
-            return false;
-    return can_vote;
-}
-
 /** Returns the member because of which the plan is to be abandoned now; 0: it is not. */
 static uint64_t find_cause(const kvi_decisions *d)
 {
@@ -168,7 +142,7 @@ static uint64_t find_cause(const kvi_decisions *d)
     uint64_t silent = 0;
     bool any = false;
 
-    if (!kvi_ring_target(ring) || !kvi_abandon_is_safe(ring))
+    if (!kvi_ring_target(ring) || !kvi_ring_can_abandon(ring))
         return 0;
     for (uint32_t i = 0; i < count; i++, member++) {
         kvi_report report;
@@ -180,7 +154,7 @@ static uint64_t find_cause(const kvi_decisions *d)
             any = true;
         else if (report.progress.epoch != kvi_ring_epoch(ring))
             return 0; /* 2 */
-        if (kvi_abandon_is_newcomer(ring, member) &&
+        if (kvi_ring_is_newcomer(ring, member) &&
             is_silent_for(d, member->node_id, KVI_ABANDON_SILENT_NS))
             silent = member->node_id;
     }

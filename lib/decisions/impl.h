@@ -140,10 +140,6 @@ void kvi_progress_collect(kvi_decisions *d);
 
 /* --- abandoning a plan ------------------------------------------------------------------------ */
 
-/** Returns true if the plan in progress gives the member its first weight. */
-bool kvi_abandon_is_newcomer(const kvi_ring *ring, const kvi_ring_member *member);
-/** Returns true if the old owners have all data, so that the plan may be abandoned. */
-bool kvi_abandon_is_safe(const kvi_ring *ring);
 /** Checks the members, and abandons the plan if that is due. Called regularly during a plan. */
 void kvi_abandon_check(kvi_decisions *d);
 /** Another ring document is in force. */

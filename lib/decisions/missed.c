@@ -19,6 +19,7 @@
  *    the plan waits until it returns or is declared lost, so no read says that the value is absent.
  * 5. Only nodes with KVI_FEATURE_MISSED can read a document that has a missed member. So no member
  *    becomes missed before all the others have announced that feature.
+ * 6. A newcomer whose plan was abandoned is missed, too (abandon.c), and returns in the same way.
  */
 #include <string.h>
 

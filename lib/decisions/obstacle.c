@@ -116,7 +116,7 @@ static uint64_t tell_silent(text *t, uint64_t node)
     if (!kvi_voters_reach_majority(d))
         add(t, "; without a majority of the voters nothing can be decided (see \"Losing a "
                "majority\" in kv_cluster(7))");
-    else if (member && kvi_abandon_is_newcomer(ring, member) && kvi_abandon_is_safe(ring))
+    else if (member && kvi_ring_is_newcomer(ring, member) && kvi_ring_can_abandon(ring))
         add(t, ", or wait until the plan is aborted by itself, and then declare it lost");
     else
         add(t, ", or declare it lost");

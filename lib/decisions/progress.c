@@ -3,7 +3,6 @@
  * which member the next document has to wait for. advance.c asks for the reports.
  */
 #include "decisions/impl.h"
-#include "peers/features.h"
 
 static void own_report(const kvi_decisions *d, kvi_report *out)
 {
@@ -33,15 +32,6 @@ void kvi_progress_report_of(const kvi_decisions *d, uint64_t node, kvi_report *o
         *out = kvi_reports_of(d, peer)->last;
 }
 
-/** Finds the last reported progress of a member; epoch 0: it has reported none. */
-static void progress_of(const kvi_decisions *d, uint64_t node, kvi_wire_progress *out)
-{
-    kvi_report report;
-
-    kvi_progress_report_of(d, node, &report);
-    *out = report.progress;
-}
-
 /** Returns true if the steps declare the member lost, or make it missed. */
 static bool is_given_up(const kvi_ring_step *steps, uint32_t count, uint64_t node)
 {
@@ -61,10 +51,12 @@ uint32_t kvi_progress_find_blocker(const kvi_decisions *d, const kvi_ring_step *
 
     for (uint32_t i = 0; i < members; i++, member++) {
         kvi_blocker blocker = {.node = member->node_id};
+        kvi_report report;
 
         if (member->lost || member->missed || is_given_up(steps, count, member->node_id))
             continue;
-        progress_of(d, member->node_id, &blocker.progress);
+        kvi_progress_report_of(d, member->node_id, &report);
+        blocker.progress = report.progress;
         if (blocker.progress.epoch != kvi_ring_epoch(ring))
             blocker.why = KVI_BLOCKER_OUTDATED;
         else if (kvi_ring_target(ring) && !blocker.progress.complete)
@@ -77,75 +69,6 @@ uint32_t kvi_progress_find_blocker(const kvi_decisions *d, const kvi_ring_step *
             *out = blocker;
     }
     return blockers;
-}
-
-/** Returns bytes * part / whole, without overflow. */
-static uint64_t share(uint64_t bytes, uint64_t part, uint64_t whole)
-{
-    return whole > 0 ? bytes / whole * part + bytes % whole * part / whole : 0;
-}
-
-/** Returns the estimated size of all members' stores. Members that have not reported theirs count
- *  like the others, in proportion to their weight. */
-static uint64_t estimate_stored(const kvi_decisions *d)
-{
-    uint32_t members;
-    const kvi_ring_member *member = kvi_ring_members(d->cluster->ring, &members);
-    uint64_t stored = 0, reported = 0, all = 0;
-
-    for (uint32_t i = 0; i < members; i++, member++) {
-        kvi_wire_progress p;
-
-        all += member->weight;
-        progress_of(d, member->node_id, &p);
-        if (p.epoch == 0 || member->weight == 0)
-            continue;
-        stored += p.stored;
-        reported += member->weight;
-    }
-    return share(stored, all, reported);
-}
-
-/** Returns true if the member does not report its share of the plan's bytes as a donor. */
-static bool is_older(const kvi_decisions *d, uint64_t node)
-{
-    return kvi_features_unanswered(d->local, node) ||
-           (kvi_features_known(d->local, node) &&
-            !kvi_features_has(d->local, node, KVI_FEATURE_CONDITION));
-}
-
-void kvi_progress_state(const kvi_decisions *d, kvi_plan_state *out)
-{
-    const kvi_ring *ring = d->cluster->ring;
-    uint32_t members;
-    const kvi_ring_member *member = kvi_ring_members(ring, &members);
-    kvi_blocker blocker;
-    bool older = false;
-
-    *out = (kvi_plan_state){.epoch = kvi_ring_epoch(ring), .plan = kvi_ring_plan_id(ring)};
-    for (uint32_t i = 0; i < members; i++, member++) {
-        kvi_wire_progress p;
-
-        progress_of(d, member->node_id, &p);
-        if (member->lost || p.epoch != out->epoch)
-            continue;
-        older = older || is_older(d, member->node_id);
-        out->bytes_done += p.bytes_done;
-        out->bytes += p.bytes;
-        out->partitions_done += p.partitions_done;
-        out->partitions += p.partitions;
-    }
-    out->ring_partitions = UINT32_C(1) << kvi_ring_bits(ring);
-    out->splits = kvi_ring_splits(ring);
-    out->stored = estimate_stored(d);
-    if (out->partitions > 0 && (older || out->bytes == 0))
-        out->bytes = share(out->stored, out->partitions, kvi_ring_replicas(ring));
-    out->bytes = kvi_max_u64(out->bytes, out->bytes_done);
-    if (kvi_ring_is_turned(ring))
-        out->bytes_done = out->bytes;
-    out->blockers = kvi_progress_find_blocker(d, NULL, 0, &blocker);
-    if (out->blockers > 0)
-        out->waits_for = kvi_obstacle_explain(d, &blocker, out->why, sizeof out->why);
 }
 
 void kvi_progress_poll(kvi_decisions *d)

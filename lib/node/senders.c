@@ -103,7 +103,8 @@ static bool has_just_left(const kvi_node *n, uint64_t node)
 
 /** Returns the counter for a refused envelope. While a cluster forms, joining nodes have each other
  *  as seeds, and a member may send before the ring document that names it has arrived here. A
- *  member that leaves is the last to learn that it has. Such envelopes are no fault of the sender. */
+ *  member that leaves is the last to learn that it has. Such envelopes are no fault of the
+ *  sender. */
 static uint64_t *counter_of(kvi_node *n, const kvi_wire_header *h)
 {
     const kvi_ring *ring = n->cluster.ring;

@@ -7,8 +7,8 @@
  *    over all members is the size of the plan, before any data has moved.
  * 2. A tree that was saved by the last session knows only its number of keys. The trees of its
  *    keyspace that were built since then give the size of a key. If there are none, some are built.
- * 3. A partition without a tree counts like the mean of the others. A keyspace with a summary counts
- *    as evenly spread over its partitions.
+ * 3. A partition without a tree counts like the mean of the others. A keyspace with a summary
+ *    counts as evenly spread over its partitions.
  *
  * The node's owner thread.
  */

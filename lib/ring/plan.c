@@ -246,6 +246,32 @@ int kvi_ring_abort(const kvi_ring *ring, kvi_ring **out)
     return err;
 }
 
+bool kvi_ring_is_newcomer(const kvi_ring *ring, const kvi_ring_member *member)
+{
+    const kvi_ring *target = kvi_ring_target(ring);
+    const kvi_ring_member *planned = target ? kvi_ring_member_of(target, member->node_id) : NULL;
+
+    return member->weight == 0 && !member->lost && planned && planned->weight > 0;
+}
+
+bool kvi_ring_can_abandon(const kvi_ring *ring)
+{
+    uint32_t count, lost = 0;
+    const kvi_ring_member *members = kvi_ring_members(ring, &count);
+    const kvi_ring_space *spaces;
+    bool can_vote = false;
+
+    for (uint32_t i = 0; i < count; i++) {
+        lost += members[i].weight > 0 && members[i].lost;
+        can_vote = can_vote || (members[i].weight > 0 && !members[i].lost && !members[i].missed);
+    }
+    spaces = kvi_ring_spaces(ring, &count);
+    for (uint32_t i = 0; i < count; i++)
+        if (lost > kvi_ring_effective_n(ring, spaces[i].policy.n) / 2)
+            return false;
+    return can_vote;
+}
+
 int kvi_ring_turn_back(const kvi_ring *ring, kvi_ring **out)
 {
     kvi_ring *made;
@@ -264,7 +290,7 @@ int kvi_ring_turn_back(const kvi_ring *ring, kvi_ring **out)
 }
 
 typedef struct fates {
-    const kvi_ring *target;
+    const kvi_ring *ring;
     enum kvi_ring_fate (*of)(const void *user, uint64_t newcomer);
     const void *user;
 } fates;
@@ -272,11 +298,11 @@ typedef struct fates {
 static void meet_fate(kvi_ring_member *member, const void *user)
 {
     const fates *f = user;
-    const kvi_ring_member *planned = kvi_ring_member_of(f->target, member->node_id);
+    const kvi_ring_member *planned = kvi_ring_member_of(f->ring->target, member->node_id);
     enum kvi_ring_fate fate;
 
-    if (member->weight > 0 || member->lost || !planned || planned->weight == 0) {
-        stop_waiting(member, f->target);
+    if (!planned || !kvi_ring_is_newcomer(f->ring, member)) {
+        stop_waiting(member, f->ring->target);
         return;
     }
     fate = f->of(f->user, member->node_id);
@@ -289,7 +315,7 @@ int kvi_ring_abandon(const kvi_ring *ring,
                      enum kvi_ring_fate (*fate)(const void *user, uint64_t newcomer),
                      const void *user, kvi_ring **out)
 {
-    const fates f = {ring->target, fate, user};
+    const fates f = {ring, fate, user};
     int err;
 
     KVI_ASSERT(ring->target && !ring->turned);

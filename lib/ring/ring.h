@@ -8,8 +8,8 @@
  * another member, each of them is split into two, which have the same nodes as before.
  *
  * The weight of a member determines its share of the partitions. A lost member is gone for good; a
- * missed one was replaced, or has lost its plan, while it was away. A plan moves partitions to new owners in stages; it
- * has turned when reads use the new owners.
+ * missed one was replaced, or has lost its plan, while it was away. A plan moves partitions to new
+ * owners in stages; it has turned when reads use the new owners.
  *
  * 1. A document never changes. Each change makes a new one, whose epoch is one higher.
  *    Only the first change after a restore skips epochs (skip.h).
@@ -67,9 +67,9 @@ typedef struct kvi_ring_member {
     const char *zone, *address;
     uint16_t wanted; /* the weight that a plan will give it; 0: it waits for none */
     bool lost;       /* gone for good: other nodes neither wait for it nor accept its messages */
-    /* Replaced by another member while it was away, or a newcomer whose plan was abandoned. Its disk may have the only copy of a write, so
-     * tombstone collection waits for it. Plans do not, and it has no vote. Never together with
-     * `lost`. */
+    /* Replaced by another member while it was away, or a newcomer whose plan was abandoned. Its
+     * disk may have the only copy of a write, so tombstone collection waits for it. Plans do not,
+     * and it has no vote. Never together with `lost`. */
     bool missed;
 } kvi_ring_member;
 
@@ -249,6 +249,11 @@ int kvi_ring_commit(const kvi_ring *ring, kvi_ring **out) KVI_NODISCARD;
  *  any more. Lost members stay lost. A member that it would have replaced is not missed any more.
  *  If there is no plan: KV_OK, and *out is NULL. KV_EBUSY: the plan has turned. */
 int kvi_ring_abort(const kvi_ring *ring, kvi_ring **out) KVI_NODISCARD;
+
+/** Returns true if the plan in progress gives this member its first weight. */
+bool kvi_ring_is_newcomer(const kvi_ring *ring, const kvi_ring_member *member);
+/** Returns true if the old owners have all data and a voter: no majority of a key's may be lost. */
+bool kvi_ring_can_abandon(const kvi_ring *ring);
 
 /** Undoes the turn of a plan: reads ask the old owners again. The plan has turned, and one of the
  *  old owners is neither lost nor missed. */

@@ -66,8 +66,8 @@ typedef struct kvi_wire_progress {
     bool complete;  /* by that document no partition is left to fetch, nor to hand over before the
                        node leaves */
     int32_t err;    /* the error that blocks it; 0: none */
-    /* Estimates: what it has fetched, and its share of what all members fetch. The share is its part
-     * as a donor, or with a sender without KVI_FEATURE_CONDITION its part as a receiver. */
+    /* Estimates: what it has fetched, and its share of what all members fetch. That is its part as
+     * a donor; without KVI_FEATURE_CONDITION, its part as a receiver. */
     uint64_t bytes_done, bytes;
     uint32_t partitions_done, partitions;
     uint64_t stored; /* total size of the stored data, an estimate */

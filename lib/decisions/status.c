@@ -1,0 +1,80 @@
+/*
+ * Sums up the reports of the members (progress.c) for kv_ring_plan() and kv_ring_progress().
+ *
+ * The donors report how much a plan moves, and the receivers how much has arrived. So the total is
+ * known from the start. If a member of an older version takes part, the total is the share of the
+ * stored data that the number of moving partitions gives.
+ */
+#include "decisions/impl.h"
+#include "peers/features.h"
+
+/** Returns bytes * part / whole, without overflow. */
+static uint64_t share(uint64_t bytes, uint64_t part, uint64_t whole)
+{
+    return whole > 0 ? bytes / whole * part + bytes % whole * part / whole : 0;
+}
+
+/** Returns the estimated size of all members' stores. Members that have not reported theirs count
+ *  like the others, in proportion to their weight. */
+static uint64_t estimate_stored(const kvi_decisions *d)
+{
+    uint32_t members;
+    const kvi_ring_member *member = kvi_ring_members(d->cluster->ring, &members);
+    uint64_t stored = 0, reported = 0, all = 0;
+
+    for (uint32_t i = 0; i < members; i++, member++) {
+        kvi_report report;
+        const kvi_wire_progress *p = &report.progress;
+
+        all += member->weight;
+        kvi_progress_report_of(d, member->node_id, &report);
+        if (p->epoch == 0 || member->weight == 0)
+            continue;
+        stored += p->stored;
+        reported += member->weight;
+    }
+    return share(stored, all, reported);
+}
+
+/** Returns true if the member does not report its share of the plan's bytes as a donor. */
+static bool is_older(const kvi_decisions *d, uint64_t node)
+{
+    return kvi_features_unanswered(d->local, node) ||
+           (kvi_features_known(d->local, node) &&
+            !kvi_features_has(d->local, node, KVI_FEATURE_CONDITION));
+}
+
+void kvi_progress_state(const kvi_decisions *d, kvi_plan_state *out)
+{
+    const kvi_ring *ring = d->cluster->ring;
+    uint32_t members;
+    const kvi_ring_member *member = kvi_ring_members(ring, &members);
+    kvi_blocker blocker;
+    bool older = false;
+
+    *out = (kvi_plan_state){.epoch = kvi_ring_epoch(ring), .plan = kvi_ring_plan_id(ring)};
+    for (uint32_t i = 0; i < members; i++, member++) {
+        kvi_report report;
+        const kvi_wire_progress *p = &report.progress;
+
+        kvi_progress_report_of(d, member->node_id, &report);
+        if (member->lost || p->epoch != out->epoch)
+            continue;
+        older = older || is_older(d, member->node_id);
+        out->bytes_done += p->bytes_done;
+        out->bytes += p->bytes;
+        out->partitions_done += p->partitions_done;
+        out->partitions += p->partitions;
+    }
+    out->ring_partitions = UINT32_C(1) << kvi_ring_bits(ring);
+    out->splits = kvi_ring_splits(ring);
+    out->stored = estimate_stored(d);
+    if (out->partitions > 0 && (older || out->bytes == 0))
+        out->bytes = share(out->stored, out->partitions, kvi_ring_replicas(ring));
+    out->bytes = kvi_max_u64(out->bytes, out->bytes_done);
+    if (kvi_ring_is_turned(ring))
+        out->bytes_done = out->bytes;
+    out->blockers = kvi_progress_find_blocker(d, NULL, 0, &blocker);
+    if (out->blockers > 0)
+        out->waits_for = kvi_obstacle_explain(d, &blocker, out->why, sizeof out->why);
+}
