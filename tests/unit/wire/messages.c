@@ -493,9 +493,6 @@ static void draw_of_members(kvt_messages *d, kvi_wire_message *m)
     case KVI_WIRE_ADOPTED:
         m->u.adopted = (kvi_wire_adopted){any(d), below(d, 2) == 1};
         break;
-    case KVI_WIRE_CONDITION:
-        m->u.condition = (kvi_wire_condition){below(d, 2) ? KV_ENOSPC : KV_OK, below(d, 2) == 1};
-        break;
     case KVI_WIRE_UNREACHED:
         m->u.unreached = (kvi_wire_unreached){any(d), any(d)};
         break;

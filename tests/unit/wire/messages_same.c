@@ -122,8 +122,6 @@ static bool same_later(const kvi_wire_message *a, const kvi_wire_message *b)
                SAME(u.watermarks.yours.era) && SAME(u.watermarks.yours.seq);
     case KVI_WIRE_ADOPTED:
         return SAME(u.adopted.epoch) && SAME(u.adopted.answer);
-    case KVI_WIRE_CONDITION:
-        return SAME(u.condition.store_err) && SAME(u.condition.restored);
     case KVI_WIRE_UNREACHED:
         return SAME(u.unreached.epoch) && SAME(u.unreached.node);
     case KVI_WIRE_CLOCK:
