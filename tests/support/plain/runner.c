@@ -146,6 +146,8 @@ static enum outcome run_one(struct kvt_plain_test *test)
         run_in_child(test);
     else
         run_body(test);
+    if (kvt_plain_threads() > threads)
+        kvt_plain_await_threads();
     test->spent = processor_seconds() - begin;
     if (kvt_plain_threads() > threads &&
         (has_one_thread(test) || !kvt_plain_is_threaded(test->file))) {

@@ -4,9 +4,12 @@
  */
 #include "support/plain/threads.h"
 
+#include <dirent.h>
 #include <dlfcn.h>
 #include <pthread.h>
+#include <sched.h>
 #include <stdatomic.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -31,6 +34,41 @@ int pthread_create(pthread_t *thread, const pthread_attr_t *attr, void *(*run)(v
 unsigned kvt_plain_threads(void)
 {
     return atomic_load(&started);
+}
+
+static bool is_runnable(const char *task)
+{
+    char path[300], state = 0;
+    FILE *f;
+
+    (void)snprintf(path, sizeof path, "/proc/self/task/%s/stat", task);
+    f = fopen(path, "re");
+    if (!f)
+        return false;
+    if (fscanf(f, "%*[^)]) %c", &state) != 1)
+        state = 0;
+    (void)fclose(f);
+    return state == 'R' || state == 'D';
+}
+
+static unsigned runnable_threads(void)
+{
+    DIR *tasks = opendir("/proc/self/task");
+    unsigned count = 0;
+
+    if (!tasks)
+        return 0;
+    for (const struct dirent *task; (task = readdir(tasks));)
+        count += task->d_name[0] != '.' && is_runnable(task->d_name);
+    (void)closedir(tasks);
+    return count;
+}
+
+void kvt_plain_await_threads(void)
+{
+    /* Twice in a row, because one thread may wake another during a count. */
+    for (unsigned alone = 0; alone < 2; (void)sched_yield())
+        alone = runnable_threads() > 1 ? 0 : alone + 1;
 }
 
 bool kvt_plain_has_tsan(void)

@@ -15,6 +15,10 @@
 /** Returns the number of threads that this process has started, without its children. */
 unsigned kvt_plain_threads(void);
 
+/** Waits until all other threads have ended or sleep. A lookup of a name may outlive its test. If
+ *  the next test forked while that thread held a lock of ASan's allocator, its child would hang. */
+void kvt_plain_await_threads(void);
+
 /** Returns whether this program is built with ThreadSanitizer. */
 bool kvt_plain_has_tsan(void);
 
