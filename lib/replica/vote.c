@@ -221,7 +221,7 @@ static int begin_update(kvi_vote *v)
     v->update.token = v->token;
     v->update.durability = kvi_cluster_durability(r->cluster, KV_DISK);
     v->update.regains = v->regains;
-    v->update.needed = v->request.kind == KVI_PAXOS_PREPARE && !v->puts;
+    v->update.needed = v->needed || (v->request.kind == KVI_PAXOS_PREPARE && !v->puts);
     v->update.optional = v->puts;
     v->update.items[0].space = v->space;
     v->update.items[0].key = v->key;
@@ -430,6 +430,7 @@ static int copy_request(job *j, const kvi_wire_register *m)
     v->key = kvi_slice_of(j->bytes.data, m->key.len);
     v->brief = (m->flags & KVI_WIRE_REGISTER_BRIEF) != 0;
     v->puts = (m->flags & KVI_WIRE_REGISTER_PUTS) != 0;
+    v->needed = (m->flags & KVI_WIRE_REGISTER_NEEDED) != 0;
     v->request = (kvi_paxos_request){(enum kvi_paxos_kind)m->what,
                                      {m->counter, m->node},
                                      kvi_slice_of(j->bytes.data + m->key.len, m->version.len)};

@@ -16,6 +16,8 @@
  *    message cannot bring back what was deleted.
  * 5. A full disk refuses versions with a value. From then on it also refuses the promises for puts,
  *    until it takes one again. So a put fails with KV_ENOSPC before anything is proposed.
+ *    Exception: it takes a version without which a key cannot move (`needed`), because only the
+ *    move frees its disk.
  *
  * Step functions of the node's owner thread.
  */
@@ -35,6 +37,7 @@ typedef struct kvi_vote {
     kvi_paxos_request request; /* the value of an ACCEPT is an encoded version with its history */
     bool brief;                /* a READ that needs only the ballot */
     bool puts;                 /* a PREPARE of a put */
+    bool needed;               /* an ACCEPT that a move waits for */
     bool regains; /* an ACCEPT of this node's proposer that replaces a register that was lost */
 
     /* The answer. The value is valid until `done` returns. */

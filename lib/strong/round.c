@@ -40,6 +40,10 @@ static void ask(kvi_strong *s, unsigned i)
         /* A put that was proposed needs the promise to learn its outcome. */
         if (request.kind == KVI_PAXOS_PREPARE && kvi_strong_puts(s) && !s->first)
             r->flags = KVI_WIRE_REGISTER_PUTS;
+        if (request.kind == KVI_PAXOS_ACCEPT && s->insists &&
+            (s->voters.groups[0].members >> i & 1) &&
+            kvi_cluster_has(jobs->cluster, node, KVI_FEATURE_NEEDED))
+            r->flags = KVI_WIRE_REGISTER_NEEDED;
     } else if (s->request && s->reads == 1 && voter->resend.tries == 0 && i != s->full) {
         r->flags = KVI_WIRE_REGISTER_BRIEF; /* one version is enough */
     }

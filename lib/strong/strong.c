@@ -353,6 +353,27 @@ static void step(kvi_strong *s)
     kvi_job_wake(&s->job, kvi_min_u64(next, s->deadline_ns));
 }
 
+/* Ends a put or a refresh if too many voters have a full disk, of which voter i is the last. The
+ * refresh of a key that moves asks them once more (13). */
+static void take_full_disk(kvi_strong *s, unsigned i)
+{
+    if (!(kvi_strong_puts(s) || s->refresh) ||
+        kvi_electorate_is_quorum(&s->voters, kvi_electorate_all(&s->voters) & ~s->no_space))
+        return;
+    if (s->refresh && s->refresh->moves && !s->insists) {
+        s->insists = true;
+        s->no_space = 0;
+        return;
+    }
+    if (s->refresh)
+        s->refresh->full = s->voters.nodes[i];
+    kvi_strong_fail(
+        s,
+        kvi_error_set(KV_ENOSPC,
+                      "%u of the key's %u replicas have no disk space: delete keys, or add nodes",
+                      kvi_count_bits(s->no_space), s->voters.count));
+}
+
 /* Notes that voter i has no vote. It is asked again soon, and the others at once. */
 static void take_error(kvi_strong *s, unsigned i, int err)
 {
@@ -364,13 +385,8 @@ static void take_error(kvi_strong *s, unsigned i, int err)
     s->no_space |= err == KV_ENOSPC ? bit : 0;
     s->voter[i].resend.due_ns = kvi_strong_now(s) + KVI_STRONG_REFUSED_NS;
     s->ask_all_ns = 0;
-    if (err == KV_ENOSPC && kvi_strong_puts(s) &&
-        !kvi_electorate_is_quorum(&s->voters, kvi_electorate_all(&s->voters) & ~s->no_space))
-        kvi_strong_fail(
-            s, kvi_error_set(
-                   KV_ENOSPC,
-                   "%u of the key's %u replicas have no disk space: delete keys, or add nodes",
-                   kvi_count_bits(s->no_space), s->voters.count));
+    if (err == KV_ENOSPC)
+        take_full_disk(s, i);
 }
 
 static void receive(kvi_job *job, uint64_t from, const kvi_wire_message *m)

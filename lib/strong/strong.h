@@ -51,6 +51,9 @@
  *    newcomer, a quorum of the old owners is enough: the version is then the newest decided one,
  *    and the newcomer copies it (replica/register_copy.h). So a replica that is only behind costs
  *    no proposal.
+ * 13. If full disks refuse the proposal of such a refresh, and no quorum is left, it asks the old
+ *    owners to use their reserve of disk space. So a full cluster can grow, and the reserve is used
+ *    only for the few keys whose last write was left undecided.
  *
  * Step functions of the node's owner thread.
  */

@@ -286,6 +286,8 @@
 #define KVI_FEATURE_SURVEYS    (UINT64_C(1) << 15)
 /* Understands CONDITION, and UNREACHED for any error. Reports the bytes of a plan as a donor. */
 #define KVI_FEATURE_CONDITION  (UINT64_C(1) << 16)
+/* Understands KVI_WIRE_REGISTER_NEEDED. */
+#define KVI_FEATURE_NEEDED     (UINT64_C(1) << 17)
 
 /* Those of the first version with rings of more than 64 members. No later feature is added. */
 #define KVI_FEATURES_OF_LARGE_RINGS                                                           \
@@ -294,10 +296,11 @@
      KVI_FEATURE_SPLIT | KVI_FEATURE_DELTAS)
 
 /* Those of this version. */
-#define KVI_FEATURES                                                                          \
-    (KVI_FEATURE_RETURNS | KVI_FEATURE_CLOCK | KVI_FEATURE_WITNESSES | KVI_FEATURE_SESSIONS | \
-     KVI_FEATURE_UNREACHED | KVI_FEATURE_MISSED | KVI_FEATURE_COMPARE | KVI_FEATURE_STRONG |  \
-     KVI_FEATURE_SPLIT | KVI_FEATURE_DELTAS | KVI_FEATURE_ARBITER | KVI_FEATURE_DROP |        \
-     KVI_FEATURE_WATERMARKS | KVI_FEATURE_RECEIPTS | KVI_FEATURE_SURVEYS | KVI_FEATURE_CONDITION)
+#define KVI_FEATURES                                                                               \
+    (KVI_FEATURE_RETURNS | KVI_FEATURE_CLOCK | KVI_FEATURE_WITNESSES | KVI_FEATURE_SESSIONS |      \
+     KVI_FEATURE_UNREACHED | KVI_FEATURE_MISSED | KVI_FEATURE_COMPARE | KVI_FEATURE_STRONG |       \
+     KVI_FEATURE_SPLIT | KVI_FEATURE_DELTAS | KVI_FEATURE_ARBITER | KVI_FEATURE_DROP |             \
+     KVI_FEATURE_WATERMARKS | KVI_FEATURE_RECEIPTS | KVI_FEATURE_SURVEYS | KVI_FEATURE_CONDITION | \
+     KVI_FEATURE_NEEDED)
 
 #endif

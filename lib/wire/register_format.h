@@ -14,7 +14,9 @@ enum { KVI_WIRE_REGISTER_READ = 1, KVI_WIRE_REGISTER_PREPARE = 2, KVI_WIRE_REGIS
 /** kvi_wire_register.flags. Unknown bits are refused. */
 enum {
     KVI_WIRE_REGISTER_BRIEF = 1u << 0, /* READ: the answer needs no version */
-    KVI_WIRE_REGISTER_PUTS = 1u << 1   /* PREPARE: for a put, so a full disk refuses it */
+    KVI_WIRE_REGISTER_PUTS = 1u << 1,  /* PREPARE: for a put, so a full disk refuses it */
+    /* ACCEPT: a move waits for it, so a full disk takes it. Only with KVI_FEATURE_NEEDED. */
+    KVI_WIRE_REGISTER_NEEDED = 1u << 2
 };
 
 /** Asks a replica for its vote on a register. */
@@ -35,7 +37,7 @@ static inline unsigned kvi_wire_register_flags(uint8_t what)
 {
     if (what == KVI_WIRE_REGISTER_READ)
         return KVI_WIRE_REGISTER_BRIEF;
-    return what == KVI_WIRE_REGISTER_PREPARE ? KVI_WIRE_REGISTER_PUTS : 0;
+    return what == KVI_WIRE_REGISTER_PREPARE ? KVI_WIRE_REGISTER_PUTS : KVI_WIRE_REGISTER_NEEDED;
 }
 
 KVI_WIRE_CODEC kvi_wire_code_register(kvi_wire_io io, kvi_wire_register *m)
