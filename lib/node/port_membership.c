@@ -122,6 +122,7 @@ static void move_start(void *user)
     const kvi_node *n = user;
 
     kvi_incoming_start(&n->replication->incoming);
+    kvi_donor_floors_start(&n->replication->donor_floors);
 }
 
 static void move_progress(void *user, kvi_wire_progress *out)

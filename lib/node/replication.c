@@ -35,6 +35,7 @@ static void add_timers(kvi_replication *r)
     kvi_timers_add(t, &kvi_orphans_timer, &r->orphans);
     kvi_timers_add(t, &kvi_purge_timer, &r->purge);
     kvi_timers_add(t, &kvi_exchange_timer, &r->exchange);
+    kvi_timers_add(t, &kvi_donor_floors_timer, &r->donor_floors);
     kvi_timers_add(t, &kvi_handover_timer, &r->gc.handover);
     kvi_timers_add(t, &kvi_reports_timer, &r->gc.reports);
     kvi_timers_add(t, &kvi_gc_timer, &r->gc);
@@ -62,6 +63,7 @@ int kvi_replication_new(const kvi_replication_config *config, kvi_replication **
     kvi_handoff_init(&r->handoff, &r->replica);
     kvi_relay_init(&r->relay, &r->replica, &r->exchange);
     kvi_incoming_init(&r->incoming, &r->replica, &r->exchange, &r->relay);
+    kvi_donor_floors_init(&r->donor_floors, &r->replica);
     kvi_orphans_init(&r->orphans, &r->replica, &r->exchange);
     kvi_purge_init(&r->purge, &r->replica);
     if (config->sync_period_ns == UINT64_MAX)
@@ -89,6 +91,7 @@ void kvi_replication_free(kvi_replication *r)
     kvi_gc_deinit(&r->gc);
     kvi_exchange_deinit(&r->exchange);
     kvi_relay_deinit(&r->relay);
+    kvi_donor_floors_deinit(&r->donor_floors);
     kvi_orphans_deinit(&r->orphans);
     kvi_purge_deinit(&r->purge);
     kvi_trees_deinit(&r->trees);
@@ -110,7 +113,14 @@ uint64_t kvi_replication_deadline(const kvi_replication *r)
 
 void kvi_replication_rebalance_progress(const kvi_replication *r, kvi_rebalance_progress *out)
 {
+    uint64_t silent;
+
     kvi_incoming_progress(&r->incoming, out);
+    if (out->complete && kvi_donor_floors_are_awaited(&r->donor_floors, &silent)) {
+        out->complete = false;
+        out->err = silent ? KV_EUNAVAILABLE : KV_OK;
+        out->unreached = silent;
+    }
     out->complete = out->complete && kvi_orphans_all_sent(&r->orphans) &&
                     !kvi_placement_awaits_handover(r->replica.updates);
 }

@@ -15,6 +15,7 @@
 
 #include "base/budget.h"
 #include "handoff/handoff.h"
+#include "rebalance/donor_floors.h"
 #include "rebalance/incoming.h"
 #include "rebalance/orphans.h"
 #include "rebalance/purge.h"
@@ -29,6 +30,7 @@ typedef struct kvi_replication {
     kvi_gc gc;
     kvi_relay relay;
     kvi_incoming incoming;
+    kvi_donor_floors donor_floors;
     kvi_orphans orphans;
     kvi_purge purge;
     kvi_volume volume;

@@ -208,7 +208,7 @@
       kvi_node_on_register, ID(reg.id), MEMBER | CURRENT_CLIENT)                                   \
     /* The replica: its vote. */                                                                   \
     X(49, REGISTER_ANSWER, kvi_wire_register_answer, reg_answer, kvi_wire_code_register_answer,    \
-      kvi_node_to_coordinator, ID(reg_answer.id), MEMBER)                                          \
+      kvi_node_to_asker, ID(reg_answer.id), MEMBER)                                                \
     /* A member of a split ring to a neighbour, from time to time: which members may still hold    \
      * keys of other partitions. Answer: HOLDERS. */                                               \
     X(50, HOLDERS, kvi_wire_holders, holders, kvi_wire_code_holders,                               \

@@ -1,6 +1,6 @@
 /*
- * Which registers of other replicas a newcomer takes (replica/register_copy.h). Node 1 gains
- * partitions by a plan.
+ * Which registers of other replicas a newcomer takes (replica/register_copy.h), and the promises
+ * that it inherits (rebalance/donor_floors.h). Node 1 gains partitions by a plan.
  */
 #include "replica/ballot_floor.h"
 #include "replica/register_copy.h"
@@ -198,4 +198,72 @@ COPY_TEST(impossible_ballots_are_refused)
     cr_assert_eq(copy_with(5, 7, 6), KV_ECORRUPT);
     cr_assert_eq(copy_with(5, 5, KVI_WIRE_COUNTER_MAX + 1), KV_ECORRUPT);
     cr_assert_eq(accepted(), 0);
+}
+
+/* --- floors ----------------------------------------------------------------------------------- */
+
+static void answer_floor(uint64_t node, uint32_t floor, bool restored)
+{
+    const kvt_sent *asked = kvt_effects_last(&t.fx, node, KVI_WIRE_REGISTER);
+    kvi_wire_register_answer a = {.floor = floor, .granted = true, .restored = restored};
+
+    cr_assert_not_null(asked);
+    cr_assert(kvt_is_primary(&t, asked->m.u.reg.key, node));
+    a.id = asked->m.u.reg.id;
+    kvi_donor_floors_answered(&t.r->donor_floors, node, &a);
+    kvt_pass(&t, 10 * KVI_SECOND_NS);
+}
+
+static bool is_awaited(void)
+{
+    uint64_t silent;
+
+    return kvi_donor_floors_are_awaited(&t.r->donor_floors, &silent);
+}
+
+static void start_floors(void)
+{
+    cr_assert(is_awaited());
+    kvi_donor_floors_start(&t.r->donor_floors);
+    kvt_pass(&t, KVI_MS_NS);
+}
+
+COPY_TEST(the_promises_of_a_majority_are_inherited)
+{
+    start_floors();
+    answer_floor(2, 1000, false);
+    answer_floor(3, 0, false);
+    cr_assert(is_awaited());
+    answer_floor(4, 0, false);
+    cr_assert_not(is_awaited());
+    cr_assert_not(promises(1000 + KVI_BALLOT_FLOOR_STEP - 1), "a promise of a donor is lost");
+}
+
+COPY_TEST(a_restored_donor_counts_only_with_all_others)
+{
+    start_floors();
+    answer_floor(2, 0, true);
+    answer_floor(3, 0, false);
+    answer_floor(4, 0, false);
+    cr_assert(is_awaited());
+    answer_floor(5, 0, false);
+    cr_assert_not(is_awaited());
+}
+
+static void ignore_bound(void *user, uint32_t bound)
+{
+    (void)user;
+    (void)bound;
+}
+
+COPY_TEST(the_plan_waits_until_the_floor_is_durable)
+{
+    t.fx.cluster.raise_ballot_bound = ignore_bound;
+    start_floors();
+    for (uint64_t node = 2; node <= 4; node++)
+        answer_floor(node, 0, false);
+    cr_assert(is_awaited());
+    t.fx.cluster.ballots.bound = t.fx.cluster.ballots.own;
+    kvt_pass(&t, KVI_SECOND_NS);
+    cr_assert_not(is_awaited());
 }
