@@ -11,6 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <unistd.h>
 #ifdef __linux__
 #include <malloc.h>
 #endif
@@ -64,6 +65,40 @@ bool kvi_mem_is_system(const kvi_mem *mem)
 #define USABLE_BYTES(block) ((size_t)0)
 #endif
 
+/* The functions system_…() call the C library, and count the blocks for a meter (meter.h). */
+
+static _Atomic size_t *meter_of(const kvi_mem *mem)
+{
+    return mem->recycler ? mem->recycler->taken : NULL;
+}
+
+static void *system_alloc(const kvi_mem *mem, size_t bytes)
+{
+    void *block = malloc(bytes);
+
+    if (meter_of(mem) && block)
+        atomic_fetch_add_explicit(meter_of(mem), USABLE_BYTES(block), memory_order_relaxed);
+    return block;
+}
+
+static void *system_resize(const kvi_mem *mem, void *old, size_t bytes)
+{
+    size_t before = meter_of(mem) && old ? USABLE_BYTES(old) : 0;
+    void *block = realloc(old, bytes);
+
+    if (meter_of(mem) && block)
+        atomic_fetch_add_explicit(meter_of(mem), USABLE_BYTES(block) - before,
+                                  memory_order_relaxed);
+    return block;
+}
+
+static void system_free(const kvi_mem *mem, void *block)
+{
+    if (meter_of(mem))
+        atomic_fetch_sub_explicit(meter_of(mem), USABLE_BYTES(block), memory_order_relaxed);
+    free(block);
+}
+
 void kvi_mem_recycle(kvi_mem *mem, kvi_recycler *r, size_t bytes_max)
 {
     *r = (kvi_recycler){.bytes_max = bytes_max};
@@ -90,7 +125,7 @@ void kvi_mem_trim(const kvi_mem *mem)
 
     for (size_t size_class = 1; r && r->bytes > 0; size_class++)
         while (r->lists[size_class])
-            free(kvi_recycler_take(r, size_class));
+            system_free(mem, kvi_recycler_take(r, size_class));
 }
 
 /* Returns whether this thread has entered a recycler. No other thread stores this thread's id. */
@@ -105,7 +140,7 @@ static void *recycled_alloc(const kvi_mem *mem, size_t bytes)
     size_t size_class = kvi_recycler_class_for(bytes);
     void *block = kvi_recycler_take(mem->recycler, size_class);
 
-    return block ? block : malloc(kvi_recycler_class_bytes(size_class));
+    return block ? block : system_alloc(mem, kvi_recycler_class_bytes(size_class));
 }
 
 static void recycled_free(const kvi_mem *mem, void *block)
@@ -116,7 +151,7 @@ static void recycled_free(const kvi_mem *mem, void *block)
         return;
     if (size_class > 0)
         kvi_mem_trim(mem);
-    free(block);
+    system_free(mem, block);
 }
 
 static void *recycled_resize(const kvi_mem *mem, void *old, size_t bytes)
@@ -125,7 +160,7 @@ static void *recycled_resize(const kvi_mem *mem, void *old, size_t bytes)
     void *block;
 
     if (before >= bytes)
-        return before / 2 < bytes ? old : realloc(old, bytes);
+        return before / 2 < bytes ? old : system_resize(mem, old, bytes);
     block = recycled_alloc(mem, bytes);
     if (block && old) {
         memcpy(block, old, before);
@@ -155,7 +190,7 @@ void *kvi_mem_alloc(const kvi_mem *mem, size_t bytes)
     if (bytes <= KVI_RECYCLER_BLOCK_MAX && recycles(mem))
         return recycled_alloc(mem, bytes);
     if (KVI_LIKELY(kvi_mem_is_system(mem)))
-        return malloc(bytes);
+        return system_alloc(mem, bytes);
     if (mem->own)
         return mem->host.alloc(mem->host.user, bytes);
     state = defer_cancel();
@@ -187,7 +222,7 @@ void *kvi_mem_resize(const kvi_mem *mem, void *old, size_t bytes)
     if (bytes <= KVI_RECYCLER_BLOCK_MAX && recycles(mem))
         return recycled_resize(mem, old, bytes);
     if (KVI_LIKELY(kvi_mem_is_system(mem)))
-        return realloc(old, bytes);
+        return system_resize(mem, old, bytes);
     if (mem->own)
         return mem->host.resize(mem->host.user, old, bytes);
     state = defer_cancel();
@@ -203,7 +238,7 @@ void kvi_mem_free_block(const kvi_mem *mem, void *ptr)
     if (recycles(mem)) {
         recycled_free(mem, ptr);
     } else if (KVI_LIKELY(kvi_mem_is_system(mem))) {
-        free(ptr);
+        system_free(mem, ptr);
     } else if (mem->own) {
         mem->host.free(mem->host.user, ptr);
     } else {
@@ -331,4 +366,12 @@ void kvi_pages_free(const kvi_mem *mem, void *ptr, size_t bytes)
      * only the pages are released. */
     if (rc < 0)
         (void)madvise(ptr, mapped_len(bytes), MADV_DONTNEED);
+}
+
+void kvi_pages_discard(const kvi_mem *mem, void *ptr, size_t bytes)
+{
+    size_t page = (size_t)sysconf(_SC_PAGESIZE), before = (size_t)(-(uintptr_t)ptr % page);
+
+    if (kvi_mem_is_system(mem) && bytes >= before + page)
+        (void)madvise((char *)ptr + before, (bytes - before) / page * page, MADV_DONTNEED);
 }

@@ -22,4 +22,9 @@ void *kvi_pages_alloc(const kvi_mem *mem, size_t bytes, size_t cleared) KVI_NODI
 /** NULL is allowed. */
 void kvi_pages_free(const kvi_mem *mem, void *ptr, size_t bytes);
 
+/** Returns the whole pages of a block of kvi_mem_alloc() to the operating system, before the block
+ *  is freed. The C library would keep them for the thread that has allocated it. The contents of
+ *  the block are undefined afterwards. */
+void kvi_pages_discard(const kvi_mem *mem, void *ptr, size_t bytes);
+
 #endif

@@ -34,6 +34,8 @@ typedef struct kvi_recycler {
     _Atomic uintptr_t thread; /* that has entered it; 0: none. All threads read this */
     char apart[KVI_CACHE_LINE];
     size_t bytes, bytes_max;
+    /* Counts the bytes that were taken from the C library and not returned (meter.h), or NULL. */
+    _Atomic size_t *taken;
     void *lists[KVI_RECYCLER_CLASSES]; /* each block begins with a pointer to the next */
 } kvi_recycler;
 

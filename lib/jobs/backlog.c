@@ -3,8 +3,7 @@
  * repairs stale ones. No client waits for these jobs, so no limit of requests slows them down.
  * While a replica is silent they pile up as fast as clients send.
  *
- * 1. Their memory counts towards the budget. It is lent (base/budget.h), because a job may have to
- *    write a hint before it can end.
+ * 1. Their memory counts towards the budget, like that of all jobs (base/meter.h).
  * 2. If it exceeds its share, the oldest jobs are hurried. They wait for no other node any more: a
  *    write stores hints on this node instead, and a read leaves the repair to anti-entropy.
  * 3. The newest KEPT jobs are never hurried. So a value that is larger than the share is not sent a
@@ -27,12 +26,10 @@ static void unlist(kvi_job *job)
 void kvi_backlog_enter(kvi_job *job, size_t bytes)
 {
     kvi_jobs *jobs = job->jobs;
-    kvi_budget *budget = jobs->budget;
+    const kvi_budget *budget = jobs->budget;
     kvi_backlog *b = &jobs->backlog;
 
     KVI_ASSERT(job->backlog_bytes == 0 && bytes > 0);
-    kvi_budget_charge(budget, KVI_BUDGET_NET, bytes);
-    kvi_budget_lend(budget, bytes);
     job->backlog_bytes = bytes;
     kvi_list_push_back(&b->jobs, &job->backlog_link);
     b->bytes += bytes;
@@ -48,10 +45,6 @@ void kvi_backlog_enter(kvi_job *job, size_t bytes)
 
 void kvi_backlog_leave(kvi_job *job)
 {
-    if (job->backlog_bytes == 0)
-        return;
-    if (!job->hurried)
+    if (job->backlog_bytes > 0 && !job->hurried)
         unlist(job);
-    kvi_budget_end_lend(job->jobs->budget, job->backlog_bytes);
-    kvi_budget_release(job->jobs->budget, KVI_BUDGET_NET, job->backlog_bytes);
 }

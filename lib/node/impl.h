@@ -8,6 +8,7 @@
 
 #include <stdatomic.h>
 
+#include "base/meter.h"
 #include "gossip/gossip.h"
 #include "identity/watermarks.h"
 #include "membership/membership.h"
@@ -55,7 +56,8 @@ struct kvi_node {
     kv_host host;
     kvi_transport_allocator lender; /* the allocator in `host` */
     kvi_mem peer_mem;               /* charges the memory of peers to the store's budget */
-    char *advertise;                /* "": there is no transport */
+    kvi_meter meter; /* the same for requests, replication, gossip and received messages */
+    char *advertise; /* "": there is no transport */
     kvi_mailbox mailbox;
     kvi_peers peers;
     kvi_peer_part needs; /* kvi_peer_need */

@@ -81,21 +81,21 @@ static int open_gossip(kvi_node *n, const kvi_node_config *c)
     config.message_max = kvi_min_size(payload_max, KVI_GOSSIP_MESSAGE_DEFAULT);
     n->gossip_port = (kvi_gossip_port){n, kvi_node_gossip_send, kvi_node_gossip_changed,
                                        kvi_node_gossip_persist, kvi_node_gossip_duplicate};
-    err = kvi_gossip_new(&n->gossip, n->env->mem, &config, n->cluster.now_ns);
+    err = kvi_gossip_new(&n->gossip, &n->meter.mem, &config, n->cluster.now_ns);
     n->local.gossip = n->gossip;
     return err ? err : set_seeds(n, c);
 }
 
 static int open_modules(kvi_node *n, const kvi_node_config *config)
 {
-    kvi_replication_config replication = {.mem = n->env->mem,
+    kvi_replication_config replication = {.mem = &n->meter.mem,
                                           .effects = &n->effects,
                                           .cluster = &n->cluster,
                                           .budget = config->budget,
                                           /* a node without a network has nothing to compare with */
                                           .sync_period_ns = n->has_transport ? 0 : UINT64_MAX,
                                           .collects = true};
-    kvi_coordinator_config coordinator = {.mem = n->env->mem,
+    kvi_coordinator_config coordinator = {.mem = &n->meter.mem,
                                           .effects = &n->effects,
                                           .cluster = &n->cluster,
                                           .budget = config->budget,
@@ -312,6 +312,7 @@ static int node_new(const kvi_node_config *config, kvi_node **out)
         n->transport = *config->transport;
         n->has_transport = true;
     }
+    kvi_meter_init(&n->meter, env->mem, config->budget);
     kvi_transport_allocator_init(&n->lender, env->mem, config->budget);
     n->host = (kv_host){.size = sizeof n->host,
                         .allocator = &n->lender.allocator,
@@ -322,8 +323,9 @@ static int node_new(const kvi_node_config *config, kvi_node **out)
     kvi_list_init(&n->posts);
     kvi_os_mutex_init(&n->lock, KVI_RANK_NODE, env->jitter);
     kvi_os_notifier_open(&n->wake);
-    kvi_buf_init(&n->whole, env->mem);
-    kvi_mailbox_init(&n->mailbox, env->mem, message_max, inbox, config->trusted, wake_for_mail, n);
+    kvi_buf_init(&n->whole, &n->meter.mem);
+    kvi_mailbox_init(&n->mailbox, &n->meter.mem, message_max, inbox, config->trusted, wake_for_mail,
+                     n);
     init_peers(n, config, inbox);
     kvi_storage_init(&n->storage, env, config->lsm, config->logged, wake, n);
     init_cluster(n, config);
@@ -369,6 +371,7 @@ static void node_free(kvi_node *n)
     kvi_ballot_bound_deinit(&n->ballot_bound);
     kvi_buf_deinit(&n->hlc_write.base.bytes);
     kvi_buf_deinit(&n->incarnation_write.base.bytes);
+    kvi_meter_deinit(&n->meter);
     kvi_os_notifier_close(&n->wake);
     kvi_os_mutex_deinit(&n->lock);
     kvi_mem_free(mem, n->advertise);

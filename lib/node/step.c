@@ -105,12 +105,12 @@ static bool receive(kvi_node *n)
     kvi_mailbox_take(&n->mailbox, &mails);
     while ((address = kvi_mailbox_take_unreachable(&n->mailbox)) != NULL) {
         kvi_peers_mark_unreachable(&n->peers, address);
-        kvi_mem_free(n->env->mem, address);
+        kvi_mem_free(n->mailbox.mem, address);
     }
     while ((address = kvi_mailbox_take_resumable(&n->mailbox)) != NULL) {
         if (n->started && n->transport.resume)
             n->transport.resume(n->transport.self, address);
-        kvi_mem_free(n->env->mem, address);
+        kvi_mem_free(n->mailbox.mem, address);
     }
     if (kvi_list_empty(&mails))
         return false;
@@ -119,7 +119,7 @@ static bool receive(kvi_node *n)
 
         kvi_list_remove(&mail->link);
         kvi_node_receive(n, mail);
-        kvi_mail_free(mail, n->env->mem);
+        kvi_mail_free(mail, n->mailbox.mem);
     }
     return true;
 }
@@ -337,6 +337,7 @@ void kvi_node_step(kvi_node *n, uint64_t wait_ns, uint64_t budget_ns)
 
     KVI_ASSERT(!n->stepping && !n->closing);
     n->stepping = true;
+    kvi_mem_enter(&n->meter.mem);
     kvi_node_update_time(n);
     wait(n, wait_ns); /* with wait_ns 0, the transport only delivers */
     kvi_os_notifier_clear(&n->wake);
@@ -349,6 +350,8 @@ void kvi_node_step(kvi_node *n, uint64_t wait_ns, uint64_t budget_ns)
         transport_step(n, 0);
     }
     kvi_node_publish_stats(n);
+    kvi_meter_settle(&n->meter, kvi_budget_held(n->meter.budget, KVI_BUDGET_TREE));
+    kvi_mem_leave(&n->meter.mem);
     leave(n);
     n->stepping = false;
     kvi_os_cancel_restore(cancel);

@@ -8,6 +8,8 @@
 #include "base/error.h"
 #include "strong/impl.h"
 
+#define IDLE_KEYS_PART 16u /* idle keys have at most 1 / IDLE_KEYS_PART of the memory budget */
+
 static uint64_t hash_of(const kvi_strong *s)
 {
     return kvi_hash64(s->key.data, s->key.len, s->token ^ s->space);
@@ -21,6 +23,11 @@ static bool is_key(const kvi_strong_key *k, const kvi_strong *s)
 static size_t size_of(const kvi_strong_key *k)
 {
     return sizeof *k + k->key.cap + k->version.cap;
+}
+
+static size_t idle_bytes_max(const kvi_strong_proposer *proposer)
+{
+    return kvi_min_size(KVI_STRONG_KEYS_BYTES, proposer->jobs->budget->limit / IDLE_KEYS_PART);
 }
 
 /* Forgets the key that has been idle for the longest time, and returns it. */
@@ -65,7 +72,7 @@ static kvi_strong_key *unknown_key(kvi_strong_proposer *proposer)
 {
     kvi_strong_key *k;
 
-    if (proposer->idle_bytes > KVI_STRONG_KEYS_BYTES / 16 * 15)
+    if (proposer->idle_bytes > idle_bytes_max(proposer) / 16 * 15)
         return take_oldest(proposer);
     k = kvi_mem_zalloc(proposer->jobs->mem, 1, sizeof *k);
     if (!k)
@@ -151,7 +158,7 @@ void kvi_strong_leave(kvi_strong *s)
     }
     kvi_list_push_back(&proposer->idle, &k->recent);
     proposer->idle_bytes += size_of(k);
-    while (proposer->idle_bytes > KVI_STRONG_KEYS_BYTES)
+    while (proposer->idle_bytes > idle_bytes_max(proposer))
         free_key(proposer, take_oldest(proposer));
 }
 

@@ -43,9 +43,6 @@ static const bool PENDING[C1_RULES] = {
     [C1_RULE_MOVE] = true,
     [C1_RULE_FULL] = true,
     [C1_RULE_GROW] = true,
-    [C1_RULE_VALUES] = true,
-    [C1_RULE_MEMORY] = true,
-    [C1_RULE_PEAK] = true,
     /* clang-format on */
 };
 

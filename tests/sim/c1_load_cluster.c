@@ -167,7 +167,22 @@ static void judge_allocated(c1_load *l, enum c1_rule rule, size_t limit)
 
 void c1_load_judge_memory(c1_load *l)
 {
+    /* The fixed structs of a store, its ring, its log buffer and its table of tickets. */
+    size_t unshown = (256u << 10) + l->plan.memory / 128;
+
     judge_allocated(l, C1_RULE_MEMORY, l->plan.memory);
+    for (unsigned i = 0; i < C1_LOAD_MACHINES; i++) {
+        kv_statistics s = KV_STATISTICS_INIT;
+        uint64_t bytes;
+
+        if (!l->db[i][0] || !c1_load_succeeds(l, kv_stats(l->db[i][0], &s), "kv_stats()"))
+            continue;
+        bytes = atomic_load(&l->sim->machines[i].env.alloc.bytes);
+        (void)c1_load_judge(l, C1_RULE_MEMORY, bytes <= s.memory_used + unshown,
+                            "machine %u has allocated %llu KiB, but kv_stats() shows %llu KiB", i,
+                            (unsigned long long)bytes >> 10,
+                            (unsigned long long)s.memory_used >> 10);
+    }
 }
 
 void c1_load_run(c1_load *l, uint64_t ns)

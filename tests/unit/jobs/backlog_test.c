@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "coordinator/impl.h"
 #include "support/cluster.h"
 
 #define MS     KVI_MS_NS
@@ -33,9 +34,14 @@ static void begin(size_t budget)
     }
 }
 
+/* Returns the memory of the jobs that have entered the backlog, also of hurried ones. */
 static size_t used(void)
 {
-    return atomic_load(&cl->nodes[0].budget.used);
+    size_t bytes = 0;
+
+    KVI_LIST_EACH(l, &cl->nodes[0].c->jobs.all)
+        bytes += KVI_CONTAINER_OF(l, kvi_job, link)->backlog_bytes;
+    return bytes;
 }
 
 /* The silent node answers gets, but receives no write and no repair. Returns the most memory that
