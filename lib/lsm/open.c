@@ -32,6 +32,9 @@
 /* With this value, overwriting costs at most 4/3 extra bytes per byte, and files have at most 7/4
  * of the live data in levels 0 and 1. */
 #define GARBAGE_PERCENT 75u
+/* Free memory in the heap of a node: 1 / HEAP_PART of the budget, and at most HEAP_MOST. */
+#define HEAP_PART       10u
+#define HEAP_MOST       ((size_t)32 << 20)
 
 /** Returns the segment size. To prepare a segment costs syncs, whatever its size, so small ones are
  *  full before the next is ready. After a crash, the segment in which the last flush ended is read
@@ -155,6 +158,19 @@ static int init_arena(kvi_lsm *l)
     if (KVI_ADDRESS_SANITIZER || !kvi_mem_is_system(l->mem))
         return KV_OK;
     return kvi_sst_block_allocator_new(l->mem, l->budget->limit, l->env.jitter, &l->arena);
+}
+
+/** Keeps the cache of a node from memory that its process needs, beside that of zstd's contexts.
+ *  Other nodes write to it at any time, and then it needs a second memtable. The blocks that the
+ *  cache would evict for that are scattered, so their pages would stay. And the C library keeps
+ *  much of what the node's many requests have freed. */
+static void limit_cache(kvi_lsm *l)
+{
+    if (l->store.layout != KV_PLACED || l->ephemeral || l->read_only)
+        return;
+    kvi_sst_codec_charge(l->codec, l->budget);
+    kvi_sst_cache_leave(l->cache, 2 * l->shape.memtable_bytes,
+                        kvi_min_size(l->budget->limit / HEAP_PART, HEAP_MOST));
 }
 
 /** Creates what tables need: cache, codec, epochs. */
@@ -408,8 +424,10 @@ int kvi_lsm_open(const kvi_lsm_options *o, kvi_lsm **out, bool *created)
     if (o->tables_open)
         l->tables.open_max = o->tables_open;
     r = load(l, o, exists);
-    if (r == KV_OK)
-        r = start(l, o);
+    if (r < 0)
+        goto fail;
+    limit_cache(l);
+    r = start(l, o);
     if (r < 0)
         goto fail;
     *out = l;

@@ -32,6 +32,7 @@ struct kvi_sst_cache {
     kvi_budget *budget;
     kvi_epoch *epoch;
     _Atomic size_t kept;         /* bytes of the budget reserved for other consumers */
+    size_t memtables, margin;    /* kvi_sst_cache_leave() */
     _Atomic uint32_t next_shard; /* the shard from which to evict next */
     _Atomic uint32_t loose;      /* cached blocks without a slot */
     _Atomic uint64_t peeked;     /* hits by peeking, without a lock */
@@ -222,7 +223,9 @@ static void keep_for_others(kvi_sst_cache *c, size_t bytes)
     size_t used = atomic_load_explicit(&c->budget->used, memory_order_relaxed);
     size_t others = used > held ? used - held : 0;
     size_t kept = atomic_load_explicit(&c->kept, memory_order_relaxed);
+    size_t memtables = kvi_budget_held(c->budget, KVI_BUDGET_MEMTABLE);
 
+    others += c->margin + (c->memtables > memtables ? c->memtables - memtables : 0);
     bytes /= KEPT_FOR;
     kept = kvi_max_size(others, kept > bytes ? kept - bytes : 0);
     atomic_store_explicit(&c->kept, kept, memory_order_relaxed);
@@ -332,6 +335,12 @@ static void drop(kvi_sst_cache *c, shard *s, bool all, uint64_t file_no)
     }
     kvi_os_mutex_unlock(&s->lock);
     (void)release_all(c, &gone);
+}
+
+void kvi_sst_cache_leave(kvi_sst_cache *c, size_t memtables, size_t margin)
+{
+    c->memtables = memtables;
+    c->margin = margin;
 }
 
 void kvi_sst_cache_free(kvi_sst_cache *c)

@@ -29,6 +29,10 @@
 int kvi_sst_cache_new(const kvi_mem *mem, kvi_budget *budget, kvi_epoch *epoch,
                       kvi_os_jitter *jitter, kvi_sst_cache **out) KVI_NODISCARD;
 
+/** Makes the cache leave more of the budget free: `memtables` bytes for memtables, even while they
+ *  have less, and `margin` bytes beside all consumers. No other thread uses the cache. */
+void kvi_sst_cache_leave(kvi_sst_cache *c, size_t memtables, size_t margin);
+
 /** Frees the cache. Blocks that readers hold exist until the last reference is dropped. No thread
  *  may use the cache or the budget's reclaimer any more. NULL is allowed. */
 void kvi_sst_cache_free(kvi_sst_cache *c);

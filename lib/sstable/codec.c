@@ -12,26 +12,51 @@
 #include "base/error.h"
 
 struct kvi_sst_codec {
-    kvi_mem mem; /* a copy, because zstd requires a non-const pointer */
+    kvi_mem mem;
+    kvi_budget *budget; /* NULL: contexts are not charged */
     kvi_os_mutex lock;
     ZSTD_CCtx *packers[KVI_SST_CODEC_POOL]; /* idle contexts */
     ZSTD_DCtx *unpackers[KVI_SST_CODEC_POOL];
     unsigned packer_count, unpacker_count;
 };
 
-static void *codec_alloc(void *mem, size_t bytes)
+/** Precedes each block of zstd, and keeps it aligned for any type. */
+typedef union codec_head {
+    size_t charged;
+    max_align_t align;
+} codec_head;
+
+/* The memory is lent (budget.h, 4), because no flush releases it. */
+static void *codec_alloc(void *user, size_t bytes)
 {
-    return bytes > 0 ? kvi_mem_alloc(mem, bytes) : NULL;
+    const kvi_sst_codec *c = user;
+    codec_head *block = kvi_mem_alloc(&c->mem, sizeof *block + bytes);
+
+    if (!block)
+        return NULL;
+    block->charged = c->budget ? bytes : 0;
+    if (c->budget) {
+        kvi_budget_charge(c->budget, KVI_BUDGET_WORK, bytes);
+        kvi_budget_lend(c->budget, bytes);
+    }
+    return block + 1;
 }
 
-static void codec_free(void *mem, void *ptr)
+static void codec_free(void *user, void *ptr)
 {
-    kvi_mem_free(mem, ptr);
+    const kvi_sst_codec *c = user;
+    codec_head *block = ptr ? (codec_head *)ptr - 1 : NULL;
+
+    if (block && block->charged > 0) {
+        kvi_budget_end_lend(c->budget, block->charged);
+        kvi_budget_release(c->budget, KVI_BUDGET_WORK, block->charged);
+    }
+    kvi_mem_free(&c->mem, block);
 }
 
 static ZSTD_customMem custom_mem(kvi_sst_codec *c)
 {
-    return (ZSTD_customMem){codec_alloc, codec_free, &c->mem};
+    return (ZSTD_customMem){codec_alloc, codec_free, c};
 }
 
 int kvi_sst_codec_new(const kvi_mem *mem, kvi_os_jitter *jitter, kvi_sst_codec **out)
@@ -44,6 +69,11 @@ int kvi_sst_codec_new(const kvi_mem *mem, kvi_os_jitter *jitter, kvi_sst_codec *
     kvi_os_mutex_init(&c->lock, KVI_RANK_CODEC, jitter);
     *out = c;
     return KV_OK;
+}
+
+void kvi_sst_codec_charge(kvi_sst_codec *c, kvi_budget *budget)
+{
+    c->budget = budget;
 }
 
 void kvi_sst_codec_free(kvi_sst_codec *c)

@@ -4,7 +4,7 @@
  *
  * 1. At most KVI_SST_CODEC_POOL idle contexts of each kind are kept, each of at most
  *    KVI_SST_CODEC_KEEP_MAX bytes. Additional ones are created on demand and freed after use.
- * 2. Their memory comes from the store's allocator.
+ * 2. Their memory comes from the store's allocator, and may be charged to a budget.
  */
 #ifndef KVI_SSTABLE_CODEC_H
 #define KVI_SSTABLE_CODEC_H
@@ -16,6 +16,9 @@
 #define KVI_SST_CODEC_KEEP_MAX (UINT32_C(4) << 20)
 
 int kvi_sst_codec_new(const kvi_mem *mem, kvi_os_jitter *jitter, kvi_sst_codec **out) KVI_NODISCARD;
+/** Charges the contexts that are created from now on as KVI_BUDGET_WORK. budget is borrowed. No
+ *  other thread uses the codec. */
+void kvi_sst_codec_charge(kvi_sst_codec *c, kvi_budget *budget);
 /** No thread may use it any more. NULL is allowed. */
 void kvi_sst_codec_free(kvi_sst_codec *c);
 

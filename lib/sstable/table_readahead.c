@@ -4,6 +4,7 @@
 #include "sstable/table_readahead.h"
 
 #include "base/check.h"
+#include "base/pages.h"
 #include "sstable/codec.h"
 
 void kvi_sst_readahead_init(kvi_sst_readahead *b, const kvi_sst_table *t, uint32_t most)
@@ -11,12 +12,15 @@ void kvi_sst_readahead_init(kvi_sst_readahead *b, const kvi_sst_table *t, uint32
     uint32_t usual = t->ctx->readahead ? t->ctx->readahead : KVI_SST_READAHEAD;
 
     *b = (kvi_sst_readahead){.t = t, .ahead = most < usual ? most : usual};
+    b->background = most == UINT32_MAX;
     kvi_buf_init(&b->window, t->ctx->mem);
     kvi_buf_init(&b->unpacked, t->ctx->mem);
 }
 
 void kvi_sst_readahead_deinit(kvi_sst_readahead *b)
 {
+    if (b->background)
+        kvi_pages_discard(b->window.mem, b->window.data, b->window.cap);
     kvi_buf_deinit(&b->window);
     kvi_buf_deinit(&b->unpacked);
     kvi_budget_release(b->t->ctx->budget, KVI_BUDGET_WORK, b->charged);

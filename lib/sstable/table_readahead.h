@@ -19,9 +19,12 @@ struct kvi_sst_readahead {
     kvi_buf window;     /* bytes as stored */
     kvi_buf unpacked;
     size_t charged;
+    bool background;
 };
 
-/** most limits the number of bytes read at once, which also depends on the store's memory. */
+/** most limits the number of bytes read at once, which also depends on the store's memory.
+ *  UINT32_MAX is for background work. That has many large windows, on any of the workers, so their
+ *  pages are returned to the operating system at the end. */
 void kvi_sst_readahead_init(kvi_sst_readahead *b, const kvi_sst_table *t, uint32_t most);
 void kvi_sst_readahead_deinit(kvi_sst_readahead *b);
 
