@@ -190,6 +190,8 @@ static void pick(kvi_lsm *l, const kvi_version *v, const kvi_lsm_retention *rete
         kvi_lsm_expiry_pick(v, &l->shape, retention->now_ms, is_quiet(l), spare_disk_space(l), out);
     if (out->level == KVI_LSM_PICK_NONE && !low_space)
         kvi_lsm_read_compaction_pick(l, v, out);
+    if (out->level == KVI_LSM_PICK_NONE && !low_space && l->store.layout == KV_PLACED)
+        kvi_lsm_replaced_pick(l, v, left, out);
 }
 
 /** Leaves only the oldest tables of level 0 in the pick, if larger compactions lacked file

@@ -88,6 +88,13 @@ typedef struct kvi_lsm_reads {
     _Atomic uint64_t peeked; /* blocks found in the cache without taking its lock */
 } kvi_lsm_reads;
 
+/** A pass that frees the space of replaced entries (replaced.c). */
+typedef struct kvi_lsm_replaced {
+    uint64_t seq;  /* it waits until this write is in a table */
+    uint64_t left; /* bytes that it may still rewrite; 0: there is no pass */
+    bool level0;   /* it has not compacted level 0 yet */
+} kvi_lsm_replaced;
+
 struct kvi_lsm {
     /* Fixed after open: */
     kvi_os_env env;
@@ -114,6 +121,7 @@ struct kvi_lsm {
 
     _Atomic int broken;                    /* KV_OK, or the reason why writes are refused */
     char broken_why[KVI_ERROR_DETAIL_MAX]; /* written once, before `broken` */
+    kvi_lsm_replaced replaced;             /* `write_lock` guards it */
     kvi_lsm_disk_space disk_space;
     kvi_lsm_rate_limit rate_limit;
     kvi_lsm_damage damage;
@@ -467,6 +475,11 @@ uint64_t kvi_lsm_read_compaction_cost(const kvi_version *v);
 void kvi_lsm_read_compaction_charge(kvi_lsm *l, uint64_t bytes);
 /** Picks level 0 if readers have paid for its compaction; otherwise leaves *out unchanged. */
 void kvi_lsm_read_compaction_pick(kvi_lsm *l, const kvi_version *v, struct kvi_lsm_pick *out);
+
+/** Picks the next step of a pass of kvi_lsm_reclaim(), with at most `left` bytes of new tables.
+ *  Otherwise leaves *out without a pick. */
+void kvi_lsm_replaced_pick(kvi_lsm *l, const kvi_version *v, uint64_t left,
+                           struct kvi_lsm_pick *out);
 
 /** Draws the number of a copy of a placed store's directory (checkpoint.c). */
 int kvi_lsm_draw_copy(const kvi_lsm *l, uint64_t *copy) KVI_NODISCARD;

@@ -236,6 +236,11 @@ uint64_t kvi_lsm_last_seq(const kvi_lsm *l);
  *  KVI_AGAIN: call again. */
 int kvi_lsm_flush(kvi_lsm *l, kvi_lsm_waiter *waiter) KVI_NODISCARD;
 
+/** Tells the engine that puts have replaced entries by `freed` fewer bytes. If that is at least 1 /
+ *  part of the store, it frees their disk space in the background, and sets *bytes to the size of
+ *  the store. KVI_AGAIN: it cannot begin now. Never waits. */
+int kvi_lsm_reclaim(kvi_lsm *l, uint64_t freed, unsigned part, uint64_t *bytes) KVI_NODISCARD;
+
 /* --- reading ------------------------------------------------------------------------------ */
 
 /** A value returned by a read. It is copied into the caller's buffer or pinned in a block of memory

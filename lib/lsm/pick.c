@@ -459,6 +459,13 @@ static void pick_deletes(const kvi_version *v, const kvi_lsm_sizes *shape, bool 
         }
 }
 
+void kvi_lsm_pick_hiding(const kvi_version *v, const kvi_lsm_sizes *shape, uint64_t left,
+                         kvi_lsm_pick *out)
+{
+    *out = (kvi_lsm_pick){.level = KVI_LSM_PICK_NONE};
+    pick_deletes(v, shape, true, left, out);
+}
+
 void kvi_lsm_pick_reclaim(const kvi_version *v, const kvi_lsm_sizes *shape, bool hidden,
                           uint64_t left, uint64_t all, kvi_lsm_pick *out)
 {

@@ -63,6 +63,10 @@ void kvi_lsm_pick_rewrite(const kvi_version *v, uint32_t level, uint32_t at, kvi
 void kvi_lsm_pick_reclaim(const kvi_version *v, const kvi_lsm_sizes *shape, bool hidden,
                           uint64_t left, uint64_t all, kvi_lsm_pick *out);
 
+/** Picks a table below level 0 that may hide older entries, as kvi_lsm_pick_reclaim() does. */
+void kvi_lsm_pick_hiding(const kvi_version *v, const kvi_lsm_sizes *shape, uint64_t left,
+                         kvi_lsm_pick *out);
+
 /** Limits a pick of a level below 0 to left bytes of new tables. If it needs more, its table is
  *  first split within its level. If that does not help, nothing is picked. */
 void kvi_lsm_pick_limit(const kvi_version *v, const kvi_lsm_sizes *shape, uint64_t left,

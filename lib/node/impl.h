@@ -20,6 +20,7 @@
 #include "os/notifier.h"
 #include "os/thread.h"
 #include "peers/peers.h"
+#include "repair/reclaim.h"
 #include "repair/restored.h"
 #include "repair/scrub.h"
 #include "repair/table_repair.h"
@@ -73,6 +74,7 @@ struct kvi_node {
     kvi_membership membership;
     kvi_table_repair table_repair;
     kvi_scrub scrub;
+    kvi_reclaim reclaim;
     kvi_restored restored;
     kvi_watermarks watermarks;
     kvi_cluster_time clocks;

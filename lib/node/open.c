@@ -109,6 +109,7 @@ static int open_modules(kvi_node *n, const kvi_node_config *config)
         err = kvi_node_restore_generations(n, config->lsm);
     if (err)
         return err;
+    kvi_reclaim_init(&n->reclaim, &n->cluster, config->lsm, n->replication->replica.updates);
     coordinator.replica = &n->replication->replica;
     coordinator.gc = &n->replication->gc;
     n->hlc_write.number = coordinator.hlc_bound;

@@ -36,7 +36,7 @@
 #include "vclock/object.h"
 
 #define KVI_UPDATE_KEYS_MAX      65536u /* keys of one update; a batch has several */
-#define KVI_UPDATE_LISTENERS_MAX 4u
+#define KVI_UPDATE_LISTENERS_MAX 6u
 
 typedef struct kvi_update kvi_update;
 typedef struct kvi_updates kvi_updates; /* all updates of a node, with the locks */
