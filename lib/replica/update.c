@@ -17,6 +17,8 @@
 #include "replica/key.h"
 #include "replica/placement.h"
 
+#define TOMBSTONE_BYTES 64u /* of a tombstone with a new actor, at most */
+
 static void start(kvi_update *u);
 
 /* --- creating and releasing ----------------------------------------------------------------- */
@@ -296,6 +298,16 @@ static uint32_t put_items(kvi_update *u)
     return n;
 }
 
+/* Returns true if an item has no value, or is a delete that has left other siblings: it has a
+ * tombstone, and has grown by no more than that. */
+static bool is_delete(const kvi_update_item *item)
+{
+    uint32_t values = kvi_object_values(&item->object, INT64_MIN);
+
+    return values == 0 ||
+           (values < item->object.count && item->bytes.len <= item->found.len + TOMBSTONE_BYTES);
+}
+
 /* Returns true if the update frees disk space: it only deletes, or it deletes more keys than it
  * puts, and at least as many bytes. */
 static bool frees_space(const kvi_update *u)
@@ -308,7 +320,7 @@ static bool frees_space(const kvi_update *u)
 
         if (!item->changed)
             continue;
-        if (kvi_object_values(&item->object, INT64_MIN) > 0) {
+        if (!is_delete(item)) {
             puts++;
             put += item->bytes.len;
         } else {
