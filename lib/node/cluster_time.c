@@ -202,6 +202,34 @@ enum kvi_time_trust kvi_cluster_time_judge_trust(void *user)
     return all.awaited > 0 ? KVI_TIME_AWAITED : KVI_TIME_UNCHECKED;
 }
 
+int64_t kvi_cluster_time_sure_lifetime_ms(void *user)
+{
+    const kvi_node *n = user;
+    const kvi_cluster_time *c = &n->clocks;
+    uint32_t count = 0;
+    const kvi_ring_member *members;
+
+    if (c->checked && c->wall.known)
+        return INT64_MAX;
+    members = n->cluster.ring ? kvi_ring_members(n->cluster.ring, &count) : NULL;
+    for (uint32_t i = 0; i < count; i++)
+        if (members[i].node_id != n->cluster.self && members[i].weight > 0)
+            return (int64_t)((n->cluster.now_ns - c->steady_ns) / KVI_MS_NS);
+    return count > 0 ? INT64_MAX : 0;
+}
+
+/* Notes a jump of the cluster time (invariant 7). */
+static void follow_verdict(kvi_node *n)
+{
+    kvi_cluster_time *c = &n->clocks;
+    int64_t judged_ms = n->cluster.wall_ms - steady_ms(n), jump_ms = judged_ms - c->judged_ms;
+
+    if (c->steady_ns == 0 || jump_ms > KVI_CLOCK_SELECT_TOLERANCE_MS ||
+        jump_ms < -KVI_CLOCK_SELECT_TOLERANCE_MS)
+        c->steady_ns = n->cluster.now_ns;
+    c->judged_ms = judged_ms;
+}
+
 static void judge(kvi_node *n)
 {
     kvi_cluster_time *c = &n->clocks;
@@ -240,6 +268,7 @@ static void judge(kvi_node *n)
         kvi_timers_invalidate(&n->cluster);
     }
     set_time(n);
+    follow_verdict(n);
 }
 
 /* --- requests ------------------------------------------------------------------------------- */
@@ -271,6 +300,8 @@ void kvi_cluster_time_sign_of_life(kvi_node *n, kvi_peer *peer)
 {
     kvi_peer_clock *theirs = kvi_cluster_time_of(&n->clocks, peer);
 
+    if (KVI_UNLIKELY(!theirs->known) && counts(n, peer))
+        n->clocks.steady_ns = n->cluster.now_ns;
     if (n->clocks.checked || theirs->waited || !counts(n, peer))
         return;
     theirs->waited = true;

@@ -25,6 +25,11 @@
  * 5. A store without other nodes uses its own clock.
  * 6. A change between right, wrong and disputed is logged once it has lasted for
  *    KVI_CLUSTER_TIME_LOG_NS.
+ * 7. The expiry of a value is beyond doubt if the time is checked and two clocks have agreed on it,
+ *    or if no other member has a vote. Otherwise the time may be wrong by any amount, but it is
+ *    *steady* since it last jumped, and since a member with an unknown clock was last heard. A
+ *    value that was written for no longer than that is older than its lifetime, or has its expiry
+ *    from this time.
  *
  * All functions run on the node's owner thread.
  */
@@ -69,6 +74,8 @@ typedef struct kvi_cluster_time {
                          suspended */
     bool answered;        /* a member has told its time */
     bool checked;         /* invariant 3 */
+    uint64_t steady_ns;   /* since when the time is steady (invariant 7) */
+    int64_t judged_ms;    /* the cluster time by the last verdict, as a vote */
     uint64_t due_ns;
     enum kvi_clock_select_state logged; /* the state that was last logged */
     uint64_t changed_ns;                /* when wall.state last changed */
@@ -84,6 +91,9 @@ void kvi_cluster_time_update(kvi_node *n);
 
 /** Implements kvi_cluster.time_trust. */
 enum kvi_time_trust kvi_cluster_time_judge_trust(void *user);
+
+/** Implements kvi_cluster.sure_lifetime_ms. */
+int64_t kvi_cluster_time_sure_lifetime_ms(void *user);
 
 /** Handles a sign of life of a member. Its first one starts the wait of invariant 3. */
 void kvi_cluster_time_sign_of_life(kvi_node *n, kvi_peer *peer);

@@ -203,6 +203,7 @@ static void init_cluster(kvi_node *n, const kvi_node_config *config)
     n->cluster.raise_ballot_bound = raise_ballot_bound;
     n->cluster.raise_stamp_bound = raise_stamp_bound;
     n->cluster.time_trust = kvi_cluster_time_judge_trust;
+    n->cluster.sure_lifetime_ms = kvi_cluster_time_sure_lifetime_ms;
     n->cluster.save_watermarks = save_watermarks;
     n->cluster.want_serving = kvi_node_want_serving;
     kvi_rng_init(&n->cluster.rng, kvi_mix64(seed));

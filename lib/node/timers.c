@@ -48,6 +48,7 @@ void kvi_node_timers_init(kvi_node *n)
     kvi_timers_add(t, &kvi_cluster_time_timer, n);
     kvi_timers_add(t, &kvi_restored_timer, &n->restored);
     kvi_timers_add(t, &kvi_scrub_timer, &n->scrub);
+    kvi_timers_add(t, &kvi_sweep_timer, &n->replication->gc.sweep);
     kvi_timers_add(t, &kvi_reclaim_timer, &n->reclaim);
 }
 

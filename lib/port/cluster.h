@@ -136,6 +136,9 @@ typedef struct kvi_cluster {
     void (*raise_ballot_bound)(void *user, uint32_t bound);
     /** NULL: KVI_TIME_CHECKED. */
     enum kvi_time_trust (*time_trust)(void *user);
+    /** Returns the longest lifetime of a value whose expiry by wall_ms is beyond doubt
+     *  (node/cluster_time.h, 7). INT64_MAX, or a NULL pointer: any. */
+    int64_t (*sure_lifetime_ms)(void *user);
     /** Called before a tombstone generation is written. The node writes a bound of its timestamps
      *  that is above those of all tombstones that are old enough to be removed. May be NULL. */
     void (*raise_stamp_bound)(void *user);
@@ -144,6 +147,11 @@ typedef struct kvi_cluster {
 static inline enum kvi_time_trust kvi_cluster_time_trust(const kvi_cluster *c)
 {
     return c->time_trust ? c->time_trust(c->user) : KVI_TIME_CHECKED;
+}
+
+static inline int64_t kvi_cluster_sure_lifetime_ms(const kvi_cluster *c)
+{
+    return c->sure_lifetime_ms ? c->sure_lifetime_ms(c->user) : INT64_MAX;
 }
 
 static inline bool kvi_cluster_has(const kvi_cluster *c, uint64_t node, uint64_t features)

@@ -6,6 +6,7 @@
  * A hint is written if it is new or if its object has changed. An existing hint for an unchanged
  * object stays as it is. With a deleted hint its object is deleted, too, if the update has asked
  * for that and no hint for another node refers to the key. Only nodes that have hints are checked.
+ * If an object has lost its expired values, its hints keep their age, and record its new size.
  */
 #include "base/check.h"
 #include "base/error.h"
@@ -40,6 +41,8 @@ static uint64_t count_needed(const kvi_update *u)
 {
     uint64_t n = 0;
 
+    if (u->shrinks_hints)
+        return u->count * count_others(u);
     for (uint32_t i = 0; i < u->count; i++)
         n += u->hint_for ? !kvi_object_empty(&u->items[i].object) : 1;
     if (u->delete_hints_for && others_matter(u))
@@ -78,7 +81,7 @@ static int add_others(kvi_update *u, uint32_t item)
 int kvi_hint_records_list(kvi_update *u)
 {
     uint64_t n = count_needed(u);
-    bool others = u->delete_hints_for && others_matter(u);
+    bool others = u->shrinks_hints || (u->delete_hints_for && others_matter(u));
     int err = KV_OK;
 
     if (n == 0)
@@ -91,7 +94,8 @@ int kvi_hint_records_list(kvi_update *u)
     for (uint32_t i = 0; i < u->count && !err; i++) {
         if (u->hint_for && kvi_object_empty(&u->items[i].object))
             continue;
-        err = add(u, u->hint_for ? u->hint_for : u->delete_hints_for, i);
+        if (!u->shrinks_hints)
+            err = add(u, u->hint_for ? u->hint_for : u->delete_hints_for, i);
         if (!err && others)
             err = add_others(u, i);
     }
@@ -177,11 +181,36 @@ static uint32_t take_back(kvi_update *u, kvi_store_put *puts)
     return n;
 }
 
+/* Returns by how many bytes the object of a hint has become smaller. */
+static uint64_t shrunk_bytes(const kvi_update *u, const kvi_hint_record *mark)
+{
+    const kvi_update_item *item = &u->items[mark->item];
+
+    return mark->there && item->changed ? mark->bytes - kvi_min_u64(mark->bytes, hinted_size(item))
+                                        : 0;
+}
+
+static uint32_t shrink_hints(kvi_update *u, kvi_store_put *puts)
+{
+    uint32_t n = 0;
+
+    for (uint32_t i = 0; i < u->hint_record_count; i++) {
+        kvi_hint_record *mark = &u->marks[i];
+
+        if (shrunk_bytes(u, mark) == 0)
+            continue;
+        kvi_key_hint_value(mark->fresh, mark->made_ms, mark->bytes - shrunk_bytes(u, mark));
+        puts[n].key = kvi_buf_slice(&mark->key);
+        puts[n++].value = kvi_slice_of(mark->fresh, sizeof mark->fresh);
+    }
+    return n;
+}
+
 int kvi_hint_records_put(kvi_update *u, kvi_store_put *puts, uint32_t *count)
 {
     if (u->hint_for)
         return note(u, puts, count);
-    *count = take_back(u, puts);
+    *count = u->shrinks_hints ? shrink_hints(u, puts) : take_back(u, puts);
     return KV_OK;
 }
 
@@ -191,6 +220,8 @@ void kvi_hint_records_written(kvi_update *u, int err)
 
     if (!hints)
         return;
+    for (uint32_t i = 0; u->shrinks_hints && !err && i < u->hint_record_count; i++)
+        kvi_hints_subtract(hints, u->marks[i].owner, 0, (int64_t)shrunk_bytes(u, &u->marks[i]));
     if (u->hint_for && err)
         kvi_hints_subtract(hints, u->hint_for, u->hint_count_change, u->hint_bytes_change);
     if (u->delete_hints_for && !err && u->unhinted > 0)

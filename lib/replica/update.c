@@ -419,7 +419,7 @@ static int begin_hints(kvi_update *u)
     KVI_ASSERT(!u->hint_for || !u->delete_hints_for);
     for (uint32_t i = 0; i < u->count; i++)
         KVI_ASSERT(!u->items[i].drop || !u->delete_hints_for || hints);
-    if (!u->hint_for && !u->delete_hints_for)
+    if (!u->hint_for && !u->delete_hints_for && !(u->shrinks_hints && hints))
         return KV_OK;
     return hints && !hints->counted ? kvi_hints_park(hints, u) : read_hints(u);
 }

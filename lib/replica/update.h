@@ -89,9 +89,10 @@ struct kvi_update {
     /* For listeners: the object was ingested (intake.h). Only token, items and write are set, and
      * write.seq is UINT64_MAX. */
     bool ingested;
-    bool needed;                   /* accepted on a full disk, like a delete (kvi_store_write) */
-    bool optional;                 /* refused on a full disk, even if it writes no value */
-    bool for_client;               /* as in port/effects.h, 5 */
+    bool shrinks_hints; /* hints that refer to the objects count their new, smaller size */
+    bool needed;        /* accepted on a full disk, like a delete (kvi_store_write) */
+    bool optional;      /* refused on a full disk, even if it writes no value */
+    bool for_client;    /* as in port/effects.h, 5 */
     int64_t delete_hints_until_ms; /* deletes only hints made no later than this; INT64_MAX: all */
     uint32_t unhinted;             /* from `written` on: number of hints deleted */
     uint64_t generation; /* least generation of the objects from other nodes that decide merges;

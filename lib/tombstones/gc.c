@@ -18,6 +18,11 @@ static const kvi_backoff RESEND = {.first_ns = KVI_GC_RESEND_NS,
 
 static void gathered(kvi_gc_scan *g);
 
+static void found_siblings(kvi_gc_scan *g, const kvi_object *o)
+{
+    kvi_sweep_note(&KVI_CONTAINER_OF(g, kvi_gc, garbage)->sweep, g->space, g->partition, o);
+}
+
 void kvi_gc_init(kvi_gc *c, kvi_replica *r, bool off)
 {
     c->replica = r;
@@ -30,7 +35,9 @@ void kvi_gc_init(kvi_gc *c, kvi_replica *r, bool off)
     kvi_map_init(&c->held, r->mem);
     kvi_reports_init(&c->reports, r, &c->held);
     kvi_handover_init(&c->handover, r);
+    kvi_sweep_init(&c->sweep, r, &c->garbage, &c->blocked_by);
     c->garbage.gathered = gathered;
+    c->garbage.found_siblings = found_siblings;
     kvi_expiry_init(&c->garbage.expiry, r);
 }
 
@@ -40,6 +47,7 @@ void kvi_gc_deinit(kvi_gc *c)
     kvi_handover_deinit(&c->handover);
     kvi_reports_deinit(&c->reports);
     kvi_map_deinit(&c->held);
+    kvi_sweep_deinit(&c->sweep);
     kvi_gc_scan_deinit(&c->garbage);
     kvi_mem_free(c->replica->mem, c->members);
     kvi_buf_deinit(&c->items);

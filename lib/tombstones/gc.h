@@ -69,6 +69,8 @@
  *    partition in which a generation has begun in a later epoch than its own
  *    (identity/copied_survey.h, 5).
  *
+ * Expired values do not wait for a collection that is held up (sweep.h).
+ *
  * The work is bounded: a leader has one batch at a time, and a member checks KVI_GC_CHECKS_MAX of
  * them. A new generation costs the writes in flight in its partitions another round trip, after
  * they are on their coordinator's disk.
@@ -85,6 +87,7 @@
 #include "tombstones/gc_scan.h"
 #include "tombstones/handover.h"
 #include "tombstones/reports.h"
+#include "tombstones/sweep.h"
 
 #define KVI_GC_CHECKS_MAX          8u /* batches that a member checks at a time */
 /* Members that are asked about a batch if the lists are bounded. If more may hold it, the leader
@@ -116,6 +119,7 @@ typedef struct kvi_gc_member {
 typedef struct kvi_gc {
     kvi_replica *replica;
     kvi_gc_scan garbage;
+    kvi_sweep sweep;
     kvi_reports reports;
     kvi_handover handover;
     bool off;
@@ -154,10 +158,13 @@ typedef struct kvi_gc_stats {
 
 static inline kvi_gc_stats kvi_gc_statistics(const kvi_gc *c)
 {
-    return (kvi_gc_stats){.waiting = c->garbage.count,
+    uint64_t waiting = kvi_max_u64(c->garbage.count, kvi_sweep_waiting(&c->sweep));
+    uint64_t member = c->blocked_by ? c->blocked_by : c->sweep.held ? c->sweep.away : 0;
+
+    return (kvi_gc_stats){.waiting = waiting,
                           .removed = c->removed,
                           .pruned = c->pruned,
-                          .blocked_by = c->garbage.count > 0 ? c->blocked_by : 0};
+                          .blocked_by = waiting > 0 ? member : 0};
 }
 
 /** off: this node leads no collection, but takes part in those of others. */

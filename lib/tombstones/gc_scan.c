@@ -143,7 +143,7 @@ static void note_item(kvi_gc_scan *g, uint32_t partition, const kvi_update_item 
     int64_t ripe = item->drop ? INT64_MAX : ripe_ms(g, item->space, &item->object);
     kvi_gc_scan_range *range;
 
-    if (!item->drop && item->object.count == 0)
+    if (!item->drop && item->object.count == 0 && kvi_cluster_is_strong(g->cluster, item->space))
         return; /* a register with nothing but a promise: usually a write follows */
     if (item->drop)
         range = range_of(g, item->space, partition);
@@ -342,6 +342,8 @@ static int check_object(kvi_gc_scan *g, kvi_object *o, kvi_slice physical, kvi_s
     if (err)
         return err;
     g->seen++;
+    if (o->count > 1 && g->found_siblings)
+        g->found_siblings(g, o);
     ripe = ripe_ms(g, space, o);
     g->due += ripe != INT64_MAX;
     g->found += end_ms(o) <= g->cluster->wall_ms;

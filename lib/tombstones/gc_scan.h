@@ -86,6 +86,8 @@ typedef struct kvi_gc_scan {
     uint32_t item_count, item_space;
     void (*gathered)(struct kvi_gc_scan *g);
     kvi_expiry expiry;
+    /** Takes an object with siblings, which may expire one by one (sweep.h, 3). May be NULL. */
+    void (*found_siblings)(struct kvi_gc_scan *g, const kvi_object *o);
     /** Returns true if this node is known to store no object with these tokens. May be NULL. */
     bool (*is_empty)(struct kvi_gc_scan *g, uint32_t space, uint64_t first, uint64_t last);
 } kvi_gc_scan;

@@ -216,6 +216,33 @@ void kvi_object_prune_actors(kvi_object *o)
     o->seen.count = kept;
 }
 
+static bool is_stripped(const kvi_sibling *s, int64_t until_ms, int64_t lifetime_ms)
+{
+    return s->expires_ms > 0 && s->expires_ms <= until_ms &&
+           (lifetime_ms == INT64_MAX || s->expires_ms - lifetime_ms <= s->written_ms);
+}
+
+bool kvi_object_strip(kvi_object *o, int64_t until_ms, int64_t lifetime_ms)
+{
+    uint32_t before = o->count, kept = 0;
+
+    if (o->lww && o->count > 0) {
+        kvi_sibling *s = &o->siblings[0];
+
+        if (!is_stripped(s, until_ms, lifetime_ms) || s->dot.actor.birth & KVI_BIRTH_STRIPPED)
+            return false;
+        *s = (kvi_sibling){
+            .dot = s->dot, .flags = KVI_SIBLING_TOMBSTONE, .written_ms = s->expires_ms};
+        s->dot.actor.birth |= KVI_BIRTH_STRIPPED;
+        return true;
+    }
+    for (uint32_t i = 0; i < o->count; i++)
+        if (!is_stripped(&o->siblings[i], until_ms, lifetime_ms))
+            o->siblings[kept++] = o->siblings[i];
+    o->count = kept;
+    return kept < before;
+}
+
 int kvi_object_context(const kvi_object *o, kvi_vv *context)
 {
     kvi_vv clock;

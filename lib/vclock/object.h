@@ -33,6 +33,9 @@
 /* Maximum number of siblings in a decoded object, and in the result of a merge. */
 #define KVI_OBJECT_SIBLINGS_MAX 4096u
 
+/* A bit of the birth in a last-write-wins dot: see kvi_object_strip(). No counter gets so high. */
+#define KVI_BIRTH_STRIPPED (UINT64_C(1) << 63)
+
 typedef struct kvi_sibling {
     kvi_dot dot;
     uint8_t flags;      /* enum kvi_sibling_flag */
@@ -145,6 +148,15 @@ uint32_t kvi_object_count_prunable_actors(const kvi_object *o);
 /** Removes these actors from o->seen. Safe only if no node has a version that they wrote, and none
  *  can ever receive one: it would become a sibling again. */
 void kvi_object_prune_actors(kvi_object *o);
+
+/** Replaces the values that have expired by until_ms and were written for at most lifetime_ms.
+ *  Returns true if there were any. The result wins over o in a merge, and over nothing else that o
+ *  does not win over. It depends on no clock, so all replicas come to the same object.
+ *
+ *  With version vectors such a sibling is dropped, and `seen` goes on covering it. So the object
+ *  may have no sibling left. A last-write-wins value becomes a tombstone that was written when the
+ *  value expired. Its dot is that of the value with KVI_BIRTH_STRIPPED, the next in their order. */
+bool kvi_object_strip(kvi_object *o, int64_t until_ms, int64_t lifetime_ms);
 
 /** Sets context to what a client has seen after reading o: o->seen, or the only dot of a
  *  last-write-wins object. context must be initialized. KV_ENOMEM. */

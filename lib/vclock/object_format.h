@@ -12,6 +12,9 @@
  *     body    = flags u8, expires varint (ms since 1970; 0: never), written varint (ms since 1970,
  *               zigzag), value length varint, value
  *
+ * An object without LWW may have no sibling, and the highest bit of an LWW birth marks the
+ * tombstone of an expired value (kvi_object_strip()).
+ *
  * A tombstone has no value and never expires. The other bits of flags are 0, and no bytes follow
  * the last sibling. This library returns KV_ECORRUPT for a higher format: the format of the store
  * determines the formats inside it.

@@ -16,9 +16,14 @@ int kvi_object_reserve(kvi_object *o, size_t count) KVI_NODISCARD;
  *  equal. */
 static inline int kvi_object_lww_cmp(const kvi_dot *a, const kvi_dot *b)
 {
+    kvi_actor x = a->actor, y = b->actor;
+
     if (a->counter != b->counter)
         return a->counter < b->counter ? -1 : 1;
-    return kvi_actor_cmp(&a->actor, &b->actor);
+    /* KVI_BIRTH_STRIPPED counts least, so no write comes between a value and its tombstone. */
+    x.birth = x.birth << 1 | x.birth >> 63;
+    y.birth = y.birth << 1 | y.birth >> 63;
+    return kvi_actor_cmp(&x, &y);
 }
 
 #endif
