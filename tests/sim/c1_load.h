@@ -136,7 +136,7 @@ typedef struct c1_load_wire {
     uint64_t values_end_ns; /* when the last value arrives */
     uint64_t dead_keys;     /* sent during scans */
     uint64_t far_keys;      /* sent to another zone */
-    uint64_t traced; /* KEY=: the number of a key whose value is printed whenever it is sent */
+    uint64_t traced;        /* KEY=: the number of a key that is printed whenever it is sent */
 } c1_load_wire;
 
 typedef struct c1_load {

@@ -41,10 +41,6 @@ static void saw_value(c1_load *l, const kvi_sim_flight *f, c1_load_key *k, const
     uint64_t now_ns = c1_load_now(l), life_ns = 3 * C1_MS * l->plan.timeout_ms, left_ns;
     unsigned number = (unsigned)(k - l->keys);
 
-    if (number == l->wire.traced)
-        fprintf(stderr, "%.4f to %.4f: key %u from machine %u to %u in a message of kind %u\n",
-                c1_load_seconds(now_ns), c1_load_seconds(f->arrival_ns), number, f->from, f->to,
-                kind);
     l->wire.values_end_ns = kvi_max_u64(l->wire.values_end_ns, f->arrival_ns);
     if (l->faulty || l->scanning || (k->read_ns && now_ns < k->read_ns + life_ns))
         return;
@@ -84,6 +80,10 @@ static void find_marks(c1_load *l, const kvi_sim_flight *f, const uint8_t *messa
         if ((size_t)(end - at) < C1_LOAD_MARK_LEN + C1_LOAD_DIGITS)
             return;
         k = c1_load_key_at(l, at + C1_LOAD_MARK_LEN);
+        if (k && (uint64_t)(k - l->keys) == l->wire.traced)
+            fprintf(stderr, "%.4f to %.4f: %.12s from machine %u to %u in a message of kind %u\n",
+                    c1_load_seconds(c1_load_now(l)), c1_load_seconds(f->arrival_ns),
+                    (const char *)at, f->from, f->to, message[0]);
         if (k && memcmp(at, C1_LOAD_VALUE_MARK, C1_LOAD_MARK_LEN) == 0)
             saw_value(l, f, k, at, message[0]);
         else if (k && memcmp(at, C1_LOAD_KEY_MARK, C1_LOAD_MARK_LEN) == 0)
