@@ -66,16 +66,16 @@ static bool is_silent_for(const kvi_decisions *d, uint64_t node, uint64_t ns)
                ns;
 }
 
-/** Returns true if the member fails now, and has done so for KVI_ABANDON_HOSTAGE_NS. */
+/** Returns true if the member fails now, and has done so for d->hostage_ns. */
 static bool has_failed(const kvi_decisions *d, uint64_t node)
 {
     const kvi_peer *peer = kvi_peers_find(d->local->peers, node);
     const kvi_ring_member *member = kvi_ring_member_of(d->cluster->ring, node);
 
     if (!peer || !member || !kvi_local_reaches(d->local, node))
-        return is_silent_for(d, node, KVI_ABANDON_HOSTAGE_NS);
+        return is_silent_for(d, node, d->hostage_ns);
     return d->cluster->now_ns - kvi_max_u64(kvi_reports_of(d, peer)->well_at, d->watch_since) >=
-               KVI_ABANDON_HOSTAGE_NS &&
+               d->hostage_ns &&
            refuses_data(d, member);
 }
 
@@ -154,8 +154,7 @@ static uint64_t find_cause(const kvi_decisions *d)
             any = true;
         else if (report.progress.epoch != kvi_ring_epoch(ring))
             return 0; /* 2 */
-        if (kvi_ring_is_newcomer(ring, member) &&
-            is_silent_for(d, member->node_id, KVI_ABANDON_SILENT_NS))
+        if (kvi_ring_is_newcomer(ring, member) && is_silent_for(d, member->node_id, d->silent_ns))
             silent = member->node_id;
     }
     return silent != 0 || !any ? silent : find_hostages(d);

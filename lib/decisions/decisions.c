@@ -14,6 +14,8 @@ void kvi_decisions_init(kvi_decisions *d, kvi_identity *identity, const kvi_wate
                          .watermarks = watermarks,
                          .mover = mover,
                          .outlet = outlet,
+                         .hostage_ns = KVI_ABANDON_HOSTAGE_NS,
+                         .silent_ns = KVI_ABANDON_SILENT_NS,
                          .advance_at = UINT64_MAX,
                          .check_reports_at = UINT64_MAX,
                          .client_members_at = UINT64_MAX};

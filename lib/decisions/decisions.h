@@ -114,8 +114,9 @@ struct kvi_decisions {
     int adopt_err;             /* of this node's last attempt to adopt a document */
 
     /* Abandoning plans. */
-    uint64_t watched_at;    /* the last check of the members */
-    uint64_t watch_since;   /* since then this voter has checked them without a gap */
+    uint64_t hostage_ns, silent_ns; /* KVI_ABANDON_HOSTAGE_NS and _SILENT_NS; tests shorten them */
+    uint64_t watched_at;            /* the last check of the members */
+    uint64_t watch_since;           /* since then this voter has checked them without a gap */
     uint64_t abandoned_for; /* the member that is the cause, if this voter has proposed it */
     uint64_t turned_plan;   /* id of the plan in progress, if it has turned at some time; or 0 */
 
