@@ -8,6 +8,7 @@
 
 #include "api/store.h"
 #include "base/check.h"
+#include "base/hash.h"
 #include "node/impl.h"
 #include "replica/key.h"
 
@@ -15,6 +16,9 @@
 #define AWAY_MAX    (10 * C1_S)
 #define ASK_MS_MAX  4000u
 #define HEIR_MIN    (10 * C1_S) /* how long a machine stays down whose address a new one gets */
+#define PATIENCE_NS (10 * C1_S) /* of the voters with a newcomer, in an impatient run */
+#define WATCH_NS    (2 * C1_S)  /* after a join, with a look at its plan in each LOOK_NS */
+#define LOOK_NS     (2 * C1_MS)
 #define HEIR_MAX    (40 * C1_S)
 
 static kvi_node *node_of(const c1_changes *x, unsigned machine)
@@ -148,6 +152,12 @@ static bool can_spare(const c1_changes *x, const kvi_ring *ring)
     return !kvi_ring_target(ring) && count_keepers(x, ring) > x->cluster->plan->n;
 }
 
+/* Returns true if the voters have to end the plan of this member without help (5). */
+static bool is_left_to_voters(const c1_changes *x, const kvi_ring *ring, const kvi_ring_member *m)
+{
+    return x->impatient && kvi_ring_is_newcomer(ring, m) && kvi_ring_can_abandon(ring);
+}
+
 /* Declares a member lost that never returns, and removes or replaces it. Returns true if it has
  * requested something. */
 static bool bury(c1_changes *x, const kvi_ring *ring)
@@ -158,6 +168,8 @@ static bool bury(c1_changes *x, const kvi_ring *ring)
     unsigned machine;
 
     for (uint32_t i = 0; i < count; i++) {
+        if (is_dead(x, &m[i]) && is_left_to_voters(x, ring, &m[i]))
+            continue;
         if (is_dead(x, &m[i]))
             dead = &m[i];
         else if (m[i].weight == 0 && !m[i].missed && !is_guest(x, &m[i]))
@@ -236,6 +248,7 @@ static bool come_back(c1_changes *x, unsigned i)
         return true;
     x->joins_at[i] = 0;
     x->joins++;
+    x->watch_until = now + WATCH_NS;
     if (x->cluster->plan->days & 1u << C1_DAY_MOVES && !take_place(x, i))
         return false;
     return c1_cluster_renew(x->cluster, i);
@@ -254,6 +267,21 @@ static void die(c1_changes *x, unsigned machine)
     x->deaths++;
     c1_cluster_kill(x->cluster, machine, false);
     x->cluster->machines[machine].dead = true;
+}
+
+/* Shortens the times after which the voters abort a plan, and lets a newcomer die now and then. */
+static void try_patience(c1_changes *x)
+{
+    for (unsigned i = 0; i < x->cluster->plan->machines; i++) {
+        const kvi_ring *ring = c1_cluster_ring(x->cluster);
+        kvi_node *n = node_of(x, i);
+        const kvi_ring_member *m = n && ring ? kvi_ring_member_of(ring, n->cluster.self) : NULL;
+
+        if (n)
+            n->decisions.hostage_ns = n->decisions.silent_ns = PATIENCE_NS;
+        if (m && !x->ends && kvi_ring_is_newcomer(ring, m) && c1_chance(&x->rng, 50))
+            die(x, i);
+    }
 }
 
 static void change(c1_changes *x, const kvi_ring *ring)
@@ -293,7 +321,7 @@ static void change(c1_changes *x, const kvi_ring *ring)
             ask(x, machine, KVI_PLAN_REQUEST_LEAVE, KVI_WIRE_PLAN_BEGIN, &step, 0);
         break;
     case 5:
-        if (may_leave)
+        if (may_leave && !x->impatient)
             die(x, machine);
         break;
     default:
@@ -357,6 +385,10 @@ uint64_t c1_changes_step(c1_changes *x)
     for (unsigned i = 0; i < x->cluster->plan->machines; i++)
         if (!come_back(x, i))
             return UINT64_MAX;
+    if (x->impatient)
+        try_patience(x);
+    if (x->impatient && !x->died && !x->ends && kv_sim_now(x->cluster->sim) < x->watch_until)
+        return LOOK_NS;
     ring = c1_cluster_ring(x->cluster);
     if (ring && kvi_ring_stage(ring) == KVI_RING_SERVING) {
         count_plans(x, ring);
@@ -364,7 +396,8 @@ uint64_t c1_changes_step(c1_changes *x)
             return c1_between(&x->rng, 100, TURN_MS_MAX) * C1_MS;
         if (x->ends && !kvi_ring_target(ring))
             give_weight(x, ring);
-        else if (!x->ends && kvi_ring_target(ring) && c1_chance(&x->rng, 8) && pick(x, &machine))
+        else if (!x->ends && !(x->impatient && x->died) && kvi_ring_target(ring) &&
+                 c1_chance(&x->rng, 8) && pick(x, &machine))
             ask(x, machine, KVI_PLAN_REQUEST_CHANGE, KVI_WIRE_PLAN_ABORT, NULL,
                 kvi_ring_plan_id(ring));
         for (unsigned i = 0; i < 2 && !x->ends; i++) {
@@ -479,6 +512,7 @@ void c1_changes_init(c1_changes *x, c1_cluster *c, uint64_t seed)
 {
     memset(x, 0, sizeof *x);
     x->cluster = c;
+    x->impatient = kvi_mix64(seed) % 3 == 0;
     kvt_rng_init(&x->rng, seed ^ UINT64_C(0x52696e67));
     for (unsigned i = 0; i < C1_ASKS_MAX; i++)
         kvi_buf_init(&x->asks[i].steps, &c->mem);

@@ -11,6 +11,8 @@
  *    address. At the end all machines are members.
  * 4. If machines change addresses (C1_DAY_MOVES), a new one may take the place of one that is down
  *    for a while. That counts as the death in 2.
+ * 5. In an impatient run the voters abort plans after seconds, and the machine that dies is a
+ *    newcomer. No request declares it lost during its plan, so the run ends only by that abort.
  */
 #ifndef KVT_SIM_C1_CHANGES_H
 #define KVT_SIM_C1_CHANGES_H
@@ -33,9 +35,11 @@ typedef struct c1_changes {
     kvt_rng rng;
     c1_asking asks[C1_ASKS_MAX];
     bool ends;                          /* only requests that are needed to finish */
+    bool impatient;                     /* 5 */
     bool died;                          /* a machine has died in this run */
     uint64_t joins_at[C1_MACHINES_MAX]; /* when a machine whose node has left starts again; 0: not
                                            planned */
+    uint64_t watch_until;               /* of the plan of the last node that has joined (5) */
     uint64_t epoch;                     /* the newest one seen */
     bool moving;                        /* that document had a plan */
     uint64_t plans, aborts, leaves, deaths, joins, heirs;
