@@ -253,6 +253,7 @@ bool kvi_storage_complete(kvi_storage *s)
         kvi_store_ingest *g = s->ingest;
 
         s->ingest = NULL;
+        s->ingest_ended = false;
         any = s->background_done = true;
         g->done(g);
     }
