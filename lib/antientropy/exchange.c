@@ -7,115 +7,30 @@
  */
 #include "antientropy/exchange.h"
 
-#include "antientropy/partners.h"
 #include "base/check.h"
 #include "base/error.h"
 
-static void advance(kvi_exchange *s, int err);
+/* Requests for sums that are in flight at most. A second one is sent only while the ranges that are
+ * pending or asked for are fewer than SUMS_AHEAD. */
+#define SUM_REQUESTS 16u
+#define SUMS_AHEAD   (KVI_EXCHANGE_RANGES_MAX / 4)
+
+/* A request for sums. */
+typedef struct sum_request {
+    kvi_exchange_request request;
+    uint32_t count, sums;
+    struct {
+        kvi_exchange_range range;
+        uint8_t level; /* of its parts */
+    } asked[];
+} sum_request;
 
 static const kvi_cluster *cluster_of(const kvi_exchange *s)
 {
     return s->replica->cluster;
 }
 
-/* Returns the time `ns` from now, or never if there are no regular exchanges. */
-static uint64_t later(const kvi_exchange *s, uint64_t ns)
-{
-    uint64_t now = cluster_of(s)->now_ns;
-
-    return s->period_ns == UINT64_MAX ? UINT64_MAX : now + ns;
-}
-
-void kvi_exchange_init(kvi_exchange *s, kvi_replica *r, kvi_trees *trees, uint64_t period_ns)
-{
-    memset(s, 0, sizeof *s);
-    s->replica = r;
-    s->trees = trees;
-    s->step_done = advance;
-    s->period_ns = period_ns ? period_ns : KVI_EXCHANGE_PERIOD_NS;
-    kvi_list_init(&s->repairs);
-    kvi_list_init(&s->key_repairs);
-    kvi_buf_init(&s->keys.after, r->mem);
-    kvi_buf_init(&s->keys.theirs, r->mem);
-    kvi_digests_init(&s->keys.own, r->mem);
-    kvi_buf_init(&s->fetch.after, r->mem);
-    kvi_buf_init(&s->fetch.page, r->mem);
-    s->fetch.resume_ns = UINT64_MAX;
-    /* Spreads the first rounds of a cluster's nodes over time, and leaves the cluster time to
-     * settle. */
-    s->round_ns = later(s, s->period_ns / 2 + kvi_mix64(r->cluster->session_id) % s->period_ns / 2);
-}
-
-void kvi_exchange_deinit(kvi_exchange *s)
-{
-    KVI_ASSERT(kvi_list_empty(&s->repairs));
-    KVI_ASSERT(s->fetch.in_flight == 0 && !s->fetch.syncing);
-    kvi_key_repair_drop_waiting(s);
-    kvi_buf_deinit(&s->fetch.after);
-    kvi_buf_deinit(&s->fetch.page);
-    kvi_buf_deinit(&s->keys.after);
-    kvi_buf_deinit(&s->keys.theirs);
-    kvi_digests_deinit(&s->keys.own);
-    kvi_mem_free(s->replica->mem, s->ranges);
-}
-
-/* --- the end of an exchange ------------------------------------------------------------------ */
-
-static void log_result(const kvi_exchange *s)
-{
-    const kvi_exchange_counts *c = &s->counts;
-
-    if (c->received + c->sent + c->failed > 0)
-        kvi_effects_log(s->replica->effects, KV_LOG_INFO, "replicas-mended",
-                        kvi_log_id("node", s->peer), kvi_log_number("received", c->received),
-                        kvi_log_number("sent", c->sent), kvi_log_number("failed", c->failed));
-}
-
-static void end_session(kvi_exchange *s)
-{
-    kvi_replication_stats *stats = &s->replica->stats;
-    kvi_exchange_counts counts = s->counts;
-    uint64_t peer = s->peer;
-    int err = s->err;
-
-    stats->syncs += err == KV_OK;
-    stats->syncs_failed += err != KV_OK;
-    stats->sync_received += s->counts.received;
-    stats->sync_sent += s->counts.sent;
-    log_result(s);
-    s->peer = 0;
-    s->err = KV_OK;
-    s->range_count = 0;
-    s->keys.active = s->keys.ready = s->fetch.active = false;
-    s->fetch.resume_ns = UINT64_MAX;
-    if (s->purpose == KVI_EXCHANGE_REPAIR)
-        kvi_repair_exchange_ended(s, peer, err);
-    else if (s->purpose == KVI_EXCHANGE_INCOMING)
-        s->incoming.ended(s->incoming.user, peer, err, &counts);
-    else if (s->purpose == KVI_EXCHANGE_ORPHANS)
-        s->outgoing.ended(s->outgoing.user, peer, err, &counts);
-}
-
-/* --- ranges ---------------------------------------------------------------------------------- */
-
-static int push(kvi_exchange *s, const kvi_exchange_range *range)
-{
-    if (s->range_count == s->range_cap) {
-        uint32_t cap = s->range_cap ? 2 * s->range_cap : 64;
-        kvi_exchange_range *grown;
-
-        if (cap > KVI_EXCHANGE_RANGES_MAX)
-            return kvi_error_set(KV_EBUSY,
-                                 "two replicas differ in too many ranges at the same time");
-        grown = kvi_mem_resize(s->replica->mem, s->ranges, cap * sizeof *grown);
-        if (!grown)
-            return kvi_error_set(KV_ENOMEM, "cannot allocate memory for %u ranges", (unsigned)cap);
-        s->ranges = grown;
-        s->range_cap = cap;
-    }
-    s->ranges[s->range_count++] = *range;
-    return KV_OK;
-}
+/* --- comparing sums -------------------------------------------------------------------------- */
 
 /* Returns the level of the parts whose sums are requested for a range. If it is the level of the
  * range itself, there are no parts, only keys. */
@@ -128,60 +43,75 @@ static unsigned level_below(const kvi_exchange *s, const kvi_exchange_range *ran
     return (unsigned)kvi_min_size(range->level + KVI_EXCHANGE_SPLIT_BITS, end);
 }
 
-/* Compares the two sums of a range, and pushes the range if more has to be compared. */
+static int fetch(kvi_exchange *s, const kvi_exchange_range *range)
+{
+    uint64_t first, last;
+
+    kvi_exchange_tokens(range, &first, &last);
+    return kvi_exchange_fetch(s, range->space, first, last, range->density);
+}
+
+/* Returns true if this node has only a few of the keys that the peer is expected to have in an
+ * incoming partition. They are the writes that came since the plan began. */
+static bool has_few_keys(const kvi_exchange *s, const kvi_exchange_range *range)
+{
+    const kvi_trees_slot *slot;
+
+    if (s->purpose != KVI_EXCHANGE_INCOMING || range->level != s->bits ||
+        range->density.keys < KVI_EXCHANGE_BULK_KEYS)
+        return false;
+    slot = kvi_trees_slot_of(s->trees, range->space, (uint32_t)range->index);
+    return slot && slot->known && slot->tree.keys <= range->density.keys / KVI_EXCHANGE_BULK_FACTOR;
+}
+
+/* Handles a range within one partition of which a node has no tree. empty: this node is known to
+ * have nothing of it. */
+static int judge_unknown(kvi_exchange *s, kvi_exchange_range range, bool empty, bool by_peer)
+{
+    uint64_t first, last;
+
+    range.keys = s->purpose == KVI_EXCHANGE_ORPHANS || s->without_trees;
+    if (range.keys)
+        return empty && kvi_exchange_may_fetch(s, range.space) ? fetch(s, &range)
+                                                               : kvi_exchange_push(s, &range);
+    s->counts.unknown++;
+    kvi_exchange_tokens(&range, &first, &last);
+    kvi_exchange_note_incomplete(s, range.space, first, last,
+                                 (kvi_exchange_problem){KV_EBUSY, by_peer});
+    return KV_OK;
+}
+
+/* Compares the two sums of a range, and pushes or fetches the range if more has to be done. */
 static int judge(kvi_exchange *s, kvi_exchange_range range, const kvi_wire_sum *theirs)
 {
     kvi_trees *trees = s->trees;
-    bool strong = kvi_cluster_is_strong(cluster_of(s), range.space); /* has no pages to merge */
-    unsigned bits = kvi_ring_bits(cluster_of(s)->ring);
-    bool split = range.level < bits; /* it has several partitions */
+    bool split = range.level < s->bits; /* it has several partitions */
     kvi_sum own, other = {theirs->low, theirs->high};
     enum kvi_trees_say say =
         kvi_trees_sum(trees, s->peer, range.space, range.level, range.index, &own);
+    bool known = say == KVI_TREES_KNOWN && theirs->say == KVI_WIRE_SUM_KNOWN;
+    bool empty = say == KVI_TREES_KNOWN && kvi_sum_none(own);
+    bool empty_there = theirs->say == KVI_WIRE_SUM_KNOWN && kvi_sum_none(other);
 
-    if (range.level == bits && s->purpose <= KVI_EXCHANGE_REPAIR &&
-        !kvi_trees_compares(trees, s->peer, range.space, (uint32_t)range.index))
+    if (range.level == s->bits && !kvi_exchange_includes(s, range.space, (uint32_t)range.index))
+        return KV_OK;
+    if ((known && kvi_sum_eq(own, other)) || (s->purpose == KVI_EXCHANGE_ORPHANS && empty) ||
+        (s->purpose == KVI_EXCHANGE_INCOMING && empty_there))
         return KV_OK;
     if (split && say != KVI_TREES_UNKNOWN && kvi_trees_is_summarized(trees, range.space)) {
         /* A summary has no sums of parts, unless they are empty. */
-        bool known = say == KVI_TREES_KNOWN && theirs->say == KVI_WIRE_SUM_KNOWN;
-
-        range.keys = !known || !kvi_sum_none(own);
-        return known && kvi_sum_eq(own, other) ? KV_OK : push(s, &range);
+        range.keys = !known || !empty;
+        return kvi_exchange_push(s, &range);
     }
-    if (say == KVI_TREES_UNKNOWN || theirs->say == KVI_WIRE_SUM_UNKNOWN) {
-        range.keys = s->purpose == KVI_EXCHANGE_ORPHANS ||
-                     (s->purpose == KVI_EXCHANGE_INCOMING && s->incoming.by_keys(s->incoming.user));
-        range.fetch = range.keys && s->purpose == KVI_EXCHANGE_INCOMING && say == KVI_TREES_KNOWN &&
-                      kvi_sum_none(own) && !strong;
-        s->counts.unknown += !split && !range.keys;
-        return split || range.keys ? push(s, &range) : KV_OK;
-    }
-    if (say == KVI_TREES_KNOWN && theirs->say == KVI_WIRE_SUM_KNOWN) {
-        if (kvi_sum_eq(own, other) || (s->purpose == KVI_EXCHANGE_ORPHANS && kvi_sum_none(own)))
-            return KV_OK;
-        /* One node has nothing, so there is no need to compare parts. */
-        range.keys = !split && (kvi_sum_none(own) || kvi_sum_none(other));
-        range.fetch = range.keys && kvi_sum_none(own) && !strong;
-    } else {
-        range.keys = true;
-        range.fetch = range.level == bits && say == KVI_TREES_KNOWN && kvi_sum_none(own) &&
-                      s->purpose != KVI_EXCHANGE_ORPHANS && !strong;
-    }
-    return push(s, &range);
-}
-
-/* The peer knows this ring, since it has answered. Pushes the ranges of orphaned data that it may
- * lack. */
-static int push_given(kvi_exchange *s)
-{
-    kvi_exchange_range ranges[KVI_EXCHANGE_REQUEST_RANGES];
-    uint32_t count = s->outgoing.ranges(s->outgoing.user, s->peer, ranges);
-    int err = KV_OK;
-
-    for (uint32_t i = 0; i < count && !err; i++)
-        err = push(s, &ranges[i]);
-    return err;
+    if (say == KVI_TREES_UNKNOWN || theirs->say == KVI_WIRE_SUM_UNKNOWN)
+        return split ? kvi_exchange_push(s, &range)
+                     : judge_unknown(s, range, empty, say != KVI_TREES_UNKNOWN);
+    if (!split && (known || range.level == s->bits) && (empty || has_few_keys(s, &range)) &&
+        kvi_exchange_may_fetch(s, range.space))
+        return fetch(s, &range);
+    /* If one node has nothing, there is no need to compare parts. */
+    range.keys = !known || (!split && (empty || empty_there));
+    return kvi_exchange_push(s, &range);
 }
 
 /* Compares the sums of everything that is shared. */
@@ -192,40 +122,41 @@ static int judge_all(kvi_exchange *s, const kvi_wire_sum *theirs)
     kvi_sum own;
     int err = KV_OK;
 
-    if (s->purpose == KVI_EXCHANGE_ORPHANS)
-        return push_given(s);
+    if (s->source)
+        return s->source->push(s);
     if (kvi_trees_sum(s->trees, s->peer, 0, 0, 0, &own) == KVI_TREES_KNOWN &&
         theirs->say == KVI_WIRE_SUM_KNOWN &&
         kvi_sum_eq(own, (kvi_sum){theirs->low, theirs->high})) {
-        s->replica->stats.exchanges_equal++;
+        s->replica->stats.exchanges_equal += !s->repeated;
         return KV_OK;
     }
     /* Each round begins with another keyspace, so that exchanges that are often aborted reach
      * all. */
     for (uint32_t i = count; i-- > 0 && !err;) {
-        uint64_t at = (i + kvi_mix64(s->rounds) % count) % count;
+        uint64_t at = (i + kvi_mix64(s->all->rounds) % count) % count;
         kvi_exchange_range range = {.space = spaces[at].id, .itself = count > 1};
 
-        err = push(s, &range);
+        err = kvi_exchange_push(s, &range);
     }
     return err;
 }
 
-static int judge_answer(kvi_exchange *s, const kvi_wire_tree_answer *m)
+static int judge_answer(kvi_exchange *s, const sum_request *q, const kvi_wire_tree_answer *m)
 {
     kvi_wire_items_iter it;
     kvi_wire_sum sum;
     int err = KV_OK;
 
     kvi_wire_items_begin(&it, m->sums);
-    for (uint32_t i = 0; i < s->asked_count && !err; i++) {
-        const kvi_exchange_range *range = &s->asked[i];
-        unsigned bits = s->asked_levels[i] - range->level;
+    for (uint32_t i = 0; i < q->count && !err; i++) {
+        const kvi_exchange_range *range = &q->asked[i].range;
+        unsigned bits = q->asked[i].level - range->level;
 
         for (uint64_t part = 0; part < UINT64_C(1) << bits && !err; part++) {
             kvi_exchange_range of = {.space = range->space,
-                                     .level = s->asked_levels[i],
-                                     .index = (range->index << bits) + part};
+                                     .level = q->asked[i].level,
+                                     .index = (range->index << bits) + part,
+                                     .density = range->density};
 
             if (!kvi_wire_sums_next(&it, &sum))
                 return kvi_error_set(
@@ -237,199 +168,198 @@ static int judge_answer(kvi_exchange *s, const kvi_wire_tree_answer *m)
     return err;
 }
 
-/* Takes ranges off the stack for one request. A range of which only keys are left ends the request,
- * and stays on top of the stack. */
-static void take_ranges(kvi_exchange *s)
+/* --- requests for sums ----------------------------------------------------------------------- */
+
+static int send_sums(kvi_exchange_request *request)
 {
-    s->asked_count = 0;
-    while (s->range_count > 0 && s->asked_count < KVI_EXCHANGE_REQUEST_RANGES) {
-        kvi_exchange_range *range = &s->ranges[s->range_count - 1];
-        unsigned below = range->itself ? range->level : level_below(s, range);
+    const sum_request *q = KVI_CONTAINER_OF(request, sum_request, request);
+    kvi_exchange *s = request->exchange;
+    kvi_effects *e = s->replica->effects;
+    kvi_wire_message m = {.kind = KVI_WIRE_TREE};
+    kvi_buf spans;
+    int err = KV_OK;
 
-        range->keys = range->keys || (!range->itself && below == range->level);
-        if (range->keys)
-            break;
-        s->asked[s->asked_count] = *range;
-        s->asked_levels[s->asked_count++] = (uint8_t)below;
-        s->range_count--;
+    kvi_buf_init(&spans, s->replica->mem);
+    for (uint32_t i = 0; i < q->count && !err; i++) {
+        const kvi_exchange_range *range = &q->asked[i].range;
+        unsigned bits = q->asked[i].level - range->level;
+        kvi_wire_span span = {range->space, q->asked[i].level, range->index << bits, 1u << bits};
+
+        err = kvi_wire_spans_put(&spans, &span);
     }
-}
-
-/* Continues with the next ranges, while keys are still being repaired. If nothing is left, ends the
- * exchange. */
-static int next_ranges(kvi_exchange *s)
-{
-    take_ranges(s);
-    if (s->asked_count > 0) {
-        kvi_exchange_send_request(s);
-    } else if (s->range_count > 0) {
-        kvi_exchange_range range = s->ranges[--s->range_count];
-
-        if (!range.fetch)
-            return kvi_exchange_keys_begin(s, &range);
-        kvi_exchange_fetch_begin(s, &range);
-    } else if (s->repair_count == 0) {
-        end_session(s);
-    }
+    m.u.tree.id = request->id;
+    m.u.tree.epoch = kvi_ring_epoch(cluster_of(s)->ring);
+    m.u.tree.spans = (kvi_wire_items){q->count, kvi_buf_slice(&spans)};
+    if (!err) /* otherwise it is sent later */
+        e->ops->send(e, s->peer, &m);
+    kvi_buf_deinit(&spans);
     return KV_OK;
 }
 
-/* Does whatever can be done after a step has ended with err. An error aborts the exchange, which
- * ends as soon as nothing is in progress. */
-static void advance(kvi_exchange *s, int err)
+static void end_sums(kvi_exchange_request *request, kvi_exchange_problem why)
 {
-    KVI_ASSERT(s->peer);
-    if (!s->err) {
-        if (!err && s->keys.ready)
-            err = kvi_exchange_keys_pump(s);
-        if (!err && !s->id && !s->keys.active && !s->fetch.active)
-            err = next_ranges(s);
-        if (!err)
-            return;
-        s->err = err;
-    }
-    if (err) {
-        s->id = 0;
-        kvi_key_repair_drop_waiting(s);
-    }
-    if (!s->keys.reading && s->repair_count == 0 && s->fetch.in_flight == 0 && !s->fetch.syncing)
-        end_session(s);
+    sum_request *q = KVI_CONTAINER_OF(request, sum_request, request);
+    kvi_exchange *s = request->exchange;
+
+    s->sum_requests--;
+    s->sums_asked -= q->sums;
+    kvi_mem_free(s->replica->mem, q);
+    if (why.err)
+        kvi_exchange_abort(s, why);
 }
 
-/* --- rounds ---------------------------------------------------------------------------------- */
-
-static void begin_session(kvi_exchange *s, uint64_t peer, enum kvi_exchange_purpose purpose)
+static void sums_answered(kvi_exchange_request *request, const kvi_wire_message *m)
 {
-    s->peer = peer;
-    s->purpose = purpose;
-    s->counts = (kvi_exchange_counts){0};
-    s->asked[0] = (kvi_exchange_range){.itself = true};
-    s->asked_count = 1;
-    if (purpose == KVI_EXCHANGE_INCOMING)
-        s->asked_count = s->incoming.ranges(s->incoming.user, peer, s->asked);
-    for (uint32_t i = 0; i < s->asked_count; i++)
-        s->asked_levels[i] = s->asked[i].level;
-    kvi_exchange_send_request(s);
+    const sum_request *q = KVI_CONTAINER_OF(request, sum_request, request);
+    const kvi_wire_tree_answer *answer = &m->u.tree_answer;
+    int err = answer->err ? answer->err : judge_answer(request->exchange, q, answer);
+
+    end_sums(request, (kvi_exchange_problem){err, answer->err || err == KV_ECORRUPT});
 }
 
-/* Returns the next node of this round with which this node starts an exchange; 0: the round is
- * over. */
-static uint64_t next_of_round(kvi_exchange *s)
+static const kvi_exchange_request_ops SUMS_OPS = {KVI_WIRE_TREE_ANSWER, send_sums, sums_answered,
+                                                  end_sums};
+
+/* Returns the first partition from p on that the exchange may include; above all: there is none.
+ * Unless its data is orphaned, this node has a tree of it. In a large ring those are few. */
+static uint64_t next_candidate(const kvi_exchange *s, uint32_t space_id, uint64_t p)
 {
-    uint64_t after = kvi_max_u64(cluster_of(s)->self, s->round_last_node);
+    const kvi_trees_space *space = kvi_trees_find_space(s->trees, space_id);
+    const kvi_trees_placement *held = space ? &s->trees->placements[space->n] : NULL;
+    uint32_t low = 0, high = held ? held->count : 0;
 
-    s->round_last_node = kvi_partners_next(s->trees, after, s->rounds);
-    s->rounds += s->round_last_node == 0;
-    return s->round_last_node;
-}
+    if (!held || s->purpose == KVI_EXCHANGE_ORPHANS || !kvi_trees_match_ring(s->trees))
+        return p;
+    while (low < high) {
+        uint32_t middle = low + (high - low) / 2;
 
-static void begin_next(kvi_exchange *s)
-{
-    enum kvi_exchange_purpose purpose = KVI_EXCHANGE_REPAIR;
-    uint64_t peer;
-
-    kvi_trees_follow_ring(s->trees);
-    peer = kvi_repair_next(s);
-    if (!peer && cluster_of(s)->now_ns >= s->round_ns) {
-        purpose = KVI_EXCHANGE_REGULAR;
-        peer = next_of_round(s);
-        if (!peer)
-            s->round_ns = later(s, s->period_ns);
-    }
-    if (!peer && s->incoming.next) {
-        purpose = KVI_EXCHANGE_INCOMING;
-        peer = s->incoming.next(s->incoming.user);
-    }
-    if (!peer && s->outgoing.next) {
-        purpose = KVI_EXCHANGE_ORPHANS;
-        peer = s->outgoing.next(s->outgoing.user);
-    }
-    if (peer)
-        begin_session(s, peer, purpose);
-}
-
-static bool is_ready(const kvi_exchange *s)
-{
-    const kvi_ring *ring = cluster_of(s)->ring;
-
-    return ring && kvi_ring_stage(ring) == KVI_RING_SERVING;
-}
-
-static uint64_t due_ns(const void *module)
-{
-    const kvi_exchange *s = module;
-    uint64_t due = kvi_repair_deadline(s);
-
-    if (!is_ready(s))
-        return due;
-    if (!s->peer) {
-        due = kvi_min_u64(due, s->round_ns);
-        return s->incoming.next ? kvi_min_u64(due, s->incoming.deadline(s->incoming.user)) : due;
-    }
-    if (s->id)
-        due = kvi_min_u64(due, s->resend.due_ns);
-    due = kvi_min_u64(due, s->fetch.resume_ns);
-    return kvi_min_u64(due, kvi_key_repair_deadline(s));
-}
-
-static void tick(void *module)
-{
-    kvi_exchange *s = module;
-    const kvi_cluster *c = cluster_of(s);
-
-    kvi_repair_tick(s);
-    if (!is_ready(s))
-        return;
-    if (!s->peer) {
-        begin_next(s);
-        return;
-    }
-    if (!c->reachable(c->user, s->peer)) {
-        advance(s, KV_EUNAVAILABLE);
-        return;
-    }
-    kvi_key_repair_tick(s);
-    kvi_exchange_fetch_tick(s);
-    if (s->id && kvi_retry_is_overdue(&s->resend, c, s->peer, s->id)) {
-        if (s->resend.tries >= KVI_EXCHANGE_SENDS)
-            advance(s, KV_EUNAVAILABLE);
+        if (held->partitions[middle] < p)
+            low = middle + 1;
         else
-            kvi_exchange_repeat_request(s);
+            high = middle;
+    }
+    return low < held->count ? held->partitions[low] : UINT64_MAX;
+}
+
+/* Takes the next partition of a list. Returns false if there is none. */
+static bool take_listed(const kvi_exchange *s, kvi_exchange_range *list, kvi_exchange_range *out)
+{
+    uint64_t p = next_candidate(s, list->space, list->index);
+
+    while (p <= list->last && !kvi_exchange_includes(s, list->space, (uint32_t)p))
+        p = next_candidate(s, list->space, p + 1);
+    if (p > list->last)
+        return false;
+    *out = (kvi_exchange_range){.space = list->space,
+                                .level = list->level,
+                                .itself = true,
+                                .index = p,
+                                .density = list->density};
+    list->index = p + 1;
+    return true;
+}
+
+/* Takes ranges off the stack for one request. A range of which only keys are left ends the request,
+ * and stays on top of the stack. */
+static void take_ranges(kvi_exchange *s, sum_request *q, uint32_t most)
+{
+    while (s->range_count > 0 && q->count < most) {
+        kvi_exchange_range *top = &s->ranges[s->range_count - 1], range = *top;
+        unsigned below = top->itself || top->listed ? top->level : level_below(s, top);
+
+        top->keys = top->keys || (!top->itself && !top->listed && below == top->level);
+        if (top->keys)
+            break;
+        if (!top->listed || !take_listed(s, top, &range))
+            s->range_count--;
+        if (range.listed) /* it had no partition left */
+            continue;
+        q->asked[q->count].range = range;
+        q->asked[q->count++].level = (uint8_t)below;
+        q->sums += 1u << (below - range.level);
     }
 }
 
-const kvi_timer kvi_exchange_timer = {.due_ns = due_ns, .run = tick, .follows = true};
-
-void kvi_exchange_receive(kvi_exchange *s, uint64_t from, const kvi_wire_message *m)
+/* Requests the sums of the ranges on top of the stack, if they need any. */
+static int ask_sums(kvi_exchange *s, uint32_t most)
 {
-    if (from != s->peer || s->err)
-        return;
-    switch ((int)m->kind) {
-    case KVI_WIRE_TREE_ANSWER:
-        if (m->u.tree_answer.id != s->id || s->keys.active || s->fetch.active)
-            return;
-        s->id = 0;
-        advance(s, m->u.tree_answer.err ? KV_EUNAVAILABLE : judge_answer(s, &m->u.tree_answer));
-        break;
-    case KVI_WIRE_DIGESTS_ANSWER:
-        if (m->u.digests_answer.id != s->id || !s->keys.active)
-            return;
-        s->id = 0;
-        advance(s, kvi_exchange_keys_answered(s, &m->u.digests_answer));
-        break;
-    case KVI_WIRE_SCAN_ANSWER:
-        if (m->u.scan_answer.id != s->id || !s->fetch.active)
-            return;
-        s->id = 0;
-        advance(s, kvi_exchange_fetch_answered(s, &m->u.scan_answer));
-        break;
-    case KVI_WIRE_READ_ANSWER:
-        kvi_key_repair_answered(s, &m->u.read_answer);
-        break;
-    case KVI_WIRE_APPLY_ACK:
-        kvi_key_repair_acked(s, &m->u.apply_ack);
-        break;
-    default:
-        KVI_ASSERT(false);
+    sum_request *q = kvi_mem_zalloc(s->replica->mem, 1, sizeof *q + most * sizeof *q->asked);
+    int err = KV_OK;
+
+    if (!q)
+        return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a request for sums");
+    take_ranges(s, q, most);
+    if (q->count > 0)
+        err = kvi_exchange_request_begin(s, &q->request, &SUMS_OPS);
+    if (err || q->count == 0) {
+        kvi_mem_free(s->replica->mem, q);
+        return err;
     }
+    s->sum_requests++;
+    s->sums_asked += q->sums;
+    return KV_OK;
+}
+
+/* --- the next steps -------------------------------------------------------------------------- */
+
+/* Returns true if there is space for the ranges and pieces that more sums may bring. */
+static bool wants_sums(const kvi_exchange *s)
+{
+    return s->waiting_count + s->sum_requests * KVI_WIRE_SPANS_MAX < 2 * s->all->window.steps_max &&
+           (s->sum_requests == 0 ||
+            (s->sum_requests < SUM_REQUESTS && s->range_count + s->sums_asked < SUMS_AHEAD));
+}
+
+static int next_ranges(kvi_exchange *s)
+{
+    int err = KV_OK;
+
+    while (!err && s->range_count > 0) {
+        kvi_exchange_range top = s->ranges[s->range_count - 1];
+
+        if (!(top.keys ? kvi_exchange_keys_admit(s) : wants_sums(s)))
+            break;
+        s->range_count -= top.keys;
+        err = top.keys ? kvi_exchange_keys_begin(s, &top) : ask_sums(s, KVI_WIRE_SPANS_MAX);
+    }
+    return err;
+}
+
+int kvi_exchange_start(kvi_exchange *s)
+{
+    const kvi_exchange_range everything = {.itself = true};
+    int err = kvi_exchange_push(s, &everything);
+
+    return err ? err : ask_sums(s, 1);
+}
+
+static bool has_steps(const kvi_exchange *s)
+{
+    return s->sum_requests + s->key_range_count + s->piece_count + s->repair_count > 0;
+}
+
+bool kvi_exchange_advance(kvi_exchange *s)
+{
+    int err = KV_OK;
+
+    if (kvi_exchange_is_live(s)) {
+        kvi_exchange_request_tick(s);
+        kvi_exchange_keys_advance(s);
+    }
+    if (!s->aborted.err)
+        err = next_ranges(s);
+    if (!err && !s->aborted.err && s->again && s->range_count == 0 && !has_steps(s)) {
+        s->again = false;
+        s->repeated = true;
+        err = kvi_exchange_start(s);
+    }
+    if (err)
+        kvi_exchange_abort(s, kvi_exchange_here(err));
+    if (s->aborted.err) {
+        s->range_count = 0;
+        kvi_exchange_request_tick(s);
+        kvi_exchange_keys_advance(s);
+        kvi_exchange_fetch_drop(s);
+    }
+    return s->range_count == 0 && !has_steps(s);
 }

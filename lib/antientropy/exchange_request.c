@@ -1,78 +1,134 @@
 /*
- * The one request of an exchange that is in flight: for sums, for the digests of keys, or for a
- * page of objects. It is built from the state of the exchange each time it is sent; see exchange.h.
+ * The requests of an exchange that are in flight, and how many bytes of them the link to the peer
+ * allows; see exchange.h.
+ *
+ * 1. Each request is repeated by itself. While the peer answers others, a missing answer means a
+ *    lost message: the pause does not grow, and the copy counts as no try.
+ * 2. A flight lasts until a request that was sent during it is answered. If even its shortest round
+ *    trip was much longer than an idle one, requests wait in a queue of the link or of the peer,
+ *    and so do those of clients. The next flight then has half the bytes. Without a queue it may
+ *    have twice as many. Loss changes nothing, because it is no sign of load on every link.
  */
 #include "antientropy/exchange.h"
+#include "wire/window.h"
 
-static int put_spans(const kvi_exchange *s, kvi_buf *out)
+/* Flights grow while they wait less than this, and shrink if they wait more than four times it. */
+#define QUEUE_SHORT_NS (KVI_WIRE_QUEUING_DELAY_MAX_NS / 4)
+#define SILENT_SENDS   3u
+/* One peer gets this part of the window, because it has to queue the answers in its own budget. */
+#define PEER_DIVISOR   3u
+
+static const kvi_backoff BACKOFF = {.first_ns = KVI_EXCHANGE_RESEND_NS,
+                                    .max_ns = 8 * KVI_EXCHANGE_RESEND_NS};
+
+/* --- the link -------------------------------------------------------------------------------- */
+
+bool kvi_exchange_link_allows(kvi_exchange *s, uint64_t bytes)
 {
-    int err = KV_OK;
+    s->limited = s->limited || bytes >= s->allowed;
+    return bytes < s->allowed;
+}
 
-    for (uint32_t i = 0; i < s->asked_count && !err; i++) {
-        const kvi_exchange_range *range = &s->asked[i];
-        unsigned bits = s->asked_levels[i] - range->level;
-        kvi_wire_span span = {range->space, s->asked_levels[i], range->index << bits, 1u << bits};
+/* Takes the round trip of a request that was sent once. */
+static void measure(kvi_exchange *s, uint64_t sent_ns)
+{
+    uint64_t now_ns = s->replica->cluster->now_ns, usual_ns;
 
-        err = kvi_wire_spans_put(out, &span);
+    s->shortest_ns = kvi_min_u64(s->shortest_ns, now_ns - sent_ns);
+    s->flight_delay_ns = kvi_min_u64(s->flight_delay_ns, now_ns - sent_ns);
+    if (sent_ns < s->flight_ns)
+        return;
+    usual_ns = kvi_max_u64(s->idle_ns, s->shortest_ns);
+    if (s->flight_delay_ns > usual_ns + 4 * QUEUE_SHORT_NS)
+        s->allowed /= 2;
+    else if (s->limited && s->flight_delay_ns <= usual_ns + QUEUE_SHORT_NS)
+        s->allowed *= 2;
+    s->allowed = kvi_min_u64(s->allowed, s->all->window.bytes_max / PEER_DIVISOR);
+    s->allowed = kvi_max_u64(s->allowed, KVI_EXCHANGE_FLIGHT_MIN);
+    s->limited = false;
+    s->flight_ns = now_ns;
+    s->flight_delay_ns = UINT64_MAX;
+}
+
+/* --- requests -------------------------------------------------------------------------------- */
+
+static int send_copy(kvi_exchange_request *q)
+{
+    kvi_exchange *s = q->exchange;
+
+    q->answers = s->answers;
+    kvi_retry_sent(&q->resend, BACKOFF, s->replica->cluster, s->peer);
+    s->silent = s->silent || q->resend.tries >= SILENT_SENDS;
+    return q->ops->send(q);
+}
+
+int kvi_exchange_request_begin(kvi_exchange *s, kvi_exchange_request *q,
+                               const kvi_exchange_request_ops *ops)
+{
+    int err;
+
+    *q = (kvi_exchange_request){.exchange = s,
+                                .ops = ops,
+                                .id = kvi_replica_new_id(s->replica),
+                                .sent_ns = s->replica->cluster->now_ns};
+    err = kvi_map_insert(&s->requests, q->id, q);
+    if (err)
+        return err;
+    err = send_copy(q);
+    if (err) {
+        (void)kvi_map_remove(&s->requests, q->id);
+        return err;
     }
-    return err;
+    s->resend_ns = kvi_min_u64(s->resend_ns, q->resend.due_ns);
+    kvi_timers_invalidate(s->replica->cluster);
+    return KV_OK;
 }
 
-static void put_keys_request(const kvi_exchange *s, kvi_wire_message *m)
+bool kvi_exchange_request_answer(kvi_exchange *s, const kvi_wire_message *m)
 {
-    const kvi_exchange_keys *k = &s->keys;
+    kvi_exchange_request *q = kvi_map_find(&s->requests, kvi_wire_id_of(m));
 
-    m->kind = KVI_WIRE_DIGESTS;
-    m->u.digests = (kvi_wire_digests){.id = s->id,
-                                      .space = k->space,
-                                      .token_from = k->token_from,
-                                      .token_to = k->token_to,
-                                      .key_after = kvi_buf_slice(&k->after),
-                                      .limit = KVI_DIGESTS_LIMIT_MAX};
+    if (!q || q->ops->answer != m->kind)
+        return false;
+    (void)kvi_map_remove(&s->requests, q->id);
+    s->answers++;
+    s->silent = false;
+    if (!q->repeated)
+        measure(s, q->sent_ns);
+    kvi_exchange_wake(s);
+    q->ops->answered(q, m);
+    return true;
 }
 
-static void put_fetch_request(const kvi_exchange *s, kvi_wire_message *m)
+/* Sends an overdue request again. Returns why it has failed instead. */
+static kvi_exchange_problem repeat(kvi_exchange_request *q)
 {
-    const kvi_exchange_fetch *f = &s->fetch;
-
-    m->kind = KVI_WIRE_SCAN;
-    m->u.scan = (kvi_wire_scan){.id = s->id,
-                                .space = f->space,
-                                .token_from = f->token_from,
-                                .token_to = f->token_to,
-                                .key_after = kvi_buf_slice(&f->after),
-                                .limit = KVI_EXCHANGE_FETCH_KEYS,
-                                .bytes = KVI_EXCHANGE_FETCH_BYTES};
+    if (q->answers != q->exchange->answers)
+        kvi_retry_reset(&q->resend);
+    if (q->resend.tries >= KVI_EXCHANGE_SENDS)
+        return kvi_exchange_there(KV_EUNAVAILABLE);
+    q->repeated = true;
+    return kvi_exchange_here(send_copy(q));
 }
 
-void kvi_exchange_repeat_request(kvi_exchange *s)
+void kvi_exchange_request_tick(kvi_exchange *s)
 {
-    kvi_effects *e = s->replica->effects;
-    kvi_wire_message m = {0};
-    kvi_buf spans;
-    int err = KV_OK;
+    const kvi_cluster *c = s->replica->cluster;
 
-    kvi_buf_init(&spans, s->replica->mem);
-    if (s->fetch.active) {
-        put_fetch_request(s, &m);
-    } else if (s->keys.active) {
-        put_keys_request(s, &m);
-    } else {
-        m.kind = KVI_WIRE_TREE;
-        m.u.tree.id = s->id;
-        m.u.tree.epoch = kvi_ring_epoch(s->replica->cluster->ring);
-        err = put_spans(s, &spans);
-        m.u.tree.spans = (kvi_wire_items){s->asked_count, kvi_buf_slice(&spans)};
+    if (c->now_ns < s->resend_ns && !s->aborted.err)
+        return;
+    s->resend_ns = UINT64_MAX;
+    KVI_MAP_EACH_BACK(i, &s->requests) {
+        kvi_exchange_request *q = kvi_map_at(&s->requests, i)->value;
+        kvi_exchange_problem why = s->aborted;
+
+        if (!why.err && kvi_retry_is_overdue(&q->resend, c, s->peer, q->id))
+            why = repeat(q);
+        if (why.err) {
+            (void)kvi_map_remove(&s->requests, q->id);
+            q->ops->failed(q, why);
+        } else {
+            s->resend_ns = kvi_min_u64(s->resend_ns, q->resend.due_ns);
+        }
     }
-    if (!err) /* otherwise it is sent later */
-        e->ops->send(e, s->peer, &m);
-    kvi_buf_deinit(&spans);
-    kvi_retry_sent(&s->resend, KVI_EXCHANGE_BACKOFF, s->replica->cluster, s->peer);
-}
-
-void kvi_exchange_send_request(kvi_exchange *s)
-{
-    s->id = kvi_replica_new_id(s->replica);
-    kvi_retry_reset(&s->resend);
-    kvi_exchange_repeat_request(s);
 }

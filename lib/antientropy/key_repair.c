@@ -15,8 +15,10 @@
 #include "base/error.h"
 #include "tombstones/gc_scan.h"
 
+#define REPAIR_OVERHEAD 1024u /* bytes of memory for a repair, beside its object */
+#define REFRESHES_MAX   64u   /* that one exchange has in progress; each is a round of Paxos */
+
 typedef struct key_repair {
-    kvi_list link;
     kvi_exchange *sync;
     uint32_t space;
     uint64_t token, bytes;
@@ -24,11 +26,9 @@ typedef struct key_repair {
     kvi_object incoming; /* theirs, decoded */
     uint64_t generation; /* of theirs */
     bool young, gained;
-    bool updating; /* update or refresh is in progress */
     kvi_update update;
     kvi_refresh refresh; /* strong keyspaces */
-    uint64_t id;         /* of the request in flight; 0: none */
-    kvi_retry resend;
+    kvi_exchange_request request;
 } key_repair;
 
 /* --- the end --------------------------------------------------------------------------------- */
@@ -38,9 +38,10 @@ static void free_repair(key_repair *m)
     kvi_exchange *s = m->sync;
     const kvi_mem *mem = s->replica->mem;
 
-    kvi_list_remove(&m->link);
     s->repair_count--;
-    s->repair_bytes -= m->bytes;
+    s->repair_bytes -= m->bytes + REPAIR_OVERHEAD;
+    s->all->key_repair_bytes -= m->bytes + REPAIR_OVERHEAD;
+    s->all->window.busy--;
     kvi_update_release(&m->update, mem);
     kvi_object_deinit(&m->incoming);
     kvi_buf_deinit(&m->key);
@@ -48,89 +49,60 @@ static void free_repair(key_repair *m)
     kvi_mem_free(mem, m);
 }
 
-static void end(key_repair *m, int err)
+static void end(key_repair *m, kvi_exchange_problem why)
 {
     kvi_exchange *s = m->sync;
 
-    s->counts.failed += err != KV_OK;
+    if (why.err == KV_ECANCELED && !why.by_peer)
+        kvi_exchange_abort(s, why);
+    if (why.err)
+        kvi_exchange_fail(s, m->space, m->token, m->token, why);
     free_repair(m);
-    s->step_done(s, KV_OK);
+    kvi_exchange_wake(s);
 }
 
-bool kvi_key_repair_store_refuses(int err)
+/* Ends a repair after a write. If one of the two stores accepts no writes, aborts the exchange,
+ * because it could repair no other key either. */
+static void end_write(key_repair *m, kvi_exchange_problem why)
 {
-    return err == KV_EIO || err == KV_ENOSPC || err == KV_EUNAVAILABLE;
+    if (why.err == KV_EIO || why.err == KV_ENOSPC || why.err == KV_EUNAVAILABLE)
+        kvi_exchange_abort(m->sync, why);
+    end(m, why);
 }
 
-/* Ends a repair with err. If one of the two stores accepts no writes, aborts the exchange, because
- * it could repair no other key either. why: the error of that store. */
-static void end_refused(key_repair *m, int err, int why)
+/* The keys that an aborted exchange has left are not counted. */
+static void request_failed(kvi_exchange_request *q, kvi_exchange_problem why)
 {
-    kvi_exchange *s = m->sync;
+    key_repair *m = KVI_CONTAINER_OF(q, key_repair, request);
 
-    end(m, err);
-    if (kvi_key_repair_store_refuses(why) && s->peer && !s->err)
-        s->step_done(s, err);
+    if (m->sync->aborted.err)
+        free_repair(m);
+    else
+        end(m, why);
 }
 
-void kvi_key_repair_drop_waiting(kvi_exchange *s)
+/* --- sending the merged version -------------------------------------------------------------- */
+
+static int send_apply(kvi_exchange_request *q)
 {
-    kvi_list *next;
+    const key_repair *m = KVI_CONTAINER_OF(q, key_repair, request);
+    kvi_wire_object object = {m->space, kvi_buf_slice(&m->key),
+                              kvi_buf_slice(&m->update.items[0].bytes)};
 
-    for (kvi_list *l = s->key_repairs.next; l != &s->key_repairs; l = next) {
-        key_repair *m = KVI_CONTAINER_OF(l, key_repair, link);
-
-        next = l->next;
-        if (!m->updating)
-            free_repair(m);
-    }
+    return kvi_apply_send(m->sync->replica, m->sync->peer, q->id, m->token, m->update.generation,
+                          &object);
 }
 
-/* --- requests -------------------------------------------------------------------------------- */
-
-static bool is_merged(const key_repair *m)
+static void apply_answered(kvi_exchange_request *q, const kvi_wire_message *answer)
 {
-    return m->update.items != NULL;
+    key_repair *m = KVI_CONTAINER_OF(q, key_repair, request);
+
+    m->sync->counts.sent += answer->u.apply_ack.err == KV_OK;
+    end_write(m, kvi_exchange_there(answer->u.apply_ack.err));
 }
 
-/* Before the merge: requests the peer's version. After it: sends the merged version to the peer. */
-static int send_question(key_repair *m)
-{
-    kvi_replica *r = m->sync->replica;
-    kvi_slice key = kvi_buf_slice(&m->key);
-    kvi_wire_message ask = {
-        .kind = KVI_WIRE_READ,
-        .u.read = {.id = m->id, .space = m->space, .token = m->token, .key = key}};
-    int err = KV_OK;
-
-    if (is_merged(m)) {
-        kvi_wire_object object = {m->space, key, kvi_buf_slice(&m->update.items[0].bytes)};
-
-        err = kvi_apply_send(r, m->sync->peer, m->id, m->token, m->update.generation, &object);
-    } else {
-        r->effects->ops->send(r->effects, m->sync->peer, &ask);
-    }
-    kvi_retry_sent(&m->resend, KVI_EXCHANGE_BACKOFF, r->cluster, m->sync->peer);
-    return err;
-}
-
-static int ask(key_repair *m)
-{
-    m->id = kvi_replica_new_id(m->sync->replica);
-    kvi_retry_reset(&m->resend);
-    return send_question(m);
-}
-
-static key_repair *find(const kvi_exchange *s, uint64_t id)
-{
-    KVI_LIST_EACH(l, &s->key_repairs) {
-        key_repair *m = KVI_CONTAINER_OF(l, key_repair, link);
-
-        if (m->id == id && id != 0)
-            return m;
-    }
-    return NULL;
-}
+static const kvi_exchange_request_ops APPLY_OPS = {KVI_WIRE_APPLY_ACK, send_apply, apply_answered,
+                                                   request_failed};
 
 /* --- merging --------------------------------------------------------------------------------- */
 
@@ -178,8 +150,10 @@ static bool is_to_be_deleted(const key_repair *m, const kvi_object *own)
     return has_same_siblings(own, &m->incoming);
 }
 
-int kvi_key_repair_merge(const kvi_exchange *s, kvi_update_item *item, const kvi_object *theirs,
-                         bool *young)
+/* Merges the peer's object into this node's. If one of them was written recently, and the exchange
+ * skips such keys, sets *young and changes nothing. */
+static int merge_unless_young(const kvi_exchange *s, kvi_update_item *item,
+                              const kvi_object *theirs, bool *young)
 {
     unsigned merged = 0;
     int err;
@@ -199,7 +173,7 @@ static int merge_decide(kvi_update *u)
 
     m->young = is_to_be_deleted(m, &u->items[0].object);
     if (!m->young)
-        err = kvi_key_repair_merge(m->sync, &u->items[0], &m->incoming, &m->young);
+        err = merge_unless_young(m->sync, &u->items[0], &m->incoming, &m->young);
 
     m->gained = u->items[0].changed;
     return err;
@@ -212,19 +186,16 @@ static void merge_done(kvi_update *u, int err)
     kvi_slice now = kvi_buf_slice(&u->items[0].bytes);
     bool lacks = now.len > 0 && !kvi_slice_eq(now, kvi_buf_slice(&m->theirs)); /* the peer */
 
-    m->updating = false;
-    if (err == KV_ECANCELED)
-        s->replica->closing = true;
     if (m->generation < kvi_generations_floor(&s->replica->generations, m->token))
         kvi_generations_send(&s->replica->generations, s->peer, m->token);
     s->counts.received += !err && m->gained;
     s->counts.bytes += !err && m->gained ? m->theirs.len : 0;
     s->counts.young += !err && m->young;
-    lacks = lacks && !err && !s->err && !m->young && s->purpose != KVI_EXCHANGE_INCOMING;
+    lacks = lacks && !err && !s->aborted.err && !m->young && s->purpose != KVI_EXCHANGE_INCOMING;
     if (lacks)
-        err = ask(m);
+        err = kvi_exchange_request_begin(s, &m->request, &APPLY_OPS);
     if (!lacks || err)
-        end_refused(m, err, err);
+        end_write(m, kvi_exchange_here(err));
 }
 
 static int merge(key_repair *m)
@@ -245,43 +216,44 @@ static int merge(key_repair *m)
     m->update.decide = merge_decide;
     m->update.done = merge_done;
     m->update.user = m;
-    m->updating = true;
     kvi_update_begin(r->updates, &m->update);
     return KV_OK;
 }
 
-/* --- answers --------------------------------------------------------------------------------- */
+/* --- reading the peer's version -------------------------------------------------------------- */
 
-void kvi_key_repair_answered(kvi_exchange *s, const kvi_wire_read_answer *answer)
+static int send_read(kvi_exchange_request *q)
 {
-    key_repair *m = find(s, answer->id);
-    int err;
+    const key_repair *m = KVI_CONTAINER_OF(q, key_repair, request);
+    kvi_effects *e = m->sync->replica->effects;
+    const kvi_wire_message ask = {
+        .kind = KVI_WIRE_READ,
+        .u.read = {
+            .id = q->id, .space = m->space, .token = m->token, .key = kvi_buf_slice(&m->key)}};
 
-    if (!m || is_merged(m))
-        return;
-    m->id = 0;
-    err = answer->err ? KV_EUNAVAILABLE : KV_OK;
+    e->ops->send(e, m->sync->peer, &ask);
+    return KV_OK;
+}
+
+static void read_answered(kvi_exchange_request *q, const kvi_wire_message *message)
+{
+    key_repair *m = KVI_CONTAINER_OF(q, key_repair, request);
+    const kvi_wire_read_answer *answer = &message->u.read_answer;
+    int err = answer->err;
+
     if (!err)
         err = kvi_buf_set(&m->theirs, answer->object.data, answer->object.len);
     if (m->theirs.len > 0)
         m->generation = answer->generation;
-    kvi_generations_adopt(&s->replica->generations, m->token, answer->generation);
+    kvi_generations_adopt(&m->sync->replica->generations, m->token, answer->generation);
     if (!err)
         err = merge(m);
     if (err)
-        end(m, err);
+        end(m, (kvi_exchange_problem){err, err != KV_ENOMEM});
 }
 
-void kvi_key_repair_acked(kvi_exchange *s, const kvi_wire_apply_ack *ack)
-{
-    key_repair *m = find(s, ack->id);
-
-    if (!m || !is_merged(m))
-        return;
-    m->id = 0;
-    s->counts.sent += ack->err == KV_OK;
-    end_refused(m, ack->err ? KV_EUNAVAILABLE : KV_OK, ack->err);
-}
+static const kvi_exchange_request_ops READ_OPS = {KVI_WIRE_READ_ANSWER, send_read, read_answered,
+                                                  request_failed};
 
 /* --- strong keyspaces ------------------------------------------------------------------------- */
 
@@ -289,29 +261,39 @@ static void refreshed(kvi_refresh *refresh)
 {
     key_repair *m = KVI_CONTAINER_OF(refresh, key_repair, refresh);
 
-    m->updating = false;
-    if (refresh->err == KV_ECANCELED)
-        m->sync->replica->closing = true;
     m->sync->counts.received += refresh->wrote;
     m->sync->counts.bytes += refresh->wrote ? m->bytes : 0;
-    end(m, refresh->err);
+    /* The peer is one of the replicas that the proposer needs. */
+    end(m, (kvi_exchange_problem){refresh->err, refresh->err == KV_EUNAVAILABLE});
 }
 
 static int refresh(key_repair *m)
 {
     kvi_replica_proposer *proposer = &m->sync->replica->proposer;
-    int err;
 
     m->refresh = (kvi_refresh){.space = m->space,
                                .key = kvi_buf_slice(&m->key),
                                .patient = m->sync->purpose == KVI_EXCHANGE_REGULAR,
                                .done = refreshed};
-    err = proposer->refresh(proposer->user, &m->refresh);
-    m->updating = err == KV_OK;
-    return err;
+    return proposer->refresh(proposer->user, &m->refresh);
 }
 
-/* --- starting and resending ------------------------------------------------------------------ */
+/* --- starting -------------------------------------------------------------------------------- */
+
+/* A slow disk delays the answers as a queue on the link does, but needs many writes for each sync.
+ * So the repairs may always have the bytes of a first flight. */
+bool kvi_key_repair_admit(kvi_exchange *s, uint32_t space, uint64_t bytes)
+{
+    kvi_window *window = &s->all->window;
+
+    if (s->repair_count > 0 && s->all->key_repair_bytes >= window->bytes_max / 2)
+        return false;
+    if (s->repair_count >= REFRESHES_MAX && kvi_cluster_is_strong(s->replica->cluster, space))
+        return false;
+    return (kvi_exchange_link_allows(s, s->repair_bytes) ||
+            s->repair_bytes < KVI_EXCHANGE_FLIGHT_FIRST) &&
+           kvi_window_admit(window, bytes);
+}
 
 int kvi_key_repair_begin(kvi_exchange *s, uint32_t space, uint64_t token, kvi_slice key,
                          uint64_t bytes, bool there)
@@ -327,9 +309,10 @@ int kvi_key_repair_begin(kvi_exchange *s, uint32_t space, uint64_t token, kvi_sl
     m->token = token;
     m->bytes = bytes;
     m->generation = KVI_GENERATION_FRESH;
-    kvi_list_push_back(&s->key_repairs, &m->link);
     s->repair_count++;
-    s->repair_bytes += bytes;
+    s->repair_bytes += bytes + REPAIR_OVERHEAD;
+    s->all->key_repair_bytes += bytes + REPAIR_OVERHEAD;
+    s->all->window.busy++;
     kvi_buf_init(&m->key, mem);
     kvi_buf_init(&m->theirs, mem);
     kvi_object_init(&m->incoming, mem);
@@ -337,44 +320,8 @@ int kvi_key_repair_begin(kvi_exchange *s, uint32_t space, uint64_t token, kvi_sl
     if (!err && kvi_cluster_is_strong(s->replica->cluster, space))
         err = refresh(m);
     else if (!err)
-        err = there ? ask(m) : merge(m);
+        err = there ? kvi_exchange_request_begin(s, &m->request, &READ_OPS) : merge(m);
     if (err)
         free_repair(m);
     return err;
-}
-
-/* Returns the first repair whose answer is overdue; NULL: none. */
-static key_repair *late(const kvi_exchange *s)
-{
-    const kvi_cluster *c = s->replica->cluster;
-
-    KVI_LIST_EACH(l, &s->key_repairs) {
-        key_repair *m = KVI_CONTAINER_OF(l, key_repair, link);
-
-        if (m->id && kvi_retry_is_overdue(&m->resend, c, s->peer, m->id))
-            return m;
-    }
-    return NULL;
-}
-
-void kvi_key_repair_tick(kvi_exchange *s)
-{
-    key_repair *m;
-
-    while (s->peer && !s->err && (m = late(s)) != NULL)
-        if (m->resend.tries >= KVI_EXCHANGE_SENDS || send_question(m))
-            end(m, KV_EUNAVAILABLE);
-}
-
-uint64_t kvi_key_repair_deadline(const kvi_exchange *s)
-{
-    uint64_t due = UINT64_MAX;
-
-    KVI_LIST_EACH(l, &s->key_repairs) {
-        const key_repair *m = KVI_CONTAINER_OF(l, key_repair, link);
-
-        if (m->id)
-            due = kvi_min_u64(due, m->resend.due_ns);
-    }
-    return due;
 }

@@ -14,13 +14,13 @@
 #define RETRY_NS    (50 * KVI_MS_NS)
 #define PATIENCE_NS (2 * KVI_SECOND_NS)
 
-static kvi_repair *first_of(const kvi_exchange *s)
+static kvi_repair *first_of(const kvi_exchanges *s)
 {
     return kvi_list_empty(&s->repairs) ? NULL : KVI_LIST_FIRST(&s->repairs, kvi_repair, link);
 }
 
 /* Returns the lowest node id above `after` that shares partitions with this node; 0: none. */
-static uint64_t node_after(const kvi_exchange *s, uint64_t after)
+static uint64_t node_after(const kvi_exchanges *s, uint64_t after)
 {
     const kvi_cluster *c = s->replica->cluster;
     uint32_t count;
@@ -33,7 +33,7 @@ static uint64_t node_after(const kvi_exchange *s, uint64_t after)
     return 0;
 }
 
-static uint64_t root_of(const kvi_exchange *s)
+static uint64_t root_of(const kvi_exchanges *s)
 {
     kvi_sum sum;
 
@@ -42,7 +42,7 @@ static uint64_t root_of(const kvi_exchange *s)
     return sum.low ^ sum.high;
 }
 
-static void end(kvi_exchange *s, kvi_repair *repair, int err)
+static void end(kvi_exchanges *s, kvi_repair *repair, int err)
 {
     kvi_list_remove(&repair->link);
     if (s->repair == repair)
@@ -70,7 +70,7 @@ static int judge(const kvi_repair *repair)
     return KV_OK;
 }
 
-uint64_t kvi_repair_next(kvi_exchange *s)
+uint64_t kvi_repair_next(kvi_exchanges *s)
 {
     const kvi_cluster *c = s->replica->cluster;
     kvi_repair *repair;
@@ -112,7 +112,8 @@ uint64_t kvi_repair_next(kvi_exchange *s)
     return 0;
 }
 
-void kvi_repair_exchange_ended(kvi_exchange *s, uint64_t peer, int err)
+void kvi_repair_exchange_ended(kvi_exchanges *s, uint64_t peer, int err,
+                               const kvi_exchange_counts *counts)
 {
     kvi_repair *repair = s->repair;
     kvi_exchange_counts *sum;
@@ -121,22 +122,22 @@ void kvi_repair_exchange_ended(kvi_exchange *s, uint64_t peer, int err)
     if (!repair)
         return;
     sum = &repair->counts;
-    sum->compared += s->counts.compared;
-    sum->different += s->counts.different;
-    sum->received += s->counts.received;
-    sum->sent += s->counts.sent;
-    sum->unknown = s->counts.unknown;
-    if (err || s->counts.unknown > 0) { /* the next attempt meets the failed keys again */
+    sum->compared += counts->compared;
+    sum->different += counts->different;
+    sum->received += counts->received;
+    sum->sent += counts->sent;
+    sum->unknown = counts->unknown;
+    if (err || counts->unknown > 0) { /* the next attempt meets the failed keys again */
         repair->retry_ns = s->replica->cluster->now_ns + RETRY_NS;
         return;
     }
-    sum->failed += s->counts.failed;
-    repair->again |= repair->nodes_done > 0 && s->counts.received > 0;
+    sum->failed += counts->failed;
+    repair->again |= repair->nodes_done > 0 && counts->received > 0;
     repair->after = peer;
     repair->nodes_done++;
 }
 
-void kvi_repair_tick(kvi_exchange *s)
+void kvi_repair_tick(kvi_exchanges *s)
 {
     const kvi_cluster *c = s->replica->cluster;
     kvi_list *next;
@@ -152,20 +153,20 @@ void kvi_repair_tick(kvi_exchange *s)
     }
 }
 
-uint64_t kvi_repair_deadline(const kvi_exchange *s)
+uint64_t kvi_repair_deadline(const kvi_exchanges *s)
 {
     uint64_t due = UINT64_MAX;
 
     KVI_LIST_EACH(l, &s->repairs)
         due = kvi_min_u64(due, KVI_CONTAINER_OF(l, kvi_repair, link)->deadline_ns);
-    if (!s->peer && first_of(s))
+    if (!s->own && first_of(s))
         due = kvi_min_u64(due, first_of(s)->retry_ns);
     return due;
 }
 
 /* --- starting and canceling ------------------------------------------------------------------ */
 
-int kvi_repair_begin(kvi_exchange *s, kvi_repair *repair)
+int kvi_repair_begin(kvi_exchanges *s, kvi_repair *repair)
 {
     const kvi_cluster *c = s->replica->cluster;
 
@@ -187,7 +188,7 @@ int kvi_repair_begin(kvi_exchange *s, kvi_repair *repair)
     return KV_OK;
 }
 
-void kvi_repair_cancel(kvi_exchange *s)
+void kvi_repair_cancel(kvi_exchanges *s)
 {
     kvi_repair *repair;
 

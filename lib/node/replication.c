@@ -34,7 +34,8 @@ static void add_timers(kvi_replication *r)
     kvi_timers_add(t, &kvi_trees_timer, &r->trees);
     kvi_timers_add(t, &kvi_orphans_timer, &r->orphans);
     kvi_timers_add(t, &kvi_purge_timer, &r->purge);
-    kvi_timers_add(t, &kvi_exchange_timer, &r->exchange);
+    kvi_timers_add(t, &kvi_incoming_timer, &r->incoming);
+    kvi_timers_add(t, &kvi_exchanges_timer, &r->exchange);
     kvi_timers_add(t, &kvi_donor_floors_timer, &r->donor_floors);
     kvi_timers_add(t, &kvi_handover_timer, &r->gc.handover);
     kvi_timers_add(t, &kvi_reports_timer, &r->gc.reports);
@@ -57,7 +58,8 @@ int kvi_replication_new(const kvi_replication_config *config, kvi_replication **
     set_hints(r, config);
     updates = r->replica.updates;
     kvi_trees_init(&r->trees, config->mem, config->effects, config->cluster, config->budget);
-    kvi_exchange_init(&r->exchange, &r->replica, &r->trees, config->sync_period_ns);
+    kvi_exchanges_init(&r->exchange, &r->replica, &r->trees, config->sync_period_ns, config->budget,
+                       config->transfer_rate);
     kvi_gc_init(&r->gc, &r->replica, !config->collects);
     r->gc.garbage.is_empty = is_empty;
     kvi_handoff_init(&r->handoff, &r->replica);
@@ -89,7 +91,8 @@ void kvi_replication_free(kvi_replication *r)
         return;
     mem = r->replica.mem;
     kvi_gc_deinit(&r->gc);
-    kvi_exchange_deinit(&r->exchange);
+    kvi_exchanges_deinit(&r->exchange);
+    kvi_incoming_deinit(&r->incoming);
     kvi_relay_deinit(&r->relay);
     kvi_donor_floors_deinit(&r->donor_floors);
     kvi_orphans_deinit(&r->orphans);
@@ -129,4 +132,5 @@ void kvi_replication_cancel(kvi_replication *r)
 {
     r->replica.closing = true;
     kvi_repair_cancel(&r->exchange);
+    kvi_intake_push(&r->replica.intake); /* so that its pages end */
 }

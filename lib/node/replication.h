@@ -26,7 +26,7 @@ typedef struct kvi_replication {
     kvi_replica replica;
     kvi_handoff handoff;
     kvi_trees trees;
-    kvi_exchange exchange;
+    kvi_exchanges exchange;
     kvi_gc gc;
     kvi_relay relay;
     kvi_incoming incoming;
@@ -41,12 +41,13 @@ typedef struct kvi_replication_config {
     const kvi_mem *mem;
     kvi_effects *effects;
     kvi_cluster *cluster;
-    kvi_budget *budget;                        /* for the Merkle trees; NULL: unlimited */
+    kvi_budget *budget;                        /* for trees and the window; NULL: unlimited */
     uint64_t hints_count_max, hints_bytes_max; /* 0: the defaults of replica/hints.h */
     int64_t hints_age_max_ms;
     uint64_t
         sync_period_ns; /* between comparisons with all other replicas. 0: KVI_EXCHANGE_PERIOD_NS;
                                 UINT64_MAX: never, and there are no trees */
+    uint64_t transfer_rate; /* kv_options.transfer_rate */
     bool collects; /* leads tombstone collections. A node always takes part in those of others */
 } kvi_replication_config;
 

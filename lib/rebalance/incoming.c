@@ -29,35 +29,6 @@ static bool is_donor(const kvi_ring *ring, uint32_t partition, unsigned n, uint6
     return !kvi_ring_is_lost_or_missed(ring, node) && kvi_ring_is_primary(ring, partition, n, node);
 }
 
-/* Counts the partitions that this node gains in a keyspace with n replicas. */
-static uint64_t count_gained(const kvi_ring *ring, unsigned n, uint64_t self)
-{
-    uint64_t count = 0;
-
-    for (uint32_t p = 0; p >> kvi_ring_bits(ring) == 0; p++)
-        count += is_gained(ring, p, n, self);
-    return count;
-}
-
-/* Counts them for all keyspaces. Keyspaces with the same n have the same owners. */
-static uint64_t count_all(const kvi_ring *ring, uint64_t self)
-{
-    uint64_t gained[KVI_RING_N_MAX + 1], sum = 0;
-    uint32_t count;
-    const kvi_ring_space *spaces = kvi_ring_spaces(ring, &count);
-
-    for (unsigned n = 0; n <= KVI_RING_N_MAX; n++)
-        gained[n] = UINT64_MAX;
-    for (uint32_t i = 0; i < count; i++) {
-        unsigned n = spaces[i].policy.n;
-
-        if (gained[n] == UINT64_MAX)
-            gained[n] = count_gained(ring, n, self);
-        sum += gained[n];
-    }
-    return sum;
-}
-
 /* Returns true if the ring has a plan that has not turned yet (ring/ring.h). Otherwise there is
  * nothing to fetch. */
 static bool is_wanted(const kvi_ring *ring)
@@ -65,246 +36,389 @@ static bool is_wanted(const kvi_ring *ring)
     return ring && kvi_ring_target(ring) && !kvi_ring_is_turned(ring);
 }
 
-/* Starts again if the ring has changed. */
-static void follow(kvi_incoming *m)
+static kvi_donor *find_donor(const kvi_incoming *m, uint64_t node)
 {
-    const kvi_cluster *c = cluster_of(m);
-    uint64_t start_epoch = m->start_epoch;
-
-    if (!is_wanted(c->ring) || m->epoch == kvi_ring_epoch(c->ring))
-        return;
-    *m = (kvi_incoming){.replica = m->replica, .sync = m->sync, .relay = m->relay};
-    m->start_epoch = start_epoch;
-    m->epoch = kvi_ring_epoch(c->ring);
-    m->all = count_all(c->ring, c->self);
+    for (uint32_t i = 0; i < m->donor_count; i++)
+        if (m->donors[i].node == node)
+            return &m->donors[i];
+    return NULL;
 }
 
-static bool is_in_progress(const kvi_incoming *m)
+/* Returns true if the first pass copies the partition from this donor. */
+static bool is_first(const kvi_donor *d, uint32_t partition, unsigned n)
 {
-    const kvi_ring *ring = cluster_of(m)->ring;
+    uint64_t nodes[KVI_RING_N_MAX];
+    unsigned count = kvi_ring_walk(cluster_of(d->incoming)->ring, partition, n, nodes, n);
+    uint64_t first = kvi_mix64(partition) >> 32;
 
-    return is_wanted(ring) && m->start_epoch == kvi_ring_epoch(ring) &&
-           (m->epoch != m->start_epoch || m->done < m->all);
-}
+    for (unsigned k = 0; k < count; k++) {
+        const kvi_donor *other = find_donor(d->incoming, nodes[(first + k) % count]);
 
-/* Finds the next partitions, as far as one step allows. */
-static void find_ranges(kvi_incoming *m)
-{
-    const kvi_cluster *c = cluster_of(m);
-    unsigned bits = kvi_ring_bits(c->ring);
-    uint32_t spaces, checked = 0;
-    const kvi_ring_space *space = kvi_ring_spaces(c->ring, &spaces);
-
-    m->donor = 0;
-    while (m->next_space < spaces && m->count < KVI_EXCHANGE_REQUEST_RANGES &&
-           checked++ < KVI_INCOMING_STEP_PARTITIONS) {
-        uint32_t p = m->next_partition++;
-
-        if (is_gained(c->ring, p, space[m->next_space].policy.n, c->self))
-            m->ranges[m->count++] = (kvi_exchange_range){.space = space[m->next_space].id,
-                                                         .level = (uint8_t)bits,
-                                                         .itself = true,
-                                                         .index = p};
-        if (m->next_partition >> bits) {
-            m->next_partition = 0;
-            m->next_space++;
-        }
+        if (other && !other->absent)
+            return other == d;
     }
+    return false;
+}
+
+/* Returns true if another old owner of the partition has what this donor had. */
+static bool is_relayed(const kvi_donor *d, uint32_t partition, unsigned n)
+{
+    const kvi_incoming *m = d->incoming;
+    const kvi_ring *ring = cluster_of(m)->ring;
+    uint64_t nodes[KVI_RING_N_MAX];
+    unsigned count = m->relay->pair_count > 0 ? kvi_ring_walk(ring, partition, n, nodes, n) : 0;
+
+    for (unsigned k = 0; k < count; k++)
+        if (kvi_relay_has(m->relay, m->epoch, d->node, nodes[k]) &&
+            is_donor(ring, partition, n, nodes[k]))
+            return true;
+    return false;
+}
+
+/* Returns true if the pass of the donor is about this partition of keyspaces with n replicas. */
+static bool is_needed(const kvi_donor *d, uint32_t partition, unsigned n)
+{
+    const kvi_cluster *c = cluster_of(d->incoming);
+    uint32_t bit = partition % KVI_INCOMING_SET_BITS;
+
+    if (!(d->wanted.partitions[bit / 64] >> bit % 64 & 1) ||
+        !is_gained(c->ring, partition, n, c->self) || !is_donor(c->ring, partition, n, d->node))
+        return false;
+    return d->pass == KVI_DONOR_COPY ? is_first(d, partition, n) : !is_relayed(d, partition, n);
+}
+
+/* Finds the first such partition. It is one of those that this node has trees for. */
+static bool find_needed(const kvi_donor *d, unsigned n, uint32_t *partition)
+{
+    const kvi_trees_placement *held = &d->incoming->sync->trees->placements[n];
+
+    for (uint32_t k = 0; k < held->count; k++) {
+        *partition = held->partitions[k];
+        if (is_needed(d, *partition, n))
+            return true;
+    }
+    return false;
 }
 
 /* --- exchanges -------------------------------------------------------------------------------- */
 
-static uint32_t ranges_of(const kvi_incoming *m, uint64_t donor,
-                          kvi_exchange_range out[KVI_EXCHANGE_REQUEST_RANGES])
+static void set_pass(kvi_donor *d, enum kvi_donor_pass pass)
 {
-    const kvi_ring *ring = cluster_of(m)->ring;
-    uint32_t count = 0;
-
-    for (uint32_t i = 0; i < m->count; i++) {
-        const kvi_ring_space *space = kvi_ring_space_of(ring, m->ranges[i].space);
-
-        if (space && is_donor(ring, (uint32_t)m->ranges[i].index, space->policy.n, donor))
-            out[count++] = m->ranges[i];
-    }
-    return count;
+    d->incoming->in_pass[d->pass]--;
+    d->incoming->in_pass[pass]++;
+    d->pass = pass;
+    d->again = d->exchange != NULL;
+    d->wanted = (kvi_incoming_set){.space_last = UINT32_MAX};
+    memset(d->wanted.partitions, 0xff, sizeof d->wanted.partitions);
 }
 
-/* Returns true if for each of these partitions another old owner has what this donor had. If not,
- * *rest is the first partition without such an owner. */
-static bool is_relayed(const kvi_incoming *m, uint64_t donor, kvi_exchange_range *rest)
+static bool wants_space(const kvi_donor *d, uint32_t space)
 {
-    const kvi_relay *relay = m->relay;
+    return space >= d->wanted.space_first && space <= d->wanted.space_last;
+}
+
+static int push(kvi_exchange *s)
+{
+    const kvi_donor *d = s->user;
+    uint32_t count, partition;
+    const kvi_ring_space *spaces = kvi_ring_spaces(cluster_of(d->incoming)->ring, &count);
+    bool needed[KVI_RING_N_MAX + 1];
+    int err = KV_OK;
+
+    for (unsigned n = 0; n <= KVI_RING_N_MAX; n++)
+        needed[n] = find_needed(d, n, &partition);
+    for (uint32_t i = count; i-- > 0 && !err;)
+        if (needed[spaces[i].policy.n] && wants_space(d, spaces[i].id))
+            err = kvi_exchange_push(s, &(kvi_exchange_range){.space = spaces[i].id, .keys = true});
+    return err;
+}
+
+static bool includes(const kvi_exchange *s, uint32_t space, uint32_t partition)
+{
+    const kvi_donor *d = s->user;
+
+    return is_needed(d, partition,
+                     kvi_ring_space_of(cluster_of(d->incoming)->ring, space)->policy.n);
+}
+
+static void incomplete(const kvi_exchange *s, uint32_t space, uint64_t first, uint64_t last)
+{
+    kvi_donor *d = s->user;
+    const kvi_ring *ring = cluster_of(d->incoming)->ring;
+    kvi_incoming_set *left = &d->left;
+
+    if (left->space_first == 0 || space < left->space_first)
+        left->space_first = space;
+    if (space > left->space_last)
+        left->space_last = space;
+    for (uint32_t p = kvi_ring_partition(ring, first); p <= kvi_ring_partition(ring, last); p++)
+        left->partitions[p % KVI_INCOMING_SET_BITS / 64] |= UINT64_C(1) << p % 64;
+}
+
+/* Counts the gained partitions of all keyspaces that come before a token, as if they were evenly
+ * spread. */
+static uint64_t count_before(const kvi_incoming *m, uint32_t space, uint64_t token)
+{
+    uint32_t count;
+    const kvi_ring_space *spaces = kvi_ring_spaces(cluster_of(m)->ring, &count);
+    uint64_t sum = 0;
+
+    for (uint32_t i = 0; i < count && spaces[i].id <= space; i++) {
+        uint64_t gained = m->gained[spaces[i].policy.n];
+
+        sum += spaces[i].id < space ? gained : gained * (token >> 32) >> 32;
+    }
+    return sum;
+}
+
+static bool is_unreached(const kvi_donor *d)
+{
+    return d->problem.err == KV_EUNAVAILABLE && d->problem.by_peer;
+}
+
+/* The donor does not answer this node: asks another old owner, which may reach it. The relay has
+ * one request at a time, so the first such donor goes first. */
+static void ask_relay(const kvi_donor *d)
+{
+    const kvi_incoming *m = d->incoming;
+    const kvi_cluster *c = cluster_of(m);
+    uint64_t nodes[KVI_RING_N_MAX];
+    uint32_t partition = 0, count = 0;
+    unsigned n = 1, owners;
+
+    for (const kvi_donor *other = m->donors; other != d; other++)
+        if (is_unreached(other))
+            return;
+    while (n <= KVI_RING_N_MAX && !find_needed(d, n, &partition))
+        n++;
+    owners = n <= KVI_RING_N_MAX ? kvi_ring_walk(c->ring, partition, n, nodes, n) : 0;
+    for (unsigned k = 0; k < owners; k++)
+        if (nodes[k] != d->node && is_donor(c->ring, partition, n, nodes[k]) &&
+            c->reachable(c->user, nodes[k]) && kvi_cluster_has(c, nodes[k], KVI_FEATURE_COMPARE))
+            nodes[count++] = nodes[k];
+    if (count > 0)
+        kvi_relay_ask(m->relay, m->epoch, d->node, nodes, count);
+}
+
+/* Ends the first pass of a donor that fails. That of the others begins again, with its share. */
+static void do_without(kvi_donor *d)
+{
+    kvi_incoming *m = d->incoming;
+
+    d->absent = true;
+    set_pass(d, KVI_DONOR_COMPARE);
+    for (uint32_t i = 0; i < m->donor_count; i++)
+        if (!m->donors[i].absent)
+            set_pass(&m->donors[i], KVI_DONOR_COPY);
+}
+
+/* Pauses after a failure. */
+static void pause_for(kvi_donor *d, kvi_exchange_problem why)
+{
+    uint64_t now_ns = cluster_of(d->incoming)->now_ns;
+
+    if (d->problem.err != why.err || d->problem.by_peer != why.by_peer)
+        d->problem_ns = now_ns;
+    d->problem = why;
+    kvi_retry_tried(&d->retry, BACKOFF, now_ns);
+    if (d->pass == KVI_DONOR_COPY) {
+        if (is_unreached(d) || (why.by_peer && d->retry.tries > KVI_INCOMING_COPY_TRIES))
+            do_without(d);
+    } else if (is_unreached(d) && now_ns - d->problem_ns >= KVI_RELAY_PATIENCE_NS) {
+        ask_relay(d);
+    }
+}
+
+static void end_pass(kvi_donor *d)
+{
+    d->problem = kvi_exchange_here(KV_OK);
+    kvi_retry_reset(&d->retry);
+    set_pass(d, d->pass == KVI_DONOR_COPY ? KVI_DONOR_COMPARE : KVI_DONOR_DONE);
+}
+
+static void ended(const kvi_exchange *s)
+{
+    kvi_donor *d = s->user;
+    kvi_incoming *m = d->incoming;
     const kvi_ring *ring = cluster_of(m)->ring;
-    kvi_exchange_range ranges[KVI_EXCHANGE_REQUEST_RANGES];
-    uint32_t count = ranges_of(m, donor, ranges), members;
-    const kvi_ring_member *member = kvi_ring_members(ring, &members);
 
-    for (uint32_t i = 0; i < count; i++) {
-        unsigned n = kvi_ring_space_of(ring, ranges[i].space)->policy.n;
-        uint32_t k = 0;
+    d->exchange = NULL;
+    m->running--;
+    if (!ring || m->epoch != kvi_ring_epoch(ring))
+        return;
+    m->bytes += s->counts.bytes;
+    m->passed = kvi_max_u64(m->passed, count_before(m, s->stored_space, s->stored_token));
+    if (s->counts.received > 0)
+        kvi_retry_forgive(&d->retry);
+    if (!s->aborted.err && !s->first.err) {
+        if (!d->again)
+            end_pass(d);
+        return;
+    }
+    if (!s->aborted.err && !d->again)
+        d->wanted = d->left;
+    pause_for(d, s->aborted.err ? s->aborted : s->first);
+    if (s->counts.unknown > 0 && d->retry.pause_ns == BACKOFF.max_ns)
+        d->without_trees = true;
+}
 
-        while (k < members && !(kvi_relay_has(relay, m->epoch, donor, member[k].node_id) &&
-                                is_donor(ring, (uint32_t)ranges[i].index, n, member[k].node_id)))
-            k++;
-        if (k == members) {
-            *rest = ranges[i];
+static const kvi_exchange_source INCOMING = {KVI_EXCHANGE_INCOMING, push, includes, incomplete,
+                                             ended};
+
+/* Tries the pass of a donor, or ends it if there is nothing to do. */
+static void try_pass(kvi_donor *d)
+{
+    kvi_incoming *m = d->incoming;
+    const kvi_cluster *c = cluster_of(m);
+    uint32_t partition;
+    bool needed = false;
+
+    kvi_trees_follow_ring(m->sync->trees);
+    if (!kvi_trees_match_ring(m->sync->trees)) {
+        pause_for(d, kvi_exchange_here(KV_ENOMEM));
+        return;
+    }
+    for (unsigned n = 1; n <= KVI_RING_N_MAX && !needed; n++)
+        needed = find_needed(d, n, &partition);
+    if (!needed) {
+        end_pass(d);
+        return;
+    }
+    if (!c->reachable(c->user, d->node)) {
+        pause_for(d, kvi_exchange_there(KV_EUNAVAILABLE));
+        return;
+    }
+    d->exchange = kvi_exchanges_begin(m->sync, d->node, &INCOMING, d);
+    if (!d->exchange) {
+        pause_for(d, kvi_exchange_here(KV_ENOMEM));
+        return;
+    }
+    d->exchange->copying = d->pass == KVI_DONOR_COPY;
+    d->exchange->without_trees = d->without_trees;
+    d->left = (kvi_incoming_set){0};
+    d->again = false;
+    m->running++;
+}
+
+/* --- following the ring ----------------------------------------------------------------------- */
+
+void kvi_incoming_init(kvi_incoming *m, kvi_replica *r, kvi_exchanges *sync, kvi_relay *relay)
+{
+    *m = (kvi_incoming){.replica = r, .sync = sync, .relay = relay};
+}
+
+void kvi_incoming_deinit(kvi_incoming *m)
+{
+    kvi_mem_free(m->replica->mem, m->donors);
+}
+
+/* Forgets the plan. */
+static void reset(kvi_incoming *m)
+{
+    kvi_exchanges_cancel(m->sync, &INCOMING);
+    kvi_incoming_deinit(m);
+    *m = (kvi_incoming){
+        .replica = m->replica, .sync = m->sync, .relay = m->relay, .start_epoch = m->start_epoch};
+}
+
+/* Returns false if there is no memory. */
+static bool add_donors(kvi_incoming *m, uint32_t partition, unsigned n)
+{
+    const kvi_ring *ring = cluster_of(m)->ring;
+    uint64_t nodes[KVI_RING_N_MAX];
+    unsigned count = kvi_ring_walk(ring, partition, n, nodes, n);
+
+    for (unsigned k = 0; k < count; k++) {
+        kvi_donor *grown;
+
+        if (kvi_ring_is_lost_or_missed(ring, nodes[k]) || find_donor(m, nodes[k]))
+            continue;
+        grown = kvi_mem_resize(m->replica->mem, m->donors,
+                               (m->donor_count + (size_t)1) * sizeof *grown);
+        if (!grown)
             return false;
+        m->donors = grown;
+        grown[m->donor_count] = (kvi_donor){.incoming = m, .node = nodes[k]};
+        m->in_pass[KVI_DONOR_COPY]++;
+        set_pass(&grown[m->donor_count++], KVI_DONOR_COPY);
+    }
+    return true;
+}
+
+/* Counts the gained partitions, and finds their donors. Returns false if there is no memory. */
+static bool list_donors(kvi_incoming *m)
+{
+    const kvi_cluster *c = cluster_of(m);
+    uint32_t count;
+    const kvi_ring_space *spaces = kvi_ring_spaces(c->ring, &count);
+    bool used[KVI_RING_N_MAX + 1] = {false};
+
+    for (uint32_t i = 0; i < count; i++)
+        used[spaces[i].policy.n] = true;
+    for (unsigned n = 1; n <= KVI_RING_N_MAX; n++) {
+        for (uint32_t p = 0; used[n] && p >> kvi_ring_bits(c->ring) == 0; p++) {
+            if (!is_gained(c->ring, p, n, c->self))
+                continue;
+            m->gained[n]++;
+            if (!add_donors(m, p, n))
+                return false;
         }
     }
     return true;
 }
 
-/* The donor does not answer this node: asks another old owner, which may reach it. */
-static void ask_relay(const kvi_incoming *m, uint64_t donor)
+static uint64_t donor_due_ns(const kvi_donor *d)
 {
-    const kvi_cluster *c = cluster_of(m);
-    uint64_t nodes[KVI_RING_N_MAX];
-    uint32_t members, count = 0;
-    const kvi_ring_member *member = kvi_ring_members(c->ring, &members);
-    kvi_exchange_range range;
-    unsigned n;
+    const kvi_incoming *m = d->incoming;
+    enum kvi_donor_pass pass = m->in_pass[KVI_DONOR_COPY] > 0 ? KVI_DONOR_COPY : KVI_DONOR_COMPARE;
 
-    if (is_relayed(m, donor, &range))
-        return;
-    n = kvi_ring_space_of(c->ring, range.space)->policy.n;
-    for (uint32_t i = 0; i < members && count < KVI_RING_N_MAX; i++) {
-        uint64_t node = member[i].node_id;
-
-        if (node != donor && is_donor(c->ring, (uint32_t)range.index, n, node) &&
-            c->reachable(c->user, node) && kvi_cluster_has(c, node, KVI_FEATURE_COMPARE))
-            nodes[count++] = node;
-    }
-    if (count > 0)
-        kvi_relay_ask(m->relay, m->epoch, donor, nodes, count);
+    return d->pass == pass && !d->exchange && m->running < KVI_EXCHANGE_SOURCE_PEERS
+               ? d->retry.due_ns
+               : UINT64_MAX;
 }
 
-/* Returns the lowest donor of these partitions above `after`; 0: there is none. */
-static uint64_t donor_after(const kvi_incoming *m, uint64_t after)
+static bool may_fetch(const kvi_incoming *m)
 {
     const kvi_ring *ring = cluster_of(m)->ring;
-    uint64_t lowest = 0;
 
-    for (uint32_t i = 0; i < m->count; i++) {
-        unsigned n = kvi_ring_space_of(ring, m->ranges[i].space)->policy.n;
-        uint64_t nodes[KVI_RING_N_MAX];
-        unsigned count = kvi_ring_walk(ring, (uint32_t)m->ranges[i].index, n, nodes, n);
-
-        for (unsigned k = 0; k < count; k++)
-            if (nodes[k] > after && (lowest == 0 || nodes[k] < lowest) &&
-                !kvi_ring_is_lost_or_missed(ring, nodes[k]))
-                lowest = nodes[k];
-    }
-    return lowest;
+    return is_wanted(ring) && m->start_epoch == kvi_ring_epoch(ring);
 }
 
-/* Returns the lowest donor above the last one; 0: these partitions are complete. */
-static uint64_t next_donor(const kvi_incoming *m)
+static uint64_t due_ns(const void *module)
 {
-    uint64_t donor = donor_after(m, m->donor);
-    kvi_exchange_range rest;
+    const kvi_incoming *m = module;
+    uint64_t due = UINT64_MAX;
 
-    while (donor != 0 && is_relayed(m, donor, &rest))
-        donor = donor_after(m, donor);
-    return donor;
-}
-
-/* Pauses after a failure. donor: the node that did not answer, if err is KV_EUNAVAILABLE. */
-static void pause_for(kvi_incoming *m, int err, uint64_t donor)
-{
-    uint64_t before = m->unreached, now_ns = cluster_of(m)->now_ns;
-
-    m->err = err;
-    m->unreached = err == KV_EUNAVAILABLE ? donor : 0;
-    if (m->unreached != before)
-        m->unreached_ns = now_ns;
-    if (m->unreached != 0 && now_ns - m->unreached_ns >= KVI_RELAY_PATIENCE_NS)
-        ask_relay(m, donor);
-    kvi_retry_tried(&m->retry, BACKOFF, now_ns);
-}
-
-static uint64_t next(void *user)
-{
-    kvi_incoming *m = user;
-    const kvi_cluster *c = cluster_of(m);
-    uint64_t donor;
-
-    follow(m);
-    if (!is_in_progress(m) || !kvi_retry_is_due(&m->retry, c->now_ns))
+    if (!may_fetch(m))
+        return m->epoch != 0 ? 0 : UINT64_MAX;
+    if (m->epoch != m->start_epoch)
         return 0;
-    if (!kvi_trees_match_ring(m->sync->trees)) {
-        pause_for(m, KV_ENOMEM, 0);
-        return 0;
+    if (!m->listed)
+        return m->resume_ns;
+    for (uint32_t i = 0; i < m->donor_count; i++)
+        due = kvi_min_u64(due, donor_due_ns(&m->donors[i]));
+    return due;
+}
+
+static void tick(void *module)
+{
+    kvi_incoming *m = module;
+    uint64_t now_ns = cluster_of(m)->now_ns;
+
+    if (!may_fetch(m) || m->epoch != m->start_epoch || !m->listed) {
+        reset(m);
+        if (!may_fetch(m))
+            return;
+        m->epoch = m->start_epoch;
+        m->listed = list_donors(m);
+        m->resume_ns = now_ns + KVI_INCOMING_PAUSE_MAX_NS;
     }
-    if (m->count == 0)
-        find_ranges(m);
-    donor = m->count > 0 ? next_donor(m) : 0;
-    if (donor == 0) {
-        m->done += m->count;
-        m->count = 0;
-        return 0;
-    }
-    if (c->reachable(c->user, donor))
-        return donor;
-    pause_for(m, KV_EUNAVAILABLE, donor);
-    return 0;
+    for (uint32_t i = 0; i < m->donor_count && m->listed; i++)
+        if (donor_due_ns(&m->donors[i]) <= now_ns)
+            try_pass(&m->donors[i]);
 }
 
-static void ended(void *user, uint64_t donor, int err, const kvi_exchange_counts *counts)
-{
-    kvi_incoming *m = user;
-    const kvi_ring *ring = cluster_of(m)->ring;
-
-    if (!ring || m->epoch != kvi_ring_epoch(ring))
-        return;
-    m->bytes += counts->bytes;
-    if (err || counts->failed > 0 || counts->unknown > 0) {
-        pause_for(m, err ? err : counts->failed > 0 ? KV_EUNAVAILABLE : KV_EBUSY, donor);
-        m->without_trees =
-            m->without_trees || (counts->unknown > 0 && m->retry.pause_ns == BACKOFF.max_ns);
-        return;
-    }
-    m->err = KV_OK;
-    m->unreached = 0;
-    kvi_retry_forgive(&m->retry);
-    m->donor = m->relayed ? 0 : donor;
-    m->relayed = false;
-}
-
-void kvi_incoming_relayed(kvi_incoming *m)
-{
-    m->donor = 0;
-    m->relayed = true; /* also if one of them is being asked */
-    kvi_retry_reset(&m->retry);
-}
-
-static uint64_t deadline(void *user)
-{
-    const kvi_incoming *m = user;
-
-    return is_in_progress(m) ? m->retry.due_ns : UINT64_MAX;
-}
-
-static uint32_t ranges(void *user, uint64_t donor,
-                       kvi_exchange_range out[KVI_EXCHANGE_REQUEST_RANGES])
-{
-    return ranges_of(user, donor, out);
-}
-
-static bool by_keys(void *user)
-{
-    return ((const kvi_incoming *)user)->without_trees;
-}
-
-void kvi_incoming_init(kvi_incoming *m, kvi_replica *r, kvi_exchange *sync, kvi_relay *relay)
-{
-    *m = (kvi_incoming){.replica = r, .sync = sync, .relay = relay};
-    sync->incoming = (kvi_exchange_source){.user = m,
-                                           .next = next,
-                                           .ranges = ranges,
-                                           .ended = ended,
-                                           .deadline = deadline,
-                                           .by_keys = by_keys};
-}
+const kvi_timer kvi_incoming_timer = {.due_ns = due_ns, .run = tick};
 
 /* --- for the node ----------------------------------------------------------------------------- */
 
@@ -314,21 +428,56 @@ void kvi_incoming_start(kvi_incoming *m)
         m->start_epoch = kvi_ring_epoch(cluster_of(m)->ring);
 }
 
+void kvi_incoming_relayed(kvi_incoming *m)
+{
+    kvi_donor *by = find_donor(m, m->relay->asked.by);
+
+    if (by && by->pass != KVI_DONOR_COPY)
+        set_pass(by, KVI_DONOR_COMPARE);
+    for (uint32_t i = 0; i < m->donor_count; i++)
+        kvi_retry_reset(&m->donors[i].retry);
+}
+
+/* Adds the exchanges in progress, and names a problem unless one of them is without any. */
+static void add_exchanges(const kvi_incoming *m, kvi_rebalance_progress *out)
+{
+    const kvi_donor *failing = NULL;
+    bool moves = false;
+
+    for (uint32_t i = 0; i < m->donor_count; i++) {
+        const kvi_donor *d = &m->donors[i];
+        const kvi_exchange *s = d->exchange;
+
+        if (d->problem.err && (!failing || d->pass < failing->pass))
+            failing = d;
+        if (!s)
+            continue;
+        moves = moves || !d->problem.err || s->counts.received > 0;
+        out->bytes_done += s->counts.bytes;
+        out->partitions_done =
+            kvi_max_u64(out->partitions_done, count_before(m, s->stored_space, s->stored_token));
+    }
+    if (failing && !moves) {
+        out->err = failing->problem.err;
+        out->unreached = failing->problem.by_peer ? failing->node : 0;
+    }
+}
+
 void kvi_incoming_progress(const kvi_incoming *m, kvi_rebalance_progress *out)
 {
     const kvi_ring *ring = cluster_of(m)->ring;
 
     *out = (kvi_rebalance_progress){.epoch = ring ? kvi_ring_epoch(ring) : 0};
-    out->complete = ring != NULL;
-    if (!is_wanted(ring))
+    out->complete = ring != NULL && !is_wanted(ring);
+    if (!is_wanted(ring) || m->epoch != out->epoch)
         return;
-    out->complete = m->epoch == out->epoch && m->start_epoch == out->epoch && m->done == m->all;
-    if (m->epoch != out->epoch)
+    if (!m->listed) {
+        out->err = KV_ENOMEM;
         return;
-    out->partitions_all = m->all;
-    out->partitions_done = m->done;
+    }
+    out->complete = m->in_pass[KVI_DONOR_DONE] == m->donor_count;
+    out->partitions_all = count_before(m, UINT32_MAX, 0);
+    out->partitions_done = out->complete ? out->partitions_all : m->passed;
     out->bytes_done = m->bytes;
-    out->bytes_all = m->done > 0 ? m->bytes / m->done * m->all : 0;
-    out->err = m->err;
-    out->unreached = m->err ? m->unreached : 0;
+    add_exchanges(m, out);
 }

@@ -1,7 +1,7 @@
 /*
  * Finds orphaned data, sends it to its owners and deletes it; see the header for the contract.
  *
- *   PAUSED -> SCANNING (for data) -> SENDING (to each owner) -> DELETING -> SCANNING …
+ *   PAUSED -> SCANNING (for data) -> SENDING (to all owners) -> DELETING -> SCANNING …
  */
 #include "rebalance/orphans.h"
 
@@ -23,8 +23,7 @@ void kvi_orphans_deinit(kvi_orphans *s)
 {
     KVI_ASSERT(!s->busy);
     kvi_pager_deinit(&s->pager);
-    for (unsigned i = 0; i < 2 * KVI_EXCHANGE_REQUEST_RANGES; i++)
-        kvi_buf_deinit(&s->bounds[i]);
+    kvi_orphan_batch_clear(&s->batch);
 }
 
 /* --- conditions ------------------------------------------------------------------------------ */
@@ -80,16 +79,20 @@ bool kvi_orphans_all_sent(const kvi_orphans *s)
 static void rest(kvi_orphans *s, uint64_t ns)
 {
     s->state = KVI_ORPHANS_PAUSED;
-    s->count = 0;
+    kvi_orphan_batch_clear(&s->batch);
     s->resume_ns = cluster_of(s)->now_ns + ns;
 }
 
 static void end_walk(kvi_orphans *s)
 {
+    /* One slow scan may only have waited for other reads, such as those of an exchange. */
+    uint64_t cost_ns = kvi_min_u64(s->spent_ns, s->spent_before_ns);
+
+    s->spent_before_ns = s->spent_ns;
     if (!s->left) {
         s->given = s->epoch;
         s->retry_ns = 0;
-        rest(s, kvi_max_u64(KVI_ORPHANS_PERIOD_NS, KVI_ORPHANS_PAUSE_FACTOR * s->spent_ns));
+        rest(s, kvi_max_u64(KVI_ORPHANS_PERIOD_NS, KVI_ORPHANS_PAUSE_FACTOR * cost_ns));
     } else if (is_leaving(cluster_of(s))) { /* the ring waits for this node */
         rest(s, KVI_ORPHANS_RETRY_NS);
     } else { /* most obstacles are brief, such as a write to the partition */
@@ -105,17 +108,11 @@ static void begin_walk(kvi_orphans *s)
     s->state = KVI_ORPHANS_SCANNING;
     s->resume_ns = 0;
     s->epoch = kvi_ring_epoch(cluster_of(s)->ring);
-    s->bits = kvi_ring_bits(cluster_of(s)->ring);
+    s->batch.bits = kvi_ring_bits(cluster_of(s)->ring);
     s->spent_ns = 0;
-    s->space_at = s->partition = s->count = 0;
-    s->asked = 0;
+    s->space_at = s->partition = 0;
+    kvi_orphan_batch_clear(&s->batch);
     s->left = false;
-}
-
-/* Returns the partition of a token in the ring that the scan is for. */
-static uint32_t partition_of(const kvi_orphans *s, uint64_t token)
-{
-    return s->bits > 0 ? (uint32_t)(token >> (64 - s->bits)) : 0;
 }
 
 /* Returns true if the data in this partition belongs to other nodes. */
@@ -124,23 +121,12 @@ static bool is_foreign(const kvi_cluster *c, uint32_t partition, unsigned n)
     return is_leaving(c) || !kvi_ring_is_holder(c->ring, partition, n, c->self);
 }
 
-static void tokens_of(const kvi_orphans *s, uint32_t first, uint32_t last, uint64_t *from,
-                      uint64_t *to)
-{
-    uint64_t unused;
-    kvi_exchange_range range = {.level = (uint8_t)s->bits, .index = first};
-
-    kvi_exchange_tokens(&range, from, &unused);
-    range.index = last;
-    kvi_exchange_tokens(&range, &unused, to);
-}
-
 /* Returns true if the summary of a keyspace shows that these partitions have no objects. */
 static bool is_empty(const kvi_orphans *s, uint32_t space, uint32_t first, uint32_t last)
 {
     uint64_t from, to;
 
-    tokens_of(s, first, last, &from, &to);
+    kvi_orphan_batch_tokens(&s->batch, first, last, &from, &to);
     return kvi_trees_is_empty(s->sync->trees, space, from, to);
 }
 
@@ -154,7 +140,7 @@ static bool may_have_orphans(const kvi_orphans *s, const kvi_ring_space *space, 
  * Returns false if there are none left in this keyspace. */
 static bool next_run(kvi_orphans *s, const kvi_ring_space *space, uint32_t *first, uint32_t *last)
 {
-    uint32_t partitions = UINT32_C(1) << s->bits, p = s->partition;
+    uint32_t partitions = UINT32_C(1) << s->batch.bits, p = s->partition;
 
     while (p < partitions && !may_have_orphans(s, space, p))
         p++;
@@ -180,19 +166,15 @@ static void scan_done(kvi_store_scan *scan)
     s->spent_ns += s->resume_ns - s->read_began_ns;
     if (err == KV_ECANCELED)
         s->replica->closing = true;
-    if (err) {
-        rest(s, KVI_ORPHANS_RETRY_NS);
+    if (!err && !kvi_pager_found(&s->pager, &key))
+        return;
+    if (err || kvi_key_parse_data(key, &space, &token, &value)) {
+        s->left = true; /* the other ranges need not wait */
         return;
     }
-    if (!kvi_pager_found(&s->pager, &key))
-        return;
-    if (kvi_key_parse_data(key, &space, &token, &value)) {
-        rest(s, KVI_ORPHANS_PERIOD_NS);
-        return;
-    }
-    s->space = space;
-    s->partition = partition_of(s, token);
-    s->partitions[s->count++] = s->partition++;
+    s->partition = kvi_orphan_batch_partition(&s->batch, token);
+    if (!kvi_orphan_batch_add(&s->batch, space, s->partition++))
+        s->left = true;
 }
 
 /* Searches these partitions for their first object. The position of the scan is then after its
@@ -201,7 +183,7 @@ static void start_scan(kvi_orphans *s, uint32_t space, uint32_t first, uint32_t 
 {
     uint64_t from, to;
 
-    tokens_of(s, first, last, &from, &to);
+    kvi_orphan_batch_tokens(&s->batch, first, last, &from, &to);
     if (kvi_key_range(&s->pager.from, &s->pager.to, space, from, kvi_slice_of(NULL, 0), to)) {
         rest(s, KVI_ORPHANS_RETRY_NS);
         return;
@@ -215,8 +197,8 @@ static void start_scan(kvi_orphans *s, uint32_t space, uint32_t first, uint32_t 
 static void give(kvi_orphans *s)
 {
     s->state = KVI_ORPHANS_SENDING;
-    s->changed = 0;
-    s->owner = s->asked = 0;
+    kvi_orphan_batch_watch(&s->batch);
+    s->owner = s->unheard = 0;
 }
 
 static void run_scanning(kvi_orphans *s)
@@ -224,27 +206,33 @@ static void run_scanning(kvi_orphans *s)
     uint32_t spaces, first = 0, last = 0;
     const kvi_ring_space *space = kvi_ring_spaces(cluster_of(s)->ring, &spaces);
 
-    if (s->count == KVI_EXCHANGE_REQUEST_RANGES) {
+    if (s->batch.count >= 2 * s->sync->window.steps_max) {
         give(s);
         return;
     }
-    while (s->count == 0 && s->space_at < spaces &&
-           is_empty(s, space[s->space_at].id, 0, (UINT32_C(1) << s->bits) - 1)) {
+    while (s->space_at < spaces &&
+           is_empty(s, space[s->space_at].id, 0, (UINT32_C(1) << s->batch.bits) - 1)) {
         s->space_at++;
         s->partition = 0;
     }
-    if (s->space_at < spaces && next_run(s, &space[s->space_at], &first, &last)) {
+    if (s->space_at == spaces) {
+        if (s->batch.count > 0)
+            give(s);
+        else
+            end_walk(s);
+    } else if (next_run(s, &space[s->space_at], &first, &last)) {
         start_scan(s, space[s->space_at].id, first, last);
-        return;
-    }
-    if (s->space_at < spaces) {
+    } else {
         s->space_at++;
         s->partition = 0;
     }
-    if (s->count > 0)
-        give(s);
-    else if (s->space_at == spaces)
-        end_walk(s);
+}
+
+/* Continues the scan after a batch. */
+static void end_batch(kvi_orphans *s)
+{
+    kvi_orphan_batch_clear(&s->batch);
+    s->state = KVI_ORPHANS_SCANNING;
 }
 
 /* --- comparing -------------------------------------------------------------------------------- */
@@ -266,29 +254,14 @@ static bool takes_over(const kvi_orphans *s, uint32_t partition, unsigned n, uin
            !kvi_ring_is_primary(ring, partition, n, owner);
 }
 
-static uint32_t ranges_of(const kvi_orphans *s, uint64_t owner,
-                          kvi_exchange_range out[KVI_EXCHANGE_REQUEST_RANGES])
+/* Returns true if this node has to send the data of a partition to this owner. */
+static bool is_for(const kvi_orphans *s, uint32_t space, uint32_t partition, uint64_t owner)
 {
     const kvi_ring *ring = cluster_of(s)->ring;
-    const kvi_ring_space *space = kvi_ring_space_of(ring, s->space);
-    uint32_t count = 0;
+    unsigned n = kvi_ring_space_of(ring, space)->policy.n;
 
-    if (s->epoch != kvi_ring_epoch(ring)) /* its partitions may have been split */
-        return 0;
-    for (uint32_t i = 0; i < s->count && all_know(s); i++) {
-        uint32_t p = s->partitions[i];
-        unsigned n = space->policy.n;
-        const kvi_trees_slot *slot = kvi_trees_slot_of(s->sync->trees, s->space, p);
-        bool known = slot && slot->known;
-
-        if (kvi_ring_is_primary(final_ring(ring), p, n, owner) && !takes_over(s, p, n, owner))
-            out[count++] = (kvi_exchange_range){.space = s->space,
-                                                .level = (uint8_t)kvi_ring_bits(ring),
-                                                .itself = known,
-                                                .keys = !known,
-                                                .index = p};
-    }
-    return count;
+    return kvi_ring_is_primary(final_ring(ring), partition, n, owner) &&
+           !takes_over(s, partition, n, owner);
 }
 
 /* Returns true if a lost or missed member may be skipped. If it owns some of these partitions,
@@ -304,16 +277,17 @@ static bool is_passed_over(const kvi_ring *ring, uint64_t node, bool owns, bool 
 static uint64_t next_owner(const kvi_orphans *s)
 {
     const kvi_cluster *c = cluster_of(s);
-    unsigned n = kvi_ring_space_of(c->ring, s->space)->policy.n;
     uint64_t lowest = 0;
 
-    for (uint32_t i = 0; i < s->count; i++) {
+    for (uint32_t i = 0; i < s->batch.count; i++) {
+        const kvi_orphan *o = &s->batch.entries[i];
         uint64_t nodes[KVI_RING_N_MAX];
-        unsigned count = kvi_ring_walk(final_ring(c->ring), s->partitions[i], n, nodes, n);
+        unsigned n = kvi_ring_space_of(c->ring, o->space)->policy.n;
+        unsigned count = kvi_ring_walk(final_ring(c->ring), o->partition, n, nodes, n);
 
         for (unsigned k = 0; k < count; k++)
             if (nodes[k] > s->owner && (lowest == 0 || nodes[k] < lowest) && nodes[k] != c->self &&
-                !takes_over(s, s->partitions[i], n, nodes[k]) &&
+                !takes_over(s, o->partition, n, nodes[k]) &&
                 !is_passed_over(c->ring, nodes[k], true, is_leaving(c)))
                 lowest = nodes[k];
     }
@@ -337,105 +311,87 @@ static uint64_t next_member(const kvi_orphans *s)
     return 0;
 }
 
-/* Leaves these partitions for the next scan, and continues with others. */
-static void pass_over(kvi_orphans *s)
+/* Leaves the partitions of an owner for the next scan. */
+static void pass_over(kvi_orphans *s, uint64_t owner)
 {
     s->left = true;
-    s->count = 0;
-    s->state = KVI_ORPHANS_SCANNING;
-}
+    for (uint32_t i = 0; i < s->batch.count; i++) {
+        kvi_orphan *o = &s->batch.entries[i];
 
-/* --- deleting --------------------------------------------------------------------------------- */
-
-static void mark_changed(kvi_orphans *s, uint32_t space, uint64_t token)
-{
-    for (uint32_t i = 0; i < s->count; i++)
-        if (s->space == space && s->partitions[i] == partition_of(s, token))
-            s->changed |= UINT32_C(1) << i;
-}
-
-void kvi_orphans_updated(void *user, const kvi_update *u)
-{
-    for (uint32_t i = 0; i < u->count; i++)
-        if (u->items[i].changed || u->items[i].drop)
-            mark_changed(user, u->items[i].space, u->token);
-}
-
-/* Spares partitions with updates in progress. Those were decided on the basis of the stored
- * objects, and the deletion would include them. */
-static void spare_updates(kvi_orphans *s)
-{
-    const kvi_map *holders = &s->replica->updates->holders;
-
-    KVI_MAP_EACH(i, holders)
-        mark_changed(s, s->space, kvi_map_at(holders, i)->key);
-}
-
-static void raise_floors(const kvi_orphans *s, uint64_t from, uint64_t to)
-{
-    kvi_cluster *c = s->replica->cluster;
-
-    for (uint64_t *floor = kvi_cluster_birth_floor(c, from);
-         floor <= kvi_cluster_birth_floor(c, to); floor++)
-        *floor = c->next_birth + 1;
-}
-
-static void cleared(kvi_store_write *w)
-{
-    kvi_orphans *s = KVI_CONTAINER_OF(w, kvi_orphans, write);
-
-    for (uint32_t i = 0; i < s->count; i++) {
-        uint64_t first, last;
-
-        tokens_of(s, s->partitions[i], s->partitions[i], &first, &last);
-        kvi_trees_invalidate_between(s->sync->trees, s->space, first, last);
+        o->stays = o->stays || is_for(s, o->space, o->partition, owner);
     }
-    s->busy = false;
-    s->count = 0;
-    if (w->err == KV_ECANCELED)
-        s->replica->closing = true;
-    if (w->err) {
-        s->left = true;
-        end_walk(s);
-        return;
-    }
-    s->replica->stats.orphans_deleted += w->count;
-    s->state = KVI_ORPHANS_SCANNING;
-}
-
-/* Deletes the partitions, because every owner has their data. */
-static void clear(kvi_orphans *s)
-{
-    kvi_replica *r = s->replica;
-    uint32_t n = 0;
-
-    spare_updates(s);
-    for (uint32_t i = 0; i < s->count; i++) {
-        kvi_buf *from = &s->bounds[(size_t)2 * n], *after = from + 1;
-        uint64_t first, last;
-
-        if (s->changed >> i & 1)
-            continue;
-        tokens_of(s, s->partitions[i], s->partitions[i], &first, &last);
-        if (kvi_key_range(from, after, s->space, first, kvi_slice_of(NULL, 0), last))
-            break;
-        raise_floors(s, first, last);
-        s->puts[n++] = (kvi_store_put){
-            .key = kvi_buf_slice(from), .value = kvi_buf_slice(after), .remove = true};
-    }
-    if (n < s->count)
-        s->left = true;
-    if (n == 0) {
-        pass_over(s);
-        return;
-    }
-    s->state = KVI_ORPHANS_DELETING;
-    s->busy = true;
-    s->write = (kvi_store_write){.puts = s->puts, .count = n, .needed = true, .done = cleared};
-    r->effects->ops->write(r->effects, &s->write);
 }
 
 /* --- exchanges -------------------------------------------------------------------------------- */
+
+/* Returns true if this node has so few keys of a keyspace that one page of digests compares all. */
+static bool is_small(const kvi_orphans *s, uint32_t space_id)
+{
+    const kvi_trees_space *space = kvi_trees_find_space(s->sync->trees, space_id);
+
+    return space && space->summarized && space->whole.known &&
+           space->whole.tree.keys <= KVI_TREES_SUMMARY_KEYS;
+}
+
+/* If the member only has to show its ring document, its first answer was all. */
+static int push(kvi_exchange *x)
+{
+    const kvi_orphans *s = x->user;
+    uint32_t whole = 0; /* the keyspace that was last pushed as one range */
+    int err = KV_OK;
+
+    for (uint32_t i = s->batch.count; i-- > 0 && !err && all_know(s);) {
+        const kvi_orphan *o = &s->batch.entries[i];
+        const kvi_trees_slot *slot = kvi_trees_slot_of(s->sync->trees, o->space, o->partition);
+        kvi_exchange_range range = {.space = o->space, .keys = !slot || !slot->known};
+
+        if (o->space == whole || !is_for(s, o->space, o->partition, x->peer))
+            continue;
+        if (is_small(s, o->space)) {
+            whole = o->space;
+        } else {
+            range.level = (uint8_t)s->batch.bits;
+            range.index = o->partition;
+            range.itself = !range.keys;
+        }
+        err = kvi_exchange_push(x, &range);
+    }
+    return err;
+}
+
+static bool includes(const kvi_exchange *x, uint32_t space, uint32_t partition)
+{
+    const kvi_orphans *s = x->user;
+
+    return kvi_orphan_batch_has(&s->batch, space, partition) &&
+           is_for(s, space, partition, x->peer);
+}
+
+static void incomplete(const kvi_exchange *x, uint32_t space, uint64_t first, uint64_t last)
+{
+    kvi_orphans *s = x->user;
+
+    s->left = true;
+    kvi_orphan_batch_keep(&s->batch, space, first, last);
+}
+
+static void ended(const kvi_exchange *x)
+{
+    kvi_orphans *s = x->user;
+    const kvi_ring *ring = cluster_of(s)->ring;
+
+    s->running--;
+    s->resume_ns = 0;
+    if (!x->aborted.err || !ring || s->epoch != kvi_ring_epoch(ring))
+        return;
+    if (all_know(s))
+        pass_over(s, x->peer);
+    else if (s->unheard == 0 || x->peer < s->unheard)
+        s->unheard = x->peer;
+}
+
+static const kvi_exchange_source OUTGOING = {KVI_EXCHANGE_ORPHANS, push, includes, incomplete,
+                                             ended};
 
 /* Waits for a member. The partitions that were found stay, so the wait costs no reads. */
 static void await_member(kvi_orphans *s)
@@ -443,78 +399,95 @@ static void await_member(kvi_orphans *s)
     s->resume_ns = cluster_of(s)->now_ns + KVI_ORPHANS_RETRY_NS;
 }
 
-static uint64_t next(void *user)
+/* Starts the next exchanges. Returns false if it has to wait for a node. */
+static bool ask_nodes(kvi_orphans *s)
 {
-    kvi_orphans *s = user;
     const kvi_cluster *c = cluster_of(s);
-    uint64_t node;
 
-    if (s->state != KVI_ORPHANS_SENDING || !may_walk(s) || s->epoch != kvi_ring_epoch(c->ring) ||
-        c->now_ns < s->resume_ns)
-        return 0;
-    if (!all_know(s) && kvi_ring_splits(c->ring) > 0 && c->adopted_by_all != s->epoch) {
-        /* There may be too many members to ask each. */
-        s->replica->cluster->asks_adopted_by_all = true;
-        await_member(s);
-        return 0;
+    while (s->running < KVI_EXCHANGE_SOURCE_PEERS) {
+        uint64_t node = all_know(s) ? next_owner(s) : next_member(s);
+
+        if (!node)
+            break;
+        if (c->reachable(c->user, node) && kvi_exchanges_begin(s->sync, node, &OUTGOING, s))
+            s->running++;
+        else if (all_know(s) && !is_leaving(c))
+            pass_over(s, node);
+        else
+            return false;
+        s->owner = node;
     }
-    node = all_know(s) ? next_owner(s) : c->adopted_by_all == s->epoch ? 0 : next_member(s);
-    if (!node && !all_know(s)) {
+    return true;
+}
+
+static void run_sending(kvi_orphans *s)
+{
+    kvi_cluster *c = s->replica->cluster;
+    bool told = !all_know(s) && c->adopted_by_all == s->epoch;
+
+    if (!all_know(s) && !told && kvi_ring_splits(c->ring) > 0) {
+        c->asks_adopted_by_all = true; /* there may be too many members to ask each */
+        await_member(s);
+    } else if (!told && !ask_nodes(s)) {
+        await_member(s);
+    } else if (s->running > 0) {
+        s->resume_ns = UINT64_MAX;
+    } else if (!told && s->unheard) {
+        s->owner = s->unheard - 1;
+        s->unheard = 0;
+        await_member(s);
+    } else if (!all_know(s)) {
         s->heard = s->epoch;
         give(s);
-        node = next_owner(s);
-    }
-    if (node && c->reachable(c->user, node)) {
-        s->asked = node;
-        return node;
-    }
-    if (!all_know(s) || (node && is_leaving(c))) {
-        await_member(s);
-    } else if (node) {
-        pass_over(s);
     } else if (is_leaving(c)) {
-        s->count = 0;
-        s->state = KVI_ORPHANS_SCANNING;
+        end_batch(s);
     } else {
-        clear(s);
+        s->state = KVI_ORPHANS_DELETING;
     }
-    return 0;
 }
 
-static void ended(void *user, uint64_t owner, int err, const kvi_exchange_counts *counts)
+/* --- deleting --------------------------------------------------------------------------------- */
+
+void kvi_orphans_updated(void *user, const kvi_update *u)
 {
     kvi_orphans *s = user;
 
-    if (s->asked != owner) /* it belongs to an earlier scan */
-        return;
-    s->asked = 0;
-    if (!err && counts->failed == 0)
-        s->owner = owner;
-    else if (all_know(s))
-        pass_over(s);
+    for (uint32_t i = 0; i < u->count && s->batch.count > 0; i++)
+        if (u->items[i].changed || u->items[i].drop)
+            kvi_orphan_batch_keep(&s->batch, u->items[i].space, u->token, u->token);
+}
+
+static void deleted(kvi_store_write *w)
+{
+    kvi_orphans *s = KVI_CONTAINER_OF(w, kvi_orphans, batch.write);
+
+    s->busy = false;
+    kvi_orphan_batch_deleted(&s->batch);
+    if (w->err == KV_ECANCELED)
+        s->replica->closing = true;
+    if (w->err) {
+        s->left = true;
+        end_walk(s);
+    }
+}
+
+/* Deletes the next partitions, because every owner has their data. */
+static void run_deleting(kvi_orphans *s)
+{
+    if (s->batch.next == s->batch.count)
+        end_batch(s);
     else
-        await_member(s);
-}
-
-static uint32_t ranges(void *user, uint64_t owner,
-                       kvi_exchange_range out[KVI_EXCHANGE_REQUEST_RANGES])
-{
-    return ranges_of(user, owner, out);
-}
-
-void kvi_orphans_init(kvi_orphans *s, kvi_replica *r, kvi_exchange *sync)
-{
-    memset(s, 0, sizeof *s);
-    s->replica = r;
-    s->sync = sync;
-    sync->outgoing =
-        (kvi_exchange_source){.user = s, .next = next, .ranges = ranges, .ended = ended};
-    kvi_pager_init(&s->pager, r->mem);
-    for (unsigned i = 0; i < 2 * KVI_EXCHANGE_REQUEST_RANGES; i++)
-        kvi_buf_init(&s->bounds[i], r->mem);
+        s->busy = kvi_orphan_batch_delete(&s->batch, deleted, &s->left);
 }
 
 /* --- time ------------------------------------------------------------------------------------- */
+
+void kvi_orphans_init(kvi_orphans *s, kvi_replica *r, kvi_exchanges *sync)
+{
+    *s = (kvi_orphans){.replica = r, .sync = sync};
+    kvi_pager_init(&s->pager, r->mem);
+    kvi_orphan_batch_init(&s->batch, r, sync->trees);
+}
 
 static uint64_t due_ns(const void *module)
 {
@@ -522,11 +495,7 @@ static uint64_t due_ns(const void *module)
 
     if (s->busy || !may_walk(s))
         return UINT64_MAX;
-    if (s->epoch != kvi_ring_epoch(cluster_of(s)->ring))
-        return 0;
-    if (s->state == KVI_ORPHANS_PAUSED || s->state == KVI_ORPHANS_SCANNING)
-        return s->resume_ns;
-    return s->sync->peer ? UINT64_MAX : s->resume_ns;
+    return s->epoch != kvi_ring_epoch(cluster_of(s)->ring) ? 0 : s->resume_ns;
 }
 
 static void tick(void *module)
@@ -535,15 +504,21 @@ static void tick(void *module)
     const kvi_cluster *c = cluster_of(s);
 
     if (s->epoch != kvi_ring_epoch(c->ring)) { /* the partitions were found for another ring */
+        kvi_exchanges_cancel(s->sync, &OUTGOING);
+        s->running = 0;
         begin_walk(s);
-    } else if (s->state == KVI_ORPHANS_PAUSED && c->now_ns >= s->resume_ns) {
+    } else if (s->state == KVI_ORPHANS_PAUSED) {
         if (!is_leaving(c) && hints_are_deliverable(s))
             rest(s, KVI_ORPHANS_RETRY_NS);
         else
             begin_walk(s);
     }
-    if (s->state == KVI_ORPHANS_SCANNING && c->now_ns >= s->resume_ns)
+    if (s->state == KVI_ORPHANS_SCANNING)
         run_scanning(s);
+    else if (s->state == KVI_ORPHANS_SENDING)
+        run_sending(s);
+    else if (s->state == KVI_ORPHANS_DELETING)
+        run_deleting(s);
 }
 
 const kvi_timer kvi_orphans_timer = {.due_ns = due_ns, .run = tick};

@@ -8,9 +8,8 @@
  *    and each has durably acknowledged the objects that it lacked. So data of a missed owner stays.
  *    There are no deletions while a plan is in progress. This node asks each member for its ring;
  *    if the ring was split, it waits for kvi_cluster.adopted_by_all instead.
- * 2. Partitions are deleted as a whole, KVI_EXCHANGE_REQUEST_RANGES at a time. A partition stays
- *    until the next scan if anything in it was written since the comparison began
- *    (kvi_orphans_updated()), or is being written.
+ * 2. A batch of partitions (orphan_batch.h) is compared with all their owners at once. Then each is
+ *    deleted as a whole, or stays until the next scan.
  * 3. Nothing is remembered. Scans of the ranges that the ring assigns to other nodes find the data,
  *    also after a restart. An empty range costs one read, or none if the summary of its keyspace
  *    (antientropy/trees.h) shows that it is empty.
@@ -18,8 +17,6 @@
  *    the future owners have all its objects, and sends them the rest; it deletes nothing.
  *    Exception: a node that becomes an owner of a partition fetches from this node what this one
  *    has owned (incoming.h).
- * 5. The dots that this node has issued for deleted objects are not issued again
- *    (kvi_cluster_birth_floor()).
  *
  * The comparisons are exchanges (antientropy/exchange.h) that only send. Copies that this node
  * keeps as a fallback replica are compared like all others. Once every owner has them, they are not
@@ -33,10 +30,11 @@
 #include "antientropy/exchange.h"
 #include "port/pager.h"
 #include "port/timer.h"
+#include "rebalance/orphan_batch.h"
 
 /* The pause between two scans: the period or KVI_ORPHANS_PAUSE_FACTOR times the duration of the
- * last scan's reads, whichever is longer. If data had to stay, the pause doubles with each scan,
- * from twice KVI_ORPHANS_RETRY_NS up to the period. */
+ * reads of the quicker one of the last two scans, whichever is longer. If data had to stay, the
+ * pause doubles with each scan, from twice KVI_ORPHANS_RETRY_NS up to the period. */
 #define KVI_ORPHANS_PERIOD_NS     KVI_MINUTE_NS
 #define KVI_ORPHANS_PAUSE_FACTOR  50u
 #define KVI_ORPHANS_READ_PAUSE_NS UINT64_C(500000) /* between two reads of a scan */
@@ -51,37 +49,30 @@ enum kvi_orphans_state {
 
 typedef struct kvi_orphans {
     kvi_replica *replica;
-    kvi_exchange *sync;
+    kvi_exchanges *sync;
     enum kvi_orphans_state state;
     uint64_t epoch; /* of the ring that the scan is for */
-    unsigned bits;  /* of that ring, in which the partitions are counted */
     uint64_t given; /* last epoch in which a scan has left nothing that other nodes lack; 0: none */
     uint64_t heard; /* epoch that all members have adopted; 0: unknown */
-    uint64_t read_began_ns; /* when the last read began */
-    uint64_t spent_ns;      /* total duration of the reads of this scan */
+    uint64_t read_began_ns;   /* when the last read began */
+    uint64_t spent_ns;        /* total duration of the reads of this scan */
+    uint64_t spent_before_ns; /* the same of the scan before it */
     uint64_t resume_ns;
     bool left;         /* some data has to stay until the next scan */
     uint64_t retry_ns; /* the last pause after such a scan in this epoch; 0: none */
 
     uint32_t space_at, partition; /* position of the scan */
 
-    /* Partitions of one keyspace that have orphaned data, and the last node that they were compared
-     * with. */
-    uint32_t space;
-    uint32_t partitions[KVI_EXCHANGE_REQUEST_RANGES];
-    uint32_t count;
-    uint32_t changed; /* a bit for each partition written to since the comparison began */
-    uint64_t owner;
-    uint64_t asked; /* node of the exchange in progress; 0: none */
+    kvi_orphan_batch batch;
+    uint64_t owner;   /* the exchanges for the batch have begun with the nodes up to this one */
+    uint32_t running; /* exchanges in progress */
+    uint64_t unheard; /* the lowest member that has not shown its ring document; 0: none */
 
     bool busy; /* scan or write is in progress */
     kvi_pager pager;
-    kvi_buf bounds[2 * KVI_EXCHANGE_REQUEST_RANGES];
-    kvi_store_put puts[KVI_EXCHANGE_REQUEST_RANGES];
-    kvi_store_write write;
 } kvi_orphans;
 
-void kvi_orphans_init(kvi_orphans *s, kvi_replica *r, kvi_exchange *sync);
+void kvi_orphans_init(kvi_orphans *s, kvi_replica *r, kvi_exchanges *sync);
 /** No effect may be pending. */
 void kvi_orphans_deinit(kvi_orphans *s);
 

@@ -14,7 +14,7 @@ typedef struct relay_job {
     kvi_repair repair;
 } relay_job;
 
-void kvi_relay_init(kvi_relay *relay, kvi_replica *r, kvi_exchange *sync)
+void kvi_relay_init(kvi_relay *relay, kvi_replica *r, kvi_exchanges *sync)
 {
     *relay = (kvi_relay){.replica = r, .sync = sync};
     kvi_list_init(&relay->jobs);

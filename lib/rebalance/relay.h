@@ -34,7 +34,7 @@ typedef struct kvi_relay_pair {
 
 typedef struct kvi_relay {
     kvi_replica *replica;
-    kvi_exchange *sync;
+    kvi_exchanges *sync;
     uint64_t epoch; /* of the ring that the fields below are for */
     kvi_relay_pair pairs[KVI_RELAY_PAIRS];
     uint32_t pair_count;
@@ -49,7 +49,7 @@ typedef struct kvi_relay {
     uint32_t job_count;
 } kvi_relay;
 
-void kvi_relay_init(kvi_relay *relay, kvi_replica *r, kvi_exchange *sync);
+void kvi_relay_init(kvi_relay *relay, kvi_replica *r, kvi_exchanges *sync);
 /** All repairs must have ended. */
 void kvi_relay_deinit(kvi_relay *relay);
 

@@ -5,7 +5,7 @@
 
 #include "replica/ballot_floor.h"
 
-int kvi_restored_open(kvi_restored *r, kvi_local *local, kvi_exchange *exchange, kvi_lsm *lsm)
+int kvi_restored_open(kvi_restored *r, kvi_local *local, kvi_exchanges *exchange, kvi_lsm *lsm)
 {
     kvi_buf bytes;
     int err;

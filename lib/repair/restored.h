@@ -39,7 +39,7 @@
 typedef struct kvi_restored {
     kvi_local *local;
     kvi_cluster *cluster; /* that of local */
-    kvi_exchange *exchange;
+    kvi_exchanges *exchange;
     bool busy, tried;
     uint64_t due_ns;
     kvi_repair repair;
@@ -50,7 +50,7 @@ typedef struct kvi_restored {
 
 /** Finds out whether the node has to compare its data. May wait for the disk. KV_ECORRUPT,
  *  KV_EIO. */
-int kvi_restored_open(kvi_restored *r, kvi_local *local, kvi_exchange *exchange, kvi_lsm *lsm)
+int kvi_restored_open(kvi_restored *r, kvi_local *local, kvi_exchanges *exchange, kvi_lsm *lsm)
     KVI_NODISCARD;
 
 /** Starts the comparison of a kvi_restored, again after a failure. */

@@ -39,6 +39,7 @@ static inline void kvt_replica_open(kvt_replica *t)
 /** Cancels all pending effects, and frees the replica. */
 static inline void kvt_replica_close(kvt_replica *t)
 {
+    kvi_replication_cancel(t->r);
     kvt_effects_cancel(&t->fx);
     kvi_replication_free(t->r);
     t->r = NULL;

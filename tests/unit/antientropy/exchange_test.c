@@ -225,6 +225,23 @@ SYNC_TEST(bytes_follow_differences_not_keys)
     free(items);
 }
 
+/* A node that lacks most keys of a range fetches it in pages, and still sends its own. */
+SYNC_TEST(a_range_that_is_mostly_missing_is_fetched_in_pages)
+{
+    item *items = make_items(3000);
+    asked a;
+
+    for (unsigned i = 0; i < 3000; i++)
+        store(i % 300 != 0, &items[i], 1);
+    start();
+    pass(KVT_SECOND);
+    repair_within(&a, 5 * KVT_SECOND);
+    cr_assert(a.repair.err == KV_OK && same_sum(), "the nodes still differ");
+    cr_assert(a.repair.counts.received == 2990 && a.repair.counts.sent == 10);
+    cr_assert_lt(messages, 200);
+    free(items);
+}
+
 /* --- failures --------------------------------------------------------------------------------- */
 
 SYNC_TEST(lost_messages_are_repeated)

@@ -1,0 +1,230 @@
+/*
+ * How long it takes to move data: for a join, a leave and a wiped node, from the start until the
+ * old owners have deleted their copies. Over distance or with loss that is at most three times as
+ * long as on a LAN, plus 20 s. Afterwards each node has exactly the keys that it owns.
+ *
+ * SEED: another run. KEYS, VALUE and SPACES: other sizes. If one of these is set, the test prints
+ * its results.
+ */
+#include <criterion/criterion.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "api/store.h"
+#include "kv_sim.h"
+#include "node/impl.h"
+#include "sim/scale.h"
+#include "support/check.h"
+
+#define S          KVI_SECOND_NS
+#define POLL_NS    (S / 10)
+#define MACHINES   4u
+#define LAST       (MACHINES - 1)
+#define SPACE_KEYS 5u /* of each second named keyspace; the others are empty */
+
+enum change { JOIN, LEAVE, WIPE };
+enum network { LAN, FAR, LOSSY };
+
+typedef struct shape {
+    unsigned keys, value_len, spaces;
+    bool tagged;     /* all keys have one hash tag */
+    unsigned writes; /* between two polls of the change */
+    uint64_t rate;
+} shape;
+
+typedef struct cluster {
+    kv_sim *sim;
+    kv *db[MACHINES];
+    shape shape;
+    unsigned keys; /* written to the default keyspace */
+    char *value;
+    uint64_t held_max; /* bytes of pages at the last machine */
+} cluster;
+
+static kvi_node *node_of(const cluster *c, unsigned i)
+{
+    return c->db[i]->store->node;
+}
+
+static void open_node(cluster *c, unsigned i, bool creates)
+{
+    static const char *const SEEDS[] = {"m0"};
+    kv_options o = KV_OPTIONS_INIT;
+
+    o.listen = "here";
+    o.flags = KV_TRUSTED_NETWORK;
+    o.start = creates ? KV_CREATE : KV_JOIN;
+    o.seeds = creates ? NULL : SEEDS;
+    o.seed_count = !creates;
+    o.memory = (size_t)16 << 20;
+    o.compression = KV_COMPRESS_NONE;
+    OK(kv_sim_open(c->sim, i, &o, &c->db[i]));
+}
+
+static void put(cluster *c, kv *space, unsigned i)
+{
+    kv_op op = KV_OP_INIT;
+    char key[24];
+
+    op.durability = KV_OS;
+    (void)snprintf(key, sizeof key, c->shape.tagged ? "{tag}%u" : "%u", i);
+    OK(kv_put(space, key, strlen(key), c->value, c->shape.value_len, &op, NULL));
+}
+
+static void begin(cluster *c, shape sizes, unsigned nodes)
+{
+    kv_sim_options world = KV_SIM_OPTIONS_INIT;
+
+    sizes.keys = (unsigned)kvt_env_u64("KEYS", sizes.keys);
+    sizes.value_len = (unsigned)kvt_env_u64("VALUE", sizes.value_len);
+    sizes.spaces = (unsigned)kvt_env_u64("SPACES", sizes.spaces);
+    *c = (cluster){.shape = sizes, .value = calloc(1, sizes.value_len)};
+    world.seed = kvt_env_u64("SEED", 1);
+    world.machines = MACHINES;
+    OK(kv_sim_new(&world, &c->sim));
+    for (unsigned i = 0; i < nodes; i++)
+        open_node(c, i, i == 0);
+    kv_sim_run(c->sim, 3 * S);
+    while (c->keys < sizes.keys)
+        put(c, c->db[0], c->keys++);
+    for (unsigned i = 0; i < sizes.spaces; i++) {
+        char name[16];
+        kv *space;
+
+        (void)snprintf(name, sizeof name, "space%u", i);
+        OK(kv_space(c->db[0], name, NULL, &space));
+        for (unsigned k = 0; k < i % 2 * SPACE_KEYS; k++)
+            put(c, space, i * SPACE_KEYS + k);
+        OK(kv_close(space));
+    }
+}
+
+static void end(cluster *c)
+{
+    for (unsigned i = 0; i < MACHINES; i++)
+        if (c->db[i])
+            OK(kv_close(c->db[i]));
+    kv_sim_free(c->sim);
+    free(c->value);
+}
+
+/* Counts the objects of a node by its trees. Returns false if some are not built. */
+static bool count_objects(const cluster *c, unsigned i, uint64_t *count)
+{
+    const kvi_trees *t = &node_of(c, i)->replication->trees;
+
+    for (uint32_t k = 0; k < t->count; k++) {
+        const kvi_trees_space *space = &t->spaces[k];
+
+        if (space->summarized && !space->whole.known)
+            return false;
+        *count += space->summarized ? space->whole.tree.keys : 0;
+        for (uint32_t p = 0; p < space->count; p++)
+            *count += space->slots[p].known ? space->slots[p].tree.keys : 0;
+    }
+    return true;
+}
+
+/* Returns true if the first nodes have the new ring, no orphaned data, and three copies of each
+ * key. */
+static bool is_over(const cluster *c, enum change change)
+{
+    uint64_t objects = 0, last = node_of(c, LAST)->cluster.self;
+
+    for (unsigned i = 0; i < (change == LEAVE ? LAST : MACHINES); i++) {
+        const kvi_ring *ring = node_of(c, i)->cluster.ring;
+        const kvi_ring_member *member = ring ? kvi_ring_member_of(ring, last) : NULL;
+
+        if (!ring || kvi_ring_target(ring) || (member && member->weight > 0) == (change == LEAVE) ||
+            node_of(c, i)->replication->orphans.given != kvi_ring_epoch(ring) ||
+            !count_objects(c, i, &objects))
+            return false;
+    }
+    return objects == 3 * (c->keys + (uint64_t)c->shape.spaces / 2 * SPACE_KEYS);
+}
+
+static void begin_change(cluster *c, enum change change)
+{
+    kv_ring_change removal = KV_RING_CHANGE_INIT;
+    kv_plan plan = KV_PLAN_INIT;
+
+    if (change == LEAVE) {
+        removal.what = KV_RING_REMOVE;
+        removal.node = node_of(c, LAST)->cluster.self;
+        plan.changes = &removal;
+        plan.change_count = 1;
+        OK(kv_ring_plan(c->db[0], &plan, NULL));
+        OK(kv_ring_commit(c->db[0], &plan, NULL));
+        return;
+    }
+    if (change == WIPE) {
+        OK(kv_close(c->db[LAST]));
+        OK(kv_sim_wipe(c->sim, LAST));
+    }
+    open_node(c, LAST, false);
+}
+
+/* Leaves the cluster open, and returns how long the change took. */
+static uint64_t run(cluster *c, shape sizes, enum change change, enum network network)
+{
+    kv_sim_network net = KV_SIM_NETWORK_INIT;
+    uint64_t begin_ns, took_ns;
+
+    begin(c, sizes, change == JOIN ? LAST : MACHINES);
+    net.delay_min_ns = net.delay_max_ns = network == FAR ? 40 * KVI_MS_NS : 0;
+    net.loss_ppm = network == LOSSY ? 100000 : 0;
+    OK(kv_sim_set_network(c->sim, &net));
+    kv_sim_run(c->sim, 3 * S);
+    begin_ns = kv_sim_now(c->sim);
+    begin_change(c, change);
+    while (!is_over(c, change)) {
+        const kvi_exchange_stream *stream = &node_of(c, LAST)->replication->exchange.stream;
+        const kvi_ring *ring = node_of(c, 0)->cluster.ring;
+
+        cr_assert_lt(kv_sim_now(c->sim) - begin_ns, 300 * S, "the change does not end");
+        c->held_max = kvi_max_u64(c->held_max, stream->held_bytes);
+        for (unsigned i = 0; i < c->shape.writes && kvi_ring_target(ring); i++) {
+            put(c, c->db[0], c->keys++);
+            ring = node_of(c, 0)->cluster.ring;
+        }
+        kv_sim_run(c->sim, POLL_NS);
+    }
+    took_ns = kv_sim_now(c->sim) - begin_ns;
+    if (getenv("KEYS") || getenv("VALUE") || getenv("SPACES"))
+        fprintf(stderr, "moving: change %d, network %d: %.1f s, %llu bytes to the last node\n",
+                change, network, (double)took_ns / 1e9,
+                (unsigned long long)node_of(c, LAST)->local.counters.received_bytes);
+    return took_ns;
+}
+
+static void expect_no_waiting(shape sizes, enum change change)
+{
+    uint64_t took_ns[LOSSY + 1];
+    cluster c;
+
+    for (enum network network = LAN; network <= LOSSY; network++) {
+        took_ns[network] = run(&c, sizes, change, network);
+        end(&c);
+        cr_assert_leq(took_ns[network], 3 * took_ns[LAN] + 20 * S,
+                      "the change takes %.1f s on network %d, and %.1f s on a LAN",
+                      (double)took_ns[network] / 1e9, network, (double)took_ns[LAN] / 1e9);
+    }
+}
+
+static const shape USUAL = {.keys = 500, .value_len = 100, .spaces = 16};
+
+Test(moving, a_join_does_not_wait_for_round_trips)
+{
+    expect_no_waiting(USUAL, JOIN);
+}
+
+Test(moving, a_leave_does_not_wait_for_round_trips)
+{
+    expect_no_waiting(USUAL, LEAVE);
+}
+
+Test(moving, a_wiped_node_does_not_wait_for_round_trips)
+{
+    expect_no_waiting(USUAL, WIPE);
+}
