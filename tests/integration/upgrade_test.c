@@ -166,3 +166,57 @@ Test(upgrade, nodes_in_memory, .fini = metal_fini, .timeout = 300)
     }
     metal_free(m);
 }
+
+/* Returns true if all running nodes see as many members with partitions. */
+static bool all_own_partitions(metal *m, void *user)
+{
+    const unsigned *running = user;
+    static metal_answer a;
+
+    for (unsigned i = 0; i < *running; i++) {
+        metal_request q = metal_request_of(METAL_MEMBERS, "");
+        unsigned owners = 0;
+
+        if (metal_call(m, i, &q, &a) != KV_OK)
+            return false;
+        for (size_t k = 0; k < a.u.members.count; k++)
+            owners += a.u.members.items[k].partitions > 0;
+        if (owners != *running)
+            return false;
+    }
+    return true;
+}
+
+/* Three nodes of one version have the keys. A node of the other version joins and fetches from
+ * them. Then one more of the first version fetches from nodes of both. */
+static void move_between(const char *first, const char *other)
+{
+    metal_request like = metal_in_time();
+    metal *m = metal_new(5);
+
+    for (unsigned i = 0; i < 5; i++)
+        m->nodes[i].release = i == 3 ? other : first;
+    for (unsigned i = 0; i < 3; i++)
+        metal_open(m, i);
+    metal_meet(m, 3);
+    like.w = KV_ALL;
+    metal_write_keys(m, 1, &like);
+    for (unsigned running = 4; running <= 5; running++) {
+        metal_open(m, running - 1);
+        metal_until(m, all_own_partitions, &running, "the newcomer has its partitions");
+        METAL_AWAIT(m, running - 1, sync_received, METAL_KEYS / 4);
+        metal_read_keys(m, running - 1, 1, 1, KV_PRIMARIES_ONLY); /* its own copy, if it has one */
+    }
+    metal_all_have(m, 1);
+    metal_free(m);
+}
+
+Test(upgrade, data_moves_from_a_release_and_back, .fini = metal_fini, .timeout = 300)
+{
+    move_between(SECOND, NULL);
+}
+
+Test(upgrade, data_moves_to_a_release_and_back, .fini = metal_fini, .timeout = 300)
+{
+    move_between(NULL, SECOND);
+}
