@@ -13,6 +13,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "api/store.h"
+#include "node/impl.h"
 #include "sim/plan_world.h"
 #include "sim/scale.h"
 #include "sim/sim_cluster.h"
@@ -20,12 +22,14 @@
 #define KEYS      24u
 #define HOSTAGE_S 75u  /* to notice a death, KVI_ABANDON_HOSTAGE_NS, and the turns of two drivers */
 #define SILENT_S  345u /* the same with KVI_ABANDON_SILENT_NS */
+#define TURNS_S   70u  /* in addition, until the only voter that aborts plans has driven twice */
 #define NOTICE_S  18u  /* until a fault is known, and less than KVI_ABANDON_HOSTAGE_NS */
 
 enum stage { BEGUN, MOVING, TURNED, STAGES };
 
 static plan_world world, *const w = &world;
 static unsigned edition, newcomers;
+static bool mixed; /* all members except one act like those of a release */
 
 static void run_s(unsigned seconds)
 {
@@ -93,8 +97,25 @@ static void admit(void)
     run_s(3);
 }
 
+/* Lets all members except the last abort no plan. Without a strong keyspace, which needs newer
+ * versions, the first one also lacks the features for that. */
+static void mix_versions(void)
+{
+    for (unsigned i = 0; i < w->old; i++) {
+        kvi_node *n = w->db[i][0]->store->node;
+        kvi_peer *first = kvi_peers_find(&n->peers, w->node[0]);
+
+        if (i < w->old - 1)
+            n->decisions.hostage_ns = n->decisions.silent_ns = UINT64_MAX;
+        if (first && w->spaces == 1)
+            first->features &= ~(KVI_FEATURE_MISSED | KVI_FEATURE_CONDITION);
+    }
+}
+
 static void begin_join(enum stage stage)
 {
+    if (mixed)
+        mix_versions();
     admit();
     kv_sim_pause(w->sim, w->old - 1, 0);
     await_stage(stage);
@@ -138,6 +159,7 @@ static void follow_advice(uint64_t node, unsigned machine)
 /* Waits until the plan has ended by itself. */
 static void await_abort(void)
 {
+    uint64_t end_ns = kv_sim_now(w->sim);
     bool hostages;
 
     run_s(NOTICE_S);
@@ -145,9 +167,11 @@ static void await_abort(void)
     PW_MUST(w, strstr(w->status.why, "aborted by itself") && w->status.waits_for != w->node[0],
             "no newcomer is named: %s", w->status.why);
     hostages = count_unavailable(0, w->spaces) > 0;
-    pw_settle(w, (hostages ? HOSTAGE_S : SILENT_S) - NOTICE_S);
-    run_s(1);
-    PW_MUST(w, w->aborts > 0, "the log has no abort");
+    end_ns += ((hostages ? HOSTAGE_S : SILENT_S) + (mixed ? TURNS_S : 0)) * KVI_SECOND_NS;
+    while (kvi_ring_plan_id(pw_ring(w, 0)) == w->status.plan && kv_sim_now(w->sim) < end_ns)
+        run_s(1);
+    run_s(2);
+    PW_MUST(w, w->aborts > 0, "the plan was not aborted in time");
     check_all();
     put_all();
 }
@@ -163,7 +187,7 @@ static void newcomers_die(enum stage stage)
     for (unsigned i = 0; i < dead; i++)
         pw_crash(w, w->old + i);
     await_abort();
-    for (unsigned i = 0; i < newcomers; i++)
+    for (unsigned i = 0; i < newcomers && !(mixed && w->spaces == 1); i++)
         PW_MUST(w, has_weight(w->old + i) == (i >= dead), "newcomer %u has the wrong weight", i);
     for (unsigned i = w->old; i < w->old + dead; i++)
         if (returns)
@@ -315,6 +339,7 @@ static void run_seed(uint64_t seed)
 
     pw_init(w, seed);
     old = fault == receivers_die ? 5 : 3 + (pw_draw(w, 4) == 0);
+    mixed = old == 3 && fault == newcomers_die && pw_draw(w, 2);
     newcomers = pw_draw(w, 4) == 0 ? 1 : 2;
     pw_form(w, old, pw_draw(w, 4) > 0 || needs_strong);
     put_all();
@@ -330,6 +355,6 @@ Test(c1_plans, a_plan_takes_no_hostages_and_names_its_obstacle)
 {
     uint64_t first = kvt_env_u64("SEED", 1);
 
-    for (uint64_t seed = first; seed < first + kvt_seeds(2, 7); seed++)
+    for (uint64_t seed = first; seed < first + kvt_seeds(2, 14); seed++)
         run_seed(seed);
 }
