@@ -258,8 +258,8 @@ enum kvi_gossip_state kvi_gossip_state(const kvi_gossip *g, uint64_t node);
 uint64_t kvi_gossip_session_id(const kvi_gossip *g, uint64_t node);
 
 /** Returns an upper estimate of the round-trip time of a ping: the smoothed time plus four times
- *  its deviation. For a distant member that was not measured, returns the mean of the neighbours.
- *  0: not measured. */
+ *  its deviation, but at most twice the shorter of the last two. For a distant member that was not
+ *  measured, returns the mean of the neighbours. 0: not measured. */
 uint64_t kvi_gossip_round_trip_us(const kvi_gossip *g, uint64_t node);
 
 /** Returns NULL if the address is unknown. Valid until the next call that is not a query. */

@@ -163,7 +163,9 @@ static inline bool kvi_gossip_is_calm(const kvi_gossip *g)
 /** Returns the upper estimate of a round trip in microseconds; 0: not measured. */
 static inline uint64_t kvi_gossip_rtt_bound_us(const kvi_gossip_slot *s)
 {
-    return (uint64_t)s->rtt_us + UINT64_C(4) * s->rtt_dev_us;
+    /* One pong that a pause of either node has delayed raises the deviation for a minute. */
+    return kvi_min_u64((uint64_t)s->rtt_us + UINT64_C(4) * s->rtt_dev_us,
+                       UINT64_C(2) * s->rtt_recent_us);
 }
 
 /* ---- neighbours.c ---- */

@@ -41,6 +41,8 @@ static void measure(kvi_gossip_slot *s, uint64_t rtt_ns)
     uint32_t us = (uint32_t)kvi_min_u64(kvi_max_u64(rtt_ns / 1000, 1), UINT32_MAX / 8);
     uint32_t error = us > s->rtt_us ? us - s->rtt_us : s->rtt_us - us;
 
+    s->rtt_recent_us = s->rtt_us == 0 ? us : (uint32_t)kvi_min_u64(us, s->rtt_last_us);
+    s->rtt_last_us = us;
     if (s->rtt_us == 0) {
         s->rtt_us = us;
         s->rtt_dev_us = us / 2;

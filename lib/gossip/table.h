@@ -38,6 +38,7 @@ typedef struct kvi_gossip_slot {
     uint32_t past_incarnation; /* the incarnation of that session; 0: none was known */
     uint32_t incarnation;
     uint32_t rtt_us, rtt_dev_us;
+    uint32_t rtt_last_us, rtt_recent_us; /* the last round trip; the shorter of the last two */
     uint32_t probe_seq;                  /* of the last probe until its pong arrives; 0: none */
     uint64_t probe_ns;                   /* when that probe began */
     uint32_t next, prev;                 /* list by state */
