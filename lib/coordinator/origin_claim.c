@@ -38,11 +38,15 @@ bool kvi_origin_must_claim(origin *o)
     if (now_ns >= o->claim_ns)
         o->claim_ns = kvi_jobs_peer_answer_ns(jobs, o->to.node, o->sent_ns);
     if (now_ns >= o->claim_ns &&
-        kvi_retry_is_in_transit(&o->resend, jobs->cluster, o->to.node, o->to.seq))
+        jobs->cluster->in_transit(jobs->cluster->user, o->to.node, o->to.seq))
         o->claim_ns = kvi_origin_after_transit(o, KVI_ORIGIN_HEDGE_MIN_NS);
     if (now_ns >= o->claim_ns && answers_others(o))
         o->claim_ns = kvi_max_u64(o->claim_ns, o->sent_ns + KVI_ORIGIN_HEDGE_MAX_NS);
-    kvi_job_wake(&o->job, o->claim_ns);
+    if (now_ns >= o->claim_ns)
+        o->claim_ns =
+            kvi_max_u64(now_ns, kvi_retry_queued_ns(&o->resend, jobs->cluster, o->to.node));
+    if (now_ns < o->claim_ns)
+        kvi_job_wake(&o->job, o->claim_ns);
     if (now_ns < o->claim_ns)
         return false;
     if (!answers_others(o))

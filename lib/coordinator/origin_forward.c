@@ -139,7 +139,9 @@ void kvi_origin_resend(origin *o)
         uint64_t due_ns =
             kvi_jobs_peer_answer_ns(jobs, o->to.node, o->resend.sent_ns) + o->resend.pause_ns;
 
-        if (kvi_retry_is_in_transit(&o->resend, jobs->cluster, o->to.node, o->to.seq))
+        if (jobs->cluster->now_ns >= due_ns)
+            due_ns = kvi_retry_queued_ns(&o->resend, jobs->cluster, o->to.node);
+        if (jobs->cluster->in_transit(jobs->cluster->user, o->to.node, o->to.seq))
             o->resend.due_ns = kvi_origin_after_transit(o, o->resend.pause_ns);
         else if (jobs->cluster->now_ns < due_ns)
             o->resend.due_ns = due_ns;

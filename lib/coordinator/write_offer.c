@@ -182,17 +182,21 @@ static void force(kvi_write_offer *o)
     o->resend.sent_ns = 0;
 }
 
-/* Returns true if the version is still being transmitted to a witness, because it is large or the
- * link is slow. */
-static bool is_in_transit(const kvi_write_offer *o)
+/* Returns until when a witness may still answer, because it is distant, or because the version is
+ * still on its way there. */
+static uint64_t awaited_ns(const kvi_write_offer *o)
 {
     const kvi_cluster *cluster = o->job->cluster;
+    uint64_t until_ns = o->begun_ns + round_trip_ns(o) + KEEP_NS;
 
-    for (unsigned i = 0; i < o->witness_count; i++)
-        if (o->witnesses[i].verdict == 0 &&
-            kvi_retry_is_in_transit(&o->resend, cluster, node_of(o, i), o->job->id))
-            return true;
-    return false;
+    for (unsigned i = 0; i < o->witness_count && until_ns <= now_of(o); i++) {
+        if (o->witnesses[i].verdict != 0)
+            continue;
+        until_ns = cluster->in_transit(cluster->user, node_of(o, i), o->job->id)
+                       ? now_of(o) + KEEP_NS
+                       : kvi_retry_queued_ns(&o->resend, cluster, node_of(o, i));
+    }
+    return until_ns;
 }
 
 enum kvi_offer_result kvi_write_offer_check(kvi_write_offer *o)
@@ -217,8 +221,7 @@ enum kvi_offer_result kvi_write_offer_check(kvi_write_offer *o)
     if (refused > 0 && now_of(o) >= force_ns(o))
         force(o);
     if (!o->origins_asked && now_of(o) >= o->unanswered_ns)
-        o->unanswered_ns =
-            KEEP_NS + (is_in_transit(o) ? now_of(o) : o->begun_ns + round_trip_ns(o));
+        o->unanswered_ns = awaited_ns(o);
     if (now_of(o) < o->unanswered_ns && (silent > 0 || o->origins_asked) &&
         (!is_direct(o) || kvi_node_reachable(o->job->cluster, node_of(o, 0))))
         return KVI_OFFER_OPEN;

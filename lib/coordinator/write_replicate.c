@@ -288,6 +288,7 @@ void kvi_replicator_count_witness(kvi_replicator *r, unsigned i)
         } else if (verdict == 0 || verdict == KVI_WIRE_VERDICT_TAKEN) {
             h->state = KVI_HOLDER_SENT;
             h->resend.tries = h->resend.tries ? h->resend.tries : 1;
+            h->resend.sent_ns = kvi_max_u64(h->resend.sent_ns, r->offer->resend.sent_ns);
             h->resend.pause_ns = KVI_REQUEST_RESEND_NS;
             kvi_retry_postpone(&h->resend,
                                cluster->now_ns +

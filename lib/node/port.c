@@ -180,10 +180,12 @@ uint64_t kvi_node_round_trip_ns(void *user, uint64_t node)
 {
     const kvi_node *n = user;
     const kvi_peer *peer = kvi_peers_find(&n->peers, node);
-    uint64_t busy_ns = peer ? kvi_link_round_trip_ns(&peer->link, n->cluster.now_ns) : 0;
 
-    return kvi_max_u64(kvi_node_idle_round_trip_ns(user, node),
-                       kvi_min_u64(busy_ns, ROUND_TRIP_MAX_NS));
+    if (!peer)
+        return 0;
+    return kvi_max_u64(
+        kvi_peers_idle_round_trip_ns(&n->peers, peer),
+        kvi_min_u64(kvi_link_round_trip_ns(&peer->link, n->cluster.now_ns), ROUND_TRIP_MAX_NS));
 }
 
 uint64_t kvi_node_transmission_ns(void *user, uint64_t node, size_t bytes)

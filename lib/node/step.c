@@ -264,6 +264,7 @@ static void leave(kvi_node *n)
 void kvi_node_flush(kvi_node *n)
 {
     n->peers.waiting = n->cluster.now_ns < n->cluster.load.waiting_until_ns;
+    n->cluster.load.queued_until_ns = n->peers.long_queue_until_ns;
     kvi_peers_flush(&n->peers, n->cluster.now_ns);
     if (n->peers.failed) {
         kvi_node_log(n, KV_LOG_WARN, "transport-failed", kvi_log_text("method", "send"),

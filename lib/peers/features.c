@@ -65,6 +65,10 @@ void kvi_features_receive(kvi_local *local, uint64_t from, const kvi_wire_featur
 
     if (!peer)
         return;
+    /* A client does not gossip, so nothing else measures its round trips. */
+    if (local->cluster->outside && !peer->features_known &&
+        (features->features & KVI_FEATURE_RECEIPTS))
+        kvi_peers_probe(local->peers, peer, local->cluster->now_ns);
     peer->features = features->features;
     peer->features_known = true;
     local->port->features_known(local->user, peer);

@@ -4,7 +4,11 @@
 #include "peers/link.h"
 
 /* A receipt that takes this long may show that the link has become slower. */
-#define SLOW_NS (50 * KVI_MS_NS)
+#define SLOW_NS         (50 * KVI_MS_NS)
+/* An urgent receipt may take this much longer than usual. */
+#define PROBE_MARGIN_NS (10 * KVI_MS_NS)
+/* A queue from which nothing returns for this long is stuck. */
+#define STUCK_NS        (2 * KVI_LINK_STALLED_NS)
 
 static bool awaits_receipt(const kvi_link *l)
 {
@@ -50,6 +54,17 @@ void kvi_link_confirm(kvi_link *l, const kvi_wire_receipt *receipt, uint64_t now
 {
     uint64_t left;
 
+    if (receipt->urgent) {
+        if (receipt->sent_ns <= l->probed_ns && receipt->sent_ns > 0) {
+            /* It only doubles, because a pause of the peer may have delayed the receipt. */
+            uint64_t most_ns = l->idle_ns ? 2 * l->idle_ns + PROBE_MARGIN_NS : KVI_LINK_STALLED_NS;
+
+            l->idle_ns = kvi_min_u64(now_ns - receipt->sent_ns + 1,
+                                     kvi_min_u64(most_ns, KVI_LINK_STALLED_NS));
+            l->alive = l->alive || receipt->sent_ns == l->probed_ns;
+        }
+        return;
+    }
     if (!awaits_receipt(l) || receipt->sent_ns < l->confirmed_ns ||
         receipt->sent_ns > l->asked_ns || receipt->bytes < l->confirmed_bytes ||
         receipt->bytes > l->asked_bytes)
@@ -64,9 +79,41 @@ void kvi_link_confirm(kvi_link *l, const kvi_wire_receipt *receipt, uint64_t now
     await(l, now_ns + kvi_link_time_ns(l, left), now_ns);
 }
 
-bool kvi_link_holds(const kvi_link *l, uint64_t sent_ns, uint64_t now_ns)
+kvi_wire_receipt kvi_link_probe(kvi_link *l, uint64_t now_ns)
 {
+    l->probed_ns = now_ns;
+    l->alive = false;
+    return (kvi_wire_receipt){.sent_ns = now_ns, .urgent = true};
+}
+
+/* A message that has waited in a queue has only just arrived when its receipt returns. So the peer
+ * gets the time of the queue once more for its answer. */
+static bool has_just_arrived(const kvi_link *l, uint64_t sent_ns, uint64_t idle_ns, uint64_t now_ns)
+{
+    uint64_t took_ns = kvi_link_round_trip_ns(l, now_ns);
+
+    return took_ns > idle_ns &&
+           now_ns < sent_ns + took_ns + kvi_min_u64(took_ns - idle_ns, 2 * KVI_LINK_PERIOD_NS);
+}
+
+enum kvi_link_verdict kvi_link_judge(const kvi_link *l, uint64_t sent_ns, uint64_t idle_ns,
+                                     uint64_t now_ns)
+{
+    uint64_t wait_ns = idle_ns + idle_ns / 8 + PROBE_MARGIN_NS, age_ns = now_ns - l->probed_ns;
+    uint64_t pause_ns = kvi_max_u64(wait_ns, KVI_LINK_PERIOD_NS);
+
     if (sent_ns < l->confirmed_ns)
-        return false;
-    return awaits_receipt(l) ? now_ns < l->awaited_ns : now_ns + KVI_LINK_QUEUE_NS < l->busy_ns;
+        return has_just_arrived(l, sent_ns, idle_ns, now_ns) ? KVI_LINK_QUEUED : KVI_LINK_GONE;
+    if (now_ns >= kvi_max_u64(sent_ns, l->returned_ns) + STUCK_NS)
+        return KVI_LINK_GONE;
+    if (age_ns < wait_ns)
+        return KVI_LINK_QUEUED;
+    if (l->alive && l->confirmed_ns < l->probed_ns) /* the other receipt may also be lost */
+        return age_ns >= kvi_max_u64(pause_ns, (now_ns - sent_ns) / 4) ? KVI_LINK_PROBE
+                                                                       : KVI_LINK_QUEUED;
+    if (l->confirmed_ns >= l->probed_ns) /* the last probe has returned, and was too early */
+        return age_ns >= KVI_LINK_QUEUE_NS ? KVI_LINK_PROBE : KVI_LINK_QUEUED;
+    if (l->probed_ns <= sent_ns && age_ns >= pause_ns)
+        return KVI_LINK_PROBE;
+    return now_ns < l->awaited_ns ? KVI_LINK_QUEUED : KVI_LINK_GONE;
 }

@@ -7,11 +7,13 @@
  * 1. If a link keeps the order, a receipt that has returned shows that all earlier messages have
  *    arrived or are lost, and so have the answers that the peer gave at once. If it does not, a
  *    request may be repeated too early, which costs only bytes.
- * 2. A receipt may be lost, and the peer may have failed. So a receipt is awaited only for as long
- *    as the bytes before it need. The rate for that is half of one that the link has reached.
- * 3. A link with few bytes has no queue, and gets no receipts.
- *
- * The bytes of both directions count, because an answer waits behind those of the other one.
+ * 2. If an answer is overdue and no receipt has settled it, the node *probes*: it sends a receipt
+ *    through the queues, and an urgent one past them. If only the urgent one returns, there is a
+ *    queue, whichever traffic has caused it. If none returns, the peer or the link may have failed.
+ * 3. An urgent message cannot overtake in all queues, such as that of a socket. So a receipt is
+ *    also awaited for as long as the bytes before it need, at half of a rate that the link has
+ *    reached. The bytes of both directions count, because the answer waits, too.
+ * 4. A link with few bytes and no overdue answer gets no receipts.
  *
  * Pure. Times are monotonic.
  */
@@ -35,14 +37,23 @@
 /** Zeroed: nothing was sent or received yet. */
 typedef struct kvi_link {
     uint64_t bytes;                         /* sent and received */
-    uint64_t ns_per_kib;                    /* (2); 0: KVI_LINK_SLOWEST_NS */
+    uint64_t ns_per_kib;                    /* (3); 0: KVI_LINK_SLOWEST_NS */
     uint64_t busy_ns;                       /* when all bytes have arrived at that rate */
     uint64_t asked_ns, asked_bytes;         /* the last receipt that was sent */
     uint64_t confirmed_ns, confirmed_bytes; /* the last one of those that have returned */
     uint64_t returned_ns;                   /* when it has returned */
-    uint64_t awaited_ns;                    /* until when the next one is awaited (2) */
+    uint64_t awaited_ns;                    /* until when the next one is awaited (3) */
     uint64_t stalled_ns;                    /* the limit of awaited_ns */
+    uint64_t probed_ns;                     /* when the last probe was sent (2) */
+    bool alive;                             /* its urgent receipt has returned */
+    uint64_t idle_ns;                       /* the round trip of an urgent receipt; 0: unknown */
 } kvi_link;
+
+enum kvi_link_verdict {
+    KVI_LINK_GONE,   /* the message has arrived or is lost, or the link is silent */
+    KVI_LINK_QUEUED, /* it may be in a queue */
+    KVI_LINK_PROBE   /* the same, and a probe is to be sent now */
+};
 
 static inline uint64_t kvi_link_time_ns(const kvi_link *l, uint64_t bytes)
 {
@@ -86,8 +97,13 @@ kvi_wire_receipt kvi_link_ask(kvi_link *l, size_t envelope_bytes, uint64_t now_n
  *  sent. */
 void kvi_link_confirm(kvi_link *l, const kvi_wire_receipt *receipt, uint64_t now_ns);
 
-/** Returns true if a message that was sent at sent_ns, or its answer, may still be in a queue. */
-bool kvi_link_holds(const kvi_link *l, uint64_t sent_ns, uint64_t now_ns);
+/** Returns the urgent receipt of a probe that is sent now. */
+kvi_wire_receipt kvi_link_probe(kvi_link *l, uint64_t now_ns);
+
+/** Judges a message that was sent at sent_ns, and whose answer is overdue. idle_ns: the round trip
+ *  without queues. */
+enum kvi_link_verdict kvi_link_judge(const kvi_link *l, uint64_t sent_ns, uint64_t idle_ns,
+                                     uint64_t now_ns);
 
 /** Returns how long the last receipt took, including the queues; 0: none has returned lately. */
 static inline uint64_t kvi_link_round_trip_ns(const kvi_link *l, uint64_t now_ns)

@@ -239,8 +239,8 @@ static void outbox_leave(kvi_peers *p, kvi_peer *peer)
             kvi_peers_send_urgent(p, peer->address, peer->node, NULL);
         kvi_peer_send_fragmented(p, peer, &peer->outbox);
     } else {
-        if (KVI_UNLIKELY(peer->link.ns_per_kib == 0) && p->round_trip_ns)
-            kvi_link_guess_rate(&peer->link, p->round_trip_ns(p->user, peer->node));
+        if (KVI_UNLIKELY(peer->link.ns_per_kib == 0))
+            kvi_link_guess_rate(&peer->link, kvi_peers_idle_round_trip_ns(p, peer));
         kvi_link_count(&peer->link, peer->outbox.len, p->now_ns);
         if (!kvi_link_needs_receipt(&peer->link, p->now_ns, p->waiting) ||
             !(peer->features & KVI_FEATURE_RECEIPTS) || add_receipt(p, peer))
@@ -312,27 +312,69 @@ void kvi_peers_send(kvi_peers *p, kvi_peer *peer, const kvi_wire_message *m)
         p->dropped++; /* like a lost message: its sender has a timeout */
 }
 
+uint64_t kvi_peers_idle_round_trip_ns(const kvi_peers *p, const kvi_peer *peer)
+{
+    uint64_t gossip_ns = p->round_trip_ns ? p->round_trip_ns(p->user, peer->node) : 0;
+
+    if (gossip_ns != 0)
+        return gossip_ns;
+    return peer->link.idle_ns ? peer->link.idle_ns : p->idle_ns;
+}
+
+void kvi_peers_probe(kvi_peers *p, kvi_peer *peer, uint64_t now_ns)
+{
+    kvi_wire_message m;
+
+    if (!kvi_list_empty(&peer->dirty))
+        outbox_leave(p, peer); /* a link may drop long envelopes */
+    m = receipt_for(p, peer, now_ns);
+    kvi_peers_send(p, peer, &m);
+    if (!kvi_list_empty(&peer->dirty))
+        outbox_leave(p, peer);
+    m.u.receipt = kvi_link_probe(&peer->link, now_ns);
+    kvi_peers_send_urgent(p, peer->address, peer->node, &m);
+}
+
 bool kvi_peers_is_queued(kvi_peers *p, kvi_peer *peer, uint64_t sent_ns, uint64_t now_ns)
 {
-    if (!(peer->features & KVI_FEATURE_RECEIPTS) || !kvi_link_holds(&peer->link, sent_ns, now_ns))
-        return false;
-    if (peer->link.asked_ns <= sent_ns && sent_ns < now_ns) {
-        kvi_wire_message m = receipt_for(p, peer, now_ns);
+    enum kvi_link_verdict verdict;
 
-        kvi_peers_send(p, peer, &m);
-    }
-    return true;
+    if (!(peer->features & KVI_FEATURE_RECEIPTS))
+        return false;
+    verdict = kvi_link_judge(&peer->link, sent_ns, kvi_peers_idle_round_trip_ns(p, peer), now_ns);
+    if (verdict != KVI_LINK_GONE && peer->link.alive &&
+        peer->link.confirmed_ns < peer->link.probed_ns &&
+        now_ns - peer->link.probed_ns >= peer->link.idle_ns + KVI_PEERS_LONG_QUEUE_NS)
+        p->long_queue_until_ns = now_ns + KVI_SECOND_NS;
+    if (verdict == KVI_LINK_PROBE)
+        kvi_peers_probe(p, peer, now_ns);
+    return verdict != KVI_LINK_GONE;
+}
+
+static void take_receipt(kvi_peers *p, kvi_peer *peer, const kvi_wire_receipt *receipt,
+                         uint64_t now_ns)
+{
+    kvi_link_confirm(&peer->link, receipt, now_ns);
+    if (receipt->urgent)
+        p->idle_ns = peer->link.idle_ns;
+    else if (kvi_link_round_trip_ns(&peer->link, now_ns) >
+             kvi_peers_idle_round_trip_ns(p, peer) + KVI_PEERS_LONG_QUEUE_NS)
+        p->long_queue_until_ns = now_ns + KVI_SECOND_NS;
 }
 
 void kvi_peers_receive_receipt(kvi_peers *p, kvi_peer *peer, const kvi_wire_receipt *receipt,
                                uint64_t now_ns)
 {
-    if (receipt->answer) {
-        kvi_link_confirm(&peer->link, receipt, now_ns);
-    } else if (!kvi_list_empty(&peer->dirty) || !outbox_begin(p, peer)) {
-        peer->owed = *receipt;
-        peer->owed.answer = true;
-    }
+    kvi_wire_message m = {.kind = KVI_WIRE_RECEIPT, .u.receipt = *receipt};
+
+    m.u.receipt.answer = true;
+    m.u.receipt.waiting = p->waiting;
+    if (receipt->answer)
+        take_receipt(p, peer, receipt, now_ns);
+    else if (receipt->urgent)
+        kvi_peers_send_urgent(p, peer->address, peer->node, &m);
+    else if (!kvi_list_empty(&peer->dirty) || !outbox_begin(p, peer))
+        peer->owed = m.u.receipt;
 }
 
 static void return_receipt(kvi_peers *p, kvi_peer *peer)
@@ -340,7 +382,6 @@ static void return_receipt(kvi_peers *p, kvi_peer *peer)
     kvi_wire_message m = {.kind = KVI_WIRE_RECEIPT, .u.receipt = peer->owed};
 
     peer->owed.answer = false;
-    m.u.receipt.waiting = p->waiting;
     kvi_peers_send(p, peer, &m);
 }
 

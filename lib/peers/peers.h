@@ -53,6 +53,7 @@
 #define KVI_PEERS_FRAGMENT_MAX      (128u << 10)
 #define KVI_PEERS_REASSEMBLY_AGE_NS (30 * KVI_SECOND_NS)
 #define KVI_PEERS_STALLED_NS        (3 * KVI_SECOND_NS)
+#define KVI_PEERS_LONG_QUEUE_NS     (100 * KVI_MS_NS)
 #define KVI_PEERS_EXPIRE_NS         KVI_SECOND_NS
 
 typedef struct kvi_peer_fragmenter {
@@ -134,6 +135,9 @@ typedef struct kvi_peers {
     uint64_t expire_at; /* the next search for envelopes that make no progress */
     uint64_t now_ns;    /* of the last flush, or of the current iteration */
     bool waiting;       /* requests wait at this node; receipts say so */
+    uint64_t idle_ns;   /* the round trip of the last probe of any peer; 0: there was none */
+    /* Until then some link counts as having a queue of KVI_PEERS_LONG_QUEUE_NS or more. */
+    uint64_t long_queue_until_ns;
     /* When the next node that is no member may be answered (address_check.h). */
     uint64_t address_check_answer_at;
     uint64_t features_poll_at; /* the next call for distant members (peers/features.h) */
@@ -220,9 +224,13 @@ bool kvi_peer_refuses(const kvi_peer *peer, uint64_t bytes);
  *  sent in fragments. One that has made no progress for KVI_PEERS_STALLED_NS does not count. */
 bool kvi_peer_in_transit(const kvi_peer *peer, uint64_t id, uint64_t now_ns);
 
+/** Returns the round trip without queues: that of gossip, or of a probe. A client that has not
+ *  probed this peer yet takes that of another one. 0: unknown. */
+uint64_t kvi_peers_idle_round_trip_ns(const kvi_peers *p, const kvi_peer *peer);
+/** Probes the link to a peer that returns receipts (link.h, 2). */
+void kvi_peers_probe(kvi_peers *p, kvi_peer *peer, uint64_t now_ns);
 /** Returns true if a message that was sent at sent_ns, or its answer, may still be in a queue
- *  (link.h). Sends a receipt then, unless one follows the message already. Always false for a peer
- *  that returns no receipts. */
+ *  (link.h). Probes the link if needed. Always false for a peer that returns no receipts. */
 bool kvi_peers_is_queued(kvi_peers *p, kvi_peer *peer, uint64_t sent_ns, uint64_t now_ns);
 /** Takes a receipt that the peer has returned, or has the next flush return one behind the answers
  *  to the messages before it. */

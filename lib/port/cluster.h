@@ -84,7 +84,8 @@ typedef struct kvi_cluster {
     } ballots; /* floors of the ballots of registers, and their bound: replica/ballot_floor.h */
     struct {
         uint64_t used_until_ns, crowded_until_ns, waiting_until_ns;
-    } load; /* by the requests of clients: port/background.h */
+        uint64_t queued_until_ns; /* until then some link of this node has a long queue */
+    } load;                       /* by the requests of clients: port/background.h */
     void *user;
     /** Returns true if a member is expected to respond, judged by gossip and by the transport.
      *  Always true for this node. */

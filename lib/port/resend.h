@@ -20,18 +20,22 @@
 #include "base/retry.h"
 #include "port/cluster.h"
 
+/** The least time between two checks whether a request is still in a queue. */
+#define KVI_RESEND_POLL_NS (12 * KVI_MS_NS)
+
 /** Returns when the answer to a request that is sent now can be here. */
 static inline uint64_t kvi_resend_answer_ns(const kvi_cluster *c, uint64_t node)
 {
     return c->now_ns + c->round_trip_ns(c->user, node);
 }
 
-/** Returns true if the last copy of the request with this id, or its answer, is in transit (2). */
-static inline bool kvi_retry_is_in_transit(const kvi_retry *r, const kvi_cluster *c, uint64_t node,
-                                           uint64_t id)
+/** For a request whose answer is overdue. Returns when to ask again if its last copy, or the
+ *  answer, may be in a queue (2); 0: neither is. */
+static inline uint64_t kvi_retry_queued_ns(const kvi_retry *r, const kvi_cluster *c, uint64_t node)
 {
-    return node != c->self && (c->in_transit(c->user, node, id) ||
-                               (c->queued && r->sent_ns && c->queued(c->user, node, r->sent_ns)));
+    if (node == c->self || !c->queued || r->sent_ns == 0 || !c->queued(c->user, node, r->sent_ns))
+        return 0;
+    return c->now_ns + kvi_max_u64((c->now_ns - r->sent_ns) / 8, KVI_RESEND_POLL_NS);
 }
 
 /** Counts a copy of the request that is sent now, and starts the next pause (1). */
@@ -41,17 +45,22 @@ static inline void kvi_retry_sent(kvi_retry *r, kvi_backoff b, const kvi_cluster
     r->sent_ns = c->now_ns;
 }
 
-/** Returns true if the request with this id or its answer is in transit. The current pause then
- *  starts again (2). Before the pause is over only fragments count: a request that is late for
- *  another reason may still be given to another member. */
+/** Returns true if the request with this id or its answer is in transit. The retry is then due
+ *  later (2). Before the pause is over only fragments count: a request that is late for another
+ *  reason may still be given to another member. */
 static inline bool kvi_retry_awaits_transit(kvi_retry *r, const kvi_cluster *c, uint64_t node,
                                             uint64_t id)
 {
-    if (kvi_retry_is_due(r, c->now_ns) ? !kvi_retry_is_in_transit(r, c, node, id)
-                                       : node == c->self || !c->in_transit(c->user, node, id))
-        return false;
-    kvi_retry_postpone(r, kvi_resend_answer_ns(c, node));
-    return true;
+    uint64_t queued_ns;
+
+    if (node != c->self && c->in_transit(c->user, node, id)) {
+        kvi_retry_postpone(r, kvi_resend_answer_ns(c, node));
+        return true;
+    }
+    queued_ns = kvi_retry_is_due(r, c->now_ns) ? kvi_retry_queued_ns(r, c, node) : 0;
+    if (queued_ns != 0)
+        r->due_ns = queued_ns;
+    return queued_ns != 0;
 }
 
 /** Returns true if the answer to the request with this id is overdue: the pause is over, and

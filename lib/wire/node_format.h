@@ -97,6 +97,7 @@ typedef struct kvi_wire_receipt {
     uint64_t sent_ns, bytes;
     uint32_t envelope_bytes;
     bool answer;
+    bool urgent;  /* it overtakes the queues, and so does its answer */
     bool waiting; /* requests wait at the sender, which is their origin (port/background.h) */
 } kvi_wire_receipt;
 
@@ -106,6 +107,7 @@ KVI_WIRE_CODEC kvi_wire_code_receipt(kvi_wire_io io, kvi_wire_receipt *m)
     kvi_wire_varint64(io, &m->bytes);
     kvi_wire_varint32(io, &m->envelope_bytes);
     kvi_wire_bool(io, &m->answer);
+    kvi_wire_bool(io, &m->urgent);
     kvi_wire_bool(io, &m->waiting);
     return NULL;
 }

@@ -6,6 +6,11 @@
 #include <criterion/criterion.h>
 
 #define START_NS KVI_MINUTE_NS
+#define DUE_NS   (START_NS + 200 * KVI_MS_NS)
+#define IDLE_NS  KVI_MS_NS
+
+static kvi_wire_receipt normal, urgent; /* of the last probe */
+static unsigned probes;
 
 /* Sends an envelope with a receipt. */
 static kvi_wire_receipt send(kvi_link *l, size_t bytes, uint64_t now_ns)
@@ -14,18 +19,74 @@ static kvi_wire_receipt send(kvi_link *l, size_t bytes, uint64_t now_ns)
     return kvi_link_ask(l, bytes, now_ns);
 }
 
-Test(peers_link, few_bytes_need_no_receipt_and_are_in_no_queue)
+/* Judges a message as the node does: sends the probe that is asked for. */
+static bool is_queued(kvi_link *l, uint64_t sent_ns, uint64_t now_ns)
+{
+    enum kvi_link_verdict verdict = kvi_link_judge(l, sent_ns, IDLE_NS, now_ns);
+
+    if (verdict == KVI_LINK_PROBE) {
+        normal = send(l, 100, now_ns);
+        urgent = kvi_link_probe(l, now_ns);
+        probes++;
+    }
+    return verdict != KVI_LINK_GONE;
+}
+
+/* Returns a link that is known to be fast, with a short message that was sent at START_NS. */
+static kvi_link fast_link(void)
 {
     kvi_link l = {0};
+    kvi_wire_receipt first = send(&l, 64000, START_NS - KVI_SECOND_NS);
 
+    kvi_link_confirm(&l, &first, first.sent_ns + IDLE_NS);
     kvi_link_count(&l, 300, START_NS);
+    probes = 0;
+    return l;
+}
+
+Test(peers_link, few_bytes_need_no_receipt)
+{
+    kvi_link l = fast_link();
+
     cr_assert_not(kvi_link_needs_receipt(&l, START_NS, false));
-    cr_assert_not(kvi_link_holds(&l, START_NS, START_NS + KVI_MS_NS));
     kvi_link_count(&l, KVI_LINK_FEW_BYTES, START_NS);
     cr_assert(kvi_link_needs_receipt(&l, START_NS, false));
 }
 
-Test(peers_link, message_is_queued_until_a_later_receipt_returns)
+Test(peers_link, message_is_gone_when_a_later_receipt_has_returned)
+{
+    kvi_link l = fast_link();
+
+    cr_assert(is_queued(&l, START_NS, DUE_NS));
+    kvi_link_confirm(&l, &normal, DUE_NS + IDLE_NS);
+    cr_assert_not(is_queued(&l, START_NS, DUE_NS + IDLE_NS));
+}
+
+Test(peers_link, message_is_queued_while_only_urgent_receipts_return_but_not_for_ever)
+{
+    kvi_link l = fast_link();
+    uint64_t now_ns = DUE_NS;
+
+    for (; is_queued(&l, START_NS, now_ns); now_ns += IDLE_NS) {
+        if (now_ns == urgent.sent_ns + IDLE_NS)
+            kvi_link_confirm(&l, &urgent, now_ns);
+        cr_assert_lt(now_ns, START_NS + 10 * KVI_SECOND_NS);
+    }
+    cr_assert_gt(now_ns, START_NS + 5 * KVI_SECOND_NS);
+    cr_assert(probes > 2 && probes < 20, "%u probes", probes);
+}
+
+Test(peers_link, silence_of_a_fast_link_is_no_queue)
+{
+    kvi_link l = fast_link();
+
+    for (uint64_t at_ns = START_NS; at_ns < DUE_NS; at_ns += KVI_MS_NS)
+        (void)send(&l, 64000, at_ns);
+    cr_assert(is_queued(&l, START_NS, DUE_NS));
+    cr_assert_not(is_queued(&l, START_NS, DUE_NS + 20 * KVI_MS_NS));
+}
+
+Test(peers_link, many_bytes_are_awaited_although_nothing_overtakes_them)
 {
     enum { ENVELOPES = 50, BYTES = 64000 };
     const uint64_t each_ns = 160 * KVI_MS_NS; /* 400 KB/s */
@@ -37,32 +98,9 @@ Test(peers_link, message_is_queued_until_a_later_receipt_returns)
     for (unsigned i = 0; i < ENVELOPES; i++) {
         uint64_t now_ns = START_NS + (i + 1) * each_ns;
 
-        cr_assert(kvi_link_holds(&l, START_NS + ENVELOPES - 2, now_ns), "before receipt %u", i);
+        cr_assert(is_queued(&l, START_NS + ENVELOPES - 2, now_ns - each_ns / 2));
+        cr_assert(is_queued(&l, START_NS + ENVELOPES - 2, now_ns), "before receipt %u", i);
         kvi_link_confirm(&l, &receipts[i], now_ns);
-        cr_assert_not(kvi_link_holds(&l, START_NS + i - 1, now_ns));
-    }
-}
-
-Test(peers_link, silence_of_a_fast_link_is_no_queue)
-{
-    kvi_link l = {0};
-    kvi_wire_receipt first = send(&l, 64000, START_NS);
-    uint64_t failed_ns = START_NS + KVI_MS_NS;
-
-    kvi_link_confirm(&l, &first, failed_ns);
-    for (uint64_t ms = 0; ms < 100; ms++)
-        (void)send(&l, 64000, failed_ns + ms * KVI_MS_NS);
-    cr_assert_not(kvi_link_holds(&l, failed_ns, failed_ns + 100 * KVI_MS_NS));
-}
-
-Test(peers_link, receipt_is_awaited_behind_answers_but_not_for_ever)
-{
-    kvi_link l = {0};
-
-    (void)send(&l, 100, START_NS);
-    for (uint64_t at_ns = 0; at_ns < 2 * KVI_LINK_STALLED_NS; at_ns += 10 * KVI_MS_NS) {
-        cr_assert_eq(kvi_link_holds(&l, START_NS, START_NS + at_ns), at_ns < KVI_LINK_STALLED_NS);
-        kvi_link_received(&l, 4000, START_NS + at_ns);
     }
 }
 
@@ -74,5 +112,5 @@ Test(peers_link, receipt_that_was_never_sent_confirms_nothing)
     later.sent_ns = longer.bytes = UINT64_MAX;
     kvi_link_confirm(&l, &later, START_NS + 1);
     kvi_link_confirm(&l, &longer, START_NS + 1);
-    cr_assert(kvi_link_holds(&l, START_NS - 1, START_NS + 1));
+    cr_assert(is_queued(&l, START_NS - 1, DUE_NS));
 }

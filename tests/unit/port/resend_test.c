@@ -67,7 +67,7 @@ static bool queued(void *user, uint64_t node, uint64_t sent_ns)
 {
     (void)user;
     (void)node;
-    return sent_ns == 1000 && cluster.now_ns < 1000 + 10 * ROUND_TRIP;
+    return sent_ns == 1000 && cluster.now_ns < KVI_SECOND_NS;
 }
 
 Test(resend, request_in_a_queue_is_not_overdue_but_may_go_elsewhere, .init = set_up)
@@ -80,7 +80,7 @@ Test(resend, request_in_a_queue_is_not_overdue_but_may_go_elsewhere, .init = set
     do
         cluster.now_ns = r.due_ns;
     while (!kvi_retry_is_overdue(&r, &cluster, FAR, ID));
-    cr_assert_geq(cluster.now_ns, 1000 + 10 * ROUND_TRIP);
+    cr_assert_geq(cluster.now_ns, KVI_SECOND_NS);
     cr_assert_eq(r.tries, 1);
 }
 
