@@ -6,6 +6,7 @@
 
 #include "base/error.h"
 #include "coordinator/impl.h"
+#include "jobs/admission.h"
 #include "replica/ballot_floor.h"
 #include "replica/cut_off.h"
 
@@ -135,8 +136,10 @@ static void start(kvi_coordinator *c, kvi_request *request, bool hold)
 
     no_answer(request);
     request->begun_ns = c->jobs.cluster->now_ns;
-    err = hold ? kvi_held_begin(c, request) : begin(c, request);
-    if (err)
+    err = hold ? kvi_held_begin(c, request) : kvi_admission_ask(&c->jobs, request);
+    if (!hold && !err)
+        err = begin(c, request);
+    if (err && err != KVI_PENDING)
         kvi_request_finish(&c->jobs, request, err);
 }
 
@@ -147,6 +150,7 @@ static void restart(kvi_jobs *jobs, kvi_request *request)
 
 void kvi_coordinator_begin(kvi_coordinator *c, kvi_request *request)
 {
+    request->place.lane = NULL;
     start(c, request, c->jobs.cluster->directory == KVI_DIRECTORY_CHECKING && !c->jobs.closing);
 }
 

@@ -20,7 +20,7 @@
  *    read continues until the stale replicas that it found are repaired. These jobs share an eighth
  *    of the memory budget (backlog.c).
  * 6. At most KVI_REQUESTS_MAX requests run at a time. Further ones are refused with KV_EBUSY,
- *    before anything is done.
+ *    before anything is done. So are those that wait too long for their turn (jobs/admission.h).
  *
  * Step functions of the node's owner thread. Time is cluster->now_ns.
  */

@@ -130,12 +130,7 @@ int kvi_origin_choose(const origin *o, kvi_preflist *preflist, uint64_t *node)
 kvi_story_subject kvi_origin_subject(const void *origin_job)
 {
     const origin *o = origin_job;
-    kvi_wire_op op = {.space = o->request->space, .key = o->request->key};
-    kvi_wire_items_iter it;
+    kvi_wire_op op = kvi_request_first_op(o->request);
 
-    if (o->request->call == KVI_REQUEST_BATCH) {
-        kvi_wire_items_begin(&it, o->request->items);
-        (void)!kvi_wire_ops_next(&it, &op);
-    }
     return kvi_job_subject(&o->job, "origin", op.space, op.key);
 }

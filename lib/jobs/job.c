@@ -15,6 +15,9 @@ void kvi_jobs_init(kvi_jobs *jobs)
     kvi_heap_init(&jobs->timers, jobs->mem);
     kvi_map_init(&jobs->by_id, jobs->mem);
     kvi_map_init(&jobs->peers, jobs->mem);
+    for (unsigned i = 0; i < KVI_LANES; i++)
+        kvi_lane_init(&jobs->lanes[i]);
+    jobs->answer_bytes = KVI_LANE_REQUEST_BYTES;
     /* Answers to requests of an earlier session may still arrive. Ids start at a random number, so
      * no such answer matches a new request. */
     jobs->last_id = kvi_rng_next(&jobs->cluster->rng) >> 2;
@@ -34,13 +37,18 @@ bool kvi_jobs_idle(const kvi_jobs *jobs)
            kvi_list_empty(&jobs->untimed);
 }
 
+int kvi_jobs_full_error(void)
+{
+    return kvi_error_set(KV_EBUSY, "%u requests are in progress, which is the limit",
+                         KVI_REQUESTS_MAX);
+}
+
 int kvi_job_begin(kvi_jobs *jobs, kvi_job *job, const kvi_job_ops *ops, bool counted)
 {
     int err;
 
     if (counted && jobs->counted >= KVI_REQUESTS_MAX)
-        return kvi_error_set(KV_EBUSY, "%u requests are in progress, which is the limit",
-                             KVI_REQUESTS_MAX);
+        return kvi_jobs_full_error();
     job->jobs = jobs;
     job->cluster = jobs->cluster;
     job->ops = ops;
@@ -115,8 +123,23 @@ static bool waits_for_time(const kvi_jobs *jobs, const kvi_request *request)
     return request->timed && !jobs->closing && jobs->cluster->now_ns < jobs->cluster->time_ns;
 }
 
+static void leave_lane(kvi_jobs *jobs, kvi_request *request, int err)
+{
+    const kvi_lane *lane = request->place.lane;
+    bool done = err != KV_EUNAVAILABLE && err != KV_EUNCERTAIN && err != KV_ECANCELED;
+
+    if (done && request->call == KVI_REQUEST_GET)
+        jobs->answer_bytes = (3 * jobs->answer_bytes + request->object.len) / 4;
+    kvi_lane_leave(&request->place, done,
+                   jobs->cluster->now_ns < jobs->cluster->load.queued_until_ns,
+                   jobs->cluster->now_ns);
+    kvi_jobs_wake_waiter(lane);
+}
+
 void kvi_request_finish(kvi_jobs *jobs, kvi_request *request, int err)
 {
+    if (request->place.lane)
+        leave_lane(jobs, request, err);
     if ((err == KV_EUNAVAILABLE || err == KV_EUNCERTAIN) && is_late(jobs, request))
         jobs->stats.timeouts++;
     request->err = err;

@@ -58,6 +58,16 @@ typedef struct kvi_backlog {
     size_t count, bytes;
 } kvi_backlog;
 
+enum { KVI_LANE_GETS, KVI_LANE_WRITES, KVI_LANE_LARGE, KVI_LANE_STRONG, KVI_LANES };
+
+/** A request that waits for space in its lane (admission.h). */
+typedef struct kvi_waiter {
+    kvi_job job;
+    kvi_list link; /* in lane->waiting */
+    kvi_lane *lane;
+    kvi_request *request;
+} kvi_waiter;
+
 /** The table of jobs, and what all of them work with. */
 struct kvi_jobs {
     /* Set by the owner before kvi_jobs_init(): */
@@ -81,6 +91,10 @@ struct kvi_jobs {
     kvi_list finished; /* requests whose done is to be called */
     kvi_list untimed;  /* finished requests that wait for cluster->time_ns first */
     kvi_map peers;     /* kvi_jobs_peer by node id (peer.h) */
+    kvi_lane lanes[KVI_LANES];
+    uint32_t waiting;       /* kvi_waiters in all lanes */
+    size_t answer_bytes;    /* the usual size of the object that a get returns */
+    uint64_t stuck_poll_ns; /* private to admission.c */
     bool closing;
     kvi_request_stats stats;
 };
@@ -98,6 +112,8 @@ uint64_t kvi_jobs_deadline(const kvi_jobs *jobs);
 /** Adds a new job, which is due at once. KV_ENOMEM; KV_EBUSY: it is counted, and there are too
  *  many. */
 int kvi_job_begin(kvi_jobs *jobs, kvi_job *job, const kvi_job_ops *ops, bool counted) KVI_NODISCARD;
+/** Returns KV_EBUSY, because there are KVI_REQUESTS_MAX requests. */
+int kvi_jobs_full_error(void) KVI_NODISCARD;
 /** Removes the job, so that nothing finds it any more. The caller frees its memory. */
 void kvi_job_end(kvi_job *job);
 /** Makes the job due at at_ns, or earlier if that was requested before. */
@@ -105,6 +121,15 @@ static inline void kvi_job_wake(kvi_job *job, uint64_t at_ns)
 {
     if (at_ns < job->timer.key)
         kvi_heap_change(&job->jobs->timers, &job->timer, at_ns);
+}
+/** Makes the first request that waits for this lane due, if there is one. */
+static inline void kvi_jobs_wake_waiter(const kvi_lane *lane)
+{
+    if (!kvi_list_empty(&lane->waiting)) {
+        kvi_job *job = &KVI_LIST_FIRST(&lane->waiting, kvi_waiter, link)->job;
+
+        kvi_job_wake(job, job->cluster->now_ns);
+    }
 }
 /** Runs the job now, because an effect that it requested has completed. That may free it. */
 static inline void kvi_job_run(kvi_job *job)

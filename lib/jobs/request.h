@@ -9,6 +9,7 @@
 #include "base/buf.h"
 #include "base/error.h"
 #include "base/list.h"
+#include "jobs/lane.h"
 #include "port/resend.h"
 #include "wire/items.h"
 
@@ -116,7 +117,21 @@ struct kvi_request {
     bool timed; /* according to this node's clock, some values in the result may have expired */
     void *state;
     uint64_t begun_ns;
+    kvi_lane_place place;
 };
+
+/** Returns the keyspace and the key of a request; of a batch, those of its first write. */
+static inline kvi_wire_op kvi_request_first_op(const kvi_request *r)
+{
+    kvi_wire_op op = {.space = r->space, .key = r->key};
+    kvi_wire_items_iter it;
+
+    if (r->call == KVI_REQUEST_BATCH) {
+        kvi_wire_items_begin(&it, r->items);
+        (void)!kvi_wire_ops_next(&it, &op);
+    }
+    return op;
+}
 
 /** Counters of the current session. */
 typedef struct kvi_request_stats {

@@ -1,0 +1,30 @@
+/*
+ * Admission: lets the gets and writes of this node's clients begin only as fast as the cluster
+ * completes them. The others wait here, at their origin, where they cost no other node anything.
+ *
+ * 1. Each request belongs to one lane (lane.h). Gets, writes, large writes and writes to strong
+ *    keyspaces have a lane each, so that a kind that is slow by nature holds up no other.
+ * 2. The requests of a lane begin in the order in which they came.
+ * 3. A request that has waited for so long that it might not be done in time ends with KV_EBUSY.
+ *    Nothing of it was sent or written.
+ * 4. A request that waits for members that cannot be reached gives up its place, so that requests
+ *    for other keys go on. So do a few that are slow although no link has a queue, because a member
+ *    may have failed that is not suspected yet.
+ *
+ * Scans are not admitted here: an iterator has only a few pages in flight.
+ *
+ * Step functions of the node's owner thread.
+ */
+#ifndef KVI_JOBS_ADMISSION_H
+#define KVI_JOBS_ADMISSION_H
+
+#include "jobs/job.h"
+
+/** A write of this many bytes or more is large. */
+#define KVI_ADMISSION_LARGE_BYTES (16u << 10)
+
+/** KV_OK: the request may begin now. KVI_PENDING: it waits, and is then started by jobs->restart or
+ *  finished. KV_EBUSY, KV_ENOMEM: it is refused. */
+int kvi_admission_ask(kvi_jobs *jobs, kvi_request *request) KVI_NODISCARD;
+
+#endif

@@ -1,0 +1,142 @@
+/*
+ * The window of a lane; see the header for the contract.
+ */
+#include "jobs/lane.h"
+
+#define GROWTH_MAX   4u   /* factor of one step */
+#define FEW_REQUESTS 4u   /* these may take a fifth of the time-out, to keep several links busy */
+#define LATE_ONE_IN  128u /* fewer late requests than one in this many are ignored */
+#define LONGEST_NS   KVI_MINUTE_NS /* longer times count as this one, so no product overflows */
+
+void kvi_lane_init(kvi_lane *l)
+{
+    *l = (kvi_lane){.window = KVI_LANE_START_BYTES, .target_ns = KVI_LANE_QUEUE_NS};
+    kvi_list_init(&l->flying);
+    kvi_list_init(&l->waiting);
+}
+
+void kvi_lane_enter(kvi_lane *l, kvi_lane_place *place, size_t bytes, uint64_t timeout_ns,
+                    uint64_t now_ns)
+{
+    if (l->weight == 0 && now_ns - l->round.begun_ns > KVI_LANE_IDLE_NS) {
+        l->window = KVI_LANE_START_BYTES;
+        l->longest_ns = l->base_ns = 0;
+    }
+    place->lane = l;
+    place->entered_ns = now_ns;
+    place->timeout_ns = kvi_min_u64(timeout_ns, LONGEST_NS);
+    place->weight = (uint64_t)bytes + KVI_LANE_REQUEST_BYTES;
+    place->ahead = l->weight;
+    place->stuck = false;
+    l->weight += place->weight;
+    kvi_list_push_back(&l->flying, &place->link);
+}
+
+/* A request with several round trips meets the queue of a link several times. So a queue that has
+ * been found gets less time than one that may not exist. */
+static uint64_t target_ns(const kvi_lane *l, uint64_t timeout_ns, bool queued)
+{
+    uint64_t queue_ns = kvi_min_u64(kvi_max_u64(2 * l->base_ns, KVI_LANE_QUEUE_NS),
+                                    timeout_ns / (queued ? 20 : 10));
+
+    return kvi_min_u64(l->base_ns + kvi_max_u64(queue_ns, l->base_ns / 2), timeout_ns / 3);
+}
+
+/* Returns the weight that takes goal_ns, if `weight` took took_ns. */
+static uint64_t scaled(uint64_t weight, uint64_t goal_ns, uint64_t took_ns)
+{
+    return kvi_min_u64(weight, KVI_LANE_MAX_BYTES) * (goal_ns / 1024) / (took_ns / 1024 + 1);
+}
+
+static void grow(kvi_lane *l, uint64_t window, uint64_t most)
+{
+    l->window = kvi_min_u64(kvi_max_u64(l->window, kvi_min_u64(window, most)), KVI_LANE_MAX_BYTES);
+}
+
+static void shrink(kvi_lane *l, uint64_t window, uint64_t least)
+{
+    l->window = kvi_min_u64(l->window, kvi_max_u64(window, least));
+}
+
+static void end_round(kvi_lane *l, bool queued, uint64_t now_ns)
+{
+    const kvi_lane_round *r = &l->round;
+    uint64_t took_ns = r->took_ns / r->count, timeout_ns = r->timeout_ns / r->count;
+    uint64_t ahead = r->ahead / r->count, each = r->weight / r->count, weight = ahead + each;
+    uint64_t goal_ns, window;
+
+    if (ahead <= KVI_LANE_SMALL_BYTES && (!queued || l->base_ns == 0))
+        l->base_ns = took_ns;
+    else if (took_ns < l->base_ns)
+        l->base_ns = (l->base_ns + took_ns) / 2;
+    goal_ns = target_ns(l, timeout_ns, queued);
+    window = kvi_max_u64(scaled(weight, goal_ns, took_ns),
+                         kvi_min_u64(scaled(weight, timeout_ns / 5, took_ns), FEW_REQUESTS * each));
+    if (r->late * LATE_ONE_IN >= r->count)
+        shrink(l, scaled(weight, timeout_ns / 4, kvi_max_u64(r->longest_ns, timeout_ns / 3)),
+               r->late_done > 0 ? 1 : KVI_LANE_SMALL_BYTES);
+    else if (window < weight)
+        shrink(l, window, kvi_max_u64(l->window / 2, KVI_LANE_SMALL_BYTES));
+    else if (r->full)
+        grow(l, window, queued ? l->window + l->window / 8 + each / 2 : GROWTH_MAX * weight);
+    l->target_ns = goal_ns;
+    l->longest_ns = r->longest_ns;
+    l->round = (kvi_lane_round){.begun_ns = now_ns};
+}
+
+static void count(kvi_lane_round *r, const kvi_lane_place *place, bool done, uint64_t took_ns)
+{
+    r->count++;
+    r->took_ns += took_ns;
+    r->timeout_ns += place->timeout_ns;
+    r->ahead += place->ahead;
+    r->weight += place->weight;
+    r->longest_ns = kvi_max_u64(r->longest_ns, took_ns);
+    if (3 * took_ns > place->timeout_ns) {
+        r->late++;
+        r->late_done += done;
+    }
+}
+
+static void give_back(kvi_lane_place *place)
+{
+    kvi_list_remove(&place->link);
+    place->lane->weight -= place->weight;
+}
+
+void kvi_lane_set_aside(kvi_lane_place *place)
+{
+    give_back(place);
+    place->lane->aside += place->weight;
+    place->stuck = true;
+}
+
+void kvi_lane_leave(kvi_lane_place *place, bool done, bool queued, uint64_t now_ns)
+{
+    kvi_lane *l = place->lane;
+    uint64_t took_ns = kvi_min_u64(now_ns - place->entered_ns, LONGEST_NS);
+    uint64_t weight = place->ahead + place->weight;
+    bool oldest = l->flying.next == &place->link, full = !kvi_list_empty(&l->waiting);
+
+    if (place->stuck)
+        l->aside -= place->weight;
+    else
+        give_back(place);
+    place->lane = NULL;
+    if (place->stuck && !done)
+        return;
+    count(&l->round, place, done, took_ns);
+    l->round.full = l->round.full || full;
+    if (kvi_list_empty(&l->flying) ||
+        KVI_LIST_FIRST(&l->flying, kvi_lane_place, link)->entered_ns >= l->round.begun_ns)
+        end_round(l, queued, now_ns);
+    if (full && oldest && done && !queued && took_ns < l->target_ns)
+        grow(l, scaled(weight, l->target_ns, took_ns), GROWTH_MAX * weight);
+}
+
+uint64_t kvi_lane_patience_ns(const kvi_lane *l, uint64_t timeout_ns)
+{
+    uint64_t needed_ns = kvi_max_u64(timeout_ns / 2, 3 * l->longest_ns);
+
+    return kvi_max_u64(timeout_ns - kvi_min_u64(needed_ns, timeout_ns), timeout_ns / 8);
+}
