@@ -4,13 +4,15 @@
 #include "cluster_fixed_rate.h"
 
 #include <pthread.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "base/base.h"
 #include "temp_store.h"
 
-#define NS_PER_S KVI_SECOND_NS
+#define NS_PER_S      KVI_SECOND_NS
+#define FLOOD_TICK_NS KVI_MS_NS
 
 typedef struct fixed_rate_worker {
     kv *db;
@@ -71,7 +73,7 @@ static void *row(void *user)
     return NULL;
 }
 
-int fixed_rate_run(kv *db, const load *l, load_outcome *out)
+static int run_threads(kv *db, const load *l, load_outcome *out)
 {
     fixed_rate_worker *rowers = calloc(l->in_flight, sizeof *rowers);
     unsigned started = 0;
@@ -94,4 +96,90 @@ int fixed_rate_run(kv *db, const load *l, load_outcome *out)
     int err = started == l->in_flight ? KV_OK : KV_ENOMEM;
     free(rowers);
     return err;
+}
+
+/* ---- a flood ---------------------------------------------------------------------------- */
+
+typedef struct flood {
+    kv *db;
+    const load *load;
+    load_outcome *out;          /* of the store's thread, while puts are in progress */
+    uint64_t from_ns, until_ns; /* of the measurement */
+    atomic_uint in_progress;
+} flood;
+
+typedef struct flood_put {
+    flood *flood;
+    uint64_t begun_ns;
+} flood_put;
+
+static void put_ended(void *user, uint64_t ticket, int err, const kv_result *result)
+{
+    flood_put *p = user;
+    flood *f = p->flood;
+    uint64_t now = clock_ns();
+    (void)ticket;
+    (void)result;
+    f->out->all += err == KV_OK;
+    if (err == KV_OK && now >= f->from_ns && now < f->until_ns) {
+        latency_add(&f->out->latency, now - p->begun_ns);
+        f->out->ops++;
+    }
+    if (err != KV_OK && err != KV_EBUSY && f->out->failed++ == 0)
+        snprintf(f->out->error, sizeof f->out->error, "%s: %s", kv_strerror(err),
+                 kv_error_detail());
+    free(p);
+    f->in_progress--;
+}
+
+static int submit_put(flood *f, uint64_t i, uint64_t now)
+{
+    const load *l = f->load;
+    uint64_t number = l->base + record_random(l->seed, i) % l->keys;
+    unsigned char value[LOAD_VALUE_MAX];
+    char key[RECORD_KEY_LEN];
+    kv_request q = KV_REQUEST_INIT;
+    kv_op op = KV_OP_INIT;
+    flood_put *p = malloc(sizeof *p);
+    if (p == NULL)
+        return KV_ENOMEM;
+    *p = (flood_put){f, now};
+    record_key(key, number);
+    record_value(value, l->value_size, l->seed, number);
+    op.flags = KV_OVERWRITE;
+    q.op = &op;
+    q.call = KV_REQUEST_PUT;
+    q.key = (kv_slice){key, sizeof key};
+    q.value = (kv_slice){value, l->value_size};
+    f->in_progress++;
+    int err = kv_submit(f->db, &q, put_ended, p, NULL);
+    if (err != KV_OK) {
+        f->in_progress--;
+        free(p);
+    }
+    return err;
+}
+
+/** After a refusal the other puts of that tick are given up too, so that making them takes no
+ *  processor from the nodes. */
+static int run_flood(kv *db, const load *l, load_outcome *out)
+{
+    uint64_t now = clock_ns(), sent = 0;
+    flood f = {db, l, out, now + l->warm_ns, now + l->warm_ns + l->run_ns, 0};
+    int err = KV_OK;
+    for (; now < f.until_ns && (err == KV_OK || err == KV_EBUSY); now = clock_ns()) {
+        err = KV_OK;
+        for (uint64_t i = 0; err == KV_OK && i <= l->rate * FLOOD_TICK_NS / NS_PER_S; i++)
+            err = submit_put(&f, sent++, now);
+        clock_sleep_until(now + FLOOD_TICK_NS);
+    }
+    while (f.in_progress > 0)
+        clock_sleep_until(clock_ns() + FLOOD_TICK_NS);
+    out->ns = l->run_ns;
+    return err == KV_EBUSY ? KV_OK : err;
+}
+
+int fixed_rate_run(kv *db, const load *l, load_outcome *out)
+{
+    return l->floods ? run_flood(db, l, out) : run_threads(db, l, out);
 }

@@ -20,6 +20,8 @@
 #define RECORDS      1024u
 #define GETS_FLIGHT  16u
 #define GETS_RATE    2000u
+#define FLOOD_FACTOR 10u
+#define FLOOD_KEYS   100000u
 #define FRAME_RATE   60u
 
 typedef struct host_figure {
@@ -104,6 +106,28 @@ static bool measure_frames(host_figure *f)
     return compare(f, "time of a frame, 60 a second", frames, names);
 }
 
+/** The warm-up of the flood is one time-out, in which its queues fill. */
+static bool measure_overload(host_figure *f)
+{
+    const cluster_cell cell = {.title = "put, goodput under overload",
+                               .in_flight = LOAD_IN_FLIGHT_MAX,
+                               .value_size = SMALL_BYTES};
+    load_outcome *best = f->outcomes[0], *flooded = f->outcomes[1];
+    load l = small_load(f->options, true, LOAD_IN_FLIGHT_MAX);
+    l.count = l.keys = FLOOD_KEYS;
+    if (!run_load(f, &l, best))
+        return false;
+    l.floods = true;
+    l.rate = FLOOD_FACTOR * (uint64_t)load_outcome_rate(best) + 1;
+    l.warm_ns = KV_TIMEOUT_DEFAULT_MS * KVI_MS_NS;
+    if (!run_load(f, &l, flooded))
+        return false;
+    const cluster_row rows[2] = {cluster_row_of("256 in flight", best),
+                                 cluster_row_of("10 times offered", flooded)};
+    cluster_report_cell(f->options, &cell, rows, 2);
+    return true;
+}
+
 /** Starts a cluster, measures, and stops it. */
 static bool with_cluster(const options *o, const char *dir, const cluster_kv_options *kv_setup,
                          bool (*measure)(host_figure *f))
@@ -123,6 +147,9 @@ bool cluster_host_run(const options *o, const char *dir, const char *program)
 {
     const cluster_kv_options roomy = {.program = program, .memory = LARGE_MEMORY};
     const cluster_kv_options stepped = {.program = program, .memory = o->memory, .stepped = true};
-    return (!options_names(o->figures, "large") || with_cluster(o, dir, &roomy, measure_large)) &&
+    const cluster_kv_options plain = {.program = program, .memory = o->memory};
+    return (!options_names(o->figures, "overload") ||
+            with_cluster(o, dir, &plain, measure_overload)) &&
+           (!options_names(o->figures, "large") || with_cluster(o, dir, &roomy, measure_large)) &&
            (!options_names(o->figures, "frames") || with_cluster(o, dir, &stepped, measure_frames));
 }

@@ -7,6 +7,8 @@
  *   frames  a host that steps its store, and submits requests at the start of each of 60 frames a
  *           second. Between frames it polls. The figure is the time of a frame that it spends in
  *           libkv.
+ *   overload  puts with many in flight, and the puts that succeed if ten times as many are offered.
+ *           Any error except KV_EBUSY fails the figure.
  */
 #ifndef BENCH_CLUSTER_HOST_H
 #define BENCH_CLUSTER_HOST_H

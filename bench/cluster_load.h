@@ -43,6 +43,7 @@ typedef struct load {
     /* Requests per second, sent regardless of whether earlier ones have ended
      * (cluster_fixed_rate.h). 0: not limited. */
     uint64_t rate;
+    bool floods; /* with a rate: the requests are submitted puts, and KV_EBUSY is no failure */
     /* Not 0: all requests in flight are begun at the start of each frame of this length. The
      * latencies of the outcome are then the times of frames that were spent in libkv. */
     uint64_t frame_ns;
