@@ -21,9 +21,10 @@
 
 #include "base/check.h"
 #include "base/error.h"
+#include "port/background.h"
 #include "replica/key.h"
 
-#define BYTES_MAX  (UINT64_C(4) << 20)   /* objects in flight per owner, unless one is larger */
+#define BYTES_MAX  ((size_t)4 << 20)     /* objects in flight per owner, unless one is larger */
 #define PAGE_BYTES (UINT32_C(256) << 10) /* of hints */
 
 static const kvi_backoff BACKOFF = {.first_ns = KVI_HANDOFF_PAUSE_NS,
@@ -112,7 +113,7 @@ static int meet_page(kvi_handoff *h, kvi_hint_owner *o, bool *more)
 
         if (kvi_key_parse_hint_value(value, &made_ms, &bytes))
             continue;
-        if (before.last.len > 0 && o->active_bytes + bytes > BYTES_MAX) {
+        if (before.last.len > 0 && o->active_bytes + bytes > o->bytes_max) {
             page = before;
             *more = true;
             break;
@@ -181,7 +182,8 @@ static bool may_scan(const kvi_handoff *h, const kvi_hint_owner *o)
     const kvi_replica *r = h->replica;
 
     if (r->closing || !r->hints.counted || !r->cluster->ring || o->scanning ||
-        o->active > KVI_HANDOFF_IN_FLIGHT_MAX / 2 || o->active_bytes > BYTES_MAX / 2)
+        o->active > (o->yields ? 0 : KVI_HANDOFF_IN_FLIGHT_MAX / 2) ||
+        o->active_bytes > o->bytes_max / 2)
         return false;
     return o->walking || (o->active == 0 && o->count > 0);
 }
@@ -197,7 +199,7 @@ static uint64_t owner_due_ns(const kvi_handoff *h, const kvi_hint_owner *o)
         return UINT64_MAX;
     kvi_timers_invalidate(h->replica->cluster); /* the result depends on the wall clock */
     if (!is_member(c, o) || kvi_delivery_is_possible(h->replica->cluster, o) || c->wall_ms > expiry)
-        return o->retry.due_ns;
+        return kvi_max_u64(o->retry.due_ns, o->resume_ns);
     if (expiry == INT64_MAX)
         return UINT64_MAX;
     left_ms = (uint64_t)expiry - (uint64_t)c->wall_ms + 1;
@@ -209,9 +211,10 @@ static uint64_t owner_due_ns(const kvi_handoff *h, const kvi_hint_owner *o)
 /* Starts the work that is due for o. */
 static void pump(kvi_handoff *h, kvi_hint_owner *o)
 {
+    const kvi_cluster *c = h->replica->cluster;
     kvi_effects *e = h->replica->effects;
 
-    if (owner_due_ns(h, o) > h->replica->cluster->now_ns)
+    if (owner_due_ns(h, o) > c->now_ns)
         return;
     if (!o->walking && !o->judged && o->scan_settled == 0) {
         back_off(h, o);
@@ -222,6 +225,9 @@ static void pump(kvi_handoff *h, kvi_hint_owner *o)
         return;
     }
     o->scanning = true;
+    o->page_ns = c->now_ns;
+    o->yields = kvi_background_yields(c);
+    o->bytes_max = kvi_background_bytes(c, o->node, BYTES_MAX);
     kvi_pager_read(&o->pager, e, KVI_HANDOFF_IN_FLIGHT_MAX - o->active, PAGE_BYTES, page_done);
 }
 
@@ -230,7 +236,10 @@ static void pump(kvi_handoff *h, kvi_hint_owner *o)
 static void delivery_done(kvi_hint_owner *o, enum kvi_delivery_outcome outcome)
 {
     kvi_handoff *h = o->handoff;
+    const kvi_cluster *c = h->replica->cluster;
 
+    if (o->active == 0)
+        o->resume_ns = c->now_ns + kvi_background_pause_ns(c, c->now_ns - o->page_ns);
     if (outcome == KVI_DELIVERY_FAILED) {
         back_off(h, o);
     } else if (outcome != KVI_DELIVERY_POSTPONED) {

@@ -7,7 +7,8 @@
  *    hint if this node is not a replica of it. A hint that is discarded leaves the object alone,
  *    for rebalance/orphans.h. That happens if the hint is too old, if its owner has left the ring,
  *    or if the owner may no longer store the key (ring/preference.h).
- * 2. Delivery is limited per owner: KVI_HANDOFF_IN_FLIGHT_MAX hints in flight.
+ * 2. Delivery is limited per owner: KVI_HANDOFF_IN_FLIGHT_MAX hints in flight, and no more bytes
+ *    than the link needs. It yields to requests (port/background.h).
  *
  * Step functions of the node's owner thread.
  */

@@ -213,6 +213,17 @@ bool kvi_node_queued(void *user, uint64_t node, uint64_t sent_ns)
            kvi_peers_is_queued(&n->peers, peer, sent_ns, n->cluster.now_ns);
 }
 
+size_t kvi_node_link_bytes(void *user, uint64_t node)
+{
+    const kvi_node *n = user;
+    const kvi_peer *peer = kvi_peers_find(&n->peers, node);
+
+    if (!peer || !(peer->features & KVI_FEATURE_RECEIPTS))
+        return SIZE_MAX;
+    return (size_t)kvi_min_u64(
+        kvi_link_window(&peer->link, kvi_peers_idle_round_trip_ns(&n->peers, peer)), SIZE_MAX);
+}
+
 uint64_t kvi_node_open_id_of(void *user, uint64_t node)
 {
     kvi_node *n = user;

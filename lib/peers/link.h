@@ -105,6 +105,16 @@ kvi_wire_receipt kvi_link_probe(kvi_link *l, uint64_t now_ns);
 enum kvi_link_verdict kvi_link_judge(const kvi_link *l, uint64_t sent_ns, uint64_t idle_ns,
                                      uint64_t now_ns);
 
+/** Returns the bytes that the link has shown to carry in two round trips and a period. That is
+ *  more than it has carried, so a sender that follows it finds a higher rate. */
+static inline uint64_t kvi_link_window(const kvi_link *l, uint64_t idle_ns)
+{
+    uint64_t ns_per_kib = l->ns_per_kib ? l->ns_per_kib : KVI_LINK_SLOWEST_NS;
+
+    return kvi_max_u64(2 * 1024 * (2 * idle_ns + KVI_LINK_PERIOD_NS) / ns_per_kib,
+                       KVI_LINK_FEW_BYTES);
+}
+
 /** Returns how long the last receipt took, including the queues; 0: none has returned lately. */
 static inline uint64_t kvi_link_round_trip_ns(const kvi_link *l, uint64_t now_ns)
 {

@@ -35,6 +35,15 @@ static inline uint64_t kvi_background_pause_ns(const kvi_cluster *c, uint64_t to
     return kvi_min_u64(KVI_BACKGROUND_PAUSE_FACTOR * took_ns, KVI_BACKGROUND_PAUSE_MAX_NS);
 }
 
+/** Returns how many bytes of background work may be in flight to or from a member, at most `most`.
+ *  More would only make a queue, in which the next request would wait. One object may exceed it. */
+static inline size_t kvi_background_bytes(const kvi_cluster *c, uint64_t node, size_t most)
+{
+    size_t bytes = c->link_bytes ? c->link_bytes(c->user, node) : SIZE_MAX;
+
+    return kvi_min_size(kvi_background_yields(c) ? bytes / 4 : bytes, most);
+}
+
 /** Takes note that a request of a client is at this node. */
 static inline void kvi_background_note_request(kvi_cluster *c)
 {
