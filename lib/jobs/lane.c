@@ -38,8 +38,10 @@ static uint64_t target_ns(const kvi_lane *l, uint64_t timeout_ns, bool queued)
 {
     uint64_t queue_ns = kvi_min_u64(kvi_max_u64(2 * l->base_ns, KVI_LANE_QUEUE_NS),
                                     timeout_ns / (queued ? 20 : 10));
+    uint64_t own_ns = l->base_ns + kvi_max_u64(queue_ns, l->base_ns / 2);
+    uint64_t shared_ns = queued ? kvi_min_u64(l->shared_ns + l->shared_ns / 4, timeout_ns / 8) : 0;
 
-    return kvi_min_u64(l->base_ns + kvi_max_u64(queue_ns, l->base_ns / 2), timeout_ns / 3);
+    return kvi_min_u64(kvi_max_u64(own_ns, shared_ns), timeout_ns / 3);
 }
 
 /* Returns the weight that takes goal_ns, if `weight` took took_ns. */
@@ -69,6 +71,8 @@ static void end_round(kvi_lane *l, bool queued, uint64_t now_ns)
         l->base_ns = took_ns;
     else if (took_ns < l->base_ns)
         l->base_ns = (l->base_ns + took_ns) / 2;
+    if (ahead <= kvi_max_u64(KVI_LANE_SMALL_BYTES, FEW_REQUESTS * each))
+        l->shared_ns = took_ns;
     goal_ns = target_ns(l, timeout_ns, queued);
     window = kvi_max_u64(scaled(weight, goal_ns, took_ns),
                          kvi_min_u64(scaled(weight, timeout_ns / 5, took_ns), FEW_REQUESTS * each));
@@ -78,7 +82,7 @@ static void end_round(kvi_lane *l, bool queued, uint64_t now_ns)
     else if (window < weight)
         shrink(l, window, kvi_max_u64(l->window / 2, KVI_LANE_SMALL_BYTES));
     else if (r->full)
-        grow(l, window, queued ? l->window + l->window / 8 + each / 2 : GROWTH_MAX * weight);
+        grow(l, window, queued ? l->window + l->window / 4 + each / 2 : GROWTH_MAX * weight);
     l->target_ns = goal_ns;
     l->longest_ns = r->longest_ns;
     l->round = (kvi_lane_round){.begun_ns = now_ns};

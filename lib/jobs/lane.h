@@ -16,7 +16,8 @@
  *    long queue, it grows slowly.
  * 4. The base rises only while little is in flight. So the lane never takes its own queue for the
  *    base. Nor does it rise while a link has a long queue: origins that took each other's queues
- *    for their bases would raise them in turn.
+ *    for their bases would raise them in turn. The lane then aims a little above the time that
+ *    the others leave it, up to a fixed limit, so that it is not starved.
  * 5. Failures make requests slow, too, but sending fewer does not help then. So the window falls
  *    below KVI_LANE_SMALL_BYTES only if requests succeed late.
  *
@@ -64,6 +65,7 @@ struct kvi_lane {
     uint64_t weight, window;
     uint64_t aside; /* the weight that is set aside */
     uint64_t base_ns, target_ns;
+    uint64_t shared_ns;  /* like the base, but with the queues that others have caused (4) */
     uint64_t longest_ns; /* the longest time of a request in the last round */
     kvi_lane_round round;
 };
