@@ -124,10 +124,12 @@ void kvi_client_session_send_list(kvi_local *local, uint64_t from, const kvi_wir
     kvi_wire_items *items = &msg.u.session_answer.items;
     uint32_t count;
     const kvi_ring_member *members = kvi_ring_members(local->cluster->ring, &count);
+    const kvi_peer *peer;
     kvi_buf bytes;
 
     if (!session->ask)
         return;
+    peer = kvi_peers_find(local->peers, from);
     kvi_buf_init(&bytes, local->mem);
     for (uint32_t i = 0; i < count; i++)
         if (!members[i].lost)
@@ -137,7 +139,11 @@ void kvi_client_session_send_list(kvi_local *local, uint64_t from, const kvi_wir
         items->count = 0;
     else
         items->bytes = kvi_buf_slice(&bytes);
-    kvi_local_send(local, from, &msg);
+    /* Without a list it is only a heartbeat, which must not wait behind data. */
+    if (items->count == 0 && peer && peer->session_id != 0)
+        kvi_peers_send_to_session(local->peers, peer->address, peer->session_id, &msg);
+    else
+        kvi_local_send(local, from, &msg);
     kvi_buf_deinit(&bytes);
 }
 
