@@ -25,6 +25,33 @@ static bool answers_others(const origin *o)
     return o->to.known_peer->answered_ns > o->sent_ns;
 }
 
+/* Returns until when the answer may be on its way, through the coordinator and a witness. The way
+ * between these two is no longer than that through this node. A claim that overtakes the offer bars
+ * the write, so each node that has failed in that way doubles the time. */
+static uint64_t way_ns(const origin *o)
+{
+    const kvi_cluster *c = o->job.cluster;
+    uint64_t longest_ns = 0;
+
+    for (unsigned i = 0; i < o->witness_count; i++)
+        if (o->witnesses[i].node != c->self)
+            longest_ns = kvi_max_u64(longest_ns, c->round_trip_ns(c->user, o->witnesses[i].node));
+    longest_ns += longest_ns / 2 + 2 * c->round_trip_ns(c->user, o->to.node);
+    return kvi_max_u64(o->sent_ns + (longest_ns << kvi_min_u64(o->tried_count, 2)),
+                       kvi_jobs_peer_answer_ns(o->job.jobs, o->to.node, o->sent_ns));
+}
+
+/* Returns when to check again if one of the write's nodes has a queue; the present: none has. */
+static uint64_t queued_ns(const origin *o)
+{
+    const kvi_cluster *c = o->job.cluster;
+    uint64_t until_ns = kvi_max_u64(c->now_ns, kvi_retry_queued_ns(&o->resend, c, o->to.node));
+
+    for (unsigned i = 0; i < o->witness_count; i++)
+        until_ns = kvi_max_u64(until_ns, kvi_retry_queued_ns(&o->resend, c, o->witnesses[i].node));
+    return until_ns;
+}
+
 bool kvi_origin_must_claim(origin *o)
 {
     const kvi_jobs *jobs = o->job.jobs;
@@ -36,15 +63,14 @@ bool kvi_origin_must_claim(origin *o)
         return true;
     }
     if (now_ns >= o->claim_ns)
-        o->claim_ns = kvi_jobs_peer_answer_ns(jobs, o->to.node, o->sent_ns);
+        o->claim_ns = way_ns(o);
     if (now_ns >= o->claim_ns &&
         jobs->cluster->in_transit(jobs->cluster->user, o->to.node, o->to.seq))
         o->claim_ns = kvi_origin_after_transit(o, KVI_ORIGIN_HEDGE_MIN_NS);
     if (now_ns >= o->claim_ns && answers_others(o))
         o->claim_ns = kvi_max_u64(o->claim_ns, o->sent_ns + KVI_ORIGIN_HEDGE_MAX_NS);
     if (now_ns >= o->claim_ns)
-        o->claim_ns =
-            kvi_max_u64(now_ns, kvi_retry_queued_ns(&o->resend, jobs->cluster, o->to.node));
+        o->claim_ns = queued_ns(o);
     if (now_ns < o->claim_ns)
         kvi_job_wake(&o->job, o->claim_ns);
     if (now_ns < o->claim_ns)

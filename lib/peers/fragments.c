@@ -194,6 +194,17 @@ static int send_one(kvi_peers *p, kvi_peer *peer, kvi_peer_fragmenter *s, uint64
     return err;
 }
 
+/** Postpones the repetition of fragments that are still in a queue, behind other traffic. */
+static void await_queued(kvi_peers *p, kvi_peer *peer, kvi_wire_fragmenter *s, uint64_t now_ns)
+{
+    if (kvi_wire_fragmenter_due(s) > now_ns)
+        return;
+    for (kvi_wire_fragment_in_flight *f = s->flight; f < s->flight + KVI_WIRE_WINDOW; f++)
+        if (f->used && f->resends == 0 && f->due_ns <= now_ns &&
+            kvi_peers_is_queued(p, peer, f->sent_ns, now_ns))
+            f->due_ns = now_ns + kvi_max_u64((now_ns - f->sent_ns) / 8, KVI_LINK_QUEUE_NS);
+}
+
 /** Sends the fragments that the window allows, one of each envelope in turn. Only the
  *  KVI_PEERS_FRAGMENTERS_MAX oldest envelopes take part, because the peer cannot reassemble many
  *  more at a time. */
@@ -209,6 +220,8 @@ static void send_fragments(kvi_peers *p, kvi_peer *peer, uint64_t now_ns)
     /* The peer has dropped its fragments by now. */
     if (now_ns - peer->acked_at >= KVI_PEERS_REASSEMBLY_AGE_NS)
         give_up(p, peer);
+    KVI_LIST_EACH(n, &peer->fragmenters)
+        await_queued(p, peer, &KVI_CONTAINER_OF(n, kvi_peer_fragmenter, link)->fragmenter, now_ns);
     while (any && !refused) {
         kvi_list *n = peer->fragmenters.next;
 
