@@ -25,6 +25,15 @@ static bool answers_others(const origin *o)
     return o->to.known_peer->answered_ns > o->sent_ns;
 }
 
+/* Returns the time that such a coordinator gets. Under overload another one is no faster. */
+static uint64_t slow_ns(const origin *o)
+{
+    const kvi_cluster *c = o->job.cluster;
+    bool overloaded = kvi_cluster_has_queue(c) && c->now_ns < c->load.waiting_until_ns;
+
+    return overloaded ? (o->deadline_ns - o->sent_ns) / 2 : KVI_ORIGIN_HEDGE_MAX_NS;
+}
+
 /* Returns until when the answer may be on its way, through the coordinator and a witness. The way
  * between these two is no longer than that through this node. A claim that overtakes the offer bars
  * the write, so each node that has failed in that way doubles the time. */
@@ -68,7 +77,7 @@ bool kvi_origin_must_claim(origin *o)
         jobs->cluster->in_transit(jobs->cluster->user, o->to.node, o->to.seq))
         o->claim_ns = kvi_origin_after_transit(o, KVI_ORIGIN_HEDGE_MIN_NS);
     if (now_ns >= o->claim_ns && answers_others(o))
-        o->claim_ns = kvi_max_u64(o->claim_ns, o->sent_ns + KVI_ORIGIN_HEDGE_MAX_NS);
+        o->claim_ns = kvi_max_u64(o->claim_ns, o->sent_ns + slow_ns(o));
     if (now_ns >= o->claim_ns)
         o->claim_ns = queued_ns(o);
     if (now_ns < o->claim_ns)

@@ -55,7 +55,7 @@ static bool is_cut_off(const kvi_cluster *cluster, const kvi_request *r)
 static void set_stuck_aside(kvi_jobs *jobs)
 {
     const kvi_cluster *cluster = jobs->cluster;
-    bool queued = cluster->now_ns < cluster->load.queued_until_ns;
+    bool queued = kvi_cluster_has_queue(cluster);
 
     if (cluster->now_ns < jobs->stuck_poll_ns || !serves(cluster))
         return;
@@ -84,7 +84,9 @@ static uint64_t limit_ns(const kvi_waiter *w)
     uint64_t timeout_ns = kvi_min_u64(w->request->timeout_ns, KVI_NEVER / 2);
 
     return w->request->begun_ns +
-           (serves(w->job.cluster) ? kvi_lane_patience_ns(w->lane, timeout_ns) : timeout_ns);
+           (serves(w->job.cluster)
+                ? kvi_lane_patience_ns(w->lane, timeout_ns, kvi_cluster_has_queue(w->job.cluster))
+                : timeout_ns);
 }
 
 static int refusal(const kvi_waiter *w)

@@ -130,8 +130,7 @@ static void leave_lane(kvi_jobs *jobs, kvi_request *request, int err)
 
     if (done && request->call == KVI_REQUEST_GET)
         jobs->answer_bytes = (3 * jobs->answer_bytes + request->object.len) / 4;
-    kvi_lane_leave(&request->place, done,
-                   jobs->cluster->now_ns < jobs->cluster->load.queued_until_ns,
+    kvi_lane_leave(&request->place, done, kvi_cluster_has_queue(jobs->cluster),
                    jobs->cluster->now_ns);
     kvi_jobs_wake_waiter(lane);
 }

@@ -122,6 +122,11 @@ static inline void kvi_job_wake(kvi_job *job, uint64_t at_ns)
     if (at_ns < job->timer.key)
         kvi_heap_change(&job->jobs->timers, &job->timer, at_ns);
 }
+/** Returns true if a link of this node has had a long queue lately. */
+static inline bool kvi_cluster_has_queue(const kvi_cluster *c)
+{
+    return c->now_ns < c->load.queued_until_ns;
+}
 /** Makes the first request that waits for this lane due, if there is one. */
 static inline void kvi_jobs_wake_waiter(const kvi_lane *lane)
 {

@@ -3,9 +3,10 @@
  */
 #include "jobs/lane.h"
 
-#define GROWTH_MAX   4u   /* factor of one step */
-#define FEW_REQUESTS 4u   /* these may take a fifth of the time-out, to keep several links busy */
-#define LATE_ONE_IN  128u /* fewer late requests than one in this many are ignored */
+#define GROWTH_MAX   4u /* factor of one step */
+#define FEW_REQUESTS 4u /* these may take an eighth of the time-out, to keep several links busy */
+#define HALF_LIFE_NS (2 * KVI_SECOND_NS) /* of an unused window, and about that of longest_ns */
+#define LATE_ONE_IN  128u                /* fewer late requests than one in this many are ignored */
 #define LONGEST_NS   KVI_MINUTE_NS /* longer times count as this one, so no product overflows */
 
 void kvi_lane_init(kvi_lane *l)
@@ -15,13 +16,28 @@ void kvi_lane_init(kvi_lane *l)
     kvi_list_init(&l->waiting);
 }
 
-void kvi_lane_enter(kvi_lane *l, kvi_lane_place *place, size_t bytes, uint64_t timeout_ns,
-                    uint64_t now_ns)
+/* Lets a window that is not used shrink, because the capacity may have changed meanwhile. */
+static void age(kvi_lane *l, uint64_t now_ns)
 {
+    uint64_t unused_ns = now_ns - l->used_ns;
+
     if (l->weight == 0 && now_ns - l->round.begun_ns > KVI_LANE_IDLE_NS) {
         l->window = KVI_LANE_START_BYTES;
         l->longest_ns = l->base_ns = 0;
+    } else if (l->window > KVI_LANE_START_BYTES) {
+        l->window >>= kvi_min_u64(unused_ns / HALF_LIFE_NS, 32);
+        l->window = kvi_max_u64(l->window, KVI_LANE_START_BYTES);
     }
+    l->used_ns = now_ns;
+}
+
+void kvi_lane_enter(kvi_lane *l, kvi_lane_place *place, size_t bytes, uint64_t timeout_ns,
+                    uint64_t now_ns)
+{
+    if (2 * l->weight >= l->window)
+        l->used_ns = now_ns;
+    else if (now_ns - l->used_ns >= HALF_LIFE_NS)
+        age(l, now_ns);
     place->lane = l;
     place->entered_ns = now_ns;
     place->timeout_ns = kvi_min_u64(timeout_ns, LONGEST_NS);
@@ -73,18 +89,21 @@ static void end_round(kvi_lane *l, bool queued, uint64_t now_ns)
         l->base_ns = (l->base_ns + took_ns) / 2;
     if (ahead <= kvi_max_u64(KVI_LANE_SMALL_BYTES, FEW_REQUESTS * each))
         l->shared_ns = took_ns;
+    l->longest_ns =
+        scaled(l->longest_ns / 1024, 2 * HALF_LIFE_NS, 2 * HALF_LIFE_NS + (now_ns - r->begun_ns)) *
+        1024;
+    l->longest_ns = kvi_max_u64(l->longest_ns, r->longest_ns);
     goal_ns = target_ns(l, timeout_ns, queued);
     window = kvi_max_u64(scaled(weight, goal_ns, took_ns),
-                         kvi_min_u64(scaled(weight, timeout_ns / 5, took_ns), FEW_REQUESTS * each));
+                         kvi_min_u64(scaled(weight, timeout_ns / 8, took_ns), FEW_REQUESTS * each));
     if (r->late * LATE_ONE_IN >= r->count)
         shrink(l, scaled(weight, timeout_ns / 4, kvi_max_u64(r->longest_ns, timeout_ns / 3)),
                r->late_done > 0 ? 1 : KVI_LANE_SMALL_BYTES);
     else if (window < weight)
         shrink(l, window, kvi_max_u64(l->window / 2, KVI_LANE_SMALL_BYTES));
-    else if (r->full)
+    else if (r->full && !(queued && l->longest_ns > timeout_ns / 4))
         grow(l, window, queued ? l->window + l->window / 4 + each / 2 : GROWTH_MAX * weight);
     l->target_ns = goal_ns;
-    l->longest_ns = r->longest_ns;
     l->round = (kvi_lane_round){.begun_ns = now_ns};
 }
 
@@ -138,9 +157,9 @@ void kvi_lane_leave(kvi_lane_place *place, bool done, bool queued, uint64_t now_
         grow(l, scaled(weight, l->target_ns, took_ns), GROWTH_MAX * weight);
 }
 
-uint64_t kvi_lane_patience_ns(const kvi_lane *l, uint64_t timeout_ns)
+uint64_t kvi_lane_patience_ns(const kvi_lane *l, uint64_t timeout_ns, bool queued)
 {
-    uint64_t needed_ns = kvi_max_u64(timeout_ns / 2, 3 * l->longest_ns);
+    uint64_t needed_ns = kvi_max_u64(timeout_ns - timeout_ns / (queued ? 3 : 2), 3 * l->longest_ns);
 
     return kvi_max_u64(timeout_ns - kvi_min_u64(needed_ns, timeout_ns), timeout_ns / 8);
 }

@@ -13,7 +13,7 @@
  * 3. A round ends when all requests that were in flight at its beginning have ended. Only then does
  *    the window shrink. It grows only while requests wait, and only by what such a round or the
  *    oldest request has shown: quick requests may have overtaken a long queue. While a link has a
- *    long queue, it grows slowly.
+ *    long queue, it grows slowly, and not at all if some requests are nearly late.
  * 4. The base rises only while little is in flight. So the lane never takes its own queue for the
  *    base. Nor does it rise while a link has a long queue: origins that took each other's queues
  *    for their bases would raise them in turn. The lane then aims a little above the time that
@@ -63,10 +63,11 @@ struct kvi_lane {
     kvi_list flying;  /* kvi_lane_place, the oldest first */
     kvi_list waiting; /* of the owner: requests that wait for space */
     uint64_t weight, window;
-    uint64_t aside; /* the weight that is set aside */
+    uint64_t used_ns; /* when half of the window was last in flight */
+    uint64_t aside;   /* the weight that is set aside */
     uint64_t base_ns, target_ns;
     uint64_t shared_ns;  /* like the base, but with the queues that others have caused (4) */
-    uint64_t longest_ns; /* the longest time of a request in the last round */
+    uint64_t longest_ns; /* the longest time of a request in the last rounds */
     kvi_lane_round round;
 };
 
@@ -88,6 +89,6 @@ void kvi_lane_leave(kvi_lane_place *place, bool done, bool queued, uint64_t now_
 void kvi_lane_set_aside(kvi_lane_place *place);
 
 /** Returns how long a request with this time-out may wait before it enters. */
-uint64_t kvi_lane_patience_ns(const kvi_lane *l, uint64_t timeout_ns);
+uint64_t kvi_lane_patience_ns(const kvi_lane *l, uint64_t timeout_ns, bool queued);
 
 #endif

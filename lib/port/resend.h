@@ -46,8 +46,8 @@ static inline void kvi_retry_sent(kvi_retry *r, kvi_backoff b, const kvi_cluster
 }
 
 /** Returns true if the request with this id or its answer is in transit. The retry is then due
- *  later (2). Before the pause is over only fragments count: a request that is late for another
- *  reason may still be given to another member. */
+ *  later (2). Before the pause is over a queue counts only while requests wait at this node: a late
+ *  request may then be given to another member, which under overload would only add load. */
 static inline bool kvi_retry_awaits_transit(kvi_retry *r, const kvi_cluster *c, uint64_t node,
                                             uint64_t id)
 {
@@ -57,9 +57,10 @@ static inline bool kvi_retry_awaits_transit(kvi_retry *r, const kvi_cluster *c, 
         kvi_retry_postpone(r, kvi_resend_answer_ns(c, node));
         return true;
     }
-    queued_ns = kvi_retry_is_due(r, c->now_ns) ? kvi_retry_queued_ns(r, c, node) : 0;
-    if (queued_ns != 0)
-        r->due_ns = queued_ns;
+    if (!kvi_retry_is_due(r, c->now_ns) && c->now_ns >= c->load.waiting_until_ns)
+        return false;
+    queued_ns = kvi_retry_queued_ns(r, c, node);
+    r->due_ns = kvi_max_u64(r->due_ns, queued_ns);
     return queued_ns != 0;
 }
 

@@ -1,0 +1,150 @@
+/*
+ * The window of a lane (jobs/lane.h), in a model: origins that always have requests waiting share
+ * one server with a queue, at some distance. The server stands for a link, a processor or a disk.
+ */
+#include "jobs/lane.h"
+
+#include <criterion/criterion.h>
+#include <stdlib.h>
+
+#define ORIGINS_MAX 40u
+#define FLYING_MAX  (1u << 16)
+#define TIMEOUT_NS  (5 * KVI_SECOND_NS)
+#define MS          KVI_MS_NS
+
+typedef struct shape {
+    unsigned origins;
+    uint64_t delay_ns; /* of each request, apart from the server */
+    uint64_t each_ns;  /* that the server needs for a request */
+    size_t bytes;
+    bool is_link; /* receipts show its queue */
+} shape;
+
+typedef struct request {
+    kvi_lane_place place;
+    uint64_t done_ns;
+} request;
+
+typedef struct model {
+    shape shape;
+    kvi_lane lanes[ORIGINS_MAX];
+    kvi_list waiters[ORIGINS_MAX];
+    request flying[FLYING_MAX]; /* a ring, in the order of the server */
+    uint64_t begun, ended, now_ns, free_ns;
+} model;
+
+typedef struct figures {
+    uint64_t busy_percent, longest_ns;
+    uint64_t fewest; /* requests of one origin, in percent of an equal share */
+} figures;
+
+static model *model_new(shape s)
+{
+    model *m = calloc(1, sizeof *m);
+
+    cr_assert_not_null(m);
+    m->shape = s;
+    m->now_ns = KVI_MINUTE_NS;
+    for (unsigned i = 0; i < s.origins; i++) {
+        kvi_lane_init(&m->lanes[i]);
+        kvi_list_push_back(&m->lanes[i].waiting, &m->waiters[i]);
+    }
+    return m;
+}
+
+static void fill(model *m, kvi_lane *l)
+{
+    while (kvi_lane_has_space(l)) {
+        request *r = &m->flying[m->begun++ % FLYING_MAX];
+
+        cr_assert_leq(m->begun - m->ended, FLYING_MAX);
+        m->free_ns = kvi_max_u64(m->free_ns, m->now_ns) + m->shape.each_ns;
+        r->done_ns = m->free_ns + m->shape.delay_ns;
+        kvi_lane_enter(l, &r->place, m->shape.bytes, TIMEOUT_NS, m->now_ns);
+    }
+}
+
+static figures run(model *m, uint64_t seconds)
+{
+    uint64_t end_ns = m->now_ns + seconds * KVI_SECOND_NS, done[ORIGINS_MAX] = {0}, all = 0;
+    figures f = {.fewest = UINT64_MAX};
+
+    for (unsigned i = 0; i < m->shape.origins; i++)
+        fill(m, &m->lanes[i]);
+    for (; m->now_ns < end_ns; all++) {
+        request *r = &m->flying[m->ended++ % FLYING_MAX];
+        kvi_lane *l = r->place.lane;
+
+        m->now_ns = kvi_max_u64(m->now_ns, r->done_ns);
+        f.longest_ns = kvi_max_u64(f.longest_ns, m->now_ns - r->place.entered_ns);
+        done[l - m->lanes]++;
+        kvi_lane_leave(&r->place, true, m->shape.is_link && m->free_ns > m->now_ns + 100 * MS,
+                       m->now_ns);
+        fill(m, l);
+    }
+    f.busy_percent = 100 * all * m->shape.each_ns / (seconds * KVI_SECOND_NS);
+    for (unsigned i = 0; i < m->shape.origins; i++)
+        f.fewest = kvi_min_u64(f.fewest, 100 * done[i] * m->shape.origins / all);
+    return f;
+}
+
+Test(jobs_lane, server_is_busy_and_requests_are_done_in_time)
+{
+    static const shape SHAPES[] = {
+        {1, MS / 5, MS / 20, 100, false},    /* a processor on a LAN */
+        {40, MS / 5, MS / 20, 100, false},   /* and many origins */
+        {1, 500 * MS, MS / 10, 1000, true},  /* a long, fat link */
+        {5, 500 * MS, MS / 10, 1000, true},  /* and several origins */
+        {1, 4 * MS, 60 * MS, 1000, true},    /* a narrow link */
+        {40, 80 * MS, 3 * MS, 1000, true},   /* and many origins */
+        {1, 600 * MS, MS, 100, false},       /* a slow disk */
+        {40, 20 * MS, MS, 100, false},       /* a disk, and many origins */
+        {3, 100 * MS, 200 * MS, 70000, true} /* large values */
+    };
+
+    for (unsigned i = 0; i < sizeof SHAPES / sizeof *SHAPES; i++) {
+        model *m = model_new(SHAPES[i]);
+        figures first = run(m, 8), then = run(m, 12);
+
+        cr_expect_lt(kvi_max_u64(first.longest_ns, then.longest_ns), TIMEOUT_NS / 2, "shape %u", i);
+        cr_expect_geq(then.busy_percent, 95, "shape %u", i);
+        cr_expect_geq(then.fewest, 5, "shape %u", i);
+        free(m);
+    }
+}
+
+Test(jobs_lane, one_origin_keeps_the_queue_of_a_lan_short)
+{
+    model *m = model_new((shape){1, MS, MS / 10, 100, false});
+
+    cr_assert_lt(run(m, 20).longest_ns, 2 * KVI_LANE_QUEUE_NS);
+    free(m);
+}
+
+Test(jobs_lane, window_follows_the_capacity_and_the_distance)
+{
+    model *m = model_new((shape){1, MS, MS / 10, 100, false});
+
+    (void)run(m, 2);
+    m->shape.each_ns = 2 * MS;
+    (void)run(m, 8);
+    cr_assert_lt(run(m, 2).longest_ns, 500 * MS);
+    m->shape = (shape){1, 300 * MS, MS / 2, 100, false};
+    (void)run(m, 8);
+    cr_assert_geq(run(m, 4).busy_percent, 95);
+    free(m);
+}
+
+Test(jobs_lane, requests_that_are_set_aside_and_fail_leave_the_window_alone)
+{
+    kvi_lane_place place;
+    kvi_lane l;
+
+    kvi_lane_init(&l);
+    kvi_lane_enter(&l, &place, KVI_LANE_START_BYTES, TIMEOUT_NS, 1);
+    cr_assert_not(kvi_lane_has_space(&l));
+    kvi_lane_set_aside(&place);
+    cr_assert(kvi_lane_has_space(&l));
+    kvi_lane_leave(&place, false, false, 1 + TIMEOUT_NS);
+    cr_assert(l.window == KVI_LANE_START_BYTES && l.weight == 0 && l.aside == 0);
+}
