@@ -96,7 +96,7 @@ static int judge(kvi_exchange *s, kvi_exchange_range range, const kvi_wire_sum *
     if (range.level == s->bits && !kvi_exchange_includes(s, range.space, (uint32_t)range.index))
         return KV_OK;
     if ((known && kvi_sum_eq(own, other)) || (s->purpose == KVI_EXCHANGE_ORPHANS && empty) ||
-        (s->purpose == KVI_EXCHANGE_INCOMING && empty_there))
+        (empty_there && kvi_exchange_only_takes(s, range.space)))
         return KV_OK;
     if (split && say != KVI_TREES_UNKNOWN && kvi_trees_is_summarized(trees, range.space)) {
         /* A summary has no sums of parts, unless they are empty. */

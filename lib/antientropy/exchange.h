@@ -91,6 +91,7 @@ typedef struct kvi_exchange_counts {
 typedef struct kvi_repair {
     uint64_t timeout_ns;
     uint64_t only; /* the one node to compare with; 0: all */
+    bool copies;   /* registers are copied from the other nodes, and not decided again */
     void (*done)(struct kvi_repair *repair);
     /* out */
     int err; /* KV_OK: all were equal, or were repaired. KV_EUNAVAILABLE, KV_ECANCELED */
@@ -187,7 +188,7 @@ struct kvi_exchange {
     const kvi_exchange_source *source; /* NULL: it has none, or was canceled */
     void *user;                        /* of the source */
     bool without_trees; /* set by the source: compares key by key where a tree is unknown */
-    bool copying;       /* set by the source: it is the first exchange for its partitions */
+    bool copying;       /* a further exchange follows with each replica, so it copies registers */
     uint64_t epoch;     /* of the ring when it began */
     unsigned bits;      /* of that ring */
 
@@ -280,6 +281,8 @@ void kvi_exchange_fail(kvi_exchange *s, uint32_t space, uint64_t first, uint64_t
 bool kvi_exchange_includes(const kvi_exchange *s, uint32_t space, uint32_t partition);
 /** Returns true if the exchange may fetch objects of this keyspace in pages. */
 bool kvi_exchange_may_fetch(const kvi_exchange *s, uint32_t space);
+/** Returns true if the exchange leaves the keys alone that only this node has. */
+bool kvi_exchange_only_takes(const kvi_exchange *s, uint32_t space);
 /** Adds a pending range. KV_EBUSY: there are too many. KV_ENOMEM. */
 int kvi_exchange_push(kvi_exchange *s, const kvi_exchange_range *range) KVI_NODISCARD;
 

@@ -291,7 +291,7 @@ static int take_answer(key_range *k, const kvi_wire_digests_answer *m)
     if (s->source && has_several_partitions(k) &&
         (m->more || !kvi_trees_is_summarized(s->trees, k->space)))
         return list_partitions(k, density_of(k, &page));
-    if (s->purpose == KVI_EXCHANGE_INCOMING && !m->more && page.included == 0)
+    if (!m->more && page.included == 0 && kvi_exchange_only_takes(s, k->space))
         k->state = KEYS_OVER;
     return KV_OK;
 }
@@ -361,9 +361,11 @@ static bool is_too_long(const kvi_exchange *s, const kvi_wire_digest *own)
 }
 
 /* Returns true if the exchange repairs a key that only one node has. c: as in compare_next(). */
-static bool is_wanted(const kvi_exchange *s, int c)
+static bool is_wanted(const key_range *k, int c)
 {
-    return c < 0 ? s->purpose != KVI_EXCHANGE_INCOMING : s->purpose != KVI_EXCHANGE_ORPHANS;
+    const kvi_exchange *s = k->exchange;
+
+    return c < 0 ? !kvi_exchange_only_takes(s, k->space) : s->purpose != KVI_EXCHANGE_ORPHANS;
 }
 
 /* Compares the lowest key that is left, and starts to repair it if the nodes differ. *waits: the
@@ -382,7 +384,7 @@ static int compare_next(key_range *k, bool *waits)
         c = own->any ? -1 : 1;
     first = c <= 0 ? own : theirs;
     included = is_included(k, first->token);
-    if (included && (c != 0 ? is_wanted(s, c) : own->next.digest != theirs->next.digest)) {
+    if (included && (c != 0 ? is_wanted(k, c) : own->next.digest != theirs->next.digest)) {
         bytes = kvi_max_u64(c <= 0 ? own->next.bytes : 0, c >= 0 ? theirs->next.bytes : 0);
         bytes = kvi_min_u64(bytes, s->all->window.bytes_max); /* the peer may claim any size */
         *waits = !kvi_key_repair_admit(s, k->space, bytes);
@@ -405,14 +407,16 @@ static int compare_next(key_range *k, bool *waits)
 }
 
 /* Requests the next pages if a limit has ended one of these: they begin where it ended, because
- * later keys were not compared. Otherwise the range is complete. So it is for a source if the node
- * that gives keys has no more. */
+ * later keys were not compared. Otherwise the range is complete. So it is if only one node gives
+ * keys, and has no more. */
 static int next_pages(key_range *k)
 {
     const side *ended = breaks_off(&k->sides[0]) ? &k->sides[0] : &k->sides[1];
-    const side *giver = &k->sides[k->exchange->purpose == KVI_EXCHANGE_INCOMING];
+    bool takes = kvi_exchange_only_takes(k->exchange, k->space);
+    bool one_way = takes || k->exchange->purpose == KVI_EXCHANGE_ORPHANS;
+    const side *giver = &k->sides[takes];
 
-    if (!breaks_off(ended) || (k->exchange->source && !giver->any && !giver->more)) {
+    if (!breaks_off(ended) || (one_way && !giver->any && !giver->more)) {
         k->state = KEYS_OVER;
         return KV_OK;
     }

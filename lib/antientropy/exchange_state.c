@@ -51,10 +51,20 @@ bool kvi_exchange_includes(const kvi_exchange *s, uint32_t space, uint32_t parti
                      : kvi_trees_compares(s->trees, s->peer, space, partition);
 }
 
-/* The registers of a strong keyspace are not merged. */
+/* Registers are copied only before the comparison with all replicas (replica/register_copy.h). */
 bool kvi_exchange_may_fetch(const kvi_exchange *s, uint32_t space)
 {
-    return s->purpose != KVI_EXCHANGE_ORPHANS && !kvi_cluster_is_strong(s->replica->cluster, space);
+    if (kvi_cluster_is_strong(s->replica->cluster, space))
+        return s->copying;
+    return s->purpose != KVI_EXCHANGE_ORPHANS;
+}
+
+/* A register that the peer lacks may be the copy of a proposal that was never decided. */
+bool kvi_exchange_only_takes(const kvi_exchange *s, uint32_t space)
+{
+    if (kvi_cluster_is_strong(s->replica->cluster, space))
+        return s->copying;
+    return s->purpose == KVI_EXCHANGE_INCOMING;
 }
 
 int kvi_exchange_push(kvi_exchange *s, const kvi_exchange_range *range)

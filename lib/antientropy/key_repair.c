@@ -7,12 +7,15 @@
  * Afterwards both nodes have all versions that either had. For incoming partitions the last step is
  * left out. A failed repair is counted, and the next exchange finds the key again.
  *
- * Registers of strong keyspaces are not merged. The proposer of this node proposes the decided
- * version again, so that all replicas accept it (kvi_refresh).
+ * Registers of strong keyspaces are not merged. An exchange that copies them takes the peer's
+ * (replica/register_copy.h). Any other starts a refresh (strong/strong.h, 12):
+ *
+ *   refresh -> copy the version, if it is decided and only this newcomer lacks it -> refresh
  */
 #include "antientropy/exchange.h"
 #include "base/check.h"
 #include "base/error.h"
+#include "replica/register_copy.h"
 #include "tombstones/gc_scan.h"
 
 #define REPAIR_OVERHEAD 1024u /* bytes of memory for a repair, beside its object */
@@ -30,6 +33,13 @@ typedef struct key_repair {
     kvi_refresh refresh; /* strong keyspaces */
     kvi_exchange_request request;
 } key_repair;
+
+static int refresh(key_repair *m);
+
+static bool is_register(const key_repair *m)
+{
+    return kvi_cluster_is_strong(m->sync->replica->cluster, m->space);
+}
 
 /* --- the end --------------------------------------------------------------------------------- */
 
@@ -172,9 +182,10 @@ static int merge_decide(kvi_update *u)
     int err = KV_OK;
 
     m->young = is_to_be_deleted(m, &u->items[0].object);
-    if (!m->young)
+    if (!m->young && !is_register(m))
         err = merge_unless_young(m->sync, &u->items[0], &m->incoming, &m->young);
-
+    else if (!m->young && m->theirs.len > 0)
+        err = kvi_register_copy(m->sync->replica, m->token, &u->items[0], &m->incoming);
     m->gained = u->items[0].changed;
     return err;
 }
@@ -191,7 +202,13 @@ static void merge_done(kvi_update *u, int err)
     s->counts.received += !err && m->gained;
     s->counts.bytes += !err && m->gained ? m->theirs.len : 0;
     s->counts.young += !err && m->young;
-    lacks = lacks && !err && !s->aborted.err && !m->young && s->purpose != KVI_EXCHANGE_INCOMING;
+    if (!err && is_register(m) && !s->copying) {
+        err = refresh(m);
+        if (err)
+            end(m, kvi_exchange_here(err));
+        return;
+    }
+    lacks = lacks && !err && !s->aborted.err && !m->young && !kvi_exchange_only_takes(s, m->space);
     if (lacks)
         err = kvi_exchange_request_begin(s, &m->request, &APPLY_OPS);
     if (!lacks || err)
@@ -260,22 +277,36 @@ static const kvi_exchange_request_ops READ_OPS = {KVI_WIRE_READ_ANSWER, send_rea
 static void refreshed(kvi_refresh *refresh)
 {
     key_repair *m = KVI_CONTAINER_OF(refresh, key_repair, refresh);
+    kvi_exchange *s = m->sync;
+    int err = refresh->err;
 
-    m->sync->counts.received += refresh->wrote;
-    m->sync->counts.bytes += refresh->wrote ? m->bytes : 0;
-    /* The peer is one of the replicas that the proposer needs. */
-    end(m, (kvi_exchange_problem){refresh->err, refresh->err == KV_EUNAVAILABLE});
+    if (!err && refresh->copy && m->theirs.len > 0) {
+        err = merge(m);
+        if (!err)
+            return;
+    }
+    s->counts.received += refresh->wrote && !m->gained;
+    s->counts.bytes += refresh->wrote && !m->gained ? m->bytes : 0;
+    /* The peer stands for the replicas that the proposer needs. */
+    end(m, (kvi_exchange_problem){
+               err, err == KV_EUNAVAILABLE ||
+                        (err == KV_ENOSPC && refresh->full != s->replica->cluster->self)});
 }
 
+/* Only the first refresh of a key may end in a copy. That is as old as this node's generation now,
+ * because no collection ends without this node. */
 static int refresh(key_repair *m)
 {
-    kvi_replica_proposer *proposer = &m->sync->replica->proposer;
+    kvi_replica *r = m->sync->replica;
 
+    m->generation = kvi_generations_floor(&r->generations, m->token);
     m->refresh = (kvi_refresh){.space = m->space,
                                .key = kvi_buf_slice(&m->key),
                                .patient = m->sync->purpose == KVI_EXCHANGE_REGULAR,
+                               .moves = m->sync->purpose > KVI_EXCHANGE_REPAIR,
+                               .copy = m->theirs.len == 0 ? &m->theirs : NULL,
                                .done = refreshed};
-    return proposer->refresh(proposer->user, &m->refresh);
+    return r->proposer.refresh(r->proposer.user, &m->refresh);
 }
 
 /* --- starting -------------------------------------------------------------------------------- */
@@ -288,7 +319,8 @@ bool kvi_key_repair_admit(kvi_exchange *s, uint32_t space, uint64_t bytes)
 
     if (s->repair_count > 0 && s->all->key_repair_bytes >= window->bytes_max / 2)
         return false;
-    if (s->repair_count >= REFRESHES_MAX && kvi_cluster_is_strong(s->replica->cluster, space))
+    if (s->repair_count >= REFRESHES_MAX && !s->copying &&
+        kvi_cluster_is_strong(s->replica->cluster, space))
         return false;
     return (kvi_exchange_link_allows(s, s->repair_bytes) ||
             s->repair_bytes < KVI_EXCHANGE_FLIGHT_FIRST) &&
@@ -317,7 +349,7 @@ int kvi_key_repair_begin(kvi_exchange *s, uint32_t space, uint64_t token, kvi_sl
     kvi_buf_init(&m->theirs, mem);
     kvi_object_init(&m->incoming, mem);
     err = kvi_buf_set(&m->key, key.data, key.len);
-    if (!err && kvi_cluster_is_strong(s->replica->cluster, space))
+    if (!err && is_register(m) && !s->copying)
         err = refresh(m);
     else if (!err)
         err = there ? kvi_exchange_request_begin(s, &m->request, &READ_OPS) : merge(m);

@@ -132,7 +132,7 @@ void kvi_repair_exchange_ended(kvi_exchanges *s, uint64_t peer, int err,
         return;
     }
     sum->failed += counts->failed;
-    repair->again |= repair->nodes_done > 0 && counts->received > 0;
+    repair->again |= !repair->copies && repair->nodes_done > 0 && counts->received > 0;
     repair->after = peer;
     repair->nodes_done++;
 }

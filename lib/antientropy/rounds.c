@@ -168,6 +168,8 @@ static void begin_own(kvi_exchanges *all)
         all->own = begin_exchange(all, peer, KVI_EXCHANGE_REPAIR);
         if (!all->own)
             kvi_repair_exchange_ended(all, peer, KV_ENOMEM, &none);
+        else
+            all->own->copying = all->repair->copies;
     } else if (cluster_of(all)->now_ns >= all->round_ns) {
         peer = next_of_round(all);
         if (peer)

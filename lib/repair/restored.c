@@ -58,9 +58,22 @@ static void compared(kvi_repair *repair)
     }
     kvi_local_log(r->local, KV_LOG_INFO, "backup-compared",
                   kvi_log_number("nodes", repair->nodes_done),
-                  kvi_log_number("different", repair->counts.different));
+                  kvi_log_number("different", r->different + repair->counts.different));
     kvi_ballot_floor_inherit(c);
     forget(r);
+}
+
+/* Ends the copying. It only saves rounds, so the comparison follows whatever it has left, unless
+ * its time has run out while it made progress. */
+static void copied(kvi_repair *repair)
+{
+    kvi_restored *r = KVI_CONTAINER_OF(repair, kvi_restored, repair);
+
+    r->exchange->replica->restoring = false;
+    r->has_copied = r->cluster->now_ns < repair->deadline_ns ||
+                    r->exchange->replica->stats.registers_copied == r->copies;
+    r->different += repair->counts.received;
+    r->busy = false;
 }
 
 /* Returns true if no other node can have a newer version of a register. */
@@ -87,11 +100,17 @@ static void tick(void *module)
     kvi_restored *r = module;
 
     r->busy = r->tried = true;
-    r->repair = (kvi_repair){.timeout_ns = KVI_RESTORED_TIMEOUT_NS, .done = compared};
+    r->repair = (kvi_repair){.timeout_ns = KVI_RESTORED_TIMEOUT_NS,
+                             .copies = !r->has_copied,
+                             .done = r->has_copied ? compared : copied};
+    r->has_copied = false;
+    r->copies = r->exchange->replica->stats.registers_copied;
     if (is_alone(r->cluster->ring))
         forget(r);
     else if (kvi_repair_begin(r->exchange, &r->repair))
         retry(r);
+    else
+        r->exchange->replica->restoring = r->repair.copies;
 }
 
 const kvi_timer kvi_restored_timer = {.due_ns = due_ns, .run = tick};

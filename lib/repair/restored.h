@@ -8,9 +8,10 @@
  *    (strong/electorate.h). So if all nodes were restored from backups of different moments,
  *    all clients see the same version of each key.
  *    The same holds for its surveys of strong keyspaces, because it may lack keys.
- * 2. The comparison is a repair (antientropy/repair.c). Where the replicas of a register differ,
- *    also in a promise, a version is decided again. After that any majority knows it, and has
- *    promised its ballot. So the votes of this node count again. The comparison does not see
+ * 2. A first repair (antientropy/repair.c) copies the newer registers of the other replicas
+ *    (replica/register_copy.h). A second one is the comparison. If the replicas of a register still
+ *    differ, also in a promise, a version is decided again. After that any majority knows it, and
+ *    has promised its ballot. So the votes of this node count again. The comparison does not see
  *    promises that are only in memory. The node therefore raises its floor of ballots to the bound
  *    that the replicas have for those, as far as it has heard of their floors
  *    (replica/ballot_floor.h).
@@ -41,6 +42,9 @@ typedef struct kvi_restored {
     kvi_cluster *cluster; /* that of local */
     kvi_exchanges *exchange;
     bool busy, tried;
+    bool has_copied;    /* the next repair is the comparison */
+    uint64_t copies;    /* registers that the replica had copied when the repair began */
+    uint64_t different; /* keys that the repairs before the comparison have changed */
     uint64_t due_ns;
     kvi_repair repair;
     uint8_t key[KVI_RECORD_KEY_LEN], copy_key[KVI_RECORD_COPY_KEY_LEN];

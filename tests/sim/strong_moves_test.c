@@ -85,6 +85,58 @@ static void lose_tables(void)
     lose_tables_of(2);
 }
 
+/* Returns true if no plan is in progress, and each open machine has partitions. */
+static bool is_settled(unsigned machine)
+{
+    const kvi_ring *ring = kvi_node_ring(machines[machine]->store->node);
+
+    for (unsigned i = 0; i < MACHINES; i++) {
+        const kvi_ring_member *member =
+            machines[i] ? kvi_ring_member_of(ring, replica_of(i)->cluster->self) : NULL;
+
+        if (machines[i] && (!member || member->weight == 0))
+            return false;
+    }
+    return !kvi_ring_target(ring);
+}
+
+static void join(void)
+{
+    open_machine(3);
+    await(is_settled, 1);
+}
+
+static void leave(void)
+{
+    kv_op op = KV_OP_INIT;
+
+    op.timeout_ms = 300000;
+    OK(kv_leave(machines[3], &op));
+    OK(kv_close(machines[3]));
+    machines[3] = NULL;
+}
+
+static void wipe(void)
+{
+    OK(kv_close(machines[2]));
+    OK(kv_sim_wipe(sim, 2));
+    open_machine(2);
+    await(is_settled, 1);
+}
+
+static bool votes_again(unsigned machine)
+{
+    return !replica_of(machine)->cluster->restored;
+}
+
+static void restore(void)
+{
+    OK(kv_close(machines[2]));
+    kvt_copy_dir(sim, 2, "backup", KVT_STORE_DIR);
+    open_machine_as(2, KV_RESTORED);
+    await(votes_again, 2);
+}
+
 /* --- their time ------------------------------------------------------------------------------- */
 
 /* Returns how long a move takes, and checks that it has copied the keys. */
@@ -133,6 +185,26 @@ static void check_move(unsigned members, void (*move)(void))
 Test(strong_moves, a_table_is_repaired_in_pages)
 {
     check_move(3, lose_tables);
+}
+
+Test(strong_moves, a_node_joins_in_pages)
+{
+    check_move(3, join);
+}
+
+Test(strong_moves, a_node_leaves_in_pages)
+{
+    check_move(4, leave);
+}
+
+Test(strong_moves, a_wiped_node_is_filled_in_pages)
+{
+    check_move(3, wipe);
+}
+
+Test(strong_moves, a_restored_node_catches_up_in_pages)
+{
+    check_move(3, restore);
 }
 
 /* --- proposals in flight ---------------------------------------------------------------------- */
