@@ -97,6 +97,7 @@ struct kvi_node {
 
     kvi_os_mutex lock; /* guards posts */
     kvi_list posts;
+    atomic_bool any_posts; /* that list is not empty; the owner reads it without the lock */
     kvi_os_notifier wake;
     kvi_os_thread thread;
     bool threaded; /* `thread` runs */
@@ -114,6 +115,8 @@ void kvi_node_update_time(kvi_node *n);
 void kvi_node_timers_init(kvi_node *n);
 /** Returns when the first of n->timers is due, monotonic ns; UINT64_MAX: never. */
 uint64_t kvi_node_timers_next(kvi_node *n);
+/** Calls kvi_timers_check(), if no completed storage request has invalidated the timers. */
+void kvi_node_timers_check(const kvi_node *n);
 /** Runs one iteration, without the transport's step. Returns true if there was any work. */
 bool kvi_node_iterate(kvi_node *n);
 /** Runs the node while it closes, until all effects have completed. */

@@ -49,30 +49,27 @@ void kvi_node_post(kvi_node *n, kvi_post *p)
 {
     kvi_os_mutex_lock(&n->lock);
     kvi_list_push_back(&n->posts, &p->link);
+    n->any_posts = true;
     kvi_os_mutex_unlock(&n->lock);
     kvi_node_wake(n);
 }
 
 bool kvi_node_has_posts(kvi_node *n)
 {
-    bool any;
-
-    kvi_os_mutex_lock(&n->lock);
-    any = !kvi_list_empty(&n->posts);
-    kvi_os_mutex_unlock(&n->lock);
-    return any;
+    return n->any_posts;
 }
 
 static bool run_posts(kvi_node *n)
 {
     kvi_list mine;
 
+    if (!n->any_posts)
+        return false;
     kvi_list_init(&mine);
     kvi_os_mutex_lock(&n->lock);
     kvi_list_move(&mine, &n->posts);
+    n->any_posts = false;
     kvi_os_mutex_unlock(&n->lock);
-    if (kvi_list_empty(&mine))
-        return false;
     while (!kvi_list_empty(&mine)) {
         kvi_post *p = KVI_LIST_FIRST(&mine, kvi_post, link);
 
@@ -170,6 +167,7 @@ static bool tick(kvi_node *n)
     suspect_refused(n);
     kvi_node_report_oversized(n);
     kvi_node_ping_needed(n);
+    kvi_node_timers_check(n);
     if (kvi_node_timers_next(n) <= t)
         any = kvi_timers_run(&n->timers);
     if (kvi_coordinator_deadline(n->coordinator) <= t) {
@@ -240,7 +238,7 @@ static void wait(kvi_node *n, uint64_t wait_ns)
     int64_t left;
 
     atomic_store(&n->asleep, true);
-    left = n->threaded && atomic_load(&n->stop) ? 0 : kvi_node_deadline(n);
+    left = wait_ns == 0 || (n->threaded && atomic_load(&n->stop)) ? 0 : kvi_node_deadline(n);
     if (left >= 0 && (uint64_t)left < wait_ns)
         wait_ns = (uint64_t)left;
     if (n->started && n->transport.step)
@@ -289,6 +287,7 @@ bool kvi_node_iterate(kvi_node *n)
         return false; /* ends the step */
     kvi_node_flush(n);
     kvi_storage_start_sync(&n->storage);
+    kvi_node_timers_check(n);
     return any;
 }
 

@@ -61,3 +61,9 @@ uint64_t kvi_node_timers_next(kvi_node *n)
     kvi_table_repair_poll(&n->table_repair);
     return kvi_timers_next(&n->timers);
 }
+
+void kvi_node_timers_check(const kvi_node *n)
+{
+    if (!n->storage.background_done && n->cluster.directory != KVI_DIRECTORY_CHECKING)
+        kvi_timers_check(&n->timers);
+}

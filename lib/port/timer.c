@@ -31,12 +31,13 @@ uint64_t kvi_timers_due(const kvi_timers *t)
 
 /* If this fails, a client's request has changed the time of a timer without a call of
  * kvi_timers_invalidate(). It runs in the builds that also check the order of locks. */
-static void check_remembered(const kvi_timers *t)
+void kvi_timers_check(const kvi_timers *t)
 {
 #ifdef KVI_CHECK_LOCKS
     uint64_t now_ns = t->cluster->now_ns;
 
-    KVI_ASSERT(kvi_max_u64(t->next_ns, now_ns) == kvi_max_u64(kvi_timers_due(t), now_ns));
+    if (t->cluster->timers_known)
+        KVI_ASSERT(kvi_max_u64(t->next_ns, now_ns) == kvi_max_u64(kvi_timers_due(t), now_ns));
 #else
     (void)t;
 #endif
@@ -44,9 +45,7 @@ static void check_remembered(const kvi_timers *t)
 
 uint64_t kvi_timers_next(kvi_timers *t)
 {
-    if (t->cluster->timers_known) {
-        check_remembered(t);
-    } else {
+    if (!t->cluster->timers_known) {
         t->cluster->timers_known = true; /* first, because a timer may invalidate it again */
         t->next_ns = kvi_timers_due(t);
     }

@@ -14,7 +14,7 @@
  *    modules cost a request nothing. The node invalidates after each timer, and after each message,
  *    post and storage request that is not part of a client's request. A module calls
  *    kvi_timers_invalidate() itself only if a client's request changes its time. The builds of the
- *    tests assert that the remembered result is right.
+ *    tests assert that the remembered result is right, after each phase that may change a time.
  *
  * Times are monotonic, in nanoseconds; UINT64_MAX: never. Thread: the node's owner.
  */
@@ -64,6 +64,9 @@ uint64_t kvi_timers_due(const kvi_timers *t);
 /** Returns the same as kvi_timers_due(), but asks the timers only if their times may have changed
  *  (4). Only one set of a cluster may use it, the outermost. */
 uint64_t kvi_timers_next(kvi_timers *t);
+
+/** In the builds of the tests: asserts that the time which kvi_timers_next() remembers is right. */
+void kvi_timers_check(const kvi_timers *t);
 
 /** Runs each timer that is due or that follows, once. Returns true if any has run. */
 bool kvi_timers_run(kvi_timers *t);

@@ -132,6 +132,6 @@ Test(timer, change_without_invalidation_aborts, .init = set_up, .signal = SIGABR
     kvi_timers_add(&timers, &PLAIN, &a);
     (void)kvi_timers_next(&timers);
     a.due_ns = 10;
-    (void)kvi_timers_next(&timers);
+    kvi_timers_check(&timers);
 }
 #endif
