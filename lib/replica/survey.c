@@ -109,7 +109,11 @@ static int add_mark(kvi_survey *s, uint64_t token, kvi_slice key)
 static int end_cell(kvi_survey *s)
 {
     s->run = 0;
-    return s->gap ? add_mark(s, s->passed_token, kvi_buf_slice(&s->passed)) : KV_OK;
+    if (s->gap == 0)
+        return KV_OK;
+    /* Before the last token, the mark needs no key to be after all deleted ones. */
+    return add_mark(s, s->last,
+                    s->passed_token < s->last ? kvi_slice_of(NULL, 0) : kvi_buf_slice(&s->passed));
 }
 
 /* Ends the survey, because no wanted key is left. */

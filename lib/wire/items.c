@@ -135,7 +135,7 @@ KVI_WIRE_CODEC code_finding(kvi_wire_io io, kvi_wire_finding *finding)
     kvi_wire_u64(io, &finding->digest);
     kvi_wire_varint64(io, &finding->bytes);
     kvi_wire_bytes(io, &finding->object, KVI_WIRE_ENVELOPE_MAX);
-    if (finding->key.len == 0)
+    if (finding->key.len == 0 && finding->kind != KVI_WIRE_FOUND_MARK)
         return "the key of a finding is empty";
     return finding->kind > KVI_WIRE_FOUND_DELETED ? "a finding has an unknown kind" : NULL;
 }

@@ -122,8 +122,8 @@ enum kvi_wire_found { KVI_WIRE_FOUND_MARK, KVI_WIRE_FOUND_VALUE, KVI_WIRE_FOUND_
 /** A result of a SURVEY (replica/survey.h). */
 typedef struct kvi_wire_finding {
     uint64_t token;
-    kvi_slice key;
-    uint8_t kind; /* enum kvi_wire_found */
+    kvi_slice key; /* empty only in a mark: before the first key of the token */
+    uint8_t kind;  /* enum kvi_wire_found */
     uint64_t gap;
     uint64_t digest, bytes; /* of the object; 0 in a mark */
     kvi_slice object;       /* empty: it is not sent */

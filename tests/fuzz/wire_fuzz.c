@@ -50,7 +50,7 @@ static void walk_items(const kvi_wire_message *m)
 
         kvi_wire_items_begin(&it, m->u.survey_answer.findings);
         for (; kvi_wire_findings_next(&it, &finding); seen++)
-            KVI_ASSERT(finding.key.len > 0 && finding.kind <= KVI_WIRE_FOUND_DELETED);
+            KVI_ASSERT(finding.key.len > 0 || finding.kind == KVI_WIRE_FOUND_MARK);
         KVI_ASSERT(seen == m->u.survey_answer.findings.count);
     } else if (m->kind == KVI_WIRE_TREE) {
         kvi_wire_span span;
