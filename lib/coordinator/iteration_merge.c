@@ -209,7 +209,7 @@ void kvi_iteration_begin_gets(kvi_iteration *it)
 
         get->call = KVI_REQUEST_GET;
         get->space = r->space;
-        get->flags = KV_PRIMARIES_ONLY; /* (3) */
+        get->flags = it->strong ? KVI_STRONG_MAY_HAVE_EXPIRED : KV_PRIMARIES_ONLY; /* (3) */
         get->r = it->strong ? 0 : r->r;
         get->alone = r->alone;
         get->timeout_ns = it->deadline_ns - it->job.cluster->now_ns;

@@ -35,6 +35,7 @@ typedef struct kvi_vote {
     uint64_t token;
     kvi_slice key;
     kvi_paxos_request request; /* the value of an ACCEPT is an encoded version with its history */
+    int64_t expired_ms;        /* the answer omits a value that has expired by then; 0: none */
     bool brief;                /* a READ that needs only the ballot */
     bool puts;                 /* a PREPARE of a put */
     bool needed;               /* an ACCEPT that a move waits for */

@@ -166,7 +166,8 @@ int kvi_strong_decide(kvi_strong *s, kvi_object *o, bool settled, uint64_t count
 {
     const kvi_sibling *version = kvi_register_version(o);
     const kvi_cluster *c = s->job.cluster;
-    bool live = version && kvi_sibling_live(version, c->wall_ms);
+    bool live = version && kvi_sibling_live(version, c->wall_ms) &&
+                kvi_sibling_live(version, s->expired_ms);
     bool expired = version && !live && !(version->flags & KVI_SIBLING_TOMBSTONE);
 
     s->own = false;

@@ -63,11 +63,12 @@ typedef struct kvi_strong {
     uint32_t space;
     uint64_t token;
     kvi_buf key;
-    uint64_t writer;   /* in its ballots and in the dot of its write (11) */
-    uint64_t restarts; /* kvi_cluster.restarts when the attempt began */
-    uint64_t begun;    /* the first id of the job */
-    unsigned tries;    /* interruptions so far */
-    bool reads_first;  /* the attempt begins with one round of reads (4) */
+    uint64_t writer;    /* in its ballots and in the dot of its write (11) */
+    int64_t expired_ms; /* the time that it tells the voters (5); 0: none */
+    uint64_t restarts;  /* kvi_cluster.restarts when the attempt began */
+    uint64_t begun;     /* the first id of the job */
+    unsigned tries;     /* interruptions so far */
+    bool reads_first;   /* the attempt begins with one round of reads (4) */
 
     kvi_strong_key *turn; /* NULL: none yet, or it need not propose anything */
     kvi_list waits;       /* in kvi_strong_key.waiting */

@@ -47,6 +47,11 @@ static void ask(kvi_strong *s, unsigned i)
     } else if (s->request && s->reads == 1 && voter->resend.tries == 0 && i != s->full) {
         r->flags = KVI_WIRE_REGISTER_BRIEF; /* one version is enough */
     }
+    if (s->expired_ms && r->what != KVI_WIRE_REGISTER_ACCEPT &&
+        kvi_cluster_has(jobs->cluster, node, KVI_FEATURE_SURVEYS)) {
+        r->flags |= KVI_WIRE_REGISTER_EXPIRED;
+        r->expired_ms = (uint64_t)s->expired_ms;
+    }
     KVI_STORY(jobs->cluster, kvi_strong_subject, s, s->begun, "ask %s %s",
               kvi_job_name(&s->job, node), questions[r->what]);
     voter->asked_ns = voter->resend.tries == 0 ? kvi_strong_now(s) : voter->asked_ns;

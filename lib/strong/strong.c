@@ -161,6 +161,9 @@ static void attempt(kvi_strong *s)
         counter = kvi_max_u64(counter, least);
     if (counter > 0 && s->tries > 0 && !s->reads_first)
         counter += skip_of(s);
+    if (s->request && (s->request->flags & KVI_STRONG_MAY_HAVE_EXPIRED) && s->expired_ms == 0 &&
+        s->last == 0 && jobs->cluster->wall_ms > 0)
+        s->expired_ms = jobs->cluster->wall_ms;
     s->unreadable = 0;
     s->restarts = jobs->cluster->restarts;
     if (!s->first)

@@ -28,6 +28,9 @@
  * 5. An expired value counts as present until a tombstone was decided. So all nodes agree on when
  *    it has ended, whatever their clocks say. A write that is refused because of the expiry decides
  *    the tombstone first.
+ *    A get with KVI_STRONG_MAY_HAVE_EXPIRED tells the voters the time of its first attempt. They
+ *    omit a value that has expired by then. The get treats such a version as expired whatever its
+ *    clock says later, so it never returns or proposes a version that lacks its value.
  * 6. KV_EUNAVAILABLE: the write was never proposed, or a later version was decided without it.
  *    KV_EUNCERTAIN: it was proposed, and its outcome was not known in time. The end of the time-out
  *    is reserved for learning the outcome: no write is first proposed then. A put does not wait for
@@ -62,6 +65,9 @@
 
 #include "jobs/job.h"
 #include "replica/register.h"
+
+/* In kvi_request.flags of a get, beside those of kv_op (5). */
+#define KVI_STRONG_MAY_HAVE_EXPIRED (UINT32_C(1) << 31)
 
 #define KVI_STRONG_READS         3u        /* rounds of READING before PREPARING */
 #define KVI_STRONG_PAUSE_NS      KVI_MS_NS /* after the first interruption; doubled */

@@ -16,7 +16,9 @@ enum {
     KVI_WIRE_REGISTER_BRIEF = 1u << 0, /* READ: the answer needs no version */
     KVI_WIRE_REGISTER_PUTS = 1u << 1,  /* PREPARE: for a put, so a full disk refuses it */
     /* ACCEPT: a move waits for it, so a full disk takes it. Only with KVI_FEATURE_NEEDED. */
-    KVI_WIRE_REGISTER_NEEDED = 1u << 2
+    KVI_WIRE_REGISTER_NEEDED = 1u << 2,
+    /* READ, PREPARE: expired_ms follows. Only with KVI_FEATURE_SURVEYS. */
+    KVI_WIRE_REGISTER_EXPIRED = 1u << 3
 };
 
 /** Asks a replica for its vote on a register. */
@@ -29,15 +31,18 @@ typedef struct kvi_wire_register {
     uint64_t counter, node; /* the ballot; 0 for a READ. PREPARE with counter 0: the replica
                                chooses it */
     kvi_slice key;
-    kvi_slice version; /* ACCEPT: the proposed version, an object; otherwise empty */
+    kvi_slice version;   /* ACCEPT: the proposed version, an object; otherwise empty */
+    uint64_t expired_ms; /* a version that has expired by then is shown without its value; or 0 */
 } kvi_wire_register;
 
 /** Returns the flags that this kind of request may have. */
 static inline unsigned kvi_wire_register_flags(uint8_t what)
 {
     if (what == KVI_WIRE_REGISTER_READ)
-        return KVI_WIRE_REGISTER_BRIEF;
-    return what == KVI_WIRE_REGISTER_PREPARE ? KVI_WIRE_REGISTER_PUTS : KVI_WIRE_REGISTER_NEEDED;
+        return KVI_WIRE_REGISTER_BRIEF | KVI_WIRE_REGISTER_EXPIRED;
+    if (what == KVI_WIRE_REGISTER_PREPARE)
+        return KVI_WIRE_REGISTER_PUTS | KVI_WIRE_REGISTER_EXPIRED;
+    return KVI_WIRE_REGISTER_NEEDED;
 }
 
 KVI_WIRE_CODEC kvi_wire_code_register(kvi_wire_io io, kvi_wire_register *m)
@@ -53,8 +58,12 @@ KVI_WIRE_CODEC kvi_wire_code_register(kvi_wire_io io, kvi_wire_register *m)
     kvi_wire_u64(io, &m->node);
     kvi_wire_bytes(io, &m->key, KVI_WIRE_KEY_MAX);
     kvi_wire_bytes(io, &m->version, KVI_WIRE_ENVELOPE_MAX);
+    if (m->flags & KVI_WIRE_REGISTER_EXPIRED)
+        kvi_wire_varint64(io, &m->expired_ms);
     if (!kvi_wire_checks(io))
         return NULL;
+    if ((m->flags & KVI_WIRE_REGISTER_EXPIRED) && m->expired_ms > INT64_MAX)
+        return "its time is out of range";
     if (m->what < KVI_WIRE_REGISTER_READ || m->what > KVI_WIRE_REGISTER_ACCEPT)
         return "its kind of request is unknown";
     if (m->flags & ~kvi_wire_register_flags(m->what))

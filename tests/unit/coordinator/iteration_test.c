@@ -363,6 +363,53 @@ Test(coordinator_iteration, pages_have_exactly_the_keys_with_a_value)
         run_seed(seed);
 }
 
+/* Runs the page, and returns the length of the longest version that a voter has sent. step_back:
+ * the clock of node 0 is set to before the expiry as soon as a voter has answered. */
+static size_t longest_version(world *w, cl_request *q, bool step_back)
+{
+    size_t longest = 0;
+
+    kvt_cluster_begin(w->cl, 0, q);
+    while (q->dones == 0) {
+        cr_assert(kvt_cluster_step(w->cl));
+        for (size_t i = 0; i < w->cl->parcel_count; i++) {
+            const kvi_wire_message *m = &w->cl->parcels[i].sent.m;
+
+            if (m->kind == KVI_WIRE_REGISTER_ANSWER && m->u.reg_answer.version.len > longest)
+                longest = m->u.reg_answer.version.len;
+        }
+        if (step_back && w->cl->delivered[KVI_WIRE_REGISTER] > 0 && w->cl->ahead_ms[0] == 0)
+            w->cl->ahead_ms[0] = -w->cl->nodes[0].fx.cluster.wall_ms - KVI_SECOND_MS;
+    }
+    return longest;
+}
+
+Test(coordinator_iteration, expired_register_ends_without_sending_its_value)
+{
+    for (unsigned step_back = 0; step_back < 2; step_back++) {
+        const kvi_ring_policy strong = {.n = 3, .r = KV_QUORUM, .w = KV_QUORUM, .mode = KV_STRONG};
+        const model_key key = {.name = "{q}000", .fate = EXPIRED, .len = VALUE_MAX};
+        world w = {.cl = kvt_cluster_new(1, 3, 3, NULL), .space = STRONG, .n = 3};
+        kvi_ring *ring;
+        cl_request q;
+
+        OK(kvi_ring_add_space(w.cl->ring, "strong", &strong, &ring));
+        cl_set_ring(w.cl, ring);
+        for (unsigned i = 0; i < 3; i++)
+            store(&w, i, &key, 2);
+        cl_request_init(w.cl, &q, KVI_REQUEST_SCAN, "", NULL);
+        q.r.space = STRONG;
+        q.r.scan.limit = 1;
+        q.r.scan.bytes = 1;
+        cr_assert_lt(longest_version(&w, &q, step_back), 100, "an expired value is sent");
+        OK(q.r.err);
+        cr_assert(q.r.entry_count == 0 && is_decided_deleted(&w, &key),
+                  "a version without its value is taken for a live one");
+        cl_request_deinit(&q);
+        kvt_cluster_free(w.cl);
+    }
+}
+
 /* --- what a replica refuses ------------------------------------------------------------------- */
 
 static void surveyed(kvi_survey *s)

@@ -17,13 +17,17 @@ kvi_wire_register kvt_draw_register(kvt_messages *d)
                            .floor = (uint32_t)below(d, KVI_WIRE_FLOOR_MAX + 1),
                            .key = some(d, 1, KVI_WIRE_KEY_MAX)};
 
+    if (r.what != KVI_WIRE_REGISTER_ACCEPT && below(d, 2)) {
+        r.flags = KVI_WIRE_REGISTER_EXPIRED;
+        r.expired_ms = any(d) >> 1;
+    }
     if (r.what == KVI_WIRE_REGISTER_READ) {
-        r.flags = below(d, 2) ? KVI_WIRE_REGISTER_BRIEF : 0;
+        r.flags |= below(d, 2) ? KVI_WIRE_REGISTER_BRIEF : 0;
         return r;
     }
     r.counter = r.what == KVI_WIRE_REGISTER_PREPARE && below(d, 2) ? 0 : any_counter(d);
     r.node = any(d);
-    r.flags = r.what == KVI_WIRE_REGISTER_PREPARE && below(d, 2) ? KVI_WIRE_REGISTER_PUTS : 0;
+    r.flags |= r.what == KVI_WIRE_REGISTER_PREPARE && below(d, 2) ? KVI_WIRE_REGISTER_PUTS : 0;
     if (r.what == KVI_WIRE_REGISTER_ACCEPT) {
         r.flags = below(d, 2) ? KVI_WIRE_REGISTER_NEEDED : 0;
         r.version = some(d, 1, KVI_WIRE_ENVELOPE_MAX);

@@ -47,8 +47,9 @@ static bool same_vote(const kvi_wire_vote *a, const kvi_wire_vote *b)
 
 static bool same_register(const kvi_wire_register *a, const kvi_wire_register *b)
 {
-    return SAME(id) && SAME(epoch) && SAME(space) && SAME(token) && SAME(what) && SAME(flags) &&
-           SAME(floor) && SAME(counter) && SAME(node) && SAME_BYTES(key) && SAME_BYTES(version);
+    return SAME(expired_ms) && SAME(id) && SAME(epoch) && SAME(space) && SAME(token) &&
+           SAME(what) && SAME(flags) && SAME(floor) && SAME(counter) && SAME(node) &&
+           SAME_BYTES(key) && SAME_BYTES(version);
 }
 
 static bool same_register_answer(const kvi_wire_register_answer *a,
