@@ -9,31 +9,44 @@
 #include "support/rng.h"
 
 #define MACHINES 3
+#define SMALL    (4u << 20)
 #define MS       KVI_MS_NS
 
 static kv_sim *sim;
-static kv *db[MACHINES];
+static kv *db[MACHINES + 1];
 
-static void begin(void)
+static void open_machine(unsigned i, uint64_t disk)
 {
     static const char *const seed = "m0";
-    kv_sim_options s = KV_SIM_OPTIONS_INIT;
     kv_policy policy = KV_POLICY_INIT;
     kv_options o = KV_OPTIONS_INIT;
 
-    s.machines = MACHINES;
     policy.mode = KV_STRONG;
     o.listen = "anything";
     o.policy = &policy;
     o.seeds = &seed;
-    o.disk = o.memory = 4u << 20;
+    o.memory = SMALL;
+    o.disk = disk;
+    o.start = i == 0 ? KV_CREATE : KV_JOIN;
+    o.seed_count = i > 0;
+    cr_assert_eq(kv_sim_open(sim, i, &o, &db[i]), KV_OK, "%s", kv_error_detail());
+}
+
+static void begin_with(uint64_t first_disk)
+{
+    kv_sim_options s = KV_SIM_OPTIONS_INIT;
+
+    s.machines = MACHINES + 1;
+    s.partitions_log2 = 7;
     cr_assert_eq(kv_sim_new(&s, &sim), KV_OK);
-    for (unsigned i = 0; i < MACHINES; i++) {
-        o.start = i == 0 ? KV_CREATE : KV_JOIN;
-        o.seed_count = i > 0;
-        cr_assert_eq(kv_sim_open(sim, i, &o, &db[i]), KV_OK, "%s", kv_error_detail());
-    }
+    for (unsigned i = 0; i < MACHINES; i++)
+        open_machine(i, i == 0 ? first_disk : SMALL);
     kv_sim_run(sim, 3000 * MS);
+}
+
+static void begin(void)
+{
+    begin_with(SMALL);
 }
 
 static void end(void)
@@ -79,4 +92,31 @@ Test(strong_full, puts_are_refused_at_once_until_keys_are_deleted, .init = begin
         cr_assert_lt(seconds, 120, "%s", kv_error_detail());
         kv_sim_run(sim, 1000 * MS);
     }
+}
+
+static void begin_with_one_large_disk(void)
+{
+    begin_with(16 * SMALL);
+}
+
+/* The last writer of a key proposes without asking first. So only the large disk takes its puts,
+ * and these keys cannot move before a full disk has accepted them, too. */
+Test(strong_full, a_full_cluster_grows_in_spite_of_undecided_puts,
+     .init = begin_with_one_large_disk, .fini = end)
+{
+    kv_ring_status status = KV_RING_STATUS_INIT;
+    uint32_t full = 0, undecided = 0;
+
+    for (unsigned failed = 0; failed < 6; full++) {
+        cr_assert_lt(full, 1000);
+        failed = put(full) ? failed + 1 : 0;
+    }
+    for (uint32_t key = full - 30; key < full - 6; key++)
+        undecided += put(key) == KV_EUNCERTAIN;
+    cr_assert_geq(undecided, 8);
+    open_machine(MACHINES, 16 * SMALL);
+    kv_sim_run(sim, 10000 * MS);
+    cr_assert_eq(kv_ring_progress(db[0], NULL, &status), KV_OK);
+    cr_assert_eq(status.stage, KV_RING_SETTLED, "the cluster cannot grow: %s", status.why);
+    cr_assert_eq(kv_close(db[MACHINES]), KV_OK);
 }

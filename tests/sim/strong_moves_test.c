@@ -207,7 +207,7 @@ Test(strong_moves, a_restored_node_catches_up_in_pages)
     check_move(3, restore);
 }
 
-/* --- proposals in flight ---------------------------------------------------------------------- */
+/* --- replicas that differ --------------------------------------------------------------------- */
 
 static void keep_code(void *user, uint64_t ticket, int err, const kv_result *result)
 {
@@ -215,6 +215,82 @@ static void keep_code(void *user, uint64_t ticket, int err, const kv_result *res
     (void)result;
     *(int *)user = err;
 }
+
+static uint64_t count_decided(void)
+{
+    return replica_of(3)->stats.registers_decided;
+}
+
+/* The newcomer copies some partitions from the replica that has missed the writes. */
+Test(strong_moves, a_replica_that_is_behind_costs_no_round)
+{
+    begin_with(3, 6);
+    put_edition(0, KEYS / 4, 1);
+    kv_sim_cut(sim, 0, 2, 1);
+    put_edition(0, KEYS / 4, 2);
+    kv_sim_heal(sim);
+    join();
+    cr_assert_eq(count_decided(), 0);
+    isolate(0);
+    cr_assert_eq(count_edition(3, KEYS / 4, 2), KEYS / 4, "an acknowledged put is lost");
+    end_cluster();
+}
+
+/* Leaves the first write of each key accepted by machine 0 alone. */
+static void leave_undecided(unsigned keys)
+{
+    kv_sim_network slow = KV_SIM_NETWORK_INIT;
+    kv_request q = KV_REQUEST_INIT;
+    kv_op op = KV_OP_INIT;
+    char key[16];
+    int err = 1;
+
+    slow.delay_min_ns = slow.delay_max_ns = 10 * MS;
+    OK(kv_sim_set_network(sim, &slow));
+    op.timeout_ms = 200;
+    q.call = KV_REQUEST_PUT;
+    q.op = &op;
+    for (unsigned i = 0; i < keys; i++) {
+        q.key = kvi_slice_of(key, (size_t)snprintf(key, sizeof key, "new%u", i));
+        OK(kv_submit(machines[0], &q, keep_code, &err, NULL));
+    }
+    kv_sim_run(sim, 15 * MS); /* the promises are on their way back */
+    kv_sim_cut(sim, 0, 1, 1);
+    kv_sim_cut(sim, 0, 2, 1);
+    kv_sim_run(sim, 300 * MS);
+    cr_assert_eq(err, KV_EUNCERTAIN);
+    kv_sim_heal(sim);
+}
+
+/* Otherwise the newcomer and one old owner would be a majority for it. */
+Test(strong_moves, an_undecided_version_does_not_stay_a_mere_copy)
+{
+    enum { UNDECIDED = 24 };
+
+    begin_with(3, 6);
+    put_edition(0, 8, 1);
+    leave_undecided(UNDECIDED);
+    join();
+    cr_assert_gt(count_decided(), 0);
+    for (unsigned i = 0; i < UNDECIDED; i++) {
+        kv_replica replicas[3] = {KV_REPLICA_INIT, KV_REPLICA_INIT, KV_REPLICA_INIT};
+        size_t count = 3;
+        unsigned have = 0;
+        bool moved = false;
+        char key[16];
+
+        OK(kv_explain(machines[3], key, (size_t)snprintf(key, sizeof key, "new%u", i), NULL,
+                      replicas, &count));
+        for (unsigned k = 0; k < 3; k++) {
+            have += replicas[k].answer == KV_OK && replicas[k].values == 1;
+            moved = moved || strcmp(replicas[k].address, "m3") == 0;
+        }
+        cr_assert(!moved || have == 0 || have == 3, "%s has moved without a decision", key);
+    }
+    end_cluster();
+}
+
+/* --- proposals in flight ---------------------------------------------------------------------- */
 
 /* Lists the three replicas of "key0", then the other machine. */
 static void find_replicas(unsigned at[MACHINES])
