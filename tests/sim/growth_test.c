@@ -31,7 +31,6 @@ typedef struct cluster {
     kv_sim *sim;
     kv *db[KV_SIM_MACHINES_MAX];
     unsigned count, serving; /* open nodes; the first ones, which clients use */
-    uint16_t weight;         /* of the next node; 0: the default */
     kvt_rng rng;
     unsigned version[2][KEYS]; /* the last acknowledged one, AP and strong; 0: the key is absent */
     unsigned versions, requests, split_lines;
@@ -99,7 +98,6 @@ static void open_node(cluster *c)
     o.seed_count = 1;
     o.memory = (size_t)16 << 20;
     o.compression = KV_COMPRESS_NONE;
-    o.weight = c->weight;
     OK(kv_sim_open(c->sim, c->count, &o, &c->db[c->count]));
     c->count++;
 }
@@ -328,7 +326,6 @@ Test(growth, a_plan_of_a_large_ring_waits_for_each_member_and_survives_losses)
     use_key(c, false, 0, true);
     away = bystander(c);
     kv_sim_pause(c->sim, away, 1);
-    c->weight = 5; /* with these losses, copying a full share alone takes about a minute */
     open_node(c);
     kv_sim_run(c->sim, 3 * S);
     OK(kv_ring_progress(c->db[0], NULL, &status));
@@ -337,6 +334,6 @@ Test(growth, a_plan_of_a_large_ring_waits_for_each_member_and_survives_losses)
     lossy.loss_ppm = 200000;
     OK(kv_sim_set_network(c->sim, &lossy));
     kv_sim_pause(c->sim, away, 0);
-    run_until(c, all_admitted, 30);
+    run_until(c, all_admitted, 60);
     end(c);
 }
