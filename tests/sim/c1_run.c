@@ -28,7 +28,6 @@
 #define LATER_STEPS  1300u
 #define LOSSY_STEPS  10u
 #define SETTLE_STEPS 480u /* for changes to end, and old owners to delete data */
-#define TABLE_STEPS  480u /* in addition, while a damaged table is being repaired */
 #define REPAIR_NS    (2 * C1_S)
 #define REQUESTS_NS  (15 * C1_S) /* more than twice the longest timeout */
 #define RETURN_NS    (50 * C1_MS)
@@ -146,29 +145,17 @@ static bool all_repaired(run *r)
     return all;
 }
 
-static bool is_repairing_a_table(const c1_cluster *c)
-{
-    for (unsigned i = 0; i < c->plan->machines; i++)
-        if (c->machines[i].db && c->machines[i].db->store->node->table_repair.table != 0)
-            return true;
-    return false;
-}
-
-/* Checks that the ring settles within a limited time, in whatever state the faults have left it. A
- * plan waits for a donor with a damaged table. Its repair takes a round trip for each partition,
- * which is minutes if the ring was split and the network is bad. */
+/* Checks that the ring settles in a limited time, in whatever state the faults have left it. */
 static bool settle(run *r)
 {
     char why[256] = "";
     uint64_t change_at = 0;
     unsigned steps = r->plan.days & 1u << C1_DAY_CLIENTS ? LATER_STEPS : SETTLE_STEPS;
-    unsigned table_steps = 0;
 
     if (!r->plan.changes)
         return true;
     c1_changes_end(&r->changes);
-    for (unsigned i = 0; i < steps + table_steps; i++) {
-        table_steps += table_steps < TABLE_STEPS && is_repairing_a_table(&r->cluster);
+    for (unsigned i = 0; i < steps; i++) {
         if (!c1_backups_watch(&r->backups) || !change(r, &change_at))
             return false;
         if (c1_changes_settled(&r->changes, why, sizeof why))
