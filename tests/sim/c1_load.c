@@ -42,7 +42,6 @@ static const bool PENDING[C1_RULES] = {
     [C1_RULE_COMPARED] = true,
     [C1_RULE_SCAN] = true,
     [C1_RULE_SCAN_DEAD] = true,
-    [C1_RULE_MOVE] = true,
     [C1_RULE_FULL] = true,
     [C1_RULE_GROW] = true,
     /* clang-format on */
