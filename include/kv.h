@@ -562,6 +562,10 @@ typedef struct kv_options {
        budget. kv_open() replays them, so this bounds its time after a crash. A lower limit causes
        more flushes and compactions. A single write of more than a third of it may exceed it. */
     uint64_t log_limit;
+    /* Clusters: rate limit for the keys and values that this node fetches or sends when partitions
+       move or replicas are repaired, bytes per second, at least 64 KiB; 0: none. It does not apply
+       to hints, or to transfers that other nodes have started. */
+    uint64_t transfer_rate;
 } kv_options;
 
 /* ------------------------------------------------------------------------------------------
@@ -1844,7 +1848,7 @@ KV_API int kv_stats(kv *db, kv_statistics *stats);
 #define KV_OPTIONS_INIT                                          \
     {sizeof(kv_options), 0, 0, 0, 0, 0, 0, 0, {0}, 0,            \
      NULL, NULL, NULL, NULL, NULL, 0, 0,                         \
-     NULL, NULL, NULL, 0, NULL, 0, NULL, NULL, {NULL, 0}, 0, 0, 0}
+     NULL, NULL, NULL, 0, NULL, 0, NULL, NULL, {NULL, 0}, 0, 0, 0, 0}
 #define KV_ALLOCATOR_INIT {sizeof(kv_allocator), 0, NULL, NULL, NULL, NULL}
 #define KV_POLICY_INIT    {sizeof(kv_policy), 0, 0, 0, 0, 0, 0, 0, {0}}
 #define KV_OP_INIT        {sizeof(kv_op), 0, 0, 0, 0, 0, 0, 0, {NULL, 0}, NULL}

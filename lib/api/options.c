@@ -214,6 +214,10 @@ static int check_listening(const kv_options *o)
         err = check_text("advertise", o->advertise, KVI_API_ADDRESS_MAX);
     if (!err && o->zone && *o->zone)
         err = check_text("zone", o->zone, KVI_API_ZONE_MAX);
+    if (!err && o->transfer_rate != 0 && o->transfer_rate < KVI_API_TRANSFER_RATE_MIN)
+        err = kvi_error_set(
+            KV_EINVAL, "kv_options.transfer_rate is %llu, less than the minimum of %llu",
+            (unsigned long long)o->transfer_rate, (unsigned long long)KVI_API_TRANSFER_RATE_MIN);
     if (!err)
         err = check_seeds(o);
     if (!err)
@@ -230,6 +234,7 @@ static int check_silent(const kv_options *o)
                         : o->seeds || o->seed_count     ? "seeds"
                         : o->zone                       ? "zone"
                         : o->weight                     ? "weight"
+                        : o->transfer_rate              ? "transfer_rate"
                         : o->transport                  ? "transport"
                         : o->tls                        ? "tls"
                         : o->cluster_key.len            ? "cluster_key"
@@ -309,6 +314,7 @@ static void resolve_cluster(const kv_options *o, kvi_api_settings *out)
     out->listen = o->listen;
     out->advertise = o->advertise ? o->advertise : o->listen;
     out->zone = o->zone;
+    out->transfer_rate = o->transfer_rate;
     out->seeds = o->seeds;
     out->seed_count = o->seed_count;
     out->client = (o->flags & KV_CLIENT) != 0;

@@ -14,6 +14,7 @@
 #define KVI_API_MEMORY_DEFAULT      ((size_t)64 << 20)
 #define KVI_API_MEMORY_MIN          ((size_t)4 << 20)
 #define KVI_API_WRITE_RATE_MIN      (UINT64_C(64) << 10)
+#define KVI_API_TRANSFER_RATE_MIN   (UINT64_C(64) << 10)
 #define KVI_API_LOG_LIMIT_MIN       (UINT64_C(1) << 20)
 #define KVI_API_WORKERS_DEFAULT     2u
 #define KVI_API_COMPRESSION_DEFAULT 1
@@ -54,7 +55,8 @@ typedef struct kvi_api_settings {
     const char *const *seeds;
     size_t seed_count;
     uint16_t weight;
-    bool client; /* KV_CLIENT; weight is 0 */
+    uint64_t transfer_rate; /* 0: no limit */
+    bool client;            /* KV_CLIENT; weight is 0 */
     /* Converted copies of an older program's structs. policy, allocator and transport may point
      * to them, so this struct must not be copied. */
     struct {

@@ -238,6 +238,7 @@ static kvi_node_config config_of(kvi_api_store *s, const kvi_api_settings *set)
         .weight = set->weight,
         .trusted = set->trusted,
         .logs_requests = set->logs_requests,
+        .transfer_rate = set->transfer_rate,
         .restored = set->restored,
         .after_step = s->callbacks_in_step ? NULL : after_step,
         .callbacks_due = s->callbacks_in_step ? NULL : callbacks_due,

@@ -54,9 +54,10 @@ typedef struct kvi_node_config {
     size_t seed_count;
     const char *zone;
     uint16_t weight;
-    bool trusted;       /* KV_TRUSTED_NETWORK */
-    bool logs_requests; /* KV_LOG_REQUESTS */
-    uint8_t ring_bits;  /* of the cluster, if this node creates it; 0: 10 */
+    uint64_t transfer_rate; /* kv_options.transfer_rate */
+    bool trusted;           /* KV_TRUSTED_NETWORK */
+    bool logs_requests;     /* KV_LOG_REQUESTS */
+    uint8_t ring_bits;      /* of the cluster, if this node creates it; 0: 10 */
     /** Called by the node's own thread after each step. May be NULL. */
     void (*after_step)(void *user);
     /** Returns true if after_step has callbacks to run. May be NULL. */

@@ -94,6 +94,7 @@ static int open_modules(kvi_node *n, const kvi_node_config *config)
                                           .budget = config->budget,
                                           /* a node without a network has nothing to compare with */
                                           .sync_period_ns = n->has_transport ? 0 : UINT64_MAX,
+                                          .transfer_rate = config->transfer_rate,
                                           .collects = true};
     kvi_coordinator_config coordinator = {.mem = &n->meter.mem,
                                           .effects = &n->effects,

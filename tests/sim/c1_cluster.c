@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "api/options.h"
 #include "api/store.h"
 #include "base/check.h"
 #include "node/node.h"
@@ -74,6 +75,8 @@ bool c1_cluster_open(c1_cluster *c, unsigned machine)
         o.policy = &policy;
     }
     o.memory = c->plan->large ? ROOMY_MEMORY : 0;
+    if (!c->plan->large && c->opens % 4 == 3)
+        o.transfer_rate = KVI_API_TRANSFER_RATE_MIN;
     err = kvi_sim_open_sized(c->sim, machine, &o,
                              c->plan->large          ? &ROOMY
                              : c1_plan_tiny(c->plan) ? &c1_tiny

@@ -84,8 +84,9 @@ typedef struct c1_load_plan {
     unsigned flood_burst; /* requests at its start */
     unsigned get_percent; /* of a flood */
     enum c1_load_change change;
-    bool lossy;    /* the network loses a tenth of the messages during the change */
-    unsigned dead; /* keys that are deleted or expire */
+    bool lossy;             /* the network loses a tenth of the messages during the change */
+    uint64_t transfer_rate; /* kv_options.transfer_rate */
+    unsigned dead;          /* keys that are deleted or expire */
     uint32_t dead_len;
     unsigned expiring_percent;
     bool away;  /* a member is away while they die */

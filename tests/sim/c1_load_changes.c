@@ -108,10 +108,11 @@ static uint64_t change_limit_ns(const c1_load *l, enum c1_load_change change)
 {
     uint64_t bytes = c1_load_live_bytes(l, C1_LOAD_SPACES);
     uint64_t trips = CHANGE_TRIPS + bytes / TRIP_BYTES;
+    uint64_t rate_ns = l->plan.transfer_rate ? bytes * C1_S / l->plan.transfer_rate : 0;
 
     if (l->plan.lossy)
         trips *= 3;
-    return CHANGE_NS + trips * c1_load_trip_ns(l) + c1_load_sending_ns(l, 2 * bytes) +
+    return CHANGE_NS + rate_ns + trips * c1_load_trip_ns(l) + c1_load_sending_ns(l, 2 * bytes) +
            (change == C1_LOAD_WIPE ? WIPE_NS : 0);
 }
 

@@ -87,6 +87,7 @@ bool c1_load_open(c1_load *l, unsigned machine)
     o.flags = c1_load_is_client(l, machine) ? KV_CLIENT : 0;
     o.zone = l->plan.zones ? ZONES[c1_load_site(l, machine)] : NULL;
     o.memory = l->plan.memory;
+    o.transfer_rate = l->plan.transfer_rate;
     o.timeout_ms = l->plan.timeout_ms;
     o.disk = machine < l->plan.nodes ? l->plan.disk_option : 0;
     return c1_load_succeeds(l, kvi_sim_open_sized(l->sim, machine, &o, sizes, &l->db[machine][0]),

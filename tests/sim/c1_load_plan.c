@@ -140,6 +140,8 @@ void c1_load_plan_draw(c1_load_plan *p, uint64_t seed)
     draw_workload(p, &r);
     draw_acts(p, &r, (enum act)(seed % C1_LOAD_ACTS));
     p->links.queue_bytes = ONE_OF(&r, QUEUES);
+    if (c1_chance(&r, 30))
+        p->transfer_rate = c1_between(&r, 64, 1024) << 10;
 }
 
 void c1_load_plan_print(const c1_load_plan *p)
@@ -163,6 +165,8 @@ void c1_load_plan_print(const c1_load_plan *p)
         fprintf(stderr, "; a flood of %u times the best after a burst of %u, %u %% gets", p->flood,
                 p->flood_burst, p->get_percent);
     fprintf(stderr, "%s%s", CHANGES[p->change], p->lossy ? " with loss" : "");
+    if (p->transfer_rate)
+        fprintf(stderr, "; transfers of %u B/s", (unsigned)p->transfer_rate);
     if (p->dead)
         fprintf(stderr, "; %u keys of %u B die, %u %% by expiry%s", p->dead, (unsigned)p->dead_len,
                 p->expiring_percent, p->away ? ", while a node is away" : "");

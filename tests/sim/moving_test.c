@@ -3,7 +3,7 @@
  * old owners have deleted their copies. Over distance or with loss that is at most three times as
  * long as on a LAN, plus 20 s. Afterwards each node has exactly the keys that it owns.
  *
- * SEED: another run. KEYS, VALUE and SPACES: other sizes. If one of these is set, the test prints
+ * SEED: another run. KEYS, VALUE, SPACES and WRITES: other sizes. If KEYS is set, the test prints
  * its results.
  */
 #include <criterion/criterion.h>
@@ -28,7 +28,6 @@ enum network { LAN, FAR, LOSSY };
 
 typedef struct shape {
     unsigned keys, value_len, spaces;
-    bool tagged;     /* all keys have one hash tag */
     unsigned writes; /* between two polls of the change */
     uint64_t rate;
 } shape;
@@ -39,7 +38,6 @@ typedef struct cluster {
     shape shape;
     unsigned keys; /* written to the default keyspace */
     char *value;
-    uint64_t held_max; /* bytes of pages at the last machine */
 } cluster;
 
 static kvi_node *node_of(const cluster *c, unsigned i)
@@ -57,6 +55,7 @@ static void open_node(cluster *c, unsigned i, bool creates)
     o.start = creates ? KV_CREATE : KV_JOIN;
     o.seeds = creates ? NULL : SEEDS;
     o.seed_count = !creates;
+    o.transfer_rate = c->shape.rate;
     o.memory = (size_t)16 << 20;
     o.compression = KV_COMPRESS_NONE;
     OK(kv_sim_open(c->sim, i, &o, &c->db[i]));
@@ -68,7 +67,7 @@ static void put(cluster *c, kv *space, unsigned i)
     char key[24];
 
     op.durability = KV_OS;
-    (void)snprintf(key, sizeof key, c->shape.tagged ? "{tag}%u" : "%u", i);
+    (void)snprintf(key, sizeof key, "%u", i);
     OK(kv_put(space, key, strlen(key), c->value, c->shape.value_len, &op, NULL));
 }
 
@@ -79,6 +78,7 @@ static void begin(cluster *c, shape sizes, unsigned nodes)
     sizes.keys = (unsigned)kvt_env_u64("KEYS", sizes.keys);
     sizes.value_len = (unsigned)kvt_env_u64("VALUE", sizes.value_len);
     sizes.spaces = (unsigned)kvt_env_u64("SPACES", sizes.spaces);
+    sizes.writes = (unsigned)kvt_env_u64("WRITES", sizes.writes);
     *c = (cluster){.shape = sizes, .value = calloc(1, sizes.value_len)};
     world.seed = kvt_env_u64("SEED", 1);
     world.machines = MACHINES;
@@ -179,11 +179,9 @@ static uint64_t run(cluster *c, shape sizes, enum change change, enum network ne
     begin_ns = kv_sim_now(c->sim);
     begin_change(c, change);
     while (!is_over(c, change)) {
-        const kvi_exchange_stream *stream = &node_of(c, LAST)->replication->exchange.stream;
         const kvi_ring *ring = node_of(c, 0)->cluster.ring;
 
         cr_assert_lt(kv_sim_now(c->sim) - begin_ns, 300 * S, "the change does not end");
-        c->held_max = kvi_max_u64(c->held_max, stream->held_bytes);
         for (unsigned i = 0; i < c->shape.writes && kvi_ring_target(ring); i++) {
             put(c, c->db[0], c->keys++);
             ring = node_of(c, 0)->cluster.ring;
@@ -191,7 +189,7 @@ static uint64_t run(cluster *c, shape sizes, enum change change, enum network ne
         kv_sim_run(c->sim, POLL_NS);
     }
     took_ns = kv_sim_now(c->sim) - begin_ns;
-    if (getenv("KEYS") || getenv("VALUE") || getenv("SPACES"))
+    if (getenv("KEYS"))
         fprintf(stderr, "moving: change %d, network %d: %.1f s, %llu bytes to the last node\n",
                 change, network, (double)took_ns / 1e9,
                 (unsigned long long)node_of(c, LAST)->local.counters.received_bytes);
@@ -212,7 +210,7 @@ static void expect_no_waiting(shape sizes, enum change change)
     }
 }
 
-static const shape USUAL = {.keys = 500, .value_len = 100, .spaces = 16};
+static const shape USUAL = {.keys = 500, .value_len = 100, .spaces = 16, .writes = 1};
 
 Test(moving, a_join_does_not_wait_for_round_trips)
 {
@@ -227,4 +225,15 @@ Test(moving, a_leave_does_not_wait_for_round_trips)
 Test(moving, a_wiped_node_does_not_wait_for_round_trips)
 {
     expect_no_waiting(USUAL, WIPE);
+}
+
+/* The newcomer gets three quarters of 800 KB. */
+Test(moving, a_join_keeps_to_the_transfer_rate)
+{
+    cluster c;
+    uint64_t took_ns = run(&c, (shape){.keys = 200, .value_len = 4000, .rate = 100000}, JOIN, FAR);
+
+    end(&c);
+    cr_assert(took_ns > 5 * S && took_ns < 12 * S, "six seconds of bytes take %.1f s",
+              (double)took_ns / 1e9);
 }

@@ -417,6 +417,11 @@ Test(api_options, node_options_are_refused_for_other_stores, .init = begin)
     refused("x", "kv_options.zone has no meaning without listen");
     options.weight = 1;
     refused("x", "kv_options.weight has no meaning without listen");
+    options.transfer_rate = 1 << 20;
+    refused("x", "kv_options.transfer_rate has no meaning without listen");
+    options.listen = "me:1";
+    options.transfer_rate = 65535;
+    refused("x", "kv_options.transfer_rate is 65535");
     options.transport = &transport;
     refused("x", "kv_options.transport has no meaning without listen");
     options.cluster_key = (kv_slice){"key", 3};

@@ -138,6 +138,7 @@ class Options(Sized):
         ("timeout_ms", c_uint32),
         ("reserved2", c_uint32),
         ("log_limit", c_uint64),
+        ("transfer_rate", c_uint64),
     ]
 
 

@@ -59,6 +59,7 @@ class Options:
     create_cluster: bool = False
     client: bool = False
     timeout: float | None = None
+    transfer_rate: int = 0
 
 
 def milliseconds(seconds: float | None) -> int:
@@ -95,6 +96,7 @@ def options_struct(options: Options, flags: int) -> _abi.Options:
         policy=ctypes.pointer(policy_struct(options.policy)) if options.policy else None,
         disk=options.disk,
         log_limit=options.log_limit,
+        transfer_rate=options.transfer_rate,
         listen=_abi.string_of(options.listen),
         advertise=_abi.string_of(options.advertise),
         seeds=(ctypes.c_char_p * len(seeds))(*seeds) if seeds else None,
