@@ -49,6 +49,7 @@ int kvi_coordinator_new(const kvi_coordinator_config *config, kvi_coordinator **
                          .restart = restart};
     kvi_jobs_init(&c->jobs);
     kvi_strong_proposer_init(&c->proposer, &c->jobs);
+    kvi_full_disks_init(&c->full_disks, &c->jobs);
     kvi_list_init(&c->numbered);
     kvi_map_init(&c->turns, c->jobs.mem);
     kvi_map_init(&c->contended, c->jobs.mem);
@@ -65,6 +66,7 @@ void kvi_coordinator_free(kvi_coordinator *c)
     kvi_map_deinit(&c->turns);
     kvi_map_deinit(&c->contended);
     kvi_strong_proposer_deinit(&c->proposer);
+    kvi_full_disks_deinit(&c->full_disks);
     kvi_dedup_free(c->dedup);
     kvi_mem_free(c->jobs.mem, c);
 }
@@ -220,6 +222,10 @@ void kvi_coordinator_receive(kvi_coordinator *c, uint64_t from, uint64_t from_se
     if (m->kind == KVI_WIRE_FORWARD || m->kind == KVI_WIRE_FORWARD_WITNESSED ||
         m->kind == KVI_WIRE_FINISH) {
         kvi_forwarded_receive(c, from, from_session_id, m);
+        return;
+    }
+    if (m->kind == KVI_WIRE_DISK) {
+        kvi_full_disks_receive(&c->full_disks, from, &m->u.disk);
         return;
     }
     if (m->kind == KVI_WIRE_KEEP) {

@@ -14,6 +14,7 @@
 
 #include "coordinator/coordinator.h"
 #include "coordinator/dedup.h"
+#include "coordinator/full_disks.h"
 #include "jobs/context.h"
 #include "jobs/job.h"
 #include "jobs/peer.h"
@@ -26,6 +27,7 @@ struct kvi_coordinator {
     kvi_coordinator_config config;
     kvi_strong_proposer proposer;
     kvi_dedup *dedup;
+    kvi_full_disks full_disks;
     kvi_hlc hlc;
     uint64_t hlc_birth; /* birth of the actor whose stamps come from hlc */
     uint64_t hlc_asked; /* the bound that is being persisted; 0: none */

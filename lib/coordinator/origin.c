@@ -80,6 +80,14 @@ static bool is_verdict(int err)
     return err == KV_EINVAL || err == KV_ETOOBIG || err == KV_ENOTSUP || err == KV_ESIBLINGS;
 }
 
+/* Returns true if the coordinator has found that too many disks are full (full_disks.h). Without
+ * witnesses, KV_ENOSPC may be about its own disk alone. */
+static bool is_full(const origin *o, int err)
+{
+    return err == KV_ENOSPC && o->witness_count > 0 && !o->kept &&
+           kvi_cluster_has(o->job.cluster, coordinator_of(o), KVI_FEATURE_DISK);
+}
+
 static void take_detail(origin *o, kvi_slice detail)
 {
     size_t len = kvi_min_size(detail.len, sizeof o->request->detail - 1);
@@ -297,7 +305,8 @@ static void take(void *user, const kvi_write_outcome *answer)
     again = outcome->err && outcome->definitive && !is_over(o);
     if (again && o->way == KVI_ORIGIN_DIRECT) {
         forward_instead(o);
-    } else if (again && !is_verdict(outcome->err) && o->tried_count < KVI_RING_LIST_MAX) {
+    } else if (again && !is_verdict(outcome->err) && !is_full(o, outcome->err) &&
+               o->tried_count < KVI_RING_LIST_MAX) {
         KVI_ORIGIN_STORY(o, "%s has not done it (%s): choose again",
                          kvi_job_name(&o->job, coordinator_of(o)), kvi_error_name(outcome->err));
         try_next(o, outcome->err, outcome->detail);

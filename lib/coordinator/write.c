@@ -36,10 +36,10 @@ static void requeue_group(kvi_writer *w);
 static const uint8_t legal[] = {
     [KVI_WRITER_WAITING] = TO(READING_CONTEXT) | TO(QUEUED) | TO(DECIDING),
     [KVI_WRITER_READING_CONTEXT] = TO(QUEUED) | TO(DECIDING),
-    [KVI_WRITER_QUEUED] = TO(DECIDING),
+    [KVI_WRITER_QUEUED] = TO(WAITING) | TO(DECIDING),
     [KVI_WRITER_DECIDING] = TO(QUEUED) | TO(BOUNDING) | TO(OFFERING) | TO(REPLICATING),
     [KVI_WRITER_BOUNDING] = TO(QUEUED) | TO(DECIDING) | TO(REPLICATING),
-    [KVI_WRITER_OFFERING] = TO(QUEUED) | TO(DECIDING) | TO(REPLICATING),
+    [KVI_WRITER_OFFERING] = TO(WAITING) | TO(QUEUED) | TO(DECIDING) | TO(REPLICATING),
     [KVI_WRITER_REPLICATING] = TO(DECIDING),
 };
 
@@ -145,9 +145,13 @@ static void receive(kvi_job *job, uint64_t from, const kvi_wire_message *m)
     if (m->kind == KVI_WIRE_OFFER_ANSWER) {
         unsigned witness = 0;
 
+        if (m->u.offer_answer.refused == UINT64_MAX) /* it could not store the version */
+            kvi_full_disks_suspect(&kvi_coordinator_of(job)->full_disks, from);
         if (kvi_write_offer_receive(&w->offer, from, &m->u.offer_answer, &witness) && replicating)
             kvi_replicator_count_witness(&w->replicator, witness);
     } else if (m->kind == KVI_WIRE_APPLY_ACK && replicating) {
+        if (m->u.apply_ack.err == KV_ENOSPC)
+            kvi_writer_met_full_disk(w, from);
         kvi_replicator_receive(&w->replicator, from, &m->u.apply_ack, w->on_outcome != NULL);
     } else if (m->kind == KVI_WIRE_KEEP_ANSWER) {
         take_keep_answer(w, m->u.keep_answer.kept);
@@ -164,6 +168,9 @@ static void run_waiting(kvi_writer *w)
 {
     int err = kvi_write_request_place(&w->request);
 
+    if (!err && KVI_UNLIKELY(kvi_coordinator_of(&w->job)->full_disks.suspects > 0 ||
+                             w->disk_check.job || w->disk_check.rejected))
+        err = kvi_writer_check_disks(w);
     if (err == KVI_PENDING) {
         /* A write that is to be finished here is not refused when its client gives up, and would
          * wait for ever. */
@@ -235,6 +242,8 @@ static void update_done(kvi_update *u, int err)
     kvi_writer *w = u->user;
 
     w->updating = false;
+    if (err == KV_ENOSPC)
+        kvi_writer_met_full_disk(w, w->job.cluster->self);
     if (w->state == KVI_WRITER_REPLICATING) { /* the version was stored, and is now durable */
         kvi_replicator_count_own(&w->replicator, err);
     } else if (err) {
@@ -315,7 +324,8 @@ static void run_replicating(kvi_writer *w)
         result = kvi_replicator_step(r, true);
     }
     if (result == KVI_REPLICATOR_REFUSED)
-        answer_group(w, "the replicas have refused the write");
+        answer_group(w, w->met_full_disk ? "too many replicas have no space left for the write"
+                                         : "the replicas have refused the write");
     if (kvi_group_is_awaited(w) || w->updating)
         return;
     if (kvi_replicator_is_settled(r)) {
@@ -337,6 +347,7 @@ static void end(kvi_writer *w)
     requeue_group(w); /* if the version was not offered */
     kvi_write_offer_release(&w->offer);
     kvi_write_queue_leave(w);
+    kvi_disk_check_end(&w->disk_check);
     kvi_job_end(&w->job);
     kvi_update_release(&w->update, mem);
     kvi_replicator_deinit(&w->replicator);
@@ -424,9 +435,18 @@ static void run_bounding(kvi_writer *w)
 
 /* --- if no witness takes the version ---------------------------------------------------------- */
 
-static int withdrawn_error(void)
+/* Ends a write that all witnesses bar. If their disks may be full, the check finds out first. */
+static void end_barred(kvi_writer *w)
 {
-    return kvi_error_set(KV_EUNAVAILABLE, "the client's node has withdrawn the write");
+    if (!kvi_writer_may_lack_space(w)) {
+        refuse(w, kvi_error_set(KV_EUNAVAILABLE, "the client's node has withdrawn the write"));
+        return;
+    }
+    kvi_write_offer_release(&w->offer);
+    kvi_write_queue_leave(w);
+    kvi_decision_reset(&w->decision);
+    w->disk_check.rejected = true;
+    set_state(w, KVI_WRITER_WAITING);
 }
 
 static void refuse_direct(kvi_writer *w)
@@ -491,7 +511,7 @@ static void decide_again(kvi_writer *w)
     requeue_group(w);
     kvi_write_offer_retry(&w->offer, w->group.kept);
     if (withdrawn)
-        refuse(w, withdrawn_error());
+        end_barred(w);
     else
         begin_update(w);
 }
@@ -551,7 +571,7 @@ static void requeue_group(kvi_writer *w)
             kvi_job_wake(&member->job, w->job.cluster->now_ns);
         if (member->state != KVI_WRITER_ENDING && !member->group.kept &&
             kvi_write_offer_all_bar(&w->offer, index)) {
-            refuse(member, withdrawn_error());
+            end_barred(member);
             kvi_job_wake(&member->job, w->job.cluster->now_ns);
         }
     }

@@ -17,7 +17,7 @@
  *
  * The states, without those in parentheses for most writes:
  *
- *   WAITING            for a ring that serves
+ *   WAITING            for a ring that serves, and for the check of disks that may be full
  *   (READING_CONTEXT)  a delete without a context reads what it replaces (write_read_context.h)
  *   (QUEUED)           after another write of its keys, or in the group of that write
  *   DECIDING           an update of this node's replica makes the version (write_update.c)
@@ -79,6 +79,8 @@ struct kvi_writer {
     void *user;
 
     kvi_write_request request;
+    kvi_disk_check disk_check;
+    bool met_full_disk; /* a node has refused the write with KV_ENOSPC */
     kvi_context_read context_read;
     kvi_write_queue queue;
     kvi_write_group group;
@@ -107,6 +109,15 @@ static inline kvi_writer *kvi_writer_of_link(kvi_list *link)
 /** Prepares w->update, except for its `done`. `written` is used if the update stores a version.
  *  KV_ENOMEM. */
 int kvi_writer_prepare_update(kvi_writer *w, void (*written)(kvi_update *u)) KVI_NODISCARD;
+
+/* --- write_space.c ---------------------------------------------------------------------------- */
+
+/** Returns the result of kvi_disk_check_step(), or KV_OK for a write that needs no disk space. */
+int kvi_writer_check_disks(kvi_writer *w) KVI_NODISCARD;
+/** Takes note that a node, which may be this one, has refused the write with KV_ENOSPC. */
+void kvi_writer_met_full_disk(kvi_writer *w, uint64_t node);
+/** Returns true if the witnesses may have refused the write because their disks are full. */
+bool kvi_writer_may_lack_space(const kvi_writer *w);
 
 /* --- write_answer.c --------------------------------------------------------------------------- */
 

@@ -21,6 +21,7 @@
  *   'F'  the bound of promises without a sync (node/ballot_bound.h): u8 version, u32 bound
  *   'S'  the last sessions of this directory: see lineage.h
  *   'M'  how far the other members have synced: see watermarks_record.c
+ *   'T'  no record: the write that puts this key also deletes it (coordinator/full_disks.h)
  *
  * If the disk loses records, the running node writes all of them again from memory
  * (repair/table_repair_records.c), except 'A', which matters only just after a restore.
@@ -61,6 +62,7 @@
 #define KVI_RECORD_BALLOTS       'F'
 #define KVI_RECORD_LINEAGE       'S'
 #define KVI_RECORD_WATERMARKS    'M'
+#define KVI_RECORD_TRIAL         'T'
 
 #define KVI_RECORD_KEY_LEN        2u /* prefix of keyspace 0, letter */
 #define KVI_RECORD_COPY_KEY_LEN   (KVI_KEYSPACE_PREFIX_MAX + 1u)

@@ -245,7 +245,11 @@
     /* A member, before it reports its progress: it cannot write ring documents, or continues from \
      * a backup. */                                                                                \
     X(59, CONDITION, kvi_wire_condition, condition, kvi_wire_code_condition,                       \
-      kvi_node_on_condition, NO_ID, MEMBER)
+      kvi_node_on_condition, NO_ID, MEMBER)                                                        \
+    /* A coordinator to the nodes of a put, if too many of them may be full: asks whether they     \
+     * have disk space. Answer: DISK. */                                                           \
+    X(60, DISK, kvi_wire_disk, disk, kvi_wire_code_disk,                                           \
+      kvi_node_to_coordinator, ID(disk.id), MEMBER)
 /* clang-format on */
 
 /* Features that not every version of libkv has: the bits of a FEATURES message. A message that
@@ -288,6 +292,8 @@
 #define KVI_FEATURE_CONDITION  (UINT64_C(1) << 16)
 /* Understands KVI_WIRE_REGISTER_NEEDED. */
 #define KVI_FEATURE_NEEDED     (UINT64_C(1) << 17)
+/* Answers DISK, and refuses a put that has witnesses with KV_ENOSPC only if no node can do it. */
+#define KVI_FEATURE_DISK       (UINT64_C(1) << 18)
 
 /* Those of the first version with rings of more than 64 members. No later feature is added. */
 #define KVI_FEATURES_OF_LARGE_RINGS                                                           \
@@ -301,6 +307,6 @@
      KVI_FEATURE_UNREACHED | KVI_FEATURE_MISSED | KVI_FEATURE_COMPARE | KVI_FEATURE_STRONG |       \
      KVI_FEATURE_SPLIT | KVI_FEATURE_DELTAS | KVI_FEATURE_ARBITER | KVI_FEATURE_DROP |             \
      KVI_FEATURE_WATERMARKS | KVI_FEATURE_RECEIPTS | KVI_FEATURE_SURVEYS | KVI_FEATURE_CONDITION | \
-     KVI_FEATURE_NEEDED)
+     KVI_FEATURE_NEEDED | KVI_FEATURE_DISK)
 
 #endif

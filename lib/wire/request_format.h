@@ -259,4 +259,20 @@ KVI_WIRE_CODEC kvi_wire_code_scan_answer(kvi_wire_io io, kvi_wire_scan_answer *m
     return kvi_wire_entries_valid(m->items) ? NULL : "its entries are malformed";
 }
 
+/** Asks whether the receiver has disk space for a put, or answers that
+ *  (coordinator/full_disks.h). */
+typedef struct kvi_wire_disk {
+    uint64_t id; /* not 0; the answer repeats it */
+    bool answer;
+    bool full;
+} kvi_wire_disk;
+
+KVI_WIRE_CODEC kvi_wire_code_disk(kvi_wire_io io, kvi_wire_disk *m)
+{
+    kvi_wire_varint64(io, &m->id);
+    kvi_wire_bool(io, &m->answer);
+    kvi_wire_bool(io, &m->full);
+    return NULL;
+}
+
 #endif

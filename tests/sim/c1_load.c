@@ -43,7 +43,6 @@ static const bool PENDING[C1_RULES] = {
     [C1_RULE_SCAN] = true,
     [C1_RULE_SCAN_DEAD] = true,
     [C1_RULE_FULL] = true,
-    [C1_RULE_GROW] = true,
     /* clang-format on */
 };
 
