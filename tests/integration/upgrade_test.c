@@ -187,27 +187,36 @@ static bool all_own_partitions(metal *m, void *user)
     return true;
 }
 
-/* Three nodes of one version have the keys. A node of the other version joins and fetches from
- * them. Then one more of the first version fetches from nodes of both. */
+/* Three nodes of one version have the keys, also in a strong keyspace. A node of the other version
+ * joins and fetches from them. Then one more of the first version fetches from nodes of both. */
 static void move_between(const char *first, const char *other)
 {
-    metal_request like = metal_in_time();
+    metal_request like = metal_in_time(), strong = metal_in_time();
     metal *m = metal_new(5);
 
-    for (unsigned i = 0; i < 5; i++)
+    for (unsigned i = 0; i < 5; i++) {
         m->nodes[i].release = i == 3 ? other : first;
+        m->nodes[i].setup.strong = true;
+    }
     for (unsigned i = 0; i < 3; i++)
         metal_open(m, i);
     metal_meet(m, 3);
+    metal_until(m, all_own_partitions, &(unsigned){3}, "the first nodes have their partitions");
+    strong.strong = true;
+    metal_await_put(m, 0, "first", "text", &strong);
+    metal_write_keys(m, 1, &strong);
     like.w = KV_ALL;
     metal_write_keys(m, 1, &like);
     for (unsigned running = 4; running <= 5; running++) {
         metal_open(m, running - 1);
         metal_until(m, all_own_partitions, &running, "the newcomer has its partitions");
-        METAL_AWAIT(m, running - 1, sync_received, METAL_KEYS / 4);
+        METAL_AWAIT(m, running - 1, sync_received, METAL_KEYS * 3 / 4);
         metal_read_keys(m, running - 1, 1, 1, KV_PRIMARIES_ONLY); /* its own copy, if it has one */
     }
     metal_all_have(m, 1);
+    metal_close(m, 0); /* for some strong keys, the two newcomers are the only majority now */
+    for (unsigned i = 0; i < METAL_KEYS; i++)
+        metal_await_value(m, 3 + i % 2, metal_key_of(i), metal_text_of(i, 1), &strong);
     metal_free(m);
 }
 
