@@ -130,6 +130,13 @@ static int check_clock(kvi_strong *s)
                          (long long)(c->apart_ms / 1000));
 }
 
+/* Returns true if the voters need not send a value that has expired (5). A key that moves may be
+ * copied, and then needs its value. */
+static bool omits_expired(const kvi_strong *s)
+{
+    return s->request ? (s->request->flags & KVI_STRONG_MAY_HAVE_EXPIRED) != 0 : !s->refresh->moves;
+}
+
 /* Begins with the voters of the ring known here. */
 static void attempt(kvi_strong *s)
 {
@@ -161,8 +168,7 @@ static void attempt(kvi_strong *s)
         counter = kvi_max_u64(counter, least);
     if (counter > 0 && s->tries > 0 && !s->reads_first)
         counter += skip_of(s);
-    if (s->request && (s->request->flags & KVI_STRONG_MAY_HAVE_EXPIRED) && s->expired_ms == 0 &&
-        s->last == 0 && jobs->cluster->wall_ms > 0)
+    if (omits_expired(s) && s->expired_ms == 0 && s->last == 0 && jobs->cluster->wall_ms > 0)
         s->expired_ms = jobs->cluster->wall_ms;
     s->unreadable = 0;
     s->restarts = jobs->cluster->restarts;

@@ -30,7 +30,8 @@
  *    the tombstone first.
  *    A get with KVI_STRONG_MAY_HAVE_EXPIRED tells the voters the time of its first attempt. They
  *    omit a value that has expired by then. The get treats such a version as expired whatever its
- *    clock says later, so it never returns or proposes a version that lacks its value.
+ *    clock says later, so it never returns or proposes a version that lacks its value. A refresh
+ *    does the same, unless its key moves.
  * 6. KV_EUNAVAILABLE: the write was never proposed, or a later version was decided without it.
  *    KV_EUNCERTAIN: it was proposed, and its outcome was not known in time. The end of the time-out
  *    is reserved for learning the outcome: no write is first proposed then. A put does not wait for
