@@ -119,7 +119,7 @@ static int open_modules(kvi_node *n, const kvi_node_config *config)
         return err;
     n->peers.last_write = kvi_coordinator_last_write(n->coordinator);
     kvi_table_repair_open(&n->table_repair, config->lsm, &n->replication->replica,
-                          &n->replication->trees, n->coordinator);
+                          &n->replication->exchange, n->coordinator);
     return KV_OK;
 }
 

@@ -81,7 +81,9 @@ static void leave_page(slice *s)
     end_page(s);
     if (kvi_background_yields(c))
         s->refetch->pages_max = 1;
-    s->refetch->resume_ns = c->now_ns + kvi_background_pause_ns(c, c->now_ns - q->begun_ns);
+    s->refetch->resume_ns =
+        kvi_max_u64(s->refetch->window->paid_ns,
+                    c->now_ns + kvi_background_pause_ns(c, c->now_ns - q->begun_ns));
     s->outdated = 0;
     if (!q->more)
         pass(s, q->scan.last);
@@ -256,6 +258,7 @@ static void page_done(kvi_request *request)
         end_page(s);
         return;
     }
+    kvi_window_settle(f->window, 0, (uint64_t)(COPIES - 1) * request->entries.len);
     f->largest = kvi_max_size(f->largest, request->entries.len);
     fit = f->budget / KVI_REFETCH_BUDGET_DIVISOR / COPIES / f->largest;
     f->pages_max = (uint32_t)kvi_min_size(f->pages_max + 1, kvi_max_size(fit, 1));

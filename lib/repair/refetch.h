@@ -10,7 +10,8 @@
  *    other replicas are in an earlier one than this node, they are told, and are asked again.
  * 2. The pages in memory take about a sixteenth of the budget. A page may exceed its size by one
  *    object. So their number starts small, and is limited by the largest page so far.
- * 3. While requests of clients wait, there is one page at a time (port/background.h).
+ * 3. While requests of clients wait, there is one page at a time (port/background.h). The
+ *    pages of all replicas count towards the rate of the node (antientropy/window.h).
  * 4. The first failure ends all slices. Nothing is synced here.
  *
  * The node's owner thread.
@@ -18,6 +19,7 @@
 #ifndef KVI_REPAIR_REFETCH_H
 #define KVI_REPAIR_REFETCH_H
 
+#include "antientropy/window.h"
 #include "coordinator/coordinator.h"
 #include "repair/table_repair_registers.h"
 
@@ -40,7 +42,8 @@ typedef struct kvi_refetch {
     const kvi_mem *mem;
     kvi_replica *replica;
     kvi_coordinator *coordinator;
-    size_t budget; /* bytes of the store's memory budget */
+    kvi_window *window; /* for its rate */
+    size_t budget;      /* bytes of the store's memory budget */
     uint32_t space;
     uint64_t fence;   /* strong keyspaces: the generation that was begun for the lost range */
     uint64_t objects; /* is increased by each object that is written again */

@@ -30,15 +30,16 @@ void kvi_table_repair_init(kvi_table_repair *r, kvi_local *local, kvi_record_enc
 }
 
 void kvi_table_repair_open(kvi_table_repair *r, kvi_lsm *lsm, kvi_replica *replica,
-                           kvi_trees *trees, kvi_coordinator *coordinator)
+                           kvi_exchanges *exchanges, kvi_coordinator *coordinator)
 {
     r->lsm = lsm;
     r->replica = replica;
-    r->trees = trees;
+    r->trees = exchanges->trees;
     r->refetch = (kvi_refetch){.mem = r->local->mem,
                                .replica = replica,
                                .coordinator = coordinator,
-                               .budget = trees->budget ? trees->budget->limit : SIZE_MAX,
+                               .window = &exchanges->window,
+                               .budget = r->trees->budget ? r->trees->budget->limit : SIZE_MAX,
                                .done = refetched};
 }
 

@@ -24,7 +24,7 @@
 #ifndef KVI_REPAIR_TABLE_REPAIR_H
 #define KVI_REPAIR_TABLE_REPAIR_H
 
-#include "antientropy/trees.h"
+#include "antientropy/exchange.h"
 #include "base/retry.h"
 #include "coordinator/coordinator.h"
 #include "identity/record.h"
@@ -82,7 +82,7 @@ void kvi_table_repair_init(kvi_table_repair *r, kvi_local *local, kvi_record_enc
 /** Borrows the engine and the modules by which tables are repaired. Called before the first
  *  tick. */
 void kvi_table_repair_open(kvi_table_repair *r, kvi_lsm *lsm, kvi_replica *replica,
-                           kvi_trees *trees, kvi_coordinator *coordinator);
+                           kvi_exchanges *exchanges, kvi_coordinator *coordinator);
 /** No repair may be in progress. */
 void kvi_table_repair_deinit(kvi_table_repair *r);
 
