@@ -120,6 +120,17 @@ bool c1_cluster_renew(c1_cluster *c, unsigned machine)
     return c1_cluster_open(c, machine);
 }
 
+void c1_cluster_count_moves(const c1_cluster *c, unsigned machine, uint64_t judged[C1_COUNTS])
+{
+    const kv *db = c->machines[machine].db;
+    const kvi_replication *r = db ? kvi_node_replication(db->store->node) : NULL;
+
+    if (!r)
+        return;
+    judged[C1_COUNT_REGISTERS_COPIED] += r->replica.stats.registers_copied;
+    judged[C1_COUNT_REGISTERS_DECIDED] += r->replica.stats.registers_decided;
+}
+
 void c1_cluster_kill(c1_cluster *c, unsigned machine, bool closes)
 {
     c1_machine *m = &c->machines[machine];
@@ -127,6 +138,7 @@ void c1_cluster_kill(c1_cluster *c, unsigned machine, bool closes)
     int err;
 
     KVI_ASSERT(db);
+    c1_cluster_count_moves(c, machine, c->judged);
     c1_cluster_pause(c, machine, false);
     kv_sim_disk_pause(c->sim, machine, 0);
     m->db = NULL; /* callbacks must not use the store */

@@ -39,6 +39,12 @@ static bool has_copies(const c1_plan *p)
     return p->copies;
 }
 
+static bool moves_registers(const c1_plan *p)
+{
+    /* Runs with operating problems have no clients of the strong keyspace. */
+    return p->changes && !p->days && !p->backups && !p->copies;
+}
+
 static const count_floor FLOORS[C1_COUNTS] = {
     [C1_COUNT_RECEIPTS] = {"receipts held against the replicas", 30, 90, NULL},
     [C1_COUNT_GETS] = {"answers of gets", 50, 90, NULL},
@@ -63,6 +69,9 @@ static const count_floor FLOORS[C1_COUNTS] = {
     [C1_COUNT_RESTORES] = {"restores of the whole cluster", 1, 95, has_copies},
     [C1_COUNT_LOST_CONTEXTS] = {"writes with the context of a lost one", 1, 95, has_copies},
     [C1_COUNT_LOST_SPACES] = {"writes to a lost keyspace", 1, 30, has_copies},
+    [C1_COUNT_REGISTERS_COPIED] = {"strong keys that have moved as copies", 1, 80, moves_registers},
+    [C1_COUNT_REGISTERS_DECIDED] = {"strong keys that have moved by a round", 1, 50,
+                                    moves_registers},
 };
 
 bool c1_is_below_floor(uint64_t reached, uint64_t seeds, unsigned percent)

@@ -294,9 +294,13 @@ static void play(run *r)
 static void add(c1_totals *f, const run *r)
 {
     const kvi_ring *ring = c1_cluster_ring(&r->cluster);
+    uint64_t judged[C1_COUNTS];
 
     f->seeds++;
-    c1_tally_add(&f->judged, &r->plan, r->cluster.judged);
+    memcpy(judged, r->cluster.judged, sizeof judged);
+    for (unsigned i = 0; i < r->plan.machines; i++)
+        c1_cluster_count_moves(&r->cluster, i, judged);
+    c1_tally_add(&f->judged, &r->plan, judged);
     f->splits += ring ? kvi_ring_splits(ring) : 0;
     f->events += kv_sim_events(r->cluster.sim);
     f->messages += r->oracle.messages;
