@@ -1,5 +1,6 @@
 /*
- * The cost of the search for orphaned data. That it loses nothing: incoming_test.c.
+ * The search for orphaned data while a member is away or fails. Whole changes of the ring:
+ * incoming_test.c.
  */
 #include "rebalance/orphans.h"
 
@@ -29,4 +30,32 @@ Test(rebalance_orphans, waiting_for_a_member_costs_no_scans)
     cr_assert(has_key(&c, donor, "key1"));
     cr_assert_eq(c.cl->nodes[donor].r->orphans.read_began_ns, read_ns, "the scan has begun again");
     kvt_change_end(&c);
+}
+
+/* An owner fails to store the only copy of a key. err decides whether the exchange goes on. */
+static void expect_refused_data_stays(int err)
+{
+    unsigned donor = 0, owner = 0;
+    kvt_change c;
+
+    kvt_change_begin(&c, 5, 4, 2);
+    while (kvt_change_owns(&c, KVT_AFTER, "key1", donor))
+        donor++;
+    while (!kvt_change_owns(&c, KVT_AFTER, "key1", owner))
+        owner++;
+    kvt_change_adopt_all(&c, KVT_AFTER);
+    plant(&c, "key1", 1u << donor);
+    kvt_effects_fail(&c.cl->nodes[owner].fx, KVT_WRITE, 0, SIZE_MAX, err);
+    kvt_cluster_run_ns(c.cl, 2 * KVI_ORPHANS_PERIOD_NS);
+    cr_assert(has_key(&c, donor, "key1"), "data was deleted that an owner lacks");
+    kvt_effects_fail(&c.cl->nodes[owner].fx, KVT_WRITE, 0, 0, KV_OK);
+    kvt_cluster_run_ns(c.cl, 2 * KVI_ORPHANS_PERIOD_NS);
+    cr_assert(!has_key(&c, donor, "key1") && has_key(&c, owner, "key1"));
+    kvt_change_end(&c);
+}
+
+Test(rebalance_orphans, data_stays_that_an_owner_has_refused)
+{
+    expect_refused_data_stays(KV_ENOMEM);
+    expect_refused_data_stays(KV_ENOSPC);
 }
