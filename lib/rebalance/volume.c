@@ -46,19 +46,22 @@ static unsigned mean_share(const kvi_cluster *c, unsigned n)
 static void add_summaries(kvi_volume *v, const kvi_trees *t)
 {
     const kvi_ring *ring = t->cluster->ring;
-    bool plans = kvi_ring_target(ring) && v->summarized_plan != kvi_ring_plan_id(ring);
-    uint64_t bytes[KVI_RING_N_MAX + 1] = {0};
-    bool known = true;
+    uint64_t bytes[KVI_RING_N_MAX + 1] = {0}, subject = kvi_ring_plan_id(ring);
+    bool plans;
 
-    for (uint32_t i = 0; i < t->count; i++)
-        if (t->spaces[i].summarized) {
-            known = known && t->spaces[i].whole.known;
-            bytes[t->spaces[i].n] += t->spaces[i].whole.known ? t->spaces[i].whole.tree.bytes : 0;
+    for (uint32_t i = 0; i < t->count; i++) {
+        const kvi_trees_space *space = &t->spaces[i];
+
+        v->partial = v->partial || (space->summarized && !space->whole.known);
+        if (space->summarized && space->whole.known) {
+            bytes[space->n] += space->whole.tree.bytes;
+            subject = kvi_mix64(subject + space->space);
         }
-    v->partial = v->partial || !known;
+    }
+    plans = kvi_ring_target(ring) && v->summarized_for != subject;
     if (plans || !kvi_ring_target(ring)) {
         v->summarized = 0;
-        v->summarized_plan = plans && known ? kvi_ring_plan_id(ring) : 0;
+        v->summarized_for = plans ? subject : 0;
     }
     for (unsigned n = 1; n <= KVI_RING_N_MAX; n++) {
         v->owned += bytes[n];
@@ -126,6 +129,7 @@ static void add_slots(kvi_volume *v, kvi_trees *t, uint32_t index)
 void kvi_volume_update(kvi_volume *v, kvi_trees *t)
 {
     const kvi_cluster *c = t->cluster;
+    uint64_t before = v->epoch == kvi_ring_epoch(c->ring) ? v->outgoing : 0;
 
     if (v->epoch == kvi_ring_epoch(c->ring) && c->now_ns < v->until_ns)
         return;
@@ -139,4 +143,6 @@ void kvi_volume_update(kvi_volume *v, kvi_trees *t)
         if (!t->spaces[i].summarized)
             add_slots(v, t, i);
     add_summaries(v, t);
+    if (v->partial) /* for example while a keyspace that has outgrown its summary gets trees */
+        v->outgoing = kvi_max_u64(v->outgoing, before);
 }

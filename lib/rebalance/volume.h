@@ -27,9 +27,9 @@ typedef struct kvi_volume {
     bool partial;      /* the size of some keyspace is unknown, and is left out */
 
     uint64_t epoch, until_ns; /* of the ring that the above is for, and the end of its use */
-    /* The part of `outgoing` in keyspaces with a summary. It is computed once for a plan, because a
-     * summary also counts the objects that arrive. */
-    uint64_t summarized, summarized_plan;
+    /* The part of `outgoing` in keyspaces with a summary, and a hash of the plan and of these
+     * keyspaces. It is not computed again, because a summary also counts arriving objects. */
+    uint64_t summarized, summarized_for;
 } kvi_volume;
 
 /** Brings *v up to date. There is a ring. */
