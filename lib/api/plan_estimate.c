@@ -10,9 +10,8 @@
 #include "base/struct_size.h"
 #include "ring/ring.h"
 
-/* Transfer rate of a rebalancing node while clients are active (bench/RESULTS.md). Transfers
- * leave half of the time to clients (antientropy/exchange.h). */
-#define RATE_BYTES (UINT64_C(16) << 20)
+/* Bytes that one node receives in a second on a local network, without kv_options.transfer_rate. */
+#define RATE_BYTES (UINT64_C(64) << 20)
 
 static int apply(const kvi_ring *ring, const kv_plan *plan, kvi_ring **out)
 {
@@ -50,7 +49,7 @@ static uint64_t most_to_one(const kvi_ring_move *moves, uint32_t count)
 }
 
 static void fill(kv_plan *plan, const kvi_ring *ring, const kvi_ring_move *moves, uint32_t count,
-                 uint64_t stored)
+                 uint64_t stored, uint64_t rate)
 {
     uint64_t all = kvi_ring_replicas(ring);
 
@@ -59,7 +58,7 @@ static void fill(kv_plan *plan, const kvi_ring *ring, const kvi_ring_move *moves
     for (uint32_t i = 0; i < count; i++)
         plan->partitions += moves[i].partitions;
     plan->bytes = share(plan->partitions, all, stored);
-    plan->seconds = (share(most_to_one(moves, count), all, stored) + RATE_BYTES - 1) / RATE_BYTES;
+    plan->seconds = (share(most_to_one(moves, count), all, stored) + rate - 1) / rate;
     for (uint32_t i = 0; plan->moves && i < count && i < plan->move_count; i++) {
         kv_ring_move move = KV_RING_MOVE_INIT;
 
@@ -72,7 +71,8 @@ static void fill(kv_plan *plan, const kvi_ring *ring, const kvi_ring_move *moves
     plan->move_count = count;
 }
 
-int kvi_api_plan_estimate(const kvi_mem *mem, kvi_slice document, uint64_t stored, kv_plan *plan)
+int kvi_api_plan_estimate(const kvi_mem *mem, kvi_slice document, uint64_t stored, uint64_t rate,
+                          kv_plan *plan)
 {
     kvi_ring *ring, *target = NULL;
     kvi_ring_move *moves = NULL;
@@ -85,7 +85,8 @@ int kvi_api_plan_estimate(const kvi_mem *mem, kvi_slice document, uint64_t store
     if (!err && target)
         err = kvi_ring_compare(ring, target, &moves, &count);
     if (!err)
-        fill(plan, ring, moves, count, stored);
+        fill(plan, ring, moves, count, stored,
+             rate > 0 ? kvi_min_u64(rate, RATE_BYTES) : RATE_BYTES);
     kvi_mem_free(mem, moves);
     kvi_ring_free(target);
     kvi_ring_free(ring);

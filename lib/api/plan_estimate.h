@@ -8,10 +8,10 @@
 #include "base/mem.h"
 #include "base/slice.h"
 
-/** Fills in plan, which has been checked, except its id. stored: bytes on all members together. On
- *  failure plan is unchanged. KV_ENOENT, KV_EINVAL, KV_EBUSY, KV_ENOMEM as for the changes of
- *  ring/ring.h. */
-int kvi_api_plan_estimate(const kvi_mem *mem, kvi_slice document, uint64_t stored, kv_plan *plan)
-    KVI_NODISCARD;
+/** Fills in plan, which has been checked, except its id. stored: bytes on all members together.
+ *  rate: kv_options.transfer_rate, which is assumed for all members. On failure plan is unchanged.
+ *  KV_ENOENT, KV_EINVAL, KV_EBUSY, KV_ENOMEM as for the changes of ring/ring.h. */
+int kvi_api_plan_estimate(const kvi_mem *mem, kvi_slice document, uint64_t stored, uint64_t rate,
+                          kv_plan *plan) KVI_NODISCARD;
 
 #endif

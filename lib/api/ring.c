@@ -247,7 +247,7 @@ int kv_ring_plan(kv *db, kv_plan *given, const kv_op *op)
         err = ask(db, &x, KVI_PLAN_REQUEST_PROGRESS, op);
     if (!err)
         err = kvi_api_plan_estimate(db->store->env.mem, kvi_buf_slice(&x.document), x.state.stored,
-                                    &made);
+                                    x.state.rate, &made);
     if (!err) {
         made.id = name_of(&x, made.epoch);
         made.changes = given->changes;

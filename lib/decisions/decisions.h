@@ -75,6 +75,7 @@ typedef struct kvi_plan_state {
     uint64_t partitions_done, partitions;
     uint32_t ring_partitions, splits;
     uint64_t stored;                /* estimated bytes in the stores of all members */
+    uint64_t rate;                  /* kv_options.transfer_rate of this node; set by the node */
     uint32_t blockers;              /* number of members that the next stage waits for */
     uint64_t waits_for;             /* if blockers is not 0: the cause (obstacle.c) */
     char why[KVI_BLOCKER_TEXT_MAX]; /* if blockers is not 0: why it is waited for, as a text */

@@ -512,6 +512,7 @@ void kvi_node_ask_plan(kvi_node *n, kvi_plan_request *ask)
 void kvi_node_plan_state(const kvi_node *n, kvi_plan_state *out)
 {
     kvi_progress_state(&n->decisions, out);
+    out->rate = n->replication->exchange.window.rate;
 }
 
 void kvi_node_ask_space(kvi_node *n, kvi_space_request *ask)
