@@ -9,7 +9,6 @@
 
 #include "api/store.h"
 #include "node/node.h"
-#include "sim/sim_cluster.h"
 
 const char *pw_format(const char *format, ...)
 {
@@ -74,6 +73,7 @@ void pw_open(plan_world *w, unsigned machine, uint32_t flags)
     o.seeds = seeds;
     o.seed_count = machine == 0 ? 0 : 2;
     o.flags = flags;
+    o.transfer_rate = w->rate;
     PW_OK(w, kv_sim_open(w->sim, machine, &o, &w->db[machine][0]));
     w->node[machine] = kvi_node_id(w->db[machine][0]->store->node);
 }
@@ -111,13 +111,6 @@ kv *pw_space(plan_world *w, unsigned machine, unsigned space)
 const kvi_ring *pw_ring(const plan_world *w, unsigned machine)
 {
     return kvi_node_ring(w->db[machine][0]->store->node);
-}
-
-void pw_limit_rate(plan_world *w, uint64_t rate)
-{
-    const kvi_sim_link_shape shape = {.rate = rate};
-
-    PW_OK(w, kvi_sim_links_shape(&w->sim->net.links, &shape));
 }
 
 void pw_remove(plan_world *w, unsigned machine, kv_plan *plan)

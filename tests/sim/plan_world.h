@@ -28,6 +28,7 @@ typedef struct plan_world {
     kvt_rng rng;
     kv_sim *sim;
     unsigned old, spaces;
+    uint64_t rate;          /* kv_options.transfer_rate of the nodes that are opened */
     kv *db[PW_MACHINES][2]; /* NULL: closed */
     uint64_t node[PW_MACHINES];
     kv_ring_status status; /* of the last pw_look() */
@@ -54,8 +55,6 @@ void pw_crash(plan_world *w, unsigned machine);
 kv *pw_space(plan_world *w, unsigned machine, unsigned space);
 /** Returns the document of an open machine; NULL: it has none. */
 const kvi_ring *pw_ring(const plan_world *w, unsigned machine);
-/** Limits the bytes that each machine sends in a second; 0: no limit. */
-void pw_limit_rate(plan_world *w, uint64_t rate);
 
 /** Begins a plan that removes the node of a machine, at machine 0. *plan gets its estimates. */
 void pw_remove(plan_world *w, unsigned machine, kv_plan *plan);

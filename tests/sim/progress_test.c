@@ -1,0 +1,178 @@
+/*
+ * The estimate of a plan and its progress, against the bytes that the new owners really receive. A
+ * seed draws a join or a leave, the kind of keyspace, values that compress or do not, and whether
+ * the keys were overwritten, and the nodes restarted, before.
+ *
+ * 1. kv_plan.bytes, and kv_ring_status.bytes at all times, are close to the bytes of the keys
+ *    that get a new owner, and not far below what the network carries.
+ *    kv_plan.seconds is close to the time that passes.
+ * 2. The share that is shown is close to the share that was received.
+ * 3. It is not near its end for most of the time.
+ * 4. No node takes one that has left for a stranger.
+ *
+ * SEED: the first seed. SEEDS / 8 seeds run (sim/scale.h). LOG=1 prints the logs and the samples.
+ */
+#include <stdio.h>
+
+#include "api/store.h"
+#include "node/impl.h"
+#include "sim/plan_world.h"
+#include "sim/scale.h"
+
+#define VALUE_LEN    1500u
+#define RATE         (100u << 10) /* kv_options.transfer_rate */
+#define FLUSHES      8u           /* enough for compactions, because level 0 is not compressed */
+#define SAMPLES_MAX  1000u
+#define SIZE_ERROR   0.15
+#define OVERHEAD_MAX 1.75 /* of the network; at this small size comparisons are a large part */
+#define SHARE_ERROR  0.2
+
+typedef struct sample {
+    double total, moved, received;
+} sample;
+
+static plan_world world, *const w = &world;
+static sample samples[SAMPLES_MAX];
+static unsigned keys;
+static double truth; /* to_move() of the plan */
+
+static void fill(bool compressible)
+{
+    uint8_t value[VALUE_LEN] = {0};
+
+    for (unsigned key = 0; key < keys; key++) {
+        for (unsigned i = 0; i < (compressible ? VALUE_LEN / 16 : VALUE_LEN); i++)
+            value[i] = (uint8_t)pw_draw(w, 256);
+        PW_OK(w, kv_put(pw_space(w, 0, w->spaces - 1), &key, sizeof key, value, sizeof value, NULL,
+                        NULL));
+        for (unsigned i = 0; i < w->old && compressible && (key + 1) % (keys / FLUSHES) == 0; i++)
+            PW_OK(w, kv_flush(w->db[i][0]));
+    }
+}
+
+/* Returns the bytes of the keys and values that the plan of this document moves. */
+static double to_move(const kvi_ring *ring)
+{
+    double bytes = 0;
+
+    for (unsigned key = 0; key < keys; key++) {
+        uint64_t nodes[KVI_RING_HOLDERS_MAX],
+            token = kvi_ring_token(ring, kvi_slice_of(&key, sizeof key));
+        unsigned old,
+            count = kvi_ring_holders(ring, kvi_ring_partition(ring, token), 3, nodes, &old);
+
+        bytes += (count - old) * (double)(sizeof key + VALUE_LEN);
+    }
+    return bytes;
+}
+
+static double received(unsigned first, unsigned end)
+{
+    uint64_t bytes = 0;
+
+    for (unsigned i = first; i < end; i++)
+        bytes += w->db[i][0]->store->node->local.counters.received_bytes;
+    return (double)bytes;
+}
+
+/* Follows the plan to its end. The machines from first to end receive. Returns the number of
+ * samples. The last one has only the bytes received. */
+static unsigned follow(unsigned first, unsigned end, double before)
+{
+    unsigned count = 0;
+
+    for (unsigned i = 0; i < SAMPLES_MAX - 1; i++) {
+        pw_look(w);
+        if (w->status.stage == KV_RING_SETTLED && count > 0)
+            break;
+        if (count == 0 && kvi_ring_target(pw_ring(w, 0)))
+            truth = to_move(pw_ring(w, 0));
+        if (w->status.stage == KV_RING_MOVING && (count > 0 || w->status.bytes_moved > 0))
+            samples[count++] = (sample){(double)w->status.bytes, (double)w->status.bytes_moved,
+                                        received(first, end) - before};
+        kv_sim_run(w->sim, 100 * KVI_MS_NS);
+    }
+    PW_MUST(w, w->status.stage == KV_RING_SETTLED, "the plan does not end: %s", w->status.why);
+    samples[count] = (sample){0, 0, received(first, end) - before};
+    return count + 1;
+}
+
+static bool is_close(double a, double b, double error)
+{
+    return a >= b - error && a <= b + error;
+}
+
+static void judge(unsigned count, uint64_t planned)
+{
+    double all = samples[count - 1].received;
+    unsigned late = 0;
+
+    for (unsigned i = 0; i < count && kvt_env_u64("LOG", 0); i++)
+        fprintf(stderr, "%.0f of %.0f; received %.0f; planned %llu\n", samples[i].moved,
+                samples[i].total, samples[i].received, (unsigned long long)planned);
+    PW_MUST(w, count > 5 && all >= truth && all <= truth * OVERHEAD_MAX,
+            "%.0f bytes were received for %.0f, in %u samples", all, truth, count);
+    PW_MUST(w, planned == 0 || is_close((double)planned / truth, 1, SIZE_ERROR),
+            "wrong estimate: %.0f bytes were planned, %.0f moved", (double)planned, truth);
+    for (const sample *s = samples; s < samples + count - 1; s++) {
+        PW_MUST(w, is_close(s->total / truth, 1, SIZE_ERROR),
+                "wrong estimate: the total is %.0f bytes, %.0f were moved", s->total, truth);
+        PW_MUST(w, is_close(s->moved / s->total, s->received / all, SHARE_ERROR),
+                "wrong share: %.2f is shown, %.2f was received", s->moved / s->total,
+                s->received / all);
+        late += s->moved / s->total > 0.9;
+    }
+    PW_MUST(w, late <= 2 + count / 3, "%u of %u samples show more than 90 %%", late, count);
+}
+
+static void restart_all(void)
+{
+    for (unsigned i = 0; i < w->old; i++) {
+        pw_close(w, i);
+        pw_open(w, i, 0);
+    }
+    kv_sim_run(w->sim, 70 * KVI_SECOND_NS);
+}
+
+static void run_seed(uint64_t seed)
+{
+    bool leaves = seed % 2, compressible;
+    kv_plan plan = KV_PLAN_INIT;
+    uint64_t begun_ns, seconds;
+    double before;
+
+    pw_init(w, seed);
+    w->rate = RATE;
+    pw_form(w, leaves ? 4 : 3, seed / 2 % 2);
+    keys = pw_draw(w, 4) == 0 ? 1200 : 400; /* above KVI_TREES_SUMMARY_KEYS, or below */
+    compressible = seed % 3 != 0;
+    for (unsigned rounds = keys > 400 ? 1 : 1 + pw_draw(w, 2); rounds > 0; rounds--)
+        fill(compressible);
+    if (pw_draw(w, 3) == 0)
+        restart_all();
+    kv_sim_run(w->sim, KVI_SECOND_NS);
+    before = leaves ? received(0, 3) : 0;
+    if (leaves)
+        pw_remove(w, 3, &plan);
+    else
+        pw_open(w, 3, 0);
+    begun_ns = kv_sim_now(w->sim);
+    judge(follow(leaves ? 0 : 3, leaves ? 3 : 4, before), plan.bytes);
+    seconds = (kv_sim_now(w->sim) - begun_ns) / KVI_SECOND_NS;
+    PW_MUST(w, !leaves || (seconds <= 2 * plan.seconds && plan.seconds <= 2 * seconds + 2),
+            "wrong estimate: %u s were planned, %u passed", (unsigned)plan.seconds,
+            (unsigned)seconds);
+    kv_sim_run(w->sim, 15 * KVI_SECOND_NS);
+    for (unsigned i = 0; i < 3 && leaves; i++)
+        PW_MUST(w, w->db[i][0]->store->node->local.counters.strangers == 0,
+                "machine %u takes the node that has left for a stranger", i);
+    pw_deinit(w);
+}
+
+Test(progress, estimate_and_share_are_close_to_the_bytes_received)
+{
+    uint64_t first = kvt_env_u64("SEED", 1);
+
+    for (uint64_t seed = first; seed < first + kvt_seeds(8, 2); seed++)
+        run_seed(seed);
+}
