@@ -8,8 +8,9 @@
  *    That key is read by a get of its own, because the coordinator's pages begin after the position
  *    that they are given.
  * 3. A failed read of a page does not change the position.
- * 4. The first page after a seek is small, because many programs read only a few entries. Each
- *    further one is larger, up to a share of the memory budget.
+ * 4. The first page after a seek is small, because many programs read only a few entries, and the
+ *    network may be slow. Further ones grow while they take a small part of the time-out, up to a
+ *    share of the memory budget. They shrink after a page that was slow or has timed out.
  */
 #include "api/check.h"
 #include "api/latency.h"
@@ -19,12 +20,14 @@
 #include "base/error.h"
 #include "vclock/object.h"
 
-#define PAGE_ENTRIES     256u
-#define PAGE_BYTES       ((size_t)256 << 10) /* a page has at least one entry, however large */
-#define PAGE_GROWTH      4u
-#define PAGE_ENTRIES_MAX 16384u
-#define PAGE_BYTES_MAX   ((size_t)1 << 20)
-#define PAGE_BUDGET_PART 64u /* a page grows to this fraction of the budget */
+#define PAGE_ENTRIES      256u
+#define PAGE_ENTRIES_MAX  16384u
+#define PAGE_GROWTH       8u
+#define PAGE_BYTES        ((size_t)16 << 10) /* a page has at least one entry, however large */
+#define PAGE_BYTES_MIN    ((size_t)2 << 10)
+#define PAGE_BYTES_ALWAYS ((size_t)256 << 10) /* that a page may grow to with any budget */
+#define PAGE_BYTES_MAX    ((size_t)1 << 20)
+#define PAGE_BUDGET_PART  64u /* a page grows to this fraction of the budget */
 
 enum position { AT_BEGIN, AFTER_KEY, AFTER_PAGE, BEFORE_KEY, AT_END };
 
@@ -38,6 +41,7 @@ struct kvi_api_placed_iter {
     kvi_request page;
     kvi_wire_items_iter left;
     bool in_page;
+    size_t page_bytes; /* of the next page (4) */
     /* The entry that was returned last. */
     kvi_object object;
     kvi_slice encoded;  /* its object, in `page` or `single` */
@@ -111,32 +115,43 @@ static int position_at_begin(kvi_api_placed_iter *w)
 /** Initializes the request for the next page. It borrows strings from the iterator. */
 static void page_ask(const kvi_api_placed_iter *w, kvi_request *q)
 {
-    size_t most;
-
     kvi_api_request_init_empty(q, &w->space, KVI_REQUEST_SCAN, NULL, mem_of(w));
     q->scan.prefix = kvi_buf_slice(&w->prefix);
     q->scan.has_after = w->position != AT_BEGIN;
     q->scan.after_is_position = w->position == AFTER_PAGE;
     q->scan.after = w->position == AT_BEGIN ? kvi_slice_of(NULL, 0) : kvi_buf_slice(&w->at);
     q->scan.limit = PAGE_ENTRIES;
-    q->scan.bytes = PAGE_BYTES;
+    q->scan.bytes = kvi_min_size(w->page_bytes, PAGE_BYTES);
     if (w->position != AFTER_PAGE)
         return;
-    most = kvi_min_size(w->space.store->budget.limit / PAGE_BUDGET_PART, PAGE_BYTES_MAX);
     q->scan.limit =
         (uint32_t)kvi_min_size((size_t)w->page.scan.limit * PAGE_GROWTH, PAGE_ENTRIES_MAX);
-    q->scan.bytes = most > PAGE_BYTES ? most : PAGE_BYTES;
+    q->scan.bytes = w->page_bytes;
+}
+
+/** Returns the bytes of the page after q, which has taken took_ns (4). */
+static size_t next_page_bytes(const kvi_api_store *s, const kvi_request *q, uint64_t took_ns)
+{
+    uint64_t growth = kvi_min_u64(q->timeout_ns / 3 / kvi_max_u64(took_ns, 1), PAGE_GROWTH);
+    uint64_t most = kvi_max_u64(s->budget.limit / PAGE_BUDGET_PART, PAGE_BYTES_ALWAYS);
+    uint64_t bytes = kvi_max_u64(q->entries.len * growth, q->scan.bytes);
+
+    if (took_ns > q->timeout_ns / 2)
+        bytes = kvi_max_u64(q->scan.bytes / (q->err ? PAGE_GROWTH : 2), PAGE_BYTES_MIN);
+    return (size_t)kvi_min_u64(bytes, kvi_min_u64(most, PAGE_BYTES_MAX));
 }
 
 static int page_fetch(kvi_api_placed_iter *w)
 {
     kvi_api_store *s = w->space.store;
     uint64_t begin = kvi_api_latency_begin(s, kvi_api_own_shard(&s->counters), KVI_API_TIME_PAGE);
+    uint64_t begin_ns = kvi_os_mono_ns(s->env.clock);
     kvi_request q;
     int err;
 
     page_ask(w, &q);
     kvi_api_request_run(s, &q);
+    w->page_bytes = next_page_bytes(s, &q, kvi_os_mono_ns(s->env.clock) - begin_ns);
     err = kvi_api_request_code(&q);
     kvi_api_latency_end(s, KVI_API_TIME_PAGE, begin, err);
     if (err) {
@@ -332,6 +347,7 @@ static int walk_init(kvi_api_placed_iter *w, const kv *db, const kv_range *range
         return err;
     memset(w, 0, sizeof *w);
     w->space = *db;
+    w->page_bytes = PAGE_BYTES;
     kvi_buf_init(&w->prefix, mem);
     kvi_buf_init(&w->from, mem);
     kvi_buf_init(&w->to, mem);
