@@ -18,11 +18,11 @@
 #include "sstable/bloom.h"
 #include "sstable/codec.h"
 
-/* A failed attempt to compress a block costs more than all other work for it. So from the
- * FAILURES_TRIED-th failure in a row on, each one stores one more block untried before the next
- * attempt. */
+/* A failed attempt to compress a block costs more than all other work for it. So after
+ * FAILURES_TRIED failures in a row a block is stored untried, and each further failure doubles the
+ * number of such blocks, up to 2^UNTRIED_BITS. */
 #define FAILURES_TRIED 8u
-#define UNTRIED_MAX    31u
+#define UNTRIED_BITS   6u
 
 struct kvi_sst_builder {
     const kvi_sst_env *ctx;
@@ -228,7 +228,7 @@ static void note_compression(kvi_sst_builder *b, size_t raw_len)
     }
     b->incompressible = b->closed.len < raw_len + KVI_SST_TRAILER_LEN ? 0 : b->incompressible + 1;
     if (b->incompressible >= FAILURES_TRIED)
-        b->untried = (uint32_t)kvi_min_u64(b->incompressible - FAILURES_TRIED + 1, UNTRIED_MAX);
+        b->untried = 1u << kvi_min_u64(b->incompressible - FAILURES_TRIED, UNTRIED_BITS);
 }
 
 static int close_block(kvi_sst_builder *b)

@@ -313,11 +313,11 @@ Test(builder, compresses_again_soon_after_blocks_that_it_could_not, .init = setu
 
     /* A few such blocks cost the following ones nothing. */
     cr_assert_lt(size_with_random_blocks(7, 107), size_with_random_blocks(7, 7) + 101 * packed);
-    for (size_t random = 600; random < 632; random += 8) {
+    for (size_t random = 600; random < 665; random += 16) {
         uint64_t more =
             size_with_random_blocks(random, random + 100) - size_with_random_blocks(random, random);
 
         most = kvi_max_u64(most, (more - 90 * packed) / zstd.block_size);
     }
-    cr_assert(most >= 16 && most <= 32, "%u blocks were stored untried", (unsigned)most);
+    cr_assert(most >= 32 && most <= 65, "%u blocks were stored untried", (unsigned)most);
 }
