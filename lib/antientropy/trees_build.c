@@ -387,6 +387,7 @@ static void next_page(kvi_trees *t)
     kvi_trees_run *run = &t->run;
 
     run->pager.scan.at = &run->snapshot;
+    run->pager.scan.one_pass = true;
     run->scanning = true;
     kvi_pager_read(&run->pager, t->effects, KVI_TREES_PAGE_KEYS, KVI_TREES_PAGE_BYTES, page_done);
 }

@@ -110,6 +110,14 @@ int kvi_lsm_iter_open(kvi_lsm *l, const kvi_lsm_bounds *b, uint64_t seq, kvi_lsm
     return open_iter(l, b, seq, around ? KVI_SST_SKIP_DAMAGED : KVI_SST_CACHED, out);
 }
 
+int kvi_lsm_iter_open_one_pass(kvi_lsm *l, const kvi_lsm_bounds *b, uint64_t seq,
+                               kvi_lsm_iter **out)
+{
+    bool around = l->salvage.mixed || l->salvage.incomplete;
+
+    return open_iter(l, b, seq, around ? KVI_SST_SKIP_DAMAGED : KVI_SST_ONE_PASS, out);
+}
+
 int kvi_lsm_iter_open_around(kvi_lsm *l, const kvi_lsm_bounds *b, kvi_lsm_iter **out)
 {
     return open_iter(l, b, KVI_LSM_SEQ_LATEST, KVI_SST_SKIP_DAMAGED, out);

@@ -112,7 +112,7 @@ int kvi_lsm_iter_open_cursor(kvi_lsm *l, const kvi_lsm_view *v, const kvi_lsm_bo
     kvi_mem_free(l->mem, s.list);
     if (!err) {
         out->within_bounds_only = s.within_bounds_only;
-        out->spare = level0_sources > 1 ? level0_sources - 1 : 0;
+        out->spare = level0_sources > 1 && out->how != KVI_SST_ONE_PASS ? level0_sources - 1 : 0;
     }
     return err;
 }

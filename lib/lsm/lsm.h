@@ -309,6 +309,10 @@ typedef struct kvi_lsm_entry {
  *  kv_iter_prev() and kv_iter_seek(). */
 int kvi_lsm_iter_open(kvi_lsm *l, const kvi_lsm_bounds *b, uint64_t seq, kvi_lsm_iter **out)
     KVI_NODISCARD;
+/** Opens an iterator for entries that are not going to be read again soon. Its blocks displace none
+ *  in the cache, and its reads do not count towards a read-triggered compaction. */
+int kvi_lsm_iter_open_one_pass(kvi_lsm *l, const kvi_lsm_bounds *b, uint64_t seq,
+                               kvi_lsm_iter **out) KVI_NODISCARD;
 /** Opens an iterator that silently skips entries that damage made unreadable. So the version of a
  *  key that it returns may be older than a lost one: kvi_lsm_get_value() reports that. */
 int kvi_lsm_iter_open_around(kvi_lsm *l, const kvi_lsm_bounds *b, kvi_lsm_iter **out) KVI_NODISCARD;

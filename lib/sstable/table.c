@@ -126,6 +126,14 @@ int kvi_sst_table_block(const kvi_sst_table *t, uint32_t block, bool memory_only
     return KV_OK;
 }
 
+int kvi_sst_table_block_once(const kvi_sst_table *t, uint32_t block, kvi_sst_readahead *ahead,
+                             kvi_sst_block **out)
+{
+    int err = kvi_sst_table_check_gap(t, block);
+
+    return err ? err : read_block(t, kvi_sst_index_handle(&t->index, block), ahead, out);
+}
+
 /* Searches one data block for the newest entry of key with tag <= max_tag. */
 static int search_block(const kvi_sst_table *t, uint32_t block, kvi_slice key, uint64_t max_tag,
                         bool memory_only, kvi_sst_found *out)

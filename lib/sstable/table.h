@@ -95,8 +95,9 @@ int kvi_sst_table_get(kvi_sst_table *t, kvi_slice key, uint64_t hash, uint64_t m
 bool kvi_sst_table_filter_has(const kvi_sst_table *t, uint64_t hash);
 
 /** How a cursor reads. CACHED: through the cache. BYPASS_CACHE: with large reads from the disk, for
- *  compaction and verification. SKIP_DAMAGED: like CACHED, but skips damaged blocks. */
-enum kvi_sst_scan { KVI_SST_CACHED, KVI_SST_BYPASS_CACHE, KVI_SST_SKIP_DAMAGED };
+ *  compaction and verification. SKIP_DAMAGED: like CACHED, but skips damaged blocks. ONE_PASS:
+ *  like CACHED, but adds no block to the cache. */
+enum kvi_sst_scan { KVI_SST_CACHED, KVI_SST_BYPASS_CACHE, KVI_SST_SKIP_DAMAGED, KVI_SST_ONE_PASS };
 
 /* Maximum bytes that a KVI_SST_BYPASS_CACHE cursor reads at once. */
 #define KVI_SST_READAHEAD (UINT32_C(256) << 10)

@@ -3,7 +3,7 @@
  * that block.
  *
  * 1. While the cursor is valid, it holds the data block of the current entry: by a reference
- *    (KVI_SST_CACHED, KVI_SST_SKIP_DAMAGED) or in its own buffers (KVI_SST_BYPASS_CACHE).
+ *    or, with KVI_SST_BYPASS_CACHE, in its own buffers.
  * 2. `loaded` is the block that `data` iterates over. `at` is the position in the table: the same
  *    block, or temporarily the next one to load.
  * 3. The table's cursor and that of `data` are the same kvi_cursor, with the ops of this file. So
@@ -98,7 +98,9 @@ static bool reads_ahead(const table_cursor *tc)
 static int read_on(table_cursor *tc, kvi_sst_block **out)
 {
     bool ahead = reads_ahead(tc);
-    int err = kvi_sst_table_block(tc->t, tc->at, false, ahead ? &tc->bulk : NULL, out);
+    kvi_sst_readahead *bulk = ahead ? &tc->bulk : NULL;
+    int err = tc->how == KVI_SST_ONE_PASS ? kvi_sst_table_block_once(tc->t, tc->at, bulk, out)
+                                          : kvi_sst_table_block(tc->t, tc->at, false, bulk, out);
 
     /* If reading ahead has failed, do not try it again for each of the next blocks. */
     tc->row = ahead && tc->bulk.window.len == 0 ? 0 : tc->row + 1;

@@ -66,6 +66,11 @@ typedef struct kvi_sst_readahead kvi_sst_readahead;
 int kvi_sst_table_block(const kvi_sst_table *t, uint32_t block, bool memory_only,
                         kvi_sst_readahead *ahead, kvi_sst_block **out) KVI_NODISCARD;
 
+/** Reads a data block from the disk, and does not add it to the cache. The caller gets the only
+ *  reference. ahead: as above. */
+int kvi_sst_table_block_once(const kvi_sst_table *t, uint32_t block, kvi_sst_readahead *ahead,
+                             kvi_sst_block **out) KVI_NODISCARD;
+
 /** Reports the table to the engine if err means damage. Returns err. Every read that fails must end
  *  with this call. */
 int kvi_sst_table_report_damage(const kvi_sst_table *t, int err);

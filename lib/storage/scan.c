@@ -99,7 +99,8 @@ static void scan_run(kvi_storage_job *job)
     kvi_lsm_iter *it;
     kvi_buf value;
 
-    c->err = kvi_lsm_iter_open(job->storage->lsm, &bounds, seq, &it);
+    c->err = c->one_pass ? kvi_lsm_iter_open_one_pass(job->storage->lsm, &bounds, seq, &it)
+                         : kvi_lsm_iter_open(job->storage->lsm, &bounds, seq, &it);
     if (!c->err) {
         c->err = c->visit ? visit_all(c, it) : fill(c, it);
         kvi_lsm_iter_close(it);

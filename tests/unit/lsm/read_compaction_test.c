@@ -115,3 +115,28 @@ Test(lsm_read_compaction, each_table_is_paid_for_separately, .init = setup, .fin
     cr_assert_eq(tables_in(0), 0);
     engine_check(&t, 0, 300, 2);
 }
+
+Test(lsm_read_compaction, single_passes_do_not_pay_for_it, .init = setup, .fini = teardown)
+{
+    static const kvi_lsm_bounds whole = {{0}, {0}};
+    kvi_lsm_iter *it;
+    uint64_t cached;
+
+    add_table(1);
+    add_table(2);
+    cached = engine_stats(&t).memory_cache;
+    for (unsigned i = 0; i < 20; i++) {
+        unsigned count = 0;
+
+        OK(kvi_lsm_iter_open_one_pass(t.l, &whole, KVI_LSM_SEQ_LATEST, &it));
+        while (kvi_lsm_iter_next(it, NULL) == KV_OK)
+            count++;
+        cr_assert_eq(count, 300);
+        kvi_lsm_iter_close(it);
+    }
+    engine_idle(&t);
+    cr_assert_eq(compactions(), 0);
+    cr_assert_eq(engine_stats(&t).memory_cache, cached);
+    seek(100);
+    cr_assert_eq(compactions(), 1);
+}
