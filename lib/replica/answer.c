@@ -24,7 +24,9 @@ typedef struct scan_job {
     uint64_t from, id, generation;
     uint32_t space;
     kvi_pager pager;
-    kvi_buf entries;
+    kvi_buf entries; /* of the answer */
+    uint32_t count;
+    bool more;
 } scan_job;
 
 int kvi_answer_check_ready(kvi_replica *r)
@@ -182,23 +184,42 @@ static void refuse_scan(kvi_replica *r, uint64_t to, uint64_t id, int err)
     r->effects->ops->send(r->effects, to, &m);
 }
 
-int kvi_answer_put_entries(const kvi_pager *pager, uint32_t space, kvi_buf *items)
+static int put_entry(scan_job *job, kvi_slice physical, kvi_slice value)
 {
-    kvi_page page;
+    kvi_wire_entry entry = {0, {NULL, 0}, value};
+    uint32_t of = 0;
+    int err = kvi_key_parse_data(physical, &of, &entry.token, &entry.key);
+
+    if (!err && (of != job->space || value.len == 0))
+        err = kvi_error_set(KV_ECORRUPT, "an object in the store is empty");
+    if (!err)
+        err = kvi_wire_entries_put(&job->entries, &entry);
+    job->count += !err;
+    return err;
+}
+
+/* Encodes an entry of the store for the answer, on the executor. That saves a copy of the page. */
+static int visit_entry(kvi_store_scan *scan, kvi_slice physical, kvi_slice value,
+                       kvi_slice *skip_to)
+{
+    scan_job *job = KVI_CONTAINER_OF(scan, scan_job, pager.scan);
+    size_t len = job->entries.len + physical.len + value.len;
+
+    (void)skip_to;
+    job->more = job->count == scan->limit || (job->count > 0 && len > scan->bytes_max);
+    return job->more ? KVI_AGAIN : put_entry(job, physical, value);
+}
+
+/* Encodes the page of a scan around damage, which cannot visit its entries. */
+static int put_page(scan_job *job)
+{
+    kvi_page page = kvi_pager_page(&job->pager);
     kvi_slice physical, value;
     int err = KV_OK;
 
-    page = kvi_pager_page(pager);
-    while (!err && kvi_page_next(&page, &physical, &value)) {
-        kvi_wire_entry entry = {0, {NULL, 0}, value};
-        uint32_t of = 0;
-
-        err = kvi_key_parse_data(physical, &of, &entry.token, &entry.key);
-        if (!err && (of != space || value.len == 0))
-            err = kvi_error_set(KV_ECORRUPT, "an object in the store is empty");
-        if (!err)
-            err = kvi_wire_entries_put(items, &entry);
-    }
+    while (!err && kvi_page_next(&page, &physical, &value))
+        err = put_entry(job, physical, value);
+    job->more = job->pager.scan.more;
     return err;
 }
 
@@ -209,16 +230,16 @@ static void scan_done(kvi_store_scan *scan)
     kvi_wire_message m = {.kind = KVI_WIRE_SCAN_ANSWER};
     int err = scan->err;
 
-    if (!err)
-        err = kvi_answer_put_entries(&job->pager, job->space, &job->entries);
+    if (!err && !scan->visit)
+        err = put_page(job);
     if (err) {
         refuse_scan(r, job->from, job->id, err);
     } else {
         m.u.scan_answer.id = job->id;
-        m.u.scan_answer.more = scan->more;
+        m.u.scan_answer.more = job->more;
         m.u.scan_answer.generation = job->generation;
         m.u.scan_answer.holes = scan->holes;
-        m.u.scan_answer.items = (kvi_wire_items){scan->count, kvi_buf_slice(&job->entries)};
+        m.u.scan_answer.items = (kvi_wire_items){job->count, kvi_buf_slice(&job->entries)};
         r->effects->ops->send(r->effects, job->from, &m);
     }
     free_scan(job);
@@ -255,6 +276,8 @@ static int begin_scan(kvi_replica *r, uint64_t from, const kvi_wire_scan *m)
         return err;
     }
     job->pager.scan.around = m->around;
+    job->pager.scan.one_pass = true;
+    job->pager.scan.visit = m->around ? NULL : visit_entry;
     kvi_pager_read(&job->pager, r->effects,
                    m->limit < KVI_SCAN_LIMIT_MAX ? m->limit : KVI_SCAN_LIMIT_MAX,
                    m->bytes < KVI_SCAN_BYTES_MAX ? m->bytes : KVI_SCAN_BYTES_MAX, scan_done);

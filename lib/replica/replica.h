@@ -146,9 +146,6 @@ int kvi_apply_decode(kvi_replica *r, kvi_object *o, kvi_slice bytes) KVI_NODISCA
  *  KV_ETOOBIG. */
 int kvi_apply_send(kvi_replica *r, uint64_t to, uint64_t id, uint64_t token, uint64_t generation,
                    const kvi_wire_object *object) KVI_NODISCARD;
-/** Appends the objects of a page of this keyspace's data to items, as kvi_wire_entry.
- *  KV_ECORRUPT: an entry is not an object. KV_ENOMEM. */
-int kvi_answer_put_entries(const kvi_pager *pager, uint32_t space, kvi_buf *items) KVI_NODISCARD;
 /** Checks whether one more request of another node can be accepted: KV_EBUSY, KV_EUNAVAILABLE. */
 int kvi_answer_check_ready(kvi_replica *r) KVI_NODISCARD;
 
