@@ -261,6 +261,7 @@ static void take_page(piece *p, const kvi_wire_scan_answer *m)
                                 .generation = m->generation,
                                 .items = {m->items.count, kvi_buf_slice(&p->items)},
                                 .done = page_stored};
+    kvi_trees_expect(p->exchange->trees, p->space, p->token_from, p->density.keys);
     kvi_intake_add(&r->intake, &p->page);
 }
 

@@ -168,6 +168,9 @@ static inline uint64_t kvi_trees_size_of(kvi_slice physical, kvi_slice object)
 /** Builds the trees from this slot of t->spaces[space_at] on again, without waiting for their
  *  turn. */
 void kvi_trees_verify_soon(kvi_trees *t, uint32_t space_at, uint32_t slot);
+/** Gives the tree of a token's partition enough buckets for this number of keys, if it is empty.
+ *  That saves the scan that would build it again when the keys have come. */
+void kvi_trees_expect(kvi_trees *t, uint32_t space, uint64_t token, uint64_t keys);
 /** A write has ended with an unknown outcome: the tree becomes unknown. */
 void kvi_trees_invalidate(kvi_trees *t, uint32_t space, uint64_t token);
 /** Does the same for each partition with a token from first to last. */

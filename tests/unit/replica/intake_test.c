@@ -185,6 +185,8 @@ static void run_at_random(void)
             kvi_trees_invalidate(&t.r->trees, KVI_KEYSPACE_DEFAULT, keys[first].token);
         else if (dice < 13 && ingestion)
             step_ingestion();
+        else if (dice == 13)
+            kvi_trees_expect(&t.r->trees, KVI_KEYSPACE_DEFAULT, keys[first].token, draw(1000));
         else if (dice < 32)
             (void)step_trees();
         else
