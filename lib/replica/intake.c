@@ -134,7 +134,8 @@ static void merge_some(kvi_intake *in)
     const kvi_lsm_ingest_entry *offered;
     kvi_wire_entry entry;
 
-    while (in->updates < KVI_INTAKE_UPDATES && kvi_intake_next(in, &in->next, &entry, &offered))
+    while (!in->ingested_all && in->updates < KVI_INTAKE_UPDATES &&
+           kvi_intake_next(in, &in->next, &entry, &offered))
         if (!offered || !offered->taken)
             in->next.page->failed += in->err || begin_piece(in, in->next.page, &entry) != KV_OK;
     if (in->updates == 0)
@@ -168,6 +169,7 @@ static void begin_batch_if_due(kvi_intake *in)
     in->pushed = in->pushed && !kvi_list_empty(&in->waiting);
     in->busy = true;
     in->err = KV_OK;
+    in->ingested_all = false;
     in->next = (kvi_intake_cursor){.page = NULL};
     in->resume = merge_some;
     /* Without a log, the syncs around an ingestion would be flushes. */
@@ -177,17 +179,18 @@ static void begin_batch_if_due(kvi_intake *in)
         merge_some(in);
 }
 
-static void find_tokens(kvi_intake_page *page)
+static void measure_page(kvi_intake_page *page)
 {
     kvi_wire_items_iter it;
     kvi_wire_entry entry;
 
-    page->token_first = page->token_last = 0;
+    page->token_first = page->token_last = page->key_bytes = 0;
     kvi_wire_items_begin(&it, page->items);
-    if (kvi_wire_entries_next(&it, &entry))
-        page->token_first = page->token_last = entry.token;
-    while (kvi_wire_entries_next(&it, &entry))
+    for (bool first = true; kvi_wire_entries_next(&it, &entry); first = false) {
+        page->token_first = first ? entry.token : page->token_first;
         page->token_last = entry.token;
+        page->key_bytes += entry.key.len;
+    }
 }
 
 static bool begins_after(const kvi_intake_page *a, const kvi_intake_page *b)
@@ -201,7 +204,7 @@ void kvi_intake_add(kvi_intake *in, kvi_intake_page *page)
 
     page->err = KV_OK;
     page->received = page->bytes = page->failed = 0;
-    find_tokens(page);
+    measure_page(page);
     while (before->prev != &in->waiting &&
            begins_after(KVI_CONTAINER_OF(before->prev, kvi_intake_page, link), page))
         before = before->prev;

@@ -49,6 +49,7 @@ typedef struct kvi_intake_page {
     /* private */
     kvi_list link;
     uint64_t token_first, token_last;
+    size_t key_bytes; /* of all its keys */
 } kvi_intake_page;
 
 /** A position among the objects of the batch. */
@@ -81,6 +82,7 @@ typedef struct kvi_intake {
 
     /* intake_ingest.c */
     void (*resume)(struct kvi_intake *in); /* continues the batch after the ingestion */
+    bool ingested_all;                     /* no object of the batch is left to merge */
     bool ingesting;                        /* the tokens are reserved */
     kvi_store_ingest ingest;               /* the offered objects */
     kvi_buf keys;                          /* their physical keys */

@@ -104,9 +104,12 @@ static void announce_and_release(kvi_intake *in)
     const kvi_lsm_ingest_entry *offered;
     kvi_wire_entry entry;
 
+    in->ingested_all = true;
     while (kvi_intake_next(in, &c, &entry, &offered)) {
-        if (!offered || !offered->taken)
+        if (!offered || !offered->taken) {
+            in->ingested_all = false;
             continue;
+        }
         announce(r->updates, c.page->space, &entry, offered->key, &u);
         c.page->received++;
         c.page->bytes += entry.object.len;
@@ -212,19 +215,19 @@ static void offer_all(kvi_intake *in)
     kvi_object_deinit(&scratch);
 }
 
-/* Allocates the entries of the ingestion and their keys. Returns false if there is no memory. */
+/* Allocates the entries of the ingestion, their keys and their locks. Returns false if there is no
+ * memory. */
 static bool allocate_entries(kvi_intake *in)
 {
-    kvi_intake_cursor c = {.page = NULL};
-    const kvi_lsm_ingest_entry *offered;
-    kvi_wire_entry entry;
-    size_t count = 0, key_bytes = 0;
+    uint32_t count = 0;
+    size_t key_bytes = 0;
 
-    while (kvi_intake_next(in, &c, &entry, &offered)) {
-        count++;
-        key_bytes += KEY_HEAD_MAX + entry.key.len;
+    KVI_LIST_EACH(link, &in->batch) {
+        count += page_of(link)->items.count;
+        key_bytes += page_of(link)->key_bytes;
     }
-    if (count == 0 || kvi_buf_reserve(&in->keys, key_bytes) != KV_OK)
+    if (count == 0 || kvi_buf_reserve(&in->keys, key_bytes + count * KEY_HEAD_MAX) != KV_OK ||
+        kvi_map_reserve(&in->replica->updates->holders, count) != KV_OK)
         return false;
     in->ingest.entries = kvi_mem_zalloc(in->replica->mem, count, sizeof *in->ingest.entries);
     return in->ingest.entries != NULL;

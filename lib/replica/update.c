@@ -562,11 +562,11 @@ bool kvi_updates_reserve(kvi_updates *all, uint64_t token)
 
 void kvi_updates_end_reservations(kvi_updates *all)
 {
+    if (all->in_flight == 0) /* all tokens are reserved ones; this also shrinks the map */
+        kvi_map_deinit(&all->holders);
     KVI_MAP_EACH_BACK(i, &all->holders)
         if (kvi_map_at(&all->holders, i)->value == all)
             (void)kvi_map_remove(&all->holders, kvi_map_at(&all->holders, i)->key);
-    if (kvi_map_count(&all->holders) == 0) /* a map never shrinks */
-        kvi_map_deinit(&all->holders);
     while (!kvi_list_empty(&all->waiting)) {
         kvi_update *u = KVI_LIST_FIRST(&all->waiting, kvi_update, link);
 
