@@ -6,7 +6,7 @@
  * 2. The cluster comes to rest before each row. The processor time and the written bytes of a row
  *    include the work that its receivers do afterwards, until they rest again.
  * 3. The work of the old owners after the join, which delete their copies, is a row of its own.
- * 4. A scan verifies every record, and another one does so at the end.
+ * 4. The scan comes last, and verifies every record.
  */
 #include "cluster_moving.h"
 
@@ -35,7 +35,7 @@
 #define REST_DIVISOR 50u /* nodes at rest use less than this fraction of a core together */
 #define GB           1e9
 
-enum row { ROW_SCAN, ROW_JOIN, ROW_DELETE, ROW_LEAVE, ROWS };
+enum row { ROW_JOIN, ROW_DELETE, ROW_LEAVE, ROW_SCAN, ROWS };
 
 /** The totals of each node since its start. */
 typedef struct totals {
@@ -193,7 +193,7 @@ static bool scan(moving *m)
 static bool measure_scan(moving *m)
 {
     totals before, after;
-    if (!rest(m, &before) || !read_totals(m, &before) || !scan(m) || !read_totals(m, &after))
+    if (!read_totals(m, &before) || !scan(m) || !read_totals(m, &after))
         return false;
     m->costs[ROW_SCAN] =
         (cost){after.at_ns - before.at_ns, growth(before.cpu_ns, after.cpu_ns, ALL),
@@ -239,7 +239,7 @@ static bool measure_leave(moving *m)
 static bool measure(moving *m)
 {
     bool ok = start(m, 0) && start(m, 1) && start(m, 2) && ask(m, 0, NODE_FIRST) && fill(m) &&
-              measure_scan(m) && measure_join(m) && measure_leave(m) && scan(m);
+              measure_join(m) && measure_leave(m) && measure_scan(m);
     for (unsigned i = 0; i < NODES; i++)
         node_stop(&m->nodes[i]);
     return ok;
@@ -256,7 +256,7 @@ static double cpu_per_gb(const cost *c)
 /** smaller: the costs of the size before, or NULL. */
 static void print_rows(const moving *m, const cost *smaller)
 {
-    static const char *const names[ROWS] = {"scan", "join", "old owners delete", "leave"};
+    static const char *const names[ROWS] = {"join", "old owners delete", "leave", "scan"};
     for (unsigned row = 0; row < ROWS; row++) {
         const cost *c = &m->costs[row];
         printf("%-18s %8.0f %9.0f %8.1f %10.1f %13.2f", names[row],
