@@ -23,7 +23,7 @@
 #define LAST       (MACHINES - 1)
 #define SPACE_KEYS 5u /* of each second named keyspace; the others are empty */
 
-enum change { JOIN, LEAVE, WIPE };
+enum change { JOIN, LEAVE, WIPE, REPAIR };
 enum network { LAN, FAR, LOSSY };
 
 typedef struct shape {
@@ -67,6 +67,7 @@ static void put(cluster *c, kv *space, unsigned i)
     char key[24];
 
     op.durability = KV_OS;
+    op.flags = KV_OVERWRITE;
     (void)snprintf(key, sizeof key, "%u", i);
     OK(kv_put(space, key, strlen(key), c->value, c->shape.value_len, &op, NULL));
 }
@@ -144,6 +145,15 @@ static bool is_over(const cluster *c, enum change change)
     return objects == 3 * (c->keys + (uint64_t)c->shape.spaces / 2 * SPACE_KEYS);
 }
 
+static void set_network(cluster *c, enum network network)
+{
+    kv_sim_network net = KV_SIM_NETWORK_INIT;
+
+    net.delay_min_ns = net.delay_max_ns = network == FAR ? 40 * KVI_MS_NS : 0;
+    net.loss_ppm = network == LOSSY ? 100000 : 0;
+    OK(kv_sim_set_network(c->sim, &net));
+}
+
 static void begin_change(cluster *c, enum change change)
 {
     kv_ring_change removal = KV_RING_CHANGE_INIT;
@@ -168,13 +178,10 @@ static void begin_change(cluster *c, enum change change)
 /* Leaves the cluster open, and returns how long the change took. */
 static uint64_t run(cluster *c, shape sizes, enum change change, enum network network)
 {
-    kv_sim_network net = KV_SIM_NETWORK_INIT;
-    uint64_t begin_ns, took_ns;
+    uint64_t begin_ns;
 
     begin(c, sizes, change == JOIN ? LAST : MACHINES);
-    net.delay_min_ns = net.delay_max_ns = network == FAR ? 40 * KVI_MS_NS : 0;
-    net.loss_ppm = network == LOSSY ? 100000 : 0;
-    OK(kv_sim_set_network(c->sim, &net));
+    set_network(c, network);
     kv_sim_run(c->sim, 3 * S);
     begin_ns = kv_sim_now(c->sim);
     begin_change(c, change);
@@ -188,12 +195,32 @@ static uint64_t run(cluster *c, shape sizes, enum change change, enum network ne
         }
         kv_sim_run(c->sim, POLL_NS);
     }
-    took_ns = kv_sim_now(c->sim) - begin_ns;
-    if (getenv("KEYS"))
-        fprintf(stderr, "moving: change %d, network %d: %.1f s, %llu bytes to the last node\n",
-                change, network, (double)took_ns / 1e9,
-                (unsigned long long)node_of(c, LAST)->local.counters.received_bytes);
-    return took_ns;
+    return kv_sim_now(c->sim) - begin_ns;
+}
+
+/* One of three nodes misses a write of each key and as many new keys, and the hints expire. Returns
+ * how long its kv_repair() takes. That is also what a restored node does. */
+static uint64_t run_repair(cluster *c, shape sizes, enum network network)
+{
+    kv_op op = KV_OP_INIT;
+    uint64_t begin_ns;
+
+    begin(c, sizes, LAST);
+    OK(kv_close(c->db[LAST - 1]));
+    kv_sim_run(c->sim, 10 * S);
+    for (unsigned i = 0; i < 2 * c->keys; i++)
+        put(c, c->db[0], i);
+    for (unsigned i = 0; i < LAST; i++)
+        kv_sim_clock_jump(c->sim, i, 2 * KVI_HINTS_AGE_MAX_MS);
+    kv_sim_run(c->sim, 30 * S);
+    set_network(c, network);
+    open_node(c, LAST - 1, false);
+    kv_sim_run(c->sim, S);
+    begin_ns = kv_sim_now(c->sim);
+    op.timeout_ms = 300000;
+    OK(kv_repair(c->db[LAST - 1], &op, NULL));
+    cr_assert_eq(node_of(c, 0)->replication->replica.stats.hints_settled, 0);
+    return kv_sim_now(c->sim) - begin_ns;
 }
 
 static void expect_no_waiting(shape sizes, enum change change)
@@ -202,7 +229,11 @@ static void expect_no_waiting(shape sizes, enum change change)
     cluster c;
 
     for (enum network network = LAN; network <= LOSSY; network++) {
-        took_ns[network] = run(&c, sizes, change, network);
+        took_ns[network] =
+            change == REPAIR ? run_repair(&c, sizes, network) : run(&c, sizes, change, network);
+        if (getenv("KEYS"))
+            fprintf(stderr, "moving: change %d, network %d: %.1f s\n", change, network,
+                    (double)took_ns[network] / 1e9);
         end(&c);
         cr_assert_leq(took_ns[network], 3 * took_ns[LAN] + 20 * S,
                       "the change takes %.1f s on network %d, and %.1f s on a LAN",
@@ -225,6 +256,11 @@ Test(moving, a_leave_does_not_wait_for_round_trips)
 Test(moving, a_wiped_node_does_not_wait_for_round_trips)
 {
     expect_no_waiting(USUAL, WIPE);
+}
+
+Test(moving, a_repair_does_not_wait_for_round_trips)
+{
+    expect_no_waiting((shape){.keys = 200, .value_len = 100}, REPAIR);
 }
 
 /* The newcomer gets three quarters of 800 KB. */
