@@ -40,8 +40,6 @@ static const bool PENDING[C1_RULES] = {
     [C1_RULE_COPIES] = true,
     [C1_RULE_TAG] = true,
     [C1_RULE_COMPARED] = true,
-    [C1_RULE_SCAN] = true,
-    [C1_RULE_SCAN_DEAD] = true,
     [C1_RULE_FULL] = true,
     /* clang-format on */
 };

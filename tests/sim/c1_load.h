@@ -44,7 +44,7 @@ enum c1_rule {
     C1_RULE_REFUSAL,    /* a request that fails in a flood is KV_EBUSY, and was not sent */
     C1_RULE_GOODPUT,    /* in a flood the cluster completes 80 % of its best */
     C1_RULE_RESENT,     /* nothing is sent again while its first copy is on its way */
-    C1_RULE_COPIES,     /* a put sends its value once for each replica, and at most once more */
+    C1_RULE_COPIES,     /* a put sends its value once for each replica, with rare exceptions */
     C1_RULE_TAG,        /* puts to different keys of a hash tag do not wait for each other */
     C1_RULE_ZONE,       /* a get stays in a zone that has enough replicas */
     C1_RULE_SCAN,       /* scans and dumps take round trips by their bytes */
@@ -110,6 +110,7 @@ typedef struct c1_load_key {
     unsigned space;
     bool tagged, expires;
     bool listed;      /* by the current scan */
+    bool undecided;   /* it has expired in a strong keyspace, and no scan has ended it yet */
     bool busy;        /* its put was KV_EBUSY */
     unsigned copies;  /* of its value in messages, while only the put had a reason to send it */
     uint64_t put_ns;  /* when its put began */
@@ -135,7 +136,7 @@ typedef struct c1_load_wire {
     uint64_t messages, repeated;             /* without a fault, and not urgent */
     uint64_t repeated_kinds[256];
     uint64_t values_end_ns; /* when the last value arrives */
-    uint64_t dead_keys;     /* sent during scans */
+    uint64_t dead_keys;     /* keys and values that were sent during scans */
     uint64_t far_keys;      /* sent to another zone */
     uint64_t traced;        /* KEY=: the number of a key that is printed whenever it is sent */
 } c1_load_wire;

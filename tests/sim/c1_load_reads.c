@@ -9,6 +9,7 @@
 #define ZONE_FAR_MAX   (ZONE_GETS / 10)
 #define SCAN_TRIPS     12u         /* for any scan */
 #define SCAN_TRIP_SIZE (16u << 10) /* bytes for each further round trip */
+#define EXPIRY_BYTES   2000u       /* what an expiry in a strong keyspace may cost, as bytes */
 #define DEAD_FREE      16u
 #define DEAD_PART      10u /* one in this number of dead keys may be sent */
 
@@ -97,12 +98,16 @@ static unsigned count_dead(const c1_load *l, unsigned space)
     return dead;
 }
 
-/* Each replica may send all that is alive. Dead keys may cost the replicas a little time. */
+/* Each replica may send all that is alive. Dead keys may cost the replicas a little time. In a
+ * strong keyspace an expiry is a write, which the first scan has to make. */
 static uint64_t scan_limit_ns(const c1_load *l, unsigned space)
 {
     uint64_t bytes = c1_load_live_bytes(l, space) + SCAN_TRIP_SIZE;
-    uint64_t trips = SCAN_TRIPS + (bytes + count_dead(l, space) * 32ull) / SCAN_TRIP_SIZE;
+    uint64_t trips;
 
+    for (const c1_load_key *k = l->keys; k < l->keys + l->count; k++)
+        bytes += k->undecided && k->space == space ? EXPIRY_BYTES : 0;
+    trips = SCAN_TRIPS + (bytes + count_dead(l, space) * 32ull) / SCAN_TRIP_SIZE;
     return trips * c1_load_trip_ns(l) + c1_load_sending_ns(l, l->plan.n * bytes) + C1_S / 2;
 }
 
@@ -119,6 +124,8 @@ static void scan_space(c1_load *l, unsigned space)
         "a scan of %llu bytes in keyspace %u at machine %u takes %.3f s, not %.3f s",
         (unsigned long long)c1_load_live_bytes(l, space), space, machine, c1_load_seconds(took_ns),
         c1_load_seconds(limit_ns));
+    for (c1_load_key *k = l->keys; k < l->keys + l->count; k++)
+        k->undecided = k->undecided && k->space != space;
     if (dead > 0)
         (void)c1_load_judge(l, C1_RULE_SCAN_DEAD, l->wire.dead_keys <= DEAD_FREE + dead / DEAD_PART,
                             "a scan of keyspace %u at machine %u sends its %u dead keys %llu times",

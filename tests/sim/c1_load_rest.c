@@ -56,8 +56,10 @@ static void write_and_kill(c1_load *l)
     c1_load_loop(l, ask_delete, l->count - first, window);
     c1_load_run(l, (l->plan.expiring_percent ? C1_LOAD_TTL_MS * C1_MS : 0) + POLL_NS);
     for (c1_load_key *k = l->keys + first; k < l->keys + l->count; k++)
-        if (k->expires && k->state != C1_LOAD_REFUSED)
+        if (k->expires && k->state != C1_LOAD_REFUSED) {
             k->state = C1_LOAD_DEAD;
+            k->undecided = l->plan.kinds[k->space] == C1_LOAD_STRONG;
+        }
 }
 
 /* A quarter of the dead values may remain, because a compaction must be worth its cost. */
@@ -143,8 +145,10 @@ bool c1_load_let_data_die(c1_load *l)
     first = l->count;
     write_and_kill(l);
     died_ns = c1_load_now(l);
-    if (!l->plan.away)
+    for (unsigned i = 0; i < 2 && !l->plan.away; i++) { /* the first may end expired keys */
         c1_load_scan(l);
+        c1_load_run(l, COMPARE_NS);
+    }
     await_free_disks(l, before, died_ns + GRACE_NS + REST_NS);
     if (l->plan.away) {
         if (!c1_load_open(l, away))

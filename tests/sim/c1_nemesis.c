@@ -283,7 +283,6 @@ bool c1_nemesis_end(c1_nemesis *n)
 
     kv_sim_heal(c->sim);
     free_disks(n);
-    c1_nemesis_set_network(n, false);
     set_network(n, &c->plan->network);
     for (unsigned i = 0; i < c->plan->machines; i++) {
         c1_machine *m = &c->machines[i];

@@ -73,7 +73,7 @@ typedef struct c1_plan {
     bool large;    /* some values are longer than a message of the network */
     unsigned ops;
     kv_sim_network network;
-    kvi_sim_link_shape links; /* from the first fault while the faults go on */
+    kvi_sim_link_shape links; /* from the first fault until the network is reliable again */
     unsigned sites;           /* over which the machines are spread */
     /* The nemesis: the mean pause between faults, and their types. */
     unsigned pause_ms;
