@@ -12,6 +12,7 @@
 #include "sim/c1_load.h"
 #include "wire/message.h"
 
+#define FINISHED_PART 20u /* one in this number of writes may be finished by another node */
 #define REPEATED_FREE 20u
 #define REPEATED_PART 100u /* one in this number of messages may be a repetition */
 
@@ -42,6 +43,7 @@ static void saw_value(c1_load *l, const kvi_sim_flight *f, c1_load_key *k, const
     unsigned number = (unsigned)(k - l->keys);
 
     l->wire.values_end_ns = kvi_max_u64(l->wire.values_end_ns, f->arrival_ns);
+    l->wire.dead_keys += l->scanning && k->state == C1_LOAD_DEAD;
     if (l->faulty || l->scanning || (k->read_ns && now_ns < k->read_ns + life_ns))
         return;
     (void)c1_load_judge(l, C1_RULE_REFUSAL, !k->busy,
@@ -59,14 +61,14 @@ static void saw_value(c1_load *l, const kvi_sim_flight *f, c1_load_key *k, const
         return;
     k->copies++;
     (void)c1_load_judge(
-        l, C1_RULE_COPIES, k->copies <= l->plan.n + 1,
+        l, C1_RULE_COPIES, k->copies <= 2 * l->plan.n + 1,
         "the value of key %u is sent %u times, last from machine %u to %u (kind %u)", number,
         k->copies, f->from, f->to, kind);
 }
 
 static void saw_key(c1_load *l, const kvi_sim_flight *f, const c1_load_key *k)
 {
-    l->wire.dead_keys += l->scanning && k->state == C1_LOAD_DEAD;
+    l->wire.dead_keys += l->scanning && k->state == C1_LOAD_DEAD && !k->undecided;
     l->wire.far_keys += c1_load_site(l, f->from) != c1_load_site(l, f->to);
 }
 
@@ -128,11 +130,27 @@ void c1_load_watch(void *load, const kvi_sim_flight *f)
     }
 }
 
+/* If a coordinator is slow, another node may finish its write, and sends the value once more to each
+ * replica. That must be rare. */
+static void judge_copies(c1_load *l)
+{
+    uint64_t puts = 0, copies = 0;
+
+    for (const c1_load_key *k = l->keys; k < l->keys + l->count; k++) {
+        puts += k->copies > 0;
+        copies += k->copies;
+    }
+    (void)c1_load_judge(l, C1_RULE_COPIES, copies <= l->plan.n * (puts + 1 + puts / FINISHED_PART),
+                        "the values of %llu puts are sent %llu times", (unsigned long long)puts,
+                        (unsigned long long)copies);
+}
+
 void c1_load_judge_wire(c1_load *l)
 {
     const c1_load_wire *w = &l->wire;
     unsigned most = 0;
 
+    judge_copies(l);
     for (unsigned kind = 1; kind < sizeof w->repeated_kinds / sizeof *w->repeated_kinds; kind++)
         most = w->repeated_kinds[kind] > w->repeated_kinds[most] ? kind : most;
     (void)c1_load_judge(l, C1_RULE_RESENT,
