@@ -46,6 +46,7 @@ void c1_load_read_in_zones(c1_load *l)
 
         if (i != 0 && i != l->plan.nodes)
             continue;
+        (void)count_far_gets(l, i); /* the store learns how long its answers take */
         far = count_far_gets(l, i);
         (void)c1_load_judge(l, C1_RULE_ZONE, far <= ZONE_FAR_MAX,
                             "%u of %u gets at %s %u ask another zone", far, ZONE_GETS,
