@@ -32,14 +32,8 @@ static const char *const RULES[C1_RULES] = {
  * "all". */
 static const bool PENDING[C1_RULES] = {
     /* clang-format off */
-    [C1_RULE_CALLS] = true,
     [C1_RULE_UNCERTAIN] = true,
-    [C1_RULE_REFUSAL] = true,
     [C1_RULE_GOODPUT] = true,
-    [C1_RULE_RESENT] = true,
-    [C1_RULE_COPIES] = true,
-    [C1_RULE_TAG] = true,
-    [C1_RULE_COMPARED] = true,
     [C1_RULE_FULL] = true,
     /* clang-format on */
 };
