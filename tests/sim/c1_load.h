@@ -111,6 +111,7 @@ typedef struct c1_load_key {
     bool tagged, expires;
     bool listed;      /* by the current scan */
     bool undecided;   /* it has expired in a strong keyspace, and no scan has ended it yet */
+    bool missed;      /* a node was away when it was put */
     bool busy;        /* its put was KV_EBUSY */
     unsigned copies;  /* of its value in messages, while only the put had a reason to send it */
     uint64_t put_ns;  /* when its put began */

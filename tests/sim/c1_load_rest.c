@@ -82,22 +82,28 @@ static void await_free_disks(c1_load *l, uint64_t before, uint64_t end_ns)
                         (unsigned long long)dead >> 10);
 }
 
+/* Asks the nodes that may store the key for their versions. Returns their number. */
+static size_t explain(c1_load *l, c1_load_key *k, kv_replica out[REPLICAS_MAX])
+{
+    char buffer[C1_LOAD_KEY_MAX];
+    kv_slice name = c1_load_name(k, buffer);
+    size_t count = REPLICAS_MAX;
+    int err;
+
+    for (size_t i = 0; i < count; i++)
+        out[i] = (kv_replica)KV_REPLICA_INIT;
+    k->read_ns = c1_load_now(l);
+    err = kv_explain(l->db[0][k->space], name.data, name.len, NULL, out, &count);
+    return c1_load_succeeds(l, err, "kv_explain()") ? count : 0;
+}
+
 /* Returns the number of nodes that keep anything of the key. */
 static unsigned count_keepers(c1_load *l, c1_load_key *k)
 {
     kv_replica replicas[REPLICAS_MAX];
-    char buffer[C1_LOAD_KEY_MAX];
-    kv_slice name = c1_load_name(k, buffer);
-    size_t count = REPLICAS_MAX;
+    size_t count = explain(l, k, replicas);
     unsigned keepers = 0;
 
-    for (size_t i = 0; i < count; i++)
-        replicas[i] = (kv_replica)KV_REPLICA_INIT;
-    k->read_ns = c1_load_now(l);
-    if (!c1_load_succeeds(
-            l, kv_explain(l->db[0][k->space], name.data, name.len, NULL, replicas, &count),
-            "kv_explain()"))
-        return 0;
     for (size_t i = 0; i < count; i++)
         keepers += replicas[i].answer != KV_ENOTFOUND;
     return keepers;
@@ -124,6 +130,8 @@ static void await_removal(c1_load *l, unsigned first, uint64_t end_ns)
 /* The node misses writes for which no hints are kept, too. */
 static void send_away(c1_load *l, unsigned machine)
 {
+    unsigned first = l->count;
+
     l->faulty = true;
     l->plan.origins &= ~(1u << machine);
     c1_load_close(l, machine);
@@ -131,6 +139,8 @@ static void send_away(c1_load *l, unsigned machine)
     for (unsigned space = 0; space < l->plan.spaces; space++)
         c1_load_put_many(l, (c1_load_put){space, 100, false, false, KV_PRIMARIES_ONLY},
                          MISSED_KEYS);
+    for (unsigned i = first; i < l->count; i++)
+        l->keys[i].missed = true;
 }
 
 bool c1_load_let_data_die(c1_load *l)
@@ -164,13 +174,33 @@ bool c1_load_let_data_die(c1_load *l)
 
 /* --- comparison ------------------------------------------------------------------------------- */
 
-/* If the nodes have compared all keyspaces by themselves, a repair finds no difference. */
+static void judge_versions(c1_load *l, c1_load_key *k)
+{
+    kv_replica replicas[REPLICAS_MAX];
+    size_t count = explain(l, k, replicas);
+
+    for (size_t i = 0; i < count && replicas[i].role == KV_PRIMARY; i++)
+        (void)c1_load_judge(l, C1_RULE_COMPARED,
+                            replicas[i].answer == KV_OK &&
+                                replicas[i].version == replicas[0].version,
+                            "the replicas of key %u in keyspace %u differ, or %s lacks it",
+                            (unsigned)(k - l->keys), k->space, replicas[i].address);
+}
+
+/* If the nodes have compared all keyspaces by themselves, a repair finds no difference. A repair
+ * could share a blind spot with them, so some keys are looked at first. */
 void c1_load_judge_compared(c1_load *l)
 {
     kv_op op = KV_OP_INIT;
 
     op.timeout_ms = (uint32_t)(COMPARE_NS / C1_MS);
     c1_load_run(l, COMPARE_NS);
+    for (unsigned i = 0; i < l->count; i++) {
+        c1_load_key *k = &l->keys[i];
+
+        if (k->state == C1_LOAD_STORED && (k->missed || i % (1 + l->count / SAMPLES) == 0))
+            judge_versions(l, k);
+    }
     for (unsigned i = 0; i < C1_LOAD_MACHINES; i++) {
         kv_repair_report report = KV_REPAIR_REPORT_INIT;
         int err;

@@ -130,8 +130,8 @@ void c1_load_watch(void *load, const kvi_sim_flight *f)
     }
 }
 
-/* If a coordinator is slow, another node may finish its write, and sends the value once more to each
- * replica. That must be rare. */
+/* If a coordinator is slow, another node may finish its write, and sends the value to the replicas
+ * once more. That must be rare. */
 static void judge_copies(c1_load *l)
 {
     uint64_t puts = 0, copies = 0;
