@@ -129,6 +129,7 @@ void c1_cluster_count_moves(const c1_cluster *c, unsigned machine, uint64_t judg
         return;
     judged[C1_COUNT_REGISTERS_COPIED] += r->replica.stats.registers_copied;
     judged[C1_COUNT_REGISTERS_DECIDED] += r->replica.stats.registers_decided;
+    judged[C1_COUNT_INGESTED] += r->replica.intake.ingested;
 }
 
 void c1_cluster_kill(c1_cluster *c, unsigned machine, bool closes)

@@ -34,6 +34,12 @@ static bool has_no_logs(const c1_plan *p)
     return p->durability == KV_MEMORY;
 }
 
+/* Stores with large values have memtables for which the swarm has too few keys. */
+static bool moves_with_logs(const c1_plan *p)
+{
+    return p->changes && !p->large && p->durability != KV_MEMORY;
+}
+
 static bool has_copies(const c1_plan *p)
 {
     return p->copies;
@@ -62,6 +68,7 @@ static const count_floor FLOORS[C1_COUNTS] = {
     [C1_COUNT_INSPECTIONS] = {"inspections of a backup", 1, 40, resets_disks},
     [C1_COUNT_COLLECTED_SINCE_BACKUP] = {"tombstones removed since a backup", 1, 25, resets_disks},
     [C1_COUNT_CRASHES_WITHOUT_LOG] = {"crashes of nodes without a log", 1, 75, has_no_logs},
+    [C1_COUNT_INGESTED] = {"objects that went straight into tables", 1, 30, moves_with_logs},
     [C1_COUNT_DRILLS] = {"restore drills", 1, 95, has_copies},
     [C1_COUNT_DRILL_PUTS] = {"puts that a drill has acknowledged", 10, 80, has_copies},
     [C1_COUNT_CLONES] = {"clones", 1, 95, has_copies},

@@ -273,3 +273,22 @@ Test(moving, a_join_keeps_to_the_transfer_rate)
     cr_assert(took_ns > 5 * S && took_ns < 12 * S, "six seconds of bytes take %.1f s",
               (double)took_ns / 1e9);
 }
+
+/* The received bytes go neither through the log nor through a compaction, even while clients
+ * write. */
+Test(moving, a_new_owner_writes_each_byte_about_once)
+{
+    const shape sizes = {.keys = 800, .value_len = 2000, .writes = 2};
+    kv_statistics s = KV_STATISTICS_INIT;
+    uint64_t written, objects = 0;
+    cluster c;
+
+    (void)run(&c, sizes, JOIN, LAN);
+    OK(kv_stats(c.db[LAST], &s));
+    cr_assert(count_objects(&c, LAST, &objects));
+    written = s.log_bytes + s.flush_bytes + s.compaction_write_bytes;
+    cr_assert_leq(written, 3 * objects * c.shape.value_len / 2,
+                  "the new node has written %llu bytes for %llu values",
+                  (unsigned long long)written, (unsigned long long)objects);
+    end(&c);
+}
