@@ -194,6 +194,23 @@ static void start_scan(kvi_orphans *s, uint32_t space, uint32_t first, uint32_t 
     kvi_pager_find(&s->pager, s->replica->effects, scan_done);
 }
 
+/* Adds the partitions from `first` on whose trees show that they have objects, which needs no read.
+ * A leaving node has a tree of most partitions. Returns false if it has added none. */
+static bool add_by_trees(kvi_orphans *s, uint32_t space, uint32_t first, uint32_t last)
+{
+    uint32_t p = first;
+
+    for (; p <= last && s->batch.count < 2 * s->sync->window.steps_max; p++) {
+        const kvi_trees_slot *slot = kvi_trees_slot_of(s->sync->trees, space, p);
+
+        if (!slot || !slot->known || slot->tree.keys == 0 ||
+            !kvi_orphan_batch_add(&s->batch, space, p))
+            break;
+        s->partition = p + 1;
+    }
+    return p > first;
+}
+
 static void give(kvi_orphans *s)
 {
     s->state = KVI_ORPHANS_SENDING;
@@ -221,7 +238,8 @@ static void run_scanning(kvi_orphans *s)
         else
             end_walk(s);
     } else if (next_run(s, &space[s->space_at], &first, &last)) {
-        start_scan(s, space[s->space_at].id, first, last);
+        if (!add_by_trees(s, space[s->space_at].id, first, last))
+            start_scan(s, space[s->space_at].id, first, last);
     } else {
         s->space_at++;
         s->partition = 0;
