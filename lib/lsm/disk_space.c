@@ -185,6 +185,11 @@ void kvi_lsm_disk_space_measure(kvi_lsm *l)
         kvi_lsm_unstall(l);
 }
 
+bool kvi_lsm_disk_space_is_low(const kvi_lsm *l)
+{
+    return atomic_load_explicit(&l->disk_space.low, memory_order_relaxed);
+}
+
 bool kvi_lsm_disk_space_is_low_in_memory(kvi_lsm *l)
 {
     if (!l->ephemeral || bytes_left(l) >= atomic_load(&l->disk_space.reserve))

@@ -9,6 +9,7 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "base/hash.h"
+#include "lsm/disk_space.h"
 #include "node/impl.h"
 #include "os/cancel.h"
 #include "peers/features.h"
@@ -170,6 +171,11 @@ static void raise_stamp_bound(void *user)
     kvi_coordinator_raise_stamp_bound(((kvi_node *)user)->coordinator);
 }
 
+static bool disk_is_low(void *user)
+{
+    return kvi_lsm_disk_space_is_low(((kvi_node *)user)->storage.lsm);
+}
+
 static void save_watermarks(void *user)
 {
     kvi_watermarks_save(&((kvi_node *)user)->watermarks);
@@ -206,6 +212,7 @@ static void init_cluster(kvi_node *n, const kvi_node_config *config)
     n->cluster.raise_stamp_bound = raise_stamp_bound;
     n->cluster.time_trust = kvi_cluster_time_judge_trust;
     n->cluster.sure_lifetime_ms = kvi_cluster_time_sure_lifetime_ms;
+    n->cluster.disk_is_low = disk_is_low;
     n->cluster.save_watermarks = save_watermarks;
     n->cluster.want_serving = kvi_node_want_serving;
     kvi_rng_init(&n->cluster.rng, kvi_mix64(seed));

@@ -140,6 +140,8 @@ typedef struct kvi_cluster {
     void (*raise_ballot_bound)(void *user, uint32_t bound);
     /** NULL: KVI_TIME_CHECKED. */
     enum kvi_time_trust (*time_trust)(void *user);
+    /** Returns true if the store may refuse a put, because its disk space is low. May be NULL. */
+    bool (*disk_is_low)(void *user);
     /** Returns the longest lifetime of a value whose expiry by wall_ms is beyond doubt
      *  (node/cluster_time.h, 7). INT64_MAX, or a NULL pointer: any. */
     int64_t (*sure_lifetime_ms)(void *user);

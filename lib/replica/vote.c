@@ -88,6 +88,12 @@ static bool vote(kvi_vote *v, kvi_register *r)
     return true;
 }
 
+/* Returns true if the disk may refuse a value, also if other keyspaces have filled it. */
+static bool may_be_full(const kvi_replica *r)
+{
+    return r->full || (r->cluster->disk_is_low && r->cluster->disk_is_low(r->cluster->user));
+}
+
 /* Spares a promise the sync, and if possible the write, too. Not while another vote is in progress,
  * because the version that the answer shows may not be durable then. Nor at a newcomer, whose
  * copies ignore the floor that would keep the promise (register_copy.h, 4). */
@@ -101,7 +107,7 @@ static void spare_disk(kvi_vote *v)
         kvi_register_is_incoming(r->cluster, v->space, v->token))
         return;
     v->update.durability = KV_MEMORY;
-    if (!(v->puts && r->full) &&
+    if (!(v->puts && may_be_full(r)) &&
         kvi_promises_keep(&r->promises, v->hash, v->answer.ballot, generation))
         v->update.items[0].changed = false;
 }

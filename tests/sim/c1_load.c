@@ -34,7 +34,6 @@ static const bool PENDING[C1_RULES] = {
     /* clang-format off */
     [C1_RULE_UNCERTAIN] = true,
     [C1_RULE_GOODPUT] = true,
-    [C1_RULE_FULL] = true,
     /* clang-format on */
 };
 
