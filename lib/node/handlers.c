@@ -85,10 +85,12 @@ void kvi_node_to_asker(kvi_node *n, const kvi_sender *from, const kvi_wire_messa
     }
     if (m->kind == KVI_WIRE_APPLY_ACK && replicates(n))
         kvi_deliveries_acked(&n->replication->handoff.deliveries, from->node, &m->u.apply_ack);
-    if (m->kind != KVI_WIRE_REGISTER_ANSWER)
+    if (m->kind != KVI_WIRE_REGISTER_ANSWER) {
         kvi_node_to_exchange(n, from, m);
-    else if (replicates(n))
+    } else if (replicates(n)) {
         kvi_donor_floors_answered(&n->replication->donor_floors, from->node, &m->u.reg_answer);
+        kvi_donor_floors_answered(&n->replication->restored_floors, from->node, &m->u.reg_answer);
+    }
 }
 
 /* --- replicas become equal -------------------------------------------------------------------- */

@@ -436,7 +436,8 @@ int kvi_node_open(const kvi_node_config *config, kvi_node **out)
     if (!err)
         err = open_modules(n, config);
     if (!err)
-        err = kvi_restored_open(&n->restored, &n->local, &n->replication->exchange, config->lsm);
+        err = kvi_restored_open(&n->restored, &n->local, &n->replication->exchange,
+                                &n->replication->restored_floors, config->lsm);
     if (!err)
         err = kvi_ballot_bound_open(&n->ballot_bound, config->lsm);
     if (!err)

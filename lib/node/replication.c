@@ -37,6 +37,7 @@ static void add_timers(kvi_replication *r)
     kvi_timers_add(t, &kvi_incoming_timer, &r->incoming);
     kvi_timers_add(t, &kvi_exchanges_timer, &r->exchange);
     kvi_timers_add(t, &kvi_donor_floors_timer, &r->donor_floors);
+    kvi_timers_add(t, &kvi_donor_floors_timer, &r->restored_floors);
     kvi_timers_add(t, &kvi_handover_timer, &r->gc.handover);
     kvi_timers_add(t, &kvi_reports_timer, &r->gc.reports);
     kvi_timers_add(t, &kvi_gc_timer, &r->gc);
@@ -65,7 +66,8 @@ int kvi_replication_new(const kvi_replication_config *config, kvi_replication **
     kvi_handoff_init(&r->handoff, &r->replica);
     kvi_relay_init(&r->relay, &r->replica, &r->exchange);
     kvi_incoming_init(&r->incoming, &r->replica, &r->exchange, &r->relay);
-    kvi_donor_floors_init(&r->donor_floors, &r->replica);
+    kvi_donor_floors_init(&r->donor_floors, &r->replica, false);
+    kvi_donor_floors_init(&r->restored_floors, &r->replica, true);
     kvi_orphans_init(&r->orphans, &r->replica, &r->exchange);
     kvi_purge_init(&r->purge, &r->replica);
     if (config->sync_period_ns == UINT64_MAX)
@@ -95,6 +97,7 @@ void kvi_replication_free(kvi_replication *r)
     kvi_incoming_deinit(&r->incoming);
     kvi_relay_deinit(&r->relay);
     kvi_donor_floors_deinit(&r->donor_floors);
+    kvi_donor_floors_deinit(&r->restored_floors);
     kvi_orphans_deinit(&r->orphans);
     kvi_purge_deinit(&r->purge);
     kvi_trees_deinit(&r->trees);

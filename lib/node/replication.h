@@ -30,7 +30,7 @@ typedef struct kvi_replication {
     kvi_gc gc;
     kvi_relay relay;
     kvi_incoming incoming;
-    kvi_donor_floors donor_floors;
+    kvi_donor_floors donor_floors, restored_floors;
     kvi_orphans orphans;
     kvi_purge purge;
     kvi_volume volume;

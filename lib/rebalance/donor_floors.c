@@ -12,9 +12,9 @@
 static const kvi_backoff RESEND = {.first_ns = KVI_DONOR_FLOORS_PAUSE_NS,
                                    .max_ns = KVI_DONOR_FLOORS_PAUSE_MAX_NS};
 
-void kvi_donor_floors_init(kvi_donor_floors *f, kvi_replica *r)
+void kvi_donor_floors_init(kvi_donor_floors *f, kvi_replica *r, bool restores)
 {
-    *f = (kvi_donor_floors){.replica = r};
+    *f = (kvi_donor_floors){.replica = r, .restores = restores};
     kvi_map_init(&f->heard, r->mem);
     kvi_map_init(&f->trusted, r->mem);
 }
@@ -25,10 +25,19 @@ void kvi_donor_floors_deinit(kvi_donor_floors *f)
     kvi_map_deinit(&f->trusted);
 }
 
-/* Returns true if newcomers may copy registers under this ring. */
-static bool is_copying(const kvi_ring *ring)
+/* Returns true if this node may copy registers under the ring known here. */
+static bool is_copying(const kvi_donor_floors *f)
 {
-    return ring && kvi_ring_target(ring) && !kvi_ring_is_turned(ring) && kvi_ring_has_strong(ring);
+    const kvi_ring *ring = f->replica->cluster->ring;
+
+    return ring && kvi_ring_has_strong(ring) &&
+           (f->restores || (kvi_ring_target(ring) && !kvi_ring_is_turned(ring)));
+}
+
+/* Returns the document whose owners are asked. */
+static const kvi_ring *donors_ring(const kvi_donor_floors *f)
+{
+    return kvi_ring_for_reads(f->replica->cluster->ring);
 }
 
 static bool is_current(const kvi_donor_floors *f)
@@ -43,7 +52,7 @@ static bool is_current(const kvi_donor_floors *f)
 /* Asks an old owner, unless `asked` has it already. If memory is short, the next try asks it. */
 static void ask(kvi_donor_floors *f, kvi_map *asked, const kvi_ring_space *space, uint64_t node)
 {
-    const kvi_ring *ring = f->replica->cluster->ring;
+    const kvi_ring *ring = donors_ring(f);
     kvi_effects *e = f->replica->effects;
     uint8_t key[sizeof(uint32_t)];
     kvi_wire_message m = {.kind = KVI_WIRE_REGISTER};
@@ -71,26 +80,37 @@ static void ask(kvi_donor_floors *f, kvi_map *asked, const kvi_ring_space *space
 static void check_partition(kvi_donor_floors *f, const kvi_ring_space *space, uint32_t partition,
                             kvi_map *asked)
 {
-    const kvi_ring *ring = f->replica->cluster->ring;
+    const kvi_cluster *c = f->replica->cluster;
     uint64_t nodes[KVI_RING_N_MAX], silent = 0;
-    unsigned count = kvi_ring_effective_n(ring, space->policy.n), trusted = 0;
+    unsigned count = kvi_ring_effective_n(donors_ring(f), space->policy.n), trusted = 0, open = 0;
 
-    count = kvi_ring_walk(ring, partition, count, nodes, count);
+    count = kvi_ring_walk(donors_ring(f), partition, count, nodes, count);
     for (unsigned i = 0; i < count; i++) {
-        trusted += kvi_map_find(&f->trusted, nodes[i]) != NULL;
-        if (!kvi_map_find(&f->heard, nodes[i]) && !kvi_ring_is_lost(ring, nodes[i]))
-            silent = nodes[i];
+        if (kvi_map_find(&f->trusted, nodes[i])) {
+            trusted++;
+        } else if (nodes[i] != c->self && !kvi_ring_is_lost(c->ring, nodes[i])) {
+            silent = kvi_map_find(&f->heard, nodes[i]) ? silent : nodes[i];
+            nodes[open++] = nodes[i];
+        }
     }
-    if (silent == 0 || count - trusted <= count / 2)
+    if (silent == 0 || (!f->restores && count - trusted <= count / 2))
         return;
     f->silent = silent;
-    for (unsigned i = 0; i < count && asked; i++)
-        if (!kvi_map_find(&f->trusted, nodes[i]) && !kvi_ring_is_lost(ring, nodes[i]))
-            ask(f, asked, space, nodes[i]);
+    for (unsigned i = 0; i < open && asked; i++)
+        ask(f, asked, space, nodes[i]);
 }
 
-/* Checks all partitions that this node gains in strong keyspaces. Returns false if there are none.
- * Keyspaces with the same number of replicas have the same owners. */
+static bool is_copied(const kvi_donor_floors *f, const kvi_ring_space *space, uint32_t partition)
+{
+    const kvi_cluster *c = f->replica->cluster;
+
+    if (f->restores)
+        return kvi_ring_is_primary(donors_ring(f), partition, space->policy.n, c->self);
+    return kvi_register_is_incoming(c, space->id, kvi_ring_first_token(c->ring, partition));
+}
+
+/* Checks all partitions of strong keyspaces that this node copies. Returns false if there are
+ * none. Keyspaces with the same number of replicas have the same owners. */
 static bool check_partitions(kvi_donor_floors *f, kvi_map *asked)
 {
     const kvi_cluster *c = f->replica->cluster;
@@ -104,7 +124,7 @@ static bool check_partitions(kvi_donor_floors *f, kvi_map *asked)
             continue;
         checked[space->policy.n] = true;
         for (uint32_t p = 0; p >> kvi_ring_bits(c->ring) == 0; p++) {
-            if (!kvi_register_is_incoming(c, space->id, kvi_ring_first_token(c->ring, p)))
+            if (!is_copied(f, space, p))
                 continue;
             gains = true;
             check_partition(f, space, p, asked);
@@ -132,10 +152,10 @@ void kvi_donor_floors_start(kvi_donor_floors *f)
 {
     kvi_replica *r = f->replica;
 
-    if (!is_copying(r->cluster->ring) || is_current(f))
+    if (!is_copying(f) || is_current(f))
         return;
     kvi_donor_floors_deinit(f);
-    kvi_donor_floors_init(f, r);
+    kvi_donor_floors_init(f, r, f->restores);
     f->epoch = kvi_ring_epoch(r->cluster->ring);
     f->id = kvi_replica_new_id(r);
 }
@@ -156,8 +176,7 @@ void kvi_donor_floors_answered(kvi_donor_floors *f, uint64_t from,
 bool kvi_donor_floors_are_awaited(const kvi_donor_floors *f, uint64_t *silent)
 {
     *silent = is_current(f) && f->retry.tries >= KVI_DONOR_FLOORS_SILENT ? f->silent : 0;
-    return is_copying(f->replica->cluster->ring) &&
-           (!is_current(f) || f->state != KVI_DONOR_FLOORS_INHERITED);
+    return is_copying(f) && (!is_current(f) || f->state != KVI_DONOR_FLOORS_INHERITED);
 }
 
 /* --- time ------------------------------------------------------------------------------------- */

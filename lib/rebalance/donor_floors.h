@@ -14,6 +14,8 @@
  *    majority is inherited. And a plan cannot pass over owners that alone may know a decision,
  *    such as two missed members, or one of them and a restored one.
  * 4. The plan waits until the raised floor is durable. After a restart the node asks again.
+ * 5. A restored node has forgotten its own promises (repair/restored.h). It inherits those of all
+ *    other owners of its partitions in the same way, by a second kvi_donor_floors.
  *
  * Used by replication alone; the node's owner thread.
  */
@@ -37,7 +39,8 @@ enum kvi_donor_floors_state {
 
 typedef struct kvi_donor_floors {
     kvi_replica *replica;
-    uint64_t epoch; /* of the plan that the fields below are for; 0: none */
+    bool restores;  /* it is for a restored node (5) */
+    uint64_t epoch; /* of the ring that the fields below are for; 0: none */
     enum kvi_donor_floors_state state;
     uint64_t id;     /* of the requests */
     kvi_map heard;   /* the members that have answered */
@@ -47,17 +50,18 @@ typedef struct kvi_donor_floors {
     kvi_retry retry;
 } kvi_donor_floors;
 
-void kvi_donor_floors_init(kvi_donor_floors *f, kvi_replica *r);
+void kvi_donor_floors_init(kvi_donor_floors *f, kvi_replica *r, bool restores);
 void kvi_donor_floors_deinit(kvi_donor_floors *f);
 
-/** Every member has adopted the ring document known here. Repeated calls do no harm. */
+/** Starts for the ring document known here. For a plan, every member has adopted it. Repeated calls
+ *  do no harm. */
 void kvi_donor_floors_start(kvi_donor_floors *f);
 /** Handles a REGISTER_ANSWER. */
 void kvi_donor_floors_answered(kvi_donor_floors *f, uint64_t from,
                                const kvi_wire_register_answer *m);
 
-/** Returns true if the plan has to wait for this module. *silent: the member that does not answer,
- *  or 0. */
+/** Returns true if the plan or the restored node has to wait. *silent: the member that does not
+ *  answer, or 0. */
 bool kvi_donor_floors_are_awaited(const kvi_donor_floors *f, uint64_t *silent);
 
 /** Sends the requests of a kvi_donor_floors, and waits for its floor to be durable. */

@@ -3,9 +3,8 @@
  */
 #include "repair/restored.h"
 
-#include "replica/ballot_floor.h"
-
-int kvi_restored_open(kvi_restored *r, kvi_local *local, kvi_exchanges *exchange, kvi_lsm *lsm)
+int kvi_restored_open(kvi_restored *r, kvi_local *local, kvi_exchanges *exchange,
+                      kvi_donor_floors *floors, kvi_lsm *lsm)
 {
     kvi_buf bytes;
     int err;
@@ -13,6 +12,7 @@ int kvi_restored_open(kvi_restored *r, kvi_local *local, kvi_exchanges *exchange
     r->local = local;
     r->cluster = local->cluster;
     r->exchange = exchange;
+    r->floors = floors;
     kvi_buf_init(&bytes, r->local->mem);
     err = kvi_record_read(lsm, KVI_RECORD_RESTORED, &bytes);
     kvi_buf_deinit(&bytes);
@@ -47,19 +47,24 @@ static void forget(kvi_restored *r)
     r->local->effects->ops->write(r->local->effects, &r->write);
 }
 
+static bool awaits_floors(const kvi_restored *r)
+{
+    uint64_t silent;
+
+    return kvi_donor_floors_are_awaited(r->floors, &silent);
+}
+
 static void compared(kvi_repair *repair)
 {
     kvi_restored *r = KVI_CONTAINER_OF(repair, kvi_restored, repair);
-    kvi_cluster *c = r->cluster;
 
-    if (repair->err || r->local->closing) {
+    if (repair->err || r->local->closing || awaits_floors(r)) {
         retry(r);
         return;
     }
     kvi_local_log(r->local, KV_LOG_INFO, "backup-compared",
                   kvi_log_number("nodes", repair->nodes_done),
                   kvi_log_number("different", r->different + repair->counts.different));
-    kvi_ballot_floor_inherit(c);
     forget(r);
 }
 
@@ -99,6 +104,12 @@ static void tick(void *module)
 {
     kvi_restored *r = module;
 
+    if (!is_alone(r->cluster->ring))
+        kvi_donor_floors_start(r->floors);
+    if (r->has_copied && !is_alone(r->cluster->ring) && awaits_floors(r)) {
+        r->due_ns = r->cluster->now_ns + KVI_DONOR_FLOORS_PAUSE_NS;
+        return;
+    }
     r->busy = r->tried = true;
     r->repair = (kvi_repair){.timeout_ns = KVI_RESTORED_TIMEOUT_NS,
                              .copies = !r->has_copied,

@@ -12,9 +12,8 @@
  *    (replica/register_copy.h). A second one is the comparison. If the replicas of a register still
  *    differ, also in a promise, a version is decided again. After that any majority knows it, and
  *    has promised its ballot. So the votes of this node count again. The comparison does not see
- *    promises that are only in memory. The node therefore raises its floor of ballots to the bound
- *    that the replicas have for those, as far as it has heard of their floors
- *    (replica/ballot_floor.h).
+ *    promises that are only in memory. The node therefore asks the replicas for their floors of
+ *    ballots first, and raises its own above these promises (rebalance/donor_floors.h).
  * 3. A replica that cannot be reached delays that until it returns, or is declared lost. The node
  *    has a record of it, so a restart changes nothing.
  * 4. A request may still count a vote from before the crash of a node without a log, and get the
@@ -32,6 +31,7 @@
 #include "peers/local.h"
 #include "port/effects.h"
 #include "port/timer.h"
+#include "rebalance/donor_floors.h"
 
 #define KVI_RESTORED_TIMEOUT_NS  KVI_MINUTE_NS                               /* of one comparison */
 #define KVI_RESTORED_UNLOGGED_NS (KV_TIMEOUT_DEFAULT_MS * UINT64_C(1100000)) /* and a tenth */
@@ -41,6 +41,7 @@ typedef struct kvi_restored {
     kvi_local *local;
     kvi_cluster *cluster; /* that of local */
     kvi_exchanges *exchange;
+    kvi_donor_floors *floors;
     bool busy, tried;
     bool has_copied;    /* the next repair is the comparison */
     uint64_t copies;    /* registers that the replica had copied when the repair began */
@@ -54,8 +55,8 @@ typedef struct kvi_restored {
 
 /** Finds out whether the node has to compare its data. May wait for the disk. KV_ECORRUPT,
  *  KV_EIO. */
-int kvi_restored_open(kvi_restored *r, kvi_local *local, kvi_exchanges *exchange, kvi_lsm *lsm)
-    KVI_NODISCARD;
+int kvi_restored_open(kvi_restored *r, kvi_local *local, kvi_exchanges *exchange,
+                      kvi_donor_floors *floors, kvi_lsm *lsm) KVI_NODISCARD;
 
 /** Starts the comparison of a kvi_restored, again after a failure. */
 extern const kvi_timer kvi_restored_timer;

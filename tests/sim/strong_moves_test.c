@@ -135,6 +135,8 @@ static void restore(void)
     kvt_copy_dir(sim, 2, "backup", KVT_STORE_DIR);
     open_machine_as(2, KV_RESTORED);
     await(votes_again, 2);
+    cr_assert_geq(replica_of(2)->cluster->ballots.own, replica_of(0)->cluster->ballots.bound,
+                  "a forgotten promise is not covered");
 }
 
 /* --- their time ------------------------------------------------------------------------------- */
@@ -291,6 +293,22 @@ Test(strong_moves, an_undecided_version_does_not_stay_a_mere_copy)
 }
 
 /* --- proposals in flight ---------------------------------------------------------------------- */
+
+/* Each restart raises the floor of a node, and so the ballots that it promises in memory. */
+Test(strong_moves, a_restored_node_refuses_what_it_may_have_promised)
+{
+    begin_with(3, 6);
+    put_edition(0, 1, 1);
+    OK(kv_checkpoint(machines[2], "backup"));
+    for (unsigned edition = 2; edition < 6; edition++) {
+        OK(kv_close(machines[0]));
+        open_machine(0);
+        put_edition(0, 1, edition);
+    }
+    kv_sim_run(sim, SECOND);
+    restore();
+    end_cluster();
+}
 
 /* Lists the three replicas of "key0", then the other machine. */
 static void find_replicas(unsigned at[MACHINES])
