@@ -46,19 +46,20 @@ static uint64_t own_generation(void *user, const kvi_ring *ring, uint32_t range)
 static bool ask(kvi_identity *me, const kvi_ring *ring)
 {
     const kvi_ring_member *former = kvi_ring_member_of(ring, me->directory.former);
-    const kvi_survey_port port = {me, ask_member, own_generation, !former || former->lost};
+    const kvi_copied_survey_port port = {me, ask_member, own_generation, !former || former->lost};
     uint64_t now = me->cluster->now_ns;
 
-    if (me->copy.survey && !kvi_survey_has_answers(me->copy.survey) &&
-        kvi_ring_epoch(kvi_survey_ring(me->copy.survey)) < kvi_ring_epoch(ring)) {
-        kvi_survey_free(me->copy.survey);
+    if (me->copy.survey && !kvi_copied_survey_has_answers(me->copy.survey) &&
+        kvi_ring_epoch(kvi_copied_survey_ring(me->copy.survey)) < kvi_ring_epoch(ring)) {
+        kvi_copied_survey_free(me->copy.survey);
         me->copy.survey = NULL;
     }
-    if (!me->copy.survey && kvi_survey_new(me->mem, ring, me->copy.ring, &port, &me->copy.survey))
+    if (!me->copy.survey &&
+        kvi_copied_survey_new(me->mem, ring, me->copy.ring, &port, &me->copy.survey))
         return true; /* the next answer to JOIN leads here again */
     if (me->copy.survey_until == 0)
         me->copy.survey_until = now + KVI_COPIED_DATA_ASK_NS;
-    return now < me->copy.survey_until && kvi_survey_ask(me->copy.survey);
+    return now < me->copy.survey_until && kvi_copied_survey_ask(me->copy.survey);
 }
 
 /** Lists a partition and the ranges that it was split from, if it is their first part. A range is
@@ -80,7 +81,7 @@ static int list_ranges(const kvi_identity *me, uint32_t partition, kvi_buf *list
 
         if (epoch == 0) /* an earlier session has raised it */
             epoch = me->opened_epoch ? me->opened_epoch : kvi_ring_epoch(me->cluster->ring);
-        kvi_put_u32(item, range | KVI_SURVEY_EPOCH);
+        kvi_put_u32(item, range | KVI_COPIED_SURVEY_EPOCH);
         kvi_put_u64(item + 4, epoch);
         kvi_put_u32(item + KVI_WIRE_GENERATION_LEN, range);
         kvi_put_u64(item + KVI_WIRE_GENERATION_LEN + 4, generation);
@@ -118,7 +119,8 @@ void kvi_copied_data_receive(kvi_identity *me, uint64_t from, const kvi_wire_gen
             answer(me, from);
         return;
     }
-    if (me->copy.survey && !me->copy.deleting && kvi_survey_take(me->copy.survey, from, g->list))
+    if (me->copy.survey && !me->copy.deleting &&
+        kvi_copied_survey_take(me->copy.survey, from, g->list))
         me->local->join.at = me->cluster->now_ns; /* to get the ring document again */
 }
 
@@ -170,7 +172,7 @@ static void end(deletion *s, int err)
     else
         me->local->join.at = me->cluster->now_ns; /* to get the ring document again */
     if (me->copy.deleted) {
-        kvi_survey_free(me->copy.survey);
+        kvi_copied_survey_free(me->copy.survey);
         me->copy.survey = NULL;
     }
     me->local->port->recount(me->local->user);
@@ -291,7 +293,7 @@ static void delete_next(deletion *s)
  *  not show that for a member that was replaced or removed. */
 static bool was_passed_on(const kvi_identity *me, uint32_t partition)
 {
-    const kvi_ring *ring = kvi_survey_ring(me->copy.survey);
+    const kvi_ring *ring = kvi_copied_survey_ring(me->copy.survey);
     const kvi_ring_member *former = kvi_ring_member_of(ring, me->directory.former);
 
     return former && !former->lost && !former->missed &&
@@ -304,7 +306,7 @@ static uint32_t mark_stale(deletion *s, bool original_runs)
     uint32_t count = 0;
 
     for (uint32_t p = 0; p < UINT32_C(1) << s->bits; p++) {
-        if (!kvi_survey_is_stale(s->me->copy.survey, p))
+        if (!kvi_copied_survey_is_stale(s->me->copy.survey, p))
             continue;
         s->stale[p] = MORE_REPLICAS;
         if (original_runs || was_passed_on(s->me, p))
@@ -317,14 +319,15 @@ static uint32_t mark_stale(deletion *s, bool original_runs)
 /** Returns true if the data to keep depends on whether the original runs. */
 static bool depends_on_original(const kvi_identity *me, const kvi_ring *ring)
 {
-    uint32_t count, partitions = UINT32_C(1) << kvi_ring_bits(kvi_survey_ring(me->copy.survey));
+    uint32_t count, partitions = UINT32_C(1)
+                                 << kvi_ring_bits(kvi_copied_survey_ring(me->copy.survey));
     const kvi_ring_space *spaces = kvi_ring_spaces(ring, &count);
     bool single = false, stale = false;
 
     for (uint32_t i = 0; i < count; i++)
         single = single || spaces[i].policy.n == 1;
     for (uint32_t p = 0; single && !stale && p < partitions; p++)
-        stale = kvi_survey_is_stale(me->copy.survey, p);
+        stale = kvi_copied_survey_is_stale(me->copy.survey, p);
     return stale;
 }
 
@@ -348,7 +351,7 @@ void kvi_copied_data_delete(kvi_identity *me, const kvi_ring *ring)
         return; /* the next answer to JOIN leads here again */
     me->copy.deleting = true;
     s->me = me;
-    s->bits = kvi_ring_bits(kvi_survey_ring(me->copy.survey));
+    s->bits = kvi_ring_bits(kvi_copied_survey_ring(me->copy.survey));
     s->stale = kvi_mem_zalloc(mem, (size_t)1 << s->bits, 1);
     s->spaces = kvi_mem_zalloc(mem, count, sizeof *s->spaces);
     if (!s->stale || !s->spaces) {

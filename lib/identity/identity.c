@@ -48,7 +48,7 @@ int kvi_identity_join_as_copy(kvi_identity *me, kvi_ring *ring)
 void kvi_identity_deinit(kvi_identity *me)
 {
     kvi_ring_free(me->copy.ring);
-    kvi_survey_free(me->copy.survey);
+    kvi_copied_survey_free(me->copy.survey);
     kvi_buf_deinit(&me->last_sessions_write.bytes);
     kvi_buf_deinit(&me->directory_write.bytes);
 }
