@@ -24,7 +24,7 @@
 
 /* A receipt follows after KVI_LINK_FEW_BYTES once in a period, and after KVI_LINK_MANY_BYTES. */
 #define KVI_LINK_FEW_BYTES  (8u << 10)
-#define KVI_LINK_MANY_BYTES (128u << 10)
+#define KVI_LINK_MANY_BYTES (UINT64_C(128) << 10)
 #define KVI_LINK_PERIOD_NS  (100 * KVI_MS_NS)
 
 /* The time for 1 KiB on a link that has not shown that it is faster. */
@@ -63,7 +63,7 @@ static inline uint64_t kvi_link_time_ns(const kvi_link *l, uint64_t bytes)
 /** Takes the first rate from the round trip of a ping, which has 256 bytes with its answer. */
 static inline void kvi_link_guess_rate(kvi_link *l, uint64_t round_trip_ns)
 {
-    l->ns_per_kib = kvi_min_u64(2 * 4 * round_trip_ns, KVI_LINK_SLOWEST_NS);
+    l->ns_per_kib = kvi_min_u64(round_trip_ns * 2 * 4, KVI_LINK_SLOWEST_NS);
 }
 
 /** Counts an envelope that was sent or received. */
@@ -111,7 +111,7 @@ static inline uint64_t kvi_link_window(const kvi_link *l, uint64_t idle_ns)
 {
     uint64_t ns_per_kib = l->ns_per_kib ? l->ns_per_kib : KVI_LINK_SLOWEST_NS;
 
-    return kvi_max_u64(2 * 1024 * (2 * idle_ns + KVI_LINK_PERIOD_NS) / ns_per_kib,
+    return kvi_max_u64((2 * idle_ns + KVI_LINK_PERIOD_NS) * 2 * 1024 / ns_per_kib,
                        KVI_LINK_FEW_BYTES);
 }
 
