@@ -100,7 +100,7 @@ static void end_round(kvi_lane *l, bool queued, uint64_t now_ns)
         shrink(l, scaled(weight, timeout_ns / 4, kvi_max_u64(r->longest_ns, timeout_ns / 3)),
                r->late_done > 0 ? 1 : KVI_LANE_SMALL_BYTES);
     else if (window < weight)
-        shrink(l, window, kvi_max_u64(l->window / 2, KVI_LANE_SMALL_BYTES));
+        shrink(l, window, kvi_max_u64(l->window / 2, queued ? 1 : KVI_LANE_SMALL_BYTES));
     else if (r->full && !(queued && l->longest_ns > timeout_ns / 4))
         grow(l, window, queued ? l->window + l->window / 4 + each / 2 : GROWTH_MAX * weight);
     l->target_ns = goal_ns;

@@ -19,7 +19,7 @@
  *    for their bases would raise them in turn. The lane then aims a little above the time that
  *    the others leave it, up to a fixed limit, so that it is not starved.
  * 5. Failures make requests slow, too, but sending fewer does not help then. So the window falls
- *    below KVI_LANE_SMALL_BYTES only if requests succeed late.
+ *    below KVI_LANE_SMALL_BYTES only if requests succeed late, or if a link has a long queue.
  *
  * Pure. Times are monotonic.
  */
