@@ -14,6 +14,7 @@
 #include "base/error.h"
 #include "base/retry.h"
 #include "decisions/impl.h"
+#include "port/resend.h"
 
 static const kvi_backoff BACKOFF = {.first_ns = KVI_PROPOSE_PAUSE_NS,
                                     .max_ns = KVI_PROPOSE_PAUSE_MAX_NS};
@@ -32,11 +33,17 @@ static void end(kvi_decisions *d, int err)
 }
 
 /** Plans the next attempt. The pause is random, so that two competing proposers do not collide
- *  again and again. It grows with each attempt, because the round trip to the voters is unknown. */
+ *  again and again. It begins when the farthest voter could have answered. */
 static void try_later(kvi_decisions *d)
 {
+    const kvi_proposal *p = &d->proposal;
+    uint64_t answer_ns = d->cluster->now_ns;
+
+    for (unsigned i = 0; i < p->voter_count; i++)
+        if (p->voters[i] != d->cluster->self && kvi_local_reaches(d->local, p->voters[i]))
+            answer_ns = kvi_max_u64(answer_ns, kvi_resend_answer_ns(d->cluster, p->voters[i]));
     d->proposal.retry_at =
-        d->cluster->now_ns + kvi_backoff_jittered_ns(BACKOFF, d->proposal.tries, &d->cluster->rng);
+        answer_ns + kvi_backoff_jittered_ns(BACKOFF, d->proposal.tries, &d->cluster->rng);
 }
 
 /* --- a decision --------------------------------------------------------------------------- */

@@ -18,6 +18,7 @@
 #include "membership/impl.h"
 #include "peers/features.h"
 #include "peers/neighbours.h"
+#include "port/resend.h"
 
 #define FANOUT 8u
 
@@ -199,11 +200,13 @@ void kvi_spread_compare_epoch(kvi_membership *m, uint64_t from, uint64_t epoch)
         m->cluster->now_ns - m->decisions->adopted_at < KVI_MEMBERSHIP_REPEAT_NS)
         return;
     if (epoch > mine && m->cluster->now_ns >= kvi_membership_of(m, peer)->ask_at) {
-        kvi_membership_of(m, peer)->ask_at = m->cluster->now_ns + KVI_MEMBERSHIP_REPEAT_NS;
+        kvi_membership_of(m, peer)->ask_at =
+            kvi_resend_answer_ns(m->cluster, from) + KVI_MEMBERSHIP_REPEAT_NS;
         kvi_local_send(m->local, from, &msg);
     } else if (epoch < mine && !m->cluster->outside &&
                m->cluster->now_ns >= kvi_membership_of(m, peer)->ring_at) {
-        kvi_membership_of(m, peer)->ring_at = m->cluster->now_ns + KVI_MEMBERSHIP_REPEAT_NS;
+        kvi_membership_of(m, peer)->ring_at =
+            kvi_resend_answer_ns(m->cluster, from) + KVI_MEMBERSHIP_REPEAT_NS;
         kvi_spread_send(m, from, epoch);
     }
 }
@@ -217,7 +220,8 @@ void kvi_spread_to_client(kvi_membership *m, const kvi_wire_header *h)
     kvi_features_announce(m->local, peer);
     if (h->epoch < kvi_ring_epoch(m->ring) &&
         m->cluster->now_ns >= kvi_membership_of(m, peer)->ring_at) {
-        kvi_membership_of(m, peer)->ring_at = m->cluster->now_ns + KVI_CLIENT_SESSION_RESEND_NS;
+        kvi_membership_of(m, peer)->ring_at =
+            kvi_resend_answer_ns(m->cluster, h->from_node) + KVI_CLIENT_SESSION_RESEND_NS;
         kvi_spread_send(m, h->from_node, h->epoch);
     }
 }
