@@ -73,6 +73,7 @@ typedef struct kvi_origin_job {
     kvi_wire_write_id write; /* identifies the write for the witnesses */
     kvi_list numbered;       /* in kvi_coordinator.numbered, by write.number */
     bool kept;               /* left to the coordinator permanently: no other node gets it */
+    uint64_t overdue_ns;     /* since when the answer is overdue, if that is after sent_ns */
     uint64_t claim_ns;       /* when the witnesses are asked, or asked again */
     kvi_route finisher;      /* a witness that has taken the write and now replicates it */
     kvi_job *finishes;       /* the same, if that witness is this node */

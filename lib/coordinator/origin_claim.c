@@ -50,12 +50,18 @@ static uint64_t way_ns(const origin *o)
                        kvi_jobs_peer_answer_ns(o->job.jobs, o->to.node, o->sent_ns));
 }
 
-/* Returns when to check again if one of the write's nodes has a queue; the present: none has. */
-static uint64_t queued_ns(const origin *o)
+/* Returns when to check again if one of the write's nodes has a queue; the present: none has. The
+ * answer may have been sent until the write became overdue, so only a later receipt counts. */
+static uint64_t queued_ns(origin *o)
 {
     const kvi_cluster *c = o->job.cluster;
-    uint64_t until_ns = kvi_max_u64(c->now_ns, kvi_retry_queued_ns(&o->resend, c, o->to.node));
+    kvi_retry answer = {0};
+    uint64_t until_ns;
 
+    if (o->overdue_ns < o->sent_ns)
+        o->overdue_ns = c->now_ns - 1;
+    answer.sent_ns = o->overdue_ns;
+    until_ns = kvi_max_u64(c->now_ns, kvi_retry_queued_ns(&answer, c, o->to.node));
     for (unsigned i = 0; i < o->witness_count; i++)
         until_ns = kvi_max_u64(until_ns, kvi_retry_queued_ns(&o->resend, c, o->witnesses[i].node));
     return until_ns;
