@@ -8,8 +8,11 @@
  *    trip was much longer than an idle one, requests wait in a queue of the link or of the peer,
  *    and so do those of clients. The next flight then has half the bytes. Without a queue it may
  *    have twice as many. Loss changes nothing, because it is no sign of load on every link.
+ * 3. The first flight, and each one while background work yields, has no more bytes than the link
+ *    is known to carry. On a narrow link one flight could otherwise outlast a client's time-out.
  */
 #include "antientropy/exchange.h"
+#include "port/background.h"
 #include "wire/window.h"
 
 /* Flights grow while they wait less than this, and shrink if they wait more than four times it. */
@@ -23,8 +26,15 @@ static const kvi_backoff BACKOFF = {.first_ns = KVI_EXCHANGE_RESEND_NS,
 
 /* --- the link -------------------------------------------------------------------------------- */
 
+static void follow_link(kvi_exchange *s)
+{
+    s->allowed = kvi_background_bytes(s->replica->cluster, s->peer, (size_t)s->allowed);
+}
+
 bool kvi_exchange_link_allows(kvi_exchange *s, uint64_t bytes)
 {
+    if (kvi_background_yields(s->replica->cluster))
+        follow_link(s);
     s->limited = s->limited || bytes >= s->allowed;
     return bytes < s->allowed;
 }
@@ -67,6 +77,8 @@ int kvi_exchange_request_begin(kvi_exchange *s, kvi_exchange_request *q,
 {
     int err;
 
+    if (s->answers == 0)
+        follow_link(s);
     *q = (kvi_exchange_request){.exchange = s,
                                 .ops = ops,
                                 .id = kvi_replica_new_id(s->replica),

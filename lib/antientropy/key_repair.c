@@ -15,6 +15,7 @@
 #include "antientropy/exchange.h"
 #include "base/check.h"
 #include "base/error.h"
+#include "port/background.h"
 #include "replica/register_copy.h"
 #include "tombstones/gc_scan.h"
 
@@ -323,7 +324,8 @@ bool kvi_key_repair_admit(kvi_exchange *s, uint32_t space, uint64_t bytes)
         kvi_cluster_is_strong(s->replica->cluster, space))
         return false;
     return (kvi_exchange_link_allows(s, s->repair_bytes) ||
-            s->repair_bytes < KVI_EXCHANGE_FLIGHT_FIRST) &&
+            s->repair_bytes <
+                kvi_background_bytes(s->replica->cluster, s->peer, KVI_EXCHANGE_FLIGHT_FIRST)) &&
            kvi_window_admit(window, bytes);
 }
 

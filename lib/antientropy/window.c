@@ -32,7 +32,8 @@ void kvi_window_settle(kvi_window *w, uint64_t expected, uint64_t bytes)
 
 static bool is_burst_full(const kvi_window *w)
 {
-    return w->burst.steps >= KVI_WINDOW_BURST_STEPS || w->burst.bytes >= KVI_WINDOW_BURST_BYTES;
+    return w->burst.steps >= KVI_WINDOW_BURST_STEPS || w->burst.bytes >= KVI_WINDOW_BURST_BYTES ||
+           (w->burst.steps > 0 && w->cluster->now_ns - w->burst.began_ns >= KVI_WINDOW_BURST_NS);
 }
 
 bool kvi_window_admit(kvi_window *w, uint64_t bytes)

@@ -19,7 +19,7 @@
 #define KVI_BACKGROUND_MEMORY_NS    (500 * KVI_MS_NS)
 /** A pause is this many times as long as the step before it. */
 #define KVI_BACKGROUND_PAUSE_FACTOR 7u
-#define KVI_BACKGROUND_PAUSE_MAX_NS KVI_SECOND_NS
+#define KVI_BACKGROUND_PAUSE_MAX_NS (4 * KVI_SECOND_NS)
 
 /** Returns true if background work is to begin no step while another one is in flight (2). */
 static inline bool kvi_background_yields(const kvi_cluster *c)
