@@ -55,9 +55,10 @@ static uint64_t target_ns(const kvi_lane *l, uint64_t timeout_ns, bool queued)
     uint64_t queue_ns = kvi_min_u64(kvi_max_u64(2 * l->base_ns, KVI_LANE_QUEUE_NS),
                                     timeout_ns / (queued ? 20 : 10));
     uint64_t own_ns = l->base_ns + kvi_max_u64(queue_ns, l->base_ns / 2);
-    uint64_t shared_ns = queued ? kvi_min_u64(l->shared_ns + l->shared_ns / 4, timeout_ns / 8) : 0;
+    uint64_t shared_ns = kvi_max_u64(l->shared_ns + l->shared_ns / 4, timeout_ns / 12);
 
-    return kvi_min_u64(kvi_max_u64(own_ns, shared_ns), timeout_ns / 3);
+    return kvi_min_u64(kvi_max_u64(own_ns, queued ? kvi_min_u64(shared_ns, timeout_ns / 8) : 0),
+                       timeout_ns / 3);
 }
 
 /* Returns the weight that takes goal_ns, if `weight` took took_ns. */
@@ -85,8 +86,8 @@ static void end_round(kvi_lane *l, bool queued, uint64_t now_ns)
 
     if (ahead <= KVI_LANE_SMALL_BYTES && (!queued || l->base_ns == 0))
         l->base_ns = took_ns;
-    else if (took_ns < l->base_ns)
-        l->base_ns = (l->base_ns + took_ns) / 2;
+    else if (took_ns < l->base_ns) /* a few requests may all have had near replicas */
+        l->base_ns -= (l->base_ns - took_ns) * kvi_min_u64(r->count, 16) / 32;
     if (ahead <= kvi_max_u64(KVI_LANE_SMALL_BYTES, FEW_REQUESTS * each))
         l->shared_ns = took_ns;
     l->longest_ns =

@@ -17,7 +17,7 @@
  * 4. The base rises only while little is in flight. So the lane never takes its own queue for the
  *    base. Nor does it rise while a link has a long queue: origins that took each other's queues
  *    for their bases would raise them in turn. The lane then aims a little above the time that
- *    the others leave it, up to a fixed limit, so that it is not starved.
+ *    the others leave it, within fixed limits, so that it is not starved.
  * 5. Failures make requests slow, too, but sending fewer does not help then. So the window falls
  *    below KVI_LANE_SMALL_BYTES only if requests succeed late, or if a link has a long queue.
  *
