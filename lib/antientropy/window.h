@@ -23,7 +23,7 @@
 #define KVI_WINDOW_STEPS_MAX      1024u /* … up to this number */
 #define KVI_WINDOW_BURST_STEPS    64u
 #define KVI_WINDOW_BURST_BYTES    (UINT64_C(256) << 10)
-#define KVI_WINDOW_BURST_NS       (100 * KVI_MS_NS) /* after this time a burst begins no further step */
+#define KVI_WINDOW_BURST_NS       (100 * KVI_MS_NS) /* then a burst begins no further step */
 /* The rate makes up for this much time without steps, because timers are not exact. */
 #define KVI_WINDOW_CREDIT_NS      (50 * KVI_MS_NS)
 
