@@ -205,10 +205,10 @@
     /* The proposer of a request to a strong keyspace to the key's replicas: read, prepare or      \
      * accept. Answer: REGISTER_ANSWER. */                                                         \
     X(48, REGISTER, kvi_wire_register, reg, kvi_wire_code_register,                                \
-      kvi_node_on_register, ID(reg.id), MEMBER | CURRENT_CLIENT)                                   \
+      kvi_node_on_register, LONG_REQUEST(reg.id), MEMBER | CURRENT_CLIENT)                         \
     /* The replica: its vote. */                                                                   \
     X(49, REGISTER_ANSWER, kvi_wire_register_answer, reg_answer, kvi_wire_code_register_answer,    \
-      kvi_node_to_asker, ID(reg_answer.id), MEMBER)                                                \
+      kvi_node_to_asker, LONG_ANSWER(reg_answer.id), MEMBER)                                       \
     /* A member of a split ring to a neighbour, from time to time: which members may still hold    \
      * keys of other partitions. Answer: HOLDERS. */                                               \
     X(50, HOLDERS, kvi_wire_holders, holders, kvi_wire_code_holders,                               \
@@ -231,7 +231,7 @@
      * for this first. Answer: WATERMARKS. */                                                      \
     X(55, WATERMARKS, kvi_wire_watermarks, watermarks, kvi_wire_code_watermarks,                   \
       kvi_node_on_watermarks, NO_ID, MEMBER | HOST | ELSEWHERE | RETURNING)                        \
-    /* A node to a peer, behind many bytes: asks whether these have left the queues of the link.   \
+    /* A node to a peer, behind many bytes or an overdue request: asks whether the link has them.  \
      * Answer: RECEIPT. */                                                                         \
     X(56, RECEIPT, kvi_wire_receipt, receipt, kvi_wire_code_receipt,                               \
       kvi_node_on_receipt, NO_ID, MEMBER | CLIENT | RETURNING)                                     \
