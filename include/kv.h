@@ -304,8 +304,8 @@ KV_API int kv_get(kv *db, const void *key, size_t key_len, const kv_op *op, kv_r
  *
  * Errors after which nothing was written: KV_EINVAL, KV_ETOOBIG, KV_ENOMEM, KV_ENOSPC, KV_ECONFLICT
  * (condition or context), KV_ENOTSUP (KV_OS or KV_DISK in a store without a log), KV_EBUSY (the
- * condition or context could not be checked because of concurrent writers; placed: 65,536 requests
- * are in progress).
+ * condition or context could not be checked because of concurrent writers; placed: the cluster is
+ * overloaded and the put was not sent, or 65,536 requests are in progress).
  *
  * KV_ENOSPC: the disk is full, except for a reserve that is needed to free space. Reads and deletes
  * continue. So do batches that delete more keys than they put and, by an estimate, at least as many
@@ -1607,8 +1607,8 @@ typedef struct kv_statistics {
        (kv_op.timeout_ms), or find the slow node by hedged_reads, sync_latency and stalls of every
        node. */
     uint64_t failed_timeouts;
-    /* KV_EBUSY, including kv_submit(): reduce the number of concurrent requests, or increase the
-       store's memory. */
+    /* KV_EBUSY, including kv_submit(): reduce the number of concurrent requests, add nodes, or
+       increase the store's memory. */
     uint64_t failed_busy;
     /* KV_ECANCELED: requests ended by kv_cancel() or kv_close(). No action needed. */
     uint64_t failed_canceled;
