@@ -1183,7 +1183,7 @@ KV_API int kv_repair(kv *db, const kv_op *op, kv_repair_report *report);
  * old copies. There is one plan at a time.
  *
  * A plan waits for every member, because a member that missed it would still use the old owners. A
- * member that is gone for good must be declared lost.
+ * member that is gone for good must be declared lost. If new owners fail, the plan is aborted.
  *
  * op may be NULL, or set timeout_ms. All these calls can fail with KV_EUNAVAILABLE (this node is
  * not a member, or no majority of the voters responded in time) and KV_ENOTSUP (the store is
@@ -1278,7 +1278,7 @@ typedef struct kv_ring_status {
     uint64_t plan;                         /* in progress or completed last; 0: none, or aborted */
     uint64_t bytes, bytes_moved;           /* estimated */
     uint64_t partitions, partitions_moved; /* of each keyspace */
-    uint64_t waits_for;                    /* a member that delays the next stage; 0: none */
+    uint64_t waits_for;                    /* the member that is the cause of a wait; 0: none */
     char why[400];                         /* the reason, for a person; names both ends of a broken
                                               link */
     uint32_t waiting;                      /* number of members that delay the next stage */
@@ -1792,7 +1792,7 @@ typedef struct kv_statistics {
        kind that the sender may not send: the sender has moved, or is an impostor. */
     uint64_t received_strangers;
     /* Messages for an earlier session of this store or for another node, or from nodes that are
-       joining. Some are normal after each start. No action needed. */
+       joining or have just left. Some are normal after each start. No action needed. */
     uint64_t received_misdirected;
     /* Join requests refused: the log has the reasons. */
     uint64_t joins_refused;
