@@ -265,6 +265,26 @@ static void newcomers_are_full(enum stage stage)
     PW_MUST(w, w->aborts > 0, "the log has no abort");
 }
 
+/* A full member need not hold up a plan. If it does, as a donor or a receiver, it is named. */
+static void member_is_full(enum stage stage)
+{
+    unsigned machine = pw_draw(w, w->old - 1);
+    kv_plan plan;
+
+    set_capacity(machine, kvi_sim_fs_used(w->sim->machines[machine].env.fs) + 4096);
+    (void)kv_flush(w->db[machine][0]);
+    if (w->old > 3)
+        pw_remove(w, w->old - 1, &plan);
+    else
+        begin_join(stage == TURNED ? MOVING : stage);
+    run_s(NOTICE_S);
+    pw_look(w);
+    if (w->status.stage != KV_RING_SETTLED)
+        follow_advice(w->node[machine], machine);
+    set_capacity(machine, 0);
+    run_s(5);
+}
+
 static void member_dies(enum stage stage)
 {
     unsigned machine = 1 + pw_draw(w, w->old - 1);
@@ -331,14 +351,14 @@ static void run_seed(uint64_t seed)
 {
     static void (*const faults[])(enum stage) = {
         newcomers_die, newcomers_are_cut_off, newcomers_restart, newcomers_are_full,
-        member_dies,   restored_node_waits,   receivers_die};
+        member_dies,   restored_node_waits,   receivers_die,     member_is_full};
     const unsigned count = sizeof faults / sizeof *faults;
     void (*fault)(enum stage) = faults[seed % count];
     bool needs_strong = fault == restored_node_waits || fault == receivers_die;
     unsigned old;
 
     pw_init(w, seed);
-    old = fault == receivers_die ? 5 : 3 + (pw_draw(w, 4) == 0);
+    old = fault == receivers_die ? 5 : 3 + (pw_draw(w, fault == member_is_full ? 2 : 4) == 0);
     mixed = old == 3 && fault == newcomers_die && pw_draw(w, 2);
     newcomers = pw_draw(w, 4) == 0 ? 1 : 2;
     pw_form(w, old, pw_draw(w, 4) > 0 || needs_strong);
@@ -355,6 +375,6 @@ Test(c1_plans, a_plan_takes_no_hostages_and_names_its_obstacle)
 {
     uint64_t first = kvt_env_u64("SEED", 1);
 
-    for (uint64_t seed = first; seed < first + kvt_seeds(2, 14); seed++)
+    for (uint64_t seed = first; seed < first + kvt_seeds(2, 16); seed++)
         run_seed(seed);
 }
