@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "coordinator/impl.h"
 #include "sim/scale.h"
 #include "support/cluster.h"
 
@@ -84,6 +85,17 @@ static unsigned stored(unsigned node, unsigned key)
     return found;
 }
 
+/* Opens the windows as earlier traffic would, so that no write waits for its admission. */
+static void open_windows(void)
+{
+    for (unsigned i = 0; i < cl->count; i++) {
+        kvi_jobs *jobs = &cl->nodes[i].c->jobs;
+
+        jobs->lanes[KVI_LANE_WRITES].window = KVI_LANE_MAX_BYTES;
+        jobs->lanes[KVI_LANE_WRITES].used_ns = jobs->cluster->now_ns;
+    }
+}
+
 /* Each node is the origin in turn: the first primary, the two others, and one that forwards. */
 Test(coordinator_queue, writes_of_different_keys_of_a_tag_do_not_wait)
 {
@@ -92,6 +104,7 @@ Test(coordinator_queue, writes_of_different_keys_of_a_tag_do_not_wait)
 
         cl = kvt_cluster_new(mix, 4, 3, NULL);
         cl->delay_max_ns = DELAY_NS;
+        open_windows();
         (void)cl_preflist(cl, "{tag}", 3, nodes);
         for (unsigned i = 0; i < WRITES; i++)
             begin_write(i, mix < 4 ? mix : i % 4, i < KEYS / 2 ? 2 * i : KEYS + i,
