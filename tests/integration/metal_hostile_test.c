@@ -383,11 +383,13 @@ typedef struct flood {
 } flood;
 static flood flooded;
 
-/** A put on the stalled link is uncertain, or refused if it is taken back just before its end. */
+/** A put on the stalled link is uncertain, or refused if it is taken back just before its end.
+ *  One that has waited behind such puts is refused, too. */
 static void flood_done(void *user, const metal_answer *a)
 {
     uint64_t *begin_ms = user, spent = metal_now_ms() - *begin_ms;
-    bool refused = a->err == KV_EUNAVAILABLE && spent >= TIMEOUT_MS - TIMEOUT_MS / 8;
+    bool refused =
+        a->err == KV_EBUSY || (a->err == KV_EUNAVAILABLE && spent >= TIMEOUT_MS - TIMEOUT_MS / 8);
 
     cr_assert(a->err == KV_OK || a->err == KV_EUNCERTAIN || refused, "after %llu ms: %s: %s",
               (unsigned long long)spent, kv_strerror(a->err), a->detail);
