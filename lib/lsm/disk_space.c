@@ -190,6 +190,12 @@ bool kvi_lsm_disk_space_is_low(const kvi_lsm *l)
     return atomic_load_explicit(&l->disk_space.low, memory_order_relaxed);
 }
 
+bool kvi_lsm_disk_space_has_half_reserve(const kvi_lsm *l)
+{
+    return kvi_lsm_disk_space_is_low(l) &&
+           atomic_load(&l->disk_space.left) > atomic_load(&l->disk_space.reserve) / 2;
+}
+
 bool kvi_lsm_disk_space_is_low_in_memory(kvi_lsm *l)
 {
     if (!l->ephemeral || bytes_left(l) >= atomic_load(&l->disk_space.reserve))

@@ -123,6 +123,8 @@ static void come_into_force(kvi_membership *m, kvi_ring *ring)
                       kvi_log_number("partitions", UINT64_C(1) << kvi_ring_bits(ring)));
     m->ring = ring;
     m->cluster->ring = ring;
+    if (old && kvi_ring_target(old))
+        m->cluster->plan_ns = m->cluster->now_ns;
     m->cluster->why = m->serve.why;
     m->cluster->adopted_by_all = 0;
     kvi_peers_forget_strangers(m->local->peers);

@@ -176,6 +176,11 @@ static bool disk_is_low(void *user)
     return kvi_lsm_disk_space_is_low(((kvi_node *)user)->storage.lsm);
 }
 
+static bool lends_reserve(void *user)
+{
+    return kvi_lsm_disk_space_has_half_reserve(((kvi_node *)user)->storage.lsm);
+}
+
 static void save_watermarks(void *user)
 {
     kvi_watermarks_save(&((kvi_node *)user)->watermarks);
@@ -213,6 +218,7 @@ static void init_cluster(kvi_node *n, const kvi_node_config *config)
     n->cluster.time_trust = kvi_cluster_time_judge_trust;
     n->cluster.sure_lifetime_ms = kvi_cluster_time_sure_lifetime_ms;
     n->cluster.disk_is_low = disk_is_low;
+    n->cluster.lends_reserve = lends_reserve;
     n->cluster.save_watermarks = save_watermarks;
     n->cluster.want_serving = kvi_node_want_serving;
     kvi_rng_init(&n->cluster.rng, kvi_mix64(seed));

@@ -73,6 +73,7 @@ typedef struct kvi_cluster {
      * for that sets the flag, again and again (decisions/adopted_by_all.c). */
     uint64_t adopted_by_all;
     bool asks_adopted_by_all;
+    uint64_t plan_ns;  /* when a ring document with a plan was last replaced; 0: not yet */
     bool timers_known; /* private to port/timer.h */
     kvi_rng rng;
     /* The last birth number given to an actor, and the floors of births. When this node drops an
@@ -142,6 +143,9 @@ typedef struct kvi_cluster {
     enum kvi_time_trust (*time_trust)(void *user);
     /** Returns true if the store may refuse a put, because its disk space is low. May be NULL. */
     bool (*disk_is_low)(void *user);
+    /** Returns true if disk space is low, but data that moves may use some of the reserve
+     *  (replica/update.h, 7). May be NULL. */
+    bool (*lends_reserve)(void *user);
     /** Returns the longest lifetime of a value whose expiry by wall_ms is beyond doubt
      *  (node/cluster_time.h, 7). INT64_MAX, or a NULL pointer: any. */
     int64_t (*sure_lifetime_ms)(void *user);
@@ -178,6 +182,16 @@ static inline bool kvi_cluster_holds(const kvi_cluster *c, uint32_t space_id, ui
 
     return !space || kvi_ring_is_holder(c->ring, kvi_ring_partition(c->ring, token),
                                         space->policy.n, c->self);
+}
+
+/** Returns true if this node is a primary of a token by the plan in progress, and only by that. */
+static inline bool kvi_cluster_gains(const kvi_cluster *c, uint32_t space_id, uint64_t token)
+{
+    const kvi_ring_space *space = kvi_ring_space_of(c->ring, space_id);
+
+    return space && kvi_cluster_holds(c, space_id, token) &&
+           !kvi_ring_is_primary(c->ring, kvi_ring_partition(c->ring, token), space->policy.n,
+                                c->self);
 }
 
 static inline uint64_t kvi_lost_space_name(const kvi_ring_space *space)

@@ -14,7 +14,8 @@
 #include "replica/key.h"
 #include "vclock/hlc.h"
 
-#define NONE UINT32_MAX
+#define NONE        UINT32_MAX
+#define HANDOVER_NS KVI_HOUR_NS /* after a plan, for former owners to pass on what owners lack */
 
 static void answer(kvi_replica *r, uint64_t to, uint64_t id, int err, uint8_t durability,
                    kvi_slice newer)
@@ -258,6 +259,18 @@ int kvi_apply_job_new(kvi_replica *r, uint64_t from, const kvi_wire_apply *m, kv
     return KV_OK;
 }
 
+/* Returns true if the sender may have been an owner of the key until a plan that has just ended. At
+ * other times such objects are hints, which can wait for disk space. */
+static bool is_handed_over(const kvi_replica *r, uint64_t from, const kvi_wire_apply *m)
+{
+    const kvi_cluster *c = r->cluster;
+    const kvi_ring_space *space = kvi_ring_space_of(c->ring, m->space);
+
+    return space && c->plan_ns != 0 && c->now_ns - c->plan_ns < HANDOVER_NS &&
+           !kvi_ring_is_holder(c->ring, kvi_ring_partition(c->ring, m->token), space->policy.n,
+                               from);
+}
+
 void kvi_apply_receive(kvi_replica *r, uint64_t from, const kvi_wire_apply *m)
 {
     kvi_apply_job *job = NULL;
@@ -267,6 +280,7 @@ void kvi_apply_receive(kvi_replica *r, uint64_t from, const kvi_wire_apply *m)
         answer(r, from, m->id, err, 0, kvi_slice_of(NULL, 0));
         return;
     }
+    job->update.handed_over = (m->flags & KVI_WIRE_APPLY_HANDOFF) && is_handed_over(r, from, m);
     job->update.decide = apply_decide;
     job->update.done = apply_done;
     job->update.user = job;

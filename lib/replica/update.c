@@ -331,6 +331,17 @@ static bool frees_space(const kvi_update *u)
     return puts == 0 || (deletes > puts && put <= freed);
 }
 
+/* Returns true if the update stores data that moves, and needs the reserve for that. */
+static bool borrows_reserve(const kvi_update *u)
+{
+    const kvi_cluster *c = u->owner->cluster;
+
+    if ((u->for_client && !u->handed_over) || !c->lends_reserve || !c->lends_reserve(c->user))
+        return false;
+    return u->handed_over || (c->ring && kvi_ring_target(c->ring) &&
+                              kvi_cluster_gains(c, u->items[0].space, u->token));
+}
+
 /* Writes objects and hints in one atomic write, after `decide` and after the hints were read. */
 static int write_all(kvi_update *u)
 {
@@ -355,7 +366,7 @@ static int write_all(kvi_update *u)
     }
     u->write.puts = u->puts;
     u->write.count = n;
-    u->write.needed = u->needed || (!u->optional && frees_space(u));
+    u->write.needed = u->needed || (!u->optional && (frees_space(u) || borrows_reserve(u)));
     u->write.for_client = u->for_client;
     u->write.done = write_done;
     e->ops->write(e, &u->write);

@@ -23,6 +23,9 @@
  *    store (placement.h). One that writes an object of a dropped keyspace fails with KV_ENOENT.
  * 6. Every failure releases the lock and ends in `done`. An update that fails before `written` has
  *    written nothing, except after KV_EIO.
+ * 7. A full node may use half of its disk's reserve for data that moves: for the partitions that a
+ *    plan gives it, and for objects that a former owner must pass on before it may delete its own.
+ *    Otherwise a full cluster could not grow.
  *
  * The update and all that it points to belong to the caller, which must not touch them until `done`
  * is called. `done` is called once, never from inside kvi_update_begin().
@@ -90,6 +93,7 @@ struct kvi_update {
      * write.seq is UINT64_MAX. */
     bool ingested;
     bool shrinks_hints; /* hints that refer to the objects count their new, smaller size */
+    bool handed_over;   /* a former owner passes the objects on (7) */
     bool needed;        /* accepted on a full disk, like a delete (kvi_store_write) */
     bool optional;      /* refused on a full disk, even if it writes no value */
     bool for_client;    /* as in port/effects.h, 5 */
