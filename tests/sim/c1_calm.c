@@ -8,7 +8,6 @@
 #include <stdlib.h>
 
 #include "replica/register.h"
-#include "sim/c1_load.h"
 #include "sim/scale.h"
 #include "sim/sim_cluster.h"
 #include "tombstones/gc_scan.h"
@@ -163,7 +162,7 @@ static void begin(c1_calm *c, uint64_t seed)
     o.log = getenv("LOG") ? print_event : NULL;
     o.user = c;
     cr_assert_eq(kv_sim_new(&o, &c->sim), KV_OK);
-    if (seed % C1_CALM_FAR_EVERY == 0 && c1_load_enforces(C1_RULE_UNCERTAIN))
+    if (seed % C1_CALM_FAR_EVERY == 0)
         stretch_links(c);
 }
 

@@ -6,7 +6,6 @@
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
 
 #include "sim/scale.h"
 
@@ -27,22 +26,6 @@ static const char *const RULES[C1_RULES] = {
     [C1_RULE_COMPARED] = "compared",   [C1_RULE_MEMORY] = "memory",
     [C1_RULE_PEAK] = "peak",
 };
-
-/* The rules that the library does not keep yet. They fail a seed only if JUDGE names them, or is
- * "all". */
-static const bool PENDING[C1_RULES] = {
-    /* clang-format off */
-    [C1_RULE_UNCERTAIN] = true,
-    [C1_RULE_GOODPUT] = true,
-    /* clang-format on */
-};
-
-bool c1_load_enforces(unsigned rule)
-{
-    const char *asked = getenv("JUDGE");
-
-    return !PENDING[rule] || (asked && (strcmp(asked, "all") == 0 || strstr(asked, RULES[rule])));
-}
 
 /* --- one seed --------------------------------------------------------------------------------- */
 
@@ -122,7 +105,7 @@ static bool report(const c1_load *l)
     bool good = true;
 
     for (unsigned rule = 0; rule < C1_RULES; rule++) {
-        if (!l->why[rule][0] || !c1_load_enforces(rule))
+        if (!l->why[rule][0])
             continue;
         if (good)
             c1_load_plan_print(&l->plan);
@@ -148,9 +131,6 @@ static bool run_seed(uint64_t seed, uint64_t judged[C1_RULES])
     for (unsigned i = C1_LOAD_MACHINES; i-- > 0;)
         c1_load_close(l, i);
     good = report(l);
-    if (getenv("TIMES"))
-        fprintf(stderr, "T %llu %.2f cpu-s %.0f s %u keys\n", (unsigned long long)seed,
-                (double)clock() / 1e6, c1_load_seconds(c1_load_now(l)), l->count);
     kv_sim_free(l->sim);
     for (unsigned rule = 0; rule < C1_RULES; rule++)
         judged[rule] += l->judged[rule] > 0;

@@ -177,8 +177,6 @@ typedef struct c1_load {
 /** Runs the even seeds (half 0) or the odd ones, of a share of SEEDS from SEED on. The test fails
  *  if any seed fails, or if a rule was never judged. */
 void c1_load_swarm(uint64_t half);
-/** Returns false for a rule that the library does not keep yet. */
-bool c1_load_enforces(unsigned rule);
 
 /* --- c1_load_plan.c --------------------------------------------------------------------------- */
 
