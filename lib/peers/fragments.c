@@ -195,20 +195,22 @@ static int send_one(kvi_peers *p, kvi_peer *peer, kvi_peer_fragmenter *s, uint64
 }
 
 /** Postpones the repetition of fragments that are still in a queue, behind other traffic. */
-static void await_queued(kvi_peers *p, kvi_peer *peer, kvi_wire_fragmenter *s, uint64_t now_ns)
+static void await_queued(kvi_peers *p, kvi_peer *peer, kvi_wire_fragmenter *s,
+                         kvi_peers_queued_fn *is_queued, uint64_t now_ns)
 {
     if (kvi_wire_fragmenter_due(s) > now_ns)
         return;
     for (kvi_wire_fragment_in_flight *f = s->flight; f < s->flight + KVI_WIRE_WINDOW; f++)
         if (f->used && f->resends == 0 && f->due_ns <= now_ns &&
-            kvi_peers_is_queued(p, peer, f->sent_ns, now_ns))
+            is_queued(p, peer, f->sent_ns, now_ns))
             f->due_ns = now_ns + kvi_max_u64((now_ns - f->sent_ns) / 8, KVI_LINK_QUEUE_NS);
 }
 
 /** Sends the fragments that the window allows, one of each envelope in turn. Only the
  *  KVI_PEERS_FRAGMENTERS_MAX oldest envelopes take part, because the peer cannot reassemble many
  *  more at a time. */
-static void send_fragments(kvi_peers *p, kvi_peer *peer, uint64_t now_ns)
+static void send_fragments(kvi_peers *p, kvi_peer *peer, kvi_peers_queued_fn *is_queued,
+                           uint64_t now_ns)
 {
     uint64_t known_ns = p->round_trip_ns ? p->round_trip_ns(p->user, peer->node) : 0;
     uint64_t first_ns = kvi_wire_window_first_timeout_ns(&peer->window, known_ns);
@@ -221,7 +223,8 @@ static void send_fragments(kvi_peers *p, kvi_peer *peer, uint64_t now_ns)
     if (now_ns - peer->acked_at >= KVI_PEERS_REASSEMBLY_AGE_NS)
         give_up(p, peer);
     KVI_LIST_EACH(n, &peer->fragmenters)
-        await_queued(p, peer, &KVI_CONTAINER_OF(n, kvi_peer_fragmenter, link)->fragmenter, now_ns);
+        await_queued(p, peer, &KVI_CONTAINER_OF(n, kvi_peer_fragmenter, link)->fragmenter,
+                     is_queued, now_ns);
     while (any && !refused) {
         kvi_list *n = peer->fragmenters.next;
 
@@ -241,7 +244,7 @@ static void send_fragments(kvi_peers *p, kvi_peer *peer, uint64_t now_ns)
     }
 }
 
-void kvi_peers_send_fragments(kvi_peers *p, uint64_t now_ns)
+void kvi_peers_send_fragments(kvi_peers *p, kvi_peers_queued_fn *is_queued, uint64_t now_ns)
 {
     if (p->fragmenter_count == 0)
         return;
@@ -249,7 +252,7 @@ void kvi_peers_send_fragments(kvi_peers *p, uint64_t now_ns)
         kvi_peer *peer = kvi_map_at(&p->map, i)->value;
 
         if (peer->fragmenter_count > 0)
-            send_fragments(p, peer, now_ns);
+            send_fragments(p, peer, is_queued, now_ns);
     }
 }
 

@@ -29,7 +29,9 @@ void kvi_peer_note_oversized(kvi_peers *p, kvi_peer *peer, kvi_wire_label label,
 void kvi_peer_drop_fragmented(kvi_peers *p, kvi_peer *peer);
 /** Drops incomplete incoming envelopes that have made no progress for too long. */
 void kvi_peers_expire(kvi_peers *p);
-/** Sends the fragments that are due. */
-void kvi_peers_send_fragments(kvi_peers *p, uint64_t now_ns);
+/** The type of kvi_peers_is_queued(). */
+typedef bool kvi_peers_queued_fn(kvi_peers *p, kvi_peer *peer, uint64_t sent_ns, uint64_t now_ns);
+/** Sends the fragments that are due, except repetitions of those that are still queued. */
+void kvi_peers_send_fragments(kvi_peers *p, kvi_peers_queued_fn *is_queued, uint64_t now_ns);
 
 #endif

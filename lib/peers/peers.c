@@ -442,7 +442,7 @@ void kvi_peers_flush(kvi_peers *p, uint64_t now_ns)
         else
             outbox_leave(p, peer);
     }
-    kvi_peers_send_fragments(p, now_ns);
+    kvi_peers_send_fragments(p, kvi_peers_is_queued, now_ns);
     if (p->unflushed && p->transport->flush)
         p->transport->flush(p->transport->self);
     p->unflushed = false;
