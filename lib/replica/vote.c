@@ -115,9 +115,11 @@ static void spare_disk(kvi_vote *v)
 /* Encodes o, without its value if that has expired. */
 static int encode_unless_expired(kvi_vote *v, const kvi_object *o)
 {
-    kvi_sibling version = *kvi_register_version(o);
     kvi_object shown = *o;
+    kvi_sibling version;
 
+    KVI_ASSERT(o->count == 1);
+    version = o->siblings[0];
     if (!kvi_sibling_live(&version, v->expired_ms))
         version.value = kvi_slice_of(NULL, 0);
     shown.siblings = &version;
