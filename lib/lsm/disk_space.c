@@ -190,10 +190,17 @@ bool kvi_lsm_disk_space_is_low(const kvi_lsm *l)
     return atomic_load_explicit(&l->disk_space.low, memory_order_relaxed);
 }
 
-bool kvi_lsm_disk_space_has_half_reserve(const kvi_lsm *l)
+bool kvi_lsm_disk_space_has_half_reserve(kvi_lsm *l)
 {
-    return kvi_lsm_disk_space_is_low(l) &&
-           atomic_load(&l->disk_space.left) > atomic_load(&l->disk_space.reserve) / 2;
+    kvi_version *v;
+    uint64_t needed;
+
+    if (!kvi_lsm_disk_space_is_low(l) || bytes_left(l) <= atomic_load(&l->disk_space.reserve) / 2)
+        return false;
+    v = kvi_lsm_version_current(l);
+    needed = compaction_bytes(l, v);
+    kvi_version_unref(v);
+    return kvi_lsm_disk_space_available(l) > needed;
 }
 
 bool kvi_lsm_disk_space_is_low_in_memory(kvi_lsm *l)

@@ -73,8 +73,9 @@ uint64_t kvi_lsm_disk_space_for_compaction(kvi_lsm *l, const struct kvi_version 
 /** Returns whether disk space was low (1) when it was last measured. */
 bool kvi_lsm_disk_space_is_low(const kvi_lsm *l);
 
-/** Returns whether disk space was low, but more than half of the reserve was left. */
-bool kvi_lsm_disk_space_has_half_reserve(const kvi_lsm *l);
+/** Returns whether disk space is low, but more than half of the reserve is left, and the disk still
+ *  has space for the largest compaction. The caller holds no lock. */
+bool kvi_lsm_disk_space_has_half_reserve(kvi_lsm *l);
 
 /** Returns KV_ENOSPC if the disk has fewer than bytes left, so that work which cannot succeed does
  *  not use up the last of it first. */
