@@ -190,6 +190,8 @@ static void run(world *w, uint64_t seed)
     first = c9_draw(&w->c, w->c.nodes);
     for (unsigned i = 0; i < w->c.nodes; i++) {
         set_full(w, (first + i) % w->c.nodes, true);
+        if (seed % 6 == 1 && i + 1 < w->c.nodes)
+            continue; /* no coordinator learns of a full disk before all are full */
         w->uncertain = 0;
         for (unsigned k = 0; k < WRITES; k++)
             write_one(w);
