@@ -180,7 +180,10 @@ static void run_waiting(kvi_writer *w)
         refuse(w, err);
     } else if (kvi_write_request_awaits_time(&w->request)) {
         STORY(w, "wait until the clock is checked");
-        kvi_job_wake(&w->job, w->job.cluster->time_ns);
+        if (w->job.canceled) /* likewise, it would delay the close of the node */
+            set_state(w, KVI_WRITER_ENDING);
+        else
+            kvi_job_wake(&w->job, w->job.cluster->time_ns);
     } else if (kvi_context_read_is_needed(&w->request)) {
         set_state(w, KVI_WRITER_READING_CONTEXT);
     } else {

@@ -82,6 +82,22 @@ Test(coordinator_takeover, of_a_coordinator_whose_answer_is_lost)
     end();
 }
 
+/* The witnesses do not trust their clocks yet. No time passes while a simulated node closes. */
+Test(coordinator_takeover, does_not_delay_the_close_of_a_witness)
+{
+    begin(72);
+    q.r.ttl_ms = KVI_MINUTE_MS;
+    cl->cut[nodes[0]][nodes[3]] = true;
+    for (unsigned i = 1; i < 3; i++)
+        cl->nodes[nodes[i]].fx.cluster.time_ns = cl->now_ns + KVI_MINUTE_NS;
+    kvt_cluster_begin(cl, nodes[3], &q);
+    while (cl->delivered[KVI_WIRE_FINISH] == 0)
+        cr_assert(kvt_cluster_step(cl));
+    kvt_cluster_stop(cl);
+    cr_assert_eq(q.r.err, KV_EUNCERTAIN, "%s", q.r.detail);
+    end();
+}
+
 /* Another node has executed the write meanwhile, and the witnesses have promised never to take it
  * from this one. */
 Test(coordinator_takeover, of_a_coordinator_that_goes_on_too_late)
