@@ -74,7 +74,8 @@ static int stop(kvi_survey *s)
     return KVI_AGAIN;
 }
 
-/* Appends a finding. object: that of its key; empty for a mark. sends: the object is wanted. */
+/* Appends a finding, whose `bytes` are set. object: that of its key; empty for a mark. sends: the
+ * object is wanted. */
 static int add_finding(kvi_survey *s, kvi_wire_finding *f, kvi_slice object, bool sends)
 {
     size_t len = KVI_SURVEY_FINDING_BYTES + f->key.len;
@@ -85,7 +86,6 @@ static int add_finding(kvi_survey *s, kvi_wire_finding *f, kvi_slice object, boo
         (!leads || s->findings.len > 0))
         return stop(s);
     f->gap = s->gap;
-    f->bytes = object.len;
     f->digest = object.len > 0 ? kvi_object_digest(object) : 0;
     if (sends && (leads || s->findings.len + len + object.len <= s->ask.bytes))
         f->object = object;
@@ -94,7 +94,7 @@ static int add_finding(kvi_survey *s, kvi_wire_finding *f, kvi_slice object, boo
         return err;
     s->answer.findings.count++;
     s->keys += f->kind != KVI_WIRE_FOUND_MARK;
-    s->weight += len + object.len;
+    s->weight += len + f->bytes;
     s->gap = s->run = 0;
     return KV_OK;
 }
@@ -155,7 +155,8 @@ static int pass_key(kvi_survey *s, const kvi_wire_entry *e)
 /* Takes a register without a value (3). */
 static int take_deleted(kvi_survey *s, const kvi_wire_entry *e)
 {
-    kvi_wire_finding f = {.token = e->token, .key = e->key, .kind = KVI_WIRE_FOUND_DELETED};
+    kvi_wire_finding f = {
+        .token = e->token, .key = e->key, .kind = KVI_WIRE_FOUND_DELETED, .bytes = e->object.len};
     int err;
 
     if (has_flag(s, KVI_WIRE_SURVEY_DELETED))
@@ -169,7 +170,8 @@ static int take_deleted(kvi_survey *s, const kvi_wire_entry *e)
 /* Takes an entry of the current cell. */
 static int take_in_cell(kvi_survey *s, const kvi_wire_entry *e)
 {
-    kvi_wire_finding f = {.token = e->token, .key = e->key, .kind = KVI_WIRE_FOUND_VALUE};
+    kvi_wire_finding f = {
+        .token = e->token, .key = e->key, .kind = KVI_WIRE_FOUND_VALUE, .bytes = e->object.len};
     int err;
 
     if (!kvi_slice_has_prefix(e->key, s->ask.prefix)) {
@@ -184,8 +186,11 @@ static int take_in_cell(kvi_survey *s, const kvi_wire_entry *e)
         return add_finding(s, &f, e->object, s->full);
     if (!has_flag(s, KVI_WIRE_SURVEY_REGISTERS))
         return pass_key(s, e);
-    return kvi_object_values(&s->object, INT64_MIN) > 0 ? add_finding(s, &f, e->object, false)
-                                                        : take_deleted(s, e);
+    if (kvi_object_values(&s->object, INT64_MIN) == 0)
+        return take_deleted(s, e);
+    if (s->ask.now_ms < INT64_MAX) /* otherwise the value may be alive, and get into the page */
+        f.bytes -= s->object.siblings[0].value.len;
+    return add_finding(s, &f, e->object, false);
 }
 
 /* Takes the next entry of the store. It may lie between two cells. */

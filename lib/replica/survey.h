@@ -11,7 +11,8 @@
  * 3. With KVI_WIRE_SURVEY_REGISTERS, each finding has a `gap`: the sum of the deleted registers
  *    that were passed since the previous finding. A mark ends each cell that has such a rest. So
  *    replicas with the same registers have the same findings, and others do not. An expired value
- *    is a finding without its object, because it is present until a tombstone was decided.
+ *    is a finding without its object, because it is present until a tombstone was decided. The
+ *    bytes of such a value do not count, because it is never sent.
  * 4. The registers that a survey shows are durable, and it is refused for an older ring document,
  *    as a vote is (vote.h, 1 and 2).
  * 5. A survey fails if a key cannot be read, or if this node need not store one of the cells. So
