@@ -170,6 +170,7 @@ typedef struct kvi_exchanges {
     kvi_repair *repair; /* the repair that `own` is for; NULL: none, or it has ended */
     bool woken;         /* a step has ended since the last tick */
     uint64_t key_repair_bytes;
+    kvi_list refreshing; /* the key repairs of registers, the oldest first */
 
     uint64_t period_ns;
     uint64_t round_ns;        /* when the next round begins or continues */

@@ -11,6 +11,9 @@
  * (replica/register_copy.h). Any other starts a refresh (strong/strong.h, 12):
  *
  *   refresh -> copy the version, if it is decided and only this newcomer lacks it -> refresh
+ *
+ * The exchanges with several peers find the same register. Their repairs take turns, because each
+ * refresh that reads while another one is writing would decide the version once more.
  */
 #include "antientropy/exchange.h"
 #include "base/check.h"
@@ -32,6 +35,7 @@ typedef struct key_repair {
     bool young, gained;
     kvi_update update;
     kvi_refresh refresh; /* strong keyspaces */
+    kvi_list turn;       /* in kvi_exchanges.refreshing, if it starts with a refresh */
     kvi_exchange_request request;
 } key_repair;
 
@@ -44,11 +48,25 @@ static bool is_register(const key_repair *m)
 
 /* --- the end --------------------------------------------------------------------------------- */
 
+/* Returns the oldest other repair that refreshes the same register; NULL: there is none. */
+static key_repair *rival_of(const key_repair *m)
+{
+    KVI_LIST_EACH(n, &m->sync->all->refreshing) {
+        key_repair *other = KVI_CONTAINER_OF(n, key_repair, turn);
+
+        if (other != m && other->token == m->token && other->space == m->space &&
+            kvi_slice_eq(kvi_buf_slice(&other->key), kvi_buf_slice(&m->key)))
+            return other;
+    }
+    return NULL;
+}
+
 static void free_repair(key_repair *m)
 {
     kvi_exchange *s = m->sync;
     const kvi_mem *mem = s->replica->mem;
 
+    kvi_list_remove(&m->turn);
     s->repair_count--;
     s->repair_bytes -= m->bytes + REPAIR_OVERHEAD;
     s->all->key_repair_bytes -= m->bytes + REPAIR_OVERHEAD;
@@ -60,9 +78,11 @@ static void free_repair(key_repair *m)
     kvi_mem_free(mem, m);
 }
 
-static void end(key_repair *m, kvi_exchange_problem why)
+/* Ends a repair, and returns the one whose turn it is now; NULL: none waits. */
+static key_repair *end_turn(key_repair *m, kvi_exchange_problem why)
 {
     kvi_exchange *s = m->sync;
+    key_repair *next = kvi_list_empty(&m->turn) ? NULL : rival_of(m);
 
     if (why.err == KV_ECANCELED && !why.by_peer)
         kvi_exchange_abort(s, why);
@@ -70,6 +90,18 @@ static void end(key_repair *m, kvi_exchange_problem why)
         kvi_exchange_fail(s, m->space, m->token, m->token, why);
     free_repair(m);
     kvi_exchange_wake(s);
+    return next;
+}
+
+static void end(key_repair *m, kvi_exchange_problem why)
+{
+    while ((m = end_turn(m, why)) != NULL) {
+        why = m->sync->replica->closing ? kvi_exchange_here(KV_ECANCELED) : m->sync->aborted;
+        if (!why.err)
+            why = kvi_exchange_here(refresh(m));
+        if (!why.err)
+            return;
+    }
 }
 
 /* Ends a repair after a write. If one of the two stores accepts no writes, aborts the exchange,
@@ -347,14 +379,17 @@ int kvi_key_repair_begin(kvi_exchange *s, uint32_t space, uint64_t token, kvi_sl
     s->repair_bytes += bytes + REPAIR_OVERHEAD;
     s->all->key_repair_bytes += bytes + REPAIR_OVERHEAD;
     s->all->window.busy++;
+    kvi_list_init(&m->turn);
     kvi_buf_init(&m->key, mem);
     kvi_buf_init(&m->theirs, mem);
     kvi_object_init(&m->incoming, mem);
     err = kvi_buf_set(&m->key, key.data, key.len);
-    if (!err && is_register(m) && !s->copying)
-        err = refresh(m);
-    else if (!err)
+    if (!err && is_register(m) && !s->copying) {
+        kvi_list_push_back(&s->all->refreshing, &m->turn);
+        err = rival_of(m) ? KV_OK : refresh(m);
+    } else if (!err) {
         err = there ? kvi_exchange_request_begin(s, &m->request, &READ_OPS) : merge(m);
+    }
     if (err)
         free_repair(m);
     return err;

@@ -24,6 +24,7 @@ void kvi_exchanges_init(kvi_exchanges *all, kvi_replica *r, kvi_trees *trees, ui
     all->period_ns = period_ns ? period_ns : KVI_EXCHANGE_PERIOD_NS;
     kvi_list_init(&all->running);
     kvi_list_init(&all->repairs);
+    kvi_list_init(&all->refreshing);
     kvi_window_init(&all->window, r->cluster, budget, rate);
     kvi_exchange_fetch_init(all);
     /* Spreads the first rounds of a cluster's nodes over time, and leaves the cluster time to
