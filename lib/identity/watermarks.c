@@ -16,7 +16,11 @@ static uint64_t own_seq(const kvi_watermarks *w)
 
 static void send_soon(kvi_watermarks *w)
 {
-    w->send_ns = kvi_min_u64(w->send_ns, w->cluster->now_ns + KVI_WATERMARKS_PERIOD_NS);
+    const kvi_cluster *c = w->cluster;
+    bool queued = c->now_ns < c->load.queued_until_ns;
+
+    w->send_ns = kvi_min_u64(
+        w->send_ns, c->now_ns + (queued ? KVI_WATERMARKS_QUEUED_NS : KVI_WATERMARKS_PERIOD_NS));
 }
 
 static void lineage_written(kvi_record_write *write, int err)

@@ -9,7 +9,8 @@
  * 1. A node sends its watermark ahead of its other messages to a member, until that member has
  *    confirmed it. So a member that counts a vote or an acknowledgement learns of its sync. The
  *    node also sends it to its other neighbours: to KVI_WATERMARKS_FANOUT of them in each
- *    KVI_WATERMARKS_PERIOD_NS, and to all when it closes.
+ *    KVI_WATERMARKS_PERIOD_NS, and to all when it closes. While a link has a long queue, the period
+ *    is KVI_WATERMARKS_QUEUED_NS, because these messages would take a quarter of a narrow link.
  * 2. A member stores the watermarks within KVI_WATERMARKS_SAVE_NS, when it closes, and before it
  *    removes tombstones. That sync does not raise its own watermark, so an idle cluster is silent.
  * 3. A member that restarts first asks its neighbours for its watermark. Meanwhile it sends nothing
@@ -41,6 +42,7 @@
 #define KVI_WATERMARKS_OLDER_NS  (100 * KVI_MS_NS)
 #define KVI_WATERMARKS_ASK_NS    (40 * KVI_MS_NS) /* between two requests of a restarting node */
 #define KVI_WATERMARKS_PERIOD_NS (100 * KVI_MS_NS)
+#define KVI_WATERMARKS_QUEUED_NS KVI_SECOND_NS
 #define KVI_WATERMARKS_FANOUT    2u
 #define KVI_WATERMARKS_REPEAT_NS (500 * KVI_MS_NS) /* before a message is sent again unchanged */
 #define KVI_WATERMARKS_SAVE_NS   KVI_SECOND_NS
