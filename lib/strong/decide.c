@@ -19,7 +19,7 @@ int kvi_strong_check(const kvi_request *r)
 int kvi_strong_check_time(const kvi_strong *s)
 {
     if (!s->request || s->request->call == KVI_REQUEST_GET || s->first ||
-        kvi_strong_now(s) < s->reserve_ns)
+        (kvi_strong_now(s) < s->reserve_ns && !(s->tries > 0 && kvi_strong_crowd_is_late(s))))
         return KV_OK;
     return kvi_error_set(KV_EUNAVAILABLE,
                          "cannot write the key in time: other writers of it were ahead, or its "

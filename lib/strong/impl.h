@@ -4,6 +4,7 @@
  *
  *   strong.c   the job: its states and its attempts
  *   propose.c  proposals, and what follows from the answers of the voters
+ *   crowd.c    the ballots and pauses of many distant proposers of one key
  *   round.c    the messages of a round
  *   decide.c   what a request does with the version that it finds, and its result
  *   keys.c     the queue of each key, and what this node remembers of its last write
@@ -49,6 +50,8 @@ typedef struct kvi_strong_key {
     uint64_t round_ns;         /* when that round began */
     uint32_t accepted;         /* of the writer: the voters that have accepted it … */
     uint8_t durability;        /* … and what they have reached */
+    uint64_t crowd_ns;         /* that of the last request that has met a crowd (14) … */
+    uint64_t crowd_until_ns;   /* … and until when the next one expects it */
 } kvi_strong_key;
 
 typedef struct kvi_strong {
@@ -69,6 +72,8 @@ typedef struct kvi_strong {
     uint64_t begun;     /* the first id of the job */
     unsigned tries;     /* interruptions so far */
     bool reads_first;   /* the attempt begins with one round of reads (4) */
+    uint64_t quorum_ns; /* how long the last quorum took that answered without a resend */
+    uint64_t crowd_ns;  /* the time of a round in a crowd (14); 0: it is in none */
 
     kvi_strong_key *turn; /* NULL: none yet, or it need not propose anything */
     kvi_list waits;       /* in kvi_strong_key.waiting */
@@ -139,6 +144,18 @@ void kvi_strong_end_lost_round(kvi_strong *s);
  *  have promised, they know whatever this one has lost, so it counts as if it had promised, too.
  *  Its ballots are above all that it can have promised before. */
 void kvi_strong_regain(kvi_strong *s);
+
+/* --- crowd.c ---------------------------------------------------------------------------------- */
+
+/** For a request that was interrupted again. Returns its pause if it is now in a crowd (14); 0: its
+ *  voters are near. */
+uint64_t kvi_strong_crowd_meet(kvi_strong *s);
+/** Puts a request into the crowd that an earlier one of this node has met lately. */
+void kvi_strong_crowd_expect(kvi_strong *s);
+/** Returns true if s is in a crowd, and needs the rest of its time to learn an outcome. */
+bool kvi_strong_crowd_is_late(const kvi_strong *s);
+/** Returns the counter that the next ballot exceeds. counter: the highest that s knows. */
+uint64_t kvi_strong_crowd_bid(kvi_strong *s, uint64_t counter);
 
 /* --- round.c ---------------------------------------------------------------------------------- */
 

@@ -39,7 +39,7 @@ static kvi_strong_key *take_oldest(kvi_strong_proposer *proposer)
     (void)kvi_map_remove(&proposer->keys, k->hash);
     kvi_list_remove(&k->recent);
     proposer->idle_bytes -= size_of(k);
-    k->epoch = 0;
+    k->epoch = k->crowd_until_ns = 0;
     return k;
 }
 

@@ -18,6 +18,7 @@ static void back_off(kvi_strong *s)
     kvi_cluster *cluster = s->job.cluster;
     unsigned pauses = s->tries++;
     uint64_t longest = kvi_backoff_ns(BACKOFF, pauses);
+    uint64_t crowd_ns = pauses > 0 || s->crowd_ns ? kvi_strong_crowd_meet(s) : 0;
 
     KVI_STRONG_STORY(s, "no majority agrees: try again");
     if (s->state == KVI_STRONG_ACCEPTING)
@@ -26,10 +27,13 @@ static void back_off(kvi_strong *s)
         longest = 0;
     if (s->first && cluster->now_ns < s->deadline_ns) /* it needs attempts to learn its outcome */
         longest = kvi_min_u64(longest, (s->deadline_ns - cluster->now_ns) / 4);
-    s->reads_first = s->request && pauses > 0 && s->reads >= KVI_STRONG_READS;
+    s->reads_first = s->request && (pauses > 0 || crowd_ns) && s->reads >= KVI_STRONG_READS;
     s->state = KVI_STRONG_WAITING;
     s->resume_ns = 0;
-    if (longest > 0)
+    if (crowd_ns > 0 && cluster->now_ns < s->deadline_ns)
+        s->resume_ns =
+            cluster->now_ns + kvi_min_u64(crowd_ns, (s->deadline_ns - cluster->now_ns) / 3);
+    else if (longest > 0)
         s->resume_ns = cluster->now_ns + 1 + kvi_rng_below(&cluster->rng, longest);
 }
 

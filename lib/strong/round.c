@@ -228,8 +228,11 @@ void kvi_strong_hear(kvi_strong *s, unsigned i)
     s->voter[i].answered = true;
     for (unsigned k = 0; k < s->voters.count; k++)
         answered |= (uint32_t)s->voter[k].answered << k;
-    if (s->late_ns == KVI_NEVER && kvi_electorate_is_quorum(&s->voters, answered))
+    if (s->late_ns == KVI_NEVER && kvi_electorate_is_quorum(&s->voters, answered)) {
         s->late_ns = now_ns + kvi_max_u64(now_ns - s->round_ns, KVI_STRONG_LATE_NS);
+        if (s->voter[i].resend.tries == 1)
+            s->quorum_ns = now_ns - s->voter[i].asked_ns;
+    }
 }
 
 bool kvi_strong_heard_all(const kvi_strong *s)

@@ -65,7 +65,7 @@ static bool use_last_write(kvi_strong *s, uint64_t least)
     bool writes = false, answers = false;
 
     kvi_object_init(&o, &s->arena.mem);
-    if (s->request && s->turn && !s->first && s->tries == 0 &&
+    if (s->request && s->turn && !s->first && s->tries == 0 && !s->crowd_ns &&
         kvi_strong_recall(s, &promised, &o) && promised.counter >= least) {
         int next = kvi_strong_decide(s, &o, false, promised.counter);
 
@@ -166,7 +166,9 @@ static void attempt(kvi_strong *s)
     }
     if (kvi_strong_regains(s))
         counter = kvi_max_u64(counter, least);
-    if (counter > 0 && s->tries > 0 && !s->reads_first)
+    if (s->crowd_ns && !s->reads_first && s->reads >= KVI_STRONG_READS)
+        counter = kvi_strong_crowd_bid(s, kvi_max_u64(counter, s->top.counter + 1));
+    else if (counter > 0 && s->tries > 0 && !s->reads_first)
         counter += skip_of(s);
     if (omits_expired(s) && s->expired_ms == 0 && s->last == 0 && jobs->cluster->wall_ms > 0)
         s->expired_ms = jobs->cluster->wall_ms;
@@ -179,6 +181,7 @@ static void attempt(kvi_strong *s)
     kvi_paxos_set_groups(&s->paxos, s->voters.groups);
     if (use_last_write(s, least))
         return;
+    kvi_strong_crowd_expect(s);
     if (s->reads < KVI_STRONG_READS || s->reads_first)
         kvi_strong_begin_read(s);
     else

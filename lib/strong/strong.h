@@ -58,6 +58,10 @@
  * 13. If full disks refuse the proposal of such a refresh, and no quorum is left, it asks the old
  *    owners to use their reserve of disk space. So a full cluster can grow, and the reserve is used
  *    only for the few keys whose last write was left undecided.
+ * 14. A request is in a crowd if its voters are far and it is interrupted twice, or if that has
+ *    just happened to another one of its key. Its pauses and its reserve (6) then count in rounds,
+ *    and its ballots are chosen so that some proposal is decided every few rounds (crowd.c). Each
+ *    such version tells all interrupted writers their outcome.
  *
  * Step functions of the node's owner thread.
  */
@@ -76,6 +80,7 @@
 #define KVI_STRONG_RESEND_MAX_NS (64 * KVI_REQUEST_RESEND_NS) /* longest pause before a resend */
 #define KVI_STRONG_SKIP_MAX      4096u /* ballots that an attempt skips, one per ms of its age */
 #define KVI_STRONG_RESERVE_NS    (2 * KVI_SECOND_NS) /* 6: or a quarter of the time-out */
+#define KVI_STRONG_FAR_NS        (10 * KVI_MS_NS)    /* 14: the least round trip */
 /* For how long a write uses the promise that came with the last one. */
 #define KVI_STRONG_PROMISE_NS    (5 * KVI_SECOND_NS)
 /* Pause before a voter that could not vote is asked again. */
