@@ -44,7 +44,8 @@ static void ask(kvi_strong *s, unsigned i)
             (s->voters.groups[0].members >> i & 1) &&
             kvi_cluster_has(jobs->cluster, node, KVI_FEATURE_NEEDED))
             r->flags = KVI_WIRE_REGISTER_NEEDED;
-    } else if (s->request && s->reads == 1 && voter->resend.tries == 0 && i != s->full) {
+    } else if (s->request && s->reads == 1 && i != s->full &&
+               (voter->resend.tries == 0 || s->version.len > 0)) {
         r->flags = KVI_WIRE_REGISTER_BRIEF; /* one version is enough */
     }
     if (s->expired_ms && r->what != KVI_WIRE_REGISTER_ACCEPT &&

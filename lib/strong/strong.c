@@ -164,6 +164,8 @@ static void attempt(kvi_strong *s)
         kvi_strong_fail(s, err);
         return;
     }
+    if (s->last > 0 && s->tries == 0) /* by accepting it, the voters have promised the next one */
+        counter = kvi_max_u64(counter, s->last + 1);
     if (kvi_strong_regains(s))
         counter = kvi_max_u64(counter, least);
     if (s->crowd_ns && !s->reads_first && s->reads >= KVI_STRONG_READS)
@@ -298,6 +300,9 @@ static void follow_ring(kvi_strong *s)
         for (unsigned i = 0; i < s->voters.count; i++)
             s->voter[i].resend.due_ns = 0;
     } else {
+        /* A second read would have all voters send their values, for all gets in flight. */
+        if (s->request && s->state == KVI_STRONG_READING && s->reads == 1)
+            s->reads = 0;
         s->state = KVI_STRONG_WAITING;
         s->resume_ns = 0;
     }
