@@ -208,7 +208,7 @@ enum kvi_strong_next {
  *  majority has accepted it. counter: of the ballot for a new version. Sets s->outcome. Returns
  *  enum kvi_strong_next, or an error code. */
 int kvi_strong_decide(kvi_strong *s, kvi_object *o, bool settled, uint64_t counter) KVI_NODISCARD;
-/** Returns KV_EUNAVAILABLE if s is a write that is too late to be proposed (6). */
+/** Returns KV_EBUSY or KV_EUNAVAILABLE if s is a write that is too late to be proposed (6). */
 int kvi_strong_check_time(const kvi_strong *s) KVI_NODISCARD;
 /** Ends the request with s->outcome. o: the version that the answer shows. */
 void kvi_strong_answer(kvi_strong *s, const kvi_object *o);

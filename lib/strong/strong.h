@@ -33,6 +33,7 @@
  *    clock says later, so it never returns or proposes a version that lacks its value. A refresh
  *    does the same, unless its key moves.
  * 6. KV_EUNAVAILABLE: the write was never proposed, or a later version was decided without it.
+ *    KV_EBUSY: it was never proposed, because a crowd (14) or a queue has taken its time.
  *    KV_EUNCERTAIN: it was proposed, and its outcome was not known in time. The end of the time-out
  *    is reserved for learning the outcome: no write is first proposed then. A put does not wait for
  *    its time-out if too many voters have a full disk.
