@@ -268,6 +268,7 @@ static void leave_undecided(unsigned keys)
 Test(strong_moves, an_undecided_version_does_not_stay_a_mere_copy)
 {
     enum { UNDECIDED = 24 };
+    unsigned moves = 0;
 
     begin_with(3, 6);
     put_edition(0, 8, 1);
@@ -288,7 +289,10 @@ Test(strong_moves, an_undecided_version_does_not_stay_a_mere_copy)
             moved = moved || strcmp(replicas[k].address, "m3") == 0;
         }
         cr_assert(!moved || have == 0 || have == 3, "%s has moved without a decision", key);
+        moves += moved;
     }
+    cr_assert_leq(count_decided(), moves, "%u keys have moved, and were decided %u times", moves,
+                  (unsigned)count_decided());
     end_cluster();
 }
 
