@@ -115,6 +115,17 @@ int kvi_api_check_key(kvi_slice key)
     return KV_OK;
 }
 
+/** Returns what limits the values of the store. Only the simulator sets a smaller limit than the
+ *  budget does. */
+static const char *value_limit_of(const kvi_api_store *s)
+{
+    if (s->value_max == KVI_API_VALUE_MAX)
+        return "64 MiB in any store";
+    if (s->value_max < s->budget.limit / 8)
+        return "64 KiB in a store of kv_sim_open(), whatever its memory budget";
+    return "1/8 of kv_options.memory";
+}
+
 int kvi_api_check_value(const kvi_api_store *s, kvi_slice value)
 {
     if (KVI_UNLIKELY(!value.data && value.len > 0))
@@ -122,8 +133,8 @@ int kvi_api_check_value(const kvi_api_store *s, kvi_slice value)
     if (KVI_UNLIKELY(value.len > s->value_max))
         return kvi_error_set(KV_ETOOBIG,
                              "the value has %zu bytes, more than this store's limit of %zu (at "
-                             "most 1/8 of kv_options.memory)",
-                             value.len, s->value_max);
+                             "most %s)",
+                             value.len, s->value_max, value_limit_of(s));
     return KV_OK;
 }
 
