@@ -94,6 +94,11 @@ static bool may_be_full(const kvi_replica *r)
     return r->full || (r->cluster->disk_is_low && r->cluster->disk_is_low(r->cluster->user));
 }
 
+static bool lends_reserve(const kvi_cluster *c)
+{
+    return c->lends_reserve && c->lends_reserve(c->user);
+}
+
 /* Spares a promise the sync, and if possible the write, too. Not while another vote is in progress,
  * because the version that the answer shows may not be durable then. Nor at a newcomer, whose
  * copies ignore the floor that would keep the promise (register_copy.h, 4). */
@@ -174,6 +179,8 @@ static int decide(kvi_update *u)
         kvi_vote_log_add(v->replica->votes, v->hash);
     if (item->changed && v->request.kind == KVI_PAXOS_PREPARE)
         spare_disk(v);
+    if (v->awaited && lends_reserve(v->replica->cluster))
+        u->needed = true;
     err = show_version(v, &item->object);
     if (err || !item->changed)
         return err;
@@ -452,6 +459,7 @@ static int copy_request(job *j, const kvi_wire_register *m)
     v->brief = (m->flags & KVI_WIRE_REGISTER_BRIEF) != 0;
     v->puts = (m->flags & KVI_WIRE_REGISTER_PUTS) != 0;
     v->needed = (m->flags & KVI_WIRE_REGISTER_NEEDED) != 0;
+    v->awaited = (m->flags & KVI_WIRE_REGISTER_AWAITED) != 0;
     v->request = (kvi_paxos_request){(enum kvi_paxos_kind)m->what,
                                      {m->counter, m->node},
                                      kvi_slice_of(j->bytes.data + m->key.len, m->version.len)};

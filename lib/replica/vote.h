@@ -17,7 +17,8 @@
  * 5. A full disk refuses versions with a value. From then on it also refuses the promises for puts,
  *    until it takes one again. So a put fails with KV_ENOSPC before anything is proposed.
  *    Exception: it takes a version without which a key cannot move (`needed`), because only the
- *    move frees its disk.
+ *    move frees its disk. It takes one without which a key cannot be read (`awaited`) while half of
+ *    its reserve is left. Deletes need the other half.
  *
  * Step functions of the node's owner thread.
  */
@@ -39,6 +40,7 @@ typedef struct kvi_vote {
     bool brief;                /* a READ that needs only the ballot */
     bool puts;                 /* a PREPARE of a put */
     bool needed;               /* an ACCEPT that a move waits for */
+    bool awaited;              /* an ACCEPT that the answer to a request waits for */
     bool regains; /* an ACCEPT of this node's proposer that replaces a register that was lost */
 
     /* The answer. The value is valid until `done` returns. */

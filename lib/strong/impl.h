@@ -88,7 +88,7 @@ typedef struct kvi_strong {
     uint64_t removed;    /* the highest that the votes of this round tell (replica/removals.h) */
     uint32_t unreadable; /* voters that have lost the register; a bit for each */
     uint32_t no_space;   /* voters of the current round whose disk is full */
-    bool insists;        /* a refresh has the full disks of old owners take its version (13) */
+    bool insists;        /* it has asked full disks to use their reserve (13, 15) */
     uint32_t restored;   /* voters whose answers do not count (8) */
     bool whole;          /* all voters are needed, because of these */
     uint32_t accepted;   /* voters that have accepted the current proposal */

@@ -41,9 +41,9 @@ static void ask(kvi_strong *s, unsigned i)
         if (request.kind == KVI_PAXOS_PREPARE && kvi_strong_puts(s) && !s->first)
             r->flags = KVI_WIRE_REGISTER_PUTS;
         if (request.kind == KVI_PAXOS_ACCEPT && s->insists &&
-            (s->voters.groups[0].members >> i & 1) &&
+            (s->request ? !s->own : s->voters.groups[0].members >> i & 1) &&
             kvi_cluster_has(jobs->cluster, node, KVI_FEATURE_NEEDED))
-            r->flags = KVI_WIRE_REGISTER_NEEDED;
+            r->flags = s->request ? KVI_WIRE_REGISTER_AWAITED : KVI_WIRE_REGISTER_NEEDED;
     } else if (s->request && s->reads == 1 && i != s->full &&
                (voter->resend.tries == 0 || s->version.len > 0)) {
         r->flags = KVI_WIRE_REGISTER_BRIEF; /* one version is enough */

@@ -370,16 +370,57 @@ static void step(kvi_strong *s)
     kvi_job_wake(&s->job, kvi_min_u64(next, s->deadline_ns));
 }
 
-/* Ends a put or a refresh if too many voters have a full disk, of which voter i is the last. The
- * refresh of a key that moves asks them once more (13). */
+/* Returns true if full disks leave no quorum. Silent voters count as missing if they are dead, or
+ * with `suspects` if they cannot be reached. */
+static bool lacks_space(const kvi_strong *s, bool suspects)
+{
+    const kvi_cluster *c = s->job.cluster;
+    uint32_t able = 0;
+
+    for (unsigned i = 0; i < s->voters.count; i++) {
+        uint64_t node = s->voters.nodes[i];
+
+        if (s->voter[i].answered ||
+            (suspects ? kvi_node_reachable(c, node) : !kvi_node_dead(c, node)))
+            able |= UINT32_C(1) << i;
+    }
+    return !kvi_electorate_is_quorum(&s->voters, able & ~s->no_space);
+}
+
+/* Returns true if full disks may use their reserve for the current proposal (13, 15). */
+static bool may_insist(const kvi_strong *s)
+{
+    if (s->state != KVI_STRONG_ACCEPTING)
+        return false;
+    return s->refresh ? s->refresh->moves : !kvi_strong_puts(s) && !s->own;
+}
+
+/* Returns the error of a request that cannot decide a version, because voter i has a full disk. */
+static int unconfirmed(const kvi_strong *s, unsigned i)
+{
+    const kvi_ring_member *member = kvi_ring_member_of(s->job.cluster->ring, s->voters.nodes[i]);
+
+    return kvi_error_set(
+        KV_EUNAVAILABLE,
+        "a majority of the key's replicas must store its newest version, but the "
+        "disk of %s is full: free space there, or start the replicas that are down",
+        member ? member->address : "a replica");
+}
+
+/* Asks for the reserve, or ends the job, if too many voters have a full disk, of which voter i is
+ * the last. A delete goes on, because its own tombstone frees space. */
 static void take_full_disk(kvi_strong *s, unsigned i)
 {
-    if (!(kvi_strong_puts(s) || s->refresh) ||
-        kvi_electorate_is_quorum(&s->voters, kvi_electorate_all(&s->voters) & ~s->no_space))
-        return;
-    if (s->refresh && s->refresh->moves && !s->insists) {
+    if (may_insist(s) && !s->insists && lacks_space(s, true)) {
         s->insists = true;
-        s->no_space = 0;
+        kvi_strong_begin_round(s, KVI_STRONG_ACCEPTING); /* earlier refusals do not count */
+        return;
+    }
+    if (!lacks_space(s, false))
+        return;
+    if (s->request && !kvi_strong_puts(s)) {
+        if (s->request->call == KVI_REQUEST_GET || may_insist(s))
+            kvi_strong_fail(s, unconfirmed(s, i));
         return;
     }
     if (s->refresh)

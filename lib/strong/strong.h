@@ -63,6 +63,9 @@
  *    just happened to another one of its key. Its pauses and its reserve (6) then count in rounds,
  *    and its ballots are chosen so that some proposal is decided every few rounds (crowd.c). Each
  *    such version tells all interrupted writers their outcome.
+ * 15. A get or a delete may have to propose a version again that a full replica lacks (1, 3). If no
+ *    quorum can be reached without that replica, it asks for the reserve, too. If the replica still
+ *    refuses, and the missing voters are dead, the request fails at once and names the disk.
  *
  * Step functions of the node's owner thread.
  */

@@ -18,7 +18,10 @@ enum {
     /* ACCEPT: a move waits for it, so a full disk takes it. Only with KVI_FEATURE_NEEDED. */
     KVI_WIRE_REGISTER_NEEDED = 1u << 2,
     /* READ, PREPARE: expired_ms follows. Only with KVI_FEATURE_SURVEYS. */
-    KVI_WIRE_REGISTER_EXPIRED = 1u << 3
+    KVI_WIRE_REGISTER_EXPIRED = 1u << 3,
+    /* ACCEPT: an answer waits for it, so a full disk takes it while it lends its reserve. Only with
+     * KVI_FEATURE_NEEDED. */
+    KVI_WIRE_REGISTER_AWAITED = 1u << 4
 };
 
 /** Asks a replica for its vote on a register. */
@@ -42,7 +45,7 @@ static inline unsigned kvi_wire_register_flags(uint8_t what)
         return KVI_WIRE_REGISTER_BRIEF | KVI_WIRE_REGISTER_EXPIRED;
     if (what == KVI_WIRE_REGISTER_PREPARE)
         return KVI_WIRE_REGISTER_PUTS | KVI_WIRE_REGISTER_EXPIRED;
-    return KVI_WIRE_REGISTER_NEEDED;
+    return KVI_WIRE_REGISTER_NEEDED | KVI_WIRE_REGISTER_AWAITED;
 }
 
 KVI_WIRE_CODEC kvi_wire_code_register(kvi_wire_io io, kvi_wire_register *m)

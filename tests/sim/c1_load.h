@@ -50,7 +50,7 @@ enum c1_rule {
     C1_RULE_SCAN,       /* scans and dumps take round trips by their bytes */
     C1_RULE_SCAN_DEAD,  /* a scan does not send dead keys that the replicas agree on */
     C1_RULE_MOVE,       /* a change of the ring takes round trips by its bytes */
-    C1_RULE_FULL,       /* a put to a full cluster is KV_ENOSPC at once */
+    C1_RULE_FULL,       /* a put to a full cluster is KV_ENOSPC at once, and gets go on */
     C1_RULE_GROW,       /* a full cluster can grow, and then takes puts again */
     C1_RULE_VALUES,     /* dead values leave the disks, even while a member is away */
     C1_RULE_TOMBSTONES, /* no replica keeps anything of a dead key */

@@ -18,6 +18,8 @@
 #define FILL_PUTS      1000u
 #define FILL_FAILURES  12u /* then other files fill the disks that still have space */
 #define FULL_PUTS      6u
+#define FULL_GETS      12u
+#define ABSENCE_NS     (20 * C1_S) /* until all know that a node has gone, or is back */
 #define RECOVERY_PUTS  30u
 #define RECOVERY_PAUSE (10 * C1_S)
 
@@ -228,6 +230,68 @@ static void put_to_full_cluster(c1_load *l)
                             c1_load_seconds(took_ns), kv_error_detail());
 }
 
+/* Returns true if a node may have lent all that it can. It keeps the space for a compaction, which
+ * a host cannot see, and which is up to three quarters of its reserve. */
+static bool is_exhausted(c1_load *l)
+{
+    for (unsigned i = 0; i < C1_LOAD_MACHINES; i++) {
+        kv_statistics s = KV_STATISTICS_INIT;
+
+        if (c1_load_is_node(l, i) && kv_stats(l->db[i][0], &s) == KV_OK &&
+            s.disk_left <= s.disk_reserve - s.disk_reserve / 4)
+            return true;
+    }
+    return false;
+}
+
+static void get_from_full_cluster(c1_load *l, c1_load_key *k)
+{
+    uint64_t limit_ns =
+        C1_S / 2 + 10 * c1_load_trip_ns(l) + c1_load_sending_ns(l, 6ull * l->plan.n * k->len);
+    uint64_t begin_ns = c1_load_now(l), took_ns;
+    kv_result result = KV_RESULT_INIT;
+    char buffer[C1_LOAD_KEY_MAX], detail[200];
+    kv_slice name = c1_load_name(k, buffer);
+    int err;
+
+    k->read_ns = begin_ns;
+    err = kv_get(l->db[0][k->space], name.data, name.len, NULL, &result);
+    took_ns = c1_load_now(l) - begin_ns;
+    (void)snprintf(detail, sizeof detail, "%s", err ? kv_error_detail() : "");
+    if (err == KV_OK || err == KV_ENOTFOUND)
+        c1_load_judge_value(k, err ? NULL : result.values);
+    (void)c1_load_judge(
+        l, C1_RULE_FULL,
+        took_ns <= limit_ns && (!err || (strstr(detail, "disk") && is_exhausted(l))),
+        "a get of key %u, while disks are full and a node is away, is %s after %.3f s: %s",
+        (unsigned)(k - l->keys), kv_strerror(err), c1_load_seconds(took_ns), detail);
+    kv_result_free(&result);
+}
+
+/* The disks have not filled at the same time, so some replicas lack the last keys. Without one
+ * node, every majority of a strong keyspace may include such a replica. */
+static bool read_without_one_node(c1_load *l)
+{
+    const unsigned away = 1;
+    unsigned gets = 0;
+
+    for (c1_load_key *k = l->keys + l->count; k-- > l->keys && gets < FULL_GETS;) {
+        if (k->state != C1_LOAD_STORED || l->plan.kinds[k->space] != C1_LOAD_STRONG)
+            continue;
+        if (gets++ == 0) {
+            c1_load_close(l, away);
+            c1_load_run(l, ABSENCE_NS);
+        }
+        get_from_full_cluster(l, k);
+    }
+    if (gets == 0)
+        return true;
+    if (!c1_load_open(l, away))
+        return false;
+    c1_load_run(l, ABSENCE_NS);
+    return c1_load_open_spaces(l, away);
+}
+
 bool c1_load_fill_and_grow(c1_load *l)
 {
     int err = KV_ENOSPC;
@@ -242,7 +306,7 @@ bool c1_load_fill_and_grow(c1_load *l)
         c1_load_run(l, C1_S);
         put_to_full_cluster(l);
     }
-    if (!c1_load_begin_change(l, C1_LOAD_JOIN) ||
+    if (!read_without_one_node(l) || !c1_load_begin_change(l, C1_LOAD_JOIN) ||
         !c1_load_await_change(l, C1_LOAD_JOIN, C1_RULE_GROW))
         return false;
     l->faulty = true;

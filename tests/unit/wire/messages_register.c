@@ -29,7 +29,8 @@ kvi_wire_register kvt_draw_register(kvt_messages *d)
     r.node = any(d);
     r.flags |= r.what == KVI_WIRE_REGISTER_PREPARE && below(d, 2) ? KVI_WIRE_REGISTER_PUTS : 0;
     if (r.what == KVI_WIRE_REGISTER_ACCEPT) {
-        r.flags = below(d, 2) ? KVI_WIRE_REGISTER_NEEDED : 0;
+        r.flags =
+            below(d, 2) ? (below(d, 2) ? KVI_WIRE_REGISTER_NEEDED : KVI_WIRE_REGISTER_AWAITED) : 0;
         r.version = some(d, 1, KVI_WIRE_ENVELOPE_MAX);
     }
     return r;
