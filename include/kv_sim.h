@@ -130,6 +130,9 @@ KV_API void kv_sim_free(kv_sim *sim);
  * memory is 4 MiB. listen NULL: no cluster. Any other value: the store listens at the machine's
  * address, which is "m0" for machine 0 (see kv_sim_move()); use these addresses as seeds. End the
  * store with kv_close() or kv_sim_crash(). Fails like kv_open().
+ *
+ * The store has small memtables and tables, so that little data causes flushes and compactions.
+ * Whatever its memory budget, it takes values of at most 64 KiB, and batches of at most 128 KiB.
  */
 KV_API int kv_sim_open(kv_sim *sim, unsigned machine, const kv_options *options, kv **out);
 
