@@ -51,6 +51,7 @@ int kvi_coordinator_new(const kvi_coordinator_config *config, kvi_coordinator **
     kvi_strong_proposer_init(&c->proposer, &c->jobs);
     kvi_full_disks_init(&c->full_disks, &c->jobs);
     kvi_list_init(&c->numbered);
+    kvi_list_init(&c->forwarded.waiting);
     kvi_map_init(&c->turns, c->jobs.mem);
     kvi_map_init(&c->contended, c->jobs.mem);
     kvi_hlc_init(&c->hlc, config->hlc_bound);

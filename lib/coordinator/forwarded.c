@@ -5,6 +5,11 @@
  * for any reason, the refusal is definitive: nothing was done and nothing ever will be. The answer
  * is stored, so a repetition gets the same one. If it was dropped, the origin gets no answer, and
  * its write correctly ends as uncertain.
+ *
+ * Any number of origins may choose this node, each within its own limits. So the running writes
+ * have a share of the memory budget. Further ones wait in their order, as copies of their messages,
+ * which have another share. A write that finds no space there, or that has waited for a third of
+ * its time, is refused with KV_EBUSY. A FINISH never waits: its write has begun long ago.
  */
 #include "base/bytes.h"
 #include "base/error.h"
@@ -13,7 +18,19 @@
 typedef struct served {
     kvi_coordinator *c;
     uint64_t origin, session_id, seq;
+    size_t cost; /* part of kvi_forwarded.running_bytes while the write runs */
 } served;
+
+#define WAIT_DIVISOR 3u
+
+/* A write that waits for memory. The bytes of its slices follow the struct. */
+typedef struct waiter {
+    kvi_job job;
+    kvi_list link; /* in kvi_forwarded.waiting */
+    served served;
+    kvi_wire_forward forward;
+    uint64_t came_ns;
+} waiter;
 
 /* Layout of a stored answer: numbers, then context, object and detail. */
 enum {
@@ -104,11 +121,30 @@ static void answer(const served *s, const kvi_write_outcome *outcome)
     send(s, &a);
 }
 
+static size_t bytes_of(const kvi_wire_forward *f)
+{
+    return f->key.len + f->value.len + f->context.len + f->items.bytes.len;
+}
+
+static bool has_memory(const kvi_coordinator *c)
+{
+    return c->forwarded.running_bytes <= kvi_jobs_share(&c->jobs);
+}
+
+static void wake_first(kvi_coordinator *c)
+{
+    if (!kvi_list_empty(&c->forwarded.waiting))
+        kvi_job_wake(&KVI_LIST_FIRST(&c->forwarded.waiting, waiter, link)->job,
+                     c->jobs.cluster->now_ns);
+}
+
 static void on_outcome(void *user, const kvi_write_outcome *outcome)
 {
     served *s = user;
 
     answer(s, outcome);
+    s->c->forwarded.running_bytes -= s->cost;
+    wake_first(s->c);
     kvi_mem_free(s->c->jobs.mem, s);
 }
 
@@ -123,11 +159,11 @@ static void refuse(const served *s, int err)
 }
 
 /* Executes a write that was received for the first time. */
-static void execute(const served *s, const kvi_wire_message *m)
+static void execute(const served *s, enum kvi_write_kind kind, const kvi_wire_forward *forward)
 {
     kvi_coordinator *c = s->c;
-    kvi_write_ask ask = {.kind = m->kind == KVI_WIRE_FINISH ? KVI_WRITE_FINISH : KVI_WRITE_ORDINARY,
-                         .message = &m->u.forward,
+    kvi_write_ask ask = {.kind = kind,
+                         .message = forward,
                          .origin = s->origin,
                          .link = s->seq,
                          .counted = true,
@@ -146,27 +182,122 @@ static void execute(const served *s, const kvi_wire_message *m)
         refuse(s, kvi_error_set(KV_ENOMEM, "cannot allocate memory for a forwarded write"));
         return;
     }
+    kept->cost = (size_t)kvi_jobs_cost(1, bytes_of(forward));
     ask.user = kept;
     err = kvi_writer_begin(c, &ask, &job);
     c->jobs.stats.forwards_served += err == KV_OK;
     if (err) {
         refuse(s, err);
         kvi_mem_free(c->jobs.mem, kept);
+        return;
     }
+    c->forwarded.running_bytes += kept->cost;
+}
+
+/* --- writes that wait for memory -------------------------------------------------------------- */
+
+static int busy(void)
+{
+    return kvi_error_set(KV_EBUSY,
+                         "the writes in progress use up the memory of the node that coordinates "
+                         "this one; nothing was written; keep fewer requests in progress, or try "
+                         "again");
+}
+
+static void waiter_due(kvi_job *job)
+{
+    waiter *w = KVI_CONTAINER_OF(job, waiter, job);
+    kvi_coordinator *c = w->served.c;
+    uint64_t waited_ns = job->cluster->now_ns - w->came_ns;
+    uint64_t limit_ns = w->forward.timeout_ns / WAIT_DIVISOR;
+    bool its_turn = c->forwarded.waiting.next == &w->link && has_memory(c);
+
+    if (!its_turn && !job->canceled && waited_ns < limit_ns) {
+        kvi_job_wake(job, w->came_ns + limit_ns);
+        return;
+    }
+    kvi_list_remove(&w->link);
+    c->forwarded.waiting_bytes -= sizeof *w + bytes_of(&w->forward);
+    kvi_job_end(job);
+    if (waited_ns < limit_ns) {
+        w->forward.timeout_ns -= waited_ns;
+        execute(&w->served, KVI_WRITE_ORDINARY, &w->forward);
+    } else {
+        refuse(&w->served, busy());
+    }
+    kvi_mem_free(c->jobs.mem, w);
+    wake_first(c);
+}
+
+static const kvi_job_ops forwarded_waiter_ops = {waiter_due, NULL};
+
+/* Copies the bytes of s to *p, and makes s point to the copy. */
+static void move_to(uint8_t **p, kvi_slice *s)
+{
+    const uint8_t *copy = *p;
+
+    append(p, *s);
+    *s = kvi_slice_of(copy, s->len);
+}
+
+static int wait_for_memory(const served *s, const kvi_wire_forward *forward)
+{
+    kvi_coordinator *c = s->c;
+    size_t bytes = sizeof(waiter) + bytes_of(forward);
+    uint8_t *p;
+    waiter *w;
+    int err;
+
+    if (c->forwarded.waiting_bytes > kvi_jobs_share(&c->jobs))
+        return busy();
+    w = kvi_mem_alloc(c->jobs.mem, bytes);
+    if (!w)
+        return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a forwarded write");
+    *w = (waiter){.served = *s, .forward = *forward, .came_ns = c->jobs.cluster->now_ns};
+    err = kvi_job_begin(&c->jobs, &w->job, &forwarded_waiter_ops, true);
+    if (err) {
+        kvi_mem_free(c->jobs.mem, w);
+        return err;
+    }
+    p = (uint8_t *)(w + 1);
+    move_to(&p, &w->forward.key);
+    move_to(&p, &w->forward.value);
+    move_to(&p, &w->forward.context);
+    move_to(&p, &w->forward.items.bytes);
+    kvi_list_push_back(&c->forwarded.waiting, &w->link);
+    c->forwarded.waiting_bytes += bytes;
+    return KV_OK;
+}
+
+/* --- receiving -------------------------------------------------------------------------------- */
+
+static void take_new(const served *s, const kvi_wire_message *m)
+{
+    const kvi_coordinator *c = s->c;
+    int err = KV_OK;
+
+    if (m->kind == KVI_WIRE_FINISH)
+        execute(s, KVI_WRITE_FINISH, &m->u.forward);
+    else if (c->jobs.closing || (has_memory(c) && kvi_list_empty(&c->forwarded.waiting)))
+        execute(s, KVI_WRITE_ORDINARY, &m->u.forward);
+    else
+        err = wait_for_memory(s, &m->u.forward);
+    if (err)
+        refuse(s, err);
 }
 
 void kvi_forwarded_receive(kvi_coordinator *c, uint64_t from, uint64_t from_session_id,
                            const kvi_wire_message *m)
 {
     const kvi_wire_forward *forward = &m->u.forward;
-    served s = {c, from, from_session_id, forward->seq};
+    served s = {c, from, from_session_id, forward->seq, 0};
     kvi_wire_forward_answer again = {0};
     kvi_slice kept;
 
     switch (
         kvi_dedup_check(c->dedup, from, from_session_id, forward->seq, c->jobs.cluster->now_ns)) {
     case KVI_DEDUP_NEW:
-        execute(&s, m);
+        take_new(&s, m);
         break;
     case KVI_DEDUP_SEEN:
         c->jobs.stats.forwards_repeated++;

@@ -22,11 +22,18 @@
 #include "strong/strong.h"
 #include "vclock/hlc.h"
 
+/** The writes that other nodes have forwarded to this one (forwarded.c). */
+typedef struct kvi_forwarded {
+    kvi_list waiting; /* the oldest first */
+    size_t waiting_bytes, running_bytes;
+} kvi_forwarded;
+
 struct kvi_coordinator {
     kvi_jobs jobs;
     kvi_coordinator_config config;
     kvi_strong_proposer proposer;
     kvi_dedup *dedup;
+    kvi_forwarded forwarded;
     kvi_full_disks full_disks;
     kvi_hlc hlc;
     uint64_t hlc_birth; /* birth of the actor whose stamps come from hlc */

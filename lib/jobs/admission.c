@@ -31,6 +31,12 @@ static kvi_lane *lane_of(kvi_jobs *jobs, const kvi_request *r, size_t bytes)
                                                                        : KVI_LANE_WRITES];
 }
 
+static bool has_space(const kvi_jobs *jobs, const kvi_lane *lane)
+{
+    return kvi_lane_has_space(lane) &&
+           kvi_jobs_cost(lane->count, lane->weight) <= kvi_jobs_share(jobs);
+}
+
 static bool serves(const kvi_cluster *cluster)
 {
     return cluster->ring && kvi_ring_stage(cluster->ring) == KVI_RING_SERVING;
@@ -141,7 +147,7 @@ static void due(kvi_job *job)
         set_stuck_aside(job->jobs);
     if (now_ns - w->request->begun_ns >= CROWDED_NS)
         kvi_background_note_waiting(job->cluster);
-    if (err || (first && kvi_lane_has_space(w->lane)))
+    if (err || (first && has_space(job->jobs, w->lane)))
         end_wait(w, err);
     else
         kvi_job_wake(job, kvi_min_u64(limit_ns(w), first ? now_ns + POLL_NS : KVI_NEVER));
@@ -184,7 +190,7 @@ int kvi_admission_ask(kvi_jobs *jobs, kvi_request *request)
     kvi_background_note_request(jobs->cluster);
     bytes = bytes_of(jobs, request);
     lane = lane_of(jobs, request, bytes);
-    if (!kvi_lane_has_space(lane) || !kvi_list_empty(&lane->waiting))
+    if (!has_space(jobs, lane) || !kvi_list_empty(&lane->waiting))
         return begin_wait(jobs, request, lane);
     kvi_lane_enter(lane, &request->place, bytes, request->timeout_ns, jobs->cluster->now_ns);
     return KV_OK;

@@ -10,6 +10,8 @@
  * 4. A request that waits for members that cannot be reached gives up its place, so that requests
  *    for other keys go on. So do a few that are slow although no link has a queue, because a member
  *    may have failed that is not suspected yet.
+ * 5. A running request takes several times the memory of a waiting one. So requests also wait while
+ *    those of their lane exceed its share of the memory budget (kvi_jobs_share()).
  *
  * Scans are not admitted here: an iterator has only a few pages in flight.
  *

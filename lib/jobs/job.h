@@ -27,6 +27,11 @@
 
 #define KVI_NEVER UINT64_MAX
 
+/* See kvi_jobs_cost() and kvi_jobs_share(). */
+#define KVI_JOBS_REQUEST_BYTES  (7u << 10)
+#define KVI_JOBS_COPIES         4u
+#define KVI_JOBS_BUDGET_DIVISOR 6u
+
 typedef struct kvi_job kvi_job;
 typedef struct kvi_jobs kvi_jobs;
 
@@ -126,6 +131,17 @@ static inline void kvi_job_wake(kvi_job *job, uint64_t at_ns)
 static inline bool kvi_cluster_has_queue(const kvi_cluster *c)
 {
     return c->now_ns < c->load.queued_until_ns;
+}
+/** Returns about how much memory the jobs of a request with so many bytes take at its coordinator:
+ *  their structs, and the copies of its value. */
+static inline uint64_t kvi_jobs_cost(uint64_t requests, uint64_t bytes)
+{
+    return requests * KVI_JOBS_REQUEST_BYTES + KVI_JOBS_COPIES * bytes;
+}
+/** Returns the memory for the running requests of one lane, and for the forwarded writes. */
+static inline size_t kvi_jobs_share(const kvi_jobs *jobs)
+{
+    return jobs->budget->limit / KVI_JOBS_BUDGET_DIVISOR;
 }
 /** Makes the first request that waits for this lane due, if there is one. */
 static inline void kvi_jobs_wake_waiter(const kvi_lane *lane)

@@ -45,6 +45,7 @@ void kvi_lane_enter(kvi_lane *l, kvi_lane_place *place, size_t bytes, uint64_t t
     place->ahead = l->weight;
     place->stuck = false;
     l->weight += place->weight;
+    l->count++;
     kvi_list_push_back(&l->flying, &place->link);
 }
 
@@ -126,6 +127,7 @@ static void give_back(kvi_lane_place *place)
 {
     kvi_list_remove(&place->link);
     place->lane->weight -= place->weight;
+    place->lane->count--;
 }
 
 void kvi_lane_set_aside(kvi_lane_place *place)

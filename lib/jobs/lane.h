@@ -63,6 +63,7 @@ struct kvi_lane {
     kvi_list flying;  /* kvi_lane_place, the oldest first */
     kvi_list waiting; /* of the owner: requests that wait for space */
     uint64_t weight, window;
+    uint64_t count;   /* of `flying` */
     uint64_t used_ns; /* when half of the window was last in flight */
     uint64_t aside;   /* the weight that is set aside */
     uint64_t base_ns, target_ns;

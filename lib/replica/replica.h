@@ -52,7 +52,7 @@
 typedef struct kvi_replication_stats {
     uint64_t applied;           /* objects merged, whether they changed anything or not */
     uint64_t drift_refused;     /* objects refused because their stamp cannot come from a clock */
-    uint64_t jobs_refused;      /* requests refused because of KVI_REPLICA_JOBS_MAX */
+    uint64_t jobs_refused;      /* requests refused for KVI_REPLICA_JOBS_MAX, or for memory */
     uint64_t hints_kept;        /* hints accepted: written, or about to be */
     uint64_t hints_refused;     /* hints refused: by a limit, or because they are not counted yet */
     uint64_t hints_settled;     /* hints delivered to their owner */
@@ -114,10 +114,12 @@ typedef struct kvi_replica {
     kvi_vote_log *votes; /* takes note of each vote. Borrowed; NULL: there is none */
     kvi_replication_stats stats;
     uint64_t next_id;
-    uint32_t jobs;  /* requests of other nodes in progress, at most KVI_REPLICA_JOBS_MAX */
-    bool full;      /* the last vote for a put found the disk full (vote.c) */
-    bool restoring; /* it continues from a backup, and copies registers (repair/restored.h) */
-    bool closing;   /* an effect was canceled: no module starts new work */
+    size_t budget;     /* the limit of the store's memory budget; 0: none */
+    size_t vote_bytes; /* the memory of the votes in progress (vote.h, 6) */
+    uint32_t jobs;     /* requests of other nodes in progress, at most KVI_REPLICA_JOBS_MAX */
+    bool full;         /* the last vote for a put found the disk full (vote.c) */
+    bool restoring;    /* it continues from a backup, and copies registers (repair/restored.h) */
+    bool closing;      /* an effect was canceled: no module starts new work */
 } kvi_replica;
 
 /** Fails with KV_ENOMEM; then there is nothing to release. The limits of hints are set by the

@@ -364,9 +364,13 @@ _Static_assert((int)KVI_WIRE_REGISTER_READ == (int)KVI_PAXOS_READ &&
 
 /* --- votes for other nodes -------------------------------------------------------------------- */
 
+#define VERSION_COPIES 3u /* that a vote holds: as received, decoded, and as stored */
+#define VOTES_DIVISOR  8u /* see the header, 6 */
+
 typedef struct job {
     kvi_vote vote;
     uint64_t from, id;
+    size_t cost;   /* part of kvi_replica.vote_bytes */
     kvi_buf bytes; /* the key, then the value */
     kvi_arena arena;
     KVI_ARENA_REGION(region, 2048); /* enough for values of about 150 bytes */
@@ -425,6 +429,7 @@ static void free_job(job *j)
     kvi_replica *r = j->vote.replica;
 
     r->jobs--;
+    r->vote_bytes -= j->cost;
     kvi_vote_deinit(&j->vote);
     kvi_buf_deinit(&j->bytes);
     kvi_arena_deinit(&j->arena);
@@ -478,6 +483,8 @@ static int begin(kvi_replica *r, uint64_t from, const kvi_wire_register *m, bool
     if (!j)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a vote");
     r->jobs++;
+    j->cost = sizeof *j + VERSION_COPIES * (m->key.len + m->version.len);
+    r->vote_bytes += j->cost;
     kvi_arena_init(&j->arena, r->mem, j->region, sizeof j->region);
     kvi_vote_init(&j->vote, r, &j->arena.mem);
     kvi_buf_init(&j->bytes, &j->arena.mem);
@@ -497,12 +504,24 @@ int kvi_vote_request(kvi_replica *r, const kvi_wire_register *m, bool regains)
     return begin(r, r->cluster->self, m, regains);
 }
 
+static int check_memory(kvi_replica *r, const kvi_wire_register *m)
+{
+    size_t parts = m->what == KVI_WIRE_REGISTER_ACCEPT ? 3 : 2;
+
+    if (r->budget == 0 || r->vote_bytes <= r->budget / VOTES_DIVISOR * parts)
+        return KV_OK;
+    r->stats.jobs_refused++;
+    return kvi_error_set(KV_EBUSY, "the votes in progress use up their share of the memory");
+}
+
 void kvi_vote_receive(kvi_replica *r, uint64_t from, const kvi_wire_register *m)
 {
     int err;
 
     kvi_ballot_floor_learn(r->cluster, m->floor);
-    err = begin(r, from, m, false);
+    err = check_memory(r, m);
+    if (!err)
+        err = begin(r, from, m, false);
     if (err)
         answer(r, from, m->id, NULL, err);
 }

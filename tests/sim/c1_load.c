@@ -97,6 +97,8 @@ static void play(c1_load *l)
     c1_load_scan(l);
     c1_load_judge_memory(l);
     c1_load_judge_wire(l);
+    if (p->real_sizes && p->links.rate == 0) /* the least memory, and no link that limits */
+        c1_load_crowd_one_tag(l);
 }
 
 /* Returns true if the seed has no violation. */

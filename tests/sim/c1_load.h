@@ -278,6 +278,9 @@ void c1_load_judge_wire(c1_load *l);
 
 /* c1_load_flood.c */
 void c1_load_write_one_tag(c1_load *l);
+/** All machines put small values to the same replicas, which must keep to their budgets. Ends a
+ *  run, because it changes the names of keys. */
+void c1_load_crowd_one_tag(c1_load *l);
 /** Returns the most requests a second that the cluster completes, of several closed loops. */
 double c1_load_find_best(c1_load *l);
 void c1_load_flood(c1_load *l, double best);

@@ -5,7 +5,9 @@
 #include "sim/c1_load.h"
 
 #define TAG_PUTS        48u
-#define TAG_TRIPS       12u /* for all of them */
+#define TAG_TRIPS       12u  /* for all of them */
+#define CROWD_PUTS      300u /* in progress at each machine */
+#define CROWD_ROUNDS    3u
 #define TICK_NS         (20 * C1_MS)
 #define LOOP_ROUNDS     5u /* requests of a closed loop, for each one in progress */
 #define LOOP_MIN        24u
@@ -37,6 +39,22 @@ void c1_load_write_one_tag(c1_load *l)
     (void)c1_load_judge(l, C1_RULE_TAG, took_ns <= limit_ns,
                         "%u puts with one hash tag at machine %u take %.3f s, not %.3f s", TAG_PUTS,
                         l->cursor, c1_load_seconds(took_ns), c1_load_seconds(limit_ns));
+}
+
+static void ask_anywhere(c1_load *l)
+{
+    c1_load_submit_put(l, c1_load_any(l, UINT32_MAX), l->put);
+}
+
+void c1_load_crowd_one_tag(c1_load *l)
+{
+    unsigned window = CROWD_PUTS * (l->plan.nodes + l->plan.clients);
+
+    l->flooded = true;
+    l->plan.key_pad = 0;
+    l->put = (c1_load_put){c1_load_draw(l, l->plan.spaces), C1_LOAD_VALUE_MIN, true, false, 0};
+    c1_load_loop(l, ask_anywhere, CROWD_ROUNDS * window, window);
+    l->flooded = false;
 }
 
 /* --- the flood -------------------------------------------------------------------------------- */
