@@ -17,8 +17,8 @@
  * 5. A full disk refuses versions with a value. From then on it also refuses the promises for puts,
  *    until it takes one again. So a put fails with KV_ENOSPC before anything is proposed.
  *    Exception: it takes a version without which a key cannot move (`needed`), because only the
- *    move frees its disk. It takes one without which a key cannot be read (`awaited`) while half of
- *    its reserve is left. Deletes need the other half.
+ *    move frees its disk. It takes one without which a key cannot be read (`awaited`) while it
+ *    lends its reserve (update.h, 7). Deletes need the rest.
  * 6. While the votes in progress take a quarter of the memory budget, this replica refuses those of
  *    other nodes with KV_EBUSY, and their proposers ask again. It takes versions up to three
  *    eighths, so that writes which have their promises end first.
