@@ -225,6 +225,20 @@ void kvi_strong_need_all(kvi_strong *s)
     s->resume_ns = 0;
 }
 
+/* Returns when to look again if a missing answer may be in a long queue; 0: none is. The next round
+ * would wait in the same queue, and its proposal would make it longer. */
+static uint64_t queued_ns(const kvi_strong *s)
+{
+    const kvi_cluster *c = s->job.cluster;
+    uint64_t next = 0;
+
+    for (unsigned i = 0; i < s->voters.count && kvi_cluster_has_queue(c); i++)
+        if (!s->voter[i].answered && kvi_node_reachable(c, s->voters.nodes[i]))
+            next =
+                kvi_max_u64(next, kvi_retry_queued_ns(&s->voter[i].resend, c, s->voters.nodes[i]));
+    return next;
+}
+
 void kvi_strong_end_lost_round(kvi_strong *s)
 {
     bool reading = s->state == KVI_STRONG_READING;
@@ -234,12 +248,18 @@ void kvi_strong_end_lost_round(kvi_strong *s)
     if (s->state < KVI_STRONG_READING || s->state > KVI_STRONG_ACCEPTING || !differ ||
         !(late || kvi_strong_heard_all(s)))
         return;
+    if (late && reading && !s->reads_first) {
+        s->late_ns = kvi_max_u64(s->late_ns, queued_ns(s));
+        if (kvi_strong_now(s) < s->late_ns)
+            return;
+    }
     if (reading && s->reads_first) {
         end_reads(s);
         return;
     }
-    if (reading && late) {
-        /* Another read would find the same. The voters of `top` have promised the next ballot. */
+    if (reading && (late || !(s->heard & ~s->agreed & s->voters.groups[0].members))) {
+        /* Another read would find the same: a voter is late, or only newcomers are behind. The
+         * voters of `top` have promised the next ballot. */
         s->reads = KVI_STRONG_READS;
         s->paxos.highest = kvi_max_u64(s->paxos.highest, s->top.counter + 1);
     }
