@@ -7,6 +7,7 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "base/hash.h"
+#include "identity/record.h"
 #include "wire/envelope.h"
 
 typedef struct kvt_entry {
@@ -312,9 +313,14 @@ static void ask_read(kvi_effects *e, kvi_store_read *r)
 
 static void ask_write(kvi_effects *e, kvi_store_write *w)
 {
+    uint8_t trial[KVI_RECORD_KEY_LEN]; /* one write puts and removes it */
+
+    kvi_record_key(KVI_RECORD_TRIAL, trial);
     KVI_ASSERT(w->count > 0 && w->done);
     for (uint32_t i = 0; i < w->count; i++) {
         KVI_ASSERT(w->puts[i].key.len > 0);
+        if (kvi_slice_eq(w->puts[i].key, kvi_slice_of(trial, sizeof trial)))
+            continue;
         for (uint32_t j = 0; j < i && w->count < 100; j++)
             KVI_ASSERT(!kvi_slice_eq(w->puts[i].key, w->puts[j].key));
     }
