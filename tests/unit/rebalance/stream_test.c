@@ -155,20 +155,38 @@ Test(rebalance_stream, the_rate_limits_the_bytes, .fini = end)
               (unsigned)(took_ns / KVI_MS_NS));
 }
 
+static uint64_t nearly_done_ns; /* the last time at which over a tenth of the keys was missing */
+
+static void note_time(void)
+{
+    unsigned missing = 0;
+
+    for (unsigned i = 0; i < KEYS; i += 5)
+        missing += !has_key(&c, c.newcomer, keys[i]);
+    if (missing > KEYS / 50)
+        nearly_done_ns = c.cl->now_ns;
+}
+
 static void crowd(void)
 {
+    note_time();
     kvi_background_note_crowd(&c.cl->nodes[c.newcomer].fx.cluster);
 }
 
 Test(rebalance_stream, the_stream_yields_to_clients_but_goes_on, .fini = end)
 {
-    uint64_t alone_ns;
+    uint64_t begin_ns, alone_ns;
 
     begin(ALL_PARTITIONS, 10000);
-    alone_ns = fetch_all(NULL);
+    begin_ns = c.cl->now_ns;
+    (void)fetch_all(note_time);
+    alone_ns = nearly_done_ns - begin_ns;
     end();
     begin(ALL_PARTITIONS, 10000);
-    cr_assert_gt(fetch_all(crowd), 3 * alone_ns, "the stream does not yield");
+    begin_ns = c.cl->now_ns;
+    (void)fetch_all(crowd);
+    cr_assert_gt(nearly_done_ns - begin_ns, 3 * alone_ns, "the stream does not yield: %llu %llu",
+                 (unsigned long long)(nearly_done_ns - begin_ns), (unsigned long long)alone_ns);
 }
 
 /* The plan still waits for the donor, but has only to compare when that returns. */
