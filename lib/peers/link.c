@@ -9,6 +9,8 @@
 #define PROBE_MARGIN_NS (10 * KVI_MS_NS)
 /* A queue from which nothing returns for this long is stuck. */
 #define STUCK_NS        (2 * KVI_LINK_STALLED_NS)
+/* For this long after a check, a slow receipt counts as a queue without another one. */
+#define BELIEF_NS       (30 * KVI_SECOND_NS)
 
 static bool awaits_receipt(const kvi_link *l)
 {
@@ -63,6 +65,10 @@ void kvi_link_confirm(kvi_link *l, const kvi_wire_receipt *receipt, uint64_t now
                                      kvi_min_u64(most_ns, KVI_LINK_STALLED_NS));
             l->alive = l->alive || receipt->sent_ns == l->probed_ns;
         }
+        if (receipt->sent_ns <= kvi_max_u64(l->probed_ns, l->doubted_ns) && receipt->sent_ns > 0) {
+            l->urgent_ns = kvi_min_u64(now_ns - receipt->sent_ns, KVI_LINK_STALLED_NS);
+            l->urgent_until_ns = now_ns + KVI_LINK_STALLED_NS;
+        }
         return;
     }
     if (!awaits_receipt(l) || receipt->sent_ns < l->confirmed_ns ||
@@ -84,6 +90,17 @@ kvi_wire_receipt kvi_link_probe(kvi_link *l, uint64_t now_ns)
     l->probed_ns = now_ns;
     l->alive = false;
     return (kvi_wire_receipt){.sent_ns = now_ns, .urgent = true};
+}
+
+bool kvi_link_doubt(kvi_link *l, uint64_t known_ns, uint64_t now_ns)
+{
+    uint64_t last_ns = kvi_max_u64(l->doubted_ns, l->probed_ns);
+    bool risen = l->urgent_ns > 2 * known_ns + KVI_LINK_QUEUE_NS;
+
+    if (last_ns != 0 && now_ns - last_ns < (risen ? KVI_LINK_STALLED_NS : BELIEF_NS))
+        return false;
+    l->doubted_ns = now_ns;
+    return true;
 }
 
 /* A message that has waited in a queue has only just arrived when its receipt returns. So the peer

@@ -14,6 +14,8 @@
  *    also awaited for as long as the bytes before it need, at half of a rate that the link has
  *    reached. The bytes of both directions count, because the answer waits, too.
  * 4. A link with few bytes and no overdue answer gets no receipts.
+ * 5. Gossip needs several seconds to see that a round trip has risen. So a slow receipt shows no
+ *    queue if a recent urgent one was as slow.
  *
  * Pure. Times are monotonic.
  */
@@ -46,6 +48,8 @@ typedef struct kvi_link {
     uint64_t stalled_ns;                    /* the limit of awaited_ns */
     uint64_t probed_ns;                     /* when the last probe was sent (2) */
     bool alive;                             /* its urgent receipt has returned */
+    uint64_t doubted_ns;                    /* when the last urgent receipt of (5) was sent */
+    uint64_t urgent_ns, urgent_until_ns;    /* how long the last urgent one took; it is recent */
     uint64_t idle_ns;                       /* the round trip of an urgent receipt; 0: unknown */
 } kvi_link;
 
@@ -104,6 +108,16 @@ kvi_wire_receipt kvi_link_probe(kvi_link *l, uint64_t now_ns);
  *  without queues. */
 enum kvi_link_verdict kvi_link_judge(const kvi_link *l, uint64_t sent_ns, uint64_t idle_ns,
                                      uint64_t now_ns);
+
+/** Returns the round trip without queues (5). known_ns: as it was measured by other means. */
+static inline uint64_t kvi_link_distance_ns(const kvi_link *l, uint64_t known_ns, uint64_t now_ns)
+{
+    return kvi_max_u64(known_ns, now_ns < l->urgent_until_ns ? l->urgent_ns : 0);
+}
+
+/** Returns true if an urgent receipt is to check a slow one now (5), and takes note of it. That is
+ *  seldom done again if the last one has confirmed known_ns, because the link is then narrow. */
+bool kvi_link_doubt(kvi_link *l, uint64_t known_ns, uint64_t now_ns);
 
 /** Returns the bytes that the link has shown to carry in two round trips and a period. That is
  *  more than it has carried, so a sender that follows it finds a higher rate. */

@@ -344,7 +344,8 @@ bool kvi_peers_is_queued(kvi_peers *p, kvi_peer *peer, uint64_t sent_ns, uint64_
     verdict = kvi_link_judge(&peer->link, sent_ns, kvi_peers_idle_round_trip_ns(p, peer), now_ns);
     if (verdict != KVI_LINK_GONE && peer->link.alive &&
         peer->link.confirmed_ns < peer->link.probed_ns &&
-        now_ns - peer->link.probed_ns >= peer->link.idle_ns + KVI_PEERS_LONG_QUEUE_NS)
+        now_ns - peer->link.probed_ns >=
+            kvi_link_distance_ns(&peer->link, peer->link.idle_ns, now_ns) + KVI_PEERS_LONG_QUEUE_NS)
         p->long_queue_until_ns = now_ns + KVI_SECOND_NS;
     if (verdict == KVI_LINK_PROBE)
         kvi_peers_probe(p, peer, now_ns);
@@ -354,12 +355,24 @@ bool kvi_peers_is_queued(kvi_peers *p, kvi_peer *peer, uint64_t sent_ns, uint64_
 static void take_receipt(kvi_peers *p, kvi_peer *peer, const kvi_wire_receipt *receipt,
                          uint64_t now_ns)
 {
-    kvi_link_confirm(&peer->link, receipt, now_ns);
-    if (receipt->urgent)
-        p->idle_ns = peer->link.idle_ns;
-    else if (kvi_link_round_trip_ns(&peer->link, now_ns) >
-             kvi_peers_idle_round_trip_ns(p, peer) + KVI_PEERS_LONG_QUEUE_NS)
+    kvi_link *l = &peer->link;
+    uint64_t known_ns = kvi_peers_idle_round_trip_ns(p, peer);
+    uint64_t long_ns = kvi_link_distance_ns(l, known_ns, now_ns) + KVI_PEERS_LONG_QUEUE_NS;
+
+    kvi_link_confirm(l, receipt, now_ns);
+    if (receipt->urgent) {
+        p->idle_ns = l->idle_ns ? l->idle_ns : p->idle_ns;
+        /* The distance was taken for a queue. The next receipt finds a real one again. */
+        if (kvi_link_distance_ns(l, 0, now_ns) > long_ns)
+            p->long_queue_until_ns = 0;
+    } else if (kvi_link_round_trip_ns(l, now_ns) > long_ns) {
+        const kvi_wire_message m = {.kind = KVI_WIRE_RECEIPT,
+                                    .u.receipt = {.sent_ns = now_ns, .urgent = true}};
+
         p->long_queue_until_ns = now_ns + KVI_SECOND_NS;
+        if (kvi_link_doubt(l, known_ns, now_ns))
+            kvi_peers_send_urgent(p, peer->address, peer->node, &m);
+    }
 }
 
 void kvi_peers_receive_receipt(kvi_peers *p, kvi_peer *peer, const kvi_wire_receipt *receipt,

@@ -133,6 +133,17 @@ Test(overload, burst_on_a_lan_is_not_refused, .init = begin, .fini = end)
     cr_assert_eq(stored, 1000);
 }
 
+/* Gossip still knows the round trip of the LAN. */
+Test(overload, a_longer_distance_is_no_queue, .init = begin, .fini = end)
+{
+    const kvi_sim_link_shape shape = {.far_ns = 125 * KVI_MS_NS};
+
+    cr_assert_eq(kvi_sim_links_shape(&sim->net.links, &shape), KV_OK);
+    (void)submit(100);
+    kv_sim_run(sim, 5 * SECOND);
+    cr_assert_eq(stored, 100, "%u puts are refused on idle links", busy);
+}
+
 Test(overload, refused_and_canceled_puts_have_written_nothing, .init = begin, .fini = end)
 {
     unsigned found = 0;
