@@ -117,15 +117,15 @@ static void spare_disk(kvi_vote *v)
         v->update.items[0].changed = false;
 }
 
-/* Encodes o, without its value if that has expired. */
-static int encode_unless_expired(kvi_vote *v, const kvi_object *o)
+/* Encodes o, without its value if that has expired or is not wanted. */
+static int encode_wanted(kvi_vote *v, const kvi_object *o)
 {
     kvi_object shown = *o;
     kvi_sibling version;
 
     KVI_ASSERT(o->count == 1);
     version = o->siblings[0];
-    if (!kvi_sibling_live(&version, v->expired_ms))
+    if (v->bare || !kvi_sibling_live(&version, v->expired_ms))
         version.value = kvi_slice_of(NULL, 0);
     shown.siblings = &version;
     return kvi_object_encode(&shown, &v->value);
@@ -140,7 +140,7 @@ static int show_version(kvi_vote *v, const kvi_object *o)
         v->request.kind == KVI_PAXOS_ACCEPT)
         return KV_OK;
     kvi_buf_clear(&v->value);
-    err = v->expired_ms ? encode_unless_expired(v, o) : kvi_object_encode(o, &v->value);
+    err = v->expired_ms || v->bare ? encode_wanted(v, o) : kvi_object_encode(o, &v->value);
     v->answer.value = kvi_buf_slice(&v->value);
     return err;
 }
@@ -462,6 +462,7 @@ static int copy_request(job *j, const kvi_wire_register *m)
     v->key = kvi_slice_of(j->bytes.data, m->key.len);
     v->expired_ms = m->flags & KVI_WIRE_REGISTER_EXPIRED ? (int64_t)m->expired_ms : 0;
     v->brief = (m->flags & KVI_WIRE_REGISTER_BRIEF) != 0;
+    v->bare = (m->flags & KVI_WIRE_REGISTER_BARE) != 0;
     v->puts = (m->flags & KVI_WIRE_REGISTER_PUTS) != 0;
     v->needed = (m->flags & KVI_WIRE_REGISTER_NEEDED) != 0;
     v->awaited = (m->flags & KVI_WIRE_REGISTER_AWAITED) != 0;

@@ -41,6 +41,7 @@ typedef struct kvi_vote {
     kvi_paxos_request request; /* the value of an ACCEPT is an encoded version with its history */
     int64_t expired_ms;        /* the answer omits a value that has expired by then; 0: none */
     bool brief;                /* a READ that needs only the ballot */
+    bool bare;                 /* a READ that needs no value */
     bool puts;                 /* a PREPARE of a put */
     bool needed;               /* an ACCEPT that a move waits for */
     bool awaited;              /* an ACCEPT that the answer to a request waits for */

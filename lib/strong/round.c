@@ -47,6 +47,9 @@ static void ask(kvi_strong *s, unsigned i)
     } else if (s->request && s->reads == 1 && i != s->full &&
                (voter->resend.tries == 0 || s->version.len > 0)) {
         r->flags = KVI_WIRE_REGISTER_BRIEF; /* one version is enough */
+    } else if (s->refresh && !s->refresh->moves &&
+               kvi_cluster_has(jobs->cluster, node, KVI_FEATURE_SURVEYS)) {
+        r->flags = KVI_WIRE_REGISTER_BARE; /* if it has to write, the promises bring the value */
     }
     if (s->expired_ms && r->what != KVI_WIRE_REGISTER_ACCEPT &&
         kvi_cluster_has(jobs->cluster, node, KVI_FEATURE_SURVEYS)) {

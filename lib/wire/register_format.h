@@ -21,7 +21,9 @@ enum {
     KVI_WIRE_REGISTER_EXPIRED = 1u << 3,
     /* ACCEPT: an answer waits for it, so a full disk takes it while it lends its reserve. Only with
      * KVI_FEATURE_NEEDED. */
-    KVI_WIRE_REGISTER_AWAITED = 1u << 4
+    KVI_WIRE_REGISTER_AWAITED = 1u << 4,
+    /* READ: the answer shows the version without its value. Only with KVI_FEATURE_SURVEYS. */
+    KVI_WIRE_REGISTER_BARE = 1u << 5
 };
 
 /** Asks a replica for its vote on a register. */
@@ -42,7 +44,7 @@ typedef struct kvi_wire_register {
 static inline unsigned kvi_wire_register_flags(uint8_t what)
 {
     if (what == KVI_WIRE_REGISTER_READ)
-        return KVI_WIRE_REGISTER_BRIEF | KVI_WIRE_REGISTER_EXPIRED;
+        return KVI_WIRE_REGISTER_BRIEF | KVI_WIRE_REGISTER_BARE | KVI_WIRE_REGISTER_EXPIRED;
     if (what == KVI_WIRE_REGISTER_PREPARE)
         return KVI_WIRE_REGISTER_PUTS | KVI_WIRE_REGISTER_EXPIRED;
     return KVI_WIRE_REGISTER_NEEDED | KVI_WIRE_REGISTER_AWAITED;

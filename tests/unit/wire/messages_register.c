@@ -23,6 +23,7 @@ kvi_wire_register kvt_draw_register(kvt_messages *d)
     }
     if (r.what == KVI_WIRE_REGISTER_READ) {
         r.flags |= below(d, 2) ? KVI_WIRE_REGISTER_BRIEF : 0;
+        r.flags |= below(d, 2) ? KVI_WIRE_REGISTER_BARE : 0;
         return r;
     }
     r.counter = r.what == KVI_WIRE_REGISTER_PREPARE && below(d, 2) ? 0 : any_counter(d);
