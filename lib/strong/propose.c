@@ -193,6 +193,28 @@ static bool end_move(kvi_strong *s)
     return true;
 }
 
+/* Returns true if the one answer that has the version is only behind a long queue. Brief answers
+ * overtake it. Another read would add the versions of all voters to that queue. */
+static bool awaits_version(const kvi_strong *s)
+{
+    const kvi_cluster *c = s->job.cluster;
+    const kvi_strong_voter *voter = &s->voter[s->full];
+    uint64_t node = s->voters.nodes[s->full];
+
+    return s->reads == 1 && !voter->answered && node != c->self && kvi_cluster_has_queue(c) &&
+           kvi_node_reachable(c, node) &&
+           (c->in_transit(c->user, node, s->job.id) ||
+            kvi_retry_queued_ns(&voter->resend, c, node));
+}
+
+/* Reads again if a majority agrees on a version that none of it has sent. */
+static void fetch_version(kvi_strong *s)
+{
+    if (s->state == KVI_STRONG_READING && s->request && s->top.counter > 0 && s->version.len == 0 &&
+        kvi_electorate_is_quorum(&s->voters, s->agreed) && !awaits_version(s))
+        kvi_strong_begin_read(s); /* all voters send their versions */
+}
+
 /* Ends a round of reads if a majority has the same version, or if all answers have come. */
 static void judge_read(kvi_strong *s)
 {
@@ -205,8 +227,8 @@ static void judge_read(kvi_strong *s)
             decide(s, kvi_buf_slice(&s->version), false, false);
     } else if (equal && known) {
         decide(s, kvi_buf_slice(&s->version), true, false);
-    } else if (equal) {
-        kvi_strong_begin_read(s); /* all voters send their versions */
+    } else {
+        fetch_version(s);
     }
 }
 
@@ -245,6 +267,8 @@ void kvi_strong_end_lost_round(kvi_strong *s)
     bool differ = reading ? !s->refresh && s->heard != s->agreed : kvi_paxos_is_refused(&s->paxos);
     bool late = kvi_strong_now(s) >= s->late_ns;
 
+    if (reading && !differ)
+        fetch_version(s);
     if (s->state < KVI_STRONG_READING || s->state > KVI_STRONG_ACCEPTING || !differ ||
         !(late || kvi_strong_heard_all(s)))
         return;
