@@ -4,22 +4,23 @@
  * old owners are well. Such keys are the hostages of the plan.
  *
  * A newcomer is a member that gets its first weight by the plan. A member fails while it is silent.
- * A newcomer also fails while its store refuses the data, for example because its disk is full.
+ * A newcomer also fails while its store refuses the data: its disk is full, has failed or hangs.
  *
  * 1. The driver abandons a plan if a newcomer has been silent for KVI_ABANDON_SILENT_NS, or if
  *    members that have failed for KVI_ABANDON_HOSTAGE_NS make hostages. Time in which the voter was
  *    suspended, or did not reach a majority of the voters, does not count.
  * 2. A plan that has turned is first turned back. It is aborted when all members that are not
- *    silent have that document, so none of them reads from nodes that get no writes any more.
- *    Silent ones that still run stop reading by themselves (replica/cut_off.h).
+ *    failing have that document, so none of them reads from nodes that get no writes any more.
+ *    Failed ones that still run stop reading by themselves (replica/cut_off.h).
  * 3. Until a plan is complete, each write is acknowledged by the old owners, too. So they have
  *    everything, unless a majority of them is lost. Then the plan is not abandoned.
  * 4. A silent newcomer may have the only copy of a write, as a fallback replica. So it stays a
  *    member, and becomes missed (missed.c): when it returns, it delivers its data, and gets its
  *    weight by a new plan. If some member cannot read such a document, the newcomer only goes on
  *    waiting for its weight, and later plans wait for it.
- * 5. A newcomer whose store has failed waits for no weight any more, because the next plan would
- *    end in the same way. Other members that waited for their weight get it by a new plan.
+ *    The same holds if its disk has failed or hangs: it returns when it can write a document.
+ * 5. A newcomer whose disk is full waits for no weight any more, because the next plan would end in
+ *    the same way. Other members that waited for their weight get it by a new plan.
  * 6. The documents are ordinary ones, on which voters of any version decide.
  */
 #include "base/error.h"
@@ -66,7 +67,8 @@ static bool is_silent_for(const kvi_decisions *d, uint64_t node, uint64_t ns)
                ns;
 }
 
-/** Returns true if the member fails now, and has done so for d->hostage_ns. */
+/** Returns true if the member fails now, and has done so for d->hostage_ns. An old report does
+ *  not show that: a voter asks for reports only while it is the driver. */
 static bool has_failed(const kvi_decisions *d, uint64_t node)
 {
     const kvi_peer *peer = kvi_peers_find(d->local->peers, node);
@@ -76,6 +78,7 @@ static bool has_failed(const kvi_decisions *d, uint64_t node)
         return is_silent_for(d, node, d->hostage_ns);
     return d->cluster->now_ns - kvi_max_u64(kvi_reports_of(d, peer)->well_at, d->watch_since) >=
                d->hostage_ns &&
+           d->cluster->now_ns - kvi_reports_of(d, peer)->progress_at < KVI_ABANDON_SUSPENDED_NS &&
            refuses_data(d, member);
 }
 
@@ -104,27 +107,29 @@ static uint64_t breaks_quorum(const kvi_decisions *d, const kvi_ring *document, 
     return well < kvi_min_size(count / 2 + 1, living) ? found : 0;
 }
 
-/** Returns a member whose failure makes hostages; 0: there are none. Until the plan turns, only
- *  strong keyspaces have any: the others read from the old owners, and write to fallback
- *  replicas. */
+/** Returns a member whose failure makes hostages; 0: there are none. Until the plan turns, silent
+ *  members make them only in strong keyspaces: the others read from the old owners, and write to
+ *  fallback replicas. A member that answers gets no fallback replica. */
 static uint64_t find_hostages(const kvi_decisions *d)
 {
     const kvi_ring *ring = d->cluster->ring;
     uint32_t count;
     const kvi_ring_space *spaces = kvi_ring_spaces(ring, &count);
-    unsigned seen = 0;
+    bool turned = kvi_ring_is_turned(ring) || d->turned_plan == kvi_ring_plan_id(ring);
+    unsigned seen[2] = {0, 0};
 
     for (uint32_t i = 0; i < count; i++) {
         unsigned n = spaces[i].policy.n;
+        bool falls_back = spaces[i].policy.mode != KV_STRONG && !turned;
 
-        if (seen >> n & 1 || (spaces[i].policy.mode != KV_STRONG && !kvi_ring_is_turned(ring) &&
-                              d->turned_plan != kvi_ring_plan_id(ring)))
+        if (seen[falls_back] >> n & 1)
             continue;
-        seen |= 1u << n;
+        seen[falls_back] |= 1u << n;
         for (uint32_t p = 0; p >> kvi_ring_bits(ring) == 0; p++) {
             uint64_t node = breaks_quorum(d, kvi_ring_target(ring), p, n);
 
-            if (node != 0 && breaks_quorum(d, ring, p, n) == 0)
+            if (node != 0 && (!falls_back || kvi_local_reaches(d->local, node)) &&
+                breaks_quorum(d, ring, p, n) == 0)
                 return node;
         }
     }
@@ -178,8 +183,10 @@ static bool all_read_missed(const kvi_decisions *d)
 static enum kvi_ring_fate fate_of(const void *user, uint64_t newcomer)
 {
     const kvi_decisions *d = user;
+    kvi_report report;
 
-    if (kvi_local_reaches(d->local, newcomer))
+    kvi_progress_report_of(d, newcomer, &report);
+    if (kvi_local_reaches(d->local, newcomer) && !kvi_report_has_bad_disk(&report))
         return refuses_data(d, kvi_ring_member_of(d->cluster->ring, newcomer))
                    ? KVI_RING_FATE_NO_WEIGHT
                    : KVI_RING_FATE_AS_BEFORE;

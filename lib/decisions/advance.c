@@ -9,7 +9,7 @@
  *    any voter can continue the plan.
  * 3. The next stage begins when every member that is neither lost nor missed has the current
  *    document durably, and has received all data of its incoming partitions. If it leaves, it has
- *    also sent all data that the new owners lack.
+ *    also sent all data that the new owners lack. No new owner has failed since (progress.c).
  * 4. Members that wait for their weight get it by a plan that begins without a request, when no
  *    other plan is in progress. Some of them replace a member that is away (missed.c).
  * 5. In a large ring, requests and reports go through delegates (delegates.c). The last few members
@@ -23,9 +23,9 @@
 /* --- asking for progress, and reporting it ---------------------------------------------------- */
 
 /** Returns true if the member has reported that it is ready for the next stage. */
-static bool is_done(const kvi_ring *ring, const kvi_wire_progress *p)
+static bool is_done(const kvi_ring *ring, const kvi_report *r)
 {
-    return p->epoch == kvi_ring_epoch(ring) && p->complete;
+    return r->progress.epoch == kvi_ring_epoch(ring) && r->progress.complete && !r->store_err;
 }
 
 /** Asks a member for its progress, through a delegate unless that is 0. */
@@ -61,7 +61,7 @@ static void ask_members(kvi_decisions *d, bool all)
     for (uint32_t i = 0; i < count; i++, member++) {
         const kvi_peer *peer = kvi_peers_find(d->local->peers, member->node_id);
 
-        if (peer && (all || !is_done(d->cluster->ring, &kvi_reports_of(d, peer)->last.progress)))
+        if (peer && (all || !is_done(d->cluster->ring, &kvi_reports_of(d, peer)->last)))
             ask_member(d, member->node_id, many ? kvi_delegates_pick(d, member) : 0, move);
     }
 }
@@ -94,6 +94,7 @@ static void begin_report(kvi_decisions *d, uint64_t node, kvi_report *out)
     kvi_wire_message msg = {.kind = KVI_WIRE_CONDITION};
 
     send_lost_former(d, node);
+    kvi_own_disk_check(d);
     kvi_progress_report_of(d, d->cluster->self, out);
     msg.u.condition = (kvi_wire_condition){out->store_err, out->restored};
     if ((out->store_err || out->restored) &&
@@ -290,6 +291,18 @@ void kvi_advance_adopted(kvi_decisions *d)
     report_adopted(d);
 }
 
+/** Tells the voters if this node's disk has failed. They do not ask a member that was ready. */
+static void report_bad_disk(kvi_decisions *d)
+{
+    uint32_t count;
+    const uint64_t *voters = kvi_ring_voters(d->cluster->ring, &count);
+
+    kvi_own_disk_check(d);
+    for (uint32_t i = 0; d->disk.err && !d->cluster->outside && i < count; i++)
+        if (voters[i] != d->cluster->self)
+            report(d, voters[i]);
+}
+
 static uint64_t due_ns(const void *module)
 {
     const kvi_decisions *d = module;
@@ -314,6 +327,7 @@ static void tick(void *module)
         (!watched && !collects && !is_in_progress(d->cluster->ring)))
         return;
     d->advance_at = now + KVI_ADVANCE_PERIOD_NS;
+    report_bad_disk(d);
     if (watched || collects || kvi_voters_is_driver(d))
         ask_members(d, watched);
     check_reports(d);

@@ -113,6 +113,10 @@ struct kvi_decisions {
     uint64_t log_blocked_at;   /* when the log may name again the member that a plan waits for */
     uint64_t ask_adopted_at;   /* when to ask again whether all have adopted the document */
     int adopt_err;             /* of this node's last attempt to adopt a document */
+    struct {
+        int err;                     /* with which it has failed (own_disk.c); KV_OK: it works */
+        uint64_t sync, sync_seen_at; /* the sync in progress, and when it was first noticed */
+    } disk;
 
     /* Abandoning plans. */
     uint64_t hostage_ns, silent_ns; /* KVI_ABANDON_HOSTAGE_NS and _SILENT_NS; tests shorten them */

@@ -33,6 +33,8 @@
 #define KVI_ABANDON_PERIOD_NS    KVI_SECOND_NS       /* between two checks of the members */
 #define KVI_ABANDON_SUSPENDED_NS (5 * KVI_SECOND_NS) /* without a check: the voter was suspended */
 
+#define KVI_OWN_DISK_HUNG_NS (10 * KVI_SECOND_NS) /* of one sync: the disk hangs (own_disk.c) */
+
 /* Pause between two checks of the reports, in a large ring. */
 #define KVI_ADVANCE_CHECK_REPORTS_NS (50 * KVI_MS_NS)
 
@@ -48,7 +50,7 @@
 typedef struct kvi_report {
     kvi_wire_progress progress;
     uint64_t source; /* the member that progress.err comes from; 0: itself, or unknown */
-    int store_err;   /* with which it has failed to write a ring document */
+    int store_err;   /* of its disk (own_disk.c), or of its last write of a ring document */
     bool restored;   /* it continues from a backup, and has not compared its data yet */
 } kvi_report;
 
@@ -70,6 +72,15 @@ static inline kvi_peer_reports *kvi_reports_of(const kvi_decisions *d, const kvi
 {
     return kvi_peer_part_of(peer, d->reports);
 }
+
+/** Returns true if the member has reported that its disk has failed or hangs. */
+static inline bool kvi_report_has_bad_disk(const kvi_report *report)
+{
+    return report->store_err == KV_EIO || report->store_err == KV_EUNCERTAIN;
+}
+
+/** Updates kvi_decisions.disk and kvi_cluster.may_be_abandoned. This node has a ring document. */
+void kvi_own_disk_check(kvi_decisions *d);
 
 /** Returns the driver: the voter whose turn it is to make the changes that no node has
  *  requested. */

@@ -5,8 +5,8 @@
  * that donor for a third member. So the text names the end of the chain, by these rules:
  *
  * 1. A silent member comes first, unless it is lost or missed. No plan ends without it.
- * 2. Then come the members that report an error, then those without the document, then those that
- *    are at work.
+ * 2. Then come the members whose disks have failed, then those that report another error, then
+ *    those without the document, then those that are at work.
  * 3. A missed member holds up only the keys of strong keyspaces, if their other replicas cannot
  *    decide without it: because they are no majority, or because one continues from a backup and
  *    needs the votes of all (repair/restored.h).
@@ -48,6 +48,7 @@ static uint64_t add_node(text *t, uint64_t node)
 
 typedef struct suspects {
     uint64_t silent;   /* 1 */
+    uint64_t bad_disk; /* its disk has failed, or hangs */
     uint64_t failing;  /* reports an error */
     uint64_t restored; /* continues from a backup */
     uint64_t missed;   /* is silent, and owns partitions by the old document */
@@ -72,6 +73,9 @@ static suspects find_suspects(const kvi_decisions *d, const kvi_blocker *blocker
             bool is_current = report.progress.epoch == kvi_ring_epoch(ring);
 
             s.restored = report.restored ? node : s.restored;
+            if (!member->missed && kvi_report_has_bad_disk(&report) &&
+                (s.bad_disk == 0 || node == blocker->node))
+                s.bad_disk = node;
             if (!member->missed && (is_current ? report.progress.err : report.store_err) &&
                 (s.failing == 0 || node == blocker->node))
                 s.failing = node;
@@ -131,6 +135,8 @@ static uint64_t tell_store_error(text *t, uint64_t node, int err)
     else if (err == KV_EIO)
         add(t, " has a disk that fails: repair it and open the store again, or stop the node and "
                "declare it lost");
+    else if (err == KV_EUNCERTAIN)
+        add(t, " has a disk that hangs: repair it, or stop the node and declare it lost");
     else
         add(t, " cannot copy data at the moment (%s): see its log if this lasts",
             kvi_error_name(err));
@@ -201,5 +207,11 @@ uint64_t kvi_obstacle_explain(const kvi_decisions *d, const kvi_blocker *blocker
         return tell_silent(&t, blocker->node);
     if (s.silent != 0 && kvi_ring_target(d->cluster->ring))
         return tell_silent(&t, s.silent);
+    if (s.bad_disk != 0) {
+        kvi_report report;
+
+        kvi_progress_report_of(d, s.bad_disk, &report);
+        return tell_store_error(&t, s.bad_disk, report.store_err);
+    }
     return s.failing != 0 ? tell_failing(&t, &s) : tell_working(&t, blocker);
 }

@@ -9,7 +9,7 @@ static void own_report(const kvi_decisions *d, kvi_report *out)
     const kvi_ring *ring = d->cluster->ring;
 
     *out = (kvi_report){.progress = {.epoch = kvi_ring_epoch(ring), .complete = true},
-                        .store_err = d->adopt_err,
+                        .store_err = d->disk.err ? d->disk.err : d->adopt_err,
                         .restored = d->cluster->restored};
     if (kvi_ring_target(ring)) {
         out->progress.complete = false;
@@ -42,6 +42,20 @@ static bool is_given_up(const kvi_ring_step *steps, uint32_t count, uint64_t nod
     return false;
 }
 
+/** Returns true if the plan gives partitions to a member that is silent, or to a newcomer that
+ *  cannot store data. It may have been ready before. But the next stage would make keys depend on
+ *  it, and a complete plan cannot be abandoned. */
+static bool is_unfit_owner(const kvi_decisions *d, const kvi_ring_member *member,
+                           const kvi_report *report)
+{
+    const kvi_ring *ring = d->cluster->ring;
+    const kvi_ring_member *planned = kvi_ring_member_of(kvi_ring_target(ring), member->node_id);
+
+    return planned && planned->weight > 0 &&
+           (!kvi_local_reaches(d->local, member->node_id) ||
+            (report->store_err && kvi_ring_is_newcomer(ring, member)));
+}
+
 uint32_t kvi_progress_find_blocker(const kvi_decisions *d, const kvi_ring_step *steps,
                                    uint32_t count, kvi_blocker *out)
 {
@@ -59,7 +73,8 @@ uint32_t kvi_progress_find_blocker(const kvi_decisions *d, const kvi_ring_step *
         blocker.progress = report.progress;
         if (blocker.progress.epoch != kvi_ring_epoch(ring))
             blocker.why = KVI_BLOCKER_OUTDATED;
-        else if (kvi_ring_target(ring) && !blocker.progress.complete)
+        else if (kvi_ring_target(ring) &&
+                 (!blocker.progress.complete || is_unfit_owner(d, member, &report)))
             blocker.why = KVI_BLOCKER_MOVING_DATA;
         else
             continue;

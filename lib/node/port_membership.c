@@ -74,6 +74,15 @@ static uint64_t stored_bytes(void *user)
     return v->partial ? kvi_max_u64(v->owned, kvi_lsm_size(n->storage.lsm)) : v->owned;
 }
 
+static int disk_state(void *user, uint64_t *sync)
+{
+    const kvi_storage *s = &((const kvi_node *)user)->storage;
+
+    /* Without a log, a sync is a flush, which may take long on a sound disk. */
+    *sync = s->syncing && s->logged ? s->sync_seq : 0;
+    return kvi_lsm_is_broken(s->lsm) ? KV_EIO : KV_OK;
+}
+
 static uint64_t generation(void *user, const kvi_ring *ring, uint32_t range)
 {
     const kvi_node *n = user;
@@ -111,6 +120,7 @@ const kvi_membership_port kvi_node_membership_port = {
     .is_idle = is_idle,
     .has_data = has_data,
     .stored_bytes = stored_bytes,
+    .disk_state = disk_state,
     .generation = generation,
     .generation_epoch = generation_epoch,
     .recount = recount,

@@ -59,7 +59,10 @@ typedef struct kvi_cluster {
      * available keyspaces that depends on the wall clock waits. 0: the check is over. */
     uint64_t time_ns;
     enum kvi_directory_state directory;
-    bool restored;      /* this node may have forgotten votes on registers (repair/restored.h) */
+    bool restored; /* this node may have forgotten votes on registers (repair/restored.h) */
+    /* This node is a newcomer that cannot store ring documents. So it would not know if its plan
+     * was abandoned (decisions/own_disk.c). */
+    bool may_be_abandoned;
     bool outside;       /* this node is a client: not a member, and no ring change waits for it */
     bool logs_requests; /* KV_LOG_REQUESTS (story.h) */
     bool logged;        /* the store has a log to sync; false: it lives in memory only */

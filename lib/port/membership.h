@@ -30,6 +30,9 @@ typedef struct kvi_membership_port {
     bool (*has_data)(void *user, uint32_t first, uint32_t end);
     /** Returns the estimated size of the store, in bytes. */
     uint64_t (*stored_bytes)(void *user);
+    /** Returns KV_EIO if the store accepts no writes until it is reopened. Sets *sync to a number
+     *  that identifies the sync in progress; 0: there is none. */
+    int (*disk_state)(void *user, uint64_t *sync);
     /** Returns the tombstone generation of a partition. */
     uint64_t (*generation)(void *user, const kvi_ring *ring, uint32_t range);
     /** Returns the epoch in which this session has last raised it; 0: it has not. */

@@ -19,14 +19,16 @@ int kvi_cut_off_check(const kvi_cluster *c, uint32_t space, uint64_t first, uint
 {
     const kvi_ring_space *s = kvi_cut_off_is_possible(c) ? kvi_ring_space_of(c->ring, space) : NULL;
 
-    if (!s || reaches_majority(c))
+    if (!s || (reaches_majority(c) && !c->may_be_abandoned))
         return KV_OK;
     for (uint32_t p = kvi_ring_partition(c->ring, first); p <= kvi_ring_partition(c->ring, last);
          p++)
         if (kvi_ring_is_primary(kvi_ring_target(c->ring), p, s->policy.n, c->self) &&
             !kvi_ring_is_primary(c->ring, p, s->policy.n, c->self))
-            return kvi_error_set(KV_EUNAVAILABLE,
-                                 "cannot read at this node: it reaches no majority of the voters, "
-                                 "which may have aborted the plan that gives it the key");
+            return kvi_error_set(
+                KV_EUNAVAILABLE,
+                "cannot read at this node: the voters may have aborted the plan that "
+                "gives it the key, and %s",
+                c->may_be_abandoned ? "its disk fails" : "it reaches no majority of them");
     return KV_OK;
 }

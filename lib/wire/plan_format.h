@@ -139,7 +139,7 @@ KVI_WIRE_CODEC kvi_wire_code_unreached(kvi_wire_io io, kvi_wire_unreached *m)
 
 /** Precedes a PROGRESS or a PROGRESS_VIA, if the sender is in a state that may hold up a plan. */
 typedef struct kvi_wire_condition {
-    int32_t store_err; /* with which it has failed to write a ring document; 0: none */
+    int32_t store_err; /* why it cannot write ring documents; KV_EUNCERTAIN: its disk hangs */
     bool restored;     /* it continues from a backup, and has not compared its data yet */
 } kvi_wire_condition;
 

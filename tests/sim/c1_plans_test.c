@@ -7,6 +7,7 @@
  * 2. While a plan waits, kv_ring_progress() names the machine with the fault. The test does what
  *    the text says, and nothing else. That ends the wait.
  * 3. No acknowledged write is lost, and no get returns an older value, at any node.
+ * 4. A plan is not completed with newcomers that have failed since they reported to be ready.
  *
  * SEED: the first seed. SEEDS / 2 seeds run (sim/scale.h). LOG=1 prints the logs.
  */
@@ -24,8 +25,10 @@
 #define SILENT_S  345u /* the same with KVI_ABANDON_SILENT_NS */
 #define TURNS_S   70u  /* in addition, until the only voter that aborts plans has driven twice */
 #define NOTICE_S  18u  /* until a fault is known, and less than KVI_ABANDON_HOSTAGE_NS */
+#define HANG_S    10u  /* in addition, until a sync counts as hung */
 
 enum stage { BEGUN, MOVING, TURNED, STAGES };
+enum failure { DISK_ERRORS, DISK_HANGS, CRASH, FAILURES };
 
 static plan_world world, *const w = &world;
 static unsigned edition, newcomers;
@@ -377,4 +380,100 @@ Test(c1_plans, a_plan_takes_no_hostages_and_names_its_obstacle)
 
     for (uint64_t seed = first; seed < first + kvt_seeds(2, 16); seed++)
         run_seed(seed);
+}
+
+/* --- newcomers whose disks fail, and newcomers that fail when they are ready ------------------ */
+
+/* Lets the newcomers report that they are ready for the end of the plan. The hung disk of an old
+ * member holds that up. Returns its machine. */
+static unsigned await_ready(void)
+{
+    unsigned slow;
+
+    begin_join(TURNED);
+    slow = kvi_ring_is_turned(pw_ring(w, 1)) ? 2 : 1;
+    PW_MUST(w, !kvi_ring_is_turned(pw_ring(w, slow)), "no member is left to hold up the plan");
+    kv_sim_disk_pause(w->sim, slow, 1);
+    run_s(1);
+    pw_look(w);
+    return slow;
+}
+
+/* Lets the newcomers fail, and writes other keys than the judged ones, so that they notice it. */
+static void fail_newcomers(enum failure failure)
+{
+    kv_op op = KV_OP_INIT;
+
+    for (unsigned i = w->old; i < w->old + newcomers; i++) {
+        kv_sim_disk_errors(w->sim, i, failure == DISK_ERRORS ? 1000000 : 0);
+        kv_sim_disk_pause(w->sim, i, failure == DISK_HANGS);
+        if (failure == CRASH)
+            pw_crash(w, i);
+    }
+    op.timeout_ms = 100;
+    for (unsigned key = 1000; key < 1012; key++)
+        (void)kv_put(pw_space(w, 0, w->spaces - 1), &key, sizeof key, "", 0, &op, NULL);
+}
+
+static void repair_newcomers(enum failure failure)
+{
+    for (unsigned i = w->old; i < w->old + newcomers; i++) {
+        kv_sim_disk_pause(w->sim, i, 0);
+        kv_sim_disk_errors(w->sim, i, 0);
+        if (failure == DISK_ERRORS)
+            pw_crash(w, i);
+        if (failure != DISK_HANGS)
+            pw_open(w, i, 0);
+    }
+}
+
+/* Seeds alternate between newcomers that are ready, and those at any stage. */
+static void run_failure(uint64_t seed)
+{
+    static const char *const texts[] = {"disk that fails", "disk that hangs", "cannot be reached"};
+    bool ready = seed % 2;
+    enum failure failure = (enum failure)(seed / 2 % (ready ? FAILURES : CRASH));
+    unsigned slow = 0, seconds = 0;
+
+    pw_init(w, seed);
+    mixed = false;
+    newcomers = 2 + pw_draw(w, 2);
+    pw_form(w, 3, pw_draw(w, 3) > 0);
+    put_all();
+    if (ready)
+        slow = await_ready();
+    else
+        begin_join((enum stage)pw_draw(w, STAGES));
+    fail_newcomers(failure);
+    run_s(HANG_S + 3);
+    kv_sim_disk_pause(w->sim, slow, 0);
+    run_s(3);
+    pw_look(w);
+    PW_MUST(w, w->status.stage != KV_RING_SETTLED, "the plan was completed with failed newcomers");
+    PW_MUST(w, strstr(w->status.why, texts[failure]), "the cause is not named: %s", w->status.why);
+    for (unsigned i = 0; i < w->old; i++)
+        PW_MUST(w, w->status.waits_for != w->node[i], "an old member is named: %s", w->status.why);
+    for (; kvi_ring_target(pw_ring(w, 0)) && seconds < HOSTAGE_S; seconds++)
+        run_s(1);
+    run_s(2);
+    PW_MUST(w, w->aborts > 0, "the plan was not aborted in time");
+    check_all();
+    put_all();
+    for (unsigned i = w->old; failure != CRASH && i < w->old + newcomers; i++)
+        (void)count_unavailable(i, 1);
+    repair_newcomers(failure);
+    run_s(20);
+    pw_settle(w, 30);
+    for (unsigned i = w->old; i < w->old + newcomers; i++)
+        PW_MUST(w, has_weight(i), "machine %u has not joined after its repair", i);
+    check_all();
+    pw_deinit(w);
+}
+
+Test(c1_plans, failed_newcomers_get_no_keys)
+{
+    uint64_t first = kvt_env_u64("SEED", 1);
+
+    for (uint64_t seed = first; seed < first + kvt_seeds(5, 6); seed++)
+        run_failure(seed);
 }
