@@ -36,6 +36,7 @@ static void begin(void)
 {
     kv_sim_options s = KV_SIM_OPTIONS_INIT;
 
+    pending = stored = busy = canceled = failed = last_key = 0;
     s.seed = 1;
     s.machines = MACHINES;
     s.partitions_log2 = 7;
@@ -139,9 +140,9 @@ Test(overload, a_longer_distance_is_no_queue, .init = begin, .fini = end)
     const kvi_sim_link_shape shape = {.far_ns = 125 * KVI_MS_NS};
 
     cr_assert_eq(kvi_sim_links_shape(&sim->net.links, &shape), KV_OK);
-    (void)submit(100);
+    (void)submit(500);
     kv_sim_run(sim, 5 * SECOND);
-    cr_assert_eq(stored, 100, "%u puts are refused on idle links", busy);
+    cr_assert_eq(stored, 500, "%u puts are refused on idle links", busy);
 }
 
 Test(overload, refused_and_canceled_puts_have_written_nothing, .init = begin, .fini = end)
