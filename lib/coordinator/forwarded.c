@@ -21,7 +21,8 @@ typedef struct served {
     size_t cost; /* part of kvi_forwarded.running_bytes while the write runs */
 } served;
 
-#define WAIT_DIVISOR 3u
+#define WAIT_DIVISOR     3u
+#define OVERFULL_POLL_NS (5 * KVI_MS_NS) /* of the first waiting write */
 
 /* A write that waits for memory. The bytes of its slices follow the struct. */
 typedef struct waiter {
@@ -128,7 +129,8 @@ static size_t bytes_of(const kvi_wire_forward *f)
 
 static bool has_memory(const kvi_coordinator *c)
 {
-    return c->forwarded.running_bytes <= kvi_jobs_share(&c->jobs);
+    return c->forwarded.running_bytes <= kvi_jobs_share(&c->jobs) &&
+           !kvi_coordinator_is_overfull(c);
 }
 
 static void wake_first(kvi_coordinator *c)
@@ -210,10 +212,11 @@ static void waiter_due(kvi_job *job)
     kvi_coordinator *c = w->served.c;
     uint64_t waited_ns = job->cluster->now_ns - w->came_ns;
     uint64_t limit_ns = w->forward.timeout_ns / WAIT_DIVISOR;
-    bool its_turn = c->forwarded.waiting.next == &w->link && has_memory(c);
+    bool first = c->forwarded.waiting.next == &w->link;
 
-    if (!its_turn && !job->canceled && waited_ns < limit_ns) {
-        kvi_job_wake(job, w->came_ns + limit_ns);
+    if (!(first && has_memory(c)) && !job->canceled && waited_ns < limit_ns) {
+        kvi_job_wake(job, kvi_min_u64(w->came_ns + limit_ns,
+                                      first ? job->cluster->now_ns + OVERFULL_POLL_NS : KVI_NEVER));
         return;
     }
     kvi_list_remove(&w->link);

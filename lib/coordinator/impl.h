@@ -34,6 +34,8 @@ struct kvi_coordinator {
     kvi_strong_proposer proposer;
     kvi_dedup *dedup;
     kvi_forwarded forwarded;
+    uint32_t writers;      /* the writes that this node coordinates, answered or not … */
+    uint64_t writer_bytes; /* … and their keys and values */
     kvi_full_disks full_disks;
     kvi_hlc hlc;
     uint64_t hlc_birth; /* birth of the actor whose stamps come from hlc */
@@ -49,6 +51,17 @@ struct kvi_coordinator {
 static inline kvi_coordinator *kvi_coordinator_of(const kvi_job *job)
 {
     return KVI_CONTAINER_OF(job->jobs, kvi_coordinator, jobs);
+}
+
+/** The backlog keeps a few writes whatever their size, so these do not make a node overfull. */
+#define KVI_WRITERS_FEW 4u
+
+/** Returns true if the writes here take half of the memory budget. They pile up if this node's disk
+ *  lags while the other replicas confirm them. It should then coordinate no further one. */
+static inline bool kvi_coordinator_is_overfull(const kvi_coordinator *c)
+{
+    return c->writers > KVI_WRITERS_FEW &&
+           kvi_jobs_cost(c->writers, c->writer_bytes) > c->jobs.budget->limit / 2;
 }
 
 /* --- the outcome of a write ---------------------------------------------------------------- */

@@ -76,6 +76,13 @@ static int check_living(const origin *o, const kvi_preflist *preflist)
     return kvi_preflist_check_reachable(cluster, &holders, o->request->flags);
 }
 
+static bool comes_last(const origin *o, uint64_t node)
+{
+    return kvi_jobs_peer_is_avoided(o->job.jobs, node) ||
+           (node == o->job.cluster->self &&
+            kvi_coordinator_is_overfull(kvi_coordinator_of(&o->job)));
+}
+
 /* Returns the first node that may coordinate the write; 0: none is left. A node whose session id is
  * unknown counts as unreachable, because the message must name the session. */
 static uint64_t choose_from(const origin *o, const kvi_preflist *preflist, bool all)
@@ -88,7 +95,7 @@ static uint64_t choose_from(const origin *o, const kvi_preflist *preflist, bool 
          i = kvi_preflist_next_reachable(cluster, preflist, i + 1)) {
         uint64_t node = preflist->nodes[i];
 
-        if (was_tried(o, node) || (!all && kvi_jobs_peer_is_avoided(o->job.jobs, node)))
+        if (was_tried(o, node) || (!all && comes_last(o, node)))
             continue;
         if (node == cluster->self || cluster->session_id_of(cluster->user, node) != 0)
             return node;
@@ -96,7 +103,8 @@ static uint64_t choose_from(const origin *o, const kvi_preflist *preflist, bool 
     return 0;
 }
 
-/* Returns the node to coordinate the write. Nodes that have lost a write of this one come last. */
+/* Returns the node to coordinate the write. Nodes that have lost a write of this one come last,
+ * and so does this node while it is overfull. */
 static uint64_t choose(const origin *o, const kvi_preflist *preflist)
 {
     uint64_t node = choose_from(o, preflist, false);

@@ -94,6 +94,9 @@ int kvi_writer_begin(kvi_coordinator *c, const kvi_write_ask *ask, kvi_job **out
     }
     KVI_STORY(w->job.cluster, kvi_write_subject, &w->request, ask->link, "%s for %s",
               verbs[ask->kind], kvi_job_name(&w->job, ask->origin));
+    w->bytes = kvi_write_request_bytes(&w->request);
+    c->writers++;
+    c->writer_bytes += w->bytes;
     *out = &w->job;
     return KV_OK;
 }
@@ -347,6 +350,8 @@ static void end(kvi_writer *w)
     const kvi_mem *mem = w->job.jobs->mem;
 
     KVI_ASSERT(!w->on_outcome);
+    kvi_coordinator_of(&w->job)->writers--;
+    kvi_coordinator_of(&w->job)->writer_bytes -= w->bytes;
     requeue_group(w); /* if the version was not offered */
     kvi_write_offer_release(&w->offer);
     kvi_write_queue_leave(w);

@@ -74,6 +74,7 @@ typedef struct kvi_write_group {
 
 struct kvi_writer {
     kvi_job job;
+    size_t bytes; /* its part of kvi_coordinator.writer_bytes */
     enum kvi_writer_state state;
     kvi_write_outcome_fn *on_outcome; /* NULL after it was called */
     void *user;

@@ -473,11 +473,23 @@ static int copy_request(job *j, const kvi_wire_register *m)
     return err;
 }
 
+static int check_memory(kvi_replica *r, const kvi_wire_register *m)
+{
+    size_t parts = m->what == KVI_WIRE_REGISTER_ACCEPT ? 3 : 2;
+
+    if (r->budget == 0 || r->vote_bytes <= r->budget / VOTES_DIVISOR * parts)
+        return KV_OK;
+    r->stats.jobs_refused++;
+    return kvi_error_set(KV_EBUSY, "the votes in progress use up their share of the memory");
+}
+
 static int begin(kvi_replica *r, uint64_t from, const kvi_wire_register *m, bool regains)
 {
     int err = kvi_answer_check_ready(r);
     job *j;
 
+    if (!err)
+        err = check_memory(r, m);
     if (err)
         return err;
     j = kvi_mem_alloc(r->mem, sizeof *j);
@@ -505,24 +517,12 @@ int kvi_vote_request(kvi_replica *r, const kvi_wire_register *m, bool regains)
     return begin(r, r->cluster->self, m, regains);
 }
 
-static int check_memory(kvi_replica *r, const kvi_wire_register *m)
-{
-    size_t parts = m->what == KVI_WIRE_REGISTER_ACCEPT ? 3 : 2;
-
-    if (r->budget == 0 || r->vote_bytes <= r->budget / VOTES_DIVISOR * parts)
-        return KV_OK;
-    r->stats.jobs_refused++;
-    return kvi_error_set(KV_EBUSY, "the votes in progress use up their share of the memory");
-}
-
 void kvi_vote_receive(kvi_replica *r, uint64_t from, const kvi_wire_register *m)
 {
     int err;
 
     kvi_ballot_floor_learn(r->cluster, m->floor);
-    err = check_memory(r, m);
-    if (!err)
-        err = begin(r, from, m, false);
+    err = begin(r, from, m, false);
     if (err)
         answer(r, from, m->id, NULL, err);
 }

@@ -19,8 +19,8 @@
  *    Exception: it takes a version without which a key cannot move (`needed`), because only the
  *    move frees its disk. It takes one without which a key cannot be read (`awaited`) while it
  *    lends its reserve (update.h, 7). Deletes need the rest.
- * 6. While the votes in progress take a quarter of the memory budget, this replica refuses those of
- *    other nodes with KV_EBUSY, and their proposers ask again. It takes versions up to three
+ * 6. While the votes in progress take a quarter of the memory budget, this replica refuses further
+ *    ones with KV_EBUSY, and their proposers ask again. It takes versions up to three
  *    eighths, so that writes which have their promises end first.
  *
  * Step functions of the node's owner thread.

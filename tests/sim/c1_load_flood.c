@@ -4,20 +4,22 @@
 #include "base/check.h"
 #include "sim/c1_load.h"
 
-#define TAG_PUTS        48u
-#define TAG_TRIPS       12u  /* for all of them */
-#define CROWD_PUTS      300u /* in progress at each machine */
-#define CROWD_ROUNDS    3u
-#define TICK_NS         (20 * C1_MS)
-#define LOOP_ROUNDS     5u /* requests of a closed loop, for each one in progress */
-#define LOOP_MIN        24u
-#define WINDOW_MAX      256u
-#define GOODPUT_PERCENT 80u
-#define CHANGE_PERCENT  50u /* while the ring changes, a write goes to more replicas */
-#define GOODPUT_SLACK   2u  /* requests that end just outside the measured time */
-#define BATCH_BYTES     8000u
-#define BATCH_KEYS      8u
-#define KEYS_SPARE      2000u /* for the acts after a flood */
+#define TAG_PUTS          48u
+#define TAG_TRIPS         12u  /* for all of them */
+#define CROWD_PUTS        300u /* in progress at each machine */
+#define CROWD_ROUNDS      3u
+#define CROWD_PAUSE_NS    (200 * C1_MS)
+#define CROWD_PAUSE_TRIPS 10u
+#define TICK_NS           (20 * C1_MS)
+#define LOOP_ROUNDS       5u /* requests of a closed loop, for each one in progress */
+#define LOOP_MIN          24u
+#define WINDOW_MAX        256u
+#define GOODPUT_PERCENT   80u
+#define CHANGE_PERCENT    50u /* while the ring changes, a write goes to more replicas */
+#define GOODPUT_SLACK     2u  /* requests that end just outside the measured time */
+#define BATCH_BYTES       8000u
+#define BATCH_KEYS        8u
+#define KEYS_SPARE        2000u /* for the acts after a flood */
 
 static void ask_tagged(c1_load *l)
 {
@@ -46,6 +48,14 @@ static void ask_anywhere(c1_load *l)
     c1_load_submit_put(l, c1_load_any(l, UINT32_MAX), l->put);
 }
 
+static void resume_disk(kvi_sim_event *event)
+{
+    c1_load *l = KVI_CONTAINER_OF(event, c1_load, tick);
+
+    kv_sim_disk_pause(l->sim, l->cursor, 0);
+}
+
+/* One disk stalls for a while. The other replicas answer for it, so nothing slows the origins. */
 void c1_load_crowd_one_tag(c1_load *l)
 {
     unsigned window = CROWD_PUTS * (l->plan.nodes + l->plan.clients);
@@ -53,7 +63,15 @@ void c1_load_crowd_one_tag(c1_load *l)
     l->flooded = true;
     l->plan.key_pad = 0;
     l->put = (c1_load_put){c1_load_draw(l, l->plan.spaces), C1_LOAD_VALUE_MIN, true, false, 0};
+    l->faulty = true;
+    l->cursor = c1_load_draw(l, l->plan.nodes);
+    l->tick.fn = resume_disk;
+    kv_sim_disk_pause(l->sim, l->cursor, 1);
+    kvi_sim_schedule(&l->sim->world, &l->tick,
+                     c1_load_now(l) + CROWD_PAUSE_NS + CROWD_PAUSE_TRIPS * c1_load_trip_ns(l));
     c1_load_loop(l, ask_anywhere, CROWD_ROUNDS * window, window);
+    kvi_sim_cancel(&l->sim->world, &l->tick);
+    resume_disk(&l->tick);
     l->flooded = false;
 }
 

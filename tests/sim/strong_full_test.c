@@ -120,3 +120,26 @@ Test(strong_full, a_full_cluster_grows_in_spite_of_undecided_puts,
     cr_assert_eq(status.stage, KV_RING_SETTLED, "the cluster cannot grow: %s", status.why);
     cr_assert_eq(kv_close(db[MACHINES]), KV_OK);
 }
+
+/* Only the large disk has the newest versions, and the only other replica that runs is full. */
+Test(strong_full, gets_go_on_with_one_full_and_one_dead_replica, .init = begin_with_one_large_disk,
+     .fini = end)
+{
+    uint32_t full = 0;
+
+    for (unsigned failed = 0; failed < 6; full++) {
+        cr_assert_lt(full, 1000);
+        failed = put(full) ? failed + 1 : 0;
+    }
+    for (uint32_t key = full - 12; key < full - 6; key++)
+        (void)put(key);
+    cr_assert_eq(kv_close(db[2]), KV_OK);
+    db[2] = NULL;
+    kv_sim_run(sim, 20000 * MS);
+    for (uint32_t key = full - 12; key < full - 6; key++) {
+        int err = kv_get(db[0], &key, sizeof key, NULL, NULL);
+
+        cr_assert(err == KV_OK || err == KV_ENOTFOUND, "key %u cannot be read: %s", key,
+                  kv_error_detail());
+    }
+}
