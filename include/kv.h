@@ -555,7 +555,8 @@ typedef struct kv_options {
     const struct kv_tls *tls; /* only for the default transport: see kv_tcp_options.tls */
     kv_slice cluster_key;     /* only for the default transport: see kv_tcp_options.cluster_key */
     /* Placed: the timeout of every call that sets none, including calls without a kv_op, such as
-       kv_space() and iterator calls. 0: KV_TIMEOUT_DEFAULT_MS. */
+       kv_space(). For an iterator it limits each page, and one call may fetch several.
+       0: KV_TIMEOUT_DEFAULT_MS. */
     uint32_t timeout_ms;
     uint32_t reserved2; /* 0 */
     /* Limit for the writes that are only in the log, in bytes, at least 1 MiB; 0: 3/8 of the memory
@@ -660,7 +661,7 @@ typedef struct kv_entry {
  *  between two entries after kv_iter_seek().
  *
  *  An idle iterator keeps the entry that it has returned in memory, and costs disk space like a
- *  snapshot. Placed: it keeps the page of entries that it has fetched, up to 512 KiB or one entry.
+ *  snapshot. Placed: it keeps the page of entries that it has fetched, up to 2 MiB or one entry.
  *  The caller owns *out until kv_iter_close(). */
 KV_API int kv_iter_open(kv *db, const kv_range *range, kv_iter **out);
 
