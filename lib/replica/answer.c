@@ -37,7 +37,7 @@ int kvi_answer_check_ready(kvi_replica *r)
 {
     if (!r->cluster->ring)
         return kvi_error_set(KV_EUNAVAILABLE, "this node has no ring yet");
-    if (r->jobs >= KVI_REPLICA_JOBS_MAX || (r->budget && r->jobs >= r->budget / BUDGET_PER_JOB)) {
+    if (r->jobs >= KVI_REPLICA_JOBS_MAX || (r->budget && r->jobs > r->budget / BUDGET_PER_JOB)) {
         r->stats.jobs_refused++;
         return kvi_error_set(KV_EBUSY,
                              "%u requests of other nodes are in progress, which is the limit",
