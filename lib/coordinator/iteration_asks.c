@@ -268,7 +268,7 @@ void kvi_iteration_clear_asks(kvi_iteration *it)
 /* How the replicas of a cell stand, with a bit for each. */
 typedef struct cell_census {
     kvi_electorate replicas;
-    uint32_t asked;
+    uint32_t asked, failed;
     uint32_t answered, restored;
     uint32_t hoped; /* answered, or expected in time */
     uint32_t open;  /* not answered, but reachable */
@@ -304,6 +304,7 @@ static void count_cell(const kvi_iteration *it, uint32_t cell, cell_census *out)
         const kvi_ask *a = part ? kvi_iteration_ask(it, part) : NULL;
 
         out->asked |= a ? bit : 0;
+        out->failed |= a && a->state == KVI_ASK_FAILED ? bit : 0;
         if (!a || a->state == KVI_ASK_FAILED)
             continue;
         if (a->state == KVI_ASK_ANSWERED) {
@@ -406,7 +407,7 @@ static int first_cell_error(kvi_iteration *it, const cell_census *n)
     }
     if (n->open)
         return KVI_PENDING;
-    if (it->failure && it->own_id == 0)
+    if (it->failure && it->own_id == 0 && !are_enough(n, living & ~n->failed))
         return kvi_error_set(it->failure, "the replicas could not read a page of an iteration: %s",
                              kvi_error_name(it->failure));
     kvi_job_wake(&it->job, c->now_ns + KVI_REQUEST_POLL_NS); /* a replica may return */
