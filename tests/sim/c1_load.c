@@ -8,6 +8,7 @@
 #include <stdlib.h>
 
 #include "sim/scale.h"
+#include "support/skip.h"
 
 #define SEEDS       KVT_SCALED(2 * C1_LOAD_ACTS)
 #define WORTH       12u /* seeds of the swarm for one loaded seed */
@@ -125,8 +126,8 @@ static bool report(const c1_load *l)
         if (!l->why[rule][0])
             continue;
         if (is_known(l->plan.seed, rule)) {
-            fprintf(stderr, "[skipped] a known fault of loaded seed %llu, rule %s: %s\n",
-                    (unsigned long long)l->plan.seed, RULES[rule], l->why[rule]);
+            KNOWN_FAULT("seed %llu, rule %s: %s", (unsigned long long)l->plan.seed, RULES[rule],
+                        l->why[rule]);
             continue;
         }
         if (good)
