@@ -12,6 +12,8 @@
 #define LOOK_MAX     64u
 /* Requests of this weight are set aside although their replicas count as reachable. */
 #define SILENT_BYTES (32u << 10)
+/* So are larger ones, after this part of their time-out. */
+#define SILENT_PART  16u
 /* Background work yields to a request that has waited for this long. */
 #define CROWDED_NS   (20 * KVI_MS_NS)
 
@@ -57,6 +59,17 @@ static bool is_cut_off(const kvi_cluster *cluster, const kvi_request *r)
     return 2 * reached <= preflist.n;
 }
 
+/* Returns true if a slow request may give up its place, while no link has a queue. A large one has
+ * to be slower, because by then a probe would have found a queue. */
+static bool may_step_aside(const kvi_jobs *jobs, const kvi_lane *l, const kvi_lane_place *place)
+{
+    uint64_t aside = l->aside + place->weight;
+
+    return aside <= SILENT_BYTES ||
+           (place->weight > SILENT_BYTES && aside <= kvi_jobs_share(jobs) / 2 &&
+            jobs->cluster->now_ns - place->entered_ns >= place->timeout_ns / SILENT_PART);
+}
+
 /* Looks at most once in POLL_NS, because the first waiting request changes often. */
 static void set_stuck_aside(kvi_jobs *jobs)
 {
@@ -76,7 +89,7 @@ static void set_stuck_aside(kvi_jobs *jobs)
             n = n->next;
             if (cluster->now_ns - r->place.entered_ns < l->target_ns)
                 break;
-            if ((!queued && l->aside + r->place.weight <= SILENT_BYTES) || is_cut_off(cluster, r))
+            if ((!queued && may_step_aside(jobs, l, &r->place)) || is_cut_off(cluster, r))
                 kvi_lane_set_aside(&r->place);
             else if (++looked >= LOOK_MAX)
                 break;
