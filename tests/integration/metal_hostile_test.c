@@ -446,8 +446,7 @@ Test(hostile, a_member_that_does_not_read, .fini = metal_fini, .timeout = 120)
     proxy_stall(m->proxy, 0, 2);
     flooded = (flood){.m = m};
     metal_until(m, flood_is_over, &flooded, "the flood to be over");
-    cr_assert(flooded.most > 128u << 10, "only %llu bytes waited",
-              (unsigned long long)flooded.most);
+    cr_assert(flooded.most > 1u << 20, "only %llu bytes waited", (unsigned long long)flooded.most);
     cr_assert(flooded.most <= 20u << 20, "%llu bytes waited", (unsigned long long)flooded.most);
     cr_assert(flooded.failed < FLOOD / 2, "%u have failed", flooded.failed);
     METAL_AWAIT_TCP(m, 0, failed_slow, 1);
