@@ -9,8 +9,8 @@
  */
 #include "strong/impl.h"
 
-#define RANKS         256u /* random ones, in each class */
-#define CLASSES       4u   /* by age; the last is for writes that must learn their outcome now */
+#define RANKS         UINT64_C(256) /* random ones, in each class */
+#define CLASSES       4u /* by age; the last is for writes that must learn their outcome now */
 #define LEVEL         (RANKS * CLASSES)
 #define CLASS_ROUNDS  8u  /* the age of one class */
 #define PAUSE_ROUNDS  2u  /* at least, so that the winner of a level can finish */
