@@ -162,7 +162,7 @@ Test(peers_budget, a_node_counts_its_peers_and_limits_them_by_its_budget)
         size_t limit = n->m[i].budget.limit;
 
         cr_assert_geq(kvi_budget_held(&n->m[i].budget, KVI_BUDGET_NET),
-                      p->map.count * p->peer_bytes);
+                      n->m[i].node->meter.charged + p->map.count * p->peer_bytes);
         cr_assert_gt(p->map.count, 0);
         cr_assert_leq(p->fragmenter_bytes_max, limit / 2);
         cr_assert_leq(p->reassembly_pool.bytes, limit / 2);
