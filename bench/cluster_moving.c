@@ -3,8 +3,8 @@
  *
  * 1. Three nodes are loaded with random values, which cannot be compressed. They use TLS and
  *    KV_DISK.
- * 2. The cluster comes to rest before each row. The processor time and the written bytes of a row
- *    include the work that its receivers do afterwards, until they rest again.
+ * 2. Each row begins when all nodes are idle. The processor time and the written bytes of a row
+ *    include the work that its receivers do afterwards, until they are idle again.
  * 3. The work of the old owners after the join, which delete their copies, is a row of its own.
  * 4. The scan comes last, and verifies every record.
  */

@@ -5,7 +5,7 @@
  * 1. Each request belongs to one lane (lane.h). Gets, writes, large writes and writes to strong
  *    keyspaces have a lane each, so that a kind that is slow by nature holds up no other.
  * 2. The requests of a lane begin in the order in which they came.
- * 3. A request that has waited for so long that it might not be done in time ends with KV_EBUSY.
+ * 3. A waiting request ends with KV_EBUSY when too little of its time-out is left.
  *    Nothing of it was sent or written.
  * 4. A request that waits for members that cannot be reached gives up its place, so that requests
  *    for other keys go on. So do a few that are slow although no link has a queue, because a member

@@ -132,8 +132,8 @@ static inline bool kvi_cluster_has_queue(const kvi_cluster *c)
 {
     return c->now_ns < c->load.queued_until_ns;
 }
-/** Returns about how much memory the jobs of a request with so many bytes take at its coordinator:
- *  their structs, and the copies of its value. */
+/** Estimates the memory that requests take at their coordinator: the structs of their jobs, and the
+ *  copies of their values. bytes: the size of all these requests. */
 static inline uint64_t kvi_jobs_cost(uint64_t requests, uint64_t bytes)
 {
     return requests * KVI_JOBS_REQUEST_BYTES + KVI_JOBS_COPIES * bytes;

@@ -9,8 +9,8 @@
  *    majority of the new owners, too.
  * 2. The request is a read of any register that the old owner votes on, because every answer has
  *    the floor. So nodes of all versions answer.
- * 3. For each partition, all old owners that are not lost must have answered, or so many with a
- *    vote that counts (strong/electorate.h) that the others are no majority. So each promise of a
+ * 3. For each partition, the node waits for all old owners that are not lost. It needs fewer if
+ *    their votes count (strong/electorate.h) and the others are no majority. So each promise of a
  *    majority is inherited. And a plan cannot pass over owners that alone may know a decision,
  *    such as two missed members, or one of them and a restored one.
  * 4. The plan waits until the raised floor is durable. After a restart the node asks again.
