@@ -196,6 +196,7 @@ static void check_reports(kvi_decisions *d)
     if (!is_in_progress(d->cluster->ring) || !kvi_local_is_voter(d->local) ||
         !kvi_voters_is_driver(d))
         return;
+    kvi_own_disk_check(d);
     if (kvi_progress_find_blocker(d, &step, kvi_missed_find_replacement(d, &step), &blocker) > 0) {
         if (blocker.why == KVI_BLOCKER_MOVING_DATA &&
             d->moving_epoch != kvi_ring_epoch(d->cluster->ring))

@@ -42,9 +42,9 @@ static bool is_given_up(const kvi_ring_step *steps, uint32_t count, uint64_t nod
     return false;
 }
 
-/** Returns true if the plan gives partitions to a member that is silent, or to a newcomer that
- *  cannot store data. It may have been ready before. But the next stage would make keys depend on
- *  it, and a complete plan cannot be abandoned. */
+/** Returns true if the plan gives partitions to a member that is silent or whose disk has failed,
+ *  or to a newcomer that cannot store data. It may have been ready before. But the next stage would
+ *  make keys depend on it, and after the last one a leaving node takes its copies away. */
 static bool is_unfit_owner(const kvi_decisions *d, const kvi_ring_member *member,
                            const kvi_report *report)
 {
@@ -52,7 +52,7 @@ static bool is_unfit_owner(const kvi_decisions *d, const kvi_ring_member *member
     const kvi_ring_member *planned = kvi_ring_member_of(kvi_ring_target(ring), member->node_id);
 
     return planned && planned->weight > 0 &&
-           (!kvi_local_reaches(d->local, member->node_id) ||
+           (!kvi_local_reaches(d->local, member->node_id) || kvi_report_has_bad_disk(report) ||
             (report->store_err && kvi_ring_is_newcomer(ring, member)));
 }
 

@@ -7,7 +7,9 @@
  * 2. While a plan waits, kv_ring_progress() names the machine with the fault. The test does what
  *    the text says, and nothing else. That ends the wait.
  * 3. No acknowledged write is lost, and no get returns an older value, at any node.
- * 4. A plan is not completed with newcomers that have failed since they reported to be ready.
+ * 4. A plan is not completed with new owners that have failed since they reported to be ready.
+ * 5. If a disk fails before its node has the last document of a plan, no old owner deletes a key
+ *    that it has given to this node. After the repair or the loss, each key has all its copies.
  *
  * SEED: the first seed. SEEDS / 2 seeds run (sim/scale.h). LOG=1 prints the logs.
  */
@@ -28,7 +30,6 @@
 #define HANG_S    10u  /* in addition, until a sync counts as hung */
 
 enum stage { BEGUN, MOVING, TURNED, STAGES };
-enum failure { DISK_ERRORS, DISK_HANGS, CRASH, FAILURES };
 
 static plan_world world, *const w = &world;
 static unsigned edition, newcomers;
@@ -399,32 +400,14 @@ static unsigned await_ready(void)
     return slow;
 }
 
-/* Lets the newcomers fail, and writes other keys than the judged ones, so that they notice it. */
-static void fail_newcomers(enum failure failure)
+/* Writes other keys than the judged ones, so that nodes notice the failure of their disks. */
+static void touch_disks(void)
 {
     kv_op op = KV_OP_INIT;
 
-    for (unsigned i = w->old; i < w->old + newcomers; i++) {
-        kv_sim_disk_errors(w->sim, i, failure == DISK_ERRORS ? 1000000 : 0);
-        kv_sim_disk_pause(w->sim, i, failure == DISK_HANGS);
-        if (failure == CRASH)
-            pw_crash(w, i);
-    }
     op.timeout_ms = 100;
     for (unsigned key = 1000; key < 1012; key++)
         (void)kv_put(pw_space(w, 0, w->spaces - 1), &key, sizeof key, "", 0, &op, NULL);
-}
-
-static void repair_newcomers(enum failure failure)
-{
-    for (unsigned i = w->old; i < w->old + newcomers; i++) {
-        kv_sim_disk_pause(w->sim, i, 0);
-        kv_sim_disk_errors(w->sim, i, 0);
-        if (failure == DISK_ERRORS)
-            pw_crash(w, i);
-        if (failure != DISK_HANGS)
-            pw_open(w, i, 0);
-    }
 }
 
 /* Seeds alternate between newcomers that are ready, and those at any stage. */
@@ -432,7 +415,7 @@ static void run_failure(uint64_t seed)
 {
     static const char *const texts[] = {"disk that fails", "disk that hangs", "cannot be reached"};
     bool ready = seed % 2;
-    enum failure failure = (enum failure)(seed / 2 % (ready ? FAILURES : CRASH));
+    enum pw_failure failure = (enum pw_failure)(seed / 2 % (ready ? PW_FAILURES : PW_CRASH));
     unsigned slow = 0, seconds = 0;
 
     pw_init(w, seed);
@@ -444,7 +427,9 @@ static void run_failure(uint64_t seed)
         slow = await_ready();
     else
         begin_join((enum stage)pw_draw(w, STAGES));
-    fail_newcomers(failure);
+    for (unsigned i = w->old; i < w->old + newcomers; i++)
+        pw_fail(w, i, failure);
+    touch_disks();
     run_s(HANG_S + 3);
     kv_sim_disk_pause(w->sim, slow, 0);
     run_s(3);
@@ -459,9 +444,10 @@ static void run_failure(uint64_t seed)
     PW_MUST(w, w->aborts > 0, "the plan was not aborted in time");
     check_all();
     put_all();
-    for (unsigned i = w->old; failure != CRASH && i < w->old + newcomers; i++)
+    for (unsigned i = w->old; failure != PW_CRASH && i < w->old + newcomers; i++)
         (void)count_unavailable(i, 1);
-    repair_newcomers(failure);
+    for (unsigned i = w->old; i < w->old + newcomers; i++)
+        pw_repair(w, i, failure);
     run_s(20);
     pw_settle(w, 30);
     for (unsigned i = w->old; i < w->old + newcomers; i++)
@@ -476,4 +462,122 @@ Test(c1_plans, failed_newcomers_get_no_keys)
 
     for (uint64_t seed = first; seed < first + kvt_seeds(5, 6); seed++)
         run_failure(seed);
+}
+
+/* --- disks that fail at the very end of a plan, and disks of old members ---------------------- */
+
+/* Checks that each key has three copies at members, without the machines in the bit set. */
+static void check_copies(unsigned without)
+{
+    for (unsigned key = 0; key < w->spaces * KEYS; key++) {
+        unsigned copies = 0;
+
+        for (unsigned i = 0; i < PW_MACHINES; i++)
+            copies += w->db[i][0] && !(without >> i & 1) &&
+                      kvi_ring_member_of(pw_ring(w, 0), w->node[i]) &&
+                      pw_has_copy(w, i, key / KEYS, key, edition);
+        PW_MUST(w, copies >= 3, "key %u has only %u copies", key, copies);
+    }
+}
+
+/* Repairs the disks of the machines in the bit set, or declares their nodes lost and removes them
+ * if a majority of the voters is left. */
+static void repair_or_lose(unsigned failed, enum pw_failure failure)
+{
+    uint32_t voters, gone = 0;
+    bool lose = pw_draw(w, 2);
+
+    (void)kvi_ring_voters(pw_ring(w, 0), &voters);
+    for (unsigned i = 0; i < PW_MACHINES; i++)
+        gone += failed >> i & 1 && kvi_ring_is_voter(pw_ring(w, 0), w->node[i]);
+    lose = lose && 2 * gone < voters;
+    for (unsigned i = 0; i < PW_MACHINES; i++)
+        if (failed >> i & 1 && lose)
+            pw_crash(w, i);
+        else if (failed >> i & 1)
+            pw_repair(w, i, failure);
+    run_s(20);
+    for (unsigned i = 0; i < PW_MACHINES; i++)
+        if (failed >> i & 1 && lose)
+            PW_OK(w, kv_ring_lose(w->db[0][0], w->node[i], NULL));
+    pw_settle(w, 60);
+    for (unsigned i = 0; i < PW_MACHINES; i++) {
+        kv_plan plan;
+
+        if (failed >> i & 1 && lose && kvi_ring_member_of(pw_ring(w, 0), w->node[i]))
+            pw_remove(w, i, &plan);
+        pw_settle(w, 60);
+    }
+    run_s(20);
+    check_all();
+    check_copies(0);
+}
+
+/* The disks fail while the last document is decided, so the plan may be completed or not. */
+static void newcomers_fail_at_the_end(enum pw_failure failure)
+{
+    unsigned slow, failed = 0;
+
+    newcomers = 1 + pw_draw(w, 3);
+    pw_form(w, 3, pw_draw(w, 3) > 0);
+    put_all();
+    slow = await_ready();
+    put_all();
+    kv_sim_disk_pause(w->sim, slow, 0);
+    for (unsigned i = w->old, steps = pw_draw(w, 160); i < w->old + newcomers; i++) {
+        for (; steps > 0 && kvi_ring_target(pw_ring(w, 0)); steps--)
+            kv_sim_run(w->sim, KVI_MS_NS / 8);
+        failed |= kvi_ring_target(pw_ring(w, i)) ? 1u << i : 0;
+        if (failed >> i & 1)
+            pw_fail(w, i, failure);
+    }
+    run_s(HOSTAGE_S);
+    (void)count_unavailable(0, w->spaces);
+    check_copies(failed);
+    repair_or_lose(failed, failure);
+}
+
+/* A member leaves. One that receives from it fails, before the plan turns or when it is ready. */
+static void receiver_fails(enum pw_failure failure)
+{
+    enum stage stage = (enum stage)((TURNED + w->seed / 4) % STAGES);
+    unsigned slow = 0, failed;
+    kv_plan plan;
+
+    pw_form(w, 4, pw_draw(w, 3) > 0);
+    put_all();
+    pw_remove(w, 3, &plan);
+    await_stage(stage);
+    while (stage == TURNED && kvi_ring_is_turned(pw_ring(w, slow)))
+        slow++;
+    if (stage == TURNED) {
+        kv_sim_disk_pause(w->sim, slow, 1);
+        run_s(1);
+    }
+    failed = slow == 1 ? 2 : 1;
+    pw_fail(w, failed, failure);
+    touch_disks();
+    run_s(HANG_S + 3);
+    kv_sim_disk_pause(w->sim, slow, 0);
+    run_s(HOSTAGE_S);
+    pw_look(w);
+    PW_MUST(w, w->status.stage != KV_RING_SETTLED, "the plan was completed with a failed owner");
+    PW_MUST(w, w->status.waits_for == w->node[failed] && strstr(w->status.why, "disk"),
+            "the cause is not named: %s", w->status.why);
+    check_all();
+    pw_repair(w, failed, failure);
+    repair_or_lose(0, failure);
+}
+
+Test(c1_plans, a_failed_disk_leaves_no_key_with_too_few_copies)
+{
+    static void (*const faults[])(enum pw_failure) = {newcomers_fail_at_the_end, receiver_fails};
+    uint64_t first = kvt_env_u64("SEED", 1);
+
+    for (uint64_t seed = first; seed < first + kvt_seeds(60, 8); seed++) {
+        pw_init(w, seed);
+        mixed = false;
+        faults[seed % 2]((enum pw_failure)(seed / 2 % PW_CRASH));
+        pw_deinit(w);
+    }
 }

@@ -8,7 +8,8 @@
 #include <string.h>
 
 #include "api/store.h"
-#include "node/node.h"
+#include "node/impl.h"
+#include "replica/key.h"
 
 const char *pw_format(const char *format, ...)
 {
@@ -96,6 +97,48 @@ void pw_crash(plan_world *w, unsigned machine)
     close_space(w, machine);
     PW_OK(w, kv_sim_crash(w->sim, machine, KV_SIM_POWER_LOSS));
     w->db[machine][0] = NULL;
+}
+
+void pw_fail(plan_world *w, unsigned machine, enum pw_failure failure)
+{
+    kv_sim_disk_errors(w->sim, machine, failure == PW_DISK_ERRORS ? 1000000 : 0);
+    kv_sim_disk_pause(w->sim, machine, failure == PW_DISK_HANGS);
+    if (failure == PW_CRASH)
+        pw_crash(w, machine);
+}
+
+void pw_repair(plan_world *w, unsigned machine, enum pw_failure failure)
+{
+    kv_sim_disk_pause(w->sim, machine, 0);
+    kv_sim_disk_errors(w->sim, machine, 0);
+    if (failure == PW_DISK_ERRORS)
+        pw_crash(w, machine);
+    if (failure != PW_DISK_HANGS)
+        pw_open(w, machine, 0);
+}
+
+bool pw_has_copy(plan_world *w, unsigned machine, unsigned space, unsigned key, unsigned value)
+{
+    const kvi_ring *ring = pw_ring(w, machine);
+    const kvi_api_store *store = w->db[machine][0]->store;
+    uint32_t id = space == 0 ? KVI_RING_SPACE_DEFAULT : kvi_ring_space_named(ring, "strong")->id;
+    const kvi_mem *mem = store->node->replication->replica.mem;
+    kvi_slice name = kvi_slice_of(&key, sizeof key);
+    kvi_buf physical, bytes;
+    kvi_object object;
+    bool has;
+
+    kvi_buf_init(&physical, mem);
+    kvi_buf_init(&bytes, mem);
+    kvi_object_init(&object, mem);
+    PW_OK(w, kvi_key_data(&physical, id, kvi_ring_token(ring, name), name));
+    has = !kvi_storage_get(store->lsm, kvi_buf_slice(&physical), false, &bytes) &&
+          !kvi_object_decode(&object, kvi_buf_slice(&bytes)) && object.count == 1 &&
+          kvi_slice_eq(object.siblings[0].value, kvi_slice_of(&value, sizeof value));
+    kvi_object_deinit(&object);
+    kvi_buf_deinit(&bytes);
+    kvi_buf_deinit(&physical);
+    return has;
 }
 
 kv *pw_space(plan_world *w, unsigned machine, unsigned space)

@@ -23,6 +23,8 @@
     } while (0)
 #define PW_OK(w, call) PW_MUST(w, (call) == KV_OK, "%s: %s", #call, kv_error_detail())
 
+enum pw_failure { PW_DISK_ERRORS, PW_DISK_HANGS, PW_CRASH, PW_FAILURES };
+
 typedef struct plan_world {
     uint64_t seed;
     kvt_rng rng;
@@ -51,6 +53,11 @@ void pw_deinit(plan_world *w);
 void pw_open(plan_world *w, unsigned machine, uint32_t flags);
 void pw_close(plan_world *w, unsigned machine);
 void pw_crash(plan_world *w, unsigned machine);
+void pw_fail(plan_world *w, unsigned machine, enum pw_failure failure);
+/** Ends a failure. A machine whose disk had errors loses its power first. */
+void pw_repair(plan_world *w, unsigned machine, enum pw_failure failure);
+/** Returns true if the store of an open machine has this value of a key, and no other. */
+bool pw_has_copy(plan_world *w, unsigned machine, unsigned space, unsigned key, unsigned value);
 /** Returns the handle of a keyspace at a member. */
 kv *pw_space(plan_world *w, unsigned machine, unsigned space);
 /** Returns the document of an open machine; NULL: it has none. */
