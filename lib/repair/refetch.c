@@ -10,7 +10,9 @@
 #include "port/timer.h"
 #include "replica/placement.h"
 
-#define COPIES 3u /* of a page, usually: those of two replicas, and their merge */
+#define COPIES      3u  /* of a page, usually: those of two replicas, and their merge */
+#define PAGES_PER_S 16u /* at least, at the rate of the node */
+#define USUAL_PAGES 8u  /* kvi_refetch.usual follows about this many pages */
 
 enum slice_state { SLICE_WAITING, SLICE_PAGING, SLICE_ENDED };
 
@@ -22,6 +24,7 @@ typedef struct kvi_refetch_slice {
     uint64_t resume_ns;
     unsigned outdated; /* how often the next page was of an earlier generation */
     uint64_t epoch;    /* of the ring when the page was requested */
+    size_t expected;   /* bytes of the page, as they were paid for */
     kvi_request request;
     kvi_buf unanimous;
     kvi_wire_items_iter it; /* over the entries of the page that are left */
@@ -241,8 +244,21 @@ static void send_generations(slice *s)
 
 static size_t page_bytes(const kvi_refetch *f)
 {
-    return kvi_min_size(f->budget / KVI_REFETCH_BUDGET_DIVISOR / COPIES / KVI_REFETCH_SLICES + 1,
-                        KVI_REFETCH_PAGE_BYTES_MAX);
+    size_t bytes =
+        kvi_min_size(f->budget / KVI_REFETCH_BUDGET_DIVISOR / COPIES / KVI_REFETCH_SLICES + 1,
+                     KVI_REFETCH_PAGE_BYTES_MAX);
+
+    return f->window->rate > 0 ? (size_t)kvi_min_u64(bytes, f->window->rate / PAGES_PER_S) : bytes;
+}
+
+/* Pays for a page of these bytes from each other replica, instead of one of the expected bytes. */
+static void pay(kvi_refetch *f, size_t expected, size_t bytes)
+{
+    const kvi_ring *ring = cluster_of(f)->ring;
+    const kvi_ring_space *space = ring ? kvi_ring_space_of(ring, f->space) : NULL;
+    uint64_t others = space ? kvi_max_u64(kvi_ring_effective_n(ring, space->policy.n), 2) - 1 : 1;
+
+    kvi_window_settle(f->window, others * expected, others * bytes);
 }
 
 static void page_done(kvi_request *request)
@@ -252,13 +268,14 @@ static void page_done(kvi_request *request)
     size_t fit;
 
     fail(f, request->err);
+    pay(f, s->expected, request->entries.len);
     if (!f->err && is_outdated(s))
         send_generations(s);
     if (f->err || s->resume_ns > cluster_of(f)->now_ns) {
         end_page(s);
         return;
     }
-    kvi_window_settle(f->window, 0, (uint64_t)(COPIES - 1) * request->entries.len);
+    f->usual = f->usual - f->usual / USUAL_PAGES + request->entries.len / USUAL_PAGES;
     f->largest = kvi_max_size(f->largest, request->entries.len);
     fit = f->budget / KVI_REFETCH_BUDGET_DIVISOR / COPIES / f->largest;
     f->pages_max = (uint32_t)kvi_min_size(f->pages_max + 1, kvi_max_size(fit, 1));
@@ -298,6 +315,9 @@ static int ask_page(slice *s)
     q->user = s;
     s->epoch = kvi_ring_epoch(c->ring);
     s->state = SLICE_PAGING;
+    s->expected = f->usual;
+    pay(f, 0, s->expected);
+    f->resume_ns = kvi_max_u64(f->resume_ns, f->window->paid_ns);
     f->pages++;
     kvi_coordinator_begin(f->coordinator, q);
     return KV_OK;
@@ -339,7 +359,7 @@ int kvi_refetch_begin(kvi_refetch *f, uint64_t first, uint64_t last)
     }
     f->pages = 0;
     f->pages_max = 2;
-    f->largest = page_bytes(f);
+    f->largest = f->usual = page_bytes(f);
     f->err = KV_OK;
     kvi_timers_invalidate(f->replica->cluster);
     return KV_OK;

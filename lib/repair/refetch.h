@@ -11,7 +11,8 @@
  * 2. The pages in memory take about a sixteenth of the budget. A page may exceed its size by one
  *    object. So their number starts small, and is limited by the largest page so far.
  * 3. While requests of clients wait, there is one page at a time (port/background.h). The
- *    pages of all replicas count towards the rate of the node (antientropy/window.h).
+ *    pages of all replicas count towards the rate of the node (antientropy/window.h). Each is paid
+ *    for when it is requested, so that no burst of them exceeds the rate.
  * 4. The first failure ends all slices. Nothing is synced here.
  *
  * The node's owner thread.
@@ -55,6 +56,7 @@ typedef struct kvi_refetch {
     uint32_t count;
     uint32_t pages, pages_max; /* slices that have or await a page; the limit by 2 */
     size_t largest;            /* bytes of a page */
+    size_t usual;              /* bytes of the recent pages, on average */
     uint64_t resume_ns;        /* no page is requested before */
     int err;
 } kvi_refetch;

@@ -15,6 +15,7 @@ static kv_sim *sim;
 static kv *machines[MACHINES]; /* NULL: closed */
 static uint8_t machines_mode;  /* kv_policy.mode of the default keyspace */
 static uint8_t machines_n;     /* kv_policy.n of it */
+static uint64_t machines_rate; /* kv_options.transfer_rate */
 
 static inline void open_machine_as(unsigned i, uint32_t flags)
 {
@@ -30,6 +31,7 @@ static inline void open_machine_as(unsigned i, uint32_t flags)
     o.seeds = seeds;
     o.seed_count = i == 0 ? 0 : 2;
     o.flags = flags;
+    o.transfer_rate = machines_rate;
     OK(kv_sim_open(sim, i, &o, &machines[i]));
 }
 

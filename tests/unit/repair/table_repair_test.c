@@ -491,6 +491,7 @@ static void end_strong_cluster(void)
     end_cluster();
     machines_mode = KV_AP;
     machines_n = 0;
+    machines_rate = 0;
 }
 
 /* The replicas of a strong keyspace have registers, which are not merged. */
@@ -537,4 +538,41 @@ REFETCH_TEST(objects_come_back_beside_registers)
     }
     expect_whole(0);
     check_all();
+}
+
+static void begin_cluster_with_rate(void)
+{
+    machines_rate = 64 << 10;
+    begin_cluster();
+}
+
+static bool is_mended(unsigned machine)
+{
+    return stats_of(machine).damaged_mended > 0 && stats_of(machine).damaged_places == 0;
+}
+
+/* Two replicas send each lost value. No second brings much more than the rate allows. */
+Test(repair_table_repair, a_repair_keeps_to_the_transfer_rate, .init = begin_cluster_with_rate,
+     .fini = end_strong_cluster)
+{
+    static const char value[2000];
+    const unsigned keys = 200;
+    uint64_t seconds = 0, total = 0;
+
+    for (unsigned i = 0; i < keys; i++)
+        OK(kv_put(machines[0], &i, sizeof i, value, sizeof value, NULL, NULL));
+    kv_sim_run(sim, 12 * SECOND);
+    lose_tables(0);
+    for (; !is_mended(0) && seconds < 200; seconds++) {
+        uint64_t before = stats_of(0).bytes_received, bytes;
+
+        kv_sim_run(sim, SECOND);
+        bytes = stats_of(0).bytes_received - before;
+        total += bytes;
+        cr_assert_leq(bytes, 3 * machines_rate / 2, "a second has brought %llu bytes",
+                      (unsigned long long)bytes);
+    }
+    cr_assert_geq(total, 2 * keys * sizeof value);
+    cr_assert_geq(total, seconds * machines_rate * 3 / 4, "the repair does not use its rate");
+    expect_whole(0);
 }
