@@ -209,6 +209,7 @@ static void submit(const metal_request *q)
     op.r = q->r;
     op.w = q->w;
     op.timeout_ms = q->timeout_ms;
+    op.ttl_ms = q->ttl_ms;
     op.context = (kv_slice){q->context, q->context_len};
     k.call = q->call;
     k.key = (kv_slice){q->key, q->key_len};
@@ -270,6 +271,25 @@ static void walk(const metal_request *q)
     say(&a);
 }
 
+static void repair(const metal_request *q)
+{
+    metal_answer a = {.id = q->id};
+    kv_repair_report report = KV_REPAIR_REPORT_INIT;
+
+    a.err = kv_repair(db, NULL, &report);
+    a.u.repair = report;
+    say(&a);
+}
+
+static void inspect(const metal_request *q)
+{
+    metal_answer a = {.id = q->id, .err = KV_ENOTSUP};
+
+    if (kind->inspect)
+        kind->inspect(db, q, &a);
+    say(&a);
+}
+
 static void close_and_end(uint32_t id)
 {
     int err = close_store();
@@ -295,6 +315,13 @@ static void answer(const metal_request *q)
         break;
     case METAL_WALK:
         walk(q);
+        break;
+    case METAL_REPAIR:
+        repair(q);
+        break;
+    case METAL_STORED:
+    case METAL_SWEEP:
+        inspect(q);
         break;
     case METAL_CLOSE:
         close_and_end(q->id);

@@ -19,6 +19,8 @@ typedef struct metal_node_kind {
      *  have. */
     int (*open)(const metal_setup *setup, const char *path, kv_options *o, kv **out);
     void (*closed)(void); /* called when the store is closed or did not open; may be NULL */
+    /** Answers METAL_STORED and METAL_SWEEP. May be NULL. */
+    void (*inspect)(kv *db, const metal_request *q, metal_answer *a);
 } metal_node_kind;
 
 /** Does everything that main() has to do. */

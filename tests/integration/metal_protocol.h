@@ -61,7 +61,11 @@ enum {
     METAL_STATISTICS = 11,
     METAL_TCP = 12, /* only with own_tcp */
     METAL_CLOSE = 13,
-    METAL_WALK = 14 /* iterates over all keys with the request's key as prefix */
+    METAL_WALK = 14, /* iterates over all keys with the request's key as prefix */
+    METAL_REPAIR = 15,
+    /* Only at nodes of today: */
+    METAL_STORED = 16, /* counts the stored values of a key, including expired ones */
+    METAL_SWEEP = 17   /* the same, and ends the wait before a sweep (tombstones/sweep.h, 3) */
 };
 
 typedef struct metal_request {
@@ -69,7 +73,7 @@ typedef struct metal_request {
     uint8_t call, r, w, durability;
     uint8_t condition;
     bool strong; /* a get, put or delete in METAL_STRONG */
-    uint32_t flags, timeout_ms;
+    uint32_t flags, timeout_ms, ttl_ms;
     uint32_t value_len; /* 0: the text and its NUL */
     uint16_t key_len, context_len;
     char key[METAL_KEY_MAX];
@@ -102,6 +106,8 @@ typedef struct metal_answer {
         kv_statistics statistics;
         kv_tcp_statistics tcp;
         uint64_t walked; /* number of entries */
+        kv_repair_report repair;
+        uint32_t stored; /* number of values */
         /* Larger than today's structs of kv.h, which may grow. */
         uint64_t storage[METAL_ANSWER_MAX / sizeof(uint64_t)];
     } u;

@@ -2,8 +2,12 @@
  * A cluster node as a process of its own, with today's library; see metal_node.h.
  */
 #include "api/open.h"
+#include "api/placed.h"
+#include "api/store.h"
 #include "integration/metal_node.h"
+#include "node/impl.h"
 #include "os/env.h"
+#include "replica/key.h"
 
 #define DEFAULT_WORKERS 2
 
@@ -69,9 +73,61 @@ static void closed(void)
         kvi_os_pool_free(shifted.exec);
 }
 
+typedef struct inspection {
+    kvi_api_owner_call call;
+    const metal_request *request;
+    metal_answer *answer;
+} inspection;
+
+static int count_stored(kvi_node *n, kvi_lsm *lsm, kvi_slice key, uint32_t *count)
+{
+    const kvi_mem *mem = n->replication->replica.mem;
+    kvi_buf physical, bytes;
+    kvi_object o;
+    int err;
+
+    kvi_buf_init(&physical, mem);
+    kvi_buf_init(&bytes, mem);
+    kvi_object_init(&o, mem);
+    err =
+        kvi_key_data(&physical, KVI_RING_SPACE_DEFAULT, kvi_ring_token(n->cluster.ring, key), key);
+    if (!err)
+        err = kvi_storage_get(lsm, kvi_buf_slice(&physical), false, &bytes);
+    if (!err)
+        err = kvi_object_decode(&o, kvi_buf_slice(&bytes));
+    *count = err ? 0 : kvi_object_values(&o, 0);
+    kvi_object_deinit(&o);
+    kvi_buf_deinit(&bytes);
+    kvi_buf_deinit(&physical);
+    return err;
+}
+
+static void inspect_node(kvi_post *post, kvi_node *n)
+{
+    inspection *i = KVI_CONTAINER_OF(post, inspection, call.post);
+    const metal_request *q = i->request;
+    kvi_sweep *sweep = &n->replication->gc.sweep;
+
+    if (q->call == METAL_SWEEP && !sweep->held) {
+        sweep->held_ns = n->cluster.now_ns - KVI_SWEEP_HELD_NS;
+        sweep->poll_ns = n->cluster.now_ns;
+        kvi_timers_invalidate(&n->cluster);
+    }
+    i->answer->err =
+        count_stored(n, i->call.store->lsm, kvi_slice_of(q->key, q->key_len), &i->answer->u.stored);
+    kvi_api_owner_call_end(&i->call);
+}
+
+static void inspect(kv *db, const metal_request *q, metal_answer *a)
+{
+    inspection i = {.request = q, .answer = a};
+
+    kvi_api_owner_call_run(db->store, &i.call, inspect_node);
+}
+
 int main(void)
 {
-    static const metal_node_kind kind = {open_store, closed};
+    static const metal_node_kind kind = {open_store, closed, inspect};
 
     return metal_node_main(&kind);
 }

@@ -12,7 +12,7 @@ static int open_store(const metal_setup *setup, const char *path, kv_options *o,
 
 int main(void)
 {
-    static const metal_node_kind kind = {open_store, NULL};
+    static const metal_node_kind kind = {open_store, NULL, NULL};
 
     return metal_node_main(&kind);
 }
