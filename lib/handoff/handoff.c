@@ -181,22 +181,23 @@ static bool may_scan(const kvi_handoff *h, const kvi_hint_owner *o)
 {
     const kvi_replica *r = h->replica;
 
-    if (r->closing || !r->hints.counted || !r->cluster->ring || o->scanning ||
-        o->active > (o->yields ? 0 : KVI_HANDOFF_IN_FLIGHT_MAX / 2) ||
-        o->active_bytes > o->bytes_max / 2)
+    if (!o->walking && (o->count == 0 || o->active > 0))
         return false;
-    return o->walking || (o->active == 0 && o->count > 0);
+    return !r->closing && r->hints.counted && r->cluster->ring && !o->scanning &&
+           o->active <= (o->yields ? 0 : KVI_HANDOFF_IN_FLIGHT_MAX / 2) &&
+           o->active_bytes <= o->bytes_max / 2;
 }
 
 /* Returns when there is work for this owner by time alone; UINT64_MAX: never. */
 static uint64_t owner_due_ns(const kvi_handoff *h, const kvi_hint_owner *o)
 {
     const kvi_cluster *c = h->replica->cluster;
-    int64_t expiry = expiry_ms(h, o->oldest_ms);
     uint64_t left_ms;
+    int64_t expiry;
 
     if (!may_scan(h, o))
         return UINT64_MAX;
+    expiry = expiry_ms(h, o->oldest_ms);
     kvi_timers_invalidate(h->replica->cluster); /* the result depends on the wall clock */
     if (!is_member(c, o) || kvi_delivery_is_possible(h->replica->cluster, o) || c->wall_ms > expiry)
         return kvi_max_u64(o->retry.due_ns, o->resume_ns);

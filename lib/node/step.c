@@ -22,6 +22,7 @@ void kvi_node_update_time(kvi_node *n)
 {
     n->cluster.now_ns = n->peers.now_ns = kvi_os_mono_ns(n->env->clock);
     kvi_cluster_time_update(n);
+    kvi_timers_expire(&n->timers);
 }
 
 static uint64_t now(const kvi_node *n)
@@ -198,20 +199,32 @@ static bool work_waits(kvi_node *n)
            !kvi_mailbox_empty(&n->mailbox);
 }
 
+/** Returns the nanoseconds until the transport needs a step; -1: it has no deadline. */
+static int64_t transport_deadline(kvi_node *n)
+{
+    int64_t left;
+    int cancel;
+
+    if (!n->started || !n->transport.next)
+        return -1;
+    if (n->stepping) /* the step has deferred cancellation */
+        return n->transport.next(n->transport.self);
+    cancel = kvi_os_cancel_defer();
+    left = n->transport.next(n->transport.self);
+    kvi_os_cancel_restore(cancel);
+    return left;
+}
+
 int64_t kvi_node_deadline(kvi_node *n)
 {
     uint64_t t = next_timer(n), at = now(n);
-    int64_t left = -1, transport = -1;
-    int cancel;
+    int64_t left = -1, transport;
 
     if (work_waits(n))
         return 0;
     if (t != UINT64_MAX)
         left = t <= at ? 0 : (int64_t)kvi_min_u64(t - at, INT64_MAX);
-    cancel = kvi_os_cancel_defer();
-    if (n->started && n->transport.next)
-        transport = n->transport.next(n->transport.self);
-    kvi_os_cancel_restore(cancel);
+    transport = transport_deadline(n);
     if (transport >= 0 && (left < 0 || transport < left))
         left = transport;
     return left;
@@ -272,22 +285,34 @@ void kvi_node_flush(kvi_node *n)
     }
 }
 
+/** Returns true if the end of the iteration has messages to send or a sync to start. */
+static bool has_output(kvi_node *n)
+{
+    return !kvi_list_empty(&n->peers.dirty) || n->peers.fragmenter_count > 0 ||
+           kvi_storage_ready(&n->storage);
+}
+
 bool kvi_node_iterate(kvi_node *n)
 {
-    bool any;
+    bool any, late; /* late: there is work after tick() has asked or checked the timers */
 
     kvi_node_update_time(n);
     any = run_posts(n);
     any |= receive(n);
     any |= kvi_storage_complete(&n->storage);
-    any |= tick(n);
-    any |= kvi_storage_complete(&n->storage);
+    late = tick(n);
+    late |= kvi_storage_complete(&n->storage);
+    any |= late;
+    late = late || has_output(n);
+    if (late)
+        kvi_timers_expire(&n->timers);
     n->flush_due = !n->flush_due && n->threaded && n->callbacks_due && n->callbacks_due(n->user);
     if (n->flush_due)
         return false; /* ends the step */
     kvi_node_flush(n);
     kvi_storage_start_sync(&n->storage);
-    kvi_node_timers_check(n);
+    if (late)
+        kvi_node_timers_check(n);
     return any;
 }
 

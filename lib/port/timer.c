@@ -9,6 +9,7 @@ void kvi_timers_init(kvi_timers *t, kvi_cluster *cluster)
 {
     t->cluster = cluster;
     t->count = 0;
+    t->short_lived = false;
     kvi_timers_invalidate(cluster);
 }
 
@@ -48,6 +49,8 @@ uint64_t kvi_timers_next(kvi_timers *t)
     if (!t->cluster->timers_known) {
         t->cluster->timers_known = true; /* first, because a timer may invalidate it again */
         t->next_ns = kvi_timers_due(t);
+        t->short_lived = !t->cluster->timers_known;
+        t->cluster->timers_known = true;
     }
     return t->next_ns;
 }

@@ -15,6 +15,9 @@
  *    post and storage request that is not part of a client's request. A module calls
  *    kvi_timers_invalidate() itself only if a client's request changes its time. The builds of the
  *    tests assert that the remembered result is right, after each phase that may change a time.
+ * 5. A timer that invalidates while it is asked makes the result short-lived: the set remembers it
+ *    only until kvi_timers_expire(). The node calls that when it has read the clock or done any
+ *    work. So the host application may ask for the deadline often, and the timers are asked once.
  *
  * Times are monotonic, in nanoseconds; UINT64_MAX: never. Thread: the node's owner.
  */
@@ -29,7 +32,7 @@
 typedef struct kvi_timer {
     /** Returns when `run` is due; any time in the past means now. A function whose result changes
      *  without an event, such as with the wall clock, calls kvi_timers_invalidate() to be asked
-     *  again. */
+     *  again (5). */
     uint64_t (*due_ns)(const void *module);
     void (*run)(void *module);
     /* True if `run` also looks for changes that other modules have made, such as a new ring or a
@@ -43,6 +46,7 @@ typedef struct kvi_timers {
     kvi_cluster *cluster;
     uint64_t next_ns;
     unsigned count;
+    bool short_lived; /* next_ns is (5) */
     struct {
         const kvi_timer *timer;
         void *module;
@@ -75,6 +79,13 @@ bool kvi_timers_run(kvi_timers *t);
 static inline void kvi_timers_invalidate(kvi_cluster *c)
 {
     c->timers_known = false;
+}
+
+/** Forgets the result of kvi_timers_next() if it is short-lived (5). Accepts a zeroed set. */
+static inline void kvi_timers_expire(kvi_timers *t)
+{
+    if (t->short_lived)
+        kvi_timers_invalidate(t->cluster);
 }
 
 #endif

@@ -115,13 +115,21 @@ Test(timer, changed_time_is_seen_after_invalidation, .init = set_up)
     cr_assert_eq(kvi_timers_next(&timers), 10);
 }
 
-Test(timer, timer_that_invalidates_is_asked_each_time, .init = set_up)
+Test(timer, timer_that_invalidates_is_asked_again_after_expiry, .init = set_up)
 {
     module a = {.name = 'a', .unsteady = true};
 
     kvi_timers_add(&timers, &PLAIN, &a);
-    for (a.due_ns = 20; a.due_ns > 15; a.due_ns--)
+    for (a.due_ns = 20; a.due_ns > 15; a.due_ns--) {
+        kvi_timers_expire(&timers);
         cr_assert_eq(kvi_timers_next(&timers), a.due_ns);
+        cr_assert(cluster.timers_known);
+    }
+    a.unsteady = false;
+    kvi_timers_expire(&timers);
+    cr_assert_eq(kvi_timers_next(&timers), 15);
+    kvi_timers_expire(&timers);
+    cr_assert(cluster.timers_known, "a steady result has expired");
 }
 
 #ifdef KVI_CHECK_LOCKS
