@@ -109,6 +109,7 @@ int kv_step(kv *db, uint64_t budget_ns)
 {
     kvi_api_store *s;
     uint64_t begin, end;
+    bool idle = false;
     int err = check_steps(db);
 
     if (err)
@@ -121,11 +122,17 @@ int kv_step(kv *db, uint64_t budget_ns)
     for (unsigned rounds = 0; rounds < ROUNDS_MAX; rounds++) {
         round_once(s, end);
         kvi_api_run_callbacks(s, end);
-        if (budget_ns == 0 || kvi_os_mono_ns(s->env.clock) >= end || next_deadline(s) != 0)
+        if (budget_ns == 0 || kvi_os_mono_ns(s->env.clock) >= end)
+            break;
+        idle = next_deadline(s) != 0;
+        if (idle)
             break;
     }
     if (s->stepped)
         kvi_mem_leave(s->env.mem);
+    /* Work that has arrived since the last deadline has set the flag, or will set it. */
+    if (idle && !atomic_load(&s->calls.wake.set))
+        return KV_OK;
     kvi_os_notifier_clear(&s->calls.wake);
     if (next_deadline(s) == 0)
         kvi_api_wake_host(s);
