@@ -143,6 +143,7 @@ struct kvi_gossip {
     uint32_t differed; /* the last period in which a record changed or a digest differed */
     kvi_gossip_probe probe;
     kvi_gossip_relay relays[KVI_GOSSIP_RELAYS_MAX];
+    uint32_t relays_end; /* the relays from this index on are free */
     char *seeds[KVI_GOSSIP_SEEDS_MAX];
     uint32_t seed_count;
     uint8_t *out; /* message_max bytes */

@@ -112,6 +112,8 @@ static void ping_for(kvi_gossip *g, const kvi_gossip_message *m, const reply_to 
         reply(g, to, &nack, port);
         return;
     }
+    if (relay == &g->relays[g->relays_end]) /* the first free one is never after it */
+        g->relays_end++;
     relay->for_node = to->node;
     relay->for_seq = m->seq;
     relay->target = s->node;

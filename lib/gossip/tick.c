@@ -274,6 +274,7 @@ static void give_up_relays(kvi_gossip *g, const kvi_gossip_port *port)
         kvi_gossip_relay *relay = &g->relays[i];
         kvi_gossip_slot *s;
 
+        KVI_ASSERT(relay->for_node == 0 || i < g->relays_end);
         if (relay->for_node == 0 || g->now_ns < relay->due_ns)
             continue;
         s = kvi_gossip_table_find(&g->table, relay->for_node);
@@ -286,6 +287,8 @@ static void give_up_relays(kvi_gossip *g, const kvi_gossip_port *port)
         }
         relay->for_node = 0;
     }
+    while (g->relays_end > 0 && g->relays[g->relays_end - 1].for_node == 0)
+        g->relays_end--;
 }
 
 /* Sends a refutation or other news at once, without waiting for the next period. */
@@ -333,7 +336,7 @@ uint64_t kvi_gossip_deadline(const kvi_gossip *g)
 
     if (indirect_pending(g))
         due = kvi_min_u64(due, g->probe.indirect_ns);
-    for (uint32_t i = 0; i < KVI_GOSSIP_RELAYS_MAX; i++) {
+    for (uint32_t i = 0; i < g->relays_end; i++) {
         if (g->relays[i].for_node != 0)
             due = kvi_min_u64(due, g->relays[i].due_ns);
     }
