@@ -187,42 +187,65 @@ unsigned kvi_ring_effective_n(const kvi_ring *ring, unsigned n)
     return n < ring->weighted ? n : ring->weighted;
 }
 
-/* Members found so far, each once. */
+/* The members of a walk, each once: indices into the ring's members. */
 typedef struct found {
-    uint16_t member[KVI_RING_LIST_MAX];
+    const uint16_t *member; /* in the ring's index, or in the caller's buffer */
     unsigned count;
 } found;
 
-/* Adds the members of a list that are new, up to `max` in all. */
-static void add(found *f, const uint16_t *list, unsigned count, unsigned max)
+/* Appends the members of a list that are not among the `have` in buffer, up to `max` in all.
+ * Returns the new number. */
+static unsigned add(uint16_t *buffer, unsigned have, const uint16_t *list, unsigned count,
+                    unsigned max)
 {
-    for (unsigned i = 0; i < count && f->count < max; i++) {
+    for (unsigned i = 0; i < count && have < max; i++) {
         unsigned seen = 0;
 
-        while (seen < f->count && f->member[seen] != list[i])
+        while (seen < have && buffer[seen] != list[i])
             seen++;
-        if (seen == f->count)
-            f->member[f->count++] = list[i];
+        if (seen == have)
+            buffer[have++] = list[i];
     }
+    return have;
 }
 
-unsigned kvi_ring_walk(const kvi_ring *ring, uint32_t partition, unsigned n, uint64_t *out_nodes,
-                       unsigned max)
+/* Walks from a place: first to at most n owners of different zones, then to the nearest others. */
+static unsigned merge_lists(const kvi_ring *ring, size_t place, unsigned n, unsigned max,
+                            uint16_t *buffer)
 {
-    found f = {{0}, 0};
+    unsigned have = 0;
+
+    for (; have < ring->zoned && have < n && have < max; have++)
+        buffer[have] = ring->zoned_list[place * ring->zoned + have];
+    if (ring->near > 0)
+        return add(buffer, have, ring->near_list + place * ring->near, ring->near, max);
+    /* There are more owners than max, so the walk ends. */
+    have = add(buffer, have, ring->owners + place, ring->partitions - (unsigned)place, max);
+    return add(buffer, have, ring->owners, (unsigned)place, max);
+}
+
+/* Most walks are the beginning of one list of the index, and then nothing is copied. */
+static inline found walk_from(const kvi_ring *ring, uint32_t partition, unsigned n, unsigned max,
+                              uint16_t buffer[KVI_RING_LIST_MAX])
+{
     size_t place;
 
     KVI_ASSERT(partition < ring->partitions && n >= 1 && n <= KVI_RING_N_MAX);
     max = (unsigned)kvi_min_size(max, KVI_RING_LIST_MAX);
     place = kvi_ring_place(ring, partition);
-    if (ring->zoned > 0)
-        add(&f, ring->zoned_list + place * ring->zoned, ring->zoned, n < max ? n : max);
-    if (ring->near > 0) {
-        add(&f, ring->near_list + place * ring->near, ring->near, max);
-    } else { /* there are more owners than max, so the walk ends */
-        add(&f, ring->owners + place, ring->partitions - (unsigned)place, max);
-        add(&f, ring->owners, (unsigned)place, max);
-    }
+    if (ring->zoned == 0 && ring->near > 0)
+        return (found){ring->near_list + place * ring->near, max < ring->near ? max : ring->near};
+    if (ring->zoned > 0 && max <= n && max <= ring->zoned)
+        return (found){ring->zoned_list + place * ring->zoned, max};
+    return (found){buffer, merge_lists(ring, place, n, max, buffer)};
+}
+
+unsigned kvi_ring_walk(const kvi_ring *ring, uint32_t partition, unsigned n, uint64_t *out_nodes,
+                       unsigned max)
+{
+    uint16_t buffer[KVI_RING_LIST_MAX];
+    found f = walk_from(ring, partition, n, max, buffer);
+
     for (unsigned i = 0; i < f.count; i++)
         out_nodes[i] = ring->members[f.member[i]].node_id;
     return f.count;
@@ -230,11 +253,11 @@ unsigned kvi_ring_walk(const kvi_ring *ring, uint32_t partition, unsigned n, uin
 
 bool kvi_ring_is_primary(const kvi_ring *ring, uint32_t partition, unsigned n, uint64_t node)
 {
-    uint64_t primaries[KVI_RING_N_MAX];
-    unsigned count = kvi_ring_walk(ring, partition, n, primaries, n);
+    uint16_t buffer[KVI_RING_LIST_MAX];
+    found f = walk_from(ring, partition, n, n, buffer);
+    bool is = false;
 
-    for (unsigned i = 0; i < count; i++)
-        if (primaries[i] == node)
-            return true;
-    return false;
+    for (unsigned i = 0; i < f.count; i++)
+        is |= ring->members[f.member[i]].node_id == node;
+    return is;
 }

@@ -98,6 +98,7 @@ int kvi_ring_make(const kvi_mem *mem, const kvi_ring_head *head, const kvi_ring_
         ring->members[i] = tables->members[i];
         ring->members[i].zone = keep(&strings, tables->members[i].zone);
         ring->members[i].address = keep(&strings, tables->members[i].address);
+        ring->guesses[ring->members[i].node_id % KVI_RING_GUESSES] = (uint8_t)i;
     }
     for (uint32_t i = 0; i < ring->space_count; i++) {
         ring->spaces[i] = tables->spaces[i];
@@ -244,12 +245,21 @@ int kvi_ring_require_member(const kvi_ring *ring, uint64_t node_id, uint32_t *at
                                  node_id);
 }
 
-const kvi_ring_member *kvi_ring_member_of(const kvi_ring *ring, uint64_t node_id)
+static const kvi_ring_member *search_member(const kvi_ring *ring, uint64_t node_id)
 {
     bool found;
     uint32_t i = kvi_ring_find(ring, node_id, &found);
 
     return found ? &ring->members[i] : NULL;
+}
+
+const kvi_ring_member *kvi_ring_member_of(const kvi_ring *ring, uint64_t node_id)
+{
+    uint32_t guess = ring->guesses[node_id % KVI_RING_GUESSES];
+
+    if (KVI_LIKELY(guess < ring->member_count && ring->members[guess].node_id == node_id))
+        return &ring->members[guess];
+    return search_member(ring, node_id);
 }
 
 uint32_t kvi_ring_weighted(const kvi_ring *ring)

@@ -10,6 +10,7 @@
 
 #define KVI_RING_NO_OWNER UINT16_MAX /* owner of a partition that has none yet */
 #define KVI_RING_MODE_MAX 15u        /* maximum of a policy's mode and conflict */
+#define KVI_RING_GUESSES  64u
 
 /* The fields of a document, without its tables. */
 typedef struct kvi_ring_head {
@@ -37,6 +38,8 @@ struct kvi_ring {
     kvi_ring_space *spaces;
     uint16_t *zone_of; /* for each member: the first in its zone; undefined without weight */
     uint16_t *owners;  /* for each place: an index into members */
+    /* By the low bits of a node id: the index into members to try before a search. */
+    uint8_t guesses[KVI_RING_GUESSES];
 
     /* The index: for each place the first `near` owners met clockwise, and the first `zoned`
      * owners of different zones. zoned is 0 if there is only one zone, near in a large ring
