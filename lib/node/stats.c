@@ -12,6 +12,9 @@
 
 /* --- statistics ------------------------------------------------------------------------------- */
 
+#define PUT(out, name, number) \
+    atomic_store_explicit(&(out)->value[KVI_NODE_STAT_##name], (number), memory_order_relaxed)
+
 /** Counts the members, and those that are alive. Called when the ring or a member's state has
  *  changed. */
 static void count_members(kvi_node *n)
@@ -28,78 +31,80 @@ static void count_members(kvi_node *n)
     n->membership.members_changed = false;
 }
 
-static void fill_own(const kvi_node *n, uint64_t *v)
+static void fill_own(const kvi_node *n, kvi_node_stats *out)
 {
     const kvi_membership_counters *c = &n->local.counters;
     const kvi_mailbox *m = &n->mailbox;
+    uint64_t ahead_ms, behind_ms;
 
-    v[KVI_NODE_STAT_stalls] = n->storage.stalls;
-    v[KVI_NODE_STAT_stall_ns] = n->storage.stall_ns;
-    v[KVI_NODE_STAT_messages_received] = c->received;
-    v[KVI_NODE_STAT_bytes_received] = c->received_bytes;
-    v[KVI_NODE_STAT_received_busy] = kvi_mailbox_read_counter(&m->busy);
-    v[KVI_NODE_STAT_received_lost] = kvi_mailbox_read_counter(&m->forgotten);
-    v[KVI_NODE_STAT_received_unbelieved] = kvi_mailbox_read_counter(&m->unbelieved);
-    v[KVI_NODE_STAT_received_malformed] = c->malformed;
-    v[KVI_NODE_STAT_received_foreign] = c->foreign;
-    v[KVI_NODE_STAT_received_strangers] = c->strangers;
-    v[KVI_NODE_STAT_received_misdirected] = c->misdirected;
-    v[KVI_NODE_STAT_joins_refused] = c->joins_refused;
-    v[KVI_NODE_STAT_suspicions] = c->suspicions;
-    v[KVI_NODE_STAT_deaths] = c->deaths;
-    v[KVI_NODE_STAT_returns] = c->returns;
-    v[KVI_NODE_STAT_accusations] = c->accusations;
-    v[KVI_NODE_STAT_members] = c->members;
-    v[KVI_NODE_STAT_members_alive] = c->members_alive;
-    v[KVI_NODE_STAT_ring_epoch] = n->cluster.ring ? kvi_ring_epoch(n->cluster.ring) : 0;
-    kvi_cluster_time_clock_offset(n, &v[KVI_NODE_STAT_clock_ahead_ms],
-                                  &v[KVI_NODE_STAT_clock_behind_ms]);
+    PUT(out, stalls, n->storage.stalls);
+    PUT(out, stall_ns, n->storage.stall_ns);
+    PUT(out, messages_received, c->received);
+    PUT(out, bytes_received, c->received_bytes);
+    PUT(out, received_busy, kvi_mailbox_read_counter(&m->busy));
+    PUT(out, received_lost, kvi_mailbox_read_counter(&m->forgotten));
+    PUT(out, received_unbelieved, kvi_mailbox_read_counter(&m->unbelieved));
+    PUT(out, received_malformed, c->malformed);
+    PUT(out, received_foreign, c->foreign);
+    PUT(out, received_strangers, c->strangers);
+    PUT(out, received_misdirected, c->misdirected);
+    PUT(out, joins_refused, c->joins_refused);
+    PUT(out, suspicions, c->suspicions);
+    PUT(out, deaths, c->deaths);
+    PUT(out, returns, c->returns);
+    PUT(out, accusations, c->accusations);
+    PUT(out, members, c->members);
+    PUT(out, members_alive, c->members_alive);
+    PUT(out, ring_epoch, n->cluster.ring ? kvi_ring_epoch(n->cluster.ring) : 0);
+    kvi_cluster_time_clock_offset(n, &ahead_ms, &behind_ms);
+    PUT(out, clock_ahead_ms, ahead_ms);
+    PUT(out, clock_behind_ms, behind_ms);
 }
 
-static void fill_peers(const kvi_peers *p, uint64_t *v)
+static void fill_peers(const kvi_peers *p, kvi_node_stats *out)
 {
-    v[KVI_NODE_STAT_messages_sent] = p->sent;
-    v[KVI_NODE_STAT_bytes_sent] = p->sent_bytes;
-    v[KVI_NODE_STAT_sends_busy] = p->dropped_busy;
-    v[KVI_NODE_STAT_sends_unreachable] = p->dropped_unreachable;
-    v[KVI_NODE_STAT_sends_failed] = p->dropped_failed;
-    v[KVI_NODE_STAT_sends_dropped] =
-        p->dropped - p->dropped_busy - p->dropped_unreachable - p->dropped_failed;
+    PUT(out, messages_sent, p->sent);
+    PUT(out, bytes_sent, p->sent_bytes);
+    PUT(out, sends_busy, p->dropped_busy);
+    PUT(out, sends_unreachable, p->dropped_unreachable);
+    PUT(out, sends_failed, p->dropped_failed);
+    PUT(out, sends_dropped,
+        p->dropped - p->dropped_busy - p->dropped_unreachable - p->dropped_failed);
 }
 
-static void fill_modules(const kvi_node *n, uint64_t *v)
+static void fill_modules(const kvi_node *n, kvi_node_stats *out)
 {
     const kvi_request_stats *c = kvi_coordinator_statistics(n->coordinator);
     const kvi_replication_stats *r = &n->replication->replica.stats;
     kvi_gc_stats garbage = kvi_gc_statistics(&n->replication->gc);
 
-    v[KVI_NODE_STAT_failed_timeouts] = c->timeouts;
-    v[KVI_NODE_STAT_forwards] = c->forwards;
-    v[KVI_NODE_STAT_forwards_served] = c->forwards_served;
-    v[KVI_NODE_STAT_forwards_repeated] = c->forwards_repeated;
-    v[KVI_NODE_STAT_forwards_refused] = c->forwards_refused;
-    v[KVI_NODE_STAT_forwards_moved] = c->forwards_moved;
-    v[KVI_NODE_STAT_hedged_reads] = c->hedged_reads;
-    v[KVI_NODE_STAT_read_repairs] = c->read_repairs;
-    v[KVI_NODE_STAT_stamps_refused] = c->drift_met + r->drift_refused;
-    v[KVI_NODE_STAT_replicas_refused] = r->jobs_refused;
-    v[KVI_NODE_STAT_hints_kept] = r->hints_kept;
-    v[KVI_NODE_STAT_hints_sent] = r->replays;
-    v[KVI_NODE_STAT_hints_delivered] = r->hints_settled;
-    v[KVI_NODE_STAT_hints_refused] = r->hints_refused;
-    v[KVI_NODE_STAT_hints_dropped] = r->hints_dropped;
-    v[KVI_NODE_STAT_hints] = kvi_hints_kept_for(&n->replication->replica.hints, 0);
-    v[KVI_NODE_STAT_hint_bytes] = n->replication->replica.hints.bytes;
-    v[KVI_NODE_STAT_syncs] = r->syncs;
-    v[KVI_NODE_STAT_syncs_failed] = r->syncs_failed;
-    v[KVI_NODE_STAT_sync_received] = r->sync_received;
-    v[KVI_NODE_STAT_sync_sent] = r->sync_sent;
-    v[KVI_NODE_STAT_trees_unknown] = n->replication->trees.unknown;
-    v[KVI_NODE_STAT_trees_wrong] = n->replication->trees.stats.wrong;
-    v[KVI_NODE_STAT_tombstones] = garbage.waiting;
-    v[KVI_NODE_STAT_tombstones_held_by] = garbage.blocked_by;
-    v[KVI_NODE_STAT_tombstones_removed] = garbage.removed;
-    v[KVI_NODE_STAT_keys_folded] = garbage.pruned;
+    PUT(out, failed_timeouts, c->timeouts);
+    PUT(out, forwards, c->forwards);
+    PUT(out, forwards_served, c->forwards_served);
+    PUT(out, forwards_repeated, c->forwards_repeated);
+    PUT(out, forwards_refused, c->forwards_refused);
+    PUT(out, forwards_moved, c->forwards_moved);
+    PUT(out, hedged_reads, c->hedged_reads);
+    PUT(out, read_repairs, c->read_repairs);
+    PUT(out, stamps_refused, c->drift_met + r->drift_refused);
+    PUT(out, replicas_refused, r->jobs_refused);
+    PUT(out, hints_kept, r->hints_kept);
+    PUT(out, hints_sent, r->replays);
+    PUT(out, hints_delivered, r->hints_settled);
+    PUT(out, hints_refused, r->hints_refused);
+    PUT(out, hints_dropped, r->hints_dropped);
+    PUT(out, hints, kvi_hints_kept_for(&n->replication->replica.hints, 0));
+    PUT(out, hint_bytes, n->replication->replica.hints.bytes);
+    PUT(out, syncs, r->syncs);
+    PUT(out, syncs_failed, r->syncs_failed);
+    PUT(out, sync_received, r->sync_received);
+    PUT(out, sync_sent, r->sync_sent);
+    PUT(out, trees_unknown, n->replication->trees.unknown);
+    PUT(out, trees_wrong, n->replication->trees.stats.wrong);
+    PUT(out, tombstones, garbage.waiting);
+    PUT(out, tombstones_held_by, garbage.blocked_by);
+    PUT(out, tombstones_removed, garbage.removed);
+    PUT(out, keys_folded, garbage.pruned);
 }
 
 /* --- the log ---------------------------------------------------------------------------------- */
@@ -172,11 +177,11 @@ static void refusal_line(kvi_node *n, unsigned i, uint64_t count, uint64_t total
     }
 }
 
-static void log_refusals(kvi_node *n, const uint64_t *v)
+static void log_refusals(kvi_node *n, const kvi_node_stats *stats)
 {
     for (unsigned i = 0; i < REFUSALS; i++) {
         kvi_node_refusal *r = &n->refusals[i];
-        uint64_t total = v[refusals[i].figure];
+        uint64_t total = kvi_node_stat_read(stats, refusals[i].figure);
 
         if (KVI_LIKELY(total == r->logged) || n->cluster.now_ns < r->next_ns)
             continue;
@@ -190,17 +195,13 @@ static void log_refusals(kvi_node *n, const uint64_t *v)
 
 void kvi_node_publish_stats(kvi_node *n)
 {
-    uint64_t v[KVI_NODE_STATS];
+    kvi_node_stats unread, *out = n->figures ? n->figures : &unread;
 
     KVI_ASSERT(n->coordinator && n->replication);
     if (n->membership.members_changed)
         count_members(n);
-    fill_own(n, v);
-    fill_peers(&n->peers, v);
-    fill_modules(n, v);
-    log_refusals(n, v);
-    if (!n->figures)
-        return;
-    for (unsigned i = 0; i < KVI_NODE_STATS; i++)
-        atomic_store_explicit(&n->figures->value[i], v[i], memory_order_relaxed);
+    fill_own(n, out);
+    fill_peers(&n->peers, out);
+    fill_modules(n, out);
+    log_refusals(n, out);
 }
