@@ -23,9 +23,21 @@ static uint64_t guard_of(size_t bytes)
     return kvi_mix64((uint64_t)bytes ^ UINT64_C(0x6b76736d616c6c63));
 }
 
+/** Adds to a counter, modulo its range, and returns the value before. */
+static size_t count_up(const kvi_sim_alloc *a, _Atomic size_t *counter, size_t more)
+{
+    size_t before;
+
+    if (!a->one_thread)
+        return atomic_fetch_add_explicit(counter, more, memory_order_relaxed);
+    before = atomic_load_explicit(counter, memory_order_relaxed);
+    atomic_store_explicit(counter, before + more, memory_order_relaxed);
+    return before;
+}
+
 static bool fails(kvi_sim_alloc *a)
 {
-    size_t call = atomic_fetch_add_explicit(&a->calls, 1, memory_order_relaxed);
+    size_t call = count_up(a, &a->calls, 1);
 
     if (call != a->fail_at && !(a->fail_from_then_on && call > a->fail_at))
         return false;
@@ -45,8 +57,8 @@ static void *take(kvi_sim_alloc *a, size_t bytes)
     h->guard = guard_of(bytes);
     h->bytes = bytes;
     memset(h + 1, JUNK, bytes);
-    atomic_fetch_add_explicit(&a->blocks, 1, memory_order_relaxed);
-    atomic_fetch_add_explicit(&a->bytes, bytes, memory_order_relaxed);
+    (void)count_up(a, &a->blocks, 1);
+    (void)count_up(a, &a->bytes, bytes);
     return h + 1;
 }
 
@@ -61,8 +73,8 @@ static head *head_of(void *block)
 static void give(kvi_sim_alloc *a, void *block)
 {
     head *h = head_of(block);
-    size_t blocks = atomic_fetch_sub_explicit(&a->blocks, 1, memory_order_relaxed);
-    size_t bytes = atomic_fetch_sub_explicit(&a->bytes, h->bytes, memory_order_relaxed);
+    size_t blocks = count_up(a, &a->blocks, -(size_t)1);
+    size_t bytes = count_up(a, &a->bytes, -h->bytes);
 
     KVI_ASSERT(blocks > 0 && bytes >= h->bytes);
     h->guard = 0;
@@ -107,6 +119,7 @@ void kvi_sim_alloc_init(kvi_sim_alloc *a, const kvi_mem *mem)
     atomic_init(&a->bytes, 0);
     a->fail_at = KVI_SIM_ALLOC_NEVER;
     a->fail_from_then_on = false;
+    a->one_thread = false;
 }
 
 void kvi_sim_alloc_reset(kvi_sim_alloc *a, size_t fail_at, bool from_then_on)

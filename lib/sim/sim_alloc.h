@@ -7,8 +7,8 @@
  *    memory or on the old address fails, and fails with every seed.
  * 3. The guard of a block is checked when the block is freed.
  *
- * Any thread may allocate and free. The failure settings change only while no thread does. Memory
- * comes from the plain allocator passed to init.
+ * Any thread may allocate and free, unless one_thread is set. The settings change only while no
+ * thread does. Memory comes from the plain allocator passed to init.
  */
 #ifndef KVI_SIM_ALLOC_H
 #define KVI_SIM_ALLOC_H
@@ -26,6 +26,7 @@ typedef struct kvi_sim_alloc {
     /* Failure settings. */
     size_t fail_at; /* number of the call that fails; KVI_SIM_ALLOC_NEVER: none */
     bool fail_from_then_on;
+    bool one_thread; /* no two threads call at a time, so the counters need no locked instruction */
 } kvi_sim_alloc;
 
 #define KVI_SIM_ALLOC_NEVER SIZE_MAX

@@ -282,6 +282,7 @@ int kvi_sim_open_sized(kv_sim *sim, unsigned machine, const kv_options *options,
     if (m->lived)
         kvi_sim_env_restart(&m->env);
     m->lived = true;
+    m->env.alloc.one_thread = true;
     o.mode = KV_STEPPED;
     o.workers = 0;
     o.memory = o.memory ? o.memory : MEMORY;

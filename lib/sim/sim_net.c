@@ -58,6 +58,7 @@ static void arrive(kvi_sim_event *event)
 static parcel *parcel_new(kvi_sim_net *net, unsigned from, const char *address, unsigned to,
                           size_t len)
 {
+    size_t address_len = strnlen(address, KVI_SIM_NET_ADDRESS_MAX);
     parcel *p = kvi_mem_alloc(net->mem, sizeof *p + len);
 
     if (!p)
@@ -69,7 +70,7 @@ static parcel *parcel_new(kvi_sim_net *net, unsigned from, const char *address, 
     p->to = to;
     p->life = net->endpoints[to].life;
     p->len = len;
-    (void)snprintf(p->address, sizeof p->address, "%s", address);
+    memcpy(p->address, address, address_len);
     kvi_list_push_back(&net->flying, &p->link);
     return p;
 }
@@ -146,6 +147,12 @@ void kvi_sim_endpoint_move(kvi_sim_endpoint *e, const char *address)
     (void)snprintf(e->address, sizeof e->address, "%s", address);
 }
 
+/** Most addresses differ in their first two characters, and then strcmp() is not called. */
+static bool is_same_address(const char *a, const char *b)
+{
+    return a[0] == b[0] && (a[0] == '\0' || (a[1] == b[1] && strcmp(a, b) == 0));
+}
+
 /** Returns the endpoint that an address leads to; NULL: there is none. */
 static kvi_sim_endpoint *endpoint_at(const kvi_sim_endpoint *from, const char *address)
 {
@@ -157,7 +164,7 @@ static kvi_sim_endpoint *endpoint_at(const kvi_sim_endpoint *from, const char *a
     for (unsigned i = 0; i < from->net->count; i++) {
         kvi_sim_endpoint *e = &from->net->endpoints[i];
 
-        if (strcmp(e->address, address) == 0 && (!at || e->inbox))
+        if (is_same_address(e->address, address) && (!at || e->inbox))
             at = e;
     }
     return at;
