@@ -299,8 +299,9 @@ static void check_after(c1_oracle *o, const c1_op *get, const c1_op *write, cons
 
 static void check_get(c1_oracle *o, const c1_op *get, const kv_result *result)
 {
-    shown s = {.count = 0};
+    shown s; /* too large to be cleared for each get */
 
+    s.count = 0;
     o->cluster->judged[C1_COUNT_GETS]++;
     for (uint32_t i = 0; i < result->count; i++) {
         const c1_op *op = c1_oracle_op_of(

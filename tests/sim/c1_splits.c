@@ -75,6 +75,17 @@ void c1_splits_step(c1_splits *s)
     kvi_node_post(db->store->node, &s->post);
 }
 
+/* Hashes the keys again only for a ring with another seed. */
+static void update_tokens(c1_splits *s, const kvi_node *n)
+{
+    if (s->has_tokens && s->token_seed == kvi_ring_token_seed(n->cluster.ring))
+        return;
+    s->has_tokens = true;
+    s->token_seed = kvi_ring_token_seed(n->cluster.ring);
+    for (unsigned key = 0; key < C1_KEYS; key++)
+        s->tokens[key] = token_of(n, key);
+}
+
 static void check_machine(c1_splits *s, unsigned machine, c1_oracle *oracle)
 {
     const c1_machine *m = &s->cluster->machines[machine];
@@ -86,9 +97,10 @@ static void check_machine(c1_splits *s, unsigned machine, c1_oracle *oracle)
     if (s->nodes[machine] != m->node)
         memset(seen, 0, sizeof s->generations[machine]);
     s->nodes[machine] = m->node;
+    update_tokens(s, n);
     for (unsigned key = 0; key < C1_KEYS; key++) {
         uint64_t generation =
-            kvi_generations_own(&n->replication->replica.generations, token_of(n, key));
+            kvi_generations_own(&n->replication->replica.generations, s->tokens[key]);
 
         if (generation < seen[key])
             c1_oracle_report(oracle, "the generation of %s at machine %u fell from %llu to %llu",

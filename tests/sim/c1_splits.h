@@ -22,6 +22,8 @@ typedef struct c1_splits {
     uint64_t split_at;
     /* For each machine: the node that was last seen there, and the generations of its keys. */
     uint64_t nodes[C1_MACHINES_MAX], generations[C1_MACHINES_MAX][C1_KEYS];
+    uint64_t token_seed, tokens[C1_KEYS]; /* of the keys, if has_tokens */
+    bool has_tokens;
 } c1_splits;
 
 void c1_splits_init(c1_splits *s, c1_cluster *c, uint64_t seed);
