@@ -459,6 +459,35 @@ static void pick_deletes(const kvi_version *v, const kvi_lsm_sizes *shape, bool 
         }
 }
 
+static uint64_t largest_bytes(const kvi_lsm_run *run)
+{
+    uint64_t bytes = 0;
+
+    for (uint32_t i = 0; i < run->count; i++)
+        bytes = kvi_max_u64(bytes, run->files[i]->size);
+    return bytes;
+}
+
+/** Picks a table of level 1 that a compaction of level 0 would rewrite, to go down first. Level 1
+ *  may be larger than the ballast, and only the compactions below it can be split. That is of no
+ *  use if not even one table of each level fits. Then only deletes that meet their entries at once
+ *  can make the output small enough. */
+static void pick_way_clear(const kvi_version *v, const kvi_lsm_sizes *shape, uint64_t left,
+                           const kvi_lsm_pick *top, kvi_lsm_pick *out)
+{
+    const kvi_lsm_run *level1 = &top->run[1];
+
+    if (largest_bytes(&top->run[0]) + largest_bytes(level1) > left)
+        return;
+    for (uint32_t i = 0; i < level1->count && out->level == KVI_LSM_PICK_NONE; i++) {
+        kvi_lsm_pick_down(v, 1, level1->files + i, 1, out);
+        if (kvi_lsm_pick_has_missing_ranges(out))
+            out->level = KVI_LSM_PICK_NONE;
+        else
+            kvi_lsm_pick_limit(v, shape, left, out);
+    }
+}
+
 void kvi_lsm_pick_hiding(const kvi_version *v, const kvi_lsm_sizes *shape, uint64_t left,
                          kvi_lsm_pick *out)
 {
@@ -484,6 +513,8 @@ void kvi_lsm_pick_reclaim(const kvi_version *v, const kvi_lsm_sizes *shape, bool
     tight = top.level == KVI_LSM_PICK_NONE || kvi_lsm_pick_bytes(&top) > left;
     if (tight)
         pick_deletes(v, shape, hidden, left, out); /* may free the space that level 0 needs */
+    if (tight && top.level == 0)
+        pick_way_clear(v, shape, left, &top, out);
     if (tight && out->level == KVI_LSM_PICK_NONE)
         pick_deletes(v, shape, hidden, all, out);
     if (out->level == KVI_LSM_PICK_NONE)

@@ -380,19 +380,26 @@ Test(full_disk, survives_others_that_fill_it)
 }
 
 /* The store fills the disk and is closed. Then other files take the remaining space. Deletes make
- * the store usable again. */
+ * the store usable again. With a host's sizes level 1 is larger than the ballast, so half of the
+ * seeds have such a level. */
 Test(full_disk, recovers_after_others_took_the_rest)
 {
     uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(WORTH, SEEDS);
     static disk_run r;
 
-    for (uint64_t seed = first; seed < first + 2 * seeds; seed++) {
+    for (uint64_t seed = first; seed < first + kvi_max_u64(2 * seeds, 4); seed++) {
         uint32_t full;
 
         begin(&r);
         r.in_order = seed % 2 == 0;
         r.keeps_up = true;
         r.capacity = 4 * DISK;
+        if (seed % 4 < 2) {
+            r.plan.shape.level1_bytes = r.capacity;
+            r.plan.shape.memtable_bytes = 16 << 10;
+            r.plan.shape.level0_compact = 4;
+            r.plan.options.compression = KV_COMPRESS_NONE;
+        }
         kvt_rng_init(&r.rng, seed);
         kvt_machine_init(&r.m, &r.plan, seed);
         open_store(&r);
