@@ -78,3 +78,29 @@ Test(lsm_ballast, ballast_is_released_for_a_flush_or_if_unneeded)
     cr_assert_eq(engine_count(&t, KVI_FILE_NAME_IS_TMP), 0);
     engine_end(&t);
 }
+
+Test(lsm_ballast, it_takes_the_space_of_tables_that_the_close_deletes)
+{
+    unsigned n = fill();
+    uint64_t capacity, taken;
+
+    engine_idle(&t);
+    for (unsigned i = 0; i < n; i += 2)
+        engine_delete(&t, i);
+    OK(engine_flush(&t));
+    while (!atomic_load(&t.l->obsolete_files)) {
+        cr_assert_eq(kvi_sim_exec_run_all(&t.env.exec, 1), 1);
+        (void)kvi_epoch_poll(t.l->epoch);
+    }
+    (void)kvi_lsm_ballast_release(t.l);
+    capacity = kvi_sim_fs_used(t.env.fs);
+    set_capacity(capacity);
+    kvi_lsm_disk_space_measure(t.l);
+    OK(engine_close(&t));
+    kvi_sim_env_restart(&t.env);
+    taken = capacity - kvi_sim_fs_used(t.env.fs);
+    set_capacity(kvi_sim_fs_used(t.env.fs));
+    engine_open(&t);
+    cr_assert_gt(held(), taken, "other files have taken most of it");
+    engine_end(&t);
+}
