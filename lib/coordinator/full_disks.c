@@ -166,25 +166,35 @@ static unsigned usable_count(const kvi_disk_put *put)
     return put->flags & KV_PRIMARIES_ONLY ? put->preflist->holders : put->preflist->count;
 }
 
+/* Returns how many nodes can confirm the put for one list of primaries. */
+static unsigned count_able(const kvi_disk_put *put, uint32_t full, unsigned list)
+{
+    const kvi_preflist *p = put->preflist;
+    unsigned primaries = 0, absent = 0, fallbacks = 0;
+
+    for (unsigned i = 0; i < usable_count(put); i++) {
+        bool dead = kvi_node_dead(put->job->cluster, p->nodes[i]);
+
+        if (full >> i & 1)
+            continue;
+        if (i >= p->holders)
+            fallbacks += !dead;
+        else if (p->lists[i] & list && dead)
+            absent++;
+        else if (p->lists[i] & list)
+            primaries++;
+    }
+    return primaries + (absent < fallbacks ? absent : fallbacks);
+}
+
 /* Returns true if the put is to be refused, given that these nodes are full (4). */
 static bool is_too_full(const kvi_disk_put *put, uint32_t full)
 {
     const kvi_preflist *p = put->preflist;
-    unsigned reads = 0, other = 0, fallbacks = 0, full_primaries = 0;
 
-    for (unsigned i = 0; i < usable_count(put); i++) {
-        bool is_full = full >> i & 1;
-        unsigned lists = i < p->holders ? p->lists[i] : 0;
-
-        full_primaries += is_full && (lists & KVI_PREFLIST_READS);
-        if (is_full || kvi_node_dead(put->job->cluster, p->nodes[i]))
-            continue;
-        reads += (lists & KVI_PREFLIST_READS) != 0;
-        other += (lists & KVI_PREFLIST_OTHER) != 0;
-        fallbacks += lists == 0;
-    }
-    return full != 0 && (full_primaries == p->n || reads + fallbacks < p->w ||
-                         (p->other_n > 0 && other + fallbacks < p->other_w));
+    return full != 0 &&
+           (count_able(put, full, KVI_PREFLIST_READS) < p->w ||
+            (p->other_n > 0 && count_able(put, full, KVI_PREFLIST_OTHER) < p->other_w));
 }
 
 static uint32_t suspects_of(const kvi_full_disks *d, const kvi_disk_put *put)

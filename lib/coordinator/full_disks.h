@@ -9,9 +9,8 @@
  * 2. Otherwise the put is *checked*: its nodes are asked with DISK. Only answers that arrive after
  *    the check has begun count. So no put is refused for a disk that was full earlier.
  * 3. A node answers by a trial: a write that the engine admits like a put, and that leaves no key.
- * 4. A put is refused if all its primaries are full, or if w cannot be reached without the full
- *    nodes. Fallback replicas count for full primaries as for unreachable ones. But they do not
- *    take a put that no primary can take, because no read would find it.
+ * 4. A put is refused if w cannot be reached without the full nodes. Fallback replicas count for
+ *    dead primaries, but not for full ones (write_replicate.h, 6).
  * 5. A node that does not answer in time, or whose version does not know DISK, counts as having
  *    space.
  * 6. Puts share the questions and the trials. One of each is in flight for a node.

@@ -412,7 +412,7 @@ static void update_failed(kvi_writer *w, int err)
         /* A witness has the version, or may have it. */
         kvi_write_queue_leave(w);
         kvi_decision_commit(&w->decision);
-        kvi_replicator_begin_unstored(&w->replicator, &w->offer.version);
+        kvi_replicator_begin_unstored(&w->replicator, &w->offer.version, err);
         set_state(w, KVI_WRITER_REPLICATING);
     } else if (w->decision.decided && err == KV_EIO) { /* the write may be in the log */
         err = kvi_error_set(KV_EUNCERTAIN, "the store of the node that coordinates the write "

@@ -56,7 +56,7 @@ void kvi_replicator_begin(kvi_replicator *r, const kvi_update *u)
     r->own->resend.due_ns = KVI_NEVER;
 }
 
-void kvi_replicator_begin_unstored(kvi_replicator *r, kvi_write_objects *version)
+void kvi_replicator_begin_unstored(kvi_replicator *r, kvi_write_objects *version, int err)
 {
     kvi_write_objects unused = r->version;
 
@@ -65,6 +65,7 @@ void kvi_replicator_begin_unstored(kvi_replicator *r, kvi_write_objects *version
     (void)kvi_replicator_place_own(r);
     begin_round(r);
     r->own->state = KVI_HOLDER_FAILED;
+    r->own->full = err == KV_ENOSPC;
 }
 
 /* --- sending ---------------------------------------------------------------------------------- */
@@ -112,13 +113,6 @@ static void step_primary(kvi_replicator *r, kvi_holder *h, bool awaited)
         else
             kvi_retry_postpone(&h->resend, r->job->cluster->now_ns);
     }
-}
-
-/* Returns true if a fallback replica should hold the write for this primary. */
-static bool is_away(const kvi_replicator *r, const kvi_holder *h)
-{
-    return h->state == KVI_HOLDER_FAILED || !reachable(r, h->node) ||
-           h->resend.tries > KVI_REPLICATOR_SENDS_BEFORE_FALLBACK;
 }
 
 /* Finds the next node that was not used as a fallback replica yet. Returns false if there is
@@ -178,13 +172,17 @@ static bool step_fallback(kvi_replicator *r, kvi_slot *s)
 static uint64_t step_slot(kvi_replicator *r, kvi_slot *s, bool awaited)
 {
     uint64_t now_ns = r->job->cluster->now_ns, next = KVI_NEVER;
+    bool was_away;
 
     if (s->lists == 0 || kvi_holder_has(&s->primary) || (!awaited && kvi_slot_is_settled(s)))
         return next;
+    was_away = kvi_holder_is_away(r, &s->primary);
     step_primary(r, &s->primary, awaited);
     if (s->primary.state == KVI_HOLDER_SENT)
         next = s->primary.resend.due_ns;
-    if (is_away(r, &s->primary) && !kvi_holder_has(&s->fallback)) {
+    if (!was_away && kvi_holder_has(&s->fallback) && kvi_holder_is_away(r, &s->primary))
+        next = now_ns; /* the fallback replica counts from now on (6) */
+    if (kvi_holder_is_away(r, &s->primary) && !kvi_holder_has(&s->fallback)) {
         if (!step_fallback(r, s))
             kvi_replicator_hint(r, s);
         else
@@ -260,6 +258,7 @@ static const char *standing(const kvi_holder *h, int err)
 
 void kvi_replicator_count_own(kvi_replicator *r, int err)
 {
+    r->own->full = err == KV_ENOSPC;
     if (err)
         r->own->state = KVI_HOLDER_FAILED;
     else if (kvi_cluster_durability(r->job->cluster, r->request->durability) <
@@ -373,6 +372,7 @@ static void take_newer(kvi_replicator *r, kvi_holder *h, const kvi_wire_apply_ac
 static void take_ack(kvi_replicator *r, kvi_holder *h, const kvi_wire_apply_ack *ack, bool awaited)
 {
     if (ack->err && ack->newer.len == 0) {
+        h->full = h->full || ack->err == KV_ENOSPC;
         if (h->state == KVI_HOLDER_SENT && !kvi_error_is_temporary(ack->err))
             h->state = KVI_HOLDER_FAILED;
     } else if ((ack->newer.len > 0 || r->decision->superseded) && !was_taken_by(r, h->node)) {

@@ -27,6 +27,9 @@
  * 5. A new ring document changes the slots of every write in progress. So once a node has adopted a
  *    document, it acknowledges no write by an older one. When all nodes have adopted the target,
  *    new owners can therefore fetch every acknowledged write.
+ * 6. A fallback replica counts only for a primary that is away, and never for a full one. A full
+ *    primary answers reads, and takes no hint until it has space. So r such primaries would hide
+ *    the write from gets and deletes for that long. The fallback replica still keeps a copy.
  */
 #ifndef KVI_COORDINATOR_WRITE_REPLICATE_H
 #define KVI_COORDINATOR_WRITE_REPLICATE_H
@@ -67,6 +70,7 @@ typedef struct kvi_holder {
     uint64_t node;
     uint8_t state;
     bool newer; /* it has a newer stamp instead, with the durability that was asked for */
+    bool full;  /* it has refused the write for lack of disk space */
     kvi_retry resend;
 } kvi_holder;
 
@@ -148,8 +152,8 @@ static inline int kvi_replicator_reserve(kvi_replicator *r, size_t bytes)
 /** Begins a round with the objects that u has just made readable here. */
 void kvi_replicator_begin(kvi_replicator *r, const kvi_update *u);
 /** Begins a round with a version that this node's store has refused after a witness took it. Takes
- *  the memory of the version. */
-void kvi_replicator_begin_unstored(kvi_replicator *r, kvi_write_objects *version);
+ *  the memory of the version. err: the store's error. */
+void kvi_replicator_begin_unstored(kvi_replicator *r, kvi_write_objects *version, int err);
 
 /** Sends what is due, settles slots if possible, and has the job woken for the next step. awaited:
  *  a client waits for the write. Does nothing if it returns CONFIRMED or NEEDS_NEW_STAMP. */
@@ -189,6 +193,13 @@ static inline bool kvi_slot_is_settled(const kvi_slot *s)
 {
     return s->lists == 0 || kvi_holder_has(&s->primary) || kvi_holder_has(&s->fallback) ||
            s->hint == KVI_WRITE_HINT_WRITTEN || s->hint == KVI_WRITE_HINT_FAILED;
+}
+
+/** Returns true if a fallback replica should hold the write for this primary. */
+static inline bool kvi_holder_is_away(const kvi_replicator *r, const kvi_holder *h)
+{
+    return h->state == KVI_HOLDER_FAILED || !kvi_node_reachable(r->job->cluster, h->node) ||
+           h->resend.tries > KVI_REPLICATOR_SENDS_BEFORE_FALLBACK;
 }
 
 /** Returns true if the version is readable here, and its update has not ended. */

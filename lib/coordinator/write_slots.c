@@ -5,6 +5,7 @@
  * A slot does not move while the write exists, because r->own and r->hinted point to slots. If a
  * slot's node is no longer a primary, its `lists` is 0, and it is reused when nothing points to it.
  */
+#include "coordinator/impl.h"
 #include "coordinator/write_replicate.h"
 
 _Static_assert(KVI_RING_LIST_MAX + KVI_RING_N_MAX <= 32,
@@ -148,6 +149,18 @@ void kvi_replicator_follow_ring(kvi_replicator *r)
 
 /* --- acknowledgements ------------------------------------------------------------------------- */
 
+/* Returns true if a fallback replica counts for this primary (6). A primary that was full before
+ * may be silent because it compacts before it refuses the write. */
+static bool is_replaceable(const kvi_replicator *r, const kvi_holder *h)
+{
+    if (h->full)
+        return false;
+    if (kvi_holder_has(h) || h->state == KVI_HOLDER_FAILED || !reachable(r, h->node))
+        return true;
+    return kvi_holder_is_away(r, h) &&
+           !kvi_full_disks_is_suspect(&kvi_coordinator_of(r->job)->full_disks, h->node);
+}
+
 /* Counts the acknowledgements of one list. The coordinator may have been a primary when it offered
  * the write to witnesses, and no longer be one when it stores it. That copy does not count if only
  * primaries may hold the write. */
@@ -162,7 +175,7 @@ static kvi_write_acks count_list(const kvi_replicator *r, unsigned list)
             continue;
         if (s->primary.state == KVI_HOLDER_HELD)
             t.primaries++;
-        else if (s->fallback.state == KVI_HOLDER_HELD)
+        else if (s->fallback.state == KVI_HOLDER_HELD && is_replaceable(r, &s->primary))
             t.fallbacks++;
     }
     t.acks = (uint8_t)(t.primaries + t.fallbacks);

@@ -17,6 +17,9 @@
 #define DISK_FREE      (600u << 10)
 #define FILL_PUTS      1000u
 #define FILL_FAILURES  12u /* then other files fill the disks that still have space */
+#define SOME_FULL      2u  /* nodes: the majority of some keys' primaries */
+#define SOME_PUTS      24u
+#define SOME_LEN       200u
 #define FULL_PUTS      6u
 #define FULL_GETS      12u
 #define ABSENCE_NS     (20 * C1_S) /* until all know that a node has gone, or is back */
@@ -174,12 +177,13 @@ static void leave_free(c1_load *l, unsigned machine, uint64_t bytes)
     kvi_sim_fs_set_faults(fs, &faults);
 }
 
-/* Returns true if each node says that it refuses puts. shrinks: takes space from the others. */
-static bool is_full(c1_load *l, bool shrinks)
+/* Returns true if each node among the first machines says that it refuses puts. shrinks: takes
+ * space from those that do not. */
+static bool are_full(c1_load *l, unsigned machines, bool shrinks)
 {
     bool full = true;
 
-    for (unsigned i = 0; i < C1_LOAD_MACHINES; i++) {
+    for (unsigned i = 0; i < machines; i++) {
         kv_statistics s = KV_STATISTICS_INIT;
 
         if (!c1_load_is_node(l, i) ||
@@ -193,9 +197,49 @@ static bool is_full(c1_load *l, bool shrinks)
     return full;
 }
 
+static bool is_full(c1_load *l, bool shrinks)
+{
+    return are_full(l, C1_LOAD_MACHINES, shrinks);
+}
+
 static c1_load_put filling_put(const c1_load *l)
 {
     return (c1_load_put){C1_LOAD_SPACES, l->plan.disk_option ? 24000 : 6000, false, false, 0};
+}
+
+static void free_disks(c1_load *l)
+{
+    for (unsigned i = 0; i < l->sim->count; i++)
+        kvi_sim_fs_set_faults(l->sim->machines[i].env.fs, NULL);
+}
+
+/* Makes a request at any machine for each of these keys that has this state. */
+static void ask_each(c1_load *l, unsigned first, unsigned step, enum c1_load_state state,
+                     uint8_t call)
+{
+    for (unsigned i = first; i < l->count; i += step)
+        if (l->keys[i].state == state) {
+            c1_load_submit(&l->keys[i], c1_load_any(l, UINT32_MAX), call, 0);
+            c1_load_drain(l);
+        }
+}
+
+/* All nodes can be reached, and only some are full. Gets must find each acknowledged put, and a
+ * deleted key must not return when the disks have space again. */
+static void fill_some(c1_load *l)
+{
+    unsigned first = l->count;
+
+    for (unsigned i = 0; i < FILL_PUTS && !are_full(l, SOME_FULL, true); i++)
+        (void)c1_load_put_now(l, c1_load_any(l, UINT32_MAX), filling_put(l));
+    for (unsigned i = 0; i < SOME_PUTS; i++)
+        (void)c1_load_put_now(l, c1_load_any(l, UINT32_MAX),
+                              (c1_load_put){C1_LOAD_SPACES, SOME_LEN, false, false, 0});
+    ask_each(l, first, 1, C1_LOAD_STORED, KV_REQUEST_GET);
+    ask_each(l, first, 2, C1_LOAD_STORED, KV_REQUEST_DELETE);
+    free_disks(l);
+    c1_load_run(l, ABSENCE_NS);
+    ask_each(l, first, 1, C1_LOAD_DEAD, KV_REQUEST_GET);
 }
 
 /* While only some disks are full, a put may fail in any way. */
@@ -297,6 +341,8 @@ bool c1_load_fill_and_grow(c1_load *l)
     int err = KV_ENOSPC;
 
     l->faulty = true;
+    if (!l->plan.disk_option)
+        fill_some(l);
     for (unsigned i = 0; i < C1_LOAD_MACHINES && !l->plan.disk_option; i++)
         if (c1_load_is_node(l, i))
             leave_free(l, i, DISK_FREE);
@@ -317,7 +363,6 @@ bool c1_load_fill_and_grow(c1_load *l)
     (void)c1_load_judge(l, C1_RULE_GROW, err == KV_OK,
                         "after the cluster has grown, puts are %s: %s", kv_strerror(err),
                         kv_error_detail());
-    for (unsigned i = 0; i < l->sim->count; i++)
-        kvi_sim_fs_set_faults(l->sim->machines[i].env.fs, NULL);
+    free_disks(l);
     return true; /* the fault stays: a node notices its free space only later */
 }

@@ -112,8 +112,7 @@ static void write_one(world *w)
     took_ns = kv_sim_now(w->c.sim) - begun_ns;
     (void)snprintf(detail, sizeof detail, "%s", err ? kv_error_detail() : "");
     h = holders_of(w, name_of(key, "", text));
-    possible = strong ? h.primaries >= 2
-                      : h.primaries > 0 && h.primaries + (op.flags ? 0 : h.fallbacks) >= op.w;
+    possible = h.primaries >= (strong ? 2u : op.w); /* reads would not ask a fallback replica */
     w->uncertain += err == KV_EUNCERTAIN;
     C9_REQUIRE(&w->c,
                possible ? err == KV_OK
