@@ -58,9 +58,9 @@ void kvi_lsm_pick_rewrite(const kvi_version *v, uint32_t level, uint32_t at, kvi
  *  hide, and drops deletes that have nothing under them. hidden: any table may hide older entries,
  *  because deletes look like puts (in a placed store, the objects record them), or because replaced
  *  values are to be reclaimed too. left: the new tables should take no more bytes. all: the limit
- *  if no such work fits into left, and level 0 needs more than left. If level 0 needs more, the tables
- *  under it go down first. It comes last, even if it still needs more. Repeated picks end, because
- *  each one moves a table down a level or splits it. */
+ *  if no such work fits into left, and level 0 needs more than left. If level 0 needs more, the
+ *  tables under it go down first. It comes last, even if it still needs more. Repeated picks end,
+ *  because each one moves a table down a level or splits it. */
 void kvi_lsm_pick_reclaim(const kvi_version *v, const kvi_lsm_sizes *shape, bool hidden,
                           uint64_t left, uint64_t all, kvi_lsm_pick *out);
 
