@@ -14,13 +14,19 @@ static uint64_t own_seq(const kvi_watermarks *w)
     return w->entered ? w->storage->synced_seq : 0;
 }
 
-static void send_soon(kvi_watermarks *w)
+/* Has the neighbours served after a period, but not before earliest_ns. */
+static void send_from(kvi_watermarks *w, uint64_t earliest_ns)
 {
     const kvi_cluster *c = w->cluster;
     bool queued = c->now_ns < c->load.queued_until_ns;
+    uint64_t at_ns = c->now_ns + (queued ? KVI_WATERMARKS_QUEUED_NS : KVI_WATERMARKS_PERIOD_NS);
 
-    w->send_ns = kvi_min_u64(
-        w->send_ns, c->now_ns + (queued ? KVI_WATERMARKS_QUEUED_NS : KVI_WATERMARKS_PERIOD_NS));
+    w->send_ns = kvi_min_u64(w->send_ns, kvi_max_u64(at_ns, earliest_ns));
+}
+
+static void send_soon(kvi_watermarks *w)
+{
+    send_from(w, 0);
 }
 
 static void lineage_written(kvi_record_write *write, int err)
@@ -64,13 +70,24 @@ static kvi_wire_message message_for(const kvi_watermarks *w, const kvi_peer *pee
                                                .ask = ask}};
 }
 
+static void note_sent(const kvi_watermarks *w, kvi_peer_watermarks *marks, uint64_t seq)
+{
+    marks->sent = seq;
+    marks->carried = false;
+    marks->repeat_ns = w->cluster->now_ns + KVI_WATERMARKS_REPEAT_NS;
+}
+
+/* Returns true if a message for the member alone would come too soon after the last one (1). */
+static bool is_recent(const kvi_watermarks *w, const kvi_peer_watermarks *marks)
+{
+    return w->cluster->now_ns < marks->repeat_ns && (marks->sent != 0 || own_seq(w) == 0);
+}
+
 static void send_now(kvi_watermarks *w, kvi_peer *peer, bool ask)
 {
-    kvi_peer_watermarks *marks = kvi_watermarks_of(w, peer);
     const kvi_wire_message m = message_for(w, peer, ask);
 
-    marks->sent = m.u.watermarks.seq;
-    marks->repeat_ns = w->cluster->now_ns + KVI_WATERMARKS_REPEAT_NS;
+    note_sent(w, kvi_watermarks_of(w, peer), m.u.watermarks.seq);
     kvi_peers_send_urgent(w->local->peers, peer->address, peer->node, &m);
 }
 
@@ -84,18 +101,30 @@ static bool is_behind(const kvi_watermarks *w, const kvi_peer *peer)
     return peer->member && peer->features & KVI_FEATURE_WATERMARKS && !w->cluster->outside;
 }
 
-void kvi_watermarks_precede(kvi_watermarks *w, kvi_peer *peer)
+/* Returns true if the receiver of such a message counts nothing as stored by its sender. */
+static bool confirms_nothing(enum kvi_wire_kind kind)
+{
+    return kind == KVI_WIRE_FORWARD || kind == KVI_WIRE_FORWARD_WITNESSED ||
+           kind == KVI_WIRE_OFFER || kind == KVI_WIRE_READ;
+}
+
+void kvi_watermarks_precede(kvi_watermarks *w, kvi_peer *peer, enum kvi_wire_kind kind)
 {
     kvi_peer_watermarks *marks = kvi_watermarks_of(w, peer);
     const kvi_wire_watermark *known = &marks->known;
     kvi_wire_message m;
 
-    if (!is_behind(w, peer) && (known->seq == 0 || known->session_id == peer->session_id))
+    if (kvi_list_empty(&peer->dirty))
+        marks->carried = false;
+    if ((known->seq == 0 || known->session_id == peer->session_id) &&
+        (!is_behind(w, peer) || (marks->judged && confirms_nothing(kind) && is_recent(w, marks))))
         return;
     m = message_for(w, peer, !marks->judged);
-    if (!kvi_list_empty(&peer->dirty) && marks->sent == m.u.watermarks.seq)
-        return; /* the outbox has it already */
-    marks->sent = m.u.watermarks.seq;
+    if (marks->carried && marks->sent == m.u.watermarks.seq)
+        return;                            /* the outbox has it already */
+    if (marks->sent != m.u.watermarks.seq) /* a repetition does not delay the request to confirm */
+        note_sent(w, marks, m.u.watermarks.seq);
+    marks->carried = true;
     kvi_peers_send(w->local->peers, peer, &m);
 }
 
@@ -115,13 +144,12 @@ static void send_to_neighbours(kvi_watermarks *w, uint32_t limit, bool ask)
         if (peer->distant || !is_behind(w, peer) ||
             kvi_gossip_state(w->local->gossip, peer->node) != KVI_GOSSIP_ALIVE)
             continue;
-        send_soon(w);
-        if (limit == 0 ||
-            (ask && marks->sent == w->sent_seq && w->cluster->now_ns < marks->repeat_ns))
-            continue;
-        send_now(w, peer, ask);
-        w->cursor = at + 1;
-        limit--;
+        if (limit > 0 && !(ask && is_recent(w, marks))) {
+            send_now(w, peer, ask);
+            w->cursor = at + 1;
+            limit--;
+        }
+        send_from(w, is_recent(w, marks) ? marks->repeat_ns : 0);
     }
 }
 
@@ -259,7 +287,6 @@ void kvi_watermarks_receive(kvi_watermarks *w, const kvi_wire_header *h, const c
                             const kvi_wire_watermarks *m)
 {
     kvi_peer *peer = kvi_peers_find(w->local->peers, h->from_node);
-    kvi_wire_message answer;
 
     if (m->to != w->cluster->self || w->cluster->outside || w->local->gone)
         return;
@@ -277,10 +304,13 @@ void kvi_watermarks_receive(kvi_watermarks *w, const kvi_wire_header *h, const c
         if (is_behind(w, peer))
             send_soon(w);
     }
-    answer = message_for(w, peer, false);
-    if (m->ask)
-        kvi_peers_send_urgent(w->local->peers, elsewhere ? elsewhere : peer->address,
-                              elsewhere ? 0 : peer->node, &answer);
+    if (m->ask && elsewhere) {
+        const kvi_wire_message answer = message_for(w, peer, false);
+
+        kvi_peers_send_urgent(w->local->peers, elsewhere, 0, &answer);
+    } else if (m->ask) {
+        send_now(w, peer, false);
+    }
 }
 
 /* --- time ------------------------------------------------------------------------------------- */

@@ -8,9 +8,10 @@
  *
  * 1. A node sends its watermark ahead of its other messages to a member, until that member has
  *    confirmed it. So a member that counts a vote or an acknowledgement learns of its sync. The
- *    node also sends it to its other neighbours: to KVI_WATERMARKS_FANOUT of them in each
- *    KVI_WATERMARKS_PERIOD_NS, and to all when it closes. While a link has a long queue, the period
- *    is KVI_WATERMARKS_QUEUED_NS, because these messages would take a quarter of a narrow link.
+ *    requests of gets and puts carry it only once in KVI_WATERMARKS_REPEAT_NS. Neighbours that got
+ *    none for that long get it alone: KVI_WATERMARKS_FANOUT of them in each
+ *    KVI_WATERMARKS_PERIOD_NS. While a link has a long queue, the period is
+ *    KVI_WATERMARKS_QUEUED_NS. A node that closes sends it to all.
  * 2. A member stores the watermarks within KVI_WATERMARKS_SAVE_NS, when it closes, and before it
  *    removes tombstones. That sync does not raise its own watermark, so an idle cluster is silent.
  * 3. A member that restarts first asks its neighbours for its watermark. Meanwhile it sends nothing
@@ -44,7 +45,7 @@
 #define KVI_WATERMARKS_PERIOD_NS (100 * KVI_MS_NS)
 #define KVI_WATERMARKS_QUEUED_NS KVI_SECOND_NS
 #define KVI_WATERMARKS_FANOUT    2u
-#define KVI_WATERMARKS_REPEAT_NS (500 * KVI_MS_NS) /* before a message is sent again unchanged */
+#define KVI_WATERMARKS_REPEAT_NS (500 * KVI_MS_NS) /* between two messages to one member */
 #define KVI_WATERMARKS_SAVE_NS   KVI_SECOND_NS
 
 /** The watermarks that this node and one member know of each other; a part of its peer. */
@@ -52,7 +53,8 @@ typedef struct kvi_peer_watermarks {
     kvi_wire_watermark known; /* the last one of the peer */
     bool judged;              /* this node has judged the one that the peer knows of it */
     uint64_t sent, confirmed; /* of this node: the last one sent; the one that the peer has */
-    uint64_t repeat_ns;       /* when to send the same one again */
+    bool carried;             /* `sent` is in the outbox, unless that has left since */
+    uint64_t repeat_ns;       /* when the peer is due another one */
     uint64_t heard_ns;        /* its first envelope while this node checks its directory */
 } kvi_peer_watermarks;
 
@@ -92,9 +94,9 @@ void kvi_watermarks_close(kvi_watermarks *w);
 /** Deletes the note of a session without a log (lineage.h, 4). Called after the last vote. */
 void kvi_watermarks_note_closed(kvi_watermarks *w);
 
-/** Puts the watermarks into the outbox of a peer if 1 or 4 requires it, because a message
- *  follows. */
-void kvi_watermarks_precede(kvi_watermarks *w, kvi_peer *peer);
+/** Puts the watermarks into the outbox of a peer if 1 or 4 requires it, because a message of this
+ *  kind follows. */
+void kvi_watermarks_precede(kvi_watermarks *w, kvi_peer *peer, enum kvi_wire_kind kind);
 /** Handles the message of a member. elsewhere: NULL, or the address that it comes from, which is
  *  not the known one of the member; then the message is only answered. */
 void kvi_watermarks_receive(kvi_watermarks *w, const kvi_wire_header *h, const char *elsewhere,

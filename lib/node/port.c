@@ -36,7 +36,7 @@ void kvi_node_send(kvi_node *n, uint64_t node, const kvi_wire_message *m)
     }
     if (KVI_UNLIKELY(kvi_address_check_is_due(peer, n->cluster.now_ns))) /* saves a call */
         kvi_address_check_send(&n->local, peer);
-    kvi_watermarks_precede(&n->watermarks, peer);
+    kvi_watermarks_precede(&n->watermarks, peer, m->kind);
     kvi_peers_send(&n->peers, peer, m);
 }
 

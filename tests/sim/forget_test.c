@@ -198,6 +198,83 @@ FORGET_TEST(an_idle_cluster_sends_no_watermarks)
     cr_assert_eq(sent, 0);
 }
 
+static kvi_node *node_at(unsigned machine)
+{
+    return machines[machine]->store->node;
+}
+
+/* Returns the watermark of machine `of` that machine `at` remembers. */
+static uint64_t known_seq(unsigned at, unsigned of)
+{
+    const kvi_peer *peer = kvi_peers_find(&node_at(at)->peers, kvi_node_id(node_at(of)));
+
+    return kvi_watermarks_of(&node_at(at)->watermarks, peer)->known.seq;
+}
+
+static void put_to_all(unsigned machine)
+{
+    kv_op how = KV_OP_INIT;
+
+    how.w = KV_ALL;
+    how.durability = KV_DISK;
+    how.flags = KV_OVERWRITE;
+    OK(kv_put(machines[machine], "key", 3, "", 0, &how, NULL));
+}
+
+/* Machine 0 coordinates all puts, so machines 1 and 2 exchange nothing for them. */
+static void count_between_replicas(void *user, unsigned from, unsigned to, kvi_slice envelope)
+{
+    if (from != 0 && to != 0)
+        count_watermarks(user, from, to, envelope);
+}
+
+FORGET_TEST(a_member_learns_of_a_sync_with_the_acknowledgement)
+{
+    put_to_all(0);
+    kv_sim_run(sim, 3 * SECOND);
+    for (unsigned i = 0; i < 4 * MACHINES; i++) {
+        unsigned origin = i % MACHINES, replica = (i + 1) % MACHINES;
+        uint64_t before = node_at(replica)->storage.synced_seq;
+
+        put_to_all(origin);
+        cr_assert_gt(known_seq(origin, replica), before, "put %u", i);
+    }
+}
+
+FORGET_TEST(steady_writes_cost_few_watermarks_of_their_own)
+{
+    static unsigned sent;
+
+    put_to_all(0);
+    kv_sim_run(sim, 3 * SECOND);
+    sent = 0;
+    kvi_sim_net_tap(&sim->net, count_between_replicas, &sent);
+    for (unsigned i = 0; i < 60; i++) {
+        put_to_all(0);
+        kv_sim_run(sim, 50 * MILLISECOND);
+    }
+    cr_assert_leq(sent, 30, "%u in three seconds", sent);
+    kv_sim_run(sim, 600 * MILLISECOND);
+    for (unsigned i = 0; i < MACHINES * MACHINES; i++)
+        if (i / MACHINES != i % MACHINES)
+            cr_assert_eq(known_seq(i / MACHINES, i % MACHINES),
+                         node_at(i % MACHINES)->storage.synced_seq);
+}
+
+FORGET_TEST(watermarks_wait_longer_while_a_link_has_a_queue)
+{
+    put_to_all(0);
+    kv_sim_run(sim, 3 * SECOND);
+    for (unsigned i = 0; i < MACHINES; i++)
+        node_at(i)->peers.long_queue_until_ns = UINT64_MAX;
+    kv_sim_run(sim, SECOND);
+    put_to_all(0);
+    kv_sim_run(sim, 800 * MILLISECOND);
+    cr_assert_lt(known_seq(2, 1), node_at(1)->storage.synced_seq);
+    kv_sim_run(sim, 400 * MILLISECOND);
+    cr_assert_eq(known_seq(2, 1), node_at(1)->storage.synced_seq);
+}
+
 /* Opens machine 1 without a log. Returns true if its votes do not count at first. */
 static bool doubts_without_log(void)
 {
