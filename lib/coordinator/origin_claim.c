@@ -10,6 +10,8 @@
 #include "coordinator/origin.h"
 
 #define CLAIM_RESEND_NS (100 * KVI_MS_NS)
+/* A link carries kvi_cluster.link_bytes in about this time, apart from its distance. */
+#define WINDOW_NS       (200 * KVI_MS_NS)
 
 static const kvi_backoff FINISH = {.first_ns = KVI_ORIGIN_HEDGE_MAX_NS,
                                    .max_ns = KVI_BACKOFF_UNLIMITED_NS};
@@ -28,10 +30,23 @@ static bool answers_others(const origin *o)
 /* Returns the time that such a coordinator gets. Under overload another one is no faster. */
 static uint64_t slow_ns(const origin *o)
 {
-    const kvi_cluster *c = o->job.cluster;
-    bool overloaded = kvi_cluster_has_queue(c) && c->now_ns < c->load.waiting_until_ns;
+    return kvi_cluster_is_overloaded(o->job.cluster) ? (o->deadline_ns - o->sent_ns) / 2
+                                                     : KVI_ORIGIN_HEDGE_MAX_NS;
+}
 
-    return overloaded ? (o->deadline_ns - o->sent_ns) / 2 : KVI_ORIGIN_HEDGE_MAX_NS;
+static size_t bytes_of(const origin *o)
+{
+    return o->request->value.len + o->request->items.bytes.len;
+}
+
+/* Returns the time of the write's bytes to the coordinator and on to a witness. On a narrow link
+ * that is far more than the round trips. The queue of a longer write is found by receipts. */
+static uint64_t sending_ns(const origin *o)
+{
+    const kvi_cluster *c = o->job.cluster;
+    size_t window = c->link_bytes ? c->link_bytes(c->user, o->to.node) : SIZE_MAX;
+
+    return kvi_min_u64(2 * WINDOW_NS * bytes_of(o) / window, KVI_ORIGIN_HEDGE_MAX_NS);
 }
 
 /* Returns until when the answer may be on its way, through the coordinator and a witness. The way
@@ -45,7 +60,7 @@ static uint64_t way_ns(const origin *o)
     for (unsigned i = 0; i < o->witness_count; i++)
         if (o->witnesses[i].node != c->self)
             longest_ns = kvi_max_u64(longest_ns, c->round_trip_ns(c->user, o->witnesses[i].node));
-    longest_ns += longest_ns / 2 + 2 * c->round_trip_ns(c->user, o->to.node);
+    longest_ns += longest_ns / 2 + 2 * c->round_trip_ns(c->user, o->to.node) + sending_ns(o);
     return kvi_max_u64(o->sent_ns + (longest_ns << kvi_min_u64(o->tried_count, 2)),
                        kvi_jobs_peer_answer_ns(o->job.jobs, o->to.node, o->sent_ns));
 }
@@ -71,6 +86,8 @@ bool kvi_origin_must_claim(origin *o)
 {
     const kvi_jobs *jobs = o->job.jobs;
     uint64_t now_ns = jobs->cluster->now_ns;
+    uint64_t limit_ns =
+        kvi_takeover_limit_ns(jobs->cluster, o->sent_ns, o->deadline_ns, bytes_of(o));
 
     if (!kvi_node_reachable(jobs->cluster, o->to.node) ||
         jobs->cluster->session_id_of(jobs->cluster->user, o->to.node) != o->to.session_id) {
@@ -86,6 +103,7 @@ bool kvi_origin_must_claim(origin *o)
         o->claim_ns = kvi_max_u64(o->claim_ns, o->sent_ns + slow_ns(o));
     if (now_ns >= o->claim_ns)
         o->claim_ns = queued_ns(o);
+    o->claim_ns = kvi_min_u64(o->claim_ns, limit_ns);
     if (now_ns < o->claim_ns)
         kvi_job_wake(&o->job, o->claim_ns);
     if (now_ns < o->claim_ns)

@@ -196,7 +196,9 @@ static uint64_t awaited_ns(const kvi_write_offer *o)
                        ? now_of(o) + KEEP_NS
                        : kvi_retry_queued_ns(&o->resend, cluster, node_of(o, i));
     }
-    return until_ns;
+    return kvi_min_u64(
+        until_ns,
+        kvi_takeover_limit_ns(cluster, o->begun_ns, o->request->deadline_ns, o->version.bytes.len));
 }
 
 enum kvi_offer_result kvi_write_offer_check(kvi_write_offer *o)

@@ -8,6 +8,15 @@
 #include "jobs/job.h"
 #include "jobs/latency.h"
 
+/** The time of a byte to the coordinator and on to a witness, on the slowest links. */
+#define KVI_TAKEOVER_BYTE_NS (KVI_MS_NS / 10)
+
+/** Returns true if requests wait at this node because of a queue in a link. */
+static inline bool kvi_cluster_is_overloaded(const kvi_cluster *c)
+{
+    return kvi_cluster_has_queue(c) && c->now_ns < c->load.waiting_until_ns;
+}
+
 /** What this node knows of a peer. Never freed: there are as many as members. */
 typedef struct kvi_jobs_peer {
     kvi_latency latency;     /* of reads */
@@ -58,6 +67,17 @@ bool kvi_jobs_peer_loses_writes(const kvi_jobs *jobs, uint64_t node);
 bool kvi_jobs_peer_is_avoided(const kvi_jobs *jobs, uint64_t node);
 /** Records that a write is sent to a peer. */
 void kvi_jobs_peer_tried(kvi_jobs *jobs, uint64_t node);
+
+/** Returns when a write of this size stops waiting for a node that does not answer, whatever the
+ *  state of the link seems to be. A blocked connection looks like a queue, and another node needs
+ *  the second half of the time. Under overload another node is no faster. */
+static inline uint64_t kvi_takeover_limit_ns(const kvi_cluster *c, uint64_t sent_ns,
+                                             uint64_t deadline_ns, size_t bytes)
+{
+    if (kvi_cluster_is_overloaded(c) || deadline_ns <= sent_ns)
+        return KVI_NEVER;
+    return sent_ns + kvi_max_u64((deadline_ns - sent_ns) / 2, bytes * KVI_TAKEOVER_BYTE_NS);
+}
 
 /** Returns the time to allow for the transmission of a message of this length to a node, at the
  *  measured rate of the link, or at 10 MB/s if none was measured. */

@@ -3,6 +3,9 @@
  * one direction or both, or drops large messages. Clients of the other nodes keep writing, and each
  * of their puts returns KV_OK within half a second.
  *
+ * A large message may also block each connection of a node that has just been slow. That looks like
+ * a queue. The puts then have a time-out of a second, and each returns KV_OK.
+ *
  * SEED: the first seed. SEEDS / 200 seeds run (sim/scale.h). KIND=link: only this fault.
  */
 #include <criterion/criterion.h>
@@ -12,6 +15,7 @@
 
 #include "base/base.h"
 #include "sim/scale.h"
+#include "sim/sim_cluster.h"
 
 #define SEEDS    KVT_SCALED(5u)
 #define WORTH    200u
@@ -24,12 +28,13 @@
 #define PAUSE    (8 * MS) /* average time between two puts */
 #define REST     (20 * SECOND)
 #define SMALL    1400u /* largest message, in bytes, that still passes the link */
+#define SHORT_MS 1000u /* the time-out while connections are blocked */
 #define PUTS_MAX 2048u
 
-enum kind { CRASH, CLOSE, HANG, DISK, CUT_OFF, ONE_WAY, LINK, NARROW, KINDS };
+enum kind { CRASH, CLOSE, HANG, DISK, CUT_OFF, ONE_WAY, LINK, NARROW, BLOCKED, KINDS };
 
-static const char *const NAMES[KINDS] = {"crash",   "close",   "hang", "disk",
-                                         "cut-off", "one-way", "link", "narrow"};
+static const char *const NAMES[KINDS] = {"crash",   "close", "hang",   "disk",   "cut-off",
+                                         "one-way", "link",  "narrow", "blocked"};
 
 typedef struct figures {
     unsigned puts, late, failed;
@@ -62,14 +67,15 @@ static void done(void *user, uint64_t ticket, int err, const kv_result *result)
     world *w = p->world;
     uint64_t spent = kv_sim_now(w->sim) - p->begin_ns;
     figures *f = &w->figures[w->kind];
+    bool late = spent > IN_TIME && w->kind != BLOCKED;
 
     (void)ticket;
     (void)result;
     w->ended++;
     f->puts++;
     f->failed += err != KV_OK;
-    f->late += err == KV_OK && spent > IN_TIME;
-    if ((err || spent > IN_TIME) && !*w->why)
+    f->late += err == KV_OK && late;
+    if ((err || late) && !*w->why)
         (void)snprintf(w->why, sizeof w->why,
                        "%s of %u (%u): a put at %u, begun %d ms later, took %u ms: %s",
                        NAMES[w->kind], w->one, w->other, p->machine,
@@ -81,7 +87,7 @@ static void done(void *user, uint64_t ticket, int err, const kv_result *result)
  * healthy. */
 static bool is_other(const world *w, unsigned machine)
 {
-    return w->kind >= ONE_WAY || machine != w->one;
+    return (w->kind >= ONE_WAY && w->kind != BLOCKED) || machine != w->one;
 }
 
 static void submit(world *w)
@@ -89,6 +95,7 @@ static void submit(world *w)
     static char value[3 * SMALL];
     unsigned machine = (unsigned)kvt_rng_below(&w->rng, MACHINES);
     kv_request q = KV_REQUEST_INIT;
+    kv_op op = KV_OP_INIT;
     put *p = &w->puts[w->count];
     char key[24];
     int err;
@@ -98,6 +105,8 @@ static void submit(world *w)
     cr_assert_lt(w->count++, PUTS_MAX);
     *p = (put){w, machine, kv_sim_now(w->sim)};
     (void)snprintf(key, sizeof key, "key-%llx", (unsigned long long)kvt_rng_next(&w->rng));
+    op.timeout_ms = w->kind == BLOCKED ? SHORT_MS : 0;
+    q.op = &op;
     q.call = KV_REQUEST_PUT;
     q.key = (kv_slice){key, strlen(key)};
     q.value = (kv_slice){value, w->count % 4 ? 40 : sizeof value};
@@ -137,6 +146,24 @@ static void cut_off(world *w)
     }
 }
 
+/* A connection repeats a large message that the network drops, and no later one passes it. */
+static void block_connection(void *user, unsigned from, unsigned to, kvi_slice message)
+{
+    world *w = user;
+
+    if (message.len > SMALL && (from == w->one || to == w->one))
+        kv_sim_cut(w->sim, from, to, 1);
+}
+
+static void block_after_a_delay(world *w)
+{
+    kv_sim_pause(w->sim, w->one, 1);
+    put_for(w, SECOND);
+    kv_sim_pause(w->sim, w->one, 0);
+    kv_sim_run(w->sim, PAUSE);
+    kvi_sim_net_tap(&w->sim->net, block_connection, w);
+}
+
 static void disturb(world *w)
 {
     kv *db = w->db[w->one];
@@ -161,6 +188,9 @@ static void disturb(world *w)
         kv_sim_narrow(w->sim, w->one, w->other, SMALL);
         kv_sim_narrow(w->sim, w->other, w->one, SMALL);
         break;
+    case BLOCKED:
+        block_after_a_delay(w);
+        break;
     case LINK:
         kv_sim_cut(w->sim, w->other, w->one, 1);
         kv_sim_cut(w->sim, w->one, w->other, 1);
@@ -173,6 +203,7 @@ static void disturb(world *w)
 
 static void end_disturbance(world *w)
 {
+    kvi_sim_net_tap(&w->sim->net, NULL, NULL);
     kv_sim_heal(w->sim);
     kv_sim_pause(w->sim, w->one, 0);
     kv_sim_disk_pause(w->sim, w->one, 0);
@@ -190,7 +221,7 @@ static void play(world *w, enum kind kind)
     w->disturbed_ns = kv_sim_now(w->sim) + BEFORE;
     put_for(w, BEFORE);
     disturb(w);
-    put_for(w, DURING);
+    put_for(w, kind == BLOCKED ? DURING / 2 : DURING);
     end_disturbance(w);
     cr_assert_eq(w->ended, w->count, "%s: %u puts have not ended", NAMES[kind],
                  w->count - w->ended);
