@@ -113,6 +113,15 @@ static bool has_just_arrived(const kvi_link *l, uint64_t sent_ns, uint64_t idle_
            now_ns < sent_ns + took_ns + kvi_min_u64(took_ns - idle_ns, 2 * KVI_LINK_PERIOD_NS);
 }
 
+/* Returns true if the last receipt has waited in a queue, and the next one is not overdue (6). */
+static bool has_known_queue(const kvi_link *l, uint64_t idle_ns, uint64_t now_ns)
+{
+    uint64_t took_ns = kvi_link_round_trip_ns(l, now_ns);
+
+    return took_ns > kvi_link_distance_ns(l, idle_ns, now_ns) + KVI_LINK_PERIOD_NS &&
+           now_ns < l->returned_ns + KVI_LINK_EAGER_NS + took_ns;
+}
+
 enum kvi_link_verdict kvi_link_judge(const kvi_link *l, uint64_t sent_ns, uint64_t idle_ns,
                                      uint64_t now_ns)
 {
@@ -123,6 +132,9 @@ enum kvi_link_verdict kvi_link_judge(const kvi_link *l, uint64_t sent_ns, uint64
         return has_just_arrived(l, sent_ns, idle_ns, now_ns) ? KVI_LINK_QUEUED : KVI_LINK_GONE;
     if (now_ns >= kvi_max_u64(sent_ns, l->returned_ns) + STUCK_NS)
         return KVI_LINK_GONE;
+    if (has_known_queue(l, idle_ns, now_ns))
+        return l->asked_ns > sent_ns || now_ns - l->asked_ns < KVI_LINK_EAGER_NS ? KVI_LINK_QUEUED
+                                                                                 : KVI_LINK_ASK;
     if (age_ns < wait_ns)
         return KVI_LINK_QUEUED;
     if (l->alive && l->confirmed_ns < l->probed_ns) /* the other receipt may also be lost */

@@ -16,6 +16,8 @@
  * 4. A link with few bytes and no overdue answer gets no receipts.
  * 5. Gossip needs several seconds to see that a round trip has risen. So a slow receipt shows no
  *    queue if a recent urgent one was as slow.
+ * 6. While slow receipts keep returning, the queue is known. The node then sends no probes, which
+ *    would take a fifth of a narrow link. It only sees to it that a receipt follows each message.
  *
  * Pure. Times are monotonic.
  */
@@ -28,6 +30,8 @@
 #define KVI_LINK_FEW_BYTES  (8u << 10)
 #define KVI_LINK_MANY_BYTES (UINT64_C(128) << 10)
 #define KVI_LINK_PERIOD_NS  (100 * KVI_MS_NS)
+/* While requests wait, a receipt follows any bytes after this time. */
+#define KVI_LINK_EAGER_NS   (2 * KVI_LINK_PERIOD_NS)
 
 /* The time for 1 KiB on a link that has not shown that it is faster. */
 #define KVI_LINK_SLOWEST_NS (60 * KVI_MS_NS)
@@ -56,6 +60,7 @@ typedef struct kvi_link {
 enum kvi_link_verdict {
     KVI_LINK_GONE,   /* the message has arrived or is lost, or the link is silent */
     KVI_LINK_QUEUED, /* it may be in a queue */
+    KVI_LINK_ASK,    /* the same, and a receipt is to be sent now (6) */
     KVI_LINK_PROBE   /* the same, and a probe is to be sent now */
 };
 
@@ -88,10 +93,10 @@ static inline void kvi_link_received(kvi_link *l, size_t bytes, uint64_t now_ns)
 /** Returns true if a receipt is to follow the bytes so far. eager: even if they are few. */
 static inline bool kvi_link_needs_receipt(const kvi_link *l, uint64_t now_ns, bool eager)
 {
-    uint64_t bytes = l->bytes - l->asked_bytes;
+    uint64_t bytes = l->bytes - l->asked_bytes, age_ns = now_ns - l->asked_ns;
 
-    return bytes >= KVI_LINK_MANY_BYTES ||
-           ((eager || bytes >= KVI_LINK_FEW_BYTES) && now_ns - l->asked_ns >= KVI_LINK_PERIOD_NS);
+    return bytes >= KVI_LINK_MANY_BYTES || (eager && age_ns >= KVI_LINK_EAGER_NS) ||
+           (bytes >= KVI_LINK_FEW_BYTES && age_ns >= KVI_LINK_PERIOD_NS);
 }
 
 /** Returns the receipt to send now, at the end of an envelope of this length that is counted. */

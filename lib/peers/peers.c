@@ -321,14 +321,20 @@ uint64_t kvi_peers_idle_round_trip_ns(const kvi_peers *p, const kvi_peer *peer)
     return peer->link.idle_ns ? peer->link.idle_ns : p->idle_ns;
 }
 
+static void send_receipt(kvi_peers *p, kvi_peer *peer, uint64_t now_ns)
+{
+    const kvi_wire_message m = receipt_for(p, peer, now_ns);
+
+    kvi_peers_send(p, peer, &m);
+}
+
 void kvi_peers_probe(kvi_peers *p, kvi_peer *peer, uint64_t now_ns)
 {
-    kvi_wire_message m;
+    kvi_wire_message m = {.kind = KVI_WIRE_RECEIPT};
 
     if (!kvi_list_empty(&peer->dirty))
         outbox_leave(p, peer); /* a link may drop long envelopes */
-    m = receipt_for(p, peer, now_ns);
-    kvi_peers_send(p, peer, &m);
+    send_receipt(p, peer, now_ns);
     if (!kvi_list_empty(&peer->dirty))
         outbox_leave(p, peer);
     m.u.receipt = kvi_link_probe(&peer->link, now_ns);
@@ -347,7 +353,9 @@ bool kvi_peers_is_queued(kvi_peers *p, kvi_peer *peer, uint64_t sent_ns, uint64_
         now_ns - peer->link.probed_ns >=
             kvi_link_distance_ns(&peer->link, peer->link.idle_ns, now_ns) + KVI_PEERS_LONG_QUEUE_NS)
         p->long_queue_until_ns = now_ns + KVI_SECOND_NS;
-    if (verdict == KVI_LINK_PROBE)
+    if (verdict == KVI_LINK_ASK)
+        send_receipt(p, peer, now_ns);
+    else if (verdict == KVI_LINK_PROBE)
         kvi_peers_probe(p, peer, now_ns);
     return verdict != KVI_LINK_GONE;
 }
@@ -456,6 +464,8 @@ void kvi_peers_flush(kvi_peers *p, uint64_t now_ns)
             outbox_leave(p, peer);
     }
     kvi_peers_send_fragments(p, kvi_peers_is_queued, now_ns);
+    while (!kvi_list_empty(&p->dirty)) /* receipts that follow fragments */
+        outbox_leave(p, KVI_LIST_FIRST(&p->dirty, kvi_peer, dirty));
     if (p->unflushed && p->transport->flush)
         p->transport->flush(p->transport->self);
     p->unflushed = false;

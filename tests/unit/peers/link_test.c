@@ -76,6 +76,19 @@ Test(peers_link, message_is_queued_while_only_urgent_receipts_return_but_not_for
     cr_assert(probes > 2 && probes < 20, "%u probes", probes);
 }
 
+Test(peers_link, known_queue_needs_no_probe_while_receipts_return)
+{
+    const uint64_t took_ns = 400 * KVI_MS_NS, now_ns = START_NS + took_ns;
+    kvi_link l = fast_link();
+    kvi_wire_receipt slow = send(&l, 300, START_NS);
+
+    kvi_link_confirm(&l, &slow, now_ns);
+    cr_assert_eq(kvi_link_judge(&l, DUE_NS, IDLE_NS, now_ns), KVI_LINK_ASK);
+    (void)send(&l, 100, now_ns);
+    cr_assert_eq(kvi_link_judge(&l, DUE_NS, IDLE_NS, now_ns + took_ns), KVI_LINK_QUEUED);
+    cr_assert_eq(kvi_link_judge(&l, DUE_NS, IDLE_NS, now_ns + 2 * took_ns), KVI_LINK_PROBE);
+}
+
 Test(peers_link, silence_of_a_fast_link_is_no_queue)
 {
     kvi_link l = fast_link();
