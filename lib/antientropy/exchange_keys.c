@@ -10,17 +10,22 @@
  *    selected partitions. If it fits one page, that page is all it costs. Otherwise its partitions
  *    are compared by their sums, and the page has shown how much each of them has.
  * 3. If this node lacks most keys of the peer's page, it fetches the range in pages.
+ * 4. While background work yields, a page is no longer than the link allows, and each one is a step
+ *    of the window. A whole page would occupy a narrow link for seconds.
  */
 #include "antientropy/exchange.h"
 #include "base/check.h"
 #include "base/error.h"
+#include "port/background.h"
 
 #define KEY_RANGES_MAX 128u /* that one exchange compares at a time */
 #define OWN_READS_MAX  2u   /* of pages at a time; each may take KVI_DIGESTS_BYTES_MAX */
 #define RANGE_OVERHEAD 256u /* bytes of the messages for an empty range */
 #define ENTRY_OVERHEAD 12u  /* bytes of an entry of a page, beside its key and object */
-#define RECENT_PAGES   4u   /* key_range_bytes follows about this many pages */
-#define SHARE_BITS     16u  /* of the part of a partition that a page covers */
+#define DIGEST_BYTES   32u  /* of a usual entry of a page, with its key */
+#define PAGE_KEYS_MIN  (2 * KVI_EXCHANGE_BULK_KEYS)
+#define RECENT_PAGES   4u  /* key_range_bytes follows about this many pages */
+#define SHARE_BITS     16u /* of the part of a partition that a page covers */
 
 typedef struct side {
     kvi_wire_items_iter it;
@@ -38,7 +43,8 @@ typedef struct key_range {
     enum key_range_state state;
     uint32_t space;
     uint64_t token_from, token_to;
-    kvi_buf after; /* key of token_from after which the page begins */
+    kvi_buf after;  /* key of token_from after which the page begins */
+    uint32_t limit; /* of the keys in a page */
     kvi_exchange_request request;
     kvi_digests own;
     kvi_buf theirs;        /* the peer's digests */
@@ -264,8 +270,7 @@ static int read_own(key_range *k)
 
     k->own.done = own_read;
     err = kvi_digests_read(&k->own, r->effects, kvi_digests_seed(r->cluster->ring), k->space,
-                           k->token_from, kvi_buf_slice(&k->after), k->token_to,
-                           KVI_DIGESTS_LIMIT_MAX);
+                           k->token_from, kvi_buf_slice(&k->after), k->token_to, k->limit);
     if (!err) {
         k->state = KEYS_READING;
         k->exchange->own_reads++;
@@ -301,12 +306,14 @@ static void digests_answered(kvi_exchange_request *q, const kvi_wire_message *an
     key_range *k = KVI_CONTAINER_OF(q, key_range, request);
     const kvi_wire_digests_answer *m = &answer->u.digests_answer;
 
+    k->exchange->all->window.busy--;
     k->state = KEYS_ANSWERED;
     check(k, m->err ? give_up(k, kvi_exchange_there(m->err)) : take_answer(k, m));
 }
 
 static void digests_failed(kvi_exchange_request *q, kvi_exchange_problem why)
 {
+    q->exchange->all->window.busy--;
     KVI_CONTAINER_OF(q, key_range, request)->state = KEYS_OVER;
     kvi_exchange_abort(q->exchange, why);
 }
@@ -321,7 +328,7 @@ static int send_digests(kvi_exchange_request *q)
                                               .token_from = k->token_from,
                                               .token_to = k->token_to,
                                               .key_after = kvi_buf_slice(&k->after),
-                                              .limit = KVI_DIGESTS_LIMIT_MAX}};
+                                              .limit = k->limit}};
 
     e->ops->send(e, k->exchange->peer, &m);
     return KV_OK;
@@ -330,10 +337,24 @@ static int send_digests(kvi_exchange_request *q)
 static const kvi_exchange_request_ops DIGESTS_OPS = {KVI_WIRE_DIGESTS_ANSWER, send_digests,
                                                      digests_answered, digests_failed};
 
+/* Returns the number of keys to request for a page (4). */
+static uint32_t page_keys(const kvi_exchange *s)
+{
+    const kvi_cluster *c = s->replica->cluster;
+    size_t bytes = (size_t)KVI_DIGESTS_LIMIT_MAX * DIGEST_BYTES;
+
+    if (kvi_background_yields(c))
+        bytes = kvi_background_bytes(c, s->peer, 2 * bytes) / 2;
+    return (uint32_t)kvi_max_u64(bytes / DIGEST_BYTES, PAGE_KEYS_MIN);
+}
+
 static int ask_digests(key_range *k)
 {
-    int err = kvi_exchange_request_begin(k->exchange, &k->request, &DIGESTS_OPS);
+    int err;
 
+    k->limit = page_keys(k->exchange);
+    err = kvi_exchange_request_begin(k->exchange, &k->request, &DIGESTS_OPS);
+    k->exchange->all->window.busy += !err;
     k->state = err ? KEYS_OVER : KEYS_ASKED;
     return err;
 }
@@ -420,6 +441,8 @@ static int next_pages(key_range *k)
         k->state = KEYS_OVER;
         return KV_OK;
     }
+    if (!kvi_window_admit(&k->exchange->all->window, RANGE_OVERHEAD))
+        return KV_OK;
     k->token_from = ended->token;
     if (kvi_buf_set(&k->after, ended->next.key.data, ended->next.key.len))
         return KV_ENOMEM;
