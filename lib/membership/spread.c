@@ -100,7 +100,12 @@ void kvi_spread_send(kvi_membership *m, uint64_t node, uint64_t epoch)
 {
     const kvi_delta *d =
         kvi_features_has(m->local, node, KVI_FEATURE_DELTAS) ? find(m->deltas_made, epoch) : NULL;
+    const kvi_peer *peer = kvi_peers_find(m->local->peers, node);
 
+    if (peer) {
+        kvi_membership_of(m, peer)->sent_epoch = kvi_ring_epoch(m->ring);
+        kvi_membership_of(m, peer)->sent_ns = m->cluster->now_ns;
+    }
     if (!d)
         send_ring(m, node);
     for (; d && d < m->deltas_made + KVI_SPREAD_DELTAS; d++)
@@ -183,6 +188,17 @@ void kvi_spread_adopted(kvi_membership *m, const kvi_ring *old)
 
 /* --- comparing documents ---------------------------------------------------------------------- */
 
+/** Returns true if this node's document is still in a queue on its way to the peer. */
+static bool is_on_its_way(const kvi_membership *m, const kvi_peer *peer)
+{
+    const kvi_peer_membership *known = kvi_membership_of(m, peer);
+    const kvi_retry copy = {.sent_ns = known->sent_ns};
+
+    return known->sent_epoch == kvi_ring_epoch(m->ring) &&
+           m->cluster->now_ns < m->cluster->load.queued_until_ns &&
+           kvi_retry_queued_ns(&copy, m->cluster, peer->node) != 0;
+}
+
 void kvi_spread_compare_epoch(kvi_membership *m, uint64_t from, uint64_t epoch)
 {
     uint64_t mine = kvi_ring_epoch(m->ring);
@@ -204,7 +220,8 @@ void kvi_spread_compare_epoch(kvi_membership *m, uint64_t from, uint64_t epoch)
             kvi_resend_answer_ns(m->cluster, from) + KVI_MEMBERSHIP_REPEAT_NS;
         kvi_local_send(m->local, from, &msg);
     } else if (epoch < mine && !m->cluster->outside &&
-               m->cluster->now_ns >= kvi_membership_of(m, peer)->ring_at) {
+               m->cluster->now_ns >= kvi_membership_of(m, peer)->ring_at &&
+               !is_on_its_way(m, peer)) {
         kvi_membership_of(m, peer)->ring_at =
             kvi_resend_answer_ns(m->cluster, from) + KVI_MEMBERSHIP_REPEAT_NS;
         kvi_spread_send(m, from, epoch);
