@@ -77,13 +77,21 @@ void c1_load_crowd_one_tag(c1_load *l)
 
 /* --- the flood -------------------------------------------------------------------------------- */
 
+/* Returns true if the next request is a get. The two kinds alternate evenly, because a short loop
+ * that happens to draw few puts would reach a rate that the links cannot carry for the mix. */
+static bool is_get_next(c1_load *l)
+{
+    l->cursor = l->cursor % 100 + l->plan.get_percent;
+    return l->cursor >= 100;
+}
+
 /* Gets read only the keys that were put first, so that they excuse no message of the other puts. */
 static void ask_mixed(c1_load *l)
 {
     const c1_load_plan *p = &l->plan;
     unsigned machine = c1_load_any(l, p->origins);
 
-    if (c1_load_draw(l, 100) < p->get_percent)
+    if (is_get_next(l))
         c1_load_submit(&l->keys[1 + c1_load_draw(l, p->keys)], machine, KV_REQUEST_GET, 0);
     else if (l->count + KEYS_SPARE < C1_LOAD_KEYS)
         c1_load_submit_put(l, machine,
