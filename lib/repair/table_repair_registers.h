@@ -12,9 +12,11 @@
  * 3. If all of them have the same register, and its version was accepted before the fence, that
  *    version is durable there, and none of them has a newer one. So every later proposal follows
  *    from it, and this node copies it.
- * 4. Ballots follow the highest generation of any voter. So the fence must be new to the others,
- *    too. It skips a random number of generations, and a page counts only if it has exactly the
- *    fence: another node chooses the same number by a chance of 1 in KVI_LOST_REGISTER_SKIP_MAX.
+ * 4. Ballots follow the highest generation of any voter, which this node may not have reached. So
+ *    the fence is above every ballot that this session has voted for. For the votes of earlier
+ *    sessions, a page counts only if it has exactly the fence, and the fence is new to the others:
+ *    no two members of a ring choose the same one (kvi_generations_begin_new()). It also skips a
+ *    random number of generations, to avoid those of collections and of earlier rings.
  * 5. The fence says nothing about a vote that this node has cast after it, and lost in another
  *    table. So it notes these votes (kvi_replica.votes), and copies none of their registers.
  * 6. While a plan is in progress, the pages are not those of all voters, and nothing is copied.

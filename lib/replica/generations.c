@@ -7,8 +7,10 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "replica/key.h"
+#include "replica/register.h"
 
 #define VALUE_LEN (1u + 8u)
+#define VOTED_MAX (KVI_REGISTER_GENERATION_MAX / 2) /* so that no ballot uses up all generations */
 
 struct kvi_generation_record {
     kvi_buf key; /* of the copy: the prefix of KVI_KEYSPACE_COPIES, then the key of the record */
@@ -218,13 +220,24 @@ int kvi_generations_save_all(kvi_generations *g, kvi_generations_write *w)
     return err;
 }
 
+/* Returns the first generation from `least` on that belongs to this node. The members take turns
+ * by their order in the ring. */
+static uint64_t next_own(const kvi_cluster *c, uint64_t least)
+{
+    uint32_t count;
+    const kvi_ring_member *members = kvi_ring_members(c->ring, &count);
+    const kvi_ring_member *own = kvi_ring_member_of(c->ring, c->self);
+
+    return own ? least + ((uint64_t)(own - members) + count - least % count) % count : least;
+}
+
 int kvi_generations_begin_new(kvi_generations *g, kvi_generations_write *w, uint64_t first,
                               uint64_t last, uint64_t skipped)
 {
     const kvi_ring *ring = g->cluster->ring;
     uint32_t from = kvi_ring_range(ring, first), count = kvi_ring_range(ring, last) - from + 1;
     uint32_t *ranges = kvi_mem_alloc(g->mem, count * sizeof *ranges);
-    uint64_t generation = 0;
+    uint64_t generation = kvi_min_u64(g->voted, VOTED_MAX) + 1;
     int err = KV_OK;
 
     if (!ranges)
@@ -234,7 +247,7 @@ int kvi_generations_begin_new(kvi_generations *g, kvi_generations_write *w, uint
         ranges[i] = from + i;
         generation = kvi_max_u64(generation, kvi_generations_of(g, ring, from + i).floor + 1);
     }
-    generation += skipped;
+    generation = next_own(g->cluster, generation + skipped);
     for (uint32_t i = 0; i < count && !err; i++)
         err = kvi_generations_raise(g, ranges[i], generation);
     if (!err)

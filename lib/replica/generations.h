@@ -54,6 +54,7 @@ typedef struct kvi_generations {
     kvi_effects *effects;
     kvi_cluster *cluster;
     kvi_map ranges; /* kvi_generation of each range that has one */
+    uint64_t voted; /* the highest generation of a ballot that this session has voted for */
 } kvi_generations;
 
 /** A write that raises the generation of some partitions. */
@@ -129,7 +130,8 @@ int kvi_generations_save_all(kvi_generations *g, kvi_generations_write *w) KVI_N
 
 /** Begins a generation that none of the partitions between two tokens has reached on this node, and
  *  writes it as kvi_generations_save() does. So this node refuses all that others have begun
- *  before, until they learn of it. skipped: the number of further generations that are left out. */
+ *  before, until they learn of it. The generation is above `voted`, and no other member of the ring
+ *  chooses it. skipped: the least number of further generations that are left out. */
 int kvi_generations_begin_new(kvi_generations *g, kvi_generations_write *w, uint64_t first,
                               uint64_t last, uint64_t skipped) KVI_NODISCARD;
 

@@ -73,6 +73,7 @@ static kvi_paxos_ballot higher(kvi_paxos_ballot a, kvi_paxos_ballot b)
 /* Votes by the ballots of the stored register. Returns true if they have changed. */
 static bool vote(kvi_vote *v, kvi_register *r)
 {
+    kvi_generations *g = &v->replica->generations;
     kvi_paxos_state state = {r->promised, r->accepted, {NULL, 0}};
 
     if (v->request.kind != KVI_PAXOS_READ) {
@@ -81,6 +82,7 @@ static bool vote(kvi_vote *v, kvi_register *r)
     }
     if (!kvi_paxos_vote(&state, &v->request, &v->answer))
         return false;
+    g->voted = kvi_max_u64(g->voted, state.promised.counter >> KVI_REGISTER_GENERATION_BITS);
     r->accepted = state.accepted;
     r->promised = state.promised;
     if (v->request.kind == KVI_PAXOS_ACCEPT)

@@ -267,3 +267,40 @@ COPY_TEST(the_plan_waits_until_the_floor_is_durable)
     kvt_pass(&t, KVI_SECOND_NS);
     cr_assert_not(is_awaited());
 }
+
+/* --- fences (repair/table_repair_registers.h, 4) ---------------------------------------------- */
+
+static void fenced(kvi_generations_write *w)
+{
+    OK(w->err);
+}
+
+/* Begins a new generation in the partition of this token, and returns it. */
+static uint64_t fence(uint64_t token)
+{
+    kvi_generations_write w = {.done = fenced};
+
+    OK(kvi_generations_begin_new(&t.r->replica.generations, &w, token, token, 0));
+    kvt_effects_run(&t.fx);
+    return w.generation;
+}
+
+COPY_TEST(a_fence_is_above_the_votes_of_this_session)
+{
+    cr_assert(promises(kvi_register_first_of(100) + 5));
+    cr_assert_gt(fence(kvt_token(&t, key)), 100, "a lost promise is not covered");
+}
+
+/* Each member fences a partition that has had no generation yet. */
+COPY_TEST(no_two_members_choose_the_same_fence)
+{
+    uint64_t fences[4];
+
+    for (uint32_t i = 0; i < 4; i++) {
+        t.fx.cluster.self = i + 1;
+        fences[i] = fence(kvi_ring_first_token(t.fx.cluster.ring, i));
+        for (uint32_t k = 0; k < i; k++)
+            cr_assert_neq(fences[k], fences[i], "two members choose the same fence");
+    }
+    t.fx.cluster.self = 1;
+}
