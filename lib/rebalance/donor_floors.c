@@ -141,7 +141,7 @@ static void inherit_if_heard(kvi_donor_floors *f, kvi_map *asked)
     if (!check_partitions(f, asked)) {
         f->state = KVI_DONOR_FLOORS_INHERITED;
     } else if (f->silent == 0) {
-        kvi_ballot_floor_inherit(c);
+        kvi_promises_inherit(&f->replica->promises, f->restores ? 0 : f->epoch);
         f->floor = c->ballots.own;
         f->state = KVI_DONOR_FLOORS_WRITING;
         kvi_retry_reset(&f->retry);

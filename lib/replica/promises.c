@@ -32,6 +32,7 @@ static void clear(kvi_promises *p)
         return;
     p->clear_ns = p->cluster->now_ns + KVI_PROMISES_CLEAR_NS;
     kvi_ballot_floor_raise(p->cluster, p->floor);
+    p->plan_epoch = 0;
     kvi_promises_deinit(p);
 }
 
@@ -71,4 +72,11 @@ bool kvi_promises_keep(kvi_promises *p, uint64_t hash, kvi_paxos_ballot ballot, 
 void kvi_promises_drop(kvi_promises *p, uint64_t hash)
 {
     kvi_mem_free(p->mem, kvi_map_remove(&p->ballots, hash));
+}
+
+void kvi_promises_inherit(kvi_promises *p, uint64_t plan_epoch)
+{
+    p->plan_epoch = plan_epoch;
+    p->plan_floor = p->cluster->ballots.own;
+    kvi_ballot_floor_inherit(p->cluster);
 }

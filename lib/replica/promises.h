@@ -10,6 +10,10 @@
  *    raised above all of them, and the table is emptied. That costs requests in flight a round
  *    trip, and uses up floors. So it happens at most every KVI_PROMISES_CLEAR_NS. Meanwhile
  *    promises are stored.
+ * 4. A newcomer inherits the promises that its donors have in memory, by a higher floor
+ *    (rebalance/donor_floors.h). That floor does not apply to the proposals under the ring document
+ *    in which it was inherited. They need a majority of the donors, which keep their promises
+ *    themselves. Otherwise each newcomer would refuse all writes in flight, of all its keys.
  *
  * Registers are identified by a hash with a secret seed. The node's owner thread.
  */
@@ -29,6 +33,9 @@ typedef struct kvi_promises {
     kvi_map ballots;   /* hash of a register -> kvi_paxos_ballot */
     uint32_t floor;    /* the least one that is above all of them */
     uint64_t clear_ns; /* when the table may be emptied again */
+    /* The proposals of this epoch need only reach this floor (4); 0: of none. */
+    uint64_t plan_epoch;
+    uint32_t plan_floor;
 } kvi_promises;
 
 void kvi_promises_init(kvi_promises *p, const kvi_mem *mem, kvi_cluster *cluster);
@@ -44,5 +51,9 @@ bool kvi_promises_keep(kvi_promises *p, uint64_t hash, kvi_paxos_ballot ballot, 
 
 /** Drops the promise for a register, if there is one. */
 void kvi_promises_drop(kvi_promises *p, uint64_t hash);
+
+/** Inherits the promises of the donors (kvi_ballot_floor_inherit()). plan_epoch: that of the ring,
+ *  if all its decisions need a majority of them (4); otherwise 0. */
+void kvi_promises_inherit(kvi_promises *p, uint64_t plan_epoch);
 
 #endif

@@ -58,10 +58,13 @@ static void count_out(kvi_vote *v)
 static kvi_paxos_ballot least_ballot(const kvi_vote *v)
 {
     const kvi_cluster *c = v->replica->cluster;
+    const kvi_promises *promises = &v->replica->promises;
     uint64_t generation = kvi_generations_floor(&v->replica->generations, v->token);
 
     if (v->request.kind == KVI_PAXOS_PREPARE && v->request.ballot.counter == 0)
         return (kvi_paxos_ballot){kvi_max_u64(kvi_ballot_floor_highest(c, generation), 1), 0};
+    if (v->request.kind == KVI_PAXOS_ACCEPT && v->epoch == promises->plan_epoch)
+        return (kvi_paxos_ballot){kvi_register_first_of(generation) + promises->plan_floor, 0};
     return (kvi_paxos_ballot){kvi_ballot_floor_own(c, generation), 0};
 }
 

@@ -87,7 +87,7 @@ static void copy(uint64_t counter)
     OK(copy_with(counter, counter, counter + 1));
 }
 
-static const kvi_wire_register_answer *ask(uint8_t what, uint64_t counter)
+static const kvi_wire_register_answer *ask_with(uint8_t what, uint64_t counter, kvi_slice version)
 {
     kvi_wire_message m = {.kind = KVI_WIRE_REGISTER};
 
@@ -98,10 +98,33 @@ static const kvi_wire_register_answer *ask(uint8_t what, uint64_t counter)
                                   .what = what,
                                   .counter = counter,
                                   .node = counter ? 4 : 0,
-                                  .key = key};
+                                  .key = key,
+                                  .version = version};
     kvt_receive(t.r, 4, &m);
     kvt_effects_run(&t.fx);
     return &kvt_effects_last(&t.fx, 4, KVI_WIRE_REGISTER_ANSWER)->m.u.reg_answer;
+}
+
+static const kvi_wire_register_answer *ask(uint8_t what, uint64_t counter)
+{
+    return ask_with(what, counter, kvi_slice_of(NULL, 0));
+}
+
+static bool accepts(uint64_t counter)
+{
+    const kvi_sibling s = {.dot = {{4, KVI_REGISTER_WRITE}, counter}, .value = kvt_text("value")};
+    kvi_object o;
+    kvi_buf version;
+    bool granted;
+
+    kvi_object_init(&o, &t.mem);
+    kvi_buf_init(&version, &t.mem);
+    OK(kvi_register_write(&o, &s));
+    OK(kvi_object_encode(&o, &version));
+    granted = ask_with(KVI_WIRE_REGISTER_ACCEPT, counter, kvi_buf_slice(&version))->granted;
+    kvi_buf_deinit(&version);
+    kvi_object_deinit(&o);
+    return granted;
 }
 
 static uint64_t accepted(void)
@@ -237,6 +260,22 @@ COPY_TEST(the_promises_of_a_majority_are_inherited)
     answer_floor(4, 0, false);
     cr_assert_not(is_awaited());
     cr_assert_not(promises(1000 + KVI_BALLOT_FLOOR_STEP - 1), "a promise of a donor is lost");
+}
+
+/* The donors vote on these proposals themselves. */
+COPY_TEST(an_inherited_floor_spares_the_proposals_in_flight)
+{
+    kvi_ring *next = NULL;
+
+    kvi_ballot_floor_raise(&t.fx.cluster, 10);
+    start_floors();
+    for (uint64_t node = 2; node <= 4; node++)
+        answer_floor(node, 1000, false);
+    cr_assert_not(accepts(9), "an own promise is lost");
+    cr_assert(accepts(11), "a write in flight is refused");
+    OK(kvi_ring_turn(t.fx.cluster.ring, &next));
+    kvt_adopt(&t, next);
+    cr_assert_not(accepts(20), "a promise of a donor is lost");
 }
 
 COPY_TEST(a_restored_donor_counts_only_with_all_others)
