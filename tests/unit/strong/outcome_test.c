@@ -368,6 +368,17 @@ Test(strong_outcome, no_refresh_begins_while_a_node_closes)
 
 /* --- removed registers ------------------------------------------------------------------------ */
 
+static void begin_collections(kvt_cluster *cl)
+{
+    cl->collects = true;
+    for (unsigned i = 0; i < cl->count; i++) {
+        kvt_cluster_crash(cl, i);
+        kvt_cluster_reopen(cl, i);
+    }
+    for (unsigned i = 0; i < cl->count; i++)
+        kvt_cluster_notice(cl, i);
+}
+
 /* Runs one event. After node 0 has proposed a version, no vote of another node reaches it. */
 static void step_without_votes(kvt_cluster *cl, bool *proposed)
 {
@@ -391,13 +402,7 @@ Test(strong_outcome, a_write_is_not_repeated_after_its_register_was_removed)
     bool proposed = false;
     cl_request put, removal;
 
-    cl->collects = true;
-    for (unsigned i = 0; i < cl->count; i++) {
-        kvt_cluster_crash(cl, i);
-        kvt_cluster_reopen(cl, i);
-    }
-    for (unsigned i = 0; i < cl->count; i++)
-        kvt_cluster_notice(cl, i);
+    begin_collections(cl);
     ask(cl, &put, space, KVI_REQUEST_PUT, "once");
     put.r.timeout_ns = 6 * KVI_GC_GRACE_MS * MS;
     kvt_cluster_begin(cl, 0, &put);
@@ -414,6 +419,45 @@ Test(strong_outcome, a_write_is_not_repeated_after_its_register_was_removed)
         cr_assert(kvt_cluster_step(cl));
     cr_assert_not(finds(cl, 2, space, "once"), "the put was applied twice");
     cr_assert_eq(put.r.err, KV_EUNCERTAIN);
+    cl_request_deinit(&removal);
+    cl_request_deinit(&put);
+    kvt_cluster_free(cl);
+}
+
+/* One voter shows the value with its promise. The others promise after the key was deleted and
+ * removed, so they show no version at all. */
+Test(strong_outcome, a_promise_from_before_a_removal_brings_no_value_back)
+{
+    kvt_cluster *cl;
+    uint32_t space = start(&cl, 1, 4, 3, NULL);
+    unsigned nodes[KVI_RING_LIST_MAX], writer;
+    cl_request old, put, removal;
+    bool collected = false;
+
+    begin_collections(cl);
+    cr_assert_eq(cl_preflist(cl, "k", 3, nodes), 4);
+    writer = nodes[3];
+    ask(cl, &old, space, KVI_REQUEST_PUT, "old");
+    cr_assert_eq(kvt_cluster_call(cl, nodes[0], &old), KV_OK);
+    kvt_cluster_run_ns(cl, 1000 * MS);
+    cl->cut[writer][nodes[1]] = cl->cut[writer][nodes[2]] = true;
+    ask(cl, &put, space, KVI_REQUEST_PUT, "new");
+    put.r.condition = KV_IF_PRESENT;
+    put.r.timeout_ns = 6 * KVI_GC_GRACE_MS * MS;
+    kvt_cluster_begin(cl, writer, &put);
+    kvt_cluster_run_ns(cl, 1000 * MS);
+    ask(cl, &removal, space, KVI_REQUEST_DELETE, NULL);
+    cr_assert_eq(kvt_cluster_call(cl, nodes[1], &removal), KV_OK);
+    while (!collected) { /* nodes[0] leads the collection */
+        cr_assert(kvt_cluster_step(cl) && put.dones == 0);
+        collected = kvi_gc_statistics(&cl->nodes[nodes[0]].r->gc).removed > 0;
+    }
+    kvt_cluster_run_ns(cl, 1000 * MS);
+    cl->cut[writer][nodes[1]] = cl->cut[writer][nodes[2]] = false;
+    while (put.dones == 0)
+        cr_assert(kvt_cluster_step(cl));
+    cr_assert_eq(put.r.err, KV_ECONFLICT, "a deleted value has come back");
+    cl_request_deinit(&old);
     cl_request_deinit(&removal);
     cl_request_deinit(&put);
     kvt_cluster_free(cl);
