@@ -102,3 +102,13 @@ bool kvi_electorate_is_quorum(const kvi_electorate *e, uint32_t voters)
             return false;
     return true;
 }
+
+uint32_t kvi_electorate_wanted(const kvi_electorate *e, uint32_t voters)
+{
+    uint32_t wanted = 0;
+
+    for (unsigned i = 0; i < KVI_PAXOS_GROUPS; i++)
+        if (kvi_count_bits(voters & e->groups[i].members) < e->groups[i].quorum)
+            wanted |= e->groups[i].members;
+    return wanted & ~voters;
+}

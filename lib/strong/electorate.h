@@ -44,6 +44,9 @@ bool kvi_electorate_overlap(const kvi_electorate *a, const kvi_electorate *b);
 /** Returns true if these voters are a quorum. */
 bool kvi_electorate_is_quorum(const kvi_electorate *e, uint32_t voters);
 
+/** Returns the other voters of the groups in which these voters are no quorum. */
+uint32_t kvi_electorate_wanted(const kvi_electorate *e, uint32_t voters);
+
 static inline uint32_t kvi_electorate_all(const kvi_electorate *e)
 {
     return (UINT32_C(1) << e->count) - 1;

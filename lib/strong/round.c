@@ -69,6 +69,23 @@ static void ask(kvi_strong *s, unsigned i)
 
 /* --- which voters ----------------------------------------------------------------------------- */
 
+/* Returns the nearest of these voters for a read. During a plan, a voter that keeps the key counts
+ * in both groups, and a newcomer may lack the key. So it prefers the former, then the old owners.
+ * This node goes first if it is an old owner, because its answer uses no link. */
+static unsigned choose_reader(const kvi_strong *s, uint32_t among)
+{
+    const kvi_cluster *c = s->job.cluster;
+    uint32_t old = among & s->voters.groups[0].members, both = old & s->voters.groups[1].members;
+    unsigned i = kvi_nearest(c, s->voters.nodes, old), keeper;
+
+    if (i == KVI_NEAREST_NONE)
+        return kvi_nearest(c, s->voters.nodes, among);
+    if (!both || s->voters.nodes[i] == c->self)
+        return i;
+    keeper = kvi_nearest(c, s->voters.nodes, both);
+    return keeper != KVI_NEAREST_NONE ? keeper : i;
+}
+
 /* Returns the voters that the current round begins with. */
 static uint32_t choose_first(const kvi_strong *s)
 {
@@ -77,7 +94,10 @@ static uint32_t choose_first(const kvi_strong *s)
     if (s->refresh || s->tries > 0 || s->state == KVI_STRONG_ACCEPTING)
         return all;
     while (!kvi_electorate_is_quorum(&s->voters, first)) {
-        unsigned i = kvi_nearest(s->job.cluster, s->voters.nodes, all & ~first);
+        uint32_t among = kvi_electorate_wanted(&s->voters, first);
+        unsigned i = s->state == KVI_STRONG_READING
+                         ? choose_reader(s, among)
+                         : kvi_nearest(s->job.cluster, s->voters.nodes, among);
 
         if (i == KVI_NEAREST_NONE)
             return all;
@@ -192,7 +212,7 @@ void kvi_strong_begin_round(kvi_strong *s, enum kvi_strong_state state)
  * one. */
 static unsigned choose_full(const kvi_strong *s)
 {
-    unsigned full = kvi_nearest(s->job.cluster, s->voters.nodes, kvi_electorate_all(&s->voters));
+    unsigned full = choose_reader(s, kvi_electorate_all(&s->voters));
 
     return full != KVI_NEAREST_NONE ? full : 0;
 }

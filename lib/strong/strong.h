@@ -43,7 +43,7 @@
  *    others are no quorum, the request starts again and needs the answers of all voters.
  * 9. Reads and promises are first requested from a quorum, with this node if it is a voter. The
  *    other voters are asked when one of these is late, and in every round after an interruption.
- *    Versions are sent to all voters.
+ *    Versions are sent to all voters. During a plan, reads prefer the voters that keep the key.
  * 10. A write succeeds only by a version that a majority has accepted after the request began. So a
  *    delete writes a tombstone even if the key has no value. That ballot is above those of all
  *    writes that had ended as uncertain, which therefore cannot take effect any more.
