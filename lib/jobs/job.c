@@ -128,7 +128,7 @@ static void leave_lane(kvi_jobs *jobs, kvi_request *request, int err)
     const kvi_lane *lane = request->place.lane;
     bool done = err != KV_EUNAVAILABLE && err != KV_EUNCERTAIN && err != KV_ECANCELED;
 
-    if (done && request->call == KVI_REQUEST_GET)
+    if (done && err != KV_EBUSY && request->call == KVI_REQUEST_GET)
         jobs->answer_bytes = (3 * jobs->answer_bytes + request->object.len) / 4;
     kvi_lane_leave(&request->place, done, kvi_cluster_has_queue(jobs->cluster),
                    jobs->cluster->now_ns);

@@ -5,6 +5,7 @@
  *   strong.c   the job: its states and its attempts
  *   propose.c  proposals, and what follows from the answers of the voters
  *   crowd.c    the ballots and pauses of many distant proposers of one key
+ *   overload.c what a request gives up when it is late
  *   round.c    the messages of a round
  *   decide.c   what a request does with the version that it finds, and its result
  *   keys.c     the queue of each key, and what this node remembers of its last write
@@ -74,6 +75,8 @@ typedef struct kvi_strong {
     bool reads_first;   /* the attempt begins with one round of reads (4) */
     uint64_t quorum_ns; /* how long the last quorum took that answered without a resend */
     uint64_t crowd_ns;  /* the time of a round in a crowd (14); 0: it is in none */
+    bool queued;        /* a link of this node has had a long queue since it began (16) */
+    bool completes;     /* it counts in kvi_strong_proposer.completing */
 
     kvi_strong_key *turn; /* NULL: none yet, or it need not propose anything */
     kvi_list waits;       /* in kvi_strong_key.waiting */
@@ -88,6 +91,7 @@ typedef struct kvi_strong {
     uint64_t removed;    /* the highest that the votes of this round tell (replica/removals.h) */
     uint32_t unreadable; /* voters that have lost the register; a bit for each */
     uint32_t no_space;   /* voters of the current round whose disk is full */
+    uint32_t erring;     /* voters of the current round that have a fault instead of a vote */
     bool insists;        /* it has asked full disks to use their reserve (13, 15) */
     uint32_t restored;   /* voters whose answers do not count (8) */
     bool whole;          /* all voters are needed, because of these */
@@ -157,6 +161,19 @@ bool kvi_strong_crowd_is_late(const kvi_strong *s);
 /** Returns the counter that the next ballot exceeds. counter: the highest that s knows. */
 uint64_t kvi_strong_crowd_bid(kvi_strong *s, uint64_t counter);
 
+/* --- overload.c ------------------------------------------------------------------------------- */
+
+/** Returns KV_EBUSY or KV_EUNAVAILABLE if s is a write that is too late to be proposed (6). */
+int kvi_strong_check_time(const kvi_strong *s) KVI_NODISCARD;
+/** Before an attempt. Returns KV_EBUSY if s is a get that has to propose a version, and too many
+ *  others do so (16). */
+int kvi_strong_check_get(kvi_strong *s) KVI_NODISCARD;
+/** After a round of promises. Returns KV_EBUSY if s has proposed nothing yet, and the queues leave
+ *  too little time to learn the outcome of a proposal (16). */
+int kvi_strong_check_queue(kvi_strong *s) KVI_NODISCARD;
+/** At the time-out. Returns KV_EBUSY if s has sent no write, and load explains the delay (16). */
+int kvi_strong_check_overload(const kvi_strong *s) KVI_NODISCARD;
+
 /* --- round.c ---------------------------------------------------------------------------------- */
 
 static inline uint64_t kvi_strong_now(const kvi_strong *s)
@@ -208,8 +225,6 @@ enum kvi_strong_next {
  *  majority has accepted it. counter: of the ballot for a new version. Sets s->outcome. Returns
  *  enum kvi_strong_next, or an error code. */
 int kvi_strong_decide(kvi_strong *s, kvi_object *o, bool settled, uint64_t counter) KVI_NODISCARD;
-/** Returns KV_EBUSY or KV_EUNAVAILABLE if s is a write that is too late to be proposed (6). */
-int kvi_strong_check_time(const kvi_strong *s) KVI_NODISCARD;
 /** Ends the request with s->outcome. o: the version that the answer shows. */
 void kvi_strong_answer(kvi_strong *s, const kvi_object *o);
 /** Ends the request or refresh with err, which is this thread's last error. */

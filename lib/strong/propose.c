@@ -64,6 +64,8 @@ static void decide(kvi_strong *s, kvi_slice encoded, bool settled, bool proposin
         next = kvi_strong_decide(s, &o, settled, counter);
     if (!err && next == KVI_STRONG_WRITE && s->own)
         err = kvi_strong_check_time(s);
+    if (!err && next > KVI_STRONG_ANSWER && proposing)
+        err = kvi_strong_check_queue(s);
     if (err || next < 0) {
         kvi_strong_fail(s, err ? err : next);
     } else if (next == KVI_STRONG_ANSWER) {
@@ -254,10 +256,15 @@ static uint64_t queued_ns(const kvi_strong *s)
     const kvi_cluster *c = s->job.cluster;
     uint64_t next = 0;
 
-    for (unsigned i = 0; i < s->voters.count && kvi_cluster_has_queue(c); i++)
-        if (!s->voter[i].answered && kvi_node_reachable(c, s->voters.nodes[i]))
-            next =
-                kvi_max_u64(next, kvi_retry_queued_ns(&s->voter[i].resend, c, s->voters.nodes[i]));
+    for (unsigned i = 0; i < s->voters.count && kvi_cluster_has_queue(c); i++) {
+        uint64_t node = s->voters.nodes[i];
+
+        if (s->voter[i].answered || !kvi_node_reachable(c, node))
+            continue;
+        next = kvi_max_u64(next, kvi_retry_queued_ns(&s->voter[i].resend, c, node));
+        if (node != c->self && c->in_transit(c->user, node, s->job.id))
+            next = kvi_max_u64(next, c->now_ns + KVI_RESEND_POLL_NS);
+    }
     return next;
 }
 

@@ -195,7 +195,7 @@ uint64_t kvi_strong_ask_due(kvi_strong *s)
 void kvi_strong_begin_round(kvi_strong *s, enum kvi_strong_state state)
 {
     memset(s->voter, 0, sizeof s->voter);
-    s->restored = s->no_space = 0;
+    s->restored = s->no_space = s->erring = 0;
     s->removed = 0;
     s->state = state;
     s->round_ns = kvi_strong_now(s);

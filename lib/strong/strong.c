@@ -158,6 +158,8 @@ static void attempt(kvi_strong *s)
         err = kvi_strong_check_time(s);
     if (!err)
         err = check_clock(s);
+    if (!err)
+        err = kvi_strong_check_get(s);
     if (err == KVI_PENDING)
         return;
     if (err) {
@@ -196,6 +198,7 @@ static void attempt(kvi_strong *s)
 static void end(kvi_strong *s)
 {
     KVI_ASSERT(!s->request && !s->refresh);
+    s->proposer->completing -= s->completes;
     kvi_strong_leave(s);
     kvi_job_end(&s->job);
     kvi_paxos_deinit(&s->paxos);
@@ -222,6 +225,8 @@ static void give_up(kvi_strong *s)
         kvi_strong_fail(s, kvi_error_set(KV_ECANCELED, "the request was canceled"));
     else if (!cluster->ring || kvi_ring_stage(cluster->ring) != KVI_RING_SERVING)
         kvi_strong_fail(s, kvi_preflist_not_serving_error(cluster));
+    else if (kvi_strong_check_overload(s))
+        kvi_strong_fail(s, KV_EBUSY);
     else
         kvi_strong_fail(s, kvi_error_set(KV_EUNAVAILABLE, "%s answered in time",
                                          s->whole ? "some of the key's replicas were restored from "
@@ -339,6 +344,7 @@ static void step(kvi_strong *s)
 {
     uint64_t next = KVI_NEVER;
 
+    s->queued = s->queued || kvi_cluster_has_queue(s->job.cluster);
     if (!has_ended(s) && s->replaced)
         answer_replaced(s);
     if (!has_ended(s))
@@ -440,6 +446,7 @@ static void take_error(kvi_strong *s, unsigned i, int err)
     KVI_STRONG_STORY(s, "%s cannot vote: %s", kvi_job_name(&s->job, s->voters.nodes[i]),
                      kvi_error_name(err));
     s->unreadable |= err == KV_ECORRUPT ? bit : 0;
+    s->erring |= err == KV_EBUSY ? 0 : bit;
     s->no_space |= err == KV_ENOSPC ? bit : 0;
     s->voter[i].resend.due_ns = kvi_strong_now(s) + KVI_STRONG_REFUSED_NS;
     s->ask_all_ns = 0;

@@ -33,7 +33,7 @@
  *    clock says later, so it never returns or proposes a version that lacks its value. A refresh
  *    does the same, unless its key moves.
  * 6. KV_EUNAVAILABLE: the write was never proposed, or a later version was decided without it.
- *    KV_EBUSY: it was never proposed, because a crowd (14) or a queue has taken its time.
+ *    KV_EBUSY: it was never proposed, because a crowd (14) or a queue (16) has taken its time.
  *    KV_EUNCERTAIN: it was proposed, and its outcome was not known in time. The end of the time-out
  *    is reserved for learning the outcome: no write is first proposed then. A put does not wait for
  *    its time-out if too many voters have a full disk.
@@ -66,6 +66,10 @@
  * 15. A get or a delete may have to propose a version again that a full replica lacks (1, 3). If no
  *    quorum can be reached without that replica, it asks for the reserve, too. If the replica still
  *    refuses, and the missing voters are dead, the request fails at once and names the disk.
+ * 16. While a link has a long queue, a version is first proposed only if the time that is left
+ *    covers several rounds like that of its promises. While requests also wait for admission, only
+ *    a few gets propose a version at once. The other requests end with KV_EBUSY. So does one that
+ *    a queue or a crowd has delayed until its time-out, if it has sent no write (overload.c).
  *
  * Step functions of the node's owner thread.
  */
@@ -102,9 +106,11 @@ _Static_assert(KVI_STRONG_PROMISE_NS / KVI_MS_NS + KV_TIMEOUT_DEFAULT_MS <=
 /** This node as a proposer: the keys that it writes or has written (keys.c). */
 typedef struct kvi_strong_proposer {
     kvi_jobs *jobs;
-    kvi_map keys;      /* kvi_strong_key by the hash of the key */
-    kvi_list idle;     /* the keys without a request, the least recently used first */
-    size_t idle_bytes; /* memory of these */
+    kvi_map keys;         /* kvi_strong_key by the hash of the key */
+    kvi_list idle;        /* the keys without a request, the least recently used first */
+    size_t idle_bytes;    /* memory of these */
+    unsigned completing;  /* gets that propose a version (16) */
+    uint64_t quickest_ns; /* the shortest round of promises so far */
 } kvi_strong_proposer;
 
 void kvi_strong_proposer_init(kvi_strong_proposer *proposer, kvi_jobs *jobs);
