@@ -7,8 +7,7 @@
 #include "base/error.h"
 #include "lsm/engine.h"
 
-#define LOW_SPACE_LEVEL0 2u
-#define READERS_MS       1000u /* longest wait for readers to release flushed memtables */
+#define READERS_MS 1000u /* longest wait for readers to release flushed memtables */
 
 /** Puts the writer on the list of stalled writers and requests helper, the task that can free what
  *  it needs. Returns KVI_PENDING, or KV_ENOSPC if background work has just run out of disk space.
@@ -93,13 +92,6 @@ static int wait_for_space(kvi_lsm *l, kvi_lsm_write *w)
     return stall(l, w, KVI_LSM_STALL_DISK_SPACE, &l->clean_task);
 }
 
-/** Returns the number of tables in level 0 that stalls writers. It is small while disk space is
- *  low, because deletes free space only by compaction. */
-static uint32_t level0_stall(const kvi_lsm *l)
-{
-    return atomic_load(&l->disk_space.low) ? LOW_SPACE_LEVEL0 : l->shape.level0_stall;
-}
-
 /** Claims space in the active memtable. Rotates a memtable that is full, or stalls the write if
  *  that is not possible yet. Requires `write_lock`. */
 static int claim_memtable(kvi_lsm *l, kvi_lsm_write *w, const kvi_lsm_write_size *size)
@@ -115,7 +107,8 @@ static int claim_memtable(kvi_lsm *l, kvi_lsm_write *w, const kvi_lsm_write_size
             KV_ENOMEM, "the memtable is full, and a store that is open read-only cannot flush it");
     if (l->imm_count == KVI_LSM_IMM_MAX)
         return stall(l, w, KVI_LSM_STALL_MEMTABLE, &l->flush_task);
-    if (atomic_load(&l->level0_count) >= level0_stall(l))
+    if (atomic_load(&l->level0_count) >=
+        kvi_lsm_level0_stall(&l->shape, atomic_load(&l->disk_space.low)))
         return stall(l, w, KVI_LSM_STALL_LEVEL0, &l->compact_task);
     if (!w->needed && !kvi_lsm_disk_space_is_freed_by(l, w) &&
         kvi_lsm_disk_space_is_low_in_memory(l))

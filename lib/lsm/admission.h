@@ -31,4 +31,11 @@ typedef struct kvi_lsm_write_size {
  *  `write_lock`. */
 int kvi_lsm_admit_write(kvi_lsm *l, kvi_lsm_write *w, const kvi_lsm_write_size *size) KVI_NODISCARD;
 
+/** Returns the number of tables in level 0 that stalls writers. It is small while disk space is
+ *  low, because deletes free space only by compaction. */
+static inline uint32_t kvi_lsm_level0_stall(const kvi_lsm_sizes *shape, bool low_space)
+{
+    return low_space ? 2 : shape->level0_stall;
+}
+
 #endif

@@ -11,8 +11,11 @@
  *    slice, and the beginning, the end of each table and the installation are steps of their own.
  * 4. Nothing takes effect before the last output is synced and the edit is in the manifest. A
  *    failed compaction leaves no trace.
+ * 5. While level 0 stalls writers, a compaction begins or fails. Otherwise the writers would be
+ *    woken, and ask for it again, without end.
  */
 #include "base/check.h"
+#include "lsm/admission.h"
 #include "lsm/ballast.h"
 #include "lsm/engine.h"
 #include "lsm/expiry.h"
@@ -194,6 +197,21 @@ static void pick(kvi_lsm *l, const kvi_version *v, const kvi_lsm_retention *rete
         kvi_lsm_replaced_pick(l, v, left, out);
 }
 
+/** Picks level 0 if it stalls writers and nothing else fits (5). KV_ENOSPC: a table with missing
+ *  ranges blocks it, and there is no space to move that table away. */
+static int pick_for_writers(const kvi_lsm *l, const kvi_version *v, kvi_lsm_pick *p)
+{
+    bool low = atomic_load(&l->disk_space.low);
+
+    if (p->level != KVI_LSM_PICK_NONE || v->level[0].count < kvi_lsm_level0_stall(&l->shape, low))
+        return KV_OK;
+    kvi_lsm_pick_rewrite(v, 0, 0, p);
+    if (p->level != KVI_LSM_PICK_NONE || !low)
+        return KV_OK;
+    return kvi_error_set(KV_ENOSPC, "cannot move a damaged table out of the way of compactions: "
+                                    "the disk is full; free disk space");
+}
+
 /** Leaves only the oldest tables of level 0 in the pick, if larger compactions lacked file
  *  descriptors, or if the output may not fit into the free space: level 0 may have grown since the
  *  reserve was measured. If not even the oldest table fits, only deletes in newer tables can make
@@ -255,6 +273,7 @@ static int compaction_begin(kvi_lsm *l, struct kvi_lsm_compaction **out)
         goto fail;
     c->retention.ranges = c->version->ranges;
     pick(l, c->version, &c->retention, &c->pick);
+    r = pick_for_writers(l, c->version, &c->pick);
     pick_oldest(l, c->version, &c->pick);
     if (c->pick.level == KVI_LSM_PICK_NONE)
         goto fail;

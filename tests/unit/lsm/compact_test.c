@@ -517,3 +517,46 @@ Test(lsm_compact, lack_of_descriptors_is_reported_to_stalled_writers, .init = se
     engine_check(&t, 0, 1, 2);
     engine_check(&t, 1, 10, 1);
 }
+
+/* Makes two tables in level 0, over a table with a delete in level 1, over data in level 2. */
+static void stack_three_levels(void)
+{
+    engine_begin(&t);
+    t.options.shape.level1_bytes = 1 << 10;
+    t.options.shape.level_ratio = 100;
+    t.options.shape.level0_compact = 1;
+    engine_open(&t);
+    engine_put_all(&t, 0, 100, 0);
+    OK(engine_flush(&t));
+    engine_idle(&t);
+    engine_delete(&t, 50);
+    OK(engine_flush(&t));
+    engine_idle(&t);
+    engine_compact_at(&t, 100);
+    for (unsigned edition = 1; edition <= 2; edition++) {
+        engine_put_all(&t, 0, 60, edition);
+        OK(engine_flush(&t));
+    }
+    for (unsigned level = 0; level < 3; level++)
+        cr_assert_gt(engine_stats(&t).table_files[level], 0, "level %u", level);
+}
+
+/* While disk space is low, two tables in level 0 stall writers. Such a writer asks for a compaction
+ * whenever it is woken. So that has to make progress or to fail, with any amount of free space. */
+Test(lsm_compact, level_0_that_stalls_writers_is_compacted_or_fails)
+{
+    for (uint64_t free_bytes = 0; free_bytes < 32 << 10; free_bytes += 2 << 10) {
+        kvi_sim_fs_faults disk = {0};
+
+        stack_three_levels();
+        disk.capacity = kvi_sim_fs_used(t.env.fs) + free_bytes;
+        kvi_sim_fs_set_faults(t.env.fs, &disk);
+        kvi_lsm_disk_space_measure(t.l);
+        engine_request_compaction(&t);
+        engine_idle(&t);
+        cr_assert(engine_stats(&t).table_files[0] < 2 || t.env.log_counts[KV_LOG_ERROR] > 0,
+                  "with %llu free bytes, writers would wait for ever",
+                  (unsigned long long)free_bytes);
+        engine_end(&t);
+    }
+}
