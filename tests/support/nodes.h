@@ -17,8 +17,9 @@
 #include "sim/sim_net.h"
 #include "support/check.h"
 
-#define NODES_MAX 5
-#define MS        KVI_MS_NS
+#define NODES_MAX     5
+#define NODES_IDLE_MS 32u /* between two steps of a node that has nothing to do */
+#define MS            KVI_MS_NS
 
 typedef struct machine {
     kvi_sim_env env;
@@ -232,7 +233,20 @@ static inline void nodes_end(nodes *n)
     free(n);
 }
 
-/* Advances the time by this many milliseconds. After each, steps all open nodes and runs their
+/* Steps a node as an event loop does: when its deadline has come, or something has woken it. Hosts
+ * also step without a reason, so that happens now and then. */
+static inline void nodes_step(nodes *n, unsigned i)
+{
+    kvi_node *node = n->m[i].node;
+
+    /* Tests call the node's modules between the steps, which read the time and queue messages. */
+    kvi_node_update_time(node);
+    if (n->world.now_ns / MS % NODES_IDLE_MS == 0 || !kvi_list_empty(&node->peers.dirty) ||
+        kvi_node_deadline(node) == 0)
+        kvi_node_step(node, 0, 1);
+}
+
+/* Advances the time by this many milliseconds. After each, steps the open nodes and runs their
  * background jobs. */
 static inline void nodes_run(nodes *n, unsigned ms)
 {
@@ -242,9 +256,9 @@ static inline void nodes_run(nodes *n, unsigned ms)
             kvi_sim_clock_advance(&n->m[i].env.clock, MS);
             if (!n->m[i].node)
                 continue;
-            kvi_node_step(n->m[i].node, 0, 1);
+            nodes_step(n, i);
             (void)kvi_sim_exec_run_all(&n->m[i].env.exec, 100);
-            kvi_node_step(n->m[i].node, 0, 1);
+            nodes_step(n, i);
         }
     }
 }
