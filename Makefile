@@ -18,6 +18,8 @@
 #   LANE=clock      run only the tests that depend on the wall clock; LANE=compute: only the others
 #   ASAN_CC=clang   the compiler of the asan profile; TSAN_CC: that of the tsan profile
 #   AGGRESSIVE=1    link the debug tests with a library that gcc has optimized aggressively, and as a whole
+#   JOINED='asan lint'   these profiles, lint or released compile the sources of a folder as one file; needs Python
+#   UBSAN_TRAP=1    clang's UBSan stops a program with SIGILL, and does not describe the error
 #   QUICK_LINK=1    link the tests with gold, or with lld for clang
 #   SEED= SEEDS= SECONDS= OPS= KILLS=   are passed to the tests that use them
 
@@ -124,11 +126,10 @@ PROFILES = release debug asan tsan fuzz valgrind coverage optimized whole
 CHECKS       = -DKVI_CHECK_LOCKS -fno-omit-frame-pointer
 OPT.release  = -O2 -g
 OPT.debug    = -O1 -g $(CHECKS)
-OPT.asan     = -O1 -g $(CHECKS) -fsanitize=address,undefined \
-               -fno-sanitize-recover=all
+UNDEFINED    = -fno-sanitize-recover=all $(if $(UBSAN_TRAP),-fsanitize-trap=undefined)
+OPT.asan     = -O1 -g $(CHECKS) -fsanitize=address,undefined $(UNDEFINED)
 OPT.tsan     = -O1 -g $(CHECKS) -fsanitize=thread
-OPT.fuzz     = -O1 -g $(CHECKS) -fsanitize=fuzzer-no-link,address,undefined \
-               -fno-sanitize-recover=all
+OPT.fuzz     = -O1 -g $(CHECKS) -fsanitize=fuzzer-no-link,address,undefined $(UNDEFINED)
 OPT.valgrind = -O1 -g $(CHECKS)
 OPT.coverage = -O0 -g $(CHECKS) --coverage -fprofile-update=atomic
 OPT.optimized = -O2 $(INLINING) $(CHECKS)
@@ -151,7 +152,7 @@ CC.of    = $(or $(CC.$1),$(CC))
 # gold cannot export the symbols of clang's sanitizers.
 linker_of = $(if $(QUICK_LINK),-fuse-ld=$(if $(findstring clang,$(call CC.of,$1)),lld,gold))
 # Optimizing a unit test takes longer than running it.
-flags_of = $(OPT.$1) $(if $(filter tests/unit/%,$<),-O0) $(CFLAGS)
+flags_of = $(OPT.$1) $(if $(filter tests/unit/% $(BUILD)/$1/tests/unit/%.c,$<),-O0) $(CFLAGS)
 
 # ---- rules of every profile ---------------------------------------------------------------
 
@@ -199,6 +200,22 @@ all_workers   = $(call programs,$1,$(WORKER_SRC))
 INTERPOSED   = tests/support/names.c tests/support/criterion_workers.c
 OWN_RESOLVER = tests/integration/closed_descriptors_test.c
 
+# A compiler needs about as long to start and to read the headers as to translate a source. So JOINED makes one file of the
+# sources that a folder has in each of these sets. Some sources choose their system's features before the first header,
+# and the headers of some helpers exclude each other.
+SET.library = $(KV_SRC) $(SIM_SRC)
+SET.helpers = $(filter-out $(INTERPOSED) $(UNUSED.$1),$(HELPER_SRC)) $(if $(PLAIN.$1),$(PLAIN_SRC))
+SET.clock   = $(filter $(UNIT_SRC),$(call clock_src,$1))
+SET.compute = $(filter $(UNIT_SRC),$(call compute_src,$1))
+NOT_JOINED := $(if $(JOINED),$(shell grep -l '^.define _[A-Z_]*_SOURCE' $(SET.library))) \
+              transport/% tests/fuzz/% tests/integration/% tests/support/%
+# $1 profile, $2 set
+joined_src = $(if $(filter $1,$(JOINED)),$(filter-out $(NOT_JOINED),$(call SET.$2,$1)))
+objects_of = $(call objects,$1,$(filter-out $(call joined_src,$1,$2),$(call SET.$2,$1)) \
+               $(addsuffix $2.joined.c,$(sort $(dir $(call joined_src,$1,$2)))))
+# $1 profile, $2 FOLDER/SET
+parts_of   = $(filter $(wildcard $(dir $2)*.c),$(call joined_src,$1,$(notdir $2)))
+
 # Rewrites a file only if its text has changed, so that a change of options rebuilds the targets that depend on
 # it. Options may contain quotes.
 quote  = '$(subst ','\'',$1)'
@@ -209,12 +226,19 @@ record_lines = @mkdir -p $(@D); new=$@.$$$$; printf '%s\n' $1 >$$new; \
 # Follows a compiler's command. Shows its messages, and keeps them beside the object for lint.
 keep_warnings = 2>$(@:.o=.warnings); status=$$?; [ ! -s $(@:.o=.warnings) ] || cat $(@:.o=.warnings) >&2; exit $$status
 
+# $1 profile, $2 further options
+compile = $(call say,CC,$@)$(call CC.of,$1) $(if $(PLAIN.$1),-Itests/support/plain) \
+          $(FLAGS.$(firstword $(subst /, ,$*))) $(WERROR) $(call flags_of,$1) $(CPPFLAGS) $2 \
+          -MMD -MP -c -o $@ $< $(keep_warnings)
+JOINER  = build-aux/join.py build-aux/amalgamate.py
+
 # $1 profile: the library that its tests are linked with.
 tested_library = $(BUILD)/$(if $(and $(AGGRESSIVE),$(filter debug,$1)),whole/libkvwhole.a,$1/libkvsim.a)
 
 # clang and clang-tidy take a tenth less time if malloc() uses huge pages and keeps more blocks at hand.
 %.o %.ok: private export GLIBC_TUNABLES = glibc.malloc.hugetlb=1:glibc.malloc.top_pad=4194304:glibc.malloc.tcache_count=500
 
+.SECONDEXPANSION:
 define PROFILE_RULES
 $(BUILD)/$1/flags: FORCE | $(DEPS_GOALS)
 	$$(call record,$$(call CC.of,$1) $$(call flags_of,$1) $$(CPPFLAGS) $$(WERROR) \
@@ -223,27 +247,34 @@ $(BUILD)/$1/flags: FORCE | $(DEPS_GOALS)
 
 $(BUILD)/$1/contents: FORCE | $(DEPS_GOALS)
 	$$(call record,$$(KV_SRC) $$(SIM_SRC) $$(HELPER_SRC) $$(UNIT_SRC) $$(PLAIN_SRC) $$(BENCH_SRC) \
-	  $$(call tested_library,$1))
+	  $$(call tested_library,$1) $$(filter $1,$$(JOINED)))
 
 $(BUILD)/$1/selection: FORCE | $(DEPS_GOALS)
 	$$(call record,$$(call selected,$1,$$(UNIT_SRC)) $$(CLOCK_SRC))
 
 $(BUILD)/$1/%.o: %.c $(BUILD)/$1/flags
 	@mkdir -p $$(@D)
-	$$(call say,CC,$$@)$$(call CC.of,$1) $$(if $$(PLAIN.$1),-Itests/support/plain) \
-	  $$(FLAGS.$$(firstword $$(subst /, ,$$<))) $$(WERROR) $$(call flags_of,$1) $$(CPPFLAGS) \
-	  -MMD -MP -c -o $$@ $$< $$(keep_warnings)
+	$$(call compile,$1)
+
+$(BUILD)/$1/%.joined.o: $(BUILD)/$1/%.joined.c $(BUILD)/$1/flags
+	$$(call compile,$1,-iquote $$(*D) -Wno-shadow)
+
+$(BUILD)/$1/%.parts: FORCE | $(DEPS_GOALS)
+	$$(call record,$$(call parts_of,$1,$$*))
+
+$(BUILD)/$1/%.joined.c: $$$$(call parts_of,$1,$$$$*) $(JOINER) $(BUILD)/$1/%.parts
+	$$(Q)python3 -B build-aux/join.py $$(filter %.c,$$^) >$$@
 
 $(BUILD)/$1/libkv.a: $(call objects,$1,$(KV_SRC))
-$(BUILD)/$1/libkvsim.a: $(call objects,$1,$(KV_SRC) $(SIM_SRC))
-$(BUILD)/$1/libkvtest.a: $(call objects,$1,$(filter-out $(INTERPOSED) $(UNUSED.$1),$(HELPER_SRC)) $(if $(PLAIN.$1),$(PLAIN_SRC)))
+$(BUILD)/$1/libkvsim.a: $(call objects_of,$1,library)
+$(BUILD)/$1/libkvtest.a: $(call objects_of,$1,helpers)
 # T: an archive that is not installed only names its objects.
 $(BUILD)/$1/libkv.a $(BUILD)/$1/libkvsim.a $(BUILD)/$1/libkvtest.a: $(BUILD)/$1/contents
 	@rm -f $$@
 	$$(call say,AR,$$@)$$(AR) rcs$(if $(filter-out release,$1),T) $$@ $$(filter %.o,$$^)
 
-$(BUILD)/$1/unit_tests: $(call objects,$1,$(filter $(UNIT_SRC),$(call compute_src,$1))) $(BUILD)/$1/selection
-$(BUILD)/$1/clock_unit_tests: $(call objects,$1,$(filter $(UNIT_SRC),$(call clock_src,$1))) $(BUILD)/$1/selection
+$(BUILD)/$1/unit_tests: $(call objects_of,$1,compute) $(BUILD)/$1/selection
+$(BUILD)/$1/clock_unit_tests: $(call objects_of,$1,clock) $(BUILD)/$1/selection
 $(call programs,$1,$(PROGRAM_SRC) $(FUZZ_SRC)): %: %.o
 $(BUILD)/$1/unit_tests $(BUILD)/$1/clock_unit_tests $(call programs,$1,$(filter-out $(OWN_RESOLVER),$(PROGRAM_SRC))): \
   $(call objects,$1,$(INTERPOSED))
@@ -255,11 +286,11 @@ endef
 $(foreach p,$(PROFILES),$(eval $(call PROFILE_RULES,$p)))
 
 # Generates the code of the whole library once, and not at the link of each test.
-$(BUILD)/whole/libkvwhole.a: $(call objects,whole,$(KV_SRC) $(SIM_SRC)) $(BUILD)/whole/contents
+$(BUILD)/whole/libkvwhole.a: $(call objects_of,whole,library) $(BUILD)/whole/contents
 	$(call say,LINK,$@)$(CC) $(call flags_of,whole) -flto=auto -r -flinker-output=nolto-rel -o $(@:.a=.o) $(filter %.o,$^)
 	$(Q)rm -f $@ && $(AR) rcsT $@ $(@:.a=.o)
 
--include $(foreach p,$(PROFILES),$(patsubst %.o,%.d,$(call objects,$p,$(SOURCES))))
+-include $(wildcard $(foreach d,* */* */*/*,$(PROFILES:%=$(BUILD)/%/$d/*.d)))
 
 .PHONY: FORCE
 FORCE:
@@ -422,7 +453,7 @@ bench-sync: $(REL)/bench/kv_sync $(REL)/bench/kv_merkle  ## cost of Merkle trees
 TEST_LIMIT_S = 1500
 
 # ASAN_MORE= adds options.
-ENV.asan = ASAN_OPTIONS=detect_leaks=1:strict_string_checks=1:detect_stack_use_after_return=1:$(ASAN_MORE) \
+ENV.asan = ASAN_OPTIONS=detect_leaks=1:strict_string_checks=1:detect_stack_use_after_return=1:handle_sigill=1:$(ASAN_MORE) \
            UBSAN_OPTIONS=print_stacktrace=1 OPS=$(or $(OPS),400000) KILLS=$(or $(KILLS),20) \
            SECONDS=$(or $(SECONDS),10) \
            KVT_THREADED='$(THREADED_SRC) $(filter-out $(SIMTEST_SRC),$(SUITE_SRC))'
@@ -466,7 +497,7 @@ RELEASED_DIR = $(BUILD)/debug/released
 RELEASED_LIB = $(RELEASED:%=$(RELEASED_DIR)/%/$(SONAME))
 OLDER_NODE   = tests/older/node.c tests/integration/metal_node.c tests/support/names.c
 $(RELEASED_LIB): $(RELEASED_DIR)/%/$(SONAME): .ci/released | $(DEPS_GOALS)
-	+$(call say,RELEASED,$*)MAKE='$(MAKE)' sh .ci/released $* '$(@D)'
+	+$(call say,RELEASED,$*)MAKE='$(MAKE)' JOIN=$(filter released,$(JOINED)) sh .ci/released $* '$(@D)'
 $(RELEASED_DIR)/node: $(OLDER_NODE) tests/older/kv.h tests/integration/metal_node.h \
   tests/integration/metal_protocol.h $(firstword $(RELEASED_LIB))
 	$(call say,LINK,$@)$(CC) -Itests/older $(FLAGS.tests) -O1 -g $(CFLAGS) -o $@ $(OLDER_NODE) \
@@ -505,9 +536,10 @@ sim: $(call programs,debug,$(SIMTEST_SRC))  ## the simulator's tests; SEEDS= SEE
 # The counters that guide a fuzzer halve the speed of a test, so the tests under ASan do without them. If both profiles
 # have the same compiler, the fuzzers take the folders that no fuzzer enters, and the helpers, from the asan profile.
 NOT_FUZZED = $(patsubst %,lib/%/%,antientropy clients coordinator decisions handoff jobs membership node peers \
-               rebalance repair strong tombstones) transport/%
+               rebalance repair sim strong tombstones) transport/%
 ifeq ($(ASAN_CC),$(FUZZ_CC))
-FUZZ_LIBS = $(call objects,fuzz,$(filter-out $(NOT_FUZZED),$(KV_SRC))) $(BUILD)/asan/libkvtest.a $(BUILD)/asan/libkvsim.a
+FUZZ_LIBS = $(filter-out $(addprefix $(BUILD)/fuzz/,$(NOT_FUZZED)),$(call objects_of,fuzz,library)) \
+            $(BUILD)/asan/libkvtest.a $(BUILD)/asan/libkvsim.a
 else
 FUZZ_LIBS = $(BUILD)/fuzz/libkvtest.a $(BUILD)/fuzz/libkvsim.a
 endif
@@ -550,8 +582,9 @@ models:  ## search the models of protocols for schedules that break them; FULL=1
 self-test: $(BUILD)/debug/tests/planted/skip $(BUILD)/asan/tests/planted/skip
 	@bash .ci/self-test $^
 
-planted-sanitizers: $(BUILD)/asan/tests/planted/leak $(BUILD)/tsan/tests/planted/race
+planted-sanitizers: $(BUILD)/asan/tests/planted/leak $(BUILD)/asan/tests/planted/undefined $(BUILD)/tsan/tests/planted/race
 	@sh .ci/must-fail 'LeakSanitizer: detected memory leaks' $(BUILD)/asan/tests/planted/leak
+	@$(ENV.asan) sh .ci/must-fail 'signed integer overflow\|AddressSanitizer: ILL' $(BUILD)/asan/tests/planted/undefined
 	@sh .ci/must-fail 'ThreadSanitizer: data race' $(BUILD)/tsan/tests/planted/race
 
 coverage: $(call test_programs,coverage) $(call workers,coverage)  ## line coverage by folder
@@ -591,7 +624,8 @@ LINT_SKIP.gcc   = $(BUILT_RELEASE) $(BUILT_TESTS)
 LINT_SKIP.clang = $(filter-out lib/os/lock.c,$(BUILT_ASAN))
 LINT_REL        = $(REL)
 LINT_KEPT       = $(patsubst %.o,%.warnings,$(call objects,release,$(BUILT_RELEASE)) \
-                    $(call objects,debug,$(BUILT_TESTS)) $(call objects,asan,$(BUILT_ASAN)))
+                    $(call objects,debug,$(BUILT_TESTS)) $(call objects,asan,$(INTERPOSED) $(SUITE_SRC) $(WORKER_SRC)) \
+                    $(foreach set,library helpers clock compute,$(call objects_of,asan,$(set))))
 endif
 lint-gcc lint-clang: lint-%: | $(DEPS_GOALS)
 	+@$(MAKE) --no-print-directory BUILD=$(LINT)/$* CC=$* CFLAGS='$(LINT_OPT.$*)' WERROR=-Werror \
@@ -664,13 +698,28 @@ lint-man: | $(DEPS_GOALS)
 # One stamp per file, so that -j runs them in parallel and a second run checks only changed files. The analyzer's limit
 # of states per function is lowered from 225000, which would take eight times as long.
 TIDY_STATES ?= 20000
-TIDY  = $(patsubst %.c,$(LINT)/tidy/%.ok,$(KV_SRC) $(SIM_SRC))
-$(TIDY): $(LINT)/tidy/%.ok: %.c .clang-tidy $(filter include/% lib/%,$(HEADERS)) | $(DEPS_GOALS)
+# $1 checks to turn off or on, $2 sources, $3 further options
+tidy = clang-tidy --quiet --config-file=.clang-tidy --checks='-clang-analyzer-*cplusplus*,$1' $2 -- \
+         $(FLAGS.$(firstword $(subst /, ,$*))) $3 -Xclang -analyzer-config -Xclang max-nodes=$(TIDY_STATES) \
+         >$@.log 2>&1 || { cat $@.log; exit 1; }
+TIDY_USES    = .clang-tidy $(filter include/% lib/%,$(HEADERS))
+TIDY_JOINED  = $(call joined_src,lint,library)
+TIDY         = $(patsubst %.c,$(LINT)/tidy/%.ok,$(call linted,$(filter-out $(TIDY_JOINED),$(SET.library))))
+TIDY_FOLDERS = $(patsubst %,$(LINT)/tidy/%library.ok,$(sort $(dir $(call linted,$(TIDY_JOINED)))))
+$(TIDY): $(LINT)/tidy/%.ok: %.c $(TIDY_USES) | $(DEPS_GOALS)
 	@mkdir -p $(@D)
-	$(call say,TIDY,$<)clang-tidy --quiet --checks='-clang-analyzer-*cplusplus*' $< -- $(FLAGS.$(firstword $(subst /, ,$<))) \
-	  -Xclang -analyzer-config -Xclang max-nodes=$(TIDY_STATES) >$@.log 2>&1 || { cat $@.log; exit 1; }
+	$(call say,TIDY,$<)$(call tidy,,$<)
 	@touch $@
-lint-tidy: $(filter $(or $(LINT_ONLY:%.c=$(LINT)/tidy/%.ok),%),$(TIDY)) | $(DEPS_GOALS)
+# The checks that match patterns spend most of their time in the headers, so they read a folder at once. The analyzer reads
+# each source alone: it would not examine a function again that it has entered from another source.
+PATTERN_CHECKS_OFF = -bugprone-*,-cert-*,-misc-*,-performance-*,-portability-*,-readability-*
+$(TIDY_FOLDERS): $(LINT)/tidy/%.ok: $$(call parts_of,lint,$$*) $(TIDY_USES) $(JOINER) | $(DEPS_GOALS)
+	@mkdir -p $(@D)
+	$(Q)python3 -B build-aux/join.py $(filter %.c,$^) >$(@:.ok=.c)
+	$(call say,TIDY,$(*D))$(call tidy,-clang-analyzer-*$(comma)-readability-duplicate-include,$(@:.ok=.c),-iquote $(*D))
+	$(Q)$(call tidy,$(PATTERN_CHECKS_OFF)$(comma)readability-duplicate-include,$(filter %.c,$^))
+	@touch $@
+lint-tidy: $(TIDY) $(TIDY_FOLDERS) | $(DEPS_GOALS)
 	@[ -n '$(LINT_ONLY)' ] || clang-tidy --quiet --header-filter='kv\.hpp' $(filter %.cpp,$(CPP_SRC)) -- -std=c++17 -Iinclude -Ibindings/cpp \
 	  -Xclang -analyzer-config -Xclang max-nodes=$(TIDY_STATES)
 	@echo 'lint: clang-tidy ok'
