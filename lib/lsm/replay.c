@@ -5,6 +5,7 @@
 
 #include "base/bytes.h"
 #include "base/check.h"
+#include "lsm/ballast.h"
 #include "lsm/log_record.h"
 #include "manifest/file_names.h"
 
@@ -83,6 +84,15 @@ static int set_aside(kvi_lsm_replay *r, size_t capacity)
     return KV_OK;
 }
 
+/** Releases the ballast of the last session. Returns whether there was any. */
+static bool release_old_ballast(const kvi_lsm_replay *r)
+{
+    for (size_t i = 0; i < r->files->count; i++)
+        if (kvi_lsm_ballast_adopt(r->lsm, &r->files->files[i]))
+            return kvi_lsm_ballast_release(r->lsm);
+    return false;
+}
+
 /** Writes the oldest full memtable to a table, so that the replay stays within the budget, whatever
  *  the size of the log. */
 static int spill(kvi_lsm_replay *r)
@@ -98,6 +108,8 @@ static int spill(kvi_lsm_replay *r)
     atomic_store(&l->published, r->last_seq); /* newest sequence for retention.h */
     result = kvi_range_tombstone_edit_add_all(&edit.ranges, kvi_memtable_ranges(oldest));
     if (result == KV_OK)
+        result = kvi_lsm_build_level0(l, oldest, r->version, &f);
+    if (result == KV_ENOSPC && release_old_ballast(r))
         result = kvi_lsm_build_level0(l, oldest, r->version, &f);
     if (result == KV_OK && f) {
         /* Deleted if no manifest names it. But after a failed salvage, the next one uses it. */

@@ -104,3 +104,21 @@ Test(lsm_ballast, it_takes_the_space_of_tables_that_the_close_deletes)
     cr_assert_gt(held(), taken, "other files have taken most of it");
     engine_end(&t);
 }
+
+/* With smaller memtables, the recovery has to flush some of the log. */
+Test(lsm_ballast, it_is_released_for_a_recovery)
+{
+    unsigned n = fill();
+
+    OK(engine_flush(&t));
+    for (unsigned i = 0; i < 400; i++)
+        engine_delete(&t, i);
+    OK(engine_close(&t));
+    kvi_sim_env_restart(&t.env);
+    set_capacity(kvi_sim_fs_used(t.env.fs));
+    t.options.shape.memtable_bytes = 4 << 10;
+    engine_open(&t);
+    engine_check_none(&t, 0, 400);
+    engine_check(&t, 400, n, 0);
+    engine_end(&t);
+}
