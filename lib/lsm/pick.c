@@ -459,6 +459,17 @@ static void pick_deletes(const kvi_version *v, const kvi_lsm_sizes *shape, bool 
         }
 }
 
+/** Picks a table of the fullest level below 0, if that is over its target. New deletes must wait
+ *  for this. Otherwise they would pile up, and never meet the entries that they hide. */
+static void pick_overfull(const kvi_version *v, const kvi_lsm_sizes *shape, uint64_t left,
+                          kvi_lsm_pick *out)
+{
+    uint32_t level = fullest(v, shape, 1u << 0);
+
+    if (level != KVI_LSM_PICK_NONE && pick_deeper(v, level, level_target(shape, level), out))
+        kvi_lsm_pick_limit(v, shape, left, out);
+}
+
 static uint64_t largest_bytes(const kvi_lsm_run *run)
 {
     uint64_t bytes = 0;
@@ -513,6 +524,8 @@ void kvi_lsm_pick_reclaim(const kvi_version *v, const kvi_lsm_sizes *shape, bool
     tight = top.level == KVI_LSM_PICK_NONE || kvi_lsm_pick_bytes(&top) > left;
     if (tight)
         pick_deletes(v, shape, hidden, left, out); /* may free the space that level 0 needs */
+    else
+        pick_overfull(v, shape, left, out);
     if (tight && top.level == 0)
         pick_way_clear(v, shape, left, &top, out);
     if (tight && out->level == KVI_LSM_PICK_NONE)

@@ -14,6 +14,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/hash.h"
 #include "sim/machine.h"
 #include "sim/scale.h"
 
@@ -418,4 +419,49 @@ Test(full_disk, recovers_after_others_took_the_rest)
         cr_assert_eq(kvt_machine_close(&r.m), KV_OK);
         kvt_machine_deinit(&r.m);
     }
+}
+
+#define LONG_KEY 2000u
+
+/* Puts a long key without a value, or deletes it, and checks the size of the files. */
+static int write_long_key(disk_run *r, uint32_t key, bool deletes)
+{
+    uint64_t words[LONG_KEY / 8], used;
+    int err;
+
+    for (size_t i = 0; i < LONG_KEY / 8; i++)
+        words[i] = kvi_mix64((uint64_t)key << 32 | i);
+    err = deletes ? kv_delete(r->m.db, words, sizeof words, NULL, NULL)
+                  : kv_put(r->m.db, words, sizeof words, NULL, 0, NULL, NULL);
+    used = kvi_sim_fs_used(r->m.env.fs);
+    cr_assert_leq(used, r->plan.options.disk, "the %s of key %u leaves %llu bytes on the disk",
+                  deletes ? "delete" : "put", key, (unsigned long long)used);
+    return err;
+}
+
+/* The tombstone of a long key is as large as the entry that it hides. The sizes are in the same
+ * proportions as those of a host. */
+Test(full_disk, deletes_of_long_keys_keep_to_the_limit)
+{
+    static disk_run r;
+    uint32_t keys = 0;
+
+    begin(&r);
+    r.capacity = 0;
+    r.plan.options.disk = r.plan.options.memory;
+    r.plan.options.compression = KV_COMPRESS_NONE;
+    r.plan.shape.memtable_bytes = r.plan.shape.segment_bytes = 32 << 10;
+    r.plan.shape.table_bytes = 128 << 10;
+    r.plan.shape.level1_bytes = 256 << 10;
+    r.plan.shape.level_ratio = 10;
+    r.plan.shape.level0_compact = 6;
+    kvt_machine_init(&r.m, &r.plan, kvt_env_u64("SEED", 1));
+    open_store(&r);
+    while (write_long_key(&r, keys, false) == KV_OK)
+        keys++;
+    cr_assert_gt(keys, r.plan.options.disk / LONG_KEY / 3, "%s", kv_error_detail());
+    for (uint32_t key = 0; key < keys; key++)
+        cr_assert_eq(write_long_key(&r, key, true), KV_OK, "%s", kv_error_detail());
+    cr_assert_eq(kvt_machine_close(&r.m), KV_OK);
+    kvt_machine_deinit(&r.m);
 }
