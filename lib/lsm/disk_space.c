@@ -12,7 +12,7 @@
 
 #define PAUSE_MIN_NS    (10 * KVI_MS_NS)
 #define PAUSE_MAX_NS    KVI_SECOND_NS
-#define MANIFEST_RECORD 256u                  /* approximate bytes of one table in a manifest */
+#define MANIFEST_RECORD 256u                  /* of a table in a manifest, beside its keys */
 #define WORK_BYTES      (UINT64_C(768) << 10) /* buffers of a flush and a compaction */
 /* Bytes that a delete frees by assumption, if average entries are smaller or unknown. */
 #define ENTRY_LEAST     64u
@@ -58,7 +58,9 @@ static uint64_t meanwhile_bytes(kvi_lsm *l, const kvi_version *v)
         return 3 * (uint64_t)l->shape.memtable_bytes + WORK_BYTES;
     bytes = unflushed_bytes(l) + KVI_MANIFEST_AHEAD;
     for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
-        bytes += (uint64_t)v->level[level].count * MANIFEST_RECORD;
+        for (uint32_t i = 0; i < v->level[level].count; i++)
+            bytes += MANIFEST_RECORD + v->level[level].files[i]->smallest.len +
+                     v->level[level].files[i]->largest.len;
     bytes += kvi_min_u64(kvi_version_bytes(v) / 8, 2 * (uint64_t)l->shape.memtable_bytes);
     return bytes + (l->log ? l->shape.segment_bytes : 0);
 }
@@ -205,6 +207,15 @@ bool kvi_lsm_disk_space_is_low(const kvi_lsm *l)
     return atomic_load_explicit(&l->disk_space.low, memory_order_relaxed);
 }
 
+bool kvi_lsm_disk_space_watch_low(kvi_lsm *l)
+{
+    bool low = kvi_lsm_disk_space_is_low(l);
+
+    if (low && bytes_left(l) >= atomic_load(&l->disk_space.reserve))
+        kvi_lsm_task_request(&l->clean_task);
+    return low;
+}
+
 bool kvi_lsm_disk_space_has_half_reserve(kvi_lsm *l)
 {
     kvi_version *v;
@@ -244,6 +255,13 @@ bool kvi_lsm_disk_space_is_freed_by(const kvi_lsm *l, const kvi_lsm_write *w)
 
 /* --- failures and pauses ------------------------------------------------------------------ */
 
+/** Returns whether the disk has the reserve, and as much again for the tables that failed work has
+ *  deleted. */
+static bool has_reserve_on_disk(const kvi_lsm *l)
+{
+    return disk_left(l) / 2 >= atomic_load(&l->disk_space.reserve);
+}
+
 bool kvi_lsm_disk_space_work_failed(kvi_lsm *l, int err)
 {
     kvi_lsm_disk_space *r = &l->disk_space;
@@ -253,6 +271,7 @@ bool kvi_lsm_disk_space_work_failed(kvi_lsm *l, int err)
     if (err != KV_ENOSPC)
         return true;
     kvi_os_mutex_lock(&l->write_lock);
+    r->seen_full = !has_reserve_on_disk(l);
     first = r->failures++ == 0;
     r->retry_ns = kvi_os_mono_ns(l->env.clock) +
                   kvi_min_u64(PAUSE_MAX_NS, PAUSE_MIN_NS << kvi_min_u64(r->failures - 1, 16));
@@ -273,7 +292,8 @@ bool kvi_lsm_disk_space_in_backoff(const kvi_lsm *l)
 {
     KVI_ASSERT(kvi_os_mutex_held(&l->write_lock));
     return KVI_UNLIKELY(l->disk_space.failures > 0) &&
-           kvi_os_mono_ns(l->env.clock) < l->disk_space.retry_ns;
+           kvi_os_mono_ns(l->env.clock) < l->disk_space.retry_ns &&
+           !(l->disk_space.seen_full && has_reserve_on_disk(l));
 }
 
 bool kvi_lsm_disk_space_was_checked(const kvi_lsm *l)

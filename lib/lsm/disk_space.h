@@ -11,6 +11,7 @@
  * 3. After background work has failed for lack of space, it is not retried before `retry_ns`. Each
  *    consecutive failure doubles the pause, up to a second. The first write after the pause
  *    triggers the retry, so there is no timer: without writes, nothing needs the space.
+ *    The pause ends early if the disk was full then, and has ample space now.
  * 4. The limit is enforced by refusing puts early enough. Flushes and compactions of accepted
  *    writes ignore it and may exceed it briefly. So deletes still free space if the limit was set
  *    below the size of the store.
@@ -56,6 +57,7 @@ typedef struct kvi_lsm_disk_space {
     uint32_t failures;              /* consecutive failures of background work for lack of space */
     uint64_t retry_ns;              /* if failures > 0: earliest time of the next attempt */
     uint64_t next_check_ns;         /* puts are refused without another check until then */
+    bool seen_full;                 /* the disk had little space at the last failure */
     bool freeing;                   /* the active memtable has writes that free space */
     char why[KVI_ERROR_DETAIL_MAX]; /* detail of the last failure */
 } kvi_lsm_disk_space;
@@ -72,6 +74,10 @@ uint64_t kvi_lsm_disk_space_for_compaction(kvi_lsm *l, const struct kvi_version 
 
 /** Returns whether disk space was low (1) when it was last measured. */
 bool kvi_lsm_disk_space_is_low(const kvi_lsm *l);
+
+/** Does the same, and requests a measurement if there seems to be space again. For callers that
+ *  write nothing while disk space is low, and so would never learn that. */
+bool kvi_lsm_disk_space_watch_low(kvi_lsm *l);
 
 /** Returns whether disk space is low, but more than half of the reserve is left, and the disk still
  *  has space for the largest compaction. The caller holds no lock. */

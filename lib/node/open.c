@@ -173,7 +173,7 @@ static void raise_stamp_bound(void *user)
 
 static bool disk_is_low(void *user)
 {
-    return kvi_lsm_disk_space_is_low(((kvi_node *)user)->storage.lsm);
+    return kvi_lsm_disk_space_watch_low(((kvi_node *)user)->storage.lsm);
 }
 
 static bool lends_reserve(void *user)
