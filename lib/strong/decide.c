@@ -152,6 +152,16 @@ static bool is_young(const kvi_strong *s, const kvi_sibling *version)
            version->written_ms > now - (int64_t)KV_TIMEOUT_DEFAULT_MS;
 }
 
+/* A refresh on a full node leaves a value alone, too. The replica that lacks it is probably full as
+ * well, so each comparison would propose it again, and interrupt the requests for the key. A
+ * replica that has space fetches the value by its own refresh. */
+static bool is_futile(const kvi_strong *s, bool live)
+{
+    const kvi_cluster *c = s->job.cluster;
+
+    return s->refresh->patient && live && c->disk_is_low && c->disk_is_low(c->user);
+}
+
 int kvi_strong_decide(kvi_strong *s, kvi_object *o, bool settled, uint64_t counter)
 {
     const kvi_sibling *version = kvi_register_version(o);
@@ -166,7 +176,8 @@ int kvi_strong_decide(kvi_strong *s, kvi_object *o, bool settled, uint64_t count
         return decide_write(s, o, live, settled, counter);
     if (s->request)
         s->outcome = live ? KV_OK : KV_ENOTFOUND;
-    if (s->refresh && s->state == KVI_STRONG_READING && is_young(s, version))
+    if (s->refresh && s->state == KVI_STRONG_READING &&
+        (is_young(s, version) || is_futile(s, live)))
         return KVI_STRONG_ANSWER;
     /* Replicas of which some have only a promise become equal by a tombstone. */
     if (expired || (s->refresh && !version))
