@@ -336,10 +336,57 @@ static bool read_without_one_node(c1_load *l)
     return c1_load_open_spaces(l, away);
 }
 
-bool c1_load_fill_and_grow(c1_load *l)
+static bool add_node(c1_load *l)
 {
+    bool good = c1_load_begin_change(l, C1_LOAD_JOIN) &&
+                c1_load_await_change(l, C1_LOAD_JOIN, C1_RULE_GROW);
+
+    l->faulty = true;
+    return good;
+}
+
+/* If each zone has one replica of every key, a node makes space only in its own zone. A put needs
+ * two zones, and so two new nodes. Returns false if the run cannot continue. */
+static bool grow(c1_load *l)
+{
+    bool needs_two = l->plan.zones >= l->plan.n;
     int err = KV_ENOSPC;
 
+    if (!add_node(l))
+        return false;
+    if (needs_two && last_newcomer(l) + 1 == C1_LOAD_MACHINES)
+        return true;
+    if (needs_two && !add_node(l))
+        return false;
+    for (unsigned i = 0; i < RECOVERY_PUTS && err; i++) {
+        c1_load_run(l, RECOVERY_PAUSE);
+        err = c1_load_put_now(l, c1_load_any(l, UINT32_MAX), filling_put(l));
+    }
+    (void)c1_load_judge(l, C1_RULE_GROW, err == KV_OK,
+                        "after the cluster has grown, puts are %s: %s", kv_strerror(err),
+                        kv_error_detail());
+    return true;
+}
+
+/* The nodes of a zone without a new node stay full, and cannot catch up with the others. */
+static bool lift_disk_option(c1_load *l)
+{
+    l->plan.disk_option = 0;
+    for (unsigned i = 0; i < l->plan.nodes; i++) {
+        if (!c1_load_is_node(l, i))
+            continue;
+        c1_load_close(l, i);
+        if (!c1_load_open(l, i))
+            return false;
+        c1_load_run(l, ABSENCE_NS);
+        if (!c1_load_open_spaces(l, i))
+            return false;
+    }
+    return true;
+}
+
+bool c1_load_fill_and_grow(c1_load *l)
+{
     l->faulty = true;
     if (!l->plan.disk_option)
         fill_some(l);
@@ -352,17 +399,8 @@ bool c1_load_fill_and_grow(c1_load *l)
         c1_load_run(l, C1_S);
         put_to_full_cluster(l);
     }
-    if (!read_without_one_node(l) || !c1_load_begin_change(l, C1_LOAD_JOIN) ||
-        !c1_load_await_change(l, C1_LOAD_JOIN, C1_RULE_GROW))
+    if (!read_without_one_node(l) || !grow(l))
         return false;
-    l->faulty = true;
-    for (unsigned i = 0; i < RECOVERY_PUTS && err; i++) {
-        c1_load_run(l, RECOVERY_PAUSE);
-        err = c1_load_put_now(l, c1_load_any(l, UINT32_MAX), filling_put(l));
-    }
-    (void)c1_load_judge(l, C1_RULE_GROW, err == KV_OK,
-                        "after the cluster has grown, puts are %s: %s", kv_strerror(err),
-                        kv_error_detail());
-    free_disks(l);
-    return true; /* the fault stays: a node notices its free space only later */
+    free_disks(l); /* the fault stays: a node notices its free space only later */
+    return !l->plan.disk_option || !l->plan.zones || lift_disk_option(l);
 }
