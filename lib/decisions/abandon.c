@@ -22,10 +22,13 @@
  * 5. A newcomer whose disk is full waits for no weight any more, because the next plan would end in
  *    the same way. Other members that waited for their weight get it by a new plan.
  * 6. The documents are ordinary ones, on which voters of any version decide.
+ * 7. The driver also abandons a join if an old member has had no space for its new replicas for
+ *    KVI_ABANDON_HOSTAGE_NS, and a join without them is possible. That one follows (advance.c, 6).
  */
 #include "base/error.h"
 #include "decisions/impl.h"
 #include "peers/features.h"
+#include "ring/spare.h"
 
 /* --- members that fail ------------------------------------------------------------------------ */
 
@@ -42,6 +45,16 @@ static bool refuses_data(const kvi_decisions *d, const kvi_ring_member *member)
             (report.progress.err == KV_ENOSPC || report.progress.err == KV_EIO));
 }
 
+/** Returns true if the member has no disk space for the data that the plan gives it. */
+static bool has_no_space(const kvi_decisions *d, uint64_t node)
+{
+    kvi_report report;
+
+    kvi_progress_report_of(d, node, &report);
+    return report.progress.epoch == kvi_ring_epoch(d->cluster->ring) && report.source == 0 &&
+           report.progress.err == KV_ENOSPC;
+}
+
 static void note_members(kvi_decisions *d)
 {
     uint32_t count;
@@ -53,7 +66,7 @@ static void note_members(kvi_decisions *d)
         if (!peer || !kvi_local_reaches(d->local, member->node_id))
             continue;
         kvi_reports_of(d, peer)->reached_at = d->cluster->now_ns;
-        if (!refuses_data(d, member))
+        if (!refuses_data(d, member) && !has_no_space(d, member->node_id))
             kvi_reports_of(d, peer)->well_at = d->cluster->now_ns;
     }
 }
@@ -67,8 +80,16 @@ static bool is_silent_for(const kvi_decisions *d, uint64_t node, uint64_t ns)
                ns;
 }
 
-/** Returns true if the member fails now, and has done so for d->hostage_ns. An old report does
- *  not show that: a voter asks for reports only while it is the driver. */
+/** Returns true if the peer has not been well for d->hostage_ns. An old report does not show that:
+ *  a voter asks for reports only while it is the driver. */
+static bool is_long_unwell(const kvi_decisions *d, const kvi_peer *peer)
+{
+    return d->cluster->now_ns - kvi_max_u64(kvi_reports_of(d, peer)->well_at, d->watch_since) >=
+               d->hostage_ns &&
+           d->cluster->now_ns - kvi_reports_of(d, peer)->progress_at < KVI_ABANDON_SUSPENDED_NS;
+}
+
+/** Returns true if the member fails now, and has done so for d->hostage_ns. */
 static bool has_failed(const kvi_decisions *d, uint64_t node)
 {
     const kvi_peer *peer = kvi_peers_find(d->local->peers, node);
@@ -76,10 +97,28 @@ static bool has_failed(const kvi_decisions *d, uint64_t node)
 
     if (!peer || !member || !kvi_local_reaches(d->local, node))
         return is_silent_for(d, node, d->hostage_ns);
-    return d->cluster->now_ns - kvi_max_u64(kvi_reports_of(d, peer)->well_at, d->watch_since) >=
-               d->hostage_ns &&
-           d->cluster->now_ns - kvi_reports_of(d, peer)->progress_at < KVI_ABANDON_SUSPENDED_NS &&
-           refuses_data(d, member);
+    return is_long_unwell(d, peer) && refuses_data(d, member);
+}
+
+static bool stays_full(const void *user, const kvi_ring_member *member)
+{
+    const kvi_decisions *d = user;
+    const kvi_peer *peer = kvi_peers_find(d->local->peers, member->node_id);
+
+    return peer && is_long_unwell(d, peer) && has_no_space(d, member->node_id);
+}
+
+/** Returns a full old member that a sparing join would not wait for (7); 0: there is none. */
+static uint64_t find_full_gainer(const kvi_decisions *d)
+{
+    const kvi_ring *ring = d->cluster->ring;
+    uint64_t node = kvi_ring_is_turned(ring) ? 0 : kvi_ring_find_gainer(ring, stays_full, d);
+    kvi_ring *sparing = NULL;
+
+    if (node == 0 || kvi_ring_spare(ring, &sparing) || !sparing)
+        return 0;
+    kvi_ring_free(sparing);
+    return node;
 }
 
 /* --- hostages --------------------------------------------------------------------------------- */
@@ -162,7 +201,9 @@ static uint64_t find_cause(const kvi_decisions *d)
         if (kvi_ring_is_newcomer(ring, member) && is_silent_for(d, member->node_id, d->silent_ns))
             silent = member->node_id;
     }
-    return silent != 0 || !any ? silent : find_hostages(d);
+    if (silent != 0)
+        return silent;
+    return any ? find_hostages(d) : find_full_gainer(d);
 }
 
 /** Returns true if all members can read a document with a missed member (missed.c, 5). */

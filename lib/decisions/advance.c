@@ -14,11 +14,14 @@
  *    other plan is in progress. Some of them replace a member that is away (missed.c).
  * 5. In a large ring, requests and reports go through delegates (delegates.c). The last few members
  *    that a stage waits for are asked directly.
+ * 6. While no plan is in progress, a member with a full disk reports KV_ENOSPC. If a join would
+ *    give replicas to such a member, the join spares the old members (ring/spare.h).
  */
 
 #include "base/error.h"
 #include "decisions/impl.h"
 #include "peers/features.h"
+#include "ring/spare.h"
 
 /* --- asking for progress, and reporting it ---------------------------------------------------- */
 
@@ -96,6 +99,10 @@ static void begin_report(kvi_decisions *d, uint64_t node, kvi_report *out)
     send_lost_former(d, node);
     kvi_own_disk_check(d);
     kvi_progress_report_of(d, d->cluster->self, out);
+    if (!kvi_ring_target(d->cluster->ring) && !kvi_features_has(d->local, node, KVI_FEATURE_DISK)) {
+        out->progress.complete = true; /* 6 */
+        out->progress.err = KV_OK;
+    }
     msg.u.condition = (kvi_wire_condition){out->store_err, out->restored};
     if ((out->store_err || out->restored) &&
         kvi_features_has(d->local, node, KVI_FEATURE_CONDITION))
@@ -167,6 +174,30 @@ static void log_blocker(kvi_decisions *d, const kvi_blocker *blocker)
                   kvi_log_text("for", why));
 }
 
+static bool is_reported_full(const void *user, const kvi_ring_member *member)
+{
+    kvi_report report;
+
+    kvi_progress_report_of(user, member->node_id, &report);
+    return !member->lost && !member->missed && report.progress.err == KV_ENOSPC;
+}
+
+/** Makes the document that begins a plan for the waiting members (4, 6). */
+static int begin_own_plan(const kvi_decisions *d, const kvi_ring_step *step, uint32_t steps,
+                          kvi_ring **out)
+{
+    kvi_ring *usual = NULL, *sparing = NULL;
+    int err =
+        kvi_ring_plan(d->cluster->ring, kvi_rng_next(&d->cluster->rng) | 1, step, steps, &usual);
+
+    if (usual && kvi_ring_target(usual) && kvi_ring_find_gainer(usual, is_reported_full, d) != 0)
+        err = kvi_ring_spare(usual, &sparing);
+    if (err || sparing)
+        kvi_ring_free(usual);
+    *out = err || sparing ? sparing : usual;
+    return err;
+}
+
 /** Makes the document for the next stage of the plan in progress, or for a plan that gives waiting
  *  members their weight. *out is also NULL if that has to wait for members. */
 static int decide(const kvi_decisions *d, kvi_ring **out)
@@ -183,7 +214,7 @@ static int decide(const kvi_decisions *d, kvi_ring **out)
     if (kvi_progress_find_blocker(d, &step, steps, &blocker) > 0)
         return KV_OK;
     if (!kvi_ring_target(ring))
-        return kvi_ring_plan(ring, kvi_rng_next(&d->cluster->rng) | 1, &step, steps, out);
+        return begin_own_plan(d, &step, steps, out);
     return kvi_ring_is_turned(ring) ? kvi_ring_commit(ring, out) : kvi_ring_turn(ring, out);
 }
 

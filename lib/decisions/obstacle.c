@@ -72,6 +72,8 @@ static suspects find_suspects(const kvi_decisions *d, const kvi_blocker *blocker
         if (kvi_local_reaches(d->local, node)) {
             bool is_current = report.progress.epoch == kvi_ring_epoch(ring);
 
+            if (!kvi_ring_target(ring)) /* a full disk holds up no plan that has yet to begin */
+                report.progress.err = KV_OK;
             s.restored = report.restored ? node : s.restored;
             if (!member->missed && kvi_report_has_bad_disk(&report) &&
                 (s.bad_disk == 0 || node == blocker->node))

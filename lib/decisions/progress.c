@@ -18,6 +18,11 @@ static void own_report(const kvi_decisions *d, kvi_report *out)
     }
     if (out->progress.err && d->mover && d->mover->unreached)
         out->source = d->mover->unreached(d->local->user);
+    if (!kvi_ring_target(ring) && d->cluster->disk_is_low &&
+        d->cluster->disk_is_low(d->cluster->user)) { /* advance.c, 6 */
+        out->progress.complete = false;
+        out->progress.err = KV_ENOSPC;
+    }
     out->progress.stored = d->local->port->stored_bytes(d->local->user);
 }
 

@@ -14,7 +14,6 @@
 #include "sim/c9_world.h"
 #include "sim/scale.h"
 #include "sim/sim_cluster.h"
-#include "support/skip.h"
 
 #define SEEDS      KVT_SCALED(6u)
 #define WORTH      2u
@@ -22,6 +21,8 @@
 #define WRITES     30u /* for each set of full disks */
 #define LEN        300u
 #define AT_ONCE_NS (200 * KVI_MS_NS)
+#define JOIN_S     20u /* less than it takes the voters to abort a plan */
+#define ABORT_S    50u
 #define HOLDERS    (2 * KV_REPLICAS_MAX)
 
 typedef struct world {
@@ -163,13 +164,12 @@ static void delete_one(world *w, const kv_result contexts[OLD_KEYS])
     C9_REQUIRE(&w->c, err == KV_OK, "a delete is %s: %s", kv_strerror(err), kv_error_detail());
 }
 
-static void grow(world *w)
+static void await_join(world *w, unsigned seconds_max)
 {
     kv_ring_status status = KV_RING_STATUS_INIT;
 
-    c9_open(&w->c, w->c.nodes + 1);
     for (unsigned seconds = 0; seconds < 5 || status.stage != KV_RING_SETTLED; seconds++) {
-        C9_REQUIRE(&w->c, seconds < 60, "a full cluster does not grow: %s", status.why);
+        C9_REQUIRE(&w->c, seconds < seconds_max, "a full cluster does not grow: %s", status.why);
         kv_sim_run(w->c.sim, C9_S);
         cr_assert_eq(kv_ring_progress(w->c.db[0], NULL, &status), KV_OK);
     }
@@ -198,10 +198,10 @@ static void run(world *w, uint64_t seed)
         for (unsigned k = 0; k < OLD_KEYS / C9_NODES_MAX; k++)
             delete_one(w, contexts);
     }
-    if (seed == 56)
-        KNOWN_FAULT("seed %d: a join waits for a full old node that gains replicas", 56);
-    else if (seed % 3 != 1)
-        grow(w);
+    if (seed % 3 != 1) {
+        c9_open(&w->c, w->c.nodes + 1);
+        await_join(w, JOIN_S);
+    }
     for (unsigned i = 0; i < w->c.nodes; i++)
         set_full(w, i, false);
     kv_sim_run(w->c.sim, 20 * KVI_MS_NS); /* an engine checks its disk at most so often */
@@ -219,4 +219,46 @@ Test(c9_full, writes_get_the_true_answer_at_once)
 
     for (uint64_t seed = first; seed < first + seeds; seed++)
         run(&w, seed);
+}
+
+/* With zones, the usual join gives old nodes many replicas. late: the disks fill up when that plan
+ * has just begun. */
+static void join_zones(bool late)
+{
+    kv_policy policy = KV_POLICY_INIT;
+    kv_result contexts[OLD_KEYS];
+    static world w;
+    uint64_t epoch;
+
+    w = (world){0};
+    c9_begin_zoned(&w.c, kvt_env_u64("SEED", 1), 5, 3, &policy);
+    put_old_keys(&w, contexts);
+    for (unsigned k = 0; k < 4 * WRITES; k++)
+        write_one(&w);
+    epoch = c9_stats(&w.c, 0).ring_epoch;
+    c9_open(&w.c, w.c.nodes + 1);
+    while (late && c9_stats(&w.c, 0).ring_epoch < epoch + 2)
+        kv_sim_run(w.c.sim, KVI_MS_NS / 10);
+    for (unsigned i = 0; i < w.c.nodes; i++)
+        set_full(&w, i, true);
+    await_join(&w, JOIN_S + (late ? ABORT_S : 0));
+    for (unsigned key = 0; key < w.keys; key++) {
+        char text[32];
+
+        C9_REQUIRE(&w.c, holders_of(&w, name_of(key, "", text)).keepers >= 3,
+                   "key %u has lost a replica", key);
+    }
+    for (unsigned i = 0; i < OLD_KEYS; i++)
+        kv_result_free(&contexts[i]);
+    c9_end(&w.c);
+}
+
+Test(c9_full, a_join_spares_full_nodes)
+{
+    join_zones(false);
+}
+
+Test(c9_full, a_join_begins_again_if_old_nodes_fill_up)
+{
+    join_zones(true);
 }

@@ -5,7 +5,7 @@
 
 void c9_open(c9_world *w, unsigned machine)
 {
-    static const char *const seeds[] = {"m0", "m1"};
+    static const char *const seeds[] = {"m0", "m1"}, *const zones[] = {"a", "b", "c"};
     kv_options o = KV_OPTIONS_INIT;
     bool creates = machine == 0 && kv_sim_now(w->sim) == w->begun_ns;
 
@@ -13,6 +13,7 @@ void c9_open(c9_world *w, unsigned machine)
     o.policy = creates ? &w->policy : NULL;
     o.start = creates ? KV_CREATE : KV_JOIN;
     o.flags = machine == w->nodes ? KV_CLIENT : 0;
+    o.zone = w->zones ? zones[machine % w->zones] : NULL;
     o.seeds = seeds;
     o.seed_count = creates ? 0 : 2;
     o.memory = 4u << 20;
@@ -28,9 +29,15 @@ void c9_close(c9_world *w, unsigned machine)
 
 void c9_begin(c9_world *w, uint64_t seed, unsigned nodes, const kv_policy *policy)
 {
+    c9_begin_zoned(w, seed, nodes, 0, policy);
+}
+
+void c9_begin_zoned(c9_world *w, uint64_t seed, unsigned nodes, unsigned zones,
+                    const kv_policy *policy)
+{
     kv_sim_options o = KV_SIM_OPTIONS_INIT;
 
-    *w = (c9_world){.seed = seed, .nodes = nodes, .policy = *policy};
+    *w = (c9_world){.seed = seed, .nodes = nodes, .zones = zones, .policy = *policy};
     kvt_rng_init(&w->rng, seed ^ 0xc9);
     o.seed = seed;
     o.machines = C9_MACHINES;

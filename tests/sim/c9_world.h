@@ -23,6 +23,7 @@ typedef struct c9_world {
     uint64_t value[512];
     kv_policy policy;
     unsigned nodes;      /* the client is the machine with this number */
+    unsigned zones;      /* the machines take turns in them; 0: none */
     kv *db[C9_MACHINES]; /* NULL: down */
 } c9_world;
 
@@ -31,6 +32,9 @@ typedef struct c9_world {
 
 /** Forms a cluster whose default keyspace has this policy, and opens the client. */
 void c9_begin(c9_world *w, uint64_t seed, unsigned nodes, const kv_policy *policy);
+/** Does the same with up to three zones. */
+void c9_begin_zoned(c9_world *w, uint64_t seed, unsigned nodes, unsigned zones,
+                    const kv_policy *policy);
 void c9_end(c9_world *w);
 
 void c9_open(c9_world *w, unsigned machine);
