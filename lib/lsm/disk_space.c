@@ -137,27 +137,10 @@ uint64_t kvi_lsm_disk_space_for_compaction(kvi_lsm *l, const kvi_version *v)
     return left - kvi_min_u64(meanwhile_bytes(l, v), left / 2);
 }
 
-/** Deletes the files that would not outlast the close, so that the ballast can take their space. */
-static void delete_leftovers(kvi_lsm *l)
-{
-    kvi_lsm_compact_abandon(l);
-    kvi_lsm_flush_abandon(l);
-    kvi_lsm_clean(l);
-    if (l->ready) {
-        kvi_list_push_back(&l->spare, &l->ready->link);
-        l->spare_count++;
-        l->ready = NULL;
-    }
-    (void)kvi_lsm_segments_trim(l, 0);
-}
-
-void kvi_lsm_disk_space_keep_ballast(kvi_lsm *l)
+void kvi_lsm_disk_space_renew_ballast(kvi_lsm *l)
 {
     uint64_t disk;
 
-    if (!atomic_load(&l->disk_space.low))
-        return;
-    delete_leftovers(l);
     (void)kvi_lsm_ballast_release(l); /* there may be space for a larger one now */
     atomic_store(&l->disk_space.given, 0);
     disk = disk_left(l);

@@ -94,6 +94,8 @@ void kvi_lsm_disk_space_measure(kvi_lsm *l);
 /** Keeps ballast for the next session if the disk is full (ballast.h). For closing: no task
  *  runs. */
 void kvi_lsm_disk_space_keep_ballast(kvi_lsm *l);
+/** Its last step: makes the ballast again, as large as the disk allows. */
+void kvi_lsm_disk_space_renew_ballast(kvi_lsm *l);
 
 /** Returns whether the write is accepted while disk space is low: it only deletes, or it deletes
  *  more keys than it puts, and at least as many bytes. A delete counts as an average entry of the
