@@ -262,3 +262,42 @@ Test(c9_full, a_join_begins_again_if_old_nodes_fill_up)
 {
     join_zones(true);
 }
+
+/* A removal cannot spare the other nodes, so they store their new replicas in their reserve. */
+Test(c9_full, full_nodes_take_the_replicas_of_one_that_leaves)
+{
+    kv_policy policy = KV_POLICY_INIT;
+    kv_ring_change change = KV_RING_CHANGE_INIT;
+    kv_ring_status status = KV_RING_STATUS_INIT;
+    kv_plan plan = KV_PLAN_INIT;
+    kv_replica replica = KV_REPLICA_INIT;
+    size_t count = 1;
+    static world w;
+
+    w = (world){0};
+    policy.conflict = KV_LAST_WRITE_WINS;
+    c9_begin(&w.c, kvt_env_u64("SEED", 1), 4, &policy);
+    for (unsigned k = 0; k < 400; k++) /* the logs reach their usual size */
+        cr_assert_eq(put_or_commit(&w, k % WRITES, NULL, true), KV_OK);
+    kv_sim_run(w.c.sim, C9_S);
+    cr_assert_eq(kv_explain(w.c.db[0], "k", 1, NULL, &replica, &count), KV_OK);
+    for (unsigned i = 0; i < w.c.nodes; i++) {
+        kvi_sim_fs *fs = w.c.sim->machines[i].env.fs;
+        kvi_sim_fs_faults faults = {0};
+
+        kvi_lsm_disk_space_measure(w.c.db[i]->store->lsm);
+        faults.capacity = kvi_sim_fs_used(fs) + c9_stats(&w.c, i).disk_reserve / 16 * 15;
+        kvi_sim_fs_set_faults(fs, &faults);
+        kvi_lsm_disk_space_measure(w.c.db[i]->store->lsm);
+    }
+    change.what = KV_RING_REMOVE;
+    change.node = replica.node;
+    plan.changes = &change;
+    plan.change_count = 1;
+    cr_assert_eq(kv_ring_plan(w.c.db[0], &plan, NULL), KV_OK);
+    cr_assert_eq(kv_ring_commit(w.c.db[0], &plan, NULL), KV_OK);
+    kv_sim_run(w.c.sim, JOIN_S * C9_S);
+    cr_assert_eq(kv_ring_progress(w.c.db[replica.address[1] == '0'], NULL, &status), KV_OK);
+    C9_REQUIRE(&w.c, status.stage == KV_RING_SETTLED, "the removal does not end: %s", status.why);
+    c9_end(&w.c);
+}

@@ -451,8 +451,8 @@ Test(full_disk, deletes_of_long_keys_keep_to_the_limit)
     r.plan.options.disk = r.plan.options.memory;
     r.plan.options.compression = KV_COMPRESS_NONE;
     r.plan.shape.memtable_bytes = r.plan.shape.segment_bytes = 32 << 10;
-    r.plan.shape.table_bytes = 128 << 10;
-    r.plan.shape.level1_bytes = 256 << 10;
+    r.plan.shape.table_bytes = 64 << 10;
+    r.plan.shape.level1_bytes = 384 << 10;
     r.plan.shape.level_ratio = 10;
     r.plan.shape.level0_compact = 6;
     kvt_machine_init(&r.m, &r.plan, kvt_env_u64("SEED", 1));
