@@ -25,6 +25,7 @@
 #include <stdio.h>
 
 #include "base/check.h"
+#include "lsm/charge.h"
 #include "lsm/engine.h"
 #include "lsm/log_record.h"
 
@@ -88,6 +89,7 @@ static void encode(const kvi_lsm_write *w, uint8_t *record)
 static void drop_buffer(kvi_lsm *l)
 {
     kvi_mem_free(l->mem, l->log_buffer);
+    kvi_lsm_charge_buffer(l->budget, l->log_buffer_len, 0);
     l->log_buffer = NULL;
     l->log_buffer_len = 0;
 }
@@ -102,6 +104,7 @@ static uint8_t *buffer(kvi_lsm *l, size_t len)
     drop_buffer(l);
     l->log_buffer = kvi_mem_alloc(l->mem, cap);
     l->log_buffer_len = l->log_buffer ? cap : 0;
+    kvi_lsm_charge_buffer(l->budget, 0, l->log_buffer_len);
     if (!l->log_buffer)
         (void)kvi_error_set(KV_ENOMEM, "cannot allocate %zu bytes for log records", len);
     return l->log_buffer;

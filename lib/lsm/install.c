@@ -9,6 +9,7 @@
  *    in use.
  */
 #include "base/check.h"
+#include "lsm/charge.h"
 #include "lsm/engine.h"
 #include "manifest/file_names.h"
 
@@ -138,6 +139,7 @@ int kvi_lsm_install(kvi_lsm *l, kvi_version_edit *edit, bool flushed)
     }
 
     settle_files(edit, base);
+    kvi_lsm_charge_version(l->budget, base, version);
     kvi_os_mutex_lock(&l->write_lock);
     if (edit->flushed_seq)
         atomic_store(&l->flushed_seq, edit->flushed_seq);

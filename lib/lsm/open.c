@@ -8,6 +8,7 @@
  * it shares the lock, recovers into memory, and has no log and no background work.
  */
 #include "base/check.h"
+#include "lsm/charge.h"
 #include "lsm/deleted_runs.h"
 #include "lsm/engine.h"
 #include "lsm/foreign.h"
@@ -266,8 +267,10 @@ static void engine_free(kvi_lsm *l)
         kvi_list_push_back(&l->spare, &l->ready->link);
     free_segments(l, &l->segments, false);
     free_segments(l, &l->spare, true);
-    if (view)
+    if (view) {
+        kvi_lsm_charge_version(l->budget, view->version, NULL);
         kvi_lsm_view_unref(view);
+    }
     while (l->epoch && kvi_epoch_poll(l->epoch))
         ;
     kvi_lsm_clean(l);
@@ -282,6 +285,7 @@ static void engine_free(kvi_lsm *l)
     kvi_lsm_guards_free(l);
     kvi_lsm_deleted_runs_free(l);
     kvi_mem_free(l->mem, l->log_buffer);
+    kvi_lsm_charge_buffer(l->budget, l->log_buffer_len, 0);
     if (l->dir)
         (void)l->dir->ops->close(l->dir);
     deinit_state(l);

@@ -9,6 +9,7 @@
  * memory.
  */
 #include "lsm/recover.h"
+#include "lsm/charge.h"
 
 #include "base/sort.h"
 #include "lsm/ballast.h"
@@ -137,6 +138,7 @@ static int adopt(kvi_lsm *l, kvi_lsm_replay *replay)
     if (!view)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory to open the store");
     kvi_lsm_view_fill(view, replay->memtable, replay->full, replay->full_count, replay->version);
+    kvi_lsm_charge_version(l->budget, NULL, replay->version);
     atomic_store(&l->view, view);
     l->active = replay->memtable;
     if (!l->read_only) { /* read-only, no task flushes them */

@@ -147,6 +147,48 @@ Test(lsm_flush, waits_for_memory_that_a_reader_holds, .init = setup, .fini = tea
     engine_check(&t, 1, 3, 0);
 }
 
+/* The buffers of a compaction of large values leave no memory for another memtable. */
+Test(lsm_flush, waits_for_memory_that_a_compaction_holds, .init = setup, .fini = teardown)
+{
+    engine_waiter w = engine_waiter_new();
+    int r;
+
+    engine_put(&t, 1, 0);
+    atomic_store(&t.l->disk_space.compacting, 1);
+    kvi_budget_charge(&t.budget, KVI_BUDGET_WORK, t.budget.limit);
+    r = kvi_lsm_flush(t.l, &w.waiter);
+    kvi_budget_release(&t.budget, KVI_BUDGET_WORK, t.budget.limit);
+    atomic_store(&t.l->disk_space.compacting, 0);
+    cr_assert_eq(r, KVI_PENDING, "the flush does not wait: %s", kvi_error_detail());
+    engine_idle(&t);
+    cr_assert(w.woken == 1 && w.result == KVI_AGAIN, "%d", w.result);
+    OK(engine_flush(&t));
+    engine_check(&t, 1, 2, 0);
+}
+
+/* Returns the bytes that the engine has allocated, but not charged. */
+static int64_t uncharged(void)
+{
+    return (int64_t)atomic_load(&t.env.alloc.bytes) - (int64_t)atomic_load(&t.budget.used);
+}
+
+/* The description of each table has two keys, and the log keeps the buffer of its largest write. */
+Test(lsm_flush, memory_that_stays_afterwards_is_charged, .init = setup, .fini = teardown)
+{
+    static char key[6000];
+    int64_t before = uncharged();
+
+    for (key[0] = 'a'; key[0] < 'e'; key[0]++) {
+        OK(engine_put_pair(&t, kvi_slice_of(key, sizeof key), text("value")));
+        OK(engine_flush(&t));
+    }
+    engine_idle(&t);
+    cr_assert_lt(uncharged() - before, (int64_t)sizeof key, "memory is not charged");
+    engine_reopen(&t);
+    engine_idle(&t);
+    cr_assert_lt(uncharged() - before, (int64_t)sizeof key, "memory is not charged after opening");
+}
+
 Test(lsm_flush, close_flushes_a_store_without_a_log)
 {
     engine_begin(&t);
