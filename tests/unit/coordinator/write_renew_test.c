@@ -3,6 +3,7 @@
  */
 #include <criterion/criterion.h>
 
+#include "coordinator/impl.h"
 #include "replica/key.h"
 #include "support/cluster.h"
 
@@ -231,12 +232,16 @@ static void begin_generation_after(unsigned steps)
     unsigned nodes[16];
     cl_request before;
     kvt_cluster *cl = begin_forwarded(18, nodes, &before);
+    kvi_jobs *origin = &cl->nodes[nodes[3]].c->jobs;
     kvi_object o;
 
     cl_isolate(cl, nodes[0], true);
     cr_assert_eq(kvt_cluster_call(cl, nodes[1], &before), KV_OK);
     cl_isolate(cl, nodes[0], false);
     cl->delay_max_ns = MS / 100;
+    /* All writes are admitted at once, so more of them wait than one offer can have. */
+    origin->lanes[KVI_LANE_WRITES].window = KVI_LANE_MAX_BYTES;
+    origin->lanes[KVI_LANE_WRITES].used_ns = origin->cluster->now_ns;
     for (unsigned i = 0; i < MANY; i++) {
         cl_request_init(cl, &many[i], KVI_REQUEST_PUT, "key", "after");
         kvt_cluster_begin(cl, nodes[3], &many[i]);

@@ -342,7 +342,10 @@ Test(decisions_missed, a_node_that_was_in_memory_is_not_missed)
     begin(4);
     add_features(1, KVI_FEATURE_IN_MEMORY);
     replace_at_its_address();
-    run(15000);
+    for (unsigned ms = 0; ms < 15000; ms++) { /* a later decision would declare it lost as well */
+        run(1);
+        cr_assert_not(is_missed(0, 1), "plans wait for a node that cannot return");
+    }
     cr_assert_eq(weight_of(0, 3), 100);
     cr_assert_not(has(0, 1), "collections wait for a node that cannot return");
     end();

@@ -32,6 +32,24 @@ static unsigned put_until_refused(unsigned from)
     return from;
 }
 
+/* The host frees memory of an in-memory store without a write, and no time passes. */
+Test(lsm_disk_space, a_store_in_memory_accepts_a_put_as_soon_as_it_has_space)
+{
+    engine_begin(&t);
+    t.options.log = false;
+    t.options.ephemeral = true;
+    t.options.disk = 8 * LIMIT;
+    engine_open(&t);
+    engine_put(&t, 0, 0);
+    kvi_lsm_disk_space_add(t.l, 8 * LIMIT);
+    kvi_lsm_disk_space_measure(t.l);
+    cr_assert_eq(engine_try_put(&t, 1, 0), KV_ENOSPC);
+    kvi_lsm_disk_space_sub(t.l, 8 * LIMIT);
+    cr_assert_eq(engine_try_put(&t, 1, 0), KV_OK, "the put is refused: %s", kvi_error_detail());
+    engine_check(&t, 0, 2, 0);
+    engine_end(&t);
+}
+
 /* Leaves no free byte on the disk. */
 static void fill_disk(void)
 {

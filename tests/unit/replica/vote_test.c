@@ -470,3 +470,24 @@ VOTE_TEST(a_proposer_gets_no_vote_if_the_ring_changes_meanwhile)
     for (unsigned i = 0; i < 3; i++)
         cr_assert_eq(answer_to(requests[i].id)->err, KV_EBUSY);
 }
+
+/* No vote completes while the requests arrive. Each holds its version three times. */
+VOTE_TEST(votes_beyond_their_share_of_the_memory_are_refused)
+{
+    enum { SENT = 40, LEN = 20000, BUDGET = 80 * LEN };
+    static char value[LEN + 1];
+    size_t held = 0;
+
+    memset(value, 'v', LEN);
+    t.r->replica.budget = BUDGET;
+    for (unsigned i = 1; i <= SENT; i++) {
+        kvi_wire_register r = request(KVI_WIRE_REGISTER_ACCEPT, i, 3);
+
+        deliver(r, value);
+        cr_assert(!answer_to(r.id) || answer_to(r.id)->err == KV_EBUSY);
+        held += answer_to(r.id) ? 0 : 3 * LEN;
+    }
+    cr_assert(held > BUDGET / 4 && held < BUDGET / 2, "the votes hold %zu bytes", held);
+    kvt_effects_run(&t.fx);
+    cr_assert_eq(ask_as(request(KVI_WIRE_REGISTER_ACCEPT, SENT + 1, 3), "v")->err, KV_OK);
+}
