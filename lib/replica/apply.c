@@ -6,6 +6,9 @@
  *    whole message is refused.
  * 2. The message is copied, because it is borrowed and the update outlives it.
  * 3. Each APPLY is answered exactly once, whatever its outcome.
+ * 4. Other nodes do not wait for a replica whose disk lags, so their objects pile up there. While
+ *    those take a quarter of the memory budget, further ones are refused with KV_EBUSY. The sender
+ *    repeats them, or keeps a hint.
  */
 #include "replica/apply.h"
 
@@ -16,6 +19,10 @@
 
 #define NONE        UINT32_MAX
 #define HANDOVER_NS KVI_HOUR_NS /* after a plan, for former owners to pass on what owners lack */
+
+#define OBJECT_COPIES   2u /* that a job holds: as received, and as stored */
+#define APPLIES_DIVISOR 4u /* (4) */
+#define APPLIES_ALWAYS  2u /* of any size, so that one can arrive while another is written */
 
 static void answer(kvi_replica *r, uint64_t to, uint64_t id, int err, uint8_t durability,
                    kvi_slice newer)
@@ -42,6 +49,8 @@ void kvi_apply_job_free(kvi_apply_job *job)
     kvi_map_deinit(&job->seen);
     kvi_buf_deinit(&job->bytes);
     job->replica->jobs--;
+    job->replica->applies--;
+    job->replica->apply_bytes -= job->cost;
     kvi_mem_free(mem, job);
 }
 
@@ -126,11 +135,22 @@ static void apply_done(kvi_update *u, int err)
 
 /* --- receiving ------------------------------------------------------------------------------- */
 
+static int check_apply_memory(kvi_replica *r)
+{
+    if (r->apply_bytes <= r->budget / APPLIES_DIVISOR || r->applies < APPLIES_ALWAYS ||
+        r->budget == 0)
+        return KV_OK;
+    r->stats.jobs_refused++;
+    return kvi_error_set(KV_EBUSY, "the objects of other nodes use up their share of the memory");
+}
+
 static int check_message(kvi_replica *r, const kvi_wire_apply *m)
 {
     const kvi_cluster *c = r->cluster;
     int err = kvi_answer_check_ready(r);
 
+    if (!err)
+        err = check_apply_memory(r);
     if (err)
         return err;
     if (m->items.count > KVI_UPDATE_KEYS_MAX)
@@ -237,6 +257,9 @@ int kvi_apply_job_new(kvi_replica *r, uint64_t from, const kvi_wire_apply *m, kv
     if (!job)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for an APPLY request");
     r->jobs++;
+    r->applies++;
+    job->cost = OBJECT_COPIES * m->items.bytes.len;
+    r->apply_bytes += job->cost;
     job->replica = r;
     job->from = from;
     job->id = m->id;

@@ -13,6 +13,7 @@
 typedef struct kvi_apply_job {
     kvi_replica *replica;
     uint64_t from, id, generation;
+    size_t cost; /* part of kvi_replica.apply_bytes */
     uint8_t flags;
     kvi_buf bytes; /* copy of the items */
     uint32_t count;
@@ -24,7 +25,7 @@ typedef struct kvi_apply_job {
 } kvi_apply_job;
 
 /** Checks and copies m, and prepares the update. The caller sets its callbacks and `user`, and
- *  begins it. The job counts towards KVI_REPLICA_JOBS_MAX until it is freed. */
+ *  begins it. The job counts towards the replica's limits until it is freed. */
 int kvi_apply_job_new(kvi_replica *r, uint64_t from, const kvi_wire_apply *m, kvi_apply_job **out)
     KVI_NODISCARD;
 void kvi_apply_job_free(kvi_apply_job *job);

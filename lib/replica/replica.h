@@ -114,12 +114,14 @@ typedef struct kvi_replica {
     kvi_vote_log *votes; /* takes note of each vote. Borrowed; NULL: there is none */
     kvi_replication_stats stats;
     uint64_t next_id;
-    size_t budget;     /* the limit of the store's memory budget; 0: none */
-    size_t vote_bytes; /* the memory of the votes in progress (vote.h, 6) */
-    uint32_t jobs;     /* requests of other nodes in progress, at most KVI_REPLICA_JOBS_MAX */
-    bool full;         /* the last vote for a put found the disk full (vote.c) */
-    bool restoring;    /* it continues from a backup, and copies registers (repair/restored.h) */
-    bool closing;      /* an effect was canceled: no module starts new work */
+    size_t budget;      /* the limit of the store's memory budget; 0: none */
+    size_t vote_bytes;  /* the memory of the votes in progress (vote.h, 6) */
+    size_t apply_bytes; /* the memory of the APPLY and OFFER requests in progress (apply.c, 4) */
+    uint32_t applies;   /* their number */
+    uint32_t jobs;      /* requests of other nodes in progress, at most KVI_REPLICA_JOBS_MAX */
+    bool full;          /* the last vote for a put found the disk full (vote.c) */
+    bool restoring;     /* it continues from a backup, and copies registers (repair/restored.h) */
+    bool closing;       /* an effect was canceled: no module starts new work */
 } kvi_replica;
 
 /** Fails with KV_ENOMEM; then there is nothing to release. The limits of hints are set by the

@@ -232,3 +232,31 @@ APPLY_TEST(survives_running_out_of_memory_anywhere)
     kvi_buf_deinit(&items);
     kvi_buf_deinit(&a);
 }
+
+/* No write completes while the objects arrive. Each is held twice. */
+APPLY_TEST(objects_beyond_their_share_of_the_memory_are_refused)
+{
+    enum { SENT = 20, LEN = 10000 };
+    static char value[LEN + 1];
+    static const struct {
+        size_t budget;
+        unsigned taken;
+    } cases[] = {{80 * LEN, 10}, {2 * LEN, 2}};
+    kvi_buf a = kvt_object(&t, false, 9, 1, memset(value, 'v', LEN));
+
+    for (size_t c = 0; c < sizeof cases / sizeof cases[0]; c++) {
+        unsigned taken = 0;
+
+        t.r->replica.budget = cases[c].budget;
+        for (unsigned i = 0; i < SENT; i++) {
+            const kvi_wire_apply_ack *ack = kvt_ack(&t, kvt_apply(&t, K, &a, 0, 0, KV_DISK));
+
+            cr_assert(!ack || ack->err == KV_EBUSY);
+            taken += !ack;
+        }
+        cr_assert_eq(taken, cases[c].taken, "the replica holds %u objects", taken);
+        kvt_effects_run(&t.fx);
+        cr_assert_eq(kvt_applied(&t, K, &a, 0)->err, KV_OK);
+    }
+    kvi_buf_deinit(&a);
+}
