@@ -14,6 +14,7 @@
 #include "base/bytes.h"
 #include "base/error.h"
 #include "coordinator/impl.h"
+#include "jobs/admission.h"
 
 typedef struct served {
     kvi_coordinator *c;
@@ -129,7 +130,7 @@ static size_t bytes_of(const kvi_wire_forward *f)
 
 static bool has_memory(const kvi_coordinator *c)
 {
-    return c->forwarded.running_bytes <= kvi_jobs_share(&c->jobs) &&
+    return c->forwarded.running_bytes <= kvi_admission_share(&c->jobs) &&
            !kvi_coordinator_is_overfull(c);
 }
 
@@ -251,7 +252,7 @@ static int wait_for_memory(const served *s, const kvi_wire_forward *forward)
     waiter *w;
     int err;
 
-    if (c->forwarded.waiting_bytes > kvi_jobs_share(&c->jobs))
+    if (c->forwarded.waiting_bytes > kvi_admission_share(&c->jobs))
         return busy();
     w = kvi_mem_alloc(c->jobs.mem, bytes);
     if (!w)

@@ -12,6 +12,9 @@
  *    may have failed that is not suspected yet.
  * 5. A running request takes several times the memory of a waiting one. So requests also wait while
  *    those of their lane exceed its share of the memory budget (kvi_jobs_share()).
+ * 6. The shares of all modules add up to more than the budget, because few are used at once. If the
+ *    cache has given way and the budget is still used up, the shares of requests shrink.
+ *    A lane without a running request always admits one, so nothing waits for ever.
  *
  * Scans are not admitted here: an iterator has only a few pages in flight.
  *
@@ -24,6 +27,10 @@
 
 /** A write of this many bytes or more is large. */
 #define KVI_ADMISSION_LARGE_BYTES (16u << 10)
+
+/** Returns the memory that the running requests of one lane may take now (5, 6). The forwarded
+ *  writes that run have the same share, and so have those that wait. */
+size_t kvi_admission_share(const kvi_jobs *jobs);
 
 /** KV_OK: the request may begin now. KVI_PENDING: it waits, and is then started by jobs->restart or
  *  finished. KV_EBUSY, KV_ENOMEM: it is refused. */

@@ -128,3 +128,40 @@ Test(jobs_backlog, read_repairs_beyond_the_share_are_given_up)
     cr_assert_eq(used(), 0);
     kvt_cluster_free(cl);
 }
+
+/* Starts many puts at once, while other memory of the store has `held` bytes. All must succeed.
+ * Returns how many of them ran at first. */
+static uint64_t puts_that_run(enum kvi_budget_consumer consumer, size_t held)
+{
+    static cl_request q[KEYS];
+    kvi_lane *lane;
+    uint64_t running;
+
+    begin(BUDGET / 2);
+    kvi_budget_charge(&cl->nodes[0].budget, consumer, held);
+    lane = &cl->nodes[0].c->jobs.lanes[KVI_LANE_WRITES];
+    lane->window = KVI_LANE_MAX_BYTES;
+    lane->used_ns = cl->now_ns;
+    for (unsigned i = 0; i < KEYS; i++) {
+        cl_request_init(cl, &q[i], KVI_REQUEST_PUT, keys[i], "value");
+        kvt_cluster_begin(cl, 0, &q[i]);
+    }
+    running = lane->count;
+    kvt_cluster_run_ns(cl, 1000 * MS);
+    for (unsigned i = 0; i < KEYS; i++) {
+        cr_assert(q[i].dones == 1 && q[i].r.err == KV_OK, "%s", q[i].r.detail);
+        cl_request_deinit(&q[i]);
+    }
+    kvi_budget_release(&cl->nodes[0].budget, consumer, held);
+    kvt_cluster_free(cl);
+    return running;
+}
+
+Test(jobs_backlog, fewer_requests_run_while_the_budget_is_used_up)
+{
+    uint64_t usual = puts_that_run(KVI_BUDGET_NET, 0);
+
+    cr_assert_lt(puts_that_run(KVI_BUDGET_NET, BUDGET / 2), usual / 2, "as many requests run");
+    cr_assert_eq(puts_that_run(KVI_BUDGET_CACHE, BUDGET / 2), usual);
+    cr_assert_eq(puts_that_run(KVI_BUDGET_RESULT, BUDGET / 2), usual);
+}

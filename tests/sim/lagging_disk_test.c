@@ -1,0 +1,90 @@
+/*
+ * The memory of a node whose disk stalls while it coordinates writes. The other replicas confirm
+ * them, so nothing slows the origins, and each write waits at that node for its disk.
+ */
+#include <criterion/criterion.h>
+#include <kv_sim.h>
+
+#include "sim/sim_cluster.h"
+#include "support/check.h"
+
+#define MACHINES 4u
+#define CLIENT   3u
+#define LAGGING  0u
+#define MEMORY   ((size_t)4 << 20)
+#define PUTS     3000u
+#define WINDOW   64u
+
+static unsigned running;
+
+static void answered(void *user, uint64_t ticket, int err, const kv_result *result)
+{
+    (void)user;
+    (void)ticket;
+    (void)result;
+    cr_assert_eq(err, KV_OK, "%s", kv_error_detail());
+    running--;
+}
+
+static void put(kv *db, unsigned key)
+{
+    kv_request q = KV_REQUEST_INIT;
+
+    q.call = KV_REQUEST_PUT;
+    q.key = q.value = (kv_slice){&key, sizeof key};
+    OK(kv_submit(db, &q, answered, NULL, NULL));
+    running++;
+}
+
+static void write_at(unsigned origin)
+{
+    static const char *const SEED_NODES[] = {"m0"};
+    static const kvi_lsm_sizes REAL = {0};
+    kv_sim_options so = KV_SIM_OPTIONS_INIT;
+    kv *db[MACHINES];
+    kv_sim *sim;
+    unsigned key = 0;
+    size_t peak = 0;
+
+    so.machines = MACHINES;
+    so.partitions_log2 = 6;
+    OK(kv_sim_new(&so, &sim));
+    for (unsigned i = 0; i < MACHINES; i++) {
+        kv_options o = KV_OPTIONS_INIT;
+
+        o.listen = "m";
+        o.start = i ? KV_JOIN : KV_CREATE;
+        o.seeds = SEED_NODES;
+        o.seed_count = 1;
+        o.flags = i == CLIENT ? KV_CLIENT : 0;
+        o.memory = MEMORY;
+        OK(kvi_sim_open_sized(sim, i, &o, &REAL, &db[i]));
+    }
+    kv_sim_run(sim, 5 * KVI_SECOND_NS);
+    OK(kv_put(db[origin], "first", 5, "", 0, NULL, NULL));
+    kv_sim_run(sim, KVI_SECOND_NS);
+    kv_sim_disk_pause(sim, LAGGING, 1);
+    for (unsigned ms = 0; ms < 1000 && key < PUTS; ms++) {
+        while (running < WINDOW)
+            put(db[origin], key++);
+        kv_sim_run(sim, KVI_MS_NS);
+        peak = kvi_max_size(peak, atomic_load(&sim->machines[LAGGING].env.alloc.bytes));
+    }
+    kv_sim_disk_pause(sim, LAGGING, 0);
+    kv_sim_run(sim, KVI_SECOND_NS);
+    cr_assert_eq(running, 0);
+    for (unsigned i = 0; i < MACHINES; i++)
+        OK(kv_close(db[i]));
+    kv_sim_free(sim);
+    cr_assert_leq(peak, MEMORY + MEMORY / 4, "the node has allocated %zu KiB", peak >> 10);
+}
+
+Test(lagging_disk, node_leaves_its_own_writes_to_other_coordinators)
+{
+    write_at(LAGGING);
+}
+
+Test(lagging_disk, node_stops_taking_forwarded_writes)
+{
+    write_at(CLIENT);
+}
