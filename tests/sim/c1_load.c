@@ -57,8 +57,9 @@ static void begin(c1_load *l, uint64_t seed)
 
     c1_load_plan_draw(&l->plan, seed);
     kvt_rng_init(&l->rng, ~seed);
-    for (size_t i = 0; i < sizeof l->noise; i++)
-        l->noise[i] = (uint8_t)kvt_rng_next(&l->rng);
+    for (size_t i = 0; i < sizeof l->noise; i++) /* only the last act reads the later bytes */
+        l->noise[i] =
+            (uint8_t)(i < C1_LOAD_NOISE + C1_LOAD_VALUE_MAX ? kvt_rng_next(&l->rng) : kvi_mix64(i));
     o.seed = seed;
     o.machines = C1_LOAD_MACHINES;
     o.partitions_log2 = l->plan.ring_bits;
@@ -113,8 +114,10 @@ static void play(c1_load *l)
     c1_load_scan(l);
     c1_load_judge_memory(l);
     c1_load_judge_wire(l);
-    if (p->real_sizes && p->links.rate == 0) /* the least memory, and no link that limits */
+    if (p->real_sizes && p->links.rate == 0) { /* the least memory, and no link that limits */
         c1_load_crowd_one_tag(l);
+        c1_load_press_large(l);
+    }
 }
 
 /* Returns true if the seed has no violation but known ones. */

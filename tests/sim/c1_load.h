@@ -25,7 +25,8 @@
 #define C1_LOAD_PAD_MAX    6000u
 #define C1_LOAD_KEY_MAX    (C1_LOAD_PAD_MAX + 24u)
 #define C1_LOAD_VALUE_MIN  16u
-#define C1_LOAD_VALUE_MAX  70000u /* more than a message of the network */
+#define C1_LOAD_VALUE_MAX  70000u       /* more than a message of the network */
+#define C1_LOAD_VALUE_HUGE (512u << 10) /* the limit of the least budget */
 #define C1_LOAD_NOISE      (256u << 10)
 #define C1_LOAD_FLIGHTS    (1u << 16)
 #define C1_LOAD_MARK_LEN   6u
@@ -56,7 +57,7 @@ enum c1_rule {
     C1_RULE_TOMBSTONES, /* no replica keeps anything of a dead key */
     C1_RULE_COMPARED,   /* the replicas of all keyspaces become equal without reads */
     C1_RULE_MEMORY,     /* a store has allocated at most its budget when it is at rest */
-    C1_RULE_PEAK,       /* and a quarter more under load */
+    C1_RULE_PEAK,       /* and a quarter more under load; see also peak_extra */
     C1_RULES
 };
 
@@ -154,10 +155,12 @@ typedef struct c1_load {
     bool faulty, flooded, scanning;
     uint64_t change_begin_ns, change_end_ns; /* of the last change; end UINT64_MAX: in progress */
 
+    size_t peak_extra; /* what the manual allows beyond C1_RULE_PEAK for large values */
+
     c1_load_key keys[C1_LOAD_KEYS];
     unsigned count, running;
     uint64_t good, failed; /* requests */
-    uint8_t noise[C1_LOAD_NOISE + C1_LOAD_VALUE_MAX], value[C1_LOAD_VALUE_MAX];
+    uint8_t noise[C1_LOAD_NOISE + C1_LOAD_VALUE_HUGE], value[C1_LOAD_VALUE_HUGE];
 
     /* A closed loop: an answer starts the next of `left` requests. */
     void (*ask)(struct c1_load *l);
@@ -284,6 +287,10 @@ void c1_load_crowd_one_tag(c1_load *l);
 /** Returns the most requests a second that the cluster completes, of several closed loops. */
 double c1_load_find_best(c1_load *l);
 void c1_load_flood(c1_load *l, double best);
+
+/* c1_load_large.c */
+/** All machines put and get large values, and must keep to their budgets. Ends a run, too. */
+void c1_load_press_large(c1_load *l);
 
 /* c1_load_reads.c */
 void c1_load_read_in_zones(c1_load *l);

@@ -192,7 +192,7 @@ void c1_load_run(c1_load *l, uint64_t ns)
 
     while (c1_load_now(l) < end_ns) {
         kv_sim_run(l->sim, kvi_min_u64(end_ns - c1_load_now(l), l->running ? RUN_STEP_NS : C1_S));
-        judge_allocated(l, C1_RULE_PEAK, l->plan.memory + l->plan.memory / 4);
+        judge_allocated(l, C1_RULE_PEAK, l->plan.memory + l->plan.memory / 4 + l->peak_extra);
     }
 }
 
