@@ -31,6 +31,7 @@ typedef struct load {
     bool tolerates_failures;
     bool traced;         /* a client process counts its own system calls */
     unsigned timeout_ms; /* timeout of each request; 0: the system's default */
+    uint8_t w;           /* kv_op.w of the puts of libkv */
     unsigned in_flight;
     unsigned stride, offset; /* for the share of this load if several loads divide the records */
     size_t value_size;

@@ -23,17 +23,19 @@
 #include "interrupts.h"
 #include "temp_store.h"
 
-#define NODES        4u
-#define NEWCOMER     3u
-#define LEAVER       1u
-#define ALL          ((1u << NODES) - 1)
-#define SMALL        200000u /* records; the large size has ten times as many */
-#define FILL_NS      (100 * KVI_MS_NS)
-#define POLL_NS      (50 * KVI_MS_NS)
-#define LIMIT_NS     (30 * KVI_MINUTE_NS) /* of each wait */
-#define REST_NS      (3 * KVI_SECOND_NS)
-#define REST_DIVISOR 50u /* nodes at rest use less than this fraction of a core together */
-#define GB           1e9
+#define NODES           4u
+#define NEWCOMER        3u
+#define LEAVER          1u
+#define ALL             ((1u << NODES) - 1)
+#define SMALL           200000u /* records; the large size has ten times as many */
+#define FILL_NS         (100 * KVI_MS_NS)
+#define FILL_TIMEOUT_MS 60000u /* compactions delay the puts into a large store */
+#define FILL_FAILURES   30u    /* rounds in a row */
+#define POLL_NS         (50 * KVI_MS_NS)
+#define LIMIT_NS        (30 * KVI_MINUTE_NS) /* of each wait */
+#define REST_NS         (3 * KVI_SECOND_NS)
+#define REST_DIVISOR    50u /* nodes at rest use less than this fraction of a core together */
+#define GB              1e9
 
 enum row { ROW_JOIN, ROW_DELETE, ROW_LEAVE, ROW_SCAN, ROWS };
 
@@ -91,18 +93,23 @@ static bool in_time(uint64_t begin, const char *what)
     return false;
 }
 
-/** Starts node i, and waits until it has its share. */
-static bool join(moving *m, unsigned i)
+/** Waits until this many nodes have their shares. */
+static bool await_members(moving *m, unsigned count)
 {
     uint64_t begin = clock_ns();
-    if (!start(m, i))
-        return false;
     do {
         pause_for(POLL_NS);
         if (!ask(m, 0, NODE_LOOK) || !in_time(begin, "the new node has its share"))
             return false;
-    } while (!m->answer.settled || m->answer.members != i + 1);
+    } while (!m->answer.settled || m->answer.members != count);
     return true;
+}
+
+/** Starts the first three nodes. One that comes after the first put gets its share by a plan. */
+static bool form(moving *m)
+{
+    return start(m, 0) && start(m, 1) && start(m, 2) && ask(m, 0, NODE_FIRST) &&
+           await_members(m, NEWCOMER);
 }
 
 static uint64_t cpu_of_all(const moving *m)
@@ -156,11 +163,16 @@ static uint64_t growth(const uint64_t from[NODES], const uint64_t to[NODES], uns
 
 /* ---- the rows --------------------------------------------------------------------------- */
 
+/** Each put waits for all replicas, so that no repair is left for the rows. A round in which one
+ *  has failed is repeated. */
 static bool fill(moving *m)
 {
     load *l = &m->command.load;
+    unsigned failures = 0;
     *l = (load){.put = true,
                 .random_values = true,
+                .timeout_ms = FILL_TIMEOUT_MS,
+                .w = KV_ALL,
                 .in_flight = LOAD_IN_FLIGHT_MAX,
                 .stride = 1,
                 .value_size = m->options->value_size,
@@ -168,13 +180,18 @@ static bool fill(moving *m)
                 .count = m->records,
                 .keys = m->records,
                 .run_ns = FILL_NS};
-    for (; l->first < m->records; l->first += m->answer.out.all) {
+    while (l->first < m->records) {
         if (!ask(m, 0, NODE_LOAD))
             return false;
-        if (m->answer.out.failed > 0) {
+        failures = m->answer.out.failed > 0 ? failures + 1 : 0;
+        if (failures == FILL_FAILURES) {
             fprintf(stderr, "kv_bench: cannot load the records: %s\n", m->answer.out.error);
             return false;
         }
+        if (failures > 0)
+            pause_for(KVI_SECOND_NS);
+        else
+            l->first += m->answer.out.all;
     }
     return true;
 }
@@ -206,8 +223,8 @@ static bool measure_join(moving *m)
 {
     const unsigned new = 1u << NEWCOMER, old = ALL & ~new;
     totals before, joined, after;
-    if (!rest(m, &before) || !read_totals(m, &before) || !join(m, NEWCOMER) ||
-        !read_totals(m, &joined) || !rest(m, &after))
+    if (!rest(m, &before) || !read_totals(m, &before) || !start(m, NEWCOMER) ||
+        !await_members(m, NODES) || !read_totals(m, &joined) || !rest(m, &after))
         return false;
     uint64_t bytes = joined.received[NEWCOMER];
     m->costs[ROW_JOIN] = (cost){joined.at_ns - before.at_ns,
@@ -238,8 +255,7 @@ static bool measure_leave(moving *m)
 
 static bool measure(moving *m)
 {
-    bool ok = start(m, 0) && start(m, 1) && start(m, 2) && ask(m, 0, NODE_FIRST) && fill(m) &&
-              measure_join(m) && measure_leave(m) && measure_scan(m);
+    bool ok = form(m) && fill(m) && measure_join(m) && measure_leave(m) && measure_scan(m);
     for (unsigned i = 0; i < NODES; i++)
         node_stop(&m->nodes[i]);
     return ok;

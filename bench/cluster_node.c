@@ -105,6 +105,7 @@ static void begin_next(slot *s, uint64_t now)
         return;
     }
     op.flags = KV_OVERWRITE; /* without reading first, as the other systems do */
+    op.w = l->w;
     make_value(r->value, l, s->number);
     value = (kv_slice){r->value, l->value_size};
     submit(s, KV_REQUEST_PUT, value, &op);

@@ -12,6 +12,7 @@
 #include "report.h"
 
 #include <signal.h>
+#include <stdio.h>
 
 static bool run_alone(const options *o)
 {
@@ -31,16 +32,34 @@ static bool run_alone(const options *o)
     return workload_deinit(&w) && ok;
 }
 
-int main(int argc, char **argv)
+/** Returns the exit status. */
+static int run_command(int argc, char **argv)
 {
     options o;
     if (!options_parse(&o, argc, argv))
         return 2;
-    /* If the reader of the output exits early, the stores must still be removed. */
-    signal(SIGPIPE, SIG_IGN);
     static bool (*const run[])(const options *o) = {
         [BENCH_ENGINES] = engine_run,        [BENCH_ALONE] = run_alone,
         [BENCH_CLUSTER] = cluster_run,       [BENCH_JOIN] = cluster_join_run,
         [BENCH_MOVING] = cluster_moving_run, [BENCH_GROWTH] = engine_growth_run};
     return run[o.mode](&o) ? 0 : 1;
+}
+
+/** Measures the goodput of a cluster under overload, and the cost of moving its data. */
+static int run_cluster_rows(char *program)
+{
+    char cluster[] = "--cluster", figures[] = "--figures=overload", systems[] = "--systems=libkv";
+    char moving[] = "--moving";
+    putchar('\n');
+    int status = run_command(4, (char *[]){program, cluster, figures, systems, NULL});
+    putchar('\n');
+    return status != 0 ? status : run_command(2, (char *[]){program, moving, NULL});
+}
+
+int main(int argc, char **argv)
+{
+    /* If the reader of the output exits early, the stores must still be removed. */
+    signal(SIGPIPE, SIG_IGN);
+    int status = run_command(argc, argv);
+    return status == 0 && argc == 1 ? run_cluster_rows(argv[0]) : status;
 }

@@ -55,7 +55,10 @@ static const char usage[] =
     "  --value-size=BYTES  (100), half of it compressible; keys have 16 bytes\n"
     "  --threads=N         for benchmarks without :THREADS (1)\n"
     "  --memory=BYTES      memory budget of the store (64M)\n"
-    "  --compression=N     a zstd level, none, or default\n"
+    "  --compression=N     a zstd level, none, or default\n";
+
+/* C limits the length of one string. */
+static const char cluster_usage[] =
     "usage: kv_bench --cluster [--option=value …]\n"
     "  compares three libkv processes on loopback TCP with Redis and etcd, if installed, and\n"
     "  with a bare exchange of messages\n"
@@ -79,6 +82,7 @@ static const char usage[] =
     "  the cost for each byte of a scan, a join and a leave in an idle cluster of libkv processes\n"
     "  --num=N             records (200K, then 2M); --value-size=BYTES (500); --memory=BYTES "
     "(64M)\n"
+    "without any option: the engines, then --cluster --figures=overload, then --moving\n"
     "all:\n"
     "  --db=DIR            directory for the stores, which are removed afterwards ($TMPDIR or "
     "/tmp)\n"
@@ -331,6 +335,7 @@ static bool parse_option(options *o, int option)
         return parse_count(optarg, 1, UINT64_C(1) << 30, &o->write_rate);
     default:
         fputs(usage, stderr);
+        fputs(cluster_usage, stderr);
         return false;
     }
 }
@@ -417,6 +422,7 @@ bool options_parse(options *o, int argc, char **argv)
     *o = (options){.value_size = SIZE_MAX, .threads = 1, .seed = 1, .repeat = 1};
     if (!parse_list(o, default_list))
         return false;
+    optind = 0; /* an earlier command line may have been parsed */
     char given[sizeof table / sizeof *table + 1] = "";
     for (int c; (c = getopt_long(argc, argv, "", table, NULL)) != -1;) {
         if (!parse_option(o, c))
