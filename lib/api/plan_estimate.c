@@ -10,7 +10,9 @@
 #include "base/struct_size.h"
 #include "ring/ring.h"
 
-/* Bytes that one node receives in a second on a local network, without kv_options.transfer_rate. */
+/* Bytes that one node receives in a second on a local network, without kv_options.transfer_rate. A
+ * join reaches about that if all its nodes share two cores (kv_bench --moving), and a link of
+ * 1 Gbit/s carries it. */
 #define RATE_BYTES (UINT64_C(64) << 20)
 
 static int apply(const kvi_ring *ring, const kv_plan *plan, kvi_ring **out)

@@ -144,6 +144,7 @@ struct kvi_lsm {
     _Atomic(struct kvi_lsm_guards *) guards;    /* NULL until the first conditional write */
     _Atomic(struct kvi_lsm_deleted_runs *) deleted_runs; /* NULL until the first one */
     _Atomic(struct kvi_lsm_ingestion *) ingestion;       /* in progress (ingest.h), or NULL */
+    uint32_t ingested_series; /* of the compaction task; see kvi_sst_builder_set_series() */
 
     kvi_os_mutex manifest_lock; /* held during the manifest's I/O, by background work and open */
     kvi_manifest manifest;

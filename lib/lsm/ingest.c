@@ -242,6 +242,8 @@ static int open_table(ingestion *g, uint32_t busy_level)
     }
     r = kvi_lsm_output_open(&g->output, l, g->level);
     g->output.work = KVI_LSM_BUILDING_INGESTION;
+    if (r == KV_OK)
+        kvi_sst_builder_set_series(g->output.builder, &l->ingested_series);
     return r;
 }
 

@@ -9,6 +9,8 @@
 #include "replica/key.h"
 #include "replica/replica.h"
 
+#define SCAN_SHORT_BYTES (8u << 10) /* a longer page gets its memory at once */
+
 typedef struct read_job {
     kvi_replica *replica;
     uint64_t from, id, generation;
@@ -211,7 +213,13 @@ static int visit_entry(kvi_store_scan *scan, kvi_slice physical, kvi_slice value
 
     (void)skip_to;
     job->more = job->count == scan->limit || (job->count > 0 && len > scan->bytes_max);
-    return job->more ? KVI_AGAIN : put_entry(job, physical, value);
+    if (job->more)
+        return KVI_AGAIN;
+    /* A stream allows twice the bytes that it expects. Growing to them would copy the page. */
+    if (len > SCAN_SHORT_BYTES && job->entries.cap < scan->bytes_max / 2 &&
+        kvi_buf_reserve(&job->entries, scan->bytes_max * 5 / 8 - job->entries.len))
+        return KV_ENOMEM;
+    return put_entry(job, physical, value);
 }
 
 /* Encodes the page of a scan around damage, which cannot visit its entries. */

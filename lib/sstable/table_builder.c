@@ -46,6 +46,7 @@ struct kvi_sst_builder {
     bool kept;               /* some block was added to the cache */
     uint32_t incompressible; /* data blocks in a row that zstd has not made smaller */
     uint32_t untried;        /* data blocks that are still to be stored without an attempt */
+    uint32_t *series;        /* follows `incompressible`; NULL: the table is not one of a series */
     size_t charged;
     bool ended; /* finished or failed; only free may follow */
 };
@@ -100,6 +101,13 @@ void kvi_sst_builder_set_time(kvi_sst_builder *b, int64_t now_ms)
     kvi_sst_expiry_begin(&b->expiry, now_ms);
 }
 
+void kvi_sst_builder_set_series(kvi_sst_builder *b, uint32_t *incompressible)
+{
+    KVI_ASSERT(b->built.entries == 0);
+    b->series = incompressible;
+    b->incompressible = *incompressible;
+}
+
 void kvi_sst_builder_free(kvi_sst_builder *b)
 {
     if (!b)
@@ -134,7 +142,7 @@ static int write_on(kvi_sst_builder *b, const uint8_t *data, size_t len)
 
     if (err)
         return err;
-    if (b->file->ops->write_back)
+    if (b->file->ops->write_back && !b->series)
         b->file->ops->write_back(b->file, b->written, len);
     b->written += len;
     return KV_OK;
@@ -227,6 +235,8 @@ static void note_compression(kvi_sst_builder *b, size_t raw_len)
         return;
     }
     b->incompressible = b->closed.len < raw_len + KVI_SST_TRAILER_LEN ? 0 : b->incompressible + 1;
+    if (b->series)
+        *b->series = b->incompressible;
     if (b->incompressible >= FAILURES_TRIED)
         b->untried = 1u << kvi_min_u64(b->incompressible - FAILURES_TRIED, UNTRIED_BITS);
 }

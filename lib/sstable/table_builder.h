@@ -39,6 +39,10 @@ int kvi_sst_builder_new(const kvi_sst_env *ctx, const kvi_sst_builder_options *o
 /** Sets the current wall clock time, so that expiries close to it are recorded precisely
  *  (expiry.h). Call this before the first entry. */
 void kvi_sst_builder_set_time(kvi_sst_builder *b, int64_t now_ms);
+/** Makes this one of a series of short tables with similar data. *incompressible is 0 at first, and
+ *  outlives the builder. By it each table knows that its predecessor could not be compressed. A
+ *  short table goes to the disk only with its sync. Call this before the first entry. */
+void kvi_sst_builder_set_series(kvi_sst_builder *b, uint32_t *incompressible);
 /** NULL is allowed. */
 void kvi_sst_builder_free(kvi_sst_builder *b);
 
