@@ -223,6 +223,7 @@ struct kvi_exchange {
     kvi_list waiting; /* pieces that are not requested yet, in the order of their keys */
     uint32_t waiting_count, piece_count;
     uint64_t asked_bytes;
+    uint64_t held_bytes;   /* of its pages that are being stored */
     uint32_t stored_space; /* the greatest position up to which a page was stored */
     uint64_t stored_token;
 

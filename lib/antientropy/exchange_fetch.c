@@ -23,10 +23,10 @@
 
 /* The bytes that a piece is cut to: a part of those that the link allows, within limits. */
 #define FLIGHT_PAGES   4u
-#define RATE_PAGES     8u /* a second, at least */
-#define PAGE_BYTES_MAX (KVI_SCAN_BYTES_MAX / 2)
-#define PAGE_SLACK     4096u /* a SCAN allows these bytes beyond twice the expected ones */
-#define PAGE_OVERHEAD  128u  /* bytes of the messages for an empty page */
+#define RATE_PAGES     8u          /* a second, at least */
+#define PAGE_BYTES_MAX (96u << 10) /* a much longer one costs fragments, and memory mappings */
+#define PAGE_SLACK     4096u       /* a SCAN allows these bytes beyond twice the expected ones */
+#define PAGE_OVERHEAD  128u        /* bytes of the messages for an empty page */
 
 #define PUSH_AFTER_NS KVI_SECOND_NS /* longest wait of a page for others to be stored with */
 
@@ -242,6 +242,7 @@ static void page_stored(kvi_intake_page *page)
         s->stored_space = p->space;
         s->stored_token = p->token_to;
     }
+    s->held_bytes -= p->items.len;
     s->all->stream.held_bytes -= p->items.len;
     s->all->window.busy--;
     free_piece(p);
@@ -254,6 +255,7 @@ static void take_page(piece *p, const kvi_wire_scan_answer *m)
     kvi_exchanges *all = p->exchange->all;
     kvi_replica *r = all->replica;
 
+    p->exchange->held_bytes += p->items.len;
     all->stream.held_bytes += p->items.len;
     all->stream.push_ns = kvi_min_u64(all->stream.push_ns, r->cluster->now_ns + PUSH_AFTER_NS);
     all->window.busy++;

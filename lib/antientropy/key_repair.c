@@ -319,7 +319,7 @@ static void refreshed(kvi_refresh *refresh)
             return;
     }
     s->counts.received += refresh->wrote && !m->gained;
-    s->counts.bytes += refresh->wrote && !m->gained ? m->bytes : 0;
+    s->counts.bytes += !err && refresh->wrote && !m->gained ? m->bytes : 0;
     /* The peer stands for the replicas that the proposer needs. */
     end(m, (kvi_exchange_problem){
                err, err == KV_EUNAVAILABLE ||

@@ -4,6 +4,9 @@
  * The donors report how much a plan moves, and the receivers how much has arrived. So the total is
  * known from the start. If a member of an older version takes part, the total is the share of the
  * stored data that the number of moving partitions gives.
+ *
+ * A donor may lack data, for example because its disk is full. If all donors own the same keys,
+ * each counts like the one that has most. Otherwise they may differ because the data is uneven.
  */
 #include "decisions/impl.h"
 #include "peers/features.h"
@@ -44,6 +47,22 @@ static bool is_older(const kvi_decisions *d, uint64_t node)
             !kvi_features_has(d->local, node, KVI_FEATURE_CONDITION));
 }
 
+/** Returns true if each member with weight has a replica of every key. */
+static bool all_own_all(const kvi_ring *ring)
+{
+    uint32_t count, owners = 0;
+    const kvi_ring_member *members = kvi_ring_members(ring, &count);
+    const kvi_ring_space *spaces;
+
+    for (uint32_t i = 0; i < count; i++)
+        owners += members[i].weight > 0;
+    spaces = kvi_ring_spaces(ring, &count);
+    for (uint32_t i = 0; i < count; i++)
+        if (spaces[i].policy.n < owners)
+            return false;
+    return true;
+}
+
 void kvi_progress_state(const kvi_decisions *d, kvi_plan_state *out)
 {
     const kvi_ring *ring = d->cluster->ring;
@@ -51,6 +70,7 @@ void kvi_progress_state(const kvi_decisions *d, kvi_plan_state *out)
     const kvi_ring_member *member = kvi_ring_members(ring, &members);
     kvi_blocker blocker;
     bool older = false;
+    uint64_t donors = 0, most = 0;
 
     *out = (kvi_plan_state){.epoch = kvi_ring_epoch(ring), .plan = kvi_ring_plan_id(ring)};
     for (uint32_t i = 0; i < members; i++, member++) {
@@ -58,14 +78,18 @@ void kvi_progress_state(const kvi_decisions *d, kvi_plan_state *out)
         const kvi_wire_progress *p = &report.progress;
 
         kvi_progress_report_of(d, member->node_id, &report);
+        donors += member->weight > 0 && !member->lost && !member->missed;
         if (member->lost || p->epoch != out->epoch)
             continue;
         older = older || is_older(d, member->node_id);
         out->bytes_done += p->bytes_done;
         out->bytes += p->bytes;
+        most = kvi_max_u64(most, p->bytes);
         out->partitions_done += p->partitions_done;
         out->partitions += p->partitions;
     }
+    if (all_own_all(ring))
+        out->bytes = most * donors;
     out->ring_partitions = UINT32_C(1) << kvi_ring_bits(ring);
     out->splits = kvi_ring_splits(ring);
     out->stored = estimate_stored(d);

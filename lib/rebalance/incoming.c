@@ -453,7 +453,8 @@ static void add_exchanges(const kvi_incoming *m, kvi_rebalance_progress *out)
         if (!s)
             continue;
         moves = moves || !d->problem.err || s->counts.received > 0;
-        out->bytes_done += s->counts.bytes;
+        /* Pages may wait a second for the intake. Those of a retry may fail again. */
+        out->bytes_done += s->counts.bytes + (d->problem.err ? 0 : s->held_bytes);
         out->partitions_done =
             kvi_max_u64(out->partitions_done, count_before(m, s->stored_space, s->stored_token));
     }

@@ -47,7 +47,8 @@ static void add_summaries(kvi_volume *v, const kvi_trees *t)
 {
     const kvi_ring *ring = t->cluster->ring;
     uint64_t bytes[KVI_RING_N_MAX + 1] = {0}, subject = kvi_ring_plan_id(ring);
-    bool plans;
+    const kvi_ring_member *self = kvi_ring_member_of(ring, t->cluster->self);
+    bool plans, newcomer = self && kvi_ring_target(ring) && kvi_ring_is_newcomer(ring, self);
 
     for (uint32_t i = 0; i < t->count; i++) {
         const kvi_trees_space *space = &t->spaces[i];
@@ -64,7 +65,7 @@ static void add_summaries(kvi_volume *v, const kvi_trees *t)
         v->summarized_for = plans ? subject : 0;
     }
     for (unsigned n = 1; n <= KVI_RING_N_MAX; n++) {
-        v->owned += bytes[n];
+        *(newcomer ? &v->gained : &v->owned) += bytes[n];
         if (plans && bytes[n] > 0)
             v->summarized += bytes[n] * mean_share(t->cluster, n) / SHARE_ONE;
     }

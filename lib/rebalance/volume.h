@@ -9,6 +9,7 @@
  *    keyspace that were built since then give the size of a key. If there are none, some are built.
  * 3. A partition without a tree counts like the mean of the others. A keyspace with a summary
  *    counts as evenly spread over its partitions.
+ * 4. A summary counts as gained only at a newcomer, which owns nothing else.
  *
  * The node's owner thread.
  */
@@ -23,7 +24,7 @@
 typedef struct kvi_volume {
     uint64_t owned;    /* bytes in the partitions that this node owns by the old document */
     uint64_t outgoing; /* its share of the bytes that the plan moves (1) */
-    uint64_t gained;   /* bytes that it has of the partitions that it gains, without summaries */
+    uint64_t gained;   /* bytes that it has of the partitions that it gains (4) */
     bool partial;      /* the size of some keyspace is unknown, and is left out */
 
     uint64_t epoch, until_ns; /* of the ring that the above is for, and the end of its use */

@@ -20,7 +20,6 @@
 #include "node/impl.h"
 #include "sim/plan_world.h"
 #include "sim/scale.h"
-#include "sim/sim_cluster.h"
 
 #define KEYS      24u
 #define HOSTAGE_S 75u  /* to notice a death, KVI_ABANDON_HOSTAGE_NS, and the turns of two drivers */
@@ -132,13 +131,6 @@ static bool has_weight(unsigned machine)
     return member && member->weight > 0;
 }
 
-static void set_capacity(unsigned machine, uint64_t bytes)
-{
-    const kvi_sim_fs_faults faults = {.capacity = bytes};
-
-    kvi_sim_fs_set_faults(w->sim->machines[machine].env.fs, &faults);
-}
-
 /* Checks that the status names this node, and takes one of the steps that it offers. */
 static void follow_advice(uint64_t node, unsigned machine)
 {
@@ -149,7 +141,7 @@ static void follow_advice(uint64_t node, unsigned machine)
     (void)snprintf(id, sizeof id, "%016llx", (unsigned long long)node);
     PW_MUST(w, w->status.waits_for == node && strstr(why, id), "%s is not named: %s", id, why);
     if (strstr(why, "free space"))
-        set_capacity(machine, 0);
+        pw_set_capacity(w, machine, 0);
     else if (strstr(why, "start it") && !w->db[machine][0] && pw_draw(w, 2))
         pw_open(w, machine, 0);
     else if (strstr(why, ", or declare it lost"))
@@ -255,10 +247,8 @@ static void newcomers_are_full(enum stage stage)
     (void)stage;
     newcomers = w->spaces > 1 ? newcomers : 1;
     admit();
-    for (unsigned i = w->old; i < w->old + newcomers; i++) {
-        set_capacity(i, kvi_sim_fs_used(w->sim->machines[i].env.fs) + 4096);
-        (void)kv_flush(w->db[i][0]); /* so the store notices it */
-    }
+    for (unsigned i = w->old; i < w->old + newcomers; i++)
+        pw_fill_disk(w, i);
     kv_sim_pause(w->sim, w->old - 1, 0);
     run_s(NOTICE_S);
     if (newcomers == 1) {
@@ -275,8 +265,7 @@ static void member_is_full(enum stage stage)
     unsigned machine = pw_draw(w, w->old - 1);
     kv_plan plan;
 
-    set_capacity(machine, kvi_sim_fs_used(w->sim->machines[machine].env.fs) + 4096);
-    (void)kv_flush(w->db[machine][0]);
+    pw_fill_disk(w, machine);
     if (w->old > 3)
         pw_remove(w, w->old - 1, &plan);
     else
@@ -285,7 +274,7 @@ static void member_is_full(enum stage stage)
     pw_look(w);
     if (w->status.stage != KV_RING_SETTLED)
         follow_advice(w->node[machine], machine);
-    set_capacity(machine, 0);
+    pw_set_capacity(w, machine, 0);
     run_s(5);
 }
 
@@ -475,7 +464,7 @@ static void check_copies(unsigned without)
         for (unsigned i = 0; i < PW_MACHINES; i++)
             copies += w->db[i][0] && !(without >> i & 1) &&
                       kvi_ring_member_of(pw_ring(w, 0), w->node[i]) &&
-                      pw_has_copy(w, i, key / KEYS, key, edition);
+                      pw_has_copy(w, i, key / KEYS, key, &edition);
         PW_MUST(w, copies >= 3, "key %u has only %u copies", key, copies);
     }
 }

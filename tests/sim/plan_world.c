@@ -10,6 +10,7 @@
 #include "api/store.h"
 #include "node/impl.h"
 #include "replica/key.h"
+#include "sim/sim_cluster.h"
 
 const char *pw_format(const char *format, ...)
 {
@@ -107,6 +108,19 @@ void pw_fail(plan_world *w, unsigned machine, enum pw_failure failure)
         pw_crash(w, machine);
 }
 
+void pw_set_capacity(plan_world *w, unsigned machine, uint64_t bytes)
+{
+    const kvi_sim_fs_faults faults = {.capacity = bytes};
+
+    kvi_sim_fs_set_faults(w->sim->machines[machine].env.fs, &faults);
+}
+
+void pw_fill_disk(plan_world *w, unsigned machine)
+{
+    pw_set_capacity(w, machine, kvi_sim_fs_used(w->sim->machines[machine].env.fs) + 4096);
+    (void)kv_flush(w->db[machine][0]);
+}
+
 void pw_repair(plan_world *w, unsigned machine, enum pw_failure failure)
 {
     kv_sim_disk_pause(w->sim, machine, 0);
@@ -117,7 +131,8 @@ void pw_repair(plan_world *w, unsigned machine, enum pw_failure failure)
         pw_open(w, machine, 0);
 }
 
-bool pw_has_copy(plan_world *w, unsigned machine, unsigned space, unsigned key, unsigned value)
+bool pw_has_copy(plan_world *w, unsigned machine, unsigned space, unsigned key,
+                 const unsigned *value)
 {
     const kvi_ring *ring = pw_ring(w, machine);
     const kvi_api_store *store = w->db[machine][0]->store;
@@ -134,7 +149,7 @@ bool pw_has_copy(plan_world *w, unsigned machine, unsigned space, unsigned key, 
     PW_OK(w, kvi_key_data(&physical, id, kvi_ring_token(ring, name), name));
     has = !kvi_storage_get(store->lsm, kvi_buf_slice(&physical), false, &bytes) &&
           !kvi_object_decode(&object, kvi_buf_slice(&bytes)) && object.count == 1 &&
-          kvi_slice_eq(object.siblings[0].value, kvi_slice_of(&value, sizeof value));
+          (!value || kvi_slice_eq(object.siblings[0].value, kvi_slice_of(value, sizeof *value)));
     kvi_object_deinit(&object);
     kvi_buf_deinit(&bytes);
     kvi_buf_deinit(&physical);

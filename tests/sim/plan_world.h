@@ -54,10 +54,16 @@ void pw_open(plan_world *w, unsigned machine, uint32_t flags);
 void pw_close(plan_world *w, unsigned machine);
 void pw_crash(plan_world *w, unsigned machine);
 void pw_fail(plan_world *w, unsigned machine, enum pw_failure failure);
+/** Gives a disk this size; 0: any. */
+void pw_set_capacity(plan_world *w, unsigned machine, uint64_t bytes);
+/** Leaves hardly any space on the disk of an open machine, and lets its store notice that. */
+void pw_fill_disk(plan_world *w, unsigned machine);
 /** Ends a failure. A machine whose disk had errors loses its power first. */
 void pw_repair(plan_world *w, unsigned machine, enum pw_failure failure);
-/** Returns true if the store of an open machine has this value of a key, and no other. */
-bool pw_has_copy(plan_world *w, unsigned machine, unsigned space, unsigned key, unsigned value);
+/** Returns true if the store of an open machine has this value of a key, and no other. NULL: any
+ *  value. */
+bool pw_has_copy(plan_world *w, unsigned machine, unsigned space, unsigned key,
+                 const unsigned *value);
 /** Returns the handle of a keyspace at a member. */
 kv *pw_space(plan_world *w, unsigned machine, unsigned space);
 /** Returns the document of an open machine; NULL: it has none. */

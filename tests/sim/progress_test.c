@@ -8,7 +8,8 @@
  *    kv_plan.seconds is close to the time that passes.
  * 2. The share that is shown is close to the share that was received.
  * 3. It is not near its end for most of the time.
- * 4. No node takes one that has left for a stranger.
+ * 4. While a disk is full, the share is that of the bytes that are stored.
+ * 5. No node takes one that has left for a stranger.
  *
  * SEED: the first seed. SEEDS / 8 seeds run (sim/scale.h). LOG=1 prints the logs and the samples.
  */
@@ -18,7 +19,6 @@
 #include "node/impl.h"
 #include "sim/plan_world.h"
 #include "sim/scale.h"
-#include "support/skip.h"
 
 #define VALUE_LEN    1500u
 #define RATE         (100u << 10) /* kv_options.transfer_rate */
@@ -175,8 +175,96 @@ Test(progress, estimate_and_share_are_close_to_the_bytes_received)
     uint64_t first = kvt_env_u64("SEED", 1);
 
     for (uint64_t seed = first; seed < first + kvt_seeds(8, 2); seed++)
-        if (seed == 15)
-            KNOWN_FAULT("seed %d: the share lags by the pages that wait to be stored", 15);
-        else
-            run_seed(seed);
+        run_seed(seed);
+}
+
+/* --- a disk that fills while the data moves --------------------------------------------------- */
+
+/* Returns the bytes of the keys and values that the new owners of a plan have in their stores. */
+static double stored(const kvi_ring *ring)
+{
+    double bytes = 0;
+
+    for (unsigned key = 0; key < keys; key++) {
+        uint32_t p = kvi_ring_partition(ring, kvi_ring_token(ring, kvi_slice_of(&key, sizeof key)));
+
+        for (unsigned i = 0; i < 4; i++)
+            if (!kvi_ring_is_primary(ring, p, 3, w->node[i]) &&
+                kvi_ring_is_primary(kvi_ring_target(ring), p, 3, w->node[i]) &&
+                pw_has_copy(w, i, w->spaces - 1, key, NULL))
+                bytes += (double)(sizeof key + VALUE_LEN);
+    }
+    return bytes;
+}
+
+/* The pages of up to a second may be on their way to the disk. */
+static void judge_stored(void)
+{
+    const kvi_ring *ring;
+    double bytes;
+
+    pw_look(w);
+    ring = pw_ring(w, 0);
+    if (!kvi_ring_target(ring))
+        return;
+    bytes = stored(ring);
+    PW_MUST(w, is_close((double)w->status.bytes / truth, 1, SIZE_ERROR),
+            "wrong estimate: the total is %.0f bytes, not %.0f", (double)w->status.bytes, truth);
+    PW_MUST(w, is_close((double)w->status.bytes_moved, bytes, SHARE_ERROR * truth + RATE),
+            "wrong share: %.0f bytes are shown, %.0f are stored", (double)w->status.bytes_moved,
+            bytes);
+}
+
+static void fill_disks(unsigned machines)
+{
+    for (unsigned i = 0; i < 4; i++)
+        if (machines >> i & 1 && w->db[i][0])
+            pw_fill_disk(w, i);
+}
+
+/* The disks of one old member, of all, or of the machine that comes or goes are full. They are so
+ * before the plan begins, or from its middle. */
+static void run_full_disk(uint64_t seed)
+{
+    static const unsigned sets[] = {1u << 3 | 1u << 1, 1u << 1, 7u, 1u << 3};
+    bool leaves = seed % 2;
+    unsigned full = sets[seed / 2 % 4];
+    kv_plan plan;
+
+    pw_init(w, seed);
+    w->rate = RATE;
+    pw_form(w, leaves ? 4 : 3, pw_draw(w, 2));
+    keys = pw_draw(w, 4) == 0 ? 1200 : 400;
+    if (!leaves && full >> 1 & 1 && full != 7u) /* so the replicas differ */
+        fill_disks(1u << 1);
+    fill(false);
+    fill_disks(pw_draw(w, 2) ? full : 0);
+    kv_sim_run(w->sim, KVI_SECOND_NS);
+    if (leaves)
+        pw_remove(w, 3, &plan);
+    else
+        pw_open(w, 3, 0);
+    for (unsigned ms = 0; !kvi_ring_target(pw_ring(w, 0)); ms++) {
+        PW_MUST(w, ms < 60000, "the plan does not begin");
+        kv_sim_run(w->sim, KVI_MS_NS);
+    }
+    truth = to_move(pw_ring(w, 0));
+    kv_sim_run(w->sim, pw_draw(w, 3) * (600 * KVI_MS_NS));
+    fill_disks(full);
+    for (unsigned i = 0; i < 10; i++) {
+        kv_sim_run(w->sim, 2 * KVI_SECOND_NS);
+        judge_stored();
+    }
+    for (unsigned i = 0; i < 4; i++)
+        pw_set_capacity(w, i, 0);
+    pw_settle(w, 90);
+    pw_deinit(w);
+}
+
+Test(progress, a_full_disk_changes_neither_total_nor_share)
+{
+    uint64_t first = kvt_env_u64("SEED", 1);
+
+    for (uint64_t seed = first; seed < first + kvt_seeds(100, 4); seed++)
+        run_full_disk(seed);
 }

@@ -144,13 +144,19 @@ Test(rebalance_stream, long_pages_stay_within_the_window, .fini = end)
     (void)fetch_all(expect_too_little);
 }
 
+static void check_bytes_done(void)
+{
+    cr_assert_geq(progress().bytes_done, newcomer()->exchange.stream.held_bytes,
+                  "pages that wait for the intake do not count as moved");
+}
+
 Test(rebalance_stream, the_rate_limits_the_bytes, .fini = end)
 {
     uint64_t took_ns;
 
     begin(ALL_PARTITIONS, 1000);
     newcomer()->exchange.window.rate = KEYS * 1000 / 2;
-    took_ns = fetch_all(NULL);
+    took_ns = fetch_all(check_bytes_done);
     cr_assert(took_ns > 18 * SECOND / 10 && took_ns < 3 * SECOND, "two seconds of bytes take %u ms",
               (unsigned)(took_ns / KVI_MS_NS));
 }
