@@ -20,6 +20,9 @@
 #define SCARCE_PART   4u
 /* It counts as used up if less than this part is left, because running requests still grow. */
 #define SCARCE_MARGIN 8u
+/* A request counts this much as offered or admitted. All counts are halved at RECENT_MAX. */
+#define RECENT_ONE    16u
+#define RECENT_MAX    (256u * RECENT_ONE)
 
 static size_t bytes_of(const kvi_jobs *jobs, const kvi_request *r)
 {
@@ -51,9 +54,36 @@ size_t kvi_admission_share(const kvi_jobs *jobs)
     return kvi_jobs_share(jobs) / (is_scarce(jobs->budget) ? SCARCE_PART : 1);
 }
 
+static void count_offered(kvi_jobs *jobs, kvi_lane *lane)
+{
+    lane->offered += RECENT_ONE;
+    if (lane->offered < RECENT_MAX)
+        return;
+    for (kvi_lane *l = jobs->lanes; l < jobs->lanes + KVI_LANES; l++) {
+        l->offered /= 2;
+        l->admitted /= 2;
+    }
+}
+
+static void admit(kvi_lane *lane, kvi_request *r, size_t bytes, uint64_t now_ns)
+{
+    lane->admitted += RECENT_ONE;
+    kvi_lane_enter(lane, &r->place, bytes, r->timeout_ns, now_ns);
+}
+
+/* Returns true if a lane of writes has to leave a link to the gets (7). */
+static bool yields_to_gets(const kvi_jobs *jobs, const kvi_lane *lane)
+{
+    const kvi_lane *gets = &jobs->lanes[KVI_LANE_GETS];
+
+    return !kvi_list_empty(&gets->waiting) && lane != gets && lane->count > 0 &&
+           kvi_cluster_has_queue(jobs->cluster) &&
+           (uint64_t)lane->admitted * gets->offered > (uint64_t)gets->admitted * lane->offered;
+}
+
 static bool has_space(const kvi_jobs *jobs, const kvi_lane *lane)
 {
-    return kvi_lane_has_space(lane) &&
+    return kvi_lane_has_space(lane) && !yields_to_gets(jobs, lane) &&
            kvi_jobs_cost(lane->count, lane->weight) <= kvi_admission_share(jobs);
 }
 
@@ -162,7 +192,7 @@ static void end_wait(kvi_waiter *w, int err)
         kvi_request_finish(jobs, r, err);
         return;
     }
-    kvi_lane_enter(lane, &r->place, bytes_of(jobs, r), r->timeout_ns, now_ns);
+    admit(lane, r, bytes_of(jobs, r), now_ns);
     r->timeout_ns -= now_ns - r->begun_ns;
     jobs->restart(jobs, r);
 }
@@ -221,8 +251,9 @@ int kvi_admission_ask(kvi_jobs *jobs, kvi_request *request)
     kvi_background_note_request(jobs->cluster);
     bytes = bytes_of(jobs, request);
     lane = lane_of(jobs, request, bytes);
+    count_offered(jobs, lane);
     if (!has_space(jobs, lane) || !kvi_list_empty(&lane->waiting))
         return begin_wait(jobs, request, lane);
-    kvi_lane_enter(lane, &request->place, bytes, request->timeout_ns, jobs->cluster->now_ns);
+    admit(lane, request, bytes, jobs->cluster->now_ns);
     return KV_OK;
 }

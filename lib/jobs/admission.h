@@ -15,6 +15,9 @@
  * 6. The shares of all modules add up to more than the budget, because few are used at once. If the
  *    cache has given way and the budget is still used up, the shares of requests shrink.
  *    A lane without a running request always admits one, so nothing waits for ever.
+ * 7. A write puts several copies into the queue of a link, and the gets behind them shrink their
+ *    window although they cost little. So while gets wait and a link has a queue, no greater part
+ *    of the writes is admitted than of the gets. One write of each lane may always run.
  *
  * Scans are not admitted here: an iterator has only a few pages in flight.
  *

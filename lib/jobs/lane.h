@@ -70,6 +70,7 @@ struct kvi_lane {
     uint64_t shared_ns;  /* like the base, but with the queues that others have caused (4) */
     uint64_t longest_ns; /* the longest time of a request in the last rounds */
     kvi_lane_round round;
+    uint32_t offered, admitted; /* of the owner: recent requests, and those that it has let in */
 };
 
 void kvi_lane_init(kvi_lane *l);
