@@ -8,7 +8,6 @@
 #include <stdlib.h>
 
 #include "sim/scale.h"
-#include "support/skip.h"
 
 #define SEEDS       KVT_SCALED(2 * C1_LOAD_ACTS)
 #define WORTH       12u /* seeds of the swarm for one loaded seed */
@@ -27,21 +26,6 @@ static const char *const RULES[C1_RULES] = {
     [C1_RULE_COMPARED] = "compared",   [C1_RULE_MEMORY] = "memory",
     [C1_RULE_PEAK] = "peak",
 };
-
-/* Rules that the library is known to break in these seeds; kv_cluster(7) states the limits. Each
- * counts as a skipped test. A change of the traces may move such a fault to another seed. */
-static const struct {
-    uint64_t seed;
-    enum c1_rule rule;
-} KNOWN_FAULTS[] = {{11, C1_RULE_GROW}, {17, C1_RULE_GOODPUT}};
-
-static bool is_known(uint64_t seed, unsigned rule)
-{
-    for (size_t i = 0; i < sizeof KNOWN_FAULTS / sizeof KNOWN_FAULTS[0]; i++)
-        if (KNOWN_FAULTS[i].seed == seed && KNOWN_FAULTS[i].rule == rule)
-            return true;
-    return false;
-}
 
 /* --- one seed --------------------------------------------------------------------------------- */
 
@@ -120,7 +104,7 @@ static void play(c1_load *l)
     }
 }
 
-/* Returns true if the seed has no violation but known ones. */
+/* Returns true if the seed has no violation. */
 static bool report(const c1_load *l)
 {
     bool good = true;
@@ -128,11 +112,6 @@ static bool report(const c1_load *l)
     for (unsigned rule = 0; rule < C1_RULES; rule++) {
         if (!l->why[rule][0])
             continue;
-        if (is_known(l->plan.seed, rule)) {
-            KNOWN_FAULT("seed %llu, rule %s: %s", (unsigned long long)l->plan.seed, RULES[rule],
-                        l->why[rule]);
-            continue;
-        }
         if (good)
             c1_load_plan_print(&l->plan);
         good = false;

@@ -16,8 +16,4 @@
         cr_skip_test();                                                          \
     } while (0)
 
-/** Counts a judgment as skipped, because the library is known to fail it. The test goes on. */
-#define KNOWN_FAULT(format, ...) \
-    (void)fprintf(stderr, "[skipped] %s: a known fault: " format "\n", __FILE__, __VA_ARGS__)
-
 #endif
