@@ -555,7 +555,7 @@ typedef struct kv_options {
     const struct kv_tls *tls; /* only for the default transport: see kv_tcp_options.tls */
     kv_slice cluster_key;     /* only for the default transport: see kv_tcp_options.cluster_key */
     /* Placed: the timeout of every call that sets none, including calls without a kv_op, such as
-       kv_space(). It limits each kv_iter_next(), and each page that kv_dump() fetches.
+       kv_space(). For an iterator it limits each page, and one call may fetch several.
        0: KV_TIMEOUT_DEFAULT_MS. */
     uint32_t timeout_ms;
     uint32_t reserved2; /* 0 */
@@ -1046,9 +1046,9 @@ KV_API int64_t kv_next_deadline(kv *db);
  *   hash tag, the iterator visits the keys with that tag in key order. Otherwise it visits the
  *   whole keyspace in ring order, and from and to are KV_EINVAL. An iterator fetches pages of
  *   entries. It returns for each key what a get with the keyspace's r would have returned when the
- *   page was fetched. It may fail like a get, or time out among many keys that it skips; the next
- *   call continues. kv_iter_seek() to the last key seen resumes an iteration, also on another node.
- *   An entry with siblings has KV_ENTRY_SIBLINGS and shows the first; kv_options.merge is not used.
+ *   page was fetched. It may fail like a get; the next call tries again. kv_iter_seek() to the last
+ *   key seen resumes an iteration, also on another node. An entry with siblings has
+ *   KV_ENTRY_SIBLINGS set and shows the first one; kv_options.merge is not called.
  * - kv_sync(), kv_flush(), kv_checkpoint(), kv_verify() and kv_stats() apply to this node's data,
  *   kv_dump() and kv_load() to the whole cluster. kv_statistics counts the requests made at this
  *   node.

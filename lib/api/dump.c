@@ -82,8 +82,6 @@ static int dump_entries(dump *d, kv *space)
     err = kv_iter_open(space, &range, &it);
     if (err)
         return err;
-    if (space->store->placed) /* a dump cannot be continued after an error */
-        kvi_api_placed_iter_set_patient(kvi_api_placed_iter_of(it));
     while (!err && (err = kv_iter_next(it, &e)) == KV_OK)
         err = e.flags & KV_ENTRY_SIBLINGS ? add_siblings(d, it, e.key) : add_entry(d, &e);
     kv_iter_close(it);

@@ -230,7 +230,7 @@ int kv_iter_seek_last(kv_iter *iter)
         kvi_slice_of(next_space, kvi_keyspace_put_prefix(next_space, iter->space.space + 1)));
 }
 
-kvi_api_placed_iter *kvi_api_placed_iter_of(const kv_iter *iter)
+const kvi_api_placed_iter *kvi_api_placed_iter_of(const kv_iter *iter)
 {
     return iter->placed;
 }

@@ -119,14 +119,12 @@ void kvi_api_placed_iter_close(kvi_api_placed_iter *walk);
 int kvi_api_placed_iter_renew(kvi_api_placed_iter *walk, const kv_range *range) KVI_NODISCARD;
 /** entry has been checked. It may be NULL. */
 int kvi_api_placed_iter_next(kvi_api_placed_iter *walk, kv_entry *entry) KVI_NODISCARD;
-/** Gives each page a whole time-out, however many a call needs. For callers without a deadline. */
-void kvi_api_placed_iter_set_patient(kvi_api_placed_iter *walk);
 /** Fills result with all values of the entry that was returned last, and returns as a get of its
  *  key would. Asks no replica. */
 int kvi_api_placed_iter_values(const kvi_api_placed_iter *walk, kvi_slice key, kv_result *result)
     KVI_NODISCARD;
 /** Returns the iterator behind one of a placed store. Defined in iter.c. */
-kvi_api_placed_iter *kvi_api_placed_iter_of(const kv_iter *iter);
+const kvi_api_placed_iter *kvi_api_placed_iter_of(const kv_iter *iter);
 int kvi_api_placed_iter_seek(kvi_api_placed_iter *walk, kvi_slice key) KVI_NODISCARD;
 
 #endif

@@ -11,8 +11,6 @@
  * 4. The first page after a seek is small, because many programs read only a few entries, and the
  *    network may be slow. Further ones grow while they take a small part of the time-out, up to a
  *    share of the memory budget. They shrink after a page that was slow or has timed out.
- * 5. Pages may have no entry, so a call may need several. They share its time-out. The first has
- *    all of it, and the position stays after the last complete one. So repeated calls get on.
  */
 #include "api/check.h"
 #include "api/latency.h"
@@ -44,8 +42,6 @@ struct kvi_api_placed_iter {
     kvi_wire_items_iter left;
     bool in_page;
     size_t page_bytes; /* of the next page (4) */
-    uint64_t spent_ns; /* by the requests of the current call (5) */
-    bool patient;      /* each page has a whole time-out */
     /* The entry that was returned last. */
     kvi_object object;
     kvi_slice encoded;  /* its object, in `page` or `single` */
@@ -136,56 +132,31 @@ static void page_ask(const kvi_api_placed_iter *w, kvi_request *q)
 /** Returns the bytes of the page after q, which has taken took_ns (4). */
 static size_t next_page_bytes(const kvi_api_store *s, const kvi_request *q, uint64_t took_ns)
 {
-    uint64_t timeout_ns = kvi_api_timeout_ns(s, NULL);
-    uint64_t growth = kvi_min_u64(timeout_ns / 3 / kvi_max_u64(took_ns, 1), PAGE_GROWTH);
+    uint64_t growth = kvi_min_u64(q->timeout_ns / 3 / kvi_max_u64(took_ns, 1), PAGE_GROWTH);
     uint64_t most = kvi_max_u64(s->budget.limit / PAGE_BUDGET_PART, PAGE_BYTES_ALWAYS);
     uint64_t bytes = kvi_max_u64(q->entries.len * growth, q->scan.bytes);
 
-    if (took_ns > timeout_ns / 2)
+    if (took_ns > q->timeout_ns / 2)
         bytes = kvi_max_u64(q->scan.bytes / (q->err ? PAGE_GROWTH : 2), PAGE_BYTES_MIN);
     return (size_t)kvi_min_u64(bytes, kvi_min_u64(most, PAGE_BYTES_MAX));
-}
-
-/** Runs a request within the time that is left of the call (5). Returns how long it has taken. */
-static uint64_t run_in_time(kvi_api_placed_iter *w, kvi_request *q)
-{
-    kvi_api_store *s = w->space.store;
-    uint64_t begin_ns = kvi_os_mono_ns(s->env.clock), took_ns;
-
-    q->timeout_ns -= w->spent_ns;
-    kvi_api_request_run(s, q);
-    took_ns = kvi_os_mono_ns(s->env.clock) - begin_ns;
-    w->spent_ns += w->patient ? 0 : took_ns;
-    return took_ns;
-}
-
-static bool is_out_of_time(const kvi_api_placed_iter *w)
-{
-    return w->spent_ns >= kvi_api_timeout_ns(w->space.store, NULL);
-}
-
-static int out_of_time_error(void)
-{
-    return kvi_error_set(KV_EUNAVAILABLE,
-                         "cannot find the next entry in time: the iterator has passed only keys "
-                         "that are deleted or outside its range; call again to continue there");
 }
 
 static int page_fetch(kvi_api_placed_iter *w)
 {
     kvi_api_store *s = w->space.store;
     uint64_t begin = kvi_api_latency_begin(s, kvi_api_own_shard(&s->counters), KVI_API_TIME_PAGE);
-    bool shortened = w->spent_ns > kvi_api_timeout_ns(s, NULL) / 2;
+    uint64_t begin_ns = kvi_os_mono_ns(s->env.clock);
     kvi_request q;
     int err;
 
     page_ask(w, &q);
-    w->page_bytes = next_page_bytes(s, &q, run_in_time(w, &q));
+    kvi_api_request_run(s, &q);
+    w->page_bytes = next_page_bytes(s, &q, kvi_os_mono_ns(s->env.clock) - begin_ns);
     err = kvi_api_request_code(&q);
     kvi_api_latency_end(s, KVI_API_TIME_PAGE, begin, err);
     if (err) {
         kvi_api_request_deinit(&q);
-        return err == KV_EUNAVAILABLE && shortened ? out_of_time_error() : err;
+        return err;
     }
     kvi_api_request_deinit(&w->page);
     w->page = q;
@@ -250,7 +221,7 @@ static int show_sought(kvi_api_placed_iter *w, kv_entry *entry)
         return KV_ENOTFOUND;
     kvi_api_request_init_empty(&q, &w->space, KVI_REQUEST_GET, NULL, mem_of(w));
     q.key = key;
-    (void)run_in_time(w, &q);
+    kvi_api_request_run(w->space.store, &q);
     err = kvi_api_request_code(&q);
     kvi_api_latency_end(w->space.store, KVI_API_TIME_PAGE, KVI_API_UNTIMED, err);
     if (!err && q.object.len == 0)
@@ -294,7 +265,6 @@ int kvi_api_placed_iter_next(kvi_api_placed_iter *w, kv_entry *entry)
 {
     int err;
 
-    w->spent_ns = 0;
     if (w->position == BEFORE_KEY) {
         err = show_sought(w, entry);
         if (!err || err == KV_ENOTFOUND)
@@ -303,7 +273,7 @@ int kvi_api_placed_iter_next(kvi_api_placed_iter *w, kv_entry *entry)
             return err;
     }
     while (w->position != AT_END) {
-        err = w->in_page ? KV_OK : is_out_of_time(w) ? out_of_time_error() : page_fetch(w);
+        err = w->in_page ? KV_OK : page_fetch(w);
         if (err)
             return err;
         err = show_next(w, entry);
@@ -314,11 +284,6 @@ int kvi_api_placed_iter_next(kvi_api_placed_iter *w, kv_entry *entry)
             return err;
     }
     return KV_ENOTFOUND;
-}
-
-void kvi_api_placed_iter_set_patient(kvi_api_placed_iter *w)
-{
-    w->patient = true;
 }
 
 int kvi_api_placed_iter_values(const kvi_api_placed_iter *w, kvi_slice key, kv_result *result)

@@ -39,7 +39,6 @@ typedef struct world {
     enum event event;
     uint8_t editions[KEYS]; /* of the values; 0: none */
     bool listed[KEYS];
-    uint32_t timeout_ms; /* of the stores that are opened from now on */
 } world;
 
 static unsigned draw(world *w, unsigned n)
@@ -57,7 +56,6 @@ static void open_machine(world *w, unsigned i)
     o.policy = i ? NULL : &w->policy;
     o.seeds = SEED_NODES;
     o.seed_count = i ? 2 : 0;
-    o.timeout_ms = w->timeout_ms;
     o.flags = i == CLIENT ? KV_CLIENT : 0;
     OK(kv_sim_open(w->sim, i, &o, &w->db[i]));
 }
@@ -273,59 +271,6 @@ Test(iteration, dump_needs_no_round_trip_for_a_key_with_siblings)
     OK(kv_dump(w.db[0], count_values, &values, NULL));
     cr_assert_eq(values, 60);
     cr_assert_lt(kv_sim_now(w.sim) - begin_ns, SECOND / 2, "a dump takes many round trips");
-    for (unsigned i = 0; i < o.machines; i++)
-        OK(kv_close(w.db[i]));
-    kv_sim_free(w.sim);
-}
-
-/* --- time-outs -------------------------------------------------------------------------------- */
-
-static int discard(void *user, const void *data, size_t len)
-{
-    (void)user;
-    (void)data;
-    (void)len;
-    return KV_OK;
-}
-
-/* The pages are empty, and together they take more round trips than one time-out allows. */
-Test(iteration, call_ends_within_its_timeout_and_the_next_one_continues)
-{
-    world w = {.policy = KV_POLICY_INIT};
-    kv_sim_options o = KV_SIM_OPTIONS_INIT;
-    kv_sim_network far = KV_SIM_NETWORK_INIT;
-    unsigned calls = 0;
-    kv_iter *it;
-    int err;
-
-    o.machines = 3;
-    o.partitions_log2 = 11;
-    kvt_rng_init(&w.rng, 1);
-    OK(kv_sim_new(&o, &w.sim));
-    for (unsigned i = 0; i < o.machines; i++) {
-        w.timeout_ms = i == 2 ? 200 : 0;
-        open_machine(&w, i);
-    }
-    kv_sim_run(w.sim, 5 * SECOND);
-    write_key(&w, 1, 1);
-    write_key(&w, 1, 0);
-    far.delay_min_ns = far.delay_max_ns = 40 * KVI_MS_NS;
-    OK(kv_sim_set_network(w.sim, &far));
-    kv_sim_run(w.sim, 5 * SECOND);
-    OK(kv_iter_open(w.db[2], NULL, &it));
-    do {
-        uint64_t begin_ns = kv_sim_now(w.sim);
-
-        err = kv_iter_next(it, NULL);
-        cr_assert_leq(kv_sim_now(w.sim) - begin_ns, (w.timeout_ms + 1) * KVI_MS_NS,
-                      "a call outlasts its time-out");
-        cr_assert(err != KV_EUNAVAILABLE || strstr(kv_error_detail(), "call again"), "%s",
-                  kv_error_detail());
-    } while (++calls < TRIES && err == KV_EUNAVAILABLE);
-    cr_assert(err == KV_ENOTFOUND && calls > 1, "%d after %u calls", err, calls);
-    kv_iter_close(it);
-    cr_assert_eq(kv_dump(w.db[2], discard, NULL, NULL), KV_OK, "the dump gives up: %s",
-                 kv_error_detail());
     for (unsigned i = 0; i < o.machines; i++)
         OK(kv_close(w.db[i]));
     kv_sim_free(w.sim);
