@@ -122,3 +122,18 @@ Test(lsm_ballast, it_is_released_for_a_recovery)
     engine_check(&t, 400, n, 0);
     engine_end(&t);
 }
+
+/* A plan or a strong get may use the reserve of a full node. The ballast is a part of it. */
+Test(lsm_ballast, it_counts_for_the_reserve_that_is_lent)
+{
+    (void)fill();
+    engine_idle(&t);
+    (void)kvi_lsm_ballast_release(t.l);
+    set_capacity(kvi_sim_fs_used(t.env.fs) + engine_stats(&t).disk_reserve / 32 * 31);
+    kvi_lsm_disk_space_measure(t.l);
+    cr_assert(kvi_lsm_disk_space_is_low(t.l) && kvi_lsm_disk_space_has_half_reserve(t.l));
+    (void)kvi_lsm_ballast_release(t.l);
+    set_capacity(kvi_sim_fs_used(t.env.fs) + engine_stats(&t).disk_reserve / 4);
+    cr_assert_not(kvi_lsm_disk_space_has_half_reserve(t.l));
+    engine_end(&t);
+}
