@@ -8,6 +8,8 @@ static void saw_objects(c1_oracle *o, unsigned from, const kvi_wire_apply *apply
     kvi_wire_items_iter it;
     kvi_wire_object object;
 
+    if (apply->generation > o->generation) /* no COLLECT need have left its leader */
+        o->generation = apply->generation;
     kvi_wire_items_begin(&it, apply->items);
     while (kvi_wire_objects_next(&it, &object)) {
         unsigned key = c1_key_named(object.key);
