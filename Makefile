@@ -201,14 +201,11 @@ INTERPOSED   = tests/support/names.c tests/support/criterion_workers.c
 OWN_RESOLVER = tests/integration/closed_descriptors_test.c
 
 # A compiler needs about as long to start and to read the headers as to translate a source. So JOINED makes one file of the
-# sources that a folder has in each of these sets. Some sources choose their system's features before the first header,
-# and the headers of some helpers exclude each other.
+# sources that a folder has in each of these sets. Some sources choose their system's features before the first header.
 SET.library = $(KV_SRC) $(SIM_SRC)
-SET.helpers = $(filter-out $(INTERPOSED) $(UNUSED.$1),$(HELPER_SRC)) $(if $(PLAIN.$1),$(PLAIN_SRC))
 SET.clock   = $(filter $(UNIT_SRC),$(call clock_src,$1))
 SET.compute = $(filter $(UNIT_SRC),$(call compute_src,$1))
-NOT_JOINED := $(if $(JOINED),$(shell grep -l '^.define _[A-Z_]*_SOURCE' $(SET.library))) \
-              transport/% tests/fuzz/% tests/integration/% tests/support/%
+NOT_JOINED := $(if $(JOINED),$(shell grep -l '^.define _[A-Z_]*_SOURCE' $(SET.library))) transport/%
 # $1 profile, $2 set
 joined_src = $(if $(filter $1,$(JOINED)),$(filter-out $(NOT_JOINED),$(call SET.$2,$1)))
 objects_of = $(call objects,$1,$(filter-out $(call joined_src,$1,$2),$(call SET.$2,$1)) \
@@ -267,7 +264,7 @@ $(BUILD)/$1/%.joined.c: $$$$(call parts_of,$1,$$$$*) $(JOINER) $(BUILD)/$1/%.par
 
 $(BUILD)/$1/libkv.a: $(call objects,$1,$(KV_SRC))
 $(BUILD)/$1/libkvsim.a: $(call objects_of,$1,library)
-$(BUILD)/$1/libkvtest.a: $(call objects_of,$1,helpers)
+$(BUILD)/$1/libkvtest.a: $(call objects,$1,$(filter-out $(INTERPOSED) $(UNUSED.$1),$(HELPER_SRC)) $(if $(PLAIN.$1),$(PLAIN_SRC)))
 # T: an archive that is not installed only names its objects.
 $(BUILD)/$1/libkv.a $(BUILD)/$1/libkvsim.a $(BUILD)/$1/libkvtest.a: $(BUILD)/$1/contents
 	@rm -f $$@
@@ -624,8 +621,8 @@ LINT_SKIP.gcc   = $(BUILT_RELEASE) $(BUILT_TESTS)
 LINT_SKIP.clang = $(filter-out lib/os/lock.c,$(BUILT_ASAN))
 LINT_REL        = $(REL)
 LINT_KEPT       = $(patsubst %.o,%.warnings,$(call objects,release,$(BUILT_RELEASE)) \
-                    $(call objects,debug,$(BUILT_TESTS)) $(call objects,asan,$(INTERPOSED) $(SUITE_SRC) $(WORKER_SRC)) \
-                    $(foreach set,library helpers clock compute,$(call objects_of,asan,$(set))))
+                    $(call objects,debug,$(BUILT_TESTS)) $(call objects,asan,$(filter-out $(SET.library) $(UNIT_SRC),$(BUILT_ASAN))) \
+                    $(foreach set,library clock compute,$(call objects_of,asan,$(set))))
 endif
 lint-gcc lint-clang: lint-%: | $(DEPS_GOALS)
 	+@$(MAKE) --no-print-directory BUILD=$(LINT)/$* CC=$* CFLAGS='$(LINT_OPT.$*)' WERROR=-Werror \
