@@ -47,9 +47,10 @@ int kvi_heap_reserve(kvi_heap *h, size_t extra)
     return KV_OK;
 }
 
+/* Has no branch, because the processor cannot predict the result. */
 static bool is_before(const kvi_heap_node *a, const kvi_heap_node *b)
 {
-    return a->key != b->key ? a->key < b->key : a->order < b->order;
+    return (a->key < b->key) | ((a->key == b->key) & (a->order < b->order));
 }
 
 static void put_at(kvi_heap *h, size_t i, kvi_heap_node *node)
@@ -74,8 +75,8 @@ static void sift_down(kvi_heap *h, size_t i, kvi_heap_node *node)
     size_t child;
 
     while ((child = 2 * i + 1) < h->count) {
-        if (child + 1 < h->count && is_before(h->nodes[child + 1], h->nodes[child]))
-            child++;
+        if (child + 1 < h->count)
+            child += is_before(h->nodes[child + 1], h->nodes[child]);
         if (!is_before(h->nodes[child], node))
             break;
         put_at(h, i, h->nodes[child]);
