@@ -150,7 +150,9 @@ CC.asan  = $(ASAN_CC)
 CC.tsan  = $(TSAN_CC)
 CC.of    = $(or $(CC.$1),$(CC))
 # gold cannot export the symbols of clang's sanitizers.
-linker_of = $(if $(QUICK_LINK),-fuse-ld=$(if $(findstring clang,$(call CC.of,$1)),lld,gold))
+# A program at a fixed address also starts sooner, and Criterion starts it again for each test.
+linker_of = $(if $(QUICK_LINK),-no-pie -Wl$(comma)--build-id=none \
+              -fuse-ld=$(if $(findstring clang,$(call CC.of,$1)),lld -Wl$(comma)--threads=1,gold))
 # Optimizing a unit test takes longer than running it.
 flags_of = $(OPT.$1) $(if $(filter tests/unit/% $(BUILD)/$1/tests/unit/%.c,$<),-O0) $(CFLAGS)
 
@@ -450,7 +452,7 @@ bench-sync: $(REL)/bench/kv_sync $(REL)/bench/kv_merkle  ## cost of Merkle trees
 TEST_LIMIT_S = 1500
 
 # ASAN_MORE= adds options.
-ENV.asan = ASAN_OPTIONS=detect_leaks=1:strict_string_checks=1:detect_stack_use_after_return=1:handle_sigill=1:$(ASAN_MORE) \
+ENV.asan = ASAN_OPTIONS=detect_leaks=1:strict_string_checks=1:detect_stack_use_after_return=1:handle_sigill=1:allocator_release_to_os_interval_ms=-1:$(ASAN_MORE) \
            UBSAN_OPTIONS=print_stacktrace=1 OPS=$(or $(OPS),400000) KILLS=$(or $(KILLS),20) \
            SECONDS=$(or $(SECONDS),10) \
            KVT_THREADED='$(THREADED_SRC) $(filter-out $(SIMTEST_SRC),$(SUITE_SRC))'
