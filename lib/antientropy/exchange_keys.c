@@ -23,7 +23,7 @@
 #define RANGE_OVERHEAD 256u /* bytes of the messages for an empty range */
 #define ENTRY_OVERHEAD 12u  /* bytes of an entry of a page, beside its key and object */
 #define DIGEST_BYTES   32u  /* of a usual entry of a page, with its key */
-#define PAGE_KEYS_MIN  (2 * KVI_EXCHANGE_BULK_KEYS)
+#define PAGE_KEYS_MIN  (UINT64_C(2) * KVI_EXCHANGE_BULK_KEYS)
 #define RECENT_PAGES   4u  /* key_range_bytes follows about this many pages */
 #define SHARE_BITS     16u /* of the part of a partition that a page covers */
 
