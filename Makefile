@@ -203,11 +203,12 @@ INTERPOSED   = tests/support/names.c tests/support/criterion_workers.c
 OWN_RESOLVER = tests/integration/closed_descriptors_test.c
 
 # A compiler needs about as long to start and to read the headers as to translate a source. So JOINED makes one file of the
-# sources that a folder has in each of these sets. Some sources choose their system's features before the first header.
+# sources that a folder has in each of these sets. A source stays alone if it defines a macro before it includes a header,
+# which may depend on that macro.
 SET.library = $(KV_SRC) $(SIM_SRC)
 SET.clock   = $(filter $(UNIT_SRC),$(call clock_src,$1))
 SET.compute = $(filter $(UNIT_SRC),$(call compute_src,$1))
-NOT_JOINED := $(if $(JOINED),$(shell grep -l '^.define _[A-Z_]*_SOURCE' $(SET.library))) transport/%
+NOT_JOINED := $(if $(JOINED),$(shell grep -lPz '\n.define [^\0]*\n.include' $(SET.library) $(UNIT_SRC))) transport/%
 # $1 profile, $2 set
 joined_src = $(if $(filter $1,$(JOINED)),$(filter-out $(NOT_JOINED),$(call SET.$2,$1)))
 objects_of = $(call objects,$1,$(filter-out $(call joined_src,$1,$2),$(call SET.$2,$1)) \
