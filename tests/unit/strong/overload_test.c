@@ -47,7 +47,9 @@ static void count(const cl_parcel *p)
 static void step(void)
 {
     cr_assert(kvt_cluster_step(cl));
-    for (cl_parcel *p = cl->parcels; p < cl->parcels + cl->parcel_count; p++) {
+    for (size_t i = 0; i < cl->parcel_count; i++) {
+        cl_parcel *p = &cl->parcels[i];
+
         if (p->to_session_id == 0)
             continue;
         p->to_session_id = 0;
