@@ -81,6 +81,7 @@ int kvi_lsm_output_finish(kvi_lsm_output *o, kvi_version_file **out)
     kvi_version_file_info info;
     kvi_file_name name;
     kvi_version_file *f;
+    const char *fault;
     int r;
 
     KVI_ASSERT(l && o->builder);
@@ -95,6 +96,11 @@ int kvi_lsm_output_finish(kvi_lsm_output *o, kvi_version_file **out)
         goto fail;
     info = (kvi_version_file_info){o->number,     built.file_size, built.entries,  built.deletes,
                                    built.seq_min, built.seq_max,   built.smallest, built.largest};
+    fault = kvi_version_file_info_fault(&info);
+    if (fault) { /* an input has wrong contents under right checksums */
+        r = kvi_error_set(KV_ECORRUPT, "cannot make a table from damaged ones: %s", fault);
+        goto fail;
+    }
     f = kvi_version_file_new(l->mem, &info, kvi_lsm_file_obsolete, l);
     if (!f) {
         r = kvi_error_set(KV_ENOMEM, "cannot allocate memory for a table");
