@@ -28,9 +28,10 @@
  *   spread   If no machine went down and no disk was full, the primaries are equal without read or
  *            anti-entropy: a write continues until each has it, acknowledged or not. A primary
  *            may lack only two kinds of version. The first stays with a witness: its request ended
- *            as KV_EUNCERTAIN, and no coordinator has sent it to the replicas. The second cannot be
- *            renewed: its coordinator was a fallback replica and has delivered its copy, and a new
- *            generation has begun since (coordinator/write_renew.c).
+ *            as KV_EUNCERTAIN, and no coordinator has sent it to the replicas. It does not count if
+ *            another write carries it along, but has offered its witnesses an object without it.
+ *            The second cannot be renewed: its coordinator was a fallback replica and has delivered
+ *            its copy, and a new generation has begun since (coordinator/write_renew.c).
  *
  * Keys of C1_CONTEXTS are written and deleted only with the context of an earlier call. So the
  * oracle knows which requests each write replaces: those whose dots its context covers.
@@ -151,6 +152,7 @@ typedef struct c1_oracle {
     unsigned open; /* requests in progress */
     c1_contents contents[C1_KEYS];
     uint64_t known[C1_KNOWN_LIMIT];
+    uint64_t offered[C1_KNOWN_LIMIT]; /* hashes of the ids of offers, alone and with each dot */
     uint64_t crowded[C1_CROWDED_MAX]; /* hashes of the version vectors of objects with several
                                          values */
     uint64_t handed_ns[C1_KEYS][C1_MACHINES_MAX]; /* when it last delivered a hint for the key */
@@ -220,9 +222,11 @@ void c1_oracle_report(c1_oracle *o, const char *format, ...) KVI_PRINTF(2, 3);
 /** c1_oracle_learn.c: learns all dots of an object. Returns false if the object cannot be decoded.
  *  */
 bool c1_oracle_learn(c1_oracle *o, unsigned key, kvi_slice encoded);
+/** c1_oracle_learn.c: records that the write with this id has offered the object to a witness. */
+void c1_oracle_saw_offered(c1_oracle *o, kvi_slice encoded, uint64_t id);
 /** c1_oracle_learn.c: records that a coordinator has sent this object, whose dots are learned. */
 void c1_oracle_saw_replicated(c1_oracle *o, unsigned key, kvi_slice encoded, unsigned machine,
-                              uint64_t generation);
+                              const kvi_wire_apply *apply);
 /** c1_oracle_learn.c: records that a fallback replica has delivered this object. */
 void c1_oracle_saw_delivered(c1_oracle *o, unsigned key, kvi_slice encoded, unsigned machine);
 /** c1_oracle_learn.c: returns what a dot stands for. NULL: the dot was never seen. */

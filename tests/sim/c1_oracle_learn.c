@@ -177,23 +177,57 @@ bool c1_oracle_learn(c1_oracle *o, unsigned key, kvi_slice encoded)
     return good;
 }
 
-void c1_oracle_saw_replicated(c1_oracle *o, unsigned key, kvi_slice encoded, unsigned machine,
-                              uint64_t generation)
+/* dot: one of the versions in the offer; NULL: the offer itself. */
+static uint64_t offer_hash(uint64_t id, const kvi_dot *dot)
+{
+    return (dot ? kvi_hash64(dot, sizeof *dot, id) : kvi_mix64(id)) | 1;
+}
+
+static void note_offered(c1_oracle *o, uint64_t id, const kvi_dot *dot)
+{
+    uint64_t hash = offer_hash(id, dot);
+
+    o->offered[hash / 2 % C1_KNOWN_LIMIT] = hash;
+}
+
+static bool was_offered(const c1_oracle *o, uint64_t id, const kvi_dot *dot)
+{
+    uint64_t hash = offer_hash(id, dot);
+
+    return o->offered[hash / 2 % C1_KNOWN_LIMIT] == hash;
+}
+
+void c1_oracle_saw_offered(c1_oracle *o, kvi_slice encoded, uint64_t id)
 {
     kvi_object object;
 
-    if (is_known(o, C1_KEYS + key, encoded))
+    note_offered(o, id, NULL);
+    kvi_object_init(&object, &o->cluster->mem);
+    if (kvi_object_decode(&object, encoded) == KV_OK)
+        for (uint32_t i = 0; i < object.count; i++)
+            note_offered(o, id, &object.siblings[i].dot);
+    kvi_object_deinit(&object);
+}
+
+void c1_oracle_saw_replicated(c1_oracle *o, unsigned key, kvi_slice encoded, unsigned machine,
+                              const kvi_wire_apply *apply)
+{
+    bool witnessed = was_offered(o, apply->id, NULL);
+    kvi_object object;
+
+    if (!witnessed && is_known(o, C1_KEYS + key, encoded))
         return;
     kvi_object_init(&object, &o->cluster->mem);
     if (kvi_object_decode(&object, encoded) == KV_OK)
         for (uint32_t i = 0; i < object.count; i++) {
             c1_content *c = c1_oracle_content(o, key, &object.siblings[i].dot);
 
-            if (!c || c->replicated)
+            /* A witness that has taken the offer is not sent what has arrived here since. */
+            if (!c || c->replicated || (witnessed && !was_offered(o, apply->id, &c->dot)))
                 continue;
             c->replicated = true;
             c->coordinator = machine;
-            c->generation = generation;
+            c->generation = apply->generation;
         }
     kvi_object_deinit(&object);
 }

@@ -18,10 +18,21 @@ static void saw_objects(c1_oracle *o, unsigned from, const kvi_wire_apply *apply
             continue;
         (void)c1_oracle_learn(o, key, object.object);
         if (apply->flags == 0)
-            c1_oracle_saw_replicated(o, key, object.object, from, apply->generation);
+            c1_oracle_saw_replicated(o, key, object.object, from, apply);
         if (apply->flags & KVI_WIRE_APPLY_HANDOFF)
             c1_oracle_saw_delivered(o, key, object.object, from);
     }
+}
+
+static void saw_offer(c1_oracle *o, const kvi_wire_apply *apply)
+{
+    kvi_wire_items_iter it;
+    kvi_wire_object object;
+
+    kvi_wire_items_begin(&it, apply->items);
+    while (kvi_wire_objects_next(&it, &object))
+        if (c1_key_named(object.key) != C1_KEYS)
+            c1_oracle_saw_offered(o, object.object, apply->id);
 }
 
 /* Returns true if f may be this request. Deletes are recognized by their contexts. */
@@ -105,6 +116,9 @@ void c1_oracle_tap(void *oracle, unsigned from, unsigned to, kvi_slice message)
         switch ((int)m.kind) {
         case KVI_WIRE_APPLY:
             saw_objects(o, from, &m.u.apply);
+            break;
+        case KVI_WIRE_OFFER:
+            saw_offer(o, &m.u.offer.apply);
             break;
         case KVI_WIRE_FINISH:
             c1_oracle_saw_finish(o, from, &m.u.forward);
