@@ -150,12 +150,15 @@ void kvi_replicator_follow_ring(kvi_replicator *r)
 /* --- acknowledgements ------------------------------------------------------------------------- */
 
 /* Returns true if a fallback replica counts for this primary (6). A primary that was full before
- * may be silent because it compacts before it refuses the write. */
+ * may be silent because it compacts before it refuses the write. It gets the time of one more
+ * retransmission, and no more, because its disk may have failed instead. */
 static bool is_replaceable(const kvi_replicator *r, const kvi_holder *h)
 {
     if (h->full)
         return false;
     if (kvi_holder_has(h) || h->state == KVI_HOLDER_FAILED || !reachable(r, h->node))
+        return true;
+    if (h->resend.tries > KVI_REPLICATOR_SENDS_BEFORE_FALLBACK + 1)
         return true;
     return kvi_holder_is_away(r, h) &&
            !kvi_full_disks_is_suspect(&kvi_coordinator_of(r->job)->full_disks, h->node);
