@@ -227,7 +227,8 @@ void kvi_coordinator_receive(kvi_coordinator *c, uint64_t from, uint64_t from_se
     }
     if (m->kind == KVI_WIRE_DISK) {
         kvi_full_disks_receive(&c->full_disks, from, &m->u.disk);
-        return;
+        if (!m->u.disk.answer) /* an answer may be for a read */
+            return;
     }
     if (m->kind == KVI_WIRE_KEEP) {
         receive_keep(c, from, from_session_id, &m->u.keep);

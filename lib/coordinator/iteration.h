@@ -15,7 +15,8 @@
  * 3. Each cell needs the answers of r primaries, or of a quorum of the voters in a strong keyspace
  *    (strong/electorate.h). The nearest one sends objects, the others digests. Fallback replicas
  *    are not asked: they have only what they were given, so they cannot prove that a key is
- *    missing. If a node fails or is late, others are asked for its cells.
+ *    missing. If a node fails or is late, others are asked for its cells. The same is done if it
+ *    refuses puts (read.h, 7), but its answer counts when no other primary is left.
  * 4. The page ends at the first position up to which one of these answers is complete, or before
  *    the first cell that cannot get its answers.
  * 5. Objects are never merged here. A key is an entry if all answers have the same object for it.
@@ -82,8 +83,8 @@ typedef struct kvi_ask {
 
     /* The answer. */
     kvi_buf findings;
-    bool restored;
-    bool unsure; /* see 7 */
+    bool incomplete; /* see kvi_wire_survey_answer */
+    bool unsure;     /* see 7 */
     bool more;
     kvi_position end; /* with `more`: it is complete up to here */
     kvi_wire_items_iter rest;

@@ -6,7 +6,8 @@
 #include "coordinator/iteration.h"
 #include "jobs/nearest.h"
 
-#define READING_NS (20 * KVI_MS_NS) /* that a survey may take longer than the read of one key */
+#define READING_NS    (20 * KVI_MS_NS) /* that a survey may take longer than the read of one key */
+#define AWAITED_SENDS 2u               /* of an ask whose answer is wanted, but not necessary (3) */
 
 /* --- requests --------------------------------------------------------------------------------- */
 
@@ -105,9 +106,9 @@ static void take_answer(kvi_iteration *it, kvi_ask *a, const kvi_wire_survey_ans
         return;
     }
     a->state = KVI_ASK_ANSWERED;
-    a->restored = it->strong && answer->restored;
+    a->incomplete = answer->incomplete;
     a->more = answer->more;
-    it->replans = it->replans || a->restored;
+    it->replans = it->replans || a->incomplete;
     kvi_wire_items_begin(&a->rest,
                          (kvi_wire_items){answer->findings.count, kvi_buf_slice(&a->findings)});
     for (all = a->rest; a->more && kvi_wire_findings_next(&all, &last);)
@@ -269,7 +270,9 @@ void kvi_iteration_clear_asks(kvi_iteration *it)
 typedef struct cell_census {
     kvi_electorate replicas;
     uint32_t asked, failed;
-    uint32_t answered, restored;
+    uint32_t answered, incomplete;
+    uint32_t awaited; /* with incomplete answers of an available keyspace: those that may come */
+    bool strong;
     uint32_t hoped; /* answered, or expected in time */
     uint32_t open;  /* not answered, but reachable */
     bool cut;       /* an answer ends before the end of the cell */
@@ -293,6 +296,18 @@ static void find_replicas(const kvi_iteration *it, uint64_t token, kvi_electorat
     e->groups[0] = (kvi_paxos_group){.members = kvi_electorate_all(e), .quorum = it->preflist.r};
 }
 
+/* Returns true if it is worth waiting for a node that has not answered. part: of its ask, or 0. */
+static bool may_answer(const kvi_iteration *it, uint32_t part, uint64_t node)
+{
+    const kvi_ask *a = part ? kvi_iteration_ask(it, part) : NULL;
+
+    if (a && (a->state == KVI_ASK_ANSWERED || a->state == KVI_ASK_FAILED))
+        return false;
+    if (a && a->slow && (node == it->job.cluster->self || a->resend.tries > AWAITED_SENDS))
+        return false;
+    return kvi_node_reachable(it->job.cluster, node);
+}
+
 static void count_cell(const kvi_iteration *it, uint32_t cell, cell_census *out)
 {
     uint64_t end = kvi_iteration_cell_end(it, cell);
@@ -309,27 +324,32 @@ static void count_cell(const kvi_iteration *it, uint32_t cell, cell_census *out)
             continue;
         if (a->state == KVI_ASK_ANSWERED) {
             out->answered |= bit;
-            out->restored |= a->restored ? bit : 0;
+            out->incomplete |= a->incomplete ? bit : 0;
             out->cut = out->cut || (a->more && a->end.token <= end);
         } else if (kvi_node_reachable(it->job.cluster, a->node)) {
             out->open |= bit;
         }
         out->hoped |= a->state == KVI_ASK_ANSWERED || !a->slow ? bit : 0;
     }
+    out->strong = it->strong;
+    for (unsigned i = 0; out->incomplete && !it->strong && i < out->replicas.count; i++)
+        out->awaited |= (uint32_t)may_answer(it, it->cells[cell].asks[i], out->replicas.nodes[i])
+                        << i;
 }
 
-/* Returns true if the answers of these replicas are enough. Those of restored voters count only if
- * all voters answer (strong/electorate.h, 3). */
+/* Returns true if the answers of these replicas are enough. Incomplete ones count only if all
+ * voters answer (strong/electorate.h, 3), or all primaries that can (3). */
 static bool are_enough(const cell_census *n, uint32_t replicas)
 {
     kvi_electorate all;
 
-    if (kvi_electorate_is_quorum(&n->replicas, replicas & ~n->restored))
+    if (kvi_electorate_is_quorum(&n->replicas, replicas & ~n->incomplete))
         return true;
-    if (!n->restored)
+    if (!n->incomplete || (n->awaited & ~replicas))
         return false;
     all = n->replicas;
-    kvi_electorate_need_all(&all);
+    if (n->strong)
+        kvi_electorate_need_all(&all);
     return kvi_electorate_is_quorum(&all, replicas);
 }
 

@@ -156,10 +156,14 @@ static void receive(kvi_job *job, uint64_t from, const kvi_wire_message *m)
 
     if (m->kind == KVI_WIRE_APPLY_ACK && r->state == KVI_READER_REPAIRING)
         kvi_reader_repaired(r, from, &m->u.apply_ack);
-    if (m->kind == KVI_WIRE_READ_ANSWER && r->state == KVI_READER_ASKING)
-        for (unsigned i = 0; i < r->preflist.count; i++)
-            if (r->replicas[i].node == from && r->replicas[i].state == KVI_REPLICA_ASKED)
-                kvi_reader_take_answer(r, &r->replicas[i], &m->u.read_answer);
+    for (unsigned i = 0; r->state == KVI_READER_ASKING && i < r->preflist.count; i++) {
+        kvi_read_replica *p = &r->replicas[i];
+
+        if (p->node == from && m->kind == KVI_WIRE_READ_ANSWER && p->state == KVI_REPLICA_ASKED)
+            kvi_reader_take_answer(r, p, &m->u.read_answer);
+        else if (p->node == from && m->kind == KVI_WIRE_DISK && m->u.disk.full)
+            kvi_reader_take_warning(r, p);
+    }
     step(r);
 }
 
@@ -374,6 +378,23 @@ static bool too_few_live(const kvi_reader *r)
     return dead > 0 && may < r->r;
 }
 
+/* Asks further replicas because of incomplete answers (read.h, 7). Returns true while it waits. */
+KVI_COLD static bool ask_further(kvi_reader *r)
+{
+    uint32_t known = 0, unasked;
+
+    for (unsigned i = 0; i < r->preflist.count; i++)
+        known |= (uint32_t)settled(r, &r->replicas[i]) << i;
+    if (!kvi_reader_needs_more(r, known, &unasked))
+        return false;
+    for (unsigned i = 0; i < r->preflist.count; i++)
+        if (unasked >> i & 1)
+            ask(r, &r->replicas[i], !r->replicas[i].primary);
+    kvi_job_wake(&r->job,
+                 kvi_min_u64(r->further_until_ns, r->job.cluster->now_ns + KVI_REQUEST_POLL_NS));
+    return true;
+}
+
 static void run_asking(kvi_reader *r)
 {
     unsigned done = 0, hoped = 0, open = 0, slow = 0;
@@ -394,6 +415,8 @@ static void run_asking(kvi_reader *r)
         slow += p->state == KVI_REPLICA_ASKED && p->slow;
     }
     if (done >= r->r) {
+        if (KVI_UNLIKELY(r->any_incomplete) && ask_further(r))
+            return;
         if (!ask_outdated(r))
             succeed(r);
         return;
@@ -502,7 +525,7 @@ static void begin_again(kvi_reader *r)
     for (unsigned i = 0; i < r->preflist.count; i++)
         kvi_buf_deinit(&r->replicas[i].object);
     memset(r->replicas, 0, sizeof r->replicas);
-    r->asked_full = false;
+    r->asked_full = r->any_incomplete = false;
     r->failure = KV_OK;
     r->preflist.count = 0;
     set_state(r, KVI_READER_WAITING);

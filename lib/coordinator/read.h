@@ -4,7 +4,7 @@
  *   WAITING (no ring yet) -> ASKING -> REPAIRING -> ENDING
  *
  *   read.c          chooses the replicas to ask, and computes the result
- *   read_answers.c  records what each replica has answered
+ *   read_answers.c  records what each replica has answered, and whether that is complete
  *   read_repair.c   updates stale replicas after the answer
  *
  * 1. A replica is settled when its version of the object is known here: none, an object, or a
@@ -24,6 +24,10 @@
  *    is safe because a tombstone is removed only when no node has the value that it replaced.
  * 6. While the ring changes, reads use one of the two documents (kvi_ring_for_reads). Repairs are
  *    also sent to the primaries of the other one.
+ * 7. A primary that refuses puts cannot take the writes that it has missed, so its answer is
+ *    *incomplete*. It counts, but the read goes on until r complete answers of primaries are there,
+ *    or until all reachable replicas, including the fallback replicas, have answered. It waits for
+ *    them for at most half of its remaining time.
  *
  * Why reads find every acknowledged write, although nodes adopt ring documents at different times:
  * a ring change has four stages. In `before`, nodes read and write the old list of primaries. In
@@ -62,8 +66,9 @@ typedef struct kvi_read_replica {
     uint64_t node;
     bool primary;
     uint8_t state;
-    bool full; /* ASKED: for the object, not only its digest */
-    bool slow; /* ASKED, but no longer waited for */
+    bool full;       /* ASKED: for the object, not only its digest */
+    bool slow;       /* ASKED, but no longer waited for */
+    bool incomplete; /* see 7 */
     uint64_t asked_ns, slow_ns;
     kvi_retry resend;
     uint64_t digest; /* set in DIGEST and OBJECT */
@@ -98,6 +103,8 @@ typedef struct kvi_reader {
     bool reading;
     int failure; /* the last error of a replica */
     bool asked_full;
+    bool any_incomplete;       /* see 7 */
+    uint64_t further_until_ns; /* the end of that wait; 0: it has not begun */
 
     /* read_repair.c */
     uint64_t generation; /* of the oldest object in merged */
@@ -126,6 +133,11 @@ static inline kvi_story_subject kvi_read_subject(const void *reader)
 /** Takes the result of r->read as the answer of this node's replica, which was asked. */
 void kvi_reader_take_own(kvi_reader *r);
 void kvi_reader_take_answer(kvi_reader *r, kvi_read_replica *p, const kvi_wire_read_answer *a);
+/** Takes note that the answer of a replica is incomplete (7). */
+void kvi_reader_take_warning(kvi_reader *r, kvi_read_replica *p);
+/** For a read that has r answers. Returns true if it waits for further ones (7), and then sets
+ *  *unasked to the replicas to ask now. settled: see 1. Both have a bit for each replica. */
+bool kvi_reader_needs_more(kvi_reader *r, uint32_t settled, uint32_t *unasked);
 
 /* read_repair.c: returns true if the answers differ. */
 bool kvi_reader_differs(const kvi_reader *r);

@@ -1,5 +1,5 @@
 /*
- * Records what each replica of a read has answered; see read.h.
+ * Records what each replica of a read has answered, and whether that is complete; see read.h.
  */
 #include "coordinator/read.h"
 
@@ -51,11 +51,19 @@ static const char *standing(const kvi_read_replica *p)
     }
 }
 
+void kvi_reader_take_warning(kvi_reader *r, kvi_read_replica *p)
+{
+    KVI_READ_STORY(r, "%s refuses puts, and may lack writes", kvi_job_name(&r->job, p->node));
+    p->incomplete = r->any_incomplete = true;
+}
+
 void kvi_reader_take_own(kvi_reader *r)
 {
     kvi_read_replica *p = r->own;
 
     kvi_jobs_peer_took(r->job.jobs, p->node, r->job.cluster->now_ns - p->asked_ns);
+    if (kvi_cluster_refuses_puts(r->job.cluster))
+        kvi_reader_take_warning(r, p);
     if (r->read.err == KV_ENOTFOUND)
         take_nothing(p, kvi_cluster_holds(r->job.cluster, r->space, r->preflist.token));
     else if (r->read.err)
@@ -88,4 +96,28 @@ void kvi_reader_take_answer(kvi_reader *r, kvi_read_replica *p, const kvi_wire_r
         p->digest = a->digest;
     } /* otherwise it is a late answer to the previous request */
     KVI_READ_STORY(r, "%s %s", kvi_job_name(&r->job, p->node), standing(p));
+}
+
+bool kvi_reader_needs_more(kvi_reader *r, uint32_t settled, uint32_t *unasked)
+{
+    const kvi_cluster *cluster = r->job.cluster;
+    unsigned complete = 0, hoped = 0;
+    uint32_t open = 0;
+
+    *unasked = 0;
+    if (r->further_until_ns == 0)
+        r->further_until_ns = cluster->now_ns + (r->deadline_ns - cluster->now_ns) / 2;
+    for (unsigned i = 0; i < r->preflist.count; i++) {
+        const kvi_read_replica *p = &r->replicas[i];
+
+        if (settled >> i & 1) {
+            complete += p->primary && !p->incomplete;
+        } else if (p->state != KVI_REPLICA_FAILED && kvi_node_reachable(cluster, p->node)) {
+            hoped += p->primary && !p->incomplete && !p->slow;
+            *(p->state == KVI_REPLICA_UNASKED ? unasked : &open) |= UINT32_C(1) << i;
+        }
+    }
+    if (complete + hoped >= r->r || (r->flags & KV_PRIMARIES_ONLY))
+        *unasked &= (UINT32_C(1) << r->preflist.n) - 1;
+    return complete < r->r && (open | *unasked) != 0 && cluster->now_ns < r->further_until_ns;
 }

@@ -176,6 +176,13 @@ static bool disk_is_low(void *user)
     return kvi_lsm_disk_space_watch_low(((kvi_node *)user)->storage.lsm);
 }
 
+static bool refuses_puts(void *user)
+{
+    kvi_lsm *lsm = ((kvi_node *)user)->storage.lsm;
+
+    return kvi_lsm_disk_space_is_low(lsm) || kvi_lsm_is_broken(lsm);
+}
+
 static bool lends_reserve(void *user)
 {
     return kvi_lsm_disk_space_has_half_reserve(((kvi_node *)user)->storage.lsm);
@@ -218,6 +225,7 @@ static void init_cluster(kvi_node *n, const kvi_node_config *config)
     n->cluster.time_trust = kvi_cluster_time_judge_trust;
     n->cluster.sure_lifetime_ms = kvi_cluster_time_sure_lifetime_ms;
     n->cluster.disk_is_low = disk_is_low;
+    n->cluster.refuses_puts = refuses_puts;
     n->cluster.lends_reserve = lends_reserve;
     n->cluster.save_watermarks = save_watermarks;
     n->cluster.want_serving = kvi_node_want_serving;

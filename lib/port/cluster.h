@@ -146,6 +146,9 @@ typedef struct kvi_cluster {
     enum kvi_time_trust (*time_trust)(void *user);
     /** Returns true if the store may refuse a put, because its disk space is low. May be NULL. */
     bool (*disk_is_low)(void *user);
+    /** Returns true if the store's space was low when it was last measured, or if the store has
+     *  failed. It may then lack writes for any length of time. May be NULL. */
+    bool (*refuses_puts)(void *user);
     /** Returns true if disk space is low, but data that moves may use some of the reserve
      *  (replica/update.h, 7). May be NULL. */
     bool (*lends_reserve)(void *user);
@@ -170,6 +173,11 @@ static inline int64_t kvi_cluster_sure_lifetime_ms(const kvi_cluster *c)
 static inline bool kvi_cluster_has(const kvi_cluster *c, uint64_t node, uint64_t features)
 {
     return c->has && c->has(c->user, node, features);
+}
+
+static inline bool kvi_cluster_refuses_puts(const kvi_cluster *c)
+{
+    return KVI_UNLIKELY(c->refuses_puts && c->refuses_puts(c->user));
 }
 
 static inline uint64_t *kvi_cluster_birth_floor(kvi_cluster *c, uint64_t token)

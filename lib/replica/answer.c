@@ -83,6 +83,16 @@ static void answer_read(kvi_replica *r, uint64_t to, uint64_t id, int err, bool 
     r->effects->ops->send(r->effects, to, &m);
 }
 
+/* Says that the next answer may lack writes (coordinator/read.h, 7). It is a message of its own,
+ * which older versions skip, because the features of a new client are not known yet. */
+KVI_COLD static void warn_reader(const read_job *job)
+{
+    const kvi_wire_message m = {.kind = KVI_WIRE_DISK,
+                                .u.disk = {.id = job->id, .answer = true, .full = true}};
+
+    job->replica->effects->ops->send(job->replica->effects, job->from, &m);
+}
+
 static void read_done(kvi_store_read *read)
 {
     read_job *job = KVI_CONTAINER_OF(read, read_job, read);
@@ -95,6 +105,8 @@ static void read_done(kvi_store_read *read)
     } else if (!err && found.len == 0) {
         err = kvi_error_set(KV_ECORRUPT, "an object in the store is empty");
     }
+    if (!err && kvi_cluster_refuses_puts(job->replica->cluster))
+        warn_reader(job);
     answer_read(job->replica, job->from, job->id, err, job->digest, job->generation, found,
                 kvi_cluster_holds(job->replica->cluster, job->space, job->token));
     free_read(job);

@@ -312,7 +312,10 @@ static void survey_scanned(kvi_store_scan *scan)
 
 void kvi_survey_begin(kvi_survey *s)
 {
-    s->answer.restored = s->replica->cluster->restored;
+    const kvi_cluster *c = s->replica->cluster;
+
+    s->answer.incomplete =
+        has_flag(s, KVI_WIRE_SURVEY_REGISTERS) ? c->restored : kvi_cluster_refuses_puts(c);
     s->scan = (kvi_store_scan){.from = kvi_buf_slice(&s->from),
                                .to = kvi_buf_slice(&s->to),
                                .limit = 1,

@@ -247,7 +247,8 @@
     X(59, CONDITION, kvi_wire_condition, condition, kvi_wire_code_condition,                       \
       kvi_node_on_condition, NO_ID, MEMBER)                                                        \
     /* A coordinator to the nodes of a put, if too many of them may be full: asks whether they     \
-     * have disk space. Answer: DISK. */                                                           \
+     * have disk space. A replica that refuses puts also says so before a READ_ANSWER.             \
+     * Answer: DISK. */                                                                            \
     X(60, DISK, kvi_wire_disk, disk, kvi_wire_code_disk,                                           \
       kvi_node_to_coordinator, ID(disk.id), MEMBER)
 /* clang-format on */

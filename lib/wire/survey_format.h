@@ -66,7 +66,9 @@ typedef struct kvi_wire_survey_answer {
     uint64_t id;
     uint32_t part; /* that of the request; 0: an error for all requests with this id */
     int32_t err;
-    bool restored; /* the replica may have forgotten votes (repair/restored.h) */
+    /* Of registers: the replica may have forgotten votes (repair/restored.h). Otherwise: it refuses
+     * puts, so it may lack writes. */
+    bool incomplete;
     /* A limit has ended the survey. It is complete up to its last finding, and for all tokens below
      * token_next. */
     bool more;
@@ -79,7 +81,7 @@ KVI_WIRE_CODEC kvi_wire_code_survey_answer(kvi_wire_io io, kvi_wire_survey_answe
     kvi_wire_varint64(io, &m->id);
     kvi_wire_varint32(io, &m->part);
     kvi_wire_err(io, &m->err);
-    kvi_wire_bool(io, &m->restored);
+    kvi_wire_bool(io, &m->incomplete);
     kvi_wire_bool(io, &m->more);
     kvi_wire_u64(io, &m->token_next);
     kvi_wire_list(io, &m->findings);

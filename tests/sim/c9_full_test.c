@@ -4,6 +4,7 @@
  * A seed draws the size of the cluster and the kind of keyspace. Then disks fill up one after the
  * other. Nodes and a client write with any w, and the test knows from the full nodes of each key
  * which answer is right. In the end all disks are full, and they get space again, or a node joins.
+ * A second test has nodes miss writes, and return with disks that take no more.
  *
  * SEED: the first seed. SEEDS / 2 seeds run (sim/scale.h).
  */
@@ -220,6 +221,124 @@ Test(c9_full, writes_get_the_true_answer_at_once)
     for (uint64_t seed = first; seed < first + seeds; seed++)
         run(&w, seed);
 }
+
+/* --- nodes that return, and cannot store what they have missed -------------------------------- */
+
+#define MISSED_KEYS 24u
+#define NOTICE_NS   (15 * C9_S) /* until all know that a node has gone, or is back */
+
+/* Puts the edition of a key, over all that a get finds. */
+static void put_edition(world *w, unsigned key, uint8_t edition)
+{
+    kv *db = w->c.db[w->c.nodes];
+    kv_result old = KV_RESULT_INIT;
+    kv_op op = KV_OP_INIT;
+    char text[32];
+    kv_slice name = name_of(key, "", text);
+
+    op.r = 1;
+    if (edition > 1 && key % 2 && kv_get(db, name.data, name.len, &op, &old) == KV_OK)
+        op.context = old.context;
+    op.r = 0;
+    C9_REQUIRE(&w->c, kv_put(db, name.data, name.len, &edition, 1, &op, NULL) == KV_OK, "put: %s",
+               kv_error_detail());
+    kv_result_free(&old);
+}
+
+/* Returns true if a get at this machine finds the edition. */
+static bool finds(world *w, unsigned machine, unsigned key, uint8_t edition)
+{
+    kv_result result = KV_RESULT_INIT;
+    char text[32];
+    kv_slice name = name_of(key, "", text);
+    int err = kv_get(w->c.db[machine], name.data, name.len, NULL, &result);
+    bool found = false;
+
+    C9_REQUIRE(&w->c, !err || err == KV_ENOTFOUND || result.count > 1, "get: %s",
+               kv_error_detail());
+    for (size_t i = 0; i < result.count; i++)
+        found = found || *(const uint8_t *)result.values[i].data == edition;
+    kv_result_free(&result);
+    return found;
+}
+
+static unsigned count_entries(world *w, unsigned machine)
+{
+    kv_entry entry = KV_ENTRY_INIT;
+    unsigned count = 0;
+    kv_iter *it;
+    int err;
+
+    cr_assert_eq(kv_iter_open(w->c.db[machine], NULL, &it), KV_OK);
+    while ((err = kv_iter_next(it, &entry)) == KV_OK)
+        count++;
+    C9_REQUIRE(&w->c, err == KV_ENOTFOUND, "scan: %s", kv_error_detail());
+    kv_iter_close(it);
+    return count;
+}
+
+static void break_disk(world *w, unsigned machine)
+{
+    kvi_sim_fs_faults faults = {.error_ppm[KVI_SIM_CALL_SYNC] = 1000000};
+
+    kvi_sim_fs_set_faults(w->c.sim->machines[machine].env.fs, &faults);
+    cr_assert_neq(kv_flush(w->c.db[machine]), KV_OK);
+}
+
+/* The first nodes are away or have failed disks, while the client puts. Odd keys are older. */
+static void miss_writes(world *w, unsigned absent, bool fails)
+{
+    for (unsigned key = 1; key < MISSED_KEYS; key += 2)
+        put_edition(w, key, 1);
+    kv_sim_run(w->c.sim, C9_S);
+    for (unsigned i = 0; i < absent; i++)
+        fails ? break_disk(w, i) : c9_close(&w->c, i);
+    kv_sim_run(w->c.sim, NOTICE_NS);
+    for (unsigned key = 0; key < MISSED_KEYS; key++)
+        put_edition(w, key, 2);
+    for (unsigned i = 0; i < absent && !fails; i++) {
+        c9_open(&w->c, i);
+        set_full(w, i, true);
+    }
+    kv_sim_run(w->c.sim, NOTICE_NS);
+}
+
+static void return_full(world *w, uint64_t seed)
+{
+    unsigned absent = seed % 3 == 1 ? 3 : 2;
+    kv_policy policy = KV_POLICY_INIT;
+    bool fails = seed % 3 == 0;
+
+    *w = (world){0};
+    policy.conflict = seed % 2 ? KV_LAST_WRITE_WINS : policy.conflict;
+    c9_begin(&w->c, seed, C9_NODES_MAX, &policy);
+    miss_writes(w, absent, fails);
+    c9_close(&w->c, w->c.nodes); /* no node knows the features of a new client */
+    c9_open(&w->c, w->c.nodes);
+    for (unsigned m = w->c.nodes + 1; m-- > 0;) {
+        for (unsigned key = 0; key < MISSED_KEYS; key++)
+            C9_REQUIRE(&w->c, finds(w, m, key, 2), "a get of key %u at machine %u misses a put",
+                       key, m);
+        C9_REQUIRE(&w->c, absent == 3 || count_entries(w, m) == MISSED_KEYS,
+                   "a scan at machine %u misses a put", m);
+    }
+    for (unsigned i = 0; i < absent && fails; i++) {
+        (void)kv_close(w->c.db[i]);
+        w->c.db[i] = NULL;
+    }
+    c9_end(&w->c);
+}
+
+Test(c9_full, reads_find_the_writes_that_primaries_cannot_store)
+{
+    uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(10, 3);
+    static world w;
+
+    for (uint64_t seed = first; seed < first + seeds; seed++)
+        return_full(&w, seed);
+}
+
+/* --- joins ------------------------------------------------------------------------------------ */
 
 /* With zones, the usual join gives old nodes many replicas. late: the disks fill up when that plan
  * has just begun. */
