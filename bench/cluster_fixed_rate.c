@@ -105,6 +105,7 @@ typedef struct flood {
     const load *load;
     load_outcome *out;          /* of the store's thread, while puts are in progress */
     uint64_t from_ns, until_ns; /* of the measurement */
+    shuffle order;              /* of the records, as in any other load */
     atomic_uint in_progress;
 } flood;
 
@@ -135,7 +136,7 @@ static void put_ended(void *user, uint64_t ticket, int err, const kv_result *res
 static int submit_put(flood *f, uint64_t i, uint64_t now)
 {
     const load *l = f->load;
-    uint64_t number = l->base + record_random(l->seed, i) % l->keys;
+    uint64_t number = l->base + shuffle_at(&f->order, (l->first + i) % l->keys);
     unsigned char value[LOAD_VALUE_MAX];
     char key[RECORD_KEY_LEN];
     kv_request q = KV_REQUEST_INIT;
@@ -165,12 +166,16 @@ static int submit_put(flood *f, uint64_t i, uint64_t now)
 static int run_flood(kv *db, const load *l, load_outcome *out)
 {
     uint64_t now = clock_ns(), sent = 0;
-    flood f = {db, l, out, now + l->warm_ns, now + l->warm_ns + l->run_ns, 0};
+    flood f = {
+        db, l, out, now + l->warm_ns, now + l->warm_ns + l->run_ns, shuffle_make(l->count, l->seed),
+        0};
     int err = KV_OK;
     for (; now < f.until_ns && (err == KV_OK || err == KV_EBUSY); now = clock_ns()) {
         err = KV_OK;
-        for (uint64_t i = 0; err == KV_OK && i <= l->rate * FLOOD_TICK_NS / NS_PER_S; i++)
-            err = submit_put(&f, sent++, now);
+        for (uint64_t i = 0; err == KV_OK && i <= l->rate * FLOOD_TICK_NS / NS_PER_S; i++) {
+            err = submit_put(&f, sent, now);
+            sent += err == KV_OK;
+        }
         clock_sleep_until(now + FLOOD_TICK_NS);
     }
     while (f.in_progress > 0)

@@ -6,6 +6,7 @@
 
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "base/base.h"
 #include "cluster_report.h"
@@ -20,9 +21,14 @@
 #define RECORDS      1024u
 #define GETS_FLIGHT  16u
 #define GETS_RATE    2000u
-#define FLOOD_FACTOR 10u
-#define FLOOD_KEYS   100000u
 #define FRAME_RATE   60u
+
+#define FLOOD_FACTOR    10u
+#define FLOOD_KEYS      100000u
+#define FLOOD_WARM_NS   (NS_PER_S / 2)
+#define OVERLOAD_ROUNDS 5u /* for each of --repeat */
+
+enum { OVERLOAD_FEW, OVERLOAD_MANY, OVERLOAD_FLOOD, OVERLOAD_LOADS };
 
 typedef struct host_figure {
     const options *options;
@@ -106,25 +112,73 @@ static bool measure_frames(host_figure *f)
     return compare(f, "time of a frame, 60 a second", frames, names);
 }
 
-/** The warm-up of the flood is one time-out, in which its queues fill. */
+/** Runs one turn of a load, and adds it to *sum. The next turn goes on with the next record. */
+static bool take_turn(host_figure *f, load *l, load_outcome *sum)
+{
+    load_outcome *turn = f->outcomes[1];
+    uint64_t ns = sum->ns;
+    if (!run_load(f, l, turn))
+        return false;
+    load_outcome_merge(sum, turn);
+    sum->ns = ns + turn->ns;
+    l->first += turn->all;
+    return true;
+}
+
+/** Returns the higher rate of the loads that keep a fixed number in flight. */
+static double best_rate(const load_outcome sums[OVERLOAD_LOADS])
+{
+    double few = load_outcome_rate(&sums[OVERLOAD_FEW]);
+    double many = load_outcome_rate(&sums[OVERLOAD_MANY]);
+    return few > many ? few : many;
+}
+
+/** Lets each load take a turn. The flood lasts for flood_ns, after its queues have filled. */
+static bool run_overload_round(host_figure *f, load *l, load_outcome sums[OVERLOAD_LOADS],
+                               uint64_t flood_ns)
+{
+    static const unsigned flights[] = {64, LOAD_IN_FLIGHT_MAX};
+    l->floods = false;
+    l->rate = 0;
+    l->warm_ns = WARM_NS;
+    l->run_ns = f->options->seconds * NS_PER_S;
+    for (unsigned i = OVERLOAD_FEW; i <= OVERLOAD_MANY; i++) {
+        l->in_flight = flights[i];
+        if (!take_turn(f, l, &sums[i]))
+            return false;
+    }
+    l->floods = true;
+    l->rate = FLOOD_FACTOR * (uint64_t)best_rate(sums) + 1;
+    l->warm_ns = FLOOD_WARM_NS;
+    l->run_ns = flood_ns;
+    return take_turn(f, l, &sums[OVERLOAD_FLOOD]);
+}
+
+/** Puts get dearer as a store fills, and compactions come and go. So the loads take turns, and the
+ *  first round does not count. Its flood outlasts a time-out, so that a late request shows. */
 static bool measure_overload(host_figure *f)
 {
+    static const char *const names[OVERLOAD_LOADS] = {"64 in flight", "256 in flight",
+                                                      "10 times offered"};
     const cluster_cell cell = {.title = "put, goodput under overload",
                                .in_flight = LOAD_IN_FLIGHT_MAX,
                                .value_size = SMALL_BYTES};
-    load_outcome *best = f->outcomes[0], *flooded = f->outcomes[1];
-    load l = small_load(f->options, true, LOAD_IN_FLIGHT_MAX);
+    load_outcome *sums = f->outcomes[0];
+    cluster_row rows[OVERLOAD_LOADS];
+    load l = small_load(f->options, true, 0);
     l.count = l.keys = FLOOD_KEYS;
-    if (!run_load(f, &l, best))
+    memset(sums, 0, OVERLOAD_LOADS * sizeof *sums);
+    if (!run_overload_round(f, &l, sums, KV_TIMEOUT_DEFAULT_MS * KVI_MS_NS))
         return false;
-    l.floods = true;
-    l.rate = FLOOD_FACTOR * (uint64_t)load_outcome_rate(best) + 1;
-    l.warm_ns = KV_TIMEOUT_DEFAULT_MS * KVI_MS_NS;
-    if (!run_load(f, &l, flooded))
-        return false;
-    const cluster_row rows[2] = {cluster_row_of("256 in flight", best),
-                                 cluster_row_of("10 times offered", flooded)};
-    cluster_report_cell(f->options, &cell, rows, 2);
+    memset(sums, 0, OVERLOAD_LOADS * sizeof *sums);
+    for (unsigned i = 0; i < OVERLOAD_ROUNDS * f->options->repeat; i++)
+        if (!run_overload_round(f, &l, sums, f->options->seconds * NS_PER_S))
+            return false;
+    for (unsigned i = 0; i < OVERLOAD_LOADS; i++)
+        rows[i] = cluster_row_of(names[i], &sums[i]);
+    cluster_report_cell(f->options, &cell, rows, OVERLOAD_LOADS);
+    printf("%s the goodput is %.0f %% of the best rate\n", f->options->tsv ? "#" : " ",
+           100 * load_outcome_rate(&sums[OVERLOAD_FLOOD]) / best_rate(sums));
     return true;
 }
 

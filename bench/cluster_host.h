@@ -7,8 +7,9 @@
  *   frames  a host that steps its store, and submits requests at the start of each of 60 frames a
  *           second. Between frames it polls. The figure is the time of a frame that it spends in
  *           libkv.
- *   overload  puts with many in flight, and the puts that succeed if ten times as many are offered.
- *           Any error except KV_EBUSY fails the figure.
+ *   overload  puts with 64 and 256 in flight, and the puts that succeed if ten times the better
+ *           rate is offered. The three loads take turns on one store, and each row is the sum of
+ *           its turns. Any error except KV_EBUSY fails the figure.
  */
 #ifndef BENCH_CLUSTER_HOST_H
 #define BENCH_CLUSTER_HOST_H
