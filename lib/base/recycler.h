@@ -68,6 +68,7 @@ static inline void *kvi_recycler_take(kvi_recycler *r, size_t size_class)
 
     if (block) {
         memcpy(&r->lists[size_class], block, sizeof block);
+        KVI_PREFETCH(r->lists[size_class]); /* after a burst, the lists have left the cache */
         r->bytes -= kvi_recycler_class_bytes(size_class);
     }
     return block;
