@@ -43,6 +43,12 @@ static const kv_request *request_today(const kv_request *given, kv_request *own,
     return own;
 }
 
+static int count_refusal(kvi_api_store *s, const kv_request *request, int err)
+{
+    kvi_api_latency_end(s, kvi_api_latency_kind_of(request->call), KVI_API_UNTIMED, err);
+    return err;
+}
+
 int kv_submit(kv *db, const kv_request *request, kv_done_fn *done, void *user, uint64_t *ticket)
 {
     kvi_api_submitted *call;
@@ -60,6 +66,9 @@ int kv_submit(kv *db, const kv_request *request, kv_done_fn *done, void *user, u
     if (err)
         return err;
     s = db->store;
+    err = kvi_api_submitted_check(s, request);
+    if (err)
+        return count_refusal(s, request, err);
     if (!s->placed)
         err = kvi_api_runner_start(s);
     if (!err)
@@ -72,9 +81,8 @@ int kv_submit(kv *db, const kv_request *request, kv_done_fn *done, void *user, u
                                         kvi_api_latency_kind_of(request->call));
     err = kvi_api_submitted_admit(s, call);
     if (err) {
-        kvi_api_latency_end(s, kvi_api_latency_kind_of(request->call), KVI_API_UNTIMED, err);
         kvi_api_submitted_free(call);
-        return err;
+        return count_refusal(s, request, err);
     }
     if (ticket)
         *ticket = call->ticket;

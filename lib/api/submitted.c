@@ -35,11 +35,17 @@ static void copy_ask(kvi_api_submitted *call, const kv_request *request)
     keep(&at, &call->op.context);
 }
 
+static size_t cost_of(const kv_request *request)
+{
+    size_t context_len = request->op ? request->op->context.len : 0;
+
+    return sizeof(kvi_api_submitted) + request->key.len + request->value.len + context_len;
+}
+
 int kvi_api_submitted_new(const kv *db, const kv_request *request, kvi_api_submitted **out)
 {
     kvi_api_store *s = db->store;
-    size_t context_len = request->op ? request->op->context.len : 0;
-    size_t cost = sizeof(kvi_api_submitted) + request->key.len + request->value.len + context_len;
+    size_t cost = cost_of(request);
     kvi_api_submitted *call = kvi_mem_alloc(s->env.mem, cost);
     int err;
 
@@ -91,6 +97,7 @@ void kvi_api_submitted_state_init(kvi_api_store *s)
     kvi_map_init(&c->by_ticket, s->env.mem);
     kvi_list_init(&c->ended);
     atomic_init(&c->inside, 0);
+    atomic_init(&c->refusing, false);
     kvi_os_notifier_open(&c->wake);
 }
 
@@ -113,7 +120,7 @@ static const char *way_out(const kvi_api_store *s)
 
 /** Checks the limits of requests in flight. Called with the lock held. A request that is alone is
  *  never refused for its size, because kv_options.memory already limits that. */
-static int check_capacity(const kvi_api_store *s, const kvi_api_submitted *call)
+static int check_capacity(const kvi_api_store *s, size_t cost)
 {
     const kvi_api_submitted_state *c = &s->calls;
     size_t most = s->budget.limit / KVI_API_SUBMITTED_BUDGET_DIVISOR;
@@ -124,12 +131,25 @@ static int check_capacity(const kvi_api_store *s, const kvi_api_submitted *call)
         return kvi_error_set(
             KV_EBUSY, "cannot submit the request: %u are in progress, which is the limit; %s",
             KVI_API_SUBMITTED_MAX, way_out(s));
-    if (c->bytes > 0 && (call->cost > most || c->bytes > most - call->cost))
+    if (c->bytes > 0 && (cost > most || c->bytes > most - cost))
         return kvi_error_set(KV_EBUSY,
                              "cannot submit the request: those in progress take %zu bytes, and %zu "
                              "more would exceed the limit of %zu; %s",
-                             c->bytes, call->cost, most, way_out(s));
+                             c->bytes, cost, most, way_out(s));
     return KV_OK;
+}
+
+int kvi_api_submitted_check(kvi_api_store *s, const kv_request *request)
+{
+    kvi_api_submitted_state *c = &s->calls;
+    int err;
+
+    if (KVI_LIKELY(!atomic_load_explicit(&c->refusing, memory_order_relaxed)))
+        return KV_OK;
+    kvi_os_mutex_lock(&c->lock);
+    err = check_capacity(s, cost_of(request));
+    kvi_os_mutex_unlock(&c->lock);
+    return err;
 }
 
 int kvi_api_submitted_admit(kvi_api_store *s, kvi_api_submitted *call)
@@ -138,7 +158,8 @@ int kvi_api_submitted_admit(kvi_api_store *s, kvi_api_submitted *call)
     int err;
 
     kvi_os_mutex_lock(&c->lock);
-    err = check_capacity(s, call);
+    err = check_capacity(s, call->cost);
+    atomic_store_explicit(&c->refusing, err != KV_OK, memory_order_relaxed);
     if (!err) {
         call->ticket = c->last_ticket + 1;
         err = kvi_map_insert(&c->by_ticket, call->ticket, call);

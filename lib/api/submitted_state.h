@@ -28,6 +28,7 @@ typedef struct kvi_api_submitted_state {
     size_t bytes;          /* memory that the calls in by_ticket use */
     kvi_list ended;        /* kvi_api_submitted.link: callback not yet run */
     atomic_bool any_ended; /* that list is not empty; may be read without the lock */
+    atomic_bool refusing;  /* the last request was refused; may be read without the lock */
     bool closing;          /* kv_close() has begun: refuse new requests */
     /** The thread that runs a callback of this store now (kvi_api_this_thread()); 0: none. At most
      *  one thread does. */

@@ -7,6 +7,7 @@
 #include <stdatomic.h>
 #include <stdlib.h>
 
+#include "sim/sim_alloc.h"
 #include "support/readable.h"
 #include "support/tmpdir.h"
 #include "unit/api/fixture.h"
@@ -390,10 +391,15 @@ SUBMIT_TEST(all_arguments_are_copied)
 SUBMIT_TEST(requests_in_flight_are_bounded)
 {
     static char value[8 << 10];
+    static kvi_mem mem;
+    static kvi_sim_alloc counted;
     kv_request q = KV_REQUEST_INIT;
     unsigned taken = 0;
     int err;
 
+    kvi_mem_init(&mem, NULL);
+    kvi_sim_alloc_init(&counted, &mem);
+    options.allocator = &counted.host;
     options.memory = (size_t)4 << 20;
     open_stepped(NULL);
     q = request_of(KV_REQUEST_PUT, "key", NULL);
@@ -405,6 +411,9 @@ SUBMIT_TEST(requests_in_flight_are_bounded)
     cr_assert(strstr(kv_error_detail(), "call kv_step()"), "%s", kv_error_detail());
     cr_assert_gt(taken, 40);
     cr_assert_leq(taken, 64);
+    kvi_sim_alloc_reset(&counted, KVI_SIM_ALLOC_NEVER, false);
+    cr_assert_eq(kv_submit(db, &q, note_end, NULL, NULL), KV_EBUSY);
+    cr_assert_eq(atomic_load(&counted.calls), 0, "a refused request is copied");
     OK(kv_step(db, 0));
     cr_assert_eq(atomic_load(&end_count), taken);
     OK(kv_submit(db, &q, note_end, NULL, NULL));
