@@ -173,21 +173,37 @@ static int refusal(const kvi_waiter *w)
         (unsigned long long)((cluster->now_ns - w->request->begun_ns) / KVI_MS_NS));
 }
 
+static kvi_waiter *waiter_at(const kvi_lane *lane, kvi_list *link)
+{
+    return link == &lane->waiting ? NULL : KVI_CONTAINER_OF(link, kvi_waiter, link);
+}
+
+/* Returns when a waiting request is due again. One that may wait as long as the one before it needs
+ * no timer, because the end of that wait wakes it. So a flood does not slow down other timers. */
+static uint64_t next_ns(const kvi_waiter *w)
+{
+    const kvi_waiter *before = waiter_at(w->lane, w->link.prev);
+
+    if (!before)
+        return kvi_min_u64(limit_ns(w), w->job.cluster->now_ns + POLL_NS);
+    return before->request->timeout_ns <= w->request->timeout_ns ? KVI_NEVER : limit_ns(w);
+}
+
 static void end_wait(kvi_waiter *w, int err)
 {
     kvi_jobs *jobs = w->job.jobs;
     kvi_request *r = w->request;
     kvi_lane *lane = w->lane;
     uint64_t now_ns = jobs->cluster->now_ns;
-    bool first = lane->waiting.next == &w->link;
+    kvi_waiter *next = waiter_at(lane, w->link.next);
 
     kvi_list_remove(&w->link);
     jobs->waiting--;
     kvi_job_end(&w->job);
     kvi_mem_free(jobs->mem, w);
     r->state = NULL;
-    if (first)
-        kvi_jobs_wake_waiter(lane);
+    if (next)
+        kvi_job_wake(&next->job, now_ns);
     if (err) {
         kvi_request_finish(jobs, r, err);
         return;
@@ -211,7 +227,7 @@ static void due(kvi_job *job)
     if (err || (first && has_space(job->jobs, w->lane)))
         end_wait(w, err);
     else
-        kvi_job_wake(job, kvi_min_u64(limit_ns(w), first ? now_ns + POLL_NS : KVI_NEVER));
+        kvi_job_wake(job, next_ns(w));
 }
 
 static const kvi_job_ops waiter_ops = {due, NULL};

@@ -57,29 +57,41 @@ int kvi_job_begin(kvi_jobs *jobs, kvi_job *job, const kvi_job_ops *ops, bool cou
     job->canceled = job->hurried = false;
     job->backlog_bytes = 0;
     kvi_heap_node_init(&job->timer);
-    err = kvi_map_insert(&jobs->by_id, job->id, job);
+    err = kvi_heap_reserve(&jobs->timers, jobs->count + 1 - kvi_heap_count(&jobs->timers));
+    if (!err && ops->receive)
+        err = kvi_map_insert(&jobs->by_id, job->id, job);
     if (err)
         return err;
-    err = kvi_heap_push(&jobs->timers, &job->timer, jobs->cluster->now_ns);
-    if (err) {
-        (void)kvi_map_remove(&jobs->by_id, job->id);
-        return err;
-    }
     jobs->last_id++;
     KVI_ASSERT(!(jobs->last_id & KVI_REPLICATION_ID));
     kvi_list_push_back(&jobs->all, &job->link);
+    jobs->count++;
     jobs->counted += counted;
+    kvi_job_set_timer(job, jobs->cluster->now_ns);
     return KV_OK;
+}
+
+void kvi_job_set_timer(kvi_job *job, uint64_t at_ns)
+{
+    int err = KV_OK;
+
+    if (kvi_heap_queued(&job->timer))
+        kvi_heap_change(&job->jobs->timers, &job->timer, at_ns);
+    else
+        err = kvi_heap_push(&job->jobs->timers, &job->timer, at_ns);
+    KVI_ASSERT(!err && !kvi_list_empty(&job->link));
 }
 
 void kvi_job_end(kvi_job *job)
 {
     kvi_jobs *jobs = job->jobs;
 
-    KVI_ASSERT(kvi_heap_queued(&job->timer));
+    KVI_ASSERT(!kvi_list_empty(&job->link));
     kvi_heap_remove(&jobs->timers, &job->timer);
-    (void)kvi_map_remove(&jobs->by_id, job->id);
+    if (job->ops->receive)
+        (void)kvi_map_remove(&jobs->by_id, job->id);
     kvi_list_remove(&job->link);
+    jobs->count--;
     kvi_backlog_leave(job);
     jobs->counted -= job->counted;
 }
@@ -196,7 +208,8 @@ void kvi_jobs_tick(kvi_jobs *jobs)
     while ((first = kvi_heap_peek(&jobs->timers)) && first->key <= jobs->cluster->now_ns) {
         kvi_job *job = KVI_CONTAINER_OF(first, kvi_job, timer);
 
-        kvi_heap_change(&jobs->timers, first, KVI_NEVER);
+        kvi_heap_remove(&jobs->timers, first);
+        first->key = KVI_NEVER;
         job->ops->due(job);
     }
     call_done(jobs);

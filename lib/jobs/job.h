@@ -47,8 +47,8 @@ struct kvi_job {
     kvi_jobs *jobs;
     kvi_cluster *cluster; /* jobs->cluster */
     const kvi_job_ops *ops;
-    kvi_list link; /* in kvi_jobs.all */
-    kvi_heap_node timer;
+    kvi_list link;       /* in kvi_jobs.all */
+    kvi_heap_node timer; /* its key is KVI_NEVER while it is not in kvi_jobs.timers */
     uint64_t id;
     bool counted;  /* counts towards KVI_REQUESTS_MAX */
     bool canceled; /* the job is to end when it is next due */
@@ -88,8 +88,9 @@ struct kvi_jobs {
     /* For the story: during restart, the id under which the request was logged; otherwise 0. */
     uint64_t former_id;
     kvi_list all;
-    kvi_heap timers; /* all jobs; KVI_NEVER for those that wait for something else */
-    kvi_map by_id;
+    size_t count;    /* of `all` */
+    kvi_heap timers; /* the jobs that have a time; there is space for all jobs */
+    kvi_map by_id;   /* the jobs that receive messages */
     uint64_t last_id;
     uint32_t counted;
     kvi_backlog backlog;
@@ -121,11 +122,13 @@ int kvi_job_begin(kvi_jobs *jobs, kvi_job *job, const kvi_job_ops *ops, bool cou
 int kvi_jobs_full_error(void) KVI_NODISCARD;
 /** Removes the job, so that nothing finds it any more. The caller frees its memory. */
 void kvi_job_end(kvi_job *job);
+/** For kvi_job_wake(). */
+void kvi_job_set_timer(kvi_job *job, uint64_t at_ns);
 /** Makes the job due at at_ns, or earlier if that was requested before. */
 static inline void kvi_job_wake(kvi_job *job, uint64_t at_ns)
 {
     if (at_ns < job->timer.key)
-        kvi_heap_change(&job->jobs->timers, &job->timer, at_ns);
+        kvi_job_set_timer(job, at_ns);
 }
 /** Returns true if a link of this node has had a long queue lately. */
 static inline bool kvi_cluster_has_queue(const kvi_cluster *c)
@@ -170,7 +173,7 @@ static inline const char *kvi_job_name(const kvi_job *job, uint64_t node)
 }
 /** Counts the job from now on, even above the limit, because it continues after its answer. */
 void kvi_job_count(kvi_job *job);
-/** Gives the job a new id. KV_ENOMEM. */
+/** Gives a job that receives messages a new id. KV_ENOMEM. */
 int kvi_job_renew_id(kvi_job *job) KVI_NODISCARD;
 void kvi_jobs_wake_all(kvi_jobs *jobs);
 

@@ -74,12 +74,15 @@ static void ended(void *user, uint64_t ticket, int err, const kv_result *result)
 }
 
 /* Submits puts of new keys at machine 0, and returns the last ticket. */
-static uint64_t submit(unsigned count)
+static uint64_t submit_within(unsigned count, uint32_t timeout_ms)
 {
     static const char value[BYTES];
     kv_request q = KV_REQUEST_INIT;
+    kv_op op = KV_OP_INIT;
     uint64_t ticket = 0;
 
+    op.timeout_ms = timeout_ms;
+    q.op = &op;
     q.call = KV_REQUEST_PUT;
     q.key = (kv_slice){&last_key, sizeof last_key};
     q.value = (kv_slice){value, sizeof value};
@@ -88,6 +91,11 @@ static uint64_t submit(unsigned count)
         cr_assert_eq(kv_submit(db[0], &q, ended, NULL, &ticket), KV_OK);
     }
     return ticket;
+}
+
+static uint64_t submit(unsigned count)
+{
+    return submit_within(count, 0);
 }
 
 static uint64_t hints_left(void)
@@ -160,6 +168,25 @@ Test(overload, refused_and_canceled_puts_have_written_nothing, .init = begin, .f
         kv_result_free(&result);
     }
     cr_assert_eq(found, stored);
+}
+
+/* Of the puts that wait in a row with one time-out, only the first one has a timer. */
+Test(overload, short_time_outs_end_in_time_behind_long_ones, .init = begin, .fini = end)
+{
+    uint64_t first;
+
+    narrow_links();
+    (void)submit_within(500, 60000);
+    first = submit_within(1, 1000);
+    (void)submit_within(10, 1000);
+    (void)submit_within(10, 60000);
+    (void)submit_within(10, 2000);
+    kv_sim_run(sim, SECOND / 10);
+    cr_assert_eq(kv_cancel(db[0], first), KV_OK);
+    kv_sim_run(sim, 9 * SECOND / 10);
+    cr_assert(canceled == 1 && busy >= 10, "%u are refused after a second", busy);
+    kv_sim_run(sim, SECOND);
+    cr_assert(failed == 0 && busy == 20, "%u are refused after two seconds", busy);
 }
 
 Test(overload, close_cancels_the_puts_that_wait, .init = begin, .fini = end)
