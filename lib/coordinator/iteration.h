@@ -30,6 +30,9 @@
  *    its cells are read by gets.
  * 8. Each round has its own id. It starts again when the ring changes, because former owners may
  *    have deleted their keys.
+ * 9. The size of a page follows the time of earlier pages, which may have come from other nodes.
+ *    So a node that sends objects is asked for no more bytes than its link has shown to carry in a
+ *    part of the time-out. Others are not limited, because the objects count as their bytes, too.
  *
  * Step functions of the node's owner thread.
  */
@@ -75,8 +78,10 @@ typedef struct kvi_ask {
     uint64_t node;
     uint8_t state;
     bool leads; /* it has the first cell of the window */
+    bool full;  /* it sends the objects of some cell */
     bool slow;  /* SENT, but no longer waited for */
-    uint64_t slow_ns;
+    uint64_t asked_ns, slow_ns;
+    uint32_t bytes; /* that the answer may have */
     kvi_retry resend;
     kvi_buf cells; /* kvi_wire_cell */
     uint32_t cell_count, cell_next;

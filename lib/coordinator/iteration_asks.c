@@ -6,8 +6,36 @@
 #include "coordinator/iteration.h"
 #include "jobs/nearest.h"
 
-#define READING_NS    (20 * KVI_MS_NS) /* that a survey may take longer than the read of one key */
-#define AWAITED_SENDS 2u               /* of an ask whose answer is wanted, but not necessary (3) */
+#define READING_NS     (20 * KVI_MS_NS) /* that a survey may take longer than the read of one key */
+#define AWAITED_SENDS  2u          /* of an ask whose answer is wanted, but not necessary (3) */
+#define ANY_LINK_BYTES (16u << 10) /* that a node is asked for without a known rate (9) */
+#define TIMEOUT_PART   3u          /* an answer is to arrive in this fraction of the time-out (9) */
+
+/* --- the rates of links (9) ------------------------------------------------------------------- */
+
+static uint64_t answer_time_ns(const kvi_iteration *it)
+{
+    return kvi_min_u64(it->request->timeout_ns / TIMEOUT_PART, KVI_MINUTE_NS);
+}
+
+static uint64_t link_limit(const kvi_iteration *it, const kvi_jobs_peer *peer)
+{
+    uint64_t rate = peer ? peer->survey_rate : 0;
+
+    return kvi_max_u64(rate * (answer_time_ns(it) / KVI_MS_NS) / 1000, ANY_LINK_BYTES);
+}
+
+/* Takes note of the bytes that have arrived for an ask by now. A short answer says little about the
+ * link, so only a late one lowers the rate. */
+static void measure_link(const kvi_iteration *it, const kvi_ask *a, uint64_t bytes)
+{
+    kvi_jobs_peer *peer = kvi_jobs_peer_of(it->job.jobs, a->node);
+    uint64_t took_ns = kvi_max_u64(it->job.cluster->now_ns - a->asked_ns, KVI_MS_NS / 10);
+    uint64_t rate = bytes * KVI_SECOND_NS / took_ns;
+
+    if (peer && (rate > peer->survey_rate || took_ns > answer_time_ns(it)))
+        peer->survey_rate = rate;
+}
 
 /* --- requests --------------------------------------------------------------------------------- */
 
@@ -40,14 +68,14 @@ static kvi_wire_survey survey_of(const kvi_iteration *it, uint32_t part)
                              .prefix = it->request->scan.prefix,
                              .now_ms = it->now_ms,
                              .limit = it->request->scan.limit,
-                             .bytes = share_of(it, a),
+                             .bytes = a->bytes,
                              .cells = {a->cell_count, kvi_buf_slice(&a->cells)}};
 }
 
 /* Returns how much longer than the read of one key an ask may take. */
 static uint64_t allowance_ns(const kvi_iteration *it, const kvi_ask *a)
 {
-    return READING_NS + kvi_transmission_ns(it->job.cluster, a->node, share_of(it, a));
+    return READING_NS + kvi_transmission_ns(it->job.cluster, a->node, a->bytes);
 }
 
 static void send_ask(kvi_iteration *it, uint32_t part)
@@ -105,6 +133,7 @@ static void take_answer(kvi_iteration *it, kvi_ask *a, const kvi_wire_survey_ans
         fail_ask(it, a, err);
         return;
     }
+    measure_link(it, a, a->findings.len);
     a->state = KVI_ASK_ANSWERED;
     a->incomplete = answer->incomplete;
     a->more = answer->more;
@@ -191,6 +220,10 @@ static void begin_ask(kvi_iteration *it, uint32_t part)
     uint64_t usual_ns = peer ? peer->latency.p95_ns : KVI_LATENCY_START_NS;
 
     a->state = KVI_ASK_SENT;
+    a->asked_ns = c->now_ns;
+    a->bytes = share_of(it, a);
+    if (a->node != c->self && a->full)
+        a->bytes = (uint32_t)kvi_min_u64(a->bytes, link_limit(it, peer));
     a->slow_ns =
         c->now_ns + 2 * kvi_nearest_patience_ns(c, a->node, usual_ns) + allowance_ns(it, a);
     if (a->node == c->self)
@@ -209,6 +242,7 @@ static void step_ask(kvi_iteration *it, uint32_t part)
         begin_ask(it, part);
     if (a->state != KVI_ASK_SENT)
         return;
+    measure_link(it, a, 0);
     if (c->now_ns >= kvi_min_u64(a->slow_ns, a->resend.due_ns) &&
         kvi_retry_awaits_transit(&a->resend, c, a->node, it->job.id))
         a->slow_ns = kvi_max_u64(a->slow_ns, c->now_ns + KVI_REQUEST_POLL_NS);
@@ -250,6 +284,7 @@ static int add_cell(kvi_ask *a, uint32_t cell, bool full)
     a->cell_count++;
     a->cell_next = cell + 1;
     a->leads = a->leads || cell == 0;
+    a->full = a->full || full;
     return err;
 }
 

@@ -275,3 +275,42 @@ Test(iteration, dump_needs_no_round_trip_for_a_key_with_siblings)
         OK(kv_close(w.db[i]));
     kv_sim_free(w.sim);
 }
+
+/* --- narrow links ----------------------------------------------------------------------------- */
+
+/* Pages that the node answers by itself are fast, so the iterator lets them grow. The next ones
+ * come over a link that carries less in a time-out. Each hash tag is one long run of keys. */
+Test(iteration, a_page_fits_the_link_after_fast_local_pages)
+{
+    const kvi_sim_link_shape narrow = {.rate = 16000, .queue_bytes = 1u << 20, .per_peer = true};
+    static const uint8_t value[4000];
+    const unsigned tags = 6, keys = 40 * tags;
+    world w = {.policy = KV_POLICY_INIT};
+    kv_sim_options o = KV_SIM_OPTIONS_INIT;
+    kv_entry e = KV_ENTRY_INIT;
+    kv_iter *it;
+
+    o.machines = 2;
+    o.partitions_log2 = 6;
+    w.policy.n = 1;
+    OK(kv_sim_new(&o, &w.sim));
+    for (unsigned i = 0; i < o.machines; i++)
+        open_machine(&w, i);
+    kv_sim_run(w.sim, 5 * SECOND);
+    for (unsigned key = 0; key < keys; key++) {
+        char name[16];
+        size_t len = (size_t)snprintf(name, sizeof name, "{%u}%u", key % tags, key);
+
+        OK(kv_put(w.db[0], name, len, value, sizeof value, NULL, NULL));
+    }
+    OK(kvi_sim_links_shape(&w.sim->net.links, &narrow));
+    for (unsigned i = 0; i < o.machines; i++) {
+        OK(kv_iter_open(w.db[i], NULL, &it));
+        for (unsigned key = 0; key < keys; key++)
+            cr_assert_eq(kv_iter_next(it, &e), KV_OK, "a page fails: %s", kv_error_detail());
+        kv_iter_close(it);
+    }
+    for (unsigned i = 0; i < o.machines; i++)
+        OK(kv_close(w.db[i]));
+    kv_sim_free(w.sim);
+}
