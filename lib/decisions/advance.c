@@ -246,6 +246,8 @@ bool kvi_advance_receive_progress(kvi_decisions *d, uint64_t from,
 
     if (!reports || progress->epoch < reports->last.progress.epoch)
         return false; /* a later report has arrived before this one */
+    if (progress->epoch > reports->last.progress.epoch)
+        reports->earlier = reports->last.progress;
     reports->last = (kvi_report){
         .progress = *progress,
         .source = reports->unreached.epoch == progress->epoch ? reports->unreached.node : 0,

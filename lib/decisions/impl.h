@@ -56,8 +56,9 @@ typedef struct kvi_report {
 
 /** What a member has reported to this node; a part of its peer. */
 typedef struct kvi_peer_reports {
-    kvi_report last;      /* the last report (advance.c); progress.epoch 0: none */
-    uint64_t progress_at; /* when it arrived */
+    kvi_report last;           /* the last report (advance.c); progress.epoch 0: none */
+    uint64_t progress_at;      /* when it arrived */
+    kvi_wire_progress earlier; /* the last one about an earlier ring document than `last` */
     /* The messages that have preceded the next PROGRESS. */
     kvi_wire_unreached unreached;
     kvi_wire_condition condition;

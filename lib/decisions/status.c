@@ -63,6 +63,19 @@ static bool all_own_all(const kvi_ring *ring)
     return true;
 }
 
+/** Returns a member's last report, or the one before it if the member has a newer document than
+ *  this node. Otherwise its bytes would vanish from the sums until this node has it, too. */
+static kvi_wire_progress progress_of(const kvi_decisions *d, uint64_t node)
+{
+    const kvi_peer *peer = kvi_peers_find(d->local->peers, node);
+    kvi_report report;
+
+    kvi_progress_report_of(d, node, &report);
+    if (peer && report.progress.epoch > kvi_ring_epoch(d->cluster->ring))
+        return kvi_reports_of(d, peer)->earlier;
+    return report.progress;
+}
+
 void kvi_progress_state(const kvi_decisions *d, kvi_plan_state *out)
 {
     const kvi_ring *ring = d->cluster->ring;
@@ -74,10 +87,8 @@ void kvi_progress_state(const kvi_decisions *d, kvi_plan_state *out)
 
     *out = (kvi_plan_state){.epoch = kvi_ring_epoch(ring), .plan = kvi_ring_plan_id(ring)};
     for (uint32_t i = 0; i < members; i++, member++) {
-        kvi_report report;
-        const kvi_wire_progress *p = &report.progress;
+        const kvi_wire_progress progress = progress_of(d, member->node_id), *p = &progress;
 
-        kvi_progress_report_of(d, member->node_id, &report);
         donors += member->weight > 0 && !member->lost && !member->missed;
         if (member->lost || p->epoch != out->epoch)
             continue;

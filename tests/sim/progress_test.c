@@ -22,7 +22,8 @@
 
 #define VALUE_LEN    1500u
 #define RATE         (100u << 10) /* kv_options.transfer_rate */
-#define FLUSHES      8u           /* enough for compactions, because level 0 is not compressed */
+#define RATE_LEAST   (64u << 10)
+#define FLUSHES      8u /* enough for compactions, because level 0 is not compressed */
 #define SAMPLES_MAX  1000u
 #define SIZE_ERROR   0.15
 #define OVERHEAD_MAX 1.75 /* of the network; at this small size comparisons are a large part */
@@ -267,4 +268,55 @@ Test(progress, a_full_disk_changes_neither_total_nor_share)
 
     for (uint64_t seed = first; seed < first + kvt_seeds(100, 4); seed++)
         run_full_disk(seed);
+}
+
+/* --- single cases ----------------------------------------------------------------------------- */
+
+static void begin_slow_join(unsigned count)
+{
+    pw_init(w, kvt_env_u64("SEED", 1));
+    w->rate = RATE_LEAST;
+    pw_form(w, 3, true); /* the default keyspace never has a summary */
+    keys = count;
+    fill(false);
+    pw_open(w, 3, 0);
+    for (unsigned i = 0; w->status.stage != KV_RING_MOVING || w->status.bytes_moved == 0; i++) {
+        PW_MUST(w, i < 600, "the plan does not begin");
+        kv_sim_run(w->sim, 100 * KVI_MS_NS);
+        pw_look(w);
+    }
+}
+
+/* The keyspace has only a summary, and most of its keys reach the newcomer as writes. */
+Test(progress, keys_that_a_newcomer_is_sent_count_as_moved)
+{
+    begin_slow_join(200);
+    keys = 400;
+    fill(false);
+    pw_look(w);
+    kv_sim_run(w->sim, 700 * KVI_MS_NS); /* until the next report */
+    pw_look(w);
+    PW_MUST(w, w->status.stage == KV_RING_MOVING, "the plan has ended too early");
+    PW_MUST(w, (double)w->status.bytes_moved >= (1 - SHARE_ERROR) * stored(pw_ring(w, 0)),
+            "wrong share: %.0f bytes are shown, %.0f are stored", (double)w->status.bytes_moved,
+            stored(pw_ring(w, 0)));
+    pw_deinit(w);
+}
+
+/* The newcomer reports that it has the next document, which the node that is asked lacks. */
+Test(progress, the_share_stays_while_others_have_a_newer_document)
+{
+    kvi_plan_state before, after;
+    kvi_decisions *d;
+
+    begin_slow_join(100);
+    d = &w->db[0][0]->store->node->decisions;
+    kvi_progress_state(d, &before);
+    cr_assert(kvi_advance_receive_progress(d, w->node[3],
+                                           &(kvi_wire_progress){.epoch = before.epoch + 1}));
+    kvi_progress_state(d, &after);
+    PW_MUST(w, before.bytes_done > 0 && after.bytes_done == before.bytes_done,
+            "wrong share: it goes from %.0f to %.0f bytes", (double)before.bytes_done,
+            (double)after.bytes_done);
+    pw_deinit(w);
 }
