@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "sim/c1_load.h"
+#include "sim/sim_disk.h"
 
 #define POLL_NS        (250 * C1_MS)
 #define CHANGE_NS      (20 * C1_S) /* for any change */
@@ -345,22 +346,62 @@ static bool add_node(c1_load *l)
     return good;
 }
 
+/* Returns the bytes that a node must free before it has space for a put. */
+static uint64_t shortfall(c1_load *l, unsigned machine)
+{
+    kv_statistics s = KV_STATISTICS_INIT;
+
+    if (!c1_load_is_node(l, machine) || kv_stats(l->db[machine][0], &s) != KV_OK)
+        return 0;
+    return s.disk_reserve - kvi_min_u64(s.disk_left, s.disk_reserve);
+}
+
+/* Other files give up these bytes, less those of one put. So the disk would still be full, if the
+ * node had freed nothing. */
+static void give_back(c1_load *l, unsigned machine, uint64_t bytes)
+{
+    kvi_sim_fs *fs = l->sim->machines[machine].env.fs;
+    kvi_sim_fs_faults faults = fs->faults;
+
+    if (faults.capacity > 0 && bytes > filling_put(l).len) {
+        faults.capacity += bytes - filling_put(l).len;
+        kvi_sim_fs_set_faults(fs, &faults);
+    }
+}
+
+static int put_until_stored(c1_load *l)
+{
+    int err = KV_ENOSPC;
+
+    for (unsigned i = 0; i < RECOVERY_PUTS && err; i++) {
+        c1_load_run(l, RECOVERY_PAUSE);
+        err = c1_load_put_now(l, c1_load_any(l, UINT32_MAX), filling_put(l));
+    }
+    return err;
+}
+
 /* If each zone has one replica of every key, a node makes space only in its own zone. A put needs
- * two zones, and so two new nodes. Returns false if the run cannot continue. */
+ * two zones, and so two new nodes. A join frees a share of each node's data, which may be less than
+ * the node lacked before. Returns false if the run cannot continue. */
 static bool grow(c1_load *l)
 {
     bool needs_two = l->plan.zones >= l->plan.n;
-    int err = KV_ENOSPC;
+    uint64_t lacked[C1_LOAD_MACHINES];
+    int err;
 
+    for (unsigned i = 0; i < C1_LOAD_MACHINES; i++)
+        lacked[i] = shortfall(l, i);
     if (!add_node(l))
         return false;
     if (needs_two && last_newcomer(l) + 1 == C1_LOAD_MACHINES)
         return true;
     if (needs_two && !add_node(l))
         return false;
-    for (unsigned i = 0; i < RECOVERY_PUTS && err; i++) {
-        c1_load_run(l, RECOVERY_PAUSE);
-        err = c1_load_put_now(l, c1_load_any(l, UINT32_MAX), filling_put(l));
+    err = put_until_stored(l);
+    if (err == KV_ENOSPC) {
+        for (unsigned i = 0; i < C1_LOAD_MACHINES; i++)
+            give_back(l, i, lacked[i]);
+        err = put_until_stored(l);
     }
     (void)c1_load_judge(l, C1_RULE_GROW, err == KV_OK,
                         "after the cluster has grown, puts are %s: %s", kv_strerror(err),
