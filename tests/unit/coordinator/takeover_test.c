@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "coordinator/impl.h"
 #include "node/replication.h"
 #include "support/cluster.h"
 
@@ -78,6 +79,24 @@ Test(coordinator_takeover, of_a_coordinator_whose_answer_is_lost)
     cr_assert_eq(q.r.err, KV_OK, "%s", q.r.detail);
     cr_assert_gt(q.r.sealed.len, 0, "its context is known");
     cr_assert_gt(cl->delivered[KVI_WIRE_FINISH], 0);
+    check_end(1);
+    end();
+}
+
+/* Both other primaries have lost a write once. Such witnesses are better than none. */
+Test(coordinator_takeover, by_witnesses_that_have_lost_a_write_before)
+{
+    begin(72);
+    for (unsigned i = 1; i < 3; i++) {
+        kvi_jobs *origin = &cl->nodes[nodes[3]].c->jobs;
+
+        cr_assert_not_null(kvi_jobs_peer_of(origin, nodes[i] + 1));
+        kvi_jobs_peer_lost_write(origin, nodes[i] + 1);
+    }
+    cl->cut[nodes[0]][nodes[3]] = true;
+    kvt_cluster_begin(cl, nodes[3], &q);
+    cr_assert_lt(wait_ms(), 500, "no witness has finished the write");
+    cr_assert_eq(q.r.err, KV_OK, "%s", q.r.detail);
     check_end(1);
     end();
 }

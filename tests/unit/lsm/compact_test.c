@@ -560,3 +560,28 @@ Test(lsm_compact, level_0_that_stalls_writers_is_compacted_or_fails)
         engine_end(&t);
     }
 }
+
+/* All of level 0 does not fit into the free space. Its oldest tables do, and they free some. */
+Test(lsm_compact, oldest_tables_go_first_if_level_0_does_not_fit)
+{
+    const unsigned old = 4, tables = 12, keys = 200;
+    kvi_sim_fs_faults full = {0};
+    engine t;
+
+    engine_start(&t, (size_t)8 << 20, manual_shape);
+    for (unsigned i = 0; i < tables; i++) {
+        for (unsigned k = 0; k < keys; k++)
+            engine_put(&t, k * tables + (i < old ? 0 : i), i);
+        OK(engine_flush(&t));
+    }
+    engine_idle(&t);
+    cr_assert_eq(engine_version(&t)->level[0].count, tables);
+    full.capacity = kvi_sim_fs_used(t.env.fs) + engine_version(&t)->level[0].bytes / 2;
+    kvi_sim_fs_set_faults(t.env.fs, &full);
+    engine_compact_at(&t, tables);
+    engine_request_compaction(&t);
+    engine_idle(&t);
+    cr_assert_lt(engine_version(&t)->level[0].count, tables, "level 0 is not compacted");
+    engine_repair(&t);
+    engine_end(&t);
+}

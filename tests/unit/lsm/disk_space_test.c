@@ -3,6 +3,7 @@
  * lsm/rate_limit.h). For the effects of a full disk on a whole store see
  * tests/sim/full_disk_test.c.
  */
+#include "support/rot.h"
 #include "unit/lsm/fixture.h"
 
 #define LIMIT (600u << 10)
@@ -354,4 +355,64 @@ Test(lsm_disk_space, large_compaction_keeps_its_disk_space)
     cr_assert_eq(t.env.log_counts[KV_LOG_ERROR], 0, "background work has found no room");
     engine_check(&t, 10000, next, 0);
     engine_end(&t);
+}
+
+/* --- a damaged table -------------------------------------------------------------------------- */
+
+#define DAMAGE_KEYS 1500u
+
+/* Flushes a table with the keys first, first + step, and so on. */
+static void flush_every(engine *d, unsigned first, unsigned step)
+{
+    for (unsigned i = first; i < DAMAGE_KEYS; i += step)
+        engine_put(d, i, 0);
+    OK(engine_flush(d));
+    engine_idle(d);
+}
+
+/* Leaves a table with missing ranges in level 1, over two levels that overlap each other. */
+static void damage_level_1(engine *d)
+{
+    kvi_file_name name;
+    unsigned edition;
+
+    flush_every(d, 0, 1);
+    for (unsigned i = 0;
+         engine_version(d)->level[2].count < 2 || engine_version(d)->level[3].count < 2; i++)
+        flush_every(d, i, 100);
+    while (engine_version(d)->level[1].count == 0 || engine_version(d)->level[0].count > 0)
+        flush_every(d, 0, DAMAGE_KEYS - 1);
+    kvi_file_name_table(name, engine_version(d)->level[1].files[0]->number);
+    kvt_rot_flip(d->env.fs, ENGINE_PATH, name, 30);
+    engine_restart(d);
+    cr_assert_eq(engine_get(d, 0, KVI_LSM_SEQ_LATEST, &edition), KV_ECORRUPT);
+    engine_idle(d);
+}
+
+/* The table can go down only after the tables under it, for which there is no space. Writers must
+ * get an error, because level 0 would stall them for ever. */
+Test(lsm_disk_space, writers_learn_that_a_damaged_table_blocks_level_0)
+{
+    kvi_lsm_sizes shape = kvt_small_sizes;
+    kvi_sim_fs_faults faults = {0};
+    engine d;
+
+    shape.table_bytes = shape.level1_bytes = 8 << 10;
+    engine_start(&d, 4 << 20, shape);
+    damage_level_1(&d);
+    engine_compact_at(&d, 1000);
+    while (engine_version(&d)->level[0].count < 2)
+        flush_every(&d, 0, DAMAGE_KEYS - 1);
+    faults.capacity = kvi_sim_fs_used(d.env.fs);
+    kvi_sim_fs_set_faults(d.env.fs, &faults);
+    kvi_lsm_disk_space_measure(d.l);
+    engine_idle(&d);
+    FAILS(engine_try_put(&d, 0, 1), KV_ENOSPC, "cannot move a damaged table");
+    engine_repair(&d);
+    kvi_lsm_disk_space_measure(d.l);
+    engine_compact_at(&d, 2);
+    flush_every(&d, 0, 1);
+    engine_check(&d, 0, DAMAGE_KEYS, 0);
+    cr_assert_lt(engine_version(&d)->level[0].count, 2);
+    engine_end(&d);
 }

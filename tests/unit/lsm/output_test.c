@@ -129,6 +129,19 @@ Test(lsm_output, an_abandoned_one_leaves_no_file, .init = setup, .fini = teardow
     }
 }
 
+/* An input with right checksums may have a key that no write can make. */
+Test(lsm_output, one_that_no_manifest_can_describe_is_refused, .init = setup, .fini = teardown)
+{
+    kvi_lsm_output o = {0};
+    kvi_version_file *f = NULL;
+
+    OK(kvi_lsm_output_open(&o, e.l, 1));
+    OK(kvi_lsm_output_add(&o, text(""), kvi_tag(1, KVI_KIND_PUT), text("value")));
+    FAILS(kvi_lsm_output_finish(&o, &f), KV_ECORRUPT, "the length of a key");
+    cr_assert_null(o.lsm);
+    cr_assert_eq(unfinished() + engine_tables(&e), 0);
+}
+
 /* Makes each disk call fail in turn, except the first: if the name cannot be looked up, the rename
  * decides whether it is free. */
 Test(lsm_output, a_failed_one_leaves_no_file, .init = setup, .fini = teardown)
