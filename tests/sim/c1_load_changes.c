@@ -275,16 +275,18 @@ static void put_to_full_cluster(c1_load *l)
                             c1_load_seconds(took_ns), kv_error_detail());
 }
 
-/* Returns true if a node may have lent all that it can. It keeps the space for a compaction, which
- * a host cannot see, and which is up to three quarters of its reserve. */
-static bool is_exhausted(c1_load *l)
+/* Returns true if the detail names the disk of a node that may have lent all that it can. A node
+ * keeps the space for a compaction, which a host cannot see, and which may be all of its tables.
+ * The reserve has an eighth of them more. */
+static bool is_exhausted(c1_load *l, const char *detail)
 {
     for (unsigned i = 0; i < C1_LOAD_MACHINES; i++) {
         kv_statistics s = KV_STATISTICS_INIT;
+        char disk[32];
 
-        if (c1_load_is_node(l, i) && kv_stats(l->db[i][0], &s) == KV_OK &&
-            s.disk_left <= s.disk_reserve - s.disk_reserve / 4)
-            return true;
+        (void)snprintf(disk, sizeof disk, "the disk of m%u ", i);
+        if (strstr(detail, disk) && c1_load_is_node(l, i) && kv_stats(l->db[i][0], &s) == KV_OK)
+            return s.disk_left <= s.disk_reserve - s.disk_reserve / 9;
     }
     return false;
 }
@@ -306,8 +308,7 @@ static void get_from_full_cluster(c1_load *l, c1_load_key *k)
     if (err == KV_OK || err == KV_ENOTFOUND)
         c1_load_judge_value(k, err ? NULL : result.values);
     (void)c1_load_judge(
-        l, C1_RULE_FULL,
-        took_ns <= limit_ns && (!err || (strstr(detail, "disk") && is_exhausted(l))),
+        l, C1_RULE_FULL, took_ns <= limit_ns && (!err || is_exhausted(l, detail)),
         "a get of key %u, while disks are full and a node is away, is %s after %.3f s: %s",
         (unsigned)(k - l->keys), kv_strerror(err), c1_load_seconds(took_ns), detail);
     kv_result_free(&result);
