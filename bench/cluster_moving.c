@@ -6,7 +6,8 @@
  * 2. Each row begins when all nodes are idle. The processor time and the written bytes of a row
  *    include the work that its receivers do afterwards, until they are idle again.
  * 3. The work of the old owners after the join, which delete their copies, is a row of its own.
- * 4. The scan comes last, and verifies every record.
+ * 4. A plain copy of as many bytes follows the join (cluster_copy.h).
+ * 5. The scan comes last, and verifies every record.
  */
 #include "cluster_moving.h"
 
@@ -18,6 +19,7 @@
 #include <time.h>
 
 #include "base/base.h"
+#include "cluster_copy.h"
 #include "cluster_nodes.h"
 #include "cluster_process.h"
 #include "interrupts.h"
@@ -37,7 +39,7 @@
 #define REST_DIVISOR    50u /* nodes at rest use less than this fraction of a core together */
 #define GB              1e9
 
-enum row { ROW_JOIN, ROW_DELETE, ROW_LEAVE, ROW_SCAN, ROWS };
+enum row { ROW_JOIN, ROW_DELETE, ROW_LEAVE, ROW_SCAN, ROW_COPY, ROWS };
 
 /** The totals of each node since its start. */
 typedef struct totals {
@@ -236,6 +238,15 @@ static bool measure_join(moving *m)
     return true;
 }
 
+static bool measure_copy(moving *m)
+{
+    copy_cost c;
+    if (!copy_measure(m->place.dir, m->costs[ROW_JOIN].bytes, &c))
+        return false;
+    m->costs[ROW_COPY] = (cost){c.wall_ns, c.cpu_ns, c.bytes, c.bytes};
+    return true;
+}
+
 static bool measure_leave(moving *m)
 {
     const unsigned others = ALL & ~(1u << LEAVER);
@@ -255,7 +266,8 @@ static bool measure_leave(moving *m)
 
 static bool measure(moving *m)
 {
-    bool ok = form(m) && fill(m) && measure_join(m) && measure_leave(m) && measure_scan(m);
+    bool ok = form(m) && fill(m) && measure_join(m) && measure_copy(m) && measure_leave(m) &&
+              measure_scan(m);
     for (unsigned i = 0; i < NODES; i++)
         node_stop(&m->nodes[i]);
     return ok;
@@ -272,7 +284,8 @@ static double cpu_per_gb(const cost *c)
 /** smaller: the costs of the size before, or NULL. */
 static void print_rows(const moving *m, const cost *smaller)
 {
-    static const char *const names[ROWS] = {"join", "old owners delete", "leave", "scan"};
+    static const char *const names[ROWS] = {"join", "old owners delete", "leave", "scan",
+                                            "plain copy"};
     for (unsigned row = 0; row < ROWS; row++) {
         const cost *c = &m->costs[row];
         printf("%-18s %8.0f %9.0f %8.1f %10.1f %13.2f", names[row],
