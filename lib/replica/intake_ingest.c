@@ -12,17 +12,36 @@
 #include "replica/replica.h"
 
 /* Bytes that a physical key has beyond the user's key, at most. */
-#define KEY_HEAD_MAX (KVI_KEYSPACE_PREFIX_MAX + sizeof(uint64_t))
+#define KEY_HEAD_MAX       (KVI_KEYSPACE_PREFIX_MAX + sizeof(uint64_t))
+/* Entries between the next one and the one that is prefetched. */
+#define PREFETCHED_ENTRIES 2u
 
 static kvi_intake_page *page_of(kvi_list *link)
 {
     return KVI_CONTAINER_OF(link, kvi_intake_page, link);
 }
 
+/* Like kvi_wire_entries_next(). A batch is larger than the processor's caches, and only an entry
+ * tells where the next one begins. So this guesses where later ones do, and prefetches them. */
+static bool next_entry(kvi_wire_items_iter *it, kvi_wire_entry *out)
+{
+    const uint8_t *begin = it->p;
+    size_t ahead;
+
+    if (!kvi_wire_entries_next(it, out))
+        return false;
+    ahead = PREFETCHED_ENTRIES * (size_t)(it->p - begin);
+    if (ahead + KVI_CACHE_LINE < (size_t)(it->end - it->p)) {
+        KVI_PREFETCH(it->p + ahead);
+        KVI_PREFETCH(it->p + ahead + KVI_CACHE_LINE);
+    }
+    return true;
+}
+
 bool kvi_intake_next(const kvi_intake *in, kvi_intake_cursor *c, kvi_wire_entry *out,
                      const kvi_lsm_ingest_entry **offered)
 {
-    while (!c->page || !kvi_wire_entries_next(&c->items, out)) {
+    while (!c->page || !next_entry(&c->items, out)) {
         kvi_list *next = c->page ? c->page->link.next : in->batch.next;
 
         if (next == &in->batch)
@@ -208,7 +227,7 @@ static void offer_all(kvi_intake *in)
         after_gap = after_gap || (before && has_gap(in, before, page));
         before = page;
         kvi_wire_items_begin(&it, page->items);
-        while (kvi_wire_entries_next(&it, &entry))
+        while (next_entry(&it, &entry))
             if (is_acceptable(r, page, &entry, &scratch))
                 offer(in, page->space, &entry, &after_gap);
     }
