@@ -71,7 +71,8 @@ typedef struct kvi_lsm_iter_source {
     uint32_t spare;
 } kvi_lsm_iter_source;
 
-/** Opens a cursor over everything in the view within the bounds. */
+/** Opens a cursor over everything in the view within the bounds. With KVI_SST_ONE_PASS the
+ *  cursor borrows the bytes of the upper bound. */
 int kvi_lsm_iter_open_cursor(kvi_lsm *l, const kvi_lsm_view *v, const kvi_lsm_bounds *b,
                              const kvi_lsm_range_filter *shade, kvi_lsm_iter_source *out)
     KVI_NODISCARD;

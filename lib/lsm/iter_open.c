@@ -89,8 +89,11 @@ static int open_iter(kvi_lsm *l, const kvi_lsm_bounds *b, uint64_t seq, enum kvi
     kvi_os_mutex_unlock(&l->snapshot_lock);
     kvi_lsm_range_filter_init(&it->shade, l, it->view, it->seq);
     err = copy_bounds(b, &it->from, &it->to);
-    if (!err)
-        err = kvi_lsm_iter_open_cursor(l, it->view, b, &it->shade, &o);
+    if (!err) {
+        const kvi_lsm_bounds own = {kvi_buf_slice(&it->from), kvi_buf_slice(&it->to)};
+
+        err = kvi_lsm_iter_open_cursor(l, it->view, &own, &it->shade, &o);
+    }
     it->to_head = head_of_bound(&it->to);
     it->filtered_from = it->shade.count > 0 ? it->seq : 0;
     if (err) {

@@ -39,6 +39,21 @@ static bool within(const sources *s, const kvi_version_file *f)
            (s->to.len == 0 || kvi_slice_cmp(f->smallest, s->to) < 0);
 }
 
+/* Completes the next source, which is a cursor over these files. A single pass is usually short and
+ * has several sources, so each would read far ahead of its end. */
+static int add_tables(sources *s, kvi_version_file *const *files, uint32_t count)
+{
+    int err;
+
+    if (s->how == KVI_SST_ONE_PASS && s->to.len > 0) {
+        s->list[s->count]->until = s->to;
+        s->within_bounds_only = true;
+    }
+    err = kvi_lsm_range_filter_cursor(s->l->mem, s->shade, files, count, &s->list[s->count]);
+    s->count += err == KV_OK;
+    return err;
+}
+
 static int add_level0(sources *s, const kvi_version *v)
 {
     int err = KV_OK;
@@ -51,9 +66,7 @@ static int add_level0(sources *s, const kvi_version *v)
         err =
             kvi_lsm_tables_cursor(&s->l->tables, v->level[0].files[i], s->how, &s->list[s->count]);
         if (!err)
-            err = kvi_lsm_range_filter_cursor(s->l->mem, s->shade, &v->level[0].files[i], 1,
-                                              &s->list[s->count]);
-        s->count += err == KV_OK;
+            err = add_tables(s, &v->level[0].files[i], 1);
     }
     return err;
 }
@@ -77,11 +90,7 @@ static int add_level(sources *s, const kvi_version *v, uint32_t level)
         return KV_OK;
     err = kvi_lsm_level_cursor(&s->l->tables, v->level[level].files + low, high - low, s->how,
                                &s->list[s->count]);
-    if (!err)
-        err = kvi_lsm_range_filter_cursor(s->l->mem, s->shade, v->level[level].files + low,
-                                          high - low, &s->list[s->count]);
-    s->count += err == KV_OK;
-    return err;
+    return err ? err : add_tables(s, v->level[level].files + low, high - low);
 }
 
 int kvi_lsm_iter_open_cursor(kvi_lsm *l, const kvi_lsm_view *v, const kvi_lsm_bounds *b,

@@ -48,6 +48,8 @@ static int enter(level_cursor *lc, uint32_t at)
     /* If descriptors are short, the table that was just released may have had the last one. */
     if (err == KV_EMFILE)
         err = kvi_lsm_tables_cursor(lc->tables, lc->files[at], lc->how, &lc->table);
+    if (!err)
+        lc->table->until = lc->c.until;
     return err;
 }
 

@@ -56,6 +56,9 @@ struct kvi_cursor {
     kvi_slice key;
     uint64_t tag;
     kvi_slice value;
+    /* The owner may set this before the first move: it needs no key from this one on, so reading
+     * ahead ends there. Borrowed until close. Empty: unknown. */
+    kvi_slice until;
 };
 
 #endif

@@ -21,10 +21,12 @@
 
 /* After ROW_MIN consecutive blocks that were not in the cache, the cursor reads ahead, ROW_AHEAD
  * bytes at once. It begins to do so only while background work and iterators use less than 1 /
- * AHEAD_PART of the budget. */
-#define ROW_MIN    2u
-#define ROW_AHEAD  (64u << 10)
-#define AHEAD_PART 32u
+ * AHEAD_PART of the budget. A cursor that knows its end wastes nothing and is soon closed, so it
+ * reads ahead from its first block on, up to 1 / BOUNDED_PART of the budget. */
+#define ROW_MIN      2u
+#define ROW_AHEAD    (64u << 10)
+#define AHEAD_PART   32u
+#define BOUNDED_PART 8u
 
 typedef struct table_cursor {
     kvi_sst_block_cursor data;
@@ -35,6 +37,7 @@ typedef struct table_cursor {
     kvi_sst_block *block; /* reference to the loaded block; unused with KVI_SST_BYPASS_CACHE */
     /* Number of consecutive blocks before this one that were not in the cache. */
     uint32_t row;
+    bool unreadable;        /* reading ahead has failed once */
     uint64_t peeked;        /* number of blocks that were in the cache */
     kvi_sst_readahead bulk; /* for KVI_SST_BYPASS_CACHE, and for reading ahead */
     kvi_buf key;            /* key of the current entry while the cursor rests */
@@ -87,11 +90,24 @@ static void prefetch(const table_cursor *tc, uint32_t at)
 static bool reads_ahead(const table_cursor *tc)
 {
     const kvi_budget *budget = tc->t->ctx->budget;
+    bool bounded = tc->data.c.until.len > 0 && !tc->unreadable;
+    size_t budget_part = bounded ? BOUNDED_PART : AHEAD_PART;
 
-    if (tc->row < ROW_MIN || kvi_sst_index_handle(&tc->t->index, tc->at).len > tc->bulk.ahead / 2)
+    if ((!bounded && tc->row < ROW_MIN) ||
+        kvi_sst_index_handle(&tc->t->index, tc->at).len > tc->bulk.ahead / 2)
         return false;
     return tc->bulk.charged > 0 ||
-           kvi_budget_held(budget, KVI_BUDGET_WORK) < budget->limit / AHEAD_PART;
+           kvi_budget_held(budget, KVI_BUDGET_WORK) < budget->limit / budget_part;
+}
+
+/* Returns the end of the last block that the owner of the cursor may need. */
+static uint64_t needed_end(const table_cursor *tc)
+{
+    const kvi_sst_index *index = &tc->t->index;
+    uint32_t last = kvi_sst_index_search(index, tc->data.c.until, KVI_TAG_NEWEST);
+    kvi_sst_handle at = kvi_sst_index_handle(index, last < index->count ? last : last - 1);
+
+    return at.offset + at.len;
 }
 
 /* Reads the current block from disk. */
@@ -99,11 +115,15 @@ static int read_on(table_cursor *tc, kvi_sst_block **out)
 {
     bool ahead = reads_ahead(tc);
     kvi_sst_readahead *bulk = ahead ? &tc->bulk : NULL;
-    int err = tc->how == KVI_SST_ONE_PASS ? kvi_sst_table_block_once(tc->t, tc->at, bulk, out)
-                                          : kvi_sst_table_block(tc->t, tc->at, false, bulk, out);
+    int err;
 
+    if (ahead && tc->data.c.until.len > 0 && bulk->until == UINT64_MAX)
+        bulk->until = needed_end(tc);
+    err = tc->how == KVI_SST_ONE_PASS ? kvi_sst_table_block_once(tc->t, tc->at, bulk, out)
+                                      : kvi_sst_table_block(tc->t, tc->at, false, bulk, out);
     /* If reading ahead has failed, do not try it again for each of the next blocks. */
     tc->row = ahead && tc->bulk.window.len == 0 ? 0 : tc->row + 1;
+    tc->unreadable = tc->unreadable || tc->row == 0;
     return err;
 }
 

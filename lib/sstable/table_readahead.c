@@ -11,7 +11,7 @@ void kvi_sst_readahead_init(kvi_sst_readahead *b, const kvi_sst_table *t, uint32
 {
     uint32_t usual = t->ctx->readahead ? t->ctx->readahead : KVI_SST_READAHEAD;
 
-    *b = (kvi_sst_readahead){.t = t, .ahead = most < usual ? most : usual};
+    *b = (kvi_sst_readahead){.t = t, .ahead = most < usual ? most : usual, .until = UINT64_MAX};
     b->background = most == UINT32_MAX;
     kvi_buf_init(&b->window, t->ctx->mem);
     kvi_buf_init(&b->unpacked, t->ctx->mem);
@@ -30,6 +30,7 @@ void kvi_sst_readahead_deinit(kvi_sst_readahead *b)
 void kvi_sst_readahead_set_table(kvi_sst_readahead *b, const kvi_sst_table *t)
 {
     b->t = t;
+    b->until = UINT64_MAX;
     kvi_buf_clear(&b->window);
 }
 
@@ -67,8 +68,9 @@ static int fill_window(kvi_sst_readahead *b, kvi_sst_handle at)
     const kvi_sst_table *t = b->t;
     uint64_t wanted = kvi_max_u64(at.len, b->ahead);
     uint64_t block_end = at.offset + at.len;
+    uint64_t limit = kvi_min_u64(t->data_end, kvi_max_u64(b->until, block_end));
     bool backwards = b->window.len > 0 && at.offset < b->window_at;
-    uint64_t end = backwards ? block_end : at.offset + kvi_min_u64(wanted, t->data_end - at.offset);
+    uint64_t end = backwards ? block_end : at.offset + kvi_min_u64(wanted, limit - at.offset);
     uint64_t start = backwards ? block_end - kvi_min_u64(wanted, block_end) : at.offset;
     size_t len = (size_t)(end - start), got = 0;
     int err = make_space(b, &b->window, len);

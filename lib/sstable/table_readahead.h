@@ -15,6 +15,7 @@
 struct kvi_sst_readahead {
     const kvi_sst_table *t;
     uint32_t ahead;     /* bytes that it reads at once, unless a block is larger */
+    uint64_t until;     /* file offset beyond which it does not read ahead */
     uint64_t window_at; /* file offset of the window */
     kvi_buf window;     /* bytes as stored */
     kvi_buf unpacked;

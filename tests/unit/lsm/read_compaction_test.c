@@ -116,6 +116,27 @@ Test(lsm_read_compaction, each_table_is_paid_for_separately, .init = setup, .fin
     engine_check(&t, 0, 300, 2);
 }
 
+Test(lsm_read_compaction, single_pass_reads_a_range_at_once, .init = setup, .fini = teardown)
+{
+    char from[16], to[16];
+    const kvi_lsm_bounds range = {engine_key(from, 100), engine_key(to, 160)};
+    uint64_t reads;
+    unsigned count = 0;
+    kvi_lsm_iter *it;
+
+    add_table(1);
+    add_table(2);
+    OK(kvi_lsm_iter_open_one_pass(t.l, &range, KVI_LSM_SEQ_LATEST, &it));
+    memset(to, 0, sizeof to); /* the iterator has its own copy */
+    reads = kvi_sim_fs_get_counts(t.env.fs)->calls[KVI_SIM_CALL_READ];
+    while (kvi_lsm_iter_next(it, NULL) == KV_OK)
+        count++;
+    kvi_lsm_iter_close(it);
+    cr_assert_eq(count, 60);
+    reads = kvi_sim_fs_get_counts(t.env.fs)->calls[KVI_SIM_CALL_READ] - reads;
+    cr_assert_leq(reads, 2, "%u reads of two tables", (unsigned)reads);
+}
+
 Test(lsm_read_compaction, single_passes_do_not_pay_for_it, .init = setup, .fini = teardown)
 {
     static const kvi_lsm_bounds whole = {{0}, {0}};

@@ -254,6 +254,22 @@ Test(table_cursor, through_the_cache_reads_ahead_in_a_row, .init = setup, .fini 
     cr_assert_eq(file.reads, reads);
 }
 
+Test(table_cursor, reads_ahead_at_once_and_up_to_a_known_end, .init = setup, .fini = teardown)
+{
+    kvt_model_counted(&model, 20000, 60);
+    start(4096, KV_COMPRESS_NONE, KVI_SST_ONE_PASS);
+    cursor->until = model.entries[1300].key;
+    file.reads = file.read_bytes = 0;
+    cr_assert_eq(cursor->ops->seek(cursor, model.entries[1000].key, KVI_TAG_NEWEST), KV_OK);
+    for (size_t i = 1001; i <= 1300; i++) {
+        cr_assert_eq(cursor->ops->next(cursor), KV_OK);
+        is_on_entry(i);
+    }
+    cr_assert_leq(file.reads, 2);
+    cr_assert_leq(file.read_bytes, file.len * 300 / 20000 + (size_t)3 * 4300);
+    check_walks(); /* the end is only a hint */
+}
+
 /* If other work uses much memory, or a block is large by itself, a cursor does not read ahead. */
 Test(table_cursor, reads_ahead_only_if_there_is_memory, .init = setup, .fini = teardown)
 {
