@@ -3,7 +3,8 @@
  */
 #include "rebalance/volume.h"
 
-#define SHARE_ONE 840u /* a multiple of each number of replicas */
+#define SHARE_ONE  840u /* a multiple of each number of replicas */
+#define MINOR_PART 64u  /* a keyspace with less than this fraction of all keys may be left out */
 
 /* What a partition is to this node. */
 typedef struct role {
@@ -72,6 +73,25 @@ static void add_summaries(kvi_volume *v, const kvi_trees *t)
     v->outgoing += v->summarized;
 }
 
+/* Returns the number of keys that the known trees and the summary of a keyspace have. */
+static uint64_t count_keys(const kvi_trees_space *space)
+{
+    uint64_t keys = space->summarized && space->whole.known ? space->whole.tree.keys : 0;
+
+    for (uint32_t i = 0; i < space->count; i++)
+        keys += space->slots[i].known ? space->slots[i].tree.keys : 0;
+    return keys;
+}
+
+static bool is_minor(const kvi_trees *t, const kvi_trees_space *space)
+{
+    uint64_t all = 0;
+
+    for (uint32_t i = 0; i < t->count; i++)
+        all += count_keys(&t->spaces[i]);
+    return count_keys(space) < all / MINOR_PART;
+}
+
 /* Returns the mean size of a key with its object; 0: unknown (2). */
 static uint64_t size_of_key(kvi_volume *v, kvi_trees *t, uint32_t index)
 {
@@ -90,7 +110,7 @@ static uint64_t size_of_key(kvi_volume *v, kvi_trees *t, uint32_t index)
         }
     }
     if (keys == 0 && unsized < space->count) {
-        v->partial = true;
+        v->partial = v->partial || !is_minor(t, space);
         kvi_trees_verify_soon(t, index, unsized);
     }
     return keys > 0 ? bytes / keys : 0;

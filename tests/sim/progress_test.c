@@ -303,6 +303,28 @@ Test(progress, keys_that_a_newcomer_is_sent_count_as_moved)
     pw_deinit(w);
 }
 
+/* The one key of the default keyspace has no known size, and the stores have old versions. */
+Test(progress, the_estimate_is_right_soon_after_a_restart)
+{
+    kv_plan plan = KV_PLAN_INIT;
+
+    pw_init(w, kvt_env_u64("SEED", 1));
+    pw_form(w, 4, true);
+    keys = 200;
+    for (unsigned i = 0; i < 2; i++)
+        fill(false);
+    for (unsigned i = 0; i < w->old; i++) {
+        pw_close(w, i);
+        pw_open(w, i, 0);
+    }
+    kv_sim_run(w->sim, 5 * KVI_SECOND_NS);
+    pw_remove(w, 3, &plan);
+    truth = to_move(pw_ring(w, 0));
+    PW_MUST(w, is_close((double)plan.bytes / truth, 1, SIZE_ERROR),
+            "wrong estimate: %.0f bytes were planned for %.0f", (double)plan.bytes, truth);
+    pw_deinit(w);
+}
+
 /* The newcomer reports that it has the next document, which the node that is asked lacks. */
 Test(progress, the_share_stays_while_others_have_a_newer_document)
 {
