@@ -25,6 +25,7 @@
 #define RATE_LEAST   (64u << 10)
 #define FLUSHES      8u /* enough for compactions, because level 0 is not compressed */
 #define SAMPLES_MAX  1000u
+#define POLL_SAMPLES 5u /* until the driver asks again, and learns that all data has moved */
 #define SIZE_ERROR   0.15
 #define OVERHEAD_MAX 1.75 /* of the network; at this small size comparisons are a large part */
 #define SHARE_ERROR  0.2
@@ -124,7 +125,8 @@ static void judge(unsigned count, uint64_t planned)
                 s->received / all);
         late += s->moved / s->total > 0.9;
     }
-    PW_MUST(w, late <= 2 + count / 3, "%u of %u samples show more than 90 %%", late, count);
+    PW_MUST(w, late <= POLL_SAMPLES + count / 3, "%u of %u samples show more than 90 %%", late,
+            count);
 }
 
 static void restart_all(void)
