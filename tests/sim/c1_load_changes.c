@@ -410,7 +410,7 @@ static bool grow(c1_load *l)
     return true;
 }
 
-/* The nodes of a zone without a new node stay full, and cannot catch up with the others. */
+/* A node that has given away too little stays full, and cannot catch up with the others. */
 static bool lift_disk_option(c1_load *l)
 {
     l->plan.disk_option = 0;
@@ -444,5 +444,5 @@ bool c1_load_fill_and_grow(c1_load *l)
     if (!read_without_one_node(l) || !grow(l))
         return false;
     free_disks(l); /* the fault stays: a node notices its free space only later */
-    return !l->plan.disk_option || !l->plan.zones || lift_disk_option(l);
+    return !l->plan.disk_option || lift_disk_option(l);
 }
