@@ -78,6 +78,16 @@ static uint64_t allowance_ns(const kvi_iteration *it, const kvi_ask *a)
     return READING_NS + kvi_transmission_ns(it->job.cluster, a->node, a->bytes);
 }
 
+/* Returns true if an ask is sent as a SURVEY (7). A client knows no features of a node before their
+ * first contact, not even the one that all of its members have. An older node skips the SURVEY,
+ * and gets the next copy as a SCAN. */
+static bool tries_survey(const kvi_cluster *c, const kvi_ask *a)
+{
+    return kvi_cluster_has(c, a->node, KVI_FEATURE_SURVEYS) ||
+           (c->outside && a->resend.tries == 0 &&
+            !kvi_cluster_has(c, a->node, KVI_FEATURE_SESSIONS));
+}
+
 static void send_ask(kvi_iteration *it, uint32_t part)
 {
     kvi_jobs *jobs = it->job.jobs;
@@ -85,7 +95,7 @@ static void send_ask(kvi_iteration *it, uint32_t part)
     kvi_wire_survey survey = survey_of(it, part);
     kvi_wire_message m = {.kind = KVI_WIRE_SURVEY, .u.survey = survey};
 
-    if (!kvi_cluster_has(jobs->cluster, a->node, KVI_FEATURE_SURVEYS)) { /* (7) */
+    if (!tries_survey(jobs->cluster, a)) {
         m.kind = KVI_WIRE_SCAN;
         m.u.scan = (kvi_wire_scan){.id = survey.id,
                                    .space = survey.space,

@@ -314,3 +314,45 @@ Test(iteration, a_page_fits_the_link_after_fast_local_pages)
         OK(kv_close(w.db[i]));
     kv_sim_free(w.sim);
 }
+
+/* --- a new client ----------------------------------------------------------------------------- */
+
+static void count_dead_keys(void *user, const kvi_sim_flight *f)
+{
+    for (size_t i = 0; i + 4 <= f->message.len; i++)
+        *(unsigned *)user += memcmp((const char *)f->message.data + i, "dead", 4) == 0;
+}
+
+/* It has not heard of most nodes yet, so it does not know that they have surveys. */
+Test(iteration, a_new_client_is_sent_no_tombstones)
+{
+    world w = {.policy = KV_POLICY_INIT};
+    kv_sim_options o = KV_SIM_OPTIONS_INIT;
+    unsigned dead = 0;
+    kv_iter *it;
+
+    o.machines = MACHINES;
+    o.partitions_log2 = 7;
+    OK(kv_sim_new(&o, &w.sim));
+    for (unsigned i = 0; i < CLIENT; i++)
+        open_machine(&w, i);
+    kv_sim_run(w.sim, 5 * SECOND);
+    for (unsigned key = 0; key < 40; key++) {
+        char name[16];
+        size_t len = (size_t)snprintf(name, sizeof name, "dead%u", key);
+
+        OK(kv_put(w.db[0], name, len, "", 0, NULL, NULL));
+        OK(kv_delete(w.db[0], name, len, NULL, NULL));
+    }
+    kv_sim_run(w.sim, SECOND / 10);
+    w.sim->net.watch = count_dead_keys;
+    w.sim->net.watch_user = &dead;
+    open_machine(&w, CLIENT);
+    OK(kv_iter_open(w.db[CLIENT], NULL, &it));
+    cr_assert_eq(kv_iter_next(it, NULL), KV_ENOTFOUND);
+    kv_iter_close(it);
+    cr_assert_eq(dead, 0, "deleted keys were sent %u times", dead);
+    for (unsigned i = MACHINES; i-- > 0;)
+        OK(kv_close(w.db[i]));
+    kv_sim_free(w.sim);
+}
