@@ -116,7 +116,7 @@ static int begin_digests(kvi_replica *r, uint64_t from, const kvi_wire_digests *
     job->replica = r;
     job->from = from;
     job->id = m->id;
-    kvi_digests_init(&job->digests, r->mem);
+    kvi_digests_init(&job->digests, r->mem, r->budget);
     job->digests.done = digests_read;
     err = kvi_digests_read(&job->digests, r->effects, kvi_digests_seed(r->cluster->ring), m->space,
                            m->token_from, m->key_after, m->token_to, m->limit);

@@ -522,7 +522,7 @@ int kvi_exchange_keys_begin(kvi_exchange *s, const kvi_exchange_range *range)
     kvi_exchange_tokens(range, &k->token_from, &k->token_to);
     kvi_buf_init(&k->after, mem);
     kvi_buf_init(&k->theirs, mem);
-    kvi_digests_init(&k->own, mem);
+    kvi_digests_init(&k->own, mem, s->all->replica->budget);
     kvi_list_push_back(&s->key_ranges, &k->link);
     s->key_range_count++;
     return ask_digests(k);

@@ -13,9 +13,11 @@ uint64_t kvi_digests_seed(const kvi_ring *ring)
     return kvi_mix64(kvi_ring_secret(ring)[0] ^ SEED_SALT);
 }
 
-void kvi_digests_init(kvi_digests *d, const kvi_mem *mem)
+void kvi_digests_init(kvi_digests *d, const kvi_mem *mem, size_t budget)
 {
     memset(d, 0, sizeof *d);
+    d->bytes_max = budget ? kvi_min_size(budget / KVI_DIGESTS_BUDGET_DIVISOR, KVI_DIGESTS_BYTES_MAX)
+                          : KVI_DIGESTS_BYTES_MAX;
     kvi_buf_init(&d->items, mem);
     kvi_pager_init(&d->pager, mem);
 }
@@ -67,6 +69,6 @@ int kvi_digests_read(kvi_digests *d, kvi_effects *e, uint64_t seed, uint32_t spa
     kvi_buf_clear(&d->items);
     d->seed = seed;
     kvi_pager_read(&d->pager, e, limit < KVI_DIGESTS_LIMIT_MAX ? limit : KVI_DIGESTS_LIMIT_MAX,
-                   KVI_DIGESTS_BYTES_MAX, scanned);
+                   d->bytes_max, scanned);
     return KV_OK;
 }

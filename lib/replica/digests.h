@@ -15,8 +15,11 @@
 #include "port/pager.h"
 #include "ring/ring.h"
 
-#define KVI_DIGESTS_LIMIT_MAX 1024u                 /* keys in a page */
-#define KVI_DIGESTS_BYTES_MAX (size_t)(1024u << 10) /* bytes of objects read for a page */
+#define KVI_DIGESTS_LIMIT_MAX      1024u                 /* keys in a page */
+#define KVI_DIGESTS_BYTES_MAX      (size_t)(1024u << 10) /* bytes of objects read for a page */
+/* A page reads at most this part of the memory budget. Long keys make its items nearly as long, and
+ * a message holds them several times on its way. */
+#define KVI_DIGESTS_BUDGET_DIVISOR 16u
 
 typedef struct kvi_digests {
     uint32_t count; /* out, if err is KV_OK: number of items */
@@ -26,13 +29,15 @@ typedef struct kvi_digests {
     void (*done)(struct kvi_digests *d);
     /* private */
     uint64_t seed;
+    size_t bytes_max;
     kvi_pager pager;
 } kvi_digests;
 
 /** Returns the seed of all sums and digests in a cluster. */
 uint64_t kvi_digests_seed(const kvi_ring *ring);
 
-void kvi_digests_init(kvi_digests *d, const kvi_mem *mem);
+/** budget: the limit of the store's memory budget; 0: none. */
+void kvi_digests_init(kvi_digests *d, const kvi_mem *mem, size_t budget);
 void kvi_digests_deinit(kvi_digests *d);
 
 /** Reads the digests of tokens from token_from to token_to, without the keys of token_from up to

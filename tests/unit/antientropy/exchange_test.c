@@ -404,3 +404,33 @@ SYNC_TEST(objects_too_long_to_send_are_still_received)
     cr_assert(a.repair.counts.received == 1 && a.repair.counts.failed == 1);
     free(items);
 }
+
+SYNC_TEST(a_page_of_long_keys_keeps_to_the_memory_budget)
+{
+    enum { KEYS = 100, KEY_LEN = 5000, BUDGET = 1 << 20 };
+    static char key[KEY_LEN];
+    const kvi_wire_message m = {.kind = KVI_WIRE_DIGESTS,
+                                .u.digests = {.id = 1,
+                                              .space = KVI_KEYSPACE_DEFAULT,
+                                              .token_to = KEYS,
+                                              .limit = KVI_DIGESTS_LIMIT_MAX}};
+    kvt_replica *t = &side[0];
+    kvi_buf physical, object = kvt_object(t, false, 7, 1, "a value");
+    const kvt_sent *answer;
+
+    kvi_buf_init(&physical, &t->fx.mem);
+    for (uint64_t token = 0; token < KEYS; token++) {
+        kvi_buf_clear(&physical);
+        OK(kvi_key_data(&physical, KVI_KEYSPACE_DEFAULT, token, kvi_slice_of(key, KEY_LEN)));
+        kvt_effects_put(&t->fx, kvi_buf_slice(&physical), kvi_buf_slice(&object));
+    }
+    kvi_buf_deinit(&physical);
+    kvi_buf_deinit(&object);
+    start();
+    t->r->replica.budget = BUDGET;
+    kvt_receive(t->r, 2, &m);
+    kvt_effects_run(&t->fx);
+    answer = kvt_effects_last(&t->fx, 2, KVI_WIRE_DIGESTS_ANSWER);
+    cr_assert(answer && answer->m.u.digests_answer.more, "the page has all keys");
+    cr_assert_leq(answer->bytes.len, BUDGET / 8);
+}
