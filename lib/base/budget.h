@@ -19,6 +19,9 @@
 
 #include "base/base.h"
 
+/* The budget is scarce if less than this part is left, because running work still grows. */
+#define KVI_BUDGET_MARGIN_DIVISOR 8u
+
 enum kvi_budget_consumer {
     KVI_BUDGET_MEMTABLE,
     KVI_BUDGET_CACHE,
@@ -79,6 +82,16 @@ void kvi_budget_release(kvi_budget *b, enum kvi_budget_consumer consumer, size_t
 static inline size_t kvi_budget_held(const kvi_budget *b, enum kvi_budget_consumer consumer)
 {
     return atomic_load_explicit(&b->held[consumer], memory_order_relaxed);
+}
+
+/** Returns true if the budget is nearly used up even without the cache, so new work has to take
+ *  less. Values that the host has not released do not count, because no work can free them. */
+static inline bool kvi_budget_is_scarce(const kvi_budget *b)
+{
+    size_t used = atomic_load_explicit(&b->used, memory_order_relaxed);
+
+    return used > b->limit - b->limit / KVI_BUDGET_MARGIN_DIVISOR +
+                      kvi_budget_held(b, KVI_BUDGET_CACHE) + kvi_budget_held(b, KVI_BUDGET_RESULT);
 }
 
 #endif

@@ -56,6 +56,7 @@ int kvi_replication_new(const kvi_replication_config *config, kvi_replication **
         kvi_mem_free(config->mem, r);
         return err;
     }
+    r->replica.memory = config->budget;
     r->replica.budget = config->budget ? config->budget->limit : 0;
     set_hints(r, config);
     updates = r->replica.updates;

@@ -29,6 +29,7 @@
 #ifndef KVI_REPLICA_REPLICA_H
 #define KVI_REPLICA_REPLICA_H
 
+#include "base/budget.h"
 #include "port/cluster.h"
 #include "port/effects.h"
 #include "replica/generations.h"
@@ -114,8 +115,9 @@ typedef struct kvi_replica {
     kvi_vote_log *votes; /* takes note of each vote. Borrowed; NULL: there is none */
     kvi_replication_stats stats;
     uint64_t next_id;
-    size_t budget;      /* the limit of the store's memory budget; 0: none */
-    size_t vote_bytes;  /* the memory of the votes in progress (vote.h, 6) */
+    const kvi_budget *memory; /* the store's budget, with what is in use; or NULL */
+    size_t budget;            /* the limit of the store's memory budget; 0: none */
+    size_t vote_bytes;        /* the memory of the votes in progress (vote.h, 6) */
     size_t apply_bytes; /* the memory of the APPLY and OFFER requests in progress (apply.c, 4) */
     uint32_t applies;   /* their number */
     uint32_t jobs;      /* requests of other nodes in progress, at most KVI_REPLICA_JOBS_MAX */

@@ -21,7 +21,8 @@
  *    lends its reserve (update.h, 7). Deletes need the rest.
  * 6. While the votes in progress take a quarter of the memory budget, this replica refuses further
  *    ones with KV_EBUSY, and their proposers ask again. It takes versions up to three
- *    eighths, so that writes which have their promises end first.
+ *    eighths, so that writes which have their promises end first. If the cache has given way and
+ *    the budget is still nearly used up, both shares shrink to a quarter.
  *
  * Step functions of the node's owner thread.
  */

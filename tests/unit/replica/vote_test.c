@@ -471,10 +471,13 @@ VOTE_TEST(a_proposer_gets_no_vote_if_the_ring_changes_meanwhile)
         cr_assert_eq(answer_to(requests[i].id)->err, KV_EBUSY);
 }
 
-/* No vote completes while the requests arrive. Each holds its version three times. */
-VOTE_TEST(votes_beyond_their_share_of_the_memory_are_refused)
+#define BUDGET 1600000u
+
+/* Returns the memory of the votes that are not refused. No vote completes while the requests
+ * arrive. Each holds its version three times. */
+static size_t flood(void)
 {
-    enum { SENT = 40, LEN = 20000, BUDGET = 80 * LEN };
+    enum { SENT = 40, LEN = BUDGET / 80 };
     static char value[LEN + 1];
     size_t held = 0;
 
@@ -487,7 +490,30 @@ VOTE_TEST(votes_beyond_their_share_of_the_memory_are_refused)
         cr_assert(!answer_to(r.id) || answer_to(r.id)->err == KV_EBUSY);
         held += answer_to(r.id) ? 0 : 3 * LEN;
     }
-    cr_assert(held > BUDGET / 4 && held < BUDGET / 2, "the votes hold %zu bytes", held);
     kvt_effects_run(&t.fx);
     cr_assert_eq(ask_as(request(KVI_WIRE_REGISTER_ACCEPT, SENT + 1, 3), "v")->err, KV_OK);
+    return held;
+}
+
+VOTE_TEST(votes_beyond_their_share_of_the_memory_are_refused)
+{
+    size_t held = flood();
+
+    cr_assert(held > BUDGET / 4 && held < BUDGET / 2, "the votes hold %zu bytes", held);
+}
+
+VOTE_TEST(votes_take_less_if_other_memory_than_the_cache_fills_the_budget)
+{
+    kvi_budget memory;
+    size_t held;
+
+    kvi_budget_init(&memory, BUDGET);
+    t.r->replica.memory = &memory;
+    kvi_budget_charge(&memory, KVI_BUDGET_CACHE, BUDGET);
+    cr_assert_gt(flood(), BUDGET / 4);
+    kvi_budget_release(&memory, KVI_BUDGET_CACHE, BUDGET);
+    kvi_budget_charge(&memory, KVI_BUDGET_TABLE, BUDGET);
+    held = flood();
+    t.r->replica.memory = NULL;
+    cr_assert(held > 0 && held < BUDGET / 8, "the votes hold %zu bytes", held);
 }
