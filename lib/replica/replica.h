@@ -115,6 +115,7 @@ typedef struct kvi_replica {
     kvi_vote_log *votes; /* takes note of each vote. Borrowed; NULL: there is none */
     kvi_replication_stats stats;
     uint64_t next_id;
+    uint64_t interrupted_ns;  /* when a new generation last made it refuse a proposal */
     const kvi_budget *memory; /* the store's budget, with what is in use; or NULL */
     size_t budget;            /* the limit of the store's memory budget; 0: none */
     size_t vote_bytes;        /* the memory of the votes in progress (vote.h, 6) */

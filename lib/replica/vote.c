@@ -83,8 +83,12 @@ static bool vote(kvi_vote *v, kvi_register *r)
         state.promised = higher(state.promised, least_ballot(v));
         state.promised = higher(state.promised, kvi_promises_find(&v->replica->promises, v->hash));
     }
-    if (!kvi_paxos_vote(&state, &v->request, &v->answer))
+    if (!kvi_paxos_vote(&state, &v->request, &v->answer)) {
+        if (v->request.kind == KVI_PAXOS_ACCEPT &&
+            v->request.ballot.counter < kvi_register_first_of(kvi_generations_floor(g, v->token)))
+            v->replica->interrupted_ns = v->replica->cluster->now_ns;
         return false;
+    }
     g->voted = kvi_max_u64(g->voted, state.promised.counter >> KVI_REGISTER_GENERATION_BITS);
     r->accepted = state.accepted;
     r->promised = state.promised;

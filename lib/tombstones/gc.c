@@ -303,6 +303,22 @@ static int list_agreed(kvi_gc *c)
     return err;
 }
 
+/* Returns the time that a strong write needs to end, if the batch has interrupted one. The next
+ * batch may be of the same partition, and would interrupt it again. */
+static uint64_t yield_ns(const kvi_gc *c)
+{
+    const kvi_cluster *cluster = c->replica->cluster;
+    uint64_t longest = 0;
+
+    if (c->replica->interrupted_ns <= c->asked_ns)
+        return 0;
+    for (uint32_t i = 0; i < c->member_count; i++)
+        if (c->members[i].node != cluster->self)
+            longest =
+                kvi_max_u64(longest, cluster->round_trip_ns(cluster->user, c->members[i].node));
+    return kvi_min_u64(KVI_GC_YIELD_TRIPS * longest, KVI_GC_RETRY_NS);
+}
+
 /* Pauses after a batch of which nothing may be removed. Perhaps a member is catching up on many
  * keys, and the requests must not slow it down. */
 static void pass_over(kvi_gc *c)
@@ -322,7 +338,7 @@ static void all_answered(kvi_gc *c)
         c->pruned += c->prune_count;
         if (c->item_count == g->item_count)
             hold_up_next(c, 0);
-        rest(c, 0);
+        rest(c, yield_ns(c));
         return;
     }
     if (list_agreed(c) || c->item_count == 0) {

@@ -73,7 +73,8 @@
  *
  * The work is bounded: a leader has one batch at a time, and a member checks KVI_GC_CHECKS_MAX of
  * them. A new generation costs the writes in flight in its partitions another round trip, after
- * they are on their coordinator's disk.
+ * they are on their coordinator's disk. A strong write has to begin again, which takes longer than
+ * a batch. So the leader pauses after a batch that has interrupted one.
  *
  * gc.c leads, gc_member.c is the part of every member. Used by replication alone; the
  * node's owner thread.
@@ -98,6 +99,8 @@
 /* If nothing of a batch could be removed, the pause is this many times as long as the batch took.
  * */
 #define KVI_GC_FUTILE_PAUSE_FACTOR 8u
+/* The pause after a batch that has interrupted a strong write, in round trips. */
+#define KVI_GC_YIELD_TRIPS         12u
 #define KVI_GC_SENDS               6u                /* how often a request is sent */
 #define KVI_GC_RESEND_NS           (200 * KVI_MS_NS) /* after the first time, then doubled */
 #define KVI_GC_TRIES               4u                /* generations that are tried for one batch */

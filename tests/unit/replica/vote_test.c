@@ -398,7 +398,9 @@ VOTE_TEST(ballots_of_earlier_generations_are_refused)
     cr_assert(prepare(5, 3)->granted);
     kvt_receive(t.r, 2, &m);
     kvt_effects_run(&t.fx);
+    cr_assert_eq(t.r->replica.interrupted_ns, 0);
     cr_assert_not(propose(5, 3, "late")->granted);
+    cr_assert_eq(t.r->replica.interrupted_ns, t.fx.cluster.now_ns, "no collection would pause");
     cr_assert_not(propose(first - 1, 3, "late")->granted);
     cr_assert_eq(prepare(first - 1, 3)->seen_counter, first, "the proposer learns the least one");
     shows(look(), 0, NULL);

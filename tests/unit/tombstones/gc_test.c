@@ -208,6 +208,40 @@ COLLECT_TEST(member_that_differs_in_many_keys_is_asked_with_back_off)
     cr_assert_eq(asked(2)->items.count, 1);
 }
 
+#define TRIP_NS (100 * KVI_MS_NS)
+
+static uint64_t far_away(void *user, uint64_t node)
+{
+    (void)user, (void)node;
+    return TRIP_NS;
+}
+
+/* Ends a batch, and returns how many round trips pass until the next one. */
+static unsigned trips_after_batch(bool interrupts)
+{
+    uint64_t id = asked(2)->id;
+    unsigned trips = 0;
+
+    kvt_pass(&t, TRIP_NS);
+    t.r->replica.interrupted_ns = interrupts ? t.fx.cluster.now_ns : 0;
+    all_answer(KVI_WIRE_HAS_NOTHING);
+    for (; asked(2)->id == id && trips < 2 * KVI_GC_YIELD_TRIPS; trips++)
+        kvt_pass(&t, TRIP_NS);
+    return trips;
+}
+
+COLLECT_TEST(batch_that_interrupts_a_strong_write_leaves_it_time)
+{
+    char text[16];
+
+    t.fx.cluster.round_trip_ns = far_away;
+    for (unsigned i = 0; i <= 2 * KVI_GC_BATCH_KEYS; i++)
+        store(led_key(i, text), tombstone(1, 2 * KVI_GC_GRACE_MS));
+    wait_for_question(2 * KVI_GC_SCAN_FIRST_NS);
+    cr_assert_geq(trips_after_batch(true), KVI_GC_YIELD_TRIPS, "the write is interrupted again");
+    cr_assert_leq(trips_after_batch(false), 2);
+}
+
 COLLECT_TEST(offline_member_blocks_collection)
 {
     char text[16];
