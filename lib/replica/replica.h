@@ -33,6 +33,7 @@
 #include "port/cluster.h"
 #include "port/effects.h"
 #include "replica/generations.h"
+#include "replica/guards.h"
 #include "replica/hints.h"
 #include "replica/intake.h"
 #include "replica/promises.h"
@@ -107,6 +108,7 @@ typedef struct kvi_replica {
     kvi_witness witness;
     kvi_replica_proposer proposer;
     kvi_promises promises;
+    kvi_guards guards;
     kvi_removals removals;
     kvi_intake intake;
     /* Count by kvi_key_hash(): */

@@ -73,6 +73,18 @@ static kvi_paxos_ballot higher(kvi_paxos_ballot a, kvi_paxos_ballot b)
     return kvi_paxos_compare(a, b) < 0 ? b : a;
 }
 
+/* Returns false if the guard of another proposer refuses the request. */
+static bool passes_guard(const kvi_vote *v)
+{
+    kvi_replica *r = v->replica;
+    uint64_t proposer = v->request.ballot.node;
+
+    if (v->request.kind == KVI_PAXOS_ACCEPT)
+        kvi_guards_end(&r->guards, v->hash, proposer, r->cluster->now_ns);
+    return v->request.kind != KVI_PAXOS_PREPARE ||
+           kvi_guards_admit(&r->guards, v->hash, proposer, v->guard, r->cluster->now_ns);
+}
+
 /* Votes by the ballots of the stored register. Returns true if they have changed. */
 static bool vote(kvi_vote *v, kvi_register *r)
 {
@@ -82,6 +94,11 @@ static bool vote(kvi_vote *v, kvi_register *r)
     if (v->request.kind != KVI_PAXOS_READ) {
         state.promised = higher(state.promised, least_ballot(v));
         state.promised = higher(state.promised, kvi_promises_find(&v->replica->promises, v->hash));
+    }
+    if (!passes_guard(v)) {
+        v->answer = (kvi_paxos_answer){
+            .kind = v->request.kind, .ballot = v->request.ballot, .seen = state.promised};
+        return false;
     }
     if (!kvi_paxos_vote(&state, &v->request, &v->answer)) {
         if (v->request.kind == KVI_PAXOS_ACCEPT &&
@@ -471,6 +488,8 @@ static int copy_request(job *j, const kvi_wire_register *m)
     v->token = m->token;
     v->key = kvi_slice_of(j->bytes.data, m->key.len);
     v->expired_ms = m->flags & KVI_WIRE_REGISTER_EXPIRED ? (int64_t)m->expired_ms : 0;
+    if (m->flags & KVI_WIRE_REGISTER_GUARD)
+        v->guard = (kvi_guard_wish){m->rank, m->hold_ms * KVI_MS_NS};
     v->brief = (m->flags & KVI_WIRE_REGISTER_BRIEF) != 0;
     v->bare = (m->flags & KVI_WIRE_REGISTER_BARE) != 0;
     v->puts = (m->flags & KVI_WIRE_REGISTER_PUTS) != 0;

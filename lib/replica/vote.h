@@ -23,6 +23,7 @@
  *    ones with KV_EBUSY, and their proposers ask again. It takes versions up to three
  *    eighths, so that writes which have their promises end first. If the cache has given way and
  *    the budget is still nearly used up, both shares shrink to a quarter.
+ * 7. While another proposer has the guard of a register, this replica refuses promises (guards.h).
  *
  * Step functions of the node's owner thread.
  */
@@ -41,6 +42,7 @@ typedef struct kvi_vote {
     kvi_slice key;
     kvi_paxos_request request; /* the value of an ACCEPT is an encoded version with its history */
     int64_t expired_ms;        /* the answer omits a value that has expired by then; 0: none */
+    kvi_guard_wish guard;      /* of a PREPARE */
     bool brief;                /* a READ that needs only the ballot */
     bool bare;                 /* a READ that needs no value */
     bool puts;                 /* a PREPARE of a put */

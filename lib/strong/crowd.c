@@ -1,11 +1,14 @@
 /*
- * Many distant proposers of one key: rule 14 of strong.h.
+ * Many distant proposers of one key: rules 14 and 17 of strong.h.
  *
  * A proposer needs one round trip between its promises and its proposal. Over distance, no pause
  * within the time-out makes it likely that none of a crowd sends a higher ballot meanwhile. So the
  * ballots have levels. All proposers that have lost in one level bid in the next one, each with a
  * rank that does not rise while it waits. Few bids then exceed all earlier ones, and the highest is
  * left alone until the next level begins.
+ *
+ * A request that does not know of the crowd still interrupts it. So the writes that have to learn
+ * their outcome also ask the voters for a guard. Voters of older versions have only the levels.
  */
 #include "strong/impl.h"
 
@@ -39,6 +42,27 @@ uint64_t kvi_strong_crowd_meet(kvi_strong *s)
     s->turn->crowd_ns = round_ns;
     s->turn->crowd_until_ns = kvi_strong_now(s) + MEMORY_ROUNDS * round_ns;
     return PAUSE_ROUNDS * round_ns + kvi_rng_below(&s->job.cluster->rng, round_ns);
+}
+
+void kvi_strong_crowd_guard(kvi_strong *s)
+{
+    const kvi_cluster *c = s->job.cluster;
+    uint64_t round_ns = s->first ? distance_ns(s) : 0;
+
+    s->guard_ms = 0;
+    if (round_ns < KVI_STRONG_FAR_NS)
+        return;
+    round_ns = kvi_max_u64(round_ns, s->quorum_ns);
+    s->guard_ms = (uint32_t)(kvi_min_u64(round_ns + round_ns / 2, KVI_GUARD_MAX_NS) / KVI_MS_NS);
+    if (s->rank == 0) /* the earliest deadline goes first */
+        s->rank = (c->wall_ms > 0 ? (uint64_t)c->wall_ms : 1) +
+                  (s->deadline_ns - kvi_min_u64(c->now_ns, s->deadline_ns)) / KVI_MS_NS;
+}
+
+bool kvi_strong_crowd_hurries(kvi_strong *s)
+{
+    s->hurried = s->state == KVI_STRONG_PREPARING && s->guard_ms > 0 && !s->hurried;
+    return s->hurried;
 }
 
 void kvi_strong_crowd_expect(kvi_strong *s)

@@ -4,7 +4,7 @@
  *
  *   strong.c   the job: its states and its attempts
  *   propose.c  proposals, and what follows from the answers of the voters
- *   crowd.c    the ballots and pauses of many distant proposers of one key
+ *   crowd.c    the ballots, pauses and guards of many distant proposers of one key
  *   overload.c what a request gives up when it is late
  *   round.c    the messages of a round
  *   decide.c   what a request does with the version that it finds, and its result
@@ -75,6 +75,9 @@ typedef struct kvi_strong {
     bool reads_first;   /* the attempt begins with one round of reads (4) */
     uint64_t quorum_ns; /* how long the last quorum took that answered without a resend */
     uint64_t crowd_ns;  /* the time of a round in a crowd (14); 0: it is in none */
+    uint64_t rank;      /* of its guards (17); 0: it has asked for none yet */
+    uint32_t guard_ms;  /* for how long the current attempt asks for a guard; 0: it does not */
+    bool hurried;       /* the current attempt has followed a refusal without a pause (17) */
     bool queued;        /* a link of this node has had a long queue since it began (16) */
     bool completes;     /* it counts in kvi_strong_proposer.completing */
 
@@ -154,6 +157,11 @@ void kvi_strong_regain(kvi_strong *s);
 /** For a request that was interrupted again. Returns its pause if it is now in a crowd (14); 0: its
  *  voters are near. */
 uint64_t kvi_strong_crowd_meet(kvi_strong *s);
+/** Before a round of promises. Decides whether it asks for a guard (17). */
+void kvi_strong_crowd_guard(kvi_strong *s);
+/** For a request that was interrupted. Returns true if it is to ask for promises again at once,
+ *  because it may have the guard. */
+bool kvi_strong_crowd_hurries(kvi_strong *s);
 /** Puts a request into the crowd that an earlier one of this node has met lately. */
 void kvi_strong_crowd_expect(kvi_strong *s);
 /** Returns true if s is in a crowd, and needs the rest of its time to learn an outcome. */

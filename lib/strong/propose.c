@@ -19,6 +19,7 @@ static void back_off(kvi_strong *s)
     unsigned pauses = s->tries++;
     uint64_t longest = kvi_backoff_ns(BACKOFF, pauses);
     uint64_t crowd_ns = pauses > 0 || s->crowd_ns ? kvi_strong_crowd_meet(s) : 0;
+    bool hurries = kvi_strong_crowd_hurries(s);
 
     KVI_STRONG_STORY(s, "no majority agrees: try again");
     if (s->state == KVI_STRONG_ACCEPTING)
@@ -30,7 +31,9 @@ static void back_off(kvi_strong *s)
     s->reads_first = s->request && (pauses > 0 || crowd_ns) && s->reads >= KVI_STRONG_READS;
     s->state = KVI_STRONG_WAITING;
     s->resume_ns = 0;
-    if (crowd_ns > 0 && cluster->now_ns < s->deadline_ns)
+    if (hurries)
+        s->reads_first = false;
+    else if (crowd_ns > 0 && cluster->now_ns < s->deadline_ns)
         s->resume_ns =
             cluster->now_ns + kvi_min_u64(crowd_ns, (s->deadline_ns - cluster->now_ns) / 3);
     else if (longest > 0)
@@ -129,6 +132,7 @@ void kvi_strong_advance(kvi_strong *s, enum kvi_paxos_next next)
             s->last = s->paxos.ballot.counter;
             kvi_strong_begin_round(s, KVI_STRONG_ACCEPTING);
         } else {
+            kvi_strong_crowd_guard(s);
             kvi_strong_begin_round(s, KVI_STRONG_PREPARING);
         }
         break;

@@ -40,6 +40,13 @@ static void ask(kvi_strong *s, unsigned i)
         /* A put that was proposed needs the promise to learn its outcome. */
         if (request.kind == KVI_PAXOS_PREPARE && kvi_strong_puts(s) && !s->first)
             r->flags = KVI_WIRE_REGISTER_PUTS;
+        /* If the answers are lost, resends must not keep the other proposers out. */
+        if (request.kind == KVI_PAXOS_PREPARE && s->guard_ms > 0 && voter->resend.tries == 0 &&
+            kvi_cluster_has(jobs->cluster, node, KVI_FEATURE_GUARDS)) {
+            r->flags |= KVI_WIRE_REGISTER_GUARD;
+            r->rank = s->rank;
+            r->hold_ms = s->guard_ms;
+        }
         if (request.kind == KVI_PAXOS_ACCEPT && s->insists &&
             (s->request ? !s->own : s->voters.groups[0].members >> i & 1) &&
             kvi_cluster_has(jobs->cluster, node, KVI_FEATURE_NEEDED))

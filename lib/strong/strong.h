@@ -70,6 +70,10 @@
  *    covers several rounds like that of its promises. While requests also wait for admission, only
  *    a few gets propose a version at once. The other requests end with KV_EBUSY. So does one that
  *    a queue or a crowd has delayed until its time-out, if it has sent no write (overload.c).
+ * 17. A write that was proposed to far voters and interrupted asks for a guard with its next
+ *    promises (replica/guards.h). The write with the earliest deadline gets it, and no promise to
+ *    another proposer comes before its version. If its ballot is refused, it tries a higher one at
+ *    once, while it has the guard.
  *
  * Step functions of the node's owner thread.
  */

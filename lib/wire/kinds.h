@@ -295,6 +295,8 @@
 #define KVI_FEATURE_NEEDED     (UINT64_C(1) << 17)
 /* Answers DISK, and refuses a put that has witnesses with KV_ENOSPC only if no node can do it. */
 #define KVI_FEATURE_DISK       (UINT64_C(1) << 18)
+/* Understands KVI_WIRE_REGISTER_GUARD. */
+#define KVI_FEATURE_GUARDS     (UINT64_C(1) << 19)
 
 /* Those of the first version with rings of more than 64 members. No later feature is added. */
 #define KVI_FEATURES_OF_LARGE_RINGS                                                           \
@@ -308,6 +310,6 @@
      KVI_FEATURE_UNREACHED | KVI_FEATURE_MISSED | KVI_FEATURE_COMPARE | KVI_FEATURE_STRONG |       \
      KVI_FEATURE_SPLIT | KVI_FEATURE_DELTAS | KVI_FEATURE_ARBITER | KVI_FEATURE_DROP |             \
      KVI_FEATURE_WATERMARKS | KVI_FEATURE_RECEIPTS | KVI_FEATURE_SURVEYS | KVI_FEATURE_CONDITION | \
-     KVI_FEATURE_NEEDED | KVI_FEATURE_DISK)
+     KVI_FEATURE_NEEDED | KVI_FEATURE_DISK | KVI_FEATURE_GUARDS)
 
 #endif

@@ -23,7 +23,9 @@ enum {
      * KVI_FEATURE_NEEDED. */
     KVI_WIRE_REGISTER_AWAITED = 1u << 4,
     /* READ: the answer shows the version without its value. Only with KVI_FEATURE_SURVEYS. */
-    KVI_WIRE_REGISTER_BARE = 1u << 5
+    KVI_WIRE_REGISTER_BARE = 1u << 5,
+    /* PREPARE: rank and hold_ms follow (replica/guards.h). Only with KVI_FEATURE_GUARDS. */
+    KVI_WIRE_REGISTER_GUARD = 1u << 6
 };
 
 /** Asks a replica for its vote on a register. */
@@ -38,6 +40,8 @@ typedef struct kvi_wire_register {
     kvi_slice key;
     kvi_slice version;   /* ACCEPT: the proposed version, an object; otherwise empty */
     uint64_t expired_ms; /* a version that has expired by then is shown without its value; or 0 */
+    uint64_t rank;       /* of the guard that the proposer asks for */
+    uint32_t hold_ms;    /* how long it needs the guard; 0: it asks for none */
 } kvi_wire_register;
 
 /** Returns the flags that this kind of request may have. */
@@ -46,7 +50,7 @@ static inline unsigned kvi_wire_register_flags(uint8_t what)
     if (what == KVI_WIRE_REGISTER_READ)
         return KVI_WIRE_REGISTER_BRIEF | KVI_WIRE_REGISTER_BARE | KVI_WIRE_REGISTER_EXPIRED;
     if (what == KVI_WIRE_REGISTER_PREPARE)
-        return KVI_WIRE_REGISTER_PUTS | KVI_WIRE_REGISTER_EXPIRED;
+        return KVI_WIRE_REGISTER_PUTS | KVI_WIRE_REGISTER_EXPIRED | KVI_WIRE_REGISTER_GUARD;
     return KVI_WIRE_REGISTER_NEEDED | KVI_WIRE_REGISTER_AWAITED;
 }
 
@@ -65,6 +69,10 @@ KVI_WIRE_CODEC kvi_wire_code_register(kvi_wire_io io, kvi_wire_register *m)
     kvi_wire_bytes(io, &m->version, KVI_WIRE_ENVELOPE_MAX);
     if (m->flags & KVI_WIRE_REGISTER_EXPIRED)
         kvi_wire_varint64(io, &m->expired_ms);
+    if (m->flags & KVI_WIRE_REGISTER_GUARD) {
+        kvi_wire_varint64(io, &m->rank);
+        kvi_wire_varint32(io, &m->hold_ms);
+    }
     if (!kvi_wire_checks(io))
         return NULL;
     if ((m->flags & KVI_WIRE_REGISTER_EXPIRED) && m->expired_ms > INT64_MAX)

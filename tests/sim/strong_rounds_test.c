@@ -8,12 +8,14 @@
 #include <string.h>
 
 #include "base/base.h"
+#include "sim/sim_cluster.h"
 
-#define MACHINES 3
-#define MS       KVI_MS_NS
+#define MACHINES    3
+#define CLIENTS_MAX 2 /* stores with KV_CLIENT, which a test opens itself */
+#define MS          KVI_MS_NS
 
 static kv_sim *sim;
-static kv *db[MACHINES];
+static kv *db[MACHINES + CLIENTS_MAX];
 
 static void begin(void)
 {
@@ -22,7 +24,7 @@ static void begin(void)
     kv_policy policy = KV_POLICY_INIT;
 
     s.seed = 1;
-    s.machines = MACHINES;
+    s.machines = MACHINES + CLIENTS_MAX;
     s.partitions_log2 = 7;
     cr_assert_eq(kv_sim_new(&s, &sim), KV_OK);
     policy.mode = KV_STRONG;
@@ -246,4 +248,69 @@ Test(strong_rounds, a_node_that_keeps_writing_a_key_starves_no_other, .init = be
             added += clients[i].added;
         cr_assert_gt(added, 20, "the clients of node %u have added %u", node, added);
     }
+}
+
+static void open_client(unsigned machine)
+{
+    static const char *const seeds[] = {"m0"};
+    kv_options o = KV_OPTIONS_INIT;
+
+    o.listen = "anything";
+    o.start = KV_JOIN;
+    o.flags = KV_CLIENT;
+    o.seeds = seeds;
+    o.seed_count = 1;
+    cr_assert_eq(kv_sim_open(sim, machine, &o, &db[machine]), KV_OK, "%s", kv_error_detail());
+}
+
+/* The first client tries to take a lock that is held, again and again, until *user is set. */
+static void try_lock(void *user, uint64_t ticket, int err, const kv_result *result)
+{
+    kv_request q = KV_REQUEST_INIT;
+    kv_op op = KV_OP_INIT;
+
+    (void)ticket;
+    (void)result;
+    cr_assert(err == KV_ECONFLICT || err == KV_EBUSY, "%d", err);
+    if (*(const bool *)user)
+        return;
+    op.condition = KV_IF_ABSENT;
+    q.call = KV_REQUEST_PUT;
+    q.key = q.value = (kv_slice){"k", 1};
+    q.op = &op;
+    cr_assert_eq(kv_submit(db[MACHINES], &q, try_lock, user, NULL), KV_OK);
+}
+
+/* Each attempt gets promises, and proposes nothing. So it tells an interrupted write no outcome. */
+Test(strong_rounds, distant_conditions_that_fail_starve_no_write, .init = begin, .fini = end)
+{
+    enum { PUTS = 20 };
+    const kvi_sim_link_shape far = {.far_ns = 80 * MS};
+    int codes[PUTS];
+    unsigned stored = 0;
+    bool stop = false;
+
+    (void)time_of(KV_REQUEST_PUT, "k");
+    cr_assert_eq(kvi_sim_links_shape(&sim->net.links, &far), KV_OK);
+    for (unsigned i = 0; i < CLIENTS_MAX; i++)
+        open_client(MACHINES + i);
+    kv_sim_run(sim, 20000 * MS);
+    try_lock(&stop, 0, KV_ECONFLICT, NULL);
+    for (unsigned i = 0; i < PUTS; i++) {
+        kv_request q = KV_REQUEST_INIT;
+
+        q.call = KV_REQUEST_PUT;
+        q.key = q.value = (kv_slice){"k", 1};
+        cr_assert_eq(kv_submit(db[MACHINES + 1], &q, keep_code, &codes[i], NULL), KV_OK);
+        kv_sim_run(sim, 9000 * MS + i * far.far_ns / 5);
+    }
+    stop = true;
+    kv_sim_run(sim, 6000 * MS);
+    for (unsigned i = 0; i < PUTS; i++) {
+        cr_assert_neq(codes[i], KV_EUNCERTAIN, "put %u does not learn its outcome", i);
+        stored += codes[i] == KV_OK;
+    }
+    cr_assert_gt(stored, PUTS / 2);
+    for (unsigned i = 0; i < CLIENTS_MAX; i++)
+        cr_assert_eq(kv_close(db[MACHINES + i]), KV_OK);
 }

@@ -375,6 +375,74 @@ VOTE_TEST(it_votes_only_on_its_keys)
     cr_assert_eq(prepare(5, 3)->err, KV_EUNAVAILABLE, "this node has no replica of the key");
 }
 
+/* --- guards ----------------------------------------------------------------------------------- */
+
+#define HOLD_MS 100u
+
+static const kvi_wire_register_answer *guard(uint64_t counter, uint64_t node, uint64_t rank,
+                                             uint32_t hold_ms)
+{
+    kvi_wire_register r = request(KVI_WIRE_REGISTER_PREPARE, counter, node);
+
+    r.flags = KVI_WIRE_REGISTER_GUARD;
+    r.rank = rank;
+    r.hold_ms = hold_ms;
+    return ask_as(r, "");
+}
+
+VOTE_TEST(a_guard_keeps_other_promises_out_until_its_proposal)
+{
+    const kvi_wire_register_answer *a;
+
+    cr_assert(guard(5, 3, 10, HOLD_MS)->granted);
+    a = prepare(9, 4);
+    cr_assert(!a->err && !a->granted && a->seen_counter == 5, "the guard lets a promise pass");
+    cr_assert_not(propose(4, 4, "late")->granted);
+    cr_assert_not(prepare(0, 4)->granted, "the guard lets a promise pass");
+    shows(look(), 0, NULL);
+    cr_assert(propose(5, 3, "first")->granted);
+    shows(prepare(9, 4), 5, "first");
+}
+
+VOTE_TEST(a_guard_goes_to_the_lowest_rank)
+{
+    cr_assert(guard(5, 4, 10, HOLD_MS)->granted);
+    cr_assert_not(guard(6, 3, 11, HOLD_MS)->granted);
+    cr_assert(guard(7, 3, 10, HOLD_MS)->granted, "equal ranks have no order");
+    cr_assert_not(guard(8, 4, 10, HOLD_MS)->granted);
+    cr_assert(guard(9, 4, 9, HOLD_MS)->granted, "the first guard stays");
+    cr_assert_not(propose(7, 3, "late")->granted);
+}
+
+VOTE_TEST(a_guard_grants_no_ballot_that_is_too_low)
+{
+    cr_assert(prepare(9, 4)->granted);
+    cr_assert_not(guard(5, 3, 10, HOLD_MS)->granted);
+    cr_assert_not(prepare(0, 4)->granted, "the refused proposer has no guard");
+    cr_assert(propose(9, 4, "promised")->granted);
+    cr_assert_not(propose(5, 3, "late")->granted);
+    shows(guard(11, 3, 10, HOLD_MS), 9, "promised");
+}
+
+VOTE_TEST(a_guard_of_a_silent_proposer_ends)
+{
+    cr_assert(guard(5, 3, 10, HOLD_MS)->granted);
+    kvt_pass(&t, HOLD_MS * KVI_MS_NS);
+    cr_assert(prepare(6, 4)->granted);
+    cr_assert(guard(7, 3, 10, UINT32_MAX)->granted);
+    kvt_pass(&t, KVI_GUARD_MAX_NS);
+    cr_assert(prepare(8, 4)->granted, "a proposer blocks the key for as long as it likes");
+}
+
+VOTE_TEST(promises_go_on_if_all_guards_are_in_use)
+{
+    for (unsigned i = 0; i <= KVI_GUARDS_MAX; i++) {
+        key = kvt_key_where(&t, true, 2, i, text);
+        cr_assert(guard(5, 3, 10, HOLD_MS)->granted);
+        cr_assert_eq(prepare(6, 4)->granted, i == KVI_GUARDS_MAX);
+    }
+}
+
 /* --- lost registers --------------------------------------------------------------------------- */
 
 /* The replica may have forgotten a promise. */

@@ -1,6 +1,6 @@
 /*
  * What requests to a strong keyspace cost while the ring changes, and what they give up while a
- * link has a long queue (strong/strong.h, 9 and 16). Their origin has no replica of the key.
+ * link has a long queue (strong/strong.h, 9, 16 and 17). Their origin has no replica of the key.
  */
 #include <criterion/criterion.h>
 #include <string.h>
@@ -26,6 +26,7 @@ static cl_request q;
 static struct {
     unsigned reads, versions; /* READ requests, and those of them that ask for the version */
     unsigned promises, proposals, refusals;
+    unsigned guards, guarded; /* requests for a guard, and a bit for each node that got one */
 } seen;
 
 static void count(const cl_parcel *p)
@@ -38,6 +39,8 @@ static void count(const cl_parcel *p)
         return;
     seen.reads += r->what == KVI_WIRE_REGISTER_READ;
     seen.versions += r->what == KVI_WIRE_REGISTER_READ && !(r->flags & KVI_WIRE_REGISTER_BRIEF);
+    seen.guards += (r->flags & KVI_WIRE_REGISTER_GUARD) != 0;
+    seen.guarded |= r->flags & KVI_WIRE_REGISTER_GUARD ? 1u << p->to : 0;
     seen.promises += r->what == KVI_WIRE_REGISTER_PREPARE;
     seen.proposals += r->what == KVI_WIRE_REGISTER_ACCEPT;
 }
@@ -318,4 +321,47 @@ OVERLOAD_TEST(few_gets_propose_at_once_while_requests_wait)
     cr_assert_eq(refused, 4, "%u gets propose at once", 6 - refused);
     for (unsigned i = 0; i < 6; i++)
         cr_assert_eq(call(KVI_REQUEST_GET, KEYS[i]), KV_OK);
+}
+
+/* --- guards ----------------------------------------------------------------------------------- */
+
+static uint64_t far_away(void *user, uint64_t node)
+{
+    (void)user, (void)node;
+    return 2 * KVI_STRONG_FAR_NS;
+}
+
+/* Starts a put, whose proposal arrives after a put of another node. */
+static void start_interrupted(void)
+{
+    cl_request other;
+
+    memset(&seen, 0, sizeof seen);
+    start(&q, KVI_REQUEST_PUT, "k");
+    while (seen.proposals == 0)
+        step();
+    for (size_t i = 0; i < cl->parcel_count; i++)
+        cl->parcels[i].at_ns += 30 * MS;
+    cl_request_init(cl, &other, KVI_REQUEST_PUT, "k", "other");
+    other.r.space = space;
+    kvt_cluster_begin(cl, old[0], &other);
+    cr_assert_eq(finish(&other), KV_OK);
+}
+
+OVERLOAD_TEST(an_interrupted_write_asks_distant_voters_for_a_guard_once)
+{
+    start_interrupted();
+    cr_assert_eq(finish(&q), KV_OK);
+    cr_assert_eq(seen.guards, 0, "near voters are asked for a guard");
+    kvt_cluster_run_ns(cl, KVI_STRONG_PROMISE_NS);
+    cl->nodes[origin].fx.cluster.round_trip_ns = far_away;
+    cl->old = 1u << old[2];
+    start_interrupted();
+    while (seen.guards == 0)
+        step();
+    delay_all(3 * KVI_REQUEST_RESEND_NS);
+    cr_assert_eq(finish(&q), KV_OK);
+    cr_assert_eq(seen.guarded, 1u << old[0] | 1u << old[1],
+                 "the voters with the bits %x are asked for a guard", seen.guarded);
+    cr_assert_eq(seen.guards, 2, "a resend renews the guard");
 }

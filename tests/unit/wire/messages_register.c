@@ -29,6 +29,11 @@ kvi_wire_register kvt_draw_register(kvt_messages *d)
     r.counter = r.what == KVI_WIRE_REGISTER_PREPARE && below(d, 2) ? 0 : any_counter(d);
     r.node = any(d);
     r.flags |= r.what == KVI_WIRE_REGISTER_PREPARE && below(d, 2) ? KVI_WIRE_REGISTER_PUTS : 0;
+    if (r.what == KVI_WIRE_REGISTER_PREPARE && below(d, 2)) {
+        r.flags |= KVI_WIRE_REGISTER_GUARD;
+        r.rank = any(d);
+        r.hold_ms = any32(d);
+    }
     if (r.what == KVI_WIRE_REGISTER_ACCEPT) {
         r.flags =
             below(d, 2) ? (below(d, 2) ? KVI_WIRE_REGISTER_NEEDED : KVI_WIRE_REGISTER_AWAITED) : 0;

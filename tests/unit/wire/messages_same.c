@@ -49,7 +49,7 @@ static bool same_register(const kvi_wire_register *a, const kvi_wire_register *b
 {
     return SAME(expired_ms) && SAME(id) && SAME(epoch) && SAME(space) && SAME(token) &&
            SAME(what) && SAME(flags) && SAME(floor) && SAME(counter) && SAME(node) &&
-           SAME_BYTES(key) && SAME_BYTES(version);
+           SAME_BYTES(key) && SAME_BYTES(version) && SAME(rank) && SAME(hold_ms);
 }
 
 static bool same_register_answer(const kvi_wire_register_answer *a,
