@@ -411,6 +411,7 @@ static void give_back(kvi_node *n)
     kvi_coordinator_cancel_all(n->coordinator);
     kvi_coordinator_tick(n->coordinator);
     kvi_watermarks_close(&n->watermarks);
+    n->cluster.load.crowded_until_ns = 0; /* so no outbox is held: this is the last flush */
     kvi_node_flush(n);
 }
 

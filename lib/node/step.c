@@ -14,6 +14,7 @@
 #include "node/impl.h"
 #include "os/cancel.h"
 #include "peers/neighbours.h"
+#include "port/background.h"
 
 /** Longest wait for the executor in one iteration while the node closes. */
 #define CLOSE_WAIT_NS (10 * KVI_MS_NS)
@@ -275,6 +276,7 @@ static void leave(kvi_node *n)
 void kvi_node_flush(kvi_node *n)
 {
     n->peers.waiting = n->cluster.now_ns < n->cluster.load.waiting_until_ns;
+    n->peers.crowded = kvi_background_yields(&n->cluster);
     n->cluster.load.queued_until_ns = n->peers.long_queue_until_ns;
     kvi_peers_flush(&n->peers, n->cluster.now_ns);
     if (n->peers.failed) {

@@ -47,6 +47,9 @@ int kvi_peers_send_envelope(kvi_peers *p, const char *address, uint64_t node, kv
         p->sent++;
         p->sent_bytes += bytes.len;
         p->unflushed = true;
+        if (bytes.len >= KVI_PEERS_LONG_BYTES)
+            p->overtake_bytes = kvi_min_size(
+                p->overtake_bytes + bytes.len / KVI_PEERS_OVERTAKE_PART, KVI_PEERS_OVERTAKE_MAX);
     }
     if (err == KV_EUNAVAILABLE) {
         p->dropped_unreachable++;

@@ -258,7 +258,7 @@ void kvi_peers_send_fragments(kvi_peers *p, kvi_peers_queued_fn *is_queued, uint
 
 uint64_t kvi_peers_deadline(const kvi_peers *p)
 {
-    uint64_t first = UINT64_MAX;
+    uint64_t first = kvi_list_empty(&p->held) ? UINT64_MAX : p->held_until_ns;
 
     if (p->fragmenter_count == 0)
         return first;

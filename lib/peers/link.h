@@ -140,4 +140,12 @@ static inline uint64_t kvi_link_round_trip_ns(const kvi_link *l, uint64_t now_ns
     return now_ns - l->returned_ns < KVI_SECOND_NS ? l->returned_ns - l->confirmed_ns : 0;
 }
 
+/** Returns how long that receipt has waited in queues. known_ns: see kvi_link_distance_ns(). */
+static inline uint64_t kvi_link_queue_ns(const kvi_link *l, uint64_t known_ns, uint64_t now_ns)
+{
+    uint64_t took_ns = kvi_link_round_trip_ns(l, now_ns);
+
+    return took_ns - kvi_min_u64(took_ns, kvi_link_distance_ns(l, known_ns, now_ns));
+}
+
 #endif

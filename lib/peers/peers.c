@@ -26,6 +26,7 @@ void kvi_peers_init(kvi_peers *p, const kvi_mem *mem, size_t reassembly_bytes_ma
                      .next_fragmenter_id = 1};
     kvi_map_init(&p->map, mem);
     kvi_list_init(&p->dirty);
+    kvi_list_init(&p->held);
     kvi_list_init(&p->clients);
     kvi_buf_init(&p->urgent, mem);
 }
@@ -189,6 +190,8 @@ static void outbox_empty(kvi_peer *peer)
     if (peer->outbox.cap > KVI_PEERS_OUTBOX_KEPT_BYTES || peer->distant)
         kvi_buf_deinit(&peer->outbox);
     kvi_buf_clear(&peer->outbox);
+    peer->held_until_ns = 0;
+    peer->ordered = false;
 }
 
 /** Returns the length up to which further messages join an outbox. */
@@ -242,7 +245,7 @@ static void outbox_leave(kvi_peers *p, kvi_peer *peer)
         if (KVI_UNLIKELY(peer->link.ns_per_kib == 0))
             kvi_link_guess_rate(&peer->link, kvi_peers_idle_round_trip_ns(p, peer));
         kvi_link_count(&peer->link, peer->outbox.len, p->now_ns);
-        if (!kvi_link_needs_receipt(&peer->link, p->now_ns, p->waiting) ||
+        if (!kvi_link_needs_receipt(&peer->link, p->now_ns, p->crowded) ||
             !(peer->features & KVI_FEATURE_RECEIPTS) || add_receipt(p, peer))
             send_outbox(p, peer);
     }
@@ -280,6 +283,7 @@ static int outbox_begin(kvi_peers *p, kvi_peer *peer)
     int err;
 
     header.to_session_id = peer->session_id;
+    peer->first = (kvi_wire_label){0};
     err = begin(p, &header, &peer->outbox);
     if (!err)
         kvi_list_push_back(&p->dirty, &peer->dirty);
@@ -302,10 +306,11 @@ void kvi_peers_send(kvi_peers *p, kvi_peer *peer, const kvi_wire_message *m)
         outbox_leave(p, peer);
     if (kvi_list_empty(&peer->dirty)) {
         err = outbox_begin(p, peer);
-        peer->first = kvi_wire_label_of(m);
         if (!err)
             err = kvi_wire_add(&peer->outbox, m);
     }
+    if (peer->first.kind == 0)
+        peer->first = kvi_wire_label_of(m);
     if (err == KV_ETOOBIG)
         kvi_peer_note_oversized(p, peer, kvi_wire_label_of(m), KVI_WIRE_ENVELOPE_MAX);
     else if (err)
@@ -326,6 +331,7 @@ static void send_receipt(kvi_peers *p, kvi_peer *peer, uint64_t now_ns)
     const kvi_wire_message m = receipt_for(p, peer, now_ns);
 
     kvi_peers_send(p, peer, &m);
+    peer->ordered = true;
 }
 
 void kvi_peers_probe(kvi_peers *p, kvi_peer *peer, uint64_t now_ns)
@@ -404,6 +410,7 @@ static void return_receipt(kvi_peers *p, kvi_peer *peer)
 
     peer->owed.answer = false;
     kvi_peers_send(p, peer, &m);
+    peer->ordered = true;
 }
 
 void kvi_peers_send_as(kvi_peers *p, const kvi_wire_header *header, const char *address,
@@ -451,16 +458,60 @@ void kvi_peers_send_to_session(kvi_peers *p, const char *address, uint64_t sessi
     send_now(p, address, 0, session_id, m);
 }
 
+/* Returns true if the outbox stays for further messages (10). */
+static bool hold(kvi_peers *p, kvi_peer *peer)
+{
+    uint64_t queue_ns;
+
+    if (peer->outbox.len >= KVI_PEERS_HOLD_BYTES)
+        return false;
+    if (peer->held_until_ns == 0) {
+        queue_ns = kvi_link_queue_ns(&peer->link, kvi_peers_idle_round_trip_ns(p, peer), p->now_ns);
+        if (queue_ns <= KVI_PEERS_LONG_QUEUE_NS)
+            return false;
+        peer->held_until_ns =
+            p->now_ns + kvi_min_u64(queue_ns / KVI_PEERS_HOLD_PART, KVI_PEERS_HOLD_MAX_NS);
+    }
+    if (p->now_ns >= peer->held_until_ns)
+        return false;
+    if (kvi_list_empty(&p->held) || peer->held_until_ns < p->held_until_ns)
+        p->held_until_ns = peer->held_until_ns;
+    kvi_list_remove(&peer->dirty);
+    kvi_list_push_back(&p->held, &peer->dirty);
+    return true;
+}
+
+/* Sends a short outbox past the queue, if that is allowed (11). Returns true then. */
+static bool overtake(kvi_peers *p, kvi_peer *peer)
+{
+    size_t len = peer->outbox.len;
+
+    if (peer->ordered || peer->first.kind == 0 ||
+        len > kvi_min_size(KVI_PEERS_SHORT_BYTES, p->overtake_bytes))
+        return false;
+    p->overtake_bytes -= len;
+    kvi_list_remove(&peer->dirty);
+    kvi_wire_finish(&peer->outbox);
+    (void)kvi_peers_send_envelope(p, peer->address, peer->node, kvi_buf_slice(&peer->outbox),
+                                  KV_SEND_URGENT);
+    outbox_empty(peer);
+    return true;
+}
+
 void kvi_peers_flush(kvi_peers *p, uint64_t now_ns)
 {
     p->now_ns = now_ns;
     kvi_peers_expire(p);
+    kvi_list_move(&p->dirty, &p->held);
     while (!kvi_list_empty(&p->dirty)) {
         kvi_peer *peer = KVI_LIST_FIRST(&p->dirty, kvi_peer, dirty);
+        bool gone = KVI_UNLIKELY(now_ns < p->long_queue_until_ns) && overtake(p, peer);
 
         if (peer->owed.answer)
             return_receipt(p, peer);
-        else
+        else if (gone)
+            continue;
+        else if (KVI_LIKELY(!p->crowded) || !hold(p, peer))
             outbox_leave(p, peer);
     }
     kvi_peers_send_fragments(p, kvi_peers_is_queued, now_ns);

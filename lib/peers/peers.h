@@ -27,6 +27,12 @@
  *    others: the strangers.
  * 9. A module of a higher floor keeps what it knows of a peer in a part of that peer, whose type
  *    only the module knows. A part is all zero at first, and is freed with its peer.
+ * 10. The header of an envelope is longer than most messages. So while requests wait and the link
+ *    has a long queue, a short outbox is *held* for a part of the queue's time, and further
+ *    messages join it. Without that, headers take half of a narrow link.
+ * 11. A request, a digest or an acknowledgement should not wait behind large values. So while a
+ *    link has a long queue, a short outbox is sent as an urgent message. Such outboxes take only a
+ *    small part of the bytes of long envelopes, so heartbeats stay quick. A receipt never does so.
  *
  * All functions run on the node's owner thread.
  */
@@ -54,6 +60,15 @@
 #define KVI_PEERS_REASSEMBLY_AGE_NS (30 * KVI_SECOND_NS)
 #define KVI_PEERS_STALLED_NS        (3 * KVI_SECOND_NS)
 #define KVI_PEERS_LONG_QUEUE_NS     (100 * KVI_MS_NS)
+/* An outbox of fewer bytes is held for this part of the queue's time, within a limit (10). */
+#define KVI_PEERS_HOLD_BYTES        1024u
+#define KVI_PEERS_HOLD_PART         4u
+#define KVI_PEERS_HOLD_MAX_NS       (50 * KVI_MS_NS)
+/* Long envelopes let short ones with a part of their bytes overtake, within a limit (11). */
+#define KVI_PEERS_LONG_BYTES        8192u
+#define KVI_PEERS_SHORT_BYTES       1024u
+#define KVI_PEERS_OVERTAKE_PART     16u
+#define KVI_PEERS_OVERTAKE_MAX      (16u << 10)
 #define KVI_PEERS_EXPIRE_NS         KVI_SECOND_NS
 
 typedef struct kvi_peer_fragmenter {
@@ -78,7 +93,9 @@ typedef struct kvi_peer {
     bool distant;                            /* a member, but no neighbour (peers/neighbours.h) */
     char address[KVI_PEERS_ADDRESS_MAX + 1]; /* "": unknown */
     uint64_t session_id;                     /* the session id; 0: unknown */
-    kvi_list dirty;                          /* in kvi_peers.dirty while the outbox is not empty */
+    kvi_list dirty;                          /* in kvi_peers.dirty or .held, with an outbox */
+    bool ordered;                            /* the outbox has a receipt (11) */
+    uint64_t held_until_ns;                  /* (10); 0: the outbox was not held */
     kvi_buf outbox;                          /* an unfinished envelope */
     kvi_wire_label first;                    /* identifies the first message in the outbox */
     kvi_list fragmenters;
@@ -121,6 +138,8 @@ typedef struct kvi_peers {
     kvi_map map;            /* node id -> kvi_peer */
     size_t peer_bytes;      /* of one peer with all its parts */
     kvi_list dirty;
+    kvi_list held;                      /* peers whose outboxes the last flush has held (10) */
+    uint64_t held_until_ns;             /* the earliest of their times */
     kvi_list clients;                   /* the one that was silent for longest is first */
     uint32_t client_count, clients_max; /* KVI_PEERS_CLIENTS_MAX at most */
     bool is_client;             /* this node is a client: its envelopes begin with `session` */
@@ -135,9 +154,11 @@ typedef struct kvi_peers {
     uint64_t expire_at; /* the next search for envelopes that make no progress */
     uint64_t now_ns;    /* of the last flush, or of the current iteration */
     bool waiting;       /* requests wait at this node; receipts say so */
+    bool crowded;       /* requests wait at this node or for it */
     uint64_t idle_ns;   /* the round trip of the last probe of any peer; 0: there was none */
     /* Until then some link counts as having a queue of KVI_PEERS_LONG_QUEUE_NS or more. */
     uint64_t long_queue_until_ns;
+    size_t overtake_bytes; /* that short outboxes may still send as urgent messages (11) */
     /* When the next node that is no member may be answered (address_check.h). */
     uint64_t address_check_answer_at;
     uint64_t features_poll_at; /* the next call for distant members (peers/features.h) */
@@ -201,13 +222,13 @@ void kvi_peers_send_joining(kvi_peers *p, const char *address, const kvi_wire_me
 /** Works like kvi_peers_send_urgent(), but with this header. */
 void kvi_peers_send_as(kvi_peers *p, const kvi_wire_header *header, const char *address,
                        uint64_t node, const kvi_wire_message *m);
-/** Sends everything that waits. Called at the end of a step. */
+/** Sends everything that waits, except held outboxes (10). Called at the end of a step. */
 void kvi_peers_flush(kvi_peers *p, uint64_t now_ns);
 /** Handles the transport's report that no node can be reached at this address. */
 void kvi_peers_mark_unreachable(kvi_peers *p, const char *address);
 /** Returns a peer that the transport could not reach, and removes its mark; 0: there is none. */
 uint64_t kvi_peers_take_unreachable(kvi_peers *p);
-/** Returns when flush has fragments to send; UINT64_MAX: never. */
+/** Returns when flush has fragments or held outboxes to send; UINT64_MAX: never. */
 uint64_t kvi_peers_deadline(const kvi_peers *p);
 
 /** Handles a fragment, and acknowledges it. KV_OK: it has completed an envelope, which is in

@@ -1,0 +1,118 @@
+/*
+ * What a node sends while a link has a long queue (peers/peers.h, 10 to 12). The transport only
+ * counts, and the tests say what the receipts have shown.
+ */
+#include <criterion/criterion.h>
+
+#include "peers/peers.h"
+#include "support/check.h"
+
+#define QUEUE_TEST(name) Test(peers_queue, name, .init = begin, .fini = end)
+
+#define MS KVI_MS_NS
+
+static kvi_mem mem;
+static kvi_peers peers;
+static kvi_peer *peer;
+static kv_transport transport;
+static uint64_t now_ns;
+static unsigned sent[2]; /* by urgency */
+static size_t sent_bytes[2];
+static int answer; /* of the transport */
+
+static int count(void *self, const char *address, const kv_slice *parts, size_t n, int urgency)
+{
+    (void)self, (void)address, (void)n;
+    sent[urgency] += answer == KV_OK;
+    sent_bytes[urgency] += answer == KV_OK ? parts[0].len : 0;
+    return answer;
+}
+
+static void begin(void)
+{
+    kvi_mem_init(&mem, NULL);
+    kvi_peers_init(&peers, &mem, (size_t)1 << 20);
+    transport = (kv_transport)KV_TRANSPORT_INIT;
+    transport.max_message = (size_t)1 << 20;
+    transport.send = count;
+    peers.transport = &transport;
+    OK(kvi_peers_add(&peers, 2, "other", true, &peer));
+    now_ns = KVI_MINUTE_NS;
+    answer = KV_OK;
+    for (unsigned i = 0; i < 2; i++)
+        sent_bytes[i] = sent[i] = 0;
+}
+
+static void end(void)
+{
+    kvi_peers_deinit(&peers);
+}
+
+/* Lets a receipt return now that has waited in a queue for this long. */
+static void find_queue(uint64_t ns)
+{
+    peer->link.confirmed_ns = now_ns - ns;
+    peer->link.returned_ns = now_ns;
+    peers.long_queue_until_ns = ns > KVI_PEERS_LONG_QUEUE_NS ? now_ns + KVI_SECOND_NS : 0;
+}
+
+static void step_with(size_t len)
+{
+    static const uint8_t BYTES[2 * KVI_PEERS_FRAGMENT_MAX];
+    const kvi_wire_message m = {.kind = KVI_WIRE_GOSSIP, .u.gossip = {{BYTES, len}}};
+
+    kvi_peers_send(&peers, peer, &m);
+    kvi_peers_flush(&peers, now_ns);
+}
+
+QUEUE_TEST(short_messages_share_an_envelope_while_requests_wait)
+{
+    uint64_t first_ns = now_ns;
+
+    find_queue(500 * MS);
+    peers.crowded = true;
+    for (unsigned i = 0; i < 10; i++, now_ns += MS)
+        step_with(20);
+    cr_assert_eq(sent[KV_SEND_NORMAL] + sent[KV_SEND_URGENT], 0);
+    cr_assert_eq(kvi_peers_deadline(&peers), first_ns + KVI_PEERS_HOLD_MAX_NS);
+    kvi_peers_flush(&peers, kvi_peers_deadline(&peers));
+    cr_assert_eq(sent[KV_SEND_NORMAL], 1);
+    cr_assert_eq(kvi_peers_deadline(&peers), UINT64_MAX);
+}
+
+QUEUE_TEST(nothing_else_is_held)
+{
+    find_queue(500 * MS);
+    step_with(20);
+    cr_assert_eq(sent[KV_SEND_NORMAL], 1, "no request waits");
+    peers.crowded = true;
+    step_with(KVI_PEERS_HOLD_BYTES);
+    cr_assert_eq(sent[KV_SEND_NORMAL], 2, "the outbox is long");
+    find_queue(KVI_PEERS_LONG_QUEUE_NS);
+    step_with(20);
+    cr_assert_eq(sent[KV_SEND_NORMAL], 3, "the queue is short");
+}
+
+QUEUE_TEST(few_short_messages_overtake_long_ones)
+{
+    step_with(KVI_PEERS_LONG_BYTES);
+    step_with(20);
+    cr_assert_eq(sent[KV_SEND_URGENT], 0, "there is no queue");
+    find_queue(500 * MS);
+    for (unsigned i = 0; i < 100; i++)
+        step_with(20);
+    cr_assert_gt(sent[KV_SEND_URGENT], 0);
+    cr_assert_leq(sent_bytes[KV_SEND_URGENT], KVI_PEERS_LONG_BYTES / 10);
+    cr_assert_eq(sent[KV_SEND_NORMAL] + sent[KV_SEND_URGENT], 102);
+}
+
+QUEUE_TEST(receipt_does_not_overtake)
+{
+    const kvi_wire_receipt asked = {.sent_ns = 1};
+
+    step_with(KVI_PEERS_LONG_BYTES);
+    find_queue(500 * MS);
+    kvi_peers_receive_receipt(&peers, peer, &asked, now_ns);
+    kvi_peers_flush(&peers, now_ns);
+    cr_assert(sent[KV_SEND_NORMAL] == 2 && sent[KV_SEND_URGENT] == 0);
+}
