@@ -6,7 +6,10 @@
 #include "peers/impl.h"
 
 /* About the least length of an envelope with one object, without the object and its key. */
-#define OBJECT_OVERHEAD (KVI_WIRE_HEADER_LEN + 32u)
+#define OBJECT_OVERHEAD  (KVI_WIRE_HEADER_LEN + 32u)
+/* The pause after a fragment was taken back, and how often that is done for an envelope (12). */
+#define REFUSED_PAUSE_NS (20 * KVI_MS_NS)
+#define REFUSALS_MAX     100u
 
 static void fragmenter_free(kvi_peers *p, kvi_peer *peer, kvi_peer_fragmenter *s)
 {
@@ -183,6 +186,12 @@ static int send_one(kvi_peers *p, kvi_peer *peer, kvi_peer_fragmenter *s, uint64
             kvi_wire_window_refused(&peer->window, now_ns);
         else if (s->fragmenter.unsent == before)
             kvi_wire_window_resent(&peer->window, now_ns);
+        if (err == KV_EBUSY && s->fragmenter.unsent > before && now_ns < p->long_queue_until_ns &&
+            s->refusals < REFUSALS_MAX) {
+            kvi_wire_fragmenter_take_back(&s->fragmenter);
+            s->refusals++;
+            peer->resume_ns = now_ns + REFUSED_PAUSE_NS;
+        }
     } else {
         err = KV_ENOTFOUND;
     }
@@ -217,6 +226,9 @@ static void send_fragments(kvi_peers *p, kvi_peer *peer, kvi_peers_queued_fn *is
     uint64_t resend_ns = kvi_wire_window_timeout_ns(&peer->window, known_ns);
     bool any = true, refused = false;
 
+    if (now_ns < peer->resume_ns)
+        return;
+    peer->resume_ns = 0;
     if (!waits_for_acks(peer))
         peer->acked_at = now_ns;
     /* The peer has dropped its fragments by now. */
@@ -268,7 +280,8 @@ uint64_t kvi_peers_deadline(const kvi_peers *p)
         KVI_LIST_EACH(n, &peer->fragmenters) {
             const kvi_peer_fragmenter *s = KVI_CONTAINER_OF(n, kvi_peer_fragmenter, link);
 
-            first = kvi_min_u64(first, kvi_wire_fragmenter_due(&s->fragmenter));
+            first = kvi_min_u64(first, peer->resume_ns ? peer->resume_ns
+                                                       : kvi_wire_fragmenter_due(&s->fragmenter));
         }
     }
     return first;

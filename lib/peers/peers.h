@@ -33,6 +33,8 @@
  * 11. A request, a digest or an acknowledgement should not wait behind large values. So while a
  *    link has a long queue, a short outbox is sent as an urgent message. Such outboxes take only a
  *    small part of the bytes of long envelopes, so heartbeats stay quick. A receipt never does so.
+ * 12. If a link has a long queue and the transport is full, a refused fragment is tried again
+ *    shortly. Its repetition would otherwise wait until receipts show that it is in no queue.
  *
  * All functions run on the node's owner thread.
  */
@@ -75,6 +77,7 @@ typedef struct kvi_peer_fragmenter {
     kvi_list link;
     kvi_wire_fragmenter fragmenter;
     kvi_wire_label label; /* of its message */
+    uint32_t refusals;    /* of its fragments that were taken back (12) */
 } kvi_peer_fragmenter;
 
 #define KVI_PEERS_OVERSIZED_MAX 64u
@@ -105,6 +108,7 @@ typedef struct kvi_peer {
     kvi_link link;   /* what is in the queues to and from this session */
     kvi_wire_receipt owed;  /* to be returned by the next flush, if `answer` is set */
     kvi_wire_window window; /* for the fragments of all long envelopes */
+    uint64_t resume_ns;     /* no fragment is sent before this time (12) */
     uint64_t acked_at;      /* when a fragment was last acknowledged, or the first one was sent */
     kvi_wire_reassembler *reassembler; /* NULL: the peer has sent no fragment */
     /* When to send these again, at the earliest: an empty envelope that names this session; a ping

@@ -154,6 +154,12 @@ uint64_t kvi_wire_fragmenter_ack(kvi_wire_fragmenter *s, uint32_t index)
     return 0;
 }
 
+void kvi_wire_fragmenter_take_back(kvi_wire_fragmenter *s)
+{
+    KVI_ASSERT(s->unsent > 0);
+    (void)kvi_wire_fragmenter_ack(s, --s->unsent);
+}
+
 enum kvi_wire_fragmenter_state kvi_wire_fragmenter_state(const kvi_wire_fragmenter *s)
 {
     if (s->flights == 0 && s->unsent == s->count)

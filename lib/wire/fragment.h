@@ -95,6 +95,9 @@ void kvi_wire_fragmenter_deinit(kvi_wire_fragmenter *s);
 int kvi_wire_fragmenter_next(kvi_wire_fragmenter *s, const kvi_wire_header *header, uint64_t now_ns,
                              kvi_buf *b) KVI_NODISCARD;
 
+/** Takes back the fragment that was just written for the first time, because it has not left. */
+void kvi_wire_fragmenter_take_back(kvi_wire_fragmenter *s);
+
 /** Takes the acknowledgement of a fragment; ignores it if the fragment is not in flight. Returns
  *  when the fragment was sent; 0 if it was sent more than once, or is not in flight. */
 uint64_t kvi_wire_fragmenter_ack(kvi_wire_fragmenter *s, uint32_t index);

@@ -65,6 +65,18 @@ static void step_with(size_t len)
     kvi_peers_flush(&peers, now_ns);
 }
 
+QUEUE_TEST(refused_fragment_is_tried_again_shortly)
+{
+    find_queue(500 * MS);
+    answer = KV_EBUSY;
+    step_with(KVI_PEERS_FRAGMENT_MAX + 1);
+    answer = KV_OK;
+    cr_assert_gt(kvi_peers_deadline(&peers), now_ns, "the node would spin");
+    cr_assert_leq(kvi_peers_deadline(&peers), now_ns + 50 * MS);
+    kvi_peers_flush(&peers, kvi_peers_deadline(&peers));
+    cr_assert_gt(sent[KV_SEND_NORMAL], 0);
+}
+
 QUEUE_TEST(short_messages_share_an_envelope_while_requests_wait)
 {
     uint64_t first_ns = now_ns;
