@@ -5,8 +5,10 @@
 
 #define GROWTH_MAX   4u /* factor of one step */
 #define FEW_REQUESTS 4u /* these may take an eighth of the time-out, to keep several links busy */
+#define HEAVY_FACTOR 6u /* a heavy request may take this many times as long as recent ones */
 #define HALF_LIFE_NS (2 * KVI_SECOND_NS) /* of an unused window, and about that of longest_ns */
 #define LATE_ONE_IN  128u                /* fewer late requests than one in this many are ignored */
+#define SQUARED_NS   (UINT64_C(1) << 16) /* the unit of times that are squared */
 #define LONGEST_NS   KVI_MINUTE_NS /* longer times count as this one, so no product overflows */
 
 void kvi_lane_init(kvi_lane *l)
@@ -49,6 +51,12 @@ void kvi_lane_enter(kvi_lane *l, kvi_lane_place *place, size_t bytes, uint64_t t
     kvi_list_push_back(&l->flying, &place->link);
 }
 
+/* Returns how long requests may take while few are in flight, or others have caused the queue. */
+static uint64_t few_ns(const kvi_lane *l, uint64_t timeout_ns, bool queued)
+{
+    return kvi_min_u64(timeout_ns / 8 + (queued ? l->base_ns : 0), timeout_ns / 4);
+}
+
 /* A request with several round trips meets the queue of a link several times. So a queue that has
  * been found gets less time than one that may not exist. */
 static uint64_t target_ns(const kvi_lane *l, uint64_t timeout_ns, bool queued)
@@ -58,8 +66,9 @@ static uint64_t target_ns(const kvi_lane *l, uint64_t timeout_ns, bool queued)
     uint64_t own_ns = l->base_ns + kvi_max_u64(queue_ns, l->base_ns / 2);
     uint64_t shared_ns = kvi_max_u64(l->shared_ns + l->shared_ns / 4, timeout_ns / 12);
 
-    return kvi_min_u64(kvi_max_u64(own_ns, queued ? kvi_min_u64(shared_ns, timeout_ns / 8) : 0),
-                       timeout_ns / 3);
+    return kvi_min_u64(
+        kvi_max_u64(own_ns, queued ? kvi_min_u64(shared_ns, few_ns(l, timeout_ns, true)) : 0),
+        timeout_ns / 3);
 }
 
 /* Returns the weight that takes goal_ns, if `weight` took took_ns. */
@@ -73,9 +82,32 @@ static void grow(kvi_lane *l, uint64_t window, uint64_t most)
     l->window = kvi_min_u64(kvi_max_u64(l->window, kvi_min_u64(window, most)), KVI_LANE_MAX_BYTES);
 }
 
+/* Quick requests may end many rounds before a slow one shows the effect of a step. So a whole step
+ * takes as long as the slowest recent request. */
+static void grow_slowly(kvi_lane *l, uint64_t window, uint64_t each, uint64_t now_ns)
+{
+    uint64_t step = l->window / 4 + each / 2, round_ns = now_ns - l->round.begun_ns;
+
+    grow(l, window,
+         l->window + (round_ns < l->longest_ns ? scaled(step, round_ns, l->longest_ns) : step));
+}
+
+/* Returns true if requests are heavy, and some have taken far longer than others (6). */
+static bool is_uneven(const kvi_lane *l, uint64_t each, uint64_t timeout_ns)
+{
+    return each > KVI_LANE_START_BYTES &&
+           l->longest_ns > kvi_max_u64(2 * l->base_ns, timeout_ns / 16);
+}
+
 static void shrink(kvi_lane *l, uint64_t window, uint64_t least)
 {
     l->window = kvi_min_u64(l->window, kvi_max_u64(window, least));
+}
+
+/* Returns the mean time of the requests that are in flight at any moment (6). */
+static uint64_t felt_ns(const kvi_lane_round *r)
+{
+    return r->squares / (r->took_ns / SQUARED_NS + 1) * SQUARED_NS;
 }
 
 static void end_round(kvi_lane *l, bool queued, uint64_t now_ns)
@@ -95,17 +127,23 @@ static void end_round(kvi_lane *l, bool queued, uint64_t now_ns)
         scaled(l->longest_ns / 1024, 2 * HALF_LIFE_NS, 2 * HALF_LIFE_NS + (now_ns - r->begun_ns)) *
         1024;
     l->longest_ns = kvi_max_u64(l->longest_ns, r->longest_ns);
+    if (queued)
+        took_ns = kvi_max_u64(took_ns, felt_ns(r));
     goal_ns = target_ns(l, timeout_ns, queued);
-    window = kvi_max_u64(scaled(weight, goal_ns, took_ns),
-                         kvi_min_u64(scaled(weight, timeout_ns / 8, took_ns), FEW_REQUESTS * each));
+    window = kvi_max_u64(
+        scaled(weight, goal_ns, took_ns),
+        kvi_min_u64(scaled(weight, few_ns(l, timeout_ns, queued), took_ns), FEW_REQUESTS * each));
     if (r->late * LATE_ONE_IN >= r->count)
         shrink(l, scaled(weight, timeout_ns / 4, kvi_max_u64(r->longest_ns, timeout_ns / 3)),
                r->late_done > 0 ? 1 : KVI_LANE_SMALL_BYTES);
     else if (window < weight)
         shrink(l, window, kvi_max_u64(l->window / 2, queued ? 1 : KVI_LANE_SMALL_BYTES));
+    else if (r->full && !queued && !is_uneven(l, each, timeout_ns))
+        grow(l, window, GROWTH_MAX * weight);
     else if (r->full && !(queued && l->longest_ns > timeout_ns / 4))
-        grow(l, window, queued ? l->window + l->window / 4 + each / 2 : GROWTH_MAX * weight);
+        grow_slowly(l, window, each, now_ns);
     l->target_ns = goal_ns;
+    l->heavy = each > KVI_LANE_START_BYTES;
     l->round = (kvi_lane_round){.begun_ns = now_ns};
 }
 
@@ -113,6 +151,7 @@ static void count(kvi_lane_round *r, const kvi_lane_place *place, bool done, uin
 {
     r->count++;
     r->took_ns += took_ns;
+    r->squares += (took_ns / SQUARED_NS) * (took_ns / SQUARED_NS);
     r->timeout_ns += place->timeout_ns;
     r->ahead += place->ahead;
     r->weight += place->weight;
@@ -156,13 +195,15 @@ void kvi_lane_leave(kvi_lane_place *place, bool done, bool queued, uint64_t now_
     if (kvi_list_empty(&l->flying) ||
         KVI_LIST_FIRST(&l->flying, kvi_lane_place, link)->entered_ns >= l->round.begun_ns)
         end_round(l, queued, now_ns);
-    if (full && oldest && done && !queued && took_ns < l->target_ns)
+    if (full && oldest && done && !queued && took_ns < l->target_ns &&
+        !is_uneven(l, place->weight, place->timeout_ns))
         grow(l, scaled(weight, l->target_ns, took_ns), GROWTH_MAX * weight);
 }
 
 uint64_t kvi_lane_patience_ns(const kvi_lane *l, uint64_t timeout_ns, bool queued)
 {
-    uint64_t needed_ns = kvi_max_u64(timeout_ns - timeout_ns / (queued ? 3 : 2), 3 * l->longest_ns);
+    uint64_t needed_ns = kvi_max_u64(timeout_ns - timeout_ns / (queued ? 3 : 2),
+                                     (queued && l->heavy ? HEAVY_FACTOR : 3) * l->longest_ns);
 
     return kvi_max_u64(timeout_ns - kvi_min_u64(needed_ns, timeout_ns), timeout_ns / 8);
 }

@@ -20,6 +20,8 @@
  *    the others leave it, within fixed limits, so that it is not starved.
  * 5. Failures make requests slow, too, but sending fewer does not help then. So the window falls
  *    below KVI_LANE_SMALL_BYTES only if requests succeed late, or if a link has a long queue.
+ * 6. If only some links have queues, quick requests hide the slow ones in a mean, although the slow
+ *    ones fill the window. So while a link has a long queue, each time is weighted by itself.
  *
  * Pure. Times are monotonic.
  */
@@ -54,6 +56,7 @@ typedef struct kvi_lane_place {
 typedef struct kvi_lane_round {
     uint64_t begun_ns;
     uint64_t count, took_ns, timeout_ns, ahead, weight;
+    uint64_t squares; /* of the times (6) */
     uint64_t longest_ns;
     uint64_t late, late_done; /* took a third of their time-out; those that have succeeded */
     bool full;                /* requests have waited */
@@ -69,6 +72,7 @@ struct kvi_lane {
     uint64_t base_ns, target_ns;
     uint64_t shared_ns;  /* like the base, but with the queues that others have caused (4) */
     uint64_t longest_ns; /* the longest time of a request in the last rounds */
+    bool heavy; /* its recent requests were so large that a few make a long queue if they meet */
     kvi_lane_round round;
     uint32_t offered, admitted; /* of the owner: recent requests, and those that it has let in */
 };

@@ -148,3 +148,67 @@ Test(jobs_lane, requests_that_are_set_aside_and_fail_leave_the_window_alone)
     kvi_lane_leave(&place, false, false, 1 + TIMEOUT_NS);
     cr_assert(l.window == KVI_LANE_START_BYTES && l.weight == 0 && l.aside == 0);
 }
+
+/* --- requests that take different times ------------------------------------------------------- */
+
+/* Lets requests begin together, while others wait. The first `slow` ones take slow_ns, and the rest
+ * 20 ms. */
+static void run_round(model *m, unsigned count, unsigned slow, uint64_t slow_ns, bool queued)
+{
+    for (unsigned i = 0; i < count; i++)
+        kvi_lane_enter(m->lanes, &m->flying[i].place, m->shape.bytes, TIMEOUT_NS, m->now_ns);
+    for (unsigned i = slow; i < count; i++)
+        kvi_lane_leave(&m->flying[i].place, true, queued, m->now_ns + 20 * MS);
+    m->now_ns += slow > 0 ? slow_ns : 20 * MS;
+    for (unsigned i = 0; i < slow; i++)
+        kvi_lane_leave(&m->flying[i].place, true, queued, m->now_ns);
+    m->now_ns++;
+}
+
+/* Returns a model whose lane has measured its base, and has a window for `count` requests. */
+static model *model_with_window(size_t bytes, unsigned count)
+{
+    model *m = model_new((shape){.origins = 1, .bytes = bytes});
+
+    run_round(m, 1, 0, 0, false);
+    m->lanes->window = count * (bytes + KVI_LANE_REQUEST_BYTES);
+    m->lanes->round.begun_ns = m->now_ns + 1; /* the next requests are one round */
+    return m;
+}
+
+Test(jobs_lane, quick_requests_do_not_hide_the_queue_of_one_link)
+{
+    model *m = model_with_window(1000, 40);
+    uint64_t before = m->lanes->window;
+
+    run_round(m, 40, 4, 1500 * MS, true);
+    cr_assert_lt(m->lanes->window, before);
+    free(m);
+}
+
+Test(jobs_lane, quick_rounds_do_not_outrun_a_slow_request)
+{
+    for (unsigned queued = 0; queued < 2; queued++) {
+        model *m = model_with_window(70000, 2);
+        uint64_t before;
+
+        run_round(m, 1, 1, 1000 * MS, true);
+        before = m->lanes->window;
+        for (unsigned i = 0; i < 10; i++)
+            run_round(m, 2, 0, 0, queued);
+        cr_assert(m->lanes->window > before && m->lanes->window < before + 70000, "%u", queued);
+        free(m);
+    }
+}
+
+Test(jobs_lane, heavy_requests_keep_more_of_their_time)
+{
+    model *light = model_with_window(100, 1), *heavy = model_with_window(70000, 1);
+
+    run_round(light, 1, 1, 700 * MS, true);
+    run_round(heavy, 1, 1, 700 * MS, true);
+    cr_assert_lt(kvi_lane_patience_ns(heavy->lanes, TIMEOUT_NS, true),
+                 kvi_lane_patience_ns(light->lanes, TIMEOUT_NS, true));
+    free(light);
+    free(heavy);
+}
