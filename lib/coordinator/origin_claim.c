@@ -20,18 +20,23 @@ typedef kvi_origin_job origin;
 
 /* --- claims --------------------------------------------------------------------------------- */
 
-/* Returns true if the coordinator has answered other writes meanwhile. Then it is slow but alive,
- * and gets more time. */
+/* Returns true if the coordinator has answered other writes meanwhile, or is busy. Then it is slow
+ * but alive, and gets more time. */
 static bool answers_others(const origin *o)
 {
-    return o->to.known_peer->answered_ns > o->sent_ns;
+    return o->to.known_peer->answered_ns > o->sent_ns ||
+           kvi_cluster_is_busy(o->job.cluster, o->to.node);
 }
 
-/* Returns the time that such a coordinator gets. Under overload another one is no faster. */
+/* Returns the time that such a coordinator gets. Behind queues another one is no faster, and a
+ * takeover sends the value again. */
 static uint64_t slow_ns(const origin *o)
 {
-    return kvi_cluster_is_overloaded(o->job.cluster) ? (o->deadline_ns - o->sent_ns) / 2
-                                                     : KVI_ORIGIN_HEDGE_MAX_NS;
+    uint64_t time_ns = o->deadline_ns - o->sent_ns;
+
+    if (kvi_cluster_is_overloaded(o->job.cluster))
+        return time_ns - time_ns / 4;
+    return kvi_cluster_is_busy(o->job.cluster, o->to.node) ? time_ns / 2 : KVI_ORIGIN_HEDGE_MAX_NS;
 }
 
 static size_t bytes_of(const origin *o)

@@ -345,6 +345,10 @@ static void step_replica(kvi_reader *r, kvi_read_replica *p)
     if (now_ns >= kvi_min_u64(p->slow_ns, p->resend.due_ns) &&
         kvi_retry_awaits_transit(&p->resend, cluster, p->node, r->job.id))
         p->slow_ns = kvi_max_u64(p->slow_ns, now_ns + KVI_REQUEST_POLL_NS);
+    /* Under overload another replica is no faster, and a second object only adds load. */
+    if (now_ns >= p->slow_ns && now_ns < p->asked_ns + (r->deadline_ns - p->asked_ns) / 2 &&
+        p->full && kvi_cluster_is_overloaded(cluster) && kvi_cluster_is_busy(cluster, p->node))
+        p->slow_ns = now_ns + KVI_REQUEST_POLL_NS;
     if (now_ns >= p->slow_ns || !reachable(r, p)) {
         if (!p->slow)
             KVI_READ_STORY(r, "%s is late: do not wait for it", kvi_job_name(&r->job, p->node));

@@ -146,6 +146,7 @@ extern const struct kvi_effects_ops kvi_node_effects_ops;
 bool kvi_node_can_reach(void *user, uint64_t node);
 /** Returns the longest usual round trip of gossip, which overtakes queues; 0: unknown. */
 uint64_t kvi_node_idle_round_trip_ns(void *user, uint64_t node);
+bool kvi_node_responds(void *user, uint64_t node);
 size_t kvi_node_link_bytes(void *user, uint64_t node);
 bool kvi_node_queued(void *user, uint64_t node, uint64_t sent_ns);
 uint64_t kvi_node_round_trip_ns(void *user, uint64_t node);

@@ -209,6 +209,7 @@ static void init_cluster(kvi_node *n, const kvi_node_config *config)
     n->cluster.user = n;
     n->cluster.reachable = kvi_node_can_reach;
     n->cluster.round_trip_ns = kvi_node_round_trip_ns;
+    n->cluster.responds = kvi_node_responds;
     n->cluster.link_bytes = kvi_node_link_bytes;
     n->cluster.queued = kvi_node_queued;
     n->cluster.in_transit = kvi_node_in_transit;

@@ -213,6 +213,14 @@ bool kvi_node_queued(void *user, uint64_t node, uint64_t sent_ns)
            kvi_peers_is_queued(&n->peers, peer, sent_ns, n->cluster.now_ns);
 }
 
+bool kvi_node_responds(void *user, uint64_t node)
+{
+    const kvi_node *n = user;
+    const kvi_peer *peer = kvi_peers_find(&n->peers, node);
+
+    return peer && kvi_link_round_trip_ns(&peer->link, n->cluster.now_ns) != 0;
+}
+
 size_t kvi_node_link_bytes(void *user, uint64_t node)
 {
     const kvi_node *n = user;

@@ -113,6 +113,9 @@ typedef struct kvi_cluster {
     /** Returns true if a message that was sent to a member at sent_ns, or the answer to it, may
      *  still be in a queue (peers/link.h). The node then finds out. NULL: none is. */
     bool (*queued)(void *user, uint64_t node, uint64_t sent_ns);
+    /** Returns true if a member has returned a receipt within the last second, so its links work in
+     *  both directions. NULL: none has. */
+    bool (*responds)(void *user, uint64_t node);
     /** Returns how many bytes in flight keep the link to a member busy without a long queue, as far
      *  as its rate is known. SIZE_MAX, or a NULL pointer: there is no limit. */
     size_t (*link_bytes)(void *user, uint64_t node);

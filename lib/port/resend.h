@@ -38,6 +38,13 @@ static inline uint64_t kvi_retry_queued_ns(const kvi_retry *r, const kvi_cluster
     return c->now_ns + kvi_max_u64((c->now_ns - r->sent_ns) / 8, KVI_RESEND_POLL_NS);
 }
 
+/** Returns true if queues explain why a member is late: a link has a long one, and the member
+ *  responds. The request may wait where no receipt passes, such as between two other nodes. */
+static inline bool kvi_cluster_is_busy(const kvi_cluster *c, uint64_t node)
+{
+    return c->now_ns < c->load.queued_until_ns && c->responds && c->responds(c->user, node);
+}
+
 /** Counts a copy of the request that is sent now, and starts the next pause (1). */
 static inline void kvi_retry_sent(kvi_retry *r, kvi_backoff b, const kvi_cluster *c, uint64_t node)
 {

@@ -1,0 +1,82 @@
+/*
+ * Requests while links have long queues. The tests tell the nodes what receipts would show, and
+ * drop the messages that a queue would delay.
+ */
+#include <criterion/criterion.h>
+
+#include "coordinator/impl.h"
+#include "support/change.h"
+#include "support/check.h"
+
+#define OVERLOAD_TEST(name) Test(coordinator_overload, name, .init = begin, .fini = end)
+
+#define MS KVI_MS_NS
+
+static kvt_cluster *cl;
+static unsigned nodes[16]; /* of the key, the three primaries first */
+static cl_request q;
+
+static void begin(void)
+{
+    cl = kvt_cluster_new(41, 4, 3, NULL);
+    cl->delay_max_ns = 10000;
+    cl_preflist(cl, "key", 3, nodes);
+    cl_request_init(cl, &q, KVI_REQUEST_PUT, "key", "value");
+}
+
+static void end(void)
+{
+    cl_request_deinit(&q);
+    kvt_cluster_free(cl);
+}
+
+/* Returns how long the request takes at the node. It must succeed. */
+static uint64_t time_of_call(unsigned node)
+{
+    uint64_t begin_ns = cl->now_ns;
+
+    cr_assert_eq(kvt_cluster_call(cl, node, &q), KV_OK, "%s", q.r.detail);
+    return cl->now_ns - begin_ns;
+}
+
+static bool always(void *user, uint64_t node)
+{
+    (void)user, (void)node;
+    return true;
+}
+
+/* Lets a node see long queues, through which all members respond. waiting: requests wait there. */
+static void see_queues(kvi_cluster *c, bool waiting)
+{
+    c->responds = always;
+    c->load.queued_until_ns = KVI_NEVER;
+    c->load.waiting_until_ns = waiting ? KVI_NEVER : 0;
+}
+
+/* --- busy nodes ------------------------------------------------------------------------------- */
+
+OVERLOAD_TEST(busy_coordinator_keeps_its_write_for_half_of_the_time)
+{
+    see_queues(&cl->nodes[nodes[3]].fx.cluster, false);
+    cl->cut[nodes[3]][nodes[0]] = true;
+    cr_assert_geq(time_of_call(nodes[3]), q.r.timeout_ns / 3);
+}
+
+OVERLOAD_TEST(get_asks_for_no_second_object_for_half_of_the_time)
+{
+    (void)time_of_call(nodes[0]);
+    kvt_cluster_run_ns(cl, KVI_SECOND_NS);
+    cl_request_deinit(&q);
+    cl_request_init(cl, &q, KVI_REQUEST_GET, "key", NULL);
+    q.r.r = 1;
+    see_queues(&cl->nodes[nodes[3]].fx.cluster, true);
+    for (unsigned i = 0; i < 3; i++)
+        cl->cut[nodes[i]][nodes[3]] = true;
+    kvt_cluster_begin(cl, nodes[3], &q);
+    kvt_cluster_run_ns(cl, KVI_REQUEST_RESEND_NS - MS);
+    cr_assert_eq(cl->delivered[KVI_WIRE_READ], 1);
+    for (unsigned i = 0; i < 3; i++)
+        cl->cut[nodes[i]][nodes[3]] = false;
+    kvt_cluster_run_ns(cl, KVI_SECOND_NS);
+    cr_assert(q.dones == 1 && q.r.err == KV_OK);
+}
