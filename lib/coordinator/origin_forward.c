@@ -131,13 +131,26 @@ uint64_t kvi_origin_after_transit(const origin *o, uint64_t pause_ns)
            2 * (cluster->now_ns - o->sent_ns);
 }
 
+/* Returns when the answer to the last FORWARD is overdue. Under overload a busy coordinator may
+ * keep it back for a third of the write's time (write_replicate.h, 7). */
+static uint64_t overdue_ns(const origin *o)
+{
+    const kvi_cluster *c = o->job.cluster;
+    uint64_t due_ns =
+        kvi_jobs_peer_answer_ns(o->job.jobs, o->to.node, o->resend.sent_ns) + o->resend.pause_ns;
+    uint64_t kept_ns = o->sent_ns + (o->deadline_ns - o->sent_ns) / 5 * 2;
+
+    if (c->now_ns < kept_ns && kvi_cluster_is_overloaded(c) && kvi_cluster_is_busy(c, o->to.node))
+        return kvi_max_u64(due_ns, kvi_min_u64(kept_ns, c->now_ns + KVI_REQUEST_RESEND_NS));
+    return due_ns;
+}
+
 void kvi_origin_resend(origin *o)
 {
     kvi_jobs *jobs = o->job.jobs;
 
     if (kvi_retry_is_due(&o->resend, jobs->cluster->now_ns)) {
-        uint64_t due_ns =
-            kvi_jobs_peer_answer_ns(jobs, o->to.node, o->resend.sent_ns) + o->resend.pause_ns;
+        uint64_t due_ns = overdue_ns(o);
 
         if (jobs->cluster->now_ns >= due_ns)
             due_ns = kvi_retry_queued_ns(&o->resend, jobs->cluster, o->to.node);

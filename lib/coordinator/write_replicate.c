@@ -5,6 +5,10 @@
  */
 #include "coordinator/write_replicate.h"
 
+#define JAMMED_NS   (700 * KVI_MS_NS) /* by which the round trip of a jammed link is longer */
+#define JAMMED_PART 3u                /* of its time, for which a write waits for such a link */
+#define NARROWER    4u /* a link with less than this part of another one's rate is not waited for */
+
 static const kvi_backoff RESEND = {.first_ns = KVI_REQUEST_RESEND_NS,
                                    .max_ns = 32 * KVI_REQUEST_RESEND_NS};
 
@@ -228,9 +232,48 @@ static bool has_no_more_acks(const kvi_replicator *r)
     return true;
 }
 
+/* Returns true if the link to the node has a much longer queue than that to another primary, and
+ * is not far narrower (7). */
+static bool is_jammed(const kvi_replicator *r, uint64_t node)
+{
+    const kvi_cluster *c = r->job->cluster;
+
+    for (unsigned i = 0; i < r->slot_count && c->link_bytes; i++) {
+        const kvi_holder *h = &r->slots[i].primary;
+
+        if (h != r->own && h->state == KVI_HOLDER_HELD &&
+            c->round_trip_ns(c->user, node) > c->round_trip_ns(c->user, h->node) + JAMMED_NS &&
+            c->link_bytes(c->user, node) >= c->link_bytes(c->user, h->node) / NARROWER)
+            return true;
+    }
+    return false;
+}
+
+/* Returns true if the answer waits for a primary behind a jammed link (7). */
+static bool awaits_jammed(const kvi_replicator *r)
+{
+    const kvi_cluster *c = r->job->cluster;
+    uint64_t begun_ns = r->offer->begun_ns, deadline_ns = r->request->deadline_ns;
+    uint64_t until_ns = begun_ns + (deadline_ns - begun_ns) / JAMMED_PART;
+
+    if (r->offer->rounds == 0 || deadline_ns <= begun_ns || c->now_ns >= until_ns ||
+        r->needs_new_stamp || r->job->canceled || r->job->jobs->closing)
+        return false;
+    for (unsigned i = 0; i < r->slot_count; i++) {
+        const kvi_holder *h = &r->slots[i].primary;
+
+        if (r->slots[i].lists != 0 && h != r->own && h->state <= KVI_HOLDER_SENT &&
+            !kvi_holder_is_away(r, h) && is_jammed(r, h->node)) {
+            kvi_job_wake(r->job, until_ns);
+            return true;
+        }
+    }
+    return false;
+}
+
 enum kvi_replicator_result kvi_replicator_step(kvi_replicator *r, bool awaited)
 {
-    if (awaited) {
+    if (awaited && (KVI_LIKELY(!kvi_cluster_has_queue(r->job->cluster)) || !awaits_jammed(r))) {
         kvi_write_acks tally = kvi_replicator_count(r);
 
         if (tally.acks >= tally.wanted)

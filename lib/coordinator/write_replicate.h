@@ -30,6 +30,10 @@
  * 6. A fallback replica counts only for a primary that is away, and never for a full one. A full
  *    primary answers reads, and takes no hint until it has space. So r such primaries would hide
  *    the write from gets and deletes for that long. The fallback replica still keeps a copy.
+ * 7. A write is answered without its slowest replica, so no origin would slow down for that one,
+ *    and the queue of its link could grow without bound. So the answer waits a while for a primary
+ *    behind a *jammed* link, and the origin's lane (jobs/lane.h) takes that as its signal. It does
+ *    not wait if that link is far narrower than another one: one replica must not slow all writes.
  */
 #ifndef KVI_COORDINATOR_WRITE_REPLICATE_H
 #define KVI_COORDINATOR_WRITE_REPLICATE_H

@@ -80,3 +80,53 @@ OVERLOAD_TEST(get_asks_for_no_second_object_for_half_of_the_time)
     kvt_cluster_run_ns(cl, KVI_SECOND_NS);
     cr_assert(q.dones == 1 && q.r.err == KV_OK);
 }
+
+/* --- jammed links ----------------------------------------------------------------------------- */
+
+static size_t jammed_bytes; /* the window of the link to the third primary */
+
+static uint64_t jammed_round_trip_ns(void *user, uint64_t node)
+{
+    (void)user;
+    return node == nodes[2] + 1 ? KVI_SECOND_NS : 0;
+}
+
+static size_t jammed_link_bytes(void *user, uint64_t node)
+{
+    (void)user;
+    return node == nodes[2] + 1 ? jammed_bytes : 100000;
+}
+
+static void jam_third_primary(size_t bytes)
+{
+    kvi_cluster *c = &cl->nodes[nodes[0]].fx.cluster;
+
+    see_queues(c, false);
+    c->round_trip_ns = jammed_round_trip_ns;
+    c->link_bytes = jammed_link_bytes;
+    jammed_bytes = bytes;
+    cl->cut[nodes[0]][nodes[2]] = true;
+}
+
+OVERLOAD_TEST(write_waits_a_while_for_a_jammed_link)
+{
+    uint64_t took_ns;
+
+    jam_third_primary(100000);
+    took_ns = time_of_call(nodes[0]);
+    cr_assert(took_ns > 500 * MS && took_ns < 1500 * MS);
+}
+
+OVERLOAD_TEST(write_does_not_wait_for_a_narrow_link)
+{
+    jam_third_primary(10000);
+    cr_assert_lt(time_of_call(nodes[0]), 100 * MS);
+}
+
+OVERLOAD_TEST(write_that_is_kept_back_is_not_forwarded_again)
+{
+    jam_third_primary(100000);
+    see_queues(&cl->nodes[nodes[3]].fx.cluster, true);
+    cr_assert_gt(time_of_call(nodes[3]), 500 * MS);
+    cr_assert_eq(cl->delivered[KVI_WIRE_FORWARD] + cl->delivered[KVI_WIRE_FORWARD_WITNESSED], 1);
+}
