@@ -17,8 +17,9 @@
  *
  * This file decides whether a write is direct:
  *
- * 4. The origin is a primary, w is more than 1, the ring is not changing, and no node has refused
- *    the write so far. The origin is not overfull (impl.h).
+ * 4. The origin is a primary, w is more than 1, and no node has refused the write so far. The
+ *    origin is not overfull (impl.h). While the ring changes, writes are direct only under
+ *    overload: forwarding takes one more copy, and puts all others on the first primary's link.
  * 5. A direct write that fails before anything was written is forwarded, whatever the error. So the
  *    client gets the answer of the first primary, also if the replica here is stale or damaged.
  * 6. Its keys are then contended, until no forwarded write of them is left here. Further writes of
@@ -97,7 +98,8 @@ bool kvi_origin_go_direct(origin *o, const kvi_preflist *preflist, uint64_t firs
         count_in(o);
         return false;
     }
-    if (first == cluster->self || preflist->w < 2 || kvi_ring_target(cluster->ring) ||
+    if (first == cluster->self || preflist->w < 2 ||
+        (kvi_ring_target(cluster->ring) && !kvi_cluster_is_overloaded(cluster)) ||
         kvi_preflist_index(preflist, cluster->self) >= preflist->n ||
         kvi_preflist_index(preflist, first) >= preflist->n ||
         !kvi_cluster_has(cluster, first, KVI_FEATURE_ARBITER) ||

@@ -130,3 +130,27 @@ OVERLOAD_TEST(write_that_is_kept_back_is_not_forwarded_again)
     cr_assert_gt(time_of_call(nodes[3]), 500 * MS);
     cr_assert_eq(cl->delivered[KVI_WIRE_FORWARD] + cl->delivered[KVI_WIRE_FORWARD_WITNESSED], 1);
 }
+
+/* --- changes of the ring ---------------------------------------------------------------------- */
+
+Test(coordinator_overload, primaries_do_not_forward_while_the_ring_changes)
+{
+    char key[16];
+    kvt_change c;
+
+    kvt_change_begin(&c, 1, 5, 3);
+    for (unsigned i = 0; i < 5; i++)
+        see_queues(&c.cl->nodes[i].fx.cluster, true);
+    kvt_change_adopt_all(&c, KVT_BEGUN);
+    for (unsigned i = 0; i < 20; i++) {
+        kvt_change_moving_key(&c, i, key);
+        if (!kvt_change_owns(&c, KVT_BEFORE, key, i % 5))
+            continue;
+        OK(kvt_change_put(&c, i % 5, key, "value", 0, &q));
+        cr_assert_geq(kvt_change_count(&c, KVT_BEFORE, key, "value"), 2);
+        cr_assert_geq(kvt_change_count(&c, KVT_AFTER, key, "value"), 2);
+    }
+    cr_assert_gt(c.cl->delivered[KVI_WIRE_OFFER], 0);
+    cr_assert_eq(c.cl->delivered[KVI_WIRE_FORWARD_WITNESSED], 0);
+    kvt_change_end(&c);
+}
