@@ -237,6 +237,8 @@ void kvi_exchanges_init(kvi_exchanges *all, kvi_replica *r, kvi_trees *trees, ui
                         const kvi_budget *budget, uint64_t rate);
 /** No effect may be pending. Only answers of other nodes may be outstanding. */
 void kvi_exchanges_deinit(kvi_exchanges *all);
+/** Returns true while an exchange that this node has begun with the peer is running. */
+bool kvi_exchanges_has(const kvi_exchanges *all, uint64_t peer);
 
 /** Starts an exchange for a source. Returns NULL if there is no memory. */
 kvi_exchange *kvi_exchanges_begin(kvi_exchanges *all, uint64_t peer,

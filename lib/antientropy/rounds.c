@@ -100,6 +100,14 @@ void kvi_exchanges_cancel(kvi_exchanges *all, const kvi_exchange_source *source)
     }
 }
 
+bool kvi_exchanges_has(const kvi_exchanges *all, uint64_t peer)
+{
+    KVI_LIST_EACH(l, &all->running)
+        if (KVI_CONTAINER_OF(l, kvi_exchange, link)->peer == peer)
+            return true;
+    return false;
+}
+
 /* --- the beginning --------------------------------------------------------------------------- */
 
 static kvi_exchange *begin_exchange(kvi_exchanges *all, uint64_t peer,

@@ -15,6 +15,15 @@
  * window of fragments aims at. */
 #define CROWDED_LINK_NS (2 * KVI_WIRE_QUEUING_DELAY_MAX_NS)
 
+/* Tells a node that asks for a page that it has to yield (port/background.h, 4). */
+static void warn_of_congestion(kvi_node *n, const kvi_sender *from)
+{
+    kvi_peer *peer = kvi_peers_find(&n->peers, from->node);
+
+    if (peer && peer->member && kvi_background_is_congested(&n->cluster))
+        kvi_peers_tell_waiting(&n->peers, peer, n->cluster.now_ns);
+}
+
 /* --- requests of clients ---------------------------------------------------------------------- */
 
 void kvi_node_to_coordinator(kvi_node *n, const kvi_sender *from, const kvi_wire_message *m)
@@ -59,6 +68,7 @@ void kvi_node_on_read(kvi_node *n, const kvi_sender *from, const kvi_wire_messag
 
 void kvi_node_on_scan(kvi_node *n, const kvi_sender *from, const kvi_wire_message *m)
 {
+    warn_of_congestion(n, from);
     if (replicates(n))
         kvi_answer_scan(&n->replication->replica, from->node, &m->u.scan);
 }
@@ -103,12 +113,14 @@ void kvi_node_to_exchange(kvi_node *n, const kvi_sender *from, const kvi_wire_me
 
 void kvi_node_on_tree(kvi_node *n, const kvi_sender *from, const kvi_wire_message *m)
 {
+    warn_of_congestion(n, from);
     if (replicates(n))
         kvi_answer_tree(&n->replication->replica, &n->replication->trees, from->node, &m->u.tree);
 }
 
 void kvi_node_on_digests(kvi_node *n, const kvi_sender *from, const kvi_wire_message *m)
 {
+    warn_of_congestion(n, from);
     if (replicates(n))
         kvi_answer_digests(&n->replication->replica, from->node, &m->u.digests);
 }
@@ -324,6 +336,9 @@ void kvi_node_on_receipt(kvi_node *n, const kvi_sender *from, const kvi_wire_mes
                                  kvi_link_round_trip_ns(&peer->link, c->now_ns) >
                                      kvi_node_idle_round_trip_ns(n, peer->node) + CROWDED_LINK_NS))
         kvi_background_note_crowd(c);
+    if (m->u.receipt.waiting && n->replication &&
+        kvi_exchanges_has(&n->replication->exchange, peer->node))
+        kvi_background_note_busy_donor(c);
 }
 
 void kvi_node_on_fragment_ack(kvi_node *n, const kvi_sender *from, const kvi_wire_message *m)

@@ -334,6 +334,18 @@ static void send_receipt(kvi_peers *p, kvi_peer *peer, uint64_t now_ns)
     peer->ordered = true;
 }
 
+void kvi_peers_tell_waiting(kvi_peers *p, kvi_peer *peer, uint64_t now_ns)
+{
+    kvi_wire_message m;
+
+    if (!(peer->features & KVI_FEATURE_RECEIPTS))
+        return;
+    m = receipt_for(p, peer, now_ns);
+    m.u.receipt.waiting = true;
+    kvi_peers_send(p, peer, &m);
+    peer->ordered = true;
+}
+
 void kvi_peers_probe(kvi_peers *p, kvi_peer *peer, uint64_t now_ns)
 {
     kvi_wire_message m = {.kind = KVI_WIRE_RECEIPT};

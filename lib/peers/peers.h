@@ -252,6 +252,8 @@ bool kvi_peer_in_transit(const kvi_peer *peer, uint64_t id, uint64_t now_ns);
 /** Returns the round trip without queues: that of gossip, or of a probe. A client that has not
  *  probed this peer yet takes that of another one. 0: unknown. */
 uint64_t kvi_peers_idle_round_trip_ns(const kvi_peers *p, const kvi_peer *peer);
+/** Tells a peer that requests wait for this node, by a receipt. */
+void kvi_peers_tell_waiting(kvi_peers *p, kvi_peer *peer, uint64_t now_ns);
 /** Probes the link to a peer that returns receipts (link.h, 2). */
 void kvi_peers_probe(kvi_peers *p, kvi_peer *peer, uint64_t now_ns);
 /** Returns true if a message that was sent at sent_ns, or its answer, may still be in a queue

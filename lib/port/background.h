@@ -6,6 +6,8 @@
  * 2. It yields while requests wait: at this node, at an origin that sends requests to this node, or
  *    in the queue of a link. It then does one step at a time, with a pause after each.
  * 3. It is never stopped, because a pause is at most KVI_BACKGROUND_PAUSE_MAX_NS.
+ * 4. A node without requests, such as a newcomer, would not notice that its donors are overloaded.
+ *    So they tell it with each answer, and it remembers that for longer than a pause.
  *
  * The results change without kvi_timers_invalidate(). So a module asks when it begins or ends a
  * step, and never in the `due_ns` of a timer. Thread: the node's owner.
@@ -53,7 +55,21 @@ static inline void kvi_background_note_request(kvi_cluster *c)
 /** Takes note that requests wait elsewhere for this node. */
 static inline void kvi_background_note_crowd(kvi_cluster *c)
 {
-    c->load.crowded_until_ns = c->now_ns + KVI_BACKGROUND_MEMORY_NS;
+    c->load.crowded_until_ns =
+        kvi_max_u64(c->load.crowded_until_ns, c->now_ns + KVI_BACKGROUND_MEMORY_NS);
+}
+
+/** Takes note that requests wait for a node from which this one gets data (4). */
+static inline void kvi_background_note_busy_donor(kvi_cluster *c)
+{
+    c->load.crowded_until_ns = c->now_ns + KVI_BACKGROUND_PAUSE_MAX_NS + KVI_BACKGROUND_MEMORY_NS;
+}
+
+/** Returns true if requests wait for this node, and one of its links has a long queue. */
+static inline bool kvi_background_is_congested(const kvi_cluster *c)
+{
+    return kvi_background_yields(c) && c->now_ns < c->load.used_until_ns &&
+           c->now_ns < c->load.queued_until_ns;
 }
 
 /** Takes note that requests wait at this node, which is their origin. Its receipts tell the
@@ -61,7 +77,7 @@ static inline void kvi_background_note_crowd(kvi_cluster *c)
 static inline void kvi_background_note_waiting(kvi_cluster *c)
 {
     kvi_background_note_crowd(c);
-    c->load.waiting_until_ns = c->load.crowded_until_ns;
+    c->load.waiting_until_ns = c->now_ns + KVI_BACKGROUND_MEMORY_NS;
 }
 
 #endif
