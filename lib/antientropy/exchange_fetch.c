@@ -16,6 +16,7 @@
 #include "antientropy/exchange.h"
 #include "base/check.h"
 #include "base/error.h"
+#include "port/background.h"
 
 #define WIDTH_BITS 20u  /* a partition has a width of 2^20 */
 #define WIDTH_MIN  256u /* of a piece that is cut */
@@ -389,16 +390,19 @@ static int send_scan(kvi_exchange_request *q)
 {
     const piece *p = KVI_CONTAINER_OF(q, piece, request);
     kvi_effects *e = p->exchange->replica->effects;
+    const kvi_cluster *c = p->exchange->replica->cluster;
     uint64_t bytes = 2 * p->expected + PAGE_SLACK;
-    const kvi_wire_message m = {
-        .kind = KVI_WIRE_SCAN,
-        .u.scan = {.id = q->id,
-                   .space = p->space,
-                   .token_from = p->token_from,
-                   .token_to = p->token_to,
-                   .key_after = kvi_buf_slice(&p->after),
-                   .limit = KVI_SCAN_LIMIT_MAX,
-                   .bytes = (uint32_t)kvi_min_u64(bytes, KVI_SCAN_BYTES_MAX)}};
+    size_t most = kvi_background_yields(c) /* a longer page would delay the requests that wait */
+                      ? kvi_background_bytes(c, p->exchange->peer, KVI_SCAN_BYTES_MAX)
+                      : KVI_SCAN_BYTES_MAX;
+    const kvi_wire_message m = {.kind = KVI_WIRE_SCAN,
+                                .u.scan = {.id = q->id,
+                                           .space = p->space,
+                                           .token_from = p->token_from,
+                                           .token_to = p->token_to,
+                                           .key_after = kvi_buf_slice(&p->after),
+                                           .limit = KVI_SCAN_LIMIT_MAX,
+                                           .bytes = (uint32_t)kvi_min_u64(bytes, most)}};
 
     if (q->repeated && expected_of(p) > bytes)
         return KV_EBUSY;
