@@ -320,6 +320,7 @@ struct kvi_exchange_request {
     uint64_t id;
     bool repeated; /* a copy was sent, or is being sent */
     /* private */
+    bool doubted; /* its last copy has become overdue while background work yielded */
     kvi_retry resend;
     uint64_t sent_ns, answers; /* when it was first sent; those of the exchange at its last copy */
 };

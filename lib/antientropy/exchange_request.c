@@ -10,6 +10,8 @@
  *    have twice as many. Loss changes nothing, because it is no sign of load on every link.
  * 3. The first flight, and each one while background work yields, has no more bytes than the link
  *    is known to carry. On a narrow link one flight could otherwise outlast a client's time-out.
+ * 4. The peer reads its disk for an answer, so a receipt (peers/link.h) may overtake that. While
+ *    background work yields, only a receipt that was sent after the request became overdue counts.
  */
 #include "antientropy/exchange.h"
 #include "port/background.h"
@@ -67,6 +69,7 @@ static int send_copy(kvi_exchange_request *q)
     kvi_exchange *s = q->exchange;
 
     q->answers = s->answers;
+    q->doubted = false;
     kvi_retry_sent(&q->resend, BACKOFF, s->replica->cluster, s->peer);
     s->silent = s->silent || q->resend.tries >= SILENT_SENDS;
     return q->ops->send(q);
@@ -123,6 +126,17 @@ static kvi_exchange_problem repeat(kvi_exchange_request *q)
     return kvi_exchange_here(send_copy(q));
 }
 
+static bool is_overdue(kvi_exchange_request *q)
+{
+    const kvi_cluster *c = q->exchange->replica->cluster;
+
+    if (kvi_retry_is_due(&q->resend, c->now_ns) && !q->doubted && kvi_background_yields(c)) {
+        q->doubted = true;
+        q->resend.sent_ns = c->now_ns - 1; /* 4 */
+    }
+    return kvi_retry_is_overdue(&q->resend, c, q->exchange->peer, q->id);
+}
+
 void kvi_exchange_request_tick(kvi_exchange *s)
 {
     const kvi_cluster *c = s->replica->cluster;
@@ -134,7 +148,7 @@ void kvi_exchange_request_tick(kvi_exchange *s)
         kvi_exchange_request *q = kvi_map_at(&s->requests, i)->value;
         kvi_exchange_problem why = s->aborted;
 
-        if (!why.err && kvi_retry_is_overdue(&q->resend, c, s->peer, q->id))
+        if (!why.err && is_overdue(q))
             why = repeat(q);
         if (why.err) {
             (void)kvi_map_remove(&s->requests, q->id);
