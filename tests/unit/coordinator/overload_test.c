@@ -154,3 +154,54 @@ Test(coordinator_overload, primaries_do_not_forward_while_the_ring_changes)
     cr_assert_eq(c.cl->delivered[KVI_WIRE_FORWARD_WITNESSED], 0);
     kvt_change_end(&c);
 }
+
+/* --- waiting ---------------------------------------------------------------------------------- */
+
+static void set_running_bytes(size_t bytes)
+{
+    for (unsigned i = 0; i < 3; i++)
+        cl->nodes[nodes[i]].c->forwarded.running_bytes = bytes;
+}
+
+OVERLOAD_TEST(forwarded_write_waits_for_memory)
+{
+    set_running_bytes(SIZE_MAX);
+    kvt_cluster_begin(cl, nodes[3], &q);
+    kvt_cluster_run_ns(cl, 10 * MS);
+    cr_assert_eq(cl_holders(cl, q.r.space, q.r.key, "value"), 0);
+    set_running_bytes(0);
+    kvt_cluster_run_ns(cl, 100 * MS);
+    cr_assert(q.dones == 1 && q.r.err == KV_OK);
+}
+
+OVERLOAD_TEST(forwarded_write_that_waits_too_long_is_refused)
+{
+    set_running_bytes(SIZE_MAX);
+    see_queues(&cl->nodes[nodes[3]].fx.cluster, true);
+    q.r.flags = KV_PRIMARIES_ONLY; /* or the origin coordinates it in the end */
+    cr_assert_eq(kvt_cluster_call(cl, nodes[3], &q), KV_EBUSY, "%s", q.r.detail);
+    set_running_bytes(0);
+    kvt_cluster_run_ns(cl, 5 * KVI_SECOND_NS);
+    cr_assert_eq(cl_holders(cl, q.r.space, q.r.key, "value"), 0);
+}
+
+/* No request is answered, so the gets fill their window. The writes have space in theirs. */
+OVERLOAD_TEST(writes_get_no_greater_share_than_gets)
+{
+    enum { GETS = 400, PUTS = 20 };
+    static cl_request all[GETS + PUTS];
+    const kvi_lane *lanes = cl->nodes[nodes[3]].c->jobs.lanes;
+
+    see_queues(&cl->nodes[nodes[3]].fx.cluster, true);
+    for (unsigned i = 0; i < 3; i++)
+        cl->cut[nodes[3]][nodes[i]] = true;
+    for (unsigned i = 0; i < GETS + PUTS; i++) {
+        cl_request_init(cl, &all[i], i < GETS ? KVI_REQUEST_GET : KVI_REQUEST_PUT, "key", "");
+        kvt_cluster_begin(cl, nodes[3], &all[i]);
+    }
+    cr_assert_lt(lanes[KVI_LANE_GETS].count, GETS / 10);
+    cr_assert(lanes[KVI_LANE_WRITES].count > 0 && lanes[KVI_LANE_WRITES].count <= PUTS / 10);
+    kvt_cluster_run_ns(cl, 5 * KVI_SECOND_NS);
+    for (unsigned i = 0; i < GETS + PUTS; i++)
+        cl_request_deinit(&all[i]);
+}

@@ -102,6 +102,33 @@ SPREAD_TEST(a_delta_that_fails_is_followed_by_the_whole_document)
     expect_adopted(true);
 }
 
+static bool in_a_queue(void *user, uint64_t node, uint64_t sent_ns)
+{
+    (void)user, (void)node, (void)sent_ns;
+    return true;
+}
+
+/* Each envelope of the member shows that it lacks the document. */
+SPREAD_TEST(a_document_in_a_queue_is_not_repeated)
+{
+    kvi_node *node = n->m[0].node;
+    uint64_t away = n->m[AWAY].identity.node_id, epoch = nodes_epoch(n, AWAY);
+    const kvi_peer *peer = kvi_peers_find(&node->peers, away);
+
+    miss_documents(1);
+    kvi_spread_send(&node->membership, away, epoch);
+    kvi_node_flush(node);
+    node->cluster.queued = in_a_queue;
+    node->cluster.load.queued_until_ns = UINT64_MAX;
+    kvi_membership_of(&node->membership, peer)->ring_at = 0;
+    kvi_spread_compare_epoch(&node->membership, away, epoch);
+    cr_assert(kvi_list_empty(&peer->dirty));
+    node->cluster.queued = kvi_node_queued;
+    node->cluster.load.queued_until_ns = 0;
+    kvi_spread_compare_epoch(&node->membership, away, epoch);
+    cr_assert_not(kvi_list_empty(&peer->dirty));
+}
+
 /* Lets a node ask, as long as it takes if all have the document. Returns the answer. */
 static bool adopted_by_all(unsigned i)
 {
