@@ -44,14 +44,25 @@ static size_t bytes_of(const origin *o)
     return o->request->value.len + o->request->items.bytes.len;
 }
 
-/* Returns the time of the write's bytes to the coordinator and on to a witness. On a narrow link
- * that is far more than the round trips. The queue of a longer write is found by receipts. */
+/* Returns the bytes that may travel with the write. The writes of a burst share their envelopes, so
+ * the coordinator answers none of them before all have reached a witness. */
+static uint64_t burst_bytes(const origin *o)
+{
+    const kvi_lane *lane = o->request->place.lane;
+
+    return lane && lane->count > 1 && lane->weight > KVI_LANE_SMALL_BYTES
+               ? kvi_max_u64(lane->weight, bytes_of(o))
+               : bytes_of(o);
+}
+
+/* Returns the time of these bytes to the coordinator and on to a witness. On a narrow link that is
+ * far more than the round trips. The queue of a longer write is found by receipts. */
 static uint64_t sending_ns(const origin *o)
 {
     const kvi_cluster *c = o->job.cluster;
     size_t window = c->link_bytes ? c->link_bytes(c->user, o->to.node) : SIZE_MAX;
 
-    return kvi_min_u64(2 * WINDOW_NS * bytes_of(o) / window, KVI_ORIGIN_HEDGE_MAX_NS);
+    return kvi_min_u64(2 * WINDOW_NS * burst_bytes(o) / window, KVI_ORIGIN_HEDGE_MAX_NS);
 }
 
 /* Returns until when the answer may be on its way, through the coordinator and a witness. The way

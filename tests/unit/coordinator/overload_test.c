@@ -62,6 +62,30 @@ OVERLOAD_TEST(busy_coordinator_keeps_its_write_for_half_of_the_time)
     cr_assert_geq(time_of_call(nodes[3]), q.r.timeout_ns / 3);
 }
 
+static size_t narrow(void *user, uint64_t node)
+{
+    (void)user, (void)node;
+    return 8192;
+}
+
+OVERLOAD_TEST(burst_gets_the_time_of_all_its_bytes)
+{
+    static cl_request burst[20];
+
+    cl->nodes[nodes[3]].fx.cluster.link_bytes = narrow;
+    cl->cut[nodes[3]][nodes[0]] = true;
+    for (unsigned i = 0; i < 20; i++) {
+        cl_request_init(cl, &burst[i], KVI_REQUEST_PUT, "key", "value");
+        kvt_cluster_begin(cl, nodes[3], &burst[i]);
+    }
+    kvt_cluster_run_ns(cl, 200 * MS);
+    cr_assert_eq(cl->delivered[KVI_WIRE_CLAIM], 0);
+    kvt_cluster_run_ns(cl, 5 * KVI_SECOND_NS);
+    cr_assert_gt(cl->delivered[KVI_WIRE_CLAIM], 0);
+    for (unsigned i = 0; i < 20; i++)
+        cl_request_deinit(&burst[i]);
+}
+
 OVERLOAD_TEST(get_asks_for_no_second_object_for_half_of_the_time)
 {
     (void)time_of_call(nodes[0]);
