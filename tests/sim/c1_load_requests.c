@@ -264,10 +264,11 @@ void c1_load_loop(c1_load *l, void (*ask)(c1_load *l), unsigned count, unsigned 
 
 unsigned c1_load_gentle_window(const c1_load *l, uint32_t len)
 {
-    uint64_t one_ns = c1_load_sending_ns(l, (uint64_t)l->plan.n * (len + C1_LOAD_OVERHEAD));
+    uint64_t bytes = (uint64_t)len + l->plan.key_pad;
+    uint64_t one_ns = c1_load_sending_ns(l, l->plan.n * (bytes + C1_LOAD_OVERHEAD));
     uint64_t window = l->plan.timeout_ms * C1_MS / 10 / (one_ns + 1);
 
-    window = kvi_min_u64(window, l->plan.memory / 32 / len);
+    window = kvi_min_u64(window, l->plan.memory / 32 / bytes);
     return (unsigned)kvi_max_u64(kvi_min_u64(window, WINDOW_MAX), 1);
 }
 
