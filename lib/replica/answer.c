@@ -34,12 +34,19 @@ typedef struct scan_job {
 /* Other nodes do not wait for a replica whose disk lags, so their requests pile up there. One with
  * a small value takes about a third of this. */
 #define BUDGET_PER_JOB (6u << 10)
+#define SCARCE_DIVISOR 4u
+
+size_t kvi_answer_share(const kvi_replica *r, size_t share)
+{
+    return r->memory && kvi_budget_is_scarce(r->memory) ? share / SCARCE_DIVISOR : share;
+}
 
 int kvi_answer_check_ready(kvi_replica *r)
 {
     if (!r->cluster->ring)
         return kvi_error_set(KV_EUNAVAILABLE, "this node has no ring yet");
-    if (r->jobs >= KVI_REPLICA_JOBS_MAX || (r->budget && r->jobs > r->budget / BUDGET_PER_JOB)) {
+    if (r->jobs >= KVI_REPLICA_JOBS_MAX ||
+        (r->budget && r->jobs > kvi_answer_share(r, r->budget) / BUDGET_PER_JOB)) {
         r->stats.jobs_refused++;
         return kvi_error_set(KV_EBUSY,
                              "%u requests of other nodes are in progress, which is the limit",

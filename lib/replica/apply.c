@@ -8,7 +8,7 @@
  * 3. Each APPLY is answered exactly once, whatever its outcome.
  * 4. Other nodes do not wait for a replica whose disk lags, so their objects pile up there. While
  *    those take a quarter of the memory budget, further ones are refused with KV_EBUSY. The sender
- *    repeats them, or keeps a hint.
+ *    repeats them, or keeps a hint. The share shrinks while the budget is used up.
  */
 #include "replica/apply.h"
 
@@ -137,8 +137,8 @@ static void apply_done(kvi_update *u, int err)
 
 static int check_apply_memory(kvi_replica *r)
 {
-    if (r->apply_bytes <= r->budget / APPLIES_DIVISOR || r->applies < APPLIES_ALWAYS ||
-        r->budget == 0)
+    if (r->applies < APPLIES_ALWAYS || r->budget == 0 ||
+        r->apply_bytes <= kvi_answer_share(r, r->budget / APPLIES_DIVISOR))
         return KV_OK;
     r->stats.jobs_refused++;
     return kvi_error_set(KV_EBUSY, "the objects of other nodes use up their share of the memory");

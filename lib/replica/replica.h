@@ -155,6 +155,9 @@ int kvi_apply_decode(kvi_replica *r, kvi_object *o, kvi_slice bytes) KVI_NODISCA
  *  KV_ETOOBIG. */
 int kvi_apply_send(kvi_replica *r, uint64_t to, uint64_t id, uint64_t token, uint64_t generation,
                    const kvi_wire_object *object) KVI_NODISCARD;
+/** Returns the part of a share of the memory that the requests of other nodes may take now. The
+ *  shares of all modules add up to more than the budget, so they shrink while it is used up. */
+size_t kvi_answer_share(const kvi_replica *r, size_t share);
 /** Checks whether one more request of another node can be accepted: KV_EBUSY, KV_EUNAVAILABLE. */
 int kvi_answer_check_ready(kvi_replica *r) KVI_NODISCARD;
 

@@ -392,7 +392,6 @@ _Static_assert((int)KVI_WIRE_REGISTER_READ == (int)KVI_PAXOS_READ &&
 
 #define VERSION_COPIES 3u /* that a vote holds: as received, decoded, and as stored */
 #define VOTES_DIVISOR  8u /* see the header, 6 */
-#define SCARCE_DIVISOR 4u /* likewise */
 
 typedef struct job {
     kvi_vote vote;
@@ -506,9 +505,7 @@ static int check_memory(kvi_replica *r, const kvi_wire_register *m)
 {
     size_t share = r->budget / VOTES_DIVISOR * (m->what == KVI_WIRE_REGISTER_ACCEPT ? 3 : 2);
 
-    if (r->vote_bytes <= share / SCARCE_DIVISOR || r->budget == 0)
-        return KV_OK;
-    if (r->vote_bytes <= share && !(r->memory && kvi_budget_is_scarce(r->memory)))
+    if (r->budget == 0 || r->vote_bytes <= kvi_answer_share(r, share))
         return KV_OK;
     r->stats.jobs_refused++;
     return kvi_error_set(KV_EBUSY, "the votes in progress use up their share of the memory");

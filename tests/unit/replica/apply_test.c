@@ -260,3 +260,37 @@ APPLY_TEST(objects_beyond_their_share_of_the_memory_are_refused)
     }
     kvi_buf_deinit(&a);
 }
+
+/* Returns how many objects the replica takes while no write completes. */
+static unsigned taken_at_once(const char *value)
+{
+    kvi_buf a = kvt_object(&t, false, 9, 1, value);
+    unsigned taken = 0;
+
+    while (!kvt_ack(&t, kvt_apply(&t, K, &a, 0, 0, KV_DISK)))
+        taken++;
+    kvt_effects_run(&t.fx);
+    kvi_buf_deinit(&a);
+    return taken;
+}
+
+/* The number of requests limits small objects, and their bytes limit large ones. */
+APPLY_TEST(fewer_objects_are_taken_while_the_budget_is_used_up)
+{
+    enum { LEN = 10000, BUDGET = 80 * LEN };
+    static char large[LEN + 1];
+    const char *values[] = {"small", memset(large, 'v', LEN)};
+    kvi_budget memory;
+
+    kvi_budget_init(&memory, BUDGET);
+    kvi_budget_charge(&memory, KVI_BUDGET_TABLE, BUDGET);
+    t.r->replica.budget = BUDGET;
+    for (unsigned i = 0; i < 2; i++) {
+        unsigned usual = taken_at_once(values[i]), taken;
+
+        t.r->replica.memory = &memory;
+        taken = taken_at_once(values[i]);
+        t.r->replica.memory = NULL;
+        cr_assert(taken > 0 && 3 * taken <= usual, "the replica takes %u of %u", taken, usual);
+    }
+}
