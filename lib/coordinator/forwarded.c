@@ -207,6 +207,14 @@ static int busy(void)
                          "again");
 }
 
+int kvi_coordinator_check_memory(const kvi_coordinator *c)
+{
+    if (c->writers <= KVI_WRITERS_FEW || !kvi_budget_is_scarce(c->jobs.budget) ||
+        kvi_jobs_cost(c->writers, c->writer_bytes) <= KVI_WRITERS_SHARES * kvi_jobs_share(&c->jobs))
+        return KV_OK;
+    return busy();
+}
+
 static void waiter_due(kvi_job *job)
 {
     waiter *w = KVI_CONTAINER_OF(job, waiter, job);

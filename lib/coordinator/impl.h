@@ -15,6 +15,7 @@
 #include "coordinator/coordinator.h"
 #include "coordinator/dedup.h"
 #include "coordinator/full_disks.h"
+#include "jobs/admission.h"
 #include "jobs/context.h"
 #include "jobs/job.h"
 #include "jobs/peer.h"
@@ -54,15 +55,21 @@ static inline kvi_coordinator *kvi_coordinator_of(const kvi_job *job)
 }
 
 /** The backlog keeps a few writes whatever their size, so these do not make a node overfull. */
-#define KVI_WRITERS_FEW 4u
+#define KVI_WRITERS_FEW    4u
+#define KVI_WRITERS_SHARES 3u
 
-/** Returns true if the writes here take half of the memory budget. They pile up if this node's disk
- *  lags while the other replicas confirm them. It should then coordinate no further one. */
+/** Returns true if the writes here take the shares of three lanes: half of the memory budget, or
+ *  less while that is used up. They pile up if this node's disk lags while the other replicas
+ *  confirm them. It should then coordinate no further one. */
 static inline bool kvi_coordinator_is_overfull(const kvi_coordinator *c)
 {
-    return c->writers > KVI_WRITERS_FEW &&
-           kvi_jobs_cost(c->writers, c->writer_bytes) > c->jobs.budget->limit / 2;
+    return c->writers > KVI_WRITERS_FEW && kvi_jobs_cost(c->writers, c->writer_bytes) >
+                                               KVI_WRITERS_SHARES * kvi_admission_share(&c->jobs);
 }
+
+/** An overfull node still coordinates its own writes if no other one will. Returns KV_EBUSY if it
+ *  must not: its budget is used up, and the writes take half of that. */
+int kvi_coordinator_check_memory(const kvi_coordinator *c) KVI_NODISCARD;
 
 /* --- the outcome of a write ---------------------------------------------------------------- */
 

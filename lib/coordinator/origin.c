@@ -219,7 +219,9 @@ static void begin_local(origin *o)
     set_state(o, KVI_ORIGIN_LOCAL);
     kvi_origin_fill_forward(o, &message);
     kvi_origin_add_witnesses(o, &message);
-    err = kvi_writer_begin(kvi_coordinator_of(&o->job), &ask, &o->writer);
+    err = kvi_coordinator_check_memory(kvi_coordinator_of(&o->job));
+    if (!err)
+        err = kvi_writer_begin(kvi_coordinator_of(&o->job), &ask, &o->writer);
     if (err)
         refuse(o, err);
 }

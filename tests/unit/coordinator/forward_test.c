@@ -161,3 +161,30 @@ Test(coordinator_forward, windows_are_bounded_and_forgotten_only_when_quiet)
     cr_assert_eq(kvi_dedup_check(r, 2, 10, 1, KVI_DEDUP_QUIET_NS), KVI_DEDUP_SEEN);
     kvi_dedup_free(r);
 }
+
+/* The only replica is the origin, so no other node can coordinate. The counts stand for writes that
+ * wait for its disk. */
+Test(coordinator_forward, piled_up_writes_give_way_while_the_budget_is_used_up)
+{
+    enum { BUDGET = 4 << 20, QUARTER = BUDGET / 4 / KVI_JOBS_REQUEST_BYTES };
+    kvt_cluster *cl = kvt_cluster_new(36, 1, 1, NULL);
+    kvi_coordinator *c = cl->nodes[0].c;
+    kvi_budget *budget = &cl->nodes[0].budget;
+
+    budget->limit = BUDGET;
+    for (unsigned i = 0; i < 4; i++) {
+        bool scarce = i % 2, many = i / 2;
+        cl_request q;
+
+        kvi_budget_charge(budget, KVI_BUDGET_TABLE, scarce ? BUDGET : 0);
+        c->writers += many ? 3 * QUARTER : QUARTER;
+        cr_assert_eq(kvi_coordinator_is_overfull(c), scarce || many, "the share stays the same");
+        cl_request_init(cl, &q, KVI_REQUEST_PUT, "key", "value");
+        cr_assert_eq(kvt_cluster_call(cl, 0, &q), scarce && many ? KV_EBUSY : KV_OK,
+                     "the node piles up its own writes");
+        cl_request_deinit(&q);
+        c->writers -= many ? 3 * QUARTER : QUARTER;
+        kvi_budget_release(budget, KVI_BUDGET_TABLE, scarce ? BUDGET : 0);
+    }
+    kvt_cluster_free(cl);
+}
