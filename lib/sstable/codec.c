@@ -118,9 +118,15 @@ static ZSTD_CCtx *take_packer(kvi_sst_codec *c)
     return packer ? packer : new_packer(c);
 }
 
+static bool may_keep(const kvi_sst_codec *c, size_t bytes)
+{
+    return bytes <= KVI_SST_CODEC_KEEP_MAX &&
+           (!c->budget || bytes <= c->budget->limit / KVI_SST_CODEC_BUDGET_DIVISOR);
+}
+
 static void give_packer(kvi_sst_codec *c, ZSTD_CCtx *packer)
 {
-    bool keep = ZSTD_sizeof_CCtx(packer) <= KVI_SST_CODEC_KEEP_MAX;
+    bool keep = may_keep(c, ZSTD_sizeof_CCtx(packer));
 
     kvi_os_mutex_lock(&c->lock);
     keep = keep && c->packer_count < KVI_SST_CODEC_POOL;
@@ -144,7 +150,7 @@ static ZSTD_DCtx *take_unpacker(kvi_sst_codec *c)
 
 static void give_unpacker(kvi_sst_codec *c, ZSTD_DCtx *unpacker)
 {
-    bool keep = ZSTD_sizeof_DCtx(unpacker) <= KVI_SST_CODEC_KEEP_MAX;
+    bool keep = may_keep(c, ZSTD_sizeof_DCtx(unpacker));
 
     kvi_os_mutex_lock(&c->lock);
     keep = keep && c->unpacker_count < KVI_SST_CODEC_POOL;

@@ -3,7 +3,8 @@
  * compressing a block. Any thread.
  *
  * 1. At most KVI_SST_CODEC_POOL idle contexts of each kind are kept, each of at most
- *    KVI_SST_CODEC_KEEP_MAX bytes. Additional ones are created on demand and freed after use.
+ *    KVI_SST_CODEC_KEEP_MAX bytes and a small part of the budget. Additional ones are created on
+ *    demand and freed after use.
  * 2. Their memory comes from the store's allocator, and may be charged to a budget.
  */
 #ifndef KVI_SSTABLE_CODEC_H
@@ -12,8 +13,9 @@
 #include "base/buf.h"
 #include "sstable/table_env.h"
 
-#define KVI_SST_CODEC_POOL     4
-#define KVI_SST_CODEC_KEEP_MAX (UINT32_C(4) << 20)
+#define KVI_SST_CODEC_POOL           4
+#define KVI_SST_CODEC_KEEP_MAX       (UINT32_C(4) << 20)
+#define KVI_SST_CODEC_BUDGET_DIVISOR 16u
 
 int kvi_sst_codec_new(const kvi_mem *mem, kvi_os_jitter *jitter, kvi_sst_codec **out) KVI_NODISCARD;
 /** Charges the contexts that are created from now on as KVI_BUDGET_WORK. budget is borrowed. No

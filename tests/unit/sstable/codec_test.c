@@ -207,3 +207,21 @@ Test(codec, keeps_no_large_context, .init = setup, .fini = teardown)
     free(raw);
     cr_assert_eq(kvt_failmem_live(&failmem), 1);
 }
+
+Test(codec, an_idle_context_takes_little_of_a_small_budget, .init = setup, .fini = teardown)
+{
+    static uint8_t raw[RAW_MAX];
+    static kvi_budget budget;
+    kvi_buf packed;
+
+    kvi_budget_init(&budget, 4 << 20);
+    kvi_sst_codec_charge(codec, &budget);
+    kvi_buf_init(&packed, &mem);
+    fill(raw, sizeof raw, 4, 1);
+    cr_assert(round_trip(raw, 4096, 1, &packed));
+    cr_assert_gt(kvi_budget_held(&budget, KVI_BUDGET_WORK), 0);
+    cr_assert(round_trip(raw, sizeof raw, 3, &packed));
+    cr_assert_leq(kvi_budget_held(&budget, KVI_BUDGET_WORK), budget.limit / 8,
+                  "the context of a large block stays");
+    kvi_buf_deinit(&packed);
+}
