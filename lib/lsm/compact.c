@@ -30,6 +30,9 @@
 #define STEPS_PER_S 16u /* if the write rate is limited */
 #define PARTS       KVI_LSM_THROTTLE_TABLE_PARTS
 
+#define INDEX_BUDGET_DIVISOR 32u /* the index of an output has at most this part of the budget */
+#define INDEX_KEYS           16u /* unless it has space for fewer keys than this */
+
 struct kvi_lsm_compaction {
     kvi_lsm *lsm;
     kvi_version *version; /* referenced; holds the input */
@@ -321,6 +324,16 @@ static void cover_up_to(struct kvi_lsm_compaction *c, kvi_slice key)
         c->cover += c->version->level[next].files[c->cover_at++]->size;
 }
 
+/** Returns whether the index of the open output takes too much memory. Long keys that compress well
+ *  make it far larger than the file. The builder holds it several times, and readers load it whole.
+ *  But each further table keeps two keys in memory, so the index first gets many more. */
+static bool index_is_full(const struct kvi_lsm_compaction *c, size_t key_len)
+{
+    size_t bytes = kvi_sst_builder_index_size(c->output.builder);
+
+    return bytes > c->lsm->sst.budget->limit / INDEX_BUDGET_DIVISOR && bytes / INDEX_KEYS > key_len;
+}
+
 /** Returns whether the open output has its full size, or has too much data under it to be compacted
  *  later, or next belongs in a different table (keyspace.h). */
 static bool output_is_full(const struct kvi_lsm_compaction *c, kvi_slice next)
@@ -328,7 +341,7 @@ static bool output_is_full(const struct kvi_lsm_compaction *c, kvi_slice next)
     if (kvi_keyspace_is_copy(next) != kvi_keyspace_is_copy(kvi_buf_slice(&c->last_key)))
         return true;
     return kvi_sst_builder_size(c->output.builder) >= c->lsm->shape.table_bytes ||
-           c->cover > c->cover_max;
+           c->cover > c->cover_max || index_is_full(c, next.len);
 }
 
 static int write_entry(struct kvi_lsm_compaction *c, kvi_slice key, uint64_t tag, kvi_slice value)

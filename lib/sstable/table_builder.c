@@ -129,6 +129,11 @@ uint64_t kvi_sst_builder_size(const kvi_sst_builder *b)
            kvi_sst_block_builder_len(&b->index);
 }
 
+size_t kvi_sst_builder_index_size(const kvi_sst_builder *b)
+{
+    return kvi_sst_block_builder_len(&b->index);
+}
+
 uint64_t kvi_sst_builder_entries(const kvi_sst_builder *b)
 {
     return b->built.entries;

@@ -80,6 +80,8 @@ int kvi_sst_builder_add_missing_range(kvi_sst_builder *b, const kvi_sst_missing_
 /** Returns the estimated file size: the bytes of finished blocks as stored, plus the current data
  *  block and the index without compression. */
 uint64_t kvi_sst_builder_size(const kvi_sst_builder *b);
+/** Returns the bytes of the index so far, without compression. */
+size_t kvi_sst_builder_index_size(const kvi_sst_builder *b);
 uint64_t kvi_sst_builder_entries(const kvi_sst_builder *b);
 
 /** Writes the remaining parts of the table. At least one entry must have been added. */

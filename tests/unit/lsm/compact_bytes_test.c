@@ -140,3 +140,32 @@ Test(lsm_compact_bytes, a_compaction_reads_its_tables_once)
         engine_end(&t);
     }
 }
+
+/* The keys differ only at their ends, so the index has whole keys, and they compress to nothing. */
+Test(lsm_compact_bytes, long_keys_make_no_index_that_fills_the_budget)
+{
+    enum { MEMORY = 4 << 20, KEY_LEN = 4000, ENTRIES = 1200 };
+    static char key[KEY_LEN + 16];
+    kv_statistics s = KV_STATISTICS_INIT;
+    uint64_t tables = 0;
+
+    engine_begin(&t);
+    t.options.shape = (kvi_lsm_sizes){.level0_compact = 1};
+    t.options.compression = 1;
+    t.memory = MEMORY;
+    engine_open(&t);
+    for (unsigned i = 0; i < ENTRIES; i++) {
+        size_t len = KEY_LEN + engine_key(key + KEY_LEN, i * 7919 % ENTRIES).len;
+
+        OK(engine_put_pair(&t, kvi_slice_of(key, len), kvi_slice_of("v", 1)));
+    }
+    OK(engine_flush(&t));
+    engine_idle(&t);
+    kvi_lsm_stats(t.l, &s);
+    for (unsigned level = 1; level < KV_LEVELS; level++)
+        tables += s.table_files[level];
+    /* The indexes have an eighth of all keys. */
+    cr_assert_geq(tables, ENTRIES * KEY_LEN / 8 / (MEMORY / 24), "one index has too many keys");
+    cr_assert_leq(tables, 12);
+    engine_end(&t);
+}
