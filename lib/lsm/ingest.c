@@ -15,10 +15,12 @@
 #include "lsm/output.h"
 #include "lsm/pick.h"
 
-#define INGEST_BYTES_MAX     ((size_t)4 << 20)
-#define INGEST_LEAST_DIVISOR 32u /* the smallest table, as a fraction of the usual ingestion */
-#define INGESTS_PER_S        4u  /* if the write rate is limited */
-#define INGEST_FLUSHES_MAX   3u
+#define INGEST_BYTES_MAX      ((size_t)4 << 20)
+#define INGEST_LEAST_DIVISOR  32u /* the smallest table, as a fraction of the usual ingestion */
+#define INGESTS_PER_S         4u  /* if the write rate is limited */
+#define INGEST_FLUSHES_MAX    3u
+#define INGEST_BOUNDS_SHORT   512u /* bytes of the first and the last key of a table */
+#define INGEST_BOUNDS_DIVISOR 64u  /* longer ones are at most this part of it */
 
 enum phase { PHASE_BEGIN, PHASE_LOOK_UP, PHASE_WRITE, PHASE_INSTALL, PHASE_DONE };
 
@@ -215,6 +217,16 @@ static int look_up_some(ingestion *g)
 
 /* --- writing tables ----------------------------------------------------------------------- */
 
+/* A table keeps its first and last key in memory for as long as it exists, and no compaction merges
+ * tables that overlap nothing. So long keys need more entries between them. */
+static bool is_worth_a_table(const kvi_lsm *l, const kvi_lsm_free_place *place)
+{
+    size_t bounds = place->smallest.len + place->largest.len;
+
+    return place->bytes >= kvi_lsm_ingest_sizes_of(l).least &&
+           (bounds <= INGEST_BOUNDS_SHORT || place->bytes / INGEST_BOUNDS_DIVISOR >= bounds);
+}
+
 /* Opens a table for the entries from g->at, which is to be taken, up to the next gap or the size of
  * a table. Leaves them out if they are too few, or if no level has a gap for them. */
 static int open_table(ingestion *g, uint32_t busy_level)
@@ -235,7 +247,7 @@ static int open_table(ingestion *g, uint32_t busy_level)
     g->table_end = end;
     g->level = kvi_lsm_pick_free_level(v, &l->shape, g->added, &place);
     kvi_version_unref(v);
-    if (g->level == KVI_LSM_PICK_NONE || place.bytes < kvi_lsm_ingest_sizes_of(l).least) {
+    if (g->level == KVI_LSM_PICK_NONE || !is_worth_a_table(l, &place)) {
         while (g->at < end)
             g->entries[g->at++].taken = false;
         return KV_OK;

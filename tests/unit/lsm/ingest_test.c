@@ -59,3 +59,28 @@ Test(lsm_ingest, a_series_of_tables_stops_trying_to_compress_random_data)
     cr_assert_lt(ingest(1), 2 * VALUE_LEN, "a success does not end the series of failures");
     engine_end(&e);
 }
+
+Test(lsm_ingest, a_few_long_keys_are_not_worth_a_table)
+{
+    enum { KEY_LEN = 300, MANY = 200 };
+    static const uint32_t COUNTS[] = {MANY / 4, MANY};
+    static char keys[MANY][KEY_LEN];
+    static kvi_lsm_ingest_entry entries[MANY];
+    kvi_lsm_waiter waiter = {.wake = ended};
+
+    engine_begin(&e);
+    e.options.shape = (kvi_lsm_sizes){0};
+    e.memory = 4 << 20;
+    engine_open(&e);
+    engine_put(&e, MANY, 0);
+    OK(engine_flush(&e));
+    for (unsigned c = 0; c < 2; c++) {
+        for (unsigned i = 0; i < COUNTS[c]; i++)
+            entries[i] =
+                (kvi_lsm_ingest_entry){.key = kvi_slice_of(engine_key(keys[i], i).data, KEY_LEN)};
+        OK(kvi_lsm_ingest(e.l, entries, COUNTS[c], &waiter));
+        engine_idle(&e);
+        cr_assert_eq(entries[0].taken, COUNTS[c] == MANY, "%u long keys get a table", COUNTS[c]);
+    }
+    engine_end(&e);
+}
