@@ -14,15 +14,6 @@
 #define BUDGET_DIVISOR 8u
 #define KEPT           2u
 
-static void unlist(kvi_job *job)
-{
-    kvi_backlog *b = &job->jobs->backlog;
-
-    kvi_list_remove(&job->backlog_link);
-    b->bytes -= job->backlog_bytes;
-    b->count--;
-}
-
 void kvi_backlog_enter(kvi_job *job, size_t bytes)
 {
     kvi_jobs *jobs = job->jobs;
@@ -37,14 +28,8 @@ void kvi_backlog_enter(kvi_job *job, size_t bytes)
     while (b->bytes > budget->limit / BUDGET_DIVISOR && b->count > KEPT) {
         kvi_job *oldest = KVI_CONTAINER_OF(b->jobs.next, kvi_job, backlog_link);
 
-        unlist(oldest);
+        kvi_backlog_leave(oldest);
         oldest->hurried = true;
         kvi_job_wake(oldest, jobs->cluster->now_ns);
     }
-}
-
-void kvi_backlog_leave(kvi_job *job)
-{
-    if (job->backlog_bytes > 0 && !job->hurried)
-        unlist(job);
 }

@@ -82,6 +82,17 @@ void kvi_job_set_timer(kvi_job *job, uint64_t at_ns)
     KVI_ASSERT(!err && !kvi_list_empty(&job->link));
 }
 
+void kvi_backlog_leave(kvi_job *job)
+{
+    kvi_backlog *b = &job->jobs->backlog;
+
+    if (job->backlog_bytes == 0 || job->hurried)
+        return;
+    kvi_list_remove(&job->backlog_link);
+    b->bytes -= job->backlog_bytes;
+    b->count--;
+}
+
 void kvi_job_end(kvi_job *job)
 {
     kvi_jobs *jobs = job->jobs;

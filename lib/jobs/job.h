@@ -179,7 +179,7 @@ void kvi_jobs_wake_all(kvi_jobs *jobs);
 
 /** Takes note that the job goes on after its answer, and holds this much memory. Called once. */
 void kvi_backlog_enter(kvi_job *job, size_t bytes);
-/** Called by kvi_job_end(), also for a job that has not entered. */
+/** Does nothing for a job that has not entered, or is hurried. kvi_job_end() calls it. */
 void kvi_backlog_leave(kvi_job *job);
 
 /** Sets the request's err and detail (this thread's, unless err is KV_OK), and schedules the call
