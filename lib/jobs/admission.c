@@ -7,22 +7,20 @@
 #include "port/background.h"
 
 /* How often the first waiting request looks for requests that are stuck (4). */
-#define POLL_NS       (25 * KVI_MS_NS)
+#define POLL_NS      (25 * KVI_MS_NS)
 /* It looks at no more than this many that are only slow. */
-#define LOOK_MAX      64u
+#define LOOK_MAX     64u
 /* Requests of this weight are set aside although their replicas count as reachable. */
-#define SILENT_BYTES  (32u << 10)
+#define SILENT_BYTES (32u << 10)
 /* So are larger ones, after this part of their time-out. */
-#define SILENT_PART   16u
+#define SILENT_PART  16u
 /* Background work yields to a request that has waited for this long. */
-#define CROWDED_NS    (20 * KVI_MS_NS)
+#define CROWDED_NS   (20 * KVI_MS_NS)
 /* While the budget is used up, requests have this part of their share (6). */
-#define SCARCE_PART   4u
-/* It counts as used up if less than this part is left, because running requests still grow. */
-#define SCARCE_MARGIN 8u
+#define SCARCE_PART  4u
 /* A request counts this much as offered or admitted. All counts are halved at RECENT_MAX. */
-#define RECENT_ONE    16u
-#define RECENT_MAX    (256u * RECENT_ONE)
+#define RECENT_ONE   16u
+#define RECENT_MAX   (256u * RECENT_ONE)
 
 static size_t bytes_of(const kvi_jobs *jobs, const kvi_request *r)
 {
@@ -40,18 +38,9 @@ static kvi_lane *lane_of(kvi_jobs *jobs, const kvi_request *r, size_t bytes)
                                                                        : KVI_LANE_WRITES];
 }
 
-/* Values that the host has not released do not count, because no request can free them. */
-static bool is_scarce(const kvi_budget *b)
-{
-    size_t used = atomic_load_explicit(&b->used, memory_order_relaxed);
-
-    return used > b->limit - b->limit / SCARCE_MARGIN + kvi_budget_held(b, KVI_BUDGET_CACHE) +
-                      kvi_budget_held(b, KVI_BUDGET_RESULT);
-}
-
 size_t kvi_admission_share(const kvi_jobs *jobs)
 {
-    return kvi_jobs_share(jobs) / (is_scarce(jobs->budget) ? SCARCE_PART : 1);
+    return kvi_jobs_share(jobs) / (kvi_budget_is_scarce(jobs->budget) ? SCARCE_PART : 1);
 }
 
 static void count_offered(kvi_jobs *jobs, kvi_lane *lane)
