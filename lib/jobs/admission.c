@@ -73,6 +73,7 @@ static bool yields_to_gets(const kvi_jobs *jobs, const kvi_lane *lane)
 static bool has_space(const kvi_jobs *jobs, const kvi_lane *lane)
 {
     return kvi_lane_has_space(lane) && !yields_to_gets(jobs, lane) &&
+           kvi_depth_has_space(&jobs->depths[lane - jobs->lanes], lane->count) &&
            kvi_jobs_cost(lane->count, lane->weight) <= kvi_admission_share(jobs);
 }
 
@@ -187,6 +188,7 @@ static void end_wait(kvi_waiter *w, int err)
     kvi_waiter *next = waiter_at(lane, w->link.next);
 
     kvi_list_remove(&w->link);
+    jobs->depths[lane - jobs->lanes].waiting--;
     jobs->waiting--;
     kvi_job_end(&w->job);
     kvi_mem_free(jobs->mem, w);
@@ -241,6 +243,7 @@ static int begin_wait(kvi_jobs *jobs, kvi_request *request, kvi_lane *lane)
     w->request = request;
     w->lane = lane;
     kvi_list_push_back(&lane->waiting, &w->link);
+    jobs->depths[lane - jobs->lanes].waiting++;
     jobs->waiting++;
     request->state = &w->job;
     return KVI_PENDING;

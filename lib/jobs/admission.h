@@ -4,7 +4,8 @@
  *
  * 1. Each request belongs to one lane (lane.h). Gets, writes, large writes and writes to strong
  *    keyspaces have a lane each, so that a kind that is slow by nature holds up no other.
- * 2. The requests of a lane begin in the order in which they came.
+ * 2. The requests of a lane begin in the order in which they came. Its window limits those in
+ *    flight, and in a flood so does its depth (depth.h).
  * 3. A waiting request ends with KV_EBUSY when too little of its time-out is left.
  *    Nothing of it was sent or written.
  * 4. A request that waits for members that cannot be reached gives up its place, so that requests

@@ -15,8 +15,10 @@ void kvi_jobs_init(kvi_jobs *jobs)
     kvi_heap_init(&jobs->timers, jobs->mem);
     kvi_map_init(&jobs->by_id, jobs->mem);
     kvi_map_init(&jobs->peers, jobs->mem);
-    for (unsigned i = 0; i < KVI_LANES; i++)
+    for (unsigned i = 0; i < KVI_LANES; i++) {
         kvi_lane_init(&jobs->lanes[i]);
+        kvi_depth_init(&jobs->depths[i]);
+    }
     jobs->answer_bytes = KVI_LANE_REQUEST_BYTES;
     /* Answers to requests of an earlier session may still arrive. Ids start at a random number, so
      * no such answer matches a new request. */
@@ -149,12 +151,15 @@ static bool waits_for_time(const kvi_jobs *jobs, const kvi_request *request)
 static void leave_lane(kvi_jobs *jobs, kvi_request *request, int err)
 {
     const kvi_lane *lane = request->place.lane;
+    kvi_depth *depth = &jobs->depths[lane - jobs->lanes];
+    uint64_t now_ns = jobs->cluster->now_ns;
     bool done = err != KV_EUNAVAILABLE && err != KV_EUNCERTAIN && err != KV_ECANCELED;
 
     if (done && err != KV_EBUSY && request->call == KVI_REQUEST_GET)
         jobs->answer_bytes = (3 * jobs->answer_bytes + request->object.len) / 4;
-    kvi_lane_leave(&request->place, done, kvi_cluster_has_queue(jobs->cluster),
-                   jobs->cluster->now_ns);
+    if (done && kvi_depth_in_flood(depth, lane->count))
+        kvi_depth_count(depth, lane->count, now_ns - request->place.entered_ns, now_ns);
+    kvi_lane_leave(&request->place, done, kvi_cluster_has_queue(jobs->cluster), now_ns);
     kvi_jobs_wake_waiter(lane);
 }
 

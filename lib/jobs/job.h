@@ -20,6 +20,7 @@
 #include "base/check.h"
 #include "base/heap.h"
 #include "base/map.h"
+#include "jobs/depth.h"
 #include "jobs/request.h"
 #include "port/story.h"
 #include "replica/replica.h"
@@ -98,6 +99,7 @@ struct kvi_jobs {
     kvi_list untimed;  /* finished requests that wait for cluster->time_ns first */
     kvi_map peers;     /* kvi_jobs_peer by node id (peer.h) */
     kvi_lane lanes[KVI_LANES];
+    kvi_depth depths[KVI_LANES];
     uint32_t waiting;       /* kvi_waiters in all lanes */
     size_t answer_bytes;    /* the usual size of the object that a get returns */
     uint64_t stuck_poll_ns; /* private to admission.c */
