@@ -12,7 +12,7 @@
 #include "temp_store.h"
 
 #define NS_PER_S      KVI_SECOND_NS
-#define FLOOD_TICK_NS KVI_MS_NS
+#define FLOOD_TICK_NS (4 * KVI_MS_NS) /* each wake-up takes a processor from the nodes */
 
 typedef struct fixed_rate_worker {
     kv *db;

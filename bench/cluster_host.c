@@ -24,7 +24,8 @@
 #define FRAME_RATE   60u
 
 #define FLOOD_FACTOR    10u
-#define FLOOD_KEYS      100000u
+/* With more keys, one compaction outlasts a turn, and chance decides which load pays for it. */
+#define FLOOD_KEYS      10000u
 #define FLOOD_WARM_NS   (NS_PER_S / 2)
 #define OVERLOAD_ROUNDS 5u /* for each of --repeat */
 
