@@ -18,7 +18,8 @@
 
 static kvt_replica side[2]; /* nodes 1 and 2 */
 static uint64_t bytes, messages;
-static unsigned lose; /* loses one of this many messages; 0: none */
+static unsigned lose;  /* loses one of this many messages; 0: none */
+static size_t longest; /* message */
 
 /* --- two nodes -------------------------------------------------------------------------------- */
 
@@ -64,6 +65,7 @@ static bool deliver(unsigned from)
 
     for (size_t i = 0; i < t->fx.sent_count; i++) {
         messages++;
+        longest = kvi_max_size(longest, t->fx.sent[i].bytes.len);
         bytes += t->fx.sent[i].bytes.len;
         if (lose == 0 || kvt_rng_below(&t->fx.rng, lose) > 0)
             kvt_receive(to->r, from + 1, &t->fx.sent[i].m);
@@ -174,7 +176,7 @@ static void repair_within(asked *a, uint64_t ns)
     memset(a, 0, sizeof *a);
     a->repair.timeout_ns = ns;
     a->repair.done = repaired;
-    bytes = messages = 0;
+    bytes = messages = longest = 0;
     OK(kvi_repair_begin(&side[0].r->exchange, &a->repair));
     for (unsigned i = 0; i < 1000 && a->done == 0; i++)
         pass(KVT_SECOND / 100);
@@ -433,4 +435,75 @@ SYNC_TEST(a_page_of_long_keys_keeps_to_the_memory_budget)
     answer = kvt_effects_last(&t->fx, 2, KVI_WIRE_DIGESTS_ANSWER);
     cr_assert(answer && answer->m.u.digests_answer.more, "the page has all keys");
     cr_assert_leq(answer->bytes.len, BUDGET / 8);
+}
+
+/* --- while requests wait ---------------------------------------------------------------------- */
+
+#define LINK_BYTES 16000u
+
+static size_t narrow(void *user, uint64_t node)
+{
+    (void)user, (void)node;
+    return LINK_BYTES;
+}
+
+/* Node 1 has one of `step` keys, and requests wait there while it compares. */
+static void expect_short_pages(unsigned count, unsigned step, uint64_t counter)
+{
+    item *items = make_items(count);
+    asked a;
+
+    for (unsigned i = 0; i < count; i++) {
+        store(1, &items[i], counter);
+        if (i % step == 0)
+            store(0, &items[i], 1);
+    }
+    start();
+    pass(KVT_SECOND);
+    side[0].fx.cluster.link_bytes = narrow;
+    side[0].fx.cluster.load.crowded_until_ns = UINT64_MAX;
+    repair_within(&a, 5 * KVT_SECOND);
+    cr_assert(a.repair.err == KV_OK && same_sum());
+    cr_assert_lt(longest, LINK_BYTES / 2);
+    free(items);
+}
+
+SYNC_TEST(pages_of_objects_fit_the_link)
+{
+    expect_short_pages(3000, 3000, 1);
+}
+
+SYNC_TEST(pages_of_digests_fit_the_link)
+{
+    expect_short_pages(3000, 1, 2);
+}
+
+static uint64_t confirmed_ns; /* when the last receipt that has returned was sent */
+
+static bool after_receipt(void *user, uint64_t node, uint64_t sent_ns)
+{
+    (void)user, (void)node;
+    return sent_ns >= confirmed_ns;
+}
+
+/* A receipt has overtaken the answer while the peer read its disk. */
+SYNC_TEST(request_is_repeated_only_after_a_later_receipt)
+{
+    kvi_cluster *c = &side[0].fx.cluster;
+    asked a = {.repair = {.timeout_ns = 60 * KVT_SECOND, .done = repaired}};
+
+    start();
+    pass(KVT_SECOND);
+    c->queued = after_receipt;
+    c->load.crowded_until_ns = UINT64_MAX;
+    confirmed_ns = c->now_ns + KVI_EXCHANGE_RESEND_NS / 2;
+    lose = 1;
+    messages = 0;
+    OK(kvi_repair_begin(&side[0].r->exchange, &a.repair));
+    pass(3 * KVI_EXCHANGE_RESEND_NS);
+    cr_assert_eq(messages, 1);
+    lose = 0;
+    confirmed_ns = UINT64_MAX;
+    pass(3 * KVI_EXCHANGE_RESEND_NS);
+    cr_assert(a.done == 1 && a.repair.err == KV_OK);
 }
