@@ -11,8 +11,8 @@
 #define CROWD_PAUSE_NS    (200 * C1_MS)
 #define CROWD_PAUSE_TRIPS 10u
 #define TICK_NS           (20 * C1_MS)
-#define LOOP_ROUNDS       5u /* requests of a closed loop, for each one in progress */
-#define LOOP_MIN          24u
+#define LOOP_ROUNDS       5u  /* requests of a closed loop, for each one in progress */
+#define LOOP_MIN          30u /* each loop is a multiple of ten, so it has the mix of the flood */
 #define WINDOW_MAX        256u
 #define GOODPUT_PERCENT   80u
 #define CHANGE_PERCENT    50u /* while the ring changes, a write goes to more replicas */
