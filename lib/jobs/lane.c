@@ -3,13 +3,15 @@
  */
 #include "jobs/lane.h"
 
-#define GROWTH_MAX   4u /* factor of one step */
-#define FEW_REQUESTS 4u /* these may take an eighth of the time-out, to keep several links busy */
-#define HEAVY_FACTOR 6u /* a heavy request may take this many times as long as recent ones */
-#define HALF_LIFE_NS (2 * KVI_SECOND_NS) /* of an unused window, and about that of longest_ns */
-#define LATE_ONE_IN  128u                /* fewer late requests than one in this many are ignored */
-#define SQUARED_NS   (UINT64_C(1) << 16) /* the unit of times that are squared */
-#define LONGEST_NS   KVI_MINUTE_NS /* longer times count as this one, so no product overflows */
+#define GROWTH_MAX       4u /* factor of one step */
+#define FEW_REQUESTS     4u /* these may take an eighth of the time-out, to keep several links busy */
+#define HEAVY_FACTOR     6u /* a heavy request may take this many times as long as recent ones */
+#define HALF_LIFE_NS     (2 * KVI_SECOND_NS) /* of an unused window, and about that of longest_ns */
+#define LATE_ONE_IN      128u /* fewer late requests than one in this many are ignored */
+#define SQUARED_NS       (UINT64_C(1) << 16) /* the unit of times that are squared */
+#define LONGEST_NS       KVI_MINUTE_NS /* longer times count as this one, so no product overflows */
+#define START_TIMEOUT_NS (5 * KVI_SECOND_NS) /* that is enough for the start on a narrow link */
+#define SLOW_PART        32u /* of its time-out, after which a request may be on such a link */
 
 void kvi_lane_init(kvi_lane *l)
 {
@@ -104,6 +106,16 @@ static void shrink(kvi_lane *l, uint64_t window, uint64_t least)
     l->window = kvi_min_u64(l->window, kvi_max_u64(window, least));
 }
 
+/* Fits a first window that requests have not filled to what they have shown (7). */
+static void fit_start(kvi_lane *l, uint64_t weight, uint64_t took_ns, uint64_t timeout_ns)
+{
+    if (timeout_ns < START_TIMEOUT_NS && took_ns > timeout_ns / SLOW_PART)
+        shrink(
+            l,
+            kvi_max_u64(2 * weight, scaled(KVI_LANE_START_BYTES / 2, timeout_ns, START_TIMEOUT_NS)),
+            KVI_LANE_START_BYTES / 4);
+}
+
 /* Returns the mean time of the requests that are in flight at any moment (6). */
 static uint64_t felt_ns(const kvi_lane_round *r)
 {
@@ -142,6 +154,8 @@ static void end_round(kvi_lane *l, bool queued, uint64_t now_ns)
         grow(l, window, GROWTH_MAX * weight);
     else if (r->full && !(queued && l->longest_ns > timeout_ns / 4))
         grow_slowly(l, window, each, now_ns);
+    if (!r->full && l->window <= KVI_LANE_START_BYTES)
+        fit_start(l, weight, took_ns, timeout_ns);
     l->target_ns = goal_ns;
     l->heavy = each > KVI_LANE_START_BYTES;
     l->round = (kvi_lane_round){.begun_ns = now_ns};

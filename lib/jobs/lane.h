@@ -22,6 +22,8 @@
  *    below KVI_LANE_SMALL_BYTES only if requests succeed late, or if a link has a long queue.
  * 6. If only some links have queues, quick requests hide the slow ones in a mean, although the slow
  *    ones fill the window. So while a link has a long queue, each time is weighted by itself.
+ * 7. A burst fills the first window at once, before anything is measured. If the time-out is short
+ *    and even a few requests are slow, that window shrinks in proportion to the time-out.
  *
  * Pure. Times are monotonic.
  */

@@ -212,3 +212,21 @@ Test(jobs_lane, heavy_requests_keep_more_of_their_time)
     free(light);
     free(heavy);
 }
+
+static uint64_t window_after(uint64_t took_ns, uint64_t timeout_ns)
+{
+    kvi_lane_place place;
+    kvi_lane l;
+
+    kvi_lane_init(&l);
+    kvi_lane_enter(&l, &place, 100, timeout_ns, 1);
+    kvi_lane_leave(&place, true, false, 1 + took_ns);
+    return l.window;
+}
+
+Test(jobs_lane, first_window_fits_a_short_time_out)
+{
+    cr_assert_leq(window_after(200 * MS, 2 * KVI_SECOND_NS), KVI_LANE_START_BYTES / 2);
+    cr_assert_eq(window_after(200 * MS, TIMEOUT_NS), KVI_LANE_START_BYTES);
+    cr_assert_eq(window_after(MS, 2 * KVI_SECOND_NS), KVI_LANE_START_BYTES);
+}
