@@ -20,6 +20,11 @@ typedef kvi_origin_job origin;
 
 /* --- claims --------------------------------------------------------------------------------- */
 
+static size_t bytes_of(const origin *o)
+{
+    return o->request->value.len + o->request->items.bytes.len;
+}
+
 /* Returns true if the coordinator has answered other writes meanwhile, or is busy. Then it is slow
  * but alive, and gets more time. */
 static bool answers_others(const origin *o)
@@ -33,15 +38,11 @@ static bool answers_others(const origin *o)
 static uint64_t slow_ns(const origin *o)
 {
     uint64_t time_ns = o->deadline_ns - o->sent_ns;
+    uint64_t busy_ns = time_ns / 2 + kvi_min_u64(time_ns / 4, bytes_of(o) * KVI_TAKEOVER_BYTE_NS);
 
     if (kvi_cluster_is_overloaded(o->job.cluster))
         return time_ns - time_ns / 4;
-    return kvi_cluster_is_busy(o->job.cluster, o->to.node) ? time_ns / 2 : KVI_ORIGIN_HEDGE_MAX_NS;
-}
-
-static size_t bytes_of(const origin *o)
-{
-    return o->request->value.len + o->request->items.bytes.len;
+    return kvi_cluster_is_busy(o->job.cluster, o->to.node) ? busy_ns : KVI_ORIGIN_HEDGE_MAX_NS;
 }
 
 /* Returns the bytes that may travel with the write. The writes of a burst share their envelopes, so
@@ -119,6 +120,8 @@ bool kvi_origin_must_claim(origin *o)
         o->claim_ns = kvi_max_u64(o->claim_ns, o->sent_ns + slow_ns(o));
     if (now_ns >= o->claim_ns)
         o->claim_ns = queued_ns(o);
+    if (kvi_cluster_is_busy(jobs->cluster, o->to.node)) /* so its connection is not blocked */
+        limit_ns = kvi_max_u64(limit_ns, o->sent_ns + slow_ns(o));
     o->claim_ns = kvi_min_u64(o->claim_ns, limit_ns);
     if (now_ns < o->claim_ns)
         kvi_job_wake(&o->job, o->claim_ns);

@@ -5,6 +5,8 @@
 #include "coordinator/origin.h"
 
 #define ORIGIN_QUEUE_NS KVI_MS_NS /* pause between checks for a free sequence number */
+#define LONG_BYTES      1024u
+#define BYTES_MAX_NS    (500 * KVI_MS_NS)
 
 typedef kvi_origin_job origin;
 
@@ -131,13 +133,26 @@ uint64_t kvi_origin_after_transit(const origin *o, uint64_t pause_ns)
            2 * (cluster->now_ns - o->sent_ns);
 }
 
+/* Returns the time that a long write may need for its bytes, on a link that is narrow or that returns
+ * no receipts. No receipt of this node shows the way from the coordinator to the replicas. */
+static uint64_t bytes_ns(const origin *o)
+{
+    const kvi_cluster *c = o->job.cluster;
+    size_t bytes = o->request->value.len + o->request->items.bytes.len;
+
+    if (bytes < LONG_BYTES ||
+        (!kvi_cluster_has_queue(c) && kvi_cluster_has(c, o->to.node, KVI_FEATURE_RECEIPTS)))
+        return 0;
+    return kvi_min_u64(bytes * KVI_TAKEOVER_BYTE_NS, BYTES_MAX_NS);
+}
+
 /* Returns when the answer to the last FORWARD is overdue. Under overload a busy coordinator may
  * keep it back for a third of the write's time (write_replicate.h, 7). */
 static uint64_t overdue_ns(const origin *o)
 {
     const kvi_cluster *c = o->job.cluster;
-    uint64_t due_ns =
-        kvi_jobs_peer_answer_ns(o->job.jobs, o->to.node, o->resend.sent_ns) + o->resend.pause_ns;
+    uint64_t due_ns = kvi_jobs_peer_answer_ns(o->job.jobs, o->to.node, o->resend.sent_ns) +
+                      o->resend.pause_ns + bytes_ns(o);
     uint64_t kept_ns = o->sent_ns + (o->deadline_ns - o->sent_ns) / 5 * 2;
 
     if (c->now_ns < kept_ns && kvi_cluster_is_overloaded(c) && kvi_cluster_is_busy(c, o->to.node))

@@ -62,6 +62,22 @@ OVERLOAD_TEST(busy_coordinator_keeps_its_write_for_half_of_the_time)
     cr_assert_geq(time_of_call(nodes[3]), q.r.timeout_ns / 3);
 }
 
+OVERLOAD_TEST(long_write_gets_time_for_its_bytes)
+{
+    static const char VALUE[8000];
+
+    see_queues(&cl->nodes[nodes[3]].fx.cluster, false);
+    q.r.value = kvi_slice_of(VALUE, sizeof VALUE);
+    cl->cut[nodes[0]][nodes[3]] = true;
+    kvt_cluster_begin(cl, nodes[3], &q);
+    kvt_cluster_run_ns(cl, 500 * MS);
+    cr_assert_eq(cl->delivered[KVI_WIRE_FORWARD_WITNESSED], 1);
+    kvt_cluster_run_ns(cl, 1500 * MS);
+    cr_assert_eq(cl->delivered[KVI_WIRE_CLAIM], 0);
+    kvt_cluster_run_ns(cl, KVI_SECOND_NS);
+    cr_assert(q.dones == 1 && q.r.err == KV_OK);
+}
+
 static size_t narrow(void *user, uint64_t node)
 {
     (void)user, (void)node;
