@@ -176,6 +176,7 @@ typedef struct kvi_exchanges {
     uint64_t round_ns;        /* when the next round begins or continues */
     uint64_t rounds;          /* that are over */
     uint64_t round_last_node; /* the last node of the current round so far */
+    unsigned postponed;       /* periods for which the current round has waited */
     kvi_list repairs;         /* kvi_repair, in order of arrival */
 } kvi_exchanges;
 

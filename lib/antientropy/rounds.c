@@ -5,6 +5,9 @@
 #include "antientropy/exchange.h"
 #include "antientropy/partners.h"
 #include "base/check.h"
+#include "port/background.h"
+
+#define POSTPONED_MAX 5u /* periods, for one round */
 
 static const kvi_cluster *cluster_of(const kvi_exchanges *all)
 {
@@ -161,8 +164,25 @@ static uint64_t next_of_round(kvi_exchanges *all)
     uint64_t after = kvi_max_u64(cluster_of(all)->self, all->round_last_node);
 
     all->round_last_node = kvi_partners_next(all->trees, after, all->rounds);
-    all->rounds += all->round_last_node == 0;
+    if (all->round_last_node == 0) {
+        all->rounds++;
+        all->postponed = 0;
+    }
     return all->round_last_node;
+}
+
+/* Returns true if the rest of the round waits for another period. While requests wait behind long
+ * queues, most differences are writes that are still in them. */
+static bool postpone(kvi_exchanges *all)
+{
+    const kvi_cluster *c = cluster_of(all);
+
+    if (!kvi_background_yields(c) || c->now_ns >= c->load.queued_until_ns ||
+        all->postponed >= POSTPONED_MAX)
+        return false;
+    all->postponed++;
+    all->round_ns = later(all, all->period_ns);
+    return true;
 }
 
 /* Starts the next exchange of a repair, or else of a round. */
@@ -179,7 +199,7 @@ static void begin_own(kvi_exchanges *all)
             kvi_repair_exchange_ended(all, peer, KV_ENOMEM, &none);
         else
             all->own->copying = all->repair->copies;
-    } else if (cluster_of(all)->now_ns >= all->round_ns) {
+    } else if (cluster_of(all)->now_ns >= all->round_ns && !postpone(all)) {
         peer = next_of_round(all);
         if (peer)
             all->own = begin_exchange(all, peer, KVI_EXCHANGE_REGULAR);

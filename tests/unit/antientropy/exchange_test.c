@@ -507,3 +507,18 @@ SYNC_TEST(request_is_repeated_only_after_a_later_receipt)
     pass(3 * KVI_EXCHANGE_RESEND_NS);
     cr_assert(a.done == 1 && a.repair.err == KV_OK);
 }
+
+SYNC_TEST(rounds_wait_for_long_queues_but_go_on)
+{
+    kvi_cluster *c = &side[0].fx.cluster;
+    item *items = make_items(1);
+
+    store(1, &items[0], 1);
+    c->load.crowded_until_ns = c->load.queued_until_ns = UINT64_MAX;
+    start();
+    pass(3 * KVI_EXCHANGE_PERIOD_NS);
+    cr_assert_not(same_sum());
+    pass(4 * KVI_EXCHANGE_PERIOD_NS);
+    cr_assert(same_sum());
+    free(items);
+}
