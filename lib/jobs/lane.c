@@ -12,6 +12,7 @@
 #define LONGEST_NS       KVI_MINUTE_NS /* longer times count as this one, so no product overflows */
 #define START_TIMEOUT_NS (5 * KVI_SECOND_NS) /* that is enough for the start on a narrow link */
 #define SLOW_PART        32u /* of its time-out, after which a request may be on such a link */
+#define STRAGGLER_PART   6u  /* of its time-out, by which a straggler exceeds the base */
 
 void kvi_lane_init(kvi_lane *l)
 {
@@ -190,6 +191,17 @@ void kvi_lane_set_aside(kvi_lane_place *place)
     place->stuck = true;
 }
 
+/* Returns true if the oldest request in flight has taken much of its time-out (8). */
+static bool has_straggler(const kvi_lane *l, uint64_t now_ns)
+{
+    const kvi_lane_place *oldest;
+
+    if (kvi_list_empty(&l->flying))
+        return false;
+    oldest = KVI_LIST_FIRST(&l->flying, kvi_lane_place, link);
+    return now_ns - oldest->entered_ns > l->base_ns + oldest->timeout_ns / STRAGGLER_PART;
+}
+
 void kvi_lane_leave(kvi_lane_place *place, bool done, bool queued, uint64_t now_ns)
 {
     kvi_lane *l = place->lane;
@@ -204,6 +216,8 @@ void kvi_lane_leave(kvi_lane_place *place, bool done, bool queued, uint64_t now_
     place->lane = NULL;
     if (place->stuck && !done)
         return;
+    if (queued && l->heavy && has_straggler(l, now_ns))
+        shrink(l, l->weight, 1);
     count(&l->round, place, done, took_ns);
     l->round.full = l->round.full || full;
     if (kvi_list_empty(&l->flying) ||

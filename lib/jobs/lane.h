@@ -23,7 +23,9 @@
  * 6. If only some links have queues, quick requests hide the slow ones in a mean, although the slow
  *    ones fill the window. So while a link has a long queue, each time is weighted by itself.
  * 7. A burst fills the first window at once, before anything is measured. If the time-out is short
- *    and even a few requests are slow, that window shrinks in proportion to the time-out.
+ *    and even a few requests are slow, that window shrinks with the time-out.
+ * 8. A few heavy requests that meet on one link take seconds, and a round shows that too late. So
+ *    while one of them is slow and a link has a long queue, no request replaces one that has ended.
  *
  * Pure. Times are monotonic.
  */

@@ -230,3 +230,18 @@ Test(jobs_lane, first_window_fits_a_short_time_out)
     cr_assert_eq(window_after(200 * MS, TIMEOUT_NS), KVI_LANE_START_BYTES);
     cr_assert_eq(window_after(MS, 2 * KVI_SECOND_NS), KVI_LANE_START_BYTES);
 }
+
+Test(jobs_lane, no_heavy_request_follows_while_one_is_slow)
+{
+    model *m = model_with_window(70000, 3);
+
+    for (unsigned i = 0; i < 3; i++)
+        kvi_lane_enter(m->lanes, &m->flying[i].place, 70000, TIMEOUT_NS, m->now_ns);
+    kvi_lane_leave(&m->flying[1].place, true, true, m->now_ns + 100 * MS);
+    cr_assert(kvi_lane_has_space(m->lanes));
+    kvi_lane_leave(&m->flying[2].place, true, true, m->now_ns + 1000 * MS);
+    cr_assert_not(kvi_lane_has_space(m->lanes));
+    kvi_lane_leave(&m->flying[0].place, true, true, m->now_ns + 1500 * MS);
+    cr_assert(kvi_lane_has_space(m->lanes));
+    free(m);
+}
