@@ -8,6 +8,7 @@
  * another node.
  */
 #include "coordinator/origin.h"
+#include "port/background.h"
 
 #define CLAIM_RESEND_NS (100 * KVI_MS_NS)
 /* A link carries kvi_cluster.link_bytes in about this time, apart from its distance. */
@@ -43,6 +44,16 @@ static uint64_t slow_ns(const origin *o)
     if (kvi_cluster_is_overloaded(o->job.cluster))
         return time_ns - time_ns / 4;
     return kvi_cluster_is_busy(o->job.cluster, o->to.node) ? busy_ns : KVI_ORIGIN_HEDGE_MAX_NS;
+}
+
+/* Returns true if the coordinator responds, and requests wait at other nodes only. The write may
+ * then be in a queue between two of them, which this node cannot see. */
+static bool is_crowded_elsewhere(const origin *o)
+{
+    const kvi_cluster *c = o->job.cluster;
+
+    return kvi_background_yields(c) && c->now_ns >= c->load.waiting_until_ns && c->responds &&
+           c->responds(c->user, o->to.node);
 }
 
 /* Returns the bytes that may travel with the write. The writes of a burst share their envelopes, so
@@ -118,6 +129,8 @@ bool kvi_origin_must_claim(origin *o)
         o->claim_ns = kvi_origin_after_transit(o, KVI_ORIGIN_HEDGE_MIN_NS);
     if (now_ns >= o->claim_ns && answers_others(o))
         o->claim_ns = kvi_max_u64(o->claim_ns, o->sent_ns + slow_ns(o));
+    if (now_ns >= o->claim_ns && is_crowded_elsewhere(o))
+        o->claim_ns = kvi_max_u64(o->claim_ns, o->sent_ns + KVI_ORIGIN_HEDGE_MAX_NS);
     if (now_ns >= o->claim_ns)
         o->claim_ns = queued_ns(o);
     if (kvi_cluster_is_busy(jobs->cluster, o->to.node)) /* so its connection is not blocked */

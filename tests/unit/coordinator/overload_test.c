@@ -62,6 +62,18 @@ OVERLOAD_TEST(busy_coordinator_keeps_its_write_for_half_of_the_time)
     cr_assert_geq(time_of_call(nodes[3]), q.r.timeout_ns / 3);
 }
 
+OVERLOAD_TEST(idle_origin_gives_time_to_a_crowded_coordinator)
+{
+    kvi_cluster *c = &cl->nodes[nodes[3]].fx.cluster;
+    uint64_t took_ns;
+
+    c->responds = always;
+    c->load.crowded_until_ns = KVI_NEVER;
+    cl->cut[nodes[3]][nodes[0]] = true;
+    took_ns = time_of_call(nodes[3]);
+    cr_assert(took_ns > 200 * MS && took_ns < 400 * MS);
+}
+
 OVERLOAD_TEST(long_write_gets_time_for_its_bytes)
 {
     static const char VALUE[8000];
