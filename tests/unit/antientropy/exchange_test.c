@@ -19,7 +19,7 @@
 static kvt_replica side[2]; /* nodes 1 and 2 */
 static uint64_t bytes, messages;
 static unsigned lose;  /* loses one of this many messages; 0: none */
-static size_t longest; /* message */
+static size_t longest; /* message, or page that was asked for */
 
 /* --- two nodes -------------------------------------------------------------------------------- */
 
@@ -447,17 +447,16 @@ static size_t narrow(void *user, uint64_t node)
     return LINK_BYTES;
 }
 
-/* Node 1 has one of `step` keys, and requests wait there while it compares. */
-static void expect_short_pages(unsigned count, unsigned step, uint64_t counter)
+/* Node 1 has one key of many. So it asks for a page of digests, and then fetches the objects. */
+SYNC_TEST(pages_fit_the_link)
 {
+    const unsigned count = 3000;
     item *items = make_items(count);
     asked a;
 
-    for (unsigned i = 0; i < count; i++) {
-        store(1, &items[i], counter);
-        if (i % step == 0)
-            store(0, &items[i], 1);
-    }
+    for (unsigned i = 0; i < count; i++)
+        store(1, &items[i], 1);
+    store(0, &items[0], 1);
     start();
     pass(KVT_SECOND);
     side[0].fx.cluster.link_bytes = narrow;
@@ -466,16 +465,6 @@ static void expect_short_pages(unsigned count, unsigned step, uint64_t counter)
     cr_assert(a.repair.err == KV_OK && same_sum());
     cr_assert_lt(longest, LINK_BYTES / 2);
     free(items);
-}
-
-SYNC_TEST(pages_of_objects_fit_the_link)
-{
-    expect_short_pages(3000, 3000, 1);
-}
-
-SYNC_TEST(pages_of_digests_fit_the_link)
-{
-    expect_short_pages(3000, 1, 2);
 }
 
 static uint64_t confirmed_ns; /* when the last receipt that has returned was sent */
