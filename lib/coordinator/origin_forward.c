@@ -133,8 +133,8 @@ uint64_t kvi_origin_after_transit(const origin *o, uint64_t pause_ns)
            2 * (cluster->now_ns - o->sent_ns);
 }
 
-/* Returns the time that a long write may need for its bytes, on a link that is narrow or that returns
- * no receipts. No receipt of this node shows the way from the coordinator to the replicas. */
+/* Returns the time that a long write may need for its bytes, on a link that is narrow or that
+ * returns no receipts. No receipt of this node shows the way on to the replicas. */
 static uint64_t bytes_ns(const origin *o)
 {
     const kvi_cluster *c = o->job.cluster;

@@ -4,7 +4,7 @@
 #include "jobs/lane.h"
 
 #define GROWTH_MAX       4u /* factor of one step */
-#define FEW_REQUESTS     4u /* these may take an eighth of the time-out, to keep several links busy */
+#define FEW_REQUESTS     4u /* these may take longer (few_ns), to keep several links busy */
 #define HEAVY_FACTOR     6u /* a heavy request may take this many times as long as recent ones */
 #define HALF_LIFE_NS     (2 * KVI_SECOND_NS) /* of an unused window, and about that of longest_ns */
 #define LATE_ONE_IN      128u /* fewer late requests than one in this many are ignored */
