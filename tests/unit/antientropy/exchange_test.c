@@ -66,6 +66,8 @@ static bool deliver(unsigned from)
     for (size_t i = 0; i < t->fx.sent_count; i++) {
         messages++;
         longest = kvi_max_size(longest, t->fx.sent[i].bytes.len);
+        if (t->fx.sent[i].m.kind == KVI_WIRE_SCAN)
+            longest = kvi_max_size(longest, t->fx.sent[i].m.u.scan.bytes);
         bytes += t->fx.sent[i].bytes.len;
         if (lose == 0 || kvt_rng_below(&t->fx.rng, lose) > 0)
             kvt_receive(to->r, from + 1, &t->fx.sent[i].m);
@@ -439,7 +441,7 @@ SYNC_TEST(a_page_of_long_keys_keeps_to_the_memory_budget)
 
 /* --- while requests wait ---------------------------------------------------------------------- */
 
-#define LINK_BYTES 16000u
+#define LINK_BYTES 8192u
 
 static size_t narrow(void *user, uint64_t node)
 {
