@@ -34,6 +34,7 @@
 #define FILL_TIMEOUT_MS 60000u /* compactions delay the puts into a large store */
 #define FILL_FAILURES   30u    /* rounds in a row */
 #define POLL_NS         (50 * KVI_MS_NS)
+#define JOIN_POLL_NS    (10 * KVI_MS_NS)     /* old owners delete as soon as a join has ended */
 #define LIMIT_NS        (30 * KVI_MINUTE_NS) /* of each wait */
 #define REST_NS         (3 * KVI_SECOND_NS)
 #define REST_DIVISOR    50u /* nodes at rest use less than this fraction of a core together */
@@ -100,7 +101,7 @@ static bool await_members(moving *m, unsigned count)
 {
     uint64_t begin = clock_ns();
     do {
-        pause_for(POLL_NS);
+        pause_for(JOIN_POLL_NS);
         if (!ask(m, 0, NODE_LOOK) || !in_time(begin, "the new node has its share"))
             return false;
     } while (!m->answer.settled || m->answer.members != count);
