@@ -419,7 +419,7 @@ demo: $(REL)/examples/demo/cluster_demo  ## a cluster of processes: one is kille
 demo-alone: $(REL)/examples/demo/single_store  ## one store: the same dataset, measured
 	@$< $(if $(FILE),'$(FILE)')
 
-bench: $(REL)/bench/kv_bench  ## compare with other engines, then measure a cluster; ARGS= goes to kv_bench
+bench: $(REL)/bench/kv_bench  ## compare with other engines, then measure a cluster (10 minutes); ARGS= goes to kv_bench
 	@$< $(ARGS)
 
 # Measures, then draws the plots $2 in the build directory by bench/$1.gnuplot.
