@@ -20,7 +20,9 @@
 #define SCARCE_PART  4u
 /* A request counts this much as offered or admitted. All counts are halved at RECENT_MAX. */
 #define RECENT_ONE   16u
-#define RECENT_MAX   (256u * RECENT_ONE)
+#define RECENT_MAX   (2048u * RECENT_ONE)
+/* With no more than this among the recent requests, writes are rare (7). */
+#define RARE_OFFERS  (16u * RECENT_ONE)
 
 static size_t bytes_of(const kvi_jobs *jobs, const kvi_request *r)
 {
@@ -65,7 +67,8 @@ static bool yields_to_gets(const kvi_jobs *jobs, const kvi_lane *lane)
 {
     const kvi_lane *gets = &jobs->lanes[KVI_LANE_GETS];
 
-    return !kvi_list_empty(&gets->waiting) && lane != gets && lane->count > 0 &&
+    return !kvi_list_empty(&gets->waiting) && lane != gets &&
+           (lane->count > 0 || lane->offered > RARE_OFFERS) &&
            kvi_cluster_has_queue(jobs->cluster) &&
            (uint64_t)lane->admitted * gets->offered > (uint64_t)gets->admitted * lane->offered;
 }

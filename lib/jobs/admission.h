@@ -18,7 +18,7 @@
  *    A lane without a running request always admits one, so nothing waits for ever.
  * 7. A write puts several copies into the queue of a link, and the gets behind them shrink their
  *    window although they cost little. So while gets wait and a link has a queue, no greater part
- *    of the writes is admitted than of the gets. One write of each lane may always run.
+ *    of the writes is admitted than of the gets. A lane of rare writes may always run one.
  *
  * Scans are not admitted here: an iterator has only a few pages in flight.
  *

@@ -257,3 +257,27 @@ OVERLOAD_TEST(writes_get_no_greater_share_than_gets)
     for (unsigned i = 0; i < GETS + PUTS; i++)
         cl_request_deinit(&all[i]);
 }
+
+/* One write of each lane and origin may be all that a narrow link carries. */
+OVERLOAD_TEST(frequent_writes_yield_to_gets_even_if_none_runs)
+{
+    enum { GETS = 400, PUTS = 20 };
+    static cl_request reads[GETS];
+
+    for (unsigned i = 0; i < PUTS; i++) {
+        (void)time_of_call(nodes[3]);
+        cl_request_deinit(&q);
+        cl_request_init(cl, &q, KVI_REQUEST_PUT, "key", "value");
+    }
+    see_queues(&cl->nodes[nodes[3]].fx.cluster, true);
+    for (unsigned i = 0; i < GETS; i++) {
+        cl_request_init(cl, &reads[i], KVI_REQUEST_GET, "key", NULL);
+        kvt_cluster_begin(cl, nodes[3], &reads[i]);
+    }
+    kvt_cluster_begin(cl, nodes[3], &q);
+    cr_assert_eq(cl->nodes[nodes[3]].c->jobs.lanes[KVI_LANE_WRITES].count, 0);
+    kvt_cluster_run_ns(cl, 5 * KVI_SECOND_NS);
+    cr_assert(q.dones == 1 && q.r.err == KV_OK);
+    for (unsigned i = 0; i < GETS; i++)
+        cl_request_deinit(&reads[i]);
+}
