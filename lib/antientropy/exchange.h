@@ -346,6 +346,8 @@ bool kvi_exchange_advance(kvi_exchange *s);
 
 /* exchange_keys.c */
 
+/** Returns how many keys a page of digests from or to this peer may have now. */
+uint32_t kvi_exchange_page_keys(const kvi_cluster *c, uint64_t peer);
 /** Returns true if the keys of one more range may be compared now. */
 bool kvi_exchange_keys_admit(kvi_exchange *s);
 int kvi_exchange_keys_begin(kvi_exchange *s, const kvi_exchange_range *range) KVI_NODISCARD;

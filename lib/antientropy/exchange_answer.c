@@ -4,6 +4,7 @@
  */
 #include "antientropy/exchange.h"
 #include "base/error.h"
+#include "port/background.h"
 #include "replica/digests.h"
 #include "replica/key.h"
 
@@ -102,6 +103,7 @@ static void digests_read(kvi_digests *d)
 static int begin_digests(kvi_replica *r, uint64_t from, const kvi_wire_digests *m)
 {
     int err = kvi_answer_check_ready(r);
+    uint32_t limit = m->limit;
     digests_job *job;
 
     if (err)
@@ -118,8 +120,10 @@ static int begin_digests(kvi_replica *r, uint64_t from, const kvi_wire_digests *
     job->id = m->id;
     kvi_digests_init(&job->digests, r->mem, r->budget);
     job->digests.done = digests_read;
+    if (kvi_background_is_congested(r->cluster)) /* exchange_keys.c, 4 */
+        limit = (uint32_t)kvi_min_u64(limit, kvi_exchange_page_keys(r->cluster, from));
     err = kvi_digests_read(&job->digests, r->effects, kvi_digests_seed(r->cluster->ring), m->space,
-                           m->token_from, m->key_after, m->token_to, m->limit);
+                           m->token_from, m->key_after, m->token_to, limit);
     if (err)
         free_job(job);
     return err;

@@ -11,7 +11,8 @@
  *    are compared by their sums, and the page has shown how much each of them has.
  * 3. If this node lacks most keys of the peer's page, it fetches the range in pages.
  * 4. While background work yields, a page is no longer than the link allows, and each one is a step
- *    of the window. A whole page would occupy a narrow link for seconds.
+ *    of the window. A whole page would occupy a narrow link for seconds. A congested peer shortens
+ *    its page itself, because a newcomer asks for the first one before it was told to yield.
  */
 #include "antientropy/exchange.h"
 #include "base/check.h"
@@ -337,14 +338,12 @@ static int send_digests(kvi_exchange_request *q)
 static const kvi_exchange_request_ops DIGESTS_OPS = {KVI_WIRE_DIGESTS_ANSWER, send_digests,
                                                      digests_answered, digests_failed};
 
-/* Returns the number of keys to request for a page (4). */
-static uint32_t page_keys(const kvi_exchange *s)
+uint32_t kvi_exchange_page_keys(const kvi_cluster *c, uint64_t peer)
 {
-    const kvi_cluster *c = s->replica->cluster;
     size_t bytes = (size_t)KVI_DIGESTS_LIMIT_MAX * DIGEST_BYTES;
 
     if (kvi_background_yields(c))
-        bytes = kvi_background_bytes(c, s->peer, 2 * bytes) / 2;
+        bytes = kvi_background_bytes(c, peer, 2 * bytes) / 2;
     return (uint32_t)kvi_max_u64(bytes / DIGEST_BYTES, PAGE_KEYS_MIN);
 }
 
@@ -352,7 +351,7 @@ static int ask_digests(key_range *k)
 {
     int err;
 
-    k->limit = page_keys(k->exchange);
+    k->limit = kvi_exchange_page_keys(k->exchange->replica->cluster, k->exchange->peer);
     err = kvi_exchange_request_begin(k->exchange, &k->request, &DIGESTS_OPS);
     k->exchange->all->window.busy += !err;
     k->state = err ? KEYS_OVER : KEYS_ASKED;

@@ -409,33 +409,50 @@ SYNC_TEST(objects_too_long_to_send_are_still_received)
     free(items);
 }
 
-SYNC_TEST(a_page_of_long_keys_keeps_to_the_memory_budget)
+/* Stores keys of this length at node 1, and starts the nodes. */
+static void store_keys(unsigned count, size_t len)
 {
-    enum { KEYS = 100, KEY_LEN = 5000, BUDGET = 1 << 20 };
-    static char key[KEY_LEN];
-    const kvi_wire_message m = {.kind = KVI_WIRE_DIGESTS,
-                                .u.digests = {.id = 1,
-                                              .space = KVI_KEYSPACE_DEFAULT,
-                                              .token_to = KEYS,
-                                              .limit = KVI_DIGESTS_LIMIT_MAX}};
+    static char key[5000];
     kvt_replica *t = &side[0];
     kvi_buf physical, object = kvt_object(t, false, 7, 1, "a value");
-    const kvt_sent *answer;
 
     kvi_buf_init(&physical, &t->fx.mem);
-    for (uint64_t token = 0; token < KEYS; token++) {
+    for (uint64_t token = 0; token < count; token++) {
         kvi_buf_clear(&physical);
-        OK(kvi_key_data(&physical, KVI_KEYSPACE_DEFAULT, token, kvi_slice_of(key, KEY_LEN)));
+        OK(kvi_key_data(&physical, KVI_KEYSPACE_DEFAULT, token, kvi_slice_of(key, len)));
         kvt_effects_put(&t->fx, kvi_buf_slice(&physical), kvi_buf_slice(&object));
     }
     kvi_buf_deinit(&physical);
     kvi_buf_deinit(&object);
     start();
-    t->r->replica.budget = BUDGET;
-    kvt_receive(t->r, 2, &m);
-    kvt_effects_run(&t->fx);
-    answer = kvt_effects_last(&t->fx, 2, KVI_WIRE_DIGESTS_ANSWER);
-    cr_assert(answer && answer->m.u.digests_answer.more, "the page has all keys");
+}
+
+/* Returns the answer of node 1 to a request for the longest page of digests. */
+static const kvt_sent *longest_page(void)
+{
+    const kvi_wire_message m = {.kind = KVI_WIRE_DIGESTS,
+                                .u.digests = {.id = 1,
+                                              .space = KVI_KEYSPACE_DEFAULT,
+                                              .token_to = KVI_DIGESTS_LIMIT_MAX,
+                                              .limit = KVI_DIGESTS_LIMIT_MAX}};
+    const kvt_sent *answer;
+
+    kvt_receive(side[0].r, 2, &m);
+    kvt_effects_run(&side[0].fx);
+    answer = kvt_effects_last(&side[0].fx, 2, KVI_WIRE_DIGESTS_ANSWER);
+    cr_assert_not_null(answer);
+    return answer;
+}
+
+SYNC_TEST(a_page_of_long_keys_keeps_to_the_memory_budget)
+{
+    enum { BUDGET = 1 << 20 };
+    const kvt_sent *answer;
+
+    store_keys(100, 5000);
+    side[0].r->replica.budget = BUDGET;
+    answer = longest_page();
+    cr_assert(answer->m.u.digests_answer.more, "the page has all keys");
     cr_assert_leq(answer->bytes.len, BUDGET / 8);
 }
 
@@ -512,4 +529,15 @@ SYNC_TEST(rounds_wait_for_long_queues_but_go_on)
     pass(4 * KVI_EXCHANGE_PERIOD_NS);
     cr_assert(same_sum());
     free(items);
+}
+
+SYNC_TEST(a_congested_node_shortens_the_page_that_it_is_asked_for)
+{
+    kvi_cluster *c = &side[0].fx.cluster;
+
+    store_keys(500, 16);
+    c->link_bytes = narrow;
+    cr_assert_not(longest_page()->m.u.digests_answer.more);
+    c->load.crowded_until_ns = c->load.used_until_ns = c->load.queued_until_ns = UINT64_MAX;
+    cr_assert_leq(longest_page()->bytes.len, LINK_BYTES / 4, "the page blocks the link");
 }
