@@ -7,22 +7,24 @@
 #include "port/background.h"
 
 /* How often the first waiting request looks for requests that are stuck (4). */
-#define POLL_NS      (25 * KVI_MS_NS)
+#define POLL_NS              (25 * KVI_MS_NS)
 /* It looks at no more than this many that are only slow. */
-#define LOOK_MAX     64u
+#define LOOK_MAX             64u
 /* Requests of this weight are set aside although their replicas count as reachable. */
-#define SILENT_BYTES (32u << 10)
+#define SILENT_BYTES         (32u << 10)
 /* So are larger ones, after this part of their time-out. */
-#define SILENT_PART  16u
+#define SILENT_PART          16u
+/* For this many target times of a lane, a queue that has ended is expected to return. */
+#define QUEUE_MEMORY_TARGETS 2u
 /* Background work yields to a request that has waited for this long. */
-#define CROWDED_NS   (20 * KVI_MS_NS)
+#define CROWDED_NS           (20 * KVI_MS_NS)
 /* While the budget is used up, requests have this part of their share (6). */
-#define SCARCE_PART  4u
+#define SCARCE_PART          4u
 /* A request counts this much as offered or admitted. All counts are halved at RECENT_MAX. */
-#define RECENT_ONE   16u
-#define RECENT_MAX   (2048u * RECENT_ONE)
+#define RECENT_ONE           16u
+#define RECENT_MAX           (2048u * RECENT_ONE)
 /* With no more than this among the recent requests, writes are rare (7). */
-#define RARE_OFFERS  (16u * RECENT_ONE)
+#define RARE_OFFERS          (16u * RECENT_ONE)
 
 static size_t bytes_of(const kvi_jobs *jobs, const kvi_request *r)
 {
@@ -100,6 +102,14 @@ static bool is_cut_off(const kvi_cluster *cluster, const kvi_request *r)
     return 2 * reached <= preflist.n;
 }
 
+bool kvi_admission_expects_queue(const kvi_cluster *c, const kvi_lane *lane)
+{
+    uint64_t until_ns = c->load.queued_until_ns;
+
+    return c->now_ns < until_ns ||
+           (until_ns != 0 && c->now_ns - until_ns < QUEUE_MEMORY_TARGETS * lane->target_ns);
+}
+
 /* Returns true if a slow request may give up its place, while no link has a queue. A large one has
  * to be slower, because by then a probe would have found a queue. */
 static bool may_step_aside(const kvi_jobs *jobs, const kvi_lane *l, const kvi_lane_place *place)
@@ -115,12 +125,12 @@ static bool may_step_aside(const kvi_jobs *jobs, const kvi_lane *l, const kvi_la
 static void set_stuck_aside(kvi_jobs *jobs)
 {
     const kvi_cluster *cluster = jobs->cluster;
-    bool queued = kvi_cluster_has_queue(cluster);
 
     if (cluster->now_ns < jobs->stuck_poll_ns || !serves(cluster))
         return;
     jobs->stuck_poll_ns = cluster->now_ns + POLL_NS;
     for (kvi_lane *l = jobs->lanes; l < jobs->lanes + KVI_LANES; l++) {
+        bool queued = kvi_admission_expects_queue(cluster, l);
         kvi_list *n = l->flying.next;
         unsigned looked = 0;
 

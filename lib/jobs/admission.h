@@ -36,6 +36,10 @@
  *  writes that run have the same share, and so have those that wait. */
 size_t kvi_admission_share(const kvi_jobs *jobs);
 
+/** Returns true if a link has a long queue, or had one so recently that the requests of the lane
+ *  may have made a new one. A receipt shows that only after it has passed through. */
+bool kvi_admission_expects_queue(const kvi_cluster *c, const kvi_lane *lane);
+
 /** KV_OK: the request may begin now. KVI_PENDING: it waits, and is then started by jobs->restart or
  *  finished. KV_EBUSY, KV_ENOMEM: it is refused. */
 int kvi_admission_ask(kvi_jobs *jobs, kvi_request *request) KVI_NODISCARD;

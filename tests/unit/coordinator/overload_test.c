@@ -281,3 +281,26 @@ OVERLOAD_TEST(frequent_writes_yield_to_gets_even_if_none_runs)
     for (unsigned i = 0; i < GETS; i++)
         cl_request_deinit(&reads[i]);
 }
+
+/* No answer arrives. That is a sign of a failure only if no link has had a queue lately. */
+OVERLOAD_TEST(slow_request_keeps_its_place_just_after_a_queue)
+{
+    kvi_lane *lane = &cl->nodes[nodes[3]].c->jobs.lanes[KVI_LANE_WRITES];
+    cl_request next;
+
+    lane->used_ns = cl->now_ns;
+    lane->window = 1;
+    lane->target_ns = 100 * MS;
+    cl->nodes[nodes[3]].fx.cluster.load.queued_until_ns = cl->now_ns + 1;
+    for (unsigned i = 0; i < 3; i++)
+        cl->cut[nodes[3]][nodes[i]] = true;
+    cl_request_init(cl, &next, KVI_REQUEST_PUT, "key", "next");
+    kvt_cluster_begin(cl, nodes[3], &q);
+    kvt_cluster_begin(cl, nodes[3], &next);
+    kvt_cluster_run_ns(cl, 180 * MS);
+    cr_assert_null(next.r.place.lane, "the lane doubles its load");
+    kvt_cluster_run_ns(cl, 80 * MS);
+    cr_assert_not_null(next.r.place.lane);
+    kvt_cluster_run_ns(cl, 2 * q.r.timeout_ns);
+    cl_request_deinit(&next);
+}
