@@ -67,19 +67,20 @@ typedef struct kvi_strong {
     uint32_t space;
     uint64_t token;
     kvi_buf key;
-    uint64_t writer;    /* in its ballots and in the dot of its write (11) */
-    int64_t expired_ms; /* the time that it tells the voters (5); 0: none */
-    uint64_t restarts;  /* kvi_cluster.restarts when the attempt began */
-    uint64_t begun;     /* the first id of the job */
-    unsigned tries;     /* interruptions so far */
-    bool reads_first;   /* the attempt begins with one round of reads (4) */
-    uint64_t quorum_ns; /* how long the last quorum took that answered without a resend */
-    uint64_t crowd_ns;  /* the time of a round in a crowd (14); 0: it is in none */
-    uint64_t rank;      /* of its guards (17); 0: it has asked for none yet */
-    uint32_t guard_ms;  /* for how long the current attempt asks for a guard; 0: it does not */
-    bool hurried;       /* the current attempt has followed a refusal without a pause (17) */
-    bool queued;        /* a link of this node has had a long queue since it began (16) */
-    bool completes;     /* it counts in kvi_strong_proposer.completing */
+    uint64_t writer;      /* in its ballots and in the dot of its write (11) */
+    int64_t expired_ms;   /* the time that it tells the voters (5); 0: none */
+    uint64_t restarts;    /* kvi_cluster.restarts when the attempt began */
+    uint64_t begun;       /* the first id of the job */
+    unsigned tries;       /* interruptions so far */
+    bool reads_first;     /* the attempt begins with one round of reads (4) */
+    uint64_t quorum_ns;   /* how long the last quorum took that answered without a resend */
+    uint64_t crowd_ns;    /* the time of a round in a crowd (14); 0: it is in none */
+    uint64_t rank;        /* of its guards (17); 0: it has asked for none yet */
+    uint32_t guard_ms;    /* for how long the current attempt asks for a guard; 0: it does not */
+    bool hurried;         /* the current attempt has followed a refusal without a pause (17) */
+    bool queued;          /* a link of this node has had a long queue since it began (16) */
+    bool completes;       /* it counts in kvi_strong_proposer.completing */
+    uint64_t large_epoch; /* the ring in which it counts as a large write (18); 0: it does not */
 
     kvi_strong_key *turn; /* NULL: none yet, or it need not propose anything */
     kvi_list waits;       /* in kvi_strong_key.waiting */
@@ -179,6 +180,17 @@ int kvi_strong_check_get(kvi_strong *s) KVI_NODISCARD;
 /** After a round of promises. Returns KV_EBUSY if s has proposed nothing yet, and the queues leave
  *  too little time to learn the outcome of a proposal (16). */
 int kvi_strong_check_queue(kvi_strong *s) KVI_NODISCARD;
+/** Returns when a request that has just been admitted may begin (19). */
+uint64_t kvi_strong_start_ns(kvi_strong *s);
+/** Takes note that s sends its own write. */
+void kvi_strong_count_proposal(kvi_strong *s);
+/** Removes s from the counts of its proposer. */
+void kvi_strong_count_end(kvi_strong *s);
+/** Makes s wait or end, and returns true, if it has to leave the links to the writes of an
+ *  earlier ring (18). */
+bool kvi_strong_gives_way(kvi_strong *s);
+/** Returns true if s is such a write, and sends its version only to a quorum at first. */
+bool kvi_strong_spares_links(const kvi_strong *s);
 /** At the time-out. Returns KV_EBUSY if s has sent no write, and load explains the delay (16). */
 int kvi_strong_check_overload(const kvi_strong *s) KVI_NODISCARD;
 

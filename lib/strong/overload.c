@@ -1,11 +1,12 @@
 /*
- * What a request to a strong keyspace gives up when it is late: rules 6 and 16 of strong.h.
+ * What a request to a strong keyspace gives up when it is late: rules 6, 16, 18 and 19 of strong.h.
  *
  * Admission (jobs/admission.h) expects a request to need what the last ones did. A change of the
  * ring makes all requests in flight dearer at once, and admission sees that only when they end. So
  * each request looks at the queue again before it sends a value, when refusing is still possible.
  */
 #include "base/error.h"
+#include "jobs/admission.h"
 #include "strong/impl.h"
 
 /* The proposal may meet a new ring. It then takes three rounds: its own, promises, and a second
@@ -13,6 +14,9 @@
  * would keep all strong writes out. */
 #define OUTCOME_ROUNDS 4u
 #define COMPLETING_MAX 2u /* gets of this node that propose a version at once under overload */
+#define GIVE_WAY_PART  4u /* of its time, for which a large write may wait for others */
+#define GROUPS         4u /* that may begin in the time that one write needs on idle links */
+#define NEAR_PART      3u /* below this part of the lane's target, groups gain nothing */
 
 static bool is_get(const kvi_strong *s)
 {
@@ -91,4 +95,88 @@ int kvi_strong_check_overload(const kvi_strong *s)
     for (unsigned i = 0; i < s->voters.count; i++)
         reached |= kvi_node_reachable(s->job.cluster, s->voters.nodes[i]) ? UINT32_C(1) << i : 0;
     return kvi_electorate_is_quorum(&s->voters, reached & ~s->erring) ? refusal() : KV_OK;
+}
+
+/* Messages of one step share an envelope, and so do their answers. So writes that have begun
+ * together stay together, and a narrow link is idle while they wait for the distance. A new ring
+ * makes all of them begin together. The groups are large enough never to limit the rate. */
+uint64_t kvi_strong_start_ns(kvi_strong *s)
+{
+    kvi_strong_proposer *p = s->proposer;
+    const kvi_lane_place *place = &s->request->place;
+    const kvi_lane *lane = place->lane;
+    uint64_t now_ns = kvi_strong_now(s), pause_ns;
+
+    if (!lane || is_get(s) || kvi_list_empty(&lane->waiting) ||
+        !kvi_admission_expects_queue(s->job.cluster, lane) ||
+        NEAR_PART * lane->base_ns < lane->target_ns)
+        return 0;
+    pause_ns = lane->base_ns / GROUPS;
+    if (now_ns >= p->group_ns + pause_ns ||
+        p->group_count > lane->window / place->weight / (GROUPS - 1)) {
+        p->group_ns = kvi_max_u64(p->group_ns + pause_ns, now_ns);
+        p->group_count = 0;
+    }
+    p->group_count++;
+    return p->group_ns;
+}
+
+/* --- large writes while the ring changes ------------------------------------------------------ */
+
+static bool is_large(const kvi_strong *s)
+{
+    return s->request && s->request->value.len >= KVI_ADMISSION_LARGE_BYTES;
+}
+
+static void follow_epoch(kvi_strong_proposer *p, uint64_t epoch)
+{
+    if (epoch == p->large_epoch)
+        return;
+    p->large_before += p->large;
+    p->large = 0;
+    p->large_epoch = epoch;
+}
+
+void kvi_strong_count_proposal(kvi_strong *s)
+{
+    if (!is_large(s) || s->large_epoch)
+        return;
+    s->large_epoch = kvi_ring_epoch(s->job.cluster->ring);
+    follow_epoch(s->proposer, s->large_epoch);
+    s->proposer->large++;
+}
+
+void kvi_strong_count_end(kvi_strong *s)
+{
+    kvi_strong_proposer *p = s->proposer;
+
+    p->completing -= s->completes;
+    if (s->large_epoch == 0)
+        return;
+    if (s->large_epoch == p->large_epoch)
+        p->large--;
+    else
+        p->large_before--;
+}
+
+bool kvi_strong_gives_way(kvi_strong *s)
+{
+    if (!is_large(s) || s->large_epoch || !kvi_cluster_has_queue(s->job.cluster))
+        return false;
+    follow_epoch(s->proposer, kvi_ring_epoch(s->job.cluster->ring));
+    if (s->proposer->large_before == 0)
+        return false;
+    if (kvi_strong_now(s) >= s->since_ns + (s->deadline_ns - s->since_ns) / GIVE_WAY_PART) {
+        kvi_strong_fail(s, refusal());
+        return true;
+    }
+    s->state = KVI_STRONG_WAITING;
+    s->resume_ns = kvi_strong_now(s) + KVI_REQUEST_POLL_NS;
+    return true;
+}
+
+bool kvi_strong_spares_links(const kvi_strong *s)
+{
+    return s->large_epoch && s->large_epoch != s->voters.epoch &&
+           kvi_cluster_has_queue(s->job.cluster);
 }

@@ -78,7 +78,7 @@ static void decide(kvi_strong *s, kvi_slice encoded, bool settled, bool proposin
         if (s->turn)
             s->turn->epoch = 0; /* another node has written since this one */
         end_reads(s);           /* now it has to write */
-    } else {
+    } else if (!kvi_strong_gives_way(s)) {
         kvi_buf_clear(&s->paxos.value);
         err = kvi_object_encode(&o, &s->paxos.value);
         if (err)
@@ -128,6 +128,7 @@ void kvi_strong_advance(kvi_strong *s, enum kvi_paxos_next next)
                 s->first_epoch = s->first ? s->first_epoch : s->voters.epoch;
                 s->first = s->first ? s->first : s->paxos.ballot.counter;
                 s->proposed = s->voters;
+                kvi_strong_count_proposal(s);
             }
             s->last = s->paxos.ballot.counter;
             kvi_strong_begin_round(s, KVI_STRONG_ACCEPTING);

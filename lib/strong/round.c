@@ -98,11 +98,11 @@ static uint32_t choose_first(const kvi_strong *s)
 {
     uint32_t all = kvi_electorate_all(&s->voters), first = 0;
 
-    if (s->refresh || s->tries > 0 || s->state == KVI_STRONG_ACCEPTING)
+    if (s->state == KVI_STRONG_ACCEPTING ? !kvi_strong_spares_links(s) : s->refresh || s->tries > 0)
         return all;
     while (!kvi_electorate_is_quorum(&s->voters, first)) {
         uint32_t among = kvi_electorate_wanted(&s->voters, first);
-        unsigned i = s->state == KVI_STRONG_READING
+        unsigned i = s->state != KVI_STRONG_PREPARING
                          ? choose_reader(s, among)
                          : kvi_nearest(s->job.cluster, s->voters.nodes, among);
 
@@ -160,6 +160,22 @@ void kvi_strong_note_latency(kvi_strong *s, unsigned i)
         kvi_latency_took(latency, kvi_strong_now(s) - s->voter[i].asked_ns);
 }
 
+/* Returns true if queues explain why these voters have not accepted the proposal yet. Further
+ * copies would delay it. But a disk may hang, so half of the time is left for the others. */
+static bool is_sending(const kvi_strong *s, uint32_t voters)
+{
+    const kvi_cluster *c = s->job.cluster;
+
+    for (unsigned i = 0; i < s->voters.count; i++) {
+        uint64_t node = s->voters.nodes[i];
+
+        if (voters >> i & 1 && node != c->self && !kvi_cluster_is_busy(c, node))
+            return false;
+    }
+    return s->state == KVI_STRONG_ACCEPTING &&
+           kvi_strong_now(s) < s->round_ns + (s->deadline_ns - s->round_ns) / 2;
+}
+
 /* Adds the other voters to the round when one of the first is late, or if their answers were not
  * enough. */
 static void ask_others(kvi_strong *s)
@@ -169,7 +185,8 @@ static void ask_others(kvi_strong *s)
     for (unsigned i = 0; i < s->voters.count; i++)
         silent |= s->voter[i].answered ? 0 : UINT32_C(1) << i;
     if (s->asked != all && s->ask_all_ns != 0 && kvi_strong_now(s) >= s->ask_all_ns)
-        s->ask_all_ns = s->round_ns + patience_ns(s, true);
+        s->ask_all_ns = is_sending(s, silent & s->asked) ? kvi_strong_now(s) + KVI_RESEND_POLL_NS
+                                                         : s->round_ns + patience_ns(s, true);
     if (s->asked == all || ((silent & s->asked) && kvi_strong_now(s) < s->ask_all_ns))
         return;
     s->job.jobs->stats.hedged_reads += s->state == KVI_STRONG_READING && (silent & s->asked);

@@ -160,7 +160,7 @@ static void attempt(kvi_strong *s)
         err = check_clock(s);
     if (!err)
         err = kvi_strong_check_get(s);
-    if (err == KVI_PENDING)
+    if (err == KVI_PENDING || (!err && kvi_strong_gives_way(s)))
         return;
     if (err) {
         kvi_strong_fail(s, err);
@@ -198,7 +198,7 @@ static void attempt(kvi_strong *s)
 static void end(kvi_strong *s)
 {
     KVI_ASSERT(!s->request && !s->refresh);
-    s->proposer->completing -= s->completes;
+    kvi_strong_count_end(s);
     kvi_strong_leave(s);
     kvi_job_end(&s->job);
     kvi_paxos_deinit(&s->paxos);
@@ -529,6 +529,7 @@ int kvi_strong_begin(kvi_strong_proposer *proposer, kvi_request *request)
         return err;
     s->request = request;
     s->reads = request->call == KVI_REQUEST_GET ? 0 : KVI_STRONG_READS;
+    s->resume_ns = kvi_strong_start_ns(s);
     request->state = &s->job;
     KVI_STRONG_STORY(s, "%s", kvi_request_call_name(request->call));
     return KV_OK;

@@ -43,7 +43,8 @@
  *    others are no quorum, the request starts again and needs the answers of all voters.
  * 9. Reads and promises are first requested from a quorum, with this node if it is a voter. The
  *    other voters are asked when one of these is late, and in every round after an interruption.
- *    Versions are sent to all voters. During a plan, reads prefer the voters that keep the key.
+ *    Versions are sent to all voters, but see 18. During a plan, reads prefer the voters that keep
+ *    the key.
  * 10. A write succeeds only by a version that a majority has accepted after the request began. So a
  *    delete writes a tombstone even if the key has no value. That ballot is above those of all
  *    writes that had ended as uncertain, which therefore cannot take effect any more.
@@ -74,6 +75,10 @@
  *    promises (replica/guards.h). The write with the earliest deadline gets it, and no promise to
  *    another proposer comes before its version. If its ballot is refused, it tries a higher one at
  *    once, while it has the guard.
+ * 18. A new ring makes all writes in flight send their versions again. If these are large and a
+ *    link has a long queue, they go only to a quorum at first, and further large writes wait until
+ *    they have ended, or end with KV_EBUSY. Anti-entropy brings the other voters up to date.
+ * 19. While writes wait for admission and a link has a long queue, they begin in several groups.
  *
  * Step functions of the node's owner thread.
  */
@@ -115,6 +120,10 @@ typedef struct kvi_strong_proposer {
     size_t idle_bytes;    /* memory of these */
     unsigned completing;  /* gets that propose a version (16) */
     uint64_t quickest_ns; /* the shortest round of promises so far */
+    /* Large writes in progress that were first proposed in that ring, or in earlier ones (18). */
+    uint64_t large_epoch;
+    unsigned large, large_before;
+    uint64_t group_ns, group_count; /* when the last group of writes begins, and its size (19) */
 } kvi_strong_proposer;
 
 void kvi_strong_proposer_init(kvi_strong_proposer *proposer, kvi_jobs *jobs);
