@@ -7,6 +7,9 @@
  * the document like one of its own. Then it compares: the proposal has succeeded if the adopted
  * document is the proposed one. So the outcome is uncertain only if the deadline passes, or this
  * node gets a later document, before that.
+ *
+ * A document can be longer than the transport takes for all voters at once. So a document that no
+ * voter has refused is sent again with the same ballot, to the voters that have not answered.
  */
 #include <string.h>
 
@@ -93,7 +96,9 @@ void kvi_propose_adopted(kvi_decisions *d, int err, kvi_slice document)
 
 static void own_vote(kvi_decisions *d, uint64_t epoch, const kvi_paxos_answer *answer);
 
-static void ask_voters(kvi_decisions *d)
+/** Sends the current request to a set of voters. The first of them changes with each try, because
+ *  the transport may have space for only one. */
+static void ask_voters(kvi_decisions *d, uint32_t voters, unsigned first)
 {
     kvi_proposal *p = &d->proposal;
     kvi_paxos_request ask = kvi_paxos_request_of(&p->paxos);
@@ -102,12 +107,19 @@ static void ask_voters(kvi_decisions *d)
                                           .accept = ask.kind == KVI_PAXOS_ACCEPT,
                                           .counter = ask.ballot.counter,
                                           .document = ask.value}};
+    bool own = false;
 
     try_later(d); /* if no majority answers until then */
-    for (unsigned i = 0; i < p->voter_count; i++)
-        if (p->voters[i] != d->cluster->self)
+    for (unsigned k = 0; k < p->voter_count; k++) {
+        unsigned i = (first + k) % p->voter_count;
+
+        if ((voters >> i & 1) && p->voters[i] == d->cluster->self)
+            own = true;
+        else if (voters >> i & 1)
             kvi_local_send(d->local, p->voters[i], &msg);
-    kvi_vote_cast_own(d, p->epoch, &ask, own_vote);
+    }
+    if (own)
+        kvi_vote_cast_own(d, p->epoch, &ask, own_vote);
 }
 
 /** Proposes a document, after a majority has promised its votes: that of an earlier proposal, which
@@ -130,7 +142,7 @@ static void advance(kvi_decisions *d, enum kvi_paxos_next next)
         next = choose(p);
     switch (next) {
     case KVI_PAXOS_SEND:
-        ask_voters(d);
+        ask_voters(d, UINT32_MAX, 0);
         break;
     case KVI_PAXOS_DONE:
         if (decided(d, kvi_buf_slice(&p->paxos.value)))
@@ -192,13 +204,17 @@ static void tick(void *module)
 {
     kvi_decisions *d = module;
     kvi_proposal *p = &d->proposal;
+    uint32_t missing = kvi_paxos_missing_accepts(&p->paxos);
 
     if (d->cluster->now_ns >= p->deadline) {
         end(d, p->sent ? KV_EUNCERTAIN : KV_EUNAVAILABLE);
-    } else {
-        p->tries++;
-        advance(d, kvi_paxos_begin(&p->paxos, false));
+        return;
     }
+    p->tries++;
+    if (missing && !kvi_paxos_is_refused(&p->paxos))
+        ask_voters(d, missing, p->tries);
+    else
+        advance(d, kvi_paxos_begin(&p->paxos, false));
 }
 
 const kvi_timer kvi_propose_timer = {.due_ns = due_ns, .run = tick};

@@ -121,6 +121,14 @@ static inline bool kvi_paxos_is_refused(const kvi_paxos_proposer *p)
     return p->refused != 0;
 }
 
+/** Returns the voters whose answer to the current accept is missing; 0: there is no such accept. */
+static inline uint32_t kvi_paxos_missing_accepts(const kvi_paxos_proposer *p)
+{
+    uint32_t all = (UINT32_C(1) << p->voter_count) - 1;
+
+    return p->asked == KVI_PAXOS_ACCEPT ? all & ~(p->granted | p->refused) : 0;
+}
+
 /** Returns true if an accept of a change was sent. */
 static inline bool kvi_paxos_has_sent_accept(const kvi_paxos_proposer *p)
 {

@@ -226,6 +226,30 @@ Test(decisions_voters, of_two_documents_one_wins)
     nodes_end(n);
 }
 
+Test(decisions_voters, queue_for_one_document_is_enough)
+{
+    kvi_sim_link_shape narrow = {.rate = 100000};
+    nodes *n = nodes_form(5);
+    kvi_buf document;
+    char name[64];
+
+    for (unsigned i = 0; i < 16; i++) { /* so the document is much longer than other messages */
+        snprintf(name, sizeof name, "s%059u", i);
+        replace(n, 0, name);
+        nodes_run(n, 100);
+        OK(replacing[0].result);
+    }
+    kvi_buf_init(&document, &n->mem);
+    OK(kvi_ring_encode(kvi_node_ring(n->m[0].node), &document));
+    narrow.queue_bytes = document.len + document.len / 2;
+    kvi_buf_deinit(&document);
+    OK(kvi_sim_links_shape(&n->net.links, &narrow));
+    replace(n, 0, "space");
+    nodes_run(n, 1001);
+    OK(replacing[0].result);
+    nodes_end(n);
+}
+
 Test(decisions_voters, proposal_that_no_voter_received_is_unavailable)
 {
     nodes *n = nodes_form(3);
