@@ -41,6 +41,14 @@ typedef struct kvi_decisions_outlet {
     void (*answered)(void *user, const kvi_wire_change_answer *answer);
 } kvi_decisions_outlet;
 
+/** How this voter has fared against other proposers in one epoch (propose.c). */
+typedef struct kvi_contest {
+    uint64_t epoch;
+    unsigned defeats;      /* attempts that some voters have granted, and others refused */
+    bool granted, refused; /* of the last attempt */
+    uint64_t resume_ns;    /* no attempt begins earlier */
+} kvi_contest;
+
 /** The ring document that this voter proposes as the next one (propose.c). */
 typedef struct kvi_proposal {
     uint64_t epoch; /* of the register; 0: no proposal is in progress */
@@ -53,6 +61,7 @@ typedef struct kvi_proposal {
     bool foreign; /* this node has switched to another cluster since (membership/bootstrap.c) */
     unsigned tries;
     uint64_t retry_at, deadline;
+    kvi_contest contest;
     void (*done)(kvi_decisions *d, int err);
 } kvi_proposal;
 

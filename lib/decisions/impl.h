@@ -15,6 +15,11 @@
  * It doubles with each attempt, up to the maximum. */
 #define KVI_PROPOSE_PAUSE_NS     (100 * KVI_MS_NS)
 #define KVI_PROPOSE_PAUSE_MAX_NS (16 * KVI_PROPOSE_PAUSE_NS)
+/* After more defeats in one epoch, a voter pauses for a random time. Each further defeat adds these
+ * rounds to its limit, until there is time for an attempt of every voter. */
+#define KVI_PROPOSE_DEFEATS_FEW  3u
+#define KVI_PROPOSE_YIELD_ROUNDS 4u
+#define KVI_PROPOSE_YIELD_MAX_NS (10 * KVI_SECOND_NS)
 
 /* Pause after a failure of kvi_adopt_update_peers(). */
 #define KVI_ADDRESSES_PERIOD_NS KVI_SECOND_NS /* between checks for new addresses */

@@ -10,6 +10,10 @@
  *
  * A document can be longer than the transport takes for all voters at once. So a document that no
  * voter has refused is sent again with the same ballot, to the voters that have not answered.
+ *
+ * Several distant voters can interrupt each other without end. A voter that was interrupted often
+ * in one epoch therefore pauses for several rounds. The pause outlasts its proposal, because a
+ * change expires sooner, and its requester then asks again.
  */
 #include <string.h>
 
@@ -35,9 +39,8 @@ static void end(kvi_decisions *d, int err)
     p->done(d, err);
 }
 
-/** Plans the next attempt. The pause is random, so that two competing proposers do not collide
- *  again and again. It begins when the farthest voter could have answered. */
-static void try_later(kvi_decisions *d)
+/** Returns when the farthest voter could have answered a request that is sent now. */
+static uint64_t answered_ns(const kvi_decisions *d)
 {
     const kvi_proposal *p = &d->proposal;
     uint64_t answer_ns = d->cluster->now_ns;
@@ -45,8 +48,35 @@ static void try_later(kvi_decisions *d)
     for (unsigned i = 0; i < p->voter_count; i++)
         if (p->voters[i] != d->cluster->self && kvi_local_reaches(d->local, p->voters[i]))
             answer_ns = kvi_max_u64(answer_ns, kvi_resend_answer_ns(d->cluster, p->voters[i]));
+    return answer_ns;
+}
+
+/** Plans the next attempt. The pause is random, so that two competing proposers do not collide
+ *  again and again. It begins when the farthest voter could have answered. */
+static void try_later(kvi_decisions *d)
+{
     d->proposal.retry_at =
-        answer_ns + kvi_backoff_jittered_ns(BACKOFF, d->proposal.tries, &d->cluster->rng);
+        answered_ns(d) + kvi_backoff_jittered_ns(BACKOFF, d->proposal.tries, &d->cluster->rng);
+}
+
+/** Judges the last attempt. Returns true if the next one has to leave time to other proposers. An
+ *  attempt that no voter has granted does not count: it has interrupted no one. */
+static bool yields(kvi_decisions *d)
+{
+    kvi_contest *c = &d->proposal.contest;
+    uint64_t now_ns = d->cluster->now_ns;
+
+    if (c->granted && c->refused && ++c->defeats > KVI_PROPOSE_DEFEATS_FEW) {
+        uint64_t round_ns = answered_ns(d) - now_ns + KVI_PROPOSE_PAUSE_NS;
+        uint64_t rivals =
+            kvi_min_u64(c->defeats - KVI_PROPOSE_DEFEATS_FEW, d->proposal.voter_count);
+        uint64_t most_ns = rivals * KVI_PROPOSE_YIELD_ROUNDS * round_ns;
+
+        c->resume_ns = now_ns + kvi_rng_below(&d->cluster->rng,
+                                              kvi_min_u64(most_ns, KVI_PROPOSE_YIELD_MAX_NS));
+    }
+    c->granted = c->refused = false;
+    return now_ns < c->resume_ns;
 }
 
 /* --- a decision --------------------------------------------------------------------------- */
@@ -159,14 +189,27 @@ static void advance(kvi_decisions *d, enum kvi_paxos_next next)
     }
 }
 
+static void begin_attempt(kvi_decisions *d)
+{
+    kvi_proposal *p = &d->proposal;
+
+    if (yields(d))
+        p->retry_at = p->contest.resume_ns;
+    else
+        advance(d, kvi_paxos_begin(&p->paxos, false));
+}
+
 /** Handles the answer of a voter, which may be this node, about the document of this epoch. */
 static void receive(kvi_decisions *d, uint64_t voter, uint64_t epoch,
                     const kvi_paxos_answer *answer)
 {
     kvi_proposal *p = &d->proposal;
 
-    if (p->epoch == epoch && !p->decided && !d->local->closing)
-        advance(d, kvi_paxos_receive(&p->paxos, voter, answer));
+    if (p->epoch != epoch || p->decided || d->local->closing)
+        return;
+    if (answer->ballot.counter == p->paxos.ballot.counter)
+        *(answer->granted ? &p->contest.granted : &p->contest.refused) = true;
+    advance(d, kvi_paxos_receive(&p->paxos, voter, answer));
 }
 
 static void own_vote(kvi_decisions *d, uint64_t epoch, const kvi_paxos_answer *answer)
@@ -214,7 +257,7 @@ static void tick(void *module)
     if (missing && !kvi_paxos_is_refused(&p->paxos))
         ask_voters(d, missing, p->tries);
     else
-        advance(d, kvi_paxos_begin(&p->paxos, false));
+        begin_attempt(d);
 }
 
 const kvi_timer kvi_propose_timer = {.due_ns = due_ns, .run = tick};
@@ -262,6 +305,8 @@ int kvi_propose(kvi_decisions *d, const kvi_ring *next, uint64_t deadline,
     }
     kvi_paxos_deinit(&p->paxos);
     kvi_paxos_init(&p->paxos, d->mem, d->cluster->self, counter, p->voters, p->voter_count);
-    advance(d, kvi_paxos_begin(&p->paxos, false));
+    if (p->contest.epoch != p->epoch)
+        p->contest = (kvi_contest){.epoch = p->epoch};
+    begin_attempt(d);
     return KV_OK;
 }

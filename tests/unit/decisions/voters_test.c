@@ -226,6 +226,31 @@ Test(decisions_voters, of_two_documents_one_wins)
     nodes_end(n);
 }
 
+/* Each proposal expires after a few rounds, and all voters begin the next one at once. */
+Test(decisions_voters, distant_rivals_leave_each_other_time)
+{
+    const kvi_sim_link_shape far = {.far_ns = 200 * MS};
+    nodes *n = nodes_form(5);
+    uint64_t epoch = nodes_epoch(n, 0);
+    unsigned names = 0, ms = 0;
+    char name[16];
+
+    OK(kvi_sim_links_shape(&n->net.links, &far));
+    nodes_run(n, 10000); /* the nodes learn their round trips */
+    for (; nodes_epoch(n, 0) == epoch; ms += 10) {
+        cr_assert_lt(ms, 30000, "no document is decided");
+        for (unsigned i = 0; i < n->count; i++) {
+            if (kvi_propose_is_busy(&n->m[i].node->decisions) || n->m[i].node->local.next ||
+                ms < 200 * i)
+                continue;
+            snprintf(name, sizeof name, "s%u", names++);
+            replace(n, i, name);
+        }
+        nodes_run(n, 10);
+    }
+    nodes_end(n);
+}
+
 Test(decisions_voters, queue_for_one_document_is_enough)
 {
     kvi_sim_link_shape narrow = {.rate = 100000};
