@@ -424,6 +424,42 @@ Test(strong_outcome, a_write_is_not_repeated_after_its_register_was_removed)
     kvt_cluster_free(cl);
 }
 
+/* The proposals of a new key are lost until another key of its partition was removed. The voters
+ * then show no history, as they would if the key itself had been written and removed. */
+Test(strong_outcome, the_removal_of_another_key_makes_no_write_uncertain)
+{
+    kvt_cluster *cl;
+    uint32_t space = start(&cl, 1, 4, 3, NULL);
+    unsigned nodes[KVI_RING_LIST_MAX];
+    uint64_t removed = 0;
+    cl_request put, removal;
+
+    begin_collections(cl);
+    cr_assert_eq(cl_preflist(cl, "k", 3, nodes), 4);
+    cl_request_init(cl, &removal, KVI_REQUEST_DELETE, "other{k}", NULL);
+    removal.r.space = space;
+    cr_assert_eq(kvt_cluster_call(cl, nodes[3], &removal), KV_OK);
+    ask(cl, &put, space, KVI_REQUEST_PUT, "new");
+    put.r.timeout_ns = 6 * KVI_GC_GRACE_MS * MS;
+    kvt_cluster_begin(cl, nodes[3], &put);
+    while (removed == 0) {
+        cr_assert(kvt_cluster_step(cl) && put.dones == 0);
+        for (cl_parcel *p = cl->parcels; p < cl->parcels + cl->parcel_count; p++)
+            if (p->sent.m.kind == KVI_WIRE_REGISTER && p->sent.m.u.reg.key.len == 1 &&
+                p->sent.m.u.reg.what == KVI_WIRE_REGISTER_ACCEPT)
+                p->at_ns = KVI_NEVER / 2;
+        for (unsigned i = 0; i < cl->count; i++)
+            removed += kvi_gc_statistics(&cl->nodes[i].r->gc).removed;
+    }
+    while (put.dones == 0)
+        cr_assert(kvt_cluster_step(cl));
+    cr_assert_eq(put.r.err, KV_OK, "the collection ends the put: %s", put.r.detail);
+    cr_assert(finds(cl, nodes[0], space, "new"));
+    cl_request_deinit(&removal);
+    cl_request_deinit(&put);
+    kvt_cluster_free(cl);
+}
+
 /* One voter shows the value with its promise. The others promise after the key was deleted and
  * removed, so they show no version at all. */
 Test(strong_outcome, a_promise_from_before_a_removal_brings_no_value_back)
