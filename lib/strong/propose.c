@@ -7,6 +7,8 @@
 #include "replica/removals.h"
 #include "strong/impl.h"
 
+#define LONG_VERSION_BYTES (8u << 10)
+
 static const kvi_backoff BACKOFF = {.first_ns = KVI_STRONG_PAUSE_NS,
                                     .max_ns = KVI_STRONG_PAUSE_MAX_NS};
 
@@ -273,6 +275,21 @@ static uint64_t queued_ns(const kvi_strong *s)
     return next;
 }
 
+/* Returns until when a refresh waits for the missing promises of a round that was refused. They
+ * bring a long version, which the next round would ask for again. No client waits for it. */
+static uint64_t promises_ns(const kvi_strong *s)
+{
+    uint64_t until_ns = 0;
+
+    if (!s->refresh || s->state != KVI_STRONG_PREPARING || s->paxos.value.len < LONG_VERSION_BYTES)
+        return 0;
+    for (unsigned i = 0; i < s->voters.count; i++)
+        if (!s->voter[i].answered && s->voter[i].resend.tries == 1 &&
+            kvi_node_reachable(s->job.cluster, s->voters.nodes[i]))
+            until_ns = kvi_max_u64(until_ns, s->voter[i].resend.due_ns);
+    return until_ns;
+}
+
 void kvi_strong_end_lost_round(kvi_strong *s)
 {
     bool reading = s->state == KVI_STRONG_READING;
@@ -288,6 +305,10 @@ void kvi_strong_end_lost_round(kvi_strong *s)
         s->late_ns = kvi_max_u64(s->late_ns, queued_ns(s));
         if (kvi_strong_now(s) < s->late_ns)
             return;
+    }
+    if (late && kvi_strong_now(s) < promises_ns(s)) {
+        s->late_ns = promises_ns(s);
+        return;
     }
     if (reading && s->reads_first) {
         end_reads(s);

@@ -258,6 +258,34 @@ OVERLOAD_TEST(a_newcomer_that_is_behind_gets_a_copy)
     kvi_buf_deinit(&copy);
 }
 
+/* One voter refuses the first ballot at once, while the promise of another one is slow. */
+OVERLOAD_TEST(a_refresh_asks_once_for_a_long_version)
+{
+    static const char VALUE[20000];
+    kvi_refresh refresh = {.space = space, .key = kvi_slice_of("k", 1), .done = note_end};
+
+    cl_request_init(cl, &q, KVI_REQUEST_PUT, "k", NULL);
+    q.r.space = space;
+    q.r.value = kvi_slice_of(VALUE, sizeof VALUE);
+    kvt_cluster_begin(cl, origin, &q);
+    cr_assert_eq(finish(&q), KV_OK);
+    kvt_cluster_run_ns(cl, KVI_STRONG_PROMISE_NS);
+    memset(&seen, 0, sizeof seen);
+    cr_assert_eq(kvi_strong_refresh(&cl->nodes[old[0]].c->proposer, &refresh), KV_OK);
+    while (seen.promises == 0)
+        step();
+    delay_ns[old[2]] = 100 * MS;
+    for (bool refused = false; refresh.done; step())
+        for (size_t i = 0; i < cl->parcel_count && !refused; i++) {
+            kvi_wire_message *m = &cl->parcels[i].sent.m;
+
+            refused = cl->parcels[i].from == old[1] && m->kind == KVI_WIRE_REGISTER_ANSWER;
+            if (refused)
+                m->u.reg_answer.granted = false;
+        }
+    cr_assert(refresh.err == KV_OK && seen.promises == 2, "%u requests", seen.promises);
+}
+
 /* --- refusals --------------------------------------------------------------------------------- */
 
 /* The time-out of a request is three seconds. */
