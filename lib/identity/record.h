@@ -106,6 +106,8 @@ typedef struct kvi_record_write {
 /** Writes w->bytes as the record with this letter, then calls w->done. The record is durable then,
  *  unless the store is ephemeral. */
 void kvi_record_begin(kvi_identity *me, char letter, kvi_record_write *w);
+/** Calls w->done in a later step, as if w->bytes were written. The next session finds no record. */
+void kvi_record_pretend(kvi_identity *me, kvi_record_write *w);
 
 /** Returns the identity for a new session: reads the record, or generates an identity if there is
  *  none, and raises the incarnation. The caller writes it (kvi_identity_encode, under

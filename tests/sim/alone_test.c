@@ -1,6 +1,7 @@
 /*
  * A cluster of one node is copied, and both copies are used. From then on each one has its own data
- * and accepts members of its own (identity/directory.h, 4).
+ * and accepts members of its own (identity/directory.h, 4). A store that waits to join becomes a
+ * cluster of its own only if it is used without a network (membership/document.c).
  */
 #define MACHINES 4
 
@@ -97,4 +98,40 @@ Test(alone, a_copy_of_the_only_node_is_a_cluster_of_its_own, .init = begin_alone
         cr_assert(r.count == 1 && memcmp(r.values[0].data, seeds[i], 2) == 0);
         kv_result_free(&r);
     }
+}
+
+Test(alone, opening_a_store_that_waits_to_join_creates_no_cluster, .init = begin_alone,
+     .fini = end_cluster)
+{
+    kv_options o = KV_OPTIONS_INIT;
+    kv *inspected;
+
+    open_at(1, "m2");
+    OK(kv_sim_crash(sim, 1, KV_SIM_PROCESS_END));
+    OK(kv_sim_open(sim, 1, &o, &inspected));
+    OK(kv_close(inspected));
+    o.flags = KV_READ_ONLY;
+    OK(kv_sim_open(sim, 1, &o, &inspected));
+    cr_assert_eq(kv_get(inspected, "both", 4, NULL, NULL), KV_ENOTFOUND);
+    OK(kv_close(inspected));
+    kv_sim_cut(sim, 1, 0, 1);
+    open_at(1, "m0");
+    cr_assert_eq(kv_put(machines[1], "own", 3, "value", 5, NULL, NULL), KV_EUNAVAILABLE);
+    kv_sim_heal(sim);
+    kv_sim_run(sim, 20 * SECOND);
+    OK(kv_get(machines[1], "both", 4, NULL, NULL));
+}
+
+Test(alone, a_store_that_has_not_joined_keeps_what_it_is_given, .init = begin_alone,
+     .fini = end_cluster)
+{
+    const kv_options o = KV_OPTIONS_INIT;
+
+    open_at(1, "m2");
+    OK(kv_sim_crash(sim, 1, KV_SIM_PROCESS_END));
+    OK(kv_sim_open(sim, 1, &o, &machines[1]));
+    OK(kv_put(machines[1], "own", 3, "value", 5, NULL, NULL));
+    OK(kv_sim_crash(sim, 1, KV_SIM_POWER_LOSS));
+    OK(kv_sim_open(sim, 1, &o, &machines[1]));
+    OK(kv_get(machines[1], "own", 3, NULL, NULL));
 }
