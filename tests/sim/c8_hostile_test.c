@@ -110,6 +110,11 @@ static void run_seed(uint64_t seed, uint64_t *sent)
     c8_liar_init(&w->liar, &w->cluster, seed);
     kvi_sim_net_tap(&w->cluster.sim->net, c8_liar_tap, &w->liar);
     cr_assert(c1_cluster_form(&w->cluster), "%s", w->cluster.why);
+    /* The replay of a write for a fallback replica rightly makes it store a hint again. */
+    for (unsigned ms = 0; !c1_cluster_quiet(&w->cluster, &hints); ms++) {
+        cr_assert_lt(ms, 10000, "SEED=%llu: the members do not meet", (unsigned long long)seed);
+        kv_sim_run(w->cluster.sim, C1_MS);
+    }
     write_some(w);
     lie_and_compare(w);
     cr_assert(c1_cluster_quiet(&w->cluster, &hints) && hints == 0,
