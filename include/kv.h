@@ -293,7 +293,7 @@ KV_API int kv_close(kv *db);
  * Placed: returns when r replicas have answered. KV_ESIBLINGS: concurrent writes left several
  * values. The result has all of them, in the same order on every node; a put with its context
  * replaces them. With kv_options.merge, the get returns the merged value instead. KV_EUNAVAILABLE:
- * fewer than r replicas are alive, or answered in time.
+ * fewer than r replicas are alive, or answered in time. KV_EBUSY: the cluster is overloaded.
  */
 KV_API int kv_get(kv *db, const void *key, size_t key_len, const kv_op *op, kv_result *result);
 
@@ -305,7 +305,7 @@ KV_API int kv_get(kv *db, const void *key, size_t key_len, const kv_op *op, kv_r
  * Errors after which nothing was written: KV_EINVAL, KV_ETOOBIG, KV_ENOMEM, KV_ENOSPC, KV_ECONFLICT
  * (condition or context), KV_ENOTSUP (KV_OS or KV_DISK in a store without a log), KV_EBUSY (the
  * condition or context could not be checked because of concurrent writers; placed: the cluster is
- * overloaded and the put was not sent, or 65,536 requests are in progress).
+ * overloaded and no node has taken the put, or 65,536 requests are in progress).
  *
  * KV_ENOSPC: the disk is full, except for a reserve that is needed to free space. Reads and deletes
  * continue. So do batches that delete more keys than they put and, by an estimate, at least as many
