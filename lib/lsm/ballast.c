@@ -107,3 +107,11 @@ bool kvi_lsm_ballast_adopt(kvi_lsm *l, const kvi_dir_entry *listed)
     atomic_store(&l->disk_space.held, bytes);
     return true;
 }
+
+bool kvi_lsm_ballast_release_old(kvi_lsm *l, const kvi_dir_listing *files)
+{
+    for (size_t i = 0; i < files->count; i++)
+        if (kvi_lsm_ballast_adopt(l, &files->files[i]))
+            return kvi_lsm_ballast_release(l);
+    return false;
+}

@@ -5,9 +5,9 @@
  *
  * 1. Created when the disk has less free space than the reserve of disk_space.h. It takes most of
  *    what is left, but no more than a few tables need.
- * 2. Released when a flush, a compaction or the log finds no space, and when the disk is no longer
- *    full. Created again only if more is free than right after the release, so that work that keeps
- *    failing does not go on forever.
+ * 2. Released when a flush, a compaction, the log or a recovery finds no space, and when the disk
+ *    is no longer full. Created again only if more is free than right after the release, so that
+ *    work that keeps failing does not go on forever.
  * 3. The file is named like an unfinished log segment of libkv 0.1.0, so that version deletes or
  *    adopts it when it opens the store. If another program has taken the name, there is no ballast.
  *
@@ -23,6 +23,7 @@
 
 typedef struct kvi_lsm kvi_lsm;
 struct kvi_dir_entry;
+struct kvi_dir_listing;
 
 /** Creates the ballast, unless it exists or background work is writing tables. left: free bytes on
  *  the disk. */
@@ -35,5 +36,8 @@ bool kvi_lsm_ballast_release(kvi_lsm *l);
 /** Returns whether the file is the ballast of an earlier session, and takes it over. For
  *  opening. */
 bool kvi_lsm_ballast_adopt(kvi_lsm *l, const struct kvi_dir_entry *file);
+
+/** Like kvi_lsm_ballast_release(), for the ballast of an earlier session. For opening. */
+bool kvi_lsm_ballast_release_old(kvi_lsm *l, const struct kvi_dir_listing *files);
 
 #endif

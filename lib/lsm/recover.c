@@ -94,6 +94,9 @@ static int roll(kvi_lsm *l, const kvi_lsm_replay *replay)
             ? no
             : KVI_LIST_FIRST(&replay->segments, kvi_lsm_segment, link)->journal.file_no;
     r = kvi_manifest_roll(&l->manifest, &state, no);
+    if (r == KV_ENOSPC && l->manifest.broken == KV_OK &&
+        kvi_lsm_ballast_release_old(l, replay->files))
+        r = kvi_manifest_roll(&l->manifest, &state, no);
     if (r < 0 && l->manifest.broken == KV_OK)
         return r;
     /* The new manifest is in force, or may be: keep the tables written by the replay. */

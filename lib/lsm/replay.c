@@ -84,15 +84,6 @@ static int set_aside(kvi_lsm_replay *r, size_t capacity)
     return KV_OK;
 }
 
-/** Releases the ballast of the last session. Returns whether there was any. */
-static bool release_old_ballast(const kvi_lsm_replay *r)
-{
-    for (size_t i = 0; i < r->files->count; i++)
-        if (kvi_lsm_ballast_adopt(r->lsm, &r->files->files[i]))
-            return kvi_lsm_ballast_release(r->lsm);
-    return false;
-}
-
 /** Writes the oldest full memtable to a table, so that the replay stays within the budget, whatever
  *  the size of the log. */
 static int spill(kvi_lsm_replay *r)
@@ -109,7 +100,7 @@ static int spill(kvi_lsm_replay *r)
     result = kvi_range_tombstone_edit_add_all(&edit.ranges, kvi_memtable_ranges(oldest));
     if (result == KV_OK)
         result = kvi_lsm_build_level0(l, oldest, r->version, &f);
-    if (result == KV_ENOSPC && release_old_ballast(r))
+    if (result == KV_ENOSPC && kvi_lsm_ballast_release_old(l, r->files))
         result = kvi_lsm_build_level0(l, oldest, r->version, &f);
     if (result == KV_OK && f) {
         /* Deleted if no manifest names it. But after a failed salvage, the next one uses it. */

@@ -105,22 +105,39 @@ Test(lsm_ballast, it_takes_the_space_of_tables_that_the_close_deletes)
     engine_end(&t);
 }
 
-/* With smaller memtables, the recovery has to flush some of the log. */
-Test(lsm_ballast, it_is_released_for_a_recovery)
+/* With smaller memtables, the recovery has to flush some of the log. Returns true if it has needed
+ * the ballast beside these free bytes. */
+static bool recover_with(uint64_t free_bytes)
 {
     unsigned n = fill();
+    bool released;
 
     OK(engine_flush(&t));
     for (unsigned i = 0; i < 400; i++)
         engine_delete(&t, i);
     OK(engine_close(&t));
     kvi_sim_env_restart(&t.env);
-    set_capacity(kvi_sim_fs_used(t.env.fs));
+    set_capacity(kvi_sim_fs_used(t.env.fs) + free_bytes);
     t.options.shape.memtable_bytes = 4 << 10;
     engine_open(&t);
+    released = atomic_load(&t.l->disk_space.given) > 0;
     engine_check_none(&t, 0, 400);
     engine_check(&t, 400, n, 0);
     engine_end(&t);
+    return released;
+}
+
+/* The search ends where the tables of the recovery fit, but the new manifest does not. */
+Test(lsm_ballast, it_is_released_for_a_recovery)
+{
+    uint64_t few = 0, enough = 32 << 10;
+
+    cr_assert(recover_with(few) && !recover_with(enough));
+    while (enough - few > 256) {
+        uint64_t middle = (few + enough) / 2;
+
+        *(recover_with(middle) ? &few : &enough) = middle;
+    }
 }
 
 /* A plan or a strong get may use the reserve of a full node. The ballast is a part of it. */
