@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "api/open.h"
+#include "api/store.h"
 #include "os/executor.h"
 #include "sim/scale.h"
 #include "sim/sim_env.h"
@@ -132,17 +133,30 @@ static void empty(memory_run *r)
     }
 }
 
+/** Returns the memory that the node of a placed store uses beside its engine. */
+static size_t node_bytes(const memory_run *r)
+{
+    return kvi_budget_held(&r->db->store->budget, KVI_BUDGET_NET);
+}
+
 static void run(uint64_t seed)
 {
     memory_run r;
     uint64_t first = 0;
+    size_t node_first = 0, grown;
 
     begin(&r, seed);
     for (unsigned round = 0; round < ROUNDS; round++) {
         fill(&r);
-        if (round == 0)
+        if (round == 0) {
             first = r.bytes;
-        cr_assert_geq(r.bytes, first * 3 / 4,
+            node_first = node_bytes(&r);
+        }
+        /* The node keeps buffers for the removal of tombstones, which values cannot use. */
+        grown = node_bytes(&r) - kvi_min_size(node_bytes(&r), node_first);
+        cr_assert_leq(grown, r.memory / 16, "seed %llu, round %u: the node keeps %zu more bytes",
+                      (unsigned long long)seed, round, grown);
+        cr_assert_geq(r.bytes + grown, first * 3 / 4,
                       "seed %llu, round %u: %llu bytes fit, %llu at first: %s",
                       (unsigned long long)seed, round, (unsigned long long)r.bytes,
                       (unsigned long long)first, kv_error_detail());
