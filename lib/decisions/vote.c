@@ -117,8 +117,9 @@ static void written(kvi_record_write *w, int err)
     kvi_paxos_state state;
 
     if (err) {
-        kvi_local_log(v->d->local, KV_LOG_ERROR, "record-not-written",
-                      kvi_log_text("record", "vote"), kvi_log_text("error", kvi_error_name(err)));
+        kvi_local *local = v->d->local;
+
+        kvi_local_note_unwritten(local, &local->unwritten_votes, "vote", kvi_error_name(err));
     } else {
         state_of(&w->bytes, &state);
         if (v->answer.kind == KVI_PAXOS_PREPARE)

@@ -158,8 +158,7 @@ void kvi_adopt_written(kvi_record_write *w, int err)
     if (err) {
         err =
             kvi_error_set(err, "the ring document could not be written (%s)", kvi_error_name(err));
-        kvi_local_log(m->local, KV_LOG_ERROR, "record-not-written", kvi_log_text("record", "ring"),
-                      kvi_log_text("error", kvi_error_detail()));
+        kvi_local_note_unwritten(m->local, &m->local->unwritten_rings, "ring", kvi_error_detail());
         if (!m->ring)
             (void)snprintf(m->local->why, sizeof m->local->why, "%s", kvi_error_detail());
         kvi_ring_free(ring);

@@ -7,6 +7,21 @@
 
 #include "base/error.h"
 
+#define UNWRITTEN_QUIET_NS (10 * KVI_SECOND_NS)
+
+void kvi_local_note_unwritten(kvi_local *local, kvi_unwritten *u, const char *record,
+                              const char *error)
+{
+    u->total++;
+    if (local->cluster->now_ns < u->quiet_until_ns)
+        return;
+    kvi_local_log(local, KV_LOG_ERROR, "record-not-written", kvi_log_text("record", record),
+                  kvi_log_text("error", error), kvi_log_number("count", u->total - u->logged),
+                  kvi_log_number("total", u->total));
+    u->logged = u->total;
+    u->quiet_until_ns = local->cluster->now_ns + UNWRITTEN_QUIET_NS;
+}
+
 const char *kvi_local_address_of(const kvi_local *local, const kvi_ring_member *member)
 {
     const char *known = member->node_id == local->cluster->self && !local->has_network

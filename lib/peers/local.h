@@ -43,6 +43,12 @@ typedef struct kvi_membership_counters {
     uint64_t members, members_alive;      /* current numbers */
 } kvi_membership_counters;
 
+/** Failed writes of a record that other nodes ask for again and again. */
+typedef struct kvi_unwritten {
+    uint64_t total, logged; /* the failures so far, and at the last line of the log */
+    uint64_t quiet_until_ns;
+} kvi_unwritten;
+
 /** What this node says when it asks for admission, and where and when it asks. */
 typedef struct kvi_join_request {
     char *zone;
@@ -78,6 +84,7 @@ typedef struct kvi_local {
     char why[KVI_ERROR_DETAIL_MAX + 1];
     kvi_join_request join;
     kvi_membership_counters counters;
+    kvi_unwritten unwritten_rings, unwritten_votes;
 } kvi_local;
 
 /** Frees the memory of local->join. */
@@ -90,6 +97,10 @@ int kvi_local_set_join(kvi_local *local, const char *zone, uint16_t weight) KVI_
 int kvi_local_add_seed(kvi_local *local, const char *address) KVI_NODISCARD;
 /** Asks the node at this address to let this one join. */
 void kvi_local_send_join(kvi_local *local, const char *seed);
+
+/** Counts a failed write of a record, and logs it unless it has just logged one. */
+void kvi_local_note_unwritten(kvi_local *local, kvi_unwritten *u, const char *record,
+                              const char *error);
 
 /** Returns the address that a member has announced, or else that of the ring document. */
 const char *kvi_local_address_of(const kvi_local *local, const kvi_ring_member *member);

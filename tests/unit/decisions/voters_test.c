@@ -410,6 +410,7 @@ Test(decisions_voters, sole_voter_that_cannot_write_does_not_spin)
 {
     kvi_sim_fs_faults faults = {.error_ppm = {[KVI_SIM_CALL_ANY] = 1000000}};
     nodes *n = nodes_form(1);
+    uint64_t tries;
     asking a;
 
     unwritten = 0;
@@ -421,7 +422,9 @@ Test(decisions_voters, sole_voter_that_cannot_write_does_not_spin)
     nodes_ask(n, 0, &a, "two", NULL);
     nodes_run(n, 2001);
     cr_assert(a.ended == 1 && a.ask.err == KV_EUNAVAILABLE);
-    cr_assert(unwritten > 0 && unwritten < 20, "%u", unwritten);
+    tries = n->m[0].node->local.unwritten_rings.total;
+    cr_assert(tries > 1 && tries < 20, "%llu", (unsigned long long)tries);
+    cr_assert_eq(unwritten, 1, "one line of the log is enough");
     kvi_sim_fs_set_faults(n->m[0].env.fs, NULL);
     kvi_node_close(n->m[0].node);
     n->m[0].node = NULL;
