@@ -471,6 +471,10 @@ static void give_up(origin *o)
 
     if (o->state == KVI_ORIGIN_PARKED)
         KVI_ORIGIN_STORY(o, "stop waiting for the cluster: %s", o->job.cluster->why);
+    /* No takeover teaches later writes to avoid a node that has never told its features. */
+    if (o->state == KVI_ORIGIN_FORWARDED && !o->job.canceled &&
+        !kvi_cluster_has(o->job.cluster, o->to.node, KVI_FEATURE_WITNESSES))
+        kvi_jobs_peer_lost_write(o->job.jobs, o->to.node);
     if (o->state == KVI_ORIGIN_FORWARDED || o->state == KVI_ORIGIN_CLAIMING)
         end(o,
             kvi_error_set(

@@ -287,3 +287,32 @@ CLUSTER_TEST(a_dead_node_is_declared_lost_and_replaced)
         cr_assert(members[i].node != dead && members[i].weight == 100);
     check_all(3);
 }
+
+/* A node whose disk has failed cannot store the document that admits the newcomer, and ignores it.
+ * The other members report that it is alive. */
+Test(api_ring, a_newcomer_avoids_a_coordinator_that_ignores_it, .fini = end_cluster,
+     .description = "one thread")
+{
+    kv_sim_options o = KV_SIM_OPTIONS_INIT;
+    unsigned failed = 0;
+    char key[16];
+
+    o.machines = MACHINES;
+    o.partitions_log2 = 6;
+    OK(kv_sim_new(&o, &sim));
+    for (unsigned i = 0; i < 3; i++)
+        open_machine(i);
+    kv_sim_run(sim, 4 * SECOND);
+    put_edition(1, 10, 1);
+    kv_sim_disk_errors(sim, 0, 1000000);
+    put_edition(1, 10, 2);
+    open_machine(3);
+    kv_sim_run(sim, 5 * SECOND);
+    for (unsigned i = 0; i < 30; i++) {
+        (void)snprintf(key, sizeof key, "new%u", i);
+        failed += kv_put(machines[3], key, strlen(key), "v", 1, NULL, NULL) != KV_OK;
+    }
+    cr_assert_leq(failed, 1);
+    OK(kv_sim_crash(sim, 0, KV_SIM_PROCESS_END));
+    machines[0] = NULL;
+}
