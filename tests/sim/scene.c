@@ -245,7 +245,8 @@ bool kvt_stage_look(kvt_stage *g, unsigned how)
                               (unsigned long long)seq, (unsigned long long)g->shown,
                               (unsigned long long)g->acked, (unsigned long long)g->scene->h.writes);
     for (unsigned i = 0; !wrong && i < KVT_SCENE_SPACES; i++)
-        wrong = kvt_history_compare(&g->scene->h, i, g->shown, kvt_machine_now_ms(&g->m), spaces[i],
-                                    NULL, how, why, sizeof why);
+        if (spaces[i] || !(how & KVT_SCAN_DAMAGED)) /* the damage may be in the space's record */
+            wrong = kvt_history_compare(&g->scene->h, i, g->shown, kvt_machine_now_ms(&g->m),
+                                        spaces[i], NULL, how, why, sizeof why);
     return wrong ? kvt_stage_fail(g, "it does not hold what it held: %s", wrong) : true;
 }
