@@ -38,9 +38,9 @@ static uint64_t entry_due_ns(const void *module)
 
     if (m->ring)
         return UINT64_MAX;
-    if (m->bootstrap.at != 0 && !m->local->next)
-        return kvi_min_u64(m->local->join.at, m->bootstrap.at);
-    return m->local->join.at;
+    if (m->bootstrap.at == 0)
+        return m->local->join.at;
+    return m->local->next ? UINT64_MAX : kvi_min_u64(m->local->join.at, m->bootstrap.at);
 }
 
 /** Takes the next step towards a cluster: creates one, or asks to join one. */

@@ -133,6 +133,30 @@ Test(membership_bootstrap, a_creator_joins_one_that_has_no_seeds)
     }
 }
 
+/* The node is due to ask its seeds, but waits for the document of a cluster that has let it in. */
+Test(membership_bootstrap, a_creator_rests_while_it_writes_a_document)
+{
+    nodes *n = nodes_begin(2);
+    kvi_ring_member member = {.weight = 100, .zone = "", .address = "m1"};
+    kvi_node *node;
+    kvi_ring *ring;
+
+    open_creator(n, 0);
+    nodes_run(n, 100);
+    open_creator(n, 1);
+    node = n->m[1].node;
+    kvi_node_update_time(node);
+    member.node_id = node->cluster.self;
+    OK(kvi_ring_join(kvi_node_ring(n->m[0].node), &member, &ring));
+    cr_assert(kvi_document_write(&node->membership, ring));
+    kvi_timers_invalidate(&node->cluster);
+    kvi_node_step(node, 0, 1);
+    cr_assert_not_null(node->local.next);
+    cr_assert_gt(kvi_timers_due(&node->membership.timers), node->cluster.now_ns);
+    nodes_close(n, 1); /* its document uses the memory of node 0 */
+    nodes_end(n);
+}
+
 /* Node 3 is a client of node 0, which may switch to the cluster of node 1 or 2. */
 Test(membership_bootstrap, a_client_follows_its_node_to_another_cluster)
 {
