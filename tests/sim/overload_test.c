@@ -212,6 +212,16 @@ Test(overload, hints_take_an_idle_link, .init = begin, .fini = end)
     cr_assert_geq(sent, seconds * RATE * 8 / 10, "%llu bytes", (unsigned long long)sent);
 }
 
+/* Returns how long a message would now wait in the longest queue. */
+static uint64_t longest_queue_ns(void)
+{
+    uint64_t empty_ns = sim->world.now_ns;
+
+    for (unsigned i = 0; i < MACHINES * MACHINES; i++)
+        empty_ns = kvi_max_u64(empty_ns, sim->net.links.links[i].empty_ns);
+    return empty_ns - sim->world.now_ns;
+}
+
 Test(overload, put_does_not_wait_behind_all_hints, .init = begin, .fini = end)
 {
     leave_hints();
@@ -219,6 +229,8 @@ Test(overload, put_does_not_wait_behind_all_hints, .init = begin, .fini = end)
         (void)submit(1);
         kv_sim_run(sim, 3 * SECOND / 2);
         cr_assert_eq(stored, i + 1);
+        /* A short put may overtake the queue, but a long one would wait in it. */
+        cr_assert_lt(longest_queue_ns(), 3 * SECOND / 2);
     }
 }
 
