@@ -135,6 +135,38 @@ FORGET_TEST(a_member_tells_a_node_at_another_address)
     FAILS(get(1, 0, &took_ns), KV_EUNAVAILABLE, "older copy");
 }
 
+/* The snapshot of machine 1 knows only machine 0, which has left. Machine 2 has joined since. */
+Test(forget, a_node_learns_it_from_a_member_that_it_does_not_know, .fini = end_cluster)
+{
+    kv_sim_options o = KV_SIM_OPTIONS_INIT;
+    kvi_sim_fs *snapshot;
+
+    o.machines = MACHINES;
+    o.partitions_log2 = 6;
+    OK(kv_sim_new(&o, &sim));
+    machines_n = 2;
+    open_machine(0);
+    open_machine(1);
+    put_edition(0, KEYS, 1);
+    OK(kvi_sim_fs_crash_copy(sim->machines[1].env.fs, KVI_SIM_KEEP, 0, &snapshot));
+    open_machine(2);
+    machines_n = 0;
+    kv_sim_run(sim, 20 * SECOND);
+    OK(kv_leave(machines[0], NULL));
+    shut(0);
+    put_edition(2, KEYS, 2);
+    shut(1);
+    OK(kv_sim_wipe(sim, 1));
+    kvi_sim_fs_free(sim->machines[1].env.fs);
+    sim->machines[1].env.fs = snapshot;
+    kvi_sim_env_restart(&sim->machines[1].env);
+    machines_n = 2;
+    open_machine(1);
+    machines_n = 0;
+    kv_sim_run(sim, 30 * SECOND);
+    cr_assert(has_stopped(1));
+}
+
 /* Machine 2 is down during the session with KV_RESTORED, so it still has the watermark from
  * before. */
 FORGET_TEST(the_loss_is_accepted_for_good_with_kv_restored)
