@@ -257,7 +257,7 @@ $(BUILD)/$1/%.o: %.c $(BUILD)/$1/flags
 	$$(call compile,$1)
 
 $(BUILD)/$1/%.joined.o: $(BUILD)/$1/%.joined.c $(BUILD)/$1/flags
-	$$(call compile,$1,-iquote $$(*D) -Wno-shadow)
+	$$(call compile,$1,-iquote $$(*D) -Wno-shadow -Wno-misleading-indentation)
 
 $(BUILD)/$1/%.parts: FORCE | $(DEPS_GOALS)
 	$$(call record,$$(call parts_of,$1,$$*))
@@ -659,11 +659,12 @@ lint-header: | $(DEPS_GOALS)
 	@sh build-aux/version --check >/dev/null
 	@sh .ci/lint-header '$(FLAGS.lib)'
 
-# .ci/consumers builds the amalgamation only when it is its turn, but any change can break it.
+# .ci/consumers builds the amalgamation only when it is its turn, but any change can break it. In so long a file, the
+# search for misleading indentation takes twenty times as long as all the rest. lint-warnings does it for each source.
 lint-amalgamation: | $(DEPS_GOALS)
 	@mkdir -p $(LINT)
 	@python3 build-aux/amalgamate.py >$(LINT)/kv.c
-	@gcc -Wall -Wextra -Werror -Iinclude -fsyntax-only $(LINT)/kv.c
+	@gcc -Wall -Wextra -Wno-misleading-indentation -Werror -Iinclude -fsyntax-only $(LINT)/kv.c
 	@echo 'lint: amalgamation ok'
 
 lint-size: | $(DEPS_GOALS)
