@@ -27,23 +27,17 @@ static inline void kvt_rng_init(kvt_rng *r, uint64_t seed)
     }
 }
 
-static inline uint64_t kvt_rng_rotl(uint64_t x, int k)
-{
-    return (x << k) | (x >> (64 - k));
-}
-
+/* Unit tests are not optimized, and a sanitizer checks each access to the state. So this function
+ * calls no other, and reads and writes each word once. */
 static inline uint64_t kvt_rng_next(kvt_rng *r)
 {
-    uint64_t *s = r->s;
-    uint64_t result = kvt_rng_rotl(s[1] * 5, 7) * 9;
-    uint64_t t = s[1] << 17;
-    s[2] ^= s[0];
-    s[3] ^= s[1];
-    s[1] ^= s[2];
-    s[0] ^= s[3];
-    s[2] ^= t;
-    s[3] = kvt_rng_rotl(s[3], 45);
-    return result;
+    uint64_t a = r->s[0], b = r->s[1], c = r->s[2] ^ a, d = r->s[3] ^ b, five = b * 5;
+
+    r->s[0] = a ^ d;
+    r->s[1] = b ^ c;
+    r->s[2] = c ^ (b << 17);
+    r->s[3] = d << 45 | d >> 19;
+    return (five << 7 | five >> 57) * 9;
 }
 
 /* Returns a uniform number in [0, n); n > 0. Draws again in the uneven tail, so that there is no
