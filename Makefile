@@ -457,6 +457,8 @@ ENV.asan = ASAN_OPTIONS=detect_leaks=1:strict_string_checks=1:detect_stack_use_a
            UBSAN_OPTIONS=print_stacktrace=1 OPS=$(or $(OPS),400000) KILLS=$(or $(KILLS),20) \
            SECONDS=$(or $(SECONDS),10) \
            KVT_THREADED='$(THREADED_SRC) $(filter-out $(SIMTEST_SRC),$(SUITE_SRC))'
+# The simulations take less time if malloc() keeps more blocks at hand.
+ENV.debug = GLIBC_TUNABLES=glibc.malloc.tcache_count=2000
 # Some tests fork while libuv's threads run; TSan would kill the child.
 ENV.tsan = TSAN_OPTIONS=second_deadlock_stack=1:die_after_fork=0 OPS=$(or $(OPS),300000) KILLS=$(or $(KILLS),10) \
            SECONDS=$(or $(SECONDS),10)
