@@ -20,7 +20,7 @@
 #   AGGRESSIVE=1    link the debug tests with a library that gcc has optimized aggressively, and as a whole
 #   JOINED='asan lint'   these profiles, lint or released compile the sources of a folder as one file; needs Python
 #   UBSAN_TRAP=1    clang's UBSan stops a program with SIGILL, and does not describe the error
-#   QUICK_LINK=1    link the tests with gold, or with lld for clang
+#   QUICK_LINK=1    link the tests at a fixed address, with gold, or with lld for clang
 #   SEED= SEEDS= SECONDS= OPS= KILLS=   are passed to the tests that use them
 
 VERSION := $(shell sh build-aux/version)
@@ -154,7 +154,8 @@ CC.of    = $(or $(CC.$1),$(CC))
 linker_of = $(if $(QUICK_LINK),-no-pie -Wl$(comma)--build-id=none \
               -fuse-ld=$(if $(findstring clang,$(call CC.of,$1)),lld -Wl$(comma)--threads=1,gold))
 # Optimizing a unit test takes longer than running it.
-flags_of = $(OPT.$1) $(if $(filter tests/unit/% $(BUILD)/$1/tests/unit/%.c,$<),-O0) $(CFLAGS)
+flags_of = $(OPT.$1) $(if $(filter tests/unit/% $(BUILD)/$1/tests/unit/%.c,$<),-O0) \
+           $(if $(QUICK_LINK),$(if $(filter-out release,$1),-fno-pic)) $(CFLAGS)
 
 # ---- rules of every profile ---------------------------------------------------------------
 
