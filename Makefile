@@ -5,7 +5,7 @@
 #
 #   release   the libraries, examples, kv_bench      asan      address + undefined + leak
 #   debug     the tests (Criterion)                  tsan      threads
-#   fuzz      libFuzzer targets (clang)              valgrind, coverage, optimized, whole
+#   fuzz      libFuzzer targets (clang)              valgrind, coverage, optimized, counting, whole
 #
 # Reading this file runs no compiler or pkg-config: `make deps demo` must work before they are installed.
 #
@@ -17,7 +17,7 @@
 #   TESTS=FILES     run only the tests of these sources
 #   LANE=clock      run only the tests that depend on the wall clock; LANE=compute: only the others
 #   ASAN_CC=clang   the compiler of the asan profile; TSAN_CC: that of the tsan profile
-#   AGGRESSIVE=1    link the debug tests with a library that gcc has optimized aggressively, and as a whole
+#   AGGRESSIVE=1    link the debug tests with a library that gcc has optimized aggressively, as a whole, and by counted branches
 #   JOINED='asan lint'   these profiles, lint or released compile the sources of a folder as one file; needs Python
 #   UBSAN_TRAP=1    clang's UBSan stops a program with SIGILL, and does not describe the error
 #   QUICK_LINK=1    link the tests at a fixed address, with gold, or with lld for clang
@@ -121,7 +121,7 @@ FLAGS.tests    = -std=c11 -D_GNU_SOURCE -D_FILE_OFFSET_BITS=64 -Iinclude -Ilib -
 
 # Options by profile. PLAIN.x: the tests run under tests/support/plain instead of Criterion. That runs them in one
 # process, which TSan and the leak check need.
-PROFILES = release debug asan tsan fuzz valgrind coverage optimized whole
+PROFILES = release debug asan tsan fuzz valgrind coverage optimized counting whole
 
 CHECKS       = -DKVI_CHECK_LOCKS -fno-omit-frame-pointer
 OPT.release  = -O2 -g
@@ -133,7 +133,15 @@ OPT.fuzz     = -O1 -g $(CHECKS) -fsanitize=fuzzer-no-link,address,undefined $(UN
 OPT.valgrind = -O1 -g $(CHECKS)
 OPT.coverage = -O0 -g $(CHECKS) --coverage -fprofile-update=atomic
 OPT.optimized = -O2 $(INLINING) $(CHECKS)
-OPT.whole    = $(OPT.optimized) -g -flto
+# `whole` is optimized by the counts of branches that `counting` has taken in a few simulations. The two must agree in the
+# passes that come before the counters. The later ones would only cost time in `counting`.
+GUIDED       = -O2 $(INLINING) -DKVI_CHECK_LOCKS --param profile-func-internal-id=1
+OPT.counting = $(GUIDED) -fprofile-arcs -w -fno-inline-functions-called-once --param inline-unit-growth=0 \
+               --param large-unit-insns=0 -fno-ipa-cp -fno-ipa-sra -fno-ipa-icf -fno-tree-pre -fno-code-hoisting \
+               -fno-tree-dominator-opts -fno-tree-loop-optimize -fno-tree-vectorize -fno-gcse -fno-dse -fno-crossjumping \
+               -fno-rerun-cse-after-loop -fno-expensive-optimizations -fno-schedule-insns2 -fno-peephole2 \
+               -fno-reorder-blocks -fira-region=one
+OPT.whole    = $(GUIDED) -g -flto -fbranch-probabilities -Wno-missing-profile
 # So much inlining makes gcc warn of paths that no call takes.
 INLINING     = -finline-limit=1000 -fstrict-aliasing -Wno-maybe-uninitialized -Wno-null-dereference
 
@@ -285,6 +293,20 @@ $(BUILD)/$1/unit_tests $(BUILD)/$1/clock_unit_tests $(call programs,$1,$(PROGRAM
 	  $$(filter %.o,$$^) $$(filter %.a,$$^) $$(if $$(PLAIN.$1),,-lcriterion) $$(LDLIBS)
 endef
 $(foreach p,$(PROFILES),$(eval $(call PROFILE_RULES,$p)))
+
+# A simulation that fails here fails again as a test.
+COUNTED = c1_swarm_test:c1/* s1_power_test:s1/mishaps* s6_model_test:s6/log_a c5_gossip_test:c5/sixty_four
+COUNTED_PROGRAMS = $(foreach c,$(COUNTED),$(BUILD)/counting/$(firstword $(subst :, ,$c)))
+$(COUNTED_PROGRAMS): $(BUILD)/counting/%: $(BUILD)/debug/tests/sim/%.o $(call objects,debug,$(INTERPOSED)) \
+  $(BUILD)/debug/libkvtest.a $(BUILD)/counting/libkvsim.a
+	$(call say,LINK,$@)$(CC) -fprofile-arcs $(LDFLAGS) $(call linker_of,debug) -o $@ $^ \
+	  $(if $(PLAIN),,-lcriterion) $(LDLIBS)
+$(BUILD)/whole/counts: $(COUNTED_PROGRAMS)
+	$(Q)find $(BUILD)/counting $(@D) -name '*.gcda' -delete
+	$(call say,COUNT,$@)set -f; for c in $(COUNTED); do \
+	  SEED=1 SEEDS=8 timeout 300 $(BUILD)/counting/$${c%:*} -j1 --filter $${c#*:} || :; done >$@ 2>&1
+	$(Q)cd $(BUILD)/counting && find . -name '*.gcda' -exec cp --parents -t ../whole {} +
+$(call objects_of,whole,library): $(BUILD)/whole/counts
 
 # Generates the code of the whole library once, and not at the link of each test.
 $(BUILD)/whole/libkvwhole.a: $(call objects_of,whole,library) $(BUILD)/whole/contents
