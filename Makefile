@@ -190,8 +190,10 @@ CLOCK_SRC = $(THREADED_SRC) tests/integration/% tests/unit/os/% tests/unit/trans
 ONLY.tsan = $(THREADED_SRC) tests/integration/%
 UNUSED.tsan = $(wildcard tests/sim/c[0-9]_*.c tests/sim/twin*.c)
 selected  = $(filter-out $(SKIP),$(filter $(or $(TESTS),%),$(filter $(or $(ONLY.$1),%),$2)))
-# $1 profile, $2 sources, $3 name: one program for all their unit tests, and one for each other test.
-programs_of = $(if $(filter $(UNIT_SRC),$2),$(BUILD)/$1/$3) $(call programs,$1,$(filter-out $(UNIT_SRC),$2))
+# $1 profile: the tests that share a program. Under a sanitizer, a program takes long to link and to map its heap.
+united    = $(UNIT_SRC) $(if $(and $(PLAIN.$1),$(filter $1,$(JOINED))),$(filter-out %/c1_swarm_test.c,$(SIMTEST_SRC)))
+# $1 profile, $2 sources, $3 name: one program for those that share it, and one for each other test.
+programs_of = $(if $(filter $(call united,$1),$2),$(BUILD)/$1/$3) $(call programs,$1,$(filter-out $(call united,$1),$2))
 # The longest programs start first, so that no processor is idle at the end.
 LONGEST  = $(wildcard $(patsubst %,tests/%_test.c,sim/c1_swarm sim/s1_power sim/s6_model sim/c4_spaces \
              sim/lost_history sim/c3_collect integration/c7 integration/limits integration/s8_threads))
@@ -216,8 +218,8 @@ OWN_RESOLVER = tests/integration/closed_descriptors_test.c
 # which may depend on that macro.
 SET.library = $(KV_SRC) $(SIM_SRC)
 SET.clock   = $(filter $(UNIT_SRC),$(call clock_src,$1))
-SET.compute = $(filter $(UNIT_SRC),$(call compute_src,$1))
-NOT_JOINED := $(if $(JOINED),$(shell grep -lPz '\n.define [^\0]*\n.include' $(SET.library) $(UNIT_SRC))) transport/%
+SET.compute = $(filter $(call united,$1),$(call compute_src,$1))
+NOT_JOINED := $(if $(JOINED),$(shell grep -lPz '\n.define [^\0]*\n.include' $(SET.library) $(UNIT_SRC) $(SIMTEST_SRC))) transport/%
 # $1 profile, $2 set
 joined_src = $(if $(filter $1,$(JOINED)),$(filter-out $(NOT_JOINED),$(call SET.$2,$1)))
 objects_of = $(call objects,$1,$(filter-out $(call joined_src,$1,$2),$(call SET.$2,$1)) \
@@ -259,7 +261,7 @@ $(BUILD)/$1/contents: FORCE | $(DEPS_GOALS)
 	  $$(call tested_library,$1) $$(filter $1,$$(JOINED)))
 
 $(BUILD)/$1/selection: FORCE | $(DEPS_GOALS)
-	$$(call record,$$(call selected,$1,$$(UNIT_SRC)) $$(CLOCK_SRC))
+	$$(call record,$$(call selected,$1,$$(call united,$1)) $$(CLOCK_SRC))
 
 $(BUILD)/$1/%.o: %.c $(BUILD)/$1/flags
 	@mkdir -p $$(@D)
@@ -649,7 +651,7 @@ LINT_SKIP.gcc   = $(BUILT_RELEASE) $(BUILT_TESTS)
 LINT_SKIP.clang = $(filter-out lib/os/lock.c,$(BUILT_ASAN))
 LINT_REL        = $(REL)
 LINT_KEPT       = $(patsubst %.o,%.warnings,$(call objects,release,$(BUILT_RELEASE)) \
-                    $(call objects,debug,$(BUILT_TESTS)) $(call objects,asan,$(filter-out $(SET.library) $(UNIT_SRC),$(BUILT_ASAN))) \
+                    $(call objects,debug,$(BUILT_TESTS)) $(call objects,asan,$(filter-out $(SET.library) $(call united,asan),$(BUILT_ASAN))) \
                     $(foreach set,library clock compute,$(call objects_of,asan,$(set))))
 endif
 lint-gcc lint-clang: lint-%: | $(DEPS_GOALS)

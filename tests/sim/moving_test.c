@@ -20,7 +20,7 @@
 #define S          KVI_SECOND_NS
 #define POLL_NS    (S / 10)
 #define MACHINES   4u
-#define LAST       (MACHINES - 1)
+#define NEWEST     (MACHINES - 1)
 #define SPACE_KEYS 5u /* of each second named keyspace; the others are empty */
 
 enum change { JOIN, LEAVE, WIPE, REPAIR };
@@ -131,9 +131,9 @@ static bool count_objects(const cluster *c, unsigned i, uint64_t *count)
  * key. */
 static bool is_over(const cluster *c, enum change change)
 {
-    uint64_t objects = 0, last = node_of(c, LAST)->cluster.self;
+    uint64_t objects = 0, last = node_of(c, NEWEST)->cluster.self;
 
-    for (unsigned i = 0; i < (change == LEAVE ? LAST : MACHINES); i++) {
+    for (unsigned i = 0; i < (change == LEAVE ? NEWEST : MACHINES); i++) {
         const kvi_ring *ring = node_of(c, i)->cluster.ring;
         const kvi_ring_member *member = ring ? kvi_ring_member_of(ring, last) : NULL;
 
@@ -161,7 +161,7 @@ static void begin_change(cluster *c, enum change change)
 
     if (change == LEAVE) {
         removal.what = KV_RING_REMOVE;
-        removal.node = node_of(c, LAST)->cluster.self;
+        removal.node = node_of(c, NEWEST)->cluster.self;
         plan.changes = &removal;
         plan.change_count = 1;
         OK(kv_ring_plan(c->db[0], &plan, NULL));
@@ -169,10 +169,10 @@ static void begin_change(cluster *c, enum change change)
         return;
     }
     if (change == WIPE) {
-        OK(kv_close(c->db[LAST]));
-        OK(kv_sim_wipe(c->sim, LAST));
+        OK(kv_close(c->db[NEWEST]));
+        OK(kv_sim_wipe(c->sim, NEWEST));
     }
-    open_node(c, LAST, false);
+    open_node(c, NEWEST, false);
 }
 
 /* Leaves the cluster open, and returns how long the change took. */
@@ -180,7 +180,7 @@ static uint64_t run(cluster *c, shape sizes, enum change change, enum network ne
 {
     uint64_t begin_ns;
 
-    begin(c, sizes, change == JOIN ? LAST : MACHINES);
+    begin(c, sizes, change == JOIN ? NEWEST : MACHINES);
     set_network(c, network);
     kv_sim_run(c->sim, 3 * S);
     begin_ns = kv_sim_now(c->sim);
@@ -205,20 +205,20 @@ static uint64_t run_repair(cluster *c, shape sizes, enum network network)
     kv_op op = KV_OP_INIT;
     uint64_t begin_ns;
 
-    begin(c, sizes, LAST);
-    OK(kv_close(c->db[LAST - 1]));
+    begin(c, sizes, NEWEST);
+    OK(kv_close(c->db[NEWEST - 1]));
     kv_sim_run(c->sim, 10 * S);
     for (unsigned i = 0; i < 2 * c->keys; i++)
         put(c, c->db[0], i);
-    for (unsigned i = 0; i < LAST; i++)
+    for (unsigned i = 0; i < NEWEST; i++)
         kv_sim_clock_jump(c->sim, i, 2 * KVI_HINTS_AGE_MAX_MS);
     kv_sim_run(c->sim, 30 * S);
     set_network(c, network);
-    open_node(c, LAST - 1, false);
+    open_node(c, NEWEST - 1, false);
     kv_sim_run(c->sim, S);
     begin_ns = kv_sim_now(c->sim);
     op.timeout_ms = 300000;
-    OK(kv_repair(c->db[LAST - 1], &op, NULL));
+    OK(kv_repair(c->db[NEWEST - 1], &op, NULL));
     cr_assert_eq(node_of(c, 0)->replication->replica.stats.hints_settled, 0);
     return kv_sim_now(c->sim) - begin_ns;
 }
@@ -284,8 +284,8 @@ Test(moving, a_new_owner_writes_each_byte_about_once)
     cluster c;
 
     (void)run(&c, sizes, JOIN, LAN);
-    OK(kv_stats(c.db[LAST], &s));
-    cr_assert(count_objects(&c, LAST, &objects));
+    OK(kv_stats(c.db[NEWEST], &s));
+    cr_assert(count_objects(&c, NEWEST, &objects));
     written = s.log_bytes + s.flush_bytes + s.compaction_write_bytes;
     cr_assert_leq(written, 3 * objects * c.shape.value_len / 2,
                   "the new node has written %llu bytes for %llu values",
