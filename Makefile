@@ -20,6 +20,7 @@
 #   AGGRESSIVE=1    link the debug tests with a library that gcc has optimized aggressively, as a whole, and by counted branches
 #   JOINED='asan lint'   these profiles, lint or released compile the sources of a folder as one file; needs Python
 #   UBSAN_TRAP=1    clang's UBSan stops a program with SIGILL, and does not describe the error
+#   QUICK_CLANG=1   clang leaves out optimizations that cost more time than they save in one run under a sanitizer
 #   QUICK_LINK=1    link the tests at a fixed address, with gold, or with lld for clang
 #   SEED= SEEDS= SECONDS= OPS= KILLS=   are passed to the tests that use them
 
@@ -165,6 +166,12 @@ linker_of = $(if $(QUICK_LINK),-no-pie -Wl$(comma)--build-id=none \
 flags_of = $(OPT.$1) $(if $(filter tests/unit/% $(BUILD)/$1/tests/unit/%.c,$<),-O0) \
            $(if $(QUICK_LINK),$(if $(filter-out release,$1),-fno-pic)) $(CFLAGS)
 
+# $1 profile. The quick selection of instructions makes slower code, so the library does without it, unless TSan's calls
+# outweigh it.
+haste_of = $(if $(and $(QUICK_CLANG),$(findstring clang,$(CC.$1))),$(addprefix -mllvm ,-inline-threshold=40 \
+             -enable-misched=false -disable-machine-cse -disable-machine-licm -disable-machine-sink \
+             $(if $(filter tsan,$1)$(filter tests/%,$*),-fast-isel)))
+
 # ---- rules of every profile ---------------------------------------------------------------
 
 objects  = $(patsubst %.c,$(BUILD)/$1/%.o,$2)
@@ -239,7 +246,7 @@ keep_warnings = 2>$(@:.o=.warnings); status=$$?; [ ! -s $(@:.o=.warnings) ] || c
 
 # $1 profile, $2 further options
 compile = $(call say,CC,$@)$(call CC.of,$1) $(if $(PLAIN.$1),-Itests/support/plain) \
-          $(FLAGS.$(firstword $(subst /, ,$*))) $(WERROR) $(call flags_of,$1) $(CPPFLAGS) $2 \
+          $(FLAGS.$(firstword $(subst /, ,$*))) $(WERROR) $(call flags_of,$1) $(call haste_of,$1) $(CPPFLAGS) $2 \
           -MMD -MP -c -o $@ $< $(keep_warnings)
 JOINER  = build-aux/join.py build-aux/amalgamate.py
 
@@ -252,7 +259,7 @@ tested_library = $(BUILD)/$(if $(and $(AGGRESSIVE),$(filter debug,$1)),whole/lib
 .SECONDEXPANSION:
 define PROFILE_RULES
 $(BUILD)/$1/flags: FORCE | $(DEPS_GOALS)
-	$$(call record,$$(call CC.of,$1) $$(call flags_of,$1) $$(CPPFLAGS) $$(WERROR) \
+	$$(call record,$$(call CC.of,$1) $$(call flags_of,$1) $$(call haste_of,$1) $$(CPPFLAGS) $$(WERROR) \
 	  $$(FLAGS.lib) $$(FLAGS.transport) $$(FLAGS.examples) $$(FLAGS.bench) $$(FLAGS.tests) \
 	  $$(PLAIN.$1))
 
