@@ -39,6 +39,9 @@ BUGS = {
     "unheard": "a copy of a removed member trusts the generations that it has begun alone",
     "former": "a collection asks only the nodes of the list",
 }
+# The search for a bug begins at a seed that has found it. It tries the others only if that fails.
+FOUND_BY = {"reset": 106, "address": 312, "missed": 215, "stale": 12, "fence": 38, "owners": 249,
+            "unheard": 873, "former": 215}
 KEYS = "xy"
 LIST_LENGTH = 2
 MACHINES_MAX = 8
@@ -532,7 +535,8 @@ def main() -> int:
     if outcomes.count("held") < len(outcomes) // 2:
         problems.append("most schedules are not judged")
     for bug, text in BUGS.items():
-        if all(run(seed, bug) in ("held", "not judged") for seed in range(3000)):
+        seeds = FOUND_BY.get(bug, 0), *range(3000)
+        if all(run(seed, bug) in ("held", "not judged") for seed in seeds):
             problems.append(f"no seed finds the bug: {text}")
     print(*(f"identity: {problem}\n" for problem in problems), sep="", end="")
     print(f"identity: {'FAILED' if problems else 'ok'}: {outcomes.count('held')} schedules held, "
