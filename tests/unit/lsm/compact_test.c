@@ -566,7 +566,6 @@ Test(lsm_compact, oldest_tables_go_first_if_level_0_does_not_fit)
 {
     const unsigned old = 4, tables = 12, keys = 200;
     kvi_sim_fs_faults full = {0};
-    engine t;
 
     engine_start(&t, (size_t)8 << 20, manual_shape);
     for (unsigned i = 0; i < tables; i++) {
