@@ -162,8 +162,11 @@ CC.of    = $(or $(CC.$1),$(CC))
 # A program at a fixed address also starts sooner, and Criterion starts it again for each test.
 linker_of = $(if $(QUICK_LINK),-no-pie -Wl$(comma)--build-id=none \
               -fuse-ld=$(if $(findstring clang,$(call CC.of,$1)),lld -Wl$(comma)--threads=1,gold))
-# Optimizing a unit test takes longer than running it.
-flags_of = $(OPT.$1) $(if $(filter tests/unit/% $(BUILD)/$1/tests/unit/%.c,$<),-O0) \
+# Optimizing a test takes longer than running it, unless its own code does much of the work.
+BUSY_TESTS = $(patsubst %,tests/%_test.c,sim/c5_gossip sim/paxos sim/s1_power sim/s6_model integration/limits \
+               integration/s8_threads)
+unoptimized = $(filter tests/unit/% $(BUILD)/$1/tests/unit/%.c tests/%_test.c,$(filter-out $(BUSY_TESTS),$<))
+flags_of = $(OPT.$1) $(if $(call unoptimized,$1),-O0) \
            $(if $(QUICK_LINK),$(if $(filter-out release,$1),-fno-pic)) $(CFLAGS)
 
 # $1 profile. The quick selection of instructions makes slower code, so the library does without it, unless TSan's calls
