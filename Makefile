@@ -170,10 +170,11 @@ flags_of = $(OPT.$1) $(if $(call unoptimized,$1),-O0) \
            $(if $(QUICK_LINK),$(if $(filter-out release,$1),-fno-pic)) $(CFLAGS)
 
 # $1 profile. The quick selection of instructions makes slower code, so the library does without it, unless TSan's calls
-# outweigh it.
+# outweigh it. gcc spends much time on the origin of each token of Criterion's macros.
 haste_of = $(if $(and $(QUICK_CLANG),$(findstring clang,$(CC.$1))),$(addprefix -mllvm ,-inline-threshold=40 \
              -enable-misched=false -disable-machine-cse -disable-machine-licm -disable-machine-sink \
-             $(if $(filter tsan,$1)$(filter tests/%,$*),-fast-isel)))
+             $(if $(filter tsan,$1)$(filter tests/%,$*),-fast-isel))) \
+           $(if $(and $(AGGRESSIVE),$(filter debug,$1),$(filter tests/%_test.c,$<)),-ftrack-macro-expansion=0)
 
 # ---- rules of every profile ---------------------------------------------------------------
 
