@@ -739,7 +739,7 @@ lint-man: | $(DEPS_GOALS)
 TIDY_STATES ?= 20000
 # $1 checks to turn off or on, $2 sources, $3 further options
 tidy = clang-tidy --quiet --config-file=.clang-tidy --checks='-clang-analyzer-*cplusplus*,$1' $2 -- \
-         $(FLAGS.$(firstword $(subst /, ,$*))) $3 -Xclang -analyzer-config -Xclang max-nodes=$(TIDY_STATES) \
+         $(FLAGS.$(firstword $(subst /, ,$*))) -w $3 -Xclang -analyzer-config -Xclang max-nodes=$(TIDY_STATES) \
          >$@.log 2>&1 || { cat $@.log; exit 1; }
 # The checks that match patterns spend most of their time in the headers, so with JOINED they read a folder at once. The
 # analyzer needs a process for each source: it would not examine a function again that it has entered from another source.
