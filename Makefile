@@ -558,7 +558,7 @@ OPTIMIZED_TESTS ?= c1_swarm_test s6_model_test
 OPTIMIZED_RUN    = $(OPTIMIZED_TESTS:%=$(BUILD)/optimized/%)
 $(OPTIMIZED_RUN): $(BUILD)/optimized/%: $(BUILD)/debug/tests/sim/%.o $(call objects,optimized,$(OPTIMIZED)) \
   $(call objects,debug,$(INTERPOSED)) $(BUILD)/debug/libkvtest.a $(BUILD)/debug/libkvsim.a FORCE
-	$(call say,LINK,$@)$(CC) $(call flags_of,debug) $(LDFLAGS) -o $@ $(filter %.o %.a,$^) \
+	$(call say,LINK,$@)$(CC) $(call flags_of,debug) $(LDFLAGS) $(call linker_of,debug) -o $@ $(filter %.o %.a,$^) \
 	  $(if $(PLAIN),,-lcriterion) $(LDLIBS)
 
 .PHONY: optimized
