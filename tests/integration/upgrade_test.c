@@ -151,8 +151,8 @@ Test(upgrade, nodes_in_memory, .fini = metal_fini, .timeout = 300)
         *m->nodes[i].setup.dir = '\0';
         m->nodes[i].setup.durability = KV_DEFAULT;
         for (unsigned k = 0; k < 3; k++)
-            (void)snprintf(m->nodes[i].setup.seeds[k], sizeof m->nodes[i].setup.seeds[k], "%s",
-                           m->nodes[k].setup.listen);
+            memcpy(m->nodes[i].setup.seeds[k], m->nodes[k].setup.listen,
+                   sizeof m->nodes[i].setup.seeds[k]);
         m->nodes[i].setup.seed_count = 3;
     }
     metal_open_all(m);
