@@ -217,8 +217,8 @@ static int look_up_some(ingestion *g)
 
 /* --- writing tables ----------------------------------------------------------------------- */
 
-/* A table keeps its first and last key in memory for as long as it exists, and no compaction merges
- * tables that overlap nothing. So long keys need more entries between them. */
+/* The engine keeps the first and last key of each table in memory. Compaction leaves a table alone
+ * unless it overlaps another one. So the longer these keys are, the larger a new table must be. */
 static bool is_worth_a_table(const kvi_lsm *l, const kvi_lsm_free_place *place)
 {
     size_t bounds = place->smallest.len + place->largest.len;
