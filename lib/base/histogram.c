@@ -60,14 +60,17 @@ void kvi_histogram_add(kvi_histogram *h, uint64_t ns)
 
 void kvi_histogram_add_to(const kvi_histogram *h, kv_latency *out)
 {
-    uint64_t max = atomic_load_explicit(&h->max_ns, memory_order_relaxed);
+    uint64_t max = atomic_load_explicit(&h->max_ns, memory_order_relaxed), count = 0;
 
     for (unsigned i = 0; i < KV_LATENCY_BUCKETS; i++) {
         uint64_t n = atomic_load_explicit(&h->buckets[i], memory_order_relaxed);
 
+        if (n == 0)
+            continue;
         out->buckets[i] += n;
-        out->count += n;
+        count += n;
     }
+    out->count += count;
     out->sum_ns += atomic_load_explicit(&h->sum_ns, memory_order_relaxed);
     out->max_ns = kvi_max_u64(out->max_ns, max);
 }
