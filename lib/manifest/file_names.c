@@ -3,13 +3,11 @@
  */
 #include "manifest/file_names.h"
 
-#include <inttypes.h>
-#include <stdio.h>
 #include <string.h>
 
 #include "base/check.h"
 
-/* A name is a number between two fixed strings. The longest number has 20 digits. */
+/* A name is a number of 6 to 20 digits between two fixed strings. */
 typedef struct name_form {
     enum kvi_file_name_kind kind;
     const char *before, *after;
@@ -24,10 +22,15 @@ static const name_form kept_form = {KVI_FILE_NAME_IS_KEPT, "", ".sst.damaged"};
 
 static void make(kvi_file_name out, const name_form *form, uint64_t number)
 {
-    int len = snprintf(out, sizeof(kvi_file_name), "%s%06" PRIu64 "%s", form->before, number,
-                       form->after);
+    size_t before_len = strlen(form->before), after_len = strlen(form->after), digits = 6;
 
-    KVI_ASSERT(len > 0 && (size_t)len < sizeof(kvi_file_name));
+    for (uint64_t rest = number / 1000000; rest > 0; rest /= 10)
+        digits++;
+    KVI_ASSERT(before_len + digits + after_len < sizeof(kvi_file_name));
+    memcpy(out, form->before, before_len);
+    memcpy(out + before_len + digits, form->after, after_len + 1);
+    for (; digits > 0; number /= 10)
+        out[before_len + --digits] = (char)('0' + number % 10);
 }
 
 void kvi_file_name_manifest(kvi_file_name out, uint64_t number)
@@ -67,13 +70,14 @@ static bool matches(const name_form *form, const char *name, uint64_t *number)
     size_t before_len = strlen(form->before);
     kvi_file_name made;
     uint64_t n = 0;
+    const char *p;
 
     if (strncmp(name, form->before, before_len) != 0)
         return false;
-    for (const char *p = name + before_len; *p >= '0' && *p <= '9'; p++)
+    for (p = name + before_len; *p >= '0' && *p <= '9'; p++)
         /* Too many digits overflow, and the comparison below fails. */
         n = n * 10 + (uint64_t)(*p - '0');
-    if (n == 0)
+    if (n == 0 || strcmp(p, form->after) != 0)
         return false;
     make(made, form, n);
     if (strcmp(made, name) != 0)
