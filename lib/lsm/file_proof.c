@@ -30,12 +30,15 @@ static bool has_block(const uint8_t store_id[16], uint64_t number, const uint8_t
 
     for (size_t at = 1; at + KVI_SST_TRAILER_LEN <= len && tries < TRIES_MAX; at++) {
         const uint8_t *trailer = bytes + at;
-        size_t raw_len = kvi_get_u32(trailer + 4), from, end = at + KVI_SST_TRAILER_LEN;
-        bool plain = trailer[0] == KVI_SST_PLAIN;
+        size_t raw_len, from, end = at + KVI_SST_TRAILER_LEN;
         kvi_sst_stored unused;
+        bool plain;
 
-        if (trailer[0] > KVI_SST_ZSTD || trailer[1] != KVI_SST_DATA || trailer[2] || trailer[3] ||
-            raw_len == 0 || (plain ? raw_len : previous) > at)
+        if (kvi_get_u32(trailer) >> 8 != KVI_SST_DATA || trailer[0] > KVI_SST_ZSTD)
+            continue;
+        raw_len = kvi_get_u32(trailer + 4);
+        plain = trailer[0] == KVI_SST_PLAIN;
+        if (raw_len == 0 || (plain ? raw_len : previous) > at)
             continue;
         from = plain ? at - raw_len : previous;
         if (kvi_sst_block_check(&env, number, from, KVI_SST_DATA,
