@@ -85,13 +85,14 @@ void kvt_value_fill(uint8_t *out, uint64_t write, size_t slot, uint32_t len)
 {
     uint64_t x = kvi_mix64(write * UINT64_C(0x9e3779b97f4a7c15) + slot);
 
-    for (uint32_t i = 0; i < len; i += 8) {
-        uint8_t word[8];
+    for (uint32_t i = 0; i < len; i += 16) {
+        uint8_t last[16], *to = len - i < sizeof last ? last : out + i;
 
-        if (i % 16 == 0)
-            x = kvi_mix64(x + i);
-        kvi_put_u64(word, i % 16 == 0 ? x : write);
-        memcpy(out + i, word, kvi_min_size(sizeof word, len - i));
+        x = kvi_mix64(x + i);
+        kvi_put_u64(to, x);
+        kvi_put_u64(to + 8, write);
+        if (to == last)
+            memcpy(out + i, last, len - i);
     }
 }
 
