@@ -79,7 +79,7 @@ HELPER_SRC  = $(wildcard tests/support/*.c) \
 PROGRAM_SRC = $(UNIT_SRC) $(SUITE_SRC) $(UPGRADE_SRC) $(WORKER_SRC) $(PLANTED_SRC)
 
 HEADERS = $(wildcard include/*.h lib/*/*.h transport/*.h examples/*.h examples/*/*.h bench/*.h \
-            tests/*/*.h tests/*/*/*.h tests/support/plain/criterion/*.h)
+            tests/*/*.h tests/*/*/*.h tests/support/*/criterion/*.h)
 SOURCES = $(KV_SRC) $(SIM_SRC) $(EXAMPLE_SRC) $(RECIPE_SRC) $(BENCH_SRC) $(FUZZ_SRC) $(UNIT_SRC) $(SUITE_SRC) \
           $(UPGRADE_SRC) $(WORKER_SRC) $(OLDER_SRC) $(CONSUMER_SRC) $(PLANTED_SRC) $(PLAIN_SRC) $(HELPER_SRC)
 CPP_SRC = $(wildcard bindings/cpp/*.[ch]pp)
@@ -249,7 +249,7 @@ record_lines = @mkdir -p $(@D); new=$@.$$$$; printf '%s\n' $1 >$$new; \
 keep_warnings = 2>$(@:.o=.warnings); status=$$?; [ ! -s $(@:.o=.warnings) ] || cat $(@:.o=.warnings) >&2; exit $$status
 
 # $1 profile, $2 further options
-compile = $(call say,CC,$@)$(call CC.of,$1) $(if $(PLAIN.$1),-Itests/support/plain) \
+compile = $(call say,CC,$@)$(call CC.of,$1) $(if $(filter tests/%,$*),-Itests/support/$(if $(PLAIN.$1),plain,short)) \
           $(FLAGS.$(firstword $(subst /, ,$*))) $(WERROR) $(call flags_of,$1) $(call haste_of,$1) $(CPPFLAGS) $2 \
           -MMD -MP -c -o $@ $< $(keep_warnings)
 JOINER  = build-aux/join.py build-aux/amalgamate.py
