@@ -20,7 +20,7 @@
 #   AGGRESSIVE=1    link the debug tests with a library that gcc has optimized aggressively, as a whole, and by counted branches
 #   JOINED='asan lint'   these profiles, lint or released compile the sources of a folder as one file; needs Python
 #   UBSAN_TRAP=1    clang's UBSan stops a program with SIGILL, and does not describe the error
-#   QUICK_CLANG=1   clang leaves out optimizations that cost more time than they save in one run under a sanitizer
+#   QUICK_CLANG=1   clang keeps only line tables, and leaves out optimizations that cost more time than they save in one run
 #   QUICK_LINK=1    link the tests at a fixed address, with gold, or with lld for clang
 #   SEED= SEEDS= SECONDS= OPS= KILLS=   are passed to the tests that use them
 
@@ -171,7 +171,7 @@ flags_of = $(OPT.$1) $(if $(call unoptimized,$1),-O0) \
 
 # $1 profile. The quick selection of instructions makes slower code, so the library does without it, unless TSan's calls
 # outweigh it. gcc spends much time on the origin of each token of Criterion's macros.
-haste_of = $(if $(and $(QUICK_CLANG),$(findstring clang,$(CC.$1))),$(addprefix -mllvm ,-inline-threshold=40 \
+haste_of = $(if $(and $(QUICK_CLANG),$(findstring clang,$(CC.$1))),-g1 $(addprefix -mllvm ,-inline-threshold=40 \
              -enable-misched=false -disable-machine-cse -disable-machine-licm -disable-machine-sink \
              $(if $(filter tsan,$1)$(filter tests/%,$*),-fast-isel))) \
            $(if $(and $(AGGRESSIVE),$(filter debug,$1),$(filter tests/%_test.c,$<)),-ftrack-macro-expansion=0)
