@@ -6,7 +6,8 @@
  * 1. kv_plan.bytes, and kv_ring_status.bytes at all times, are close to the bytes of the keys
  *    that get a new owner, and not far below what the network carries.
  *    kv_plan.seconds is close to the time that passes.
- * 2. The share that is shown is close to the share that was received.
+ * 2. The share that is shown is close to the share that was received. Comparisons follow the last
+ *    data, so near the end it may be close to the share that is stored instead.
  * 3. It is not near its end for most of the time.
  * 4. While a disk is full, the share is that of the bytes that are stored.
  * 5. No node takes one that has left for a stranger.
@@ -31,7 +32,7 @@
 #define SHARE_ERROR  0.2
 
 typedef struct sample {
-    double total, moved, received;
+    double total, moved, received, stored; /* `stored` is counted only near the end */
 } sample;
 
 static plan_world world, *const w = &world;
@@ -69,6 +70,23 @@ static double to_move(const kvi_ring *ring)
     return bytes;
 }
 
+/* Returns the bytes of the keys and values that the new owners of a plan have in their stores. */
+static double stored(const kvi_ring *ring)
+{
+    double bytes = 0;
+
+    for (unsigned key = 0; key < keys; key++) {
+        uint32_t p = kvi_ring_partition(ring, kvi_ring_token(ring, kvi_slice_of(&key, sizeof key)));
+
+        for (unsigned i = 0; i < 4; i++)
+            if (!kvi_ring_is_primary(ring, p, 3, w->node[i]) &&
+                kvi_ring_is_primary(kvi_ring_target(ring), p, 3, w->node[i]) &&
+                pw_has_copy(w, i, w->spaces - 1, key, NULL))
+                bytes += (double)(sizeof key + VALUE_LEN);
+    }
+    return bytes;
+}
+
 static double received(unsigned first, unsigned end)
 {
     uint64_t bytes = 0;
@@ -90,13 +108,19 @@ static unsigned follow(unsigned first, unsigned end, double before)
             break;
         if (count == 0 && kvi_ring_target(pw_ring(w, 0)))
             truth = to_move(pw_ring(w, 0));
-        if (w->status.stage == KV_RING_MOVING && (count > 0 || w->status.bytes_moved > 0))
-            samples[count++] = (sample){(double)w->status.bytes, (double)w->status.bytes_moved,
-                                        received(first, end) - before};
+        if (w->status.stage == KV_RING_MOVING && (count > 0 || w->status.bytes_moved > 0)) {
+            sample *s = &samples[count++];
+
+            *s = (sample){.total = (double)w->status.bytes,
+                          .moved = (double)w->status.bytes_moved,
+                          .received = received(first, end) - before};
+            if (s->moved > (1 - SHARE_ERROR) * s->total && kvi_ring_target(pw_ring(w, 0)))
+                s->stored = stored(pw_ring(w, 0));
+        }
         kv_sim_run(w->sim, 100 * KVI_MS_NS);
     }
     PW_MUST(w, w->status.stage == KV_RING_SETTLED, "the plan does not end: %s", w->status.why);
-    samples[count] = (sample){0, 0, received(first, end) - before};
+    samples[count] = (sample){.received = received(first, end) - before};
     return count + 1;
 }
 
@@ -120,9 +144,12 @@ static void judge(unsigned count, uint64_t planned)
     for (const sample *s = samples; s < samples + count - 1; s++) {
         PW_MUST(w, is_close(s->total / truth, 1, SIZE_ERROR),
                 "wrong estimate: the total is %.0f bytes, %.0f were moved", s->total, truth);
-        PW_MUST(w, is_close(s->moved / s->total, s->received / all, SHARE_ERROR),
-                "wrong share: %.2f is shown, %.2f was received", s->moved / s->total,
-                s->received / all);
+        PW_MUST(
+            w,
+            is_close(s->moved / s->total, s->received / all, SHARE_ERROR) ||
+                (s->stored > 0 && is_close(s->moved / s->total, s->stored / truth, SHARE_ERROR)),
+            "wrong share: %.2f is shown, %.2f was received", s->moved / s->total,
+            s->received / all);
         late += s->moved / s->total > 0.9;
     }
     PW_MUST(w, late <= POLL_SAMPLES + count / 3, "%u of %u samples show more than 90 %%", late,
@@ -182,23 +209,6 @@ Test(progress, estimate_and_share_are_close_to_the_bytes_received)
 }
 
 /* --- a disk that fills while the data moves --------------------------------------------------- */
-
-/* Returns the bytes of the keys and values that the new owners of a plan have in their stores. */
-static double stored(const kvi_ring *ring)
-{
-    double bytes = 0;
-
-    for (unsigned key = 0; key < keys; key++) {
-        uint32_t p = kvi_ring_partition(ring, kvi_ring_token(ring, kvi_slice_of(&key, sizeof key)));
-
-        for (unsigned i = 0; i < 4; i++)
-            if (!kvi_ring_is_primary(ring, p, 3, w->node[i]) &&
-                kvi_ring_is_primary(kvi_ring_target(ring), p, 3, w->node[i]) &&
-                pw_has_copy(w, i, w->spaces - 1, key, NULL))
-                bytes += (double)(sizeof key + VALUE_LEN);
-    }
-    return bytes;
-}
 
 /* The pages of up to a second may be on their way to the disk. */
 static void judge_stored(void)
