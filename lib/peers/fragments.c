@@ -7,7 +7,7 @@
 
 /* About the least length of an envelope with one object, without the object and its key. */
 #define OBJECT_OVERHEAD  (KVI_WIRE_HEADER_LEN + 32u)
-/* The pause after a fragment was taken back, and how often that is done for an envelope (12). */
+/* The pause after a fragment was taken back, and how often that is done in a row (12). */
 #define REFUSED_PAUSE_NS (20 * KVI_MS_NS)
 #define REFUSALS_MAX     100u
 
@@ -186,8 +186,8 @@ static int send_one(kvi_peers *p, kvi_peer *peer, kvi_peer_fragmenter *s, uint64
             kvi_wire_window_refused(&peer->window, now_ns);
         else if (s->fragmenter.unsent == before)
             kvi_wire_window_resent(&peer->window, now_ns);
-        if (err == KV_EBUSY && s->fragmenter.unsent > before && now_ns < p->long_queue_until_ns &&
-            s->refusals < REFUSALS_MAX) {
+        s->refusals = err ? s->refusals : 0;
+        if (err == KV_EBUSY && s->fragmenter.unsent > before && s->refusals < REFUSALS_MAX) {
             kvi_wire_fragmenter_take_back(&s->fragmenter);
             s->refusals++;
             peer->resume_ns = now_ns + REFUSED_PAUSE_NS;

@@ -33,8 +33,8 @@
  * 11. A request, a digest or an acknowledgement should not wait behind large values. So while a
  *    link has a long queue, a short outbox is sent as an urgent message. Such outboxes take only a
  *    small part of the bytes of long envelopes, so heartbeats stay quick. A receipt never does so.
- * 12. If a link has a long queue and the transport is full, a refused fragment is tried again
- *    shortly. Its repetition would otherwise wait until receipts show that it is in no queue.
+ * 12. A fragment that a full transport refuses is tried again shortly, and does not count as sent.
+ *    The link would otherwise be idle until its time-out, and the peer would seem to be stalled.
  *
  * All functions run on the node's owner thread.
  */
@@ -77,7 +77,7 @@ typedef struct kvi_peer_fragmenter {
     kvi_list link;
     kvi_wire_fragmenter fragmenter;
     kvi_wire_label label; /* of its message */
-    uint32_t refusals;    /* of its fragments that were taken back (12) */
+    uint32_t refusals;    /* of its fragments that were taken back in a row (12) */
 } kvi_peer_fragmenter;
 
 #define KVI_PEERS_OVERSIZED_MAX 64u

@@ -4,7 +4,7 @@
  */
 #include <criterion/criterion.h>
 
-#include "peers/peers.h"
+#include "peers/impl.h"
 #include "support/check.h"
 
 #define QUEUE_TEST(name) Test(peers_queue, name, .init = begin, .fini = end)
@@ -18,14 +18,18 @@ static kv_transport transport;
 static uint64_t now_ns;
 static unsigned sent[2]; /* by urgency */
 static size_t sent_bytes[2];
-static int answer; /* of the transport */
+static int answer;         /* of the transport */
+static bool one_at_a_time; /* it is full after each message */
 
 static int count(void *self, const char *address, const kv_slice *parts, size_t n, int urgency)
 {
     (void)self, (void)address, (void)n;
-    sent[urgency] += answer == KV_OK;
-    sent_bytes[urgency] += answer == KV_OK ? parts[0].len : 0;
-    return answer;
+    if (answer)
+        return answer;
+    sent[urgency]++;
+    sent_bytes[urgency] += parts[0].len;
+    answer = one_at_a_time ? KV_EBUSY : KV_OK;
+    return KV_OK;
 }
 
 static void begin(void)
@@ -39,6 +43,7 @@ static void begin(void)
     OK(kvi_peers_add(&peers, 2, "other", true, &peer));
     now_ns = KVI_MINUTE_NS;
     answer = KV_OK;
+    one_at_a_time = false;
     for (unsigned i = 0; i < 2; i++)
         sent_bytes[i] = sent[i] = 0;
 }
@@ -67,7 +72,6 @@ static void step_with(size_t len)
 
 QUEUE_TEST(refused_fragment_is_tried_again_shortly)
 {
-    find_queue(500 * MS);
     answer = KV_EBUSY;
     step_with(KVI_PEERS_FRAGMENT_MAX + 1);
     answer = KV_OK;
@@ -75,6 +79,32 @@ QUEUE_TEST(refused_fragment_is_tried_again_shortly)
     cr_assert_leq(kvi_peers_deadline(&peers), now_ns + 50 * MS);
     kvi_peers_flush(&peers, kvi_peers_deadline(&peers));
     cr_assert_gt(sent[KV_SEND_NORMAL], 0);
+}
+
+/* The transport takes one fragment at a time, and each is acknowledged when it has left. */
+QUEUE_TEST(transport_with_room_for_one_fragment_is_kept_busy)
+{
+    const uint64_t each_ns = 300 * MS, begun_ns = now_ns;
+    kvi_wire_fragment_ack ack = {.id = peers.next_fragmenter_id};
+    uint64_t left_ns = now_ns + each_ns;
+
+    transport.max_message = KVI_PEERS_FRAGMENT_MAX / 32;
+    one_at_a_time = true;
+    for (step_with(KVI_PEERS_FRAGMENT_MAX); peers.fragmenter_count > 0;) {
+        now_ns = kvi_min_u64(left_ns, kvi_peers_deadline(&peers));
+        if (now_ns == left_ns) {
+            kvi_peers_receive_fragment_ack(&peers, peer, &ack, now_ns);
+            ack.index++;
+            answer = KV_OK;
+            left_ns = UINT64_MAX;
+        }
+        kvi_peers_flush(&peers, now_ns);
+        if (left_ns == UINT64_MAX && answer == KV_EBUSY)
+            left_ns = now_ns + each_ns;
+        cr_assert_leq(now_ns - begun_ns, (ack.index + 1) * (each_ns + 50 * MS), "the link is idle");
+    }
+    cr_assert_eq(sent[KV_SEND_NORMAL], ack.index);
+    cr_assert_gt(ack.index, 32);
 }
 
 QUEUE_TEST(short_messages_share_an_envelope_while_requests_wait)
