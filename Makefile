@@ -253,6 +253,9 @@ compile = $(call say,CC,$@)$(call CC.of,$1) $(if $(filter tests/%,$*),-Itests/su
           $(FLAGS.$(firstword $(subst /, ,$*))) $(WERROR) $(call flags_of,$1) $(call haste_of,$1) $(CPPFLAGS) $2 \
           -MMD -MP -c -o $@ $< $(keep_warnings)
 JOINER  = build-aux/join.py build-aux/amalgamate.py
+# The command python3 may be a version manager's script, which takes longer than the join. So this asks it only once.
+PYTHON  = $(eval PYTHON := $(shell python3 -c 'import sys; print(sys.executable)'))$(PYTHON)
+JOIN_SOURCES = $(PYTHON) -B -S build-aux/join.py
 
 # $1 profile: the library that its tests are linked with.
 tested_library = $(BUILD)/$(if $(and $(AGGRESSIVE),$(filter debug,$1)),whole/libkvwhole.a,$1/libkvsim.a)
@@ -285,7 +288,7 @@ $(BUILD)/$1/%.parts: FORCE | $(DEPS_GOALS)
 	$$(call record,$$(call parts_of,$1,$$*))
 
 $(BUILD)/$1/%.joined.c: $$$$(call parts_of,$1,$$$$*) $(JOINER) $(BUILD)/$1/%.parts
-	$$(Q)python3 -B build-aux/join.py $$(filter %.c,$$^) >$$@
+	$$(Q)$$(JOIN_SOURCES) $$(filter %.c,$$^) >$$@
 
 $(BUILD)/$1/libkv.a: $(call objects,$1,$(KV_SRC))
 $(BUILD)/$1/libkvsim.a: $(call objects_of,$1,library)
@@ -755,7 +758,7 @@ $(TIDY): $(LINT)/tidy/%.ok: %.c $(TIDY_USES) | $(DEPS_GOALS)
 	@touch $@
 $(TIDY_FOLDERS): $(LINT)/tidy/%.ok: $$(call parts_of,lint,$$*) $(TIDY_USES) $(JOINER) | $(DEPS_GOALS)
 	@mkdir -p $(@D)
-	$(Q)python3 -B build-aux/join.py $(filter %.c,$^) >$(@:.ok=.c)
+	$(Q)$(JOIN_SOURCES) $(filter %.c,$^) >$(@:.ok=.c)
 	$(call say,TIDY,$(*D))$(call tidy,$(TIDY_TOGETHER),$(@:.ok=.c),-iquote $(*D))
 	$(Q)$(call tidy,$(TIDY_ALONE),$(call linted,$(filter %.c,$^)))
 	@touch $@
