@@ -745,22 +745,24 @@ tidy = clang-tidy --quiet --config-file=.clang-tidy --checks='-clang-analyzer-*c
          $(FLAGS.$(firstword $(subst /, ,$*))) -w $3 -Xclang -analyzer-config -Xclang max-nodes=$(TIDY_STATES) \
          >$@.log 2>&1 || { cat $@.log; exit 1; }
 # The checks that match patterns spend most of their time in the headers, so with JOINED they read a folder at once. The
-# analyzer reads each source alone: it would not examine a function again that it has entered from another source.
+# analyzer needs a process for each source: it would not examine a function again that it has entered from another source,
+# and its check of va_list keeps state from one file to the next.
 TIDY_JOINED  := $(call linted,$(call joined_src,lint,library))
 TIDY_ALONE    = -bugprone-*,-cert-*,-misc-*,-performance-*,-portability-*,-readability-*,readability-duplicate-include
 TIDY_TOGETHER = -clang-analyzer-*,-readability-duplicate-include
 TIDY_USES     = .clang-tidy $(filter include/% lib/%,$(HEADERS))
-TIDY          = $(patsubst %.c,$(LINT)/tidy/%.ok,$(filter-out $(TIDY_JOINED),$(call linted,$(SET.library))))
+TIDY          = $(patsubst %.c,$(LINT)/tidy/%.ok,$(call linted,$(SET.library)))
 TIDY_FOLDERS  = $(patsubst %,$(LINT)/tidy/%library.ok,$(sort $(dir $(TIDY_JOINED))))
-$(TIDY): $(LINT)/tidy/%.ok: %.c $(TIDY_USES) | $(DEPS_GOALS)
+$(LINT)/tidy/joined: FORCE | $(DEPS_GOALS)
+	$(call record,$(filter lint,$(JOINED)))
+$(TIDY): $(LINT)/tidy/%.ok: %.c $(TIDY_USES) $(LINT)/tidy/joined
 	@mkdir -p $(@D)
-	$(call say,TIDY,$<)$(call tidy,,$<)
+	$(call say,TIDY,$<)$(call tidy,$(if $(filter $<,$(TIDY_JOINED)),$(TIDY_ALONE)),$<)
 	@touch $@
 $(TIDY_FOLDERS): $(LINT)/tidy/%.ok: $$(call parts_of,lint,$$*) $(TIDY_USES) $(JOINER) | $(DEPS_GOALS)
 	@mkdir -p $(@D)
 	$(Q)$(JOIN_SOURCES) $(filter %.c,$^) >$(@:.ok=.c)
 	$(call say,TIDY,$(*D))$(call tidy,$(TIDY_TOGETHER),$(@:.ok=.c),-iquote $(*D))
-	$(Q)$(call tidy,$(TIDY_ALONE),$(call linted,$(filter %.c,$^)))
 	@touch $@
 lint-tidy: $(TIDY_FOLDERS) $(TIDY) | $(DEPS_GOALS)
 	@[ -n '$(LINT_ONLY)' ] || clang-tidy --quiet --header-filter='kv\.hpp' $(filter %.cpp,$(CPP_SRC)) -- -std=c++17 -Iinclude -Ibindings/cpp \
