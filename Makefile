@@ -290,6 +290,9 @@ $(BUILD)/$1/%.parts: FORCE | $(DEPS_GOALS)
 $(BUILD)/$1/%.joined.c: $$$$(call parts_of,$1,$$$$*) $(JOINER) $(BUILD)/$1/%.parts
 	$$(Q)$$(JOIN_SOURCES) $$(filter %.c,$$^) >$$@
 
+$(BUILD)/$1/%/library.joined.c: $(BUILD)/joined/%/library.c
+	$$(Q)mkdir -p $$(@D) && cp $$< $$@
+
 $(BUILD)/$1/libkv.a: $(call objects,$1,$(KV_SRC))
 $(BUILD)/$1/libkvsim.a: $(call objects_of,$1,library)
 $(BUILD)/$1/libkvtest.a: $(call objects,$1,$(filter-out $(INTERPOSED) $(UNUSED.$1),$(HELPER_SRC)) $(if $(PLAIN.$1),$(PLAIN_SRC)))
@@ -309,6 +312,13 @@ $(BUILD)/$1/unit_tests $(BUILD)/$1/clock_unit_tests $(call programs,$1,$(PROGRAM
 	  $$(filter %.o,$$^) $$(filter %.a,$$^) $$(if $$(PLAIN.$1),,-lcriterion) $$(LDLIBS)
 endef
 $(foreach p,$(PROFILES),$(eval $(call PROFILE_RULES,$p)))
+
+# All profiles, and lint, share the joined folders of the library. Two makes may join one at the same time. The later one
+# leaves the file alone, so nothing is compiled again.
+$(BUILD)/joined/%/parts: FORCE | $(DEPS_GOALS)
+	$(call record,$(call parts_of,$(firstword $(JOINED)),$*/library))
+$(BUILD)/joined/%/library.c: $$(call parts_of,$$(firstword $$(JOINED)),$$*/library) $(JOINER) $(BUILD)/joined/%/parts
+	$(Q)new=$@.$$$$; $(JOIN_SOURCES) $(filter %.c,$^) >$$new && if cmp -s $$new $@; then rm $$new; else mv -f $$new $@; fi
 
 # A simulation that fails here fails again as a test.
 COUNTED = c1_swarm_test:c1/* s1_power_test:s1/mishaps* s6_model_test:s6/log_a c5_gossip_test:c5/sixty_four
@@ -759,10 +769,9 @@ $(TIDY): $(LINT)/tidy/%.ok: %.c $(TIDY_USES) $(LINT)/tidy/joined
 	@mkdir -p $(@D)
 	$(call say,TIDY,$<)$(call tidy,$(if $(filter $<,$(TIDY_JOINED)),$(TIDY_ALONE)),$<)
 	@touch $@
-$(TIDY_FOLDERS): $(LINT)/tidy/%.ok: $$(call parts_of,lint,$$*) $(TIDY_USES) $(JOINER) | $(DEPS_GOALS)
+$(TIDY_FOLDERS): $(LINT)/tidy/%.ok: $(BUILD)/joined/%.c $(TIDY_USES) | $(DEPS_GOALS)
 	@mkdir -p $(@D)
-	$(Q)$(JOIN_SOURCES) $(filter %.c,$^) >$(@:.ok=.c)
-	$(call say,TIDY,$(*D))$(call tidy,$(TIDY_TOGETHER),$(@:.ok=.c),-iquote $(*D))
+	$(call say,TIDY,$(*D))$(call tidy,$(TIDY_TOGETHER),$<,-iquote $(*D))
 	@touch $@
 lint-tidy: $(TIDY_FOLDERS) $(TIDY) | $(DEPS_GOALS)
 	@[ -n '$(LINT_ONLY)' ] || clang-tidy --quiet --header-filter='kv\.hpp' $(filter %.cpp,$(CPP_SRC)) -- -std=c++17 -Iinclude -Ibindings/cpp \
