@@ -732,7 +732,7 @@ lint-tests:
 	@! grep -nE '\bcr_skip|\.disabled\b' $(filter-out tests/support/skip.h tests/support/plain/%,$(filter tests/%,$(SOURCES) $(HEADERS)))
 	@echo 'lint: tests ok'
 
-PYTHON_SRC = $(MODELS) $(wildcard build-aux/*.py bindings/python/src/*/*.py bindings/python/tests/*.py \
+PYTHON_SRC = $(MODELS) $(wildcard build-aux/*.py tests/support/*.py bindings/python/src/*/*.py bindings/python/tests/*.py \
                bindings/python/examples/*.py)
 lint-python: | $(DEPS_GOALS)
 	@flake8 --max-line-length 100 $(PYTHON_SRC)

@@ -7,7 +7,8 @@
 #
 #   clock     the programs that -c names. They depend on the wall clock, so they must get a
 #             processor whenever they ask. Few run at a time, at the caller's priority.
-#   compute   all others. They run at a lower priority, and use the remaining processor time.
+#   compute   all others. They run at a lower priority and in long time slices, and use the remaining
+#             processor time.
 #
 # PARTS splits a program of tests/support/plain into this many processes. KVT_WRAPPER is a command
 # that runs each program.
@@ -58,6 +59,7 @@ run() {
 # lane NAME AT_A_TIME NICENESS: runs the programs that the file $work/NAME lists.
 lane() {
     [ -e "$work/$1" ] || return 0
+    [ "$1" = clock ] || python3 -S "$(dirname "$0")/long_slices.py" 2>/dev/null # this subshell only
     awk -v prefix="$work/$1" '{ print prefix NR, $0 }' "$work/$1" |
         nice -n "$3" xargs -P "$2" -L 1 sh "$0" --one || echo 0 1 0 >"$work/lost.count"
 }
