@@ -22,6 +22,16 @@ static void shut(unsigned machine)
     machines[machine] = NULL;
 }
 
+/* Stops a machine, and gives it the snapshot as its disk. */
+static void reset_to(unsigned machine, kvi_sim_fs *snapshot)
+{
+    shut(machine);
+    OK(kv_sim_wipe(sim, machine));
+    kvi_sim_fs_free(sim->machines[machine].env.fs);
+    sim->machines[machine].env.fs = snapshot;
+    kvi_sim_env_restart(&sim->machines[machine].env);
+}
+
 static void cut_off(unsigned machine)
 {
     for (unsigned i = 0; i < MACHINES; i++) {
@@ -125,11 +135,7 @@ FORGET_TEST(a_member_tells_a_node_at_another_address)
     put_edition(0, KEYS, 1);
     OK(kvi_sim_fs_crash_copy(sim->machines[1].env.fs, KVI_SIM_KEEP, 0, &snapshot));
     put_edition(0, KEYS, 2);
-    shut(1);
-    OK(kv_sim_wipe(sim, 1));
-    kvi_sim_fs_free(sim->machines[1].env.fs);
-    sim->machines[1].env.fs = snapshot;
-    kvi_sim_env_restart(&sim->machines[1].env);
+    reset_to(1, snapshot);
     OK(kv_sim_move(sim, 1, "elsewhere"));
     open_machine(1);
     FAILS(get(1, 0, &took_ns), KV_EUNAVAILABLE, "older copy");
@@ -155,11 +161,7 @@ Test(forget, a_node_learns_it_from_a_member_that_it_does_not_know, .fini = end_c
     OK(kv_leave(machines[0], NULL));
     shut(0);
     put_edition(2, KEYS, 2);
-    shut(1);
-    OK(kv_sim_wipe(sim, 1));
-    kvi_sim_fs_free(sim->machines[1].env.fs);
-    sim->machines[1].env.fs = snapshot;
-    kvi_sim_env_restart(&sim->machines[1].env);
+    reset_to(1, snapshot);
     machines_n = 2;
     open_machine(1);
     machines_n = 0;
