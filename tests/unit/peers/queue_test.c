@@ -81,6 +81,20 @@ QUEUE_TEST(refused_fragment_is_tried_again_shortly)
     cr_assert_gt(sent[KV_SEND_NORMAL], 0);
 }
 
+QUEUE_TEST(envelope_is_dropped_if_the_transport_stays_full)
+{
+    const uint64_t end_ns = now_ns + 2 * KVI_PEERS_REASSEMBLY_AGE_NS;
+
+    answer = KV_EBUSY;
+    step_with(KVI_PEERS_FRAGMENT_MAX + 1);
+    cr_assert_eq(peers.fragmenter_count, 1);
+    while (peers.fragmenter_count > 0) {
+        now_ns = kvi_max_u64(now_ns + MS, kvi_peers_deadline(&peers));
+        cr_assert_lt(now_ns, end_ns, "the envelope is kept for ever");
+        kvi_peers_flush(&peers, now_ns);
+    }
+}
+
 /* The transport takes one fragment at a time, and each is acknowledged when it has left. */
 QUEUE_TEST(transport_with_room_for_one_fragment_is_kept_busy)
 {
