@@ -33,8 +33,9 @@
  * 11. A request, a digest or an acknowledgement should not wait behind large values. So while a
  *    link has a long queue, a short outbox is sent as an urgent message. Such outboxes take only a
  *    small part of the bytes of long envelopes, so heartbeats stay quick. A receipt never does so.
- * 12. A fragment that a full transport refuses is tried again shortly, and does not count as sent.
- *    The link would otherwise be idle until its time-out, and the peer would seem to be stalled.
+ * 12. If a full transport refuses the first copy of a fragment, that is tried again shortly, and
+ *    does not count as sent. The link would otherwise be idle until its time-out, and the peer
+ *    would seem to be stalled. After many refusals in a row it counts, so that the envelope ends.
  *
  * All functions run on the node's owner thread.
  */
