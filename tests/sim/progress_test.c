@@ -6,8 +6,8 @@
  * 1. kv_plan.bytes, and kv_ring_status.bytes at all times, are close to the bytes of the keys
  *    that get a new owner, and not far below what the network carries.
  *    kv_plan.seconds is close to the time that passes.
- * 2. The share that is shown is close to the share that was received. Comparisons follow the last
- *    data, so near the end it may be close to the share that is stored instead.
+ * 2. The share that is shown is close to the share of the data that the network has carried. The
+ *    comparisons that follow the last data are no part of that.
  * 3. It is not near its end for most of the time.
  * 4. While a disk is full, the share is that of the bytes that are stored.
  * 5. No node takes one that has left for a stranger.
@@ -15,11 +15,14 @@
  * SEED: the first seed. SEEDS / 8 seeds run (sim/scale.h). LOG=1 prints the logs and the samples.
  */
 #include <stdio.h>
+#include <string.h>
 
 #include "api/store.h"
 #include "node/impl.h"
 #include "sim/plan_world.h"
 #include "sim/scale.h"
+#include "sim/sim_cluster.h"
+#include "wire/envelope.h"
 
 #define VALUE_LEN    1500u
 #define RATE         (100u << 10) /* kv_options.transfer_rate */
@@ -32,13 +35,14 @@
 #define SHARE_ERROR  0.2
 
 typedef struct sample {
-    double total, moved, received, stored; /* `stored` is counted only near the end */
+    double total, moved, carried;
 } sample;
 
 static plan_world world, *const w = &world;
 static sample samples[SAMPLES_MAX];
 static unsigned keys;
-static double truth; /* to_move() of the plan */
+static double truth;                /* to_move() of the plan */
+static double carried[PW_MACHINES]; /* bytes of the messages with values that each was sent */
 
 static void fill(bool compressible)
 {
@@ -96,9 +100,36 @@ static double received(unsigned first, unsigned end)
     return (double)bytes;
 }
 
+/* Apart from comparisons, only a message with a value is as long as one. */
+static void count_data(void *user, unsigned from, unsigned to, kvi_slice envelope)
+{
+    kvi_wire_header header;
+    kvi_wire_reader reader;
+    kvi_wire_message m;
+
+    (void)user;
+    (void)from;
+    PW_OK(w, kvi_wire_open(envelope, &header, &reader));
+    while (kvi_wire_next(&reader, &m) == KV_OK) {
+        size_t len = kvi_wire_message_len(&m);
+
+        if (len >= VALUE_LEN && m.kind != KVI_WIRE_TREE_ANSWER && m.kind != KVI_WIRE_DIGESTS_ANSWER)
+            carried[to] += (double)len;
+    }
+}
+
+static double carried_to(unsigned first, unsigned end)
+{
+    double bytes = 0;
+
+    for (unsigned i = first; i < end; i++)
+        bytes += carried[i];
+    return bytes;
+}
+
 /* Follows the plan to its end. The machines from first to end receive. Returns the number of
- * samples. The last one has only the bytes received. */
-static unsigned follow(unsigned first, unsigned end, double before)
+ * samples. The last one has only the bytes carried. */
+static unsigned follow(unsigned first, unsigned end)
 {
     unsigned count = 0;
 
@@ -108,19 +139,14 @@ static unsigned follow(unsigned first, unsigned end, double before)
             break;
         if (count == 0 && kvi_ring_target(pw_ring(w, 0)))
             truth = to_move(pw_ring(w, 0));
-        if (w->status.stage == KV_RING_MOVING && (count > 0 || w->status.bytes_moved > 0)) {
-            sample *s = &samples[count++];
-
-            *s = (sample){.total = (double)w->status.bytes,
-                          .moved = (double)w->status.bytes_moved,
-                          .received = received(first, end) - before};
-            if (s->moved > (1 - SHARE_ERROR) * s->total && kvi_ring_target(pw_ring(w, 0)))
-                s->stored = stored(pw_ring(w, 0));
-        }
+        if (w->status.stage == KV_RING_MOVING && (count > 0 || w->status.bytes_moved > 0))
+            samples[count++] = (sample){.total = (double)w->status.bytes,
+                                        .moved = (double)w->status.bytes_moved,
+                                        .carried = carried_to(first, end)};
         kv_sim_run(w->sim, 100 * KVI_MS_NS);
     }
     PW_MUST(w, w->status.stage == KV_RING_SETTLED, "the plan does not end: %s", w->status.why);
-    samples[count] = (sample){.received = received(first, end) - before};
+    samples[count] = (sample){.carried = carried_to(first, end)};
     return count + 1;
 }
 
@@ -129,27 +155,26 @@ static bool is_close(double a, double b, double error)
     return a >= b - error && a <= b + error;
 }
 
-static void judge(unsigned count, uint64_t planned)
+/* all: the bytes of all messages that the new owners have received. */
+static void judge(unsigned count, uint64_t planned, double all)
 {
-    double all = samples[count - 1].received;
+    double data = samples[count - 1].carried;
     unsigned late = 0;
 
     for (unsigned i = 0; i < count && kvt_env_u64("LOG", 0); i++)
-        fprintf(stderr, "%.0f of %.0f; received %.0f; planned %llu\n", samples[i].moved,
-                samples[i].total, samples[i].received, (unsigned long long)planned);
-    PW_MUST(w, count > 5 && all >= truth && all <= truth * OVERHEAD_MAX,
-            "%.0f bytes were received for %.0f, in %u samples", all, truth, count);
+        fprintf(stderr, "%.0f of %.0f; carried %.0f; planned %llu\n", samples[i].moved,
+                samples[i].total, samples[i].carried, (unsigned long long)planned);
+    PW_MUST(w, count > 5 && data >= truth && all >= data && all <= truth * OVERHEAD_MAX,
+            "%.0f bytes were received for %.0f, %.0f of them with data, in %u samples", all, truth,
+            data, count);
     PW_MUST(w, planned == 0 || is_close((double)planned / truth, 1, SIZE_ERROR),
             "wrong estimate: %.0f bytes were planned, %.0f moved", (double)planned, truth);
     for (const sample *s = samples; s < samples + count - 1; s++) {
         PW_MUST(w, is_close(s->total / truth, 1, SIZE_ERROR),
                 "wrong estimate: the total is %.0f bytes, %.0f were moved", s->total, truth);
-        PW_MUST(
-            w,
-            is_close(s->moved / s->total, s->received / all, SHARE_ERROR) ||
-                (s->stored > 0 && is_close(s->moved / s->total, s->stored / truth, SHARE_ERROR)),
-            "wrong share: %.2f is shown, %.2f was received", s->moved / s->total,
-            s->received / all);
+        PW_MUST(w, is_close(s->moved / s->total, s->carried / data, SHARE_ERROR),
+                "wrong share: %.2f is shown, %.2f was carried", s->moved / s->total,
+                s->carried / data);
         late += s->moved / s->total > 0.9;
     }
     PW_MUST(w, late <= POLL_SAMPLES + count / 3, "%u of %u samples show more than 90 %%", late,
@@ -168,6 +193,7 @@ static void restart_all(void)
 static void run_seed(uint64_t seed)
 {
     bool leaves = seed % 2, compressible;
+    unsigned first = leaves ? 0 : 3, end = leaves ? 3 : 4, count;
     kv_plan plan = KV_PLAN_INIT;
     uint64_t begun_ns, seconds;
     double before;
@@ -182,13 +208,16 @@ static void run_seed(uint64_t seed)
     if (pw_draw(w, 3) == 0)
         restart_all();
     kv_sim_run(w->sim, KVI_SECOND_NS);
-    before = leaves ? received(0, 3) : 0;
+    before = leaves ? received(first, end) : 0;
+    memset(carried, 0, sizeof carried);
+    kvi_sim_net_tap(&w->sim->net, count_data, NULL);
     if (leaves)
         pw_remove(w, 3, &plan);
     else
         pw_open(w, 3, 0);
     begun_ns = kv_sim_now(w->sim);
-    judge(follow(leaves ? 0 : 3, leaves ? 3 : 4, before), plan.bytes);
+    count = follow(first, end);
+    judge(count, plan.bytes, received(first, end) - before);
     seconds = (kv_sim_now(w->sim) - begun_ns) / KVI_SECOND_NS;
     PW_MUST(w, !leaves || (seconds <= 2 * plan.seconds && plan.seconds <= 2 * seconds + 2),
             "wrong estimate: %u s were planned, %u passed", (unsigned)plan.seconds,
