@@ -88,6 +88,8 @@ int kvi_lsm_output_finish(kvi_lsm_output *o, kvi_version_file **out)
     r = kvi_sst_builder_finish(o->builder, &built);
     if (r == KV_OK)
         r = file->ops->sync(file);
+    if (r == KV_OK && o->work == KVI_LSM_BUILDING_INGESTION && file->ops->evict)
+        file->ops->evict(file);
     if (r == KV_OK) {
         o->file = NULL;
         r = file->ops->close(file);

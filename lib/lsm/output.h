@@ -6,6 +6,8 @@
  *    kvi_lsm_output_abandon() deletes it.
  * 2. The directory is not synced here. One sync covers all outputs of a change, before it is
  *    installed.
+ * 3. An ingested table leaves the page cache when it is synced. A node may receive far more data
+ *    than the machine has memory, which would displace the pages that it and its host read.
  */
 #ifndef KVI_LSM_OUTPUT_H
 #define KVI_LSM_OUTPUT_H

@@ -92,6 +92,9 @@ struct kvi_os_file_ops {
     /* Optional (NULL: not supported). Reads len bytes if all of them are in the page cache, and
      * never waits for the disk. Returns false otherwise, and after any error. */
     bool (*read_cached)(kvi_os_file *f, uint64_t offset, void *buf, size_t len);
+    /* Optional (NULL: not supported). Hints that the file will not be read soon: the page cache may
+     * drop the pages that it takes to be on disk. Makes nothing durable (POSIX_FADV_DONTNEED). */
+    void (*evict)(kvi_os_file *f);
 };
 
 struct kvi_os_dir_ops {

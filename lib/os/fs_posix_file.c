@@ -334,6 +334,13 @@ static void posix_prefetch(kvi_os_file *base, uint64_t offset, size_t len)
         (void)posix_fadvise(f->fd, (off_t)offset, (off_t)len, POSIX_FADV_WILLNEED);
 }
 
+static void posix_evict(kvi_os_file *base)
+{
+    const posix_file *f = (const posix_file *)(const void *)base;
+
+    (void)posix_fadvise(f->fd, 0, 0, POSIX_FADV_DONTNEED);
+}
+
 static void posix_write_back(kvi_os_file *base, uint64_t offset, size_t len)
 {
 #ifdef SYNC_FILE_RANGE_WRITE
@@ -368,8 +375,9 @@ kvi_os_file *kvi_os_posix_file_new(const kvi_mem *mem, const char *dir_path, con
                                    bool writable)
 {
     static const struct kvi_os_file_ops ops = {
-        posix_read, posix_write,      posix_sync,   posix_size,    posix_prefetch,
-        close_file, posix_write_back, posix_append, posix_reserve, posix_read_cached,
+        posix_read,     posix_write,       posix_sync,       posix_size,
+        posix_prefetch, close_file,        posix_write_back, posix_append,
+        posix_reserve,  posix_read_cached, posix_evict,
     };
     size_t cap = strlen(dir_path) + strlen(name) + 2;
     posix_file *f = kvi_mem_zalloc(mem, 1, sizeof *f + cap);

@@ -129,6 +129,13 @@ static int file_reserve(kvi_os_file *f, uint64_t len)
     return kvi_sim_inode_extend(h->node, len);
 }
 
+static void file_evict(kvi_os_file *f)
+{
+    kvi_sim_file_handle *h = handle_of(f);
+
+    h->fs->counts.evicted += kvi_sim_inode_evict(h->node);
+}
+
 static int file_size(kvi_os_file *f, uint64_t *bytes)
 {
     kvi_sim_file_handle *h = handle_of(f);
@@ -157,8 +164,8 @@ int kvi_sim_file_new(kvi_sim_fs *fs, kvi_sim_inode *node, const char *name, bool
                      kvi_os_file **out)
 {
     static const struct kvi_os_file_ops ops = {
-        file_read,  file_write, file_sync,   file_size,    NULL,
-        file_close, NULL,       file_append, file_reserve, NULL,
+        file_read, file_write,  file_sync,    file_size, NULL,       file_close,
+        NULL,      file_append, file_reserve, NULL,      file_evict,
     };
     kvi_sim_file_handle *h = kvi_mem_zalloc(fs->mem, 1, sizeof *h);
 

@@ -139,7 +139,7 @@ typedef struct kvi_sim_fs_counts {
     uint64_t calls[KVI_SIM_CALLS];
     uint64_t failed; /* because of injected faults */
     uint64_t rotted, misdirected, lost_renames;
-    uint64_t evicted; /* pages that evict_ppm has changed */
+    uint64_t evicted; /* pages that evict_ppm or a file's evict() has changed */
 } kvi_sim_fs_counts;
 
 /** Sets the faults to inject; NULL: none. Does not reset the counters. */

@@ -151,3 +151,17 @@ Test(os_fs_posix_file, a_read_from_the_cache_is_whole_or_fails, .init = setup, .
     cr_assert(!file->ops->read_cached(file, 3, bytes, sizeof bytes));
     cr_assert(!file->ops->read_cached(file, UINT64_MAX, bytes, sizeof bytes));
 }
+
+Test(os_fs_posix_file, an_eviction_keeps_synced_and_unsynced_bytes, .init = setup, .fini = teardown)
+{
+    char bytes[6] = "";
+    size_t got;
+
+    cr_assert_eq(file->ops->write(file, 0, "abc", 3), KV_OK);
+    cr_assert_eq(file->ops->sync(file), KV_OK);
+    file->ops->evict(file);
+    cr_assert_eq(file->ops->write(file, 3, "def", 3), KV_OK);
+    file->ops->evict(file);
+    cr_assert_eq(file->ops->read(file, 0, bytes, sizeof bytes, &got), KV_OK);
+    cr_assert_arr_eq(bytes, "abcdef", sizeof bytes);
+}

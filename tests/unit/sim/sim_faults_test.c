@@ -248,6 +248,28 @@ Test(sim_faults, after_a_failed_sync_reads_may_see_the_disk)
     end(fs, d, f);
 }
 
+Test(sim_faults, an_eviction_shows_what_a_failed_sync_has_lost)
+{
+    kvi_sim_fs *fs = disk_new(3), *copy;
+    kvi_os_dir *d = dir_open(fs);
+    kvi_os_file *f = durable_file(d, "a", 'o', 8192);
+    kvi_sim_fs_faults faults = {.fail_call = KVI_SIM_CALL_SYNC, .fail_at = 1, .fail_with = KV_EIO};
+    uint64_t written;
+
+    file_fill(f, 0, 'n', 8192);
+    written = disk_hash(fs);
+    f->ops->evict(f);
+    cr_assert_eq(disk_hash(fs), written, "dirty pages were dropped");
+    kvi_sim_fs_set_faults(fs, &faults);
+    cr_assert_eq(f->ops->sync(f), KV_EIO);
+    copy = crash(fs, KVI_SIM_DROP, 1);
+    cr_assert_neq(disk_hash(fs), disk_hash(copy));
+    f->ops->evict(f);
+    cr_assert_eq(disk_hash(fs), disk_hash(copy));
+    kvi_sim_fs_free(copy);
+    end(fs, d, f);
+}
+
 /* After a failed sync the new size may be lost. A later write makes the size durable that it
  * needs. */
 Test(sim_faults, a_failed_sync_may_lose_the_new_size)
