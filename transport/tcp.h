@@ -48,7 +48,7 @@
 #define KVI_TCP_NEVER          UINT64_MAX
 #define KVI_TCP_BUCKETS        1024u               /* of the hash table of peers; a power of two */
 #define KVI_TCP_SCRATCH        ((size_t)256 << 10) /* bytes read from one connection per step */
-#define KVI_TCP_CIPHER         ((size_t)64 << 10)  /* the same for encrypted bytes */
+#define KVI_TCP_CIPHER         ((size_t)192 << 10) /* the same for encrypted bytes */
 #define KVI_TCP_QUEUE_MIN      ((size_t)64 << 10)
 #define KVI_TCP_QUEUE_DEFAULT  ((size_t)16 << 20)
 #define KVI_TCP_WRITE_AT       ((size_t)256 << 10) /* sent without waiting for flush */
@@ -122,6 +122,7 @@ struct kv_tcp {
     bool has_own_limit;                      /* the host has set queue_bytes */
     char advertise[KVI_TCP_ADDRESS_MAX + 1]; /* empty: the address that the store gives */
     uint8_t *scratch, *cipher;               /* receive buffers that all connections share */
+    struct kvi_tls_session *borrower;        /* may still read from `cipher`; or NULL */
     struct kvi_tcp_pool pool;
     _Atomic uint64_t count[KVI_TCP_COUNTERS];
     struct kvi_tcp_note notes[KVI_TCP_COUNTERS];

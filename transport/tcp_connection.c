@@ -5,6 +5,8 @@
  *    memory, and its owner may be gone before it is freed.
  * 2. The descriptor is closed at once, after libuv has stopped using it.
  * 3. Nothing raises SIGPIPE: all data is sent by sendmsg() with MSG_NOSIGNAL.
+ * 4. All connections receive ciphertext into one buffer, and lend it to their session. Usually the
+ *    session has read all of it before the next one needs the buffer, so nothing is copied.
  */
 #include "tcp.h"
 
@@ -106,6 +108,8 @@ void kvi_tcp_connection_close(struct kvi_tcp_connection *line)
     uv_close((uv_handle_t *)&line->poll, on_closed);
     kvi_tcp_close_socket(line->fd);
     line->fd = -1;
+    if (line->tcp->borrower == line->tls)
+        line->tcp->borrower = NULL;
     if (line->tls)
         kvi_tls_session_free(line->tls);
     line->tls = NULL;
@@ -250,11 +254,14 @@ int kvi_tcp_connection_handshake(struct kvi_tcp_connection *line)
 int kvi_tcp_connection_fetch(struct kvi_tcp_connection *line)
 {
     kv_tcp *t = line->tcp;
-    size_t got, taken = 0, capacity = KVI_TCP_CIPHER;
+    size_t got, capacity = KVI_TCP_CIPHER;
     int err;
 
     if (!line->tls)
         return KV_OK;
+    if (t->borrower)
+        kvi_tls_end_lend(t->borrower);
+    t->borrower = NULL;
     if (!line->proved && capacity > t->limits.handshake_bytes - line->received)
         capacity = t->limits.handshake_bytes - line->received;
     err = capacity > 0 ? receive(line, t->cipher, capacity, &got) : KV_EACCES;
@@ -265,15 +272,8 @@ int kvi_tcp_connection_fetch(struct kvi_tcp_connection *line)
     }
     if (!line->proved)
         line->received += (uint32_t)got;
-    if (got == 0)
-        return KV_OK;
-    err = kvi_tls_feed(line->tls, t->cipher, got, &taken);
-    if (err)
-        return tls_failed(line, err);
-    if (taken < got) {
-        line->why = "TLS accepts no more data";
-        return KV_EIO;
-    }
+    kvi_tls_lend(line->tls, (kv_slice){t->cipher, got});
+    t->borrower = line->tls;
     return KV_OK;
 }
 

@@ -61,6 +61,13 @@ void kvi_tls_session_free(struct kvi_tls_session *s);
  *  or kvi_tls_read() frees space. KV_ENOMEM. */
 int kvi_tls_feed(struct kvi_tls_session *s, const void *bytes, size_t len, size_t *taken);
 
+/** Like kvi_tls_feed(), but the session reads the bytes where they are. They stay unchanged until
+ *  kvi_tls_end_lend(), or until the session is freed. Nothing else is fed or lent meanwhile. */
+void kvi_tls_lend(struct kvi_tls_session *s, kv_slice bytes);
+/** Copies the lent bytes that are still unread. If there is no memory or space for them, the
+ *  session fails, and its next call returns KV_ENOMEM or KV_EACCES. */
+void kvi_tls_end_lend(struct kvi_tls_session *s);
+
 /** Continues the handshake. KV_OK: complete; KV_EBUSY: needs more data from the peer, after
  *  kvi_tls_pending() has been sent; KV_EACCES: it has failed, the detail gives a reason that the
  *  user can act on (wrong key, expired certificate, unknown authority, …), and an alert may be

@@ -50,6 +50,7 @@ struct kvi_tls_session {
     struct kvi_tls *tls;
     SSL *ssl;
     struct kvi_tls_queue in, out; /* ciphertext */
+    kv_slice lent;                /* ciphertext that follows `in` */
     bool proved;                  /* the handshake is complete */
     bool closed;                  /* kvi_tls_close() was called */
     bool no_memory;               /* while OpenSSL wrote to `out` */

@@ -50,6 +50,17 @@ int kvi_tls_feed(struct kvi_tls_session *s, const void *bytes, size_t len, size_
     return no_tls();
 }
 
+void kvi_tls_lend(struct kvi_tls_session *s, kv_slice bytes)
+{
+    (void)s;
+    (void)bytes;
+}
+
+void kvi_tls_end_lend(struct kvi_tls_session *s)
+{
+    (void)s;
+}
+
 int kvi_tls_handshake(struct kvi_tls_session *s)
 {
     (void)s;

@@ -120,6 +120,21 @@ int kvi_tls_feed(struct kvi_tls_session *s, const void *bytes, size_t len, size_
     return KV_OK;
 }
 
+void kvi_tls_lend(struct kvi_tls_session *s, kv_slice bytes)
+{
+    s->lent = bytes;
+}
+
+void kvi_tls_end_lend(struct kvi_tls_session *s)
+{
+    kv_slice rest = s->lent;
+    size_t taken = 0;
+
+    s->lent = (kv_slice){NULL, 0};
+    if (rest.len > 0 && kvi_tls_feed(s, rest.data, rest.len, &taken) == KV_OK && taken < rest.len)
+        (void)fail_by(s, KV_EACCES, "TLS accepts no more data");
+}
+
 kv_slice kvi_tls_pending(const struct kvi_tls_session *s)
 {
     if (s->out.start == s->out.end)

@@ -106,7 +106,8 @@ void kvi_tls_queue_deinit(struct kvi_tls_queue *q, const kv_allocator *memory)
 static int stream_read(BIO *bio, char *out, int len)
 {
     struct kvi_tls_session *s = BIO_get_data(bio);
-    size_t n = s->in.end - s->in.start;
+    bool queued = s->in.end > s->in.start;
+    size_t n = queued ? s->in.end - s->in.start : s->lent.len;
 
     BIO_clear_retry_flags(bio);
     if (len <= 0)
@@ -117,8 +118,11 @@ static int stream_read(BIO *bio, char *out, int len)
     }
     if (n > (size_t)len)
         n = (size_t)len;
-    memcpy(out, s->in.data + s->in.start, n);
-    kvi_tls_queue_drop(&s->in, &s->tls->memory, n);
+    memcpy(out, queued ? s->in.data + s->in.start : s->lent.data, n);
+    if (queued)
+        kvi_tls_queue_drop(&s->in, &s->tls->memory, n);
+    else
+        s->lent = (kv_slice){(const char *)s->lent.data + n, s->lent.len - n};
     return (int)n;
 }
 

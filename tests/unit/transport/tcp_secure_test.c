@@ -342,6 +342,44 @@ Test(transport_tcp_secure, bulk_traffic_in_both_directions_with_back_pressure,
     free(big);
 }
 
+static void send_at_once(struct kvt_end *a, struct kvt_end *b, kv_slice message, unsigned count)
+{
+    for (unsigned i = 0; i < count; i++)
+        cr_assert_eq(a->t.send(a->t.self, b->address, &message, 1, 0), KV_OK);
+    a->t.flush(a->t.self);
+}
+
+/* A read ends within a message, whose rest is decrypted into a small chunk. If the store refuses
+ * that message, most of the next read stays in the buffer that all connections share. */
+Test(transport_tcp_secure, a_held_connection_keeps_its_bytes_while_others_receive,
+     .fini = kvt_ends_close)
+{
+    enum { LEN = 25000, COUNT = 24, ROUNDS = 8 };
+    kv_tcp_options o = with_key(KEY);
+    struct kvt_end *held = kvt_end_open(&o), *other = kvt_end_open(&o), *to = kvt_end_open(&o);
+    char bytes[LEN];
+    kv_slice part = {bytes, LEN};
+
+    memset(bytes, 'x', sizeof bytes);
+    for (unsigned round = 1; round <= ROUNDS; round++) {
+        unsigned taken = to->taken;
+
+        send_at_once(held, to, part, COUNT);
+        cr_assert(kvt_until_taken(to, taken + 1));
+        to->refuse = held->address;
+        taken = to->taken;
+        send_at_once(other, to, part, COUNT);
+        cr_assert(kvt_until_taken(to, taken + COUNT));
+        to->refuse = NULL;
+        to->t.resume(to->t.self, held->address);
+        kvt_turn();
+        cr_assert_null(strstr(to->lines, "tcp-connection-ended"), "%s", to->lines);
+        cr_assert(kvt_until_taken(to, round * 2 * COUNT));
+    }
+    cr_assert_gt(to->refused, 0);
+    cr_assert_eq(to->sum, (uint64_t)ROUNDS * 2 * COUNT * LEN * 'x');
+}
+
 Test(transport_tcp_secure, at_rest_there_is_nothing_to_do, .fini = kvt_ends_close)
 {
     kv_tcp_options o = with_key(KEY);

@@ -92,6 +92,56 @@ Test(tls_stream, nothing_is_kept_but_a_small_buffer)
     kvi_tls_free(tls);
 }
 
+/* The lender overwrites and frees each piece when the session has read some or none of it. */
+Test(tls_stream, lent_bytes_arrive_in_order_and_outlive_their_buffer)
+{
+    enum { LEN = 200 << 10 };
+    struct kvi_tls *tls = tls_of_key(KEY);
+    struct tls_pair p = tls_pair_ready(tls, tls);
+    unsigned char *bytes = pattern(LEN), *heard = malloc(LEN);
+    size_t got = 0, n;
+    kv_slice waiting;
+    kvt_rng rng;
+
+    kvt_rng_init(&rng, 1);
+    cr_assert_eq(kvi_tls_write(p.client, bytes, LEN, &n), KV_OK);
+    while ((waiting = kvi_tls_pending(p.client)).len > 0) {
+        size_t len = 1 + kvt_rng_below(&rng, waiting.len < 30000 ? waiting.len : 30000);
+        void *piece = memcpy(malloc(len), waiting.data, len);
+
+        kvi_tls_sent(p.client, len);
+        kvi_tls_lend(p.server, (kv_slice){piece, len});
+        n = kvt_rng_below(&rng, 2) * kvt_rng_below(&rng, LEN - got);
+        cr_assert_eq(kvi_tls_read(p.server, heard + got, n, &n), KV_OK);
+        got += n;
+        kvi_tls_end_lend(p.server);
+        free(memset(piece, 0, len));
+    }
+    cr_assert_eq(kvi_tls_read(p.server, heard + got, LEN - got, &n), KV_OK);
+    cr_assert_eq(got + n, LEN);
+    cr_assert_arr_eq(heard, bytes, LEN);
+    tls_pair_free(&p);
+    kvi_tls_free(tls);
+    free(bytes);
+    free(heard);
+}
+
+Test(tls_stream, lent_bytes_beyond_the_limit_end_the_session)
+{
+    struct kvi_tls *tls = tls_of_key(KEY);
+    struct tls_pair p = tls_pair_ready(tls, tls);
+    unsigned char *bytes = pattern(KVI_TLS_PENDING_MAX + 1);
+    size_t n;
+
+    kvi_tls_lend(p.server, (kv_slice){bytes, KVI_TLS_PENDING_MAX + 1});
+    kvi_tls_end_lend(p.server);
+    cr_assert_eq(kvi_tls_read(p.server, bytes, 1, &n), KV_EACCES);
+    cr_assert_str_eq(kv_error_detail(), "TLS accepts no more data");
+    tls_pair_free(&p);
+    kvi_tls_free(tls);
+    free(bytes);
+}
+
 Test(tls_stream, unread_bytes_are_bounded)
 {
     struct kvi_tls *tls = tls_of_key(KEY);
