@@ -45,7 +45,8 @@ static bool fails(kvi_sim_alloc *a)
     return true;
 }
 
-static void *take(kvi_sim_alloc *a, size_t bytes)
+/* The caller fills the first `kept` bytes. */
+static void *take(kvi_sim_alloc *a, size_t bytes, size_t kept)
 {
     head *h;
 
@@ -56,7 +57,7 @@ static void *take(kvi_sim_alloc *a, size_t bytes)
         return NULL;
     h->guard = guard_of(bytes);
     h->bytes = bytes;
-    memset(h + 1, JUNK, bytes);
+    memset((char *)(h + 1) + kept, JUNK, bytes - kept);
     (void)count_up(a, &a->blocks, 1);
     (void)count_up(a, &a->bytes, bytes);
     return h + 1;
@@ -83,16 +84,17 @@ static void give(kvi_sim_alloc *a, void *block)
 
 static void *host_alloc(void *user, size_t bytes)
 {
-    return take(user, bytes);
+    return take(user, bytes, 0);
 }
 
 static void *host_resize(void *user, void *old, size_t bytes)
 {
-    void *block = take(user, bytes);
+    size_t kept = old ? kvi_min_size(bytes, head_of(old)->bytes) : 0;
+    void *block = take(user, bytes, kept);
 
     if (!block || !old)
         return block;
-    memcpy(block, old, kvi_min_size(bytes, head_of(old)->bytes));
+    memcpy(block, old, kept);
     give(user, old);
     return block;
 }
