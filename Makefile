@@ -518,10 +518,11 @@ ENV.valgrind = KVT_WRAPPER='valgrind -q --error-exitcode=9 --child-silent-after-
                --leak-check=no'
 
 # $1 profile, $2 programs. Criterion runs two tests of a program at a time. Without it, the unit tests run in
-# several parts.
+# PARTS processes.
+PARTS ?= 6
 run_tests = @KVT_BIN_DIR='$(abspath $(BUILD)/$1/tests/integration)' $(ENV.$1) \
             sh tests/support/run.sh -t $(TEST_LIMIT_S) -a '-j2 $(ARGS)' -c '$(call clock_programs,$1)' \
-            $(if $(PLAIN.$1),$(patsubst %unit_tests,%unit_tests:6,$2),$2)
+            $(if $(PLAIN.$1),$(patsubst %unit_tests,%unit_tests:$(PARTS),$2),$2)
 
 .PHONY: test test-one check upgrade abi asan asan-programs tsan valgrind sim soak fuzz corpus models planted \
         planted-sanitizers self-test coverage
