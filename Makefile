@@ -169,11 +169,19 @@ unoptimized = $(filter tests/unit/% $(BUILD)/$1/tests/unit/%.c tests/%_test.c,$(
 flags_of = $(OPT.$1) $(if $(call unoptimized,$1),-O0) \
            $(if $(QUICK_LINK),$(if $(filter-out release,$1),-fno-pic)) $(CFLAGS)
 
+# Not every version of clang has these options, so it is asked once. The first one leaves out ASan's checks of those
+# accesses to the stack that clang proves to be safe, as clang 18 does by default.
+CLANG_OPTIONS = $(addprefix -mllvm ,-asan-use-stack-safety -experimental-debug-variable-locations=false \
+                  -instcombine-max-iterations=1 -max-devirt-iterations=0 -disable-peephole -disable-copyprop \
+                  -disable-postra-machine-sink -disable-postra-machine-licm -enable-shrink-wrap=false)
+CLANG_HASTE   = $(eval CLANG_HASTE := $(shell $(CC.$1) $(CLANG_OPTIONS) -S -xc -o /dev/null /dev/null 2>/dev/null && \
+                  echo $(CLANG_OPTIONS)))$(CLANG_HASTE)
+
 # $1 profile. The quick selection of instructions makes slower code, so the library does without it, unless TSan's calls
 # outweigh it. gcc spends much time on the origin of each token of Criterion's macros.
 haste_of = $(if $(and $(QUICK_CLANG),$(findstring clang,$(CC.$1))),-g1 $(addprefix -mllvm ,-inline-threshold=40 \
              -enable-misched=false -disable-machine-cse -disable-machine-licm -disable-machine-sink \
-             $(if $(filter tsan,$1)$(filter tests/%,$*),-fast-isel))) \
+             $(if $(filter tsan,$1)$(filter tests/%,$*),-fast-isel)) $(CLANG_HASTE)) \
            $(if $(and $(AGGRESSIVE),$(filter debug,$1),$(filter tests/%_test.c,$<)),-ftrack-macro-expansion=0)
 
 # ---- rules of every profile ---------------------------------------------------------------
