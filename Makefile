@@ -657,7 +657,7 @@ coverage: $(call test_programs,coverage) $(call workers,coverage)  ## line cover
 LINT  = $(BUILD)/lint
 STEPS = format warnings floors map protocol claims planted symbols header amalgamation size man words tests python tidy
 
-.PHONY: lint format check-all objects $(STEPS:%=lint-%) lint-analyzer lint-gcc lint-clang
+.PHONY: lint format check-all objects $(STEPS:%=lint-%) lint-analyzer lint-gcc lint-clang lint-tidy-cpp
 lint: $(STEPS:%=lint-%)  ## format, warnings, floors, map, protocol, claims, planted bugs, symbols, header, amalgamation, sizes, manual, words, tests, Python, clang-tidy
 	@echo 'lint: all clean'
 
@@ -782,10 +782,12 @@ $(TIDY_FOLDERS): $(LINT)/tidy/%.ok: $(BUILD)/joined/%.c $(TIDY_USES) | $(DEPS_GO
 	@mkdir -p $(@D)
 	$(call say,TIDY,$(*D))$(call tidy,$(TIDY_TOGETHER),$<,-iquote $(*D))
 	@touch $@
-lint-tidy: $(TIDY_FOLDERS) $(TIDY) | $(DEPS_GOALS)
+# The longest job starts first.
+lint-tidy: lint-tidy-cpp $(TIDY_FOLDERS) $(TIDY)
+	@echo 'lint: clang-tidy ok'
+lint-tidy-cpp: | $(DEPS_GOALS)
 	@[ -n '$(LINT_ONLY)' ] || clang-tidy --quiet --header-filter='kv\.hpp' $(filter %.cpp,$(CPP_SRC)) -- -std=c++17 -Iinclude -Ibindings/cpp \
 	  -Xclang -analyzer-config -Xclang max-nodes=$(TIDY_STATES)
-	@echo 'lint: clang-tidy ok'
 
 ANALYZE = $(patsubst %.c,$(LINT)/analyzer/%.o,$(KV_SRC))
 $(ANALYZE): $(LINT)/analyzer/%.o: %.c $(filter include/% lib/%,$(HEADERS)) | $(DEPS_GOALS)
