@@ -235,10 +235,13 @@ OWN_RESOLVER = tests/integration/closed_descriptors_test.c
 # A compiler needs about as long to start and to read the headers as to translate a source. So JOINED makes one file of the
 # sources that a folder has in each of these sets. A source stays alone if it defines a macro before it includes a header,
 # which may depend on that macro.
+SETS        = library clock compute helpers
 SET.library = $(KV_SRC) $(SIM_SRC)
 SET.clock   = $(filter $(UNIT_SRC),$(call clock_src,$1))
 SET.compute = $(filter $(call united,$1),$(call compute_src,$1))
-NOT_JOINED := $(if $(JOINED),$(shell grep -lPz '\n.define [^\0]*\n.include' $(SET.library) $(UNIT_SRC) $(SIMTEST_SRC))) transport/%
+# Only the helpers that no worker needs. Their one object refers to the runner of tests, which has its own main().
+SET.helpers = $(filter-out $(UNUSED.$1),$(filter tests/sim/c1_% tests/sim/twin%,$(HELPER_SRC)))
+NOT_JOINED := $(if $(JOINED),$(shell grep -lPz '\n.define [^\0]*\n.include' $(SET.library) $(UNIT_SRC) tests/sim/*.c)) transport/%
 # $1 profile, $2 set
 joined_src = $(if $(filter $1,$(JOINED)),$(filter-out $(NOT_JOINED),$(call SET.$2,$1)))
 objects_of = $(call objects,$1,$(filter-out $(call joined_src,$1,$2),$(call SET.$2,$1)) \
@@ -303,7 +306,8 @@ $(BUILD)/$1/%/library.joined.c: $(BUILD)/joined/%/library.c
 
 $(BUILD)/$1/libkv.a: $(call objects,$1,$(KV_SRC))
 $(BUILD)/$1/libkvsim.a: $(call objects_of,$1,library)
-$(BUILD)/$1/libkvtest.a: $(call objects,$1,$(filter-out $(INTERPOSED) $(UNUSED.$1),$(HELPER_SRC)) $(if $(PLAIN.$1),$(PLAIN_SRC)))
+$(BUILD)/$1/libkvtest.a: $(call objects_of,$1,helpers) \
+  $(call objects,$1,$(filter-out $(INTERPOSED) $(UNUSED.$1) $(SET.helpers),$(HELPER_SRC)) $(if $(PLAIN.$1),$(PLAIN_SRC)))
 # T: an archive that is not installed only names its objects.
 $(BUILD)/$1/libkv.a $(BUILD)/$1/libkvsim.a $(BUILD)/$1/libkvtest.a: $(BUILD)/$1/contents
 	@rm -f $$@
@@ -684,8 +688,9 @@ LINT_SKIP.gcc   = $(BUILT_RELEASE) $(BUILT_TESTS)
 LINT_SKIP.clang = $(filter-out lib/os/lock.c,$(BUILT_ASAN))
 LINT_REL        = $(REL)
 LINT_KEPT       = $(patsubst %.o,%.warnings,$(call objects,release,$(BUILT_RELEASE)) \
-                    $(call objects,debug,$(BUILT_TESTS)) $(call objects,asan,$(filter-out $(SET.library) $(call united,asan),$(BUILT_ASAN))) \
-                    $(foreach set,library clock compute,$(call objects_of,asan,$(set))))
+                    $(call objects,debug,$(BUILT_TESTS)) \
+                    $(call objects,asan,$(filter-out $(SET.library) $(SET.helpers) $(call united,asan),$(BUILT_ASAN))) \
+                    $(foreach set,$(SETS),$(call objects_of,asan,$(set))))
 endif
 lint-gcc lint-clang: lint-%: | $(DEPS_GOALS)
 	+@$(MAKE) --no-print-directory BUILD=$(LINT)/$* CC=$* CFLAGS='$(LINT_OPT.$*)' WERROR=-Werror \
