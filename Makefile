@@ -47,7 +47,6 @@ say      = $(if $(V),,@$(if $(findstring s,$(firstword -$(MAKEFLAGS))),,printf '
 .DEFAULT_GOAL = all
 MAKEFLAGS += --no-builtin-rules
 .SUFFIXES:
-.SECONDARY:
 .DELETE_ON_ERROR:
 
 # `make install` installs what was built last. It uses the options of that build, which sudo would not pass on.
@@ -248,6 +247,12 @@ objects_of = $(call objects,$1,$(filter-out $(call joined_src,$1,$2),$(call SET.
                $(addsuffix $2.joined.c,$(sort $(dir $(call joined_src,$1,$2)))))
 # $1 profile, $2 FOLDER/SET
 parts_of   = $(filter $(wildcard $(dir $2)*.c),$(call joined_src,$1,$(notdir $2)))
+
+# Keeps the joined sources. Without JOINED, the empty list keeps all files. But make then walks the prerequisites of a file
+# once for each path to it, which takes seconds with AGGRESSIVE.
+JOINED_OBJ := $(filter %.joined.o,$(foreach p,$(filter $(PROFILES),$(JOINED)),$(foreach s,$(SETS),$(call objects_of,$p,$s))))
+.SECONDARY: $(JOINED_OBJ:.o=.c) $(JOINED_OBJ:.joined.o=.parts) \
+            $(if $(JOINED),$(foreach d,$(sort $(dir $(SET.library))),$(BUILD)/joined/$dlibrary.c $(BUILD)/joined/$dparts))
 
 # Rewrites a file only if its text has changed, so that a change of options rebuilds the targets that depend on
 # it. Options may contain quotes.
