@@ -86,6 +86,16 @@ void kvi_orphan_batch_keep(kvi_orphan_batch *b, uint32_t space, uint64_t first, 
         b->entries[i].stays = true;
 }
 
+void kvi_orphan_batch_narrow(kvi_orphan_batch *b)
+{
+    uint32_t kept = 0;
+
+    for (uint32_t i = 0; i < b->count; i++)
+        if (b->entries[i].stays)
+            b->entries[kept++] = b->entries[i];
+    b->count = kept;
+}
+
 /* --- deleting --------------------------------------------------------------------------------- */
 
 /* Spares partitions with updates in progress. Those were decided on the basis of the stored

@@ -58,6 +58,9 @@ void kvi_orphan_batch_watch(kvi_orphan_batch *b);
 /** Keeps the partitions with tokens from first to last. */
 void kvi_orphan_batch_keep(kvi_orphan_batch *b, uint32_t space, uint64_t first, uint64_t last);
 
+/** Removes the partitions that need not stay. */
+void kvi_orphan_batch_narrow(kvi_orphan_batch *b);
+
 /** Takes the next entries, and starts to delete those that need not stay. Returns true if `done` is
  *  called later, which calls kvi_orphan_batch_deleted(). Sets *left if some stay. */
 bool kvi_orphan_batch_delete(kvi_orphan_batch *b, void (*done)(kvi_store_write *w), bool *left);

@@ -329,10 +329,16 @@ static uint64_t next_member(const kvi_orphans *s)
     return 0;
 }
 
-/* Leaves the partitions of an owner for the next scan. */
+/* Takes note that an owner may lack some data. A leaving node decides that in end_or_repeat(). */
+static void note_left(kvi_orphans *s)
+{
+    s->left = s->left || !is_leaving(cluster_of(s));
+}
+
+/* Leaves the partitions of an owner for later. */
 static void pass_over(kvi_orphans *s, uint64_t owner)
 {
-    s->left = true;
+    note_left(s);
     for (uint32_t i = 0; i < s->batch.count; i++) {
         kvi_orphan *o = &s->batch.entries[i];
 
@@ -389,7 +395,7 @@ static void incomplete(const kvi_exchange *x, uint32_t space, uint64_t first, ui
 {
     kvi_orphans *s = x->user;
 
-    s->left = true;
+    note_left(s);
     kvi_orphan_batch_keep(&s->batch, space, first, last);
 }
 
@@ -438,6 +444,20 @@ static bool ask_nodes(kvi_orphans *s)
     return true;
 }
 
+/* Compares the incomplete partitions of a leaving node again, as long as they become fewer (4). */
+static void end_or_repeat(kvi_orphans *s)
+{
+    uint32_t before = s->batch.count;
+
+    kvi_orphan_batch_narrow(&s->batch);
+    if (s->batch.count > 0 && s->batch.count < before) {
+        give(s);
+        return;
+    }
+    s->left = s->left || s->batch.count > 0;
+    end_batch(s);
+}
+
 static void run_sending(kvi_orphans *s)
 {
     kvi_cluster *c = s->replica->cluster;
@@ -458,7 +478,7 @@ static void run_sending(kvi_orphans *s)
         s->heard = s->epoch;
         give(s);
     } else if (is_leaving(c)) {
-        end_batch(s);
+        end_or_repeat(s);
     } else {
         s->state = KVI_ORPHANS_DELETING;
     }
@@ -470,7 +490,9 @@ void kvi_orphans_updated(void *user, const kvi_update *u)
 {
     kvi_orphans *s = user;
 
-    for (uint32_t i = 0; i < u->count && s->batch.count > 0; i++)
+    if (s->batch.count == 0 || is_leaving(cluster_of(s))) /* which deletes nothing */
+        return;
+    for (uint32_t i = 0; i < u->count; i++)
         if (u->items[i].changed || u->items[i].drop)
             kvi_orphan_batch_keep(&s->batch, u->items[i].space, u->token, u->token);
 }

@@ -16,7 +16,8 @@
  * 4. If a plan leaves no partition to this node, it checks before the plan turns (ring/ring.h) that
  *    the future owners have all its objects, and sends them the rest; it deletes nothing.
  *    Exception: a node that becomes an owner of a partition fetches from this node what this one
- *    has owned (incoming.h).
+ *    has owned (incoming.h). Its old versions differ from the owners' however often it sends them.
+ *    So after a refusal it repeats only the incomplete partitions, or it might never get through.
  *
  * The comparisons are exchanges (antientropy/exchange.h) that only send. Copies that this node
  * keeps as a fallback replica are compared like all others. Once every owner has them, they are not
