@@ -564,8 +564,8 @@ typedef struct kv_options {
        more flushes and compactions. A single write of more than a third of it may exceed it. */
     uint64_t log_limit;
     /* Clusters: rate limit for the keys and values that this node fetches or sends when partitions
-       move or replicas are repaired, bytes per second, at least 64 KiB; 0: none. It does not apply
-       to hints, or to transfers that other nodes have started. */
+       move or replicas are repaired, mean bytes per second, at least 64 KiB; 0: none. It does not
+       apply to hints, or to transfers that other nodes have started. */
     uint64_t transfer_rate;
 } kv_options;
 
@@ -1708,8 +1708,9 @@ typedef struct kv_statistics {
        values from other nodes that were refused because their timestamp cannot come from a
        clock. */
     uint64_t stamps_refused;
-    /* Requests of other nodes refused because 65,536 were in progress: this node is too slow for
-       its share of the data, which kv_options.weight sets. */
+    /* Requests of other nodes refused because those in progress were 65,536, or had used up their
+       share of the memory: this node is too slow or too small for its share of the data, which
+       kv_options.weight sets. */
     uint64_t replicas_refused;
 
     /* Hints: writes that this node keeps for an unreachable node */
