@@ -814,9 +814,10 @@ KV_API int kv_flush(kv *db);
  * prefix in write order. The call flushes the store (kv_flush()), so the copy needs no log. Tables
  * never change, so the copy shares them by hard links, and costs little time and space at first.
  * Tables that the store compacts away later take space for the copy alone. On another file system,
- * or one without hard links, tables are copied. When the call returns, the copy is synced. Damage
- * is copied unnoticed: use kv_verify(). A read-only store is not flushed; its copy includes the
- * log.
+ * or one without hard links, tables are copied. So is a table whose mode or group gives other
+ * rights than those of a new file in dir (KV_USE_UMASK). When the call returns, the copy is synced.
+ * Damage is copied unnoticed: use kv_verify(). A read-only store is not flushed; its copy includes
+ * the log.
  *
  * After a crash during the call, dir has the whole copy or no store; in the second case delete dir,
  * because kv_open() would create a new store there (KV_ENOENT with KV_MUST_EXIST). After a failure

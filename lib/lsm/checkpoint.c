@@ -4,8 +4,8 @@
  * 1. A checkpoint copies one version, with the sequence up to which its tables are complete. The
  *    version is held until the end, so none of its tables is deleted meanwhile.
  * 2. Tables never change, so a hard link is as good as a copy. Bytes are copied, and synced, only
- *    if links are impossible. If a table is missing or truncated, so it is in the copy, which opens
- *    with the same loss.
+ *    if a link is impossible, or would have the wrong mode. If a table is missing or truncated, so
+ *    it is in the copy, which opens with the same loss.
  * 3. CURRENT is written last, when everything else, including its name, is on disk
  *    (kvi_manifest_roll()). Before that the directory has no store; after it, a complete one.
  * 4. The new directory is locked meanwhile, like that of an open store.
@@ -182,9 +182,9 @@ static int take_table(checkpoint *c, const kvi_version_file *f)
         err = dir->ops->link(dir, name, c->to);
     if (err == KV_ENOENT)
         return miss_table(c, f, name);
-    if (err != KV_ENOTSUP)
+    if (err != KV_ENOTSUP && err != KV_ECONFLICT)
         return err;
-    c->no_links = true;
+    c->no_links = err == KV_ENOTSUP;
     return copy_table(c, f, name);
 }
 

@@ -106,7 +106,9 @@ struct kvi_os_dir_ops {
     /* Optional (NULL: not supported). Creates a hard link with the same name in the directory `to`,
      * which is a different directory opened through the same file system object. The file is not
      * written to after that. The name is on disk after a sync of `to`. KV_EEXIST: the name exists.
-     * KV_ENOTSUP: the two directories cannot share a file, so copy it instead. */
+     * KV_ENOTSUP: the two directories cannot share a file, so copy it instead.
+     * KV_ECONFLICT: the same for this file alone, because `to` is locked, and its new files give
+     * other rights to a group or to others. */
     int (*link)(kvi_os_dir *d, const char *name, kvi_os_dir *to);
     /* Calls fn for each name except "." and "..", in no particular order. The names include files
      * of other programs and may have any length. A name that is created, renamed or unlinked

@@ -206,6 +206,19 @@ static bool cannot_link(int errnum)
            errnum == ENOSYS;
 }
 
+/* Returns whether others have the same rights to the file as to a new file of `to`. The lock file
+ * shows those, because no thread can read the umask without changing it. */
+static bool has_rights_of_new(const posix_dir *d, const char *name, const posix_dir *to)
+{
+    struct stat file, lock;
+
+    if (to->lock_fd < 0 || fstat(to->lock_fd, &lock) < 0 ||
+        fstatat(d->fd, name, &file, AT_SYMLINK_NOFOLLOW) < 0)
+        return true; /* the link reports the error */
+    return ((file.st_mode ^ lock.st_mode) & (S_IRWXG | S_IRWXO)) == 0 &&
+           (file.st_gid == lock.st_gid || !(lock.st_mode & S_IRWXG));
+}
+
 static int posix_link(kvi_os_dir *base, const char *name, kvi_os_dir *to_base)
 {
     posix_dir *d = (posix_dir *)(void *)base;
@@ -213,6 +226,9 @@ static int posix_link(kvi_os_dir *base, const char *name, kvi_os_dir *to_base)
     int rc;
 
     KVI_ASSERT(is_plain_name(name) && to->base.ops == d->base.ops);
+    if (!has_rights_of_new(d, name, to))
+        return kvi_error_set(KV_ECONFLICT, "%s/%s has another mode or group than the files of %s",
+                             d->path, name, to->path);
     KVI_OS_RETRY(rc, linkat(d->fd, name, to->fd, name, 0));
     if (rc < 0 && cannot_link(errno))
         return kvi_error_set(KV_ENOTSUP, "cannot hard-link files from %s to %s", d->path, to->path);
