@@ -9,6 +9,7 @@
  * Entries written meanwhile may appear under the cursor at any time. They are newer than the
  * iterator, and are skipped like others that are too new.
  */
+#include "base/bytes.h"
 #include "base/check.h"
 #include "lsm/entry.h"
 #include "lsm/iter_impl.h"
@@ -88,10 +89,19 @@ static int save_value(kvi_lsm_iter *it, kvi_slice value)
     return err;
 }
 
-/* Interprets the current entry of the cursor. Reads the clock only if the result depends on it,
- * once per move. */
+/* Reads the clock once per move. */
+static int64_t now_ms(kvi_lsm_iter *it)
+{
+    if (!it->now_known)
+        it->now_ms = kvi_os_wall_ms(it->l->env.clock);
+    it->now_known = true;
+    return it->now_ms;
+}
+
+/* Interprets the current entry of the cursor. Reads the clock only if the result depends on it. */
 static int open_entry(kvi_lsm_iter *it, kvi_lsm_content *out)
 {
+    int64_t expires_ms;
     int err;
 
     if (KVI_UNLIKELY(it->shade.count > 0) &&
@@ -99,13 +109,13 @@ static int open_entry(kvi_lsm_iter *it, kvi_lsm_content *out)
         return KV_ENOTFOUND;
     if (kvi_tag_kind(it->c->tag) != KVI_KIND_PUT_EXPIRING)
         return kvi_lsm_entry_open(it->c->tag, it->c->value, it->now_ms, out);
-    if (!it->now_known) {
-        it->now_ms = kvi_os_wall_ms(it->l->env.clock);
-        it->now_known = true;
-    }
-    err = kvi_lsm_entry_open(it->c->tag, it->c->value, it->now_ms, out);
-    if (err == KV_ENOTFOUND)
-        kvi_lsm_expiry_check(it->l, it->now_ms);
+    err = kvi_lsm_entry_open(it->c->tag, it->c->value, now_ms(it), out);
+    if (err != KV_ENOTFOUND)
+        return err;
+    expires_ms = (int64_t)kvi_get_u64(it->c->value.data);
+    if (expires_ms > it->stretch.reader.expired_ms)
+        it->stretch.reader.expired_ms = expires_ms;
+    kvi_lsm_expiry_check(it->l, it->now_ms);
     return err;
 }
 
@@ -125,54 +135,50 @@ static int failed_before(const kvi_lsm_iter *it)
 
 /* --- deleted keys ------------------------------------------------------------------------- */
 
-/* Moving forward, an iterator skips the runs of deleted keys that are known, and reports those that
- * it finds (deleted_runs.h). One that skips damaged blocks does neither, because it does not see
- * all keys. */
+/* An iterator skips the runs of deleted and expired keys that are known, and reports those that it
+ * finds (deleted_runs.h). One that skips damaged blocks does neither, because it does not see all
+ * keys. */
 
 #define CREATE_AFTER 64u /* deleted keys in a row that are worth a run */
 #define ASK_AFTER    8u  /* deleted keys in a row that cost more than a seek */
 
-/** The deleted keys that one move has passed in a row. The last one is kvi_lsm_iter.key. */
-typedef struct deleted_stretch {
-    uint64_t deleted;     /* their number */
-    uint64_t ask_at;      /* the number at which the iterator looks for a run */
-    kvi_lsm_run_key from; /* one of the first; empty: there is nothing to tell */
-} deleted_stretch;
-
-static inline void stretch_begin(deleted_stretch *s)
+static inline void stretch_begin(kvi_lsm_iter *it)
 {
-    s->deleted = 0;
-    s->ask_at = ASK_AFTER;
-    s->from.len = 0;
+    it->stretch.deleted = 0;
+    it->stretch.ask_at = ASK_AFTER;
+    it->stretch.start.len = 0;
+    it->stretch.reader.expired_ms = 0;
 }
 
-/** Moves the cursor to the end of the run that includes `key`, if there is one. */
-static int skip_run(kvi_lsm_iter *it, deleted_stretch *s, bool *skipped)
+/** Counts `key` as deleted. Returns true if it has replaced `key` by the far end of a run, to which
+ *  the caller moves the cursor. */
+static bool stretch_add(kvi_lsm_iter *it, bool down)
 {
-    kvi_slice key = kvi_buf_slice(&it->key);
-    kvi_lsm_run_key end;
+    kvi_lsm_iter_stretch *s = &it->stretch;
+    bool found;
 
-    *skipped = false;
-    if (it->how == KVI_SST_SKIP_DAMAGED) {
-        s->ask_at = UINT64_MAX;
-        return KV_OK;
-    }
-    if (s->from.len == 0 && key.len <= KVI_LSM_RUN_KEY_MAX)
-        kvi_lsm_run_key_set(&s->from, key);
-    *skipped = kvi_lsm_deleted_runs_find(it->l, key, it->seq, &end);
-    s->ask_at = s->deleted + (*skipped ? ASK_AFTER : s->deleted);
-    if (!*skipped)
-        return KV_OK;
-    return it->c->ops->seek(it->c, kvi_lsm_run_key_slice(&end), KVI_TAG_SEEK(it->seq));
+    if (++s->deleted != s->ask_at || it->how == KVI_SST_SKIP_DAMAGED)
+        return false;
+    if (s->start.len == 0 && kvi_buf_set(&s->start, it->key.data, it->key.len) != KV_OK)
+        return false;
+    s->reader.seq = it->seq;
+    s->reader.now_ms = now_ms(it);
+    found = kvi_lsm_deleted_runs_find(it->l, &s->reader, down, &it->key);
+    s->ask_at = s->deleted + (found ? ASK_AFTER : s->deleted);
+    return found;
 }
 
-/** Reports the run of a stretch that ends before `key`, or with it, and begins the next one. */
-static inline void stretch_end(kvi_lsm_iter *it, deleted_stretch *s)
+/** Reports the keys between the start of the stretch and `key`. Of these two the lower one is
+ *  included, and must not be visible. */
+static inline void stretch_end(kvi_lsm_iter *it, bool down)
 {
-    if (KVI_UNLIKELY(s->from.len > 0))
-        kvi_lsm_deleted_runs_report(it->l, &s->from, kvi_buf_slice(&it->key), it->seq,
+    const kvi_lsm_iter_stretch *s = &it->stretch;
+    kvi_slice start = kvi_buf_slice(&s->start), end = kvi_buf_slice(&it->key);
+
+    if (KVI_UNLIKELY(start.len > 0))
+        kvi_lsm_deleted_runs_report(it->l, &s->reader,
+                                    (kvi_lsm_bounds){down ? end : start, down ? start : end},
                                     s->deleted >= CREATE_AFTER);
-    stretch_begin(s);
 }
 
 /* --- forward ------------------------------------------------------------------------------ */
@@ -188,29 +194,25 @@ static int pass(kvi_lsm_iter *it, uint64_t tag, unsigned *passed)
 
 /* Begins to skip the current key, which is deleted or has expired. *passing: the cursor may still
  * be on that key. */
-static int pass_key(kvi_lsm_iter *it, deleted_stretch *s, unsigned *passed, bool *passing)
+static int pass_key(kvi_lsm_iter *it, unsigned *passed, bool *passing)
 {
-    bool skipped = false;
     int err = save_key(it, it->c->key);
 
     if (err)
         return err;
-    if (kvi_tag_kind(it->c->tag) == KVI_KIND_PUT_EXPIRING) /* the clock may be set back */
-        stretch_end(it, s);
-    else if (++s->deleted == s->ask_at)
-        err = skip_run(it, s, &skipped);
-    *passing = !skipped;
-    return err || skipped ? err : pass(it, 0, passed);
+    *passing = !stretch_add(it, false);
+    if (*passing)
+        return pass(it, 0, passed);
+    return it->c->ops->seek(it->c, kvi_buf_slice(&it->key), KVI_TAG_SEEK(it->seq));
 }
 
 /* Finds the first visible entry from the cursor's position on. passing: skips entries of `key`. */
 static int find_up(kvi_lsm_iter *it, bool passing, kvi_lsm_content *found)
 {
-    deleted_stretch stretch;
     unsigned passed = 0;
     int err = KV_OK;
 
-    stretch_begin(&stretch);
+    stretch_begin(it);
     while (!err && it->c->valid && !above_range(it, it->c->key)) {
         if (passing && on_saved_key(it)) {
             err = pass(it, 0, &passed);
@@ -222,15 +224,15 @@ static int find_up(kvi_lsm_iter *it, bool passing, kvi_lsm_content *found)
         } else {
             err = open_entry(it, found);
             if (err != KV_ENOTFOUND) {
-                stretch_end(it, &stretch);
+                stretch_end(it, false);
                 it->place = ITER_ON_ENTRY;
                 return err;
             }
-            err = pass_key(it, &stretch, &passed, &passing);
+            err = pass_key(it, &passed, &passing);
         }
     }
     if (!err)
-        stretch_end(it, &stretch);
+        stretch_end(it, false);
     it->place = ITER_END;
     return err ? err : KV_ENOTFOUND;
 }
@@ -409,20 +411,36 @@ static int go_over_key(kvi_lsm_iter *it, bool *live)
     return err;
 }
 
+/* Ends a stretch just above `key`, which is visible. */
+static void stretch_end_above(kvi_lsm_iter *it)
+{
+    if (it->stretch.start.len == 0 || kvi_buf_append(&it->key, "", 1) != KV_OK)
+        return;
+    stretch_end(it, true);
+    it->key.len--;
+}
+
 /* Finds the first visible entry from the cursor's position backward, and saves it. */
 static int find_down(kvi_lsm_iter *it)
 {
     bool live = false;
     int err = KV_OK;
 
+    stretch_begin(it);
     while (!err && !live && it->c->valid && !below_range(it, it->c->key)) {
         err = save_key(it, it->c->key);
         if (!err)
             err = go_over_key(it, &live);
+        if (!err && !live && stretch_add(it, true))
+            err = to_below(it, kvi_buf_slice(&it->key));
     }
     it->place = live ? ITER_ON_SAVED : ITER_BEGIN;
     if (err)
         return err;
+    if (live)
+        stretch_end_above(it);
+    else
+        stretch_end(it, true);
     return live ? KV_OK : KV_ENOTFOUND;
 }
 

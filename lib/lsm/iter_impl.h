@@ -30,6 +30,14 @@ enum kvi_lsm_iter_position {
     ITER_FAILED        /* not positioned, until it is sought or renewed */
 };
 
+/** The deleted and expired keys that one move has passed in a row (iter.c). */
+typedef struct kvi_lsm_iter_stretch {
+    uint64_t deleted; /* their number */
+    uint64_t ask_at;  /* the number at which the iterator looks for a run */
+    kvi_buf start;    /* one of the first; empty: there is nothing to tell */
+    kvi_lsm_run_reader reader;
+} kvi_lsm_iter_stretch;
+
 struct kvi_lsm_iter {
     kvi_lsm *l;
     kvi_lsm_view *view; /* referenced; `c` iterates over it. NULL if `c` is */
@@ -59,6 +67,7 @@ struct kvi_lsm_iter {
     uint64_t entry_seq;
     int64_t now_ms; /* time of the current move, if now_known */
     bool now_known;
+    kvi_lsm_iter_stretch stretch;
 };
 
 /* --- iter_sources.c ------------------------------------------------------------------------- */

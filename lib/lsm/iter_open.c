@@ -78,6 +78,7 @@ static int open_iter(kvi_lsm *l, const kvi_lsm_bounds *b, uint64_t seq, enum kvi
     it->how = how;
     kvi_buf_init(&it->from, l->mem);
     kvi_buf_init(&it->to, l->mem);
+    kvi_buf_init(&it->stretch.start, l->mem);
     kvi_buf_init(&it->key, l->mem);
     kvi_buf_init(&it->value, l->mem);
     kvi_lsm_iter_enter(it);
@@ -269,6 +270,7 @@ void kvi_lsm_iter_close(kvi_lsm_iter *it)
     kvi_lsm_range_filter_deinit(&it->shade);
     kvi_buf_deinit(&it->from);
     kvi_buf_deinit(&it->to);
+    kvi_buf_deinit(&it->stretch.start);
     kvi_buf_deinit(&it->key);
     kvi_buf_deinit(&it->value);
     kvi_budget_end_lend(l->budget, it->charged);

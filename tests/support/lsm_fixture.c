@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/bytes.h"
+#include "lsm/deleted_runs.h"
 #include "manifest/file_names.h"
 
 /* Parts of a model by age: memtable, two immutable ones, three tables, three levels. */
@@ -68,6 +69,7 @@ static void init_engine(kvt_lsm *f)
     l->epoch = f->s.ctx.epoch;
     kvi_lsm_tables_init(&l->tables, &l->env, &l->sst, l->dir, l->epoch);
     kvi_os_mutex_init(&l->snapshot_lock, KVI_RANK_SNAPSHOT, NULL);
+    kvi_os_mutex_init(&l->write_lock, KVI_RANK_WRITE, NULL);
     kvi_list_init(&l->snapshots);
     kvi_list_init(&l->iters);
     atomic_store(&l->next_file, 1);
@@ -103,6 +105,8 @@ void kvt_lsm_deinit(kvt_lsm *f)
     while (kvi_epoch_poll(l->epoch))
         continue;
     kvi_lsm_tables_deinit(&l->tables);
+    kvi_lsm_deleted_runs_free(l);
+    kvi_os_mutex_deinit(&l->write_lock);
     kvi_os_mutex_deinit(&l->snapshot_lock);
     kvi_mem_free_aligned(l->mem, l);
     need(f->dir->ops->close(f->dir) == KV_OK, "the directory does not close");
