@@ -189,8 +189,8 @@ objects  = $(patsubst %.c,$(BUILD)/$1/%.o,$2)
 programs = $(patsubst %.c,$(BUILD)/$1/%,$2)
 # The unit tests that start threads. TSan sees only these, because it finds nothing in the others. `make asan` fails a
 # test that starts a thread and is not listed (tests/support/plain/threads.h).
-THREADED = api/cancel api/checkpoint api/condition api/delete_range api/delete_range_threads api/dump \
-           api/explain api/fork api/get_many api/get_threads api/older api/open api/open_sizes api/placed_async \
+THREADED = api/cancel api/checkpoint api/compact_threads api/condition api/delete_range api/delete_range_threads \
+           api/dump api/explain api/fork api/get_many api/get_threads api/older api/open api/open_sizes api/placed_async \
            api/read_only api/repair api/ring api/stats api/store api/submit api/submit_threads api/verify \
            base/budget base/epoch base/error lsm/iter_open lsm/log_sync lsm/read lsm/snapshot lsm/tables \
            lsm/task lsm/write_threads memtable/memtable node/mailbox node/open node/step os/event os/fork os/fs_mem \

@@ -109,7 +109,7 @@ enum {
     KV_EUNCERTAIN = -22,
     /* Too few replicas are alive, or responded in time; nothing was written. */
     KV_EUNAVAILABLE = -23,
-    KV_ECANCELED = -24, /* canceled by kv_cancel() or kv_close() before anything was written */
+    KV_ECANCELED = -24, /* canceled by the host before any key was written */
     KV_EDEADLK = -25,   /* a callback made a blocking call, which would wait for the callback */
     KV_EREADONLY = -26  /* the store was opened with KV_READ_ONLY; nothing was written */
 };
@@ -804,6 +804,35 @@ KV_API int kv_sync(kv *db);
  *  Compaction continues in the background. KV_ENOSPC, KV_EIO: the data stays in memory and in the
  *  log. KV_EBUSY: some of the data stays there, because of concurrent writers. */
 KV_API int kv_flush(kv *db);
+
+/** The progress of kv_compact(), in bytes of tables. */
+typedef struct kv_compact_report {
+    uint32_t size;          /* set by KV_COMPACT_REPORT_INIT */
+    uint32_t flags;         /* 0 */
+    uint64_t bytes_read;    /* of the tables that were replaced */
+    uint64_t bytes_written; /* of those that took their place; the difference was freed */
+    uint64_t bytes_left;    /* of the tables that are still to be rewritten, some more than once */
+} kv_compact_report;
+
+/** Returns KV_OK to go on. Any other code cancels kv_compact(). */
+typedef int kv_compact_fn(void *user, const kv_compact_report *report);
+
+/**
+ * Frees the disk space of deleted, replaced and expired values now, and waits for that. It flushes
+ * the store, and rewrites the tables that have keys of range in db's keyspace. range NULL: the
+ * whole store, with all keyspaces. Values stay if a snapshot or an iterator sees them, or if a
+ * damaged table is in their way. Other calls go on meanwhile; what they write may stay as it is.
+ *
+ * progress, which may be NULL, is called on the caller's thread after every few tables, without any
+ * lock held. If it cancels the call, that returns KV_ECANCELED. The work done so far stays, also
+ * after an error or a crash. report may be NULL; it is filled unless the arguments were refused.
+ *
+ * Fails like kv_flush(). KV_ENOSPC: the new tables of a step do not fit. KV_ECORRUPT, KV_EMFILE,
+ * KV_ENOMEM. KV_EINVAL: range.snapshot is set. Placed: compacts the data of this node, where a
+ * deleted key keeps a tombstone until that is collected. A range with bounds is KV_ENOTSUP.
+ */
+KV_API int kv_compact(kv *db, const kv_range *range, kv_compact_fn *progress, void *user,
+                      kv_compact_report *report);
 
 /**
  * Makes a backup: a copy of the store with all its keyspaces in the directory dir, which kv_open()
@@ -1881,6 +1910,7 @@ KV_API int kv_stats(kv *db, kv_statistics *stats);
      0, 0, 0, 0, 0, 0, 0, 0,    /* messages_sent */      \
      0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, /* refused_busy */ \
      0, 0}                      /* connections */
+#define KV_COMPACT_REPORT_INIT {sizeof(kv_compact_report), 0, 0, 0, 0}
 #define KV_VERIFY_REPORT_INIT {sizeof(kv_verify_report), 0, 0, 0, 0, 0, 0, 0}
 #define KV_DUMP_REPORT_INIT {sizeof(kv_dump_report), 0, 0, 0, 0}
 #define KV_LATENCY_INIT {0, 0, 0, {0}}

@@ -266,3 +266,11 @@ int kvi_api_flush(kvi_api_store *s)
                          "writers refilled the memtable %u times before it could be flushed",
                          KVI_API_TRIES_MAX);
 }
+
+int kvi_api_compact_step(kvi_api_store *s, kvi_lsm_request *r)
+{
+    waiter me;
+
+    waiter_init(&me);
+    return settle(s, &me, kvi_lsm_request_step(s->lsm, r, &me.base));
+}

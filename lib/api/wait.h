@@ -1,7 +1,7 @@
 /*
  * The only place in the library where a thread of the host application waits for the engine: for
- * space, for earlier writers, for a sync or a flush. The engine returns KVI_PENDING and later wakes
- * the waiter.
+ * space, for earlier writers, for a sync, a flush or a compaction. The engine returns KVI_PENDING
+ * and later wakes the waiter.
  *
  * Any thread that holds no lock and does not belong to the executor.
  */
@@ -9,6 +9,7 @@
 #define KVI_API_WAIT_H
 
 #include "api/store.h"
+#include "lsm/requested.h"
 
 /** Upper bound for the retries of one call. Fair scheduling never comes near it. */
 #define KVI_API_TRIES_MAX 1000000u
@@ -43,6 +44,9 @@ int kvi_api_sync(kvi_api_store *s, uint64_t seq) KVI_NODISCARD;
 
 /** Waits until all data that was readable before the call is in tables. */
 int kvi_api_flush(kvi_api_store *s) KVI_NODISCARD;
+
+/** Waits for the next step of a requested compaction. */
+int kvi_api_compact_step(kvi_api_store *s, kvi_lsm_request *r) KVI_NODISCARD;
 
 /** Returns the error of a conditional write that gave up because of concurrent writes. */
 int kvi_api_conflict_error(void) KVI_NODISCARD;

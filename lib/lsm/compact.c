@@ -24,6 +24,7 @@
 #include "lsm/merge.h"
 #include "lsm/output.h"
 #include "lsm/pick.h"
+#include "lsm/requested.h"
 #include "lsm/retention.h"
 
 #define STEP_BYTES  (1u << 20)
@@ -37,6 +38,8 @@ struct kvi_lsm_compaction {
     kvi_lsm *lsm;
     kvi_version *version; /* referenced; holds the input */
     kvi_lsm_pick pick;
+    kvi_lsm_request *request; /* that it is a step of, or NULL */
+    uint64_t written;         /* bytes of the finished outputs */
     kvi_cursor *input;
     kvi_lsm_retention retention;
     kvi_lsm_output output;
@@ -173,10 +176,9 @@ static bool is_quiet(kvi_lsm *l)
 /** Picks the next compaction. While disk space is low, work that frees some comes first. Picks
  *  nothing that does not find enough space. */
 static void pick(kvi_lsm *l, const kvi_version *v, const kvi_lsm_retention *retention,
-                 kvi_lsm_pick *out)
+                 uint64_t left, kvi_lsm_pick *out)
 {
     bool low_space = atomic_load(&l->disk_space.low);
-    uint64_t left = kvi_lsm_disk_space_for_compaction(l, v);
 
     *out = (kvi_lsm_pick){.level = KVI_LSM_PICK_NONE};
     if (low_space)
@@ -198,6 +200,21 @@ static void pick(kvi_lsm *l, const kvi_version *v, const kvi_lsm_retention *rete
         kvi_lsm_read_compaction_pick(l, v, out);
     if (out->level == KVI_LSM_PICK_NONE && !low_space && l->store.layout == KV_PLACED)
         kvi_lsm_replaced_pick(l, v, left, out);
+}
+
+/** Lets requested compactions and the others take turns. */
+static void pick_in_turn(struct kvi_lsm_compaction *c)
+{
+    kvi_lsm *l = c->lsm;
+    uint64_t left = kvi_lsm_disk_space_for_compaction(l, c->version);
+
+    if (!l->last_requested)
+        c->request = kvi_lsm_requested_pick(l, c->version, left, &c->pick);
+    if (!c->request)
+        pick(l, c->version, &c->retention, left, &c->pick);
+    if (l->last_requested && c->pick.level == KVI_LSM_PICK_NONE)
+        c->request = kvi_lsm_requested_pick(l, c->version, left, &c->pick);
+    l->last_requested = c->request != NULL;
 }
 
 /** Picks level 0 if it stalls writers and nothing else fits (5). KV_ENOSPC: a table with missing
@@ -275,7 +292,7 @@ static int compaction_begin(kvi_lsm *l, struct kvi_lsm_compaction **out)
     if (r < 0)
         goto fail;
     c->retention.ranges = c->version->ranges;
-    pick(l, c->version, &c->retention, &c->pick);
+    pick_in_turn(c);
     r = pick_for_writers(l, c->version, &c->pick);
     pick_oldest(l, c->version, &c->pick);
     if (c->pick.level == KVI_LSM_PICK_NONE)
@@ -310,6 +327,7 @@ static int close_output(struct kvi_lsm_compaction *c)
     atomic_store(&f->doomed, true); /* until it is installed */
     f->cleared_seq = kvi_lsm_retention_cleared_seq(&c->retention, f->seq_min);
     kvi_lsm_count(&c->lsm->stats.compaction_write_bytes, f->size);
+    c->written += f->size;
     return kvi_version_edit_add(&c->edit, c->pick.to, f);
 }
 
@@ -499,10 +517,12 @@ static void compaction_failed(kvi_lsm *l, int err)
     if (kvi_lsm_disk_space_work_failed(l, err))
         kvi_os_log(&l->env, KV_LOG_ERROR, "compaction-failed",
                    kvi_log_text("error", kvi_error_detail()));
-    if (again || (kvi_sst_is_damage(err) && atomic_load(&l->damage.fresh))) /* it will be avoided */
-        kvi_lsm_task_request(&l->compact_task);
-    else
-        kvi_lsm_fail_stalled(l, err);
+    if (again || (kvi_sst_is_damage(err) && atomic_load(&l->damage.fresh))) {
+        kvi_lsm_task_request(&l->compact_task); /* the damage will be avoided */
+        return;
+    }
+    kvi_lsm_fail_stalled(l, err);
+    kvi_lsm_requested_fail(l, err);
 }
 
 /** Returns whether tables were just removed, each of which is deleted in its own slice. */
@@ -567,6 +587,8 @@ void kvi_lsm_compact_run(void *lsm)
         compaction_done(l);
         report_progress(c, PARTS);
         count_compaction(l, c);
+        if (c->request)
+            kvi_lsm_requested_done(l, c->request, kvi_lsm_pick_bytes(&c->pick), c->written);
     } else {
         kvi_lsm_throttle_compacted(l, 0, 0, 0, 0);
         compaction_failed(l, r);

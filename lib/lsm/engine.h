@@ -178,6 +178,7 @@ struct kvi_lsm {
     kvi_list stalled;
     /* Linked by kvi_lsm_waiter.link: woken when flushed_seq reaches their seq. */
     kvi_list flush_waiters;
+    kvi_list requests;                  /* of compactions whose callers wait (requested.h) */
     char failure[KVI_ERROR_DETAIL_MAX]; /* error detail of the last background failure */
     kvi_list segments;                  /* in use, oldest first; records go to the last */
     kvi_lsm_segment *ready;             /* the next segment, or NULL */
@@ -196,6 +197,7 @@ struct kvi_lsm {
     /* The last compaction failed for lack of file descriptors and is retried. The compaction
      * task's. */
     bool compaction_lacked_fds;
+    bool last_requested; /* The last compaction was requested. The compaction task's. */
     /* Most tables of level 0 in one compaction; 0: all. The compaction task's. */
     uint32_t level0_max_inputs;
     bool expiry_known;              /* The expiry of all tables is known. The compaction task's. */
@@ -242,6 +244,8 @@ static inline uint64_t kvi_lsm_slice(const kvi_lsm *l, uint64_t whole)
 void kvi_lsm_waiters_take(kvi_list *from, kvi_list *to);
 /** Unlinks and wakes all waiters with result. The caller holds no lock. */
 void kvi_lsm_waiters_wake(kvi_list *waiters, int result);
+/** Keeps this thread's error detail for kvi_lsm_restore_failure_detail(). Requires `write_lock`. */
+void kvi_lsm_save_failure_detail(kvi_lsm *l);
 /** Lets stalled writers try again (KVI_AGAIN). kvi_lsm_fail_stalled() makes them fail with err and
  *  this thread's detail. The caller holds no lock. */
 void kvi_lsm_unstall(kvi_lsm *l);

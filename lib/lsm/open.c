@@ -123,6 +123,7 @@ static void init_state(kvi_lsm *l)
     kvi_list_init(&l->order);
     kvi_list_init(&l->stalled);
     kvi_list_init(&l->flush_waiters);
+    kvi_list_init(&l->requests);
     kvi_list_init(&l->segments);
     kvi_list_init(&l->spare);
     kvi_list_init(&l->snapshots);

@@ -32,13 +32,18 @@ void kvi_lsm_waiters_wake(kvi_list *waiters, int result)
     }
 }
 
+void kvi_lsm_save_failure_detail(kvi_lsm *l)
+{
+    (void)snprintf(l->failure, sizeof l->failure, "%s", kvi_error_detail());
+}
+
 static void wake_list(kvi_lsm *l, kvi_list *list, int result)
 {
     kvi_list woken;
 
     kvi_os_mutex_lock(&l->write_lock);
     if (result < 0)
-        (void)snprintf(l->failure, sizeof l->failure, "%s", kvi_error_detail());
+        kvi_lsm_save_failure_detail(l);
     kvi_lsm_waiters_take(list, &woken);
     kvi_os_mutex_unlock(&l->write_lock);
     kvi_lsm_waiters_wake(&woken, result);

@@ -416,6 +416,11 @@ static int flush(kvt_stage *g)
     return kv_flush(g->m.db);
 }
 
+static int compact(kvt_stage *g)
+{
+    return kv_compact(g->m.db, NULL, NULL, NULL, NULL);
+}
+
 static void flush_some(kvt_stage *g)
 {
     for (int i = 0; i < 2; i++) {
@@ -497,6 +502,7 @@ const kvt_deed kvt_deeds[] = {
     {.name = "sync", .before = write_some, .act = sync_log, .durable = true},
     {.name = "flush", .before = write_some, .act = flush, .durable = true},
     {.name = "background work", .before = flush_some, .act = work},
+    {.name = "compact", .before = write_some, .act = compact, .durable = true},
     {.name = "checkpoint", .before = write_some, .act = checkpoint, .durable = true},
     {.name = "verify", .act = verify, .judges = true},
     {.name = "stats", .act = statistics},

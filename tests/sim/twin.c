@@ -50,6 +50,7 @@ static const operation operations[] = {
     {NULL, kvt_twin_expire, 30, 0, 0, 0, 0},
     {NULL, kvt_twin_run_jobs, 260, 0, 0, 0, 0},
     {NULL, kvt_twin_flush, 5, 0, 0, 0, 0},
+    {NULL, kvt_twin_compact, 2, 0, 0, 0, 0},
     {NULL, kvt_twin_sync, 30, 0, 0, 0, 0},
     {NULL, kvt_twin_inspect, 20, 0, 0, 0, 0},
     {NULL, kvt_twin_refusals, 2, 0, 0, 0, 0},

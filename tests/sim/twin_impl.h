@@ -162,6 +162,7 @@ bool kvt_twin_interrupt(kvt_twin *m, uint64_t n);
 
 bool kvt_twin_run_jobs(kvt_twin *m, uint64_t n);
 bool kvt_twin_flush(kvt_twin *m, uint64_t n);
+bool kvt_twin_compact(kvt_twin *m, uint64_t n);
 bool kvt_twin_sync(kvt_twin *m, uint64_t n);
 bool kvt_twin_verify(kvt_twin *m, uint64_t n);
 bool kvt_twin_inspect(kvt_twin *m, uint64_t n);

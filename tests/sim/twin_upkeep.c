@@ -5,6 +5,8 @@
 #include <string.h>
 
 #include "api/options.h"
+#include "api/store.h"
+#include "lsm/engine.h"
 #include "sim/twin_impl.h"
 #include "support/tmpdir.h"
 
@@ -26,6 +28,53 @@ bool kvt_twin_flush(kvt_twin *m, uint64_t n)
 
     (void)n;
     return kvt_twin_is_full(m, r) || kvt_twin_expect(m, "kv_flush", r, KV_OK);
+}
+
+static int count_down(void *steps, const kv_compact_report *report)
+{
+    (void)report;
+    return --*(uint64_t *)steps > 0 ? KV_OK : KV_EBUSY;
+}
+
+/* No two tables have the same key. None has a delete, unless an older state has a reader. */
+static bool has_no_garbage(kvt_twin *m)
+{
+    kv_statistics s = KV_STATISTICS_INIT;
+    const kvi_version *v;
+
+    if (!EXPECT(m, KV_OK, kv_stats, m->m.db, &s))
+        return false;
+    v = atomic_load(&m->m.db->store->lsm->view)->version;
+    for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
+        for (uint32_t i = 0; i < v->level[level].count; i++) {
+            const kvi_version_file *f = v->level[level].files[i];
+            bool garbage = level == 0 || (f->deletes > 0 && s.snapshots + s.iterators == 0);
+
+            for (uint32_t lower = level + 1; lower < KVI_LSM_LEVELS; lower++)
+                garbage = garbage || kvi_version_overlaps(v, lower, f->smallest, f->largest);
+            if (garbage)
+                return kvt_twin_fail(m, "kv_compact has left garbage in level %u", level);
+        }
+    return true;
+}
+
+bool kvt_twin_compact(kvt_twin *m, uint64_t n)
+{
+    kv_compact_report report = KV_COMPACT_REPORT_INIT;
+    uint64_t steps = kvt_twin_one_in(m, 3) ? 1 + kvt_twin_draw(m, 4) : UINT64_MAX;
+    kv *db = m->spaces[kvt_twin_draw_space(m)];
+    bool all = kvt_twin_one_in(m, 2);
+    kv_range range;
+    int r;
+
+    (void)n;
+    kvt_twin_draw_range(m, &range);
+    r = CALL(m, kv_compact)(db, all ? NULL : &range, count_down, &steps, &report);
+    m->work += report.bytes_read / 4096;
+    if (kvt_twin_is_full(m, r))
+        return true;
+    return kvt_twin_expect(m, "kv_compact", r, steps > 0 ? KV_OK : KV_ECANCELED) &&
+           (r != KV_OK || !all || has_no_garbage(m));
 }
 
 bool kvt_twin_sync(kvt_twin *m, uint64_t n)

@@ -154,6 +154,7 @@ static int call_everything(void *unused)
     MUST(kv_iter_seek(it, "k", 1));
     MUST(kv_sync(db));
     MUST(kv_flush(db));
+    MUST(kv_compact(db, NULL, NULL, NULL, NULL));
     MUST(kv_stats(db, &stats));
     MUST(kv_close(space));
     MUST(kv_close(db));

@@ -234,6 +234,7 @@ SIM_TEST(writes_are_refused)
           "KV_READ_ONLY");
     FAILS(kv_sync(t.db), KV_EREADONLY, "KV_READ_ONLY");
     FAILS(kv_flush(t.db), KV_EREADONLY, "KV_READ_ONLY");
+    FAILS(kv_compact(t.db, NULL, NULL, NULL, NULL), KV_EREADONLY, "KV_READ_ONLY");
     FAILS(kv_space(t.db, "new", NULL, &space), KV_ENOENT, "no keyspace \"new\"");
     cr_assert(kvt_has(t.db, "key", "value"));
     close_store();
