@@ -15,7 +15,6 @@
  *    woken, and ask for it again, without end.
  */
 #include "base/check.h"
-#include "lsm/admission.h"
 #include "lsm/ballast.h"
 #include "lsm/engine.h"
 #include "lsm/expiry.h"
@@ -153,111 +152,6 @@ static int note_inputs(struct kvi_lsm_compaction *c)
     return r;
 }
 
-/** Returns the space left beyond the reserve, for compactions that are larger than necessary. */
-static uint64_t spare_disk_space(kvi_lsm *l)
-{
-    uint64_t left = atomic_load(&l->disk_space.left), reserve = atomic_load(&l->disk_space.reserve);
-
-    return left > reserve ? left - reserve : 0;
-}
-
-/** Returns whether hardly anything was written since the last memtable became full or was
- *  flushed. */
-static bool is_quiet(kvi_lsm *l)
-{
-    size_t claimed;
-
-    kvi_os_mutex_lock(&l->write_lock);
-    claimed = kvi_memtable_claimed(l->active);
-    kvi_os_mutex_unlock(&l->write_lock);
-    return claimed < l->shape.memtable_bytes / 8;
-}
-
-/** Picks the next compaction. While disk space is low, work that frees some comes first. Picks
- *  nothing that does not find enough space. */
-static void pick(kvi_lsm *l, const kvi_version *v, const kvi_lsm_retention *retention,
-                 uint64_t left, kvi_lsm_pick *out)
-{
-    bool low_space = atomic_load(&l->disk_space.low);
-
-    *out = (kvi_lsm_pick){.level = KVI_LSM_PICK_NONE};
-    if (low_space)
-        kvi_lsm_expiry_pick(v, &l->shape, retention->now_ms, true, left, out);
-    if (low_space && out->level == KVI_LSM_PICK_NONE)
-        kvi_lsm_pick_reclaim(v, &l->shape, l->ephemeral || l->store.layout == KV_PLACED, left,
-                             kvi_lsm_disk_space_available(l), out);
-    if (out->level == KVI_LSM_PICK_NONE)
-        kvi_lsm_pick_compaction(v, &l->shape, l->compression != KV_COMPRESS_NONE,
-                                low_space ? 0 : spare_disk_space(l), out);
-    if (out->level != KVI_LSM_PICK_NONE && out->level > 0 && out->to > out->level)
-        kvi_lsm_pick_limit(v, &l->shape, left, out);
-    kvi_lsm_ranges_pick(l, v, retention, left, out);
-    if (out->level == KVI_LSM_PICK_NONE && !low_space)
-        kvi_lsm_pick_deleted(v, is_quiet(l), spare_disk_space(l), out);
-    if (out->level == KVI_LSM_PICK_NONE && !low_space)
-        kvi_lsm_expiry_pick(v, &l->shape, retention->now_ms, is_quiet(l), spare_disk_space(l), out);
-    if (out->level == KVI_LSM_PICK_NONE && !low_space)
-        kvi_lsm_read_compaction_pick(l, v, out);
-    if (out->level == KVI_LSM_PICK_NONE && !low_space && l->store.layout == KV_PLACED)
-        kvi_lsm_replaced_pick(l, v, left, out);
-}
-
-/** Lets requested compactions and the others take turns. */
-static void pick_in_turn(struct kvi_lsm_compaction *c)
-{
-    kvi_lsm *l = c->lsm;
-    uint64_t left = kvi_lsm_disk_space_for_compaction(l, c->version);
-
-    if (!l->last_requested)
-        c->request = kvi_lsm_requested_pick(l, c->version, left, &c->pick);
-    if (!c->request)
-        pick(l, c->version, &c->retention, left, &c->pick);
-    if (l->last_requested && c->pick.level == KVI_LSM_PICK_NONE)
-        c->request = kvi_lsm_requested_pick(l, c->version, left, &c->pick);
-    l->last_requested = c->request != NULL;
-}
-
-/** Picks level 0 if it stalls writers and nothing else fits (5). KV_ENOSPC: a table with missing
- *  ranges blocks it, and there is no space to move that table away. */
-static int pick_for_writers(const kvi_lsm *l, const kvi_version *v, kvi_lsm_pick *p)
-{
-    bool low = atomic_load(&l->disk_space.low);
-
-    if (p->level != KVI_LSM_PICK_NONE || v->level[0].count < kvi_lsm_level0_stall(&l->shape, low))
-        return KV_OK;
-    kvi_lsm_pick_rewrite(v, 0, 0, p);
-    if (p->level != KVI_LSM_PICK_NONE || !low)
-        return KV_OK;
-    return kvi_error_set(KV_ENOSPC, "cannot move a damaged table out of the way of compactions: "
-                                    "the disk is full; free disk space");
-}
-
-/** Leaves only the oldest tables of level 0 in the pick, if larger compactions lacked file
- *  descriptors, or if the output may not fit into the free space: level 0 may have grown since the
- *  reserve was measured. If not even the oldest table fits, only deletes in newer tables can make
- *  the output small enough, so these stay in the pick. */
-static void pick_oldest(kvi_lsm *l, const kvi_version *v, kvi_lsm_pick *p)
-{
-    uint32_t count = v->level[0].count, most = count;
-    kvi_lsm_pick full;
-    uint64_t left;
-
-    if (p->level != 0 || p->run[0].count != count)
-        return;
-    if (l->level0_max_inputs > 0 && l->level0_max_inputs < count) {
-        most = l->level0_max_inputs;
-        kvi_lsm_pick_down(v, 0, v->level[0].files + (count - most), most, p);
-    }
-    full = *p;
-    left = kvi_lsm_disk_space_for_compaction(l, v);
-    while (most > 1 && kvi_lsm_pick_bytes(p) > left) {
-        most--;
-        kvi_lsm_pick_down(v, 0, v->level[0].files + (count - most), most, p);
-    }
-    if (kvi_lsm_pick_bytes(p) > kvi_lsm_disk_space_available(l))
-        *p = full;
-}
-
 /** Reports to the write throttling how fast level 0 is compacted. done: fractions of the input that
  *  are merged; with all of them, its tables are gone. */
 static void report_progress(struct kvi_lsm_compaction *c, uint64_t done)
@@ -292,9 +186,7 @@ static int compaction_begin(kvi_lsm *l, struct kvi_lsm_compaction **out)
     if (r < 0)
         goto fail;
     c->retention.ranges = c->version->ranges;
-    pick_in_turn(c);
-    r = pick_for_writers(l, c->version, &c->pick);
-    pick_oldest(l, c->version, &c->pick);
+    r = kvi_lsm_compact_choose(l, c->version, &c->retention, &c->pick, &c->request);
     if (c->pick.level == KVI_LSM_PICK_NONE)
         goto fail;
     if (c->pick.level == 0)

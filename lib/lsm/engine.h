@@ -489,7 +489,7 @@ void kvi_lsm_replaced_pick(kvi_lsm *l, const kvi_version *v, uint64_t left,
 /** Draws the number of a copy of a placed store's directory (checkpoint.c). */
 int kvi_lsm_draw_copy(const kvi_lsm *l, uint64_t *copy) KVI_NODISCARD;
 
-/* --- background (flush.c, compact.c, clean.c) --------------------------------------------- */
+/* --- background (flush.c, compact.c, compact_choice.c, clean.c) --------------------------- */
 
 void kvi_lsm_flush_run(void *lsm);
 /** Flushes the oldest immutable memtable if it is ready, or completes the flush in progress. For
@@ -498,6 +498,12 @@ int kvi_lsm_flush_oldest(kvi_lsm *l) KVI_NODISCARD;
 /** Abandons the flush in progress and deletes its table. No flush task runs. */
 void kvi_lsm_flush_abandon(kvi_lsm *l);
 void kvi_lsm_compact_run(void *lsm);
+struct kvi_lsm_request;
+/** Sets *out to the next compaction of v, or to no pick, and *request to the request that it is a
+ *  step of, or to NULL. KV_ENOSPC: writers are stalled, and no compaction can help them. */
+int kvi_lsm_compact_choose(kvi_lsm *l, const kvi_version *v,
+                           const struct kvi_lsm_retention *retention, struct kvi_lsm_pick *out,
+                           struct kvi_lsm_request **request) KVI_NODISCARD;
 /** Abandons the compaction in progress and deletes its files. Nothing else runs. */
 void kvi_lsm_compact_abandon(kvi_lsm *l);
 void kvi_lsm_clean_run(void *lsm);

@@ -8,8 +8,8 @@
  *
  * All of level 0 is compacted at once, through as many levels as have little data under it. So
  * while writers are ahead of compaction, level 0 grows, and each of its bytes is rewritten fewer
- * times. If file descriptors or disk space do not suffice for all of it, compact.c leaves the newer
- * tables for later. Tables that overlap nothing are moved, not rewritten.
+ * times. If file descriptors or disk space do not suffice for all of it, compact_choice.c leaves
+ * the newer tables for later. Tables that overlap nothing are moved, not rewritten.
  */
 #ifndef KVI_LSM_PICK_H
 #define KVI_LSM_PICK_H
