@@ -179,6 +179,7 @@ static int compaction_begin(kvi_lsm *l, struct kvi_lsm_compaction **out)
     c->lsm = l;
     atomic_fetch_add(&l->unfinished, 1);
     c->reported_ns = kvi_os_mono_ns(l->env.clock);
+    kvi_lsm_requested_admit(l);
     c->version = kvi_lsm_version_current(l);
     kvi_version_edit_init(&c->edit, l->mem);
     kvi_buf_init(&c->last_key, l->mem);

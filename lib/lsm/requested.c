@@ -44,6 +44,18 @@ static void wake_caller(kvi_lsm *l, kvi_lsm_request *r, int result)
     r->waiter->wake(r->waiter, result);
 }
 
+void kvi_lsm_requested_admit(kvi_lsm *l)
+{
+    kvi_os_mutex_lock(&l->write_lock);
+    KVI_LIST_EACH(n, &l->requests) {
+        kvi_lsm_request *r = KVI_CONTAINER_OF(n, kvi_lsm_request, link);
+
+        if (r->first_file == 0)
+            r->first_file = atomic_load(&l->next_file);
+    }
+    kvi_os_mutex_unlock(&l->write_lock);
+}
+
 void kvi_lsm_requested_fail(kvi_lsm *l, int err)
 {
     for (kvi_lsm_request *r; (r = first_request(l)) != NULL;)
@@ -123,8 +135,8 @@ kvi_lsm_request *kvi_lsm_requested_pick(kvi_lsm *l, const kvi_version *v, uint64
 
     *out = (kvi_lsm_pick){.level = KVI_LSM_PICK_NONE};
     while ((r = first_request(l)) != NULL) {
-        if (r->first_file == 0)
-            r->first_file = atomic_load(&l->next_file);
+        if (r->first_file == 0) /* its caller requests the task once more */
+            return NULL;
         survey(l, r, v, space, out);
         if (out->level != KVI_LSM_PICK_NONE)
             break;

@@ -30,7 +30,7 @@ typedef struct kvi_lsm_request {
     /* private */
     kvi_list link;
     kvi_lsm_waiter *waiter;
-    uint64_t first_file; /* of the tables that were written since its first step; 0: none yet */
+    uint64_t first_file; /* of the tables that were written since it was admitted; 0: it is new */
 } kvi_lsm_request;
 
 /** Starts the next step. Returns KVI_PENDING, or KV_EIO if the engine is broken. The waiter gets
@@ -38,6 +38,10 @@ typedef struct kvi_lsm_request {
 int kvi_lsm_request_step(kvi_lsm *l, kvi_lsm_request *r, kvi_lsm_waiter *waiter) KVI_NODISCARD;
 
 /* --- for the compaction task, which holds no lock --------------------------------------------- */
+
+/** Admits the new requests. Called before the version and the snapshots for a pick are read, which
+ *  then are at least as new as those requests. */
+void kvi_lsm_requested_admit(kvi_lsm *l);
 
 /** Picks a step with at most `space` bytes of new tables, and returns its request. Returns NULL,
  *  and *out without a pick, if no request has one. Wakes the callers of those that have none. */
