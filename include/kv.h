@@ -828,8 +828,8 @@ typedef int kv_compact_fn(void *user, const kv_compact_report *report);
  * after an error or a crash. report may be NULL; it is filled unless the arguments were refused.
  *
  * Fails like kv_flush(). KV_ENOSPC: the new tables of a step do not fit. KV_ECORRUPT, KV_EMFILE,
- * KV_ENOMEM. KV_EINVAL: range.snapshot is set. Placed: compacts the data of this node, where a
- * deleted key keeps a tombstone until that is collected. A range with bounds is KV_ENOTSUP.
+ * KV_ENOMEM. KV_EINVAL: range.snapshot is set. Placed: compacts the data of this node, where
+ * tombstones and expired values stay until they are collected. A range with bounds is KV_ENOTSUP.
  */
 KV_API int kv_compact(kv *db, const kv_range *range, kv_compact_fn *progress, void *user,
                       kv_compact_report *report);

@@ -95,12 +95,20 @@ static bool step_of(const kvi_lsm_request *r, const kvi_version *v, uint32_t lev
     return out->level != KVI_LSM_PICK_NONE && !kvi_lsm_pick_has_missing_ranges(out);
 }
 
-/** Returns whether a step needs at most `space`. If it needs more, a split may take its place. */
+/** Returns whether a step needs at most `space`. A table with much data under it is split first, so
+ *  that the steps are short and need little space. */
 static bool fits(const kvi_lsm *l, const kvi_version *v, uint64_t space, kvi_lsm_pick *step)
 {
+    kvi_lsm_pick small = *step;
+
     if (step->level == 0 || step->to == step->level)
         return kvi_lsm_pick_bytes(step) <= space;
-    kvi_lsm_pick_limit(v, &l->shape, space, step);
+    kvi_lsm_pick_limit(v, &l->shape, kvi_min_u64(space, kvi_lsm_pick_overlap_max(&l->shape)),
+                       &small);
+    if (small.level != KVI_LSM_PICK_NONE)
+        *step = small;
+    else
+        kvi_lsm_pick_limit(v, &l->shape, space, step);
     return step->level != KVI_LSM_PICK_NONE;
 }
 

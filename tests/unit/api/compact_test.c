@@ -167,6 +167,26 @@ COMPACT_TEST(it_reports_its_progress_and_ends_although_writes_go_on)
     cr_assert(w.calls > 3 && report.bytes_left == 0);
 }
 
+static int expect_short_step(void *read_before, const kv_compact_report *report)
+{
+    uint64_t *before = read_before;
+
+    cr_assert_lt(report->bytes_read - *before, FILES * LARGE / 2, "a step is too long");
+    *before = report->bytes_read;
+    return KV_OK;
+}
+
+COMPACT_TEST(a_table_above_all_others_goes_down_in_parts)
+{
+    uint64_t read = 0;
+
+    put_files(t.db);
+    OK(kv_compact(t.db, NULL, NULL, NULL, NULL));
+    delete_contents(t.db);
+    OK(kv_compact(t.db, NULL, expect_short_step, &read, NULL));
+    cr_assert_lt(stored(), FILES / 4, "garbage is left");
+}
+
 COMPACT_TEST(a_full_disk_is_an_error)
 {
     put_files(t.db);
