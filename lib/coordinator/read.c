@@ -399,6 +399,34 @@ KVI_COLD static bool ask_further(kvi_reader *r)
     return true;
 }
 
+/* Drops all answers, and lets the read wait for its replicas to be chosen again. */
+static void begin_again(kvi_reader *r)
+{
+    int err = renew_id(r);
+
+    if (err) {
+        fail(r, err);
+        return;
+    }
+    kvi_reader_drop_answers(r);
+    set_state(r, KVI_READER_WAITING);
+    kvi_job_wake(&r->job, r->job.cluster->now_ns);
+}
+
+/* Ends a read that has enough answers, unless the ring has overtaken it (read.h, 8). */
+static void conclude(kvi_reader *r)
+{
+    const kvi_cluster *cluster = r->job.cluster;
+
+    if (KVI_UNLIKELY(kvi_ring_epoch(cluster->ring) - r->preflist.epoch > 1) &&
+        kvi_preflist_has_moved(cluster, r->space, &r->preflist)) {
+        if (!r->reading) /* otherwise own_read() continues */
+            begin_again(r);
+    } else if (!ask_outdated(r)) {
+        succeed(r);
+    }
+}
+
 static void run_asking(kvi_reader *r)
 {
     unsigned done = 0, hoped = 0, open = 0, slow = 0;
@@ -421,8 +449,7 @@ static void run_asking(kvi_reader *r)
     if (done >= r->r) {
         if (KVI_UNLIKELY(r->any_incomplete) && ask_further(r))
             return;
-        if (!ask_outdated(r))
-            succeed(r);
+        conclude(r);
         return;
     }
     if (too_few_live(r)) {
@@ -511,33 +538,10 @@ static void give_up(kvi_reader *r)
              kvi_error_set(KV_EUNAVAILABLE, "fewer than %u replicas have answered in time", r->r));
 }
 
-/* Starts the read again after a ring change. A client may learn of the ring late, after several
- * changes, when other nodes have the key. Members are never that far behind. */
-static void begin_again(kvi_reader *r)
-{
-    const kvi_cluster *cluster = r->job.cluster;
-    int err;
-
-    if (!cluster->outside || r->preflist.epoch == kvi_ring_epoch(cluster->ring))
-        return;
-    err = renew_id(r);
-    if (err) {
-        fail(r, err);
-        return;
-    }
-    KVI_ASSERT(!r->reading);
-    for (unsigned i = 0; i < r->preflist.count; i++)
-        kvi_buf_deinit(&r->replicas[i].object);
-    memset(r->replicas, 0, sizeof r->replicas);
-    r->asked_full = r->any_incomplete = false;
-    r->failure = KV_OK;
-    r->preflist.count = 0;
-    set_state(r, KVI_READER_WAITING);
-}
-
 static void step(kvi_reader *r)
 {
-    if (r->state == KVI_READER_ASKING)
+    if (r->state == KVI_READER_ASKING && r->job.cluster->outside &&
+        r->preflist.epoch != kvi_ring_epoch(r->job.cluster->ring))
         begin_again(r);
     if (r->on_result && (r->job.canceled || r->job.cluster->now_ns >= r->deadline_ns))
         give_up(r);

@@ -28,6 +28,10 @@
  *    *incomplete*. It counts, but the read goes on until r complete answers of primaries are there,
  *    or until all reachable replicas, including the fallback replicas, have answered. It waits for
  *    them for at most half of its remaining time.
+ * 8. A client, or a missed member that returns, may learn of several ring changes at once. The
+ *    replicas that its read has asked may then have only a part of the object, as fallback
+ *    replicas. So a client begins the read again with each new document. A member does so instead
+ *    of answering, if it is two documents further and the key has other primaries.
  *
  * Why reads find every acknowledged write, although nodes adopt ring documents at different times:
  * a ring change has four stages. In `before`, nodes read and write the old list of primaries. In
@@ -135,6 +139,8 @@ void kvi_reader_take_own(kvi_reader *r);
 void kvi_reader_take_answer(kvi_reader *r, kvi_read_replica *p, const kvi_wire_read_answer *a);
 /** Takes note that the answer of a replica is incomplete (7). */
 void kvi_reader_take_warning(kvi_reader *r, kvi_read_replica *p);
+/** Forgets the replicas and their answers. This node's own read is not in progress. */
+void kvi_reader_drop_answers(kvi_reader *r);
 /** For a read that has r answers. Returns true if it waits for further ones (7), and then sets
  *  *unasked to the replicas to ask now. settled: see 1. Both have a bit for each replica. */
 bool kvi_reader_needs_more(kvi_reader *r, uint32_t settled, uint32_t *unasked);

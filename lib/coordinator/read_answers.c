@@ -98,6 +98,19 @@ void kvi_reader_take_answer(kvi_reader *r, kvi_read_replica *p, const kvi_wire_r
     KVI_READ_STORY(r, "%s %s", kvi_job_name(&r->job, p->node), standing(p));
 }
 
+void kvi_reader_drop_answers(kvi_reader *r)
+{
+    KVI_ASSERT(!r->reading);
+    for (unsigned i = 0; i < r->preflist.count; i++)
+        kvi_buf_deinit(&r->replicas[i].object);
+    memset(r->replicas, 0, sizeof r->replicas);
+    kvi_buf_clear(&r->physical);
+    r->own = NULL;
+    r->asked_full = r->any_incomplete = false;
+    r->failure = KV_OK;
+    r->preflist.count = 0;
+}
+
 bool kvi_reader_needs_more(kvi_reader *r, uint32_t settled, uint32_t *unasked)
 {
     const kvi_cluster *cluster = r->job.cluster;

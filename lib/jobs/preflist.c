@@ -268,3 +268,16 @@ int kvi_preflist_not_serving_error(const kvi_cluster *cluster)
                                        : "this node is not a member of a cluster",
                          cluster->why);
 }
+
+bool kvi_preflist_has_moved(const kvi_cluster *cluster, uint32_t space, const kvi_preflist *old)
+{
+    kvi_preflist now;
+    unsigned same = 0;
+
+    if (kvi_preflist_init(cluster, space, 0, 0, &now) != KV_OK)
+        return false; /* the keyspace was dropped */
+    kvi_preflist_fill(cluster, old->token, &now);
+    for (unsigned i = 0; i < now.n; i++)
+        same += kvi_preflist_index(old, now.nodes[i]) < old->n;
+    return same != now.n || same != old->n;
+}

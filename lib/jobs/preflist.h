@@ -34,6 +34,8 @@ int kvi_preflist_init(const kvi_cluster *cluster, uint32_t space, uint8_t r, uin
                       kvi_preflist *out) KVI_NODISCARD;
 /** Fills in the nodes for a token. n was set before. */
 void kvi_preflist_fill(const kvi_cluster *cluster, uint64_t token, kvi_preflist *preflist);
+/** Returns true if the ring known now has other primaries for the reads of this list's token. */
+bool kvi_preflist_has_moved(const kvi_cluster *cluster, uint32_t space, const kvi_preflist *old);
 /** Extends the list for a write: adds the primaries of the other document, and removes fallback
  *  replicas that are leaving the ring. Removes lost primaries, too, as long as w others remain. */
 void kvi_preflist_add_fallbacks(const kvi_cluster *cluster, kvi_preflist *preflist);

@@ -235,6 +235,48 @@ Test(coordinator_change, a_read_of_a_client_begins_again_by_the_new_ring)
     kvt_change_end(&c);
 }
 
+/* Nor does a ring change wait for a missed member. The former owner still has an object. */
+static void read_across_a_change(bool at_new_owner)
+{
+    unsigned reader, former = 0;
+    kvi_object found;
+    char key[16];
+    kvt_change c;
+    cl_request q;
+
+    kvt_change_begin(&c, 5, 4, 1);
+    kvt_change_moving_key(&c, 0, key);
+    while (!kvt_change_owns(&c, KVT_BEFORE, key, former))
+        former++;
+    reader = at_new_owner ? c.newcomer : former == 0;
+    c.cl->compares = false; /* so the former owner deletes nothing */
+    OK(kvt_change_put(&c, former, key, "old", 0, &q));
+    kvt_change_adopt_all(&c, KVT_AFTER);
+    OK(kvt_change_put(&c, c.newcomer, key, "new", 0, &q));
+    kvt_change_adopt(&c, reader, KVT_BEFORE);
+    cl_request_init(c.cl, &q, KVI_REQUEST_GET, key, NULL);
+    q.r.flags = KV_PRIMARIES_ONLY;
+    c.cl->cut[reader][former] = true;
+    kvt_cluster_begin(c.cl, reader, &q);
+    kvt_cluster_run_ns(c.cl, SECOND / 100);
+    kvt_change_adopt(&c, reader, KVT_AFTER);
+    c.cl->cut[reader][former] = false;
+    kvt_cluster_run_ns(c.cl, SECOND);
+    cr_assert(q.dones == 1 && q.r.err == KV_OK, "%s", q.r.detail);
+    kvi_object_init(&found, &c.cl->mem);
+    OK(kvi_object_decode(&found, kvi_buf_slice(&q.r.object)));
+    cr_assert_eq(cl_copies(&found, "new"), 1, "a read has missed an acknowledged write");
+    kvi_object_deinit(&found);
+    cl_request_deinit(&q);
+    kvt_change_end(&c);
+}
+
+Test(coordinator_change, a_read_of_a_member_that_returns_does_not_end_by_its_old_ring)
+{
+    read_across_a_change(false);
+    read_across_a_change(true);
+}
+
 /* A lost node never fetches its hints, and they would use up the space for other hints. */
 Test(coordinator_change, no_hints_are_kept_for_a_lost_member)
 {
