@@ -3,10 +3,11 @@
  */
 #include "coordinator/write_offer.h"
 
-#define RESEND_NS (100 * KVI_MS_NS)
-#define FORCE_NS  (100 * KVI_MS_NS)
-#define KEEP_NS   (200 * KVI_MS_NS)
-#define ROUNDS    2u
+#define RESEND_NS      (100 * KVI_MS_NS)
+#define SENDING_MAX_NS (1000 * KVI_MS_NS)
+#define FORCE_NS       (100 * KVI_MS_NS)
+#define KEEP_NS        (200 * KVI_MS_NS)
+#define ROUNDS         2u
 
 static uint64_t now_of(const kvi_write_offer *o)
 {
@@ -129,9 +130,11 @@ static uint64_t sending_ns(const kvi_write_offer *o)
     return longest;
 }
 
+/* The estimate of a link may be far too slow, and this node may have dropped the offer for lack of
+ * space. So the pause has a limit. An offer that is still in transit is not sent again anyway. */
 static kvi_backoff backoff_of(const kvi_write_offer *o)
 {
-    return (kvi_backoff){.first_ns = RESEND_NS + 2 * o->sending_ns,
+    return (kvi_backoff){.first_ns = RESEND_NS + kvi_min_u64(2 * o->sending_ns, SENDING_MAX_NS),
                          .max_ns = KVI_BACKOFF_UNLIMITED_NS};
 }
 

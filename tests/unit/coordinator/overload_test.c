@@ -133,6 +133,24 @@ OVERLOAD_TEST(get_asks_for_no_second_object_for_half_of_the_time)
     cr_assert(q.dones == 1 && q.r.err == KV_OK);
 }
 
+static uint64_t stale_sending_ns(void *user, uint64_t node, size_t bytes)
+{
+    (void)user, (void)node, (void)bytes;
+    return KVI_MINUTE_NS;
+}
+
+/* A node drops a long offer if it has no space for its fragments. */
+OVERLOAD_TEST(dropped_offer_is_sent_again_although_the_link_seems_slow)
+{
+    cl->nodes[nodes[0]].fx.cluster.sending_ns = stale_sending_ns;
+    cl->cut[nodes[0]][nodes[1]] = cl->cut[nodes[0]][nodes[2]] = true;
+    kvt_cluster_begin(cl, nodes[0], &q);
+    kvt_cluster_run_ns(cl, 10 * MS);
+    cl->cut[nodes[0]][nodes[1]] = cl->cut[nodes[0]][nodes[2]] = false;
+    kvt_cluster_run_ns(cl, 1500 * MS);
+    cr_assert(q.dones == 1 && q.r.err == KV_OK, "the offer was not sent again");
+}
+
 /* --- jammed links ----------------------------------------------------------------------------- */
 
 static size_t jammed_bytes; /* the window of the link to the third primary */
