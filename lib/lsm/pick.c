@@ -1,9 +1,8 @@
 /*
  * Picking a compaction; see pick.h.
  */
-#include "lsm/pick.h"
-
 #include "base/check.h"
+#include "lsm/pick_impl.h"
 
 /* Limit of the data that a compaction of level 0 takes along from deeper levels, as a multiple of
  * its own size. Each byte of level 0 then costs up to this many bytes of rewriting, once. To go
@@ -25,14 +24,8 @@ static uint64_t level_target(const kvi_lsm_sizes *shape, uint32_t level)
 
 /* --- runs: adjacent tables of one level --------------------------------------------------- */
 
-/** The keys from smallest to largest. */
-typedef struct key_extent {
-    kvi_slice smallest, largest;
-} key_extent;
-
-/** Returns the files of a level from 1 on that overlap [smallest, largest]. */
-static kvi_lsm_run run_overlapping(const kvi_version *v, uint32_t level, kvi_slice smallest,
-                                   kvi_slice largest)
+kvi_lsm_run kvi_lsm_run_overlapping(const kvi_version *v, uint32_t level, kvi_slice smallest,
+                                    kvi_slice largest)
 {
     uint32_t first = kvi_version_find(v, level, smallest), end = first;
 
@@ -42,7 +35,7 @@ static kvi_lsm_run run_overlapping(const kvi_version *v, uint32_t level, kvi_sli
     return (kvi_lsm_run){v->level[level].files + first, end - first};
 }
 
-static uint64_t run_bytes(const kvi_lsm_run *run)
+uint64_t kvi_lsm_run_bytes(const kvi_lsm_run *run)
 {
     uint64_t bytes = 0;
 
@@ -52,7 +45,7 @@ static uint64_t run_bytes(const kvi_lsm_run *run)
 }
 
 /** Extends the extent to the keys of the run. */
-static void extent_add(key_extent *e, const kvi_lsm_run *run)
+static void extent_add(kvi_lsm_extent *e, const kvi_lsm_run *run)
 {
     for (uint32_t i = 0; i < run->count; i++) {
         const kvi_version_file *f = run->files[i];
@@ -83,22 +76,31 @@ bool kvi_lsm_pick_has_missing_ranges(const kvi_lsm_pick *pick)
     return false;
 }
 
+uint64_t kvi_lsm_pick_bytes(const kvi_lsm_pick *pick)
+{
+    uint64_t bytes = 0;
+
+    for (uint32_t level = 0; !pick->trivial && level < KVI_LSM_LEVELS; level++)
+        bytes += kvi_lsm_run_bytes(&pick->run[level]);
+    return bytes;
+}
+
 void kvi_lsm_pick_down(const kvi_version *v, uint32_t level, kvi_version_file **files,
                        uint32_t count, kvi_lsm_pick *out)
 {
-    key_extent e = {files[0]->smallest, files[0]->largest};
+    kvi_lsm_extent e = {files[0]->smallest, files[0]->largest};
 
     KVI_ASSERT(level + 1 < KVI_LSM_LEVELS && count > 0);
     *out = (kvi_lsm_pick){.level = level, .to = level + 1};
     out->run[level] = (kvi_lsm_run){files, count};
     extent_add(&e, &out->run[level]);
-    out->run[out->to] = run_overlapping(v, out->to, e.smallest, e.largest);
+    out->run[out->to] = kvi_lsm_run_overlapping(v, out->to, e.smallest, e.largest);
     out->trivial = level > 0 && out->run[out->to].count == 0;
 }
 
-static kvi_lsm_run under(const kvi_version *v, uint32_t level, const kvi_version_file *f)
+kvi_lsm_run kvi_lsm_run_under(const kvi_version *v, uint32_t level, const kvi_version_file *f)
 {
-    return run_overlapping(v, level + 1, f->smallest, f->largest);
+    return kvi_lsm_run_overlapping(v, level + 1, f->smallest, f->largest);
 }
 
 /* --- tables with missing ranges ----------------------------------------------------------- */
@@ -151,9 +153,7 @@ static bool sink(const kvi_version *v, uint32_t level, uint32_t at, kvi_lsm_pick
     return true;
 }
 
-/** Replaces *out, a pick of level 0 with a table that has missing ranges, by a step that moves this
- *  table out of the way. Returns false if there is none. */
-static bool unblock(const kvi_version *v, kvi_lsm_pick *out)
+bool kvi_lsm_pick_unblock(const kvi_version *v, kvi_lsm_pick *out)
 {
     uint32_t oldest = v->level[0].count;
 
@@ -185,17 +185,16 @@ static bool disjoint(const kvi_lsm_run *run)
     return true;
 }
 
-/** Picks all of level 0, with the files under it in level 1. Returns their extent. */
-static key_extent pick_level0(const kvi_version *v, kvi_lsm_pick *out)
+kvi_lsm_extent kvi_lsm_pick_level0(const kvi_version *v, kvi_lsm_pick *out)
 {
     const kvi_version_file *first = v->level[0].files[0];
-    key_extent e = {first->smallest, first->largest};
+    kvi_lsm_extent e = {first->smallest, first->largest};
 
     out->level = 0;
     out->to = 1;
     out->run[0] = (kvi_lsm_run){v->level[0].files, v->level[0].count};
     extent_add(&e, &out->run[0]);
-    out->run[1] = run_overlapping(v, 1, e.smallest, e.largest);
+    out->run[1] = kvi_lsm_run_overlapping(v, 1, e.smallest, e.largest);
     return e;
 }
 
@@ -213,8 +212,8 @@ static uint64_t garbage_score(const kvi_version *v, const kvi_lsm_sizes *shape)
     }
     if (garbage == 0 || garbage < shape->memtable_bytes / GARBAGE_LEAST)
         return 0;
-    (void)pick_level0(v, &all);
-    bytes = kvi_max_u64(run_bytes(&all.run[0]) + run_bytes(&all.run[1]), garbage);
+    (void)kvi_lsm_pick_level0(v, &all);
+    bytes = kvi_max_u64(kvi_lsm_run_bytes(&all.run[0]) + kvi_lsm_run_bytes(&all.run[1]), garbage);
     return garbage * 100 / ((bytes - garbage) / 100 * shape->overwrite_percent + 1);
 }
 
@@ -230,16 +229,16 @@ uint64_t kvi_lsm_level_score(const kvi_version *v, const kvi_lsm_sizes *shape, u
 /** Extends a pick of level 0 beyond level 1 if that is cheap: through levels with little data under
  *  it, which it takes along, and past full levels that it does not overlap. */
 static void reach_down(const kvi_version *v, const kvi_lsm_sizes *shape, uint64_t spare_bytes,
-                       key_extent e, kvi_lsm_pick *out)
+                       kvi_lsm_extent e, kvi_lsm_pick *out)
 {
-    uint64_t own = run_bytes(&out->run[0]), lower = run_bytes(&out->run[1]);
+    uint64_t own = kvi_lsm_run_bytes(&out->run[0]), lower = kvi_lsm_run_bytes(&out->run[1]);
     uint64_t kept = v->level[1].bytes - lower; /* bytes that stay in the level of the output */
 
     extent_add(&e, &out->run[1]);
     for (uint32_t level = 2; level < KVI_LSM_LEVELS; level++) {
-        kvi_lsm_run run = run_overlapping(v, level, e.smallest, e.largest);
+        kvi_lsm_run run = kvi_lsm_run_overlapping(v, level, e.smallest, e.largest);
         const kvi_lsm_pick through = {.run = {run}};
-        uint64_t bytes = run_bytes(&run);
+        uint64_t bytes = kvi_lsm_run_bytes(&run);
 
         if (lower + bytes > REACH * own || own + lower + bytes > spare_bytes ||
             kvi_lsm_pick_has_missing_ranges(&through))
@@ -260,10 +259,10 @@ static void reach_down(const kvi_version *v, const kvi_lsm_sizes *shape, uint64_
  *  1/1024. Deletes make a table cheaper. */
 static uint64_t cost(const kvi_version *v, uint32_t level, const kvi_version_file *f)
 {
-    kvi_lsm_run run = under(v, level, f);
+    kvi_lsm_run run = kvi_lsm_run_under(v, level, f);
     uint64_t gain = f->size + 2 * f->size / (f->entries + 1) * f->deletes;
 
-    return run_bytes(&run) * 1024 / (gain + 1);
+    return kvi_lsm_run_bytes(&run) * 1024 / (gain + 1);
 }
 
 /** Adds neighbours that can also be moved unchanged to a trivial move, until the level is down to
@@ -275,7 +274,7 @@ static void move_neighbours(const kvi_version *v, uint64_t target, kvi_lsm_pick 
     uint64_t rest = v->level[out->level].bytes - run->files[0]->size;
 
     while (rest > target && run->files + run->count < end &&
-           under(v, out->level, run->files[run->count]).count == 0)
+           kvi_lsm_run_under(v, out->level, run->files[run->count]).count == 0)
         rest -= run->files[run->count++]->size;
 }
 
@@ -334,7 +333,7 @@ void kvi_lsm_pick_compaction(const kvi_version *v, const kvi_lsm_sizes *shape, b
                              uint64_t spare_bytes, kvi_lsm_pick *out)
 {
     uint32_t level, blocked = 0;
-    key_extent e;
+    kvi_lsm_extent e;
 
     for (;; blocked |= 1u << level) {
         *out = (kvi_lsm_pick){.level = KVI_LSM_PICK_NONE};
@@ -344,14 +343,23 @@ void kvi_lsm_pick_compaction(const kvi_version *v, const kvi_lsm_sizes *shape, b
             return;
         if (level > 0)
             continue;
-        e = pick_level0(v, out);
+        e = kvi_lsm_pick_level0(v, out);
         if (!kvi_lsm_pick_has_missing_ranges(out))
             break;
-        if (unblock(v, out))
+        if (kvi_lsm_pick_unblock(v, out))
             return;
     }
     reach_down(v, shape, spare_bytes, e, out);
     out->trivial = !rewrite && lower_count(out) == 0 && disjoint(&out->run[0]);
+}
+
+void kvi_lsm_pick_overfull(const kvi_version *v, const kvi_lsm_sizes *shape, uint64_t left,
+                           kvi_lsm_pick *out)
+{
+    uint32_t level = fullest(v, shape, 1u << 0);
+
+    if (level != KVI_LSM_PICK_NONE && pick_deeper(v, level, level_target(shape, level), out))
+        kvi_lsm_pick_limit(v, shape, left, out);
 }
 
 void kvi_lsm_pick_rewrite(const kvi_version *v, uint32_t level, uint32_t at, kvi_lsm_pick *out)
@@ -359,7 +367,7 @@ void kvi_lsm_pick_rewrite(const kvi_version *v, uint32_t level, uint32_t at, kvi
     KVI_ASSERT(level < KVI_LSM_LEVELS && at < v->level[level].count);
     *out = (kvi_lsm_pick){.level = level, .to = level};
     if (level == 0)
-        (void)pick_level0(v, out);
+        (void)kvi_lsm_pick_level0(v, out);
     else
         out->run[level] = (kvi_lsm_run){v->level[level].files + at, 1};
     if (kvi_lsm_pick_has_missing_ranges(out))
@@ -378,196 +386,4 @@ uint32_t kvi_lsm_pick_free_level(const kvi_version *v, const kvi_lsm_sizes *shap
             return level;
     }
     return KVI_LSM_PICK_NONE;
-}
-
-/* --- when disk space is low --------------------------------------------------------------- */
-
-static bool any_beneath(const kvi_version *v, uint32_t level, const kvi_version_file *f)
-{
-    for (; level < KVI_LSM_LEVELS; level++)
-        if (run_overlapping(v, level, f->smallest, f->largest).count > 0)
-            return true;
-    return false;
-}
-
-uint64_t kvi_lsm_pick_bytes(const kvi_lsm_pick *pick)
-{
-    uint64_t bytes = 0;
-
-    for (uint32_t level = 0; !pick->trivial && level < KVI_LSM_LEVELS; level++)
-        bytes += run_bytes(&pick->run[level]);
-    return bytes;
-}
-
-/** Picks one table and the files under it. If it has nothing beneath it in any level, it is
- *  rewritten instead of moved, because that drops its deletes. */
-static void pick_table(const kvi_version *v, uint32_t level, uint32_t at, kvi_lsm_pick *out)
-{
-    const kvi_version_file *f = v->level[level].files[at];
-
-    *out = (kvi_lsm_pick){.level = level, .to = level + 1};
-    out->run[level] = (kvi_lsm_run){v->level[level].files + at, 1};
-    out->run[out->to] = under(v, level, f);
-    out->trivial = out->run[out->to].count == 0 && any_beneath(v, level + 2, f);
-}
-
-void kvi_lsm_pick_limit(const kvi_version *v, const kvi_lsm_sizes *shape, uint64_t left,
-                        kvi_lsm_pick *pick)
-{
-    const kvi_lsm_run *from = &pick->run[pick->level], *beneath;
-    uint64_t cover = kvi_min_u64(kvi_lsm_pick_overlap_max(shape), left / 2), most;
-
-    KVI_ASSERT(pick->level > 0 && pick->to == pick->level + 1 && from->count > 0);
-    if (kvi_lsm_pick_bytes(pick) <= left)
-        return;
-    beneath = &pick->run[pick->to];
-    most = beneath->count ? beneath->files[beneath->count - 1]->size : 0;
-    most += cover; /* with more than that under it, a rewrite splits the table */
-    if (from->count == 1 && run_bytes(beneath) > most && from->files[0]->size <= left) {
-        kvi_lsm_pick_rewrite(v, pick->level, (uint32_t)(from->files - v->level[pick->level].files),
-                             pick);
-        pick->cover = kvi_max_u64(cover, 1);
-    } else {
-        pick->level = KVI_LSM_PICK_NONE;
-    }
-}
-
-/** Picks the table below level 0 with the largest share of deletes. */
-static void pick_deletes(const kvi_version *v, const kvi_lsm_sizes *shape, bool hidden,
-                         uint64_t left, kvi_lsm_pick *out)
-{
-    uint64_t best = 0;
-
-    for (uint32_t level = 1; level + 1 < KVI_LSM_LEVELS; level++)
-        for (uint32_t i = 0; i < v->level[level].count; i++) {
-            const kvi_version_file *f = v->level[level].files[i];
-            uint64_t share = f->deletes == 0 ? 0 : f->deletes * 1024 / f->entries + 1;
-            kvi_lsm_pick found;
-
-            if (share == 0 && best == 0 && hidden)
-                share = any_beneath(v, level + 1, f);
-            if (share <= best)
-                continue;
-            pick_table(v, level, i, &found);
-            if (kvi_lsm_pick_has_missing_ranges(&found))
-                continue;
-            kvi_lsm_pick_limit(v, shape, left, &found);
-            if (found.level == KVI_LSM_PICK_NONE)
-                continue;
-            best = share;
-            *out = found;
-        }
-}
-
-/** Picks a table of the fullest level below 0, if that is over its target. New deletes must wait
- *  for this. Otherwise they would pile up, and never meet the entries that they hide. */
-static void pick_overfull(const kvi_version *v, const kvi_lsm_sizes *shape, uint64_t left,
-                          kvi_lsm_pick *out)
-{
-    uint32_t level = fullest(v, shape, 1u << 0);
-
-    if (level != KVI_LSM_PICK_NONE && pick_deeper(v, level, level_target(shape, level), out))
-        kvi_lsm_pick_limit(v, shape, left, out);
-}
-
-static uint64_t largest_bytes(const kvi_lsm_run *run)
-{
-    uint64_t bytes = 0;
-
-    for (uint32_t i = 0; i < run->count; i++)
-        bytes = kvi_max_u64(bytes, run->files[i]->size);
-    return bytes;
-}
-
-/** Picks a table of level 1 that a compaction of level 0 would rewrite, to go down first. Level 1
- *  may be larger than the ballast, and only the compactions below it can be split. That is of no
- *  use if not even one table of each level fits. Then only deletes that meet their entries at once
- *  can make the output small enough. */
-static void pick_way_clear(const kvi_version *v, const kvi_lsm_sizes *shape, uint64_t left,
-                           const kvi_lsm_pick *top, kvi_lsm_pick *out)
-{
-    const kvi_lsm_run *level1 = &top->run[1];
-
-    if (largest_bytes(&top->run[0]) + largest_bytes(level1) > left)
-        return;
-    for (uint32_t i = 0; i < level1->count && out->level == KVI_LSM_PICK_NONE; i++) {
-        kvi_lsm_pick_down(v, 1, level1->files + i, 1, out);
-        if (kvi_lsm_pick_has_missing_ranges(out))
-            out->level = KVI_LSM_PICK_NONE;
-        else
-            kvi_lsm_pick_limit(v, shape, left, out);
-    }
-}
-
-void kvi_lsm_pick_hiding(const kvi_version *v, const kvi_lsm_sizes *shape, uint64_t left,
-                         kvi_lsm_pick *out)
-{
-    *out = (kvi_lsm_pick){.level = KVI_LSM_PICK_NONE};
-    pick_deletes(v, shape, true, left, out);
-}
-
-void kvi_lsm_pick_reclaim(const kvi_version *v, const kvi_lsm_sizes *shape, bool hidden,
-                          uint64_t left, uint64_t all, kvi_lsm_pick *out)
-{
-    kvi_lsm_pick top = {.level = KVI_LSM_PICK_NONE};
-    uint64_t deletes = 0;
-    bool tight;
-
-    for (uint32_t i = 0; i < v->level[0].count; i++)
-        deletes += v->level[0].files[i]->deletes;
-    if (deletes > 0 || v->level[0].count > (hidden ? 0 : 1)) {
-        (void)pick_level0(v, &top);
-        if (kvi_lsm_pick_has_missing_ranges(&top) && !unblock(v, &top))
-            top.level = KVI_LSM_PICK_NONE;
-    }
-    *out = (kvi_lsm_pick){.level = KVI_LSM_PICK_NONE};
-    tight = top.level == KVI_LSM_PICK_NONE || kvi_lsm_pick_bytes(&top) > left;
-    if (tight)
-        pick_deletes(v, shape, hidden, left, out); /* may free the space that level 0 needs */
-    else
-        pick_overfull(v, shape, left, out);
-    if (tight && top.level == 0)
-        pick_way_clear(v, shape, left, &top, out);
-    if (tight && out->level == KVI_LSM_PICK_NONE)
-        pick_deletes(v, shape, hidden, all, out);
-    if (out->level == KVI_LSM_PICK_NONE)
-        *out = top;
-}
-
-/* --- when there is nothing else to do ----------------------------------------------------- */
-
-/* Deletes must be at least 1/DELETES_WORTH of the rewritten entries, because about as many entries
- * go with them. Moving a table down when its level is full costs as much. */
-#define DELETES_WORTH 8u
-
-static bool is_worth(const kvi_lsm_pick *pick)
-{
-    uint64_t entries = 0, deletes = 0;
-
-    for (uint32_t level = pick->level; level <= pick->to; level++)
-        for (uint32_t i = 0; i < pick->run[level].count; i++) {
-            entries += pick->run[level].files[i]->entries;
-            deletes += level == pick->level ? pick->run[level].files[i]->deletes : 0;
-        }
-    return deletes > 0 && deletes * DELETES_WORTH >= entries &&
-           !kvi_lsm_pick_has_missing_ranges(pick);
-}
-
-void kvi_lsm_pick_deleted(const kvi_version *v, bool quiet, uint64_t left, kvi_lsm_pick *out)
-{
-    *out = (kvi_lsm_pick){.level = KVI_LSM_PICK_NONE};
-    if (v->level[0].count > 0 && quiet) {
-        (void)pick_level0(v, out);
-        if (is_worth(out) && kvi_lsm_pick_bytes(out) <= left)
-            return;
-    }
-    for (uint32_t level = 1; level + 1 < KVI_LSM_LEVELS; level++)
-        for (uint32_t i = 0; i < v->level[level].count; i++) {
-            if (v->level[level].files[i]->deletes == 0)
-                continue;
-            pick_table(v, level, i, out);
-            if (is_worth(out) && kvi_lsm_pick_bytes(out) <= left)
-                return;
-        }
-    *out = (kvi_lsm_pick){.level = KVI_LSM_PICK_NONE};
 }

@@ -1,0 +1,177 @@
+/*
+ * Picking compactions that free disk space; see pick.h.
+ */
+#include "base/check.h"
+#include "lsm/pick_impl.h"
+
+/* --- when disk space is low --------------------------------------------------------------- */
+
+static bool any_beneath(const kvi_version *v, uint32_t level, const kvi_version_file *f)
+{
+    for (; level < KVI_LSM_LEVELS; level++)
+        if (kvi_lsm_run_overlapping(v, level, f->smallest, f->largest).count > 0)
+            return true;
+    return false;
+}
+
+/** Picks one table and the files under it. If it has nothing beneath it in any level, it is
+ *  rewritten instead of moved, because that drops its deletes. */
+static void pick_table(const kvi_version *v, uint32_t level, uint32_t at, kvi_lsm_pick *out)
+{
+    const kvi_version_file *f = v->level[level].files[at];
+
+    *out = (kvi_lsm_pick){.level = level, .to = level + 1};
+    out->run[level] = (kvi_lsm_run){v->level[level].files + at, 1};
+    out->run[out->to] = kvi_lsm_run_under(v, level, f);
+    out->trivial = out->run[out->to].count == 0 && any_beneath(v, level + 2, f);
+}
+
+void kvi_lsm_pick_limit(const kvi_version *v, const kvi_lsm_sizes *shape, uint64_t left,
+                        kvi_lsm_pick *pick)
+{
+    const kvi_lsm_run *from = &pick->run[pick->level], *beneath;
+    uint64_t cover = kvi_min_u64(kvi_lsm_pick_overlap_max(shape), left / 2), most;
+
+    KVI_ASSERT(pick->level > 0 && pick->to == pick->level + 1 && from->count > 0);
+    if (kvi_lsm_pick_bytes(pick) <= left)
+        return;
+    beneath = &pick->run[pick->to];
+    most = beneath->count ? beneath->files[beneath->count - 1]->size : 0;
+    most += cover; /* with more than that under it, a rewrite splits the table */
+    if (from->count == 1 && kvi_lsm_run_bytes(beneath) > most && from->files[0]->size <= left) {
+        kvi_lsm_pick_rewrite(v, pick->level, (uint32_t)(from->files - v->level[pick->level].files),
+                             pick);
+        pick->cover = kvi_max_u64(cover, 1);
+    } else {
+        pick->level = KVI_LSM_PICK_NONE;
+    }
+}
+
+/** Picks the table below level 0 with the largest share of deletes. */
+static void pick_deletes(const kvi_version *v, const kvi_lsm_sizes *shape, bool hidden,
+                         uint64_t left, kvi_lsm_pick *out)
+{
+    uint64_t best = 0;
+
+    for (uint32_t level = 1; level + 1 < KVI_LSM_LEVELS; level++)
+        for (uint32_t i = 0; i < v->level[level].count; i++) {
+            const kvi_version_file *f = v->level[level].files[i];
+            uint64_t share = f->deletes == 0 ? 0 : f->deletes * 1024 / f->entries + 1;
+            kvi_lsm_pick found;
+
+            if (share == 0 && best == 0 && hidden)
+                share = any_beneath(v, level + 1, f);
+            if (share <= best)
+                continue;
+            pick_table(v, level, i, &found);
+            if (kvi_lsm_pick_has_missing_ranges(&found))
+                continue;
+            kvi_lsm_pick_limit(v, shape, left, &found);
+            if (found.level == KVI_LSM_PICK_NONE)
+                continue;
+            best = share;
+            *out = found;
+        }
+}
+
+static uint64_t largest_bytes(const kvi_lsm_run *run)
+{
+    uint64_t bytes = 0;
+
+    for (uint32_t i = 0; i < run->count; i++)
+        bytes = kvi_max_u64(bytes, run->files[i]->size);
+    return bytes;
+}
+
+/** Picks a table of level 1 that a compaction of level 0 would rewrite, to go down first. Level 1
+ *  may be larger than the ballast, and only the compactions below it can be split. That is of no
+ *  use if not even one table of each level fits. Then only deletes that meet their entries at once
+ *  can make the output small enough. */
+static void pick_way_clear(const kvi_version *v, const kvi_lsm_sizes *shape, uint64_t left,
+                           const kvi_lsm_pick *top, kvi_lsm_pick *out)
+{
+    const kvi_lsm_run *level1 = &top->run[1];
+
+    if (largest_bytes(&top->run[0]) + largest_bytes(level1) > left)
+        return;
+    for (uint32_t i = 0; i < level1->count && out->level == KVI_LSM_PICK_NONE; i++) {
+        kvi_lsm_pick_down(v, 1, level1->files + i, 1, out);
+        if (kvi_lsm_pick_has_missing_ranges(out))
+            out->level = KVI_LSM_PICK_NONE;
+        else
+            kvi_lsm_pick_limit(v, shape, left, out);
+    }
+}
+
+void kvi_lsm_pick_hiding(const kvi_version *v, const kvi_lsm_sizes *shape, uint64_t left,
+                         kvi_lsm_pick *out)
+{
+    *out = (kvi_lsm_pick){.level = KVI_LSM_PICK_NONE};
+    pick_deletes(v, shape, true, left, out);
+}
+
+void kvi_lsm_pick_reclaim(const kvi_version *v, const kvi_lsm_sizes *shape, bool hidden,
+                          uint64_t left, uint64_t all, kvi_lsm_pick *out)
+{
+    kvi_lsm_pick top = {.level = KVI_LSM_PICK_NONE};
+    uint64_t deletes = 0;
+    bool tight;
+
+    for (uint32_t i = 0; i < v->level[0].count; i++)
+        deletes += v->level[0].files[i]->deletes;
+    if (deletes > 0 || v->level[0].count > (hidden ? 0 : 1)) {
+        (void)kvi_lsm_pick_level0(v, &top);
+        if (kvi_lsm_pick_has_missing_ranges(&top) && !kvi_lsm_pick_unblock(v, &top))
+            top.level = KVI_LSM_PICK_NONE;
+    }
+    *out = (kvi_lsm_pick){.level = KVI_LSM_PICK_NONE};
+    tight = top.level == KVI_LSM_PICK_NONE || kvi_lsm_pick_bytes(&top) > left;
+    if (tight)
+        pick_deletes(v, shape, hidden, left, out); /* may free the space that level 0 needs */
+    else
+        kvi_lsm_pick_overfull(v, shape, left, out);
+    if (tight && top.level == 0)
+        pick_way_clear(v, shape, left, &top, out);
+    if (tight && out->level == KVI_LSM_PICK_NONE)
+        pick_deletes(v, shape, hidden, all, out);
+    if (out->level == KVI_LSM_PICK_NONE)
+        *out = top;
+}
+
+/* --- when there is nothing else to do ----------------------------------------------------- */
+
+/* Deletes must be at least 1/DELETES_WORTH of the rewritten entries, because about as many entries
+ * go with them. Moving a table down when its level is full costs as much. */
+#define DELETES_WORTH 8u
+
+static bool is_worth(const kvi_lsm_pick *pick)
+{
+    uint64_t entries = 0, deletes = 0;
+
+    for (uint32_t level = pick->level; level <= pick->to; level++)
+        for (uint32_t i = 0; i < pick->run[level].count; i++) {
+            entries += pick->run[level].files[i]->entries;
+            deletes += level == pick->level ? pick->run[level].files[i]->deletes : 0;
+        }
+    return deletes > 0 && deletes * DELETES_WORTH >= entries &&
+           !kvi_lsm_pick_has_missing_ranges(pick);
+}
+
+void kvi_lsm_pick_deleted(const kvi_version *v, bool quiet, uint64_t left, kvi_lsm_pick *out)
+{
+    *out = (kvi_lsm_pick){.level = KVI_LSM_PICK_NONE};
+    if (v->level[0].count > 0 && quiet) {
+        (void)kvi_lsm_pick_level0(v, out);
+        if (is_worth(out) && kvi_lsm_pick_bytes(out) <= left)
+            return;
+    }
+    for (uint32_t level = 1; level + 1 < KVI_LSM_LEVELS; level++)
+        for (uint32_t i = 0; i < v->level[level].count; i++) {
+            if (v->level[level].files[i]->deletes == 0)
+                continue;
+            pick_table(v, level, i, out);
+            if (is_worth(out) && kvi_lsm_pick_bytes(out) <= left)
+                return;
+        }
+    *out = (kvi_lsm_pick){.level = KVI_LSM_PICK_NONE};
+}
