@@ -431,6 +431,10 @@ enum {
 
 /** kv_options.compression: store tables uncompressed. */
 #define KV_COMPRESS_NONE (-1)
+/** kv_options.compression: blocks decompress two to five times as fast as those of zstd's level 1,
+ *  and tables are larger, typically by up to a third. With a zstd level, this is still used for
+ *  tables that lie above older data, because compactions will rewrite them. */
+#define KV_COMPRESS_FAST (-2)
 
 /** Levels of kv_log_fn. */
 enum {
@@ -527,7 +531,7 @@ typedef struct kv_options {
     uint8_t mode;            /* KV_THREADED, KV_STEPPED */
     uint8_t start;           /* placed: KV_JOIN, KV_CREATE */
     uint8_t reserved[3];     /* 0 */
-    int compression;         /* of new tables: zstd level 1 to 19, KV_COMPRESS_NONE; 0: 1 */
+    int compression;         /* of new tables: zstd level 1 to 19, KV_COMPRESS_…; 0: 1 */
     const kv_policy *policy; /* of the default keyspace; NULL: the recorded one, or all defaults */
     const kv_allocator *allocator; /* NULL: the C library's, and mmap() */
     kv_log_fn *log;                /* NULL: no log */

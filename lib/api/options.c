@@ -70,9 +70,10 @@ static int check_numbers(const char *path, const kv_options *o)
     if (o->workers > KVI_OS_POOL_MAX)
         return kvi_error_set(KV_EINVAL, "kv_options.workers is %u, more than the limit of %d",
                              o->workers, KVI_OS_POOL_MAX);
-    if (o->compression < KV_COMPRESS_NONE || o->compression > KVI_API_COMPRESSION_MAX)
+    if (o->compression < KV_COMPRESS_FAST || o->compression > KVI_API_COMPRESSION_MAX)
         return kvi_error_set(KV_EINVAL,
-                             "kv_options.compression is %d; it must be KV_COMPRESS_NONE or 0 to %d",
+                             "kv_options.compression is %d; it must be KV_COMPRESS_NONE, "
+                             "KV_COMPRESS_FAST or 0 to %d",
                              o->compression, KVI_API_COMPRESSION_MAX);
     if (o->reserved2 != 0)
         return kvi_error_set(KV_EINVAL, "kv_options.reserved2 is not 0");

@@ -264,7 +264,9 @@ static int write_entry(struct kvi_lsm_compaction *c, kvi_slice key, uint64_t tag
     if (c->output.lsm && output_is_full(c, key) && !kvi_slice_eq(key, kvi_buf_slice(&c->last_key)))
         r = close_output(c);
     if (r == KV_OK && !c->output.lsm) {
-        r = kvi_lsm_output_open(&c->output, c->lsm, c->pick.to);
+        /* A table with nothing under it may move to the last level unchanged. */
+        r = beneath(c, key) ? kvi_lsm_output_open_upper(&c->output, c->lsm, c->pick.to)
+                            : kvi_lsm_output_open(&c->output, c->lsm, c->pick.to);
         c->cover = 0;
     }
     if (r == KV_OK)

@@ -8,6 +8,7 @@
 #include "manifest/file_names.h"
 
 #define COUNT_STEP (64u << 10)
+#define GROWTH_MAX 8u /* of a block without Huffman codes: they take at least a bit for a byte */
 
 /** Records the current size of the file, including data that is not written yet. */
 static void count(kvi_lsm_output *o, uint64_t size)
@@ -24,11 +25,11 @@ static void count(kvi_lsm_output *o, uint64_t size)
         ;
 }
 
-int kvi_lsm_output_open(kvi_lsm_output *o, kvi_lsm *l, uint32_t level)
+static int open_output(kvi_lsm_output *o, kvi_lsm *l, uint32_t level, int compression)
 {
     kvi_sst_builder_options options = {kvi_lsm_new_file_no(l, kvi_file_name_table),
                                        l->shape.block_bytes,
-                                       level == 0 ? KV_COMPRESS_NONE : l->compression};
+                                       level == 0 ? KV_COMPRESS_NONE : compression};
     int r;
 
     KVI_ASSERT(!o->lsm && level < KVI_LSM_LEVELS);
@@ -47,6 +48,27 @@ int kvi_lsm_output_open(kvi_lsm_output *o, kvi_lsm *l, uint32_t level)
     o->work = level == 0 ? KVI_LSM_BUILDING_FLUSH : KVI_LSM_BUILDING_COMPACTION;
     o->counted = 0;
     return KV_OK;
+}
+
+int kvi_lsm_output_open(kvi_lsm_output *o, kvi_lsm *l, uint32_t level)
+{
+    return open_output(o, l, level, l->compression);
+}
+
+/** Returns whether the running compaction may write more than it reads, which no reserve covers. */
+static bool may_grow(const kvi_lsm *l)
+{
+    const kvi_lsm_disk_space *d = &l->disk_space;
+
+    return !l->ephemeral && atomic_load(&d->left) / GROWTH_MAX >
+                                atomic_load(&d->reserve) + atomic_load(&d->compacting);
+}
+
+int kvi_lsm_output_open_upper(kvi_lsm_output *o, kvi_lsm *l, uint32_t level)
+{
+    bool fast = l->compression != KV_COMPRESS_NONE && may_grow(l);
+
+    return open_output(o, l, level, fast ? KV_COMPRESS_FAST : l->compression);
 }
 
 int kvi_lsm_output_add(kvi_lsm_output *o, kvi_slice key, uint64_t tag, kvi_slice value)

@@ -29,6 +29,10 @@ typedef struct kvi_lsm_output {
 /** Begins a table for a level. */
 int kvi_lsm_output_open(kvi_lsm_output *o, kvi_lsm *l, uint32_t level) KVI_NODISCARD;
 
+/** Does the same for a compaction's table that lies above older data, and so will be rewritten.
+ *  While there is ample disk space, it gets KV_COMPRESS_FAST in place of a zstd level. */
+int kvi_lsm_output_open_upper(kvi_lsm_output *o, kvi_lsm *l, uint32_t level) KVI_NODISCARD;
+
 /** Adds an entry, like kvi_sst_builder_add(). */
 int kvi_lsm_output_add(kvi_lsm_output *o, kvi_slice key, uint64_t tag, kvi_slice value)
     KVI_NODISCARD;

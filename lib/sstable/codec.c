@@ -11,6 +11,10 @@
 #include "base/check.h"
 #include "base/error.h"
 
+/* The level of KV_COMPRESS_FAST. At negative levels zstd stores literals without Huffman codes,
+ * whose tables take most of the time to decompress a small block. The format is the same. */
+#define LEVEL_FAST (-1)
+
 struct kvi_sst_codec {
     kvi_mem mem;
     kvi_budget *budget; /* NULL: contexts are not charged */
@@ -173,7 +177,7 @@ int kvi_sst_compress(kvi_sst_codec *c, int level, kvi_slice raw, kvi_buf *out, b
     size_t n;
     int err;
 
-    KVI_ASSERT(level >= 1 && raw.len > 0);
+    KVI_ASSERT((level >= 1 || level == KV_COMPRESS_FAST) && raw.len > 0);
     kvi_buf_clear(out);
     err = kvi_buf_reserve(out, limit);
     if (err)
@@ -181,7 +185,8 @@ int kvi_sst_compress(kvi_sst_codec *c, int level, kvi_slice raw, kvi_buf *out, b
     packer = take_packer(c);
     if (!packer)
         return out_of_memory();
-    n = ZSTD_CCtx_setParameter(packer, ZSTD_c_compressionLevel, level);
+    n = ZSTD_CCtx_setParameter(packer, ZSTD_c_compressionLevel,
+                               level == KV_COMPRESS_FAST ? LEVEL_FAST : level);
     if (!ZSTD_isError(n))
         n = ZSTD_compress2(packer, out->data, limit, raw.data, raw.len);
     if (ZSTD_isError(n))

@@ -24,8 +24,8 @@ void kvi_sst_codec_charge(kvi_sst_codec *c, kvi_budget *budget);
 /** No thread may use it any more. NULL is allowed. */
 void kvi_sst_codec_free(kvi_sst_codec *c);
 
-/** Compresses raw at a zstd level and replaces the content of out. KV_OK, KV_ENOMEM. Sets *smaller
- *  to whether this saved at least an eighth; otherwise ignore out. */
+/** Compresses raw at a zstd level or with KV_COMPRESS_FAST, and replaces the content of out. KV_OK,
+ *  KV_ENOMEM. Sets *smaller to whether this saved at least an eighth; otherwise ignore out. */
 int kvi_sst_compress(kvi_sst_codec *c, int level, kvi_slice raw, kvi_buf *out, bool *smaller)
     KVI_NODISCARD;
 

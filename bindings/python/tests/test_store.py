@@ -32,6 +32,11 @@ class StoreTest(unittest.TestCase):
             self.assertIsNone(copy.get(b"deleted"))
             self.assertRaisesRegex(libkv.Error, "READ_ONLY|read-only", copy.put, b"k", b"v")
 
+    def test_compression_is_passed_on(self) -> None:
+        Store(self.top / "fast", Options(compression=libkv.COMPRESS_FAST)).close()
+        with self.assertRaisesRegex(libkv.Error, "compression is 20"):
+            Store(self.top / "wrong", Options(compression=20))
+
     def test_conditions_and_contexts(self) -> None:
         first = self.store.put(b"k", b"1", condition=Condition.IF_ABSENT)
         with self.assertRaises(libkv.ConflictError):

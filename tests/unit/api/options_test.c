@@ -171,8 +171,8 @@ Test(api_options, a_wrong_number_is_named, .init = begin)
     refused("x", "kv_options.start is 2");
     options.compression = 20;
     refused("x", "kv_options.compression is 20");
-    options.compression = -2;
-    refused("x", "kv_options.compression is -2");
+    options.compression = -3;
+    refused("x", "kv_options.compression is -3");
     options.reserved[2] = 9;
     refused("x", "kv_options.reserved[2] is 9");
     options.reserved2 = 1;

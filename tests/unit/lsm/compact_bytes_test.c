@@ -169,3 +169,65 @@ Test(lsm_compact_bytes, long_keys_make_no_index_that_fills_the_budget)
     cr_assert_leq(tables, 12);
     engine_end(&t);
 }
+
+/* Puts values that repeat one half, so that both kinds of compression shrink them. Only Huffman
+ * codes shrink the half itself, which has 4 random bits in each byte. Ends early when levels 1
+ * and 2 both have tables. */
+static void put_digits(unsigned entries)
+{
+    kvt_rng rng;
+
+    kvt_rng_init(&rng, 1);
+    for (unsigned i = 0; i < entries; i++) {
+        char key[16], value[VALUE_LEN];
+
+        for (size_t k = 0; k < VALUE_LEN / 2; k++)
+            value[k] = value[VALUE_LEN / 2 + k] = (char)('a' + kvt_rng_below(&rng, 16));
+        OK(engine_put_pair(&t, engine_key(key, i * 7919 % entries),
+                           kvi_slice_of(value, VALUE_LEN)));
+        engine_idle(&t);
+        if (engine_version(&t)->level[1].count > 0 && engine_version(&t)->level[2].count > 0 &&
+            i > entries / 2)
+            return;
+    }
+}
+
+/* Sets *upper and *last to the size of the tables of levels 1 and 2, in percent of their values. */
+static void measure_levels(int compression, uint64_t disk, uint64_t *upper, uint64_t *last)
+{
+    engine_begin(&t);
+    t.options.shape = (kvi_lsm_sizes){.memtable_bytes = 8 << 10,
+                                      .segment_bytes = 32 << 10,
+                                      .table_bytes = 16 << 10,
+                                      .level1_bytes = 64 << 10,
+                                      .level0_compact = 2};
+    t.options.compression = compression;
+    t.options.disk = disk;
+    engine_open(&t);
+    put_digits(900);
+    for (unsigned level = 1; level <= 2; level++) {
+        const kvi_version *v = engine_version(&t);
+        uint64_t bytes = 0, entries = 0;
+
+        for (uint32_t i = 0; i < v->level[level].count; i++) {
+            bytes += v->level[level].files[i]->size;
+            entries += v->level[level].files[i]->entries;
+        }
+        cr_assert_gt(entries, 0, "level %u is empty", level);
+        *(level == 1 ? upper : last) = bytes * 100 / (entries * VALUE_LEN);
+    }
+    engine_end(&t);
+}
+
+Test(lsm_compact_bytes, tables_above_older_data_are_compressed_fast_if_there_is_space)
+{
+    uint64_t upper, last;
+
+    measure_levels(1, 0, &upper, &last);
+    cr_assert(upper > 45 && upper < 75, "level 1 has %d %%", (int)upper);
+    cr_assert_lt(last, 40, "the last level has %d %%", (int)last);
+    measure_levels(KV_COMPRESS_FAST, 0, &upper, &last);
+    cr_assert(last > 45 && last < 75, "KV_COMPRESS_FAST leaves %d %%", (int)last);
+    measure_levels(1, 2 << 20, &upper, &last);
+    cr_assert_lt(upper, 40, "tables grow to %d %% on a small disk", (int)upper);
+}

@@ -15,11 +15,13 @@ from .errors import (
     UnavailableError,
     UncertainError,
 )
-from .options import Condition, Durability, Options, Policy
+from .options import COMPRESS_FAST, COMPRESS_NONE, Condition, Durability, Options, Policy
 from .result import Result
 from .store import Batch, Keyspace, Store
 
 __all__ = [
+    "COMPRESS_FAST",
+    "COMPRESS_NONE",
     "Batch",
     "BusyError",
     "Condition",

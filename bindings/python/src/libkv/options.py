@@ -8,6 +8,9 @@ from dataclasses import dataclass
 
 from . import _abi
 
+COMPRESS_NONE = -1
+COMPRESS_FAST = -2
+
 
 class Durability(enum.IntEnum):
     """The failures that an acknowledged write survives."""
@@ -48,6 +51,7 @@ class Options:
     read_only: bool = False
     disk: int = 0
     log_limit: int = 0
+    compression: int = 0  # a zstd level, COMPRESS_FAST or COMPRESS_NONE
     policy: Policy | None = None
     # For a node of a cluster:
     listen: str | None = None
@@ -96,6 +100,7 @@ def options_struct(options: Options, flags: int) -> _abi.Options:
         policy=ctypes.pointer(policy_struct(options.policy)) if options.policy else None,
         disk=options.disk,
         log_limit=options.log_limit,
+        compression=options.compression,
         transfer_rate=options.transfer_rate,
         listen=_abi.string_of(options.listen),
         advertise=_abi.string_of(options.advertise),
