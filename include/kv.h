@@ -355,8 +355,19 @@ enum {
     KV_NEW_CLUSTER = 1u << 9, /* open backups as a cluster of their own: see kv_checkpoint() */
     /* Placed: log each decision about a put, delete or get at KV_LOG_DEBUG, with its key: see
        kv_events(7). */
-    KV_LOG_REQUESTS = 1u << 10
+    KV_LOG_REQUESTS = 1u << 10,
+    KV_MAP_FILES = 1u << 11 /* faster, but some errors become SIGBUS: see below */
 };
+
+/*
+ * KV_MAP_FILES makes gets and iterators read tables, and unsynced writes reach the log, through
+ * mmap() instead of system calls. Files, durability and checksums are the same, so each kv_open()
+ * may choose. A full disk remains KV_ENOSPC. As with any mapped file, the process gets SIGBUS
+ * instead of an error if the disk or the file system fails at a mapped page, or if another program
+ * truncates a file of the open store. Mapped pages count as resident memory of the process, but not
+ * toward kv_options.memory. A file that the system refuses to map is used as without the flag.
+ * kv_open(3) has the details. In-memory stores ignore the flag.
+ */
 
 /*
  * KV_READ_ONLY opens an existing store without changing its directory, also after a crash and on a

@@ -46,6 +46,21 @@ void any_bytes_are_stored()
     assert(code_of([&] { db.put("", "x"); }) == KV_EINVAL);
 }
 
+void files_can_be_mapped()
+{
+    kv_options options = libkv::default_options;
+
+    options.flags = KV_MAP_FILES;
+    options.durability = KV_OS;
+    {
+        libkv::store db("mapped", options);
+
+        for (int i = 0; i < 200; i++)
+            db.put("k", std::to_string(i));
+    }
+    assert(libkv::store("mapped", options).get("k") == "199");
+}
+
 void a_context_detects_another_write()
 {
     libkv::store db(nullptr);
@@ -137,6 +152,7 @@ int main()
 {
     try {
         any_bytes_are_stored();
+        files_can_be_mapped();
         a_context_detects_another_write();
         siblings_are_read_but_not_got();
         cursors_see_ranges_and_snapshots();

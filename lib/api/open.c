@@ -178,6 +178,7 @@ static int engine_open(kvi_api_store *s, const char *path, const kvi_api_setting
         .ephemeral = !path,
         .read_only = set->read_only,
         .salvage = set->salvage,
+        .map_files = set->map_files,
         .layout = set->layout,
         .compression = set->compression,
         .disk = set->disk,

@@ -11,7 +11,8 @@
 
 #define FLAGS                                                                                    \
     (KV_MUST_EXIST | KV_MUST_CREATE | KV_CALLBACKS_IN_STEP | KV_TRUSTED_NETWORK | KV_READ_ONLY | \
-     KV_RESTORED | KV_CLIENT | KV_SALVAGE | KV_USE_UMASK | KV_NEW_CLUSTER | KV_LOG_REQUESTS)
+     KV_RESTORED | KV_CLIENT | KV_SALVAGE | KV_USE_UMASK | KV_NEW_CLUSTER | KV_LOG_REQUESTS |    \
+     KV_MAP_FILES)
 
 static int check_read_only(const char *path, const kv_options *o)
 {
@@ -368,6 +369,7 @@ int kvi_api_options_resolve(const char *path, const kv_options *o, kvi_api_setti
         .read_only = (o->flags & KV_READ_ONLY) != 0,
         .salvage = (o->flags & KV_SALVAGE) != 0,
         .use_umask = (o->flags & KV_USE_UMASK) != 0,
+        .map_files = (o->flags & KV_MAP_FILES) != 0,
         .stepped = stepped,
         .callbacks_in_step = stepped || (o->flags & KV_CALLBACKS_IN_STEP),
         .policy = o->policy,

@@ -38,6 +38,7 @@ typedef struct kvi_api_settings {
     bool read_only;          /* then durability is KV_MEMORY, and both of the above are false */
     bool salvage;            /* KV_SALVAGE */
     bool use_umask;          /* KV_USE_UMASK */
+    bool map_files;          /* KV_MAP_FILES */
     bool stepped;            /* the host runs the store, with kv_step() */
     bool callbacks_in_step;  /* kv_step() runs the callbacks; always true if stepped */
     const kv_policy *policy; /* NULL: not set */

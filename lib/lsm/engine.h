@@ -54,6 +54,10 @@ typedef struct kvi_lsm_segment {
     uint64_t synced;     /* end of the records that are on disk */
     uint64_t last_seq;   /* newest sequence reserved in it; 0: none */
     uint32_t pins;       /* the leader of a sync is using it */
+    /* The leader's (log_map.c): the end of the range that it last tried to populate, and whether
+     * that succeeded. */
+    uint64_t populate_end;
+    bool populated;
     /* The newest watermark is not on disk yet. `log_sync_lock` guards this. */
     bool watermark_unsynced;
     bool full; /* it takes no more records, whatever its capacity */
@@ -106,6 +110,7 @@ struct kvi_lsm {
     int compression;
     bool log;
     bool ephemeral;
+    bool map_files;
     bool read_only;      /* no task runs, and `flushed_seq` does not change */
     uint64_t log_floor;  /* read-only: first log that may hold data which is in no table */
     uint64_t first_file; /* files created in this session have this number or a higher one */
@@ -295,7 +300,7 @@ int kvi_lsm_dir_sync_added(kvi_lsm *l, const kvi_version_edit *edit) KVI_NODISCA
 /** Records that a sync of the directory has failed. Requires `manifest_lock`. */
 void kvi_lsm_dir_sync_failed(kvi_lsm *l);
 
-/* --- writing the log (group_commit.c, log_sync.c) --------------------------------------------- */
+/* --- writing the log (group_commit.c, log_sync.c, log_map.c) ---------------------------------- */
 
 /** Logs, inserts and publishes own, and writes that were reserved after it. The caller's thread
  *  leads the log. Returns the result of own, as kvi_lsm_write_ops(). */
@@ -309,6 +314,10 @@ int kvi_lsm_write_finish(kvi_lsm *l, kvi_lsm_write *first, kvi_lsm_write *last, 
  *  engine. */
 int kvi_lsm_sync_records(kvi_lsm *l, const kvi_lsm_write *first, uint64_t last_seq,
                          const uint8_t *bytes, size_t len, size_t *done) KVI_NODISCARD;
+/** Writes the records of first and the writes after it without a sync, through the mapping of their
+ *  segment if that pays. Returns the errors of append in os/fs.h. */
+int kvi_lsm_map_records(kvi_lsm *l, const kvi_lsm_write *first, const uint8_t *bytes, size_t len,
+                        size_t *done) KVI_NODISCARD;
 /** Invalidates the partly written record of w on disk. A failure has broken the engine. */
 int kvi_lsm_sync_refusal(kvi_lsm *l, const kvi_lsm_write *w) KVI_NODISCARD;
 

@@ -150,9 +150,12 @@ static int write_records(kvi_lsm *l, group *g, kvi_lsm_write **lost)
     }
     if (r == KV_OK) {
         encode_all(g, bytes);
-        r = g->synced
-                ? kvi_lsm_sync_records(l, g->first, g->last->last_seq, bytes, len, &done)
-                : kvi_journal_append(&g->first->segment->journal, at, bytes, len, false, &done);
+        if (g->synced)
+            r = kvi_lsm_sync_records(l, g->first, g->last->last_seq, bytes, len, &done);
+        else if (l->map_files)
+            r = kvi_lsm_map_records(l, g->first, bytes, len, &done);
+        else
+            r = kvi_journal_append(&g->first->segment->journal, at, bytes, len, false, &done);
     }
     kvi_lsm_count(&l->stats.log_bytes, done);
     if (KVI_UNLIKELY(l->log_buffer_len > BYTES_KEPT))

@@ -44,6 +44,9 @@ typedef struct kvi_lsm_sizes {
     size_t write_bytes;    /* limit of one write's keys and values; default: 1/8 of the budget */
     size_t segment_bytes;  /* size to which log segments grow */
     size_t idle_log_bytes; /* size of the log while all writes are in tables (log_shrink.c) */
+    /* Of a mapped log (log_map.c): the bytes that are populated at once, and the number of unsynced
+     * operations from which on it is used. */
+    uint32_t map_step_bytes, map_after;
     uint32_t block_bytes;
     uint64_t table_bytes; /* size at which a compaction starts another table */
     uint64_t level1_bytes;
@@ -67,6 +70,7 @@ typedef struct kvi_lsm_options {
      * layer above, not for data. */
     bool read_only;
     bool salvage;    /* open what is left if files are missing or damaged: lsm/salvage.h */
+    bool map_files;  /* KV_MAP_FILES */
     uint8_t layout;  /* the layout that the store must have, or KV_LAYOUT_DEFAULT */
     int compression; /* zstd level, KV_COMPRESS_FAST or KV_COMPRESS_NONE */
     uint64_t disk;   /* limit of the files' size in bytes; 0: none (lsm/disk_space.h) */

@@ -17,6 +17,8 @@
 #include "manifest/file_names.h"
 
 #define MEMTABLE_MAX    ((size_t)512 << 20) /* a record of one write must fit a journal */
+#define MAP_STEP        (64u << 10)
+#define MAP_AFTER       64u
 #define SEGMENT_LEAST   ((size_t)2 << 20)
 #define SEGMENT_MOST    ((size_t)8 << 20)
 #define LOG_REST        ((size_t)2 << 20) /* more than is written while a segment is prepared */
@@ -91,6 +93,10 @@ static void derive_shape(kvi_lsm_sizes *s, size_t memory)
         s->segment_bytes = derive_segment(s->memtable_bytes);
     if (!s->idle_log_bytes)
         s->idle_log_bytes = LOG_REST;
+    if (!s->map_step_bytes)
+        s->map_step_bytes = MAP_STEP;
+    if (!s->map_after)
+        s->map_after = MAP_AFTER;
     if (!s->block_bytes)
         s->block_bytes = 4096;
     if (!s->table_bytes)
@@ -228,6 +234,7 @@ static kvi_lsm *engine_new(const kvi_lsm_options *o)
     l->shape = o->shape;
     l->compression = o->compression;
     l->log = o->log;
+    l->map_files = o->map_files;
     l->ephemeral = o->ephemeral;
     l->disk_space.limit = o->disk ? o->disk : UINT64_MAX;
     l->read_only = o->read_only;

@@ -58,6 +58,27 @@ typedef struct kvi_os_entry {
 
 typedef void kvi_os_list_fn(void *user, const char *name);
 
+/** Access to an open file through a shared mapping (mmap), which lasts until close. Reads and
+ *  writes by calls see the same bytes. An access to mapped bytes cannot return an error: if the
+ *  disk fails, or another program has truncated the file, the process gets SIGBUS. Any file may
+ *  refuse to be mapped, so a caller must be able to use the calls instead. */
+struct kvi_os_map_ops {
+    /* Tries to map a file that was opened with KVI_OS_READ, at its current size. Called once,
+     * before other threads use the file. */
+    void (*map)(kvi_os_file *f);
+    /* Returns the address of these bytes, and of no others, or NULL if they are not mapped. Using
+     * them may wait for the disk. */
+    const uint8_t *(*bytes)(kvi_os_file *f, uint64_t offset, size_t len);
+    /* Prepares a range of a writable file for store: maps the file, and gives the range its memory
+     * and disk space (MADV_POPULATE_WRITE). The file must not grow afterwards. Returns false if
+     * that fails, if the range exceeds the file, or if the file system needs new disk space for
+     * each overwrite. One thread at a time populates and stores. */
+    bool (*populate)(kvi_os_file *f, uint64_t offset, size_t len);
+    /* Copies data into a populated range. The effect is that of write, except that an interruption
+     * may leave any subset of the bytes. KV_EIO: a simulated process has ended. */
+    int (*store)(kvi_os_file *f, uint64_t offset, const void *data, size_t len);
+};
+
 struct kvi_os_file_ops {
     /* Reads len bytes at offset. Sets *got to the number read, which is less than len only at the
      * end of the file, and 0 for any offset past the end. */
@@ -95,6 +116,7 @@ struct kvi_os_file_ops {
     /* Optional (NULL: not supported). Hints that the file will not be read soon: the page cache may
      * drop the pages that it takes to be on disk. Makes nothing durable (POSIX_FADV_DONTNEED). */
     void (*evict)(kvi_os_file *f);
+    const struct kvi_os_map_ops *mapping; /* optional (NULL: not supported) */
 };
 
 struct kvi_os_dir_ops {

@@ -4,8 +4,8 @@
  *
  * 1. fd is open from kvi_os_posix_file_set() until close. Its position and flags never change, so
  *    threads can share it.
- * 2. No file is memory-mapped: accessing the mapping of a truncated file, or one without disk
- *    space, raises SIGBUS in the host application's thread.
+ * 2. Only the functions of kvi_os_map_ops use a mapping, because an access to it can raise SIGBUS
+ *    in the host application's thread.
  * 3. No write exceeds the process's file size limit (RLIMIT_FSIZE), which would raise SIGXFSZ in
  *    the host application's thread. Each write reads the limit again, except an append without
  *    sync: a second system call would slow it down, so it reads the limit once for each LIMIT_STEP
@@ -51,6 +51,7 @@ typedef struct posix_file {
     const kvi_mem *mem;
     int fd;
     bool writable;
+    kvi_os_posix_map map;
     _Atomic bool plain;           /* the file system does not support RWF_DSYNC */
     _Atomic uint64_t writable_to; /* the file size limit has been checked up to this offset */
     char path[];                  /* for error details */
@@ -358,6 +359,37 @@ static void posix_write_back(kvi_os_file *base, uint64_t offset, size_t len)
 #endif
 }
 
+static void posix_map(kvi_os_file *base)
+{
+    posix_file *f = (posix_file *)(void *)base;
+
+    KVI_ASSERT(!f->writable);
+    kvi_os_posix_map_open(&f->map, f->fd, false);
+}
+
+static const uint8_t *posix_mapped_bytes(kvi_os_file *base, uint64_t offset, size_t len)
+{
+    return kvi_os_posix_map_at(&((posix_file *)(void *)base)->map, offset, len);
+}
+
+static bool posix_populate(kvi_os_file *base, uint64_t offset, size_t len)
+{
+    posix_file *f = (posix_file *)(void *)base;
+
+    KVI_ASSERT(f->writable);
+    kvi_os_posix_map_open(&f->map, f->fd, true);
+    return kvi_os_posix_map_populate(&f->map, offset, len);
+}
+
+static int posix_store(kvi_os_file *base, uint64_t offset, const void *data, size_t len)
+{
+    uint8_t *to = kvi_os_posix_map_at(&((posix_file *)(void *)base)->map, offset, len);
+
+    KVI_ASSERT(to);
+    memcpy(to, data, len);
+    return KV_OK;
+}
+
 /* Does not retry after EINTR: the descriptor is closed already, and another thread may have reused
  * its number. */
 static int close_file(kvi_os_file *base)
@@ -365,6 +397,7 @@ static int close_file(kvi_os_file *base)
     posix_file *f = (posix_file *)(void *)base;
     int err = KV_OK;
 
+    kvi_os_posix_map_close(&f->map);
     if (kvi_os_fork_close(f->fd) < 0 && errno != EINTR)
         err = kvi_os_posix_error(errno, "close %s", f->path);
     kvi_mem_free(f->mem, f);
@@ -374,10 +407,12 @@ static int close_file(kvi_os_file *base)
 kvi_os_file *kvi_os_posix_file_new(const kvi_mem *mem, const char *dir_path, const char *name,
                                    bool writable)
 {
+    static const struct kvi_os_map_ops mapping = {posix_map, posix_mapped_bytes, posix_populate,
+                                                  posix_store};
     static const struct kvi_os_file_ops ops = {
         posix_read,     posix_write,       posix_sync,       posix_size,
         posix_prefetch, close_file,        posix_write_back, posix_append,
-        posix_reserve,  posix_read_cached, posix_evict,
+        posix_reserve,  posix_read_cached, posix_evict,      &mapping,
     };
     size_t cap = strlen(dir_path) + strlen(name) + 2;
     posix_file *f = kvi_mem_zalloc(mem, 1, sizeof *f + cap);

@@ -1,7 +1,7 @@
 /*
- * Declarations shared by the three files of the POSIX file system: fs_posix.c (directories and
- * names), fs_posix_lock.c (the directory lock) and fs_posix_file.c (the bytes of an open file). No
- * other file includes it.
+ * Declarations shared by the files of the POSIX file system: fs_posix.c (directories and names),
+ * fs_posix_lock.c (the directory lock), fs_posix_file.c (the bytes of an open file) and
+ * fs_posix_map.c (its mapping). No other file includes it.
  */
 #ifndef KVI_OS_FS_POSIX_IMPL_H
 #define KVI_OS_FS_POSIX_IMPL_H
@@ -36,6 +36,26 @@ void kvi_os_posix_file_set(kvi_os_file *f, int fd);
 
 /** Frees a file object that has no descriptor yet. */
 void kvi_os_posix_file_free(kvi_os_file *f);
+
+/** The mapping of a whole file. Zeroed, there is none. */
+typedef struct kvi_os_posix_map {
+    uint8_t *bytes;
+    size_t len;
+    bool tried; /* a failure is final */
+} kvi_os_posix_map;
+
+/** Tries to map the file fd, unless that was tried before. */
+void kvi_os_posix_map_open(kvi_os_posix_map *m, int fd, bool writable);
+void kvi_os_posix_map_close(kvi_os_posix_map *m);
+
+/** Returns the address of these bytes of the file, or NULL if they are not mapped. */
+static inline uint8_t *kvi_os_posix_map_at(const kvi_os_posix_map *m, uint64_t offset, size_t len)
+{
+    return offset < m->len && len <= m->len - offset ? m->bytes + offset : NULL;
+}
+
+/** Does the work of kvi_os_map_ops.populate for a writable mapping. */
+bool kvi_os_posix_map_populate(const kvi_os_posix_map *m, uint64_t offset, size_t len);
 
 /** Takes the exclusive lock for kvi_os_dir_ops.lock, on the open lock file fd and its directory
  *  dir_fd. If this fails, the caller closes fd. */

@@ -64,7 +64,10 @@ typedef struct kvi_sim_file_handle {
     kvi_sim_fs *fs;
     kvi_sim_inode *node; /* holds a reference */
     bool writable;
-    char name[KVI_OS_NAME_MAX + 1]; /* name at open, for error details */
+    uint64_t map_len;   /* size of the mapping; 0: there is none */
+    uint8_t *map_bytes; /* owned; has the ranges that were asked for; NULL: none yet */
+    uint64_t populated_at, populated_end; /* the last range that was populated without a gap */
+    char name[KVI_OS_NAME_MAX + 1];       /* name at open, for error details */
 } kvi_sim_file_handle;
 
 struct kvi_sim_fs {
@@ -134,6 +137,14 @@ void kvi_sim_dir_drop_current(kvi_sim_dir *d, const char *name);
 /** Opens a handle on node, and takes a reference to it. */
 int kvi_sim_file_new(kvi_sim_fs *fs, kvi_sim_inode *node, const char *name, bool writable,
                      kvi_os_file **out) KVI_NODISCARD;
+
+/* --- sim_map.c ----------------------------------------------------------------------------- */
+
+/** The functions of kvi_os_map_ops. */
+void kvi_sim_map_open(kvi_os_file *f);
+const uint8_t *kvi_sim_map_bytes(kvi_os_file *f, uint64_t offset, size_t len);
+bool kvi_sim_map_populate(kvi_os_file *f, uint64_t offset, size_t len);
+int kvi_sim_map_store(kvi_os_file *f, uint64_t offset, const void *data, size_t len) KVI_NODISCARD;
 
 /* --- sim_faults.c -------------------------------------------------------------------------- */
 

@@ -156,6 +156,7 @@ static int file_close(kvi_os_file *f)
     fs->open_files--;
     h->node->opens--;
     kvi_sim_inode_unref(h->node);
+    kvi_mem_free(fs->mem, h->map_bytes);
     kvi_mem_free(fs->mem, h);
     return err;
 }
@@ -163,9 +164,11 @@ static int file_close(kvi_os_file *f)
 int kvi_sim_file_new(kvi_sim_fs *fs, kvi_sim_inode *node, const char *name, bool writable,
                      kvi_os_file **out)
 {
+    static const struct kvi_os_map_ops mapping = {kvi_sim_map_open, kvi_sim_map_bytes,
+                                                  kvi_sim_map_populate, kvi_sim_map_store};
     static const struct kvi_os_file_ops ops = {
         file_read, file_write,  file_sync,    file_size, NULL,       file_close,
-        NULL,      file_append, file_reserve, NULL,      file_evict,
+        NULL,      file_append, file_reserve, NULL,      file_evict, &mapping,
     };
     kvi_sim_file_handle *h = kvi_mem_zalloc(fs->mem, 1, sizeof *h);
 

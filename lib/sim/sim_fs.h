@@ -109,6 +109,7 @@ enum kvi_sim_fs_call {
  *    KV_OK without writing them, unless they were written again. Linux behaves like this.
  *  - sync of a directory: some of the changes become durable. The others never do, although they
  *    stay visible and a later sync returns KV_OK.
+ *  - store to a mapping, which counts as a write: SIGBUS, but no effect with KV_ENOSPC.
  *  - close: the handle is closed all the same.
  *  - any other call: no effect, unless uncertain is set. */
 typedef struct kvi_sim_fs_faults {
@@ -140,6 +141,8 @@ typedef struct kvi_sim_fs_counts {
     uint64_t failed; /* because of injected faults */
     uint64_t rotted, misdirected, lost_renames;
     uint64_t evicted; /* pages that evict_ppm or a file's evict() has changed */
+    uint64_t mapped_reads, mapped_stores;
+    uint64_t bus_errors; /* SIGBUS, which stops the process like kvi_sim_fs_power_off() */
 } kvi_sim_fs_counts;
 
 /** Sets the faults to inject; NULL: none. Does not reset the counters. */

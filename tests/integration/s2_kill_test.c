@@ -31,6 +31,7 @@ typedef struct scene {
     s2_shared *shared;
     kvt_rng rng;
     uint64_t seed;
+    bool mapped; /* the next worker uses KV_MAP_FILES */
 } scene;
 
 static void scene_init(scene *s, uint64_t seed)
@@ -67,7 +68,8 @@ static pid_t start(const scene *s, int durability)
     pid = fork();
     cr_assert(pid >= 0);
     if (pid == 0) {
-        (void)execl(s->worker, s->worker, s->data, s->file, text, (char *)NULL);
+        (void)execl(s->worker, s->worker, s->data, s->file, text, s->mapped ? "mapped" : "plain",
+                    (char *)NULL);
         _exit(127);
     }
     return pid;
@@ -168,6 +170,7 @@ static void kill_again_and_again(uint64_t seed, int durability, uint64_t kills)
 
     scene_init(&s, seed);
     for (uint64_t i = 0; i < kills; i++) {
+        s.mapped = kvt_rng_below(&s.rng, 2) == 0;
         run_and_kill(&s, durability,
                      1 + kvt_rng_below(&s.rng, durability == KV_DISK ? ACKS_MAX / 10 : ACKS_MAX));
         judge(&s);

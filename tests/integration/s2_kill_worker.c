@@ -2,7 +2,7 @@
  * The writer process of s2_kill_test.c: S2_THREADS threads, each of which writes its versions as
  * fast as it can until the process is killed.
  *
- *   s2_kill_worker DIR SHARED-FILE DURABILITY
+ *   s2_kill_worker DIR SHARED-FILE DURABILITY mapped|plain
  */
 #include <fcntl.h>
 #include <pthread.h>
@@ -67,7 +67,7 @@ int main(int argc, char **argv)
     pthread_t threads[S2_THREADS];
     int fd;
 
-    if (argc != 4)
+    if (argc != 5)
         return 2;
     fd = open(argv[2], O_RDWR);
     shared = mmap(NULL, sizeof *shared, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
@@ -75,6 +75,7 @@ int main(int argc, char **argv)
         return 2;
     durability = (uint8_t)atoi(argv[3]);
     o.memory = 4u << 20;
+    o.flags = strcmp(argv[4], "mapped") == 0 ? KV_MAP_FILES : 0;
     check(kv_open(argv[1], &o, &db));
     for (int t = 0; t < S2_THREADS; t++)
         if (pthread_create(&threads[t], NULL, writer, (void *)(intptr_t)t))

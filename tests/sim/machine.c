@@ -19,6 +19,8 @@ void kvt_plan_tiny(kvt_plan *p)
         .shape = {.memtable_bytes = 8 << 10,
                   .segment_bytes = 8 << 10,
                   .idle_log_bytes = 16 << 10,
+                  .map_step_bytes = 2 << 10,
+                  .map_after = 2,
                   .block_bytes = 256,
                   .table_bytes = 6 << 10,
                   .level1_bytes = 10 << 10,

@@ -51,6 +51,8 @@ static void run_seed(uint64_t seed, const char *name, int compression, uint8_t d
     kvt_workload_init(&w, seed);
     w.plan.options.durability = durability;
     w.plan.options.compression = compression;
+    if (durability == KV_OS && seed % 2 == 0)
+        w.plan.options.flags |= KV_MAP_FILES;
     w.changing = durability == KV_DEFAULT;
     if (w.changing)
         w.life = 80;

@@ -233,6 +233,8 @@ static void draw_shape(kvt_twin *m)
     s->write_bytes = kvi_min_size(memory / 8, (size_t)512 << 20); /* as kv.h promises */
     s->memtable_bytes = memtables[kvt_twin_draw(m, 3)];
     s->segment_bytes = (size_t)(8 << kvt_twin_draw(m, 3)) << 10;
+    s->map_step_bytes = 512u << kvt_twin_draw(m, 6);
+    s->map_after = 1 + (uint32_t)kvt_twin_draw(m, 4);
     s->block_bytes = blocks[kvt_twin_draw(m, 4)];
     s->level0_compact = 2 + (uint32_t)kvt_twin_draw(m, 3);
     s->level_ratio = 2 + (uint32_t)kvt_twin_draw(m, 4);
@@ -267,6 +269,8 @@ static void draw_options(kvt_twin *m, size_t memory)
         o->log_limit = kvt_twin_draw_number(m, false, KVI_API_LOG_LIMIT_MIN, FILLED_MAX);
     if (kvt_twin_one_in(m, 8))
         o->flags |= KV_SALVAGE; /* an undamaged store opens as usual */
+    if (kvt_twin_one_in(m, 3))
+        o->flags |= KV_MAP_FILES;
 }
 
 static void draw_habits(kvt_twin *m)

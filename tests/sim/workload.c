@@ -26,10 +26,7 @@ static const kvt_key_shape key_shape = {
 
 void kvt_workload_init(kvt_workload *w, uint64_t seed)
 {
-    memset(w, 0, sizeof *w);
-    w->seed = seed;
-    w->life = 300;
-    w->large_every = 50;
+    *w = (kvt_workload){.seed = seed, .life = 300, .large_every = 50};
     kvt_plan_tiny(&w->plan);
     kvt_rng_init(&w->rng, seed);
     kvt_history_init(&w->h, &w->rng, &key_shape, 1, KVT_SEQ_CREATED);
@@ -333,6 +330,7 @@ static void draw_plan(kvt_workload *w)
     s->level0_compact = 2 + (uint32_t)draw(w, 3);
     w->plan.options.durability = durabilities[draw(w, sizeof durabilities)];
     w->plan.options.compression = draw(w, 2) ? 1 : KV_COMPRESS_NONE;
+    w->plan.options.flags = (w->seed + w->lives) % 3 == 0 ? KV_MAP_FILES : 0;
 }
 
 /** Returns whether the mishap has stopped the process, even if no call has reported that. */

@@ -16,6 +16,7 @@
 
 #include "base/error.h"
 #include "os/fs_posix_impl.h"
+#include "support/skip.h"
 #include "support/tmpdir.h"
 #include "unit/os/in_child.h"
 
@@ -164,4 +165,61 @@ Test(os_fs_posix_file, an_eviction_keeps_synced_and_unsynced_bytes, .init = setu
     file->ops->evict(file);
     cr_assert_eq(file->ops->read(file, 0, bytes, sizeof bytes, &got), KV_OK);
     cr_assert_arr_eq(bytes, "abcdef", sizeof bytes);
+}
+
+/* --- mappings ----------------------------------------------------------------------------- */
+
+#define MAPPED_LEN ((size_t)256 << 10) /* several pages of any size */
+
+/* Returns the number of this process's mappings of files in root. */
+static int count_mappings(void *unused)
+{
+    FILE *maps = fopen("/proc/self/maps", "re");
+    char line[512];
+    int count = 0;
+
+    (void)unused;
+    while (maps && fgets(line, sizeof line, maps))
+        count += strstr(line, strrchr(root, '/')) != NULL;
+    return maps && fclose(maps) == 0 ? count : 100;
+}
+
+Test(os_fs_posix_file, a_mapping_shows_the_file_and_ends_with_it, .init = setup, .fini = teardown)
+{
+    const struct kvi_os_map_ops *ops = file->ops->mapping;
+
+    if (sizeof(void *) < 8)
+        SKIP("nothing is mapped with addresses of 32 bits");
+    cr_assert_eq(file->ops->write(file, 0, "abcdef", 6), KV_OK);
+    close_file();
+    cr_assert_eq(dir->ops->open(dir, "a", KVI_OS_READ, &file), KV_OK);
+    cr_assert_null(ops->bytes(file, 2, 4), "it is mapped without being asked");
+    ops->map(file);
+    cr_assert_arr_eq(ops->bytes(file, 2, 4), "cdef", 4);
+    cr_assert_null(ops->bytes(file, 2, 5));
+    cr_assert_null(ops->bytes(file, UINT64_MAX, 2));
+    cr_assert_eq(count_mappings(NULL), 1);
+    cr_assert_eq(kvt_in_child(count_mappings, NULL), 0, "a child has inherited the mapping");
+    close_file();
+    cr_assert_eq(count_mappings(NULL), 0);
+}
+
+/* A truncated file stands for a full disk: a store to either raises SIGBUS. */
+Test(os_fs_posix_file, populating_reports_what_would_be_a_signal, .init = setup, .fini = teardown)
+{
+    const struct kvi_os_map_ops *ops = file->ops->mapping;
+    char path[sizeof root + 2], bytes[3];
+    size_t got;
+
+    cr_assert_eq(file->ops->reserve(file, MAPPED_LEN), KV_OK);
+    if (!ops->populate(file, 4095, 3))
+        SKIP("this kernel or file system has no mapped log");
+    cr_assert_eq(ops->store(file, 4095, "abc", 3), KV_OK);
+    cr_assert_eq(file->ops->read(file, 4095, bytes, sizeof bytes, &got), KV_OK);
+    cr_assert_arr_eq(bytes, "abc", sizeof bytes);
+    cr_assert(!ops->populate(file, MAPPED_LEN - 1, 2));
+    (void)snprintf(path, sizeof path, "%s/a", root);
+    cr_assert_eq(truncate(path, MAPPED_LEN / 2), 0);
+    cr_assert(ops->populate(file, MAPPED_LEN / 2 - 3, 3));
+    cr_assert(!ops->populate(file, MAPPED_LEN / 2 - 3, 4), "a page without space was populated");
 }

@@ -49,6 +49,7 @@ class Options:
     durability: Durability = Durability.DEFAULT
     must_exist: bool = False
     read_only: bool = False
+    map_files: bool = False  # faster, but some disk errors become SIGBUS: see kv_open(3)
     disk: int = 0
     log_limit: int = 0
     compression: int = 0  # a zstd level, COMPRESS_FAST or COMPRESS_NONE
@@ -91,7 +92,7 @@ def options_struct(options: Options, flags: int) -> _abi.Options:
         raise TypeError("seeds must be a sequence of addresses, not one address")
     seeds = [_abi.string_of(seed) for seed in options.seeds]
     flags |= options.must_exist | options.trusted_network << 3
-    flags |= options.read_only << 4 | options.client << 6
+    flags |= options.read_only << 4 | options.client << 6 | options.map_files << 11
     return _abi.Options(
         flags=flags,
         memory=options.memory,
