@@ -41,8 +41,10 @@ int kvi_memtable_new(const kvi_mem *mem, kvi_budget *budget, size_t capacity, kv
     m->budget = budget;
     m->capacity = capacity;
     m->charged = bytes;
-    for (unsigned level = 0; level < KVI_MEMTABLE_HEIGHT_MAX; level++)
+    for (unsigned level = 0; level < KVI_MEMTABLE_HEIGHT_MAX; level++) {
         atomic_init(&m->head[level], 0);
+        atomic_init(&m->recent[level], 0);
+    }
     atomic_init(&m->ranges, NULL);
     atomic_init(&m->usage, 0);
     atomic_init(&m->count, 0);
@@ -214,10 +216,10 @@ void kvi_memtable_add_many(kvi_memtable *m, const kvi_memtable_addition *entries
         hashes[i] = kvi_memtable_hash(entries[i].key);
         kvi_memtable_index_prefetch(m, hashes[i]);
     }
-    if (count == 1) /* its search prefetches for itself */
-        kvi_memtable_list_find_splice(m, entries->key, entries->tag, splices);
-    else
+    if (count != 1)
         kvi_memtable_list_find_splices(m, entries, count, splices);
+    else if (!kvi_memtable_list_guess_splice(m, entries->key, entries->tag, splices))
+        kvi_memtable_list_find_splice(m, entries->key, entries->tag, splices); /* it prefetches */
     for (unsigned i = 0; i < count; i++)
         add(m, &entries[i], hashes[i], &splices[i]);
 }

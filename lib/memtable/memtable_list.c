@@ -36,13 +36,27 @@ static uint64_t node_prefix(const kvi_memtable_node *n)
     return prefix;
 }
 
-static bool is_before(const kvi_memtable_node *n, const place *p)
+static bool is_before_in_full(const kvi_memtable_node *n, const place *p)
 {
-    uint64_t prefix = node_prefix(n);
-
-    if (prefix != p->prefix)
-        return prefix < p->prefix;
     return kvi_entry_cmp(kvi_memtable_node_key(n), kvi_memtable_node_tag(n), p->key, p->tag) < 0;
+}
+
+/* Many keys begin alike, with the prefix of their keyspace and one of the user's. So after the
+ * first word, the next ones are compared here too, as far as both keys go. */
+static inline bool is_before(const kvi_memtable_node *n, const place *p)
+{
+    size_t len = kvi_min_size(n->key_len, p->key.len);
+    uint64_t own = node_prefix(n), other = p->prefix;
+
+    for (size_t at = sizeof own; own == other; at += sizeof own) {
+        size_t from = kvi_min_size(at, len - sizeof own); /* the last word may overlap */
+
+        if (at >= len || len > KVI_BYTES_SHORT)
+            return is_before_in_full(n, p);
+        own = kvi_get_be64(n->bytes + from);
+        other = kvi_get_be64(kvi_slice_bytes(p->key) + from);
+    }
+    return own < other;
 }
 
 /* Prefetches what the search may read next, while the next entry on this level is still being
@@ -138,6 +152,27 @@ void kvi_memtable_list_find_splice(const kvi_memtable *m, kvi_slice key, uint64_
     }
 }
 
+/* Every guess is verified, because keys need not ascend and other threads change `recent`. */
+bool kvi_memtable_list_guess_splice(const kvi_memtable *m, kvi_slice key, uint64_t tag,
+                                    kvi_memtable_splice *out)
+{
+    unsigned height = kvi_memtable_list_height(tag);
+    place p = place_of(key, tag);
+
+    for (unsigned level = 0; level < height; level++) {
+        uint32_t before = atomic_load_explicit(&m->recent[level], memory_order_acquire);
+        uint32_t after = kvi_memtable_link_next(m, before, level);
+
+        if (before != 0 && !is_before(kvi_memtable_node_at(m, before), &p))
+            return false;
+        if (after != 0 && is_before(kvi_memtable_node_at(m, after), &p))
+            return false;
+        out->before[level] = before;
+        out->after[level] = after;
+    }
+    return true;
+}
+
 /* A search for a splice that pauses before each entry that it has to read. */
 typedef struct search {
     place place;
@@ -207,5 +242,6 @@ void kvi_memtable_list_add(kvi_memtable *m, uint32_t at, unsigned height, kvi_sl
             s->before[level] = walk(m, s->before[level], level, 0, &p, &after);
             atomic_store_explicit(own, after, memory_order_relaxed);
         }
+        atomic_store_explicit(&m->recent[level], at, memory_order_release);
     }
 }

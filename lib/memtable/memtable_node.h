@@ -60,6 +60,8 @@ struct kvi_memtable {
      * step. */
     _Alignas(KVI_CACHE_LINE) _Atomic uint64_t usage;
     _Atomic uint64_t count;
+    /* For each level, an entry that was linked there recently; 0: the head. Only a hint. */
+    kvi_memtable_link recent[KVI_MEMTABLE_HEIGHT_MAX];
 };
 
 /* --- entries ------------------------------------------------------------------------------ */
@@ -125,6 +127,10 @@ typedef struct kvi_memtable_splice {
 
 void kvi_memtable_list_find_splice(const kvi_memtable *m, kvi_slice key, uint64_t tag,
                                    kvi_memtable_splice *out);
+/** Finds the splice without a search, if the entry comes right after recent ones, as it does when
+ *  keys ascend. Sets only the levels that the entry will have. */
+bool kvi_memtable_list_guess_splice(const kvi_memtable *m, kvi_slice key, uint64_t tag,
+                                    kvi_memtable_splice *out);
 /** Finds the splices of up to KVI_MEMTABLE_ADDITIONS_MAX entries. */
 void kvi_memtable_list_find_splices(const kvi_memtable *m, const kvi_memtable_addition *entries,
                                     unsigned count, kvi_memtable_splice *out);

@@ -84,6 +84,24 @@ static void add_shuffled(const kvt_model *m, kvt_rng *rng)
     free(order);
 }
 
+/* Adds the entries one by one, as ascending runs that overlap each other. */
+static void add_in_runs(const kvt_model *m, kvt_rng *rng)
+{
+    size_t runs = 1 + (size_t)kvt_rng_below(rng, 4);
+
+    for (size_t run = 0; run < runs; run++)
+        for (size_t i = 0; i < m->count; i++) {
+            const kvt_entry *e = &m->entries[i];
+            int64_t expires_ms = 0;
+            kvi_slice value = kvt_lsm_content(e, &expires_ms);
+
+            if (kvi_mix64(i / 5) % runs != run)
+                continue;
+            cr_assert(kvi_memtable_claim(table, kvi_memtable_need(e->key.len, e->value.len)));
+            kvi_memtable_add(table, e->key, e->tag, expires_ms, value);
+        }
+}
+
 static void check_gets(const kvt_model *m, kvt_rng *rng)
 {
     for (size_t i = 0; i < m->count; i++) {
@@ -102,7 +120,8 @@ static void check_gets(const kvt_model *m, kvt_rng *rng)
     }
 }
 
-static void check_shape(uint64_t seed, const kvt_shape *shape)
+static void check_shape(uint64_t seed, const kvt_shape *shape,
+                        void add(const kvt_model *, kvt_rng *))
 {
     const char *wrong;
     kvi_cursor *c;
@@ -113,7 +132,7 @@ static void check_shape(uint64_t seed, const kvt_shape *shape)
     kvt_model_random(&m, &rng, shape);
     kvt_lsm_fit(&m);
     start(space_for(&m));
-    add_shuffled(&m, &rng);
+    add(&m, &rng);
     cr_assert_eq(kvi_memtable_count(table), m.count);
     check_gets(&m, &rng);
     cr_assert_eq(kvi_memtable_cursor(table, &mem, &c), KV_OK);
@@ -137,8 +156,10 @@ Test(memtable, agrees_with_a_model, .init = setup, .fini = teardown, .descriptio
         {50, 200, 2, 5000, 200} /* large keys and values */
     };
 
-    for (size_t i = 0; i < sizeof shapes / sizeof shapes[0]; i++)
-        check_shape(i + 1, &shapes[i]);
+    for (size_t i = 0; i < sizeof shapes / sizeof shapes[0]; i++) {
+        check_shape(i + 1, &shapes[i], add_shuffled);
+        check_shape(i + 1, &shapes[i], add_in_runs);
+    }
 }
 
 /* Each get is compared with the state at its sequence number. */
