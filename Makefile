@@ -499,7 +499,7 @@ endef
 bench-plots: $(REL)/bench/kv_bench  ## the same, drawn in build/ratios.svg and build/latencies.svg
 	$(call measure_and_draw,engines,ratios latencies)
 
-bench-growth: $(REL)/bench/kv_bench  ## cost of a record as the data grows to N= records (10M); draws build/growth.svg
+bench-growth: $(REL)/bench/kv_bench  ## costs as the data grows to N= records (10M), 100 times the memory; draws build/growth.svg
 	$(call measure_and_draw,growth,growth,--growth=$(or $(N),10M))
 
 bench-ring: $(REL)/bench/kv_ring  ## how evenly rings divide the data; draws build/ring.svg

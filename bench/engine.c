@@ -14,7 +14,6 @@
 #include "memory_limit.h"
 
 #define GROUP_ROWS_MAX 40u
-#define MEMORY_LEAST   ((size_t)4 << 20)
 #define DATA_SPACE     2u /* upper bound for the size of a store, relative to its initial data */
 
 /* For groups in which the system limits the memory: the limit of a process, and the maximum number
@@ -188,10 +187,11 @@ static void measure_out(const options *o, const group *g, engine_store *s, engin
     memset(s, 0, sizeof *s);
     s->seed = o->seed;
     s->value_size = g->value_size;
-    s->settings = (engine_settings){.memory = memory < MEMORY_LEAST ? MEMORY_LEAST : memory,
-                                    .compressed = g->compressed,
-                                    .small_cache = g->confined,
-                                    .data_bytes = data * DATA_SPACE};
+    s->settings =
+        (engine_settings){.memory = memory < ENGINE_MEMORY_LEAST ? ENGINE_MEMORY_LEAST : memory,
+                          .compressed = g->compressed,
+                          .small_cache = g->confined,
+                          .data_bytes = data * DATA_SPACE};
     *e = (engine_amount){.records = records,
                          .sync_records = o->sync_num,
                          .reads = o->reads,

@@ -19,6 +19,8 @@
 
 #include "record.h"
 
+#define ENGINE_MEMORY_LEAST ((size_t)4 << 20) /* that of libkv */
+
 /** The parameters for opening a store. */
 typedef struct engine_settings {
     /* Budget for the block cache, write buffers and everything else that the engine can limit. */
@@ -50,6 +52,8 @@ typedef struct engine_ops {
     bool reopens;                                    /* closing and opening flushes */
     bool unbounded;                                  /* it uses all available memory */
     bool compresses;                                 /* it supports compression */
+    bool variant;     /* it is libkv with other options, and not one of the other engines */
+    bool packed_only; /* it takes part only in rows with compression */
 
     void *(*begin)(void *store); /* creates a session; NULL: failed */
     void (*end)(void *session);
@@ -63,6 +67,8 @@ typedef struct engine_ops {
 } engine_ops;
 
 extern const engine_ops engine_kv;
+/** Variants: with KV_MAP_FILES, KV_COMPRESS_FAST, and KV_COMPRESS_NONE. */
+extern const engine_ops engine_kv_mapped, engine_kv_fast, engine_kv_plain;
 /** If an engine's headers were not available at build time, its table has no functions (open is
  *  NULL). */
 extern const engine_ops engine_rocksdb;

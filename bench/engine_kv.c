@@ -19,19 +19,40 @@ static int failed(const char *what, int err)
     return err;
 }
 
-static void *open_store(const char *path, const engine_settings *s, bool create)
+static void *open_with(const char *path, const engine_settings *s, bool create, uint32_t flags,
+                       int compression)
 {
     kv_options o = KV_OPTIONS_INIT;
     kv *db;
-    o.flags = create ? KV_MUST_CREATE : KV_MUST_EXIST;
+    o.flags = flags | (create ? KV_MUST_CREATE : KV_MUST_EXIST);
     o.memory = s->memory;
     o.durability = s->sync ? KV_DISK : KV_OS;
-    o.compression = s->compressed ? 0 : KV_COMPRESS_NONE;
+    o.compression = s->compressed ? compression : KV_COMPRESS_NONE;
     int err = kv_open(path, &o, &db);
     if (err == KV_OK)
         return db;
     failed("kv_open", err);
     return NULL;
+}
+
+static void *open_store(const char *path, const engine_settings *s, bool create)
+{
+    return open_with(path, s, create, 0, 0);
+}
+
+static void *open_mapped(const char *path, const engine_settings *s, bool create)
+{
+    return open_with(path, s, create, KV_MAP_FILES, 0);
+}
+
+static void *open_fast(const char *path, const engine_settings *s, bool create)
+{
+    return open_with(path, s, create, 0, KV_COMPRESS_FAST);
+}
+
+static void *open_plain(const char *path, const engine_settings *s, bool create)
+{
+    return open_with(path, s, create, 0, KV_COMPRESS_NONE);
 }
 
 static int close_store(void *store)
@@ -127,22 +148,41 @@ static int next(void *of, kv_slice *key, kv_slice *value)
     return err;
 }
 
+/* What all variants have in common. */
+#define COMMON                                                                                \
+    .version = kv_version, .close = close_store, .flush = flush_store, .stalls = stalls,      \
+    .compresses = true, .begin = begin, .end = end, .put = put, .delete = delete, .get = get, \
+    .batch_put = batch_put, .batch_commit = batch_commit, .seek = seek, .next = next
+
 const engine_ops engine_kv = {
     .name = "libkv",
     .note = "the budget covers all of its memory; compressed rows use zstd level 1",
-    .version = kv_version,
     .open = open_store,
-    .close = close_store,
-    .flush = flush_store,
-    .stalls = stalls,
-    .compresses = true,
-    .begin = begin,
-    .end = end,
-    .put = put,
-    .delete = delete,
-    .get = get,
-    .batch_put = batch_put,
-    .batch_commit = batch_commit,
-    .seek = seek,
-    .next = next,
+    COMMON,
+};
+
+const engine_ops engine_kv_mapped = {
+    .name = "mapped",
+    .note = "libkv with KV_MAP_FILES; its peak memory includes the mapped pages",
+    .open = open_mapped,
+    .variant = true,
+    COMMON,
+};
+
+const engine_ops engine_kv_fast = {
+    .name = "fast",
+    .note = "libkv with KV_COMPRESS_FAST, in compressed rows",
+    .open = open_fast,
+    .variant = true,
+    .packed_only = true,
+    COMMON,
+};
+
+const engine_ops engine_kv_plain = {
+    .name = "plain",
+    .note = "libkv without compression, for comparison in compressed rows",
+    .open = open_plain,
+    .variant = true,
+    .packed_only = true,
+    COMMON,
 };

@@ -101,6 +101,8 @@ static void compare(const engine_line *lines, size_t count, unsigned round, stru
             own = rate;
             continue;
         }
+        if (lines[i].engine->variant)
+            continue;
         if (rate > best) {
             best = rate;
             r->best = lines[i].engine->name;
@@ -188,6 +190,46 @@ static void print_cpu_ratio(const engine_line *own, const engine_line *lines, si
             printf(", %.2f of its CPU time", cpu_micros(own->out) / cpu_micros(lines[i].out));
 }
 
+/** Returns the median, over the rounds, of the rate of a relative to that of b. The engines of a
+ *  round run seconds apart, so a drift of the machine affects it less than a ratio of medians. */
+static double median_ratio(const engine_line *a, const engine_line *b, unsigned rounds)
+{
+    double sorted[BENCH_REPEAT_MAX] = {0};
+    for (unsigned i = 0; i < rounds; i++) {
+        double ratio = engine_rate(&a->rounds[i]) / engine_rate(&b->rounds[i]);
+        unsigned at = i;
+        for (; at > 0 && sorted[at - 1] > ratio; at--)
+            sorted[at] = sorted[at - 1];
+        sorted[at] = ratio;
+    }
+    return sorted[(rounds - 1) / 2];
+}
+
+/** Prints a line that compares libkv or a variant with each other engine, and with itself without
+ *  compression. */
+static void print_ratios(const engine_line *own, const engine_line *lines, size_t count,
+                         unsigned rounds)
+{
+    bool any = false;
+    if (own->engine == &engine_kv_plain || (!is_judged(own) && !own->engine->variant))
+        return;
+    for (const engine_line *l = lines; l < lines + count; l++) {
+        if (is_judged(l) || (l->engine->variant && l->engine != &engine_kv_plain))
+            continue;
+        if (any)
+            printf(",");
+        else
+            printf("  = %-7s", own->engine->name);
+        if (l->engine == &engine_kv_plain)
+            printf(" %.2f times the time of plain", median_ratio(l, own, rounds));
+        else
+            printf(" %.2f of %s", median_ratio(own, l, rounds), l->engine->name);
+        any = true;
+    }
+    if (any)
+        printf("\n");
+}
+
 static void print_row(const struct engine_ratio *r, const engine_line *lines, size_t count,
                       unsigned rounds)
 {
@@ -204,6 +246,8 @@ static void print_row(const struct engine_ratio *r, const engine_line *lines, si
         printf("\n");
         print_stalls(&lines[i].out->stalls);
     }
+    for (size_t i = 0; i < count; i++)
+        print_ratios(&lines[i], lines, count, rounds);
     fflush(stdout);
 }
 

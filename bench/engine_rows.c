@@ -5,6 +5,7 @@
 #include "engine_rows.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "engine_disk_gauge.h"
@@ -15,6 +16,7 @@
 #define SCAN_SAMPLE   32u /* one in SCAN_SAMPLE steps is timed */
 #define WARM_THREADS  2u
 #define QUEUE_BACKLOG 5000u
+#define GROWN_ROUNDS  5u
 #define REOPENINGS    5u
 #define REOPEN_WRITES 1000u /* before each reopening, so that the log is not empty */
 
@@ -218,14 +220,33 @@ static bool grow(engine_job *job, const engine_amount *e, engine_outcome *out)
     return true;
 }
 
-/** Measures reading and opening at the current size. */
+static int by_value(const void *a, const void *b)
+{
+    return (*(const double *)a > *(const double *)b) - (*(const double *)a < *(const double *)b);
+}
+
+/** Measures reading and opening at the current size. The gets are divided into rounds, of which the
+ *  median counts: the first one fills the caches. */
 static bool look_back(engine_job *job, const engine_amount *e, engine_grown *out)
 {
     static engine_outcome reads;
     static team_outcome opening;
-    if (!engine_job_run(job, engine_get, e->reads, false, 1, &reads.team) || !reopen(job, &opening))
+    uint64_t count = (e->reads + GROWN_ROUNDS - 1) / GROWN_ROUNDS;
+    double rates[GROWN_ROUNDS], bytes[GROWN_ROUNDS];
+    for (unsigned i = 0; i < GROWN_ROUNDS; i++) {
+        uint64_t before = engine_usage_now().read;
+        job->store->mixes++;
+        if (!engine_job_run(job, engine_mix_of(ENGINE_READRANDOM), count, true, 1, &reads.team))
+            return false;
+        rates[i] = engine_rate(&reads);
+        bytes[i] = (double)(engine_usage_now().read - before) / (double)count;
+    }
+    if (!reopen(job, &opening))
         return false;
-    out->gets_per_s = engine_rate(&reads);
+    qsort(rates, GROWN_ROUNDS, sizeof *rates, by_value);
+    qsort(bytes, GROWN_ROUNDS, sizeof *bytes, by_value);
+    out->gets_per_s = rates[GROWN_ROUNDS / 2];
+    out->get_bytes = bytes[GROWN_ROUNDS / 2];
     out->open_ms = (double)latency_percentile(&opening.latency, 0.5) / 1e6;
     return true;
 }

@@ -58,6 +58,7 @@ typedef struct engine_amount {
 /** Measured after each growth step. */
 typedef struct engine_grown {
     double gets_per_s; /* in random order */
+    double get_bytes;  /* that a get reads by system calls; mapped files do not count */
     double open_ms;    /* until the first result */
 } engine_grown;
 

@@ -9,7 +9,8 @@
 
 #define STORES_MAX 1000u /* maximum number of stores of one engine between start and stop */
 
-const engine_ops *const engine_all[ENGINES] = {&engine_kv, &engine_rocksdb, &engine_leveldb,
+const engine_ops *const engine_all[ENGINES] = {&engine_kv,       &engine_kv_mapped, &engine_kv_fast,
+                                               &engine_kv_plain, &engine_rocksdb,   &engine_leveldb,
                                                &engine_lmdb};
 
 engine_schedule *engine_schedule_new(const options *o)
@@ -38,7 +39,8 @@ bool engine_schedule_start(engine_schedule *t, engine_store *like, const engine_
     like->place = &t->place;
     for (unsigned i = 0; i < ENGINES; i++) {
         const engine_ops *engine = engine_all[i];
-        t->takes_part[i] = t->there[i] && (!like->settings.compressed || engine->compresses);
+        t->takes_part[i] =
+            t->there[i] && (like->settings.compressed ? engine->compresses : !engine->packed_only);
         like->ops = engine;
         like->number = i * STORES_MAX;
         if (t->takes_part[i] &&

@@ -14,7 +14,7 @@
 #include "engine_process.h"
 #include "options.h"
 
-#define ENGINES 4u
+#define ENGINES 7u
 
 extern const engine_ops *const engine_all[ENGINES];
 

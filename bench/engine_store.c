@@ -49,7 +49,8 @@ engine_usage engine_usage_now(void)
     return (engine_usage){
         .cpu_ns = ((uint64_t)u.ru_utime.tv_sec + (uint64_t)u.ru_stime.tv_sec) * KVI_SECOND_NS +
                   ((uint64_t)u.ru_utime.tv_usec + (uint64_t)u.ru_stime.tv_usec) * 1000u,
-        .written = read_proc("/proc/self/io", "write_bytes:", 1)};
+        .written = read_proc("/proc/self/io", "write_bytes:", 1),
+        .read = read_proc("/proc/self/io", "rchar:", 1)};
 }
 
 uint64_t engine_peak(void)

@@ -41,6 +41,7 @@ typedef struct engine_store {
 typedef struct engine_usage {
     uint64_t cpu_ns;
     uint64_t written; /* bytes written to disk */
+    uint64_t read;    /* bytes read by system calls, also from the page cache */
 } engine_usage;
 
 engine_usage engine_usage_now(void);

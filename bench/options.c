@@ -32,7 +32,8 @@ static const char usage[] =
     "                      queue, crash (opening after kill -9) (all)\n"
     "  --rows=LIST         names of rows, such as readrandom or readrandom:4 (all)\n"
     "  --repeat=N          runs of each row, of which the median is shown (1)\n"
-    "  --systems=LIST      of libkv,rocksdb,leveldb,lmdb (all)\n"
+    "  --systems=LIST      of libkv,rocksdb,leveldb,lmdb, and libkv with other options: mapped\n"
+    "                      (KV_MAP_FILES), and in the group packed, fast and plain (all)\n"
     "  --num=N             records (200K); --sync-num=N for fillsync (3K)\n"
     "  --reads=N           reads in each row that reads (as many as records)\n"
     "  --write-rate=N      writes per second of the writer that runs beside readers (200K)\n"
@@ -40,10 +41,12 @@ static const char usage[] =
     "  --values=FILE       also writes tab-separated values to FILE\n"
     "usage: kv_bench --growth=N [--option=value …]\n"
     "  grows a store of each engine in steps, from N/100 to N records: throughput, the slowest\n"
-    "  puts, bytes written and occupied for each byte of data, and the time to open the store\n"
+    "  puts, bytes written and occupied for each byte of data, the time of a get and the bytes\n"
+    "  that it reads, and the time to open the store\n"
     "  --seconds=N         time limit, after which no further step begins (900)\n"
-    "  --reads=N           reads after each step (200K); --memory=BYTES (256M)\n"
-    "  --systems, --values as above\n"
+    "  --reads=N           reads after each step (200K)\n"
+    "  --memory=BYTES      memory budget (a hundredth of the final data, at least 4M)\n"
+    "  --systems, --values as above (libkv,rocksdb,leveldb,lmdb)\n"
     "usage: kv_bench --alone [--option=value …]\n"
     "  measures only libkv\n"
     "  --benchmarks=LIST   in order, each NAME or NAME:THREADS; the default is\n"
@@ -231,7 +234,8 @@ static bool parse_words(const char *list, const char *const *words, const char *
 static bool parse_systems(options *o, const char *list)
 {
     static const char *const words[] = {"bare", "libkv",   "tls",     "strong", "redis",
-                                        "etcd", "rocksdb", "leveldb", "lmdb",   NULL};
+                                        "etcd", "rocksdb", "leveldb", "lmdb",   "mapped",
+                                        "fast", "plain",   NULL};
     return parse_words(list, words, &o->systems);
 }
 
@@ -379,8 +383,10 @@ static void fill_in(options *o)
         o->value_size = o->mode == BENCH_JOIN ? 1024 : o->mode == BENCH_MOVING ? 500 : 100;
     if (o->write_rate == 0)
         o->write_rate = o->mode == BENCH_JOIN ? 1000 : 200000;
-    if (o->memory == 0 && o->mode != BENCH_ENGINES)
-        o->memory = (size_t)(o->mode == BENCH_GROWTH || o->mode == BENCH_JOIN ? 256 : 64) << 20;
+    if (o->memory == 0 && o->mode != BENCH_ENGINES && o->mode != BENCH_GROWTH)
+        o->memory = (size_t)(o->mode == BENCH_JOIN ? 256 : 64) << 20;
+    if (o->systems == NULL && o->mode == BENCH_GROWTH)
+        o->systems = "libkv,rocksdb,leveldb,lmdb";
     if (o->seconds == 0)
         o->seconds = o->mode == BENCH_GROWTH ? 900 : o->mode == BENCH_JOIN ? 20 : 1;
     if (o->reads == 0)

@@ -13,7 +13,7 @@ NR == 1 {
     p99[row, $at["engine"]] = $at["p99_us"]
     if ($at["engine"] == "libkv")
         ratio[row] = $at["ratio"]
-    else if ($at["ops_per_s"] > most[row]) {
+    else if ($at["engine"] !~ /^(mapped|fast|plain)$/ && $at["ops_per_s"] > most[row]) {
         most[row] = $at["ops_per_s"]
         best[row] = $at["engine"]
     }
