@@ -18,6 +18,20 @@ static void group_leave(kvi_lsm_task_group *c)
         kvi_os_event_set(&c->idle, KV_OK);
 }
 
+static void timer_main(void *user)
+{
+    kvi_lsm_task_group *c = user;
+
+    kvi_lsm_task_request(atomic_load(&c->timed));
+    group_leave(c);
+}
+
+static void timer_cancel(kvi_lsm_task_group *c)
+{
+    if (c->exec->ops->cancel && c->exec->ops->cancel(c->exec, &c->timer))
+        group_leave(c);
+}
+
 void kvi_lsm_task_group_init(kvi_lsm_task_group *c, kvi_os_executor *exec,
                              void (*after)(void *user), void *user)
 {
@@ -28,12 +42,16 @@ void kvi_lsm_task_group_init(kvi_lsm_task_group *c, kvi_os_executor *exec,
     atomic_init(&c->busy, 1);
     atomic_init(&c->stopping, false);
     kvi_os_event_init(&c->idle);
+    c->timer = (kvi_os_job){.fn = timer_main, .user = c};
+    kvi_list_init(&c->timer.link);
+    atomic_init(&c->timed, NULL);
 }
 
 void kvi_lsm_task_group_stop(kvi_lsm_task_group *c)
 {
     KVI_ASSERT(!atomic_load(&c->stopping));
     atomic_store(&c->stopping, true);
+    timer_cancel(c);
     group_leave(c);
     (void)kvi_os_event_wait(&c->idle, c->exec);
     kvi_os_event_deinit(&c->idle);
@@ -92,4 +110,19 @@ void kvi_lsm_task_postpone(kvi_lsm_task *t, uint64_t due_ns)
     KVI_ASSERT(atomic_load(&t->requests) > 0);
     t->job.due_ns = due_ns; /* the executor does not have the job while it runs */
     kvi_lsm_task_request(t);
+}
+
+void kvi_lsm_task_request_after(kvi_lsm_task *t, uint64_t delay_ns)
+{
+    kvi_lsm_task_group *c = t->task_group;
+
+    timer_cancel(c);
+    if (delay_ns == KVI_OS_STEP_NONE || !c->exec->ops->submit_after ||
+        kvi_lsm_task_group_is_stopping(c))
+        return;
+    atomic_store(&c->timed, t);
+    atomic_fetch_add(&c->busy, 1);
+    c->exec->ops->submit_after(c->exec, &c->timer, delay_ns);
+    if (kvi_lsm_task_group_is_stopping(c)) /* the stopping thread may have missed the timer */
+        timer_cancel(c);
 }

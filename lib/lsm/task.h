@@ -6,6 +6,8 @@
  * 1. A request never blocks and cannot fail. It is allowed under any lock of the engine.
  * 2. A task group counts its tasks that are queued or running. kvi_lsm_task_group_stop() waits for
  *    the last one. Once that wait has begun, queued tasks end without running.
+ * 3. A task group has one timer, which requests a task after a delay. It counts like a queued task,
+ *    and kvi_lsm_task_group_stop() cancels it.
  */
 #ifndef KVI_LSM_TASK_H
 #define KVI_LSM_TASK_H
@@ -23,6 +25,8 @@ typedef struct kvi_lsm_task_group {
     kvi_os_event idle;
     void (*after)(void *user); /* called after each run, when it no longer counts as running */
     void *user;
+    kvi_os_job timer;
+    _Atomic(struct kvi_lsm_task *) timed; /* the task that the timer requests */
 } kvi_lsm_task_group;
 
 typedef struct kvi_lsm_task {
@@ -54,5 +58,9 @@ void kvi_lsm_task_request(kvi_lsm_task *t);
 /** Runs the task again, no earlier than due_ns. Called by run itself, on an executor that delays
  *  jobs. */
 void kvi_lsm_task_postpone(kvi_lsm_task *t, uint64_t due_ns);
+
+/** Sets the timer of the task's group to request the task after delay_ns, in place of its earlier
+ *  setting. KVI_OS_STEP_NONE: only cancels that. Calls for one group do not overlap. */
+void kvi_lsm_task_request_after(kvi_lsm_task *t, uint64_t delay_ns);
 
 #endif

@@ -16,6 +16,8 @@
  *    to the log. Executors that the host application steps, and simulated ones, do not have it.
  * 6. stop() waits for running jobs and drops waiting ones without calling their fn. Jobs that a
  *    running job submits are dropped too. No other thread may submit from then on.
+ * 7. A timer is a job that begins after a delay, by the executor's monotonic clock. No caller waits
+ *    for a timer, so help() does not sleep for one.
  */
 #ifndef KVI_OS_EXECUTOR_H
 #define KVI_OS_EXECUTOR_H
@@ -44,6 +46,11 @@ struct kvi_os_executor_ops {
      * other thread may need this processor; the caller should then sleep. turn counts the calls of
      * this wait from 0. */
     bool (*linger)(kvi_os_executor *e, uint32_t iteration);
+    /* Optional (NULL, with cancel: no timer ever begins). Submits a timer. Its link is initialized,
+     * it is not waiting, and it is never passed to submit(). */
+    void (*submit_after)(kvi_os_executor *e, kvi_os_job *timer, uint64_t delay_ns);
+    /* Removes a timer. Returns false if it is not waiting: its fn may then be about to begin. */
+    bool (*cancel)(kvi_os_executor *e, kvi_os_job *timer);
 };
 
 struct kvi_os_executor {
@@ -97,8 +104,8 @@ bool kvi_os_step_executor_run(kvi_os_executor *exec);
 
 #define KVI_OS_STEP_NONE UINT64_MAX
 
-/** Returns the monotonic time at which the next job can run. 0: now. KVI_OS_STEP_NONE: there is no
- *  job. Any thread; the result may be outdated when the call returns. */
+/** Returns the monotonic time at which the next job or timer can run. 0: now.
+ *  KVI_OS_STEP_NONE: there is none. Any thread; the result may be outdated on return. */
 uint64_t kvi_os_step_executor_due(kvi_os_executor *exec);
 
 #endif

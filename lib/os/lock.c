@@ -9,7 +9,9 @@
 #endif
 #include "os/lock.h"
 
+#include <errno.h>
 #include <sched.h>
+#include <time.h>
 
 #include "base/check.h"
 #include "os/cancel.h"
@@ -127,9 +129,15 @@ void kvi_os_mutex_unlock(kvi_os_mutex *m)
 
 void kvi_os_cond_init(kvi_os_cond *c)
 {
-    int err = pthread_cond_init(&c->c, NULL);
+    pthread_condattr_t attr;
+    int err = pthread_condattr_init(&attr);
 
+    if (!err)
+        err = pthread_condattr_setclock(&attr, CLOCK_MONOTONIC);
+    if (!err)
+        err = pthread_cond_init(&c->c, &attr);
     KVI_ASSERT(err == 0);
+    (void)pthread_condattr_destroy(&attr);
 }
 
 void kvi_os_cond_deinit(kvi_os_cond *c)
@@ -149,6 +157,17 @@ void kvi_os_cond_wait(kvi_os_cond *c, kvi_os_mutex *m)
     err = pthread_cond_wait(&c->c, &m->m);
     kvi_os_cancel_restore(cancel);
     KVI_ASSERT(err == 0);
+}
+
+void kvi_os_cond_wait_until(kvi_os_cond *c, kvi_os_mutex *m, uint64_t end_ns)
+{
+    struct timespec end = {(time_t)(end_ns / KVI_SECOND_NS), (long)(end_ns % KVI_SECOND_NS)};
+    int err, cancel = kvi_os_cancel_defer();
+
+    KVI_ASSERT(kvi_os_mutex_held(m));
+    err = pthread_cond_timedwait(&c->c, &m->m, &end);
+    kvi_os_cancel_restore(cancel);
+    KVI_ASSERT(err == 0 || err == ETIMEDOUT);
 }
 
 void kvi_os_cond_signal(kvi_os_cond *c)

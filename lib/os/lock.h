@@ -62,6 +62,8 @@ typedef struct kvi_os_cond {
 void kvi_os_cond_init(kvi_os_cond *c);
 void kvi_os_cond_deinit(kvi_os_cond *c);
 void kvi_os_cond_wait(kvi_os_cond *c, kvi_os_mutex *m);
+/** Waits like kvi_os_cond_wait(), at most until the real monotonic clock (clock.h) reads end_ns. */
+void kvi_os_cond_wait_until(kvi_os_cond *c, kvi_os_mutex *m, uint64_t end_ns);
 void kvi_os_cond_signal(kvi_os_cond *c);
 void kvi_os_cond_broadcast(kvi_os_cond *c);
 

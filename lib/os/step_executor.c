@@ -14,6 +14,7 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "os/lock.h"
+#include "os/timers.h"
 
 typedef struct step_exec {
     kvi_os_executor base;
@@ -23,7 +24,7 @@ typedef struct step_exec {
     void *notify_user;
     kvi_os_mutex lock;
     kvi_os_cond idle;
-    kvi_list urgent, ordinary;
+    kvi_list urgent, ordinary, timers;
     unsigned running; /* jobs that have begun but not ended */
     bool stopping;
 } step_exec;
@@ -49,6 +50,31 @@ static void step_submit(kvi_os_executor *e, kvi_os_job *job)
         s->notify(s->notify_user);
 }
 
+static void step_submit_after(kvi_os_executor *e, kvi_os_job *timer, uint64_t delay_ns)
+{
+    step_exec *s = step_exec_of(e);
+    bool queued;
+
+    kvi_os_mutex_lock(&s->lock);
+    queued = !s->stopping;
+    if (queued)
+        kvi_os_timers_add(&s->timers, timer, kvi_os_mono_ns(s->clock) + delay_ns);
+    kvi_os_mutex_unlock(&s->lock);
+    if (queued && s->notify)
+        s->notify(s->notify_user); /* the owner may be sleeping until a later time */
+}
+
+static bool step_cancel(kvi_os_executor *e, kvi_os_job *timer)
+{
+    step_exec *s = step_exec_of(e);
+    bool waiting;
+
+    kvi_os_mutex_lock(&s->lock);
+    waiting = kvi_os_timers_remove(timer);
+    kvi_os_mutex_unlock(&s->lock);
+    return waiting;
+}
+
 /** Returns the first job of queue that is due. If there is none, returns NULL and lowers *next to
  *  the earliest time at which one will be. The caller holds the lock. */
 static kvi_os_job *first_due(const step_exec *s, const kvi_list *queue, uint64_t *next)
@@ -63,13 +89,15 @@ static kvi_os_job *first_due(const step_exec *s, const kvi_list *queue, uint64_t
     return NULL;
 }
 
-/** Like first_due(), for both queues. */
+/** Like first_due(), for both queues and the timers. Timers do not lower *next. */
 static kvi_os_job *next_due(const step_exec *s, uint64_t *next)
 {
     kvi_os_job *job;
 
     *next = KVI_OS_STEP_NONE;
     job = first_due(s, &s->urgent, next);
+    if (!job)
+        job = kvi_os_timers_due(&s->timers, s->clock);
     return job ? job : first_due(s, &s->ordinary, next);
 }
 
@@ -148,6 +176,7 @@ static void step_stop(kvi_os_executor *e)
     s->stopping = true;
     drop_all(&s->urgent);
     drop_all(&s->ordinary);
+    drop_all(&s->timers);
     while (s->running > 0)
         kvi_os_cond_wait(&s->idle, &s->lock);
     kvi_os_mutex_unlock(&s->lock);
@@ -156,7 +185,9 @@ static void step_stop(kvi_os_executor *e)
 int kvi_os_step_executor_new(const kvi_mem *mem, kvi_os_clock *clock, kvi_os_notify_fn *notify,
                              void *user, kvi_os_executor **out)
 {
-    static const struct kvi_os_executor_ops ops = {step_submit, step_help, step_stop, NULL};
+    static const struct kvi_os_executor_ops ops = {
+        step_submit, step_help, step_stop, NULL, step_submit_after, step_cancel,
+    };
     step_exec *s = kvi_mem_zalloc(mem, 1, sizeof *s);
 
     if (!s)
@@ -172,6 +203,7 @@ int kvi_os_step_executor_new(const kvi_mem *mem, kvi_os_clock *clock, kvi_os_not
     kvi_os_cond_init(&s->idle);
     kvi_list_init(&s->urgent);
     kvi_list_init(&s->ordinary);
+    kvi_list_init(&s->timers);
     *out = &s->base;
     return KV_OK;
 }
@@ -197,6 +229,7 @@ uint64_t kvi_os_step_executor_due(kvi_os_executor *e)
     kvi_os_mutex_lock(&s->lock);
     if (next_due(s, &next))
         next = 0;
+    next = kvi_min_u64(next, kvi_os_timers_next(&s->timers));
     kvi_os_mutex_unlock(&s->lock);
     return next;
 }

@@ -2,7 +2,7 @@
  * The executor with threads; see os/executor.h for the contract.
  *
  * 1. The lock protects the queues and `stopping`. Threads sleep on `wake` while both queues are
- *    empty.
+ *    empty, at most until the first timer is due.
  * 2. A job is removed from its queue before its fn is called, and not accessed afterwards: fn may
  *    submit it again or free it.
  * 3. Once `stopping` is set, no job begins and submitted jobs are dropped.
@@ -21,6 +21,7 @@
 #include "base/error.h"
 #include "os/lock.h"
 #include "os/thread.h"
+#include "os/timers.h"
 
 /* Limits of one spin wait: a few microseconds in total, about as long as one write to the log. */
 #define PAUSES 100u
@@ -32,7 +33,7 @@ typedef struct pool {
     bool parallel; /* the process can run two threads at the same time */
     kvi_os_mutex lock;
     kvi_os_cond wake;
-    kvi_list urgent, ordinary;
+    kvi_list urgent, ordinary, timers;
     bool stopping;
     unsigned count; /* running threads */
     kvi_os_thread threads[KVI_OS_POOL_MAX];
@@ -61,20 +62,56 @@ static bool pool_help(kvi_os_executor *e)
     return false;
 }
 
+static void pool_submit_after(kvi_os_executor *e, kvi_os_job *timer, uint64_t delay_ns)
+{
+    pool *p = (pool *)(void *)e;
+
+    kvi_os_mutex_lock(&p->lock);
+    if (!p->stopping)
+        kvi_os_timers_add(&p->timers, timer, kvi_os_mono_ns(kvi_os_clock_real()) + delay_ns);
+    /* Wakes all threads, because any of them may be the only idle one when the timer is due. */
+    kvi_os_cond_broadcast(&p->wake);
+    kvi_os_mutex_unlock(&p->lock);
+}
+
+static bool pool_cancel(kvi_os_executor *e, kvi_os_job *timer)
+{
+    pool *p = (pool *)(void *)e;
+    bool waiting;
+
+    kvi_os_mutex_lock(&p->lock);
+    waiting = kvi_os_timers_remove(timer);
+    kvi_os_mutex_unlock(&p->lock);
+    return waiting;
+}
+
+/* Returns the job to run now, or NULL. The caller holds the lock. */
+static kvi_os_job *first_job(const pool *p)
+{
+    kvi_os_job *timer;
+
+    if (!kvi_list_empty(&p->urgent))
+        return KVI_LIST_FIRST(&p->urgent, kvi_os_job, link);
+    timer = kvi_os_timers_due(&p->timers, kvi_os_clock_real());
+    if (timer || kvi_list_empty(&p->ordinary))
+        return timer;
+    return KVI_LIST_FIRST(&p->ordinary, kvi_os_job, link);
+}
+
 /* Waits for a job and removes it from its queue. Returns NULL if the pool stops. */
 static kvi_os_job *next_job(pool *p)
 {
     kvi_os_job *job = NULL;
 
     kvi_os_mutex_lock(&p->lock);
-    while (!p->stopping && kvi_list_empty(&p->urgent) && kvi_list_empty(&p->ordinary))
-        kvi_os_cond_wait(&p->wake, &p->lock);
-    if (!p->stopping) {
-        kvi_list *queue = kvi_list_empty(&p->urgent) ? &p->ordinary : &p->urgent;
-
-        job = KVI_LIST_FIRST(queue, kvi_os_job, link);
-        kvi_list_remove(&job->link);
+    while (!p->stopping && (job = first_job(p)) == NULL) {
+        if (kvi_list_empty(&p->timers))
+            kvi_os_cond_wait(&p->wake, &p->lock);
+        else
+            kvi_os_cond_wait_until(&p->wake, &p->lock, kvi_os_timers_next(&p->timers));
     }
+    if (job)
+        kvi_list_remove(&job->link);
     kvi_os_mutex_unlock(&p->lock);
     return job;
 }
@@ -102,6 +139,7 @@ static void pool_stop(kvi_os_executor *e)
     p->stopping = true;
     drop_all(&p->urgent);
     drop_all(&p->ordinary);
+    drop_all(&p->timers);
     kvi_os_cond_broadcast(&p->wake);
     kvi_os_mutex_unlock(&p->lock);
     for (; p->count > 0; p->count--)
@@ -160,7 +198,9 @@ static bool pool_linger(kvi_os_executor *e, uint32_t iteration)
 
 int kvi_os_pool_new(const kvi_mem *mem, unsigned threads, kvi_os_executor **out)
 {
-    static const struct kvi_os_executor_ops ops = {pool_submit, pool_help, pool_stop, pool_linger};
+    static const struct kvi_os_executor_ops ops = {
+        pool_submit, pool_help, pool_stop, pool_linger, pool_submit_after, pool_cancel,
+    };
     pool *p;
     int err;
 
@@ -175,6 +215,7 @@ int kvi_os_pool_new(const kvi_mem *mem, unsigned threads, kvi_os_executor **out)
     kvi_os_cond_init(&p->wake);
     kvi_list_init(&p->urgent);
     kvi_list_init(&p->ordinary);
+    kvi_list_init(&p->timers);
     err = start_threads(p, threads);
     if (err) {
         unsigned started = p->count;

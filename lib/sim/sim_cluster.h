@@ -30,7 +30,7 @@ typedef struct kvi_sim_machine {
     int64_t drift_ppm;
     int64_t wall_offset_ms;
     kvi_sim_endpoint *endpoint;
-    kvi_sim_event step, job;
+    kvi_sim_event step, job, timer;
     kv *db;
     bool paused, stepping, lived;
     bool disk_paused;       /* jobs wait */

@@ -21,6 +21,7 @@ static void note_log(void *user, int level, const char *message)
 static void check_nothing_left(const kvi_sim_env *e)
 {
     KVI_ASSERT(e->exec.depth == 0 && kvi_list_empty(&e->exec.waiting));
+    KVI_ASSERT(kvi_list_empty(&e->exec.timers));
     KVI_ASSERT(atomic_load_explicit(&e->alloc.blocks, memory_order_relaxed) == 0);
     KVI_ASSERT(kvi_sim_fs_open_count(e->fs) == 0);
 }
@@ -30,6 +31,7 @@ static void begin_life(kvi_sim_env *e)
 {
     kvi_sim_exec_init(&e->exec, kvi_sim_rng_next(&e->seeds));
     e->exec.base.slice = e->slice;
+    e->exec.clock = &e->os.clock;
     kvi_sim_alloc_init(&e->alloc, e->real);
     kvi_mem_init(&e->mem, &e->alloc.host);
     e->mem.own = true; /* it has no cancellation point; `real` defers cancellation itself */

@@ -8,6 +8,7 @@
  * 3. Any waiting job may be chosen, even an ordinary one before an urgent one. The priorities of
  *    os/executor.h only affect latency: code whose correctness depended on them would also fail
  *    with two threads. urgent_first makes them strict.
+ * 4. A timer that is due runs before all jobs. Nothing here advances the clock.
  *
  * One thread.
  */
@@ -25,11 +26,13 @@ typedef struct kvi_sim_exec {
     kvi_os_executor base;
     kvi_list waiting; /* in the order of submission */
     size_t waiting_count;
+    kvi_list timers;
     kvi_sim_rng rng;
     uint64_t ran;
     unsigned depth; /* number of running jobs, nested in each other */
     bool stopped;
     /* Settings. */
+    kvi_os_clock *const *clock; /* borrowed; NULL, the default: no timer may be submitted */
     bool urgent_first;
     /** Probability that a submit outside any job runs a waiting job at once. 0 by default,
      *  because submitters may hold locks. */
@@ -41,5 +44,8 @@ void kvi_sim_exec_init(kvi_sim_exec *e, uint64_t seed);
 /** Runs waiting jobs, including those that they submit, until none is left or limit jobs have run.
  *  Returns the number of jobs run. */
 size_t kvi_sim_exec_run_all(kvi_sim_exec *e, size_t limit);
+
+/** Returns the nanoseconds until the next timer is due; 0: now; KVI_OS_STEP_NONE: there is none. */
+uint64_t kvi_sim_exec_timer_ns(const kvi_sim_exec *e);
 
 #endif

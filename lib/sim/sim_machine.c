@@ -46,7 +46,12 @@ void kvi_sim_machine_set_drift(kvi_sim_machine *m, int64_t ppm)
 static void rearm_jobs(kvi_sim_machine *m)
 {
     kvi_sim_world *w = &m->sim->world;
+    uint64_t timer_ns = kvi_sim_exec_timer_ns(&m->env.exec);
 
+    if (timer_ns == KVI_OS_STEP_NONE)
+        kvi_sim_cancel(w, &m->timer);
+    else if (!m->job_due)
+        kvi_sim_schedule(w, &m->timer, w->now_ns + kvi_max_u64(timer_ns, KVI_SIM_STEP_NS));
     if (m->env.exec.waiting_count > 0 && !kvi_heap_queued(&m->job.node) && !m->job_due)
         kvi_sim_schedule(w, &m->job,
                          w->now_ns + KVI_SIM_JOB_MIN_NS +
@@ -108,6 +113,17 @@ static void job(kvi_sim_event *event)
     m->step_due |= m->stepping; /* so that a waiting call checks the result of the job */
     kvi_sim_trace_add(&m->sim->world, ~(uint64_t)m->index);
     kvi_sim_machine_schedule_events(m);
+}
+
+/* The machine's clock may be slow, or the timer may have been set to a later time since. */
+static void timer(kvi_sim_event *event)
+{
+    kvi_sim_machine *m = KVI_CONTAINER_OF(event, kvi_sim_machine, timer);
+
+    if (kvi_sim_exec_timer_ns(&m->env.exec) == 0)
+        job(&m->job);
+    else
+        rearm_jobs(m);
 }
 
 void kvi_sim_machine_pause(kvi_sim_machine *m, bool paused)
@@ -193,6 +209,7 @@ int kvi_sim_machine_init(kvi_sim_machine *m, kv_sim *sim, unsigned index)
     }
     m->step.fn = step;
     m->job.fn = job;
+    m->timer.fn = timer;
     m->endpoint = &sim->net.endpoints[index];
     m->endpoint->notify = notify;
     m->endpoint->user = m;
@@ -205,5 +222,6 @@ void kvi_sim_machine_deinit(kvi_sim_machine *m)
     KVI_ASSERT(!m->db);
     kvi_sim_cancel(&m->sim->world, &m->step);
     kvi_sim_cancel(&m->sim->world, &m->job);
+    kvi_sim_cancel(&m->sim->world, &m->timer);
     kvi_sim_env_deinit(&m->env);
 }

@@ -8,6 +8,7 @@
 #include <pthread.h>
 
 #include "base/error.h"
+#include "sim/sim_clock.h"
 #include "sim/sim_exec.h"
 #include "support/check.h"
 
@@ -217,4 +218,27 @@ Test(lsm_task, stop_waits_for_running_jobs)
     kvi_os_pool_free(pool);
     cr_assert_eq(c.runs, 1);
     crowd_deinit(&c);
+}
+
+Test(lsm_task, the_timer_has_its_last_setting_and_a_stop_cancels_it)
+{
+    static crowd c;
+    kvi_sim_clock clock;
+    kvi_os_clock *base = &clock.base;
+    kvi_sim_exec exec;
+
+    kvi_sim_clock_init(&clock, 1);
+    kvi_sim_exec_init(&exec, 1);
+    exec.clock = &base;
+    crowd_init(&c, &exec.base, run);
+    kvi_lsm_task_request_after(&c.task, 10);
+    kvi_lsm_task_request_after(&c.task, 20);
+    kvi_sim_clock_advance(&clock, 19);
+    cr_assert_eq(kvi_sim_exec_run_all(&exec, 10), 0);
+    kvi_sim_clock_advance(&clock, 1);
+    (void)kvi_sim_exec_run_all(&exec, 10);
+    cr_assert_eq(c.runs, 1);
+    kvi_lsm_task_request_after(&c.task, 10);
+    kvi_lsm_task_group_stop(&c.task_group);
+    cr_assert_eq(kvi_sim_exec_timer_ns(&exec), KVI_OS_STEP_NONE);
 }

@@ -109,6 +109,30 @@ Test(os_step_exec, a_delayed_job_waits_until_it_is_due)
     free_exec(exec);
 }
 
+Test(os_step_exec, a_timer_has_a_deadline_and_no_caller_waits_for_it)
+{
+    kvi_os_clock clock = {.mono_ns = fake_mono, .sleep_ns = fake_sleep};
+    atomic_int ran = 0, told = 0;
+    kvi_os_job timer = {.fn = count_one, .user = &ran};
+    kvi_os_executor *exec;
+
+    fake_now = 5;
+    kvt_failmem_init(&fm, &mem);
+    kvi_list_init(&timer.link);
+    cr_assert_eq(kvi_os_step_executor_new(&mem, &clock, tell, &told, &exec), KV_OK);
+    exec->ops->submit_after(exec, &timer, 100);
+    cr_assert(told == 1 && kvi_os_step_executor_due(exec) == 105);
+    cr_assert(!exec->ops->help(exec) && fake_now == 5);
+    cr_assert(exec->ops->cancel(exec, &timer));
+    cr_assert_eq(kvi_os_step_executor_due(exec), KVI_OS_STEP_NONE);
+    exec->ops->submit_after(exec, &timer, 10);
+    fake_now = 15;
+    cr_assert_eq(kvi_os_step_executor_due(exec), 0);
+    cr_assert(kvi_os_step_executor_run(exec) && ran == 1);
+    cr_assert_not(exec->ops->cancel(exec, &timer));
+    free_exec(exec);
+}
+
 typedef struct numbered {
     kvi_os_job job;
     int *next;

@@ -320,3 +320,28 @@ Test(os_pool, without_memory_there_is_none)
     cr_assert_null(pool);
     cr_assert(kvi_error_detail()[0] != '\0');
 }
+
+static void set_event(void *event)
+{
+    kvi_os_event_set(event, KV_OK);
+}
+
+Test(os_pool, timers_begin_in_the_order_of_their_times_and_not_earlier)
+{
+    kvi_os_executor *pool = new_pool(2);
+    uint64_t begin = kvi_os_mono_ns(kvi_os_clock_real());
+    kvi_os_event begun;
+    kvi_os_job soon = {.fn = set_event, .user = &begun}, late = soon;
+
+    kvi_os_event_init(&begun);
+    kvi_list_init(&soon.link);
+    kvi_list_init(&late.link);
+    pool->ops->submit_after(pool, &late, 3600 * KVI_SECOND_NS);
+    pool->ops->submit_after(pool, &soon, 2 * KVI_MS_NS);
+    (void)kvi_os_event_wait(&begun, pool);
+    cr_assert_geq(kvi_os_mono_ns(kvi_os_clock_real()) - begin, 2 * KVI_MS_NS);
+    cr_assert_not(pool->ops->cancel(pool, &soon));
+    cr_assert(pool->ops->cancel(pool, &late));
+    kvi_os_pool_free(pool);
+    kvi_os_event_deinit(&begun);
+}
