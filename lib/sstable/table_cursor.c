@@ -340,6 +340,56 @@ static void op_close(kvi_cursor *c)
     kvi_mem_free(tc->t->ctx->mem, tc);
 }
 
+/* Moves to the entry at a share of the bytes of the loaded block. Sets *end to its end. */
+static int seek_share_of_block(table_cursor *tc, double share, double *end)
+{
+    const size_t overhead = 16; /* slot and tag */
+    const kvi_cursor *c = &tc->data.c;
+    size_t all = 0, upto = 0;
+    int err;
+
+    for (err = kvi_sst_block_cursor_first(&tc->data); !err && c->valid;
+         err = kvi_sst_block_cursor_next(&tc->data))
+        all += overhead + c->key.len + c->value.len;
+    if (!err)
+        err = kvi_sst_block_cursor_first(&tc->data);
+    for (; !err && c->valid; err = kvi_sst_block_cursor_next(&tc->data)) {
+        upto += overhead + c->key.len + c->value.len;
+        *end = (double)upto / (double)all;
+        if (*end > share || upto == all)
+            break;
+    }
+    return blame_data(tc, err);
+}
+
+int kvi_sst_table_cursor_seek_share(kvi_cursor *c, double share, double *end)
+{
+    table_cursor *tc = self(c);
+    const kvi_sst_index *index = &tc->t->index;
+    kvi_sst_handle at = kvi_sst_index_handle(index, index->count - 1);
+    double bytes = (double)(at.offset + at.len), within = 1;
+    uint32_t high = index->count - 1;
+    int err;
+
+    for (tc->at = 0; tc->at < high;) {
+        uint32_t middle = high - (high - tc->at) / 2;
+
+        if ((double)kvi_sst_index_handle(index, middle).offset <= share * bytes)
+            tc->at = middle;
+        else
+            high = middle - 1;
+    }
+    at = kvi_sst_index_handle(index, tc->at);
+    tc->row = 0;
+    err = load(tc);
+    if (!err)
+        err =
+            seek_share_of_block(tc, (share * bytes - (double)at.offset) / (double)at.len, &within);
+    if (!err)
+        *end = ((double)at.offset + within * (double)at.len) / bytes;
+    return err;
+}
+
 void kvi_sst_table_cursor_set_table(kvi_cursor *c, const kvi_sst_table *t)
 {
     table_cursor *tc = self(c);
