@@ -27,7 +27,7 @@ void kvi_gc_init(kvi_gc *c, kvi_replica *r, bool off)
 {
     c->replica = r;
     c->off = off;
-    kvi_gc_scan_init(&c->garbage, r->mem, r->effects, r->cluster);
+    kvi_gc_scan_init(&c->garbage, r->mem, r->effects, r->cluster, r->budget);
     c->resume_ns = r->cluster->now_ns + KVI_GC_SCAN_FIRST_NS;
     kvi_buf_init(&c->items, r->mem);
     kvi_list_init(&c->checks);
@@ -274,6 +274,9 @@ static void gathered(kvi_gc_scan *g)
 
     KVI_ASSERT(c->state == KVI_GC_GATHERING);
     if (r->closing || g->item_count == 0) {
+        kvi_buf_deinit(&c->items); /* with long keys, both are large */
+        kvi_buf_deinit(&g->items);
+        g->item_count = 0;
         rest(c, KVI_GC_PAUSE_NS);
         return;
     }

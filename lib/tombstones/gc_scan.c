@@ -20,9 +20,12 @@ _Static_assert(KVI_GC_GRACE_MS >= KVI_HLC_DRIFT_MAX_MS,
 _Static_assert(KVI_GC_BATCH_KEYS <= KVI_WIRE_COLLECT_MAX, "a batch is one message");
 
 void kvi_gc_scan_init(kvi_gc_scan *g, const kvi_mem *mem, kvi_effects *effects,
-                      kvi_cluster *cluster)
+                      kvi_cluster *cluster, size_t budget)
 {
     memset(g, 0, sizeof *g);
+    g->batch_bytes = KVI_GC_BATCH_BYTES;
+    if (budget > 0)
+        g->batch_bytes = kvi_min_size(g->batch_bytes, budget / KVI_GC_BATCH_DIVISOR);
     g->mem = mem;
     g->effects = effects;
     g->cluster = cluster;
@@ -309,7 +312,7 @@ static bool choose(kvi_gc_scan *g)
 
 static bool is_full(const kvi_gc_scan *g)
 {
-    return g->item_count >= KVI_GC_BATCH_KEYS || g->items.len >= KVI_GC_BATCH_BYTES ||
+    return g->item_count >= KVI_GC_BATCH_KEYS || g->items.len >= g->batch_bytes ||
            g->object_bytes >= KVI_GC_BATCH_OBJECT_BYTES;
 }
 

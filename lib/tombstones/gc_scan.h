@@ -47,6 +47,9 @@
 #define KVI_GC_SCAN_PAGE_BYTES    (size_t)(256u << 10)
 #define KVI_GC_SCAN_PAGE_PAUSE_NS (5 * KVI_MS_NS)
 
+/* The keys of a batch take at most this part of the memory budget. A node holds them six times. */
+#define KVI_GC_BATCH_DIVISOR 128u
+
 /** A partition of a keyspace that has garbage, or will have. */
 typedef struct kvi_gc_scan_range {
     uint32_t space, partition;
@@ -81,7 +84,8 @@ typedef struct kvi_gc_scan {
     kvi_pager pager;
 
     /* The batch: garbage of one keyspace, from one or several ranges. */
-    kvi_buf items; /* encoded as in a COLLECT */
+    kvi_buf items;      /* encoded as in a COLLECT */
+    size_t batch_bytes; /* limit of `items` */
     size_t object_bytes;
     uint32_t item_count, item_space;
     void (*gathered)(struct kvi_gc_scan *g);
@@ -92,9 +96,10 @@ typedef struct kvi_gc_scan {
     bool (*is_empty)(struct kvi_gc_scan *g, uint32_t space, uint64_t first, uint64_t last);
 } kvi_gc_scan;
 
-/** The caller sets `gathered` and initializes `expiry` afterwards. */
+/** budget: the memory budget of the store; 0: none. The caller sets `gathered` and initializes
+ *  `expiry` afterwards. */
 void kvi_gc_scan_init(kvi_gc_scan *g, const kvi_mem *mem, kvi_effects *effects,
-                      kvi_cluster *cluster);
+                      kvi_cluster *cluster, size_t budget);
 /** No scan may be in progress. */
 void kvi_gc_scan_deinit(kvi_gc_scan *g);
 
