@@ -7,6 +7,8 @@
  *    contains them is freed.
  * 3. The manifest is rolled when it has grown. A failed roll does no harm: the old manifest stays
  *    in use.
+ * 4. A store in memory records no edits, because no later session reads them. With long keys they
+ *    would take much of its budget.
  */
 #include "base/check.h"
 #include "lsm/charge.h"
@@ -122,7 +124,7 @@ int kvi_lsm_install(kvi_lsm *l, kvi_version_edit *edit, bool flushed)
         kvi_lsm_segments_floor(l, kvi_max_u64(edit->flushed_seq, atomic_load(&l->flushed_seq)));
     edit->next_file = atomic_load(&l->next_file);
     r = kvi_version_apply(base, edit, &version);
-    if (r == KV_OK) {
+    if (r == KV_OK && !l->ephemeral) {
         r = kvi_manifest_append(&l->manifest, edit);
         broken = l->manifest.broken;
     }

@@ -59,7 +59,7 @@ static int check_manifest(verify *v)
         return err;
     /* A broken manifest may or may not have the last edit: see manifest/manifest.h. */
     if (memcmp(state.store.id, l->store.id, sizeof state.store.id) != 0 ||
-        (!l->manifest.broken && !same_tables(state.version, v->version)))
+        (!l->manifest.broken && !l->ephemeral && !same_tables(state.version, v->version)))
         err = kvi_error_set(KV_ECORRUPT,
                             "%s and its manifest do not match the tables of the open store",
                             KVI_FILE_NAME_CURRENT);
