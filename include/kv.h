@@ -247,9 +247,10 @@ typedef struct kv_result {
  * The directory gets mode 0700, unless KV_USE_UMASK is set; its parent must exist.
  *
  * path NULL: an in-memory store, whose data is lost at kv_close(). It can store data of at least
- * half its memory budget, or less if the budget is under 16 MiB. Puts fail with KV_ENOSPC while it
- * is full; overwriting or deleting values frees memory. options NULL: 64 MiB of memory, KV_DISK,
- * two background threads.
+ * half its memory budget, or less if the budget is under 16 MiB or keys exceed 4 KiB. Puts fail
+ * with KV_ENOSPC while it is full, and so may deletes until snapshots and iterators are closed.
+ * Overwriting or deleting values frees memory. options NULL: 64 MiB of memory, KV_DISK, two
+ * background threads.
  *
  * A directory can be open only once, except with KV_READ_ONLY. Opening includes recovery: every
  * acknowledged write is present, and an incomplete write at the end of the log is dropped. After

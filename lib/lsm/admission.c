@@ -92,6 +92,34 @@ static int wait_for_space(kvi_lsm *l, kvi_lsm_write *w)
     return stall(l, w, KVI_LSM_STALL_DISK_SPACE, &l->clean_task);
 }
 
+static bool has_snapshots(kvi_lsm *l)
+{
+    bool any;
+
+    kvi_os_mutex_lock(&l->snapshot_lock);
+    any = !kvi_list_empty(&l->snapshots);
+    kvi_os_mutex_unlock(&l->snapshot_lock);
+    return any;
+}
+
+/** Decides on a write that needs another memtable in a full store in memory (disk_space.h, 6).
+ *  KV_OK: it may have one. Requires `write_lock`. */
+static int wait_in_full_memory(kvi_lsm *l, kvi_lsm_write *w)
+{
+    if (!w->needed && !kvi_lsm_disk_space_is_freed_by(l, w))
+        return wait_for_space(l, w);
+    if (l->imm_count > 0)
+        return stall(l, w, KVI_LSM_STALL_DISK_SPACE, &l->flush_task);
+    if (!background_rests(l))
+        return stall(l, w, KVI_LSM_STALL_DISK_SPACE, &l->clean_task);
+    if (w->needed || !kvi_lsm_disk_space_is_nearly_gone(l) || !has_snapshots(l))
+        return KV_OK;
+    return kvi_error_set(KV_ENOSPC,
+                         "cannot delete: the memory budget of %zu bytes is full, and a snapshot or "
+                         "iterator keeps the deleted keys; close it",
+                         l->budget->limit);
+}
+
 /** Claims space in the active memtable. Rotates a memtable that is full, or stalls the write if
  *  that is not possible yet. Requires `write_lock`. */
 static int claim_memtable(kvi_lsm *l, kvi_lsm_write *w, const kvi_lsm_write_size *size)
@@ -110,9 +138,9 @@ static int claim_memtable(kvi_lsm *l, kvi_lsm_write *w, const kvi_lsm_write_size
     if (atomic_load(&l->level0_count) >=
         kvi_lsm_level0_stall(&l->shape, atomic_load(&l->disk_space.low)))
         return stall(l, w, KVI_LSM_STALL_LEVEL0, &l->compact_task);
-    if (!w->needed && !kvi_lsm_disk_space_is_freed_by(l, w) &&
-        kvi_lsm_disk_space_is_low_in_memory(l))
-        return wait_for_space(l, w);
+    r = kvi_lsm_disk_space_is_low_in_memory(l) ? wait_in_full_memory(l, w) : KV_OK;
+    if (r != KV_OK)
+        return r;
     r = kvi_lsm_rotate(l, need);
     if (r == KV_ENOMEM)
         r = wait_for_memory(l, w);

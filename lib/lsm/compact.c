@@ -249,10 +249,13 @@ static bool index_is_full(const struct kvi_lsm_compaction *c, size_t key_len)
  *  later, or next belongs in a different table (keyspace.h). */
 static bool output_is_full(const struct kvi_lsm_compaction *c, kvi_slice next)
 {
+    uint64_t size = kvi_sst_builder_size(c->output.builder);
+
     if (kvi_keyspace_is_copy(next) != kvi_keyspace_is_copy(kvi_buf_slice(&c->last_key)))
         return true;
-    return kvi_sst_builder_size(c->output.builder) >= c->lsm->shape.table_bytes ||
-           c->cover > c->cover_max || index_is_full(c, next.len);
+    if (size >= c->lsm->shape.table_bytes && size / KVI_LSM_TABLE_KEYS >= next.len)
+        return true;
+    return c->cover > c->cover_max || index_is_full(c, next.len);
 }
 
 static int write_entry(struct kvi_lsm_compaction *c, kvi_slice key, uint64_t tag, kvi_slice value)

@@ -14,6 +14,10 @@
 #define PAUSE_MAX_NS    KVI_SECOND_NS
 #define MANIFEST_RECORD 256u                  /* of a table in a manifest, beside its keys */
 #define WORK_BYTES      (UINT64_C(768) << 10) /* buffers of a flush and a compaction */
+/* Keys in those buffers, and in the bounds and indexes of the parts of a table that is split. */
+#define WORK_KEYS       96u
+/* Tables in the smallest compaction that is always possible (kvi_lsm_pick_limit()). */
+#define SPLIT_TABLES    4u
 /* Bytes that a delete frees by assumption, if average entries are smaller or unknown. */
 #define ENTRY_LEAST     64u
 
@@ -34,6 +38,25 @@ static uint64_t unflushed_bytes(kvi_lsm *l)
     return bytes;
 }
 
+/** The extremes of a version's tables, in bytes. */
+typedef struct extremes {
+    uint64_t table, key;
+} extremes;
+
+static extremes extremes_of(const kvi_version *v)
+{
+    extremes most = {0, 0};
+
+    for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
+        for (uint32_t i = 0; i < v->level[level].count; i++) {
+            const kvi_version_file *f = v->level[level].files[i];
+
+            most.table = kvi_max_u64(most.table, f->size);
+            most.key = kvi_max_u64(most.key, kvi_max_size(f->smallest.len, f->largest.len));
+        }
+    return most;
+}
+
 /** Returns the size of the largest compaction that may be necessary. It takes all of levels 0 and
  *  1, or one table of a lower level with the tables under it. A table that lies over more is split
  *  first (pick.h), and a table exceeds its target size by one entry at most. A running compaction
@@ -43,7 +66,9 @@ static uint64_t compaction_bytes(const kvi_lsm *l, const kvi_version *v)
     uint64_t upper = v->level[0].bytes + v->level[1].bytes;
     uint64_t table = l->shape.table_bytes + l->shape.memtable_bytes;
     uint64_t lower = kvi_lsm_pick_overlap_max(&l->shape) + 2 * table;
-    uint64_t next = kvi_min_u64(kvi_version_bytes(v), kvi_max_u64(upper, lower));
+    uint64_t least = SPLIT_TABLES * extremes_of(v).table;
+    uint64_t next =
+        kvi_min_u64(kvi_version_bytes(v), kvi_max_u64(kvi_max_u64(upper, lower), least));
 
     return kvi_max_u64(next, atomic_load(&l->disk_space.compacting));
 }
@@ -55,7 +80,7 @@ static uint64_t meanwhile_bytes(kvi_lsm *l, const kvi_version *v)
     uint64_t bytes;
 
     if (l->ephemeral) /* the budget already counts memtables: a table of one, and the next two */
-        return 3 * (uint64_t)l->shape.memtable_bytes + WORK_BYTES;
+        return 3 * (uint64_t)l->shape.memtable_bytes + WORK_BYTES + WORK_KEYS * extremes_of(v).key;
     bytes = unflushed_bytes(l) + KVI_MANIFEST_AHEAD;
     for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
         for (uint32_t i = 0; i < v->level[level].count; i++)
@@ -218,6 +243,11 @@ bool kvi_lsm_disk_space_is_low_in_memory(kvi_lsm *l)
         return false;
     atomic_store(&l->disk_space.low, true);
     return true;
+}
+
+bool kvi_lsm_disk_space_is_nearly_gone(const kvi_lsm *l)
+{
+    return bytes_left(l) < atomic_load(&l->disk_space.reserve) / 3 * 2;
 }
 
 bool kvi_lsm_disk_space_is_freed_by(const kvi_lsm *l, const kvi_lsm_write *w)

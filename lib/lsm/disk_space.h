@@ -17,6 +17,10 @@
  *    below the size of the store.
  * 5. For a store in memory, the disk is what is left of the memory budget. There, compactions
  *    remove replaced values as well as deletes while space is low, because puts wait for that.
+ * 6. The tombstone of a long key is as large as the entry that it hides. So while a store in memory
+ *    is low on space, deletes get another memtable only after background work has processed the
+ *    earlier ones. If a snapshot prevents that, they are refused before they take the space that
+ *    compactions need after its end.
  *
  * Any thread may call these functions, unless they say otherwise.
  */
@@ -112,6 +116,9 @@ void kvi_lsm_disk_space_work_succeeded(kvi_lsm *l);
  *  to compact. Then marks disk space as low: background work measures only now and then, and puts
  *  may be faster. Requires `write_lock`. */
 bool kvi_lsm_disk_space_is_low_in_memory(kvi_lsm *l);
+
+/** Returns whether a third of the reserve is used up. */
+bool kvi_lsm_disk_space_is_nearly_gone(const kvi_lsm *l);
 
 /** Returns whether background work ran out of space and its next attempt is not due yet. Requires
  *  `write_lock`. */

@@ -74,6 +74,10 @@ enum kvi_lsm_write_state {
 
 struct kvi_lsm_compaction; /* compact.c */
 
+/* A table is not full before it has the size of this many of its keys. Its index, its properties
+ * and its description repeat five keys, so smaller outputs could be much larger than the input. */
+#define KVI_LSM_TABLE_KEYS 16u
+
 /** Reasons for a write stall. */
 enum kvi_lsm_stall {
     KVI_LSM_STALL_MEMTABLE,

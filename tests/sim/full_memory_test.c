@@ -1,6 +1,7 @@
 /*
  * A stepped store in memory that is filled until it is full, emptied by deletes and filled again:
- * deletes are never refused, and always make room for as much as before.
+ * deletes are never refused, and always make room for as much as before. On every fourth seed keys
+ * have up to 65,535 bytes, so a tombstone may be as large as the entry that it hides.
  *
  * SEED: the first seed. SEEDS / 20 seeds run (sim/scale.h).
  */
@@ -14,13 +15,17 @@
 #include "sim/scale.h"
 #include "sim/sim_env.h"
 #include "support/rng.h"
+#include "tombstones/gc_scan.h"
 
 #define WORTH     20u /* costs as much as this many seeds of the cluster swarm */
 #define SEEDS     3u
 #define ROUNDS    3u
 #define VALUE_MAX 20000u
+#define KEY_MAX   65535u
 #define TICK_NS   UINT64_C(1000)
 #define PAUSE_NS  (20 * KVI_MS_NS) /* after which a refused put looks again */
+
+#define COLLECT_NS (3 * KVI_MINUTE_NS) /* after the grace period of tombstones */
 
 typedef struct memory_run {
     kvi_mem mem;
@@ -30,10 +35,12 @@ typedef struct memory_run {
     kv *db;
     kvt_rng rng;
     uint64_t seed;
-    size_t memory, value_max;
+    size_t memory, key_len, value_max;
+    bool snapshots;       /* one is held during the deletes */
+    bool common_prefix;   /* keys differ only in their last bytes */
     uint32_t step_one_in; /* operations; 0: the host never calls kv_step() */
     uint32_t kept_one_in; /* keys that are not deleted; 0: none */
-    uint64_t bytes;       /* of the values there */
+    uint64_t bytes;       /* of the keys and values there */
     uint16_t *len;        /* by key; 0: none */
 } memory_run;
 
@@ -65,6 +72,13 @@ static void begin(memory_run *r, uint64_t seed)
     o.memory = r->memory;
     o.compression = KV_COMPRESS_NONE;
     o.layout = draw(r, 2) ? KV_ORDERED : KV_PLACED;
+    r->key_len = 8;
+    if (seed % 4 == 0) {
+        r->key_len = kvi_min_size((256 + (size_t)draw(r, 256)) << draw(r, 9), KEY_MAX);
+        r->value_max = draw(r, 3) ? 1 + draw(r, 100) : r->value_max;
+        r->common_prefix = draw(r, 3) == 0;
+        r->snapshots = o.layout == KV_ORDERED && draw(r, 3) == 0;
+    }
     cr_assert_eq(kvi_api_open_over(NULL, &o, &seams, &r->db), KV_OK, "%s", kv_error_detail());
     r->len = calloc(r->memory / 100, sizeof *r->len);
     cr_assert_not_null(r->len);
@@ -84,16 +98,20 @@ static void maybe_step(memory_run *r)
         cr_assert_eq(kv_step(r->db, 100 * TICK_NS), KV_OK);
 }
 
-static void key_text(uint32_t key, char out[12])
+/** Returns the r->key_len bytes of a key. They are valid until the next call. */
+static const void *key_text(const memory_run *r, uint32_t key)
 {
-    (void)snprintf(out, 12, "%08x", key * 2654435761u);
+    static char text[KEY_MAX + 1];
+
+    memset(text, 'k', r->key_len);
+    (void)snprintf(text + (r->common_prefix ? r->key_len - 8 : 0), 9, "%08x", key * 2654435761u);
+    return text;
 }
 
 /** Puts new keys until the store is full. */
 static void fill(memory_run *r)
 {
     static const uint8_t value[VALUE_MAX + 1];
-    char text[12];
     uint32_t key = 0;
 
     for (;; key++) {
@@ -102,34 +120,54 @@ static void fill(memory_run *r)
 
         if (r->len[key])
             continue;
-        key_text(key, text);
-        err = kv_put(r->db, text, 8, value, len, NULL, NULL);
+        err = kv_put(r->db, key_text(r, key), r->key_len, value, len, NULL, NULL);
         if (err) {
             cr_assert_eq(err, KV_ENOSPC, "seed %llu: %s", (unsigned long long)r->seed,
                          kv_error_detail());
             return;
         }
         r->len[key] = (uint16_t)len;
-        r->bytes += len;
+        r->bytes += r->key_len + len;
         maybe_step(r);
     }
 }
 
-/** Deletes all keys, or most. */
+/** Deletes all keys, or most. A delete may be refused only while a snapshot is held. */
 static void empty(memory_run *r)
 {
-    char text[12];
+    kv_snap *snap = NULL;
 
+    if (r->snapshots)
+        cr_assert_eq(kv_snapshot(r->db, &snap), KV_OK);
     for (uint32_t key = 0; key < r->memory / 100; key++) {
+        int err;
+
         if (!r->len[key] || (r->kept_one_in > 0 && draw(r, r->kept_one_in) == 0))
             continue;
-        key_text(key, text);
-        cr_assert_eq(kv_delete(r->db, text, 8, NULL, NULL), KV_OK,
-                     "seed %llu: a full store refuses to delete: %s", (unsigned long long)r->seed,
-                     kv_error_detail());
-        r->bytes -= r->len[key];
+        err = kv_delete(r->db, key_text(r, key), r->key_len, NULL, NULL);
+        if (err == KV_ENOSPC && snap) {
+            kv_snapshot_free(snap);
+            snap = NULL;
+            err = kv_delete(r->db, key_text(r, key), r->key_len, NULL, NULL);
+        }
+        cr_assert_eq(err, KV_OK, "seed %llu: a full store refuses to delete: %s",
+                     (unsigned long long)r->seed, kv_error_detail());
+        r->bytes -= r->key_len + r->len[key];
         r->len[key] = 0;
         maybe_step(r);
+    }
+    if (snap)
+        kv_snapshot_free(snap);
+}
+
+/** Lets the node of a placed store remove its tombstones, each of which has a whole key. */
+static void collect(memory_run *r)
+{
+    kvi_sim_clock_advance(&r->env.clock, (uint64_t)KVI_GC_GRACE_MS * KVI_MS_NS);
+    for (uint64_t ns = 0, pause; ns < COLLECT_NS; ns += pause) {
+        cr_assert_eq(kv_step(r->db, 0), KV_OK);
+        pause = kvi_min_u64((uint64_t)kv_next_deadline(r->db), KVI_SECOND_NS) + TICK_NS;
+        kvi_sim_clock_advance(&r->env.clock, pause);
     }
 }
 
@@ -156,11 +194,13 @@ static void run(uint64_t seed)
         grown = node_bytes(&r) - kvi_min_size(node_bytes(&r), node_first);
         cr_assert_leq(grown, r.memory / 16, "seed %llu, round %u: the node keeps %zu more bytes",
                       (unsigned long long)seed, round, grown);
-        cr_assert_geq(r.bytes + grown, first * 3 / 4,
+        cr_assert_geq(r.bytes + grown + 2 * r.key_len, first * 3 / 4,
                       "seed %llu, round %u: %llu bytes fit, %llu at first: %s",
                       (unsigned long long)seed, round, (unsigned long long)r.bytes,
                       (unsigned long long)first, kv_error_detail());
         empty(&r);
+        if (r.db->store->placed && r.key_len > 8)
+            collect(&r);
         kvi_sim_clock_advance(&r.env.clock, PAUSE_NS);
     }
     end(&r);
@@ -172,4 +212,13 @@ Test(full_memory, deletes_free_memory_for_puts)
 
     for (uint64_t i = 0, seeds = kvt_seeds(WORTH, SEEDS); i < seeds; i++)
         run(seed + i);
+}
+
+/* Keys of 439 bytes; of 8,800 in a placed store; of 5,024 under a snapshot; of 16,224. */
+Test(full_memory, deletes_of_long_keys_free_memory)
+{
+    static const uint64_t seeds[] = {28, 20, 116, 76};
+
+    for (size_t i = 0; i < sizeof seeds / sizeof seeds[0]; i++)
+        run(seeds[i]);
 }
