@@ -22,7 +22,7 @@ void kvi_lsm_charge_buffer(kvi_budget *b, size_t before, size_t after)
 
 static size_t descriptions_of(const kvi_version *v)
 {
-    size_t bytes = 0;
+    size_t bytes = v && v->ranges ? v->ranges->bytes : 0;
 
     for (uint32_t level = 0; v && level < KVI_LSM_LEVELS; level++)
         for (uint32_t i = 0; i < v->level[level].count; i++) {

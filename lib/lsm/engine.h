@@ -209,6 +209,8 @@ struct kvi_lsm {
     bool last_requested; /* The last compaction was requested. The compaction task's. */
     /* Most tables of level 0 in one compaction; 0: all. The compaction task's. */
     uint32_t level0_max_inputs;
+    /* Fewest range tombstones since all were checked (range_reclaim.c). The compaction task's. */
+    uint32_t ranges_checked;
     bool expiry_known;              /* The expiry of all tables is known. The compaction task's. */
     _Atomic int64_t expiry_next_ms; /* when the next table becomes stale or dead; 0: unknown */
     struct kvi_lsm_flushing *flushing; /* in progress; belongs to the flush task */
@@ -221,6 +223,7 @@ struct kvi_lsm {
         _Atomic uint64_t compactions, compaction_read_bytes, compaction_write_bytes, trivial_moves;
         _Atomic uint64_t stalls[KVI_LSM_STALL_COUNT];
         _Atomic uint64_t holds, throttled_ns[KVI_LSM_THROTTLE_COUNT];
+        _Atomic uint64_t range_checks; /* tombstones and fragments that range_reclaim.c looked at */
         kvi_histogram syncs;
     } stats;
     kvi_lsm_reads reads[KVI_EPOCH_SLOTS];
@@ -436,10 +439,10 @@ typedef struct kvi_lsm_range_filter {
     uint64_t seq; /* sequence of the reader */
     uint32_t count;
     struct kvi_lsm_range_filter_part {
-        kvi_range_tombstones *ranges; /* referenced */
+        kvi_range_tombstones *ranges; /* one run, referenced */
         uint32_t place;               /* fragment of the last key (memtable/range_tombstones.h) */
         uint64_t newest;              /* newest tombstone there; 0: none */
-    } of[KVI_LSM_FULL_MAX + 2];
+    } of[KVI_LSM_FULL_MAX + 1 + KVI_RANGE_RUNS_MAX];
 } kvi_lsm_range_filter;
 
 /** Collects the range tombstones for a reader of v at seq. The caller holds v, and loaded seq after

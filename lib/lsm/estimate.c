@@ -108,18 +108,15 @@ static int add_part(kvi_lsm *l, const kvi_lsm_view *v, part *p)
 /* Ends the part at the next bound of a range tombstone, and finds the newest one that covers it. */
 static void cut(part *p, kvi_range_tombstones *const sets[SETS])
 {
-    for (unsigned i = 0; i < SETS; i++) {
-        const kvi_range_tombstones *s = sets[i];
-        uint32_t place;
+    for (unsigned i = 0; i < SETS; i++)
+        for (const kvi_range_tombstones *s = sets[i]; s; s = s->older) {
+            uint32_t place = kvi_range_tombstones_fragment(s, p->from, 0);
 
-        if (!s)
-            continue;
-        place = kvi_range_tombstones_fragment(s, p->from, 0);
-        p->hidden_seq =
-            kvi_max_u64(p->hidden_seq, kvi_range_tombstones_newest(s, place, KVI_SEQ_MAX));
-        if (place < s->edge_count && kvi_slice_cmp(s->edges[place], p->to) < 0)
-            p->to = s->edges[place];
-    }
+            p->hidden_seq =
+                kvi_max_u64(p->hidden_seq, kvi_range_tombstones_newest(s, place, KVI_SEQ_MAX));
+            if (place < s->edge_count && kvi_slice_cmp(s->edges[place], p->to) < 0)
+                p->to = s->edges[place];
+        }
 }
 
 int kvi_lsm_estimate(kvi_lsm *l, const kvi_lsm_bounds *b, uint64_t *keys, uint64_t *bytes)

@@ -8,8 +8,12 @@
 /* Returns the newest tombstone of one set that covers key and that the reader sees; 0: none. */
 static uint64_t newest_of(const kvi_range_tombstones *s, kvi_slice key, uint64_t reader_seq)
 {
-    return s ? kvi_range_tombstones_newest(s, kvi_range_tombstones_fragment(s, key, 0), reader_seq)
-             : 0;
+    uint64_t newest = 0;
+
+    for (; s && newest == 0; s = s->older)
+        newest =
+            kvi_range_tombstones_newest(s, kvi_range_tombstones_fragment(s, key, 0), reader_seq);
+    return newest;
 }
 
 uint64_t kvi_lsm_ranges_hide(const kvi_lsm_view *v, kvi_slice key, uint64_t entry_seq,
@@ -27,13 +31,13 @@ uint64_t kvi_lsm_ranges_hide(const kvi_lsm_view *v, kvi_slice key, uint64_t entr
 
 /* --- many keys ---------------------------------------------------------------------------- */
 
-static void add_part(kvi_lsm_range_filter *s, kvi_range_tombstones *ranges)
+static void add_parts(kvi_lsm_range_filter *s, kvi_range_tombstones *ranges)
 {
-    if (!ranges)
-        return;
-    KVI_ASSERT(s->count < sizeof s->of / sizeof s->of[0]);
-    kvi_range_tombstones_ref(ranges);
-    s->of[s->count++] = (struct kvi_lsm_range_filter_part){ranges, 0, 0};
+    for (kvi_range_tombstones *run = ranges; run; run = run->older) {
+        KVI_ASSERT(s->count < sizeof s->of / sizeof s->of[0]);
+        kvi_range_tombstones_ref(run);
+        s->of[s->count++] = (struct kvi_lsm_range_filter_part){run, 0, 0};
+    }
 }
 
 void kvi_lsm_range_filter_init(kvi_lsm_range_filter *s, kvi_lsm *l, const kvi_lsm_view *v,
@@ -46,10 +50,10 @@ void kvi_lsm_range_filter_init(kvi_lsm_range_filter *s, kvi_lsm *l, const kvi_ls
     if (KVI_LIKELY(!atomic_load(&l->ranged)))
         return;
     guard = kvi_epoch_enter(l->epoch); /* the set of the active memtable may be replaced */
-    add_part(s, kvi_memtable_ranges(v->mem));
+    add_parts(s, kvi_memtable_ranges(v->mem));
     for (uint32_t i = 0; i < v->imm_count; i++)
-        add_part(s, kvi_memtable_ranges(v->imm[i]));
-    add_part(s, v->version->ranges);
+        add_parts(s, kvi_memtable_ranges(v->imm[i]));
+    add_parts(s, v->version->ranges);
     kvi_epoch_leave(l->epoch, guard);
 }
 

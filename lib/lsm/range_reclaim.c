@@ -14,6 +14,8 @@
  *   the tables can be removed.
  *
  * Data that a snapshot still sees is kept until the snapshot is dropped, and so are its tombstones.
+ * There may be any number of these, so they are checked only each time that their number has
+ * doubled.
  */
 #include "base/check.h"
 #include "lsm/engine.h"
@@ -22,54 +24,63 @@
 
 /* --- hidden entries ----------------------------------------------------------------------- */
 
-/* The fragments (memtable/range_tombstones.h) that a table overlaps. */
-typedef struct reach {
-    uint32_t first, last;
-} reach;
+/* What decides whether entries are hidden. */
+typedef struct hiding {
+    kvi_lsm *l;
+    const kvi_range_tombstones *set;
+    const kvi_lsm_retention *readers;
+} hiding;
 
-static reach reach_of(const kvi_range_tombstones *s, const kvi_version_file *f)
+/* Returns the oldest tombstone above seq in a fragment of a run (memtable/range_tombstones.h), if
+ * no reader of the table is older than it. Otherwise returns KVI_RANGE_TOMBSTONE_NONE. */
+static uint64_t hidden_by(const hiding *h, const kvi_range_tombstones *run, uint32_t place,
+                          const kvi_version_file *f, uint64_t seq)
 {
-    uint32_t first = kvi_range_tombstones_fragment(s, f->smallest, 0);
+    uint64_t by = kvi_range_tombstones_next(run, place, seq);
 
-    return (reach){first, kvi_range_tombstones_fragment(s, f->largest, first)};
+    kvi_lsm_count(&h->l->stats.range_checks, 1);
+    return kvi_lsm_retention_has_snapshot(h->readers, f->seq_min, by) ? KVI_RANGE_TOMBSTONE_NONE
+                                                                      : by;
 }
 
 /* Returns whether tombstones hide all entries of the table from all readers. */
-static bool is_hidden(const kvi_range_tombstones *s, const kvi_lsm_retention *readers,
-                      const kvi_version_file *f)
+static bool is_hidden(const hiding *h, const kvi_version_file *f)
 {
-    reach r;
+    const kvi_range_tombstones *run = h->set;
+    kvi_slice key = f->smallest; /* all entries below it are hidden */
 
-    if (!s || kvi_range_tombstones_last(s) <= f->seq_max)
-        return false;
-    r = reach_of(s, f);
-    for (uint32_t place = r.first; place <= r.last; place++) {
-        uint64_t by = kvi_range_tombstones_next(s, place, f->seq_max);
+    while (run && kvi_range_tombstones_last(run) > f->seq_max) {
+        uint32_t place = kvi_range_tombstones_fragment(run, key, 0);
 
-        if (by == KVI_RANGE_TOMBSTONE_NONE ||
-            kvi_lsm_retention_has_snapshot(readers, f->seq_min, by))
-            return false;
+        if (hidden_by(h, run, place, f, f->seq_max) == KVI_RANGE_TOMBSTONE_NONE) {
+            run = run->older;
+            continue;
+        }
+        key = run->edges[place];
+        if (kvi_slice_cmp(key, f->largest) > 0)
+            return true;
+        run = h->set;
     }
-    return true;
+    return false;
 }
 
 /* Returns whether the table may have entries that a tombstone hides from all readers. A rewrite
  * removes them. */
-static bool has_hidden(const kvi_range_tombstones *s, const kvi_lsm_retention *readers,
-                       const kvi_version_file *f)
+static bool has_hidden(const hiding *h, const kvi_version_file *f)
 {
     uint64_t clear = kvi_max_u64(f->seq_min, f->cleared_seq);
-    reach r;
+    uint64_t reader = kvi_lsm_retention_first_reader(h->readers, f->seq_min);
 
-    if (kvi_range_tombstones_last(s) <= clear)
+    if (kvi_range_tombstones_upto(h->set, reader) <= kvi_range_tombstones_upto(h->set, clear))
         return false;
-    r = reach_of(s, f);
-    for (uint32_t place = r.first; place <= r.last; place++) {
-        uint64_t by = kvi_range_tombstones_next(s, place, clear);
+    for (const kvi_range_tombstones *run = h->set; run && kvi_range_tombstones_last(run) > clear;
+         run = run->older) {
+        uint32_t first = kvi_range_tombstones_fragment(run, f->smallest, 0);
+        uint32_t last = kvi_range_tombstones_fragment(run, f->largest, first);
 
-        if (by != KVI_RANGE_TOMBSTONE_NONE &&
-            !kvi_lsm_retention_has_snapshot(readers, f->seq_min, by))
-            return true;
+        for (uint32_t place = first; place <= last; place++)
+            if (hidden_by(h, run, place, f, clear) != KVI_RANGE_TOMBSTONE_NONE)
+                return true;
     }
     return false;
 }
@@ -89,23 +100,29 @@ static void files_between(const kvi_version *v, uint32_t level, kvi_slice from, 
         ++*end;
 }
 
-typedef bool file_test(const kvi_range_tombstones *s, const kvi_lsm_retention *readers,
-                       const kvi_version_file *f);
+typedef bool file_test(const hiding *h, const kvi_version_file *f);
 
-/* Finds the next file, from (*level, *at) on, that overlaps the range of s and passes test. Returns
- * false if there is none. */
-static bool find_file(const kvi_version *v, const kvi_range_tombstones *s,
-                      const kvi_lsm_retention *readers, file_test *test, uint32_t *level,
+/* Finds the next file, from (*level, *at) on, that overlaps the range of the set and passes test.
+ * Returns false if there is none. */
+static bool find_file(const kvi_version *v, const hiding *h, file_test *test, uint32_t *level,
                       uint32_t *at)
 {
+    kvi_slice from = h->set->edges[0], to = from;
+
+    for (const kvi_range_tombstones *run = h->set; run; run = run->older) {
+        if (kvi_slice_cmp(run->edges[0], from) < 0)
+            from = run->edges[0];
+        if (kvi_slice_cmp(run->edges[run->edge_count - 1], to) > 0)
+            to = run->edges[run->edge_count - 1];
+    }
     for (; *level < KVI_LSM_LEVELS; ++*level, *at = 0) {
         uint32_t first, end;
 
-        files_between(v, *level, s->edges[0], s->edges[s->edge_count - 1], &first, &end);
+        files_between(v, *level, from, to, &first, &end);
         if (*at < first)
             *at = first;
         for (; *at < end; ++*at)
-            if (test(s, readers, v->level[*level].files[*at]))
+            if (test(h, v->level[*level].files[*at]))
                 return true;
     }
     return false;
@@ -117,6 +134,7 @@ typedef struct reclaim_scan {
     kvi_lsm *l;
     kvi_version *version; /* referenced */
     kvi_lsm_retention readers;
+    hiding flushed; /* with the tombstones of the version */
     kvi_version_edit edit;
 } reclaim_scan;
 
@@ -126,7 +144,7 @@ static int drop_tables(reclaim_scan *t)
     uint32_t level = 0, at = 0;
     int err = KV_OK;
 
-    for (; !err && find_file(v, v->ranges, &t->readers, is_hidden, &level, &at); at++)
+    for (; !err && find_file(v, &t->flushed, is_hidden, &level, &at); at++)
         err = kvi_version_edit_remove(&t->edit, level, v->level[level].files[at]->number);
     return err;
 }
@@ -145,58 +163,61 @@ static bool is_needed(const reclaim_scan *t, const kvi_range_tombstone *range)
 
             if (kvi_max_u64(f->seq_min, f->cleared_seq) < range->seq &&
                 kvi_slice_cmp(f->smallest, range->to) < 0 &&
-                kvi_slice_cmp(f->largest, range->from) >= 0 &&
-                !is_hidden(v->ranges, &t->readers, f))
+                kvi_slice_cmp(f->largest, range->from) >= 0 && !is_hidden(&t->flushed, f))
                 return true;
         }
     }
     return false;
 }
 
-/* Returns the tombstone of the set that has this sequence. */
-static const kvi_range_tombstone *range_at(const kvi_range_tombstones *s, uint64_t seq)
-{
-    uint32_t low = 0, high = s->count - 1;
-
-    while (low < high) {
-        uint32_t middle = low + (high - low) / 2;
-
-        if (s->list[middle]->seq < seq)
-            low = middle + 1;
-        else
-            high = middle;
-    }
-    KVI_ASSERT(s->list[low]->seq == seq);
-    return s->list[low];
-}
-
 /* Returns whether a newer tombstone covers the range of this one, and hides its entries from every
  * reader. A snapshot between the two would still need this one. Snapshots can keep any number of
  * tombstones, so this looks only at those that contain the beginning of the range. */
-static bool is_covered(const reclaim_scan *t, uint32_t i)
+static bool is_covered(const reclaim_scan *t, const kvi_range_tombstone *range)
 {
     const kvi_range_tombstones *s = t->version->ranges;
-    const kvi_range_tombstone *range = s->list[i];
-    uint32_t place = kvi_range_tombstones_fragment(s, range->from, 0);
 
-    for (uint64_t newer = kvi_range_tombstones_next(s, place, range->seq);
-         newer != KVI_RANGE_TOMBSTONE_NONE; newer = kvi_range_tombstones_next(s, place, newer)) {
-        if (kvi_lsm_retention_has_snapshot(&t->readers, range->seq, newer))
-            return false;
-        if (kvi_slice_cmp(range->to, range_at(s, newer)->to) <= 0)
-            return true;
+    for (const kvi_range_tombstones *run = s; run; run = run->older) {
+        uint32_t place = kvi_range_tombstones_fragment(run, range->from, 0);
+        uint64_t newer = kvi_range_tombstones_next(run, place, range->seq);
+
+        for (; !kvi_lsm_retention_has_snapshot(&t->readers, range->seq, newer);
+             newer = kvi_range_tombstones_next(run, place, newer)) {
+            uint32_t at = kvi_range_tombstones_upto(run, newer) - 1;
+
+            if (kvi_slice_cmp(range->to, kvi_range_tombstones_at(run, at)->to) <= 0)
+                return true;
+        }
     }
     return false;
 }
 
-static int drop_ranges(reclaim_scan *t)
+/* Returns how many of the oldest tombstones to check now. */
+static uint32_t count_due(reclaim_scan *t)
 {
     const kvi_range_tombstones *s = t->version->ranges;
+    uint32_t count = kvi_range_tombstones_count(s), *checked = &t->l->ranges_checked;
+
+    if (count < *checked)
+        *checked = count;
+    if (count > KVI_LSM_RANGES_URGENT && count / 2 < *checked)
+        return kvi_range_tombstones_upto(s, kvi_lsm_retention_first_reader(&t->readers, 0));
+    *checked = count;
+    return count;
+}
+
+static int drop_ranges(reclaim_scan *t)
+{
+    uint32_t due = count_due(t);
     int err = KV_OK;
 
-    for (uint32_t i = 0; i < s->count && !err; i++)
-        if (is_covered(t, i) || !is_needed(t, s->list[i]))
-            err = kvi_range_tombstone_edit_remove(&t->edit.ranges, s->list[i]->seq);
+    kvi_lsm_count(&t->l->stats.range_checks, due);
+    for (uint32_t i = 0; i < due && !err; i++) {
+        const kvi_range_tombstone *range = kvi_range_tombstones_at(t->version->ranges, i);
+
+        if (is_covered(t, range) || !is_needed(t, range))
+            err = kvi_range_tombstone_edit_remove(&t->edit.ranges, range->seq);
+    }
     return err;
 }
 
@@ -206,9 +227,9 @@ static void flush_for_ranges(reclaim_scan *t)
     kvi_lsm *l = t->l;
     kvi_epoch_guard guard = kvi_epoch_enter(l->epoch);
     const kvi_lsm_view *view = atomic_load(&l->view);
-    const kvi_range_tombstones *s = kvi_memtable_ranges(view->mem);
+    const hiding active = {l, kvi_memtable_ranges(view->mem), &t->readers};
     uint32_t level = 0, at = 0;
-    bool worth = s && find_file(t->version, s, &t->readers, is_hidden, &level, &at);
+    bool worth = active.set && find_file(t->version, &active, is_hidden, &level, &at);
 
     if (worth && !kvi_lsm_is_broken(l)) {
         kvi_os_mutex_lock(&l->write_lock);
@@ -228,6 +249,7 @@ int kvi_lsm_ranges_reclaim(kvi_lsm *l)
     if (!atomic_load(&l->ranged))
         return KV_OK;
     t.version = kvi_lsm_version_current(l);
+    t.flushed = (hiding){l, t.version->ranges, &t.readers};
     kvi_version_edit_init(&t.edit, l->mem);
     err = kvi_lsm_retention_init(&t.readers, l, NULL, NULL);
     if (!err)
@@ -252,9 +274,10 @@ void kvi_lsm_ranges_pick(kvi_lsm *l, const kvi_version *v, const kvi_lsm_retenti
 {
     uint32_t count = kvi_range_tombstones_count(v->ranges), level = 0, at = 0;
     bool wanted = count > 0 && (pick->level == KVI_LSM_PICK_NONE || count >= KVI_LSM_RANGES_URGENT);
+    const hiding flushed = {l, v->ranges, retention};
     bool found = false, past;
 
-    for (; wanted && !found && find_file(v, v->ranges, retention, has_hidden, &level, &at); at++) {
+    for (; wanted && !found && find_file(v, &flushed, has_hidden, &level, &at); at++) {
         kvi_lsm_pick rewrite;
 
         kvi_lsm_pick_rewrite(v, level, at, &rewrite);

@@ -22,7 +22,7 @@ int kvi_lsm_retention_init(kvi_lsm_retention *s, kvi_lsm *l, kvi_lsm_has_older_f
     s->any = false;
     s->newer = 0;
     s->ranges = NULL;
-    s->place = 0;
+    memset(s->places, 0, sizeof s->places);
 
     kvi_os_mutex_lock(&l->snapshot_lock);
     KVI_LIST_EACH(n, &l->snapshots) {
@@ -72,6 +72,11 @@ bool kvi_lsm_retention_has_snapshot(const kvi_lsm_retention *s, uint64_t seq, ui
     return first_seeing(s, seq) < newer;
 }
 
+uint64_t kvi_lsm_retention_first_reader(const kvi_lsm_retention *s, uint64_t seq)
+{
+    return first_seeing(s, seq);
+}
+
 uint64_t kvi_lsm_retention_cleared_seq(const kvi_lsm_retention *s, uint64_t seq_min)
 {
     /* The oldest snapshot may still see what newer tombstones hide. */
@@ -82,10 +87,14 @@ uint64_t kvi_lsm_retention_cleared_seq(const kvi_lsm_retention *s, uint64_t seq_
 /** Returns the oldest range tombstone that hides the entry. */
 static uint64_t next_range(kvi_lsm_retention *s, kvi_slice key, uint64_t seq)
 {
-    if (KVI_LIKELY(!s->ranges))
-        return KVI_RANGE_TOMBSTONE_NONE;
-    s->place = kvi_range_tombstones_fragment(s->ranges, key, s->place);
-    return kvi_range_tombstones_next(s->ranges, s->place, seq);
+    uint64_t next = KVI_RANGE_TOMBSTONE_NONE;
+    uint32_t *place = s->places;
+
+    for (const kvi_range_tombstones *run = s->ranges; run; run = run->older, place++) {
+        *place = kvi_range_tombstones_fragment(run, key, *place);
+        next = kvi_min_u64(next, kvi_range_tombstones_next(run, *place, seq));
+    }
+    return next;
 }
 
 static bool deletes(const kvi_lsm_retention *s, uint64_t tag, kvi_slice value)

@@ -29,7 +29,7 @@ typedef struct kvi_lsm_retention {
     uint64_t newer; /* sequence of the last entry */
     /* Borrowed, set after init: range tombstones that hide entries, or NULL. */
     const kvi_range_tombstones *ranges;
-    uint32_t place; /* fragment of the last entry in `ranges` */
+    uint32_t places[KVI_RANGE_RUNS_MAX]; /* fragment of the last entry in each run of `ranges` */
 } kvi_lsm_retention;
 
 /** Records the snapshots that exist now. The caller calls kvi_lsm_retention_deinit(), even after a
@@ -41,6 +41,9 @@ void kvi_lsm_retention_deinit(kvi_lsm_retention *s);
 /** Returns whether there is a snapshot at or above seq and below newer. Also returns true if both
  *  are above the latest published sequence, because a snapshot between them may still be taken. */
 bool kvi_lsm_retention_has_snapshot(const kvi_lsm_retention *s, uint64_t seq, uint64_t newer);
+
+/** Returns the oldest snapshot at or above seq, or else the latest published sequence. */
+uint64_t kvi_lsm_retention_first_reader(const kvi_lsm_retention *s, uint64_t seq);
 
 /** Returns the value of kvi_version_file.cleared_seq for a table of kept entries. seq_min: the
  *  lowest sequence in the table. */

@@ -185,7 +185,7 @@ int kvi_manifest_encode_state(const kvi_manifest_state *s, kvi_buf *out, uint32_
         for (uint32_t i = 0; i < s->version->level[level].count && !err; i++)
             err = put_add(&w, level, s->version->level[level].files[i]);
     for (uint32_t i = 0; i < kvi_range_tombstones_count(s->version->ranges) && !err; i++)
-        err = put_range(&w, s->version->ranges->list[i]);
+        err = put_range(&w, kvi_range_tombstones_at(s->version->ranges, i));
     if (!err)
         *count = w.count;
     return err;

@@ -225,7 +225,7 @@ static int apply_ranges(const kvi_version *base, const kvi_version_edit *e,
                         kvi_range_tombstones **out)
 {
     if (e->ranges.added.len > 0 || e->ranges.removed.len > 0)
-        return kvi_range_tombstones_change(base->mem, base->ranges, &e->ranges, out);
+        return kvi_range_tombstones_stack(base->mem, base->ranges, &e->ranges, out);
     kvi_range_tombstones_ref(base->ranges);
     *out = base->ranges;
     return KV_OK;

@@ -109,8 +109,10 @@ int kvi_range_tombstone_edit_add_all(kvi_range_tombstone_edit *e, const kvi_rang
     int err = KV_OK;
 
     for (uint32_t i = 0; i < kvi_range_tombstones_count(s) && !err; i++) {
-        kvi_range_tombstone_ref(s->list[i]);
-        err = kvi_range_tombstone_edit_add(e, s->list[i]);
+        kvi_range_tombstone *t = kvi_range_tombstones_at(s, i);
+
+        kvi_range_tombstone_ref(t);
+        err = kvi_range_tombstone_edit_add(e, t);
     }
     return err;
 }
@@ -180,6 +182,7 @@ static int make_tree(kvi_range_tombstones *s)
         s->nodes[i] = total;
         total += here;
     }
+    s->bytes += total * sizeof *s->seqs;
     s->seqs = kvi_mem_alloc(s->mem, total * sizeof *s->seqs);
     if (!s->seqs)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for %" PRIu32 " deleted ranges",
@@ -193,27 +196,33 @@ static int make_tree(kvi_range_tombstones *s)
 
 /* --- sets --------------------------------------------------------------------------------- */
 
-/* Creates a set of the tombstones in list, with a reference to each. */
+/* Creates a set of older and a run of the tombstones in list, with a reference to each. */
 static int ranges_new(const kvi_mem *mem, kvi_range_tombstone *const *list, uint32_t count,
-                      kvi_range_tombstones **out)
+                      kvi_range_tombstones *older, kvi_range_tombstones **out)
 {
     size_t each = sizeof(kvi_range_tombstone *) + 2 * sizeof(kvi_slice) + 4 * sizeof(uint32_t);
     kvi_range_tombstones *s = NULL;
+    uint32_t total = count + kvi_range_tombstones_count(older);
     int err;
 
-    if (count <= KVI_RANGE_TOMBSTONES_MAX && count < (SIZE_MAX - sizeof *s) / each)
+    if (total <= KVI_RANGE_TOMBSTONES_MAX && count < (SIZE_MAX - sizeof *s) / each)
         s = kvi_mem_zalloc(mem, 1, sizeof *s + count * each);
     if (!s)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for %" PRIu32 " deleted ranges",
                              count);
     atomic_init(&s->refs, 1);
     s->mem = mem;
+    kvi_range_tombstones_ref(older);
+    s->older = older;
+    s->total = total;
+    s->bytes = sizeof *s + count * each + (older ? older->bytes : 0);
     s->edges = (kvi_slice *)(void *)(s + 1);
     s->list = (kvi_range_tombstone **)(void *)(s->edges + (size_t)2 * count);
     s->nodes = (uint32_t *)(void *)(s->list + count);
     for (uint32_t i = 0; i < count; i++) {
         kvi_range_tombstone_ref(list[i]);
         s->list[i] = list[i];
+        s->bytes += sizeof *list[i] + list[i]->from.len + list[i]->to.len;
     }
     s->count = count;
     make_edges(s);
@@ -248,23 +257,26 @@ static int strike(kvi_range_tombstone **list, uint64_t *seqs, uint32_t count, ui
     return KV_OK;
 }
 
-/* Puts all tombstones into list and their sequences into seqs, then removes from list those that e
- * removes. */
-static int change_list(const kvi_range_tombstones *base, const kvi_range_tombstone_edit *e,
-                       kvi_range_tombstone **list, uint64_t *seqs, uint32_t *left)
+/* Puts the tombstones of base from index first on, and the new ones, into list, and their sequences
+ * into seqs. Then removes from list those that e removes. */
+static int change_list(const kvi_range_tombstones *base, uint32_t first,
+                       const kvi_range_tombstone_edit *e, kvi_range_tombstone **list,
+                       uint64_t *seqs, uint32_t *left)
 {
+    uint64_t last = base ? kvi_range_tombstones_last(base) : 0;
     uint32_t count = 0, kept = 0;
 
-    for (uint32_t i = 0; i < kvi_range_tombstones_count(base); i++)
-        list[count++] = base->list[i];
+    for (uint32_t i = first; i < kvi_range_tombstones_count(base); i++)
+        list[count++] = kvi_range_tombstones_at(base, i);
     for (uint32_t i = 0; i < kvi_range_tombstone_edit_added(e); i++) {
         kvi_range_tombstone *t = kvi_range_tombstone_edit_at(e, i);
 
-        if (count > 0 && list[count - 1]->seq >= t->seq)
+        if (last >= t->seq)
             return kvi_error_set(KV_ECORRUPT,
                                  "the deleted range with sequence number %" PRIu64
                                  " follows the one with %" PRIu64,
-                                 t->seq, list[count - 1]->seq);
+                                 t->seq, last);
+        last = t->seq;
         list[count++] = t;
     }
     for (uint32_t i = 0; i < count; i++)
@@ -282,10 +294,15 @@ static int change_list(const kvi_range_tombstones *base, const kvi_range_tombsto
     return KV_OK;
 }
 
-int kvi_range_tombstones_change(const kvi_mem *mem, const kvi_range_tombstones *base,
-                                const kvi_range_tombstone_edit *e, kvi_range_tombstones **out)
+/* Applies e to base. kept: older runs of base, of which e removes nothing; they stay as they
+ * are. */
+static int change_above(const kvi_mem *mem, const kvi_range_tombstones *base,
+                        kvi_range_tombstones *kept, const kvi_range_tombstone_edit *e,
+                        kvi_range_tombstones **out)
 {
-    size_t most = (size_t)kvi_range_tombstones_count(base) + kvi_range_tombstone_edit_added(e);
+    uint32_t first = kvi_range_tombstones_count(kept);
+    size_t most =
+        (size_t)(kvi_range_tombstones_count(base) - first) + kvi_range_tombstone_edit_added(e);
     kvi_range_tombstone **list = NULL;
     uint64_t *seqs = NULL;
     uint32_t left = 0;
@@ -294,16 +311,40 @@ int kvi_range_tombstones_change(const kvi_mem *mem, const kvi_range_tombstones *
     seqs = kvi_mem_zalloc(mem, most, sizeof *seqs);
     list = kvi_mem_zalloc(mem, most, sizeof *list);
     if (seqs && list)
-        err = change_list(base, e, list, seqs, &left);
+        err = change_list(base, first, e, list, seqs, &left);
     else
         (void)kvi_error_set(err, "cannot allocate memory for %zu deleted ranges", most);
-    if (!err && left > 0)
-        err = ranges_new(mem, list, left, out);
-    else if (!err)
-        *out = NULL;
+    if (!err && left > 0) {
+        err = ranges_new(mem, list, left, kept, out);
+    } else if (!err) {
+        kvi_range_tombstones_ref(kept);
+        *out = kept;
+    }
     kvi_mem_free(mem, seqs);
     kvi_mem_free(mem, list);
     return err;
+}
+
+int kvi_range_tombstones_change(const kvi_mem *mem, const kvi_range_tombstones *base,
+                                const kvi_range_tombstone_edit *e, kvi_range_tombstones **out)
+{
+    return change_above(mem, base, NULL, e, out);
+}
+
+int kvi_range_tombstones_stack(const kvi_mem *mem, kvi_range_tombstones *base,
+                               const kvi_range_tombstone_edit *e, kvi_range_tombstones **out)
+{
+    uint64_t count = kvi_range_tombstone_edit_added(e), removed = KVI_RANGE_TOMBSTONE_NONE;
+    kvi_range_tombstones *kept = base;
+
+    for (uint32_t i = 0; i < kvi_range_tombstone_edit_removed(e); i++)
+        removed = kvi_min_u64(removed, kvi_range_tombstone_edit_removed_at(e, i));
+    while (kept && (kept->count < KVI_RANGE_RUN_RATIO * count ||
+                    kvi_range_tombstones_last(kept) >= removed)) {
+        count += kept->count;
+        kept = kept->older;
+    }
+    return change_above(mem, base, kept, e, out);
 }
 
 void kvi_range_tombstones_ref(kvi_range_tombstones *s)
@@ -328,6 +369,7 @@ void kvi_range_tombstones_unref(kvi_range_tombstones *s)
         return;
     for (uint32_t i = 0; i < s->count; i++)
         kvi_range_tombstone_unref(s->list[i]);
+    kvi_range_tombstones_unref(s->older);
     kvi_mem_free(s->mem, s->seqs);
     kvi_mem_free(s->mem, s);
 }
@@ -347,15 +389,31 @@ bool kvi_range_tombstones_eq(const kvi_range_tombstones *a, const kvi_range_tomb
 {
     if (a == b)
         return true;
-    if (!a || !b || a->count != b->count)
+    if (!a || !b || a->total != b->total)
         return false;
-    for (uint32_t i = 0; i < a->count; i++) {
-        const kvi_range_tombstone *x = a->list[i], *y = b->list[i];
+    for (uint32_t i = 0; i < a->total; i++) {
+        const kvi_range_tombstone *x = kvi_range_tombstones_at(a, i);
+        const kvi_range_tombstone *y = kvi_range_tombstones_at(b, i);
 
         if (x->seq != y->seq || !kvi_slice_eq(x->from, y->from) || !kvi_slice_eq(x->to, y->to))
             return false;
     }
     return true;
+}
+
+uint32_t kvi_range_tombstones_upto(const kvi_range_tombstones *s, uint64_t seq)
+{
+    uint32_t low = 0, high = kvi_range_tombstones_count(s);
+
+    while (low < high) {
+        uint32_t middle = low + (high - low) / 2;
+
+        if (kvi_range_tombstones_at(s, middle)->seq <= seq)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    return low;
 }
 
 /* --- lookups ------------------------------------------------------------------------------ */

@@ -13,6 +13,10 @@
  *    the same tombstones apply to all keys. A segment tree over the fragments finds them (Bentley,
  *    "Solutions to Klee's rectangle problems", 1977): n tombstones take O(n log n) space, however
  *    they overlap, and a lookup takes O(log² n) steps.
+ * 4. A snapshot can keep any number of tombstones in a version. So a set is a stack of runs, each
+ *    with its own fragments, and a change builds only the newest runs again (Bentley and Saxe,
+ *    "Decomposable searching problems", 1980). A run has at least KVI_RANGE_RUN_RATIO times as many
+ *    tombstones as the next newer one. The set of a memtable is one run.
  */
 #ifndef KVI_MEMTABLE_RANGE_TOMBSTONES_H
 #define KVI_MEMTABLE_RANGE_TOMBSTONES_H
@@ -24,6 +28,9 @@
 
 /* Limit of a set, and of the edits of a manifest. */
 #define KVI_RANGE_TOMBSTONES_MAX (UINT32_C(1) << 24)
+
+#define KVI_RANGE_RUN_RATIO 8u
+#define KVI_RANGE_RUNS_MAX  9u /* follows from the ratio and the limit of a set */
 
 #define KVI_RANGE_TOMBSTONE_NONE UINT64_MAX
 
@@ -92,10 +99,14 @@ static inline uint64_t kvi_range_tombstone_edit_removed_at(const kvi_range_tombs
 
 /* --- sets --------------------------------------------------------------------------------- */
 
+/** The newest run of a set, which also stands for the whole set. */
 typedef struct kvi_range_tombstones {
     kvi_retired retired;
     _Atomic uint32_t refs;
     const kvi_mem *mem;
+    struct kvi_range_tombstones *older; /* referenced; the set of all older runs, or NULL */
+    uint32_t total;                     /* tombstones of this run and the older ones */
+    size_t bytes; /* memory of this run and the older ones, with their tombstones */
     uint32_t count, edge_count;
     kvi_range_tombstone **list; /* ascending by sequence */
     kvi_slice *edges;           /* bounds of all ranges: ascending, distinct */
@@ -110,6 +121,10 @@ typedef struct kvi_range_tombstones {
 int kvi_range_tombstones_change(const kvi_mem *mem, const kvi_range_tombstones *base,
                                 const kvi_range_tombstone_edit *e, kvi_range_tombstones **out)
     KVI_NODISCARD;
+/** Does the same, but shares older runs with base. kvi_range_tombstones_change() makes one run. */
+int kvi_range_tombstones_stack(const kvi_mem *mem, kvi_range_tombstones *base,
+                               const kvi_range_tombstone_edit *e, kvi_range_tombstones **out)
+    KVI_NODISCARD;
 /** NULL is allowed, here and below. */
 void kvi_range_tombstones_ref(kvi_range_tombstones *s);
 void kvi_range_tombstones_unref(kvi_range_tombstones *s);
@@ -118,8 +133,20 @@ void kvi_range_tombstones_retire(kvi_epoch *e, kvi_range_tombstones *s);
 
 static inline uint32_t kvi_range_tombstones_count(const kvi_range_tombstones *s)
 {
-    return s ? s->count : 0;
+    return s ? s->total : 0;
 }
+
+/** Returns tombstone i of the set, in the order of their sequences. */
+static inline kvi_range_tombstone *kvi_range_tombstones_at(const kvi_range_tombstones *s,
+                                                           uint32_t i)
+{
+    while (i < s->total - s->count)
+        s = s->older;
+    return s->list[i - (s->total - s->count)];
+}
+
+/** Returns the number of tombstones of the set with a sequence up to seq. */
+uint32_t kvi_range_tombstones_upto(const kvi_range_tombstones *s, uint64_t seq);
 
 /** Returns the sequence of the newest tombstone. */
 static inline uint64_t kvi_range_tombstones_last(const kvi_range_tombstones *s)
@@ -129,6 +156,8 @@ static inline uint64_t kvi_range_tombstones_last(const kvi_range_tombstones *s)
 
 /** Returns whether both sets have the same tombstones. */
 bool kvi_range_tombstones_eq(const kvi_range_tombstones *a, const kvi_range_tombstones *b);
+
+/* --- lookups in one run, without the older ones --------------------------------------------- */
 
 /** Returns the fragment of key: the number of edges at or below it. hint: a fragment of s that may
  *  be the result. */

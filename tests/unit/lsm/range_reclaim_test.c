@@ -156,6 +156,89 @@ ENGINE_TEST(too_many_make_writers_of_more_wait_but_not_for_a_snapshot)
     }
 }
 
+static uint64_t allocated; /* bytes in all, freed or not */
+
+static void *counted_resize(void *user, void *old, size_t bytes)
+{
+    (void)user;
+    allocated += bytes;
+    return realloc(old, bytes);
+}
+
+static void *counted_alloc(void *user, size_t bytes)
+{
+    return counted_resize(user, NULL, bytes);
+}
+
+static void counted_free(void *user, void *p)
+{
+    (void)user;
+    free(p);
+}
+
+#define MANY 8192u /* ranges that one snapshot keeps */
+
+/* Deletes the ranges from..to of MANY. Sets cost to the allocated bytes and the checks of each. */
+static void delete_many(unsigned from, unsigned to, uint64_t cost[2])
+{
+    uint64_t bytes = allocated, checks = atomic_load(&t.l->stats.range_checks);
+
+    for (unsigned i = from; i < to; i++) {
+        unsigned key = 2 * (i * 7919 % MANY);
+
+        engine_delete_range(&t, key, key + 1);
+        if (i % 32 == 31) {
+            OK(engine_flush(&t));
+            engine_idle(&t);
+        }
+    }
+    cost[0] = (allocated - bytes) / (to - from);
+    cost[1] = (atomic_load(&t.l->stats.range_checks) - checks) / (to - from);
+}
+
+Test(lsm_range_reclaim, cost_does_not_grow_under_a_snapshot, .fini = teardown)
+{
+    static kvi_mem mem;
+    kv_allocator counted = KV_ALLOCATOR_INIT;
+    uint64_t first[2], last[2];
+    kvi_lsm_snapshot snap;
+    size_t held;
+
+    counted.alloc = counted_alloc;
+    counted.resize = counted_resize;
+    counted.free = counted_free;
+    kvi_mem_init(&mem, &counted);
+    engine_begin(&t);
+    t.env.os.mem = &mem;
+    t.options.shape.segment_bytes = 256 << 10;
+    engine_open(&t);
+    engine_put_all(&t, 0, ALL, 1);
+    engine_put(&t, 2 * MANY, 1); /* the last table overlaps all further ranges */
+    OK(engine_flush(&t));
+    held = kvi_budget_held(&t.budget, KVI_BUDGET_TABLE);
+    kvi_lsm_snapshot_take(t.l, &snap);
+    delete_many(0, MANY / 8, first);
+    delete_many(MANY / 8, MANY, last);
+    cr_assert_leq(last[0], 2 * first[0], "the cost grows: %llu bytes, at first %llu",
+                  (unsigned long long)last[0], (unsigned long long)first[0]);
+    cr_assert_leq(last[1], 2 * first[1], "the cost grows: %llu checks, at first %llu",
+                  (unsigned long long)last[1], (unsigned long long)first[1]);
+    cr_assert_eq(engine_stats(&t).deleted_ranges, MANY);
+    cr_assert_gt(kvi_budget_held(&t.budget, KVI_BUDGET_TABLE),
+                 held + MANY * sizeof(kvi_range_tombstone));
+    engine_check_at(&t, 0, ALL, 1, snap.seq);
+    for (unsigned round = 0; round < 2; round++) {
+        for (unsigned i = 0; i < ALL; i += 2) {
+            engine_check_none(&t, i, i + 1);
+            engine_check(&t, i + 1, i + 2, 1);
+        }
+        if (round == 0)
+            kvi_lsm_snapshot_drop(t.l, &snap);
+        engine_idle(&t);
+    }
+    cr_assert_eq(engine_stats(&t).deleted_ranges, 0);
+}
+
 /* The only table with the ranges cannot be rewritten. Writers of further ranges do not wait for
  * that, and other background work continues. */
 ENGINE_TEST(too_many_on_a_full_disk_stall_no_writer)

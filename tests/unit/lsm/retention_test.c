@@ -247,7 +247,7 @@ Test(lsm_retention, deleted_ranges_hide_as_newer_entries_do, .init = setup, .fin
         cr_assert_eq(sift_one(&s, key, &(entry){35, KVI_KIND_PUT, 0}).kind, NOTHING);
         cr_assert_eq(sift_one(&s, key, &(entry){25, KVI_KIND_PUT, 0}).kind, KVI_KIND_PUT);
         cr_assert_eq(sift_one(&s, key + 4, &(entry){35, KVI_KIND_PUT, 0}).kind, KVI_KIND_PUT);
-        cr_assert_eq(s.place, 2); /* after the range */
+        cr_assert_eq(s.places[0], 2); /* after the range */
         s.any = false;
         cr_assert_eq(sift_one(&s, key, &(entry){35, KVI_KIND_PUT, 0}).kind,
                      in_range ? NOTHING : KVI_KIND_PUT);
