@@ -353,6 +353,27 @@ void kvi_lsm_pick_compaction(const kvi_version *v, const kvi_lsm_sizes *shape, b
     out->trivial = !rewrite && lower_count(out) == 0 && disjoint(&out->run[0]);
 }
 
+void kvi_lsm_pick_limit(const kvi_version *v, const kvi_lsm_sizes *shape, uint64_t left,
+                        kvi_lsm_pick *pick)
+{
+    const kvi_lsm_run *from = &pick->run[pick->level], *beneath;
+    uint64_t cover = kvi_min_u64(kvi_lsm_pick_overlap_max(shape), left / 2), most;
+
+    KVI_ASSERT(pick->level > 0 && pick->to == pick->level + 1 && from->count > 0);
+    if (kvi_lsm_pick_bytes(pick) <= left)
+        return;
+    beneath = &pick->run[pick->to];
+    most = beneath->count ? beneath->files[beneath->count - 1]->size : 0;
+    most += cover; /* with more than that under it, a rewrite splits the table */
+    if (from->count == 1 && kvi_lsm_run_bytes(beneath) > most && from->files[0]->size <= left) {
+        kvi_lsm_pick_rewrite(v, pick->level, (uint32_t)(from->files - v->level[pick->level].files),
+                             pick);
+        pick->cover = kvi_max_u64(cover, 1);
+    } else {
+        pick->level = KVI_LSM_PICK_NONE;
+    }
+}
+
 void kvi_lsm_pick_overfull(const kvi_version *v, const kvi_lsm_sizes *shape, uint64_t left,
                            kvi_lsm_pick *out)
 {

@@ -26,27 +26,6 @@ static void pick_table(const kvi_version *v, uint32_t level, uint32_t at, kvi_ls
     out->trivial = out->run[out->to].count == 0 && any_beneath(v, level + 2, f);
 }
 
-void kvi_lsm_pick_limit(const kvi_version *v, const kvi_lsm_sizes *shape, uint64_t left,
-                        kvi_lsm_pick *pick)
-{
-    const kvi_lsm_run *from = &pick->run[pick->level], *beneath;
-    uint64_t cover = kvi_min_u64(kvi_lsm_pick_overlap_max(shape), left / 2), most;
-
-    KVI_ASSERT(pick->level > 0 && pick->to == pick->level + 1 && from->count > 0);
-    if (kvi_lsm_pick_bytes(pick) <= left)
-        return;
-    beneath = &pick->run[pick->to];
-    most = beneath->count ? beneath->files[beneath->count - 1]->size : 0;
-    most += cover; /* with more than that under it, a rewrite splits the table */
-    if (from->count == 1 && kvi_lsm_run_bytes(beneath) > most && from->files[0]->size <= left) {
-        kvi_lsm_pick_rewrite(v, pick->level, (uint32_t)(from->files - v->level[pick->level].files),
-                             pick);
-        pick->cover = kvi_max_u64(cover, 1);
-    } else {
-        pick->level = KVI_LSM_PICK_NONE;
-    }
-}
-
 /** Picks the table below level 0 with the largest share of deletes. */
 static void pick_deletes(const kvi_version *v, const kvi_lsm_sizes *shape, bool hidden,
                          uint64_t left, kvi_lsm_pick *out)
