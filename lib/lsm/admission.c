@@ -106,11 +106,14 @@ static bool has_snapshots(kvi_lsm *l)
  *  KV_OK: it may have one. Requires `write_lock`. */
 static int wait_in_full_memory(kvi_lsm *l, kvi_lsm_write *w)
 {
+    /* After a failure, only further deletes can make the outputs of background work smaller. */
+    bool waits = !kvi_lsm_disk_space_in_backoff(l);
+
     if (!w->needed && !kvi_lsm_disk_space_is_freed_by(l, w))
         return wait_for_space(l, w);
-    if (l->imm_count > 0)
+    if (waits && l->imm_count > 0)
         return stall(l, w, KVI_LSM_STALL_DISK_SPACE, &l->flush_task);
-    if (!background_rests(l))
+    if (waits && !background_rests(l))
         return stall(l, w, KVI_LSM_STALL_DISK_SPACE, &l->clean_task);
     if (w->needed || !kvi_lsm_disk_space_is_nearly_gone(l) || !has_snapshots(l))
         return KV_OK;

@@ -20,7 +20,7 @@
  * 6. The tombstone of a long key is as large as the entry that it hides. So while a store in memory
  *    is low on space, deletes get another memtable only after background work has processed the
  *    earlier ones. If a snapshot prevents that, they are refused before they take the space that
- *    compactions need after its end.
+ *    compactions need after its end. If background work fails for lack of space, they go on.
  *
  * Any thread may call these functions, unless they say otherwise.
  */

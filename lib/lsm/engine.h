@@ -259,7 +259,7 @@ void kvi_lsm_waiters_wake(kvi_list *waiters, int result);
 /** Keeps this thread's error detail for kvi_lsm_restore_failure_detail(). Requires `write_lock`. */
 void kvi_lsm_save_failure_detail(kvi_lsm *l);
 /** Lets stalled writers try again (KVI_AGAIN). kvi_lsm_fail_stalled() makes them fail with err and
- *  this thread's detail. The caller holds no lock. */
+ *  this thread's detail, unless a store in memory is full. The caller holds no lock. */
 void kvi_lsm_unstall(kvi_lsm *l);
 /** Lets stalled writers try again if no background task is running: what the last one released may
  *  be enough. Called after each step of background work. */

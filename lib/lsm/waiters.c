@@ -86,7 +86,12 @@ void kvi_lsm_unstall_idle(void *lsm)
 void kvi_lsm_fail_stalled(kvi_lsm *l, int err)
 {
     KVI_ASSERT(err < 0);
-    wake_list(l, &l->stalled, err);
+    /* In a full store in memory, deletes may go on without the work that has failed. Admission
+     * refuses the other writers (disk_space.h, 3 and 6). */
+    if (l->ephemeral && err == KV_ENOSPC && atomic_load(&l->broken) == KV_OK)
+        kvi_lsm_unstall(l);
+    else
+        wake_list(l, &l->stalled, err);
 }
 
 void kvi_lsm_fail_flushes(kvi_lsm *l, int err)
