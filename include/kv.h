@@ -551,8 +551,9 @@ typedef struct kv_options {
     void *user;                    /* passed to log and merge */
     /* Limit for the store's files in bytes, at least the memory budget; 0: the whole disk. Puts
        beyond it fail with KV_ENOSPC, as on a full disk. The limit includes a reserve that
-       compactions and deletes need: as much as the tables take, or with many tables about twice the
-       memory budget. In-memory stores support neither this limit nor write_rate. */
+       compactions and deletes need: at most twice the memory budget or, if that is more, one budget
+       and four times the largest table file. A larger compaction runs only if there is space, and
+       reserves it meanwhile. In-memory stores support neither this limit nor write_rate. */
     uint64_t disk;
     /* Rate limit for flushes and compactions, bytes per second, at least 64 KiB; 0: none. It does
        not apply to the log, but writers are throttled if flushes or compactions fall behind. */

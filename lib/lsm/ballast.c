@@ -4,20 +4,34 @@
 #include "lsm/ballast.h"
 
 #include "lsm/engine.h"
+#include "lsm/pick.h"
 #include "manifest/dir_listing.h"
 
 #define BYTES_LEAST (UINT64_C(256) << 10)
 #define BYTES_MOST  (UINT64_C(64) << 20) /* some file systems have to write them */
 
+static uint64_t largest_table_bytes(kvi_lsm *l)
+{
+    kvi_version *v = kvi_lsm_version_current(l);
+    uint64_t bytes = 0;
+
+    for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
+        for (uint32_t i = 0; i < v->level[level].count; i++)
+            bytes = kvi_max_u64(bytes, v->level[level].files[i]->size);
+    kvi_version_unref(v);
+    return bytes;
+}
+
 /* Returns the size of the ballast: enough for the next log segments, a flush of all memtables, and
- * a rewrite of the largest tables. */
-static uint64_t wanted_bytes(const kvi_lsm *l, uint64_t left)
+ * a rewrite of the largest tables. Tables may be much larger than their usual size, and nothing
+ * frees their space without that rewrite. */
+static uint64_t wanted_bytes(kvi_lsm *l, uint64_t left)
 {
     uint64_t memory = (uint64_t)l->shape.segment_bytes + l->shape.memtable_bytes;
-    /* That is enough for kvi_lsm_pick_limit(). */
-    uint64_t tables = 4 * (uint64_t)l->shape.table_bytes;
+    uint64_t tables = KVI_LSM_PICK_SPLIT_TABLES * (uint64_t)l->shape.table_bytes;
     uint64_t most = kvi_max_u64(BYTES_LEAST, kvi_min_u64(2 * memory + tables, BYTES_MOST));
 
+    most = kvi_max_u64(most, KVI_LSM_PICK_SPLIT_TABLES * largest_table_bytes(l));
     return kvi_min_u64(left - left / 8, most) / KVI_LSM_BALLAST_CHUNK * KVI_LSM_BALLAST_CHUNK;
 }
 

@@ -91,6 +91,22 @@ static int pick_for_writers(const kvi_lsm *l, const kvi_version *v, kvi_lsm_pick
                                     "the disk is full; free disk space");
 }
 
+/** If the compaction of level 0 does not fit into the free space, picks a table of level 1 to go
+ *  down first (disk_space.h, 7). While space is low, kvi_lsm_pick_reclaim() has decided that. */
+static void pick_under_level0(kvi_lsm *l, const kvi_version *v, kvi_lsm_pick *p)
+{
+    kvi_lsm_pick first = {.level = KVI_LSM_PICK_NONE};
+    uint64_t left;
+
+    if (p->level != 0 || atomic_load(&l->disk_space.low))
+        return;
+    left = kvi_lsm_disk_space_for_compaction(l, v);
+    if (kvi_lsm_pick_bytes(p) > left)
+        kvi_lsm_pick_way_clear(v, &l->shape, left, p, &first);
+    if (first.level != KVI_LSM_PICK_NONE)
+        *p = first;
+}
+
 /** Leaves only the oldest tables of level 0 in the pick, if larger compactions lacked file
  *  descriptors, or if the output may not fit into the free space: level 0 may have grown since the
  *  reserve was measured. If not even the oldest table fits, only deletes in newer tables can make
@@ -124,6 +140,8 @@ int kvi_lsm_compact_choose(kvi_lsm *l, const kvi_version *v, const kvi_lsm_reten
 
     *request = pick_in_turn(l, v, retention, out);
     r = pick_for_writers(l, v, out);
+    if (!*request)
+        pick_under_level0(l, v, out);
     pick_oldest(l, v, out);
     return r;
 }

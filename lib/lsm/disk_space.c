@@ -16,8 +16,6 @@
 #define WORK_BYTES      (UINT64_C(768) << 10) /* buffers of a flush and a compaction */
 /* Keys in those buffers, and in the bounds and indexes of the parts of a table that is split. */
 #define WORK_KEYS       96u
-/* Tables in the smallest compaction that is always possible (kvi_lsm_pick_limit()). */
-#define SPLIT_TABLES    4u
 /* Bytes that a delete frees by assumption, if average entries are smaller or unknown. */
 #define ENTRY_LEAST     64u
 
@@ -57,18 +55,20 @@ static extremes extremes_of(const kvi_version *v)
     return most;
 }
 
-/** Returns the size of the largest compaction that may be necessary. It takes all of levels 0 and
- *  1, or one table of a lower level with the tables under it. A table that lies over more is split
- *  first (pick.h), and a table exceeds its target size by one entry at most. A running compaction
- *  may be larger, if there was space for it. */
-static uint64_t compaction_bytes(const kvi_lsm *l, const kvi_version *v)
+/** Returns the size of the largest compaction to keep space for. meanwhile: the rest of the
+ *  reserve. A usual compaction takes all of levels 0 and 1, or one table of a lower level with the
+ *  tables under it. A table exceeds its target size by one entry at most. Within the limit of the
+ *  reserve, such work is divided, down to a few tables (pick.h). A running compaction may be
+ *  larger, if there was space for it. */
+static uint64_t compaction_bytes(const kvi_lsm *l, const kvi_version *v, uint64_t meanwhile)
 {
     uint64_t upper = v->level[0].bytes + v->level[1].bytes;
     uint64_t table = l->shape.table_bytes + l->shape.memtable_bytes;
     uint64_t lower = kvi_lsm_pick_overlap_max(&l->shape) + 2 * table;
-    uint64_t least = SPLIT_TABLES * extremes_of(v).table;
-    uint64_t next =
-        kvi_min_u64(kvi_version_bytes(v), kvi_max_u64(kvi_max_u64(upper, lower), least));
+    uint64_t most = l->shape.reserve_bytes - kvi_min_u64(meanwhile, l->shape.reserve_bytes);
+    uint64_t usual = kvi_min_u64(kvi_max_u64(upper, lower), most);
+    uint64_t least = KVI_LSM_PICK_SPLIT_TABLES * extremes_of(v).table;
+    uint64_t next = kvi_min_u64(kvi_version_bytes(v), kvi_max_u64(usual, least));
 
     return kvi_max_u64(next, atomic_load(&l->disk_space.compacting));
 }
@@ -104,8 +104,9 @@ static uint64_t entry_bytes(const kvi_version *v)
 static uint64_t reserve_bytes(kvi_lsm *l)
 {
     kvi_version *v = kvi_lsm_version_current(l);
-    uint64_t bytes = compaction_bytes(l, v) + meanwhile_bytes(l, v);
+    uint64_t bytes = meanwhile_bytes(l, v);
 
+    bytes += compaction_bytes(l, v, bytes);
     atomic_store(&l->disk_space.entry_bytes, entry_bytes(v));
     kvi_version_unref(v);
     return bytes;
@@ -232,7 +233,7 @@ bool kvi_lsm_disk_space_has_half_reserve(kvi_lsm *l)
     if (!kvi_lsm_disk_space_is_low(l) || bytes_left(l) <= atomic_load(&l->disk_space.reserve) / 2)
         return false;
     v = kvi_lsm_version_current(l);
-    needed = compaction_bytes(l, v);
+    needed = compaction_bytes(l, v, meanwhile_bytes(l, v));
     kvi_version_unref(v);
     return kvi_lsm_disk_space_available(l) > needed;
 }

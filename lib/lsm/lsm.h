@@ -51,6 +51,7 @@ typedef struct kvi_lsm_sizes {
     uint64_t table_bytes; /* size at which a compaction starts another table */
     uint64_t level1_bytes;
     uint32_t level_ratio;
+    uint64_t reserve_bytes;  /* usual limit of the reserve (disk_space.h); default: two budgets */
     uint32_t level0_compact; /* number of tables in level 0 that triggers a compaction */
     uint32_t level0_stall;   /* number of tables in level 0 that stalls writers */
     uint64_t manifest_bytes; /* size at which the manifest is rewritten if most of it is edits */

@@ -105,6 +105,8 @@ static void derive_shape(kvi_lsm_sizes *s, size_t memory)
         s->level1_bytes = 16 * (uint64_t)s->memtable_bytes;
     if (!s->level_ratio)
         s->level_ratio = 10;
+    if (!s->reserve_bytes)
+        s->reserve_bytes = 2 * (uint64_t)memory;
     if (!s->level0_compact)
         s->level0_compact = LEVEL0_COMPACT;
     if (!s->overwrite_percent)

@@ -17,7 +17,9 @@
 #include "lsm/lsm.h"
 #include "manifest/version.h"
 
-#define KVI_LSM_PICK_NONE UINT32_MAX
+#define KVI_LSM_PICK_NONE         UINT32_MAX
+/* Tables in the smallest compaction that is always possible (kvi_lsm_pick_limit()). */
+#define KVI_LSM_PICK_SPLIT_TABLES 4u
 
 /** Adjacent files of one level; of level 0, all of them, newest first. */
 typedef struct kvi_lsm_run {
@@ -63,6 +65,13 @@ void kvi_lsm_pick_rewrite(const kvi_version *v, uint32_t level, uint32_t at, kvi
  *  because each one moves a table down a level or splits it. */
 void kvi_lsm_pick_reclaim(const kvi_version *v, const kvi_lsm_sizes *shape, bool hidden,
                           uint64_t left, uint64_t all, kvi_lsm_pick *out);
+
+/** Picks a table of level 1 that `top`, a pick of level 0, would rewrite, to go down first. Level 1
+ *  may be larger than left, and only the compactions below it can be split. That is of no use if
+ *  not even one table of each level fits. Then only deletes that meet their entries at once can
+ *  make the output small enough. Does nothing if *out is a pick already. */
+void kvi_lsm_pick_way_clear(const kvi_version *v, const kvi_lsm_sizes *shape, uint64_t left,
+                            const kvi_lsm_pick *top, kvi_lsm_pick *out);
 
 /** Picks a table below level 0 that may hide older entries, as kvi_lsm_pick_reclaim() does. */
 void kvi_lsm_pick_hiding(const kvi_version *v, const kvi_lsm_sizes *shape, uint64_t left,

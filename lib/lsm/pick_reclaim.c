@@ -62,12 +62,8 @@ static uint64_t largest_bytes(const kvi_lsm_run *run)
     return bytes;
 }
 
-/** Picks a table of level 1 that a compaction of level 0 would rewrite, to go down first. Level 1
- *  may be larger than the ballast, and only the compactions below it can be split. That is of no
- *  use if not even one table of each level fits. Then only deletes that meet their entries at once
- *  can make the output small enough. */
-static void pick_way_clear(const kvi_version *v, const kvi_lsm_sizes *shape, uint64_t left,
-                           const kvi_lsm_pick *top, kvi_lsm_pick *out)
+void kvi_lsm_pick_way_clear(const kvi_version *v, const kvi_lsm_sizes *shape, uint64_t left,
+                            const kvi_lsm_pick *top, kvi_lsm_pick *out)
 {
     const kvi_lsm_run *level1 = &top->run[1];
 
@@ -110,7 +106,7 @@ void kvi_lsm_pick_reclaim(const kvi_version *v, const kvi_lsm_sizes *shape, bool
     else
         kvi_lsm_pick_overfull(v, shape, left, out);
     if (tight && top.level == 0)
-        pick_way_clear(v, shape, left, &top, out);
+        kvi_lsm_pick_way_clear(v, shape, left, &top, out);
     if (tight && out->level == KVI_LSM_PICK_NONE)
         pick_deletes(v, shape, hidden, all, out);
     if (out->level == KVI_LSM_PICK_NONE)

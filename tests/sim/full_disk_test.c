@@ -7,6 +7,7 @@
  * 3. After most entries are deleted, there is space again without a restart.
  * 4. The store opens at every moment, however full the disk is.
  * 5. The same holds if other files took the rest of the disk while the store was closed.
+ * 6. When puts are refused, the reserve is within the limit that kv.h states.
  *
  * SEED: the first seed. SEEDS / 100 seeds run (sim/scale.h).
  */
@@ -14,7 +15,9 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "api/store.h"
 #include "base/hash.h"
+#include "lsm/engine.h"
 #include "sim/machine.h"
 #include "sim/scale.h"
 
@@ -165,6 +168,25 @@ static int put(disk_run *r, uint32_t key)
     return KV_OK;
 }
 
+/** The sizes are tiny, so half of the usual limit of the reserve stands for the budget. */
+static void check_reserve(disk_run *r)
+{
+    kvi_lsm *l = r->m.db->store->lsm;
+    kvi_version *v = kvi_lsm_version_current(l);
+    uint64_t budget = l->shape.reserve_bytes / 2, table = 0;
+    kv_statistics s = KV_STATISTICS_INIT;
+
+    for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
+        for (uint32_t i = 0; i < v->level[level].count; i++)
+            table = kvi_max_u64(table, v->level[level].files[i]->size);
+    kvi_version_unref(v);
+    cr_assert_eq(kv_stats(r->m.db, &s), KV_OK);
+    cr_assert_leq(s.disk_reserve, budget + kvi_max_u64(budget, 4 * table),
+                  "the reserve is %llu bytes, with a budget of %llu and tables of up to %llu",
+                  (unsigned long long)s.disk_reserve, (unsigned long long)budget,
+                  (unsigned long long)table);
+}
+
 /** Puts until the disk is full and stays full after a pause. Returns the first refused key. */
 static uint32_t fill(disk_run *r)
 {
@@ -184,6 +206,7 @@ static uint32_t fill(disk_run *r)
         in_a_row++;
         kvi_sim_clock_advance(&r->m.env.clock, PAUSE_NS);
     }
+    check_reserve(r);
     return key;
 }
 
@@ -320,6 +343,30 @@ Test(full_disk, deleting_large_values_frees_disk_space)
     for (uint64_t seed = first; seed < first + seeds; seed++) {
         run_large(seed, false);
         run_large(seed, true);
+    }
+}
+
+/* The sizes are in the proportions of a host's. Levels 0 and 1 together exceed the reserve. */
+Test(full_disk, compactions_are_divided_to_fit_the_reserve)
+{
+    uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(2 * WORTH, 1);
+    static disk_run r;
+
+    for (uint64_t seed = first; seed < first + seeds; seed++) {
+        kvi_lsm_sizes *s = &r.plan.shape;
+
+        begin(&r);
+        r.plan.options.compression = KV_COMPRESS_NONE;
+        r.value_max = VALUE_MAX;
+        r.capacity = 5 * DISK;
+        r.keeps_up = seed % 2 == 1;
+        r.in_order = seed % 4 == 0;
+        s->table_bytes = s->segment_bytes = s->memtable_bytes = 32 << 10;
+        s->level1_bytes = s->reserve_bytes = 16 * s->memtable_bytes;
+        s->level_ratio = 10;
+        s->level0_compact = 8;
+        s->level0_stall = 48;
+        run(&r, seed);
     }
 }
 
