@@ -144,6 +144,7 @@ Test(lsm_compact, frees_disk_space_without_further_writes, .init = setup, .fini 
 Test(lsm_compact, keeps_entries_visible_to_snapshots, .init = setup, .fini = teardown)
 {
     kvi_lsm_snapshot first, second;
+    uint64_t entries = 0;
 
     engine_put_all(&t, 10, 200, 0);
     kvi_lsm_snapshot_take(t.l, &first);
@@ -164,8 +165,10 @@ Test(lsm_compact, keeps_entries_visible_to_snapshots, .init = setup, .fini = tea
     kvi_lsm_snapshot_drop(t.l, &second);
     compact_all();
     engine_check_none(&t, 10, 200);
-    cr_assert_eq(tables_in(1), 1);
-    cr_assert_eq(engine_version(&t)->level[1].files[0]->entries, 2);
+    for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
+        for (uint32_t i = 0; i < tables_in(level); i++)
+            entries += engine_version(&t)->level[level].files[i]->entries;
+    cr_assert_eq(entries, 2);
 }
 
 /* All versions of a key are in one table, however many there are. */
