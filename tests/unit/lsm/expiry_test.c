@@ -156,7 +156,7 @@ Test(lsm_expiry, expiry_is_known_after_a_restart)
     engine_end(&t);
 }
 
-Test(lsm_expiry, an_idle_store_does_nothing)
+Test(lsm_expiry, an_idle_store_does_nothing_once_its_expired_values_are_gone)
 {
     kvi_sim_fs_counts before;
 
@@ -164,7 +164,10 @@ Test(lsm_expiry, an_idle_store_does_nothing)
     engine_put_all(&t, 0, 3000, 0);
     for (unsigned i = 3000; i < 6000; i++)
         put_expiring(i, 10000);
-    engine_idle(&t);
+    for (unsigned i = 0; i < 60; i++) {
+        engine_idle(&t);
+        kvi_sim_clock_advance(&t.env.clock, SECOND_NS);
+    }
     before = *kvi_sim_fs_get_counts(t.env.fs);
     for (unsigned i = 0; i < 1000; i++) {
         kvi_sim_clock_advance(&t.env.clock, SECOND_NS);
