@@ -180,6 +180,7 @@ static int compaction_begin(kvi_lsm *l, struct kvi_lsm_compaction **out)
     atomic_fetch_add(&l->unfinished, 1);
     c->reported_ns = kvi_os_mono_ns(l->env.clock);
     kvi_lsm_requested_admit(l);
+    kvi_lsm_garbage_watch_snapshots(l);
     c->version = kvi_lsm_version_current(l);
     kvi_version_edit_init(&c->edit, l->mem);
     kvi_buf_init(&c->last_key, l->mem);
@@ -421,6 +422,7 @@ static void compaction_failed(kvi_lsm *l, int err)
     }
     kvi_lsm_fail_stalled(l, err);
     kvi_lsm_requested_fail(l, err);
+    kvi_lsm_garbage_failed(l);
 }
 
 /** Returns whether tables were just removed, each of which is deleted in its own slice. */

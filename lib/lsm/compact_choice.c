@@ -50,13 +50,16 @@ static void pick(kvi_lsm *l, const kvi_version *v, const kvi_lsm_retention *rete
         kvi_lsm_pick_limit(v, &l->shape, left, out);
     kvi_lsm_ranges_pick(l, v, retention, left, out);
     if (out->level == KVI_LSM_PICK_NONE && !low_space)
-        kvi_lsm_pick_deleted(v, is_quiet(l), spare_disk_space(l), out);
+        kvi_lsm_pick_deleted(v, is_quiet(l), spare_disk_space(l),
+                             kvi_lsm_retention_first_reader(retention, 0), out);
     if (out->level == KVI_LSM_PICK_NONE && !low_space)
         kvi_lsm_expiry_pick(v, &l->shape, retention->now_ms, is_quiet(l), spare_disk_space(l), out);
     if (out->level == KVI_LSM_PICK_NONE && !low_space)
         kvi_lsm_read_compaction_pick(l, v, out);
     if (out->level == KVI_LSM_PICK_NONE && !low_space && l->store.layout == KV_PLACED)
         kvi_lsm_replaced_pick(l, v, left, out);
+    if (out->level == KVI_LSM_PICK_NONE)
+        kvi_lsm_garbage_pick(l, v, retention, left, out);
 }
 
 /** Lets requested compactions and the others take turns. */

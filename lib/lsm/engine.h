@@ -27,6 +27,7 @@
 #include "base/histogram.h"
 #include "lsm/damage.h"
 #include "lsm/disk_space.h"
+#include "lsm/garbage.h"
 #include "lsm/lsm.h"
 #include "lsm/rate_limit.h"
 #include "lsm/salvage.h"
@@ -134,6 +135,7 @@ struct kvi_lsm {
     kvi_lsm_disk_space disk_space;
     kvi_lsm_rate_limit rate_limit;
     kvi_lsm_damage damage;
+    kvi_lsm_garbage garbage;
     kvi_lsm_salvage salvage;     /* of the opening of this session */
     _Atomic uint64_t next_file;  /* next file number */
     _Atomic uint64_t published;  /* newest readable sequence */

@@ -4,9 +4,10 @@
  *
  * 1. A dead table with nothing older beneath it hides nothing, and is removed without being read.
  * 2. A stale table is rewritten within its level, without its expired entries.
- * 3. There is no timer: an idle store does nothing. Tables are checked after each flush and
- *    compaction. Once some have become stale or dead, the next writes, a read that finds an expired
- *    entry, or a call for the statistics also trigger a check (kvi_lsm_expiry_check() in lsm.h).
+ * 3. Tables are checked after each flush and compaction, and by a timer when the next one becomes
+ *    stale or dead (garbage.h). The timer does not follow a jump of the wall clock. So writes,
+ *    reads that find an expired entry, and the statistics trigger the check too
+ *    (kvi_lsm_expiry_check()).
  */
 #ifndef KVI_LSM_EXPIRY_H
 #define KVI_LSM_EXPIRY_H

@@ -225,11 +225,14 @@ static int renew(kvi_lsm_iter *it, const kvi_lsm_bounds *b, uint64_t seq)
 
 int kvi_lsm_iter_renew(kvi_lsm_iter *it, const kvi_lsm_bounds *b, uint64_t seq)
 {
+    uint64_t before = it->seq;
     int err;
 
     kvi_lsm_iter_enter(it);
     kvi_lsm_iter_claim(it);
     err = renew(it, b, seq);
+    if (it->seq != before)
+        kvi_lsm_garbage_snapshot_ended(it->l, before);
     if (!err)
         kvi_lsm_iter_end_loan(it);
     kvi_lsm_iter_leave(it);
@@ -240,14 +243,17 @@ int kvi_lsm_iter_renew(kvi_lsm_iter *it, const kvi_lsm_bounds *b, uint64_t seq)
 static void leave_lists(kvi_lsm_iter *it)
 {
     kvi_lsm *l = it->l;
-    bool held;
+    bool listed, held;
 
     kvi_os_mutex_lock(&l->snapshot_lock);
     kvi_list_remove(&it->link);
     held = l->snapshots.next == &it->own.link && it->own.seq < atomic_load(&l->published);
-    if (!kvi_list_empty(&it->own.link))
+    listed = !kvi_list_empty(&it->own.link);
+    if (listed)
         kvi_list_remove(&it->own.link);
     kvi_os_mutex_unlock(&l->snapshot_lock);
+    if (listed)
+        kvi_lsm_garbage_snapshot_ended(l, it->own.seq);
     /* Compaction can now drop deleted data that was only visible to this iterator. */
     if (held && !l->read_only && atomic_load(&l->ranged))
         kvi_lsm_task_request(&l->compact_task);

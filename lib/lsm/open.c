@@ -137,6 +137,7 @@ static void init_state(kvi_lsm *l)
     kvi_list_init(&l->snapshots);
     kvi_list_init(&l->iters);
     kvi_lsm_damage_init(&l->damage, jitter);
+    kvi_lsm_garbage_init(l);
     kvi_lsm_task_group_init(&l->task_group, l->env.exec, kvi_lsm_unstall_idle, l);
     kvi_lsm_task_init(&l->flush_task, &l->task_group, true, kvi_lsm_flush_run, l);
     kvi_lsm_task_init(&l->segment_task, &l->task_group, true, kvi_lsm_segment_run, l);
@@ -152,6 +153,7 @@ static void deinit_state(kvi_lsm *l)
     kvi_os_mutex_deinit(&l->write_lock);
     kvi_os_mutex_deinit(&l->snapshot_lock);
     kvi_lsm_damage_deinit(&l->damage);
+    kvi_lsm_garbage_deinit(l);
 }
 
 /** Returns the readahead of compactions. They read many tables at once, and their buffers should be

@@ -85,8 +85,10 @@ void kvi_lsm_pick_limit(const kvi_version *v, const kvi_lsm_sizes *shape, uint64
 /** Picks tables with many deletes in relation to the entries that have to be rewritten, when there
  *  is nothing else to do. So the space of deleted entries is reclaimed even if writes have stopped.
  *  quiet: there are hardly any writes now; otherwise level 0 waits until it is full. left: as
- *  above. Repeated picks end, as above. */
-void kvi_lsm_pick_deleted(const kvi_version *v, bool quiet, uint64_t left, kvi_lsm_pick *out);
+ *  above. Tables with deletes above oldest_seq, the oldest snapshot, wait for its end: their
+ *  compaction could drop no delete. Repeated picks end, as above. */
+void kvi_lsm_pick_deleted(const kvi_version *v, bool quiet, uint64_t left, uint64_t oldest_seq,
+                          kvi_lsm_pick *out);
 
 /** Picks count adjacent tables of a level to go down one level, with the tables under them. */
 void kvi_lsm_pick_down(const kvi_version *v, uint32_t level, kvi_version_file **files,

@@ -119,25 +119,28 @@ void kvi_lsm_pick_reclaim(const kvi_version *v, const kvi_lsm_sizes *shape, bool
  * go with them. Moving a table down when its level is full costs as much. */
 #define DELETES_WORTH 8u
 
-static bool is_worth(const kvi_lsm_pick *pick)
+static bool is_worth(const kvi_lsm_pick *pick, uint64_t oldest_seq)
 {
     uint64_t entries = 0, deletes = 0;
 
     for (uint32_t level = pick->level; level <= pick->to; level++)
         for (uint32_t i = 0; i < pick->run[level].count; i++) {
-            entries += pick->run[level].files[i]->entries;
-            deletes += level == pick->level ? pick->run[level].files[i]->deletes : 0;
+            const kvi_version_file *f = pick->run[level].files[i];
+
+            entries += f->entries;
+            deletes += level == pick->level && f->seq_max <= oldest_seq ? f->deletes : 0;
         }
     return deletes > 0 && deletes * DELETES_WORTH >= entries &&
            !kvi_lsm_pick_has_missing_ranges(pick);
 }
 
-void kvi_lsm_pick_deleted(const kvi_version *v, bool quiet, uint64_t left, kvi_lsm_pick *out)
+void kvi_lsm_pick_deleted(const kvi_version *v, bool quiet, uint64_t left, uint64_t oldest_seq,
+                          kvi_lsm_pick *out)
 {
     *out = (kvi_lsm_pick){.level = KVI_LSM_PICK_NONE};
     if (v->level[0].count > 0 && quiet) {
         (void)kvi_lsm_pick_level0(v, out);
-        if (is_worth(out) && kvi_lsm_pick_bytes(out) <= left)
+        if (is_worth(out, oldest_seq) && kvi_lsm_pick_bytes(out) <= left)
             return;
     }
     for (uint32_t level = 1; level + 1 < KVI_LSM_LEVELS; level++)
@@ -145,7 +148,7 @@ void kvi_lsm_pick_deleted(const kvi_version *v, bool quiet, uint64_t left, kvi_l
             if (v->level[level].files[i]->deletes == 0)
                 continue;
             pick_table(v, level, i, out);
-            if (is_worth(out) && kvi_lsm_pick_bytes(out) <= left)
+            if (is_worth(out, oldest_seq) && kvi_lsm_pick_bytes(out) <= left)
                 return;
         }
     *out = (kvi_lsm_pick){.level = KVI_LSM_PICK_NONE};

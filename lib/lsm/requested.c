@@ -112,9 +112,8 @@ static bool fits(const kvi_lsm *l, const kvi_version *v, uint64_t space, kvi_lsm
     return step->level != KVI_LSM_PICK_NONE;
 }
 
-/** Sets r->left. Picks the highest step that fits, unless out is NULL. */
-static void survey(const kvi_lsm *l, kvi_lsm_request *r, const kvi_version *v, uint64_t space,
-                   kvi_lsm_pick *out)
+void kvi_lsm_request_pick(const kvi_lsm *l, kvi_lsm_request *r, const kvi_version *v,
+                          uint64_t space, kvi_lsm_pick *out)
 {
     r->left = 0;
     for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
@@ -145,7 +144,7 @@ kvi_lsm_request *kvi_lsm_requested_pick(kvi_lsm *l, const kvi_version *v, uint64
     while ((r = first_request(l)) != NULL) {
         if (r->first_file == 0) /* its caller requests the task once more */
             return NULL;
-        survey(l, r, v, space, out);
+        kvi_lsm_request_pick(l, r, v, space, out);
         if (out->level != KVI_LSM_PICK_NONE)
             break;
         r->done = r->left == 0;
@@ -160,7 +159,7 @@ void kvi_lsm_requested_done(kvi_lsm *l, kvi_lsm_request *r, uint64_t read, uint6
 
     r->read += read;
     r->written += written;
-    survey(l, r, v, 0, NULL);
+    kvi_lsm_request_pick(l, r, v, 0, NULL);
     kvi_version_unref(v);
     wake_caller(l, r, KV_OK);
 }

@@ -48,6 +48,11 @@ void kvi_lsm_requested_admit(kvi_lsm *l);
 kvi_lsm_request *kvi_lsm_requested_pick(kvi_lsm *l, const struct kvi_version *v, uint64_t space,
                                         struct kvi_lsm_pick *out);
 
+/** Sets r->left. Picks the highest step that fits into `space`, unless out is NULL. *out has no
+ *  pick on entry. Also for a request that has no caller, with `first_file` set (garbage.h). */
+void kvi_lsm_request_pick(const kvi_lsm *l, kvi_lsm_request *r, const struct kvi_version *v,
+                          uint64_t space, struct kvi_lsm_pick *out);
+
 /** Wakes the caller after its step was installed. */
 void kvi_lsm_requested_done(kvi_lsm *l, kvi_lsm_request *r, uint64_t read, uint64_t written);
 

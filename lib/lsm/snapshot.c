@@ -28,6 +28,7 @@ void kvi_lsm_snapshot_drop(kvi_lsm *l, kvi_lsm_snapshot *s)
     kvi_os_mutex_lock(&l->snapshot_lock);
     kvi_list_remove(&s->link);
     kvi_os_mutex_unlock(&l->snapshot_lock);
+    kvi_lsm_garbage_snapshot_ended(l, s->seq);
     /* Deleted ranges that only it still needed may be removed now. */
     if (!l->read_only && atomic_load(&l->ranged))
         kvi_lsm_task_request(&l->compact_task);

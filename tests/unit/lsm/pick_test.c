@@ -399,7 +399,7 @@ static kvi_lsm_pick pick_deleted_if(bool quiet, uint64_t left)
     kvi_version_unref(w.version);
     w.version = NULL;
     OK(kvi_version_apply(w.base, &w.edit, &w.version));
-    kvi_lsm_pick_deleted(w.version, quiet, left, &p);
+    kvi_lsm_pick_deleted(w.version, quiet, left, UINT64_MAX, &p);
     return p;
 }
 
