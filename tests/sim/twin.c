@@ -13,6 +13,7 @@
 #define TRIM_EVERY    20000u
 #define SWEEP_BETWEEN 4u /* random operations after each size */
 #define SWEEP_RANGES  64u
+#define RUN_LITTERS   2u /* kinds of garbage at the end of a run; a sweep has all */
 #define MINUTE_NS     (60000 * KVT_NS_PER_MS)
 
 enum {
@@ -51,6 +52,7 @@ static const operation operations[] = {
     {NULL, kvt_twin_run_jobs, 260, 0, 0, 0, 0},
     {NULL, kvt_twin_flush, 5, 0, 0, 0, 0},
     {NULL, kvt_twin_compact, 2, 0, 0, 0, 0},
+    {NULL, kvt_twin_rest, 2, 0, 0, 0, 0},
     {NULL, kvt_twin_sync, 30, 0, 0, 0, 0},
     {NULL, kvt_twin_inspect, 20, 0, 0, 0, 0},
     {NULL, kvt_twin_refusals, 2, 0, 0, 0, 0},
@@ -117,7 +119,12 @@ static bool begin(kvt_twin *m)
 
 static bool end(kvt_twin *m, bool good)
 {
-    good = good && kvt_twin_check_copy(m, "the last scan", m->m.db, kvt_machine_now_ms(&m->m));
+    unsigned litters = m->kind == KVT_TWIN_SWEEP ? KVT_LITTERS : RUN_LITTERS;
+
+    good = good && kvt_twin_rest(m, 0) &&
+           kvt_twin_check_copy(m, "the last scan", m->m.db, kvt_machine_now_ms(&m->m));
+    for (unsigned i = 0; good && i < litters; i++)
+        good = kvt_twin_litter(m, litters == KVT_LITTERS ? i : kvt_twin_draw(m, KVT_LITTERS));
     if (m->m.db)
         good = kvt_twin_close(m, false) && good;
     kvt_machine_deinit(&m->m);

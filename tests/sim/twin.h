@@ -11,6 +11,8 @@
  *    (sim/sources.h). The twin does not know the meaning of a number, so it tries it as each.
  * 5. Each run and each session leaves out some operations. Otherwise a frequent one would hide the
  *    code that runs only without it, as a deleted range hides the short cuts of iterators.
+ * 6. Now and then, and at the end, the store is left alone. Then its tables must shrink to 1.5
+ *    times the live data plus a constant, and its memory must be within the budget.
  * One thread.
  */
 #ifndef KVT_SIM_TWIN_H
@@ -119,6 +121,8 @@ typedef struct kvt_twin {
     kvi_buf value;      /* of the current write */
     uint8_t *bounds[3]; /* each has space for any key */
     size_t longest;     /* value so far */
+    /* Of all sessions: the smallest block size, and the largest memtable, segment or write. */
+    uint64_t least_block_bytes, most_log_bytes;
     kv_result result;
     kvt_interruption interruption;
     int disk_error;                     /* that the disk may return to the current call, or KV_OK */

@@ -93,6 +93,7 @@ int kvt_twin_open_space(kvt_twin *m, kv *db, unsigned space, kv **out);
 bool kvt_twin_open(kvt_twin *m);
 /** Closes the iterators and frees the snapshots. */
 void kvt_twin_release_readers(kvt_twin *m);
+void kvt_twin_release_results(kvt_twin *m);
 /** Releases everything, and closes the store or kills its process. */
 bool kvt_twin_close(kvt_twin *m, bool kill);
 /** Restarts with a budget of n bytes; 0: any. */
@@ -121,6 +122,9 @@ const uint8_t *kvt_twin_value(kvt_twin *m, uint64_t write, size_t slot, uint32_t
 bool kvt_twin_is_full(kvt_twin *m, int err);
 /** Puts a value that never expires, and that differs from those of other writes. */
 bool kvt_twin_put_lasting(kvt_twin *m, unsigned space, size_t key);
+/** Put and delete a key of the default keyspace. */
+bool kvt_twin_put_sized(kvt_twin *m, size_t key, uint32_t len, uint64_t ttl_ms);
+bool kvt_twin_delete_key(kvt_twin *m, size_t key);
 bool kvt_twin_put(kvt_twin *m, uint64_t n);
 bool kvt_twin_put_value(kvt_twin *m, uint64_t n); /* of n bytes */
 bool kvt_twin_put_key(kvt_twin *m, uint64_t n);   /* of n bytes, if there is one */
@@ -136,6 +140,15 @@ bool kvt_twin_batch_ranges(kvt_twin *m, uint64_t n);  /* of n ranges, with puts 
 /* --- twin_ingest.c -------------------------------------------------------------------------- */
 
 bool kvt_twin_ingest(kvt_twin *m, uint64_t n); /* n adjacent keys */
+
+/* --- twin_rest.c ---------------------------------------------------------------------------- */
+
+#define KVT_LITTERS 24u
+
+/** Releases all readers, lets the store come to rest, and checks its files and its memory. */
+bool kvt_twin_rest(kvt_twin *m, uint64_t n);
+/** Replaces all data by much garbage of kind n, below KVT_LITTERS, and checks the store at rest. */
+bool kvt_twin_litter(kvt_twin *m, uint64_t n);
 
 /* --- twin_submit.c -------------------------------------------------------------------------- */
 

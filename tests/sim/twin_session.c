@@ -1,6 +1,8 @@
 /*
  * The sessions and keyspaces of a twin: opening, closing, killing, and dropping.
  */
+#include "api/store.h"
+#include "lsm/engine.h"
 #include "sim/twin_impl.h"
 
 #define READ_ONLY_MEMORY_MAX (64u << 20) /* the simulator fills each memtable that it allocates */
@@ -16,6 +18,18 @@ int kvt_twin_open_space(kvt_twin *m, kv *db, unsigned space, kv **out)
                              out);
 }
 
+/** Notes the sizes of this session, which its files keep in later ones. */
+static void note_sizes(kvt_twin *m)
+{
+    const kvi_lsm_sizes *s = &m->m.db->store->lsm->shape;
+
+    if (m->least_block_bytes == 0 || s->block_bytes < m->least_block_bytes)
+        m->least_block_bytes = s->block_bytes;
+    m->most_log_bytes =
+        kvi_max_u64(m->most_log_bytes, kvi_max_u64(s->memtable_bytes, s->segment_bytes));
+    m->most_log_bytes = kvi_max_u64(m->most_log_bytes, s->write_bytes);
+}
+
 bool kvt_twin_open(kvt_twin *m)
 {
     int r;
@@ -25,6 +39,8 @@ bool kvt_twin_open(kvt_twin *m)
     r = kvi_api_open(m->kind == KVT_TWIN_IN_MEMORY ? NULL : KVT_STORE_PATH, &m->plan.options,
                      &m->m.env.os, &m->plan.shape, &m->m.db);
     m->spaces[0] = m->m.db;
+    if (r == KV_OK)
+        note_sizes(m);
     for (unsigned s = 1; r == KV_OK && s < KVT_SPACES; s++)
         r = kvt_twin_open_space(m, m->m.db, s, &m->spaces[s]);
     return kvt_twin_expect(m, "kv_open", r, KV_OK);
@@ -46,14 +62,19 @@ void kvt_twin_release_readers(kvt_twin *m)
     }
 }
 
-/** Releases everything that keeps the store from closing. */
-static void let_go(kvt_twin *m)
+void kvt_twin_release_results(kvt_twin *m)
 {
-    kvt_twin_release_readers(m);
     for (size_t i = 0; i < KVT_LENT; i++)
         kv_result_free(&m->lent[i].result);
     CALL(m, kv_result_free)(&m->result);
     free_batch(m);
+}
+
+/** Releases everything that keeps the store from closing. */
+static void let_go(kvt_twin *m)
+{
+    kvt_twin_release_readers(m);
+    kvt_twin_release_results(m);
     for (unsigned s = 1; s < KVT_SPACES; s++) {
         (void)kv_close(m->spaces[s]);
         m->spaces[s] = NULL;

@@ -176,6 +176,16 @@ bool kvt_twin_put_lasting(kvt_twin *m, unsigned space, size_t key)
     return write_one(m, (change){PUT, space, key, 0, 16, KV_TTL_NONE, true});
 }
 
+bool kvt_twin_put_sized(kvt_twin *m, size_t key, uint32_t len, uint64_t ttl_ms)
+{
+    return write_one(m, (change){PUT, 0, key, 0, len, ttl_ms, true});
+}
+
+bool kvt_twin_delete_key(kvt_twin *m, size_t key)
+{
+    return write_one(m, deletion(0, key));
+}
+
 bool kvt_twin_put(kvt_twin *m, uint64_t n)
 {
     (void)n;
