@@ -6,7 +6,7 @@
  * 2. The files are not larger at the end than at the beginning.
  * 3. Finding the first live key reads only a few blocks, however many dead entries precede it.
  *    In a queue, it may also read the entries that were deleted since the last search.
- * 4. An idle store writes nothing.
+ * 4. An idle store does nothing, once its values have expired and its garbage is freed.
  *
  * SEED: the seed.
  */
@@ -142,7 +142,10 @@ static void leave_alone(steady *s)
 {
     kvi_sim_fs_counts before;
 
-    (void)kvi_sim_exec_run_all(&s->m.env.exec, 10000);
+    for (uint32_t i = 0; i < LIVE + 10; i++) {
+        kvi_sim_clock_advance(&s->m.env.clock, MINUTE_NS);
+        (void)kvi_sim_exec_run_all(&s->m.env.exec, 10000);
+    }
     before = *kvi_sim_fs_get_counts(s->m.env.fs);
     for (uint32_t i = 0; i < 100; i++) {
         kvi_sim_clock_advance(&s->m.env.clock, MINUTE_NS);
