@@ -12,9 +12,12 @@
 #include "sim/mishap.h"
 #include "sim/workload_impl.h"
 
-#define KEYS         500u
-#define INGEST_EVERY 16u /* operations */
-#define INGEST_KEYS  40u
+#define KEYS          500u
+#define INGEST_EVERY  16u /* operations */
+#define INGEST_KEYS   40u
+#define COMPACT_STEPS 6u
+#define REST_SECONDS  3u
+#define REST_JOBS     60u
 
 static const kvt_key_shape key_shape = {
     .count = KEYS, .len_max = 20, .long_len = 200, .letters = 5};
@@ -299,6 +302,37 @@ static bool do_flush(kvt_workload *w)
     return true;
 }
 
+static int count_down(void *steps, const kv_compact_report *report)
+{
+    (void)report;
+    return --*(uint64_t *)steps > 0 ? KV_OK : KV_ECANCELED;
+}
+
+/** Compacts the store or the keys from one on, and cancels that after a few steps. */
+static bool do_compact(kvt_workload *w)
+{
+    uint64_t steps = 1 + draw(w, COMPACT_STEPS);
+    kv_range range = KV_RANGE_INIT;
+    int err;
+
+    range.from = key_of(w, draw_key(w));
+    err = kv_compact(w->m.db, draw(w, 2) ? &range : NULL, count_down, &steps, NULL);
+    if (!expect(w, "compact", err, steps > 0 ? KV_OK : KV_ECANCELED))
+        return false;
+    w->written = w->synced = w->h.writes;
+    return true;
+}
+
+/** Writes nothing for a while, so that the store may begin to collect its garbage. */
+static bool do_rest(kvt_workload *w)
+{
+    for (unsigned second = 0; second < REST_SECONDS; second++) {
+        kvi_sim_clock_advance(&w->m.env.clock, KVI_SECOND_NS);
+        note(w, kvi_sim_exec_run_all(&w->m.env.exec, 1 + (size_t)draw(w, REST_JOBS)));
+    }
+    return true;
+}
+
 /** Like a node, makes the earlier writes durable first. */
 static bool do_ingest(kvt_workload *w)
 {
@@ -375,6 +409,10 @@ static bool step(kvt_workload *w)
     }
     if (dice < 966)
         return kvt_workload_delete_range(w);
+    if (dice < 969)
+        return do_compact(w);
+    if (dice < 973)
+        return do_rest(w);
     return do_get(w);
 }
 

@@ -1,9 +1,9 @@
 /*
  * Random operations on one store, with everything that changes the disk: puts, deletes, batches,
- * expiry, conditions, both durabilities, syncs, flushes, open snapshots and iterators, and
- * background tasks in random portions. Now and then the process ends or the power fails. Each
- * operation is recorded in a history, so that the contents of the disk can be checked at any
- * moment.
+ * expiry, conditions, both durabilities, syncs, flushes, kv_compact(), open snapshots and
+ * iterators, pauses, and background tasks in random portions. Now and then the process ends or the
+ * power fails. Each operation is recorded in a history, so that the contents of the disk can be
+ * checked at any moment.
  *
  * 1. The same settings and the same seed give the same calls and the same trace.
  * 2. written and synced are states of the history: all writes up to them are acknowledged with
