@@ -16,6 +16,7 @@
 
 #include <kv.h>
 
+#include <exception>
 #include <functional>
 #include <memory>
 #include <optional>
@@ -188,6 +189,40 @@ private:
  *  throw, and must not own a handle of its store. */
 using callback = std::function<void(int code, const result &)>;
 
+/** Follows a compaction. It cancels that by returning false, which throws KV_ECANCELED, or by an
+ *  exception, which is passed on. */
+using progress = std::function<bool(const kv_compact_report &)>;
+
+namespace detail
+{
+
+inline kv_compact_report compact(kv *db, const kv_range *keys, const progress &follow)
+{
+    struct call {
+        const progress &follow;
+        std::exception_ptr thrown; /* it must not pass through the library */
+    } state{follow, nullptr};
+    kv_compact_fn *step = [](void *user, const kv_compact_report *so_far) noexcept -> int {
+        auto *c = static_cast<call *>(user);
+
+        try {
+            return c->follow(*so_far) ? KV_OK : KV_ECANCELED;
+        } catch (...) {
+            c->thrown = std::current_exception();
+            return KV_ECANCELED;
+        }
+    };
+    kv_compact_report report = KV_COMPACT_REPORT_INIT;
+    const int code = kv_compact(db, keys, follow ? step : nullptr, &state, &report);
+
+    if (state.thrown)
+        std::rethrow_exception(state.thrown);
+    check(code);
+    return report;
+}
+
+} // namespace detail
+
 /** A set of keys. Any number of threads may use it at once. */
 class keyspace
 {
@@ -231,6 +266,14 @@ public:
         const kv_range bounds = keys.as_struct();
 
         check(kv_delete_range(handle(), &bounds, &op, nullptr));
+    }
+
+    /** Like store::compact(), for a range of this keyspace. */
+    kv_compact_report compact_range(const range &keys, const progress &follow = nullptr)
+    {
+        const kv_range bounds = keys.as_struct();
+
+        return detail::compact(handle(), &bounds, follow);
     }
 
     [[nodiscard]] cursor scan(const range &keys = {}, const snapshot &at = nullptr) const
@@ -340,6 +383,12 @@ public:
 
         check(kv_snapshot(handle(), &snap));
         return detail::adopt(snap, shared(), kv_snapshot_free);
+    }
+
+    /** Frees the space of deleted, replaced and expired values of all keyspaces now. */
+    kv_compact_report compact(const progress &follow = nullptr)
+    {
+        return detail::compact(handle(), nullptr, follow);
     }
 
     void sync() { check(kv_sync(handle())); }

@@ -103,6 +103,22 @@ void cursors_see_ranges_and_snapshots()
     assert(cursor.prev().value().key == "a" && !cursor.prev());
 }
 
+void compaction_frees_space_and_can_be_canceled()
+{
+    libkv::store db("compacted");
+    const auto stop = [](const kv_compact_report &) { return false; };
+    const auto fail = [&](const kv_compact_report &) { return !db.put("", "").empty(); };
+
+    db.put("a", std::string(20000, 'x'));
+    assert(code_of([&] { db.compact(stop); }) == KV_ECANCELED);
+    assert(code_of([&] { db.compact(fail); }) == KV_EINVAL);
+    assert(db.compact_range({"b", {}, {}}).bytes_read == 0);
+    db.erase("a");
+
+    const kv_compact_report report = db.compact();
+    assert(report.bytes_written < report.bytes_read && report.bytes_left == 0);
+}
+
 void a_store_is_closed_with_its_last_object()
 {
     {
@@ -156,6 +172,7 @@ int main()
         a_context_detects_another_write();
         siblings_are_read_but_not_got();
         cursors_see_ranges_and_snapshots();
+        compaction_frees_space_and_can_be_canceled();
         a_store_is_closed_with_its_last_object();
         a_keyspace_is_dropped_after_its_last_use();
         submitted_requests_call_back();
