@@ -1,5 +1,6 @@
 """The blocking calls, with the real library."""
 
+import os
 import socket
 import tempfile
 import threading
@@ -36,6 +37,22 @@ class StoreTest(unittest.TestCase):
         Store(self.top / "fast", Options(compression=libkv.COMPRESS_FAST)).close()
         with self.assertRaisesRegex(libkv.Error, "compression is 20"):
             Store(self.top / "wrong", Options(compression=20))
+
+    def test_compaction_frees_space_and_can_be_canceled(self) -> None:
+        def cancel(_: libkv.CompactReport) -> None:
+            raise KeyError
+
+        space = self.store.space("other")
+        space.put(b"a", os.urandom(20000))
+        self.store.flush()
+        self.assertRaises(KeyError, self.store.compact, progress=cancel)
+        self.assertEqual(space.compact_range(prefix=b"b").bytes_read, 0)
+        self.assertGreater(space.compact_range(stop=b"b").bytes_written, 20000)
+        space.delete(b"a")
+        steps: list[libkv.CompactReport] = []
+        report = self.store.compact(progress=steps.append)
+        self.assertGreater(report.bytes_read, report.bytes_written + 20000)
+        self.assertEqual((steps[-1], report.bytes_left), (report, 0))
 
     def test_conditions_and_contexts(self) -> None:
         first = self.store.put(b"k", b"1", condition=Condition.IF_ABSENT)

@@ -16,7 +16,7 @@ from .errors import (
     UncertainError,
 )
 from .options import COMPRESS_FAST, COMPRESS_NONE, Condition, Durability, Options, Policy
-from .result import Result
+from .result import CompactReport, Result
 from .store import Batch, Keyspace, Store
 
 __all__ = [
@@ -24,6 +24,7 @@ __all__ = [
     "COMPRESS_NONE",
     "Batch",
     "BusyError",
+    "CompactReport",
     "Condition",
     "ConflictError",
     "Durability",

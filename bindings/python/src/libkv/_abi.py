@@ -18,6 +18,7 @@ from ctypes import (
     c_uint32,
     c_uint64,
     c_void_p,
+    py_object,
     sizeof,
     string_at,
 )
@@ -160,7 +161,14 @@ class Request(Sized):
     _fields_ = [("call", c_uint8), ("key", Slice), ("value", Slice), ("op", POINTER(Op))]
 
 
+class CompactReport(Sized):
+    """kv_compact_report."""
+
+    _fields_ = [("bytes_read", c_uint64), ("bytes_written", c_uint64), ("bytes_left", c_uint64)]
+
+
 Done = CFUNCTYPE(None, c_void_p, c_uint64, c_int, POINTER(Result))
+Progress = CFUNCTYPE(c_int, py_object, POINTER(CompactReport))
 
 
 def slice_of(data: bytes) -> Slice:
@@ -207,6 +215,7 @@ def _load() -> CDLL:
         ("batch_free", None, handle),
         ("sync", c_int, handle),
         ("flush", c_int, handle),
+        ("compact", c_int, handle, POINTER(Range), Progress, py_object, POINTER(CompactReport)),
         ("checkpoint", c_int, handle, c_char_p),
         ("submit", c_int, handle, POINTER(Request), Done, c_void_p, POINTER(c_uint64)),
         ("cancel", c_int, handle, c_uint64),

@@ -21,6 +21,20 @@ class Result:
         return self.values[0] if self.values else None
 
 
+@dataclass(frozen=True)
+class CompactReport:
+    """The progress of a compaction, in bytes of tables."""
+
+    bytes_read: int  # of the tables that were replaced
+    bytes_written: int  # of those that took their place; the difference was freed
+    bytes_left: int  # of the tables that are still to be rewritten
+
+
+def report_of(report: _abi.CompactReport) -> CompactReport:
+    """Copies a report."""
+    return CompactReport(report.bytes_read, report.bytes_written, report.bytes_left)
+
+
 def result_of(call: int, code: int, result: _abi.Result) -> Result:
     """Copies the result of the call that has just ended on this thread, or raises its error."""
     if call != _abi.GET or code not in (ENOTFOUND, ESIBLINGS):

@@ -1,15 +1,21 @@
 """Stores, keyspaces and batches with blocking calls. Any number of threads may share a store."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Generator, Iterator
 from contextlib import contextmanager
 from ctypes import c_void_p
+from types import GeneratorType
+from typing import Any
 
 from . import _abi
 from ._abi import lib
 from ._session import PathName, Session
 from .errors import ENOTFOUND, ESIBLINGS, SiblingsError, check
 from .options import Condition, Durability, Options, Policy, milliseconds, write_struct
-from .result import Result, result_of
+from .result import CompactReport, Result, report_of, result_of
+
+Progress = Callable[[CompactReport], object]
+
+_SEND = _abi.Progress(GeneratorType.send)  # its user pointer is a generator
 
 
 class Batch:
@@ -30,6 +36,31 @@ class Batch:
 
 def _with_len(data: bytes) -> tuple[bytes, int]:
     return data, _abi.slice_of(data).len
+
+
+def _range(prefix: bytes, start: bytes, stop: bytes) -> _abi.Range:
+    return _abi.Range(
+        prefix=_abi.slice_of(prefix), start=_abi.slice_of(start), stop=_abi.slice_of(stop)
+    )
+
+
+def _follow(progress: Progress | None, raised: list[BaseException]) -> Generator[int, Any, None]:
+    """Receives the reports of a compaction, and cancels it after an exception.
+
+    A pending signal is handled as soon as Python code runs. A function would raise its
+    KeyboardInterrupt before it has reached `try`, and ctypes would ignore that. A generator
+    continues within `try`.
+    """
+    try:
+        while True:
+            so_far = yield 0
+            if progress:
+                progress(report_of(so_far.contents))
+    except GeneratorExit:
+        return
+    except BaseException as error:  # it cannot pass through the library
+        raised.append(error)
+        yield 1
 
 
 class Keyspace:
@@ -91,9 +122,7 @@ class Keyspace:
         An empty bound is no limit. Writes after the first step are not seen. A key with siblings
         raises SiblingsError.
         """
-        keys = _abi.Range(
-            prefix=_abi.slice_of(prefix), start=_abi.slice_of(start), stop=_abi.slice_of(stop)
-        )
+        keys = _range(prefix, start, stop)
         move = lib.kv_iter_prev if reverse else lib.kv_iter_next
         entry = _abi.Entry()
         iterator = self._session.open_iterator(self._handle, keys)
@@ -129,6 +158,29 @@ class Keyspace:
             finally:
                 lib.kv_batch_free(handle)
 
+    def _compact(self, keys: _abi.Range | None, progress: Progress | None) -> CompactReport:
+        report = _abi.CompactReport()
+        raised: list[BaseException] = []
+        steps = _follow(progress, raised)
+        next(steps)
+        with self._session:
+            code = lib.kv_compact(self._handle, keys, _SEND, steps, report)
+            if raised:
+                raise raised.pop()
+            check(code)
+        return report_of(report)
+
+    def compact_range(
+        self,
+        *,
+        prefix: bytes = b"",
+        start: bytes = b"",
+        stop: bytes = b"",
+        progress: Progress | None = None,
+    ) -> CompactReport:
+        """Like Store.compact(), for the keys of this keyspace that items() would yield."""
+        return self._compact(_range(prefix, start, stop), progress)
+
 
 class Store(Keyspace):
     """The store in a directory, or in memory if path is None. It is its own default keyspace."""
@@ -160,6 +212,15 @@ class Store(Keyspace):
         """Writes all data from memory to tables."""
         with self._session:
             check(lib.kv_flush(self._handle))
+
+    def compact(self, *, progress: Progress | None = None) -> CompactReport:
+        """Frees the space of deleted, replaced and expired values of all keyspaces now.
+
+        progress is called after every few tables, and must not close the store. An exception that
+        it raises cancels the call, and is passed on. So does KeyboardInterrupt. The work done so
+        far stays.
+        """
+        return self._compact(None, progress)
 
     def checkpoint(self, path: PathName) -> None:
         """Makes a backup in a new or empty directory, which can be opened as a store."""
