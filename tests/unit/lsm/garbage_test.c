@@ -175,6 +175,26 @@ GARBAGE_TEST(data_that_a_snapshot_pins_is_not_rewritten)
     cr_assert_lt(stored(), FILES / 10, "garbage is left");
 }
 
+/* The stores of the model test have range deletes, for which any reader's end wakes them. */
+GARBAGE_TEST(the_renewal_and_the_end_of_an_iterator_wake_an_idle_store)
+{
+    kv_iter *it;
+
+    put_files(KV_TTL_NONE);
+    OK(kv_iter_open(t.db, NULL, &it));
+    delete_contents(FILES / 2);
+    expect_sleep();
+    OK(kv_iter_renew(it, NULL));
+    (void)idle(5);
+    cr_assert_lt(stored(), FILES * 3 / 4, "garbage is left");
+    delete_contents(FILES);
+    expect_sleep();
+    cr_assert_geq(stored(), FILES / 2);
+    kv_iter_close(it);
+    (void)idle(5);
+    cr_assert_lt(stored(), FILES / 4, "garbage is left");
+}
+
 static void write_without_pause(unsigned seconds)
 {
     for (unsigned i = 0; i < 2 * seconds; i++) {
