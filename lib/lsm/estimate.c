@@ -67,11 +67,13 @@ static int add_table(kvi_lsm *l, part *p, kvi_version_file *f)
     err = kvi_lsm_tables_pin(&l->tables, f, &t);
     if (err)
         return err;
-    first = kvi_sst_table_blocks_before(t->table, p->from, &all);
-    end = kvi_sst_table_blocks_before(t->table, p->to, &all);
-    if (end - first < BLOCKS_COUNTED)
+    err = kvi_sst_table_blocks_before(t->table, p->from, &first, &all);
+    if (!err)
+        err = kvi_sst_table_blocks_before(t->table, p->to, &end, &all);
+    /* If the second call has found damage, it may have numbered the blocks differently. */
+    if (!err && end < first + BLOCKS_COUNTED)
         err = add_entries(p, f, t->table);
-    else
+    else if (!err)
         add_share(p, f, (double)(end - first) / all);
     kvi_lsm_table_unref(t);
     return err;

@@ -57,6 +57,7 @@ typedef struct kvi_lsm_sizes {
     uint64_t manifest_bytes; /* size at which the manifest is rewritten if most of it is edits */
     /* Replaced entries in levels 0 and 1, per 100 live ones, that trigger a compaction. */
     uint32_t overwrite_percent;
+    size_t whole_bytes; /* memory of the tables that are open whole (tables.h) */
 } kvi_lsm_sizes;
 
 typedef struct kvi_lsm_options {

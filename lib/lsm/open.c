@@ -439,6 +439,8 @@ int kvi_lsm_open(const kvi_lsm_options *o, kvi_lsm **out, bool *created)
     kvi_lsm_tables_init(&l->tables, &l->env, &l->sst, l->dir, l->epoch);
     if (o->tables_open)
         l->tables.open_max = o->tables_open;
+    if (l->shape.whole_bytes)
+        l->tables.whole_max = l->shape.whole_bytes;
     r = load(l, o, exists);
     if (r < 0)
         goto fail;

@@ -46,7 +46,7 @@ static void look_up(kvi_lsm_overwrites *g, kvi_lsm *l, kvi_version_file *older)
         uint32_t kept = 0;
 
         for (uint32_t i = 0; i < g->count; i++)
-            if (!kvi_sst_table_filter_has(t->table, g->hashes[i]))
+            if (!kvi_sst_table_filter_has(t->table, g->hashes[i], kvi_lsm_sliced(l)))
                 g->hashes[kept++] = g->hashes[i];
         g->count = kept;
     }

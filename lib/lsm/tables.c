@@ -11,10 +11,11 @@
 #include "base/error.h"
 #include "manifest/file_names.h"
 
-/* Share of the budget for indexes and filters: 1/BUDGET_SHARE. A store of twenty times its budget
- * needs this much for them. Opening tables repeatedly would cost more than caching blocks instead
- * would save. */
-#define BUDGET_SHARE 2
+/* Open tables take at most 1 / BUDGET_SHARE of the budget. Those that are open whole leave a part
+ * of that to the others: they take at most WHOLE_EIGHTHS eighths of the budget. Whole tables are
+ * faster, and memory saves more reads in an index than in data blocks. */
+#define BUDGET_SHARE  2
+#define WHOLE_EIGHTHS 3
 
 /* After a lack of descriptors: time until twice as many tables may be open again. */
 #define RECOVER_NS (10 * KVI_SECOND_NS)
@@ -38,6 +39,7 @@ void kvi_lsm_tables_init(kvi_lsm_tables *t, const kvi_os_env *env, const kvi_sst
     t->lacks = 0;
     t->memory = 0;
     t->memory_max = sst->budget->limit / BUDGET_SHARE;
+    t->whole_max = sst->budget->limit / 8 * WHOLE_EIGHTHS;
 }
 
 void kvi_lsm_tables_deinit(kvi_lsm_tables *t)
@@ -194,6 +196,19 @@ int kvi_lsm_tables_open_file(const kvi_lsm_tables *t, const kvi_version_file *f,
     return err;
 }
 
+/* Returns the memory that the next table may take for its whole index and filter. If it displaces
+ * another table, it will soon be closed too, and should read as little as possible. */
+static size_t space_for_whole(kvi_lsm_tables *t)
+{
+    size_t space = 0;
+
+    kvi_os_mutex_lock(&t->lock);
+    if (t->open_count < t->open_max && t->memory < t->whole_max)
+        space = t->whole_max - t->memory;
+    kvi_os_mutex_unlock(&t->lock);
+    return space;
+}
+
 static int open_table(kvi_lsm_tables *t, kvi_version_file *f, kvi_lsm_table **out)
 {
     const kvi_sst_built recorded = kvi_lsm_file_recorded(f);
@@ -207,7 +222,7 @@ static int open_table(kvi_lsm_tables *t, kvi_version_file *f, kvi_lsm_table **ou
     err = kvi_lsm_tables_open_file(t, f, &file);
     if (err)
         goto fail;
-    err = kvi_sst_table_open(t->sst, file, f->number, &table->table);
+    err = kvi_sst_table_open_within(t->sst, file, f->number, space_for_whole(t), &table->table);
     if (err == KV_ECORRUPT || err == KV_EIO)
         err = kvi_sst_table_open_damaged(t->sst, file, f->number, &recorded, &table->table);
     if (err)

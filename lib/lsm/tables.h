@@ -8,6 +8,8 @@
  *    reference closes it.
  * 3. Beyond the tables in use, at most open_max are open, and their indexes and filters use at most
  *    half of the budget.
+ * 4. A table is opened whole while that keeps all open tables within whole_max bytes, and no other
+ *    has to be closed for it. Otherwise it is opened in pieces (sstable/table.h).
  */
 #ifndef KVI_LSM_TABLES_H
 #define KVI_LSM_TABLES_H
@@ -41,6 +43,7 @@ typedef struct kvi_lsm_tables {
     uint64_t changed_ns;       /* when open_max last changed after that */
     uint32_t lacks;            /* failures for lack of descriptors since a table was last opened */
     size_t memory, memory_max; /* of the indexes and filters of open tables, and its limit */
+    size_t whole_max;
 } kvi_lsm_tables;
 
 void kvi_lsm_tables_init(kvi_lsm_tables *t, const kvi_os_env *env, const kvi_sst_env *sst,

@@ -33,6 +33,13 @@ uint64_t kvi_sst_block_seed(uint64_t store_seed, uint64_t file_no, uint64_t offs
     return kvi_hash64(place, sizeof place, store_seed);
 }
 
+uint64_t kvi_sst_block_sum(const kvi_sst_env *ctx, uint64_t file_no, uint64_t offset,
+                           enum kvi_sst_block_kind kind, kvi_slice bytes)
+{
+    return kvi_hash64(bytes.data, bytes.len,
+                      kvi_sst_block_seed(ctx->store_seed, file_no, offset, kind));
+}
+
 static const char *kind_name(enum kvi_sst_block_kind kind)
 {
     static const char *const names[] = {
@@ -134,17 +141,26 @@ static int read_stored(const kvi_sst_env *ctx, kvi_os_file *file, uint64_t file_
     return KV_OK;
 }
 
-int kvi_sst_block_from_payload(const kvi_sst_env *ctx, enum kvi_budget_consumer consumer,
-                               kvi_slice raw, kvi_sst_block **out)
+int kvi_sst_block_alloc(const kvi_sst_env *ctx, enum kvi_budget_consumer consumer, size_t len,
+                        kvi_sst_block **out)
 {
-    kvi_sst_block *b = block_new(ctx, raw.len, consumer);
+    kvi_sst_block *b = block_new(ctx, len, consumer);
 
     if (!b)
         return KV_ENOMEM;
-    memcpy(b->data, raw.data, raw.len);
-    b->len = (uint32_t)raw.len;
+    b->len = (uint32_t)len;
     *out = b;
     return KV_OK;
+}
+
+int kvi_sst_block_from_payload(const kvi_sst_env *ctx, enum kvi_budget_consumer consumer,
+                               kvi_slice raw, kvi_sst_block **out)
+{
+    int err = kvi_sst_block_alloc(ctx, consumer, raw.len, out);
+
+    if (!err)
+        memcpy((*out)->data, raw.data, raw.len);
+    return err;
 }
 
 /* Creates a new block from a verified stored one. The stored bytes are not needed afterwards. */

@@ -72,6 +72,10 @@ static inline void kvi_sst_block_prefetch(const kvi_sst_block *b)
 uint64_t kvi_sst_block_seed(uint64_t store_seed, uint64_t file_no, uint64_t offset,
                             enum kvi_sst_block_kind kind);
 
+/** Returns the checksum of bytes that are stored at offset. */
+uint64_t kvi_sst_block_sum(const kvi_sst_env *ctx, uint64_t file_no, uint64_t offset,
+                           enum kvi_sst_block_kind kind, kvi_slice bytes);
+
 /** Returns KV_ECORRUPT. The detail contains the file, the offset and kind of the block, and why. */
 int kvi_sst_block_corrupt(uint64_t file_no, uint64_t offset, enum kvi_sst_block_kind kind,
                           const char *why);
@@ -88,6 +92,10 @@ int kvi_sst_block_read(const kvi_sst_env *ctx, kvi_os_file *file, uint64_t file_
 int kvi_sst_block_decode(const kvi_sst_env *ctx, uint64_t file_no, kvi_sst_handle at,
                          enum kvi_sst_block_kind kind, enum kvi_budget_consumer consumer,
                          kvi_slice bytes, kvi_sst_block **out) KVI_NODISCARD;
+
+/** Creates a block with a payload of len bytes, which the caller writes before it shares it. */
+int kvi_sst_block_alloc(const kvi_sst_env *ctx, enum kvi_budget_consumer consumer, size_t len,
+                        kvi_sst_block **out) KVI_NODISCARD;
 
 /** Creates a block from a decompressed payload. Copies it. */
 int kvi_sst_block_from_payload(const kvi_sst_env *ctx, enum kvi_budget_consumer consumer,

@@ -366,10 +366,9 @@ void kvi_sst_cache_count_peeks(kvi_sst_cache *c, uint64_t hits)
         atomic_fetch_add_explicit(&c->peeked, hits, memory_order_relaxed);
 }
 
-kvi_sst_block *kvi_sst_cache_get(kvi_sst_cache *c, uint64_t file_no, uint64_t offset,
-                                 kvi_sst_slot *slot)
+static kvi_sst_block *look_up(kvi_sst_cache *c, uint64_t hash, uint64_t file_no, uint64_t offset,
+                              kvi_sst_slot *slot)
 {
-    uint64_t hash = kvi_sst_policy_hash(file_no, offset);
     shard *s = shard_of(c, hash);
     kvi_sst_block *b = NULL;
 
@@ -386,8 +385,36 @@ kvi_sst_block *kvi_sst_cache_get(kvi_sst_cache *c, uint64_t file_no, uint64_t of
         }
         kvi_os_mutex_unlock(&s->lock);
     }
+    return b;
+}
+
+kvi_sst_block *kvi_sst_cache_get(kvi_sst_cache *c, uint64_t file_no, uint64_t offset,
+                                 kvi_sst_slot *slot)
+{
+    uint64_t hash = kvi_sst_policy_hash(file_no, offset);
+    shard *s = shard_of(c, hash);
+    kvi_sst_block *b = look_up(c, hash, file_no, offset, slot);
+
     atomic_fetch_add_explicit(b ? &s->hits : &s->misses, 1, memory_order_relaxed);
     return b;
+}
+
+kvi_sst_block *kvi_sst_cache_find(kvi_sst_cache *c, uint64_t file_no, uint64_t offset,
+                                  kvi_sst_slot *slot)
+{
+    return look_up(c, kvi_sst_policy_hash(file_no, offset), file_no, offset, slot);
+}
+
+bool kvi_sst_cache_has(kvi_sst_cache *c, uint64_t file_no, uint64_t offset)
+{
+    uint64_t hash = kvi_sst_policy_hash(file_no, offset);
+    shard *s = shard_of(c, hash);
+    bool has;
+
+    kvi_os_mutex_lock(&s->lock);
+    has = *find(s, hash, file_no, offset) != NULL;
+    kvi_os_mutex_unlock(&s->lock);
+    return has;
 }
 
 void kvi_sst_cache_put(kvi_sst_cache *c, uint64_t file_no, uint64_t offset, kvi_sst_slot *slot,

@@ -3,7 +3,8 @@
  * thread.
  *
  * 1. A block is identified by (file number, offset). File numbers are never reused. An open table
- *    has a slot for each data block, which points directly to the cached copy. Within an epoch, a
+ *    has a slot for each data block or, if it is open in pieces, for each piece. A slot points
+ *    directly to the cached copy. Within an epoch, a
  *    reader may use that copy without a lock or a reference (kvi_sst_cache_peek()).
  * 2. The cache holds one reference to each of its blocks, and a get adds one for the caller. A
  *    block that readers hold may leave the cache (kvi_sst_cache_drop_file()) and exists until they
@@ -59,6 +60,13 @@ void kvi_sst_cache_count_peeks(kvi_sst_cache *c, uint64_t hits);
  *  may miss blocks that the other has cached. */
 kvi_sst_block *kvi_sst_cache_get(kvi_sst_cache *c, uint64_t file_no, uint64_t offset,
                                  kvi_sst_slot *slot);
+
+/** Like kvi_sst_cache_get(), but counts neither a hit nor a miss. */
+kvi_sst_block *kvi_sst_cache_find(kvi_sst_cache *c, uint64_t file_no, uint64_t offset,
+                                  kvi_sst_slot *slot);
+
+/** Returns whether the block is cached. This is no request for it. */
+bool kvi_sst_cache_has(kvi_sst_cache *c, uint64_t file_no, uint64_t offset);
 
 /** Offers a block that was just read, is already charged as KVI_BUDGET_CACHE, and is in no cache.
  *  The cache first evicts blocks until the budget is met, then takes its own reference. It declines

@@ -16,10 +16,10 @@
  * positives. */
 #define LINES_MAX ((KVI_SST_BLOCK_MAX - TAIL_LEN) / KVI_SST_FILTER_LINE)
 
-/* Scales the upper half of the hash to the number of lines (multiply-shift). */
+/* Returns the offset of the line of this hash. */
 static size_t line_of(uint64_t hash, uint32_t line_count)
 {
-    return (size_t)(((hash >> 32) * line_count) >> 32) * KVI_SST_FILTER_LINE;
+    return (size_t)kvi_sst_bloom_line(hash, line_count) * KVI_SST_FILTER_LINE;
 }
 
 /* Derives the first probe and the distance between probes from the lower half. A probe is the top 9

@@ -32,6 +32,12 @@ typedef struct kvi_sst_bloom {
  *  knows the file, sets the detail. */
 int kvi_sst_bloom_open(kvi_slice payload, kvi_sst_bloom *out) KVI_NODISCARD;
 
+/** Returns the number of the line that has the bits of this hash (multiply-shift). */
+static inline uint32_t kvi_sst_bloom_line(uint64_t hash, uint32_t line_count)
+{
+    return (uint32_t)(((hash >> 32) * line_count) >> 32);
+}
+
 /** Returns false if the key is definitely absent. */
 bool kvi_sst_bloom_may_have(const kvi_sst_bloom *b, uint64_t hash);
 

@@ -170,15 +170,14 @@ static int out_of_memory(void)
     return kvi_error_set(KV_ENOMEM, "cannot allocate memory for zstd");
 }
 
-int kvi_sst_compress(kvi_sst_codec *c, int level, kvi_slice raw, kvi_buf *out, bool *smaller)
+/* Appends a frame to out if it has at most `limit` bytes. */
+static int append_frame(kvi_sst_codec *c, int level, kvi_slice raw, size_t limit, kvi_buf *out)
 {
-    size_t limit = raw.len - raw.len / 8;
     ZSTD_CCtx *packer;
     size_t n;
     int err;
 
     KVI_ASSERT((level >= 1 || level == KV_COMPRESS_FAST) && raw.len > 0);
-    kvi_buf_clear(out);
     err = kvi_buf_reserve(out, limit);
     if (err)
         return err;
@@ -188,7 +187,7 @@ int kvi_sst_compress(kvi_sst_codec *c, int level, kvi_slice raw, kvi_buf *out, b
     n = ZSTD_CCtx_setParameter(packer, ZSTD_c_compressionLevel,
                                level == KV_COMPRESS_FAST ? LEVEL_FAST : level);
     if (!ZSTD_isError(n))
-        n = ZSTD_compress2(packer, out->data, limit, raw.data, raw.len);
+        n = ZSTD_compress2(packer, out->data + out->len, limit, raw.data, raw.len);
     if (ZSTD_isError(n))
         err = ZSTD_getErrorCode(n) == ZSTD_error_memory_allocation ? out_of_memory() : KV_OK;
     if (err) {
@@ -196,9 +195,28 @@ int kvi_sst_compress(kvi_sst_codec *c, int level, kvi_slice raw, kvi_buf *out, b
         return err;
     }
     give_packer(c, packer);
-    *smaller = !ZSTD_isError(n);
-    out->len = *smaller ? n : 0;
+    out->len += ZSTD_isError(n) ? 0 : n;
     return KV_OK;
+}
+
+int kvi_sst_compress(kvi_sst_codec *c, int level, kvi_slice raw, kvi_buf *out, bool *smaller)
+{
+    int err;
+
+    kvi_buf_clear(out);
+    err = append_frame(c, level, raw, raw.len - raw.len / 8, out);
+    if (!err)
+        *smaller = out->len > 0;
+    return err;
+}
+
+int kvi_sst_compress_frame(kvi_sst_codec *c, int level, kvi_slice raw, kvi_buf *out)
+{
+    size_t before = out->len;
+    int err = append_frame(c, level, raw, ZSTD_compressBound(raw.len), out);
+
+    KVI_ASSERT(err || out->len > before); /* any frame fits into the bound */
+    return err;
 }
 
 int kvi_sst_decompress(kvi_sst_codec *c, kvi_slice packed, uint8_t *raw, size_t raw_len)

@@ -29,6 +29,10 @@ void kvi_sst_codec_free(kvi_sst_codec *c);
 int kvi_sst_compress(kvi_sst_codec *c, int level, kvi_slice raw, kvi_buf *out, bool *smaller)
     KVI_NODISCARD;
 
+/** Appends raw to out as one frame, even if that saves nothing. kvi_sst_decompress() reads a series
+ *  of frames like one. KV_OK, KV_ENOMEM. */
+int kvi_sst_compress_frame(kvi_sst_codec *c, int level, kvi_slice raw, kvi_buf *out) KVI_NODISCARD;
+
 /** Returns an upper bound for the decompressed size of packed_len bytes: a zstd block takes at
  *  least 4 bytes and contains at most 128 KiB. So a few corrupt bytes cannot cause a large
  *  allocation. */

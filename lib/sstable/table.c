@@ -7,20 +7,28 @@
 #include "base/error.h"
 #include "sstable/block_cache.h"
 #include "sstable/block_search.h"
+#include "sstable/table_finder.h"
+#include "sstable/table_pieces.h"
 #include "sstable/table_readahead.h"
 
-/* Longest stored block that is read for a caller that must not wait. A longer one takes too long to
- * verify and decompress. */
-#define AT_ONCE_MAX 8192u
+/* While most gets find their key in a table, they do not read its filter from the disk: the read
+ * would save no other, and the piece would displace one of the index. A get that finds its key
+ * raises the table's hits by 1, up to HITS_MAX, and any other lowers them by 2. */
+#define HITS_MAX  16u
+#define HITS_MOST 8u
 
 size_t kvi_sst_table_memory(const kvi_sst_table *t)
 {
+    if (t->pieces)
+        return sizeof *t + t->pieces->bytes + t->meta_block->charged;
     return sizeof *t + t->index_block->charged + t->index.bytes +
            (t->meta_block ? t->meta_block->charged : 0) + (t->filter ? t->filter->charged : 0);
 }
 
 void kvi_sst_table_drop_cached(const kvi_sst_table *t)
 {
+    if (t->pieces)
+        kvi_sst_cache_drop_file(t->ctx->cache, t->file_no);
     for (uint32_t i = 0; i < t->index.count; i++)
         kvi_sst_cache_drop(t->ctx->cache, t->file_no, t->index.places[i].offset);
     (void)kvi_epoch_poll(t->ctx->epoch);
@@ -39,15 +47,37 @@ bool kvi_sst_table_has_missing_ranges(const kvi_sst_table *t)
     return t->index.incomplete;
 }
 
-uint32_t kvi_sst_table_blocks_before(const kvi_sst_table *t, kvi_slice key, uint32_t *all)
+int kvi_sst_table_blocks_before(const kvi_sst_table *t, kvi_slice key, uint32_t *before,
+                                uint32_t *all)
 {
-    *all = t->index.count;
-    return kvi_sst_index_search(&t->index, key, KVI_TAG_NEWEST);
+    kvi_sst_finder f;
+    int err;
+
+    kvi_sst_finder_init(&f, t, KVI_SST_READ_CACHED);
+    err = kvi_sst_finder_seek(&f, key, KVI_TAG_NEWEST);
+    kvi_sst_finder_release(&f);
+    if (err)
+        return err;
+    *all = f.t->pieces ? f.t->pieces->blocks : f.t->index.count;
+    *before = f.valid ? f.place.block : *all;
+    return KV_OK;
 }
 
-bool kvi_sst_table_filter_has(const kvi_sst_table *t, uint64_t hash)
+static enum kvi_sst_read reading(bool memory_only)
 {
-    return t->filter && kvi_sst_bloom_may_have(&t->bloom, hash);
+    return memory_only ? KVI_SST_READ_AT_ONCE : KVI_SST_READ_CACHED;
+}
+
+bool kvi_sst_table_filter_has(const kvi_sst_table *t, uint64_t hash, bool memory_only)
+{
+    bool may_have = false;
+
+    if (!t->pieces)
+        return t->filter && kvi_sst_bloom_may_have(&t->bloom, hash);
+    if (t->pieces->filter_count > 0)
+        (void)kvi_sst_table_report_damage(
+            t, kvi_sst_pieces_ask_filter(t, hash, reading(memory_only), &may_have));
+    return may_have;
 }
 
 int kvi_sst_table_check_gap(const kvi_sst_table *t, uint32_t block)
@@ -84,105 +114,166 @@ static int read_block(const kvi_sst_table *t, kvi_sst_handle at, kvi_sst_readahe
     return kvi_sst_block_read(t->ctx, t->file, t->file_no, at, KVI_SST_DATA, KVI_BUDGET_CACHE, out);
 }
 
-/* Reads a block from the system's page cache. That costs less than to hand the read to another
- * thread. KVI_AGAIN: the disk was asked for it instead. The read that follows reports any error. */
-static int read_block_at_once(const kvi_sst_table *t, kvi_sst_handle at, kvi_sst_block **out)
+bool kvi_sst_table_read_at_once(const kvi_sst_table *t, uint64_t offset, uint8_t *to, size_t len)
 {
     const struct kvi_os_file_ops *ops = t->file->ops;
-    uint8_t bytes[AT_ONCE_MAX];
 
-    if (ops->read_cached && at.len >= KVI_SST_TRAILER_LEN && at.len <= sizeof bytes &&
-        ops->read_cached(t->file, at.offset, bytes, (size_t)at.len) &&
+    if (ops->read_cached && len <= KVI_SST_AT_ONCE_MAX &&
+        ops->read_cached(t->file, offset, to, len))
+        return true;
+    if (ops->prefetch)
+        ops->prefetch(t->file, offset, len);
+    return false;
+}
+
+/* Reads a block without waiting for the disk, or returns KVI_AGAIN. The read that follows reports
+ * any error. */
+static int read_block_at_once(const kvi_sst_table *t, kvi_sst_handle at, kvi_sst_block **out)
+{
+    uint8_t bytes[KVI_SST_AT_ONCE_MAX];
+
+    if (at.len >= KVI_SST_TRAILER_LEN &&
+        kvi_sst_table_read_at_once(t, at.offset, bytes, (size_t)at.len) &&
         kvi_sst_block_decode(t->ctx, t->file_no, at, KVI_SST_DATA, KVI_BUDGET_CACHE,
                              kvi_slice_of(bytes, (size_t)at.len), out) == KV_OK)
         return KV_OK;
-    if (ops->prefetch)
-        ops->prefetch(t->file, at.offset, (size_t)at.len);
     return KVI_AGAIN;
 }
 
-int kvi_sst_table_block(const kvi_sst_table *t, uint32_t block, bool memory_only,
+int kvi_sst_table_block(const kvi_sst_table *t, const kvi_sst_place *p, bool memory_only,
                         kvi_sst_readahead *ahead, kvi_sst_block **out)
 {
-    kvi_sst_block_location *place = &t->index.places[block];
     kvi_sst_cache *cache = t->ctx->cache;
     kvi_sst_block *b;
-    int err;
+    /* The cache may have a block that begins where a gap does, but the gap may span more. */
+    int err = kvi_sst_table_check_gap(t, p->block);
 
-    KVI_ASSERT(block < t->index.count);
-    b = kvi_sst_cache_get(cache, t->file_no, place->offset, &place->slot);
+    if (err)
+        return err;
+    b = kvi_sst_cache_get(cache, t->file_no, p->at.offset, p->slot);
     if (!b) {
-        kvi_sst_handle at = kvi_sst_index_handle(&t->index, block);
-
-        err = kvi_sst_table_check_gap(t, block);
+        err = memory_only ? read_block_at_once(t, p->at, &b) : read_block(t, p->at, ahead, &b);
         if (err)
             return err;
-        err = memory_only ? read_block_at_once(t, at, &b) : read_block(t, at, ahead, &b);
-        if (err)
-            return err;
-        kvi_sst_cache_put(cache, t->file_no, place->offset, &place->slot, b);
+        kvi_sst_cache_put(cache, t->file_no, p->at.offset, p->slot, b);
     }
     *out = b;
     return KV_OK;
 }
 
-int kvi_sst_table_block_once(const kvi_sst_table *t, uint32_t block, kvi_sst_readahead *ahead,
-                             kvi_sst_block **out)
+int kvi_sst_table_block_once(const kvi_sst_table *t, const kvi_sst_place *p,
+                             kvi_sst_readahead *ahead, kvi_sst_block **out)
 {
-    int err = kvi_sst_table_check_gap(t, block);
+    int err = kvi_sst_table_check_gap(t, p->block);
 
-    return err ? err : read_block(t, kvi_sst_index_handle(&t->index, block), ahead, out);
+    return err ? err : read_block(t, p->at, ahead, out);
 }
 
-/* Searches one data block for the newest entry of key with tag <= max_tag. */
-static int search_block(const kvi_sst_table *t, uint32_t block, kvi_slice key, uint64_t max_tag,
-                        bool memory_only, kvi_sst_found *out)
+/* --- gets --------------------------------------------------------------------------------- */
+
+/* The arguments of a get. */
+typedef struct wanted {
+    kvi_slice key;
+    uint64_t hash, max_tag;
+    bool memory_only;
+} wanted;
+
+/* Searches one data block for the newest entry of the key with tag <= max_tag. Sets *out only if
+ * there is one. */
+static inline int search_block(const kvi_sst_table *t, const kvi_sst_place *p, const wanted *w,
+                               kvi_sst_found *out, kvi_sst_get_info *info)
 {
-    kvi_sst_slot *slot = &t->index.places[block].slot;
+    kvi_sst_found r = {.block = p->slot ? kvi_sst_cache_peek(p->slot) : NULL};
+    int err;
 
-    out->block = kvi_sst_cache_peek(slot);
-    if (KVI_LIKELY(out->block)) {
-        kvi_sst_block_prefetch(out->block);
+    if (KVI_LIKELY(r.block)) {
+        kvi_sst_block_prefetch(r.block);
     } else {
-        int err = kvi_sst_table_block(t, block, memory_only, NULL, &out->block);
-
+        err = kvi_sst_table_block(t, p, w->memory_only, NULL, &r.block);
         if (err)
             return err;
-        out->owned = true;
+        r.owned = true;
     }
-    if (kvi_sst_block_get(kvi_sst_block_raw(out->block), key, max_tag, &out->found, &out->tag,
-                          &out->value) == KV_OK)
+    err = kvi_sst_block_get(kvi_sst_block_raw(r.block), w->key, w->max_tag, &r.found, &r.tag,
+                            &r.value);
+    info->peeked = !err && !r.owned;
+    if (!err && r.found) {
+        KVI_ASSERT(r.tag <= w->max_tag);
+        *out = r;
+    } else if (r.owned) {
+        kvi_sst_block_unref(r.block);
+    }
+    return err ? kvi_sst_table_bad_data(t, p->at.offset) : KV_OK;
+}
+
+static int get_from_whole(const kvi_sst_table *t, const wanted *w, kvi_sst_found *out,
+                          kvi_sst_get_info *info)
+{
+    kvi_sst_place place;
+    uint32_t block;
+    int err;
+
+    info->filter_asked = t->filter != NULL;
+    info->filter_no = t->filter && !kvi_sst_bloom_may_have(&t->bloom, w->hash);
+    if (info->filter_no)
         return KV_OK;
-    if (out->owned)
-        kvi_sst_block_unref(out->block);
-    return kvi_sst_table_bad_data(t, t->index.places[block].offset);
+    block = kvi_sst_index_search(&t->index, w->key, w->max_tag);
+    if (block == t->index.count)
+        return KV_OK;
+    place = kvi_sst_table_place(t, block);
+    err = search_block(t, &place, w, out, info);
+    return err ? kvi_sst_table_report_block(t, block, err) : KV_OK;
+}
+
+/* Asks the filter of a table that is open in pieces, unless the get does better without it. */
+static int ask_piece(const kvi_sst_table *t, const wanted *w, bool mostly_found,
+                     kvi_sst_get_info *info)
+{
+    bool may_have = true;
+    int err;
+
+    if (t->pieces->filter_count == 0)
+        return KV_OK;
+    err = kvi_sst_pieces_ask_filter(
+        t, w->hash, mostly_found ? KVI_SST_READ_NOTHING : reading(w->memory_only), &may_have);
+    info->filter_asked = err == KV_OK;
+    info->filter_no = !may_have;
+    if (mostly_found || kvi_sst_is_damage(kvi_sst_table_report_damage(t, err)))
+        return KV_OK;
+    return err;
+}
+
+static int get_from_pieces(const kvi_sst_table *t, const wanted *w, kvi_sst_found *out,
+                           kvi_sst_get_info *info)
+{
+    unsigned hits = atomic_load_explicit(&t->pieces->hits, memory_order_relaxed), now;
+    int err = ask_piece(t, w, hits > HITS_MOST, info);
+
+    if (!err && !info->filter_no) {
+        kvi_sst_finder f;
+
+        kvi_sst_finder_init(&f, t, reading(w->memory_only));
+        err = kvi_sst_finder_seek(&f, w->key, w->max_tag);
+        if (!err && f.valid && (err = search_block(f.t, &f.place, w, out, info)) != KV_OK)
+            err = kvi_sst_finder_report(&f, err);
+        kvi_sst_finder_release(&f);
+    }
+    now = out->found ? hits + (hits < HITS_MAX) : hits - (hits < 2 ? hits : 2);
+    if (!err && now != hits) /* concurrent gets may lose an update */
+        atomic_store_explicit(&t->pieces->hits, (uint8_t)now, memory_order_relaxed);
+    return err;
 }
 
 int kvi_sst_table_get(kvi_sst_table *t, kvi_slice key, uint64_t hash, uint64_t max_tag,
                       bool memory_only, kvi_sst_found *out, kvi_sst_get_info *info)
 {
+    const wanted w = {key, hash, max_tag, memory_only};
     kvi_sst_found result = {.found = false};
-    uint32_t block;
     int err;
 
-    *info = (kvi_sst_get_info){.filter_asked = t->filter != NULL};
-    info->filter_no = t->filter && !kvi_sst_bloom_may_have(&t->bloom, hash);
-    if (info->filter_no)
-        goto answer;
-    block = kvi_sst_index_search(&t->index, key, max_tag);
-    if (block == t->index.count)
-        goto answer;
-    err = search_block(t, block, key, max_tag, memory_only, &result);
-    if (err)
-        return kvi_sst_table_report_block(t, block, err);
-    info->peeked = !result.owned;
-    KVI_ASSERT(!result.found || result.tag <= max_tag);
-    if (!result.found) {
-        if (result.owned)
-            kvi_sst_block_unref(result.block);
-        result = (kvi_sst_found){.found = false};
-    }
-answer:
-    *out = result;
-    return KV_OK;
+    *info = (kvi_sst_get_info){.filter_asked = false};
+    err = t->pieces ? get_from_pieces(t, &w, &result, info) : get_from_whole(t, &w, &result, info);
+    if (!err)
+        *out = result;
+    return err;
 }

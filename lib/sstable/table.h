@@ -1,6 +1,7 @@
 /*
- * An open SSTable. It is immutable and may be read by any thread. Its index, filter and meta block
- * are kept in memory and charged as KVI_BUDGET_TABLE. Data blocks are read through the cache.
+ * An open SSTable. It is immutable and may be read by any thread. Data blocks are read through the
+ * cache. A table that is open whole keeps its index, filter and meta block in memory, charged as
+ * KVI_BUDGET_TABLE. One that is open in pieces keeps only the meta block (table_pieces.h).
  *
  * 1. The caller that opened the table owns it. Readers ensure that it is not closed while they use
  *    it (the engine's references or epochs).
@@ -23,6 +24,10 @@ typedef struct kvi_sst_table kvi_sst_table;
  *  another format version. */
 int kvi_sst_table_open(const kvi_sst_env *ctx, kvi_os_file *file, uint64_t file_no,
                        kvi_sst_table **out) KVI_NODISCARD;
+/** Like kvi_sst_table_open(), but opens the table in pieces if it has some, and if its index and
+ *  filter would take more than whole_max bytes of memory. */
+int kvi_sst_table_open_within(const kvi_sst_env *ctx, kvi_os_file *file, uint64_t file_no,
+                              size_t whole_max, kvi_sst_table **out) KVI_NODISCARD;
 /** Opens a table for which kvi_sst_table_open() has returned KV_ECORRUPT. The parts that can still
  *  be found are read like those of any table, and reads of the others return KV_ECORRUPT. recorded:
  *  the known number of entries, smallest and largest key. The table has no meta. */
@@ -47,7 +52,7 @@ const char *kvi_sst_key_text(const kvi_sst_env *ctx, kvi_slice key, char out[KVI
 /** Appends the range of affected keys to the detail of err. Returns err. */
 int kvi_sst_append_key_range(const kvi_sst_env *ctx, kvi_slice from, kvi_slice upto, int err);
 
-/** Returns the number of bytes that the table is charged for. */
+/** Returns the number of bytes that the table was charged for when it was opened. */
 size_t kvi_sst_table_memory(const kvi_sst_table *t);
 
 /** Removes all blocks of the table from the cache, because its file is about to be deleted. */
@@ -58,6 +63,7 @@ typedef struct kvi_sst_meta {
     uint64_t entries, deletes, seq_min, seq_max, raw_bytes;
     kvi_slice smallest, largest;
     kvi_sst_expiry expiry;
+    kvi_slice index_pieces, filter_pieces; /* the directories; empty if the table has none */
 } kvi_sst_meta;
 const kvi_sst_meta *kvi_sst_table_meta(const kvi_sst_table *t);
 
@@ -65,9 +71,10 @@ const kvi_sst_meta *kvi_sst_table_meta(const kvi_sst_table *t);
  *  (table_format.h), or that cannot be found now. */
 bool kvi_sst_table_has_missing_ranges(const kvi_sst_table *t);
 
-/** Returns the number of data blocks before the one that may contain key, and in *all that of
- *  all. */
-uint32_t kvi_sst_table_blocks_before(const kvi_sst_table *t, kvi_slice key, uint32_t *all);
+/** Sets *before to the number of data blocks before the one that may contain key, and *all to that
+ *  of all. May read the disk. */
+int kvi_sst_table_blocks_before(const kvi_sst_table *t, kvi_slice key, uint32_t *before,
+                                uint32_t *all) KVI_NODISCARD;
 
 /** Details of a get, for statistics. */
 typedef struct kvi_sst_get_info {
@@ -85,14 +92,15 @@ typedef struct kvi_sst_found {
 
 /** Finds the newest entry of key with tag <= max_tag. hash is the hash of key with the store's
  *  filter seed. memory_only: if the block is in no cache, starts a prefetch and returns
- *  KVI_AGAIN. Sets *info even if it fails. Reads at most one block. The caller is within the epoch
- *  of the table's context. If the block is borrowed, the caller must finish using it or take a
- *  reference before it leaves the epoch. */
+ *  KVI_AGAIN. Sets *info even if it fails. Reads at most one data block. The caller is within the
+ *  epoch of the table's context. If the block is borrowed, the caller must finish using it or take
+ *  a reference before it leaves the epoch. */
 int kvi_sst_table_get(kvi_sst_table *t, kvi_slice key, uint64_t hash, uint64_t max_tag,
                       bool memory_only, kvi_sst_found *out, kvi_sst_get_info *info) KVI_NODISCARD;
 
-/** Returns whether the table has a filter that may contain a key with this hash. */
-bool kvi_sst_table_filter_has(const kvi_sst_table *t, uint64_t hash);
+/** Returns whether the table has a filter that may contain a key with this hash. Returns false if
+ *  it cannot read the filter or, with memory_only, would have to wait for the disk. */
+bool kvi_sst_table_filter_has(const kvi_sst_table *t, uint64_t hash, bool memory_only);
 
 /** How a cursor reads. CACHED: through the cache. BYPASS_CACHE: with large reads from the disk, for
  *  compaction and verification. SKIP_DAMAGED: like CACHED, but skips damaged blocks. ONE_PASS:

@@ -17,6 +17,7 @@
 #include "sstable/block_entry.h"
 #include "sstable/bloom.h"
 #include "sstable/codec.h"
+#include "sstable/table_cut.h"
 
 /* A failed attempt to compress a block costs more than all other work for it. So after
  * FAILURES_TRIED failures in a row a block is stored untried, and each further failure doubles the
@@ -24,11 +25,16 @@
 #define FAILURES_TRIED 8u
 #define UNTRIED_BITS   6u
 
+/* An index in pieces is compressed only if it takes more than 1 / INDEX_PLAIN_PART of the table.
+ * Otherwise the saving is not worth the time that a get needs to decompress a piece. */
+#define INDEX_PLAIN_PART 16u
+
 struct kvi_sst_builder {
     const kvi_sst_env *ctx;
     kvi_sst_builder_options options;
     kvi_os_file *file;
     kvi_sst_block_builder data, index;
+    kvi_sst_cut cut;
     kvi_buf out;     /* finished blocks that are not written yet */
     kvi_buf scratch; /* a compressed block, the filter or the meta block */
     kvi_buf hashes;  /* one u64 for each distinct key */
@@ -57,7 +63,8 @@ static size_t memory_of(const kvi_sst_builder *b)
 {
     return sizeof *b + kvi_sst_block_builder_memory(&b->data) +
            kvi_sst_block_builder_memory(&b->index) + b->out.cap + b->scratch.cap + b->hashes.cap +
-           b->smallest.cap + b->last_key.cap;
+           b->smallest.cap + b->last_key.cap + kvi_sst_block_builder_memory(&b->cut.index) +
+           b->cut.filter.cap;
 }
 
 /* Updates the charge for the buffers, which only grow. */
@@ -85,6 +92,7 @@ int kvi_sst_builder_new(const kvi_sst_env *ctx, const kvi_sst_builder_options *o
     kvi_sst_expiry_begin(&b->expiry, 0);
     kvi_sst_block_builder_init(&b->data, ctx->mem);
     kvi_sst_block_builder_init(&b->index, ctx->mem);
+    kvi_sst_cut_init(&b->cut, ctx, o->file_no, o->block_size);
     kvi_buf_init(&b->out, ctx->mem);
     kvi_buf_init(&b->scratch, ctx->mem);
     kvi_buf_init(&b->hashes, ctx->mem);
@@ -114,6 +122,7 @@ void kvi_sst_builder_free(kvi_sst_builder *b)
         return;
     kvi_sst_block_builder_deinit(&b->data);
     kvi_sst_block_builder_deinit(&b->index);
+    kvi_sst_cut_deinit(&b->cut);
     kvi_buf_deinit(&b->out);
     kvi_buf_deinit(&b->scratch);
     kvi_buf_deinit(&b->hashes);
@@ -424,6 +433,11 @@ int kvi_sst_builder_add_missing_range(kvi_sst_builder *b, const kvi_sst_missing_
 
 /* --- the end of the file ------------------------------------------------------------------ */
 
+static bool gets_pieces(const kvi_sst_builder *b)
+{
+    return !b->incomplete && b->index.count >= KVI_SST_CUT_BLOCKS_MIN;
+}
+
 static int put_filter(kvi_sst_builder *b, kvi_sst_handle *at)
 {
     const uint64_t *hashes = (const void *)b->hashes.data;
@@ -435,9 +449,27 @@ static int put_filter(kvi_sst_builder *b, kvi_sst_handle *at)
     if (b->incomplete)
         return put_block(b, KVI_SST_FILTER, KV_COMPRESS_NONE, b->filter, at);
     err = kvi_sst_bloom_build(hashes, b->hashes.len / sizeof *hashes, &b->scratch);
+    if (!err && gets_pieces(b))
+        err = kvi_sst_cut_filter(&b->cut, b->written + b->out.len, kvi_buf_slice(&b->scratch));
     if (err)
         return err;
     return put_block(b, KVI_SST_FILTER, KV_COMPRESS_NONE, kvi_buf_slice(&b->scratch), at);
+}
+
+static int put_index(kvi_sst_builder *b, kvi_sst_handle *at)
+{
+    uint64_t offset = b->written + b->out.len;
+    kvi_slice raw = kvi_sst_block_builder_finish(&b->index);
+    int level = b->options.compression, err;
+
+    if (!gets_pieces(b))
+        return put_block(b, KVI_SST_INDEX, level, raw, at);
+    if (raw.len <= offset / INDEX_PLAIN_PART)
+        level = KV_COMPRESS_NONE;
+    err = kvi_sst_cut_index(&b->cut, offset, level, raw, &b->out);
+    *at = (kvi_sst_handle){offset, b->written + b->out.len - offset};
+    charge(b);
+    return err;
 }
 
 static int put_property(kvi_buf *out, enum kvi_sst_meta_id id, const void *data, size_t len)
@@ -455,6 +487,16 @@ static int put_number(kvi_buf *out, enum kvi_sst_meta_id id, uint64_t number)
 
     kvi_put_u64(bytes, number);
     return put_property(out, id, bytes, sizeof bytes);
+}
+
+static int put_directories(kvi_sst_builder *b)
+{
+    kvi_slice index = kvi_sst_block_builder_finish(&b->cut.index);
+    int err = put_property(&b->scratch, KVI_SST_META_INDEX_PIECES, index.data, index.len);
+
+    return err ? err
+               : put_property(&b->scratch, KVI_SST_META_FILTER_PIECES, b->cut.filter.data,
+                              b->cut.filter.len);
 }
 
 static int put_meta(kvi_sst_builder *b, kvi_sst_handle *at)
@@ -480,6 +522,8 @@ static int put_meta(kvi_sst_builder *b, kvi_sst_handle *at)
         err = put_number(&b->scratch, KVI_SST_META_STALE_MS, (uint64_t)b->built.expiry.stale_ms);
     if (!err)
         err = put_number(&b->scratch, KVI_SST_META_DEAD_MS, (uint64_t)b->built.expiry.dead_ms);
+    if (!err && gets_pieces(b))
+        err = put_directories(b);
     if (err)
         return err;
     return put_block(b, KVI_SST_META, KV_COMPRESS_NONE, kvi_buf_slice(&b->scratch), at);
@@ -523,8 +567,7 @@ int kvi_sst_builder_finish(kvi_sst_builder *b, kvi_sst_built *out)
     if (!err)
         err = put_filter(b, &filter);
     if (!err)
-        err = put_block(b, KVI_SST_INDEX, b->options.compression,
-                        kvi_sst_block_builder_finish(&b->index), &index);
+        err = put_index(b, &index);
     if (!err)
         err = put_meta(b, &meta);
     if (!err)

@@ -33,6 +33,20 @@
  * Meta block: the table's properties as (id varint, length varint, bytes), sorted by id. Readers
  * skip unknown ids.
  *
+ * Pieces: two optional properties are directories, by which a reader can read and verify a part of
+ * the index or the filter alone. A reader that skips them reads these blocks whole. The checksum of
+ * a piece is the XXH3-64 of its stored bytes, with the seed of a block of its kind at its offset. A
+ * table with missing ranges has no directories.
+ *
+ * A piece of the index is a run of its entries, without their slots. A compressed index block is a
+ * series of zstd frames: one for the header and the slots, then one for each piece. The directory
+ * has the form of an index block's payload, with the key and tag of each piece's last entry.
+ *     value = number of data blocks up to the piece's end u32, offset in the index block u32,
+ *             compressed length u32 (0: not compressed), raw length u32, checksum u64
+ *
+ * A piece of the filter is a run of its lines. All but the last have the same length.
+ *     directory = line count u32, probes u32, lines in a piece u32, checksum u64 for each piece
+ *
  * Footer (64 bytes, at the end of the file):
  *     index offset u64, index length u64,
  *     filter offset u64, filter length u64 (0 and 0: no filter),
@@ -75,7 +89,28 @@ enum kvi_sst_meta_id {
     KVI_SST_META_LARGEST = 7,   /* key */
     /* Absent in tables written by older versions. See expiry.h. */
     KVI_SST_META_STALE_MS = 8, /* u64 */
-    KVI_SST_META_DEAD_MS = 9   /* u64 */
+    KVI_SST_META_DEAD_MS = 9,  /* u64 */
+    /* Directories of pieces. Both are present, or neither. */
+    KVI_SST_META_INDEX_PIECES = 10,
+    KVI_SST_META_FILTER_PIECES = 11
+};
+
+/* Offsets in a value of the index's directory, and its length. */
+enum {
+    KVI_SST_PIECE_END_BLOCK = 0,
+    KVI_SST_PIECE_OFFSET = 4,
+    KVI_SST_PIECE_PACKED_LEN = 8,
+    KVI_SST_PIECE_RAW_LEN = 12,
+    KVI_SST_PIECE_CHECKSUM = 16,
+    KVI_SST_PIECE_LEN = 24
+};
+
+/* Offsets in the filter's directory. */
+enum {
+    KVI_SST_FILTER_PIECES_LINES = 0,
+    KVI_SST_FILTER_PIECES_PROBES = 4,
+    KVI_SST_FILTER_PIECES_EACH = 8,
+    KVI_SST_FILTER_PIECES_HEAD = 12 /* the checksums begin here */
 };
 
 #endif

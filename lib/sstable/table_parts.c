@@ -132,6 +132,10 @@ static bool meta_take(kvi_sst_meta *m, uint32_t id, kvi_slice bytes)
         m->smallest = bytes;
     } else if (id == KVI_SST_META_LARGEST) {
         m->largest = bytes;
+    } else if (id == KVI_SST_META_INDEX_PIECES) {
+        m->index_pieces = bytes;
+    } else if (id == KVI_SST_META_FILTER_PIECES) {
+        m->filter_pieces = bytes;
     }
     return true;
 }

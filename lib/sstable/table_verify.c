@@ -9,6 +9,7 @@
 #include "base/check.h"
 #include "base/hash.h"
 #include "sstable/block_cursor.h"
+#include "sstable/table_pieces.h"
 #include "sstable/table_readahead.h"
 
 typedef struct walk {
@@ -310,6 +311,22 @@ static int check_parts(walk *w, const kvi_sst_parts *parts)
     return err;
 }
 
+/* Checks the pieces, unless a damaged part has been counted for their bytes already. */
+static int check_pieces(walk *w, const kvi_sst_parts *parts)
+{
+    bool filtered = parts->filter.len > 0 && !w->t.ctx->ignore_filters;
+    int err;
+
+    if (!w->has_meta || !w->has_index || filtered != w->has_filter ||
+        w->t.meta.index_pieces.len == 0)
+        return KV_OK;
+    err = kvi_sst_pieces_open(&w->t, parts);
+    if (!err)
+        err = kvi_sst_pieces_verify(&w->t);
+    kvi_sst_pieces_close(&w->t);
+    return kvi_sst_verify_result_add(w->out, err);
+}
+
 static int check_table(walk *w, const kvi_sst_built *recorded)
 {
     kvi_sst_parts parts;
@@ -321,6 +338,8 @@ static int check_table(walk *w, const kvi_sst_built *recorded)
     w->whole = w->has_index;
     if (!err && w->has_index)
         err = visit_blocks(w);
+    if (!err && w->whole)
+        err = check_pieces(w, &parts);
     return err ? err : check_accounts(w, recorded, parts.at + KVI_SST_FOOTER_LEN);
 }
 

@@ -9,6 +9,7 @@
  *    every key.
  * 3. That the entries match the meta block, and the meta block matches what was recorded when the
  *    table was written.
+ * 4. That the pieces of the index and the filter equal the whole.
  *
  * It continues after damage as far as the rest can be found. Each damaged block counts as one
  * problem, and so does each damaged part (footer, meta block, filter, index). One thread for each

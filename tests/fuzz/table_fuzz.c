@@ -3,9 +3,9 @@
  *
  *   input = what to reseal u8 (reseal.h), key length u8, key, file
  *
- * The file is opened, the key is read, and all kinds of cursors move over the table. With corrected
- * checksums the changed bytes are also parsed. Any result is allowed, but no crash and no leak, and
- * memory stays within a small multiple of the size to which such blocks can be unpacked.
+ * The file is opened, whole and in pieces. The key is read, and cursors move over it. With
+ * corrected checksums the changed bytes are also parsed. Any result is allowed, but no crash and no
+ * leak, and memory stays within a small multiple of the size to which such blocks can be unpacked.
  */
 #include <string.h>
 
@@ -54,6 +54,16 @@ static void walk(kvi_sst_table *t, enum kvi_sst_scan how, kvi_slice key)
     c->ops->close(c);
 }
 
+static void read_and_close(kvt_sst *s, kvi_sst_table *t, kvi_slice key)
+{
+    ask(s, t, key);
+    ask(s, t, kvi_sst_table_meta(t)->smallest);
+    walk(t, KVI_SST_CACHED, key);
+    walk(t, KVI_SST_BYPASS_CACHE, key);
+    kvi_sst_table_close(t);
+    kvi_sst_cache_drop_file(s->ctx.cache, FILE_NO);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     kvt_memfile file;
@@ -77,13 +87,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         err = kvi_sst_table_open_damaged(&s.ctx, &file.base, FILE_NO, &recorded, &t);
         KVI_ASSERT(expected(err) || err == KV_EFORMAT);
     }
-    if (!err) {
-        ask(&s, t, key);
-        ask(&s, t, kvi_sst_table_meta(t)->smallest);
-        walk(t, KVI_SST_CACHED, key);
-        walk(t, KVI_SST_BYPASS_CACHE, key);
-        kvi_sst_table_close(t);
-    }
+    if (!err)
+        read_and_close(&s, t, key);
+    if (kvi_sst_table_open_within(&s.ctx, &file.base, FILE_NO, 0, &t) == KV_OK)
+        read_and_close(&s, t, key);
     kvt_memfile_deinit(&file);
     kvt_sst_deinit(&s);
     return 0;

@@ -28,6 +28,7 @@ const kvi_lsm_sizes c1_tiny = {
     .level_ratio = 4,
     .level0_compact = 3,
     .level0_stall = 8,
+    .whole_bytes = 4 << 10,
 };
 
 /* A write must be able to hold several siblings with large values. */

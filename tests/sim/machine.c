@@ -27,7 +27,8 @@ void kvt_plan_tiny(kvt_plan *p)
                   .level_ratio = 3,
                   .level0_compact = 2,
                   .level0_stall = 6,
-                  .manifest_bytes = 4 << 10},
+                  .manifest_bytes = 4 << 10,
+                  .whole_bytes = 4 << 10},
     };
     p->options.memory = 4 << 20;
 }

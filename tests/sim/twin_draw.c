@@ -227,6 +227,7 @@ static void draw_shape(kvt_twin *m)
 {
     static const uint32_t blocks[] = {256, 512, 1024, 4096};
     static const size_t memtables[] = {8 << 10, 16 << 10, 64 << 10};
+    static const size_t wholes[] = {1, 0, 4 << 10, 32 << 10};
     size_t memory = m->plan.options.memory;
     kvi_lsm_sizes *s = &m->plan.shape;
 
@@ -238,6 +239,7 @@ static void draw_shape(kvt_twin *m)
     s->block_bytes = blocks[kvt_twin_draw(m, 4)];
     s->level0_compact = 2 + (uint32_t)kvt_twin_draw(m, 3);
     s->level_ratio = 2 + (uint32_t)kvt_twin_draw(m, 4);
+    s->whole_bytes = wholes[s->level_ratio - 2];
     if (m->kind == KVT_TWIN_TINY || kvt_twin_one_in(m, 4))
         return;
     if (memory <= FILLED_MAX && kvt_twin_one_in(m, m->kind == KVT_TWIN_IN_MEMORY ? 2 : 3)) {

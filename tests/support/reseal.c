@@ -63,6 +63,42 @@ static void reseal_data(const subject *s, kvi_sst_handle index)
     }
 }
 
+/* Returns the directory of the index's pieces. It is empty if the meta block has none. */
+static kvi_slice find_directory(const subject *s, kvi_sst_handle meta)
+{
+    const uint8_t *p = s->file + meta.offset, *end = p + meta.len - KVI_SST_TRAILER_LEN;
+    uint32_t id, len;
+
+    for (; (p = kvi_get_varint32(p, end, &id)) && (p = kvi_get_varint32(p, end, &len)) &&
+           len <= (size_t)(end - p);
+         p += len)
+        if (id == KVI_SST_META_INDEX_PIECES)
+            return kvi_slice_of(p, len);
+    return kvi_slice_of(NULL, 0);
+}
+
+static void reseal_pieces(const subject *s, uint64_t index_at, kvi_sst_handle meta)
+{
+    kvi_sst_layout directory;
+    kvi_sst_entry e;
+
+    if (!lies_within(s, meta) || !kvi_sst_layout_open(find_directory(s, meta), &directory))
+        return;
+    for (uint32_t i = 0; i < directory.count && kvi_sst_layout_entry(&directory, i, &e) &&
+                         e.value.len == KVI_SST_PIECE_LEN;
+         i++) {
+        uint8_t *value = s->file + ((const uint8_t *)e.value.data - s->file);
+        uint64_t at = index_at + kvi_get_u32(value + KVI_SST_PIECE_OFFSET);
+        uint32_t len = kvi_get_u32(value + KVI_SST_PIECE_PACKED_LEN);
+
+        len = len > 0 ? len : kvi_get_u32(value + KVI_SST_PIECE_RAW_LEN);
+        if (at <= s->len && len <= s->len - at)
+            kvi_put_u64(value + KVI_SST_PIECE_CHECKSUM,
+                        kvi_sst_block_sum(s->ctx, s->file_no, at, KVI_SST_INDEX,
+                                          kvi_slice_of(s->file + at, len)));
+    }
+}
+
 void kvt_reseal(const kvi_sst_env *ctx, uint64_t file_no, uint8_t *file, size_t len, unsigned what)
 {
     static const enum kvi_sst_block_kind kinds[] = {KVI_SST_INDEX, KVI_SST_FILTER, KVI_SST_META};
@@ -79,6 +115,8 @@ void kvt_reseal(const kvi_sst_env *ctx, uint64_t file_no, uint8_t *file, size_t 
 
         if (i == 0 && (what & KVT_RESEAL_DATA))
             reseal_data(&s, at);
+        if (i == 2 && (what & KVT_RESEAL_PIECES))
+            reseal_pieces(&s, kvi_get_u64(footer), at);
         if (what & KVT_RESEAL_PARTS)
             reseal_block(&s, at, kinds[i]);
     }

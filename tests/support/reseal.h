@@ -11,9 +11,10 @@
 /** The parts to reseal. */
 enum {
     KVT_RESEAL_FOOTER = 1,
-    KVT_RESEAL_PARTS = 2, /* index, filter and meta block, at the places that the footer names */
-    KVT_RESEAL_DATA = 4,  /* data blocks, at the places that the index names */
-    KVT_RESEAL_ALL = 7
+    KVT_RESEAL_PARTS = 2,  /* index, filter and meta block, at the places that the footer names */
+    KVT_RESEAL_DATA = 4,   /* data blocks, at the places that the index names */
+    KVT_RESEAL_PIECES = 8, /* pieces of the index, at the places that its directory names */
+    KVT_RESEAL_ALL = 15
 };
 
 /** Reseals a whole table file in place, as far as its handles lie within it. */

@@ -108,6 +108,16 @@ void kvt_model_random(kvt_model *m, kvt_rng *rng, const kvt_shape *shape)
     sort_unique(m);
 }
 
+void kvt_model_mend_expiries(kvt_model *m)
+{
+    static const uint8_t expiry[KVI_EXPIRES_LEN];
+
+    for (size_t i = 0; i < m->count; i++)
+        if (kvi_tag_kind(m->entries[i].tag) == KVI_KIND_PUT_EXPIRING &&
+            m->entries[i].value.len < KVI_EXPIRES_LEN)
+            m->entries[i].value = kvi_slice_of(expiry, sizeof expiry);
+}
+
 void kvt_model_counted(kvt_model *m, size_t keys, size_t value_len)
 {
     uint8_t *p;

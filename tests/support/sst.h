@@ -49,6 +49,9 @@ typedef struct kvt_shape {
 } kvt_shape;
 
 void kvt_model_random(kvt_model *m, kvt_rng *rng, const kvt_shape *shape);
+/** Random expiring values may be too short for an expiry. Tables accept that, but verification does
+ *  not, so this corrects them. */
+void kvt_model_mend_expiries(kvt_model *m);
 /** Makes keys "key00000000"… with one version each. The values have value_len bytes, are all
  *  different, and compress somewhat. */
 void kvt_model_counted(kvt_model *m, size_t keys, size_t value_len);

@@ -80,10 +80,11 @@ static size_t keys_of_a_block(void)
 
     cr_assert_eq(kvt_one_open(&one), KV_OK);
     for (uint32_t i = 0; i < one.table->index.count; i++) {
+        const kvi_sst_place place = kvi_sst_table_place(one.table, i);
         kvi_sst_layout layout;
         kvi_sst_block *b;
 
-        cr_assert_eq(kvi_sst_table_block(one.table, i, false, NULL, &b), KV_OK);
+        cr_assert_eq(kvi_sst_table_block(one.table, &place, false, NULL, &b), KV_OK);
         cr_assert(kvi_sst_layout_open(kvi_sst_block_raw(b), &layout));
         most = kvi_max_size(most, layout.count);
         kvi_sst_block_unref(b);

@@ -84,18 +84,6 @@ static size_t part_at(size_t field)
     return (size_t)kvi_get_u64(one.file.data + one.file.len - KVI_SST_FOOTER_LEN + field);
 }
 
-/* Random expiring values may be too short for an expiry. Tables accept that, but verification does
- * not, so this corrects them. */
-static void make_expiries(void)
-{
-    static const uint8_t expiry[KVI_EXPIRES_LEN];
-
-    for (size_t i = 0; i < one.model.count; i++)
-        if (kvi_tag_kind(one.model.entries[i].tag) == KVI_KIND_PUT_EXPIRING &&
-            one.model.entries[i].value.len < KVI_EXPIRES_LEN)
-            one.model.entries[i].value = kvi_slice_of(expiry, sizeof expiry);
-}
-
 Test(table_verify, finds_no_problem_in_an_intact_table, .init = setup, .fini = teardown)
 {
     static const kvt_shape shapes[] = {{1, 5, 1, 40, 26},
@@ -109,7 +97,7 @@ Test(table_verify, finds_no_problem_in_an_intact_table, .init = setup, .fini = t
 
         kvt_rng_init(&rng, i);
         kvt_model_random(&one.model, &rng, &shapes[i % 5]);
-        make_expiries();
+        kvt_model_mend_expiries(&one.model);
         build(i < 5 ? 1 : 512, i % 2 ? 1 : KV_COMPRESS_NONE);
         expect_good();
         kvt_model_deinit(&one.model);
