@@ -286,11 +286,12 @@ Test(builder, index_entries_part_the_blocks, .init = setup, .fini = teardown)
     }
 }
 
-/* Returns the size of a table with values of a block each, of which the first `random` cannot be
- * compressed. */
+/* Returns the size of the data blocks of a table with values of a block each, of which the first
+ * `random` cannot be compressed. */
 static uint64_t size_with_random_blocks(size_t random, size_t all)
 {
     kvi_sst_built built;
+    uint64_t filter_at;
     kvt_rng rng;
 
     kvt_rng_init(&rng, 1);
@@ -302,14 +303,15 @@ static uint64_t size_with_random_blocks(size_t random, size_t all)
             value[k] = i < random ? (uint8_t)kvt_rng_below(&rng, 256) : 0;
     }
     cr_assert_eq(kvt_sst_build(&s, &model, &zstd, &file, &built), KV_OK);
+    filter_at = kvi_get_u64(file.data + file.len - KVI_SST_FOOTER_LEN + 2 * sizeof filter_at);
     teardown();
     setup();
-    return built.file_size;
+    return filter_at;
 }
 
 Test(builder, compresses_again_soon_after_blocks_that_it_could_not, .init = setup, .fini = teardown)
 {
-    uint64_t packed = size_with_random_blocks(0, 100) / 100, most = 0;
+    uint64_t packed = size_with_random_blocks(0, 100) / 100 + 1, most = 0;
 
     /* A few such blocks cost the following ones nothing. */
     cr_assert_lt(size_with_random_blocks(7, 107), size_with_random_blocks(7, 7) + 101 * packed);
