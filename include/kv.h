@@ -361,13 +361,13 @@ enum {
 };
 
 /*
- * KV_MAP_FILES makes unsynced writes reach the log through mmap() instead of system calls. Files,
- * durability and checksums are the same, so each kv_open() may choose. A full disk remains
- * KV_ENOSPC. As with any mapped file, the process gets SIGBUS instead of an error if the disk or
- * the file system fails at a mapped page, or if another program truncates a log of the open store.
- * Mapped pages count as resident memory of the process, but not toward kv_options.memory. A file
- * that the system refuses to map is used as without the flag. kv_open(3) has the details. In-memory
- * stores ignore the flag.
+ * KV_MAP_FILES makes gets and iterators read tables, and unsynced writes reach the log, through
+ * mmap() instead of system calls. Files, durability and checksums are the same, so each kv_open()
+ * may choose. A full disk remains KV_ENOSPC. As with any mapped file, the process gets SIGBUS
+ * instead of an error if the disk or the file system fails at a mapped page, or if another program
+ * truncates a file of the open store. Mapped pages count as resident memory of the process, but not
+ * toward kv_options.memory. A file that the system refuses to map is used as without the flag.
+ * kv_open(3) has the details. In-memory stores ignore the flag.
  */
 
 /*

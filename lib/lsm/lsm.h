@@ -47,6 +47,7 @@ typedef struct kvi_lsm_sizes {
     /* Of a mapped log (log_map.c): the bytes that are populated at once, and the number of unsynced
      * operations from which on it is used. */
     uint32_t map_step_bytes, map_after;
+    bool map_in_place; /* gets search mapped blocks in place, as if the cache were full */
     uint32_t block_bytes;
     uint64_t table_bytes; /* size at which a compaction starts another table */
     uint64_t level1_bytes;

@@ -208,6 +208,8 @@ static int init_parts(kvi_lsm *l)
                            .cache = l->cache,
                            .codec = l->codec,
                            .epoch = l->epoch,
+                           .map_files = l->map_files,
+                           .always_in_place = l->shape.map_in_place,
                            .readahead = derive_readahead(l->budget->limit),
                            .damaged = kvi_lsm_damage_report,
                            .internal_prefix_len = kvi_keyspace_prefix_len,

@@ -8,6 +8,7 @@
  * 2. It takes no lock. If memory has the answer and the value is small, it allocates nothing except
  *    to grow the caller's buffer.
  * 3. A pinned value is never in a memtable, because it would keep the whole memtable in memory.
+ *    Nor is it in a mapping, which ends when its table is closed.
  */
 #include "base/check.h"
 #include "base/hash.h"
@@ -31,7 +32,8 @@ typedef struct hit {
     bool found;
     uint64_t tag;
     kvi_slice value;
-    /* Contains the value, and stays valid during the epoch; NULL: it is in a memtable. */
+    /* Contains the value, and stays valid during the epoch; NULL: it is in a memtable or in a
+     * mapped table. */
     kvi_sst_block *block;
     bool owned; /* `block` carries a reference that the reader must release */
 } hit;
@@ -181,8 +183,8 @@ static void unpin_block(void *pin)
     kvi_sst_block_unref(block);
 }
 
-/* Returns a reference to the block that contains a large value. A value in a memtable is copied to
- * a block of its own, and *data is set to the copy. */
+/* Returns a reference to the block that contains a large value. A value in a memtable or a mapping
+ * is copied to a block of its own, and *data is set to the copy. */
 static int pin_block(const kvi_lsm *l, const hit *h, kvi_slice *data, kvi_sst_block **out)
 {
     int err;

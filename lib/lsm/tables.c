@@ -223,6 +223,8 @@ static int open_table(kvi_lsm_tables *t, kvi_version_file *f, kvi_lsm_table **ou
     if (err)
         goto fail;
     err = kvi_sst_table_open_within(t->sst, file, f->number, space_for_whole(t), &table->table);
+    if (!err && t->sst->map_files) /* not a damaged table, which may have bad sectors */
+        kvi_sst_table_map(table->table);
     if (err == KV_ECORRUPT || err == KV_EIO)
         err = kvi_sst_table_open_damaged(t->sst, file, f->number, &recorded, &table->table);
     if (err)

@@ -163,10 +163,9 @@ int kvi_sst_block_from_payload(const kvi_sst_env *ctx, enum kvi_budget_consumer 
     return err;
 }
 
-/* Creates a new block from a verified stored one. The stored bytes are not needed afterwards. */
-static int unpack(const kvi_sst_env *ctx, uint64_t file_no, kvi_sst_handle at,
-                  enum kvi_sst_block_kind kind, enum kvi_budget_consumer consumer,
-                  const kvi_sst_stored *form, kvi_sst_block **out)
+int kvi_sst_block_unpack(const kvi_sst_env *ctx, uint64_t file_no, kvi_sst_handle at,
+                         enum kvi_sst_block_kind kind, enum kvi_budget_consumer consumer,
+                         const kvi_sst_stored *form, kvi_sst_block **out)
 {
     kvi_sst_block *b;
     int err;
@@ -195,7 +194,7 @@ int kvi_sst_block_decode(const kvi_sst_env *ctx, uint64_t file_no, kvi_sst_handl
     kvi_sst_stored form;
     int err = kvi_sst_block_check(ctx, file_no, at.offset, kind, bytes, &form);
 
-    return err ? err : unpack(ctx, file_no, at, kind, consumer, &form, out);
+    return err ? err : kvi_sst_block_unpack(ctx, file_no, at, kind, consumer, &form, out);
 }
 
 int kvi_sst_block_read(const kvi_sst_env *ctx, kvi_os_file *file, uint64_t file_no,
@@ -216,7 +215,7 @@ int kvi_sst_block_read(const kvi_sst_env *ctx, kvi_os_file *file, uint64_t file_
         return KV_OK;
     }
     if (!err)
-        err = unpack(ctx, file_no, at, kind, consumer, &form, out);
+        err = kvi_sst_block_unpack(ctx, file_no, at, kind, consumer, &form, out);
     kvi_sst_block_unref(stored);
     return err;
 }

@@ -119,6 +119,11 @@ int kvi_sst_block_check(const kvi_sst_env *ctx, uint64_t file_no, uint64_t offse
                         enum kvi_sst_block_kind kind, kvi_slice bytes, kvi_sst_stored *out)
     KVI_NODISCARD;
 
+/** Creates a block from a verified stored one, whose bytes are not needed afterwards. */
+int kvi_sst_block_unpack(const kvi_sst_env *ctx, uint64_t file_no, kvi_sst_handle at,
+                         enum kvi_sst_block_kind kind, enum kvi_budget_consumer consumer,
+                         const kvi_sst_stored *form, kvi_sst_block **out) KVI_NODISCARD;
+
 /** Appends a stored block to out: the payload, and the trailer. The caller will write it at file
  *  offset `offset`. Compresses the payload at `level` if that saves space, unless level is
  *  KV_COMPRESS_NONE. scratch is a buffer of the caller for the compressed payload. */

@@ -17,6 +17,10 @@
  * for each KEPT_FOR bytes of new blocks. */
 #define KEPT_FOR 8u
 
+/* kvi_sst_cache_wants() takes the cache for full this many bytes early. It knows neither the
+ * decompressed size of the block, nor how its allocation is rounded. */
+#define NEARLY_FULL ((size_t)32 << 10)
+
 typedef struct shard {
     _Alignas(KVI_CACHE_LINE) kvi_os_mutex lock;
     kvi_sst_block **buckets; /* hash chains, linked by node.chain */
@@ -202,16 +206,16 @@ size_t kvi_sst_cache_reclaim(void *cache, size_t want)
     return total;
 }
 
-/* Returns by how many bytes the cache exceeds the memory that other consumers leave. Memtables are
- * repeatedly freed and allocated. If the cache used their memory in between, it would soon have to
- * evict scattered blocks again, and would leave holes in memory. */
-static size_t over_limit(const kvi_sst_cache *c)
+/* Returns by how many bytes the cache, with `more` added, exceeds the memory that other consumers
+ * leave. Memtables are repeatedly freed and allocated. If the cache used their memory in between,
+ * it would soon have to evict scattered blocks again, and would leave holes in memory. */
+static size_t over_limit(const kvi_sst_cache *c, size_t more)
 {
     size_t held = kvi_budget_held(c->budget, KVI_BUDGET_CACHE);
     size_t used = atomic_load_explicit(&c->budget->used, memory_order_relaxed);
     size_t kept = atomic_load_explicit(&c->kept, memory_order_relaxed);
 
-    used = kvi_max_size(used, held + kept);
+    used = kvi_max_size(used, held + kept) + more;
     return used > c->budget->limit ? used - c->budget->limit : 0;
 }
 
@@ -243,8 +247,8 @@ static bool is_held_up(const kvi_sst_cache *c)
 }
 
 /* Returns whether the new block with this hash may be admitted, even if others have to be evicted
- * for it. */
-static bool welcomes(kvi_sst_cache *c, shard *s, uint64_t hash)
+ * for it. uncharged: its bytes that the budget does not count yet. */
+static bool welcomes(kvi_sst_cache *c, shard *s, uint64_t hash, size_t uncharged)
 {
     bool welcome;
 
@@ -253,7 +257,7 @@ static bool welcomes(kvi_sst_cache *c, shard *s, uint64_t hash)
         if (is_held_up(c))
             return false;
     }
-    if (over_limit(c) == 0)
+    if (over_limit(c, uncharged) == 0)
         return true;
     kvi_os_mutex_lock(&s->lock);
     welcome = kvi_sst_policy_should_admit(&s->policy, hash);
@@ -265,16 +269,16 @@ static bool welcomes(kvi_sst_cache *c, shard *s, uint64_t hash)
  * keep their sizes. */
 static bool make_space(kvi_sst_cache *c, shard *s)
 {
-    size_t over = over_limit(c);
+    size_t over = over_limit(c, 0);
 
     if (over == 0)
         return true;
     (void)evict(c, s, over, false);
-    over = over_limit(c);
+    over = over_limit(c, 0);
     if (over > 0)
         (void)kvi_sst_cache_reclaim(c, over);
     (void)kvi_epoch_poll(c->epoch);
-    return over_limit(c) == 0;
+    return over_limit(c, 0) == 0;
 }
 
 /* --- the cache ---------------------------------------------------------------------------- */
@@ -417,6 +421,14 @@ bool kvi_sst_cache_has(kvi_sst_cache *c, uint64_t file_no, uint64_t offset)
     return has;
 }
 
+bool kvi_sst_cache_wants(kvi_sst_cache *c, uint64_t file_no, uint64_t offset, size_t len)
+{
+    uint64_t hash = kvi_sst_policy_hash(file_no, offset);
+
+    keep_for_others(c, len);
+    return welcomes(c, shard_of(c, hash), hash, NEARLY_FULL);
+}
+
 void kvi_sst_cache_put(kvi_sst_cache *c, uint64_t file_no, uint64_t offset, kvi_sst_slot *slot,
                        kvi_sst_block *block)
 {
@@ -427,7 +439,7 @@ void kvi_sst_cache_put(kvi_sst_cache *c, uint64_t file_no, uint64_t offset, kvi_
 
     KVI_ASSERT(block->consumer == KVI_BUDGET_CACHE);
     keep_for_others(c, block->charged);
-    if (!welcomes(c, s, hash) || !make_space(c, s))
+    if (!welcomes(c, s, hash, 0) || !make_space(c, s))
         return;
     kvi_os_mutex_lock(&s->lock);
     if (s->policy.count > s->mask && s->mask < BUCKETS_MAX - 1)

@@ -68,6 +68,10 @@ kvi_sst_block *kvi_sst_cache_find(kvi_sst_cache *c, uint64_t file_no, uint64_t o
 /** Returns whether the block is cached. This is no request for it. */
 bool kvi_sst_cache_has(kvi_sst_cache *c, uint64_t file_no, uint64_t offset);
 
+/** Returns whether it is worth creating a block of about len bytes for kvi_sst_cache_put(). If not,
+ *  this call has recorded the request, and the block must not be offered. */
+bool kvi_sst_cache_wants(kvi_sst_cache *c, uint64_t file_no, uint64_t offset, size_t len);
+
 /** Offers a block that was just read, is already charged as KVI_BUDGET_CACHE, and is in no cache.
  *  The cache first evicts blocks until the budget is met, then takes its own reference. It declines
  *  the block if that is impossible, if another thread has added the same block, or if it would have

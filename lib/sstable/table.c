@@ -140,25 +140,53 @@ static int read_block_at_once(const kvi_sst_table *t, kvi_sst_handle at, kvi_sst
     return KVI_AGAIN;
 }
 
+/* Returns the stored bytes of a data block in the mapping, or none. Their checksum will need all of
+ * them, so they are prefetched. */
+static kvi_slice mapped_block(const kvi_sst_table *t, kvi_sst_handle at)
+{
+    const uint8_t *bytes = kvi_sst_table_mapped(t, at.offset, at.len);
+    size_t len = bytes ? (size_t)at.len : 0;
+
+    for (size_t i = 0; i < len; i += KVI_CACHE_LINE)
+        KVI_PREFETCH(bytes + i);
+    return kvi_slice_of(bytes, len);
+}
+
+/* Reads a block that the cache lacks, and offers it to the cache. mapped: its stored bytes, or
+ * none. */
+static int read_and_offer(const kvi_sst_table *t, const kvi_sst_place *p, kvi_slice mapped,
+                          bool memory_only, kvi_sst_readahead *ahead, kvi_sst_block **out)
+{
+    int err;
+
+    if (mapped.len > 0)
+        err = kvi_sst_block_decode(t->ctx, t->file_no, p->at, KVI_SST_DATA, KVI_BUDGET_CACHE,
+                                   mapped, out);
+    else
+        err = memory_only ? read_block_at_once(t, p->at, out) : read_block(t, p->at, ahead, out);
+    if (!err)
+        kvi_sst_cache_put(t->ctx->cache, t->file_no, p->at.offset, p->slot, *out);
+    return err;
+}
+
 int kvi_sst_table_block(const kvi_sst_table *t, const kvi_sst_place *p, bool memory_only,
                         kvi_sst_readahead *ahead, kvi_sst_block **out)
 {
-    kvi_sst_cache *cache = t->ctx->cache;
+    kvi_slice mapped = {NULL, 0};
     kvi_sst_block *b;
     /* The cache may have a block that begins where a gap does, but the gap may span more. */
     int err = kvi_sst_table_check_gap(t, p->block);
 
     if (err)
         return err;
-    b = kvi_sst_cache_get(cache, t->file_no, p->at.offset, p->slot);
-    if (!b) {
-        err = memory_only ? read_block_at_once(t, p->at, &b) : read_block(t, p->at, ahead, &b);
-        if (err)
-            return err;
-        kvi_sst_cache_put(cache, t->file_no, p->at.offset, p->slot, b);
+    b = kvi_sst_cache_get(t->ctx->cache, t->file_no, p->at.offset, p->slot);
+    if (b) {
+        *out = b;
+        return KV_OK;
     }
-    *out = b;
-    return KV_OK;
+    if (!memory_only && !ahead)
+        mapped = mapped_block(t, p->at);
+    return read_and_offer(t, p, mapped, memory_only, ahead, out);
 }
 
 int kvi_sst_table_block_once(const kvi_sst_table *t, const kvi_sst_place *p,
@@ -178,25 +206,57 @@ typedef struct wanted {
     bool memory_only;
 } wanted;
 
+/* Like kvi_sst_table_block(), for a get from a mapped table. A plain block that the cache does not
+ * want is not copied: then *out stays NULL, and *raw is its verified payload in the mapping. */
+static int block_in_place(const kvi_sst_table *t, const kvi_sst_place *p, kvi_sst_block **out,
+                          kvi_slice *raw)
+{
+    const kvi_sst_env *ctx = t->ctx;
+    kvi_sst_stored stored;
+    kvi_slice mapped;
+    int err;
+
+    *out = kvi_sst_cache_get(ctx->cache, t->file_no, p->at.offset, p->slot);
+    if (*out)
+        return KV_OK;
+    mapped = mapped_block(t, p->at);
+    if (mapped.len == 0 || (!ctx->always_in_place &&
+                            kvi_sst_cache_wants(ctx->cache, t->file_no, p->at.offset, mapped.len)))
+        return read_and_offer(t, p, mapped, false, NULL, out);
+    err = kvi_sst_block_check(ctx, t->file_no, p->at.offset, KVI_SST_DATA, mapped, &stored);
+    if (err)
+        return err;
+    if (stored.compression != KVI_SST_PLAIN)
+        return kvi_sst_block_unpack(ctx, t->file_no, p->at, KVI_SST_DATA, KVI_BUDGET_CACHE, &stored,
+                                    out);
+    *raw = stored.payload;
+    return KV_OK;
+}
+
 /* Searches one data block for the newest entry of the key with tag <= max_tag. Sets *out only if
  * there is one. */
 static inline int search_block(const kvi_sst_table *t, const kvi_sst_place *p, const wanted *w,
                                kvi_sst_found *out, kvi_sst_get_info *info)
 {
     kvi_sst_found r = {.block = p->slot ? kvi_sst_cache_peek(p->slot) : NULL};
+    kvi_slice raw = {NULL, 0};
+    bool peeked = r.block != NULL;
     int err;
 
-    if (KVI_LIKELY(r.block)) {
+    if (KVI_LIKELY(peeked)) {
         kvi_sst_block_prefetch(r.block);
     } else {
-        err = kvi_sst_table_block(t, p, w->memory_only, NULL, &r.block);
+        err = t->mapping && !w->memory_only
+                  ? block_in_place(t, p, &r.block, &raw)
+                  : kvi_sst_table_block(t, p, w->memory_only, NULL, &r.block);
         if (err)
             return err;
-        r.owned = true;
+        r.owned = r.block != NULL;
     }
-    err = kvi_sst_block_get(kvi_sst_block_raw(r.block), w->key, w->max_tag, &r.found, &r.tag,
-                            &r.value);
-    info->peeked = !err && !r.owned;
+    if (KVI_LIKELY(r.block))
+        raw = kvi_sst_block_raw(r.block);
+    err = kvi_sst_block_get(raw, w->key, w->max_tag, &r.found, &r.tag, &r.value);
+    info->peeked = !err && peeked;
     if (!err && r.found) {
         KVI_ASSERT(r.tag <= w->max_tag);
         *out = r;

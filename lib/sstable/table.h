@@ -33,6 +33,10 @@ int kvi_sst_table_open_within(const kvi_sst_env *ctx, kvi_os_file *file, uint64_
  *  the known number of entries, smallest and largest key. The table has no meta. */
 int kvi_sst_table_open_damaged(const kvi_sst_env *ctx, kvi_os_file *file, uint64_t file_no,
                                const kvi_sst_built *recorded, kvi_sst_table **out) KVI_NODISCARD;
+/** Tries to map the file of a table from kvi_sst_table_open_within(), before other threads use it.
+ *  From then on, single short blocks and pieces that may enter the cache are read from the mapping,
+ *  unless the reader must not wait. Such a read can raise SIGBUS (os/fs.h). */
+void kvi_sst_table_map(kvi_sst_table *t);
 /** NULL is allowed. */
 void kvi_sst_table_close(kvi_sst_table *t);
 
@@ -86,8 +90,8 @@ typedef struct kvi_sst_found {
     bool found;
     bool owned; /* the caller owns a reference to block; otherwise the block is borrowed */
     uint64_t tag;
-    kvi_slice value; /* points into block */
-    kvi_sst_block *block;
+    kvi_slice value;      /* points into block */
+    kvi_sst_block *block; /* NULL: the value is in the table's mapping, until the table is closed */
 } kvi_sst_found;
 
 /** Finds the newest entry of key with tag <= max_tag. hash is the hash of key with the store's

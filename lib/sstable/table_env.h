@@ -25,6 +25,8 @@ typedef struct kvi_sst_env {
     uint64_t store_seed;  /* derived from the store's identity; binds checksums to the store */
     uint64_t filter_seed; /* secret; for the key hashes of filters */
     bool ignore_filters;  /* the filter seed was lost, so reads do not use the filters */
+    bool map_files;       /* the engine maps the tables that it opens for reads */
+    bool always_in_place; /* for tests: no get adds a mapped block to the cache */
     uint32_t readahead;   /* bytes that a bulk reader reads at once; 0: KVI_SST_READAHEAD */
     /* Reports a table by its file number each time that it is found damaged, and each time that a
      * table with missing ranges is opened. Called on the thread that finds it, possibly within an

@@ -96,6 +96,14 @@ int kvi_sst_table_open_damaged(const kvi_sst_env *ctx, kvi_os_file *file, uint64
     return open_table(ctx, file, file_no, recorded, SIZE_MAX, out);
 }
 
+void kvi_sst_table_map(kvi_sst_table *t)
+{
+    KVI_ASSERT(!t->gaps);
+    t->mapping = t->file->ops->mapping;
+    if (t->mapping)
+        t->mapping->map(t->file);
+}
+
 int kvi_sst_table_substitute(const kvi_sst_table *t, const kvi_sst_table **out)
 {
     const kvi_sst_meta *m = &t->meta;

@@ -187,10 +187,14 @@ typedef struct extent {
 static int read_extent(const kvi_sst_table *t, const extent *e, enum kvi_sst_read how, uint8_t *to)
 {
     const struct kvi_os_file_ops *ops = t->file->ops;
+    const uint8_t *mapped =
+        how == KVI_SST_READ_CACHED ? kvi_sst_table_mapped(t, e->offset, e->len) : NULL;
     size_t got = e->len;
     int err = KV_OK;
 
-    if (how != KVI_SST_READ_AT_ONCE)
+    if (mapped)
+        memcpy(to, mapped, e->len);
+    else if (how != KVI_SST_READ_AT_ONCE)
         err = ops->read(t->file, e->offset, to, e->len, &got);
     else if (!kvi_sst_table_read_at_once(t, e->offset, to, e->len))
         return KVI_AGAIN;

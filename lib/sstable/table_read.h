@@ -22,6 +22,10 @@ enum kvi_sst_gap {
  * to verify and decompress. */
 #define KVI_SST_AT_ONCE_MAX 8192u
 
+/* Longest block or piece that is read from a mapping. If the page cache lacks them, each mapped
+ * page is a request to the disk of its own, whereas a call reads them all at once. */
+#define KVI_SST_MAPPED_MAX 16384u
+
 /** What a reader does if the cache lacks a piece. */
 enum kvi_sst_read {
     KVI_SST_READ_CACHED,   /* reads it, and offers it to the cache */
@@ -48,7 +52,16 @@ struct kvi_sst_table {
     uint8_t *gaps;     /* kvi_sst_gap for each block, if the index was rebuilt; otherwise NULL */
     /* NULL: the table is open whole. Otherwise it has no index_block, index and filter. */
     kvi_sst_pieces *pieces;
+    const struct kvi_os_map_ops *mapping; /* NULL: only calls read the file */
 };
+
+/** Returns the address of these bytes in the table's mapping, or NULL if a call must read them. */
+static inline const uint8_t *kvi_sst_table_mapped(const kvi_sst_table *t, uint64_t offset,
+                                                  uint64_t len)
+{
+    return t->mapping && len <= KVI_SST_MAPPED_MAX ? t->mapping->bytes(t->file, offset, (size_t)len)
+                                                   : NULL;
+}
 
 /** A data block. */
 typedef struct kvi_sst_place {

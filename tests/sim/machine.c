@@ -21,6 +21,7 @@ void kvt_plan_tiny(kvt_plan *p)
                   .idle_log_bytes = 16 << 10,
                   .map_step_bytes = 2 << 10,
                   .map_after = 2,
+                  .map_in_place = true,
                   .block_bytes = 256,
                   .table_bytes = 6 << 10,
                   .level1_bytes = 10 << 10,

@@ -121,6 +121,7 @@ static void try_bits(kvt_scene *scene, const char *name, size_t *trials)
         kvt_stage g;
 
         scene->plan.options.flags = ++*trials % 2 ? 0 : KV_READ_ONLY;
+        scene->plan.options.flags |= *trials % 3 ? 0 : KV_MAP_FILES;
         kvt_stage_begin(&g, scene);
         cr_assert_eq(kvi_sim_fs_patch(g.m.env.fs, KVT_STORE_PATH, name, at, &byte, 1), KV_OK);
         cr_assert(judge(&g, BLOCK_KEYS, *trials / 2), "s5: SEED=%llu, byte %zu of %zu of %s: %s",
@@ -154,7 +155,7 @@ static void try_files(kvt_scene *scene, const tables *t, size_t i)
     for (unsigned n = 0; n < 2 * KINDS; n++) {
         kvt_stage g;
 
-        scene->plan.options.flags = n % 2 ? 0 : KV_READ_ONLY;
+        scene->plan.options.flags = n % 2 ? KV_MAP_FILES : KV_READ_ONLY;
         kvt_stage_begin(&g, scene);
         damage_file(g.m.env.fs, t->names[i], t->names[(i + 1) % t->count], n / 2);
         cr_assert(judge(&g, SIZE_MAX - 1, 0), "s5: SEED=%llu, damage %u of %s: %s",

@@ -5,7 +5,7 @@
  * Either kv_open() returns KV_ECORRUPT and changes nothing, or each key returns the correct value
  * or KV_ECORRUPT. It never returns a wrong value, and never "not found" for an existing key. If
  * kv_verify() finds no damage, all reads are correct. The same holds after compactions have read
- * the damaged data.
+ * the damaged data, and with KV_MAP_FILES, which must not turn the damage into a signal.
  *
  * In one round each byte is damaged in one of the three ways. In larger tables, and in unused parts
  * of files, only some bytes are. SEED: the seed of the store. ROUND: the first round. SEEDS / WORTH
@@ -111,9 +111,11 @@ static bool is_table(const file *f)
 static bool judge(kvt_stage *g, figures *sum, bool tables_only)
 {
     uint64_t before = hash_of(g);
-    int r = kvt_machine_open(&g->m);
+    int r;
 
-    sum->trials++;
+    /* A period of 5 has no factor in common with that of the kinds of damage. */
+    g->scene->plan.options.flags = ++sum->trials % 5 < 2 ? KV_MAP_FILES : 0;
+    r = kvt_machine_open(&g->m);
     if (r == KV_ECORRUPT && !tables_only) {
         sum->refused++;
         return hash_of(g) == before || kvt_stage_fail(g, "a store that was refused was changed");

@@ -236,6 +236,7 @@ static void draw_shape(kvt_twin *m)
     s->segment_bytes = (size_t)(8 << kvt_twin_draw(m, 3)) << 10;
     s->map_step_bytes = 512u << kvt_twin_draw(m, 6);
     s->map_after = 1 + (uint32_t)kvt_twin_draw(m, 4);
+    s->map_in_place = s->map_after > 1;
     s->block_bytes = blocks[kvt_twin_draw(m, 4)];
     s->level0_compact = 2 + (uint32_t)kvt_twin_draw(m, 3);
     s->level_ratio = 2 + (uint32_t)kvt_twin_draw(m, 4);
