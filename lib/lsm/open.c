@@ -495,7 +495,7 @@ static int settle(kvi_lsm *l)
         return r;
     kvi_os_mutex_lock(&l->write_lock);
     if (kvi_memtable_claimed(l->active) > 0)
-        r = kvi_lsm_rotate(l, 0);
+        r = kvi_lsm_rotate_pressed(l, 0);
     kvi_os_mutex_unlock(&l->write_lock);
     return r < 0 ? r : flush_full(l);
 }
