@@ -10,11 +10,12 @@
 #include "api/options.h"
 #include "sim/twin_impl.h"
 
-#define TRIM_EVERY    20000u
-#define SWEEP_BETWEEN 4u /* random operations after each size */
-#define SWEEP_RANGES  64u
-#define RUN_LITTERS   2u /* kinds of garbage at the end of a run; a sweep has all */
-#define MINUTE_NS     (60000 * KVT_NS_PER_MS)
+#define TRIM_EVERY      20000u
+#define SWEEP_BETWEEN   4u /* random operations after each size */
+#define SWEEP_RANGES    64u
+#define RUN_LITTERS     2u /* kinds of garbage at the end of a run; a sweep has all */
+#define MINUTE_NS       (60000 * KVT_NS_PER_MS)
+#define INGEST_MEMTABLE (64u << 10)
 
 enum {
     ALWAYS = 1u << 0, /* no run or session leaves it out */
@@ -202,14 +203,22 @@ bool kvt_twin_reaches(const kvt_number *n)
     return false;
 }
 
+/** Returns whether the session can run the operation. With large memtables, the engine ingests no
+ *  run of keys as short as the twin's. */
+static bool suits(const kvt_twin *m, const operation *o)
+{
+    if (o->run == kvt_twin_ingest)
+        return m->plan.shape.memtable_bytes > 0 && m->plan.shape.memtable_bytes <= INGEST_MEMTABLE;
+    return o->run != kvt_twin_submit || m->plan.options.mode == KV_STEPPED;
+}
+
 /** Restarts until the session can run the operation with size n. */
 static bool prepare(kvt_twin *m, const operation *o, uint64_t n)
 {
     uint64_t memory = o->flags & BYTES ? 8 * n : o->run == kvt_twin_submit ? 32768 * n : 0;
     bool good = true;
 
-    while (good && (m->plan.options.memory < memory ||
-                    (o->run == kvt_twin_submit && m->plan.options.mode != KV_STEPPED)))
+    while (good && (m->plan.options.memory < memory || !suits(m, o)))
         good = kvt_twin_restart(m, kvi_max_u64(memory, KVI_API_MEMORY_MIN));
     return good;
 }
