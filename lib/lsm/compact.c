@@ -25,6 +25,7 @@
 #include "lsm/pick.h"
 #include "lsm/requested.h"
 #include "lsm/retention.h"
+#include "lsm/table_size.h"
 
 #define STEP_BYTES  (1u << 20)
 #define STEPS_PER_S 16u /* if the write rate is limited */
@@ -39,6 +40,7 @@ struct kvi_lsm_compaction {
     kvi_lsm_pick pick;
     kvi_lsm_request *request; /* that it is a step of, or NULL */
     uint64_t written;         /* bytes of the finished outputs */
+    uint32_t outputs;         /* their number */
     kvi_cursor *input;
     kvi_lsm_retention retention;
     kvi_lsm_output output;
@@ -195,7 +197,7 @@ static int compaction_begin(kvi_lsm *l, struct kvi_lsm_compaction **out)
         atomic_store(&l->read_compaction_charged, 0);
     c->cover_max = c->pick.to > c->pick.level ? UINT64_MAX
                    : c->pick.cover            ? c->pick.cover
-                                              : kvi_lsm_pick_overlap_max(&l->shape);
+                                              : l->shape.level_ratio * c->pick.size.bytes;
     atomic_store(&l->disk_space.compacting, kvi_lsm_pick_bytes(&c->pick));
     if (kvi_lsm_disk_space_check(l, kvi_lsm_pick_bytes(&c->pick)) < 0)
         (void)kvi_lsm_ballast_release(l); /* the ballast was included when it was picked */
@@ -222,6 +224,7 @@ static int close_output(struct kvi_lsm_compaction *c)
     f->cleared_seq = kvi_lsm_retention_cleared_seq(&c->retention, f->seq_min);
     kvi_lsm_count(&c->lsm->stats.compaction_write_bytes, f->size);
     c->written += f->size;
+    c->outputs++;
     return kvi_version_edit_add(&c->edit, c->pick.to, f);
 }
 
@@ -254,7 +257,9 @@ static bool output_is_full(const struct kvi_lsm_compaction *c, kvi_slice next)
 
     if (kvi_keyspace_is_copy(next) != kvi_keyspace_is_copy(kvi_buf_slice(&c->last_key)))
         return true;
-    if (size >= c->lsm->shape.table_bytes && size / KVI_LSM_TABLE_KEYS >= next.len)
+    if (size >= c->lsm->shape.table_bytes && size / KVI_LSM_TABLE_KEYS >= next.len &&
+        (size >= c->pick.size.bytes ||
+         kvi_sst_builder_entries(c->output.builder) >= c->pick.size.entries))
         return true;
     return c->cover > c->cover_max || index_is_full(c, next.len);
 }
@@ -487,6 +492,8 @@ void kvi_lsm_compact_run(void *lsm)
         compaction_done(l);
         report_progress(c, PARTS);
         count_compaction(l, c);
+        if (c->pick.join && c->outputs >= c->pick.run[c->pick.level].count)
+            l->join_after = kvi_lsm_join_postponed(c->version);
         if (c->request)
             kvi_lsm_requested_done(l, c->request, kvi_lsm_pick_bytes(&c->pick), c->written);
     } else {

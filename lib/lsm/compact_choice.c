@@ -9,6 +9,7 @@
 #include "lsm/pick.h"
 #include "lsm/requested.h"
 #include "lsm/retention.h"
+#include "lsm/table_size.h"
 
 /** Returns the space left beyond the reserve, for compactions that are larger than necessary. */
 static uint64_t spare_disk_space(kvi_lsm *l)
@@ -16,6 +17,14 @@ static uint64_t spare_disk_space(kvi_lsm *l)
     uint64_t left = atomic_load(&l->disk_space.left), reserve = atomic_load(&l->disk_space.reserve);
 
     return left > reserve ? left - reserve : 0;
+}
+
+/** In memory, the input and the output of a compaction share the budget, so tables stay small. */
+static kvi_lsm_table_room room_for_tables(kvi_lsm *l)
+{
+    bool small = l->ephemeral || atomic_load(&l->disk_space.low);
+
+    return (kvi_lsm_table_room){small ? 0 : spare_disk_space(l), l->budget->limit};
 }
 
 /** Returns whether hardly anything was written since the last memtable became full or was
@@ -60,6 +69,9 @@ static void pick(kvi_lsm *l, const kvi_version *v, const kvi_lsm_retention *rete
         kvi_lsm_replaced_pick(l, v, left, out);
     if (out->level == KVI_LSM_PICK_NONE)
         kvi_lsm_garbage_pick(l, v, retention, left, out);
+    /* A requested compaction splits tables, and would never end if they were joined again. */
+    if (out->level == KVI_LSM_PICK_NONE && !l->last_requested)
+        kvi_lsm_pick_join(v, &l->shape, room_for_tables(l), l->join_after, out);
 }
 
 /** Lets requested compactions and the others take turns. */
@@ -146,5 +158,7 @@ int kvi_lsm_compact_choose(kvi_lsm *l, const kvi_version *v, const kvi_lsm_reten
     if (!*request)
         pick_under_level0(l, v, out);
     pick_oldest(l, v, out);
+    if (out->level != KVI_LSM_PICK_NONE)
+        out->size = kvi_lsm_table_size_of(v, &l->shape, room_for_tables(l), out->to);
     return r;
 }

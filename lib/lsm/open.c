@@ -25,6 +25,8 @@
 /* In memory: three memtables hold all writes in flight. */
 #define MEMTABLE_LEAST  ((size_t)192 << 10)
 #define TABLE_LEAST     ((size_t)2 << 20) /* each table costs a sync */
+/* With twice as many, and those of the upper levels, all tables can still be open. */
+#define LEVEL_TABLES    96u
 #define READ_LEAST      ((size_t)16 << 10)
 /* Tables in level 0 that trigger a compaction. A compaction rewrites the tables of level 1 under
  * them, however few they are, so more of them cost less per byte. If readers pay for the wait,
@@ -101,6 +103,8 @@ static void derive_shape(kvi_lsm_sizes *s, size_t memory)
         s->block_bytes = 4096;
     if (!s->table_bytes)
         s->table_bytes = kvi_max_size(s->memtable_bytes, TABLE_LEAST);
+    if (!s->level_tables)
+        s->level_tables = LEVEL_TABLES;
     if (!s->level1_bytes)
         s->level1_bytes = 16 * (uint64_t)s->memtable_bytes;
     if (!s->level_ratio)

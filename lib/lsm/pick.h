@@ -27,13 +27,20 @@ typedef struct kvi_lsm_run {
     uint32_t count;
 } kvi_lsm_run;
 
+/** A table above shape.table_bytes ends when it has reached either of these. */
+typedef struct kvi_lsm_table_size {
+    uint64_t bytes, entries;
+} kvi_lsm_table_size;
+
 typedef struct kvi_lsm_pick {
     uint32_t level; /* level of the input; KVI_LSM_PICK_NONE: nothing to compact */
     uint32_t to;    /* level of the output: below `level`, or `level` itself */
     bool trivial;   /* trivial move: the tables go down unchanged, and only run[level] has any */
+    bool join;      /* the input is to become one table (table_size.h) */
     /* If to == level: limit of the next level's bytes under each output, plus one table; 0:
-     * kvi_lsm_pick_overlap_max(). */
+     * level_ratio times the size of the level's tables. */
     uint64_t cover;
+    kvi_lsm_table_size size; /* of the outputs; kvi_lsm_compact_choose() sets it */
     /* The input, borrowed from the version: files of the levels from `level` to `to`. */
     kvi_lsm_run run[KVI_LSM_LEVELS];
 } kvi_lsm_pick;

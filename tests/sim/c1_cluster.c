@@ -24,6 +24,7 @@ const kvi_lsm_sizes c1_tiny = {
     .segment_bytes = 8 << 10,
     .block_bytes = 512,
     .table_bytes = 8 << 10,
+    .level_tables = 4,
     .level1_bytes = 32 << 10,
     .level_ratio = 4,
     .level0_compact = 3,

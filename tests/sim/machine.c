@@ -24,6 +24,7 @@ void kvt_plan_tiny(kvt_plan *p)
                   .map_in_place = true,
                   .block_bytes = 256,
                   .table_bytes = 6 << 10,
+                  .level_tables = 6,
                   .level1_bytes = 10 << 10,
                   .level_ratio = 3,
                   .level0_compact = 2,

@@ -240,6 +240,7 @@ static void draw_shape(kvt_twin *m)
     s->block_bytes = blocks[kvt_twin_draw(m, 4)];
     s->level0_compact = 2 + (uint32_t)kvt_twin_draw(m, 3);
     s->level_ratio = 2 + (uint32_t)kvt_twin_draw(m, 4);
+    s->level_tables = s->level0_compact > 3 ? 0 : 4 * s->level0_compact - 6;
     s->whole_bytes = wholes[s->level_ratio - 2];
     if (m->kind == KVT_TWIN_TINY || kvt_twin_one_in(m, 4))
         return;

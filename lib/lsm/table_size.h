@@ -1,0 +1,39 @@
+/*
+ * The size of tables. Only so many of them can be open, so they grow with the store. Pure: reads a
+ * version and decides, but changes nothing.
+ *
+ * 1. The deepest level aims at shape.level_tables tables. Each level above it has tables of half
+ *    the size. With a larger step, a compaction would rewrite more data beside its key range.
+ * 2. No level aims below shape.table_bytes, and levels 0 and 1 aim at just that.
+ * 3. Tables grow only while the disk has space for many of them. The reserve grows with the
+ *    largest table (disk_space.h).
+ * 4. Keys that arrive in order are never rewritten, so their tables keep the size of a memtable.
+ *    In a store with many tables, neighbours are joined. Each of them has less than half the size
+ *    that their level aims at, and together they have more. So data is joined again only after the
+ *    aim has grown.
+ */
+#ifndef KVI_LSM_TABLE_SIZE_H
+#define KVI_LSM_TABLE_SIZE_H
+
+#include "lsm/pick.h"
+
+/** What limits the growth of tables. */
+typedef struct kvi_lsm_table_room {
+    uint64_t disk_bytes; /* beyond the reserve; 0: tables do not grow */
+    size_t memory;       /* the budget */
+} kvi_lsm_table_room;
+
+/** Returns the size of new tables of a level. */
+kvi_lsm_table_size kvi_lsm_table_size_of(const kvi_version *v, const kvi_lsm_sizes *shape,
+                                         kvi_lsm_table_room room, uint32_t level);
+
+/** Picks small neighbours to be rewritten as one table. Picks nothing unless the store has more
+ *  than `after` tables. The search of each level begins at a table that depends on `after`. */
+void kvi_lsm_pick_join(const kvi_version *v, const kvi_lsm_sizes *shape, kvi_lsm_table_room room,
+                       uint32_t after, kvi_lsm_pick *out);
+
+/** Returns `after` for the picks that follow a join in v that has not lowered the number of tables.
+ *  The size of their indexes may have kept them apart, which no version records. */
+uint32_t kvi_lsm_join_postponed(const kvi_version *v);
+
+#endif

@@ -1,0 +1,75 @@
+/*
+ * Tables grow with the store, and small ones are joined (lsm/table_size.h).
+ */
+#include "unit/lsm/fixture.h"
+
+#define KEYS         6000u
+#define LEVEL_TABLES 8u
+#define TABLE_BYTES  (8u << 10)
+#define STRIDE       2713u /* has no divisor in common with KEYS */
+
+static engine t;
+
+static void setup(void)
+{
+    engine_begin(&t);
+    t.options.compression = KV_COMPRESS_NONE;
+    t.options.shape.memtable_bytes = TABLE_BYTES;
+    t.options.shape.table_bytes = TABLE_BYTES;
+    t.options.shape.level1_bytes = 2 * TABLE_BYTES;
+    t.options.shape.level_ratio = 8;
+    t.options.shape.level0_compact = 2;
+    t.options.shape.level_tables = LEVEL_TABLES;
+}
+
+static void teardown(void)
+{
+    engine_end(&t);
+}
+
+typedef struct outcome {
+    uint64_t tables, bytes, rewritten;
+} outcome;
+
+static outcome fill(uint32_t stride)
+{
+    outcome o = {0, 0, 0};
+    kv_statistics s;
+
+    engine_open(&t);
+    for (uint32_t i = 0; i < KEYS; i++) {
+        engine_put(&t, i * stride % KEYS, 1);
+        engine_idle(&t);
+    }
+    engine_check(&t, 0, KEYS, 1);
+    s = engine_stats(&t);
+    for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++) {
+        o.tables += s.table_files[level];
+        o.bytes += s.table_bytes[level];
+    }
+    o.rewritten = s.compaction_write_bytes;
+    cr_assert_gt(o.bytes, 10 * LEVEL_TABLES * TABLE_BYTES);
+    return o;
+}
+
+Test(lsm_table_size, keeps_the_tables_few_under_random_puts, .init = setup, .fini = teardown)
+{
+    outcome o = fill(STRIDE);
+
+    cr_assert_leq(o.tables, 4 * LEVEL_TABLES, "%llu tables", (unsigned long long)o.tables);
+}
+
+Test(lsm_table_size, joins_the_tables_of_ascending_keys, .init = setup, .fini = teardown)
+{
+    outcome o = fill(1);
+
+    cr_assert_leq(o.tables, 4 * LEVEL_TABLES, "%llu tables", (unsigned long long)o.tables);
+    cr_assert_leq(o.rewritten, 3 * o.bytes, "%llu bytes rewritten of %llu",
+                  (unsigned long long)o.rewritten, (unsigned long long)o.bytes);
+}
+
+Test(lsm_table_size, joins_nothing_in_a_store_with_few_tables, .init = setup, .fini = teardown)
+{
+    t.options.shape.level_tables = KEYS;
+    cr_assert_eq(fill(1).rewritten, 0);
+}
