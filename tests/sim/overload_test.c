@@ -5,7 +5,10 @@
 #include <criterion/criterion.h>
 #include <kv_sim.h>
 
+#include "api/store.h"
 #include "base/base.h"
+#include "node/impl.h"
+#include "node/replication.h"
 #include "sim/sim_cluster.h"
 
 #define MACHINES 3u
@@ -222,9 +225,18 @@ static uint64_t longest_queue_ns(void)
     return empty_ns - sim->world.now_ns;
 }
 
+/* A round of anti-entropy would send the same objects, in bursts of up to KVI_WINDOW_BURST_BYTES.
+ * One of those takes longer than the hints may. */
+static void postpone_rounds(void)
+{
+    for (unsigned i = 0; i < MACHINES; i++)
+        db[i]->store->node->replication->exchange.round_ns = UINT64_MAX;
+}
+
 Test(overload, put_does_not_wait_behind_all_hints, .init = begin, .fini = end)
 {
     leave_hints();
+    postpone_rounds();
     for (unsigned i = 0; i < 10; i++) {
         (void)submit(1);
         kv_sim_run(sim, 3 * SECOND / 2);
