@@ -16,6 +16,7 @@
  *   1-e9a7010  0.1.0 as of commit e9a7010: all kinds, and a cluster whose ring was split
  *   1-e6dac48  0.2.0 as of commit e6dac48: a node records its sessions and the watermarks of
  *              others (identity/record.h); registers have longer histories
+ *   1-83a02c7  0.2.0 as of commit 83a02c7: tables have pieces (sstable/table_format.h)
  */
 #ifndef KVT_CORPUS_H
 #define KVT_CORPUS_H
