@@ -242,7 +242,7 @@ Test(overload, put_does_not_wait_behind_all_hints, .init = begin, .fini = end)
         kv_sim_run(sim, 3 * SECOND / 2);
         cr_assert_eq(stored, i + 1);
         /* A short put may overtake the queue, but a long one would wait in it. */
-        cr_assert_lt(longest_queue_ns(), 3 * SECOND / 2);
+        cr_assert_lt(longest_queue_ns(), SECOND / 4);
     }
 }
 
