@@ -186,6 +186,7 @@ static int load(table_cursor *tc)
         err = kvi_sst_readahead_block(&tc->bulk, at, &raw);
     } else {
         err = fetch(tc, &tc->block);
+        KVI_ASSERT(err || tc->block);
         if (!err)
             raw = kvi_sst_block_raw(tc->block);
     }
