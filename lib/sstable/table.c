@@ -114,18 +114,6 @@ static int read_block(const kvi_sst_table *t, kvi_sst_handle at, kvi_sst_readahe
     return kvi_sst_block_read(t->ctx, t->file, t->file_no, at, KVI_SST_DATA, KVI_BUDGET_CACHE, out);
 }
 
-bool kvi_sst_table_read_at_once(const kvi_sst_table *t, uint64_t offset, uint8_t *to, size_t len)
-{
-    const struct kvi_os_file_ops *ops = t->file->ops;
-
-    if (ops->read_cached && len <= KVI_SST_AT_ONCE_MAX &&
-        ops->read_cached(t->file, offset, to, len))
-        return true;
-    if (ops->prefetch)
-        ops->prefetch(t->file, offset, len);
-    return false;
-}
-
 /* Reads a block without waiting for the disk, or returns KVI_AGAIN. The read that follows reports
  * any error. */
 static int read_block_at_once(const kvi_sst_table *t, kvi_sst_handle at, kvi_sst_block **out)

@@ -147,3 +147,15 @@ int kvi_sst_readahead_block(kvi_sst_readahead *b, kvi_sst_handle at, kvi_slice *
         kvi_buf_clear(&b->window);
     return err;
 }
+
+bool kvi_sst_table_read_at_once(const kvi_sst_table *t, uint64_t offset, uint8_t *to, size_t len)
+{
+    const struct kvi_os_file_ops *ops = t->file->ops;
+
+    if (ops->read_cached && len <= KVI_SST_AT_ONCE_MAX &&
+        ops->read_cached(t->file, offset, to, len))
+        return true;
+    if (ops->prefetch)
+        ops->prefetch(t->file, offset, len);
+    return false;
+}
