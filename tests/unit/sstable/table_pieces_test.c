@@ -33,8 +33,6 @@ static void teardown(void)
     kvt_one_deinit(&one);
 }
 
-TestSuite(table_pieces, .init = setup, .fini = teardown);
-
 static int open_within(size_t whole_max)
 {
     kvt_one_close(&one);
@@ -104,7 +102,7 @@ static kvi_sst_built build(uint32_t block_size, int compression)
     return built;
 }
 
-Test(table_pieces, gets_and_cursors_agree_with_the_model)
+Test(table_pieces, gets_and_cursors_agree_with_the_model, .init = setup, .fini = teardown)
 {
     size_t packed = 0, plain = 0;
 
@@ -133,7 +131,7 @@ Test(table_pieces, gets_and_cursors_agree_with_the_model)
     cr_assert_eq(reports, 0);
 }
 
-Test(table_pieces, table_is_open_whole_if_that_fits)
+Test(table_pieces, table_is_open_whole_if_that_fits, .init = setup, .fini = teardown)
 {
     size_t whole;
 
@@ -149,7 +147,7 @@ Test(table_pieces, table_is_open_whole_if_that_fits)
     cr_assert_eq(kvi_sst_table_memory(one.table), kvi_budget_held(&one.s.budget, KVI_BUDGET_TABLE));
 }
 
-Test(table_pieces, get_reads_only_what_it_needs)
+Test(table_pieces, get_reads_only_what_it_needs, .init = setup, .fini = teardown)
 {
     kvt_model_counted(&one.model, 20000, 100);
     kvt_one_build(&one, 4096, KV_COMPRESS_NONE);
@@ -171,7 +169,7 @@ Test(table_pieces, get_reads_only_what_it_needs)
     cr_assert_leq(one.file.read_bytes, 100 * 1024 + 8 * 6500);
 }
 
-Test(table_pieces, get_that_must_not_wait_reads_nothing)
+Test(table_pieces, get_that_must_not_wait_reads_nothing, .init = setup, .fini = teardown)
 {
     kvi_sst_found found;
 
@@ -235,17 +233,17 @@ static void damage_each_byte(int compression)
     }
 }
 
-Test(table_pieces, damaged_piece_loses_no_entry)
+Test(table_pieces, damaged_piece_loses_no_entry, .init = setup, .fini = teardown)
 {
     damage_each_byte(KV_COMPRESS_NONE);
 }
 
-Test(table_pieces, damaged_compressed_piece_loses_no_entry)
+Test(table_pieces, damaged_compressed_piece_loses_no_entry, .init = setup, .fini = teardown)
 {
     damage_each_byte(1);
 }
 
-Test(table_pieces, unreadable_filter_is_reported_and_hides_no_key)
+Test(table_pieces, unreadable_filter_is_reported_and_hides_no_key, .init = setup, .fini = teardown)
 {
     kvt_model_counted(&one.model, 500, 20);
     kvt_one_build(&one, 256, KV_COMPRESS_NONE);
@@ -258,7 +256,7 @@ Test(table_pieces, unreadable_filter_is_reported_and_hides_no_key)
 }
 
 /* The substitute has one gap for both damaged blocks, and the cache still has the first. */
-Test(table_pieces, cached_block_does_not_stand_for_a_gap)
+Test(table_pieces, cached_block_does_not_stand_for_a_gap, .init = setup, .fini = teardown)
 {
     size_t lost = 0;
 
@@ -275,7 +273,7 @@ Test(table_pieces, cached_block_does_not_stand_for_a_gap)
     cr_assert_eq(walk(KVI_SST_CACHED, false), KV_ECORRUPT);
 }
 
-Test(table_pieces, damaged_data_block_is_reported_with_its_keys)
+Test(table_pieces, damaged_data_block_is_reported_with_its_keys, .init = setup, .fini = teardown)
 {
     char whole[KVI_ERROR_DETAIL_MAX];
     size_t i = 0;
@@ -293,7 +291,7 @@ Test(table_pieces, damaged_data_block_is_reported_with_its_keys)
 }
 
 /* A table that verification accepts gives right answers, whatever its directories say. */
-Test(table_pieces, verification_finds_a_wrong_directory)
+Test(table_pieces, verification_finds_a_wrong_directory, .init = setup, .fini = teardown)
 {
     size_t from, to, accepted = 0;
     kvi_sst_built built;
@@ -317,7 +315,7 @@ Test(table_pieces, verification_finds_a_wrong_directory)
     cr_assert_lt(accepted, (to - from) / 8);
 }
 
-Test(table_pieces, lack_of_memory_is_no_damage)
+Test(table_pieces, lack_of_memory_is_no_damage, .init = setup, .fini = teardown)
 {
     kvt_model_counted(&one.model, 80, 20);
     kvt_one_build(&one, 128, 1);
