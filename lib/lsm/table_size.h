@@ -1,6 +1,6 @@
 /*
- * The size of tables. Only so many of them can be open, so they grow with the store. Pure: reads a
- * version and decides, but changes nothing.
+ * The size of tables. The engine limits the number of open tables, so compactions write larger ones
+ * as the store grows. Pure: reads a version and decides, but changes nothing.
  *
  * 1. The deepest level aims at shape.level_tables tables. Each level above it has tables of half
  *    the size. With a larger step, a compaction would rewrite more data beside its key range.

@@ -8,7 +8,7 @@
 #define GARBAGE_TEST(name) Test(lsm_garbage, name, .init = begin, .fini = end)
 
 #define FILES  100u
-#define PARTS  20u /* of a file: one large value, and so many small ones that deletes seem few */
+#define PARTS  20u /* of a file: one is large, so its delete hides many bytes but few entries */
 #define LARGE  4000u
 #define MINUTE 60u
 #define HOUR   3600u
