@@ -494,7 +494,8 @@ static int settle(kvi_lsm *l)
         r = kvi_lsm_sync(l, atomic_load(&l->published), &unused);
         return r < 0 ? r : kvi_lsm_check_broken(l);
     }
-    r = flush_full(l); /* the view may have no space for another immutable memtable */
+    kvi_lsm_compact_abandon(l); /* the flushes may need its memory and its disk space */
+    r = flush_full(l);          /* the view may have no space for another immutable memtable */
     if (r < 0)
         return r;
     kvi_os_mutex_lock(&l->write_lock);

@@ -205,6 +205,71 @@ Test(lsm_flush, close_flushes_a_store_without_a_log)
     engine_end(&t);
 }
 
+#define SMALL_BUDGET (1u << 20)
+
+static void begin_without_log(void)
+{
+    engine_begin(&t);
+    t.options.log = false;
+    t.options.shape.memtable_bytes = SMALL_BUDGET / 8;
+    t.options.shape.table_bytes = 2 * SMALL_BUDGET;
+    t.memory = SMALL_BUDGET;
+    engine_open(&t);
+}
+
+/* Closes while the budget has no space for another memtable, and looks for the last write. */
+static void close_with_full_budget(void)
+{
+    int r;
+
+    cr_assert_gt(atomic_load(&t.budget.used) + t.l->shape.memtable_bytes, t.budget.limit,
+                 "the budget is not full");
+    r = engine_close(&t);
+    cr_assert_eq(r, KV_OK, "the close fails: %s", kvi_error_detail());
+    OK(kvi_sim_env_crash(&t.env, KVI_SIM_DROP, 1));
+    t.memory = 8 * SMALL_BUDGET;
+    engine_open(&t);
+    engine_check(&t, 0, 1, 0);
+    engine_end(&t);
+}
+
+/* The description of each table has two keys, and no reclaimer can free it. */
+Test(lsm_flush, close_flushes_although_long_keys_fill_the_budget)
+{
+    static char key[SMALL_BUDGET / 32];
+
+    begin_without_log();
+    for (key[0] = 0; key[0] < 16; key[0]++) {
+        OK(engine_put_pair(&t, kvi_slice_of(key, sizeof key), text("value")));
+        OK(engine_flush(&t));
+    }
+    engine_idle(&t);
+    engine_put(&t, 0, 0);
+    close_with_full_budget();
+}
+
+/* A compaction has a buffer for each table of level 0. Nothing continues it during the close. */
+Test(lsm_flush, close_flushes_although_a_compaction_fills_the_budget)
+{
+    static char value[1000];
+    char key[16];
+
+    begin_without_log();
+    for (unsigned table = 0; table < 40; table++) {
+        for (unsigned i = 1; i <= 50; i++)
+            OK(engine_put_pair(&t, engine_key(key, 40 * i + table),
+                               kvi_slice_of(value, sizeof value)));
+        OK(engine_flush(&t));
+    }
+    engine_idle(&t);
+    engine_put(&t, 0, 0);
+    engine_compact_at(&t, 2);
+    engine_request_compaction(&t);
+    while (!t.l->compaction)
+        cr_assert_eq(kvi_sim_exec_run_all(&t.env.exec, 1), 1, "no compaction is under way");
+    close_with_full_budget();
+}
+
 /* --- failures ------------------------------------------------------------------------------- */
 
 #define ENTRIES 120u
