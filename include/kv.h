@@ -822,7 +822,8 @@ KV_API int kv_sync(kv *db);
  *  log. KV_EBUSY: some of the data stays there, because of concurrent writers. */
 KV_API int kv_flush(kv *db);
 
-/** The progress of kv_compact(), in bytes of tables. */
+/** The progress of kv_compact(), in bytes of tables. It does not count what background work frees
+ *  meanwhile. */
 typedef struct kv_compact_report {
     uint32_t size;          /* set by KV_COMPACT_REPORT_INIT */
     uint32_t flags;         /* 0 */

@@ -34,18 +34,30 @@ static int check(const kv *db, const kv_range *range, const kv_compact_report *r
     return err ? err : kvi_api_check_writable(db->store);
 }
 
+static int step(compaction *c, kvi_lsm_request *r)
+{
+    int err = kvi_api_compact_step(c->store, r);
+
+    c->report.bytes_read = r->read;
+    c->report.bytes_written = r->written;
+    c->report.bytes_left = r->left;
+    return err;
+}
+
 static int compact(compaction *c, kvi_lsm_bounds keys)
 {
     kvi_lsm_request r = {.keys = keys, .seq = kvi_lsm_last_seq(c->store->lsm)};
-    int err = kvi_api_flush(c->store);
+    int err;
 
+    kvi_lsm_request_hold(c->store->lsm);
+    err = kvi_api_flush(c->store);
+    if (!err)
+        err = step(c, &r);
+    kvi_lsm_request_release(c->store->lsm);
     while (!err && !r.done) {
-        err = kvi_api_compact_step(c->store, &r);
-        c->report.bytes_read = r.read;
-        c->report.bytes_written = r.written;
-        c->report.bytes_left = r.left;
-        if (!err && !r.done && c->progress && c->progress(c->user, &c->report) != KV_OK)
-            err = kvi_error_set(KV_ECANCELED, "the progress callback has canceled the compaction");
+        if (c->progress && c->progress(c->user, &c->report) != KV_OK)
+            return kvi_error_set(KV_ECANCELED, "the progress callback has canceled the compaction");
+        err = step(c, &r);
     }
     return err;
 }

@@ -208,8 +208,9 @@ struct kvi_lsm {
     /* The last compaction failed for lack of file descriptors and is retried. The compaction
      * task's. */
     bool compaction_lacked_fds;
-    bool last_requested; /* The last compaction was requested. The compaction task's. */
-    uint32_t join_after; /* For kvi_lsm_pick_join(). The compaction task's. */
+    _Atomic uint32_t request_holds; /* See kvi_lsm_request_hold(). */
+    bool last_requested;            /* The last compaction was requested. The compaction task's. */
+    uint32_t join_after;            /* For kvi_lsm_pick_join(). The compaction task's. */
     /* Most tables of level 0 in one compaction; 0: all. The compaction task's. */
     uint32_t level0_max_inputs;
     /* Fewest range tombstones since all were checked (range_reclaim.c). The compaction task's. */

@@ -6,6 +6,17 @@
 #include "lsm/engine.h"
 #include "lsm/pick.h"
 
+void kvi_lsm_request_hold(kvi_lsm *l)
+{
+    atomic_fetch_add(&l->request_holds, 1);
+}
+
+void kvi_lsm_request_release(kvi_lsm *l)
+{
+    atomic_fetch_sub(&l->request_holds, 1);
+    kvi_lsm_task_request(&l->compact_task);
+}
+
 int kvi_lsm_request_step(kvi_lsm *l, kvi_lsm_request *r, kvi_lsm_waiter *waiter)
 {
     int err = kvi_lsm_check_broken(l);

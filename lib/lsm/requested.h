@@ -9,6 +9,9 @@
  *    on, because each step moves old entries down, or gives their table a new number.
  * 3. Requested and other compactions take turns, so writers do not wait for the whole request.
  * 4. Tables with missing ranges (damage.h) stay, and so do the tables that they block.
+ * 5. The caller flushes first, which wakes the compaction task. Until the first step has ended, the
+ *    task begins only work that writers need. Otherwise it would often free the garbage itself, and
+ *    the caller would report that nothing was freed.
  *
  * Any thread. The store is not closed while a caller waits.
  */
@@ -32,6 +35,10 @@ typedef struct kvi_lsm_request {
     kvi_lsm_waiter *waiter;
     uint64_t first_file; /* of the tables that were written since it was admitted; 0: it is new */
 } kvi_lsm_request;
+
+/** The caller holds other work from before its flush until its first step has ended (5). */
+void kvi_lsm_request_hold(kvi_lsm *l);
+void kvi_lsm_request_release(kvi_lsm *l);
 
 /** Starts the next step. Returns KVI_PENDING, or KV_EIO if the engine is broken. The waiter gets
  *  KV_OK, KV_ENOSPC if no step fits on the disk, or the error of a compaction. */

@@ -52,3 +52,27 @@ Test(api_compact_threads, all_calls_end_and_no_write_is_lost)
     OK(kv_close(db));
     kvt_rmtree(dir);
 }
+
+/* The flush of the call wakes the worker, which finds the same garbage. */
+Test(api_compact_threads, reports_the_space_of_a_delete_that_it_flushes)
+{
+    static const uint8_t value[20000];
+    kv_options o = KV_OPTIONS_INIT;
+    char dir[256];
+
+    kvt_tmpdir(dir, sizeof dir);
+    o.durability = KV_MEMORY;
+    o.compression = KV_COMPRESS_NONE;
+    OK(kv_open(dir, &o, &db));
+    for (unsigned i = 0; i < 2 * ROUNDS; i++) {
+        kv_compact_report report = KV_COMPACT_REPORT_INIT;
+
+        OK(kv_put(db, "a", 1, value, sizeof value, NULL, NULL));
+        OK(kv_compact(db, NULL, NULL, NULL, NULL));
+        OK(kv_delete(db, "a", 1, NULL, NULL));
+        OK(kv_compact(db, NULL, NULL, NULL, &report));
+        cr_assert_gt(report.bytes_read, report.bytes_written + sizeof value, "round %u", i);
+    }
+    OK(kv_close(db));
+    kvt_rmtree(dir);
+}
