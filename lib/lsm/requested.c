@@ -107,13 +107,17 @@ static bool step_of(const kvi_lsm_request *r, const kvi_version *v, uint32_t lev
 }
 
 /** Returns whether a step needs at most `space`. A table with much data under it is split first, so
- *  that the steps are short and need little space. */
-static bool fits(const kvi_lsm *l, const kvi_version *v, uint64_t space, kvi_lsm_pick *step)
+ *  that the steps are short and need little space. After a split, only a lack of space causes
+ *  another: a join (table_size.h) may have undone the first one, and would do so for ever. */
+static bool fits(const kvi_lsm *l, const kvi_lsm_request *r, const kvi_version *v, uint64_t space,
+                 kvi_lsm_pick *step)
 {
     kvi_lsm_pick small = *step;
 
     if (step->level == 0 || step->to == step->level)
         return kvi_lsm_pick_bytes(step) <= space;
+    if (r->has_split && kvi_lsm_pick_bytes(step) <= space)
+        return true;
     kvi_lsm_pick_limit(v, &l->shape, kvi_min_u64(space, kvi_lsm_pick_overlap_max(&l->shape)),
                        &small);
     if (small.level != KVI_LSM_PICK_NONE)
@@ -134,7 +138,7 @@ void kvi_lsm_request_pick(const kvi_lsm *l, kvi_lsm_request *r, const kvi_versio
             if (!step_of(r, v, level, i, &step))
                 continue;
             r->left += v->level[level].files[i]->size;
-            if (out && out->level == KVI_LSM_PICK_NONE && fits(l, v, space, &step))
+            if (out && out->level == KVI_LSM_PICK_NONE && fits(l, r, v, space, &step))
                 *out = step;
         }
 }
@@ -156,6 +160,7 @@ kvi_lsm_request *kvi_lsm_requested_pick(kvi_lsm *l, const kvi_version *v, uint64
         if (r->first_file == 0) /* its caller requests the task once more */
             return NULL;
         kvi_lsm_request_pick(l, r, v, space, out);
+        r->has_split = out->cover > 0;
         if (out->level != KVI_LSM_PICK_NONE)
             break;
         r->done = r->left == 0;

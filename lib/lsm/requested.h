@@ -6,7 +6,8 @@
  * 1. The caller asks for one compaction at a time. So it can report progress or stop in between,
  *    and the engine knows a request only while its caller waits.
  * 2. A request has no position: each step looks at the current version. It ends although writes go
- *    on, because each step moves old entries down, or gives their table a new number.
+ *    on, because each step moves old entries down, or gives their table a new number, or splits a
+ *    table before such a step.
  * 3. Requested and other compactions take turns, so writers do not wait for the whole request.
  * 4. Tables with missing ranges (damage.h) stay, and so do the tables that they block.
  * 5. The caller flushes first, which wakes the compaction task. Until the first step has ended, the
@@ -34,6 +35,7 @@ typedef struct kvi_lsm_request {
     kvi_list link;
     kvi_lsm_waiter *waiter;
     uint64_t first_file; /* of the tables that were written since it was admitted; 0: it is new */
+    bool has_split;      /* its last step has split a table */
 } kvi_lsm_request;
 
 /** The caller holds other work from before its flush until its first step has ended (5). */

@@ -1,6 +1,7 @@
 /*
  * Tables grow with the store, and small ones are joined (lsm/table_size.h).
  */
+#include "lsm/requested.h"
 #include "unit/lsm/fixture.h"
 
 #define KEYS         6000u
@@ -72,4 +73,40 @@ Test(lsm_table_size, joins_nothing_in_a_store_with_few_tables, .init = setup, .f
 {
     t.options.shape.level_tables = KEYS;
     cr_assert_eq(fill(1).rewritten, 0);
+}
+
+/* Does a requested compaction of everything. It splits tables with much data under them, and a join
+ * could put the parts together again. pauses: the compaction task looks for work between the steps,
+ * as it does if the progress callback flushes, or waits until the timer has fired. */
+static void compact_all(bool pauses)
+{
+    kvi_lsm_request request = {.done = false};
+    uint64_t bytes;
+
+    t.options.shape.level_tables = LEVEL_TABLES / 2;
+    bytes = fill(STRIDE).bytes;
+    OK(engine_flush(&t));
+    request.seq = kvi_lsm_last_seq(t.l);
+    while (!request.done) {
+        engine_waiter w = engine_waiter_new();
+
+        OK(engine_await(&t, &w, kvi_lsm_request_step(t.l, &request, &w.waiter)));
+        cr_assert_lt(request.written, 5 * bytes, "the requested compaction does not end");
+        if (pauses) {
+            engine_idle(&t);
+            engine_request_compaction(&t);
+            engine_idle(&t);
+        }
+    }
+    engine_check(&t, 0, KEYS, 1);
+}
+
+Test(lsm_table_size, joins_let_a_requested_compaction_end, .init = setup, .fini = teardown)
+{
+    compact_all(false);
+}
+
+Test(lsm_table_size, joins_between_its_steps_let_it_end, .init = setup, .fini = teardown)
+{
+    compact_all(true);
 }
