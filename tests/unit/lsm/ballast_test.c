@@ -105,6 +105,40 @@ Test(lsm_ballast, it_takes_the_space_of_tables_that_the_close_deletes)
     engine_end(&t);
 }
 
+/* The tables are far larger than the shape says, as those of a deep level or of a session with more
+ * memory. Other files take the rest of the disk while the store is closed. */
+Test(lsm_ballast, it_has_space_for_the_rewrite_of_a_large_table)
+{
+    const unsigned keys = 12000;
+    uint64_t before;
+
+    engine_begin(&t);
+    t.options.shape.memtable_bytes = 1 << 20;
+    t.options.shape.table_bytes = 512 << 10;
+    t.options.shape.level1_bytes = 4 << 20;
+    t.options.shape.level0_compact = 1;
+    engine_open(&t);
+    engine_put_all(&t, 0, keys, 0);
+    OK(engine_flush(&t));
+    engine_idle(&t);
+    t.options.shape.memtable_bytes = 32 << 10;
+    t.options.shape.table_bytes = 8 << 10;
+    engine_restart(&t);
+    before = kvi_version_bytes(engine_version(&t));
+    set_capacity(kvi_sim_fs_used(t.env.fs) + before - before / 16);
+    kvi_lsm_disk_space_measure(t.l);
+    OK(engine_close(&t));
+    kvi_sim_env_restart(&t.env);
+    set_capacity(kvi_sim_fs_used(t.env.fs));
+    engine_open(&t);
+    for (unsigned i = 0; i < keys; i += 1000)
+        engine_delete_range(&t, i, i + 300);
+    OK(engine_flush(&t));
+    engine_idle(&t);
+    cr_assert_lt(kvi_version_bytes(engine_version(&t)), before / 5 * 4, "deletes free nothing");
+    engine_end(&t);
+}
+
 /* With smaller memtables, the recovery has to flush some of the log. Returns true if it has needed
  * the ballast beside these free bytes. */
 static bool recover_with(uint64_t free_bytes)

@@ -59,6 +59,46 @@ static void fill_disk(void)
     kvi_sim_fs_set_faults(t.env.fs, &faults);
 }
 
+/* A delete waits for a flush, which then finds no space. */
+Test(lsm_disk_space, a_waiting_delete_in_memory_outlasts_a_failed_flush)
+{
+    char key[16];
+    kvi_lsm_op op = {.kind = KVI_KIND_DELETE};
+    engine_waiter deleter = engine_waiter_new();
+    kvi_lsm_write delete;
+    int r = KV_OK;
+
+    engine_begin(&t);
+    t.options.log = false;
+    t.options.ephemeral = true;
+    t.options.disk = 8 * LIMIT;
+    engine_open(&t);
+    engine_put_all(&t, 0, 100, 0);
+    OK(engine_flush(&t));
+    engine_idle(&t);
+    fill_disk();
+    kvi_lsm_disk_space_measure(t.l);
+    engine_idle(&t);
+    for (unsigned i = 0; r == KV_OK; i++) {
+        op.key = engine_key(key, i % 100);
+        delete = (kvi_lsm_write){.ops = &op, .count = 1, .waiter = &deleter.waiter};
+        r = kvi_lsm_write_ops(t.l, &delete);
+    }
+    cr_assert(r == KVI_PENDING && engine_full_memtables(&t) == 1, "%d", r);
+    while (t.l->disk_space.failures == 0) {
+        if (deleter.woken) { /* by other work */
+            deleter.woken = 0;
+            cr_assert_eq(kvi_lsm_write_ops(t.l, &delete), KVI_PENDING);
+        }
+        cr_assert_eq(kvi_sim_exec_run_all(&t.env.exec, 1), 1, "the flush does not fail");
+    }
+    cr_assert_eq(engine_await(&t, &deleter, r), KVI_AGAIN, "the waiting delete is refused");
+    OK(engine_write(&t, &delete));
+    FAILS(engine_try_put(&t, 0, 1), KV_ENOSPC, "");
+    engine_check_none(&t, 0, 100);
+    engine_end(&t);
+}
+
 Test(lsm_disk_space, a_store_opens_on_a_full_disk_and_deletes_go_on)
 {
     engine_begin(&t);
