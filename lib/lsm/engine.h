@@ -414,6 +414,7 @@ void kvi_lsm_guards_free(kvi_lsm *l);
 
 /* --- range tombstones (range_write.c, range_read.c, range_cursor.c, range_reclaim.c) -------- */
 
+/* The defaults of kvi_lsm_sizes. */
 #define KVI_LSM_RANGES_MEMTABLE 64u /* limit of one memtable, unless one write has more */
 /* Number of flushed ones at which compactions handle them first. */
 #define KVI_LSM_RANGES_URGENT   256u

@@ -60,6 +60,8 @@ typedef struct kvi_lsm_sizes {
     /* Replaced entries in levels 0 and 1, per 100 live ones, that trigger a compaction. */
     uint32_t overwrite_percent;
     size_t whole_bytes; /* memory of the tables that are open whole (tables.h) */
+    /* Numbers of range tombstones; engine.h has their meaning and their defaults. */
+    uint32_t ranges_memtable, ranges_urgent, ranges_stall;
 } kvi_lsm_sizes;
 
 typedef struct kvi_lsm_options {

@@ -119,6 +119,12 @@ static void derive_shape(kvi_lsm_sizes *s, size_t memory)
         s->level0_stall = 48;
     if (!s->manifest_bytes)
         s->manifest_bytes = KVI_MANIFEST_ROLL;
+    if (!s->ranges_memtable)
+        s->ranges_memtable = KVI_LSM_RANGES_MEMTABLE;
+    if (!s->ranges_urgent)
+        s->ranges_urgent = KVI_LSM_RANGES_URGENT;
+    if (!s->ranges_stall)
+        s->ranges_stall = KVI_LSM_RANGES_STALL;
     KVI_ASSERT(s->level0_stall >= s->level0_compact && s->level_ratio > 1);
 }
 

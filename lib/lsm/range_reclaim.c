@@ -200,7 +200,7 @@ static uint32_t count_due(reclaim_scan *t)
 
     if (count < *checked)
         *checked = count;
-    if (count > KVI_LSM_RANGES_URGENT && count / 2 < *checked)
+    if (count > t->l->shape.ranges_urgent && count / 2 < *checked)
         return kvi_range_tombstones_upto(s, kvi_lsm_retention_first_reader(&t->readers, 0));
     *checked = count;
     return count;
@@ -273,7 +273,8 @@ void kvi_lsm_ranges_pick(kvi_lsm *l, const kvi_version *v, const kvi_lsm_retenti
                          uint64_t left, kvi_lsm_pick *pick)
 {
     uint32_t count = kvi_range_tombstones_count(v->ranges), level = 0, at = 0;
-    bool wanted = count > 0 && (pick->level == KVI_LSM_PICK_NONE || count >= KVI_LSM_RANGES_URGENT);
+    bool wanted =
+        count > 0 && (pick->level == KVI_LSM_PICK_NONE || count >= l->shape.ranges_urgent);
     const hiding flushed = {l, v->ranges, retention};
     bool found = false, past;
 
@@ -286,7 +287,7 @@ void kvi_lsm_ranges_pick(kvi_lsm *l, const kvi_version *v, const kvi_lsm_retenti
         if (found)
             *pick = rewrite;
     }
-    past = found && count >= KVI_LSM_RANGES_STALL;
+    past = found && count >= l->shape.ranges_stall;
     if (atomic_exchange(&l->ranges_overdue, past) && !past)
         /* The remaining tombstones may be needed until snapshots end. Writers do not wait for
          * that. */

@@ -4,7 +4,7 @@
  * 1. A tombstone is in the set of its memtable before its write is published. So a reader that
  *    loads the view, then the published sequence, then the sets has every tombstone that it must
  *    see. Of later memtables it sees neither entries nor tombstones.
- * 2. Each change copies the set. Sets are short, because a memtable with KVI_LSM_RANGES_MEMTABLE
+ * 2. Each change copies the set. Sets are short, because a memtable with shape.ranges_memtable
  *    tombstones is rotated.
  * 3. A write keeps the set that it replaced until it is in the log. So undoing a write that the log
  *    did not take needs no memory.
@@ -22,7 +22,7 @@ bool kvi_lsm_ranges_have_space(kvi_lsm *l, uint32_t more)
     if (KVI_LIKELY(more == 0))
         return true;
     count = kvi_range_tombstones_count(kvi_memtable_ranges(l->active));
-    return count == 0 || count + more <= KVI_LSM_RANGES_MEMTABLE;
+    return count == 0 || count + more <= l->shape.ranges_memtable;
 }
 
 /** Adds the tombstones of e, at least one, to m. The caller gets the previous set. */

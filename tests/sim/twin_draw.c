@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "api/options.h"
+#include "base/hash.h"
 #include "sim/twin_impl.h"
 
 #define HOT_KEYS    20u
@@ -293,11 +294,25 @@ static void draw_habits(kvt_twin *m)
     h->large_one_in = kvt_twin_one_in(m, 2) ? 300 : 3 + h->large_len / 16384;
 }
 
+/** Every other seed of a kind has low limits for range tombstones. They follow from the seed alone,
+ *  so that they change no other draw. */
+static void lower_range_limits(kvt_twin *m)
+{
+    kvi_lsm_sizes *s = &m->plan.shape;
+
+    if (m->kind == KVT_TWIN_SWEEP || m->seed / 4 % 2 == 0)
+        return;
+    s->ranges_urgent = 1 + (uint32_t)(kvi_mix64(m->seed) % 8);
+    s->ranges_memtable = 2 * s->ranges_urgent;
+    s->ranges_stall = 3 * s->ranges_urgent;
+}
+
 void kvt_twin_draw_session(kvt_twin *m, size_t memory)
 {
     kvt_plan_tiny(&m->plan);
     draw_options(m, memory);
     draw_shape(m);
+    lower_range_limits(m);
     /* A file in memory takes at least 64 KiB, so tiny tables need a large budget. */
     if (m->kind == KVT_TWIN_IN_MEMORY && m->plan.shape.table_bytes > 0) {
         m->plan.options.memory = FILLED_MAX;
