@@ -93,7 +93,7 @@ Test(lsm_disk_space, a_waiting_delete_in_memory_outlasts_a_failed_flush)
         cr_assert_eq(kvi_sim_exec_run_all(&t.env.exec, 1), 1, "the flush does not fail");
     }
     cr_assert_eq(engine_await(&t, &deleter, r), KVI_AGAIN, "the waiting delete is refused");
-    OK(engine_write(&t, &delete));
+    cr_assert_eq(engine_write(&t, &delete), KV_OK, "the delete is refused after the failure");
     FAILS(engine_try_put(&t, 0, 1), KV_ENOSPC, "");
     engine_check_none(&t, 0, 100);
     engine_end(&t);
