@@ -109,11 +109,15 @@ static int begin_space(dump *d, const kvi_api_space_info *info)
     return err;
 }
 
-static int dump_space(dump *d, const kvi_api_space_info *info)
+static int dump_space(void *user, const kvi_api_space_info *info)
 {
+    dump *d = user;
     kv space = kvi_api_space_reader(d->db->store, info); /* kv_space() could create it again */
-    int err = begin_space(d, info);
+    /* Only now: a node that has no list of keyspaces writes nothing. */
+    int err = d->spaces == 0 ? kvi_dump_begin(&d->out) : KV_OK;
 
+    if (!err)
+        err = begin_space(d, info);
     return err ? err : dump_entries(d, &space);
 }
 
@@ -131,21 +135,14 @@ static int end_dump(dump *d)
 static int dump_all(dump *d)
 {
     kvi_api_store *s = d->db->store;
-    kvi_buf list;
     int err = KV_OK;
 
-    kvi_buf_init(&list, s->env.mem);
     if (!s->placed)
         err = kv_snapshot(d->db, &d->snap);
     if (!err)
-        err = kvi_api_space_list(s, d->snap ? d->snap->view.seq : 0, &list);
-    if (!err)
-        err = kvi_dump_begin(&d->out);
-    for (size_t at = 0; !err && at < list.len; at += sizeof(kvi_api_space_info))
-        err = dump_space(d, (const kvi_api_space_info *)(const void *)(list.data + at));
+        err = kvi_api_space_list(s, d->snap ? d->snap->view.seq : 0, dump_space, d);
     if (!err)
         err = end_dump(d);
-    kvi_buf_deinit(&list);
     kv_snapshot_free(d->snap);
     return err;
 }

@@ -126,19 +126,6 @@ static int enter_space(load *l, const kv_policy *dumped, const char *name)
     return err;
 }
 
-static int find_own_policy(load *l)
-{
-    kvi_buf list;
-    int err;
-
-    kvi_buf_init(&list, l->db->store->env.mem);
-    err = kvi_api_space_list(l->db->store, KVI_LSM_SEQ_LATEST, &list);
-    if (!err)
-        l->own = ((const kvi_api_space_info *)(const void *)list.data)->policy;
-    kvi_buf_deinit(&list);
-    return err;
-}
-
 static int load_space(load *l, kvi_slice payload)
 {
     char name[KVI_API_NAME_MAX + 1];
@@ -334,7 +321,7 @@ static int load_all(load *l)
     int err = kvi_dump_open(&l->in);
 
     if (!err)
-        err = find_own_policy(l);
+        err = kvi_api_space_default_policy(l->db->store, &l->own);
     while (!err && kind != KVI_DUMP_END) {
         err = kvi_dump_next(&l->in, &kind, &payload);
         if (!err)

@@ -26,10 +26,17 @@ typedef struct kvi_api_space_info {
     char name[256];   /* "": the default keyspace */
 } kvi_api_space_info;
 
-/** Appends a kvi_api_space_info for each keyspace, the default one first. An ordered store is read
- *  as of seq. In a placed store this waits for the owner thread; KV_EUNAVAILABLE: it is not a
- *  member of a cluster yet. */
-int kvi_api_space_list(kvi_api_store *s, uint64_t seq, kvi_buf *out) KVI_NODISCARD;
+/** Takes one keyspace of a list. An error ends the list. */
+typedef int kvi_api_space_visit_fn(void *user, const kvi_api_space_info *info);
+
+/** Calls visit for each keyspace in the order of the names, the default one first. Returns the
+ *  first error. An ordered store is read as of seq, one record at a time. In a placed store this
+ *  waits for the owner thread; KV_EUNAVAILABLE: it is not a member of a cluster yet. */
+int kvi_api_space_list(kvi_api_store *s, uint64_t seq, kvi_api_space_visit_fn *visit, void *user)
+    KVI_NODISCARD;
+
+/** Reads the policy of the default keyspace. Fails like kvi_api_space_list(). */
+int kvi_api_space_default_policy(kvi_api_store *s, kv_policy *out) KVI_NODISCARD;
 
 /** Counts the named keyspaces of an ordered store. */
 int kvi_api_space_count(const kvi_api_store *s, uint32_t *named) KVI_NODISCARD;

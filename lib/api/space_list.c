@@ -9,7 +9,12 @@
 #include "base/sort.h"
 #include "os/cancel.h"
 
-static int add(kvi_buf *out, uint32_t id, kvi_slice name, const kv_policy *policy)
+/* kv_spaces() changes its output only when it has this many entries, or all of them. So a failure
+ * leaves a short list unchanged, and a long one takes no more memory. */
+#define STAGED_MAX 1024u
+
+static int visit_one(kvi_api_space_visit_fn *visit, void *user, uint32_t id, kvi_slice name,
+                     const kv_policy *policy)
 {
     kvi_api_space_info info = {.id = id, .policy = *policy};
 
@@ -18,7 +23,17 @@ static int add(kvi_buf *out, uint32_t id, kvi_slice name, const kv_policy *polic
             KV_ECORRUPT, "the record of a keyspace is corrupt: its name has %zu bytes", name.len);
     if (name.len > 0)
         memcpy(info.name, name.data, name.len);
-    return kvi_buf_append(out, &info, sizeof info);
+    return visit(user, &info);
+}
+
+static int append(void *buf, const kvi_api_space_info *info)
+{
+    return kvi_buf_append(buf, info, sizeof *info);
+}
+
+static const kvi_api_space_info *info_at(const kvi_buf *infos, size_t i)
+{
+    return (const kvi_api_space_info *)(const void *)infos->data + i;
 }
 
 /* --- ordered: from their records ------------------------------------------------------------ */
@@ -46,36 +61,47 @@ int kvi_api_space_count(const kvi_api_store *s, uint32_t *named)
     return KV_OK;
 }
 
-static int list_ordered(const kvi_api_store *s, uint64_t seq, kvi_buf *out)
+static kv_policy ordered_policy(uint64_t ttl_ms)
 {
     kv_policy policy = KV_POLICY_INIT;
+
+    policy.ttl_ms = ttl_ms;
+    return policy;
+}
+
+static int visit_record(const kvi_lsm_entry *e, kvi_api_space_visit_fn *visit, void *user)
+{
+    kvi_slice name = kvi_slice_of(kvi_slice_bytes(e->key) + sizeof first_record,
+                                  e->key.len - sizeof first_record);
+    const uint8_t *p = kvi_slice_bytes(e->value);
+    kv_policy policy;
+
+    if (name.len == 0)
+        return KV_OK; /* the default one came first */
+    if (e->value.len != KVI_KEYSPACE_RECORD_LEN)
+        return kvi_error_set(KV_ECORRUPT, "the record of a keyspace is corrupt: it has %zu bytes",
+                             e->value.len);
+    policy = ordered_policy(kvi_get_u64(p + KVI_KEYSPACE_TTL_AT));
+    return visit_one(visit, user, kvi_get_u32(p + KVI_KEYSPACE_ID_AT), name, &policy);
+}
+
+static int list_ordered(const kvi_api_store *s, uint64_t seq, kvi_api_space_visit_fn *visit,
+                        void *user)
+{
+    kv_policy policy = ordered_policy(s->root.ttl_ms);
     kvi_lsm_iter *it;
     kvi_lsm_entry e;
-    int err;
+    int step = KV_OK;
+    int err = visit_one(visit, user, KVI_KEYSPACE_DEFAULT, kvi_slice_of(NULL, 0), &policy);
 
-    policy.ttl_ms = s->root.ttl_ms;
-    err = add(out, KVI_KEYSPACE_DEFAULT, kvi_slice_of(NULL, 0), &policy);
     if (!err)
         err = kvi_lsm_iter_open(s->lsm, &records, seq, &it);
     if (err)
         return err;
-    while (!err && (err = kvi_lsm_iter_next(it, &e)) == KV_OK) {
-        kvi_slice name = kvi_slice_of(kvi_slice_bytes(e.key) + sizeof first_record,
-                                      e.key.len - sizeof first_record);
-
-        if (name.len == 0)
-            continue; /* the default one is already in the list */
-        if (e.value.len != KVI_KEYSPACE_RECORD_LEN)
-            err = kvi_error_set(
-                KV_ECORRUPT, "the record of a keyspace is corrupt: it has %zu bytes", e.value.len);
-        else
-            policy.ttl_ms = kvi_get_u64(kvi_slice_bytes(e.value) + KVI_KEYSPACE_TTL_AT);
-        if (!err)
-            err =
-                add(out, kvi_get_u32(kvi_slice_bytes(e.value) + KVI_KEYSPACE_ID_AT), name, &policy);
-    }
+    while (!err && (step = kvi_lsm_iter_next(it, &e)) == KV_OK)
+        err = visit_record(&e, visit, user);
     kvi_lsm_iter_close(it);
-    return err == KV_ENOTFOUND ? KV_OK : err;
+    return err || step == KV_ENOTFOUND ? err : step;
 }
 
 /* --- placed: from the ring document --------------------------------------------------------- */
@@ -107,27 +133,85 @@ static void list_ring(kvi_post *post, kvi_node *n)
         policy.w = p->w;
         policy.mode = p->mode;
         policy.conflict = p->conflict;
-        l->err = add(l->out, spaces[i].id, kvi_slice_of(spaces[i].name, strlen(spaces[i].name)),
+        l->err = visit_one(append, l->out, spaces[i].id, kvi_slice_of(spaces[i].name, strlen(spaces[i].name)),
                      &policy);
     }
     kvi_api_owner_call_end(&l->owner_call);
 }
 
-int kvi_api_space_list(kvi_api_store *s, uint64_t seq, kvi_buf *out)
+/** Appends a kvi_api_space_info for each keyspace, the default one first. */
+static int copy_from_ring(kvi_api_store *s, kvi_buf *out)
 {
     listing l = {.out = out};
     kv root;
-    int err;
+    int err = kvi_api_placed_space(&root, s, "", NULL); /* waits until there is a ring */
 
-    if (!s->placed)
-        return list_ordered(s, seq, out);
-    err = kvi_api_placed_space(&root, s, "", NULL); /* waits until there is a ring */
     if (err)
         return err;
     kvi_api_owner_call_run(s, &l.owner_call, list_ring);
     if (l.err == KV_ENOMEM)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a list of keyspaces");
     return l.err ? kvi_error_set(l.err, "this node is not a member of a cluster yet") : KV_OK;
+}
+
+typedef struct listed {
+    const kvi_api_space_info *info;
+} listed;
+
+static int by_name(const void *a, const void *b)
+{
+    return strcmp(((const listed *)a)->info->name, ((const listed *)b)->info->name);
+}
+
+static int visit_sorted(const kvi_buf *infos, kvi_api_space_visit_fn *visit, void *user)
+{
+    size_t count = infos->len / sizeof(kvi_api_space_info);
+    listed *order = kvi_mem_zalloc(infos->mem, count, sizeof *order);
+    int err = KV_OK;
+
+    if (!order)
+        return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a list of keyspaces");
+    for (size_t i = 0; i < count; i++)
+        order[i].info = info_at(infos, i);
+    kvi_sort(order, count, sizeof *order, by_name);
+    for (size_t i = 0; !err && i < count; i++)
+        err = visit(user, order[i].info);
+    kvi_mem_free(infos->mem, order);
+    return err;
+}
+
+/* --- both ----------------------------------------------------------------------------------- */
+
+int kvi_api_space_list(kvi_api_store *s, uint64_t seq, kvi_api_space_visit_fn *visit, void *user)
+{
+    kvi_buf infos;
+    int err;
+
+    if (!s->placed)
+        return list_ordered(s, seq, visit, user);
+    kvi_buf_init(&infos, s->env.mem);
+    err = copy_from_ring(s, &infos);
+    if (!err)
+        err = visit_sorted(&infos, visit, user);
+    kvi_buf_deinit(&infos);
+    return err;
+}
+
+int kvi_api_space_default_policy(kvi_api_store *s, kv_policy *out)
+{
+    kvi_buf infos;
+    int err;
+
+    if (!s->placed) {
+        *out = ordered_policy(s->root.ttl_ms);
+        return KV_OK;
+    }
+    kvi_buf_init(&infos, s->env.mem);
+    err = copy_from_ring(s, &infos);
+    if (!err)
+        *out = info_at(&infos, 0)->policy;
+    kvi_buf_deinit(&infos);
+    return err;
 }
 
 kv kvi_api_space_reader(kvi_api_store *s, const kvi_api_space_info *info)
@@ -141,14 +225,12 @@ kv kvi_api_space_reader(kvi_api_store *s, const kvi_api_space_info *info)
 
 /* --- kv_spaces() ---------------------------------------------------------------------------- */
 
-typedef struct listed {
-    const kvi_api_space_info *info;
-} listed;
-
-static int by_name(const void *a, const void *b)
-{
-    return strcmp(((const listed *)a)->info->name, ((const listed *)b)->info->name);
-}
+typedef struct showing {
+    kv_space_info *spaces;
+    size_t capacity, shown; /* entries of spaces: all, and those that are filled */
+    size_t named;           /* keyspaces so far */
+    kvi_buf staged;         /* kvi_api_space_info[]: the next entries of spaces */
+} showing;
 
 static void show(const kvi_api_space_info *info, kv_space_info *out)
 {
@@ -164,27 +246,27 @@ static void show(const kvi_api_space_info *info, kv_space_info *out)
     kvi_struct_copy_out(out, &shown);
 }
 
-static int show_named(const kvi_buf *list, kv_space_info *spaces, size_t *count)
+static void show_staged(showing *w)
 {
-    const kvi_api_space_info *all = (const kvi_api_space_info *)(const void *)list->data;
-    size_t named = list->len / sizeof *all - 1;
-    listed *order = kvi_mem_zalloc(list->mem, named + 1, sizeof *order);
+    for (size_t i = 0; i < w->staged.len / sizeof(kvi_api_space_info); i++)
+        show(info_at(&w->staged, i), kvi_struct_array_at(w->spaces, w->shown++));
+    kvi_buf_clear(&w->staged);
+}
 
-    if (!order)
-        return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a list of keyspaces");
-    for (size_t i = 0; i < named; i++)
-        order[i].info = &all[i + 1];
-    kvi_sort(order, named, sizeof *order, by_name);
-    for (size_t i = 0; spaces && i < named && i < *count; i++)
-        show(order[i].info, kvi_struct_array_at(spaces, i));
-    kvi_mem_free(list->mem, order);
-    *count = named;
-    return KV_OK;
+static int stage(void *user, const kvi_api_space_info *info)
+{
+    showing *w = user;
+
+    if (!*info->name || w->named++ >= w->capacity)
+        return KV_OK;
+    if (w->staged.len == STAGED_MAX * sizeof *info)
+        show_staged(w);
+    return append(&w->staged, info);
 }
 
 int kv_spaces(kv *db, kv_space_info *spaces, size_t *count)
 {
-    kvi_buf list;
+    showing w = {.spaces = spaces};
     int err = kvi_api_check_may_block(db);
 
     kvi_os_cancel_point();
@@ -194,10 +276,13 @@ int kv_spaces(kv *db, kv_space_info *spaces, size_t *count)
         err = kvi_api_check_array("kv_space_info", spaces, *count, sizeof *spaces);
     if (err)
         return err;
-    kvi_buf_init(&list, db->store->env.mem);
-    err = kvi_api_space_list(db->store, KVI_LSM_SEQ_LATEST, &list);
-    if (!err)
-        err = show_named(&list, spaces, count);
-    kvi_buf_deinit(&list);
+    w.capacity = spaces ? *count : 0;
+    kvi_buf_init(&w.staged, db->store->env.mem);
+    err = kvi_api_space_list(db->store, KVI_LSM_SEQ_LATEST, stage, &w);
+    if (!err) {
+        show_staged(&w);
+        *count = w.named;
+    }
+    kvi_buf_deinit(&w.staged);
     return err;
 }
