@@ -29,6 +29,8 @@
  * Otherwise the saving is not worth the time that a get needs to decompress a piece. */
 #define INDEX_PLAIN_PART 16u
 
+#define WRITE_BUDGET_PART 128u /* of the budget that is buffered before a write, at most */
+
 struct kvi_sst_builder {
     const kvi_sst_env *ctx;
     kvi_sst_builder_options options;
@@ -176,6 +178,7 @@ static int write_out(kvi_sst_builder *b)
 static int put_block(kvi_sst_builder *b, enum kvi_sst_block_kind kind, int level, kvi_slice raw,
                      kvi_sst_handle *at)
 {
+    size_t part = b->ctx->budget->limit / WRITE_BUDGET_PART;
     uint64_t offset = b->written + b->out.len;
     int err = kvi_sst_block_encode(b->ctx, b->options.file_no, offset, kind, level, raw,
                                    &b->scratch, &b->out);
@@ -184,7 +187,7 @@ static int put_block(kvi_sst_builder *b, enum kvi_sst_block_kind kind, int level
         return err;
     *at = (kvi_sst_handle){offset, b->written + b->out.len - offset};
     charge(b);
-    return b->out.len >= KVI_SST_WRITE_CHUNK ? write_out(b) : KV_OK;
+    return b->out.len >= kvi_min_size(KVI_SST_WRITE_CHUNK, part) ? write_out(b) : KV_OK;
 }
 
 /* Like put_block(), for a large data block that was just finished. Writes it from its own buffer

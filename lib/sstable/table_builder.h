@@ -16,7 +16,7 @@
 #include "sstable/expiry.h"
 #include "sstable/tag.h"
 
-#define KVI_SST_WRITE_CHUNK (UINT32_C(256) << 10) /* bytes buffered before a write */
+#define KVI_SST_WRITE_CHUNK (UINT32_C(256) << 10) /* most bytes buffered before a write */
 
 typedef struct kvi_sst_builder kvi_sst_builder;
 

@@ -18,7 +18,7 @@ static const kvi_sst_builder_options zstd = {5, 512, 1};
 
 static void setup(void)
 {
-    kvt_sst_init(&s, 16 << 20);
+    kvt_sst_init(&s, 32 << 20); /* the least budget with writes of the full size */
     kvt_memfile_init(&file);
     memset(&model, 0, sizeof model);
 }
