@@ -12,6 +12,8 @@
 
 /* --- encoding ----------------------------------------------------------------------------- */
 
+#define RECORD_REST 128u /* bytes for the numbers of a record, and for its padding */
+
 typedef struct encoder {
     kvi_buf *out;
     size_t start; /* where the payload begins in out */
@@ -78,11 +80,23 @@ static uint8_t *put_key(uint8_t *p, kvi_slice key)
     return p + key.len;
 }
 
+static size_t add_max_len(const kvi_version_file *f)
+{
+    return 1 + 8 * KVI_VARINT64_MAX + f->smallest.len + f->largest.len;
+}
+
+/* Makes space for fields of that many bytes at once. With long keys a record is a large part of the
+ * budget, and a buffer that doubles would take three times as much while it grows. */
+static int reserve_fields(encoder *w, uint64_t bytes)
+{
+    return bytes > KVI_JOURNAL_PAYLOAD_MAX ? KV_OK /* begin_field() decides */
+                                           : kvi_buf_reserve(w->out, (size_t)bytes + RECORD_REST);
+}
+
 static int put_add(encoder *w, uint32_t level, const kvi_version_file *f)
 {
-    size_t max_len = 1 + 8 * KVI_VARINT64_MAX + f->smallest.len + f->largest.len;
     uint8_t *p;
-    int err = begin_field(w, KVI_MANIFEST_ADD, max_len, &p);
+    int err = begin_field(w, KVI_MANIFEST_ADD, add_max_len(f), &p);
 
     if (err)
         return err;
@@ -159,8 +173,14 @@ static int put_numbers(encoder *w, uint64_t flushed_seq, uint64_t log_floor, uin
 int kvi_manifest_encode_edit(const kvi_version_edit *e, kvi_buf *out, uint32_t *count)
 {
     encoder w = {out, out->len, 0};
-    int err = put_numbers(&w, e->flushed_seq, e->log_floor, e->next_file);
+    uint64_t bytes = (uint64_t)e->remove_count * (2 + KVI_VARINT64_MAX);
+    int err;
 
+    for (uint32_t i = 0; i < e->add_count; i++)
+        bytes += 1 + add_max_len(e->adds[i].file);
+    err = reserve_fields(&w, bytes);
+    if (!err)
+        err = put_numbers(&w, e->flushed_seq, e->log_floor, e->next_file);
     for (uint32_t i = 0; i < e->remove_count && !err; i++)
         err = put_remove(&w, e->removes[i].level, e->removes[i].number);
     for (uint32_t i = 0; i < e->add_count && !err; i++)
@@ -175,8 +195,15 @@ int kvi_manifest_encode_edit(const kvi_version_edit *e, kvi_buf *out, uint32_t *
 int kvi_manifest_encode_state(const kvi_manifest_state *s, kvi_buf *out, uint32_t *count)
 {
     encoder w = {out, out->len, 0};
-    int err = put_store(&w, &s->store);
+    uint64_t bytes = 0;
+    int err;
 
+    for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
+        for (uint32_t i = 0; i < s->version->level[level].count; i++)
+            bytes += 1 + add_max_len(s->version->level[level].files[i]);
+    err = reserve_fields(&w, bytes);
+    if (!err)
+        err = put_store(&w, &s->store);
     if (!err)
         err = put_number(&w, KVI_MANIFEST_COPY, s->store.copy);
     if (!err)
