@@ -367,6 +367,18 @@ static bool ends_before(const kvi_sst_builder *b, size_t value_len)
            value_len / 32 >= b->last_key.len;
 }
 
+/* Returns whether a block of long keys ends before next after all, because its key in the index is
+ * a short one (shorten()). Otherwise builders and readers would hold eight keys in each buffer. */
+static bool ends_at_short_key(const kvi_sst_builder *b, kvi_slice next)
+{
+    size_t n = kvi_min_size(b->last_key.len, next.len), differ;
+
+    if (b->last_key.len <= SHORT_KEY || b->data.count == 0 || n == 0)
+        return false;
+    differ = kvi_sst_common_prefix(b->last_key.data, next.data, n);
+    return differ + 1 < n && is_full(b, differ + 1);
+}
+
 int kvi_sst_builder_add(kvi_sst_builder *b, kvi_slice key, uint64_t tag, kvi_slice value)
 {
     bool first = b->built.entries == 0;
@@ -376,7 +388,7 @@ int kvi_sst_builder_add(kvi_sst_builder *b, kvi_slice key, uint64_t tag, kvi_sli
     KVI_ASSERT(!b->ended);
     KVI_ASSERT(kvi_kind_known(kvi_tag_kind(tag)));
     KVI_ASSERT(order < 0 || (order == 0 && tag < b->last_tag));
-    if (ends_before(b, value.len))
+    if (ends_before(b, value.len) || ends_at_short_key(b, key))
         err = close_block(b);
     if (!err && b->closed.len > 0)
         err = put_index_entry(b, &key);
