@@ -302,15 +302,33 @@ int kvi_api_space_open_default(kvi_api_store *s, const kv_policy *policy)
     return handle_init(&s->root, s, kvi_slice_of(NULL, 0), policy);
 }
 
-static int open_named(kv *db, kvi_api_store *s, const char *name, const kv_policy *policy)
+static int open_ordered(kvi_api_store *s, const char *name, const kv_policy *policy, kv **out)
 {
-    int err = kvi_api_space_use_begin(s, name, false, &db->use);
+    kvi_api_space_use *use;
+    int err = kvi_api_space_use_begin(s, name, false, &use);
 
     if (err)
         return err;
-    err = handle_init(db, s, kvi_slice_of(name, strlen(name)), policy);
+    err = handle_init(&use->handle, s, kvi_slice_of(name, strlen(name)), policy);
     if (err)
-        kvi_api_space_use_unref(db->use);
+        kvi_api_space_use_unref(use);
+    else
+        *out = &use->handle;
+    return err;
+}
+
+static int open_placed(kvi_api_store *s, const char *name, const kv_policy *policy, kv **out)
+{
+    kv *handle;
+    int err = kvi_api_space_handle_new(s, sizeof *handle, &handle);
+
+    if (err)
+        return err;
+    err = kvi_api_placed_space(handle, s, name, policy);
+    if (err)
+        kvi_api_space_handle_free(handle, sizeof *handle);
+    else
+        *out = handle;
     return err;
 }
 
@@ -333,7 +351,6 @@ static int check_name(const kv *db, const char *name)
 int kv_space(kv *db, const char *name, const kv_policy *policy, kv **out)
 {
     kv_policy own;
-    kv *space;
     int err;
 
     policy = KVI_CURRENT_STRUCT(policy, &own);
@@ -344,29 +361,21 @@ int kv_space(kv *db, const char *name, const kv_policy *policy, kv **out)
         err = kvi_api_check_policy(policy, db->store->placed);
     if (err)
         return err;
-    space = kvi_mem_zalloc(db->store->env.mem, 1, sizeof *space);
-    if (!space)
-        return kvi_error_set(KV_ENOMEM, "cannot allocate %zu bytes for a keyspace handle",
-                             sizeof *space);
-    if (db->store->placed)
-        err = kvi_api_placed_space(space, db->store, name, policy);
-    else
-        err = open_named(space, db->store, name, policy);
-    if (err) {
-        kvi_mem_free(db->store->env.mem, space);
-        return err;
-    }
-    kvi_api_borrow(db->store, KVI_API_LIVE_SPACES);
-    *out = space;
-    return KV_OK;
+    err = db->store->placed ? open_placed(db->store, name, policy, out)
+                            : open_ordered(db->store, name, policy, out);
+    if (!err)
+        kvi_api_borrow(db->store, KVI_API_LIVE_SPACES);
+    return err;
 }
 
 void kvi_api_space_close(kv *space)
 {
     kvi_api_store *s = space->store;
 
-    kvi_api_space_use_unref(space->use);
-    kvi_mem_free(s->env.mem, space);
+    if (space->use)
+        kvi_api_space_use_unref(space->use);
+    else
+        kvi_api_space_handle_free(space, sizeof *space);
     kvi_api_end_borrow(s, KVI_API_LIVE_SPACES);
 }
 

@@ -133,8 +133,8 @@ static void list_ring(kvi_post *post, kvi_node *n)
         policy.w = p->w;
         policy.mode = p->mode;
         policy.conflict = p->conflict;
-        l->err = visit_one(append, l->out, spaces[i].id, kvi_slice_of(spaces[i].name, strlen(spaces[i].name)),
-                     &policy);
+        l->err = visit_one(append, l->out, spaces[i].id,
+                           kvi_slice_of(spaces[i].name, strlen(spaces[i].name)), &policy);
     }
     kvi_api_owner_call_end(&l->owner_call);
 }

@@ -6,6 +6,8 @@
  *    handle, which holds a reference to the use, because the handle may be closed first.
  * 2. A use begins before the record of its keyspace is read. A name is never used and being dropped
  *    at the same time.
+ * 3. A host may keep thousands of handles, so a use contains its handle, and only a hash of the
+ *    name. If two names have the same hash, a call may be refused without need; nothing worse.
  *
  * Any thread.
  */
@@ -15,11 +17,18 @@
 #include "api/store.h"
 
 typedef struct kvi_api_space_use {
-    kvi_api_store *store;
+    kv handle; /* of a drop, only `store` is set */
     kvi_list link;
+    uint64_t name_hash;
     _Atomic uint32_t refs;
-    char name[];
 } kvi_api_space_use;
+
+_Static_assert(sizeof(kvi_api_space_use) <= 72, "kv_space(3) states the size of a handle");
+
+/** Allocates a handle of `bytes` bytes, or a struct that begins with one. It is zero except for
+ *  `store`, and is charged to the budget. KV_ENOMEM. */
+int kvi_api_space_handle_new(kvi_api_store *s, size_t bytes, kv **out) KVI_NODISCARD;
+void kvi_api_space_handle_free(kv *handle, size_t bytes);
 
 /** Begins a use, or a drop. The caller gets one reference. KV_EBUSY: the name is being dropped, or
  *  it is in use and is to be dropped. KV_ENOMEM. */

@@ -1,6 +1,7 @@
 /*
  * Charges the memory that the engine keeps between operations, and that has no other account: the
- * descriptions of the tables, the flushed range tombstones, and the buffer of the log.
+ * descriptions of the tables, the flushed range tombstones, and the buffer of the log. Handles
+ * of keyspaces are charged in the same way.
  *
  * 1. No flush frees this memory, so it is lent (base/budget.h, 4) and never blocks a write.
  * 2. Only the current version counts. An older one shares most of its descriptions with it.

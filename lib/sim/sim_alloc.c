@@ -48,6 +48,7 @@ static bool fails(kvi_sim_alloc *a)
 /* The caller fills the first `kept` bytes. */
 static void *take(kvi_sim_alloc *a, size_t bytes, size_t kept)
 {
+    size_t now;
     head *h;
 
     if (fails(a) || bytes > SIZE_MAX - sizeof *h)
@@ -59,7 +60,9 @@ static void *take(kvi_sim_alloc *a, size_t bytes, size_t kept)
     h->bytes = bytes;
     memset((char *)(h + 1) + kept, JUNK, bytes - kept);
     (void)count_up(a, &a->blocks, 1);
-    (void)count_up(a, &a->bytes, bytes);
+    now = count_up(a, &a->bytes, bytes) + bytes;
+    if (now > atomic_load_explicit(&a->peak, memory_order_relaxed))
+        atomic_store_explicit(&a->peak, now, memory_order_relaxed);
     return h + 1;
 }
 
@@ -119,6 +122,7 @@ void kvi_sim_alloc_init(kvi_sim_alloc *a, const kvi_mem *mem)
     atomic_init(&a->failed, 0);
     atomic_init(&a->blocks, 0);
     atomic_init(&a->bytes, 0);
+    atomic_init(&a->peak, 0);
     a->fail_at = KVI_SIM_ALLOC_NEVER;
     a->fail_from_then_on = false;
     a->one_thread = false;
