@@ -621,7 +621,7 @@ typedef struct kv_space_info {
 /** Lists the named keyspaces in the order of their names: fills spaces (each set up by
  *  KV_SPACE_INFO_INIT) up to *count, and sets *count to the total number. spaces NULL: only the
  *  number. Placed: lists those that this node knows of; KV_EUNAVAILABLE: it is in no cluster
- *  yet. If spaces has more than 1,024 entries, a failed call may have filled some of them. */
+ *  yet. */
 KV_API int kv_spaces(kv *db, kv_space_info *spaces, size_t *count);
 
 /**

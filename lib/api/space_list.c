@@ -9,10 +9,6 @@
 #include "base/sort.h"
 #include "os/cancel.h"
 
-/* kv_spaces() changes its output only when it has this many entries, or all of them. So a failure
- * leaves a short list unchanged, and a long one takes no more memory. */
-#define STAGED_MAX 1024u
-
 static int visit_one(kvi_api_space_visit_fn *visit, void *user, uint32_t id, kvi_slice name,
                      const kv_policy *policy)
 {
@@ -225,48 +221,47 @@ kv kvi_api_space_reader(kvi_api_store *s, const kvi_api_space_info *info)
 
 /* --- kv_spaces() ---------------------------------------------------------------------------- */
 
+/* A failed call must not change its output, so the entries wait here until the list is complete. */
 typedef struct showing {
-    kv_space_info *spaces;
-    size_t capacity, shown; /* entries of spaces: all, and those that are filled */
-    size_t named;           /* keyspaces so far */
-    kvi_buf staged;         /* kvi_api_space_info[]: the next entries of spaces */
+    size_t capacity; /* of the caller's array */
+    size_t named;    /* keyspaces so far */
+    kvi_buf staged;  /* for each entry a kv_policy, then the name with its NUL */
 } showing;
-
-static void show(const kvi_api_space_info *info, kv_space_info *out)
-{
-    kv_space_info shown = KV_SPACE_INFO_INIT;
-
-    memcpy(shown.name, info->name, sizeof shown.name);
-    shown.ttl_ms = info->policy.ttl_ms;
-    shown.n = info->policy.n;
-    shown.r = info->policy.r;
-    shown.w = info->policy.w;
-    shown.mode = info->policy.mode;
-    shown.conflict = info->policy.conflict;
-    kvi_struct_copy_out(out, &shown);
-}
-
-static void show_staged(showing *w)
-{
-    for (size_t i = 0; i < w->staged.len / sizeof(kvi_api_space_info); i++)
-        show(info_at(&w->staged, i), kvi_struct_array_at(w->spaces, w->shown++));
-    kvi_buf_clear(&w->staged);
-}
 
 static int stage(void *user, const kvi_api_space_info *info)
 {
     showing *w = user;
+    int err;
 
     if (!*info->name || w->named++ >= w->capacity)
         return KV_OK;
-    if (w->staged.len == STAGED_MAX * sizeof *info)
-        show_staged(w);
-    return append(&w->staged, info);
+    err = kvi_buf_append(&w->staged, &info->policy, sizeof info->policy);
+    return err ? err : kvi_buf_append(&w->staged, info->name, strlen(info->name) + 1);
+}
+
+/** Returns the bytes of the staged entry. */
+static size_t show(const uint8_t *staged, kv_space_info *out)
+{
+    kv_space_info shown = KV_SPACE_INFO_INIT;
+    const char *name = (const char *)staged + sizeof(kv_policy);
+    size_t name_bytes = strlen(name) + 1;
+    kv_policy policy;
+
+    memcpy(&policy, staged, sizeof policy);
+    memcpy(shown.name, name, name_bytes);
+    shown.ttl_ms = policy.ttl_ms;
+    shown.n = policy.n;
+    shown.r = policy.r;
+    shown.w = policy.w;
+    shown.mode = policy.mode;
+    shown.conflict = policy.conflict;
+    kvi_struct_copy_out(out, &shown);
+    return sizeof policy + name_bytes;
 }
 
 int kv_spaces(kv *db, kv_space_info *spaces, size_t *count)
 {
-    showing w = {.spaces = spaces};
+    showing w = {.named = 0};
     int err = kvi_api_check_may_block(db);
 
     kvi_os_cancel_point();
@@ -279,10 +274,10 @@ int kv_spaces(kv *db, kv_space_info *spaces, size_t *count)
     w.capacity = spaces ? *count : 0;
     kvi_buf_init(&w.staged, db->store->env.mem);
     err = kvi_api_space_list(db->store, KVI_LSM_SEQ_LATEST, stage, &w);
-    if (!err) {
-        show_staged(&w);
+    for (size_t i = 0, at = 0; !err && at < w.staged.len; i++)
+        at += show(w.staged.data + at, kvi_struct_array_at(spaces, i));
+    if (!err)
         *count = w.named;
-    }
     kvi_buf_deinit(&w.staged);
     return err;
 }
