@@ -138,8 +138,9 @@ static int claim_memtable(kvi_lsm *l, kvi_lsm_write *w, const kvi_lsm_write_size
             KV_ENOMEM, "the memtable is full, and a store that is open read-only cannot flush it");
     if (l->imm_count == KVI_LSM_IMM_MAX)
         return stall(l, w, KVI_LSM_STALL_MEMTABLE, &l->flush_task);
-    if (atomic_load(&l->level0_count) >=
-        kvi_lsm_level0_stall(&l->shape, atomic_load(&l->disk_space.low)))
+    if (atomic_load(&l->level0_count) >= kvi_lsm_level0_stall(atomic_load(&l->view)->version,
+                                                              &l->shape,
+                                                              atomic_load(&l->disk_space.low)))
         return stall(l, w, KVI_LSM_STALL_LEVEL0, &l->compact_task);
     r = kvi_lsm_disk_space_is_low_in_memory(l) ? wait_in_full_memory(l, w) : KV_OK;
     if (r != KV_OK)

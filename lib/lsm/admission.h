@@ -15,7 +15,7 @@
 #ifndef KVI_LSM_ADMISSION_H
 #define KVI_LSM_ADMISSION_H
 
-#include "lsm/lsm.h"
+#include "lsm/table_size.h"
 
 /** The space that a write needs, computed before it is reserved. */
 typedef struct kvi_lsm_write_size {
@@ -33,9 +33,12 @@ typedef struct kvi_lsm_write_size {
 int kvi_lsm_admit_write(kvi_lsm *l, kvi_lsm_write *w, const kvi_lsm_write_size *size) KVI_NODISCARD;
 
 /** Returns the number of tables in level 0 that stalls writers. It is small while disk space is
- *  low, because deletes free space only by compaction. */
-static inline uint32_t kvi_lsm_level0_stall(const kvi_lsm_sizes *shape, bool low_space)
+ *  low, because deletes free space only by compaction. Long keys lower it too (table_size.h). */
+static inline uint32_t kvi_lsm_level0_stall(const kvi_version *v, const kvi_lsm_sizes *shape,
+                                            bool low_space)
 {
+    if (kvi_lsm_descriptions_fill_level0(v, shape))
+        return 1;
     return low_space ? 2 : shape->level0_stall;
 }
 

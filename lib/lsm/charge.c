@@ -25,11 +25,7 @@ static size_t descriptions_of(const kvi_version *v)
     size_t bytes = v && v->ranges ? v->ranges->bytes : 0;
 
     for (uint32_t level = 0; v && level < KVI_LSM_LEVELS; level++)
-        for (uint32_t i = 0; i < v->level[level].count; i++) {
-            const kvi_version_file *f = v->level[level].files[i];
-
-            bytes += sizeof(kvi_version_file *) + sizeof *f + f->smallest.len + f->largest.len;
-        }
+        bytes += kvi_version_description_bytes(v, level);
     return bytes;
 }
 

@@ -39,6 +39,16 @@ static bool is_quiet(kvi_lsm *l)
     return claimed < l->shape.memtable_bytes / 8;
 }
 
+/** Picks the fullest level. With long keys, level 0 is full with fewer tables. */
+static void pick_by_size(const kvi_lsm *l, const kvi_version *v, uint64_t spare, kvi_lsm_pick *out)
+{
+    kvi_lsm_sizes shape = l->shape;
+
+    if (v->level[0].count < shape.level0_compact && kvi_lsm_descriptions_fill_level0(v, &shape))
+        shape.level0_compact = v->level[0].count;
+    kvi_lsm_pick_compaction(v, &shape, l->compression != KV_COMPRESS_NONE, spare, out);
+}
+
 /** Picks the next compaction. While disk space is low, work that frees some comes first. Picks
  *  nothing that does not find enough space. */
 static void pick(kvi_lsm *l, const kvi_version *v, const kvi_lsm_retention *retention,
@@ -53,8 +63,7 @@ static void pick(kvi_lsm *l, const kvi_version *v, const kvi_lsm_retention *rete
         kvi_lsm_pick_reclaim(v, &l->shape, l->ephemeral || l->store.layout == KV_PLACED, left,
                              kvi_lsm_disk_space_available(l), out);
     if (out->level == KVI_LSM_PICK_NONE)
-        kvi_lsm_pick_compaction(v, &l->shape, l->compression != KV_COMPRESS_NONE,
-                                low_space ? 0 : spare_disk_space(l), out);
+        pick_by_size(l, v, low_space ? 0 : spare_disk_space(l), out);
     if (out->level != KVI_LSM_PICK_NONE && out->level > 0 && out->to > out->level)
         kvi_lsm_pick_limit(v, &l->shape, left, out);
     if (!low_space && atomic_load(&l->request_holds) > 0)
@@ -71,9 +80,11 @@ static void pick(kvi_lsm *l, const kvi_version *v, const kvi_lsm_retention *rete
         kvi_lsm_replaced_pick(l, v, left, out);
     if (out->level == KVI_LSM_PICK_NONE)
         kvi_lsm_garbage_pick(l, v, retention, left, out);
-    /* A requested compaction splits tables, and would never end if they were joined again. */
+    /* A requested compaction splits tables, and a join would undo that. */
     if (out->level == KVI_LSM_PICK_NONE && !l->last_requested)
         kvi_lsm_pick_join(v, &l->shape, room_for_tables(l), l->join_after, out);
+    if ((out->level == KVI_LSM_PICK_NONE || out->level == 0) && !l->last_requested)
+        kvi_lsm_pick_join_for_memory(v, &l->shape, room_for_tables(l), l->join_after, out);
 }
 
 /** Lets requested compactions and the others take turns. */
@@ -99,7 +110,8 @@ static int pick_for_writers(const kvi_lsm *l, const kvi_version *v, kvi_lsm_pick
 {
     bool low = atomic_load(&l->disk_space.low);
 
-    if (p->level != KVI_LSM_PICK_NONE || v->level[0].count < kvi_lsm_level0_stall(&l->shape, low))
+    if (p->level != KVI_LSM_PICK_NONE ||
+        v->level[0].count < kvi_lsm_level0_stall(v, &l->shape, low))
         return KV_OK;
     kvi_lsm_pick_rewrite(v, 0, 0, p);
     if (p->level != KVI_LSM_PICK_NONE || !low)

@@ -67,6 +67,8 @@ static void derive_shape_in_memory(kvi_lsm_sizes *s, size_t memory)
         s->level1_bytes = 2 * (uint64_t)s->memtable_bytes;
     if (!s->level_ratio)
         s->level_ratio = 4;
+    if (!s->description_bytes) /* they count as data, and larger tables would not fit */
+        s->description_bytes = UINT64_MAX;
     if (!s->level0_compact)
         s->level0_compact = 4;
     if (!s->level0_stall)
@@ -105,6 +107,8 @@ static void derive_shape(kvi_lsm_sizes *s, size_t memory)
         s->table_bytes = kvi_max_size(s->memtable_bytes, TABLE_LEAST);
     if (!s->level_tables)
         s->level_tables = LEVEL_TABLES;
+    if (!s->description_bytes)
+        s->description_bytes = memory / 8;
     if (!s->level1_bytes)
         s->level1_bytes = 16 * (uint64_t)s->memtable_bytes;
     if (!s->level_ratio)

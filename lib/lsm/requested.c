@@ -5,6 +5,7 @@
 
 #include "lsm/engine.h"
 #include "lsm/pick.h"
+#include "lsm/table_size.h"
 
 void kvi_lsm_request_hold(kvi_lsm *l)
 {
@@ -113,13 +114,16 @@ static bool fits(const kvi_lsm *l, const kvi_lsm_request *r, const kvi_version *
                  kvi_lsm_pick *step)
 {
     kvi_lsm_pick small = *step;
+    uint64_t most;
 
     if (step->level == 0 || step->to == step->level)
         return kvi_lsm_pick_bytes(step) <= space;
     if (r->has_split && kvi_lsm_pick_bytes(step) <= space)
         return true;
-    kvi_lsm_pick_limit(v, &l->shape, kvi_min_u64(space, kvi_lsm_pick_overlap_max(&l->shape)),
-                       &small);
+    /* Tables with long keys must stay large. */
+    most = kvi_max_u64(kvi_lsm_pick_overlap_max(&l->shape),
+                       l->shape.level_ratio * kvi_lsm_table_size_for_descriptions(v, &l->shape));
+    kvi_lsm_pick_limit(v, &l->shape, kvi_min_u64(space, most), &small);
     if (small.level != KVI_LSM_PICK_NONE)
         *step = small;
     else

@@ -255,6 +255,18 @@ bool kvi_version_overlaps(const kvi_version *v, uint32_t level, kvi_slice smalle
     return false;
 }
 
+size_t kvi_version_description_bytes(const kvi_version *v, uint32_t level)
+{
+    size_t bytes = 0;
+
+    for (uint32_t i = 0; i < v->level[level].count; i++) {
+        const kvi_version_file *f = v->level[level].files[i];
+
+        bytes += sizeof(kvi_version_file *) + sizeof *f + f->smallest.len + f->largest.len;
+    }
+    return bytes;
+}
+
 uint64_t kvi_version_bytes(const kvi_version *v)
 {
     uint64_t bytes = 0;

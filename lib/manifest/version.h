@@ -127,6 +127,9 @@ int kvi_version_apply(kvi_version *base, const kvi_version_edit *e, kvi_version 
 void kvi_version_ref(kvi_version *v);
 void kvi_version_unref(kvi_version *v); /* NULL is allowed */
 
+/** Returns the memory of the descriptions of a level's tables. Each has two keys. */
+size_t kvi_version_description_bytes(const kvi_version *v, uint32_t level);
+
 /** Returns the size of its tables. */
 uint64_t kvi_version_bytes(const kvi_version *v);
 

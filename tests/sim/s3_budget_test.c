@@ -11,6 +11,7 @@
 #include <criterion/criterion.h>
 #include <stdio.h>
 
+#include "base/bytes.h"
 #include "base/hash.h"
 #include "sim/machine.h"
 #include "sim/scale.h"
@@ -50,6 +51,62 @@ static void check_rest(const char *what)
     check_peak(what);
     bytes = atomic_load(&m.env.alloc.bytes);
     cr_assert_leq(bytes, BUDGET, "after %s, %zu bytes stay allocated", what, bytes);
+}
+
+/* --- long keys ---------------------------------------------------------------------------- */
+
+typedef struct key_load {
+    size_t len; /* of each key */
+    bool in_order;
+    size_t bytes; /* of all keys */
+} key_load;
+
+static const void *key_of(const key_load *load, uint32_t i)
+{
+    static uint64_t words[KVI_LSM_KEY_MAX / 8 + 1];
+    uint64_t seed = kvt_env_u64("SEED", 1) << 48;
+
+    for (size_t w = 0; w <= load->len / 8; w++)
+        words[w] = kvi_mix64(seed + ((uint64_t)i << 16) + w);
+    if (load->in_order)
+        kvi_put_be64((uint8_t *)words, i);
+    return words;
+}
+
+/** Background work runs only while the writer waits, so level 0 is as long as it can be. */
+static void run_keys(const key_load *load)
+{
+    uint32_t count = (uint32_t)(load->bytes / load->len), found = 0;
+    kv_result got = KV_RESULT_INIT;
+    kv_iter *it;
+
+    begin();
+    for (uint32_t i = 0; i < count; i++)
+        cr_assert_eq(kv_put(m.db, key_of(load, i), load->len, "v", 1, NULL, NULL), KV_OK, "%s",
+                     kv_error_detail());
+    check_peak("writing");
+    for (uint32_t i = 0; i < count; i += 16)
+        cr_assert_eq(kv_get(m.db, key_of(load, i), load->len, NULL, &got), KV_OK);
+    kv_result_free(&got);
+    cr_assert_eq(kv_iter_open(m.db, NULL, &it), KV_OK);
+    while (kv_iter_next(it, NULL) == KV_OK)
+        found++;
+    kv_iter_close(it);
+    cr_assert_eq(found, count);
+    check_rest("reading");
+    cr_assert_eq(kv_compact(m.db, NULL, NULL, NULL, NULL), KV_OK, "%s", kv_error_detail());
+    check_rest("compacting");
+    cr_assert_eq(kvt_machine_close(&m), KV_OK);
+    kvi_sim_env_restart(&m.env);
+    cr_assert_eq(kvt_machine_open(&m), KV_OK, "%s", kv_error_detail());
+    check_rest("opening");
+    end();
+}
+
+Test(s3_budget, holds_with_long_keys)
+{
+    run_keys(&(key_load){.len = 32000, .bytes = 48 << 20});
+    run_keys(&(key_load){.len = 32000, .bytes = 48 << 20, .in_order = true});
 }
 
 /* --- keyspaces ---------------------------------------------------------------------------- */

@@ -242,6 +242,8 @@ static void draw_shape(kvt_twin *m)
     s->level0_compact = 2 + (uint32_t)kvt_twin_draw(m, 3);
     s->level_ratio = 2 + (uint32_t)kvt_twin_draw(m, 4);
     s->level_tables = s->level0_compact > 3 ? 0 : 4 * s->level0_compact - 6;
+    if (m->kind != KVT_TWIN_IN_MEMORY && s->map_after == 1) /* a quarter of the seeds */
+        s->description_bytes = 2 * (uint64_t)s->map_step_bytes;
     s->whole_bytes = wholes[s->level_ratio - 2];
     if (m->kind == KVT_TWIN_TINY || kvt_twin_one_in(m, 4))
         return;

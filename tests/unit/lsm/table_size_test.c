@@ -75,6 +75,19 @@ Test(lsm_table_size, joins_nothing_in_a_store_with_few_tables, .init = setup, .f
     cr_assert_eq(fill(1).rewritten, 0);
 }
 
+/* Without the limit on descriptions, the test above leaves more than 80 tables. */
+Test(lsm_table_size, joins_tables_whose_descriptions_take_too_much, .init = setup, .fini = teardown)
+{
+    outcome o;
+
+    t.options.shape.level_tables = KEYS;
+    t.options.shape.description_bytes = 2 * LEVEL_TABLES * sizeof(kvi_version_file);
+    o = fill(1);
+    cr_assert_leq(o.tables, 2 * LEVEL_TABLES + 2, "%llu tables", (unsigned long long)o.tables);
+    cr_assert_leq(o.rewritten, 8 * o.bytes, "%llu bytes rewritten of %llu",
+                  (unsigned long long)o.rewritten, (unsigned long long)o.bytes);
+}
+
 /* Does a requested compaction of everything. It splits tables with much data under them, and a join
  * could put the parts together again. pauses: the compaction task looks for work between the steps,
  * as it does if the progress callback flushes, or waits until the timer has fired. */
