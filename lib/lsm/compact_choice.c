@@ -20,11 +20,11 @@ static uint64_t spare_disk_space(kvi_lsm *l)
 }
 
 /** In memory, the input and the output of a compaction share the budget, so tables stay small. */
-static kvi_lsm_table_room room_for_tables(kvi_lsm *l)
+static uint64_t room_for_tables(kvi_lsm *l)
 {
     bool small = l->ephemeral || atomic_load(&l->disk_space.low);
 
-    return (kvi_lsm_table_room){small ? 0 : spare_disk_space(l), l->budget->limit};
+    return small ? 0 : spare_disk_space(l);
 }
 
 /** Returns whether hardly anything was written since the last memtable became full or was

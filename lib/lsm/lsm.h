@@ -49,8 +49,9 @@ typedef struct kvi_lsm_sizes {
     uint32_t map_step_bytes, map_after;
     bool map_in_place; /* gets search mapped blocks in place, as if the cache were full */
     uint32_t block_bytes;
-    uint64_t table_bytes;  /* size at which a compaction starts another table, in a small store */
-    uint32_t level_tables; /* tables grow so that a level has about this many (table_size.h) */
+    uint64_t table_bytes;   /* size at which a compaction starts another table, in a small store */
+    uint32_t level_tables;  /* tables grow so that a level has about this many (table_size.h) */
+    uint64_t table_entries; /* a table that has grown ends at this many */
     uint64_t description_bytes; /* tables grow so that their descriptions take at most this */
     uint64_t level1_bytes;
     uint32_t level_ratio;

@@ -107,6 +107,9 @@ static void derive_shape(kvi_lsm_sizes *s, size_t memory)
         s->table_bytes = kvi_max_size(s->memtable_bytes, TABLE_LEAST);
     if (!s->level_tables)
         s->level_tables = LEVEL_TABLES;
+    /* A builder keeps 8 bytes for each key, for the filter. They take 1/8 of the budget at most. */
+    if (!s->table_entries)
+        s->table_entries = memory / 64;
     if (!s->description_bytes)
         s->description_bytes = memory / 8;
     if (!s->level1_bytes)

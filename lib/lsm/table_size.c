@@ -6,13 +6,11 @@
 #include "lsm/keyspace.h"
 #include "lsm/pick_impl.h"
 
-#define FIRST_GROWING    2u  /* level */
-#define GROWTH_MAX       16u /* times shape.table_bytes */
-#define DISK_TABLES      32u /* tables grow while the disk has space for this many */
-/* A builder keeps 8 bytes for each key, for the filter. They take 1/8 of the budget at most. */
-#define MEMORY_PER_ENTRY 64u
-#define LEVEL0_PART      4u /* of shape.description_bytes */
-#define RETRY_PART       8u /* after a join in vain, the number of tables must grow by this part */
+#define FIRST_GROWING 2u  /* level */
+#define GROWTH_MAX    16u /* times shape.table_bytes */
+#define DISK_TABLES   32u /* tables grow while the disk has space for this many */
+#define LEVEL0_PART   4u  /* of shape.description_bytes */
+#define RETRY_PART    8u  /* after a join in vain, the number of tables must grow by this part */
 
 static uint32_t table_count(const kvi_version *v)
 {
@@ -45,7 +43,7 @@ bool kvi_lsm_descriptions_fill_level0(const kvi_version *v, const kvi_lsm_sizes 
 }
 
 kvi_lsm_table_size kvi_lsm_table_size_of(const kvi_version *v, const kvi_lsm_sizes *shape,
-                                         kvi_lsm_table_room room, uint32_t level)
+                                         uint64_t room, uint32_t level)
 {
     uint64_t bytes = level < FIRST_GROWING ? 0 : kvi_version_bytes(v) / shape->level_tables;
     uint32_t deepest = level;
@@ -55,9 +53,8 @@ kvi_lsm_table_size kvi_lsm_table_size_of(const kvi_version *v, const kvi_lsm_siz
             deepest = below;
     bytes = kvi_min_u64(bytes, GROWTH_MAX * shape->table_bytes) >> (deepest - level);
     bytes = kvi_max_u64(bytes, kvi_lsm_table_size_for_descriptions(v, shape));
-    bytes = kvi_min_u64(bytes, room.disk_bytes / DISK_TABLES);
-    return (kvi_lsm_table_size){kvi_max_u64(bytes, shape->table_bytes),
-                                room.memory / MEMORY_PER_ENTRY};
+    bytes = kvi_min_u64(bytes, room / DISK_TABLES);
+    return (kvi_lsm_table_size){kvi_max_u64(bytes, shape->table_bytes), shape->table_entries};
 }
 
 static bool is_half(kvi_lsm_table_size have, kvi_lsm_table_size aim)
@@ -106,9 +103,9 @@ static bool has_little_under(const kvi_version *v, uint32_t level, const kvi_lsm
     return kvi_lsm_run_bytes(&under) <= most;
 }
 
-static bool has_room(kvi_lsm_table_room room, kvi_lsm_table_size aim)
+static bool has_room(uint64_t room, kvi_lsm_table_size aim)
 {
-    return aim.bytes <= room.disk_bytes / DISK_TABLES;
+    return aim.bytes <= room / DISK_TABLES;
 }
 
 /* Returns the bytes that a join of two neighbours rewrites for each byte of keys that it frees, or
@@ -123,8 +120,8 @@ static uint64_t cost_of_pair(kvi_version_file *const *f, kvi_lsm_table_size aim)
     return bytes / (sizeof **f + f[0]->largest.len + f[1]->smallest.len);
 }
 
-void kvi_lsm_pick_join_for_memory(const kvi_version *v, const kvi_lsm_sizes *shape,
-                                  kvi_lsm_table_room room, uint32_t after, kvi_lsm_pick *out)
+void kvi_lsm_pick_join_for_memory(const kvi_version *v, const kvi_lsm_sizes *shape, uint64_t room,
+                                  uint32_t after, kvi_lsm_pick *out)
 {
     uint64_t least = UINT64_MAX;
 
@@ -146,7 +143,7 @@ void kvi_lsm_pick_join_for_memory(const kvi_version *v, const kvi_lsm_sizes *sha
     }
 }
 
-void kvi_lsm_pick_join(const kvi_version *v, const kvi_lsm_sizes *shape, kvi_lsm_table_room room,
+void kvi_lsm_pick_join(const kvi_version *v, const kvi_lsm_sizes *shape, uint64_t room,
                        uint32_t after, kvi_lsm_pick *out)
 {
     *out = (kvi_lsm_pick){.level = KVI_LSM_PICK_NONE};

@@ -6,7 +6,7 @@
  *    the size. With a larger step, a compaction would rewrite more data beside its key range.
  * 2. No level aims below shape.table_bytes, and level 1 aims at just that, except for 5.
  * 3. Tables grow only while the disk has space for many of them. The reserve grows with the
- *    largest table (disk_space.h).
+ *    largest table (disk_space.h). `room` is the space beyond the reserve; 0: tables do not grow.
  * 4. Keys that arrive in order are never rewritten, so their tables keep the size of a memtable.
  *    In a store with many tables, neighbours are joined. Each of them has less than half the size
  *    that their level aims at, and together they have more. So data is joined again only after the
@@ -22,15 +22,9 @@
 
 #include "lsm/pick.h"
 
-/** What limits the growth of tables. */
-typedef struct kvi_lsm_table_room {
-    uint64_t disk_bytes; /* beyond the reserve; 0: tables do not grow */
-    size_t memory;       /* the budget */
-} kvi_lsm_table_room;
-
 /** Returns the size of new tables of a level. */
 kvi_lsm_table_size kvi_lsm_table_size_of(const kvi_version *v, const kvi_lsm_sizes *shape,
-                                         kvi_lsm_table_room room, uint32_t level);
+                                         uint64_t room, uint32_t level);
 
 /** Returns the size of tables that their descriptions ask for (5). */
 uint64_t kvi_lsm_table_size_for_descriptions(const kvi_version *v, const kvi_lsm_sizes *shape);
@@ -40,12 +34,12 @@ bool kvi_lsm_descriptions_fill_level0(const kvi_version *v, const kvi_lsm_sizes 
 
 /** Replaces *out by a join if descriptions take too much memory (5), and the store has more than
  *  `after` tables. */
-void kvi_lsm_pick_join_for_memory(const kvi_version *v, const kvi_lsm_sizes *shape,
-                                  kvi_lsm_table_room room, uint32_t after, kvi_lsm_pick *out);
+void kvi_lsm_pick_join_for_memory(const kvi_version *v, const kvi_lsm_sizes *shape, uint64_t room,
+                                  uint32_t after, kvi_lsm_pick *out);
 
 /** Picks small neighbours to be rewritten as one table. Picks nothing unless the store has more
  *  than `after` tables. The search of each level begins at a table that depends on `after`. */
-void kvi_lsm_pick_join(const kvi_version *v, const kvi_lsm_sizes *shape, kvi_lsm_table_room room,
+void kvi_lsm_pick_join(const kvi_version *v, const kvi_lsm_sizes *shape, uint64_t room,
                        uint32_t after, kvi_lsm_pick *out);
 
 /** Returns `after` for the picks that follow a join in v that has not lowered the number of tables.

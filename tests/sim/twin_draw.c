@@ -244,6 +244,8 @@ static void draw_shape(kvt_twin *m)
     s->level_tables = s->level0_compact > 3 ? 0 : 4 * s->level0_compact - 6;
     if (m->kind != KVT_TWIN_IN_MEMORY && s->map_after == 1) /* a quarter of the seeds */
         s->description_bytes = 2 * (uint64_t)s->map_step_bytes;
+    if (s->map_after == 2) /* another quarter */
+        s->table_entries = s->map_step_bytes / 16;
     s->whole_bytes = wholes[s->level_ratio - 2];
     if (m->kind == KVT_TWIN_TINY || kvt_twin_one_in(m, 4))
         return;
