@@ -123,3 +123,23 @@ Test(lsm_table_size, joins_between_its_steps_let_it_end, .init = setup, .fini = 
 {
     compact_all(true);
 }
+
+/* The keys differ in their last bytes, so the index has them whole, and ends each table early. */
+Test(lsm_table_size, pauses_after_a_join_in_vain, .init = setup, .fini = teardown)
+{
+    static char key[500];
+    static const char value[4000];
+    kv_statistics s;
+
+    t.memory = 1 << 20;
+    t.options.shape.description_bytes = sizeof key;
+    engine_open(&t);
+    for (uint32_t i = 0; i < 600; i++) {
+        (void)snprintf(key + sizeof key - 8, 8, "%07u", i);
+        OK(engine_put_pair(&t, kvi_slice_of(key, sizeof key), kvi_slice_of(value, sizeof value)));
+        cr_assert_lt(kvi_sim_exec_run_all(&t.env.exec, 1000), 1000, "the joins do not end");
+    }
+    s = engine_stats(&t);
+    cr_assert_gt(t.l->join_after, 0, "no join was in vain");
+    cr_assert_lt(s.compaction_write_bytes, 40 * 600 * sizeof value);
+}
