@@ -12,109 +12,101 @@
 #include "base/hash.h"
 #include "memtable/memtable_node.h"
 
-/* A position in the order of entries. prefix: the first bytes of the key, as a number with the same
- * order. */
+#define WORD sizeof(uint64_t)
+
+/* A position in the order of entries. */
 typedef struct place {
     kvi_slice key;
     uint64_t tag;
-    uint64_t prefix;
 } place;
-
-static place place_of(kvi_slice key, uint64_t tag)
-{
-    return (place){key, tag, kvi_slice_head(key)};
-}
-
-/* A key shorter than the prefix is padded with zeros. Keys with equal prefixes are compared in
- * full. */
-static uint64_t node_prefix(const kvi_memtable_node *n)
-{
-    uint64_t prefix = kvi_get_be64(n->bytes);
-
-    if (KVI_UNLIKELY(n->key_len < sizeof prefix))
-        prefix &= ~(UINT64_MAX >> (8 * n->key_len));
-    return prefix;
-}
 
 static bool is_before_in_full(const kvi_memtable_node *n, const place *p)
 {
     return kvi_entry_cmp(kvi_memtable_node_key(n), kvi_memtable_node_tag(n), p->key, p->tag) < 0;
 }
 
-/* Many keys begin alike, with the prefix of their keyspace and one of the user's. So after the
- * first word, the next ones are compared here too, as far as both keys go. */
+/* A search compares about 25 entries, so the usual case is inline: the keys differ in a word that
+ * both have. Their first words are often equal, with the prefix of a keyspace and of the user. */
 static inline bool is_before(const kvi_memtable_node *n, const place *p)
 {
     size_t len = kvi_min_size(n->key_len, p->key.len);
-    uint64_t own = node_prefix(n), other = p->prefix;
+    const uint8_t *a = n->bytes, *b = p->key.data;
 
-    for (size_t at = sizeof own; own == other; at += sizeof own) {
-        size_t from = kvi_min_size(at, len - sizeof own); /* the last word may overlap */
+    if (KVI_LIKELY(len >= WORD && len <= KVI_BYTES_SHORT)) {
+        size_t last = len - WORD; /* this word may overlap the one before */
 
-        if (at >= len || len > KVI_BYTES_SHORT)
-            return is_before_in_full(n, p);
-        own = kvi_get_be64(n->bytes + from);
-        other = kvi_get_be64(kvi_slice_bytes(p->key) + from);
+        for (size_t at = 0; at < last; at += WORD)
+            if (memcmp(a + at, b + at, WORD) != 0)
+                return kvi_get_be64(a + at) < kvi_get_be64(b + at);
+        if (memcmp(a + last, b + last, WORD) != 0)
+            return kvi_get_be64(a + last) < kvi_get_be64(b + last);
     }
-    return own < other;
+    return is_before_in_full(n, p);
 }
 
-/* Prefetches what the search may read next, while the next entry on this level is still being
- * loaded. Measured: an insertion into a million entries takes a quarter less time, and into 60,000
- * a third less. */
-static void prefetch_below(const kvi_memtable *m, uint32_t at, unsigned level)
+/* Returns a link of the entry, or of the head, whose links end at `end`. */
+static inline uint32_t follow(const kvi_memtable_link *end, unsigned level)
 {
-    if (level > 0)
-        KVI_PREFETCH(m->block + kvi_memtable_link_next(m, at, level - 1));
-    if (level > 1)
-        KVI_PREFETCH(m->block + kvi_memtable_link_next(m, at, level - 2));
+    return atomic_load_explicit(end - 1 - level, memory_order_acquire);
 }
 
-/* Moves along a level from entry `at` (0: the head) to the last one before p. *after: the entry
- * after that. stop: an entry known not to be before p, which is not compared again. */
-static uint32_t walk(const kvi_memtable *m, uint32_t at, unsigned level, uint32_t stop,
-                     const place *p, uint32_t *after)
+/* Prefetches the lowest link of an entry and the beginning of its key. `at` may be 0, because the
+ * index lies before the block. */
+static inline void prefetch(const uint8_t *block, uint32_t at)
 {
-    uint32_t ahead = kvi_memtable_link_next(m, at, level);
-
-    while (ahead != 0 && ahead != stop) {
-        prefetch_below(m, at, level);
-        if (!is_before(kvi_memtable_node_at(m, ahead), p))
-            break;
-        at = ahead;
-        ahead = kvi_memtable_link_next(m, at, level);
-    }
-    *after = ahead;
-    return at;
+    KVI_PREFETCH(block + at - sizeof(kvi_memtable_link));
+    KVI_PREFETCH(block + at + sizeof(kvi_memtable_node) + 2 * WORD);
 }
 
-static uint32_t find(const kvi_memtable *m, kvi_slice key, uint64_t tag, uint32_t *after)
+/* Descends from the highest level to the lowest. While an entry is compared, the next ones for both
+ * outcomes are prefetched. */
+void kvi_memtable_list_find_splice(const kvi_memtable *m, kvi_slice key, uint64_t tag,
+                                   kvi_memtable_splice *out)
 {
-    place p = place_of(key, tag);
+    const kvi_memtable_link *links = m->head + KVI_MEMTABLE_HEIGHT_MAX;
+    const uint8_t *block = m->block;
+    const place p = {key, tag};
+    uint32_t at = 0, stop = 0; /* stop: an entry that is known not to be before p */
     unsigned level = KVI_MEMTABLE_HEIGHT_MAX;
-    uint32_t before = 0;
 
-    *after = 0;
-    while (level > 0 && kvi_memtable_link_next(m, 0, level - 1) == 0)
-        level--; /* no entry has this height */
-    while (level-- > 0)
-        before = walk(m, before, level, *after, &p, after);
-    return before;
+    for (; level > 0 && follow(links, level - 1) == 0; level--) /* no entry has this height */
+        out->before[level - 1] = out->after[level - 1] = 0;
+    while (level-- > 0) {
+        unsigned below = level - (level > 0);
+        uint32_t ahead = follow(links, level);
+
+        prefetch(block, follow(links, below));
+        while (ahead != 0 && ahead != stop) {
+            const kvi_memtable_link *its = (const void *)(block + ahead);
+            uint32_t further = follow(its, level);
+
+            prefetch(block, further);
+            prefetch(block, follow(its, below));
+            if (!is_before((const void *)(block + ahead), &p))
+                break;
+            at = ahead;
+            links = its;
+            ahead = further;
+        }
+        out->before[level] = at;
+        out->after[level] = stop = ahead;
+    }
 }
 
 uint32_t kvi_memtable_list_ceiling(const kvi_memtable *m, kvi_slice key, uint64_t tag)
 {
-    uint32_t after;
+    kvi_memtable_splice s;
 
-    (void)find(m, key, tag, &after);
-    return after;
+    kvi_memtable_list_find_splice(m, key, tag, &s);
+    return s.after[0];
 }
 
 uint32_t kvi_memtable_list_below(const kvi_memtable *m, kvi_slice key, uint64_t tag)
 {
-    uint32_t after;
+    kvi_memtable_splice s;
 
-    return find(m, key, tag, &after);
+    kvi_memtable_list_find_splice(m, key, tag, &s);
+    return s.before[0];
 }
 
 uint32_t kvi_memtable_list_last(const kvi_memtable *m)
@@ -139,25 +131,12 @@ unsigned kvi_memtable_list_height(uint64_t tag)
     return height;
 }
 
-void kvi_memtable_list_find_splice(const kvi_memtable *m, kvi_slice key, uint64_t tag,
-                                   kvi_memtable_splice *out)
-{
-    place p = place_of(key, tag);
-    uint32_t before = 0, after = 0;
-
-    for (unsigned level = KVI_MEMTABLE_HEIGHT_MAX; level-- > 0;) {
-        before = walk(m, before, level, after, &p, &after);
-        out->before[level] = before;
-        out->after[level] = after;
-    }
-}
-
 /* Every guess is verified, because keys need not ascend and other threads change `recent`. */
 bool kvi_memtable_list_guess_splice(const kvi_memtable *m, kvi_slice key, uint64_t tag,
                                     kvi_memtable_splice *out)
 {
     unsigned height = kvi_memtable_list_height(tag);
-    place p = place_of(key, tag);
+    const place p = {key, tag};
 
     for (unsigned level = 0; level < height; level++) {
         uint32_t before = atomic_load_explicit(&m->recent[level], memory_order_acquire);
@@ -177,7 +156,7 @@ bool kvi_memtable_list_guess_splice(const kvi_memtable *m, kvi_slice key, uint64
 typedef struct search {
     place place;
     kvi_memtable_splice *splice;
-    uint32_t at, stop; /* as for walk() */
+    uint32_t at, stop; /* as in kvi_memtable_list_find_splice() */
     uint32_t ahead;    /* the entry after `at`, which is being prefetched */
     unsigned level;
 } search;
@@ -208,7 +187,7 @@ void kvi_memtable_list_find_splices(const kvi_memtable *m, const kvi_memtable_ad
 
     KVI_ASSERT(count <= KVI_MEMTABLE_ADDITIONS_MAX);
     for (unsigned i = 0; i < count; i++) {
-        all[running] = (search){.place = place_of(entries[i].key, entries[i].tag),
+        all[running] = (search){.place = {entries[i].key, entries[i].tag},
                                 .splice = &out[i],
                                 .level = KVI_MEMTABLE_HEIGHT_MAX - 1};
         running += search_on(m, &all[running]);
@@ -228,7 +207,7 @@ void kvi_memtable_list_find_splices(const kvi_memtable *m, const kvi_memtable_ad
 void kvi_memtable_list_add(kvi_memtable *m, uint32_t at, unsigned height, kvi_slice key,
                            uint64_t tag, kvi_memtable_splice *s)
 {
-    place p = place_of(key, tag);
+    const place p = {key, tag};
 
     for (unsigned level = 0; level < height; level++) {
         kvi_memtable_link *own = kvi_memtable_link_of(m, at, level);
@@ -239,7 +218,11 @@ void kvi_memtable_list_add(kvi_memtable *m, uint32_t at, unsigned height, kvi_sl
             kvi_memtable_link_of(m, s->before[level], level), &after, at, memory_order_release,
             memory_order_relaxed)) {
             /* Another entry was inserted here: search on from the same predecessor. */
-            s->before[level] = walk(m, s->before[level], level, 0, &p, &after);
+            after = kvi_memtable_link_next(m, s->before[level], level);
+            while (after != 0 && is_before_in_full(kvi_memtable_node_at(m, after), &p)) {
+                s->before[level] = after;
+                after = kvi_memtable_link_next(m, after, level);
+            }
             atomic_store_explicit(own, after, memory_order_relaxed);
         }
         atomic_store_explicit(&m->recent[level], at, memory_order_release);

@@ -9,8 +9,7 @@
  * reached the entry along a level knows that the entry has a link on that level.
  *
  * 1. Offset 0 is no entry, because the first one has links before it.
- * 2. Keys are aligned to KVI_MEMTABLE_NODE_ALIGN, and at least that many bytes follow each header,
- *    so the first bytes of a key can be loaded as one number.
+ * 2. Keys are aligned to KVI_MEMTABLE_NODE_ALIGN, so they can be compared word by word.
  * 3. A link only ever changes to an entry that is earlier in the order than its previous target.
  * 4. The index leads to the entry of a key that was added first, and that entry leads to the newest
  *    one.
