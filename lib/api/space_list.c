@@ -274,7 +274,7 @@ int kv_spaces(kv *db, kv_space_info *spaces, size_t *count)
     w.capacity = spaces ? *count : 0;
     kvi_buf_init(&w.staged, db->store->env.mem);
     err = kvi_api_space_list(db->store, KVI_LSM_SEQ_LATEST, stage, &w);
-    for (size_t i = 0, at = 0; !err && at < w.staged.len; i++)
+    for (size_t i = 0, at = 0; !err && spaces && at < w.staged.len; i++)
         at += show(w.staged.data + at, kvi_struct_array_at(spaces, i));
     if (!err)
         *count = w.named;
