@@ -553,7 +553,8 @@ typedef struct kv_options {
        beyond it fail with KV_ENOSPC, as on a full disk. The limit includes a reserve that
        compactions and deletes need: at most twice the memory budget or, if that is more, one budget
        and four times the largest table file. A larger compaction runs only if there is space, and
-       reserves it meanwhile. In-memory stores support neither this limit nor write_rate. */
+       reserves it meanwhile. Deletes may exceed the limit until they have freed space, which a
+       snapshot delays. In-memory stores support neither this limit nor write_rate. */
     uint64_t disk;
     /* Rate limit for flushes and compactions, bytes per second, at least 64 KiB; 0: none. It does
        not apply to the log, but writers are throttled if flushes or compactions fall behind. */
