@@ -55,12 +55,13 @@ static void pick(kvi_lsm *l, const kvi_version *v, const kvi_lsm_retention *rete
                  uint64_t left, kvi_lsm_pick *out)
 {
     bool low_space = atomic_load(&l->disk_space.low);
+    bool hidden = l->ephemeral || l->store.layout == KV_PLACED;
 
     *out = (kvi_lsm_pick){.level = KVI_LSM_PICK_NONE};
     if (low_space)
         kvi_lsm_expiry_pick(v, &l->shape, retention->now_ms, true, left, out);
     if (low_space && out->level == KVI_LSM_PICK_NONE)
-        kvi_lsm_pick_reclaim(v, &l->shape, l->ephemeral || l->store.layout == KV_PLACED, left,
+        kvi_lsm_pick_reclaim(v, &l->shape, hidden ? NULL : retention, left,
                              kvi_lsm_disk_space_available(l), out);
     if (out->level == KVI_LSM_PICK_NONE)
         pick_by_size(l, v, low_space ? 0 : spare_disk_space(l), out);

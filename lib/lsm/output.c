@@ -47,6 +47,8 @@ static int open_output(kvi_lsm_output *o, kvi_lsm *l, uint32_t level, int compre
     o->number = options.file_no;
     o->work = level == 0 ? KVI_LSM_BUILDING_FLUSH : KVI_LSM_BUILDING_COMPACTION;
     o->counted = 0;
+    o->delete_seq_min = UINT64_MAX;
+    o->value_seq_max = 0;
     return KV_OK;
 }
 
@@ -76,6 +78,10 @@ int kvi_lsm_output_add(kvi_lsm_output *o, kvi_slice key, uint64_t tag, kvi_slice
     int r = kvi_sst_builder_add(o->builder, key, tag, value);
     uint64_t size = kvi_sst_builder_size(o->builder);
 
+    if (kvi_tag_kind(tag) == KVI_KIND_DELETE)
+        o->delete_seq_min = kvi_min_u64(o->delete_seq_min, kvi_tag_seq(tag));
+    else
+        o->value_seq_max = kvi_max_u64(o->value_seq_max, kvi_tag_seq(tag));
     if (size >= o->counted + COUNT_STEP)
         count(o, size);
     return r;
@@ -136,6 +142,8 @@ int kvi_lsm_output_finish(kvi_lsm_output *o, kvi_version_file **out)
         kvi_mem_free(l->mem, f); /* nothing refers to it yet */
         goto fail;
     }
+    f->delete_seq_min = o->delete_seq_min;
+    f->value_seq_max = o->value_seq_max;
     atomic_store(&f->stale_ms, built.expiry.stale_ms);
     atomic_store(&f->dead_ms, built.expiry.dead_ms);
     count(o, kvi_max_u64(o->counted, built.file_size));

@@ -23,7 +23,8 @@ typedef struct kvi_lsm_output {
     kvi_os_file *file;
     kvi_sst_builder *builder;
     enum kvi_lsm_building work;
-    uint64_t counted; /* bytes already counted in disk_space.h */
+    uint64_t counted;                       /* bytes already counted in disk_space.h */
+    uint64_t delete_seq_min, value_seq_max; /* as in kvi_version_file */
 } kvi_lsm_output;
 
 /** Begins a table for a level. */

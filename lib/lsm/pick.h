@@ -17,6 +17,8 @@
 #include "lsm/lsm.h"
 #include "manifest/version.h"
 
+struct kvi_lsm_retention;
+
 #define KVI_LSM_PICK_NONE         UINT32_MAX
 /* Tables in the smallest compaction that is always possible (kvi_lsm_pick_limit()). */
 #define KVI_LSM_PICK_SPLIT_TABLES 4u
@@ -64,14 +66,16 @@ void kvi_lsm_pick_compaction(const kvi_version *v, const kvi_lsm_sizes *shape, b
 void kvi_lsm_pick_rewrite(const kvi_version *v, uint32_t level, uint32_t at, kvi_lsm_pick *out);
 
 /** Picks work that frees disk space, while that is low: compacts deletes with the entries that they
- *  hide, and drops deletes that have nothing under them. hidden: any table may hide older entries,
- *  because deletes look like puts (in a placed store, the objects record them), or because replaced
- *  values are to be reclaimed too. left: the new tables should take no more bytes. all: the limit
- *  if no such work fits into left, and level 0 needs more than left. If level 0 needs more, the
- *  tables under it go down first. It comes last, even if it still needs more. Repeated picks end,
- *  because each one moves a table down a level or splits it. */
-void kvi_lsm_pick_reclaim(const kvi_version *v, const kvi_lsm_sizes *shape, bool hidden,
-                          uint64_t left, uint64_t all, kvi_lsm_pick *out);
+ *  hide, and drops deletes that have nothing under them. Deletes stay where they are while one of
+ *  `readers` sees all that they hide. readers NULL: any table may hide older entries, because
+ *  deletes look like puts (in a placed store, the objects record them), or because replaced values
+ *  are to be reclaimed too. left: the new tables should take no more bytes. all: the limit if no
+ *  such work fits into left, and level 0 needs more than left. If level 0 needs more, the tables
+ *  under it go down first. It comes last, even if it still needs more. Repeated picks end, because
+ *  each one moves a table down a level or splits it. */
+void kvi_lsm_pick_reclaim(const kvi_version *v, const kvi_lsm_sizes *shape,
+                          const struct kvi_lsm_retention *readers, uint64_t left, uint64_t all,
+                          kvi_lsm_pick *out);
 
 /** Picks a table of level 1 that `top`, a pick of level 0, would rewrite, to go down first. Level 1
  *  may be larger than left, and only the compactions below it can be split. That is of no use if

@@ -3,6 +3,7 @@
  */
 #include "base/check.h"
 #include "lsm/pick_impl.h"
+#include "lsm/retention.h"
 
 /* --- when disk space is low --------------------------------------------------------------- */
 
@@ -26,9 +27,26 @@ static void pick_table(const kvi_version *v, uint32_t level, uint32_t at, kvi_ls
     out->trivial = out->run[out->to].count == 0 && any_beneath(v, level + 2, f);
 }
 
-/** Picks the table below level 0 with the largest share of deletes. */
-static void pick_deletes(const kvi_version *v, const kvi_lsm_sizes *shape, bool hidden,
-                         uint64_t left, kvi_lsm_pick *out)
+/** Returns whether the deletes of f free nothing yet: a snapshot is older than all of them, and
+ *  sees every value in and beneath f. */
+static bool is_pinned(const kvi_version *v, uint32_t level, const kvi_version_file *f,
+                      const kvi_lsm_retention *readers)
+{
+    uint64_t newest = f->value_seq_max;
+
+    while (++level < KVI_LSM_LEVELS) {
+        kvi_lsm_run under = kvi_lsm_run_overlapping(v, level, f->smallest, f->largest);
+
+        for (uint32_t i = 0; i < under.count; i++)
+            newest = kvi_max_u64(newest, under.files[i]->value_seq_max);
+    }
+    return kvi_lsm_retention_first_reader(readers, newest) < f->delete_seq_min;
+}
+
+/** Picks the table below level 0 with the largest share of deletes. readers NULL: any table may
+ *  hide older entries. */
+static void pick_deletes(const kvi_version *v, const kvi_lsm_sizes *shape,
+                         const kvi_lsm_retention *readers, uint64_t left, kvi_lsm_pick *out)
 {
     uint64_t best = 0;
 
@@ -38,9 +56,9 @@ static void pick_deletes(const kvi_version *v, const kvi_lsm_sizes *shape, bool 
             uint64_t share = f->deletes == 0 ? 0 : f->deletes * 1024 / f->entries + 1;
             kvi_lsm_pick found;
 
-            if (share == 0 && best == 0 && hidden)
+            if (share == 0 && best == 0 && !readers)
                 share = any_beneath(v, level + 1, f);
-            if (share <= best)
+            if (share <= best || (readers && is_pinned(v, level, f, readers)))
                 continue;
             pick_table(v, level, i, &found);
             if (kvi_lsm_pick_has_missing_ranges(&found))
@@ -82,11 +100,12 @@ void kvi_lsm_pick_hiding(const kvi_version *v, const kvi_lsm_sizes *shape, uint6
                          kvi_lsm_pick *out)
 {
     *out = (kvi_lsm_pick){.level = KVI_LSM_PICK_NONE};
-    pick_deletes(v, shape, true, left, out);
+    pick_deletes(v, shape, NULL, left, out);
 }
 
-void kvi_lsm_pick_reclaim(const kvi_version *v, const kvi_lsm_sizes *shape, bool hidden,
-                          uint64_t left, uint64_t all, kvi_lsm_pick *out)
+void kvi_lsm_pick_reclaim(const kvi_version *v, const kvi_lsm_sizes *shape,
+                          const kvi_lsm_retention *readers, uint64_t left, uint64_t all,
+                          kvi_lsm_pick *out)
 {
     kvi_lsm_pick top = {.level = KVI_LSM_PICK_NONE};
     uint64_t deletes = 0;
@@ -94,7 +113,7 @@ void kvi_lsm_pick_reclaim(const kvi_version *v, const kvi_lsm_sizes *shape, bool
 
     for (uint32_t i = 0; i < v->level[0].count; i++)
         deletes += v->level[0].files[i]->deletes;
-    if (deletes > 0 || v->level[0].count > (hidden ? 0 : 1)) {
+    if (deletes > 0 || v->level[0].count > (readers ? 1 : 0)) {
         (void)kvi_lsm_pick_level0(v, &top);
         if (kvi_lsm_pick_has_missing_ranges(&top) && !kvi_lsm_pick_unblock(v, &top))
             top.level = KVI_LSM_PICK_NONE;
@@ -102,13 +121,13 @@ void kvi_lsm_pick_reclaim(const kvi_version *v, const kvi_lsm_sizes *shape, bool
     *out = (kvi_lsm_pick){.level = KVI_LSM_PICK_NONE};
     tight = top.level == KVI_LSM_PICK_NONE || kvi_lsm_pick_bytes(&top) > left;
     if (tight)
-        pick_deletes(v, shape, hidden, left, out); /* may free the space that level 0 needs */
+        pick_deletes(v, shape, readers, left, out); /* may free the space that level 0 needs */
     else
         kvi_lsm_pick_overfull(v, shape, left, out);
     if (tight && top.level == 0)
         kvi_lsm_pick_way_clear(v, shape, left, &top, out);
     if (tight && out->level == KVI_LSM_PICK_NONE)
-        pick_deletes(v, shape, hidden, all, out);
+        pick_deletes(v, shape, readers, all, out);
     if (out->level == KVI_LSM_PICK_NONE)
         *out = top;
 }

@@ -59,6 +59,8 @@ kvi_version_file *kvi_version_file_new(const kvi_mem *mem, const kvi_version_fil
     f->size = info->size;
     f->entries = info->entries;
     f->deletes = info->deletes;
+    f->delete_seq_min = info->seq_min;
+    f->value_seq_max = info->seq_max;
     f->seq_min = info->seq_min;
     f->seq_max = info->seq_max;
     f->smallest = kvi_slice_of(keys, info->smallest.len);

@@ -46,6 +46,10 @@ struct kvi_version_file {
      * in a version. Not recorded in the manifest: 0 after a restart, so the table may be rewritten
      * once more. */
     uint64_t cleared_seq;
+    /* No delete in the table is older than the first, and no other entry is newer than the second.
+     * Fixed before the table is in a version. Not recorded in the manifest: seq_min and seq_max
+     * after a restart. */
+    uint64_t delete_seq_min, value_seq_max;
     /* Estimate of how many entries of a table of level 0 replace older ones in levels 0 and 1
      * (lsm/overwrites.h). Fixed before the table is in a version. Not recorded in the manifest: 0
      * after a restart. */

@@ -33,6 +33,41 @@ static unsigned put_until_refused(unsigned from)
     return from;
 }
 
+/* Deletes the keys of a full store in a scattered order, all but each tenth. Returns the bytes that
+ * compactions write for each byte of the store. */
+static double delete_from_full_store(unsigned keys)
+{
+    uint64_t before = engine_stats(&t).compaction_write_bytes;
+
+    for (unsigned i = 0; i < keys; i++) {
+        unsigned key = (unsigned)((uint64_t)i * 1000003 % keys);
+
+        if (key % 10 != 0)
+            engine_delete(&t, key);
+        engine_idle(&t);
+    }
+    return (double)(engine_stats(&t).compaction_write_bytes - before) / LIMIT;
+}
+
+Test(lsm_disk_space, a_full_store_does_not_chase_deletes_that_a_snapshot_makes_useless)
+{
+    kvi_lsm_snapshot snapshot;
+    unsigned keys;
+    double rewritten;
+
+    engine_begin(&t);
+    t.options.disk = LIMIT;
+    engine_open(&t);
+    keys = put_until_refused(0);
+    kvi_lsm_snapshot_take(t.l, &snapshot);
+    rewritten = delete_from_full_store(keys);
+    cr_assert_lt(rewritten, 1, "pinned data is rewritten %.1f times", rewritten);
+    kvi_lsm_snapshot_drop(t.l, &snapshot);
+    kvi_sim_clock_advance(&t.env.clock, KVI_SECOND_NS); /* puts are refused for a moment */
+    cr_assert_gt(put_until_refused(keys), keys + keys / 2, "the space does not come back");
+    engine_end(&t);
+}
+
 /* The host frees memory of an in-memory store without a write, and no time passes. */
 Test(lsm_disk_space, a_store_in_memory_accepts_a_put_as_soon_as_it_has_space)
 {

@@ -2,6 +2,7 @@
  * Choosing a compaction: the level, its tables, and the overlapping tables below.
  */
 #include "lsm/pick.h"
+#include "lsm/retention.h"
 
 #include "support/check.h"
 #include "unit/manifest/versions.h"
@@ -361,6 +362,8 @@ Test(lsm_pick, neighbours_move_together, .init = setup, .fini = teardown)
 
 static kvi_lsm_pick reclaim(uint64_t left)
 {
+    uint64_t latest = UINT64_MAX;
+    kvi_lsm_retention readers = {.snapshots = {.data = (uint8_t *)&latest, .len = sizeof latest}};
     kvi_lsm_sizes tables = shape;
     kvi_lsm_pick p;
 
@@ -368,7 +371,7 @@ static kvi_lsm_pick reclaim(uint64_t left)
     kvi_version_unref(w.version);
     w.version = NULL;
     OK(kvi_version_apply(w.base, &w.edit, &w.version));
-    kvi_lsm_pick_reclaim(w.version, &tables, false, left, left, &p);
+    kvi_lsm_pick_reclaim(w.version, &tables, &readers, left, left, &p);
     return p;
 }
 
