@@ -57,6 +57,27 @@ Test(lsm_log_sync, one_covers_several_segments, .init = setup, .fini = teardown)
     engine_check(&t, 0, i, 0);
 }
 
+static void put_synced(kvi_slice key, kvi_slice value)
+{
+    kvi_lsm_op op = put_of(key, value);
+
+    OK(engine_write(&t, &(kvi_lsm_write){.ops = &op, .count = 1, .synced = true}));
+    OK(engine_sync(&t));
+}
+
+/* A synced append covers only its own bytes, and the mark of the session comes before them. */
+Test(lsm_log_sync, the_first_of_a_session_covers_its_mark, .init = setup, .fini = teardown)
+{
+    put_synced(text("first"), text(""));
+    OK(engine_close(&t));
+    kvi_sim_env_restart(&t.env);
+    engine_open(&t);
+    put_synced(text("second"), text(""));
+    engine_crash(&t, KVI_SIM_DROP, 1);
+    engine_open(&t);
+    cr_assert_eq(kvi_lsm_last_seq(t.l), 2, "a synced write is lost");
+}
+
 Test(lsm_log_sync, without_a_log_there_is_none)
 {
     engine_waiter w = engine_waiter_new();
