@@ -301,6 +301,9 @@ kvi_version *kvi_lsm_version_current(kvi_lsm *l);
  *  effect. Marks files that the edit removes for deletion. Takes `manifest_lock`. */
 int kvi_lsm_install(kvi_lsm *l, kvi_version_edit *edit, bool flushed) KVI_NODISCARD;
 
+/** Rolls the manifest if an earlier session has left it too long. Takes `manifest_lock`. */
+void kvi_lsm_manifest_shorten(kvi_lsm *l);
+
 /* --- names of new files (dir_sync.c) ---------------------------------------------------------- */
 
 /** Writes the name of the new file file_no to disk, and those of newer files. After a failure the

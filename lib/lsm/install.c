@@ -5,8 +5,8 @@
  *    disk can fail.
  * 2. Removed files are marked for deletion only after that, and deleted when the last version that
  *    contains them is freed.
- * 3. The manifest is rolled when it has grown. A failed roll does no harm: the old manifest stays
- *    in use.
+ * 3. The manifest is rolled when it has grown, or when the state has shrunk. A failed roll does no
+ *    harm: the old manifest stays in use.
  * 4. A store in memory records no edits, because no later session reads them. With long keys they
  *    would take much of its budget.
  */
@@ -94,7 +94,7 @@ static void roll_if_long(kvi_lsm *l, kvi_version *version, uint64_t log_floor)
     uint64_t old_no = l->manifest.journal.file_no, no;
     kvi_file_name name;
 
-    if (!kvi_manifest_needs_roll(&l->manifest, l->shape.manifest_bytes,
+    if (!kvi_manifest_needs_roll(&l->manifest, version, l->shape.manifest_bytes,
                                  atomic_load(&l->disk_space.low)))
         return;
     no = kvi_lsm_new_file_no(l, kvi_file_name_manifest);
@@ -108,6 +108,18 @@ static void roll_if_long(kvi_lsm *l, kvi_version *version, uint64_t log_floor)
     }
     kvi_file_name_manifest(name, old_no);
     kvi_os_dir_unlink_quietly(l->dir, name); /* if that fails, the next open deletes it */
+}
+
+void kvi_lsm_manifest_shorten(kvi_lsm *l)
+{
+    kvi_version *version;
+
+    kvi_os_mutex_lock(&l->manifest_lock);
+    version = kvi_lsm_version_current(l);
+    roll_if_long(l, version, kvi_lsm_segments_floor(l, atomic_load(&l->flushed_seq)));
+    atomic_store(&l->disk_space.manifest, l->manifest.bytes);
+    kvi_os_mutex_unlock(&l->manifest_lock);
+    kvi_version_unref(version);
 }
 
 int kvi_lsm_install(kvi_lsm *l, kvi_version_edit *edit, bool flushed)

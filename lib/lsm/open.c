@@ -433,6 +433,7 @@ static int start(kvi_lsm *l, const kvi_lsm_options *o)
         if (r < 0)
             return r;
     }
+    kvi_lsm_manifest_shorten(l);
     kvi_lsm_disk_space_measure(l);
     if (l->imm_count > 0)
         kvi_lsm_task_request(&l->flush_task);

@@ -178,11 +178,15 @@ int kvi_manifest_roll(kvi_manifest *m, const kvi_manifest_state *state, uint64_t
     return err;
 }
 
-bool kvi_manifest_needs_roll(const kvi_manifest *m, uint64_t bytes, bool low_space)
+bool kvi_manifest_needs_roll(const kvi_manifest *m, const kvi_version *v, uint64_t bytes,
+                             bool low_space)
 {
     uint64_t most = low_space ? kvi_min_u64(bytes, KVI_MANIFEST_AHEAD) : bytes;
 
-    return m->end >= most && m->end / 2 >= m->full_end;
+    if (m->end < most)
+        return false;
+    /* The state may have shrunk since the first record was written. */
+    return m->end / 2 >= m->full_end || m->end / 2 >= kvi_manifest_state_max_len(v);
 }
 
 /* --- appending ---------------------------------------------------------------------------- */

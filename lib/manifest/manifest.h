@@ -120,8 +120,10 @@ int kvi_manifest_roll(kvi_manifest *m, const kvi_manifest_state *state, uint64_t
     KVI_NODISCARD;
 
 /** Returns whether it is time to roll: the manifest has this many bytes, and more than half of them
- *  are edits. low_space: disk space is low, so a smaller size is enough. */
-bool kvi_manifest_needs_roll(const kvi_manifest *m, uint64_t bytes, bool low_space);
+ *  are edits, or are not needed to describe v, the current version. low_space: disk space is low,
+ *  so a smaller size is enough. */
+bool kvi_manifest_needs_roll(const kvi_manifest *m, const kvi_version *v, uint64_t bytes,
+                             bool low_space);
 
 /** Appends the edit and syncs it. Writes nothing for an edit that changes nothing. After KV_ENOMEM,
  *  KV_ETOOBIG, or KV_ENOSPC because there is no space for the edit, m is unchanged. */

@@ -192,16 +192,29 @@ int kvi_manifest_encode_edit(const kvi_version_edit *e, kvi_buf *out, uint32_t *
     return err;
 }
 
+static uint64_t tables_max_len(const kvi_version *v)
+{
+    uint64_t bytes = 0;
+
+    for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
+        for (uint32_t i = 0; i < v->level[level].count; i++)
+            bytes += 1 + add_max_len(v->level[level].files[i]);
+    return bytes;
+}
+
+/* Does not visit the tombstones: a snapshot can keep any number, and this runs at each edit. Their
+ * memory is larger than their fields. */
+uint64_t kvi_manifest_state_max_len(const kvi_version *v)
+{
+    return KVI_JOURNAL_HEADER_LEN + KVI_JOURNAL_RECORD_HEADER + RECORD_REST + tables_max_len(v) +
+           (v->ranges ? v->ranges->bytes : 0);
+}
+
 int kvi_manifest_encode_state(const kvi_manifest_state *s, kvi_buf *out, uint32_t *count)
 {
     encoder w = {out, out->len, 0};
-    uint64_t bytes = 0;
-    int err;
+    int err = reserve_fields(&w, tables_max_len(s->version));
 
-    for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
-        for (uint32_t i = 0; i < s->version->level[level].count; i++)
-            bytes += 1 + add_max_len(s->version->level[level].files[i]);
-    err = reserve_fields(&w, bytes);
     if (!err)
         err = put_store(&w, &s->store);
     if (!err)

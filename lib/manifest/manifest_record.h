@@ -17,6 +17,9 @@ int kvi_manifest_encode_edit(const kvi_version_edit *e, kvi_buf *out, uint32_t *
 int kvi_manifest_encode_state(const kvi_manifest_state *s, kvi_buf *out, uint32_t *count)
     KVI_NODISCARD;
 
+/** Returns an upper bound of the size of a new manifest for v, without the zeros at its end. */
+uint64_t kvi_manifest_state_max_len(const kvi_version *v);
+
 /** A decoded record. */
 typedef struct kvi_manifest_record {
     kvi_version_edit edit; /* owned: freed by kvi_version_edit_deinit() */

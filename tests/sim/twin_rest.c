@@ -85,6 +85,28 @@ static bool check_tables(kvt_twin *m)
                (unsigned long long)bytes, (unsigned long long)live, (unsigned long long)constant);
 }
 
+/* The manifest has two keys of each table and of each deleted range, and as many bytes of edits.
+ * Zeros follow its records. */
+static bool check_manifest(kvt_twin *m)
+{
+    const kvi_lsm *l = engine(m);
+    const kvi_version *v = atomic_load(&l->view)->version;
+    uint64_t state = KVI_JOURNAL_HEADER_LEN + TABLE_FRAME, most;
+
+    for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
+        for (uint32_t i = 0; i < v->level[level].count; i++)
+            state += TABLE_FRAME + v->level[level].files[i]->smallest.len +
+                     v->level[level].files[i]->largest.len;
+    for (uint32_t i = 0; i < kvi_range_tombstones_count(v->ranges); i++)
+        state += TABLE_FRAME + kvi_range_tombstones_at(v->ranges, i)->from.len +
+                 kvi_range_tombstones_at(v->ranges, i)->to.len;
+    most = kvi_max_u64(2 * state, l->shape.manifest_bytes);
+    return (l->manifest.end <= most && l->manifest.bytes <= most + 2 * KVI_MANIFEST_AHEAD) ||
+           kvt_twin_fail(m, "at rest, the manifest has %llu bytes in a file of %llu, not %llu",
+                         (unsigned long long)l->manifest.end, (unsigned long long)l->manifest.bytes,
+                         (unsigned long long)most);
+}
+
 /* The log has the writes of one memtable and a few segments, each with space for any write. */
 static bool check_other_files(kvt_twin *m, const kv_statistics *s)
 {
@@ -111,8 +133,8 @@ bool kvt_twin_rest(kvt_twin *m, uint64_t n)
     kvt_twin_release_results(m);
     m->work += m->h.key_count / 8;
     /* The tables come first, because kv_stats() wakes the store. */
-    if (!wait_for_rest(m) || !check_tables(m) || !EXPECT(m, KV_OK, kv_stats, m->m.db, &s) ||
-        !check_other_files(m, &s))
+    if (!wait_for_rest(m) || !check_tables(m) || !check_manifest(m) ||
+        !EXPECT(m, KV_OK, kv_stats, m->m.db, &s) || !check_other_files(m, &s))
         return false;
     return s.memory_used <= s.memory_limit ||
            kvt_twin_fail(m, "at rest, %llu bytes of memory are used, of a budget of %llu",

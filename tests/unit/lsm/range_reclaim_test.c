@@ -176,6 +176,26 @@ static void counted_free(void *user, void *p)
     free(p);
 }
 
+ENGINE_TEST(opening_shortens_a_manifest_that_was_left_long)
+{
+    uint64_t most = 16 << 10, number;
+
+    t.options.shape.manifest_bytes = 1 << 20;
+    engine_reopen(&t);
+    while (t.l->manifest.end < most) {
+        engine_delete_range(&t, ALL, ALL + 1);
+        OK(engine_flush(&t));
+        engine_idle(&t);
+    }
+    t.options.shape.manifest_bytes = most;
+    engine_reopen(&t);
+    cr_assert_lt(t.l->manifest.end, most / 2, "the manifest stays long");
+    number = engine_manifest(&t);
+    engine_reopen(&t);
+    cr_assert_eq(engine_manifest(&t), number);
+    engine_check(&t, 0, ALL, 1);
+}
+
 #define MANY 8192u /* ranges that one snapshot keeps */
 
 /* Deletes the ranges from..to of MANY. Sets cost to the allocated bytes and the checks of each. */

@@ -105,16 +105,19 @@ Test(manifest, remains_of_a_crash_do_not_stop_a_roll)
     kvi_sim_fs_free(fs);
 }
 
-Test(manifest, it_is_long_when_most_of_it_is_edits)
+Test(manifest, it_is_long_when_most_of_it_is_edits_or_out_of_date)
 {
     kvi_manifest m = {.end = KVI_MANIFEST_ROLL, .full_end = KVI_MANIFEST_ROLL / 2};
+    kvi_range_tombstones ranges = {.bytes = 9 * KVI_MANIFEST_ROLL};
+    kvi_version large = {.ranges = &ranges}, empty = {.ranges = NULL};
 
-    cr_assert(kvi_manifest_needs_roll(&m, KVI_MANIFEST_ROLL, false));
+    cr_assert(kvi_manifest_needs_roll(&m, &large, KVI_MANIFEST_ROLL, false));
     m.end--;
-    cr_assert(!kvi_manifest_needs_roll(&m, KVI_MANIFEST_ROLL, false));
+    cr_assert(!kvi_manifest_needs_roll(&m, &empty, KVI_MANIFEST_ROLL, false));
     m.end = 10 * KVI_MANIFEST_ROLL;
     m.full_end = 9 * KVI_MANIFEST_ROLL; /* a large store does not roll at each edit */
-    cr_assert(!kvi_manifest_needs_roll(&m, KVI_MANIFEST_ROLL, false));
+    cr_assert(!kvi_manifest_needs_roll(&m, &large, KVI_MANIFEST_ROLL, false));
+    cr_assert(kvi_manifest_needs_roll(&m, &empty, KVI_MANIFEST_ROLL, false));
 }
 
 /* --- power loss --------------------------------------------------------------------------- */
