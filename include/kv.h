@@ -279,9 +279,10 @@ KV_API int kv_open(const char *path, const struct kv_options *options, kv **out)
  * KV_ECANCELED if nothing was or will be written, or with KV_EUNCERTAIN if something was sent.
  *
  * The store stays open after KV_EBUSY (an iterator, snapshot, batch, borrowed value or keyspace
- * handle of the store is in use), KV_EDEADLK (called from a callback of the store) and KV_EFORK
- * (called in a child process). After any other error (KV_EIO, KV_ENOSPC: the last sync failed) the
- * store is closed nevertheless.
+ * handle of the store is in use, or the call came from the callback of kv_compact(), kv_dump() or
+ * kv_load()), KV_EDEADLK (called from another callback of the store) and KV_EFORK (called in a
+ * child process). After any other error (KV_EIO, KV_ENOSPC: the last sync failed) the store is
+ * closed nevertheless.
  */
 KV_API int kv_close(kv *db);
 
@@ -843,8 +844,9 @@ typedef int kv_compact_fn(void *user, const kv_compact_report *report);
  * damaged table is in their way. Other calls go on meanwhile; what they write may stay as it is.
  *
  * progress, which may be NULL, is called on the caller's thread after every few tables, without any
- * lock held. If it cancels the call, that returns KV_ECANCELED. The work done so far stays, also
- * after an error or a crash. report may be NULL; it is filled unless the arguments were refused.
+ * lock held. It may use the store, but kv_close() of the store returns KV_EBUSY. If it cancels the
+ * call, that returns KV_ECANCELED. The work done so far stays, also after an error or a crash.
+ * report may be NULL; it is filled unless the arguments were refused.
  *
  * Fails like kv_flush(). KV_ENOSPC: the new tables of a step do not fit. KV_ECORRUPT, KV_EMFILE,
  * KV_ENOMEM. KV_EINVAL: range.snapshot is set. Placed: compacts the data of this node, where

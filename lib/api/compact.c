@@ -92,10 +92,12 @@ int kv_compact(kv *db, const kv_range *range, kv_compact_fn *progress, void *use
     if (err)
         return err;
     c.store = db->store;
+    kvi_api_borrow(c.store, KVI_API_LIVE_CALLS);
     cancel = kvi_os_cancel_defer(); /* for the callback */
     err =
         range ? compact_range(&c, db, range) : compact(&c, (kvi_lsm_bounds){{NULL, 0}, {NULL, 0}});
     kvi_os_cancel_restore(cancel);
+    kvi_api_end_borrow(c.store, KVI_API_LIVE_CALLS);
     if (r) {
         *r = c.report;
         kvi_struct_copy_out(report, r);

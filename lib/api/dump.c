@@ -152,15 +152,19 @@ int kv_dump(kv *db, kv_write_fn *write, void *user, kv_dump_report *given)
     kv_dump_report own, *report = KVI_CURRENT_STRUCT(given, &own);
     dump d = {.db = db, .siblings = KV_RESULT_INIT};
     int err = kvi_api_check_dump_args(db, write != NULL, "write", report), cancel;
+    kvi_api_store *s;
 
     kvi_os_cancel_point();
     if (err)
         return err;
-    kvi_dump_stream_init(&d.out, db->store->env.mem, &db->store->budget, user);
+    s = db->store;
+    kvi_dump_stream_init(&d.out, s->env.mem, &s->budget, user);
     d.out.write = write;
+    kvi_api_borrow(s, KVI_API_LIVE_CALLS);
     cancel = kvi_os_cancel_defer(); /* for the callback `write` and the pages between its calls */
     err = dump_all(&d);
     kvi_os_cancel_restore(cancel);
+    kvi_api_end_borrow(s, KVI_API_LIVE_CALLS);
     if (report) {
         report->spaces = d.spaces;
         report->entries = d.entries;

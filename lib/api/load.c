@@ -346,21 +346,25 @@ int kv_load(kv *db, kv_read_fn *read, void *user, kv_dump_report *given)
     kv_dump_report own, *report = KVI_CURRENT_STRUCT(given, &own);
     load l = {.db = db};
     int err = kvi_api_check_dump_args(db, read != NULL, "read", report), cancel;
+    kvi_api_store *s;
 
     kvi_os_cancel_point();
     if (!err)
         err = kvi_api_check_writable(db->store);
     if (err)
         return err;
-    kvi_dump_stream_init(&l.in, db->store->env.mem, &db->store->budget, user);
+    s = db->store;
+    kvi_dump_stream_init(&l.in, s->env.mem, &s->budget, user);
     l.in.read = read;
     kvi_buf_init(&l.entries, db->store->env.mem);
     kvi_buf_init(&l.keys, db->store->env.mem);
     kvi_buf_init(&l.ops, db->store->env.mem);
+    kvi_api_borrow(s, KVI_API_LIVE_CALLS);
     cancel = kvi_os_cancel_defer(); /* for the callback `read` and the calls between */
     err = load_all(&l);
     leave_space(&l);
     kvi_os_cancel_restore(cancel);
+    kvi_api_end_borrow(s, KVI_API_LIVE_CALLS);
     if (report) {
         report->spaces = l.spaces;
         report->entries = l.loaded;

@@ -348,6 +348,9 @@ static int store_check_idle(kvi_api_store *s)
         sum += live[i] = atomic_load(&s->live[i]);
     if (sum == 0)
         return KV_OK;
+    if (live[KVI_API_LIVE_CALLS] > 0)
+        return kvi_error_set(KV_EBUSY, "kv_compact(), kv_dump() or kv_load() is still using the "
+                                       "store: close it after that call has returned");
     return kvi_error_set(
         KV_EBUSY,
         "the store still has %u keyspace handles, %u iterators, %u snapshots, %u batches and %u "

@@ -167,6 +167,20 @@ COMPACT_TEST(it_reports_its_progress_and_ends_although_writes_go_on)
     cr_assert(w.calls > 3 && report.bytes_left == 0);
 }
 
+static int try_close(void *user, const kv_compact_report *report)
+{
+    (void)user;
+    (void)report;
+    cr_assert_eq(kv_close(t.db), KV_EBUSY, "the store is closed under the call");
+    return KV_EIO;
+}
+
+COMPACT_TEST(its_callback_cannot_close_the_store)
+{
+    put_files(t.db);
+    FAILS(kv_compact(t.db, NULL, try_close, NULL, NULL), KV_ECANCELED, "progress callback");
+}
+
 static int expect_short_step(void *read_before, const kv_compact_report *report)
 {
     uint64_t *before = read_before;

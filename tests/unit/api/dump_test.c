@@ -68,6 +68,26 @@ static int load(kv *db)
 
 /* --- dump and load ---------------------------------------------------------------------------- */
 
+static int close_in_write(void *db, const void *data, size_t len)
+{
+    FAILS(kv_close(db), KV_EBUSY, "after that call has returned");
+    return take(NULL, data, len);
+}
+
+static int close_in_read(void *db, void *out, size_t capacity, size_t *len)
+{
+    FAILS(kv_close(db), KV_EBUSY, "after that call has returned");
+    return give(NULL, out, capacity, len);
+}
+
+Test(api_dump, callbacks_cannot_close_the_store, .init = begin, .fini = end)
+{
+    OK(kv_dump(from, close_in_write, from, NULL));
+    read_at = 0;
+    limit = bytes.len;
+    OK(kv_load(to, close_in_read, to, NULL));
+}
+
 static void put_ttl(kv *db, const char *key, const char *value, uint64_t ttl_ms)
 {
     kv_op op = KV_OP_INIT;
