@@ -926,7 +926,8 @@ typedef struct kv_verify_report {
  * Reads every table of all keyspaces from the disk, bypassing the cache, and the manifest, and
  * checks everything that reads rely on: checksums, the structure of blocks and entries, the order
  * of keys and tables, indexes, filters, counts and sequence numbers. It does not check data that is
- * only in memory or in the log; the log is checked when the store is opened.
+ * only in memory or in the log; the log is checked when the store is opened. report is required:
+ * NULL is KV_EINVAL.
  *
  * KV_OK: no damage. KV_ECORRUPT: damage was found. Then report counts it, kv_error_detail() names
  * the first defect and its file, and kv_log_fn receives each damaged file. The check continues to
