@@ -746,6 +746,9 @@ KV_API int kv_get_many(kv *db, const kv_slice *keys, size_t count, const kv_op *
  * released. To delete a few keys, delete them one by one: each deleted range causes tables to be
  * rewritten. kv_stats() counts it as one delete.
  *
+ * While an older snapshot or iterator is open, each deleted range keeps its two keys and about 120
+ * bytes in memory. The call is not refused for that, so many ranges can exceed kv_options.memory.
+ *
  * Fails like kv_put(). KV_ENOTSUP in a placed store, where each key has its own replicas.
  */
 KV_API int kv_delete_range(kv *db, const kv_range *range, const kv_op *op, kv_result *result);
