@@ -91,8 +91,10 @@ void kvi_lsm_guard_note(kvi_lsm *l, const kvi_lsm_write *w)
         return;
     for (uint32_t i = 0; i < w->count; i++) {
         if (KVI_UNLIKELY(w->ops[i].kind == KVI_KIND_DELETE_RANGE)) {
+            /* No fence for each slot: a guard that is taken from an old value fails under
+             * `write_lock`. */
             for (uint32_t slot = 0; slot < GUARD_SLOTS; slot++)
-                atomic_store(&g->last[slot], w->last_seq);
+                atomic_store_explicit(&g->last[slot], w->last_seq, memory_order_release);
             return; /* all slots are changed */
         }
         atomic_store(&g->last[slot_of(l, w->ops[i].key)], w->last_seq);
