@@ -9,6 +9,7 @@
  * history. SEED= another run.
  */
 #include <criterion/criterion.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "base/base.h"
@@ -164,6 +165,44 @@ Test(upgrade, nodes_in_memory, .fini = metal_fini, .timeout = 300)
         metal_open(m, i);
         metal_meet(m, 3);
         metal_all_have(m, 1);
+    }
+    metal_free(m);
+}
+
+#define TABLE_KEYS 12000u /* enough for compactions, and for indexes and filters of many pieces */
+
+static const char *long_key_of(unsigned i)
+{
+    static char key[METAL_KEY_MAX];
+
+    (void)snprintf(key, sizeof key, "%0*u", METAL_KEY_MAX - 1, i);
+    return key;
+}
+
+/* The releases skip the directories of pieces, and read indexes and filters whole. */
+Test(upgrade, releases_read_the_tables_of_today, .fini = metal_fini, .timeout = 300)
+{
+    static const char *const releases[] = {SECOND, FIRST};
+    metal_request like = metal_in_time();
+    static metal_answer a;
+    metal *m = metal_new(1);
+
+    m->nodes[0].setup.has_policy = true;
+    m->nodes[0].setup.n = 1;
+    m->nodes[0].setup.memory = 4 << 20;
+    m->nodes[0].setup.durability = KV_MEMORY; /* so the close leaves all keys in tables */
+    metal_open(m, 0);
+    for (unsigned i = 0; i < TABLE_KEYS; i++)
+        metal_await_put(m, 0, long_key_of(i), metal_text_of(i, 1), &like);
+    for (unsigned r = 0; r < 2; r++) {
+        metal_close(m, 0);
+        m->nodes[0].release = releases[r];
+        metal_open(m, 0);
+        metal_await_value(m, 0, long_key_of(0), metal_text_of(0, 1), &like);
+        for (unsigned i = r; i < TABLE_KEYS; i += 5) {
+            cr_assert_eq(metal_get(m, 0, long_key_of(i), &like, &a), KV_OK, "%s", a.detail);
+            cr_assert_str_eq(a.u.op.values[0].text, metal_text_of(i, 1));
+        }
     }
     metal_free(m);
 }
