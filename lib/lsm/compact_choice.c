@@ -67,7 +67,7 @@ static void pick(kvi_lsm *l, const kvi_version *v, const kvi_lsm_retention *rete
         pick_by_size(l, v, low_space ? 0 : spare_disk_space(l), out);
     if (out->level != KVI_LSM_PICK_NONE && out->level > 0 && out->to > out->level)
         kvi_lsm_pick_limit(v, &l->shape, left, out);
-    if (!low_space && atomic_load(&l->request_holds) > 0)
+    if (!low_space && atomic_load(&l->request_holds) > 0 && !atomic_load(&l->ranges_overdue))
         return;
     kvi_lsm_ranges_pick(l, v, retention, left, out);
     if (out->level == KVI_LSM_PICK_NONE && !low_space)

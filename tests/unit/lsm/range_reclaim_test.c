@@ -3,6 +3,7 @@
  * covered as a whole are dropped unread; others are rewritten. Nothing is reclaimed while a reader
  * can still see the deleted entries.
  */
+#include "lsm/requested.h"
 #include "manifest/dir_listing.h"
 #include "unit/lsm/fixture.h"
 
@@ -154,6 +155,36 @@ ENGINE_TEST(too_many_make_writers_of_more_wait_but_not_for_a_snapshot)
         engine_check_none(&t, 2 * i, 2 * i + 1);
         engine_check(&t, 2 * i + 1, 2 * i + 2, 1);
     }
+}
+
+/* Calls of kv_compact() on several threads can hold other work without a break. */
+ENGINE_TEST(a_requested_compaction_holds_only_work_that_no_writer_waits_for)
+{
+    kvi_lsm_snapshot snap;
+    uint64_t before;
+
+    t.options.shape.ranges_urgent = 4;
+    t.options.shape.ranges_stall = 8;
+    engine_reopen(&t);
+    kvi_lsm_snapshot_take(t.l, &snap);
+    for (unsigned i = 0; i < ALL; i += 10)
+        engine_delete_range(&t, i, i + 1);
+    OK(engine_flush(&t));
+    engine_idle(&t);
+    kvi_lsm_snapshot_drop(t.l, &snap);
+    cr_assert_eq(kvi_sim_exec_run_all(&t.env.exec, 1), 1);
+    cr_assert(atomic_load(&t.l->ranges_overdue));
+    kvi_lsm_request_hold(t.l);
+    engine_idle(&t);
+    cr_assert(!atomic_load(&t.l->ranges_overdue), "writers wait for work that is held");
+    engine_delete_range(&t, 1, 2);
+    OK(engine_flush(&t));
+    before = engine_stats(&t).compactions;
+    engine_idle(&t);
+    cr_assert_eq(engine_stats(&t).compactions, before, "the hold stops nothing");
+    kvi_lsm_request_release(t.l);
+    engine_idle(&t);
+    cr_assert_eq(engine_stats(&t).deleted_ranges, 0, "the held work is forgotten");
 }
 
 static uint64_t allocated; /* bytes in all, freed or not */
