@@ -747,7 +747,7 @@ KV_API int kv_get_many(kv *db, const kv_slice *keys, size_t count, const kv_op *
  * rewritten. kv_stats() counts it as one delete.
  *
  * While an older snapshot or iterator is open, each deleted range keeps its two keys and about 120
- * bytes in memory. The call is not refused for that, so many ranges can exceed kv_options.memory.
+ * bytes in memory. The store accepts further ranges even if they then exceed kv_options.memory.
  *
  * Fails like kv_put(). KV_ENOTSUP in a placed store, where each key has its own replicas.
  */
