@@ -179,10 +179,11 @@ static const char *long_key_of(unsigned i)
     return key;
 }
 
-/* The releases skip the directories of pieces, and read indexes and filters whole. */
+/* The releases skip the directories of pieces, and read indexes and filters whole. The second one
+ * would mend a table that it takes for damaged, so it comes last, and must log no damage. */
 Test(upgrade, releases_read_the_tables_of_today, .fini = metal_fini, .timeout = 300)
 {
-    static const char *const releases[] = {SECOND, FIRST};
+    static const char *const releases[] = {FIRST, SECOND};
     metal_request like = metal_in_time();
     static metal_answer a;
     metal *m = metal_new(1);
@@ -203,6 +204,7 @@ Test(upgrade, releases_read_the_tables_of_today, .fini = metal_fini, .timeout = 
             cr_assert_eq(metal_get(m, 0, long_key_of(i), &like, &a), KV_OK, "%s", a.detail);
             cr_assert_str_eq(a.u.op.values[0].text, metal_text_of(i, 1));
         }
+        cr_assert(!metal_logged(m, 0, "table-damaged"), "%s finds damage", releases[r]);
     }
     metal_free(m);
 }
