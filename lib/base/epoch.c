@@ -52,6 +52,7 @@ struct kvi_epoch {
     /* Stack of newly retired objects. Any thread pushes; the poller takes all of it at once. */
     _Alignas(KVI_CACHE_LINE) _Atomic(kvi_retired *) incoming;
     _Atomic size_t unreleased; /* objects whose release function has not returned */
+    _Atomic size_t undeferred; /* those of them that were not deferred */
     atomic_flag polling;
     /* Protected by `polling`: */
     uint64_t phase;
@@ -73,6 +74,7 @@ kvi_epoch *kvi_epoch_new(const kvi_mem *mem)
     atomic_init(&e->parity, 0);
     atomic_init(&e->incoming, NULL);
     atomic_init(&e->unreleased, 0);
+    atomic_init(&e->undeferred, 0);
     atomic_flag_clear(&e->polling);
     e->waiting_tail = &e->waiting;
     e->mem = mem;
@@ -158,6 +160,8 @@ static void release_all(kvi_epoch *e, kvi_retired *thing)
     while (thing) {
         kvi_retired *next = thing->next;
 
+        if (!thing->deferred)
+            atomic_fetch_sub(&e->undeferred, 1);
         thing->release(thing);
         atomic_fetch_sub(&e->unreleased, 1);
         thing = next;
@@ -212,6 +216,11 @@ void kvi_epoch_poll_deferred(kvi_epoch *e)
     poll(e, false);
 }
 
+bool kvi_epoch_has_retired(kvi_epoch *e)
+{
+    return atomic_load(&e->undeferred) != 0;
+}
+
 static void push(kvi_epoch *e, kvi_retired *thing, void (*release)(kvi_retired *self))
 {
     KVI_ASSERT(release);
@@ -231,6 +240,7 @@ void kvi_epoch_defer(kvi_epoch *e, kvi_retired *thing, void (*release)(kvi_retir
 void kvi_epoch_retire(kvi_epoch *e, kvi_retired *thing, void (*release)(kvi_retired *self))
 {
     thing->deferred = false;
+    atomic_fetch_add(&e->undeferred, 1);
     push(e, thing, release);
     (void)kvi_epoch_poll(e);
 }

@@ -68,6 +68,10 @@ void kvi_epoch_poll_deferred(kvi_epoch *e);
  *  Returns whether objects are still waiting, or being released by another thread. */
 bool kvi_epoch_poll(kvi_epoch *e);
 
+/** Returns whether objects wait that only kvi_epoch_poll() releases: those that were not deferred.
+ *  Called after kvi_epoch_poll_deferred(), which can make a concurrent poll return at once. */
+bool kvi_epoch_has_retired(kvi_epoch *e);
+
 /** Returns whether an earlier poll found readers inside, so that the caller must poll again. Called
  *  after leave. Returns true to one caller for each such poll. Cheap: it reads a cache line that
  *  enter has read already. */

@@ -382,12 +382,16 @@ void kvi_lsm_segment_run(void *lsm);
 
 /* --- reading (read.c) --------------------------------------------------------------------- */
 
-/** Ends a reader's epoch. If this reader was the last to hold replaced tables, requests the
- *  cleaner, because no later reader or writer may do so. */
+/** Ends a reader's epoch. If this reader has held up a poll, it frees the evicted blocks itself:
+ *  that costs less than waking a thread. For replaced tables it requests the cleaner, because no
+ *  later reader or writer may do so. */
 static inline void kvi_lsm_leave(kvi_lsm *l, kvi_epoch_guard guard)
 {
     kvi_epoch_leave(l->epoch, guard);
-    if (KVI_UNLIKELY(kvi_epoch_needs_poll(l->epoch)) && !l->read_only)
+    if (!kvi_epoch_needs_poll(l->epoch))
+        return;
+    kvi_epoch_poll_deferred(l->epoch);
+    if (kvi_epoch_has_retired(l->epoch) && !l->read_only)
         kvi_lsm_task_request(&l->clean_task);
 }
 

@@ -92,6 +92,23 @@ Test(lsm_clean, the_last_reader_has_them_deleted, .init = setup, .fini = teardow
     cr_assert(!engine_has_table(&e, first));
 }
 
+/* Every get beyond the budget evicts a block from inside its epoch. */
+Test(lsm_clean, evicted_blocks_wake_no_task, .init = setup, .fini = teardown)
+{
+    kvi_epoch_guard reader;
+
+    flush_value("1");
+    clean();
+    cr_assert(engine_has(&e, text("k"), KVI_LSM_SEQ_LATEST, "1"));
+    engine_idle(&e);
+    reader = kvi_epoch_enter(e.l->epoch);
+    cr_assert_gt(kvi_sst_cache_reclaim(e.l->cache, SIZE_MAX / 2), 0);
+    cr_assert_gt(atomic_load(&e.budget.leaving), 0, "the reader may hold the block");
+    kvi_lsm_leave(e.l, reader);
+    cr_assert_eq(atomic_load(&e.l->clean_task.requests), 0);
+    cr_assert_eq(atomic_load(&e.budget.leaving), 0);
+}
+
 /* The iterator still returns the same entries, from the new tables. */
 Test(lsm_clean, an_idle_iterator_keeps_no_tables, .init = setup, .fini = teardown)
 {
