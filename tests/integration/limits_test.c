@@ -256,7 +256,8 @@ static int consume(void *unused)
     MUST(kv_open(dir, &o, &db));
     for (uint32_t n = 0; n < READ_VALUES; n++)
         MUST(put(db, n, 1000));
-    MUST(kv_flush(db));
+    /* The first reader must fill the cache. A compaction that ends later would empty it again. */
+    MUST(kv_compact(db, NULL, NULL, NULL, NULL));
     failed = read_all_over(&(reader){.db = db});
     resident(&own_before, &files);
     for (uint32_t i = 0; i < READERS; i++) {
