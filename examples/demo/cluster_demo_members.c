@@ -19,6 +19,7 @@
 #define NEWCOMER 3u
 
 #define REPAIR_NS (60 * NS_PER_S)
+#define LOSE_NS   (30 * NS_PER_S)
 #define LOOK_NS   (50 * NS_PER_MS)
 
 static const kv_slice none = {NULL, 0};
@@ -108,6 +109,40 @@ static uint64_t identity_of(story *s, unsigned asked, unsigned node)
     return 0;
 }
 
+/** Returns the number of members that have the address of `node`, alive or not. */
+static size_t count_members_at(story *s, unsigned asked, unsigned node)
+{
+    kv_member members[MEMBERS];
+    size_t count = 0, found = 0;
+
+    if (cluster_members(&s->c, asked, members, &count) != KV_OK)
+        return 0;
+    for (size_t k = 0; k < count; k++)
+        found += cluster_find(&s->c, members[k].address) == node;
+    return found;
+}
+
+/** Declares the old id of node 2 lost. Until then it remains a member, at the same address as the
+ *  new one, because the cluster cannot know that its disk will not return. */
+static bool lose_replaced(story *s, uint64_t id)
+{
+    static const head h = {.call = CALL_LOSE};
+    const struct timespec pause = {0, LOOK_NS};
+    int err = KV_EUNAVAILABLE;
+    message m;
+
+    for (uint64_t limit = now_ns() + LOSE_NS; now_ns() < limit && !interrupted();) {
+        if (count_members_at(s, NEWCOMER, WIPED) == 1) {
+            printf("  %016" PRIx64 " is declared lost, and is no longer a member\n", id);
+            return true;
+        }
+        if (err != KV_OK)
+            err = cluster_ask(&s->c, NEWCOMER, &h, none, none, (kv_slice){&id, sizeof id}, &m);
+        nanosleep(&pause, NULL);
+    }
+    return fault(s, "the old id of node 2 is still a member", err);
+}
+
 bool step_replace_disk(story *s)
 {
     uint64_t before = identity_of(s, NEWCOMER, WIPED);
@@ -126,6 +161,8 @@ bool step_replace_disk(story *s)
     if (!go_on(s, &s->refill, "data moves to the new disk", NEWCOMER,
                status.epoch + (status.stage != KV_RING_SETTLED)))
         return fault(s, "node 2 has not received its data", KV_OK);
+    if (!lose_replaced(s, before))
+        return false;
     show_ring(&s->c, NEWCOMER);
     return true;
 }

@@ -227,6 +227,15 @@ static void leave(node *n, const message *m)
     answer(n, m, kv_leave(n->db, &op), NULL, 0);
 }
 
+static void lose(node *n, const message *m)
+{
+    uint64_t member = 0;
+
+    if (m->body.len == sizeof member)
+        memcpy(&member, m->body.data, sizeof member);
+    answer(n, m, kv_ring_lose(n->db, member, NULL), NULL, 0);
+}
+
 static void repair(node *n, const message *m)
 {
     kv_repair_report report = KV_REPAIR_REPORT_INIT;
@@ -273,6 +282,8 @@ static void serve(node *n, const message *m)
         report_ring(n, m);
     } else if (m->head.call == CALL_LEAVE) {
         leave(n, m);
+    } else if (m->head.call == CALL_LOSE) {
+        lose(n, m);
     } else if (m->head.call == CALL_REPAIR) {
         repair(n, m);
     } else if (m->head.call == CALL_VERIFY) {

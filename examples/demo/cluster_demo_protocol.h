@@ -33,6 +33,7 @@ enum {
     CALL_FIGURES,  /* answer: struct figures */
     CALL_RING,     /* answer: kv_ring_status */
     CALL_LEAVE,    /* answered when the node has left the ring */
+    CALL_LOSE,     /* request: the id of the member to declare lost */
     CALL_REPAIR,   /* answer: kv_repair_report */
     CALL_VERIFY,   /* reads all tables; answer: kv_verify_report, even if there is damage */
     CALL_CLOSE     /* closes the store; the last request */
