@@ -59,6 +59,7 @@ endif
 KV_SRC     := $(shell sh build-aux/sources kv)
 SIM_SRC    := $(shell sh build-aux/sources sim)
 EXAMPLE_SRC = $(wildcard examples/*.c examples/demo/*.c)
+KVCTL_SRC   = $(wildcard examples/kvctl/*.c)
 RECIPE_SRC  = $(wildcard examples/recipes/*.c)
 BENCH_SRC   = $(wildcard bench/*.c)
 FUZZ_SRC    = $(wildcard tests/fuzz/*_fuzz.c)
@@ -79,8 +80,8 @@ PROGRAM_SRC = $(UNIT_SRC) $(SUITE_SRC) $(UPGRADE_SRC) $(WORKER_SRC) $(PLANTED_SR
 
 HEADERS = $(wildcard include/*.h lib/*/*.h transport/*.h examples/*.h examples/*/*.h bench/*.h \
             tests/*/*.h tests/*/*/*.h tests/support/*/criterion/*.h)
-SOURCES = $(KV_SRC) $(SIM_SRC) $(EXAMPLE_SRC) $(RECIPE_SRC) $(BENCH_SRC) $(FUZZ_SRC) $(UNIT_SRC) $(SUITE_SRC) \
-          $(UPGRADE_SRC) $(WORKER_SRC) $(OLDER_SRC) $(CONSUMER_SRC) $(PLANTED_SRC) $(PLAIN_SRC) $(HELPER_SRC)
+SOURCES = $(KV_SRC) $(SIM_SRC) $(EXAMPLE_SRC) $(KVCTL_SRC) $(RECIPE_SRC) $(BENCH_SRC) $(FUZZ_SRC) $(UNIT_SRC) \
+          $(SUITE_SRC) $(UPGRADE_SRC) $(WORKER_SRC) $(OLDER_SRC) $(CONSUMER_SRC) $(PLANTED_SRC) $(PLAIN_SRC) $(HELPER_SRC)
 CPP_SRC = $(wildcard bindings/cpp/*.[ch]pp)
 MAN     = $(wildcard man/*.[137])
 
@@ -99,6 +100,7 @@ NET      = $(NET.$(TCP)$(TLS))
 NET_LIBS = $(NET_LIBS.$(TCP)$(TLS))
 
 LDLIBS = $(NET_LIBS) -lzstd -lxxhash -lpthread -ldl
+KVCTL_LIBS = -ljansson -lcsv
 
 # Every other target waits until these have installed the packages, also with -j.
 DEPS_GOALS = $(filter deps deps-%,$(MAKECMDGOALS))
@@ -327,6 +329,13 @@ $(BUILD)/$1/unit_tests $(BUILD)/$1/clock_unit_tests $(call programs,$1,$(PROGRAM
   $(BUILD)/$1/libkvtest.a $(call tested_library,$1) $(BUILD)/$1/contents
 	$$(call say,LINK,$$@)$$(call CC.of,$1) $$(call flags_of,$1) $$(LDFLAGS) $$(call linker_of,$1) -o $$@ \
 	  $$(filter %.o,$$^) $$(filter %.a,$$^) $$(if $$(PLAIN.$1),,-lcriterion) $$(LDLIBS)
+
+# The tests of kvctl run the program of their own profile.
+$(call programs,$1,$(filter tests/integration/kvctl_%,$(SUITE_SRC))): | $(BUILD)/$1/tests/integration/kvctl
+$(BUILD)/$1/tests/integration/kvctl: $(call objects,$1,$(KVCTL_SRC) tests/support/names.c) $(call tested_library,$1)
+	@mkdir -p $$(@D)
+	$$(call say,LINK,$$@)$$(call CC.of,$1) $$(call flags_of,$1) $$(LDFLAGS) $$(call linker_of,$1) -o $$@ $$^ \
+	  $$(KVCTL_LIBS) $$(LDLIBS)
 endef
 $(foreach p,$(PROFILES),$(eval $(call PROFILE_RULES,$p)))
 
@@ -367,10 +376,21 @@ REL = $(BUILD)/release
 
 .PHONY: all
 TOOLS = $(REL)/kv-dump $(REL)/kv-salvage
-all: $(REL)/libkv.a $(REL)/libkv.so $(REL)/libkvsim.a $(TOOLS)  ## the libraries and tools (default)
+all: $(REL)/libkv.a $(REL)/libkv.so $(REL)/libkvsim.a $(TOOLS) $(REL)/kvctl-if-possible  ## the libraries and tools (default)
 
 $(TOOLS): $(REL)/kv-%: $(REL)/examples/%.o $(REL)/libkv.so
 	$(call say,LINK,$@)$(CC) $(call flags_of,release) $(LDFLAGS) -o $@ $< -L$(REL) -lkv
+
+$(REL)/kvctl: $(call objects,release,$(KVCTL_SRC)) $(REL)/libkv.so
+	$(call say,LINK,$@)$(CC) $(call flags_of,release) $(LDFLAGS) -o $@ $(filter %.o,$^) -L$(REL) -lkv $(KVCTL_LIBS)
+
+# Asks the compiler once for the libraries of kvctl, unless this run installs them. The rule is a pattern, because make
+# expands its prerequisites only if it needs the target.
+HAS_KVCTL = $(eval HAS_KVCTL := $(or $(DEPS_GOALS),$(shell echo 'int main(void) { return 0; }' | \
+              $(CC) $(CPPFLAGS) $(CFLAGS) $(LDFLAGS) -include jansson.h -include csv.h -x c - -o /dev/null $(KVCTL_LIBS) \
+              2>/dev/null && echo yes)))$(HAS_KVCTL)
+$(REL)/%-if-possible: $$(if $$(HAS_KVCTL),$(REL)/$$*) FORCE
+	@$(if $(HAS_KVCTL),:,echo 'kvctl is not built: it needs jansson and libcsv, which `make deps` installs' >&2)
 
 hash := \#
 as_assignment = $1 = $(subst $(hash),\$(hash),$(subst $$,$$$$,$($1)))
@@ -687,7 +707,7 @@ LINT_REL       = $(LINT)/gcc/release
 # of these builds, and compiles only the other sources. lock.c has code that only the release profile compiles.
 ifdef SHARED
 BUILT_TESTS     = $(UNIT_SRC) $(SUITE_SRC) $(WORKER_SRC) $(HELPER_SRC)
-BUILT_RELEASE   = $(KV_SRC) $(SIM_SRC) $(EXAMPLE_SRC)
+BUILT_RELEASE   = $(KV_SRC) $(SIM_SRC) $(EXAMPLE_SRC) $(KVCTL_SRC)
 BUILT_ASAN      = $(KV_SRC) $(SIM_SRC) $(BUILT_TESTS) $(PLAIN_SRC)
 LINT_SKIP.gcc   = $(BUILT_RELEASE) $(BUILT_TESTS)
 LINT_SKIP.clang = $(filter-out lib/os/lock.c,$(BUILT_ASAN))
@@ -822,7 +842,7 @@ check-all:  ## everything at full length, with a summary
 DESCRIPTIONS = pkgconfig/kv.pc pkgconfig/kvsim.pc cmake/kv/kvConfig.cmake cmake/kv/kvConfigVersion.cmake
 PUBLIC       = include/kv.h include/kv_sim.h bindings/cpp/kv.hpp
 
-INSTALLED = $(TOOLS:$(REL)/%=$(BINDIR)/%) \
+INSTALLED = $(TOOLS:$(REL)/%=$(BINDIR)/%) $(BINDIR)/kvctl \
             $(LIBDIR)/libkv.a $(LIBDIR)/libkv.so.$(VERSION) $(LIBDIR)/$(SONAME) $(LIBDIR)/libkv.so \
             $(LIBDIR)/libkvsim.a $(DESCRIPTIONS:%=$(LIBDIR)/%) $(addprefix $(INCLUDEDIR)/,$(notdir $(PUBLIC))) \
             $(foreach m,$(MAN),$(MANDIR)/man$(subst .,,$(suffix $m))/$(notdir $m))
@@ -847,7 +867,7 @@ install: $(BUILT)  ## install headers, libraries, tools, files for pkg-config an
 	  file='$(DESTDIR)$(LIBDIR)'/$$name; \
 	  VERSION=$(VERSION) PREFIX='$(PREFIX)' LIBDIR='$(LIBDIR)' INCLUDEDIR='$(INCLUDEDIR)' CC='$(CC)' LIBS='$(LDLIBS)' \
 	    sh build-aux/describe $${name##*/} >"$$file" && chmod 644 "$$file" || exit 1; done
-	$(Q)$(INSTALL) -d '$(DESTDIR)$(BINDIR)' && $(INSTALL) -m 755 $(TOOLS) '$(DESTDIR)$(BINDIR)'
+	$(Q)$(INSTALL) -d '$(DESTDIR)$(BINDIR)' && $(INSTALL) -m 755 $(TOOLS) $(if $(HAS_KVCTL),$(REL)/kvctl) '$(DESTDIR)$(BINDIR)'
 	$(Q)for page in $(MAN); do \
 	  dir='$(DESTDIR)$(MANDIR)'/man$${page##*.}; \
 	  $(INSTALL) -d "$$dir" && $(INSTALL) -m 644 "$$page" "$$dir/" || exit 1; done

@@ -1,0 +1,247 @@
+/*
+ * kvctl uses and operates stores and clusters from the shell. This is what its commands share.
+ *
+ * A command is a kvctl_command in its own file, and a line of KVCTL_COMMANDS. The frame parses the
+ * command line, answers --help, runs the command, closes the target and checks the standard output.
+ * The target is the directory or the cluster that the options name.
+ *
+ * 1. A function that returns int returns an exit code. Unless that is KVCTL_OK, it has printed the
+ *    reason to the standard error.
+ * 2. Results go to the standard output, everything else to the standard error.
+ * 3. Bytes of users reach a terminal only through the functions of text.c.
+ * 4. kvctl ends with KVCTL_FAILED if it runs out of memory, also inside jansson.
+ *
+ * Only the main thread calls these functions, unless a comment says otherwise.
+ */
+#ifndef KVCTL_H
+#define KVCTL_H
+
+#include <jansson.h>
+#include <kv.h>
+#include <stdbool.h>
+#include <stdio.h>
+
+#define KVCTL_PRINTF(text, first) __attribute__((format(printf, text, first)))
+
+/** Exit codes. Scripts rely on their numbers. */
+enum {
+    KVCTL_OK = 0,
+    KVCTL_NO = 1,          /* the answer is no: the key has no value */
+    KVCTL_USAGE = 2,       /* the command line is wrong */
+    KVCTL_FAILED = 3,      /* any other error */
+    KVCTL_UNAVAILABLE = 4, /* the cluster does not answer, or the store is in use: try again */
+    KVCTL_DAMAGED = 5,     /* a store or a dump is damaged */
+    KVCTL_CONFLICT = 6,    /* a condition or a policy does not match, or a key has siblings */
+    KVCTL_UNCERTAIN = 7    /* the write may or may not take effect */
+};
+
+/* --- Commands (main.c) --------------------------------------------------------------------- */
+
+typedef struct kvctl_option {
+    const char *name;     /* without "--"; NULL ends an array */
+    char letter;          /* 0: none. The shared options have d, h, j, k, s and v */
+    const char *argument; /* its name in the help, such as "FILE"; NULL: the option takes none */
+    const char *help;     /* at most 70 columns */
+} kvctl_option;
+
+/** kvctl_command.shared: groups of options that several commands take. Every command takes --help,
+ *  --json and --verbose. An option of the command hides a shared one of the same name. */
+enum {
+    KVCTL_DIR = 1 << 0,         /* --dir, --memory */
+    KVCTL_SEEDS = 1 << 1,       /* --seeds, --listen, --timeout */
+    KVCTL_CREDENTIALS = 1 << 2, /* --key-file, --tls-ca, --tls-cert, --tls-key */
+    KVCTL_KEYSPACE = 1 << 3,    /* --keyspace */
+    KVCTL_CLUSTER = KVCTL_SEEDS | KVCTL_CREDENTIALS,
+    KVCTL_TARGET = KVCTL_DIR | KVCTL_CLUSTER
+};
+
+typedef struct kvctl kvctl;
+
+typedef struct kvctl_command {
+    const char *name;
+    const char *summary;   /* one line, in lower case and without a full stop */
+    const char *arguments; /* for the help, such as "KEY [VALUE]"; NULL: none */
+    int min_arguments, max_arguments;
+    const char *words; /* the choices for the first argument, with spaces between; NULL: any */
+    unsigned shared;
+    const kvctl_option *options; /* NULL: none */
+    const char *help;            /* paragraphs; each line ends with a line end */
+    const char *examples;        /* lines of shell, likewise */
+    int (*run)(kvctl *ctl);
+} kvctl_command;
+
+/** All commands, in the order of the help. X(name) stands for the object kvctl_name_command. */
+/* clang-format off */
+#define KVCTL_COMMANDS(X) \
+    X(get) \
+    X(put) \
+    X(delete) \
+    /* the end */
+/* clang-format on */
+
+#define KVCTL_DECLARE(name) extern const kvctl_command kvctl_##name##_command;
+KVCTL_COMMANDS(KVCTL_DECLARE)
+
+/** The commands, and NULL. */
+extern const kvctl_command *const kvctl_commands[];
+
+/** Returns NULL if there is no such command. */
+const kvctl_command *kvctl_command_named(const char *name);
+
+#define KVCTL_GIVEN_MAX 128 /* options of one run */
+#define KVCTL_SEEDS_MAX 64
+#define KVCTL_KEY_MAX   256 /* bytes of a cluster key */
+
+/** One run of a command. */
+struct kvctl {
+    const kvctl_command *command;
+    char **arguments; /* those that are not options; the command may change their bytes */
+    int argument_count;
+    bool json, verbose;
+    kv *store; /* after kvctl_open(): the handle of the default keyspace */
+
+    /* The rest belongs to the frame. */
+    struct {
+        const char *name;
+        char *value;
+    } given[KVCTL_GIVEN_MAX];
+    size_t given_count;
+    kv *space;
+    char *seeds[KVCTL_SEEDS_MAX];
+    size_t seed_count;
+    unsigned char key[KVCTL_KEY_MAX];
+    kv_tls tls;
+};
+
+/* --- Options (options.c) ------------------------------------------------------------------- */
+
+#define KVCTL_OPTIONS_MAX 64 /* that one command takes */
+
+/** Lists the command's own options and then the shared ones. Returns their number. */
+size_t kvctl_options_of(const kvctl_command *command, const kvctl_option *out[KVCTL_OPTIONS_MAX]);
+
+/** Fills ctl from the words of a command line. argv[0] is the name of ctl->command. */
+int kvctl_parse(kvctl *ctl, int argc, char **argv);
+
+/** Returns the last argument of an option, "" if it takes none, or NULL if it was not given. */
+const char *kvctl_value(const kvctl *ctl, const char *name);
+
+/** The same for an option that may be repeated: returns its argument number index, from 0. */
+const char *kvctl_value_at(const kvctl *ctl, const char *name, size_t index);
+
+/** Adds an option as if it stood at the end of the command line, and copies value. */
+int kvctl_add_value(kvctl *ctl, const char *name, const char *value);
+
+/** These parse the argument of an option. They leave *out unchanged if it was not given. A size is
+ *  in bytes, or ends with K, M, G or T (powers of 1024). A duration ends with ms, s, m, h or d. */
+int kvctl_number(const kvctl *ctl, const char *name, uint64_t min, uint64_t max, uint64_t *out);
+int kvctl_size(const kvctl *ctl, const char *name, uint64_t max, uint64_t *out);
+int kvctl_duration(const kvctl *ctl, const char *name, uint64_t max_ms, uint64_t *out_ms);
+
+/* --- Help (help.c) ------------------------------------------------------------------------- */
+
+void kvctl_print_overview(FILE *out);
+void kvctl_print_help(const kvctl_command *command);
+
+/* --- The target (target.c) ----------------------------------------------------------------- */
+
+typedef enum kvctl_access {
+    KVCTL_READ,  /* a directory is opened with KV_READ_ONLY */
+    KVCTL_WRITE, /* the store and the keyspace must exist */
+    KVCTL_CREATE /* creates the store in a directory, and the keyspace, if they are missing */
+} kvctl_access;
+
+/** Opens the target, once. Sets *db to the keyspace of --keyspace, or to the default one. The frame
+ *  closes it after the command. */
+int kvctl_open(kvctl *ctl, kvctl_access access, kv **db);
+
+/** Closes the target early, so that a command reports success only for data that is stored. */
+int kvctl_close(kvctl *ctl);
+
+/** Set the fields of options from --seeds, and from the options of KVCTL_CREDENTIALS. ctl owns the
+ *  memory. kvctl_open() calls them; they are for a command that opens a store by itself. */
+int kvctl_use_seeds(kvctl *ctl, kv_options *options);
+int kvctl_use_credentials(kvctl *ctl, kv_options *options);
+
+/** Reads a cluster key. A file of text may have a byte order mark and line ends, which are not a
+ *  part of the key. Any other file is the key as it is. */
+int kvctl_read_key(const char *path, unsigned char key[KVCTL_KEY_MAX], size_t *len);
+
+/** Lists the named keyspaces. The caller frees *spaces. */
+int kvctl_list_spaces(kv *db, kv_space_info **spaces, size_t *count);
+
+/** A kv_log_fn that prints warnings and errors, and with --verbose normal events. user is the
+ *  kvctl. Any thread. */
+void kvctl_log(void *user, int level, const char *message);
+
+/* --- Messages (report.c) ------------------------------------------------------------------- */
+
+/** Prints "kvctl: ", the message and a line end to the standard error. Control characters in the
+ *  message are escaped. Any thread. */
+KVCTL_PRINTF(1, 2) void kvctl_note(const char *format, ...);
+
+/** The same, and returns code. */
+KVCTL_PRINTF(2, 3) int kvctl_fail(int code, const char *format, ...);
+
+/** The same with a pointer to the command's help. Returns KVCTL_USAGE. */
+KVCTL_PRINTF(2, 3) int kvctl_usage(const kvctl *ctl, const char *format, ...);
+
+/** Returns the exit code for err, which the last call of libkv has returned. Unless that is KV_OK,
+ *  prints "cannot ", the action, and kv_error_detail(). */
+KVCTL_PRINTF(2, 3) int kvctl_check(int err, const char *action_format, ...);
+
+/** Like realloc(), but never returns NULL. */
+void *kvctl_resize(void *old, size_t bytes);
+
+/** Returns a copy of len bytes of text with a NUL after them. The caller frees it. */
+char *kvctl_copy(const char *text, size_t len);
+
+/** Shows how far a long task is, if the standard error is a terminal. total 0: unknown. unit is a
+ *  plural, such as "keys"; "bytes" are scaled. It draws at most ten times a second, so a command
+ *  may call it for each record. Messages and kvctl_progress_end() remove the bar. */
+void kvctl_progress(const char *task, uint64_t done, uint64_t total, const char *unit);
+void kvctl_progress_end(void);
+
+typedef struct kvctl_short_text {
+    char text[24];
+} kvctl_short_text;
+
+/** Returns a size for people, such as "1.5 MiB". */
+kvctl_short_text kvctl_bytes(uint64_t bytes);
+
+/* --- Bytes as text (text.c) ---------------------------------------------------------------- */
+
+/** Returns whether the bytes are UTF-8 without a NUL. */
+bool kvctl_is_utf8(const void *data, size_t len);
+
+/** Prints any bytes as a part of one line. Printable UTF-8 stays as it is. The rest becomes \\, \t,
+ *  \n, \r or \xHH. Any thread. */
+void kvctl_print_escaped(FILE *out, const void *data, size_t len);
+
+/** The same for a text that nobody has to convert back: backslashes stay single. Any thread. */
+void kvctl_print_text(FILE *out, const char *text);
+
+/** Reverses kvctl_print_escaped() in place, and sets *len. Returns false for an unknown escape. */
+bool kvctl_unescape(char *text, size_t *len);
+
+/** Sets the member name to the bytes if they are UTF-8 without a NUL. Otherwise sets the member
+ *  name_base64. */
+void kvctl_json_set_bytes(json_t *object, const char *name, const void *data, size_t len);
+
+/** Prints the value as one line of the standard output, and releases it. */
+void kvctl_print_json(json_t *value);
+
+/* --- Keys and values (entry.c) ------------------------------------------------------------- */
+
+/* clang-format off */
+#define KVCTL_ESCAPED_OPTION \
+    {"escaped", 'e', NULL, "arguments have escapes, as scan prints them: \\xHH \\t \\n \\r \\\\"}
+/* clang-format on */
+
+/** Sets *out to the bytes that an argument stands for. With --escaped it converts text in place. */
+int kvctl_argument_bytes(const kvctl *ctl, char *text, kv_slice *out);
+
+/** Prints a key with its value and expiry as a line of JSON. value NULL: only the key. */
+void kvctl_print_json_entry(kv_slice key, const kv_value *value);
+
+#endif

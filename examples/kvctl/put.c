@@ -1,0 +1,98 @@
+/*
+ * kvctl put: sets the value of a key.
+ */
+#include "kvctl.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define VALUE_MAX ((size_t)64 << 20)
+
+/** Reads the standard input. The caller frees *bytes, also after a failure. */
+static int read_value(char **bytes, size_t *len)
+{
+    size_t capacity = 0;
+
+    while (*len == capacity && *len <= VALUE_MAX) {
+        capacity = capacity == VALUE_MAX ? capacity + 1 : capacity ? 2 * capacity : 4096;
+        *bytes = kvctl_resize(*bytes, capacity);
+        *len += fread(*bytes + *len, 1, capacity - *len, stdin);
+    }
+    if (ferror(stdin))
+        return kvctl_fail(KVCTL_FAILED, "cannot read the value: %s", strerror(errno));
+    if (*len > VALUE_MAX)
+        return kvctl_fail(KVCTL_FAILED, "the value has more than %s", kvctl_bytes(VALUE_MAX).text);
+    return KVCTL_OK;
+}
+
+static int read_options(const kvctl *ctl, kv_op *op)
+{
+    bool absent = kvctl_value(ctl, "if-absent"), present = kvctl_value(ctl, "if-present");
+
+    if (absent && present)
+        return kvctl_usage(ctl, "--if-absent and --if-present exclude each other");
+    op->condition = absent ? KV_IF_ABSENT : present ? KV_IF_PRESENT : KV_ALWAYS;
+    return kvctl_duration(ctl, "ttl", KV_TTL_MAX, &op->ttl_ms);
+}
+
+static int put(kv *db, kv_slice key, kv_slice value, kv_op *op)
+{
+    int err = kv_put(db, key.data, key.len, value.data, value.len, op, NULL);
+
+    /* Only the keyspaces that can have siblings take the flag. */
+    if (err == KV_ESIBLINGS) {
+        op->flags |= KV_OVERWRITE;
+        err = kv_put(db, key.data, key.len, value.data, value.len, op, NULL);
+    }
+    return kvctl_check(err, "put the key");
+}
+
+static int run(kvctl *ctl)
+{
+    kv_op op = KV_OP_INIT;
+    kv_slice key, value = {NULL, 0};
+    char *input = NULL;
+    kv *db;
+    int code = read_options(ctl, &op);
+
+    if (code == KVCTL_OK)
+        code = kvctl_argument_bytes(ctl, ctl->arguments[0], &key);
+    if (code == KVCTL_OK && ctl->argument_count == 2) {
+        code = kvctl_argument_bytes(ctl, ctl->arguments[1], &value);
+    } else if (code == KVCTL_OK) {
+        code = read_value(&input, &value.len);
+        value.data = input;
+    }
+    if (code == KVCTL_OK)
+        code = kvctl_open(ctl, KVCTL_CREATE, &db);
+    if (code == KVCTL_OK)
+        code = put(db, key, value, &op);
+    free(input);
+    return code;
+}
+
+static const kvctl_option OPTIONS[] = {
+    {"ttl", 0, "DURATION", "the value expires after this time, such as 30s or 7d"},
+    {"if-absent", 0, NULL, "write only if the key has no value"},
+    {"if-present", 0, NULL, "write only if the key has a value"},
+    KVCTL_ESCAPED_OPTION,
+    {0},
+};
+
+const kvctl_command kvctl_put_command = {
+    .name = "put",
+    .summary = "set the value of a key",
+    .arguments = "KEY [VALUE]",
+    .min_arguments = 1,
+    .max_arguments = 2,
+    .shared = KVCTL_TARGET | KVCTL_KEYSPACE,
+    .options = OPTIONS,
+    .help = "Sets the value of KEY to VALUE, or to the bytes of the standard input. Creates the\n"
+            "store in a directory, and the keyspace, if they are missing. The exit code is 6 if a\n"
+            "condition does not hold. In a cluster, conditions need a strong keyspace.\n",
+    .examples = "kvctl put -d data hello world\n"
+                "kvctl put -d data -k photos cat <cat.jpg\n"
+                "kvctl put -d data --if-absent --ttl 30s lock mine\n",
+    .run = run,
+};

@@ -1,0 +1,232 @@
+/*
+ * Opens and closes the target of a command: a store in a directory, or a cluster as its client.
+ *
+ * 1. Only KVCTL_CREATE creates a store or a keyspace, so a typing error in a read leaves nothing.
+ * 2. kvctl leaves a short log in a store, so that a host with a small budget can open it.
+ */
+#include "kvctl.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define MEMORY       ((size_t)512 << 20) /* the least budget that takes every value */
+#define LOG_LIMIT    ((uint64_t)4 << 20)
+#define KEY_MIN      16
+#define KEY_FILE_MAX (4 * KVCTL_KEY_MAX)
+
+void kvctl_log(void *user, int level, const char *message)
+{
+    const kvctl *ctl = user;
+
+    if (level <= (ctl->verbose ? KV_LOG_INFO : KV_LOG_WARN))
+        kvctl_note("%s", message);
+}
+
+/* --- Credentials and seeds ----------------------------------------------------------------- */
+
+/** If the bytes are one line of ASCII, in UTF-8 or UTF-16, reduces them to that line. Random bytes
+ *  stay as they are, also if the last one happens to be a line end. */
+static void reduce_to_line(unsigned char *bytes, size_t *len)
+{
+    bool little = *len >= 2 && memcmp(bytes, "\xff\xfe", 2) == 0;
+    bool big = *len >= 2 && memcmp(bytes, "\xfe\xff", 2) == 0;
+    size_t width = little || big ? 2 : 1, count = 0;
+    size_t at = width == 2 ? 2 : *len >= 3 && memcmp(bytes, "\xef\xbb\xbf", 3) == 0 ? 3 : 0;
+    unsigned char line[KEY_FILE_MAX];
+
+    for (; at < *len; at += width) {
+        if (at + width > *len || (width == 2 && bytes[at + little] != 0))
+            return;
+        line[count++] = bytes[at + big];
+    }
+    while (count > 0 && (line[count - 1] == '\n' || line[count - 1] == '\r'))
+        count--;
+    for (size_t i = 0; i < count; i++)
+        if (line[i] < ' ' || line[i] > '~')
+            return;
+    memcpy(bytes, line, count);
+    *len = count;
+}
+
+int kvctl_read_key(const char *path, unsigned char key[KVCTL_KEY_MAX], size_t *len)
+{
+    unsigned char bytes[KEY_FILE_MAX];
+    FILE *file = fopen(path, "rb");
+    size_t count = file ? fread(bytes, 1, sizeof bytes, file) : 0;
+    int error = !file || ferror(file) ? errno : 0;
+
+    if (file)
+        fclose(file);
+    if (error)
+        return kvctl_fail(KVCTL_FAILED, "cannot read the key file %s: %s", path, strerror(error));
+    if (count < sizeof bytes)
+        reduce_to_line(bytes, &count);
+    if (count < KEY_MIN || count > KVCTL_KEY_MAX)
+        return kvctl_fail(KVCTL_FAILED, "the key in %s is too %s: a key has %d to %d bytes", path,
+                          count < KEY_MIN ? "short" : "long", KEY_MIN, KVCTL_KEY_MAX);
+    memcpy(key, bytes, count);
+    *len = count;
+    return KVCTL_OK;
+}
+
+int kvctl_use_credentials(kvctl *ctl, kv_options *options)
+{
+    const char *key_file = kvctl_value(ctl, "key-file");
+    kv_tls tls = KV_TLS_INIT;
+    int files;
+
+    tls.ca_file = kvctl_value(ctl, "tls-ca");
+    tls.certificate_file = kvctl_value(ctl, "tls-cert");
+    tls.key_file = kvctl_value(ctl, "tls-key");
+    files = !!tls.ca_file + !!tls.certificate_file + !!tls.key_file;
+    if (files > 0 && key_file)
+        return kvctl_usage(ctl,
+                           "a cluster has either a key (--key-file) or certificates (--tls-...)");
+    if (files > 0 && files < 3)
+        return kvctl_usage(ctl, "--tls-ca, --tls-cert and --tls-key are needed together");
+    ctl->tls = tls;
+    options->tls = files ? &ctl->tls : NULL;
+    if (!key_file)
+        return KVCTL_OK;
+    options->cluster_key.data = ctl->key;
+    return kvctl_read_key(key_file, ctl->key, &options->cluster_key.len);
+}
+
+int kvctl_use_seeds(kvctl *ctl, kv_options *options)
+{
+    static const char SEPARATORS[] = ", \t\r\n";
+    const char *list;
+
+    while (ctl->seed_count > 0)
+        free(ctl->seeds[--ctl->seed_count]);
+    for (size_t i = 0; (list = kvctl_value_at(ctl, "seeds", i)) != NULL; i++) {
+        while (*(list += strspn(list, SEPARATORS))) {
+            size_t len = strcspn(list, SEPARATORS);
+
+            if (ctl->seed_count == KVCTL_SEEDS_MAX)
+                return kvctl_usage(ctl, "there are more than %d seeds", KVCTL_SEEDS_MAX);
+            ctl->seeds[ctl->seed_count++] = kvctl_copy(list, len);
+            list += len;
+        }
+        if (ctl->seed_count == 0)
+            return kvctl_usage(ctl, "--seeds has no address");
+    }
+    options->seeds = ctl->seed_count ? (const char *const *)ctl->seeds : NULL;
+    options->seed_count = ctl->seed_count;
+    return KVCTL_OK;
+}
+
+/* --- Stores -------------------------------------------------------------------------------- */
+
+static int open_cluster(kvctl *ctl, kv_options *options)
+{
+    uint64_t timeout_ms = 0;
+    int err, code = kvctl_duration(ctl, "timeout", UINT32_MAX, &timeout_ms);
+
+    if (code == KVCTL_OK)
+        code = kvctl_use_seeds(ctl, options);
+    if (code == KVCTL_OK)
+        code = kvctl_use_credentials(ctl, options);
+    if (code != KVCTL_OK)
+        return code;
+    options->flags = KV_CLIENT;
+    options->listen = kvctl_value(ctl, "listen");
+    options->timeout_ms = (uint32_t)timeout_ms;
+    err = kv_open(NULL, options, &ctl->store);
+    /* A client learns of the cluster with its first request. */
+    if (err == KV_OK && kv_get(ctl->store, "?", 1, NULL, NULL) == KV_EUNAVAILABLE) {
+        size_t members = 0;
+
+        if (kv_members(ctl->store, NULL, &members) != KV_OK || members == 0)
+            err = KV_EUNAVAILABLE;
+    }
+    return kvctl_check(err, "reach the cluster");
+}
+
+static int open_directory(kvctl *ctl, const char *dir, kvctl_access access, kv_options *options)
+{
+    options->flags = access == KVCTL_READ    ? KV_READ_ONLY
+                     : access == KVCTL_WRITE ? KV_MUST_EXIST
+                                             : 0;
+    options->log_limit = LOG_LIMIT;
+    return kvctl_check(kv_open(dir, options, &ctl->store), "open %s", dir);
+}
+
+int kvctl_list_spaces(kv *db, kv_space_info **spaces, size_t *count)
+{
+    kv_space_info *list = NULL;
+    size_t capacity = 0, found = 0;
+    int err;
+
+    /* Others may create keyspaces between two calls. */
+    while ((err = kv_spaces(db, list, &found)) == KV_OK && found > capacity) {
+        capacity = found;
+        list = kvctl_resize(list, capacity * sizeof *list);
+        for (size_t i = 0; i < capacity; i++)
+            list[i] = (kv_space_info)KV_SPACE_INFO_INIT;
+    }
+    if (err != KV_OK) {
+        free(list);
+        return kvctl_check(err, "list the keyspaces");
+    }
+    *spaces = list;
+    *count = found;
+    return KVCTL_OK;
+}
+
+static int require_space(kv *db, const char *name)
+{
+    kv_space_info *spaces = NULL;
+    size_t count = 0;
+    bool exists = false;
+    int code = kvctl_list_spaces(db, &spaces, &count);
+
+    for (size_t i = 0; i < count; i++)
+        exists |= strcmp(spaces[i].name, name) == 0;
+    free(spaces);
+    if (code == KVCTL_OK && !exists)
+        return kvctl_fail(KVCTL_FAILED, "there is no keyspace \"%s\"", name);
+    return code;
+}
+
+int kvctl_open(kvctl *ctl, kvctl_access access, kv **db)
+{
+    const char *dir = kvctl_value(ctl, "dir"), *name = kvctl_value(ctl, "keyspace");
+    bool has_seeds = kvctl_value(ctl, "seeds") != NULL;
+    unsigned takes = ctl->command->shared;
+    kv_options options = KV_OPTIONS_INIT;
+    uint64_t memory = MEMORY;
+    int code = kvctl_size(ctl, "memory", SIZE_MAX, &memory);
+
+    if (code != KVCTL_OK)
+        return code;
+    if (dir && has_seeds)
+        return kvctl_usage(ctl, "--dir and --seeds exclude each other");
+    if (!dir && !has_seeds)
+        return kvctl_usage(ctl, "%s needs %s", ctl->command->name,
+                           !(takes & KVCTL_SEEDS) ? "--dir"
+                           : takes & KVCTL_DIR    ? "--dir or --seeds"
+                                                  : "--seeds");
+    options.memory = (size_t)memory;
+    options.log = kvctl_log;
+    options.user = ctl;
+    code = dir ? open_directory(ctl, dir, access, &options) : open_cluster(ctl, &options);
+    if (code == KVCTL_OK && name && access != KVCTL_CREATE)
+        code = require_space(ctl->store, name);
+    if (code == KVCTL_OK && name)
+        code = kvctl_check(kv_space(ctl->store, name, NULL, &ctl->space), "open the keyspace");
+    if (code == KVCTL_OK)
+        *db = name ? ctl->space : ctl->store;
+    return code;
+}
+
+int kvctl_close(kvctl *ctl)
+{
+    int err = kv_close(ctl->space);
+
+    if (err == KV_OK)
+        err = kv_close(ctl->store);
+    ctl->space = ctl->store = NULL;
+    return kvctl_check(err, "close the store");
+}

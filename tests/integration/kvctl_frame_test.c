@@ -1,0 +1,101 @@
+/*
+ * What all commands of kvctl share: help, options, targets, exit codes, and bytes as text.
+ */
+#include "integration/kvctl_shell.h"
+
+#define TEST(name) Test(kvctl_frame, name, .init = kvt_shell_begin, .fini = kvt_shell_end)
+
+/* Prints the names of all commands. */
+#define COMMANDS "kvctl --help | sed -n '/^Commands:/,/^$/s/^  \\([a-z-]*\\) .*/\\1/p'"
+
+TEST(every_command_has_help_with_an_example_and_creates_nothing)
+{
+    char version[64];
+
+    PRINTS("get\n", COMMANDS " | head -n 1");
+    PRINTS("", "for c in $(" COMMANDS "); do kvctl $c --help | sed '1,/^Examples:/d' |"
+               " grep -q \"kvctl $c\" || echo $c; done; ls -A");
+    snprintf(version, sizeof version, "kvctl %s\n", kv_version());
+    PRINTS(version, "kvctl --version");
+}
+
+TEST(wrong_command_line_is_named_and_creates_nothing)
+{
+    EXITS(2, "Usage:", "kvctl");
+    EXITS(2, "no command \"gte\"", "kvctl gte");
+    EXITS(2, "no option --colour", "kvctl put -d db --colour a b");
+    EXITS(2, "no option -5", "kvctl put -d db a -5");
+    EXITS(2, "--dir needs DIR", "kvctl put a b -d");
+    EXITS(2, "--json takes no argument", "kvctl put -d db --json=1 a b");
+    EXITS(2, "put needs KEY", "kvctl put -d db");
+    EXITS(2, "\"c\" is one argument too many", "kvctl put -d db a b c");
+    EXITS(2, "needs --dir or --seeds", "kvctl put a b");
+    EXITS(2, "exclude each other", "kvctl put -d db -s unused a b");
+    EXITS(2, "not a duration", "kvctl put -d db --ttl 5 a b");
+    EXITS(2, "not from 1ms", "kvctl put -d db --ttl 0s a b");
+    EXITS(2, "not a size", "kvctl put -d db --memory 99999999999T a b");
+    EXITS(2, "a backslash begins", "kvctl put -d db -e 'a\\x4' b");
+    EXITS(3, "cannot open db", "kvctl get -d db a");
+    EXITS(3, "cannot open db", "kvctl delete -d db a");
+    PRINTS("", "ls -A");
+}
+
+static void put_get_and_delete(const char *target)
+{
+    PRINTS("world", "kvctl put %s hello world && kvctl get %s hello", target, target);
+    EXITS(3, "no keyspace \"other\"", "kvctl get %s -k other hello", target);
+    PRINTS("", "printf 'a\\0\\377\\n' >value && kvctl put %s -k other hello <value", target);
+    PRINTS("", "kvctl get %s -k other hello | cmp - value", target);
+    EXITS(1, "no value", "kvctl delete %s hello && kvctl get %s hello", target, target);
+}
+
+TEST(directory_keeps_values_in_keyspaces)
+{
+    put_get_and_delete("-d db");
+    EXITS(6, "cannot put", "kvctl put -d db --if-present hello again");
+    PRINTS("1\n", "kvctl put -d db --ttl 1h a b && kvctl get -d db -j a | grep -c expires_ms");
+    PRINTS("b", "KVCTL_DIR=db kvctl get a");
+    PRINTS("b", "KVCTL_SEEDS=unused kvctl get -d db a");
+    EXITS(3, "cannot write", "kvctl get -d db a >/dev/full");
+}
+
+TEST(cluster_keeps_values_in_keyspaces)
+{
+    kvt_shell_cluster();
+    put_get_and_delete("$CLUSTER");
+}
+
+TEST(store_in_use_is_unavailable)
+{
+    kv *db;
+
+    OK(kv_open(kvt_shell_path("db"), NULL, &db));
+    EXITS(4, "cannot open db", "kvctl get -d db a");
+    OK(kv_close(db));
+}
+
+TEST(key_file_as_editors_save_it_equals_the_clean_one)
+{
+    OK(kv_put(kvt_shell_cluster(), "a", 1, "b", 1, NULL, NULL));
+    PRINTS("b", "(cat cluster.key; echo) >k; kvctl get $SEEDS --key-file k a");
+    PRINTS("b", "printf '\\357\\273\\277%%s\\r\\n' $(cat cluster.key) >k;"
+                "KVCTL_KEY_FILE=k kvctl get $SEEDS a");
+    PRINTS("b", "(printf '\\377\\376'; printf '%%s\\0' $(fold -w1 cluster.key) '\r' '\n') >k;"
+                "kvctl get $SEEDS --key-file k a");
+    EXITS(4, "cannot reach",
+          "echo another key of some length >k;"
+          "kvctl get $SEEDS --key-file k --timeout 200ms a");
+    EXITS(3, "too short", "echo short >k; kvctl get $SEEDS --key-file k a");
+    EXITS(3, "No such file", "kvctl get $SEEDS --key-file none a");
+    EXITS(2, "needed together", "kvctl get $SEEDS --tls-ca k a");
+}
+
+TEST(bytes_never_reach_a_terminal_raw)
+{
+#define ESCAPED "\\x1b[2J\\x00\\xff\\xc2\\x9b\\xe2\\x80\\xae\\\\\\n\xc3\xa4"
+    PRINTS("", "kvctl put -d db -e k '%s' && kvctl put -d db -e c1 '\\xc2\\x9b'", ESCAPED);
+    cr_assert_eq(kvt_shell_on_terminal("kvctl get -d db k; kvctl get -d db -j c1"), 0);
+    cr_assert_str_eq(kvt_shell_last.out, ESCAPED "\r\n{\"key\":\"c1\",\"value\":\"\\u009B\"}\r\n");
+    PRINTS("{\"key\":\"k\",\"value_base64\":\"G1sySgD/wpvigK5cCsOk\"}\n", "kvctl get -d db -j k");
+    EXITS(2, "\"\\x1b[2J\"", "kvctl '\033[2J'");
+}
