@@ -1884,6 +1884,32 @@ typedef struct kv_statistics {
 /** Fills stats. Does not delay readers or writers, and does not wait for the node's thread. */
 KV_API int kv_stats(kv *db, kv_statistics *stats);
 
+/** kv_stat.kind */
+enum {
+    KV_STAT_COUNTER = 1,  /* starts at 0 in kv_open(), and grows */
+    KV_STAT_GAUGE = 2,    /* a current value */
+    KV_STAT_HISTOGRAM = 3 /* a kv_latency */
+};
+
+/** One figure of kv_statistics. The strings have static storage. */
+typedef struct kv_stat {
+    uint32_t size;             /* set by KV_STAT_INIT */
+    uint32_t flags;            /* 0 */
+    uint64_t value;            /* of a histogram: its count */
+    const char *name;          /* of the field; those of kv_statistics.tcp begin with "tcp_" */
+    const char *unit;          /* "bytes", "ns", "ms", "id" (of a node), or "": a plain number */
+    const char *help;          /* a short description, in English */
+    const kv_latency *latency; /* a histogram: points into the statistics; otherwise NULL */
+    int32_t level;             /* table_files, table_bytes: the index in the array; otherwise -1 */
+    uint8_t kind;              /* KV_STAT_… */
+    uint8_t reserved[3];
+} kv_stat;
+
+/** Fills stat with figure number index of stats, so that a program can export all figures without
+ *  naming them. The numbers start at 0, and follow the order of the fields. KV_ENOTFOUND: stats has
+ *  no more figures. */
+KV_API int kv_stat_at(const kv_statistics *stats, size_t index, kv_stat *stat);
+
 /* ------------------------------------------------------------------------------------------
  * How structs grow
  *
@@ -1938,6 +1964,7 @@ KV_API int kv_stats(kv *db, kv_statistics *stats);
 #define KV_COMPACT_REPORT_INIT {sizeof(kv_compact_report), 0, 0, 0, 0}
 #define KV_VERIFY_REPORT_INIT {sizeof(kv_verify_report), 0, 0, 0, 0, 0, 0, 0}
 #define KV_DUMP_REPORT_INIT {sizeof(kv_dump_report), 0, 0, 0, 0}
+#define KV_STAT_INIT {sizeof(kv_stat), 0, 0, NULL, NULL, NULL, NULL, 0, 0, {0}}
 #define KV_LATENCY_INIT {0, 0, 0, {0}}
 #define KV_STATISTICS_INIT                               \
     {sizeof(kv_statistics), 0,                           \

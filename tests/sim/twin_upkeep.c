@@ -106,6 +106,7 @@ bool kvt_twin_verify(kvt_twin *m, uint64_t n)
 static bool check_statistics(kvt_twin *m)
 {
     kv_statistics s = KV_STATISTICS_INIT;
+    kv_stat first = KV_STAT_INIT;
     uint64_t iterators = 0;
 
     for (size_t i = 0; i < KVT_WALKS; i++)
@@ -117,6 +118,8 @@ static bool check_statistics(kvt_twin *m)
         return kvt_twin_fail(m, "kv_stats gave sequence %llu, %llu iterators, %llu lost ranges",
                              (unsigned long long)s.last_sequence, (unsigned long long)s.iterators,
                              (unsigned long long)s.damaged_places);
+    if (CALL(m, kv_stat_at)(&s, 0, &first) != KV_OK || first.value != s.gets)
+        return kvt_twin_fail(m, "the first figure of kv_stat_at is not the number of gets");
     return CALL(m, kv_latency_percentile)(&s.put_latency, 100) == s.put_latency.max_ns ||
            kvt_twin_fail(m, "the highest percentile is not the maximum");
 }

@@ -42,7 +42,9 @@ Test(api_header, an_initializer_is_the_size_and_zeros)
     static kv_ring_move move = KV_RING_MOVE_INIT;
     static kv_plan plan = KV_PLAN_INIT;
     static kv_ring_status status = KV_RING_STATUS_INIT;
+    static kv_stat stat = KV_STAT_INIT;
 
+    cr_assert(zero_behind_size(&stat, sizeof stat));
     cr_assert(zero_behind_size(&repair, sizeof repair));
     cr_assert(zero_behind_size(&change, sizeof change));
     cr_assert(zero_behind_size(&move, sizeof move));
