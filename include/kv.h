@@ -1415,7 +1415,7 @@ enum {
  * the thread that runs the node (KV_THREADED: the library's; KV_STEPPED: the host's), one at a
  * time. The exception is wake, which any thread may call while another method runs. All methods
  * except start are called only between start and stop. A method must not call the store, except by
- * kv_deliver(), kv_unreachable() and kv_fail().
+ * kv_deliver(), kv_unreachable(), kv_connect_failed() and kv_fail().
  *
  * kv_transport_check() (kv_sim.h) tests any transport against these rules. transport/loop.c and
  * examples/custom_transport.c are examples.
@@ -1500,6 +1500,15 @@ KV_API int kv_fail(int err, const char *detail);
  *  call is optional. KV_OK, also if no peer is known there; KV_EINVAL: NULL, empty or longer than
  *  255 bytes. Called from the same threads as kv_deliver(). */
 KV_API int kv_unreachable(kv_inbox *inbox, const char *address);
+
+/** For transports: reports why a connection to an address of send has failed. why is one line, and
+ *  is copied. The details of failed requests quote it. err KV_EACCES: a program listens there, but
+ *  the handshake failed. KV_EINVAL: the address is malformed, or its name does not resolve.
+ *  KV_EUNAVAILABLE: any other cause. The first two keep KV_CREATE from creating a second cluster:
+ *  see kv_cluster(7). The call is optional, and does not replace kv_unreachable(). Returns as that
+ *  does, and KV_EINVAL for another err or if why is NULL. Called like kv_deliver(), or from send or
+ *  flush. */
+KV_API int kv_connect_failed(kv_inbox *inbox, const char *address, int err, const char *why);
 
 /** For transports: makes children that the host forks from now on close the descriptor fd, as
  *  FD_CLOEXEC does for executed programs. A child that inherits a socket would keep the address

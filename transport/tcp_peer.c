@@ -111,8 +111,11 @@ static int create(kv_tcp *t, const char *text, uint32_t hash, struct kvi_tcp_pee
     struct kvi_tcp_address address;
     struct kvi_tcp_peer *p;
 
-    if (!kvi_tcp_address_parse(text, &address))
+    if (!kvi_tcp_address_parse(text, &address)) {
+        (void)kv_connect_failed(t->inbox, text, KV_EINVAL,
+                                "it is not one address like host:port, 1.2.3.4:port or [::1]:port");
         return kv_fail(KV_EINVAL, "the peer's address is invalid: use host:port");
+    }
     if (t->peer_count >= t->limits.peers && !make_space(t)) {
         kvi_tcp_note(t, KVI_TCP_REFUSED_BUSY, KV_LOG_WARN, "tcp-too-many-addresses", NULL);
         return kv_fail(KV_EBUSY, "too many peer addresses are in use");
@@ -160,6 +163,25 @@ static void back_off(struct kvi_tcp_peer *p, bool was_steady)
     p->retry_at = p->tcp->now + back_off_ns(p->tcp, p->backoff_ms);
 }
 
+/* Tells the store the cause of a failure. A peer that requires TLS closes a connection in plain
+ * text without a reason. */
+static void report(const struct kvi_tcp_peer *p, enum kvi_tcp_counter what, const char *why)
+{
+    const kv_tcp *t = p->tcp;
+    int err = KV_EUNAVAILABLE;
+
+    if (what == KVI_TCP_FAILED_HANDSHAKE || what == KVI_TCP_FAILED_FRAME) {
+        err = KV_EACCES;
+    } else if (what == KVI_TCP_FAILED_RESOLVE) {
+        err = KV_EINVAL;
+    } else if (what == KVI_TCP_FAILED_RESET && !t->tls &&
+               t->now < p->ready_at + KVI_TCP_MS(t->limits.steady_ms)) {
+        err = KV_EACCES;
+        why = "the peer closed the connection at once: it may require cluster_key or tls";
+    }
+    (void)kv_connect_failed(t->inbox, p->text, err, why);
+}
+
 void kvi_tcp_peer_fail(struct kvi_tcp_peer *p, enum kvi_tcp_counter what, const char *why)
 {
     kv_tcp *t = p->tcp;
@@ -168,6 +190,7 @@ void kvi_tcp_peer_fail(struct kvi_tcp_peer *p, enum kvi_tcp_counter what, const 
     kvi_tcp_count(t, KVI_TCP_LOST, drop_queue(p));
     kvi_tcp_note(t, what, KV_LOG_WARN, was_ready ? "tcp-connection-lost" : "tcp-connect-failed",
                  "peer", p->text, "error", why, NULL);
+    report(p, what, why);
     back_off(p, was_ready && t->now >= p->ready_at + KVI_TCP_MS(t->limits.steady_ms));
     close_line(p);
     if (p->promised && !p->is_silent) {

@@ -20,6 +20,8 @@
  *    of its old cluster.
  * 6. A node that switches forgets its votes, but never votes twice on one document. It returns to a
  *    cluster only if that was used in the meantime, and then gets a later document.
+ * 7. A wrong key or a mistyped seed silences the seeds, too. So the node goes on asking, and
+ *    creates no cluster, while a seed refuses the handshake or no seed is usable (seeds.c).
  */
 #include <stdio.h>
 #include <string.h>
@@ -104,11 +106,6 @@ bool kvi_bootstrap_may_switch(const kvi_membership *m, const kvi_ring *other)
 
 /* --- asking for admission --------------------------------------------------------------------- */
 
-static bool is_other(const kvi_membership *m, uint32_t seed)
-{
-    return strcmp(m->local->join.seeds[seed], m->local->advertise) != 0;
-}
-
 /** Returns true if a reachable member of this node's cluster has this address. */
 static bool is_ours(const kvi_membership *m, const char *address)
 {
@@ -127,7 +124,7 @@ static void ask_seeds(kvi_membership *m)
     if (m->local->join.proof == 0)
         m->local->join.proof = KVI_JOIN_BOOTSTRAP;
     for (uint32_t i = 0; i < m->local->join.seed_count; i++)
-        if (is_other(m, i) && !is_ours(m, m->local->join.seeds[i]))
+        if (kvi_seeds_is_other(m, i) && !is_ours(m, m->local->join.seeds[i]))
             kvi_local_send_join(m->local, m->local->join.seeds[i]);
 }
 
@@ -191,14 +188,25 @@ int kvi_bootstrap_open(kvi_membership *m, const kvi_membership_config *config)
 
     m->bootstrap = (kvi_bootstrap){.policy = config->policy, .ring_bits = config->ring_bits};
     for (uint32_t i = 0; i < m->local->join.seed_count; i++)
-        asks |= is_other(m, i);
+        asks |= kvi_seeds_is_other(m, i);
     if (!asks)
         return create(m);
     m->bootstrap.at = m->cluster->now_ns + KVI_BOOTSTRAP_ASK_NS;
     m->local->join.at = 0;
-    (void)snprintf(m->local->why, sizeof m->local->why,
-                   "the seeds are asked for an existing cluster before a new one is created");
+    kvi_seeds_begin(m);
     return KV_OK;
+}
+
+/** Returns true if the silence of the seeds does not show yet that they have no cluster (1, 7). */
+static bool must_ask_again(kvi_membership *m)
+{
+    if (!kvi_seeds_may_hide_cluster(m))
+        return m->bootstrap.rounds < KVI_BOOTSTRAP_ROUNDS;
+    if (!m->bootstrap.warned)
+        kvi_local_log(m->local, KV_LOG_ERROR, "cluster-not-created",
+                      kvi_log_text("error", m->local->why));
+    m->bootstrap.warned = true;
+    return true;
 }
 
 void kvi_bootstrap_tick(kvi_membership *m)
@@ -208,6 +216,8 @@ void kvi_bootstrap_tick(kvi_membership *m)
     KVI_ASSERT(!m->ring && m->bootstrap.at != 0);
     if (m->local->next)
         return;
+    if (now >= m->bootstrap.at && must_ask_again(m))
+        m->bootstrap.at = now + KVI_BOOTSTRAP_PERIOD_NS;
     if (now >= m->bootstrap.at) {
         m->bootstrap.at = 0;
         if (!create(m))
@@ -220,11 +230,17 @@ void kvi_bootstrap_tick(kvi_membership *m)
     if (now < m->local->join.at)
         return;
     ask_seeds(m);
+    if (m->bootstrap.rounds < KVI_BOOTSTRAP_ROUNDS)
+        m->bootstrap.rounds++;
     m->local->join.at = now + KVI_BOOTSTRAP_PERIOD_NS;
 }
 
 void kvi_bootstrap_join_received(kvi_membership *m, const kvi_wire_join *join)
 {
+    if (m->bootstrap.at != 0 && kvi_seeds_may_hide_cluster(m)) { /* a seed may be corrected now */
+        kvi_seeds_forget_faults(m);
+        m->bootstrap.rounds = 0; /* so the faults that remain are reported before it creates one */
+    }
     if (m->bootstrap.at == 0 || join->proof != KVI_JOIN_BOOTSTRAP ||
         join->node_id >= m->cluster->self)
         return;

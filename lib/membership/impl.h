@@ -16,6 +16,10 @@
 /* Pause between these requests, and between those of a member of an unused cluster. */
 #define KVI_BOOTSTRAP_PERIOD_NS        (500 * KVI_MS_NS)
 #define KVI_BOOTSTRAP_UNUSED_PERIOD_NS (3 * KVI_SECOND_NS)
+/* It asks at least this often, because its host may not run it for most of that time. */
+#define KVI_BOOTSTRAP_ROUNDS           5u
+/* How long the report counts that a seed is no usable address (seeds.c, 3). */
+#define KVI_SEEDS_INVALID_NS           (10 * KVI_SECOND_NS)
 /* A node that may create a cluster sends this instead of a proof, which it has not received yet. */
 #define KVI_JOIN_BOOTSTRAP             UINT64_C(1)
 
@@ -65,6 +69,15 @@ void kvi_spread_adopted(kvi_membership *m, const kvi_ring *old);
 bool kvi_spread_take(kvi_membership *m, kvi_buf *document);
 
 /* --- joining and leaving ---------------------------------------------------------------------- */
+
+/** Returns false if this seed is the node's own address. */
+bool kvi_seeds_is_other(const kvi_membership *m, uint32_t seed);
+/** Names a seed as the reason why there is no ring yet. There is at least one. */
+void kvi_seeds_begin(kvi_membership *m);
+/** Returns true if the seeds are silent for a reason that a cluster behind them would have, too. */
+bool kvi_seeds_may_hide_cluster(const kvi_membership *m);
+/** Forgets what the transport has reported. It reports the faults that remain again. */
+void kvi_seeds_forget_faults(kvi_membership *m);
 
 /** Asks the next seed for admission. */
 void kvi_join_ask_next_seed(kvi_membership *m);

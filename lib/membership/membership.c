@@ -241,6 +241,8 @@ int kvi_membership_open(kvi_membership *m, const kvi_membership_config *config)
             return kvi_error_set(KV_EINVAL, "the store does not belong to a cluster yet, and has "
                                             "no seed to join one: set kv_options.seeds");
         m->local->join.at = 0;
+        if (!m->identity->copy.ring) /* a copy has a reason of its own */
+            kvi_seeds_begin(m);
         m->client->pending =
             m->local->join.weight == 0 && m->local->has_network && !m->identity->copy.ring;
         m->local->peers->is_client = m->client->pending;

@@ -62,7 +62,18 @@ typedef struct kvi_bootstrap {
     uint64_t ask_again_at;
     kvi_ring_policy policy; /* of the default keyspace */
     uint8_t ring_bits;
+    uint8_t rounds; /* in which the seeds were asked, up to KVI_BOOTSTRAP_ROUNDS */
+    bool warned;    /* the log says why the cluster is not created */
 } kvi_bootstrap;
+
+/** What the transport has reported about the seeds and the members (seeds.c). */
+typedef struct kvi_seeds {
+    uint8_t faults[KVI_SEEDS_MAX]; /* of each seed */
+    uint32_t named;                /* the seed that local->why names */
+    uint64_t invalid_until_ns;
+    /* The last member that has refused the handshake, and the advice that says so. */
+    char refuser[KVI_PEERS_ADDRESS_MAX + 1], refusal[KVI_ERROR_DETAIL_MAX];
+} kvi_seeds;
 
 /** A ring document as the difference to an earlier one (spread.c). */
 typedef struct kvi_delta {
@@ -127,6 +138,7 @@ struct kvi_membership {
 
     /* Joining and leaving. */
     kvi_bootstrap bootstrap;
+    kvi_seeds seeds;
     uint64_t forwarding_epoch, forwarding_since; /* of the first JOIN forwarded in that epoch */
     kvi_record_write removed_write;
     uint64_t notify_sender_at; /* when the next former member may be told that it was removed */
@@ -196,6 +208,12 @@ void kvi_spread_to_client(kvi_membership *m, const kvi_wire_header *h);
  *  it. address: of the sender; "": unknown. */
 bool kvi_membership_take_answer(kvi_membership *m, const kvi_wire_header *h, const char *address,
                                 kvi_wire_reader messages);
+
+/** Handles a report of kv_connect_failed(). */
+void kvi_membership_connect_failed(kvi_membership *m, const char *address, int err,
+                                   const char *why);
+/** Takes note that a message has arrived from this address, so it refuses no handshake. */
+void kvi_membership_heard(kvi_membership *m, const char *address);
 
 /** Asks the voters to let the cluster serve, because a request needs it. */
 void kvi_membership_want_serving(kvi_membership *m);

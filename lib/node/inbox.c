@@ -1,7 +1,7 @@
 /*
- * The public functions that a transport calls: kv_deliver(), kv_unreachable() and
- * kv_close_on_fork(). The transport may be the host application's own, so the arguments are checked
- * like those of any public function. They run on the transport's thread.
+ * The public functions that a transport calls: kv_deliver(), kv_unreachable(),
+ * kv_connect_failed() and kv_close_on_fork(). The transport may be the host application's own, so
+ * the arguments are checked like those of any public function. They run on the transport's thread.
  */
 #include <string.h>
 
@@ -33,7 +33,7 @@ int kv_deliver(kv_inbox *inbox, const kv_peer *from, const void *message, size_t
     return inbox->deliver(inbox, from, message, len);
 }
 
-int kv_unreachable(kv_inbox *inbox, const char *address)
+static int check_report(const kv_inbox *inbox, const char *address)
 {
     size_t len;
 
@@ -43,8 +43,29 @@ int kv_unreachable(kv_inbox *inbox, const char *address)
     if (len == 0 || len > KVI_INBOX_ADDRESS_MAX)
         return kvi_error_set(KV_EINVAL, "address is empty, or longer than the limit of %u bytes",
                              KVI_INBOX_ADDRESS_MAX);
-    if (inbox->unreachable)
+    return KV_OK;
+}
+
+int kv_unreachable(kv_inbox *inbox, const char *address)
+{
+    int err = check_report(inbox, address);
+
+    if (!err && inbox->unreachable)
         inbox->unreachable(inbox, address);
+    return err;
+}
+
+int kv_connect_failed(kv_inbox *inbox, const char *address, int err, const char *why)
+{
+    if (check_report(inbox, address))
+        return KV_EINVAL;
+    if (!why)
+        return kvi_error_set(KV_EINVAL, "why is NULL");
+    if (err != KV_EACCES && err != KV_EINVAL && err != KV_EUNAVAILABLE)
+        return kvi_error_set(KV_EINVAL, "err is %d, not KV_EACCES, KV_EINVAL or KV_EUNAVAILABLE",
+                             err);
+    if (inbox->connect_failed)
+        inbox->connect_failed(inbox, address, err, why);
     return KV_OK;
 }
 

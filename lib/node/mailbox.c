@@ -29,6 +29,7 @@ static kvi_mail *mail_new(const kvi_mem *mem, const kv_peer *from, const void *m
     memcpy(mail->address, address, address_len + 1);
     mail->bytes = kvi_slice_of(bytes, len);
     mail->proved = from->identity.len > 0;
+    mail->failure = KV_OK;
     kvi_list_init(&mail->link);
     return mail;
 }
@@ -80,6 +81,15 @@ static int refuse(kvi_mailbox *m, const char *address)
     return noted || !address ? KV_EBUSY : KV_OK;
 }
 
+/** Requires `lock`. */
+static void add(kvi_mailbox *m, kvi_mail *mail)
+{
+    kvi_list_push_back(&m->mails, &mail->link);
+    m->bytes += mail->bytes.len + MAIL_OVERHEAD;
+    note_contents(m);
+    m->wake(m->user);
+}
+
 static int put(kvi_mailbox *m, const kv_peer *from, const void *message, size_t len)
 {
     kvi_mail *mail;
@@ -89,10 +99,7 @@ static int put(kvi_mailbox *m, const kv_peer *from, const void *message, size_t 
     mail = mail_new(m->mem, from, message, len);
     if (!mail)
         return refuse(m, from->address);
-    kvi_list_push_back(&m->mails, &mail->link);
-    m->bytes += len + MAIL_OVERHEAD;
-    note_contents(m);
-    m->wake(m->user);
+    add(m, mail);
     return KV_OK;
 }
 
@@ -134,10 +141,30 @@ static void unreachable(kv_inbox *inbox, const char *address)
     m->wake(m->user);
 }
 
+static void connect_failed(kv_inbox *inbox, const char *address, int err, const char *why)
+{
+    kvi_mailbox *m = KVI_CONTAINER_OF(inbox, kvi_mailbox, base);
+    const kv_peer from = {.address = address};
+    char text[KVI_ERROR_DETAIL_MAX];
+    size_t len = strnlen(why, sizeof text - 1);
+    kvi_mail *mail = NULL;
+
+    memcpy(text, why, len);
+    text[len++] = '\0';
+    kvi_os_mutex_lock(&m->lock);
+    if (m->bytes == 0 || m->bytes + len + MAIL_OVERHEAD <= m->bytes_max)
+        mail = mail_new(m->mem, &from, text, len);
+    if (mail) {
+        mail->failure = err;
+        add(m, mail);
+    }
+    kvi_os_mutex_unlock(&m->lock);
+}
+
 void kvi_mailbox_init(kvi_mailbox *m, const kvi_mem *mem, size_t message_max, size_t bytes_max,
                       bool trusted, void (*wake)(void *), void *user)
 {
-    *m = (kvi_mailbox){.base = {deliver, unreachable},
+    *m = (kvi_mailbox){.base = {deliver, unreachable, connect_failed},
                        .mem = mem,
                        .message_max = message_max,
                        .bytes_max = bytes_max,

@@ -10,6 +10,8 @@
  *    dropped, because missing heartbeats show the same a little later.
  * 3. A message is kept with the address that the transport named, and with whether the transport
  *    has authenticated the peer.
+ * 4. A report of kv_connect_failed() waits among the messages. It is dropped if the mailbox is
+ *    full, because the next attempt to connect repeats it.
  */
 #ifndef KVI_NODE_MAILBOX_H
 #define KVI_NODE_MAILBOX_H
@@ -30,6 +32,7 @@
 typedef struct kvi_mail {
     kvi_list link;
     bool proved;   /* the transport has authenticated the peer */
+    int failure;   /* not 0: the err of kv_connect_failed(); bytes is its text, with a NUL */
     char *address; /* "": unknown */
     kvi_slice bytes;
 } kvi_mail;

@@ -117,7 +117,13 @@ static bool receive(kvi_node *n)
         kvi_mail *mail = KVI_LIST_FIRST(&mails, kvi_mail, link);
 
         kvi_list_remove(&mail->link);
-        kvi_node_receive(n, mail);
+        if (mail->failure) {
+            kvi_membership_connect_failed(&n->membership, mail->address, mail->failure,
+                                          (const char *)mail->bytes.data);
+        } else {
+            kvi_membership_heard(&n->membership, mail->address);
+            kvi_node_receive(n, mail);
+        }
         kvi_mail_free(mail, n->mailbox.mem);
     }
     return true;

@@ -56,7 +56,8 @@ Test(membership_membership, nodes_join_through_any_member)
     n->seeds[1] = "m1"; /* not a voter */
     n->seed_count = 2;
     nodes_open(n, 2);
-    cr_assert_str_eq(kvi_node_joining_detail(n->m[2].node), "no seed has answered yet");
+    cr_assert_str_eq(kvi_node_joining_detail(n->m[2].node),
+                     "no seed has answered yet: no answer from \"nowhere\"");
     nodes_run(n, 3000);
     for (unsigned i = 0; i < 3; i++) {
         cr_assert_eq(nodes_epoch(n, i), 3, "node %u", i);

@@ -37,7 +37,7 @@ static void lose_it(struct kv_inbox *inbox, const char *address)
 
 Test(node_inbox, forwards_messages_and_returns_the_result_of_the_store)
 {
-    catcher c = {.inbox = {catch_it, lose_it}, .answer = KV_EBUSY};
+    catcher c = {.inbox = {.deliver = catch_it, .unreachable = lose_it}, .answer = KV_EBUSY};
     kv_peer from = KV_PEER_INIT;
     char message[3] = "abc";
 
@@ -50,7 +50,7 @@ Test(node_inbox, forwards_messages_and_returns_the_result_of_the_store)
 
 Test(node_inbox, arguments_are_checked)
 {
-    catcher c = {.inbox = {catch_it, lose_it}};
+    catcher c = {.inbox = {.deliver = catch_it, .unreachable = lose_it}};
     const kv_peer good = KV_PEER_INIT;
     kv_peer bad = good;
 
@@ -73,7 +73,7 @@ Test(node_inbox, arguments_are_checked)
 
 Test(node_inbox, unreachable_peer_is_reported)
 {
-    catcher c = {.inbox = {catch_it, lose_it}};
+    catcher c = {.inbox = {.deliver = catch_it, .unreachable = lose_it}};
     char longest[257];
 
     cr_assert_eq(kv_unreachable(&c.inbox, "there"), KV_OK);
@@ -90,6 +90,35 @@ Test(node_inbox, unreachable_peer_is_reported)
     cr_assert_eq(kv_unreachable(&c.inbox, longest), KV_OK);
     c.inbox.unreachable = NULL; /* the function is optional */
     cr_assert_eq(kv_unreachable(&c.inbox, "there"), KV_OK);
+}
+
+static void fail_it(struct kv_inbox *inbox, const char *address, int err, const char *why)
+{
+    catcher *c = (catcher *)inbox;
+
+    c->count++;
+    c->lost = address;
+    c->answer = err;
+    c->message = why;
+}
+
+Test(node_inbox, cause_of_a_failed_connection_is_checked_and_reported)
+{
+    catcher c = {.inbox = {.connect_failed = fail_it}};
+
+    cr_assert_eq(kv_connect_failed(NULL, "there", KV_EACCES, "why"), KV_EINVAL);
+    cr_assert_eq(kv_connect_failed(&c.inbox, NULL, KV_EACCES, "why"), KV_EINVAL);
+    cr_assert_eq(kv_connect_failed(&c.inbox, "", KV_EACCES, "why"), KV_EINVAL);
+    cr_assert_eq(kv_connect_failed(&c.inbox, "there", KV_OK, "why"), KV_EINVAL);
+    cr_assert_eq(kv_connect_failed(&c.inbox, "there", KV_EIO, "why"), KV_EINVAL);
+    cr_assert_eq(kv_connect_failed(&c.inbox, "there", KV_EACCES, NULL), KV_EINVAL);
+    cr_assert_eq(c.count, 0);
+    cr_assert_eq(kv_connect_failed(&c.inbox, "there", KV_EACCES, "why"), KV_OK);
+    cr_assert_str_eq(c.lost, "there");
+    cr_assert_eq(c.answer, KV_EACCES);
+    cr_assert_str_eq(c.message, "why");
+    c.inbox.connect_failed = NULL; /* the function is optional */
+    cr_assert_eq(kv_connect_failed(&c.inbox, "there", KV_EINVAL, ""), KV_OK);
 }
 
 Test(node_inbox, a_transport_explains_itself)
