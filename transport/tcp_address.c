@@ -154,6 +154,15 @@ void kvi_tcp_sockaddr_text(const union kvi_tcp_sockaddr *number, char out[KVI_TC
     }
 }
 
+static bool is_among(const union kvi_tcp_sockaddr *number, const union kvi_tcp_sockaddr *others,
+                     unsigned count)
+{
+    for (unsigned i = 0; i < count; i++)
+        if (kvi_tcp_sockaddr_equal(number, &others[i]))
+            return true;
+    return false;
+}
+
 unsigned kvi_tcp_sockaddrs_of(const struct addrinfo *found, uint16_t port,
                               union kvi_tcp_sockaddr *out)
 {
@@ -172,7 +181,7 @@ unsigned kvi_tcp_sockaddrs_of(const struct addrinfo *found, uint16_t port,
         } else {
             continue;
         }
-        count++;
+        count += !is_among(n, out, count);
     }
     return count;
 }

@@ -50,7 +50,8 @@ bool kvi_tcp_sockaddr_equal(const union kvi_tcp_sockaddr *a, const union kvi_tcp
 /** Writes the text that kvi_tcp_address_parse() accepts. */
 void kvi_tcp_sockaddr_text(const union kvi_tcp_sockaddr *number, char out[KVI_TCP_SOCKADDR_TEXT]);
 
-/** Copies at most KVI_TCP_SOCKADDRS_MAX results of a lookup, and returns their number. */
+/** Copies at most KVI_TCP_SOCKADDRS_MAX different results of a lookup, and returns their number. A
+ *  lookup repeats an address for each line of /etc/hosts that has it. */
 unsigned kvi_tcp_sockaddrs_of(const struct addrinfo *found, uint16_t port,
                               union kvi_tcp_sockaddr *out);
 

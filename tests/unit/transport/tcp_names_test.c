@@ -61,6 +61,20 @@ Test(transport_tcp_names, unanswered_lookups_delay_no_other, .fini = forget, .ti
     cr_assert(kvt_until_taken(b, 2));
 }
 
+Test(transport_tcp_names, repeated_address_of_a_name_counts_once, .fini = forget)
+{
+    struct kvt_end *a = kvt_end_open(NULL), *b;
+    char address[64];
+
+    kvt_name_is("twice.test", "127.0.0.1 127.0.0.2 127.0.0.1 127.0.0.1 127.0.0.3");
+    b = open_at("twice.test");
+    for (unsigned host = 1; host <= 3; host++) {
+        (void)snprintf(address, sizeof address, "127.0.0.%u%s", host, port_of(b));
+        cr_assert_eq(kvt_post(a, address, "x"), KV_OK);
+        cr_assert(kvt_until_taken(b, host));
+    }
+}
+
 Test(transport_tcp_names, another_node_comes_before_this_one, .fini = forget)
 {
     struct kvt_end *a = kvt_end_open(NULL), *b = kvt_end_new(NULL);
