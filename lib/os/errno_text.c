@@ -1,5 +1,8 @@
 /*
- * Separate from the files that define _GNU_SOURCE, which changes the type of strerror_r().
+ * The text of an errno; see the header for the contract.
+ *
+ * strerror_r() has two forms. With _GNU_SOURCE, which the amalgamation defines and a host's build
+ * may define, glibc returns the text and need not fill the buffer. POSIX returns 0 and fills it.
  */
 #include "os/errno_text.h"
 
@@ -22,9 +25,28 @@ static void append_way_out(int errnum, kvi_os_errno_text *to)
         (void)snprintf(to->text + len, left, "; close some, or raise the system's limit");
 }
 
+static const char *text_of_posix(int result, const char *buffer)
+{
+    return result == 0 ? buffer : NULL;
+}
+
+static const char *text_of_gnu(const char *result, const char *buffer)
+{
+    (void)buffer;
+    return result;
+}
+
 const char *kvi_os_errno_format(int errnum, kvi_os_errno_text *to)
 {
-    if (strerror_r(errnum, to->text, sizeof to->text) != 0)
+    char buffer[sizeof to->text];
+    /* The first call is not evaluated: its type selects the function. */
+    const char *text = _Generic(strerror_r(errnum, buffer, sizeof buffer), int
+                                : text_of_posix, default
+                                : text_of_gnu)(strerror_r(errnum, buffer, sizeof buffer), buffer);
+
+    if (text)
+        (void)snprintf(to->text, sizeof to->text, "%s", text);
+    else
         (void)snprintf(to->text, sizeof to->text, "errno %d", errnum);
     append_way_out(errnum, to);
     return to->text;
