@@ -76,6 +76,16 @@ typedef struct kvctl_command {
     X(get) \
     X(put) \
     X(delete) \
+    X(keygen) \
+    X(serve) \
+    X(status) \
+    X(explain) \
+    X(remove) \
+    X(replace) \
+    X(weight) \
+    X(zone) \
+    X(lose) \
+    X(abort) \
     /* the end */
 /* clang-format on */
 

@@ -1,0 +1,81 @@
+/*
+ * What the commands that operate a cluster share: its members, and the progress of its ring. The
+ * rules of kvctl.h hold.
+ */
+#ifndef KVCTL_CLUSTER_H
+#define KVCTL_CLUSTER_H
+
+#include "kvctl.h"
+
+#include <inttypes.h>
+
+#define KVCTL_ID "%016" PRIx64 /* a node or a plan, as in the log */
+
+/* --- Members (members.c) ------------------------------------------------------------------- */
+
+typedef struct kvctl_members {
+    kv_member *at;
+    size_t count;
+} kvctl_members;
+
+/** Replaces the list, which starts as {0}, by the members that db knows now. The caller frees
+ *  members->at, also after a failure. */
+int kvctl_list_members(kv *db, kvctl_members *members);
+
+/** Returns NULL if no member has this id. */
+const kv_member *kvctl_member_with(const kvctl_members *members, uint64_t node);
+
+/** The member that an address stands for if several have it, as after a lost disk. */
+typedef enum kvctl_choice { KVCTL_ONLY_ONE, KVCTL_LIVING_ONE, KVCTL_SILENT_ONE } kvctl_choice;
+
+/** Finds the member whose id or address is name. *out points into members. */
+int kvctl_find_member(const kvctl_members *members, const char *name, kvctl_choice choice,
+                      const kv_member **out);
+
+/** Returns a word for a KV_MEMBER_… state. */
+const char *kvctl_state_name(uint8_t state);
+
+/** Prints the id and the address of a member to the standard output. */
+void kvctl_print_member(const kvctl_members *members, uint64_t node);
+
+/** Prints text and then spaces, up to width columns and two more, to the standard output. */
+void kvctl_print_cell(const char *text, size_t width);
+
+/** Returns an id as a string, because many readers of JSON round large numbers. 0 is null. */
+json_t *kvctl_json_id(uint64_t id);
+
+/** Returns an object with the id, address, state, zone, weight and partitions of a member. */
+json_t *kvctl_json_member(const kv_member *member);
+
+/* --- Asking and waiting (follow.c) --------------------------------------------------------- */
+
+/* clang-format off */
+#define KVCTL_CONSENT_OPTIONS \
+    {"yes", 'y', NULL, "do not ask"}, \
+    {"dry-run", 'n', NULL, "only show the plan"}
+#define KVCTL_CHANGE_OPTIONS \
+    KVCTL_CONSENT_OPTIONS, \
+    {"no-wait", 0, NULL, "do not wait until the data has moved"}
+/* clang-format on */
+
+/** Sets *go if the user wants the plan that was printed: by --yes, or at the terminal. Returns
+ *  KVCTL_NO if not, except with --dry-run. */
+int kvctl_confirm(const kvctl *ctl, bool *go);
+
+/** Returns the time of a monotonic clock. */
+uint64_t kvctl_now_ms(void);
+
+/** Sleeps for the time between two checks of a cluster. */
+void kvctl_pause(void);
+
+/** The state of a loop that follows the ring. It starts as {0}. */
+typedef struct kvctl_follower {
+    kv_ring_status ring;
+    uint64_t stuck_since_ms; /* since then, the same member has delayed the same stage */
+    bool reason_shown;
+} kvctl_follower;
+
+/** Updates f->ring and the progress bar. Prints the reason of a long wait, once. */
+int kvctl_follow(kv *db, kvctl_follower *f);
+
+#endif

@@ -1,0 +1,189 @@
+/*
+ * kvctl lose and abort: the two ways to end a cluster's wait for a node. Each shows first what it
+ * gives up.
+ */
+#include "cluster.h"
+
+#include <stdlib.h>
+
+#define LOSS_KNOWN_MS 10000 /* longest wait until this client has the ring with the loss */
+
+typedef struct loss {
+    kv *db;
+    kvctl_members members;
+    uint64_t nodes[KV_RING_CHANGES_MAX];
+    size_t count;
+} loss;
+
+static int choose(const kvctl *ctl, loss *l)
+{
+    for (int i = 0; i < ctl->argument_count; i++) {
+        const kv_member *m;
+        int code = kvctl_find_member(&l->members, ctl->arguments[i], KVCTL_SILENT_ONE, &m);
+
+        if (code != KVCTL_OK)
+            return code;
+        if (m->state == KV_MEMBER_ALIVE)
+            return kvctl_fail(KVCTL_UNAVAILABLE,
+                              "node " KVCTL_ID " at %s is not lost: it answers, or did a moment "
+                              "ago; kvctl remove takes out a running node",
+                              m->node, m->address);
+        l->nodes[l->count++] = m->node;
+    }
+    return KVCTL_OK;
+}
+
+static void print_loss(const kvctl *ctl, const loss *l)
+{
+    for (size_t i = 0; i < l->count; i++) {
+        const kv_member *m = kvctl_member_with(&l->members, l->nodes[i]);
+
+        if (ctl->json) {
+            kvctl_print_json(kvctl_json_member(m));
+            continue;
+        }
+        fputs("Declare ", stdout);
+        kvctl_print_member(&l->members, m->node);
+        printf(" lost. It is %s, and owns %" PRIu32 " partitions.\n", kvctl_state_name(m->state),
+               m->partitions);
+        if (m->partitions > 0)
+            puts("Its keys have one replica fewer until it is removed or replaced.");
+    }
+    if (!ctl->json)
+        puts("Data that only a lost node has is given up. This cannot be undone.");
+}
+
+static bool is_known(const loss *l)
+{
+    for (size_t i = 0; i < l->count; i++) {
+        const kv_member *m = kvctl_member_with(&l->members, l->nodes[i]);
+
+        if (m && m->state != KV_MEMBER_LOST)
+            return false;
+    }
+    return true;
+}
+
+/** Returns whether a plan can end: it waits for every member that is not lost. */
+static bool all_others_answer(const loss *l)
+{
+    for (size_t i = 0; i < l->members.count; i++)
+        if (l->members.at[i].state == KV_MEMBER_DEAD)
+            return false;
+    return true;
+}
+
+/** Waits for the plans that the lost nodes have held up, and names the next step. */
+static int await_effect(loss *l)
+{
+    uint64_t begin_ms = kvctl_now_ms();
+    kvctl_follower f = {0};
+    int code;
+
+    while ((code = kvctl_list_members(l->db, &l->members)) == KVCTL_OK && !is_known(l) &&
+           kvctl_now_ms() - begin_ms < LOSS_KNOWN_MS)
+        kvctl_pause();
+    while (code == KVCTL_OK && all_others_answer(l) && f.ring.stage != KV_RING_SETTLED) {
+        kvctl_pause();
+        code = kvctl_follow(l->db, &f);
+        if (code == KVCTL_OK)
+            code = kvctl_list_members(l->db, &l->members);
+    }
+    for (size_t i = 0; code == KVCTL_OK && i < l->count; i++) {
+        const kv_member *m = kvctl_member_with(&l->members, l->nodes[i]);
+
+        kvctl_note("node " KVCTL_ID " is lost%s", l->nodes[i],
+                   m && m->weight > 0 ? "; go on with kvctl replace or kvctl remove" : "");
+    }
+    return code;
+}
+
+static int declare(const loss *l, uint64_t node)
+{
+    int err = kv_ring_lose(l->db, node, NULL);
+    int code = kvctl_check(err, "declare node " KVCTL_ID " lost", node);
+
+    if (err == KV_EUNAVAILABLE)
+        kvctl_note("if most nodes are gone for good, restart the others with kvctl serve --lost");
+    return code;
+}
+
+static int run_lose(kvctl *ctl)
+{
+    loss l = {0};
+    bool go = false;
+    int code = kvctl_open(ctl, KVCTL_WRITE, &l.db);
+
+    if (code == KVCTL_OK)
+        code = kvctl_list_members(l.db, &l.members);
+    if (code == KVCTL_OK)
+        code = choose(ctl, &l);
+    if (code == KVCTL_OK) {
+        print_loss(ctl, &l);
+        code = kvctl_confirm(ctl, &go);
+    }
+    for (size_t i = 0; go && code == KVCTL_OK && i < l.count; i++)
+        code = declare(&l, l.nodes[i]);
+    if (go && code == KVCTL_OK && !kvctl_value(ctl, "no-wait"))
+        code = await_effect(&l);
+    free(l.members.at);
+    return code;
+}
+
+static int run_abort(kvctl *ctl)
+{
+    kvctl_follower f = {0};
+    const kv_ring_status *r = &f.ring;
+    bool go;
+    kv *db;
+    int code = kvctl_open(ctl, KVCTL_WRITE, &db);
+
+    if (code == KVCTL_OK)
+        code = kvctl_follow(db, &f);
+    if (code != KVCTL_OK)
+        return code;
+    kvctl_progress_end();
+    if (r->stage != KV_RING_MOVING)
+        return kvctl_fail(KVCTL_NO, r->stage == KV_RING_TURNED
+                                        ? "it is too late to abort: the new owners are in use"
+                                        : "no plan is in progress");
+    if (ctl->json)
+        kvctl_print_json(json_pack("{so sI sI}", "id", kvctl_json_id(r->plan), "partitions",
+                                   (json_int_t)r->partitions, "partitions_moved",
+                                   (json_int_t)r->partitions_moved));
+    else
+        printf("Abort plan " KVCTL_ID ", which has copied %" PRIu64 " of %" PRIu64
+               " partitions. All data stays with its old owners.\n",
+               r->plan, r->partitions_moved, r->partitions);
+    code = kvctl_confirm(ctl, &go);
+    return go ? kvctl_check(kv_ring_abort(db, r->plan, NULL), "abort the plan") : code;
+}
+
+static const kvctl_option LOSE_OPTIONS[] = {KVCTL_CHANGE_OPTIONS, {0}};
+static const kvctl_option ABORT_OPTIONS[] = {KVCTL_CONSENT_OPTIONS, {0}};
+
+const kvctl_command kvctl_lose_command = {
+    .name = "lose",
+    .summary = "declare that nodes are gone for good, with their data",
+    .arguments = "NODE...",
+    .min_arguments = 1,
+    .max_arguments = KV_RING_CHANGES_MAX,
+    .shared = KVCTL_CLUSTER,
+    .options = LOSE_OPTIONS,
+    .help = "Declares nodes lost, so that the cluster no longer waits for them. Do this after a\n"
+            "lost disk, and never to a node that can be started again. A node is named by its id\n"
+            "or address. If a new node has taken the address, it stands for the old one.\n",
+    .examples = "kvctl lose 10.0.0.3:7000\n",
+    .run = run_lose,
+};
+
+const kvctl_command kvctl_abort_command = {
+    .name = "abort",
+    .summary = "abort the plan in progress",
+    .shared = KVCTL_CLUSTER,
+    .options = ABORT_OPTIONS,
+    .help = "Aborts the change of the ring that is in progress, unless the new owners are in use\n"
+            "already. A node whose join is aborted has no data until kvctl weight gives it some.\n",
+    .examples = "kvctl abort --yes\n",
+    .run = run_abort,
+};

@@ -1,0 +1,25 @@
+/*
+ * The parts of kvctl serve. The rules of kvctl.h hold.
+ */
+#ifndef KVCTL_SERVE_H
+#define KVCTL_SERVE_H
+
+#include "kvctl.h"
+
+/** Adds the options in a file of JSON to ctl, except those that the command line has. */
+int kvctl_read_config(kvctl *ctl, const char *path);
+
+/** The log of a node, on the standard error. */
+typedef struct kvctl_node_log {
+    int level; /* KV_LOG_…: the last one that is printed */
+    bool json;
+    bool journal; /* systemd reads the lines, and adds their time */
+} kvctl_node_log;
+
+/** Sets up the log from --log-level, --log-requests and --json. */
+int kvctl_node_log_init(kvctl_node_log *log, const kvctl *ctl);
+
+/** Prints an event as one line. Any thread. */
+void kvctl_node_log_write(const kvctl_node_log *log, int level, const char *message);
+
+#endif

@@ -1,0 +1,176 @@
+/*
+ * kvctl status: shows the members and the ring, and says whether the cluster is healthy.
+ */
+#include "cluster.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+typedef struct view {
+    kvctl_members members;
+    kvctl_follower follower;
+    char problem[512]; /* the first reason why the cluster is not healthy; empty: it is */
+} view;
+
+static const char *stage_name(uint8_t stage)
+{
+    return stage == KV_RING_SETTLED   ? "settled"
+           : stage == KV_RING_WAITING ? "waiting"
+           : stage == KV_RING_MOVING  ? "moving"
+                                      : "turned";
+}
+
+static const char *remedy_for(const kv_member *m)
+{
+    if (m->state == KV_MEMBER_LOST)
+        return ": see kvctl remove and kvctl replace";
+    return m->state == KV_MEMBER_DEAD ? ": start it, or see kvctl lose" : "";
+}
+
+static void judge(view *v)
+{
+    v->problem[0] = '\0';
+    for (size_t i = 0; i < v->members.count && !v->problem[0]; i++) {
+        const kv_member *m = &v->members.at[i];
+
+        if (m->state != KV_MEMBER_ALIVE)
+            snprintf(v->problem, sizeof v->problem, "node " KVCTL_ID " at %s is %s%s", m->node,
+                     m->address, kvctl_state_name(m->state), remedy_for(m));
+    }
+    if (!v->problem[0] && v->follower.ring.stage != KV_RING_SETTLED)
+        snprintf(v->problem, sizeof v->problem, "the ring is changing");
+}
+
+static int look(kv *db, view *v)
+{
+    int code = kvctl_follow(db, &v->follower);
+
+    if (code == KVCTL_OK)
+        code = kvctl_list_members(db, &v->members);
+    judge(v);
+    return code;
+}
+
+static int by_address(const void *left, const void *right)
+{
+    const kv_member *a = left, *b = right;
+    int order = strcmp(a->address, b->address);
+
+    return order ? order : (a->node > b->node) - (a->node < b->node);
+}
+
+static void print_members(const view *v)
+{
+    size_t address_width = strlen("ADDRESS"), zone_width = strlen("ZONE");
+    uint32_t all = v->follower.ring.ring_partitions;
+
+    for (size_t i = 0; i < v->members.count; i++) {
+        const kv_member *m = &v->members.at[i];
+
+        address_width = strlen(m->address) > address_width ? strlen(m->address) : address_width;
+        zone_width = strlen(m->zone) > zone_width ? strlen(m->zone) : zone_width;
+    }
+    printf("%-16s  %-*s  %-7s  %-*s  WEIGHT   SHARE\n", "NODE", (int)address_width, "ADDRESS",
+           "STATE", (int)zone_width, "ZONE");
+    for (size_t i = 0; i < v->members.count; i++) {
+        const kv_member *m = &v->members.at[i];
+
+        printf(KVCTL_ID "  ", m->node);
+        kvctl_print_cell(m->address, address_width);
+        printf("%-7s  ", kvctl_state_name(m->state));
+        kvctl_print_cell(m->zone[0] ? m->zone : "-", zone_width);
+        printf("%6u  %5.1f%%\n", (unsigned)m->weight, all ? 100.0 * m->partitions / all : 0.0);
+    }
+}
+
+static void print_text(const view *v)
+{
+    const kv_ring_status *r = &v->follower.ring;
+
+    print_members(v);
+    printf("\nRing: %s, epoch %" PRIu64 ", %" PRIu32 " partitions\n", stage_name(r->stage),
+           r->epoch, r->ring_partitions);
+    if (r->stage == KV_RING_MOVING || r->stage == KV_RING_TURNED)
+        printf("Plan " KVCTL_ID ": %" PRIu64 " of %" PRIu64 " partitions moved, %s of %s\n",
+               r->plan, r->partitions_moved, r->partitions, kvctl_bytes(r->bytes_moved).text,
+               kvctl_bytes(r->bytes).text);
+    if (r->stage != KV_RING_SETTLED && r->why[0]) {
+        fputs("Waits: ", stdout);
+        kvctl_print_text(stdout, r->why);
+        putchar('\n');
+    }
+    fputs(v->problem[0] ? "Not healthy: " : "Healthy", stdout);
+    kvctl_print_text(stdout, v->problem);
+    putchar('\n');
+}
+
+static void print_json(const view *v)
+{
+    const kv_ring_status *r = &v->follower.ring;
+    json_t *members = json_array(), *all = json_pack("{sb}", "healthy", !v->problem[0]);
+    json_t *ring = json_pack("{ss sI sI}", "stage", stage_name(r->stage), "epoch",
+                             (json_int_t)r->epoch, "partitions", (json_int_t)r->ring_partitions);
+
+    if (r->stage != KV_RING_SETTLED) {
+        json_t *plan = json_pack(
+            "{so sI sI sI sI so}", "id", kvctl_json_id(r->stage == KV_RING_WAITING ? 0 : r->plan),
+            "partitions", (json_int_t)r->partitions, "partitions_moved",
+            (json_int_t)r->partitions_moved, "bytes", (json_int_t)r->bytes, "bytes_moved",
+            (json_int_t)r->bytes_moved, "waits_for", kvctl_json_id(r->waits_for));
+
+        kvctl_json_set_bytes(plan, "why", r->why, strlen(r->why));
+        json_object_set_new(ring, "plan", plan);
+    }
+    for (size_t i = 0; i < v->members.count; i++)
+        json_array_append_new(members, kvctl_json_member(&v->members.at[i]));
+    if (v->problem[0])
+        kvctl_json_set_bytes(all, "why", v->problem, strlen(v->problem));
+    json_object_set_new(all, "ring", ring);
+    json_object_set_new(all, "members", members);
+    kvctl_print_json(all);
+}
+
+static int run(kvctl *ctl)
+{
+    uint64_t wait_ms = 0, begin_ms = kvctl_now_ms();
+    view v = {0};
+    kv *db;
+    int code = kvctl_duration(ctl, "wait", UINT32_MAX, &wait_ms);
+
+    /* The nodes may still be starting. */
+    if (code == KVCTL_OK && wait_ms > 0 && !kvctl_value(ctl, "timeout"))
+        code = kvctl_add_value(ctl, "timeout", kvctl_value(ctl, "wait"));
+    if (code == KVCTL_OK)
+        code = kvctl_open(ctl, KVCTL_READ, &db);
+    if (code != KVCTL_OK)
+        return code;
+    while ((code = look(db, &v)) == KVCTL_OK && v.problem[0] && kvctl_now_ms() - begin_ms < wait_ms)
+        kvctl_pause();
+    kvctl_progress_end();
+    if (code == KVCTL_OK) {
+        if (v.members.count > 1)
+            qsort(v.members.at, v.members.count, sizeof *v.members.at, by_address);
+        (ctl->json ? print_json : print_text)(&v);
+        code = v.problem[0] ? KVCTL_NO : KVCTL_OK;
+    }
+    free(v.members.at);
+    return code;
+}
+
+static const kvctl_option OPTIONS[] = {
+    {"wait", 'w', "DURATION", "first wait at most this long until the cluster is healthy"},
+    {0},
+};
+
+const kvctl_command kvctl_status_command = {
+    .name = "status",
+    .summary = "show the members, the ring and the health of a cluster",
+    .shared = KVCTL_CLUSTER,
+    .options = OPTIONS,
+    .help = "Lists the members with their share of the ring, and shows the plan in progress. The\n"
+            "exit code is 1 if the cluster is not healthy; the last line then says why.\n",
+    .examples = "export KVCTL_SEEDS=10.0.0.1:7000 KVCTL_KEY_FILE=cluster.key\n"
+                "kvctl status\n"
+                "kvctl status --wait 10m    # follow a join\n",
+    .run = run,
+};

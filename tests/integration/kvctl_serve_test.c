@@ -1,0 +1,90 @@
+/*
+ * kvctl keygen and serve: keys, options, the file of options, signals and the log.
+ */
+#include "integration/kvctl_nodes.h"
+
+#include <signal.h>
+
+#define TEST(name) Test(kvctl_serve, name, .init = kvt_nodes_begin, .fini = kvt_nodes_end)
+
+#define SERVE "kvctl serve -d n1 -l $A1 --key-file cluster.key "
+
+TEST(keygen_makes_a_private_new_key_and_replaces_no_file)
+{
+    PRINTS("600 65\n", "umask 0; kvctl keygen a && stat -c '%%a %%s' a && cp a before");
+    EXITS(3, "cannot create a", "kvctl keygen a");
+    EXITS(3, "cannot create missing/a", "kvctl keygen missing/a");
+    PRINTS("3\n", "cmp a before && kvctl keygen b && kvctl keygen >c &&"
+                  " sort -u a b c | grep -c '^[0-9a-f]\\{64\\}$'");
+}
+
+TEST(wrong_options_are_named_and_create_nothing)
+{
+    kvt_nodes_keygen();
+    EXITS(2, "needs --dir and --listen", "KVCTL_DIR=n1 kvctl serve -l $A1");
+    EXITS(2, "needs --key-file", "KVCTL_KEY_FILE=cluster.key kvctl serve -d n1 -l $A1");
+    EXITS(2, "not a number from 1 to 8", SERVE "--replicas 9");
+    EXITS(2, "not disk or os", SERVE "--durability none");
+    EXITS(2, "not error, warn", SERVE "--log-level loud");
+    EXITS(2, "exclude each other", SERVE "--restored --new-cluster");
+    EXITS(3, "cannot serve n1", SERVE "--restored");
+    EXITS(3, "cannot serve n1", SERVE "--new-cluster");
+    EXITS(3, "cannot serve n1", SERVE "--lost $A2");
+    EXITS(3, "cannot read none", SERVE "--config none");
+    PRINTS("cluster.key\n", "ls -A");
+}
+
+static void refuses_file(const char *text, const char *message)
+{
+    EXITS(2, message, "printf '%s' >f; " SERVE "-c f", text);
+}
+
+TEST(wrong_file_of_options_is_named_and_creates_nothing)
+{
+    refuses_file("", "f:1: ");
+    refuses_file("{\\n\"zone\": \"a\",\\n}", "f:3: ");
+    refuses_file("[]", "must be an object");
+    refuses_file("\\377\\376{\\0}\\0", "not text in UTF-8");
+    refuses_file("{\"zone\": \"a\", \"zone\": \"b\"}", "duplicate");
+    refuses_file("{\"sead\\\\u001b\": 1}", "\"sead\\x1b\" is not an option");
+    refuses_file("{\"create\": \"no\"}", "\"create\" must be true or false");
+    refuses_file("{\"zone\": [\"a\"]}", "\"zone\" must be a string");
+    refuses_file("{\"seeds\": [null]}", "\"seeds\" must be a string");
+    refuses_file("{\"restored\": true}", "\"restored\" is only for the command line");
+    EXITS(2, "more than 65536 bytes", "head -c 65537 /dev/zero >f; " SERVE "-c f");
+    PRINTS("f\n", "ls -A");
+}
+
+TEST(node_serves_from_a_file_and_the_command_line_wins)
+{
+    kvt_nodes_keygen();
+    PRINTS("",
+           "printf '\\357\\273\\277{\"dir\": \"n1\", \"listen\": \"%%s\", \"create\": true,\\r\\n"
+           "\"key-file\": \"cluster.key\", \"replicas\": 1, \"weight\": 70, \"zone\": \"file\","
+           "\"seeds\": [], \"log-requests\": false, \"json\": true}\\r\\n' $A1 >node.json");
+    kvt_node_start_bare(1, "--config node.json --zone \"$(printf 'a\\033b')\"");
+    PRINTS("alive a\\x1bb 70 100.0%\n",
+           K "k status --wait 60s | awk 'NR == 2 { print $3, $4, $5, $6 }'");
+    cr_assert_eq(kvt_node_stop(1, SIGTERM), 0);
+    PRINTS("\"level\":\"info\",\"message\":\"serve-ends reason=signal\"}\n",
+           "! grep -v '^{\"time\":\".*}$' n1.log && tail -n 1 n1.log | cut -d, -f2-");
+}
+
+TEST(sigterm_closes_the_store_in_order)
+{
+    kvt_nodes_serve(1);
+    PRINTS("", K "k put hello world");
+    EXITS(4, "cannot serve n1", "kvctl serve -d n1 -l $A2 --key-file cluster.key");
+    cr_assert_eq(kvt_node_stop(1, SIGTERM), 0);
+    PRINTS("info  serve-ends reason=signal\n", "tail -n 1 n1.log | cut -d' ' -f2-");
+    PRINTS("", "! grep -v '^[-0-9]*T[0-9:.]*Z \\(info \\|warn \\) [a-z-]*' n1.log");
+    PRINTS("world", "kvctl get -d n1 hello");
+}
+
+TEST(journal_gets_priorities_instead_of_times)
+{
+    kvt_nodes_keygen();
+    PRINTS("<6>serve-ends reason=signal\n",
+           AWAIT ": >log; JOURNAL_STREAM=$(stat -c %%d:%%i log) " SERVE "--create 2>log &"
+                 " await 'grep serve-begins log'; kill $!; wait $! && tail -n 1 log");
+}
