@@ -2,7 +2,8 @@
  * Internals of TLS, shared by its files only.
  *
  *   tcp_tls.c           the context: protocol settings, cluster key
- *   tcp_tls_pem.c       certificates and keys from files and memory
+ *   tcp_tls_text.c      texts from files and memory
+ *   tcp_tls_pem.c       certificates and their keys
  *   tcp_tls_session.c   one connection: handshake, reading, writing
  *   tcp_tls_stream.c    queues of ciphertext, and OpenSSL's access to them
  *   tcp_tls_identity.c  the identity of the peer
@@ -60,6 +61,22 @@ struct kvi_tls_session {
     uint64_t records;             /* written with the current key */
     char identity[KVI_TLS_IDENTITY_MAX + 1];
 };
+
+/* --- tcp_tls_text.c --- */
+
+struct kvi_tls_text {
+    const char *name; /* for error details: "kv_tls.ca" */
+    const char *file; /* NULL: the text is in memory */
+    kv_slice slice;
+    char *owned; /* the content of the file */
+    size_t owned_len;
+    char where[KVI_TLS_DETAIL_MAX / 2];
+};
+
+/** Reads the file, if there is one, and sets slice and where. Errors as for kvi_tls_new(). The text
+ *  must be closed also after a failure. */
+int kvi_tls_text_open(struct kvi_tls_text *t, const kv_allocator *memory);
+void kvi_tls_text_close(struct kvi_tls_text *t, const kv_allocator *memory);
 
 /* --- tcp_tls_pem.c --- */
 

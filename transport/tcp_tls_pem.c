@@ -3,8 +3,7 @@
  * peers will. So a certificate that peers would refuse is reported before the node starts to
  * listen.
  *
- * 1. No pass phrase is requested: an encrypted key is an error.
- * 2. The text of a file is wiped before its memory is freed.
+ * No pass phrase is requested: an encrypted key is an error.
  *
  * Runs on the thread of kvi_tls_new().
  */
@@ -12,107 +11,11 @@
 
 #ifdef KVI_TLS_BUILT
 
-#include <errno.h>
-#include <fcntl.h>
-#include <stdio.h>
-#include <string.h>
-#include <sys/stat.h>
-#include <unistd.h>
-
-#include <openssl/crypto.h>
 #include <openssl/err.h>
 #include <openssl/pem.h>
 #include <openssl/x509v3.h>
 
-#include "standard_fds.h"
-
-#define TEXT_MAX         ((size_t)1 << 20)
 #define CERTIFICATES_MAX 1024 /* in one text */
-
-/* One of the three PEM texts. */
-struct text {
-    const char *name; /* for error details: "kv_tls.ca" */
-    const char *file; /* NULL: the text is in memory */
-    kv_slice slice;
-    char *owned; /* the content of the file */
-    size_t owned_len;
-    char where[KVI_TLS_DETAIL_MAX / 2];
-};
-
-/* --- Texts ------------------------------------------------------------------------------------ */
-
-static int file_error(const char *where, int error)
-{
-    char reason[64];
-    int err = error == ENOENT || error == ENOTDIR  ? KV_ENOENT
-              : error == EACCES || error == EPERM  ? KV_EACCES
-              : error == EMFILE || error == ENFILE ? KV_EMFILE
-              : error == ENOMEM                    ? KV_ENOMEM
-                                                   : KV_EIO;
-
-    return kvi_tls_fail(err, "%s: %s", where, strerror_r(error, reason, sizeof reason));
-}
-
-static int read_all(struct text *t, int fd)
-{
-    size_t got = 0;
-
-    while (got < t->owned_len) {
-        ssize_t n = read(fd, t->owned + got, t->owned_len - got);
-        if (n < 0 && errno == EINTR)
-            continue;
-        if (n < 0)
-            return file_error(t->where, errno);
-        if (n == 0)
-            break;
-        got += (size_t)n;
-    }
-    t->slice = (kv_slice){t->owned, got};
-    return KV_OK;
-}
-
-static int read_file(struct text *t, const kv_allocator *memory)
-{
-    struct stat st;
-    int fd = KVI_TRANSPORT_NEW_FD(open(t->file, O_RDONLY | O_CLOEXEC | O_NOCTTY | O_NONBLOCK));
-    int err = KV_OK;
-
-    if (fd < 0)
-        return file_error(t->where, errno);
-    if (fstat(fd, &st))
-        err = file_error(t->where, errno);
-    else if (!S_ISREG(st.st_mode))
-        err = kvi_tls_fail(KV_EINVAL, "%s: not a regular file", t->where);
-    else if (st.st_size <= 0 || (uintmax_t)st.st_size > TEXT_MAX)
-        err = kvi_tls_fail(KV_EINVAL, "%s: empty, or over 1 MiB", t->where);
-    if (!err) {
-        t->owned_len = (size_t)st.st_size;
-        t->owned = kvi_tls_alloc(memory, t->owned_len);
-        err = t->owned ? read_all(t, fd) : kvi_tls_fail(KV_ENOMEM, "%s: out of memory", t->where);
-    }
-    close(fd);
-    return err;
-}
-
-static int text_open(struct text *t, const kv_allocator *memory)
-{
-    snprintf(t->where, sizeof t->where, t->file ? "%s_file \"%s\"" : "%s", t->name,
-             t->file ? t->file : "");
-    if (t->file)
-        return read_file(t, memory);
-    if (!t->slice.data || t->slice.len == 0)
-        return kvi_tls_fail(KV_EINVAL, "%s: neither a file nor a text is given", t->name);
-    if (t->slice.len > TEXT_MAX)
-        return kvi_tls_fail(KV_EINVAL, "%s: over 1 MiB", t->name);
-    return KV_OK;
-}
-
-static void text_close(struct text *t, const kv_allocator *memory)
-{
-    if (t->owned)
-        OPENSSL_cleanse(t->owned, t->owned_len);
-    kvi_tls_release(memory, t->owned);
-}
 
 /* --- PEM -------------------------------------------------------------------------------------- */
 
@@ -126,8 +29,8 @@ static int no_pass_phrase(char *out, int cap, int writing, void *asked)
 }
 
 /* Decodes the next certificate of a text. KV_ENOTFOUND: there are no more. */
-static int next_certificate(struct kvi_tls *t, const struct text *text, BIO *bio, unsigned number,
-                            X509 **out)
+static int next_certificate(struct kvi_tls *t, const struct kvi_tls_text *text, BIO *bio,
+                            unsigned number, X509 **out)
 {
     X509 *x = X509_new_ex(t->lib, NULL);
     bool asked = false;
@@ -152,7 +55,7 @@ static int next_certificate(struct kvi_tls *t, const struct text *text, BIO *bio
 }
 
 /* Passes each certificate of a text to `use`, which takes ownership. */
-static int each_certificate(struct kvi_tls *t, const struct text *text,
+static int each_certificate(struct kvi_tls *t, const struct kvi_tls_text *text,
                             int (*use)(struct kvi_tls *t, unsigned number, X509 *x))
 {
     BIO *bio = BIO_new_mem_buf(text->slice.data, (int)text->slice.len);
@@ -194,7 +97,7 @@ static int present(struct kvi_tls *t, unsigned number, X509 *x)
     return ok;
 }
 
-static int use_key(struct kvi_tls *t, const struct text *text)
+static int use_key(struct kvi_tls *t, const struct kvi_tls_text *text)
 {
     BIO *bio = BIO_new_mem_buf(text->slice.data, (int)text->slice.len);
     bool asked = false;
@@ -251,16 +154,16 @@ static int look(struct kvi_tls *t, int purpose)
 
 int kvi_tls_pem_use(struct kvi_tls *t, const kv_tls *tls)
 {
-    struct text ca = {"kv_tls.ca", tls->ca_file, tls->ca, NULL, 0, {0}};
-    struct text certificate = {
+    struct kvi_tls_text ca = {"kv_tls.ca", tls->ca_file, tls->ca, NULL, 0, {0}};
+    struct kvi_tls_text certificate = {
         "kv_tls.certificate", tls->certificate_file, tls->certificate, NULL, 0, {0}};
-    struct text key = {"kv_tls.key", tls->key_file, tls->key, NULL, 0, {0}};
-    int err = text_open(&ca, &t->memory);
+    struct kvi_tls_text key = {"kv_tls.key", tls->key_file, tls->key, NULL, 0, {0}};
+    int err = kvi_tls_text_open(&ca, &t->memory);
 
     if (!err)
-        err = text_open(&certificate, &t->memory);
+        err = kvi_tls_text_open(&certificate, &t->memory);
     if (!err)
-        err = text_open(&key, &t->memory);
+        err = kvi_tls_text_open(&key, &t->memory);
     if (!err)
         err = each_certificate(t, &ca, trust);
     if (!err)
@@ -271,9 +174,9 @@ int kvi_tls_pem_use(struct kvi_tls *t, const kv_tls *tls)
         err = look(t, X509_PURPOSE_SSL_SERVER);
     if (!err)
         err = look(t, X509_PURPOSE_SSL_CLIENT);
-    text_close(&ca, &t->memory);
-    text_close(&certificate, &t->memory);
-    text_close(&key, &t->memory);
+    kvi_tls_text_close(&ca, &t->memory);
+    kvi_tls_text_close(&certificate, &t->memory);
+    kvi_tls_text_close(&key, &t->memory);
     return err;
 }
 

@@ -1,0 +1,96 @@
+/*
+ * The text of a certificate or key, from a file or from memory.
+ *
+ * The text of a file is wiped before its memory is freed. Runs on the thread of the caller.
+ */
+#include "tcp_tls_impl.h"
+
+#ifdef KVI_TLS_BUILT
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <openssl/crypto.h>
+
+#include "standard_fds.h"
+
+#define TEXT_MAX ((size_t)1 << 20)
+
+static int file_error(const char *where, int error)
+{
+    char reason[64];
+    int err = error == ENOENT || error == ENOTDIR  ? KV_ENOENT
+              : error == EACCES || error == EPERM  ? KV_EACCES
+              : error == EMFILE || error == ENFILE ? KV_EMFILE
+              : error == ENOMEM                    ? KV_ENOMEM
+                                                   : KV_EIO;
+
+    return kvi_tls_fail(err, "%s: %s", where, strerror_r(error, reason, sizeof reason));
+}
+
+static int read_all(struct kvi_tls_text *t, int fd)
+{
+    size_t got = 0;
+
+    while (got < t->owned_len) {
+        ssize_t n = read(fd, t->owned + got, t->owned_len - got);
+        if (n < 0 && errno == EINTR)
+            continue;
+        if (n < 0)
+            return file_error(t->where, errno);
+        if (n == 0)
+            break;
+        got += (size_t)n;
+    }
+    t->slice = (kv_slice){t->owned, got};
+    return KV_OK;
+}
+
+static int read_file(struct kvi_tls_text *t, const kv_allocator *memory)
+{
+    struct stat st;
+    int fd = KVI_TRANSPORT_NEW_FD(open(t->file, O_RDONLY | O_CLOEXEC | O_NOCTTY | O_NONBLOCK));
+    int err = KV_OK;
+
+    if (fd < 0)
+        return file_error(t->where, errno);
+    if (fstat(fd, &st))
+        err = file_error(t->where, errno);
+    else if (!S_ISREG(st.st_mode))
+        err = kvi_tls_fail(KV_EINVAL, "%s: not a regular file", t->where);
+    else if (st.st_size <= 0 || (uintmax_t)st.st_size > TEXT_MAX)
+        err = kvi_tls_fail(KV_EINVAL, "%s: empty, or over 1 MiB", t->where);
+    if (!err) {
+        t->owned_len = (size_t)st.st_size;
+        t->owned = kvi_tls_alloc(memory, t->owned_len);
+        err = t->owned ? read_all(t, fd) : kvi_tls_fail(KV_ENOMEM, "%s: out of memory", t->where);
+    }
+    close(fd);
+    return err;
+}
+
+int kvi_tls_text_open(struct kvi_tls_text *t, const kv_allocator *memory)
+{
+    snprintf(t->where, sizeof t->where, t->file ? "%s_file \"%s\"" : "%s", t->name,
+             t->file ? t->file : "");
+    if (t->file)
+        return read_file(t, memory);
+    if (!t->slice.data || t->slice.len == 0)
+        return kvi_tls_fail(KV_EINVAL, "%s: neither a file nor a text is given", t->name);
+    if (t->slice.len > TEXT_MAX)
+        return kvi_tls_fail(KV_EINVAL, "%s: over 1 MiB", t->name);
+    return KV_OK;
+}
+
+void kvi_tls_text_close(struct kvi_tls_text *t, const kv_allocator *memory)
+{
+    if (t->owned)
+        OPENSSL_cleanse(t->owned, t->owned_len);
+    kvi_tls_release(memory, t->owned);
+}
+
+#endif
