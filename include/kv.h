@@ -586,6 +586,8 @@ typedef struct kv_options {
        move or replicas are repaired, mean bytes per second, at least 64 KiB; 0: none. It does not
        apply to hints, or to transfers that other nodes have started. */
     uint64_t transfer_rate;
+    /* Only for the default transport: see kv_tcp_options.cluster_key_file. */
+    const char *cluster_key_file;
 } kv_options;
 
 /* ------------------------------------------------------------------------------------------
@@ -1528,6 +1530,9 @@ KV_API void kv_close_on_fork(int fd, int yes);
  * Peers authenticate each other by TLS 1.3, either with certificates from the cluster's own
  * authority, or with the cluster's key. Without either, a node can listen only at a loopback
  * address, in plain text, and the store must be opened with KV_TRUSTED_NETWORK.
+ *
+ * The transport checks the files of certificates and keys every second, and takes up a change
+ * without a restart. kv_security(7) has the steps to replace a key or an authority.
  * -------------------------------------------------------------------------------------------- */
 
 /** Certificates as PEM text, each from a file, or from memory if the file is NULL. Every
@@ -1556,6 +1561,11 @@ typedef struct kv_tcp_options {
                                       a recorded handshake. Not together with tls */
     size_t queue_bytes; /* limit of the send queue to one peer; 0: the queues of all peers share
                                       a part of the store's memory (kv_host.memory) */
+    uint64_t reserved;  /* 0 */
+    /* A file with the cluster key, instead of cluster_key or tls; NULL: none. It has up to 8 keys,
+       one a line: the node connects with the first, and accepts all. A file that is not text is one
+       key. See kv_tcp_new(3). */
+    const char *cluster_key_file;
 } kv_tcp_options;
 
 /** Counters of a TCP transport since kv_tcp_new(). */
@@ -1940,7 +1950,7 @@ KV_API int kv_stat_at(const kv_statistics *stats, size_t index, kv_stat *stat);
 #define KV_OPTIONS_INIT                                          \
     {sizeof(kv_options), 0, 0, 0, 0, 0, 0, 0, {0}, 0,            \
      NULL, NULL, NULL, NULL, NULL, 0, 0,                         \
-     NULL, NULL, NULL, 0, NULL, 0, NULL, NULL, {NULL, 0}, 0, 0, 0, 0}
+     NULL, NULL, NULL, 0, NULL, 0, NULL, NULL, {NULL, 0}, 0, 0, 0, 0, NULL}
 #define KV_ALLOCATOR_INIT {sizeof(kv_allocator), 0, NULL, NULL, NULL, NULL}
 #define KV_POLICY_INIT    {sizeof(kv_policy), 0, 0, 0, 0, 0, 0, 0, {0}}
 #define KV_OP_INIT        {sizeof(kv_op), 0, 0, 0, 0, 0, 0, 0, {NULL, 0}, NULL}
@@ -1964,7 +1974,7 @@ KV_API int kv_stat_at(const kv_statistics *stats, size_t index, kv_stat *stat);
 #define KV_TLS_INIT \
     {sizeof(kv_tls), 0, NULL, NULL, NULL, {NULL, 0}, {NULL, 0}, {NULL, 0}}
 #define KV_TCP_OPTIONS_INIT \
-    {sizeof(kv_tcp_options), 0, NULL, NULL, NULL, {NULL, 0}, 0}
+    {sizeof(kv_tcp_options), 0, NULL, NULL, NULL, {NULL, 0}, 0, 0, NULL}
 #define KV_TCP_STATISTICS_INIT                           \
     {sizeof(kv_tcp_statistics), 0,                       \
      0, 0, 0, 0, 0, 0, 0, 0,    /* messages_sent */      \

@@ -27,6 +27,7 @@ static const struct kvi_tcp_limits default_limits = {
     .backoff_max_ms = 1000,
     .steady_ms = 1000,
     .accept_pause_ms = 100,
+    .credentials_ms = 1000,
     .intakes = 8192, /* 4,096 members and as many clients */
     .unproved = 64,
     .peers = 8192,
@@ -84,6 +85,7 @@ static void reset(kv_tcp *t, kv_inbox *inbox, const kv_host *host, const char *a
     t->hello_len = kvi_tcp_hello_write(t->hello, advertised);
     t->chance = (uv_hrtime() ^ (uint64_t)(uintptr_t)t) | 1;
     memset(t->notes, 0, sizeof t->notes);
+    kvi_tcp_credentials_start(t, advertised);
 }
 
 /* Chooses the address that peers are told: from the options, from the store, or the listen
@@ -150,6 +152,7 @@ static void check_deadlines(kv_tcp *t)
     if (t->now < t->due)
         return;
     t->due = KVI_TCP_NEVER;
+    kvi_tcp_credentials_check(t);
     kvi_tcp_listen_check(t);
     kvi_tcp_inbound_check(t);
     kvi_tcp_peers_check(t);
@@ -261,6 +264,11 @@ static int check_options(const kv_tcp_options *o, const kv_allocator *a)
                             o->advertise);
     if (o->tls && o->cluster_key.len > 0)
         return kv_fail(KV_EINVAL, "tls and cluster_key are both set: use only one of them");
+    if (o->cluster_key_file && (o->tls || o->cluster_key.len > 0))
+        return kvi_tcp_fail(KV_EINVAL, "%s and cluster_key_file are both set: use only one of them",
+                            o->tls ? "tls" : "cluster_key");
+    if (o->reserved != 0)
+        return kv_fail(KV_EINVAL, "kv_tcp_options.reserved must be 0");
     if (o->cluster_key.len > 0 && !o->cluster_key.data)
         return kv_fail(KV_EINVAL, "cluster_key has a length, but its data is NULL");
     if (o->queue_bytes > 0 && o->queue_bytes < KVI_TCP_QUEUE_MIN)
@@ -283,11 +291,13 @@ static int set_up(kv_tcp *t, const kv_tcp_options *o)
     t->scratch = kvi_tcp_alloc(t, KVI_TCP_SCRATCH);
     if (!t->scratch)
         return kv_fail(KV_ENOMEM, NULL);
-    if (!o->tls && o->cluster_key.len == 0)
+    if (!o->tls && o->cluster_key.len == 0 && !o->cluster_key_file)
         return KV_OK;
     t->cipher = kvi_tcp_alloc(t, KVI_TCP_CIPHER);
     if (!t->cipher)
         return kv_fail(KV_ENOMEM, NULL);
+    if (o->cluster_key_file)
+        return kvi_tls_new_with_key_file(&t->memory, o->cluster_key_file, &t->tls);
     return kvi_tls_new(&t->memory, o->tls, o->cluster_key, &t->tls);
 }
 

@@ -9,6 +9,7 @@
  *   tcp_resolve.c     looks up host names, on threads of its own
  *   tcp_connection.c  the bytes of one connection, with or without TLS; most system calls for it
  *   tcp_loop.c        libuv's event loop: waiting, wake-up, time
+ *   tcp_credentials.c checks keys and certificates from time to time
  *   tcp_stats.c       counters and log lines
  *   tcp_tls*.c        TLS without a socket; the other files know only tcp_tls.h
  *
@@ -65,6 +66,7 @@ struct kvi_tcp_limits {
     uint32_t backoff_min_ms, backoff_max_ms; /* pause between attempts to connect */
     uint32_t steady_ms;                      /* one that lasted this long resets the pause */
     uint32_t accept_pause_ms;                /* pause of accepting, if descriptors ran out */
+    uint32_t credentials_ms;                 /* between two checks of keys and certificates */
     uint32_t intakes, unproved; /* inbound connections: all, and those not authenticated yet */
     uint32_t peers;             /* addresses to send to that are remembered */
     size_t queue_bytes;         /* in the queue of one peer */
@@ -136,6 +138,10 @@ struct kv_tcp {
     uint8_t hello[KVI_TCP_HELLO_MAX];
     size_t hello_len;
 
+    /* tcp_credentials.c */
+    uint64_t credentials_at;            /* time of the next check */
+    struct kvi_tcp_address own_address; /* the advertised one; an empty host: none */
+
     /* tcp_loop.c */
     uv_loop_t loop;
     uv_async_t bell;
@@ -191,6 +197,12 @@ void kvi_tcp_note(kv_tcp *t, enum kvi_tcp_counter what, int level, const char *e
 int kvi_tcp_fail(int err, const char *fmt, ...) KVI_TCP_PRINTF(2, 3);
 /** Returns the text for an errno; static storage. */
 const char *kvi_tcp_errno_text(int error);
+
+/* --- tcp_credentials.c -------------------------------------------------------------------- */
+
+/** Logs certificates that end soon, and plans the first check. advertised NULL: no address. */
+void kvi_tcp_credentials_start(kv_tcp *t, const char *advertised);
+void kvi_tcp_credentials_check(kv_tcp *t);
 
 /* --- tcp_loop.c --------------------------------------------------------------------------- */
 

@@ -33,10 +33,12 @@
 
 #include <kv.h>
 #include <stdbool.h>
+#include <stdint.h>
 
 #define KVI_TLS_PENDING_MAX  ((size_t)256 << 10)
 #define KVI_TLS_IDENTITY_MAX 255
-#define KVI_TLS_KEY_MIN      16 /* length of a cluster key in bytes */
+#define KVI_TLS_NAME_MAX     160 /* of a subject in a message */
+#define KVI_TLS_KEY_MIN      16  /* length of a cluster key in bytes */
 #define KVI_TLS_KEY_MAX      256
 
 struct kvi_tls;
@@ -50,8 +52,36 @@ struct kvi_tls_session;
  *  a file cannot be read; KV_ENOMEM; KV_ENOTSUP. */
 int kvi_tls_new(const kv_allocator *memory, const kv_tls *tls, kv_slice cluster_key,
                 struct kvi_tls **out);
+/** Like kvi_tls_new(), with the cluster keys of a file (tcp_tls_key_file.h). */
+int kvi_tls_new_with_key_file(const kv_allocator *memory, const char *path, struct kvi_tls **out);
 /** Its sessions must be freed first. NULL is allowed. */
 void kvi_tls_free(struct kvi_tls *tls);
+
+/** Checks the context's files. A change is taken up by the second call that finds it, and holds for
+ *  new sessions. host: that of this node's address, which a new certificate must cover; NULL: none.
+ *  KV_OK: renewed. KV_ENOTFOUND: there is nothing to report. Other errors, as for kvi_tls_new():
+ *  the changed files are refused, and the context is unchanged. No other thread may use the context
+ *  or its sessions meanwhile. */
+int kvi_tls_renew(struct kvi_tls *tls, const char *host);
+
+struct kvi_tls_summary {
+    bool has_files;
+    unsigned keys, authorities; /* those that are accepted; one of the two is 0 */
+    const char *until; /* the end of this side's certificate; valid until the next renewal */
+};
+
+struct kvi_tls_summary kvi_tls_summary_of(const struct kvi_tls *tls);
+
+/** The end of a certificate. */
+struct kvi_tls_end {
+    int64_t at_s; /* seconds since 1970 */
+    bool of_authority;
+    char subject[KVI_TLS_NAME_MAX], until[32];
+};
+
+/** Returns an end in this side's chain that is near or past, and due to be reported at now_s; NULL:
+ *  there is no further one. Valid until the next renewal. One thread at a time may call this. */
+const struct kvi_tls_end *kvi_tls_end_to_report(struct kvi_tls *tls, int64_t now_s);
 
 /** client: this side has opened the connection. KV_ENOMEM. */
 int kvi_tls_session_new(struct kvi_tls *tls, bool client, struct kvi_tls_session **out);

@@ -67,7 +67,7 @@ size_t kvi_tls_name(const X509_NAME *name, char *out, size_t cap)
 
 /* --- Certificates ----------------------------------------------------------------------------- */
 
-static const char *moment(const ASN1_TIME *time, char out[32])
+const char *kvi_tls_moment(const ASN1_TIME *time, char out[32])
 {
     struct tm tm;
 
@@ -105,13 +105,13 @@ void kvi_tls_refusal(X509_STORE_CTX *ctx, const char *whose, char out[KVI_TLS_DE
     switch (x ? error : X509_V_ERR_UNSPECIFIED) {
     case X509_V_ERR_CERT_HAS_EXPIRED:
         snprintf(out, KVI_TLS_DETAIL_MAX, "%s%s certificate has expired (subject \"%s\", until %s)",
-                 whose, of, subject, moment(X509_get0_notAfter(x), when));
+                 whose, of, subject, kvi_tls_moment(X509_get0_notAfter(x), when));
         break;
     case X509_V_ERR_CERT_NOT_YET_VALID:
         snprintf(out, KVI_TLS_DETAIL_MAX,
                  "%s%s certificate is not valid yet, or this machine's clock is wrong (subject "
                  "\"%s\", from %s)",
-                 whose, of, subject, moment(X509_get0_notBefore(x), when));
+                 whose, of, subject, kvi_tls_moment(X509_get0_notBefore(x), when));
         break;
     case X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT:
     case X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY:

@@ -1,9 +1,13 @@
 /*
  * Internals of TLS, shared by its files only.
  *
- *   tcp_tls.c           the context: protocol settings, cluster key
+ *   tcp_tls.c           the context: protocol settings
+ *   tcp_tls_key.c       cluster keys
+ *   tcp_tls_key_file.c  the format of a file with cluster keys
  *   tcp_tls_text.c      texts from files and memory
  *   tcp_tls_pem.c       certificates and their keys
+ *   tcp_tls_renew.c     takes up changed files
+ *   tcp_tls_expiry.c    certificates that end
  *   tcp_tls_session.c   one connection: handshake, reading, writing
  *   tcp_tls_stream.c    queues of ciphertext, and OpenSSL's access to them
  *   tcp_tls_identity.c  the identity of the peer
@@ -13,6 +17,7 @@
 #define KVI_TCP_TLS_IMPL_H
 
 #include "tcp_tls.h"
+#include "tcp_tls_key_file.h"
 
 #if !defined(KV_WITHOUT_TLS) && !defined(KV_WITHOUT_TCP)
 #define KVI_TLS_BUILT 1
@@ -21,21 +26,44 @@
 #include <stdint.h>
 
 #define KVI_TLS_DETAIL_MAX 512 /* kv_fail() truncates to this length */
-#define KVI_TLS_NAME_MAX   160 /* of a subject in an error detail */
 #define KVI_TLS_PSK_LEN    32  /* the length of a SHA-256 digest, as the cipher suite requires */
 #define KVI_TLS_VERIFY_MAX 8   /* certificates between a node's and the root */
+#define KVI_TLS_CHAIN_MAX  (KVI_TLS_VERIFY_MAX + 2)
+#define KVI_TLS_TEXT_MAX   ((size_t)1 << 20)
+
+/* OpenSSL requires the session's context id to match, though no session is stored. */
+#define KVI_TLS_SESSION_CONTEXT "libkv"
 
 /* After this many records a new traffic key is derived (RFC 8446, 5.5 allows 2^24.5 records of full
  * length with AES-GCM). */
 #define KVI_TLS_RECORDS_PER_KEY ((uint64_t)1 << 23)
 
+/* A cluster key, in the forms that a handshake needs. */
+struct kvi_tls_key {
+    unsigned char psk[KVI_TLS_PSK_LEN];
+    unsigned char binder_key[KVI_TLS_PSK_LEN];
+};
+
+/* The term of a certificate in this side's chain. */
+struct kvi_tls_term {
+    struct kvi_tls_end end;
+    int64_t notice_s; /* when reports begin */
+    int64_t next_s;   /* when the pause after the last report ends */
+};
+
 struct kvi_tls {
     kv_allocator memory;
     OSSL_LIB_CTX *lib;
-    SSL_CTX *ssl;
     BIO_METHOD *stream;
     bool by_key;
-    unsigned char psk[KVI_TLS_PSK_LEN]; /* used if by_key */
+    struct kvi_tls_source *source; /* NULL: nothing is from a file */
+    uint64_t generation;           /* counts renewals */
+
+    /* Set by kvi_tls_load(): */
+    SSL_CTX *ssl;
+    struct kvi_tls_key keys[KVI_TLS_KEYS_MAX];
+    struct kvi_tls_term terms[KVI_TLS_CHAIN_MAX]; /* this side's certificate is the first */
+    unsigned key_count, term_count, authority_count;
 };
 
 /* A byte queue: data[start, end). Holds at most KVI_TLS_PENDING_MAX bytes. Memory is allocated for
@@ -60,7 +88,35 @@ struct kvi_tls_session {
     char why[KVI_TLS_DETAIL_MAX]; /* detail of that error; empty: only OpenSSL's text is known */
     uint64_t records;             /* written with the current key */
     char identity[KVI_TLS_IDENTITY_MAX + 1];
+    /* The context's generation when the session was created; for a server, when it last accepted
+     * the peer. */
+    uint64_t generation;
+    unsigned char psk[KVI_TLS_PSK_LEN]; /* by_key: the key of this session */
 };
+
+/* --- tcp_tls.c --- */
+
+/** Creates t->ssl, with the certificates of tls or, if that is NULL, with cluster keys. The caller
+ *  frees t->ssl, also after a failure. Errors as for kvi_tls_new(). */
+int kvi_tls_load(struct kvi_tls *t, const kv_tls *tls, kv_slice key, const char *key_file);
+
+/* --- tcp_tls_key.c --- */
+
+/** Puts the keys of the file into the context, or key if file is NULL. */
+int kvi_tls_key_use(struct kvi_tls *t, kv_slice key, const char *file);
+bool kvi_tls_key_is_accepted(const struct kvi_tls *t, const unsigned char psk[KVI_TLS_PSK_LEN]);
+
+/* --- tcp_tls_renew.c --- */
+
+/** Sets t->source if there are files. Must precede their first reading, so that no change is
+ *  missed. KV_ENOMEM. */
+int kvi_tls_source_new(struct kvi_tls *t, const kv_tls *tls, const char *key_file);
+void kvi_tls_source_free(struct kvi_tls *t);
+
+/* --- tcp_tls_expiry.c --- */
+
+/** Sets t->terms from this side's verified chain. */
+void kvi_tls_expiry_note(struct kvi_tls *t, STACK_OF(X509) * chain);
 
 /* --- tcp_tls_text.c --- */
 
@@ -83,6 +139,9 @@ void kvi_tls_text_close(struct kvi_tls_text *t, const kv_allocator *memory);
 /** Puts certificates and key into the context, and checks that peers will accept them. Errors as
  *  for kvi_tls_new(). */
 int kvi_tls_pem_use(struct kvi_tls *t, const kv_tls *tls);
+/** Returns true if an authority of the context has signed the certificate, whether or not it has
+ *  expired. chain: intermediate certificates, or NULL. */
+bool kvi_tls_pem_is_trusted(const struct kvi_tls *t, X509 *certificate, STACK_OF(X509) * chain);
 
 /* --- tcp_tls_stream.c --- */
 
@@ -124,6 +183,9 @@ int kvi_tls_fail_openssl(int err, const char *what);
 /** Writes a name as text (RFC 2253), truncated to cap - 1 bytes. Returns its full length; 0:
  *  none. */
 size_t kvi_tls_name(const X509_NAME *name, char *out, size_t cap);
+
+/** Returns a time as text, in out or in static storage. */
+const char *kvi_tls_moment(const ASN1_TIME *time, char out[32]);
 
 /** Writes why ctx has refused its current certificate. whose: "the peer's". */
 void kvi_tls_refusal(X509_STORE_CTX *ctx, const char *whose, char out[KVI_TLS_DETAIL_MAX]);

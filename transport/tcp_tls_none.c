@@ -23,6 +23,32 @@ int kvi_tls_new(const kv_allocator *memory, const kv_tls *tls, kv_slice cluster_
     return no_tls();
 }
 
+int kvi_tls_new_with_key_file(const kv_allocator *memory, const char *path, struct kvi_tls **out)
+{
+    (void)path;
+    return kvi_tls_new(memory, NULL, (kv_slice){NULL, 0}, out);
+}
+
+int kvi_tls_renew(struct kvi_tls *tls, const char *host)
+{
+    (void)tls;
+    (void)host;
+    return no_tls();
+}
+
+struct kvi_tls_summary kvi_tls_summary_of(const struct kvi_tls *tls)
+{
+    (void)tls;
+    return (struct kvi_tls_summary){false, 0, 0, ""};
+}
+
+const struct kvi_tls_end *kvi_tls_end_to_report(struct kvi_tls *tls, int64_t now_s)
+{
+    (void)tls;
+    (void)now_s;
+    return NULL;
+}
+
 void kvi_tls_free(struct kvi_tls *tls)
 {
     (void)tls;

@@ -5,7 +5,7 @@
  *
  * No pass phrase is requested: an encrypted key is an error.
  *
- * Runs on the thread of kvi_tls_new().
+ * Runs on the thread of the caller.
  */
 #include "tcp_tls_impl.h"
 
@@ -81,7 +81,7 @@ static int trust(struct kvi_tls *t, unsigned number, X509 *x)
 {
     int ok = X509_STORE_add_cert(SSL_CTX_get_cert_store(t->ssl), x);
 
-    (void)number;
+    t->authority_count = number + 1;
     X509_free(x);
     return ok;
 }
@@ -146,10 +146,28 @@ static int look(struct kvi_tls *t, int purpose)
         if (X509_verify_cert(ctx) != 1) {
             kvi_tls_refusal(ctx, "this node's", why);
             err = kv_fail(KV_EINVAL, why);
+        } else {
+            kvi_tls_expiry_note(t, X509_STORE_CTX_get0_chain(ctx));
         }
     }
     X509_STORE_CTX_free(ctx);
     return err;
+}
+
+bool kvi_tls_pem_is_trusted(const struct kvi_tls *t, X509 *certificate, STACK_OF(X509) * chain)
+{
+    X509_STORE_CTX *ctx = X509_STORE_CTX_new_ex(t->lib, NULL);
+    bool trusted =
+        ctx && X509_STORE_CTX_init(ctx, SSL_CTX_get_cert_store(t->ssl), certificate, chain);
+
+    if (trusted) {
+        X509_STORE_CTX_set_flags(ctx, X509_V_FLAG_NO_CHECK_TIME);
+        trusted = X509_verify_cert(ctx) == 1;
+    }
+    X509_STORE_CTX_free(ctx);
+    ERR_clear_error();
+    OPENSSL_thread_stop_ex(t->lib);
+    return trusted;
 }
 
 int kvi_tls_pem_use(struct kvi_tls *t, const kv_tls *tls)

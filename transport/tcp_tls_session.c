@@ -70,6 +70,8 @@ int kvi_tls_session_new(struct kvi_tls *tls, bool client, struct kvi_tls_session
         return kv_fail(KV_ENOMEM, "cannot allocate memory for TLS");
     memset(s, 0, sizeof *s);
     s->tls = tls;
+    s->generation = tls->generation;
+    memcpy(s->psk, tls->keys[0].psk, sizeof s->psk);
     s->ssl = SSL_new(tls->ssl);
     if (s->ssl)
         bio = kvi_tls_stream_open(s);
@@ -100,6 +102,7 @@ void kvi_tls_session_free(struct kvi_tls_session *s)
     OPENSSL_thread_stop_ex(tls->lib);
     kvi_tls_queue_deinit(&s->in, &tls->memory);
     kvi_tls_queue_deinit(&s->out, &tls->memory);
+    OPENSSL_cleanse(s->psk, sizeof s->psk);
     kvi_tls_release(&tls->memory, s);
 }
 

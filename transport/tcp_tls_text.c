@@ -18,8 +18,6 @@
 
 #include "standard_fds.h"
 
-#define TEXT_MAX ((size_t)1 << 20)
-
 static int file_error(const char *where, int error)
 {
     char reason[64];
@@ -62,7 +60,7 @@ static int read_file(struct kvi_tls_text *t, const kv_allocator *memory)
         err = file_error(t->where, errno);
     else if (!S_ISREG(st.st_mode))
         err = kvi_tls_fail(KV_EINVAL, "%s: not a regular file", t->where);
-    else if (st.st_size <= 0 || (uintmax_t)st.st_size > TEXT_MAX)
+    else if (st.st_size <= 0 || (uintmax_t)st.st_size > KVI_TLS_TEXT_MAX)
         err = kvi_tls_fail(KV_EINVAL, "%s: empty, or over 1 MiB", t->where);
     if (!err) {
         t->owned_len = (size_t)st.st_size;
@@ -81,7 +79,7 @@ int kvi_tls_text_open(struct kvi_tls_text *t, const kv_allocator *memory)
         return read_file(t, memory);
     if (!t->slice.data || t->slice.len == 0)
         return kvi_tls_fail(KV_EINVAL, "%s: neither a file nor a text is given", t->name);
-    if (t->slice.len > TEXT_MAX)
+    if (t->slice.len > KVI_TLS_TEXT_MAX)
         return kvi_tls_fail(KV_EINVAL, "%s: over 1 MiB", t->name);
     return KV_OK;
 }

@@ -90,6 +90,7 @@ static int machine_env_network(struct kvi_api_machine_env *machine_env, kvi_api_
     o.advertise = set->advertise == set->listen ? NULL : set->advertise;
     o.tls = set->tls;
     o.cluster_key = set->cluster_key;
+    o.cluster_key_file = set->cluster_key_file;
     err = kv_tcp_new(&o, &machine_env->tcp);
     if (err)
         return err;

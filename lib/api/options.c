@@ -157,6 +157,7 @@ static int check_foreign(const kv_options *o)
 {
     const char *field = o->tls                                           ? "tls"
                         : o->cluster_key.data || o->cluster_key.len != 0 ? "cluster_key"
+                        : o->cluster_key_file                            ? "cluster_key_file"
                                                                          : NULL;
 
     if (field)
@@ -168,10 +169,11 @@ static int check_foreign(const kv_options *o)
 
 static int check_tcp(const kv_options *o)
 {
-    if (!o->tls && o->cluster_key.len == 0 && !(o->flags & KV_TRUSTED_NETWORK))
+    if (!o->tls && o->cluster_key.len == 0 && !o->cluster_key_file &&
+        !(o->flags & KV_TRUSTED_NETWORK))
         return kvi_error_set(KV_EINVAL,
                              "plain TCP does not authenticate nodes: set kv_options.cluster_key, "
-                             "tls or, on loopback, flags (KV_TRUSTED_NETWORK)");
+                             "cluster_key_file, tls or, on loopback, flags (KV_TRUSTED_NETWORK)");
     return KV_OK;
 }
 
@@ -240,6 +242,7 @@ static int check_silent(const kv_options *o)
                         : o->transport                  ? "transport"
                         : o->tls                        ? "tls"
                         : o->cluster_key.len            ? "cluster_key"
+                        : o->cluster_key_file           ? "cluster_key_file"
                         : o->flags & KV_TRUSTED_NETWORK ? "flags (KV_TRUSTED_NETWORK)"
                         : o->flags & KV_CLIENT          ? "flags (KV_CLIENT)"
                                                         : NULL;
@@ -313,6 +316,7 @@ static void resolve_cluster(const kv_options *o, kvi_api_settings *out)
     out->transport = o->transport;
     out->tls = o->tls;
     out->cluster_key = o->cluster_key;
+    out->cluster_key_file = o->cluster_key_file;
     out->listen = o->listen;
     out->advertise = o->advertise ? o->advertise : o->listen;
     out->zone = o->zone;

@@ -49,9 +49,10 @@ typedef struct kvi_api_settings {
     uint32_t timeout_ms; /* placed: default of calls */
     /* For the node. Without listen all are NULL or 0, except create. */
     bool create, trusted, restored, new_cluster, logs_requests;
-    const kv_transport *transport; /* NULL with listen: TCP, with the next two */
+    const kv_transport *transport; /* NULL with listen: TCP, with the next three */
     const kv_tls *tls;
     kv_slice cluster_key;
+    const char *cluster_key_file;
     const char *listen, *advertise, *zone;
     const char *const *seeds;
     size_t seed_count;

@@ -210,4 +210,14 @@ void kvt_pem_write(const char *path, const char *text)
     MUST(fclose(f) == 0);
 }
 
+void kvt_pem_replace(const char *path, const char *first, const char *second)
+{
+    char *text = joined(first, second), *beside = joined(path, ".new");
+
+    kvt_pem_write(beside, text);
+    MUST(rename(beside, path) == 0);
+    free(beside);
+    free(text);
+}
+
 #endif

@@ -55,4 +55,7 @@ kv_tls kvt_tls_of(const struct kvt_pem *pem);
 /** Writes one text to a file. */
 void kvt_pem_write(const char *path, const char *text);
 
+/** Replaces a file at once by a new one, with one text after the other. */
+void kvt_pem_replace(const char *path, const char *first, const char *second);
+
 #endif

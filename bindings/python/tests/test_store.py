@@ -118,11 +118,12 @@ class StoreTest(unittest.TestCase):
         with socket.create_server(("127.0.0.1", 0)) as a, socket.socket() as b:
             b.bind(("127.0.0.1", 0))
             seeds = [f"127.0.0.1:{s.getsockname()[1]}" for s in (a, b)]
-        both: Any = {"cluster_key": b"k" * 32, "policy": Policy(n=2), "timeout": 30}
-        with (
-            Store(self.top / "1", Options(listen=seeds[0], create_cluster=True, **both)) as one,
-            Store(self.top / "2", Options(listen=seeds[1], seeds=seeds[:1], **both)) as two,
-        ):
+        key_file = self.top / "cluster.key"
+        key_file.write_text("k" * 32 + "\n")
+        both: Any = {"policy": Policy(n=2), "timeout": 30}
+        first = Options(listen=seeds[0], create_cluster=True, cluster_key=b"k" * 32, **both)
+        second = Options(listen=seeds[1], seeds=seeds[:1], cluster_key_file=key_file, **both)
+        with Store(self.top / "1", first) as one, Store(self.top / "2", second) as two:
             base = one.put(b"k", b"0").context
             one.put(b"k", b"1", context=base)
             two.put(b"k", b"2", context=base)

@@ -328,6 +328,10 @@ Test(api_options, default_transport_is_authenticated_tcp, .init = begin_node)
     options.tls = &tls;
     OK(kvi_api_options_resolve("x", &options, &set));
     cr_assert(set.tls == &tls);
+    options.tls = NULL;
+    options.cluster_key_file = "cluster.key";
+    OK(kvi_api_options_resolve("x", &options, &set));
+    cr_assert_str_eq(set.cluster_key_file, "cluster.key");
 }
 
 Test(api_options, a_node_without_a_network_is_refused, .init = begin_node)
@@ -336,6 +340,9 @@ Test(api_options, a_node_without_a_network_is_refused, .init = begin_node)
 
     options.transport = NULL;
     node_refused(KV_EINVAL, "does not authenticate nodes: set kv_options.cluster_key");
+    options.cluster_key_file = "cluster.key";
+    node_refused(KV_EINVAL, "kv_options.cluster_key_file is only for the TCP transport");
+    options.cluster_key_file = NULL;
     options.tls = &tls;
     node_refused(KV_EINVAL,
                  "kv_options.tls is only for the TCP transport, but kv_options.transport is set");
@@ -424,6 +431,8 @@ Test(api_options, node_options_are_refused_for_other_stores, .init = begin)
     refused("x", "kv_options.transfer_rate is 65535");
     options.transport = &transport;
     refused("x", "kv_options.transport has no meaning without listen");
+    options.cluster_key_file = "cluster.key";
+    refused("x", "kv_options.cluster_key_file has no meaning without listen");
     options.cluster_key = (kv_slice){"key", 3};
     refused("x", "kv_options.cluster_key has no meaning without listen");
     options.flags = KV_TRUSTED_NETWORK;

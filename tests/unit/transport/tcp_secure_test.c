@@ -115,6 +115,22 @@ Test(transport_tcp_secure, a_key_must_have_a_length, .fini = kvt_ends_close)
     cr_assert_null(tcp);
 }
 
+Test(transport_tcp_secure, a_key_file_must_exist_and_stand_alone, .fini = kvt_ends_close)
+{
+    kv_tcp_options o = with_key(KEY);
+    kv_tcp *tcp = NULL;
+
+    o.cluster_key_file = "/nonexistent/cluster.key";
+    cr_assert_eq(kv_tcp_new(&o, &tcp), KV_EINVAL);
+    cr_assert_not_null(strstr(kv_error_detail(), "cluster_key and cluster_key_file are both set"));
+    o.cluster_key.len = 0;
+    cr_assert_eq(kv_tcp_new(&o, &tcp), KV_ENOENT);
+    cr_assert_not_null(strstr(kv_error_detail(), "cluster_key_file \"/nonexistent/cluster.key\""));
+    o.reserved = 1;
+    cr_assert_eq(kv_tcp_new(&o, &tcp), KV_EINVAL);
+    cr_assert_null(tcp);
+}
+
 /* --- with certificates -------------------------------------------------------------------- */
 
 Test(transport_tcp_secure, by_certificate, .fini = kvt_ends_close)
@@ -212,6 +228,11 @@ static bool has_passed(void *user)
     return now.tv_sec > *(time_t *)user;
 }
 
+static bool has_logged_expiry(void *end)
+{
+    return strstr(((struct kvt_end *)end)->lines, "tcp-certificate-expired of=node") != NULL;
+}
+
 Test(transport_tcp_secure, a_certificate_that_has_expired_meanwhile, .fini = kvt_ends_close)
 {
     struct kvt_authority *authority = kvt_authority_new("cluster");
@@ -219,7 +240,12 @@ Test(transport_tcp_secure, a_certificate_that_has_expired_meanwhile, .fini = kvt
     struct kvt_end *a = open_certified(authority, &old), *b = open_certified(authority, NULL);
     time_t until = time(NULL) + 4;
 
+    cr_assert_not_null(strstr(a->lines, "tcp-certificate-expires of=node subject=\"CN=a\" until="),
+                       "%s", a->lines);
     cr_assert(kvt_until(has_passed, &until));
+    cr_assert(kvt_until(has_logged_expiry, a), "%s", a->lines);
+    cr_assert_null(strstr(b->lines, "tcp-certificate"), "%s", b->lines);
+    a->lines[0] = '\0';
     must_fail(a, b, "expired");
     kvt_ends_close();
     kvt_authority_free(authority);

@@ -140,6 +140,7 @@ class Options(Sized):
         ("reserved2", c_uint32),
         ("log_limit", c_uint64),
         ("transfer_rate", c_uint64),
+        ("cluster_key_file", c_char_p),
     ]
 
 

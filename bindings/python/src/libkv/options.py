@@ -3,6 +3,7 @@
 import ctypes
 import enum
 import math
+import os
 from collections.abc import Sequence
 from dataclasses import dataclass
 
@@ -65,6 +66,7 @@ class Options:
     client: bool = False
     timeout: float | None = None
     transfer_rate: int = 0
+    cluster_key_file: str | os.PathLike[str] | None = None  # instead of cluster_key
 
 
 def milliseconds(seconds: float | None) -> int:
@@ -109,6 +111,7 @@ def options_struct(options: Options, flags: int) -> _abi.Options:
         seed_count=len(seeds),
         zone=_abi.string_of(options.zone),
         cluster_key=_abi.slice_of(options.cluster_key) if options.cluster_key else _abi.Slice(),
+        cluster_key_file=_abi.string_of(options.cluster_key_file),
         timeout_ms=milliseconds(options.timeout),
     )
 

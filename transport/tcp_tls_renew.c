@@ -1,0 +1,230 @@
+/*
+ * Takes up changed files of certificates and keys.
+ *
+ * 1. The files are read only if two checks in a row have found the same stamps, and the result
+ *    counts only if they still have these afterwards. So a file that is being written is not used.
+ * 2. A renewal is all or nothing. It is loaded into a context of its own, with all checks of
+ *    kvi_tls_new(), before it replaces anything.
+ * 3. A renewal must accept the key or certificate that this side uses now, because its peers
+ *    probably use the like. So the files of another cluster, or a list that has lost its end,
+ *    cannot cut the node off.
+ * 4. Refused files are reported once, and read again every RETRY_CHECKS checks: a certificate may
+ *    become valid, or a descriptor free, while no file changes.
+ *
+ * Runs on the one thread that uses the context and its sessions at that time.
+ */
+#include "tcp_tls_impl.h"
+
+#ifdef KVI_TLS_BUILT
+
+#include <errno.h>
+#include <limits.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <openssl/crypto.h>
+#include <openssl/err.h>
+
+#define RETRY_CHECKS 10u
+
+enum { CA, CERTIFICATE, KEY, CLUSTER_KEY, PARTS };
+
+/* Changes whenever its file is written or replaced. Has no padding. */
+struct stamp {
+    int64_t error, inode, size, mtime_s, mtime_ns, ctime_s, ctime_ns;
+};
+
+/* One allocation: the paths and texts follow the struct. */
+struct kvi_tls_source {
+    size_t size;
+    const char *paths[PARTS]; /* NULL: that part is not in a file */
+    kv_slice texts[PARTS];    /* of the parts that are in memory */
+    struct stamp used[PARTS]; /* of the files in use */
+    struct stamp seen[PARTS]; /* at the last check */
+    uint64_t attempts;        /* checks that have found `seen` again */
+    bool reported;            /* a refusal of `seen` */
+};
+
+static void stamp_files(const struct kvi_tls_source *source, struct stamp out[PARTS])
+{
+    memset(out, 0, PARTS * sizeof *out);
+    for (unsigned i = 0; i < PARTS; i++) {
+        struct stat st;
+
+        if (!source->paths[i])
+            continue;
+        if (stat(source->paths[i], &st) != 0)
+            out[i].error = errno;
+        else
+            out[i] = (struct stamp){0,
+                                    (int64_t)st.st_ino,
+                                    st.st_size,
+                                    st.st_mtim.tv_sec,
+                                    st.st_mtim.tv_nsec,
+                                    st.st_ctim.tv_sec,
+                                    st.st_ctim.tv_nsec};
+    }
+}
+
+/* --- The source ------------------------------------------------------------------------------- */
+
+/* Writes the current directory and a slash, because the host may change its directory later. Writes
+ * an empty text if the directory has no name. */
+static void current_directory(char out[PATH_MAX + 1])
+{
+    if (getcwd(out, PATH_MAX))
+        memcpy(out + strlen(out), "/", 2);
+    else
+        out[0] = '\0';
+}
+
+int kvi_tls_source_new(struct kvi_tls *t, const kv_tls *tls, const char *key_file)
+{
+    static const kv_tls none = KV_TLS_INIT;
+    const kv_tls *given = tls ? tls : &none;
+    const char *paths[PARTS] = {given->ca_file, given->certificate_file, given->key_file, key_file};
+    kv_slice texts[PARTS] = {given->ca, given->certificate, given->key, {NULL, 0}};
+    struct kvi_tls_source *source;
+    size_t size = sizeof *source;
+    char directory[PATH_MAX + 1], *at;
+
+    if (!paths[CA] && !paths[CERTIFICATE] && !paths[KEY] && !key_file)
+        return KV_OK;
+    current_directory(directory);
+    for (unsigned i = 0; i < PARTS; i++) {
+        if (paths[i] || !texts[i].data || texts[i].len > KVI_TLS_TEXT_MAX)
+            texts[i].len = 0; /* unused, or kvi_tls_text_open() refuses it */
+        size += paths[i] ? strlen(directory) + strlen(paths[i]) + 1 : texts[i].len;
+    }
+    source = kvi_tls_alloc(&t->memory, size);
+    if (!source)
+        return kv_fail(KV_ENOMEM, "cannot allocate memory for TLS");
+    memset(source, 0, size);
+    source->size = size;
+    at = (char *)(source + 1);
+    for (unsigned i = 0; i < PARTS; i++)
+        if (paths[i]) {
+            source->paths[i] = at;
+            at += 1 + snprintf(at, size - (size_t)(at - (char *)source), "%s%s",
+                               paths[i][0] == '/' ? "" : directory, paths[i]);
+        } else if (texts[i].len > 0) {
+            source->texts[i] = (kv_slice){memcpy(at, texts[i].data, texts[i].len), texts[i].len};
+            at += texts[i].len;
+        }
+    stamp_files(source, source->used);
+    t->source = source;
+    return KV_OK;
+}
+
+void kvi_tls_source_free(struct kvi_tls *t)
+{
+    if (t->source)
+        OPENSSL_cleanse(t->source, t->source->size);
+    kvi_tls_release(&t->memory, t->source);
+}
+
+/* --- Renewal ---------------------------------------------------------------------------------- */
+
+static int load(struct kvi_tls *next, const struct kvi_tls_source *source)
+{
+    kv_tls tls = KV_TLS_INIT;
+
+    tls.ca_file = source->paths[CA];
+    tls.certificate_file = source->paths[CERTIFICATE];
+    tls.key_file = source->paths[KEY];
+    tls.ca = source->texts[CA];
+    tls.certificate = source->texts[CERTIFICATE];
+    tls.key = source->texts[KEY];
+    return kvi_tls_load(next, next->by_key ? NULL : &tls, (kv_slice){NULL, 0},
+                        source->paths[CLUSTER_KEY]);
+}
+
+/* Implements invariant 3. */
+static int check_succession(const struct kvi_tls *t, const struct kvi_tls *next, const char *host)
+{
+    STACK_OF(X509) *chain = NULL;
+    X509 *own;
+
+    if (t->by_key && kvi_tls_key_is_accepted(next, t->keys[0].psk))
+        return KV_OK;
+    if (t->by_key)
+        return kv_fail(KV_EINVAL, "cluster_key_file lacks the key that is in use: keep that key "
+                                  "until another is in the first line; see kv_security(7)");
+    own = SSL_CTX_get0_certificate(t->ssl);
+    SSL_CTX_get0_chain_certs(t->ssl, &chain);
+    if (!kvi_tls_pem_is_trusted(next, own, chain))
+        return kv_fail(KV_EINVAL,
+                       "kv_tls.ca_file lacks the authority of the certificate that is in "
+                       "use: keep it until that is replaced; see kv_security(7)");
+    if (host && kvi_tls_certificate_covers_host(own, host) &&
+        !kvi_tls_certificate_covers_host(SSL_CTX_get0_certificate(next->ssl), host))
+        return kvi_tls_fail(KV_EINVAL, "the new certificate does not cover this node's host \"%s\"",
+                            host);
+    return KV_OK;
+}
+
+/* KV_ENOTFOUND: a file has changed meanwhile. */
+static int replace(struct kvi_tls *t, const char *host)
+{
+    struct kvi_tls next = {.memory = t->memory,
+                           .lib = t->lib,
+                           .stream = t->stream,
+                           .by_key = t->by_key,
+                           .source = t->source,
+                           .generation = t->generation + 1};
+    struct stamp after[PARTS];
+    SSL_CTX *unused;
+    int err;
+
+    ERR_clear_error();
+    err = load(&next, t->source);
+    if (!err)
+        err = check_succession(t, &next, host);
+    stamp_files(t->source, after);
+    if (memcmp(after, t->source->seen, sizeof after) != 0)
+        err = KV_ENOTFOUND;
+    unused = err ? next.ssl : t->ssl;
+    if (!err)
+        *t = next;
+    SSL_CTX_free(unused); /* each session has a reference of its own */
+    OPENSSL_cleanse(&next, sizeof next);
+    ERR_clear_error();
+    OPENSSL_thread_stop_ex(t->lib);
+    return err;
+}
+
+int kvi_tls_renew(struct kvi_tls *t, const char *host)
+{
+    struct kvi_tls_source *source = t->source;
+    struct stamp now[PARTS];
+    int err;
+
+    if (!source)
+        return KV_ENOTFOUND;
+    stamp_files(source, now);
+    if (memcmp(now, source->seen, sizeof now) != 0) {
+        memcpy(source->seen, now, sizeof now);
+        source->attempts = 0;
+        source->reported = false;
+        return KV_ENOTFOUND;
+    }
+    if (memcmp(now, source->used, sizeof now) == 0 || source->attempts++ % RETRY_CHECKS != 0)
+        return KV_ENOTFOUND;
+    err = replace(t, host);
+    if (!err)
+        memcpy(source->used, now, sizeof now);
+    else if (source->reported)
+        return KV_ENOTFOUND;
+    source->reported = err != KV_ENOTFOUND;
+    return err;
+}
+
+struct kvi_tls_summary kvi_tls_summary_of(const struct kvi_tls *t)
+{
+    return (struct kvi_tls_summary){t->source != NULL, t->key_count, t->authority_count,
+                                    t->by_key ? "" : t->terms[0].end.until};
+}
+
+#endif
