@@ -407,11 +407,11 @@ enum {
  * KV_SALVAGE opens a store whose CURRENT file, manifest or log is missing, truncated, damaged or an
  * older copy, with all data that can still be read. Without the flag, kv_open() fails with
  * KV_ECORRUPT, or with KV_ENOENT if CURRENT is missing and KV_MUST_EXIST or KV_READ_ONLY is set. A
- * store with a missing table can also be opened without the flag. Gets of keys that the table may
- * have contained then fail with KV_ECORRUPT. With the flag, such a key has its next older value, or
- * none. kv_log_fn receives each loss ("salvage-loss") and a summary ("store-salvaged"). Afterwards
- * the store is an ordinary one: the next kv_open() needs no flag. An undamaged store opens as
- * usual.
+ * store with a missing or damaged table can also be opened without the flag. Gets of keys that the
+ * table may have contained then fail with KV_ECORRUPT. With the flag, kv_open() reads all tables,
+ * and such a key has its next older value, or none. kv_log_fn receives each loss ("salvage-loss")
+ * and a summary ("store-salvaged"). Afterwards the store is an ordinary one: the next kv_open()
+ * needs no flag. An undamaged store opens as usual.
  *
  * Deletes and newer values may be lost, so a deleted key may exist again, and a key may have an
  * older value. Damaged files are kept as NAME.damaged until you delete them. No file is changed

@@ -59,8 +59,8 @@ int kvi_lsm_salvage_state(kvi_lsm *l, struct kvi_dir_listing *files, int err,
 /** Logs each table of v that is missing in left; left NULL: each one that is damaged. */
 void kvi_lsm_salvage_log_losses(kvi_lsm *l, const kvi_version *v, const kvi_version *left);
 
-/** Finds tables of an intact manifest that are missing or damaged. Records each one, and removes
- *  the missing ones from the version. */
+/** Reads all tables of an intact manifest. Records each missing or damaged one, and removes the
+ *  missing ones from the version. */
 int kvi_lsm_salvage_tables(kvi_lsm *l, const struct kvi_dir_listing *files, kvi_version **version)
     KVI_NODISCARD;
 

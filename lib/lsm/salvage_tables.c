@@ -13,8 +13,22 @@
 
 /* --- finding damaged tables --------------------------------------------------------------- */
 
-/** Returns KV_ECORRUPT if entries of the table are lost, as far as that is known after opening
- *  it. */
+/** Only reading a block shows that it is damaged. */
+static int read_entries(kvi_sst_table *t)
+{
+    kvi_cursor *c;
+    int r = kvi_sst_table_cursor(t, KVI_SST_BYPASS_CACHE, &c);
+
+    if (r < 0)
+        return r;
+    r = c->ops->first(c);
+    while (r == KV_OK && c->valid)
+        r = c->ops->next(c);
+    c->ops->close(c);
+    return r;
+}
+
+/** Returns KV_ECORRUPT if entries of the table are lost. */
 static int check_table(const kvi_lsm *l, const kvi_version_file *f)
 {
     const kvi_sst_built recorded = kvi_lsm_file_recorded(f);
@@ -34,6 +48,8 @@ static int check_table(const kvi_lsm *l, const kvi_version_file *f)
     if (kvi_sst_table_has_missing_ranges(t))
         r = kvi_error_set(KV_ECORRUPT, "table %06llu.sst: some of its entries are lost",
                           (unsigned long long)f->number);
+    else
+        r = read_entries(t);
     kvi_sst_table_close(t);
     return r;
 }

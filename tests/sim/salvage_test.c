@@ -7,13 +7,12 @@
  *
  * 1. The store opens with KV_SALVAGE. Each key has the value that was written last. If a log was
  *    damaged, it may have an older value, but none older than the last flush. If a table was
- *    damaged, the key may be KV_ECORRUPT; or it may have an older value if the key, or the store,
- *    is KV_ECORRUPT without the flag.
+ *    damaged, it may have an older value if the key, or the store, is KV_ECORRUPT without the flag.
+ *    No key is KV_ECORRUPT.
  * 2. A read-only open finds the same, and does not change the disk.
  * 3. If the power fails before any change that a salvage makes to the disk, the next salvage finds
  *    the same.
  * 4. If any file system call fails once, the next salvage finds the same.
- *    (In 3 and 4, a key that was KV_ECORRUPT may have an older value then.)
  * 5. After the salvage the store opens without the flag, with the same contents.
  *
  * SEED: the first seed. SEEDS / 100 stores (sim/scale.h).
@@ -137,24 +136,17 @@ static void judge(const model *m, const uint8_t found[KEYS], const uint8_t plain
         if (kind == KVI_FILE_NAME_IS_LOG)
             allowed = m->recent[i];
         if (kind == KVI_FILE_NAME_IS_TABLE && plain[i] == DAMAGED)
-            allowed |=
-                ((UINT64_C(1) << m->next[i]) - 1) | UINT64_C(1) << NONE | UINT64_C(1) << DAMAGED;
+            allowed |= ((UINT64_C(1) << m->next[i]) - 1) | UINT64_C(1) << NONE;
         cr_assert(allowed >> found[i] & 1, "%s: key %u has %u, not %u", what, i, found[i],
                   m->now[i]);
     }
 }
 
-/* Compares two salvages. A key that was KV_ECORRUPT may have an older value later, because a
- * salvage gives up damaged blocks that it or a background task has read. */
-static void same(const model *m, const uint8_t a[KEYS], const uint8_t b[KEYS], const char *what,
-                 const char *when)
+/* Compares two salvages. */
+static void same(const uint8_t a[KEYS], const uint8_t b[KEYS], const char *what, const char *when)
 {
-    for (unsigned i = 0; i < KEYS; i++) {
-        bool older = a[i] == DAMAGED && (b[i] == NONE || b[i] < m->next[i]);
-
-        cr_assert(a[i] == b[i] || older, "%s, %s: key %u has %u, not %u", what, when, i, b[i],
-                  a[i]);
-    }
+    for (unsigned i = 0; i < KEYS; i++)
+        cr_assert_eq(a[i], b[i], "%s, %s: key %u has %u, not %u", what, when, i, b[i], a[i]);
 }
 
 /* --- power failures ------------------------------------------------------------------------- */
@@ -204,7 +196,7 @@ static void read_plain(kvi_sim_fs *disk, uint8_t out[KEYS])
     engine_end(&s);
 }
 
-static void check_shots(const model *m, shots *taken, const uint8_t wanted[KEYS], const char *what)
+static void check_shots(shots *taken, const uint8_t wanted[KEYS], const char *what)
 {
     for (unsigned i = 0; i < taken->count; i++) {
         uint8_t found[KEYS];
@@ -214,7 +206,7 @@ static void check_shots(const model *m, shots *taken, const uint8_t wanted[KEYS]
         (void)snprintf(when, sizeof when, "power failed before change %u", i);
         open_on(&s, taken->copies[i], true, false);
         read_all(&s, found);
-        same(m, wanted, found, what, when);
+        same(wanted, found, what, when);
         engine_end(&s);
         kvi_sim_fs_free(taken->copies[i]);
     }
@@ -223,8 +215,7 @@ static void check_shots(const model *m, shots *taken, const uint8_t wanted[KEYS]
 /* --- disk errors ---------------------------------------------------------------------------- */
 
 /* Makes every FAIL_STRIDE-th call fail, with KV_EIO and KV_ENOSPC in turn. */
-static void fail_calls(const model *m, kvi_sim_fs *disk, const uint8_t wanted[KEYS],
-                       const char *what)
+static void fail_calls(kvi_sim_fs *disk, const uint8_t wanted[KEYS], const char *what)
 {
     bool failed = true;
 
@@ -243,7 +234,7 @@ static void fail_calls(const model *m, kvi_sim_fs *disk, const uint8_t wanted[KE
         kvi_sim_env_restart(&s.env);
         engine_open(&s);
         read_all(&s, found);
-        same(m, wanted, found, what, when);
+        same(wanted, found, what, when);
         engine_end(&s);
     }
 }
@@ -277,14 +268,14 @@ static void try(kvi_sim_fs *disk, const model *m, enum kvi_file_name_kind kind, 
     kvi_sim_fs_set_hook(s.env.fs, NULL, NULL);
     salvages += s.l->salvage.begun;
     read_all(&s, again);
-    same(m, found, again, what, "salvaged");
+    same(found, again, what, "salvaged");
     s.options.salvage = false;
     engine_reopen(&s);
     read_all(&s, again);
-    same(m, found, again, what, "opened again");
+    same(found, again, what, "opened again");
     engine_end(&s);
-    check_shots(m, &taken, found, what);
-    fail_calls(m, disk, found, what);
+    check_shots(&taken, found, what);
+    fail_calls(disk, found, what);
 }
 
 static const char *const harm_names[] = {"removed", "cut", "with a flipped bit",
