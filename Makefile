@@ -60,6 +60,7 @@ KV_SRC     := $(shell sh build-aux/sources kv)
 SIM_SRC    := $(shell sh build-aux/sources sim)
 EXAMPLE_SRC = $(wildcard examples/*.c examples/demo/*.c)
 KVCTL_SRC   = $(wildcard examples/kvctl/*.c)
+TOOL_PART   = examples/tools.c
 RECIPE_SRC  = $(wildcard examples/recipes/*.c)
 BENCH_SRC   = $(wildcard bench/*.c)
 FUZZ_SRC    = $(wildcard tests/fuzz/*_fuzz.c)
@@ -332,10 +333,15 @@ $(BUILD)/$1/unit_tests $(BUILD)/$1/clock_unit_tests $(call programs,$1,$(PROGRAM
 
 # The tests of kvctl run the program of their own profile.
 $(call programs,$1,$(filter tests/integration/kvctl_%,$(SUITE_SRC))): | $(BUILD)/$1/tests/integration/kvctl
-$(BUILD)/$1/tests/integration/kvctl: $(call objects,$1,$(KVCTL_SRC) tests/support/names.c) $(call tested_library,$1)
+$(BUILD)/$1/tests/integration/kvctl: $(call objects,$1,$(KVCTL_SRC))
+$(BUILD)/$1/tests/integration/kv-dump: $(BUILD)/$1/examples/dump.o
+$(BUILD)/$1/tests/integration/kv-salvage: $(BUILD)/$1/examples/salvage.o
+$(call programs,$1,tests/integration/kvctl_tools_test.c): | $(addprefix $(BUILD)/$1/tests/integration/,kv-dump kv-salvage)
+$(addprefix $(BUILD)/$1/tests/integration/,kvctl kv-dump kv-salvage): $(call objects,$1,$(TOOL_PART) tests/support/names.c) \
+  $(call tested_library,$1)
 	@mkdir -p $$(@D)
-	$$(call say,LINK,$$@)$$(call CC.of,$1) $$(call flags_of,$1) $$(LDFLAGS) $$(call linker_of,$1) -o $$@ $$^ \
-	  $$(KVCTL_LIBS) $$(LDLIBS)
+	$$(call say,LINK,$$@)$$(call CC.of,$1) $$(call flags_of,$1) $$(LDFLAGS) $$(call linker_of,$1) -o $$@ \
+	  $$(filter %.o,$$^) $$(filter %.a,$$^) $$(KVCTL_LIBS) $$(LDLIBS)
 endef
 $(foreach p,$(PROFILES),$(eval $(call PROFILE_RULES,$p)))
 
@@ -378,10 +384,10 @@ REL = $(BUILD)/release
 TOOLS = $(REL)/kv-dump $(REL)/kv-salvage
 all: $(REL)/libkv.a $(REL)/libkv.so $(REL)/libkvsim.a $(TOOLS) $(REL)/kvctl-if-possible  ## the libraries and tools (default)
 
-$(TOOLS): $(REL)/kv-%: $(REL)/examples/%.o $(REL)/libkv.so
-	$(call say,LINK,$@)$(CC) $(call flags_of,release) $(LDFLAGS) -o $@ $< -L$(REL) -lkv
+$(TOOLS): $(REL)/kv-%: $(REL)/examples/%.o $(call objects,release,$(TOOL_PART)) $(REL)/libkv.so
+	$(call say,LINK,$@)$(CC) $(call flags_of,release) $(LDFLAGS) -o $@ $(filter %.o,$^) -L$(REL) -lkv
 
-$(REL)/kvctl: $(call objects,release,$(KVCTL_SRC)) $(REL)/libkv.so
+$(REL)/kvctl: $(call objects,release,$(KVCTL_SRC) $(TOOL_PART)) $(REL)/libkv.so
 	$(call say,LINK,$@)$(CC) $(call flags_of,release) $(LDFLAGS) -o $@ $(filter %.o,$^) -L$(REL) -lkv $(KVCTL_LIBS)
 
 # Asks the compiler once for the libraries of kvctl, unless this run installs them. The rule is a pattern, because make
@@ -423,7 +429,7 @@ deps-bench: $(filter deps deps-ci deps-recipes,$(DEPS_GOALS))  ## ... what the b
 # ---- programs -----------------------------------------------------------------------------
 
 # NAME.c and NAME_*.c are one program; files that several programs share are in an archive.
-EXAMPLE_PART = examples/three_nodes.c examples/demo/dataset.c examples/demo/measure.c
+EXAMPLE_PART = $(TOOL_PART) examples/three_nodes.c examples/demo/dataset.c examples/demo/measure.c
 EXAMPLE_MAIN = $(filter-out $(EXAMPLE_PART) $(foreach e,$(EXAMPLE_SRC),$(wildcard $(e:.c=_*.c))), \
                  $(EXAMPLE_SRC))
 EXAMPLES     = $(call programs,release,$(EXAMPLE_MAIN))

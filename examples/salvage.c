@@ -1,15 +1,19 @@
 /*
- * Recovers the readable data of a damaged store, from the shell:
- *
- *     salvage -n DIR     only reports the damage, and changes nothing in DIR
- *     salvage DIR        repairs the store; kv_open() needs no special flag afterwards
+ * kv-salvage recovers the readable data of a damaged store, from the shell.
  *
  * The report has a line for each loss, one for each damaged file that was renamed, and one for the
  * contents of the repaired store.
  */
-#include <kv.h>
-#include <stdio.h>
+#include "tools.h"
+
 #include <string.h>
+
+static const char USAGE[] =
+    "usage: kv-salvage [-n] DIR\n"
+    "Reads the whole store in DIR, prints each loss, and repairs the store with the rest.\n"
+    "With -n it only reports the damage, and changes nothing.\n"
+    "\n"
+    "  kv-salvage -n data\n";
 
 static void report(void *user, int level, const char *message)
 {
@@ -25,14 +29,15 @@ int main(int argc, char **argv)
     kv *db;
     int err;
 
+    if (tool_answers(argc, argv, "kv-salvage", USAGE))
+        return 0;
     if (argc != 2 + only_report) {
-        fprintf(stderr, "usage: %s [-n] DIR\n", argv[0]);
+        fputs(USAGE, stderr);
         return 2;
     }
     options.flags = KV_SALVAGE | (only_report ? KV_READ_ONLY : KV_MUST_EXIST);
-    options.memory = (size_t)256 << 20;
     options.log = report;
-    err = kv_open(argv[argc - 1], &options, &db);
+    err = tool_open(argv[argc - 1], options, &db);
     if (err == KV_OK)
         err = kv_close(db);
     if (err != KV_OK)

@@ -1,0 +1,208 @@
+/*
+ * What the tools share: see tools.h.
+ */
+#include "tools.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <signal.h>
+#include <stdatomic.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#define CLUSTER_REPLICAS 3 /* the default of a new cluster */
+#define DOUBLINGS_MAX    8 /* of the memory budget */
+#define DETAIL_MAX       1024
+
+bool tool_answers(int argc, char **argv, const char *name, const char *usage)
+{
+    for (int i = 1; i < argc; i++) {
+        if (strcmp(argv[i], "--help") == 0 || strcmp(argv[i], "-h") == 0) {
+            fputs(usage, stdout);
+            return true;
+        }
+        if (strcmp(argv[i], "--version") == 0) {
+            printf("%s %s\n", name, kv_version());
+            return true;
+        }
+    }
+    return false;
+}
+
+int tool_open(const char *dir, kv_options options, kv **out)
+{
+    int doublings = options.memory == 0 && (options.flags & KV_READ_ONLY) ? DOUBLINGS_MAX : 0, err;
+
+    if (options.memory == 0)
+        options.memory = TOOL_MEMORY;
+    options.log_limit = TOOL_LOG_LIMIT;
+    while ((err = kv_open(dir, &options, out)) == KV_ENOMEM && doublings-- > 0 &&
+           options.memory <= SIZE_MAX / 2)
+        options.memory *= 2;
+    return err;
+}
+
+/* --- Reading a dump ------------------------------------------------------------------------ */
+
+static atomic_bool interrupted; /* a handler may run on any thread */
+
+static void interrupt(int number)
+{
+    (void)number;
+    interrupted = true;
+}
+
+/** Without SA_RESTART, so that a read that waits returns. A signal that nohup ignores stays so. */
+static void catch_signals(void)
+{
+    static const int SIGNALS[] = {SIGINT, SIGTERM, SIGHUP};
+    const struct sigaction action = {.sa_handler = interrupt};
+    struct sigaction old;
+
+    for (size_t i = 0; i < sizeof SIGNALS / sizeof *SIGNALS; i++)
+        if (sigaction(SIGNALS[i], NULL, &old) == 0 && old.sa_handler != SIG_IGN)
+            sigaction(SIGNALS[i], &action, NULL);
+}
+
+static int system_error(const char *action)
+{
+    char detail[DETAIL_MAX];
+
+    snprintf(detail, sizeof detail, "cannot %s: %s", action, strerror(errno));
+    return kv_fail(KV_EIO, detail);
+}
+
+int tool_read(void *user, void *out, size_t capacity, size_t *len)
+{
+    tool_input *in = user;
+    size_t ahead = in->head_len - in->head_at;
+
+    if (ahead > 0) {
+        *len = ahead < capacity ? ahead : capacity;
+        memcpy(out, in->head + in->head_at, *len);
+        in->head_at += *len;
+        return KV_OK;
+    }
+    *len = interrupted ? 0 : fread(out, 1, capacity, in->file);
+    if (interrupted)
+        return kv_fail(KV_ECANCELED, "a signal has ended the load");
+    if (ferror(in->file))
+        return system_error("read the dump");
+    in->done += *len;
+    if (in->progress)
+        in->progress(in->done, in->total);
+    return KV_OK;
+}
+
+/** Finds the policy for the default keyspace of the new store. */
+static int find_policy(tool_input *in, bool placed, kv_policy *policy)
+{
+    kv_policy dumped = KV_POLICY_INIT;
+    int err = tool_read(in, in->head, sizeof in->head, &in->head_len);
+
+    if (err == KV_OK)
+        err = kv_dump_policy(in->head, in->head_len, &dumped);
+    if (placed)
+        *policy = dumped;
+    if (placed && dumped.n == 0) /* the default of a store without listen is one replica */
+        policy->n = CLUSTER_REPLICAS;
+    policy->ttl_ms = dumped.ttl_ms;
+    return err;
+}
+
+/* --- Creating a store ---------------------------------------------------------------------- */
+
+/** Closes db, which may be NULL, and removes its store. Returns err with its detail. */
+static int undo(int err, kv *db, const char *dir, bool keeps_dir)
+{
+    char detail[DETAIL_MAX], guard[PATH_MAX];
+    size_t len;
+    int fd = -1;
+
+    snprintf(detail, sizeof detail, "%s", kv_error_detail());
+    len = strlen(detail);
+    kv_close(db);
+    /* kv_remove() keeps a directory that has another file. */
+    if (keeps_dir && snprintf(guard, sizeof guard, "%s/keep-XXXXXX", dir) < (int)sizeof guard)
+        fd = mkstemp(guard);
+    if (kv_remove(dir) != KV_OK)
+        snprintf(detail + len, sizeof detail - len, "; delete the incomplete store in %s: %s", dir,
+                 kv_error_detail());
+    if (fd >= 0) {
+        close(fd);
+        unlink(guard);
+    }
+    return kv_fail(err, detail);
+}
+
+static int fill(const char *dir, bool keeps_dir, kv_options options, tool_input *in,
+                kv_dump_report *report)
+{
+    kv *db;
+    int err = tool_open(dir, options, &db);
+
+    if (err != KV_OK)
+        return err; /* if there is a store, it is not ours */
+    err = kv_load(db, tool_read, in, report);
+    if (err == KV_OK) /* leaves no log, so that the store opens with any budget */
+        err = kv_flush(db);
+    if (err != KV_OK)
+        return undo(err, db, dir, keeps_dir);
+    err = kv_close(db);
+    return err == KV_OK ? KV_OK : undo(err, NULL, dir, keeps_dir);
+}
+
+/** Makes an empty directory beside dir. Returns false if dir exists, or if that fails. */
+static bool make_partial(const char *dir, char partial[PATH_MAX])
+{
+    size_t len = strlen(dir);
+    struct stat status;
+
+    while (len > 0 && dir[len - 1] == '/')
+        len--;
+    return len > 0 && lstat(dir, &status) != 0 && errno == ENOENT &&
+           snprintf(partial, PATH_MAX, "%.*s.partial-XXXXXX", (int)len, dir) < PATH_MAX &&
+           mkdtemp(partial) != NULL;
+}
+
+/** Gives the full store its name, durably. */
+static int publish(const char *partial, const char *dir)
+{
+    char parent[PATH_MAX];
+    int fd, err = KV_OK;
+
+    if (rename(partial, dir) != 0)
+        return undo(system_error("rename the new store"), NULL, partial, false);
+    snprintf(parent, sizeof parent, "%s/..", dir);
+    fd = open(parent, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    /* A parent may be writable and not readable, and not every file system syncs directories. */
+    if (fd < 0 ? errno != EACCES : fsync(fd) != 0 && errno != EINVAL)
+        err = undo(system_error("sync the name of the new store"), NULL, dir, false);
+    if (fd >= 0)
+        close(fd);
+    return err;
+}
+
+int tool_load(const char *dir, kv_options options, tool_input *in, kv_policy *policy,
+              kv_dump_report *report)
+{
+    char partial[PATH_MAX];
+    int err;
+
+    catch_signals();
+    err = find_policy(in, options.layout == KV_PLACED, policy);
+    if (err != KV_OK)
+        return err;
+    options.policy = policy;
+    options.flags |= KV_MUST_CREATE;
+    if (!make_partial(dir, partial))
+        return fill(dir, access(dir, F_OK) == 0, options, in, report);
+    err = fill(partial, false, options, in, report);
+    if (err == KV_OK)
+        return publish(partial, dir);
+    rmdir(partial); /* it is still there if the store could not be created */
+    return err;
+}

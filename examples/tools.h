@@ -1,0 +1,54 @@
+/*
+ * What kv-dump, kv-salvage and kvctl share: they open stores that other programs have written, and
+ * create stores from dumps.
+ *
+ * 1. A function that returns int returns a code of libkv, and sets kv_error_detail().
+ * 2. A load that fails leaves no store.
+ *
+ * Only for the main thread.
+ */
+#ifndef TOOLS_H
+#define TOOLS_H
+
+#include <kv.h>
+#include <stdbool.h>
+#include <stdio.h>
+
+/* The least memory budget that takes every value. A store uses only what it needs of it. */
+#define TOOL_MEMORY    ((size_t)512 << 20)
+/* Less than the default budget allows, so that a host with that budget can read the log. */
+#define TOOL_LOG_LIMIT ((uint64_t)16 << 20)
+
+/** Prints usage, or the name and the version, if an argument asks for it. Returns whether it has. */
+bool tool_answers(int argc, char **argv, const char *name, const char *usage);
+
+/** Like kv_open() of a directory. If options.memory is 0, the budget is TOOL_MEMORY, or as much more
+ *  as a read-only store needs for its log. */
+int tool_open(const char *dir, kv_options options, kv **out);
+
+/** A dump that is being read. The caller sets the first three fields, and zeroes the rest. */
+typedef struct tool_input {
+    FILE *file;
+    void (*progress)(uint64_t done, uint64_t total); /* in bytes; may be NULL */
+    uint64_t total;                                  /* only for progress */
+    uint64_t done;
+    /* The head is read ahead, because a new store needs the dump's policy. */
+    char head[KV_DUMP_HEAD];
+    size_t head_len, head_at;
+} tool_input;
+
+/** A kv_read_fn for a tool_input. */
+int tool_read(void *user, void *out, size_t capacity, size_t *len);
+
+/**
+ * Creates a store in dir from a dump. options: as for tool_open(), with the layout and without a
+ * policy. Sets *policy, which was set up by KV_POLICY_INIT, to that of the default keyspace.
+ *
+ * A directory that does not exist is filled under another name, and then renamed, so not even a
+ * crash leaves a part of the data there. One that exists may be a mount point, or have other files;
+ * it is filled in place. From this call on, SIGINT, SIGTERM and SIGHUP only make the load fail.
+ */
+int tool_load(const char *dir, kv_options options, tool_input *in, kv_policy *policy,
+              kv_dump_report *report);
+
+#endif
