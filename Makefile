@@ -9,7 +9,7 @@
 #
 # Reading this file runs no compiler or pkg-config: `make deps demo` must work before they are installed.
 #
-# Variables: CC AR CFLAGS CPPFLAGS LDFLAGS PREFIX BINDIR LIBDIR INCLUDEDIR MANDIR DESTDIR BUILD, and
+# Variables: CC AR CFLAGS CPPFLAGS LDFLAGS PREFIX BINDIR LIBDIR INCLUDEDIR MANDIR COMPLETIONDIR DESTDIR BUILD, and
 #   TCP=0, TLS=0    build without the default transport, or without its encryption
 #   V=1             show commands
 #   WERROR=-Werror  make warnings fatal, as lint does
@@ -32,6 +32,7 @@ BINDIR  ?= $(PREFIX)/bin
 LIBDIR  ?= $(PREFIX)/lib
 INCLUDEDIR ?= $(PREFIX)/include
 MANDIR  ?= $(PREFIX)/share/man
+COMPLETIONDIR ?= $(PREFIX)/share/bash-completion/completions
 INSTALL ?= install
 ASAN_CC ?= $(CC)
 TSAN_CC ?= $(CC)
@@ -848,7 +849,7 @@ check-all:  ## everything at full length, with a summary
 DESCRIPTIONS = pkgconfig/kv.pc pkgconfig/kvsim.pc cmake/kv/kvConfig.cmake cmake/kv/kvConfigVersion.cmake
 PUBLIC       = include/kv.h include/kv_sim.h bindings/cpp/kv.hpp
 
-INSTALLED = $(TOOLS:$(REL)/%=$(BINDIR)/%) $(BINDIR)/kvctl \
+INSTALLED = $(TOOLS:$(REL)/%=$(BINDIR)/%) $(BINDIR)/kvctl $(COMPLETIONDIR)/kvctl \
             $(LIBDIR)/libkv.a $(LIBDIR)/libkv.so.$(VERSION) $(LIBDIR)/$(SONAME) $(LIBDIR)/libkv.so \
             $(LIBDIR)/libkvsim.a $(DESCRIPTIONS:%=$(LIBDIR)/%) $(addprefix $(INCLUDEDIR)/,$(notdir $(PUBLIC))) \
             $(foreach m,$(MAN),$(MANDIR)/man$(subst .,,$(suffix $m))/$(notdir $m))
@@ -874,6 +875,7 @@ install: $(BUILT)  ## install headers, libraries, tools, files for pkg-config an
 	  VERSION=$(VERSION) PREFIX='$(PREFIX)' LIBDIR='$(LIBDIR)' INCLUDEDIR='$(INCLUDEDIR)' CC='$(CC)' LIBS='$(LDLIBS)' \
 	    sh build-aux/describe $${name##*/} >"$$file" && chmod 644 "$$file" || exit 1; done
 	$(Q)$(INSTALL) -d '$(DESTDIR)$(BINDIR)' && $(INSTALL) -m 755 $(TOOLS) $(if $(HAS_KVCTL),$(REL)/kvctl) '$(DESTDIR)$(BINDIR)'
+	$(Q)$(if $(HAS_KVCTL),$(INSTALL) -D -m 644 examples/kvctl/kvctl.bash '$(DESTDIR)$(COMPLETIONDIR)/kvctl')
 	$(Q)for page in $(MAN); do \
 	  dir='$(DESTDIR)$(MANDIR)'/man$${page##*.}; \
 	  $(INSTALL) -d "$$dir" && $(INSTALL) -m 644 "$$page" "$$dir/" || exit 1; done

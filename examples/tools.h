@@ -19,11 +19,11 @@
 /* Less than the default budget allows, so that a host with that budget can read the log. */
 #define TOOL_LOG_LIMIT ((uint64_t)16 << 20)
 
-/** Prints usage, or the name and the version, if an argument asks for it. Returns whether it has. */
+/** Prints usage, or the name and version, if an argument asks for it. Returns whether it has. */
 bool tool_answers(int argc, char **argv, const char *name, const char *usage);
 
-/** Like kv_open() of a directory. If options.memory is 0, the budget is TOOL_MEMORY, or as much more
- *  as a read-only store needs for its log. */
+/** Like kv_open() of a directory. If options.memory is 0, the budget is TOOL_MEMORY, or as much
+ *  more as a read-only store needs for its log. */
 int tool_open(const char *dir, kv_options options, kv **out);
 
 /** A dump that is being read. The caller sets the first three fields, and zeroes the rest. */

@@ -76,6 +76,15 @@ typedef struct kvctl_command {
     X(get) \
     X(put) \
     X(delete) \
+    X(scan) \
+    X(keyspaces) \
+    X(dump) \
+    X(load) \
+    X(backup) \
+    X(restore) \
+    X(verify) \
+    X(salvage) \
+    X(compact) \
     X(keygen) \
     X(serve) \
     X(status) \
@@ -148,10 +157,13 @@ int kvctl_number(const kvctl *ctl, const char *name, uint64_t min, uint64_t max,
 int kvctl_size(const kvctl *ctl, const char *name, uint64_t max, uint64_t *out);
 int kvctl_duration(const kvctl *ctl, const char *name, uint64_t max_ms, uint64_t *out_ms);
 
-/* --- Help (help.c) ------------------------------------------------------------------------- */
+/* --- Help (help.c, complete.c) ------------------------------------------------------------- */
 
 void kvctl_print_overview(FILE *out);
 void kvctl_print_help(const kvctl_command *command);
+
+/** Prints the choices for the last of the words that follow "kvctl", one on a line. */
+void kvctl_complete(int count, char **words);
 
 /* --- The target (target.c) ----------------------------------------------------------------- */
 
@@ -167,6 +179,10 @@ int kvctl_open(kvctl *ctl, kvctl_access access, kv **db);
 
 /** Closes the target early, so that a command reports success only for data that is stored. */
 int kvctl_close(kvctl *ctl);
+
+/** Checks that exactly one target is named. Initializes options, also after a failure, with the log
+ *  and --memory. For a command that opens the target by itself. */
+int kvctl_target_options(kvctl *ctl, kv_options *options);
 
 /** Set the fields of options from --seeds, and from the options of KVCTL_CREDENTIALS. ctl owns the
  *  memory. kvctl_open() calls them; they are for a command that opens a store by itself. */

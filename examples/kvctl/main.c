@@ -64,6 +64,10 @@ static int dispatch(int argc, char **argv)
         return run(command, argc, argv);
     if (strcmp(name, "help") == 0 || strcmp(name, "--help") == 0 || strcmp(name, "-h") == 0)
         return help(argv[1]);
+    if (strcmp(name, "--complete") == 0) {
+        kvctl_complete(argc - 1, argv + 1);
+        return KVCTL_OK;
+    }
     if (strcmp(name, "--version") != 0)
         return no_such_command(name);
     printf("kvctl %s\n", kv_version());

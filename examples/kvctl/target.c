@@ -2,16 +2,14 @@
  * Opens and closes the target of a command: a store in a directory, or a cluster as its client.
  *
  * 1. Only KVCTL_CREATE creates a store or a keyspace, so a typing error in a read leaves nothing.
- * 2. kvctl leaves a short log in a store, so that a host with a small budget can open it.
  */
+#include "../tools.h"
 #include "kvctl.h"
 
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 
-#define MEMORY       ((size_t)512 << 20) /* the least budget that takes every value */
-#define LOG_LIMIT    ((uint64_t)4 << 20)
 #define KEY_MIN      16
 #define KEY_FILE_MAX (4 * KVCTL_KEY_MAX)
 
@@ -131,6 +129,7 @@ static int open_cluster(kvctl *ctl, kv_options *options)
     if (code != KVCTL_OK)
         return code;
     options->flags = KV_CLIENT;
+    options->memory = options->memory ? options->memory : TOOL_MEMORY;
     options->listen = kvctl_value(ctl, "listen");
     options->timeout_ms = (uint32_t)timeout_ms;
     err = kv_open(NULL, options, &ctl->store);
@@ -149,8 +148,7 @@ static int open_directory(kvctl *ctl, const char *dir, kvctl_access access, kv_o
     options->flags = access == KVCTL_READ    ? KV_READ_ONLY
                      : access == KVCTL_WRITE ? KV_MUST_EXIST
                                              : 0;
-    options->log_limit = LOG_LIMIT;
-    return kvctl_check(kv_open(dir, options, &ctl->store), "open %s", dir);
+    return kvctl_check(tool_open(dir, *options, &ctl->store), "open %s", dir);
 }
 
 int kvctl_list_spaces(kv *db, kv_space_info **spaces, size_t *count)
@@ -190,28 +188,35 @@ static int require_space(kv *db, const char *name)
     return code;
 }
 
+int kvctl_target_options(kvctl *ctl, kv_options *options)
+{
+    bool has_dir = kvctl_value(ctl, "dir"), has_seeds = kvctl_value(ctl, "seeds");
+    unsigned takes = ctl->command->shared;
+    uint64_t memory = 0;
+    int code = kvctl_size(ctl, "memory", SIZE_MAX, &memory);
+
+    *options = (kv_options)KV_OPTIONS_INIT;
+    options->memory = (size_t)memory;
+    options->log = kvctl_log;
+    options->user = ctl;
+    if (code != KVCTL_OK || has_dir != has_seeds)
+        return code;
+    if (has_dir)
+        return kvctl_usage(ctl, "--dir and --seeds exclude each other");
+    return kvctl_usage(ctl, "%s needs %s", ctl->command->name,
+                       !(takes & KVCTL_SEEDS) ? "--dir"
+                       : takes & KVCTL_DIR    ? "--dir or --seeds"
+                                              : "--seeds");
+}
+
 int kvctl_open(kvctl *ctl, kvctl_access access, kv **db)
 {
     const char *dir = kvctl_value(ctl, "dir"), *name = kvctl_value(ctl, "keyspace");
-    bool has_seeds = kvctl_value(ctl, "seeds") != NULL;
-    unsigned takes = ctl->command->shared;
-    kv_options options = KV_OPTIONS_INIT;
-    uint64_t memory = MEMORY;
-    int code = kvctl_size(ctl, "memory", SIZE_MAX, &memory);
+    kv_options options;
+    int code = kvctl_target_options(ctl, &options);
 
-    if (code != KVCTL_OK)
-        return code;
-    if (dir && has_seeds)
-        return kvctl_usage(ctl, "--dir and --seeds exclude each other");
-    if (!dir && !has_seeds)
-        return kvctl_usage(ctl, "%s needs %s", ctl->command->name,
-                           !(takes & KVCTL_SEEDS) ? "--dir"
-                           : takes & KVCTL_DIR    ? "--dir or --seeds"
-                                                  : "--seeds");
-    options.memory = (size_t)memory;
-    options.log = kvctl_log;
-    options.user = ctl;
-    code = dir ? open_directory(ctl, dir, access, &options) : open_cluster(ctl, &options);
+    if (code == KVCTL_OK)
+        code = dir ? open_directory(ctl, dir, access, &options) : open_cluster(ctl, &options);
     if (code == KVCTL_OK && name && access != KVCTL_CREATE)
         code = require_space(ctl->store, name);
     if (code == KVCTL_OK && name)

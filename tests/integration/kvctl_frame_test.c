@@ -99,3 +99,12 @@ TEST(bytes_never_reach_a_terminal_raw)
     PRINTS("{\"key\":\"k\",\"value_base64\":\"G1sySgD/wpvigK5cCsOk\"}\n", "kvctl get -d db -j k");
     EXITS(2, "\"\\x1b[2J\"", "kvctl '\033[2J'");
 }
+
+TEST(completion_follows_the_table_of_commands)
+{
+    PRINTS("", "kvctl --complete '' >offered; " COMMANDS " | cmp - offered");
+    PRINTS("--if-absent\n--if-present\n", "kvctl --complete put a --if");
+    PRINTS("drop\n", "kvctl --complete keyspaces -d db d");
+    PRINTS("", "kvctl --complete keyspaces -d ''; kvctl --complete keyspaces drop d");
+    PRINTS("", "kvctl --complete; kvctl --complete none ''");
+}

@@ -4,7 +4,7 @@
 #   sh tests/support/man_examples.sh [WORK_DIR]
 #
 # The examples are the literal blocks below EXAMPLES in man/*.3, the ```c blocks below "Examples" in
-# the guides man/kv*.md, and the ```c blocks of README.md. A block with main, or with functions of
+# the guides of section 7, and the ```c blocks of README.md. A block with main, or with functions of
 # its own, is compiled unchanged. Any other block is compiled as the body of a function with an open
 # store, `db`. The README's first block must equal examples/hello.c. Every page must have an
 # example. Uses CC.
@@ -59,7 +59,7 @@ wrap() {
     printf '}\nreturn 0;\n}\n'
 }
 
-for page in man/*.3 man/kv*.md; do
+for page in man/*.3 man/kv.md man/kv_*.md; do
     [ -h "$page" ] && continue
     name=$(basename "$page")
     case $page in

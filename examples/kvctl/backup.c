@@ -1,0 +1,76 @@
+/*
+ * kvctl backup and kvctl restore: copy a store by kv_checkpoint(), which copies damage unnoticed.
+ *
+ * 1. Both verify the backup. A damaged backup is kept, because it may be all that is left, but it
+ *    is not restored.
+ * 2. Neither writes to a directory that has files.
+ */
+#include "../tools.h"
+#include "maintain.h"
+
+/** Opens and verifies a backup. Copies it to the directory `to`, unless that is NULL. */
+static int use_backup(kvctl *ctl, const char *backup, const char *to)
+{
+    kv_verify_report report = KV_VERIFY_REPORT_INIT;
+    kv_options options;
+    kv *db = NULL;
+    int code = kvctl_target_options(ctl, &options);
+
+    options.flags = KV_READ_ONLY;
+    if (code == KVCTL_OK)
+        code = kvctl_check(tool_open(backup, options, &db), "open the backup %s", backup);
+    if (code == KVCTL_OK)
+        code = kvctl_check(kv_verify(db, &report), "rely on the backup %s", backup);
+    if (code == KVCTL_OK && to)
+        code = kvctl_check(kv_checkpoint(db, to), "restore to %s", to);
+    if (code == KVCTL_OK)
+        kvctl_print_verified(ctl, to ? "restored" : "backed up", &report);
+    kv_close(db); /* it was only read */
+    return code;
+}
+
+static int run_backup(kvctl *ctl)
+{
+    const char *backup = ctl->arguments[0];
+    kv *db;
+    int code = kvctl_open(ctl, KVCTL_READ, &db);
+
+    if (code == KVCTL_OK)
+        code = kvctl_check(kv_checkpoint(db, backup), "back up to %s", backup);
+    if (code == KVCTL_OK)
+        code = kvctl_close(ctl);
+    return code == KVCTL_OK ? use_backup(ctl, backup, NULL) : code;
+}
+
+const kvctl_command kvctl_backup_command = {
+    .name = "backup",
+    .summary = "copy a store to a new directory",
+    .arguments = "BACKUP",
+    .min_arguments = 1,
+    .max_arguments = 1,
+    .shared = KVCTL_DIR,
+    .help = "Copies the store to the new or empty directory BACKUP, and verifies the copy. On one\n"
+            "file system both share their tables by hard links, so only a backup on another disk\n"
+            "outlasts damage.\n",
+    .examples = "kvctl backup -d data /mnt/backups/monday\n",
+    .run = run_backup,
+};
+
+static int run_restore(kvctl *ctl)
+{
+    return use_backup(ctl, ctl->arguments[0], kvctl_value(ctl, "dir"));
+}
+
+const kvctl_command kvctl_restore_command = {
+    .name = "restore",
+    .summary = "create a store from a backup",
+    .arguments = "BACKUP",
+    .min_arguments = 1,
+    .max_arguments = 1,
+    .shared = KVCTL_DIR,
+    .help =
+        "Verifies BACKUP, and copies it to --dir, which must be new or empty. The backup stays\n"
+        "as it is. kv_cluster(7) explains how a restored node returns to its cluster.\n",
+    .examples = "kvctl restore -d data /mnt/backups/monday\n",
+    .run = run_restore,
+};

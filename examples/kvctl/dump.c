@@ -1,0 +1,181 @@
+/*
+ * kvctl dump and kvctl load: all data of a store or a cluster as one stream.
+ *
+ * 1. A dump replaces no file, and one that fails leaves none.
+ */
+#include "../tools.h"
+#include "kvctl.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+/** Returns the argument FILE, or NULL for the standard input or output. */
+static const char *path_of(const kvctl *ctl)
+{
+    return ctl->argument_count > 0 && strcmp(ctl->arguments[0], "-") != 0 ? ctl->arguments[0]
+                                                                          : NULL;
+}
+
+static void print_report(const kvctl *ctl, FILE *out, const char *verb, const kv_dump_report *r)
+{
+    kvctl_progress_end();
+    if (ctl->json)
+        fprintf(out, "{\"keys\":%" PRIu64 ",\"keyspaces\":%" PRIu64 ",\"bytes\":%" PRIu64 "}\n",
+                r->entries, r->spaces, r->bytes);
+    else
+        fprintf(out, "%s: keys %" PRIu64 ", keyspaces %" PRIu64 ", %s\n", verb, r->entries,
+                r->spaces, kvctl_bytes(r->bytes).text);
+}
+
+/* --- dump ---------------------------------------------------------------------------------- */
+
+typedef struct output {
+    int fd;
+    uint64_t done;
+} output;
+
+static int write_bytes(void *user, const void *data, size_t len)
+{
+    output *out = user;
+
+    for (size_t at = 0; at < len;) {
+        ssize_t written = write(out->fd, (const char *)data + at, len - at);
+
+        if (written < 0 && errno != EINTR)
+            return kv_fail(KV_EIO, strerror(errno));
+        at += written > 0 ? (size_t)written : 0;
+    }
+    out->done += len;
+    kvctl_progress("dump", out->done, 0, "bytes");
+    return KV_OK;
+}
+
+static int dump_to_file(kv *db, const char *path, kv_dump_report *report)
+{
+    output out = {open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600), 0};
+    int code;
+
+    if (out.fd < 0)
+        return kvctl_fail(KVCTL_FAILED, "cannot create %s: %s", path, strerror(errno));
+    code = kvctl_check(kv_dump(db, write_bytes, &out, report), "dump");
+    if (code == KVCTL_OK && fsync(out.fd) != 0)
+        code = kvctl_fail(KVCTL_FAILED, "cannot write %s: %s", path, strerror(errno));
+    close(out.fd);
+    if (code != KVCTL_OK)
+        unlink(path);
+    return code;
+}
+
+static int run_dump(kvctl *ctl)
+{
+    kv_dump_report report = KV_DUMP_REPORT_INIT;
+    const char *path = path_of(ctl);
+    output out = {STDOUT_FILENO, 0};
+    kv *db;
+    int code;
+
+    if (!path && isatty(STDOUT_FILENO))
+        return kvctl_usage(ctl, "a dump is binary: name a file, or redirect the output");
+    code = kvctl_open(ctl, KVCTL_READ, &db);
+    if (code == KVCTL_OK)
+        code = path ? dump_to_file(db, path, &report)
+                    : kvctl_check(kv_dump(db, write_bytes, &out, &report), "dump");
+    if (code == KVCTL_OK)
+        print_report(ctl, path ? stdout : stderr, "dumped", &report);
+    return code;
+}
+
+const kvctl_command kvctl_dump_command = {
+    .name = "dump",
+    .summary = "write all data as one stream",
+    .arguments = "[FILE]",
+    .max_arguments = 1,
+    .shared = KVCTL_TARGET,
+    .help = "Writes all keyspaces with their policies, keys, values and expiry to the new file\n"
+            "FILE, or to the standard output. Every later libkv can load the dump.\n",
+    .examples = "kvctl dump -d data data.dump\n"
+                "kvctl dump -s 10.0.0.1:7000 --key-file cluster.key | zstd >cluster.zst\n",
+    .run = run_dump,
+};
+
+/* --- load ---------------------------------------------------------------------------------- */
+
+static void show_load(uint64_t done, uint64_t total)
+{
+    kvctl_progress("load", done, total, "bytes");
+}
+
+static int load_directory(kvctl *ctl, const char *dir, tool_input *in, kv_dump_report *report)
+{
+    kv_policy policy = KV_POLICY_INIT;
+    kv_options options;
+    int err, code = kvctl_target_options(ctl, &options);
+
+    if (code != KVCTL_OK)
+        return code;
+    options.layout = kvctl_value(ctl, "placed") ? KV_PLACED : KV_ORDERED;
+    err = tool_load(dir, options, in, &policy, report);
+    code = kvctl_check(err, "load %s", dir);
+    if (err == KV_ESIBLINGS)
+        kvctl_note("with --placed, the new store keeps all values of such a key");
+    return code;
+}
+
+static int load_cluster(kvctl *ctl, tool_input *in, kv_dump_report *report)
+{
+    kv *db;
+    int code = kvctl_open(ctl, KVCTL_WRITE, &db);
+
+    if (code == KVCTL_OK)
+        code = kvctl_check(kv_load(db, tool_read, in, report), "load");
+    if (code != KVCTL_OK && report->entries > 0)
+        kvctl_note("the cluster keeps the first %" PRIu64 " keys; the load can be repeated",
+                   report->entries);
+    return code;
+}
+
+static int run_load(kvctl *ctl)
+{
+    kv_dump_report report = KV_DUMP_REPORT_INIT;
+    const char *path = path_of(ctl), *dir = kvctl_value(ctl, "dir");
+    tool_input in = {.file = path ? fopen(path, "rb") : stdin, .progress = show_load};
+    struct stat status;
+    int code;
+
+    if (!in.file)
+        return kvctl_fail(KVCTL_FAILED, "cannot open %s: %s", path, strerror(errno));
+    if (!path && isatty(STDIN_FILENO))
+        return kvctl_usage(ctl, "name the dump, or redirect the input");
+    if (fstat(fileno(in.file), &status) == 0 && S_ISREG(status.st_mode))
+        in.total = (uint64_t)status.st_size;
+    code = dir ? load_directory(ctl, dir, &in, &report) : load_cluster(ctl, &in, &report);
+    if (path)
+        fclose(in.file);
+    if (code == KVCTL_OK)
+        print_report(ctl, stdout, "loaded", &report);
+    return code;
+}
+
+static const kvctl_option LOAD_OPTIONS[] = {
+    {"placed", 0, NULL, "make the new store a node of a new cluster"},
+    {0},
+};
+
+const kvctl_command kvctl_load_command = {
+    .name = "load",
+    .summary = "read a dump into a new store, or into a cluster",
+    .arguments = "[FILE]",
+    .max_arguments = 1,
+    .shared = KVCTL_TARGET,
+    .options = LOAD_OPTIONS,
+    .help = "Reads a dump from FILE, or from the standard input. --dir must not have a store yet,\n"
+            "and has none after a failure. In a cluster, the keys of the dump replace those of\n"
+            "the same name, and all others stay.\n",
+    .examples = "kvctl load -d copy data.dump\n"
+                "kvctl dump -d data | kvctl load -s 10.0.0.1:7000 --key-file cluster.key\n",
+    .run = run_load,
+};

@@ -1,0 +1,138 @@
+/*
+ * The commands of kvctl for many keys and for whole stores.
+ */
+#include "integration/kvctl_shell.h"
+
+#define TEST(name) Test(kvctl_data, name, .init = kvt_shell_begin, .fini = kvt_shell_end)
+
+static void put_three(const char *target)
+{
+    PRINTS("", "kvctl put %s a1 x && kvctl put %s -e 'a\\xff' 'y\\tz' && kvctl put %s b ''", target,
+           target, target);
+}
+
+TEST(scan_selects_and_escapes)
+{
+    put_three("-d db");
+    PRINTS("a1\tx\na\\xff\ty\\tz\nb\t\n", "kvctl scan -d db");
+    PRINTS("a\\xff\na1\n", "kvctl scan -d db --prefix a --reverse --keys-only");
+    PRINTS("a\\xff\n", "kvctl scan -d db -e --from 'a\\x80' --to b --keys-only");
+    PRINTS("{\"key\":\"a1\",\"value\":\"x\"}\n", "kvctl scan -d db --json --limit 1");
+    PRINTS("3\n", "kvctl scan -d db --count");
+    EXITS(2, "not a number", "kvctl scan -d db --limit -1");
+    EXITS(3, "cannot write", "kvctl scan -d db >/dev/full");
+}
+
+TEST(keyspaces_are_created_listed_and_dropped)
+{
+    PRINTS("a\nb\tttl=2000ms\n", "export KVCTL_DIR=db; kvctl keyspaces create b --ttl 2s &&"
+                                 "kvctl keyspaces create a && kvctl keyspaces");
+    EXITS(6, "cannot create b", "kvctl keyspaces -d db create b --ttl 3s");
+    EXITS(2, "needs --yes", "kvctl keyspaces -d db drop a");
+    EXITS(2, "takes list", "kvctl keyspaces -d db create");
+    PRINTS("{\"name\":\"b\",\"ttl_ms\":2000}\n",
+           "kvctl keyspaces -d db drop a --yes && kvctl keyspaces -d db list --json");
+    EXITS(3, "cannot drop a", "kvctl keyspaces -d db drop a --yes");
+    kvt_shell_cluster();
+    PRINTS("s\treplicas=1 r=1 w=1 strong\n",
+           "kvctl keyspaces $CLUSTER create s --strong --replicas 1 && kvctl keyspaces $CLUSTER");
+    PRINTS("", "kvctl keyspaces $CLUSTER drop s -y && kvctl keyspaces $CLUSTER");
+}
+
+TEST(dump_goes_through_a_cluster_and_back)
+{
+    kvt_shell_cluster();
+    put_three("-d db -k s");
+    PRINTS("", "kvctl dump -d db | kvctl load $CLUSTER >log && kvctl dump $CLUSTER dump >log");
+    EXITS(3, "File exists", "kvctl dump -d db dump");
+    PRINTS("1\n", "kvctl load -d copy/ dump --json | grep -c '\"keys\":3,\"keyspaces\":2'");
+    PRINTS("", "kvctl scan -d db -k s >all && kvctl scan -d copy -k s | cmp - all");
+    PRINTS("2\n", "kvctl scan $CLUSTER -k s --prefix a --count");
+    EXITS(3, "cannot load copy", "kvctl load -d copy dump");
+    PRINTS("3\n", "kvctl scan -d copy -k s --count");
+    EXITS(3, "No space", "kvctl dump -d db >/dev/full");
+}
+
+TEST(siblings_are_shown_dumped_and_replaced)
+{
+    kv *node = kvt_shell_cluster();
+    kv_result before = KV_RESULT_INIT;
+    kv_op op = KV_OP_INIT;
+
+    cr_assert_eq(kv_get(node, "k", 1, NULL, &before), KV_ENOTFOUND);
+    op.context = before.context;
+    OK(kv_put(node, "k", 1, "a", 1, &op, NULL));
+    OK(kv_put(node, "k", 1, "b", 1, &op, NULL));
+    kv_result_free(&before);
+    EXITS(6, "left 2 values", "kvctl get $CLUSTER k");
+    EXITS(0, "keys with siblings: 1", "kvctl scan $CLUSTER");
+    EXITS(6, "--placed", "kvctl dump $CLUSTER dump && kvctl load -d db dump");
+    PRINTS("a\nb\n", "kvctl load -d db --placed dump >log && kvctl get -d db k | sort");
+    PRINTS("c", "kvctl put $CLUSTER k c && kvctl get $CLUSTER k");
+}
+
+TEST(terminal_gets_a_bar_but_no_dump)
+{
+    EXITS(0, "", "kvctl put -d db a b && kvctl dump -d db dump && kvctl load -d quiet dump");
+    cr_assert_str_empty(kvt_shell_last.err);
+    cr_assert_eq(kvt_shell_on_terminal("kvctl dump -d db"), 2);
+    cr_assert_eq(kvt_shell_on_terminal("kvctl load -d copy dump"), 0);
+    cr_assert(strstr(kvt_shell_last.out, "##] 100%"), "%s", kvt_shell_last.out);
+    cr_assert(strstr(kvt_shell_last.out, "\r\033[Kloaded: keys 1"), "%s", kvt_shell_last.out);
+}
+
+TEST(backup_is_restored_unless_it_is_damaged)
+{
+    put_three("-d db");
+    EXITS(0, "", "kvctl compact -d db && kvctl put -d db c d && kvctl backup -d db saved");
+    EXITS(3, "cannot back up", "kvctl backup -d db saved");
+    EXITS(3, "cannot restore", "kvctl restore -d db saved");
+    PRINTS("4\n", "rm -r db; kvctl restore -d db saved >log && kvctl scan -d db --count");
+    PRINTS(
+        "",
+        "rm -r db; printf rust | dd of=$(ls -S saved/*.sst | head -n 1) bs=1 seek=8 conv=notrunc");
+    EXITS(5, "cannot rely on the backup", "kvctl restore -d db saved");
+    EXITS(5, "cannot dump", "kvctl dump -d saved dump");
+    EXITS(5, "cannot rely on the backup", "kvctl backup -d saved again");
+    PRINTS("again\nlog\nsaved\n", "ls");
+}
+
+TEST(compact_frees_the_space_of_a_deleted_value)
+{
+    EXITS(0, "", "head -c 100000 /dev/urandom | kvctl put -d db a && kvctl compact -d db");
+    PRINTS("1\n", "find db -name '*.sst' -size +90k | wc -l");
+    EXITS(0, "", "kvctl delete -d db a && kvctl compact -d db");
+    PRINTS("", "find db -name '*.sst' -size +90k");
+}
+
+/* The end of a table has its filter, its index and its footer, whose damage may lose no key. */
+TEST(salvage_mends_all_that_verify_finds)
+{
+    static const int FROM_END[] = {4, 300, 500, 3000};
+    kv_options options = KV_OPTIONS_INIT;
+    unsigned without_loss = 0;
+    kv *db;
+
+    options.durability = KV_OS;
+    options.compression = KV_COMPRESS_NONE;
+    OK(kv_open(kvt_shell_path("sound"), &options, &db));
+    for (unsigned key = 0; key < 300; key++)
+        OK(kv_put(db, &key, sizeof key, "a value of thirty-two characters", 32, NULL, NULL));
+    OK(kv_flush(db));
+    OK(kv_close(db));
+    PRINTS("losses: 0\n", "kvctl verify -d sound >log && kvctl salvage -d sound -n");
+    for (size_t i = 0; i < sizeof FROM_END / sizeof *FROM_END; i++) {
+        EXITS(5, "kvctl salvage --help",
+              "rm -rf db; cp -r sound db; t=$(ls -S db/*.sst | head -n 1); printf rust |"
+              "dd of=$t bs=1 seek=$(($(wc -c <$t) - %d)) conv=notrunc; kvctl verify -d db",
+              FROM_END[i]);
+        EXITS(5, "", "cksum db/* >sums; kvctl salvage -d db --dry-run");
+        EXITS(0, "", "cksum db/* | cmp - sums && kvctl salvage -d db");
+        if (strstr(kvt_shell_last.out, "losses: 0\n")) {
+            without_loss++;
+            PRINTS("300\n", "kvctl scan -d db --count");
+        }
+        EXITS(0, "", "kvctl verify -d db && test $(kvctl scan -d db --count) -gt 100");
+    }
+    cr_assert(without_loss > 0 && without_loss < sizeof FROM_END / sizeof *FROM_END);
+}
