@@ -57,7 +57,6 @@ struct kvi_tls {
     BIO_METHOD *stream;
     bool by_key;
     struct kvi_tls_source *source; /* NULL: nothing is from a file */
-    uint64_t generation;           /* counts renewals */
 
     /* Set by kvi_tls_load(): */
     SSL_CTX *ssl;
@@ -88,9 +87,6 @@ struct kvi_tls_session {
     char why[KVI_TLS_DETAIL_MAX]; /* detail of that error; empty: only OpenSSL's text is known */
     uint64_t records;             /* written with the current key */
     char identity[KVI_TLS_IDENTITY_MAX + 1];
-    /* The context's generation when the session was created; for a server, when it last accepted
-     * the peer. */
-    uint64_t generation;
     unsigned char psk[KVI_TLS_PSK_LEN]; /* by_key: the key of this session */
 };
 

@@ -172,8 +172,7 @@ static int replace(struct kvi_tls *t, const char *host)
                            .lib = t->lib,
                            .stream = t->stream,
                            .by_key = t->by_key,
-                           .source = t->source,
-                           .generation = t->generation + 1};
+                           .source = t->source};
     struct stamp after[PARTS];
     SSL_CTX *unused;
     int err;

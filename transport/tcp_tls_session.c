@@ -70,7 +70,6 @@ int kvi_tls_session_new(struct kvi_tls *tls, bool client, struct kvi_tls_session
         return kv_fail(KV_ENOMEM, "cannot allocate memory for TLS");
     memset(s, 0, sizeof *s);
     s->tls = tls;
-    s->generation = tls->generation;
     memcpy(s->psk, tls->keys[0].psk, sizeof s->psk);
     s->ssl = SSL_new(tls->ssl);
     if (s->ssl)
