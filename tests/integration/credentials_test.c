@@ -20,6 +20,7 @@
 #define NODES    3u
 #define PARTIES  (NODES + 1) /* the nodes, and a client */
 #define VISITOR  PARTIES     /* a client that connects once */
+#define KEYS     8u          /* that each party writes */
 #define PATIENCE 60          /* seconds */
 #define OLD_KEY  "the-key-of-last-year\n"
 #define NEW_KEY  "the-key-of-this-year\n"
@@ -129,7 +130,8 @@ static void *keep_writing(void *unused)
 {
     for (; !world.stop; world.rounds++)
         for (unsigned i = 0; i < PARTIES; i++)
-            if (put_at(i, world.rounds % 64 * PARTIES + i, 20000) != KV_OK && world.failures++ == 0)
+            if (put_at(i, world.rounds % KEYS * PARTIES + i, 20000) != KV_OK &&
+                world.failures++ == 0)
                 (void)snprintf(world.failure, sizeof world.failure, "at %u: %s", i,
                                kv_error_detail());
     return unused;
@@ -146,29 +148,47 @@ static void await_count(const atomic_uint *count, unsigned least)
 }
 
 /* Connects a new client that has the files of `owner`. Returns the result of its put. */
-static int visit(const struct party *owner, uint32_t timeout_ms)
+static int visit(const struct party *owner)
 {
     int err;
 
     open_party(VISITOR, owner);
-    err = put_at(VISITOR, 1000, timeout_ms);
+    err = put_at(VISITOR, 1000, 20000);
     close_party(VISITOR);
     return err;
+}
+
+/* Checks that a new client with the files from before the change fails in its handshake. */
+static void check_locked_out(void)
+{
+    kv_tcp_statistics stats = KV_TCP_STATISTICS_INIT;
+    time_t end = time(NULL) + PATIENCE;
+
+    open_party(VISITOR, &parties[VISITOR]);
+    while (stats.failed_handshake == 0) {
+        cr_assert_lt(time(NULL), end);
+        cr_assert_neq(put_at(VISITOR, 1000, 100), KV_OK, "the old files are still accepted");
+        cr_assert_eq(kv_tcp_stats(parties[VISITOR].tcp, &stats), KV_OK);
+    }
+    close_party(VISITOR);
 }
 
 static bool is_settled(void)
 {
     for (unsigned i = 0; i < PARTIES; i++)
-        for (unsigned key = 0; key < 64 * PARTIES; key++)
+        for (unsigned key = 0; key < KEYS * PARTIES; key++)
             if (put_at(i, key, 500) != KV_OK)
                 return false;
     return true;
 }
 
-static void begin(void)
+static void begin(bool by_key)
 {
     time_t end = time(NULL) + PATIENCE;
 
+    memset(parties, 0, sizeof parties);
+    memset(&world, 0, sizeof world);
+    world.by_key = by_key;
     kvt_tmpdir(world.dir, sizeof world.dir);
     world.old_ca = kvt_authority_new("old");
     world.new_ca = kvt_authority_new("new");
@@ -187,11 +207,11 @@ static void begin(void)
         cr_assert_lt(time(NULL), end, "%s", kv_error_detail());
 }
 
-static void change_all(void)
+static void change_all(bool by_key)
 {
     pthread_t writer;
 
-    begin();
+    begin(by_key);
     cr_assert_eq(pthread_create(&writer, NULL, keep_writing, NULL), 0);
     kvt_pem_replace(world.by_key ? parties[0].keys : parties[0].ca, "cut short", "");
     await_count(&parties[0].refusals, 1);
@@ -203,13 +223,13 @@ static void change_all(void)
             if (i != 1)
                 continue;
             /* Half have taken the step. New connections work with the files of both halves. */
-            cr_assert_eq(visit(&parties[0], 20000), KV_OK, "step %u", step);
-            cr_assert_eq(visit(&parties[NODES], 20000), KV_OK, "step %u", step);
+            cr_assert_eq(visit(&parties[0]), KV_OK, "step %u", step);
+            cr_assert_eq(visit(&parties[NODES]), KV_OK, "step %u", step);
         }
     world.stop = true;
     cr_assert_eq(pthread_join(writer, NULL), 0);
     cr_assert_eq(world.failures, 0, "%s", world.failure);
-    cr_assert_neq(visit(&parties[VISITOR], 300), KV_OK, "the old files are still accepted");
+    check_locked_out();
     for (unsigned i = 0; i < PARTIES; i++)
         close_party(i);
     kvt_authority_free(world.old_ca);
@@ -219,13 +239,12 @@ static void change_all(void)
 
 Test(credentials, a_rolling_change_of_the_key_fails_no_request, .timeout = 200)
 {
-    world.by_key = true;
-    change_all();
+    change_all(true);
 }
 
 Test(credentials, a_rolling_change_of_the_authority_fails_no_request, .timeout = 200)
 {
-    change_all();
+    change_all(false);
 }
 
 #endif

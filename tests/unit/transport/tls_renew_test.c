@@ -8,6 +8,7 @@
 
 #include <criterion/criterion.h>
 
+#include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
@@ -21,12 +22,16 @@
 #define DAY_S 86400L
 
 static char dir[512];
+static int home; /* the directory to return to */
 static struct kvi_tls *node;
 static struct kvt_authority *old_ca, *new_ca;
 static struct kvt_pem first;
 
 static void begin(void)
 {
+    node = NULL;
+    first = (struct kvt_pem){0};
+    home = open(".", O_RDONLY | O_CLOEXEC);
     kvt_tmpdir(dir, sizeof dir);
     cr_assert_eq(chdir(dir), 0);
     old_ca = kvt_authority_new("old");
@@ -39,10 +44,10 @@ static void end(void)
     kvt_pem_free(&first);
     kvt_authority_free(old_ca);
     kvt_authority_free(new_ca);
+    cr_expect_eq(fchdir(home), 0);
+    (void)close(home);
     kvt_rmtree(dir);
 }
-
-TestSuite(tls_renew, .init = begin, .fini = end);
 
 static void open_with_keys(const char *keys)
 {
@@ -125,7 +130,7 @@ static void check_name(const char *name)
 
 /* --- Keys ------------------------------------------------------------------------------------- */
 
-Test(tls_renew, all_keys_are_accepted_and_the_first_is_used)
+Test(tls_renew, all_keys_are_accepted_and_the_first_is_used, .init = begin, .fini = end)
 {
     open_with_keys(OLD);
     cr_assert_eq(chdir("/"), 0);
@@ -148,7 +153,7 @@ Test(tls_renew, all_keys_are_accepted_and_the_first_is_used)
     check_key(NEW, true, true);
 }
 
-Test(tls_renew, a_key_file_that_is_cut_short_changes_nothing)
+Test(tls_renew, a_key_file_that_is_cut_short_changes_nothing, .init = begin, .fini = end)
 {
     static const char whole[] = NEW "\n" OLD;
 
@@ -171,7 +176,7 @@ Test(tls_renew, a_key_file_that_is_cut_short_changes_nothing)
 
 /* --- Certificates ----------------------------------------------------------------------------- */
 
-Test(tls_renew, a_certificate_is_taken_up_only_with_its_key)
+Test(tls_renew, a_certificate_is_taken_up_only_with_its_key, .init = begin, .fini = end)
 {
     open_with_certificate();
     first = kvt_certificate(old_ca, &(struct kvt_leaf){.name = "second"});
@@ -183,7 +188,7 @@ Test(tls_renew, a_certificate_is_taken_up_only_with_its_key)
     check_name("CN=second");
 }
 
-Test(tls_renew, wrong_certificates_change_nothing)
+Test(tls_renew, wrong_certificates_change_nothing, .init = begin, .fini = end)
 {
     open_with_certificate();
     install(old_ca, (struct kvt_leaf){.from_s = -7200, .until_s = -3600});
@@ -199,7 +204,7 @@ Test(tls_renew, wrong_certificates_change_nothing)
     check_name("CN=first");
 }
 
-Test(tls_renew, refused_files_are_tried_again)
+Test(tls_renew, refused_files_are_tried_again, .init = begin, .fini = end)
 {
     unsigned checks = 1;
 
@@ -211,7 +216,7 @@ Test(tls_renew, refused_files_are_tried_again)
     check_name("CN=second");
 }
 
-Test(tls_renew, parts_in_memory_are_kept_for_a_renewal)
+Test(tls_renew, parts_in_memory_are_kept_for_a_renewal, .init = begin, .fini = end)
 {
     kv_tls mixed;
 
@@ -253,7 +258,7 @@ static void check_report_at(int64_t at_s)
     cr_assert_null(kvi_tls_end_to_report(node, at_s));
 }
 
-Test(tls_renew, an_end_is_reported_in_time_and_ever_more_often)
+Test(tls_renew, an_end_is_reported_in_time_and_ever_more_often, .init = begin, .fini = end)
 {
     int64_t end_s = open_for(8);
 
@@ -269,7 +274,7 @@ Test(tls_renew, an_end_is_reported_in_time_and_ever_more_often)
     check_report_at(end_s + 3600);
 }
 
-Test(tls_renew, the_end_of_the_authority_is_reported)
+Test(tls_renew, the_end_of_the_authority_is_reported, .init = begin, .fini = end)
 {
     const struct kvi_tls_end *e;
 
