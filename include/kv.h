@@ -397,10 +397,14 @@ enum {
  * KV_CLIENT opens a store that sends requests to a cluster, keeps none of its data and is not a
  * member. Clients may start, close or crash at any time: the cluster never waits for a client.
  * Calls work as on a node, except that kv_repair() is refused. kv_checkpoint() and kv_verify() see
- * only the client's own store, without data of the cluster. The nodes must be able to reach the
- * client at listen (or advertise). If a node runs an older libkv, the client joins as a member
- * without data instead; it may also while the cluster is forming. The cluster removes this member
- * after 30 seconds of silence. A store on disk that was opened as a client remains one.
+ * only the client's own store, without data of the cluster. A store on disk that was opened as a
+ * client remains one.
+ *
+ * A client needs no listen address: without one, the nodes answer over the client's own
+ * connections. A transport of the host's must have KV_TRANSPORT_ANSWERS for this. If nodes run an
+ * older libkv, the client needs an address, and the nodes must be able to reach it there. It may
+ * then join as a member without data; it may also while the cluster is forming. The cluster removes
+ * this member after 30 seconds of silence.
  */
 
 /*
@@ -560,7 +564,8 @@ typedef struct kv_options {
     /* Rate limit for flushes and compactions, bytes per second, at least 64 KiB; 0: none. It does
        not apply to the log, but writers are throttled if flushes or compactions fall behind. */
     uint64_t write_rate;
-    /* Clusters. All strings are copied. Without listen, the other fields are KV_EINVAL. */
+    /* Clusters. All strings are copied. Without listen or KV_CLIENT, the other fields are
+       KV_EINVAL. */
     const char *listen; /* address to listen at, in the form of the transport; NULL: no cluster */
     const char *advertise;    /* address that peers connect to; NULL: listen */
     const char *const *seeds; /* addresses of members, to join and to find them again; at most 64 */
@@ -1153,6 +1158,12 @@ typedef struct kv_member {
     uint64_t reserved;
 } kv_member;
 
+/** Waits until the store knows its cluster: a node has joined or created one, or a client has heard
+ *  from one. Requests wait for that by themselves, but kv_members(), kv_spaces() and kv_explain()
+ *  do not. op may be NULL, or set timeout_ms. KV_EUNAVAILABLE: the time is over; the detail says
+ *  why. KV_ENOTSUP: the store is ordered. */
+KV_API int kv_wait_cluster(kv *db, const kv_op *op);
+
 /** Lists the members in the order of their ids: fills members (each set up by KV_MEMBER_INIT) up to
  *  *count, and sets *count to the total number. members NULL: only the number. If *count is 0, this
  *  node is not a member of a cluster yet. Clients (KV_CLIENT) are not members, and not in the list.
@@ -1403,6 +1414,14 @@ typedef struct kv_host {
     const char *advertise; /* the address that the node tells its peers; NULL: the listen address */
 } kv_host;
 
+/** kv_transport.flags. */
+enum {
+    /* The transport serves clients that do not listen. Its start accepts NULL for listen. For a
+       message of such a client, kv_peer.address is a name that the receiving transport has made up.
+       A send to that name reaches the client, or is KV_EUNAVAILABLE once it has disconnected. */
+    KV_TRANSPORT_ANSWERS = 1u << 0
+};
+
 /** The urgency of kv_transport.send. */
 enum {
     KV_SEND_NORMAL = 0,
@@ -1424,7 +1443,7 @@ enum {
  */
 typedef struct kv_transport {
     uint32_t size;      /* set by KV_TRANSPORT_INIT */
-    uint32_t flags;     /* 0 */
+    uint32_t flags;     /* 0, or KV_TRANSPORT_ANSWERS */
     size_t max_message; /* bytes, at least 1,200 */
     void *self;
 

@@ -95,6 +95,10 @@ static int choose_advertised(const kv_tcp *t, const kv_host *host, const char *l
 {
     struct kvi_tcp_address address;
 
+    *out = NULL;
+    if (!listen)
+        return t->advertise[0] ? kv_fail(KV_EINVAL, "advertise has no meaning without listen")
+                               : KV_OK;
     *out = t->advertise[0] ? t->advertise : host->advertise ? host->advertise : listen;
     if (strcmp(*out, listen) == 0 ||
         (kvi_tcp_address_parse(*out, &address) &&
@@ -112,8 +116,8 @@ static int tcp_start(void *self, kv_inbox *inbox, const kv_host *given, const ch
     const char *advertised;
     int err;
 
-    if (!inbox || !host || !listen)
-        return kv_fail(KV_EINVAL, "inbox, host or listen is NULL");
+    if (!inbox || !host)
+        return kv_fail(KV_EINVAL, "inbox or host is NULL");
     if (t->started)
         return kv_fail(KV_EINUSE, "this TCP transport is in use by another store");
     err = choose_advertised(t, host, listen, &advertised);
@@ -123,7 +127,7 @@ static int tcp_start(void *self, kv_inbox *inbox, const kv_host *given, const ch
     if (err)
         return err;
     err = kvi_tcp_resolver_open(t);
-    if (!err)
+    if (!err && listen)
         err = kvi_tcp_listen(t, listen, advertised);
     if (err) {
         kvi_tcp_resolver_close(t);
@@ -132,7 +136,9 @@ static int tcp_start(void *self, kv_inbox *inbox, const kv_host *given, const ch
     }
     reset(t, inbox, host, advertised);
     t->started = true;
-    kvi_tcp_listen_log(t, listen, advertised);
+    t->listens = listen != NULL;
+    if (listen)
+        kvi_tcp_listen_log(t, listen, advertised);
     return KV_OK;
 }
 
@@ -232,8 +238,8 @@ static void tcp_stop(void *self)
     if (!t->started || is_forked(t))
         return;
     kvi_tcp_listen_stop(t);
+    kvi_tcp_peers_close(t); /* first, because the readers own the shared connections */
     kvi_tcp_inbound_close(t);
-    kvi_tcp_peers_close(t);
     kvi_tcp_resolver_close(t);
     kvi_tcp_loop_close(t);
     kvi_tcp_peers_free(t);
@@ -358,6 +364,7 @@ int kv_tcp_transport(kv_tcp *tcp, kv_transport *given)
         return kv_fail(KV_EINVAL, tcp ? "out is NULL" : "tcp is NULL");
     if (kvi_transport_struct_check("kv_transport", out, sizeof *out) != KV_OK)
         return KV_EINVAL;
+    out->flags = KV_TRANSPORT_ANSWERS;
     out->max_message = KVI_TCP_MESSAGE_MAX;
     out->self = tcp;
     out->start = tcp_start;

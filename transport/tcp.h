@@ -6,6 +6,7 @@
  *   tcp_inbound.c     inbound connections: receives messages
  *   tcp_peer.c        outbound connections: queues and sends messages, decides when to connect
  *   tcp_connect.c     establishes an outbound connection
+ *   tcp_client.c      connections of clients that do not listen
  *   tcp_resolve.c     looks up host names, on threads of its own
  *   tcp_connection.c  the bytes of one connection, with or without TLS; most system calls for it
  *   tcp_loop.c        libuv's event loop: waiting, wake-up, time
@@ -17,7 +18,8 @@
  *
  * 1. A connection carries messages in one direction, from the node that opened it. A node sends on
  *    the connections that it opened, and receives on those that it accepted. So it never sends to
- *    an address that a peer only claims to have.
+ *    an address that a peer only claims to have. The exception is a connection of a client that
+ *    does not listen, which carries the answers too (tcp_client.c).
  * 2. Everything except wake and the lookups of tcp_resolve.c runs on the store's thread, one call
  *    at a time. Any thread may read the counters.
  * 3. libuv's callbacks run only inside kvi_tcp_loop_run(), which is never entered twice.
@@ -131,6 +133,7 @@ struct kv_tcp {
 
     /* Valid from start to stop: */
     bool started;
+    bool listens;
     pid_t owner; /* a forked child inherits the descriptors, and must not touch them */
     kv_inbox *inbox;
     kv_log_fn *log;
@@ -159,6 +162,7 @@ struct kv_tcp {
     struct kvi_tcp_inbound *intakes, *last_intake; /* in the order in which they were accepted */
     struct kvi_tcp_inbound *resumed;
     unsigned intake_count, unproved_count;
+    uint64_t clients_accepted; /* of those that do not listen */
 
     /* tcp_peer.c, tcp_connect.c */
     struct kvi_tcp_peer *buckets[KVI_TCP_BUCKETS];
@@ -242,6 +246,12 @@ struct kvi_tcp_connection {
     bool proved;                 /* the TLS handshake is complete, or there is no TLS */
     uint32_t received;           /* bytes received during the handshake */
     const char *why;             /* why the last call failed; valid until the next call */
+    bool is_held;                /* its reader waits for a resume, so it ignores UV_READABLE */
+
+    /* With a client that does not listen (tcp_client.c): */
+    bool is_shared;              /* it has, or had, a writer besides its owner */
+    bool is_sending;             /* that writer waits for UV_WRITABLE */
+    struct kvi_tcp_peer *writer; /* NULL: it has given up */
 };
 
 /** Takes ownership of a socket, and closes it on failure. client: this side has connected. */
@@ -287,6 +297,10 @@ void kvi_tcp_listen_check(kv_tcp *t);
 
 /** Takes ownership of an accepted socket. */
 void kvi_tcp_inbound_open(kv_tcp *t, int fd, const union kvi_tcp_sockaddr *from);
+/** Becomes the reader of a connection that this client has opened. KV_ENOMEM. */
+int kvi_tcp_inbound_share(struct kvi_tcp_peer *writer);
+/** Returns the writer of a connection to the node that advertises this address, or NULL. */
+struct kvi_tcp_peer *kvi_tcp_inbound_writer_to(const kv_tcp *t, const char *address);
 /** Closes the connection that has been trying to authenticate for the longest time, to make space
  *  for a new one. */
 void kvi_tcp_inbound_evict(kv_tcp *t);
@@ -316,6 +330,7 @@ struct kvi_tcp_peer {
     struct kvi_tcp_connection *line; /* set in CONNECTING, HANDSHAKING and READY */
     bool blocked;                    /* READY: the kernel accepts no more data at the moment */
     bool is_own;                     /* READY: its host name has led to this node itself */
+    bool is_client;                  /* it does not listen, and has opened the connection */
 
     struct kvi_tcp_peer *next_dirty, *next_silent;
     bool is_dirty, is_silent;
@@ -354,6 +369,8 @@ void kvi_tcp_peers_close(kv_tcp *t);
 /** The resolver must be closed. */
 void kvi_tcp_peers_free(kv_tcp *t);
 
+/** Becomes the writer of a connection that a client has opened. KV_EBUSY, KV_ENOMEM. */
+int kvi_tcp_peer_accept(kv_tcp *t, const char *name, struct kvi_tcp_connection *line);
 /** Handles an event of the peer's connection. */
 void kvi_tcp_peer_event(void *owner, int status, int events);
 /** Starts to use a new connection: sends the hello, then the queue. */
@@ -377,6 +394,18 @@ void kvi_tcp_connect_resolved(struct kvi_tcp_peer *p, const union kvi_tcp_sockad
 void kvi_tcp_connect_next(struct kvi_tcp_peer *p, const char *why);
 /** CONNECTING, HANDSHAKING: handles an event of the connection. */
 void kvi_tcp_connect_event(struct kvi_tcp_peer *p, int status, int events);
+
+/* --- tcp_client.c ------------------------------------------------------------------------- */
+
+/** Makes a new name for a client that has connected from this numeric address. */
+void kvi_tcp_client_name(kv_tcp *t, const char *from, char out[KVI_TCP_ADDRESS_MAX + 1]);
+bool kvi_tcp_client_is_name(const char *text);
+/** Makes a peer the writer of a connection that a reader owns. */
+void kvi_tcp_client_link(struct kvi_tcp_peer *writer, struct kvi_tcp_connection *line);
+/** Ends both directions. The reader still gets the bytes that have arrived. */
+void kvi_tcp_client_shut_down(struct kvi_tcp_connection *line);
+/** Removes the writer, and shuts the connection down. */
+void kvi_tcp_client_unlink(struct kvi_tcp_connection *line);
 
 /* --- tcp_resolve.c ------------------------------------------------------------------------ */
 

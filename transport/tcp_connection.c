@@ -120,6 +120,10 @@ int kvi_tcp_connection_watch(struct kvi_tcp_connection *line, int events)
 {
     int err;
 
+    if (line->is_held)
+        events &= ~UV_READABLE;
+    if (line->is_sending)
+        events |= UV_WRITABLE;
     if (line->events == events)
         return KV_OK;
     err = events ? uv_poll_start(&line->poll, events, on_event) : uv_poll_stop(&line->poll);
@@ -357,6 +361,7 @@ int kvi_tcp_connection_send(struct kvi_tcp_connection *line, struct kvi_tcp_queu
     kvi_tcp_uncount(line->tcp, KVI_TCP_WAITING_BYTES, before - q->bytes);
     if (err && err != KV_EBUSY)
         return err;
+    line->is_sending = line->is_shared && err;
     watch = kvi_tcp_connection_watch(line, err ? UV_READABLE | UV_WRITABLE : UV_READABLE);
     return watch ? watch : err;
 }

@@ -9,12 +9,13 @@ static const uint8_t magic[KVI_TCP_MAGIC_LEN] = KVI_TCP_MAGIC;
 
 size_t kvi_tcp_hello_write(uint8_t out[KVI_TCP_HELLO_MAX], const char *address)
 {
-    size_t len = strnlen(address, KVI_TCP_ADDRESS_MAX);
+    size_t len = address ? strnlen(address, KVI_TCP_ADDRESS_MAX) : 0;
 
     memcpy(out, magic, sizeof magic);
-    out[KVI_TCP_MAGIC_LEN] = KVI_TCP_VERSION;
+    out[KVI_TCP_MAGIC_LEN] = address ? KVI_TCP_VERSION : KVI_TCP_VERSION_CLIENT;
     out[KVI_TCP_MAGIC_LEN + 1] = (uint8_t)len;
-    memcpy(out + KVI_TCP_HELLO_HEAD, address, len);
+    if (address)
+        memcpy(out + KVI_TCP_HELLO_HEAD, address, len);
     return KVI_TCP_HELLO_HEAD + len;
 }
 
@@ -27,6 +28,14 @@ enum kvi_tcp_scan kvi_tcp_hello_scan(const uint8_t *bytes, size_t len, size_t *u
     if (memcmp(bytes, magic, magic_len) != 0) {
         *why = "the connection does not begin with libkv's protocol";
         return KVI_TCP_WRONG;
+    }
+    if (len > KVI_TCP_MAGIC_LEN && bytes[KVI_TCP_MAGIC_LEN] == KVI_TCP_VERSION_CLIENT &&
+        (len < KVI_TCP_HELLO_HEAD || bytes[KVI_TCP_HELLO_HEAD - 1] == 0)) {
+        if (len < KVI_TCP_HELLO_HEAD)
+            return KVI_TCP_MORE;
+        text[0] = '\0';
+        *used = KVI_TCP_HELLO_HEAD;
+        return KVI_TCP_WHOLE;
     }
     if (len > KVI_TCP_MAGIC_LEN && bytes[KVI_TCP_MAGIC_LEN] != KVI_TCP_VERSION) {
         *why = "the peer uses another version of the protocol";

@@ -28,7 +28,7 @@ struct kvi_tcp_inbound {
     struct kvi_tcp_connection *line;
     struct kvi_tcp_chunk *kept; /* received bytes that are still to be processed, from `from` to
                                    `end`; NULL: none */
-    bool proved, held, is_resumed;
+    bool proved, is_resumed;
     size_t received;   /* bytes received before it was authenticated */
     uint64_t deadline; /* for the authentication; afterwards for the current message; 0: none */
     enum kvi_tcp_counter fault;
@@ -58,10 +58,10 @@ static void unlink_it(kv_tcp *t, struct kvi_tcp_inbound *c)
     *(c->prev ? &c->prev->next : &t->intakes) = c->next;
     *(c->next ? &c->next->prev : &t->last_intake) = c->prev;
     t->intake_count--;
-    if (c->proved)
-        kvi_tcp_uncount(t, KVI_TCP_CONNECTIONS, 1);
-    else
+    if (!c->proved)
         t->unproved_count--;
+    else if (!c->line->is_shared)
+        kvi_tcp_uncount(t, KVI_TCP_CONNECTIONS, 1);
     while (c->is_resumed && *at != c)
         at = &(*at)->next_resumed;
     if (c->is_resumed)
@@ -85,29 +85,49 @@ static void finish(struct kvi_tcp_inbound *c)
 
 static void end(struct kvi_tcp_inbound *c, enum kvi_tcp_counter what, const char *why)
 {
-    kvi_tcp_note(c->tcp, what, KV_LOG_WARN,
-                 c->proved ? "tcp-connection-ended" : "tcp-connection-refused",
-                 c->proved ? "peer" : "from", c->proved ? c->address : c->from, "error", why, NULL);
+    if (c->line->writer)
+        kvi_tcp_peer_fail(c->line->writer, what, why);
+    else if (!c->line->is_shared)
+        kvi_tcp_note(c->tcp, what, KV_LOG_WARN,
+                     c->proved ? "tcp-connection-ended" : "tcp-connection-refused",
+                     c->proved ? "peer" : "from", c->proved ? c->address : c->from, "error", why,
+                     NULL);
     finish(c);
 }
 
 /* --- messages ----------------------------------------------------------------------------- */
 
+static int refuse_hello(struct kvi_tcp_inbound *c, const char *why)
+{
+    c->fault = KVI_TCP_FAILED_HANDSHAKE;
+    c->line->why = why;
+    return KV_EACCES;
+}
+
 /* Accepts a hello. With TLS, the peer's certificate must cover the address. In plain text there is
- * no proof. */
+ * no proof. A client that does not listen has no address to prove. */
 static int is_greeted(struct kvi_tcp_inbound *c, const struct kvi_tcp_address *address)
 {
     kv_tcp *t = c->tcp;
 
-    if (c->line->tls && !kvi_tls_covers_host(c->line->tls, address->host)) {
-        c->fault = KVI_TCP_FAILED_HANDSHAKE;
-        c->line->why = "the peer's certificate does not cover the host name in its address";
-        return KV_EACCES;
+    if (c->address[0] != '\0') {
+        if (c->line->tls && !kvi_tls_covers_host(c->line->tls, address->host))
+            return refuse_hello(
+                c, "the peer's certificate does not cover the host name in its address");
+    } else if (!t->listens) {
+        return refuse_hello(c, "the peer has no address: it is not a libkv node");
+    } else {
+        kvi_tcp_client_name(t, c->from, c->address);
+        if (kvi_tcp_peer_accept(t, c->address, c->line))
+            return refuse_hello(c, "there is no space for another client");
     }
     c->proved = true;
     c->deadline = 0;
     t->unproved_count--;
-    kvi_tcp_count(t, KVI_TCP_CONNECTIONS, 1);
+    if (!c->line->is_shared)
+        kvi_tcp_count(t, KVI_TCP_CONNECTIONS, 1);
+    if (!t->listens)
+        return KV_OK;
     kvi_tcp_count(t, KVI_TCP_ACCEPTED, 1);
     kvi_tcp_peer_end_backoff(t, c->address);
     kvi_tcp_log(t, KV_LOG_DEBUG, "tcp-accepted", "peer", c->address, "from", c->from, NULL);
@@ -163,7 +183,7 @@ static int take_messages(struct kvi_tcp_inbound *c, const uint8_t *bytes, size_t
         /* After any other error the store is done with the message. */
         if (kv_deliver(t->inbox, &from, bytes + *used + KVI_TCP_FRAME_HEAD, message_len) ==
             KV_EBUSY) {
-            c->held = true;
+            c->line->is_held = true;
             kvi_tcp_count(t, KVI_TCP_HELD_BACK, 1);
             break;
         }
@@ -180,7 +200,7 @@ static void time_message(struct kvi_tcp_inbound *c, bool any_whole, bool any_lef
 {
     if (!c->proved)
         return;
-    if (!any_left || c->held)
+    if (!any_left || c->line->is_held)
         c->deadline = 0;
     else if (any_whole || c->deadline == 0)
         c->deadline = c->tcp->now + KVI_TCP_MS(c->tcp->limits.frame_ms);
@@ -303,8 +323,8 @@ static int read_all(struct kvi_tcp_inbound *c)
 
     do
         err = read_some(c, &got);
-    while (!err && got > 0 && c->line->tls && !c->held);
-    if (!err && c->held)
+    while (!err && got > 0 && c->line->tls && !c->line->is_held);
+    if (!err && c->line->is_held)
         err = kvi_tcp_connection_watch(c->line, 0);
     return err;
 }
@@ -323,7 +343,7 @@ static int on_readable(struct kvi_tcp_inbound *c)
 
 static void finish_by(struct kvi_tcp_inbound *c, int err)
 {
-    if (err == KV_ENOTFOUND && c->proved && !c->kept) {
+    if (err == KV_ENOTFOUND && c->proved && !c->kept && !c->line->is_shared) {
         kvi_tcp_log(c->tcp, KV_LOG_DEBUG, "tcp-connection-closed", "peer", c->address, NULL);
         finish(c);
     } else if (err == KV_EACCES) {
@@ -340,9 +360,11 @@ static void on_event(void *owner, int status, int events)
 
     c->tcp->now = uv_hrtime();
     c->fault = c->proved ? KVI_TCP_FAILED_FRAME : KVI_TCP_FAILED_HANDSHAKE;
-    if (events & UV_WRITABLE)
+    if ((events & UV_WRITABLE) && c->line->is_sending)
+        kvi_tcp_peer_event(c->line->writer, KV_OK, UV_WRITABLE);
+    else if (events & UV_WRITABLE)
         err = kvi_tcp_connection_watch_read(c->line);
-    if (!err && !c->held && (status || (events & UV_READABLE)))
+    if (!err && !c->line->is_held && (status || (events & UV_READABLE)))
         err = on_readable(c);
     if (!err && status) {
         c->line->why = "the connection failed";
@@ -352,26 +374,57 @@ static void on_event(void *owner, int status, int events)
         finish_by(c, err);
 }
 
-void kvi_tcp_inbound_open(kv_tcp *t, int fd, const union kvi_tcp_sockaddr *from)
+static struct kvi_tcp_inbound *inbound_new(kv_tcp *t, const union kvi_tcp_sockaddr *from)
 {
     struct kvi_tcp_inbound *c = kvi_tcp_alloc(t, sizeof *c);
+
+    if (!c)
+        return NULL;
+    memset(c, 0, sizeof *c);
+    c->tcp = t;
+    kvi_tcp_sockaddr_text(from, c->from);
+    c->deadline = t->now + KVI_TCP_MS(t->limits.handshake_ms);
+    kvi_tcp_due(t, c->deadline);
+    return c;
+}
+
+void kvi_tcp_inbound_open(kv_tcp *t, int fd, const union kvi_tcp_sockaddr *from)
+{
+    struct kvi_tcp_inbound *c = inbound_new(t, from);
 
     if (!c) {
         kvi_tcp_close_socket(fd);
         return;
     }
-    memset(c, 0, sizeof *c);
-    c->tcp = t;
-    kvi_tcp_sockaddr_text(from, c->from);
     if (kvi_tcp_connection_open(t, fd, false, on_event, c, &c->line)) {
         kvi_tcp_release(t, c);
         return;
     }
-    c->deadline = t->now + KVI_TCP_MS(t->limits.handshake_ms);
-    kvi_tcp_due(t, c->deadline);
     link_last(t, c);
     if (kvi_tcp_connection_watch(c->line, UV_READABLE))
         end(c, KVI_TCP_FAILED_RESET, c->line->why);
+}
+
+int kvi_tcp_inbound_share(struct kvi_tcp_peer *writer)
+{
+    struct kvi_tcp_inbound *c = inbound_new(writer->tcp, &writer->numbers[writer->number_next - 1]);
+
+    if (!c)
+        return KV_ENOMEM;
+    c->line = writer->line;
+    c->line->on_event = on_event;
+    c->line->owner = c;
+    kvi_tcp_client_link(writer, c->line);
+    link_last(c->tcp, c);
+    return KV_OK;
+}
+
+struct kvi_tcp_peer *kvi_tcp_inbound_writer_to(const kv_tcp *t, const char *address)
+{
+    for (const struct kvi_tcp_inbound *c = t->intakes; c; c = c->next)
+        if (c->proved && c->line->writer && strcmp(c->address, address) == 0)
+            return c->line->writer;
+    return NULL;
 }
 
 /* --- flow control ------------------------------------------------------------------------- */
@@ -379,7 +432,7 @@ void kvi_tcp_inbound_open(kv_tcp *t, int fd, const union kvi_tcp_sockaddr *from)
 void kvi_tcp_inbound_resume(kv_tcp *t, const char *from)
 {
     for (struct kvi_tcp_inbound *c = t->intakes; c; c = c->next) {
-        if (!c->held || c->is_resumed || strcmp(c->address, from) != 0)
+        if (!c->line->is_held || c->is_resumed || strcmp(c->address, from) != 0)
             continue;
         c->is_resumed = true;
         c->next_resumed = t->resumed;
@@ -392,13 +445,13 @@ static void again(struct kvi_tcp_inbound *c)
 {
     int err = KV_OK;
 
-    c->held = false;
+    c->line->is_held = false;
     c->fault = KVI_TCP_FAILED_FRAME;
     if (c->kept)
         err = digest_kept(c);
-    if (!err && !c->held && c->line->tls)
+    if (!err && !c->line->is_held && c->line->tls)
         err = read_all(c);
-    if (!err && !c->held)
+    if (!err && !c->line->is_held)
         err = kvi_tcp_connection_watch_read(c->line);
     if (err)
         finish_by(c, err);

@@ -20,7 +20,8 @@
 #define WHY_MAX     256
 #define SHORT_MAX   ((size_t)16 << 10)
 #define OWN_NS      KVI_TCP_MS(1000) /* after which a connection to this node itself is closed */
-#define HASH_START  2166136261u      /* FNV-1a */
+#define OLDER       "it may be an older libkv, whose clients must listen"
+#define HASH_START  2166136261u /* FNV-1a */
 #define HASH_FACTOR 16777619u
 
 /* --- the hash table ----------------------------------------------------------------------- */
@@ -52,7 +53,9 @@ static void close_line(struct kvi_tcp_peer *p)
 {
     if (p->state == KVI_TCP_READY)
         kvi_tcp_uncount(p->tcp, KVI_TCP_CONNECTIONS, 1);
-    if (p->line)
+    if (p->line && p->line->is_shared)
+        kvi_tcp_client_unlink(p->line);
+    else if (p->line)
         kvi_tcp_connection_close(p->line);
     p->line = NULL;
     p->blocked = false;
@@ -89,7 +92,8 @@ static bool is_idle(const struct kvi_tcp_peer *p)
 {
     if (p->queue.bytes > 0 || p->is_dirty || p->is_silent || p->looking_up)
         return false;
-    return p->state == KVI_TCP_IDLE || (p->state == KVI_TCP_READY && p->tcp->now >= idle_at(p));
+    return p->state == KVI_TCP_IDLE ||
+           (p->state == KVI_TCP_READY && !p->is_client && p->tcp->now >= idle_at(p));
 }
 
 /* Removes the idle peer that has been unused for the longest time. */
@@ -106,16 +110,10 @@ static bool make_space(kv_tcp *t)
     return oldest != NULL;
 }
 
-static int create(kv_tcp *t, const char *text, uint32_t hash, struct kvi_tcp_peer **out)
+static int add(kv_tcp *t, const char *text, uint32_t hash, struct kvi_tcp_peer **out)
 {
-    struct kvi_tcp_address address;
     struct kvi_tcp_peer *p;
 
-    if (!kvi_tcp_address_parse(text, &address)) {
-        (void)kv_connect_failed(t->inbox, text, KV_EINVAL,
-                                "it is not one address like host:port, 1.2.3.4:port or [::1]:port");
-        return kv_fail(KV_EINVAL, "the peer's address is invalid: use host:port");
-    }
     if (t->peer_count >= t->limits.peers && !make_space(t)) {
         kvi_tcp_note(t, KVI_TCP_REFUSED_BUSY, KV_LOG_WARN, "tcp-too-many-addresses", NULL);
         return kv_fail(KV_EBUSY, "too many peer addresses are in use");
@@ -126,13 +124,30 @@ static int create(kv_tcp *t, const char *text, uint32_t hash, struct kvi_tcp_pee
     memset(p, 0, sizeof *p);
     p->tcp = t;
     p->hash = hash;
-    p->address = address;
     memcpy(p->text, text, strlen(text) + 1);
     p->next = *bucket_of(t, hash);
     *bucket_of(t, hash) = p;
     t->peer_count++;
     *out = p;
     return KV_OK;
+}
+
+static int create(kv_tcp *t, const char *text, uint32_t hash, struct kvi_tcp_peer **out)
+{
+    struct kvi_tcp_address address;
+    int err;
+
+    if (t->clients_accepted > 0 && kvi_tcp_client_is_name(text))
+        return kv_fail(KV_EUNAVAILABLE, "the client has closed its connection");
+    if (!kvi_tcp_address_parse(text, &address)) {
+        (void)kv_connect_failed(t->inbox, text, KV_EINVAL,
+                                "it is not one address like host:port, 1.2.3.4:port or [::1]:port");
+        return kv_fail(KV_EINVAL, "the peer's address is invalid: use host:port");
+    }
+    err = add(t, text, hash, out);
+    if (!err && *out)
+        (*out)->address = address;
+    return err;
 }
 
 /* --- failures ----------------------------------------------------------------------------- */
@@ -174,10 +189,15 @@ static void report(const struct kvi_tcp_peer *p, enum kvi_tcp_counter what, cons
         err = KV_EACCES;
     } else if (what == KVI_TCP_FAILED_RESOLVE) {
         err = KV_EINVAL;
-    } else if (what == KVI_TCP_FAILED_RESET && !t->tls &&
+    } else if (what == KVI_TCP_FAILED_RESET &&
                t->now < p->ready_at + KVI_TCP_MS(t->limits.steady_ms)) {
-        err = KV_EACCES;
-        why = "the peer closed the connection at once: it may require cluster_key or tls";
+        err = t->tls ? KV_EUNAVAILABLE : KV_EACCES;
+        if (!t->listens && p->state == KVI_TCP_READY)
+            why = t->tls ? "the peer closed the connection at once: " OLDER
+                         : "the peer closed the connection at once: it may require cluster_key or "
+                           "tls; or " OLDER;
+        else if (!t->tls)
+            why = "the peer closed the connection at once: it may require cluster_key or tls";
     }
     (void)kv_connect_failed(t->inbox, p->text, err, why);
 }
@@ -188,9 +208,13 @@ void kvi_tcp_peer_fail(struct kvi_tcp_peer *p, enum kvi_tcp_counter what, const 
     bool was_ready = p->state == KVI_TCP_READY;
 
     kvi_tcp_count(t, KVI_TCP_LOST, drop_queue(p));
-    kvi_tcp_note(t, what, KV_LOG_WARN, was_ready ? "tcp-connection-lost" : "tcp-connect-failed",
-                 "peer", p->text, "error", why, NULL);
-    report(p, what, why);
+    if (p->is_client && what == KVI_TCP_FAILED_RESET) /* a client may end at any time */
+        kvi_tcp_log(t, KV_LOG_DEBUG, "tcp-connection-closed", "peer", p->text, NULL);
+    else
+        kvi_tcp_note(t, what, KV_LOG_WARN, was_ready ? "tcp-connection-lost" : "tcp-connect-failed",
+                     "peer", p->text, "error", why, NULL);
+    if (!p->is_client)
+        report(p, what, why);
     back_off(p, was_ready && t->now >= p->ready_at + KVI_TCP_MS(t->limits.steady_ms));
     close_line(p);
     if (p->promised && !p->is_silent) {
@@ -259,6 +283,10 @@ static void write_queue(struct kvi_tcp_peer *p)
     bool moved = false;
     int err = kvi_tcp_connection_send(p->line, &p->queue, &moved);
 
+    if (err == KV_EIO && p->line->is_shared) { /* its reader finds the reason, and reports it */
+        kvi_tcp_client_shut_down(p->line);
+        err = KV_EBUSY;
+    }
     if (err && err != KV_EBUSY) {
         write_failed(p, err);
         return;
@@ -335,7 +363,7 @@ static bool is_reachable(struct kvi_tcp_peer *p)
     if (p->state != KVI_TCP_IDLE)
         return true;
     p->tcp->now = uv_hrtime();
-    if (p->tcp->now >= p->retry_at)
+    if (!p->is_client && p->tcp->now >= p->retry_at)
         kvi_tcp_connect(p);
     return p->state != KVI_TCP_IDLE;
 }
@@ -369,6 +397,11 @@ int kvi_tcp_peer_send(kv_tcp *t, const char *address, const kv_slice *parts, siz
     size_t len = 0;
     int err = measure(parts, count, &len);
 
+    if (!t->listens && !(p && p->state == KVI_TCP_READY)) {
+        struct kvi_tcp_peer *other = kvi_tcp_inbound_writer_to(t, address);
+
+        p = other ? other : p;
+    }
     if (!err && !p)
         err = create(t, address, hash, &p);
     if (err || !p)
@@ -437,7 +470,7 @@ void kvi_tcp_peer_reroute(kv_tcp *t, const char *address, bool certain)
 {
     struct kvi_tcp_peer *p = find(t, address, hash_of(address));
 
-    if (!p || p->state != KVI_TCP_READY)
+    if (!p || p->state != KVI_TCP_READY || p->is_client)
         return;
     t->now = uv_hrtime();
     if (certain)
@@ -466,18 +499,36 @@ void kvi_tcp_peer_ready(struct kvi_tcp_peer *p)
 {
     kv_tcp *t = p->tcp;
 
-    if (kvi_tcp_queue_greet(&p->queue, &t->pool, t->hello, t->hello_len)) {
+    if ((!t->listens && kvi_tcp_inbound_share(p)) ||
+        kvi_tcp_queue_greet(&p->queue, &t->pool, t->hello, t->hello_len)) {
         kvi_tcp_peer_fail(p, KVI_TCP_FAILED_CONNECT, "out of memory");
         return;
     }
     kvi_tcp_count(t, KVI_TCP_WAITING_BYTES, t->hello_len);
     kvi_tcp_count(t, KVI_TCP_CONNECTIONS, 1);
-    kvi_tcp_count(t, KVI_TCP_CONNECTED, 1);
-    kvi_tcp_log(t, KV_LOG_DEBUG, "tcp-connected", "peer", p->text, NULL);
+    if (!p->is_client) {
+        kvi_tcp_count(t, KVI_TCP_CONNECTED, 1);
+        kvi_tcp_log(t, KV_LOG_DEBUG, "tcp-connected", "peer", p->text, NULL);
+        p->is_own = !p->address.is_number && kvi_tcp_is_own(t, &p->numbers[p->number_next - 1]);
+    }
     p->state = KVI_TCP_READY;
-    p->is_own = !p->address.is_number && kvi_tcp_is_own(t, &p->numbers[p->number_next - 1]);
     p->ready_at = t->now;
     write_queue(p);
+}
+
+int kvi_tcp_peer_accept(kv_tcp *t, const char *name, struct kvi_tcp_connection *line)
+{
+    struct kvi_tcp_peer *p = NULL;
+    int err = add(t, name, hash_of(name), &p);
+
+    if (err || !p)
+        return err;
+    p->is_client = true;
+    p->used_at = t->now;
+    kvi_tcp_due(t, idle_at(p));
+    kvi_tcp_client_link(p, line);
+    kvi_tcp_peer_ready(p);
+    return KV_OK;
 }
 
 void kvi_tcp_peer_event(void *owner, int status, int events)

@@ -76,14 +76,14 @@ static int machine_env_new(const kvi_api_settings *set, struct kvi_api_machine_e
     return KV_OK;
 }
 
-/** Creates the TCP transport if the store listens and the host brought no transport. */
+/** Creates the TCP transport if the store has a network and the host brought no transport. */
 static int machine_env_network(struct kvi_api_machine_env *machine_env, kvi_api_settings *set)
 {
     static const kv_transport unset = KV_TRANSPORT_INIT;
     kv_tcp_options o = KV_TCP_OPTIONS_INIT;
     int err;
 
-    if (!set->listen || set->transport)
+    if (!set->has_network || set->transport)
         return KV_OK;
     o.allocator = set->allocator;
     /* NULL if the host did not set it */
@@ -137,7 +137,7 @@ static int store_new(const kvi_api_settings *set, const kvi_api_open_env *seams,
     s->durability = set->durability;
     s->read_only = set->read_only;
     s->client = set->client;
-    s->listens = set->listen != NULL;
+    s->has_network = set->has_network;
     s->stepped = set->stepped;
     s->callbacks_in_step = set->callbacks_in_step;
     s->helps = set->stepped && !seams->external_exec;
@@ -264,7 +264,7 @@ int kvi_api_open_over(const char *path, const kv_options *o, const kvi_api_open_
 
     if (!err)
         err = kvi_api_options_resolve(path, o, &set);
-    if (!err && set.listen && !set.transport)
+    if (!err && set.has_network && !set.transport)
         err = kvi_error_set(
             KV_ENOTSUP,
             "kv_options.transport is NULL, and this build of libkv has no TCP transport");

@@ -19,6 +19,7 @@ static int check_read_only(const char *path, const kv_options *o)
     const char *other = !path                       ? "a store in memory (path NULL)"
                         : o->flags & KV_MUST_CREATE ? "KV_MUST_CREATE"
                         : o->listen                 ? "listen"
+                        : o->flags & KV_CLIENT      ? "KV_CLIENT"
                                                     : NULL;
 
     return other ? kvi_error_set(
@@ -135,7 +136,8 @@ static int check_text(const char *field, const char *text, size_t max)
 static int check_transport(const kv_transport *t)
 {
     const char *missing;
-    int err = kvi_api_check_struct("kv_transport", t->size, sizeof *t, t->flags, 0);
+    int err =
+        kvi_api_check_struct("kv_transport", t->size, sizeof *t, t->flags, KV_TRANSPORT_ANSWERS);
 
     if (err)
         return err;
@@ -207,13 +209,31 @@ static int check_client(const kv_options *o)
                          other);
 }
 
-static int check_listening(const kv_options *o)
+/** Checks the options of a client that does not listen. */
+static int check_unlisted(const kv_options *o)
 {
-    int err = check_text("listen", o->listen, KVI_API_ADDRESS_MAX);
+    if (o->advertise)
+        return kvi_error_set(KV_EINVAL, "kv_options.advertise has no meaning without listen");
+    if (o->transport && o->transport->size == sizeof *o->transport &&
+        !(o->transport->flags & KV_TRANSPORT_ANSWERS))
+        return kvi_error_set(KV_EINVAL, "kv_options.listen is NULL, but kv_transport.flags lacks "
+                                        "KV_TRANSPORT_ANSWERS: the client needs an address");
+    return KV_OK;
+}
+
+static bool has_network(const kv_options *o)
+{
+    return o->listen || (o->flags & KV_CLIENT);
+}
+
+static int check_network(const kv_options *o)
+{
+    int err = o->listen ? check_text("listen", o->listen, KVI_API_ADDRESS_MAX) : check_unlisted(o);
 
     if (!err && o->layout == KV_ORDERED)
-        err = kvi_error_set(
-            KV_EINVAL, "kv_options.listen is only for placed stores, but layout is KV_ORDERED");
+        err = kvi_error_set(KV_EINVAL,
+                            "kv_options.%s is only for placed stores, but layout is KV_ORDERED",
+                            o->listen ? "listen" : "flags (KV_CLIENT)");
     if (!err && o->advertise)
         err = check_text("advertise", o->advertise, KVI_API_ADDRESS_MAX);
     if (!err && o->zone && *o->zone)
@@ -244,7 +264,6 @@ static int check_silent(const kv_options *o)
                         : o->cluster_key.len            ? "cluster_key"
                         : o->cluster_key_file           ? "cluster_key_file"
                         : o->flags & KV_TRUSTED_NETWORK ? "flags (KV_TRUSTED_NETWORK)"
-                        : o->flags & KV_CLIENT          ? "flags (KV_CLIENT)"
                                                         : NULL;
 
     return field ? kvi_error_set(KV_EINVAL, "kv_options.%s has no meaning without listen", field)
@@ -268,12 +287,12 @@ static int check_unplaced(const kv_options *o)
 
 static bool said_placed(const kv_options *o)
 {
-    return o->listen || o->layout == KV_PLACED;
+    return has_network(o) || o->layout == KV_PLACED;
 }
 
 static int check_cluster(const kv_options *o)
 {
-    int err = o->listen ? check_listening(o) : check_silent(o);
+    int err = has_network(o) ? check_network(o) : check_silent(o);
 
     if (!err && !said_placed(o))
         err = check_unplaced(o);
@@ -305,10 +324,11 @@ static int check(const char *path, const kv_options *o)
 
 static void resolve_cluster(const kv_options *o, kvi_api_settings *out)
 {
-    out->create = !o->listen || o->start == KV_CREATE;
+    out->create = !has_network(o) || o->start == KV_CREATE;
     out->logs_requests = (o->flags & KV_LOG_REQUESTS) != 0;
-    if (!o->listen)
+    if (!has_network(o))
         return;
+    out->has_network = true;
     out->layout = KV_PLACED;
     out->trusted = (o->flags & KV_TRUSTED_NETWORK) != 0;
     out->restored = (o->flags & (KV_RESTORED | KV_NEW_CLUSTER)) != 0;

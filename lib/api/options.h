@@ -1,7 +1,7 @@
 /*
  * The options of kv_open(), checked and with all defaults filled in. Pure.
  *
- * A store is placed if listen is set; otherwise layout decides, and if that is not set either, the
+ * A store is placed if it has a network; otherwise layout decides, and if that is not set either, the
  * layout that the store was created with. Options that only placed stores support are refused
  * unless listen or layout asks for a placed store. So whether options are valid never depends on
  * the data on disk.
@@ -47,9 +47,10 @@ typedef struct kvi_api_settings {
     kv_merge_fn *merge;
     void *user;
     uint32_t timeout_ms; /* placed: default of calls */
-    /* For the node. Without listen all are NULL or 0, except create. */
+    /* For the node. Without a network all are NULL or 0, except create. */
+    bool has_network; /* it listens, or is a client */
     bool create, trusted, restored, new_cluster, logs_requests;
-    const kv_transport *transport; /* NULL with listen: TCP, with the next three */
+    const kv_transport *transport; /* NULL with a network: TCP, with the next three */
     const kv_tls *tls;
     kv_slice cluster_key;
     const char *cluster_key_file;

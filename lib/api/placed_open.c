@@ -292,7 +292,8 @@ int kvi_api_placed_open(kvi_api_store *s, const kvi_api_settings *set, uint8_t r
     kvi_node_config c = config_of(s, set);
     int err;
 
-    err = kvi_api_policy_resolve(set->policy, s->listens ? KVI_API_REPLICAS_DEFAULT : 1, &c.policy);
+    err = kvi_api_policy_resolve(set->policy, s->has_network ? KVI_API_REPLICAS_DEFAULT : 1,
+                                 &c.policy);
     if (err)
         return err;
     c.ring_bits = ring_bits;

@@ -46,7 +46,8 @@ int kvi_api_placed_space(kv *handle, kvi_api_store *s, const char *name, const k
     int err;
 
     if (policy) {
-        err = kvi_api_policy_resolve(policy, s->listens ? KVI_API_REPLICAS_DEFAULT : 1, &resolved);
+        err = kvi_api_policy_resolve(policy, s->has_network ? KVI_API_REPLICAS_DEFAULT : 1,
+                                     &resolved);
         if (err)
             return err;
         a.ask.policy = &resolved;

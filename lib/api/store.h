@@ -85,7 +85,7 @@ struct kvi_api_store {
     bool placed;
     /* Bits of enum kvi_api_latency_kind: requests timed by sampling (latency.h). */
     unsigned sampled;
-    bool listens;           /* placed: other nodes can connect to it */
+    bool has_network;       /* placed: it listens, or is a client */
     bool stepped;           /* the host runs it, with kv_step() */
     bool callbacks_in_step; /* kv_step() runs the callbacks */
     /** kv_step(), and calls that wait for the node, also run jobs of the executor. */

@@ -193,8 +193,11 @@ void kvi_client_ring_adopted(kvi_client *c)
         c->cluster->outside = true;
         c->ask_at = c->cluster->now_ns;
     }
-    c->pending = false;
     c->local->peers->is_client = c->cluster->outside;
+    for (uint32_t i = 0; c->pending && c->local->only_connects && i < c->local->join.seed_count;
+         i++)
+        kvi_client_request_list(c, 0, c->local->join.seeds[i]);
+    c->pending = false;
 }
 
 static bool any_alive(const kvi_client *c)
@@ -252,7 +255,7 @@ bool kvi_client_may_follow(kvi_client *c, const kvi_ring *other)
 }
 
 /** Asks the next seed if no member is alive: all members may have moved, and the seed may know
- *  their addresses. Also asks it if this client searches its cluster. */
+ *  their addresses. Also asks it if this client searches its cluster, or does not listen. */
 static void ask_seed(kvi_client *c)
 {
     const char *seed;
@@ -261,7 +264,7 @@ static void ask_seed(kvi_client *c)
         return;
     seed = c->local->join.seeds[c->local->join.seed_next];
     c->local->join.seed_next = (c->local->join.seed_next + 1) % c->local->join.seed_count;
-    if (!any_alive(c))
+    if (c->local->only_connects || !any_alive(c))
         kvi_client_request_list(c, 0, seed);
     if (kvi_client_searches_cluster(c))
         kvi_local_send_join(c->local, seed);

@@ -31,6 +31,10 @@
  *    not respond to the client then. So if no member of an unused cluster is alive, the client also
  *    asks its seeds, and follows any cluster that responds. It has no requests in progress yet.
  * 8. A client follows a cluster that was restored with the same UUID (client_restore.c).
+ * 9. A client need not listen. Then a node can reach it only after it has sent to that node, by the
+ *    name that the node's transport gives. So only the receiver of a request may answer it. Such a
+ *    client never asks to join. It keeps in touch with all its seeds, because one may be a port
+ *    forward, and the only way to its node.
  *
  * This header has the side of the node, client.h that of the client. All functions run on the owner
  * thread.
@@ -42,6 +46,8 @@
 #include "port/timer.h"
 #include "wire/envelope.h"
 
+/* The address in the SESSION of a client that does not listen. */
+#define KVI_CLIENT_NO_ADDRESS         "(none)"
 #define KVI_CLIENT_SESSION_TIMEOUT_NS (5 * KVI_MINUTE_NS)
 /* Pause between two ring documents to one client, and between two requests of a client to a member
  * that may have restarted. */

@@ -232,6 +232,12 @@ int kvi_membership_open(kvi_membership *m, const kvi_membership_config *config)
     if (err)
         return err;
     err = read_ring(m, config->lsm, &ring);
+    if (m->local->only_connects && (err ? m->identity->copy.ring != NULL : !m->client->pending)) {
+        if (!err)
+            kvi_ring_free(ring);
+        return kvi_error_set(KV_EINVAL, "the store is that of a member, not of a client: set "
+                                        "kv_options.listen, or give the client its own directory");
+    }
     if (!err)
         return open_member(m, config, ring);
     if (err != KV_ENOTFOUND)

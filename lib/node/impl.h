@@ -52,7 +52,7 @@ struct kvi_node {
     kvi_cluster cluster;
     kvi_timers timers;
     kv_transport transport;
-    bool has_transport;
+    bool has_transport, listens;
     _Atomic bool started; /* the transport is started; threads that wake the owner read it, too */
     kv_host host;
     kvi_transport_allocator lender; /* the allocator in `host` */

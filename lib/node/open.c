@@ -154,8 +154,8 @@ static int start_transport(kvi_node *n, const kvi_node_config *config)
     if (err && kvi_error_detail()[0] != '\0') /* set by kv_fail() */
         return err;
     if (err)
-        return kvi_error_set(err, "the transport cannot start at \"%s\" (%s)", config->listen,
-                             kvi_error_name(err));
+        return kvi_error_set(err, "the transport cannot start at \"%s\" (%s)",
+                             config->listen ? config->listen : "", kvi_error_name(err));
     atomic_store(&n->started, true);
     n->peers.transport = &n->transport;
     return KV_OK;
@@ -281,6 +281,7 @@ static void init_membership(kvi_node *n, const kvi_node_config *config)
                            .gossip_port = &n->gossip_port,
                            .advertise = n->advertise,
                            .has_network = n->has_transport,
+                           .only_connects = n->has_transport && !n->listens,
                            .ephemeral = config->ephemeral};
     kvi_identity_init(&n->identity, &n->local, &config->identity, &config->directory);
     kvi_watermarks_init(&n->watermarks, &n->identity, &n->storage);
@@ -313,15 +314,18 @@ static void init_peers(kvi_node *n, const kvi_node_config *config, size_t inbox)
 static int node_new(const kvi_node_config *config, kvi_node **out)
 {
     const kvi_os_env *env = config->env;
-    const char *advertise = config->advertise ? config->advertise : config->listen;
+    const char *advertise = config->advertise   ? config->advertise
+                            : config->listen    ? config->listen
+                            : config->transport ? KVI_CLIENT_NO_ADDRESS
+                                                : "";
     kvi_node *n = kvi_mem_zalloc(env->mem, 1, sizeof *n);
     size_t message_max = config->transport ? config->transport->max_message : SIZE_MAX;
     size_t inbox = kvi_min_size(KVI_NODE_INBOX_MAX, config->budget->limit / 8);
 
     if (!n)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a node");
-    n->advertise =
-        kvi_mem_dup(env->mem, advertise ? advertise : "", advertise ? strlen(advertise) + 1 : 1);
+    n->advertise = kvi_mem_dup(env->mem, advertise, strlen(advertise) + 1);
+    n->listens = config->listen != NULL;
     if (!n->advertise) {
         kvi_mem_free(env->mem, n);
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a node");
@@ -345,7 +349,7 @@ static int node_new(const kvi_node_config *config, kvi_node **out)
                         .log = env->log,
                         .log_user = env->log_user,
                         .memory = queue_memory(config),
-                        .advertise = n->advertise};
+                        .advertise = n->listens ? n->advertise : NULL};
     kvi_list_init(&n->posts);
     kvi_os_mutex_init(&n->lock, KVI_RANK_NODE, env->jitter);
     kvi_os_notifier_open(&n->wake);
@@ -442,7 +446,7 @@ int kvi_node_open(const kvi_node_config *config, kvi_node **out)
     int err;
 
     KVI_ASSERT(config->identity.node_id != 0 && config->identity.session_id != 0);
-    KVI_ASSERT(!config->transport || config->listen);
+    KVI_ASSERT(!config->transport || config->listen || config->weight == 0);
     err = node_new(config, &n);
     if (err)
         return err;

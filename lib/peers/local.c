@@ -72,6 +72,10 @@ void kvi_local_send_join(kvi_local *local, const char *seed)
 {
     kvi_wire_message msg = {.kind = KVI_WIRE_JOIN};
 
+    if (local->only_connects) { /* it cannot be a member, so it sends only its SESSION */
+        kvi_peers_send_joining(local->peers, seed, NULL);
+        return;
+    }
     msg.u.join = (kvi_wire_join){local->cluster->self, local->join.weight,
                                  kvi_slice_of(local->join.zone, strlen(local->join.zone)),
                                  kvi_slice_of(local->advertise, strlen(local->advertise)),

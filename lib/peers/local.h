@@ -73,7 +73,8 @@ typedef struct kvi_local {
     const kvi_gossip_port *gossip_port;
     const char *advertise; /* "": a store without a network */
     bool has_network;
-    bool ephemeral; /* the store ends with the process, so nothing is synced */
+    bool only_connects; /* a client that does not listen (clients/client_session.h, 9) */
+    bool ephemeral;     /* the store ends with the process, so nothing is synced */
     bool closing;
 
     /* The ring document that is being written (membership/document.c); NULL: none. */

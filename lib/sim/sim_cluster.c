@@ -288,9 +288,9 @@ int kvi_sim_open_sized(kv_sim *sim, unsigned machine, const kv_options *options,
     o.memory = o.memory ? o.memory : MEMORY;
     o.transport = NULL;
     o.allocator = NULL;
-    if (o.listen) {
+    if (o.listen || (o.flags & KV_CLIENT)) {
         kvi_sim_net_transport(m->endpoint, &transport);
-        o.listen = m->endpoint->address;
+        o.listen = o.listen ? m->endpoint->address : NULL;
         o.transport = &transport;
     }
     m->stepping = true;

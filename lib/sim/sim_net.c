@@ -124,17 +124,24 @@ static void dispatch(kvi_sim_endpoint *e, parcel *p, bool urgent)
 
 /* --- the transport ------------------------------------------------------------------------ */
 
+/** Returns the flag that says whether a client that does not listen has connected to a machine. */
+static bool *connection(const kvi_sim_net *net, unsigned client, unsigned to)
+{
+    return &net->connections[(size_t)client * net->count + to];
+}
+
 static int net_start(void *self, kv_inbox *inbox, const kv_host *host, const char *listen)
 {
     kvi_sim_endpoint *e = self;
 
     (void)host;
-    if (strcmp(listen, e->address) != 0)
+    if (listen && strcmp(listen, e->address) != 0)
         return kvi_error_set(KV_EINVAL, "the address of this machine is \"%s\", not \"%s\"",
                              e->address, listen);
     for (unsigned i = 0; i < e->net->count; i++)
-        if (e->net->endpoints[i].inbox && strcmp(e->net->endpoints[i].address, listen) == 0)
-            return kvi_error_set(KV_EINUSE, "another store already listens at \"%s\"", listen);
+        if (e->net->endpoints[i].inbox && strcmp(e->net->endpoints[i].address, e->address) == 0)
+            return kvi_error_set(KV_EINUSE, "another store already listens at \"%s\"", e->address);
+    e->only_connects = !listen;
     e->inbox = inbox;
     e->life++;
     e->woken = e->blocked = false;
@@ -181,6 +188,12 @@ static int net_send(void *self, const char *address, const kv_slice *parts, size
 
     if (!to)
         return kvi_error_set(KV_EUNAVAILABLE, "no machine has the address \"%s\"", address);
+    if (to->only_connects && !*connection(e->net, to->index, e->index)) {
+        e->net->unconnected += to->inbox != NULL;
+        return kvi_error_set(KV_EUNAVAILABLE, "the client \"%s\" is not connected", address);
+    }
+    if (e->only_connects && to->inbox && !is_cut(e->net, e->index, to->index, 1))
+        *connection(e->net, e->index, to->index) = true;
     for (size_t i = 0; i < count; i++)
         len += parts[i].len;
     KVI_ASSERT(len > 0 && len <= KVI_SIM_NET_MESSAGE_MAX);
@@ -286,6 +299,8 @@ static void net_stop(void *self)
     kvi_sim_endpoint *e = self;
 
     e->inbox = NULL;
+    for (unsigned i = 0; i < e->net->count; i++)
+        *connection(e->net, e->index, i) = *connection(e->net, i, e->index) = false;
     drop_queued(e);
     while (!kvi_list_empty(&e->arrived))
         parcel_free(KVI_LIST_FIRST(&e->arrived, parcel, link));
@@ -294,6 +309,7 @@ static void net_stop(void *self)
 void kvi_sim_net_transport(kvi_sim_endpoint *e, kv_transport *out)
 {
     *out = (kv_transport)KV_TRANSPORT_INIT;
+    out->flags = KV_TRANSPORT_ANSWERS;
     out->max_message = KVI_SIM_NET_MESSAGE_MAX;
     out->self = e;
     out->start = net_start;
@@ -342,7 +358,10 @@ int kvi_sim_net_init(kvi_sim_net *net, kvi_sim_world *world, const kvi_mem *mem,
     kvi_sim_links_init(&net->links, mem, count);
     net->endpoints = kvi_mem_zalloc(mem, count, sizeof *net->endpoints);
     net->cuts = kvi_mem_zalloc(mem, (size_t)count * count, sizeof *net->cuts);
-    if (!net->endpoints || !net->cuts || kvi_sim_routes_init(&net->paths, mem, count)) {
+    net->connections = kvi_mem_zalloc(mem, (size_t)count * count, sizeof *net->connections);
+    if (!net->endpoints || !net->cuts || !net->connections ||
+        kvi_sim_routes_init(&net->paths, mem, count)) {
+        kvi_mem_free(mem, net->connections);
         kvi_mem_free(mem, net->endpoints);
         kvi_mem_free(mem, net->cuts);
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a network of %u machines",
@@ -372,6 +391,7 @@ void kvi_sim_net_deinit(kvi_sim_net *net)
         KVI_ASSERT(!net->endpoints[i].inbox);
     kvi_mem_free(net->mem, net->endpoints);
     kvi_mem_free(net->mem, net->cuts);
+    kvi_mem_free(net->mem, net->connections);
     kvi_sim_routes_deinit(&net->paths);
     kvi_sim_links_deinit(&net->links);
 }

@@ -14,6 +14,8 @@
  * 5. An endpoint's address changes only while no store listens at it.
  * 6. Links may be long and narrow (sim_links.h). A send to a full queue is KV_EBUSY. If a store
  *    stops, the messages in its queues are lost.
+ * 7. A client may start without listening. Another machine can send to it only after the client has
+ *    sent to that machine, and until one of the two stops.
  *
  * One thread.
  */
@@ -54,6 +56,7 @@ typedef struct kvi_sim_endpoint {
     uint64_t life;   /* number of starts */
     kvi_list arrived;
     bool woken, blocked, paused;
+    bool only_connects;         /* its last store did not listen */
     void (*notify)(void *user); /* called when there is a reason to step */
     void *user;
 } kvi_sim_endpoint;
@@ -70,11 +73,13 @@ struct kvi_sim_net {
     kvi_sim_net_knobs knobs;
     unsigned count;
     kvi_sim_endpoint *endpoints;
-    bool *cuts; /* [from * count + to]: this direction is cut */
+    bool *cuts;        /* [from * count + to]: this direction is cut */
+    bool *connections; /* [client * count + to]: see 7 */
     kvi_sim_routes paths;
     kvi_sim_links links;
     kvi_list flying;
     uint64_t sent, lost;
+    uint64_t unconnected; /* sends to a running client that had not connected to the sender */
     kvi_sim_tap_fn *tap;
     void *tap_user;
     kvi_sim_flight_fn *watch; /* set by tests; NULL: none */

@@ -19,8 +19,8 @@ int kvi_tcheck_fields(kvi_tcheck *c)
     for (unsigned i = 0; i < KVI_TCHECK_ENDPOINTS; i++) {
         const kv_transport *t = &c->end[i].transport;
 
-        if (t->size != sizeof *t || t->flags != 0)
-            return kvi_tcheck_fail(c, "size or flags differ from KV_TRANSPORT_INIT");
+        if (t->size != sizeof *t || (t->flags & ~(uint32_t)KV_TRANSPORT_ANSWERS))
+            return kvi_tcheck_fail(c, "size differs from KV_TRANSPORT_INIT, or a flag is unknown");
         if (t->max_message < 1200)
             return kvi_tcheck_fail(c, "max_message is %zu, less than 1,200", t->max_message);
         if (!t->start || !t->send || !t->stop)

@@ -80,7 +80,7 @@ static bool come(c1_guests *g, unsigned guest)
     for (unsigned i = 0; i < c->plan->machines; i++)
         seeds[i] = c->machines[i].address;
     o.flags = KV_CLIENT;
-    o.listen = "client";
+    o.listen = guest == 0 ? "client" : NULL;
     o.seeds = seeds;
     o.seed_count = c->plan->machines;
     err = kv_sim_open(c->sim, c->plan->machines + guest, &o, &g->db[guest]);

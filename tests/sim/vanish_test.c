@@ -48,7 +48,7 @@ static void open_at(unsigned i, uint32_t flags)
     static const char *const seeds[] = {"m0", "m1", "m2"};
     kv_options o = KV_OPTIONS_INIT;
 
-    o.listen = "here";
+    o.listen = flags & KV_CLIENT && i % 2 ? NULL : "here";
     o.flags = flags;
     o.start = i == 0 ? KV_CREATE : KV_JOIN;
     o.seeds = seeds;

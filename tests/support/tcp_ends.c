@@ -80,7 +80,7 @@ int kvt_end_start(struct kvt_end *e, const char *address)
     kv_host host = {.size = sizeof host, .log = note_line, .log_user = e, .memory = e->memory};
 
     if (address != e->address)
-        (void)snprintf(e->address, sizeof e->address, "%s", address);
+        (void)snprintf(e->address, sizeof e->address, "%s", address ? address : "");
     return e->t.start(e->t.self, &e->inbox, &host, address);
 }
 

@@ -43,6 +43,7 @@ struct kvt_end {
 struct kvt_end *kvt_end_open(const kv_tcp_options *options);
 /** Makes a transport for kvt_end_start(). The test may change its limits before that. */
 struct kvt_end *kvt_end_new(const kv_tcp_options *options);
+/** address NULL: as a client that does not listen. */
 int kvt_end_start(struct kvt_end *e, const char *address);
 void kvt_end_stop(struct kvt_end *e);
 /** Stops and frees all transports. */

@@ -438,7 +438,11 @@ Test(api_options, node_options_are_refused_for_other_stores, .init = begin)
     options.flags = KV_TRUSTED_NETWORK;
     refused("x", "kv_options.flags (KV_TRUSTED_NETWORK) has no meaning without listen");
     options.flags = KV_CLIENT;
-    refused("x", "kv_options.flags (KV_CLIENT) has no meaning without listen");
+    options.advertise = "a:1";
+    refused("x", "kv_options.advertise has no meaning without listen");
+    options.flags = KV_CLIENT;
+    options.transport = &transport;
+    refused("x", "kv_transport.flags lacks KV_TRANSPORT_ANSWERS");
     options.start = KV_CREATE;
     refused("x", "kv_options.start is only for placed stores");
     options.merge = no_merge;

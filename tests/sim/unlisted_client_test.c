@@ -1,0 +1,166 @@
+/*
+ * A client that does not listen. A node reaches it only after it has sent to that node
+ * (sim/sim_net.h, 7), so no call may depend on the answer of a node that was not asked.
+ */
+#include <criterion/criterion.h>
+#include <kv_sim.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/error.h"
+#include "sim/sim_cluster.h"
+#include "support/check.h"
+
+#define NODES  6u
+#define CLIENT NODES
+#define SECOND UINT64_C(1000000000)
+
+static const char *const seeds[] = {"m5"};
+static kv_sim *sim;
+static kv *db[NODES + 1];
+
+static int open_at(unsigned machine, uint32_t flags)
+{
+    static const char *const first[] = {"m0"};
+    kv_options o = KV_OPTIONS_INIT;
+
+    o.flags = flags;
+    o.listen = flags & KV_CLIENT ? NULL : "here";
+    o.start = machine == 0 && !flags ? KV_CREATE : KV_JOIN;
+    o.seeds = flags ? seeds : first;
+    o.seed_count = 1;
+    return kv_sim_open(sim, machine, &o, &db[machine]);
+}
+
+static void begin(void)
+{
+    kv_sim_options o = KV_SIM_OPTIONS_INIT;
+
+    o.seed = 1;
+    o.machines = NODES + 1;
+    OK(kv_sim_new(&o, &sim));
+}
+
+static void open_nodes(void)
+{
+    for (unsigned i = 0; i < NODES; i++)
+        OK(open_at(i, 0));
+    kv_sim_run(sim, 10 * SECOND);
+}
+
+static void end(void)
+{
+    for (unsigned i = 0; i <= NODES; i++)
+        if (db[i])
+            OK(kv_close(db[i]));
+    kv_sim_free(sim);
+}
+
+static size_t members_at(unsigned machine)
+{
+    size_t count = 0;
+
+    OK(kv_members(db[machine], NULL, &count));
+    return count;
+}
+
+/* Opens a new client, which has connected to its seed only. */
+static kv *fresh_client(void)
+{
+    static unsigned count;
+    char address[16];
+
+    if (db[CLIENT]) {
+        OK(kv_close(db[CLIENT]));
+        OK(kv_sim_wipe(sim, CLIENT));
+    }
+    (void)snprintf(address, sizeof address, "c%u", ++count); /* no late answer can reach it */
+    OK(kv_sim_move(sim, CLIENT, address));
+    OK(open_at(CLIENT, KV_CLIENT));
+    return db[CLIENT];
+}
+
+static void use_keyspace(const char *name, const kv_policy *policy)
+{
+    kv_result result = KV_RESULT_INIT;
+    kv_entry entry = KV_ENTRY_INIT;
+    kv_iter *it;
+    kv *space;
+
+    for (char key = 'a'; key < 'k'; key++) {
+        OK(kv_space(fresh_client(), name, policy, &space));
+        OK(kv_put(space, &key, 1, "value", 5, NULL, NULL));
+        OK(kv_get(space, &key, 1, NULL, &result));
+        kv_result_free(&result);
+        OK(kv_close(space));
+    }
+    OK(kv_space(fresh_client(), name, policy, &space));
+    OK(kv_delete(space, "a", 1, NULL, NULL));
+    OK(kv_iter_open(space, NULL, &it));
+    for (unsigned i = 0; i < 9; i++)
+        OK(kv_iter_next(it, &entry));
+    cr_assert_eq(kv_iter_next(it, &entry), KV_ENOTFOUND);
+    kv_iter_close(it);
+    OK(kv_close(space));
+    OK(kv_space_drop(fresh_client(), name));
+}
+
+Test(unlisted_client, is_answered_only_by_nodes_that_it_has_asked, .init = begin, .fini = end)
+{
+    kv_policy policy = KV_POLICY_INIT;
+
+    open_nodes();
+    use_keyspace("plain", &policy);
+    policy.conflict = KV_STRONG;
+    use_keyspace("strong", &policy);
+    cr_assert_eq(sim->net.unconnected, 0);
+    cr_assert_eq(members_at(0), NODES);
+}
+
+Test(unlisted_client, waits_until_it_knows_the_cluster, .init = begin, .fini = end)
+{
+    kv_op op = KV_OP_INIT;
+    uint64_t begun = kv_sim_now(sim);
+
+    op.timeout_ms = 2000;
+    FAILS(kv_wait_cluster(fresh_client(), &op), KV_EUNAVAILABLE, "seed");
+    cr_assert_geq(kv_sim_now(sim) - begun, 19 * SECOND / 10);
+    cr_assert_leq(kv_sim_now(sim) - begun, 3 * SECOND);
+    open_nodes();
+    OK(kv_wait_cluster(db[CLIENT], NULL));
+    cr_assert_eq(members_at(CLIENT), NODES, "it has not joined the forming cluster");
+
+    begun = kv_sim_now(sim);
+    OK(kv_wait_cluster(fresh_client(), NULL));
+    cr_assert_eq(members_at(CLIENT), NODES);
+    cr_assert_leq(kv_sim_now(sim) - begun, SECOND / 2);
+    OK(kv_wait_cluster(db[1], NULL));
+}
+
+Test(unlisted_client, goes_on_after_all_nodes_have_restarted, .init = begin, .fini = end)
+{
+    kv_result result = KV_RESULT_INIT;
+
+    open_nodes();
+    OK(kv_put(fresh_client(), "key", 3, "value", 5, NULL, NULL));
+    for (unsigned i = 0; i < NODES; i++)
+        OK(kv_sim_crash(sim, i, KV_SIM_POWER_LOSS));
+    open_nodes();
+    OK(kv_get(db[CLIENT], "key", 3, NULL, &result));
+    kv_result_free(&result);
+    OK(kv_close(db[CLIENT]));
+    OK(open_at(CLIENT, KV_CLIENT)); /* from its disk */
+    OK(kv_get(db[CLIENT], "key", 3, NULL, &result));
+    kv_result_free(&result);
+}
+
+Test(unlisted_client, is_not_opened_on_the_store_of_a_member, .init = begin, .fini = end)
+{
+    open_nodes();
+    OK(kv_put(db[1], "key", 3, "value", 5, NULL, NULL));
+    OK(kv_close(db[1]));
+    FAILS(open_at(1, KV_CLIENT), KV_EINVAL, "is that of a member");
+    OK(open_at(1, 0));
+    OK(kv_put(db[1], "key", 3, "other", 5, NULL, NULL));
+    cr_assert_eq(members_at(1), NODES);
+}
