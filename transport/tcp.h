@@ -5,6 +5,7 @@
  *   tcp_listen.c      listening sockets, and accepting connections
  *   tcp_inbound.c     inbound connections: receives messages
  *   tcp_peer.c        outbound connections: queues and sends messages, decides when to connect
+ *   tcp_peer_table.c  finds, adds and forgets peers; their deadlines
  *   tcp_connect.c     establishes an outbound connection
  *   tcp_client.c      connections of clients that do not listen
  *   tcp_resolve.c     looks up host names, on threads of its own
@@ -310,7 +311,7 @@ bool kvi_tcp_inbound_deliver_kept(kv_tcp *t);
 void kvi_tcp_inbound_check(kv_tcp *t);
 void kvi_tcp_inbound_close(kv_tcp *t);
 
-/* --- tcp_peer.c, tcp_connect.c: outbound connections ----------------------------------------- */
+/* --- tcp_peer*.c, tcp_connect.c: outbound connections ---------------------------------------- */
 
 enum kvi_tcp_peer_state {
     KVI_TCP_IDLE,      /* no connection */
@@ -350,6 +351,20 @@ struct kvi_tcp_peer {
     struct kvi_tcp_address address;
     char text[KVI_TCP_ADDRESS_MAX + 1]; /* the address as passed to send */
 };
+
+uint32_t kvi_tcp_peer_hash(const char *address);
+/** Returns NULL if there is no such peer. hash: of the address. */
+struct kvi_tcp_peer *kvi_tcp_peer_find(kv_tcp *t, const char *address, uint32_t hash);
+/** Closes the connection, if there is one. The peer is IDLE then. */
+void kvi_tcp_peer_close_line(struct kvi_tcp_peer *p);
+/** Returns the number of dropped messages. */
+uint32_t kvi_tcp_peer_drop_queue(struct kvi_tcp_peer *p);
+/** Returns when the peer is forgotten, unless it is used before. */
+uint64_t kvi_tcp_peer_idle_at(const struct kvi_tcp_peer *p);
+/** Adds a peer that has no address to connect to. KV_EBUSY, KV_ENOMEM. */
+int kvi_tcp_peer_add(kv_tcp *t, const char *text, uint32_t hash, struct kvi_tcp_peer **out);
+/** Adds a peer for an address. Also KV_EINVAL; KV_EUNAVAILABLE: it names a client. */
+int kvi_tcp_peer_create(kv_tcp *t, const char *text, uint32_t hash, struct kvi_tcp_peer **out);
 
 int kvi_tcp_peer_send(kv_tcp *t, const char *address, const kv_slice *parts, size_t count,
                       bool urgent);

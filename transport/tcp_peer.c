@@ -5,9 +5,6 @@
  * connection can be established, the queued messages are lost. The next attempt is made by the
  * first message after a pause, which doubles from one attempt to the next. Without messages there
  * are no attempts.
- *
- * A peer without messages for limits.idle_ms is forgotten, and its connection is closed. Only the
- * sender closes an idle connection, because only it knows that no message is in flight.
  */
 #include "tcp.h"
 
@@ -16,139 +13,11 @@
 #include <stdio.h>
 #include <string.h>
 
-#define PARTS_MAX   64
-#define WHY_MAX     256
-#define SHORT_MAX   ((size_t)16 << 10)
-#define OWN_NS      KVI_TCP_MS(1000) /* after which a connection to this node itself is closed */
-#define OLDER       "it may be an older libkv, whose clients must listen"
-#define HASH_START  2166136261u /* FNV-1a */
-#define HASH_FACTOR 16777619u
-
-/* --- the hash table ----------------------------------------------------------------------- */
-
-static uint32_t hash_of(const char *address)
-{
-    uint32_t hash = HASH_START;
-
-    for (; *address; address++)
-        hash = (hash ^ (uint8_t)*address) * HASH_FACTOR;
-    return hash ^ hash >> 15;
-}
-
-static struct kvi_tcp_peer **bucket_of(kv_tcp *t, uint32_t hash)
-{
-    return &t->buckets[hash % KVI_TCP_BUCKETS];
-}
-
-static struct kvi_tcp_peer *find(kv_tcp *t, const char *address, uint32_t hash)
-{
-    struct kvi_tcp_peer *p = *bucket_of(t, hash);
-
-    while (p && (p->hash != hash || strcmp(p->text, address) != 0))
-        p = p->next;
-    return p;
-}
-
-static void close_line(struct kvi_tcp_peer *p)
-{
-    if (p->state == KVI_TCP_READY)
-        kvi_tcp_uncount(p->tcp, KVI_TCP_CONNECTIONS, 1);
-    if (p->line && p->line->is_shared)
-        kvi_tcp_client_unlink(p->line);
-    else if (p->line)
-        kvi_tcp_connection_close(p->line);
-    p->line = NULL;
-    p->blocked = false;
-    p->state = KVI_TCP_IDLE;
-}
-
-static uint32_t drop_queue(struct kvi_tcp_peer *p)
-{
-    kvi_tcp_uncount(p->tcp, KVI_TCP_WAITING_BYTES, p->queue.bytes);
-    return kvi_tcp_queue_drop(&p->queue, &p->tcp->pool);
-}
-
-/* Removes and frees a peer that is on no list except its bucket's. */
-static void forget(struct kvi_tcp_peer *p)
-{
-    kv_tcp *t = p->tcp;
-    struct kvi_tcp_peer **at = bucket_of(t, p->hash);
-
-    while (*at != p)
-        at = &(*at)->next;
-    *at = p->next;
-    t->peer_count--;
-    close_line(p);
-    (void)drop_queue(p);
-    kvi_tcp_release(t, p);
-}
-
-static uint64_t idle_at(const struct kvi_tcp_peer *p)
-{
-    return p->used_at + KVI_TCP_MS(p->tcp->limits.idle_ms);
-}
-
-static bool is_idle(const struct kvi_tcp_peer *p)
-{
-    if (p->queue.bytes > 0 || p->is_dirty || p->is_silent || p->looking_up)
-        return false;
-    return p->state == KVI_TCP_IDLE ||
-           (p->state == KVI_TCP_READY && !p->is_client && p->tcp->now >= idle_at(p));
-}
-
-/* Removes the idle peer that has been unused for the longest time. */
-static bool make_space(kv_tcp *t)
-{
-    struct kvi_tcp_peer *oldest = NULL;
-
-    for (unsigned i = 0; i < KVI_TCP_BUCKETS; i++)
-        for (struct kvi_tcp_peer *p = t->buckets[i]; p; p = p->next)
-            if (is_idle(p) && (!oldest || p->used_at < oldest->used_at))
-                oldest = p;
-    if (oldest)
-        forget(oldest);
-    return oldest != NULL;
-}
-
-static int add(kv_tcp *t, const char *text, uint32_t hash, struct kvi_tcp_peer **out)
-{
-    struct kvi_tcp_peer *p;
-
-    if (t->peer_count >= t->limits.peers && !make_space(t)) {
-        kvi_tcp_note(t, KVI_TCP_REFUSED_BUSY, KV_LOG_WARN, "tcp-too-many-addresses", NULL);
-        return kv_fail(KV_EBUSY, "too many peer addresses are in use");
-    }
-    p = kvi_tcp_alloc(t, sizeof *p);
-    if (!p)
-        return kv_fail(KV_ENOMEM, NULL);
-    memset(p, 0, sizeof *p);
-    p->tcp = t;
-    p->hash = hash;
-    memcpy(p->text, text, strlen(text) + 1);
-    p->next = *bucket_of(t, hash);
-    *bucket_of(t, hash) = p;
-    t->peer_count++;
-    *out = p;
-    return KV_OK;
-}
-
-static int create(kv_tcp *t, const char *text, uint32_t hash, struct kvi_tcp_peer **out)
-{
-    struct kvi_tcp_address address;
-    int err;
-
-    if (t->clients_accepted > 0 && kvi_tcp_client_is_name(text))
-        return kv_fail(KV_EUNAVAILABLE, "the client has closed its connection");
-    if (!kvi_tcp_address_parse(text, &address)) {
-        (void)kv_connect_failed(t->inbox, text, KV_EINVAL,
-                                "it is not one address like host:port, 1.2.3.4:port or [::1]:port");
-        return kv_fail(KV_EINVAL, "the peer's address is invalid: use host:port");
-    }
-    err = add(t, text, hash, out);
-    if (!err && *out)
-        (*out)->address = address;
-    return err;
-}
+#define PARTS_MAX 64
+#define WHY_MAX   256
+#define SHORT_MAX ((size_t)16 << 10)
+#define OWN_NS    KVI_TCP_MS(1000) /* after which a connection to this node itself is closed */
+#define OLDER     "it may be an older libkv, whose clients must listen"
 
 /* --- failures ----------------------------------------------------------------------------- */
 
@@ -207,7 +76,7 @@ void kvi_tcp_peer_fail(struct kvi_tcp_peer *p, enum kvi_tcp_counter what, const 
     kv_tcp *t = p->tcp;
     bool was_ready = p->state == KVI_TCP_READY;
 
-    kvi_tcp_count(t, KVI_TCP_LOST, drop_queue(p));
+    kvi_tcp_count(t, KVI_TCP_LOST, kvi_tcp_peer_drop_queue(p));
     if (p->is_client && what == KVI_TCP_FAILED_RESET) /* a client may end at any time */
         kvi_tcp_log(t, KV_LOG_DEBUG, "tcp-connection-closed", "peer", p->text, NULL);
     else
@@ -216,7 +85,7 @@ void kvi_tcp_peer_fail(struct kvi_tcp_peer *p, enum kvi_tcp_counter what, const 
     if (!p->is_client)
         report(p, what, why);
     back_off(p, was_ready && t->now >= p->ready_at + KVI_TCP_MS(t->limits.steady_ms));
-    close_line(p);
+    kvi_tcp_peer_close_line(p);
     if (p->promised && !p->is_silent) {
         p->is_silent = true;
         p->next_silent = t->silent;
@@ -352,7 +221,7 @@ static void disconnect_from_self(struct kvi_tcp_peer *p)
     if (p->state != KVI_TCP_READY || !p->is_own || p->queue.bytes > 0 ||
         uv_hrtime() < p->ready_at + OWN_NS)
         return;
-    close_line(p);
+    kvi_tcp_peer_close_line(p);
     p->retry_at = 0;
 }
 
@@ -392,8 +261,8 @@ static int enqueue(struct kvi_tcp_peer *p, const kv_slice *parts, size_t count, 
 int kvi_tcp_peer_send(kv_tcp *t, const char *address, const kv_slice *parts, size_t count,
                       bool urgent)
 {
-    uint32_t hash = hash_of(address);
-    struct kvi_tcp_peer *p = find(t, address, hash);
+    uint32_t hash = kvi_tcp_peer_hash(address);
+    struct kvi_tcp_peer *p = kvi_tcp_peer_find(t, address, hash);
     size_t len = 0;
     int err = measure(parts, count, &len);
 
@@ -403,11 +272,11 @@ int kvi_tcp_peer_send(kv_tcp *t, const char *address, const kv_slice *parts, siz
         p = other ? other : p;
     }
     if (!err && !p)
-        err = create(t, address, hash, &p);
+        err = kvi_tcp_peer_create(t, address, hash, &p);
     if (err || !p)
         return err;
     p->used_at = t->now;
-    kvi_tcp_due(t, idle_at(p));
+    kvi_tcp_due(t, kvi_tcp_peer_idle_at(p));
     if (!is_reachable(p)) {
         kvi_tcp_count(t, KVI_TCP_REFUSED_UNREACHABLE, 1);
         return kv_fail(KV_EUNAVAILABLE, "the peer is unreachable");
@@ -444,7 +313,7 @@ void kvi_tcp_peers_flush(kv_tcp *t)
 
 void kvi_tcp_peer_end_backoff(kv_tcp *t, const char *address)
 {
-    struct kvi_tcp_peer *p = find(t, address, hash_of(address));
+    struct kvi_tcp_peer *p = kvi_tcp_peer_find(t, address, kvi_tcp_peer_hash(address));
 
     if (!p || p->state != KVI_TCP_IDLE)
         return;
@@ -456,9 +325,9 @@ void kvi_tcp_peer_end_backoff(kv_tcp *t, const char *address)
  * next attempt follows after a pause. */
 static void leave(struct kvi_tcp_peer *p)
 {
-    kvi_tcp_count(p->tcp, KVI_TCP_LOST, drop_queue(p));
+    kvi_tcp_count(p->tcp, KVI_TCP_LOST, kvi_tcp_peer_drop_queue(p));
     kvi_tcp_log(p->tcp, KV_LOG_DEBUG, "tcp-rerouted", "peer", p->text, NULL);
-    close_line(p);
+    kvi_tcp_peer_close_line(p);
     if (p->number_next < p->number_count)
         kvi_tcp_connect_next(p, "");
     else
@@ -468,7 +337,7 @@ static void leave(struct kvi_tcp_peer *p)
 /* Ignores peers that are connecting: the complaint was about an earlier connection. */
 void kvi_tcp_peer_reroute(kv_tcp *t, const char *address, bool certain)
 {
-    struct kvi_tcp_peer *p = find(t, address, hash_of(address));
+    struct kvi_tcp_peer *p = kvi_tcp_peer_find(t, address, kvi_tcp_peer_hash(address));
 
     if (!p || p->state != KVI_TCP_READY || p->is_client)
         return;
@@ -519,13 +388,13 @@ void kvi_tcp_peer_ready(struct kvi_tcp_peer *p)
 int kvi_tcp_peer_accept(kv_tcp *t, const char *name, struct kvi_tcp_connection *line)
 {
     struct kvi_tcp_peer *p = NULL;
-    int err = add(t, name, hash_of(name), &p);
+    int err = kvi_tcp_peer_add(t, name, kvi_tcp_peer_hash(name), &p);
 
     if (err || !p)
         return err;
     p->is_client = true;
     p->used_at = t->now;
-    kvi_tcp_due(t, idle_at(p));
+    kvi_tcp_due(t, kvi_tcp_peer_idle_at(p));
     kvi_tcp_client_link(p, line);
     kvi_tcp_peer_ready(p);
     return KV_OK;
@@ -546,73 +415,6 @@ void kvi_tcp_peer_event(void *owner, int status, int events)
         kvi_tcp_peer_fail(p, KVI_TCP_FAILED_RESET, "the connection failed");
     if (p->state == KVI_TCP_READY && (events & UV_WRITABLE))
         write_queue(p);
-}
-
-/* --- deadlines and closing ---------------------------------------------------------------- */
-
-static void check(struct kvi_tcp_peer *p)
-{
-    kv_tcp *t = p->tcp;
-    uint64_t at = p->deadline;
-
-    if (p->state == KVI_TCP_IDLE || (p->state == KVI_TCP_READY && !p->blocked))
-        return;
-    if (p->state == KVI_TCP_READY)
-        at = p->moved_at + KVI_TCP_MS(t->limits.slow_ms);
-    if (t->now < at)
-        kvi_tcp_due(t, at);
-    else if (p->state == KVI_TCP_CONNECTING)
-        kvi_tcp_connect_next(p, "the connection attempt timed out");
-    else if (p->state == KVI_TCP_RESOLVING)
-        kvi_tcp_peer_fail(p, KVI_TCP_FAILED_RESOLVE, "resolving the host name timed out");
-    else
-        kvi_tcp_peer_fail(p, KVI_TCP_FAILED_SLOW,
-                          p->state == KVI_TCP_READY ? "the peer has stopped receiving data"
-                                                    : "the peer did not identify itself in time");
-}
-
-/* Forgets a peer that has been unused for long. One that is still busy gets the same time again. */
-static void expire(struct kvi_tcp_peer *p)
-{
-    kv_tcp *t = p->tcp;
-
-    if (t->now >= idle_at(p) && is_idle(p)) {
-        if (p->state == KVI_TCP_READY)
-            kvi_tcp_log(t, KV_LOG_DEBUG, "tcp-idle-closed", "peer", p->text, NULL);
-        forget(p);
-        return;
-    }
-    if (t->now >= idle_at(p))
-        p->used_at = t->now;
-    kvi_tcp_due(t, idle_at(p));
-}
-
-void kvi_tcp_peers_check(kv_tcp *t)
-{
-    for (unsigned i = 0; i < KVI_TCP_BUCKETS; i++)
-        for (struct kvi_tcp_peer *p = t->buckets[i], *next; p; p = next) {
-            next = p->next;
-            check(p);
-            expire(p);
-        }
-}
-
-void kvi_tcp_peers_close(kv_tcp *t)
-{
-    for (unsigned i = 0; i < KVI_TCP_BUCKETS; i++)
-        for (struct kvi_tcp_peer *p = t->buckets[i]; p; p = p->next) {
-            close_line(p);
-            kvi_tcp_count(t, KVI_TCP_LOST, drop_queue(p));
-            p->looking_up = false;
-        }
-    t->dirty = t->silent = NULL;
-}
-
-void kvi_tcp_peers_free(kv_tcp *t)
-{
-    for (unsigned i = 0; i < KVI_TCP_BUCKETS; i++)
-        while (t->buckets[i])
-            forget(t->buckets[i]);
 }
 
 #endif
