@@ -441,6 +441,7 @@ Test(api_options, node_options_are_refused_for_other_stores, .init = begin)
     options.advertise = "a:1";
     refused("x", "kv_options.advertise has no meaning without listen");
     options.flags = KV_CLIENT;
+    transport = (kv_transport)KV_TRANSPORT_INIT;
     options.transport = &transport;
     refused("x", "kv_transport.flags lacks KV_TRANSPORT_ANSWERS");
     options.start = KV_CREATE;
