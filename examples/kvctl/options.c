@@ -26,7 +26,7 @@ static const struct shared_option {
     {KVCTL_CREDENTIALS, {"tls-cert", 0, "FILE", "your certificate,"}},
     {KVCTL_CREDENTIALS, {"tls-key", 0, "FILE", "and your private key"}},
     {KVCTL_KEYSPACE, {"keyspace", 'k', "NAME", "use this keyspace, not the default one"}},
-    {KVCTL_SEEDS, {"listen", 0, "HOST:PORT", "an address at which the nodes can reach kvctl"}},
+    {KVCTL_SEEDS, {"listen", 0, "HOST:PORT", "an address for kvctl; only older nodes need it"}},
     {KVCTL_SEEDS, {"timeout", 0, "DURATION", "of each request to the cluster (5s)"}},
     {KVCTL_DIR, {"memory", 0, "SIZE", "the memory budget, such as 64M"}},
     {0, {"json", 'j', NULL, "print results as JSON"}},

@@ -133,13 +133,8 @@ static int open_cluster(kvctl *ctl, kv_options *options)
     options->listen = kvctl_value(ctl, "listen");
     options->timeout_ms = (uint32_t)timeout_ms;
     err = kv_open(NULL, options, &ctl->store);
-    /* A client learns of the cluster with its first request. */
-    if (err == KV_OK && kv_get(ctl->store, "?", 1, NULL, NULL) == KV_EUNAVAILABLE) {
-        size_t members = 0;
-
-        if (kv_members(ctl->store, NULL, &members) != KV_OK || members == 0)
-            err = KV_EUNAVAILABLE;
-    }
+    if (err == KV_OK)
+        err = kv_wait_cluster(ctl->store, NULL);
     return kvctl_check(err, "reach the cluster");
 }
 

@@ -138,15 +138,15 @@ kv *kvt_shell_cluster(void)
 {
     kv_options options = KV_OPTIONS_INIT;
     kv_policy policy = KV_POLICY_INIT;
-    uint16_t ports[2];
+    uint16_t port;
     char address[32];
 
 #ifdef KV_WITHOUT_TLS
     SKIP("the library was built without TLS");
 #endif
-    kvt_free_ports(ports, 2);
-    snprintf(address, sizeof address, "127.0.0.1:%u", ports[0]);
-    snprintf(seeds, sizeof seeds, "--seeds %s --listen 127.0.0.1:%u", address, ports[1]);
+    kvt_free_ports(&port, 1);
+    snprintf(address, sizeof address, "127.0.0.1:%u", port);
+    snprintf(seeds, sizeof seeds, "--seeds %s", address);
     policy.n = 1;
     options.policy = &policy;
     options.listen = address;
