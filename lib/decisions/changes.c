@@ -192,6 +192,7 @@ void kvi_changes_decide_next(kvi_decisions *d)
         if (!err && ring)
             err = kvi_skip_if_restored(d, c->kind == KVI_CHANGE_SPACE, &ring);
         if (!err && ring) {
+            kvi_authors_log(d, c, ring);
             err = kvi_propose(d, ring, c->expires_at, proposed);
             kvi_ring_free(ring);
             if (!err)
@@ -226,6 +227,8 @@ static int change_new(kvi_decisions *d, enum kvi_change_kind kind, uint64_t from
 
 static void change_begin(kvi_decisions *d, kvi_change *c)
 {
+    if (c->kind != KVI_CHANGE_JOIN)
+        kvi_authors_note(d, c);
     kvi_list_push_back(&d->changes, &c->link);
     d->change_count++;
     kvi_changes_decide_next(d);

@@ -109,6 +109,26 @@ static void forget_cluster(kvi_membership *m, const kvi_ring *ring)
                   kvi_log_number("epoch", kvi_ring_epoch(ring)));
 }
 
+/** Logs the drops and losses between two documents. The epoch leads to the line of the voter that
+ *  names the author (decisions/change.h, 3). */
+static void log_removals(kvi_membership *m, const kvi_ring *old, const kvi_ring *ring)
+{
+    const kvi_log_field epoch = kvi_log_number("epoch", kvi_ring_epoch(ring));
+    uint32_t space_count, member_count;
+    const kvi_ring_space *spaces = kvi_ring_spaces(old, &space_count);
+    const kvi_ring_member *members = kvi_ring_members(ring, &member_count);
+
+    for (uint32_t i = 0; i < space_count; i++)
+        if (kvi_ring_is_dropped(ring, spaces[i].id))
+            kvi_local_log(m->local, KV_LOG_INFO, "keyspace-dropped",
+                          kvi_log_text("keyspace", spaces[i].name), epoch);
+    for (uint32_t i = 0; i < member_count; i++)
+        if (members[i].lost && !kvi_ring_is_lost(old, members[i].node_id))
+            kvi_local_log(m->local, KV_LOG_INFO, "member-lost",
+                          kvi_log_id("node", members[i].node_id),
+                          kvi_log_text("address", members[i].address), epoch);
+}
+
 /** Makes ring, which is durable, the document of this node. Takes over the reference. */
 static void come_into_force(kvi_membership *m, kvi_ring *ring)
 {
@@ -121,6 +141,8 @@ static void come_into_force(kvi_membership *m, kvi_ring *ring)
                       kvi_log_number("epoch", kvi_ring_epoch(ring)),
                       kvi_log_number("before", UINT64_C(1) << kvi_ring_bits(old)),
                       kvi_log_number("partitions", UINT64_C(1) << kvi_ring_bits(ring)));
+    if (old && memcmp(kvi_ring_uuid(ring), kvi_ring_uuid(old), KVI_WIRE_UUID_LEN) == 0)
+        log_removals(m, old, ring);
     m->ring = ring;
     m->cluster->ring = ring;
     if (old && kvi_ring_target(old))

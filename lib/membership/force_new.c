@@ -80,6 +80,8 @@ bool kvi_force_new_record_lost(kvi_membership *m, uint64_t node,
         if (m->lost.count == KVI_RING_STEPS_MAX)
             return false;
         m->lost.nodes[m->lost.count++] = node;
+        kvi_local_log(m->local, KV_LOG_INFO, "loss-declared-alone", kvi_log_id("node", node),
+                      kvi_log_id("by", m->cluster->self), kvi_log_text("at", m->local->advertise));
     }
     if (!m->lost.writing && m->lost.written != m->lost.count) /* also after a failed write */
         begin_write(m);
