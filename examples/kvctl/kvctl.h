@@ -109,7 +109,6 @@ const kvctl_command *kvctl_command_named(const char *name);
 
 #define KVCTL_GIVEN_MAX 128 /* options of one run */
 #define KVCTL_SEEDS_MAX 64
-#define KVCTL_KEY_MAX   256 /* bytes of a cluster key */
 
 /** One run of a command. */
 struct kvctl {
@@ -128,7 +127,6 @@ struct kvctl {
     kv *space;
     char *seeds[KVCTL_SEEDS_MAX];
     size_t seed_count;
-    unsigned char key[KVCTL_KEY_MAX];
     kv_tls tls;
 };
 
@@ -188,10 +186,6 @@ int kvctl_target_options(kvctl *ctl, kv_options *options);
  *  memory. kvctl_open() calls them; they are for a command that opens a store by itself. */
 int kvctl_use_seeds(kvctl *ctl, kv_options *options);
 int kvctl_use_credentials(kvctl *ctl, kv_options *options);
-
-/** Reads a cluster key. A file of text may have a byte order mark and line ends, which are not a
- *  part of the key. Any other file is the key as it is. */
-int kvctl_read_key(const char *path, unsigned char key[KVCTL_KEY_MAX], size_t *len);
 
 /** Lists the named keyspaces. The caller frees *spaces. */
 int kvctl_list_spaces(kv *db, kv_space_info **spaces, size_t *count);

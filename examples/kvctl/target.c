@@ -6,12 +6,8 @@
 #include "../tools.h"
 #include "kvctl.h"
 
-#include <errno.h>
 #include <stdlib.h>
 #include <string.h>
-
-#define KEY_MIN      16
-#define KEY_FILE_MAX (4 * KVCTL_KEY_MAX)
 
 void kvctl_log(void *user, int level, const char *message)
 {
@@ -22,51 +18,6 @@ void kvctl_log(void *user, int level, const char *message)
 }
 
 /* --- Credentials and seeds ----------------------------------------------------------------- */
-
-/** If the bytes are one line of ASCII, in UTF-8 or UTF-16, reduces them to that line. Random bytes
- *  stay as they are, also if the last one happens to be a line end. */
-static void reduce_to_line(unsigned char *bytes, size_t *len)
-{
-    bool little = *len >= 2 && memcmp(bytes, "\xff\xfe", 2) == 0;
-    bool big = *len >= 2 && memcmp(bytes, "\xfe\xff", 2) == 0;
-    size_t width = little || big ? 2 : 1, count = 0;
-    size_t at = width == 2 ? 2 : *len >= 3 && memcmp(bytes, "\xef\xbb\xbf", 3) == 0 ? 3 : 0;
-    unsigned char line[KEY_FILE_MAX];
-
-    for (; at < *len; at += width) {
-        if (at + width > *len || (width == 2 && bytes[at + little] != 0))
-            return;
-        line[count++] = bytes[at + big];
-    }
-    while (count > 0 && (line[count - 1] == '\n' || line[count - 1] == '\r'))
-        count--;
-    for (size_t i = 0; i < count; i++)
-        if (line[i] < ' ' || line[i] > '~')
-            return;
-    memcpy(bytes, line, count);
-    *len = count;
-}
-
-int kvctl_read_key(const char *path, unsigned char key[KVCTL_KEY_MAX], size_t *len)
-{
-    unsigned char bytes[KEY_FILE_MAX];
-    FILE *file = fopen(path, "rb");
-    size_t count = file ? fread(bytes, 1, sizeof bytes, file) : 0;
-    int error = !file || ferror(file) ? errno : 0;
-
-    if (file)
-        fclose(file);
-    if (error)
-        return kvctl_fail(KVCTL_FAILED, "cannot read the key file %s: %s", path, strerror(error));
-    if (count < sizeof bytes)
-        reduce_to_line(bytes, &count);
-    if (count < KEY_MIN || count > KVCTL_KEY_MAX)
-        return kvctl_fail(KVCTL_FAILED, "the key in %s is too %s: a key has %d to %d bytes", path,
-                          count < KEY_MIN ? "short" : "long", KEY_MIN, KVCTL_KEY_MAX);
-    memcpy(key, bytes, count);
-    *len = count;
-    return KVCTL_OK;
-}
 
 int kvctl_use_credentials(kvctl *ctl, kv_options *options)
 {
@@ -85,10 +36,8 @@ int kvctl_use_credentials(kvctl *ctl, kv_options *options)
         return kvctl_usage(ctl, "--tls-ca, --tls-cert and --tls-key are needed together");
     ctl->tls = tls;
     options->tls = files ? &ctl->tls : NULL;
-    if (!key_file)
-        return KVCTL_OK;
-    options->cluster_key.data = ctl->key;
-    return kvctl_read_key(key_file, ctl->key, &options->cluster_key.len);
+    options->cluster_key_file = key_file;
+    return KVCTL_OK;
 }
 
 int kvctl_use_seeds(kvctl *ctl, kv_options *options)

@@ -83,9 +83,11 @@ TEST(key_file_as_editors_save_it_equals_the_clean_one)
     PRINTS("b", "(printf '\\377\\376'; printf '%%s\\0' $(fold -w1 cluster.key) '\r' '\n') >k;"
                 "kvctl get $SEEDS --key-file k a");
     EXITS(4, "cannot reach",
-          "echo another key of some length >k;"
+          "echo another-key-of-some-length >k;"
           "kvctl get $SEEDS --key-file k --timeout 200ms a");
-    EXITS(3, "too short", "echo short >k; kvctl get $SEEDS --key-file k a");
+    PRINTS("b", "(cat cluster.key; echo; echo another-key-of-some-length) >k;"
+                "kvctl get $SEEDS --key-file k a");
+    EXITS(3, "16", "echo short >k; kvctl get $SEEDS --key-file k a");
     EXITS(3, "No such file", "kvctl get $SEEDS --key-file none a");
     EXITS(2, "needed together", "kvctl get $SEEDS --tls-ca k a");
 }
