@@ -642,6 +642,9 @@ endif
 $(call programs,fuzz,$(FUZZ_SRC)): $(FUZZ_LIBS)
 	$(call say,LINK,$@)$(FUZZ_CC) $(call flags_of,fuzz) -fsanitize=fuzzer $(LDFLAGS) $(call linker_of,fuzz) -o $@ \
 	  $(filter %.o,$^) $(filter %.a,$^) $(LDLIBS)
+$(BUILD)/fuzz/tests/fuzz/records_fuzz: private LDLIBS += $(KVCTL_LIBS)
+$(BUILD)/fuzz/tests/fuzz/records_fuzz: \
+  $(call objects,fuzz,$(filter-out %_options.c,$(wildcard examples/kvctl/record*.c)))
 
 # SOAK= names other test programs, such as SOAK='tests/sim/s1_power_test tests/sim/s5_damage_test'.
 SOAK ?= $(basename $(SIMTEST_SRC) $(wildcard tests/integration/s[28]_*_test.c))

@@ -78,6 +78,8 @@ typedef struct kvctl_command {
     X(delete) \
     X(scan) \
     X(keyspaces) \
+    X(import) \
+    X(export) \
     X(dump) \
     X(load) \
     X(backup) \

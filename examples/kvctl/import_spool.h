@@ -1,0 +1,37 @@
+/*
+ * Keeps the records of an import on disk, so that all of them are checked before the first one is
+ * stored. The records are in a file without a name. Their keys are in a temporary store, which
+ * finds duplicates in bounded memory. Both are below $TMPDIR.
+ *
+ * A function that returns int returns an exit code, as in kvctl.h.
+ */
+#ifndef KVCTL_IMPORT_SPOOL_H
+#define KVCTL_IMPORT_SPOOL_H
+
+#include "kvctl.h"
+#include "record.h"
+
+struct spool {
+    FILE *file;
+    char *dir;
+    kv *keys; /* the line of the record that counts, for each key */
+    kv_result found;
+    uint64_t replaced; /* records in the file that a later one has replaced */
+};
+
+/* spool is all zero. The caller calls spool_close() also after a failure. */
+int spool_open(struct spool *spool);
+void spool_close(struct spool *spool);
+
+/* Adds a record. If its key is already there, sets *earlier to the line of that record, else to 0.
+   In the first case, replace says which of the two records stays. */
+int spool_add(struct spool *spool, const struct record *record, bool replace, uint64_t *earlier);
+
+/* Ends the adding. */
+int spool_rewind(struct spool *spool);
+
+/* Reads the next record, in the order of adding. Its bytes replace those of data. At the end,
+   record->line is 0. */
+int spool_next(struct spool *spool, struct record *record, struct bytes *data);
+
+#endif

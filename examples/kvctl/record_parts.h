@@ -1,0 +1,55 @@
+/*
+ * The inside of a reader. record_table.c and record_json.c find the text of each field of the next
+ * record. record_reader.c decodes and checks these fields, in the same way for all formats.
+ */
+#ifndef KVCTL_RECORD_PARTS_H
+#define KVCTL_RECORD_PARTS_H
+
+#include "record_reader.h"
+#include "record_rows.h"
+
+#include <string.h>
+
+struct record_reader {
+    struct reader_options options;
+    FILE *in;
+    bool started;
+
+    /* The next record. An absent field is empty. */
+    uint64_t line; /* 0: the input has ended */
+    struct bytes fields[FIELD_COUNT];
+    int64_t expires_ms; /* applies if the text of the field is empty */
+
+    /* CSV and TSV. */
+    struct dialect dialect;
+    struct row header, row;      /* without a header, the names are the numbers of the columns */
+    size_t columns[FIELD_COUNT]; /* ROW_CELLS_MAX: none; for the value: the whole row */
+    bool was_total;              /* the previous row began with "Total" */
+
+    /* JSON Lines. */
+    struct bytes text; /* of the line */
+    char *key_name;    /* NULL until the first record has been read */
+    bool is_export;    /* the key and the value are the members of these names */
+    bool noted_unused;
+
+    struct record_input input;
+};
+
+/* All three return false after input_fail(). */
+bool table_start(struct record_reader *r);
+bool table_next(struct record_reader *r);
+bool jsonl_next(struct record_reader *r);
+
+/* Copies the text of a field. */
+bool reader_set(struct record_reader *r, enum record_field field, kv_slice text);
+
+/* The caller passes the user's text through record_excerpt(). */
+void reader_note(struct record_reader *r, const char *format, ...)
+    __attribute__((format(printf, 2, 3)));
+
+static inline kv_slice slice_of_string(const char *text)
+{
+    return (kv_slice){text, strlen(text)};
+}
+
+#endif

@@ -1,0 +1,335 @@
+/*
+ * Finds the fields of records in CSV and TSV: reads the header, chooses the columns, and checks
+ * that each row fits the header. See record_parts.h.
+ */
+#include "record_parts.h"
+
+#include <inttypes.h>
+#include <jansson.h>
+#include <stdlib.h>
+
+#define NONE      ROW_CELLS_MAX
+#define LIST_SIZE 480u /* bytes for the names of columns in a message */
+
+struct name_list {
+    char text[LIST_SIZE];
+};
+
+static bool is_chosen(const struct record_reader *r, size_t column)
+{
+    for (int i = 0; i < FIELD_COUNT; i++)
+        if (r->columns[i] == column)
+            return true;
+    return false;
+}
+
+/* Lists the names of all columns, or of those that no field uses. */
+static struct name_list list_columns(const struct record_reader *r, bool only_unused)
+{
+    struct name_list list = {""};
+    size_t len = 0;
+
+    for (size_t i = 0; i < r->header.used; i++) {
+        struct excerpt name = record_excerpt(row_cell(&r->header, i));
+
+        if (only_unused && is_chosen(r, i))
+            continue;
+        if (len + strlen(name.text) + 10 > sizeof list.text) {
+            memcpy(list.text + len, ", ...", 6);
+            break;
+        }
+        len += (size_t)snprintf(list.text + len, sizeof list.text - len, "%s\"%s\"",
+                                len > 0 ? ", " : "", name.text);
+    }
+    return list;
+}
+
+/* Reads the next row that is not empty into r->row. */
+static bool read_filled_row(struct record_reader *r)
+{
+    do {
+        if (!row_read(&r->row, &r->input, &r->dialect))
+            return false;
+    } while (r->row.line > 0 && r->row.used == 0);
+    return true;
+}
+
+/* --- The header ------------------------------------------------------------------------------- */
+
+/* Consumes a first line such as "sep=;", by which a file tells Excel its separator. */
+static bool read_separator_line(struct record_reader *r)
+{
+    const char *text;
+    kv_slice start;
+
+    if (!input_peek(&r->input, &start))
+        return false;
+    text = start.data;
+    if (start.len < 6 || !record_is_name((kv_slice){text, 4}, "sep=") ||
+        !memchr(",;\t|", text[4], 4) || (text[5] != '\r' && text[5] != '\n'))
+        return true;
+    if (!r->dialect.delimiter)
+        r->dialect.delimiter = text[4];
+    return input_skip_to(&r->input, 2);
+}
+
+static bool skip_title(struct record_reader *r)
+{
+    uint64_t first = r->input.line, line;
+
+    if (!rows_find_header(&r->input, &r->dialect, r->options.key, &line))
+        return false;
+    if (line > first)
+        reader_note(r, "the text above line %" PRIu64 " is skipped as a title", line);
+    return input_skip_to(&r->input, line);
+}
+
+static bool is_number(kv_slice cell)
+{
+    const char *text = cell.data;
+    bool has_digit = false;
+
+    for (size_t i = 0; i < cell.len; i++) {
+        if (text[i] >= '0' && text[i] <= '9')
+            has_digit = true;
+        else if (!memchr("+-.,:/ ", text[i], 7))
+            return false;
+    }
+    return has_digit;
+}
+
+/* Refuses a header that is probably the first row of data, which would be lost. */
+static bool check_is_header(struct record_reader *r)
+{
+    for (size_t i = 0; r->options.header_line == 0 && i < r->row.used; i++)
+        if (is_number(row_cell(&r->row, i)))
+            return input_fail(&r->input, r->row.line,
+                              "\"%s\" looks like data, not like the name of a column; use "
+                              "--no-header, or --header %" PRIu64 " if this line is the header",
+                              record_excerpt(row_cell(&r->row, i)).text, r->row.line);
+    return true;
+}
+
+/* Sets r->header from r->row. Without a header, a column is named by its number. So is a first
+   column without a name, in which many programs write the labels of the rows. */
+static bool name_columns(struct record_reader *r)
+{
+    size_t count = r->options.no_header ? r->row.count : r->row.used;
+    struct row *h = &r->header;
+
+    for (size_t i = 0; i < count; i++) {
+        kv_slice name = row_cell(&r->row, i);
+        char number[24];
+
+        if (r->options.no_header || (i == 0 && name.len == 0))
+            name = (kv_slice){number, (size_t)snprintf(number, sizeof number, "%zu", i + 1)};
+        while (name.len > 0 && ((const char *)name.data)[name.len - 1] == ' ')
+            name.len--;
+        if (name.len == 0)
+            return input_fail(&r->input, r->row.line,
+                              "column %zu has no name; name it, or give the line of the header "
+                              "with --header",
+                              i + 1);
+        if (!bytes_add(&h->text, name.data, name.len) ||
+            !bytes_add(&h->ends, &h->text.len, sizeof h->text.len))
+            return input_fail(&r->input, r->row.line, "out of memory");
+    }
+    h->count = h->used = count;
+    h->line = r->row.line;
+    return true;
+}
+
+/* Refuses names that cannot be those of the members of one JSON object. */
+static bool check_names(struct record_reader *r)
+{
+    json_t *seen = json_object();
+    bool ok = seen || input_fail(&r->input, r->header.line, "out of memory");
+
+    for (size_t i = 0; ok && i < r->header.used; i++) {
+        kv_slice cell = row_cell(&r->header, i);
+        char *name = calloc(1, cell.len + 1);
+
+        if (name)
+            memcpy(name, cell.data, cell.len);
+        if (name && json_object_get(seen, name))
+            ok = input_fail(&r->input, r->header.line,
+                            "two columns are named \"%s\"; rename one, or use --no-header if this "
+                            "line is data",
+                            record_excerpt(cell).text);
+        else if (!name || strlen(name) < cell.len || json_object_set_new(seen, name, json_null()))
+            ok = input_fail(&r->input, r->header.line, "the name of column %zu is not text", i + 1);
+        free(name);
+    }
+    json_decref(seen);
+    return ok;
+}
+
+/* --- The columns ------------------------------------------------------------------------------ */
+
+static bool find_column(struct record_reader *r, enum record_field field, const char *name)
+{
+    size_t column = row_find(&r->header, name);
+
+    if (column == NONE && name[strspn(name, "0123456789")] == '\0')
+        column = (size_t)strtoul(name, NULL, 10) - 1;
+    if (column >= r->header.used)
+        return input_fail(&r->input, r->header.line,
+                          "--%s names the column \"%s\", but the columns are %s",
+                          record_field_names[field], record_excerpt(slice_of_string(name)).text,
+                          list_columns(r, false).text);
+    r->columns[field] = column;
+    return true;
+}
+
+static bool choose_key(struct record_reader *r)
+{
+    size_t *key = &r->columns[FIELD_KEY];
+
+    if (r->options.key)
+        return find_column(r, FIELD_KEY, r->options.key);
+    *key = row_find(&r->header, "key");
+    if (*key == NONE)
+        *key = row_find(&r->header, "id");
+    if (*key == NONE)
+        *key = r->columns[FIELD_VALUE] == 0 && r->header.used > 1 ? 1 : 0;
+    return true;
+}
+
+/* Names the columns even if the user has chosen them. The user then notices a first row of data
+   that was taken for the header. */
+static void note_choice(struct record_reader *r)
+{
+    struct excerpt key = record_excerpt(row_cell(&r->header, r->columns[FIELD_KEY]));
+    char header[64] = "";
+
+    if (!r->options.no_header)
+        snprintf(header, sizeof header, "line %" PRIu64 " is the header; ", r->header.line);
+    if (r->columns[FIELD_VALUE] == NONE)
+        reader_note(r, "%sthe key is column \"%s\", the value is the row as JSON", header,
+                    key.text);
+    else
+        reader_note(r, "%sthe key is column \"%s\", the value is column \"%s\"", header, key.text,
+                    record_excerpt(row_cell(&r->header, r->columns[FIELD_VALUE])).text);
+}
+
+static bool choose_columns(struct record_reader *r)
+{
+    size_t *key = &r->columns[FIELD_KEY], *value = &r->columns[FIELD_VALUE];
+    size_t named_value = row_find(&r->header, "value");
+    struct name_list unused;
+    bool has_named_key;
+
+    if ((r->options.value && !find_column(r, FIELD_VALUE, r->options.value)) || !choose_key(r))
+        return false;
+    has_named_key = *key == row_find(&r->header, "key");
+    if (*value == NONE && !r->options.whole_row && r->header.used == 2)
+        *value = 1 - *key;
+    else if (*value == NONE && !r->options.whole_row && has_named_key)
+        *value = named_value;
+    if (*value == NONE) {
+        note_choice(r);
+        return true;
+    }
+    if (has_named_key && *value == named_value)
+        for (int i = FIELD_EXPIRES; i < FIELD_COUNT; i++)
+            r->columns[i] = row_find(&r->header, record_field_names[i]);
+    else
+        note_choice(r);
+    unused = list_columns(r, true);
+    if (*unused.text && !r->options.value)
+        reader_note(r, "these columns are not imported: %s; --row imports all", unused.text);
+    return true;
+}
+
+bool table_start(struct record_reader *r)
+{
+    const struct reader_options *o = &r->options;
+
+    for (int i = 0; i < FIELD_COUNT; i++)
+        r->columns[i] = NONE;
+    r->dialect = (struct dialect){o->delimiter, o->no_quotes, o->record_bytes};
+    if (!read_separator_line(r) || !input_skip_to(&r->input, o->header_line))
+        return false;
+    if (!r->dialect.delimiter &&
+        !rows_find_delimiter(&r->input, &r->dialect, o->format == RECORD_TSV ? '\t' : '\0'))
+        return false;
+    if ((!o->no_header && !o->header_line && !skip_title(r)) || !read_filled_row(r))
+        return false;
+    if (r->row.line == 0)
+        return input_fail(&r->input, 0, "the input has no header and no rows");
+    if ((!o->no_header && !check_is_header(r)) || !name_columns(r) || !check_names(r))
+        return false;
+    if (!o->no_header)
+        r->row.used = 0; /* Otherwise table_next() begins with this row. */
+    return choose_columns(r);
+}
+
+/* --- The rows --------------------------------------------------------------------------------- */
+
+static int add_json(const char *text, size_t len, void *user)
+{
+    struct bytes *out = user;
+
+    return out->len + len <= RECORD_VALUE_MAX && bytes_add(out, text, len) ? 0 : -1;
+}
+
+static bool add_string(struct bytes *out, kv_slice text)
+{
+    json_t *string = json_stringn(text.data, text.len);
+    bool ok = string && json_dump_callback(string, add_json, out, JSON_ENCODE_ANY) == 0;
+
+    json_decref(string);
+    return ok;
+}
+
+/* Every cell becomes a string, because a number would lose its leading zeros or its last digits. */
+static bool set_whole_row(struct record_reader *r)
+{
+    struct bytes *out = &r->fields[FIELD_VALUE];
+
+    for (size_t i = 0; i < r->header.used; i++)
+        if (!bytes_add(out, i == 0 ? "{" : ",", 1) || !add_string(out, row_cell(&r->header, i)) ||
+            !bytes_add(out, ":", 1) || !add_string(out, row_cell(&r->row, i)))
+            return input_fail(&r->input, r->line,
+                              "cell %zu is not UTF-8, or makes the row longer than a value may be",
+                              i + 1);
+    return reader_set(r, FIELD_VALUE, slice_of_string("}"));
+}
+
+bool table_next(struct record_reader *r)
+{
+    const char *model = r->options.no_header ? "first row" : "header";
+
+    if (r->row.used == 0 && !read_filled_row(r))
+        return false;
+    if (r->row.line == 0 && r->was_total)
+        reader_note(r, "line %" PRIu64 " looks like a row of totals, but counts as a record",
+                    r->line);
+    r->line = r->row.line;
+    if (r->line == 0)
+        return true;
+    if (r->row.used > r->header.used)
+        return input_fail(&r->input, r->line,
+                          "the row has %zu cells, but the %s in line %" PRIu64 " has %zu; put "
+                          "quotes around a cell that has the separator, or give the line of the "
+                          "header with --header",
+                          r->row.used, model, r->header.line, r->header.used);
+    if (r->row.count < r->header.used)
+        return input_fail(
+            &r->input, r->line,
+            "the row \"%s\" ends after %zu of the %zu cells of the %s in line %" PRIu64
+            "; complete or remove it",
+            record_excerpt(row_cell(&r->row, 0)).text, r->row.count, r->header.used, model,
+            r->header.line);
+    for (int i = 0; i < FIELD_COUNT; i++)
+        if (!reader_set(r, (enum record_field)i, row_cell(&r->row, r->columns[i])))
+            return false;
+    if (r->columns[FIELD_VALUE] == NONE && !set_whole_row(r))
+        return false;
+    if (r->columns[FIELD_EXPIRES] != NONE)
+        r->expires_ms = RECORD_NEVER;
+    r->was_total =
+        r->columns[FIELD_KEY_ENCODING] == NONE && record_is_name(row_cell(&r->row, 0), "total");
+    r->row.used = 0;
+    return true;
+}
