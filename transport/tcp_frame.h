@@ -25,7 +25,8 @@ enum kvi_tcp_scan {
 size_t kvi_tcp_hello_write(uint8_t out[KVI_TCP_HELLO_MAX], const char *address);
 
 /** Parses a hello at the start of bytes. WHOLE: it has *used bytes; text and address are the
- *  sender's address, or text is empty if the sender does not listen. WRONG: *why is the reason, in static storage. */
+ *  sender's address, or text is empty if the sender does not listen. WRONG: *why is the reason, in
+ *  static storage. */
 enum kvi_tcp_scan kvi_tcp_hello_scan(const uint8_t *bytes, size_t len, size_t *used,
                                      char text[KVI_TCP_ADDRESS_MAX + 1],
                                      struct kvi_tcp_address *address, const char **why);

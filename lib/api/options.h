@@ -1,9 +1,9 @@
 /*
  * The options of kv_open(), checked and with all defaults filled in. Pure.
  *
- * A store is placed if it has a network; otherwise layout decides, and if that is not set either, the
- * layout that the store was created with. Options that only placed stores support are refused
- * unless listen or layout asks for a placed store. So whether options are valid never depends on
+ * A store is placed if it has a network; otherwise layout decides, and if that is not set either,
+ * the layout that the store was created with. Options that only placed stores support are refused
+ * unless a network or layout asks for a placed store. So whether options are valid never depends on
  * the data on disk.
  */
 #ifndef KVI_API_OPTIONS_H
