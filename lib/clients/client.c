@@ -159,8 +159,10 @@ void kvi_client_list_received(kvi_client *c, uint64_t from, const kvi_wire_sessi
         address[contact.address.len] = '\0';
         kvi_gossip_set_member(c->local->gossip, c->cluster->now_ns, &member, c->local->gossip_port);
     }
-    if (answer->items.count > 0)
+    if (answer->items.count > 0) {
         c->known = whole ? answer->known : 0;
+        c->cluster->awaits_states = false;
+    }
     kvi_client_restore_ask(c, from);
 }
 
@@ -190,7 +192,7 @@ void kvi_client_ring_adopted(kvi_client *c)
 
     KVI_ASSERT(!is || c->cluster->outside || c->pending);
     if (c->pending && is) {
-        c->cluster->outside = true;
+        c->cluster->outside = c->cluster->awaits_states = true;
         c->ask_at = c->cluster->now_ns;
     }
     c->local->peers->is_client = c->cluster->outside;

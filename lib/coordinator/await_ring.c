@@ -10,13 +10,15 @@ static void due(kvi_job *job)
 {
     kvi_await_ring *a = KVI_CONTAINER_OF(job, kvi_await_ring, job);
     const kvi_cluster *cluster = job->cluster;
+    bool known = cluster->ring && !cluster->awaits_states;
 
-    if (!cluster->ring && !job->canceled && cluster->now_ns < a->deadline_ns) {
+    if (!known && !job->canceled && cluster->now_ns < a->deadline_ns) {
         kvi_job_wake(job, a->deadline_ns);
         return;
     }
-    a->err = cluster->ring ? KV_OK : job->canceled ? KV_ECANCELED : KV_EUNAVAILABLE;
-    (void)snprintf(a->detail, sizeof a->detail, "the store knows no cluster: %s", cluster->why);
+    a->err = known ? KV_OK : job->canceled ? KV_ECANCELED : KV_EUNAVAILABLE;
+    (void)snprintf(a->detail, sizeof a->detail, "the store knows no cluster: %s",
+                   cluster->ring ? "no member has answered" : cluster->why);
     kvi_job_end(job);
     a->done(a);
 }
@@ -29,4 +31,9 @@ int kvi_await_ring_begin(kvi_coordinator *c, kvi_await_ring *a)
         return kvi_error_set(KV_ECANCELED, "the store is being closed");
     a->deadline_ns = c->jobs.cluster->now_ns + kvi_min_u64(a->timeout_ns, KVI_NEVER / 2);
     return kvi_job_begin(&c->jobs, &a->job, &await_ops, true);
+}
+
+void kvi_await_ring_wake(kvi_coordinator *c)
+{
+    kvi_jobs_wake_all(&c->jobs);
 }

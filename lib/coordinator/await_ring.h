@@ -1,5 +1,6 @@
 /*
- * Waits until this node has a ring document, as a member or as a client. For kv_wait_cluster().
+ * Waits until this node has a ring document, and, as a client, the states of the members. For
+ * kv_wait_cluster().
  *
  * The node's owner thread.
  */
@@ -22,5 +23,7 @@ typedef struct kvi_await_ring {
 
 /** KV_ECANCELED, KV_ENOMEM: done is not called. */
 int kvi_await_ring_begin(kvi_coordinator *c, kvi_await_ring *a) KVI_NODISCARD;
+/** Takes note that kvi_cluster.awaits_states has ended. */
+void kvi_await_ring_wake(kvi_coordinator *c);
 
 #endif

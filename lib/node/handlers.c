@@ -4,6 +4,7 @@
 #include "node/handlers.h"
 
 #include "base/error.h"
+#include "coordinator/await_ring.h"
 #include "node/impl.h"
 #include "peers/address_check.h"
 #include "peers/features.h"
@@ -321,7 +322,11 @@ void kvi_node_on_session(kvi_node *n, const kvi_sender *from, const kvi_wire_mes
 
 void kvi_node_on_session_answer(kvi_node *n, const kvi_sender *from, const kvi_wire_message *m)
 {
+    bool awaited = n->cluster.awaits_states;
+
     kvi_client_list_received(&n->client, from->node, &m->u.session_answer);
+    if (awaited && !n->cluster.awaits_states)
+        kvi_await_ring_wake(n->coordinator);
 }
 
 void kvi_node_on_receipt(kvi_node *n, const kvi_sender *from, const kvi_wire_message *m)

@@ -64,6 +64,7 @@ typedef struct kvi_cluster {
      * was abandoned (decisions/own_disk.c). */
     bool may_be_abandoned;
     bool outside;       /* this node is a client: not a member, and no ring change waits for it */
+    bool awaits_states; /* a client that no member has told yet which members are alive */
     bool logs_requests; /* KV_LOG_REQUESTS (story.h) */
     bool logged;        /* the store has a log to sync; false: it lives in memory only */
     uint8_t durability; /* of requests that do not name one; 0 at a client: that of the nodes */

@@ -120,6 +120,8 @@ Test(unlisted_client, is_answered_only_by_nodes_that_it_has_asked, .init = begin
 Test(unlisted_client, waits_until_it_knows_the_cluster, .init = begin, .fini = end)
 {
     kv_op op = KV_OP_INIT;
+    kv_member members[NODES];
+    size_t count = NODES;
     uint64_t begun = kv_sim_now(sim);
 
     op.timeout_ms = 2000;
@@ -132,7 +134,12 @@ Test(unlisted_client, waits_until_it_knows_the_cluster, .init = begin, .fini = e
 
     begun = kv_sim_now(sim);
     OK(kv_wait_cluster(fresh_client(), NULL));
-    cr_assert_eq(members_at(CLIENT), NODES);
+    for (unsigned i = 0; i < NODES; i++)
+        members[i] = (kv_member)KV_MEMBER_INIT;
+    OK(kv_members(db[CLIENT], members, &count));
+    cr_assert_eq(count, NODES);
+    for (unsigned i = 0; i < NODES; i++)
+        cr_assert_eq(members[i].state, KV_MEMBER_ALIVE);
     cr_assert_leq(kv_sim_now(sim) - begun, SECOND / 2);
     OK(kv_wait_cluster(db[1], NULL));
 }
