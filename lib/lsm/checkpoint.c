@@ -22,7 +22,7 @@
 
 #define COPY_CHUNK ((size_t)256 << 10)
 
-typedef struct checkpoint {
+typedef struct kvi_lsm_copying {
     kvi_lsm *l;
     const char *path;
     kvi_os_dir *to;
@@ -30,7 +30,8 @@ typedef struct checkpoint {
     kvi_manifest_state state; /* its version is referenced */
     bool no_links;            /* a link was refused, so others would be too */
     kvi_buf chunk;
-    kvi_buf logs; /* names of the copied logs, kvi_file_name each */
+    kvi_buf logs;          /* names of the copied logs, kvi_file_name each */
+    uint32_t level, index; /* of the next table */
 } checkpoint;
 
 /* Returns whether a call that ended with err should be repeated: it lacked a file descriptor, and
@@ -188,17 +189,21 @@ static int take_table(checkpoint *c, const kvi_version_file *f)
     return copy_table(c, f, name);
 }
 
-static int take_tables(checkpoint *c)
+/* Takes the next table, and returns KVI_AGAIN. KV_OK: none is left. */
+static int take_next_table(checkpoint *c)
 {
     const kvi_version *v = c->state.version;
-    int err = KV_OK;
+    int err;
 
-    for (uint32_t level = 0; !err && level < KVI_LSM_LEVELS; level++)
-        for (uint32_t i = 0; !err && i < v->level[level].count; i++)
+    for (; c->level < KVI_LSM_LEVELS; c->level++, c->index = 0)
+        if (c->index < v->level[c->level].count) {
             do
-                err = take_table(c, v->level[level].files[i]);
+                err = take_table(c, v->level[c->level].files[c->index]);
             while (again(c, err));
-    return err;
+            c->index++;
+            return err ? err : KVI_AGAIN;
+        }
+    return KV_OK;
 }
 
 /* --- logs, for a store that is open read-only --------------------------------------------- */
@@ -336,39 +341,81 @@ int kvi_lsm_checkpoint_check(const kvi_lsm *l)
     return KV_OK;
 }
 
-int kvi_lsm_checkpoint(kvi_lsm *l, const char *path)
+static void checkpoint_init(checkpoint *c, kvi_lsm *l, const char *path)
 {
-    checkpoint c = {.l = l, .path = path};
-    char detail[KVI_ERROR_DETAIL_MAX];
-    bool begun = false;
+    KVI_ASSERT(!l->ephemeral);
+    *c = (checkpoint){.l = l, .path = path};
+    kvi_buf_init(&c->chunk, l->mem);
+    kvi_buf_init(&c->logs, l->mem);
+}
+
+/* Opens the directory or takes the next table, and returns KVI_AGAIN. KV_OK: no table is left. */
+static int copy_next(checkpoint *c)
+{
     int err;
 
-    KVI_ASSERT(!l->ephemeral);
-    kvi_buf_init(&c.chunk, l->mem);
-    kvi_buf_init(&c.logs, l->mem);
-    err = open_dir(&c);
+    if (c->state.version)
+        return take_next_table(c);
+    err = open_dir(c);
     if (!err) {
-        take_state(&c);
-        err = draw_copy(&c);
+        take_state(c);
+        err = draw_copy(c);
     }
+    return err ? err : KVI_AGAIN;
+}
+
+/* Completes the copy, or deletes it if the last step has failed with err. Releases everything. */
+static int finish(checkpoint *c, int err)
+{
+    char detail[KVI_ERROR_DETAIL_MAX];
+    bool begun = false;
+
     if (!err)
-        err = take_tables(&c);
-    if (!err)
-        err = take_logs(&c);
+        err = take_logs(c);
     if (!err)
         do
-            err = write_manifest(&c, &begun);
-        while (!begun && again(&c, err));
-    if (err && c.locked && !begun) {
+            err = write_manifest(c, &begun);
+        while (!begun && again(c, err));
+    if (err && c->locked && !begun) {
         (void)snprintf(detail, sizeof detail, "%s", kvi_error_detail());
-        undo(&c);
+        undo(c);
         err = kvi_error_set(err, "%s", detail);
     }
-    kvi_version_unref(c.state.version);
-    kvi_budget_release(l->budget, KVI_BUDGET_WORK, c.chunk.cap);
-    kvi_buf_deinit(&c.chunk);
-    kvi_buf_deinit(&c.logs);
-    if (c.to)
-        (void)c.to->ops->close(c.to);
+    kvi_version_unref(c->state.version);
+    kvi_budget_release(c->l->budget, KVI_BUDGET_WORK, c->chunk.cap);
+    kvi_buf_deinit(&c->chunk);
+    kvi_buf_deinit(&c->logs);
+    if (c->to)
+        (void)c->to->ops->close(c->to);
+    return err;
+}
+
+int kvi_lsm_checkpoint(kvi_lsm *l, const char *path)
+{
+    checkpoint c;
+    int err;
+
+    checkpoint_init(&c, l, path);
+    do
+        err = copy_next(&c);
+    while (err == KVI_AGAIN);
+    return finish(&c, err);
+}
+
+int kvi_lsm_checkpoint_step(kvi_lsm *l, const char *path, kvi_lsm_copying **state, bool cancel)
+{
+    checkpoint *c = *state ? *state : kvi_mem_alloc(l->mem, sizeof *c);
+    int err;
+
+    if (!c)
+        return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a checkpoint");
+    if (!*state)
+        checkpoint_init(c, l, path);
+    err = cancel ? kvi_error_set(KV_ECANCELED, "the checkpoint was canceled") : copy_next(c);
+    *state = err == KVI_AGAIN ? c : NULL;
+    if (*state)
+        return err;
+    err = finish(c, err);
+    kvi_mem_free(l->mem, c);
     return err;
 }

@@ -345,6 +345,14 @@ int kvi_lsm_checkpoint_check(const kvi_lsm *l) KVI_NODISCARD;
  *  lock while it links and copies files. */
 int kvi_lsm_checkpoint(kvi_lsm *l, const char *path) KVI_NODISCARD;
 
+typedef struct kvi_lsm_copying kvi_lsm_copying;
+
+/** Does the same for one table at a time. *state is NULL at first. KVI_AGAIN: call again, from any
+ *  thread, with the same path. After any other result *state is NULL again. cancel: deletes the
+ *  copied files, and returns KV_ECANCELED. */
+int kvi_lsm_checkpoint_step(kvi_lsm *l, const char *path, kvi_lsm_copying **state, bool cancel)
+    KVI_NODISCARD;
+
 /* --- damage (damage.h) -------------------------------------------------------------------- */
 
 /** Returns the number of tables with missing ranges that were noticed since the store was opened
@@ -399,5 +407,11 @@ int kvi_lsm_estimate(kvi_lsm *l, const kvi_lsm_bounds *b, uint64_t *keys, uint64
 /** Checks all tables and the manifest, and reports as kv_verify() documents. Runs on the caller's
  *  thread, and holds no lock while it reads tables. */
 int kvi_lsm_verify(kvi_lsm *l, kv_verify_report *out) KVI_NODISCARD;
+
+typedef struct kvi_lsm_verification kvi_lsm_verification;
+
+/** Does the same for one table at a time, with the rules of kvi_lsm_checkpoint_step(). */
+int kvi_lsm_verify_step(kvi_lsm *l, kvi_lsm_verification **state, bool cancel,
+                        kv_verify_report *out) KVI_NODISCARD;
 
 #endif

@@ -15,12 +15,13 @@
 #include "manifest/file_names.h"
 #include "sstable/table_verify.h"
 
-typedef struct verify {
+typedef struct kvi_lsm_verification {
     kvi_lsm *l;
     kvi_version *version; /* referenced */
     uint64_t flushed_seq; /* at or above all sequences in its tables */
     kvi_sst_verify_result found;
     uint64_t tables, damaged;
+    uint32_t level, index; /* of the next table */
 } verify;
 
 /* --- the manifest ------------------------------------------------------------------------- */
@@ -149,46 +150,85 @@ static void add_findings(verify *v, const kvi_version_file *f, const kvi_sst_ver
                kvi_log_number("problems", found->problems), kvi_log_text("error", found->first));
 }
 
-static int check_level(verify *v, uint32_t level)
+static int check_table(verify *v, uint32_t level, uint32_t i)
 {
-    for (uint32_t i = 0; i < v->version->level[level].count; i++) {
-        const kvi_version_file *f = v->version->level[level].files[i];
-        kvi_sst_verify_result found = {.problems = 0};
-        int err = kvi_sst_verify_result_add(&found, check_place(v, level, i));
+    const kvi_version_file *f = v->version->level[level].files[i];
+    kvi_sst_verify_result found = {.problems = 0};
+    int err = kvi_sst_verify_result_add(&found, check_place(v, level, i));
 
-        if (!err)
-            do
-                err = check_file(v, f, &found);
-            while (again(v, err));
-        if (err)
-            return err;
+    if (!err)
+        do
+            err = check_file(v, f, &found);
+        while (again(v, err));
+    if (!err)
         add_findings(v, f, &found);
-    }
-    return KV_OK;
+    return err;
 }
 
 /* --- the whole verification --------------------------------------------------------------- */
 
+/* Checks the manifest or the next table, and returns KVI_AGAIN. KV_OK: nothing is left. */
+static int check_next(verify *v)
+{
+    int err;
+
+    if (!v->version) {
+        err = begin(v);
+        return err ? err : KVI_AGAIN;
+    }
+    for (; v->level < KVI_LSM_LEVELS; v->level++, v->index = 0)
+        if (v->index < v->version->level[v->level].count) {
+            err = check_table(v, v->level, v->index++);
+            return err ? err : KVI_AGAIN;
+        }
+    return KV_OK;
+}
+
+/* Releases the version, and returns the result. err: that of the last step. */
+static int finish(const verify *v, int err, kv_verify_report *out)
+{
+    kvi_version_unref(v->version);
+    if (err)
+        return err;
+    out->tables = v->tables;
+    out->damaged_tables = v->damaged;
+    out->blocks = v->found.blocks;
+    out->bytes = v->found.bytes;
+    out->entries = v->found.entries;
+    out->problems = v->found.problems;
+    if (v->found.problems == 0)
+        return KV_OK;
+    if (v->found.problems == 1)
+        return kvi_error_set(KV_ECORRUPT, "%s", v->found.first);
+    return kvi_error_set(KV_ECORRUPT, "%s (the first of %" PRIu64 " problems)", v->found.first,
+                         v->found.problems);
+}
+
 int kvi_lsm_verify(kvi_lsm *l, kv_verify_report *out)
 {
     verify v = {.l = l};
-    int err = begin(&v);
+    int err;
 
-    for (uint32_t level = 0; !err && level < KVI_LSM_LEVELS; level++)
-        err = check_level(&v, level);
-    kvi_version_unref(v.version);
-    if (err)
+    do
+        err = check_next(&v);
+    while (err == KVI_AGAIN);
+    return finish(&v, err, out);
+}
+
+int kvi_lsm_verify_step(kvi_lsm *l, kvi_lsm_verification **state, bool cancel,
+                        kv_verify_report *out)
+{
+    verify *v = *state ? *state : kvi_mem_zalloc(l->mem, 1, sizeof *v);
+    int err;
+
+    if (!v)
+        return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a verification");
+    v->l = l;
+    err = cancel ? kvi_error_set(KV_ECANCELED, "the verification was canceled") : check_next(v);
+    *state = err == KVI_AGAIN ? v : NULL;
+    if (*state)
         return err;
-    out->tables = v.tables;
-    out->damaged_tables = v.damaged;
-    out->blocks = v.found.blocks;
-    out->bytes = v.found.bytes;
-    out->entries = v.found.entries;
-    out->problems = v.found.problems;
-    if (v.found.problems == 0)
-        return KV_OK;
-    if (v.found.problems == 1)
-        return kvi_error_set(KV_ECORRUPT, "%s", v.found.first);
-    return kvi_error_set(KV_ECORRUPT, "%s (the first of %" PRIu64 " problems)", v.found.first,
-                         v.found.problems);
+    err = finish(v, err, out);
+    kvi_mem_free(l->mem, v);
+    return err;
 }
