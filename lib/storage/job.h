@@ -19,4 +19,10 @@ typedef struct kvi_storage_job {
 void kvi_storage_job_begin(kvi_storage *s, kvi_storage_job *job, void (*run)(kvi_storage_job *),
                            void (*back)(kvi_storage_job *));
 
+/** The two halves of kvi_storage_job_begin(), for a job that waits for an event. The storage is not
+ *  idle from the first call on. Any thread may make the second, once. */
+void kvi_storage_job_expect(kvi_storage *s, kvi_storage_job *job, void (*run)(kvi_storage_job *),
+                            void (*back)(kvi_storage_job *));
+void kvi_storage_job_submit(kvi_storage_job *job);
+
 #endif

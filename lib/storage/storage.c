@@ -91,8 +91,8 @@ static void job_run(void *user)
     kvi_os_mutex_unlock(&s->lock);
 }
 
-void kvi_storage_job_begin(kvi_storage *s, kvi_storage_job *job, void (*run)(kvi_storage_job *),
-                           void (*back)(kvi_storage_job *))
+void kvi_storage_job_expect(kvi_storage *s, kvi_storage_job *job, void (*run)(kvi_storage_job *),
+                            void (*back)(kvi_storage_job *))
 {
     job->storage = s;
     job->run = run;
@@ -101,7 +101,20 @@ void kvi_storage_job_begin(kvi_storage *s, kvi_storage_job *job, void (*run)(kvi
     /* Urgent, because a request waits for it. */
     job->job = (kvi_os_job){.fn = job_run, .user = job, .urgent = true};
     s->jobs++;
-    s->env->exec->ops->submit(s->env->exec, &job->job);
+}
+
+void kvi_storage_job_submit(kvi_storage_job *job)
+{
+    kvi_os_executor *exec = job->storage->env->exec;
+
+    exec->ops->submit(exec, &job->job);
+}
+
+void kvi_storage_job_begin(kvi_storage *s, kvi_storage_job *job, void (*run)(kvi_storage_job *),
+                           void (*back)(kvi_storage_job *))
+{
+    kvi_storage_job_expect(s, job, run, back);
+    kvi_storage_job_submit(job);
 }
 
 /* --- syncs -------------------------------------------------------------------------------- */
