@@ -195,7 +195,7 @@ programs = $(patsubst %.c,$(BUILD)/$1/%,$2)
 # test that starts a thread and is not listed (tests/support/plain/threads.h).
 THREADED = api/cancel api/checkpoint api/compact_threads api/condition api/delete_range api/delete_range_threads \
            api/dump api/explain api/fork api/get_many api/get_threads api/older api/open api/open_sizes api/placed_async \
-           api/read_only api/repair api/ring api/stats api/store api/submit api/submit_threads api/verify \
+           api/node_calls_threads api/read_only api/repair api/ring api/stats api/store api/submit api/submit_threads api/verify \
            base/budget base/epoch base/error lsm/iter_open lsm/log_sync lsm/read lsm/snapshot lsm/tables \
            lsm/task lsm/write_threads memtable/memtable node/mailbox node/open node/step os/event os/fork os/fs_mem \
            os/fs os/lock os/notifier os/step_executor os/thread_pool os/thread sim/sim_history \
@@ -632,7 +632,7 @@ sim: $(call programs,debug,$(SIMTEST_SRC))  ## the simulator's tests; SEEDS= SEE
 # The counters that guide a fuzzer halve the speed of a test, so the tests under ASan do without them. If both profiles
 # have the same compiler, the fuzzers take the folders that no fuzzer enters, and the helpers, from the asan profile.
 NOT_FUZZED = $(patsubst %,lib/%/%,antientropy clients coordinator decisions handoff jobs membership node peers \
-               rebalance repair sim strong tombstones) transport/%
+               rebalance remote repair sim strong tombstones) transport/%
 ifeq ($(ASAN_CC),$(FUZZ_CC))
 FUZZ_LIBS = $(filter-out $(addprefix $(BUILD)/fuzz/,$(NOT_FUZZED)),$(call objects_of,fuzz,library)) \
             $(BUILD)/asan/libkvtest.a $(BUILD)/asan/libkvsim.a

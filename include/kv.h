@@ -593,6 +593,9 @@ typedef struct kv_options {
     uint64_t transfer_rate;
     /* Only for the default transport: see kv_tcp_options.cluster_key_file. */
     const char *cluster_key_file;
+    /* Clusters: an existing directory, outside that of the store, in which kv_node_checkpoint() may
+       create checkpoints of this node; at most 1,024 bytes. NULL: the node refuses that call. */
+    const char *checkpoint_dir;
 } kv_options;
 
 /* ------------------------------------------------------------------------------------------
@@ -1156,6 +1159,14 @@ typedef struct kv_member {
     char address[256];
     uint64_t hints; /* writes that this node keeps for it */
     uint64_t reserved;
+    /* The member's own report. Only kv_cluster_health() asks for it; without `answered`, the next
+       four fields are 0. */
+    uint64_t disk_bytes, disk_left; /* as in its kv_statistics */
+    char version[32];               /* its kv_version() */
+    uint8_t refuses_writes;         /* 1: its disk is full, or has failed */
+    uint8_t answered;               /* 1: it has given its report */
+    uint8_t voter;                  /* 1: it is one of the members that decide on the ring */
+    uint8_t reserved2[5];
 } kv_member;
 
 /** Waits until the store knows its cluster: a node has joined or created one, or a client has heard
@@ -1949,6 +1960,76 @@ typedef struct kv_stat {
 KV_API int kv_stat_at(const kv_statistics *stats, size_t index, kv_stat *stat);
 
 /* ------------------------------------------------------------------------------------------
+ * Calls on other nodes
+ *
+ * A node or a client (KV_CLIENT) has a member of its cluster make a call, and gets the result. node
+ * is a kv_member.node, and may be that of the caller. op may be NULL, or set timeout_ms, which
+ * limits the whole call: allow enough time for the member's data. report may be NULL.
+ *
+ * A member runs one repair, verification, compaction or checkpoint of these calls at a time, and
+ * refuses a second one with KV_EBUSY. It finishes the work even if the call has timed out.
+ *
+ * Each call fails like its local form; the detail names the member. KV_ENOENT: node is not a
+ * member. KV_EUNAVAILABLE: the member is dead, has restarted, or has not answered or finished in
+ * time; or this store is in no cluster yet. KV_ENOTSUP: the store is ordered, or the member runs a
+ * libkv without these calls. With the oldest release, the call times out instead.
+ * ------------------------------------------------------------------------------------------ */
+
+/** kv_stats() of a member. Fields that its version of libkv lacks are 0. */
+KV_API int kv_node_stats(kv *db, uint64_t node, const kv_op *op, kv_statistics *stats);
+
+/** kv_repair() at a member. report is filled if the member has sent one. */
+KV_API int kv_node_repair(kv *db, uint64_t node, const kv_op *op, kv_repair_report *report);
+
+/** kv_verify() at a member. report is filled after KV_OK and KV_ECORRUPT. */
+KV_API int kv_node_verify(kv *db, uint64_t node, const kv_op *op, kv_verify_report *report);
+
+/** kv_compact() of a member's whole store. report is filled if the member has sent one. */
+KV_API int kv_node_compact(kv *db, uint64_t node, const kv_op *op, kv_compact_report *report);
+
+/** kv_checkpoint() at a member, into the directory called name in its kv_options.checkpoint_dir.
+ *  name has 1 to 128 ASCII letters, digits, '-', '_' or '.', and does not begin with '.'.
+ *  KV_ENOTSUP: also if the member's host has set no checkpoint_dir. */
+KV_API int kv_node_checkpoint(kv *db, uint64_t node, const char *name, const kv_op *op);
+
+/** Bits of kv_health.problems. More may be added. */
+enum {
+    KV_HEALTH_UNREACHABLE = 1u << 0, /* a member is dead, or has not answered in time */
+    KV_HEALTH_NO_MAJORITY = 1u << 1, /* at most half of the voters run */
+    /* Keys have fewer than n replicas: a lost member owns data, or there are too few nodes. */
+    KV_HEALTH_REPLICAS = 1u << 2,
+    KV_HEALTH_DISK = 1u << 3,   /* a member refuses writes */
+    KV_HEALTH_DAMAGE = 1u << 4, /* a member has damage: kv_statistics.damaged_places */
+    KV_HEALTH_LINKS = 1u << 5,  /* a member sees fewer members alive than have answered */
+    KV_HEALTH_CLOCK = 1u << 6,  /* a member's clock differs: kv_statistics.clock_ahead_ms */
+    KV_HEALTH_UNKNOWN = 1u << 7 /* a member runs, but gives no report: its libkv may be older */
+};
+
+/** The result of kv_cluster_health(). */
+typedef struct kv_health {
+    uint32_t size;     /* set by KV_HEALTH_INIT */
+    uint32_t flags;    /* 0 */
+    uint32_t problems; /* KV_HEALTH_…; 0: the cluster is healthy */
+    uint32_t members;
+    uint32_t answered; /* members that have given their report */
+    uint32_t reserved;
+    uint64_t hints; /* that these members keep for others; no problem by itself */
+    char why[2048]; /* one line for a person: each problem, and the first member that has it */
+} kv_health;
+
+/**
+ * Asks all members for their state, and tells whether the cluster is healthy. Returns KV_OK if it
+ * has filled health, whatever the problems. Also fills members and *count as kv_members() does, and
+ * adds the members' own reports; both may be NULL.
+ *
+ * The call asks 64 members at a time. op may be NULL, or set timeout_ms, which limits the wait for
+ * each such group, and before that the wait until this store knows its cluster (KV_EUNAVAILABLE).
+ * KV_ENOTSUP: the store is ordered.
+ */
+KV_API int kv_cluster_health(kv *db, const kv_op *op, kv_health *health, kv_member *members,
+                             size_t *count);
+
+/* ------------------------------------------------------------------------------------------
  * How structs grow
  *
  * A new field goes to the end of a struct that begins with its size, and to the end of its
@@ -1969,7 +2050,7 @@ KV_API int kv_stat_at(const kv_statistics *stats, size_t index, kv_stat *stat);
 #define KV_OPTIONS_INIT                                          \
     {sizeof(kv_options), 0, 0, 0, 0, 0, 0, 0, {0}, 0,            \
      NULL, NULL, NULL, NULL, NULL, 0, 0,                         \
-     NULL, NULL, NULL, 0, NULL, 0, NULL, NULL, {NULL, 0}, 0, 0, 0, 0, NULL}
+     NULL, NULL, NULL, 0, NULL, 0, NULL, NULL, {NULL, 0}, 0, 0, 0, 0, NULL, NULL}
 #define KV_ALLOCATOR_INIT {sizeof(kv_allocator), 0, NULL, NULL, NULL, NULL}
 #define KV_POLICY_INIT    {sizeof(kv_policy), 0, 0, 0, 0, 0, 0, 0, {0}}
 #define KV_OP_INIT        {sizeof(kv_op), 0, 0, 0, 0, 0, 0, 0, {NULL, 0}, NULL}
@@ -1979,7 +2060,8 @@ KV_API int kv_stat_at(const kv_statistics *stats, size_t index, kv_stat *stat);
 #define KV_REQUEST_INIT   {sizeof(kv_request), 0, 0, {NULL, 0}, {NULL, 0}, NULL}
 #define KV_SPACE_INFO_INIT {sizeof(kv_space_info), 0, {0}, 0, 0, 0, 0, 0, 0, {0}}
 #define KV_SIZE_ESTIMATE_INIT {sizeof(kv_size_estimate), 0, 0, 0}
-#define KV_MEMBER_INIT    {sizeof(kv_member), 0, 0, 0, 0, 0, {0}, {0}, 0, 0}
+#define KV_MEMBER_INIT {sizeof(kv_member), 0, 0, 0, 0, 0, {0}, {0}, 0, 0, 0, 0, {0}, 0, 0, 0, {0}}
+#define KV_HEALTH_INIT    {sizeof(kv_health), 0, 0, 0, 0, 0, 0, {0}}
 #define KV_REPLICA_INIT   {sizeof(kv_replica), 0, 0, {0}, 0, 0, {0}, 0, 0, 0, 0, 0, 0}
 #define KV_REPAIR_REPORT_INIT {sizeof(kv_repair_report), 0, 0, 0, 0, 0, 0, 0, 0, 0}
 #define KV_RING_CHANGE_INIT {sizeof(kv_ring_change), 0, 0, 0, NULL, 0, 0, {0}}

@@ -26,6 +26,7 @@ static void fill(kv_member *out, const kvi_node *n, const kvi_ring_member *m)
 
     shown.node = m->node_id;
     shown.weight = m->weight;
+    shown.voter = kvi_ring_is_voter(kvi_node_ring(n), m->node_id);
     shown.state = (uint8_t)kvi_node_member_state(n, m->node_id);
     shown.hints = kvi_hints_kept_for(&kvi_node_replication(n)->replica.hints, m->node_id);
     copy_text(shown.zone, sizeof shown.zone, m->zone);
@@ -65,22 +66,28 @@ static void count_partitions(kv_member *out, const kvi_ring_member *members, siz
     }
 }
 
-static void run(kvi_post *post, kvi_node *n)
+size_t kvi_api_members_list(const kvi_node *n, kv_member *out, size_t capacity)
 {
-    listing *l =
-        KVI_CONTAINER_OF(KVI_CONTAINER_OF(post, kvi_api_owner_call, post), listing, owner_call);
     const kvi_ring *ring = kvi_node_ring(n);
     uint32_t count = 0;
 
     if (ring) {
         const kvi_ring_member *members = kvi_ring_members(ring, &count);
-        size_t shown = kvi_min_size(l->capacity, count);
+        size_t shown = kvi_min_size(capacity, count);
 
         for (size_t i = 0; i < shown; i++)
-            fill(kvi_struct_array_at(l->members, i), n, &members[i]);
-        count_partitions(l->members, members, shown, ring);
+            fill(kvi_struct_array_at(out, i), n, &members[i]);
+        count_partitions(out, members, shown, ring);
     }
-    l->count = count;
+    return count;
+}
+
+static void run(kvi_post *post, kvi_node *n)
+{
+    listing *l =
+        KVI_CONTAINER_OF(KVI_CONTAINER_OF(post, kvi_api_owner_call, post), listing, owner_call);
+
+    l->count = kvi_api_members_list(n, l->members, l->capacity);
     kvi_api_owner_call_end(&l->owner_call);
 }
 

@@ -8,6 +8,7 @@
 #include "base/error.h"
 #include "node/node.h"
 #include "os/executor.h"
+#include "remote/task.h"
 
 #define FLAGS                                                                                    \
     (KV_MUST_EXIST | KV_MUST_CREATE | KV_CALLBACKS_IN_STEP | KV_TRUSTED_NETWORK | KV_READ_ONLY | \
@@ -238,6 +239,8 @@ static int check_network(const kv_options *o)
         err = check_text("advertise", o->advertise, KVI_API_ADDRESS_MAX);
     if (!err && o->zone && *o->zone)
         err = check_text("zone", o->zone, KVI_API_ZONE_MAX);
+    if (!err && o->checkpoint_dir)
+        err = check_text("checkpoint_dir", o->checkpoint_dir, KVI_TASK_DIR_MAX);
     if (!err && o->transfer_rate != 0 && o->transfer_rate < KVI_API_TRANSFER_RATE_MIN)
         err = kvi_error_set(
             KV_EINVAL, "kv_options.transfer_rate is %llu, less than the minimum of %llu",
@@ -259,6 +262,7 @@ static int check_silent(const kv_options *o)
                         : o->zone                       ? "zone"
                         : o->weight                     ? "weight"
                         : o->transfer_rate              ? "transfer_rate"
+                        : o->checkpoint_dir             ? "checkpoint_dir"
                         : o->transport                  ? "transport"
                         : o->tls                        ? "tls"
                         : o->cluster_key.len            ? "cluster_key"
@@ -340,6 +344,7 @@ static void resolve_cluster(const kv_options *o, kvi_api_settings *out)
     out->listen = o->listen;
     out->advertise = o->advertise ? o->advertise : o->listen;
     out->zone = o->zone;
+    out->checkpoint_dir = o->checkpoint_dir;
     out->transfer_rate = o->transfer_rate;
     out->seeds = o->seeds;
     out->seed_count = o->seed_count;

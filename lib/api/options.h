@@ -54,7 +54,7 @@ typedef struct kvi_api_settings {
     const kv_tls *tls;
     kv_slice cluster_key;
     const char *cluster_key_file;
-    const char *listen, *advertise, *zone;
+    const char *listen, *advertise, *zone, *checkpoint_dir;
     const char *const *seeds;
     size_t seed_count;
     uint16_t weight;

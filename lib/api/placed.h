@@ -94,6 +94,10 @@ void kvi_api_placed_close(kvi_api_store *s);
 
 /* --- other calls ------------------------------------------------------------------------------ */
 
+/** members.c: Fills up to `capacity` members as kv_members() does, and returns the number of all.
+ *  The owner thread. */
+size_t kvi_api_members_list(const kvi_node *n, kv_member *out, size_t capacity);
+
 /** placed_space.c: Initializes the handle of the space called name. If the cluster has none,
  *  creates it. */
 int kvi_api_placed_space(kv *handle, kvi_api_store *s, const char *name, const kv_policy *policy)

@@ -217,6 +217,11 @@ static bool callbacks_due(void *user)
     return kvi_api_has_callbacks(user);
 }
 
+static int own_stats(void *user, kv_statistics *out)
+{
+    return kv_stats(&((kvi_api_store *)user)->root, out);
+}
+
 static kvi_node_config config_of(kvi_api_store *s, const kvi_api_settings *set)
 {
     kvi_node_config c = {
@@ -244,6 +249,7 @@ static kvi_node_config config_of(kvi_api_store *s, const kvi_api_settings *set)
         .callbacks_due = s->callbacks_in_step ? NULL : callbacks_due,
         .user = s,
         .figures = &s->figures,
+        .host = {own_stats, s, kv_version(), set->checkpoint_dir},
     };
 
     return c;

@@ -286,6 +286,17 @@ void kvi_node_on_gossip(kvi_node *n, const kvi_sender *from, const kvi_wire_mess
         kvi_sender_refuse(n, from, &n->local.counters.malformed);
 }
 
+void kvi_node_on_call(kvi_node *n, const kvi_sender *from, const kvi_wire_message *m)
+{
+    if (replicates(n))
+        kvi_remote_serve(&n->remote, from->node, m);
+}
+
+void kvi_node_on_report(kvi_node *n, const kvi_sender *from, const kvi_wire_message *m)
+{
+    kvi_remote_receive_report(&n->remote, from->node, &m->u.report);
+}
+
 void kvi_node_on_features(kvi_node *n, const kvi_sender *from, const kvi_wire_message *m)
 {
     kvi_features_receive(&n->local, from->node, &m->u.features);

@@ -76,6 +76,7 @@ struct kvi_node {
     kvi_scrub scrub;
     kvi_reclaim reclaim;
     kvi_restored restored;
+    kvi_remote remote;
     kvi_watermarks watermarks;
     kvi_cluster_time clocks;
     kvi_node_stats *figures; /* may be NULL */

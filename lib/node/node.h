@@ -25,6 +25,7 @@
 #include "membership/requests.h"
 #include "node/replication.h"
 #include "node/stats.h"
+#include "remote/remote.h"
 
 /* Bytes of waiting messages; an eighth of the budget is another limit. */
 #define KVI_NODE_INBOX_MAX      (64u << 20)
@@ -64,6 +65,7 @@ typedef struct kvi_node_config {
     bool (*callbacks_due)(void *user);
     void *user;
     kvi_node_stats *figures; /* written at the end of each step; may be NULL */
+    kvi_remote_host host;
 } kvi_node_config;
 
 /** Reads the node's records and starts the transport. The node does nothing until it is stepped or
@@ -107,6 +109,7 @@ void kvi_node_wake(kvi_node *n);
 /* --- for posts, on the owner thread ----------------------------------------------------------- */
 
 kvi_coordinator *kvi_node_coordinator(kvi_node *n);
+kvi_remote *kvi_node_remote(kvi_node *n);
 /** Returns the ring document, valid until the owner's next step. NULL: this node is not a member
  *  yet. */
 const kvi_ring *kvi_node_ring(const kvi_node *n);

@@ -121,7 +121,8 @@ static int open_modules(kvi_node *n, const kvi_node_config *config)
     n->peers.last_write = kvi_coordinator_last_write(n->coordinator);
     kvi_table_repair_open(&n->table_repair, config->lsm, &n->replication->replica,
                           &n->replication->exchange, n->coordinator);
-    return KV_OK;
+    return kvi_remote_open(&n->remote, &n->local, &n->storage, &n->replication->exchange,
+                           &config->host);
 }
 
 static int open_membership(kvi_node *n, const kvi_node_config *c)
@@ -381,6 +382,7 @@ static void node_free(kvi_node *n)
         n->transport.stop(n->transport.self);
         kvi_os_cancel_restore(cancel);
     }
+    kvi_remote_close(&n->remote);
     kvi_membership_close(&n->membership);
     kvi_decisions_deinit(&n->decisions);
     kvi_client_deinit(&n->client);
@@ -492,6 +494,11 @@ int kvi_node_open(const kvi_node_config *config, kvi_node **out)
 kvi_coordinator *kvi_node_coordinator(kvi_node *n)
 {
     return n->coordinator;
+}
+
+kvi_remote *kvi_node_remote(kvi_node *n)
+{
+    return &n->remote;
 }
 
 const kvi_ring *kvi_node_ring(const kvi_node *n)

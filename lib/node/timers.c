@@ -50,6 +50,7 @@ void kvi_node_timers_init(kvi_node *n)
     kvi_timers_add(t, &kvi_scrub_timer, &n->scrub);
     kvi_timers_add(t, &kvi_sweep_timer, &n->replication->gc.sweep);
     kvi_timers_add(t, &kvi_reclaim_timer, &n->reclaim);
+    kvi_timers_add(t, &kvi_remote_timer, &n->remote);
 }
 
 uint64_t kvi_node_timers_next(kvi_node *n)

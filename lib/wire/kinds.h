@@ -26,6 +26,7 @@
 #include "wire/node_format.h"
 #include "wire/plan_format.h"
 #include "wire/register_format.h"
+#include "wire/remote_format.h"
 #include "wire/request_format.h"
 #include "wire/ring_format.h"
 #include "wire/survey_format.h"
@@ -250,7 +251,18 @@
      * have disk space. A replica that refuses puts also says so before a READ_ANSWER.             \
      * Answer: DISK. */                                                                            \
     X(60, DISK, kvi_wire_disk, disk, kvi_wire_code_disk,                                           \
-      kvi_node_to_coordinator, ID(disk.id), MEMBER)
+      kvi_node_to_coordinator, ID(disk.id), MEMBER)                                                \
+    /* A node to a member, for its host: asks for the status or the statistics.                    \
+     * Answer: REPORT. */                                                                          \
+    X(61, INQUIRY, kvi_wire_call, call, kvi_wire_code_call,                                        \
+      kvi_node_on_call, ID(call.id), MEMBER | CLIENT)                                              \
+    /* A node to a member, for its host: asks it to repair, verify or compact its data, or to make \
+     * a checkpoint. Answer: REPORT. */                                                            \
+    X(62, TASK, kvi_wire_call, task, kvi_wire_code_call,                                           \
+      kvi_node_on_call, ID(call.id), MEMBER | CLIENT)                                              \
+    /* The member: the result, or that the task is still running. */                               \
+    X(63, REPORT, kvi_wire_report, report, kvi_wire_code_report,                                   \
+      kvi_node_on_report, ID(report.id), MEMBER)
 /* clang-format on */
 
 /* Features that not every version of libkv has: the bits of a FEATURES message. A message that
@@ -297,6 +309,8 @@
 #define KVI_FEATURE_DISK       (UINT64_C(1) << 18)
 /* Understands KVI_WIRE_REGISTER_GUARD. */
 #define KVI_FEATURE_GUARDS     (UINT64_C(1) << 19)
+/* Answers INQUIRY and TASK. */
+#define KVI_FEATURE_CALLS      (UINT64_C(1) << 20)
 
 /* Those of the first version with rings of more than 64 members. No later feature is added. */
 #define KVI_FEATURES_OF_LARGE_RINGS                                                           \
@@ -310,6 +324,6 @@
      KVI_FEATURE_UNREACHED | KVI_FEATURE_MISSED | KVI_FEATURE_COMPARE | KVI_FEATURE_STRONG |       \
      KVI_FEATURE_SPLIT | KVI_FEATURE_DELTAS | KVI_FEATURE_ARBITER | KVI_FEATURE_DROP |             \
      KVI_FEATURE_WATERMARKS | KVI_FEATURE_RECEIPTS | KVI_FEATURE_SURVEYS | KVI_FEATURE_CONDITION | \
-     KVI_FEATURE_NEEDED | KVI_FEATURE_DISK | KVI_FEATURE_GUARDS)
+     KVI_FEATURE_NEEDED | KVI_FEATURE_DISK | KVI_FEATURE_GUARDS | KVI_FEATURE_CALLS)
 
 #endif

@@ -73,6 +73,25 @@ static void write_some(world *w)
     }
 }
 
+/** Puts calls on other nodes among the messages that the liar intercepts. */
+static void call_nodes(world *w)
+{
+    kv_health health = KV_HEALTH_INIT;
+
+    for (unsigned i = 0; i < w->plan.machines; i++) {
+        kv *db = w->cluster.machines[i].db;
+        uint64_t next =
+            kvi_node_id(w->cluster.machines[(i + 1) % w->plan.machines].db->store->node);
+
+        cr_assert(kv_cluster_health(db, NULL, &health, NULL, NULL) == KV_OK &&
+                      kv_node_repair(db, next, NULL, NULL) == KV_OK &&
+                      kv_node_verify(db, next, NULL, NULL) == KV_OK &&
+                      kv_node_compact(db, next, NULL, NULL) == KV_OK &&
+                      kv_node_checkpoint(db, next, "copy", NULL) == KV_ENOTSUP,
+                  "SEED=%llu: %s", (unsigned long long)w->plan.seed, kv_error_detail());
+    }
+}
+
 static void lie_and_compare(world *w)
 {
     uint64_t before, after;
@@ -116,6 +135,7 @@ static void run_seed(uint64_t seed, uint64_t *sent)
         kv_sim_run(w->cluster.sim, C1_MS);
     }
     write_some(w);
+    call_nodes(w);
     lie_and_compare(w);
     cr_assert(c1_cluster_quiet(&w->cluster, &hints) && hints == 0,
               "SEED=%llu: the members do not take each other for alive", (unsigned long long)seed);

@@ -175,6 +175,12 @@ static bool refuses_cluster_calls(kvt_twin *m)
     return EXPECT(m, KV_ENOTSUP, kv_members, db, NULL, &count) &&
            EXPECT(m, KV_ENOTSUP, kv_explain, db, "k", 1, NULL, NULL, &count) &&
            EXPECT(m, KV_ENOTSUP, kv_repair, db, NULL, NULL) &&
+           EXPECT(m, KV_ENOTSUP, kv_node_stats, db, 1, NULL, NULL) &&
+           EXPECT(m, KV_ENOTSUP, kv_node_repair, db, 1, NULL, NULL) &&
+           EXPECT(m, KV_ENOTSUP, kv_node_verify, db, 1, NULL, NULL) &&
+           EXPECT(m, KV_ENOTSUP, kv_node_compact, db, 1, NULL, NULL) &&
+           EXPECT(m, KV_ENOTSUP, kv_node_checkpoint, db, 1, "name", NULL) &&
+           EXPECT(m, KV_ENOTSUP, kv_cluster_health, db, NULL, NULL, NULL, NULL) &&
            EXPECT(m, KV_ENOTSUP, kv_ring_plan, db, &plan, NULL) &&
            EXPECT(m, KV_ENOTSUP, kv_ring_commit, db, &plan, NULL) &&
            EXPECT(m, KV_ENOTSUP, kv_ring_abort, db, 1, NULL) &&

@@ -111,6 +111,12 @@ static int call_the_rest(void)
     MUST(kv_members(db, NULL, &count));
     MUST(kv_explain(db, "k", 1, NULL, NULL, &count));
     MUST(kv_repair(db, NULL, &(kv_repair_report)KV_REPAIR_REPORT_INIT));
+    MUST(kv_node_stats(db, 1, NULL, NULL));
+    MUST(kv_node_repair(db, 1, NULL, NULL));
+    MUST(kv_node_verify(db, 1, NULL, NULL));
+    MUST(kv_node_compact(db, 1, NULL, NULL));
+    MUST(kv_node_checkpoint(db, 1, "name", NULL));
+    MUST(kv_cluster_health(db, NULL, NULL, NULL, NULL));
     MUST(kv_ring_plan(db, &(kv_plan)KV_PLAN_INIT, NULL));
     MUST(kv_ring_commit(db, &(kv_plan)KV_PLAN_INIT, NULL));
     MUST(kv_ring_abort(db, 1, NULL));

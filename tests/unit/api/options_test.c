@@ -424,6 +424,11 @@ Test(api_options, node_options_are_refused_for_other_stores, .init = begin)
     refused("x", "kv_options.zone has no meaning without listen");
     options.weight = 1;
     refused("x", "kv_options.weight has no meaning without listen");
+    options.checkpoint_dir = "backups";
+    refused("x", "kv_options.checkpoint_dir has no meaning without listen");
+    options.listen = "me:1";
+    options.checkpoint_dir = "";
+    refused("x", "kv_options.checkpoint_dir is empty");
     options.transfer_rate = 1 << 20;
     refused("x", "kv_options.transfer_rate has no meaning without listen");
     options.listen = "me:1";

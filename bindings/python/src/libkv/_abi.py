@@ -141,6 +141,7 @@ class Options(Sized):
         ("log_limit", c_uint64),
         ("transfer_rate", c_uint64),
         ("cluster_key_file", c_char_p),
+        ("checkpoint_dir", c_char_p),
     ]
 
 

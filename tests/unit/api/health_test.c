@@ -1,0 +1,172 @@
+/*
+ * kv_cluster_health(): each problem is found and named, and ends with its cause.
+ */
+#define MACHINES 4
+
+#include "unit/api/node_calls_fixture.h"
+
+#define HEALTH_TEST(name) Test(api_health, name, .init = begin, .fini = end_cluster)
+
+static kv_health health;
+static kv_member members[NODES];
+
+static void begin(void)
+{
+    health = (kv_health)KV_HEALTH_INIT;
+    for (unsigned i = 0; i < NODES; i++)
+        members[i] = (kv_member)KV_MEMBER_INIT;
+    begin_nodes_with_seed(5);
+}
+
+/** Asks at a machine, and expects exactly these problems and a part of the reason. */
+static void expect_health(unsigned machine, uint32_t problems, const char *why)
+{
+    size_t count = NODES;
+
+    OK(kv_cluster_health(machines[machine], NULL, &health, members, &count));
+    cr_assert_eq(health.problems, problems, "%#x: %s", health.problems, health.why);
+    cr_assert(problems ? strstr(health.why, why) != NULL : !health.why[0], "%s", health.why);
+    cr_assert_eq(count, health.members);
+}
+
+static const kv_member *member_of(unsigned machine)
+{
+    size_t i = 0;
+
+    while (i + 1 < NODES && members[i].node != ids[machine])
+        i++;
+    cr_assert_eq(members[i].node, ids[machine]);
+    return &members[i];
+}
+
+HEALTH_TEST(members_of_a_healthy_cluster_report)
+{
+    size_t count = NODES;
+
+    expect_health(CLIENT, 0, "");
+    expect_health(0, 0, "");
+    cr_assert(health.members == NODES && health.answered == NODES && health.hints == 0);
+    for (unsigned i = 0; i < NODES; i++) {
+        const kv_member *m = member_of(i);
+
+        cr_assert(m->answered && m->voter && !m->refuses_writes && m->partitions > 0);
+        cr_assert_str_eq(m->version, kv_version());
+        cr_assert(m->disk_bytes > 0 && m->disk_bytes == kvt_stats(machines[i]).disk_bytes);
+        cr_assert_eq(m->disk_left, kvt_stats(machines[i]).disk_left);
+    }
+    OK(kv_members(machines[0], members, &count));
+    cr_assert(members[0].voter && !members[0].answered && !members[0].version[0]);
+}
+
+HEALTH_TEST(a_stopped_member_is_named_until_it_returns)
+{
+    close_node(1);
+    expect_health(CLIENT, KV_HEALTH_UNREACHABLE, "at m1 is down");
+    cr_assert(!member_of(1)->answered && member_of(1)->state != KV_MEMBER_ALIVE);
+    put_edition(0, KEYS, 2);
+    kv_sim_run(sim, 30 * SECOND);
+    expect_health(0, KV_HEALTH_UNREACHABLE, "at m1 is down");
+    cr_assert_geq(health.hints, KEYS);
+    open_node(1);
+    kv_sim_run(sim, 30 * SECOND);
+    expect_health(CLIENT, 0, "");
+    cr_assert_eq(health.hints, 0);
+}
+
+HEALTH_TEST(two_stopped_members_leave_no_majority)
+{
+    close_node(1);
+    close_node(2);
+    expect_health(0, KV_HEALTH_UNREACHABLE | KV_HEALTH_NO_MAJORITY, "only 1 of 3 voters");
+    cr_assert_not_null(strstr(health.why, "(and 1 more) is down"), "%s", health.why);
+}
+
+HEALTH_TEST(a_lost_member_leaves_too_few_replicas)
+{
+    close_node(2);
+    kv_sim_run(sim, 30 * SECOND);
+    OK(kv_ring_lose(machines[0], ids[2], NULL));
+    expect_health(0, KV_HEALTH_REPLICAS, "at m2 is lost");
+}
+
+HEALTH_TEST(a_cluster_with_too_few_nodes_lacks_replicas)
+{
+    OK(kv_leave(machines[2], within_ms(120000)));
+    kv_sim_run(sim, 5 * SECOND);
+    expect_health(0, KV_HEALTH_REPLICAS, "3 replicas, but the number of nodes with data is 2");
+    FAILS(kv_cluster_health(machines[2], NULL, &health, NULL, NULL), KV_EUNAVAILABLE, "no cluster");
+}
+
+HEALTH_TEST(a_full_disk_is_named)
+{
+    kvi_sim_fs_faults faults = {.capacity = kvi_sim_fs_used(disk_of(1)) + (64 << 10)};
+
+    kvi_sim_fs_set_faults(disk_of(1), &faults);
+    OK(kv_flush(machines[1]));
+    kv_sim_run(sim, SECOND);
+    expect_health(CLIENT, KV_HEALTH_DISK, "at m1 refuses writes");
+    cr_assert(member_of(1)->refuses_writes && !member_of(0)->refuses_writes);
+    kvi_sim_fs_set_faults(disk_of(1), &(kvi_sim_fs_faults){0});
+    OK(kv_cluster_health(machines[CLIENT], NULL, &health, NULL, NULL));
+    kv_sim_run(sim, 5 * SECOND);
+    expect_health(CLIENT, 0, "");
+}
+
+HEALTH_TEST(damage_is_named_until_it_is_repaired)
+{
+    close_node(2); /* the repair needs all replicas */
+    damage_table(1);
+    FAILS(kv_node_verify(machines[0], ids[1], NULL, NULL), KV_ECORRUPT, ".sst");
+    kv_sim_run(sim, 30 * SECOND);
+    expect_health(0, KV_HEALTH_UNREACHABLE | KV_HEALTH_DAMAGE, "at m1 has damaged data");
+    open_node(2);
+    kv_sim_run(sim, 60 * SECOND);
+    expect_health(0, 0, "");
+}
+
+HEALTH_TEST(a_wrong_clock_is_named)
+{
+    kv_sim_clock_jump(sim, 1, 3600000);
+    kv_sim_run(sim, 60 * SECOND);
+    expect_health(CLIENT, KV_HEALTH_CLOCK, "at m1 has a clock");
+}
+
+/* The client reaches all members, and learns from two of them that the third is dead. */
+HEALTH_TEST(a_network_partition_is_not_healthy)
+{
+    expect_health(CLIENT, 0, "");
+    for (unsigned i = 0; i < 2; i++) {
+        kv_sim_cut(sim, i, 2, 1);
+        kv_sim_cut(sim, 2, i, 1);
+    }
+    for (unsigned second = 0, links = 0; links == 0; second++) {
+        cr_assert_lt(second, 30, "%s", health.why);
+        kv_sim_run(sim, SECOND);
+        OK(kv_cluster_health(machines[CLIENT], NULL, &health, NULL, NULL));
+        links = health.problems & KV_HEALTH_LINKS;
+    }
+    cr_assert_not_null(strstr(health.why, "does not reach all members"));
+}
+
+HEALTH_TEST(an_older_member_is_unknown_and_counts_as_a_voter)
+{
+    expect_health(CLIENT, 0, "");
+    kv_sim_run(sim, SECOND);
+    make_older(1);
+    make_older(2);
+    expect_health(CLIENT, KV_HEALTH_UNKNOWN, "(and 1 more) runs, but gives no report");
+}
+
+HEALTH_TEST(arrays_may_be_short_and_arguments_are_checked)
+{
+    size_t count = 1;
+
+    OK(kv_cluster_health(machines[0], NULL, &health, members, &count));
+    cr_assert(count == NODES && members[0].answered && members[1].node == 0);
+    FAILS(kv_cluster_health(machines[0], NULL, NULL, NULL, NULL), KV_EINVAL, "health");
+    FAILS(kv_cluster_health(machines[0], NULL, &health, members, NULL), KV_EINVAL, "count");
+    members[1].size = 0;
+    FAILS(kv_cluster_health(machines[0], NULL, &health, members, &count), KV_EINVAL, "kv_member");
+    health.size += 8;
+    FAILS(kv_cluster_health(machines[0], NULL, &health, NULL, NULL), KV_EINVAL, "kv_health");
+}

@@ -1,0 +1,113 @@
+/*
+ * Three simulated nodes with data, and a client, for calls on other nodes. Each node but the last
+ * names the directory "backups" for checkpoints. The test defines MACHINES as 4 before it includes
+ * this file.
+ */
+#ifndef KVT_UNIT_API_NODE_CALLS_FIXTURE_H
+#define KVT_UNIT_API_NODE_CALLS_FIXTURE_H
+
+#define NODES  3u
+#define CLIENT 3u
+#define KEYS   200u
+
+#include "api/store.h"
+#include "manifest/file_names.h"
+#include "node/impl.h"
+#include "sim/sim_cluster.h"
+#include "unit/api/machines.h"
+
+static uint64_t ids[NODES];
+static unsigned tasks_started;
+static uint64_t nodes_write_rate; /* kv_options.write_rate */
+
+static inline kvi_sim_fs *disk_of(unsigned i)
+{
+    return sim->machines[i].env.fs;
+}
+
+static inline void count_tasks(void *user, int level, const char *line)
+{
+    (void)user;
+    (void)level;
+    tasks_started += strstr(line, "task-started") != NULL;
+}
+
+static inline void open_node(unsigned i)
+{
+    static const char *const seeds[] = {"m0"};
+    kv_options o = KV_OPTIONS_INIT;
+
+    o.listen = "anything";
+    o.start = i == 0 ? KV_CREATE : KV_JOIN;
+    o.seeds = seeds;
+    o.seed_count = i > 0;
+    o.checkpoint_dir = i + 1 < NODES ? "backups" : NULL;
+    o.write_rate = nodes_write_rate;
+    OK(kv_sim_open(sim, i, &o, &machines[i]));
+    ids[i] = kvi_node_id(machines[i]->store->node);
+}
+
+static inline void close_node(unsigned i)
+{
+    OK(kv_close(machines[i]));
+    machines[i] = NULL;
+}
+
+/** The client is opened last, and does not know the cluster yet. */
+static inline void begin_nodes_with_seed(uint64_t seed)
+{
+    kv_sim_options o = KV_SIM_OPTIONS_INIT;
+
+    tasks_started = 0;
+    nodes_write_rate = 0;
+    o.seed = seed;
+    o.machines = MACHINES;
+    o.partitions_log2 = 6;
+    o.log = count_tasks;
+    OK(kv_sim_new(&o, &sim));
+    for (unsigned i = 0; i < NODES; i++) {
+        OK(kvi_sim_fs_make_dir(disk_of(i), "backups"));
+        open_node(i);
+    }
+    kv_sim_run(sim, 10 * SECOND);
+    put_edition(0, KEYS, 1);
+    kv_sim_run(sim, SECOND);
+    open_machine_as(CLIENT, KV_CLIENT);
+}
+
+static inline const kv_op *within_ms(uint32_t ms)
+{
+    static kv_op op = KV_OP_INIT;
+
+    op.timeout_ms = ms;
+    return &op;
+}
+
+/** Makes the client take a node for one of an older release. */
+static inline void make_older(unsigned i)
+{
+    kvi_peer *peer = kvi_peers_find(&machines[CLIENT]->store->node->peers, ids[i]);
+
+    cr_assert(peer->features_known);
+    peer->features &= ~KVI_FEATURE_CALLS;
+}
+
+static inline void note_table(void *table, const char *name)
+{
+    uint64_t number;
+
+    if (kvi_file_name_parse(name, &number) == KVI_FILE_NAME_IS_TABLE)
+        (void)snprintf(table, sizeof(kvi_file_name), "%s", name);
+}
+
+/** Flushes a node, and overwrites some bytes in the middle of one of its tables. */
+static inline void damage_table(unsigned i)
+{
+    kvi_file_name table = "";
+
+    OK(kv_flush(machines[i]));
+    OK(kvi_sim_fs_each_file(disk_of(i), "store", note_table, table));
+    OK(kvi_sim_fs_patch(disk_of(i), "store", table, 2000, "junk", 4));
+}
+
+#endif
