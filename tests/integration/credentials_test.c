@@ -99,7 +99,8 @@ static void open_party(unsigned i, const struct party *owner)
     p->tcp->limits.credentials_ms = 20;
     cr_assert_eq(kv_tcp_transport(p->tcp, &transport), KV_OK);
     o.transport = &transport;
-    o.listen = p->address;
+    /* A visitor that listens makes the nodes connect too. The other clients do not listen. */
+    o.listen = i < NODES || owner == &parties[0] ? p->address : NULL;
     o.flags = i < NODES ? 0 : KV_CLIENT;
     o.start = i == 0 ? KV_CREATE : KV_JOIN;
     o.seeds = &seed;
