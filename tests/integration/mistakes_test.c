@@ -47,7 +47,7 @@ static const struct mistake {
 
 static struct kvt_pem certificates[2];
 
-/* Opens a node at this port. seed NULL: it has none. */
+/* Opens a node at this port; port 0: a client that does not listen. seed NULL: it has none. */
 static kv *open_node(const char *path, unsigned port, const char *seed, enum proof proof,
                      uint8_t start, uint8_t replicas)
 {
@@ -61,12 +61,13 @@ static kv *open_node(const char *path, unsigned port, const char *seed, enum pro
     policy.n = replicas;
     o.policy = &policy;
     o.durability = KV_MEMORY;
-    o.listen = listen;
+    o.listen = port ? listen : NULL;
+    o.flags = port ? 0 : KV_CLIENT;
     o.start = start;
     o.seeds = &seed;
     o.seed_count = seed ? 1 : 0;
     if (proof == NONE) {
-        o.flags = KV_TRUSTED_NETWORK;
+        o.flags |= KV_TRUSTED_NETWORK;
     } else if (proof == RIGHT_KEY || proof == KEY_WITH_LINE_END) {
         o.cluster_key = (kv_slice){KEY "\n", strlen(KEY) + (proof == KEY_WITH_LINE_END)};
     } else {
@@ -98,7 +99,7 @@ static void await_detail(kv *db, const char *quoted, const char *cause)
     cr_assert_null(strchr(kv_error_detail(), '\n'));
 }
 
-static void make_each_mistake(const uint16_t targets[TARGETS], uint8_t start)
+static void make_each_mistake(const uint16_t targets[TARGETS], uint8_t start, bool listens)
 {
     uint16_t ports[MISTAKES];
     kv *db[MISTAKES];
@@ -110,9 +111,10 @@ static void make_each_mistake(const uint16_t targets[TARGETS], uint8_t start)
 
         (void)snprintf(seed, sizeof seed, "%s%u%s", m->before, (unsigned)targets[m->target],
                        m->after);
-        db[i] = open_node(NULL, ports[i], seed, m->proof, start, 1);
+        db[i] = open_node(NULL, listens ? ports[i] : 0, seed, m->proof, start, 1);
     }
-    cr_assert_eq(put(db[MISTAKES - 1], ASKS_MS), KV_EUNAVAILABLE, "a second cluster serves");
+    if (listens)
+        cr_assert_eq(put(db[MISTAKES - 1], ASKS_MS), KV_EUNAVAILABLE, "a second cluster serves");
     for (size_t i = 0; i < MISTAKES; i++) {
         await_detail(db[i], mistakes[i].quoted, mistakes[i].cause);
         cr_assert_eq(kv_close(db[i]), KV_OK);
@@ -136,8 +138,9 @@ Test(mistakes, no_mistake_creates_a_second_cluster, .timeout = 200)
         db[i] = open_node(NULL, ports[i], NULL, proofs[i], KV_CREATE, 1);
         cr_assert_eq(put(db[i], PATIENCE * 1000), KV_OK, "%s", kv_error_detail());
     }
-    make_each_mistake(ports, KV_CREATE);
-    make_each_mistake(ports, KV_JOIN);
+    make_each_mistake(ports, KV_CREATE, true);
+    make_each_mistake(ports, KV_JOIN, true);
+    make_each_mistake(ports, KV_JOIN, false);
     for (unsigned i = 0; i < TARGETS; i++)
         cr_assert_eq(kv_close(db[i]), KV_OK);
     kvt_pem_free(&certificates[0]);
