@@ -1,8 +1,8 @@
 /*
  * kvctl backup and kvctl restore: copy a store by kv_checkpoint(), which copies damage unnoticed.
  *
- * 1. Both verify the backup. A damaged backup is kept, because it may be all that is left, but it
- *    is not restored.
+ * 1. Both verify a backup on this machine. A damaged backup is kept, because it may be all that is
+ *    left, but it is not restored.
  * 2. Neither writes to a directory that has files.
  */
 #include "../tools.h"
@@ -24,17 +24,32 @@ static int use_backup(kvctl *ctl, const char *backup, const char *to)
     if (code == KVCTL_OK && to)
         code = kvctl_check(kv_checkpoint(db, to), "restore to %s", to);
     if (code == KVCTL_OK)
-        kvctl_print_verified(ctl, to ? "restored" : "backed up", &report);
+        kvctl_print_verified(ctl, NULL, to ? "restored" : "backed up", &report);
     kv_close(db); /* it was only read */
     return code;
+}
+
+static int back_up_member(const kvctl *ctl, const kv_member *member, const kv_op *op)
+{
+    const char *name = ctl->arguments[0];
+    int err = kv_node_checkpoint(ctl->store, member->node, name, op);
+
+    /* The call accepts only names of printable ASCII. */
+    if (err == KV_OK)
+        kvctl_print_outcome(ctl, member, json_pack("{ss}", "backup", name), "backed up as %s",
+                            name);
+    return kvctl_check(err, "back up");
 }
 
 static int run_backup(kvctl *ctl)
 {
     const char *backup = ctl->arguments[0];
     kv *db;
-    int code = kvctl_open(ctl, KVCTL_READ, &db);
+    int code;
 
+    if (!kvctl_value(ctl, "dir"))
+        return kvctl_each_member(ctl, "backup", back_up_member);
+    code = kvctl_open(ctl, KVCTL_READ, &db);
     if (code == KVCTL_OK)
         code = kvctl_check(kv_checkpoint(db, backup), "back up to %s", backup);
     if (code == KVCTL_OK)
@@ -42,17 +57,24 @@ static int run_backup(kvctl *ctl)
     return code == KVCTL_OK ? use_backup(ctl, backup, NULL) : code;
 }
 
+static const kvctl_option BACKUP_OPTIONS[] = {KVCTL_MEMBER_OPTIONS, {0}};
+
 const kvctl_command kvctl_backup_command = {
     .name = "backup",
-    .summary = "copy a store to a new directory",
+    .summary = "copy a store, or each node, to a new directory",
     .arguments = "BACKUP",
     .min_arguments = 1,
     .max_arguments = 1,
-    .shared = KVCTL_DIR,
+    .shared = KVCTL_TARGET,
+    .options = BACKUP_OPTIONS,
     .help = "Copies the store to the new or empty directory BACKUP, and verifies the copy. On one\n"
             "file system both share their tables by hard links, so only a backup on another disk\n"
-            "outlasts damage.\n",
-    .examples = "kvctl backup -d data /mnt/backups/monday\n",
+            "outlasts damage.\n"
+            "\n"
+            "In a cluster, BACKUP is a name. Each node makes a copy of that name in the directory\n"
+            "for checkpoints that its host has set. These copies are not verified.\n",
+    .examples = "kvctl backup -d data /mnt/backups/monday\n"
+                "kvctl backup -s 10.0.0.1:7000 --key-file cluster.key monday\n",
     .run = run_backup,
 };
 

@@ -1,9 +1,7 @@
 /*
  * kvctl compact: frees disk space now.
  */
-#include "kvctl.h"
-
-#include <inttypes.h>
+#include "maintain.h"
 
 static int show(void *user, const kv_compact_report *r)
 {
@@ -12,34 +10,51 @@ static int show(void *user, const kv_compact_report *r)
     return KV_OK;
 }
 
-static int run(kvctl *ctl)
+/** member NULL: the store in the directory. db: the keyspace of --keyspace, if there is one. */
+static int compact(const kvctl *ctl, kv *db, const kv_member *member, const kv_op *op)
 {
     kv_compact_report r = KV_COMPACT_REPORT_INIT;
     const kv_range all = KV_RANGE_INIT, *range = kvctl_value(ctl, "keyspace") ? &all : NULL;
-    kv *db;
-    int code = kvctl_open(ctl, KVCTL_WRITE, &db);
+    int err =
+        member ? kv_node_compact(db, member->node, op, &r) : kv_compact(db, range, show, NULL, &r);
 
-    if (code == KVCTL_OK)
-        code = kvctl_check(kv_compact(db, range, show, NULL, &r), "compact");
-    if (code != KVCTL_OK)
-        return code;
-    kvctl_progress_end();
-    if (ctl->json)
-        printf("{\"bytes_read\":%" PRIu64 ",\"bytes_written\":%" PRIu64 "}\n", r.bytes_read,
-               r.bytes_written);
-    else
-        printf("compacted: read %s, written %s\n", kvctl_bytes(r.bytes_read).text,
-               kvctl_bytes(r.bytes_written).text);
-    return KVCTL_OK;
+    if (err == KV_OK)
+        kvctl_print_outcome(ctl, member,
+                            json_pack("{sIsI}", "bytes_read", (json_int_t)r.bytes_read,
+                                      "bytes_written", (json_int_t)r.bytes_written),
+                            "compacted: read %s, written %s", kvctl_bytes(r.bytes_read).text,
+                            kvctl_bytes(r.bytes_written).text);
+    return kvctl_check(err, "compact");
 }
+
+static int compact_member(const kvctl *ctl, const kv_member *member, const kv_op *op)
+{
+    return compact(ctl, ctl->store, member, op);
+}
+
+static int run(kvctl *ctl)
+{
+    kv *db;
+    int code;
+
+    if (kvctl_value(ctl, "seeds") && kvctl_value(ctl, "keyspace"))
+        return kvctl_usage(ctl, "a node compacts all keyspaces, so --keyspace needs --dir");
+    if (!kvctl_value(ctl, "dir"))
+        return kvctl_each_member(ctl, "compact", compact_member);
+    code = kvctl_open(ctl, KVCTL_WRITE, &db);
+    return code == KVCTL_OK ? compact(ctl, db, NULL, NULL) : code;
+}
+
+static const kvctl_option OPTIONS[] = {KVCTL_MEMBER_OPTIONS, {0}};
 
 const kvctl_command kvctl_compact_command = {
     .name = "compact",
     .summary = "free the disk space of old values now",
-    .shared = KVCTL_DIR | KVCTL_KEYSPACE,
+    .shared = KVCTL_TARGET | KVCTL_KEYSPACE,
+    .options = OPTIONS,
     .help =
         "Rewrites the tables of the store, or of one keyspace, without their deleted, replaced\n"
-        "and expired values.\n",
+        "and expired values. In a cluster, one node after the other rewrites all its tables.\n",
     .examples = "kvctl compact -d data\n",
     .run = run,
 };

@@ -105,6 +105,23 @@ TEST(compact_frees_the_space_of_a_deleted_value)
     PRINTS("", "find db -name '*.sst' -size +90k");
 }
 
+TEST(running_node_is_compacted_backed_up_and_verified)
+{
+    kvt_shell_cluster_on_disk();
+    PRINTS("", "head -c 100000 /dev/urandom >value && kvctl put $CLUSTER a <value");
+    PRINTS("1\n", "kvctl compact $CLUSTER | grep -c '^127.0.0.1:[0-9]*: compacted'");
+    PRINTS("1\n", "kvctl verify $CLUSTER --json | grep -c '\"problems\":0,\"member\"'");
+    EXITS(0, "", "kvctl backup $CLUSTER --node ${SEEDS#* } monday");
+    EXITS(0, "", "kvctl restore -d db backups/monday && kvctl get -d db a | cmp - value");
+    EXITS(3, "cannot back up", "kvctl backup $CLUSTER monday");
+    EXITS(3, "cannot back up", "kvctl backup $CLUSTER ../outside");
+    EXITS(3, "no member has", "kvctl verify $CLUSTER --node nobody");
+    EXITS(2, "needs --dir", "kvctl compact $CLUSTER -k other");
+    EXITS(5, "damage: ",
+          "printf rust | dd of=$(ls -S node/*.sst | head -n 1) bs=1 seek=9000 "
+          "conv=notrunc; kvctl verify $CLUSTER");
+}
+
 /* The end of a table has its filter, its index and its footer, whose damage may lose no key. */
 TEST(salvage_mends_all_that_verify_finds)
 {

@@ -134,7 +134,7 @@ int kvt_shell_on_terminal(const char *line)
     return finish(pid);
 }
 
-kv *kvt_shell_cluster(void)
+static kv *open_node(const char *dir, const char *checkpoint_dir)
 {
     kv_options options = KV_OPTIONS_INIT;
     kv_policy policy = KV_POLICY_INIT;
@@ -152,7 +152,22 @@ kv *kvt_shell_cluster(void)
     options.listen = address;
     options.start = KV_CREATE;
     options.cluster_key = (kv_slice){KEY, sizeof KEY - 1};
-    OK(kv_open(NULL, &options, &node));
+    options.checkpoint_dir = checkpoint_dir;
+    OK(kv_open(dir, &options, &node));
     PRINTS("", "printf " KEY " >cluster.key");
     return node;
+}
+
+kv *kvt_shell_cluster(void)
+{
+    return open_node(NULL, NULL);
+}
+
+kv *kvt_shell_cluster_on_disk(void)
+{
+    char backups[1024];
+
+    PRINTS("", "mkdir backups");
+    snprintf(backups, sizeof backups, "%s", kvt_shell_path("backups"));
+    return open_node(kvt_shell_path("node"), backups);
 }

@@ -55,4 +55,7 @@ int kvt_shell_on_terminal(const char *line);
  *  the key. kvt_shell_end() closes the node. Skips the test in a build without TLS. */
 kv *kvt_shell_cluster(void);
 
+/** The same with the node's data in the directory "node", and its checkpoints in "backups". */
+kv *kvt_shell_cluster_on_disk(void);
+
 #endif
