@@ -250,7 +250,7 @@ bool kvctl_unescape(char *text, size_t *len);
  *  name_base64. */
 void kvctl_json_set_bytes(json_t *object, const char *name, const void *data, size_t len);
 
-/** Prints the value as one line of the standard output, and releases it. */
+/** Prints the value as one line of the standard output, and releases it. Any thread. */
 void kvctl_print_json(json_t *value);
 
 /* --- Keys and values (entry.c) ------------------------------------------------------------- */

@@ -7,6 +7,7 @@
 
 #include <inttypes.h>
 #include <stdarg.h>
+#include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
@@ -17,7 +18,7 @@
 #define REDRAW_MS   100
 #define CLEAR_LINE  "\r\033[K"
 
-static bool bar_is_shown;
+static atomic_bool bar_is_shown; /* ThreadSanitizer does not see the lock of a stream */
 
 void kvctl_progress_end(void)
 {

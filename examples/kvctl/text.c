@@ -152,7 +152,7 @@ void kvctl_json_set_bytes(json_t *object, const char *name, const void *data, si
 
 void kvctl_print_json(json_t *value)
 {
-    static int is_terminal = -1;
+    static _Atomic int is_terminal = -1;
 
     if (is_terminal < 0)
         is_terminal = isatty(STDOUT_FILENO);
