@@ -33,6 +33,7 @@ LIBDIR  ?= $(PREFIX)/lib
 INCLUDEDIR ?= $(PREFIX)/include
 MANDIR  ?= $(PREFIX)/share/man
 COMPLETIONDIR ?= $(PREFIX)/share/bash-completion/completions
+UNITDIR ?= $(PREFIX)/lib/systemd/system
 INSTALL ?= install
 ASAN_CC ?= $(CC)
 TSAN_CC ?= $(CC)
@@ -855,6 +856,7 @@ PUBLIC       = include/kv.h include/kv_sim.h bindings/cpp/kv.hpp
 INSTALLED = $(TOOLS:$(REL)/%=$(BINDIR)/%) $(BINDIR)/kvctl $(COMPLETIONDIR)/kvctl \
             $(LIBDIR)/libkv.a $(LIBDIR)/libkv.so.$(VERSION) $(LIBDIR)/$(SONAME) $(LIBDIR)/libkv.so \
             $(LIBDIR)/libkvsim.a $(DESCRIPTIONS:%=$(LIBDIR)/%) $(addprefix $(INCLUDEDIR)/,$(notdir $(PUBLIC))) \
+            $(UNITDIR)/kvctl.service \
             $(foreach m,$(MAN),$(MANDIR)/man$(subst .,,$(suffix $m))/$(notdir $m))
 
 # Root builds as the owner of the build directory, or of the sources. Otherwise the owner could not build again.
@@ -882,6 +884,8 @@ install: $(BUILT)  ## install headers, libraries, tools, files for pkg-config an
 	$(Q)for page in $(MAN); do \
 	  dir='$(DESTDIR)$(MANDIR)'/man$${page##*.}; \
 	  $(INSTALL) -d "$$dir" && $(INSTALL) -m 644 "$$page" "$$dir/" || exit 1; done
+	$(Q)[ -z '$(HAS_KVCTL)' ] || { unit='$(DESTDIR)$(UNITDIR)/kvctl.service'; $(INSTALL) -d '$(DESTDIR)$(UNITDIR)' && \
+	  sed 's|@BINDIR@|$(BINDIR)|' examples/kvctl/kvctl.service.in >"$$unit" && chmod 644 "$$unit"; }
 
 uninstall:  ## remove the installed files
 	$(Q)rm -f $(patsubst %,'$(DESTDIR)%',$(INSTALLED))
