@@ -26,7 +26,7 @@
 /** Exit codes. Scripts rely on their numbers. */
 enum {
     KVCTL_OK = 0,
-    KVCTL_NO = 1,          /* the answer is no: the key has no value */
+    KVCTL_NO = 1,          /* the answer is no: no value, not healthy, no consent */
     KVCTL_USAGE = 2,       /* the command line is wrong */
     KVCTL_FAILED = 3,      /* any other error */
     KVCTL_UNAVAILABLE = 4, /* the cluster does not answer, or the store is in use: try again */
@@ -90,7 +90,9 @@ typedef struct kvctl_command {
     X(keygen) \
     X(serve) \
     X(status) \
+    X(stats) \
     X(explain) \
+    X(repair) \
     X(remove) \
     X(replace) \
     X(weight) \

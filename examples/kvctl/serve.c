@@ -118,6 +118,7 @@ static int read_options(kvctl *ctl, server *s)
         return code;
     o->listen = kvctl_value(ctl, "listen");
     o->advertise = kvctl_value(ctl, "advertise");
+    o->checkpoint_dir = kvctl_value(ctl, "checkpoint-dir");
     o->zone = kvctl_value(ctl, "zone");
     o->flags = kvctl_value(ctl, "log-requests") ? KV_LOG_REQUESTS : 0;
     o->log = on_event;
@@ -257,6 +258,7 @@ static const kvctl_option OPTIONS[] = {
     {"weight", 0, "N", "a new node's share of the data (100)"},
     {"memory", 0, "SIZE", "the memory budget (64M); a value may have an eighth of it"},
     {"disk", 0, "SIZE", "the limit for the node's files"},
+    {"checkpoint-dir", 0, "DIR", "an existing directory for backups that clients ask for"},
     {"durability", 0, "disk|os", "os: do not sync each write (disk)"},
     {"write-rate", 0, "SIZE", "the limit for flushes and compactions, a second"},
     {"transfer-rate", 0, "SIZE", "the limit for moving and repairing data, a second"},

@@ -3,13 +3,17 @@
  */
 #include "cluster.h"
 
+#include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
 
 typedef struct view {
     kvctl_members members;
     kvctl_follower follower;
-    char problem[512]; /* the first reason why the cluster is not healthy; empty: it is */
+    kv_health health;
+    kv_op op;           /* for the reports of the members */
+    bool awaits_hints;  /* hints count as a problem */
+    char problem[3072]; /* why the cluster is not healthy; empty: it is */
 } view;
 
 static const char *stage_name(uint8_t stage)
@@ -27,28 +31,60 @@ static const char *remedy_for(const kv_member *m)
     return m->state == KV_MEMBER_DEAD ? ": start it, or see kvctl lose" : "";
 }
 
+KVCTL_PRINTF(2, 3) static void add_problem(view *v, const char *format, ...)
+{
+    size_t len = strlen(v->problem);
+    va_list list;
+
+    if (len > 0 && len + 2 < sizeof v->problem)
+        len += (size_t)snprintf(v->problem + len, sizeof v->problem - len, "; ");
+    va_start(list, format);
+    vsnprintf(v->problem + len, sizeof v->problem - len, format, list);
+    va_end(list);
+}
+
 static void judge(view *v)
 {
+    /* A node of an older release gives no report. That must not stop a rolling upgrade. */
+    uint32_t problems = v->health.problems & ~(uint32_t)KV_HEALTH_UNKNOWN;
+
     v->problem[0] = '\0';
     for (size_t i = 0; i < v->members.count && !v->problem[0]; i++) {
         const kv_member *m = &v->members.at[i];
 
-        if (m->state != KV_MEMBER_ALIVE)
-            snprintf(v->problem, sizeof v->problem, "node " KVCTL_ID " at %s is %s%s", m->node,
-                     m->address, kvctl_state_name(m->state), remedy_for(m));
+        if (m->state == KV_MEMBER_ALIVE)
+            continue;
+        add_problem(v, "node " KVCTL_ID " at %s is %s%s", m->node, m->address,
+                    kvctl_state_name(m->state), remedy_for(m));
+        problems &= ~(uint32_t)KV_HEALTH_UNREACHABLE;
     }
-    if (!v->problem[0] && v->follower.ring.stage != KV_RING_SETTLED)
-        snprintf(v->problem, sizeof v->problem, "the ring is changing");
+    if (problems)
+        add_problem(v, "%s", v->health.why);
+    if (v->follower.ring.stage != KV_RING_SETTLED)
+        add_problem(v, "the ring is changing");
+    if (v->awaits_hints && v->health.hints > 0)
+        add_problem(v, "%" PRIu64 " hints are not delivered yet", v->health.hints);
 }
 
 static int look(kv *db, view *v)
 {
+    kvctl_members *all = &v->members;
+    size_t found = 0;
     int code = kvctl_follow(db, &v->follower);
 
-    if (code == KVCTL_OK)
-        code = kvctl_list_members(db, &v->members);
+    /* The list of kv_members() only provides the array. Nodes may join between the two calls. */
+    while (code == KVCTL_OK && (code = kvctl_list_members(db, all)) == KVCTL_OK) {
+        found = all->count;
+        code = kvctl_check(kv_cluster_health(db, &v->op, &v->health, all->at, &found),
+                           "ask the members");
+        if (found <= all->count)
+            break;
+    }
+    if (code != KVCTL_OK)
+        return code;
+    all->count = found;
     judge(v);
-    return code;
+    return KVCTL_OK;
 }
 
 static int by_address(const void *left, const void *right)
@@ -57,6 +93,18 @@ static int by_address(const void *left, const void *right)
     int order = strcmp(a->address, b->address);
 
     return order ? order : (a->node > b->node) - (a->node < b->node);
+}
+
+static void print_report(const kv_member *m)
+{
+    if (!m->answered) {
+        putchar('\n');
+        return;
+    }
+    printf("  %10s  %10s  %-7s  ", kvctl_bytes(m->disk_bytes).text, kvctl_bytes(m->disk_left).text,
+           m->refuses_writes ? "refused" : "taken");
+    kvctl_print_text(stdout, m->version);
+    putchar('\n');
 }
 
 static void print_members(const view *v)
@@ -70,8 +118,9 @@ static void print_members(const view *v)
         address_width = strlen(m->address) > address_width ? strlen(m->address) : address_width;
         zone_width = strlen(m->zone) > zone_width ? strlen(m->zone) : zone_width;
     }
-    printf("%-16s  %-*s  %-7s  %-*s  WEIGHT   SHARE\n", "NODE", (int)address_width, "ADDRESS",
-           "STATE", (int)zone_width, "ZONE");
+    printf("%-16s  %-*s  %-7s  %-*s  WEIGHT   SHARE  VOTER        USED        FREE  WRITES   "
+           "VERSION\n",
+           "NODE", (int)address_width, "ADDRESS", "STATE", (int)zone_width, "ZONE");
     for (size_t i = 0; i < v->members.count; i++) {
         const kv_member *m = &v->members.at[i];
 
@@ -79,7 +128,9 @@ static void print_members(const view *v)
         kvctl_print_cell(m->address, address_width);
         printf("%-7s  ", kvctl_state_name(m->state));
         kvctl_print_cell(m->zone[0] ? m->zone : "-", zone_width);
-        printf("%6u  %5.1f%%\n", (unsigned)m->weight, all ? 100.0 * m->partitions / all : 0.0);
+        printf("%6u  %5.1f%%  %-5s", (unsigned)m->weight, all ? 100.0 * m->partitions / all : 0.0,
+               m->voter ? "yes" : "no");
+        print_report(m);
     }
 }
 
@@ -99,9 +150,30 @@ static void print_text(const view *v)
         kvctl_print_text(stdout, r->why);
         putchar('\n');
     }
-    fputs(v->problem[0] ? "Not healthy: " : "Healthy", stdout);
-    kvctl_print_text(stdout, v->problem);
+    if (v->health.hints > 0)
+        printf("Hints: %" PRIu64 " writes wait for their replicas\n", v->health.hints);
+    fputs(v->problem[0]        ? "Not healthy: "
+          : v->health.problems ? "Healthy, but "
+                               : "Healthy",
+          stdout);
+    kvctl_print_text(stdout, v->problem[0] ? v->problem : v->health.problems ? v->health.why : "");
     putchar('\n');
+}
+
+static json_t *member_as_json(const kv_member *m)
+{
+    json_t *object = kvctl_json_member(m);
+
+    json_object_set_new(object, "voter", json_boolean(m->voter));
+    if (!m->answered)
+        return object;
+    json_object_set_new(object, "disk_bytes", json_integer((json_int_t)m->disk_bytes));
+    json_object_set_new(object, "disk_left",
+                        m->disk_left > INT64_MAX ? json_null()
+                                                 : json_integer((json_int_t)m->disk_left));
+    json_object_set_new(object, "refuses_writes", json_boolean(m->refuses_writes));
+    kvctl_json_set_bytes(object, "version", m->version, strlen(m->version));
+    return object;
 }
 
 static void print_json(const view *v)
@@ -122,9 +194,10 @@ static void print_json(const view *v)
         json_object_set_new(ring, "plan", plan);
     }
     for (size_t i = 0; i < v->members.count; i++)
-        json_array_append_new(members, kvctl_json_member(&v->members.at[i]));
+        json_array_append_new(members, member_as_json(&v->members.at[i]));
     if (v->problem[0])
         kvctl_json_set_bytes(all, "why", v->problem, strlen(v->problem));
+    json_object_set_new(all, "hints", json_integer((json_int_t)v->health.hints));
     json_object_set_new(all, "ring", ring);
     json_object_set_new(all, "members", members);
     kvctl_print_json(all);
@@ -133,13 +206,16 @@ static void print_json(const view *v)
 static int run(kvctl *ctl)
 {
     uint64_t wait_ms = 0, begin_ms = kvctl_now_ms();
-    view v = {0};
+    view v = {.health = KV_HEALTH_INIT, .op = KV_OP_INIT};
     kv *db;
     int code = kvctl_duration(ctl, "wait", UINT32_MAX, &wait_ms);
 
-    /* The nodes may still be starting. */
-    if (code == KVCTL_OK && wait_ms > 0 && !kvctl_value(ctl, "timeout"))
+    v.awaits_hints = wait_ms > 0;
+    /* The nodes may still be starting. But once they run, a silent one must not use up the time. */
+    if (code == KVCTL_OK && wait_ms > 0 && !kvctl_value(ctl, "timeout")) {
         code = kvctl_add_value(ctl, "timeout", kvctl_value(ctl, "wait"));
+        v.op.timeout_ms = KV_TIMEOUT_DEFAULT_MS;
+    }
     if (code == KVCTL_OK)
         code = kvctl_open(ctl, KVCTL_READ, &db);
     if (code != KVCTL_OK)
@@ -158,7 +234,7 @@ static int run(kvctl *ctl)
 }
 
 static const kvctl_option OPTIONS[] = {
-    {"wait", 'w', "DURATION", "first wait at most this long until the cluster is healthy"},
+    {"wait", 'w', "DURATION", "wait at most this long for health, and for all hints"},
     {0},
 };
 

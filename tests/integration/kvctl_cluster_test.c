@@ -56,6 +56,11 @@ TEST(node_with_a_lost_disk_is_replaced_and_has_all_data)
     EXITS(1, "nothing was changed", K "k lose $A1");
     EXITS(0, "is lost", K "k lose --yes $A1");
     PRINTS("3\n", HEALTHY MEMBERS);
+    PRINTS("1\n", K "k status --json | grep -c '\"healthy\":true.*\"refuses_writes\":false'");
+    PRINTS("3\n", K "k repair | grep -c ': complete, compared with 2 of 2 nodes'");
+    PRINTS("1\n", K "k repair --json $A1 | grep -c '\"complete\":true'");
+    PRINTS("3\n", K "k stats | grep -c ' disk_bytes [1-9]'");
+    PRINTS("1\n", K "k stats --json $A1 | grep -c '\"tombstones_held_by\":null'");
     cluster_has_keys();
     PRINTS("3 primary alive value\n",
            K "k explain a | awk 'NR > 1 { print $3, $4, $5, $6 }' | uniq -c |"
@@ -70,6 +75,9 @@ TEST(dead_node_is_replaced_by_one_at_another_address)
     lose_disk(3);
     await_dead(3);
     PRINTS("1\n", K "k explain --json a | grep -c '\"has\":\"unknown\"'");
+    EXITS(4, "cannot repair node", K "k repair $A3");
+    EXITS(4, "cannot get the statistics", K "k stats >stats");
+    PRINTS("2\n", "grep -c ' disk_bytes ' stats");
     EXITS(0, "go on with kvctl replace", K "k lose --yes $A3");
     kvt_node_start(4, LATER " --weight 50");
     PRINTS("",
@@ -83,7 +91,7 @@ TEST(plan_is_shown_first_and_needs_consent)
 {
     kvt_nodes_serve(4);
     put_keys();
-    PRINTS("", K "k status --json >before");
+    PRINTS("", K "k status | grep ^Ring: >before");
     EXITS(3, "no member has", K "k remove --yes $A5");
     EXITS(2, "not a number", K "k weight --yes $A4 65536");
     EXITS(2, "the same member", K "k replace --yes $A4 $A4");
@@ -92,7 +100,7 @@ TEST(plan_is_shown_first_and_needs_consent)
     EXITS(1, "--yes carries out", K "echo y | k remove $A4");
     cr_assert(strstr(kvt_shell_last.out, "Remove ") && strstr(kvt_shell_last.out, " -> "));
     PRINTS("1\n", K "k weight --yes --dry-run --json $A4 200 | grep -c '\"moves\":\\[{\"from\"'");
-    PRINTS("", K "k status --json | cmp - before");
+    PRINTS("", K "k status | grep ^Ring: | cmp - before");
 
     EXITS(0, "complete", K "k weight --yes $A4 0");
     EXITS(0, "complete", K "k zone --yes $A1 east");
@@ -145,6 +153,56 @@ TEST(last_node_goes_on_after_the_majority_is_lost)
     EXITS(3, "no member has", "kvctl serve -d n1 -l $A1 --key-file cluster.key --lost $A4");
     kvt_node_start(1, "--lost $A2 --lost $A3");
     PRINTS("", AWAIT "await 'grep goes-on-without-majority n1.log'");
-    PRINTS("1\n", HEALTHY MEMBERS);
+    PRINTS("", K AWAIT "await 'k status | grep \"^Ring: settled\"'");
+    cluster_has_keys();
+    kvt_node_start(4, LATER);
+    kvt_node_start(5, LATER);
+    PRINTS("3\n", HEALTHY MEMBERS);
+    directory_has_keys(5);
+}
+
+/** Gives the nodes and the clients a key file with these keys, and waits until the nodes use it. */
+static void install_keys(const char *keys, unsigned step)
+{
+    PRINTS("",
+           AWAIT "cat %s >next.key && mv next.key cluster.key && for i in 1 2 3; do"
+                 " await '[ $(grep -c tcp-credentials-renewed n$i.log) -ge %u ]'; done",
+           keys, step);
+}
+
+TEST(key_is_changed_while_the_nodes_serve)
+{
+    kvt_nodes_serve(3);
+    put_keys();
+    PRINTS("", "cp cluster.key old.key && kvctl keygen new.key");
+    install_keys("old.key new.key", 1);
+    PRINTS("1a1a", K "k get a --key-file old.key && k get a --key-file new.key");
+    install_keys("new.key old.key", 2);
+    install_keys("new.key", 3);
+    EXITS(4, "", K "k get a --key-file old.key --timeout 1s");
+    /* Its new connections show that the other nodes accept the new key. */
+    cr_assert_eq(kvt_node_stop(3, SIGTERM), 0);
+    kvt_node_start(3, LATER);
+    PRINTS("3\n", HEALTHY MEMBERS);
+    cluster_has_keys();
+}
+
+TEST(backups_become_a_second_cluster_beside_the_first)
+{
+    kvt_nodes_serve(2);
+    put_keys();
+    PRINTS("", "mkdir b1 b2");
+    for (unsigned i = 1; i <= 2; i++) {
+        cr_assert_eq(kvt_node_stop(i, SIGTERM), 0);
+        kvt_node_start(i, i == 1 ? "--checkpoint-dir b1" : "--checkpoint-dir b2");
+    }
+    EXITS(0, "", HEALTHY "k backup monday && mv b1/monday n3 && mv b2/monday n4");
+    kvt_node_start(3, "--new-cluster --seeds $A4");
+    kvt_node_start(4, "--new-cluster --seeds $A3");
+    PRINTS("", K AWAIT
+           "NODE_SEEDS=$A3; await 'k status | grep -c \"\\($A3\\|$A4\\)  *alive\" | grep 2'");
+    PRINTS(VALUES, K "NODE_SEEDS=$A3; for key in " KEYS "; do k get $key || exit; done");
+    PRINTS("second", K "NODE_SEEDS=$A3; k put a second && k get a");
+    PRINTS("2\n", HEALTHY "grep -c \"$A1 \\|$A2 \" status");
     cluster_has_keys();
 }

@@ -63,8 +63,8 @@ TEST(node_serves_from_a_file_and_the_command_line_wins)
            "\"key-file\": \"cluster.key\", \"replicas\": 1, \"weight\": 70, \"zone\": \"file\","
            "\"seeds\": [], \"log-requests\": false, \"json\": true}\\r\\n' $A1 >node.json");
     kvt_node_start_bare(1, "--config node.json --zone \"$(printf 'a\\033b')\"");
-    PRINTS("alive a\\x1bb 70 100.0%\n",
-           K "k status --wait 60s | awk 'NR == 2 { print $3, $4, $5, $6 }'");
+    PRINTS("alive a\\x1bb 70 100.0% yes taken\n",
+           K "k status --wait 60s | awk 'NR == 2 { print $3, $4, $5, $6, $7, $12 }'");
     cr_assert_eq(kvt_node_stop(1, SIGTERM), 0);
     PRINTS("\"level\":\"info\",\"message\":\"serve-ends reason=signal\"}\n",
            "! grep -v '^{\"time\":\".*}$' n1.log && tail -n 1 n1.log | cut -d, -f2-");
