@@ -169,6 +169,61 @@ Test(upgrade, nodes_in_memory, .fini = metal_fini, .timeout = 300)
     metal_free(m);
 }
 
+/* A client of today calls a node of today, and one of a release, which goes on serving. */
+static void call_release(const char *release, int refusal)
+{
+    static kv_statistics stats = KV_STATISTICS_INIT;
+    kv_member members[3] = {KV_MEMBER_INIT, KV_MEMBER_INIT, KV_MEMBER_INIT};
+    kv_options o = KV_OPTIONS_INIT;
+    kv_health health = KV_HEALTH_INIT;
+    metal_request like = metal_in_time();
+    metal *m = metal_new(3); /* the last one only has the client's address */
+    const char *seed = m->nodes[0].setup.listen;
+    uint64_t until;
+    size_t count = 3;
+    kv *db;
+
+    m->nodes[0].setup.has_policy = true;
+    m->nodes[0].setup.n = 2;
+    m->nodes[1].release = release;
+    metal_open(m, 0);
+    metal_open(m, 1);
+    metal_await_put(m, 1, "key", "before", &like);
+    o.flags = KV_CLIENT | KV_TRUSTED_NETWORK;
+    o.listen = m->nodes[2].setup.listen;
+    o.seeds = &seed;
+    o.seed_count = 1;
+    o.timeout_ms = 2000;
+    cr_assert_eq(kv_open(NULL, &o, &db), KV_OK, "%s", kv_error_detail());
+    until = metal_now_ms() + METAL_PATIENCE_MS;
+    do {
+        cr_assert_lt(metal_now_ms(), until, "%s", health.why);
+        count = 3;
+    } while (kv_cluster_health(db, NULL, &health, members, &count) != KV_OK ||
+             health.problems != KV_HEALTH_UNKNOWN || health.answered + 1 != count);
+    for (size_t i = 0; i < count; i++) {
+        if (strcmp(members[i].address, seed) == 0)
+            cr_assert_eq(kv_node_stats(db, members[i].node, NULL, &stats), KV_OK);
+        if (strcmp(members[i].address, m->nodes[1].setup.listen) == 0)
+            cr_assert_eq(kv_node_compact(db, members[i].node, NULL, NULL), refusal);
+    }
+    cr_assert(stats.members == count && stats.received_malformed == 0);
+    cr_assert_eq(kv_close(db), KV_OK);
+    metal_await_value(m, 1, "key", "before", &like);
+    cr_assert_eq(metal_statistics(m, 1).received_malformed, 0);
+    metal_free(m);
+}
+
+Test(upgrade, a_call_on_the_first_release_times_out, .fini = metal_fini, .timeout = 300)
+{
+    call_release(FIRST, KV_EUNAVAILABLE);
+}
+
+Test(upgrade, a_call_on_the_second_release_is_refused, .fini = metal_fini, .timeout = 300)
+{
+    call_release(SECOND, KV_ENOTSUP);
+}
+
 #define TABLE_KEYS 12000u /* enough for compactions, and for indexes and filters of many pieces */
 
 static const char *long_key_of(unsigned i)

@@ -58,6 +58,20 @@ HEALTH_TEST(members_of_a_healthy_cluster_report)
     cr_assert(members[0].voter && !members[0].answered && !members[0].version[0]);
 }
 
+HEALTH_TEST(a_client_without_an_address_gets_the_reports)
+{
+    static const char *const seeds[] = {"m0"};
+    kv_options o = KV_OPTIONS_INIT;
+
+    close_node(CLIENT);
+    o.flags = KV_CLIENT;
+    o.seeds = seeds;
+    o.seed_count = 1;
+    OK(kv_sim_open(sim, CLIENT, &o, &machines[CLIENT]));
+    expect_health(CLIENT, 0, "");
+    OK(kv_node_checkpoint(machines[CLIENT], ids[1], "copy", NULL));
+}
+
 HEALTH_TEST(a_stopped_member_is_named_until_it_returns)
 {
     close_node(1);
