@@ -175,6 +175,7 @@ static bool refuses_cluster_calls(kvt_twin *m)
     return EXPECT(m, KV_ENOTSUP, kv_members, db, NULL, &count) &&
            EXPECT(m, KV_ENOTSUP, kv_explain, db, "k", 1, NULL, NULL, &count) &&
            EXPECT(m, KV_ENOTSUP, kv_repair, db, NULL, NULL) &&
+           EXPECT(m, KV_ENOTSUP, kv_wait_cluster, db, NULL) &&
            EXPECT(m, KV_ENOTSUP, kv_node_stats, db, 1, NULL, NULL) &&
            EXPECT(m, KV_ENOTSUP, kv_node_repair, db, 1, NULL, NULL) &&
            EXPECT(m, KV_ENOTSUP, kv_node_verify, db, 1, NULL, NULL) &&
