@@ -32,10 +32,6 @@ typedef enum kvctl_choice { KVCTL_ONLY_ONE, KVCTL_LIVING_ONE, KVCTL_SILENT_ONE }
 int kvctl_find_member(const kvctl_members *members, const char *name, kvctl_choice choice,
                       const kv_member **out);
 
-/** Opens the cluster, and lists the member that the command's argument names or, without one, all
- *  members that are not lost. After a failure the list is empty. */
-int kvctl_open_members(kvctl *ctl, kvctl_members *members);
-
 /** Returns a word for a KV_MEMBER_… state. */
 const char *kvctl_state_name(uint8_t state);
 

@@ -76,24 +76,6 @@ int kvctl_find_member(const kvctl_members *members, const char *name, kvctl_choi
     return KVCTL_FAILED;
 }
 
-int kvctl_open_members(kvctl *ctl, kvctl_members *members)
-{
-    const kv_member *named = NULL;
-    size_t kept = 0;
-    kv *db;
-    int code = kvctl_open(ctl, KVCTL_READ, &db);
-
-    if (code == KVCTL_OK)
-        code = kvctl_list_members(db, members);
-    if (code == KVCTL_OK && ctl->argument_count > 0)
-        code = kvctl_find_member(members, ctl->arguments[0], KVCTL_LIVING_ONE, &named);
-    for (size_t i = 0; code == KVCTL_OK && i < members->count; i++)
-        if (named ? &members->at[i] == named : members->at[i].state != KV_MEMBER_LOST)
-            memmove(&members->at[kept++], &members->at[i], sizeof *members->at);
-    members->count = kept;
-    return code;
-}
-
 const char *kvctl_state_name(uint8_t state)
 {
     switch (state) {

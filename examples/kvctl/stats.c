@@ -2,8 +2,8 @@
  * kvctl stats: prints the statistics of the members of a cluster.
  */
 #include "cluster.h"
+#include "maintain.h"
 
-#include <stdlib.h>
 #include <string.h>
 
 #define NAME_MAX_LEN 96
@@ -39,49 +39,44 @@ static void put_stat(const kv_member *m, json_t *object, const kv_stat *stat)
     }
 }
 
-static int print_member(const kvctl *ctl, const kv_member *m)
+static int print_member(const kvctl *ctl, const kv_member *m, const kv_op *op)
 {
     kv_statistics stats = KV_STATISTICS_INIT;
     kv_stat stat = KV_STAT_INIT;
-    json_t *figures, *line;
+    json_t *figures;
     int err = kv_node_stats(ctl->store, m->node, NULL, &stats);
 
+    (void)op; /* its time limit is for long work; --timeout applies */
+    kvctl_progress_end();
     if (err != KV_OK)
         return kvctl_check(err, "get the statistics of node " KVCTL_ID, m->node);
     figures = ctl->json ? json_object() : NULL;
     for (size_t i = 0; kv_stat_at(&stats, i, &stat) == KV_OK; i++)
         put_stat(m, figures, &stat);
-    if (figures) {
-        line = kvctl_json_member(m);
-        json_object_set_new(line, "statistics", figures);
-        kvctl_print_json(line);
-    }
+    if (figures)
+        kvctl_print_json(
+            json_pack("{so so}", "statistics", figures, "member", kvctl_json_member(m)));
     return KVCTL_OK;
 }
 
 static int run(kvctl *ctl)
 {
-    kvctl_members members = {0};
-    int first = kvctl_open_members(ctl, &members);
-
-    for (size_t i = 0; i < members.count; i++) {
-        int code = print_member(ctl, &members.at[i]);
-
-        first = first != KVCTL_OK ? first : code;
-    }
-    free(members.at);
-    return first;
+    return kvctl_each_member(ctl, "asking", print_member);
 }
+
+static const kvctl_option OPTIONS[] = {
+    {"node", 0, "NODE", "only the member with this id or address"},
+    {0},
+};
 
 const kvctl_command kvctl_stats_command = {
     .name = "stats",
     .summary = "print the statistics of the nodes",
-    .arguments = "[NODE]",
-    .max_arguments = 1,
     .shared = KVCTL_CLUSTER,
-    .help = "Prints a line for each figure of NODE, or of each member: the node's id and address,\n"
-            "the name of the figure, and its value. kv_stats(3) describes the figures.\n",
+    .options = OPTIONS,
+    .help = "Prints a line for each figure of each member: the node's id and address, the name of\n"
+            "the figure, and its value. kv_stats(3) describes the figures.\n",
     .examples = "kvctl stats | grep tombstones\n"
-                "kvctl stats --json 10.0.0.3:7000\n",
+                "kvctl stats --json --node 10.0.0.3:7000\n",
     .run = run,
 };

@@ -58,9 +58,9 @@ TEST(node_with_a_lost_disk_is_replaced_and_has_all_data)
     PRINTS("3\n", HEALTHY MEMBERS);
     PRINTS("1\n", K "k status --json | grep -c '\"healthy\":true.*\"refuses_writes\":false'");
     PRINTS("3\n", K "k repair | grep -c ': complete, compared with 2 of 2 nodes'");
-    PRINTS("1\n", K "k repair --json $A1 | grep -c '\"complete\":true'");
+    PRINTS("1\n", K "k repair --json --node $A1 | grep -c '\"complete\":true'");
     PRINTS("3\n", K "k stats | grep -c ' disk_bytes [1-9]'");
-    PRINTS("1\n", K "k stats --json $A1 | grep -c '\"tombstones_held_by\":null'");
+    PRINTS("1\n", K "k stats --json --node $A1 | grep -c '\"tombstones_held_by\":null'");
     cluster_has_keys();
     PRINTS("3 primary alive value\n",
            K "k explain a | awk 'NR > 1 { print $3, $4, $5, $6 }' | uniq -c |"
@@ -75,7 +75,7 @@ TEST(dead_node_is_replaced_by_one_at_another_address)
     lose_disk(3);
     await_dead(3);
     PRINTS("1\n", K "k explain --json a | grep -c '\"has\":\"unknown\"'");
-    EXITS(4, "cannot repair node", K "k repair $A3");
+    EXITS(4, "cannot repair node", K "k repair --node $A3");
     EXITS(4, "cannot get the statistics", K "k stats >stats");
     PRINTS("2\n", "grep -c ' disk_bytes ' stats");
     EXITS(0, "go on with kvctl replace", K "k lose --yes $A3");
