@@ -86,6 +86,8 @@ void kvi_tcp_peer_fail(struct kvi_tcp_peer *p, enum kvi_tcp_counter what, const 
         report(p, what, why);
     back_off(p, was_ready && t->now >= p->ready_at + KVI_TCP_MS(t->limits.steady_ms));
     kvi_tcp_peer_close_line(p);
+    if (!t->listens && kvi_tcp_inbound_writer_to(t, p->text)) /* a port forward leads there */
+        p->promised = false;
     if (p->promised && !p->is_silent) {
         p->is_silent = true;
         p->next_silent = t->silent;

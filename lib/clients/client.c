@@ -193,7 +193,11 @@ void kvi_client_ring_adopted(kvi_client *c)
     KVI_ASSERT(!is || c->cluster->outside || c->pending);
     if (c->pending && is) {
         c->cluster->outside = c->cluster->awaits_states = true;
-        c->ask_at = c->cluster->now_ns;
+        /* One that does not listen asks only its seeds at first, below. A member's own address may
+         * be out of reach, and the member would be suspected before its seed has answered. */
+        c->ask_at =
+            c->cluster->now_ns +
+            (c->local->only_connects && c->local->join.seed_count > 0 ? KVI_CLIENT_ASK_NS : 0);
     }
     c->local->peers->is_client = c->cluster->outside;
     for (uint32_t i = 0; c->pending && c->local->only_connects && i < c->local->join.seed_count;

@@ -10,12 +10,15 @@
 #include "membership/impl.h"
 
 /* Asks the next seed. The pause grows with each round of all seeds, so that those that are gone do
- * not delay the others. */
+ * not delay the others. A client that does not listen asks all at once, because each may be the
+ * only way to its node. */
 void kvi_join_ask_next_seed(kvi_membership *m)
 {
     KVI_ASSERT(!m->ring && m->local->join.seed_count > 0);
-    kvi_local_send_join(m->local, m->local->join.seeds[m->local->join.seed_next]);
-    m->local->join.seed_next = (m->local->join.seed_next + 1) % m->local->join.seed_count;
+    do {
+        kvi_local_send_join(m->local, m->local->join.seeds[m->local->join.seed_next]);
+        m->local->join.seed_next = (m->local->join.seed_next + 1) % m->local->join.seed_count;
+    } while (m->local->only_connects && m->local->join.seed_next != 0);
     m->local->join.at =
         m->cluster->now_ns +
         kvi_max_u64(KVI_JOIN_PAUSE_NS, m->local->join.pause_ns / m->local->join.seed_count);

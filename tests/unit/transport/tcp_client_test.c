@@ -144,6 +144,25 @@ Test(transport_tcp_client, reaches_a_node_through_a_port_forward, .fini = kvt_en
     }
 }
 
+Test(transport_tcp_client, does_not_report_a_node_that_a_port_forward_reaches,
+     .fini = kvt_ends_close)
+{
+    char silent[64];
+    int listener = kvt_listen(silent); /* accepts nothing, so no hello comes */
+    kv_tcp_options o = options_of(0);
+
+    client = open_client(&o);
+    o.advertise = silent;
+    node = kvt_end_open(&o);
+    client->tcp->limits.handshake_ms = KVT_PATIENCE_MS;
+    cr_assert_eq(kvt_post(client, silent, "too early"), KV_OK);
+    converse();
+    (void)close(listener);
+    cr_assert(kvt_until_counted(client, KVI_TCP_FAILED_RESET, 1), "%s", client->lines);
+    kvt_turn();
+    cr_assert_eq(client->unreachable, 0);
+}
+
 typedef struct direction {
     struct kvt_end *from, *to;
     const char *address, *sender;
