@@ -148,7 +148,7 @@ void kvi_client_list_received(kvi_client *c, uint64_t from, const kvi_wire_sessi
                                     .state = (enum kvi_gossip_state)contact.state};
 
         if (!peer || !kvi_client_restore_check_session(c, from, peer, &contact) ||
-            (contact.node != from &&
+            (contact.node != from && member.state != KVI_GOSSIP_DEAD &&
              c->cluster->now_ns < kvi_client_view_of(c, peer)->suspect_until &&
              (peer->session_id == 0 || peer->session_id == contact.session_id))) {
             whole = false;

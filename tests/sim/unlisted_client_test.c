@@ -171,3 +171,27 @@ Test(unlisted_client, is_not_opened_on_the_store_of_a_member, .init = begin, .fi
     OK(kv_put(db[1], "key", 3, "other", 5, NULL, NULL));
     cr_assert_eq(members_at(1), NODES);
 }
+
+Test(unlisted_client, learns_that_a_member_which_it_suspects_is_dead, .init = begin, .fini = end)
+{
+    kv_member members[3] = {KV_MEMBER_INIT, KV_MEMBER_INIT, KV_MEMBER_INIT};
+    size_t count = 3;
+    unsigned dead = 0;
+
+    OK(open_at(0, 0));
+    OK(open_at(1, 0));
+    OK(open_at(NODES - 1, 0));
+    kv_sim_run(sim, 10 * SECOND);
+    OK(kv_put(fresh_client(), "key", 3, "value", 5, NULL, NULL));
+    kv_sim_run(sim, 5 * SECOND);
+    OK(kv_sim_crash(sim, 1, KV_SIM_POWER_LOSS));
+    db[1] = NULL;
+    for (unsigned i = 0; i < 240; i++) { /* the client asks the dead member again and again */
+        (void)kv_put(db[CLIENT], "key", 3, "value", 5, NULL, NULL);
+        kv_sim_run(sim, SECOND / 4);
+    }
+    OK(kv_members(db[CLIENT], members, &count));
+    for (unsigned i = 0; i < 3; i++)
+        dead += members[i].state == KV_MEMBER_DEAD;
+    cr_assert_eq(dead, 1);
+}
