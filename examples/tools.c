@@ -3,6 +3,7 @@
  */
 #include "tools.h"
 
+#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
@@ -115,37 +116,107 @@ static int find_policy(tool_input *in, bool placed, kv_policy *policy)
 
 /* --- Creating a store ---------------------------------------------------------------------- */
 
+static bool path_in(char path[PATH_MAX], const char *dir, const char *name)
+{
+    return snprintf(path, PATH_MAX, "%s/%s", dir, name) < PATH_MAX;
+}
+
+static bool lacks(const char *dir, const char *name)
+{
+    char path[PATH_MAX];
+    struct stat status;
+
+    return path_in(path, dir, name) && lstat(path, &status) != 0 && errno == ENOENT;
+}
+
+static bool is_missing_or_empty(const char *dir)
+{
+    DIR *list = opendir(dir);
+    const struct dirent *entry;
+    bool is_empty = true;
+
+    if (!list)
+        return errno == ENOENT;
+    for (errno = 0; is_empty && (entry = readdir(list)) != NULL;)
+        is_empty = strcmp(entry->d_name, ".") == 0 || strcmp(entry->d_name, "..") == 0;
+    is_empty = is_empty && errno == 0;
+    closedir(list);
+    return is_empty;
+}
+
+int tool_remove(const char *dir, bool keeps_dir)
+{
+    char guard[PATH_MAX], lock[PATH_MAX];
+    /* kv_remove() keeps a directory that has another file. */
+    int fd = keeps_dir && path_in(guard, dir, "keep-XXXXXX") ? mkstemp(guard) : -1;
+    struct stat status;
+    bool existed = stat(dir, &status) == 0;
+    int err = kv_remove(dir);
+
+    if (err == KV_ENOENT) { /* the creation has ended before the first file of data */
+        if (path_in(lock, dir, "LOCK"))
+            unlink(lock);
+        if (!keeps_dir)
+            rmdir(dir);
+        err = KV_OK;
+    }
+    if (fd >= 0) {
+        close(fd);
+        unlink(guard);
+    } else if (keeps_dir && existed) { /* a full disk may refuse the guard */
+        (void)mkdir(dir, status.st_mode & 07777);
+    }
+    return err;
+}
+
 /** Closes db, which may be NULL, and removes its store. Returns err with its detail. */
 static int undo(int err, kv *db, const char *dir, bool keeps_dir)
 {
-    char detail[DETAIL_MAX], guard[PATH_MAX];
+    char detail[DETAIL_MAX];
     size_t len;
-    int fd = -1;
 
     snprintf(detail, sizeof detail, "%s", kv_error_detail());
     len = strlen(detail);
     kv_close(db);
-    /* kv_remove() keeps a directory that has another file. */
-    if (keeps_dir && snprintf(guard, sizeof guard, "%s/keep-XXXXXX", dir) < (int)sizeof guard)
-        fd = mkstemp(guard);
-    if (kv_remove(dir) != KV_OK)
+    if (tool_remove(dir, keeps_dir) != KV_OK)
         snprintf(detail + len, sizeof detail - len, "; delete the incomplete store in %s: %s", dir,
                  kv_error_detail());
-    if (fd >= 0) {
-        close(fd);
-        unlink(guard);
-    }
     return kv_fail(err, detail);
+}
+
+/** Returns whether err is one of the errors after which kv_open() has left the disk unchanged. */
+static bool has_created_nothing(int err)
+{
+    return err == KV_EINVAL || err == KV_ENOTDIR || err == KV_ENOENT || err == KV_EEXIST ||
+           err == KV_EACCES || err == KV_EINUSE || err == KV_EOPEN || err == KV_EFORMAT ||
+           err == KV_ELAYOUT || err == KV_ECORRUPT;
+}
+
+int tool_create(const char *dir, kv_options options, kv **out)
+{
+    bool existed = access(dir, F_OK) == 0, was_empty = is_missing_or_empty(dir);
+    bool had_no_store = lacks(dir, "CURRENT");
+    int err;
+
+    options.flags |= KV_MUST_CREATE;
+    err = tool_open(dir, options, out);
+    if (err == KV_OK || has_created_nothing(err))
+        return err; /* if there is a store, it is not ours */
+    /* Other files may be the remains of a store, which a salvage can use. libkv writes CURRENT
+       only if it has found none. */
+    if (was_empty || (had_no_store && !lacks(dir, "CURRENT")))
+        return undo(err, NULL, dir, existed);
+    return err;
 }
 
 static int fill(const char *dir, bool keeps_dir, kv_options options, tool_input *in,
                 kv_dump_report *report)
 {
     kv *db;
-    int err = tool_open(dir, options, &db);
+    int err = tool_create(dir, options, &db);
 
     if (err != KV_OK)
-        return err; /* if there is a store, it is not ours */
+        return err;
     err = kv_load(db, tool_read, in, report);
     if (err == KV_OK) /* leaves no log, so that the store opens with any budget */
         err = kv_flush(db);
@@ -197,7 +268,6 @@ int tool_load(const char *dir, kv_options options, tool_input *in, kv_policy *po
     if (err != KV_OK)
         return err;
     options.policy = policy;
-    options.flags |= KV_MUST_CREATE;
     if (!make_partial(dir, partial))
         return fill(dir, access(dir, F_OK) == 0, options, in, report);
     err = fill(partial, false, options, in, report);

@@ -26,6 +26,12 @@ bool tool_answers(int argc, char **argv, const char *name, const char *usage);
  *  more as a read-only store needs for its log. */
 int tool_open(const char *dir, kv_options options, kv **out);
 
+/** The same with KV_MUST_CREATE. After a failure it removes the store that it has begun. */
+int tool_create(const char *dir, kv_options options, kv **out);
+
+/** Removes a closed store that this process has created, and dir itself unless keeps_dir. */
+int tool_remove(const char *dir, bool keeps_dir);
+
 /** A dump that is being read. The caller sets the first three fields, and zeroes the rest. */
 typedef struct tool_input {
     FILE *file;

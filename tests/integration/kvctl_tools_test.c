@@ -38,6 +38,32 @@ TEST(failed_load_leaves_what_was_there_before)
     }
 }
 
+/* The limit would also apply to the file for the messages, so a pipe takes them. */
+TEST(load_that_cannot_create_its_store_leaves_none)
+{
+    make_dump();
+    PRINTS("", "mkdir empty used; touch used/mine");
+    for (size_t i = 0; i < 2; i++) {
+        PRINTS("6\n",
+               "for n in 1 20; do for d in new empty used; do (ulimit -f $n;"
+               " %s $d <dump 2>&1 || echo failed); done; done | grep -c ^failed",
+               LOADS[i]);
+        PRINTS("2\n",
+               "for d in new empty; do (ulimit -f 0; %s $d <dump 2>&1 || echo failed); done |"
+               " grep -c ^failed",
+               LOADS[i]);
+        PRINTS(".\n./dump\n./empty\n./used\n./used/mine\n", "find . | LC_ALL=C sort");
+    }
+}
+
+TEST(failed_load_keeps_the_remains_of_another_store)
+{
+    make_dump();
+    PRINTS("", "kv-dump load db <dump && rm db/CURRENT && cksum db/* >sums");
+    EXITS(5, "CURRENT is missing", "kvctl load -d db dump");
+    PRINTS("", "cksum db/* | cmp - sums");
+}
+
 /* A pipe holds 64 KiB, so the load has created its store when head ends. */
 TEST(load_that_a_signal_ends_leaves_no_store)
 {
