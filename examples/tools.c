@@ -76,7 +76,7 @@ static int system_error(const char *action)
     return kv_fail(KV_EIO, detail);
 }
 
-int tool_read(void *user, void *out, size_t capacity, size_t *len)
+static int read_input(void *user, void *out, size_t capacity, size_t *len)
 {
     tool_input *in = user;
     size_t ahead = in->head_len - in->head_at;
@@ -98,11 +98,25 @@ int tool_read(void *user, void *out, size_t capacity, size_t *len)
     return KV_OK;
 }
 
+int tool_load_into(kv *db, tool_input *in, kv_dump_report *report)
+{
+    char next;
+    size_t len = 0;
+    int err = kv_load(db, read_input, in, report);
+
+    if (err == KV_OK && in->is_alone)
+        err = read_input(in, &next, 1, &len);
+    if (err == KV_OK && len > 0)
+        return kv_fail(KV_ECORRUPT,
+                       "the input goes on after the end of the dump; a load takes one dump");
+    return err;
+}
+
 /** Finds the policy for the default keyspace of the new store. */
 static int find_policy(tool_input *in, bool placed, kv_policy *policy)
 {
     kv_policy dumped = KV_POLICY_INIT;
-    int err = tool_read(in, in->head, sizeof in->head, &in->head_len);
+    int err = read_input(in, in->head, sizeof in->head, &in->head_len);
 
     if (err == KV_OK)
         err = kv_dump_policy(in->head, in->head_len, &dumped);
@@ -217,7 +231,7 @@ static int fill(const char *dir, bool keeps_dir, kv_options options, tool_input 
 
     if (err != KV_OK)
         return err;
-    err = kv_load(db, tool_read, in, report);
+    err = tool_load_into(db, in, report);
     if (err == KV_OK) /* leaves no log, so that the store opens with any budget */
         err = kv_flush(db);
     if (err != KV_OK)

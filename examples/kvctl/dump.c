@@ -131,7 +131,7 @@ static int load_cluster(kvctl *ctl, tool_input *in, kv_dump_report *report)
     int code = kvctl_open(ctl, KVCTL_WRITE, &db);
 
     if (code == KVCTL_OK)
-        code = kvctl_check(kv_load(db, tool_read, in, report), "load");
+        code = kvctl_check(tool_load_into(db, in, report), "load");
     if (code != KVCTL_OK && report->entries > 0)
         kvctl_note("the cluster keeps the first %" PRIu64 " keys; the load can be repeated",
                    report->entries);
@@ -142,7 +142,8 @@ static int run_load(kvctl *ctl)
 {
     kv_dump_report report = KV_DUMP_REPORT_INIT;
     const char *path = path_of(ctl), *dir = kvctl_value(ctl, "dir");
-    tool_input in = {.file = path ? fopen(path, "rb") : stdin, .progress = show_load};
+    tool_input in = {
+        .file = path ? fopen(path, "rb") : stdin, .progress = show_load, .is_alone = true};
     struct stat status;
     int code;
 

@@ -64,6 +64,20 @@ TEST(failed_load_keeps_the_remains_of_another_store)
     PRINTS("", "cksum db/* | cmp - sums");
 }
 
+/* The small dump ends within the bytes that are read ahead. */
+TEST(only_kvctl_refuses_input_after_the_dump)
+{
+    make_dump();
+    EXITS(0, "", "kvctl put -d db a b && kvctl dump -d db small && rm -r db");
+    EXITS(5, "goes on after", "cat dump small | kvctl load -d new");
+    EXITS(5, "goes on after", "cat small small | kvctl load -d new");
+    EXITS(5, "goes on after", "(cat small; echo) | kvctl load -d new");
+    PRINTS("dump\nsmall\n", "ls -A");
+    PRINTS("b", "cat small small | kv-dump load new && kvctl get -d new a");
+    kvt_shell_cluster();
+    EXITS(5, "goes on after", "cat small small | kvctl load $CLUSTER");
+}
+
 /* A pipe holds 64 KiB, so the load has created its store when head ends. */
 TEST(load_that_a_signal_ends_leaves_no_store)
 {
