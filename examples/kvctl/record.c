@@ -151,6 +151,20 @@ bool record_is_name(kv_slice text, const char *name)
     return true;
 }
 
+bool record_is_number(kv_slice cell)
+{
+    const char *text = cell.data;
+    bool has_digit = false;
+
+    for (size_t i = 0; i < cell.len; i++) {
+        if (text[i] >= '0' && text[i] <= '9')
+            has_digit = true;
+        else if (!memchr("+-.,:/ ", text[i], 7))
+            return false;
+    }
+    return has_digit;
+}
+
 struct excerpt record_excerpt(kv_slice data)
 {
     const char *in = data.data;

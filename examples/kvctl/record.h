@@ -69,6 +69,9 @@ bool record_is_text(kv_slice data);
 /* Returns whether text is name, apart from ASCII case, and from spaces for underscores. */
 bool record_is_name(kv_slice text, const char *name);
 
+/* Returns whether a cell looks like a number, a date or a time. */
+bool record_is_number(kv_slice cell);
+
 /* The start of a user's text, for a message: one line, with \xNN for bytes that are not shown. */
 struct excerpt {
     char text[200];

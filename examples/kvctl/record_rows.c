@@ -2,6 +2,7 @@
 #include "record_rows.h"
 
 #include <csv.h>
+#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -218,10 +219,32 @@ bool rows_find_delimiter(struct record_input *input, struct dialect *dialect, ch
 
 struct outline {
     uint64_t line;
-    size_t used;
-    bool comment;   /* it begins with "# " */
-    bool names_key; /* it has the name of the key column */
+    size_t used, count;
+    uint64_t numbers, words; /* a bit for each of the first 64 cells that is of this kind */
+    bool remark;             /* it begins with a label such as "Date:" */
+    bool comment;            /* it begins with "# " */
+    bool names_key;          /* it has the name of the key column */
 };
+
+static struct outline outline_of(const struct row *row, const char *key)
+{
+    struct outline o = {.line = row->line, .used = row->used, .count = row->count};
+    kv_slice cell = row_cell(row, 0);
+    bool by_name = key && key[strspn(key, "0123456789")] != '\0';
+
+    o.remark = cell.len > 1 && ((const char *)cell.data)[cell.len - 1] == ':';
+    o.comment = cell.len > 2 && memcmp(cell.data, "# ", 2) == 0;
+    o.names_key = by_name ? row_find(row, key) < row->used
+                          : row_find(row, "key") < row->used && row_find(row, "value") < row->used;
+    for (size_t i = 0; i < row->used && i < 64; i++) {
+        cell = row_cell(row, i);
+        if (record_is_number(cell))
+            o.numbers |= UINT64_C(1) << i;
+        else if (cell.len > 0)
+            o.words |= UINT64_C(1) << i;
+    }
+    return o;
+}
 
 static size_t outline_rows(struct record_input *input, const struct dialect *dialect,
                            const char *key, struct outline rows[TITLE_ROWS_MAX])
@@ -230,17 +253,45 @@ static size_t outline_rows(struct record_input *input, const struct dialect *dia
     struct row row = {0};
     size_t count = 0;
 
-    while (count < TITLE_ROWS_MAX && row_read(&row, input, dialect) && row.line > 0) {
-        kv_slice cell = row_cell(&row, 0);
-        bool by_name = key && key[strspn(key, "0123456789")] != '\0';
-
-        rows[count++] = (struct outline){
-            row.line, row.used, cell.len > 2 && memcmp(cell.data, "# ", 2) == 0,
-            by_name ? row_find(&row, key) < row.used
-                    : row_find(&row, "key") < row.used && row_find(&row, "value") < row.used};
-    }
+    while (count < TITLE_ROWS_MAX && row_read(&row, input, dialect) && row.line > 0)
+        rows[count++] = outline_of(&row, key);
     end_sample(input, first, &row);
     return count;
+}
+
+/* Returns whether the first row has a word above a column of several numbers and no other word. */
+static bool heads_numbers(const struct outline *rows, size_t count)
+{
+    uint64_t columns = rows[0].words, once = 0, twice = 0;
+
+    for (size_t i = 1; i < count; i++) {
+        columns &= ~rows[i].words;
+        twice |= once & rows[i].numbers;
+        once |= rows[i].numbers;
+    }
+    return (columns & twice) != 0;
+}
+
+/* A spreadsheet fills a title with empty cells, so that it looks like a row of the table. Returns
+   the line of the first such row above rows[header], or 0 if something shows that all are a title:
+   the header itself, or an empty row below a single cell. */
+static uint64_t find_doubt(const struct outline *rows, size_t count, size_t header)
+{
+    uint64_t doubt = 0;
+    bool is_set_off = false;
+
+    if (rows[header].names_key || heads_numbers(rows + header, count - header))
+        return 0;
+    for (size_t i = header; i-- > 0;) {
+        const struct outline *row = &rows[i];
+
+        if (row->used == 0)
+            is_set_off = true;
+        else if (row->count >= rows[header].used && !row->comment &&
+                 !(is_set_off && (row->used == 1 || row->remark)))
+            doubt = row->line;
+    }
+    return doubt;
 }
 
 /* A title consists of rows with only a first cell, of comments, and of a block above an empty row.
@@ -250,7 +301,8 @@ bool rows_find_header(struct record_input *input, const struct dialect *dialect,
                       uint64_t *line)
 {
     struct outline rows[TITLE_ROWS_MAX];
-    size_t count, first = 0, widest = 0, block = 0;
+    size_t count, first = 0, widest = 0, block = 0, header;
+    uint64_t doubt;
     kv_slice sample;
 
     if (!input_peek(input, &sample))
@@ -261,7 +313,7 @@ bool rows_find_header(struct record_input *input, const struct dialect *dialect,
     while (first < count && rows[first].used < widest && !rows[first].names_key &&
            (rows[first].used <= 1 || rows[first].comment))
         first++;
-    *line = first < count ? rows[first].line : input->line;
+    header = first;
     for (size_t i = first; i + 1 < count && !rows[i].names_key; i++) {
         const struct outline *next = &rows[i + 1];
 
@@ -269,8 +321,16 @@ bool rows_find_header(struct record_input *input, const struct dialect *dialect,
         if (rows[i].used > 0 || next->used == 0)
             continue;
         if (next->names_key || (next->used > block && i + 2 < count && rows[i + 2].used > block))
-            *line = next->line;
+            header = i + 1;
         break;
     }
+    *line = header < count ? rows[header].line : input->line;
+    doubt = header < count ? find_doubt(rows, count, header) : 0;
+    if (doubt > 0)
+        return input_fail(input, doubt,
+                          "the row ends with an empty cell, so it may be a title, the header or "
+                          "data; use --header %" PRIu64 " if it is a title, --header %" PRIu64
+                          " if it is the header, or --no-header",
+                          *line, doubt);
     return true;
 }

@@ -44,7 +44,8 @@ size_t row_find(const struct row *row, const char *name);
 bool rows_find_delimiter(struct record_input *input, struct dialect *dialect, char preferred);
 
 /* Sets *line to the line of the header: the first row that is not part of a title. key is the name
-   that the user gave for the key column, or NULL. Consumes nothing. */
+   that the user gave for the key column, or NULL. Fails if a row of the title may as well
+   be the header or data. Consumes nothing. */
 bool rows_find_header(struct record_input *input, const struct dialect *dialect, const char *key,
                       uint64_t *line);
 

@@ -84,25 +84,11 @@ static bool skip_title(struct record_reader *r)
     return input_skip_to(&r->input, line);
 }
 
-static bool is_number(kv_slice cell)
-{
-    const char *text = cell.data;
-    bool has_digit = false;
-
-    for (size_t i = 0; i < cell.len; i++) {
-        if (text[i] >= '0' && text[i] <= '9')
-            has_digit = true;
-        else if (!memchr("+-.,:/ ", text[i], 7))
-            return false;
-    }
-    return has_digit;
-}
-
 /* Refuses a header that is probably the first row of data, which would be lost. */
 static bool check_is_header(struct record_reader *r)
 {
     for (size_t i = 0; r->options.header_line == 0 && i < r->row.used; i++)
-        if (is_number(row_cell(&r->row, i)))
+        if (record_is_number(row_cell(&r->row, i)))
             return input_fail(&r->input, r->row.line,
                               "\"%s\" looks like data, not like the name of a column; use "
                               "--no-header, or --header %" PRIu64 " if this line is the header",
@@ -111,17 +97,19 @@ static bool check_is_header(struct record_reader *r)
 }
 
 /* Sets r->header from r->row. Without a header, a column is named by its number. So is a first
-   column without a name, in which many programs write the labels of the rows. */
+   column without a name, in which many programs write the labels of the rows. So are the
+   empty cells of a row that looks like a title, if the user has said that it is the header. */
 static bool name_columns(struct record_reader *r)
 {
-    size_t count = r->options.no_header ? r->row.count : r->row.used;
+    bool is_like_title = r->options.header_line > 0 && r->row.used == 1;
+    size_t count = r->options.no_header || is_like_title ? r->row.count : r->row.used;
     struct row *h = &r->header;
 
     for (size_t i = 0; i < count; i++) {
         kv_slice name = row_cell(&r->row, i);
         char number[24];
 
-        if (r->options.no_header || (i == 0 && name.len == 0))
+        if (r->options.no_header || ((i == 0 || is_like_title) && name.len == 0))
             name = (kv_slice){number, (size_t)snprintf(number, sizeof number, "%zu", i + 1)};
         while (name.len > 0 && ((const char *)name.data)[name.len - 1] == ' ')
             name.len--;

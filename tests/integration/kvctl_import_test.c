@@ -75,6 +75,30 @@ TEST(columns_are_chosen_and_the_choice_is_reported)
     gives("", "key,value\na,'b\n", "a,''b,,,apostrophe\n", "");
 }
 
+TEST(row_that_may_be_a_title_or_not_needs_an_option)
+{
+    static const char UNNAMED[] = "name,\nann,Paris\nbob,Rome\n";
+    static const char HEADLESS[] = "ann,\nbob,Rome\ncy,Oslo\n";
+
+    refused("", UNNAMED, "line 1: the row ends with an empty cell");
+    refused("", HEADLESS, "--header 2 if it is a title, --header 1 if it is the header, or --no-h");
+    refused("", "ann,,\nbob,Rome,1\ncy,Oslo,2\ndi,Bern,3\n", "line 1: the row ends");
+    refused("", "Title,\n,\nname,\nann,Paris\nbob,Rome\n", "line 3: the row ends");
+    refused("", "ann,Paris,\n\nbob,Rome,x\ncy,Oslo,y\n", "line 1: the row ends");
+    gives("--header 1", UNNAMED, "ann,Paris,,,\nbob,Rome,,,\n", "");
+    gives("--header 2", UNNAMED, "bob,Rome,,,\n", "");
+    gives("--no-header", HEADLESS, "ann,,,,\nbob,Rome,,,\ncy,Oslo,,,\n", "");
+}
+
+TEST(title_with_empty_cells_is_skipped_if_the_file_shows_that_it_is_one)
+{
+    gives("", "Title,\n,\nk,v\na,b\n", "a,b,,,\n", "above line 3");
+    gives("", "Title,\nkey,value\na,b\n", "a,b,,,\n", "above line 2");
+    gives("--key k", "Title,\nk,v\na,b\n", "a,b,,,\n", "above line 2");
+    gives("--value v", "Title,,\nk,v,n\na,b,1\nc,d,2\n", "a,b,,,\nc,d,,,\n", "above line 2");
+    gives("--value v", "By:,me,\n,,\nk,v,w\na,b,c\n", "a,b,,,\n", "above line 3");
+}
+
 TEST(json_values_keep_their_digits)
 {
     write_input("{\"s\":\"},\\\"\",\"id\":123456789012345678901,\"v\": [0.10, {\"a\":1}] }\n");
