@@ -252,6 +252,9 @@ bool kvctl_unescape(char *text, size_t *len);
  *  name_base64. */
 void kvctl_json_set_bytes(json_t *object, const char *name, const void *data, size_t len);
 
+/** Writes the value without a line end. Every control character is escaped. Any thread. */
+void kvctl_write_json(FILE *out, const json_t *value, bool only_ascii);
+
 /** Prints the value as one line of the standard output, and releases it. Any thread. */
 void kvctl_print_json(json_t *value);
 

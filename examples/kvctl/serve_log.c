@@ -73,7 +73,7 @@ void kvctl_node_log_write(const kvctl_node_log *log, int level, const char *mess
         json_t *line = json_pack("{ss ss}", "time", now, "level", LEVELS[level].name);
 
         kvctl_json_set_bytes(line, "message", message, strlen(message));
-        json_dumpf(line, stderr, JSON_COMPACT | JSON_ENSURE_ASCII);
+        kvctl_write_json(stderr, line, true);
         json_decref(line);
     } else {
         if (!log->journal)

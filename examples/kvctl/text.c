@@ -150,15 +150,38 @@ void kvctl_json_set_bytes(json_t *object, const char *name, const void *data, si
     json_object_set_new(object, other, json_base64(data, len));
 }
 
+void kvctl_write_json(FILE *out, const json_t *value, bool only_ascii)
+{
+    char *text =
+        json_dumps(value, JSON_COMPACT | JSON_ENCODE_ANY | (only_ascii ? JSON_ENSURE_ASCII : 0));
+    const char *rest = text;
+
+    /* JSON allows DEL and U+0080 to U+009F in strings, but some terminals obey them. */
+    while (rest && *rest) {
+        size_t len = strcspn(rest, "\x7f\xc2");
+        unsigned char c;
+
+        fwrite(rest, 1, len, out);
+        rest += len;
+        if (!*rest)
+            break;
+        rest += *rest == '\x7f' ? 1 : 2;
+        c = (unsigned char)rest[-1]; /* in both forms, the last byte is the code point */
+        if (c < 0xa0)
+            fprintf(out, "\\u%04X", c);
+        else
+            fwrite(rest - 2, 1, 2, out);
+    }
+    free(text);
+}
+
 void kvctl_print_json(json_t *value)
 {
     static _Atomic int is_terminal = -1;
 
     if (is_terminal < 0)
         is_terminal = isatty(STDOUT_FILENO);
-    /* JSON allows the control characters above ASCII, which some terminals obey. */
-    json_dumpf(value, stdout,
-               JSON_COMPACT | JSON_ENCODE_ANY | (is_terminal ? JSON_ENSURE_ASCII : 0));
+    kvctl_write_json(stdout, value, is_terminal != 0);
     putchar('\n');
     json_decref(value);
 }

@@ -102,6 +102,13 @@ TEST(bytes_never_reach_a_terminal_raw)
     EXITS(2, "\"\\x1b[2J\"", "kvctl '\033[2J'");
 }
 
+TEST(json_has_no_raw_control_character)
+{
+    PRINTS("{\"key\":\"\\u007F\",\"value\":\"a\\u0080\\u009F\xc2\xa0\xc3\x80\\u001B\"}\n",
+           "kvctl put -d db -e '\\x7f' 'a\\xc2\\x80\\xc2\\x9f\\xc2\\xa0\\xc3\\x80\\x1b' &&"
+           "kvctl scan -d db --json");
+}
+
 TEST(completion_follows_the_table_of_commands)
 {
     PRINTS("", "kvctl --complete '' >offered; " COMMANDS " | cmp - offered");
