@@ -1,12 +1,14 @@
 /*
  * kvctl backup and kvctl restore: copy a store by kv_checkpoint(), which copies damage unnoticed.
  *
- * 1. Both verify a backup on this machine. A damaged backup is kept, because it may be all that is
- *    left, but it is not restored.
+ * 1. Both verify a backup on this machine. A new backup that fails the check is removed, and an old
+ *    one is not restored.
  * 2. Neither writes to a directory that has files.
  */
 #include "../tools.h"
 #include "maintain.h"
+
+#include <unistd.h>
 
 /** Opens and verifies a backup. Copies it to the directory `to`, unless that is NULL. */
 static int use_backup(kvctl *ctl, const char *backup, const char *to)
@@ -44,6 +46,7 @@ static int back_up_member(const kvctl *ctl, const kv_member *member, const kv_op
 static int run_backup(kvctl *ctl)
 {
     const char *backup = ctl->arguments[0];
+    bool existed = access(backup, F_OK) == 0;
     kv *db;
     int code;
 
@@ -52,9 +55,15 @@ static int run_backup(kvctl *ctl)
     code = kvctl_open(ctl, KVCTL_READ, &db);
     if (code == KVCTL_OK)
         code = kvctl_check(kv_checkpoint(db, backup), "back up to %s", backup);
+    if (code != KVCTL_OK)
+        return code;
+    code = kvctl_close(ctl);
     if (code == KVCTL_OK)
-        code = kvctl_close(ctl);
-    return code == KVCTL_OK ? use_backup(ctl, backup, NULL) : code;
+        code = use_backup(ctl, backup, NULL);
+    if (code != KVCTL_OK &&
+        kvctl_check(tool_remove(backup, existed), "remove the copy %s", backup) == KVCTL_OK)
+        kvctl_note("the copy is removed; kvctl verify checks the store itself");
+    return code;
 }
 
 static const kvctl_option BACKUP_OPTIONS[] = {KVCTL_MEMBER_OPTIONS, {0}};

@@ -85,10 +85,15 @@ static int create(kvctl *ctl, const char *name)
     kv_policy p = KV_POLICY_INIT;
     kv *db, *space = NULL;
     int code = read_policy(ctl, &p);
-    bool has_policy = p.ttl_ms || p.n || p.r || p.w || p.mode || p.conflict;
+    bool needs_cluster = p.n || p.r || p.w || p.mode || p.conflict;
+    bool has_policy = p.ttl_ms || needs_cluster;
 
     if (code == KVCTL_OK)
-        code = kvctl_open(ctl, KVCTL_CREATE, &db);
+        code = kvctl_check_space_name(ctl, name);
+    if (code == KVCTL_OK) /* a new store would be ordered, and refuse the policy */
+        code = kvctl_open(ctl, needs_cluster ? KVCTL_WRITE : KVCTL_CREATE, &db);
+    if (code == KVCTL_FAILED && needs_cluster && kvctl_value(ctl, "dir"))
+        kvctl_note("this policy is for a cluster, so no store is created for it");
     if (code == KVCTL_OK)
         code = kvctl_check(kv_space(db, name, has_policy ? &p : NULL, &space), "create %s", name);
     kv_close(space);

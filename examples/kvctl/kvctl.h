@@ -170,8 +170,9 @@ void kvctl_complete(int count, char **words);
 /* --- The target (target.c) ----------------------------------------------------------------- */
 
 typedef enum kvctl_access {
-    KVCTL_READ,  /* a directory is opened with KV_READ_ONLY */
-    KVCTL_WRITE, /* the store and the keyspace must exist */
+    KVCTL_READ,           /* a directory is opened with KV_READ_ONLY */
+    KVCTL_WRITE,          /* the store and the keyspace must exist */
+    KVCTL_CREATE_ORDERED, /* like KVCTL_CREATE, but in a cluster the keyspace must exist */
     KVCTL_CREATE /* creates the store in a directory, and the keyspace, if they are missing */
 } kvctl_access;
 
@@ -190,6 +191,9 @@ int kvctl_target_options(kvctl *ctl, kv_options *options);
  *  memory. kvctl_open() calls them; they are for a command that opens a store by itself. */
 int kvctl_use_seeds(kvctl *ctl, kv_options *options);
 int kvctl_use_credentials(kvctl *ctl, kv_options *options);
+
+/** Refuses a name that no keyspace can have, so that no store is created for it. */
+int kvctl_check_space_name(const kvctl *ctl, const char *name);
 
 /** Lists the named keyspaces. The caller frees *spaces. */
 int kvctl_list_spaces(kv *db, kv_space_info **spaces, size_t *count);

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#define KEY_MAX   65535
 #define VALUE_MAX ((size_t)64 << 20)
 
 /** Reads the standard input. The caller frees *bytes, also after a failure. */
@@ -48,16 +49,27 @@ static int put(kv *db, kv_slice key, kv_slice value, kv_op *op)
     return kvctl_check(err, "put the key");
 }
 
+/** Creates nothing for a put that would then be refused. A new keyspace has no value, and in a
+ *  cluster it takes conditions only if the default keyspace happens to be strong. */
+static kvctl_access access_for(const kv_op *op)
+{
+    return op->condition == KV_IF_PRESENT  ? KVCTL_WRITE
+           : op->condition == KV_IF_ABSENT ? KVCTL_CREATE_ORDERED
+                                           : KVCTL_CREATE;
+}
+
 static int run(kvctl *ctl)
 {
     kv_op op = KV_OP_INIT;
-    kv_slice key, value = {NULL, 0};
+    kv_slice key = {NULL, 0}, value = {NULL, 0};
     char *input = NULL;
     kv *db;
     int code = read_options(ctl, &op);
 
     if (code == KVCTL_OK)
         code = kvctl_argument_bytes(ctl, ctl->arguments[0], &key);
+    if (code == KVCTL_OK && (key.len == 0 || key.len > KEY_MAX))
+        code = kvctl_usage(ctl, "a key has 1 to %d bytes", KEY_MAX);
     if (code == KVCTL_OK && ctl->argument_count == 2) {
         code = kvctl_argument_bytes(ctl, ctl->arguments[1], &value);
     } else if (code == KVCTL_OK) {
@@ -65,7 +77,7 @@ static int run(kvctl *ctl)
         value.data = input;
     }
     if (code == KVCTL_OK)
-        code = kvctl_open(ctl, KVCTL_CREATE, &db);
+        code = kvctl_open(ctl, access_for(&op), &db);
     if (code == KVCTL_OK)
         code = put(db, key, value, &op);
     free(input);
@@ -90,7 +102,8 @@ const kvctl_command kvctl_put_command = {
     .options = OPTIONS,
     .help = "Sets the value of KEY to VALUE, or to the bytes of the standard input. Creates the\n"
             "store in a directory, and the keyspace, if they are missing. The exit code is 6 if a\n"
-            "condition does not hold. In a cluster, conditions need a strong keyspace.\n",
+            "condition does not hold. In a cluster, conditions need a strong keyspace that\n"
+            "exists. --if-present creates nothing.\n",
     .examples = "kvctl put -d data hello world\n"
                 "kvctl put -d data -k photos cat <cat.jpg\n"
                 "kvctl put -d data --if-absent --ttl 30s lock mine\n",

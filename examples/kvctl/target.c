@@ -1,13 +1,15 @@
 /*
  * Opens and closes the target of a command: a store in a directory, or a cluster as its client.
  *
- * 1. Only KVCTL_CREATE creates a store or a keyspace, so a typing error in a read leaves nothing.
+ * 1. A store or a keyspace is created only on request, so a typing error in a read leaves nothing.
  */
 #include "../tools.h"
 #include "kvctl.h"
 
 #include <stdlib.h>
 #include <string.h>
+
+#define SPACE_NAME_MAX 255
 
 void kvctl_log(void *user, int level, const char *message)
 {
@@ -89,10 +91,27 @@ static int open_cluster(kvctl *ctl, kv_options *options)
 
 static int open_directory(kvctl *ctl, const char *dir, kvctl_access access, kv_options *options)
 {
-    options->flags = access == KVCTL_READ    ? KV_READ_ONLY
-                     : access == KVCTL_WRITE ? KV_MUST_EXIST
-                                             : 0;
-    return kvctl_check(tool_open(dir, *options, &ctl->store), "open %s", dir);
+    bool creates = access == KVCTL_CREATE || access == KVCTL_CREATE_ORDERED;
+    int err = creates ? tool_create(dir, *options, &ctl->store) : KV_EEXIST;
+
+    options->flags = creates || access == KVCTL_WRITE ? KV_MUST_EXIST : KV_READ_ONLY;
+    if (err == KV_EEXIST)
+        err = tool_open(dir, *options, &ctl->store);
+    return kvctl_check(err, "open %s", dir);
+}
+
+static bool is_placed(kv *db)
+{
+    size_t members = 0;
+
+    return kv_members(db, NULL, &members) != KV_ENOTSUP;
+}
+
+int kvctl_check_space_name(const kvctl *ctl, const char *name)
+{
+    if (*name && strlen(name) <= SPACE_NAME_MAX)
+        return KVCTL_OK;
+    return kvctl_usage(ctl, "the name of a keyspace has 1 to %d bytes", SPACE_NAME_MAX);
 }
 
 int kvctl_list_spaces(kv *db, kv_space_info **spaces, size_t *count)
@@ -159,9 +178,12 @@ int kvctl_open(kvctl *ctl, kvctl_access access, kv **db)
     kv_options options;
     int code = kvctl_target_options(ctl, &options);
 
+    if (code == KVCTL_OK && name)
+        code = kvctl_check_space_name(ctl, name);
     if (code == KVCTL_OK)
         code = dir ? open_directory(ctl, dir, access, &options) : open_cluster(ctl, &options);
-    if (code == KVCTL_OK && name && access != KVCTL_CREATE)
+    if (code == KVCTL_OK && name && access != KVCTL_CREATE &&
+        (access != KVCTL_CREATE_ORDERED || is_placed(ctl->store)))
         code = require_space(ctl->store, name);
     if (code == KVCTL_OK && name)
         code = kvctl_check(kv_space(ctl->store, name, NULL, &ctl->space), "open the keyspace");

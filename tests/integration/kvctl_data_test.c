@@ -94,7 +94,8 @@ TEST(backup_is_restored_unless_it_is_damaged)
     EXITS(5, "cannot rely on the backup", "kvctl restore -d db saved");
     EXITS(5, "cannot dump", "kvctl dump -d saved dump");
     EXITS(5, "cannot rely on the backup", "kvctl backup -d saved again");
-    PRINTS("again\nlog\nsaved\n", "ls");
+    EXITS(5, "the copy is removed", "mkdir empty; kvctl backup -d saved empty");
+    PRINTS("empty\nlog\nsaved\n", "ls; ls -A empty");
 }
 
 TEST(compact_frees_the_space_of_a_deleted_value)

@@ -65,6 +65,27 @@ TEST(cluster_keeps_values_in_keyspaces)
     put_get_and_delete("$CLUSTER");
 }
 
+TEST(refused_write_creates_neither_store_nor_keyspace)
+{
+    EXITS(2, "a key has 1 to", "kvctl put -d db '' v");
+    EXITS(2, "a key has 1 to", "kvctl put -d db $(printf %%065536d 0) v");
+    EXITS(2, "keyspace has 1 to", "kvctl put -d db -k '' a b");
+    EXITS(2, "keyspace has 1 to", "kvctl keyspaces -d db create $(printf %%0256d 0)");
+    EXITS(3, "is for a cluster", "kvctl keyspaces -d db create x --strong");
+    EXITS(3, "cannot open db", "kvctl put -d db --if-present a b");
+    EXITS(3, "cannot open db", "ulimit -f 20; kvctl put -d db a b");
+    PRINTS("", "ls -A");
+    PRINTS("", "kvctl put -d db -k new --if-absent a b");
+    EXITS(3, "no keyspace \"typo\"", "kvctl put -d db -k typo --if-present a b");
+    PRINTS("new\n", "kvctl keyspaces -d db");
+    kvt_shell_cluster();
+    EXITS(3, "no keyspace \"typo\"", "kvctl put $CLUSTER -k typo --if-present a b");
+    EXITS(3, "no keyspace \"new\"", "kvctl put $CLUSTER -k new --if-absent a b");
+    PRINTS("", "kvctl keyspaces $CLUSTER");
+    PRINTS("", "kvctl keyspaces $CLUSTER create new --strong --replicas 1 &&"
+               "kvctl put $CLUSTER -k new --if-absent a b");
+}
+
 TEST(store_in_use_is_unavailable)
 {
     kv *db;
