@@ -52,7 +52,7 @@ static int run_backup(kvctl *ctl)
 
     if (!kvctl_value(ctl, "dir"))
         return kvctl_each_member(ctl, "backup", back_up_member);
-    code = kvctl_open(ctl, KVCTL_READ, &db);
+    code = kvctl_open(ctl, KVCTL_READ_FILES, &db);
     if (code == KVCTL_OK)
         code = kvctl_check(kv_checkpoint(db, backup), "back up to %s", backup);
     if (code != KVCTL_OK)

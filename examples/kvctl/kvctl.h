@@ -171,6 +171,7 @@ void kvctl_complete(int count, char **words);
 
 typedef enum kvctl_access {
     KVCTL_READ,           /* a directory is opened with KV_READ_ONLY */
+    KVCTL_READ_FILES,     /* the same without the note that a node is only one replica */
     KVCTL_WRITE,          /* the store and the keyspace must exist */
     KVCTL_CREATE_ORDERED, /* like KVCTL_CREATE, but in a cluster the keyspace must exist */
     KVCTL_CREATE /* creates the store in a directory, and the keyspace, if they are missing */

@@ -182,6 +182,10 @@ int kvctl_open(kvctl *ctl, kvctl_access access, kv **db)
         code = kvctl_check_space_name(ctl, name);
     if (code == KVCTL_OK)
         code = dir ? open_directory(ctl, dir, access, &options) : open_cluster(ctl, &options);
+    if (code == KVCTL_OK && dir && access == KVCTL_READ && is_placed(ctl->store))
+        kvctl_note("%s is one node of a cluster: keys may be missing or out of date here; --seeds "
+                   "reads the cluster",
+                   dir);
     if (code == KVCTL_OK && name && access != KVCTL_CREATE &&
         (access != KVCTL_CREATE_ORDERED || is_placed(ctl->store)))
         code = require_space(ctl->store, name);

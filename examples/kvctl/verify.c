@@ -37,7 +37,7 @@ static int run(kvctl *ctl)
 
     if (!kvctl_value(ctl, "dir"))
         return kvctl_each_member(ctl, "verify", verify);
-    code = kvctl_open(ctl, KVCTL_READ, &db);
+    code = kvctl_open(ctl, KVCTL_READ_FILES, &db);
     if (code == KVCTL_OK)
         code = verify(ctl, NULL, NULL);
     if (code == KVCTL_DAMAGED)

@@ -154,3 +154,16 @@ TEST(salvage_mends_all_that_verify_finds)
     }
     cr_assert(without_loss > 0 && without_loss < sizeof FROM_END / sizeof *FROM_END);
 }
+
+TEST(reading_the_directory_of_a_node_gives_a_note)
+{
+    static const char *const READS[] = {"get a", "scan", "keyspaces", "export", "dump"};
+
+    kvt_shell_cluster_on_disk();
+    EXITS(0, "", "kvctl put $CLUSTER a b && kvctl backup $CLUSTER n && kvctl put -d db a b");
+    for (size_t i = 0; i < sizeof READS / sizeof *READS; i++) {
+        EXITS(0, "backups/n is one node of a cluster", "kvctl %s -d backups/n", READS[i]);
+        EXITS(0, "", "kvctl %s -d db && kvctl %s $CLUSTER", READS[i], READS[i]);
+        cr_assert(!strstr(kvt_shell_last.err, "one node"), "%s", kvt_shell_last.err);
+    }
+}
