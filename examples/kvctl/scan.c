@@ -31,6 +31,9 @@ static int read_options(const kvctl *ctl, scan *s)
         s->bounds[i] = kvctl_copy(text, strlen(text));
         code = kvctl_argument_bytes(ctl, s->bounds[i], slices[i]);
     }
+    /* No key is before the empty one, but to libkv an empty bound means none. */
+    if (kvctl_value(ctl, "to") && s->range.to.len == 0)
+        s->limit = 0;
     return code;
 }
 

@@ -19,6 +19,7 @@ TEST(scan_selects_and_escapes)
     PRINTS("a\\xff\n", "kvctl scan -d db -e --from 'a\\x80' --to b --keys-only");
     PRINTS("{\"key\":\"a1\",\"value\":\"x\"}\n", "kvctl scan -d db --json --limit 1");
     PRINTS("3\n", "kvctl scan -d db --count");
+    PRINTS("0\n", "kvctl scan -d db --to '' && kvctl scan -d db --to '' --count");
     EXITS(2, "not a number", "kvctl scan -d db --limit -1");
     EXITS(3, "cannot write", "kvctl scan -d db >/dev/full");
 }
