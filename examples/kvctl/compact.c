@@ -10,21 +10,43 @@ static int show(void *user, const kv_compact_report *r)
     return KV_OK;
 }
 
+static int read_stats(kv *db, const kv_member *member, const kv_op *op, kv_statistics *stats)
+{
+    return member ? kv_node_stats(db, member->node, op, stats) : kv_stats(db, stats);
+}
+
+/** A compaction goes around damage, and succeeds. known: the damaged tables found before it. */
+static int check_damage(kv *db, const kv_member *member, const kv_op *op, uint64_t known)
+{
+    kv_statistics stats = KV_STATISTICS_INIT;
+    int code = kvctl_check(read_stats(db, member, op, &stats), "look for damage");
+
+    if (code != KVCTL_OK || (stats.damaged_tables <= known && stats.damaged_places == 0))
+        return code;
+    return kvctl_fail(KVCTL_DAMAGED, "damage: %s has met a damaged table; see kvctl verify --help",
+                      member ? member->address : "the store");
+}
+
 /** member NULL: the store in the directory. db: the keyspace of --keyspace, if there is one. */
 static int compact(const kvctl *ctl, kv *db, const kv_member *member, const kv_op *op)
 {
     kv_compact_report r = KV_COMPACT_REPORT_INIT;
     const kv_range all = KV_RANGE_INIT, *range = kvctl_value(ctl, "keyspace") ? &all : NULL;
-    int err =
-        member ? kv_node_compact(db, member->node, op, &r) : kv_compact(db, range, show, NULL, &r);
+    kv_statistics before = KV_STATISTICS_INIT;
+    /* A directory was opened for this command, so all that its store has counted is news. */
+    int err = member ? read_stats(db, member, op, &before) : KV_OK;
 
+    if (err == KV_OK)
+        err = member ? kv_node_compact(db, member->node, op, &r)
+                     : kv_compact(db, range, show, NULL, &r);
     if (err == KV_OK)
         kvctl_print_outcome(ctl, member,
                             json_pack("{sIsI}", "bytes_read", (json_int_t)r.bytes_read,
                                       "bytes_written", (json_int_t)r.bytes_written),
                             "compacted: read %s, written %s", kvctl_bytes(r.bytes_read).text,
                             kvctl_bytes(r.bytes_written).text);
-    return kvctl_check(err, "compact");
+    return err == KV_OK ? check_damage(db, member, op, before.damaged_tables)
+                        : kvctl_check(err, "compact");
 }
 
 static int compact_member(const kvctl *ctl, const kv_member *member, const kv_op *op)
@@ -54,7 +76,8 @@ const kvctl_command kvctl_compact_command = {
     .options = OPTIONS,
     .help =
         "Rewrites the tables of the store, or of one keyspace, without their deleted, replaced\n"
-        "and expired values. In a cluster, one node after the other rewrites all its tables.\n",
+        "and expired values. In a cluster, one node after the other rewrites all its tables.\n"
+        "The exit code is 5 if it meets a damaged table.\n",
     .examples = "kvctl compact -d data\n",
     .run = run,
 };

@@ -107,6 +107,18 @@ TEST(compact_frees_the_space_of_a_deleted_value)
     PRINTS("", "find db -name '*.sst' -size +90k");
 }
 
+TEST(compact_reports_a_damaged_table)
+{
+#define DAMAGE_AND_COMPACT                                                                     \
+    "for k in a b; do head -c 20000 /dev/urandom | kvctl put $T $k; done; kvctl compact $T ||" \
+    " exit 9; printf rust | dd of=$(ls -S %s/*.sst | head -n 1) bs=1 seek=9000 conv=notrunc;"  \
+    "kvctl put $T aa c; kvctl compact $T"
+    EXITS(5, "a damaged table", "T='-d db';" DAMAGE_AND_COMPACT, "db");
+    EXITS(5, "a damaged table", "kvctl compact -d db");
+    kvt_shell_cluster_on_disk();
+    EXITS(5, "a damaged table", "T=$CLUSTER;" DAMAGE_AND_COMPACT, "node");
+}
+
 TEST(running_node_is_compacted_backed_up_and_verified)
 {
     kvt_shell_cluster_on_disk();
