@@ -20,8 +20,9 @@ void kvctl_print_overview(FILE *out)
           "  kvctl get -d data hello\n"
           "  kvctl get -s 10.0.0.1:7000 --key-file cluster.key hello\n"
           "\nkvctl COMMAND --help describes a command, and kvctl --version prints the version.\n"
-          "\nExit codes: 0 done, 1 not found, 2 wrong usage, 3 failed, 4 unavailable or in use,\n"
-          "5 damaged, 6 conflict, 7 the write may or may not take effect.\n",
+          "\nExit codes: 0 done, 1 no (no value, not healthy, no consent, nothing to abort),\n"
+          "2 wrong usage, 3 failed, 4 unavailable or in use, 5 damaged, 6 conflict, 7 the write\n"
+          "may or may not take effect.\n",
           out);
 }
 

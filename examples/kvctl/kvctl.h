@@ -216,7 +216,7 @@ KVCTL_PRINTF(2, 3) int kvctl_fail(int code, const char *format, ...);
 KVCTL_PRINTF(2, 3) int kvctl_usage(const kvctl *ctl, const char *format, ...);
 
 /** Returns the exit code for err, which the last call of libkv has returned. Unless that is KV_OK,
- *  prints "cannot ", the action, and kv_error_detail(). */
+ *  prints "cannot ", the action, and kv_error_detail(), or only the detail if it begins so. */
 KVCTL_PRINTF(2, 3) int kvctl_check(int err, const char *action_format, ...);
 
 /** Like realloc(), but never returns NULL. */

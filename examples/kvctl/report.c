@@ -152,13 +152,18 @@ static int exit_code(int err)
 
 int kvctl_check(int err, const char *action_format, ...)
 {
+    static const char CANNOT[] = "cannot ";
     char action[MESSAGE_MAX];
+    const char *detail;
 
     if (err == KV_OK)
         return KVCTL_OK;
     FORMAT(action, action_format);
-    return kvctl_fail(exit_code(err), "cannot %s: %s", action,
-                      *kv_error_detail() ? kv_error_detail() : kv_strerror(err));
+    detail = *kv_error_detail() ? kv_error_detail() : kv_strerror(err);
+    if (strncmp(detail, CANNOT, strlen(CANNOT)) == 0 &&
+        strncmp(detail + strlen(CANNOT), action, strlen(action)) == 0)
+        return kvctl_fail(exit_code(err), "%s", detail);
+    return kvctl_fail(exit_code(err), "%s%s: %s", CANNOT, action, detail);
 }
 
 void *kvctl_resize(void *old, size_t bytes)

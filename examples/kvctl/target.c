@@ -79,6 +79,8 @@ static int open_cluster(kvctl *ctl, kv_options *options)
         code = kvctl_use_credentials(ctl, options);
     if (code != KVCTL_OK)
         return code;
+    if (!options->cluster_key_file && !options->tls)
+        return kvctl_usage(ctl, "a cluster needs --key-file or certificates (--tls-...)");
     options->flags = KV_CLIENT;
     options->memory = options->memory ? options->memory : TOOL_MEMORY;
     options->listen = kvctl_value(ctl, "listen");

@@ -15,6 +15,7 @@ TEST(every_command_has_help_with_an_example_and_creates_nothing)
     PRINTS("get\n", COMMANDS " | head -n 1");
     PRINTS("", "for c in $(" COMMANDS "); do kvctl $c --help | sed '1,/^Examples:/d' |"
                " grep -q \"kvctl $c\" || echo $c; done; ls -A");
+    PRINTS("1\n", "kvctl --help | grep -c '1 no .*no consent'");
     snprintf(version, sizeof version, "kvctl %s\n", kv_version());
     PRINTS(version, "kvctl --version");
 }
@@ -92,6 +93,7 @@ TEST(store_in_use_is_unavailable)
 
     OK(kv_open(kvt_shell_path("db"), NULL, &db));
     EXITS(4, "cannot open db", "kvctl get -d db a");
+    cr_assert(!strstr(kvt_shell_last.err, "db: cannot open"), "%s", kvt_shell_last.err);
     OK(kv_close(db));
 }
 
@@ -110,6 +112,7 @@ TEST(key_file_as_editors_save_it_equals_the_clean_one)
                 "kvctl get $SEEDS --key-file k a");
     EXITS(3, "16", "echo short >k; kvctl get $SEEDS --key-file k a");
     EXITS(3, "No such file", "kvctl get $SEEDS --key-file none a");
+    EXITS(2, "needs --key-file", "kvctl get $SEEDS a");
     EXITS(2, "needed together", "kvctl get $SEEDS --tls-ca k a");
 }
 
