@@ -104,7 +104,7 @@ static bool is_hidden(uint32_t c)
            (c >= 0x2066 && c <= 0x2069) || c == 0xfeff;
 }
 
-size_t record_char(const char *text, size_t len, uint32_t *code)
+size_t record_decode(const char *text, size_t len, uint32_t *code)
 {
     static const uint32_t least[] = {0, 0, 0x80, 0x800, 0x10000};
     const uint8_t *in = (const uint8_t *)text;
@@ -118,7 +118,18 @@ size_t record_char(const char *text, size_t len, uint32_t *code)
             return 0;
         c = c << 6 | (in[i] & 0x3fu);
     }
-    if (c < least[count] || c > 0x10ffff || (c >= 0xd800 && c <= 0xdfff) || is_hidden(c))
+    if (c < least[count] || c > 0x10ffff || (c >= 0xd800 && c <= 0xdfff))
+        return 0;
+    *code = c;
+    return count;
+}
+
+size_t record_char(const char *text, size_t len, uint32_t *code)
+{
+    uint32_t c = 0;
+    size_t count = record_decode(text, len, &c);
+
+    if (count == 0 || is_hidden(c))
         return 0;
     *code = c;
     return count;

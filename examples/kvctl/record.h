@@ -59,8 +59,11 @@ kv_slice bytes_slice(const struct bytes *b);
 bool bytes_decode_base64(struct bytes *b);
 
 /* Returns the length of the UTF-8 character at the start of text, and sets *code. Returns 0 if the
-   bytes are not UTF-8, or if a terminal would obey the character instead of showing it. Tab and
-   line feed count as shown. len is at least 1. */
+   bytes are not UTF-8. len is at least 1. */
+size_t record_decode(const char *text, size_t len, uint32_t *code);
+
+/* The same, but also returns 0 if a terminal would obey the character instead of showing it. Tab
+   and line feed count as shown. */
 size_t record_char(const char *text, size_t len, uint32_t *code);
 
 /* Returns whether record_char() accepts all characters of data. */

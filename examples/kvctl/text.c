@@ -6,53 +6,25 @@
  * 2. Neither form loses a byte.
  */
 #include "kvctl.h"
+#include "record.h"
 
 #include <ctype.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
-/** Decodes the UTF-8 character at p. Returns its length, or 0 if it is invalid. left > 0. */
-static size_t decode(const unsigned char *p, size_t left, uint32_t *out)
-{
-    static const uint32_t LEAST[] = {0, 0, 0x80, 0x800, 0x10000};
-    size_t len = *p < 0x80 ? 1 : *p < 0xc0 ? 0 : *p < 0xe0 ? 2 : *p < 0xf0 ? 3 : *p < 0xf8 ? 4 : 0;
-    uint32_t c = len == 1 ? *p : *p & (0x7fu >> len);
-
-    if (len == 0 || len > left)
-        return 0;
-    for (size_t i = 1; i < len; i++) {
-        if ((p[i] & 0xc0) != 0x80)
-            return 0;
-        c = c << 6 | (p[i] & 0x3fu);
-    }
-    if (c < LEAST[len] || c > 0x10ffff || (c >= 0xd800 && c <= 0xdfff))
-        return 0;
-    *out = c;
-    return len;
-}
-
 bool kvctl_is_utf8(const void *data, size_t len)
 {
-    const unsigned char *bytes = data;
+    const char *bytes = data;
 
     for (size_t at = 0, step; at < len; at += step) {
         uint32_t c = 0;
 
-        step = decode(bytes + at, len - at, &c);
+        step = record_decode(bytes + at, len - at, &c);
         if (c == 0)
             return false;
     }
     return true;
-}
-
-static bool is_printable(uint32_t c)
-{
-    bool controls = c < 0x20 || (c >= 0x7f && c < 0xa0);
-    bool separates_or_directs = c == 0x61c || c == 0x200e || c == 0x200f ||
-                                (c >= 0x2028 && c <= 0x202e) || (c >= 0x2066 && c <= 0x2069);
-
-    return !controls && !separates_or_directs && c != 0xfeff;
 }
 
 /* The bytes that have an escape of one letter, and these letters. */
@@ -64,10 +36,10 @@ static void print(FILE *out, const unsigned char *bytes, size_t len, bool escape
 
     for (size_t at = 0; at < len;) {
         uint32_t c = 0;
-        size_t step = decode(bytes + at, len - at, &c);
+        size_t step = record_char((const char *)bytes + at, len - at, &c);
         const char *named;
 
-        if (is_printable(c) && !(c == '\\' && escapes_backslash)) {
+        if (c >= ' ' && !(c == '\\' && escapes_backslash)) {
             at += step;
             continue;
         }
@@ -118,23 +90,15 @@ bool kvctl_unescape(char *text, size_t *len)
     return true;
 }
 
-static json_t *json_base64(const unsigned char *bytes, size_t len)
+static json_t *json_base64(kv_slice data)
 {
-    static const char DIGITS[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    char *text = kvctl_resize(NULL, (len + 2) / 3 * 4);
-    size_t used = 0;
+    struct bytes text = {0};
     json_t *string;
 
-    for (size_t at = 0; at < len; at += 3) {
-        uint32_t group = 0;
-
-        for (size_t i = 0; i < 3; i++)
-            group = group << 8 | (at + i < len ? bytes[at + i] : 0u);
-        for (size_t i = 0; i < 4; i++)
-            text[used++] = at + i <= len ? DIGITS[group >> (18 - 6 * i) & 63] : '=';
-    }
-    string = json_stringn_nocheck(text, used);
-    free(text);
+    if (!bytes_add_base64(&text, data))
+        _exit(kvctl_fail(KVCTL_FAILED, "out of memory"));
+    string = json_stringn_nocheck(text.data, text.len);
+    free(text.data);
     return string;
 }
 
@@ -147,7 +111,7 @@ void kvctl_json_set_bytes(json_t *object, const char *name, const void *data, si
         return;
     }
     snprintf(other, sizeof other, "%s_base64", name);
-    json_object_set_new(object, other, json_base64(data, len));
+    json_object_set_new(object, other, json_base64((kv_slice){data, len}));
 }
 
 void kvctl_write_json(FILE *out, const json_t *value, bool only_ascii)
