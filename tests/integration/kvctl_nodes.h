@@ -32,8 +32,7 @@ int kvt_node_stop(unsigned i, int signal);
 void kvt_nodes_serve(unsigned count);
 
 /** Begins a line of shell that uses `k`. */
-#define K \
-    "k() { c=$1; shift; kvctl $c -s $NODE_SEEDS --key-file cluster.key \"$@\"; }; "
+#define K "k() { c=$1; shift; kvctl $c -s $NODE_SEEDS --key-file cluster.key \"$@\"; }; "
 
 /** Begins a line of shell that uses `await LINE`, which repeats LINE until it succeeds. */
 #define AWAIT "await() { until eval \"$1\" >/dev/null 2>>await.err; do sleep 0.1; done; }; "
