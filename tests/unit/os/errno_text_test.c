@@ -20,6 +20,6 @@ Test(os_errno_text, errors_have_their_text_in_each_way_of_building)
     cr_assert_str_eq(kvi_os_errno_format(ENOENT, &text), "No such file or directory");
     cr_assert_str_eq(format_with_gnu_source(ENOENT, &text), "No such file or directory");
     cr_assert_not_null(strstr(format_with_gnu_source(EMFILE, &text), "; close some"));
-    cr_assert_str_not_empty(kvi_os_errno_format(123456, &text));
-    cr_assert_str_not_empty(format_with_gnu_source(123456, &text));
+    cr_assert_str_neq(kvi_os_errno_format(123456, &text), "");
+    cr_assert_str_neq(format_with_gnu_source(123456, &text), "");
 }
