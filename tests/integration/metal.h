@@ -111,6 +111,8 @@ void metal_continue(metal *m, unsigned node);
 /** Closes a node. kv_close() must return KV_OK, and the process must end without an error. */
 void metal_close(metal *m, unsigned node);
 
+/** Lists the members as a node sees them, whichever kv.h it has. Returns their number. */
+size_t metal_members(metal *m, unsigned node, kv_member out[METAL_MEMBERS_MAX]);
 /** Waits until all running nodes see count members, all alive. */
 void metal_meet(metal *m, unsigned count);
 /** The same, but ignores dead members whose place another member has taken. */

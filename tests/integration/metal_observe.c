@@ -8,7 +8,7 @@
 
 /* --- members ---------------------------------------------------------------------------------- */
 
-static size_t members(metal *m, unsigned node, kv_member out[METAL_MEMBERS_MAX])
+size_t metal_members(metal *m, unsigned node, kv_member out[METAL_MEMBERS_MAX])
 {
     metal_request q = metal_request_of(METAL_MEMBERS, "");
     static metal_answer a;
@@ -50,7 +50,7 @@ static bool all_meet(metal *m, void *user)
     kv_member seen[METAL_MEMBERS_MAX];
 
     for (unsigned i = 0; i < m->count; i++) {
-        size_t count = is_asked(m, i) ? members(m, i, seen) : 0;
+        size_t count = is_asked(m, i) ? metal_members(m, i, seen) : 0;
         unsigned alive = 0;
 
         if (!is_asked(m, i))
@@ -90,7 +90,7 @@ static bool is_seen(metal *m, void *user)
 {
     const sight *s = user;
     kv_member seen[METAL_MEMBERS_MAX];
-    size_t count = members(m, s->node, seen);
+    size_t count = metal_members(m, s->node, seen);
 
     for (size_t i = 0; i < count; i++)
         if (strcmp(seen[i].address, address_of(m, s->other)) == 0)
@@ -108,7 +108,7 @@ void metal_sees(metal *m, unsigned node, unsigned other, unsigned state)
 uint64_t metal_hints(metal *m, unsigned node, unsigned other)
 {
     kv_member seen[METAL_MEMBERS_MAX];
-    size_t count = members(m, node, seen);
+    size_t count = metal_members(m, node, seen);
     uint64_t hints = 0;
 
     for (size_t i = 0; i < count; i++)

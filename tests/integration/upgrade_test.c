@@ -268,16 +268,14 @@ Test(upgrade, releases_read_the_tables_of_today, .fini = metal_fini, .timeout = 
 static bool all_own_partitions(metal *m, void *user)
 {
     const unsigned *running = user;
-    static metal_answer a;
+    kv_member seen[METAL_MEMBERS_MAX];
 
     for (unsigned i = 0; i < *running; i++) {
-        metal_request q = metal_request_of(METAL_MEMBERS, "");
+        size_t count = metal_members(m, i, seen);
         unsigned owners = 0;
 
-        if (metal_call(m, i, &q, &a) != KV_OK)
-            return false;
-        for (size_t k = 0; k < a.u.members.count; k++)
-            owners += a.u.members.items[k].partitions > 0;
+        for (size_t k = 0; k < count; k++)
+            owners += seen[k].partitions > 0;
         if (owners != *running)
             return false;
     }
