@@ -147,6 +147,7 @@ static int store_new(const kvi_api_settings *set, const kvi_api_open_env *seams,
     s->timeout_ms = set->timeout_ms;
     s->idle = seams->idle;
     s->idle_user = seams->idle_user;
+    s->tcp = seams->tcp; /* before the node starts: its thread gives statistics to other nodes */
     kvi_budget_init(&s->budget, set->memory);
     kvi_os_mutex_init(&s->spaces_lock, KVI_RANK_LEAF, s->env.jitter);
     kvi_list_init(&s->spaces_used);
@@ -326,6 +327,7 @@ int kv_open(const char *path, const kv_options *options, kv **out)
     seams.host_works = machine_env->host_works;
     set.tables_open = tables_open();
     err = machine_env_network(machine_env, &set);
+    seams.tcp = machine_env->tcp;
     if (!err)
         err = open_over(path, &set, &seams, &s);
     if (err) {
@@ -333,7 +335,6 @@ int kv_open(const char *path, const kv_options *options, kv **out)
         return err;
     }
     s->machine_env = machine_env;
-    s->tcp = machine_env->tcp;
     machine_env->store = s;
     *out = &s->root;
     return KV_OK;

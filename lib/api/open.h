@@ -23,6 +23,7 @@ typedef struct kvi_api_open_env {
      *  event has occurred, if possible within wait_ns. NULL: the node's own wait is used. */
     void (*idle)(void *user, uint64_t wait_ns);
     void *idle_user;
+    const kv_tcp *tcp; /* the network that kv_open() made; NULL: none */
 } kvi_api_open_env;
 
 /** Like kv_open(). If path is NULL, files are kept in memory instead of in env's file system. */
