@@ -285,7 +285,7 @@ Test(transport_loop, descriptor_follows, .init = setup, .fini = teardown)
 Test(transport_loop, addresses_are_any_strings_of_1_to_255_bytes)
 {
     kv_transport t = KV_TRANSPORT_INIT;
-    taker here = {.inbox = {take, NULL}};
+    taker here = {.inbox = {.deliver = take}};
     char address[257];
 
     memset(address, '\xff', sizeof address);
@@ -356,7 +356,7 @@ Test(transport_loop, memory_is_the_allocators_and_may_end)
     counter c = {0, 0};
     kv_allocator a = KV_ALLOCATOR_INIT;
     kv_transport t = KV_TRANSPORT_INIT, unused = KV_TRANSPORT_INIT;
-    taker here = {.inbox = {take, NULL}, .refuse = "me"};
+    taker here = {.inbox = {.deliver = take}, .refuse = "me"};
 
     a.alloc = count_alloc;
     a.resize = count_resize;
