@@ -36,6 +36,7 @@ static void begin(void)
 {
     kv_sim_options o = KV_SIM_OPTIONS_INIT;
 
+    memset(db, 0, sizeof db);
     o.seed = 1;
     o.machines = NODES + 1;
     OK(kv_sim_new(&o, &sim));
