@@ -14,7 +14,7 @@
 #include "sim/scale.h"
 #include "unit/api/node_calls_fixture.h"
 
-#define SEEDS      KVT_SCALED(4u)
+#define SEEDS      4u
 #define WORTH      10u /* costs as much as ten seeds of the cluster swarm (sim/scale.h) */
 #define CALLS      40u
 #define TIMEOUT_MS 2000u
