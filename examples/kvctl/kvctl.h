@@ -247,7 +247,7 @@ bool kvctl_is_utf8(const void *data, size_t len);
  *  \n, \r or \xHH. Any thread. */
 void kvctl_print_escaped(FILE *out, const void *data, size_t len);
 
-/** The same for a text that nobody has to convert back: backslashes stay single. Any thread. */
+/** The same, but does not double backslashes, so the output is only for display. Any thread. */
 void kvctl_print_text(FILE *out, const char *text);
 
 /** Reverses kvctl_print_escaped() in place, and sets *len. Returns false for an unknown escape. */

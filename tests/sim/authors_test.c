@@ -1,5 +1,5 @@
 /*
- * The logs of the nodes say who has dropped a keyspace, committed or aborted a plan, or declared a
+ * The nodes log the client or node that drops a keyspace, commits or aborts a plan, or declares a
  * member lost (decisions/authors.c). The last machine is a client.
  */
 #include <criterion/criterion.h>
