@@ -47,6 +47,16 @@ json_t *kvctl_json_id(uint64_t id);
 /** Returns an object with the id, address, state, zone, weight and partitions of a member. */
 json_t *kvctl_json_member(const kv_member *member);
 
+/* --- The ring (status.c, explain.c) -------------------------------------------------------- */
+
+#define KVCTL_REPLICAS_MAX (2 * KV_REPLICAS_MAX) /* the primaries, and as many fallback replicas */
+
+/** Returns a word for a KV_RING_… stage. */
+const char *kvctl_stage_name(uint8_t stage);
+
+/** Returns an object that says what a node has of a key. Any thread. */
+json_t *kvctl_json_replica(const kv_replica *replica);
+
 /* --- Asking and waiting (follow.c) --------------------------------------------------------- */
 
 /* clang-format off */

@@ -6,8 +6,6 @@
 #include <string.h>
 #include <time.h>
 
-#define REPLICAS_MAX (2 * KV_REPLICAS_MAX) /* the primaries, and as many fallback replicas */
-
 static const char *role_of(const kv_replica *r)
 {
     return r->role == KV_PRIMARY ? "primary" : "fallback";
@@ -54,7 +52,7 @@ static void print_table(const kv_replica *replicas, size_t count)
     }
 }
 
-static void print_json(const kv_replica *r)
+json_t *kvctl_json_replica(const kv_replica *r)
 {
     json_t *line = json_pack("{so ss ss ss}", "node", kvctl_json_id(r->node), "role", role_of(r),
                              "state", kvctl_state_name(r->state), "has", content_of(r));
@@ -68,12 +66,12 @@ static void print_json(const kv_replica *r)
     } else if (r->answer != KV_ENOTFOUND) {
         json_object_set_new(line, "error", json_string(kv_strerror(r->answer)));
     }
-    kvctl_print_json(line);
+    return line;
 }
 
 static int run(kvctl *ctl)
 {
-    kv_replica replicas[REPLICAS_MAX];
+    kv_replica replicas[KVCTL_REPLICAS_MAX];
     size_t count = sizeof replicas / sizeof *replicas, capacity = count;
     kv_slice key;
     kv *db;
@@ -92,7 +90,7 @@ static int run(kvctl *ctl)
     if (!ctl->json)
         print_table(replicas, count);
     for (size_t i = 0; ctl->json && i < count; i++)
-        print_json(&replicas[i]);
+        kvctl_print_json(kvctl_json_replica(&replicas[i]));
     return KVCTL_OK;
 }
 

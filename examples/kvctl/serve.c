@@ -50,8 +50,7 @@ static void on_event(void *user, int level, const char *message)
         }
 }
 
-/** Blocks SIGTERM, and also SIGINT and SIGHUP unless they are ignored, as under nohup. */
-static void block_signals(sigset_t *signals)
+void kvctl_block_signals(sigset_t *signals)
 {
     static const int OPTIONAL[] = {SIGINT, SIGHUP};
 
@@ -235,7 +234,7 @@ static int run(kvctl *ctl)
 
     if (code != KVCTL_OK)
         return code;
-    block_signals(&s.signals);
+    kvctl_block_signals(&s.signals);
     code = serve(ctl, &s);
     /* The store logs through s, so the frame would close it too late. */
     closed = kvctl_close(ctl);

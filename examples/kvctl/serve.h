@@ -6,6 +6,11 @@
 
 #include "kvctl.h"
 
+#include <signal.h>
+
+/** Blocks SIGTERM, and also SIGINT and SIGHUP unless they are ignored, as under nohup. */
+void kvctl_block_signals(sigset_t *signals);
+
 /** Adds the options in a file of JSON to ctl, except those that the command line has. */
 int kvctl_read_config(kvctl *ctl, const char *path);
 

@@ -16,7 +16,7 @@ typedef struct view {
     char problem[3072]; /* why the cluster is not healthy; empty: it is */
 } view;
 
-static const char *stage_name(uint8_t stage)
+const char *kvctl_stage_name(uint8_t stage)
 {
     return stage == KV_RING_SETTLED   ? "settled"
            : stage == KV_RING_WAITING ? "waiting"
@@ -139,7 +139,7 @@ static void print_text(const view *v)
     const kv_ring_status *r = &v->follower.ring;
 
     print_members(v);
-    printf("\nRing: %s, epoch %" PRIu64 ", %" PRIu32 " partitions\n", stage_name(r->stage),
+    printf("\nRing: %s, epoch %" PRIu64 ", %" PRIu32 " partitions\n", kvctl_stage_name(r->stage),
            r->epoch, r->ring_partitions);
     if (r->stage == KV_RING_MOVING || r->stage == KV_RING_TURNED)
         printf("Plan " KVCTL_ID ": %" PRIu64 " of %" PRIu64 " partitions moved, %s of %s\n",
@@ -180,7 +180,7 @@ static void print_json(const view *v)
 {
     const kv_ring_status *r = &v->follower.ring;
     json_t *members = json_array(), *all = json_pack("{sb}", "healthy", !v->problem[0]);
-    json_t *ring = json_pack("{ss sI sI}", "stage", stage_name(r->stage), "epoch",
+    json_t *ring = json_pack("{ss sI sI}", "stage", kvctl_stage_name(r->stage), "epoch",
                              (json_int_t)r->epoch, "partitions", (json_int_t)r->ring_partitions);
 
     if (r->stage != KV_RING_SETTLED) {
