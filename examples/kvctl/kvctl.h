@@ -32,7 +32,8 @@ enum {
     KVCTL_UNAVAILABLE = 4, /* the cluster does not answer, or the store is in use: try again */
     KVCTL_DAMAGED = 5,     /* a store or a dump is damaged */
     KVCTL_CONFLICT = 6,    /* a condition or a policy does not match, or a key has siblings */
-    KVCTL_UNCERTAIN = 7    /* the write may or may not take effect */
+    KVCTL_UNCERTAIN = 7,   /* the write may or may not take effect */
+    KVCTL_DENIED = 8       /* the credential is refused, or lacks the role; a file is forbidden */
 };
 
 /* --- Commands (main.c) --------------------------------------------------------------------- */
@@ -199,8 +200,8 @@ int kvctl_check_space_name(const kvctl *ctl, const char *name);
 /** Lists the named keyspaces. The caller frees *spaces. */
 int kvctl_list_spaces(kv *db, kv_space_info **spaces, size_t *count);
 
-/** A kv_log_fn that prints warnings and errors, and with --verbose normal events. user is the
- *  kvctl. Any thread. */
+/** A kv_log_fn that prints warnings and errors. With --verbose it also prints normal events and
+ *  failed connections. user is the kvctl. Any thread. */
 void kvctl_log(void *user, int level, const char *message);
 
 /* --- Messages (report.c) ------------------------------------------------------------------- */

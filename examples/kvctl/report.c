@@ -145,6 +145,8 @@ static int exit_code(int err)
         return KVCTL_CONFLICT;
     case KV_EUNCERTAIN:
         return KVCTL_UNCERTAIN;
+    case KV_EACCES:
+        return KVCTL_DENIED;
     default:
         return KVCTL_FAILED;
     }

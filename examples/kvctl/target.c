@@ -11,10 +11,18 @@
 
 #define SPACE_NAME_MAX 255
 
+static bool begins(const char *text, const char *start)
+{
+    return strncmp(text, start, strlen(start)) == 0;
+}
+
 void kvctl_log(void *user, int level, const char *message)
 {
     const kvctl *ctl = user;
 
+    /* A cluster works without some of its nodes. If a request does fail, its detail says why. */
+    if (begins(message, "tcp-connect-failed ") || begins(message, "tcp-connection-lost "))
+        level = KV_LOG_INFO;
     if (level <= (ctl->verbose ? KV_LOG_INFO : KV_LOG_WARN))
         kvctl_note("%s", message);
 }
@@ -68,10 +76,23 @@ int kvctl_use_seeds(kvctl *ctl, kv_options *options)
 
 /* --- Stores -------------------------------------------------------------------------------- */
 
+/** libkv goes on asking a seed whatever its fault, so only the detail tells the faults apart that
+ *  another run would meet again. A name that does not resolve may do so later. */
+static int await_cluster(kv *db)
+{
+    int err = kv_wait_cluster(db, NULL), code = kvctl_check(err, "reach the cluster");
+
+    if (err == KV_EUNAVAILABLE && strstr(kv_error_detail(), ": the handshake failed with \""))
+        return KVCTL_DENIED;
+    if (err == KV_EUNAVAILABLE && strstr(kv_error_detail(), "\": it is not one address "))
+        return KVCTL_USAGE;
+    return code;
+}
+
 static int open_cluster(kvctl *ctl, kv_options *options)
 {
     uint64_t timeout_ms = 0;
-    int err, code = kvctl_duration(ctl, "timeout", UINT32_MAX, &timeout_ms);
+    int code = kvctl_duration(ctl, "timeout", UINT32_MAX, &timeout_ms);
 
     if (code == KVCTL_OK)
         code = kvctl_use_seeds(ctl, options);
@@ -85,10 +106,8 @@ static int open_cluster(kvctl *ctl, kv_options *options)
     options->memory = options->memory ? options->memory : TOOL_MEMORY;
     options->listen = kvctl_value(ctl, "listen");
     options->timeout_ms = (uint32_t)timeout_ms;
-    err = kv_open(NULL, options, &ctl->store);
-    if (err == KV_OK)
-        err = kv_wait_cluster(ctl->store, NULL);
-    return kvctl_check(err, "reach the cluster");
+    code = kvctl_check(kv_open(NULL, options, &ctl->store), "reach the cluster");
+    return code == KVCTL_OK ? await_cluster(ctl->store) : code;
 }
 
 static int open_directory(kvctl *ctl, const char *dir, kvctl_access access, kv_options *options)

@@ -179,7 +179,7 @@ TEST(key_is_changed_while_the_nodes_serve)
     PRINTS("1a1a", K "k get a --key-file old.key && k get a --key-file new.key");
     install_keys("new.key old.key", 2);
     install_keys("new.key", 3);
-    EXITS(4, "", K "k get a --key-file old.key --timeout 1s");
+    EXITS(8, "", K "k get a --key-file old.key --timeout 2s");
     /* Its new connections show that the other nodes accept the new key. */
     cr_assert_eq(kvt_node_stop(3, SIGTERM), 0);
     kvt_node_start(3, LATER);

@@ -3,7 +3,11 @@
  */
 #include "integration/kvctl_shell.h"
 
+#include "support/ports.h"
+
 #define TEST(name) Test(kvctl_frame, name, .init = kvt_shell_begin, .fini = kvt_shell_end)
+
+#define HANDSHAKE_TIME "2s" /* enough for one on a busy machine */
 
 /* Prints the names of all commands. */
 #define COMMANDS "kvctl --help | sed -n '/^Commands:/,/^$/s/^  \\([a-z-]*\\) .*/\\1/p'"
@@ -105,15 +109,28 @@ TEST(key_file_as_editors_save_it_equals_the_clean_one)
                 "KVCTL_KEY_FILE=k kvctl get $SEEDS a");
     PRINTS("b", "(printf '\\377\\376'; printf '%%s\\0' $(fold -w1 cluster.key) '\r' '\n') >k;"
                 "kvctl get $SEEDS --key-file k a");
-    EXITS(4, "cannot reach",
-          "echo another-key-of-some-length >k;"
-          "kvctl get $SEEDS --key-file k --timeout 200ms a");
     PRINTS("b", "(cat cluster.key; echo; echo another-key-of-some-length) >k;"
                 "kvctl get $SEEDS --key-file k a");
     EXITS(3, "16", "echo short >k; kvctl get $SEEDS --key-file k a");
     EXITS(3, "No such file", "kvctl get $SEEDS --key-file none a");
     EXITS(2, "needs --key-file", "kvctl get $SEEDS a");
     EXITS(2, "needed together", "kvctl get $SEEDS --tls-ca k a");
+}
+
+TEST(only_a_fault_that_may_pass_says_try_again)
+{
+    uint16_t port;
+
+    OK(kv_put(kvt_shell_cluster(), "a", 1, "b", 1, NULL, NULL));
+    kvt_free_ports(&port, 1);
+    EXITS(8, "handshake failed",
+          "kvctl keygen k && kvctl get $SEEDS --key-file k --timeout " HANDSHAKE_TIME " a");
+    EXITS(2, "not one address", "kvctl get -s 127.0.0.1 --key-file cluster.key --timeout 300ms a");
+    EXITS(4, "cannot reach", "kvctl get -s 127.0.0.1:%u --key-file k --timeout 100ms a", port);
+    cr_assert(!strstr(kvt_shell_last.err, "tcp-connect-failed"), "%s", kvt_shell_last.err);
+    EXITS(4, "tcp-connect-failed", "kvctl get -v -s 127.0.0.1:%u --key-file k --timeout 1s a",
+          port);
+    PRINTS("b", "kvctl get -s 127.0.0.1:%u $CLUSTER a 2>&1", port);
 }
 
 TEST(bytes_never_reach_a_terminal_raw)
