@@ -3,6 +3,8 @@
  */
 #include "integration/kvctl_nodes.h"
 
+#include "support/certificates.h"
+
 #include <signal.h>
 
 #define TEST(name) Test(kvctl_serve, name, .init = kvt_nodes_begin, .fini = kvt_nodes_end)
@@ -88,3 +90,41 @@ TEST(journal_gets_priorities_instead_of_times)
            AWAIT ": >log; JOURNAL_STREAM=$(stat -c %%d:%%i log) " SERVE "--create 2>log &"
                  " await 'grep serve-begins log'; kill $!; wait $! && tail -n 1 log");
 }
+
+#ifndef KV_WITHOUT_TLS
+/** Writes NAME.pem and NAME.key, and the authority's certificate as NAME.ca. */
+static void write_certificate(const struct kvt_authority *authority, const char *name)
+{
+    struct kvt_pem pem = kvt_certificate(authority, &(struct kvt_leaf){.hosts = "IP:127.0.0.1"});
+    const char *const texts[] = {pem.certificate, pem.key, pem.ca};
+    const char *const endings[] = {"pem", "key", "ca"};
+    char file[32];
+
+    for (size_t i = 0; i < sizeof texts / sizeof *texts; i++) {
+        snprintf(file, sizeof file, "%s.%s", name, endings[i]);
+        kvt_pem_write(kvt_shell_path(file), texts[i]);
+    }
+    kvt_pem_free(&pem);
+}
+
+TEST(node_and_client_work_with_certificates)
+{
+#define TLS(name) " --tls-ca node.ca --tls-cert " name ".pem --tls-key " name ".key "
+    struct kvt_authority *own = kvt_authority_new("own"), *other = kvt_authority_new("other");
+
+    write_certificate(own, "node");
+    write_certificate(own, "client");
+    write_certificate(other, "stranger");
+    kvt_authority_free(own);
+    kvt_authority_free(other);
+    kvt_node_start_bare(1, "-d n1 -l $A1 --create --replicas 1" TLS("node"));
+    PRINTS("", "kvctl put -s $A1 --timeout 60s" TLS("client") "hello world");
+    PRINTS("world", "KVCTL_TLS_CA=node.ca KVCTL_TLS_CERT=client.pem KVCTL_TLS_KEY=client.key"
+                    " kvctl get -s $A1 hello");
+    EXITS(8, "handshake failed",
+          "cat node.ca stranger.ca >both.ca;"
+          "kvctl get -s $A1 --timeout 2s" TLS("stranger") "--tls-ca both.ca a");
+    EXITS(3, "client.key", "kvctl get -s $A1" TLS("node") "--tls-key client.key a");
+    cr_assert_eq(kvt_node_stop(1, SIGTERM), 0);
+}
+#endif
