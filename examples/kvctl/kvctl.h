@@ -89,6 +89,7 @@ typedef struct kvctl_command {
     X(salvage) \
     X(compact) \
     X(keygen) \
+    X(key) \
     X(serve) \
     X(status) \
     X(stats) \
