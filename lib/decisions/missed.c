@@ -17,6 +17,8 @@
  * 4. A value of a strong keyspace is on a majority of its replicas. If one replica is a majority,
  *    or the others may be lost, the member may have the only copy. Then it does not become missed:
  *    the plan waits until it returns or is declared lost, so no read says that the value is absent.
+ *    The same holds for any keyspace with one replica, unless the newcomer is a copy of the member.
+ *    If the other replicas of a partition are lost, its new owner waits (rebalance/incoming.h, 2).
  * 5. Only nodes with KVI_FEATURE_MISSED can read a document that has a missed member. So no member
  *    becomes missed before all the others have announced that feature.
  * 6. A newcomer whose plan was abandoned is missed, too (abandon.c), and returns in the same way.
@@ -29,8 +31,9 @@
 
 /* --- replacing a member ----------------------------------------------------------------------- */
 
-/** Returns true if a member that is away may have the only copy of a value in a strong keyspace. */
-static bool may_have_only_copy(const kvi_ring *ring)
+/** Returns true if a member that is away may have the only copy of a value (4). copied: the
+ *  newcomer is a copy of that member. */
+static bool may_have_only_copy(const kvi_ring *ring, bool copied)
 {
     uint32_t count, lost = 0;
     const kvi_ring_member *members = kvi_ring_members(ring, &count);
@@ -39,17 +42,20 @@ static bool may_have_only_copy(const kvi_ring *ring)
     for (uint32_t i = 0; i < count; i++)
         lost += members[i].lost && members[i].weight > 0;
     spaces = kvi_ring_spaces(ring, &count);
-    for (uint32_t i = 0; i < count; i++)
-        if (spaces[i].policy.mode == KV_STRONG &&
-            kvi_ring_effective_n(ring, spaces[i].policy.n) / 2 + 1 <= lost + 1)
+    for (uint32_t i = 0; i < count; i++) {
+        unsigned n = kvi_ring_effective_n(ring, spaces[i].policy.n);
+
+        if (spaces[i].policy.mode == KV_STRONG ? n / 2 + 1 <= lost + 1 : n == 1 && !copied)
             return true;
+    }
     return false;
 }
 
 /** Returns true if a member may become missed: all others can read a document in which it is, and
  *  have its data. */
-static bool can_be_missed(const kvi_decisions *d, uint64_t node)
+static bool can_be_missed(const kvi_decisions *d, uint64_t node, uint64_t newcomer)
 {
+    const kvi_peer *peer = kvi_peers_find(d->local->peers, newcomer);
     uint32_t count;
     const kvi_ring_member *members = kvi_ring_members(d->cluster->ring, &count);
 
@@ -57,7 +63,8 @@ static bool can_be_missed(const kvi_decisions *d, uint64_t node)
         if (members[i].node_id != node && !members[i].lost && !members[i].missed &&
             !kvi_features_has(d->local, members[i].node_id, KVI_FEATURE_MISSED))
             return false;
-    return !may_have_only_copy(d->cluster->ring);
+    return !may_have_only_copy(d->cluster->ring,
+                               peer && kvi_reports_of(d, peer)->former.node == node);
 }
 
 /** Returns the member that a newcomer replaces: the former node of its directory, or else one at
@@ -115,7 +122,7 @@ uint32_t kvi_missed_find_replacement(const kvi_decisions *d, kvi_ring_step *out)
         const kvi_ring_member *before = waits ? find_place(d, &members[i]) : NULL;
         bool gone = before && is_gone(d, before, members[i].node_id);
 
-        if (!before || (!gone && !can_be_missed(d, before->node_id)))
+        if (!before || (!gone && !can_be_missed(d, before->node_id, members[i].node_id)))
             continue;
         *out = (kvi_ring_step){.what = gone ? KVI_RING_STEP_REPLACE : KVI_RING_STEP_REPLACE_MISSED,
                                .lost = gone,

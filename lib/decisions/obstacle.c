@@ -7,9 +7,9 @@
  * 1. A silent member comes first, unless it is lost or missed. No plan ends without it.
  * 2. Then come the members whose disks have failed, then those that report another error, then
  *    those without the document, then those that are at work.
- * 3. A missed member holds up only the keys of strong keyspaces, if their other replicas cannot
- *    decide without it: because they are no majority, or because one continues from a backup and
- *    needs the votes of all (repair/restored.h).
+ * 3. A missed member holds up the keys of strong keyspaces, if their other replicas cannot decide
+ *    without it: because they are no majority, or because one continues from a backup and needs the
+ *    votes of all (repair/restored.h). It holds up other keys if their other replicas are lost.
  * 4. An error belongs to the member that it comes from, which may be a donor.
  */
 #include <inttypes.h>
@@ -167,6 +167,11 @@ static uint64_t tell_failing(text *t, const suspects *s)
             add_node(t, s->restored);
             add(t, " continues from a backup");
         }
+        return s->missed;
+    }
+    if (s->missed != 0 && report.source == s->missed) {
+        tell_silent(t, s->missed);
+        add(t, "; the other replicas of some of its keys are lost");
         return s->missed;
     }
     if (s->restored != 0 && kvi_ring_has_strong(ring)) {

@@ -22,11 +22,24 @@ static bool is_gained(const kvi_ring *ring, uint32_t partition, unsigned n, uint
            !kvi_ring_is_primary(ring, partition, n, self);
 }
 
-/* Returns true if this node fetches the partition from `node`. A missed member is left out: it
- * sends its data when it returns, and the plan does not wait for that. */
+/* Returns true if a partition has several old owners, and all except `node` are lost. */
+static bool is_last_owner(const kvi_ring *ring, uint32_t partition, unsigned n, uint64_t node)
+{
+    uint64_t nodes[KVI_RING_N_MAX];
+    unsigned count = kvi_ring_walk(ring, partition, n, nodes, n);
+
+    for (unsigned k = 0; k < count; k++)
+        if (nodes[k] != node && !kvi_ring_is_lost(ring, nodes[k]))
+            return false;
+    return count > 1;
+}
+
+/* Returns true if this node fetches the partition from `node`. A missed member is left out, unless
+ * it is the last owner (2): it sends its data when it returns, and the plan does not wait. */
 static bool is_donor(const kvi_ring *ring, uint32_t partition, unsigned n, uint64_t node)
 {
-    return !kvi_ring_is_lost_or_missed(ring, node) && kvi_ring_is_primary(ring, partition, n, node);
+    return !kvi_ring_is_lost(ring, node) && kvi_ring_is_primary(ring, partition, n, node) &&
+           (!kvi_ring_is_missed(ring, node) || is_last_owner(ring, partition, n, node));
 }
 
 /* Returns true if the ring has a plan that has not turned yet (ring/ring.h). Otherwise there is
@@ -331,7 +344,7 @@ static bool add_donors(kvi_incoming *m, uint32_t partition, unsigned n)
     for (unsigned k = 0; k < count; k++) {
         kvi_donor *grown;
 
-        if (kvi_ring_is_lost_or_missed(ring, nodes[k]) || find_donor(m, nodes[k]))
+        if (find_donor(m, nodes[k]) || !is_donor(ring, partition, n, nodes[k]))
             continue;
         grown = kvi_mem_resize(m->replica->mem, m->donors,
                                (m->donor_count + (size_t)1) * sizeof *grown);

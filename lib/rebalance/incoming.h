@@ -7,7 +7,9 @@
  * 2. A partition is complete when this node has been compared with each old owner that is neither
  *    lost nor missed, and has everything that they had, durably. So each acknowledged write is on
  *    at least as many new owners as it was on old ones. If one link is broken, another old owner
- *    compares with the one that this node does not reach (relay.h).
+ *    compares with the one that this node does not reach (relay.h). If all other old owners are
+ *    lost, this node also waits for a missed one, or reads would find the partition empty. The only
+ *    owner is missed only if a copy of it replaces it (decisions/missed.c, 4).
  * 3. There are two passes, each with many donors at once. The first one copies each partition from
  *    one donor, so that it crosses the network once; (2) does not depend on it. The second one
  *    compares with all donors. An exchange that was not complete is repeated for the partitions
