@@ -1,22 +1,36 @@
 /*
  * kvctl delete: deletes a key.
  */
-#include "kvctl.h"
+#include "request.h"
+
+#include <stdlib.h>
 
 static int run(kvctl *ctl)
 {
+    kv_op op = KV_OP_INIT;
+    char *context = NULL;
     kv_slice key;
     kv *db;
     int code = kvctl_argument_bytes(ctl, ctl->arguments[0], &key);
 
     if (code == KVCTL_OK)
+        code = kvctl_read_quorums(ctl, &op);
+    if (code == KVCTL_OK)
+        code = kvctl_read_context(ctl, &op, &context);
+    if (code == KVCTL_OK)
         code = kvctl_open(ctl, KVCTL_WRITE, &db);
     if (code == KVCTL_OK)
-        code = kvctl_check(kv_delete(db, key.data, key.len, NULL, NULL), "delete the key");
+        code = kvctl_check(kv_delete(db, key.data, key.len, &op, NULL), "delete the key");
+    free(context);
     return code;
 }
 
-static const kvctl_option OPTIONS[] = {KVCTL_ESCAPED_OPTION, {0}};
+static const kvctl_option OPTIONS[] = {
+    KVCTL_CONTEXT_OPTION,
+    KVCTL_WRITE_OPTIONS,
+    KVCTL_ESCAPED_OPTION,
+    {0},
+};
 
 const kvctl_command kvctl_delete_command = {
     .name = "delete",

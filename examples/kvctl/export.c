@@ -185,6 +185,7 @@ static const kvctl_option OPTIONS[] = {
     {"prefix", 'p', "TEXT", "only the keys that begin with this"},
     {"delimiter", 0, "CHAR", "the separator of columns: , ; | or tab"},
     {"bom", 0, NULL, "begin with a byte order mark, by which Excel knows UTF-8"},
+    KVCTL_ZONE_OPTION,
     {NULL, 0, NULL, NULL},
 };
 

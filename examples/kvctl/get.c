@@ -1,7 +1,7 @@
 /*
  * kvctl get: prints the value of a key.
  */
-#include "kvctl.h"
+#include "request.h"
 
 #include <unistd.h>
 
@@ -20,29 +20,40 @@ static void print_value(const kvctl *ctl, kv_slice key, const kv_value *value, b
 static int run(kvctl *ctl)
 {
     kv_result result = KV_RESULT_INIT;
+    kv_op op = KV_OP_INIT;
     kv_slice key;
     kv *db;
     int err, code = kvctl_argument_bytes(ctl, ctl->arguments[0], &key);
 
     if (code == KVCTL_OK)
+        code = kvctl_read_quorums(ctl, &op);
+    if (code == KVCTL_OK)
         code = kvctl_open(ctl, KVCTL_READ, &db);
     if (code != KVCTL_OK)
         return code;
-    err = kv_get(db, key.data, key.len, NULL, &result);
-    if (err == KV_ENOTFOUND)
-        code = kvctl_fail(KVCTL_NO, "the key has no value");
-    else if (err == KV_ESIBLINGS)
-        code = kvctl_fail(KVCTL_CONFLICT, "concurrent writes left %u values; a put replaces them",
-                          (unsigned)result.count);
+    err = kv_get(db, key.data, key.len, &op, &result);
+    if (err == KV_OK || err == KV_ENOTFOUND || err == KV_ESIBLINGS)
+        code = kvctl_save_context(ctl, result.context);
     else
         code = kvctl_check(err, "get the key");
+    if (code == KVCTL_OK && err == KV_ENOTFOUND)
+        code = kvctl_fail(KVCTL_NO, "the key has no value");
+    else if (code == KVCTL_OK && err == KV_ESIBLINGS)
+        code = kvctl_fail(KVCTL_CONFLICT, "concurrent writes left %u values; a put replaces them",
+                          (unsigned)result.count);
     for (uint32_t i = 0; i < result.count; i++)
         print_value(ctl, key, &result.values[i], result.count > 1 || isatty(STDOUT_FILENO));
     kv_result_free(&result);
     return code;
 }
 
-static const kvctl_option OPTIONS[] = {KVCTL_ESCAPED_OPTION, {0}};
+static const kvctl_option OPTIONS[] = {
+    {"context", 0, "FILE", "also write the key's version to FILE, for put or delete"},
+    KVCTL_GET_OPTIONS,
+    KVCTL_ZONE_OPTION,
+    KVCTL_ESCAPED_OPTION,
+    {0},
+};
 
 const kvctl_command kvctl_get_command = {
     .name = "get",

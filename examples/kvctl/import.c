@@ -9,6 +9,7 @@
 #include "import_put.h"
 #include "record_options.h"
 #include "record_reader.h"
+#include "request.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -63,7 +64,9 @@ static int read_options(kvctl *ctl, const char *path, struct import_run *m)
     if (code == KVCTL_OK)
         code = kvctl_number(ctl, "header", 1, UINT32_MAX, &o->header_line);
     if (code == KVCTL_OK)
-        code = kvctl_duration(ctl, "ttl", KV_TTL_MAX, &m->puts.ttl_ms);
+        code = kvctl_duration(ctl, "ttl", KV_TTL_MAX, &m->puts.op.ttl_ms);
+    if (code == KVCTL_OK)
+        code = kvctl_read_quorums(ctl, &m->puts.op);
     if (code == KVCTL_OK)
         code = kvctl_size(ctl, "max-record", RECORD_BYTES_DEFAULT, &record_bytes);
     if (code != KVCTL_OK)
@@ -180,7 +183,7 @@ static int import(kvctl *ctl, struct import_run *m)
 static int run(kvctl *ctl)
 {
     const char *path = strcmp(ctl->arguments[0], "-") != 0 ? ctl->arguments[0] : NULL;
-    struct import_run m = {.name = path ? path : "standard input"};
+    struct import_run m = {.name = path ? path : "standard input", .puts.op = KV_OP_INIT};
     kv_options unused;
     int code = read_options(ctl, path, &m);
 
@@ -214,6 +217,7 @@ static const kvctl_option OPTIONS[] = {
     {"ttl", 0, "DURATION", "let records without an expiry expire after this time"},
     {"duplicates", 0, "WHICH", "keep the first or last record of a key; default: refuse"},
     {"overwrite", 0, NULL, "also replace keys that have siblings"},
+    KVCTL_WRITE_OPTIONS,
     {"format", 'f', "FORMAT", "csv, tsv or jsonl; default: by name or contents"},
     {"encoding", 0, "NAME", "such as windows-1252; default: UTF-8 or UTF-16"},
     {"delimiter", 0, "CHAR", "the separator of columns: , ; | or tab; default: detected"},

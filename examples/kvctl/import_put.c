@@ -37,10 +37,9 @@ int64_t import_now_ms(void)
 
 static kv_op op_for(const struct import_puts *puts, const struct record *record)
 {
-    kv_op op = KV_OP_INIT;
+    kv_op op = puts->op;
 
-    op.flags = puts->overwrite ? KV_OVERWRITE : 0;
-    op.ttl_ms = puts->ttl_ms;
+    op.flags |= puts->overwrite ? KV_OVERWRITE : 0;
     if (record->expires_ms > 0) {
         int64_t left_ms = record->expires_ms - import_now_ms();
 

@@ -12,7 +12,7 @@
 struct import_puts {
     /* Set by the caller. */
     kv *db;
-    uint64_t ttl_ms;                   /* for records without an expiry; 0: none was given */
+    kv_op op;                          /* its ttl_ms is for records without an expiry */
     bool overwrite;                    /* replace siblings */
     uint64_t total;                    /* records in the spool */
     const volatile sig_atomic_t *stop; /* not 0: end after the current group */

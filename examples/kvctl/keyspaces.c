@@ -1,7 +1,7 @@
 /*
  * kvctl keyspaces: lists, creates and drops named keyspaces.
  */
-#include "kvctl.h"
+#include "request.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -63,29 +63,12 @@ static int list(kvctl *ctl)
     return code;
 }
 
-static int read_policy(const kvctl *ctl, kv_policy *policy)
-{
-    const char *const names[] = {"replicas", "read-quorum", "write-quorum"};
-    uint8_t *const fields[] = {&policy->n, &policy->r, &policy->w};
-    int code = kvctl_duration(ctl, "ttl", KV_TTL_MAX, &policy->ttl_ms);
-
-    for (size_t i = 0; code == KVCTL_OK && i < sizeof names / sizeof *names; i++) {
-        uint64_t number = 0;
-
-        code = kvctl_number(ctl, names[i], 1, KV_REPLICAS_MAX, &number);
-        *fields[i] = (uint8_t)number;
-    }
-    policy->mode = kvctl_value(ctl, "strong") ? KV_STRONG : KV_AP;
-    policy->conflict = kvctl_value(ctl, "last-write-wins") ? KV_LAST_WRITE_WINS : KV_SIBLINGS;
-    return code;
-}
-
 static int create(kvctl *ctl, const char *name)
 {
     kv_policy p = KV_POLICY_INIT;
     kv *db, *space = NULL;
-    int code = read_policy(ctl, &p);
-    bool needs_cluster = p.n || p.r || p.w || p.mode || p.conflict;
+    int code = kvctl_read_policy(ctl, &p);
+    bool needs_cluster = kvctl_policy_needs_cluster(&p);
     bool has_policy = p.ttl_ms || needs_cluster;
 
     if (code == KVCTL_OK)
@@ -126,12 +109,7 @@ static int run(kvctl *ctl)
 }
 
 static const kvctl_option OPTIONS[] = {
-    {"ttl", 0, "DURATION", "create: values expire after this time"},
-    {"replicas", 0, "NUMBER", "create, in a cluster: copies of each key (3)"},
-    {"read-quorum", 0, "NUMBER", "replicas that answer a read (most)"},
-    {"write-quorum", 0, "NUMBER", "replicas that store a write (most)"},
-    {"strong", 0, NULL, "linearizable, with conditions"},
-    {"last-write-wins", 0, NULL, "keep one value of concurrent writes"},
+    KVCTL_POLICY_OPTIONS,
     {"yes", 'y', NULL, "drop: confirms the loss of all keys"},
     {0},
 };

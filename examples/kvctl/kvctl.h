@@ -179,6 +179,11 @@ typedef enum kvctl_access {
     KVCTL_CREATE /* creates the store in a directory, and the keyspace, if they are missing */
 } kvctl_access;
 
+/* clang-format off */
+#define KVCTL_ZONE_OPTION \
+    {"zone", 0, "NAME", "in a cluster: read from the nodes of this zone first"}
+/* clang-format on */
+
 /** Opens the target, once. Sets *db to the keyspace of --keyspace, or to the default one. The frame
  *  closes it after the command. */
 int kvctl_open(kvctl *ctl, kvctl_access access, kv **db);

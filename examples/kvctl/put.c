@@ -1,7 +1,7 @@
 /*
  * kvctl put: sets the value of a key.
  */
-#include "kvctl.h"
+#include "request.h"
 
 #include <errno.h>
 #include <stdlib.h>
@@ -30,11 +30,13 @@ static int read_value(char **bytes, size_t *len)
 static int read_options(const kvctl *ctl, kv_op *op)
 {
     bool absent = kvctl_value(ctl, "if-absent"), present = kvctl_value(ctl, "if-present");
+    int code;
 
-    if (absent && present)
-        return kvctl_usage(ctl, "--if-absent and --if-present exclude each other");
+    if (absent + present + !!kvctl_value(ctl, "context") > 1)
+        return kvctl_usage(ctl, "--if-absent, --if-present and --context exclude each other");
     op->condition = absent ? KV_IF_ABSENT : present ? KV_IF_PRESENT : KV_ALWAYS;
-    return kvctl_duration(ctl, "ttl", KV_TTL_MAX, &op->ttl_ms);
+    code = kvctl_duration(ctl, "ttl", KV_TTL_MAX, &op->ttl_ms);
+    return code == KVCTL_OK ? kvctl_read_quorums(ctl, op) : code;
 }
 
 static int put(kv *db, kv_slice key, kv_slice value, kv_op *op)
@@ -42,7 +44,7 @@ static int put(kv *db, kv_slice key, kv_slice value, kv_op *op)
     int err = kv_put(db, key.data, key.len, value.data, value.len, op, NULL);
 
     /* Only the keyspaces that can have siblings take the flag. */
-    if (err == KV_ESIBLINGS) {
+    if (err == KV_ESIBLINGS && op->context.len == 0) {
         op->flags |= KV_OVERWRITE;
         err = kv_put(db, key.data, key.len, value.data, value.len, op, NULL);
     }
@@ -53,16 +55,16 @@ static int put(kv *db, kv_slice key, kv_slice value, kv_op *op)
  *  cluster it takes conditions only if the default keyspace happens to be strong. */
 static kvctl_access access_for(const kv_op *op)
 {
-    return op->condition == KV_IF_PRESENT  ? KVCTL_WRITE
-           : op->condition == KV_IF_ABSENT ? KVCTL_CREATE_ORDERED
-                                           : KVCTL_CREATE;
+    return op->condition == KV_IF_PRESENT || op->context.len > 0 ? KVCTL_WRITE
+           : op->condition == KV_IF_ABSENT                       ? KVCTL_CREATE_ORDERED
+                                                                 : KVCTL_CREATE;
 }
 
 static int run(kvctl *ctl)
 {
     kv_op op = KV_OP_INIT;
     kv_slice key = {NULL, 0}, value = {NULL, 0};
-    char *input = NULL;
+    char *input = NULL, *context = NULL;
     kv *db;
     int code = read_options(ctl, &op);
 
@@ -76,10 +78,14 @@ static int run(kvctl *ctl)
         code = read_value(&input, &value.len);
         value.data = input;
     }
+    /* A get that feeds the standard input has written the context only at the end of that. */
+    if (code == KVCTL_OK)
+        code = kvctl_read_context(ctl, &op, &context);
     if (code == KVCTL_OK)
         code = kvctl_open(ctl, access_for(&op), &db);
     if (code == KVCTL_OK)
         code = put(db, key, value, &op);
+    free(context);
     free(input);
     return code;
 }
@@ -88,6 +94,8 @@ static const kvctl_option OPTIONS[] = {
     {"ttl", 0, "DURATION", "the value expires after this time, such as 30s or 7d"},
     {"if-absent", 0, NULL, "write only if the key has no value"},
     {"if-present", 0, NULL, "write only if the key has a value"},
+    KVCTL_CONTEXT_OPTION,
+    KVCTL_WRITE_OPTIONS,
     KVCTL_ESCAPED_OPTION,
     {0},
 };
@@ -106,6 +114,7 @@ const kvctl_command kvctl_put_command = {
             "exists. --if-present creates nothing.\n",
     .examples = "kvctl put -d data hello world\n"
                 "kvctl put -d data -k photos cat <cat.jpg\n"
-                "kvctl put -d data --if-absent --ttl 30s lock mine\n",
+                "kvctl put -d data --if-absent --ttl 30s lock mine\n"
+                "old=$(kvctl get --context seen n) && kvctl put --context seen n $((old + 1))\n",
     .run = run,
 };

@@ -102,6 +102,7 @@ static const kvctl_option OPTIONS[] = {
     {"reverse", 'r', NULL, "begin with the last key"},
     {"keys-only", 0, NULL, "print no values"},
     {"count", 'c', NULL, "print only the number of keys"},
+    KVCTL_ZONE_OPTION,
     KVCTL_ESCAPED_OPTION,
     {0},
 };

@@ -10,6 +10,7 @@
  */
 #include "serve.h"
 #include "cluster.h"
+#include "request.h"
 
 #include <signal.h>
 #include <stdatomic.h>
@@ -72,7 +73,7 @@ void kvctl_block_signals(sigset_t *signals)
 static int read_numbers(const kvctl *ctl, server *s)
 {
     kv_options *o = &s->options;
-    uint64_t memory = 0, weight = 0, replicas = 0;
+    uint64_t memory = 0, weight = 0;
     int code = kvctl_size(ctl, "memory", SIZE_MAX, &memory);
 
     if (code == KVCTL_OK)
@@ -84,11 +85,10 @@ static int read_numbers(const kvctl *ctl, server *s)
     if (code == KVCTL_OK)
         code = kvctl_number(ctl, "weight", 1, UINT16_MAX, &weight);
     if (code == KVCTL_OK)
-        code = kvctl_number(ctl, "replicas", 1, KV_REPLICAS_MAX, &replicas);
+        code = kvctl_read_policy(ctl, &s->policy);
     o->memory = (size_t)memory;
     o->weight = (uint16_t)weight;
-    s->policy.n = (uint8_t)replicas;
-    o->policy = replicas ? &s->policy : NULL;
+    o->policy = s->policy.ttl_ms || kvctl_policy_needs_cluster(&s->policy) ? &s->policy : NULL;
     return code;
 }
 
@@ -252,7 +252,7 @@ static const kvctl_option OPTIONS[] = {
     {"tls-ca", 0, "FILE", "instead of a key: the authority's certificate,"},
     {"tls-cert", 0, "FILE", "the node's certificate,"},
     {"tls-key", 0, "FILE", "and its private key"},
-    {"replicas", 0, "N", "of each key in the default keyspace of a new cluster (3)"},
+    KVCTL_POLICY_OPTIONS,
     {"zone", 0, "NAME", "the rack or site of a new node"},
     {"weight", 0, "N", "a new node's share of the data (100)"},
     {"memory", 0, "SIZE", "the memory budget (64M); a value may have an eighth of it"},
@@ -277,7 +277,8 @@ const kvctl_command kvctl_serve_command = {
         "Runs a node until SIGTERM or SIGINT, or until it is removed from its cluster. It logs\n"
         "to the standard error. A new cluster serves when it has as many nodes as replicas.\n"
         "The same options are right for every later start, also after a lost disk, if each\n"
-        "node has seeds. The variables KVCTL_... have no effect.\n",
+        "node has seeds. The variables KVCTL_... have no effect. The policy is that of the\n"
+        "default keyspace of a new cluster, and cannot be changed later.\n",
     .examples =
         "kvctl serve -d n1 -l 10.0.0.1:7000 --key-file cluster.key -s 10.0.0.2:7000 --create\n"
         "kvctl serve -d n2 -l 10.0.0.2:7000 --key-file cluster.key -s 10.0.0.1:7000\n"

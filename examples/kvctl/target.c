@@ -105,6 +105,7 @@ static int open_cluster(kvctl *ctl, kv_options *options)
     options->flags = KV_CLIENT;
     options->memory = options->memory ? options->memory : TOOL_MEMORY;
     options->listen = kvctl_value(ctl, "listen");
+    options->zone = kvctl_value(ctl, "zone");
     options->timeout_ms = (uint32_t)timeout_ms;
     code = kvctl_check(kv_open(NULL, options, &ctl->store), "reach the cluster");
     return code == KVCTL_OK ? await_cluster(ctl->store) : code;

@@ -75,6 +75,11 @@ TEST(dead_node_is_replaced_by_one_at_another_address)
     lose_disk(3);
     await_dead(3);
     PRINTS("1\n", K "k explain --json a | grep -c '\"has\":\"unknown\"'");
+    PRINTS("1a", K "k put --write-quorum most a 1a && k get --read-quorum 2 a");
+    EXITS(4, "cannot get", K "k get --read-quorum all a");
+    EXITS(4, "cannot put", K "k put --write-quorum 3 a lost");
+    EXITS(4, "cannot delete", K "k delete --write-quorum all a");
+    EXITS(4, "cannot store", K "echo a,lost | k import --no-header --write-quorum all -");
     EXITS(4, "cannot repair node", K "k repair --node $A3");
     EXITS(4, "cannot get the statistics", K "k stats >stats");
     PRINTS("2\n", "grep -c ' disk_bytes ' stats");
@@ -85,6 +90,22 @@ TEST(dead_node_is_replaced_by_one_at_another_address)
     EXITS(0, "complete", K "k replace --yes $A3 $A4");
     PRINTS("3\n", HEALTHY "grep -c 'alive .* 100 ' status");
     directory_has_keys(4);
+}
+
+TEST(only_primaries_are_used_on_request)
+{
+    kvt_nodes_keygen();
+    kvt_node_start(1, "--create --replicas 1");
+    kvt_node_start(2, LATER);
+    PRINTS("", K AWAIT "await 'k status | grep -c \"$A2 .* 100 \\|^Healthy\" | grep 2'");
+    PRINTS("", K "k put a b || exit; i=0; until k explain $i | grep -q \"$A2  *primary\"; do "
+                 "i=$((i + 1)); done;"
+                 "echo $i >key");
+    lose_disk(2);
+    await_dead(2);
+    EXITS(4, "cannot put", K "k put --primaries-only $(cat key) v");
+    PRINTS("v", K "k put $(cat key) v && k get $(cat key)");
+    EXITS(4, "cannot get", K "k get --primaries-only $(cat key)");
 }
 
 TEST(plan_is_shown_first_and_needs_consent)

@@ -72,6 +72,24 @@ TEST(siblings_are_shown_dumped_and_replaced)
     PRINTS("c", "kvctl put $CLUSTER k c && kvctl get $CLUSTER k");
 }
 
+TEST(write_with_a_context_replaces_only_what_was_read)
+{
+    EXITS(1, "no value", "kvctl put -d db other x && kvctl get -d db --context seen k");
+    PRINTS("a", "kvctl put -d db --context seen k a && kvctl get -d db --context new k");
+    EXITS(6, "was written since", "kvctl put -d db --context seen k b");
+    EXITS(6, "was written since", "kvctl delete -d db --context seen k");
+    EXITS(3, "another key", "kvctl put -d db --context new other b");
+    EXITS(3, "is empty", ": >empty; kvctl delete -d db --context empty k");
+    EXITS(3, "cannot write /dev/full", "kvctl get -d db --context /dev/full k");
+    EXITS(1, "no value", "kvctl delete -d db --context new k && kvctl get -d db k");
+    kvt_shell_cluster();
+    PRINTS("ab", "kvctl put $CLUSTER k a && kvctl get $CLUSTER --zone east --context seen k &&"
+                 "kvctl put $CLUSTER --context seen k b && kvctl get $CLUSTER k");
+    EXITS(6, "left 2 values",
+          "kvctl put $CLUSTER --context seen k c && kvctl get $CLUSTER --context seen k");
+    PRINTS("bc", "kvctl put $CLUSTER --context seen k bc && kvctl get $CLUSTER k");
+}
+
 TEST(terminal_gets_a_bar_but_no_dump)
 {
     EXITS(0, "", "kvctl put -d db a b && kvctl dump -d db dump && kvctl load -d quiet dump");

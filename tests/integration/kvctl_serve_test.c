@@ -72,6 +72,17 @@ TEST(node_serves_from_a_file_and_the_command_line_wins)
            "! grep -v '^{\"time\":\".*}$' n1.log && tail -n 1 n1.log | cut -d, -f2-");
 }
 
+TEST(default_keyspace_gets_the_policy_of_the_first_node)
+{
+    kvt_nodes_keygen();
+    kvt_node_start(1, "--create --replicas 1 --strong --ttl 1h");
+    PRINTS("", K "k put --timeout 60s --if-absent a b");
+    EXITS(6, "cannot put", K "k put --if-absent a c");
+    PRINTS("1\n", K "k get --json a | grep -c expires_ms");
+    cr_assert_eq(kvt_node_stop(1, SIGTERM), 0);
+    EXITS(6, "differs from the policy", SERVE "--replicas 1 --last-write-wins");
+}
+
 TEST(sigterm_closes_the_store_in_order)
 {
     kvt_nodes_serve(1);
