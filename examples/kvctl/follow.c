@@ -71,7 +71,7 @@ int kvctl_follow(kv *db, kvctl_follower *f)
         return KVCTL_OK;
     }
     if (ring.why[0] && !f->reason_shown && kvctl_now_ms() - f->stuck_since_ms >= STUCK_MS) {
-        kvctl_note("the plan waits: %s", ring.why);
+        kvctl_note("the plan waits: %s", kvctl_own_terms(ring.why).text);
         f->reason_shown = true;
     }
     kvctl_progress("moving", ring.partitions_moved, ring.partitions, "partitions");

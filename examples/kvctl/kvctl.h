@@ -245,6 +245,14 @@ typedef struct kvctl_short_text {
 /** Returns a size for people, such as "1.5 MiB". */
 kvctl_short_text kvctl_bytes(uint64_t bytes);
 
+typedef struct kvctl_long_text {
+    char text[2048];
+} kvctl_long_text;
+
+/** Returns a detail of libkv with the options of kvctl in place of the names of kv.h (terms.c).
+ *  kvctl_check() applies it. Any thread. */
+kvctl_long_text kvctl_own_terms(const char *detail);
+
 /* --- Bytes as text (text.c) ---------------------------------------------------------------- */
 
 /** Returns whether the bytes are UTF-8 without a NUL. */

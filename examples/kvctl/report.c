@@ -156,12 +156,13 @@ int kvctl_check(int err, const char *action_format, ...)
 {
     static const char CANNOT[] = "cannot ";
     char action[MESSAGE_MAX];
-    const char *detail;
+    kvctl_long_text own;
+    const char *detail = own.text;
 
     if (err == KV_OK)
         return KVCTL_OK;
     FORMAT(action, action_format);
-    detail = *kv_error_detail() ? kv_error_detail() : kv_strerror(err);
+    own = kvctl_own_terms(*kv_error_detail() ? kv_error_detail() : kv_strerror(err));
     if (strncmp(detail, CANNOT, strlen(CANNOT)) == 0 &&
         strncmp(detail + strlen(CANNOT), action, strlen(action)) == 0)
         return kvctl_fail(exit_code(err), "%s", detail);

@@ -24,7 +24,7 @@ void kvctl_log(void *user, int level, const char *message)
     if (begins(message, "tcp-connect-failed ") || begins(message, "tcp-connection-lost "))
         level = KV_LOG_INFO;
     if (level <= (ctl->verbose ? KV_LOG_INFO : KV_LOG_WARN))
-        kvctl_note("%s", message);
+        kvctl_note("%s", kvctl_own_terms(message).text);
 }
 
 /* --- Credentials and seeds ----------------------------------------------------------------- */

@@ -22,7 +22,8 @@ static int verify(const kvctl *ctl, const kv_member *member, const kv_op *op)
     kv_verify_report report = KV_VERIFY_REPORT_INIT;
     int err = member ? kv_node_verify(ctl->store, member->node, op, &report)
                      : kv_verify(ctl->store, &report);
-    int code = err == KV_ECORRUPT ? kvctl_fail(KVCTL_DAMAGED, "damage: %s", kv_error_detail())
+    int code = err == KV_ECORRUPT ? kvctl_fail(KVCTL_DAMAGED, "damage: %s",
+                                               kvctl_own_terms(kv_error_detail()).text)
                                   : kvctl_check(err, "verify");
 
     if (err == KV_OK || err == KV_ECORRUPT)

@@ -136,6 +136,33 @@ TEST(only_a_fault_that_may_pass_says_try_again)
     PRINTS("b", "kvctl get -s 127.0.0.1:%u $CLUSTER a 2>&1", port);
 }
 
+TEST(messages_name_options_and_not_the_fields_of_the_library)
+{
+    static const char *const LINES[][2] = {
+        {"kvctl put -d db --memory 1K a b", "--memory is 1024"},
+        {"kvctl keyspaces -d db create s --strong", "--strong is only for clusters"},
+        {"echo junk >c; kvctl put -d db --context c a b", "--context has 5 bytes"},
+        {"kvctl serve -d n -l $A --key-file cluster.key --disk 1M", "--disk is 1048576"},
+        {"kvctl serve -d n -l $A --key-file cluster.key --read-quorum 4", "than --replicas"},
+        {"kvctl get $SEEDS --key-file none a", "the key file \"none\""},
+        {"kvctl put $CLUSTER --if-absent a b", "except in a strong keyspace"},
+        {"kvctl scan $CLUSTER --from a", "--from needs a --prefix"},
+        {"kvctl backup $CLUSTER monday", "(--checkpoint-dir)"},
+        {"rm db/CURRENT; kvctl get -d db a", "run kvctl salvage"},
+    };
+
+    kvt_shell_cluster();
+    PRINTS("", "kvctl put -d db a b");
+    for (size_t i = 0; i < sizeof LINES / sizeof *LINES; i++) {
+        const char *err = kvt_shell_last.err;
+
+        cr_assert_neq(kvt_shell("A=${SEEDS#* }; %s", LINES[i][0]), 0, "%s", LINES[i][0]);
+        cr_assert(strstr(err, LINES[i][1]) && !strstr(err, "kv_") && !strstr(err, "KV_"), "%s",
+                  err);
+    }
+    EXITS(3, "file \"KV_ALL\"", "kvctl get $SEEDS --key-file KV_ALL a");
+}
+
 TEST(bytes_never_reach_a_terminal_raw)
 {
 #define ESCAPED "\\x1b[2J\\x00\\xff\\xc2\\x9b\\xe2\\x80\\xae\\\\\\n\xc3\xa4"

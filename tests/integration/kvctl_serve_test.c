@@ -80,7 +80,7 @@ TEST(default_keyspace_gets_the_policy_of_the_first_node)
     EXITS(6, "cannot put", K "k put --if-absent a c");
     PRINTS("1\n", K "k get --json a | grep -c expires_ms");
     cr_assert_eq(kvt_node_stop(1, SIGTERM), 0);
-    EXITS(6, "differs from the policy", SERVE "--replicas 1 --last-write-wins");
+    EXITS(6, "leave out --replicas", SERVE "--replicas 1 --last-write-wins");
 }
 
 TEST(sigterm_closes_the_store_in_order)

@@ -1,0 +1,92 @@
+/*
+ * The details of libkv name fields and flags of kv.h. Here they become the options of kvctl.
+ *
+ * 1. Only whole names are replaced, and a name that is not listed stays. So does one at the start
+ *    of a quotation, or in a path: that is text of the user.
+ */
+#include "kvctl.h"
+
+#include <ctype.h>
+#include <string.h>
+
+/* The first entry that matches counts. */
+static const struct term {
+    const char *library, *program;
+} TERMS[] = {
+    {"kv_options.advertise", "--advertise"},
+    {"kv_options.checkpoint_dir", "--checkpoint-dir"},
+    {"kv_options.disk", "--disk"},
+    {"kv_options.listen", "--listen"},
+    {"kv_options.memory", "--memory"},
+    {"kv_options.policy", "the policy of the options"},
+    {"kv_options.seed_count", "the number of seeds"},
+    {"kv_options.seeds", "--seeds"},
+    {"kv_options.transfer_rate", "--transfer-rate"},
+    {"kv_options.write_rate", "--write-rate"},
+    {"kv_options.zone", "--zone"},
+    {"cluster_key_file", "the key file"},
+    {"kv_tls.ca_file", "--tls-ca"},
+    {"kv_tls.certificate_file", "--tls-cert"},
+    {"kv_tls.key_file", "--tls-key"},
+    {"kv_op.condition", "a condition"},
+    {"kv_op.context", "--context"},
+    {"kv_op.r", "--read-quorum"},
+    {"kv_op.w", "--write-quorum"},
+    {"kv_op.timeout_ms", "--time-limit"},
+    {"kv_policy.conflict", "--last-write-wins"},
+    {"kv_policy.mode", "--strong"},
+    {"kv_policy.n", "--replicas"},
+    {"kv_policy.r", "--read-quorum"},
+    {"kv_policy.w", "--write-quorum"},
+    {"kv_policy.ttl_ms", "--ttl in ms"},
+    {"kv_range.from", "--from"},
+    {"kv_range.prefix", "--prefix"},
+    {"kv_range.to", "--to"},
+    {"kv_ring_change.zone", "the zone"},
+    {"iterators of a placed store move", "a cluster is scanned"},
+    {"created as KV_ORDERED", "not created as a node"},
+    {"placed stores (kv_options.layout KV_PLACED, or listen)", "clusters"},
+    {"the KV_AP keyspaces of a placed store", "a cluster, except in a strong keyspace"},
+    {"open the store with KV_SALVAGE", "run kvctl salvage"},
+    {"open it with KV_SALVAGE but without KV_READ_ONLY", "run kvctl salvage"},
+    {"open it with KV_SALVAGE", "run kvctl salvage"},
+    {"kv_dump()", "kvctl dump"},
+    {"kv_load()", "kvctl load --placed"},
+    {"it is open with KV_READ_ONLY", "another program reads it"},
+    {"KV_ALL", "all"},
+    {"KV_QUORUM", "most"},
+    {"KV_RESTORED", "kvctl serve --restored"},
+    {"KV_STRONG", "--strong"},
+};
+
+static bool is_in_name(char c)
+{
+    return isalnum((unsigned char)c) || c == '_';
+}
+
+static const struct term *term_at(const char *text)
+{
+    for (const struct term *t = TERMS; t < TERMS + sizeof TERMS / sizeof *t; t++)
+        if (strncmp(text, t->library, strlen(t->library)) == 0 &&
+            !is_in_name(text[strlen(t->library)]))
+            return t;
+    return NULL;
+}
+
+kvctl_long_text kvctl_own_terms(const char *detail)
+{
+    kvctl_long_text out = {""};
+    size_t len = 0;
+
+    for (const char *at = detail; *at && len + 1 < sizeof out.text;) {
+        bool may_begin = at == detail || at[-1] == ' ' || at[-1] == '(';
+        const struct term *t = may_begin ? term_at(at) : NULL;
+
+        if (t)
+            len += (size_t)snprintf(out.text + len, sizeof out.text - len, "%s", t->program);
+        else
+            out.text[len++] = *at;
+        at += t ? strlen(t->library) : 1;
+    }
+    return out;
+}
