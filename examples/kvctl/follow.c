@@ -74,6 +74,6 @@ int kvctl_follow(kv *db, kvctl_follower *f)
         kvctl_note("the plan waits: %s", kvctl_own_terms(ring.why).text);
         f->reason_shown = true;
     }
-    kvctl_progress("moving", ring.partitions_moved, ring.partitions, "partitions");
+    kvctl_progress("moving", ring.partitions_moved, ring.partitions, "replicas");
     return KVCTL_OK;
 }

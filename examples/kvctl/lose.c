@@ -152,9 +152,9 @@ static int run_abort(kvctl *ctl)
                                    (json_int_t)r->partitions, "partitions_moved",
                                    (json_int_t)r->partitions_moved));
     else
-        printf("Abort plan " KVCTL_ID ", which has copied %" PRIu64 " of %" PRIu64
-               " partitions. All data stays with its old owners.\n",
-               r->plan, r->partitions_moved, r->partitions);
+        printf("Abort plan " KVCTL_ID ", which is %" PRIu64
+               "%% done. All data stays with its old owners.\n",
+               r->plan, r->partitions ? 100 * r->partitions_moved / r->partitions : 0);
     code = kvctl_confirm(ctl, &go);
     return go ? kvctl_check(kv_ring_abort(db, r->plan, NULL), "abort the plan") : code;
 }

@@ -80,12 +80,14 @@ static void print_text(const draft *d)
     if (p->move_count == 0)
         puts("No data moves.");
     else
-        printf("This moves %" PRIu64 " partitions with about %s, in about %" PRIu64 " s:\n",
-               p->partitions, kvctl_bytes(p->bytes).text, p->seconds);
+        printf("This moves about %s, in about %" PRIu64 " s:\n", kvctl_bytes(p->bytes).text,
+               p->seconds);
     for (size_t i = 0; i < p->move_count && i < MOVES_SHOWN; i++) {
         const kv_ring_move *move = &p->moves[i];
 
-        printf("  %6" PRIu64 "  %10s  ", move->partitions, kvctl_bytes(move->bytes).text);
+        /* The plan counts a partition once in each keyspace, unlike kvctl status. */
+        printf("  %5.1f%%  %10s  ", 100.0 * (double)move->partitions / (double)p->partitions,
+               kvctl_bytes(move->bytes).text);
         if (move->from)
             kvctl_print_member(&d->members, move->from);
         else

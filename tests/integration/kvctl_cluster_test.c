@@ -112,7 +112,7 @@ TEST(plan_is_shown_first_and_needs_consent)
 {
     kvt_nodes_serve(4);
     put_keys();
-    PRINTS("", K "k status | grep ^Ring: >before");
+    PRINTS("", K "k keyspaces create second && k status --wait 60s | grep ^Ring: >before");
     EXITS(3, "no member has", K "k remove --yes $A5");
     EXITS(2, "not a number", K "k weight --yes $A4 65536");
     EXITS(2, "the same member", K "k replace --yes $A4 $A4");
@@ -120,6 +120,8 @@ TEST(plan_is_shown_first_and_needs_consent)
     EXITS(0, "like this already", K "k weight --yes $A4 100");
     EXITS(1, "--yes carries out", K "echo y | k remove $A4");
     cr_assert(strstr(kvt_shell_last.out, "Remove ") && strstr(kvt_shell_last.out, " -> "));
+    PRINTS("100\n", K "k remove --dry-run $A4 |"
+                      " awk '/ -> / { sum += $1 } END { printf \"%%.0f\\n\", sum }'");
     PRINTS("1\n", K "k weight --yes --dry-run --json $A4 200 | grep -c '\"moves\":\\[{\"from\"'");
     PRINTS("", K "k status | grep ^Ring: | cmp - before");
 
