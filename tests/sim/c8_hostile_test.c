@@ -29,22 +29,6 @@ typedef struct world {
     c8_liar liar;
 } world;
 
-static uint64_t digest_of_engine(kvi_lsm *lsm)
-{
-    kvi_lsm_bounds all = {{NULL, 0}, {NULL, 0}};
-    kvi_lsm_entry e;
-    kvi_lsm_iter *it;
-    uint64_t digest = 1;
-
-    cr_assert_eq(kvi_lsm_iter_open(lsm, &all, KVI_LSM_SEQ_LATEST, &it), KV_OK);
-    while (kvi_lsm_iter_next(it, &e) == KV_OK) {
-        digest = kvi_hash64(e.key.data, e.key.len, digest);
-        digest = kvi_hash64(e.value.data, e.value.len, digest);
-    }
-    kvi_lsm_iter_close(it);
-    return digest;
-}
-
 static uint64_t digest_of(const world *w)
 {
     uint64_t digest = 0;
@@ -52,7 +36,7 @@ static uint64_t digest_of(const world *w)
     for (unsigned i = 0; i < w->plan.machines; i++) {
         const kvi_api_store *s = w->cluster.machines[i].db->store;
 
-        digest = kvi_mix64(digest ^ kvi_node_digest(s->node)) + digest_of_engine(s->lsm);
+        digest = kvi_mix64(digest ^ kvi_node_digest(s->node)) + c8_digest_of_engine(s->lsm);
     }
     return digest;
 }

@@ -3,10 +3,12 @@
  */
 #include "sim/c8_lies.h"
 
+#include <criterion/criterion.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "base/check.h"
+#include "base/hash.h"
 #include "sim/sim_cluster.h"
 #include "wire/envelope.h"
 
@@ -189,4 +191,20 @@ void c8_liar_deinit(c8_liar *l)
     kvi_buf_deinit(&l->out);
     for (unsigned i = 0; i < C8_HEARD_MAX; i++)
         kvi_buf_deinit(&l->heard[i].bytes);
+}
+
+uint64_t c8_digest_of_engine(kvi_lsm *lsm)
+{
+    kvi_lsm_bounds all = {{NULL, 0}, {NULL, 0}};
+    kvi_lsm_entry e;
+    kvi_lsm_iter *it;
+    uint64_t digest = 1;
+
+    cr_assert_eq(kvi_lsm_iter_open(lsm, &all, KVI_LSM_SEQ_LATEST, &it), KV_OK);
+    while (kvi_lsm_iter_next(it, &e) == KV_OK) {
+        digest = kvi_hash64(e.key.data, e.key.len, digest);
+        digest = kvi_hash64(e.value.data, e.value.len, digest);
+    }
+    kvi_lsm_iter_close(it);
+    return digest;
 }

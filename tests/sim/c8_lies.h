@@ -46,4 +46,7 @@ void c8_liar_tap(void *liar, unsigned from, unsigned to, kvi_slice message);
 /** Sends one message to a random machine. */
 void c8_liar_tell(c8_liar *l);
 
+/** Returns a digest of every key and value of an engine. */
+uint64_t c8_digest_of_engine(kvi_lsm *lsm);
+
 #endif
