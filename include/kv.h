@@ -95,7 +95,7 @@ enum {
     KV_ENOENT = -9,     /* a path, store or keyspace that must exist does not exist */
     KV_EEXIST = -10,    /* the store or directory exists: see KV_MUST_CREATE, kv_checkpoint() */
     KV_ENOTDIR = -11,   /* the path, or a part of it, is not a directory */
-    KV_EACCES = -12,    /* the operating system denies permission */
+    KV_EACCES = -12,    /* the operating system, or this client's role (KV_ROLE_…), denies it */
     KV_EINUSE = -13,    /* another process has opened the directory, or uses the address */
     KV_EOPEN = -14,     /* this process has already opened the directory */
     KV_EMFILE = -15,    /* no file descriptor is left */
@@ -1403,14 +1403,25 @@ KV_API int kv_leave(kv *db, const kv_op *op);
 
 typedef struct kv_inbox kv_inbox; /* receives a store's messages from its transport */
 
+/** What the holder of a key or certificate may do. Each role may do all that the later ones may.
+ *  Only a client (KV_CLIENT) can have another role than the first. A call that its role does not
+ *  allow is KV_EACCES. See kv_security(7). */
+enum {
+    KV_ROLE_NODE = 0,   /* be a member */
+    KV_ROLE_ADMIN = 1,  /* drop keyspaces, change the ring, start tasks on nodes */
+    KV_ROLE_WRITER = 2, /* put, delete, create keyspaces */
+    KV_ROLE_READER = 3  /* get, iterate, read statistics and the state of the cluster */
+};
+
 /** The sender of a message. */
 typedef struct kv_peer {
     uint32_t size;       /* set by KV_PEER_INIT */
     uint32_t flags;      /* 0 */
     const char *address; /* to reply to, in the form that send takes; NULL: unknown */
     kv_slice
-        identity; /* authenticated by the transport; empty: not authenticated, and accepted only by
+        identity;  /* authenticated by the transport; empty: not authenticated, and accepted only by
                           stores that were opened with KV_TRUSTED_NETWORK */
+    uint64_t role; /* KV_ROLE_… of its credential; the store refuses messages that exceed it */
 } kv_peer;
 
 /** What a store offers to its transport. Valid until stop has returned. */
@@ -1447,7 +1458,7 @@ enum {
  * the thread that runs the node (KV_THREADED: the library's; KV_STEPPED: the host's), one at a
  * time. The exception is wake, which any thread may call while another method runs. All methods
  * except start are called only between start and stop. A method must not call the store, except by
- * kv_deliver(), kv_unreachable(), kv_connect_failed() and kv_fail().
+ * kv_deliver(), kv_unreachable(), kv_connect_failed(), kv_report_credential() and kv_fail().
  *
  * kv_transport_check() (kv_sim.h) tests any transport against these rules. transport/loop.c and
  * examples/custom_transport.c are examples.
@@ -1541,6 +1552,14 @@ KV_API int kv_unreachable(kv_inbox *inbox, const char *address);
  *  does, and KV_EINVAL for another err or if why is NULL. Called like kv_deliver(), or from send or
  *  flush. */
 KV_API int kv_connect_failed(kv_inbox *inbox, const char *address, int err, const char *why);
+
+/** For transports: reports this side's own credential, from start, and again when it is renewed.
+ *  role: the KV_ROLE_… that peers give it; only a call from start sets it. The store then refuses
+ *  calls at once that the nodes would refuse, and reads in the ways that they allow. ends: when the
+ *  credential ends, in seconds since 1970, or 0. kv_member.certificate_ends shows it. The call is
+ *  optional for KV_ROLE_NODE. KV_EINVAL: inbox is NULL, or the role is unknown. Called from
+ *  start, or like kv_deliver(). */
+KV_API int kv_report_credential(kv_inbox *inbox, int role, uint64_t ends);
 
 /** For transports: makes children that the host forks from now on close the descriptor fd, as
  *  FD_CLOEXEC does for executed programs. A child that inherits a socket would keep the address
@@ -1928,6 +1947,9 @@ typedef struct kv_statistics {
     /* Writes of this node's clients that another coordinator finished because the first one did not
        respond. If there are many, that node is slow or the connection to it is broken. */
     uint64_t forwards_moved;
+    /* Messages that the role of their sender does not allow (KV_ROLE_…). libkv sends none, unless
+       it is of an older version, or its transport does not call kv_report_credential(). */
+    uint64_t received_denied;
 } kv_statistics;
 
 /** Fills stats. Does not delay readers or writers, and does not wait for the node's thread. */
@@ -2068,7 +2090,7 @@ KV_API int kv_cluster_health(kv *db, const kv_op *op, kv_health *health, kv_memb
 #define KV_RING_MOVE_INIT {sizeof(kv_ring_move), 0, 0, 0, 0, 0}
 #define KV_PLAN_INIT      {sizeof(kv_plan), 0, NULL, 0, NULL, 0, 0, 0, 0, 0, 0}
 #define KV_RING_STATUS_INIT {sizeof(kv_ring_status), 0, 0, 0, 0, 0, 0, 0, 0, {0}, 0, 0, {0}, 0, 0}
-#define KV_PEER_INIT      {sizeof(kv_peer), 0, NULL, {NULL, 0}}
+#define KV_PEER_INIT      {sizeof(kv_peer), 0, NULL, {NULL, 0}, 0}
 #define KV_TRANSPORT_INIT                     \
     {sizeof(kv_transport), 0, 0, NULL, NULL,  \
      NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL}
@@ -2110,7 +2132,7 @@ KV_API int kv_cluster_health(kv *db, const kv_op *op, kv_health *health, kv_memb
      0, 0, 0, 0, 0, 0, 0,        /* suspicions */        \
      {0, 0, 0, 0, 0, 0, 0, 0, 0, 0, /* tcp */            \
       0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0}, \
-     0, 0, 0                     /* clock_ahead_ms */    \
+     0, 0, 0, 0                  /* clock_ahead_ms */    \
     }
 /* clang-format on */
 

@@ -178,6 +178,10 @@ KV_API void kv_sim_heal(kv_sim *sim);
  *  address (KV_EINUSE). */
 KV_API int kv_sim_move(kv_sim *sim, unsigned machine, const char *address);
 
+/** Gives a machine a credential of this role (KV_ROLE_…), from its next kv_sim_open() on. Each
+ *  machine begins with KV_ROLE_NODE. KV_EOPEN: it has an open store. */
+KV_API int kv_sim_set_role(kv_sim *sim, unsigned machine, int role);
+
 /** Values of `to` in kv_sim_lead(). */
 #define KV_SIM_NOWHERE  UINT32_C(0xffffffff) /* no machine */
 #define KV_SIM_LISTENER UINT32_C(0xfffffffe) /* the machine that listens there: the default */

@@ -165,9 +165,10 @@ static const row ROWS[] = {
     GAUGE(clock_ahead_ms, "ms", "How far the clock is ahead of the others"),
     GAUGE(clock_behind_ms, "ms", "How far the clock is behind the others"),
     COUNTER(forwards_moved, "", "Writes that a second coordinator finished"),
+    COUNTER(received_denied, "", "Messages that the role of their sender does not allow"),
 };
 
-_Static_assert(AT(forwards_moved) + sizeof(uint64_t) == sizeof(kv_statistics),
+_Static_assert(AT(received_denied) + sizeof(uint64_t) == sizeof(kv_statistics),
                "a new field of kv_statistics needs a row, and its name here");
 
 /** Fills *stat, except its value and latency, and sets *offset to the position of the figure in

@@ -27,14 +27,16 @@ static bool all_know_sessions(kvi_local *local)
 
 /** Opens a session or renews it. next: the number of the client's next write. Returns false if
  *  there is no memory for it. */
-static bool renew(kvi_local *local, const kvi_wire_header *h, const char *address, uint64_t next)
+static bool renew(kvi_local *local, const kvi_wire_header *h, const char *address, uint8_t role,
+                  uint64_t next)
 {
     kvi_peer *peer;
 
     if (kvi_peers_add_client(local->peers, h->from_node, &peer))
         return false;
-    if (peer->first_write == 0 || peer->session_id != h->from_session_id)
+    if (peer->first_write == 0 || peer->session_id != h->from_session_id || peer->role != role)
         peer->first_write = next;
+    kvi_peer_set_role(peer, role);
     if (address != peer->address)
         kvi_peer_set_address(peer, address);
     kvi_peer_set_session(local->peers, peer, h->from_session_id);
@@ -44,7 +46,7 @@ static bool renew(kvi_local *local, const kvi_wire_header *h, const char *addres
 
 /** Does the same if the first message is a SESSION. */
 static bool renew_by_message(kvi_local *local, const kvi_wire_header *h, const char *address,
-                             kvi_wire_reader *messages)
+                             uint8_t role, kvi_wire_reader *messages)
 {
     char said[KVI_PEERS_ADDRESS_MAX + 1];
     kvi_wire_message first;
@@ -57,7 +59,7 @@ static bool renew_by_message(kvi_local *local, const kvi_wire_header *h, const c
         return false;
     memcpy(said, text.data, text.len);
     said[text.len] = '\0';
-    return renew(local, h, address[0] != '\0' ? address : said, first.u.session.next);
+    return renew(local, h, address[0] != '\0' ? address : said, role, first.u.session.next);
 }
 
 static bool may_have_session(const kvi_local *local, const kvi_wire_header *h)
@@ -67,25 +69,25 @@ static bool may_have_session(const kvi_local *local, const kvi_wire_header *h)
 }
 
 bool kvi_client_session_introduce(kvi_local *local, const kvi_wire_header *h, const char *address,
-                                  kvi_wire_reader messages)
+                                  uint8_t role, kvi_wire_reader messages)
 {
     return may_have_session(local, h) && all_know_sessions(local) &&
-           renew_by_message(local, h, address, &messages);
+           renew_by_message(local, h, address, role, &messages);
 }
 
 bool kvi_client_session_admit(kvi_local *local, const kvi_wire_header *h, const char *address,
-                              kvi_wire_reader messages)
+                              uint8_t role, kvi_wire_reader messages)
 {
     kvi_peer *peer;
 
     if (!may_have_session(local, h) ||
         memcmp(h->uuid, kvi_ring_uuid(local->cluster->ring), sizeof h->uuid) != 0)
         return false;
-    if (renew_by_message(local, h, address, &messages))
+    if (renew_by_message(local, h, address, role, &messages))
         return true;
     peer = kvi_peers_find(local->peers, h->from_node);
-    return peer && peer->client && peer->session_id == h->from_session_id &&
-           renew(local, h, peer->address, peer->first_write);
+    return peer && peer->client && peer->session_id == h->from_session_id && peer->role == role &&
+           renew(local, h, peer->address, role, peer->first_write);
 }
 
 /* --- messages of clients ---------------------------------------------------------------------- */

@@ -35,6 +35,8 @@
  *    name that the node's transport gives. So only the receiver of a request may answer it. Such a
  *    client never asks to join. It keeps in touch with all its seeds, because one may be a port
  *    forward, and the only way to its node.
+ * 10. A client whose credential is not that of a node never asks to join either (node/roles.h). A
+ *    session belongs to one role: an envelope of another role begins a new one.
  *
  * This header has the side of the node, client.h that of the client. All functions run on the owner
  * thread.
@@ -56,13 +58,13 @@
 /** Takes an envelope of a node that belongs to no cluster yet. If it begins with a SESSION, it is
  *  from a client: opens a session, and returns true. The caller then sends the ring document to the
  *  client's address. A client that knows the document has thus proved that it receives messages
- *  there. address: from the transport; "": unknown. */
+ *  there. address and role: from the transport; "": unknown. */
 bool kvi_client_session_introduce(kvi_local *local, const kvi_wire_header *h, const char *address,
-                                  kvi_wire_reader messages);
+                                  uint8_t role, kvi_wire_reader messages);
 /** Returns true if an envelope that is not from a member is from a client: it begins with a
  *  SESSION, or belongs to an open session. Opens or renews the session. */
 bool kvi_client_session_admit(kvi_local *local, const kvi_wire_header *h, const char *address,
-                              kvi_wire_reader messages);
+                              uint8_t role, kvi_wire_reader messages);
 /** Returns true if a client whose ring document has this epoch may send such a message now. */
 bool kvi_client_session_may_send(const kvi_local *local, enum kvi_wire_kind kind, uint64_t epoch);
 /** Answers a SESSION that asks which members are alive. */

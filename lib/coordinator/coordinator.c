@@ -6,7 +6,9 @@
 
 #include "base/error.h"
 #include "coordinator/impl.h"
+#include "coordinator/proxy.h"
 #include "jobs/admission.h"
+#include "port/role.h"
 #include "replica/ballot_floor.h"
 #include "replica/cut_off.h"
 
@@ -54,6 +56,7 @@ int kvi_coordinator_new(const kvi_coordinator_config *config, kvi_coordinator **
     kvi_list_init(&c->forwarded.waiting);
     kvi_map_init(&c->turns, c->jobs.mem);
     kvi_map_init(&c->contended, c->jobs.mem);
+    kvi_map_init(&c->proxied, c->jobs.mem);
     kvi_hlc_init(&c->hlc, config->hlc_bound);
     config->replica->proposer = (kvi_replica_proposer){voted, begin_refresh, c};
     *out = c;
@@ -66,6 +69,8 @@ void kvi_coordinator_free(kvi_coordinator *c)
     KVI_ASSERT(kvi_map_count(&c->turns) == 0 && kvi_map_count(&c->contended) == 0);
     kvi_map_deinit(&c->turns);
     kvi_map_deinit(&c->contended);
+    KVI_ASSERT(kvi_map_count(&c->proxied) == 0);
+    kvi_map_deinit(&c->proxied);
     kvi_strong_proposer_deinit(&c->proposer);
     kvi_full_disks_deinit(&c->full_disks);
     kvi_dedup_free(c->dedup);
@@ -109,6 +114,12 @@ static int begin(kvi_coordinator *c, kvi_request *request)
     KVI_ASSERT(request->timeout_ns > 0);
     if (c->jobs.closing)
         return kvi_error_set(KV_ECANCELED, "the store is being closed");
+    if (KVI_UNLIKELY(c->jobs.cluster->role == KV_ROLE_READER)) {
+        if (request->call != KVI_REQUEST_GET && request->call != KVI_REQUEST_SCAN)
+            return kvi_role_check(c->jobs.cluster, KV_ROLE_WRITER, "write");
+        if (request->needs_proxy)
+            return kvi_proxy_begin(c, request);
+    }
     /* The ring document says whether the keyspace is strong. */
     if (one_key && !request->alone &&
         (!c->jobs.cluster->ring || kvi_cluster_is_strong(c->jobs.cluster, request->space)))
@@ -154,6 +165,7 @@ static void restart(kvi_jobs *jobs, kvi_request *request)
 void kvi_coordinator_begin(kvi_coordinator *c, kvi_request *request)
 {
     request->place.lane = NULL;
+    request->needs_proxy = false;
     start(c, request, c->jobs.cluster->directory == KVI_DIRECTORY_CHECKING && !c->jobs.closing);
 }
 
@@ -229,6 +241,10 @@ void kvi_coordinator_receive(kvi_coordinator *c, uint64_t from, uint64_t from_se
         kvi_full_disks_receive(&c->full_disks, from, &m->u.disk);
         if (!m->u.disk.answer) /* an answer may be for a read */
             return;
+    }
+    if (m->kind == KVI_WIRE_PROXY_GET) {
+        kvi_proxy_serve(c, from, &m->u.proxy_get);
+        return;
     }
     if (m->kind == KVI_WIRE_KEEP) {
         receive_keep(c, from, from_session_id, &m->u.keep);

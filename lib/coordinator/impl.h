@@ -5,6 +5,7 @@
  *   origin.c     a client's write, at the node of the client: finds a coordinator
  *   write.c      a write at its coordinator: creates the version, then replicates it
  *   read.c       a read of one key: for a get, or for a delete without a context
+ *   proxy.c      a get that a replica does for a client that may only read
  *   iteration.c  a page of an iterator
  *   scan.c       a page of the keys that this node has lost, from all other replicas
  *   explain.c    reports what each node that may have a key stores of it
@@ -47,6 +48,7 @@ struct kvi_coordinator {
     kvi_map turns;     /* the queues of keys (write_queue.c) */
     uint64_t entered;  /* number of writes that have entered them */
     kvi_map contended; /* counts by key the writes that make others indirect (origin_direct.c) */
+    kvi_map proxied;   /* the gets that this node does for readers (proxy.h) */
 };
 
 static inline kvi_coordinator *kvi_coordinator_of(const kvi_job *job)

@@ -1,6 +1,7 @@
 /*
  * Read repair: after the answer of a read, sends the merged object to replicas that had another
- * version; see read.h. It is not guaranteed to succeed; anti-entropy repairs the rest.
+ * version; see read.h. It is not guaranteed to succeed; anti-entropy repairs the rest. A client
+ * that may only read repairs nothing, because a replica cannot tell its repair from a write.
  */
 #include "base/error.h"
 #include "coordinator/read.h"
@@ -123,8 +124,9 @@ bool kvi_reader_repair_begin(kvi_reader *r, const kvi_object *merged)
     kvi_coordinator *c = kvi_coordinator_of(&r->job);
     kvi_wire_object object;
 
-    if (kvi_object_empty(merged) || c->jobs.closing || c->repairs >= KVI_READER_REPAIRS_MAX ||
-        !kvi_reader_differs(r) || kvi_object_encode(merged, &r->merged) || !mark_stale(r))
+    if (kvi_object_empty(merged) || c->jobs.closing || c->jobs.cluster->role == KV_ROLE_READER ||
+        c->repairs >= KVI_READER_REPAIRS_MAX || !kvi_reader_differs(r) ||
+        kvi_object_encode(merged, &r->merged) || !mark_stale(r))
         return false;
     object.space = r->space;
     object.key = kvi_buf_slice(&r->key);

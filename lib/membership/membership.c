@@ -232,11 +232,15 @@ int kvi_membership_open(kvi_membership *m, const kvi_membership_config *config)
     if (err)
         return err;
     err = read_ring(m, config->lsm, &ring);
-    if (m->local->only_connects && (err ? m->identity->copy.ring != NULL : !m->client->pending)) {
+    if (!kvi_local_may_join(m->local) &&
+        (err ? m->identity->copy.ring != NULL : !m->client->pending)) {
         if (!err)
             kvi_ring_free(ring);
-        return kvi_error_set(KV_EINVAL, "the store is that of a member, not of a client: set "
-                                        "kv_options.listen, or give the client its own directory");
+        return kvi_error_set(KV_EINVAL,
+                             "the store is that of a member, not of a client: %s, or give the "
+                             "client its own directory",
+                             m->local->only_connects ? "set kv_options.listen"
+                                                     : "use the credential of a node");
     }
     if (!err)
         return open_member(m, config, ring);

@@ -8,6 +8,7 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "membership/impl.h"
+#include "port/role.h"
 
 static void end(kvi_plan_request *ask, int err)
 {
@@ -180,6 +181,11 @@ void kvi_plans_request(kvi_membership *m, kvi_plan_request *ask)
     ask->tries = 0;
     ask->granted = ask->awaits_record = false;
     ask->detail[0] = '\0';
+    if (ask->what == KVI_PLAN_REQUEST_CHANGE &&
+        kvi_role_check(m->cluster, KV_ROLE_ADMIN, "change the ring")) {
+        end(ask, KV_EACCES);
+        return;
+    }
     if (ask->what == KVI_PLAN_REQUEST_LEAVE && m->cluster->outside && !m->local->gone)
         kvi_client_leave(m->client);
     if (ask->what == KVI_PLAN_REQUEST_PROGRESS)

@@ -9,6 +9,7 @@
 #include "base/error.h"
 #include "membership/impl.h"
 #include "peers/features.h"
+#include "port/role.h"
 
 static void ask_end(kvi_space_request *ask, int err)
 {
@@ -117,7 +118,9 @@ void kvi_spaces_request(kvi_membership *m, kvi_space_request *ask)
     ask->resend_at = now;
     ask->tries = ask->id = 0;
     ask->detail[0] = '\0';
-    if (!end_if_fulfilled(m, ask) && m->ring)
+    if (ask->drop && kvi_role_check(m->cluster, KV_ROLE_ADMIN, "drop a keyspace"))
+        ask_end(ask, KV_EACCES);
+    else if (!end_if_fulfilled(m, ask) && m->ring)
         ask_send(m, ask);
 }
 

@@ -6,6 +6,7 @@
 #include "base/error.h"
 #include "coordinator/await_ring.h"
 #include "node/impl.h"
+#include "node/roles.h"
 #include "peers/address_check.h"
 #include "peers/features.h"
 #include "port/background.h"
@@ -82,8 +83,12 @@ void kvi_node_on_survey(kvi_node *n, const kvi_sender *from, const kvi_wire_mess
 
 void kvi_node_on_register(kvi_node *n, const kvi_sender *from, const kvi_wire_message *m)
 {
+    kvi_wire_register reg = m->u.reg;
+
+    if (from->role == KV_ROLE_READER) /* a higher floor makes this node refuse proposals */
+        reg.floor = 0;
     if (replicates(n))
-        kvi_vote_receive(&n->replication->replica, from->node, &m->u.reg);
+        kvi_vote_receive(&n->replication->replica, from->node, &reg);
 }
 
 /** Takes the answer to a request that both the coordinator and the replica's modules send. The id
@@ -209,8 +214,10 @@ static void log_refused_change(kvi_node *n, uint64_t from)
 
 void kvi_node_on_change(kvi_node *n, const kvi_sender *from, const kvi_wire_message *m)
 {
-    if (kvi_local_is_voter(&n->local) &&
-        kvi_changes_queue_change(&n->decisions, from->node, &m->u.change))
+    if (from->role == KV_ROLE_READER && m->u.change.what == KVI_WIRE_CHANGE_ADD_SPACE)
+        kvi_roles_look_up_space(n, from->node, &m->u.change);
+    else if (kvi_local_is_voter(&n->local) &&
+             kvi_changes_queue_change(&n->decisions, from->node, &m->u.change))
         log_refused_change(n, from->node);
 }
 

@@ -34,7 +34,7 @@ typedef struct kvi_number_write {
     bool busy;
 } kvi_number_write;
 
-#define KVI_NODE_REFUSAL_KINDS 16u /* kinds of refusals that are logged: stats.c */
+#define KVI_NODE_REFUSAL_KINDS 17u /* kinds of refusals that are logged: stats.c */
 
 typedef struct kvi_node_refusal {
     uint64_t logged, next_ns; /* refusals that are logged already; when to log further ones */

@@ -1,7 +1,8 @@
 /*
  * The public functions that a transport calls: kv_deliver(), kv_unreachable(),
- * kv_connect_failed() and kv_close_on_fork(). The transport may be the host application's own, so
- * the arguments are checked like those of any public function. They run on the transport's thread.
+ * kv_connect_failed(), kv_report_credential() and kv_close_on_fork(). The transport may be the host
+ * application's own, so the arguments are checked like those of any public function. They run on
+ * the transport's thread.
  */
 #include <string.h>
 
@@ -28,6 +29,9 @@ int kv_deliver(kv_inbox *inbox, const kv_peer *from, const void *message, size_t
     if (!from->identity.data && from->identity.len > 0)
         return kvi_error_set(KV_EINVAL, "kv_peer.identity is NULL, but its length is %zu",
                              from->identity.len);
+    if (from->role > KV_ROLE_READER)
+        return kvi_error_set(KV_EINVAL, "kv_peer.role is %llu, which is not defined",
+                             (unsigned long long)from->role);
     if (len == 0)
         return kvi_error_set(KV_EINVAL, "the message is empty");
     return inbox->deliver(inbox, from, message, len);
@@ -66,6 +70,17 @@ int kv_connect_failed(kv_inbox *inbox, const char *address, int err, const char 
                              err);
     if (inbox->connect_failed)
         inbox->connect_failed(inbox, address, err, why);
+    return KV_OK;
+}
+
+int kv_report_credential(kv_inbox *inbox, int role, uint64_t ends)
+{
+    if (!inbox)
+        return kvi_error_set(KV_EINVAL, "inbox is NULL");
+    if (role < KV_ROLE_NODE || role > KV_ROLE_READER)
+        return kvi_error_set(KV_EINVAL, "role is %d, which is not defined", role);
+    if (inbox->credential)
+        inbox->credential(inbox, (unsigned)role, ends);
     return KV_OK;
 }
 

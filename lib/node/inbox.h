@@ -20,6 +20,8 @@ struct kv_inbox {
     void (*unreachable)(struct kv_inbox *inbox, const char *address);
     /** See kv_connect_failed(). The arguments are valid. May be NULL. */
     void (*connect_failed)(struct kv_inbox *inbox, const char *address, int err, const char *why);
+    /** See kv_report_credential(). The role is valid. May be NULL. */
+    void (*credential)(struct kv_inbox *inbox, unsigned role, uint64_t ends);
 };
 
 #endif

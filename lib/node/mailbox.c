@@ -29,6 +29,7 @@ static kvi_mail *mail_new(const kvi_mem *mem, const kv_peer *from, const void *m
     memcpy(mail->address, address, address_len + 1);
     mail->bytes = kvi_slice_of(bytes, len);
     mail->proved = from->identity.len > 0;
+    mail->role = (uint8_t)from->role;
     mail->failure = KV_OK;
     kvi_list_init(&mail->link);
     return mail;
@@ -161,10 +162,18 @@ static void connect_failed(kv_inbox *inbox, const char *address, int err, const 
     kvi_os_mutex_unlock(&m->lock);
 }
 
+static void credential(kv_inbox *inbox, unsigned role, uint64_t ends)
+{
+    kvi_mailbox *m = KVI_CONTAINER_OF(inbox, kvi_mailbox, base);
+
+    m->own_role = role;
+    m->certificate_ends = ends;
+}
+
 void kvi_mailbox_init(kvi_mailbox *m, const kvi_mem *mem, size_t message_max, size_t bytes_max,
                       bool trusted, void (*wake)(void *), void *user)
 {
-    *m = (kvi_mailbox){.base = {deliver, unreachable, connect_failed},
+    *m = (kvi_mailbox){.base = {deliver, unreachable, connect_failed, credential},
                        .mem = mem,
                        .message_max = message_max,
                        .bytes_max = bytes_max,

@@ -8,8 +8,8 @@
  *    dropped, because KV_EBUSY without a resume would silence the peer forever.
  * 2. Addresses that were reported by kv_unreachable() also wait here. Those above their limit are
  *    dropped, because missing heartbeats show the same a little later.
- * 3. A message is kept with the address that the transport named, and with whether the transport
- *    has authenticated the peer.
+ * 3. A message is kept with the address and the role that the transport named, and with whether the
+ *    transport has authenticated the peer.
  * 4. A report of kv_connect_failed() waits among the messages. It is dropped if the mailbox is
  *    full, because the next attempt to connect repeats it.
  */
@@ -32,6 +32,7 @@
 typedef struct kvi_mail {
     kvi_list link;
     bool proved;   /* the transport has authenticated the peer */
+    uint8_t role;  /* kv_peer.role */
     int failure;   /* not 0: the err of kv_connect_failed(); bytes is its text, with a NUL */
     char *address; /* "": unknown */
     kvi_slice bytes;
@@ -59,6 +60,9 @@ typedef struct kvi_mailbox {
     _Atomic uint64_t unbelieved; /* the peer was not authenticated */
     _Atomic uint64_t busy;       /* refused with KV_EBUSY, and delivered again later */
     _Atomic uint64_t forgotten;  /* lost, because the peer could not be remembered */
+    /* Of the last kv_report_credential(). */
+    atomic_uint own_role;
+    _Atomic uint64_t certificate_ends;
 } kvi_mailbox;
 
 void kvi_mailbox_init(kvi_mailbox *m, const kvi_mem *mem, size_t message_max, size_t bytes_max,

@@ -11,6 +11,7 @@
 #include "base/hash.h"
 #include "lsm/disk_space.h"
 #include "node/impl.h"
+#include "node/roles.h"
 #include "os/cancel.h"
 #include "peers/features.h"
 
@@ -159,7 +160,7 @@ static int start_transport(kvi_node *n, const kvi_node_config *config)
                              config->listen ? config->listen : "", kvi_error_name(err));
     atomic_store(&n->started, true);
     n->peers.transport = &n->transport;
-    return KV_OK;
+    return kvi_roles_take_own(n, config->weight == 0);
 }
 
 static void raise_ballot_bound(void *user, uint32_t bound)
@@ -170,6 +171,11 @@ static void raise_ballot_bound(void *user, uint32_t bound)
 static void raise_stamp_bound(void *user)
 {
     kvi_coordinator_raise_stamp_bound(((kvi_node *)user)->coordinator);
+}
+
+static uint64_t certificate_ends(void *user)
+{
+    return ((kvi_node *)user)->mailbox.certificate_ends;
 }
 
 static bool disk_is_low(void *user)
@@ -231,6 +237,7 @@ static void init_cluster(kvi_node *n, const kvi_node_config *config)
     n->cluster.lends_reserve = lends_reserve;
     n->cluster.save_watermarks = save_watermarks;
     n->cluster.want_serving = kvi_node_want_serving;
+    n->cluster.certificate_ends = certificate_ends;
     kvi_rng_init(&n->cluster.rng, kvi_mix64(seed));
     kvi_node_update_time(n);
 }

@@ -1,9 +1,9 @@
 /*
  * Handles messages that are too long to be sent, or longer than their receiver accepts
  * (peers/peers.h). They are logged once per session of the receiver, and again if a shorter one is
- * refused. An APPLY, READ, SCAN or SURVEY that waits for the message ends at once. Otherwise the
- * message would be sent again until the request times out. Forwarded and offered writes have
- * timeouts of their own.
+ * refused. An APPLY, READ, SCAN, SURVEY or PROXY_GET that waits for the message ends at once.
+ * Otherwise the message would be sent again until the request times out. Forwarded and offered
+ * writes have timeouts of their own.
  *
  * Runs on the owner thread.
  */
@@ -38,6 +38,8 @@ static void answer(kvi_node *n, const kvi_peers_oversized *u)
         m.u.read_answer.err = KV_ETOOBIG;
     } else if (m.kind == KVI_WIRE_SURVEY_ANSWER) {
         m.u.survey_answer = (kvi_wire_survey_answer){.id = u->label.id, .err = KV_ETOOBIG};
+    } else if (m.kind == KVI_WIRE_PROXY_ANSWER) {
+        m.u.proxy_answer = (kvi_wire_forward_answer){.seq = u->label.id, .err = KV_ETOOBIG};
     } else {
         m.u.scan_answer.id = u->label.id;
         m.u.scan_answer.err = KV_ETOOBIG;
@@ -59,7 +61,7 @@ void kvi_node_report_oversized(kvi_node *n)
         if (u.label.kind == KVI_WIRE_APPLY)
             refuse_apply(n, &u);
         else if (u.label.kind == KVI_WIRE_READ_ANSWER || u.label.kind == KVI_WIRE_SCAN_ANSWER ||
-                 u.label.kind == KVI_WIRE_SURVEY_ANSWER)
+                 u.label.kind == KVI_WIRE_SURVEY_ANSWER || u.label.kind == KVI_WIRE_PROXY_ANSWER)
             answer(n, &u);
     }
 }

@@ -7,7 +7,8 @@
  *
  * 1. It is complete and has libkv's format. If this node is on probation, it is from another copy
  *    (identity/probation.h).
- * 2. It is not from this node itself.
+ * 2. It is not from this node itself. If its credential is not that of a node, it is not in the
+ *    name of a member (roles.h).
  * 3. It is of this cluster and from a member, at the address that the transport names. While this
  *    node or the sender is in no cluster yet, only the messages of joining are accepted. From a
  *    node that this node's ring document does not name, only a newer document is accepted.
@@ -18,6 +19,7 @@
  */
 #include "node/handlers.h"
 #include "node/impl.h"
+#include "node/roles.h"
 #include "peers/features.h"
 
 /** Returns true for messages of gets and puts, whose handlers change no timer (port/timer.h, 4).
@@ -134,7 +136,10 @@ static bool check_header(kvi_node *n, kvi_sender *from, const kvi_wire_reader *r
 {
     kvi_wire_header *h = &from->header;
 
-    if (kvi_membership_take_answer(&n->membership, h, from->address, *reader))
+    if (from->role != KV_ROLE_NODE && !kvi_roles_admit_envelope(n, from))
+        return false;
+    if (from->role == KV_ROLE_NODE &&
+        kvi_membership_take_answer(&n->membership, h, from->address, *reader))
         return false;
     if (!kvi_probation_admits(&n->identity, h))
         kvi_sender_refuse(n, from, &n->local.counters.foreign);
@@ -151,8 +156,11 @@ static bool check_header(kvi_node *n, kvi_sender *from, const kvi_wire_reader *r
  *  false if it remains a stranger; then its envelope has been dealt with. */
 static bool meet_stranger(kvi_node *n, kvi_sender *from, kvi_wire_reader reader)
 {
-    if (kvi_client_session_admit(&n->local, &from->header, from->address, reader)) {
+    if (kvi_client_session_admit(&n->local, &from->header, from->address, from->role, reader)) {
         from->standing = KVI_WIRE_FROM_CLIENT;
+    } else if (from->role != KV_ROLE_NODE) {
+        if (!identify_only(n, from, reader))
+            kvi_sender_refuse_unknown(n, from);
     } else if (kvi_missed_has_newer_document(&n->decisions, &from->header, from->address)) {
         from->standing = KVI_WIRE_FROM_NEWER;
     } else if (!identify_only(n, from, reader)) {
@@ -164,8 +172,9 @@ static bool meet_stranger(kvi_node *n, kvi_sender *from, kvi_wire_reader reader)
 
 static void meet_applicant(kvi_node *n, const kvi_sender *from, kvi_wire_reader reader)
 {
-    kvi_watermarks_send_to_applicant(&n->watermarks, &from->header, from->address);
-    if (kvi_client_session_introduce(&n->local, &from->header, from->address, reader))
+    if (from->role == KV_ROLE_NODE)
+        kvi_watermarks_send_to_applicant(&n->watermarks, &from->header, from->address);
+    if (kvi_client_session_introduce(&n->local, &from->header, from->address, from->role, reader))
         kvi_spread_to_client(&n->membership, &from->header);
 }
 
@@ -191,8 +200,10 @@ static bool check_sender(kvi_node *n, kvi_sender *from, const kvi_wire_reader *r
 
 static void receive_message(kvi_node *n, const kvi_sender *from, const kvi_wire_message *m)
 {
-    if (from->standing == KVI_WIRE_FROM_NEWER && m->kind == KVI_WIRE_JOIN_ANSWER &&
-        kvi_leave_is_proved(&n->membership, &m->u.join_answer))
+    if (from->role != KV_ROLE_NODE && !kvi_roles_allow(from->role, m))
+        kvi_sender_refuse(n, from, &n->local.counters.denied);
+    else if (from->standing == KVI_WIRE_FROM_NEWER && m->kind == KVI_WIRE_JOIN_ANSWER &&
+             kvi_leave_is_proved(&n->membership, &m->u.join_answer))
         kvi_leave_removed(&n->membership, from->header.epoch);
     else if (kvi_sender_may_send(n, from, m))
         kvi_node_handle(n, from, m);
@@ -204,7 +215,8 @@ static void receive_message(kvi_node *n, const kvi_sender *from, const kvi_wire_
         kvi_sender_refuse(n, from, &n->local.counters.strangers);
 }
 
-static void receive_envelope(kvi_node *n, const char *address, kvi_slice bytes, bool reassembled)
+static void receive_envelope(kvi_node *n, const char *address, uint8_t role, kvi_slice bytes,
+                             bool reassembled)
 {
     kvi_sender from;
     kvi_wire_reader reader;
@@ -214,6 +226,7 @@ static void receive_envelope(kvi_node *n, const char *address, kvi_slice bytes, 
 
     from.address = address;
     from.standing = KVI_WIRE_FROM_STRANGER;
+    from.role = role;
     from.reassembled = reassembled;
     if (kvi_wire_open(bytes, &from.header, &reader)) {
         kvi_sender_refuse(n, &from, &n->local.counters.malformed);
@@ -251,8 +264,9 @@ void kvi_node_on_fragment(kvi_node *n, const kvi_sender *from, const kvi_wire_me
     }
     if (!peer && kvi_peers_add(&n->peers, from->node, from->address, false, &peer))
         return; /* too many strangers while joining; the fragment is sent again */
+    kvi_peer_set_role(peer, from->role);
     if (!kvi_peers_receive_fragment(&n->peers, peer, &m->u.fragment, n->cluster.now_ns, &n->whole))
-        receive_envelope(n, from->address, kvi_buf_slice(&n->whole), true);
+        receive_envelope(n, from->address, from->role, kvi_buf_slice(&n->whole), true);
     kvi_buf_deinit(&n->whole); /* it may be as long as the largest value */
 }
 
@@ -261,5 +275,5 @@ void kvi_node_receive(kvi_node *n, const kvi_mail *mail)
     n->local.counters.received++;
     n->local.counters.received_bytes += mail->bytes.len;
     if (!n->local.is_duplicate)
-        receive_envelope(n, mail->address, mail->bytes, false);
+        receive_envelope(n, mail->address, mail->role, mail->bytes, false);
 }

@@ -41,6 +41,8 @@ enum kvi_wire_sender kvi_sender_standing(const kvi_node *n, const kvi_sender *fr
     const kvi_ring *ring = n->cluster.ring;
     const kvi_ring_member *member;
 
+    if (from->role != KV_ROLE_NODE) /* at most a client */
+        return ring && uuid_is_zero(h->uuid) ? KVI_WIRE_FROM_APPLICANT : KVI_WIRE_FROM_STRANGER;
     if (!ring && uuid_is_zero(h->uuid)) /* nodes that may create a cluster ask each other */
         return n->membership.bootstrap.at != 0 ? KVI_WIRE_FROM_APPLICANT : KVI_WIRE_FROM_STRANGER;
     if (!ring)

@@ -19,6 +19,7 @@ typedef struct kvi_sender {
     kvi_wire_header header;
     const char *address; /* as the transport names it; "": unknown */
     enum kvi_wire_sender standing;
+    uint8_t role;     /* KV_ROLE_… of the credential, as the transport names it (roles.h) */
     bool reassembled; /* the envelope has come in fragments */
 } kvi_sender;
 

@@ -47,6 +47,7 @@ static void fill_own(const kvi_node *n, kvi_node_stats *out)
     PUT(out, received_malformed, c->malformed);
     PUT(out, received_foreign, c->foreign);
     PUT(out, received_strangers, c->strangers);
+    PUT(out, received_denied, c->denied);
     PUT(out, received_misdirected, c->misdirected);
     PUT(out, joins_refused, c->joins_refused);
     PUT(out, suspicions, c->suspicions);
@@ -125,6 +126,7 @@ static const struct {
     REFUSAL(received_malformed, KV_LOG_WARN, SENDER),
     REFUSAL(received_foreign, KV_LOG_WARN, SENDER),
     REFUSAL(received_strangers, KV_LOG_WARN, SENDER),
+    REFUSAL(received_denied, KV_LOG_WARN, SENDER),
     REFUSAL(received_misdirected, KV_LOG_DEBUG, SENDER), /* normal after each start */
     REFUSAL(received_unbelieved, KV_LOG_WARN, MAILBOX_SENDER),
     REFUSAL(received_busy, KV_LOG_WARN, MAILBOX_SENDER),

@@ -72,7 +72,7 @@ void kvi_local_send_join(kvi_local *local, const char *seed)
 {
     kvi_wire_message msg = {.kind = KVI_WIRE_JOIN};
 
-    if (local->only_connects) { /* it cannot be a member, so it sends only its SESSION */
+    if (!kvi_local_may_join(local)) { /* it sends only its SESSION */
         kvi_peers_send_joining(local->peers, seed, NULL);
         return;
     }

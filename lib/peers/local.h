@@ -36,7 +36,7 @@
 /** Counts received messages, refusals and changes of members, for kv_stats() (node/stats.h). */
 typedef struct kvi_membership_counters {
     uint64_t received, received_bytes; /* transport messages */
-    uint64_t malformed, foreign, strangers, misdirected;
+    uint64_t malformed, foreign, strangers, misdirected, denied;
     uint64_t joins_refused;
     uint64_t suspicions, deaths, returns; /* of other members */
     uint64_t accusations;                 /* suspicions of this node by others */
@@ -87,6 +87,12 @@ typedef struct kvi_local {
     kvi_membership_counters counters;
     kvi_unwritten unwritten_rings, unwritten_votes;
 } kvi_local;
+
+/** Returns false for a client that cannot be a member, not even one without data. */
+static inline bool kvi_local_may_join(const kvi_local *local)
+{
+    return !local->only_connects && local->cluster->role == KV_ROLE_NODE;
+}
 
 /** Frees the memory of local->join. */
 void kvi_local_deinit(kvi_local *local);

@@ -121,7 +121,8 @@ typedef struct kvi_peer {
     uint64_t address_check_token; /* pending IDENTIFY (peers/address_check.h); 0: none */
     kvi_retry address_check;      /* of IDENTIFY */
     bool misrouted;               /* the address has led to another node */
-    bool client; /* not a member, but has a client session here (clients/client_session.h) */
+    uint8_t role; /* KV_ROLE_… of its client session, and of the fragments in `reassembler` */
+    bool client;  /* not a member, but has a client session here (clients/client_session.h) */
     kvi_list client_link; /* in kvi_peers.clients */
     uint64_t heard_at;    /* when this client last sent something */
     uint64_t first_write; /* the number that its next write had when the client session began */
@@ -204,6 +205,14 @@ int kvi_peers_add(kvi_peers *p, uint64_t node, const char *address, bool member,
 int kvi_peers_add_client(kvi_peers *p, uint64_t node, kvi_peer **out) KVI_NODISCARD;
 /** Forgets a peer, and drops everything that waits to be sent to it. */
 void kvi_peers_forget(kvi_peers *p, kvi_peer *peer);
+/** Drops the received fragments if the role changes. So no envelope is put together from the parts
+ *  of two credentials, and handled with the stronger one. */
+static inline void kvi_peer_set_role(kvi_peer *peer, uint8_t role)
+{
+    if (peer->role != role && peer->reassembler)
+        kvi_wire_reassembler_reset(peer->reassembler);
+    peer->role = role;
+}
 /** Forgets all strangers. */
 void kvi_peers_forget_strangers(kvi_peers *p);
 /** Sets the address. NULL: it is unknown. */

@@ -64,6 +64,7 @@ typedef struct kvi_cluster {
      * was abandoned (decisions/own_disk.c). */
     bool may_be_abandoned;
     bool outside;       /* this node is a client: not a member, and no ring change waits for it */
+    uint8_t role;       /* KV_ROLE_… of this node's credential (port/role.h) */
     bool awaits_states; /* a client that no member has told yet which members are alive */
     bool logs_requests; /* KV_LOG_REQUESTS (story.h) */
     bool logged;        /* the store has a log to sync; false: it lives in memory only */
@@ -162,6 +163,8 @@ typedef struct kvi_cluster {
     /** Called before a tombstone generation is written. The node writes a bound of its timestamps
      *  that is above those of all tombstones that are old enough to be removed. May be NULL. */
     void (*raise_stamp_bound)(void *user);
+    /** Returns this node's kv_member.certificate_ends. May be NULL. */
+    uint64_t (*certificate_ends)(void *user);
 } kvi_cluster;
 
 static inline enum kvi_time_trust kvi_cluster_time_trust(const kvi_cluster *c)

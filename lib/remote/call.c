@@ -6,6 +6,7 @@
 
 #include "base/check.h"
 #include "peers/features.h"
+#include "port/role.h"
 #include "remote/remote.h"
 
 #define UNREACHABLE_PAUSE_NS (20 * KVI_MS_NS) /* between two checks of a server */
@@ -52,6 +53,8 @@ static int check_server(kvi_remote *r, const kvi_remote_call *call)
     const kvi_cluster *c = r->local->cluster;
     const kvi_ring_member *member = kvi_ring_member_of(c->ring, call->node);
 
+    if (is_task(call) && kvi_role_check(c, KV_ROLE_ADMIN, "start a task on a node"))
+        return KV_EACCES;
     if (!member)
         return failure(r, call, KV_ENOENT, "it is not a member of the cluster");
     if (member->lost)

@@ -231,6 +231,23 @@ int kv_sim_lead(kv_sim *sim, unsigned from, const char *address, unsigned to)
     return kvi_sim_routes_redirect(&sim->net.paths, from, address, to);
 }
 
+int kv_sim_set_role(kv_sim *sim, unsigned machine, int role)
+{
+    kvi_sim_machine *m;
+    int err = check_machine(sim, machine);
+
+    if (err)
+        return err;
+    if (role < KV_ROLE_NODE || role > KV_ROLE_READER)
+        return kvi_error_set(KV_EINVAL, "role is %d, which is not defined", role);
+    m = &sim->machines[machine];
+    kvi_sim_machine_detect_close(m);
+    if (m->db)
+        return kvi_error_set(KV_EOPEN, "machine %u has an open store", machine);
+    m->endpoint->role = (uint8_t)role;
+    return KV_OK;
+}
+
 int kv_sim_move(kv_sim *sim, unsigned machine, const char *address)
 {
     char first[KVI_SIM_ADDRESS_MAX + 1];

@@ -17,6 +17,7 @@ typedef struct parcel {
     kvi_sim_net *net;
     unsigned from; /* net->count: not from a machine */
     unsigned to;
+    uint8_t role;  /* of the sender */
     uint64_t life; /* receiver's `life` at the time of sending */
     size_t len;
     uint64_t left_ns;                          /* when it has left the sender's queue */
@@ -68,6 +69,7 @@ static parcel *parcel_new(kvi_sim_net *net, unsigned from, const char *address, 
     p->net = net;
     p->from = from;
     p->to = to;
+    p->role = from < net->count ? net->endpoints[from].role : net->injected_role;
     p->life = net->endpoints[to].life;
     p->len = len;
     memcpy(p->address, address, address_len);
@@ -145,7 +147,7 @@ static int net_start(void *self, kv_inbox *inbox, const kv_host *host, const cha
     e->inbox = inbox;
     e->life++;
     e->woken = e->blocked = false;
-    return KV_OK;
+    return kv_report_credential(inbox, e->role, 0);
 }
 
 void kvi_sim_endpoint_move(kvi_sim_endpoint *e, const char *address)
@@ -229,6 +231,7 @@ static void deliver_all(kvi_sim_endpoint *e)
         kv_peer from = KV_PEER_INIT;
 
         from.address = p->address;
+        from.role = p->role;
         from.identity = kvi_slice_of(p->address, strlen(p->address));
         if (kv_deliver(e->inbox, &from, p->bytes, p->len) == KV_EBUSY)
             e->blocked = true; /* keep it first in the queue */

@@ -56,6 +56,7 @@ typedef struct kvi_sim_endpoint {
     uint64_t life;   /* number of starts */
     kvi_list arrived;
     bool woken, blocked, paused;
+    uint8_t role;               /* KV_ROLE_… of its credential */
     bool only_connects;         /* its last store did not listen */
     void (*notify)(void *user); /* called when there is a reason to step */
     void *user;
@@ -73,8 +74,9 @@ struct kvi_sim_net {
     kvi_sim_net_knobs knobs;
     unsigned count;
     kvi_sim_endpoint *endpoints;
-    bool *cuts;        /* [from * count + to]: this direction is cut */
-    bool *connections; /* [client * count + to]: see 7 */
+    bool *cuts;            /* [from * count + to]: this direction is cut */
+    bool *connections;     /* [client * count + to]: see 7 */
+    uint8_t injected_role; /* KV_ROLE_… of the messages of kvi_sim_net_inject() */
     kvi_sim_routes paths;
     kvi_sim_links links;
     kvi_list flying;

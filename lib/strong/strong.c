@@ -234,7 +234,7 @@ static void give_up(kvi_strong *s)
                                                   : "no majority of the key's replicas has"));
 }
 
-/* Begins the request again as one of another keyspace. It came before the ring was known here. */
+/* Gives the request back, so that another kind of job begins it again. */
 static void hand_over(kvi_strong *s)
 {
     kvi_request *r = s->request;
@@ -275,7 +275,12 @@ static void run_waiting(kvi_strong *s)
         kvi_strong_fail(s, kvi_cluster_no_space_error(cluster, s->space));
         return;
     }
-    if (s->request && !kvi_cluster_is_strong(cluster, s->space)) {
+    if (s->request && !kvi_cluster_is_strong(cluster, s->space)) { /* it came before the ring */
+        hand_over(s);
+        return;
+    }
+    if (s->request && s->reads >= KVI_STRONG_READS && cluster->role == KV_ROLE_READER) {
+        s->request->needs_proxy = true; /* (20) */
         hand_over(s);
         return;
     }

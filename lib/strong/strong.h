@@ -79,6 +79,8 @@
  *    link has a long queue, they go only to a quorum at first, and further large writes wait until
  *    they have ended, or end with KV_EBUSY. Anti-entropy brings the other voters up to date.
  * 19. While writes wait for admission and a link has a long queue, they begin in several groups.
+ * 20. A client that may only read proposes nothing. If its get has to (1, 5), a replica does the
+ *    get for it (coordinator/proxy.h).
  *
  * Step functions of the node's owner thread.
  */

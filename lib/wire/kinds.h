@@ -14,7 +14,8 @@
  *   handler   the function that a node calls with a received message (node/handlers.h)
  *   id        the request id in the union: NO_ID, ID(), LONG_REQUEST() or LONG_ANSWER()
  *             (enum kvi_wire_id_use)
- *   senders   MEMBER, and the others that may send it (enum kvi_wire_sender)
+ *   senders   MEMBER, and the others that may send it (enum kvi_wire_sender). AS_READER, AS_WRITER
+ *             or AS_ADMIN names the weakest role that may; without one, only a node's credential
  *
  * The comment above a row names the sender, the receiver, the occasion and the answer.
  */
@@ -45,14 +46,14 @@
       kvi_node_on_join_answer, NO_ID, MEMBER | HOST | NEWER)                                       \
     /* A node to a peer whose envelope shows a newer ring document. Answer: RING or RING_DELTA. */ \
     X(3, RING_ASK, kvi_wire_ring_ask, ring_ask, kvi_wire_code_ring_ask,                            \
-      kvi_node_on_ring_ask, NO_ID, MEMBER | CLIENT | RETURNING)                                    \
+      kvi_node_on_ring_ask, NO_ID, MEMBER | CLIENT | RETURNING | AS_READER)                        \
     /* A node to a peer with an older ring document: the whole document. */                        \
     X(4, RING, kvi_wire_ring, ring, kvi_wire_code_ring,                                            \
       kvi_node_on_ring, NO_ID, MEMBER | HOST | NEWER)                                              \
     /* A node to a voter, to make the ring serve, or to add or drop a keyspace.                    \
      * Answer: CHANGE_ANSWER. */                                                                   \
     X(5, CHANGE, kvi_wire_change, change, kvi_wire_code_change,                                    \
-      kvi_node_on_change, ID(change.id), MEMBER | CLIENT)                                          \
+      kvi_node_on_change, ID(change.id), MEMBER | CLIENT | AS_READER)                              \
     /* The voter, when it has decided or refused a CHANGE or a PLAN. */                            \
     X(6, CHANGE_ANSWER, kvi_wire_change_answer, change_answer, kvi_wire_code_change_answer,        \
       kvi_node_on_change_answer, ID(change_answer.id), MEMBER)                                     \
@@ -62,38 +63,40 @@
       kvi_node_on_gossip, NO_ID, MEMBER | ELSEWHERE | RETURNING)                                   \
     /* The origin of a write without witnesses to its coordinator. Answer: FORWARD_ANSWER. */      \
     X(8, FORWARD, kvi_wire_forward, forward, kvi_wire_code_forward,                                \
-      kvi_node_to_coordinator, LONG_REQUEST(forward.seq), MEMBER | CLIENT)                         \
+      kvi_node_to_coordinator, LONG_REQUEST(forward.seq), MEMBER | CLIENT | AS_WRITER)             \
     /* The coordinator to the origin: the result of the write. */                                  \
     X(9, FORWARD_ANSWER, kvi_wire_forward_answer, forward_answer, kvi_wire_code_forward_answer,    \
       kvi_node_to_coordinator, LONG_ANSWER(forward_answer.seq), MEMBER)                            \
     /* A coordinator or replica to a replica: objects to merge, for a write, a repair or the       \
      * delivery of a hint. Answer: APPLY_ACK. */                                                   \
     X(10, APPLY, kvi_wire_apply, apply, kvi_wire_code_apply,                                       \
-      kvi_node_on_apply, LONG_REQUEST(apply.id), MEMBER | CURRENT_CLIENT)                          \
+      kvi_node_on_apply, LONG_REQUEST(apply.id), MEMBER | CURRENT_CLIENT | AS_WRITER)              \
     /* The replica, when the objects are as durable as requested, or refused. */                   \
     X(11, APPLY_ACK, kvi_wire_apply_ack, apply_ack, kvi_wire_code_apply_ack,                       \
       kvi_node_to_asker, LONG_ANSWER(apply_ack.id), MEMBER)                                        \
     /* The coordinator of a get, or anti-entropy, to a replica: asks for an object or its digest.  \
      * Answer: READ_ANSWER. */                                                                     \
     X(12, READ, kvi_wire_read, read, kvi_wire_code_read,                                           \
-      kvi_node_on_read, ID(read.id), MEMBER | CURRENT_CLIENT)                                      \
+      kvi_node_on_read, ID(read.id), MEMBER | CURRENT_CLIENT | AS_READER)                          \
     /* The replica: the object, its digest, or that it has none. */                                \
     X(13, READ_ANSWER, kvi_wire_read_answer, read_answer, kvi_wire_code_read_answer,               \
       kvi_node_to_asker, LONG_ANSWER(read_answer.id), MEMBER)                                      \
     /* The coordinator of a scan, or a replica that fetches a range, to a replica: asks for a page \
      * of objects. Answer: SCAN_ANSWER. */                                                         \
     X(14, SCAN, kvi_wire_scan, scan, kvi_wire_code_scan,                                           \
-      kvi_node_on_scan, ID(scan.id), MEMBER | CURRENT_CLIENT)                                      \
+      kvi_node_on_scan, ID(scan.id), MEMBER | CURRENT_CLIENT | AS_READER)                          \
     /* The replica: the page. */                                                                   \
     X(15, SCAN_ANSWER, kvi_wire_scan_answer, scan_answer, kvi_wire_code_scan_answer,               \
       kvi_node_to_asker, LONG_ANSWER(scan_answer.id), MEMBER)                                      \
     /* Any node whose envelope is too long for the transport: a part of it.                        \
      * Answer: FRAGMENT_ACK. */                                                                    \
     X(16, FRAGMENT, kvi_wire_fragment, fragment, kvi_wire_code_fragment,                           \
-      kvi_node_on_fragment, ID(fragment.id), MEMBER | HOST | NEWER | CLIENT | RETURNING)           \
+      kvi_node_on_fragment, ID(fragment.id),                                                       \
+      MEMBER | HOST | NEWER | CLIENT | RETURNING | AS_READER)                                      \
     /* The receiver, for each fragment that it accepts. */                                         \
     X(17, FRAGMENT_ACK, kvi_wire_fragment_ack, fragment_ack, kvi_wire_code_fragment_ack,           \
-      kvi_node_on_fragment_ack, ID(fragment_ack.id), MEMBER | APPLICANT | CLIENT | RETURNING)      \
+      kvi_node_on_fragment_ack, ID(fragment_ack.id),                                               \
+      MEMBER | APPLICANT | CLIENT | RETURNING | AS_READER)                                         \
     /* A replica to another one, in each round of anti-entropy: asks for sums of its Merkle trees. \
      * Answer: TREE_ANSWER. */                                                                     \
     X(18, TREE, kvi_wire_tree, tree, kvi_wire_code_tree,                                           \
@@ -128,35 +131,35 @@
     /* A node to a voter, to begin or abort a plan, or to declare a member lost.                   \
      * Answer: CHANGE_ANSWER. */                                                                   \
     X(27, PLAN, kvi_wire_plan, plan, kvi_wire_code_plan,                                           \
-      kvi_node_on_plan, ID(plan.id), MEMBER | CLIENT)                                              \
+      kvi_node_on_plan, ID(plan.id), MEMBER | CLIENT | AS_ADMIN)                                   \
     /* The voter that drives a plan, or a node that reports on it, to a member.                    \
      * Answer: PROGRESS. */                                                                        \
     X(28, PROGRESS_ASK, kvi_wire_progress_ask, progress_ask, kvi_wire_code_progress_ask,           \
-      kvi_node_on_progress_ask, NO_ID, MEMBER | CLIENT)                                            \
+      kvi_node_on_progress_ask, NO_ID, MEMBER | CLIENT | AS_READER)                                \
     /* The member: its ring epoch, and how much data it has moved. */                              \
     X(29, PROGRESS, kvi_wire_progress, progress, kvi_wire_code_progress,                           \
       kvi_node_on_progress, NO_ID, MEMBER)                                                         \
     /* A node to each session of a member that it hears from, until that has answered.             \
      * Answer: FEATURES. */                                                                        \
     X(30, FEATURES, kvi_wire_features, features, kvi_wire_code_features,                           \
-      kvi_node_on_features, NO_ID, MEMBER | CLIENT | RETURNING)                                    \
+      kvi_node_on_features, NO_ID, MEMBER | CLIENT | RETURNING | AS_READER)                        \
     /* A node to the address of a member, if it is not sure which node is there. Strangers are     \
      * answered, too. Answer: IDENTIFY. */                                                         \
     X(31, IDENTIFY, kvi_wire_identify, identify, kvi_wire_code_identify,                           \
       kvi_node_on_identify, NO_ID,                                                                 \
-      MEMBER | APPLICANT | HOST | ELSEWHERE | NEWER | CLIENT | RETURNING)                          \
+      MEMBER | APPLICANT | HOST | ELSEWHERE | NEWER | CLIENT | RETURNING | AS_READER)              \
     /* A node to a member, soon after they meet and seldom later: asks for the time.               \
      * Answer: CLOCK. */                                                                           \
     X(32, CLOCK, kvi_wire_clock, clock, kvi_wire_code_clock,                                       \
-      kvi_node_on_clock, NO_ID, MEMBER | CLIENT)                                                   \
+      kvi_node_on_clock, NO_ID, MEMBER | CLIENT | AS_READER)                                       \
     /* The origin of a write to its coordinator: a FORWARD that names witnesses.                   \
      * Answer: FORWARD_ANSWER. */                                                                  \
     X(33, FORWARD_WITNESSED, kvi_wire_forward, forward_witnessed, kvi_wire_code_forward_witnessed, \
-      kvi_node_to_coordinator, LONG_REQUEST(forward.seq), MEMBER | CLIENT)                         \
+      kvi_node_to_coordinator, LONG_REQUEST(forward.seq), MEMBER | CLIENT | AS_WRITER)             \
     /* The origin to a witness that has taken a write whose coordinator is slow or has failed.     \
      * Answer: FORWARD_ANSWER. */                                                                  \
     X(34, FINISH, kvi_wire_forward, finish, kvi_wire_code_finish,                                  \
-      kvi_node_to_coordinator, ID(forward.seq), MEMBER | CLIENT)                                   \
+      kvi_node_to_coordinator, ID(forward.seq), MEMBER | CLIENT | AS_WRITER)                       \
     /* A coordinator to a witness: a new version, before the coordinator stores it.                \
      * Answer: OFFER_ANSWER. */                                                                    \
     X(35, OFFER, kvi_wire_offer, offer, kvi_wire_code_offer,                                       \
@@ -167,7 +170,7 @@
     /* The origin to a witness, if the coordinator is slow or has failed: asks whether it has      \
      * taken the write. Answer: CLAIM_ANSWER. */                                                   \
     X(37, CLAIM, kvi_wire_claim, claim, kvi_wire_code_claim,                                       \
-      kvi_node_on_claim, ID(claim.id), MEMBER | CLIENT)                                            \
+      kvi_node_on_claim, ID(claim.id), MEMBER | CLIENT | AS_WRITER)                                \
     /* The witness: it has taken the write, never will, or does not know. */                       \
     X(38, CLAIM_ANSWER, kvi_wire_claim_answer, claim_answer, kvi_wire_code_claim_answer,           \
       kvi_node_to_coordinator, ID(claim_answer.id), MEMBER)                                        \
@@ -177,7 +180,7 @@
       kvi_node_to_coordinator, ID(keep.id), MEMBER)                                                \
     /* The origin: whether it agrees. */                                                           \
     X(40, KEEP_ANSWER, kvi_wire_keep_answer, keep_answer, kvi_wire_code_keep_answer,               \
-      kvi_node_to_coordinator, ID(keep_answer.id), MEMBER | CLIENT)                                \
+      kvi_node_to_coordinator, ID(keep_answer.id), MEMBER | CLIENT | AS_WRITER)                    \
     /* A copied directory to members, before it joins as a new node: asks for their tombstone      \
      * generations. Answer: GENERATIONS. */                                                        \
     X(41, GENERATIONS, kvi_wire_generations, generations, kvi_wire_code_generations,               \
@@ -185,7 +188,7 @@
     /* A client, as the first message of each envelope. It may ask for the list of members.        \
      * Answer: SESSION_ANSWER. */                                                                  \
     X(42, SESSION, kvi_wire_session, session, kvi_wire_code_session,                               \
-      kvi_node_on_session, NO_ID, MEMBER | APPLICANT | CLIENT)                                     \
+      kvi_node_on_session, NO_ID, MEMBER | APPLICANT | CLIENT | AS_READER)                         \
     /* The member: the members that are alive. */                                                  \
     X(43, SESSION_ANSWER, kvi_wire_session_answer, session_answer, kvi_wire_code_session_answer,   \
       kvi_node_on_session_answer, NO_ID, MEMBER | ELSEWHERE)                                       \
@@ -206,7 +209,7 @@
     /* The proposer of a request to a strong keyspace to the key's replicas: read, prepare or      \
      * accept. Answer: REGISTER_ANSWER. */                                                         \
     X(48, REGISTER, kvi_wire_register, reg, kvi_wire_code_register,                                \
-      kvi_node_on_register, LONG_REQUEST(reg.id), MEMBER | CURRENT_CLIENT)                         \
+      kvi_node_on_register, LONG_REQUEST(reg.id), MEMBER | CURRENT_CLIENT | AS_READER)             \
     /* The replica: its vote. */                                                                   \
     X(49, REGISTER_ANSWER, kvi_wire_register_answer, reg_answer, kvi_wire_code_register_answer,    \
       kvi_node_to_asker, LONG_ANSWER(reg_answer.id), MEMBER)                                       \
@@ -235,11 +238,11 @@
     /* A node to a peer, behind many bytes or an overdue request: asks whether the link has them.  \
      * Answer: RECEIPT. */                                                                         \
     X(56, RECEIPT, kvi_wire_receipt, receipt, kvi_wire_code_receipt,                               \
-      kvi_node_on_receipt, NO_ID, MEMBER | CLIENT | RETURNING)                                     \
+      kvi_node_on_receipt, NO_ID, MEMBER | CLIENT | RETURNING | AS_READER)                         \
     /* The node of an iterator to a replica: asks which keys of some partitions have values.       \
      * Answer: SURVEY_ANSWER. */                                                                   \
     X(57, SURVEY, kvi_wire_survey, survey, kvi_wire_code_survey,                                   \
-      kvi_node_on_survey, ID(survey.id), MEMBER | CURRENT_CLIENT)                                  \
+      kvi_node_on_survey, ID(survey.id), MEMBER | CURRENT_CLIENT | AS_READER)                      \
     /* The replica: these keys, with their objects or digests. */                                  \
     X(58, SURVEY_ANSWER, kvi_wire_survey_answer, survey_answer, kvi_wire_code_survey_answer,       \
       kvi_node_to_coordinator, LONG_ANSWER(survey_answer.id), MEMBER)                              \
@@ -255,14 +258,21 @@
     /* A node to a member, for its host: asks for the status or the statistics.                    \
      * Answer: REPORT. */                                                                          \
     X(61, INQUIRY, kvi_wire_call, call, kvi_wire_code_call,                                        \
-      kvi_node_on_call, ID(call.id), MEMBER | CLIENT)                                              \
+      kvi_node_on_call, ID(call.id), MEMBER | CLIENT | AS_READER)                                  \
     /* A node to a member, for its host: asks it to repair, verify or compact its data, or to make \
      * a checkpoint. Answer: REPORT. */                                                            \
     X(62, TASK, kvi_wire_call, task, kvi_wire_code_call,                                           \
-      kvi_node_on_call, ID(call.id), MEMBER | CLIENT)                                              \
+      kvi_node_on_call, ID(call.id), MEMBER | CLIENT | AS_ADMIN)                                   \
     /* The member: the result, or that the task is still running. */                               \
     X(63, REPORT, kvi_wire_report, report, kvi_wire_code_report,                                   \
-      kvi_node_on_report, ID(report.id), MEMBER)
+      kvi_node_on_report, ID(report.id), MEMBER)                                                   \
+    /* A client that may only read to a replica of a strong keyspace: asks it to do a get that     \
+     * has to complete a write. Answer: PROXY_ANSWER. */                                           \
+    X(64, PROXY_GET, kvi_wire_proxy_get, proxy_get, kvi_wire_code_proxy_get,                       \
+      kvi_node_to_coordinator, ID(proxy_get.id), MEMBER | CURRENT_CLIENT | AS_READER)              \
+    /* The replica: the result of the get. */                                                      \
+    X(65, PROXY_ANSWER, kvi_wire_forward_answer, proxy_answer, kvi_wire_code_forward_answer,       \
+      kvi_node_to_coordinator, LONG_ANSWER(proxy_answer.seq), MEMBER)
 /* clang-format on */
 
 /* Features that not every version of libkv has: the bits of a FEATURES message. A message that

@@ -30,6 +30,9 @@ KVI_WIRE_TABLE(DIRECTIONS)
 #define CLIENT              KVI_WIRE_FROM_CLIENT
 #define CURRENT_CLIENT      KVI_WIRE_FROM_CURRENT_CLIENT
 #define RETURNING           KVI_WIRE_FROM_RETURNING
+#define AS_ADMIN            KVI_WIRE_AS(KV_ROLE_ADMIN)
+#define AS_WRITER           KVI_WIRE_AS(KV_ROLE_WRITER)
+#define AS_READER           KVI_WIRE_AS(KV_ROLE_READER)
 
 #define ROW(number, name, type, member, codec, handler, id, senders) \
     {#name, kvi_wire_encode_##name, kvi_wire_decode_##name, id, senders},

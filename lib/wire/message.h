@@ -59,6 +59,9 @@ enum kvi_wire_sender {
     KVI_WIRE_FROM_MEMBER = 1 << 7
 };
 
+/** The bit of kvi_wire_row.senders for a role other than KV_ROLE_NODE. */
+#define KVI_WIRE_AS(role) (1u << 7 << (role))
+
 /** What the request id of a kind is used for. */
 enum kvi_wire_id_use {
     /* The kind has no request id. */
@@ -79,7 +82,7 @@ typedef struct kvi_wire_row {
     const char *(*decode)(kvi_field_reader *r, kvi_wire_message *m);
     uint8_t id_use;   /* enum kvi_wire_id_use */
     uint16_t id_at;   /* offset of the request id in a kvi_wire_message */
-    unsigned senders; /* bits of enum kvi_wire_sender */
+    unsigned senders; /* bits of enum kvi_wire_sender, and at most one KVI_WIRE_AS() */
 } kvi_wire_row;
 
 /** By kind. Row 0 stands for all unknown kinds: it has the name "?", and no codec. */
@@ -111,6 +114,12 @@ static inline uint64_t kvi_wire_id_of(const kvi_wire_message *m)
 static inline bool kvi_wire_may_send(enum kvi_wire_kind kind, enum kvi_wire_sender sender)
 {
     return (kvi_wire_row_of(kind)->senders & (unsigned)sender) != 0;
+}
+
+/** Returns true if the row of the kind names this KV_ROLE_…, or a weaker one. */
+static inline bool kvi_wire_role_may_send(enum kvi_wire_kind kind, unsigned role)
+{
+    return role == KV_ROLE_NODE || kvi_wire_row_of(kind)->senders >= KVI_WIRE_AS(role);
 }
 
 #endif

@@ -132,4 +132,22 @@ KVI_WIRE_CODEC kvi_wire_code_register_answer(kvi_wire_io io, kvi_wire_register_a
     return NULL;
 }
 
+/** Asks a replica to do a get for a reader (coordinator/proxy.h). The answer is a
+ *  kvi_wire_forward_answer, whose `object` is the version. */
+typedef struct kvi_wire_proxy_get {
+    uint64_t id;
+    uint32_t space;
+    uint32_t timeout_ms; /* how much longer the sender waits */
+    kvi_slice key;
+} kvi_wire_proxy_get;
+
+KVI_WIRE_CODEC kvi_wire_code_proxy_get(kvi_wire_io io, kvi_wire_proxy_get *m)
+{
+    kvi_wire_varint64(io, &m->id);
+    kvi_wire_varint32(io, &m->space);
+    kvi_wire_varint32(io, &m->timeout_ms);
+    kvi_wire_bytes(io, &m->key, KVI_WIRE_KEY_MAX);
+    return kvi_wire_checks(io) && m->key.len == 0 ? "its key is empty" : NULL;
+}
+
 #endif

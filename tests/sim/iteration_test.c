@@ -57,6 +57,8 @@ static void open_machine(world *w, unsigned i)
     o.seeds = SEED_NODES;
     o.seed_count = i ? 2 : 0;
     o.flags = i == CLIENT ? KV_CLIENT : 0;
+    if (i == CLIENT && w->seed % 2) /* it can neither repair nor propose */
+        OK(kv_sim_set_role(w->sim, i, KV_ROLE_READER));
     OK(kv_sim_open(w->sim, i, &o, &w->db[i]));
 }
 

@@ -80,7 +80,7 @@ static uint64_t draw_ttl(kvt_register_client *one, kv_slice key)
 void kvt_register_client_begin(kvt_register_client *one, kvt_register_request *out)
 {
     kvt_register_clients *c = one->all;
-    unsigned kind = draw(c, 100);
+    unsigned kind = one->only_gets ? 0 : draw(c, 100);
     kv_request *q = &out->request;
     kv_op *op = &out->op;
     int err;

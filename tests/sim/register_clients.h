@@ -23,6 +23,7 @@ typedef struct kvt_register_client {
     struct kvt_register_clients *all;
     unsigned machine, key;
     bool busy;
+    bool only_gets;
     uint64_t operation;
     uint8_t context[512]; /* of the last answer on the same key */
     size_t context_len;

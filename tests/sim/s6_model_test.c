@@ -21,9 +21,10 @@
 
 /* Calls that take no ordered store: they serve the networks of clusters. */
 static const char *const network_calls[] = {
-    "kv_deliver",  "kv_fail",           "kv_unreachable", "kv_close_on_fork",
-    "kv_tcp_new",  "kv_tcp_transport",  "kv_tcp_stats",   "kv_tcp_free",
-    "kv_loop_new", "kv_loop_transport", "kv_loop_free",   "kv_connect_failed",
+    "kv_deliver",           "kv_fail",           "kv_unreachable", "kv_close_on_fork",
+    "kv_tcp_new",           "kv_tcp_transport",  "kv_tcp_stats",   "kv_tcp_free",
+    "kv_loop_new",          "kv_loop_transport", "kv_loop_free",   "kv_connect_failed",
+    "kv_report_credential",
 };
 
 /* Numbers that are too large for any operation of the twin. */

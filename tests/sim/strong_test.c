@@ -19,6 +19,7 @@
 #include "support/rng.h"
 
 #define MACHINES 5
+#define READER   MACHINES /* in some runs: the machine of a client with KV_ROLE_READER */
 #define MS       KVI_MS_NS
 #define SECOND   (1000 * MS)
 #define WORTH    10u
@@ -27,7 +28,7 @@ typedef struct run {
     uint64_t seed;
     kvt_rng rng;
     kv_sim *sim;
-    kv *db[MACHINES];
+    kv *db[MACHINES + 1];
     bool member[MACHINES];  /* belongs to the cluster; may be down */
     bool reopen[MACHINES];  /* its store may be useless until it is reopened */
     bool leaving[MACHINES]; /* kv_leave() has failed, but may still take effect */
@@ -177,6 +178,8 @@ static void disturb(run *r)
     unsigned a = draw(r, MACHINES), b = draw(r, MACHINES);
     uint64_t owners[2 * MACHINES];
 
+    if (r->db[READER] && chance(r, 10))
+        kv_sim_cut(r->sim, a % 2 ? READER : b, a % 2 ? b : READER, 1);
     switch (draw(r, 18)) {
     case 0:
     case 1: /* one direction of a link */
@@ -232,7 +235,7 @@ static void disturb(run *r)
 
 /* --- a run ------------------------------------------------------------------------------------ */
 
-static void begin(run *r, uint64_t seed)
+static void begin_on(run *r, uint64_t seed, unsigned machines)
 {
     kv_sim_options o = KV_SIM_OPTIONS_INIT;
 
@@ -240,7 +243,7 @@ static void begin(run *r, uint64_t seed)
     r->seed = seed;
     kvt_rng_init(&r->rng, seed);
     o.seed = seed;
-    o.machines = MACHINES;
+    o.machines = machines;
     o.partitions_log2 = 7;
     cr_assert_eq(kv_sim_new(&o, &r->sim), KV_OK);
     kvt_register_clients_init(&r->clients, seed, MACHINES);
@@ -251,9 +254,29 @@ static void begin(run *r, uint64_t seed)
     kv_sim_run(r->sim, 10 * SECOND);
 }
 
+static void begin(run *r, uint64_t seed)
+{
+    begin_on(r, seed, MACHINES);
+}
+
+/* Gives the last client a store that may only read. So replicas complete writes for its gets. */
+static void add_reader(run *r)
+{
+    kv_options o = KV_OPTIONS_INIT;
+
+    o.flags = KV_CLIENT;
+    o.listen = r->seed % 2 ? "anything" : NULL;
+    o.seeds = addresses;
+    o.seed_count = 2 * MACHINES;
+    cr_assert_eq(kv_sim_set_role(r->sim, READER, KV_ROLE_READER), KV_OK);
+    cr_assert_eq(kv_sim_open(r->sim, READER, &o, &r->db[READER]), KV_OK, "%s", kv_error_detail());
+    r->clients.clients[KVT_REGISTER_CLIENTS - 1].machine = READER;
+    r->clients.clients[KVT_REGISTER_CLIENTS - 1].only_gets = true;
+}
+
 static void end(run *r)
 {
-    for (unsigned i = 0; i < MACHINES; i++)
+    for (unsigned i = 0; i <= MACHINES; i++)
         if (r->db[i])
             cr_assert_eq(kv_close(r->db[i]), KV_OK, "%s", kv_error_detail());
     kv_sim_free(r->sim);
@@ -265,6 +288,12 @@ static void check(run *r)
     const char *wrong = kvt_register_clients_check(&r->clients);
 
     cr_assert_null(wrong, "SEED=%llu SEEDS=1: %s", (unsigned long long)r->seed, wrong);
+    for (unsigned i = 0; i < MACHINES; i++) {
+        kv_statistics stats = KV_STATISTICS_INIT;
+
+        cr_assert(!r->db[i] || (kv_stats(r->db[i], &stats) == KV_OK && stats.received_denied == 0),
+                  "SEED=%llu: a store has exceeded its role", (unsigned long long)r->seed);
+    }
 }
 
 /* Every client gets an answer again once everything is well. */
@@ -293,11 +322,13 @@ static void settle(run *r)
                  (unsigned long long)r->seed, (unsigned long long)(r->clients.answered - before));
 }
 
-static void run_seed(uint64_t seed)
+static void run_seed(uint64_t seed, bool has_reader)
 {
     run r;
 
-    begin(&r, seed);
+    begin_on(&r, seed, MACHINES + has_reader);
+    if (has_reader)
+        add_reader(&r);
     r.member[3] = true; /* so no machine has all keys */
     restart_all(&r);
     for (unsigned i = 0; i < 400; i++) {
@@ -316,7 +347,15 @@ Test(strong, every_history_is_linearizable)
     uint64_t first = kvt_env_u64("SEED", 1), count = kvt_seeds(WORTH, KVT_SCALED(20u));
 
     for (uint64_t seed = first; seed < first + count; seed++)
-        run_seed(seed);
+        run_seed(seed, false);
+}
+
+Test(strong, also_with_a_client_that_may_only_read)
+{
+    uint64_t first = kvt_env_u64("SEED", 1), count = kvt_seeds(2 * WORTH, KVT_SCALED(10u));
+
+    for (uint64_t seed = first; seed < first + count; seed++)
+        run_seed(seed, true);
 }
 
 /* --- single requests -------------------------------------------------------------------------- */

@@ -121,6 +121,19 @@ Test(node_inbox, cause_of_a_failed_connection_is_checked_and_reported)
     cr_assert_eq(kv_connect_failed(&c.inbox, "there", KV_EINVAL, ""), KV_OK);
 }
 
+Test(node_inbox, an_unknown_role_is_refused)
+{
+    catcher c = {.inbox = {.connect_failed = fail_it}};
+    kv_peer from = KV_PEER_INIT;
+
+    from.role = KV_ROLE_READER + 1;
+    cr_assert_eq(kv_deliver(&c.inbox, &from, "m", 1), KV_EINVAL);
+    cr_assert_eq(kv_report_credential(NULL, KV_ROLE_NODE, 0), KV_EINVAL);
+    cr_assert_eq(kv_report_credential(&c.inbox, -1, 0), KV_EINVAL);
+    cr_assert_eq(kv_report_credential(&c.inbox, KV_ROLE_READER + 1, 0), KV_EINVAL);
+    cr_assert_eq(kv_report_credential(&c.inbox, KV_ROLE_READER, 0), KV_OK);
+}
+
 Test(node_inbox, a_transport_explains_itself)
 {
     char longest[600];
