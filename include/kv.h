@@ -1585,10 +1585,10 @@ KV_API void kv_close_on_fork(int fd, int yes);
  * -------------------------------------------------------------------------------------------- */
 
 /** Certificates as PEM text, each from a file, or from memory if the file is NULL. Every
- *  certificate that the authority has signed is accepted as a member of the cluster, so use an
- *  authority that signs nothing else. If a certificate names hosts (subjectAltName), the address
- *  that its node advertises must be one of them. If it restricts its use (extendedKeyUsage), it
- *  must allow both server and client. */
+ *  certificate that the authority has signed is accepted, so use an authority that signs nothing
+ *  else. A certificate is that of a node, unless it names a role (subjectAltName), such as
+ *  URI:urn:libkv:role:reader. If it names hosts, the address that its holder advertises must be one
+ *  of them. If it restricts its use (extendedKeyUsage), it must allow both server and client. */
 typedef struct kv_tls {
     uint32_t size;                /* set by KV_TLS_INIT */
     uint32_t flags;               /* 0 */
@@ -1612,8 +1612,8 @@ typedef struct kv_tcp_options {
                                       a part of the store's memory (kv_host.memory) */
     uint64_t reserved;  /* 0 */
     /* A file with the cluster key, instead of cluster_key or tls; NULL: none. It has up to 8 keys,
-       one a line: the node connects with the first, and accepts all. A file that is not text is one
-       key. See kv_tcp_new(3). */
+       one a line: the node connects with the first, and accepts all. A role may follow a key:
+       "admin", "writer" or "reader". A file that is not text is one key. See kv_tcp_new(3). */
     const char *cluster_key_file;
 } kv_tcp_options;
 

@@ -121,6 +121,8 @@ static int tcp_start(void *self, kv_inbox *inbox, const kv_host *given, const ch
     if (t->started)
         return kv_fail(KV_EINUSE, "this TCP transport is in use by another store");
     err = choose_advertised(t, host, listen, &advertised);
+    if (!err && listen)
+        err = kvi_tcp_credentials_check_listen(t);
     if (err)
         return err;
     err = kvi_tcp_loop_open(t);

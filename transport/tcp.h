@@ -205,7 +205,10 @@ const char *kvi_tcp_errno_text(int error);
 
 /* --- tcp_credentials.c -------------------------------------------------------------------- */
 
-/** Logs certificates that end soon, and plans the first check. advertised NULL: no address. */
+/** KV_EACCES: this side's key is for clients. Nodes connect with their own key, which it lacks. */
+int kvi_tcp_credentials_check_listen(const kv_tcp *t);
+/** Tells the store this side's role, logs certificates that end soon, and plans the first check.
+ *  advertised NULL: no address. */
 void kvi_tcp_credentials_start(kv_tcp *t, const char *advertised);
 void kvi_tcp_credentials_check(kv_tcp *t);
 

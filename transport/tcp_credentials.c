@@ -12,6 +12,8 @@
 #include <stdio.h>
 #include <time.h>
 
+#include "tcp_tls_role.h"
+
 static void log_ends(kv_tcp *t)
 {
     int64_t now_s = time(NULL);
@@ -28,11 +30,12 @@ static void log_ends(kv_tcp *t)
     }
 }
 
-static void log_renewal(kv_tcp *t)
+static void report_renewal(kv_tcp *t)
 {
     struct kvi_tls_summary now = kvi_tls_summary_of(t->tls);
     char count[16];
 
+    (void)kv_report_credential(t->inbox, now.role, now.ends_s);
     (void)snprintf(count, sizeof count, "%u", now.keys > 0 ? now.keys : now.authorities);
     if (now.keys > 0)
         kvi_tcp_log(t, KV_LOG_INFO, "tcp-credentials-renewed", "keys", count, NULL);
@@ -47,6 +50,22 @@ static void plan_check(kv_tcp *t)
     kvi_tcp_due(t, t->credentials_at);
 }
 
+int kvi_tcp_credentials_check_listen(const kv_tcp *t)
+{
+    struct kvi_tls_summary now;
+
+    if (!t->tls)
+        return KV_OK;
+    now = kvi_tls_summary_of(t->tls);
+    if (now.keys == 0 || now.role == KV_ROLE_NODE)
+        return KV_OK;
+    return kvi_tcp_fail(
+        KV_EACCES,
+        "cannot listen: the first key of the file has the role \"%s\", so it is for a client "
+        "without an address; a node needs a key without a role in the first line",
+        kvi_tls_role_name(now.role));
+}
+
 void kvi_tcp_credentials_start(kv_tcp *t, const char *advertised)
 {
     struct kvi_tls_summary now;
@@ -58,6 +77,7 @@ void kvi_tcp_credentials_start(kv_tcp *t, const char *advertised)
         t->own_address.host[0] = '\0';
     log_ends(t);
     now = kvi_tls_summary_of(t->tls);
+    (void)kv_report_credential(t->inbox, now.role, now.ends_s);
     if (now.has_files || now.keys == 0)
         plan_check(t);
 }
@@ -72,7 +92,7 @@ void kvi_tcp_credentials_check(kv_tcp *t)
     }
     err = kvi_tls_renew(t->tls, t->own_address.host[0] ? t->own_address.host : NULL);
     if (!err)
-        log_renewal(t);
+        report_renewal(t);
     else if (err != KV_ENOTFOUND)
         kvi_tcp_log(t, KV_LOG_WARN, "tcp-renewal-refused", "error", kv_error_detail(), NULL);
     log_ends(t);

@@ -155,8 +155,10 @@ static kv_peer sender_of(const struct kvi_tcp_inbound *c)
     kv_peer from = KV_PEER_INIT;
 
     from.address = c->address;
-    if (c->line->tls)
+    if (c->line->tls) {
         from.identity = kvi_tls_identity(c->line->tls);
+        from.role = (uint64_t)kvi_tls_role(c->line->tls);
+    }
     return from;
 }
 

@@ -22,8 +22,8 @@
  * exits.
  *
  * The cluster key must have at least 16 bytes from a random number generator. A pass phrase is not
- * enough: anyone who records a handshake could guess it offline. Anyone who has the key can
- * impersonate any node.
+ * enough: anyone who records a handshake could guess it offline. Anyone who has a key can
+ * impersonate any node to those that connect with that key.
  *
  * A context may be used by several threads, a session by one at a time. kv_fail() sets all error
  * details. If libkv is built without TLS, kvi_tls_new() returns KV_ENOTSUP.
@@ -68,6 +68,8 @@ struct kvi_tls_summary {
     bool has_files;
     unsigned keys, authorities; /* those that are accepted; one of the two is 0 */
     const char *until; /* the end of this side's certificate; valid until the next renewal */
+    int role;          /* KV_ROLE_… of this side; a renewal keeps it */
+    uint64_t ends_s;   /* the first end in this side's chain, in seconds since 1970; 0: none */
 };
 
 struct kvi_tls_summary kvi_tls_summary_of(const struct kvi_tls *tls);
@@ -129,6 +131,10 @@ void kvi_tls_sent(struct kvi_tls_session *s, size_t len);
  *  KVI_TLS_IDENTITY_MAX, "sha256:" and the certificate's digest. With a cluster key it is
  *  "cluster-key". Valid as long as the session. */
 kv_slice kvi_tls_identity(const struct kvi_tls_session *s);
+
+/** Returns the KV_ROLE_… of the peer, after the handshake. With cluster keys, the side that has
+ *  accepted the connection counts as a node. */
+int kvi_tls_role(const struct kvi_tls_session *s);
 
 /** Returns true if the peer may use this host as its address, after the handshake. host: a name, or
  *  a numeric address without brackets. Always true with a cluster key, and if the certificate names

@@ -154,7 +154,7 @@ enum { BY_BOTH, BY_KEY, BY_CERTIFICATE };
 
 #define NOT_TLS   "the peer does not use TLS: it uses plain text, or is not a libkv node"
 #define NOT_1_3   "the peer does not support TLS 1.3"
-#define OTHER_KEY "the cluster key differs from the peer's"
+#define OTHER_KEY "the cluster key differs from the peer's, or has another role there"
 #define NO_KEY    "the peer has no cluster key: it uses certificates, or is not a member"
 
 static const struct {

@@ -1,8 +1,10 @@
 /*
- * The identity in a peer's certificate: its name, and the hosts that it is valid for.
+ * The identity in a peer's certificate: its name, its role, and the hosts that it is valid for.
  *
  * 1. Two certificates of the authority with different subjects never have the same identity.
  * 2. A list of hosts that cannot be decoded contains no host, but is not treated as absent.
+ * 3. A role is a URI among the subject's alternative names. No certificate has one by chance, as it
+ *    might have the unit "admin". An authority cannot pass on more than its own role.
  *
  * Pure.
  */
@@ -13,11 +15,14 @@
 #include <arpa/inet.h>
 #include <stdio.h>
 #include <string.h>
+#include <strings.h>
 
 #include <openssl/evp.h>
 #include <openssl/x509v3.h>
 
-#define HOST_MAX 255
+#define HOST_MAX    255
+#define ROLE_PREFIX "urn:libkv:"
+#define ROLE_URI    ROLE_PREFIX "role:"
 
 void kvi_tls_identify(X509 *certificate, char identity[KVI_TLS_IDENTITY_MAX + 1])
 {
@@ -35,6 +40,46 @@ void kvi_tls_identify(X509 *certificate, char identity[KVI_TLS_IDENTITY_MAX + 1]
     at = snprintf(identity, KVI_TLS_IDENTITY_MAX + 1, "sha256:");
     for (unsigned i = 0; i < digest_len; i++)
         at += snprintf(identity + at, (size_t)(KVI_TLS_IDENTITY_MAX + 1 - at), "%02x", digest[i]);
+}
+
+/* Returns -1 for a URI of libkv that names no role, so that a typing error grants nothing. */
+static int role_of_uri(const ASN1_IA5STRING *uri)
+{
+    const char *text = (const char *)ASN1_STRING_get0_data(uri);
+    size_t len = (size_t)ASN1_STRING_length(uri), at = sizeof ROLE_URI - 1;
+
+    if (len < sizeof ROLE_PREFIX - 1 || strncasecmp(text, ROLE_PREFIX, sizeof ROLE_PREFIX - 1) != 0)
+        return KV_ROLE_NODE;
+    if (len < at || strncasecmp(text, ROLE_URI, at) != 0)
+        return -1;
+    return kvi_tls_role_named(text + at, len - at);
+}
+
+static int weaker(int a, int b)
+{
+    return a < 0 || b < 0 ? -1 : a > b ? a : b;
+}
+
+int kvi_tls_role_of_chain(STACK_OF(X509) * chain)
+{
+    int role = sk_X509_num(chain) > 0 ? KV_ROLE_NODE : -1;
+
+    for (int i = 0; i < sk_X509_num(chain); i++) {
+        int found = 0;
+        GENERAL_NAMES *names =
+            X509_get_ext_d2i(sk_X509_value(chain, i), NID_subject_alt_name, &found, NULL);
+
+        if (!names && found != -1)
+            return -1;
+        for (int j = 0; j < sk_GENERAL_NAME_num(names); j++) {
+            const GENERAL_NAME *name = sk_GENERAL_NAME_value(names, j);
+
+            if (name->type == GEN_URI)
+                role = weaker(role, role_of_uri(name->d.uniformResourceIdentifier));
+        }
+        GENERAL_NAMES_free(names);
+    }
+    return role;
 }
 
 /* Returns 1 if the certificate lists hosts, 0 if not, -1 if the list cannot be decoded. */

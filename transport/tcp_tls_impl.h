@@ -10,7 +10,7 @@
  *   tcp_tls_expiry.c    certificates that end
  *   tcp_tls_session.c   one connection: handshake, reading, writing
  *   tcp_tls_stream.c    queues of ciphertext, and OpenSSL's access to them
- *   tcp_tls_identity.c  the identity of the peer
+ *   tcp_tls_identity.c  the identity and the role of the peer
  *   tcp_tls_errors.c    error messages
  */
 #ifndef KVI_TCP_TLS_IMPL_H
@@ -18,6 +18,7 @@
 
 #include "tcp_tls.h"
 #include "tcp_tls_key_file.h"
+#include "tcp_tls_role.h"
 
 #if !defined(KV_WITHOUT_TLS) && !defined(KV_WITHOUT_TCP)
 #define KVI_TLS_BUILT 1
@@ -31,6 +32,9 @@
 #define KVI_TLS_CHAIN_MAX  (KVI_TLS_VERIFY_MAX + 2)
 #define KVI_TLS_TEXT_MAX   ((size_t)1 << 20)
 
+#define KVI_TLS_UNKNOWN_ROLE \
+    "names an unknown role: urn:libkv:role: must be followed by node, admin, writer or reader"
+
 /* OpenSSL requires the session's context id to match, though no session is stored. */
 #define KVI_TLS_SESSION_CONTEXT "libkv"
 
@@ -42,6 +46,7 @@
 struct kvi_tls_key {
     unsigned char psk[KVI_TLS_PSK_LEN];
     unsigned char binder_key[KVI_TLS_PSK_LEN];
+    int role;
 };
 
 /* The term of a certificate in this side's chain. */
@@ -63,6 +68,7 @@ struct kvi_tls {
     struct kvi_tls_key keys[KVI_TLS_KEYS_MAX];
     struct kvi_tls_term terms[KVI_TLS_CHAIN_MAX]; /* this side's certificate is the first */
     unsigned key_count, term_count, authority_count;
+    int role; /* of this side's certificate, or of its first key */
 };
 
 /* A byte queue: data[start, end). Holds at most KVI_TLS_PENDING_MAX bytes. Memory is allocated for
@@ -87,6 +93,7 @@ struct kvi_tls_session {
     char why[KVI_TLS_DETAIL_MAX]; /* detail of that error; empty: only OpenSSL's text is known */
     uint64_t records;             /* written with the current key */
     char identity[KVI_TLS_IDENTITY_MAX + 1];
+    int role;                           /* of the peer */
     unsigned char psk[KVI_TLS_PSK_LEN]; /* by_key: the key of this session */
 };
 
@@ -164,6 +171,9 @@ BIO *kvi_tls_stream_open(struct kvi_tls_session *s);
 
 /** Writes the identity in a certificate. */
 void kvi_tls_identify(X509 *certificate, char identity[KVI_TLS_IDENTITY_MAX + 1]);
+/** Returns the weakest role that a certificate of a verified chain names; -1: one names a role that
+ *  is unknown. */
+int kvi_tls_role_of_chain(STACK_OF(X509) * chain);
 /** Returns true if the certificate is valid for host. */
 bool kvi_tls_certificate_covers_host(X509 *certificate, const char *host);
 

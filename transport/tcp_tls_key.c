@@ -8,6 +8,8 @@
  *    identity, the only one that every release knows, and OpenSSL tries one key for an identity. So
  *    the server chooses the key by the client's binder (choose_key). The choice grants nothing:
  *    OpenSSL verifies the binder itself.
+ * 3. The role of a key is part of its derivation. So both sides agree on it, or the handshake
+ *    fails. It is the role of the side that connects, because only a node's key may listen.
  *
  * The callbacks run on the threads of the sessions, and only read the context.
  */
@@ -15,6 +17,7 @@
 
 #ifdef KVI_TLS_BUILT
 
+#include <stdio.h>
 #include <string.h>
 
 #include <openssl/core_names.h>
@@ -72,21 +75,25 @@ static bool derive_binder_key(const struct kvi_tls *t, struct kvi_tls_key *key)
     return ok;
 }
 
-static int add_key(struct kvi_tls *t, kv_slice key)
+static int add_key(struct kvi_tls *t, kv_slice key, int role)
 {
     struct kvi_tls_key *out = &t->keys[t->key_count++];
     EVP_KDF *kdf = EVP_KDF_fetch(t->lib, "HKDF", NULL);
     EVP_KDF_CTX *ctx = kdf ? EVP_KDF_CTX_new(kdf) : NULL;
-    char digest[] = "SHA256", info[] = KEY_INFO;
+    char digest[] = "SHA256", info[sizeof KEY_INFO + sizeof ", " + KVI_TLS_ROLE_NAME_MAX];
+    int info_len = role == KV_ROLE_NODE
+                       ? snprintf(info, sizeof info, KEY_INFO)
+                       : snprintf(info, sizeof info, KEY_INFO ", %s", kvi_tls_role_name(role));
     unsigned char secret[KVI_TLS_KEY_MAX];
     OSSL_PARAM params[] = {
         OSSL_PARAM_construct_utf8_string(OSSL_KDF_PARAM_DIGEST, digest, 0),
         OSSL_PARAM_construct_octet_string(OSSL_KDF_PARAM_KEY, secret, key.len),
-        OSSL_PARAM_construct_octet_string(OSSL_KDF_PARAM_INFO, info, sizeof info - 1),
+        OSSL_PARAM_construct_octet_string(OSSL_KDF_PARAM_INFO, info, (size_t)info_len),
         OSSL_PARAM_construct_end(),
     };
     int ok;
 
+    out->role = role;
     memcpy(secret, key.data, key.len);
     ok = ctx && EVP_KDF_derive(ctx, out->psk, sizeof out->psk, params) == 1 &&
          derive_binder_key(t, out);
@@ -105,7 +112,7 @@ static int add_keys_of_file(struct kvi_tls *t, const char *path)
     if (!err)
         err = kvi_tls_key_file_decode(text.slice, text.where, &file);
     for (unsigned i = 0; !err && i < file.count; i++)
-        err = add_key(t, (kv_slice){file.keys[i].bytes, file.keys[i].len});
+        err = add_key(t, (kv_slice){file.keys[i].bytes, file.keys[i].len}, file.keys[i].role);
     OPENSSL_cleanse(&file, sizeof file);
     kvi_tls_text_close(&text, &t->memory);
     return err;
@@ -159,12 +166,14 @@ static void choose_key(int sent, int version, int type, const void *bytes, size_
         return;
     s = SSL_get_app_data(ssl);
     t = s->tls;
-    if (!digest_of(t, message, len - BINDERS_LEN, transcript))
+    if (s->proved || !digest_of(t, message, len - BINDERS_LEN, transcript))
         return;
     for (unsigned i = 0; i < t->key_count; i++)
         if (hmac_of(t, t->keys[i].binder_key, transcript, sizeof transcript, binder) &&
-            CRYPTO_memcmp(binder, message + len - DIGEST_LEN, DIGEST_LEN) == 0)
+            CRYPTO_memcmp(binder, message + len - DIGEST_LEN, DIGEST_LEN) == 0) {
             memcpy(s->psk, t->keys[i].psk, sizeof s->psk);
+            s->role = t->keys[i].role;
+        }
 }
 
 static int find_key(SSL *ssl, const unsigned char *identity, size_t len, SSL_SESSION **out)
@@ -193,10 +202,11 @@ static int refuse_certificate(X509_STORE_CTX *ctx, void *unused)
 
 int kvi_tls_key_use(struct kvi_tls *t, kv_slice key, const char *file)
 {
-    int err = file ? add_keys_of_file(t, file) : add_key(t, key);
+    int err = file ? add_keys_of_file(t, file) : add_key(t, key, KV_ROLE_NODE);
 
     if (err)
         return err;
+    t->role = t->keys[0].role;
     if (!SSL_CTX_set_ciphersuites(t->ssl, "TLS_AES_128_GCM_SHA256"))
         return kvi_tls_fail_openssl(KV_ENOTSUP, "cannot set up TLS");
     SSL_CTX_set_psk_use_session_callback(t->ssl, offer_key);

@@ -6,6 +6,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "tcp_tls_role.h"
+
 #define HEX_PREFIX "hex:"
 
 /* The code units of a text, after its byte order mark. */
@@ -114,9 +116,52 @@ static const char *decode_key(const struct units *u, size_t from, size_t to,
     return NULL;
 }
 
+/* Returns the role that the units [from, to) name; -1: none. */
+static int role_of(const struct units *u, size_t from, size_t to)
+{
+    char name[KVI_TLS_ROLE_NAME_MAX];
+
+    if (to - from > sizeof name)
+        return -1;
+    for (size_t i = from; i < to; i++)
+        name[i - from] = (char)(unit_at(u, i) < 0x80 ? unit_at(u, i) : '?');
+    return kvi_tls_role_named(name, to - from);
+}
+
+/* Decodes the units [from, to), which neither begin nor end with a blank: a key, and its role. */
+static const char *decode_key_and_role(const struct units *u, size_t from, size_t to,
+                                       struct kvi_tls_secret *key)
+{
+    size_t end = from, word;
+
+    while (end < to && !is_blank(unit_at(u, end)))
+        end++;
+    word = end;
+    while (word < to && is_blank(unit_at(u, word)))
+        word++;
+    key->role = word == to ? KV_ROLE_NODE : role_of(u, word, to);
+    if (key->role < 0)
+        return "a key has a space, or its role is not node, admin, writer or reader: write a key "
+               "with a space as \"" HEX_PREFIX "\" and its bytes in hexadecimal";
+    return decode_key(u, from, end, key);
+}
+
+/* Its holder could choose the stronger role. */
+static bool has_two_roles(const struct kvi_tls_key_file *file, const struct kvi_tls_secret *key)
+{
+    for (const struct kvi_tls_secret *other = file->keys; other < key; other++)
+        if (other->role != key->role && other->len == key->len &&
+            memcmp(other->bytes, key->bytes, key->len) == 0)
+            return true;
+    return false;
+}
+
 static const char *decode_line(const struct units *u, size_t from, size_t to,
                                struct kvi_tls_key_file *out)
 {
+    struct kvi_tls_secret *key;
+    const char *why;
+
     while (from < to && is_blank(unit_at(u, from)))
         from++;
     while (from < to && is_blank(unit_at(u, to - 1)))
@@ -125,7 +170,11 @@ static const char *decode_line(const struct units *u, size_t from, size_t to,
         return NULL;
     if (out->count == KVI_TLS_KEYS_MAX)
         return "there are more than 8 keys";
-    return decode_key(u, from, to, &out->keys[out->count++]);
+    key = &out->keys[out->count++];
+    why = decode_key_and_role(u, from, to, key);
+    if (!why && has_two_roles(out, key))
+        return "an earlier line has this key with another role: make a key for each role";
+    return why;
 }
 
 /* line 0: the reason is about the whole file. */
@@ -149,6 +198,7 @@ int kvi_tls_key_file_decode(kv_slice content, const char *where, struct kvi_tls_
         if (content.len < KVI_TLS_KEY_MIN || content.len > KVI_TLS_KEY_MAX)
             return refuse(where, 0, "it is neither text nor one key of 16 to 256 bytes");
         out->count = 1;
+        out->keys[0].role = KV_ROLE_NODE;
         out->keys[0].len = content.len;
         memcpy(out->keys[0].bytes, content.data, content.len);
         return KV_OK;

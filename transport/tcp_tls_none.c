@@ -39,7 +39,7 @@ int kvi_tls_renew(struct kvi_tls *tls, const char *host)
 struct kvi_tls_summary kvi_tls_summary_of(const struct kvi_tls *tls)
 {
     (void)tls;
-    return (struct kvi_tls_summary){false, 0, 0, ""};
+    return (struct kvi_tls_summary){false, 0, 0, "", KV_ROLE_NODE, 0};
 }
 
 const struct kvi_tls_end *kvi_tls_end_to_report(struct kvi_tls *tls, int64_t now_s)
@@ -132,6 +132,12 @@ kv_slice kvi_tls_identity(const struct kvi_tls_session *s)
 {
     (void)s;
     return (kv_slice){NULL, 0};
+}
+
+int kvi_tls_role(const struct kvi_tls_session *s)
+{
+    (void)s;
+    return KV_ROLE_READER;
 }
 
 bool kvi_tls_covers_host(const struct kvi_tls_session *s, const char *host)

@@ -148,6 +148,9 @@ static int look(struct kvi_tls *t, int purpose)
             err = kv_fail(KV_EINVAL, why);
         } else {
             kvi_tls_expiry_note(t, X509_STORE_CTX_get0_chain(ctx));
+            t->role = kvi_tls_role_of_chain(X509_STORE_CTX_get0_chain(ctx));
+            if (t->role < 0)
+                err = kv_fail(KV_EINVAL, "this node's certificate " KVI_TLS_UNKNOWN_ROLE);
         }
     }
     X509_STORE_CTX_free(ctx);

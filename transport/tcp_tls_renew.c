@@ -7,7 +7,7 @@
  *    kvi_tls_new(), before it replaces anything.
  * 3. A renewal must accept the key or certificate that this side uses now, because its peers
  *    probably use the like. So the files of another cluster, or a list that has lost its end,
- *    cannot cut the node off.
+ *    cannot cut the node off. It must keep the role, on which the store relies while it is open.
  * 4. Refused files are reported once, and read again every RETRY_CHECKS checks: a certificate may
  *    become valid, or a descriptor free, while no file changes.
  *
@@ -147,6 +147,12 @@ static int check_succession(const struct kvi_tls *t, const struct kvi_tls *next,
     STACK_OF(X509) *chain = NULL;
     X509 *own;
 
+    if (next->role != t->role)
+        return kvi_tls_fail(
+            KV_EINVAL,
+            "the %s has the role \"%s\" instead of \"%s\": a role changes only with a restart",
+            t->by_key ? "first key" : "new certificate", kvi_tls_role_name(next->role),
+            kvi_tls_role_name(t->role));
     if (t->by_key && kvi_tls_key_is_accepted(next, t->keys[0].psk))
         return KV_OK;
     if (t->by_key)
@@ -222,8 +228,17 @@ int kvi_tls_renew(struct kvi_tls *t, const char *host)
 
 struct kvi_tls_summary kvi_tls_summary_of(const struct kvi_tls *t)
 {
-    return (struct kvi_tls_summary){t->source != NULL, t->key_count, t->authority_count,
-                                    t->by_key ? "" : t->terms[0].end.until};
+    int64_t ends_s = t->term_count > 0 ? INT64_MAX : 0;
+
+    for (unsigned i = 0; i < t->term_count; i++)
+        if (t->terms[i].end.at_s < ends_s)
+            ends_s = t->terms[i].end.at_s;
+    return (struct kvi_tls_summary){t->source != NULL,
+                                    t->key_count,
+                                    t->authority_count,
+                                    t->by_key ? "" : t->terms[0].end.until,
+                                    t->role,
+                                    (uint64_t)ends_s};
 }
 
 #endif

@@ -71,6 +71,7 @@ int kvi_tls_session_new(struct kvi_tls *tls, bool client, struct kvi_tls_session
     memset(s, 0, sizeof *s);
     s->tls = tls;
     memcpy(s->psk, tls->keys[0].psk, sizeof s->psk);
+    s->role = client ? KV_ROLE_NODE : tls->keys[0].role; /* tcp_tls_key.c, 3 */
     s->ssl = SSL_new(tls->ssl);
     if (s->ssl)
         bio = kvi_tls_stream_open(s);
@@ -168,6 +169,9 @@ static int prove(struct kvi_tls_session *s)
         kvi_tls_identify(peer, s->identity);
         if (s->identity[0] == '\0')
             return fail_by(s, KV_ENOMEM, "cannot allocate memory for TLS");
+        s->role = kvi_tls_role_of_chain(SSL_get0_verified_chain(s->ssl));
+        if (s->role < 0)
+            return fail_by(s, KV_EACCES, "the peer's certificate " KVI_TLS_UNKNOWN_ROLE);
     }
     s->proved = true;
     return KV_OK;
@@ -299,6 +303,11 @@ void kvi_tls_close(struct kvi_tls_session *s)
 kv_slice kvi_tls_identity(const struct kvi_tls_session *s)
 {
     return (kv_slice){s->identity, strlen(s->identity)};
+}
+
+int kvi_tls_role(const struct kvi_tls_session *s)
+{
+    return s->role;
 }
 
 bool kvi_tls_covers_host(const struct kvi_tls_session *s, const char *host)

@@ -95,7 +95,8 @@ static X509 *unsigned_certificate(EVP_PKEY *key, X509 *issuer, const char *name,
     return x;
 }
 
-static struct kvt_authority *authority(const struct kvt_authority *upper, const char *name)
+static struct kvt_authority *authority(const struct kvt_authority *upper, const char *name,
+                                       const char *alternative)
 {
     struct kvt_authority *a = calloc(1, sizeof *a);
     X509 *issuer;
@@ -109,13 +110,15 @@ static struct kvt_authority *authority(const struct kvt_authority *upper, const 
     extend(a->certificate, issuer, NID_basic_constraints, "critical,CA:TRUE");
     extend(a->certificate, issuer, NID_key_usage, "critical,keyCertSign,cRLSign");
     extend(a->certificate, issuer, NID_subject_key_identifier, "hash");
+    if (alternative)
+        extend(a->certificate, issuer, NID_subject_alt_name, alternative);
     MUST(X509_sign(a->certificate, upper ? upper->key : a->key, EVP_sha256()));
     return a;
 }
 
 struct kvt_authority *kvt_authority_new(const char *name)
 {
-    struct kvt_authority *a = authority(NULL, name);
+    struct kvt_authority *a = authority(NULL, name, NULL);
 
     a->root = certificate_text(a->certificate);
     a->chain = joined("", "");
@@ -124,7 +127,13 @@ struct kvt_authority *kvt_authority_new(const char *name)
 
 struct kvt_authority *kvt_authority_below(const struct kvt_authority *upper, const char *name)
 {
-    struct kvt_authority *a = authority(upper, name);
+    return kvt_authority_named(upper, name, NULL);
+}
+
+struct kvt_authority *kvt_authority_named(const struct kvt_authority *upper, const char *name,
+                                          const char *alternative)
+{
+    struct kvt_authority *a = authority(upper, name, alternative);
     char *own = certificate_text(a->certificate);
 
     a->root = joined(upper->root, "");

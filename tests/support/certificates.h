@@ -38,6 +38,10 @@ struct kvt_authority *kvt_authority_new(const char *name);
  *  upper must outlive it. */
 struct kvt_authority *kvt_authority_below(const struct kvt_authority *upper, const char *name);
 
+/** Like kvt_authority_below(), with a subjectAltName as in kvt_leaf.hosts. */
+struct kvt_authority *kvt_authority_named(const struct kvt_authority *upper, const char *name,
+                                          const char *alternative);
+
 void kvt_authority_free(struct kvt_authority *a);
 
 /** Returns the root's certificate, which lives as long as the authority. */

@@ -99,3 +99,21 @@ Test(tls_key_file, a_mistake_is_named_with_its_line)
     must_decode(longest, KVI_TLS_KEY_MAX, 1);
     must_refuse(longest, "16 to 256 bytes");
 }
+
+Test(tls_key_file, a_role_may_follow_a_key)
+{
+    static const char text[] =
+        ONE "\n" OTHER " \treader \r\n" ONE "1 writer\n" ONE "2 admin\n" ONE " node";
+    static const int roles[] = {KV_ROLE_NODE, KV_ROLE_READER, KV_ROLE_WRITER, KV_ROLE_ADMIN,
+                                KV_ROLE_NODE};
+
+    must_decode(text, strlen(text), 5);
+    cr_assert(key_is(1, OTHER, strlen(OTHER)));
+    for (unsigned i = 0; i < 5; i++)
+        cr_assert_eq(file.keys[i].role, roles[i]);
+    must_refuse(ONE " read\n", "its role is not node, admin, writer or reader");
+    must_refuse(ONE " readers\n", "its role is not");
+    must_refuse(ONE " reader admin\n", "its role is not");
+    must_refuse("reader " ONE "\n", "its role is not");
+    must_refuse(ONE "\n" ONE " reader\n", "line 2: an earlier line has this key with another role");
+}
