@@ -1167,6 +1167,9 @@ typedef struct kv_member {
     uint8_t answered;               /* 1: it has given its report */
     uint8_t voter;                  /* 1: it is one of the members that decide on the ring */
     uint8_t reserved2[5];
+    /* Also of its report: when its certificate, or that of an authority above it, ends. Seconds
+       since 1970; 0: it has none. */
+    uint64_t certificate_ends;
 } kv_member;
 
 /** Waits until the store knows its cluster: a node has joined or created one, or a client has heard
@@ -2020,11 +2023,12 @@ enum {
     KV_HEALTH_NO_MAJORITY = 1u << 1, /* at most half of the voters run */
     /* Keys have fewer than n replicas: a lost member owns data, or there are too few nodes. */
     KV_HEALTH_REPLICAS = 1u << 2,
-    KV_HEALTH_DISK = 1u << 3,   /* a member refuses writes */
-    KV_HEALTH_DAMAGE = 1u << 4, /* a member has damage: kv_statistics.damaged_places */
-    KV_HEALTH_LINKS = 1u << 5,  /* a member sees fewer members alive than have answered */
-    KV_HEALTH_CLOCK = 1u << 6,  /* a member's clock differs: kv_statistics.clock_ahead_ms */
-    KV_HEALTH_UNKNOWN = 1u << 7 /* a member runs, but gives no report: its libkv may be older */
+    KV_HEALTH_DISK = 1u << 3,       /* a member refuses writes */
+    KV_HEALTH_DAMAGE = 1u << 4,     /* a member has damage: kv_statistics.damaged_places */
+    KV_HEALTH_LINKS = 1u << 5,      /* a member sees fewer members alive than have answered */
+    KV_HEALTH_CLOCK = 1u << 6,      /* a member's clock differs: kv_statistics.clock_ahead_ms */
+    KV_HEALTH_UNKNOWN = 1u << 7,    /* a member runs, but gives no report: its libkv may be older */
+    KV_HEALTH_CERTIFICATE = 1u << 8 /* a member's certificate has ended */
 };
 
 /** The result of kv_cluster_health(). */
@@ -2082,7 +2086,8 @@ KV_API int kv_cluster_health(kv *db, const kv_op *op, kv_health *health, kv_memb
 #define KV_REQUEST_INIT   {sizeof(kv_request), 0, 0, {NULL, 0}, {NULL, 0}, NULL}
 #define KV_SPACE_INFO_INIT {sizeof(kv_space_info), 0, {0}, 0, 0, 0, 0, 0, 0, {0}}
 #define KV_SIZE_ESTIMATE_INIT {sizeof(kv_size_estimate), 0, 0, 0}
-#define KV_MEMBER_INIT {sizeof(kv_member), 0, 0, 0, 0, 0, {0}, {0}, 0, 0, 0, 0, {0}, 0, 0, 0, {0}}
+#define KV_MEMBER_INIT \
+    {sizeof(kv_member), 0, 0, 0, 0, 0, {0}, {0}, 0, 0, 0, 0, {0}, 0, 0, 0, {0}, 0}
 #define KV_HEALTH_INIT    {sizeof(kv_health), 0, 0, 0, 0, 0, 0, {0}}
 #define KV_REPLICA_INIT   {sizeof(kv_replica), 0, 0, {0}, 0, 0, {0}, 0, 0, 0, 0, 0, 0}
 #define KV_REPAIR_REPORT_INIT {sizeof(kv_repair_report), 0, 0, 0, 0, 0, 0, 0, 0, 0}

@@ -85,6 +85,7 @@ static void take_answer(kv_member *m, status *s, const kvi_remote_call *call)
     m->refuses_writes = s->numbers[KVI_WIRE_STATUS_REFUSES_WRITES] != 0;
     m->disk_bytes = s->numbers[KVI_WIRE_STATUS_DISK_BYTES];
     m->disk_left = s->numbers[KVI_WIRE_STATUS_DISK_LEFT];
+    m->certificate_ends = s->numbers[KVI_WIRE_STATUS_CERTIFICATE_ENDS];
     (void)snprintf(m->version, sizeof m->version, "%.*s", (int)sizeof m->version - 1, call->text);
 }
 
@@ -121,6 +122,7 @@ static uint32_t problems_of(const checkup *c, size_t i)
     return (m->refuses_writes ? KV_HEALTH_DISK : 0u) |
            (n[KVI_WIRE_STATUS_DAMAGED_PLACES] ? KV_HEALTH_DAMAGE : 0u) |
            (clock_differs ? KV_HEALTH_CLOCK : 0u) |
+           (n[KVI_WIRE_STATUS_CERTIFICATE_HAS_ENDED] ? KV_HEALTH_CERTIFICATE : 0u) |
            (n[KVI_WIRE_STATUS_MEMBERS_ALIVE] < c->health.answered ? KV_HEALTH_LINKS : 0u);
 }
 
@@ -191,6 +193,8 @@ static void judge(checkup *c)
     judge_members(c, KV_HEALTH_DAMAGE, "has damaged data that is not repaired yet");
     judge_members(c, KV_HEALTH_LINKS, "does not reach all members that run");
     judge_members(c, KV_HEALTH_CLOCK, "has a clock that differs from the others");
+    judge_members(c, KV_HEALTH_CERTIFICATE,
+                  "has a certificate that has ended, so it cannot connect");
     judge_members(c, KV_HEALTH_UNKNOWN, "runs, but gives no report; its libkv may be older");
 }
 

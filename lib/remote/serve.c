@@ -80,6 +80,7 @@ _Static_assert(KVI_REMOTE_STATS_NUMBERS <= KVI_WIRE_NUMBERS_BYTES_MAX / KVI_VARI
 
 static kvi_slice encode_status(const kvi_cluster *c, figures *f)
 {
+    uint64_t ends = c->certificate_ends ? c->certificate_ends(c->user) : 0;
     const uint64_t numbers[KVI_WIRE_STATUS_NUMBERS] = {
         [KVI_WIRE_STATUS_REFUSES_WRITES] = c->disk_is_low(c->user) || kvi_cluster_refuses_puts(c),
         [KVI_WIRE_STATUS_DISK_BYTES] = f->stats.disk_bytes,
@@ -88,7 +89,10 @@ static kvi_slice encode_status(const kvi_cluster *c, figures *f)
         [KVI_WIRE_STATUS_CLOCK_AHEAD_MS] = f->stats.clock_ahead_ms,
         [KVI_WIRE_STATUS_CLOCK_BEHIND_MS] = f->stats.clock_behind_ms,
         [KVI_WIRE_STATUS_MEMBERS_ALIVE] = f->stats.members_alive,
-        [KVI_WIRE_STATUS_HINTS] = f->stats.hints};
+        [KVI_WIRE_STATUS_HINTS] = f->stats.hints,
+        [KVI_WIRE_STATUS_CERTIFICATE_ENDS] = ends,
+        [KVI_WIRE_STATUS_CERTIFICATE_HAS_ENDED] =
+            ends != 0 && c->wall_ms > 0 && (uint64_t)c->wall_ms / 1000 >= ends};
 
     return encode(numbers, KVI_WIRE_STATUS_NUMBERS, f->encoded);
 }

@@ -26,7 +26,7 @@ enum {
     KVI_WIRE_CALL_CHECKPOINT = 6
 };
 
-/** The numbers of KVI_WIRE_CALL_STATUS. All but the first are fields of kv_statistics. */
+/** The numbers of KVI_WIRE_CALL_STATUS. Most are fields of kv_statistics or kv_member. */
 enum {
     KVI_WIRE_STATUS_REFUSES_WRITES,
     KVI_WIRE_STATUS_DISK_BYTES,
@@ -36,6 +36,8 @@ enum {
     KVI_WIRE_STATUS_CLOCK_BEHIND_MS,
     KVI_WIRE_STATUS_MEMBERS_ALIVE,
     KVI_WIRE_STATUS_HINTS,
+    KVI_WIRE_STATUS_CERTIFICATE_ENDS,
+    KVI_WIRE_STATUS_CERTIFICATE_HAS_ENDED, /* by the cluster's time */
     KVI_WIRE_STATUS_NUMBERS
 };
 

@@ -3,6 +3,8 @@
  */
 #define MACHINES 4
 
+#include "api/store.h"
+#include "node/impl.h"
 #include "unit/api/node_calls_fixture.h"
 
 #define HEALTH_TEST(name) Test(api_health, name, .init = begin, .fini = end_cluster)
@@ -37,6 +39,20 @@ static const kv_member *member_of(unsigned machine)
         i++;
     cr_assert_eq(members[i].node, ids[machine]);
     return &members[i];
+}
+
+HEALTH_TEST(a_certificate_that_has_ended_is_a_problem_until_it_is_renewed)
+{
+    kvi_node *n = machines[1]->store->node;
+    uint64_t ends = (uint64_t)n->cluster.wall_ms / 1000 + 10;
+
+    OK(kv_report_credential(&n->mailbox.base, KV_ROLE_NODE, ends));
+    expect_health(CLIENT, 0, "");
+    cr_assert(member_of(1)->certificate_ends == ends && member_of(0)->certificate_ends == 0);
+    kv_sim_run(sim, 11 * KVI_SECOND_NS);
+    expect_health(CLIENT, KV_HEALTH_CERTIFICATE, "at m1 has a certificate that has ended");
+    OK(kv_report_credential(&n->mailbox.base, KV_ROLE_NODE, ends + 1000));
+    expect_health(CLIENT, 0, "");
 }
 
 HEALTH_TEST(members_of_a_healthy_cluster_report)
