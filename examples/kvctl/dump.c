@@ -1,14 +1,14 @@
 /*
  * kvctl dump and kvctl load: all data of a store or a cluster as one stream.
  *
- * 1. A dump replaces no file, and one that fails leaves none.
+ * 1. A dump replaces no file, and gets its name only when it is complete.
  */
 #include "../tools.h"
 #include "kvctl.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <inttypes.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -54,19 +54,32 @@ static int write_bytes(void *user, const void *data, size_t len)
     return KV_OK;
 }
 
+/** Unlike rename(), link() replaces no file that has appeared meanwhile. FAT does not have it. */
+static bool give_name(const char *partial, const char *path)
+{
+    return link(partial, path) == 0 || (errno != EEXIST && rename(partial, path) == 0);
+}
+
 static int dump_to_file(kv *db, const char *path, kv_dump_report *report)
 {
-    output out = {open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600), 0};
+    struct stat old;
+    output out = {0};
+    char *partial;
     int code;
 
-    if (out.fd < 0)
-        return kvctl_fail(KVCTL_FAILED, "cannot create %s: %s", path, strerror(errno));
-    code = kvctl_check(kv_dump(db, write_bytes, &out, report), "dump");
-    if (code == KVCTL_OK && fsync(out.fd) != 0)
-        code = kvctl_fail(KVCTL_FAILED, "cannot write %s: %s", path, strerror(errno));
-    close(out.fd);
-    if (code != KVCTL_OK)
-        unlink(path);
+    if (lstat(path, &old) == 0)
+        return kvctl_fail(KVCTL_FAILED, "cannot create %s: %s", path, strerror(EEXIST));
+    out.fd = kvctl_create_partial(path, &partial);
+    if (out.fd < 0) {
+        code = kvctl_fail_system("create", path);
+    } else {
+        code = kvctl_check(kv_dump(db, write_bytes, &out, report), "dump");
+        if (code == KVCTL_OK && (fsync(out.fd) != 0 || !give_name(partial, path)))
+            code = kvctl_fail_system("write", path);
+        close(out.fd);
+        unlink(partial);
+    }
+    free(partial);
     return code;
 }
 
@@ -148,7 +161,7 @@ static int run_load(kvctl *ctl)
     int code;
 
     if (!in.file)
-        return kvctl_fail(KVCTL_FAILED, "cannot open %s: %s", path, strerror(errno));
+        return kvctl_fail_system("open", path);
     if (!path && isatty(STDIN_FILENO))
         return kvctl_usage(ctl, "name the dump, or redirect the input");
     if (fstat(fileno(in.file), &status) == 0 && S_ISREG(status.st_mode))

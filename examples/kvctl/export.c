@@ -8,14 +8,11 @@
 #include "record_options.h"
 #include "record_writer.h"
 
-#include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
-
-#define PARTIAL ".partial-XXXXXX"
 
 struct export_run {
     kv *db;
@@ -27,14 +24,12 @@ struct export_run {
 
 static int fail_to_write(const struct export_run *e)
 {
-    return kvctl_fail(KVCTL_FAILED, "cannot write %s: %s", e->path ? e->path : "the output",
-                      strerror(errno));
+    return kvctl_fail_system("write", e->path ? e->path : "the output");
 }
 
 static int open_output(struct export_run *e)
 {
     struct stat old;
-    size_t size;
     int fd, code;
 
     if (!e->path) {
@@ -46,10 +41,7 @@ static int open_output(struct export_run *e)
         e->writer.out = fopen(e->path, "we");
         return e->writer.out ? KVCTL_OK : fail_to_write(e);
     }
-    size = strlen(e->path) + sizeof PARTIAL;
-    e->partial = kvctl_resize(NULL, size);
-    snprintf(e->partial, size, "%s" PARTIAL, e->path);
-    fd = mkstemp(e->partial);
+    fd = kvctl_create_partial(e->path, &e->partial);
     e->writer.out = fd < 0 ? NULL : fdopen(fd, "w");
     if (e->writer.out)
         return KVCTL_OK;

@@ -11,7 +11,6 @@
 #include "record_reader.h"
 #include "request.h"
 
-#include <errno.h>
 #include <inttypes.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -194,7 +193,7 @@ static int run(kvctl *ctl)
         return code;
     m.in = path ? fopen(path, "re") : stdin;
     if (!m.in)
-        return kvctl_fail(KVCTL_FAILED, "cannot read %s: %s", m.name, strerror(errno));
+        return kvctl_fail_system("read", m.name);
     handle_signals(on_signal);
     code = import(ctl, &m);
     spool_close(&m.spool);

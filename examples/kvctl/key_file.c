@@ -15,7 +15,6 @@
 
 #define FILE_MAX   ((size_t)1 << 20)
 #define HEX_PREFIX "hex:"
-#define PARTIAL    ".partial-XXXXXX"
 #define BLANKS     " \t\r\n"
 #define UTF8_MARK  "\xef\xbb\xbf"
 #define LITTLE     "\xff\xfe" /* the marks of UTF-16 */
@@ -201,7 +200,7 @@ int key_file_read(key_file *file, const char *path)
     in = fopen(path, "re");
     len = in ? fread(bytes, 1, FILE_MAX + 1, in) : 0;
     if (!in || ferror(in))
-        code = kvctl_fail(KVCTL_FAILED, "cannot read %s: %s", path, strerror(errno));
+        code = kvctl_fail_system("read", path);
     else if (len <= FILE_MAX)
         split(file, bytes, len);
     if (code == KVCTL_OK && key_file_find(file, NULL) == file->count)
@@ -259,25 +258,16 @@ static bool fill(const key_file *file, int fd, const struct stat *old)
     return done;
 }
 
-static int cannot_replace(const char *path)
-{
-    return kvctl_fail(errno == EACCES || errno == EPERM ? KVCTL_DENIED : KVCTL_FAILED,
-                      "cannot replace %s: %s", path, strerror(errno));
-}
-
 static int replace(const key_file *file, const char *real, int dir_fd)
 {
-    size_t size = strlen(real) + sizeof PARTIAL;
-    char *partial = kvctl_resize(NULL, size);
+    char *partial = NULL;
     struct stat old;
-    int fd, code;
+    int code, fd = stat(real, &old) == 0 ? kvctl_create_partial(real, &partial) : -1;
 
-    snprintf(partial, size, "%s" PARTIAL, real);
-    fd = stat(real, &old) == 0 ? mkstemp(partial) : -1;
     code = fd >= 0 && fill(file, fd, &old) ? check_with_library(partial, "change", file->path)
-                                           : cannot_replace(file->path);
+                                           : kvctl_fail_system("replace", file->path);
     if (code == KVCTL_OK && rename(partial, real) != 0)
-        code = cannot_replace(file->path);
+        code = kvctl_fail_system("replace", file->path);
     if (code != KVCTL_OK && fd >= 0)
         unlink(partial);
     if (code == KVCTL_OK && fsync(dir_fd) != 0)
@@ -295,7 +285,7 @@ int key_file_edit(const char *path, key_file_edit_fn *edit, void *user)
     bool changed = false;
 
     if (dir_fd < 0) {
-        code = cannot_replace(path);
+        code = kvctl_fail_system("replace", path);
     } else {
         /* The lock is that of the directory, because the file is replaced. NFS may refuse it. */
         (void)flock(dir_fd, LOCK_EX);

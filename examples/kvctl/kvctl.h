@@ -226,6 +226,13 @@ KVCTL_PRINTF(2, 3) int kvctl_usage(const kvctl *ctl, const char *format, ...);
  *  prints "cannot ", the action, and kv_error_detail(), or only the detail if it begins so. */
 KVCTL_PRINTF(2, 3) int kvctl_check(int err, const char *action_format, ...);
 
+/** Prints "cannot ", the verb, the path and the text of errno. Returns the exit code for errno. */
+int kvctl_fail_system(const char *verb, const char *path);
+
+/** Creates the file "PATH.partial-XXXXXX" with mode 0600, for output that gets its name when it is
+ *  complete. Returns a descriptor, or -1 with errno. The caller frees *name in both cases. */
+int kvctl_create_partial(const char *path, char **name);
+
 /** Like realloc(), but never returns NULL. */
 void *kvctl_resize(void *old, size_t bytes);
 

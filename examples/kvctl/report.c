@@ -5,6 +5,7 @@
  */
 #include "kvctl.h"
 
+#include <errno.h>
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdatomic.h>
@@ -167,6 +168,22 @@ int kvctl_check(int err, const char *action_format, ...)
         strncmp(detail + strlen(CANNOT), action, strlen(action)) == 0)
         return kvctl_fail(exit_code(err), "%s", detail);
     return kvctl_fail(exit_code(err), "%s%s: %s", CANNOT, action, detail);
+}
+
+int kvctl_fail_system(const char *verb, const char *path)
+{
+    return kvctl_fail(errno == EACCES || errno == EPERM ? KVCTL_DENIED : KVCTL_FAILED,
+                      "cannot %s %s: %s", verb, path, strerror(errno));
+}
+
+int kvctl_create_partial(const char *path, char **name)
+{
+    static const char ENDING[] = ".partial-XXXXXX";
+    size_t size = strlen(path) + sizeof ENDING;
+
+    *name = kvctl_resize(NULL, size);
+    snprintf(*name, size, "%s%s", path, ENDING);
+    return mkstemp(*name);
 }
 
 void *kvctl_resize(void *old, size_t bytes)

@@ -3,7 +3,6 @@
  */
 #include "request.h"
 
-#include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -58,7 +57,7 @@ int kvctl_read_context(const kvctl *ctl, kv_op *op, char **bytes)
     in = fopen(path, "re");
     len = in ? fread(*bytes, 1, CONTEXT_MAX, in) : 0;
     if (!in || ferror(in))
-        code = kvctl_fail(KVCTL_FAILED, "cannot read %s: %s", path, strerror(errno));
+        code = kvctl_fail_system("read", path);
     else if (len == 0) /* libkv would write without any condition */
         code = kvctl_fail(KVCTL_FAILED, "%s is empty: kvctl get --context writes it", path);
     if (in)
@@ -75,7 +74,7 @@ int kvctl_save_context(const kvctl *ctl, kv_slice context)
 
     if (!path || (out && fclose(out) == 0 && written))
         return KVCTL_OK;
-    return kvctl_fail(KVCTL_FAILED, "cannot write %s: %s", path, strerror(errno));
+    return kvctl_fail_system("write", path);
 }
 
 int kvctl_read_policy(const kvctl *ctl, kv_policy *policy)

@@ -6,7 +6,6 @@
  */
 #include "serve.h"
 
-#include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -95,7 +94,7 @@ int kvctl_read_config(kvctl *ctl, const char *path)
     int code;
 
     if (!file || ferror(file))
-        code = kvctl_fail(KVCTL_FAILED, "cannot read %s: %s", path, strerror(errno));
+        code = kvctl_fail_system("read", path);
     else if (len > FILE_MAX)
         code = kvctl_fail(KVCTL_USAGE, "%s has more than %d bytes", path, FILE_MAX);
     else

@@ -54,6 +54,14 @@ TEST(dump_goes_through_a_cluster_and_back)
     EXITS(3, "No space", "kvctl dump -d db >/dev/full");
 }
 
+/* The limit ends the program by a signal. */
+TEST(dump_that_is_cut_off_does_not_get_its_name)
+{
+    PRINTS("", "head -c 300000 /dev/urandom | kvctl put -d db a");
+    PRINTS("", "! (ulimit -c 0; ulimit -f 100; kvctl dump -d db dump) && test ! -e dump");
+    PRINTS("db\ndump\n", "rm -f dump.partial-*; kvctl dump -d db dump >&2 && ls");
+}
+
 TEST(siblings_are_shown_dumped_and_replaced)
 {
     kv *node = kvt_shell_cluster();
