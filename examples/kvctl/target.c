@@ -184,6 +184,9 @@ int kvctl_target_options(kvctl *ctl, kv_options *options)
     options->memory = (size_t)memory;
     options->log = kvctl_log;
     options->user = ctl;
+    /* The command would otherwise work on another store than the user has in mind. */
+    if (code == KVCTL_OK && has_dir && !has_seeds && kvctl_value(ctl, "node"))
+        return kvctl_usage(ctl, "--node needs --seeds, not --dir");
     if (code != KVCTL_OK || has_dir != has_seeds)
         return code;
     if (has_dir)

@@ -41,6 +41,7 @@ TEST(wrong_command_line_is_named_and_creates_nothing)
     EXITS(2, "not most, all or a number", "kvctl put -s unused --write-quorum 9 a b");
     EXITS(2, "for a cluster", "kvctl put -d db --write-quorum 1 a b");
     EXITS(2, "exclude each other", "kvctl put -d db --context c --if-absent a b");
+    EXITS(2, "--node needs --seeds", "KVCTL_DIR=db kvctl backup --node 10.0.0.1:7000 monday");
     EXITS(2, "not a size", "kvctl put -d db --memory 99999999999T a b");
     EXITS(2, "a backslash begins", "kvctl put -d db -e 'a\\x4' b");
     EXITS(3, "cannot open db", "kvctl get -d db a");
