@@ -2,7 +2,7 @@
  * kvctl keygen: makes a cluster key.
  *
  * 1. It never replaces a file, because that may be the only copy of a key in use.
- * 2. A key is one line of hexadecimal digits, so it survives editors and clipboards.
+ * 2. A key is one line of hexadecimal digits and a role, so it survives editors and clipboards.
  */
 #include "kvctl.h"
 
@@ -30,15 +30,26 @@ static int write_new_file(const char *path, const char *line)
     return kvctl_fail(KVCTL_FAILED, "cannot write %s: %s", path, strerror(error));
 }
 
+static bool is_role(const char *name)
+{
+    return !strcmp(name, "node") || !strcmp(name, "admin") || !strcmp(name, "writer") ||
+           !strcmp(name, "reader");
+}
+
 static int run(kvctl *ctl)
 {
     unsigned char bytes[RANDOM_BYTES];
-    char line[2 * RANDOM_BYTES + 1];
+    const char *role = kvctl_value(ctl, "role");
+    char line[2 * RANDOM_BYTES + sizeof " reader"];
 
+    if (role && !is_role(role))
+        return kvctl_fail(KVCTL_USAGE, "--role must be node, admin, writer or reader");
     if (getrandom(bytes, sizeof bytes, 0) != (ssize_t)sizeof bytes)
         return kvctl_fail(KVCTL_FAILED, "cannot get random bytes: %s", strerror(errno));
     for (size_t i = 0; i < sizeof bytes; i++)
         snprintf(line + 2 * i, 3, "%02x", bytes[i]);
+    if (role && strcmp(role, "node") != 0)
+        snprintf(line + 2 * sizeof bytes, sizeof " reader", " %.6s", role);
     if (ctl->argument_count > 0 && strcmp(ctl->arguments[0], "-") != 0)
         return write_new_file(ctl->arguments[0], line);
     if (ctl->json)
@@ -48,13 +59,25 @@ static int run(kvctl *ctl)
     return KVCTL_OK;
 }
 
+static const kvctl_option options[] = {
+    {"role", 0, "ROLE", "node (the default), admin, writer or reader"},
+    {NULL, 0, NULL, NULL},
+};
+
 const kvctl_command kvctl_keygen_command = {
     .name = "keygen",
     .summary = "make a cluster key",
     .arguments = "[FILE]",
     .max_arguments = 1,
-    .help = "Writes a new random key to FILE, which only its owner can read. FILE must not exist.\n"
-            "Without FILE, prints the key. Give the same key to all nodes and clients.\n",
-    .examples = "kvctl keygen cluster.key\n",
+    .options = options,
+    .help =
+        "Writes a new random key to FILE, which only its owner can read. FILE must not exist.\n"
+        "Without FILE, prints the key. Give the same key to all nodes.\n"
+        "\n"
+        "A key with another role is for a client. Append its line to the key file of each node.\n"
+        "A reader can only read. A writer can also put, delete and create keyspaces. An admin\n"
+        "can also drop keyspaces, change the ring, and repair, verify or back up nodes.\n",
+    .examples = "kvctl keygen cluster.key\n"
+                "kvctl keygen --role reader reader.key && cat reader.key >>cluster.key\n",
     .run = run,
 };

@@ -6,6 +6,7 @@
 #include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
+#include <time.h>
 
 typedef struct view {
     kvctl_members members;
@@ -95,7 +96,18 @@ static int by_address(const void *left, const void *right)
     return order ? order : (a->node > b->node) - (a->node < b->node);
 }
 
-static void print_report(const kv_member *m)
+static void print_certificate_end(uint64_t ends)
+{
+    time_t seconds = (time_t)ends;
+    char text[32] = "-";
+    struct tm tm;
+
+    if (ends > 0 && (uint64_t)seconds == ends && gmtime_r(&seconds, &tm))
+        strftime(text, sizeof text, "%Y-%m-%d %H:%M UTC", &tm);
+    printf("%-20s  ", text);
+}
+
+static void print_report(const kv_member *m, bool certificates)
 {
     if (!m->answered) {
         putchar('\n');
@@ -103,6 +115,8 @@ static void print_report(const kv_member *m)
     }
     printf("  %10s  %10s  %-7s  ", kvctl_bytes(m->disk_bytes).text, kvctl_bytes(m->disk_left).text,
            m->refuses_writes ? "refused" : "taken");
+    if (certificates)
+        print_certificate_end(m->certificate_ends);
     kvctl_print_text(stdout, m->version);
     putchar('\n');
 }
@@ -111,16 +125,19 @@ static void print_members(const view *v)
 {
     size_t address_width = strlen("ADDRESS"), zone_width = strlen("ZONE");
     uint32_t all = v->follower.ring.ring_partitions;
+    bool certificates = false;
 
     for (size_t i = 0; i < v->members.count; i++) {
         const kv_member *m = &v->members.at[i];
 
         address_width = strlen(m->address) > address_width ? strlen(m->address) : address_width;
         zone_width = strlen(m->zone) > zone_width ? strlen(m->zone) : zone_width;
+        certificates = certificates || m->certificate_ends > 0;
     }
     printf("%-16s  %-*s  %-7s  %-*s  WEIGHT   SHARE  VOTER        USED        FREE  WRITES   "
-           "VERSION\n",
-           "NODE", (int)address_width, "ADDRESS", "STATE", (int)zone_width, "ZONE");
+           "%sVERSION\n",
+           "NODE", (int)address_width, "ADDRESS", "STATE", (int)zone_width, "ZONE",
+           certificates ? "CERTIFICATE ENDS      " : "");
     for (size_t i = 0; i < v->members.count; i++) {
         const kv_member *m = &v->members.at[i];
 
@@ -130,7 +147,7 @@ static void print_members(const view *v)
         kvctl_print_cell(m->zone[0] ? m->zone : "-", zone_width);
         printf("%6u  %5.1f%%  %-5s", (unsigned)m->weight, all ? 100.0 * m->partitions / all : 0.0,
                m->voter ? "yes" : "no");
-        print_report(m);
+        print_report(m, certificates);
     }
 }
 
@@ -172,6 +189,10 @@ static json_t *member_as_json(const kv_member *m)
                         m->disk_left > INT64_MAX ? json_null()
                                                  : json_integer((json_int_t)m->disk_left));
     json_object_set_new(object, "refuses_writes", json_boolean(m->refuses_writes));
+    json_object_set_new(object, "certificate_ends",
+                        m->certificate_ends > 0 && m->certificate_ends <= INT64_MAX
+                            ? json_integer((json_int_t)m->certificate_ends)
+                            : json_null());
     kvctl_json_set_bytes(object, "version", m->version, strlen(m->version));
     return object;
 }
