@@ -83,7 +83,10 @@ static bool come(c1_guests *g, unsigned guest)
     o.listen = guest == 0 ? "client" : NULL;
     o.seeds = seeds;
     o.seed_count = c->plan->machines;
-    err = kv_sim_open(c->sim, c->plan->machines + guest, &o, &g->db[guest]);
+    err = kv_sim_set_role(c->sim, c->plan->machines + guest,
+                          guest == 0 ? KV_ROLE_NODE : KV_ROLE_WRITER);
+    if (!err)
+        err = kv_sim_open(c->sim, c->plan->machines + guest, &o, &g->db[guest]);
     if (err) {
         (void)snprintf(c->why, sizeof c->why, "a client does not open: %s", kv_error_detail());
         return false;

@@ -413,6 +413,25 @@ Test(c8_roles, the_nodes_refuse_a_client_that_ignores_its_role)
         make_all_calls(role, false);
 }
 
+Test(c8_roles, a_reader_leaves_a_stale_replica_to_the_nodes)
+{
+    kv_result result = KV_RESULT_INIT;
+    kv_op op = KV_OP_INIT;
+
+    begin(1);
+    OK(kv_sim_set_role(w.sim, OUTSIDER, KV_ROLE_READER));
+    OK(open_at(OUTSIDER, KV_CLIENT));
+    for (unsigned i = 0; i + 1 < NODES; i++)
+        kv_sim_cut(w.sim, i, NODES - 1, 1);
+    OK(kv_put(w.db[0], "new", 3, "v", 1, NULL, NULL));
+    op.r = NODES;
+    OK(kv_get(w.db[OUTSIDER], "new", 3, &op, &result));
+    kv_result_free(&result);
+    kv_sim_run(w.sim, SECOND);
+    cr_assert_eq(denied(), 0);
+    end();
+}
+
 Test(c8_roles, only_the_credential_of_a_node_makes_a_member)
 {
     uint64_t before;
