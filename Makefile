@@ -62,13 +62,15 @@ KV_SRC     := $(shell sh build-aux/sources kv)
 SIM_SRC    := $(shell sh build-aux/sources sim)
 EXAMPLE_SRC = $(wildcard examples/*.c examples/demo/*.c)
 KVCTL_SRC   = $(wildcard examples/kvctl/*.c)
+PAGE_FILES  = $(addprefix examples/kvctl/dashboard.,html css js)
 TOOL_PART   = examples/tools.c
 RECIPE_SRC  = $(wildcard examples/recipes/*.c)
 BENCH_SRC   = $(wildcard bench/*.c)
 FUZZ_SRC    = $(wildcard tests/fuzz/*_fuzz.c)
 UNIT_SRC    = $(wildcard tests/unit/*/*_test.c)
 UPGRADE_SRC = tests/integration/upgrade_test.c
-SUITE_SRC   = $(filter-out $(UPGRADE_SRC),$(wildcard tests/integration/*_test.c tests/sim/*_test.c))
+BROWSER_SRC = tests/integration/kvctl_browser_test.c
+SUITE_SRC   = $(filter-out $(UPGRADE_SRC) $(BROWSER_SRC),$(wildcard tests/integration/*_test.c tests/sim/*_test.c))
 SIMTEST_SRC = $(wildcard tests/sim/*_test.c)
 WORKER_SRC  = $(wildcard tests/integration/*_worker.c)
 OLDER_SRC   = $(wildcard tests/older/*.c)
@@ -79,12 +81,13 @@ PLAIN_SRC   = $(wildcard tests/support/plain/*.c)
 HELPER_SRC  = $(wildcard tests/support/*.c) \
               $(filter-out %_test.c %_worker.c,$(wildcard tests/integration/*.c tests/sim/*.c tests/unit/*/*.c)) \
               $(filter-out %_fuzz.c,$(wildcard tests/fuzz/*.c))
-PROGRAM_SRC = $(UNIT_SRC) $(SUITE_SRC) $(UPGRADE_SRC) $(WORKER_SRC) $(PLANTED_SRC)
+PROGRAM_SRC = $(UNIT_SRC) $(SUITE_SRC) $(UPGRADE_SRC) $(BROWSER_SRC) $(WORKER_SRC) $(PLANTED_SRC)
 
 HEADERS = $(wildcard include/*.h lib/*/*.h transport/*.h examples/*.h examples/*/*.h bench/*.h \
             tests/*/*.h tests/*/*/*.h tests/support/*/criterion/*.h)
 SOURCES = $(KV_SRC) $(SIM_SRC) $(EXAMPLE_SRC) $(KVCTL_SRC) $(RECIPE_SRC) $(BENCH_SRC) $(FUZZ_SRC) $(UNIT_SRC) \
-          $(SUITE_SRC) $(UPGRADE_SRC) $(WORKER_SRC) $(OLDER_SRC) $(CONSUMER_SRC) $(PLANTED_SRC) $(PLAIN_SRC) $(HELPER_SRC)
+          $(SUITE_SRC) $(UPGRADE_SRC) $(BROWSER_SRC) $(WORKER_SRC) $(OLDER_SRC) $(CONSUMER_SRC) $(PLANTED_SRC) \
+          $(PLAIN_SRC) $(HELPER_SRC)
 CPP_SRC = $(wildcard bindings/cpp/*.[ch]pp)
 MAN     = $(wildcard man/*.[137])
 
@@ -104,6 +107,11 @@ NET_LIBS = $(NET_LIBS.$(TCP)$(TLS))
 
 LDLIBS = $(NET_LIBS) -lzstd -lxxhash -lpthread -ldl
 KVCTL_LIBS = -ljansson -lcsv
+# $1 headers, $2 libraries: `yes` if a program can use them.
+can_link   = $(shell echo 'int main(void) { return 0; }' | $(CC) $(CPPFLAGS) $(CFLAGS) $(LDFLAGS) \
+               $(addprefix -include ,$1) -x c - -o /dev/null $2 2>/dev/null && echo yes)
+# Without this library, kvctl has no dashboard. Only recipes ask, so the packages of this run are installed by then.
+HTTP_LIBS  = $(eval HTTP_LIBS := $(if $(call can_link,microhttpd.h,-lmicrohttpd),-lmicrohttpd))$(HTTP_LIBS)
 
 # Every other target waits until these have installed the packages, also with -j.
 DEPS_GOALS = $(filter deps deps-%,$(MAKECMDGOALS))
@@ -333,9 +341,18 @@ $(BUILD)/$1/unit_tests $(BUILD)/$1/clock_unit_tests $(call programs,$1,$(PROGRAM
 	$$(call say,LINK,$$@)$$(call CC.of,$1) $$(call flags_of,$1) $$(LDFLAGS) $$(call linker_of,$1) -o $$@ \
 	  $$(filter %.o,$$^) $$(filter %.a,$$^) $$(if $$(PLAIN.$1),,-lcriterion) $$(LDLIBS)
 
+$(BUILD)/$1/examples/kvctl/http: FORCE | $(DEPS_GOALS)
+	$$(call record,$$(HTTP_LIBS))
+$(BUILD)/$1/examples/kvctl/dashboard_http.o: $(BUILD)/$1/%.o: %.c $(BUILD)/$1/flags $(BUILD)/$1/examples/kvctl/http
+	$$(call compile,$1,$$(if $$(HTTP_LIBS),,-DKVCTL_WITHOUT_HTTP))
+
+$(BUILD)/$1/examples/kvctl/page.o: $(PAGE_FILES) build-aux/embed $(BUILD)/$1/flags
+	$$(Q)mkdir -p $$(@D) && sh build-aux/embed $(PAGE_FILES) >$$(@:.o=.c)
+	$$(call say,CC,$$@)$$(call CC.of,$1) $$(call flags_of,$1) -c -o $$@ $$(@:.o=.c)
+
 # The tests of kvctl run the program of their own profile.
-$(call programs,$1,$(filter tests/integration/kvctl_%,$(SUITE_SRC))): | $(BUILD)/$1/tests/integration/kvctl
-$(BUILD)/$1/tests/integration/kvctl: $(call objects,$1,$(KVCTL_SRC))
+$(call programs,$1,$(filter tests/integration/kvctl_%,$(SUITE_SRC) $(BROWSER_SRC))): | $(BUILD)/$1/tests/integration/kvctl
+$(BUILD)/$1/tests/integration/kvctl: $(call objects,$1,$(KVCTL_SRC)) $(BUILD)/$1/examples/kvctl/page.o
 $(BUILD)/$1/tests/integration/kv-dump: $(BUILD)/$1/examples/dump.o
 $(BUILD)/$1/tests/integration/kv-salvage: $(BUILD)/$1/examples/salvage.o
 $(call programs,$1,tests/integration/kvctl_tools_test.c): | $(addprefix $(BUILD)/$1/tests/integration/,kv-dump kv-salvage)
@@ -343,7 +360,7 @@ $(addprefix $(BUILD)/$1/tests/integration/,kvctl kv-dump kv-salvage): $(call obj
   $(call tested_library,$1)
 	@mkdir -p $$(@D)
 	$$(call say,LINK,$$@)$$(call CC.of,$1) $$(call flags_of,$1) $$(LDFLAGS) $$(call linker_of,$1) -o $$@ \
-	  $$(filter %.o,$$^) $$(filter %.a,$$^) $$(KVCTL_LIBS) $$(LDLIBS)
+	  $$(filter %.o,$$^) $$(filter %.a,$$^) $$(KVCTL_LIBS) $$(HTTP_LIBS) $$(LDLIBS)
 endef
 $(foreach p,$(PROFILES),$(eval $(call PROFILE_RULES,$p)))
 
@@ -389,14 +406,14 @@ all: $(REL)/libkv.a $(REL)/libkv.so $(REL)/libkvsim.a $(TOOLS) $(REL)/kvctl-if-p
 $(TOOLS): $(REL)/kv-%: $(REL)/examples/%.o $(call objects,release,$(TOOL_PART)) $(REL)/libkv.so
 	$(call say,LINK,$@)$(CC) $(call flags_of,release) $(LDFLAGS) -o $@ $(filter %.o,$^) -L$(REL) -lkv
 
-$(REL)/kvctl: $(call objects,release,$(KVCTL_SRC) $(TOOL_PART)) $(REL)/libkv.so
-	$(call say,LINK,$@)$(CC) $(call flags_of,release) $(LDFLAGS) -o $@ $(filter %.o,$^) -L$(REL) -lkv $(KVCTL_LIBS)
+$(REL)/kvctl: $(call objects,release,$(KVCTL_SRC) $(TOOL_PART)) $(REL)/examples/kvctl/page.o $(REL)/libkv.so
+	$(call say,LINK,$@)$(CC) $(call flags_of,release) $(LDFLAGS) -o $@ $(filter %.o,$^) -L$(REL) -lkv $(KVCTL_LIBS) \
+	  $(HTTP_LIBS)
+	@$(if $(HTTP_LIBS),:,echo 'kvctl has no dashboard: that needs libmicrohttpd, which `make deps` installs' >&2)
 
 # Asks the compiler once for the libraries of kvctl, unless this run installs them. The rule is a pattern, because make
 # expands its prerequisites only if it needs the target.
-HAS_KVCTL = $(eval HAS_KVCTL := $(or $(DEPS_GOALS),$(shell echo 'int main(void) { return 0; }' | \
-              $(CC) $(CPPFLAGS) $(CFLAGS) $(LDFLAGS) -include jansson.h -include csv.h -x c - -o /dev/null $(KVCTL_LIBS) \
-              2>/dev/null && echo yes)))$(HAS_KVCTL)
+HAS_KVCTL = $(eval HAS_KVCTL := $(or $(DEPS_GOALS),$(call can_link,jansson.h csv.h,$(KVCTL_LIBS))))$(HAS_KVCTL)
 $(REL)/%-if-possible: $$(if $$(HAS_KVCTL),$(REL)/$$*) FORCE
 	@$(if $(HAS_KVCTL),:,echo 'kvctl is not built: it needs jansson and libcsv, which `make deps` installs' >&2)
 
@@ -416,11 +433,14 @@ $(REL)/$(SONAME) $(REL)/libkv.so: $(REL)/libkv.so.$(VERSION)
 
 # ---- dependencies -------------------------------------------------------------------------
 
+# Programs that deps-ci has taken out of their packages.
+FETCHED = $(abspath $(BUILD))/fetched
+
 .PHONY: deps deps-ci deps-bench deps-recipes deps-systems
 deps:  ## install what the library and its tests need
 	@CC='$(CC)' TCP='$(TCP)' TLS='$(TLS)' sh .ci/deps deps
 deps-ci: $(filter deps,$(DEPS_GOALS))  ## ... what lint, the sanitizers and the fuzzers need
-	@CC='$(CC)' TCP='$(TCP)' TLS='$(TLS)' sh .ci/deps deps-ci
+	@CC='$(CC)' TCP='$(TCP)' TLS='$(TLS)' FETCHED='$(FETCHED)' sh .ci/deps deps-ci
 deps-recipes: $(filter deps deps-ci,$(DEPS_GOALS))  ## ... what the recipes need
 	@CC='$(CC)' TCP='$(TCP)' TLS='$(TLS)' sh .ci/deps deps-recipes
 deps-systems:
@@ -569,7 +589,7 @@ run_tests = @KVT_BIN_DIR='$(abspath $(BUILD)/$1/tests/integration)' $(ENV.$1) \
             sh tests/support/run.sh -t $(TEST_LIMIT_S) -a '-j2 $(ARGS)' -c '$(call clock_programs,$1)' \
             $(if $(PLAIN.$1),$(patsubst %unit_tests,%unit_tests:$(PARTS),$2),$2)
 
-.PHONY: test test-one check upgrade abi asan asan-programs tsan valgrind sim soak fuzz corpus models planted \
+.PHONY: test test-one check upgrade browser abi asan asan-programs tsan valgrind sim soak fuzz corpus models planted \
         planted-sanitizers self-test coverage
 test: $(call test_programs,debug) $(call workers,debug)  ## unit, integration, simulator
 	$(call run_tests,debug,$(call test_programs,debug))
@@ -601,6 +621,11 @@ $(RELEASED_DIR)/node: $(OLDER_NODE) tests/older/kv.h tests/integration/metal_nod
 	  $(firstword $(RELEASED_LIB)) -lpthread -ldl
 
 upgrade: $(call programs,debug,$(UPGRADE_SRC)) $(call all_workers,debug) $(RELEASED_LIB) $(RELEASED_DIR)/node  ## nodes of the releases and of this version in one cluster
+	$(call run_tests,debug,$<)
+
+browser: export PATH := $(PATH):$(FETCHED)
+browser: export KVT_BROWSER = $(CURDIR)/tests/support/browser.py
+browser: $(call programs,debug,$(BROWSER_SRC))  ## kvctl dashboard in Chromium, and its metrics in promtool; needs deps-ci
 	$(call run_tests,debug,$<)
 
 abi: $(RELEASED_LIB)  ## compare the binary interface with those of the releases
@@ -695,10 +720,10 @@ coverage: $(call test_programs,coverage) $(call workers,coverage)  ## line cover
 # ---- lint ---------------------------------------------------------------------------------
 
 LINT  = $(BUILD)/lint
-STEPS = format warnings floors map protocol claims planted symbols header amalgamation size man words tests python tidy
+STEPS = format warnings floors map protocol claims planted symbols header amalgamation size man words tests python javascript tidy
 
 .PHONY: lint format check-all objects $(STEPS:%=lint-%) lint-analyzer lint-gcc lint-clang lint-tidy-cpp
-lint: $(STEPS:%=lint-%)  ## format, warnings, floors, map, protocol, claims, planted bugs, symbols, header, amalgamation, sizes, manual, words, tests, Python, clang-tidy
+lint: $(STEPS:%=lint-%)  ## format, warnings, floors, map, protocol, claims, planted bugs, symbols, header, amalgamation, sizes, manual, words, tests, Python, JavaScript, clang-tidy
 	@echo 'lint: all clean'
 
 lint-format: | $(DEPS_GOALS)
@@ -788,6 +813,14 @@ lint-python: | $(DEPS_GOALS)
 	@flake8 --max-line-length 100 $(PYTHON_SRC)
 	@mypy --strict --no-error-summary --cache-dir $(LINT)/mypy $(PYTHON_SRC)
 	@echo 'lint: Python ok'
+
+# Debian's ESLint needs this path if Node.js is not Debian's own.
+lint-javascript: export NODE_PATH := $(NODE_PATH):/usr/share/nodejs
+lint-javascript: | $(DEPS_GOALS)
+	@eslint --format unix --no-eslintrc --config .ci/eslintrc.json $(filter %.js,$(PAGE_FILES))
+	@tsc --noEmit --allowJs --checkJs --strict --noUncheckedIndexedAccess --skipLibCheck --target es2020 \
+	  --lib es2020,dom,dom.iterable --typeRoots examples/kvctl $(filter %.js,$(PAGE_FILES))
+	@echo 'lint: JavaScript ok'
 
 lint-man: | $(DEPS_GOALS)
 	@$(if $(MAN),mandoc -T lint -W warning $(MAN))

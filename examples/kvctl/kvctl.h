@@ -94,6 +94,7 @@ typedef struct kvctl_command {
     X(status) \
     X(stats) \
     X(explain) \
+    X(dashboard) \
     X(repair) \
     X(remove) \
     X(replace) \
@@ -203,7 +204,7 @@ int kvctl_use_credentials(kvctl *ctl, kv_options *options);
 /** Refuses a name that no keyspace can have, so that no store is created for it. */
 int kvctl_check_space_name(const kvctl *ctl, const char *name);
 
-/** Lists the named keyspaces. The caller frees *spaces. */
+/** Lists the named keyspaces. The caller frees *spaces. Any thread. */
 int kvctl_list_spaces(kv *db, kv_space_info **spaces, size_t *count);
 
 /** A kv_log_fn that prints warnings and errors. With --verbose it also prints normal events and
@@ -233,10 +234,10 @@ int kvctl_fail_system(const char *verb, const char *path);
  *  complete. Returns a descriptor, or -1 with errno. The caller frees *name in both cases. */
 int kvctl_create_partial(const char *path, char **name);
 
-/** Like realloc(), but never returns NULL. */
+/** Like realloc(), but never returns NULL. Any thread. */
 void *kvctl_resize(void *old, size_t bytes);
 
-/** Returns a copy of len bytes of text with a NUL after them. The caller frees it. */
+/** Returns a copy of len bytes of text with a NUL after them. The caller frees it. Any thread. */
 char *kvctl_copy(const char *text, size_t len);
 
 /** Shows how far a long task is, if the standard error is a terminal. total 0: unknown. unit is a
@@ -272,7 +273,8 @@ void kvctl_print_escaped(FILE *out, const void *data, size_t len);
 /** The same, but does not double backslashes, so the output is only for display. Any thread. */
 void kvctl_print_text(FILE *out, const char *text);
 
-/** Reverses kvctl_print_escaped() in place, and sets *len. Returns false for an unknown escape. */
+/** Reverses kvctl_print_escaped() in place, and sets *len. Returns false for an unknown escape. Any
+ *  thread. */
 bool kvctl_unescape(char *text, size_t *len);
 
 /** Sets the member name to the bytes if they are UTF-8 without a NUL. Otherwise sets the member

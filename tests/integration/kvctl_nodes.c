@@ -52,14 +52,14 @@ void kvt_nodes_keygen(void)
     PRINTS("", "kvctl keygen cluster.key");
 }
 
-void kvt_node_start_bare(unsigned i, const char *options)
+static void start(unsigned i, const char *command, const char *options)
 {
     const char *dir = kvt_shell_path("");
-    char line[1024];
+    char line[1024], name[8];
 
     snprintf(line, sizeof line,
-             "cd \"$1\" && exec \"$KVT_BIN_DIR/kvctl\" serve %s </dev/null >>n%u.log 2>&1", options,
-             i);
+             "cd \"$1\" && exec \"$KVT_BIN_DIR/kvctl\" %s %s </dev/null >>n%u.log 2>&1", command,
+             options, i);
     cr_assert_eq(pids[i], 0);
     pids[i] = fork();
     if (pids[i] == 0) {
@@ -68,6 +68,27 @@ void kvt_node_start_bare(unsigned i, const char *options)
         _exit(127);
     }
     cr_assert_gt(pids[i], 0, "%s", strerror(errno));
+    snprintf(name, sizeof name, "P%u", i);
+    snprintf(line, sizeof line, "%d", (int)pids[i]);
+    setenv(name, line, 1);
+}
+
+void kvt_node_start_bare(unsigned i, const char *options)
+{
+    start(i, "serve", options);
+}
+
+void kvt_dashboard_start(const char *options)
+{
+    if (kvt_shell("kvctl dashboard --http none 2>&1 | grep -q 'has no dashboard'") == 0)
+        SKIP("kvctl was built without libmicrohttpd");
+    PRINTS("", ": >n%u.log", KVT_DASHBOARD);
+    start(KVT_DASHBOARD, "dashboard --http 127.0.0.1:0 --interval 100ms --key-file cluster.key",
+          options);
+    PRINTS("",
+           AWAIT "await 'grep ^http n%u.log >url || ! grep -q \"^State:.[^Z]\" /proc/$P%u/status';"
+                 " [ -s url ] || cat n%u.log",
+           KVT_DASHBOARD, KVT_DASHBOARD, KVT_DASHBOARD);
 }
 
 void kvt_node_start(unsigned i, const char *options)

@@ -2,8 +2,8 @@
  * Nodes for the tests of kvctl: processes of `kvctl serve` on loopback.
  *
  * Node i has the directory n<i>, the log n<i>.log and the key in cluster.key. In lines of shell,
- * $A<i> is its address, and `k` runs a command of kvctl as a client of the nodes. No node outlives
- * its test. A test has `.init = kvt_nodes_begin, .fini = kvt_nodes_end`.
+ * $A<i> is its address, $P<i> its process, and `k` runs a command of kvctl as a client of the
+ * nodes. No node outlives its test. A test has `.init = kvt_nodes_begin, .fini = kvt_nodes_end`.
  */
 #ifndef KVT_KVCTL_NODES_H
 #define KVT_KVCTL_NODES_H
@@ -30,6 +30,14 @@ int kvt_node_stop(unsigned i, int signal);
 
 /** Makes the key, starts the nodes 1 to count, and waits until their cluster is healthy. */
 void kvt_nodes_serve(unsigned count);
+
+/** Starts `kvctl dashboard` with these further words of shell, in the place of node KVT_DASHBOARD.
+ *  Waits until its address is in the file `url`. Skips the test if kvctl has no dashboard. */
+void kvt_dashboard_start(const char *options);
+#define KVT_DASHBOARD 6
+
+/** Begins a line of shell that uses `get PATH [OPTION OF CURL]...`, which asks the dashboard. */
+#define GET "get() { p=$1; shift; curl -q -sS -g --noproxy '*' \"$@\" \"$(cat url)$p\"; }; "
 
 /** Begins a line of shell that uses `k`. */
 #define K "k() { c=$1; shift; kvctl $c -s $NODE_SEEDS --key-file cluster.key \"$@\"; }; "

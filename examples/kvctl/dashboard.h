@@ -1,0 +1,135 @@
+/*
+ * The parts of kvctl dashboard. The rules of kvctl.h hold.
+ *
+ * A survey is what the cluster has answered at one time. The main thread takes one after the other,
+ * and publishes each as two texts: the metrics, and the state that the page shows.
+ *
+ * 1. The threads of the HTTP server send the texts that were published last. So a silent node
+ *    delays the next survey, but no scrape and no page.
+ * 2. The dashboard only reads, and shows no value of a key.
+ */
+#ifndef KVCTL_DASHBOARD_H
+#define KVCTL_DASHBOARD_H
+
+#include "cluster.h"
+
+#include <netinet/in.h>
+
+/* --- Surveys (dashboard_survey.c) ---------------------------------------------------------- */
+
+typedef struct dashboard_node {
+    bool up;              /* it has sent its statistics; otherwise the other fields are 0 */
+    uint64_t answered_ns; /* by the monotonic clock */
+    uint64_t answer_ns;   /* how long it took */
+    kv_statistics stats;
+} dashboard_node;
+
+typedef struct dashboard_survey {
+    int64_t time_ms;  /* of its end, since 1970 */
+    char error[1024]; /* why the cluster is unreachable; empty: a member has answered */
+    kv_health health;
+    kv_ring_status ring; /* stage 0: unknown */
+    kvctl_members members;
+    dashboard_node *nodes; /* one for each member */
+    kv_space_info *spaces;
+    size_t space_count;
+} dashboard_survey;
+
+/** Asks the cluster, and fills *survey, also if nobody answers. */
+void dashboard_survey_init(dashboard_survey *survey, kv *db);
+void dashboard_survey_deinit(dashboard_survey *survey);
+
+bool dashboard_is_healthy(const dashboard_survey *survey);
+
+/* --- Texts (dashboard_text.c). Any thread. ------------------------------------------------- */
+
+/** A text that grows in memory. It must not move between its two calls. */
+typedef struct dashboard_text {
+    FILE *out;
+    char *data;
+    size_t len;
+} dashboard_text;
+
+FILE *dashboard_text_open(dashboard_text *text);
+
+/** Returns what was printed, with a NUL. The caller frees it. */
+char *dashboard_text_close(dashboard_text *text);
+
+/** Returns any text as printable UTF-8, like kvctl_print_text(). The caller frees it. */
+char *dashboard_printable(const char *text);
+
+/** The same as a string of JSON. */
+json_t *dashboard_json_text(const char *text);
+
+/** Returns the value as text, and releases it. The caller frees the text. */
+char *dashboard_json_dump(json_t *value);
+
+/* --- Metrics (dashboard_metrics.c) --------------------------------------------------------- */
+
+/** Returns the survey in the text format of Prometheus. The caller frees it. */
+char *dashboard_metrics(const dashboard_survey *survey);
+
+/* --- The history of the plots (dashboard_history.c) ---------------------------------------- */
+
+#define DASHBOARD_POINTS 300 /* a newer point replaces the oldest one */
+#define DASHBOARD_SERIES 15
+
+/** Figures of the whole cluster, so its size does not depend on the members. It starts as {0}. */
+typedef struct dashboard_history {
+    uint64_t added;
+    struct dashboard_point {
+        int64_t time_ms;
+        double values[DASHBOARD_SERIES]; /* NaN: nothing was measured */
+    } points[DASHBOARD_POINTS];
+} dashboard_history;
+
+/** Adds a point for the time between two surveys. */
+void dashboard_history_add(dashboard_history *history, const dashboard_survey *before,
+                           const dashboard_survey *now);
+
+/** Returns an object with an array for each series, and for "time_ms", oldest point first. */
+json_t *dashboard_history_json(const dashboard_history *history);
+
+/* --- What the page asks for (dashboard_state.c) -------------------------------------------- */
+
+/** Returns the State of dashboard.js. The caller frees it. */
+char *dashboard_state(const dashboard_survey *survey, const dashboard_history *history,
+                      uint64_t interval_ms);
+
+/** Sets *json to the Placement of dashboard.js, which the caller frees, and returns a status of
+ *  HTTP. keyspace has the escapes of kvctl_print_escaped(), and so has key if `escaped`. An empty
+ *  keyspace is the default one. Any thread. */
+unsigned dashboard_explain(kv *db, kv_slice keyspace, kv_slice key, bool escaped, char **json);
+
+/* --- HTTP (dashboard_http.c) --------------------------------------------------------------- */
+
+typedef union dashboard_address {
+    struct sockaddr any;
+    struct sockaddr_in v4;
+    struct sockaddr_in6 v6;
+} dashboard_address;
+
+/** Parses HOST or HOST:PORT, and returns whether HOST is "localhost" or a loopback address. Sets
+ *  *port to -1 if there is none, and leaves the port of *address 0. It asks no resolver. Any
+ *  thread. (dashboard_address.c) */
+bool dashboard_parse_loopback(const char *text, dashboard_address *address, int *port);
+
+typedef struct dashboard_server dashboard_server;
+
+/** Refuses to go on if kvctl was built without an HTTP server. */
+int dashboard_check_http(void);
+
+/** Serves the listening socket, which the server then owns, also after a failure. It takes the
+ *  texts as dashboard_publish() does. db must outlive it. */
+int dashboard_start(int listener, kv *db, char *metrics, char *state, dashboard_server **out);
+
+/** Replaces the texts that the server sends. It owns them afterwards. */
+void dashboard_publish(dashboard_server *server, char *metrics, char *state);
+
+/** Waits for the requests in progress, and frees the server. */
+void dashboard_stop(dashboard_server *server);
+
+/** The files of these names, each with a NUL. build-aux/embed makes their source. */
+extern const unsigned char dashboard_html[], dashboard_css[], dashboard_js[];
+
+#endif

@@ -1,0 +1,214 @@
+/*
+ * The HTTP server of kvctl dashboard, which is libmicrohttpd. No other file knows that library.
+ *
+ * 1. A request is answered only if its Host header names loopback. Otherwise a foreign page could
+ *    read the answers, after its owner has made its name point to this machine.
+ * 2. Each connection has a thread, so a lookup that waits for a node delays no other request.
+ * 3. The browser may load, run and ask nothing but what this server sends.
+ */
+#include "dashboard.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#ifdef KVCTL_WITHOUT_HTTP
+
+int dashboard_check_http(void)
+{
+    return kvctl_fail(KVCTL_FAILED, "this kvctl has no dashboard: it was built without "
+                                    "libmicrohttpd, which `make deps` installs");
+}
+
+int dashboard_start(int listener, kv *db, char *metrics, char *state, dashboard_server **out)
+{
+    (void)listener, (void)db, (void)metrics, (void)state, (void)out;
+    abort(); /* dashboard_check_http() has refused */
+}
+
+void dashboard_publish(dashboard_server *server, char *metrics, char *state)
+{
+    (void)server, (void)metrics, (void)state;
+}
+
+void dashboard_stop(dashboard_server *server)
+{
+    (void)server;
+}
+
+#else
+
+#include <microhttpd.h>
+#include <pthread.h>
+
+#define CONNECTIONS_MAX 64u
+#define IDLE_S          30u          /* until a connection is closed */
+#define REQUEST_BYTES   (512u << 10) /* half of it holds the longest key, percent-encoded */
+
+#define PLAIN   "text/plain; charset=utf-8"
+#define METRICS "text/plain; version=0.0.4; charset=utf-8"
+#define JSON    "application/json"
+
+struct dashboard_server {
+    struct MHD_Daemon *daemon;
+    kv *db;
+    pthread_mutex_t lock; /* guards the texts */
+    char *metrics, *state;
+};
+
+typedef struct reply {
+    unsigned status;
+    const char *type;
+    char *body; /* owned */
+} reply;
+
+static const struct file {
+    const char *path, *type;
+    const unsigned char *text;
+} FILES[] = {
+    {"/", "text/html; charset=utf-8", dashboard_html},
+    {"/dashboard.css", "text/css; charset=utf-8", dashboard_css},
+    {"/dashboard.js", "text/javascript; charset=utf-8", dashboard_js},
+};
+
+static const char *const HEADERS[][2] = {
+    {"Content-Security-Policy",
+     "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; "
+     "base-uri 'none'; form-action 'none'; frame-ancestors 'none'; "
+     "require-trusted-types-for 'script'"},
+    {"X-Content-Type-Options", "nosniff"},
+    {"Cross-Origin-Resource-Policy", "same-origin"},
+    {"Referrer-Policy", "no-referrer"},
+    {"Cache-Control", "no-store"},
+    {"Allow", "GET, HEAD"},
+};
+
+static reply copy_of(unsigned status, const char *type, const char *text)
+{
+    return (reply){status, type, kvctl_copy(text, strlen(text))};
+}
+
+static reply published(dashboard_server *s, const char *type, char *const *text)
+{
+    reply r;
+
+    pthread_mutex_lock(&s->lock);
+    r = copy_of(MHD_HTTP_OK, type, *text);
+    pthread_mutex_unlock(&s->lock);
+    return r;
+}
+
+/** Returns a parameter of the query, which may have any bytes. A missing one is empty. */
+static kv_slice parameter(struct MHD_Connection *c, const char *name)
+{
+    const char *value = NULL;
+    size_t len = 0;
+
+    MHD_lookup_connection_value_n(c, MHD_GET_ARGUMENT_KIND, name, strlen(name), &value, &len);
+    return value ? (kv_slice){value, len} : (kv_slice){"", 0};
+}
+
+static reply answer(dashboard_server *s, struct MHD_Connection *c, const char *path)
+{
+    reply r = {.type = JSON};
+
+    for (const struct file *f = FILES; f < FILES + sizeof FILES / sizeof *FILES; f++)
+        if (strcmp(path, f->path) == 0)
+            return copy_of(MHD_HTTP_OK, f->type, (const char *)f->text);
+    if (strcmp(path, "/metrics") == 0)
+        return published(s, METRICS, &s->metrics);
+    if (strcmp(path, "/state") == 0)
+        return published(s, JSON, &s->state);
+    if (strcmp(path, "/explain") != 0)
+        return copy_of(MHD_HTTP_NOT_FOUND, PLAIN, "There is no such page. See / and /metrics.\n");
+    r.status = dashboard_explain(s->db, parameter(c, "keyspace"), parameter(c, "key"),
+                                 parameter(c, "escaped").len > 0, &r.body);
+    return r;
+}
+
+static enum MHD_Result send_reply(struct MHD_Connection *c, reply r)
+{
+    struct MHD_Response *response =
+        MHD_create_response_from_buffer_with_free_callback(strlen(r.body), r.body, free);
+    enum MHD_Result result;
+
+    if (!response) {
+        free(r.body);
+        return MHD_NO;
+    }
+    result = MHD_add_response_header(response, MHD_HTTP_HEADER_CONTENT_TYPE, r.type);
+    for (size_t i = 0; result == MHD_YES && i < sizeof HEADERS / sizeof *HEADERS; i++)
+        result = MHD_add_response_header(response, HEADERS[i][0], HEADERS[i][1]);
+    if (result == MHD_YES)
+        result = MHD_queue_response(c, r.status, response);
+    MHD_destroy_response(response);
+    return result;
+}
+
+/** libmicrohttpd calls this after the header, for each part of a body, and at the end. An answer to
+ *  the first call closes the connection. */
+static enum MHD_Result on_request(void *user, struct MHD_Connection *c, const char *path,
+                                  const char *method, const char *version, const char *body,
+                                  size_t *body_len, void **request)
+{
+    const char *host = MHD_lookup_connection_value(c, MHD_HEADER_KIND, MHD_HTTP_HEADER_HOST);
+    dashboard_address address;
+    int port;
+
+    (void)version, (void)body;
+    if (!host || !dashboard_parse_loopback(host, &address, &port))
+        return send_reply(c, copy_of(MHD_HTTP_FORBIDDEN, PLAIN,
+                                     "The host must be localhost or a loopback address.\n"));
+    if (strcmp(method, MHD_HTTP_METHOD_GET) != 0 && strcmp(method, MHD_HTTP_METHOD_HEAD) != 0)
+        return send_reply(
+            c, copy_of(MHD_HTTP_METHOD_NOT_ALLOWED, PLAIN, "The method must be GET or HEAD.\n"));
+    if (*request && *body_len == 0)
+        return send_reply(c, answer(user, c, path));
+    *request = user;
+    *body_len = 0;
+    return MHD_YES;
+}
+
+int dashboard_check_http(void)
+{
+    return KVCTL_OK;
+}
+
+int dashboard_start(int listener, kv *db, char *metrics, char *state, dashboard_server **out)
+{
+    dashboard_server *s = kvctl_resize(NULL, sizeof *s);
+
+    *s = (dashboard_server){.db = db, .metrics = metrics, .state = state};
+    pthread_mutex_init(&s->lock, NULL);
+    s->daemon = MHD_start_daemon(
+        MHD_USE_POLL_INTERNAL_THREAD | MHD_USE_THREAD_PER_CONNECTION | MHD_USE_ITC, 0, NULL, NULL,
+        on_request, s, MHD_OPTION_LISTEN_SOCKET, listener, MHD_OPTION_CONNECTION_LIMIT,
+        CONNECTIONS_MAX, MHD_OPTION_CONNECTION_TIMEOUT, IDLE_S, MHD_OPTION_CONNECTION_MEMORY_LIMIT,
+        (size_t)REQUEST_BYTES, MHD_OPTION_END);
+    if (!s->daemon) {
+        dashboard_stop(s);
+        return kvctl_fail(KVCTL_FAILED, "cannot start the HTTP server");
+    }
+    *out = s;
+    return KVCTL_OK;
+}
+
+void dashboard_publish(dashboard_server *s, char *metrics, char *state)
+{
+    pthread_mutex_lock(&s->lock);
+    free(s->metrics);
+    free(s->state);
+    s->metrics = metrics;
+    s->state = state;
+    pthread_mutex_unlock(&s->lock);
+}
+
+void dashboard_stop(dashboard_server *s)
+{
+    if (s->daemon)
+        MHD_stop_daemon(s->daemon);
+    dashboard_publish(s, NULL, NULL);
+    pthread_mutex_destroy(&s->lock);
+    free(s);
+}
+
+#endif
