@@ -16,6 +16,11 @@ typedef struct step {
     uint64_t line;
 } step;
 
+static const char *role_of(const key_line *line)
+{
+    return *line->role ? line->role : "node";
+}
+
 static int add(key_file *file, void *user, bool *changed)
 {
     const step *s = user;
@@ -24,17 +29,12 @@ static int add(key_file *file, void *user, bool *changed)
     *changed = at == file->count;
     if (*changed)
         key_file_append(file, s->key);
-    else if (strcmp(file->lines[at].role, s->key->role) != 0)
+    else if (strcmp(role_of(&file->lines[at]), role_of(s->key)) != 0)
         return kvctl_fail(KVCTL_CONFLICT, "line %zu of %s has this key with another role", at + 1,
                           file->path);
     else
         kvctl_note("%s has this key already", file->path);
     return KVCTL_OK;
-}
-
-static const char *role_of(const key_line *line)
-{
-    return *line->role ? line->role : "node";
 }
 
 static int use(key_file *file, void *user, bool *changed)

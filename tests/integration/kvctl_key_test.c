@@ -104,3 +104,38 @@ TEST(file_that_is_not_text_keeps_its_key)
            "cp cluster.key f && kvctl key add f other && cat f");
     PRINTS("Healthy\n", "kvctl status -s $A1 --key-file f --wait 60s | tail -n 1");
 }
+
+TEST(lines_keep_their_roles)
+{
+    make_keys();
+    PRINTS("", "printf '" NEW "\\treader \\r\\n' >reader");
+    PRINTS(OLD "\n" NEW "\treader \n", "kvctl key add f reader && cat f");
+    PRINTS("line 1\tnode\tin use\nline 2\treader\taccepted\n", "kvctl key list f");
+    refused(6, "with another role", "kvctl key add f new");
+    refused(6, "has the role reader", "kvctl key use f new");
+    PRINTS(NEW "\treader \n" OLD "\n", "kvctl key use --yes f new && cat f");
+    PRINTS(OLD "\n", "echo '" OLD " node' >node; kvctl key add f node && kvctl key use -y f node &&"
+                     "kvctl key drop f new && cat f");
+}
+
+/* kvctl_roles_test.c has the commands that make only one call. */
+TEST(added_key_of_a_client_works_within_its_role)
+{
+    static const char *const BEYOND[][2] = {
+        {"reader", "import a.csv"}, {"reader", "load a.dump"}, {"writer", "zone $A1 east --yes"},
+        {"writer", "verify"},       {"writer", "compact"},     {"writer", "backup monday"},
+    };
+
+    kvt_nodes_keygen();
+    PRINTS("", "for role in reader writer; do kvctl keygen --role $role $role &&"
+               " kvctl key add cluster.key $role || exit; done");
+    kvt_node_start(1, "--create --replicas 1");
+    EXITS(0, "",
+          K "k put --key-file writer --timeout 60s -k s a b && k put a b &&"
+            " k export --key-file reader a.csv && k dump --key-file reader a.dump &&"
+            " k status --key-file reader && k stats --key-file reader &&"
+            " k explain --key-file reader a");
+    for (size_t i = 0; i < sizeof BEYOND / sizeof *BEYOND; i++)
+        EXITS(8, BEYOND[i][0], K "k %s --key-file %s", BEYOND[i][1], BEYOND[i][0]);
+    PRINTS("bb", K "k get --key-file reader a && k get --key-file reader -k s a");
+}
