@@ -129,7 +129,7 @@ TEST(only_a_fault_that_may_pass_says_try_again)
     kvt_free_ports(&port, 1);
     EXITS(8, "handshake failed",
           "kvctl keygen k && kvctl get $SEEDS --key-file k --timeout " HANDSHAKE_TIME " a");
-    EXITS(2, "not one address", "kvctl get -s 127.0.0.1 --key-file cluster.key --timeout 300ms a");
+    EXITS(2, "not one address", "kvctl get -s 127.0.0.1 --key-file cluster.key --timeout 1s a");
     EXITS(4, "cannot reach", "kvctl get -s 127.0.0.1:%u --key-file k --timeout 100ms a", port);
     cr_assert(!strstr(kvt_shell_last.err, "tcp-connect-failed"), "%s", kvt_shell_last.err);
     EXITS(4, "tcp-connect-failed", "kvctl get -v -s 127.0.0.1:%u --key-file k --timeout 1s a",

@@ -5,6 +5,7 @@
 
 #include "support/skip.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 
 /* Writes the blocks to the files step1, step2, … */

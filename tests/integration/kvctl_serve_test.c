@@ -6,6 +6,7 @@
 #include "support/certificates.h"
 
 #include <signal.h>
+#include <stdio.h>
 
 #define TEST(name) Test(kvctl_serve, name, .init = kvt_nodes_begin, .fini = kvt_nodes_end)
 
