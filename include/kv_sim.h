@@ -128,9 +128,9 @@ KV_API void kv_sim_free(kv_sim *sim);
  * Opens the store on a machine's disk; a machine has one open store at a time. options are those of
  * kv_open(), but the simulator sets mode, workers, allocator, log and transport, and the default of
  * memory is 4 MiB. listen NULL: no cluster, or with KV_CLIENT a client that only machines reach to
- * which it has sent. Any other value: the store listens at the machine's address, which is "m0" for
- * machine 0 (see kv_sim_move()); use these addresses as seeds. End the store with kv_close() or
- * kv_sim_crash(). Fails like kv_open().
+ * which it has sent, until a message between the two is lost. Any other value: the store listens at
+ * the machine's address, which is "m0" for machine 0 (see kv_sim_move()); use these addresses as
+ * seeds. End the store with kv_close() or kv_sim_crash(). Fails like kv_open().
  *
  * The store has small memtables and tables, so that little data causes flushes and compactions.
  * Whatever its memory budget, it takes values of at most 64 KiB, and batches of at most 128 KiB.

@@ -4,11 +4,15 @@
 #include "sim/sim_net.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/check.h"
 #include "base/error.h"
 #include "base/hash.h"
+
+#define NAME_MARK '#'
+#define NAME_SIZE (KVI_SIM_NET_ADDRESS_MAX + sizeof "#18446744073709551615")
 
 /** A message in flight, or waiting at its receiver. */
 typedef struct parcel {
@@ -22,6 +26,8 @@ typedef struct parcel {
     size_t len;
     uint64_t left_ns;                          /* when it has left the sender's queue */
     char address[KVI_SIM_NET_ADDRESS_MAX + 1]; /* of the sender */
+    uint64_t serial;                           /* of the client's connection; 0: it uses none */
+    bool from_client;                          /* with a serial: the sender is the client */
     uint8_t bytes[];
 } parcel;
 
@@ -40,14 +46,43 @@ static bool is_cut(const kvi_sim_net *net, unsigned from, unsigned to, size_t le
                                  !kvi_sim_routes_fits(&net->paths, from, to, len));
 }
 
+/** Returns the serial number of the connection from a client that does not listen to a machine. */
+static uint64_t *connection(const kvi_sim_net *net, unsigned client, unsigned to)
+{
+    return &net->connections[(size_t)client * net->count + to];
+}
+
+static uint64_t *connection_of(const parcel *p)
+{
+    return p->from_client ? connection(p->net, p->from, p->to) : connection(p->net, p->to, p->from);
+}
+
+/** Returns whether a message can get through. One of a client may still arrive after the end of its
+ *  connection, and so after those of the next one. */
+static bool gets_through(const parcel *p)
+{
+    if (is_cut(p->net, p->from, p->to, p->len))
+        return false;
+    return p->serial == 0 || (!is_cut(p->net, p->to, p->from, 1) &&
+                              (p->from_client || *connection_of(p) == p->serial));
+}
+
+/** Drops a message, and ends its connection. */
+static void lose(parcel *p)
+{
+    if (p->serial != 0 && *connection_of(p) == p->serial)
+        *connection_of(p) = 0;
+    p->net->lost++;
+    parcel_free(p);
+}
+
 static void arrive(kvi_sim_event *event)
 {
     parcel *p = KVI_CONTAINER_OF(event, parcel, event);
     kvi_sim_endpoint *e = &p->net->endpoints[p->to];
 
-    if (!e->inbox || e->life != p->life || is_cut(p->net, p->from, p->to, p->len)) {
-        p->net->lost++;
-        parcel_free(p);
+    if (!e->inbox || e->life != p->life || !gets_through(p)) {
+        lose(p);
         return;
     }
     kvi_sim_trace_add(p->net->world, kvi_hash64(p->bytes, p->len, p->to));
@@ -106,9 +141,8 @@ static void dispatch(kvi_sim_endpoint *e, parcel *p, bool urgent)
     net->sent++;
     if (net->tap)
         net->tap(net->tap_user, e->index, p->to, flight.message);
-    if (is_cut(net, e->index, p->to, p->len) || kvi_sim_rng_chance(rng, net->knobs.loss_ppm)) {
-        net->lost++;
-        parcel_free(p);
+    if (!gets_through(p) || kvi_sim_rng_chance(rng, net->knobs.loss_ppm)) {
+        lose(p);
         return;
     }
     if (kvi_sim_rng_chance(rng, net->knobs.duplicate_ppm)) {
@@ -116,6 +150,8 @@ static void dispatch(kvi_sim_endpoint *e, parcel *p, bool urgent)
 
         if (twin) {
             memcpy(twin->bytes, p->bytes, p->len);
+            twin->serial = p->serial;
+            twin->from_client = p->from_client;
             (void)launch(net, twin, urgent);
         }
     }
@@ -125,12 +161,6 @@ static void dispatch(kvi_sim_endpoint *e, parcel *p, bool urgent)
 }
 
 /* --- the transport ------------------------------------------------------------------------ */
-
-/** Returns the flag that says whether a client that does not listen has connected to a machine. */
-static bool *connection(const kvi_sim_net *net, unsigned client, unsigned to)
-{
-    return &net->connections[(size_t)client * net->count + to];
-}
 
 static int net_start(void *self, kv_inbox *inbox, const kv_host *host, const char *listen)
 {
@@ -168,6 +198,7 @@ static kvi_sim_endpoint *endpoint_at(const kvi_sim_endpoint *from, const char *a
     const kvi_sim_redirect *lead = kvi_sim_routes_find(&from->net->paths, from->index, address);
     kvi_sim_endpoint *at = NULL;
 
+    KVI_ASSERT(from->net->endpoints);
     if (lead)
         return lead->to == KVI_SIM_NOWHERE ? NULL : &from->net->endpoints[lead->to];
     for (unsigned i = 0; i < from->net->count; i++) {
@@ -179,23 +210,52 @@ static kvi_sim_endpoint *endpoint_at(const kvi_sim_endpoint *from, const char *a
     return at;
 }
 
+/** Finds the receiver of a send, and the connection to use (7); *serial 0: none. */
+static int find_receiver(const kvi_sim_endpoint *e, const char *address, kvi_sim_endpoint **out,
+                         uint64_t *serial)
+{
+    const char *mark = strrchr(address, NAME_MARK);
+    char client[KVI_SIM_NET_ADDRESS_MAX + 1];
+    kvi_sim_endpoint *to = endpoint_at(e, address);
+
+    *serial = 0;
+    if (!to && mark) {
+        (void)snprintf(client, sizeof client, "%.*s", (int)(mark - address), address);
+        to = endpoint_at(e, client);
+        to = to && to->only_connects ? to : NULL;
+        *serial = strtoull(mark + 1, NULL, 10);
+    }
+    if (!to)
+        return kvi_error_set(KV_EUNAVAILABLE, "no machine has the address \"%s\"", address);
+    if (to->only_connects &&
+        (*serial == 0 || *serial != *connection(e->net, to->index, e->index))) {
+        e->net->unconnected += to->inbox != NULL;
+        return kvi_error_set(KV_EUNAVAILABLE, "the client \"%s\" is not connected", address);
+    }
+    if (e->only_connects) {
+        uint64_t *own = connection(e->net, e->index, to->index);
+
+        if (*own == 0)
+            *own = ++e->net->opened;
+        *serial = *own;
+    }
+    *out = to;
+    return KV_OK;
+}
+
 static int net_send(void *self, const char *address, const kv_slice *parts, size_t count,
                     int urgency)
 {
     kvi_sim_endpoint *e = self;
-    kvi_sim_endpoint *to = endpoint_at(e, address);
+    kvi_sim_endpoint *to = e;
     size_t len = 0, at = 0;
+    uint64_t serial;
     bool urgent = urgency == KV_SEND_URGENT;
     parcel *p;
+    int err = find_receiver(e, address, &to, &serial);
 
-    if (!to)
-        return kvi_error_set(KV_EUNAVAILABLE, "no machine has the address \"%s\"", address);
-    if (to->only_connects && !*connection(e->net, to->index, e->index)) {
-        e->net->unconnected += to->inbox != NULL;
-        return kvi_error_set(KV_EUNAVAILABLE, "the client \"%s\" is not connected", address);
-    }
-    if (e->only_connects && to->inbox && !is_cut(e->net, e->index, to->index, 1))
-        *connection(e->net, e->index, to->index) = true;
+    if (err)
+        return err;
     for (size_t i = 0; i < count; i++)
         len += parts[i].len;
     KVI_ASSERT(len > 0 && len <= KVI_SIM_NET_MESSAGE_MAX);
@@ -205,6 +265,8 @@ static int net_send(void *self, const char *address, const kv_slice *parts, size
     p = parcel_new(e->net, e->index, e->address, to->index, len);
     if (!p)
         return KV_EBUSY;
+    p->serial = serial;
+    p->from_client = e->only_connects;
     for (size_t i = 0; i < count; i++) {
         if (parts[i].len > 0)
             memcpy(p->bytes + at, parts[i].data, parts[i].len);
@@ -224,13 +286,24 @@ static bool ready(void *user)
     return kvi_sim_endpoint_ready(user);
 }
 
+/** Returns the address to which the receiver can answer. It may be in `name`. */
+static const char *sender_name(const parcel *p, char name[NAME_SIZE])
+{
+    if (!p->from_client)
+        return p->address;
+    (void)snprintf(name, NAME_SIZE, "%s%c%llu", p->address, NAME_MARK,
+                   (unsigned long long)p->serial);
+    return name;
+}
+
 static void deliver_all(kvi_sim_endpoint *e)
 {
     while (!kvi_list_empty(&e->arrived) && !e->blocked) {
         parcel *p = KVI_LIST_FIRST(&e->arrived, parcel, link);
         kv_peer from = KV_PEER_INIT;
+        char name[NAME_SIZE];
 
-        from.address = p->address;
+        from.address = sender_name(p, name);
         from.role = p->role;
         from.identity = kvi_slice_of(p->address, strlen(p->address));
         if (kv_deliver(e->inbox, &from, p->bytes, p->len) == KV_EBUSY)
@@ -303,7 +376,7 @@ static void net_stop(void *self)
 
     e->inbox = NULL;
     for (unsigned i = 0; i < e->net->count; i++)
-        *connection(e->net, e->index, i) = *connection(e->net, i, e->index) = false;
+        *connection(e->net, e->index, i) = *connection(e->net, i, e->index) = 0;
     drop_queued(e);
     while (!kvi_list_empty(&e->arrived))
         parcel_free(KVI_LIST_FIRST(&e->arrived, parcel, link));

@@ -14,8 +14,10 @@
  * 5. An endpoint's address changes only while no store listens at it.
  * 6. Links may be long and narrow (sim_links.h). A send to a full queue is KV_EBUSY. If a store
  *    stops, the messages in its queues are lost.
- * 7. A client may start without listening. Another machine can send to it only after the client has
- *    sent to that machine, and until one of the two stops.
+ * 7. A client may start without listening. Its message to a machine opens a connection, if there is
+ *    none. That machine can answer only to the name of the connection: the client's address, '#'
+ *    and a serial number. As with TCP, a connection ends if one of the two stops, or if one of its
+ *    messages is lost or meets a partition in either direction. Answers in flight are lost then.
  *
  * One thread.
  */
@@ -75,13 +77,14 @@ struct kvi_sim_net {
     unsigned count;
     kvi_sim_endpoint *endpoints;
     bool *cuts;            /* [from * count + to]: this direction is cut */
-    bool *connections;     /* [client * count + to]: see 7 */
+    uint64_t *connections; /* [client * count + to]: the serial number (7); 0: none */
     uint8_t injected_role; /* KV_ROLE_… of the messages of kvi_sim_net_inject() */
     kvi_sim_routes paths;
     kvi_sim_links links;
     kvi_list flying;
     uint64_t sent, lost;
-    uint64_t unconnected; /* sends to a running client that had not connected to the sender */
+    uint64_t opened;      /* connections of clients */
+    uint64_t unconnected; /* sends to a running client by the name of no open connection */
     kvi_sim_tap_fn *tap;
     void *tap_user;
     kvi_sim_flight_fn *watch; /* set by tests; NULL: none */

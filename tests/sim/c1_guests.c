@@ -11,6 +11,7 @@
 
 #define LIFE_MIN   (200 * C1_MS)
 #define LIFE_MAX   (8 * C1_S)
+#define CUT_MAX    (600 * C1_MS)
 #define SHORT_MAX  100u
 #define READ_TRIES 5u
 
@@ -96,6 +97,29 @@ static bool come(c1_guests *g, unsigned guest)
     return true;
 }
 
+/* Breaks the link to a node in one direction, so that requests or their answers are lost. */
+static void cut(c1_guests *g, unsigned guest)
+{
+    c1_cluster *c = g->cluster;
+    unsigned ends[] = {c->plan->machines + guest,
+                       (unsigned)kvt_rng_below(&g->rng, c->plan->machines)};
+    bool back = c1_chance(&g->rng, 50);
+
+    kv_sim_cut(c->sim, ends[back], ends[!back], 1);
+    g->cut_until[guest] = kv_sim_now(c->sim) + c1_between(&g->rng, C1_MS, CUT_MAX);
+}
+
+static void repair(c1_guests *g, unsigned guest)
+{
+    c1_cluster *c = g->cluster;
+
+    for (unsigned i = 0; i < c->plan->machines; i++) {
+        kv_sim_cut(c->sim, c->plan->machines + guest, i, 0);
+        kv_sim_cut(c->sim, i, c->plan->machines + guest, 0);
+    }
+    g->cut_until[guest] = 0;
+}
+
 /* Ends a client without closing it, and wipes the machine for the next one. */
 static void vanish(c1_guests *g, unsigned guest)
 {
@@ -106,6 +130,7 @@ static void vanish(c1_guests *g, unsigned guest)
     err = kv_sim_wipe(g->cluster->sim, machine);
     KVI_ASSERT(err == KV_OK);
     g->db[guest] = NULL;
+    repair(g, guest);
 }
 
 bool c1_guests_step(c1_guests *g)
@@ -118,6 +143,12 @@ bool c1_guests_step(c1_guests *g)
             vanish(g, i);
         } else if (c1_chance(&g->rng, 10)) {
             put(g, g->db[i], 16 + (uint32_t)kvt_rng_below(&g->rng, SHORT_MAX));
+            if (g->cut_until[i] == 0 && c1_chance(&g->rng, 40)) {
+                kv_sim_run(g->cluster->sim, kvt_rng_below(&g->rng, 5 * C1_MS));
+                cut(g, i);
+            }
+        } else if (g->cut_until[i] != 0 && kv_sim_now(g->cluster->sim) >= g->cut_until[i]) {
+            repair(g, i);
         }
     }
     return true;

@@ -4,7 +4,8 @@
  * checking it needs no oracle: an acknowledged value must exist at the end, and a refused one must
  * not.
  *
- * The clients run on machines of their own, whose numbers follow those of the cluster.
+ * The clients run on machines of their own, whose numbers follow those of the cluster. Their links
+ * to single nodes break for moments, which ends the connection of one that does not listen.
  */
 #ifndef KVT_SIM_C1_GUESTS_H
 #define KVT_SIM_C1_GUESTS_H
@@ -26,6 +27,7 @@ typedef struct c1_guests {
     kvt_rng rng;
     kv *db[C1_GUESTS]; /* NULL: no client is running */
     uint64_t until[C1_GUESTS];
+    uint64_t cut_until[C1_GUESTS]; /* when its broken link is repaired; 0: it has none */
     c1_guest_put puts[C1_GUEST_PUTS];
     unsigned count, lives;
     uint8_t *value; /* buffer for the longest value */

@@ -10,6 +10,7 @@
 #include "base/error.h"
 #include "sim/sim_cluster.h"
 #include "support/check.h"
+#include "wire/envelope.h"
 
 #define NODES  6u
 #define CLIENT NODES
@@ -106,6 +107,29 @@ static void use_keyspace(const char *name, const kv_policy *policy)
     OK(kv_space_drop(fresh_client(), name));
 }
 
+static void note_result(void *user, uint64_t ticket, int err, const kv_result *result)
+{
+    (void)ticket;
+    (void)result;
+    *(int *)user = err;
+}
+
+/* Counts the messages of the client by their kinds. */
+static void count_kinds(void *user, unsigned from, unsigned to, kvi_slice envelope)
+{
+    unsigned *sent = user;
+    kvi_wire_header header;
+    kvi_wire_reader reader;
+    kvi_wire_message m;
+
+    (void)to;
+    if (from != CLIENT)
+        return;
+    OK(kvi_wire_open(envelope, &header, &reader));
+    while (kvi_wire_next(&reader, &m) == KV_OK)
+        sent[m.kind]++;
+}
+
 Test(unlisted_client, is_answered_only_by_nodes_that_it_has_asked, .init = begin, .fini = end)
 {
     kv_policy policy = KV_POLICY_INIT;
@@ -160,6 +184,56 @@ Test(unlisted_client, goes_on_after_all_nodes_have_restarted, .init = begin, .fi
     OK(open_at(CLIENT, KV_CLIENT)); /* from its disk */
     OK(kv_get(db[CLIENT], "key", 3, NULL, &result));
     kv_result_free(&result);
+}
+
+/* Each try loses the request or its answer, at another moment. The client must connect again, and
+ * the node must answer to the new name. */
+Test(unlisted_client, a_put_outlasts_the_end_of_its_connections, .init = begin, .fini = end)
+{
+    kv_result result = KV_RESULT_INIT;
+    kv_request put = KV_REQUEST_INIT;
+
+    open_nodes();
+    OK(kv_put(fresh_client(), "key", 3, "value", 5, NULL, NULL));
+    put.call = KV_REQUEST_PUT;
+    for (uint8_t i = 0; i < 40; i++) {
+        int err = KV_ECANCELED;
+
+        put.key = put.value = (kv_slice){&i, 1};
+        OK(kv_submit(db[CLIENT], &put, note_result, &err, NULL));
+        kv_sim_run(sim, i * SECOND / 10000);
+        for (unsigned node = 0; node < NODES; node++)
+            kv_sim_cut(sim, i % 2 ? node : CLIENT, i % 2 ? CLIENT : node, 1);
+        kv_sim_run(sim, SECOND / 50);
+        kv_sim_heal(sim);
+        kv_sim_run(sim, 3 * SECOND);
+        cr_assert_eq(err, KV_OK, "put %u: %s", i, kv_strerror(err));
+        OK(kv_get(db[CLIENT], &i, 1, NULL, &result));
+        cr_assert_eq(result.count, 1);
+        kv_result_free(&result);
+    }
+    cr_assert_gt(sim->net.opened, NODES + 20, "too few connections have ended");
+}
+
+/* A node of an older version would admit a client that asks as a member, which no node reaches. */
+Test(unlisted_client, never_asks_to_join, .init = begin, .fini = end)
+{
+    static unsigned sent[KVI_WIRE_KINDS]; /* the tap outlives a failed test */
+
+    kvi_sim_net_tap(&sim->net, count_kinds, sent);
+    (void)fresh_client(); /* no seed answers yet */
+    kv_sim_run(sim, 3 * SECOND);
+    cr_assert_eq(sent[KVI_WIRE_JOIN], 0, "the client has asked to join");
+    open_nodes();
+    OK(kv_put(db[CLIENT], "key", 3, "value", 5, NULL, NULL));
+    OK(kv_close(db[CLIENT]));
+    for (unsigned i = 0; i < NODES; i++)
+        kv_sim_cut(sim, i, CLIENT, 1);
+    OK(open_at(CLIENT, KV_CLIENT)); /* no member answers, so it searches its cluster */
+    kv_sim_run(sim, 10 * SECOND);
+    kvi_sim_net_tap(&sim->net, NULL, NULL);
+    cr_assert_gt(sent[KVI_WIRE_SESSION], 0);
+    cr_assert_eq(sent[KVI_WIRE_JOIN], 0, "the client has asked to join");
 }
 
 Test(unlisted_client, is_not_opened_on_the_store_of_a_member, .init = begin, .fini = end)

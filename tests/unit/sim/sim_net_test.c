@@ -471,3 +471,38 @@ Test(sim_net, a_store_that_stops_loses_its_queue)
     cr_assert_str_eq(s.store[1].last, "1 has left");
     end(&s);
 }
+
+Test(sim_net, a_client_without_an_address_has_a_new_name_after_a_partition)
+{
+    char first[64];
+    scene s;
+
+    begin(&s, 1);
+    stop(&s, 0);
+    OK(s.store[0].t.start(s.store[0].t.self, &s.store[0].inbox, NULL, NULL));
+    OK(say(&s, 0, "m1", "request"));
+    step(&s, 1, 10 * MS);
+    memcpy(first, s.store[1].from, sizeof first);
+    cr_assert_str_eq(s.store[1].identity, "m0");
+    cr_assert_eq(say(&s, 1, "m0", "not by its address"), KV_EUNAVAILABLE);
+    cr_assert_eq(say(&s, 2, first, "not from another machine"), KV_EUNAVAILABLE);
+    OK(say(&s, 1, first, "answer"));
+    step(&s, 0, 10 * MS);
+    cr_assert_str_eq(s.store[0].last, "answer");
+
+    OK(say(&s, 1, first, "in flight"));
+    s.net.cuts[1 * MACHINES + 0] = true;
+    OK(say(&s, 0, "m1", "against the partition"));
+    s.net.cuts[1 * MACHINES + 0] = false;
+    cr_assert_eq(say(&s, 1, first, "too late"), KV_EUNAVAILABLE);
+    OK(say(&s, 0, "m1", "again"));
+    step(&s, 1, 10 * MS);
+    step(&s, 0, 10 * MS);
+    cr_assert(s.store[0].got == 1 && s.store[1].got == 2);
+    cr_assert(strcmp(s.store[1].from, first) != 0);
+    cr_assert_eq(say(&s, 1, first, "the old name"), KV_EUNAVAILABLE);
+    OK(say(&s, 1, s.store[1].from, "the new name"));
+    step(&s, 0, 10 * MS);
+    cr_assert_str_eq(s.store[0].last, "the new name");
+    end(&s);
+}
