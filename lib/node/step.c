@@ -170,6 +170,7 @@ static bool tick(kvi_node *n)
     if (n->cluster.directory == KVI_DIRECTORY_CHECKING) { /* only requests go on */
         any = kvi_coordinator_deadline(n->coordinator) <= t;
         kvi_coordinator_tick(n->coordinator);
+        kvi_remote_expire_held(&n->remote);
         return any;
     }
     suspect_refused(n);
@@ -192,7 +193,7 @@ static uint64_t next_timer(kvi_node *n)
                              kvi_coordinator_deadline(n->coordinator));
 
     if (n->cluster.directory == KVI_DIRECTORY_CHECKING)
-        return t;
+        return kvi_min_u64(t, kvi_remote_held_deadline(&n->remote));
     t = kvi_min_u64(t, kvi_node_timers_next(n));
     return kvi_min_u64(t, kvi_peers_deadline(&n->peers));
 }

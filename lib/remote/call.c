@@ -167,6 +167,31 @@ static void tick(void *module)
 
 const kvi_timer kvi_remote_timer = {.due_ns = due_ns, .run = tick};
 
+uint64_t kvi_remote_held_deadline(const kvi_remote *r)
+{
+    uint64_t first = UINT64_MAX;
+
+    KVI_LIST_EACH(l, &r->calls)
+        first = kvi_min_u64(first, KVI_CONTAINER_OF(l, kvi_remote_call, link)->deadline_ns);
+    return first;
+}
+
+void kvi_remote_expire_held(kvi_remote *r)
+{
+    kvi_list *l = r->calls.next;
+
+    while (l != &r->calls) {
+        kvi_remote_call *call = KVI_CONTAINER_OF(l, kvi_remote_call, link);
+
+        l = l->next;
+        if (call->deadline_ns > r->local->cluster->now_ns)
+            continue;
+        end(call,
+            kvi_error_set(KV_EUNAVAILABLE, "the time-out was over before the node had started"));
+        kvi_timers_invalidate(r->local->cluster);
+    }
+}
+
 void kvi_remote_begin(kvi_remote *r, kvi_remote_call *call)
 {
     KVI_ASSERT(call->timeout_ns / KVI_MS_NS <= UINT32_MAX);

@@ -96,6 +96,10 @@ void kvi_remote_begin(kvi_remote *r, kvi_remote_call *call);
 void kvi_remote_receive_report(kvi_remote *r, uint64_t from, const kvi_wire_report *report);
 /** Repeats and ends the calls of a kvi_remote. */
 extern const kvi_timer kvi_remote_timer;
+/** For a node that checks its directory, and so runs no timers (identity/watermarks.h, 3): returns
+ *  the first deadline of a call, or UINT64_MAX; and ends the calls whose deadlines have passed. */
+uint64_t kvi_remote_held_deadline(const kvi_remote *r);
+void kvi_remote_expire_held(kvi_remote *r);
 
 /* serve.c */
 

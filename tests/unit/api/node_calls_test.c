@@ -301,3 +301,19 @@ CALLS_TEST(invalid_arguments_are_named)
     op.flags = KV_PRIMARIES_ONLY;
     FAILS(kv_node_verify(machines[0], ids[0], &op, NULL), KV_EINVAL, "kv_op.flags");
 }
+
+/* No member answers the node that has restarted, so it checks its directory for a second. */
+CALLS_TEST(a_call_ends_in_time_while_its_node_starts)
+{
+    uint64_t begin;
+
+    close_node(1);
+    kv_sim_cut(sim, 0, 1, 1);
+    kv_sim_cut(sim, 2, 1, 1);
+    open_node(1);
+    begin = kv_sim_now(sim);
+    cr_assert_eq(kv_node_stats(machines[1], ids[0], within_ms(100), &stats), KV_EUNAVAILABLE);
+    cr_assert_leq(kv_sim_now(sim) - begin, 110 * KVI_MS_NS, "the call has outlasted its time-out");
+    kv_sim_heal(sim);
+    OK(kv_node_stats(machines[1], ids[0], NULL, &stats));
+}
