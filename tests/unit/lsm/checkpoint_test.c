@@ -62,9 +62,7 @@ static int try_copy(kvi_sim_env *env, const char *path)
 
         snprintf(key, sizeof key, "key-%06u", (unsigned)n);
         cr_assert(kvi_slice_eq(entry.key, text(key)));
-        for (uint32_t i = 0; i < COUNT; i++)
-            if (i * 7919 % COUNT == n)
-                snprintf(value, sizeof value, "%0100u", i + 1);
+        snprintf(value, sizeof value, "%0100u", n * 179 % COUNT + 1); /* 7919 * 179 % COUNT is 1 */
         cr_assert(kvi_slice_eq(entry.value, text(value)));
     }
     cr_assert_eq(err, KV_ENOTFOUND);
@@ -261,15 +259,12 @@ static void keep_disks(void *user, kvi_sim_fs *fs, uint64_t n)
         OK(kvi_sim_fs_crash_copy(fs, (enum kvi_sim_crash)v, n, &disks[disk_count++]));
 }
 
-CHECKPOINT_TEST(power_loss_leaves_none_or_a_whole_one)
+/* Checks and frees the disks. Returns the number with a whole copy; the others have none. */
+static unsigned judge_disks(void)
 {
-    unsigned none = 0, whole = 0;
+    unsigned whole = 0;
 
-    disk_count = 0;
-    kvi_sim_fs_set_hook(e.env.fs, keep_disks, NULL);
-    OK(kvi_lsm_checkpoint(e.l, COPY));
-    kvi_sim_fs_set_hook(e.env.fs, NULL, NULL);
-    cr_assert(disk_count > 50 && disk_count < DISKS_MAX);
+    cr_assert_lt(disk_count, DISKS_MAX);
     for (unsigned i = 0; i < disk_count; i++) {
         kvi_sim_env env;
         int err;
@@ -277,13 +272,72 @@ CHECKPOINT_TEST(power_loss_leaves_none_or_a_whole_one)
         kvi_sim_env_init_on(&env, engine_mem(), i, disks[i]);
         err = try_copy(&env, COPY);
         cr_assert(err == KV_OK || err == KV_ENOENT, "%s", kvi_error_detail());
-        none += err == KV_ENOENT;
         whole += err == KV_OK;
         kvi_sim_env_restart(&env);
         OK(try_copy(&env, ENGINE_PATH));
         kvi_sim_env_deinit(&env);
     }
-    cr_assert(none > 10 && whole > 0, "%u none, %u whole", none, whole);
+    return whole;
+}
+
+CHECKPOINT_TEST(power_loss_leaves_none_or_a_whole_one)
+{
+    unsigned whole;
+
+    disk_count = 0;
+    kvi_sim_fs_set_hook(e.env.fs, keep_disks, NULL);
+    OK(kvi_lsm_checkpoint(e.l, COPY));
+    kvi_sim_fs_set_hook(e.env.fs, NULL, NULL);
+    cr_assert_gt(disk_count, 50);
+    whole = judge_disks();
+    cr_assert(disk_count - whole > 10 && whole > 0, "%u of %u whole", whole, disk_count);
+}
+
+/* Makes a checkpoint step by step, as kv_node_checkpoint() does, and cuts the power at each change
+ * of the disk in one step of every few, and in the last one. After the second step, compactions
+ * replace the tables that the checkpoint has yet to take. Returns the result of the last step. */
+static int step_with_power_losses(unsigned cancel_at)
+{
+    kvi_lsm_copying *state = NULL;
+    int err = KVI_AGAIN;
+
+    for (unsigned step = 0; err == KVI_AGAIN; step++) {
+        disk_count = 0;
+        kvi_sim_fs_set_hook(e.env.fs, keep_disks, NULL);
+        err = kvi_lsm_checkpoint_step(e.l, COPY, &state, step == cancel_at);
+        kvi_sim_fs_set_hook(e.env.fs, NULL, NULL);
+        while (err == KVI_AGAIN && step % 16 > 1 && disk_count > 0)
+            kvi_sim_fs_free(disks[--disk_count]);
+        cr_assert(judge_disks() == 0 || err == KV_OK, "step %u has left a store", step);
+        for (unsigned round = 0; step == 1 && round < 3; round++) {
+            fill(&e, 1);
+            OK(engine_flush(&e));
+            engine_idle(&e);
+        }
+    }
+    disk_count = 0;
+    keep_disks(NULL, e.env.fs, 0);
+    cr_assert_eq(judge_disks(), err ? 0 : disk_count, "a power loss has changed the result");
+    return err;
+}
+
+CHECKPOINT_TEST(power_loss_in_steps_leaves_none_or_a_whole_one)
+{
+    OK(step_with_power_losses(UINT32_MAX));
+}
+
+CHECKPOINT_TEST(power_loss_in_steps_that_copy_leaves_none_or_a_whole_one)
+{
+    kvi_sim_fs_faults faults = {
+        .fail_call = KVI_SIM_CALL_LINK, .fail_with = KV_ENOTSUP, .from_then_on = true};
+
+    kvi_sim_fs_set_faults(e.env.fs, &faults);
+    OK(step_with_power_losses(UINT32_MAX));
+}
+
+CHECKPOINT_TEST(power_loss_in_canceled_steps_leaves_none)
+{
+    cr_assert_eq(step_with_power_losses(3), KV_ECANCELED);
 }
 
 /* One file descriptor is missing, at each place in turn. */
