@@ -79,6 +79,13 @@ bool c1_cluster_open(c1_cluster *c, unsigned machine)
     o.memory = c->plan->large ? ROOMY_MEMORY : 0;
     if (!c->plan->large && c->opens % 4 == 3)
         o.transfer_rate = KVI_API_TRANSFER_RATE_MIN;
+    if (c->plan->calls) {
+        o.checkpoint_dir = C1_CHECKPOINTS;
+        err =
+            m->node ? KV_OK : kvi_sim_fs_make_dir(c->sim->machines[machine].env.fs, C1_CHECKPOINTS);
+        if (err)
+            return failed(c, machine, "make a directory", err);
+    }
     err = kvi_sim_open_sized(c->sim, machine, &o,
                              c->plan->large          ? &ROOMY
                              : c1_plan_tiny(c->plan) ? &c1_tiny

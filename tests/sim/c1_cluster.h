@@ -20,7 +20,8 @@
 /** The shape of stores that flush and compact all the time: see c1_plan_tiny(). */
 extern const kvi_lsm_sizes c1_tiny;
 
-#define C1_GUESTS 2u /* additional machines for clients: c1_guests.h */
+#define C1_GUESTS      2u      /* additional machines for clients: c1_guests.h */
+#define C1_CHECKPOINTS "calls" /* kv_options.checkpoint_dir: c1_calls.h */
 
 typedef struct c1_machine {
     char address[16];

@@ -45,6 +45,11 @@ static bool has_copies(const c1_plan *p)
     return p->copies;
 }
 
+static bool has_calls(const c1_plan *p)
+{
+    return p->calls;
+}
+
 static bool moves_registers(const c1_plan *p)
 {
     /* Runs with operating problems have no clients of the strong keyspace. */
@@ -79,6 +84,8 @@ static const count_floor FLOORS[C1_COUNTS] = {
     [C1_COUNT_REGISTERS_COPIED] = {"strong keys that have moved as copies", 1, 80, moves_registers},
     [C1_COUNT_REGISTERS_DECIDED] = {"strong keys that have moved by a round", 1, 50,
                                     moves_registers},
+    [C1_COUNT_CALLS] = {"calls on other nodes that have succeeded", 3, 70, has_calls},
+    [C1_COUNT_CHECKPOINTS] = {"checkpoints of such calls after a power loss", 1, 50, has_calls},
 };
 
 bool c1_is_below_floor(uint64_t reached, uint64_t seeds, unsigned percent)

@@ -85,6 +85,7 @@ typedef struct c1_plan {
     bool fills;    /* disks are full for a while */
     bool sweeps;   /* tombstones are collected while the faults go on: c1_collector.h */
     bool splits;   /* the partitions are split: c1_splits.h */
+    bool calls;    /* nodes make calls on each other: c1_calls.h */
     bool copies;   /* C1_COPIES */
     bool changes;  /* the ring changes all the time */
     bool backups;  /* nodes forget: c1_backups.h */

@@ -11,6 +11,7 @@
 #include "node/impl.h"
 #include "node/replication.h"
 #include "sim/c1_backups.h"
+#include "sim/c1_calls.h"
 #include "sim/c1_changes.h"
 #include "sim/c1_clients.h"
 #include "sim/c1_collector.h"
@@ -41,6 +42,7 @@ typedef struct run {
     c1_changes changes;
     c1_copies copies;
     c1_days days;
+    c1_calls calls;
     c1_splits splits;
     c1_collector collector;
     c1_backups backups;
@@ -123,6 +125,7 @@ static bool faulty(run *r)
             return false;
         c1_collector_step(&r->collector);
         c1_copies_step(&r->copies);
+        c1_calls_step(&r->calls);
         if (now >= client_at) {
             c1_splits_check(&r->splits, &r->oracle);
             c1_splits_step(&r->splits);
@@ -354,6 +357,7 @@ void c1_run(uint64_t seed, enum c1_mode mode, c1_totals *figures, c1_verdict *ou
     c1_collector_init(&r->collector, &r->clients, seed);
     c1_nemesis_init(&r->nemesis, &r->cluster, seed);
     c1_days_init(&r->days, &r->nemesis, seed);
+    c1_calls_init(&r->calls, &r->cluster, &r->oracle, seed);
     c1_changes_init(&r->changes, &r->cluster, seed);
     c1_splits_init(&r->splits, &r->cluster, seed);
     kvt_register_clients_init(&r->registers, seed, r->plan.machines);
