@@ -271,3 +271,16 @@ int kvi_api_check_op(const kv *db, const kv_op *op, unsigned known)
         err = check_unknown_fields(op, known);
     return err ? err : check_known_fields(db->store, op);
 }
+
+int kvi_api_check_cluster_call(const kv *db, const kv_op *op, const char *call)
+{
+    int err = kvi_api_check_may_block(db);
+
+    if (!err && !db->store->placed)
+        err = kvi_error_set(KV_ENOTSUP, "the store is ordered: it is not a node of a cluster");
+    if (!err)
+        err = kvi_api_check_op(db, op, KVI_API_OP_TIMEOUT);
+    if (!err && op && op->flags)
+        err = kvi_error_set(KV_EINVAL, "kv_op.flags has no meaning for %s", call);
+    return err;
+}

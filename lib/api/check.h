@@ -94,6 +94,10 @@ int kvi_api_check_bound(kvi_slice bound, const char *name) KVI_NODISCARD;
  *  (KVI_API_OP_…). */
 int kvi_api_check_op(const kv *db, const kv_op *op, unsigned known) KVI_NODISCARD;
 
+/** Checks a call that waits for the cluster: the handle, that the store is placed, and that op sets
+ *  at most a timeout. op has the size of this version, or is NULL. call: its name in details. */
+int kvi_api_check_cluster_call(const kv *db, const kv_op *op, const char *call) KVI_NODISCARD;
+
 /** Checks that snap, which may be NULL, belongs to this store. name is that of the argument or
  *  field. */
 int kvi_api_check_snapshot(const kvi_api_store *s, const kv_snap *snap, const char *name)

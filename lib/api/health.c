@@ -203,7 +203,7 @@ static void judge(checkup *c)
 static int check(const kv *db, const kv_op *op, const kv_health *health, const kv_member *members,
                  const size_t *count)
 {
-    int err = kvi_api_check_node_call(db, op);
+    int err = kvi_api_check_cluster_call(db, op, "calls on other nodes");
 
     if (!err)
         err = kvi_api_check_not_null(health, "health");

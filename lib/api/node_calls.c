@@ -43,19 +43,6 @@ void kvi_api_node_calls_run(kvi_api_store *s, kvi_remote_call *calls, size_t cou
         calls[i].user = NULL;
 }
 
-int kvi_api_check_node_call(const kv *db, const kv_op *op)
-{
-    int err = kvi_api_check_may_block(db);
-
-    if (!err && !db->store->placed)
-        err = kvi_error_set(KV_ENOTSUP, "the store is ordered: it is not a node of a cluster");
-    if (!err)
-        err = kvi_api_check_op(db, op, KVI_API_OP_TIMEOUT);
-    if (!err && op && op->flags)
-        err = kvi_error_set(KV_EINVAL, "kv_op.flags has no meaning for calls on other nodes");
-    return err;
-}
-
 /** Checks the arguments that all calls have, and sets up *call. */
 static int prepare(const kv *db, uint64_t node, const kv_op *op, uint8_t what,
                    kvi_remote_call *call)
@@ -66,7 +53,7 @@ static int prepare(const kv *db, uint64_t node, const kv_op *op, uint8_t what,
     *call = (kvi_remote_call){.node = node, .what = what};
     kvi_os_cancel_point();
     op = KVI_CURRENT_STRUCT(op, &own);
-    err = kvi_api_check_node_call(db, op);
+    err = kvi_api_check_cluster_call(db, op, "calls on other nodes");
     if (!err && node == 0)
         err = kvi_error_set(KV_EINVAL, "node is 0, which is not a node id: see kv_members()");
     if (!err && what != KVI_WIRE_CALL_STATS && what != KVI_WIRE_CALL_VERIFY)

@@ -7,10 +7,6 @@
 
 #include "api/placed.h"
 
-/** Checks the handle, that the store is placed, and that op sets at most a timeout. op has the size
- *  of this version, or is NULL. */
-int kvi_api_check_node_call(const kv *db, const kv_op *op) KVI_NODISCARD;
-
 /** Runs count calls concurrently, and waits until all have ended. Sets their `done` and `user`.
  *  count is not 0. */
 void kvi_api_node_calls_run(kvi_api_store *s, kvi_remote_call *calls, size_t count);

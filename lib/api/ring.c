@@ -101,16 +101,8 @@ static int ask(const kv *db, asking *x, enum kvi_plan_request_kind what, const k
 /* Replaces *given by a converted copy in own if it comes from an older program. */
 static int check(const kv *db, const kv_op **given, kv_op *own)
 {
-    const kv_op *op = *given = KVI_CURRENT_STRUCT(*given, own);
-    int err = kvi_api_check_may_block(db);
-
-    if (!err && !db->store->placed)
-        err = kvi_error_set(KV_ENOTSUP, "the store is ordered: it is not a node of a cluster");
-    if (!err)
-        err = kvi_api_check_op(db, op, KVI_API_OP_TIMEOUT);
-    if (!err && op && op->flags)
-        err = kvi_error_set(KV_EINVAL, "kv_op.flags has no meaning for changes of the ring");
-    return err;
+    *given = KVI_CURRENT_STRUCT(*given, own);
+    return kvi_api_check_cluster_call(db, *given, "changes of the ring");
 }
 
 /* Checks a call that changes the ring. */

@@ -40,13 +40,7 @@ int kv_wait_cluster(kv *db, const kv_op *op)
 
     kvi_os_cancel_point();
     op = KVI_CURRENT_STRUCT(op, &own_op);
-    err = kvi_api_check_may_block(db);
-    if (!err && !db->store->placed)
-        err = kvi_error_set(KV_ENOTSUP, "the store is ordered: it is not a node of a cluster");
-    if (!err)
-        err = kvi_api_check_op(db, op, KVI_API_OP_TIMEOUT);
-    if (!err && op && op->flags)
-        err = kvi_error_set(KV_EINVAL, "kv_op.flags has no meaning for kv_wait_cluster()");
+    err = kvi_api_check_cluster_call(db, op, "kv_wait_cluster()");
     if (err)
         return err;
     w.await.timeout_ns = kvi_api_timeout_ns(db->store, op);
