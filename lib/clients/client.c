@@ -5,7 +5,6 @@
  * never ticks here, and no gossip is sent: instead of each message to a member, the client sends a
  * SESSION that asks which members are alive.
  */
-#include <stdio.h>
 #include <string.h>
 
 #include "base/check.h"
@@ -42,8 +41,7 @@ void kvi_client_leave(kvi_client *c)
 {
     KVI_ASSERT(c->cluster->outside);
     c->local->gone = true;
-    (void)snprintf(c->local->why, sizeof c->local->why,
-                   "the client has left the cluster: open the store again");
+    kvi_local_set_why(c->local, "the client has left the cluster: open the store again");
     c->local->port->cancel(c->local->user);
 }
 

@@ -8,7 +8,6 @@
  * its directory is a copy, so its next session joins as a new node (directory.h).
  */
 #include <inttypes.h>
-#include <stdio.h>
 #include <string.h>
 
 #include "base/error.h"
@@ -32,10 +31,10 @@ static void stop_as_duplicate(kvi_identity *me)
     kvi_record_write *w = &me->directory_write;
 
     me->local->is_duplicate = me->local->gone = true;
-    (void)snprintf(me->local->why, sizeof me->local->why,
-                   "the directory is an older copy of that of node %016" PRIx64
-                   ": open the store again to join as a new node",
-                   me->cluster->self);
+    kvi_local_set_why(me->local,
+                      "the directory is an older copy of that of node %016" PRIx64
+                      ": open the store again to join as a new node",
+                      me->cluster->self);
     me->local->port->cancel(me->local->user);
     /* A copy that is still joining has only the ring document that names its former node. */
     me->directory = (kvi_directory){~me->copy_number, me->cluster->ring ? 0 : me->directory.former,

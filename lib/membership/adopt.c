@@ -3,7 +3,6 @@
  * durable, it comes into force: it replaces the node's document, and the other modules get its
  * members.
  */
-#include <stdio.h>
 #include <string.h>
 
 #include "base/check.h"
@@ -182,7 +181,7 @@ void kvi_adopt_written(kvi_record_write *w, int err)
             kvi_error_set(err, "the ring document could not be written (%s)", kvi_error_name(err));
         kvi_local_note_unwritten(m->local, &m->local->unwritten_rings, "ring", kvi_error_detail());
         if (!m->ring)
-            (void)snprintf(m->local->why, sizeof m->local->why, "%s", kvi_error_detail());
+            kvi_local_set_why(m->local, "%s", kvi_error_detail());
         kvi_ring_free(ring);
     } else {
         come_into_force(m, ring);

@@ -23,7 +23,6 @@
  * 7. A wrong key or a mistyped seed silences the seeds, too. So the node goes on asking, and
  *    creates no cluster, while a seed refuses the handshake or no seed is usable (seeds.c).
  */
-#include <stdio.h>
 #include <string.h>
 
 #include "base/check.h"
@@ -68,7 +67,7 @@ static int create(kvi_membership *m)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a ring document");
     }
     m->local->join.at = UINT64_MAX;
-    (void)snprintf(m->local->why, sizeof m->local->why, "the cluster is being created");
+    kvi_local_set_why(m->local, "the cluster is being created");
     return KV_OK;
 }
 
@@ -222,7 +221,7 @@ void kvi_bootstrap_tick(kvi_membership *m)
         m->bootstrap.at = 0;
         if (!create(m))
             return;
-        (void)snprintf(m->local->why, sizeof m->local->why, "%s", kvi_error_detail());
+        kvi_local_set_why(m->local, "%s", kvi_error_detail());
         kvi_local_log(m->local, KV_LOG_ERROR, "cluster-not-created",
                       kvi_log_text("error", kvi_error_detail()));
         m->bootstrap.at = now + KVI_BOOTSTRAP_ASK_NS;

@@ -12,7 +12,6 @@
  *    record form one cluster without having to communicate.
  */
 #include <inttypes.h>
-#include <stdio.h>
 #include <string.h>
 
 #include "base/bytes.h"
@@ -137,8 +136,7 @@ int kvi_force_new_open(kvi_membership *m, kvi_lsm *lsm, bool restored, const kvi
     kvi_local_log(m->local, KV_LOG_WARN, "goes-on-without-majority",
                   kvi_log_number("declared_lost", m->lost.count),
                   kvi_log_number("epoch", kvi_ring_epoch(next)));
-    (void)snprintf(m->local->why, sizeof m->local->why,
-                   "the cluster continues without the nodes that are lost");
+    kvi_local_set_why(m->local, "the cluster continues without the nodes that are lost");
     if (!kvi_document_write(m, next)) {
         kvi_ring_free(next);
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a ring document");

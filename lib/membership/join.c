@@ -2,8 +2,6 @@
  * Joins a cluster (membership.h, 4 and 5): asks the seeds for admission, and handles their answers.
  * As a member, passes the requests of other nodes on to a voter.
  */
-#include <stdio.h>
-
 #include "base/check.h"
 #include "base/error.h"
 #include "decisions/join_proof.h"
@@ -62,8 +60,8 @@ void kvi_join_receive_answer(kvi_membership *m, uint64_t from, const kvi_wire_jo
         kvi_adopt_encoded(m, answer->document);
         return;
     }
-    (void)snprintf(m->local->why, sizeof m->local->why, "%.*s (%s)", (int)answer->detail.len,
-                   (const char *)answer->detail.data, kvi_error_name(answer->err));
+    kvi_local_set_why(m->local, "%.*s (%s)", (int)answer->detail.len,
+                      (const char *)answer->detail.data, kvi_error_name(answer->err));
     kvi_local_log(m->local, KV_LOG_WARN, "not-let-in", kvi_log_id("node", m->cluster->self),
                   kvi_log_text("error", m->local->why));
 }

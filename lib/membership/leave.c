@@ -13,7 +13,6 @@
  *    notice from a node that it does not know.
  */
 #include <inttypes.h>
-#include <stdio.h>
 #include <string.h>
 
 #include "base/bytes.h"
@@ -25,11 +24,12 @@
 static void set_removed(kvi_membership *m)
 {
     m->local->gone = true;
-    (void)snprintf(m->local->why, sizeof m->local->why,
-                   "node %016" PRIx64
-                   " was removed from the cluster: to join as a new node, open the store again, or,"
-                   " after kv_leave(), one in a new directory",
-                   m->cluster->self);
+    kvi_local_set_why(
+        m->local,
+        "node %016" PRIx64
+        " was removed from the cluster: to join as a new node, open the store again, or,"
+        " after kv_leave(), one in a new directory",
+        m->cluster->self);
 }
 
 static void written(kvi_record_write *w, int err)

@@ -221,7 +221,8 @@ int kvi_membership_open(kvi_membership *m, const kvi_membership_config *config)
     kvi_ring *ring;
     int err;
 
-    (void)snprintf(m->local->why, sizeof m->local->why, "no seed has answered yet");
+    kvi_local_set_why(m->local, "no seed has answered yet");
+    m->local->why_is_silence = true;
     (void)snprintf(m->serve.why, sizeof m->serve.why, "no voter of the cluster has answered yet");
     m->cluster->why = m->local->why;
     err = reserve_records(m);

@@ -69,6 +69,7 @@ bool kvi_seeds_is_other(const kvi_membership *m, uint32_t seed)
 static void name_seed(kvi_membership *m, uint32_t seed, const char *why)
 {
     m->seeds.named = seed;
+    m->local->why_is_silence = true;
     describe(m->local->why, sizeof m->local->why,
              m->bootstrap.at != 0 ? UNANSWERED ", and no cluster was created: " : UNANSWERED ": ",
              m->local->join.seeds[seed], (enum fault)m->seeds.faults[seed], why);
@@ -95,8 +96,7 @@ static void seed_failed(kvi_membership *m, uint32_t seed, enum fault fault, cons
     if (s->faults[seed] < s->faults[s->named])
         return;
     /* The reason of a copied directory suggests KV_RESTORED, which is no remedy for a wrong key. */
-    if (strncmp(m->local->why, UNANSWERED, strlen(UNANSWERED)) == 0 ||
-        (m->identity->copy.ring && fault == REFUSES && !m->local->gone))
+    if (m->local->why_is_silence || (m->identity->copy.ring && fault == REFUSES && !m->local->gone))
         name_seed(m, seed, why);
 }
 

@@ -3,11 +3,23 @@
  */
 #include "peers/local.h"
 
+#include <stdarg.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "base/error.h"
 
 #define UNWRITTEN_QUIET_NS (10 * KVI_SECOND_NS)
+
+void kvi_local_set_why(kvi_local *local, const char *format, ...)
+{
+    va_list args;
+
+    va_start(args, format);
+    (void)vsnprintf(local->why, sizeof local->why, format, args);
+    va_end(args);
+    local->why_is_silence = false;
+}
 
 void kvi_local_note_unwritten(kvi_local *local, kvi_unwritten *u, const char *record,
                               const char *error)

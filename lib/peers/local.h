@@ -83,6 +83,7 @@ typedef struct kvi_local {
     bool is_duplicate; /* the directory has turned out to be a copy (identity/duplicate.c) */
     /* Why there is no ring, or why this node is no member any more. */
     char why[KVI_ERROR_DETAIL_MAX + 1];
+    bool why_is_silence; /* it says only that no seed has answered (membership/seeds.c) */
     kvi_join_request join;
     kvi_membership_counters counters;
     kvi_unwritten unwritten_rings, unwritten_votes;
@@ -137,5 +138,8 @@ static inline bool kvi_local_is_voter(const kvi_local *local)
 /** Logs an event, with one field or more (base/log_line.h). */
 #define kvi_local_log(local, level, event, ...) \
     kvi_effects_log((local)->effects, level, event, __VA_ARGS__)
+
+/** Sets `why`, and clears `why_is_silence`. */
+void kvi_local_set_why(kvi_local *local, const char *format, ...) KVI_PRINTF(2, 3);
 
 #endif
