@@ -121,6 +121,22 @@ void kvi_seeds_forget_faults(kvi_membership *m)
 
 /* --- in a cluster ----------------------------------------------------------------------------- */
 
+/** Returns true if this is the address of a member, or of a seed of a client. That seed may be a
+ *  port forward, and the client's only way to the cluster. */
+static bool is_of_cluster(const kvi_membership *m, const char *address)
+{
+    for (uint32_t i = 0; m->cluster->outside && i < m->local->join.seed_count; i++)
+        if (strcmp(m->local->join.seeds[i], address) == 0)
+            return true;
+    KVI_MAP_EACH(i, &m->local->peers->map) {
+        const kvi_peer *peer = kvi_map_at(&m->local->peers->map, i)->value;
+
+        if (peer->member && strcmp(peer->address, address) == 0)
+            return true;
+    }
+    return false;
+}
+
 static void member_failed(kvi_membership *m, const char *address, enum fault fault, const char *why)
 {
     kvi_seeds *s = &m->seeds;
@@ -129,16 +145,11 @@ static void member_failed(kvi_membership *m, const char *address, enum fault fau
         kvi_membership_heard(m, address);
         return;
     }
-    KVI_MAP_EACH(i, &m->local->peers->map) {
-        const kvi_peer *peer = kvi_map_at(&m->local->peers->map, i)->value;
-
-        if (!peer->member || strcmp(peer->address, address) != 0)
-            continue;
-        memcpy(s->refuser, peer->address, sizeof s->refuser);
-        describe(s->refusal, sizeof s->refusal, "; ", address, fault, why);
-        m->cluster->wrong_cluster_advice = s->refusal;
+    if (!is_of_cluster(m, address))
         return;
-    }
+    (void)snprintf(s->refuser, sizeof s->refuser, "%s", address);
+    describe(s->refusal, sizeof s->refusal, "; ", address, fault, why);
+    m->cluster->wrong_cluster_advice = s->refusal;
 }
 
 void kvi_membership_heard(kvi_membership *m, const char *address)

@@ -169,6 +169,27 @@ Test(unlisted_client, waits_until_it_knows_the_cluster, .init = begin, .fini = e
     OK(kv_wait_cluster(db[1], NULL));
 }
 
+/* Its seed is a port forward, so no member has that address. */
+Test(unlisted_client, from_a_disk_names_a_wrong_key, .init = begin, .fini = end)
+{
+    static const char *const forward[] = {"forward"};
+    kv_options o = KV_OPTIONS_INIT;
+
+    open_nodes();
+    OK(kv_put(fresh_client(), "key", 3, "value", 5, NULL, NULL));
+    OK(kv_close(db[CLIENT]));
+    for (unsigned i = 0; i < NODES; i++)
+        kv_sim_cut(sim, CLIENT, i, 1);
+    o.flags = KV_CLIENT;
+    o.seeds = forward;
+    o.seed_count = 1;
+    OK(kv_sim_open(sim, CLIENT, &o, &db[CLIENT]));
+    OK(kv_connect_failed(sim->net.endpoints[CLIENT].inbox, "forward", KV_EACCES, "another key"));
+    FAILS(kv_wait_cluster(db[CLIENT], NULL), KV_EUNAVAILABLE, "with \"forward\": another key");
+    kv_sim_heal(sim);
+    OK(kv_wait_cluster(db[CLIENT], NULL));
+}
+
 Test(unlisted_client, goes_on_after_all_nodes_have_restarted, .init = begin, .fini = end)
 {
     kv_result result = KV_RESULT_INIT;
