@@ -68,7 +68,7 @@ typedef struct kv_transport_check_config {
  *
  * The test takes one to two seconds of real time if everything passes. It uses up to three threads
  * at a time, and ends them before it returns. If a method of the transport never returns, neither
- * does the test, so run it with a time limit. It does not test KV_TRANSPORT_ANSWERS.
+ * does the test, so run it with a time limit.
  */
 KV_API int kv_transport_check(const kv_transport_check_config *config);
 

@@ -37,6 +37,7 @@ static const struct clause {
     {"busy and resume", kvi_tcheck_busy},
     {"stop", kvi_tcheck_stopping},
     {"start again", kvi_tcheck_restart},
+    {"answers", kvi_tcheck_answers},
     {"threads", kvi_tcheck_threads},
     {"inside step", kvi_tcheck_inside},
 };

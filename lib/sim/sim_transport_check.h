@@ -51,6 +51,8 @@ typedef struct kvi_tcheck_inbox {
     unsigned refused;              /* number of refused messages */
     uint32_t first_refused;        /* id of the first refused message */
     char from[KVI_TCHECK_ADDRESS]; /* sender of the last message; empty: unknown */
+    char names[KVI_TCHECK_ENDPOINTS][KVI_TCHECK_ADDRESS]; /* the same by endpoint */
+    uint32_t newest[KVI_TCHECK_ENDPOINTS];                /* ids of those messages */
     /** Messages that were damaged, came after stop, or came outside step. */
     unsigned damaged, late, outside;
     char fault[KVI_TCHECK_DETAIL];        /* describes the first damaged message */
@@ -122,6 +124,8 @@ unsigned kvi_tcheck_inbox_refused(kvi_tcheck_inbox *in, uint32_t *first);
 unsigned kvi_tcheck_inbox_count(kvi_tcheck_inbox *in, unsigned from);
 /** Copies the address of the last sender to out, which has KVI_TCHECK_ADDRESS bytes. */
 void kvi_tcheck_inbox_from(kvi_tcheck_inbox *in, char *out);
+/** The same for the newest message of one endpoint. */
+void kvi_tcheck_inbox_name_of(kvi_tcheck_inbox *in, unsigned from, char *out);
 
 /* --- Helpers for clauses (sim_transport_check_util.c) ----------------------------------------- */
 
@@ -135,7 +139,7 @@ uint64_t kvi_tcheck_now(void);
 uint64_t kvi_tcheck_patience_ns(const kvi_tcheck *c);
 uint64_t kvi_tcheck_slack_ns(const kvi_tcheck *c);
 
-/** Starts endpoint i at address. Returns the result of the transport. */
+/** Starts endpoint i at address; NULL: as a client. Returns the result of the transport. */
 int kvi_tcheck_start(kvi_tcheck *c, unsigned i, const char *address) KVI_NODISCARD;
 void kvi_tcheck_stop(kvi_tcheck *c, unsigned i);
 /** Starts all stopped endpoints at their configured addresses. Returns 0 with a detail on
@@ -181,6 +185,9 @@ int kvi_tcheck_unreachable(kvi_tcheck *c);
 int kvi_tcheck_reroute(kvi_tcheck *c);
 int kvi_tcheck_batch(kvi_tcheck *c);
 int kvi_tcheck_flood(kvi_tcheck *c);
+
+/* Clients without an address: sim_transport_check_client.c */
+int kvi_tcheck_answers(kvi_tcheck *c);
 
 /* Blocking steps: sim_transport_check_block.c */
 int kvi_tcheck_timeout(kvi_tcheck *c);

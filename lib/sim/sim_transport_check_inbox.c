@@ -100,6 +100,10 @@ static int take(kvi_tcheck_inbox *in, const said *s, size_t len)
         return KV_OK;
     }
     in->count[s->from]++;
+    if (s->id >= in->newest[s->from]) {
+        in->newest[s->from] = s->id;
+        memcpy(in->names[s->from], in->from, sizeof in->from);
+    }
     if (nth < KVI_TCHECK_IDS)
         in->seen[nth] = true;
     return KV_OK;
@@ -212,5 +216,12 @@ void kvi_tcheck_inbox_from(kvi_tcheck_inbox *in, char *out)
 {
     kvi_os_mutex_lock(&in->lock);
     memcpy(out, in->from, sizeof in->from);
+    kvi_os_mutex_unlock(&in->lock);
+}
+
+void kvi_tcheck_inbox_name_of(kvi_tcheck_inbox *in, unsigned from, char *out)
+{
+    kvi_os_mutex_lock(&in->lock);
+    memcpy(out, in->names[from], sizeof in->names[from]);
     kvi_os_mutex_unlock(&in->lock);
 }

@@ -59,9 +59,10 @@ int kvi_tcheck_start(kvi_tcheck *c, unsigned i, const char *address)
     char borrowed[KVI_TCHECK_ADDRESS];
     int err;
 
-    (void)snprintf(borrowed, sizeof borrowed, "%s", address);
+    (void)snprintf(borrowed, sizeof borrowed, "%s", address ? address : "");
     kvi_tcheck_inbox_set_open(&end->inbox, true);
-    err = end->transport.start(end->transport.self, &end->inbox.base, &c->host, borrowed);
+    err = end->transport.start(end->transport.self, &end->inbox.base, &c->host,
+                               address ? borrowed : NULL);
     memset(borrowed, 'x', sizeof borrowed - 1);
     if (!err)
         end->started = true;

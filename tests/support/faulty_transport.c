@@ -12,6 +12,9 @@
 
 #define LONG_NS (50 * KVI_MS_NS) /* a step with this timeout or more waits until it is woken */
 
+/* Where the wrapped transport of a client without an address listens. */
+static const char *const CLIENT_NAMES[KVT_FAULTY_ENDS] = {"client0", "client1", "client2"};
+
 static void must(bool ok)
 {
     if (!ok)
@@ -107,6 +110,8 @@ static int between(struct kv_inbox *inbox, const kv_peer *from, const void *mess
     }
     if (has(e, KVT_FORGES_SENDER))
         peer.address = "nowhere";
+    if (has(e, KVT_NAMES_CLIENTS_ALIKE))
+        peer.address = CLIENT_NAMES[0];
     if (has(e, KVT_HOLDS_ALL) && e->refused)
         return KV_EBUSY;
     if (has(e, KVT_LOSES_REFUSED) && e->refused && strcmp(from->address, e->kept_copy) == 0)
@@ -144,6 +149,10 @@ static int faulty_start(void *self, kv_inbox *inbox, const kv_host *host, const 
     kv_inbox *before = e->inbox;
     int err;
 
+    if (!listen && has(e, KVT_NEEDS_ADDRESS))
+        return KV_EINVAL;
+    if (!listen)
+        listen = CLIENT_NAMES[e - e->net->end];
     if (has(e, KVT_STARTS_ONCE) && e->was_started)
         return KV_EINUSE;
     if (has(e, KVT_KEEPS_ADDRESSES) && other_at(e, listen) && other_at(e, listen) != e)
@@ -468,6 +477,7 @@ int kvt_faulty_make(void *user, unsigned index, kv_transport *out)
     kvt_faulty_net *net = user;
     bool threads = net->fault == KVT_OWN_THREADS;
 
+    out->flags = KV_TRANSPORT_ANSWERS;
     out->max_message = net->fault == KVT_SMALL_MESSAGES ? 1199 : 100000;
     out->self = &net->end[index];
     out->start = faulty_start;

@@ -63,6 +63,8 @@ enum kvt_fault {
     KVT_DELIVERS_AFTER_STOP, /* delivers to the old inbox after stop */
     KVT_KEEPS_ADDRESSES,     /* stop does not free the address */
     KVT_STARTS_ONCE,         /* can be started only once */
+    KVT_NEEDS_ADDRESS,       /* does not start without an address */
+    KVT_NAMES_CLIENTS_ALIKE, /* gives all clients one name */
     KVT_ONE_THREAD,          /* loses messages that another thread than the starting one sends */
     KVT_DELIVERS_IN_SEND     /* delivers in send instead of in step */
 };

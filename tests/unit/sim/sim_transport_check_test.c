@@ -10,7 +10,7 @@
 
 #include "support/faulty_transport.h"
 
-#define CLAUSES 21
+#define CLAUSES 22
 
 typedef struct verdict {
     kvt_faulty_net net;
@@ -228,6 +228,14 @@ Test(sim_transport_check, finds_out_stops)
     must_fail(KVT_DELIVERS_AFTER_STOP, "stop");
     must_fail(KVT_KEEPS_ADDRESSES, "start again");
     must_fail(KVT_STARTS_ONCE, "start again");
+}
+
+Test(sim_transport_check, finds_out_mishandled_clients)
+{
+    must_fail(KVT_NEEDS_ADDRESS, "answers");
+    must_fail(KVT_NAMES_CLIENTS_ALIKE, "answers");
+    must_fail(KVT_FORGES_SENDER, "answers");
+    must_fail(KVT_POSITIVE_ERROR, "answers");
 }
 
 Test(sim_transport_check, finds_out_ties_to_a_thread)

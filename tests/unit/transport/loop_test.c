@@ -30,9 +30,10 @@ static int make(void *user, unsigned index, kv_transport *out)
 
 static void report(void *user, const char *clause, int passed, const char *detail)
 {
+    bool applies = strcmp(clause, "reroute") != 0 && strcmp(clause, "answers") != 0;
+
     (void)user;
-    cr_expect_eq(passed, strcmp(clause, "reroute") == 0 ? -1 : 1, "\"%s\" answers %d: %s", clause,
-                 passed, detail);
+    cr_expect_eq(passed, applies ? 1 : -1, "\"%s\" answers %d: %s", clause, passed, detail);
 }
 
 Test(transport_loop, passes_the_transport_check)
