@@ -9,11 +9,11 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "support/check.h"
+
 #define NODES  4u
 #define CLIENT NODES
 #define SECOND UINT64_C(1000000000)
-
-#define OK(call) cr_assert_eq(call, KV_OK, "%s", kv_error_detail())
 
 static kv_sim *sim;
 static kv *db[NODES + 1];
