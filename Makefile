@@ -668,6 +668,7 @@ endif
 $(call programs,fuzz,$(FUZZ_SRC)): $(FUZZ_LIBS)
 	$(call say,LINK,$@)$(FUZZ_CC) $(call flags_of,fuzz) -fsanitize=fuzzer $(LDFLAGS) $(call linker_of,fuzz) -o $@ \
 	  $(filter %.o,$^) $(filter %.a,$^) $(LDLIBS)
+$(BUILD)/fuzz/tests/fuzz/loopback_fuzz: $(BUILD)/fuzz/examples/kvctl/dashboard_address.o
 $(BUILD)/fuzz/tests/fuzz/records_fuzz: private LDLIBS += $(KVCTL_LIBS)
 $(BUILD)/fuzz/tests/fuzz/records_fuzz: \
   $(call objects,fuzz,$(filter-out %_options.c,$(wildcard examples/kvctl/record*.c)))
