@@ -130,6 +130,7 @@ void dashboard_publish(dashboard_server *server, char *metrics, char *state);
 void dashboard_stop(dashboard_server *server);
 
 /** The files of these names, each with a NUL. build-aux/embed makes their source. */
-extern const unsigned char dashboard_html[], dashboard_css[], dashboard_js[];
+extern const unsigned char dashboard_html[], dashboard_css[], dashboard_js[], dashboard_parts_js[],
+    dashboard_plots_js[];
 
 #endif

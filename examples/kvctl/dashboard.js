@@ -6,6 +6,8 @@
  *
  * dashboard_state.c makes the State and the Placement.
  */
+import {NONE, byId, bytes, clock, html, setRows, setText, svg, typed} from "./dashboard_parts.js";
+import {drawPlots} from "./dashboard_plots.js";
 
 /**
  * @typedef {object} Report
@@ -24,6 +26,7 @@
  * @property {number} weight
  * @property {number} partitions
  * @property {boolean} voter
+ * @property {?number} certificate_ends seconds since 1970; 0 or null: unknown
  * @property {?Report} report null: it has not answered
  *
  * @typedef {object} Ring
@@ -37,8 +40,6 @@
  * @property {number} bytes_moved
  * @property {string} why
  *
- * @typedef {{time_ms: number[]} & Record<string, (?number)[]>} Series
- *
  * @typedef {object} State
  * @property {number} time_ms
  * @property {number} interval_ms
@@ -48,7 +49,7 @@
  * @property {?Ring} ring
  * @property {Member[]} members
  * @property {string[]} keyspaces
- * @property {Series} history
+ * @property {import("./dashboard_plots.js").Series} history
  *
  * @typedef {object} Replica
  * @property {string} node
@@ -61,133 +62,18 @@
  * @property {string} [error]
  *
  * @typedef {{key: string, replicas: Replica[]} | {error: string}} Placement
- *
- * @typedef {object} Plot
- * @property {string} title
- * @property {(value: number) => string} format
- * @property {string} [empty] what to say if no series has a value
- * @property {Record<string, string>} series the labels, by the names in the history
- * @property {string[]} [own] series that are left out while they are 0, as with kvctl serve
  */
 
 const COLOURS = ["c0", "c1", "c2", "c3", "c4", "c5", "c6", "c7"]; // classes
 const POLL_MIN_MS = 250;
 const POLL_MAX_MS = 2000;
 const PATIENCE_MS = 10000; // for the state, which the server has ready
+const DAY_MS = 24 * 3600 * 1000;
+const CERTIFICATE_WARNING_MS = 30 * DAY_MS;
 const NO_SERVER = "kvctl dashboard does not answer";
-const NONE = "–";
 
 /** @type {Map<string, string>} The colour class of each member, by its id. */
 const colours = new Map();
-
-/* --- Elements and numbers ------------------------------------------------------------------ */
-
-/**
- * @template {Element} T
- * @param {string} id
- * @param {new () => T} type
- */
-function typed(id, type) {
-    const element = document.getElementById(id);
-    if (!(element instanceof type)) {
-        throw new Error(`the page has no ${type.name} #${id}`);
-    }
-    return element;
-}
-
-/** @param {string} id */
-function byId(id) {
-    return typed(id, HTMLElement);
-}
-
-/**
- * @param {string} tag
- * @param {string} className
- * @param {(Node | string)[]} children
- */
-function html(tag, className, ...children) {
-    const element = document.createElement(tag);
-    element.className = className;
-    element.append(...children);
-    return element;
-}
-
-/**
- * @param {string} tag
- * @param {Record<string, string | number>} attributes
- * @param {(Node | string)[]} children
- */
-function svg(tag, attributes, ...children) {
-    const element = document.createElementNS("http://www.w3.org/2000/svg", tag);
-    for (const [name, value] of Object.entries(attributes)) {
-        element.setAttribute(name, String(value));
-    }
-    element.append(...children);
-    return element;
-}
-
-/**
- * Leaves an equal text alone, so that a screen reader does not repeat it.
- * @param {string} id
- * @param {string} text
- */
-function setText(id, text) {
-    if (byId(id).textContent !== text) {
-        byId(id).textContent = text;
-    }
-}
-
-/**
- * Leaves equal rows alone, so that the user can select and copy their text.
- * @param {string} id
- * @param {HTMLElement[]} rows
- */
-function setRows(id, rows) {
-    const body = byId(id);
-    rows.forEach((row, i) => {
-        const old = body.children[i];
-        if (!old) {
-            body.append(row);
-        } else if (old.children.length !== row.children.length) {
-            old.replaceWith(row);
-        } else {
-            [...row.children].forEach((cell, column) => {
-                const oldCell = old.children[column];
-                if (oldCell && !oldCell.isEqualNode(cell)) {
-                    oldCell.replaceWith(cell);
-                }
-            });
-        }
-    });
-    [...body.children].slice(rows.length).forEach((row) => row.remove());
-}
-
-/**
- * Returns three digits of a value, in the largest unit that fits.
- * @param {number} value in the first unit
- * @param {number} step from one unit to the next
- * @param {string[]} units
- */
-function scaled(value, step, units) {
-    let unit = 0;
-    for (; value >= step && unit < units.length - 1; unit++) {
-        value /= step;
-    }
-    return `${value >= 100 ? Math.round(value) : Number(value.toPrecision(3))}${units[unit]}`;
-}
-
-/** @param {number} value */
-const bytes = (value) => scaled(value, 1024, [" B", " KiB", " MiB", " GiB", " TiB", " PiB"]);
-/** @param {number} value */
-const byteRate = (value) => `${scaled(value, 1000, [" B", " kB", " MB", " GB"])}/s`;
-/** @param {number} value */
-const count = (value) => scaled(value, 1000, ["", "k", "M"]);
-/** @param {number} value */
-const rate = (value) => `${count(value)}/s`;
-/** @param {number} seconds */
-const duration = (seconds) => scaled(seconds * 1e6, 1000, [" µs", " ms", " s"]);
-/** @param {number} ms since 1970 */
-const clock = (ms) => new Date(ms).toLocaleTimeString();
 
 /* --- Health, members and ring -------------------------------------------------------------- */
 
@@ -219,6 +105,20 @@ function stateCell({state, report, voter}) {
         html("small", "", voter ? "voter" : ""));
 }
 
+/** @param {Member} member */
+function certificateCell({certificate_ends: seconds}) {
+    if (!seconds) {
+        return html("td", "", NONE);
+    }
+    const end = new Date(seconds * 1000);
+    const left = end.getTime() - Date.now();
+    const days = Math.floor(left / DAY_MS);
+    const when = left <= 0 ? "has ended" : days < 2 ? `at ${clock(end.getTime())}` :
+        `in ${days} days`;
+    return html("td", left <= 0 ? "bad" : left < CERTIFICATE_WARNING_MS ? "warn" : "",
+        end.toLocaleDateString(), html("small", "", when));
+}
+
 /**
  * @param {Member} member
  * @param {number} partitions of all members
@@ -230,8 +130,9 @@ function share(member, partitions) {
 /**
  * @param {Member} member
  * @param {number} partitions of all members
+ * @param {boolean} certificates whether the table has that column
  */
-function memberRow(member, partitions) {
+function memberRow(member, partitions, certificates) {
     const report = member.report;
     const numbers = [
         share(member, partitions),
@@ -243,7 +144,8 @@ function memberRow(member, partitions) {
     return html("tr", "", memberCell(member), stateCell(member),
         html("td", "", member.zone || NONE),
         ...numbers.map((text) => html("td", "number", text)),
-        html("td", "", report ? report.version : NONE));
+        html("td", "", report ? report.version : NONE),
+        ...(certificates ? [certificateCell(member)] : []));
 }
 
 /**
@@ -294,12 +196,14 @@ function assignColours(members) {
 /** @param {Member[]} members */
 function drawMembers(members) {
     const partitions = members.reduce((sum, member) => sum + member.partitions, 0);
+    const certificates = members.some((member) => member.certificate_ends);
     const empty = html("td", "quiet", "No member is known yet.");
 
     members.sort((a, b) => a.address.localeCompare(b.address, "en", {numeric: true}));
     assignColours(members);
-    setRows("members", members.length > 0 ?
-        members.map((member) => memberRow(member, partitions)) : [html("tr", "", empty)]);
+    byId("certificates").hidden = !certificates;
+    setRows("members", members.length === 0 ? [html("tr", "", empty)] :
+        members.map((member) => memberRow(member, partitions, certificates)));
     drawRing(members, partitions);
 }
 
@@ -326,131 +230,6 @@ function drawPlan(ring) {
     bar.value = ring && ring.partitions > 0 ? ring.partitions_moved / ring.partitions : 0;
 }
 
-/* --- Plots --------------------------------------------------------------------------------- */
-
-/** @type {Plot[]} */
-const PLOTS = [
-    {
-        title: "Requests",
-        format: rate,
-        series: {forwarded: "writes for clients and peers", gets: "own gets", writes: "own writes",
-            failures: "failed"},
-        own: ["gets", "writes", "failures"],
-    },
-    {title: "Messages received", format: rate, series: {messages: "all members"}},
-    {title: "Data", format: byteRate, series: {sent_bytes: "sent", log_bytes: "logged"}},
-    {
-        title: "Latency of disk syncs",
-        format: duration,
-        empty: "No member has synced its log",
-        series: {sync_p50: "p50", sync_p99: "p99"},
-    },
-    {title: "Time to answer the dashboard", format: duration, series: {answer: "slowest member"}},
-    {title: "Hints", format: count, series: {hints: "writes that wait for a member"}},
-    {
-        title: "Latency of own requests",
-        format: duration,
-        series: {get_p50: "get p50", get_p99: "get p99", put_p50: "put p50", put_p99: "put p99"},
-        own: ["get_p50", "get_p99", "put_p50", "put_p99"],
-    },
-];
-
-const AREA = {width: 360, height: 128, left: 58, right: 356, top: 8, bottom: 108};
-
-/**
- * Returns the end of an axis: a round number that is at least the value, and has a round half.
- * @param {number} value
- */
-function roundUp(value) {
-    const power = 10 ** Math.floor(Math.log10(value));
-    return power * ([1, 2, 3, 4, 6, 8].find((factor) => factor * power >= value) || 10);
-}
-
-/**
- * Returns the path of a series. An unknown value is a gap, and a lone value is a dot.
- * @param {(?number)[]} values
- * @param {number[]} times
- * @param {number} top the value at the top of the plot
- */
-function pathOf(values, times, top) {
-    const first = times[0] || 0;
-    const span = (times[times.length - 1] || 0) - first || 1;
-    return values.map((value, i) => {
-        if (value === null) {
-            return "";
-        }
-        const x = AREA.left + (AREA.right - AREA.left) * ((times[i] || 0) - first) / span;
-        const y = AREA.bottom - (AREA.bottom - AREA.top) * value / top;
-        const point = `${x.toFixed(1)} ${y.toFixed(1)}`;
-        return typeof values[i - 1] === "number" ? `L${point}` : `M${point}h.1`;
-    }).join("");
-}
-
-/**
- * @param {Plot} plot
- * @param {number[]} times
- * @param {number} top
- */
-function axes(plot, times, top) {
-    const levels = [0, 0.5, 1].flatMap((part) => {
-        const y = AREA.bottom - (AREA.bottom - AREA.top) * part;
-        return [
-            svg("line", {x1: AREA.left, x2: AREA.right, y1: y, y2: y}),
-            svg("text", {"x": AREA.left - 6, "y": y + 4, "text-anchor": "end"},
-                part ? plot.format(top * part) : "0"),
-        ];
-    });
-    const [first = 0, last = 0] = [times[0], times[times.length - 1]];
-    const y = AREA.height - 4;
-    return [
-        ...levels,
-        svg("text", {x: AREA.left, y}, clock(first)),
-        svg("text", {"x": AREA.right, y, "text-anchor": "end"}, clock(last)),
-    ];
-}
-
-/**
- * @param {Plot} plot
- * @param {Series} all
- */
-function linesOf(plot, all) {
-    return Object.entries(plot.series).flatMap(([name, label], i) => {
-        const values = all[name] || [];
-        const unused = plot.own && plot.own.includes(name) && !values.some(Boolean);
-        return unused ? [] : [{label, colour: name === "failures" ? "failing" : `c${i}`, values}];
-    });
-}
-
-/**
- * @param {Plot} plot
- * @param {Series} all
- */
-function plotSection(plot, all) {
-    const lines = linesOf(plot, all);
-    const known = lines.flatMap(({values}) => values.flatMap((v) => (v === null ? [] : [v])));
-    const peak = Math.max(0, ...known);
-    const top = roundUp(peak || 2);
-    const picture = svg("svg", {"viewBox": `0 0 ${AREA.width} ${AREA.height}`, "role": "img"});
-    const legend = lines.map(({label, colour, values}) => {
-        const last = values[values.length - 1];
-        return html("li", `swatch ${colour}`, `${label} `,
-            html("b", "", typeof last === "number" ? plot.format(last) : NONE));
-    });
-
-    if (known.length > 0) {
-        const paths = lines.map(({colour, values}) =>
-            svg("path", {class: colour, d: pathOf(values, all.time_ms, top)}));
-        picture.setAttribute("aria-label", `${plot.title}: at most ${plot.format(peak)}`);
-        picture.append(...axes(plot, all.time_ms, top), ...paths.reverse());
-    } else {
-        const measured = (all.answer || []).some((value) => value !== null);
-        const text = measured && plot.empty || "Nothing is measured yet";
-        picture.setAttribute("aria-label", text);
-        picture.append(svg("text", {"x": "50%", "y": "50%", "text-anchor": "middle"}, text));
-    }
-    return html("section", "", html("h2", "", plot.title), picture, html("ul", "", ...legend));
-}
-
 /* --- Where a key lies ---------------------------------------------------------------------- */
 
 /** @param {string[]} names */
@@ -470,8 +249,9 @@ function drawKeyspaces(names) {
 /** @param {Replica} replica */
 function replicaRow(replica) {
     const {has, version, written_ms: written, bytes: size, error} = replica;
+    const silent = error && error.startsWith("KV_EUNAVAILABLE");
     return html("tr", "", memberCell(replica), html("td", "", replica.role),
-        html("td", error ? "bad" : "", error || has),
+        html("td", error ? "bad" : "", silent ? "no answer" : error || has),
         html("td", "", version ? html("code", "", version) : NONE),
         html("td", "", written ? new Date(written).toLocaleString() : NONE),
         html("td", "number", size === undefined ? NONE : bytes(size)));
@@ -544,9 +324,7 @@ function draw(state) {
     drawMembers(state.members);
     drawPlan(state.ring);
     drawKeyspaces(state.keyspaces);
-    byId("plots").replaceChildren(...PLOTS
-        .filter((plot) => linesOf(plot, state.history).length > 0)
-        .map((plot) => plotSection(plot, state.history)));
+    drawPlots(state.history);
 }
 
 /** @returns {Promise<?State>} */

@@ -46,6 +46,7 @@ void dashboard_stop(dashboard_server *server)
 
 #define PLAIN   "text/plain; charset=utf-8"
 #define METRICS "text/plain; version=0.0.4; charset=utf-8"
+#define SCRIPT  "text/javascript; charset=utf-8"
 #define JSON    "application/json"
 
 struct dashboard_server {
@@ -67,7 +68,9 @@ static const struct file {
 } FILES[] = {
     {"/", "text/html; charset=utf-8", dashboard_html},
     {"/dashboard.css", "text/css; charset=utf-8", dashboard_css},
-    {"/dashboard.js", "text/javascript; charset=utf-8", dashboard_js},
+    {"/dashboard.js", SCRIPT, dashboard_js},
+    {"/dashboard_parts.js", SCRIPT, dashboard_parts_js},
+    {"/dashboard_plots.js", SCRIPT, dashboard_plots_js},
 };
 
 static const char *const HEADERS[][2] = {

@@ -82,6 +82,7 @@ static void print_health(printer *p)
         {KV_HEALTH_LINKS, "links"},
         {KV_HEALTH_CLOCK, "clock"},
         {KV_HEALTH_UNKNOWN, "unknown"},
+        {KV_HEALTH_CERTIFICATE, "certificate"},
     };
     const dashboard_survey *s = p->survey;
 
@@ -156,6 +157,8 @@ static void print_members(printer *p)
                   "Whether its disk is full or has failed");
     PRINT_MEMBERS(p, "member_answer_seconds", n->up, n->answer_ns, "ns",
                   "How long the dashboard waited for its statistics");
+    PRINT_MEMBERS(p, "member_certificate_end_timestamp_seconds", m->certificate_ends > 0,
+                  m->certificate_ends, "", "When its certificate ends");
     begin(p, "gauge", "member_info", "State, zone and version of the member");
     for (size_t i = 0; i < all->count; i++) {
         begin_sample(p, "", i);

@@ -3,6 +3,7 @@
  *
  * 1. Every string is printable UTF-8. So no byte of a user hides or reorders the text around it.
  * 2. kv_space() creates a missing keyspace, so it gets only names that the cluster has just listed.
+ *    Only the role "reader" also rules out that it creates one that is dropped in between.
  */
 #include "dashboard.h"
 
@@ -36,6 +37,7 @@ static json_t *json_member(const kv_member *m, const dashboard_node *n)
     json_object_set_new(object, "address", dashboard_json_text(m->address));
     json_object_set_new(object, "zone", dashboard_json_text(m->zone));
     json_object_set_new(object, "voter", json_boolean(m->voter));
+    json_object_set_new(object, "certificate_ends", json_count(m->certificate_ends));
     json_object_set_new(
         object, "report",
         !n->up

@@ -4,6 +4,8 @@
  */
 #include "integration/kvctl_nodes.h"
 
+#include "support/certificates.h"
+
 #define TEST(name) Test(kvctl_browser, name, .init = kvt_nodes_begin, .fini = kvt_nodes_end)
 
 #define KEY      "<img src=x onerror=alert(1)>&amp;+%41"
@@ -45,7 +47,8 @@ TEST(page_shows_the_cluster_and_keeps_markup_as_text)
            "until column('#members', 2).join() === 'alive,alive,dead'\n"
            "until all('#ring .down').length === 1 && text('#ring .large') === '2 of 3'\n"
            "press Enter\n"
-           "until text('#found').endsWith('2 of 3 primaries have answered.')\n");
+           "until text('#found').endsWith('2 of 3 primaries have answered.')\n"
+           "until column('#replicas', 3).join() === 'no answer,value,value'\n");
     promtool_accepts_the_metrics();
 }
 
@@ -89,6 +92,26 @@ TEST(page_has_plots_and_fits_every_screen)
            "scheme dark\n"
            "until getComputedStyle(document.body).backgroundColor === 'rgb(17, 21, 27)'\n");
 }
+
+#ifndef KV_WITHOUT_TLS
+TEST(page_and_metrics_have_the_end_of_a_certificate)
+{
+#define TLS " --tls-ca node.pem --tls-cert node.pem --tls-key node.key"
+    struct kvt_leaf leaf = {.hosts = "IP:127.0.0.1", .from_s = -3600, .until_s = 84 * 3600};
+    struct kvt_pem pem = kvt_certificate(NULL, &leaf);
+
+    kvt_pem_write(kvt_shell_path("node.pem"), pem.certificate);
+    kvt_pem_write(kvt_shell_path("node.key"), pem.key);
+    kvt_pem_free(&pem);
+    kvt_node_start_bare(1, "-d n1 -l $A1 --create --replicas 1" TLS);
+    kvt_dashboard_start("-s $A1" TLS);
+    browse("until all('#certificates:not([hidden])').length === 1\n"
+           "until text('#members td.warn:last-child small') === 'in 3 days'\n");
+    promtool_accepts_the_metrics();
+    PRINTS("3\n", "ends=$(sed -n 's/^kv_member_certificate_end_timestamp_seconds{.*} //p' metrics);"
+                  " echo $(((ends - $(date +%%s)) / 86400))");
+}
+#endif
 
 TEST(page_says_who_does_not_answer)
 {

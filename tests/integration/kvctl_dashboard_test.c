@@ -6,6 +6,7 @@
 #include "support/ports.h"
 
 #include <signal.h>
+#include <stdlib.h>
 
 #define TEST(name) Test(kvctl_dashboard, name, .init = kvt_nodes_begin, .fini = kvt_nodes_end)
 
@@ -174,6 +175,48 @@ TEST(it_waits_for_a_cluster_and_outlives_it)
     cr_assert_eq(kvt_node_stop(1, SIGKILL), 128 + SIGKILL);
     await_metric("kv_cluster_up 0");
     PRINTS("0\n", VALUES "values 'kv_up{'");
+    dashboard_ends_on(SIGTERM);
+}
+
+TEST(key_of_a_reader_is_enough_and_a_wrong_one_is_named)
+{
+    kvt_nodes_keygen();
+    PRINTS("", "kvctl keygen --role reader reader.key && cat reader.key >>cluster.key");
+    kvt_node_start(1, "--create --replicas 1");
+    PRINTS("", K "k status --wait 60s >status && k keyspaces create locks --strong >created &&"
+                 " k put -k locks a b");
+    kvt_dashboard_start("-s $A1 --key-file reader.key");
+    await_metric("kv_forwards_served_total{.*} [0-9]*");
+    await_metric("kv_cluster_stage{stage=.settled.} 1");
+    PRINTS("200 1\n",
+           GET "get 'explain?key=a&keyspace=locks'" STATUS "; grep -c '\"has\":\"value\"' body");
+    dashboard_ends_on(SIGTERM);
+    EXITS(8, "handshake failed",
+          "kvctl keygen wrong.key &&"
+          " kvctl dashboard --http 127.0.0.1:0 -s $A1 --key-file wrong.key --timeout 2s");
+}
+
+TEST(history_has_what_happened_between_two_surveys)
+{
+/* Prints the points of a series that are neither 0 nor unknown. */
+#define SERIES                                                                              \
+    "series() { get state | sed \"s/.*\\\"$1\\\":.\\([^]]*\\)].*/\\1/\" | tr , '\\n' >all;" \
+    " grep -v '^0.0$\\|null' all; }; "
+    kv *db = watch_own_node();
+    kv_statistics stats = KV_STATISTICS_INIT;
+    double p99_ns;
+
+    OK(kv_put(db, "key", 3, "value", 5, NULL, NULL));
+    OK(kv_stats(db, &stats));
+    PRINTS("", GET AWAIT SERIES "await 'series writes && [ $(tail -n 1 all) = 0.0 ]';"
+                                " await 'series put_p99 && [ $(tail -n 1 all) = null ]'");
+    PRINTS("1 1 0\n", GET SERIES "echo $(series writes | grep -c .) $(series put_p99 | grep -c .)"
+                                 " $(series gets | grep -c .)");
+    cr_assert_eq(kvt_shell(GET SERIES "series put_p99"), 0);
+    p99_ns = strtod(kvt_shell_last.out, NULL) * 1e9;
+    cr_assert(p99_ns > 0.8 * (double)stats.put_latency.sum_ns &&
+                  p99_ns < 1.2 * (double)stats.put_latency.sum_ns,
+              "%s", kvt_shell_last.out);
     dashboard_ends_on(SIGTERM);
 }
 

@@ -80,11 +80,14 @@ void kvt_node_start_bare(unsigned i, const char *options)
 
 void kvt_dashboard_start(const char *options)
 {
+    char all[512];
+
     if (kvt_shell("kvctl dashboard --http none 2>&1 | grep -q 'has no dashboard'") == 0)
         SKIP("kvctl was built without libmicrohttpd");
     PRINTS("", ": >n%u.log", KVT_DASHBOARD);
-    start(KVT_DASHBOARD, "dashboard --http 127.0.0.1:0 --interval 100ms --key-file cluster.key",
-          options);
+    snprintf(all, sizeof all, "--http 127.0.0.1:0 --interval 100ms %s %s",
+             strstr(options, "--tls") ? "" : "--key-file cluster.key", options);
+    start(KVT_DASHBOARD, "dashboard", all);
     PRINTS("",
            AWAIT "await 'grep ^http n%u.log >url || ! grep -q \"^State:.[^Z]\" /proc/$P%u/status';"
                  " [ -s url ] || cat n%u.log",
