@@ -1,9 +1,8 @@
 /*
  * Handles messages that are too long to be sent, or longer than their receiver accepts
  * (peers/peers.h). They are logged once per session of the receiver, and again if a shorter one is
- * refused. An APPLY, READ, SCAN, SURVEY or PROXY_GET that waits for the message ends at once.
- * Otherwise the message would be sent again until the request times out. Forwarded and offered
- * writes have timeouts of their own.
+ * refused. A request that waits for the message ends at once. Otherwise the message would be sent
+ * again until the request times out. Only an offered write is left to its own timeout.
  *
  * Runs on the owner thread.
  */
@@ -26,6 +25,21 @@ static void refuse_apply(kvi_node *n, const kvi_peers_oversized *u)
     kvi_sender from = {.node = u->node, .header.from_session_id = kvi_node_open_id_of(n, u->node)};
 
     kvi_node_to_asker(n, &from, &m);
+}
+
+/** Ends a forwarded write, as if the node had refused it. The node would have: its limit for
+ *  messages is above those for values and batches. */
+static void refuse_forward(kvi_node *n, const kvi_peers_oversized *u)
+{
+    static const char why[] = "the write is longer than the node accepts: open the nodes with more "
+                              "memory (kv_options.memory), or write less at once";
+    kvi_wire_message m = {.kind = KVI_WIRE_FORWARD_ANSWER,
+                          .u.forward_answer = {.seq = u->label.id,
+                                               .err = KV_ETOOBIG,
+                                               .definitive = true,
+                                               .detail = {why, sizeof why - 1}}};
+
+    kvi_coordinator_receive(n->coordinator, u->node, kvi_node_open_id_of(n, u->node), &m);
 }
 
 /** Answers the node's request for an object or a page with an error. */
@@ -60,6 +74,8 @@ void kvi_node_report_oversized(kvi_node *n)
                                       "memory as the others (kv_options.memory)"));
         if (u.label.kind == KVI_WIRE_APPLY)
             refuse_apply(n, &u);
+        else if (u.label.kind == KVI_WIRE_FORWARD || u.label.kind == KVI_WIRE_FORWARD_WITNESSED)
+            refuse_forward(n, &u);
         else if (u.label.kind == KVI_WIRE_READ_ANSWER || u.label.kind == KVI_WIRE_SCAN_ANSWER ||
                  u.label.kind == KVI_WIRE_SURVEY_ANSWER || u.label.kind == KVI_WIRE_PROXY_ANSWER)
             answer(n, &u);

@@ -58,6 +58,23 @@ TEST(wrong_file_of_options_is_named_and_creates_nothing)
     PRINTS("f\n", "ls -A");
 }
 
+TEST(missing_directory_for_backups_is_named_at_the_start)
+{
+    kvt_nodes_keygen();
+    EXITS(3, "backups will fail: cannot write to none", SERVE "--checkpoint-dir none --restored");
+}
+
+/* The client has more memory, so only the node knows the limit. */
+TEST(value_that_the_node_cannot_receive_is_refused_at_once)
+{
+    kvt_nodes_keygen();
+    kvt_node_start(1, "--create --replicas 1 --memory 8M");
+    PRINTS("", K AWAIT "await 'k status'");
+    EXITS(3, "longer than the node accepts",
+          K "head -c 6000000 /dev/zero | k put big --timeout 20s");
+    PRINTS("v", K "k put k v && k get k");
+}
+
 TEST(node_serves_from_a_file_and_the_command_line_wins)
 {
     kvt_nodes_keygen();
