@@ -12,6 +12,7 @@
 #include "cluster.h"
 #include "request.h"
 
+#include <errno.h>
 #include <signal.h>
 #include <stdatomic.h>
 #include <stdlib.h>
@@ -230,6 +231,13 @@ static int serve(kvctl *ctl, server *s)
     return ending ? ending->code : KVCTL_OK;
 }
 
+/* Only a note: a missing disk for backups must not keep a node from serving. */
+static void check_checkpoint_dir(const char *dir)
+{
+    if (dir && access(dir, W_OK | X_OK) != 0)
+        kvctl_note("backups will fail: cannot write to %s: %s", dir, strerror(errno));
+}
+
 static int run(kvctl *ctl)
 {
     server s = {.options = KV_OPTIONS_INIT, .policy = KV_POLICY_INIT};
@@ -237,6 +245,7 @@ static int run(kvctl *ctl)
 
     if (code != KVCTL_OK)
         return code;
+    check_checkpoint_dir(s.options.checkpoint_dir);
     kvctl_block_signals(&s.signals);
     code = serve(ctl, &s);
     /* The store logs through s, so the frame would close it too late. */
