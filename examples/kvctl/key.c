@@ -132,7 +132,7 @@ static int run(kvctl *ctl)
 
 static const kvctl_option OPTIONS[] = {
     {"line", 0, "NUMBER", "drop: the key in this line, instead of that of a KEYFILE"},
-    {"yes", 'y', NULL, "use: also a key with another role than the one in use"},
+    {"yes", 'y', NULL, "use: also a key with another role; it needs a restart"},
     {0},
 };
 

@@ -70,14 +70,13 @@ const kvctl_command kvctl_keygen_command = {
     .arguments = "[FILE]",
     .max_arguments = 1,
     .options = options,
-    .help =
-        "Writes a new random key to FILE, which only its owner can read. FILE must not exist.\n"
-        "Without FILE, prints the key. Give the same key to all nodes.\n"
-        "\n"
-        "A key with another role is for a client. Append its line to the key file of each node.\n"
-        "A reader can only read. A writer can also put, delete and create keyspaces. An admin\n"
-        "can also drop keyspaces, change the ring, and repair, verify or back up nodes.\n",
+    .help = "Writes a new random key to FILE, which only its owner can read. FILE must not exist.\n"
+            "Without FILE, prints the key. Give the same key to all nodes.\n"
+            "\n"
+            "A key with another role is for a client. Add it to the key file of each node.\n"
+            "A reader can only read. A writer can also put, delete and create keyspaces. An admin\n"
+            "can also drop keyspaces, change the ring, and repair, verify or back up nodes.\n",
     .examples = "kvctl keygen cluster.key\n"
-                "kvctl keygen --role reader reader.key && cat reader.key >>cluster.key\n",
+                "kvctl keygen --role reader reader.key && kvctl key add cluster.key reader.key\n",
     .run = run,
 };

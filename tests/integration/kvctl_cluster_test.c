@@ -148,7 +148,7 @@ TEST(removed_node_hands_over_its_data_and_ends)
                  " k explain big$i | grep -q \"$A1  *primary\" || continue;"
                  " k put big$i <big || exit; n=$((n + 1)); done");
     EXITS(0, "", K "k remove --yes --no-wait $A1");
-    PRINTS("", K AWAIT "await 'k status | grep \"^Plan .* partitions moved\"'");
+    PRINTS("", K AWAIT "await 'k status | grep \"^Plan .*%% done\"'");
     EXITS(0, "", K "k abort --yes");
     for (unsigned i = 1; i <= 2; i++) {
         cr_assert_eq(kvt_node_stop(i, SIGTERM), 0);
