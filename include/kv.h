@@ -1953,6 +1953,12 @@ typedef struct kv_statistics {
     /* Messages that the role of their sender does not allow (KV_ROLE_…). libkv sends none, unless
        it is of an older version, or its transport does not call kv_report_credential(). */
     uint64_t received_denied;
+
+    /* Requests of clients and of other nodes to this replica: reads of one key, and versions that
+       were proposed in strong keyspaces. One get or put asks several replicas. */
+    uint64_t reads_served, proposals_served;
+    /* Of the successful writes in forwards_served, from their arrival to their answer. */
+    kv_latency forward_latency;
 } kv_statistics;
 
 /** Fills stats. Does not delay readers or writers, and does not wait for the node's thread. */
@@ -2137,7 +2143,8 @@ KV_API int kv_cluster_health(kv *db, const kv_op *op, kv_health *health, kv_memb
      0, 0, 0, 0, 0, 0, 0,        /* suspicions */        \
      {0, 0, 0, 0, 0, 0, 0, 0, 0, 0, /* tcp */            \
       0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0}, \
-     0, 0, 0, 0                  /* clock_ahead_ms */    \
+     0, 0, 0, 0,                 /* clock_ahead_ms */    \
+     0, 0, KV_LATENCY_INIT       /* reads_served */      \
     }
 /* clang-format on */
 

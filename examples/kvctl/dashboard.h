@@ -72,7 +72,7 @@ char *dashboard_metrics(const dashboard_survey *survey);
 /* --- The history of the plots (dashboard_history.c) ---------------------------------------- */
 
 #define DASHBOARD_POINTS 300 /* a newer point replaces the oldest one */
-#define DASHBOARD_SERIES 15
+#define DASHBOARD_SERIES 19
 
 /** Figures of the whole cluster, so its size does not depend on the members. It starts as {0}. */
 typedef struct dashboard_history {

@@ -9,15 +9,27 @@
 
 #include <math.h>
 
-enum { GETS, WRITES, FORWARDED, FAILURES, MESSAGES, SENT_BYTES, LOG_BYTES, RATES };
-enum { GET, PUT, SYNC, LATENCIES };
+enum {
+    GETS,
+    WRITES,
+    FORWARDED,
+    READS,
+    PROPOSALS,
+    FAILURES,
+    MESSAGES,
+    SENT_BYTES,
+    LOG_BYTES,
+    RATES
+};
+enum { GET, PUT, SYNC, FORWARD, LATENCIES };
 enum { ANSWER = RATES + 2 * LATENCIES, HINTS, SERIES };
 
 /* The rates per second, two percentiles of each latency and the slowest answer in seconds, and the
    number of hints. */
-static const char *const NAMES[] = {"gets",       "writes",    "forwarded", "failures", "messages",
-                                    "sent_bytes", "log_bytes", "get_p50",   "get_p99",  "put_p50",
-                                    "put_p99",    "sync_p50",  "sync_p99",  "answer",   "hints"};
+static const char *const NAMES[] = {
+    "gets",       "writes",      "forwarded",   "reads",   "proposals", "failures", "messages",
+    "sent_bytes", "log_bytes",   "get_p50",     "get_p99", "put_p50",   "put_p99",  "sync_p50",
+    "sync_p99",   "forward_p50", "forward_p99", "answer",  "hints"};
 
 _Static_assert(sizeof NAMES / sizeof *NAMES == SERIES && SERIES == DASHBOARD_SERIES,
                "each series has a name");
@@ -29,16 +41,20 @@ typedef struct figures {
 
 static figures figures_of(const kv_statistics *s)
 {
-    return (figures){
-        .counts = {[GETS] = s->gets,
-                   [WRITES] = s->puts + s->deletes,
-                   [FORWARDED] = s->forwards_served,
-                   [FAILURES] = s->failed_unavailable + s->failed_uncertain + s->failed_busy +
-                                s->failed_storage,
-                   [MESSAGES] = s->messages_received,
-                   [SENT_BYTES] = s->bytes_sent,
-                   [LOG_BYTES] = s->log_bytes},
-        .latencies = {[GET] = &s->get_latency, [PUT] = &s->put_latency, [SYNC] = &s->sync_latency}};
+    return (figures){.counts = {[GETS] = s->gets,
+                                [WRITES] = s->puts + s->deletes,
+                                [FORWARDED] = s->forwards_served,
+                                [READS] = s->reads_served,
+                                [PROPOSALS] = s->proposals_served,
+                                [FAILURES] = s->failed_unavailable + s->failed_uncertain +
+                                             s->failed_busy + s->failed_storage,
+                                [MESSAGES] = s->messages_received,
+                                [SENT_BYTES] = s->bytes_sent,
+                                [LOG_BYTES] = s->log_bytes},
+                     .latencies = {[GET] = &s->get_latency,
+                                   [PUT] = &s->put_latency,
+                                   [SYNC] = &s->sync_latency,
+                                   [FORWARD] = &s->forward_latency}};
 }
 
 static void add(double *sum, double value)

@@ -114,6 +114,7 @@ static void add_figures(const kvi_api_store *s, kv_statistics *out)
 #define X(name) out->name += kvi_node_stat_read(&s->figures, KVI_NODE_STAT_##name);
     KVI_NODE_STATS_EACH(X)
 #undef X
+    kvi_histogram_add_to(&s->figures.forward_latency, &out->forward_latency);
 }
 
 static int fill(const kv *db, kv_statistics *stats)

@@ -166,9 +166,12 @@ static const row ROWS[] = {
     GAUGE(clock_behind_ms, "ms", "How far the clock is behind the others"),
     COUNTER(forwards_moved, "", "Writes that a second coordinator finished"),
     COUNTER(received_denied, "", "Messages that the role of their sender does not allow"),
+    COUNTER(reads_served, "", "Reads of a key for clients and other nodes"),
+    COUNTER(proposals_served, "", "Versions of strong keyspaces that others proposed"),
+    HISTOGRAM(forward_latency, "Latency of the writes coordinated for others"),
 };
 
-_Static_assert(AT(received_denied) + sizeof(uint64_t) == sizeof(kv_statistics),
+_Static_assert(AT(forward_latency) + sizeof(kv_latency) == sizeof(kv_statistics),
                "a new field of kv_statistics needs a row, and its name here");
 
 /** Fills *stat, except its value and latency, and sets *offset to the position of the figure in

@@ -27,6 +27,7 @@
 #ifndef KVI_COORDINATOR_COORDINATOR_H
 #define KVI_COORDINATOR_COORDINATOR_H
 
+#include "base/histogram.h"
 #include "jobs/request.h"
 #include "replica/replica.h"
 #include "tombstones/gc.h"
@@ -36,11 +37,12 @@ typedef struct kvi_coordinator kvi_coordinator;
 typedef struct kvi_coordinator_config {
     const kvi_mem *mem;
     kvi_effects *effects;
-    kvi_cluster *cluster; /* the coordinator raises its births through the updates */
-    kvi_replica *replica; /* this node's own */
-    kvi_gc *gc;           /* holds the keys of versions that are not stored yet */
-    kvi_budget *budget;   /* for jobs that go on after their answer */
-    uint64_t hlc_bound;   /* persisted: stamps up to it may have been used */
+    kvi_cluster *cluster;           /* the coordinator raises its births through the updates */
+    kvi_replica *replica;           /* this node's own */
+    kvi_gc *gc;                     /* holds the keys of versions that are not stored yet */
+    kvi_budget *budget;             /* for jobs that go on after their answer */
+    kvi_histogram *forward_latency; /* kv_statistics.forward_latency; NULL: not measured */
+    uint64_t hlc_bound;             /* persisted: stamps up to it may have been used */
     /** Persists a new bound. Later calls kvi_coordinator_hlc_bounded() with the bound, or with 0 if
      *  that failed. */
     void (*persist_hlc)(void *user, uint64_t bound);

@@ -19,6 +19,7 @@
 typedef struct served {
     kvi_coordinator *c;
     uint64_t origin, session_id, seq;
+    uint64_t came_ns;
     size_t cost; /* part of kvi_forwarded.running_bytes while the write runs */
 } served;
 
@@ -31,7 +32,6 @@ typedef struct waiter {
     kvi_list link; /* in kvi_forwarded.waiting */
     served served;
     kvi_wire_forward forward;
-    uint64_t came_ns;
 } waiter;
 
 /* Layout of a stored answer: numbers, then context, object and detail. */
@@ -145,6 +145,8 @@ static void on_outcome(void *user, const kvi_write_outcome *outcome)
 {
     served *s = user;
 
+    if (!outcome->err && s->c->config.forward_latency)
+        kvi_histogram_add(s->c->config.forward_latency, s->c->jobs.cluster->now_ns - s->came_ns);
     answer(s, outcome);
     s->c->forwarded.running_bytes -= s->cost;
     wake_first(s->c);
@@ -219,12 +221,12 @@ static void waiter_due(kvi_job *job)
 {
     waiter *w = KVI_CONTAINER_OF(job, waiter, job);
     kvi_coordinator *c = w->served.c;
-    uint64_t waited_ns = job->cluster->now_ns - w->came_ns;
+    uint64_t waited_ns = job->cluster->now_ns - w->served.came_ns;
     uint64_t limit_ns = w->forward.timeout_ns / WAIT_DIVISOR;
     bool first = c->forwarded.waiting.next == &w->link;
 
     if (!(first && has_memory(c)) && !job->canceled && waited_ns < limit_ns) {
-        kvi_job_wake(job, kvi_min_u64(w->came_ns + limit_ns,
+        kvi_job_wake(job, kvi_min_u64(w->served.came_ns + limit_ns,
                                       first ? job->cluster->now_ns + OVERFULL_POLL_NS : KVI_NEVER));
         return;
     }
@@ -265,7 +267,7 @@ static int wait_for_memory(const served *s, const kvi_wire_forward *forward)
     w = kvi_mem_alloc(c->jobs.mem, bytes);
     if (!w)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a forwarded write");
-    *w = (waiter){.served = *s, .forward = *forward, .came_ns = c->jobs.cluster->now_ns};
+    *w = (waiter){.served = *s, .forward = *forward};
     err = kvi_job_begin(&c->jobs, &w->job, &forwarded_waiter_ops, true);
     if (err) {
         kvi_mem_free(c->jobs.mem, w);
@@ -302,7 +304,7 @@ void kvi_forwarded_receive(kvi_coordinator *c, uint64_t from, uint64_t from_sess
                            const kvi_wire_message *m)
 {
     const kvi_wire_forward *forward = &m->u.forward;
-    served s = {c, from, from_session_id, forward->seq, 0};
+    served s = {c, from, from_session_id, forward->seq, c->jobs.cluster->now_ns, 0};
     kvi_wire_forward_answer again = {0};
     kvi_slice kept;
 

@@ -62,8 +62,10 @@ void kvi_node_on_claim(kvi_node *n, const kvi_sender *from, const kvi_wire_messa
 
 void kvi_node_on_read(kvi_node *n, const kvi_sender *from, const kvi_wire_message *m)
 {
-    if (!(m->u.read.id & KVI_REPLICATION_ID))
+    if (!(m->u.read.id & KVI_REPLICATION_ID)) {
         kvi_background_note_request(&n->cluster);
+        n->local.counters.reads_served++;
+    }
     if (replicates(n))
         kvi_answer_read(&n->replication->replica, from->node, &m->u.read);
 }
@@ -85,6 +87,8 @@ void kvi_node_on_register(kvi_node *n, const kvi_sender *from, const kvi_wire_me
 {
     kvi_wire_register reg = m->u.reg;
 
+    n->local.counters.reads_served += reg.what == KVI_WIRE_REGISTER_READ;
+    n->local.counters.proposals_served += reg.what == KVI_WIRE_REGISTER_ACCEPT;
     if (from->role == KV_ROLE_READER) /* a higher floor makes this node refuse proposals */
         reg.floor = 0;
     if (replicates(n))

@@ -102,6 +102,8 @@ static int open_modules(kvi_node *n, const kvi_node_config *config)
                                           .effects = &n->effects,
                                           .cluster = &n->cluster,
                                           .budget = config->budget,
+                                          .forward_latency =
+                                              n->figures ? &n->figures->forward_latency : NULL,
                                           .persist_hlc = kvi_node_persist_hlc,
                                           .user = n};
     int err = read_hlc(config->lsm, n->env->mem, &coordinator.hlc_bound);

@@ -49,6 +49,8 @@ static void fill_own(const kvi_node *n, kvi_node_stats *out)
     PUT(out, received_strangers, c->strangers);
     PUT(out, received_denied, c->denied);
     PUT(out, received_misdirected, c->misdirected);
+    PUT(out, reads_served, c->reads_served);
+    PUT(out, proposals_served, c->proposals_served);
     PUT(out, joins_refused, c->joins_refused);
     PUT(out, suspicions, c->suspicions);
     PUT(out, deaths, c->deaths);

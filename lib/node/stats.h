@@ -13,6 +13,7 @@
 
 #include <stdatomic.h>
 
+#include "base/histogram.h"
 #include "os/clock.h"
 
 /* clang-format off */
@@ -30,7 +31,7 @@
     X(received_foreign) X(received_strangers) X(received_misdirected) X(joins_refused)             \
     X(suspicions) X(deaths) X(returns) X(accusations)                                              \
     X(members) X(members_alive) X(ring_epoch) X(clock_ahead_ms) X(clock_behind_ms)                 \
-    X(forwards_moved) X(received_denied)
+    X(forwards_moved) X(received_denied) X(reads_served) X(proposals_served)
 /* clang-format on */
 
 enum kvi_node_stat {
@@ -42,7 +43,8 @@ enum kvi_node_stat {
 
 typedef struct kvi_node_stats {
     _Atomic uint64_t value[KVI_NODE_STATS];
-    _Atomic int64_t time_ms; /* cluster time minus kvi_os_mono_ns() */
+    kvi_histogram forward_latency; /* the coordinator adds to it */
+    _Atomic int64_t time_ms;       /* cluster time minus kvi_os_mono_ns() */
 } kvi_node_stats;
 
 /** Returns the cluster time (cluster_time.h), by which the values of a placed store expire. */

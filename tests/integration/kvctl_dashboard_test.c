@@ -196,6 +196,19 @@ TEST(key_of_a_reader_is_enough_and_a_wrong_one_is_named)
           " kvctl dashboard --http 127.0.0.1:0 -s $A1 --key-file wrong.key --timeout 2s");
 }
 
+TEST(work_for_clients_is_counted_and_timed)
+{
+    kvt_nodes_keygen();
+    kvt_node_start(1, "--create --replicas 1");
+    PRINTS("bb", K "k status --wait 60s >status && k keyspaces create locks --strong >created &&"
+                   " k put a b && k get a && k put -k locks a b && k get -k locks a");
+    kvt_dashboard_start("-s $A1 --key-file cluster.key");
+    await_metric("kv_forward_latency_seconds_count{.*} 1");
+    await_metric("kv_reads_served_total{.*} [2-9]");
+    await_metric("kv_proposals_served_total{.*} [1-9]");
+    dashboard_ends_on(SIGINT);
+}
+
 TEST(history_has_what_happened_between_two_surveys)
 {
 /* Prints the points of a series that are neither 0 nor unknown. */
