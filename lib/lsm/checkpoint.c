@@ -308,6 +308,8 @@ static int write_manifest(checkpoint *c, bool *begun)
     kvi_manifest_init(&m, c->l->mem, c->to);
     err = kvi_manifest_roll(&m, &c->state, number);
     *begun = err && m.broken;
+    if (!err && !c->l->read_only) /* otherwise its first session would warn of a missing log */
+        kvi_manifest_finish(&m, &(kvi_manifest_closed){0});
     kvi_manifest_close(&m);
     return err;
 }

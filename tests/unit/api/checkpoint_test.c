@@ -47,6 +47,27 @@ Test(api_checkpoint, checkpoint_has_all_acknowledged_writes, .init = begin, .fin
     OK(kv_close(space));
 }
 
+static void count_warnings(void *user, int level, const char *line)
+{
+    (void)line;
+    *(unsigned *)user += level == KV_LOG_WARN || level == KV_LOG_ERROR;
+}
+
+Test(api_checkpoint, the_copy_opens_without_a_warning, .init = begin, .fini = end)
+{
+    kvi_os_env env = t.env.os;
+    unsigned warnings = 0;
+    kv *copy;
+
+    env.log = count_warnings;
+    env.log_user = &warnings;
+    kvt_put(t.db, "key", "value");
+    OK(kv_checkpoint(t.db, "copy"));
+    OK(kvi_api_open("copy", NULL, &env, NULL, &copy));
+    cr_assert_eq(warnings, 0);
+    OK(kv_close(copy));
+}
+
 Test(api_checkpoint, an_empty_store_has_a_copy_too, .init = begin, .fini = end)
 {
     kv *copy;
