@@ -1614,8 +1614,8 @@ typedef struct kv_tcp_options {
     size_t queue_bytes; /* limit of the send queue to one peer; 0: the queues of all peers share
                                       a part of the store's memory (kv_host.memory) */
     uint64_t reserved;  /* 0 */
-    /* A file with the cluster key, instead of cluster_key or tls; NULL: none. It has up to 8 keys,
-       one a line: the node connects with the first, and accepts all. A role may follow a key:
+    /* A file with the cluster key, instead of cluster_key or tls; NULL: none. It has up to 32
+       keys, one a line: the node connects with the first, and accepts all. A role may follow a key:
        "admin", "writer" or "reader". A file that is not text is one key. See kv_tcp_new(3). */
     const char *cluster_key_file;
 } kv_tcp_options;

@@ -169,7 +169,7 @@ static const char *decode_line(const struct units *u, size_t from, size_t to,
     if (from == to || unit_at(u, from) == '#')
         return NULL;
     if (out->count == KVI_TLS_KEYS_MAX)
-        return "there are more than 8 keys";
+        return "there are more than 32 keys";
     key = &out->keys[out->count++];
     why = decode_key_and_role(u, from, to, key);
     if (!why && has_two_roles(out, key))

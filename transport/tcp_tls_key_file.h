@@ -14,7 +14,7 @@
 
 #include "tcp_tls.h"
 
-#define KVI_TLS_KEYS_MAX 8
+#define KVI_TLS_KEYS_MAX 32
 
 struct kvi_tls_key_file {
     unsigned count;

@@ -42,14 +42,14 @@ static void refused(int code, const char *message, const char *line)
 TEST(wrong_step_changes_nothing_and_shows_no_key)
 {
     make_keys();
-    PRINTS("", "echo 0123456789 >short; for i in 1 2 3 4 5 6 7 8; do echo " OLD "$i; done >full");
+    PRINTS("", "echo 0123456789 >short; for i in $(seq 32); do echo " OLD "$i; done >full");
     refused(6, "first run kvctl key add", "kvctl key use f new");
     refused(6, "first run kvctl key use", "kvctl key drop f old");
     refused(6, "first run kvctl key use", "kvctl key drop f --line 1");
     refused(3, "line 2 of f has no key", "kvctl key drop f --line 2");
     refused(3, "\"short\", line 1", "kvctl key add f short");
     refused(3, "\"short\", line 1", "kvctl key add short new");
-    refused(3, "more than 8 keys", "kvctl key add full new");
+    refused(3, "more than 32 keys", "kvctl key add full new");
     refused(3, "No such file", "kvctl key add none new");
     refused(3, "No such file", "kvctl key add f none");
     refused(2, "key takes", "kvctl key add f");

@@ -78,6 +78,7 @@ static void must_refuse(const char *text, const char *why)
 }
 
 #define FOUR ONE "\n" ONE "\n" ONE "\n" ONE "\n"
+#define FULL FOUR FOUR FOUR FOUR FOUR FOUR FOUR FOUR
 
 Test(tls_key_file, a_mistake_is_named_with_its_line)
 {
@@ -90,8 +91,8 @@ Test(tls_key_file, a_mistake_is_named_with_its_line)
     must_refuse("hex:" ONE ONE "0", "odd");
     must_refuse("hex:" ONE ONE "0g", "only hexadecimal digits");
     must_refuse("\x01short", "neither text nor one key");
-    must_decode(FOUR FOUR, strlen(FOUR FOUR), KVI_TLS_KEYS_MAX);
-    must_refuse(FOUR FOUR ONE, "line 9: there are more than 8 keys");
+    must_decode(FULL, strlen(FULL), KVI_TLS_KEYS_MAX);
+    must_refuse(FULL ONE, "line 33: there are more than 32 keys");
     memset(longest, 'k', KVI_TLS_KEY_MAX + 1);
     must_decode(longest, KVI_TLS_KEY_MAX, 1);
     must_refuse(longest, "16 to 256 bytes");
