@@ -62,7 +62,7 @@ int kvi_tcp_credentials_check_listen(const kv_tcp *t)
     return kvi_tcp_fail(
         KV_EACCES,
         "cannot listen: the first key of the file has the role \"%s\", so it is for a client "
-        "without an address; a node needs a key without a role in the first line",
+        "without an address; only a node listens, and needs a key without a role in the first line",
         kvi_tls_role_name(now.role));
 }
 

@@ -20,9 +20,8 @@
 #include <openssl/evp.h>
 #include <openssl/x509v3.h>
 
-#define HOST_MAX    255
-#define ROLE_PREFIX "urn:libkv:"
-#define ROLE_URI    ROLE_PREFIX "role:"
+#define HOST_MAX 255
+#define ROLE_URI "urn:libkv:role:"
 
 void kvi_tls_identify(X509 *certificate, char identity[KVI_TLS_IDENTITY_MAX + 1])
 {
@@ -42,15 +41,20 @@ void kvi_tls_identify(X509 *certificate, char identity[KVI_TLS_IDENTITY_MAX + 1]
         at += snprintf(identity + at, (size_t)(KVI_TLS_IDENTITY_MAX + 1 - at), "%02x", digest[i]);
 }
 
+static bool begins_with(const char *text, size_t len, const char *prefix)
+{
+    return len >= strlen(prefix) && strncasecmp(text, prefix, strlen(prefix)) == 0;
+}
+
 /* Returns -1 for a URI of libkv that names no role, so that a typing error grants nothing. */
 static int role_of_uri(const ASN1_IA5STRING *uri)
 {
     const char *text = (const char *)ASN1_STRING_get0_data(uri);
     size_t len = (size_t)ASN1_STRING_length(uri), at = sizeof ROLE_URI - 1;
 
-    if (len < sizeof ROLE_PREFIX - 1 || strncasecmp(text, ROLE_PREFIX, sizeof ROLE_PREFIX - 1) != 0)
+    if (!begins_with(text, len, "urn:libkv:") && !begins_with(text, len, "libkv:"))
         return KV_ROLE_NODE;
-    if (len < at || strncasecmp(text, ROLE_URI, at) != 0)
+    if (!begins_with(text, len, ROLE_URI))
         return -1;
     return kvi_tls_role_named(text + at, len - at);
 }

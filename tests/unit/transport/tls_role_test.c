@@ -120,7 +120,8 @@ ROLE_TEST(a_certificate_has_the_weakest_role_of_its_chain)
 
 ROLE_TEST(a_mistyped_role_grants_nothing)
 {
-    static const char *const names[] = {ROLE "read", ROLE "Reader", ROLE, "URI:urn:libkv:reader"};
+    static const char *const names[] = {ROLE "read", ROLE "Reader", ROLE, "URI:urn:libkv:reader",
+                                        "URI:libkv:role:reader"};
 
     for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
         struct kvt_pem pem = kvt_certificate(ca, &(struct kvt_leaf){.hosts = names[i]});
