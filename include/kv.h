@@ -262,7 +262,8 @@ typedef struct kv_result {
  * (the parent directory is missing, or KV_MUST_EXIST), KV_EEXIST (KV_MUST_CREATE), KV_EACCES,
  * KV_EINUSE, KV_EOPEN, KV_EFORMAT, KV_ELAYOUT, KV_ECORRUPT. The exception is KV_ECORRUPT because of
  * a damaged table: the log has then been recovered already, without any loss. Other errors:
- * KV_ECONFLICT (the policy differs from the recorded one), KV_ENOSPC.
+ * KV_ECONFLICT (the policy differs from the recorded one), KV_ENOSPC. A node's transport starts
+ * last: if it refuses its address or credential, a new store remains, empty and in no cluster.
  *
  * The caller owns *out until kv_close().
  */
