@@ -118,7 +118,8 @@ static uint64_t tell_silent(text *t, uint64_t node)
 
     add_node(t, node);
     add(t, " cannot be reached from %s: start it",
-        kvi_gossip_address(d->local->gossip, d->cluster->self));
+        d->local->only_connects ? "this client"
+                                : kvi_gossip_address(d->local->gossip, d->cluster->self));
     if (!kvi_voters_reach_majority(d))
         add(t, "; without a majority of the voters nothing can be decided (see \"Losing a "
                "majority\" in kv_cluster(7))");
