@@ -2030,12 +2030,14 @@ enum {
     KV_HEALTH_NO_MAJORITY = 1u << 1, /* at most half of the voters run */
     /* Keys have fewer than n replicas: a lost member owns data, or there are too few nodes. */
     KV_HEALTH_REPLICAS = 1u << 2,
-    KV_HEALTH_DISK = 1u << 3,       /* a member refuses writes */
-    KV_HEALTH_DAMAGE = 1u << 4,     /* a member has damage: kv_statistics.damaged_places */
-    KV_HEALTH_LINKS = 1u << 5,      /* a member sees fewer members alive than have answered */
-    KV_HEALTH_CLOCK = 1u << 6,      /* a member's clock differs: kv_statistics.clock_ahead_ms */
-    KV_HEALTH_UNKNOWN = 1u << 7,    /* a member runs, but gives no report: its libkv may be older */
-    KV_HEALTH_CERTIFICATE = 1u << 8 /* a member's certificate has ended */
+    KV_HEALTH_DISK = 1u << 3,    /* a member refuses writes */
+    KV_HEALTH_DAMAGE = 1u << 4,  /* a member has damage: kv_statistics.damaged_places */
+    KV_HEALTH_LINKS = 1u << 5,   /* a member sees fewer members alive than have answered */
+    KV_HEALTH_CLOCK = 1u << 6,   /* a member's clock differs: kv_statistics.clock_ahead_ms */
+    KV_HEALTH_UNKNOWN = 1u << 7, /* a member runs, but gives no report: its libkv may be older */
+    KV_HEALTH_CERTIFICATE = 1u << 8, /* a member's certificate has ended */
+    /* The handshake of this store with a member fails: a key or certificate is not accepted. */
+    KV_HEALTH_HANDSHAKE = 1u << 9
 };
 
 /** The result of kv_cluster_health(). */

@@ -26,8 +26,9 @@ typedef struct checkup {
     size_t count;
     kv_member *members; /* `count` of them, like the next */
     status *statuses;
-    kvi_remote_call *calls; /* for one group */
-    unsigned replicas;      /* the greatest n of all keyspaces */
+    kvi_remote_call *calls;               /* for one group */
+    unsigned replicas;                    /* the greatest n of all keyspaces */
+    char handshake[KVI_ERROR_DETAIL_MAX]; /* why one fails; empty: none does */
     kv_health health;
 } checkup;
 
@@ -104,6 +105,16 @@ static void ask_members(kvi_api_store *s, checkup *c, uint64_t timeout_ns)
         for (size_t i = 0; i < count; i++)
             take_answer(&c->members[first + i], &c->statuses[first + i], &c->calls[i]);
     }
+}
+
+static void copy_handshake_failure(kvi_post *post, kvi_node *n)
+{
+    checkup *c =
+        KVI_CONTAINER_OF(KVI_CONTAINER_OF(post, kvi_api_owner_call, post), checkup, owner_call);
+    const char *why = kvi_node_handshake_failure(n);
+
+    (void)snprintf(c->handshake, sizeof c->handshake, "%s", why ? why : "");
+    kvi_api_owner_call_end(&c->owner_call);
 }
 
 /* --- judging ---------------------------------------------------------------------------------- */
@@ -188,6 +199,8 @@ static void judge(checkup *c)
 {
     judge_cluster(c);
     judge_members(c, KV_HEALTH_UNREACHABLE, "is down or unreachable");
+    if (c->handshake[0] && (c->health.problems & KV_HEALTH_UNREACHABLE))
+        add_problem(&c->health, KV_HEALTH_HANDSHAKE, c->handshake);
     judge_members(c, KV_HEALTH_REPLICAS, "is lost, and still has to be removed or replaced");
     judge_members(c, KV_HEALTH_DISK, "refuses writes, because its disk is full or has failed");
     judge_members(c, KV_HEALTH_DAMAGE, "has damaged data that is not repaired yet");
@@ -232,6 +245,7 @@ int kv_cluster_health(kv *db, const kv_op *op, kv_health *health, kv_member *mem
     err = list_members(db->store, &c, kvi_api_timeout_ns(db->store, op));
     if (!err) {
         ask_members(db->store, &c, kvi_api_timeout_ns(db->store, op));
+        kvi_api_owner_call_run(db->store, &c.owner_call, copy_handshake_failure);
         judge(&c);
         kvi_struct_copy_out(health, &c.health);
         for (size_t i = 0; members && i < kvi_min_size(*count, c.count); i++)

@@ -19,7 +19,9 @@ static void due(kvi_job *job)
     a->err = known ? KV_OK : job->canceled ? KV_ECANCELED : KV_EUNAVAILABLE;
     (void)snprintf(a->detail, sizeof a->detail, "the store knows no cluster: %s%s",
                    cluster->ring ? "no member has answered" : cluster->why,
-                   cluster->wrong_cluster_advice ? cluster->wrong_cluster_advice : "");
+                   cluster->refusal                ? cluster->refusal
+                   : cluster->wrong_cluster_advice ? cluster->wrong_cluster_advice
+                                                   : "");
     kvi_job_end(job);
     a->done(a);
 }

@@ -3,6 +3,8 @@
  */
 #include "jobs/job.h"
 
+#include <stdio.h>
+
 #include "base/error.h"
 #include "jobs/peer.h"
 
@@ -163,6 +165,15 @@ static void leave_lane(kvi_jobs *jobs, kvi_request *request, int err)
     kvi_jobs_wake_waiter(lane);
 }
 
+/* A member that refuses the handshake looks like one that is down. */
+static void add_refusal(const kvi_cluster *c, kvi_request *request)
+{
+    size_t len = strlen(request->detail);
+
+    if (c->refusal && !strstr(request->detail, c->refusal))
+        (void)snprintf(request->detail + len, sizeof request->detail - len, "%s", c->refusal);
+}
+
 void kvi_request_finish(kvi_jobs *jobs, kvi_request *request, int err)
 {
     if (request->place.lane)
@@ -177,6 +188,8 @@ void kvi_request_finish(kvi_jobs *jobs, kvi_request *request, int err)
 
         memcpy(request->detail, detail, len);
         request->detail[len] = 0;
+        if (err == KV_EUNAVAILABLE || err == KV_EUNCERTAIN)
+            add_refusal(jobs->cluster, request);
     }
     kvi_list_push_back(waits_for_time(jobs, request) ? &jobs->untimed : &jobs->finished,
                        &request->link);

@@ -149,14 +149,13 @@ static void member_failed(kvi_membership *m, const char *address, enum fault fau
         return;
     (void)snprintf(s->refuser, sizeof s->refuser, "%s", address);
     describe(s->refusal, sizeof s->refusal, "; ", address, fault, why);
-    m->cluster->wrong_cluster_advice = s->refusal;
+    m->cluster->refusal = s->refusal;
 }
 
 void kvi_membership_heard(kvi_membership *m, const char *address)
 {
-    if (m->cluster->wrong_cluster_advice == m->seeds.refusal &&
-        strcmp(m->seeds.refuser, address) == 0)
-        m->cluster->wrong_cluster_advice = NULL;
+    if (m->cluster->refusal && strcmp(m->seeds.refuser, address) == 0)
+        m->cluster->refusal = NULL;
 }
 
 void kvi_membership_connect_failed(kvi_membership *m, const char *address, int err, const char *why)

@@ -113,6 +113,8 @@ kvi_remote *kvi_node_remote(kvi_node *n);
 /** Returns the ring document, valid until the owner's next step. NULL: this node is not a member
  *  yet. */
 const kvi_ring *kvi_node_ring(const kvi_node *n);
+/** Returns why the handshake with a member fails, as one line; NULL: none does. */
+const char *kvi_node_handshake_failure(const kvi_node *n);
 /** Returns the id of this node. */
 uint64_t kvi_node_id(const kvi_node *n);
 /** Returns the reason why this node is not a member yet, for a person. */

@@ -515,6 +515,11 @@ const kvi_ring *kvi_node_ring(const kvi_node *n)
     return n->cluster.ring;
 }
 
+const char *kvi_node_handshake_failure(const kvi_node *n)
+{
+    return n->cluster.refusal ? n->cluster.refusal + strlen("; ") : NULL;
+}
+
 uint64_t kvi_node_id(const kvi_node *n)
 {
     return n->cluster.self;

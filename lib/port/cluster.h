@@ -74,6 +74,9 @@ typedef struct kvi_cluster {
     const char *why;
     /* Appended to details that say that replicas are dead; or NULL. */
     const char *wrong_cluster_advice;
+    /* Appended to details that say that members do not answer: one of them refuses the handshake
+     * (membership/seeds.c). Begins with "; ". NULL: none does. */
+    const char *refusal;
     /* The last epoch whose ring document all members are known to have adopted. A module that waits
      * for that sets the flag, again and again (decisions/adopted_by_all.c). */
     uint64_t adopted_by_all;

@@ -48,6 +48,18 @@ TEST(keys_that_are_added_while_the_node_serves)
     is_denied("", "kvctl serve -d n2 -l $A2 --key-file admin.key --create", "cannot listen");
 }
 
+TEST(key_that_only_one_node_accepts_is_not_taken_for_an_outage)
+{
+    kvt_nodes_keygen();
+    PRINTS("", "kvctl keygen --role reader reader.key && cat cluster.key reader.key >both.key");
+    kvt_node_start_bare(1, "-d n1 -l $A1 --key-file both.key --replicas 2 " FIRST);
+    kvt_node_start(2, LATER);
+    PRINTS("", K "k status --wait 60s >status && k put k v --write-quorum 2");
+    EXITS(4, "the handshake failed with", BY_KEY "as reader get k --read-quorum 2 --timeout 3s");
+    PRINTS("1\n",
+           BY_KEY "as reader status --timeout 3s | grep -c '^Not healthy.*handshake failed'");
+}
+
 static void certify(const struct kvt_authority *ca, const char *name, const char *names)
 {
     struct kvt_pem pem = kvt_certificate(ca, &(struct kvt_leaf){.name = name, .hosts = names});

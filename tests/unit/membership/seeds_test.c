@@ -121,11 +121,11 @@ Test(membership_seeds, refusal_of_a_member_is_named_until_that_is_heard)
     nodes_close(n, 1);
     nodes_run(n, 10);
     report(n, 0, "no member", KV_EACCES, "other key");
-    cr_assert_null(c->wrong_cluster_advice);
+    cr_assert_null(c->refusal);
     report(n, 0, "m1", KV_EACCES, "other key");
-    cr_assert_str_eq(c->wrong_cluster_advice, "; the handshake failed with \"m1\": other key");
+    cr_assert_str_eq(c->refusal, "; the handshake failed with \"m1\": other key");
     nodes_open(n, 1);
     nodes_run(n, 3000);
-    cr_assert_null(c->wrong_cluster_advice);
+    cr_assert_null(c->refusal);
     nodes_end(n);
 }
