@@ -88,4 +88,8 @@ typedef struct kvctl_follower {
 /** Updates f->ring and the progress bar. Prints the reason of a long wait, once. */
 int kvctl_follow(kv *db, kvctl_follower *f);
 
+/** Returns how much of a plan is done: of its partitions or of its bytes, whichever is less. Empty
+ *  keyspaces have many partitions, which move at once. */
+uint64_t kvctl_plan_percent(const kv_ring_status *r);
+
 #endif

@@ -36,6 +36,7 @@ import {drawPlots} from "./dashboard_plots.js";
  * @property {?string} plan
  * @property {number} partitions
  * @property {number} partitions_moved
+ * @property {number} percent
  * @property {number} bytes
  * @property {number} bytes_moved
  * @property {string} why
@@ -227,7 +228,7 @@ function drawPlan(ring) {
     setText("plan", ring ? describePlan(ring) : "");
     setText("waits", ring && ring.stage !== "settled" && ring.why ? `Waits: ${ring.why}` : "");
     bar.hidden = !ring || ring.stage === "settled" || ring.stage === "waiting";
-    bar.value = ring && ring.partitions > 0 ? ring.partitions_moved / ring.partitions : 0;
+    bar.value = ring ? ring.percent / 100 : 0;
 }
 
 /* --- Where a key lies ---------------------------------------------------------------------- */

@@ -24,10 +24,14 @@ typedef struct printer {
     char name[NAME_MAX_LEN]; /* of the current metric */
 } printer;
 
+/** Different texts get different labels. */
 static void print_label(FILE *out, const char *before, const char *name, const char *text)
 {
-    char *printable = dashboard_printable(text);
+    dashboard_text escaped;
+    char *printable;
 
+    kvctl_print_escaped(dashboard_text_open(&escaped), text, strlen(text));
+    printable = dashboard_text_close(&escaped);
     fprintf(out, "%s%s=\"", before, name);
     for (const char *c = printable; *c; c++) {
         if (*c == '\\' || *c == '"')
@@ -83,6 +87,7 @@ static void print_health(printer *p)
         {KV_HEALTH_CLOCK, "clock"},
         {KV_HEALTH_UNKNOWN, "unknown"},
         {KV_HEALTH_CERTIFICATE, "certificate"},
+        {KV_HEALTH_HANDSHAKE, "handshake"},
     };
     const dashboard_survey *s = p->survey;
 

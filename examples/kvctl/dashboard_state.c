@@ -53,12 +53,12 @@ static json_t *json_ring(const kv_ring_status *r)
 {
     if (r->stage == 0)
         return json_null();
-    return json_pack("{ss so si so so so so so so}", "stage", kvctl_stage_name(r->stage), "epoch",
-                     json_count(r->epoch), "ring_partitions", (int)r->ring_partitions, "plan",
-                     kvctl_json_id(r->plan), "partitions", json_count(r->partitions),
+    return json_pack("{ss so si so so so so so so so}", "stage", kvctl_stage_name(r->stage),
+                     "epoch", json_count(r->epoch), "ring_partitions", (int)r->ring_partitions,
+                     "plan", kvctl_json_id(r->plan), "partitions", json_count(r->partitions),
                      "partitions_moved", json_count(r->partitions_moved), "bytes",
-                     json_count(r->bytes), "bytes_moved", json_count(r->bytes_moved), "why",
-                     dashboard_json_text(r->why));
+                     json_count(r->bytes), "bytes_moved", json_count(r->bytes_moved), "percent",
+                     json_count(kvctl_plan_percent(r)), "why", dashboard_json_text(r->why));
 }
 
 char *dashboard_state(const dashboard_survey *s, const dashboard_history *history,

@@ -104,11 +104,15 @@ void dashboard_survey_init(dashboard_survey *s, kv *db)
     err = ask_health(db, s);
     if (err == KV_OK) {
         ask_members(db, s);
-        ask_ring(db, s);
         (void)kvctl_list_spaces(db, &s->spaces, &s->space_count); /* the list then stays empty */
         /* Members of an older release run, but give no report. */
         if (s->health.answered == 0 && !(s->health.problems & KV_HEALTH_UNKNOWN))
-            snprintf(s->error, sizeof s->error, "no member answers");
+            snprintf(s->error, sizeof s->error, "no member answers%s",
+                     s->health.problems & KV_HEALTH_HANDSHAKE
+                         ? ": a key or certificate is not accepted"
+                         : "");
+        else /* without an answer, the ring that this client knows may be outdated */
+            ask_ring(db, s);
     } else {
         snprintf(s->error, sizeof s->error, "%s",
                  *kv_error_detail() ? kv_error_detail() : kv_strerror(err));

@@ -77,3 +77,13 @@ int kvctl_follow(kv *db, kvctl_follower *f)
     kvctl_progress("moving", ring.partitions_moved, ring.partitions, "replicas");
     return KVCTL_OK;
 }
+
+uint64_t kvctl_plan_percent(const kv_ring_status *r)
+{
+    uint64_t percent = r->partitions > 0 ? 100 * r->partitions_moved / r->partitions : 0;
+
+    if (r->bytes_moved < r->bytes && r->partitions_moved < r->partitions &&
+        100 * r->bytes_moved / r->bytes < percent)
+        percent = 100 * r->bytes_moved / r->bytes;
+    return percent;
+}

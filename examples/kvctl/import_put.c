@@ -186,7 +186,7 @@ int import_put_all(struct import_puts *puts, struct spool *spool)
         kvctl_note("the records up to line %" PRIu64 " are stored, and later ones may be; the "
                    "import can be repeated",
                    done);
-    else if (code != KVCTL_OK)
+    else if (code != KVCTL_OK && code != KVCTL_DENIED)
         kvctl_note("some records may be stored; the import can be repeated");
     return code;
 }

@@ -154,7 +154,7 @@ static int run_abort(kvctl *ctl)
     else
         printf("Abort plan " KVCTL_ID ", which is %" PRIu64
                "%% done. All data stays with its old owners.\n",
-               r->plan, r->partitions ? 100 * r->partitions_moved / r->partitions : 0);
+               r->plan, kvctl_plan_percent(r));
     code = kvctl_confirm(ctl, &go);
     return go ? kvctl_check(kv_ring_abort(db, r->plan, NULL), "abort the plan") : code;
 }

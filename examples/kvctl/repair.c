@@ -9,11 +9,15 @@ static int repair(const kvctl *ctl, const kv_member *member, const kv_op *op)
     kv_repair_report r = KV_REPAIR_REPORT_INIT;
     int code = kvctl_check(kv_node_repair(ctl->store, member->node, op, &r),
                            "repair node " KVCTL_ID, member->node);
-    json_t *object = json_pack("{sb sI sI sI sI sI sI}", "complete", code == KVCTL_OK, "nodes",
-                               (json_int_t)r.nodes, "nodes_compared", (json_int_t)r.nodes_compared,
-                               "keys_different", (json_int_t)r.keys_different, "keys_received",
-                               (json_int_t)r.keys_received, "keys_sent", (json_int_t)r.keys_sent,
-                               "keys_failed", (json_int_t)r.keys_failed);
+    json_t *object;
+
+    if (code == KVCTL_DENIED)
+        return code;
+    object = json_pack("{sb sI sI sI sI sI sI}", "complete", code == KVCTL_OK, "nodes",
+                       (json_int_t)r.nodes, "nodes_compared", (json_int_t)r.nodes_compared,
+                       "keys_different", (json_int_t)r.keys_different, "keys_received",
+                       (json_int_t)r.keys_received, "keys_sent", (json_int_t)r.keys_sent,
+                       "keys_failed", (json_int_t)r.keys_failed);
 
     kvctl_print_outcome(ctl, member, object,
                         "%s, compared with %" PRIu32 " of %" PRIu32 " nodes; keys: %" PRIu64

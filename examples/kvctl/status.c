@@ -159,8 +159,7 @@ static void print_text(const view *v)
     printf("\nRing: %s, epoch %" PRIu64 ", %" PRIu32 " partitions\n", kvctl_stage_name(r->stage),
            r->epoch, r->ring_partitions);
     if (r->stage == KV_RING_MOVING || r->stage == KV_RING_TURNED)
-        printf("Plan " KVCTL_ID ": %" PRIu64 "%% done, %s of %s\n", r->plan,
-               r->partitions ? 100 * r->partitions_moved / r->partitions : 0,
+        printf("Plan " KVCTL_ID ": %" PRIu64 "%% done, %s of %s\n", r->plan, kvctl_plan_percent(r),
                kvctl_bytes(r->bytes_moved).text, kvctl_bytes(r->bytes).text);
     if (r->stage != KV_RING_SETTLED && r->why[0]) {
         fputs("Waits: ", stdout);

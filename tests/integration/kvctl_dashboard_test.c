@@ -74,7 +74,7 @@ TEST(names_stay_text_in_labels_and_lookups)
     OK(kv_put(space, "k\0\xff", 3, "secret", 6, NULL, NULL));
     OK(kv_close(space));
     await_metric("kv_keyspace_replicas.*");
-    PRINTS("kv_keyspace_replicas{keyspace=\"a\\\"} 1\\\\n\\\\\\\\xff\"} 1\n",
+    PRINTS("kv_keyspace_replicas{keyspace=\"a\\\"} 1\\\\n\\\\\\\\\\\\xff\"} 1\n",
            "grep ^kv_keyspace_replicas metrics");
 #define IN_SPACE " -G --data-urlencode 'keyspace=a\"} 1\\n\\\\\\xff'"
     PRINTS("200 1\n", GET "get 'explain?key=k%%00%%ff'" IN_SPACE STATUS
