@@ -14,6 +14,7 @@
 #define KVI_NODISCARD         __attribute__((warn_unused_result))
 #define KVI_PRINTF(fmt, args) __attribute__((format(printf, fmt, args)))
 #define KVI_NORETURN          __attribute__((noreturn))
+#define KVI_NOINLINE          __attribute__((noinline))
 #define KVI_COLD              __attribute__((cold, noinline))
 /* Of a struct: the compiler assumes that an access through a pointer to it may touch any object. */
 #define KVI_MAY_ALIAS         __attribute__((may_alias))

@@ -72,7 +72,7 @@ static _Atomic size_t *meter_of(const kvi_mem *mem)
     return mem->recycler ? mem->recycler->taken : NULL;
 }
 
-static void *system_alloc(const kvi_mem *mem, size_t bytes)
+KVI_NOINLINE static void *system_alloc(const kvi_mem *mem, size_t bytes)
 {
     void *block = malloc(bytes);
 
@@ -106,11 +106,25 @@ void kvi_mem_recycle(kvi_mem *mem, kvi_recycler *r, size_t bytes_max)
         mem->recycler = r;
 }
 
+/* Returns a number that no other running thread has, and that is not 0. */
+static uintptr_t thread_id(void)
+{
+#if defined(__linux__) && (defined(__x86_64__) || defined(__aarch64__)) && defined(__has_builtin)
+#if __has_builtin(__builtin_thread_pointer) && (__GNUC__ >= 11 || __clang_major__ >= 14)
+#define HAS_THREAD_POINTER 1
+#endif
+#endif
+#ifdef HAS_THREAD_POINTER
+    return (uintptr_t)__builtin_thread_pointer(); /* one instruction instead of a call */
+#else
+    return (uintptr_t)pthread_self();
+#endif
+}
+
 void kvi_mem_enter(const kvi_mem *mem)
 {
     if (mem->recycler)
-        atomic_store_explicit(&mem->recycler->thread, (uintptr_t)pthread_self(),
-                              memory_order_relaxed);
+        atomic_store_explicit(&mem->recycler->thread, thread_id(), memory_order_relaxed);
 }
 
 void kvi_mem_leave(const kvi_mem *mem)
@@ -131,11 +145,11 @@ void kvi_mem_trim(const kvi_mem *mem)
 /* Returns whether this thread has entered a recycler. No other thread stores this thread's id. */
 static bool recycles(const kvi_mem *mem)
 {
-    return mem->recycler && atomic_load_explicit(&mem->recycler->thread, memory_order_relaxed) ==
-                                (uintptr_t)pthread_self();
+    return mem->recycler &&
+           atomic_load_explicit(&mem->recycler->thread, memory_order_relaxed) == thread_id();
 }
 
-static void *recycled_alloc(const kvi_mem *mem, size_t bytes)
+static inline void *recycled_alloc(const kvi_mem *mem, size_t bytes)
 {
     size_t size_class = kvi_recycler_class_for(bytes);
     void *block = kvi_recycler_take(mem->recycler, size_class);
@@ -143,26 +157,30 @@ static void *recycled_alloc(const kvi_mem *mem, size_t bytes)
     return block ? block : system_alloc(mem, kvi_recycler_class_bytes(size_class));
 }
 
-static void recycled_free(const kvi_mem *mem, void *block)
+KVI_NOINLINE static void free_unkept(const kvi_mem *mem, void *block, bool is_full)
 {
-    size_t size_class = kvi_recycler_class_within(USABLE_BYTES(block));
-
-    if (size_class > 0 && KVI_LIKELY(kvi_recycler_keep(mem->recycler, size_class, block)))
-        return;
-    if (size_class > 0)
+    if (is_full)
         kvi_mem_trim(mem);
     system_free(mem, block);
 }
 
-static void *recycled_resize(const kvi_mem *mem, void *old, size_t bytes)
+static inline void recycled_free(const kvi_mem *mem, void *block)
 {
-    size_t before = old ? USABLE_BYTES(old) : 0;
+    size_t size_class = kvi_recycler_class_within(USABLE_BYTES(block));
+
+    if (KVI_UNLIKELY(size_class == 0 || !kvi_recycler_keep(mem->recycler, size_class, block)))
+        free_unkept(mem, block, size_class > 0);
+}
+
+KVI_NOINLINE static void *recycled_resize(const kvi_mem *mem, void *old, size_t bytes)
+{
+    size_t before = USABLE_BYTES(old);
     void *block;
 
     if (before >= bytes)
         return before / 2 < bytes ? old : system_resize(mem, old, bytes);
     block = recycled_alloc(mem, bytes);
-    if (block && old) {
+    if (block) {
         memcpy(block, old, before);
         recycled_free(mem, old);
     }
@@ -181,14 +199,14 @@ static int defer_cancel(void)
     return state;
 }
 
-void *kvi_mem_alloc(const kvi_mem *mem, size_t bytes)
+/* The functions unrecycled_…() are not inlined, so that their callers need no stack frame. */
+
+KVI_NOINLINE static void *unrecycled_alloc(const kvi_mem *mem, size_t bytes)
 {
     void *ptr;
     int state;
 
     KVI_ASSERT(bytes > 0);
-    if (bytes <= KVI_RECYCLER_BLOCK_MAX && recycles(mem))
-        return recycled_alloc(mem, bytes);
     if (KVI_LIKELY(kvi_mem_is_system(mem)))
         return system_alloc(mem, bytes);
     if (mem->own)
@@ -199,28 +217,36 @@ void *kvi_mem_alloc(const kvi_mem *mem, size_t bytes)
     return ptr;
 }
 
+static bool is_recycled(const kvi_mem *mem, size_t bytes)
+{
+    return bytes - 1 < KVI_RECYCLER_BLOCK_MAX && recycles(mem);
+}
+
+void *kvi_mem_alloc(const kvi_mem *mem, size_t bytes)
+{
+    return is_recycled(mem, bytes) ? recycled_alloc(mem, bytes) : unrecycled_alloc(mem, bytes);
+}
+
 void *kvi_mem_zalloc(const kvi_mem *mem, size_t count, size_t size)
 {
     void *ptr;
     size_t bytes;
 
-    if (size > 0 && count > SIZE_MAX / size)
+    if (__builtin_mul_overflow(count, size, &bytes))
         return NULL;
-    bytes = kvi_max_size(count * size, 1);
+    bytes = kvi_max_size(bytes, 1);
     ptr = kvi_mem_alloc(mem, bytes);
     if (ptr)
         memset(ptr, 0, bytes);
     return ptr;
 }
 
-void *kvi_mem_resize(const kvi_mem *mem, void *old, size_t bytes)
+KVI_NOINLINE static void *unrecycled_resize(const kvi_mem *mem, void *old, size_t bytes)
 {
     void *ptr;
     int state;
 
     KVI_ASSERT(bytes > 0);
-    if (bytes <= KVI_RECYCLER_BLOCK_MAX && recycles(mem))
-        return recycled_resize(mem, old, bytes);
     if (KVI_LIKELY(kvi_mem_is_system(mem)))
         return system_resize(mem, old, bytes);
     if (mem->own)
@@ -231,13 +257,18 @@ void *kvi_mem_resize(const kvi_mem *mem, void *old, size_t bytes)
     return ptr;
 }
 
-void kvi_mem_free_block(const kvi_mem *mem, void *ptr)
+void *kvi_mem_resize(const kvi_mem *mem, void *old, size_t bytes)
+{
+    if (!is_recycled(mem, bytes))
+        return unrecycled_resize(mem, old, bytes);
+    return old ? recycled_resize(mem, old, bytes) : recycled_alloc(mem, bytes);
+}
+
+KVI_NOINLINE static void unrecycled_free(const kvi_mem *mem, void *ptr)
 {
     int state;
 
-    if (recycles(mem)) {
-        recycled_free(mem, ptr);
-    } else if (KVI_LIKELY(kvi_mem_is_system(mem))) {
+    if (KVI_LIKELY(kvi_mem_is_system(mem))) {
         system_free(mem, ptr);
     } else if (mem->own) {
         mem->host.free(mem->host.user, ptr);
@@ -246,6 +277,14 @@ void kvi_mem_free_block(const kvi_mem *mem, void *ptr)
         mem->host.free(mem->host.user, ptr);
         (void)pthread_setcancelstate(state, NULL);
     }
+}
+
+void kvi_mem_free_block(const kvi_mem *mem, void *ptr)
+{
+    if (recycles(mem))
+        recycled_free(mem, ptr);
+    else
+        unrecycled_free(mem, ptr);
 }
 
 void *kvi_mem_dup(const kvi_mem *mem, const void *data, size_t len)
