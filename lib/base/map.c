@@ -9,7 +9,6 @@
 
 #include "base/check.h"
 #include "base/error.h"
-#include "base/hash.h"
 
 #define MAP_SLOTS_MIN 16
 
@@ -35,24 +34,24 @@ void kvi_map_deinit(kvi_map *m)
     kvi_map_init(m, m->mem);
 }
 
-static uint32_t home(const kvi_map *m, uint64_t key)
+/* Returns the slot at which the probe for a key begins. Multiplies by 2^64 divided by the golden
+ * ratio (Knuth, "The Art of Computer Programming", 6.4), and takes the upper bits, on which all
+ * bits of the key have an effect. */
+static inline uint32_t home(const kvi_map *m, uint64_t key)
 {
-    return (uint32_t)kvi_mix64(key) & (m->slot_count - 1);
-}
+    uint64_t hash = key * UINT64_C(0x9e3779b97f4a7c15);
 
-static uint32_t next_slot(const kvi_map *m, uint32_t slot)
-{
-    return (slot + 1) & (m->slot_count - 1);
+    return (uint32_t)((hash >> 32) * m->slot_count >> 32);
 }
 
 /* Returns the key's slot, or the free slot at the end of its probe sequence. slot_count is not
  * 0. */
-static uint32_t probe(const kvi_map *m, uint64_t key)
+static inline uint32_t probe(const kvi_map *m, uint64_t key)
 {
     uint32_t slot = home(m, key);
 
     while (m->slots[slot] != 0 && m->entries[m->slots[slot] - 1].key != key)
-        slot = next_slot(m, slot);
+        slot = (slot + 1) & (m->slot_count - 1);
     return slot;
 }
 
@@ -102,7 +101,7 @@ int kvi_map_reserve(kvi_map *m, uint32_t extra)
 
 int kvi_map_insert(kvi_map *m, uint64_t key, void *value)
 {
-    int err = kvi_map_reserve(m, 1);
+    int err = m->count < entries_max(m->slot_count) ? KV_OK : kvi_map_reserve(m, 1);
     uint32_t slot;
 
     KVI_ASSERT(value);
@@ -118,35 +117,25 @@ int kvi_map_insert(kvi_map *m, uint64_t key, void *value)
 
 void *kvi_map_find(const kvi_map *m, uint64_t key)
 {
-    uint32_t slot;
+    uint32_t entry = m->count > 0 ? m->slots[probe(m, key)] : 0;
 
-    if (m->count == 0)
-        return NULL;
-    slot = probe(m, key);
-    return m->slots[slot] != 0 ? m->entries[m->slots[slot] - 1].value : NULL;
-}
-
-/* Returns whether a key with home slot `from` can move back from slot `at` to the free slot `gap`.
- * It cannot if its home is in (gap, at], taken cyclically. */
-static bool may_move(uint32_t from, uint32_t gap, uint32_t at)
-{
-    return gap <= at ? from <= gap || from > at : from <= gap && from > at;
+    return entry != 0 ? m->entries[entry - 1].value : NULL;
 }
 
 /* Frees a slot, then moves later keys back so that no probe sequence is interrupted. */
 static void free_slot(kvi_map *m, uint32_t gap)
 {
-    uint32_t at = next_slot(m, gap);
+    uint32_t mask = m->slot_count - 1, *slots = m->slots;
 
-    for (; m->slots[at] != 0; at = next_slot(m, at)) {
-        uint64_t key = m->entries[m->slots[at] - 1].key;
+    for (uint32_t at = (gap + 1) & mask; slots[at] != 0; at = (at + 1) & mask) {
+        uint32_t from = home(m, m->entries[slots[at] - 1].key);
 
-        if (may_move(home(m, key), gap, at)) {
-            m->slots[gap] = m->slots[at];
+        if (((at - from) & mask) >= ((at - gap) & mask)) { /* its home is not in (gap, at] */
+            slots[gap] = slots[at];
             gap = at;
         }
     }
-    m->slots[gap] = 0;
+    slots[gap] = 0;
 }
 
 void *kvi_map_remove(kvi_map *m, uint64_t key)
