@@ -19,6 +19,10 @@ const uint8_t *kvi_get_long_varint(const uint8_t *p, const uint8_t *end, uint64_
     uint64_t result = 0;
     unsigned shift = 0;
 
+    if (p < end && end - p >= 2 && p[0] >= 0x80 && p[1] < 0x80) { /* most lengths and counters */
+        *v = (uint64_t)(p[0] & 0x7f) | (uint64_t)p[1] << 7;
+        return p + 2;
+    }
     if (p < end && (size_t)(end - p) >= sizeof result) {
         uint64_t word = kvi_get_u64(p), last = ~word & TOP_BITS;
 

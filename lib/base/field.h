@@ -7,7 +7,7 @@
  * 2. A writer whose p is NULL counts, and finds every error. With p set it writes exactly the
  *    number of bytes that the same calls counted; the caller has allocated them.
  *
- * The reader is inline, because each request decodes objects and messages with it. Pure.
+ * Both are inline, because each request encodes and decodes messages with them. Pure.
  */
 #ifndef KVI_BASE_FIELD_H
 #define KVI_BASE_FIELD_H
@@ -195,10 +195,50 @@ typedef struct kvi_field_writer {
 /** Sets the error, unless there is one already. */
 void kvi_field_writer_fail(kvi_field_writer *w, int err, const char *why);
 
-void kvi_field_put_u8(kvi_field_writer *w, uint8_t v);
-void kvi_field_put_u64(kvi_field_writer *w, uint64_t v);
-void kvi_field_put_varint(kvi_field_writer *w, uint64_t v);
-void kvi_field_put_err(kvi_field_writer *w, int32_t err);
-void kvi_field_put_bytes(kvi_field_writer *w, kvi_slice s, size_t max);
+static inline void kvi_field_put_u8(kvi_field_writer *w, uint8_t v)
+{
+    w->len++;
+    if (w->p)
+        *w->p++ = v;
+}
+
+static inline void kvi_field_put_u64(kvi_field_writer *w, uint64_t v)
+{
+    w->len += sizeof v;
+    if (w->p) {
+        kvi_put_u64(w->p, v);
+        w->p += sizeof v;
+    }
+}
+
+static inline void kvi_field_put_varint(kvi_field_writer *w, uint64_t v)
+{
+    w->len += kvi_varint_len(v);
+    if (w->p)
+        w->p = kvi_put_varint(w->p, v);
+}
+
+static inline void kvi_field_put_err(kvi_field_writer *w, int32_t err)
+{
+    if (err > 0 || err == INT32_MIN) {
+        kvi_field_writer_fail(w, KV_EINVAL, "its result is not an error code");
+        return;
+    }
+    kvi_field_put_varint(w, (uint64_t)-err);
+}
+
+static inline void kvi_field_put_bytes(kvi_field_writer *w, kvi_slice s, size_t max)
+{
+    if (s.len > max) {
+        kvi_field_writer_fail(w, KV_ETOOBIG, "one of its fields is too long");
+        return;
+    }
+    kvi_field_put_varint(w, s.len);
+    w->len += s.len;
+    if (w->p && s.len > 0) {
+        memcpy(w->p, s.data, s.len);
+        w->p += s.len;
+    }
+}
 
 #endif
