@@ -18,8 +18,8 @@ typedef struct step {
     const kvi_sibling *twin; /* that of `from` if both have it, otherwise equal to s */
 } step;
 
-static bool next_step(const kvi_object *into, const kvi_object *from, uint32_t *i, uint32_t *j,
-                      step *out)
+static inline bool next_step(const kvi_object *into, const kvi_object *from, uint32_t *i,
+                             uint32_t *j, step *out)
 {
     if (*i == into->count && *j == from->count)
         return false;

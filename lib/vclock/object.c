@@ -9,23 +9,6 @@
 #include "base/error.h"
 #include "vclock/object_impl.h"
 
-void kvi_object_init(kvi_object *o, const kvi_mem *mem)
-{
-    o->mem = mem;
-    o->lww = false;
-    kvi_vv_init(&o->seen, mem);
-    o->siblings = NULL;
-    o->count = o->cap = 0;
-}
-
-void kvi_object_deinit(kvi_object *o)
-{
-    kvi_vv_deinit(&o->seen);
-    kvi_mem_free(o->mem, o->siblings);
-    o->siblings = NULL;
-    o->count = o->cap = 0;
-}
-
 void kvi_object_clear(kvi_object *o)
 {
     kvi_vv_clear(&o->seen);

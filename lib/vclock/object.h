@@ -54,8 +54,22 @@ typedef struct kvi_object {
 } kvi_object;
 
 /** Initializes an empty object. */
-void kvi_object_init(kvi_object *o, const kvi_mem *mem);
-void kvi_object_deinit(kvi_object *o);
+static inline void kvi_object_init(kvi_object *o, const kvi_mem *mem)
+{
+    o->mem = mem;
+    o->lww = false;
+    kvi_vv_init(&o->seen, mem);
+    o->siblings = NULL;
+    o->count = o->cap = 0;
+}
+
+static inline void kvi_object_deinit(kvi_object *o)
+{
+    kvi_vv_deinit(&o->seen);
+    kvi_mem_free(o->mem, o->siblings);
+    o->siblings = NULL;
+    o->count = o->cap = 0;
+}
 
 /** Makes the object empty but keeps its memory. */
 void kvi_object_clear(kvi_object *o);

@@ -50,11 +50,11 @@ static uint8_t *put_body(uint8_t *p, const kvi_sibling *s)
 
 /* Returns the index in o->seen of the actor of s, which is there. The search begins at index `at`,
  * which must not be past it. */
-static uint32_t actor_index(const kvi_object *o, const kvi_sibling *s, uint32_t at)
+static inline uint32_t actor_index(const kvi_object *o, const kvi_sibling *s, uint32_t at)
 {
-    while (at < o->seen.count && kvi_actor_cmp(&o->seen.entries[at].actor, &s->dot.actor) < 0)
+    while (at < o->seen.count && !kvi_actor_eq(&o->seen.entries[at].actor, &s->dot.actor))
         at++;
-    KVI_ASSERT(at < o->seen.count && kvi_vv_covers(&o->seen, &s->dot));
+    KVI_ASSERT(at < o->seen.count && o->seen.entries[at].counter >= s->dot.counter);
     return at;
 }
 

@@ -13,20 +13,6 @@
 /* Size of the first allocation, enough for the number of actors of most keys. */
 #define CLOCK_CAP_MIN 4u
 
-void kvi_vv_init(kvi_vv *c, const kvi_mem *mem)
-{
-    c->mem = mem;
-    c->entries = NULL;
-    c->count = c->cap = 0;
-}
-
-void kvi_vv_deinit(kvi_vv *c)
-{
-    kvi_mem_free(c->mem, c->entries);
-    c->entries = NULL;
-    c->count = c->cap = 0;
-}
-
 void kvi_vv_clear(kvi_vv *c)
 {
     c->count = 0;
@@ -73,14 +59,14 @@ int kvi_vv_copy(kvi_vv *c, const kvi_vv *from)
 }
 
 /* Returns the index of the first entry whose actor is not less than actor. */
-static uint32_t find(const kvi_vv *c, const kvi_actor *actor)
+static inline uint32_t find(const kvi_vv *c, const kvi_actor *actor)
 {
     uint32_t lo = 0, hi = c->count;
 
     while (lo < hi) {
         uint32_t mid = lo + (hi - lo) / 2;
 
-        if (kvi_actor_cmp(&c->entries[mid].actor, actor) < 0)
+        if (kvi_actor_is_less(&c->entries[mid].actor, actor))
             lo = mid + 1;
         else
             hi = mid;
@@ -92,9 +78,7 @@ uint64_t kvi_vv_get(const kvi_vv *c, const kvi_actor *actor)
 {
     uint32_t at = find(c, actor);
 
-    if (at == c->count || kvi_actor_cmp(&c->entries[at].actor, actor) != 0)
-        return 0;
-    return c->entries[at].counter;
+    return at < c->count && kvi_actor_eq(&c->entries[at].actor, actor) ? c->entries[at].counter : 0;
 }
 
 int kvi_vv_add_dot(kvi_vv *c, const kvi_dot *dot)
@@ -122,7 +106,7 @@ typedef struct pair {
     uint64_t a, b; /* 0: the actor is missing */
 } pair;
 
-static bool next_pair(const kvi_vv *a, const kvi_vv *b, uint32_t *i, uint32_t *j, pair *out)
+static inline bool next_pair(const kvi_vv *a, const kvi_vv *b, uint32_t *i, uint32_t *j, pair *out)
 {
     int c;
 

@@ -60,6 +60,16 @@ static inline int kvi_actor_cmp(const kvi_actor *a, const kvi_actor *b)
     return (a->birth > b->birth) - (a->birth < b->birth);
 }
 
+static inline bool kvi_actor_is_less(const kvi_actor *a, const kvi_actor *b)
+{
+    return a->session_id != b->session_id ? a->session_id < b->session_id : a->birth < b->birth;
+}
+
+static inline bool kvi_actor_eq(const kvi_actor *a, const kvi_actor *b)
+{
+    return a->session_id == b->session_id && a->birth == b->birth;
+}
+
 /** Compares by actor, then by counter. Siblings are stored and returned in this order. */
 static inline int kvi_dot_cmp(const kvi_dot *a, const kvi_dot *b)
 {
@@ -73,8 +83,19 @@ static inline bool kvi_dot_eq(const kvi_dot *a, const kvi_dot *b)
     return kvi_dot_cmp(a, b) == 0;
 }
 
-void kvi_vv_init(kvi_vv *c, const kvi_mem *mem);
-void kvi_vv_deinit(kvi_vv *c);
+static inline void kvi_vv_init(kvi_vv *c, const kvi_mem *mem)
+{
+    c->mem = mem;
+    c->entries = NULL;
+    c->count = c->cap = 0;
+}
+
+static inline void kvi_vv_deinit(kvi_vv *c)
+{
+    kvi_mem_free(c->mem, c->entries);
+    c->entries = NULL;
+    c->count = c->cap = 0;
+}
 
 /** Removes all entries but keeps the memory. */
 void kvi_vv_clear(kvi_vv *c);
