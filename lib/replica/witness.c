@@ -239,14 +239,14 @@ static bool is_same(const known *k, const kvi_wire_offered *offered)
 
 /* Returns a bit for each write about which nothing certain is known. The first round only updates
  * the origins' records, because the least number of one write may make the witness forget
- * others. */
+ * others. A single write needs no such round. */
 static uint64_t forgotten(kvi_witness *w, kvi_wire_items offered)
 {
     kvi_wire_items_iter it;
     kvi_wire_offered one;
     uint64_t bits = 0;
 
-    for (unsigned round = 0; round < 2; round++) {
+    for (unsigned round = offered.count > 1 ? 0 : 1; round < 2; round++) {
         kvi_wire_items_begin(&it, offered);
         bits = 0;
         for (unsigned i = 0; kvi_wire_offered_next(&it, &one); i++)
