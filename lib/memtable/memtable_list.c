@@ -163,7 +163,7 @@ typedef struct search {
 
 /* Goes on to the next entry that has to be compared, and prefetches it. Returns false if the splice
  * is complete. */
-static bool search_on(const kvi_memtable *m, search *s)
+static inline bool search_on(const kvi_memtable *m, search *s)
 {
     for (;; s->level--) {
         s->ahead = kvi_memtable_link_next(m, s->at, s->level);
