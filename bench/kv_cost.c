@@ -63,13 +63,15 @@ static void require(bool holds, const char *what)
 
 /* --- replacements for the C library, also within libkv ---------------------------------------- */
 
+#define WALL_S ((time_t)57 * 365 * 86400) /* any date will do */
+
 static uint64_t clock_ns = KVI_SECOND_NS, entropy;
 
 /* NOLINTNEXTLINE(readability-inconsistent-declaration-parameter-name) */
 int clock_gettime(clockid_t which, struct timespec *out)
 {
     clock_ns += 20;
-    out->tv_sec = (time_t)(clock_ns / KVI_SECOND_NS) + (which == CLOCK_REALTIME ? 1800000000 : 0);
+    out->tv_sec = (time_t)(clock_ns / KVI_SECOND_NS) + (which == CLOCK_REALTIME ? WALL_S : 0);
     out->tv_nsec = (long)(clock_ns % KVI_SECOND_NS);
     return 0;
 }
