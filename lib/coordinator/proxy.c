@@ -230,7 +230,7 @@ static int begin_get(kvi_coordinator *c, uint64_t from, const kvi_wire_proxy_get
     kvi_buf_init(&p->get.object, c->jobs.mem);
     kvi_buf_init(&p->get.sealed, c->jobs.mem);
     kvi_list_init(&p->get.link);
-    kvi_coordinator_begin(c, &p->get);
+    c->jobs.restart(&c->jobs, &p->get);
     return KV_OK;
 }
 
