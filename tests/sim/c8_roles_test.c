@@ -97,7 +97,7 @@ static void end(void)
     kvt_messages_deinit(&w.draw);
 }
 
-/** What a role must not change. */
+/** Returns a digest of all that the role must not change. */
 static uint64_t digest_for(int role)
 {
     uint64_t digest = 0;
