@@ -229,7 +229,7 @@ static void by_iterator(kv *db, kv_slice key)
     kv_iter_close(it);
 }
 
-/* There are no writes, and no calls for statistics. */
+/* There are no writes, and no calls for statistics. The wall clock jumps, so no timer is due. */
 static void only_read(read_fn *read)
 {
     static steady s;
@@ -247,7 +247,9 @@ static void only_read(read_fn *read)
     cr_assert_eq(kv_flush(s.m.db), KV_OK);
     (void)kvi_sim_exec_run_all(&s.m.env.exec, SIZE_MAX);
     full = kvi_sim_fs_used(s.m.env.fs);
-    kvi_sim_clock_advance(&s.m.env.clock, 2 * LIVE * MINUTE_NS);
+    kvi_sim_clock_jump(&s.m.env.clock, (int64_t)(2 * LIVE * MINUTE_NS / KVI_MS_NS));
+    (void)kvi_sim_exec_run_all(&s.m.env.exec, SIZE_MAX);
+    cr_assert_eq(kvi_sim_fs_used(s.m.env.fs), full, "the space was freed before the read");
     key_text(EARLY / 2, 0, key);
     read(s.m.db, (kv_slice){key, 13});
     (void)kvi_sim_exec_run_all(&s.m.env.exec, SIZE_MAX);
