@@ -131,6 +131,17 @@ static bool has_weight(unsigned machine)
     return member && member->weight > 0;
 }
 
+static bool has_lost_member(void)
+{
+    uint32_t count;
+    const kvi_ring_member *members = kvi_ring_members(pw_ring(w, 0), &count);
+
+    for (uint32_t i = 0; i < count; i++)
+        if (members[i].lost)
+            return true;
+    return false;
+}
+
 /* Checks that the status names this node, and takes one of the steps that it offers. */
 static void follow_advice(uint64_t node, unsigned machine)
 {
@@ -140,6 +151,7 @@ static void follow_advice(uint64_t node, unsigned machine)
     pw_look(w);
     (void)snprintf(id, sizeof id, "%016llx", (unsigned long long)node);
     PW_MUST(w, w->status.waits_for == node && strstr(why, id), "%s is not named: %s", id, why);
+    PW_MUST(w, !strstr(why, "are lost") || has_lost_member(), "the cause is not named: %s", why);
     if (strstr(why, "free space"))
         pw_set_capacity(w, machine, 0);
     else if (strstr(why, "start it") && !w->db[machine][0] && pw_draw(w, 2))
