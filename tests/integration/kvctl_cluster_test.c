@@ -201,3 +201,49 @@ TEST(backups_of_all_nodes_go_on_as_their_cluster)
     PRINTS("2\n", HEALTHY "cut -c-16 status | grep '^[0-9a-f]*$' | sort | cmp - ids && " MEMBERS);
     cluster_has_keys();
 }
+
+/** Gives the nodes and the clients a key file with these keys, and waits until the nodes use it. */
+static void install_keys(const char *keys, unsigned step)
+{
+    PRINTS("",
+           AWAIT "cat %s >next.key && mv next.key cluster.key && for i in 1 2 3; do"
+                 " await '[ $(grep -c tcp-credentials-renewed n$i.log) -ge %u ]'; done",
+           keys, step);
+}
+
+TEST(key_is_changed_while_the_nodes_serve)
+{
+    kvt_nodes_serve(3);
+    put_keys();
+    PRINTS("", "cp cluster.key old.key && kvctl keygen new.key");
+    install_keys("old.key new.key", 1);
+    PRINTS("1a1a", K "k get a --key-file old.key && k get a --key-file new.key");
+    install_keys("new.key old.key", 2);
+    install_keys("new.key", 3);
+    EXITS(8, "", K "k get a --key-file old.key --timeout 1s");
+    /* Its new connections show that the other nodes accept the new key. */
+    cr_assert_eq(kvt_node_stop(3, SIGTERM), 0);
+    kvt_node_start(3, LATER);
+    PRINTS("3\n", HEALTHY MEMBERS);
+    cluster_has_keys();
+}
+
+TEST(backups_become_a_second_cluster_beside_the_first)
+{
+    kvt_nodes_serve(2);
+    put_keys();
+    PRINTS("", "mkdir b1 b2");
+    for (unsigned i = 1; i <= 2; i++) {
+        cr_assert_eq(kvt_node_stop(i, SIGTERM), 0);
+        kvt_node_start(i, i == 1 ? "--checkpoint-dir b1" : "--checkpoint-dir b2");
+    }
+    EXITS(0, "", HEALTHY "k backup monday && mv b1/monday n3 && mv b2/monday n4");
+    kvt_node_start(3, "--new-cluster --seeds $A4");
+    kvt_node_start(4, "--new-cluster --seeds $A3");
+    PRINTS("", K AWAIT
+           "NODE_SEEDS=$A3; await 'k status | grep -c \"\\($A3\\|$A4\\)  *alive\" | grep 2'");
+    PRINTS(VALUES, K "NODE_SEEDS=$A3; for key in " KEYS "; do k get $key || exit; done");
+    PRINTS("second", K "NODE_SEEDS=$A3; k put a second && k get a");
+    PRINTS("2\n", HEALTHY "grep -c \"$A1 \\|$A2 \" status");
+    cluster_has_keys();
+}
