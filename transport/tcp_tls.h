@@ -22,8 +22,8 @@
  * exits.
  *
  * The cluster key must have at least 16 bytes from a random number generator. A pass phrase is not
- * enough: anyone who records a handshake could guess it offline. Anyone who has a key can
- * impersonate any node to those that connect with that key.
+ * enough: an eavesdropper could guess it offline from a recorded handshake. The holder of a key can
+ * impersonate any node to the peers that connect with that key.
  *
  * A context may be used by several threads, a session by one at a time. kv_fail() sets all error
  * details. If libkv is built without TLS, kvi_tls_new() returns KV_ENOTSUP.

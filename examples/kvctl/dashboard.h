@@ -35,7 +35,7 @@ typedef struct dashboard_survey {
     size_t space_count;
 } dashboard_survey;
 
-/** Asks the cluster, and fills *survey, also if nobody answers. */
+/** Asks the cluster, and fills *survey, also if no member answers. */
 void dashboard_survey_init(dashboard_survey *survey, kv *db);
 void dashboard_survey_deinit(dashboard_survey *survey);
 
