@@ -8,6 +8,7 @@
 
 #include "base/log_line.h"
 #include "base/mem.h"
+#include "base/shortcut.h"
 #include "os/clock.h"
 #include "os/executor.h"
 #include "os/fs.h"
@@ -23,6 +24,7 @@ typedef struct kvi_os_env {
     kvi_os_jitter *jitter; /* NULL except in tests */
     kv_log_fn *log;        /* NULL: no log */
     void *log_user;
+    kvi_shortcuts *shortcuts; /* NULL except in tests */
 } kvi_os_env;
 
 /** Writes a line to the host application's log: a level, an event, and one or more fields

@@ -13,6 +13,7 @@
 #include "base/error.h"
 #include "base/hash.h"
 #include "base/rng.h"
+#include "base/shortcut.h"
 #include "ring/ring.h"
 
 /* An actor is the author of a dot (vclock/object.h): a session of this store and a birth number.
@@ -84,6 +85,7 @@ typedef struct kvi_cluster {
     uint64_t plan_ns;  /* when a ring document with a plan was last replaced; 0: not yet */
     bool timers_known; /* private to port/timer.h */
     kvi_rng rng;
+    kvi_shortcuts *shortcuts; /* NULL except in tests */
     /* The last birth number given to an actor, and the floors of births. When this node drops an
      * object, it raises the floor of the object's token above next_birth, so that no dot is used
      * twice. */
