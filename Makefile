@@ -503,7 +503,7 @@ $(PEER_OBJ): $(REL)/bench/peers
 $(PEER_OBJ): private FLAGS.bench += $(PEER_FLAGS)
 
 # These are separate programs; all other files are kv_bench.
-BENCH_ALONE = kv_cost kv_ring kv_sync kv_merkle kv_scale cluster_node
+BENCH_ALONE = kv_cost cost_instructions cost_copies kv_ring kv_sync kv_merkle kv_scale cluster_node
 NODE_OBJ = $(patsubst %,$(REL)/bench/%.o,cluster_node cluster_load cluster_fixed_rate cluster_large_puts \
              temp_store latency record socket_io)
 $(REL)/bench/kv_node: $(NODE_OBJ) $(REL)/libkv.a
@@ -514,7 +514,14 @@ $(REL)/bench/kv_bench: $(call objects,release,$(filter-out $(BENCH_ALONE:%=bench
 	$(call say,LINK,$@)$(CC) $(call flags_of,release) $(LDFLAGS) -o $@ $(filter %.o,$^) \
 	  $(REL)/libkv.a $(PEER_LIBS) $(LDLIBS) -lm
 
-$(REL)/bench/kv_cost $(REL)/bench/kv_ring $(REL)/bench/kv_merkle: %: %.o $(REL)/libkv.a
+$(REL)/bench/kv_cost: $(REL)/bench/kv_cost.o $(REL)/bench/cost_instructions.o $(REL)/libkv.a
+	$(call say,LINK,$@)$(CC) $(call flags_of,release) $(LDFLAGS) -o $@ $^ $(LDLIBS)
+
+$(REL)/bench/kv_copies: $(REL)/bench/kv_cost.o $(REL)/bench/cost_copies.o $(REL)/libkv.a
+	$(call say,LINK,$@)$(CC) $(call flags_of,release) $(LDFLAGS) -o $@ $^ $(LDLIBS) \
+	  -Wl,--wrap=memcpy,--wrap=memmove,--wrap=realloc
+
+$(REL)/bench/kv_ring $(REL)/bench/kv_merkle: %: %.o $(REL)/libkv.a
 	$(call say,LINK,$@)$(CC) $(call flags_of,release) $(LDFLAGS) -o $@ $^ $(LDLIBS)
 
 $(REL)/bench/kv_sync: $(REL)/bench/kv_sync.o $(REL)/libkvsim.a
@@ -536,8 +543,8 @@ demo-alone: $(REL)/examples/demo/single_store  ## one store: the same dataset, m
 bench: $(REL)/bench/kv_bench  ## compare with other engines, then measure a cluster (10 minutes); ARGS= goes to kv_bench
 	@$< $(ARGS)
 
-bench-cost: $(REL)/bench/kv_cost  ## instructions of a request to a cluster; fails if they have risen by 5 %
-	@CC='$(CC)' sh bench/cost.sh $<
+bench-cost: $(REL)/bench/kv_cost $(REL)/bench/kv_copies  ## instructions and copies of a request to a cluster; fails if they have risen by 5 %
+	@CC='$(CC)' sh bench/cost.sh $^
 
 # Measures, then draws the plots $2 in the build directory by bench/$1.gnuplot.
 define measure_and_draw

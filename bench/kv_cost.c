@@ -1,10 +1,11 @@
 /*
- * Runs loads on a cluster of three, for callgrind to count their instructions (cost.sh).
+ * Runs loads on a cluster of three, and has their cost counted (cost_counter.h, cost.sh).
  *
  *     kv_cost DIR LOAD...     DIR is an empty directory. The loads have one kind of keyspace.
  *
  * 1. The nodes are stepped on one thread, and talk through kv_loop. n is 3, r and w are 2. The
  *    client is at the first node. Keys have 16 bytes, values 100; all keys are in memory.
+ *    The large loads have keys of their own, values of 1 MiB, and a larger budget.
  * 2. A load is counted from its first request until all nodes are idle, so the third replica is
  *    included. Every answer is checked.
  * 3. The program replaces the clock and the source of random numbers. So two runs do the same.
@@ -16,31 +17,34 @@
 #include <string.h>
 #include <time.h>
 #include <unistd.h>
-#include <valgrind/callgrind.h>
 
 #include "base/hash.h"
+#include "cost_counter.h"
 
 enum { NODES = 3, KEYS = 2000, KEY_BYTES = 16, VALUE_BYTES = 100, FLIGHTS = 64 };
+enum { LARGE_KEYS = 12, LARGE_BYTES = 1 << 20 };
 enum keyspace { SIBLINGS, LAST_WRITE_WINS, STRONG };
 
 typedef struct load {
     const char *name;
     enum keyspace keyspace;
     unsigned flights, requests;
-    bool puts, synced, contexts;
+    bool puts, synced, contexts, large;
 } load;
 
 static const load LOADS[] = {
-    {"put", SIBLINGS, FLIGHTS, KEYS, true, false, false},
-    {"get", SIBLINGS, FLIGHTS, KEYS, false, false, false},
-    {"put1", SIBLINGS, 1, KEYS / 4, true, false, false},
-    {"get1", SIBLINGS, 1, KEYS / 4, false, false, false},
-    {"sync", SIBLINGS, FLIGHTS, KEYS, true, true, false},
-    {"cput", SIBLINGS, FLIGHTS, KEYS, true, false, true},
-    {"lput", LAST_WRITE_WINS, FLIGHTS, KEYS, true, false, false},
-    {"lget", LAST_WRITE_WINS, FLIGHTS, KEYS, false, false, false},
-    {"sput", STRONG, FLIGHTS, KEYS, true, false, false},
-    {"sget", STRONG, FLIGHTS, KEYS, false, false, false},
+    {"put", SIBLINGS, FLIGHTS, KEYS, true, false, false, false},
+    {"get", SIBLINGS, FLIGHTS, KEYS, false, false, false, false},
+    {"put1", SIBLINGS, 1, KEYS / 4, true, false, false, false},
+    {"get1", SIBLINGS, 1, KEYS / 4, false, false, false, false},
+    {"sync", SIBLINGS, FLIGHTS, KEYS, true, true, false, false},
+    {"cput", SIBLINGS, FLIGHTS, KEYS, true, false, true, false},
+    {"lput", LAST_WRITE_WINS, FLIGHTS, KEYS, true, false, false, false},
+    {"lget", LAST_WRITE_WINS, FLIGHTS, KEYS, false, false, false, false},
+    {"sput", STRONG, FLIGHTS, KEYS, true, false, false, false},
+    {"sget", STRONG, FLIGHTS, KEYS, false, false, false, false},
+    {"bigput", SIBLINGS, 1, LARGE_KEYS, true, false, false, true},
+    {"bigget", SIBLINGS, 1, LARGE_KEYS, false, false, false, true},
 };
 
 static struct key {
@@ -106,15 +110,15 @@ static void pass_ms(unsigned ms)
             ;
 }
 
-static void open_nodes(const char *dir, enum keyspace keyspace)
+static void open_nodes(const char *dir, const load *l)
 {
     static const char *const addresses[NODES] = {"a", "b", "c"};
     kv_policy policy = KV_POLICY_INIT;
     size_t members = 0;
     kv_loop *loop;
 
-    policy.mode = keyspace == STRONG ? KV_STRONG : KV_AP;
-    policy.conflict = keyspace == LAST_WRITE_WINS ? KV_LAST_WRITE_WINS : KV_SIBLINGS;
+    policy.mode = l->keyspace == STRONG ? KV_STRONG : KV_AP;
+    policy.conflict = l->keyspace == LAST_WRITE_WINS ? KV_LAST_WRITE_WINS : KV_SIBLINGS;
     require(kv_loop_new(NULL, &loop) == KV_OK, "no network");
     for (unsigned i = 0; i < NODES; i++) {
         kv_transport transport = KV_TRANSPORT_INIT;
@@ -123,7 +127,7 @@ static void open_nodes(const char *dir, enum keyspace keyspace)
 
         require(kv_loop_transport(loop, &transport) == KV_OK, "no transport");
         o.mode = KV_STEPPED;
-        o.memory = (size_t)64 << 20;
+        o.memory = (size_t)(l->large ? 256 : 64) << 20;
         o.durability = KV_OS;
         o.flags = KV_TRUSTED_NETWORK;
         o.policy = &policy;
@@ -156,12 +160,25 @@ static value value_of(const struct key *key)
     return v;
 }
 
+/** Returns the large value that begins with v. It is valid until the next call. */
+static kv_slice large_value(const value *v)
+{
+    static uint64_t words[LARGE_BYTES / 8];
+
+    if (words[0] == 0)
+        for (unsigned i = 0; i < LARGE_BYTES / 8; i++)
+            words[i] = kvi_mix64(i + 1);
+    memcpy(words, v, sizeof *v);
+    return (kv_slice){words, LARGE_BYTES};
+}
+
 static void check_get(struct key *key, const kv_result *r)
 {
     value v = value_of(key);
+    kv_slice right = current->large ? large_value(&v) : (kv_slice){v.words, VALUE_BYTES};
 
-    require(r->count == 1 && r->values[0].len == VALUE_BYTES &&
-                memcmp(r->values[0].data, v.words, VALUE_BYTES) == 0,
+    require(r->count == 1 && r->values[0].len == right.len &&
+                memcmp(r->values[0].data, right.data, right.len) == 0,
             "a get has a wrong value");
     if (!current->contexts)
         return;
@@ -199,12 +216,13 @@ static void submit_next(void)
 
     for (unsigned i = 0; i < 3; i++)
         name[KEY_BYTES - 1 - i] = (char)('0' + (number >> 4 * i & 15));
+    name[0] = current->large ? 'K' : 'k';
     q.call = current->puts ? KV_REQUEST_PUT : KV_REQUEST_GET;
     q.key = (kv_slice){name, KEY_BYTES};
     if (current->puts) {
         key->version++;
         v = value_of(key);
-        q.value = (kv_slice){v.words, VALUE_BYTES};
+        q.value = current->large ? large_value(&v) : (kv_slice){v.words, VALUE_BYTES};
         op.durability = current->synced ? KV_DISK : KV_DEFAULT;
         op.context = (kv_slice){key->context, current->contexts ? key->context_len : 0};
         q.op = current->synced || current->contexts ? &op : NULL;
@@ -228,17 +246,12 @@ static void run(const load *l)
 
 static void count(const load *l)
 {
-    char label[32];
-
-    stride = l->puts ? 7919 : 104729;
+    stride = l->large ? 1 : l->puts ? 7919 : 104729;
     if (l->contexts)
-        run(&(load){"contexts", l->keyspace, FLIGHTS, KEYS, false, false, true});
-    (void)snprintf(label, sizeof label, "%s %u", l->name, l->requests);
-    CALLGRIND_START_INSTRUMENTATION;
-    CALLGRIND_ZERO_STATS;
+        run(&(load){"contexts", l->keyspace, FLIGHTS, KEYS, false, false, true, false});
+    cost_counter_start();
     run(l);
-    CALLGRIND_DUMP_STATS_AT(label);
-    CALLGRIND_STOP_INSTRUMENTATION;
+    cost_counter_stop(l->name, l->requests, l->large ? LARGE_BYTES : VALUE_BYTES);
 }
 
 static const load *load_named(const char *name)
@@ -259,10 +272,11 @@ int main(int argc, char **argv)
         return 2;
     }
     keyspace = load_named(argv[2])->keyspace;
-    open_nodes(argv[1], keyspace);
-    run(&(load){"first", keyspace, 1, 1, true, false, false});
+    open_nodes(argv[1], load_named(argv[2]));
+    run(&(load){"first", keyspace, 1, 1, true, false, false, false});
     pass_ms(15000); /* the nodes build their Merkle trees */
-    run(&(load){"fill", keyspace, FLIGHTS, 4 * KEYS, true, false, false});
+    if (!load_named(argv[2])->large)
+        run(&(load){"fill", keyspace, FLIGHTS, 4 * KEYS, true, false, false, false});
     for (int i = 2; i < argc; i++) {
         require(load_named(argv[i])->keyspace == keyspace, "the loads need different keyspaces");
         count(load_named(argv[i]));
