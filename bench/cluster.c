@@ -247,7 +247,7 @@ static bool run_counted(comparison *c, const system_variant *who, size_t size, c
     return true;
 }
 
-/** Writes records for the gets if no puts were measured. */
+/** Writes the next records, for as long as a figure takes. */
 static bool write_some(comparison *c, const cluster_cell *cell, const system_variant *who,
                        size_t size)
 {
@@ -262,8 +262,12 @@ static bool write_some(comparison *c, const cluster_cell *cell, const system_var
 static bool measure(comparison *c, const cluster_cell *cell, size_t size, const system_variant *who,
                     load_outcome *out, cluster_row *row)
 {
-    if (!cell->put && c->written[who->who][size] == 0 && !write_some(c, cell, who, size))
-        return false;
+    uint64_t needed = cell->put ? 0 : 1;
+    if (c->options->fill && cell->shared == CLUSTER_DISTINCT)
+        needed = c->options->num;
+    while (c->written[who->who][size] < needed)
+        if (!write_some(c, cell, who, size))
+            return false;
     load l = make_load(c, cell, who, size);
     if (!run_counted(c, who, size, &l, out))
         return false;

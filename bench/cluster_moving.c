@@ -2,7 +2,7 @@
  * The cost of moving data.
  *
  * 1. Three nodes are loaded with random values, which cannot be compressed. They use TLS and
- *    KV_DISK.
+ *    KV_DISK. The row of this load counts the bytes of all three replicas.
  * 2. Each row begins when all nodes are idle. The processor time and the written bytes of a row
  *    include the work that its receivers do afterwards, until they are idle again.
  * 3. The work of the old owners after the join, which delete their copies, is a row of its own.
@@ -26,6 +26,7 @@
 #include "temp_store.h"
 
 #define NODES           4u
+#define REPLICAS        3u
 #define NEWCOMER        3u
 #define LEAVER          1u
 #define ALL             ((1u << NODES) - 1)
@@ -40,7 +41,7 @@
 #define REST_DIVISOR    50u /* nodes at rest use less than this fraction of a core together */
 #define GB              1e9
 
-enum row { ROW_JOIN, ROW_DELETE, ROW_LEAVE, ROW_SCAN, ROW_COPY, ROWS };
+enum row { ROW_LOAD, ROW_JOIN, ROW_DELETE, ROW_LEAVE, ROW_SCAN, ROW_COPY, ROWS };
 
 /** The totals of each node since its start. */
 typedef struct totals {
@@ -222,12 +223,24 @@ static bool measure_scan(moving *m)
     return true;
 }
 
+static bool measure_load(moving *m)
+{
+    totals before, after;
+    if (!read_totals(m, &before) || !fill(m) || !rest(m, &after))
+        return false;
+    m->costs[ROW_LOAD] =
+        (cost){after.at_ns - before.at_ns, growth(before.cpu_ns, after.cpu_ns, ALL),
+               REPLICAS * m->records * (RECORD_KEY_LEN + m->options->value_size),
+               growth(before.written, after.written, ALL)};
+    return true;
+}
+
 static bool measure_join(moving *m)
 {
     const unsigned new = 1u << NEWCOMER, old = ALL & ~new;
     totals before, joined, after;
-    if (!rest(m, &before) || !read_totals(m, &before) || !start(m, NEWCOMER) ||
-        !await_members(m, NODES) || !read_totals(m, &joined) || !rest(m, &after))
+    if (!read_totals(m, &before) || !start(m, NEWCOMER) || !await_members(m, NODES) ||
+        !read_totals(m, &joined) || !rest(m, &after))
         return false;
     uint64_t bytes = joined.received[NEWCOMER];
     m->costs[ROW_JOIN] = (cost){joined.at_ns - before.at_ns,
@@ -267,8 +280,8 @@ static bool measure_leave(moving *m)
 
 static bool measure(moving *m)
 {
-    bool ok = form(m) && fill(m) && measure_join(m) && measure_copy(m) && measure_leave(m) &&
-              measure_scan(m);
+    bool ok = form(m) && measure_load(m) && measure_join(m) && measure_copy(m) &&
+              measure_leave(m) && measure_scan(m);
     for (unsigned i = 0; i < NODES; i++)
         node_stop(&m->nodes[i]);
     return ok;
@@ -285,8 +298,8 @@ static double cpu_per_gb(const cost *c)
 /** smaller: the costs of the size before, or NULL. */
 static void print_rows(const moving *m, const cost *smaller)
 {
-    static const char *const names[ROWS] = {"join", "old owners delete", "leave", "scan",
-                                            "plain copy"};
+    static const char *const names[ROWS] = {"load",  "join", "old owners delete",
+                                            "leave", "scan", "plain copy"};
     for (unsigned row = 0; row < ROWS; row++) {
         const cost *c = &m->costs[row];
         printf("%-18s %8.0f %9.0f %8.1f %10.1f %13.2f", names[row],

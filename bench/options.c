@@ -76,13 +76,15 @@ static const char cluster_usage[] =
     "  --repeat=N          rounds of each figure, of which the median is shown (1)\n"
     "  --seconds=N         for each figure (1)\n"
     "  --num=N             records of each size (100K); --memory=BYTES (64M)\n"
+    "  --fill              writes all records first; otherwise only the measured puts write them\n"
     "usage: kv_bench --join [--option=value …]\n"
     "  adds a fourth node to three libkv processes with data and a steady load\n"
     "  --num=N             records (1M); --value-size=BYTES (1K); --memory=BYTES (256M)\n"
     "  --write-rate=N      requests per second, half of them gets (1K)\n"
     "  --seconds=N         time before the node joins (20)\n"
     "usage: kv_bench --moving [--option=value …]\n"
-    "  the cost for each byte of a scan, a join and a leave in an idle cluster of libkv processes\n"
+    "  the cost for each byte of loading a cluster of libkv processes, and then of a join, a\n"
+    "  leave and a scan\n"
     "  --num=N             records (200K, then 2M); --value-size=BYTES (500); --memory=BYTES "
     "(64M)\n"
     "without any option: the engines, then --cluster --figures=overload, then --moving\n"
@@ -292,6 +294,9 @@ static bool parse_option(options *o, int option)
         return true;
     case 's':
         return parse_count(optarg, 0, UINT64_MAX, &o->seed);
+    case 'f':
+        o->fill = true;
+        return true;
     case 'T':
         o->tsv = true;
         return true;
@@ -350,7 +355,7 @@ static bool check_mode(const options *o, const struct option *table, const char 
 {
     static const char *const known[] = {
         [BENCH_ENGINES] = "EGRNYnyrWmdsTV", [BENCH_ALONE] = "AbnyrvtmcdsT",
-        [BENCH_CLUSTER] = "CYFLINSnvmdsT",  [BENCH_JOIN] = "JSnvmdsW",
+        [BENCH_CLUSTER] = "CYFLINSfnvmdsT", [BENCH_JOIN] = "JSnvmdsW",
         [BENCH_MOVING] = "Mnvmds",          [BENCH_GROWTH] = "gYSrmdsTV"};
     static const char *const strangers[] = {[BENCH_ENGINES] = "only with --alone or --cluster",
                                             [BENCH_ALONE] = "not an option of --alone",
@@ -416,6 +421,7 @@ bool options_parse(options *o, int argc, char **argv)
         {"systems", required_argument, NULL, 'Y'},
         {"figures", required_argument, NULL, 'F'},
         {"loads", required_argument, NULL, 'L'},
+        {"fill", no_argument, NULL, 'f'},
         {"in-flight", required_argument, NULL, 'I'},
         {"engine", no_argument, NULL, 'E'}, /* the default */
         {"alone", no_argument, NULL, 'A'},

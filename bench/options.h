@@ -53,6 +53,7 @@ typedef struct options {
     size_t memory;  /* 0: the engines get a budget that depends on the group */
     int compression;
     uint64_t seed;
+    bool fill;          /* --cluster: all records are written before they are measured */
     bool tsv;           /* print values instead of the table */
     const char *values; /* engines: file for the values, in addition to the table; NULL: none */
     uint64_t growth;    /* final number of records */
