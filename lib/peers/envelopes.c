@@ -7,11 +7,6 @@
 #include "base/check.h"
 #include "peers/impl.h"
 
-kvi_peer *kvi_peers_find(const kvi_peers *p, uint64_t node)
-{
-    return kvi_map_find(&p->map, node);
-}
-
 void kvi_peer_recheck_address(kvi_peer *peer)
 {
     peer->address_check_token = 0;
@@ -77,7 +72,7 @@ void kvi_peers_mark_unreachable(kvi_peers *p, const char *address)
     }
 }
 
-uint64_t kvi_peers_take_unreachable(kvi_peers *p)
+uint64_t kvi_peers_find_unreachable(kvi_peers *p)
 {
     for (uint32_t i = 0; i < p->map.count && p->unreachable_count > 0; i++) {
         kvi_peer *peer = kvi_map_at(&p->map, i)->value;

@@ -258,8 +258,6 @@ static void send_fragments(kvi_peers *p, kvi_peer *peer, kvi_peers_queued_fn *is
 
 void kvi_peers_send_fragments(kvi_peers *p, kvi_peers_queued_fn *is_queued, uint64_t now_ns)
 {
-    if (p->fragmenter_count == 0)
-        return;
     KVI_MAP_EACH(i, &p->map) {
         kvi_peer *peer = kvi_map_at(&p->map, i)->value;
 
@@ -268,12 +266,10 @@ void kvi_peers_send_fragments(kvi_peers *p, kvi_peers_queued_fn *is_queued, uint
     }
 }
 
-uint64_t kvi_peers_deadline(const kvi_peers *p)
+uint64_t kvi_peers_fragments_deadline(const kvi_peers *p)
 {
-    uint64_t first = kvi_list_empty(&p->held) ? UINT64_MAX : p->held_until_ns;
+    uint64_t first = UINT64_MAX;
 
-    if (p->fragmenter_count == 0)
-        return first;
     KVI_MAP_EACH(i, &p->map) {
         const kvi_peer *peer = kvi_map_at(&p->map, i)->value;
 
@@ -289,7 +285,7 @@ uint64_t kvi_peers_deadline(const kvi_peers *p)
 
 void kvi_peers_expire(kvi_peers *p)
 {
-    if (p->reassembly_pool.held == 0 || p->now_ns < p->expire_at)
+    if (p->now_ns < p->expire_at)
         return;
     p->expire_at = p->now_ns + KVI_PEERS_EXPIRE_NS;
     KVI_MAP_EACH(i, &p->map) {

@@ -173,23 +173,30 @@ void kvi_peers_forget_strangers(kvi_peers *p)
 
 /* --- sending ------------------------------------------------------------------------------ */
 
-/** Begins an envelope. An envelope from a client starts with a SESSION. */
-static int begin(const kvi_peers *p, const kvi_wire_header *header, kvi_buf *out)
+KVI_NOINLINE static int add_session(const kvi_peers *p, kvi_buf *out)
 {
     kvi_wire_message session = {.kind = KVI_WIRE_SESSION, .u.session = p->session};
-    int err = kvi_wire_begin(out, header);
 
     session.u.session.next = p->last_write ? *p->last_write + 1 : 1;
-    return !err && p->is_client ? kvi_wire_add(out, &session) : err;
+    return kvi_wire_add(out, &session);
+}
+
+/** Begins an envelope. An envelope from a client starts with a SESSION. */
+static inline int begin(const kvi_peers *p, const kvi_wire_header *header, kvi_buf *out)
+{
+    int err = kvi_wire_begin(out, header);
+
+    return !err && p->is_client ? add_session(p, out) : err;
 }
 
 /** Empties the outbox, and frees its memory if it has grown or the peer is one of the many distant
  *  ones. */
-static void outbox_empty(kvi_peer *peer)
+static inline void outbox_empty(kvi_peer *peer)
 {
     if (peer->outbox.cap > KVI_PEERS_OUTBOX_KEPT_BYTES || peer->distant)
         kvi_buf_deinit(&peer->outbox);
     kvi_buf_clear(&peer->outbox);
+    peer->first = (kvi_wire_label){0};
     peer->held_until_ns = 0;
     peer->ordered = false;
 }
@@ -210,7 +217,7 @@ static kvi_wire_message receipt_for(const kvi_peers *p, kvi_peer *peer, uint64_t
     return m;
 }
 
-static void send_outbox(kvi_peers *p, kvi_peer *peer)
+static inline void send_outbox(kvi_peers *p, kvi_peer *peer)
 {
     kvi_wire_finish(&peer->outbox);
     (void)kvi_peers_send_envelope(p, peer->address, peer->node, kvi_buf_slice(&peer->outbox),
@@ -219,7 +226,7 @@ static void send_outbox(kvi_peers *p, kvi_peer *peer)
 
 /** Ends the outbox with a receipt. A full outbox is sent first, and replaced. Returns false if
  *  nothing is left to send. */
-static bool add_receipt(kvi_peers *p, kvi_peer *peer)
+KVI_NOINLINE static bool add_receipt(kvi_peers *p, kvi_peer *peer)
 {
     kvi_wire_message m = receipt_for(p, peer, p->now_ns);
     kvi_wire_header header = p->header;
@@ -283,25 +290,27 @@ static int outbox_begin(kvi_peers *p, kvi_peer *peer)
     int err;
 
     header.to_session_id = peer->session_id;
-    peer->first = (kvi_wire_label){0};
     err = begin(p, &header, &peer->outbox);
     if (!err)
         kvi_list_push_back(&p->dirty, &peer->dirty);
     return err;
 }
 
-void kvi_peers_send(kvi_peers *p, kvi_peer *peer, const kvi_wire_message *m)
+/** Returns true if the message is refused (5), or is on its way already (4). */
+KVI_NOINLINE static bool is_left_out(kvi_peers *p, kvi_peer *peer, const kvi_wire_message *m)
 {
-    int err = KV_OK;
-
     if (peer->too_long && KVI_WIRE_HEADER_LEN + kvi_wire_message_len(m) >= peer->too_long) {
         kvi_peer_note_oversized(p, peer, kvi_wire_label_of(m), peer->too_long);
-        return;
+        return true;
     }
-    if (kvi_peer_is_sending(peer, m))
-        return;
-    if (!kvi_list_empty(&peer->dirty))
-        err = kvi_wire_add_within(&peer->outbox, m, outbox_max(p));
+    return kvi_peer_is_sending(peer, m);
+}
+
+/** Sends a message that is the first of its envelope, or handles the failure to add one. err: the
+ *  result of adding it to the outbox; KV_OK also if there is no outbox. */
+KVI_NOINLINE static void send_first(kvi_peers *p, kvi_peer *peer, const kvi_wire_message *m,
+                                    int err)
+{
     if (err == KVI_AGAIN)
         outbox_leave(p, peer);
     if (kvi_list_empty(&peer->dirty)) {
@@ -309,12 +318,24 @@ void kvi_peers_send(kvi_peers *p, kvi_peer *peer, const kvi_wire_message *m)
         if (!err)
             err = kvi_wire_add(&peer->outbox, m);
     }
-    if (peer->first.kind == 0)
+    if (peer->first.kind == 0 && !kvi_list_empty(&peer->dirty))
         peer->first = kvi_wire_label_of(m);
     if (err == KV_ETOOBIG)
         kvi_peer_note_oversized(p, peer, kvi_wire_label_of(m), KVI_WIRE_ENVELOPE_MAX);
     else if (err)
         p->dropped++; /* like a lost message: its sender has a timeout */
+}
+
+void kvi_peers_send(kvi_peers *p, kvi_peer *peer, const kvi_wire_message *m)
+{
+    int err = KV_OK;
+
+    if (KVI_UNLIKELY(peer->too_long | peer->fragmenter_count) && is_left_out(p, peer, m))
+        return;
+    if (!kvi_list_empty(&peer->dirty))
+        err = kvi_wire_add_within(&peer->outbox, m, outbox_max(p));
+    if (err || peer->first.kind == 0)
+        send_first(p, peer, m, err);
 }
 
 uint64_t kvi_peers_idle_round_trip_ns(const kvi_peers *p, const kvi_peer *peer)
@@ -416,7 +437,7 @@ void kvi_peers_receive_receipt(kvi_peers *p, kvi_peer *peer, const kvi_wire_rece
         peer->owed = m.u.receipt;
 }
 
-static void return_receipt(kvi_peers *p, kvi_peer *peer)
+KVI_NOINLINE static void return_receipt(kvi_peers *p, kvi_peer *peer)
 {
     kvi_wire_message m = {.kind = KVI_WIRE_RECEIPT, .u.receipt = peer->owed};
 
@@ -471,7 +492,7 @@ void kvi_peers_send_to_session(kvi_peers *p, const char *address, uint64_t sessi
 }
 
 /* Returns true if the outbox stays for further messages (10). */
-static bool hold(kvi_peers *p, kvi_peer *peer)
+KVI_NOINLINE static bool hold(kvi_peers *p, kvi_peer *peer)
 {
     uint64_t queue_ns;
 
@@ -494,7 +515,7 @@ static bool hold(kvi_peers *p, kvi_peer *peer)
 }
 
 /* Sends a short outbox past the queue, if that is allowed (11). Returns true then. */
-static bool overtake(kvi_peers *p, kvi_peer *peer)
+KVI_NOINLINE static bool overtake(kvi_peers *p, kvi_peer *peer)
 {
     size_t len = peer->outbox.len;
 
@@ -513,7 +534,8 @@ static bool overtake(kvi_peers *p, kvi_peer *peer)
 void kvi_peers_flush(kvi_peers *p, uint64_t now_ns)
 {
     p->now_ns = now_ns;
-    kvi_peers_expire(p);
+    if (KVI_UNLIKELY(p->reassembly_pool.held > 0))
+        kvi_peers_expire(p);
     kvi_list_move(&p->dirty, &p->held);
     while (!kvi_list_empty(&p->dirty)) {
         kvi_peer *peer = KVI_LIST_FIRST(&p->dirty, kvi_peer, dirty);
@@ -526,7 +548,8 @@ void kvi_peers_flush(kvi_peers *p, uint64_t now_ns)
         else if (KVI_LIKELY(!p->crowded) || !hold(p, peer))
             outbox_leave(p, peer);
     }
-    kvi_peers_send_fragments(p, kvi_peers_is_queued, now_ns);
+    if (KVI_UNLIKELY(p->fragmenter_count > 0))
+        kvi_peers_send_fragments(p, kvi_peers_is_queued, now_ns);
     while (!kvi_list_empty(&p->dirty)) /* receipts that follow fragments */
         outbox_leave(p, KVI_LIST_FIRST(&p->dirty, kvi_peer, dirty));
     if (p->unflushed && p->transport->flush)

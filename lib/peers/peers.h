@@ -101,7 +101,7 @@ typedef struct kvi_peer {
     bool ordered;                            /* the outbox has a receipt (11) */
     uint64_t held_until_ns;                  /* (10); 0: the outbox was not held */
     kvi_buf outbox;                          /* an unfinished envelope */
-    kvi_wire_label first;                    /* identifies the first message in the outbox */
+    kvi_wire_label first;                    /* of the first message in the outbox; 0: none */
     kvi_list fragmenters;
     uint32_t fragmenter_count;
     size_t fragmenter_bytes; /* length of all long envelopes */
@@ -196,7 +196,11 @@ static inline void *kvi_peer_part_of(const kvi_peer *peer, kvi_peer_part part)
     return peer->parts + part.offset;
 }
 
-kvi_peer *kvi_peers_find(const kvi_peers *p, uint64_t node);
+static inline kvi_peer *kvi_peers_find(const kvi_peers *p, uint64_t node)
+{
+    return kvi_map_find(&p->map, node);
+}
+
 /** Finds or creates a peer. KV_EBUSY: there are too many strangers; KV_ENOMEM. */
 int kvi_peers_add(kvi_peers *p, uint64_t node, const char *address, bool member, kvi_peer **out)
     KVI_NODISCARD;
@@ -240,10 +244,26 @@ void kvi_peers_send_as(kvi_peers *p, const kvi_wire_header *header, const char *
 void kvi_peers_flush(kvi_peers *p, uint64_t now_ns);
 /** Handles the transport's report that no node can be reached at this address. */
 void kvi_peers_mark_unreachable(kvi_peers *p, const char *address);
+/** Does the work of kvi_peers_take_unreachable() if a peer is marked. */
+uint64_t kvi_peers_find_unreachable(kvi_peers *p);
+
 /** Returns a peer that the transport could not reach, and removes its mark; 0: there is none. */
-uint64_t kvi_peers_take_unreachable(kvi_peers *p);
+static inline uint64_t kvi_peers_take_unreachable(kvi_peers *p)
+{
+    return KVI_LIKELY(p->unreachable_count == 0) ? 0 : kvi_peers_find_unreachable(p);
+}
+
+/** Returns when flush has fragments to send; UINT64_MAX: never. */
+uint64_t kvi_peers_fragments_deadline(const kvi_peers *p);
+
 /** Returns when flush has fragments or held outboxes to send; UINT64_MAX: never. */
-uint64_t kvi_peers_deadline(const kvi_peers *p);
+static inline uint64_t kvi_peers_deadline(const kvi_peers *p)
+{
+    uint64_t held_ns = kvi_list_empty(&p->held) ? UINT64_MAX : p->held_until_ns;
+
+    return p->fragmenter_count == 0 ? held_ns
+                                    : kvi_min_u64(held_ns, kvi_peers_fragments_deadline(p));
+}
 
 /** Handles a fragment, and acknowledges it. KV_OK: it has completed an envelope, which is in
  *  *whole. After any other result there is nothing to do. */
