@@ -54,9 +54,37 @@ void kvi_api_request_init_empty(kvi_request *q, const kv *db, enum kvi_request_c
                                 const kv_op *op, const kvi_mem *mem);
 void kvi_api_request_deinit(kvi_request *q);
 
-/** Fills result from an ended request, taking over its buffers. Returns the code for the caller,
- *  with this thread's detail set. result has been prepared. It may hold the memory that ask points
- *  to. */
+/** The values that a result shows. Their bytes are in the object of the request, or in `merged`. */
+typedef struct kvi_api_answer {
+    bool shown; /* the result shows the values, even if there are none */
+    uint32_t count;
+    kv_value first; /* if count is not 0 */
+    kvi_buf values; /* if count > 1: kv_value[], ordered by their dots, as on every node */
+    kvi_buf merged; /* the bytes of the value that the merge callback made */
+} kvi_api_answer;
+
+static inline void kvi_api_answer_init(kvi_api_answer *a, const kvi_mem *mem)
+{
+    a->shown = false;
+    a->count = 0;
+    kvi_buf_init(&a->values, mem);
+    kvi_buf_init(&a->merged, mem);
+}
+
+static inline void kvi_api_answer_deinit(kvi_api_answer *a)
+{
+    kvi_buf_deinit(&a->values);
+    kvi_buf_deinit(&a->merged);
+}
+
+/** Fills result from an ended request, and counts the request. The result points into q, and into
+ *  a, which has just been initialized. Returns the code for the caller, with this thread's detail
+ *  set. result may hold the memory that ask points to. */
+int kvi_api_placed_show(const kv *db, const kvi_api_key_op *ask, const kvi_request *q,
+                        kvi_api_answer *a, kv_result *result) KVI_NODISCARD;
+
+/** Like kvi_api_placed_show(), but result takes over the buffers that it points into. It has been
+ *  prepared, and was passed to kvi_api_request_init(). */
 int kvi_api_placed_fill_result(const kv *db, const kvi_api_key_op *ask, kvi_request *q,
                                kv_result *result) KVI_NODISCARD;
 

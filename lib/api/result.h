@@ -31,7 +31,7 @@ struct kv_result_private {
     /* Placed stores only. */
     kvi_buf object; /* encoded; the values point into it or, if merged, into `copy` */
     kvi_buf sealed; /* the context */
-    kvi_buf values; /* kv_value[], with result->count elements */
+    kvi_buf values; /* kv_value[] of siblings; a single value is in `shown` */
 };
 
 /** Converts the result of an older program, like KVI_CURRENT_STRUCT(). A result that is too short

@@ -45,10 +45,10 @@ static void run(kvi_api_submitted *call, uint64_t *sync_seq)
 
     call->ordered.sync_seq = 0;
     if (call->ask.call == KV_REQUEST_GET) {
-        err = kvi_api_ordered_get(&call->space, &call->ask, &call->result);
+        err = kvi_api_ordered_get(&call->space, &call->ask, &call->ordered.result);
         kvi_api_count_get(kvi_api_own_shard(&call->space.store->counters), err);
     } else {
-        err = kvi_api_ordered_write(&call->space, &call->ask, NULL, &call->result,
+        err = kvi_api_ordered_write(&call->space, &call->ask, NULL, &call->ordered.result,
                                     &call->ordered.sync_seq);
         if (!err && call->ordered.sync_seq > 0) {
             *sync_seq = kvi_max_u64(*sync_seq, call->ordered.sync_seq);

@@ -57,7 +57,7 @@ static int write_one(kvi_api_store *s, kvi_api_submitted *call)
     } else if (!kvi_api_deferred_wait_pending(&t->attempt.space, &err) && err < 0) {
         return kvi_lsm_restore_failure_detail(s->lsm, err);
     }
-    return kvi_api_ordered_write(&call->space, &call->ask, &t->attempt, &call->result,
+    return kvi_api_ordered_write(&call->space, &call->ask, &t->attempt, &call->ordered.result,
                                  &call->ordered.sync_seq);
 }
 
@@ -69,7 +69,7 @@ static bool run_one(kvi_api_store *s, kvi_api_submitted *call)
 
     call->ordered.sync_seq = 0;
     if (call->ask.call == KV_REQUEST_GET) {
-        err = kvi_api_ordered_get(&call->space, &call->ask, &call->result);
+        err = kvi_api_ordered_get(&call->space, &call->ask, &call->ordered.result);
         kvi_api_count_get(kvi_api_own_shard(&s->counters), err);
         kvi_api_submitted_end_ordered(call, err);
         return true;

@@ -34,14 +34,14 @@ typedef struct kvi_api_submitted {
     uint64_t ticket;
     kv_done_fn *done;
     void *user;
-    size_t cost;    /* bytes charged to the budget */
-    uint64_t begin; /* start time (latency.h) */
-    kv_result result;
+    size_t cost;                         /* bytes charged to the budget */
+    uint64_t begin;                      /* start time (latency.h) */
     enum kvi_api_submitted_status state; /* under calls.lock */
     bool cancel_posted; /* under calls.lock: `cancel` has been posted and has not arrived */
     bool orphan;        /* under calls.lock: the cancellation frees the call when it arrives */
     union {
         struct {
+            kv_result result;
             uint64_t sync_seq; /* sequence number to sync before the callback; 0: none */
             int err;
             char detail[KVI_ERROR_DETAIL_MAX];
