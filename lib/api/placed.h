@@ -107,8 +107,9 @@ void kvi_api_request_run_all(kvi_api_store *s, kvi_request *q, size_t count);
  *  and is filled in every case. */
 int kvi_api_placed_run(kv *db, const kvi_api_key_op *ask, kv_result *result) KVI_NODISCARD;
 
-/** Start and cancel a submitted call. */
-void kvi_api_placed_begin(kvi_api_submitted *call);
+/** Starts a submitted call. Requires calls.lock. Returns as kvi_node_post_locked() does. */
+bool kvi_api_placed_begin(kvi_api_submitted *call) KVI_NODISCARD;
+/** Cancels a submitted call. The caller holds no lock. */
 void kvi_api_placed_cancel(kvi_api_submitted *call);
 
 /* --- opening and closing (placed_open.c) ------------------------------------------------------ */

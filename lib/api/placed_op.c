@@ -94,23 +94,16 @@ static void submitted_begin(kvi_post *post, kvi_node *n)
 {
     kvi_api_submitted *call = KVI_CONTAINER_OF(post, kvi_api_submitted, placed.begin);
 
-    call->placed.begun = true;
-    if (!call->placed.canceled) {
-        kvi_node_begin(n, &call->placed.request);
-        return;
-    }
-    call->placed.request.err = KV_ECANCELED;
-    kvi_api_submitted_end(call);
+    kvi_node_begin(n, &call->placed.request);
 }
 
-void kvi_api_placed_begin(kvi_api_submitted *call)
+bool kvi_api_placed_begin(kvi_api_submitted *call)
 {
     call->placed.request.done = submitted_done;
     call->placed.request.user = call;
-    kvi_list_init(&call->placed.begin.link);
     call->placed.begin.run = submitted_begin;
     call->placed.begin.for_client = true;
-    kvi_node_post(call->space.store->node, &call->placed.begin);
+    return kvi_node_post_locked(call->space.store->node, &call->placed.begin);
 }
 
 /* Runs on the owner thread, which alone ends calls. So a call that has not ended yet stays valid
@@ -128,10 +121,8 @@ static void cancel_arrived(kvi_post *post, kvi_node *n)
     kvi_os_mutex_unlock(&c->lock);
     if (orphan)
         kvi_api_submitted_free(call);
-    else if (!ended && call->placed.begun)
-        kvi_coordinator_cancel(kvi_node_coordinator(n), &call->placed.request);
     else if (!ended)
-        call->placed.canceled = true;
+        kvi_coordinator_cancel(kvi_node_coordinator(n), &call->placed.request);
 }
 
 void kvi_api_placed_cancel(kvi_api_submitted *call)

@@ -248,6 +248,7 @@ static kvi_node_config config_of(kvi_api_store *s, const kvi_api_settings *set)
         .after_step = s->callbacks_in_step ? NULL : after_step,
         .callbacks_due = s->callbacks_in_step ? NULL : callbacks_due,
         .user = s,
+        .posts_lock = &s->calls.lock,
         .figures = &s->figures,
         .host = {own_stats, s, kv_version(), set->checkpoint_dir},
     };

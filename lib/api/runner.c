@@ -138,14 +138,6 @@ void kvi_api_runner_wake(kvi_api_store *s)
         kvi_os_notifier_set(&s->runner.work);
 }
 
-void kvi_api_runner_add(kvi_api_store *s, kvi_api_submitted *call)
-{
-    kvi_os_mutex_lock(&s->calls.lock);
-    kvi_list_push_back(&s->runner.waiting, &call->link);
-    kvi_os_mutex_unlock(&s->calls.lock);
-    kvi_api_runner_wake(s);
-}
-
 void kvi_api_runner_close(kvi_api_store *s)
 {
     kvi_list rest;

@@ -49,6 +49,31 @@ static int count_refusal(kvi_api_store *s, const kv_request *request, int err)
     return err;
 }
 
+/** Admits the call, and passes it to the node or the runner. Writes *ticket before the call can
+ *  end. */
+static int start(kvi_api_store *s, kvi_api_submitted *call, uint64_t *ticket)
+{
+    bool wake = false;
+    int err;
+
+    kvi_os_mutex_lock(&s->calls.lock);
+    err = kvi_api_submitted_admit(s, call);
+    if (!err) {
+        if (ticket)
+            *ticket = call->ticket;
+        if (s->placed)
+            wake = kvi_api_placed_begin(call);
+        else
+            kvi_list_push_back(&s->runner.waiting, &call->link);
+    }
+    kvi_os_mutex_unlock(&s->calls.lock);
+    if (wake)
+        kvi_node_wake(s->node);
+    else if (!err && !s->placed)
+        kvi_api_runner_wake(s);
+    return err;
+}
+
 int kv_submit(kv *db, const kv_request *request, kv_done_fn *done, void *user, uint64_t *ticket)
 {
     kvi_api_submitted *call;
@@ -79,18 +104,11 @@ int kv_submit(kv *db, const kv_request *request, kv_done_fn *done, void *user, u
     call->user = user;
     call->begin = kvi_api_latency_begin(s, kvi_api_own_shard(&s->counters),
                                         kvi_api_latency_kind_of(request->call));
-    err = kvi_api_submitted_admit(s, call);
-    if (err) {
-        kvi_api_submitted_free(call);
-        return count_refusal(s, request, err);
-    }
-    if (ticket)
-        *ticket = call->ticket;
-    if (s->placed)
-        kvi_api_placed_begin(call);
-    else
-        kvi_api_runner_add(s, call);
-    return KV_OK;
+    err = start(s, call, ticket);
+    if (!err)
+        return KV_OK;
+    kvi_api_submitted_free(call);
+    return count_refusal(s, request, err);
 }
 
 /* --- canceling ---------------------------------------------------------------------------- */
@@ -111,12 +129,14 @@ static enum cancel cancel_locked(kvi_api_submitted *call)
     return CANCEL_END;
 }
 
-/** Returns whether call can be canceled. After the runner has started a request, it is about to
- *  end. Before kv_submit() has passed it to the runner, it must not end. */
-static bool cancelable(const kvi_api_submitted *call)
+/** Returns the call with this ticket if it can be canceled, or NULL. After the runner has started a
+ *  request, it is about to end. Requires calls.lock. */
+static kvi_api_submitted *find_cancelable(const kvi_api_store *s, uint64_t ticket)
 {
-    return call && call->state == KVI_API_SUBMITTED_WAITING &&
-           (call->space.store->placed || !kvi_list_empty(&call->link));
+    uint64_t *found = kvi_api_tickets_find(&s->calls.tickets, ticket);
+    kvi_api_submitted *call = found ? KVI_CONTAINER_OF(found, kvi_api_submitted, ticket) : NULL;
+
+    return call && call->state == KVI_API_SUBMITTED_WAITING ? call : NULL;
 }
 
 int kv_cancel(kv *db, uint64_t ticket)
@@ -124,19 +144,17 @@ int kv_cancel(kv *db, uint64_t ticket)
     enum cancel what = CANCEL_NOTHING;
     kvi_api_submitted *call;
     kvi_api_store *s;
-    bool found;
     int err = kvi_api_check_handle(db);
 
     if (err)
         return err;
     s = db->store;
     kvi_os_mutex_lock(&s->calls.lock);
-    call = kvi_map_find(&s->calls.by_ticket, ticket);
-    found = cancelable(call);
-    if (found)
+    call = find_cancelable(s, ticket);
+    if (call)
         what = cancel_locked(call);
     kvi_os_mutex_unlock(&s->calls.lock);
-    if (!found)
+    if (!call)
         return kvi_error_set(KV_ENOTFOUND, "no request with ticket %llu is in progress",
                              (unsigned long long)ticket);
     if (what == CANCEL_POST) {

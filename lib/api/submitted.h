@@ -1,13 +1,15 @@
 /*
  * A submitted request, from kv_submit() to the end of its callback.
  *
- * 1. A call is in calls.by_ticket until its callback begins. Tickets are never reused.
+ * 1. A call is in flight until its callback begins. It gets its ticket, and joins the queue of the
+ *    runner or the node, under one lock. So its cancellation never overtakes it.
  * 2. Ordered: a call is on runner.waiting, then held by the runner, then on calls.ended. Placed: it
  *    is held by the node, in a post or in the coordinator, then on calls.ended.
  *    kvi_api_submitted_end() is called exactly once.
- * 3. The delivering thread (callback.c) takes the call from calls.ended, fills in its result, runs
- *    its callback and frees it. If a cancellation is still in flight to the node, the call is freed
- *    when the cancellation arrives.
+ * 3. The delivering thread (callback.c) moves all calls from calls.ended to calls.taken, and
+ *    removes their tickets, so no further cancellation can find them. For each, it fills in the
+ *    result, runs the callback and frees the call. If a cancellation is still in flight to the
+ *    node, the call is freed when the cancellation arrives.
  * 4. Callbacks run on the thread that the store's options select: the node's or the runner's, or
  *    the one that calls kv_step(). kv_close() runs the callbacks of the requests that it ends. Two
  *    callbacks never run at the same time.
@@ -34,11 +36,13 @@ typedef struct kvi_api_submitted {
     uint64_t ticket;
     kv_done_fn *done;
     void *user;
-    size_t cost;                         /* bytes charged to the budget */
-    uint64_t begin;                      /* start time (latency.h) */
-    enum kvi_api_submitted_status state; /* under calls.lock */
+    size_t cost;    /* bytes charged to the budget */
+    uint64_t begin; /* start time (latency.h) */
+    /* Changed under calls.lock, except by the owner thread of a node. */
+    _Atomic(enum kvi_api_submitted_status) state;
     bool cancel_posted; /* under calls.lock: `cancel` has been posted and has not arrived */
     bool orphan;        /* under calls.lock: the cancellation frees the call when it arrives */
+    bool crossed;       /* on calls.taken: cancel_posted was set when the call was taken */
     union {
         struct {
             kv_result result;
@@ -48,7 +52,6 @@ typedef struct kvi_api_submitted {
         } ordered;
         struct {
             kvi_post begin, cancel;
-            bool begun, canceled; /* only the owner thread uses these */
             kvi_request request;
         } placed;
     };
@@ -67,7 +70,7 @@ int kvi_api_submitted_check(kvi_api_store *s, const kv_request *request) KVI_NOD
 int kvi_api_submitted_new(const kv *db, const kv_request *request, kvi_api_submitted **out)
     KVI_NODISCARD;
 /** Adds the call to those in flight, and gives it a ticket. KV_EBUSY: too many are in flight;
- *  KV_ECANCELED: the store is being closed. */
+ *  KV_ECANCELED: the store is being closed; KV_ENOMEM. Requires calls.lock. */
 int kvi_api_submitted_admit(kvi_api_store *s, kvi_api_submitted *call) KVI_NODISCARD;
 /** Passes a finished call on for delivery. The caller must not use it afterwards. Any thread. */
 void kvi_api_submitted_end(kvi_api_submitted *call);
@@ -78,7 +81,11 @@ void kvi_api_submitted_end_ordered(kvi_api_submitted *call, int err);
 void kvi_api_submitted_free(kvi_api_submitted *call);
 
 /** Returns whether a request has ended whose callback has not run yet. */
-bool kvi_api_has_callbacks(kvi_api_store *s);
+static inline bool kvi_api_has_callbacks(const kvi_api_store *s)
+{
+    return s->calls.any_ended;
+}
+
 /** Wakes a host loop that polls kv_pollfd(), so that it calls kv_step(). Any thread. */
 void kvi_api_wake_host(kvi_api_store *s);
 
@@ -102,7 +109,6 @@ void kvi_api_runner_init(kvi_api_store *s);
 void kvi_api_runner_deinit(kvi_api_store *s);
 /** Starts the runner thread if the store needs one and it is not running. KV_ENOMEM. */
 int kvi_api_runner_start(kvi_api_store *s) KVI_NODISCARD;
-void kvi_api_runner_add(kvi_api_store *s, kvi_api_submitted *call);
 /** Tells the runner thread, or the host's loop, that there is work. */
 void kvi_api_runner_wake(kvi_api_store *s);
 /** For kv_close(): stops the thread and ends all waiting requests with KV_ECANCELED. */

@@ -7,9 +7,9 @@
 
 #include <stdatomic.h>
 
+#include "api/tickets.h"
 #include "base/error.h"
 #include "base/list.h"
-#include "base/map.h"
 #include "lsm/lsm.h"
 #include "os/event.h"
 #include "os/lock.h"
@@ -22,15 +22,20 @@
 
 /** Used by any thread, under `lock` unless stated otherwise. */
 typedef struct kvi_api_submitted_state {
-    kvi_os_mutex lock;
-    kvi_map by_ticket; /* kvi_api_submitted: from kv_submit() until its callback begins */
-    uint64_t last_ticket;
-    size_t bytes;          /* memory that the calls in by_ticket use */
-    kvi_list ended;        /* kvi_api_submitted.link: callback not yet run */
-    atomic_bool any_ended; /* that list is not empty; may be read without the lock */
+    kvi_os_mutex lock;       /* a node guards its posts with it, too */
+    kvi_api_tickets tickets; /* kvi_api_submitted.ticket, until the call is on `taken` */
+    /* The calls in flight, and their memory, are the differences of these totals, which may wrap
+     * around. The delivering thread raises the second pair without the lock. */
+    size_t admitted, admitted_bytes;
+    _Atomic size_t delivered, delivered_bytes;
+    /* kvi_api_submitted.link: callback not yet run. If the owner thread of a node is the delivering
+     * thread, no other thread uses this list, and it needs no lock. */
+    kvi_list ended;
+    kvi_list taken;        /* the same, but earlier ones; only the delivering thread uses it */
+    atomic_bool any_ended; /* a call waits on one of these lists; read without the lock */
     atomic_bool refusing;  /* the last request was refused; may be read without the lock */
     bool closing;          /* kv_close() has begun: refuse new requests */
-    /** The thread that runs a callback of this store now (kvi_api_this_thread()); 0: none. At most
+    /** The thread that runs callbacks of this store now (kvi_api_this_thread()); 0: none. At most
      *  one thread does. */
     _Atomic uintptr_t inside;
     /** Set while kv_step() has work. kv_pollfd() shows it, except in a stepped placed store, whose

@@ -3,8 +3,8 @@
  * happened (messages, posts, timers, completed storage requests), and performs their effects.
  *
  * 1. A node has one owner thread: the node's own (kvi_node_start()), or the one that steps it. Only
- *    the owner calls the functions below, except kvi_node_post(), kvi_node_wake() and kv_deliver().
- *    The modules see no other thread.
+ *    the owner calls the functions below, except those that post, kvi_node_wake() and
+ *    kv_deliver(). The modules see no other thread.
  * 2. A step never blocks, unless its caller gives it time to wait. Storage requests that need the
  *    disk run on the executor. If the executor has no threads, the caller of the step also runs its
  *    jobs.
@@ -64,6 +64,8 @@ typedef struct kvi_node_config {
     /** Returns true if after_step has callbacks to run. May be NULL. */
     bool (*callbacks_due)(void *user);
     void *user;
+    /** Guards the posts, for kvi_node_post_locked(). Borrowed. NULL: the node has its own. */
+    kvi_os_mutex *posts_lock;
     kvi_node_stats *figures; /* written at the end of each step; may be NULL */
     kvi_remote_host host;
 } kvi_node_config;
@@ -103,6 +105,9 @@ typedef struct kvi_post {
 /** Queues a post. The posts of one thread run in order. Each one runs, at the latest in
  *  kvi_node_close(). Any thread. */
 void kvi_node_post(kvi_node *n, kvi_post *p);
+/** The same, for a caller that holds kvi_node_config.posts_lock. Returns true if the caller must
+ *  call kvi_node_wake(), after it has released the lock. */
+bool kvi_node_post_locked(kvi_node *n, kvi_post *p) KVI_NODISCARD;
 /** Makes a step that waits return soon. Any thread. */
 void kvi_node_wake(kvi_node *n);
 

@@ -230,6 +230,41 @@ Test(api_placed_async, callbacks_of_a_node_run_on_its_thread)
     cr_assert(!pthread_equal(where, pthread_self()));
 }
 
+static void on_end_in_order(void *user, uint64_t ticket, int err, const kv_result *result)
+{
+    uint64_t *last = user;
+
+    cr_assert(err == KV_ENOTFOUND && result->count == 0 && ticket > *last);
+    *last = ticket;
+}
+
+Test(api_placed_async, a_step_without_time_leaves_callbacks_to_the_next_ones)
+{
+    kv_options o = KV_OPTIONS_INIT;
+    kv_request q = KV_REQUEST_INIT;
+    uint64_t tickets[3], last = 0;
+    kv *db;
+
+    o.layout = KV_PLACED;
+    o.mode = KV_STEPPED;
+    q.call = KV_REQUEST_GET;
+    q.key = kvi_slice_of("key", 3);
+    OK(kv_open(NULL, &o, &db));
+    cr_assert_eq(kv_get(db, "key", 3, NULL, NULL), KV_ENOTFOUND);
+    for (int i = 0; i < 3; i++) {
+        OK(kv_submit(db, &q, on_end_in_order, &last, &tickets[i]));
+        cr_assert_eq(kv_get(db, "key", 3, NULL, NULL), KV_ENOTFOUND); /* ends the submitted one */
+    }
+    for (int i = 0; i < 2; i++) {
+        cr_assert_eq(kv_cancel(db, tickets[2]), KV_ENOTFOUND);
+        OK(kv_step(db, 1));
+        cr_assert_eq(last, tickets[i]);
+        cr_assert_eq(kv_next_deadline(db), 0);
+    }
+    OK(kv_close(db));
+    cr_assert_eq(last, tickets[2]);
+}
+
 static _Atomic bool canceled_ended;
 
 static void on_canceled(void *user, uint64_t ticket, int err, const kv_result *result)

@@ -1,0 +1,64 @@
+/*
+ * The tickets of submitted requests: issues them, and finds a request by its ticket.
+ *
+ * 1. A ticket is in the slot that its low bits name. Numbers whose slot is taken are skipped, so no
+ *    two tickets share a slot, also after the table has doubled.
+ * 2. Tickets rise. None is 0, and none is issued twice.
+ * 3. At most half of the slots are taken. So on average at most one number is skipped for a ticket.
+ * 4. The table never shrinks.
+ *
+ * The owner synchronizes access.
+ */
+#ifndef KVI_API_TICKETS_H
+#define KVI_API_TICKETS_H
+
+#include "base/check.h"
+#include "base/mem.h"
+
+/** All fields are private, except that count may be read. */
+typedef struct kvi_api_tickets {
+    const kvi_mem *mem; /* borrowed */
+    uint64_t **slots;   /* each points to a ticket, in the memory of its holder; NULL: free */
+    size_t slot_count;  /* 0 or a power of two */
+    size_t count;
+    uint64_t last;
+} kvi_api_tickets;
+
+void kvi_api_tickets_init(kvi_api_tickets *t, const kvi_mem *mem);
+/** All tickets have been removed. */
+void kvi_api_tickets_deinit(kvi_api_tickets *t);
+
+/** Doubles the table, for kvi_api_tickets_issue(). KV_ENOMEM. */
+int kvi_api_tickets_grow(kvi_api_tickets *t) KVI_NODISCARD;
+
+/** Writes a new ticket to *ticket, which stays valid and unchanged until it is removed.
+ *  KV_ENOMEM. */
+KVI_NODISCARD static inline int kvi_api_tickets_issue(kvi_api_tickets *t, uint64_t *ticket)
+{
+    int err = KVI_LIKELY(t->count < t->slot_count / 2) ? KV_OK : kvi_api_tickets_grow(t);
+    uint64_t next = t->last + 1;
+
+    if (err)
+        return err;
+    while (t->slots[next & (t->slot_count - 1)])
+        next++;
+    t->slots[next & (t->slot_count - 1)] = ticket;
+    t->count++;
+    *ticket = t->last = next;
+    return KV_OK;
+}
+
+/** ticket is a pointer that was passed to kvi_api_tickets_issue(). */
+static inline void kvi_api_tickets_remove(kvi_api_tickets *t, const uint64_t *ticket)
+{
+    uint64_t **slot = &t->slots[*ticket & (t->slot_count - 1)];
+
+    KVI_ASSERT(*slot == ticket);
+    *slot = NULL;
+    t->count--;
+}
+
+/** Returns where the holder of a ticket keeps it; NULL: the table does not have the number. */
+uint64_t *kvi_api_tickets_find(const kvi_api_tickets *t, uint64_t ticket);
+
+#endif
