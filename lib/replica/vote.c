@@ -14,24 +14,46 @@
 #include "replica/key.h"
 #include "replica/register_copy.h"
 
-void kvi_vote_init(kvi_vote *v, kvi_replica *r, const kvi_mem *mem)
-{
-    memset(v, 0, sizeof *v);
-    v->replica = r;
-    v->mem = mem;
-    kvi_object_init(&v->proposed, mem);
-    kvi_buf_init(&v->physical, mem);
-    kvi_buf_init(&v->value, mem);
-}
+#define VERSION_COPIES 3u /* that a vote holds: as received, decoded, and as stored */
+#define VOTES_DIVISOR  8u /* see the header, 6 */
 
-void kvi_vote_deinit(kvi_vote *v)
-{
-    if (v->updates)
-        kvi_update_release(&v->update, v->mem);
-    kvi_object_deinit(&v->proposed);
-    kvi_buf_deinit(&v->physical);
-    kvi_buf_deinit(&v->value);
-}
+_Static_assert((int)KVI_WIRE_REGISTER_READ == (int)KVI_PAXOS_READ &&
+                   (int)KVI_WIRE_REGISTER_PREPARE == (int)KVI_PAXOS_PREPARE &&
+                   (int)KVI_WIRE_REGISTER_ACCEPT == (int)KVI_PAXOS_ACCEPT,
+               "messages have the numbers of enum kvi_paxos_kind");
+
+/* A request of a proposer, with the answer. It is not zeroed: new_vote() sets what is read. */
+typedef struct kvi_vote {
+    kvi_replica *replica;
+    uint64_t from, id;
+    size_t cost; /* part of kvi_replica.vote_bytes */
+    uint32_t space;
+    uint64_t epoch; /* of the proposer's ring document */
+    uint64_t token;
+    uint64_t hash; /* of the register, for promises.h */
+    kvi_slice key;
+    kvi_paxos_request request; /* the value of an ACCEPT is an encoded version with its history */
+    int64_t expired_ms;        /* the answer omits a value that has expired by then; 0: none */
+    kvi_guard_wish guard;      /* of a PREPARE */
+    bool brief;                /* a READ that needs only the ballot */
+    bool bare;                 /* a READ that needs no value */
+    bool puts;                 /* a PREPARE of a put */
+    bool needed;               /* an ACCEPT that a move waits for */
+    bool awaited;              /* an ACCEPT that the answer to a request waits for */
+    bool regains; /* an ACCEPT of this node's proposer that replaces a register that was lost */
+    bool updates; /* `update` and `proposed` are initialized */
+    bool counted; /* in kvi_replica.voting */
+
+    kvi_paxos_answer answer; /* set by vote() */
+    kvi_buf bytes;           /* the physical key, which ends with `key`; then the request's value */
+    kvi_buf found;           /* the stored register, of a READ without an update */
+    kvi_buf value;           /* that of the answer, unless it is `found` */
+    kvi_store_read read;
+    kvi_update update;
+    kvi_object proposed;
+    kvi_arena arena;
+    KVI_ARENA_REGION(region, 2048); /* enough for values of about 150 bytes */
+} kvi_vote;
 
 /* --- votes that are not durable yet ----------------------------------------------------------- */
 
@@ -157,27 +179,31 @@ static int encode_wanted(kvi_vote *v, const kvi_object *o)
     return kvi_object_encode(&shown, &v->value);
 }
 
-/* Adds the accepted version to the answer. o has no ballots. */
-static int show_version(kvi_vote *v, const kvi_object *o)
+/* Adds the accepted version to the answer. o has no ballots. encoded: o as bytes that live as long
+ * as v; empty: the caller has none. */
+static int show_version(kvi_vote *v, const kvi_object *o, kvi_slice encoded)
 {
     int err;
 
     if (!v->answer.granted || v->answer.seen.counter == 0 || v->brief ||
         v->request.kind == KVI_PAXOS_ACCEPT)
         return KV_OK;
-    kvi_buf_clear(&v->value);
+    if (encoded.len > 0 && !v->expired_ms && !v->bare) {
+        v->answer.value = encoded;
+        return KV_OK;
+    }
     err = v->expired_ms || v->bare ? encode_wanted(v, o) : kvi_object_encode(o, &v->value);
     v->answer.value = kvi_buf_slice(&v->value);
     return err;
 }
 
 /* Refuses a proposer with an older ring document than this node. KV_EBUSY. */
-static int check_epoch(const kvi_vote *v)
+static int check_epoch(const kvi_replica *r, uint64_t epoch)
 {
-    if (v->epoch >= kvi_ring_epoch(v->replica->cluster->ring))
+    if (epoch >= kvi_ring_epoch(r->cluster->ring))
         return KV_OK;
     return kvi_error_set(KV_EBUSY, "the ring has changed since epoch %llu",
-                         (unsigned long long)v->epoch);
+                         (unsigned long long)epoch);
 }
 
 /* Replaces the version in o by the proposed one. */
@@ -194,7 +220,7 @@ static int decide(kvi_update *u)
     kvi_vote *v = u->user;
     kvi_update_item *item = &u->items[0];
     kvi_register r;
-    int err = check_epoch(v); /* again, because the read may have taken long */
+    int err = check_epoch(v->replica, v->epoch); /* again, because the read may have taken long */
 
     if (!err)
         err = kvi_register_take(&item->object, &r);
@@ -207,7 +233,7 @@ static int decide(kvi_update *u)
         spare_disk(v);
     if (v->awaited && lends_reserve(v->replica->cluster))
         u->needed = true;
-    err = show_version(v, &item->object);
+    err = show_version(v, &item->object, kvi_slice_of(NULL, 0));
     if (err || !item->changed)
         return err;
     if (v->request.kind == KVI_PAXOS_ACCEPT)
@@ -215,20 +241,91 @@ static int decide(kvi_update *u)
     return kvi_register_put(&item->object, &r);
 }
 
+/* --- answering -------------------------------------------------------------------------------- */
+
+/* Sends the vote v. If err is not KV_OK, there is none. */
+static void answer(kvi_replica *r, uint64_t to, uint64_t id, const kvi_vote *v, int err)
+{
+    const kvi_cluster *c = r->cluster;
+    kvi_wire_message m; /* the other kinds are longer, and no reader looks at their bytes */
+    kvi_wire_register_answer *a = &m.u.reg_answer;
+
+    m.kind = KVI_WIRE_REGISTER_ANSWER;
+    *a = (kvi_wire_register_answer){.id = id, .err = err, .floor = c->ballots.highest};
+    if (err) {
+        a->epoch = c->ring ? kvi_ring_epoch(c->ring) : 0;
+    } else {
+        if (c->ring)
+            a->epoch = KVI_REMOVALS_REPORTED | kvi_removals_bound(&r->removals, v->token, v->hash);
+        a->counter = v->answer.ballot.counter;
+        a->granted = v->answer.granted;
+        a->restored = c->restored;
+        a->durability = c->logged ? KV_DISK : KV_MEMORY;
+        a->seen_counter = v->answer.seen.counter;
+        a->seen_node = v->answer.seen.node;
+        a->version = v->answer.value;
+    }
+    if (to == c->self)
+        r->proposer.voted(r->proposer.user, &m);
+    else
+        r->effects->ops->send(r->effects, to, &m);
+}
+
+static kvi_story_subject subject(const void *of)
+{
+    const kvi_vote *v = of;
+    const kvi_replica *r = v->replica;
+
+    return (kvi_story_subject){r->effects, r->cluster, "voter", v->id, v->space, v->key};
+}
+
+/* Returns what the story says of a vote. */
+static const char *deed(const kvi_vote *v, int err)
+{
+    if (err)
+        return "no vote";
+    if (v->request.kind == KVI_PAXOS_READ)
+        return "read";
+    if (!v->answer.granted)
+        return "refused";
+    return v->request.kind == KVI_PAXOS_PREPARE ? "promised" : "accepted";
+}
+
+static void free_vote(kvi_vote *v)
+{
+    kvi_replica *r = v->replica;
+
+    r->jobs--;
+    r->vote_bytes -= v->cost;
+    if (v->updates) {
+        kvi_update_release(&v->update, &v->arena.mem);
+        kvi_object_deinit(&v->proposed);
+    }
+    kvi_buf_deinit(&v->value);
+    kvi_buf_deinit(&v->found);
+    kvi_buf_deinit(&v->bytes);
+    kvi_arena_deinit(&v->arena);
+    kvi_mem_free(r->mem, v);
+}
+
+/* Answers, and frees v. */
 static void finish(kvi_vote *v, int err)
 {
-    const kvi_cluster *c = v->replica->cluster;
+    kvi_replica *r = v->replica;
 
-    v->err = err;
-    v->durability = c->logged ? KV_DISK : KV_MEMORY;
     if (err == KV_ECANCELED)
-        v->replica->closing = true;
+        r->closing = true;
     /* After a failed sync it is unknown whether the disk has the vote, so reads must not show
      * it. */
     if (err != KV_EIO)
         count_out(v);
-    v->done(v);
+    KVI_STORY(r->cluster, subject, v, 0, "%s for %s", deed(v, err),
+              kvi_story_name(r->cluster, v->from));
+    answer(r, v->from, v->id, v, err);
+    free_vote(v);
 }
+
+/* --- updating --------------------------------------------------------------------------------- */
 
 static void updated(kvi_update *u, int err)
 {
@@ -260,10 +357,11 @@ static int begin_update(kvi_vote *v)
 {
     kvi_replica *r = v->replica;
     bool writes = v->request.kind != KVI_PAXOS_READ;
-    int err = kvi_update_init(&v->update, v->mem, 1);
+    int err = kvi_update_init(&v->update, &v->arena.mem, 1);
 
     if (err)
         return err;
+    kvi_object_init(&v->proposed, &v->arena.mem);
     v->updates = true;
     if (v->request.kind == KVI_PAXOS_ACCEPT)
         err = decode_proposed(v);
@@ -292,21 +390,24 @@ static int begin_update(kvi_vote *v)
 
 /* --- reading ---------------------------------------------------------------------------------- */
 
-/* Answers a READ from the stored object in v->physical's place. */
+/* Answers a READ from the stored object, which is empty if there is none. */
 static int read_register(kvi_vote *v, kvi_slice found)
 {
     kvi_register r = {{0, 0}, {0, 0}};
+    uint32_t entries;
     kvi_object o;
     int err = KV_OK;
 
-    kvi_object_init(&o, v->mem);
+    kvi_object_init(&o, &v->arena.mem);
     if (found.len > 0)
         err = kvi_object_decode(&o, found);
+    entries = o.seen.count;
     if (!err)
         err = kvi_register_take(&o, &r);
     if (!err) {
         (void)vote(v, &r);
-        err = show_version(v, &o);
+        /* Most registers are stored without ballots (register.h, 4). */
+        err = show_version(v, &o, o.seen.count == entries ? found : kvi_slice_of(NULL, 0));
     }
     kvi_object_deinit(&o);
     return err;
@@ -316,177 +417,71 @@ static void was_read(kvi_store_read *read)
 {
     kvi_vote *v = KVI_CONTAINER_OF(read, kvi_vote, read);
     int err = read->err;
-    kvi_buf found = v->value;
 
     if (err && err != KV_ENOTFOUND) {
         finish(v, err);
         return;
     }
     /* If a vote has begun meanwhile, its version may have been read, and is not durable yet. */
-    if (kvi_map_find(&v->replica->voting, v->hash) || check_epoch(v)) {
+    if (kvi_map_find(&v->replica->voting, v->hash) || check_epoch(v->replica, v->epoch)) {
         err = begin_update(v);
         if (err)
             finish(v, err);
         return;
     }
-    kvi_buf_init(&v->value, v->mem);
-    err = read_register(v, err ? kvi_slice_of(NULL, 0) : kvi_buf_slice(&found));
-    kvi_buf_deinit(&found);
-    finish(v, err);
+    finish(v, read_register(v, err ? kvi_slice_of(NULL, 0) : kvi_buf_slice(&v->found)));
 }
 
-static int begin_read(kvi_vote *v)
+static void begin_read(kvi_vote *v)
 {
-    kvi_replica *r = v->replica;
-    int err = kvi_key_data(&v->physical, v->space, v->token, v->key);
+    kvi_effects *e = v->replica->effects;
 
-    if (err)
-        return err;
-    v->read.key = kvi_buf_slice(&v->physical);
-    v->read.value = &v->value;
-    v->read.for_client = true;
-    v->read.done = was_read;
-    r->effects->ops->read(r->effects, &v->read);
-    return KV_OK;
+    v->read = (kvi_store_read){
+        .key = kvi_buf_slice(&v->bytes), .value = &v->found, .for_client = true, .done = was_read};
+    e->ops->read(e, &v->read);
 }
 
 /* --- starting --------------------------------------------------------------------------------- */
 
-static int check(const kvi_vote *v)
+static int check(const kvi_replica *r, const kvi_wire_register *m)
 {
-    const kvi_cluster *c = v->replica->cluster;
-    const kvi_ring_space *space = c->ring ? kvi_ring_space_of(c->ring, v->space) : NULL;
+    const kvi_cluster *c = r->cluster;
+    const kvi_ring_space *space = c->ring ? kvi_ring_space_of(c->ring, m->space) : NULL;
     int err;
 
     if (!c->ring || !space)
         return kvi_error_set(KV_EUNAVAILABLE, "this node does not know the keyspace yet");
-    if (space->policy.mode != KV_STRONG || v->key.len == 0 ||
-        kvi_ring_token(c->ring, v->key) != v->token)
+    if (space->policy.mode != KV_STRONG || m->key.len == 0 ||
+        kvi_ring_token(c->ring, m->key) != m->token)
         return kvi_error_set(
             KV_EINVAL,
             "a proposal is not for a strong keyspace, or has another token than its key");
-    err = check_epoch(v);
-    if (!err && !kvi_cluster_holds(c, v->space, v->token))
+    err = check_epoch(r, m->epoch);
+    if (!err && !kvi_ring_is_holder(c->ring, kvi_ring_partition(c->ring, m->token), space->policy.n,
+                                    c->self))
         err = kvi_error_set(KV_EUNAVAILABLE, "this node has no replica of the key");
     return err;
 }
 
-int kvi_vote_begin(kvi_vote *v)
+/* Returns a vote that lacks only the bytes of its request; NULL: there is no memory. */
+static kvi_vote *new_vote(kvi_replica *r, uint64_t from, const kvi_wire_register *m, bool regains)
 {
-    int err = check(v);
+    kvi_vote *v = kvi_mem_alloc(r->mem, sizeof *v);
 
-    if (err)
-        return err;
-    v->hash = kvi_register_hash(v->space, v->token, v->key);
-    if (v->request.kind == KVI_PAXOS_READ && !kvi_map_find(&v->replica->voting, v->hash))
-        return begin_read(v);
-    return begin_update(v);
-}
-
-_Static_assert((int)KVI_WIRE_REGISTER_READ == (int)KVI_PAXOS_READ &&
-                   (int)KVI_WIRE_REGISTER_PREPARE == (int)KVI_PAXOS_PREPARE &&
-                   (int)KVI_WIRE_REGISTER_ACCEPT == (int)KVI_PAXOS_ACCEPT,
-               "messages have the numbers of enum kvi_paxos_kind");
-
-/* --- votes for other nodes -------------------------------------------------------------------- */
-
-#define VERSION_COPIES 3u /* that a vote holds: as received, decoded, and as stored */
-#define VOTES_DIVISOR  8u /* see the header, 6 */
-
-typedef struct job {
-    kvi_vote vote;
-    uint64_t from, id;
-    size_t cost;   /* part of kvi_replica.vote_bytes */
-    kvi_buf bytes; /* the key, then the value */
-    kvi_arena arena;
-    KVI_ARENA_REGION(region, 2048); /* enough for values of about 150 bytes */
-} job;
-
-static void answer(kvi_replica *r, uint64_t to, uint64_t id, const kvi_vote *v, int err)
-{
-    kvi_wire_message m = {.kind = KVI_WIRE_REGISTER_ANSWER};
-    kvi_wire_register_answer *a = &m.u.reg_answer;
-
-    a->id = id;
-    a->err = err;
-    a->epoch = r->cluster->ring ? kvi_ring_epoch(r->cluster->ring) : 0;
-    a->floor = r->cluster->ballots.highest;
-    if (!err) {
-        uint64_t hash = kvi_register_hash(v->space, v->token, v->key);
-
-        if (r->cluster->ring)
-            a->epoch = KVI_REMOVALS_REPORTED | kvi_removals_bound(&r->removals, v->token, hash);
-        a->counter = v->answer.ballot.counter;
-        a->granted = v->answer.granted;
-        a->restored = r->cluster->restored;
-        a->durability = v->durability;
-        a->seen_counter = v->answer.seen.counter;
-        a->seen_node = v->answer.seen.node;
-        a->version = v->answer.value;
-    }
-    if (to == r->cluster->self)
-        r->proposer.voted(r->proposer.user, &m);
-    else
-        r->effects->ops->send(r->effects, to, &m);
-}
-
-static kvi_story_subject subject(const void *of)
-{
-    const job *j = of;
-    const kvi_replica *r = j->vote.replica;
-
-    return (kvi_story_subject){r->effects, r->cluster, "voter", j->id, j->vote.space, j->vote.key};
-}
-
-/* Returns what the story says of a vote. */
-static const char *deed(const kvi_vote *v)
-{
-    if (v->err)
-        return "no vote";
-    if (v->request.kind == KVI_PAXOS_READ)
-        return "read";
-    if (!v->answer.granted)
-        return "refused";
-    return v->request.kind == KVI_PAXOS_PREPARE ? "promised" : "accepted";
-}
-
-static void free_job(job *j)
-{
-    kvi_replica *r = j->vote.replica;
-
-    r->jobs--;
-    r->vote_bytes -= j->cost;
-    kvi_vote_deinit(&j->vote);
-    kvi_buf_deinit(&j->bytes);
-    kvi_arena_deinit(&j->arena);
-    kvi_mem_free(r->mem, j);
-}
-
-static void voted(kvi_vote *v)
-{
-    job *j = KVI_CONTAINER_OF(v, job, vote);
-
-    KVI_STORY(v->replica->cluster, subject, j, 0, "%s for %s", deed(v),
-              kvi_story_name(v->replica->cluster, j->from));
-    answer(v->replica, j->from, j->id, v, v->err);
-    free_job(j);
-}
-
-static int copy_request(job *j, const kvi_wire_register *m)
-{
-    kvi_vote *v = &j->vote;
-    int err = kvi_buf_reserve(&j->bytes, m->key.len + m->version.len);
-
-    if (err)
-        return err;
-    err = kvi_buf_append(&j->bytes, m->key.data, m->key.len);
-    if (!err && m->version.len > 0)
-        err = kvi_buf_append(&j->bytes, m->version.data, m->version.len);
+    if (!v)
+        return NULL;
+    v->replica = r;
+    v->from = from;
+    v->id = m->id;
+    v->cost = sizeof *v + VERSION_COPIES * (m->key.len + m->version.len);
     v->space = m->space;
     v->epoch = m->epoch;
     v->token = m->token;
-    v->key = kvi_slice_of(j->bytes.data, m->key.len);
+    v->hash = kvi_register_hash(m->space, m->token, m->key);
+    v->request =
+        (kvi_paxos_request){(enum kvi_paxos_kind)m->what, {m->counter, m->node}, {NULL, 0}};
     v->expired_ms = m->flags & KVI_WIRE_REGISTER_EXPIRED ? (int64_t)m->expired_ms : 0;
+    v->guard = (kvi_guard_wish){0, 0};
     if (m->flags & KVI_WIRE_REGISTER_GUARD)
         v->guard = (kvi_guard_wish){m->rank, m->hold_ms * KVI_MS_NS};
     v->brief = (m->flags & KVI_WIRE_REGISTER_BRIEF) != 0;
@@ -494,11 +489,32 @@ static int copy_request(job *j, const kvi_wire_register *m)
     v->puts = (m->flags & KVI_WIRE_REGISTER_PUTS) != 0;
     v->needed = (m->flags & KVI_WIRE_REGISTER_NEEDED) != 0;
     v->awaited = (m->flags & KVI_WIRE_REGISTER_AWAITED) != 0;
-    v->request = (kvi_paxos_request){(enum kvi_paxos_kind)m->what,
-                                     {m->counter, m->node},
-                                     kvi_slice_of(j->bytes.data + m->key.len, m->version.len)};
-    v->done = voted;
-    return err;
+    v->regains = regains;
+    v->updates = v->counted = false;
+    kvi_arena_init(&v->arena, r->mem, v->region, sizeof v->region);
+    kvi_buf_init(&v->bytes, &v->arena.mem);
+    kvi_buf_init(&v->found, &v->arena.mem);
+    kvi_buf_init(&v->value, &v->arena.mem);
+    r->jobs++;
+    r->vote_bytes += v->cost;
+    return v;
+}
+
+static int copy_bytes(kvi_vote *v, const kvi_wire_register *m)
+{
+    size_t head = KVI_KEYSPACE_PREFIX_MAX + sizeof m->token;
+    int err = kvi_buf_reserve(&v->bytes, head + m->key.len + m->version.len);
+
+    if (!err)
+        err = kvi_key_data(&v->bytes, m->space, m->token, m->key);
+    if (!err && m->version.len > 0)
+        err = kvi_buf_append(&v->bytes, m->version.data, m->version.len);
+    if (err)
+        return err;
+    head = v->bytes.len - m->version.len - m->key.len;
+    v->key = kvi_slice_of(v->bytes.data + head, m->key.len);
+    v->request.value = kvi_slice_of(v->bytes.data + head + m->key.len, m->version.len);
+    return KV_OK;
 }
 
 static int check_memory(kvi_replica *r, const kvi_wire_register *m)
@@ -514,29 +530,24 @@ static int check_memory(kvi_replica *r, const kvi_wire_register *m)
 static int begin(kvi_replica *r, uint64_t from, const kvi_wire_register *m, bool regains)
 {
     int err = kvi_answer_check_ready(r);
-    job *j;
+    kvi_vote *v;
 
     if (!err)
         err = check_memory(r, m);
+    if (!err)
+        err = check(r, m);
     if (err)
         return err;
-    j = kvi_mem_alloc(r->mem, sizeof *j);
-    if (!j)
+    v = new_vote(r, from, m, regains);
+    if (!v)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a vote");
-    r->jobs++;
-    j->cost = sizeof *j + VERSION_COPIES * (m->key.len + m->version.len);
-    r->vote_bytes += j->cost;
-    kvi_arena_init(&j->arena, r->mem, j->region, sizeof j->region);
-    kvi_vote_init(&j->vote, r, &j->arena.mem);
-    kvi_buf_init(&j->bytes, &j->arena.mem);
-    j->from = from;
-    j->id = m->id;
-    j->vote.regains = regains;
-    err = copy_request(j, m);
-    if (!err)
-        err = kvi_vote_begin(&j->vote);
+    err = copy_bytes(v, m);
+    if (!err && v->request.kind == KVI_PAXOS_READ && !kvi_map_find(&r->voting, v->hash))
+        begin_read(v);
+    else if (!err)
+        err = begin_update(v);
     if (err)
-        free_job(j);
+        free_vote(v);
     return err;
 }
 

@@ -33,59 +33,13 @@
 #include "replica/register.h"
 #include "replica/replica.h"
 
-/** A request of a proposer, with the answer. All that it points to belongs to the caller, and stays
- *  unchanged until `done` has begun. */
-typedef struct kvi_vote {
-    uint32_t space;
-    uint64_t epoch; /* of the proposer's ring document */
-    uint64_t token;
-    kvi_slice key;
-    kvi_paxos_request request; /* the value of an ACCEPT is an encoded version with its history */
-    int64_t expired_ms;        /* the answer omits a value that has expired by then; 0: none */
-    kvi_guard_wish guard;      /* of a PREPARE */
-    bool brief;                /* a READ that needs only the ballot */
-    bool bare;                 /* a READ that needs no value */
-    bool puts;                 /* a PREPARE of a put */
-    bool needed;               /* an ACCEPT that a move waits for */
-    bool awaited;              /* an ACCEPT that the answer to a request waits for */
-    bool regains; /* an ACCEPT of this node's proposer that replaces a register that was lost */
-
-    /* The answer. The value is valid until `done` returns. */
-    int err; /* not KV_OK: there is no vote */
-    kvi_paxos_answer answer;
-    uint8_t durability;
-
-    /** Called once, never from inside kvi_vote_begin(). */
-    void (*done)(struct kvi_vote *vote);
-    void *user;
-
-    /* private */
-    kvi_replica *replica;
-    const kvi_mem *mem;
-    uint64_t hash; /* of the register, for promises.h */
-    kvi_update update;
-    kvi_object proposed;
-    kvi_buf physical, value;
-    kvi_store_read read;
-    bool updates; /* update is initialized */
-    bool counted; /* in kvi_replica.voting */
-} kvi_vote;
-
-/** Prepares an empty vote. The caller sets the fields of the request. mem: that of r, or an arena
- *  over it. */
-void kvi_vote_init(kvi_vote *v, kvi_replica *r, const kvi_mem *mem);
-/** Not while the vote is in progress. */
-void kvi_vote_deinit(kvi_vote *v);
-
-/** Starts to vote. On failure `done` is not called: KV_EBUSY (the proposer has to learn of a newer
- *  ring document), KV_EUNAVAILABLE (this node need not store the key), KV_EINVAL, KV_ENOMEM. */
-int kvi_vote_begin(kvi_vote *v) KVI_NODISCARD;
-
 /** Handles a REGISTER request of another node. */
 void kvi_vote_receive(kvi_replica *r, uint64_t from, const kvi_wire_register *m);
 /** Handles a REGISTER request of this node's own proposer, which gets the answer later. On failure
- *  it gets none. Errors: see kvi_vote_begin(); KV_EBUSY also if there are too many requests.
- *  regains: see kvi_vote. No other node may ask for it, because its message may be late. */
+ *  it gets none: KV_EBUSY (the proposer has to learn of a newer ring document, or there are too
+ *  many requests), KV_EUNAVAILABLE (this node need not store the key), KV_EINVAL, KV_ENOMEM.
+ *  regains: an ACCEPT replaces a register that was lost. No other node may ask for that, because
+ *  its message may be late. */
 int kvi_vote_request(kvi_replica *r, const kvi_wire_register *m, bool regains) KVI_NODISCARD;
 
 #endif
