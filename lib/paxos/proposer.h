@@ -46,6 +46,26 @@ typedef struct kvi_paxos_group {
     unsigned quorum;  /* the number of its members that is needed; 0: none */
 } kvi_paxos_group;
 
+/** Returns true if these voters are a quorum of the group. */
+static inline bool kvi_paxos_group_is_quorum(const kvi_paxos_group *group, uint32_t voters)
+{
+    uint32_t left = voters & group->members;
+
+    for (unsigned needed = group->quorum; needed > 1; needed--)
+        left &= left - 1; /* takes one away */
+    return left != 0 || group->quorum == 0;
+}
+
+/** Returns true if these voters are a quorum of each group. */
+static inline bool kvi_paxos_is_quorum(const kvi_paxos_group groups[KVI_PAXOS_GROUPS],
+                                       uint32_t voters)
+{
+    for (unsigned i = 0; i < KVI_PAXOS_GROUPS; i++)
+        if (!kvi_paxos_group_is_quorum(&groups[i], voters))
+            return false;
+    return true;
+}
+
 enum kvi_paxos_next {
     KVI_PAXOS_WAIT,
     KVI_PAXOS_SEND,

@@ -2,6 +2,7 @@
  * What a request to a strong keyspace does with the version that it finds, and its result; see
  * strong.h.
  */
+#include "base/check.h"
 #include "base/error.h"
 #include "port/timer.h"
 #include "strong/impl.h"
@@ -192,25 +193,22 @@ int kvi_strong_decide(kvi_strong *s, kvi_object *o, bool settled, uint64_t count
 static int seal(kvi_strong *s, const kvi_object *o)
 {
     const kvi_sibling *version = kvi_register_version(o);
-    kvi_dot own = {{s->writer, KVI_REGISTER_WRITE}, 0};
-    kvi_vv seen;
-    int err = KV_OK;
+    bool put = s->request->call == KVI_REQUEST_PUT;
+    kvi_dot dot = {{s->writer, KVI_REGISTER_WRITE}, 0};
+    kvi_vv seen = {.entries = &dot}; /* it is only read */
 
-    own.counter = kvi_vv_get(&o->seen, &own.actor);
-    if (s->replaced) { /* no version has such a dot, and no other answer */
-        own.actor.birth = KVI_REGISTER_PROMISED;
-        own.counter = s->begun;
+    if (put && s->replaced) { /* no version has such a dot, and no other answer */
+        dot.actor.birth = KVI_REGISTER_PROMISED;
+        dot.counter = s->begun;
+    } else if (put) {
+        dot.counter = kvi_vv_get(&o->seen, &dot.actor);
+    } else if (s->request->call == KVI_REQUEST_GET && version &&
+               !(version->flags & KVI_SIBLING_TOMBSTONE)) {
+        dot = version->dot;
     }
-    kvi_vv_init(&seen, &s->arena.mem);
-    if (s->request->call == KVI_REQUEST_PUT)
-        err = kvi_vv_add_dot(&seen, &own);
-    else if (s->request->call == KVI_REQUEST_GET && version &&
-             !(version->flags & KVI_SIBLING_TOMBSTONE))
-        err = kvi_vv_add_dot(&seen, &version->dot);
-    if (!err)
-        err = kvi_seal(s->job.jobs, s->space, kvi_buf_slice(&s->key), &seen, &s->request->sealed);
-    kvi_vv_deinit(&seen);
-    return err;
+    KVI_ASSERT(!put || dot.counter > 0);
+    seen.count = seen.cap = dot.counter > 0;
+    return kvi_seal(s->job.jobs, s->space, kvi_buf_slice(&s->key), &seen, &s->request->sealed);
 }
 
 /* Returns the error of a request that fails with err. Most errors say that nothing was written,
@@ -223,7 +221,7 @@ static int error_of(const kvi_strong *s, int err)
                          kvi_error_name(err));
 }
 
-void kvi_strong_answer(kvi_strong *s, const kvi_object *o)
+void kvi_strong_answer(kvi_strong *s, kvi_slice encoded)
 {
     kvi_request *r = s->request;
     int err = s->outcome;
@@ -235,10 +233,10 @@ void kvi_strong_answer(kvi_strong *s, const kvi_object *o)
     if (err == KV_ECONFLICT)
         err = kvi_error_set(KV_ECONFLICT, "%s", s->why);
     if (err == KV_OK || err == KV_ENOTFOUND) {
-        int failed = seal(s, o);
+        int failed = seal(s, &s->object);
 
         if (!failed && r->call == KVI_REQUEST_GET && err == KV_OK)
-            failed = kvi_object_encode(o, &r->object);
+            failed = kvi_buf_append(&r->object, encoded.data, encoded.len);
         err = failed ? error_of(s, failed) : err;
     }
     if (s->outcome == KV_OK && kvi_strong_is_blind(s) && !s->replaced)

@@ -42,14 +42,14 @@ int kvi_electorate_find(const kvi_cluster *cluster, uint32_t space, uint64_t tok
     const kvi_ring *ring = cluster->ring, *target = kvi_ring_target(ring);
     const kvi_ring_space *s = kvi_cluster_space_of(cluster, space);
     uint32_t partition = kvi_ring_partition(ring, token);
-    kvi_electorate e = {.epoch = kvi_ring_epoch(ring)};
 
     if (!s)
         return kvi_cluster_no_space_error(cluster, space);
-    add_group(cluster, ring, partition, s->policy.n, &e, 0);
+    kvi_electorate_init(out);
+    out->epoch = kvi_ring_epoch(ring);
+    add_group(cluster, ring, partition, s->policy.n, out, 0);
     if (target)
-        add_group(cluster, target, partition, s->policy.n, &e, 1);
-    *out = e;
+        add_group(cluster, target, partition, s->policy.n, out, 1);
     return KV_OK;
 }
 
@@ -95,20 +95,12 @@ bool kvi_electorate_overlap(const kvi_electorate *a, const kvi_electorate *b)
     return false;
 }
 
-bool kvi_electorate_is_quorum(const kvi_electorate *e, uint32_t voters)
-{
-    for (unsigned i = 0; i < KVI_PAXOS_GROUPS; i++)
-        if (kvi_count_bits(voters & e->groups[i].members) < e->groups[i].quorum)
-            return false;
-    return true;
-}
-
 uint32_t kvi_electorate_wanted(const kvi_electorate *e, uint32_t voters)
 {
     uint32_t wanted = 0;
 
     for (unsigned i = 0; i < KVI_PAXOS_GROUPS; i++)
-        if (kvi_count_bits(voters & e->groups[i].members) < e->groups[i].quorum)
+        if (!kvi_paxos_group_is_quorum(&e->groups[i], voters))
             wanted |= e->groups[i].members;
     return wanted & ~voters;
 }

@@ -19,12 +19,21 @@
 #include "port/cluster.h"
 
 typedef struct kvi_electorate {
-    uint64_t epoch; /* of the ring document; 0: none */
-    uint64_t nodes[KVI_RING_HOLDERS_MAX];
+    uint64_t epoch;                       /* of the ring document; 0: none */
+    uint64_t nodes[KVI_RING_HOLDERS_MAX]; /* those after `count` are not initialized */
     unsigned count;
     kvi_paxos_group groups[KVI_PAXOS_GROUPS]; /* bits by the order of `nodes` */
     unsigned living[KVI_PAXOS_GROUPS];        /* members of each group that are not lost */
 } kvi_electorate;
+
+/** Makes e empty: it has no ring document and no voters. */
+static inline void kvi_electorate_init(kvi_electorate *e)
+{
+    e->epoch = 0;
+    e->count = 0;
+    memset(e->groups, 0, sizeof e->groups);
+    memset(e->living, 0, sizeof e->living);
+}
 
 /** Finds the voters of a token. KV_ENOENT: the ring document known here lacks the keyspace. There
  *  is a ring. */
@@ -42,7 +51,10 @@ bool kvi_electorate_equal(const kvi_electorate *a, const kvi_electorate *b);
 bool kvi_electorate_overlap(const kvi_electorate *a, const kvi_electorate *b);
 
 /** Returns true if these voters are a quorum. */
-bool kvi_electorate_is_quorum(const kvi_electorate *e, uint32_t voters);
+static inline bool kvi_electorate_is_quorum(const kvi_electorate *e, uint32_t voters)
+{
+    return kvi_paxos_is_quorum(e->groups, voters);
+}
 
 /** Returns the other voters of the groups in which these voters are no quorum. */
 uint32_t kvi_electorate_wanted(const kvi_electorate *e, uint32_t voters);

@@ -31,7 +31,6 @@ enum kvi_strong_state {
 
 /** A voter in the current round. */
 typedef struct kvi_strong_voter {
-    bool answered;
     uint64_t asked_ns;
     kvi_retry resend;
 } kvi_strong_voter;
@@ -85,12 +84,10 @@ typedef struct kvi_strong {
     kvi_strong_key *turn; /* NULL: none yet, or it need not propose anything */
     kvi_list waits;       /* in kvi_strong_key.waiting */
 
-    kvi_electorate voters;
-    kvi_paxos_proposer paxos;
-    kvi_strong_voter voter[KVI_RING_HOLDERS_MAX];
     uint64_t round_ns;   /* when the round began */
     uint64_t late_ns;    /* when it stops to wait for the last voters; KVI_NEVER: no majority yet */
     uint32_t asked;      /* the voters of the current round, a bit for each */
+    uint32_t answered;   /* those of them that have answered */
     uint64_t ask_all_ns; /* when the other voters are asked, too */
     uint64_t removed;    /* the highest that the votes of this round tell (replica/removals.h) */
     uint32_t unreadable; /* voters that have lost the register; a bit for each */
@@ -112,17 +109,24 @@ typedef struct kvi_strong {
     /* The own write. `first` is the counter of the first ballot that it was proposed with, or 0 if
      * none is pending. */
     uint64_t first;
-    uint64_t last;           /* that of the last proposal since then */
-    uint64_t first_epoch;    /* of the ring in which it was first proposed */
-    kvi_electorate proposed; /* to whom */
+    uint64_t last;        /* that of the last proposal since then */
+    uint64_t first_epoch; /* of the ring in which it was first proposed */
     /* The result after the current proposal is decided: */
     int outcome;
     const char *why; /* error detail */
     bool own;        /* the current proposal is the own write */
     bool replaced;   /* another write of this node has replaced the own one at once */
 
-    kvi_arena arena;                /* for all blocks that do not outlive the job */
-    KVI_ARENA_REGION(region, 1536); /* the last field: it is not initialized */
+    /* The fields from here on are large, and are not zeroed. */
+    kvi_electorate voters;
+    kvi_electorate proposed; /* to whom the own write was proposed; set with `first` */
+    kvi_paxos_proposer paxos;
+    kvi_strong_voter voter[KVI_RING_HOLDERS_MAX]; /* one for each of `voters`, from a round on */
+    /* The version that the request decides on. In ACCEPTING it is paxos.value, decoded. Its value
+     * borrows from the request, `version` or paxos.value. */
+    kvi_object object;
+    kvi_arena arena; /* for all blocks that do not outlive the job */
+    KVI_ARENA_REGION(region, 1536);
 } kvi_strong;
 
 /** Logs a step of the request (port/story.h). */
@@ -201,6 +205,11 @@ static inline uint64_t kvi_strong_now(const kvi_strong *s)
     return s->job.cluster->now_ns;
 }
 
+static inline bool kvi_strong_has_answered(const kvi_strong *s, unsigned voter)
+{
+    return s->answered >> voter & 1;
+}
+
 static inline bool kvi_strong_regains(const kvi_strong *s)
 {
     return s->refresh && s->refresh->regains;
@@ -245,8 +254,9 @@ enum kvi_strong_next {
  *  majority has accepted it. counter: of the ballot for a new version. Sets s->outcome. Returns
  *  enum kvi_strong_next, or an error code. */
 int kvi_strong_decide(kvi_strong *s, kvi_object *o, bool settled, uint64_t counter) KVI_NODISCARD;
-/** Ends the request with s->outcome. o: the version that the answer shows. */
-void kvi_strong_answer(kvi_strong *s, const kvi_object *o);
+/** Ends the request with s->outcome. The answer shows s->object. encoded: its bytes, which only a
+ *  get needs. */
+void kvi_strong_answer(kvi_strong *s, kvi_slice encoded);
 /** Ends the request or refresh with err, which is this thread's last error. */
 void kvi_strong_fail(kvi_strong *s, int err);
 

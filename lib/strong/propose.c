@@ -54,19 +54,19 @@ static void end_reads(kvi_strong *s)
 }
 
 /* Decides what to do with the version in `encoded`, and does it. proposing: a majority has promised
- * the ballot of s->paxos, so the request may propose a version. */
+ * the ballot of s->paxos, whose value is `encoded`, so the request may propose a version. */
 static void decide(kvi_strong *s, kvi_slice encoded, bool settled, bool proposing)
 {
     /* If nothing can be proposed yet, the new version is only a draft. */
     uint64_t counter = proposing ? s->paxos.ballot.counter : s->top.counter + 1;
-    kvi_object o;
     int err = KV_OK, next = 0;
 
-    kvi_object_init(&o, &s->arena.mem);
     if (encoded.len > 0)
-        err = kvi_object_decode(&o, encoded);
+        err = kvi_object_decode(&s->object, encoded);
+    else
+        kvi_object_clear(&s->object);
     if (!err)
-        next = kvi_strong_decide(s, &o, settled, counter);
+        next = kvi_strong_decide(s, &s->object, settled, counter);
     if (!err && next == KVI_STRONG_WRITE && s->own)
         err = kvi_strong_check_time(s);
     if (!err && next > KVI_STRONG_ANSWER && proposing)
@@ -75,46 +75,37 @@ static void decide(kvi_strong *s, kvi_slice encoded, bool settled, bool proposin
         kvi_strong_fail(s, err ? err : next);
     } else if (next == KVI_STRONG_ANSWER) {
         s->accepted = 0; /* the receipt counts the voters that have this version */
-        kvi_strong_answer(s, &o);
+        kvi_strong_answer(s, encoded);
     } else if (!proposing) {
         if (s->turn)
             s->turn->epoch = 0; /* another node has written since this one */
         end_reads(s);           /* now it has to write */
     } else if (!kvi_strong_gives_way(s)) {
-        kvi_buf_clear(&s->paxos.value);
-        err = kvi_object_encode(&o, &s->paxos.value);
+        if (next == KVI_STRONG_WRITE) { /* otherwise paxos.value is the version already */
+            kvi_buf_clear(&s->paxos.value);
+            err = kvi_object_encode(&s->object, &s->paxos.value);
+        }
         if (err)
             kvi_strong_fail(s, err);
         else
             kvi_strong_advance(s, kvi_paxos_propose(&s->paxos));
     }
-    kvi_object_deinit(&o);
 }
 
 /* The proposal is decided. */
 static void decided(kvi_strong *s)
 {
-    kvi_object o;
-    int err;
-
-    kvi_object_init(&o, &s->arena.mem);
-    err = kvi_object_decode(&o, kvi_buf_slice(&s->paxos.value));
-    if (err) {
-        kvi_strong_fail(s, err);
+    kvi_strong_remember(s, s->paxos.ballot, &s->object);
+    if (s->refresh) {
+        s->job.jobs->replica->stats.registers_decided +=
+            !s->refresh->wrote && (s->refresh->moves || s->refresh->regains);
+        s->refresh->wrote = true;
+        s->state = KVI_STRONG_LINGERING;
+        kvi_strong_leave(s);
     } else {
-        kvi_strong_remember(s, s->paxos.ballot, &o);
-        if (s->refresh) {
-            s->job.jobs->replica->stats.registers_decided +=
-                !s->refresh->wrote && (s->refresh->moves || s->refresh->regains);
-            s->refresh->wrote = true;
-            s->state = KVI_STRONG_LINGERING;
-            kvi_strong_leave(s);
-        } else {
-            kvi_strong_answer(s, &o);
-        }
-        s->resume_ns = kvi_strong_now(s) + KVI_STRONG_LINGER_NS;
+        kvi_strong_answer(s, kvi_buf_slice(&s->paxos.value));
     }
-    kvi_object_deinit(&o);
+    s->resume_ns = kvi_strong_now(s) + KVI_STRONG_LINGER_NS;
 }
 
 void kvi_strong_advance(kvi_strong *s, enum kvi_paxos_next next)
@@ -210,8 +201,8 @@ static bool awaits_version(const kvi_strong *s)
     const kvi_strong_voter *voter = &s->voter[s->full];
     uint64_t node = s->voters.nodes[s->full];
 
-    return s->reads == 1 && !voter->answered && node != c->self && kvi_cluster_has_queue(c) &&
-           kvi_node_reachable(c, node) &&
+    return s->reads == 1 && !kvi_strong_has_answered(s, s->full) && node != c->self &&
+           kvi_cluster_has_queue(c) && kvi_node_reachable(c, node) &&
            (c->in_transit(c->user, node, s->job.id) ||
             kvi_retry_queued_ns(&voter->resend, c, node));
 }
@@ -266,7 +257,7 @@ static uint64_t queued_ns(const kvi_strong *s)
     for (unsigned i = 0; i < s->voters.count && kvi_cluster_has_queue(c); i++) {
         uint64_t node = s->voters.nodes[i];
 
-        if (s->voter[i].answered || !kvi_node_reachable(c, node))
+        if (kvi_strong_has_answered(s, i) || !kvi_node_reachable(c, node))
             continue;
         next = kvi_max_u64(next, kvi_retry_queued_ns(&s->voter[i].resend, c, node));
         if (node != c->self && c->in_transit(c->user, node, s->job.id))
@@ -284,7 +275,7 @@ static uint64_t promises_ns(const kvi_strong *s)
     if (!s->refresh || s->state != KVI_STRONG_PREPARING || s->paxos.value.len < LONG_VERSION_BYTES)
         return 0;
     for (unsigned i = 0; i < s->voters.count; i++)
-        if (!s->voter[i].answered && s->voter[i].resend.tries == 1 &&
+        if (!kvi_strong_has_answered(s, i) && s->voter[i].resend.tries == 1 &&
             kvi_node_reachable(s->job.cluster, s->voters.nodes[i]))
             until_ns = kvi_max_u64(until_ns, s->voter[i].resend.due_ns);
     return until_ns;
@@ -401,11 +392,11 @@ void kvi_strong_regain(kvi_strong *s)
     for (unsigned i = 0; i < s->voters.count; i++) {
         if (s->voters.nodes[i] == s->job.cluster->self)
             own = i;
-        else if (!s->voter[i].answered)
+        else if (!kvi_strong_has_answered(s, i))
             return;
     }
-    if (own == s->voters.count || s->voter[own].answered)
+    if (own == s->voters.count || kvi_strong_has_answered(s, own))
         return;
-    s->voter[own].answered = true;
+    s->answered |= UINT32_C(1) << own;
     kvi_strong_advance(s, kvi_paxos_receive(&s->paxos, s->voters.nodes[own], &promise));
 }

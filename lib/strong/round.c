@@ -20,9 +20,10 @@ static void ask(kvi_strong *s, unsigned i)
     kvi_jobs *jobs = s->job.jobs;
     kvi_strong_voter *voter = &s->voter[i];
     uint64_t node = s->voters.nodes[i];
-    kvi_wire_message m = {.kind = KVI_WIRE_REGISTER};
+    kvi_wire_message m; /* the other kinds are longer, and no reader looks at their bytes */
     kvi_wire_register *r = &m.u.reg;
 
+    m.kind = KVI_WIRE_REGISTER;
     *r = (kvi_wire_register){.id = s->job.id,
                              .epoch = s->voters.epoch,
                              .space = s->space,
@@ -180,10 +181,8 @@ static bool is_sending(const kvi_strong *s, uint32_t voters)
  * enough. */
 static void ask_others(kvi_strong *s)
 {
-    uint32_t all = kvi_electorate_all(&s->voters), silent = 0;
+    uint32_t all = kvi_electorate_all(&s->voters), silent = all & ~s->answered;
 
-    for (unsigned i = 0; i < s->voters.count; i++)
-        silent |= s->voter[i].answered ? 0 : UINT32_C(1) << i;
     if (s->asked != all && s->ask_all_ns != 0 && kvi_strong_now(s) >= s->ask_all_ns)
         s->ask_all_ns = is_sending(s, silent & s->asked) ? kvi_strong_now(s) + KVI_RESEND_POLL_NS
                                                          : s->round_ns + patience_ns(s, true);
@@ -206,7 +205,7 @@ uint64_t kvi_strong_ask_due(kvi_strong *s)
         kvi_strong_voter *voter = &s->voter[i];
         uint64_t node = s->voters.nodes[i];
 
-        if (voter->answered || !(s->asked >> i & 1) || !kvi_node_reachable(cluster, node))
+        if (!((s->asked & ~s->answered) >> i & 1) || !kvi_node_reachable(cluster, node))
             continue; /* the job runs when a node has become reachable */
         if (voter->resend.tries == 0 ||
             kvi_retry_is_overdue(&voter->resend, cluster, node, s->job.id))
@@ -218,8 +217,8 @@ uint64_t kvi_strong_ask_due(kvi_strong *s)
 
 void kvi_strong_begin_round(kvi_strong *s, enum kvi_strong_state state)
 {
-    memset(s->voter, 0, sizeof s->voter);
-    s->restored = s->no_space = s->erring = 0;
+    memset(s->voter, 0, s->voters.count * sizeof *s->voter);
+    s->answered = s->restored = s->no_space = s->erring = 0;
     s->removed = 0;
     s->state = state;
     s->round_ns = kvi_strong_now(s);
@@ -271,12 +270,9 @@ int kvi_strong_take_read(kvi_strong *s, uint32_t bit, const kvi_paxos_answer *an
 void kvi_strong_hear(kvi_strong *s, unsigned i)
 {
     uint64_t now_ns = kvi_strong_now(s);
-    uint32_t answered = 0;
 
-    s->voter[i].answered = true;
-    for (unsigned k = 0; k < s->voters.count; k++)
-        answered |= (uint32_t)s->voter[k].answered << k;
-    if (s->late_ns == KVI_NEVER && kvi_electorate_is_quorum(&s->voters, answered)) {
+    s->answered |= UINT32_C(1) << i;
+    if (s->late_ns == KVI_NEVER && kvi_electorate_is_quorum(&s->voters, s->answered)) {
         s->late_ns = now_ns + kvi_max_u64(now_ns - s->round_ns, KVI_STRONG_LATE_NS);
         if (s->voter[i].resend.tries == 1)
             s->quorum_ns = now_ns - s->voter[i].asked_ns;
@@ -288,7 +284,7 @@ bool kvi_strong_heard_all(const kvi_strong *s)
     uint32_t unreadable = s->state == KVI_STRONG_LINGERING ? 0 : s->unreadable;
 
     for (unsigned i = 0; i < s->voters.count; i++)
-        if (!s->voter[i].answered && !(unreadable >> i & 1) &&
+        if (!kvi_strong_has_answered(s, i) && !(unreadable >> i & 1) &&
             kvi_node_reachable(s->job.cluster, s->voters.nodes[i]))
             return false;
     return true;

@@ -61,35 +61,33 @@ static bool is_timeless(const kvi_object *o)
 static bool use_last_write(kvi_strong *s, uint64_t least)
 {
     kvi_paxos_ballot promised;
-    kvi_object o;
+    kvi_object *o = &s->object;
     bool writes = false, answers = false;
 
-    kvi_object_init(&o, &s->arena.mem);
     if (s->request && s->turn && !s->first && s->tries == 0 && !s->crowd_ns &&
-        kvi_strong_recall(s, &promised, &o) && promised.counter >= least) {
-        int next = kvi_strong_decide(s, &o, false, promised.counter);
+        kvi_strong_recall(s, &promised, o) && promised.counter >= least) {
+        int next = kvi_strong_decide(s, o, false, promised.counter);
 
         /* After a long pause, other writers may have shortened the history. It then hides the fate
          * of a proposal with the promised ballot. */
         writes = next == KVI_STRONG_WRITE &&
                  kvi_strong_now(s) - s->turn->round_ns < KVI_STRONG_PROMISE_NS;
-        answers = next == KVI_STRONG_CONFIRM && is_timeless(&o) && kvi_strong_is_fresh(s) &&
+        answers = next == KVI_STRONG_CONFIRM && is_timeless(o) && kvi_strong_is_fresh(s) &&
                   s->request->call != KVI_REQUEST_GET;
         if (answers) {
             s->accepted = s->turn->accepted;
             s->durability = s->turn->durability;
-            kvi_strong_answer(s, &o);
+            kvi_strong_answer(s, kvi_slice_of(NULL, 0));
         } else if (writes) {
             (void)!kvi_paxos_begin_promised(&s->paxos, promised);
         } else if (next != KVI_STRONG_WRITE) { /* a majority has to answer, with the value */
             s->reads = 0;
         }
-        if (writes && !kvi_object_encode(&o, &s->paxos.value))
+        if (writes && !kvi_object_encode(o, &s->paxos.value))
             kvi_strong_advance(s, kvi_paxos_propose(&s->paxos));
         else
             writes = false;
     }
-    kvi_object_deinit(&o);
     return writes || answers;
 }
 
@@ -202,6 +200,7 @@ static void end(kvi_strong *s)
     kvi_strong_leave(s);
     kvi_job_end(&s->job);
     kvi_paxos_deinit(&s->paxos);
+    kvi_object_deinit(&s->object);
     kvi_buf_deinit(&s->version);
     kvi_buf_deinit(&s->key);
     kvi_arena_deinit(&s->arena);
@@ -336,13 +335,10 @@ static bool has_ended(const kvi_strong *s)
 /* Answers a write that another one has replaced at once. The answer shows no version. */
 static void answer_replaced(kvi_strong *s)
 {
-    kvi_object none;
-
     KVI_STRONG_STORY(s, "a later write has replaced it");
-    kvi_object_init(&none, &s->arena.mem);
+    kvi_object_clear(&s->object);
     s->outcome = KV_OK;
-    kvi_strong_answer(s, &none);
-    kvi_object_deinit(&none);
+    kvi_strong_answer(s, kvi_slice_of(NULL, 0));
 }
 
 static void step(kvi_strong *s)
@@ -391,7 +387,7 @@ static bool lacks_space(const kvi_strong *s, bool suspects)
     for (unsigned i = 0; i < s->voters.count; i++) {
         uint64_t node = s->voters.nodes[i];
 
-        if (s->voter[i].answered ||
+        if (kvi_strong_has_answered(s, i) ||
             (suspects ? kvi_node_reachable(c, node) : !kvi_node_dead(c, node)))
             able |= UINT32_C(1) << i;
     }
@@ -467,7 +463,7 @@ static void receive(kvi_job *job, uint64_t from, const kvi_wire_message *m)
     if (m->kind != KVI_WIRE_REGISTER_ANSWER || s->state == KVI_STRONG_WAITING)
         return;
     for (unsigned i = 0; i < s->voters.count; i++) {
-        if (s->voters.nodes[i] != from || s->voter[i].answered)
+        if (s->voters.nodes[i] != from || kvi_strong_has_answered(s, i))
             continue;
         if (a->err) {
             take_error(s, i, a->err);
@@ -499,7 +495,8 @@ static int begin(kvi_strong_proposer *proposer, uint32_t space, kvi_slice key, u
     s = kvi_mem_alloc(jobs->mem, sizeof *s);
     if (!s)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a request");
-    memset(s, 0, offsetof(kvi_strong, region));
+    memset(s, 0, offsetof(kvi_strong, voters));
+    kvi_electorate_init(&s->voters);
     kvi_arena_init(&s->arena, jobs->mem, s->region, sizeof s->region);
     s->proposer = proposer;
     s->space = space;
@@ -510,6 +507,7 @@ static int begin(kvi_strong_proposer *proposer, uint32_t space, kvi_slice key, u
     kvi_list_init(&s->waits);
     kvi_buf_init(&s->key, &s->arena.mem);
     kvi_buf_init(&s->version, &s->arena.mem);
+    kvi_object_init(&s->object, &s->arena.mem);
     kvi_paxos_init(&s->paxos, &s->arena.mem, jobs->cluster->session_id, 0, s->voters.nodes, 1);
     err = kvi_buf_set(&s->key, key.data, key.len);
     if (!err)
