@@ -1,7 +1,7 @@
 /*
- * Has the engine free the disk space of values that were deleted or have expired. To the engine a
- * tombstone is a put, and it has no timer. So without further writes such a value would stay in the
- * log or in a table for ever.
+ * Has the engine free the disk space of values that were deleted or have expired. By itself the
+ * engine collects only garbage in tables, and only from half a memtable on (lsm/garbage.h). So
+ * without further writes such a value could stay in the log or in a table for ever.
  *
  * 1. The node adds up the bytes that its updates have freed, and offers them to the engine
  *    (kvi_lsm_reclaim()), which may then rewrite all its tables.
