@@ -145,11 +145,9 @@ uint64_t kvi_memtable_count(const kvi_memtable *m)
     return atomic_load_explicit(&m->count, memory_order_relaxed);
 }
 
-/* Turns the claim of an entry into used space. Returns where the entry begins. */
-static size_t take_space(kvi_memtable *m, unsigned height, size_t key_len, size_t value_len)
+/* Turns the claim of entries into the bytes that they use. Returns where the first begins. */
+static size_t take_space(kvi_memtable *m, uint64_t bytes, uint64_t slack)
 {
-    uint64_t bytes = entry_len(height, key_len, value_len);
-    uint64_t slack = kvi_memtable_need(key_len, value_len) - bytes;
     uint64_t change = bytes - (slack << USAGE_CLAIMED_SHIFT);
     uint64_t before = atomic_fetch_add_explicit(&m->usage, change, memory_order_relaxed);
     uint64_t after = before + change;
@@ -160,44 +158,36 @@ static size_t take_space(kvi_memtable *m, unsigned height, size_t key_len, size_
 
 /* --- entries ------------------------------------------------------------------------------ */
 
-/* Writes an entry, except its links. */
-static void write_entry(kvi_memtable *m, uint32_t at, kvi_slice key, uint64_t tag, kvi_slice expiry,
-                        kvi_slice value)
+static size_t expiry_len(uint64_t tag)
 {
-    kvi_memtable_node *n = kvi_memtable_node_at(m, at);
-    uint8_t *p = n->bytes;
-
-    atomic_init(&n->newest, at);
-    atomic_init(&n->chain, 0);
-    n->key_len = (uint32_t)key.len;
-    memcpy(p, key.data, key.len);
-    p += key.len;
-    kvi_put_u64(p, tag);
-    kvi_put_u32(p + sizeof(uint64_t), (uint32_t)(expiry.len + value.len));
-    p += KVI_MEMTABLE_NODE_TAIL;
-    memcpy(p, expiry.data, expiry.len);
-    if (value.len > 0)
-        memcpy(p + expiry.len, value.data, value.len);
+    return kvi_tag_kind(tag) == KVI_KIND_PUT_EXPIRING ? KVI_EXPIRES_LEN : 0;
 }
 
-static void add(kvi_memtable *m, const kvi_memtable_addition *e, uint64_t hash,
-                kvi_memtable_splice *splice)
+/* Writes an entry, except its links. */
+static void write_entry(kvi_memtable *m, uint32_t at, const kvi_memtable_addition *e,
+                        const kvi_memtable_insertion *where)
 {
-    bool expiring = kvi_tag_kind(e->tag) == KVI_KIND_PUT_EXPIRING;
-    unsigned height = kvi_memtable_list_height(e->tag);
-    uint8_t bytes[KVI_EXPIRES_LEN];
-    kvi_slice expiry = kvi_slice_of(bytes, expiring ? sizeof bytes : 0);
-    size_t begin;
-    uint32_t at;
+    kvi_memtable_node *n = kvi_memtable_node_at(m, at);
+    uint8_t *p = n->bytes + e->key.len;
 
-    KVI_ASSERT(e->key.len > 0 && kvi_kind_known(kvi_tag_kind(e->tag)));
-    begin = take_space(m, height, e->key.len, expiry.len + e->value.len);
-    at = (uint32_t)(begin + kvi_memtable_links_len(height));
-    kvi_put_u64(bytes, (uint64_t)e->expires_ms);
-    write_entry(m, at, e->key, e->tag, expiry, e->value);
-    kvi_memtable_list_add(m, at, height, e->key, e->tag, splice);
-    kvi_memtable_index_add(m, at, e->key, hash, e->tag);
-    atomic_fetch_add_explicit(&m->count, 1, memory_order_relaxed);
+    if (where->first != 0) {
+        atomic_init(&n->start_low, where->splice.before[0]);
+        atomic_init(&n->start_high, where->splice.before[KVI_MEMTABLE_START_LEVEL]);
+    } else {
+        atomic_init(&n->newest, at);
+        atomic_init(&n->chain, 0);
+    }
+    n->key_len = (uint32_t)e->key.len;
+    kvi_put_u64(p, e->tag);
+    kvi_put_u32(p + sizeof(uint64_t), (uint32_t)(expiry_len(e->tag) + e->value.len));
+    p += KVI_MEMTABLE_NODE_TAIL;
+    if (expiry_len(e->tag) > 0) {
+        kvi_put_u64(p, (uint64_t)e->expires_ms);
+        p += KVI_EXPIRES_LEN;
+    }
+    memcpy(n->bytes, e->key.data, e->key.len);
+    if (e->value.len > 0)
+        memcpy(p, e->value.data, e->value.len);
 }
 
 void kvi_memtable_add(kvi_memtable *m, kvi_slice key, uint64_t tag, int64_t expires_ms,
@@ -208,34 +198,39 @@ void kvi_memtable_add(kvi_memtable *m, kvi_slice key, uint64_t tag, int64_t expi
 
 void kvi_memtable_add_many(kvi_memtable *m, const kvi_memtable_addition *entries, unsigned count)
 {
-    kvi_memtable_splice splices[KVI_MEMTABLE_ADDITIONS_MAX];
-    uint64_t hashes[KVI_MEMTABLE_ADDITIONS_MAX];
+    kvi_memtable_insertion all[KVI_MEMTABLE_ADDITIONS_MAX];
+    size_t offsets[KVI_MEMTABLE_ADDITIONS_MAX]; /* from the beginning of the first entry */
+    size_t bytes = 0, slack = 0, begin;
 
     KVI_ASSERT(count <= KVI_MEMTABLE_ADDITIONS_MAX);
+    if (count == 0)
+        return;
     for (unsigned i = 0; i < count; i++) {
-        hashes[i] = kvi_memtable_hash(entries[i].key);
-        kvi_memtable_index_prefetch(m, hashes[i]);
+        const kvi_memtable_addition *e = &entries[i];
+        unsigned height = kvi_memtable_list_height(e->tag);
+
+        KVI_ASSERT(e->key.len > 0 && kvi_kind_known(kvi_tag_kind(e->tag)));
+        offsets[i] = bytes + kvi_memtable_links_len(height);
+        bytes += entry_len(height, e->key.len, expiry_len(e->tag) + e->value.len);
+        /* Links of any height leave the key aligned, so the padding is the same. */
+        slack += kvi_memtable_links_len(KVI_MEMTABLE_HEIGHT_MAX) - kvi_memtable_links_len(height);
+        all[i].key = e->key;
+        all[i].tag = e->tag;
+        all[i].height = height;
+        all[i].hash = kvi_memtable_hash(e->key);
+        KVI_PREFETCH(kvi_memtable_index_bucket(m, all[i].hash));
     }
-    if (count != 1)
-        kvi_memtable_list_find_splices(m, entries, count, splices);
-    else if (!kvi_memtable_list_guess_splice(m, entries->key, entries->tag, splices))
-        kvi_memtable_list_find_splice(m, entries->key, entries->tag, splices); /* it prefetches */
-    for (unsigned i = 0; i < count; i++)
-        add(m, &entries[i], hashes[i], &splices[i]);
-}
+    begin = take_space(m, bytes, slack);
+    kvi_memtable_index_find(m, all, count);
+    kvi_memtable_list_find_splices(m, all, count);
+    for (unsigned i = 0; i < count; i++) {
+        uint32_t at = (uint32_t)(begin + offsets[i]);
 
-bool kvi_memtable_get(const kvi_memtable *m, kvi_slice key, uint64_t hash, uint64_t max_tag,
-                      uint64_t *tag, kvi_slice *value)
-{
-    uint32_t at = kvi_memtable_index_get(m, key, hash, max_tag);
-    const kvi_memtable_node *n;
-
-    if (at == 0)
-        return false;
-    n = kvi_memtable_node_at(m, at);
-    *tag = kvi_memtable_node_tag(n);
-    *value = kvi_memtable_node_value(n);
-    return true;
+        write_entry(m, at, &entries[i], &all[i]);
+        kvi_memtable_list_add(m, at, &all[i]);
+        kvi_memtable_index_add(m, at, &all[i]);
+    }
+    atomic_fetch_add_explicit(&m->count, count, memory_order_relaxed);
 }
 
 /* --- batches ------------------------------------------------------------------------------ */
@@ -307,9 +302,11 @@ void kvi_memtable_sample(const kvi_memtable *m, kvi_slice from, kvi_slice to,
     for (; is_below(m, at, to); at = kvi_memtable_link_next(m, at, level)) {
         const kvi_memtable_node *n = kvi_memtable_node_at(m, at);
         kvi_slice key = kvi_memtable_node_key(n);
+        kvi_slice value;
+        uint64_t tag;
 
-        if (kvi_memtable_index_get(m, key, kvi_memtable_hash(key), KVI_TAG_NEWEST) == at)
-            fn(user, kvi_memtable_node_tag(n), key.len + kvi_memtable_node_value(n).len,
-               UINT64_C(1) << level);
+        if (kvi_memtable_get(m, key, kvi_memtable_hash(key), KVI_TAG_NEWEST, &tag, &value) &&
+            tag == kvi_memtable_node_tag(n))
+            fn(user, tag, key.len + value.len, UINT64_C(1) << level);
     }
 }

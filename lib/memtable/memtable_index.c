@@ -42,16 +42,6 @@ size_t kvi_memtable_index_buckets(size_t capacity)
     return buckets;
 }
 
-static kvi_memtable_bucket *bucket_of(const kvi_memtable *m, uint64_t hash)
-{
-    return &m->index[hash & m->index_mask];
-}
-
-void kvi_memtable_index_prefetch(const kvi_memtable *m, uint64_t hash)
-{
-    KVI_PREFETCH(bucket_of(m, hash));
-}
-
 static uint32_t chain_of(uint64_t word)
 {
     return (uint32_t)(word >> 32);
@@ -69,7 +59,8 @@ static uint64_t mark_of(uint64_t hash)
 }
 
 /* Returns the chain's entry of key, or 0. */
-static uint32_t find_in_chain(const kvi_memtable *m, uint64_t word, kvi_slice key, uint64_t hash)
+static inline uint32_t find_in_chain(const kvi_memtable *m, uint64_t word, kvi_slice key,
+                                     uint64_t hash)
 {
     uint32_t at = word & mark_of(hash) ? chain_of(word) : 0;
 
@@ -84,6 +75,16 @@ static uint32_t find_in_chain(const kvi_memtable *m, uint64_t word, kvi_slice ke
 }
 
 /* --- adding ------------------------------------------------------------------------------- */
+
+void kvi_memtable_index_find(const kvi_memtable *m, kvi_memtable_insertion *all, unsigned count)
+{
+    for (kvi_memtable_insertion *e = all; e < all + count; e++) {
+        uint64_t word =
+            atomic_load_explicit(kvi_memtable_index_bucket(m, e->hash), memory_order_acquire);
+
+        e->first = find_in_chain(m, word, e->key, e->hash);
+    }
+}
 
 static void raise_newest(kvi_memtable *m, uint32_t first, uint32_t at, uint64_t tag)
 {
@@ -106,28 +107,33 @@ static uint64_t with_key(uint64_t word, uint32_t at, uint64_t hash)
     return (uint64_t)at << 32 | ((low + 1) | mark_of(hash));
 }
 
-void kvi_memtable_index_add(kvi_memtable *m, uint32_t at, kvi_slice key, uint64_t hash,
-                            uint64_t tag)
+/* Adds the key with its entry. If another entry of the key was added meanwhile, returns that one;
+ * otherwise 0. */
+KVI_NOINLINE static uint32_t add_key(kvi_memtable *m, uint32_t at, kvi_slice key, uint64_t hash)
 {
-    kvi_memtable_bucket *bucket = bucket_of(m, hash);
+    kvi_memtable_bucket *bucket = kvi_memtable_index_bucket(m, hash);
     uint64_t word = atomic_load_explicit(bucket, memory_order_acquire);
 
     for (;;) {
         uint32_t first = find_in_chain(m, word, key, hash);
         uint64_t after = with_key(word, at, hash);
 
-        if (first != 0) {
-            raise_newest(m, first, at, tag);
-            return;
-        }
-        if (after == word)
-            return;
+        if (first != 0 || after == word)
+            return first;
         atomic_store_explicit(&kvi_memtable_node_at(m, at)->chain, chain_of(word),
                               memory_order_relaxed);
         if (atomic_compare_exchange_weak_explicit(bucket, &word, after, memory_order_acq_rel,
                                                   memory_order_acquire))
-            return;
+            return 0;
     }
+}
+
+void kvi_memtable_index_add(kvi_memtable *m, uint32_t at, const kvi_memtable_insertion *e)
+{
+    uint32_t first = e->first ? e->first : add_key(m, at, e->key, e->hash);
+
+    if (first != 0)
+        raise_newest(m, first, at, e->tag);
 }
 
 /* --- getting ------------------------------------------------------------------------------ */
@@ -139,15 +145,10 @@ static uint32_t search(const kvi_memtable *m, kvi_slice key, uint64_t max_tag)
     return at && kvi_slice_eq(kvi_memtable_node_key(kvi_memtable_node_at(m, at)), key) ? at : 0;
 }
 
-uint32_t kvi_memtable_index_get(const kvi_memtable *m, kvi_slice key, uint64_t hash,
-                                uint64_t max_tag)
+/* Returns the first entry of key from `at` on with tag <= max_tag, or 0. */
+KVI_NOINLINE static uint32_t pass_newer(const kvi_memtable *m, uint32_t at, kvi_slice key,
+                                        uint64_t max_tag)
 {
-    uint64_t word = atomic_load_explicit(bucket_of(m, hash), memory_order_acquire);
-    uint32_t at = find_in_chain(m, word, key, hash);
-
-    if (at == 0)
-        return length_of(word) == CHAIN_FULL ? search(m, key, max_tag) : 0;
-    at = atomic_load_explicit(&kvi_memtable_node_at(m, at)->newest, memory_order_acquire);
     for (unsigned passed = 0; kvi_memtable_node_tag(kvi_memtable_node_at(m, at)) > max_tag;
          passed++) {
         at = kvi_memtable_link_next(m, at, 0);
@@ -156,4 +157,24 @@ uint32_t kvi_memtable_index_get(const kvi_memtable *m, kvi_slice key, uint64_t h
             return at ? search(m, key, max_tag) : 0;
     }
     return at;
+}
+
+bool kvi_memtable_get(const kvi_memtable *m, kvi_slice key, uint64_t hash, uint64_t max_tag,
+                      uint64_t *tag, kvi_slice *value)
+{
+    uint64_t word = atomic_load_explicit(kvi_memtable_index_bucket(m, hash), memory_order_acquire);
+    uint32_t at = find_in_chain(m, word, key, hash);
+
+    if (at != 0) {
+        at = atomic_load_explicit(&kvi_memtable_node_at(m, at)->newest, memory_order_acquire);
+        if (KVI_UNLIKELY(kvi_memtable_node_tag(kvi_memtable_node_at(m, at)) > max_tag))
+            at = pass_newer(m, at, key, max_tag);
+    } else if (KVI_UNLIKELY(length_of(word) == CHAIN_FULL)) {
+        at = search(m, key, max_tag);
+    }
+    if (at == 0)
+        return false;
+    *tag = kvi_memtable_node_tag(kvi_memtable_node_at(m, at));
+    *value = kvi_memtable_node_value(kvi_memtable_node_at(m, at));
+    return true;
 }

@@ -14,32 +14,48 @@
 
 #define WORD sizeof(uint64_t)
 
+/* Entries that a search from an earlier entry's predecessors may pass. There are more if many were
+ * added in between, and then a search from the head is shorter. */
+#define RESUME_PASSED_MAX 16u
+
 /* A position in the order of entries. */
 typedef struct place {
+    uint64_t head; /* kvi_slice_head() of the key */
     kvi_slice key;
     uint64_t tag;
 } place;
 
-static bool is_before_in_full(const kvi_memtable_node *n, const place *p)
+static inline place place_of(kvi_slice key, uint64_t tag)
+{
+    return (place){kvi_slice_head(key), key, tag};
+}
+
+KVI_NOINLINE static bool is_before_in_full(const kvi_memtable_node *n, const place *p)
 {
     return kvi_entry_cmp(kvi_memtable_node_key(n), kvi_memtable_node_tag(n), p->key, p->tag) < 0;
 }
 
-/* A search compares about 25 entries, so the usual case is inline: the keys differ in a word that
- * both have. Their first words are often equal, with the prefix of a keyspace and of the user. */
+/* A search compares about 25 entries, so short keys are compared inline, word by word. The first
+ * word can be read from any entry, because the tag follows the key. */
 static inline bool is_before(const kvi_memtable_node *n, const place *p)
 {
-    size_t len = kvi_min_size(n->key_len, p->key.len);
     const uint8_t *a = n->bytes, *b = p->key.data;
+    uint64_t head = kvi_get_be64(a);
+    size_t len = n->key_len;
 
+    if (head != p->head && KVI_LIKELY(len >= WORD))
+        return head < p->head;
+    len = kvi_min_size(len, p->key.len);
     if (KVI_LIKELY(len >= WORD && len <= KVI_BYTES_SHORT)) {
         size_t last = len - WORD; /* this word may overlap the one before */
 
-        for (size_t at = 0; at < last; at += WORD)
+        for (size_t at = WORD; at < last; at += WORD)
             if (memcmp(a + at, b + at, WORD) != 0)
                 return kvi_get_be64(a + at) < kvi_get_be64(b + at);
         if (memcmp(a + last, b + last, WORD) != 0)
             return kvi_get_be64(a + last) < kvi_get_be64(b + last);
+        if (n->key_len == p->key.len)
+            return kvi_memtable_node_tag(n) > p->tag;
     }
     return is_before_in_full(n, p);
 }
@@ -65,7 +81,7 @@ void kvi_memtable_list_find_splice(const kvi_memtable *m, kvi_slice key, uint64_
 {
     const kvi_memtable_link *links = m->head + KVI_MEMTABLE_HEIGHT_MAX;
     const uint8_t *block = m->block;
-    const place p = {key, tag};
+    const place p = place_of(key, tag);
     uint32_t at = 0, stop = 0; /* stop: an entry that is known not to be before p */
     unsigned level = KVI_MEMTABLE_HEIGHT_MAX;
 
@@ -121,24 +137,14 @@ uint32_t kvi_memtable_list_last(const kvi_memtable *m)
 
 /* --- inserting ---------------------------------------------------------------------------- */
 
-unsigned kvi_memtable_list_height(uint64_t tag)
+/* Finds the splice without a search, if the entry comes right after recent ones, as it does when
+ * keys ascend. Every guess is verified, because other threads change `recent` too. */
+static bool guess_splice(const kvi_memtable *m, kvi_memtable_insertion *e)
 {
-    uint64_t bits = kvi_mix64(kvi_tag_seq(tag));
-    unsigned height = 1;
+    const place p = place_of(e->key, e->tag);
+    kvi_memtable_splice *out = &e->splice;
 
-    for (; height < KVI_MEMTABLE_HEIGHT_MAX && (bits & 1) == 0; bits >>= 1)
-        height++;
-    return height;
-}
-
-/* Every guess is verified, because keys need not ascend and other threads change `recent`. */
-bool kvi_memtable_list_guess_splice(const kvi_memtable *m, kvi_slice key, uint64_t tag,
-                                    kvi_memtable_splice *out)
-{
-    unsigned height = kvi_memtable_list_height(tag);
-    const place p = {key, tag};
-
-    for (unsigned level = 0; level < height; level++) {
+    for (unsigned level = 0; level < e->height; level++) {
         uint32_t before = atomic_load_explicit(&m->recent[level], memory_order_acquire);
         uint32_t after = kvi_memtable_link_next(m, before, level);
 
@@ -152,79 +158,141 @@ bool kvi_memtable_list_guess_splice(const kvi_memtable *m, kvi_slice key, uint64
     return true;
 }
 
+/* Finds the splice of an overwrite, beginning at the predecessors that the key's newest entry has
+ * kept. The start is verified, because entries of a key may be added out of order. Returns false if
+ * the search has to begin at the head. */
+static bool resume_splice(const kvi_memtable *m, kvi_memtable_insertion *e)
+{
+    uint32_t newest =
+        atomic_load_explicit(&kvi_memtable_node_at(m, e->first)->newest, memory_order_acquire);
+    const kvi_memtable_node *n = kvi_memtable_node_at(m, newest);
+    uint32_t low = atomic_load_explicit(&n->start_low, memory_order_relaxed);
+    uint32_t at = low, stop = newest, ahead;
+    const place p = place_of(e->key, e->tag);
+    unsigned level = 0, passed = 0;
+
+    if (newest == e->first || low == newest || e->height > KVI_MEMTABLE_START_LEVEL + 1 ||
+        kvi_memtable_node_tag(n) > e->tag)
+        return false;
+    e->splice.before[KVI_MEMTABLE_START_LEVEL] =
+        atomic_load_explicit(&n->start_high, memory_order_relaxed);
+    if (e->height > 1) {
+        level = KVI_MEMTABLE_START_LEVEL;
+        at = e->splice.before[level];
+    }
+    if (at != 0 && !is_before(kvi_memtable_node_at(m, at), &p))
+        return false;
+    do {
+        while ((ahead = kvi_memtable_link_next(m, at, level)) != stop && ahead != 0 &&
+               is_before(kvi_memtable_node_at(m, ahead), &p)) {
+            if (++passed > RESUME_PASSED_MAX)
+                return false;
+            at = ahead;
+        }
+        e->splice.before[level] = at;
+        e->splice.after[level] = stop = ahead;
+    } while (level-- > 0);
+    return true;
+}
+
 /* A search for a splice that pauses before each entry that it has to read. */
 typedef struct search {
     place place;
     kvi_memtable_splice *splice;
+    const kvi_memtable_link *link; /* of `at`, on `level` */
+    size_t level;
     uint32_t at, stop; /* as in kvi_memtable_list_find_splice() */
     uint32_t ahead;    /* the entry after `at`, which is being prefetched */
-    unsigned level;
 } search;
 
 /* Goes on to the next entry that has to be compared, and prefetches it. Returns false if the splice
  * is complete. */
-static inline bool search_on(const kvi_memtable *m, search *s)
+static inline bool search_on(const uint8_t *block, search *s, const kvi_memtable_link *link,
+                             uint32_t stop)
 {
-    for (;; s->level--) {
-        s->ahead = kvi_memtable_link_next(m, s->at, s->level);
-        if (s->ahead != 0 && s->ahead != s->stop)
-            break;
-        s->splice->before[s->level] = s->at;
-        s->splice->after[s->level] = s->stop = s->ahead;
-        if (s->level == 0)
+    size_t level = s->level;
+    uint32_t ahead;
+
+    for (; (ahead = atomic_load_explicit(link, memory_order_acquire)) == stop || ahead == 0;
+         link++) {
+        s->splice->before[level] = s->at;
+        s->splice->after[level] = stop = ahead;
+        if (level-- == 0)
             return false;
     }
-    KVI_PREFETCH(m->block + s->ahead - (s->level + 1) * sizeof(kvi_memtable_link));
-    KVI_PREFETCH(m->block + s->ahead + sizeof(kvi_memtable_node));
+    s->link = link;
+    s->level = level;
+    s->stop = stop;
+    s->ahead = ahead;
+    KVI_PREFETCH(block + ahead - (level + 1) * sizeof(kvi_memtable_link));
+    KVI_PREFETCH(block + ahead + sizeof(kvi_memtable_node));
     return true;
 }
 
-void kvi_memtable_list_find_splices(const kvi_memtable *m, const kvi_memtable_addition *entries,
-                                    unsigned count, kvi_memtable_splice *out)
+/* Takes turns among the searches, so that they wait for memory at the same time. */
+static void search_together(const kvi_memtable *m, kvi_memtable_insertion **entries, unsigned count)
 {
-    search all[KVI_MEMTABLE_ADDITIONS_MAX];
-    unsigned running = 0;
+    search all[KVI_MEMTABLE_ADDITIONS_MAX], *end = all;
+    const uint8_t *block = m->block;
 
-    KVI_ASSERT(count <= KVI_MEMTABLE_ADDITIONS_MAX);
     for (unsigned i = 0; i < count; i++) {
-        all[running] = (search){.place = {entries[i].key, entries[i].tag},
-                                .splice = &out[i],
-                                .level = KVI_MEMTABLE_HEIGHT_MAX - 1};
-        running += search_on(m, &all[running]);
+        *end = (search){.place = place_of(entries[i]->key, entries[i]->tag),
+                        .splice = &entries[i]->splice,
+                        .level = KVI_MEMTABLE_HEIGHT_MAX - 1};
+        end += search_on(block, end, m->head, 0);
     }
-    while (running > 0)
-        for (unsigned i = running; i-- > 0;) {
-            search *s = &all[i];
-            bool passes = is_before(kvi_memtable_node_at(m, s->ahead), &s->place);
+    while (end > all)
+        for (search *s = end; s > all;) {
+            uint32_t ahead = (--s)->ahead;
+            const kvi_memtable_link *its = (const void *)(block + ahead);
+            bool passes = is_before((const void *)(block + ahead), &s->place);
 
-            s->at = passes ? s->ahead : s->at;
-            s->stop = passes ? s->stop : s->ahead;
-            if (!search_on(m, s))
-                *s = all[--running];
+            s->at = passes ? ahead : s->at;
+            if (!search_on(block, s, passes ? its - 1 - s->level : s->link,
+                           passes ? s->stop : ahead))
+                *s = *--end;
         }
 }
 
-void kvi_memtable_list_add(kvi_memtable *m, uint32_t at, unsigned height, kvi_slice key,
-                           uint64_t tag, kvi_memtable_splice *s)
+void kvi_memtable_list_find_splices(const kvi_memtable *m, kvi_memtable_insertion *all,
+                                    unsigned count)
 {
-    const place p = {key, tag};
+    kvi_memtable_insertion *rest[KVI_MEMTABLE_ADDITIONS_MAX];
+    unsigned left = 0;
 
-    for (unsigned level = 0; level < height; level++) {
-        kvi_memtable_link *own = kvi_memtable_link_of(m, at, level);
-        uint32_t after = s->after[level];
+    KVI_ASSERT(count <= KVI_MEMTABLE_ADDITIONS_MAX);
+    for (kvi_memtable_insertion *e = all; e < all + count; e++)
+        if (!(e->first != 0 ? resume_splice(m, e) : count == 1 && guess_splice(m, e)))
+            rest[left++] = e;
+    if (left == 1)
+        kvi_memtable_list_find_splice(m, rest[0]->key, rest[0]->tag, &rest[0]->splice);
+    else if (left > 1)
+        search_together(m, rest, left);
+}
 
-        atomic_init(own, after);
-        while (!atomic_compare_exchange_strong_explicit(
-            kvi_memtable_link_of(m, s->before[level], level), &after, at, memory_order_release,
-            memory_order_relaxed)) {
-            /* Another entry was inserted here: search on from the same predecessor. */
-            after = kvi_memtable_link_next(m, s->before[level], level);
-            while (after != 0 && is_before_in_full(kvi_memtable_node_at(m, after), &p)) {
-                s->before[level] = after;
-                after = kvi_memtable_link_next(m, after, level);
-            }
-            atomic_store_explicit(own, after, memory_order_relaxed);
-        }
-        atomic_store_explicit(&m->recent[level], at, memory_order_release);
+/* Moves the splice of a level past the entries that were inserted since it was found. */
+KVI_NOINLINE static void catch_up(const kvi_memtable *m, kvi_memtable_insertion *e, unsigned level)
+{
+    const place p = place_of(e->key, e->tag);
+    uint32_t ahead;
+
+    while ((ahead = kvi_memtable_link_next(m, e->splice.before[level], level)) != 0 &&
+           is_before_in_full(kvi_memtable_node_at(m, ahead), &p))
+        e->splice.before[level] = ahead;
+    e->splice.after[level] = ahead;
+}
+
+void kvi_memtable_list_add(kvi_memtable *m, uint32_t at, kvi_memtable_insertion *e)
+{
+    for (unsigned level = 0; level < e->height;) {
+        uint32_t after = e->splice.after[level];
+
+        atomic_store_explicit(kvi_memtable_link_of(m, at, level), after, memory_order_relaxed);
+        if (atomic_compare_exchange_strong_explicit(
+                kvi_memtable_link_of(m, e->splice.before[level], level), &after, at,
+                memory_order_release, memory_order_relaxed))
+            atomic_store_explicit(&m->recent[level++], at, memory_order_release);
+        else
+            catch_up(m, e, level);
     }
 }

@@ -1,7 +1,7 @@
 /*
  * The internals of a memtable, shared only by the files memtable*.c: memtable.c (creation, space,
- * adding, getting, samples), memtable_list.c (the order: a skip list), memtable_index.c (hash index
- * of keys), memtable_cursor.c.
+ * adding, samples), memtable_list.c (the order: a skip list), memtable_index.c (hash index of keys,
+ * getting), memtable_cursor.c.
  *
  * An entry is laid out as: links (one per level, the lowest last), header, key, tag u64, value
  * length u32, value. Its offset is that of the header. So the parts that a search reads, a link and
@@ -13,6 +13,8 @@
  * 3. A link only ever changes to an entry that is earlier in the order than its previous target.
  * 4. The index leads to the entry of a key that was added first, and that entry leads to the newest
  *    one.
+ * 5. An entry that was added to a key in the index keeps two of its predecessors in the list. The
+ *    search for the key's next entry begins there, because no entry is ever removed.
  */
 #ifndef KVI_MEMTABLE_MEMTABLE_NODE_H
 #define KVI_MEMTABLE_MEMTABLE_NODE_H
@@ -29,10 +31,21 @@
 
 typedef _Atomic uint32_t kvi_memtable_link; /* offset of an entry; 0: none */
 
+/** The level of kvi_memtable_node.start_high. One entry in 16 is higher, and searches from the
+ *  head. */
+#define KVI_MEMTABLE_START_LEVEL 3u
+
 typedef struct kvi_memtable_node {
-    /* For the index, in the entry of a key that was added first: */
-    kvi_memtable_link newest; /* the entry of this key with the highest tag */
-    kvi_memtable_link chain;  /* the next key in the bucket */
+    union {
+        struct { /* for the index, in the entry of a key that was added first */
+            kvi_memtable_link newest; /* the entry of this key with the highest tag */
+            kvi_memtable_link chain;  /* the next key in the bucket */
+        };
+        struct { /* in the others (5); unknown if start_low is the entry itself */
+            kvi_memtable_link start_low;  /* an earlier entry, or the head */
+            kvi_memtable_link start_high; /* the same on KVI_MEMTABLE_START_LEVEL */
+        };
+    };
     uint32_t key_len;
     uint8_t bytes[]; /* key, tag, value length, value */
 } kvi_memtable_node;
@@ -108,7 +121,12 @@ static inline uint32_t kvi_memtable_link_next(const kvi_memtable *m, uint32_t at
 }
 
 /** Returns the height of an entry, which depends only on its tag. */
-unsigned kvi_memtable_list_height(uint64_t tag);
+static inline unsigned kvi_memtable_list_height(uint64_t tag)
+{
+    uint64_t bits = kvi_mix64(kvi_tag_seq(tag)) | UINT64_C(1) << (KVI_MEMTABLE_HEIGHT_MAX - 1);
+
+    return 1 + (unsigned)__builtin_ctzll(bits);
+}
 
 /** Returns the size of the links, padded so that the key after links and header is aligned. */
 static inline size_t kvi_memtable_links_len(unsigned height)
@@ -126,18 +144,24 @@ typedef struct kvi_memtable_splice {
 
 void kvi_memtable_list_find_splice(const kvi_memtable *m, kvi_slice key, uint64_t tag,
                                    kvi_memtable_splice *out);
-/** Finds the splice without a search, if the entry comes right after recent ones, as it does when
- *  keys ascend. Sets only the levels that the entry will have. */
-bool kvi_memtable_list_guess_splice(const kvi_memtable *m, kvi_slice key, uint64_t tag,
-                                    kvi_memtable_splice *out);
+
+/** An entry on its way into the list and the index. */
+typedef struct kvi_memtable_insertion {
+    kvi_slice key;
+    uint64_t tag, hash;
+    unsigned height;
+    uint32_t first; /* the index's entry of the key; 0: none was found */
+    /* Set on the entry's levels. If `first` is set, also before[KVI_MEMTABLE_START_LEVEL]. */
+    kvi_memtable_splice splice;
+} kvi_memtable_insertion;
+
 /** Finds the splices of up to KVI_MEMTABLE_ADDITIONS_MAX entries. */
-void kvi_memtable_list_find_splices(const kvi_memtable *m, const kvi_memtable_addition *entries,
-                                    unsigned count, kvi_memtable_splice *out);
+void kvi_memtable_list_find_splices(const kvi_memtable *m, kvi_memtable_insertion *all,
+                                    unsigned count);
 
 /** Links a written entry, which has space for its links, into the list. Other entries may have been
  *  added since its splice was found. */
-void kvi_memtable_list_add(kvi_memtable *m, uint32_t at, unsigned height, kvi_slice key,
-                           uint64_t tag, kvi_memtable_splice *s);
+void kvi_memtable_list_add(kvi_memtable *m, uint32_t at, kvi_memtable_insertion *e);
 
 /** Returns the offset of the first entry at or after (key, tag), or 0. */
 uint32_t kvi_memtable_list_ceiling(const kvi_memtable *m, kvi_slice key, uint64_t tag);
@@ -152,15 +176,15 @@ uint32_t kvi_memtable_list_last(const kvi_memtable *m);
 /** Returns a suitable number of buckets for a block of capacity bytes: a power of two. */
 size_t kvi_memtable_index_buckets(size_t capacity);
 
-/** Prefetches the memory that an add or a get reads first. */
-void kvi_memtable_index_prefetch(const kvi_memtable *m, uint64_t hash);
+static inline kvi_memtable_bucket *kvi_memtable_index_bucket(const kvi_memtable *m, uint64_t hash)
+{
+    return &m->index[hash & m->index_mask];
+}
+
+/** Sets `first` of each entry. */
+void kvi_memtable_index_find(const kvi_memtable *m, kvi_memtable_insertion *all, unsigned count);
 
 /** Adds an entry, which is in the list already, to the index. */
-void kvi_memtable_index_add(kvi_memtable *m, uint32_t at, kvi_slice key, uint64_t hash,
-                            uint64_t tag);
-
-/** Returns the offset of the newest entry of key with tag <= max_tag, or 0. */
-uint32_t kvi_memtable_index_get(const kvi_memtable *m, kvi_slice key, uint64_t hash,
-                                uint64_t max_tag);
+void kvi_memtable_index_add(kvi_memtable *m, uint32_t at, const kvi_memtable_insertion *e);
 
 #endif

@@ -56,17 +56,8 @@ static size_t space_for(const kvt_model *m)
     return bytes;
 }
 
-static void add_shuffled(const kvt_model *m, kvt_rng *rng)
+static void add_in_order(const kvt_model *m, const size_t *order, kvt_rng *rng)
 {
-    size_t *order = malloc((m->count + 1) * sizeof *order);
-
-    cr_assert_not_null(order);
-    for (size_t i = 0; i < m->count; i++) {
-        size_t k = (size_t)kvt_rng_below(rng, i + 1);
-
-        order[i] = order[k];
-        order[k] = i;
-    }
     for (size_t i = 0; i < m->count;) { /* one by one, and in groups of every size */
         kvi_memtable_addition group[KVI_MEMTABLE_ADDITIONS_MAX];
         uint64_t wanted = 1 + kvt_rng_below(rng, KVI_MEMTABLE_ADDITIONS_MAX);
@@ -81,6 +72,20 @@ static void add_shuffled(const kvt_model *m, kvt_rng *rng)
         }
         kvi_memtable_add_many(table, group, count);
     }
+}
+
+static void add_shuffled(const kvt_model *m, kvt_rng *rng)
+{
+    size_t *order = malloc((m->count + 1) * sizeof *order);
+
+    cr_assert_not_null(order);
+    for (size_t i = 0; i < m->count; i++) {
+        size_t k = (size_t)kvt_rng_below(rng, i + 1);
+
+        order[i] = order[k];
+        order[k] = i;
+    }
+    add_in_order(m, order, rng);
     free(order);
 }
 
@@ -100,6 +105,47 @@ static void add_in_runs(const kvt_model *m, kvt_rng *rng)
             cr_assert(kvi_memtable_claim(table, kvi_memtable_need(e->key.len, e->value.len)));
             kvi_memtable_add(table, e->key, e->tag, expires_ms, value);
         }
+}
+
+/* Adds the entries in rounds, each of which has the next version of every key. The keys of a round
+ * descend, so other keys come between an entry and the predecessors that it has kept. */
+static void add_oldest_first(const kvt_model *m, kvt_rng *rng)
+{
+    size_t *order = calloc(2 * m->count + 1, sizeof *order), *round_of;
+
+    cr_assert_not_null(order);
+    round_of = order + m->count;
+    for (size_t i = m->count; i-- > 0;) {
+        bool newer = i + 1 < m->count && kvi_slice_eq(m->entries[i].key, m->entries[i + 1].key);
+
+        round_of[i] = newer ? round_of[i + 1] + 1 : kvt_rng_below(rng, 100) ? 2 : 0;
+    }
+    for (size_t round = 0, done = 0; done < m->count; round++)
+        for (size_t i = m->count; i-- > 0;)
+            if (round_of[i] == round)
+                order[done++] = i;
+    add_in_order(m, order, rng);
+    free(order);
+}
+
+/* Each level has exactly the entries that are high enough, in the order of the lowest level. So the
+ * list does not depend on the way in which its splices were found. */
+static void check_levels(void)
+{
+    uint32_t last[KVI_MEMTABLE_HEIGHT_MAX] = {0};
+    bool linked = true;
+
+    for (uint32_t at = 0; (at = kvi_memtable_link_next(table, at, 0)) != 0;) {
+        uint64_t tag = kvi_memtable_node_tag(kvi_memtable_node_at(table, at));
+
+        for (unsigned level = 0; level < kvi_memtable_list_height(tag); level++) {
+            linked &= kvi_memtable_link_next(table, last[level], level) == at;
+            last[level] = at;
+        }
+    }
+    for (unsigned level = 0; level < KVI_MEMTABLE_HEIGHT_MAX; level++)
+        linked &= kvi_memtable_link_next(table, last[level], level) == 0;
+    cr_assert(linked, "a level differs from the lowest one");
 }
 
 static void check_gets(const kvt_model *m, kvt_rng *rng)
@@ -134,6 +180,7 @@ static void check_shape(uint64_t seed, const kvt_shape *shape,
     start(space_for(&m));
     add(&m, &rng);
     cr_assert_eq(kvi_memtable_count(table), m.count);
+    check_levels();
     check_gets(&m, &rng);
     cr_assert_eq(kvi_memtable_cursor(table, &mem, &c), KV_OK);
     wrong = kvt_cursor_check(c, &m, &rng, 20000);
@@ -159,6 +206,7 @@ Test(memtable, agrees_with_a_model, .init = setup, .fini = teardown, .descriptio
     for (size_t i = 0; i < sizeof shapes / sizeof shapes[0]; i++) {
         check_shape(i + 1, &shapes[i], add_shuffled);
         check_shape(i + 1, &shapes[i], add_in_runs);
+        check_shape(i + 1, &shapes[i], add_oldest_first);
     }
 }
 
@@ -239,6 +287,22 @@ Test(memtable, keys_that_share_a_bucket_are_found_all_the_same, .init = setup, .
     }
     colliding_key(absent, &from);
     cr_assert_not(get(kvi_slice_of(absent, 8), KVI_TAG_NEWEST, &tag, &value));
+}
+
+/* An entry keeps one of its own key as its predecessor if two threads add them at once. */
+Test(memtable, overwrite_does_not_start_at_an_entry_of_its_key, .init = setup, .fini = teardown)
+{
+    start((size_t)64 << 10);
+    for (uint64_t seq = 1; seq <= 200; seq++) {
+        uint32_t at = kvi_memtable_link_next(table, 0, 0);
+        uint32_t older = at ? kvi_memtable_link_next(table, at, 0) : 0;
+        kvt_entry e = {{"the only key", 12}, kvi_tag(seq, KVI_KIND_PUT), {"v", 1}};
+
+        if (older != 0)
+            atomic_store(&kvi_memtable_node_at(table, at)->start_low, older);
+        kvt_lsm_add(table, &e);
+        cr_assert_neq(kvi_memtable_link_next(table, 0, 0), at, "the entries are out of order");
+    }
 }
 
 Test(memtable, expiry_precedes_the_value, .init = setup, .fini = teardown)
@@ -474,6 +538,7 @@ static void check_all_there(void)
     kvi_cursor *c;
 
     cr_assert_eq(kvi_memtable_count(table), WRITERS * ADDED_EACH);
+    check_levels();
     cr_assert_eq(kvi_memtable_cursor(table, &mem, &c), KV_OK);
     for (uint64_t w = 0; w < WRITERS; w++) {
         for (uint64_t i = 0; i < ADDED_EACH; i++) {
