@@ -58,6 +58,15 @@ static void check_answer(const kvt_entry *want, kvi_slice key, uint64_t seq, int
     cr_assert_eq(v->unpin != NULL, content.len > KVI_LSM_COPY_MAX);
 }
 
+static void check_copy(const kvt_entry *want, const kvi_lsm_get *g)
+{
+    int64_t expires_ms;
+
+    cr_assert_eq(kvi_lsm_get_copy(f.l, g, &copy), want ? KV_OK : KV_ENOTFOUND);
+    if (want)
+        cr_assert(kvi_slice_eq(kvi_buf_slice(&copy), kvt_lsm_content(want, &expires_ms)));
+}
+
 static void check_get(kvt_rng *rng, kvi_slice key)
 {
     uint64_t seq = kvt_rng_below(rng, 3) ? kvt_rng_below(rng, 1001) : KVI_LSM_SEQ_LATEST;
@@ -77,6 +86,7 @@ static void check_get(kvt_rng *rng, kvi_slice key)
     check_answer(want, key, at, r, &v);
     kvi_lsm_value_release(&v);
     cr_assert(!v.unpin && v.data.len == 0);
+    check_copy(want, &g);
 }
 
 static void check_shape(uint64_t seed, const kvt_shape *shape)
