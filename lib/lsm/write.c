@@ -21,11 +21,6 @@
 
 #define EXPIRY_WRITES 256u /* writes between two readings of the clock; a power of two */
 
-static uint64_t stored_value_len(const kvi_lsm_op *op)
-{
-    return op->value.len + (op->kind == KVI_KIND_PUT_EXPIRING ? KVI_EXPIRES_LEN : 0);
-}
-
 size_t kvi_lsm_write_max(const kvi_lsm *l)
 {
     return l->shape.write_bytes + KVI_LSM_KEY_MAX;
@@ -34,28 +29,33 @@ size_t kvi_lsm_write_max(const kvi_lsm *l)
 static int measure(const kvi_lsm *l, const kvi_lsm_write *w, kvi_lsm_write_size *out)
 {
     size_t max = w->merged ? KVI_MEMTABLE_MAX : kvi_lsm_write_max(l), sum = 0;
+    uint64_t memtable = 0, payload = KVI_LSM_LOG_PAYLOAD_HEADER;
 
-    *out = (kvi_lsm_write_size){.payload = KVI_LSM_LOG_PAYLOAD_HEADER};
-    for (uint32_t i = 0; i < w->count; i++) {
-        const kvi_lsm_op *op = &w->ops[i];
-        size_t value_len = (size_t)stored_value_len(op);
+    out->deletes = out->ranges = 0;
+    for (const kvi_lsm_op *op = w->ops, *end = op + w->count; op < end; op++) {
+        size_t value_len = op->value.len;
 
         KVI_ASSERT(op->key.len > 0 && op->key.len <= KVI_LSM_KEY_MAX);
-        KVI_ASSERT(kvi_kind_known(op->kind) || op->kind == KVI_KIND_DELETE_RANGE);
-        out->ranges += op->kind == KVI_KIND_DELETE_RANGE;
-        if (op->value.len > max || (sum += op->key.len + op->value.len) > max)
+        if (value_len > max || (sum += op->key.len + value_len) > max)
             return kvi_error_set(
                 KV_ETOOBIG, "a write has at least %zu bytes, more than the limit of %zu", sum, max);
-        out->memtable += kvi_memtable_need(op->key.len, value_len);
-        out->payload += kvi_lsm_op_len(op->key.len, value_len);
-        out->deletes += op->kind == KVI_KIND_DELETE || op->kind == KVI_KIND_DELETE_RANGE;
-        if (out->memtable > KVI_MEMTABLE_MAX || out->payload > KVI_JOURNAL_PAYLOAD_MAX)
-            return kvi_error_set(
-                KV_ETOOBIG, "a write of %u operations is too large for a memtable or a log record",
-                w->count);
+        if (op->kind == KVI_KIND_PUT_EXPIRING) {
+            value_len += KVI_EXPIRES_LEN;
+        } else if (op->kind != KVI_KIND_PUT) {
+            KVI_ASSERT(op->kind == KVI_KIND_DELETE || op->kind == KVI_KIND_DELETE_RANGE);
+            out->deletes++;
+            out->ranges += op->kind == KVI_KIND_DELETE_RANGE;
+        }
+        memtable += kvi_memtable_need(op->key.len, value_len);
+        payload += kvi_lsm_op_len(op->key.len, value_len);
     }
-    if (l->log)
-        out->record = kvi_journal_record_len(out->payload);
+    if (memtable > KVI_MEMTABLE_MAX || payload > KVI_JOURNAL_PAYLOAD_MAX)
+        return kvi_error_set(KV_ETOOBIG,
+                             "a write of %u operations is too large for a memtable or a log record",
+                             w->count);
+    out->memtable = (size_t)memtable;
+    out->payload = (size_t)payload;
+    out->record = l->log ? kvi_journal_record_len(out->payload) : 0;
     return KV_OK;
 }
 

@@ -6,13 +6,10 @@
 #include "base/error.h"
 #include "storage/storage.h"
 
-static int reserve_ops(kvi_storage *s, uint32_t count)
+KVI_NOINLINE static int grow_ops(kvi_storage *s, uint32_t count)
 {
-    kvi_lsm_op *grown;
+    kvi_lsm_op *grown = kvi_mem_resize(s->env->mem, s->ops, count * sizeof *grown);
 
-    if (count <= s->ops_cap)
-        return KV_OK;
-    grown = kvi_mem_resize(s->env->mem, s->ops, count * sizeof *grown);
     if (!grown)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for %u operations of a write",
                              (unsigned)count);
@@ -21,57 +18,50 @@ static int reserve_ops(kvi_storage *s, uint32_t count)
     return KV_OK;
 }
 
-static size_t bytes_of(const kvi_store_write *w)
+/** Converts the puts of w. Returns the bytes of their keys and values. */
+static size_t ops_set(kvi_lsm_op *op, const kvi_store_write *w)
 {
     size_t sum = 0;
 
-    for (uint32_t i = 0; i < w->count; i++)
-        sum += w->puts[i].key.len + w->puts[i].value.len;
-    return sum;
-}
-
-static void ops_add(kvi_storage *s, const kvi_store_write *w)
-{
-    for (uint32_t i = 0; i < w->count; i++) {
-        const kvi_store_put *p = &w->puts[i];
+    for (const kvi_store_put *p = w->puts, *end = p + w->count; p < end; p++) {
         enum kvi_kind kind = !p->remove          ? KVI_KIND_PUT
                              : p->value.len == 0 ? KVI_KIND_DELETE
                                                  : KVI_KIND_DELETE_RANGE;
 
-        s->ops[s->write.count++] = (kvi_lsm_op){kind, p->key, p->value, 0};
+        *op++ = (kvi_lsm_op){kind, p->key, p->value, 0};
+        sum += p->key.len + p->value.len;
     }
+    return sum;
 }
 
 /** Makes one write of the engine from the first waiting request and as many of the following ones
  *  as the limits of a group allow. KV_ENOMEM: there is no memory for the first one. */
 static int group_fill(kvi_storage *s)
 {
+    uint32_t count = 0, grouped = 0;
+    bool needed = true;
     size_t bytes = 0;
     int err = KV_OK;
 
-    s->write = (kvi_lsm_write){.ops = s->ops, .needed = true, .merged = true};
-    s->grouped = 0;
-    s->stalled = false;
     KVI_LIST_EACH(l, &s->write_queue) {
         const kvi_store_write *w = KVI_CONTAINER_OF(l, kvi_store_write, link);
 
         KVI_ASSERT(w->count > 0);
-        bytes += bytes_of(w);
-        if (s->grouped > 0 && (s->apart > 0 || bytes > KVI_STORAGE_GROUP_BYTES ||
-                               s->write.count + w->count > KVI_STORAGE_GROUP_OPS))
+        if (grouped > 0 && (s->apart > 0 || count + w->count > KVI_STORAGE_GROUP_OPS))
             break;
-        err = reserve_ops(s, s->write.count + w->count);
-        if (err)
+        if (count + w->count > s->ops_cap && (err = grow_ops(s, count + w->count)) != KV_OK)
             break;
-        ops_add(s, w);
-        s->write.needed &= w->needed;
-        s->grouped++;
+        bytes += ops_set(s->ops + count, w);
+        if (bytes > KVI_STORAGE_GROUP_BYTES && grouped > 0)
+            break;
+        count += w->count;
+        needed &= w->needed;
+        grouped++;
     }
-    s->write.ops = s->ops;
-    if (s->grouped > 0)
-        return KV_OK;
-    s->grouped = 1;
-    return err;
+    s->write = (kvi_lsm_write){.ops = s->ops, .count = count, .needed = needed, .merged = true};
+    s->stalled = false;
+    s->grouped = grouped > 0 ? grouped : 1;
+    return grouped > 0 ? KV_OK : err;
 }
 
 /** Completes the requests of the engine's write. If a group has failed and nothing was written, its
