@@ -25,33 +25,15 @@ static void mark_unreachable(kvi_peers *p, uint64_t node)
     }
 }
 
-int kvi_peers_send_envelope(kvi_peers *p, const char *address, uint64_t node, kvi_slice bytes,
-                            int urgency)
+KVI_NOINLINE static int count_refusal(kvi_peers *p, const char *address, uint64_t node, int err)
 {
-    int err;
-
-    if (!p->transport || address[0] == '\0') {
-        p->dropped++;
-        return KV_EUNAVAILABLE;
-    }
-    KVI_ASSERT(bytes.len > 0 && bytes.len <= p->transport->max_message);
-    err = p->transport->send(p->transport->self, address, &bytes, 1, urgency);
-    if (err) {
-        p->dropped++;
-    } else {
-        p->sent++;
-        p->sent_bytes += bytes.len;
-        p->unflushed = true;
-        if (bytes.len >= KVI_PEERS_LONG_BYTES)
-            p->overtake_bytes = kvi_min_size(
-                p->overtake_bytes + bytes.len / KVI_PEERS_OVERTAKE_PART, KVI_PEERS_OVERTAKE_MAX);
-    }
+    p->dropped++;
     if (err == KV_EUNAVAILABLE) {
         p->dropped_unreachable++;
         mark_unreachable(p, node);
     } else if (err == KV_EBUSY) {
         p->dropped_busy++;
-    } else if (err) {
+    } else {
         size_t len = strnlen(address, KVI_PEERS_ADDRESS_MAX);
 
         p->dropped_failed++;
@@ -60,6 +42,40 @@ int kvi_peers_send_envelope(kvi_peers *p, const char *address, uint64_t node, kv
         p->failed_address[len] = '\0';
     }
     return err;
+}
+
+static inline int hand_over(kvi_peers *p, const char *address, uint64_t node,
+                            const kvi_slice *parts, size_t count, size_t len, int urgency)
+{
+    int err;
+
+    if (!p->transport || address[0] == '\0') {
+        p->dropped++;
+        return KV_EUNAVAILABLE;
+    }
+    KVI_ASSERT(len > 0 && len <= p->transport->max_message);
+    err = p->transport->send(p->transport->self, address, parts, count, urgency);
+    if (err)
+        return count_refusal(p, address, node, err);
+    p->sent++;
+    p->sent_bytes += len;
+    p->unflushed = true;
+    if (len >= KVI_PEERS_LONG_BYTES)
+        p->overtake_bytes =
+            kvi_min_size(p->overtake_bytes + len / KVI_PEERS_OVERTAKE_PART, KVI_PEERS_OVERTAKE_MAX);
+    return KV_OK;
+}
+
+int kvi_peers_send_envelope(kvi_peers *p, const char *address, uint64_t node, kvi_slice bytes,
+                            int urgency)
+{
+    return hand_over(p, address, node, &bytes, 1, bytes.len, urgency);
+}
+
+int kvi_peers_send_parts(kvi_peers *p, const kvi_peer *peer, const kvi_slice *parts, size_t count,
+                         size_t len)
+{
+    return hand_over(p, peer->address, peer->node, parts, count, len, KV_SEND_NORMAL);
 }
 
 void kvi_peers_mark_unreachable(kvi_peers *p, const char *address)

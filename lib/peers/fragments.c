@@ -16,8 +16,8 @@ static void fragmenter_free(kvi_peers *p, kvi_peer *peer, kvi_peer_fragmenter *s
     kvi_list_remove(&s->link);
     KVI_ASSERT(peer->fragmenter_count > 0);
     peer->fragmenter_count--;
-    peer->fragmenter_bytes -= s->fragmenter.envelope.len;
-    p->fragmenter_bytes -= s->fragmenter.envelope.len;
+    peer->fragmenter_bytes -= s->fragmenter.len;
+    p->fragmenter_bytes -= s->fragmenter.len;
     p->fragmenter_count--;
     kvi_wire_fragmenter_deinit(&s->fragmenter);
     kvi_mem_free(p->mem, s);
@@ -122,9 +122,9 @@ static void drop_stalled(kvi_peers *p)
     }
 }
 
-void kvi_peer_send_fragmented(kvi_peers *p, kvi_peer *peer, kvi_buf *envelope)
+void kvi_peer_send_fragmented(kvi_peers *p, kvi_peer *peer, kvi_buf *envelope, kvi_wire_tail tail)
 {
-    size_t most = kvi_peers_whole_max(p), len = envelope->len;
+    size_t most = kvi_peers_whole_max(p), len = envelope->len + tail.bytes.len;
     kvi_peer_fragmenter *s = NULL;
 
     if (len > p->fragmenter_bytes_max) { /* it would not fit later, either */
@@ -141,7 +141,7 @@ void kvi_peer_send_fragmented(kvi_peers *p, kvi_peer *peer, kvi_buf *envelope)
         return;
     }
     s->label = peer->first; /* the only message, except a client's SESSION */
-    if (kvi_wire_fragmenter_init(&s->fragmenter, p->next_fragmenter_id++, envelope, most,
+    if (kvi_wire_fragmenter_init(&s->fragmenter, p->next_fragmenter_id++, envelope, tail, most,
                                  KVI_WIRE_TIMEOUT_UNMEASURED_NS)) {
         kvi_mem_free(p->mem, s);
         p->dropped++;
@@ -172,16 +172,18 @@ static int send_one(kvi_peers *p, kvi_peer *peer, kvi_peer_fragmenter *s, uint64
 {
     kvi_wire_header header = p->header;
     uint32_t before = s->fragmenter.unsent;
+    kvi_slice parts[KVI_WIRE_FRAGMENT_PARTS];
     int err;
 
     header.to_session_id = peer->session_id;
     s->fragmenter.window =
         s->fragmenter.fresh + (flights_of(peer) < kvi_wire_window_size(&peer->window));
-    err = kvi_wire_fragmenter_next(&s->fragmenter, &header, now_ns, &p->urgent);
+    err = kvi_wire_fragmenter_next(&s->fragmenter, &header, now_ns, &p->urgent, parts);
     if (!err) {
-        err = kvi_peers_send_envelope(p, peer->address, peer->node, kvi_buf_slice(&p->urgent),
-                                      KV_SEND_NORMAL);
-        kvi_link_count(&peer->link, err ? 0 : p->urgent.len, now_ns);
+        size_t len = parts[0].len + parts[1].len + parts[2].len;
+
+        err = kvi_peers_send_parts(p, peer, parts, KVI_WIRE_FRAGMENT_PARTS, len);
+        kvi_link_count(&peer->link, err ? 0 : len, now_ns);
         if (err)
             kvi_wire_window_refused(&peer->window, now_ns);
         else if (s->fragmenter.unsent == before)
@@ -308,7 +310,7 @@ static void too_long(kvi_peers *p, kvi_peer *peer, uint64_t id)
         kvi_peer_fragmenter *s = KVI_CONTAINER_OF(n, kvi_peer_fragmenter, link);
 
         if (s->fragmenter.id == id) {
-            kvi_peer_note_oversized(p, peer, s->label, s->fragmenter.envelope.len);
+            kvi_peer_note_oversized(p, peer, s->label, s->fragmenter.len);
             fragmenter_free(p, peer, s);
             return;
         }
@@ -332,6 +334,6 @@ void kvi_peers_receive_fragment_ack(kvi_peers *p, kvi_peer *peer, const kvi_wire
             peer->acked_at = now_ns;
         if (sent_ns != 0)
             kvi_wire_window_acked(&peer->window, sent_ns, now_ns,
-                                  s->fragmenter.envelope.len / s->fragmenter.count);
+                                  s->fragmenter.len / s->fragmenter.count);
     }
 }

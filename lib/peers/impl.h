@@ -17,10 +17,13 @@ static inline size_t kvi_peers_whole_max(const kvi_peers *p)
  *  already. */
 int kvi_peers_send_envelope(kvi_peers *p, const char *address, uint64_t node, kvi_slice bytes,
                             int urgency);
+/** The same for an envelope of len bytes in several parts, which is not urgent. */
+int kvi_peers_send_parts(kvi_peers *p, const kvi_peer *peer, const kvi_slice *parts, size_t count,
+                         size_t len);
 
 /** Queues a finished envelope that is too long for one message, to be sent in fragments. Takes its
- *  content. */
-void kvi_peer_send_fragmented(kvi_peers *p, kvi_peer *peer, kvi_buf *envelope);
+ *  content, and a reference to its tail. */
+void kvi_peer_send_fragmented(kvi_peers *p, kvi_peer *peer, kvi_buf *envelope, kvi_wire_tail tail);
 /** Returns true if this message is being sent to the peer in fragments. */
 bool kvi_peer_is_sending(const kvi_peer *peer, const kvi_wire_message *m);
 /** Takes note that a message was refused because of its length, and is never sent. bytes: the

@@ -72,16 +72,21 @@ KVI_NOINLINE static bool add_receipt(kvi_peers *p, kvi_peer *peer)
     return !begin(p, &header, &peer->outbox) && !kvi_wire_add(&peer->outbox, &m);
 }
 
+KVI_NOINLINE static void send_in_fragments(kvi_peers *p, kvi_peer *peer, kvi_wire_tail tail)
+{
+    kvi_wire_finish_parts(&peer->outbox, &tail.bytes, 1);
+    if (p->is_client) /* its fragments have no space for a SESSION */
+        kvi_peers_send_urgent(p, peer->address, peer->node, NULL);
+    kvi_peer_send_fragmented(p, peer, &peer->outbox, tail);
+}
+
 /** Sends the outbox, as one message of the transport or in fragments. */
 static void outbox_leave(kvi_peers *p, kvi_peer *peer)
 {
     KVI_ASSERT(!kvi_list_empty(&peer->dirty));
     kvi_list_remove(&peer->dirty);
     if (p->transport && peer->outbox.len > kvi_peers_whole_max(p)) {
-        kvi_wire_finish(&peer->outbox);
-        if (p->is_client) /* its fragments have no space for a SESSION */
-            kvi_peers_send_urgent(p, peer->address, peer->node, NULL);
-        kvi_peer_send_fragmented(p, peer, &peer->outbox);
+        send_in_fragments(p, peer, (kvi_wire_tail){NULL, {NULL, 0}});
     } else {
         if (KVI_UNLIKELY(peer->link.ns_per_kib == 0))
             kvi_link_guess_rate(&peer->link, kvi_peers_idle_round_trip_ns(p, peer));
@@ -140,6 +145,25 @@ KVI_NOINLINE static bool is_left_out(kvi_peers *p, kvi_peer *peer, const kvi_wir
     return kvi_peer_is_sending(peer, m);
 }
 
+/** Adds a message to an outbox that has none. If its objects need fragments and are in a shared
+ *  buffer, the outbox leaves at once, with a reference to them (13). */
+static int add_first(kvi_peers *p, kvi_peer *peer, const kvi_wire_message *m)
+{
+    kvi_wire_tail tail = kvi_wire_shared_tail(m);
+    int err;
+
+    if (KVI_LIKELY(!tail.owner) || !p->transport || tail.bytes.len <= kvi_peers_whole_max(p))
+        return kvi_wire_add(&peer->outbox, m);
+    err = kvi_wire_add_head(&peer->outbox, m);
+    if (err)
+        return err;
+    peer->first = kvi_wire_label_of(m);
+    kvi_list_remove(&peer->dirty);
+    send_in_fragments(p, peer, tail);
+    outbox_empty(peer);
+    return KV_OK;
+}
+
 /** Sends a message that is the first of its envelope, or handles the failure to add one. err: the
  *  result of adding it to the outbox; KV_OK also if there is no outbox. */
 KVI_NOINLINE static void send_first(kvi_peers *p, kvi_peer *peer, const kvi_wire_message *m,
@@ -150,7 +174,7 @@ KVI_NOINLINE static void send_first(kvi_peers *p, kvi_peer *peer, const kvi_wire
     if (kvi_list_empty(&peer->dirty)) {
         err = outbox_begin(p, peer);
         if (!err)
-            err = kvi_wire_add(&peer->outbox, m);
+            err = add_first(p, peer, m);
     }
     if (peer->first.kind == 0 && !kvi_list_empty(&peer->dirty))
         peer->first = kvi_wire_label_of(m);
@@ -403,7 +427,7 @@ int kvi_peers_receive_fragment(kvi_peers *p, kvi_peer *peer, const kvi_wire_frag
         if (!peer->reassembler)
             return kvi_error_set(KV_ENOMEM,
                                  "cannot allocate memory for the fragments of a message");
-        kvi_wire_reassembler_init(peer->reassembler, p->mem, &limits);
+        kvi_wire_reassembler_init(peer->reassembler, p->reassembly_mem, &limits);
     }
     err = kvi_wire_reassembler_add(peer->reassembler, f, now_ns, whole);
     if (err >= 0 || err == KV_ETOOBIG) {

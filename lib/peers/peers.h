@@ -21,7 +21,7 @@
  *    Envelopes to a peer that has acknowledged nothing for KVI_PEERS_STALLED_NS are dropped to make
  *    space. Incoming fragments share a pool of the same kind. A fragment that finds no space there
  *    is not acknowledged, so it is sent again.
- * 7. All memory comes from `mem`, which the node charges to the memory budget.
+ * 7. All memory comes from `mem` and `reassembly_mem`, which the node charges to the memory budget.
  * 8. Peers are the members of the ring, the clients that have a client session with this node
  *    (clients/client_session.h) and, while this node is joining, up to KVI_PEERS_STRANGERS_MAX
  *    others: the strangers.
@@ -36,6 +36,8 @@
  * 12. If a full transport refuses the first copy of a fragment, that is tried again shortly, and
  *    does not count as sent. The link would otherwise be idle until its time-out, and the peer
  *    would seem to be stalled. After many refusals in a row it counts, so that the envelope ends.
+ * 13. Long objects in a shared buffer (base/shared.h) are not copied. The envelopes to all peers
+ *    refer to them, and each counts with its whole length in 6.
  *
  * All functions run on the node's owner thread.
  */
@@ -139,6 +141,7 @@ typedef struct kvi_peer_part {
 
 typedef struct kvi_peers {
     const kvi_mem *mem;            /* borrowed */
+    const kvi_mem *reassembly_mem; /* borrowed: for incoming long envelopes */
     const kv_transport *transport; /* started; NULL: there is none */
     kvi_wire_header header; /* of every envelope, except to_session_id; updated by the node */
     kvi_map map;            /* node id -> kvi_peer */
@@ -184,7 +187,7 @@ typedef struct kvi_peers {
 } kvi_peers;
 
 /** Sets no limits except that of one peer's incoming fragments. The caller may then set
- *  fragmenter_bytes_max, reassembly_pool.bytes and clients_max. */
+ *  reassembly_mem, fragmenter_bytes_max, reassembly_pool.bytes and clients_max. */
 void kvi_peers_init(kvi_peers *p, const kvi_mem *mem, size_t reassembly_bytes_max);
 void kvi_peers_deinit(kvi_peers *p);
 

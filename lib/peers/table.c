@@ -16,6 +16,7 @@ static size_t aligned(size_t bytes)
 void kvi_peers_init(kvi_peers *p, const kvi_mem *mem, size_t reassembly_bytes_max)
 {
     *p = (kvi_peers){.mem = mem,
+                     .reassembly_mem = mem,
                      .peer_bytes = aligned(sizeof(kvi_peer)),
                      .clients_max = KVI_PEERS_CLIENTS_MAX,
                      .fragmenter_bytes_max = SIZE_MAX,

@@ -13,33 +13,39 @@
 /* ---- sending ----------------------------------------------------------------------------- */
 
 int kvi_wire_fragmenter_init(kvi_wire_fragmenter *s, uint64_t id, kvi_buf *envelope,
-                             size_t max_message, uint64_t resend_ns)
+                             kvi_wire_tail tail, size_t max_message, uint64_t resend_ns)
 {
-    size_t most;
+    size_t len = envelope->len + tail.bytes.len, most;
 
-    KVI_ASSERT(envelope->len <= KVI_WIRE_ENVELOPE_MAX && resend_ns > 0);
+    KVI_ASSERT(len <= KVI_WIRE_ENVELOPE_MAX && resend_ns > 0);
+    KVI_ASSERT(tail.owner ? kvi_shared_has(tail.owner, tail.bytes) : tail.bytes.len == 0);
     if (max_message < KVI_WIRE_MAX_MESSAGE_MIN)
         return kvi_error_set(KV_EINVAL,
                              "kv_transport.max_message is %zu, less than the minimum of %u",
                              max_message, KVI_WIRE_MAX_MESSAGE_MIN);
-    if (envelope->len <= max_message)
+    if (len <= max_message)
         return kvi_error_set(
             KV_EINVAL, "an envelope of %zu bytes needs no fragments, because max_message is %zu",
-            envelope->len, max_message);
+            len, max_message);
     most = max_message - KVI_WIRE_FRAGMENT_OVERHEAD;
     memset(s, 0, sizeof *s);
-    s->envelope = *envelope;
-    kvi_buf_init(envelope, s->envelope.mem);
+    s->head = *envelope;
+    kvi_buf_init(envelope, s->head.mem);
+    if (tail.owner)
+        s->tail = (kvi_wire_tail){kvi_shared_ref(tail.owner), tail.bytes};
+    s->len = len;
     s->id = id;
     s->first_ns = s->resend_ns = resend_ns;
     s->window = KVI_WIRE_WINDOW;
-    s->count = (uint32_t)((s->envelope.len + most - 1) / most);
+    s->count = (uint32_t)((len + most - 1) / most);
     return KV_OK;
 }
 
 void kvi_wire_fragmenter_deinit(kvi_wire_fragmenter *s)
 {
-    kvi_buf_deinit(&s->envelope);
+    kvi_buf_deinit(&s->head);
+    kvi_shared_unref(s->tail.owner);
+    s->tail.owner = NULL;
 }
 
 static uint64_t add_saturating(uint64_t a, uint64_t b)
@@ -79,29 +85,42 @@ static kvi_wire_fragment_in_flight *free_flight(kvi_wire_fragmenter *s)
     return NULL;
 }
 
-/* Writes the envelope of one fragment into b. */
-static int write_fragment(const kvi_wire_fragmenter *s, const kvi_wire_header *header,
-                          uint32_t index, kvi_buf *b)
+/* Returns those of the bytes that are between the offsets from and to. */
+static kvi_slice between(kvi_slice bytes, size_t from, size_t to)
 {
-    uint32_t total = (uint32_t)s->envelope.len, at = 0, len = 0;
+    to = kvi_min_size(to, bytes.len);
+    return from < to ? kvi_slice_of(kvi_slice_bytes(bytes) + from, to - from)
+                     : kvi_slice_of(NULL, 0);
+}
+
+/* Makes the envelope of one fragment. Its first part is written into b. */
+static int write_fragment(const kvi_wire_fragmenter *s, const kvi_wire_header *header,
+                          uint32_t index, kvi_buf *b, kvi_slice parts[KVI_WIRE_FRAGMENT_PARTS])
+{
+    uint32_t total = (uint32_t)s->len, at = 0, len = 0;
     bool placed = kvi_wire_fragment_range(index, s->count, total, &at, &len);
     kvi_wire_message m = {.kind = KVI_WIRE_FRAGMENT};
+    size_t in_tail;
     int err;
 
     KVI_ASSERT(placed);
-    m.u.fragment = (kvi_wire_fragment){s->id, index, s->count, total, {s->envelope.data + at, len}};
+    m.u.fragment = (kvi_wire_fragment){s->id, index, s->count, total, {s->head.data, len}};
     err = kvi_wire_begin(b, header);
     if (err)
         return err;
-    err = kvi_wire_add(b, &m);
+    err = kvi_wire_add_head(b, &m);
     if (err)
         return err;
-    kvi_wire_finish(b);
+    parts[1] = between(kvi_buf_slice(&s->head), at, at + len);
+    in_tail = at - kvi_min_size(at, s->head.len);
+    parts[2] = between(s->tail.bytes, in_tail, in_tail + len - parts[1].len);
+    kvi_wire_finish_parts(b, parts + 1, KVI_WIRE_TAIL_PARTS_MAX);
+    parts[0] = kvi_buf_slice(b);
     return KV_OK;
 }
 
 int kvi_wire_fragmenter_next(kvi_wire_fragmenter *s, const kvi_wire_header *header, uint64_t now_ns,
-                             kvi_buf *b)
+                             kvi_buf *b, kvi_slice parts[KVI_WIRE_FRAGMENT_PARTS])
 {
     kvi_wire_fragment_in_flight *flight = s->failed ? NULL : overdue(s, now_ns);
     kvi_wire_fragment_in_flight next = {true, s->unsent, 0, now_ns, 0};
@@ -121,7 +140,7 @@ int kvi_wire_fragmenter_next(kvi_wire_fragmenter *s, const kvi_wire_header *head
         s->retry_ns = 0; /* the window has closed meanwhile */
         return KV_ENOTFOUND;
     }
-    err = write_fragment(s, header, next.index, b);
+    err = write_fragment(s, header, next.index, b, parts);
     if (err) {
         s->retry_ns = add_saturating(now_ns, s->resend_ns);
         return err;

@@ -5,8 +5,8 @@
  *
  * The sender has one fragmenter for each long envelope in flight:
  *
- *     kvi_wire_fragmenter_init(&s, id, &envelope, max_message, resend_ns);
- *     each step: while (!(err = kvi_wire_fragmenter_next(&s, &header, now_ns, &b))) send b;
+ *     kvi_wire_fragmenter_init(&s, id, &envelope, tail, max_message, resend_ns);
+ *     each step: while (!kvi_wire_fragmenter_next(&s, &header, now_ns, &b, parts)) send parts;
  *                a FRAGMENT_ACK with this id: kvi_wire_fragmenter_ack(&s, index);
  *                then kvi_wire_fragmenter_state(&s), and kvi_wire_fragmenter_due(&s) for the next
  *                timer
@@ -35,12 +35,14 @@
 #ifndef KVI_WIRE_FRAGMENT_H
 #define KVI_WIRE_FRAGMENT_H
 
-#include "wire/envelope.h"
+#include "wire/parts.h"
 
 /* Upper bound of the bytes that a fragment's envelope has besides the fragment's own: the header,
  * the message's length and kind, five varints. */
 #define KVI_WIRE_FRAGMENT_OVERHEAD (KVI_WIRE_HEADER_LEN + 5u + 1u + 10u + 4u * 5u)
 #define KVI_WIRE_MAX_MESSAGE_MIN   1024u /* a transport with a lower limit is refused */
+
+#define KVI_WIRE_FRAGMENT_PARTS (1u + KVI_WIRE_TAIL_PARTS_MAX)
 
 #define KVI_WIRE_WINDOW              64u
 #define KVI_WIRE_RESENDS_MAX         16u /* of one fragment; then the fragmenter fails */
@@ -66,7 +68,9 @@ typedef struct kvi_wire_fragment_in_flight {
 } kvi_wire_fragment_in_flight;
 
 typedef struct kvi_wire_fragmenter {
-    kvi_buf envelope; /* owned */
+    kvi_buf head;       /* owned: the envelope without its tail */
+    kvi_wire_tail tail; /* with a reference */
+    size_t len;         /* of both */
     uint64_t id;
     uint64_t first_ns;  /* timeout of a fragment that was sent once */
     uint64_t resend_ns; /* timeout after the first repetition; doubles with each further one */
@@ -80,20 +84,23 @@ typedef struct kvi_wire_fragmenter {
     kvi_wire_fragment_in_flight flight[KVI_WIRE_WINDOW];
 } kvi_wire_fragmenter;
 
-/** Takes the content of envelope, a finished one of more than max_message bytes, and leaves an
- *  empty buf there. Release with kvi_wire_fragmenter_deinit(). An unacknowledged fragment is sent
+/** Takes the content of envelope, and leaves an empty buf there. Takes a reference to the tail, if
+ *  there is one (parts.h). Together they are a finished envelope of more than max_message bytes.
+ *  Release with kvi_wire_fragmenter_deinit(). An unacknowledged fragment is sent
  *  again after resend_ns (not 0), then after twice that time, and so on. The caller may change
  *  first_ns, resend_ns and window at any time. KV_EINVAL: max_message is below
  *  KVI_WIRE_MAX_MESSAGE_MIN, or the envelope needs no fragments; then envelope is unchanged. */
 int kvi_wire_fragmenter_init(kvi_wire_fragmenter *s, uint64_t id, kvi_buf *envelope,
-                             size_t max_message, uint64_t resend_ns) KVI_NODISCARD;
+                             kvi_wire_tail tail, size_t max_message, uint64_t resend_ns)
+    KVI_NODISCARD;
 void kvi_wire_fragmenter_deinit(kvi_wire_fragmenter *s);
 
-/** Writes the next fragment that is due at now_ns into b, as a finished envelope of at most
- *  max_message bytes, and counts it as sent. KV_ENOTFOUND: none is due; KV_ENOMEM: nothing was
+/** Sets parts to the next fragment that is due at now_ns, as a finished envelope of at most
+ *  max_message bytes, and counts it as sent. The parts point into b and s; one may be empty.
+ *  KV_ENOTFOUND: none is due; KV_ENOMEM: nothing was
  *  sent, and the next attempt is due after resend_ns. */
 int kvi_wire_fragmenter_next(kvi_wire_fragmenter *s, const kvi_wire_header *header, uint64_t now_ns,
-                             kvi_buf *b) KVI_NODISCARD;
+                             kvi_buf *b, kvi_slice parts[KVI_WIRE_FRAGMENT_PARTS]) KVI_NODISCARD;
 
 /** Takes back the fragment that was just written for the first time, because it has not left. */
 void kvi_wire_fragmenter_take_back(kvi_wire_fragmenter *s);

@@ -108,6 +108,8 @@ typedef struct kvi_wire_apply {
                              they are its own */
     uint64_t generation;  /* of the objects (replica/generations.h) */
     kvi_wire_items items; /* kvi_wire_object, at least one */
+    /* Not encoded. Borrowed: a buffer that has the items, and may be kept (parts.h); or NULL. */
+    struct kvi_shared *shared;
 } kvi_wire_apply;
 
 KVI_WIRE_CODEC kvi_wire_code_apply(kvi_wire_io io, kvi_wire_apply *m)
@@ -120,6 +122,8 @@ KVI_WIRE_CODEC kvi_wire_code_apply(kvi_wire_io io, kvi_wire_apply *m)
     kvi_wire_varint64(io, &m->hint_for);
     kvi_wire_varint64(io, &m->generation);
     kvi_wire_list(io, &m->items);
+    if (io.reads)
+        m->shared = NULL;
     if (!kvi_wire_checks(io))
         return NULL;
     if (m->flags & ~(unsigned)(KVI_WIRE_APPLY_REPAIR | KVI_WIRE_APPLY_HANDOFF))

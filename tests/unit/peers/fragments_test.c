@@ -9,6 +9,7 @@
 #include "base/error.h"
 #include "peers/peers.h"
 #include "support/check.h"
+#include "support/parts.h"
 
 #define MS      KVI_MS_NS
 #define SECOND  (1000 * MS)
@@ -53,10 +54,10 @@ static int put_on_link(void *self, const char *address, const kv_slice *parts, s
     flight *f = &e->flights[e->last++ % FLIGHTS];
 
     (void)address, (void)urgency;
-    cr_assert(count == 1 && e->last - e->first < FLIGHTS);
-    e->free_ns = kvi_max_u64(e->free_ns, s->now_ns) + parts[0].len * s->ns_per_byte;
-    *f = (flight){malloc(parts[0].len), parts[0].len, e->free_ns + s->delay_ns};
-    memcpy(f->bytes, parts[0].data, f->len);
+    cr_assert(e->last - e->first < FLIGHTS);
+    f->bytes = kvt_parts_join(parts, count, &f->len);
+    e->free_ns = kvi_max_u64(e->free_ns, s->now_ns) + f->len * s->ns_per_byte;
+    f->at_ns = e->free_ns + s->delay_ns;
     e->sent_bytes += f->len;
     e->longest = kvi_max_size(e->longest, f->len);
     return KV_OK;
@@ -192,6 +193,52 @@ Test(peers_fragments, long_message_is_sent_once_at_any_latency)
                   (unsigned long long)s->a.sent_bytes, len);
         finish(s);
     }
+}
+
+/* Sends an APPLY with these objects, and returns when it has arrived. */
+static void apply(scene *s, kvi_slice objects, kvi_shared *shared)
+{
+    kvi_wire_message m = {.kind = KVI_WIRE_APPLY};
+    unsigned before = s->wholes;
+
+    m.u.apply = (kvi_wire_apply){.id = LONG_ID, .items = {1, objects}, .shared = shared};
+    kvi_peers_send(&s->a.p, s->a.other, &m);
+    cr_assert(!shared || shared->refs == 2, "the objects were copied");
+    run(s, s->now_ns + 10 * SECOND);
+    cr_assert_eq(s->wholes, before + 1);
+}
+
+Test(peers_fragments, shared_objects_arrive_like_copied_ones_and_are_released)
+{
+    static uint8_t value[3 * KVI_PEERS_FRAGMENT_MAX];
+    const kvi_wire_object object = {1, {"key", 3}, {value, sizeof value}};
+    kvi_wire_message m = {.kind = KVI_WIRE_APPLY};
+    scene *s = begin(MS, 1);
+    kvi_buf objects, copied;
+    kvi_shared *shared;
+
+    for (size_t i = 0; i < sizeof value; i++)
+        value[i] = (uint8_t)(i % 251);
+    kvi_buf_init(&objects, &s->mem);
+    kvi_buf_init(&copied, &s->mem);
+    OK(kvi_wire_objects_put(&objects, &object));
+    apply(s, kvi_buf_slice(&objects), NULL);
+    OK(kvi_buf_set(&copied, s->whole.data, s->whole.len));
+    shared = kvi_shared_take(&objects);
+    cr_assert_not_null(shared);
+    send_small(s); /* an outbox is in the way */
+    apply(s, kvi_buf_slice(&shared->buf), shared);
+    cr_assert(kvi_slice_eq(kvi_buf_slice(&s->whole), kvi_buf_slice(&copied)));
+    cr_assert(s->smalls == 1 && shared->refs == 1);
+
+    m.u.apply =
+        (kvi_wire_apply){.id = 1, .items = {1, kvi_buf_slice(&shared->buf)}, .shared = shared};
+    kvi_peers_send(&s->a.p, s->a.other, &m);
+    kvi_peers_forget(&s->a.p, s->a.other);
+    cr_assert_eq(shared->refs, 1, "a peer that is gone holds the objects");
+    kvi_shared_unref(shared);
+    kvi_buf_deinit(&copied);
+    finish(s);
 }
 
 /* The link carries 2 MB per second. */

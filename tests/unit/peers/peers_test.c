@@ -8,6 +8,7 @@
 #include "peers/peers.h"
 #include "support/check.h"
 #include "support/failmem.h"
+#include "support/parts.h"
 #include "support/rng.h"
 
 #define MAX_MESSAGE 1200u
@@ -41,17 +42,16 @@ static int note(void *self, const char *address, const kv_slice *parts, size_t c
 {
     end *e = self;
     sent *s = &e->sent[e->count];
+    size_t len = 0;
 
-    cr_assert_eq(count, 1);
-    cr_assert_leq(parts[0].len, MAX_MESSAGE);
+    for (size_t i = 0; i < count; i++)
+        len += parts[i].len;
+    cr_assert_leq(len, MAX_MESSAGE);
     if (e->answer)
         return e->answer;
     cr_assert_lt(e->count, SENT_MAX);
     (void)snprintf(s->address, sizeof s->address, "%s", address);
-    s->bytes = malloc(parts[0].len);
-    cr_assert_not_null(s->bytes);
-    memcpy(s->bytes, parts[0].data, parts[0].len);
-    s->len = parts[0].len;
+    s->bytes = kvt_parts_join(parts, count, &s->len);
     s->urgency = urgency;
     s->flushed = false;
     e->count++;

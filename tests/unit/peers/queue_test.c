@@ -23,11 +23,12 @@ static bool one_at_a_time; /* it is full after each message */
 
 static int count(void *self, const char *address, const kv_slice *parts, size_t n, int urgency)
 {
-    (void)self, (void)address, (void)n;
+    (void)self, (void)address;
     if (answer)
         return answer;
     sent[urgency]++;
-    sent_bytes[urgency] += parts[0].len;
+    for (size_t i = 0; i < n; i++)
+        sent_bytes[urgency] += parts[i].len;
     answer = one_at_a_time ? KV_EBUSY : KV_OK;
     return KV_OK;
 }

@@ -7,6 +7,7 @@
 #include "base/error.h"
 #include "support/check.h"
 #include "support/failmem.h"
+#include "support/parts.h"
 #include "support/rng.h"
 
 #define MESSAGE   1024u
@@ -16,6 +17,8 @@
 
 static const kvi_wire_header header = {{7}, 1, 2, 3, 4};
 static const kvi_wire_reassembler_limits roomy = {MANY, KVI_WIRE_REASSEMBLIES_MAX, AGE_NS, NULL};
+
+static const kvi_wire_tail no_tail = {NULL, {NULL, 0}};
 
 static kvi_mem plain;
 static kvt_rng rng;
@@ -37,16 +40,43 @@ static void random_bytes(kvi_buf *b, size_t len)
         b->data[b->len] = (uint8_t)kvt_rng_next(&rng);
 }
 
-/* Initializes a fragmenter with len random bytes, and copies these to copy. */
+/* Initializes a fragmenter with len random bytes, and copies these to copy. In half of the cases,
+ * the bytes from a random offset on are a tail. */
 static void split_of(kvi_wire_fragmenter *s, uint64_t id, size_t len, kvi_buf *copy)
 {
-    kvi_buf b;
+    kvi_wire_tail tail = no_tail;
+    kvi_buf b, shared;
 
     kvi_buf_init(&b, &plain);
+    kvi_buf_init(&shared, &plain);
     random_bytes(&b, len);
     OK(kvi_buf_set(copy, b.data, b.len));
-    OK(kvi_wire_fragmenter_init(s, id, &b, MESSAGE, RESEND_NS));
+    if (kvt_rng_below(&rng, 2) == 0) {
+        OK(kvi_buf_set(&shared, b.data, b.len));
+        tail.owner = kvi_shared_take(&shared);
+        cr_assert_not_null(tail.owner);
+        b.len = 1 + (size_t)kvt_rng_below(&rng, len - 1);
+        tail.bytes = kvi_slice_of(tail.owner->buf.data + b.len, len - b.len);
+    }
+    OK(kvi_wire_fragmenter_init(s, id, &b, tail, MESSAGE, RESEND_NS));
     cr_assert(!b.data && b.len == 0, "the bytes changed hands");
+    kvi_shared_unref(tail.owner);
+}
+
+/* Writes the whole envelope of the next fragment into b. */
+static int next(kvi_wire_fragmenter *s, uint64_t now_ns, kvi_buf *b)
+{
+    kvi_slice parts[KVI_WIRE_FRAGMENT_PARTS];
+    int err = kvi_wire_fragmenter_next(s, &header, now_ns, b, parts);
+    uint8_t *bytes;
+    size_t len;
+
+    if (err)
+        return err;
+    bytes = kvt_parts_join(parts, KVI_WIRE_FRAGMENT_PARTS, &len);
+    OK(kvi_buf_set(b, bytes, len));
+    free(bytes);
+    return KV_OK;
 }
 
 /* Returns the fragment in the envelope b. */
@@ -102,9 +132,10 @@ WIRE_TEST(only_long_envelopes_are_fragmented)
 
     kvi_buf_init(&b, &plain);
     random_bytes(&b, MESSAGE);
-    cr_assert_eq(kvi_wire_fragmenter_init(&s, 1, &b, MESSAGE, RESEND_NS), KV_EINVAL);
-    cr_assert_eq(kvi_wire_fragmenter_init(&s, 1, &b, KVI_WIRE_MAX_MESSAGE_MIN - 1, RESEND_NS),
-                 KV_EINVAL);
+    cr_assert_eq(kvi_wire_fragmenter_init(&s, 1, &b, no_tail, MESSAGE, RESEND_NS), KV_EINVAL);
+    cr_assert_eq(
+        kvi_wire_fragmenter_init(&s, 1, &b, no_tail, KVI_WIRE_MAX_MESSAGE_MIN - 1, RESEND_NS),
+        KV_EINVAL);
     cr_assert_eq(b.len, MESSAGE);
     kvi_buf_deinit(&b);
 }
@@ -148,7 +179,7 @@ static void line_send(line *l, uint64_t now_ns)
     int err = KV_OK;
 
     while (!err && l->on_wire < KVI_WIRE_WINDOW) {
-        err = kvi_wire_fragmenter_next(&l->split, &header, now_ns, &l->wire[l->on_wire]);
+        err = next(&l->split, now_ns, &l->wire[l->on_wire]);
         if (!err)
             l->on_wire++;
     }
@@ -215,29 +246,29 @@ WIRE_TEST(one_window_is_in_flight_and_its_timeout_grows)
     kvi_buf_init(&b, &plain);
     split_of(&s, 1, 100000, &copy);
     cr_assert_eq(kvi_wire_fragmenter_due(&s), 0);
-    while (kvi_wire_fragmenter_next(&s, &header, now_ns, &b) == KV_OK)
+    while (next(&s, now_ns, &b) == KV_OK)
         cr_assert_eq(fragment_of(&b).index, sent++);
     cr_assert_eq(sent, KVI_WIRE_WINDOW);
     kvi_wire_fragmenter_ack(&s, KVI_WIRE_WINDOW); /* was never sent */
     kvi_wire_fragmenter_ack(&s, 3);
-    OK(kvi_wire_fragmenter_next(&s, &header, now_ns, &b));
+    OK(next(&s, now_ns, &b));
     cr_assert_eq(fragment_of(&b).index, KVI_WIRE_WINDOW);
     kvi_wire_fragmenter_ack(&s, 3); /* a duplicate */
-    cr_assert_eq(kvi_wire_fragmenter_next(&s, &header, now_ns, &b), KV_ENOTFOUND);
+    cr_assert_eq(next(&s, now_ns, &b), KV_ENOTFOUND);
     for (uint32_t i = 0; i < KVI_WIRE_RESENDS_MAX; i++) {
         cr_assert_eq(kvi_wire_fragmenter_due(&s), now_ns + wait);
-        cr_assert_eq(kvi_wire_fragmenter_next(&s, &header, now_ns + wait - 1, &b), KV_ENOTFOUND);
+        cr_assert_eq(next(&s, now_ns + wait - 1, &b), KV_ENOTFOUND);
         now_ns += wait;
-        for (resent = 0; kvi_wire_fragmenter_next(&s, &header, now_ns, &b) == KV_OK; resent++)
+        for (resent = 0; next(&s, now_ns, &b) == KV_OK; resent++)
             cr_assert_leq(fragment_of(&b).index, KVI_WIRE_WINDOW);
         cr_assert_eq(resent, KVI_WIRE_WINDOW);
         wait = kvi_min_u64(wait * 2, RESEND_NS << KVI_WIRE_RESEND_SHIFT);
     }
     cr_assert_eq(kvi_wire_fragmenter_state(&s), KVI_WIRE_FRAGMENTER_SENDING);
-    cr_assert_eq(kvi_wire_fragmenter_next(&s, &header, now_ns + wait, &b), KV_ENOTFOUND);
+    cr_assert_eq(next(&s, now_ns + wait, &b), KV_ENOTFOUND);
     cr_assert_eq(kvi_wire_fragmenter_state(&s), KVI_WIRE_FRAGMENTER_FAILED);
     cr_assert_eq(kvi_wire_fragmenter_due(&s), UINT64_MAX);
-    cr_assert_eq(kvi_wire_fragmenter_next(&s, &header, UINT64_MAX, &b), KV_ENOTFOUND);
+    cr_assert_eq(next(&s, UINT64_MAX, &b), KV_ENOTFOUND);
     kvi_wire_fragmenter_deinit(&s);
     kvi_buf_deinit(&copy);
     kvi_buf_deinit(&b);
@@ -256,15 +287,14 @@ WIRE_TEST(without_memory_nothing_is_sent)
     split_of(&s, 1, 5000, &copy);
     for (size_t n = 0; n < 2; n++) {
         kvt_failmem_arm(&fm, n, false);
-        cr_assert_eq(kvi_wire_fragmenter_next(&s, &header, 1, &b), KV_ENOMEM);
+        cr_assert_eq(next(&s, 1, &b), KV_ENOMEM);
         cr_assert(kvt_failmem_disarm(&fm));
     }
     s.window = 0; /* other envelopes fill it until the next attempt */
-    cr_assert_eq(kvi_wire_fragmenter_next(&s, &header, kvi_wire_fragmenter_due(&s), &b),
-                 KV_ENOTFOUND);
+    cr_assert_eq(next(&s, kvi_wire_fragmenter_due(&s), &b), KV_ENOTFOUND);
     cr_assert_eq(kvi_wire_fragmenter_due(&s), UINT64_MAX, "the node would not sleep");
     s.window = 1;
-    OK(kvi_wire_fragmenter_next(&s, &header, 1, &b));
+    OK(next(&s, 1, &b));
     cr_assert_eq(fragment_of(&b).index, 0);
     kvi_wire_fragmenter_deinit(&s);
     kvi_buf_deinit(&copy);

@@ -324,7 +324,8 @@ static kvi_wire_apply any_apply(kvt_messages *d)
                             (uint8_t)below(d, 4),
                             any(d),
                             any(d),
-                            any_items(d, KVI_WIRE_APPLY, 1)};
+                            any_items(d, KVI_WIRE_APPLY, 1),
+                            NULL};
 }
 
 static kvi_wire_write_id any_write(kvt_messages *d)
