@@ -8,8 +8,12 @@
  *    until the jobs that other threads run have ended. It is not called from inside a job.
  * 4. Submits from outside of jobs have returned before stop() begins, so notify_user is still valid
  *    when notify is called.
+ * 5. Each change of a queue is followed by note_due(), before the lock is released and notify is
+ *    called. So a caller that only asks whether there is work needs no lock.
  */
 #include "os/executor.h"
+
+#include <stdatomic.h>
 
 #include "base/check.h"
 #include "base/error.h"
@@ -25,13 +29,27 @@ typedef struct step_exec {
     kvi_os_mutex lock;
     kvi_os_cond idle;
     kvi_list urgent, ordinary, timers;
-    unsigned running; /* jobs that have begun but not ended */
+    _Atomic uint64_t due_ns; /* the least one in these lists; KVI_OS_STEP_NONE: they are empty */
+    unsigned running;        /* jobs that have begun but not ended */
     bool stopping;
 } step_exec;
 
 static step_exec *step_exec_of(kvi_os_executor *e)
 {
     return KVI_CONTAINER_OF(e, step_exec, base);
+}
+
+static uint64_t least_due(const kvi_list *queue, uint64_t least)
+{
+    for (kvi_list *n = queue->next; n != queue && least > 0; n = n->next)
+        least = kvi_min_u64(least, KVI_CONTAINER_OF(n, kvi_os_job, link)->due_ns);
+    return least;
+}
+
+/** The caller holds the lock. */
+static void note_due(step_exec *s)
+{
+    s->due_ns = least_due(&s->ordinary, least_due(&s->urgent, kvi_os_timers_next(&s->timers)));
 }
 
 /* Calls notify last, and does not access the job then: another thread may have run and freed it. */
@@ -45,6 +63,7 @@ static void step_submit(kvi_os_executor *e, kvi_os_job *job)
     queued = !s->stopping;
     if (queued)
         kvi_list_push_back(job->urgent ? &s->urgent : &s->ordinary, &job->link);
+    note_due(s);
     kvi_os_mutex_unlock(&s->lock);
     if (queued && s->notify)
         s->notify(s->notify_user);
@@ -59,6 +78,7 @@ static void step_submit_after(kvi_os_executor *e, kvi_os_job *timer, uint64_t de
     queued = !s->stopping;
     if (queued)
         kvi_os_timers_add(&s->timers, timer, kvi_os_mono_ns(s->clock) + delay_ns);
+    note_due(s);
     kvi_os_mutex_unlock(&s->lock);
     if (queued && s->notify)
         s->notify(s->notify_user); /* the owner may be sleeping until a later time */
@@ -71,6 +91,7 @@ static bool step_cancel(kvi_os_executor *e, kvi_os_job *timer)
 
     kvi_os_mutex_lock(&s->lock);
     waiting = kvi_os_timers_remove(timer);
+    note_due(s);
     kvi_os_mutex_unlock(&s->lock);
     return waiting;
 }
@@ -112,6 +133,7 @@ static kvi_os_job *begin_job(step_exec *s, uint64_t *next)
     if (job) {
         kvi_list_remove(&job->link);
         s->running++;
+        note_due(s);
     }
     kvi_os_mutex_unlock(&s->lock);
     return job;
@@ -144,7 +166,7 @@ bool kvi_os_step_executor_run(kvi_os_executor *e)
 {
     uint64_t next;
 
-    return run_one(step_exec_of(e), &next);
+    return kvi_os_step_executor_due(e) == 0 && run_one(step_exec_of(e), &next);
 }
 
 static bool step_help(kvi_os_executor *e)
@@ -177,6 +199,7 @@ static void step_stop(kvi_os_executor *e)
     drop_all(&s->urgent);
     drop_all(&s->ordinary);
     drop_all(&s->timers);
+    note_due(s);
     while (s->running > 0)
         kvi_os_cond_wait(&s->idle, &s->lock);
     kvi_os_mutex_unlock(&s->lock);
@@ -204,6 +227,7 @@ int kvi_os_step_executor_new(const kvi_mem *mem, kvi_os_clock *clock, kvi_os_not
     kvi_list_init(&s->urgent);
     kvi_list_init(&s->ordinary);
     kvi_list_init(&s->timers);
+    atomic_init(&s->due_ns, KVI_OS_STEP_NONE);
     *out = &s->base;
     return KV_OK;
 }
@@ -223,13 +247,10 @@ void kvi_os_step_executor_free(kvi_os_executor *e)
 
 uint64_t kvi_os_step_executor_due(kvi_os_executor *e)
 {
-    step_exec *s = step_exec_of(e);
-    uint64_t next;
+    const step_exec *s = step_exec_of(e);
+    uint64_t due_ns = s->due_ns;
 
-    kvi_os_mutex_lock(&s->lock);
-    if (next_due(s, &next))
-        next = 0;
-    next = kvi_min_u64(next, kvi_os_timers_next(&s->timers));
-    kvi_os_mutex_unlock(&s->lock);
-    return next;
+    if (due_ns == 0 || due_ns == KVI_OS_STEP_NONE)
+        return due_ns;
+    return due_ns <= kvi_os_mono_ns(s->clock) ? 0 : due_ns;
 }
