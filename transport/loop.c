@@ -23,7 +23,7 @@
  *    sees only that nothing listens there.
  *
  * Threads: each endpoint's methods run on the thread of its store, one at a time, except wake,
- * which runs on any thread. Endpoints access each other only under the lock.
+ * which runs on any thread. Endpoints change each other only under the lock.
  */
 #include <kv.h>
 
@@ -346,13 +346,9 @@ static int loop_pollfd(void *self)
 /* "Returns the nanoseconds until step is due by time; 0: now; -1: never. May be NULL: never." */
 static int64_t loop_next(void *self)
 {
-    struct endpoint *e = self;
-    bool due;
+    const struct endpoint *e = self;
 
-    lock(e->loop);
-    due = e->due.rung;
-    unlock(e->loop);
-    return due ? 0 : -1;
+    return e->due.rung ? 0 : -1;
 }
 
 /* "Stops the transport. When it returns, no delivery is in progress or will follow, and the address

@@ -13,13 +13,14 @@
 #define KVI_LOOP_EVENT_H
 
 #include <pthread.h>
+#include <stdatomic.h>
 #include <stdbool.h>
 #include <stdint.h>
 
-/** In the caller's memory. Private, except that rung may be read. */
+/** In the caller's memory. Private, except that rung may be read, also without the lock. */
 struct kvi_loop_event {
     pthread_cond_t was_rung;
-    bool rung;
+    atomic_bool rung;
     int fd, fill_fd; /* the two ends; -1: none */
 };
 
