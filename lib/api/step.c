@@ -108,15 +108,15 @@ static int check_steps(const kv *db)
 int kv_step(kv *db, uint64_t budget_ns)
 {
     kvi_api_store *s;
-    uint64_t begin, end;
+    uint64_t end = KVI_API_NO_DEADLINE;
     bool idle = false;
     int err = check_steps(db);
 
     if (err)
         return err;
     s = db->store;
-    begin = kvi_os_mono_ns(s->env.clock);
-    end = budget_ns == 0 ? KVI_API_NO_DEADLINE : begin + kvi_min_u64(budget_ns, INT64_MAX);
+    if (budget_ns > 0)
+        end = kvi_os_mono_ns(s->env.clock) + kvi_min_u64(budget_ns, INT64_MAX);
     if (s->stepped) /* otherwise the node's own thread has entered */
         kvi_mem_enter(s->env.mem);
     for (unsigned rounds = 0; rounds < ROUNDS_MAX; rounds++) {

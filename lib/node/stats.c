@@ -115,34 +115,34 @@ static void fill_modules(const kvi_node *n, kvi_node_stats *out)
 /** What the log line says besides the numbers. */
 enum about { NOTHING, SENDER, MAILBOX_SENDER, JOIN };
 
+#define REFUSALS_EACH(X)                                                                    \
+    X(received_malformed, KV_LOG_WARN, SENDER)                                              \
+    X(received_foreign, KV_LOG_WARN, SENDER)                                                \
+    X(received_strangers, KV_LOG_WARN, SENDER)                                              \
+    X(received_denied, KV_LOG_WARN, SENDER)                                                 \
+    X(received_misdirected, KV_LOG_DEBUG, SENDER) /* normal after each start */             \
+    X(received_unbelieved, KV_LOG_WARN, MAILBOX_SENDER)                                     \
+    X(received_busy, KV_LOG_WARN, MAILBOX_SENDER)                                           \
+    X(received_lost, KV_LOG_WARN, MAILBOX_SENDER)                                           \
+    X(sends_busy, KV_LOG_WARN, NOTHING)                                                     \
+    X(sends_unreachable, KV_LOG_DEBUG, NOTHING) /* the member's new state is logged, too */ \
+    X(sends_dropped, KV_LOG_DEBUG, NOTHING)                                                 \
+    X(joins_refused, KV_LOG_WARN, JOIN)                                                     \
+    X(forwards_refused, KV_LOG_WARN, NOTHING)                                               \
+    X(replicas_refused, KV_LOG_WARN, NOTHING)                                               \
+    X(stamps_refused, KV_LOG_WARN, NOTHING)                                                 \
+    X(hints_refused, KV_LOG_WARN, NOTHING)                                                  \
+    X(hints_dropped, KV_LOG_WARN, NOTHING)
+
 static const struct {
     enum kvi_node_stat figure;
     const char *name;
     int level;
     enum about about;
 } refusals[] = {
-#define REFUSAL(name, level, about)               \
-    {                                             \
-        KVI_NODE_STAT_##name, #name, level, about \
-    }
-    REFUSAL(received_malformed, KV_LOG_WARN, SENDER),
-    REFUSAL(received_foreign, KV_LOG_WARN, SENDER),
-    REFUSAL(received_strangers, KV_LOG_WARN, SENDER),
-    REFUSAL(received_denied, KV_LOG_WARN, SENDER),
-    REFUSAL(received_misdirected, KV_LOG_DEBUG, SENDER), /* normal after each start */
-    REFUSAL(received_unbelieved, KV_LOG_WARN, MAILBOX_SENDER),
-    REFUSAL(received_busy, KV_LOG_WARN, MAILBOX_SENDER),
-    REFUSAL(received_lost, KV_LOG_WARN, MAILBOX_SENDER),
-    REFUSAL(sends_busy, KV_LOG_WARN, NOTHING),
-    REFUSAL(sends_unreachable, KV_LOG_DEBUG, NOTHING), /* the member's new state is logged, too */
-    REFUSAL(sends_dropped, KV_LOG_DEBUG, NOTHING),
-    REFUSAL(joins_refused, KV_LOG_WARN, JOIN),
-    REFUSAL(forwards_refused, KV_LOG_WARN, NOTHING),
-    REFUSAL(replicas_refused, KV_LOG_WARN, NOTHING),
-    REFUSAL(stamps_refused, KV_LOG_WARN, NOTHING),
-    REFUSAL(hints_refused, KV_LOG_WARN, NOTHING),
-    REFUSAL(hints_dropped, KV_LOG_WARN, NOTHING),
-#undef REFUSAL
+#define X(name, level, about) {KVI_NODE_STAT_##name, #name, level, about},
+    REFUSALS_EACH(X)
+#undef X
 };
 
 #define REFUSALS (sizeof refusals / sizeof refusals[0])
@@ -181,16 +181,29 @@ static void refusal_line(kvi_node *n, unsigned i, uint64_t count, uint64_t total
     }
 }
 
+static uint64_t all_refusals(const kvi_node_stats *stats)
+{
+    uint64_t sum = 0;
+
+#define X(name, level, about) sum += kvi_node_stat_read(stats, KVI_NODE_STAT_##name);
+    REFUSALS_EACH(X)
+#undef X
+    return sum;
+}
+
 static void log_refusals(kvi_node *n, const kvi_node_stats *stats)
 {
+    if (KVI_LIKELY(all_refusals(stats) == n->refusals_logged)) /* no counter ever falls */
+        return;
     for (unsigned i = 0; i < REFUSALS; i++) {
         kvi_node_refusal *r = &n->refusals[i];
         uint64_t total = kvi_node_stat_read(stats, refusals[i].figure);
 
-        if (KVI_LIKELY(total == r->logged) || n->cluster.now_ns < r->next_ns)
+        if (total == r->logged || n->cluster.now_ns < r->next_ns)
             continue;
         r->next_ns = n->cluster.now_ns + REFUSAL_PAUSE_NS;
         refusal_line(n, i, total - r->logged, total);
+        n->refusals_logged += total - r->logged;
         r->logged = total;
     }
 }
