@@ -187,9 +187,7 @@ static int tcp_step(void *self, uint64_t timeout_ns)
     t->now = uv_hrtime();
     any = kvi_tcp_inbound_deliver_kept(t);
     any |= kvi_tcp_peers_report_unreachable(t);
-    if (!any && timeout_ns > 0)
-        kvi_tcp_loop_wait(t, timeout_ns);
-    kvi_tcp_loop_run(t);
+    kvi_tcp_loop_run(t, any ? 0 : timeout_ns);
     plan_trim(t);
     check_deadlines(t);
     (void)kvi_tcp_peers_report_unreachable(t);
