@@ -286,6 +286,47 @@ Test(node_step, incoming_message_is_handled_in_the_step_that_it_wakes)
     kv_loop_free(loop);
 }
 
+static int (*real_step)(void *self, uint64_t timeout_ns);
+static unsigned transport_steps;
+
+static int counted_step(void *self, uint64_t timeout_ns)
+{
+    transport_steps++;
+    return real_step(self, timeout_ns);
+}
+
+static bool always(void *user)
+{
+    (void)user;
+    return true;
+}
+
+/* Each step of a transport is a system call. Without any, the node would hear nothing. */
+Test(node_step, while_callbacks_are_due_the_transport_gets_every_second_step)
+{
+    kv_transport t = KV_TRANSPORT_INIT;
+    kv_loop *loop;
+    kvi_node *n;
+    home *h;
+
+    OK(kv_loop_new(NULL, &loop));
+    OK(kv_loop_transport(loop, &t));
+    real_step = t.step;
+    t.step = counted_step;
+    h = home_open_over(&t, "a", NULL);
+    n = h->node;
+    settle(n);
+    transport_steps = 0;
+    n->callbacks_due = always;
+    n->threaded = true; /* this thread acts as the node's own */
+    for (unsigned i = 0; i < 10; i++)
+        kvi_node_step(n, 0, 0);
+    n->threaded = false;
+    cr_assert_eq(transport_steps, 5);
+    home_close(h);
+    kv_loop_free(loop);
+}
+
 /* --- closing ------------------------------------------------------------------------------ */
 
 typedef struct pending {
@@ -341,6 +382,23 @@ Test(node_step, close_waits_for_effects_and_runs_posted_calls)
     OK(p.y.err);
     kvi_buf_deinit(&p.value);
     kvi_os_event_deinit(&x.event);
+}
+
+/* A worker that ends a job must wake a node that closes, although that has a transport. */
+Test(node_step, a_node_that_closes_is_woken_through_its_notifier)
+{
+    kv_loop *loop;
+    home *h;
+
+    OK(kv_loop_new(NULL, &loop));
+    h = home_open(loop, "a", NULL);
+    settle(h->node);
+    kvi_node_drain(h->node);
+    kvi_os_notifier_clear(&h->node->wake);
+    kvi_node_wake(h->node);
+    cr_assert(kvi_os_notifier_wait(&h->node->wake, 0));
+    home_close(h);
+    kv_loop_free(loop);
 }
 
 Test(node_step, node_that_never_joins_can_be_closed)
