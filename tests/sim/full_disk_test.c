@@ -346,6 +346,25 @@ Test(full_disk, deleting_large_values_frees_disk_space)
     }
 }
 
+/* A memtable takes the deletes of many tables, and the values lie in deep levels. So on most
+ * seeds, space returns only if a table of deletes is split first. */
+Test(full_disk, table_of_deletes_over_many_tables_is_split)
+{
+    uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(2 * WORTH, SEEDS);
+    static disk_run r;
+
+    for (uint64_t seed = first; seed < first + seeds; seed++) {
+        begin(&r);
+        r.value_max = VALUE_MAX;
+        r.plan.options.compression = KV_COMPRESS_NONE;
+        r.plan.shape.memtable_bytes = 32 << 10;
+        r.plan.shape.level1_bytes = 4 << 10;
+        r.in_order = true;
+        r.capacity = 8 * DISK;
+        run(&r, seed);
+    }
+}
+
 /* The sizes are in the proportions of a host's. Levels 0 and 1 together exceed the reserve. */
 Test(full_disk, compactions_are_divided_to_fit_the_reserve)
 {
