@@ -6,6 +6,7 @@
 #include "lsm/admission.h"
 #include "lsm/engine.h"
 #include "lsm/expiry.h"
+#include "lsm/late_compaction.h"
 #include "lsm/pick.h"
 #include "lsm/requested.h"
 #include "lsm/retention.h"
@@ -44,6 +45,12 @@ static void pick_by_size(const kvi_lsm *l, const kvi_version *v, uint64_t spare,
 {
     kvi_lsm_sizes shape = l->shape;
 
+    if (kvi_lsm_compacts_late(l)) {
+        shape.level0_compact *= KVI_LSM_LATE_FACTOR;
+        shape.level1_bytes *= KVI_LSM_LATE_FACTOR;
+        if (v->level[1].bytes < shape.level1_bytes / 2)
+            spare = 0; /* level 0 goes down only one level */
+    }
     if (v->level[0].count < shape.level0_compact && kvi_lsm_descriptions_fill_level0(v, &shape))
         shape.level0_compact = v->level[0].count;
     kvi_lsm_pick_compaction(v, &shape, l->compression != KV_COMPRESS_NONE, spare, out);

@@ -396,17 +396,29 @@ Test(full_disk, replaced_tables_count_as_free_space)
     run_large(118, false);
 }
 
-Test(full_disk, placed)
+static void run_placed(bool late)
 {
     static disk_run r;
 
     begin(&r);
     r.plan.options.layout = KV_PLACED;
     r.plan.options.mode = KV_STEPPED;
+    r.plan.shape.level0_stall *= late ? 2 : 1;
     r.batches = false; /* its keys are in different partitions */
-    r.capacity = DISK / 2;
+    r.capacity = late ? DISK : DISK / 2;
     r.reopen_one_in = 400;
     run(&r, kvt_env_u64("SEED", 1));
+}
+
+Test(full_disk, placed)
+{
+    run_placed(false);
+}
+
+/* Its levels are larger while the disk is empty (lsm/late_compaction.h). */
+Test(full_disk, late_compaction_leaves_space_for_deletes)
+{
+    run_placed(true);
 }
 
 Test(full_disk, opens_at_any_point)
