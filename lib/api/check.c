@@ -62,11 +62,6 @@ int kvi_api_no_space_error(kvi_slice name)
                          (int)name.len, (const char *)name.data);
 }
 
-int kvi_api_check_not_null(const void *p, const char *name)
-{
-    return p ? KV_OK : kvi_error_set(KV_EINVAL, "%s is NULL", name);
-}
-
 int kvi_api_refuse_struct(const char *name, uint32_t size, size_t known_size, uint32_t flags,
                           uint32_t known_flags)
 {

@@ -7,6 +7,7 @@
 #define KVI_API_CHECK_H
 
 #include "api/store.h"
+#include "base/error.h"
 #include "base/struct_size.h"
 
 #define KVI_API_KEY_MAX   65535u
@@ -82,7 +83,10 @@ int kvi_api_check_array(const char *name, const void *array, size_t count, size_
     KVI_NODISCARD;
 
 /** Checks that the argument called name is not NULL. */
-int kvi_api_check_not_null(const void *p, const char *name) KVI_NODISCARD;
+KVI_NODISCARD static inline int kvi_api_check_not_null(const void *p, const char *name)
+{
+    return KVI_LIKELY(p) ? KV_OK : kvi_error_set(KV_EINVAL, "%s is NULL", name);
+}
 
 int kvi_api_check_key(kvi_slice key) KVI_NODISCARD;
 int kvi_api_check_value(const kvi_api_store *s, kvi_slice value) KVI_NODISCARD;

@@ -91,7 +91,8 @@ int kv_submit(kv *db, const kv_request *request, kv_done_fn *done, void *user, u
     if (err)
         return err;
     s = db->store;
-    err = kvi_api_submitted_check(s, request);
+    if (KVI_UNLIKELY(atomic_load_explicit(&s->calls.refusing, memory_order_relaxed)))
+        err = kvi_api_submitted_check(s, request);
     if (err)
         return count_refusal(s, request, err);
     if (!s->placed)
@@ -102,8 +103,9 @@ int kv_submit(kv *db, const kv_request *request, kv_done_fn *done, void *user, u
         return err;
     call->done = done;
     call->user = user;
-    call->begin = kvi_api_latency_begin(s, kvi_api_own_shard(&s->counters),
-                                        kvi_api_latency_kind_of(request->call));
+    call->begin = s->sampled ? kvi_api_latency_begin(s, kvi_api_own_shard(&s->counters),
+                                                     kvi_api_latency_kind_of(request->call))
+                             : kvi_os_mono_ns(s->env.clock);
     err = start(s, call, ticket);
     if (!err)
         return KV_OK;

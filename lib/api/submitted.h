@@ -63,8 +63,8 @@ void kvi_api_submitted_state_init(kvi_api_store *s);
 /** All calls must have ended. */
 void kvi_api_submitted_state_deinit(kvi_api_store *s);
 
-/** Refuses a request as kvi_api_submitted_admit() would, before anything is copied for it. It looks
- *  only while requests are being refused, so that the others take the lock only once. */
+/** Refuses a request as kvi_api_submitted_admit() would, before anything is copied for it. Called
+ *  only while calls.refusing is set, so that other requests take the lock only once. */
 int kvi_api_submitted_check(kvi_api_store *s, const kv_request *request) KVI_NODISCARD;
 /** Creates a call with copies of the request's key, value and context. KV_ENOMEM. */
 int kvi_api_submitted_new(const kv *db, const kv_request *request, kvi_api_submitted **out)
