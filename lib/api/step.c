@@ -94,6 +94,21 @@ static void round_once(kvi_api_store *s, uint64_t end_ns)
         kvi_api_step_runner_end_synced(s);
 }
 
+/** Callbacks often submit requests. These need not wake the transport, which takes system calls,
+ *  because kv_step() asks for the deadline afterwards. */
+static void run_callbacks(kvi_api_store *s, uint64_t end_ns)
+{
+    bool steps_node = s->stepped && s->node;
+
+    if (!kvi_api_has_callbacks(s))
+        return;
+    if (steps_node)
+        kvi_node_set_host_busy(s->node, true);
+    kvi_api_run_callbacks(s, end_ns);
+    if (steps_node)
+        kvi_node_set_host_busy(s->node, false);
+}
+
 static int check_steps(const kv *db)
 {
     int err = kvi_api_check_may_block(db);
@@ -121,7 +136,7 @@ int kv_step(kv *db, uint64_t budget_ns)
         kvi_mem_enter(s->env.mem);
     for (unsigned rounds = 0; rounds < ROUNDS_MAX; rounds++) {
         round_once(s, end);
-        kvi_api_run_callbacks(s, end);
+        run_callbacks(s, end);
         if (budget_ns == 0 || kvi_os_mono_ns(s->env.clock) >= end)
             break;
         idle = next_deadline(s) != 0;

@@ -91,6 +91,10 @@ void kvi_node_step(kvi_node *n, uint64_t wait_ns, uint64_t budget_ns);
 
 /** Returns the nanoseconds until a step is due; 0: now; -1: never by time. */
 int64_t kvi_node_deadline(kvi_node *n);
+/** For a host that steps the node, between two steps. While `busy` is set, new work does not make
+ *  the descriptor readable. After the host has cleared it, the host calls kvi_node_deadline(), and
+ *  steps or wakes the node if that returns 0. */
+void kvi_node_set_host_busy(kvi_node *n, bool busy);
 /** See kv_pollfd(). */
 int kvi_node_pollfd(kvi_node *n);
 
