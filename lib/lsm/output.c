@@ -5,10 +5,14 @@
 
 #include "base/check.h"
 #include "lsm/engine.h"
+#include "lsm/late_compaction.h"
 #include "manifest/file_names.h"
 
-#define COUNT_STEP (64u << 10)
-#define GROWTH_MAX 8u /* of a block without Huffman codes: they take at least a bit for a byte */
+#define COUNT_STEP          (64u << 10)
+/* Of a block without Huffman codes: they take at least a bit for a byte. */
+#define GROWTH_MAX          8u
+/* Size of a store, in memory budgets, up to which its indexes may take twice the memory. */
+#define HALF_BLOCKS_BUDGETS 16u
 
 /** Records the current size of the file, including data that is not written yet. */
 static void count(kvi_lsm_output *o, uint64_t size)
@@ -25,11 +29,22 @@ static void count(kvi_lsm_output *o, uint64_t size)
         ;
 }
 
-static int open_output(kvi_lsm_output *o, kvi_lsm *l, uint32_t level, int compression)
+/** Returns the size of data blocks. A node decompresses a block for most gets and puts, so its
+ *  blocks have half the size. They take up to a tenth more disk space, which is ample while it
+ *  compacts late. */
+static uint32_t block_bytes(const kvi_lsm *l, int compression)
 {
+    bool half = compression != KV_COMPRESS_NONE && kvi_lsm_compacts_late(l) &&
+                atomic_load(&l->disk_space.used) / HALF_BLOCKS_BUDGETS < l->budget->limit;
+
+    return half ? (l->shape.block_bytes + 1) / 2 : l->shape.block_bytes;
+}
+
+static int open_output(kvi_lsm_output *o, kvi_lsm *l, uint32_t level, int wanted)
+{
+    int compression = level == 0 ? KV_COMPRESS_NONE : wanted;
     kvi_sst_builder_options options = {kvi_lsm_new_file_no(l, kvi_file_name_table),
-                                       l->shape.block_bytes,
-                                       level == 0 ? KV_COMPRESS_NONE : compression};
+                                       block_bytes(l, compression), compression};
     int r;
 
     KVI_ASSERT(!o->lsm && level < KVI_LSM_LEVELS);

@@ -200,3 +200,35 @@ Test(lsm_output, undeletable_file_is_deleted_by_the_next_open, .init = setup, .f
     engine_restart(&e);
     cr_assert_eq(unfinished() + engine_tables(&e), 0);
 }
+
+/* Returns the number of blocks after a compaction. others: further files, in budgets. */
+static uint64_t blocks_in(uint8_t layout, int compression, uint64_t others)
+{
+    kv_verify_report report = KV_VERIFY_REPORT_INIT;
+
+    engine_begin(&e);
+    e.options.shape = (kvi_lsm_sizes){.level0_compact = 1};
+    e.options.layout = layout;
+    e.options.compression = compression;
+    engine_open(&e);
+    kvi_lsm_disk_space_add(e.l, others * e.l->budget->limit);
+    do {
+        engine_put_all(&e, 0, 2000, 0);
+        OK(engine_flush(&e));
+        engine_idle(&e);
+    } while (engine_version(&e)->level[0].count > 0);
+    engine_check(&e, 0, 2000, 0);
+    OK(kvi_lsm_verify(e.l, &report));
+    engine_end(&e);
+    return report.blocks;
+}
+
+Test(lsm_output, small_placed_store_compresses_blocks_of_half_the_size)
+{
+    uint64_t usual = blocks_in(KV_ORDERED, 1, 0);
+
+    cr_assert_gt(blocks_in(KV_PLACED, 1, 15), usual * 3 / 2);
+    cr_assert_eq(blocks_in(KV_PLACED, 1, 16), usual);
+    cr_assert_eq(blocks_in(KV_PLACED, KV_COMPRESS_NONE, 0),
+                 blocks_in(KV_ORDERED, KV_COMPRESS_NONE, 0));
+}
