@@ -179,7 +179,7 @@ static void colliding(uint64_t *keys, size_t count)
     size_t n = 0;
 
     for (uint64_t key = 0; n < count; key++)
-        if ((kvi_mix64(key) & 15) == 15)
+        if (key * UINT64_C(0x9e3779b97f4a7c15) >> 60 == 15)
             keys[n++] = key;
 }
 
