@@ -22,23 +22,44 @@ static size_t next_cap(size_t cap, size_t need)
     return more <= SIZE_MAX - cap ? kvi_max_size(cap + more, need) : need;
 }
 
-int kvi_buf_grow(kvi_buf *b, size_t extra)
+KVI_COLD static int no_memory(size_t bytes)
 {
-    size_t need, cap;
+    return kvi_error_set(KV_ENOMEM, "cannot allocate %zu bytes", bytes);
+}
+
+KVI_NOINLINE static int enlarge(kvi_buf *b, size_t extra)
+{
+    size_t cap;
     uint8_t *data;
 
     KVI_ASSERT(b->len <= b->cap);
     if (extra > SIZE_MAX - b->len)
         return kvi_error_set(KV_ENOMEM, "cannot extend a buffer of %zu bytes by %zu", b->len,
                              extra);
-    need = b->len + extra;
-    cap = next_cap(b->cap, need);
+    cap = next_cap(b->cap, b->len + extra);
     data = kvi_mem_resize(b->mem, b->data, cap);
     if (!data)
-        return kvi_error_set(KV_ENOMEM, "cannot allocate %zu bytes", cap);
+        return no_memory(cap);
     b->data = data;
     b->cap = cap;
     return KV_OK;
+}
+
+/* Most buffers are allocated only once. */
+static inline int allocate(kvi_buf *b, size_t bytes)
+{
+    size_t cap = kvi_max_size(bytes, BUF_CAP_MIN);
+
+    b->data = kvi_mem_alloc(b->mem, cap);
+    if (!b->data)
+        return no_memory(cap);
+    b->cap = cap;
+    return KV_OK;
+}
+
+int kvi_buf_grow(kvi_buf *b, size_t extra)
+{
+    return b->data ? enlarge(b, extra) : allocate(b, extra);
 }
 
 int kvi_buf_append(kvi_buf *b, const void *data, size_t len)
@@ -53,7 +74,7 @@ int kvi_buf_append(kvi_buf *b, const void *data, size_t len)
     return KV_OK;
 }
 
-int kvi_buf_set(kvi_buf *b, const void *data, size_t len)
+KVI_NOINLINE static int set_longer(kvi_buf *b, const void *data, size_t len)
 {
     size_t old = b->len;
     int err;
@@ -63,4 +84,16 @@ int kvi_buf_set(kvi_buf *b, const void *data, size_t len)
     if (err)
         b->len = old;
     return err;
+}
+
+int kvi_buf_set(kvi_buf *b, const void *data, size_t len)
+{
+    if (len > b->cap && b->data)
+        return set_longer(b, data, len);
+    if (len > b->cap && allocate(b, len) != KV_OK)
+        return KV_ENOMEM;
+    b->len = len;
+    if (len > 0)
+        memcpy(b->data, data, len);
+    return KV_OK;
 }

@@ -2,7 +2,8 @@
  * A growable byte buffer. The owner calls init and deinit. Others get a slice of it, which is valid
  * until the next call that may grow the buffer.
  *
- * 1. `data` has `cap` bytes, of which the first `len` are in use. If cap is 0, data is NULL.
+ * 1. `data` has `cap` bytes, of which the first `len` are in use. If cap is 0, data is NULL,
+ *    or the content is borrowed (kvi_buf_borrow()).
  * 2. A failed append leaves the content unchanged.
  */
 #ifndef KVI_BASE_BUF_H
@@ -26,9 +27,27 @@ static inline void kvi_buf_init(kvi_buf *b, const kvi_mem *mem)
 
 static inline void kvi_buf_deinit(kvi_buf *b)
 {
-    kvi_mem_free(b->mem, b->data);
+    if (b->cap > 0)
+        kvi_mem_free_sized(b->mem, b->data, b->cap);
     b->data = NULL;
     b->len = b->cap = 0;
+}
+
+/** Replaces the content by bytes that are not copied. Until its deinit, b may only be read. */
+static inline void kvi_buf_borrow(kvi_buf *b, kvi_slice bytes)
+{
+    kvi_buf_deinit(b);
+    b->data = (uint8_t *)(uintptr_t)bytes.data;
+    b->len = bytes.len;
+}
+
+/** Exchanges the contents of two bufs, and their memory. */
+static inline void kvi_buf_swap(kvi_buf *a, kvi_buf *b)
+{
+    kvi_buf of_a = *a;
+
+    *a = *b;
+    *b = of_a;
 }
 
 /** Does the work of kvi_buf_reserve() if the space is missing. */

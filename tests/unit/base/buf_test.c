@@ -59,6 +59,21 @@ Test(base_buf, begins_empty_and_ends_empty)
     kvi_buf_deinit(&b);
 }
 
+Test(base_buf, borrowed_content_is_neither_copied_nor_freed)
+{
+    static const char text[] = "borrowed";
+    kvi_mem mem;
+    kvi_buf b;
+
+    kvi_mem_init(&mem, NULL);
+    kvi_buf_init(&b, &mem);
+    cr_assert_eq(kvi_buf_set(&b, "own", 3), KV_OK);
+    kvi_buf_borrow(&b, kvi_slice_of(text, sizeof text));
+    cr_assert(kvi_buf_slice(&b).data == text && b.len == sizeof text);
+    kvi_buf_deinit(&b);
+    cr_assert(!b.data && b.len == 0);
+}
+
 Test(base_buf, append_keeps_the_old_content)
 {
     char model[5000];

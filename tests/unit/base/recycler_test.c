@@ -57,3 +57,32 @@ Test(base_recycler, only_a_thread_that_has_entered_keeps_blocks)
     kvi_mem_trim(&mem);
     cr_assert_eq(r.bytes, 0);
 }
+
+/* The sized call trusts that a block has all of its class, however it was allocated. */
+Test(base_recycler, block_that_is_freed_by_its_size_serves_all_of_its_class)
+{
+    kvi_recycler r;
+    kvi_mem mem;
+
+    kvi_mem_init(&mem, NULL);
+    kvi_mem_recycle(&mem, &r, 1 << 16);
+    for (size_t bytes = 1; bytes <= (size_t)2 * KVI_RECYCLER_FINE_MAX; bytes++) {
+        size_t most = kvi_recycler_class_bytes(kvi_recycler_class_for(bytes));
+        void *blocks[3] = {kvi_mem_alloc(&mem, bytes),
+                           kvi_mem_resize(&mem, kvi_mem_alloc(&mem, 3 * bytes), bytes)};
+
+        kvi_mem_enter(&mem);
+        blocks[2] = kvi_mem_resize(&mem, kvi_mem_alloc(&mem, bytes - bytes / 8), bytes);
+        for (unsigned i = 0; i < 3; i++) {
+            char *again;
+
+            kvi_mem_free_sized(&mem, blocks[i], bytes);
+            again = kvi_mem_alloc(&mem, most);
+            cr_assert(again == blocks[i] || !mem.recycler || bytes > KVI_RECYCLER_FINE_MAX);
+            memset(again, 'x', most);
+            kvi_mem_free_sized(&mem, again, most);
+        }
+        kvi_mem_leave(&mem);
+        kvi_mem_trim(&mem);
+    }
+}
