@@ -16,6 +16,8 @@
 #define KVI_NORETURN          __attribute__((noreturn))
 #define KVI_NOINLINE          __attribute__((noinline))
 #define KVI_COLD              __attribute__((cold, noinline))
+/* Of a function: the compiler inlines all calls in it that it can. */
+#define KVI_FLATTEN           __attribute__((flatten))
 /* Of a struct: the compiler assumes that an access through a pointer to it may touch any object. */
 #define KVI_MAY_ALIAS         __attribute__((may_alias))
 #define KVI_LIKELY(x)         __builtin_expect(!!(x), 1)

@@ -6,6 +6,7 @@
 #include "base/hash.h"
 
 #include <criterion/criterion.h>
+#include <xxhash.h>
 
 static void fill(uint8_t *data, size_t len)
 {
@@ -42,6 +43,23 @@ Test(base_hash, values_are_those_of_xxh3)
     for (size_t i = 0; i < sizeof expected / sizeof expected[0]; i++)
         cr_assert(kvi_hash64(data, expected[i].len, expected[i].seed) == expected[i].hash,
                   "length %zu", expected[i].len);
+}
+
+/* Short inputs are hashed inline, and long ones by the library. */
+Test(base_hash, each_length_has_the_value_that_the_library_gives)
+{
+    uint8_t data[300];
+
+    fill(data, sizeof data);
+    for (size_t len = 0; len <= sizeof data; len++)
+        for (uint64_t seed = 0; seed < 2; seed++) {
+            XXH128_hash_t wide = XXH3_128bits_withSeed(data, len, seed);
+            uint64_t out[2];
+
+            kvi_hash128(data, len, seed, out);
+            cr_assert(out[0] == wide.low64 && out[1] == wide.high64, "length %zu", len);
+            cr_assert(kvi_hash64(data, len, seed) == XXH3_64bits_withSeed(data, len, seed));
+        }
 }
 
 Test(base_hash, empty_needs_no_data)
