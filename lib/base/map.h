@@ -15,6 +15,7 @@
 #ifndef KVI_BASE_MAP_H
 #define KVI_BASE_MAP_H
 
+#include "base/check.h"
 #include "base/mem.h"
 
 #define KVI_MAP_COUNT_MAX  (UINT32_C(1) << 30)
@@ -31,6 +32,7 @@ typedef struct kvi_map {
     uint32_t *slots;        /* index of an entry + 1; 0: free */
     uint32_t count;
     uint32_t slot_count; /* 0 or a power of two */
+    uint32_t shift;      /* 64 minus its logarithm */
 } kvi_map;
 
 /** Does not allocate. */
@@ -39,9 +41,21 @@ void kvi_map_init(kvi_map *m, const kvi_mem *mem);
 /** The caller frees the objects that the values point to. */
 void kvi_map_deinit(kvi_map *m);
 
+/** Returns the number of entries that a table of slot_count slots can serve. */
+static inline uint32_t kvi_map_entries_max(uint32_t slot_count)
+{
+    return slot_count / 4 * 3;
+}
+
+/** Does the work of kvi_map_reserve() if the space is missing. */
+int kvi_map_grow(kvi_map *m, uint32_t extra) KVI_NODISCARD;
+
 /** Makes space for `extra` more entries, so that this many inserts cannot fail. Returns KV_OK or
  *  KV_ENOMEM. */
-int kvi_map_reserve(kvi_map *m, uint32_t extra) KVI_NODISCARD;
+KVI_NODISCARD static inline int kvi_map_reserve(kvi_map *m, uint32_t extra)
+{
+    return extra <= kvi_map_entries_max(m->slot_count) - m->count ? KV_OK : kvi_map_grow(m, extra);
+}
 
 /** Returns KV_OK or KV_ENOMEM. The key must not be in the map yet, and value must not be NULL. */
 int kvi_map_insert(kvi_map *m, uint64_t key, void *value) KVI_NODISCARD;
@@ -81,7 +95,11 @@ static inline uint32_t kvi_map_count(const kvi_map *m)
 }
 
 /** Returns the entry with index i < count. Valid until the map changes. */
-const kvi_map_entry *kvi_map_at(const kvi_map *m, uint32_t i);
+static inline const kvi_map_entry *kvi_map_at(const kvi_map *m, uint32_t i)
+{
+    KVI_ASSERT(i < m->count);
+    return &m->entries[i];
+}
 
 /** Iterates over the indexes of all entries, first to last. */
 /* NOLINTNEXTLINE(bugprone-macro-parentheses): i is declared here. */
