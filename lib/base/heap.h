@@ -7,6 +7,8 @@
  * 2. Nodes with equal keys are popped in the order of their push or last kvi_heap_change().
  * 3. Only push and reserve can fail; the heap is then unchanged. Removing a node keeps its slot
  *    allocated. The array never shrinks before deinit.
+ * 4. Most deadlines are the present time plus one of a few constants, so they arrive in a few
+ *    ascending sequences. Such nodes are kept in sorted lists, the *runs*, and cost constant time.
  */
 #ifndef KVI_BASE_HEAP_H
 #define KVI_BASE_HEAP_H
@@ -17,13 +19,22 @@
 typedef struct kvi_heap_node {
     uint64_t key;
     uint64_t order; /* breaks ties between equal keys */
-    size_t place;   /* index in the array + 1; 0: not in a heap */
+    size_t place;   /* 0: not in a heap; else 1 + its run, or 1 + KVI_HEAP_RUNS + its index */
+    struct kvi_heap_node *next, *prev; /* in its run */
 } kvi_heap_node;
+
+#define KVI_HEAP_RUNS 3u
+
+typedef struct kvi_heap_run {
+    kvi_heap_node *first, *last; /* NULL: it is empty */
+} kvi_heap_run;
 
 typedef struct kvi_heap {
     const kvi_mem *mem; /* borrowed, outlives the heap */
     kvi_heap_node **nodes;
-    size_t count, cap;
+    size_t count, cap; /* count includes the runs, because any node may come to need the array */
+    size_t in_array;
+    kvi_heap_run runs[KVI_HEAP_RUNS];
     uint64_t next_order;
 } kvi_heap;
 
@@ -53,9 +64,15 @@ static inline size_t kvi_heap_count(const kvi_heap *h)
     return h->count;
 }
 
+/** Does the work of kvi_heap_reserve() if the space is missing. */
+int kvi_heap_grow(kvi_heap *h, size_t extra) KVI_NODISCARD;
+
 /** Makes space for `extra` more nodes, so that this many pushes cannot fail. Returns KV_OK or
  *  KV_ENOMEM. */
-int kvi_heap_reserve(kvi_heap *h, size_t extra) KVI_NODISCARD;
+KVI_NODISCARD static inline int kvi_heap_reserve(kvi_heap *h, size_t extra)
+{
+    return extra <= h->cap - h->count ? KV_OK : kvi_heap_grow(h, extra);
+}
 
 /** Returns KV_OK or KV_ENOMEM. The node must not be in a heap. It is borrowed until it is
  *  removed. */
