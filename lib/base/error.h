@@ -28,7 +28,7 @@ enum { KVI_PENDING = 1, KVI_AGAIN = 2, KVI_LEAD = 3, KVI_STALE = 4 };
 
 /* The two parts of kvi_error_set(). The error code stays visible where the error is set, so that
  * compilers and analyzers know the function's result. */
-void kvi_error_note(const char *fmt, ...) KVI_PRINTF(1, 2);
+void kvi_error_note(const char *fmt, ...) KVI_PRINTF(1, 2) KVI_COLD;
 
 static inline int kvi_error_code(int err)
 {

@@ -7,12 +7,14 @@
  * 2. A writer whose p is NULL counts, and finds every error. With p set it writes exactly the
  *    number of bytes that the same calls counted; the caller has allocated them.
  *
- * Both are inline, because each request encodes and decodes messages with them. Pure.
+ * Both are inline, because each request encodes and decodes messages with them. They stay in
+ * registers if they are local variables of a KVI_FLATTEN function. Pure.
  */
 #ifndef KVI_BASE_FIELD_H
 #define KVI_BASE_FIELD_H
 
 #include "base/bytes.h"
+#include "base/check.h"
 #include "base/slice.h"
 
 /* ---- reading ----------------------------------------------------------------------------- */
@@ -108,22 +110,32 @@ static inline bool kvi_field_get_bool(kvi_field_reader *r)
     return v == 1;
 }
 
+static inline uint64_t kvi_field_bad_number(kvi_field_reader *r)
+{
+    kvi_field_reader_fail(r, "a number is truncated, too large or padded");
+    return 0;
+}
+
 /** Reads a varint of at most max. Refuses one that is not in its shortest form (its last byte is
  *  zero), so each value has one encoding. */
 static inline uint64_t kvi_field_get_varint(kvi_field_reader *r, uint64_t max)
 {
-    const uint8_t *next;
-    uint64_t v;
+    const uint8_t *p = r->p;
+    kvi_varint read;
 
-    if (KVI_LIKELY(r->p != r->end && *r->p < 0x80 && *r->p <= max))
-        return *r->p++;
-    next = kvi_get_long_varint(r->p, r->end, &v);
-    if (KVI_UNLIKELY(!next || v > max || next[-1] == 0)) {
-        kvi_field_reader_fail(r, "a number is truncated, too large or padded");
-        return 0;
+    if (KVI_LIKELY(p != r->end && p[0] < 0x80)) {
+        read = (kvi_varint){p + 1, p[0]};
+    } else if (KVI_LIKELY(p != r->end && p + 1 != r->end && p[1] - 1u < 0x7f)) {
+        read = (kvi_varint){p + 2, p[0] - 0x80u + ((uint64_t)p[1] << 7)}; /* most lengths */
+    } else {
+        read = kvi_get_long_varint(p, r->end);
+        if (KVI_UNLIKELY(!read.end || read.end[-1] == 0))
+            return kvi_field_bad_number(r);
     }
-    r->p = next;
-    return v;
+    if (KVI_UNLIKELY(read.value > max))
+        return kvi_field_bad_number(r);
+    r->p = read.end;
+    return read.value;
 }
 
 static inline uint64_t kvi_field_get_varint64(kvi_field_reader *r)
@@ -193,7 +205,14 @@ typedef struct kvi_field_writer {
 } kvi_field_writer;
 
 /** Sets the error, unless there is one already. */
-void kvi_field_writer_fail(kvi_field_writer *w, int err, const char *why);
+static inline void kvi_field_writer_fail(kvi_field_writer *w, int err, const char *why)
+{
+    KVI_ASSERT(!w->p); /* counting finds every error before the first byte is written */
+    if (w->err)
+        return;
+    w->err = err;
+    w->why = why;
+}
 
 static inline void kvi_field_put_u8(kvi_field_writer *w, uint8_t v)
 {

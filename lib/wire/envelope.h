@@ -48,7 +48,8 @@ int kvi_wire_begin(kvi_buf *b, const kvi_wire_header *header) KVI_NODISCARD;
  *  field has a value that no reader accepts; KV_ENOMEM. */
 int kvi_wire_add(kvi_buf *b, const kvi_wire_message *message) KVI_NODISCARD;
 /** Like kvi_wire_add(), but returns KVI_AGAIN and adds nothing if the envelope is full, or would be
- *  longer than len_max, which is at most KVI_WIRE_ENVELOPE_MAX. */
+ *  longer than len_max, which is at most KVI_WIRE_ENVELOPE_MAX. The put functions of items.h have
+ *  made the message's lists, so they need not be checked again. */
 int kvi_wire_add_within(kvi_buf *b, const kvi_wire_message *message, size_t len_max) KVI_NODISCARD;
 
 /** Returns the number of bytes that kvi_wire_add() would append; 0 if the message is invalid. */
@@ -73,7 +74,8 @@ int kvi_wire_open(kvi_slice envelope, kvi_wire_header *header, kvi_wire_reader *
     KVI_NODISCARD;
 
 /** Returns the next message of a known kind, and skips the others. KV_ENOTFOUND: there are no more;
- *  KV_ECORRUPT: the message is malformed, and each further call fails as well. */
+ *  KV_ECORRUPT: the message is malformed, *out is undefined, and each further call fails as well.
+ *  Of out->u, only the member of the kind is set. */
 int kvi_wire_next(kvi_wire_reader *reader, kvi_wire_message *out) KVI_NODISCARD;
 
 #endif

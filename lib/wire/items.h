@@ -144,13 +144,22 @@ int kvi_wire_contacts_put(kvi_buf *b, const kvi_wire_contact *contact) KVI_NODIS
 int kvi_wire_cells_put(kvi_buf *b, const kvi_wire_cell *cell) KVI_NODISCARD;
 int kvi_wire_findings_put(kvi_buf *b, const kvi_wire_finding *finding) KVI_NODISCARD;
 
-/** An iterator; the members are private to items.c. */
+/** Like kvi_wire_objects_put(), but the caller writes the len bytes of the object at *at. */
+int kvi_wire_objects_put_later(kvi_buf *b, uint32_t space, kvi_slice key, size_t len, uint8_t **at)
+    KVI_NODISCARD;
+
+/** An iterator; the members are private. */
 typedef struct kvi_wire_items_iter {
     const uint8_t *p, *end;
     uint32_t left;
 } kvi_wire_items_iter;
 
-void kvi_wire_items_begin(kvi_wire_items_iter *it, kvi_wire_items items);
+static inline void kvi_wire_items_begin(kvi_wire_items_iter *it, kvi_wire_items items)
+{
+    it->p = kvi_slice_bytes(items.bytes);
+    it->end = items.bytes.len > 0 ? it->p + items.bytes.len : it->p;
+    it->left = items.count;
+}
 
 /** Returns the next item. Returns false after the last, and leaves out unchanged. */
 bool kvi_wire_ops_next(kvi_wire_items_iter *it, kvi_wire_op *out);

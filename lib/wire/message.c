@@ -3,15 +3,37 @@
  */
 #include "wire/message.h"
 
-/* The two directions of a codec. An encoder may drop the const, because it changes nothing. */
+/* The passes of a codec. Each works on a local variable, which stays in registers. An encoder may
+ * drop the const, because it changes nothing. */
 #define DIRECTIONS(number, name, type, member, codec, ...)                                    \
-    static const char *kvi_wire_encode_##name(kvi_field_writer *w, const kvi_wire_message *m) \
+    KVI_FLATTEN static const char *kvi_wire_measure_##name(                                   \
+        kvi_field_writer *out, const kvi_wire_message *m, bool checks_lists)                  \
     {                                                                                         \
-        return codec(KVI_WIRE_WRITING(w), (type *)(uintptr_t)&m->u.member);                   \
+        kvi_field_writer w = {NULL, 0, KV_OK, NULL};                                          \
+        kvi_wire_io io = {.writer = &w, .trusts_lists = !checks_lists};                       \
+        const char *why = codec(io, (type *)(uintptr_t)&m->u.member);                         \
+                                                                                              \
+        *out = w;                                                                             \
+        return why;                                                                           \
     }                                                                                         \
-    static const char *kvi_wire_decode_##name(kvi_field_reader *r, kvi_wire_message *m)       \
+    KVI_FLATTEN static uint8_t *kvi_wire_encode_##name(uint8_t *p, const kvi_wire_message *m) \
     {                                                                                         \
-        return codec(KVI_WIRE_READING(r), &m->u.member);                                      \
+        kvi_field_writer w = {p, 0, KV_OK, NULL};                                             \
+                                                                                              \
+        KVI_ASSERT(p);                                                                        \
+        (void)codec(KVI_WIRE_WRITING(&w), (type *)(uintptr_t)&m->u.member);                   \
+        return w.p;                                                                           \
+    }                                                                                         \
+    KVI_FLATTEN static const char *kvi_wire_decode_##name(kvi_field_reader *in,               \
+                                                          kvi_wire_message *m)                \
+    {                                                                                         \
+        kvi_field_reader r = {in->p, in->end, NULL};                                          \
+        const char *why;                                                                      \
+                                                                                              \
+        memset(&m->u.member, 0, sizeof m->u.member);                                          \
+        why = codec(KVI_WIRE_READING(&r), &m->u.member);                                      \
+        *in = r;                                                                              \
+        return why;                                                                           \
     }                                                                                         \
     _Static_assert((number) == KVI_WIRE_POSITION_##number, "the rows are numbered from 1");
 
@@ -35,6 +57,6 @@ KVI_WIRE_TABLE(DIRECTIONS)
 #define AS_READER           KVI_WIRE_AS(KV_ROLE_READER)
 
 #define ROW(number, name, type, member, codec, handler, id, senders) \
-    {#name, kvi_wire_encode_##name, kvi_wire_decode_##name, id, senders},
+    {#name, kvi_wire_measure_##name, kvi_wire_encode_##name, kvi_wire_decode_##name, id, senders},
 
 const kvi_wire_row kvi_wire_rows[KVI_WIRE_KINDS] = {{.name = "?"}, KVI_WIRE_TABLE(ROW)};

@@ -77,8 +77,10 @@ enum kvi_wire_id_use {
 /** The row of a kind in the table, without its handler. */
 typedef struct kvi_wire_row {
     const char *name;
-    /* The two directions of its codec (codec.h). */
-    const char *(*encode)(kvi_field_writer *w, const kvi_wire_message *m);
+    /* The passes of its codec (codec.h). `measure` sets *w to the length or to the error of a
+     * field. `encode` writes a message that was measured, and returns its end. */
+    const char *(*measure)(kvi_field_writer *w, const kvi_wire_message *m, bool checks_lists);
+    uint8_t *(*encode)(uint8_t *p, const kvi_wire_message *m);
     const char *(*decode)(kvi_field_reader *r, kvi_wire_message *m);
     uint8_t id_use;   /* enum kvi_wire_id_use */
     uint16_t id_at;   /* offset of the request id in a kvi_wire_message */

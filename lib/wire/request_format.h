@@ -55,7 +55,7 @@ KVI_WIRE_CODEC kvi_wire_code_forward(kvi_wire_io io, kvi_wire_forward *m)
             return "a batch has a key or value outside its writes";
         if (m->items.count == 0)
             return "a batch has no writes";
-        return kvi_wire_ops_valid(m->items) ? NULL : "its writes are malformed";
+        return io.trusts_lists || kvi_wire_ops_valid(m->items) ? NULL : "its writes are malformed";
     }
     if (m->op != KVI_WIRE_PUT && m->op != KVI_WIRE_DELETE)
         return "a write has an unknown kind";
@@ -130,7 +130,7 @@ KVI_WIRE_CODEC kvi_wire_code_apply(kvi_wire_io io, kvi_wire_apply *m)
         return "it has unknown flags";
     if (m->items.count == 0)
         return "it has no objects";
-    return kvi_wire_objects_valid(m->items) ? NULL : "its objects are malformed";
+    return io.trusts_lists || kvi_wire_objects_valid(m->items) ? NULL : "its objects are malformed";
 }
 
 typedef struct kvi_wire_apply_ack {
@@ -260,7 +260,7 @@ KVI_WIRE_CODEC kvi_wire_code_scan_answer(kvi_wire_io io, kvi_wire_scan_answer *m
     kvi_wire_list(io, &m->items);
     if (!kvi_wire_checks(io))
         return NULL;
-    return kvi_wire_entries_valid(m->items) ? NULL : "its entries are malformed";
+    return io.trusts_lists || kvi_wire_entries_valid(m->items) ? NULL : "its entries are malformed";
 }
 
 /** Asks whether the receiver has disk space for a put, or answers that

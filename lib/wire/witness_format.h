@@ -86,7 +86,8 @@ KVI_WIRE_CODEC kvi_wire_code_offer(kvi_wire_io io, kvi_wire_offer *m)
         return "an offer has flags or a hint";
     if (m->direct && (!m->strict || m->offered.count == 0))
         return "a direct offer is not strict, or names no write";
-    if (m->offered.count > KVI_WIRE_OFFERED_MAX || !kvi_wire_offered_valid(m->offered))
+    if (m->offered.count > KVI_WIRE_OFFERED_MAX ||
+        !(io.trusts_lists || kvi_wire_offered_valid(m->offered)))
         return "the writes of an offer are malformed or too many";
     return why;
 }
@@ -115,7 +116,8 @@ KVI_WIRE_CODEC kvi_wire_code_offer_answer(kvi_wire_io io, kvi_wire_offer_answer 
         return "its answer to an offer is unknown";
     if (m->said != KVI_WIRE_VERDICT_NOT_COVERED && m->objects.count > 0)
         return "it has objects, although its answer needs none";
-    return kvi_wire_objects_valid(m->objects) ? NULL : "its objects are malformed";
+    return io.trusts_lists || kvi_wire_objects_valid(m->objects) ? NULL
+                                                                 : "its objects are malformed";
 }
 
 /** The origin asks whether a witness took a write. If it did not, it must never take it. */

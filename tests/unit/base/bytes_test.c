@@ -75,6 +75,8 @@ static const struct {
     {UINT32_MAX, 5},
     {UINT64_C(0x7ffffffff), 5},
     {UINT64_C(0x800000000), 6},
+    {UINT64_C(0xffffffffffffff), 8},
+    {UINT64_C(0x100000000000000), 9},
     {UINT64_C(0x7fffffffffffffff), 9},
     {UINT64_C(0x8000000000000000), 10},
     {UINT64_MAX, 10},

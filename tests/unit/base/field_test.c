@@ -1,4 +1,4 @@
-/* lib/base/field.c: encodes and decodes fields, accepts the shortest form only, and keeps the first
+/* lib/base/field.h: encodes and decodes fields, accepts the shortest form only, and keeps the first
  * error. */
 #include "base/field.h"
 

@@ -49,6 +49,24 @@ Test(wire_items, ops_come_back, .init = setup)
     kvi_buf_deinit(&b);
 }
 
+Test(wire_items, object_that_is_written_later_has_the_same_bytes, .init = setup)
+{
+    static const char bytes[200] = "object";
+    kvi_wire_object object = {300, text("key"), {bytes, sizeof bytes}};
+    kvi_buf at_once, later;
+    uint8_t *at = NULL;
+
+    kvi_buf_init(&at_once, &plain);
+    kvi_buf_init(&later, &plain);
+    OK(kvi_wire_objects_put(&at_once, &object));
+    cr_assert_eq(kvi_wire_objects_put_later(&later, 300, object.key, 0, &at), KV_EINVAL);
+    OK(kvi_wire_objects_put_later(&later, 300, object.key, sizeof bytes, &at));
+    memcpy(at, bytes, sizeof bytes);
+    cr_assert(kvi_slice_eq(kvi_buf_slice(&at_once), kvi_buf_slice(&later)));
+    kvi_buf_deinit(&at_once);
+    kvi_buf_deinit(&later);
+}
+
 Test(wire_items, objects_and_entries_come_back, .init = setup)
 {
     kvi_wire_object object = {7, text("key"), text("object")}, o;

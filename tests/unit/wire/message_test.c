@@ -13,7 +13,7 @@ Test(wire_message, an_unknown_kind_has_no_codec_no_id_and_no_sender)
         const kvi_wire_row *row = kvi_wire_row_of(unknown[i]);
 
         cr_assert_str_eq(row->name, "?");
-        cr_assert(!row->encode && !row->decode);
+        cr_assert(!row->measure && !row->encode && !row->decode);
         cr_assert_eq(row->id_use, KVI_WIRE_ID_NONE);
         cr_assert_eq(row->senders, 0);
     }
