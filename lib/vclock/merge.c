@@ -37,8 +37,8 @@ static inline bool next_step(const kvi_object *into, const kvi_object *from, uin
 }
 
 /* Returns whether the sibling of t survives, and adds the result bits that follow from it. */
-static bool survives(const kvi_object *into, const kvi_object *from, const step *t,
-                     unsigned *merged)
+static inline bool survives(const kvi_object *into, const kvi_object *from, const step *t,
+                            unsigned *merged)
 {
     bool ours = t->side < 0, replaced;
 
@@ -51,7 +51,7 @@ static bool survives(const kvi_object *into, const kvi_object *from, const step 
 
 /* A dot identifies one write. If it has two different contents, it was issued twice or one copy is
  * damaged. Neither may be dropped silently. */
-static int check_same(const kvi_sibling *a, const kvi_sibling *b)
+KVI_NOINLINE static int check_same(const kvi_sibling *a, const kvi_sibling *b)
 {
     if (a->flags == b->flags && a->expires_ms == b->expires_ms && a->written_ms == b->written_ms &&
         kvi_slice_eq(a->value, b->value))
@@ -88,13 +88,53 @@ static void collect(const kvi_object *into, const kvi_object *from, kvi_object *
         }
 }
 
+/* Copies `from` to `into`. */
+static inline int copy(kvi_object *into, const kvi_object *from)
+{
+    int err = kvi_object_reserve(into, from->count);
+
+    if (!err)
+        err = kvi_vv_copy(&into->seen, &from->seen);
+    if (err)
+        return err;
+    for (uint32_t i = 0; i < from->count; i++)
+        into->siblings[i] = from->siblings[i];
+    into->count = from->count;
+    into->lww = from->lww;
+    return KV_OK;
+}
+
+/* Replaces the siblings of `into` by the count survivors, and merges the version vectors. */
+KVI_NOINLINE static int combine(kvi_object *into, const kvi_object *from, uint32_t count)
+{
+    kvi_object result;
+    int err;
+
+    kvi_object_init(&result, into->mem);
+    err = kvi_object_reserve(&result, count);
+    if (!err) {
+        collect(into, from, &result);
+        err = kvi_vv_merge(&into->seen, &from->seen);
+    }
+    if (err) {
+        kvi_object_deinit(&result);
+        return err;
+    }
+    if (!into->in_room)
+        kvi_mem_free(into->mem, into->siblings);
+    into->in_room = false;
+    into->siblings = result.siblings;
+    into->count = result.count;
+    into->cap = result.cap;
+    return KV_OK;
+}
+
 static int merge_siblings(kvi_object *into, const kvi_object *from, unsigned *out)
 {
     unsigned merged = compare_seen(into, from);
     uint32_t i = 0, j = 0, count = 0;
-    kvi_object result;
     step t;
-    int err;
+    int err = KV_OK;
 
     while (next_step(into, from, &i, &j, &t)) {
         err = t.side == 0 ? check_same(t.s, t.twin) : KV_OK;
@@ -102,24 +142,11 @@ static int merge_siblings(kvi_object *into, const kvi_object *from, unsigned *ou
             return err;
         count += survives(into, from, &t, &merged);
     }
-    if (merged & KVI_MERGE_GAINED) {
-        kvi_object_init(&result, into->mem);
-        err = kvi_object_reserve(&result, count);
-        if (!err) {
-            collect(into, from, &result);
-            err = kvi_vv_merge(&into->seen, &from->seen);
-        }
-        if (err) {
-            kvi_object_deinit(&result);
-            return err;
-        }
-        kvi_mem_free(into->mem, into->siblings);
-        into->siblings = result.siblings;
-        into->count = result.count;
-        into->cap = result.cap;
-    }
-    *out = merged;
-    return KV_OK;
+    if (merged & KVI_MERGE_GAINED) /* unless `into` is ahead, the result equals `from` */
+        err = merged & KVI_MERGE_AHEAD ? combine(into, from, count) : copy(into, from);
+    if (!err)
+        *out = merged;
+    return err;
 }
 
 static int merge_stamped(kvi_object *into, const kvi_object *from, unsigned *out)
@@ -138,22 +165,6 @@ static int merge_stamped(kvi_object *into, const kvi_object *from, unsigned *out
     *out = 0;
     if (c != 0)
         *out = c < 0 ? KVI_MERGE_GAINED : KVI_MERGE_AHEAD;
-    return KV_OK;
-}
-
-/* Copies `from` to `into`, which is empty. */
-static int copy(kvi_object *into, const kvi_object *from)
-{
-    int err = kvi_object_reserve(into, from->count);
-
-    if (!err)
-        err = kvi_vv_copy(&into->seen, &from->seen);
-    if (err)
-        return err;
-    for (uint32_t i = 0; i < from->count; i++)
-        into->siblings[i] = from->siblings[i];
-    into->count = from->count;
-    into->lww = from->lww;
     return KV_OK;
 }
 

@@ -16,7 +16,7 @@ void kvi_object_clear(kvi_object *o)
     o->count = 0;
 }
 
-int kvi_object_reserve(kvi_object *o, size_t count)
+int kvi_object_grow(kvi_object *o, size_t count)
 {
     kvi_sibling *siblings;
 
@@ -25,11 +25,14 @@ int kvi_object_reserve(kvi_object *o, size_t count)
                              "the key has %zu siblings, more than the limit of %u: write it with a "
                              "context that covers them",
                              count, KVI_OBJECT_SIBLINGS_MAX);
-    if (count <= o->cap)
-        return KV_OK;
-    siblings = kvi_mem_resize(o->mem, o->siblings, count * sizeof *siblings);
+    siblings = o->siblings && !o->in_room
+                   ? kvi_mem_resize(o->mem, o->siblings, count * sizeof *siblings)
+                   : kvi_mem_alloc(o->mem, count * sizeof *siblings);
     if (!siblings)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for %zu siblings", count);
+    if (o->in_room && o->count > 0)
+        siblings[0] = o->siblings[0];
+    o->in_room = false;
     o->siblings = siblings;
     o->cap = (uint32_t)count;
     return KV_OK;
@@ -55,7 +58,7 @@ static uint64_t greatest(const kvi_vv *seen, const kvi_vv *context, const kvi_ac
 {
     uint64_t counter = kvi_vv_get(seen, actor);
 
-    return context ? kvi_max_u64(counter, kvi_vv_get(context, actor)) : counter;
+    return context && context != seen ? kvi_max_u64(counter, kvi_vv_get(context, actor)) : counter;
 }
 
 kvi_dot kvi_object_next_dot_from(const kvi_object *o, const kvi_vv *context, uint64_t session_id,
@@ -106,22 +109,12 @@ static int put_stamped(kvi_object *o, const kvi_sibling *s)
     return KV_OK;
 }
 
-/* Computes the version vector of o after the put. clock is empty before. */
-static int seen_after(const kvi_object *o, const kvi_vv *context, const kvi_dot *dot, kvi_vv *clock)
-{
-    int err = kvi_vv_copy(clock, &o->seen);
-
-    if (!err && context)
-        err = kvi_vv_merge(clock, context);
-    return err ? err : kvi_vv_add_dot(clock, dot);
-}
-
 /* Drops the siblings that context covers and inserts s in order. There is space for it. */
 static void replace(kvi_object *o, const kvi_vv *context, const kvi_sibling *s)
 {
     uint32_t kept = 0, at;
 
-    for (uint32_t i = 0; i < o->count; i++)
+    for (uint32_t i = 0; context != &o->seen && i < o->count; i++)
         if (!context || !kvi_vv_covers(context, &o->siblings[i].dot))
             o->siblings[kept++] = o->siblings[i];
     for (at = kept; at > 0 && kvi_dot_cmp(&o->siblings[at - 1].dot, &s->dot) > 0; at--)
@@ -130,18 +123,30 @@ static void replace(kvi_object *o, const kvi_vv *context, const kvi_sibling *s)
     o->count = kept + 1;
 }
 
-static uint32_t count_covered(const kvi_object *o, const kvi_vv *context)
+/* Makes space for the result of a put. is_new: no version vector has the actor of its dot. */
+static int reserve_for_put(kvi_object *o, const kvi_vv *context, bool is_new)
 {
-    uint32_t covered = 0;
+    size_t actors = o->seen.count, kept = kvi_object_count_uncovered(o, context);
+    int err;
 
-    for (uint32_t i = 0; context && i < o->count; i++)
-        covered += kvi_vv_covers(context, &o->siblings[i].dot);
-    return covered;
+    if (context && context != &o->seen)
+        actors = kvi_vv_count_both(&o->seen, context);
+    err = kvi_vv_reserve(&o->seen, actors + is_new);
+    return err ? err : kvi_object_reserve(o, kept + 1);
+}
+
+uint32_t kvi_object_count_uncovered(const kvi_object *o, const kvi_vv *context)
+{
+    uint32_t count = 0;
+
+    for (uint32_t i = 0; context != &o->seen && i < o->count; i++)
+        count += !context || !kvi_vv_covers(context, &o->siblings[i].dot);
+    return count;
 }
 
 int kvi_object_put(kvi_object *o, const kvi_vv *context, const kvi_sibling *s)
 {
-    kvi_vv seen;
+    uint64_t before;
     int err;
 
     KVI_ASSERT(s->dot.counter > 0 && s->expires_ms >= 0);
@@ -149,19 +154,17 @@ int kvi_object_put(kvi_object *o, const kvi_vv *context, const kvi_sibling *s)
     KVI_ASSERT(s->flags == 0 || (s->value.len == 0 && s->expires_ms == 0));
     if (o->lww)
         return put_stamped(o, s);
-    KVI_ASSERT(!kvi_vv_covers(&o->seen, &s->dot));
-    KVI_ASSERT(!context || !kvi_vv_covers(context, &s->dot));
-    kvi_vv_init(&seen, o->mem);
-    err = seen_after(o, context, &s->dot, &seen);
-    if (!err)
-        err = kvi_object_reserve(o, (size_t)o->count - count_covered(o, context) + 1);
-    if (err) {
-        kvi_vv_deinit(&seen);
+    before = greatest(&o->seen, context, &s->dot.actor);
+    KVI_ASSERT(before < s->dot.counter);
+    err = reserve_for_put(o, context, before == 0);
+    if (err)
         return err;
-    }
     replace(o, context, s);
-    kvi_vv_deinit(&o->seen);
-    o->seen = seen;
+    if (context)
+        err = kvi_vv_merge(&o->seen, context);
+    if (!err)
+        err = kvi_vv_add_dot(&o->seen, &s->dot);
+    KVI_ASSERT(!err); /* the space was reserved */
     return KV_OK;
 }
 
@@ -228,30 +231,12 @@ bool kvi_object_strip(kvi_object *o, int64_t until_ms, int64_t lifetime_ms)
 
 int kvi_object_context(const kvi_object *o, kvi_vv *context)
 {
-    kvi_vv clock;
-    int err;
+    const kvi_vv seen = kvi_object_borrow_context(o);
 
-    if (!o->lww || o->count == 0)
-        return kvi_vv_copy(context, &o->seen);
-    kvi_vv_init(&clock, context->mem);
-    err = kvi_vv_add_dot(&clock, &o->siblings[0].dot);
-    if (err)
-        return err;
-    kvi_vv_deinit(context);
-    *context = clock;
-    return KV_OK;
+    return kvi_vv_copy(context, &seen);
 }
 
 /* --- reading ---------------------------------------------------------------------------------- */
-
-uint32_t kvi_object_values(const kvi_object *o, int64_t now_ms)
-{
-    uint32_t values = 0;
-
-    for (uint32_t i = 0; i < o->count; i++)
-        values += kvi_sibling_live(&o->siblings[i], now_ms);
-    return values;
-}
 
 const kvi_sibling *kvi_object_next_value(const kvi_object *o, int64_t now_ms, uint32_t *at)
 {
@@ -267,10 +252,11 @@ const kvi_sibling *kvi_object_next_value(const kvi_object *o, int64_t now_ms, ui
 bool kvi_object_has_distinct_values(const kvi_object *o, int64_t now_ms)
 {
     uint32_t at = 0;
-    const kvi_sibling *first = kvi_object_next_value(o, now_ms, &at), *s = first;
+    const kvi_sibling *first = kvi_object_next_value(o, now_ms, &at), *s;
 
-    while (s && kvi_slice_eq(s->value, first->value))
+    do
         s = kvi_object_next_value(o, now_ms, &at);
+    while (s && kvi_slice_eq(s->value, first->value));
     return s != NULL;
 }
 

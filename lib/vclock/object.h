@@ -48,6 +48,7 @@ typedef struct kvi_sibling {
 typedef struct kvi_object {
     const kvi_mem *mem; /* borrowed, must outlive the object */
     bool lww;
+    bool in_room; /* `siblings` is not owned (kvi_object_init_in()) */
     kvi_vv seen;
     kvi_sibling *siblings; /* owned; NULL if cap is 0 */
     uint32_t count, cap;
@@ -57,16 +58,37 @@ typedef struct kvi_object {
 static inline void kvi_object_init(kvi_object *o, const kvi_mem *mem)
 {
     o->mem = mem;
-    o->lww = false;
+    o->lww = o->in_room = false;
     kvi_vv_init(&o->seen, mem);
     o->siblings = NULL;
     o->count = o->cap = 0;
 }
 
+#define KVI_OBJECT_ROOM_ACTORS 4u
+
+/** Memory for the usual object, which has a few actors and one sibling. */
+typedef struct kvi_object_room {
+    kvi_dot entries[KVI_OBJECT_ROOM_ACTORS];
+    kvi_sibling sibling;
+} kvi_object_room;
+
+/** Initializes an empty object that allocates memory only if it outgrows the room. The room serves
+ *  no other object, and does not move until the deinit. */
+static inline void kvi_object_init_in(kvi_object *o, const kvi_mem *mem, kvi_object_room *room)
+{
+    *o = (kvi_object){.mem = mem,
+                      .in_room = true,
+                      .seen = {mem, room->entries, 0, KVI_OBJECT_ROOM_ACTORS, true},
+                      .siblings = &room->sibling,
+                      .cap = 1};
+}
+
 static inline void kvi_object_deinit(kvi_object *o)
 {
     kvi_vv_deinit(&o->seen);
-    kvi_mem_free(o->mem, o->siblings);
+    if (!o->in_room && o->cap > 0)
+        kvi_mem_free_sized(o->mem, o->siblings, o->cap * sizeof *o->siblings);
+    o->in_room = false;
     o->siblings = NULL;
     o->count = o->cap = 0;
 }
@@ -88,7 +110,10 @@ int kvi_object_decode(kvi_object *o, kvi_slice encoded) KVI_NODISCARD;
 /** Appends the canonical encoding. KV_ENOMEM: out is unchanged. */
 int kvi_object_encode(const kvi_object *o, kvi_buf *out) KVI_NODISCARD;
 
-/** Returns the number of bytes that kvi_object_encode() appends. */
+/** Writes the encoding at p, which has space for it. Returns its end. */
+uint8_t *kvi_object_write(const kvi_object *o, uint8_t *p);
+
+/** Returns the length of the encoding. */
 size_t kvi_object_bytes(const kvi_object *o);
 
 /** Returns the digest of an encoded object. Equal objects have equal digests on every platform. */
@@ -156,6 +181,9 @@ static inline kvi_dot kvi_object_lww_dot(uint64_t session_id, uint64_t stamp)
  *  value. KV_ENOMEM, KV_ETOOBIG. */
 int kvi_object_put(kvi_object *o, const kvi_vv *context, const kvi_sibling *s) KVI_NODISCARD;
 
+/** Returns the number of siblings that a put with this context keeps. o is not last-write-wins. */
+uint32_t kvi_object_count_uncovered(const kvi_object *o, const kvi_vv *context);
+
 /** Returns the number of actors in o->seen that have no sibling left. */
 uint32_t kvi_object_count_prunable_actors(const kvi_object *o);
 
@@ -172,8 +200,14 @@ void kvi_object_prune_actors(kvi_object *o);
  *  value expired. Its dot is that of the value with KVI_BIRTH_STRIPPED, the next in their order. */
 bool kvi_object_strip(kvi_object *o, int64_t until_ms, int64_t lifetime_ms);
 
-/** Sets context to what a client has seen after reading o: o->seen, or the only dot of a
- *  last-write-wins object. context must be initialized. KV_ENOMEM. */
+/** Returns what a client has seen after reading o: o->seen, or the only dot of a last-write-wins
+ *  object. The result borrows from o, and may only be read. */
+static inline kvi_vv kvi_object_borrow_context(const kvi_object *o)
+{
+    return o->lww && o->count > 0 ? (kvi_vv){.entries = &o->siblings[0].dot, .count = 1} : o->seen;
+}
+
+/** Copies that to context, which must be initialized. KV_ENOMEM. */
 int kvi_object_context(const kvi_object *o, kvi_vv *context) KVI_NODISCARD;
 
 /* --- reading ---------------------------------------------------------------------------------- */
@@ -185,7 +219,14 @@ static inline bool kvi_sibling_live(const kvi_sibling *s, int64_t now_ms)
 }
 
 /** Returns the number of live values at now_ms. */
-uint32_t kvi_object_values(const kvi_object *o, int64_t now_ms);
+static inline uint32_t kvi_object_values(const kvi_object *o, int64_t now_ms)
+{
+    uint32_t values = 0;
+
+    for (uint32_t i = 0; i < o->count; i++)
+        values += kvi_sibling_live(&o->siblings[i], now_ms);
+    return values;
+}
 
 /** Returns whether o has live values at now_ms that are not all equal. */
 bool kvi_object_has_distinct_values(const kvi_object *o, int64_t now_ms);

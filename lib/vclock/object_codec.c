@@ -9,6 +9,7 @@
 #include "base/hash.h"
 #include "vclock/object.h"
 #include "vclock/object_impl.h"
+#include "vclock/version_vector_format.h"
 
 /* Seed of the digests. Nodes compare digests, so the seed is the same everywhere and not secret. */
 #define DIGEST_SEED UINT64_C(0x6a626f766b)
@@ -63,7 +64,7 @@ static size_t stamped_bytes(const kvi_sibling *s)
     return 8 + kvi_varint_len(s->dot.actor.birth) + kvi_varint_len(s->dot.counter) + body_bytes(s);
 }
 
-size_t kvi_object_bytes(const kvi_object *o)
+KVI_FLATTEN size_t kvi_object_bytes(const kvi_object *o)
 {
     size_t bytes = 2;
     uint32_t actor = 0;
@@ -102,28 +103,26 @@ static uint8_t *put_siblings(uint8_t *p, const kvi_object *o)
     return p;
 }
 
-int kvi_object_encode(const kvi_object *o, kvi_buf *out)
+KVI_FLATTEN uint8_t *kvi_object_write(const kvi_object *o, uint8_t *p)
 {
     bool lww = o->lww && o->count > 0; /* an empty object has only one encoding, without LWW */
-    size_t start = out->len, bytes = kvi_object_bytes(o);
+
+    *p++ = KVI_OBJECT_FORMAT;
+    *p++ = lww ? KVI_OBJECT_LWW : 0;
+    return lww ? put_stamped(p, &o->siblings[0]) : put_siblings(kvi_vv_put(p, &o->seen), o);
+}
+
+int kvi_object_encode(const kvi_object *o, kvi_buf *out)
+{
+    size_t bytes = kvi_object_bytes(o);
     int err = kvi_buf_reserve(out, bytes);
-    uint8_t *p;
+    const uint8_t *end;
 
     if (err)
         return err;
-    p = out->data + out->len;
-    *p++ = KVI_OBJECT_FORMAT;
-    *p++ = lww ? KVI_OBJECT_LWW : 0;
-    if (lww) {
-        p = put_stamped(p, &o->siblings[0]);
-    } else {
-        out->len += 2;
-        err = kvi_vv_encode(&o->seen, out);
-        KVI_ASSERT(!err);
-        p = put_siblings(out->data + out->len, o);
-    }
-    out->len = (size_t)(p - out->data);
-    KVI_ASSERT(out->len == start + bytes);
+    end = kvi_object_write(o, out->data + out->len);
+    out->len += bytes;
+    KVI_ASSERT(end == out->data + out->len);
     return KV_OK;
 }
 
@@ -134,7 +133,7 @@ uint64_t kvi_object_digest(kvi_slice encoded)
 
 /* --- decoding --------------------------------------------------------------------------------- */
 
-static int corrupt(const char *why)
+static inline int corrupt(const char *why)
 {
     return kvi_error_set(KV_ECORRUPT, "a stored object is corrupt: %s", why);
 }
@@ -162,89 +161,97 @@ static int decode_body(kvi_field_reader *in, kvi_sibling *s)
 
 static int decode_stamped(kvi_object *o, kvi_field_reader *in)
 {
-    kvi_sibling s;
-    int err;
+    int err = kvi_object_reserve(o, 1);
+    kvi_sibling *s = o->siblings;
 
-    s.dot.actor.session_id = kvi_field_get_u64(in);
-    s.dot.actor.birth = kvi_field_get_varint64(in);
-    s.dot.counter = kvi_field_get_varint64(in);
-    if (in->why)
-        return corrupt("a timestamp is truncated or malformed");
-    if (s.dot.counter == 0)
-        return corrupt("a timestamp is 0");
-    err = decode_body(in, &s);
-    if (!err)
-        err = kvi_object_reserve(o, 1);
     if (err)
         return err;
-    o->siblings[o->count++] = s;
-    o->lww = true;
-    return KV_OK;
+    s->dot.actor.session_id = kvi_field_get_u64(in);
+    s->dot.actor.birth = kvi_field_get_varint64(in);
+    s->dot.counter = kvi_field_get_varint64(in);
+    if (in->why)
+        return corrupt("a timestamp is truncated or malformed");
+    if (s->dot.counter == 0)
+        return corrupt("a timestamp is 0");
+    o->count = 1;
+    return decode_body(in, s);
 }
 
-static int decode_dot(const kvi_object *o, kvi_field_reader *in, kvi_dot *dot)
+static int decode_dot(const kvi_object *o, kvi_field_reader *in, kvi_sibling *s)
 {
-    uint64_t actor = kvi_field_get_varint64(in);
+    uint64_t actor = kvi_field_get_varint64(in), counter = kvi_field_get_varint64(in);
 
-    dot->counter = kvi_field_get_varint64(in);
     if (in->why)
         return corrupt("a dot is truncated or malformed");
-    if (actor >= o->seen.count || dot->counter == 0 ||
-        dot->counter > o->seen.entries[actor].counter)
+    if (actor >= o->seen.count || counter == 0 || counter > o->seen.entries[actor].counter)
         return corrupt("a sibling's dot is not covered by the version vector");
-    dot->actor = o->seen.entries[actor].actor;
-    if (o->count > 0 && kvi_dot_cmp(&o->siblings[o->count - 1].dot, dot) >= 0)
+    s->dot = (kvi_dot){o->seen.entries[actor].actor, counter};
+    if (s != o->siblings && kvi_dot_cmp(&s[-1].dot, &s->dot) >= 0)
         return corrupt("the siblings are out of order");
     return KV_OK;
 }
 
 static int decode_siblings(kvi_object *o, kvi_field_reader *in)
 {
-    kvi_slice rest = kvi_field_rest(in);
+    int err = kvi_vv_take(&o->seen, in);
     uint64_t count;
-    int err = kvi_vv_decode(&o->seen, &rest);
 
     if (err)
         return err;
-    *in = kvi_field_reader_of(rest);
     count = kvi_field_get_varint64(in);
     if (in->why)
         return corrupt("the number of siblings is truncated or malformed");
-    if (count > KVI_OBJECT_SIBLINGS_MAX || count > kvi_field_left(in) / KVI_OBJECT_SIBLING_MIN)
+    if (count > KVI_OBJECT_SIBLINGS_MAX || count * KVI_OBJECT_SIBLING_MIN > kvi_field_left(in))
         return corrupt("it has more siblings than its length or the limit allows");
     err = kvi_object_reserve(o, (size_t)count);
-    while (!err && o->count < count) {
-        kvi_sibling *s = &o->siblings[o->count];
-
-        err = decode_dot(o, in, &s->dot);
+    if (err)
+        return err;
+    o->count = (uint32_t)count;
+    for (kvi_sibling *s = o->siblings; !err && count > 0; s++, count--) {
+        err = decode_dot(o, in, s);
         if (!err)
             err = decode_body(in, s);
-        if (!err)
-            o->count++;
     }
     return err;
 }
 
-int kvi_object_decode(kvi_object *o, kvi_slice encoded)
+/* o is empty, and stays so on failure. */
+KVI_NOINLINE KVI_FLATTEN static int decode_into_empty(kvi_object *o, kvi_slice encoded)
 {
     kvi_field_reader in = kvi_field_reader_of(encoded);
     uint8_t format = kvi_field_get_u8(&in), flags = kvi_field_get_u8(&in);
-    kvi_object fresh;
     int err;
 
     if (in.why)
         return corrupt("it is truncated");
     if (format != KVI_OBJECT_FORMAT || flags & ~(unsigned)KVI_OBJECT_LWW)
         return corrupt("its format is unknown");
-    kvi_object_init(&fresh, o->mem);
-    err = flags & KVI_OBJECT_LWW ? decode_stamped(&fresh, &in) : decode_siblings(&fresh, &in);
+    o->lww = flags & KVI_OBJECT_LWW;
+    err = o->lww ? decode_stamped(o, &in) : decode_siblings(o, &in);
     if (!err && kvi_field_left(&in) > 0)
         err = corrupt("it has extra bytes at its end");
     if (err) {
-        kvi_object_deinit(&fresh);
-        return err;
+        kvi_object_deinit(o);
+        o->lww = false;
     }
+    return err;
+}
+
+KVI_NOINLINE static int decode_over(kvi_object *o, kvi_slice encoded)
+{
+    kvi_object fresh;
+    int err;
+
+    kvi_object_init(&fresh, o->mem);
+    err = decode_into_empty(&fresh, encoded);
+    if (err)
+        return err;
     kvi_object_deinit(o);
     *o = fresh;
     return KV_OK;
+}
+
+int kvi_object_decode(kvi_object *o, kvi_slice encoded)
+{
+    return kvi_object_empty(o) ? decode_into_empty(o, encoded) : decode_over(o, encoded);
 }

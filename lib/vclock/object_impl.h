@@ -8,9 +8,15 @@
 
 #include "vclock/object.h"
 
+/** Does the work of kvi_object_reserve() if the space is missing. */
+int kvi_object_grow(kvi_object *o, size_t count) KVI_NODISCARD;
+
 /** Makes space for a total of count siblings. KV_ENOMEM; KV_ETOOBIG: more than
  *  KVI_OBJECT_SIBLINGS_MAX. */
-int kvi_object_reserve(kvi_object *o, size_t count) KVI_NODISCARD;
+KVI_NODISCARD static inline int kvi_object_reserve(kvi_object *o, size_t count)
+{
+    return count <= o->cap ? KV_OK : kvi_object_grow(o, count);
+}
 
 /** Compares two last-write-wins dots by stamp, then by actor. >0: a wins; <0: b wins; 0: they are
  *  equal. */

@@ -43,6 +43,7 @@ typedef struct kvi_vv {
     const kvi_mem *mem; /* borrowed, must outlive this struct */
     kvi_dot *entries;   /* the highest counter of each actor; owned; NULL if cap is 0 */
     uint32_t count, cap;
+    bool in_room; /* `entries` is not owned (kvi_object_init_in()) */
 } kvi_vv;
 
 enum kvi_vv_order {
@@ -88,17 +89,30 @@ static inline void kvi_vv_init(kvi_vv *c, const kvi_mem *mem)
     c->mem = mem;
     c->entries = NULL;
     c->count = c->cap = 0;
+    c->in_room = false;
 }
 
 static inline void kvi_vv_deinit(kvi_vv *c)
 {
-    kvi_mem_free(c->mem, c->entries);
-    c->entries = NULL;
-    c->count = c->cap = 0;
+    if (!c->in_room && c->cap > 0)
+        kvi_mem_free_sized(c->mem, c->entries, c->cap * sizeof *c->entries);
+    kvi_vv_init(c, c->mem);
 }
 
 /** Removes all entries but keeps the memory. */
-void kvi_vv_clear(kvi_vv *c);
+static inline void kvi_vv_clear(kvi_vv *c)
+{
+    c->count = 0;
+}
+
+/** Does the work of kvi_vv_reserve() if the space is missing. */
+int kvi_vv_grow(kvi_vv *c, size_t count) KVI_NODISCARD;
+
+/** Makes space for a total of count entries. KV_ENOMEM; KV_ETOOBIG: too many actors. */
+KVI_NODISCARD static inline int kvi_vv_reserve(kvi_vv *c, size_t count)
+{
+    return count <= c->cap ? KV_OK : kvi_vv_grow(c, count);
+}
 
 /** Copies `from` to c. They may be the same. KV_ENOMEM. */
 int kvi_vv_copy(kvi_vv *c, const kvi_vv *from) KVI_NODISCARD;
@@ -117,6 +131,9 @@ int kvi_vv_add_dot(kvi_vv *c, const kvi_dot *dot) KVI_NODISCARD;
 /** Extends c to cover everything that `other` covers. They may be the same. KV_ENOMEM,
  *  KV_ETOOBIG. */
 int kvi_vv_merge(kvi_vv *c, const kvi_vv *other) KVI_NODISCARD;
+
+/** Returns the number of distinct actors in a and b. */
+uint32_t kvi_vv_count_both(const kvi_vv *a, const kvi_vv *b);
 
 enum kvi_vv_order kvi_vv_compare(const kvi_vv *a, const kvi_vv *b);
 

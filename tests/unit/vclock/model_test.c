@@ -313,11 +313,12 @@ static void check_laws(history *h)
 {
     const replica *x = &h->r[below(h, h->count)], *y = &h->r[below(h, h->count)];
     const replica *z = &h->r[below(h, h->count)];
+    kvi_object_room rooms[5];
     kvi_object o[5];
     unsigned bits = ~0u;
 
     for (unsigned i = 0; i < 5; i++)
-        kvi_object_init(&o[i], &mem);
+        kvi_object_init_in(&o[i], &mem, &rooms[i]);
     merged(h, &o[0], &x->o, &y->o, NULL);
     merged(h, &o[1], &y->o, &x->o, NULL);
     same(h, &o[0], &o[1]); /* commutative */

@@ -49,6 +49,25 @@ Test(vclock_object, begins_empty, .init = setup, .fini = teardown)
     cr_assert(kvi_object_empty(&o));
 }
 
+Test(vclock_object, outgrows_its_room_and_keeps_its_content, .init = setup, .fini = teardown)
+{
+    kvi_object_room room;
+    kvi_object lodger;
+
+    kvi_object_init_in(&lodger, &mem, &room);
+    for (uint64_t session_id = 2 * KVI_OBJECT_ROOM_ACTORS; session_id > 0; session_id--) {
+        unsigned merged = 0;
+
+        put_text(&o, NULL, dot_of(session_id, 1, 1), "a");
+        put_text(&lodger, NULL, dot_of(session_id, 1, 1), "a");
+        cr_assert_eq(lodger.siblings == &room.sibling, lodger.count == 1);
+        cr_assert_eq(lodger.seen.entries == room.entries, lodger.count <= KVI_OBJECT_ROOM_ACTORS);
+        OK(kvi_object_merge(&o, &lodger, &merged));
+        cr_assert_eq(merged, 0, "they are equal");
+    }
+    kvi_object_deinit(&lodger);
+}
+
 /* --- new dots --------------------------------------------------------------------------------- */
 
 Test(vclock_object, mints_a_new_actor_if_there_is_no_object, .init = setup, .fini = teardown)
