@@ -204,7 +204,7 @@ void kvi_gossip_unpersisted(kvi_gossip *g)
     g->failed = true;
 }
 
-enum kvi_gossip_state kvi_gossip_state(const kvi_gossip *g, uint64_t node)
+KVI_FLATTEN enum kvi_gossip_state kvi_gossip_state(const kvi_gossip *g, uint64_t node)
 {
     const kvi_gossip_slot *s = kvi_gossip_table_find(&g->table, node);
 

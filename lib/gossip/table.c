@@ -111,45 +111,21 @@ static uint32_t place_of(const kvi_gossip_table *t, uint64_t node)
     return low;
 }
 
-/* Returns the first index entry to try for a node. cap is a power of two. */
-static uint32_t home_of(const kvi_gossip_table *t, uint64_t node)
-{
-    return (uint32_t)kvi_mix64(node ^ t->seed) & (2 * t->cap - 1);
-}
-
-/* Returns the index entry of a node, or the empty one where it belongs. At most half of the entries
- * are in use. */
-static uint32_t *entry_of(const kvi_gossip_table *t, uint64_t node)
-{
-    uint32_t i = home_of(t, node);
-
-    while (t->index[i] != 0 && t->slots[t->index[i] - 1].node != node)
-        i = (i + 1) & (2 * t->cap - 1);
-    return &t->index[i];
-}
-
-kvi_gossip_slot *kvi_gossip_table_find(const kvi_gossip_table *t, uint64_t node)
-{
-    uint32_t number = t->cap > 0 && node != 0 ? *entry_of(t, node) : 0;
-
-    return number != 0 ? &t->slots[number - 1] : NULL;
-}
-
 static void reindex(kvi_gossip_table *t)
 {
     memset(t->index, 0, (size_t)t->cap * 2 * sizeof *t->index);
     for (uint32_t i = 0; i < t->count; i++)
-        *entry_of(t, t->slots[t->by_id[i]].node) = t->by_id[i] + 1;
+        *kvi_gossip_table_entry_of(t, t->slots[t->by_id[i]].node) = t->by_id[i] + 1;
 }
 
 /* Removes a node from the index, and moves back the entries that it had displaced. */
 static void leave_index(kvi_gossip_table *t, uint64_t node)
 {
     uint32_t mask = 2 * t->cap - 1;
-    uint32_t hole = (uint32_t)(entry_of(t, node) - t->index);
+    uint32_t hole = (uint32_t)(kvi_gossip_table_entry_of(t, node) - t->index);
 
     for (uint32_t i = (hole + 1) & mask; t->index[i] != 0; i = (i + 1) & mask) {
-        uint32_t home = home_of(t, t->slots[t->index[i] - 1].node);
+        uint32_t home = kvi_gossip_table_home_of(t, t->slots[t->index[i] - 1].node);
 
         if (((i - home) & mask) < ((i - hole) & mask))
             continue;
@@ -232,7 +208,7 @@ int kvi_gossip_table_add(kvi_gossip_table *t, uint64_t node, uint64_t where, kvi
     t->order[t->count] = t->order[other];
     t->order[other] = i;
     t->count++;
-    *entry_of(t, node) = i + 1;
+    *kvi_gossip_table_entry_of(t, node) = i + 1;
     push_back(t, &t->parts[kvi_gossip_part_of(node)], s, LINK_PART);
     *out = s;
     return KV_OK;

@@ -88,8 +88,30 @@ typedef struct kvi_gossip_table {
 void kvi_gossip_table_init(kvi_gossip_table *t, const kvi_mem *mem, uint64_t seed);
 void kvi_gossip_table_deinit(kvi_gossip_table *t);
 
-/** Returns the slot of a node; NULL: unknown. */
-kvi_gossip_slot *kvi_gossip_table_find(const kvi_gossip_table *t, uint64_t node);
+/** Returns the first index entry to try for a node. cap is a power of two. */
+static inline uint32_t kvi_gossip_table_home_of(const kvi_gossip_table *t, uint64_t node)
+{
+    return (uint32_t)((node ^ t->seed) * UINT64_C(0x9e3779b97f4a7c15) >> 32) & (2 * t->cap - 1);
+}
+
+/** Returns the index entry of a node, or the empty one where it belongs. At most half of the
+ *  entries are in use. */
+static inline uint32_t *kvi_gossip_table_entry_of(const kvi_gossip_table *t, uint64_t node)
+{
+    uint32_t i = kvi_gossip_table_home_of(t, node);
+
+    while (t->index[i] != 0 && t->slots[t->index[i] - 1].node != node)
+        i = (i + 1) & (2 * t->cap - 1);
+    return &t->index[i];
+}
+
+/** Returns the slot of a node; NULL: unknown. Each request asks several times. */
+static inline kvi_gossip_slot *kvi_gossip_table_find(const kvi_gossip_table *t, uint64_t node)
+{
+    uint32_t number = t->cap > 0 && node != 0 ? *kvi_gossip_table_entry_of(t, node) : 0;
+
+    return number != 0 ? &t->slots[number - 1] : NULL;
+}
 
 /** Adds a slot for a node that is not known yet, in state UNKNOWN and without an address. `where`,
  *  modulo their number, is its position among the members still to be probed in this round. KV_OK,
