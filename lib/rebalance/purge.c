@@ -23,7 +23,7 @@ void kvi_purge_updated(void *user, const kvi_update *u)
     kvi_purge *p = user;
 
     for (uint32_t i = 0; i < u->count; i++)
-        if (u->items[i].changed &&
+        if (u->items[i].space >= KVI_RING_SPACE_NAMED && u->items[i].changed &&
             kvi_ring_is_dropped(p->replica->cluster->ring, u->items[i].space)) {
             p->again = true;
             kvi_timers_invalidate(p->replica->cluster);

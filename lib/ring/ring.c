@@ -312,8 +312,10 @@ const kvi_ring_space *kvi_ring_space_from(const kvi_ring *ring, uint32_t id)
 
 const kvi_ring_space *kvi_ring_space_of(const kvi_ring *ring, uint32_t id)
 {
-    const kvi_ring_space *space = kvi_ring_space_from(ring, id);
+    const kvi_ring_space *space = ring->spaces;
 
+    if (ring->space_count == 0 || space->id != id) /* most requests are for the first one */
+        space = kvi_ring_space_from(ring, id);
     return space && space->id == id ? space : NULL;
 }
 
