@@ -43,8 +43,8 @@ void kvi_address_check_send(kvi_local *local, kvi_peer *peer)
     kvi_wire_message msg = {.kind = KVI_WIRE_IDENTIFY};
     uint64_t now = local->cluster->now_ns;
 
-    if (!kvi_address_check_is_due(peer, now) || !local->peers->transport ||
-        !local->peers->transport->reroute || !peer->member)
+    if (!kvi_address_check_is_due(peer, now) || !kvi_address_check_is_possible(local) ||
+        !peer->member)
         return;
     if (is_taken(local, peer)) {
         kvi_peer_recheck_address(peer); /* ignores an answer in transit */

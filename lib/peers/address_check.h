@@ -40,6 +40,12 @@ static inline bool kvi_address_check_is_due(const kvi_peer *peer, uint64_t now_n
     return kvi_retry_is_due(&peer->address_check, now_ns);
 }
 
+/** Returns false if the transport cannot connect to an address anew. */
+static inline bool kvi_address_check_is_possible(const kvi_local *local)
+{
+    return local->peers->transport && local->peers->transport->reroute;
+}
+
 /** Sends IDENTIFY to the address of a peer if that is due. Called whenever something is sent to the
  *  peer. */
 void kvi_address_check_send(kvi_local *local, kvi_peer *peer);
