@@ -13,7 +13,11 @@
 
 #include "base/base.h"
 
-#define KVI_SHORTCUT_TABLE(X) X(STORE_AS_RECEIVED) /* replica/update.c */
+#define KVI_SHORTCUT_TABLE(X)                             \
+    X(STORE_AS_RECEIVED) /* replica/update_items.c */     \
+    X(STORE_UNCHANGED)   /* coordinator/write_update.c */ \
+    X(OWN_ANSWER_FIRST)  /* coordinator/read.c */         \
+    X(ONLY_VALUE)        /* jobs/job.h */
 
 #define KVI_SHORTCUT_ENUMERATOR(name) KVI_SHORTCUT_##name,
 enum kvi_shortcut { KVI_SHORTCUT_TABLE(KVI_SHORTCUT_ENUMERATOR) KVI_SHORTCUTS };

@@ -10,6 +10,12 @@
 #include "port/story.h"
 #include "replica/replica.h"
 
+typedef struct kvi_apply_object {
+    kvi_slice encoded;  /* in the job's bytes */
+    kvi_object decoded; /* its values borrow from there */
+    kvi_object_room room;
+} kvi_apply_object;
+
 typedef struct kvi_apply_job {
     kvi_replica *replica;
     uint64_t from, id, generation;
@@ -17,12 +23,19 @@ typedef struct kvi_apply_job {
     uint8_t flags;
     kvi_buf bytes; /* copy of the items */
     uint32_t count;
-    kvi_object *incoming; /* one for each item; its values borrow from bytes */
     uint32_t newer;       /* the newest item whose stored stamp is newer; NONE: there is none */
     uint64_t newer_stamp; /* the stamp of `newer` */
-    kvi_map seen;         /* hashes of the keys, to find duplicates */
     kvi_update update;
+    kvi_apply_object incoming[]; /* one for each item */
 } kvi_apply_job;
+
+/** For decide: merges the object of an item into it (kvi_update_merge()). */
+static inline int kvi_apply_job_merge(kvi_apply_job *job, uint32_t i, unsigned *merged)
+{
+    const kvi_apply_object *from = &job->incoming[i];
+
+    return kvi_update_merge(&job->update.items[i], &from->decoded, from->encoded, merged);
+}
 
 /** Checks and copies m, and prepares the update. The caller sets its callbacks and `user`, and
  *  begins it. The job counts towards the replica's limits until it is freed. */

@@ -32,29 +32,58 @@ static uint32_t get_be32(const uint8_t *p)
 }
 
 /* Appends a prepared head and a key: both, or nothing if memory is exhausted. */
-static int append(kvi_buf *out, const uint8_t *head, size_t head_len, kvi_slice key)
+static int append(kvi_buf *out, const uint8_t *head, size_t len, kvi_slice key)
 {
     int err = KV_ENOMEM;
 
-    if (key.len <= SIZE_MAX - head_len)
-        err = kvi_buf_reserve(out, head_len + key.len);
+    if (key.len <= SIZE_MAX - len)
+        err = kvi_buf_reserve(out, len + key.len);
     if (err)
         return err;
-    memcpy(out->data + out->len, head, head_len);
+    memcpy(out->data + out->len, head, len);
     if (key.len > 0)
-        memcpy(out->data + out->len + head_len, key.data, key.len);
-    out->len += head_len + key.len;
+        memcpy(out->data + out->len + len, key.data, key.len);
+    out->len += len + key.len;
     return KV_OK;
 }
 
-int kvi_key_data(kvi_buf *out, uint32_t space, uint64_t token, kvi_slice key)
+/* Writes what precedes the user's key in a data key. Returns its end. */
+static inline uint8_t *put_head(uint8_t *p, uint32_t space, uint64_t token)
 {
-    uint8_t head[KVI_KEYSPACE_PREFIX_MAX + U64_LEN];
-    size_t len = kvi_keyspace_put_prefix(head, space);
-
     KVI_ASSERT(kvi_key_holds_data(space));
-    kvi_put_be64(head + len, token);
-    return append(out, head, len + U64_LEN, key);
+    p += kvi_keyspace_put_prefix(p, space);
+    kvi_put_be64(p, token);
+    return p + U64_LEN;
+}
+
+static inline size_t head_len(uint32_t space)
+{
+    uint8_t prefix[KVI_KEYSPACE_PREFIX_MAX];
+
+    return kvi_keyspace_put_prefix(prefix, space) + U64_LEN;
+}
+
+KVI_FLATTEN kvi_slice kvi_key_data_before(uint8_t *key, size_t key_len, uint32_t space,
+                                          uint64_t token)
+{
+    uint8_t *begin = key - head_len(space);
+
+    return kvi_slice_of(begin, (size_t)(put_head(begin, space, token) - begin) + key_len);
+}
+
+KVI_FLATTEN int kvi_key_data(kvi_buf *out, uint32_t space, uint64_t token, kvi_slice key)
+{
+    size_t len = head_len(space) + key.len;
+    int err = len > key.len ? kvi_buf_reserve(out, len) : KV_ENOMEM;
+    uint8_t *p;
+
+    if (err)
+        return err;
+    p = put_head(out->data + out->len, space, token);
+    out->len += len;
+    if (key.len > 0)
+        memcpy(p, key.data, key.len);
+    return KV_OK;
 }
 
 int kvi_key_hint(kvi_buf *out, uint64_t owner, uint32_t space, uint64_t token, kvi_slice key)

@@ -4,10 +4,38 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "replica/hints.h"
+#include "replica/key.h"
 #include "replica/update.h"
+
+/* The physical keys of most items are at most this long. */
+#define KEY_ROOM_BYTES 64u
+
+/* Memory of an item that saves allocations. It stays in place if the caller reorders the items. */
+typedef struct room {
+    kvi_object_room object;
+    uint8_t key[KEY_ROOM_BYTES];
+} room;
+
+/* One block has the items, and then a put for each. A room for the first item precedes them. */
+static size_t block_bytes(uint32_t count)
+{
+    return sizeof(room) + count * (sizeof(kvi_update_item) + sizeof(kvi_store_put));
+}
+
+static room *room_of(const kvi_update *u)
+{
+    return (room *)(void *)u->items - 1;
+}
+
+static kvi_store_put *puts_of_items(const kvi_update *u)
+{
+    return (kvi_store_put *)(void *)(u->items + u->count);
+}
 
 int kvi_update_init(kvi_update *u, const kvi_mem *mem, uint32_t count)
 {
+    room *block;
+
     KVI_ASSERT(count >= 1 && count <= KVI_UPDATE_KEYS_MAX);
     memset(u, 0, sizeof *u);
     u->mem = mem;
@@ -15,25 +43,26 @@ int kvi_update_init(kvi_update *u, const kvi_mem *mem, uint32_t count)
     kvi_list_init(&u->parked);
     u->delete_hints_until_ms = INT64_MAX;
     u->generation = KVI_GENERATION_FRESH;
-    u->items = kvi_mem_zalloc(mem, count, sizeof *u->items);
-    if (!u->items)
+    block = kvi_mem_alloc(mem, block_bytes(count));
+    if (!block)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for an update of %u keys",
                              (unsigned)count);
+    u->items = memset(block + 1, 0, count * sizeof *u->items);
     u->count = count;
-    for (uint32_t i = 0; i < count; i++) {
-        kvi_update_item *item = &u->items[i];
-
-        kvi_object_init(&item->object, mem);
-        kvi_buf_init(&item->bytes, mem);
-        kvi_buf_init(&item->physical, mem);
-        kvi_buf_init(&item->found, mem);
+    u->puts = puts_of_items(u);
+    for (kvi_update_item *item = u->items; item < u->items + count; item++) {
+        item->object.mem = item->object.seen.mem = mem;
+        item->bytes.mem = item->physical.mem = item->found.mem = mem;
         item->update = u;
     }
+    kvi_object_init_in(&u->items->object, mem, &block->object);
     return KV_OK;
 }
 
 void kvi_update_release(kvi_update *u, const kvi_mem *mem)
 {
+    if (!u->items)
+        return;
     for (uint32_t i = 0; i < u->count; i++) {
         kvi_update_item *item = &u->items[i];
 
@@ -42,10 +71,62 @@ void kvi_update_release(kvi_update *u, const kvi_mem *mem)
         kvi_buf_deinit(&item->physical);
         kvi_buf_deinit(&item->found);
     }
-    kvi_hint_records_release(u, mem);
-    kvi_mem_free(mem, u->puts);
-    kvi_mem_free(mem, u->items);
+    if (u->marks)
+        kvi_hint_records_release(u, mem);
+    if (u->puts != puts_of_items(u))
+        kvi_mem_free(mem, u->puts);
+    kvi_mem_free_sized(mem, room_of(u), block_bytes(u->count));
     u->puts = NULL;
     u->items = NULL;
     u->count = 0;
+}
+
+int kvi_update_make_keys(kvi_update *u)
+{
+    kvi_update_item *item = u->items;
+    uint8_t *key = room_of(u)->key + KVI_KEY_HEAD_MAX;
+    int err = KV_OK;
+
+    if (item->key.len > 0 && item->key.len <= KEY_ROOM_BYTES - KVI_KEY_HEAD_MAX) {
+        memcpy(key, item->key.data, item->key.len);
+        kvi_buf_borrow(&item->physical,
+                       kvi_key_data_before(key, item->key.len, item->space, u->token));
+        item++;
+    }
+    for (; !err && item < u->items + u->count; item++)
+        err = kvi_key_data(&item->physical, item->space, u->token, item->key);
+    return err;
+}
+
+int kvi_update_decode(kvi_update_item *item)
+{
+    return item->found.len > 0 ? kvi_object_decode(&item->object, kvi_buf_slice(&item->found))
+                               : KV_OK;
+}
+
+int kvi_update_replace(kvi_update_item *item, kvi_slice encoded)
+{
+    int err = kvi_object_decode(&item->object, encoded);
+
+    if (err)
+        return err;
+    item->changed = true;
+    item->received = encoded;
+    return KV_OK;
+}
+
+int kvi_update_merge(kvi_update_item *item, const kvi_object *from, kvi_slice encoded,
+                     unsigned *merged)
+{
+    int err = kvi_object_merge(&item->object, from, merged);
+
+    if (err)
+        return err;
+    item->changed = *merged & KVI_MERGE_GAINED;
+    /* A short cut, if the stored object has nothing that `from` lacks. The result then equals
+     * `from`, and equal objects have equal bytes. So it need not be encoded. */
+    if (*merged == KVI_MERGE_GAINED &&
+        kvi_shortcut(item->update->owner->cluster->shortcuts, KVI_SHORTCUT_STORE_AS_RECEIVED))
+        item->received = encoded;
+    return KV_OK;
 }
