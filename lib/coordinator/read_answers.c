@@ -20,16 +20,13 @@ static void take_nothing(kvi_read_replica *p, bool owned)
 /* Checks the received object in p->object. If it cannot be decoded, the replica has failed. */
 static void take_object(kvi_reader *r, kvi_read_replica *p)
 {
-    kvi_object o;
-    int err;
+    int err = kvi_object_decode(&r->decoded, kvi_buf_slice(&p->object));
 
-    kvi_object_init(&o, r->job.jobs->mem);
-    err = kvi_object_decode(&o, kvi_buf_slice(&p->object));
-    kvi_object_deinit(&o);
     if (err) {
         take_failure(r, p, err);
         return;
     }
+    r->decoded_of = p;
     p->state = KVI_REPLICA_OBJECT;
     p->digest = kvi_object_digest(kvi_buf_slice(&p->object));
 }
@@ -51,6 +48,12 @@ static const char *standing(const kvi_read_replica *p)
     }
 }
 
+static void note_time(const kvi_reader *r, const kvi_read_replica *p)
+{
+    if (p->peer)
+        kvi_latency_took(&p->peer->latency, r->job.cluster->now_ns - p->asked_ns);
+}
+
 void kvi_reader_take_warning(kvi_reader *r, kvi_read_replica *p)
 {
     KVI_READ_STORY(r, "%s refuses puts, and may lack writes", kvi_job_name(&r->job, p->node));
@@ -61,7 +64,7 @@ void kvi_reader_take_own(kvi_reader *r)
 {
     kvi_read_replica *p = r->own;
 
-    kvi_jobs_peer_took(r->job.jobs, p->node, r->job.cluster->now_ns - p->asked_ns);
+    note_time(r, p);
     if (kvi_cluster_refuses_puts(r->job.cluster))
         kvi_reader_take_warning(r, p);
     if (r->read.err == KV_ENOTFOUND)
@@ -76,7 +79,7 @@ void kvi_reader_take_own(kvi_reader *r)
 void kvi_reader_take_answer(kvi_reader *r, kvi_read_replica *p, const kvi_wire_read_answer *a)
 {
     if (p->resend.tries == 1)
-        kvi_jobs_peer_took(r->job.jobs, p->node, r->job.cluster->now_ns - p->asked_ns);
+        note_time(r, p);
     p->generation = a->generation;
     if (kvi_error_is_temporary(a->err)) {
         p->slow = true; /* asked again later */
@@ -103,10 +106,8 @@ void kvi_reader_drop_answers(kvi_reader *r)
     KVI_ASSERT(!r->reading);
     for (unsigned i = 0; i < r->preflist.count; i++)
         kvi_buf_deinit(&r->replicas[i].object);
-    memset(r->replicas, 0, sizeof r->replicas);
-    kvi_buf_clear(&r->physical);
-    r->own = NULL;
-    r->asked_full = r->any_incomplete = false;
+    r->decoded_of = r->own = NULL;
+    r->unanswered = r->any_incomplete = false;
     r->failure = KV_OK;
     r->preflist.count = 0;
 }

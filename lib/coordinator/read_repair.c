@@ -98,7 +98,7 @@ static void repair_own(kvi_reader *r)
     if (kvi_object_decode(&r->fresh, kvi_buf_slice(&r->merged)) || kvi_update_init(u, jobs->mem, 1))
         return;
     u->items[0].space = r->space;
-    u->items[0].key = kvi_buf_slice(&r->key);
+    u->items[0].key = r->key;
     u->token = r->preflist.token;
     u->durability = kvi_cluster_durability(jobs->cluster, 0);
     u->generation = r->generation;
@@ -125,16 +125,21 @@ bool kvi_reader_repair_begin(kvi_reader *r, const kvi_object *merged)
     kvi_wire_object object;
 
     if (kvi_object_empty(merged) || c->jobs.closing || c->jobs.cluster->role == KV_ROLE_READER ||
-        c->repairs >= KVI_READER_REPAIRS_MAX || !kvi_reader_differs(r) ||
-        kvi_object_encode(merged, &r->merged) || !mark_stale(r))
+        c->repairs >= KVI_READER_REPAIRS_MAX || !kvi_reader_differs(r))
+        return false;
+    kvi_buf_init(&r->merged, c->jobs.mem);
+    kvi_buf_init(&r->objects, c->jobs.mem);
+    if (kvi_object_encode(merged, &r->merged) || !mark_stale(r))
         return false;
     object.space = r->space;
-    object.key = kvi_buf_slice(&r->key);
+    object.key = r->key;
     object.object = kvi_buf_slice(&r->merged);
     if (kvi_wire_objects_put(&r->objects, &object))
         return false;
     r->generation = oldest(r);
     r->repairing = true;
+    r->update = (kvi_update){0};
+    kvi_object_init(&r->fresh, c->jobs.mem);
     c->repairs++;
     kvi_backlog_enter(&r->job, bytes_held(r));
     c->jobs.stats.read_repairs++;
@@ -153,6 +158,17 @@ bool kvi_reader_repair_begin(kvi_reader *r, const kvi_object *merged)
         repair_own(r);
     }
     return true;
+}
+
+void kvi_reader_repair_end(kvi_reader *r)
+{
+    if (r->repairing) {
+        kvi_coordinator_of(&r->job)->repairs--;
+        kvi_update_release(&r->update, r->job.jobs->mem);
+        kvi_object_deinit(&r->fresh);
+    }
+    kvi_buf_deinit(&r->merged);
+    kvi_buf_deinit(&r->objects);
 }
 
 static void send(kvi_reader *r, uint64_t node)

@@ -12,6 +12,12 @@ static int physical_of(const kvi_jobs *jobs, uint32_t space, kvi_slice key, kvi_
     return kvi_key_data(out, space, kvi_ring_token(jobs->cluster->ring, key), key);
 }
 
+int kvi_seal_at(const kvi_jobs *jobs, kvi_slice physical, const kvi_vv *seen, kvi_buf *out)
+{
+    kvi_buf_clear(out);
+    return kvi_context_seal(seen, kvi_ring_secret(jobs->cluster->ring), physical, out);
+}
+
 int kvi_seal(const kvi_jobs *jobs, uint32_t space, kvi_slice key, const kvi_vv *seen, kvi_buf *out)
 {
     kvi_buf physical;
@@ -21,8 +27,7 @@ int kvi_seal(const kvi_jobs *jobs, uint32_t space, kvi_slice key, const kvi_vv *
     err = physical_of(jobs, space, key, &physical);
     kvi_buf_clear(out);
     if (!err)
-        err = kvi_context_seal(seen, kvi_ring_secret(jobs->cluster->ring), kvi_buf_slice(&physical),
-                               out);
+        err = kvi_seal_at(jobs, kvi_buf_slice(&physical), seen, out);
     kvi_buf_deinit(&physical);
     return err;
 }
@@ -30,16 +35,9 @@ int kvi_seal(const kvi_jobs *jobs, uint32_t space, kvi_slice key, const kvi_vv *
 int kvi_seal_object(const kvi_jobs *jobs, uint32_t space, kvi_slice key, const kvi_object *o,
                     kvi_buf *out)
 {
-    kvi_vv seen;
-    int err;
+    const kvi_vv seen = kvi_object_borrow_context(o);
 
-    kvi_buf_clear(out);
-    kvi_vv_init(&seen, jobs->mem);
-    err = kvi_object_context(o, &seen);
-    if (!err)
-        err = kvi_seal(jobs, space, key, &seen, out);
-    kvi_vv_deinit(&seen);
-    return err;
+    return kvi_seal(jobs, space, key, &seen, out);
 }
 
 int kvi_unseal(const kvi_jobs *jobs, uint32_t space, kvi_slice key, kvi_slice context, kvi_vv *seen)

@@ -13,6 +13,9 @@ int kvi_seal(const kvi_jobs *jobs, uint32_t space, kvi_slice key, const kvi_vv *
     KVI_NODISCARD;
 int kvi_seal_object(const kvi_jobs *jobs, uint32_t space, kvi_slice key, const kvi_object *o,
                     kvi_buf *out) KVI_NODISCARD;
+/** Does the same for a caller that has the physical key (replica/key.h). */
+int kvi_seal_at(const kvi_jobs *jobs, kvi_slice physical, const kvi_vv *seen, kvi_buf *out)
+    KVI_NODISCARD;
 /** Sets seen from a client's context for this key. KV_EINVAL: it is not a context of this key.
  *  KV_ENOMEM. */
 int kvi_unseal(const kvi_jobs *jobs, uint32_t space, kvi_slice key, kvi_slice context, kvi_vv *seen)

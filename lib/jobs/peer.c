@@ -14,13 +14,10 @@ void kvi_jobs_peers_deinit(kvi_jobs *jobs)
     kvi_map_deinit(&jobs->peers);
 }
 
-kvi_jobs_peer *kvi_jobs_peer_of(kvi_jobs *jobs, uint64_t node)
+KVI_COLD static kvi_jobs_peer *add(kvi_jobs *jobs, uint64_t node)
 {
-    kvi_jobs_peer *p = kvi_map_find(&jobs->peers, node);
+    kvi_jobs_peer *p = kvi_mem_zalloc(jobs->mem, 1, sizeof *p);
 
-    if (p)
-        return p;
-    p = kvi_mem_zalloc(jobs->mem, 1, sizeof *p);
     if (!p)
         return NULL;
     if (kvi_map_insert(&jobs->peers, node, p)) {
@@ -37,12 +34,11 @@ kvi_jobs_peer *kvi_jobs_peer_of(kvi_jobs *jobs, uint64_t node)
     return p;
 }
 
-void kvi_jobs_peer_took(kvi_jobs *jobs, uint64_t node, uint64_t ns)
+kvi_jobs_peer *kvi_jobs_peer_of(kvi_jobs *jobs, uint64_t node)
 {
-    kvi_jobs_peer *p = kvi_jobs_peer_of(jobs, node);
+    kvi_jobs_peer *p = kvi_map_find(&jobs->peers, node);
 
-    if (p)
-        kvi_latency_took(&p->latency, ns);
+    return p ? p : add(jobs, node);
 }
 
 /* --- lost writes ------------------------------------------------------------------------------ */

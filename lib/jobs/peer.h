@@ -42,7 +42,6 @@ void kvi_jobs_peers_deinit(kvi_jobs *jobs);
 
 /** NULL: no memory. */
 kvi_jobs_peer *kvi_jobs_peer_of(kvi_jobs *jobs, uint64_t node);
-void kvi_jobs_peer_took(kvi_jobs *jobs, uint64_t node, uint64_t ns);
 
 /** Records the answer to a write that was forwarded once, at sent_ns. */
 static inline void kvi_jobs_peer_coordinated(kvi_jobs_peer *p, uint64_t sent_ns, uint64_t now_ns)

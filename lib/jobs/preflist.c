@@ -15,8 +15,8 @@
 #include "base/error.h"
 #include "ring/preference.h"
 
-static int number(uint8_t asked, uint8_t policy, unsigned space_n, unsigned n, const char *name,
-                  uint8_t *out)
+static inline int number(uint8_t asked, uint8_t policy, unsigned space_n, unsigned n,
+                         const char *name, uint8_t *out)
 {
     unsigned v = asked ? asked : policy;
 
@@ -42,27 +42,34 @@ static const kvi_ring *other_of(const kvi_ring *ring)
 int kvi_preflist_init(const kvi_cluster *cluster, uint32_t space, uint8_t r, uint8_t w,
                       kvi_preflist *out)
 {
+    const kvi_ring *ring = cluster->ring, *other = other_of(ring);
     const kvi_ring_space *s = kvi_cluster_space_of(cluster, space);
-    const kvi_ring *other = other_of(cluster->ring);
-    kvi_preflist preflist = {0};
-    unsigned n;
+    unsigned n, other_n = 0;
+    uint8_t other_w = 0;
     int err;
 
     if (!s)
         return kvi_cluster_no_space_error(cluster, space);
-    n = kvi_ring_effective_n(kvi_ring_for_reads(cluster->ring), s->policy.n);
-    preflist.epoch = kvi_ring_epoch(cluster->ring);
-    preflist.n = (uint8_t)n;
-    err = number(r, s->policy.r, s->policy.n, n, "r", &preflist.r);
+    n = kvi_ring_effective_n(other ? kvi_ring_for_reads(ring) : ring, s->policy.n);
+    if (other)
+        other_n = kvi_ring_effective_n(other, s->policy.n);
+    err = number(r, s->policy.r, s->policy.n, n, "r", &r);
+    if (!err && other)
+        err = number(w, s->policy.w, s->policy.n, other_n, "w", &other_w);
     if (!err)
-        err = number(w, s->policy.w, s->policy.n, n, "w", &preflist.w);
-    if (!err && other) {
-        preflist.other_n = (uint8_t)kvi_ring_effective_n(other, s->policy.n);
-        err = number(w, s->policy.w, s->policy.n, preflist.other_n, "w", &preflist.other_w);
-    }
-    if (!err)
-        *out = preflist;
-    return err;
+        err = number(w, s->policy.w, s->policy.n, n, "w", &w);
+    if (err)
+        return err;
+    out->epoch = kvi_ring_epoch(ring);
+    out->token = 0;
+    out->r = r;
+    out->w = w;
+    out->n = (uint8_t)n;
+    out->other_n = (uint8_t)other_n;
+    out->other_w = other_w;
+    out->count = out->holders = 0;
+    memset(out->lists, 0, sizeof out->lists);
+    return KV_OK;
 }
 
 void kvi_preflist_fill(const kvi_cluster *cluster, uint64_t token, kvi_preflist *preflist)
@@ -167,15 +174,6 @@ unsigned kvi_preflist_next_reachable(const kvi_cluster *cluster, const kvi_prefl
     while (from < preflist->count && !kvi_node_reachable(cluster, preflist->nodes[from]))
         from++;
     return from;
-}
-
-unsigned kvi_preflist_index(const kvi_preflist *preflist, uint64_t node)
-{
-    unsigned i = 0;
-
-    while (i < preflist->count && preflist->nodes[i] != node)
-        i++;
-    return i;
 }
 
 /* --- whether a quorum is possible ------------------------------------------------------------- */

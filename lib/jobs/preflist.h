@@ -44,7 +44,14 @@ void kvi_preflist_add_fallbacks(const kvi_cluster *cluster, kvi_preflist *prefli
 unsigned kvi_preflist_next_reachable(const kvi_cluster *cluster, const kvi_preflist *preflist,
                                      unsigned from);
 /** Returns the index of a node; preflist->count: it is not in the list. */
-unsigned kvi_preflist_index(const kvi_preflist *preflist, uint64_t node);
+static inline unsigned kvi_preflist_index(const kvi_preflist *preflist, uint64_t node)
+{
+    unsigned i = 0;
+
+    while (i < preflist->count && preflist->nodes[i] != node)
+        i++;
+    return i;
+}
 
 typedef bool kvi_node_test(const kvi_cluster *cluster, uint64_t node);
 
