@@ -4,6 +4,7 @@
 #include "coordinator/write_decide.h"
 
 #include "base/error.h"
+#include "vclock/context.h"
 
 /* Generous allowance for the rest of an envelope. */
 #define ENVELOPE_EXTRA (UINT32_C(1) << 20)
@@ -66,23 +67,18 @@ static int siblings(kvi_decision *d, const kvi_write_item *item, const kvi_objec
                          len < item->key.len ? " (cut)" : "", o->count, why);
 }
 
-/* Sets context to the versions that the write replaces: those in the client's context, or those
- * that the delete has read; otherwise all that exist. */
-static int context_of(const kvi_decision *d, const kvi_write_item *item, const kvi_object *o,
-                      kvi_vv *context)
+/* Finds the versions that the write replaces: those in the client's context, which is decoded to
+ * `given`, or those that the delete has read; otherwise all that exist. */
+static int find_context(const kvi_decision *d, const kvi_write_item *item,
+                        const kvi_update_item *stored, kvi_vv *given, const kvi_vv **context)
 {
-    if (d->request->context.len > 0)
-        return kvi_unseal(d->job->jobs, item->space, item->key, d->request->context, context);
-    return item->was_read ? kvi_vv_copy(context, &item->seen) : kvi_vv_copy(context, &o->seen);
-}
-
-static uint32_t left_over(const kvi_object *o, const kvi_vv *context)
-{
-    uint32_t n = 0;
-
-    for (uint32_t i = 0; i < o->count; i++)
-        n += !kvi_vv_covers(context, &o->siblings[i].dot);
-    return n;
+    if (d->request->context.len == 0) {
+        *context = item->was_read ? &item->seen : &stored->object.seen;
+        return KV_OK;
+    }
+    *context = given;
+    return kvi_context_open(d->request->context, kvi_ring_secret(d->job->cluster->ring),
+                            kvi_buf_slice(&stored->physical), given);
 }
 
 static int check_siblings(kvi_decision *d, const kvi_write_item *item, const kvi_object *o,
@@ -92,10 +88,11 @@ static int check_siblings(kvi_decision *d, const kvi_write_item *item, const kvi
 
     /* A put that was repeated after an uncertain outcome leaves the same value twice, which is no
      * conflict. */
-    if (unseen && item->op == KVI_WIRE_PUT && !(d->request->ask.flags & KV_OVERWRITE) &&
+    if (unseen && o->count > 1 && item->op == KVI_WIRE_PUT &&
+        !(d->request->ask.flags & KV_OVERWRITE) &&
         kvi_object_has_distinct_values(o, d->job->cluster->wall_ms))
         return siblings(d, item, o, "put with the context of a get, or with KV_OVERWRITE");
-    if (left_over(o, context) >= KVI_OBJECT_SIBLINGS_CLIENT_MAX)
+    if (kvi_object_count_uncovered(o, context) >= KVI_OBJECT_SIBLINGS_CLIENT_MAX)
         return siblings(d, item, o, "no more can be added; put with a context that covers them");
     return KV_OK;
 }
@@ -209,19 +206,23 @@ static bool replaces_others(const kvi_object *o, const kvi_vv *context, const kv
  * one of these is a sibling, which the client has never seen, the answer contains only what the
  * client has seen. Its next write will then be a sibling of this one, which is better than to
  * replace the unseen sibling. */
-static int seal_made(kvi_decision *d, const kvi_write_item *item, const kvi_object *o,
-                     const kvi_vv *context, const kvi_dot *dot)
+static int seal_made(kvi_decision *d, const kvi_update_item *made, const kvi_vv *context,
+                     const kvi_dot *dot)
 {
-    kvi_vv known;
+    const kvi_object *o = &made->object;
+    kvi_slice physical = kvi_buf_slice(&made->physical);
+    kvi_vv known = kvi_object_borrow_context(o);
     int err;
 
+    if (o->lww || context == &o->seen) /* the write has replaced all other versions */
+        return kvi_seal_at(d->job->jobs, physical, &known, &d->context);
     kvi_vv_init(&known, d->job->jobs->mem);
     err = kvi_vv_copy(&known, context);
     if (!err)
         err = kvi_vv_add_dot(&known, dot);
     if (!err)
-        err = kvi_seal(d->job->jobs, item->space, item->key,
-                       replaces_others(o, &known, dot) ? context : &known, &d->context);
+        err = kvi_seal_at(d->job->jobs, physical,
+                          replaces_others(o, &known, dot) ? context : &known, &d->context);
     kvi_vv_deinit(&known);
     return err;
 }
@@ -230,22 +231,21 @@ static int seal_made(kvi_decision *d, const kvi_write_item *item, const kvi_obje
 static int decide_item(kvi_decision *d, const kvi_write_item *item, kvi_update_item *out,
                        bool *part)
 {
-    kvi_vv context;
+    const kvi_vv *context = NULL;
     kvi_dot dot = {{0, 0}, 0};
+    kvi_vv given;
     int err;
 
-    kvi_vv_init(&context, d->job->jobs->mem);
-    err = context_of(d, item, &out->object, &context);
+    kvi_vv_init(&given, d->job->jobs->mem);
+    err = find_context(d, item, out, &given, &context);
     if (!err)
-        err = put(d, item, &out->object, &context, &dot);
+        err = put(d, item, &out->object, context, &dot);
     *part = err == KV_OK;
     if (!err && d->request->ask.op != KVI_WIRE_BATCH)
-        err = item->lww
-                  ? kvi_seal_object(d->job->jobs, item->space, item->key, &out->object, &d->context)
-                  : seal_made(d, item, &out->object, &context, &dot);
+        err = seal_made(d, out, context, &dot);
     d->dot = dot;
     out->changed = err == KV_OK;
-    kvi_vv_deinit(&context);
+    kvi_vv_deinit(&given);
     return err;
 }
 

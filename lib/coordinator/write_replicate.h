@@ -153,8 +153,9 @@ static inline int kvi_replicator_reserve(kvi_replicator *r, size_t bytes)
     return kvi_buf_reserve(&r->version.bytes, bytes);
 }
 
-/** Begins a round with the objects that u has just made readable here. */
-void kvi_replicator_begin(kvi_replicator *r, const kvi_update *u);
+/** Begins a round with the objects that u has just made readable here. same: NULL, or these
+ *  objects as a list, whose memory the replicator takes. */
+void kvi_replicator_begin(kvi_replicator *r, const kvi_update *u, kvi_write_objects *same);
 /** Begins a round with a version that this node's store has refused after a witness took it. Takes
  *  the memory of the version. err: the store's error. */
 void kvi_replicator_begin_unstored(kvi_replicator *r, kvi_write_objects *version, int err);

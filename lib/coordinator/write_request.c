@@ -264,7 +264,7 @@ int kvi_write_request_place(kvi_write_request *r)
 }
 
 /* Computes the preference list by a new ring document. On failure it is unchanged. */
-static int renew_preflist(kvi_write_request *r)
+KVI_COLD static int renew_preflist(kvi_write_request *r)
 {
     const kvi_cluster *cluster = r->job->cluster;
     kvi_preflist all = {0}, preflist;

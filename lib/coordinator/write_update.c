@@ -8,16 +8,23 @@
 #include "base/error.h"
 #include "coordinator/write.h"
 
-/* Makes the version. An update for a write without witnesses then stores it. */
-static int make(kvi_update *u)
+/* Adds the write to the objects. *bytes: their size in a message. */
+static int make_version(kvi_update *u, size_t *bytes)
 {
     kvi_writer *w = u->user;
-    size_t bytes;
-    int err;
 
     if (!w->on_outcome)
         return kvi_error_set(KV_ECANCELED, "the request was canceled before anything was written");
-    err = kvi_decision_make(&w->decision, u, &bytes);
+    return kvi_decision_make(&w->decision, u, bytes);
+}
+
+/* Makes and stores the version of a write without witnesses. */
+static int make(kvi_update *u)
+{
+    kvi_writer *w = u->user;
+    size_t bytes = 0;
+    int err = make_version(u, &bytes);
+
     if (!err)
         err = kvi_replicator_reserve(&w->replicator, bytes);
     w->decision.decided = err == KV_OK;
@@ -28,10 +35,11 @@ static int make(kvi_update *u)
 static int make_for_offer(kvi_update *u)
 {
     kvi_writer *w = u->user;
+    size_t bytes = 0;
     int err = kvi_write_offer_merge_theirs(&w->offer, u);
 
     if (!err)
-        err = make(u);
+        err = make_version(u, &bytes);
     if (!err)
         err = kvi_group_decide(w, &u->items[0]);
     if (!err)
@@ -40,6 +48,31 @@ static int make_for_offer(kvi_update *u)
         err = kvi_write_offer_take_version(&w->offer, u);
     w->decision.decided = err == KV_OK;
     return err;
+}
+
+static int merge_offered(kvi_writer *w, kvi_update_item *item, kvi_slice encoded)
+{
+    unsigned merged = 0;
+    kvi_object offered;
+    int err = kvi_update_decode(item);
+
+    kvi_object_init(&offered, w->job.jobs->mem);
+    if (!err)
+        err = kvi_object_decode(&offered, encoded);
+    if (!err)
+        err = kvi_update_merge(item, &offered, encoded, &merged);
+    if (offered.lww && (merged & KVI_MERGE_AHEAD))
+        w->decision.superseded = true;
+    kvi_object_deinit(&offered);
+    return err;
+}
+
+/* A short cut, if the first key still has the object that the version was made from. The version
+ * has all that this object has, and a new dot. So their merge is the version. */
+static bool is_unchanged(const kvi_writer *w, const kvi_update *u)
+{
+    return kvi_slice_eq(kvi_buf_slice(&u->items[0].found), kvi_buf_slice(&w->offer.basis)) &&
+           kvi_shortcut(w->job.cluster->shortcuts, KVI_SHORTCUT_STORE_UNCHANGED);
 }
 
 /* Stores the version that was offered. Other nodes may have changed the objects meanwhile. */
@@ -51,18 +84,17 @@ static int store_offered(kvi_update *u)
     size_t bytes = 0;
     int err = KV_OK;
 
+    KVI_ASSERT(w->offer.version.count == u->count);
     kvi_wire_items_begin(&it, kvi_write_objects_items(&w->offer.version));
-    for (uint32_t i = 0; !err && kvi_wire_objects_next(&it, &from); i++) {
-        kvi_update_item *item = &u->items[i];
-        unsigned merged = 0;
-
-        err = kvi_object_merge_encoded(&item->object, from.object, &merged);
-        item->changed = merged & KVI_MERGE_GAINED;
-        if (item->object.lww && (merged & KVI_MERGE_AHEAD))
-            w->decision.superseded = true;
-        bytes += kvi_write_object_bytes(item);
-    }
-    return err ? err : kvi_replicator_reserve(&w->replicator, bytes);
+    for (uint32_t i = 0; !err && i < u->count && kvi_wire_objects_next(&it, &from); i++)
+        err = i == 0 && is_unchanged(w, u) ? kvi_update_replace(&u->items[i], from.object)
+                                           : merge_offered(w, &u->items[i], from.object);
+    kvi_buf_deinit(&w->offer.basis);
+    if (err || kvi_writer_stores_as_offered(u))
+        return err;
+    for (uint32_t i = 0; i < u->count; i++)
+        bytes += kvi_write_object_bytes(&u->items[i]);
+    return kvi_replicator_reserve(&w->replicator, bytes);
 }
 
 static bool has(const kvi_object *o, const kvi_dot *dot)
@@ -108,6 +140,8 @@ int kvi_writer_prepare_update(kvi_writer *w, void (*written)(kvi_update *u))
             return err;
         KVI_STORY(w->job.cluster, kvi_write_subject, &w->request, old_id, "make a new version");
     }
+    if (u->decide == make_for_offer && u->items)
+        kvi_buf_swap(&w->offer.basis, &u->items[0].bytes);
     kvi_update_release(u, w->job.jobs->mem);
     err = kvi_write_request_init_update(&w->request, u);
     if (err)
@@ -128,5 +162,6 @@ int kvi_writer_prepare_update(kvi_writer *w, void (*written)(kvi_update *u))
         u->decide = find_taken;
     else
         u->decide = w->offer.may_commit ? store_offered : make;
+    u->decodes = u->decide == store_offered;
     return KV_OK;
 }
