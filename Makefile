@@ -121,10 +121,14 @@ WARN = -Wall -Wextra -Wshadow -Wstrict-prototypes -Wold-style-definition -Wundef
 WARN_STRICT = $(WARN) -Wpedantic -Wconversion -Wmissing-prototypes -Wcast-qual -Wswitch-enum \
               -Wnull-dereference
 
+# gcc on x86 clears and copies structs of a few hundred bytes by `rep stos` and `rep movs`, which are slow to start.
+QUICK_CALLS = $(eval QUICK_CALLS := $(if $(call can_link,,-Werror $(LIBC_CALLS)),$(LIBC_CALLS)))$(QUICK_CALLS)
+LIBC_CALLS  = -mstringop-strategy=libcall -fno-plt
+
 # Flags by folder. The library uses only C11 and POSIX, and hides all symbols that the version script does not
 # name.
 FLAGS.lib      = -std=c11 -D_POSIX_C_SOURCE=200809L -D_FILE_OFFSET_BITS=64 -Iinclude -Ilib \
-                 -fPIC -fvisibility=hidden $(WARN_STRICT)
+                 -fPIC -fvisibility=hidden $(QUICK_CALLS) $(WARN_STRICT)
 # A transport includes only the public header, like a host's own, and may use all of the system.
 FLAGS.transport = -std=c11 -D_GNU_SOURCE -D_FILE_OFFSET_BITS=64 -Iinclude \
                   -fPIC -fvisibility=hidden $(WARN_STRICT) $(NET)
