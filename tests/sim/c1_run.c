@@ -47,6 +47,7 @@ typedef struct run {
     c1_collector collector;
     c1_backups backups;
     kvt_register_clients registers; /* clients of the strong keyspace */
+    kvi_shortcuts shortcuts;
 } run;
 
 static void broken(run *r)
@@ -331,6 +332,8 @@ static void add(c1_totals *f, const run *r)
     f->heirs += r->changes.heirs;
     for (unsigned i = 0; i < C1_DAYS; i++)
         f->days[i] += r->days.days[i];
+    for (unsigned i = 0; i < KVI_SHORTCUTS; i++)
+        f->shortcuts[i] += r->shortcuts.applied[i];
     f->guests += r->days.guests.lives;
     f->guest_puts += r->days.guests.count;
     for (unsigned i = 0; i < r->days.guests.count; i++)
@@ -339,7 +342,20 @@ static void add(c1_totals *f, const run *r)
         f->most_siblings = r->oracle.most_siblings;
 }
 
-void c1_run(uint64_t seed, enum c1_mode mode, c1_totals *figures, c1_verdict *out)
+static uint64_t hash_stored(run *r)
+{
+    kvi_buf *object = &r->oracle.look;
+    uint64_t hash = 0;
+
+    for (unsigned i = 0; i < r->plan.machines; i++)
+        for (unsigned key = 0; r->cluster.machines[i].db && key < C1_KEYS; key++)
+            if (c1_cluster_object(&r->cluster, i, KVI_RING_SPACE_DEFAULT, c1_key_slice(key),
+                                  object) == KV_OK)
+                hash = kvi_hash64(object->data, object->len, hash + (uint64_t)i * C1_KEYS + key);
+    return hash;
+}
+
+void c1_run(uint64_t seed, enum c1_mode mode, bool shortcuts, c1_totals *figures, c1_verdict *out)
 {
     run *r = calloc(1, sizeof *r);
 
@@ -352,6 +368,9 @@ void c1_run(uint64_t seed, enum c1_mode mode, c1_totals *figures, c1_verdict *ou
         free(r);
         return;
     }
+    r->shortcuts.off = !shortcuts;
+    for (unsigned i = 0; i < r->cluster.sim->count; i++)
+        r->cluster.sim->machines[i].env.os.shortcuts = &r->shortcuts;
     c1_oracle_init(&r->oracle, &r->cluster);
     c1_clients_init(&r->clients, &r->cluster, &r->oracle, seed);
     c1_collector_init(&r->collector, &r->clients, seed);
@@ -376,6 +395,7 @@ void c1_run(uint64_t seed, enum c1_mode mode, c1_totals *figures, c1_verdict *ou
     out->events = kv_sim_events(r->cluster.sim);
     (void)snprintf(out->why, sizeof out->why, "%s", r->oracle.why);
     add(figures, r);
+    out->stored = hash_stored(r);
     c1_guests_end(&r->days.guests);
     c1_copies_deinit(&r->copies);
     c1_backups_deinit(&r->backups);

@@ -4,6 +4,7 @@
 #ifndef KVT_SIM_C1_RUN_H
 #define KVT_SIM_C1_RUN_H
 
+#include "base/shortcut.h"
 #include "sim/c1_oracle.h"
 
 /** Totals over several seeds. */
@@ -14,6 +15,7 @@ typedef struct c1_totals {
     unsigned most_siblings;
     uint64_t plans, aborts, leaves, deaths, joins, heirs, splits; /* changes of the ring */
     uint64_t days[C1_DAYS], guests, guest_puts, guest_good;
+    uint64_t shortcuts[KVI_SHORTCUTS]; /* how often each has applied */
     c1_tally judged;
     uint64_t traces; /* hash of all traces: must be the same for all correct builds */
 } c1_totals;
@@ -21,10 +23,11 @@ typedef struct c1_totals {
 typedef struct c1_verdict {
     bool good;
     uint64_t trace, digest, events;
+    uint64_t stored; /* hash of the objects that the machines have in the end */
     char why[600];
 } c1_verdict;
 
-/** Runs a seed and adds to figures. */
-void c1_run(uint64_t seed, enum c1_mode mode, c1_totals *figures, c1_verdict *out);
+/** Runs a seed and adds to figures. shortcuts: the library takes them (base/shortcut.h). */
+void c1_run(uint64_t seed, enum c1_mode mode, bool shortcuts, c1_totals *figures, c1_verdict *out);
 
 #endif

@@ -11,12 +11,15 @@
 #include "sim/c1_run.h"
 #include "sim/scale.h"
 
-#define SEEDS        KVT_SCALED(20u)
-#define COPIES_SEEDS KVT_SCALED(12u)
-#define TWICE_EVERY  20u
-#define MODE_WORTH   2u /* cost of a seed with changes; twice that with operators */
-#define COPIES_WORTH 4u
-#define FAILED_MAX   5u /* stop after this number of failures, or after FAILURES */
+#define SEEDS              KVT_SCALED(20u)
+#define COPIES_SEEDS       KVT_SCALED(12u)
+#define TWICE_EVERY        20u
+#define MODE_WORTH         2u /* cost of a seed with changes; twice that with operators */
+#define COPIES_WORTH       4u
+#define COMPARED_SEEDS     KVT_SCALED(10u)
+#define COMPARED_WORTH     25u
+#define COMPARED_SEEDS_ALL 10u /* so many seeds take each short cut */
+#define FAILED_MAX         5u  /* stop after this number of failures, or after FAILURES */
 
 static double seconds(void)
 {
@@ -55,6 +58,17 @@ static void print_days(const c1_totals *f)
             (unsigned long long)f->guest_puts);
 }
 
+static void print_shortcuts(const c1_totals *f)
+{
+#define NAME(name) #name,
+    static const char *const names[] = {KVI_SHORTCUT_TABLE(NAME)};
+
+    fprintf(stderr, "c1: short cuts taken:");
+    for (unsigned i = 0; i < KVI_SHORTCUTS; i++)
+        fprintf(stderr, " %s %llu;", names[i], (unsigned long long)f->shortcuts[i]);
+    fprintf(stderr, "\n");
+}
+
 static void print_figures(const c1_totals *f, double spent)
 {
     static const int CODES[] = {KV_OK,        KV_ENOTFOUND,    KV_ESIBLINGS, KV_EUNCERTAIN,
@@ -82,25 +96,28 @@ static void print_figures(const c1_totals *f, double spent)
         (unsigned long long)f->splits, (unsigned long long)f->violations);
     print_changes(f);
     print_days(f);
+    print_shortcuts(f);
     fprintf(stderr, "c1: traces %016llx\n", (unsigned long long)f->traces);
 }
 
-static bool run_seed(uint64_t seed, enum c1_mode mode, c1_totals *figures)
+static bool run_seed(uint64_t seed, enum c1_mode mode, bool twice, c1_totals *figures)
 {
     static const char *const MODES[] = {"", " with changes", " with operators", " with backups",
                                         " with copies"};
     c1_verdict v, again;
 
-    c1_run(seed, mode, figures, &v);
+    c1_run(seed, mode, true, figures, &v);
     figures->traces = kvi_mix64(figures->traces ^ v.trace) + v.digest;
-    if (v.good && seed % TWICE_EVERY == 0) {
+    if (v.good && (twice || seed % TWICE_EVERY == 0)) {
         c1_totals unused = {0};
 
-        c1_run(seed, mode, &unused, &again);
+        c1_run(seed, mode, false, &unused, &again);
         figures->twice++;
-        if (again.trace != v.trace || again.digest != v.digest || again.events != v.events) {
+        if (again.trace != v.trace || again.digest != v.digest || again.events != v.events ||
+            again.stored != v.stored) {
             v.good = false;
-            (void)snprintf(v.why, sizeof v.why, "it runs differently the second time");
+            (void)snprintf(v.why, sizeof v.why,
+                           "it runs differently the second time, without short cuts");
         }
     }
     if (!v.good)
@@ -128,9 +145,23 @@ void c1_swarm(uint64_t half, enum c1_mode mode)
         seeds = (seeds + MODE_WORTH * mode - 1) / (MODE_WORTH * mode);
     for (uint64_t seed = first; seed < first + seeds && failed < failed_max; seed++)
         if (seed % 2 == half)
-            failed += !run_seed(seed, mode, &figures);
+            failed += !run_seed(seed, mode, false, &figures);
     if (figures.seeds > 0)
         print_figures(&figures, seconds() - begin);
     cr_assert_eq(failed, 0, "%u seeds failed", failed);
     cr_assert_eq(c1_tally_report(&figures.judged), 0, "the swarm has judged too little");
+}
+
+void c1_swarm_compare_shortcuts(void)
+{
+    uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(COMPARED_WORTH, COMPARED_SEEDS);
+    c1_totals figures = {0};
+    unsigned failed = 0;
+
+    for (uint64_t seed = first; seed < first + seeds && failed < FAILED_MAX; seed++)
+        failed += !run_seed(seed, seed % 3 == 0 ? C1_CHANGES : C1_PLAIN, true, &figures);
+    print_shortcuts(&figures);
+    cr_assert_eq(failed, 0, "%u seeds failed", failed);
+    for (unsigned i = 0; seeds >= COMPARED_SEEDS_ALL && i < KVI_SHORTCUTS; i++)
+        cr_assert_gt(figures.shortcuts[i], 0, "short cut %u was never taken", i);
 }

@@ -34,6 +34,11 @@ Test(c1, odd_changes)
     c1_swarm(1, C1_CHANGES);
 }
 
+Test(c1, short_cuts_change_nothing)
+{
+    c1_swarm_compare_shortcuts();
+}
+
 Test(c1, calm)
 {
     c1_calm_swarm();
