@@ -1,7 +1,6 @@
 /*
- * The struct behind a document, and how the files of this folder build one: kvi_ring_make()
- * allocates it with everything but the owners, then the owners are set, then kvi_ring_index()
- * builds the index. For lib/ring alone.
+ * How the files of this folder build a document: kvi_ring_make() allocates it with everything but
+ * the owners, then the owners are set, then kvi_ring_index() builds the index. For lib/ring alone.
  */
 #ifndef KVI_RING_RING_IMPL_H
 #define KVI_RING_RING_IMPL_H
@@ -10,46 +9,6 @@
 
 #define KVI_RING_NO_OWNER UINT16_MAX /* owner of a partition that has none yet */
 #define KVI_RING_MODE_MAX 15u        /* maximum of a policy's mode and conflict */
-#define KVI_RING_GUESSES  64u
-
-/* The fields of a document, without its tables. */
-typedef struct kvi_ring_head {
-    uint8_t uuid[16];
-    uint64_t epoch;
-    uint64_t token_seed;
-    uint64_t secret[2];
-    uint8_t stage, bits, splits; /* splits: how often the partitions were doubled */
-    uint32_t next_space_id;
-    uint64_t plan;
-    uint32_t voter_count;
-    uint64_t voters[KVI_RING_VOTERS_MAX];
-} kvi_ring_head;
-
-/* One block of memory with everything that its pointers point to, except the index and the
- * target. */
-struct kvi_ring {
-    const kvi_mem *mem;
-    kvi_ring_head head;
-    uint32_t partitions; /* Q */
-    uint32_t member_count, space_count;
-    uint32_t weighted;   /* members with weight */
-    uint32_t zone_count; /* zones of members with weight */
-    kvi_ring_member *members;
-    kvi_ring_space *spaces;
-    uint16_t *zone_of; /* for each member: the first in its zone; undefined without weight */
-    uint16_t *owners;  /* for each place: an index into members */
-    /* By the low bits of a node id: the index into members to try before a search. */
-    uint8_t guesses[KVI_RING_GUESSES];
-
-    /* The index: for each place the first `near` owners met clockwise, and the first `zoned`
-     * owners of different zones. zoned is 0 if there is only one zone, near in a large ring
-     * (lookup.c). */
-    unsigned near, zoned;
-    uint16_t *near_list, *zoned_list;
-
-    kvi_ring *target; /* of the plan in progress, or NULL */
-    bool turned;      /* reads use the target, which is not NULL */
-};
 
 /* The tables of a new document; borrowed. */
 typedef struct kvi_ring_tables {
