@@ -41,13 +41,6 @@ uint64_t kvi_ring_token(const kvi_ring *ring, kvi_slice key)
     return kvi_hash64(part.data, part.len, ring->head.token_seed);
 }
 
-uint32_t kvi_ring_partition(const kvi_ring *ring, uint64_t token)
-{
-    unsigned bits = ring->head.bits;
-
-    return bits > 0 ? (uint32_t)(token >> (64 - bits)) : 0;
-}
-
 uint64_t kvi_ring_first_token(const kvi_ring *ring, uint32_t partition)
 {
     unsigned bits = ring->head.bits;
@@ -181,11 +174,6 @@ int kvi_ring_index(kvi_ring *ring)
 }
 
 /* --- the walk -------------------------------------------------------------------------------- */
-
-unsigned kvi_ring_effective_n(const kvi_ring *ring, unsigned n)
-{
-    return n < ring->weighted ? n : ring->weighted;
-}
 
 /* The members of a walk, each once: indices into the ring's members. */
 typedef struct found {

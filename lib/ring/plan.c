@@ -109,13 +109,6 @@ int kvi_ring_mark_lost(const kvi_ring *ring, uint64_t node_id, kvi_ring **out)
     return kvi_ring_continue_plan(ring, err, made, target, out);
 }
 
-bool kvi_ring_is_lost(const kvi_ring *ring, uint64_t node_id)
-{
-    const kvi_ring_member *m = kvi_ring_member_of(ring, node_id);
-
-    return m && m->lost;
-}
-
 bool kvi_ring_is_missed(const kvi_ring *ring, uint64_t node_id)
 {
     const kvi_ring_member *m = kvi_ring_member_of(ring, node_id);
@@ -323,21 +316,6 @@ int kvi_ring_abandon(const kvi_ring *ring,
     if (!err)
         (*out)->head.plan = 0;
     return err;
-}
-
-const kvi_ring *kvi_ring_target(const kvi_ring *ring)
-{
-    return ring->target;
-}
-
-bool kvi_ring_is_turned(const kvi_ring *ring)
-{
-    return ring->turned;
-}
-
-const kvi_ring *kvi_ring_for_reads(const kvi_ring *ring)
-{
-    return ring->turned ? ring->target : ring;
 }
 
 unsigned kvi_ring_holders(const kvi_ring *ring, uint32_t partition, unsigned n,

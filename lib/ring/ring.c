@@ -168,34 +168,14 @@ const uint8_t *kvi_ring_uuid(const kvi_ring *ring)
     return ring->head.uuid;
 }
 
-uint64_t kvi_ring_epoch(const kvi_ring *ring)
-{
-    return ring->head.epoch;
-}
-
-unsigned kvi_ring_stage(const kvi_ring *ring)
-{
-    return ring->head.stage;
-}
-
 uint64_t kvi_ring_token_seed(const kvi_ring *ring)
 {
     return ring->head.token_seed;
 }
 
-const uint64_t *kvi_ring_secret(const kvi_ring *ring)
-{
-    return ring->head.secret;
-}
-
 unsigned kvi_ring_bits(const kvi_ring *ring)
 {
     return ring->head.bits;
-}
-
-unsigned kvi_ring_splits(const kvi_ring *ring)
-{
-    return ring->head.splits;
 }
 
 bool kvi_ring_is_full(const kvi_ring *ring)
@@ -245,21 +225,12 @@ int kvi_ring_require_member(const kvi_ring *ring, uint64_t node_id, uint32_t *at
                                  node_id);
 }
 
-static const kvi_ring_member *search_member(const kvi_ring *ring, uint64_t node_id)
+const kvi_ring_member *kvi_ring_search_member(const kvi_ring *ring, uint64_t node_id)
 {
     bool found;
     uint32_t i = kvi_ring_find(ring, node_id, &found);
 
     return found ? &ring->members[i] : NULL;
-}
-
-const kvi_ring_member *kvi_ring_member_of(const kvi_ring *ring, uint64_t node_id)
-{
-    uint32_t guess = ring->guesses[node_id % KVI_RING_GUESSES];
-
-    if (KVI_LIKELY(guess < ring->member_count && ring->members[guess].node_id == node_id))
-        return &ring->members[guess];
-    return search_member(ring, node_id);
 }
 
 uint32_t kvi_ring_weighted(const kvi_ring *ring)
@@ -310,12 +281,10 @@ const kvi_ring_space *kvi_ring_space_from(const kvi_ring *ring, uint32_t id)
     return low < ring->space_count ? &ring->spaces[low] : NULL;
 }
 
-const kvi_ring_space *kvi_ring_space_of(const kvi_ring *ring, uint32_t id)
+const kvi_ring_space *kvi_ring_search_space(const kvi_ring *ring, uint32_t id)
 {
-    const kvi_ring_space *space = ring->spaces;
+    const kvi_ring_space *space = kvi_ring_space_from(ring, id);
 
-    if (ring->space_count == 0 || space->id != id) /* most requests are for the first one */
-        space = kvi_ring_space_from(ring, id);
     return space && space->id == id ? space : NULL;
 }
 

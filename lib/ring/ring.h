@@ -225,13 +225,22 @@ int kvi_ring_abandon(const kvi_ring *ring,
 
 /** Returns the target of the plan in progress; NULL: there is none. It has the epoch of ring, lives
  *  as long as ring, and can be used like any document. */
-const kvi_ring *kvi_ring_target(const kvi_ring *ring);
+static inline const kvi_ring *kvi_ring_target(const kvi_ring *ring)
+{
+    return ring->target;
+}
 
 /** Returns true if a plan is in progress and has turned. */
-bool kvi_ring_is_turned(const kvi_ring *ring);
+static inline bool kvi_ring_is_turned(const kvi_ring *ring)
+{
+    return ring->turned;
+}
 
 /** Returns the document that says where reads go: ring, or its target if the plan has turned. */
-const kvi_ring *kvi_ring_for_reads(const kvi_ring *ring);
+static inline const kvi_ring *kvi_ring_for_reads(const kvi_ring *ring)
+{
+    return ring->turned ? ring->target : ring;
+}
 
 #define KVI_RING_HOLDERS_MAX (2 * KVI_RING_N_MAX)
 
@@ -312,12 +321,32 @@ uint64_t kvi_ring_replicas(const kvi_ring *ring);
 /* --- reading a document (ring.c) ------------------------------------------------------------- */
 
 const uint8_t *kvi_ring_uuid(const kvi_ring *ring); /* 16 bytes */
-uint64_t kvi_ring_epoch(const kvi_ring *ring);
-unsigned kvi_ring_stage(const kvi_ring *ring);
+static inline uint64_t kvi_ring_epoch(const kvi_ring *ring)
+{
+    return ring->head.epoch;
+}
+
+static inline unsigned kvi_ring_stage(const kvi_ring *ring)
+{
+    return ring->head.stage;
+}
+
 uint64_t kvi_ring_token_seed(const kvi_ring *ring);
-const uint64_t *kvi_ring_secret(const kvi_ring *ring); /* 2 of them */
+
+/** Returns two numbers. */
+static inline const uint64_t *kvi_ring_secret(const kvi_ring *ring)
+{
+    return ring->head.secret;
+}
+
 unsigned kvi_ring_bits(const kvi_ring *ring);
-unsigned kvi_ring_splits(const kvi_ring *ring); /* how often the partitions were doubled */
+
+/** Returns two numbers. */
+static inline unsigned kvi_ring_splits(const kvi_ring *ring)
+{
+    return ring->head.splits;
+}
+
 /** Returns the bits that the ring was created with. */
 static inline unsigned kvi_ring_first_bits(const kvi_ring *ring)
 {
@@ -327,10 +356,26 @@ uint32_t kvi_ring_next_space_id(const kvi_ring *ring);
 
 /** Returns the members sorted by node id. They live as long as the document. */
 const kvi_ring_member *kvi_ring_members(const kvi_ring *ring, uint32_t *count);
+/** For kvi_ring_member_of(). */
+const kvi_ring_member *kvi_ring_search_member(const kvi_ring *ring, uint64_t node_id);
 /** Returns NULL if the node is no member. */
-const kvi_ring_member *kvi_ring_member_of(const kvi_ring *ring, uint64_t node_id);
+static inline const kvi_ring_member *kvi_ring_member_of(const kvi_ring *ring, uint64_t node_id)
+{
+    uint32_t guess = ring->guesses[node_id % KVI_RING_GUESSES];
+
+    if (KVI_LIKELY(guess < ring->member_count && ring->members[guess].node_id == node_id))
+        return &ring->members[guess];
+    return kvi_ring_search_member(ring, node_id);
+}
+
 /** Returns true if the node is a member that is lost. */
-bool kvi_ring_is_lost(const kvi_ring *ring, uint64_t node_id);
+static inline bool kvi_ring_is_lost(const kvi_ring *ring, uint64_t node_id)
+{
+    const kvi_ring_member *m = kvi_ring_member_of(ring, node_id);
+
+    return m && m->lost;
+}
+
 /** Returns true if the node is a member that is missed. */
 bool kvi_ring_is_missed(const kvi_ring *ring, uint64_t node_id);
 /** Returns true if the node is a member that is lost or missed: plans wait neither for it, nor for
@@ -345,15 +390,23 @@ bool kvi_ring_is_voter(const kvi_ring *ring, uint64_t node_id);
 
 /** Returns the keyspaces sorted by id, the default keyspace first. */
 const kvi_ring_space *kvi_ring_spaces(const kvi_ring *ring, uint32_t *count);
-/** Returns true if there is a strong keyspace (KV_STRONG). */
-bool kvi_ring_has_strong(const kvi_ring *ring);
-/** Return NULL if there is no such keyspace. */
-const kvi_ring_space *kvi_ring_space_of(const kvi_ring *ring, uint32_t id);
-const kvi_ring_space *kvi_ring_space_named(const kvi_ring *ring, const char *name);
 /** Returns the first keyspace whose id is at least this one; NULL: there is none. Code that goes
  *  through the keyspaces while documents change keeps an id, because a drop changes their
  *  indexes. */
 const kvi_ring_space *kvi_ring_space_from(const kvi_ring *ring, uint32_t id);
+/** Returns true if there is a strong keyspace (KV_STRONG). */
+bool kvi_ring_has_strong(const kvi_ring *ring);
+/** Return NULL if there is no such keyspace. */
+/** For kvi_ring_space_of(). */
+const kvi_ring_space *kvi_ring_search_space(const kvi_ring *ring, uint32_t id);
+/** Returns NULL if there is no such keyspace. Most requests are for the first one. */
+static inline const kvi_ring_space *kvi_ring_space_of(const kvi_ring *ring, uint32_t id)
+{
+    return ring->space_count > 0 && ring->spaces->id == id ? ring->spaces
+                                                           : kvi_ring_search_space(ring, id);
+}
+
+const kvi_ring_space *kvi_ring_space_named(const kvi_ring *ring, const char *name);
 /** Returns true if the ring once had a keyspace with this id, and has it no more. ring may be
  *  NULL. */
 bool kvi_ring_is_dropped(const kvi_ring *ring, uint32_t id);
@@ -372,7 +425,13 @@ kvi_slice kvi_ring_hash_tag(kvi_slice key);
 uint64_t kvi_ring_token(const kvi_ring *ring, kvi_slice key);
 
 /** Returns the partition of a token, which is given by its top bits. */
-uint32_t kvi_ring_partition(const kvi_ring *ring, uint64_t token);
+static inline uint32_t kvi_ring_partition(const kvi_ring *ring, uint64_t token)
+{
+    unsigned bits = ring->head.bits;
+
+    return bits > 0 ? (uint32_t)(token >> (64 - bits)) : 0;
+}
+
 /** Returns the first token of a partition. */
 uint64_t kvi_ring_first_token(const kvi_ring *ring, uint32_t partition);
 
@@ -393,7 +452,10 @@ bool kvi_ring_has_range(const kvi_ring *ring, uint32_t range);
 uint64_t kvi_ring_range_tokens(const kvi_ring *ring, uint32_t range, uint64_t *last);
 
 /** Returns the number of primaries of a partition: min(n, members with weight). */
-unsigned kvi_ring_effective_n(const kvi_ring *ring, unsigned n);
+static inline unsigned kvi_ring_effective_n(const kvi_ring *ring, unsigned n)
+{
+    return n < ring->weighted ? n : ring->weighted;
+}
 
 /** Finds the nodes for a partition, best first, without repetition: kvi_ring_effective_n(n)
  *  primaries, then fallback replicas. Writes at most max of them to out_nodes. Returns their
