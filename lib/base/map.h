@@ -60,8 +60,26 @@ KVI_NODISCARD static inline int kvi_map_reserve(kvi_map *m, uint32_t extra)
 /** Returns KV_OK or KV_ENOMEM. The key must not be in the map yet, and value must not be NULL. */
 int kvi_map_insert(kvi_map *m, uint64_t key, void *value) KVI_NODISCARD;
 
+/** Returns the slot at which the probe for a key begins. Multiplies by 2^64 divided by the golden
+ *  ratio (Knuth, "The Art of Computer Programming", 6.4), and takes the upper bits, on which all
+ *  bits of the key have an effect. */
+static inline size_t kvi_map_home(const kvi_map *m, uint64_t key)
+{
+    return (size_t)(key * UINT64_C(0x9e3779b97f4a7c15) >> m->shift);
+}
+
+/** Does the work of kvi_map_find() if the key is not in its first slot. */
+void *kvi_map_search(const kvi_map *m, uint64_t key);
+
 /** Returns the value, or NULL if the key is not in the map. */
-void *kvi_map_find(const kvi_map *m, uint64_t key);
+static inline void *kvi_map_find(const kvi_map *m, uint64_t key)
+{
+    size_t entry = m->count > 0 ? m->slots[kvi_map_home(m, key)] : 0;
+
+    if (KVI_LIKELY(entry != 0 && m->entries[entry - 1].key == key))
+        return m->entries[entry - 1].value;
+    return kvi_map_search(m, key);
+}
 
 /** Removes the key and returns its value, or NULL if the key is not in the map. */
 void *kvi_map_remove(kvi_map *m, uint64_t key);
