@@ -64,6 +64,7 @@ void kvi_reader_take_own(kvi_reader *r)
 {
     kvi_read_replica *p = r->own;
 
+    r->heard = true;
     note_time(r, p);
     if (kvi_cluster_refuses_puts(r->job.cluster))
         kvi_reader_take_warning(r, p);
@@ -80,6 +81,7 @@ void kvi_reader_take_answer(kvi_reader *r, kvi_read_replica *p, const kvi_wire_r
 {
     if (p->resend.tries == 1)
         note_time(r, p);
+    r->heard = true;
     p->generation = a->generation;
     if (kvi_error_is_temporary(a->err)) {
         p->slow = true; /* asked again later */

@@ -41,25 +41,6 @@ static void add_others(kvi_reader *r)
             r->others[r->other_count++] = (kvi_reader_other){preflist.nodes[i], true, 0};
 }
 
-/* Compares the answers, which is cheaper than encoding the merged object. */
-bool kvi_reader_differs(const kvi_reader *r)
-{
-    const kvi_read_replica *first = NULL;
-    bool nothing = false;
-
-    for (unsigned i = 0; i < r->preflist.count; i++) {
-        const kvi_read_replica *p = &r->replicas[i];
-
-        nothing = nothing || p->state == KVI_REPLICA_NOTHING;
-        if (p->state != KVI_REPLICA_DIGEST && p->state != KVI_REPLICA_OBJECT)
-            continue;
-        if (first && first->digest != p->digest)
-            return true;
-        first = p;
-    }
-    return first && nothing;
-}
-
 /* Returns the generation of the merged object: the lowest of its parts. */
 static uint64_t oldest(const kvi_reader *r)
 {
@@ -125,7 +106,7 @@ bool kvi_reader_repair_begin(kvi_reader *r, const kvi_object *merged)
     kvi_wire_object object;
 
     if (kvi_object_empty(merged) || c->jobs.closing || c->jobs.cluster->role == KV_ROLE_READER ||
-        c->repairs >= KVI_READER_REPAIRS_MAX || !kvi_reader_differs(r))
+        c->repairs >= KVI_READER_REPAIRS_MAX)
         return false;
     kvi_buf_init(&r->merged, c->jobs.mem);
     kvi_buf_init(&r->objects, c->jobs.mem);
