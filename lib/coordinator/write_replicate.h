@@ -113,7 +113,6 @@ typedef struct kvi_replicator {
     bool met_newer; /* some replica has answered with a newer stamp, in any round */
 
     /* write_slots.c: */
-    kvi_slot slots[KVI_REPLICATOR_SLOTS];
     uint8_t slot_count;
     kvi_holder *own;         /* this node's place in the slots, or failed_own */
     kvi_holder failed_own;   /* replaces that place if this node's store has failed */
@@ -125,9 +124,11 @@ typedef struct kvi_replicator {
     kvi_slot *hinted;    /* the slot whose hint the update writes; NULL: it renews the version */
     uint32_t hint_round; /* the round that the hint belongs to */
     uint8_t renewals_failed;
+
+    kvi_slot slots[KVI_REPLICATOR_SLOTS]; /* those from slot_count on are undefined */
 } kvi_replicator;
 
-/** *r was zeroed. Allocates nothing. */
+/** *r was zeroed up to its slots. Allocates nothing. */
 static inline void kvi_replicator_init(kvi_replicator *r, const kvi_write_offer *offer)
 {
     r->job = offer->job;

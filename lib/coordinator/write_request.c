@@ -263,8 +263,7 @@ int kvi_write_request_place(kvi_write_request *r)
     return kvi_write_request_check_reachable(r);
 }
 
-/* Computes the preference list by a new ring document. On failure it is unchanged. */
-KVI_COLD static int renew_preflist(kvi_write_request *r)
+int kvi_write_request_renew_preflist(kvi_write_request *r)
 {
     const kvi_cluster *cluster = r->job->cluster;
     kvi_preflist all = {0}, preflist;
@@ -280,11 +279,6 @@ KVI_COLD static int renew_preflist(kvi_write_request *r)
     kvi_preflist_add_fallbacks(cluster, &all);
     r->preflist = all;
     return KV_OK;
-}
-
-bool kvi_write_request_follow_ring(kvi_write_request *r)
-{
-    return r->preflist.epoch != kvi_ring_epoch(r->job->cluster->ring) && renew_preflist(r) == KV_OK;
 }
 
 /* --- updates ---------------------------------------------------------------------------------- */

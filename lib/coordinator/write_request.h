@@ -55,8 +55,14 @@ int kvi_write_request_place(kvi_write_request *r) KVI_NODISCARD;
 int kvi_write_request_check_reachable(const kvi_write_request *r) KVI_NODISCARD;
 /** Returns true if this node may store the write: as a primary, or as a fallback replica. */
 bool kvi_write_request_may_store(const kvi_write_request *r);
+/** Computes the preference list by a new ring document. On failure it is unchanged. */
+int kvi_write_request_renew_preflist(kvi_write_request *r) KVI_NODISCARD;
 /** Returns true if the ring document has changed, and the preference list now follows it. */
-bool kvi_write_request_follow_ring(kvi_write_request *r);
+static inline bool kvi_write_request_follow_ring(kvi_write_request *r)
+{
+    return KVI_UNLIKELY(r->preflist.epoch != kvi_ring_epoch(r->job->cluster->ring)) &&
+           kvi_write_request_renew_preflist(r) == KV_OK;
+}
 
 /** Initializes an update of the keys of the write. KV_ENOMEM. */
 int kvi_write_request_init_update(const kvi_write_request *r, kvi_update *u) KVI_NODISCARD;
