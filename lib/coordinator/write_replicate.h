@@ -141,7 +141,7 @@ static inline void kvi_replicator_init(kvi_replicator *r, const kvi_write_offer 
 static inline void kvi_replicator_deinit(kvi_replicator *r)
 {
     KVI_ASSERT(!r->updating);
-    kvi_buf_deinit(&r->version.bytes);
+    kvi_write_objects_deinit(&r->version);
 }
 
 /** Finds this node's place in the slots, unless it has one. Returns the primary for which this node

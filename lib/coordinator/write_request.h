@@ -6,6 +6,7 @@
 #define KVI_COORDINATOR_WRITE_REQUEST_H
 
 #include "base/bytes.h"
+#include "base/shared.h"
 #include "coordinator/impl.h"
 
 /** One key of the write. The slices point into the bytes of the request. */
@@ -129,20 +130,44 @@ static inline kvi_story_subject kvi_write_subject(const void *request)
 #define KVI_WRITE_GENERATION_POLL_NS (2 * KVI_MS_NS)
 
 typedef struct kvi_write_objects {
-    kvi_buf bytes; /* kvi_wire_object items */
+    kvi_buf bytes;      /* kvi_wire_object items, unless `shared` has them */
+    kvi_shared *shared; /* with a reference; or NULL */
     uint32_t count;
     uint64_t generation; /* at which they were read */
 } kvi_write_objects;
 
 static inline kvi_wire_items kvi_write_objects_items(const kvi_write_objects *objects)
 {
-    return (kvi_wire_items){objects->count, kvi_buf_slice(&objects->bytes)};
+    return (kvi_wire_items){
+        objects->count, kvi_buf_slice(objects->shared ? &objects->shared->buf : &objects->bytes)};
+}
+
+static inline size_t kvi_write_objects_len(const kvi_write_objects *objects)
+{
+    return kvi_write_objects_items(objects).bytes.len;
+}
+
+/** Called when all objects are added. Messages then refer to long ones instead of copying them,
+ *  unless memory is lacking. */
+static inline void kvi_write_objects_share(kvi_write_objects *objects)
+{
+    if (KVI_UNLIKELY(objects->bytes.len >= KVI_SHARED_MIN))
+        objects->shared = kvi_shared_take(&objects->bytes);
 }
 
 static inline void kvi_write_objects_clear(kvi_write_objects *objects)
 {
     kvi_buf_clear(&objects->bytes);
     objects->count = 0;
+    kvi_shared_unref(objects->shared);
+    objects->shared = NULL;
+}
+
+static inline void kvi_write_objects_deinit(kvi_write_objects *objects)
+{
+    kvi_buf_deinit(&objects->bytes);
+    kvi_shared_unref(objects->shared);
+    objects->shared = NULL;
 }
 
 /** Returns an upper bound for the size of the item's object in a message. */
