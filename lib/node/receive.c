@@ -215,8 +215,9 @@ static void receive_message(kvi_node *n, const kvi_sender *from, const kvi_wire_
         kvi_sender_refuse(n, from, &n->local.counters.strangers);
 }
 
+/** shared: the buffer that has the bytes, if handlers may keep it; or NULL. */
 static void receive_envelope(kvi_node *n, const char *address, uint8_t role, kvi_slice bytes,
-                             bool reassembled)
+                             bool reassembled, kvi_shared *shared)
 {
     kvi_sender from;
     kvi_wire_reader reader;
@@ -246,12 +247,24 @@ static void receive_envelope(kvi_node *n, const char *address, uint8_t role, kvi
     while (!(err = kvi_wire_next(&reader, &m))) {
         if (n->local.is_duplicate) /* by an earlier message of this envelope */
             return;
+        if (KVI_UNLIKELY(shared))
+            kvi_wire_lend_tail(&m, shared);
         receive_message(n, &from, &m);
         if (from.standing == KVI_WIRE_FROM_ELSEWHERE) /* its gossip may show that it has moved */
             from.standing = kvi_sender_standing(n, &from);
     }
     if (err != KV_ENOTFOUND)
         kvi_sender_refuse(n, &from, &n->local.counters.malformed);
+}
+
+static void receive_whole(kvi_node *n, const kvi_sender *from)
+{
+    kvi_slice bytes = kvi_buf_slice(&n->whole);
+    /* Without memory for this, the handlers copy what they keep. */
+    kvi_shared *shared = bytes.len >= KVI_SHARED_MIN ? kvi_shared_take(&n->whole) : NULL;
+
+    receive_envelope(n, from->address, from->role, bytes, true, shared);
+    kvi_shared_unref(shared);
 }
 
 void kvi_node_on_fragment(kvi_node *n, const kvi_sender *from, const kvi_wire_message *m)
@@ -266,7 +279,7 @@ void kvi_node_on_fragment(kvi_node *n, const kvi_sender *from, const kvi_wire_me
         return; /* too many strangers while joining; the fragment is sent again */
     kvi_peer_set_role(peer, from->role);
     if (!kvi_peers_receive_fragment(&n->peers, peer, &m->u.fragment, n->cluster.now_ns, &n->whole))
-        receive_envelope(n, from->address, from->role, kvi_buf_slice(&n->whole), true);
+        receive_whole(n, from);
     kvi_buf_deinit(&n->whole); /* it may be as long as the largest value */
 }
 
@@ -275,5 +288,5 @@ void kvi_node_receive(kvi_node *n, const kvi_mail *mail)
     n->local.counters.received++;
     n->local.counters.received_bytes += mail->bytes.len;
     if (!n->local.is_duplicate)
-        receive_envelope(n, mail->address, mail->role, mail->bytes, false);
+        receive_envelope(n, mail->address, mail->role, mail->bytes, false, NULL);
 }

@@ -7,11 +7,12 @@
 #ifndef KVI_REPLICA_APPLY_H
 #define KVI_REPLICA_APPLY_H
 
+#include "base/shared.h"
 #include "port/story.h"
 #include "replica/replica.h"
 
 typedef struct kvi_apply_object {
-    kvi_slice encoded;  /* in the job's bytes */
+    kvi_slice encoded;  /* in the job's items */
     kvi_object decoded; /* its values borrow from there */
     kvi_object_room room;
 } kvi_apply_object;
@@ -21,7 +22,8 @@ typedef struct kvi_apply_job {
     uint64_t from, id, generation;
     size_t cost; /* part of kvi_replica.apply_bytes */
     uint8_t flags;
-    kvi_buf bytes; /* copy of the items */
+    kvi_buf bytes;      /* copy of the items, unless they are in `shared` */
+    kvi_shared *shared; /* with a reference; or NULL */
     uint32_t count;
     uint32_t newer;       /* the newest item whose stored stamp is newer; NONE: there is none */
     uint64_t newer_stamp; /* the stamp of `newer` */
@@ -37,7 +39,7 @@ static inline int kvi_apply_job_merge(kvi_apply_job *job, uint32_t i, unsigned *
     return kvi_update_merge(&job->update.items[i], &from->decoded, from->encoded, merged);
 }
 
-/** Checks and copies m, and prepares the update. The caller sets its callbacks and `user`, and
+/** Checks and keeps m, and prepares the update. The caller sets its callbacks and `user`, and
  *  begins it. The job counts towards the replica's limits until it is freed. */
 int kvi_apply_job_new(kvi_replica *r, uint64_t from, const kvi_wire_apply *m, kvi_apply_job **out)
     KVI_NODISCARD;
