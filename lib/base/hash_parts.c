@@ -7,8 +7,8 @@
 
 #include "base/check.h"
 
-/* As in hash.c. */
-#if defined(__x86_64__) && defined(__has_include)
+/* As in hash.c. In the amalgamation, that file has made the names those of inline functions. */
+#if defined(__x86_64__) && defined(__has_include) && !defined(XXH_INLINE_ALL)
 #if __has_include(<xxh_x86dispatch.h>)
 #define XXH_DISPATCH_DISABLE_REPLACE
 #include <xxh_x86dispatch.h>
@@ -24,10 +24,17 @@
  * 0.8. The shared library may be newer than its header, so the state gets far more. */
 #define STATE_BYTES 4096u
 
+typedef union state_space {
+    _Alignas(64) unsigned char bytes[STATE_BYTES];
+#ifdef XXH_INLINE_ALL
+    XXH3_state_t known;
+#endif
+} state_space;
+
 uint64_t kvi_hash64_parts(const kvi_slice *parts, size_t count)
 {
-    _Alignas(64) unsigned char space[STATE_BYTES];
-    void *state = space;
+    state_space space;
+    void *state = &space;
     bool failed = XXH3_64bits_reset(state) != XXH_OK;
 
     for (size_t i = 0; i < count; i++)
