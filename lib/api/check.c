@@ -4,6 +4,7 @@
 #include "api/check.h"
 
 #include "base/error.h"
+#include "base/thread_id.h"
 #include "node/node.h"
 #include "vclock/context.h"
 
@@ -31,8 +32,7 @@ static bool is_node(const kvi_api_store *s)
 
 int kvi_api_check_thread(const kvi_api_store *s)
 {
-    bool inside =
-        atomic_load_explicit(&s->calls.inside, memory_order_relaxed) == kvi_api_this_thread();
+    bool inside = atomic_load_explicit(&s->calls.inside, memory_order_relaxed) == kvi_thread_id();
 
     if (KVI_LIKELY(!inside && !is_node(s)))
         return KV_OK;

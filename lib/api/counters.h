@@ -2,8 +2,8 @@
  * Counters that are cheap enough for every call.
  *
  * 1. Each counter is split over KVI_API_SHARDS shards in separate cache lines, so that threads
- *    rarely write to the same line. A thread finds its shard by hashing the address of its
- *    thread-local memory. Reading a counter sums the shards and stops no thread.
+ *    rarely write to the same line. A thread finds its shard by hashing its id. Reading a
+ *    counter sums the shards and stops no thread.
  * 2. Counting is relaxed: it orders no other memory access.
  *
  * Any thread.
@@ -15,6 +15,7 @@
 
 #include "base/error.h"
 #include "base/hash.h"
+#include "base/thread_id.h"
 
 #define KVI_API_SHARDS 16u
 
@@ -50,9 +51,7 @@ typedef struct kvi_api_counters {
 /** Returns this thread's shard. */
 static inline kvi_api_shard *kvi_api_own_shard(kvi_api_counters *c)
 {
-    uint64_t self = (uint64_t)(uintptr_t)kvi_error_detail();
-
-    return &c->shards[kvi_mix64(self) % KVI_API_SHARDS];
+    return &c->shards[kvi_mix64(kvi_thread_id()) % KVI_API_SHARDS];
 }
 
 static inline void kvi_api_count(kvi_api_counters *c, enum kvi_api_counter what, uint64_t n)

@@ -35,19 +35,13 @@ typedef struct kvi_api_submitted_state {
     atomic_bool any_ended; /* a call waits on one of these lists; read without the lock */
     atomic_bool refusing;  /* the last request was refused; may be read without the lock */
     bool closing;          /* kv_close() has begun: refuse new requests */
-    /** The thread that runs callbacks of this store now (kvi_api_this_thread()); 0: none. At most
+    /** The thread that runs callbacks of this store now (kvi_thread_id()); 0: none. At most
      *  one thread does. */
     _Atomic uintptr_t inside;
     /** Set while kv_step() has work. kv_pollfd() shows it, except in a stepped placed store, whose
      *  node has its own. Any thread. */
     kvi_os_notifier wake;
 } kvi_api_submitted_state;
-
-/** Returns an id of this thread, which is not 0: the address of its thread-local error detail. */
-static inline uintptr_t kvi_api_this_thread(void)
-{
-    return (uintptr_t)kvi_error_detail();
-}
 
 /** A wait that a later call of kv_step() completes, because kv_step() never sleeps (wait.h). */
 typedef struct kvi_api_deferred_wait {

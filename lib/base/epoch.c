@@ -32,6 +32,7 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "base/hash.h"
+#include "base/thread_id.h"
 
 /* Number of steps after which a stamped object is due. */
 #define EPOCH_GRACE_STEPS 2
@@ -81,10 +82,9 @@ kvi_epoch *kvi_epoch_new(const kvi_mem *mem)
     return e;
 }
 
-/* Threads are distinguished by the address of a thread-local variable, the error detail. */
 static uint32_t slot_of_this_thread(void)
 {
-    return (uint32_t)(kvi_mix64((uintptr_t)kvi_error_detail()) % KVI_EPOCH_SLOTS);
+    return (uint32_t)(kvi_mix64(kvi_thread_id()) % KVI_EPOCH_SLOTS);
 }
 
 kvi_epoch_guard kvi_epoch_enter(kvi_epoch *e)
