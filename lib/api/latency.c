@@ -11,7 +11,7 @@ static void add(kvi_api_store *s, enum kvi_api_latency_kind what, uint64_t begin
                       kvi_os_mono_ns(s->env.clock) - begin);
 }
 
-static void count_failure(kvi_api_store *s, bool reads, int err)
+KVI_COLD static void count_failure(kvi_api_store *s, bool reads, int err)
 {
     enum kvi_api_counter counter;
 

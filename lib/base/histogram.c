@@ -16,15 +16,7 @@ _Static_assert((LAST_LOG - FIRST_LOG + 1) * PARTS == KV_LATENCY_BUCKETS, "as kv.
 /** Returns the binary logarithm, rounded down. ns is not 0. */
 static unsigned log2_of(uint64_t ns)
 {
-    unsigned log = 0;
-
-    for (unsigned half = 32; half > 0; half /= 2) {
-        if (ns >> half) {
-            ns >>= half;
-            log += half;
-        }
-    }
-    return log;
+    return 63 - (unsigned)__builtin_clzll(ns);
 }
 
 unsigned kvi_histogram_bucket(uint64_t ns)
