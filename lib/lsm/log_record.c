@@ -11,31 +11,6 @@
 /* Length of the shortest op: kind, both lengths, a key of one byte. */
 #define OP_LEN_MIN 4u
 
-static uint8_t *put_bytes(uint8_t *p, kvi_slice s)
-{
-    if (s.len > 0)
-        memcpy(p, s.data, s.len);
-    return p + s.len;
-}
-
-uint8_t *kvi_lsm_op_encode(uint8_t *p, enum kvi_kind kind, kvi_slice key, int64_t expires_ms,
-                           kvi_slice value)
-{
-    size_t expiry_len = kind == KVI_KIND_PUT_EXPIRING ? KVI_EXPIRES_LEN : 0;
-
-    KVI_ASSERT(key.len > 0 && key.len <= KVI_LSM_KEY_MAX);
-    KVI_ASSERT(kind != KVI_KIND_DELETE || value.len == 0);
-    *p++ = (uint8_t)kind;
-    p = kvi_put_varint(p, key.len);
-    p = kvi_put_varint(p, (uint64_t)value.len + expiry_len);
-    p = put_bytes(p, key);
-    if (expiry_len > 0) {
-        kvi_put_u64(p, (uint64_t)expires_ms);
-        p += expiry_len;
-    }
-    return put_bytes(p, value);
-}
-
 static bool fits_kind(unsigned kind, kvi_slice key, kvi_slice value)
 {
     switch (kind) {

@@ -6,6 +6,7 @@
 #define KVI_LSM_LOG_RECORD_H
 
 #include "base/bytes.h"
+#include "base/check.h"
 #include "lsm/lsm.h"
 
 /* Bytes before the first op. */
@@ -26,8 +27,26 @@ static inline size_t kvi_lsm_op_len(size_t key_len, size_t value_len)
 
 /** Writes an op at p and returns its end. expires_ms is used only for KVI_KIND_PUT_EXPIRING. value
  *  is empty for KVI_KIND_DELETE, and greater than key for KVI_KIND_DELETE_RANGE. */
-uint8_t *kvi_lsm_op_encode(uint8_t *p, enum kvi_kind kind, kvi_slice key, int64_t expires_ms,
-                           kvi_slice value);
+static inline uint8_t *kvi_lsm_op_encode(uint8_t *p, enum kvi_kind kind, kvi_slice key,
+                                         int64_t expires_ms, kvi_slice value)
+{
+    size_t expiry_len = kind == KVI_KIND_PUT_EXPIRING ? KVI_EXPIRES_LEN : 0;
+
+    KVI_ASSERT(key.len > 0 && key.len <= KVI_LSM_KEY_MAX);
+    KVI_ASSERT(kind != KVI_KIND_DELETE || value.len == 0);
+    *p++ = (uint8_t)kind;
+    p = kvi_put_varint(p, key.len);
+    p = kvi_put_varint(p, (uint64_t)value.len + expiry_len);
+    memcpy(p, key.data, key.len);
+    p += key.len;
+    if (expiry_len > 0) {
+        kvi_put_u64(p, (uint64_t)expires_ms);
+        p += expiry_len;
+    }
+    if (value.len > 0)
+        memcpy(p, value.data, value.len);
+    return p + value.len;
+}
 
 typedef struct kvi_lsm_op_reader {
     const uint8_t *p, *end;

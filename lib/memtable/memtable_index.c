@@ -58,6 +58,28 @@ static uint64_t mark_of(uint64_t hash)
     return UINT64_C(1) << (CHAIN_LEN_BITS + (((hash >> 32) * MARKS) >> 32));
 }
 
+/* Compares a short key word by word, from the end. */
+static inline bool has_key(const kvi_memtable_node *n, kvi_slice key)
+{
+    const uint8_t *bytes = key.data;
+    size_t len = key.len;
+
+    if (n->key_len != len)
+        return false;
+    if (len > KVI_BYTES_SHORT)
+        return kvi_slice_eq(kvi_memtable_node_key(n), key);
+    if (KVI_UNLIKELY(len < sizeof(uint64_t))) {
+        while (len > 0 && n->bytes[len - 1] == bytes[len - 1])
+            len--;
+        return len == 0;
+    }
+    for (; len > sizeof(uint64_t); len -= sizeof(uint64_t))
+        if (kvi_get_u64(n->bytes + len - sizeof(uint64_t)) !=
+            kvi_get_u64(bytes + len - sizeof(uint64_t)))
+            return false;
+    return kvi_get_u64(n->bytes) == kvi_get_u64(bytes);
+}
+
 /* Returns the chain's entry of key, or 0. */
 static inline uint32_t find_in_chain(const kvi_memtable *m, uint64_t word, kvi_slice key,
                                      uint64_t hash)
@@ -67,7 +89,7 @@ static inline uint32_t find_in_chain(const kvi_memtable *m, uint64_t word, kvi_s
     while (at != 0) {
         const kvi_memtable_node *n = kvi_memtable_node_at(m, at);
 
-        if (kvi_slice_eq(kvi_memtable_node_key(n), key))
+        if (has_key(n, key))
             return at;
         at = atomic_load_explicit(&n->chain, memory_order_relaxed);
     }
@@ -146,8 +168,7 @@ static uint32_t search(const kvi_memtable *m, kvi_slice key, uint64_t max_tag)
 }
 
 /* Returns the first entry of key from `at` on with tag <= max_tag, or 0. */
-KVI_NOINLINE static uint32_t pass_newer(const kvi_memtable *m, uint32_t at, kvi_slice key,
-                                        uint64_t max_tag)
+static uint32_t pass_newer(const kvi_memtable *m, uint32_t at, kvi_slice key, uint64_t max_tag)
 {
     for (unsigned passed = 0; kvi_memtable_node_tag(kvi_memtable_node_at(m, at)) > max_tag;
          passed++) {
@@ -159,22 +180,52 @@ KVI_NOINLINE static uint32_t pass_newer(const kvi_memtable *m, uint32_t at, kvi_
     return at;
 }
 
-bool kvi_memtable_get(const kvi_memtable *m, kvi_slice key, uint64_t hash, uint64_t max_tag,
-                      uint64_t *tag, kvi_slice *value)
+static inline bool found(const kvi_memtable_node *n, uint64_t *tag, kvi_slice *value)
+{
+    const uint64_t its_tag = kvi_memtable_node_tag(n);
+
+    *value = kvi_memtable_node_value(n);
+    *tag = its_tag;
+    return true;
+}
+
+/* Goes on in the list, from the key's newest entry. newest 0: the index does not know the key. */
+KVI_NOINLINE static bool get_from_list(const kvi_memtable *m, kvi_slice key, uint32_t newest,
+                                       uint64_t max_tag, uint64_t *tag, kvi_slice *value)
+{
+    uint32_t at = newest ? pass_newer(m, newest, key, max_tag) : search(m, key, max_tag);
+
+    return at != 0 && found(kvi_memtable_node_at(m, at), tag, value);
+}
+
+static inline bool get(const kvi_memtable *m, kvi_slice key, uint64_t hash, uint64_t max_tag,
+                       uint64_t *tag, kvi_slice *value)
 {
     uint64_t word = atomic_load_explicit(kvi_memtable_index_bucket(m, hash), memory_order_acquire);
     uint32_t at = find_in_chain(m, word, key, hash);
 
     if (at != 0) {
         at = atomic_load_explicit(&kvi_memtable_node_at(m, at)->newest, memory_order_acquire);
-        if (KVI_UNLIKELY(kvi_memtable_node_tag(kvi_memtable_node_at(m, at)) > max_tag))
-            at = pass_newer(m, at, key, max_tag);
-    } else if (KVI_UNLIKELY(length_of(word) == CHAIN_FULL)) {
-        at = search(m, key, max_tag);
-    }
-    if (at == 0)
+        if (KVI_LIKELY(kvi_memtable_node_tag(kvi_memtable_node_at(m, at)) <= max_tag))
+            return found(kvi_memtable_node_at(m, at), tag, value);
+    } else if (KVI_LIKELY(length_of(word) != CHAIN_FULL)) {
         return false;
-    *tag = kvi_memtable_node_tag(kvi_memtable_node_at(m, at));
-    *value = kvi_memtable_node_value(kvi_memtable_node_at(m, at));
-    return true;
+    }
+    return get_from_list(m, key, at, max_tag, tag, value);
+}
+
+KVI_NOINLINE static bool get_long(const kvi_memtable *m, kvi_slice key, uint64_t hash,
+                                  uint64_t max_tag, uint64_t *tag, kvi_slice *value)
+{
+    return get(m, key, hash, max_tag, tag, value);
+}
+
+/* Only long keys need a call of memcmp(). In a function of their own, they do not make each get
+ * save registers. */
+bool kvi_memtable_get(const kvi_memtable *m, kvi_slice key, uint64_t hash, uint64_t max_tag,
+                      uint64_t *tag, kvi_slice *value)
+{
+    if (KVI_UNLIKELY(key.len > KVI_BYTES_SHORT))
+        return get_long(m, key, hash, max_tag, tag, value);
+    return get(m, key, hash, max_tag, tag, value);
 }
