@@ -7,8 +7,9 @@
 
 #include "base/check.h"
 
-/* As in hash.c. In the amalgamation, that file has made the names those of inline functions. */
-#if defined(__x86_64__) && defined(__has_include) && !defined(XXH_INLINE_ALL)
+/* As in hash.c. In the amalgamation, that file has made the names those of inline functions,
+ * and xxhash.h has then defined XXH_STATIC_LINKING_ONLY. */
+#if defined(__x86_64__) && defined(__has_include) && !defined(XXH_STATIC_LINKING_ONLY)
 #if __has_include(<xxh_x86dispatch.h>)
 #define XXH_DISPATCH_DISABLE_REPLACE
 #include <xxh_x86dispatch.h>
@@ -26,7 +27,7 @@
 
 typedef union state_space {
     _Alignas(64) unsigned char bytes[STATE_BYTES];
-#ifdef XXH_INLINE_ALL
+#ifdef XXH_STATIC_LINKING_ONLY
     XXH3_state_t known;
 #endif
 } state_space;
