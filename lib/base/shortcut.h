@@ -15,6 +15,8 @@
 
 #define KVI_SHORTCUT_TABLE(X)                             \
     X(STORE_AS_RECEIVED) /* replica/update_items.c */     \
+    X(SHOW_AS_STORED)    /* replica/vote.c */             \
+    X(STORE_AS_PROPOSED) /* replica/vote.c */             \
     X(STORE_UNCHANGED)   /* coordinator/write_update.c */ \
     X(OWN_ANSWER_FIRST)  /* coordinator/read.c */         \
     X(ONLY_VALUE)        /* jobs/job.h */

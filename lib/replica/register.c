@@ -31,16 +31,16 @@ int kvi_register_take(kvi_object *o, kvi_register *out)
         return corrupt();
     for (uint32_t i = 0; i < o->seen.count; i++) {
         const kvi_dot *entry = &o->seen.entries[i];
-        kvi_paxos_ballot *ballot = entry->actor.birth == KVI_REGISTER_ACCEPTED   ? &r.accepted
-                                   : entry->actor.birth == KVI_REGISTER_PROMISED ? &r.promised
-                                                                                 : NULL;
+        kvi_paxos_ballot *ballot;
 
-        if (entry->actor.birth > KVI_REGISTER_PROMISED || (ballot && ballot->counter != 0))
-            return corrupt();
-        if (ballot)
-            *ballot = ballot_of(entry);
-        else
+        if (entry->actor.birth == KVI_REGISTER_WRITE) {
             kept++;
+            continue;
+        }
+        ballot = entry->actor.birth == KVI_REGISTER_ACCEPTED ? &r.accepted : &r.promised;
+        if (entry->actor.birth > KVI_REGISTER_PROMISED || ballot->counter != 0)
+            return corrupt();
+        *ballot = ballot_of(entry);
     }
     if ((kept > 0) != (version != NULL) || (!version && r.accepted.counter != 0))
         return corrupt();
@@ -48,10 +48,9 @@ int kvi_register_take(kvi_object *o, kvi_register *out)
         r.accepted = ballot_of(&version->dot);
     if (version && r.promised.counter == 0)
         r.promised = kvi_register_next(r.accepted);
-    kept = 0;
-    for (uint32_t i = 0; i < o->seen.count; i++)
+    for (uint32_t i = 0, to = 0; kept < o->seen.count && to < kept; i++)
         if (o->seen.entries[i].actor.birth == KVI_REGISTER_WRITE)
-            o->seen.entries[kept++] = o->seen.entries[i];
+            o->seen.entries[to++] = o->seen.entries[i];
     o->seen.count = kept;
     *out = r;
     return KV_OK;

@@ -45,15 +45,22 @@ typedef struct kvi_vote {
     bool counted; /* in kvi_replica.voting */
 
     kvi_paxos_answer answer; /* set by vote() */
-    kvi_buf bytes;           /* the physical key, which ends with `key`; then the request's value */
     kvi_buf found;           /* the stored register, of a READ without an update */
     kvi_buf value;           /* that of the answer, unless it is `found` */
     kvi_store_read read;
     kvi_update update;
     kvi_object proposed;
+    kvi_object_room room; /* of `proposed` */
+    uint32_t entries;     /* in `seen` of the request's value, with any ballots */
     kvi_arena arena;
     KVI_ARENA_REGION(region, 2048); /* enough for values of about 150 bytes */
+    uint8_t bytes[]; /* KVI_KEY_HEAD_MAX for begin_read(), the key, and the request's value */
 } kvi_vote;
+
+static size_t size_of(kvi_slice key, kvi_slice value)
+{
+    return sizeof(kvi_vote) + KVI_KEY_HEAD_MAX + key.len + value.len;
+}
 
 /* --- votes that are not durable yet ----------------------------------------------------------- */
 
@@ -188,7 +195,9 @@ static int show_version(kvi_vote *v, const kvi_object *o, kvi_slice encoded)
     if (!v->answer.granted || v->answer.seen.counter == 0 || v->brief ||
         v->request.kind == KVI_PAXOS_ACCEPT)
         return KV_OK;
-    if (encoded.len > 0 && !v->expired_ms && !v->bare) {
+    /* A short cut, if the answer omits nothing: equal objects have equal bytes. */
+    if (encoded.len > 0 && !v->expired_ms && !v->bare &&
+        kvi_shortcut(v->replica->cluster->shortcuts, KVI_SHORTCUT_SHOW_AS_STORED)) {
         v->answer.value = encoded;
         return KV_OK;
     }
@@ -206,13 +215,22 @@ static int check_epoch(const kvi_replica *r, uint64_t epoch)
                          (unsigned long long)epoch);
 }
 
-/* Replaces the version in o by the proposed one. */
-static void take_proposed(kvi_vote *v, kvi_object *o)
+/* Replaces the item's register by the proposed version with these ballots. */
+static int take_proposed(kvi_vote *v, kvi_update_item *item, const kvi_register *ballots)
 {
-    kvi_object old = *o;
+    kvi_object old = item->object;
+    uint32_t history = v->proposed.seen.count;
+    int err;
 
-    *o = v->proposed;
+    item->object = v->proposed;
     v->proposed = old;
+    err = kvi_register_put(&item->object, ballots);
+    /* A short cut, if no ballot was taken out or put in (register.h, 4): the register is the
+     * request's value, and need not be encoded. */
+    if (!err && v->entries == history && item->object.seen.count == history &&
+        kvi_shortcut(v->replica->cluster->shortcuts, KVI_SHORTCUT_STORE_AS_PROPOSED))
+        item->received = v->request.value;
+    return err;
 }
 
 static int decide(kvi_update *u)
@@ -237,7 +255,7 @@ static int decide(kvi_update *u)
     if (err || !item->changed)
         return err;
     if (v->request.kind == KVI_PAXOS_ACCEPT)
-        take_proposed(v, &item->object);
+        return take_proposed(v, item, &r);
     return kvi_register_put(&item->object, &r);
 }
 
@@ -303,9 +321,8 @@ static void free_vote(kvi_vote *v)
     }
     kvi_buf_deinit(&v->value);
     kvi_buf_deinit(&v->found);
-    kvi_buf_deinit(&v->bytes);
     kvi_arena_deinit(&v->arena);
-    kvi_mem_free(r->mem, v);
+    kvi_mem_free_sized(r->mem, v, size_of(v->key, v->request.value));
 }
 
 /* Answers, and frees v. */
@@ -344,6 +361,7 @@ static int decode_proposed(kvi_vote *v)
     kvi_register none;
     int err = kvi_object_decode(&v->proposed, v->request.value);
 
+    v->entries = v->proposed.seen.count;
     if (!err)
         err = kvi_register_take(&v->proposed, &none);
     if (!err && !kvi_register_version(&v->proposed))
@@ -361,7 +379,7 @@ static int begin_update(kvi_vote *v)
 
     if (err)
         return err;
-    kvi_object_init(&v->proposed, &v->arena.mem);
+    kvi_object_init_in(&v->proposed, &v->arena.mem, &v->room);
     v->updates = true;
     if (v->request.kind == KVI_PAXOS_ACCEPT)
         err = decode_proposed(v);
@@ -395,10 +413,11 @@ static int read_register(kvi_vote *v, kvi_slice found)
 {
     kvi_register r = {{0, 0}, {0, 0}};
     uint32_t entries;
+    kvi_object_room room;
     kvi_object o;
     int err = KV_OK;
 
-    kvi_object_init(&o, &v->arena.mem);
+    kvi_object_init_in(&o, &v->arena.mem, &room);
     if (found.len > 0)
         err = kvi_object_decode(&o, found);
     entries = o.seen.count;
@@ -436,8 +455,10 @@ static void begin_read(kvi_vote *v)
 {
     kvi_effects *e = v->replica->effects;
 
-    v->read = (kvi_store_read){
-        .key = kvi_buf_slice(&v->bytes), .value = &v->found, .for_client = true, .done = was_read};
+    v->read.key = kvi_key_data_before(v->bytes + KVI_KEY_HEAD_MAX, v->key.len, v->space, v->token);
+    v->read.value = &v->found;
+    v->read.for_client = true;
+    v->read.done = was_read;
     e->ops->read(e, &v->read);
 }
 
@@ -463,13 +484,18 @@ static int check(const kvi_replica *r, const kvi_wire_register *m)
     return err;
 }
 
-/* Returns a vote that lacks only the bytes of its request; NULL: there is no memory. */
+/* Returns NULL if there is no memory. */
 static kvi_vote *new_vote(kvi_replica *r, uint64_t from, const kvi_wire_register *m, bool regains)
 {
-    kvi_vote *v = kvi_mem_alloc(r->mem, sizeof *v);
+    kvi_vote *v = kvi_mem_alloc(r->mem, size_of(m->key, m->version));
+    uint8_t *key;
 
     if (!v)
         return NULL;
+    key = memcpy(v->bytes + KVI_KEY_HEAD_MAX, m->key.data, m->key.len);
+    if (m->version.len > 0)
+        memcpy(key + m->key.len, m->version.data, m->version.len);
+    v->key = kvi_slice_of(key, m->key.len);
     v->replica = r;
     v->from = from;
     v->id = m->id;
@@ -478,8 +504,9 @@ static kvi_vote *new_vote(kvi_replica *r, uint64_t from, const kvi_wire_register
     v->epoch = m->epoch;
     v->token = m->token;
     v->hash = kvi_register_hash(m->space, m->token, m->key);
-    v->request =
-        (kvi_paxos_request){(enum kvi_paxos_kind)m->what, {m->counter, m->node}, {NULL, 0}};
+    v->request = (kvi_paxos_request){(enum kvi_paxos_kind)m->what,
+                                     {m->counter, m->node},
+                                     kvi_slice_of(key + m->key.len, m->version.len)};
     v->expired_ms = m->flags & KVI_WIRE_REGISTER_EXPIRED ? (int64_t)m->expired_ms : 0;
     v->guard = (kvi_guard_wish){0, 0};
     if (m->flags & KVI_WIRE_REGISTER_GUARD)
@@ -492,29 +519,11 @@ static kvi_vote *new_vote(kvi_replica *r, uint64_t from, const kvi_wire_register
     v->regains = regains;
     v->updates = v->counted = false;
     kvi_arena_init(&v->arena, r->mem, v->region, sizeof v->region);
-    kvi_buf_init(&v->bytes, &v->arena.mem);
-    kvi_buf_init(&v->found, &v->arena.mem);
+    kvi_buf_init(&v->found, r->mem); /* one block costs less without the arena */
     kvi_buf_init(&v->value, &v->arena.mem);
     r->jobs++;
     r->vote_bytes += v->cost;
     return v;
-}
-
-static int copy_bytes(kvi_vote *v, const kvi_wire_register *m)
-{
-    size_t head = KVI_KEYSPACE_PREFIX_MAX + sizeof m->token;
-    int err = kvi_buf_reserve(&v->bytes, head + m->key.len + m->version.len);
-
-    if (!err)
-        err = kvi_key_data(&v->bytes, m->space, m->token, m->key);
-    if (!err && m->version.len > 0)
-        err = kvi_buf_append(&v->bytes, m->version.data, m->version.len);
-    if (err)
-        return err;
-    head = v->bytes.len - m->version.len - m->key.len;
-    v->key = kvi_slice_of(v->bytes.data + head, m->key.len);
-    v->request.value = kvi_slice_of(v->bytes.data + head + m->key.len, m->version.len);
-    return KV_OK;
 }
 
 static int check_memory(kvi_replica *r, const kvi_wire_register *m)
@@ -541,10 +550,9 @@ static int begin(kvi_replica *r, uint64_t from, const kvi_wire_register *m, bool
     v = new_vote(r, from, m, regains);
     if (!v)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a vote");
-    err = copy_bytes(v, m);
-    if (!err && v->request.kind == KVI_PAXOS_READ && !kvi_map_find(&r->voting, v->hash))
+    if (v->request.kind == KVI_PAXOS_READ && !kvi_map_find(&r->voting, v->hash))
         begin_read(v);
-    else if (!err)
+    else
         err = begin_update(v);
     if (err)
         free_vote(v);
