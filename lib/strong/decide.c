@@ -86,7 +86,7 @@ static const char *obstacle(const kvi_strong *s, const kvi_object *o, bool live,
     if (r->context.len == 0)
         return NULL;
     kvi_vv_init(&seen, s->job.jobs->mem);
-    *err = kvi_unseal(s->job.jobs, s->space, kvi_buf_slice(&s->key), r->context, &seen);
+    *err = kvi_unseal(s->job.jobs, s->space, s->key, r->context, &seen);
     if (live)
         same = seen.count == 1 && kvi_dot_eq(&seen.entries[0], &version->dot);
     else
@@ -196,6 +196,8 @@ static int seal(kvi_strong *s, const kvi_object *o)
     bool put = s->request->call == KVI_REQUEST_PUT;
     kvi_dot dot = {{s->writer, KVI_REGISTER_WRITE}, 0};
     kvi_vv seen = {.entries = &dot}; /* it is only read */
+    kvi_slice physical =
+        kvi_key_data_before(s->bytes + KVI_KEY_HEAD_MAX, s->key.len, s->space, s->token);
 
     if (put && s->replaced) { /* no version has such a dot, and no other answer */
         dot.actor.birth = KVI_REGISTER_PROMISED;
@@ -208,7 +210,7 @@ static int seal(kvi_strong *s, const kvi_object *o)
     }
     KVI_ASSERT(!put || dot.counter > 0);
     seen.count = seen.cap = dot.counter > 0;
-    return kvi_seal(s->job.jobs, s->space, kvi_buf_slice(&s->key), &seen, &s->request->sealed);
+    return kvi_seal_at(s->job.jobs, physical, &seen, &s->request->sealed);
 }
 
 /* Returns the error of a request that fails with err. Most errors say that nothing was written,
@@ -237,6 +239,8 @@ void kvi_strong_answer(kvi_strong *s, kvi_slice encoded)
 
         if (!failed && r->call == KVI_REQUEST_GET && err == KV_OK)
             failed = kvi_buf_append(&r->object, encoded.data, encoded.len);
+        if (!failed && r->call == KVI_REQUEST_GET && err == KV_OK)
+            kvi_request_show_only(s->job.jobs, r, &s->object);
         err = failed ? error_of(s, failed) : err;
     }
     if (s->outcome == KV_OK && kvi_strong_is_blind(s) && !s->replaced)

@@ -17,6 +17,7 @@
 #include "jobs/context.h"
 #include "jobs/peer.h"
 #include "jobs/preflist.h"
+#include "replica/key.h"
 #include "strong/electorate.h"
 #include "strong/strong.h"
 
@@ -32,6 +33,7 @@ enum kvi_strong_state {
 /** A voter in the current round. */
 typedef struct kvi_strong_voter {
     uint64_t asked_ns;
+    kvi_latency *latency; /* for this kind of round; NULL: not looked up yet */
     kvi_retry resend;
 } kvi_strong_voter;
 
@@ -65,7 +67,7 @@ typedef struct kvi_strong {
     uint64_t reserve_ns; /* when the time begins that is reserved for learning the outcome (6) */
     uint32_t space;
     uint64_t token;
-    kvi_buf key;
+    kvi_slice key;        /* in `bytes` */
     uint64_t writer;      /* in its ballots and in the dot of its write (11) */
     int64_t expired_ms;   /* the time that it tells the voters (5); 0: none */
     uint64_t restarts;    /* kvi_cluster.restarts when the attempt began */
@@ -125,8 +127,10 @@ typedef struct kvi_strong {
     /* The version that the request decides on. In ACCEPTING it is paxos.value, decoded. Its value
      * borrows from the request, `version` or paxos.value. */
     kvi_object object;
-    kvi_arena arena; /* for all blocks that do not outlive the job */
+    kvi_object_room room; /* of `object` */
+    kvi_arena arena;      /* for the blocks of a proposal */
     KVI_ARENA_REGION(region, 1536);
+    uint8_t bytes[]; /* KVI_KEY_HEAD_MAX to make a physical key in place, then the key */
 } kvi_strong;
 
 /** Logs a step of the request (port/story.h). */
@@ -138,7 +142,7 @@ static inline kvi_story_subject kvi_strong_subject(const void *strong)
     /* Without a ring, the requests of all keyspaces wait here. */
     const char *role = s->job.cluster->ring ? "proposer" : "origin";
 
-    return kvi_job_subject(&s->job, role, s->space, kvi_buf_slice(&s->key));
+    return kvi_job_subject(&s->job, role, s->space, s->key);
 }
 
 /* --- propose.c -------------------------------------------------------------------------------- */

@@ -17,7 +17,7 @@ static uint64_t hash_of(const kvi_strong *s)
 
 static bool is_key(const kvi_strong_key *k, const kvi_strong *s)
 {
-    return k->space == s->space && kvi_slice_eq(kvi_buf_slice(&k->key), kvi_buf_slice(&s->key));
+    return k->space == s->space && kvi_slice_eq(kvi_buf_slice(&k->key), s->key);
 }
 
 static size_t size_of(const kvi_strong_key *k)
@@ -185,7 +185,7 @@ void kvi_strong_replace_waiting(const kvi_strong *s)
 
         if (w->begun > s->begun || !kvi_strong_is_blind(w))
             break;
-        if (w->space != s->space || !kvi_slice_eq(kvi_buf_slice(&w->key), kvi_buf_slice(&s->key)))
+        if (w->space != s->space || !kvi_slice_eq(w->key, s->key))
             continue;
         w->replaced = true;
         w->accepted = s->accepted;

@@ -61,10 +61,9 @@ static void decide(kvi_strong *s, kvi_slice encoded, bool settled, bool proposin
     uint64_t counter = proposing ? s->paxos.ballot.counter : s->top.counter + 1;
     int err = KV_OK, next = 0;
 
+    kvi_object_clear(&s->object);
     if (encoded.len > 0)
         err = kvi_object_decode(&s->object, encoded);
-    else
-        kvi_object_clear(&s->object);
     if (!err)
         next = kvi_strong_decide(s, &s->object, settled, counter);
     if (!err && next == KVI_STRONG_WRITE && s->own)
@@ -234,13 +233,15 @@ static void judge_read(kvi_strong *s)
 
 void kvi_strong_need_all(kvi_strong *s)
 {
-    uint32_t others = 0;
+    bool in_round = s->state >= KVI_STRONG_READING && s->state <= KVI_STRONG_ACCEPTING;
+    /* Looking at a voter also pings it if this node has not met it yet. The round does that for
+     * those that it asks. */
+    uint32_t others = 0, skipped = in_round && s->restored == 0 ? s->asked : s->restored;
 
-    for (unsigned i = 0; i < s->voters.count; i++)
-        if (!(s->restored >> i & 1) && kvi_node_reachable(s->job.cluster, s->voters.nodes[i]))
+    for (uint32_t i = 0, left = kvi_electorate_all(&s->voters) & ~skipped; left; i++, left >>= 1)
+        if ((left & 1) && kvi_node_reachable(s->job.cluster, s->voters.nodes[i]))
             others |= UINT32_C(1) << i;
-    if (s->state < KVI_STRONG_READING || s->state > KVI_STRONG_ACCEPTING || s->restored == 0 ||
-        kvi_electorate_is_quorum(&s->voters, others))
+    if (!in_round || s->restored == 0 || kvi_electorate_is_quorum(&s->voters, others))
         return;
     s->whole = true;
     s->state = KVI_STRONG_WAITING;
@@ -382,8 +383,7 @@ void kvi_strong_take_vote(kvi_strong *s, unsigned i, const kvi_wire_register_ans
 
 void kvi_strong_regain(kvi_strong *s)
 {
-    kvi_paxos_answer promise = {
-        .kind = KVI_PAXOS_PREPARE, .ballot = s->paxos.ballot, .granted = true};
+    kvi_paxos_answer promise;
     unsigned own = s->voters.count;
 
     if (s->state != KVI_STRONG_PREPARING || !kvi_strong_regains(s) ||
@@ -398,5 +398,7 @@ void kvi_strong_regain(kvi_strong *s)
     if (own == s->voters.count || kvi_strong_has_answered(s, own))
         return;
     s->answered |= UINT32_C(1) << own;
+    promise =
+        (kvi_paxos_answer){.kind = KVI_PAXOS_PREPARE, .ballot = s->paxos.ballot, .granted = true};
     kvi_strong_advance(s, kvi_paxos_receive(&s->paxos, s->voters.nodes[own], &promise));
 }

@@ -30,7 +30,7 @@ static void ask(kvi_strong *s, unsigned i)
                              .token = s->token,
                              .what = KVI_WIRE_REGISTER_READ,
                              .floor = jobs->cluster->ballots.highest,
-                             .key = kvi_buf_slice(&s->key)};
+                             .key = s->key};
     if (s->state != KVI_STRONG_READING) {
         kvi_paxos_request request = kvi_paxos_request_of(&s->paxos);
 
@@ -114,19 +114,21 @@ static uint32_t choose_first(const kvi_strong *s)
     return first;
 }
 
-static kvi_latency *latency_of(const kvi_strong *s, unsigned i)
+/* NULL: there is no memory. */
+static kvi_latency *latency_of(kvi_strong *s, unsigned i)
 {
-    kvi_jobs_peer *peer = kvi_jobs_peer_of(s->job.jobs, s->voters.nodes[i]);
+    kvi_strong_voter *voter = &s->voter[i];
+    kvi_jobs_peer *peer = voter->latency ? NULL : kvi_jobs_peer_of(s->job.jobs, s->voters.nodes[i]);
 
-    if (!peer)
-        return NULL;
-    return s->state == KVI_STRONG_READING ? &peer->latency : &peer->votes;
+    if (peer)
+        voter->latency = s->state == KVI_STRONG_READING ? &peer->latency : &peer->votes;
+    return voter->latency;
 }
 
 /* Returns how long the first voters may take for their answers: as long as usual, but not most of
  * the time that was left. by_distance: also by their zones and round trips, which most rounds
  * end too early to need. */
-static uint64_t patience_ns(const kvi_strong *s, bool by_distance)
+static uint64_t patience_ns(kvi_strong *s, bool by_distance)
 {
     uint64_t longest = KVI_REQUEST_HEDGE_MIN_NS;
 

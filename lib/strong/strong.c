@@ -193,6 +193,11 @@ static void attempt(kvi_strong *s)
 
 /* --- the job ---------------------------------------------------------------------------------- */
 
+static size_t size_of(kvi_slice key)
+{
+    return sizeof(kvi_strong) + KVI_KEY_HEAD_MAX + key.len;
+}
+
 static void end(kvi_strong *s)
 {
     KVI_ASSERT(!s->request && !s->refresh);
@@ -202,9 +207,8 @@ static void end(kvi_strong *s)
     kvi_paxos_deinit(&s->paxos);
     kvi_object_deinit(&s->object);
     kvi_buf_deinit(&s->version);
-    kvi_buf_deinit(&s->key);
     kvi_arena_deinit(&s->arena);
-    kvi_mem_free(s->job.jobs->mem, s);
+    kvi_mem_free_sized(s->job.jobs->mem, s, size_of(s->key));
 }
 
 static void give_up(kvi_strong *s)
@@ -283,7 +287,7 @@ static void run_waiting(kvi_strong *s)
         hand_over(s);
         return;
     }
-    s->token = kvi_ring_token(cluster->ring, kvi_buf_slice(&s->key));
+    s->token = kvi_ring_token(cluster->ring, s->key);
     if (s->request) /* not before: the options may be right for another keyspace */
         err = kvi_strong_check(s->request);
     if (!err && s->reads >= KVI_STRONG_READS && !s->turn) /* it proposes a version */
@@ -492,7 +496,7 @@ static int begin(kvi_strong_proposer *proposer, uint32_t space, kvi_slice key, u
 
     if (jobs->closing) /* nothing would cancel it any more */
         return kvi_error_set(KV_ECANCELED, "the store is closing");
-    s = kvi_mem_alloc(jobs->mem, sizeof *s);
+    s = kvi_mem_alloc(jobs->mem, size_of(key));
     if (!s)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a request");
     memset(s, 0, offsetof(kvi_strong, voters));
@@ -505,15 +509,14 @@ static int begin(kvi_strong_proposer *proposer, uint32_t space, kvi_slice key, u
     s->since_ns = jobs->cluster->now_ns;
     s->reserve_ns = s->deadline_ns - kvi_min_u64(timeout_ns / 4, KVI_STRONG_RESERVE_NS);
     kvi_list_init(&s->waits);
-    kvi_buf_init(&s->key, &s->arena.mem);
-    kvi_buf_init(&s->version, &s->arena.mem);
-    kvi_object_init(&s->object, &s->arena.mem);
+    s->key = kvi_slice_of(s->bytes + KVI_KEY_HEAD_MAX, key.len);
+    if (key.len > 0)
+        memcpy(s->bytes + KVI_KEY_HEAD_MAX, key.data, key.len);
+    kvi_buf_init(&s->version, jobs->mem); /* one block costs less without the arena */
+    kvi_object_init_in(&s->object, &s->arena.mem, &s->room);
     kvi_paxos_init(&s->paxos, &s->arena.mem, jobs->cluster->session_id, 0, s->voters.nodes, 1);
-    err = kvi_buf_set(&s->key, key.data, key.len);
-    if (!err)
-        err = kvi_job_begin(jobs, &s->job, &strong_ops, counted);
+    err = kvi_job_begin(jobs, &s->job, &strong_ops, counted);
     if (err) {
-        kvi_buf_deinit(&s->key);
         kvi_arena_deinit(&s->arena);
         kvi_mem_free(jobs->mem, s);
         return err;
