@@ -137,3 +137,47 @@ bool kvi_reader_needs_more(kvi_reader *r, uint32_t settled, uint32_t *unasked)
         *unasked &= (UINT32_C(1) << r->preflist.n) - 1;
     return complete < r->r && (open | *unasked) != 0 && cluster->now_ns < r->further_until_ns;
 }
+
+static bool has_answered(const kvi_read_replica *p)
+{
+    return p->state == KVI_REPLICA_NOTHING || p->state == KVI_REPLICA_DIGEST ||
+           p->state == KVI_REPLICA_OBJECT;
+}
+
+uint64_t kvi_reader_latest(const kvi_reader *r)
+{
+    uint64_t generation = 0;
+
+    for (unsigned i = 0; i < r->preflist.count; i++)
+        if (has_answered(&r->replicas[i]))
+            generation = kvi_max_u64(generation, r->replicas[i].generation);
+    return generation;
+}
+
+uint32_t kvi_reader_outdated(const kvi_reader *r)
+{
+    uint64_t generation = kvi_reader_latest(r);
+    uint32_t outdated = 0;
+
+    for (unsigned i = 0; i < r->preflist.count; i++) {
+        const kvi_read_replica *p = &r->replicas[i];
+
+        if (has_answered(p) && p->generation < generation && p->known_generation < generation)
+            outdated |= UINT32_C(1) << i;
+    }
+    return outdated;
+}
+
+int kvi_reader_merge_all(const kvi_reader *r, kvi_object *into)
+{
+    int err = KV_OK;
+
+    for (unsigned i = 0; i < r->preflist.count && !err; i++) {
+        const kvi_read_replica *p = &r->replicas[i];
+        unsigned merged;
+
+        if (p->state == KVI_REPLICA_OBJECT)
+            err = kvi_object_merge_encoded(into, kvi_buf_slice(&p->object), &merged);
+    }
+    return err;
+}
