@@ -18,7 +18,9 @@
     X(SHOW_AS_STORED)    /* replica/vote.c */             \
     X(STORE_AS_PROPOSED) /* replica/vote.c */             \
     X(STORE_UNCHANGED)   /* coordinator/write_update.c */ \
-    X(OWN_ANSWER_FIRST)  /* coordinator/read.c */         \
+    X(PAIR_ASKED)        /* coordinator/read.c */         \
+    X(PAIR_OWN_ANSWER)   /* coordinator/read.c */         \
+    X(PAIR_AGREES)       /* coordinator/read.c */         \
     X(ONLY_VALUE)        /* jobs/job.h */
 
 #define KVI_SHORTCUT_ENUMERATOR(name) KVI_SHORTCUT_##name,
@@ -26,7 +28,7 @@ enum kvi_shortcut { KVI_SHORTCUT_TABLE(KVI_SHORTCUT_ENUMERATOR) KVI_SHORTCUTS };
 
 typedef struct kvi_shortcuts {
     bool off;
-    uint64_t applied[KVI_SHORTCUTS]; /* also counted while they are off */
+    uint64_t applied[KVI_SHORTCUTS];
 } kvi_shortcuts;
 
 /** Returns true if a short cut that applies is to be taken. s: kvi_os_env.shortcuts or

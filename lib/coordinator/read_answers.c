@@ -109,7 +109,7 @@ void kvi_reader_drop_answers(kvi_reader *r)
     for (unsigned i = 0; i < r->preflist.count; i++)
         kvi_buf_deinit(&r->replicas[i].object);
     r->decoded_of = r->own = NULL;
-    r->unanswered = r->any_incomplete = false;
+    r->any_incomplete = false;
     r->failure = KV_OK;
     r->preflist.count = 0;
 }
