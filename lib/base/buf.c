@@ -88,10 +88,12 @@ KVI_NOINLINE static int set_longer(kvi_buf *b, const void *data, size_t len)
 
 int kvi_buf_set(kvi_buf *b, const void *data, size_t len)
 {
-    if (len > b->cap && b->data)
-        return set_longer(b, data, len);
-    if (len > b->cap && allocate(b, len) != KV_OK)
-        return KV_ENOMEM;
+    if (len > b->cap) {
+        if (KVI_UNLIKELY(b->data))
+            return set_longer(b, data, len);
+        if (KVI_UNLIKELY(allocate(b, len) != KV_OK))
+            return KV_ENOMEM;
+    }
     b->len = len;
     if (len > 0)
         memcpy(b->data, data, len);
