@@ -44,7 +44,7 @@ void kvi_map_deinit(kvi_map *m);
 /** Returns the number of entries that a table of slot_count slots can serve. */
 static inline uint32_t kvi_map_entries_max(uint32_t slot_count)
 {
-    return slot_count / 4 * 3;
+    return slot_count / 2;
 }
 
 /** Does the work of kvi_map_reserve() if the space is missing. */
