@@ -118,15 +118,20 @@ int kvi_update_replace(kvi_update_item *item, kvi_slice encoded)
 int kvi_update_merge(kvi_update_item *item, const kvi_object *from, kvi_slice encoded,
                      unsigned *merged)
 {
-    int err = kvi_object_merge(&item->object, from, merged);
+    int err;
 
-    if (err)
-        return err;
-    item->changed = *merged & KVI_MERGE_GAINED;
-    /* A short cut, if the stored object has nothing that `from` lacks. The result then equals
-     * `from`, and equal objects have equal bytes. So it need not be encoded. */
-    if (*merged == KVI_MERGE_GAINED &&
-        kvi_shortcut(item->update->owner->cluster->shortcuts, KVI_SHORTCUT_STORE_AS_RECEIVED))
-        item->received = encoded;
-    return KV_OK;
+    /* A short cut, if the result equals `from`. Equal objects have equal bytes, so it is neither
+     * merged nor encoded. */
+    if (kvi_object_replaces(from, &item->object) &&
+        kvi_shortcut(item->update->owner->cluster->shortcuts, KVI_SHORTCUT_STORE_AS_RECEIVED)) {
+        err = kvi_object_copy(&item->object, from);
+        if (!err) {
+            *merged = KVI_MERGE_GAINED;
+            item->received = encoded;
+        }
+    } else {
+        err = kvi_object_merge(&item->object, from, merged);
+    }
+    item->changed = !err && (*merged & KVI_MERGE_GAINED);
+    return err;
 }

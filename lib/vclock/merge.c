@@ -88,8 +88,7 @@ static void collect(const kvi_object *into, const kvi_object *from, kvi_object *
         }
 }
 
-/* Copies `from` to `into`. */
-static inline int copy(kvi_object *into, const kvi_object *from)
+int kvi_object_copy(kvi_object *into, const kvi_object *from)
 {
     int err = kvi_object_reserve(into, from->count);
 
@@ -143,7 +142,7 @@ static int merge_siblings(kvi_object *into, const kvi_object *from, unsigned *ou
         count += survives(into, from, &t, &merged);
     }
     if (merged & KVI_MERGE_GAINED) /* unless `into` is ahead, the result equals `from` */
-        err = merged & KVI_MERGE_AHEAD ? combine(into, from, count) : copy(into, from);
+        err = merged & KVI_MERGE_AHEAD ? combine(into, from, count) : kvi_object_copy(into, from);
     if (!err)
         *out = merged;
     return err;
@@ -177,7 +176,7 @@ int kvi_object_merge(kvi_object *into, const kvi_object *from, unsigned *out)
         return KV_OK;
     }
     if (kvi_object_empty(into)) {
-        err = copy(into, from);
+        err = kvi_object_copy(into, from);
         if (!err)
             *out = KVI_MERGE_GAINED;
         return err;
@@ -186,6 +185,19 @@ int kvi_object_merge(kvi_object *into, const kvi_object *from, unsigned *out)
         return kvi_error_set(KV_ECORRUPT, "one replica has timestamps for this key, another has "
                                           "version vectors: the keyspace has two policies");
     return into->lww ? merge_stamped(into, from, out) : merge_siblings(into, from, out);
+}
+
+bool kvi_object_replaces(const kvi_object *from, const kvi_object *into)
+{
+    if (kvi_object_empty(into))
+        return !kvi_object_empty(from);
+    if (into->lww || from->lww)
+        return into->lww && from->lww && from->count > 0 &&
+               kvi_object_lww_cmp(&into->siblings[0].dot, &from->siblings[0].dot) < 0;
+    for (uint32_t i = 0; i < from->count; i++)
+        if (kvi_vv_covers(&into->seen, &from->siblings[i].dot))
+            return false;
+    return kvi_vv_compare(&into->seen, &from->seen) == KVI_VV_BEFORE;
 }
 
 int kvi_object_merge_encoded(kvi_object *into, kvi_slice from, unsigned *out)

@@ -133,6 +133,13 @@ enum kvi_object_merged {
  *  contents. KV_ENOMEM, KV_ETOOBIG (actors, siblings). */
 int kvi_object_merge(kvi_object *into, const kvi_object *from, unsigned *out) KVI_NODISCARD;
 
+/** Returns true if `from` has seen all that `into` has, and only has siblings that `into` has not
+ *  seen. Their merge then equals `from`, and its result is KVI_MERGE_GAINED. */
+bool kvi_object_replaces(const kvi_object *from, const kvi_object *into);
+
+/** Sets `into` to `from`, and to refer to its values. KV_ENOMEM. */
+int kvi_object_copy(kvi_object *into, const kvi_object *from) KVI_NODISCARD;
+
 /** Merges an encoded object. `from` must live as long as `into` refers to its values. */
 int kvi_object_merge_encoded(kvi_object *into, kvi_slice from, unsigned *out) KVI_NODISCARD;
 
