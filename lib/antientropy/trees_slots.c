@@ -68,6 +68,8 @@ kvi_trees_space *kvi_trees_find_space(const kvi_trees *t, uint32_t id)
 {
     uint32_t low = 0, high = t->count;
 
+    if (high > 0 && t->spaces->space == id) /* most writes are to the first keyspace */
+        return t->spaces;
     while (low < high) {
         uint32_t middle = low + (high - low) / 2;
 
