@@ -3,7 +3,7 @@
  */
 #include "coordinator/read.h"
 
-static void take_failure(kvi_reader *r, kvi_read_replica *p, int err)
+static inline void take_failure(kvi_reader *r, kvi_read_replica *p, int err)
 {
     p->state = KVI_REPLICA_FAILED;
     r->failure = err;
@@ -18,7 +18,7 @@ static void take_nothing(kvi_read_replica *p, bool owned)
 }
 
 /* Checks the received object in p->object. If it cannot be decoded, the replica has failed. */
-static void take_object(kvi_reader *r, kvi_read_replica *p)
+static inline void take_object(kvi_reader *r, kvi_read_replica *p)
 {
     int err = kvi_object_decode(&r->decoded, kvi_buf_slice(&p->object));
 
@@ -29,6 +29,16 @@ static void take_object(kvi_reader *r, kvi_read_replica *p)
     r->decoded_of = p;
     p->state = KVI_REPLICA_OBJECT;
     p->digest = kvi_object_digest(kvi_buf_slice(&p->object));
+}
+
+KVI_NOINLINE static void copy_object(kvi_reader *r, kvi_read_replica *p, kvi_slice object)
+{
+    int err = kvi_buf_set(&p->object, object.data, object.len);
+
+    if (err)
+        take_failure(r, p, err);
+    else
+        take_object(r, p);
 }
 
 /* Returns what the story says of a replica that has answered. */
@@ -83,19 +93,14 @@ void kvi_reader_take_answer(kvi_reader *r, kvi_read_replica *p, const kvi_wire_r
         note_time(r, p);
     r->heard = true;
     p->generation = a->generation;
-    if (kvi_error_is_temporary(a->err)) {
+    if (a->err && kvi_error_is_temporary(a->err)) {
         p->slow = true; /* asked again later */
     } else if (a->err) {
         take_failure(r, p, a->err);
     } else if (a->holds == KVI_WIRE_HOLDS_NONE || a->holds == KVI_WIRE_HOLDS_NOT_OWNED) {
         take_nothing(p, a->holds == KVI_WIRE_HOLDS_NONE);
     } else if (a->holds == KVI_WIRE_HOLDS_OBJECT) {
-        int err = kvi_buf_set(&p->object, a->object.data, a->object.len);
-
-        if (err)
-            take_failure(r, p, err);
-        else
-            take_object(r, p);
+        copy_object(r, p, a->object);
     } else if (!p->full) {
         p->state = KVI_REPLICA_DIGEST;
         p->digest = a->digest;

@@ -92,7 +92,7 @@ static void send_now(kvi_watermarks *w, kvi_peer *peer, bool ask)
 }
 
 /* Returns true if the member takes watermarks, and has not confirmed the last one of this node. */
-static bool is_behind(const kvi_watermarks *w, const kvi_peer *peer)
+static inline bool is_behind(const kvi_watermarks *w, const kvi_peer *peer)
 {
     const kvi_peer_watermarks *marks = kvi_watermarks_of(w, peer);
 
@@ -108,24 +108,29 @@ static bool confirms_nothing(enum kvi_wire_kind kind)
            kind == KVI_WIRE_OFFER || kind == KVI_WIRE_READ;
 }
 
-void kvi_watermarks_precede(kvi_watermarks *w, kvi_peer *peer, enum kvi_wire_kind kind)
+KVI_NOINLINE static void send_before(kvi_watermarks *w, kvi_peer *peer, kvi_peer_watermarks *marks)
 {
-    kvi_peer_watermarks *marks = kvi_watermarks_of(w, peer);
-    const kvi_wire_watermark *known = &marks->known;
-    kvi_wire_message m;
+    kvi_wire_message m = message_for(w, peer, !marks->judged);
 
-    if (kvi_list_empty(&peer->dirty))
-        marks->carried = false;
-    if ((known->seq == 0 || known->session_id == peer->session_id) &&
-        (!is_behind(w, peer) || (marks->judged && confirms_nothing(kind) && is_recent(w, marks))))
-        return;
-    m = message_for(w, peer, !marks->judged);
     if (marks->carried && marks->sent == m.u.watermarks.seq)
         return;                            /* the outbox has it already */
     if (marks->sent != m.u.watermarks.seq) /* a repetition does not delay the request to confirm */
         note_sent(w, marks, m.u.watermarks.seq);
     marks->carried = true;
     kvi_peers_send(w->local->peers, peer, &m);
+}
+
+void kvi_watermarks_precede(kvi_watermarks *w, kvi_peer *peer, enum kvi_wire_kind kind)
+{
+    kvi_peer_watermarks *marks = kvi_watermarks_of(w, peer);
+    const kvi_wire_watermark *known = &marks->known;
+
+    if (kvi_list_empty(&peer->dirty))
+        marks->carried = false;
+    if ((known->seq == 0 || known->session_id == peer->session_id) &&
+        (!is_behind(w, peer) || (marks->judged && confirms_nothing(kind) && is_recent(w, marks))))
+        return;
+    send_before(w, peer, marks);
 }
 
 /* Sends the watermark to at most `limit` neighbours that have not confirmed it, in turn. */

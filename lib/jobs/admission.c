@@ -238,7 +238,7 @@ static const kvi_job_ops waiter_ops = {due, NULL};
 
 /* A waiting request is no counted job, so that it never makes this node refuse a write that another
  * origin has admitted. */
-static int begin_wait(kvi_jobs *jobs, kvi_request *request, kvi_lane *lane)
+KVI_NOINLINE static int begin_wait(kvi_jobs *jobs, kvi_request *request, kvi_lane *lane)
 {
     kvi_waiter *w;
     int err;
@@ -262,7 +262,7 @@ static int begin_wait(kvi_jobs *jobs, kvi_request *request, kvi_lane *lane)
     return KVI_PENDING;
 }
 
-int kvi_admission_ask(kvi_jobs *jobs, kvi_request *request)
+KVI_FLATTEN int kvi_admission_ask(kvi_jobs *jobs, kvi_request *request)
 {
     size_t bytes;
     kvi_lane *lane;

@@ -41,13 +41,13 @@ bool kvi_jobs_idle(const kvi_jobs *jobs)
            kvi_list_empty(&jobs->untimed);
 }
 
-int kvi_jobs_full_error(void)
+KVI_COLD int kvi_jobs_full_error(void)
 {
     return kvi_error_set(KV_EBUSY, "%u requests are in progress, which is the limit",
                          KVI_REQUESTS_MAX);
 }
 
-int kvi_job_begin(kvi_jobs *jobs, kvi_job *job, const kvi_job_ops *ops, bool counted)
+KVI_FLATTEN int kvi_job_begin(kvi_jobs *jobs, kvi_job *job, const kvi_job_ops *ops, bool counted)
 {
     int err;
 
@@ -174,23 +174,27 @@ static void add_refusal(const kvi_cluster *c, kvi_request *request)
         (void)snprintf(request->detail + len, sizeof request->detail - len, "%s", c->refusal);
 }
 
+KVI_NOINLINE static void note_failure(kvi_jobs *jobs, kvi_request *request, int err)
+{
+    const char *detail = kvi_error_detail();
+    size_t len = kvi_min_size(strlen(detail), sizeof request->detail - 1);
+
+    memcpy(request->detail, detail, len);
+    request->detail[len] = 0;
+    if (err != KV_EUNAVAILABLE && err != KV_EUNCERTAIN)
+        return;
+    jobs->stats.timeouts += is_late(jobs, request);
+    add_refusal(jobs->cluster, request);
+}
+
 void kvi_request_finish(kvi_jobs *jobs, kvi_request *request, int err)
 {
     if (request->place.lane)
         leave_lane(jobs, request, err);
-    if ((err == KV_EUNAVAILABLE || err == KV_EUNCERTAIN) && is_late(jobs, request))
-        jobs->stats.timeouts++;
     request->err = err;
     request->state = NULL;
-    if (err && err != KV_ENOTFOUND) {
-        const char *detail = kvi_error_detail();
-        size_t len = kvi_min_size(strlen(detail), sizeof request->detail - 1);
-
-        memcpy(request->detail, detail, len);
-        request->detail[len] = 0;
-        if (err == KV_EUNAVAILABLE || err == KV_EUNCERTAIN)
-            add_refusal(jobs->cluster, request);
-    }
+    if (err && err != KV_ENOTFOUND)
+        note_failure(jobs, request, err);
     kvi_list_push_back(waits_for_time(jobs, request) ? &jobs->untimed : &jobs->finished,
                        &request->link);
 }

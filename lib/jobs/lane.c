@@ -22,7 +22,7 @@ void kvi_lane_init(kvi_lane *l)
 }
 
 /* Lets a window that is not used shrink, because the capacity may have changed meanwhile. */
-static void age(kvi_lane *l, uint64_t now_ns)
+KVI_NOINLINE static void age(kvi_lane *l, uint64_t now_ns)
 {
     uint64_t unused_ns = now_ns - l->used_ns;
 
@@ -123,7 +123,7 @@ static uint64_t felt_ns(const kvi_lane_round *r)
     return r->squares / (r->took_ns / SQUARED_NS + 1) * SQUARED_NS;
 }
 
-static void end_round(kvi_lane *l, bool queued, uint64_t now_ns)
+KVI_NOINLINE static void end_round(kvi_lane *l, bool queued, uint64_t now_ns)
 {
     const kvi_lane_round *r = &l->round;
     uint64_t took_ns = r->took_ns / r->count, timeout_ns = r->timeout_ns / r->count;

@@ -11,7 +11,7 @@
 
 /* Returns this node's zone; "": none. That of a member is in the ring, where a plan may change
  * it. */
-static const char *own_zone(const kvi_cluster *c)
+static inline const char *own_zone(const kvi_cluster *c)
 {
     const kvi_ring_member *self = kvi_ring_member_of(c->ring, c->self);
 

@@ -34,7 +34,7 @@ kvi_slice kvi_ring_hash_tag(kvi_slice key)
     return close && close > open ? kvi_slice_of(open, (size_t)(close - open)) : key;
 }
 
-uint64_t kvi_ring_token(const kvi_ring *ring, kvi_slice key)
+KVI_FLATTEN uint64_t kvi_ring_token(const kvi_ring *ring, kvi_slice key)
 {
     kvi_slice part = kvi_ring_hash_tag(key);
 
@@ -198,8 +198,8 @@ static unsigned add(uint16_t *buffer, unsigned have, const uint16_t *list, unsig
 }
 
 /* Walks from a place: first to at most n owners of different zones, then to the nearest others. */
-static unsigned merge_lists(const kvi_ring *ring, size_t place, unsigned n, unsigned max,
-                            uint16_t *buffer)
+KVI_NOINLINE static unsigned merge_lists(const kvi_ring *ring, size_t place, unsigned n,
+                                         unsigned max, uint16_t *buffer)
 {
     unsigned have = 0;
 
