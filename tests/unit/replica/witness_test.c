@@ -44,26 +44,16 @@ static kvi_wire_offered offered_of(kvi_wire_write_id write, uint64_t counter)
     return (kvi_wire_offered){write, 55, 1, counter, kvi_slice_of("context", 7)};
 }
 
-static kvi_wire_items items_of(kvi_buf *b, const kvi_wire_offered *offered, uint32_t count)
-{
-    kvi_buf_init(b, &mem);
-    for (uint32_t i = 0; i < count; i++)
-        cr_assert_eq(kvi_wire_offered_put(b, &offered[i]), KV_OK);
-    return (kvi_wire_items){count, kvi_buf_slice(b)};
-}
-
 /* Handles an offer like offer.c: takes it if that is allowed. Returns the answer. */
 static unsigned offer(const kvi_wire_offered *offered, uint32_t count, uint64_t *refused)
 {
-    kvi_buf b;
-    kvi_wire_items items = items_of(&b, offered, count);
+    kvi_witness_offer items = {offered, count};
     unsigned said = kvi_witness_check_offer(&w, items, refused);
 
     if (said == 0) {
         cr_assert_eq(kvi_witness_take(&w, items), KV_OK);
         said = KVI_WIRE_VERDICT_TAKEN;
     }
-    kvi_buf_deinit(&b);
     return said;
 }
 
@@ -176,21 +166,15 @@ Test(replica_witness, origins_of_an_offer_are_noted_before_it_is_judged, .init =
 Test(replica_witness, write_that_failed_to_be_stored_is_never_taken, .init = begin, .fini = end)
 {
     kvi_wire_offered one = offered_of(write_of(5, 1), 1), other = offered_of(write_of(6, 1), 2);
-    kvi_wire_items items;
     uint64_t refused;
-    kvi_buf b;
 
     cr_assert_eq(offer(&one, 1, &refused), KVI_WIRE_VERDICT_TAKEN);
-    items = items_of(&b, &one, 1);
-    kvi_witness_reject(&w, items);
-    kvi_buf_deinit(&b);
+    kvi_witness_reject(&w, (kvi_witness_offer){&one, 1});
     cr_assert_eq(claim(one.write), KVI_WIRE_VERDICT_NEVER);
     cr_assert_eq(offer(&one, 1, &refused), KVI_WIRE_VERDICT_NEVER);
 
     cr_assert_eq(offer(&other, 1, &refused), KVI_WIRE_VERDICT_TAKEN);
-    items = items_of(&b, &other, 1);
-    kvi_witness_set_unknown(&w, items);
-    kvi_buf_deinit(&b);
+    kvi_witness_set_unknown(&w, (kvi_witness_offer){&other, 1});
     cr_assert_eq(claim(other.write), KVI_WIRE_VERDICT_UNKNOWN,
                  "nobody knows whether it was written");
     cr_assert_eq(offer(&other, 1, &refused), KVI_WIRE_VERDICT_UNKNOWN);
