@@ -128,7 +128,7 @@ LIBC_CALLS  = -mstringop-strategy=libcall -fno-plt
 # Flags by folder. The library uses only C11 and POSIX, and hides all symbols that the version script does not
 # name.
 FLAGS.lib      = -std=c11 -D_POSIX_C_SOURCE=200809L -D_FILE_OFFSET_BITS=64 -Iinclude -Ilib \
-                 -fPIC -fvisibility=hidden $(QUICK_CALLS) $(WARN_STRICT)
+                 -fPIC -fvisibility=hidden $(WARN_STRICT)
 # A transport includes only the public header, like a host's own, and may use all of the system.
 FLAGS.transport = -std=c11 -D_GNU_SOURCE -D_FILE_OFFSET_BITS=64 -Iinclude \
                   -fPIC -fvisibility=hidden $(WARN_STRICT) $(NET)
@@ -141,7 +141,7 @@ FLAGS.tests    = -std=c11 -D_GNU_SOURCE -D_FILE_OFFSET_BITS=64 -Iinclude -Ilib -
 PROFILES = release debug asan tsan fuzz valgrind coverage optimized counting whole
 
 CHECKS       = -DKVI_CHECK_LOCKS -fno-omit-frame-pointer
-OPT.release  = -O2 -g
+OPT.release  = -O2 -g $(QUICK_CALLS)
 OPT.debug    = -O1 -g $(CHECKS)
 UNDEFINED    = -fno-sanitize-recover=all $(if $(UBSAN_TRAP),-fsanitize-trap=undefined)
 OPT.asan     = -O1 -g $(CHECKS) -fsanitize=address,undefined $(UNDEFINED)
