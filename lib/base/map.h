@@ -60,6 +60,9 @@ KVI_NODISCARD static inline int kvi_map_reserve(kvi_map *m, uint32_t extra)
 /** Returns KV_OK or KV_ENOMEM. The key must not be in the map yet, and value must not be NULL. */
 int kvi_map_insert(kvi_map *m, uint64_t key, void *value) KVI_NODISCARD;
 
+/** Inserts like kvi_map_insert(), unless the key is in the map. *found: its value, or NULL. */
+int kvi_map_find_or_insert(kvi_map *m, uint64_t key, void *value, void **found) KVI_NODISCARD;
+
 /** Returns the slot at which the probe for a key begins. Multiplies by 2^64 divided by the golden
  *  ratio (Knuth, "The Art of Computer Programming", 6.4), and takes the upper bits, on which all
  *  bits of the key have an effect. */

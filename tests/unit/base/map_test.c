@@ -68,6 +68,20 @@ static void expect_keys(const uint64_t *keys, uint32_t count)
         cr_assert_eq(kvi_map_at(&map, i)->key, keys[i], "entry %u", (unsigned)i);
 }
 
+Test(base_map, find_or_insert_keeps_the_first_value, .init = set_up, .fini = tear_down)
+{
+    for (size_t round = 0; round < 2; round++)
+        for (size_t key = 0; key < 100; key++) {
+            void *found = &map;
+
+            cr_assert_eq(kvi_map_find_or_insert(&map, key * 77, &cells[key + round], &found),
+                         KV_OK);
+            cr_assert(found == (round == 0 ? NULL : &cells[key]));
+            cr_assert(kvi_map_find(&map, key * 77) == &cells[key]);
+        }
+    cr_assert_eq(kvi_map_count(&map), 100);
+}
+
 Test(base_map, order_is_that_of_its_history, .init = set_up, .fini = tear_down)
 {
     const uint64_t all[] = {50, 10, 40, 20, 30}, gap[] = {50, 30, 40, 20}, end[] = {50, 30, 40, 10};
