@@ -165,9 +165,15 @@ static void note_item(kvi_gc_scan *g, uint32_t partition, const kvi_update_item 
     }
 }
 
-void kvi_gc_scan_updated(void *user, const kvi_update *u)
+/* Returns true if o is never removed or pruned, unless it changes. So are most objects. */
+static bool lasts(const kvi_object *o)
 {
-    kvi_gc_scan *g = user;
+    return o->count > 0 && kvi_sibling_live(o->siblings, INT64_MAX) &&
+           o->seen.count < KVI_GC_PRUNE_ACTORS;
+}
+
+KVI_NOINLINE static void note_items(kvi_gc_scan *g, const kvi_update *u)
+{
     const kvi_ring *ring = g->cluster->ring;
     uint32_t partition = ring ? kvi_ring_partition(ring, u->token) : 0;
 
@@ -176,6 +182,12 @@ void kvi_gc_scan_updated(void *user, const kvi_update *u)
     for (uint32_t i = 0; i < u->count; i++)
         if (u->items[i].changed || u->items[i].drop)
             note_item(g, partition, &u->items[i]);
+}
+
+void kvi_gc_scan_updated(void *user, const kvi_update *u)
+{
+    if (u->count > 1 || u->items->drop || !lasts(&u->items->object))
+        note_items(user, u);
 }
 
 static void forget(kvi_gc_scan *g)
