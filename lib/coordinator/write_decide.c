@@ -254,18 +254,12 @@ int kvi_decision_add(kvi_decision *d, kvi_update_item *item, bool *part)
     return decide_item(d, &d->request->items[0], item, part);
 }
 
-int kvi_decision_make(kvi_decision *d, kvi_update *u, size_t *bytes)
+static int check_size(const kvi_decision *d, const kvi_update *u)
 {
     size_t need = 0;
-    bool part;
 
-    for (uint32_t i = 0; i < d->request->count; i++) {
-        int err = decide_item(d, &d->request->items[i], &u->items[i], &part);
-
-        if (err)
-            return err;
+    for (uint32_t i = 0; i < d->request->count; i++)
         need += kvi_write_object_bytes(&u->items[i]);
-    }
     if (need > KVI_WIRE_ENVELOPE_MAX - ENVELOPE_EXTRA)
         return kvi_error_set(KV_ETOOBIG, "the write and the siblings of its keys are larger than a "
                                          "message between nodes can be");
@@ -274,8 +268,27 @@ int kvi_decision_make(kvi_decision *d, kvi_update *u, size_t *bytes)
             KV_ETOOBIG,
             "the write and the siblings of its keys have %zu bytes, more than the limit of %zu",
             need, d->job->cluster->batch_max);
-    *bytes = need;
     return KV_OK;
+}
+
+int kvi_decision_make(kvi_decision *d, kvi_update *u, size_t *bytes)
+{
+    size_t most = 0;
+    bool part;
+    int err = KV_OK;
+
+    for (uint32_t i = 0; !err && i < d->request->count; i++) {
+        kvi_update_item *item = &u->items[i];
+
+        err = decide_item(d, &d->request->items[i], item, &part);
+        most += item->key.len + kvi_object_bytes_max(&item->object) + KVI_WRITE_OBJECT_EXTRA;
+    }
+    if (!err &&
+        (most > KVI_WIRE_ENVELOPE_MAX - ENVELOPE_EXTRA || most > d->job->cluster->batch_max))
+        err = check_size(d, u);
+    if (!err)
+        *bytes = most;
+    return err;
 }
 
 /* --- the bound of the clock ------------------------------------------------------------------- */

@@ -116,6 +116,16 @@ uint8_t *kvi_object_write(const kvi_object *o, uint8_t *p);
 /** Returns the length of the encoding. */
 size_t kvi_object_bytes(const kvi_object *o);
 
+/** Returns an upper bound of that, which is quicker to compute. */
+static inline size_t kvi_object_bytes_max(const kvi_object *o)
+{
+    size_t bytes = 2 + 2 * KVI_VARINT32_MAX + (size_t)o->seen.count * (8 + 2 * KVI_VARINT64_MAX);
+
+    for (uint32_t i = 0; i < o->count; i++)
+        bytes += 8 + 1 + 5 * KVI_VARINT64_MAX + o->siblings[i].value.len;
+    return bytes;
+}
+
 /** Returns the digest of an encoded object. Equal objects have equal digests on every platform. */
 uint64_t kvi_object_digest(kvi_slice encoded);
 

@@ -122,7 +122,7 @@ int kvi_object_encode(const kvi_object *o, kvi_buf *out)
         return err;
     end = kvi_object_write(o, out->data + out->len);
     out->len += bytes;
-    KVI_ASSERT(end == out->data + out->len);
+    KVI_ASSERT(end == out->data + out->len && bytes <= kvi_object_bytes_max(o));
     return KV_OK;
 }
 
