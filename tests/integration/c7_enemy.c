@@ -141,7 +141,7 @@ static void upgrade_turn(c7_enemy *e, uint64_t now)
             e->next_ms = now + STEP_REST_MS;
             return;
         }
-    if (now < e->next_ms || e->stepped == e->step_count)
+    if (now < e->next_ms || e->steps_wait || e->stepped == e->step_count)
         return;
     e->stepped++;
     e->disturb(e->user, step->node);

@@ -35,6 +35,7 @@ typedef struct c7_enemy {
     void *user;
     const c7_step *steps;
     unsigned step_count, stepped;
+    bool steps_wait; /* the next step must not begin yet */
     c7_trouble troubles[METAL_NODES_MAX];
     /* [from][to]: end of the link's fault; 0: none */
     uint64_t links_until_ms[METAL_NODES_MAX][METAL_NODES_MAX];

@@ -402,6 +402,7 @@ void c7_run(const c7_plan *plan)
         c7_walks_begin(&r.walks, r.m);
     begin_ms = metal_now_ms();
     while (!is_over(&r, begin_ms)) {
+        r.enemy.steps_wait = plan->strong && !c7_strong_all_write(&r.strong);
         c7_enemy_turn(&r.enemy);
         clients_turn(&r);
         c7_enemy_check_opens(&r.enemy);

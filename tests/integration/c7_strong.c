@@ -7,6 +7,7 @@
 
 #define GRACE_MS    (KVT_SLOW * 3000u)
 #define ENOUGH      20u  /* answers of each node at the end */
+#define WRITES      3u   /* successful ones of each node between two steps of an upgrade */
 #define CHECK_FIRST 100u /* requests before the first check */
 
 void c7_strong_init(c7_strong *s, const c7_enemy *enemy, uint64_t seed)
@@ -42,6 +43,7 @@ static void ended(void *user, const metal_answer *a)
     result.count = a->u.op.count;
     result.values = &value;
     result.context = (kv_slice){a->u.op.context, a->u.op.context_len};
+    s->written[c->node] += c->writes && !c->disturbed && err == KV_OK;
     s->answered[c->node] +=
         kvt_register_client_end(&s->registers.clients[c - s->clients], err, &result);
 }
@@ -63,6 +65,7 @@ static void ask(c7_strong_client *c, unsigned node)
     if (q.context_len > 0)
         memcpy(q.context, own.op.context.data, q.context_len);
     c->node = node;
+    c->writes = own.request.call != KV_REQUEST_GET;
     c->disturbed = false;
     c->late_ms = metal_now_ms() + 2 * q.timeout_ms + GRACE_MS;
     metal_ask(s->enemy->m, node, &q, ended, c);
@@ -100,6 +103,15 @@ void c7_strong_disturb(c7_strong *s, unsigned node)
     for (unsigned i = 0; i < KVT_REGISTER_CLIENTS; i++)
         if (s->clients[i].node == node)
             s->clients[i].disturbed = true;
+    memset(s->written, 0, sizeof s->written);
+}
+
+bool c7_strong_all_write(const c7_strong *s)
+{
+    for (unsigned node = 0; node < s->enemy->m->count; node++)
+        if (s->written[node] < WRITES)
+            return false;
+    return true;
 }
 
 static bool all_answer(metal *m, void *user)

@@ -13,6 +13,7 @@ struct c7_strong;
 typedef struct c7_strong_client {
     struct c7_strong *all;
     unsigned node;    /* that has its request */
+    bool writes;      /* that request is a put or a delete */
     bool disturbed;   /* that node was stopped or killed in the meantime */
     uint64_t late_ms; /* the request must have ended by then */
 } c7_strong_client;
@@ -22,6 +23,7 @@ typedef struct c7_strong {
     kvt_register_clients registers;
     c7_strong_client clients[KVT_REGISTER_CLIENTS];
     unsigned answered[METAL_NODES_MAX]; /* definite answers of each node */
+    unsigned written[METAL_NODES_MAX];  /* its successful writes since the last fault */
     uint64_t check_at;                  /* requests until the next check of the history */
 } c7_strong;
 
@@ -35,6 +37,9 @@ void c7_strong_turn(c7_strong *s);
 
 /** Requests in progress at this node need not end in time. */
 void c7_strong_disturb(c7_strong *s, unsigned node);
+
+/** Returns true if writes have succeeded at every node since the last c7_strong_disturb(). */
+bool c7_strong_all_write(const c7_strong *s);
 
 /** Waits until every node has answered again, then checks the whole history. No fault may
  *  remain. */

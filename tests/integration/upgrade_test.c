@@ -26,7 +26,7 @@
 #define FIRST_STRONG 5u
 
 /** During an upgrade only a few requests may fail: those that the closing or dying node
- *  coordinated. */
+ *  coordinated. Before each step, every node must have written to the strong keyspace. */
 static void upgrade(unsigned number, const char *release, const c7_step *steps, unsigned count)
 {
     c7_plan plan = {.seed = kvt_env_u64("SEED", 1) * 100 + number,
