@@ -8,7 +8,7 @@
 #include "base/check.h"
 
 /* As in hash.c. In the amalgamation, that file has made the names those of inline functions,
- * and xxhash.h has then defined XXH_STATIC_LINKING_ONLY. */
+ * and xxHash has then defined XXH_STATIC_LINKING_ONLY. */
 #if defined(__x86_64__) && defined(__has_include) && !defined(XXH_STATIC_LINKING_ONLY)
 #if __has_include(<xxh_x86dispatch.h>)
 #define XXH_DISPATCH_DISABLE_REPLACE
