@@ -21,6 +21,7 @@
     X(PAIR_ASKED)        /* coordinator/read.c */         \
     X(PAIR_OWN_ANSWER)   /* coordinator/read.c */         \
     X(PAIR_AGREES)       /* coordinator/read.c */         \
+    X(RESUME_SEARCH)     /* memtable/memtable_list.c */   \
     X(ONLY_VALUE)        /* jobs/job.h */
 
 #define KVI_SHORTCUT_ENUMERATOR(name) KVI_SHORTCUT_##name,

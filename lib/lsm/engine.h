@@ -248,6 +248,15 @@ static inline bool kvi_lsm_sliced(const kvi_lsm *l)
     return l->env.exec->slice > 0;
 }
 
+static inline int kvi_lsm_memtable_new(const kvi_lsm *l, size_t capacity, kvi_memtable **out)
+{
+    int err = kvi_memtable_new(l->mem, l->budget, capacity, out);
+
+    if (!err)
+        kvi_memtable_set_shortcuts(*out, l->env.shortcuts);
+    return err;
+}
+
 /** Returns how many bytes one run of a task handles: at most whole. */
 static inline uint64_t kvi_lsm_slice(const kvi_lsm *l, uint64_t whole)
 {

@@ -40,7 +40,7 @@ int kvi_lsm_replay_init(kvi_lsm_replay *r, kvi_lsm *l, const kvi_dir_listing *fi
                           .version = state->version};
     kvi_list_init(&r->segments);
     kvi_version_ref(r->version);
-    return kvi_memtable_new(l->mem, l->budget, first_bytes(r), &r->memtable);
+    return kvi_lsm_memtable_new(l, first_bytes(r), &r->memtable);
 }
 
 static void free_segments(kvi_lsm_replay *r)
@@ -68,7 +68,7 @@ static int set_aside(kvi_lsm_replay *r, size_t capacity)
 {
     kvi_lsm *l = r->lsm;
     kvi_memtable *fresh = NULL;
-    int result = kvi_memtable_new(l->mem, l->budget, capacity, &fresh);
+    int result = kvi_lsm_memtable_new(l, capacity, &fresh);
 
     if (result < 0)
         return result;
@@ -129,7 +129,7 @@ static int replace_empty(kvi_lsm_replay *r, size_t capacity)
 {
     kvi_memtable_unref(r->memtable);
     r->memtable = NULL;
-    return kvi_memtable_new(r->lsm->mem, r->lsm->budget, capacity, &r->memtable);
+    return kvi_lsm_memtable_new(r->lsm, capacity, &r->memtable);
 }
 
 /** Creates a memtable with space for need bytes, in a read-only session. */

@@ -24,7 +24,7 @@ int kvi_lsm_rotate(kvi_lsm *l, size_t need)
     next = kvi_lsm_view_new(l->mem);
     if (!next)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a memtable");
-    r = kvi_memtable_new(l->mem, l->budget, kvi_max_size(l->shape.memtable_bytes, need), &fresh);
+    r = kvi_lsm_memtable_new(l, kvi_max_size(l->shape.memtable_bytes, need), &fresh);
     if (r < 0) {
         kvi_lsm_view_unref(next);
         return r;

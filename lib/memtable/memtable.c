@@ -59,6 +59,11 @@ no_memory:
     return kvi_error_set(KV_ENOMEM, "cannot allocate %zu bytes for a memtable", bytes);
 }
 
+void kvi_memtable_set_shortcuts(kvi_memtable *m, kvi_shortcuts *shortcuts)
+{
+    m->shortcuts = shortcuts;
+}
+
 void kvi_memtable_ref(kvi_memtable *m)
 {
     uint32_t before = atomic_fetch_add_explicit(&m->refs, 1, memory_order_relaxed);

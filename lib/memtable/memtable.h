@@ -19,6 +19,7 @@
 #include "base/budget.h"
 #include "base/hash.h"
 #include "base/mem.h"
+#include "base/shortcut.h"
 #include "memtable/range_tombstones.h"
 #include "sstable/cursor.h"
 
@@ -31,6 +32,8 @@ typedef struct kvi_memtable kvi_memtable;
  *  caller gets one reference. KV_ENOMEM. */
 int kvi_memtable_new(const kvi_mem *mem, kvi_budget *budget, size_t capacity, kvi_memtable **out)
     KVI_NODISCARD;
+/** For tests (base/shortcut.h). Called before the first insertion. */
+void kvi_memtable_set_shortcuts(kvi_memtable *m, kvi_shortcuts *shortcuts);
 void kvi_memtable_ref(kvi_memtable *m);
 void kvi_memtable_unref(kvi_memtable *m); /* NULL is allowed */
 

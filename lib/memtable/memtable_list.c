@@ -158,9 +158,9 @@ static bool guess_splice(const kvi_memtable *m, kvi_memtable_insertion *e)
     return true;
 }
 
-/* Finds the splice of an overwrite, beginning at the predecessors that the key's newest entry has
- * kept. The start is verified, because entries of a key may be added out of order. Returns false if
- * the search has to begin at the head. */
+/* A short cut for an overwrite: finds its splice from the predecessors that the key's newest entry
+ * has kept. The start is verified, because entries of a key may be added out of order. Returns
+ * false if the search has to begin at the head. */
 static bool resume_splice(const kvi_memtable *m, kvi_memtable_insertion *e)
 {
     uint32_t newest =
@@ -192,7 +192,7 @@ static bool resume_splice(const kvi_memtable *m, kvi_memtable_insertion *e)
         e->splice.before[level] = at;
         e->splice.after[level] = stop = ahead;
     } while (level-- > 0);
-    return true;
+    return kvi_shortcut(m->shortcuts, KVI_SHORTCUT_RESUME_SEARCH);
 }
 
 /* A search for a splice that pauses before each entry that it has to read. */

@@ -58,6 +58,7 @@ struct kvi_memtable {
     _Atomic uint32_t refs;
     const kvi_mem *mem;
     kvi_budget *budget;
+    kvi_shortcuts *shortcuts; /* NULL except in tests */
     size_t capacity;
     size_t charged;
     _Atomic bool left;          /* `charged` counts as lent */
