@@ -30,7 +30,7 @@ int kvi_object_grow(kvi_object *o, size_t count)
                    : kvi_mem_alloc(o->mem, count * sizeof *siblings);
     if (!siblings)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for %zu siblings", count);
-    if (o->in_room && o->count > 0)
+    if (o->in_room && o->siblings && o->count > 0)
         siblings[0] = o->siblings[0];
     o->in_room = false;
     o->siblings = siblings;
