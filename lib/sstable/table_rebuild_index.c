@@ -281,7 +281,7 @@ static int use_index(block_search *h)
     if (err)
         return err == KV_ECORRUPT ? kvi_sst_table_bad_index(t) : err;
     t->gaps = h->gaps.data;
-    h->gaps.data = NULL;
+    kvi_buf_init(&h->gaps, h->gaps.mem); /* the table owns the bytes now */
     return KV_OK;
 }
 
