@@ -150,8 +150,8 @@ enum {
 };
 
 /** Crashes a machine's store: its handle becomes invalid, and the callbacks of pending requests run
- *  once. Before this call, close its keyspaces, iterators and batches, and free results with
- *  borrowed values. */
+ *  once. Before this call, close its keyspaces, iterators and batches, and free the results of
+ *  its calls. */
 KV_API int kv_sim_crash(kv_sim *sim, unsigned machine, int how);
 
 /** Erases a machine's disk. The machine must not have an open store. */
