@@ -207,8 +207,8 @@ typedef struct kv_op {
     /* Puts and deletes: kv_result.context of an earlier call on this key. Ordered, KV_STRONG: the
        write takes effect only if the key was not written since that call, else KV_ECONFLICT. If the
        key had no value then, the write takes effect if it has none now. KV_AP: the write replaces
-       exactly the values that the earlier call returned or wrote. Values that others have written
-       since then remain, as siblings of the new one. */
+       the values that the earlier call returned or wrote; kv_cluster(7) has one exception. Values
+       that others have written since then remain, as siblings of the new one. */
     kv_slice context;
     /* Gets, in an ordered store: read from this snapshot. */
     kv_snap *snapshot;
