@@ -58,6 +58,7 @@ class Word:
         self.name, self.start = text(0), tokens[at].start()
         self.before, self.after = text(-1), text(1)
         self.pointer = (text(-2), text(-1), text(1), text(2)) == ("(", "*", ")", "(")
+        self.pointer_result = (text(1), text(2)) == ("(", "*")  # the type in "int (*name)(…)"
         # The brackets that are open, each named by the keyword or name before it.
         self.scopes = scopes[:-1] if self.pointer else list(scopes)
         self.first = first  # the first token of the declaration at file scope; "=": its initializer
@@ -66,7 +67,7 @@ class Word:
         """Returns whether the word declares a static object, a type or a constant of the source."""
         if self.scopes == ["{enum"]:
             return self.before in "{,"
-        if self.scopes:
+        if self.scopes or self.pointer_result:
             return False
         if self.before in TAGS:
             return self.after == "{"
@@ -114,7 +115,7 @@ def with_own_names(source: Path) -> str:
     text = source.read_text(encoding="utf-8")
     found = list(words(text))
     own = {w.name for w in found if w.is_declared_at_file_scope()} - set(DEFINE.findall(text))
-    own = {name for name in own if not re.match(r"(kv|KVI?_|_)|void$", name)}
+    own = {name for name in own if not re.match(r"kv|KVI?_|_", name)}
     prefix = f"{source.parent.name}_{source.stem}__"
     pieces, done = [], 0
     for word in found:
