@@ -40,7 +40,7 @@ static inline bool kvi_address_check_is_due(const kvi_peer *peer, uint64_t now_n
     return kvi_retry_is_due(&peer->address_check, now_ns);
 }
 
-/** Returns false if the transport cannot connect to an address anew. */
+/** Returns true if the transport offers reroute(), which a check of an address needs. */
 static inline bool kvi_address_check_is_possible(const kvi_local *local)
 {
     return local->peers->transport && local->peers->transport->reroute;

@@ -18,7 +18,7 @@
 #define COPIES_WORTH       4u
 #define COMPARED_SEEDS     KVT_SCALED(10u)
 #define COMPARED_WORTH     25u
-#define COMPARED_SEEDS_ALL 10u /* so many seeds take each short cut */
+#define COMPARED_SEEDS_ALL 10u /* a run of this many seeds must take each short cut */
 #define FAILED_MAX         5u  /* stop after this number of failures, or after FAILURES */
 
 static double seconds(void)
