@@ -13,9 +13,10 @@
  *     kv_result_free(&r);
  *     kv_close(db);
  *
- * The next sections describe options, keyspaces, snapshots and iterators, calls for many keys, and
- * maintenance. Most programs do not need the last ones: asynchronous calls, clusters and their
- * networks, and statistics. The program that uses the library is called the host.
+ * The next sections describe options, keyspaces, snapshots and iterators, calls for many keys,
+ * transactions, watches, and maintenance. Most programs do not need the last ones: asynchronous
+ * calls, clusters and their networks, and statistics. The program that uses the library is called
+ * the host.
  *
  * These rules hold for every call, unless its comment says otherwise:
  *
@@ -39,13 +40,14 @@
  *   returns.
  * - Threads. Any number of threads may use a store and its keyspaces at once. The exception is a
  *   store whose event loop the host runs (KV_STEPPED). Only one thread at a time may call it,
- *   except that any thread may call kv_submit() and kv_cancel(). One kv_result, kv_batch or kv_iter
- *   is for one thread at a time.
+ *   except that any thread may call kv_submit() and kv_cancel(). One kv_result, kv_batch, kv_iter,
+ *   kv_txn or kv_watch is for one thread at a time.
  * - Processes. There is no global state: any number of stores may be open at once. The library
  *   raises and handles no signals, prints nothing and never calls exit(). There is one exception:
  *   if an internal check finds a bug in libkv, the library prints a message and calls abort().
- *   After fork(), the child cannot use the parent's stores and their iterators, snapshots and
- *   batches: calls that return a code return KV_EFORK, and calls without a return value do nothing.
+ *   After fork(), the child cannot use the parent's stores and their iterators, snapshots, batches,
+ *   transactions and watches: calls that return a code return KV_EFORK, and calls without a return
+ *   value do nothing.
  *
  * Limits: a key has 1 to 65,535 bytes. A value has 0 bytes to 64 MiB. A call never accepts a value
  * of more than an eighth of its store's memory budget. In a cluster, keep to the limit of the
@@ -111,7 +113,8 @@ enum {
     KV_EUNAVAILABLE = -23,
     KV_ECANCELED = -24, /* canceled by the host before any key was written */
     KV_EDEADLK = -25,   /* a callback made a blocking call, which would wait for the callback */
-    KV_EREADONLY = -26  /* the store was opened with KV_READ_ONLY; nothing was written */
+    KV_EREADONLY = -26, /* the store was opened with KV_READ_ONLY; nothing was written */
+    KV_ERANGE = -27     /* the value is no number, or the sum does not fit; nothing was written */
 };
 
 /** Returns the name and meaning of an error code, in English. Never NULL. Static storage. */
@@ -134,6 +137,8 @@ typedef struct kv kv;             /* a store, or one keyspace of it */
 typedef struct kv_batch kv_batch; /* an atomic set of writes */
 typedef struct kv_snap kv_snap;   /* a snapshot: the store's state at one moment */
 typedef struct kv_iter kv_iter;   /* an iterator over keys in order */
+typedef struct kv_txn kv_txn;     /* a transaction: reads and writes that take effect together */
+typedef struct kv_watch kv_watch; /* reports the changes of a key or a prefix */
 
 struct kv_options; /* options of kv_open(): below */
 
@@ -179,11 +184,14 @@ enum {
     KV_ALL = 255     /* all n replicas */
 };
 
-/** kv_op.flags, for placed stores (KV_PLACED). */
+/** kv_op.flags. The first two are for placed stores (KV_PLACED). */
 enum {
     /* A put without a context replaces siblings, too, without reading them. */
     KV_OVERWRITE = 1u << 0,
-    KV_PRIMARIES_ONLY = 1u << 1 /* use only the key's own replicas, no fallback replicas */
+    KV_PRIMARIES_ONLY = 1u << 1, /* use only the key's own replicas, no fallback replicas */
+    /* Ordered, KV_STRONG: if a put, delete or addition fails with KV_ECONFLICT, the result has what
+       a get would have returned then: the value, if there is one, and the context. */
+    KV_RETURN_CURRENT = 1u << 2
 };
 
 #define KV_TIMEOUT_DEFAULT_MS 5000u
@@ -191,7 +199,7 @@ enum {
 /** Options of one request. Every call accepts NULL for all defaults. */
 typedef struct kv_op {
     uint32_t size;      /* set by KV_OP_INIT */
-    uint32_t flags;     /* placed: KV_OVERWRITE, KV_PRIMARIES_ONLY */
+    uint32_t flags;     /* KV_RETURN_CURRENT; placed: KV_OVERWRITE, KV_PRIMARIES_ONLY */
     uint8_t durability; /* writes: KV_OS, KV_DISK */
     uint8_t condition;  /* puts and deletes, not in a KV_AP keyspace: KV_IF_… */
     uint8_t r;          /* KV_AP: replicas that must answer a read; 0: the keyspace's default */
@@ -212,6 +220,8 @@ typedef struct kv_op {
     kv_slice context;
     /* Gets, in an ordered store: read from this snapshot. */
     kv_snap *snapshot;
+    uint64_t reserved; /* 0 */
+    kv_txn *txn;       /* ordered: the call is part of this transaction; see kv_txn_new() */
 } kv_op;
 
 /**
@@ -236,6 +246,10 @@ typedef struct kv_result {
     const kv_value *values;         /* `count` values; valid until the result's next use */
     kv_slice context;               /* the version of the key that the call read or wrote */
     struct kv_result_private *held; /* private to the library */
+    int64_t sum;                    /* kv_add(): the number directly after this addition */
+    kv_slice key;                   /* watches: the key of KV_EVENT_VALUE and KV_EVENT_GONE */
+    uint8_t event;                  /* watches: KV_EVENT_… */
+    uint8_t reserved[7];            /* 0 */
 } kv_result;
 
 /* ------------------------------------------------------------------------------------------
@@ -279,11 +293,11 @@ KV_API int kv_open(const char *path, const struct kv_options *options, kv **out)
  * have run, including those that were waiting for kv_step(). A canceled request ends with
  * KV_ECANCELED if nothing was or will be written, or with KV_EUNCERTAIN if something was sent.
  *
- * The store stays open after KV_EBUSY (an iterator, snapshot, batch, borrowed value or keyspace
- * handle of the store is in use, or the call came from the callback of kv_compact(), kv_dump() or
- * kv_load()), KV_EDEADLK (called from another callback of the store) and KV_EFORK (called in a
- * child process). After any other error (KV_EIO, KV_ENOSPC: the last sync failed) the store is
- * closed nevertheless.
+ * The store stays open after KV_EBUSY (an iterator, snapshot, batch, transaction, watch, borrowed
+ * value or keyspace handle of the store is in use, or the call came from the callback of
+ * kv_compact(), kv_dump() or kv_load()), KV_EDEADLK (called from another callback of the store) and
+ * KV_EFORK (called in a child process). After any other error (KV_EIO, KV_ENOSPC: the last sync
+ * failed) the store is closed nevertheless.
  */
 KV_API int kv_close(kv *db);
 
@@ -334,6 +348,19 @@ KV_API int kv_put(kv *db, const void *key, size_t key_len, const void *value, si
  *  kv_put(). Placed, without a context: reads r replicas first and deletes all values that they
  *  have, including siblings. */
 KV_API int kv_delete(kv *db, const void *key, size_t key_len, const kv_op *op, kv_result *result);
+
+/**
+ * Adds delta, which may be negative, to the number that key holds. result->sum is the number
+ * directly after this addition. The value is an int64_t as decimal text, such as "-12", so gets and
+ * puts work on it, too. A key without a value counts as 0. op is that of kv_put(), but the time to
+ * live applies only if the call creates the key; otherwise the expiry stays.
+ *
+ * KV_OK: delta was added exactly once. KV_EUNCERTAIN: it was added once or not at all. KV_ERANGE:
+ * the value is not such a number, or the sum does not fit. KV_ENOTSUP in a KV_AP keyspace.
+ * Otherwise fails like kv_put().
+ */
+KV_API int kv_add(kv *db, const void *key, size_t key_len, int64_t delta, const kv_op *op,
+                  kv_result *result);
 
 /** Releases the memory of a result and resets it to KV_RESULT_INIT. NULL is allowed. */
 KV_API void kv_result_free(kv_result *result);
@@ -675,6 +702,8 @@ typedef struct kv_range {
     kv_slice to;
     kv_slice prefix;
     kv_snap *snapshot; /* iterators only; NULL: the state when the iterator is opened or renewed */
+    uint64_t reserved; /* 0 */
+    kv_txn *txn;       /* iterators only, instead of snapshot: read in this transaction */
 } kv_range;
 
 /** One entry of an iterator; its bytes are valid until the iterator's next call. */
@@ -823,6 +852,91 @@ KV_API int kv_batch_commit(kv_batch *batch, const kv_op *op, kv_result *result);
 
 /** Frees a batch, committed or not. NULL is allowed. */
 KV_API void kv_batch_free(kv_batch *batch);
+
+/* ------------------------------------------------------------------------------------------
+ * Transactions
+ * ------------------------------------------------------------------------------------------ */
+
+/**
+ * Creates an empty transaction for all keyspaces of db's store. kv_get(), kv_get_many(), kv_put(),
+ * kv_delete(), kv_add() and kv_delete_range() are part of it if kv_op.txn names it, and iterators
+ * if kv_range.txn does. They see the store as it was at the transaction's first read, with the
+ * transaction's own writes. Nobody else sees these writes before the commit. Conditions are checked
+ * at once, and count as reads. Contexts are neither taken nor returned. kv_submit() refuses a
+ * transaction. Reads and writes together have the size limit of a batch (KV_ETOOBIG).
+ *
+ * An open transaction costs what a snapshot costs, and delays no writer. KV_ENOTSUP in a placed
+ * store: kv_txn_new(3) says what to use there. The caller owns *out until kv_txn_free().
+ */
+KV_API int kv_txn_new(kv *db, kv_txn **out);
+
+/**
+ * Makes the writes of a transaction, atomically like a batch. Transactions are serializable: the
+ * call fails with KV_ECONFLICT and writes nothing unless every read of the transaction would still
+ * find the same version. That includes keys without a value, the gaps that an iterator has passed,
+ * and values that have expired since. Writes without a read cause no conflict. After a conflict,
+ * do the transaction again from its first read.
+ *
+ * Unless its arguments were refused, the call leaves the transaction empty and ready for the next
+ * use, also after an error. Its iterators can then only be closed. op may set durability. The
+ * result has the durability reached. Otherwise fails like kv_put().
+ */
+KV_API int kv_txn_commit(kv_txn *txn, const kv_op *op, kv_result *result);
+
+/** Frees a transaction, and drops the writes that it has not committed. Its iterators can then only
+ *  be closed. NULL is allowed. */
+KV_API void kv_txn_free(kv_txn *txn);
+
+/* ------------------------------------------------------------------------------------------
+ * Watches
+ *
+ * A watch keeps the host's copy of a key, or of all keys with a prefix, equal to the store. It
+ * reports states, not each write: versions in between may be skipped. It first reports each key
+ * that has a value, and then KV_EVENT_CURRENT. Each later round of events ends with that, too. A
+ * slow host delays no writer. Reconnects, failed nodes and changes of the ring need nothing from
+ * the host. kv_watch_open(3) says what each kind of keyspace promises.
+ * ------------------------------------------------------------------------------------------ */
+
+/** kv_watch_options.flags. */
+enum {
+    KV_WATCH_PREFIX = 1u << 0, /* all keys that begin with key, which may be empty */
+    /* Remember no keys, for ranges of any size. There is no first listing, events may repeat,
+       expiry is not reported, and KV_EVENT_MISSED takes the place of each later listing. */
+    KV_WATCH_CHANGES = 1u << 1
+};
+
+/** Options of kv_watch_open(). */
+typedef struct kv_watch_options {
+    uint32_t size;  /* set by KV_WATCH_OPTIONS_INIT */
+    uint32_t flags; /* KV_WATCH_… */
+    kv_slice key;   /* copied */
+    size_t memory;  /* limit in bytes, a part of kv_options.memory; 0: a sixteenth of that */
+} kv_watch_options;
+
+/** kv_result.event. */
+enum {
+    KV_EVENT_VALUE = 1,   /* result->key has a new version; the result is that of a get */
+    KV_EVENT_GONE = 2,    /* result->key was deleted, or its value has expired */
+    KV_EVENT_CURRENT = 3, /* a round of events has ended: the host's copy has caught up */
+    KV_EVENT_MISSED = 4   /* KV_WATCH_CHANGES: any key may have changed without an event */
+};
+
+/** Opens a watch in the keyspace db. The caller owns *out until kv_watch_close(). */
+KV_API int kv_watch_open(kv *db, const kv_watch_options *options, kv_watch **out);
+
+/**
+ * Waits up to wait_ms for the next event, and returns it in result, which is required.
+ * KV_ENOTFOUND: there was none in time. KV_EBUSY: a submitted request (KV_REQUEST_WATCH) is waiting
+ * for the same watch.
+ *
+ * If the watch cannot read, it returns the error of the get once, keeps trying, and reports
+ * KV_EVENT_CURRENT when it has caught up. Two errors end it, and every later call returns them:
+ * KV_ENOENT (the keyspace was dropped) and KV_ETOOBIG (its keys exceed kv_watch_options.memory).
+ */
+KV_API int kv_watch_next(kv_watch *watch, uint32_t wait_ms, kv_result *result);
+
+/** Closes a watch, and cancels its submitted request. NULL is allowed. */
+KV_API void kv_watch_close(kv_watch *watch);
 
 /* ------------------------------------------------------------------------------------------
  * Maintenance (for kv_stats() see "Statistics")
@@ -1030,9 +1144,16 @@ KV_API int kv_dump_policy(const void *head, size_t len, kv_policy *policy);
  * Asynchronous calls and the host's event loop
  * ------------------------------------------------------------------------------------------ */
 
-enum { KV_REQUEST_GET = 1, KV_REQUEST_PUT = 2, KV_REQUEST_DELETE = 3 };
+/** kv_request.call. */
+enum {
+    KV_REQUEST_GET = 1,
+    KV_REQUEST_PUT = 2,
+    KV_REQUEST_DELETE = 3,
+    KV_REQUEST_ADD = 4,
+    KV_REQUEST_WATCH = 5 /* kv_watch_next() without a time limit */
+};
 
-/** An asynchronous get, put or delete. */
+/** An asynchronous call. */
 typedef struct kv_request {
     uint32_t size;  /* set by KV_REQUEST_INIT */
     uint32_t flags; /* 0 */
@@ -1040,6 +1161,8 @@ typedef struct kv_request {
     kv_slice key;
     kv_slice value;  /* puts */
     const kv_op *op; /* as in the blocking call; a snapshot must outlive the request */
+    int64_t delta;   /* additions */
+    kv_watch *watch; /* KV_REQUEST_WATCH, which sets no other field */
 } kv_request;
 
 /** Called when a submitted request has ended. err is the return code of the equivalent blocking
@@ -1050,11 +1173,11 @@ typedef struct kv_request {
 typedef void kv_done_fn(void *user, uint64_t ticket, int err, const kv_result *result);
 
 /**
- * Starts a get, put or delete and returns at once. Copies key, value and op. After KV_OK, done is
- * called exactly once, never inside kv_submit(): on the store's own thread (KV_THREADED), in
- * kv_step(), or in kv_close(). *ticket (may be NULL) identifies the request for kv_cancel(); it is
- * never 0. Requests of one thread start in order and may end in any order. An ordered store runs
- * them one after the other; all waiting writes share a sync.
+ * Starts a request and returns at once. Copies key, value and op. After KV_OK, done is called
+ * exactly once, never inside kv_submit(): on the store's own thread (KV_THREADED), in kv_step(), or
+ * in kv_close(). *ticket (may be NULL) identifies the request for kv_cancel(); it is never 0.
+ * Requests of one thread start in order and may end in any order. An ordered store runs them one
+ * after the other; all waiting writes share a sync.
  *
  * Invalid arguments are returned here, and done is not called. A placed store finds two errors
  * later, and passes them to done: the context is that of another key, or r or w exceeds the
@@ -1118,8 +1241,8 @@ KV_API int64_t kv_next_deadline(kv *db);
  * - kv_sync(), kv_flush(), kv_checkpoint(), kv_verify() and kv_stats() apply to this node's data,
  *   kv_dump() and kv_load() to the whole cluster. kv_statistics counts the requests made at this
  *   node.
- * - Snapshots, kv_delete_range(), conditions in KV_AP keyspaces, and batches in KV_STRONG ones are
- *   KV_ENOTSUP.
+ * - Snapshots, transactions, kv_delete_range(), conditions and kv_add() in KV_AP keyspaces, and
+ *   batches in KV_STRONG ones are KV_ENOTSUP.
  * - The cluster creates keyspaces: kv_space() needs a majority of its voters, which are up to seven
  *   of the nodes.
  *
@@ -2088,11 +2211,13 @@ KV_API int kv_cluster_health(kv *db, const kv_op *op, kv_health *health, kv_memb
      NULL, NULL, NULL, 0, NULL, 0, NULL, NULL, {NULL, 0}, 0, 0, 0, 0, NULL, NULL}
 #define KV_ALLOCATOR_INIT {sizeof(kv_allocator), 0, NULL, NULL, NULL, NULL}
 #define KV_POLICY_INIT    {sizeof(kv_policy), 0, 0, 0, 0, 0, 0, 0, {0}}
-#define KV_OP_INIT        {sizeof(kv_op), 0, 0, 0, 0, 0, 0, 0, {NULL, 0}, NULL}
-#define KV_RESULT_INIT    {sizeof(kv_result), 0, 0, 0, 0, 0, 0, NULL, {NULL, 0}, NULL}
-#define KV_RANGE_INIT     {sizeof(kv_range), 0, {NULL, 0}, {NULL, 0}, {NULL, 0}, NULL}
+#define KV_OP_INIT        {sizeof(kv_op), 0, 0, 0, 0, 0, 0, 0, {NULL, 0}, NULL, 0, NULL}
+#define KV_RESULT_INIT \
+    {sizeof(kv_result), 0, 0, 0, 0, 0, 0, NULL, {NULL, 0}, NULL, 0, {NULL, 0}, 0, {0}}
+#define KV_RANGE_INIT     {sizeof(kv_range), 0, {NULL, 0}, {NULL, 0}, {NULL, 0}, NULL, 0, NULL}
 #define KV_ENTRY_INIT     {sizeof(kv_entry), 0, {NULL, 0}, {NULL, 0, 0, 0}}
-#define KV_REQUEST_INIT   {sizeof(kv_request), 0, 0, {NULL, 0}, {NULL, 0}, NULL}
+#define KV_REQUEST_INIT   {sizeof(kv_request), 0, 0, {NULL, 0}, {NULL, 0}, NULL, 0, NULL}
+#define KV_WATCH_OPTIONS_INIT {sizeof(kv_watch_options), 0, {NULL, 0}, 0}
 #define KV_SPACE_INFO_INIT {sizeof(kv_space_info), 0, {0}, 0, 0, 0, 0, 0, 0, {0}}
 #define KV_SIZE_ESTIMATE_INIT {sizeof(kv_size_estimate), 0, 0, 0}
 #define KV_MEMBER_INIT \

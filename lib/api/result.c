@@ -58,6 +58,9 @@ void kvi_api_result_clear(kv_result *result)
     result->acks = result->primaries = result->fallbacks = 0;
     result->values = NULL;
     result->context = kvi_slice_of(NULL, 0);
+    result->sum = 0;
+    result->key = kvi_slice_of(NULL, 0);
+    result->event = 0;
 }
 
 void kvi_api_result_set_value(kv_result *result, kvi_api_store *s, const kvi_lsm_value *value)

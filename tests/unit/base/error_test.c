@@ -8,7 +8,7 @@
 #include <pthread.h>
 #include <string.h>
 
-#define LAST_CODE KV_EREADONLY
+#define LAST_CODE KV_ERANGE
 
 Test(base_error, every_code_has_a_text_of_its_own)
 {
