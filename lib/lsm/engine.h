@@ -179,6 +179,7 @@ struct kvi_lsm {
     uint32_t imm_count;
     /* The write queue: reserved, not yet published; linked by kvi_lsm_write.order. */
     kvi_list order;
+    kvi_list observers; /* linked by kvi_lsm_observer.link */
     /* A thread leads (group_commit.c), and later writes wait for it. Atomic for threads that spin
      * without the lock. */
     _Atomic bool logging;

@@ -4,6 +4,7 @@
  */
 #include "base/check.h"
 #include "lsm/engine.h"
+#include "lsm/observer.h"
 
 /** Inserts the ops of w into its memtable, except range tombstones, which were inserted when w was
  *  reserved. Returns whether w has range tombstones. */
@@ -39,6 +40,8 @@ static void publish_one(kvi_lsm *l, kvi_lsm_write *w)
     if (w->segment)
         w->segment->published = w->record_end;
     atomic_store(&l->published, w->last_seq);
+    if (KVI_UNLIKELY(!kvi_list_empty(&l->observers)))
+        kvi_lsm_observers_tell(l, w);
 }
 
 /** Publishes all complete writes up to the first incomplete one. Moves their waiters to woken,
