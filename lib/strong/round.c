@@ -14,6 +14,13 @@ static const char *const questions[] = {[KVI_WIRE_REGISTER_READ] = "for its vers
                                         [KVI_WIRE_REGISTER_PREPARE] = "for a promise",
                                         [KVI_WIRE_REGISTER_ACCEPT] = "to accept the version"};
 
+/* Returns true if the end of s may need the value that a read finds. A put or delete looks only at
+ * the history and the expiry. In a crowd, their values would fill the links of the voters (4). */
+static bool reads_value(const kvi_strong *s)
+{
+    return s->refresh ? s->refresh->moves : s->request->call == KVI_REQUEST_GET;
+}
+
 /* Asks a voter for its vote in the current round. */
 static void ask(kvi_strong *s, unsigned i)
 {
@@ -55,8 +62,7 @@ static void ask(kvi_strong *s, unsigned i)
     } else if (s->request && s->reads == 1 && i != s->full &&
                (voter->resend.tries == 0 || s->version.len > 0)) {
         r->flags = KVI_WIRE_REGISTER_BRIEF; /* one version is enough */
-    } else if (s->refresh && !s->refresh->moves &&
-               kvi_cluster_has(jobs->cluster, node, KVI_FEATURE_SURVEYS)) {
+    } else if (!reads_value(s) && kvi_cluster_has(jobs->cluster, node, KVI_FEATURE_SURVEYS)) {
         r->flags = KVI_WIRE_REGISTER_BARE; /* if it has to write, the promises bring the value */
     }
     if (s->expired_ms && r->what != KVI_WIRE_REGISTER_ACCEPT &&

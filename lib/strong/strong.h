@@ -25,6 +25,7 @@
  *    From the second interruption on, an attempt begins with a read, which disturbs no other
  *    proposer and often has the answer. Then the ballot exceeds the one that was read by the age of
  *    the request. So among any number of proposers the oldest request wins, and none starves.
+ *    The reads of a put or delete fetch no value.
  * 5. An expired value counts as present until a tombstone was decided. So all nodes agree on when
  *    it has ended, whatever their clocks say. A write that is refused because of the expiry decides
  *    the tombstone first.

@@ -314,3 +314,28 @@ Test(strong_rounds, distant_conditions_that_fail_starve_no_write, .init = begin,
     for (unsigned i = 0; i < CLIENTS_MAX; i++)
         cr_assert_eq(kv_close(db[MACHINES + i]), KV_OK);
 }
+
+static void count_to_client(void *user, unsigned from, unsigned to, kvi_slice envelope)
+{
+    (void)from;
+    *(size_t *)user += to == MACHINES ? envelope.len : 0;
+}
+
+/* Interrupted writers read, too. In a crowd, values for all of them would fill narrow links. */
+Test(strong_rounds, a_write_that_only_reads_fetches_no_value, .init = begin, .fini = end)
+{
+    static const char value[50000];
+    kv_op op = KV_OP_INIT;
+    size_t received = 0;
+
+    open_client(MACHINES);
+    cr_assert_eq(kv_put(db[MACHINES], "k", 1, value, sizeof value, NULL, NULL), KV_OK);
+    kv_sim_run(sim, 100 * MS);
+    kvi_sim_net_tap(&sim->net, count_to_client, &received);
+    op.condition = KV_IF_ABSENT;
+    cr_assert_eq(kv_put(db[MACHINES], "k", 1, "v", 1, &op, NULL), KV_ECONFLICT);
+    kvi_sim_net_tap(&sim->net, NULL, NULL);
+    cr_assert_gt(received, 0);
+    cr_assert_lt(received, sizeof value, "the writer has received %zu bytes", received);
+    cr_assert_eq(kv_close(db[MACHINES]), KV_OK);
+}
