@@ -672,7 +672,7 @@ sim: $(call programs,debug,$(SIMTEST_SRC))  ## the simulator's tests; SEEDS= SEE
 # The counters that guide a fuzzer halve the speed of a test, so the tests under ASan do without them. If both profiles
 # have the same compiler, the fuzzers take the folders that no fuzzer enters, and the helpers, from the asan profile.
 NOT_FUZZED = $(patsubst %,lib/%/%,antientropy clients coordinator decisions handoff jobs membership node peers \
-               rebalance remote repair sim strong tombstones) transport/%
+               rebalance remote repair sim strong tombstones watch) transport/%
 ifeq ($(ASAN_CC),$(FUZZ_CC))
 FUZZ_LIBS = $(filter-out $(addprefix $(BUILD)/fuzz/,$(NOT_FUZZED)),$(call objects_of,fuzz,library)) \
             $(BUILD)/asan/libkvtest.a $(BUILD)/asan/libkvsim.a
