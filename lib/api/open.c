@@ -201,6 +201,7 @@ static int engine_open(kvi_api_store *s, const char *path, const kvi_api_setting
     if (err)
         return err;
     s->context_seed = kvi_lsm_context_seed(s->lsm);
+    kvi_api_watches_init(&s->watches, s->env.mem, &s->budget, s->context_seed);
     s->batch_max = kvi_lsm_write_max(s->lsm);
     s->value_max = kvi_min_size(KVI_API_VALUE_MAX, set->memory / 8);
     s->value_max = kvi_min_size(s->value_max, s->batch_max - KVI_LSM_KEY_MAX);
@@ -350,6 +351,9 @@ static int store_check_idle(kvi_api_store *s)
         sum += live[i] = atomic_load(&s->live[i]);
     if (sum == 0)
         return KV_OK;
+    if (sum == live[KVI_API_LIVE_WATCHES])
+        return kvi_error_set(KV_EBUSY, "the store still has %u watches: close them first",
+                             (unsigned)sum);
     if (live[KVI_API_LIVE_CALLS] > 0)
         return kvi_error_set(KV_EBUSY, "kv_compact(), kv_dump() or kv_load() is still using the "
                                        "store: close it after that call has returned");

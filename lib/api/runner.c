@@ -130,14 +130,6 @@ int kvi_api_runner_start(kvi_api_store *s)
     return err;
 }
 
-void kvi_api_runner_wake(kvi_api_store *s)
-{
-    if (s->stepped)
-        kvi_api_wake_host(s);
-    else
-        kvi_os_notifier_set(&s->runner.work);
-}
-
 void kvi_api_runner_close(kvi_api_store *s)
 {
     kvi_list rest;

@@ -3,7 +3,7 @@
  *
  * 1. A store is made by kvi_api_open_over(): the engine, its environment and, if the store is
  *    placed, the node above the engine. Its fields do not change after open, except `live`,
- *    `counters`, `times`, `figures`, `calls`, `runner` and the lists of keyspaces.
+ *    `counters`, `times`, `figures`, `calls`, `runner`, `watches` and the lists of keyspaces.
  * 2. A handle (struct kv) refers to a store and to one of its keyspaces. `root` is the handle that
  *    kv_open() returns, for the default keyspace. kv_space() makes the others.
  * 3. `live` counts the objects that borrow from the store. kv_close() fails while any count is not
@@ -19,6 +19,7 @@
 #include "api/counters.h"
 #include "api/keyspace_format.h"
 #include "api/submitted_state.h"
+#include "api/watch_state.h"
 #include "base/histogram.h"
 #include "lsm/lsm.h"
 #include "node/stats.h"
@@ -40,6 +41,7 @@ struct kv {
 
 enum kvi_api_borrow_kind {
     KVI_API_LIVE_SPACES, /* from kv_space() */
+    KVI_API_LIVE_WATCHES,
     KVI_API_LIVE_ITERATORS,
     KVI_API_LIVE_SNAPSHOTS,
     KVI_API_LIVE_BATCHES,
@@ -110,6 +112,8 @@ struct kvi_api_store {
     /* Submitted requests. */
     kvi_api_submitted_state calls;
     kvi_api_runner runner; /* ordered */
+
+    kvi_api_watches watches;
 };
 
 struct kv_snap {

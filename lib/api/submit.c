@@ -5,10 +5,13 @@
 #include "api/latency.h"
 #include "api/placed.h"
 #include "api/submitted.h"
+#include "api/watch.h"
 #include "base/error.h"
 #include "os/cancel.h"
 
 /* --- submitting --------------------------------------------------------------------------- */
+
+#define NAMES_WATCH 1 /* a result of check_request(): the rest is checked by submit_watch() */
 
 static int check_request(const kv *db, const kv_request *request)
 {
@@ -19,6 +22,8 @@ static int check_request(const kv *db, const kv_request *request)
         err = kvi_api_check_struct("kv_request", request->size, sizeof *request, request->flags, 0);
     if (err)
         return err;
+    if (KVI_UNLIKELY(request->watch != NULL) || request->call == KV_REQUEST_WATCH)
+        return NAMES_WATCH;
     if (request->call < KV_REQUEST_GET || request->call > KV_REQUEST_DELETE)
         return kvi_error_set(KV_EINVAL, "kv_request.call is %u, which is not defined",
                              request->call);
@@ -74,6 +79,18 @@ static int start(kvi_api_store *s, kvi_api_submitted *call, uint64_t *ticket)
     return err;
 }
 
+KVI_NOINLINE static int submit_watch(kv *db, const kv_request *request, kv_done_fn *done,
+                                     void *user, uint64_t *ticket)
+{
+    int err = kvi_api_watch_check_request(db, request);
+
+    if (!err)
+        err = kvi_api_check_not_null((const void *)(uintptr_t)done, "done");
+    if (!err && !db->store->placed)
+        err = kvi_api_runner_start(db->store);
+    return err ? err : kvi_api_watch_submit(request->watch, done, user, ticket);
+}
+
 int kv_submit(kv *db, const kv_request *request, kv_done_fn *done, void *user, uint64_t *ticket)
 {
     kvi_api_submitted *call;
@@ -89,7 +106,7 @@ int kv_submit(kv *db, const kv_request *request, kv_done_fn *done, void *user, u
     if (!err)
         err = kvi_api_check_not_null((const void *)(uintptr_t)done, "done");
     if (err)
-        return err;
+        return err == NAMES_WATCH ? submit_watch(db, request, done, user, ticket) : err;
     s = db->store;
     if (KVI_UNLIKELY(atomic_load_explicit(&s->calls.refusing, memory_order_relaxed)))
         err = kvi_api_submitted_check(s, request);

@@ -32,7 +32,10 @@ typedef struct kvi_api_submitted {
     kv space; /* a copy: the handle may be closed first */
     /** key, value and context point into the memory after this struct; ask.op is &op. */
     kvi_api_key_op ask;
-    kv_op op;
+    union {
+        kv_op op;
+        kv_watch *watch; /* if ask.call is KV_REQUEST_WATCH (watch.h); ask has nothing else then */
+    };
     uint64_t ticket;
     kv_done_fn *done;
     void *user;
@@ -88,6 +91,8 @@ static inline bool kvi_api_has_callbacks(const kvi_api_store *s)
 
 /** Wakes a host loop that polls kv_pollfd(), so that it calls kv_step(). Any thread. */
 void kvi_api_wake_host(kvi_api_store *s);
+/** Tells the runner thread, or the host's loop, that there is work. */
+void kvi_api_runner_wake(kvi_api_store *s);
 
 /* callback.c */
 
@@ -109,8 +114,6 @@ void kvi_api_runner_init(kvi_api_store *s);
 void kvi_api_runner_deinit(kvi_api_store *s);
 /** Starts the runner thread if the store needs one and it is not running. KV_ENOMEM. */
 int kvi_api_runner_start(kvi_api_store *s) KVI_NODISCARD;
-/** Tells the runner thread, or the host's loop, that there is work. */
-void kvi_api_runner_wake(kvi_api_store *s);
 /** For kv_close(): stops the thread and ends all waiting requests with KV_ECANCELED. */
 void kvi_api_runner_close(kvi_api_store *s);
 

@@ -1,0 +1,82 @@
+/*
+ * A watch, as far as both layouts share it: its arguments, its lifetime, and its one request.
+ *
+ *     watch.c          the public calls: check their arguments, and call the watch's *side*
+ *     watch_request.c  KV_REQUEST_WATCH, from kv_submit() to its callback
+ *     placed_watch.c   the side of a placed store
+ *
+ * 1. A watch has references: the host's until kv_watch_close(), that of a request until its
+ *    callback has returned, and any that its side takes. So a callback may still pass its watch to
+ *    kv_submit() while another thread closes it.
+ * 2. A watch has one reader at a time: kv_watch_next(), or a request until its callback begins.
+ * 3. A callback that begins after kv_watch_close() gets KV_ECANCELED, even if it had an event.
+ * 4. A request may wait for ever, so it does not count towards the limits of submitted requests,
+ *    and is not timed. Neither a watch nor its request is a use of the keyspace (space_use.h).
+ */
+#ifndef KVI_API_WATCH_H
+#define KVI_API_WATCH_H
+
+#include "api/submitted.h"
+
+/** The functions of a side. */
+typedef struct kvi_api_watch_ops {
+    /* Does the work of kv_watch_next(). result is prepared and cleared; it is cleared again after a
+     * failure. */
+    int (*next)(kv_watch *w, uint64_t wait_ns, kv_result *result);
+    /* Starts a request, which has its ticket. Requires calls.lock. Returns whether the node or the
+     * runner must be woken. Placed: call->placed.request is that of a get, without a key. */
+    bool (*begin)(kvi_api_submitted *call);
+    /* Makes the result of an ended request, and passes it to kvi_api_watch_call_back(). On the
+     * delivering thread. */
+    void (*deliver)(kvi_api_submitted *call);
+    /* May be NULL. kv_watch_close() calls it after it has canceled the request: on any thread, also
+     * in a callback, so it must not wait. The store is still open. */
+    void (*close)(kv_watch *w);
+    /* Frees `side` after the last reference. On any thread; the node may have ended. */
+    void (*free)(kv_watch *w);
+} kvi_api_watch_ops;
+
+/** The fields before `refs` do not change after kv_watch_open(). */
+struct kv_watch {
+    kv space; /* a copy: the handle may be closed first */
+    const kvi_api_watch_ops *ops;
+    void *side;
+    kvi_slice key;  /* after this struct. Ordered: the physical key */
+    size_t memory;  /* limit of the known keys, in bytes */
+    uint32_t flags; /* KV_WATCH_… */
+    _Atomic uint32_t refs;
+    /* Under calls.lock: */
+    kvi_api_submitted *call; /* the request, until its callback begins; NULL: none */
+    bool blocking;           /* a thread is in kv_watch_next() */
+    bool closed;
+};
+
+/* watch_request.c */
+
+void kvi_api_watch_ref(kv_watch *w);
+/** The caller holds no lock. */
+void kvi_api_watch_unref(kv_watch *w);
+
+/** Allocates zeroed memory for a watch or its side from watches.memory.kept. KV_ENOMEM. */
+int kvi_api_watch_alloc(kvi_api_store *s, size_t bytes, void **out) KVI_NODISCARD;
+/** bytes is the size with which the block was allocated. NULL is allowed. */
+void kvi_api_watch_free(kvi_api_store *s, void *block, size_t bytes);
+
+/** Checks that the watch is open (KV_ECANCELED) and has no reader (KV_EBUSY). Requires
+ *  calls.lock. */
+int kvi_api_watch_check_unused(const kv_watch *w) KVI_NODISCARD;
+
+/** Checks the fields of a request that names a watch, or whose call is KV_REQUEST_WATCH. */
+int kvi_api_watch_check_request(const kv *db, const kv_request *request) KVI_NODISCARD;
+/** Submits a checked request. An ordered store has started its runner. */
+int kvi_api_watch_submit(kv_watch *w, kv_done_fn *done, void *user, uint64_t *ticket) KVI_NODISCARD;
+
+/** Runs the callback of a request, and drops its reference. The watch may be gone afterwards. */
+void kvi_api_watch_call_back(kvi_api_submitted *call, int err, const kv_result *result);
+
+/* The sides. These functions set w->ops and w->side. The caller may wait. After a failure there is
+ * nothing to free. */
+
+int kvi_api_placed_watch_open(kv_watch *w) KVI_NODISCARD;
+
+#endif
