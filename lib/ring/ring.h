@@ -341,7 +341,7 @@ static inline const uint64_t *kvi_ring_secret(const kvi_ring *ring)
 
 unsigned kvi_ring_bits(const kvi_ring *ring);
 
-/** Returns two numbers. */
+/** Returns how often the partitions were doubled. */
 static inline unsigned kvi_ring_splits(const kvi_ring *ring)
 {
     return ring->head.splits;
@@ -396,7 +396,7 @@ const kvi_ring_space *kvi_ring_spaces(const kvi_ring *ring, uint32_t *count);
 const kvi_ring_space *kvi_ring_space_from(const kvi_ring *ring, uint32_t id);
 /** Returns true if there is a strong keyspace (KV_STRONG). */
 bool kvi_ring_has_strong(const kvi_ring *ring);
-/** Return NULL if there is no such keyspace. */
+
 /** For kvi_ring_space_of(). */
 const kvi_ring_space *kvi_ring_search_space(const kvi_ring *ring, uint32_t id);
 /** Returns NULL if there is no such keyspace. Most requests are for the first one. */
@@ -406,6 +406,7 @@ static inline const kvi_ring_space *kvi_ring_space_of(const kvi_ring *ring, uint
                                                            : kvi_ring_search_space(ring, id);
 }
 
+/** Returns NULL if there is no such keyspace. */
 const kvi_ring_space *kvi_ring_space_named(const kvi_ring *ring, const char *name);
 /** Returns true if the ring once had a keyspace with this id, and has it no more. ring may be
  *  NULL. */
