@@ -211,15 +211,20 @@ static bool scan(moving *m)
     return false;
 }
 
+/* Returns the cost of all nodes between two moments. copies: of each record that they handle. */
+static cost cost_of_all(const moving *m, const totals *before, const totals *after, unsigned copies)
+{
+    return (cost){after->at_ns - before->at_ns, growth(before->cpu_ns, after->cpu_ns, ALL),
+                  copies * m->records * (RECORD_KEY_LEN + m->options->value_size),
+                  growth(before->written, after->written, ALL)};
+}
+
 static bool measure_scan(moving *m)
 {
     totals before, after;
     if (!read_totals(m, &before) || !scan(m) || !read_totals(m, &after))
         return false;
-    m->costs[ROW_SCAN] =
-        (cost){after.at_ns - before.at_ns, growth(before.cpu_ns, after.cpu_ns, ALL),
-               m->records * (RECORD_KEY_LEN + m->options->value_size),
-               growth(before.written, after.written, ALL)};
+    m->costs[ROW_SCAN] = cost_of_all(m, &before, &after, 1);
     return true;
 }
 
@@ -228,10 +233,7 @@ static bool measure_load(moving *m)
     totals before, after;
     if (!read_totals(m, &before) || !fill(m) || !rest(m, &after))
         return false;
-    m->costs[ROW_LOAD] =
-        (cost){after.at_ns - before.at_ns, growth(before.cpu_ns, after.cpu_ns, ALL),
-               REPLICAS * m->records * (RECORD_KEY_LEN + m->options->value_size),
-               growth(before.written, after.written, ALL)};
+    m->costs[ROW_LOAD] = cost_of_all(m, &before, &after, REPLICAS);
     return true;
 }
 
