@@ -149,6 +149,7 @@ struct kvi_lsm {
     _Atomic uint64_t read_compaction_charged;
     _Atomic(kvi_lsm_view *) view; /* the current view; replaced under `write_lock` */
     _Atomic bool ranged; /* a range tombstone existed in this session: readers check for them */
+    _Atomic uint64_t ranged_seq; /* no range tombstone that was written in this session is newer */
     /* There are too many range tombstones, and compactions that remove some. */
     _Atomic bool ranges_overdue;
     _Atomic(kvi_version_file *) obsolete_files; /* obsolete tables, for the cleaner */
@@ -418,6 +419,9 @@ void kvi_lsm_iters_release_views(kvi_lsm *l);
 
 /** Adds a snapshot of what is published now to the list. Requires `snapshot_lock`. */
 void kvi_lsm_snapshot_add(kvi_lsm *l, kvi_lsm_snapshot *out);
+/** Like kvi_lsm_snapshot_drop(), for snapshots that are taken all the time: wakes the compaction
+ *  task only if a range was deleted after the snapshot. */
+void kvi_lsm_snapshot_drop_brief(kvi_lsm *l, kvi_lsm_snapshot *s);
 
 /* --- guards (guard.c) --------------------------------------------------------------------- */
 

@@ -19,6 +19,7 @@
 #include "base/check.h"
 #include "base/hash.h"
 #include "lsm/engine.h"
+#include "lsm/read_set.h"
 
 #define GUARD_SLOTS 4096u /* a power of two */
 
@@ -79,6 +80,8 @@ bool kvi_lsm_guard_holds(const kvi_lsm *l, const kvi_lsm_write *w)
 
     if (!w->guarded)
         return true;
+    if (w->guard.slot == KVI_LSM_GUARD_READS)
+        return kvi_lsm_read_set_holds(w->guard.reads);
     KVI_ASSERT(g && w->guard.slot < GUARD_SLOTS);
     return atomic_load(&g->last[w->guard.slot]) == w->guard.seen;
 }

@@ -37,9 +37,10 @@ void kvi_lsm_observer_remove(kvi_lsm *l, kvi_lsm_observer *o)
 void kvi_lsm_observers_tell(kvi_lsm *l, const kvi_lsm_write *w)
 {
     KVI_ASSERT(kvi_os_mutex_held(&l->write_lock));
-    KVI_LIST_EACH(n, &l->observers) {
+    for (kvi_list *n = l->observers.next; n != &l->observers;) {
         kvi_lsm_observer *o = KVI_CONTAINER_OF(n, kvi_lsm_observer, link);
 
+        n = n->next; /* o may leave */
         o->published(o, w);
     }
 }

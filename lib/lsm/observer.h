@@ -30,6 +30,11 @@ typedef struct kvi_lsm_observer {
 uint64_t kvi_lsm_observer_add(kvi_lsm *l, kvi_lsm_observer *o);
 /** Afterwards no call of o is running, and none begins. */
 void kvi_lsm_observer_remove(kvi_lsm *l, kvi_lsm_observer *o);
+/** Does the same from within o's own function. */
+static inline void kvi_lsm_observer_leave(kvi_lsm_observer *o)
+{
+    kvi_list_remove(&o->link);
+}
 
 /** Take and release `write_lock`. In between, no write is published and no observer is called, and
  *  all writers wait. Of the engine, the caller may call only kvi_lsm_last_seq() and

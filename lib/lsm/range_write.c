@@ -73,6 +73,7 @@ int kvi_lsm_ranges_write(kvi_lsm *l, kvi_lsm_write *w)
         err = change(l, l->active, &e, &w->ranges_replaced);
     kvi_range_tombstone_edit_deinit(&e);
     w->ranged = err == KV_OK;
+    atomic_store(&l->ranged_seq, l->next_seq + w->count - 1);
     return err;
 }
 

@@ -23,12 +23,24 @@ void kvi_lsm_snapshot_take(kvi_lsm *l, kvi_lsm_snapshot *out)
     kvi_os_mutex_unlock(&l->snapshot_lock);
 }
 
-void kvi_lsm_snapshot_drop(kvi_lsm *l, kvi_lsm_snapshot *s)
+static void end_snapshot(kvi_lsm *l, kvi_lsm_snapshot *s)
 {
     kvi_os_mutex_lock(&l->snapshot_lock);
     kvi_list_remove(&s->link);
     kvi_os_mutex_unlock(&l->snapshot_lock);
     kvi_lsm_garbage_snapshot_ended(l, s->seq);
+}
+
+void kvi_lsm_snapshot_drop_brief(kvi_lsm *l, kvi_lsm_snapshot *s)
+{
+    end_snapshot(l, s);
+    if (!l->read_only && atomic_load(&l->ranged_seq) > s->seq)
+        kvi_lsm_task_request(&l->compact_task);
+}
+
+void kvi_lsm_snapshot_drop(kvi_lsm *l, kvi_lsm_snapshot *s)
+{
+    end_snapshot(l, s);
     /* Deleted ranges that only it still needed may be removed now. */
     if (!l->read_only && atomic_load(&l->ranged))
         kvi_lsm_task_request(&l->compact_task);
