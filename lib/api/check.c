@@ -3,6 +3,7 @@
  */
 #include "api/check.h"
 
+#include "api/txn_state.h"
 #include "base/error.h"
 #include "base/thread_id.h"
 #include "node/node.h"
@@ -150,6 +151,26 @@ int kvi_api_check_snapshot(const kvi_api_store *s, const kv_snap *snap, const ch
     return KV_OK;
 }
 
+int kvi_api_no_txn_error(void)
+{
+    return kvi_error_set(KV_ENOTSUP,
+                         "a placed store has no transactions: use contexts or kv_add() in a "
+                         "KV_STRONG keyspace, or a batch; see kv_txn_new(3)");
+}
+
+int kvi_api_check_txn(const kvi_api_store *s, const kv_txn *txn, const kv_snap *snap,
+                      const char *owner)
+{
+    if (s->placed)
+        return kvi_api_no_txn_error();
+    if (txn->store != s)
+        return kvi_error_set(KV_EINVAL, "%s.txn belongs to another store", owner);
+    if (snap)
+        return kvi_error_set(KV_EINVAL,
+                             "%s.snapshot is set, but a transaction has its own snapshot", owner);
+    return KV_OK;
+}
+
 int kvi_api_check_ttl(uint64_t ttl_ms, const char *name)
 {
     if (ttl_ms > KV_TTL_MAX && ttl_ms != KV_TTL_NONE)
@@ -254,6 +275,28 @@ static int check_known_fields(const kvi_api_store *s, const kv_op *op)
     return s->placed ? check_for_placed(op) : check_for_ordered(op);
 }
 
+/** Checks an op that has a transaction, or a reserved field that is not 0. */
+KVI_NOINLINE static int check_in_txn(const kvi_api_store *s, const kv_op *op, unsigned known)
+{
+    int err;
+
+    if (op->reserved != 0)
+        return kvi_error_set(KV_EINVAL, "kv_op.reserved is not 0");
+    if (known & KVI_API_OP_TXN_OWN)
+        return KV_OK;
+    if (!(known & KVI_API_OP_TXN))
+        return kvi_error_set(KV_EINVAL,
+                             "kv_op.txn is set, but this call cannot be part of a transaction");
+    err = kvi_api_check_txn(s, op->txn, op->snapshot, "kv_op");
+    if (!err && op->context.len > 0)
+        err = kvi_error_set(KV_EINVAL, "kv_op.context is set, but a transaction takes no contexts: "
+                                       "get the key in the transaction instead");
+    if (!err && op->durability != KV_DEFAULT)
+        err = kvi_error_set(KV_EINVAL, "kv_op.durability is set, but a transaction has only one: "
+                                       "pass it to kv_txn_commit()");
+    return err;
+}
+
 int kvi_api_check_op(const kv *db, const kv_op *op, unsigned known)
 {
     int err;
@@ -264,6 +307,8 @@ int kvi_api_check_op(const kv *db, const kv_op *op, unsigned known)
                                KV_OVERWRITE | KV_PRIMARIES_ONLY);
     if (!err)
         err = check_unknown_fields(op, known);
+    if (!err && KVI_UNLIKELY((op->reserved | (uintptr_t)op->txn) != 0))
+        err = check_in_txn(db->store, op, known);
     return err ? err : check_known_fields(db->store, op);
 }
 

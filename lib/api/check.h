@@ -23,16 +23,19 @@ enum {
     KVI_API_OP_R = 1u << 4,
     KVI_API_OP_W = 1u << 5,
     KVI_API_OP_TIMEOUT = 1u << 6, /* also: KV_PRIMARIES_ONLY */
-    KVI_API_OP_OVERWRITE = 1u << 7
+    KVI_API_OP_OVERWRITE = 1u << 7,
+    KVI_API_OP_TXN = 1u << 8,    /* the call can be part of a transaction */
+    KVI_API_OP_TXN_OWN = 1u << 9 /* it commits one, which op may name */
 };
 
-#define KVI_API_OP_OF_GET (KVI_API_OP_SNAPSHOT | KVI_API_OP_R | KVI_API_OP_TIMEOUT)
+#define KVI_API_OP_OF_GET (KVI_API_OP_SNAPSHOT | KVI_API_OP_R | KVI_API_OP_TIMEOUT | KVI_API_OP_TXN)
 #define KVI_API_OP_OF_BATCH \
     (KVI_API_OP_DURABILITY | KVI_API_OP_W | KVI_API_OP_TIMEOUT | KVI_API_OP_OVERWRITE)
-#define KVI_API_OP_OF_PUT (KVI_API_OP_OF_BATCH | KVI_API_OP_CONDITION | KVI_API_OP_TTL)
+#define KVI_API_OP_OF_PUT \
+    (KVI_API_OP_OF_BATCH | KVI_API_OP_CONDITION | KVI_API_OP_TTL | KVI_API_OP_TXN)
 #define KVI_API_OP_OF_DELETE                                                      \
     (KVI_API_OP_DURABILITY | KVI_API_OP_CONDITION | KVI_API_OP_R | KVI_API_OP_W | \
-     KVI_API_OP_TIMEOUT)
+     KVI_API_OP_TIMEOUT | KVI_API_OP_TXN)
 
 /** Check that this process opened the store (KV_EFORK) and, for a handle, that it is not NULL. */
 int kvi_api_check_store(const kvi_api_store *s) KVI_NODISCARD;
@@ -106,6 +109,13 @@ int kvi_api_check_cluster_call(const kv *db, const kv_op *op, const char *call) 
  *  field. */
 int kvi_api_check_snapshot(const kvi_api_store *s, const kv_snap *snap, const char *name)
     KVI_NODISCARD;
+
+/** Returns KV_ENOTSUP: a placed store has no transactions. */
+int kvi_api_no_txn_error(void) KVI_NODISCARD;
+
+/** Checks that a call of this store can be part of txn. owner: the struct with txn and snap. */
+int kvi_api_check_txn(const kvi_api_store *s, const kv_txn *txn, const kv_snap *snap,
+                      const char *owner) KVI_NODISCARD;
 
 /** Checks a time to live: 0, up to KV_TTL_MAX, or KV_TTL_NONE. */
 int kvi_api_check_ttl(uint64_t ttl_ms, const char *name) KVI_NODISCARD;

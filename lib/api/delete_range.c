@@ -6,6 +6,7 @@
 #include "api/check.h"
 #include "api/latency.h"
 #include "api/result.h"
+#include "api/txn_op.h"
 #include "api/wait.h"
 #include "base/error.h"
 #include "os/cancel.h"
@@ -72,8 +73,10 @@ static int delete_today(kv *db, const kv_range *range, const kv_op *op, kv_resul
     if (!err)
         err = kvi_api_check_delete_range(db->store, range);
     if (!err)
-        err = kvi_api_check_op(db, op, KVI_API_OP_DURABILITY);
-    if (!err) {
+        err = kvi_api_check_op(db, op, KVI_API_OP_DURABILITY | KVI_API_OP_TXN);
+    if (!err && op && op->txn) {
+        err = kvi_api_txn_delete_range(op->txn, db, range);
+    } else if (!err) {
         durability = op && op->durability ? op->durability : db->store->durability;
         err = run(db, range, durability);
     }

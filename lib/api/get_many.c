@@ -13,6 +13,7 @@
 #include "api/latency.h"
 #include "api/placed.h"
 #include "api/result.h"
+#include "api/txn_op.h"
 #include "base/check.h"
 #include "base/error.h"
 #include "os/cancel.h"
@@ -83,16 +84,22 @@ static void fill_ordered(const many *m, size_t i, const kvi_lsm_read *read)
         version = kvi_api_version_of(read->value.seq, read->value.data, read->value.expires_ms);
         kvi_api_result_set_value(result, m->db->store, &read->value);
     }
-    kvi_api_result_set_context(result, m->db, read->key, version);
+    if (!m->op || !m->op->txn)
+        kvi_api_result_set_context(result, m->db, read->key, version);
 }
 
 static int get_ordered(many *m)
 {
     kvi_api_store *s = m->db->store;
     uint64_t seq = m->op && m->op->snapshot ? m->op->snapshot->view.seq : KVI_LSM_SEQ_LATEST;
-    kvi_lsm_read *reads = kvi_mem_zalloc(s->env.mem, m->count, sizeof *reads);
+    kv_txn *txn = m->op ? m->op->txn : NULL;
+    int err = txn ? kvi_api_txn_begin_reads(txn, m->keys, m->count, &seq) : KV_OK;
+    kvi_lsm_read *reads;
     kvi_buf unwanted;
 
+    if (err)
+        return err;
+    reads = kvi_mem_zalloc(s->env.mem, m->count, sizeof *reads);
     if (!reads)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for %zu values", m->count);
     kvi_buf_init(&unwanted, s->env.mem);
@@ -105,6 +112,8 @@ static int get_ordered(many *m)
     kvi_lsm_get_many(s->lsm, seq, NOTHING_EXPIRES, reads, m->count);
     expire(m, reads);
     for (size_t i = 0; i < m->count; i++) {
+        if (txn)
+            kvi_api_txn_end_read(txn, &reads[i]);
         if (m->results)
             fill_ordered(m, i, &reads[i]);
         else if (!reads[i].err)

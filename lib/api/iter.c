@@ -3,13 +3,15 @@
  * iterator wraps one of the engine over physical keys; in a placed store it reads pages
  * (placed_iter.c).
  *
- * An iterator on a snapshot holds a reference to the snapshot.
+ * An iterator on a snapshot holds a reference to the snapshot. One in a transaction moves the
+ * engine's iterator through txn_iter.h.
  *
  * Used by one thread at a time, the caller's.
  */
 #include "api/check.h"
 #include "api/placed.h"
 #include "api/range.h"
+#include "api/txn_iter.h"
 #include "base/check.h"
 #include "base/error.h"
 #include "os/cancel.h"
@@ -18,7 +20,8 @@ struct kv_iter {
     kv space; /* a copy: the handle may be closed first */
     kvi_lsm_iter *walk;
     kv_snap *snap;               /* or NULL */
-    kvi_api_placed_iter *placed; /* placed store: used instead of the two above */
+    kvi_api_txn_iter *in_txn;    /* or NULL */
+    kvi_api_placed_iter *placed; /* placed store: used instead of the three above */
 };
 
 static inline int check_iter(const kv_iter *it)
@@ -44,24 +47,39 @@ static void set_snapshot(kv_iter *it, kv_snap *snap)
         kvi_api_snap_unref(old);
 }
 
+/** Opens or renews the engine's iterator. After a failure the iterator is unchanged. */
+static int start_walk(kv_iter *it, const kv_range *range)
+{
+    uint64_t seq = seq_of(range->snapshot);
+    kvi_api_txn_iter *in_txn = NULL;
+    kvi_api_bounds b;
+    int err = kvi_api_bounds_init(&b, &it->space, range);
+
+    if (err)
+        return err;
+    if (range->txn)
+        err = kvi_api_txn_iter_new(range->txn, &b.physical, &in_txn, &seq);
+    if (!err)
+        err = it->walk ? kvi_lsm_iter_renew(it->walk, &b.physical, seq)
+                       : kvi_lsm_iter_open(it->space.store->lsm, &b.physical, seq, &it->walk);
+    kvi_api_bounds_deinit(&b, &it->space);
+    kvi_api_txn_iter_free(err ? in_txn : it->in_txn);
+    if (err)
+        return err;
+    it->in_txn = in_txn;
+    set_snapshot(it, range->snapshot);
+    return KV_OK;
+}
+
 static int open_walk(kv_iter *it, const kv_range *range)
 {
     static const kv_range whole = KV_RANGE_INIT;
-    kvi_api_bounds b;
-    int err;
 
     if (!range)
         range = &whole;
     if (it->space.store->placed)
         return kvi_api_placed_iter_open(&it->space, range, &it->placed);
-    err = kvi_api_bounds_init(&b, &it->space, range);
-    if (err)
-        return err;
-    err = kvi_lsm_iter_open(it->space.store->lsm, &b.physical, seq_of(range->snapshot), &it->walk);
-    kvi_api_bounds_deinit(&b, &it->space);
-    if (!err)
-        set_snapshot(it, range->snapshot);
-    return err;
+    return start_walk(it, range);
 }
 
 int kv_iter_open(kv *db, const kv_range *range, kv_iter **out)
@@ -75,7 +93,7 @@ int kv_iter_open(kv *db, const kv_range *range, kv_iter **out)
     if (!err)
         err = kvi_api_check_not_null(out, "out");
     if (!err)
-        err = kvi_api_check_range(db->store, range);
+        err = kvi_api_check_iter_range(db->store, range);
     if (err)
         return err;
     it = kvi_mem_zalloc(db->store->env.mem, 1, sizeof *it);
@@ -94,28 +112,22 @@ int kv_iter_open(kv *db, const kv_range *range, kv_iter **out)
 
 int kv_iter_renew(kv_iter *iter, const kv_range *range)
 {
-    kvi_api_bounds b;
     kv_range own;
     int err = check_iter(iter);
 
     kvi_os_cancel_point();
     range = KVI_CURRENT_STRUCT(range, &own);
     if (!err)
-        err = kvi_api_check_range(iter->space.store, range);
+        err = kvi_api_check_iter_range(iter->space.store, range);
     if (err)
         return err;
     if (iter->placed)
         return kvi_api_placed_iter_renew(iter->placed, range);
-    if (!range)
-        return kvi_lsm_iter_renew(iter->walk, NULL, seq_of(iter->snap));
-    err = kvi_api_bounds_init(&b, &iter->space, range);
-    if (err)
-        return err;
-    err = kvi_lsm_iter_renew(iter->walk, &b.physical, seq_of(range->snapshot));
-    kvi_api_bounds_deinit(&b, &iter->space);
-    if (!err)
-        set_snapshot(iter, range->snapshot);
-    return err;
+    if (range)
+        return start_walk(iter, range);
+    if (iter->in_txn)
+        return kvi_api_txn_iter_rewind(iter->in_txn);
+    return kvi_lsm_iter_renew(iter->walk, NULL, seq_of(iter->snap));
 }
 
 static int check_move(const kv_iter *it, const kv_entry *entry)
@@ -151,7 +163,9 @@ static inline int step_next(kv_iter *iter, kv_entry *entry)
     if (!err && iter->placed)
         return kvi_api_placed_iter_next(iter->placed, entry);
     if (!err)
-        err = kvi_lsm_iter_next(iter->walk, &e);
+        err = KVI_UNLIKELY(iter->in_txn != NULL)
+                  ? kvi_api_txn_iter_next(iter->in_txn, iter->walk, &e)
+                  : kvi_lsm_iter_next(iter->walk, &e);
     return err ? err : lend(iter, &e, entry);
 }
 
@@ -186,7 +200,9 @@ static inline int step_prev(kv_iter *iter, kv_entry *entry)
     if (!err && iter->placed)
         err = forwards_only();
     if (!err)
-        err = kvi_lsm_iter_prev(iter->walk, &e);
+        err = KVI_UNLIKELY(iter->in_txn != NULL)
+                  ? kvi_api_txn_iter_prev(iter->in_txn, iter->walk, &e)
+                  : kvi_lsm_iter_prev(iter->walk, &e);
     return err ? err : lend(iter, &e, entry);
 }
 
@@ -195,6 +211,11 @@ int kv_iter_prev(kv_iter *iter, kv_entry *entry)
     return KVI_LIKELY(kvi_struct_is_current(entry, sizeof *entry))
                ? step_prev(iter, entry)
                : step_older(iter, entry, step_prev);
+}
+
+static int seek_walk(kv_iter *it, kvi_slice key)
+{
+    return it->in_txn ? kvi_api_txn_iter_seek(it->in_txn, key) : kvi_lsm_iter_seek(it->walk, key);
 }
 
 int kv_iter_seek(kv_iter *iter, const void *key, size_t key_len)
@@ -212,7 +233,7 @@ int kv_iter_seek(kv_iter *iter, const void *key, size_t key_len)
         err = kvi_api_key_init(&physical, &iter->space, user_key);
     if (err)
         return err;
-    err = kvi_lsm_iter_seek(iter->walk, kvi_api_key_slice(&physical));
+    err = seek_walk(iter, kvi_api_key_slice(&physical));
     kvi_api_key_deinit(&physical, &iter->space);
     return err;
 }
@@ -225,9 +246,8 @@ int kv_iter_seek_last(kv_iter *iter)
     kvi_os_cancel_point();
     if (err || iter->placed)
         return err ? err : forwards_only();
-    return kvi_lsm_iter_seek(
-        iter->walk,
-        kvi_slice_of(next_space, kvi_keyspace_put_prefix(next_space, iter->space.space + 1)));
+    return seek_walk(
+        iter, kvi_slice_of(next_space, kvi_keyspace_put_prefix(next_space, iter->space.space + 1)));
 }
 
 const kvi_api_placed_iter *kvi_api_placed_iter_of(const kv_iter *iter)
@@ -246,6 +266,7 @@ void kv_iter_close(kv_iter *iter)
         kvi_api_placed_iter_close(iter->placed);
     else
         kvi_lsm_iter_close(iter->walk);
+    kvi_api_txn_iter_free(iter->in_txn);
     set_snapshot(iter, NULL);
     kvi_mem_free(s->env.mem, iter);
     kvi_api_end_borrow(s, KVI_API_LIVE_ITERATORS);

@@ -7,6 +7,7 @@
 #include "api/latency.h"
 #include "api/placed.h"
 #include "api/result.h"
+#include "api/txn_op.h"
 #include "api/wait.h"
 #include "os/cancel.h"
 
@@ -50,6 +51,8 @@ static int run(kv *db, const kvi_api_key_op *ask, kv_result *result)
         kvi_api_result_clear(result);
         return err;
     }
+    if (ask->op && KVI_UNLIKELY(ask->op->txn != NULL))
+        return kvi_api_txn_run(db, ask, result);
     shard = kvi_api_own_shard(&db->store->counters);
     begin = kvi_api_latency_begin(db->store, shard, what);
     err = run_checked(db, ask, result);

@@ -357,6 +357,9 @@ static int store_check_idle(kvi_api_store *s)
     if (live[KVI_API_LIVE_CALLS] > 0)
         return kvi_error_set(KV_EBUSY, "kv_compact(), kv_dump() or kv_load() is still using the "
                                        "store: close it after that call has returned");
+    if (sum == live[KVI_API_LIVE_TRANSACTIONS] + live[KVI_API_LIVE_WATCHES])
+        return kvi_error_set(KV_EBUSY, "the store still has %u transactions: free them first",
+                             (unsigned)live[KVI_API_LIVE_TRANSACTIONS]);
     return kvi_error_set(
         KV_EBUSY,
         "the store still has %u keyspace handles, %u iterators, %u snapshots, %u batches and %u "

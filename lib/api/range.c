@@ -59,7 +59,7 @@ int kvi_api_bounds_init(kvi_api_bounds *b, const kv *space, const kv_range *rang
     return KV_OK;
 }
 
-int kvi_api_check_range(const kvi_api_store *s, const kv_range *range)
+static int check_fields(const kvi_api_store *s, const kv_range *range)
 {
     int err;
 
@@ -74,5 +74,26 @@ int kvi_api_check_range(const kvi_api_store *s, const kv_range *range)
         err = kvi_api_check_bound(range->prefix, "kv_range.prefix");
     if (!err)
         err = kvi_api_check_snapshot(s, range->snapshot, "kv_range.snapshot");
+    if (!err && range->reserved != 0)
+        err = kvi_error_set(KV_EINVAL, "kv_range.reserved is not 0");
+    return err;
+}
+
+int kvi_api_check_range(const kvi_api_store *s, const kv_range *range)
+{
+    int err = check_fields(s, range);
+
+    if (!err && range && range->txn)
+        err = kvi_error_set(KV_EINVAL, "kv_range.txn is only for iterators; kv_delete_range() "
+                                       "takes its transaction in kv_op.txn");
+    return err;
+}
+
+int kvi_api_check_iter_range(const kvi_api_store *s, const kv_range *range)
+{
+    int err = check_fields(s, range);
+
+    if (!err && range && range->txn)
+        err = kvi_api_check_txn(s, range->txn, range->snapshot, "kv_range");
     return err;
 }

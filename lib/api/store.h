@@ -45,6 +45,7 @@ enum kvi_api_borrow_kind {
     KVI_API_LIVE_ITERATORS,
     KVI_API_LIVE_SNAPSHOTS,
     KVI_API_LIVE_BATCHES,
+    KVI_API_LIVE_TRANSACTIONS,
     KVI_API_LIVE_PINNED_VALUES, /* values pinned by results */
     KVI_API_LIVE_CALLS,         /* blocking calls that use the store after calling the host */
     KVI_API_LIVE_KINDS

@@ -29,6 +29,9 @@ static int check_request(const kv *db, const kv_request *request)
                              request->call);
     ask = (kvi_api_key_op){request->call, request->key, request->value, request->op};
     err = kvi_api_check_key_op(db, &ask);
+    if (!err && request->op && KVI_UNLIKELY(request->op->txn != NULL))
+        err = kvi_error_set(KV_EINVAL, "kv_op.txn is set, but a submitted request cannot be part "
+                                       "of a transaction: use the blocking call");
     if (!err && !db->store->placed)
         err = kvi_api_ordered_check_context(db, &ask);
     return err;

@@ -9,6 +9,11 @@
 #include "base/error.h"
 #include "os/event.h"
 
+/* A write that blocks a commit ends within microseconds, or after a sync. */
+#define BLOCKED_YIELDS   16u
+#define BLOCKED_POLLS    4096u
+#define BLOCKED_PAUSE_NS (50 * KVI_US_NS)
+
 /** On the stack of the waiting thread. */
 typedef struct waiter {
     kvi_lsm_waiter base;
@@ -235,6 +240,21 @@ int kvi_api_guard(kvi_api_store *s, kvi_slice key, kvi_lsm_guard *out)
         kvi_os_yield();
     }
     return kvi_api_conflict_error();
+}
+
+bool kvi_api_await_unblocked(kvi_api_store *s, kvi_lsm_read_set *reads)
+{
+    kvi_os_clock *clock = s->env.clock;
+
+    for (unsigned polls = 0; polls < BLOCKED_POLLS; polls++) {
+        if (!kvi_lsm_read_set_is_blocked(reads))
+            return true;
+        if (polls < BLOCKED_YIELDS || !clock->sleep_ns)
+            kvi_os_yield();
+        else
+            clock->sleep_ns(clock, BLOCKED_PAUSE_NS);
+    }
+    return false;
 }
 
 int kvi_api_sync(kvi_api_store *s, uint64_t seq)

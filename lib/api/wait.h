@@ -9,6 +9,7 @@
 #define KVI_API_WAIT_H
 
 #include "api/store.h"
+#include "lsm/read_set.h"
 #include "lsm/requested.h"
 
 /** Upper bound for the retries of one call. Fair scheduling never comes near it. */
@@ -37,6 +38,10 @@ int kvi_api_deferred_wait_join(kvi_api_deferred_wait *w);
 
 /** Takes a guard of the physical key. Waits for writes to that key that are in flight. */
 int kvi_api_guard(kvi_api_store *s, kvi_slice key, kvi_lsm_guard *out) KVI_NODISCARD;
+
+/** Waits while a write in flight blocks the commit of a transaction. Returns false if that takes
+ *  very long. */
+bool kvi_api_await_unblocked(kvi_api_store *s, kvi_lsm_read_set *reads);
 
 /** Waits until all writes up to seq are on disk. seq is readable, and the store has a log. Every
  *  failure is KV_EIO, because other codes would imply that nothing was written. */

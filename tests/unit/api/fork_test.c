@@ -20,6 +20,7 @@ static kv *db, *space;
 static kv_iter *it;
 static kv_snap *snap;
 static kv_batch *batch;
+static kv_txn *txn;
 static kv_result r, lent;
 
 static void begin_handles(void)
@@ -36,6 +37,9 @@ static void begin_handles(void)
     snap = NULL;
     if (!db->store->placed)
         OK(kv_snapshot(db, &snap));
+    txn = NULL;
+    if (!db->store->placed)
+        OK(kv_txn_new(db, &txn));
     OK(kv_batch_new(db, &batch));
     OK(kv_batch_put(batch, "b", 1, "v", 1, NULL));
 }
@@ -59,6 +63,7 @@ static void end_handles(void)
     kv_result_free(&lent);
     kv_iter_close(it);
     kv_snapshot_free(snap);
+    kv_txn_free(txn);
     kv_batch_free(batch);
     OK(kv_close(space));
 }
@@ -152,6 +157,9 @@ static int call_everything(void *unused)
     MUST(kv_batch_put(batch, "k", 1, "v", 1, NULL));
     MUST(kv_batch_delete(batch, "k", 1));
     MUST(kv_batch_commit(batch, NULL, NULL));
+    MUST(kv_txn_new(db, &txn));
+    if (txn)
+        MUST(kv_txn_commit(txn, NULL, NULL));
     MUST(kv_snapshot(db, &s));
     MUST(kv_iter_open(db, NULL, &i));
     MUST(kv_iter_renew(it, NULL));
@@ -166,6 +174,7 @@ static int call_everything(void *unused)
     MUST(kv_close(db));
     kv_iter_close(it);
     kv_snapshot_free(snap);
+    kv_txn_free(txn);
     kv_batch_free(batch);
     kv_result_free(&r);
     kv_result_free(&lent);

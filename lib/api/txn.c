@@ -1,0 +1,210 @@
+/*
+ * The life of a transaction (txn_state.h): its creation, its commit and its end. The commit is one
+ * write of the engine, which depends on the transaction's read set.
+ */
+#include "api/check.h"
+#include "api/latency.h"
+#include "api/result.h"
+#include "api/space_use.h"
+#include "api/txn_state.h"
+#include "api/wait.h"
+#include "base/error.h"
+#include "os/cancel.h"
+
+/* Another attempt is needed only after a write that met the reads without changing a version. */
+#define COMMIT_TRIES_MAX 16u
+
+int kv_txn_new(kv *db, kv_txn **out)
+{
+    kvi_api_store *s;
+    kv_txn *t;
+    int err = kvi_api_check_may_block(db);
+
+    if (!err)
+        err = kvi_api_check_not_null(out, "out");
+    if (err)
+        return err;
+    s = db->store;
+    if (s->placed)
+        return kvi_api_no_txn_error();
+    t = kvi_mem_zalloc(s->env.mem, 1, sizeof *t);
+    if (!t)
+        return kvi_error_set(KV_ENOMEM, "cannot allocate %zu bytes for a transaction", sizeof *t);
+    t->store = s;
+    kvi_key_pool_init(&t->pool, s->env.mem, &s->budget, s->batch_max);
+    kvi_lsm_read_set_init(&t->reads, s->lsm, &t->pool);
+    kvi_key_map_init(&t->writes, &t->pool);
+    kvi_key_map_init(&t->deleted, &t->pool);
+    kvi_buf_init(&t->uses, s->env.mem);
+    kvi_list_init(&t->readers);
+    kvi_api_borrow(s, KVI_API_LIVE_TRANSACTIONS);
+    *out = t;
+    return KV_OK;
+}
+
+static void empty(kv_txn *t)
+{
+    kvi_api_space_use *const *uses = (kvi_api_space_use *const *)(const void *)t->uses.data;
+
+    while (!kvi_list_empty(&t->readers)) {
+        kvi_api_txn_reader *reader = KVI_LIST_FIRST(&t->readers, kvi_api_txn_reader, link);
+
+        kvi_list_remove(&reader->link);
+        reader->txn = NULL;
+    }
+    for (size_t i = 0; i < t->uses.len / sizeof(void *); i++)
+        kvi_api_space_use_unref(uses[i]);
+    kvi_buf_clear(&t->uses);
+    kvi_lsm_read_set_clear(&t->reads);
+    kvi_key_map_init(&t->writes, &t->pool);
+    kvi_key_map_init(&t->deleted, &t->pool);
+    kvi_key_pool_clear(&t->pool);
+    t->user_bytes = t->puts = t->deletes = 0;
+    t->ranges = 0;
+}
+
+void kv_txn_free(kv_txn *txn)
+{
+    kvi_api_store *s;
+
+    if (!txn || kvi_os_forked(&txn->store->fork))
+        return;
+    s = txn->store;
+    empty(txn);
+    kvi_lsm_read_set_deinit(&txn->reads);
+    kvi_key_pool_deinit(&txn->pool);
+    kvi_buf_deinit(&txn->uses);
+    kvi_mem_free(s->env.mem, txn);
+    kvi_api_end_borrow(s, KVI_API_LIVE_TRANSACTIONS);
+}
+
+/* --- committing --------------------------------------------------------------------------- */
+
+static kvi_lsm_op op_of(const kvi_key_node *own)
+{
+    if (own->note == KVI_API_TXN_DELETE)
+        return (kvi_lsm_op){KVI_KIND_DELETE, own->key, own->value, 0};
+    return (kvi_lsm_op){own->note != 0 ? KVI_KIND_PUT_EXPIRING : KVI_KIND_PUT, own->key, own->value,
+                        own->note};
+}
+
+/** Gives w the operations of the transaction. The ranges come first, because they are older. */
+static int make_ops(kv_txn *t, kvi_lsm_write *w)
+{
+    size_t count = t->deleted.count + t->writes.count;
+    kvi_lsm_op *op;
+    uint8_t *bytes;
+    int err = kvi_key_pool_take(&t->pool, count * sizeof *op, 0, &bytes);
+
+    if (err)
+        return err;
+    w->ops = op = (kvi_lsm_op *)(void *)bytes;
+    w->count = (uint32_t)count;
+    for (const kvi_key_node *n = kvi_key_map_first(&t->deleted); n; n = kvi_key_node_next(n))
+        *op++ = (kvi_lsm_op){KVI_KIND_DELETE_RANGE, n->key, n->value, 0};
+    for (const kvi_key_node *n = kvi_key_map_first(&t->writes); n; n = kvi_key_node_next(n))
+        *op++ = op_of(n);
+    return KV_OK;
+}
+
+/* After a refusal it waits until the other write is readable. Otherwise the host would repeat the
+ * transaction on the old values, and fail again. */
+static int write_unless_changed(kv_txn *t, kvi_lsm_write *w)
+{
+    for (unsigned tries = 0; tries < COMMIT_TRIES_MAX; tries++) {
+        int err = kvi_lsm_read_set_check(&t->reads, w);
+
+        if (!err)
+            err = kvi_api_write(t->store, w);
+        if (err != KVI_STALE)
+            return err;
+        if (!kvi_api_await_unblocked(t->store, &t->reads))
+            break;
+    }
+    return kvi_error_set(KV_ECONFLICT, "other threads are writing to keys that the transaction has "
+                                       "read: do the transaction again");
+}
+
+static int commit_writes(kv_txn *t, uint8_t durability)
+{
+    kvi_api_store *s = t->store;
+    kvi_lsm_write w = {.synced = durability == KV_DISK};
+    int err = make_ops(t, &w);
+
+    if (!err)
+        err = write_unless_changed(t, &w);
+    if (!err && durability == KV_DISK)
+        err = kvi_api_sync(s, w.last_seq);
+    if (err)
+        return err;
+    kvi_api_count(&s->counters, KVI_API_BATCHES, 1);
+    kvi_api_count(&s->counters, KVI_API_PUTS, t->puts);
+    kvi_api_count(&s->counters, KVI_API_DELETES, t->deletes);
+    kvi_api_count(&s->counters, KVI_API_USER_BYTES, t->user_bytes);
+    return KV_OK;
+}
+
+/* The reads may have seen writes that are not on disk yet. A transaction with writes needs no such
+ * sync of its own, because its record follows theirs in the log. */
+static int commit_reads(kv_txn *t, uint8_t durability)
+{
+    uint64_t seq;
+    int err = kvi_lsm_read_set_compare(&t->reads, &seq);
+
+    if (!err && durability == KV_DISK && !t->store->read_only)
+        err = kvi_api_sync(t->store, seq);
+    return err;
+}
+
+static int commit(kv_txn *t, uint8_t durability)
+{
+    kvi_api_store *s = t->store;
+    uint64_t begin = KVI_API_UNTIMED;
+    int err;
+
+    if (t->writes.count + t->deleted.count > 0) {
+        begin = kvi_api_latency_begin(s, kvi_api_own_shard(&s->counters), KVI_API_TIME_BATCH);
+        err = commit_writes(t, durability);
+    } else {
+        err = commit_reads(t, durability);
+    }
+    kvi_api_latency_end(s, KVI_API_TIME_BATCH, begin, err);
+    empty(t);
+    return err;
+}
+
+static int commit_today(kv_txn *txn, const kv_op *op, kv_result *result)
+{
+    uint8_t durability;
+    int err = kvi_api_result_check(result);
+
+    if (err)
+        return err;
+    kvi_api_result_clear(result);
+    err = kvi_api_check_not_null(txn, "txn");
+    if (!err)
+        err = kvi_api_check_may_block(&txn->store->root);
+    if (!err)
+        err = kvi_api_check_op(&txn->store->root, op, KVI_API_OP_DURABILITY | KVI_API_OP_TXN_OWN);
+    if (!err && op && op->txn && op->txn != txn)
+        err = kvi_error_set(KV_EINVAL, "kv_op.txn is not the transaction that is to be committed");
+    if (err)
+        return err;
+    durability = op && op->durability ? op->durability : txn->store->durability;
+    err = commit(txn, durability);
+    if (!err && result)
+        result->durability = durability;
+    return err;
+}
+
+int kv_txn_commit(kv_txn *txn, const kv_op *op, kv_result *result)
+{
+    kv_result own_result, *r = kvi_api_result_current(result, &own_result);
+    kv_op own_op;
+    int err;
+
+    kvi_os_cancel_point();
+    err = commit_today(txn, KVI_CURRENT_STRUCT(op, &own_op), r);
+    kvi_struct_copy_out(result, r);
+    return err;
+}

@@ -1,0 +1,37 @@
+/*
+ * The iterator of a transaction (txn_state.h): it merges the transaction's writes with an iterator
+ * of the engine over the snapshot, and adds what it passes to the read set.
+ *
+ * 1. Each move sees the writes that the transaction has made by then.
+ * 2. A move reads the keys from its start up to the entry that it returns, except those that the
+ *    transaction has written. What the engine's iterator has read beyond that does not count.
+ * 3. A failed move leaves the position unchanged.
+ * 4. After the transaction has ended, moves and seeks fail. The last entry stays valid.
+ *
+ * Keys are physical. The caller owns the engine's iterator, and moves it only through this one.
+ */
+#ifndef KVI_API_TXN_ITER_H
+#define KVI_API_TXN_ITER_H
+
+#include "api/store.h"
+
+typedef struct kvi_api_txn_iter kvi_api_txn_iter;
+
+/** Makes an unpositioned iterator within b. The caller opens the engine's iterator with the same
+ *  bounds at *seq. KV_ENOMEM. */
+int kvi_api_txn_iter_new(kv_txn *t, const kvi_lsm_bounds *b, kvi_api_txn_iter **out, uint64_t *seq)
+    KVI_NODISCARD;
+/** NULL is allowed. */
+void kvi_api_txn_iter_free(kvi_api_txn_iter *it);
+
+/** Makes the iterator unpositioned again. */
+int kvi_api_txn_iter_rewind(kvi_api_txn_iter *it) KVI_NODISCARD;
+
+/** Work like kvi_lsm_iter_next(), kvi_lsm_iter_prev() and kvi_lsm_iter_seek(). */
+int kvi_api_txn_iter_next(kvi_api_txn_iter *it, kvi_lsm_iter *walk, kvi_lsm_entry *out)
+    KVI_NODISCARD;
+int kvi_api_txn_iter_prev(kvi_api_txn_iter *it, kvi_lsm_iter *walk, kvi_lsm_entry *out)
+    KVI_NODISCARD;
+int kvi_api_txn_iter_seek(kvi_api_txn_iter *it, kvi_slice key) KVI_NODISCARD;
+
+#endif

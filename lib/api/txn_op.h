@@ -1,0 +1,24 @@
+/*
+ * The calls on keys within a transaction (txn_state.h). Their arguments have been checked, so the
+ * store is ordered, and the transaction belongs to it.
+ */
+#ifndef KVI_API_TXN_OP_H
+#define KVI_API_TXN_OP_H
+
+#include "api/key_op.h"
+
+/** Runs a get, put, delete or addition in ask->op->txn. Fills or clears result, which may be
+ *  NULL. */
+int kvi_api_txn_run(kv *db, const kvi_api_key_op *ask, kv_result *result) KVI_NODISCARD;
+
+/** Deletes a range of db; NULL: all its keys. */
+int kvi_api_txn_delete_range(kv_txn *t, const kv *db, const kv_range *range) KVI_NODISCARD;
+
+/** Begins to read several physical keys: the caller reads them from the engine at *seq. */
+int kvi_api_txn_begin_reads(kv_txn *t, const kvi_slice *keys, size_t count, uint64_t *seq)
+    KVI_NODISCARD;
+/** Ends one of these reads, from which an expired value was dropped. Replaces its answer if the
+ *  transaction has written the key. */
+void kvi_api_txn_end_read(kv_txn *t, kvi_lsm_read *read);
+
+#endif

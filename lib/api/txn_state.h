@@ -1,0 +1,51 @@
+/*
+ * The struct of a transaction, private to this folder.
+ *
+ * 1. The engine knows nothing of its writes before the commit. `writes` has the last put or delete
+ *    of each key, and `deleted` the ranges. A deleted range removes the earlier writes within it,
+ *    so each write is newer than the ranges.
+ * 2. The snapshot answers for all other keys, and only these count as read (lsm/read_set.h).
+ * 3. A failed call leaves the writes unchanged. What it has read may count as read.
+ *
+ * One thread at a time uses a transaction and its iterators.
+ */
+#ifndef KVI_API_TXN_STATE_H
+#define KVI_API_TXN_STATE_H
+
+#include "api/store.h"
+#include "lsm/read_set.h"
+
+/** The note of a node of `writes` is this, or the expiry of its value; 0: it has none. */
+#define KVI_API_TXN_DELETE (-1)
+
+struct kv_txn {
+    kvi_api_store *store;
+    kvi_key_pool pool;
+    kvi_lsm_read_set reads;
+    kvi_key_map writes;  /* physical keys */
+    kvi_key_map deleted; /* spans */
+    kvi_buf uses;        /* kvi_api_space_use *[]: the keyspaces that it writes to */
+    kvi_list readers;    /* its iterators, linked by kvi_api_txn_reader.link */
+    uint64_t user_bytes, puts, deletes;
+    uint32_t ranges; /* number of range deletes */
+};
+
+/** What a transaction knows of one of its iterators. */
+typedef struct kvi_api_txn_reader {
+    kvi_list link;
+    kv_txn *txn; /* NULL: the transaction has ended */
+} kvi_api_txn_reader;
+
+/** Returns whether an expiry, which may be 0, has passed. */
+static inline bool kvi_api_txn_is_past(const kv_txn *t, int64_t expires_ms)
+{
+    return expires_ms != 0 && expires_ms <= kvi_os_wall_ms(t->store->env.clock);
+}
+
+/** Returns whether a node of `writes` gives its key a value now. */
+static inline bool kvi_api_txn_is_value(const kv_txn *t, const kvi_key_node *own)
+{
+    return own->note != KVI_API_TXN_DELETE && !kvi_api_txn_is_past(t, own->note);
+}
+
+#endif
