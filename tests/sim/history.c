@@ -102,7 +102,7 @@ bool kvt_value_is(kvi_slice value, const kvt_version *v, size_t slot)
     uint8_t *p = v->len <= sizeof expected ? expected : grow(NULL, v->len, 1);
     bool same;
 
-    kvt_value_fill(p, v->write, slot, v->len);
+    kvt_value_fill(p, v->maker ? v->maker : v->write, slot, v->len);
     same = kvi_slice_eq(value, kvi_slice_of(p, v->len));
     if (p != expected)
         free(p);
@@ -174,12 +174,18 @@ static void add(kvt_history *h, unsigned space, size_t key, const kvt_version *v
 
 void kvt_history_put(kvt_history *h, unsigned space, size_t key, uint32_t len, int64_t expires_ms)
 {
-    add(h, space, key, &(kvt_version){h->writes, expires_ms, len, false});
+    add(h, space, key, &(kvt_version){h->writes, expires_ms, len, false, 0});
 }
 
 void kvt_history_delete(kvt_history *h, unsigned space, size_t key)
 {
-    add(h, space, key, &(kvt_version){h->writes, 0, 0, true});
+    add(h, space, key, &(kvt_version){h->writes, 0, 0, true, 0});
+}
+
+void kvt_history_set(kvt_history *h, size_t slot, kvt_version v)
+{
+    v.write = h->writes;
+    add(h, (unsigned)(slot / h->key_count), slot % h->key_count, &v);
 }
 
 void kvt_history_delete_range(kvt_history *h, unsigned space, size_t low, size_t high)

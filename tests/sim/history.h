@@ -30,6 +30,7 @@ typedef struct kvt_version {
     int64_t expires_ms; /* 0: never expires */
     uint32_t len;
     bool deleted;
+    uint64_t maker; /* if not 0, the value follows from this number instead of the write's */
 } kvt_version;
 
 typedef struct kvt_versions {
@@ -68,6 +69,8 @@ uint64_t kvt_history_begin(kvt_history *h, uint32_t ops);
 /** Adds an operation to the newest write. If several have the same key, the last one counts. */
 void kvt_history_put(kvt_history *h, unsigned space, size_t key, uint32_t len, int64_t expires_ms);
 void kvt_history_delete(kvt_history *h, unsigned space, size_t key);
+/** The same for a version that a transaction has made before its write had a number. */
+void kvt_history_set(kvt_history *h, size_t slot, kvt_version v);
 
 /** Deletes all keys with low <= index < high. */
 void kvt_history_delete_range(kvt_history *h, unsigned space, size_t low, size_t high);

@@ -116,6 +116,26 @@ Test(s1, ingestions)
     }
 }
 
+Test(s1, transactions)
+{
+    uint64_t first = kvt_env_u64("SEED", 1), runs = kvt_seeds(WORTH / 4, 1);
+
+    for (uint64_t seed = first; seed < first + runs; seed++) {
+        double begin = kvt_seconds();
+        kvt_workload w;
+        bool good;
+
+        kvt_workload_init(&w, seed);
+        w.changing = w.cutting = w.transacts = true;
+        w.life = 30;
+        good = kvt_workload_run(&w, OPS_FULL / 10);
+        report("transactions", &w, begin);
+        kvt_workload_deinit(&w);
+        cr_assert(good, "%s", w.why);
+        cr_assert_gt(w.conflicts, 0);
+    }
+}
+
 /* --- many short sessions ---------------------------------------------------------------------- */
 
 #define SHORT_OPS  200u
@@ -123,7 +143,7 @@ Test(s1, ingestions)
 
 /* A session inherits what the previous one has left in the page cache, and builds on it. The loss
  * shows only after a later power loss. So this test has many sessions, which end anywhere. */
-static void run_mishaps(bool ingests, uint64_t runs)
+static void run_mishaps(bool ingests, bool transacts, uint64_t runs)
 {
     static const uint32_t lives[] = {3, 8, 20, 100}, large[] = {2, 6, 50};
     uint64_t first = kvt_env_u64("SEED", 1), all = 0, met = 0;
@@ -135,6 +155,7 @@ static void run_mishaps(bool ingests, uint64_t runs)
         kvt_workload_init(&w, seed);
         w.changing = w.mishaps = true;
         w.ingests = ingests;
+        w.transacts = transacts;
         w.life = lives[seed / 2 % 4];
         w.large_every = large[seed % 3];
         good = kvt_workload_run(&w, SHORT_OPS);
@@ -151,12 +172,17 @@ static void run_mishaps(bool ingests, uint64_t runs)
 
 Test(s1, mishaps)
 {
-    run_mishaps(false, kvt_seeds(1, SHORT_RUNS));
+    run_mishaps(false, false, kvt_seeds(1, SHORT_RUNS));
 }
 
 Test(s1, mishaps_in_ingestions)
 {
-    run_mishaps(true, kvt_seeds(10, SHORT_RUNS / 10));
+    run_mishaps(true, false, kvt_seeds(10, SHORT_RUNS / 10));
+}
+
+Test(s1, mishaps_in_transactions)
+{
+    run_mishaps(false, true, kvt_seeds(10, SHORT_RUNS / 10));
 }
 
 /* --- repeatable runs, on which all simulations depend ----------------------------------------- */

@@ -133,6 +133,30 @@ Test(s6, in_memory)
     run_kind(KVT_TWIN_IN_MEMORY);
 }
 
+/* Each seed is a store of another kind, with transactions between all other operations. */
+Test(s6, transactions)
+{
+    uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(WORTH, 2 * KINDS);
+
+    (void)sources();
+    for (uint64_t seed = first; seed < first + seeds; seed++) {
+        double begin = kvt_seconds();
+        static kvt_twin m;
+        bool good;
+
+        kvt_twin_init(&m, (enum kvt_twin_kind)(seed % KINDS), seed);
+        m.transacts = true;
+        good = kvt_twin_run(&m, WORK / 2);
+        (void)report(&m, begin);
+        fprintf(stderr, "s6: %llu commits, %llu conflicts, %llu disturbed in their middle\n",
+                (unsigned long long)m.commits, (unsigned long long)m.conflicts,
+                (unsigned long long)m.disturbed);
+        kvt_twin_deinit(&m);
+        cr_assert(good, "%s", m.why);
+        cr_assert(m.commits > 0 && m.conflicts > 0 && m.disturbed > 0);
+    }
+}
+
 Test(s6, sweep_makes_every_call_with_every_size)
 {
     double begin = kvt_seconds();

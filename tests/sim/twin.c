@@ -106,6 +106,7 @@ void kvt_twin_init(kvt_twin *m, enum kvt_twin_kind kind, uint64_t seed)
 
 void kvt_twin_deinit(kvt_twin *m)
 {
+    kvt_twin_free_txns(m);
     kvt_history_deinit(&m->h);
     kvi_buf_deinit(&m->value);
     for (size_t i = 0; i < 3; i++)
@@ -137,7 +138,7 @@ static bool end(kvt_twin *m, bool good)
 /** Removes versions that no snapshot and no iterator shows. */
 static void trim(kvt_twin *m)
 {
-    uint64_t oldest = m->h.writes;
+    uint64_t oldest = kvt_twin_oldest_txn(m);
 
     for (size_t i = 0; i < KVT_SNAPS; i++)
         if (m->snaps[i].snap && m->snaps[i].state < oldest)
@@ -189,7 +190,7 @@ bool kvt_twin_run(kvt_twin *m, uint64_t work)
     bool good = begin(m);
 
     while (good && m->work < work)
-        good = step(m);
+        good = step(m) && (!m->transacts || kvt_twin_transact(m));
     return end(m, good);
 }
 
@@ -245,6 +246,17 @@ static bool sweep_operation(kvt_twin *m, const operation *o, uint64_t most)
     return good;
 }
 
+/* Transactions have no size, and runs of their own. */
+static bool sweep_transactions(kvt_twin *m)
+{
+    bool good = true;
+
+    while (good && m->commits == 0)
+        good = kvt_twin_transact(m);
+    kvt_twin_release_txns(m);
+    return good;
+}
+
 bool kvt_twin_sweep(kvt_twin *m, bool full)
 {
     bool good = begin(m) && kvt_twin_recreate(m, UINT8_MAX + 2);
@@ -255,5 +267,5 @@ bool kvt_twin_sweep(kvt_twin *m, bool full)
         else
             good = run(m, o, o->least);
     }
-    return end(m, good && kvt_twin_dump(m, 1));
+    return end(m, good && kvt_twin_dump(m, 1) && sweep_transactions(m));
 }

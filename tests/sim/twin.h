@@ -124,6 +124,9 @@ typedef struct kvt_twin {
     /* Of all sessions: the smallest block size, and the largest memtable, segment or write. */
     uint64_t least_block_bytes, most_log_bytes;
     kv_result result;
+    bool transacts;        /* a setting: transactions are among the random operations */
+    struct kvt_txns *txns; /* NULL before the first one */
+    uint64_t commits, conflicts, disturbed; /* statistics of the transactions */
     kvt_interruption interruption;
     int disk_error;                     /* that the disk may return to the current call, or KV_OK */
     const char *called[KVT_CALL_SLOTS]; /* names of the calls made, hashed by their address */

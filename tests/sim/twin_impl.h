@@ -154,6 +154,18 @@ bool kvt_twin_litter(kvt_twin *m, uint64_t n);
 
 bool kvt_twin_submit(kvt_twin *m, uint64_t n); /* n requests at once */
 
+/* --- twin_txn.c ----------------------------------------------------------------------------- */
+
+/** Makes a few calls of one of several transactions, which stay open afterwards. */
+bool kvt_twin_transact(kvt_twin *m);
+/** Frees the transactions, and closes their iterators. */
+void kvt_twin_release_txns(kvt_twin *m);
+/** Frees their model, at the end. */
+void kvt_twin_free_txns(kvt_twin *m);
+/** Returns the oldest state that a transaction reads, or the latest one. */
+uint64_t kvt_twin_oldest_txn(const kvt_twin *m);
+unsigned kvt_twin_txn_iterators(const kvt_twin *m);
+
 /* --- twin_walk.c ---------------------------------------------------------------------------- */
 
 /** Runs one operation on an iterator: open, move, seek, renew or close. */

@@ -54,6 +54,7 @@ static void free_batch(kvt_twin *m)
 
 void kvt_twin_release_readers(kvt_twin *m)
 {
+    kvt_twin_release_txns(m);
     for (size_t i = 0; i < KVT_WALKS; i++)
         kvt_twin_walk_close(m, &m->walks[i]);
     for (size_t i = 0; i < KVT_SNAPS; i++) {
@@ -182,6 +183,7 @@ static void end_life(kvt_twin *m, unsigned space)
 /* Each new keyspace has the next id, so many of them cross the ids at which the prefix grows. */
 bool kvt_twin_recreate(kvt_twin *m, uint64_t n)
 {
+    kvt_twin_release_txns(m);
     free_batch(m);
     for (uint64_t i = 0; i < n; i++) {
         unsigned space = 1 + (unsigned)kvt_twin_draw(m, KVT_SPACES - 1);

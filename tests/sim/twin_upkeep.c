@@ -48,7 +48,8 @@ static bool has_no_garbage(kvt_twin *m)
     for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
         for (uint32_t i = 0; i < v->level[level].count; i++) {
             const kvi_version_file *f = v->level[level].files[i];
-            bool garbage = level == 0 || (f->deletes > 0 && s.snapshots + s.iterators == 0);
+            bool garbage = level == 0 || (f->deletes > 0 && s.snapshots + s.iterators == 0 &&
+                                          kvt_twin_oldest_txn(m) == m->h.writes);
 
             for (uint32_t lower = level + 1; lower < KVI_LSM_LEVELS; lower++)
                 garbage = garbage || kvi_version_overlaps(v, lower, f->smallest, f->largest);
@@ -107,7 +108,7 @@ static bool check_statistics(kvt_twin *m)
 {
     kv_statistics s = KV_STATISTICS_INIT;
     kv_stat first = KV_STAT_INIT;
-    uint64_t iterators = 0;
+    uint64_t iterators = kvt_twin_txn_iterators(m);
 
     for (size_t i = 0; i < KVT_WALKS; i++)
         iterators += m->walks[i].it != NULL;

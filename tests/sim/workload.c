@@ -383,6 +383,8 @@ static bool step(kvt_workload *w)
         return do_reopen(w);
     if (w->ingests && draw(w, INGEST_EVERY) == 0)
         return do_ingest(w);
+    if (w->transacts && draw(w, 3) == 0)
+        return kvt_workload_transactions(w);
     if (dice < 450)
         return kvt_workload_put(w, 0, KV_ALWAYS);
     if (dice < 530)

@@ -36,6 +36,7 @@ typedef struct kvt_workload {
      * together with cutting. */
     bool mishaps;
     bool ingests;         /* some operations are ingestions (sim/ingestion.h) */
+    bool transacts;       /* some operations are two transactions that overlap */
     uint32_t large_every; /* one value in this many may be larger than a page */
     uint32_t life;        /* average number of operations in a session */
     /* Optional. Called before the first open, after each operation, and after the last close. */
@@ -60,6 +61,7 @@ typedef struct kvt_workload {
     uint64_t rolls;       /* sessions in which the manifest was rolled, not counting recovery */
     uint64_t mishaps_met; /* sessions in which the mishap has happened */
     uint64_t ingested;    /* keys */
+    uint64_t conflicts;   /* of transactions */
     char why[1024];
 } kvt_workload;
 

@@ -61,5 +61,6 @@ bool kvt_workload_put(kvt_workload *w, uint64_t ttl_ms, uint8_t condition);
 bool kvt_workload_delete(kvt_workload *w);
 bool kvt_workload_delete_range(kvt_workload *w);
 bool kvt_workload_batch(kvt_workload *w);
+bool kvt_workload_transactions(kvt_workload *w);
 
 #endif

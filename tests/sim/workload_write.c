@@ -6,6 +6,7 @@
 #define VALUE_SMALL  160u
 #define VALUE_LARGE  6000u /* its log record is larger than a segment of the tiny shape */
 #define BATCH_MAX    8u
+#define TXN_KEYS     5u
 #define REFUSAL_CUTS 2u
 
 static uint32_t draw_len(kvt_workload *w)
@@ -143,4 +144,85 @@ bool kvt_workload_batch(kvt_workload *w)
         r = kv_batch_commit(b, &op, NULL);
     kv_batch_free(b);
     return end_write(w, "batch", r, op.durability);
+}
+
+/* --- transactions ------------------------------------------------------------------------- */
+
+/** A transaction that has read one key. */
+typedef struct reader {
+    kv_op op;
+    size_t key;
+    uint64_t state, seen; /* seen: the write whose value it has read; 0: there was none */
+} reader;
+
+static uint64_t version_of(const kvt_workload *w, size_t key)
+{
+    const kvt_version *v = kvt_history_get(&w->h, 0, key, w->h.writes, kvt_machine_now_ms(&w->m));
+
+    return v ? v->write : 0;
+}
+
+static bool begin_reader(kvt_workload *w, reader *r)
+{
+    r->key = (size_t)draw(w, TXN_KEYS);
+    r->state = w->h.writes;
+    r->seen = version_of(w, r->key);
+    return expect(w, "transaction", kv_txn_new(w->m.db, &r->op.txn), KV_OK) &&
+           expect(w, "a transaction's get",
+                  kv_get(w->m.db, key_of(w, r->key).data, key_of(w, r->key).len, &r->op, NULL),
+                  r->seen ? KV_OK : KV_ENOTFOUND);
+}
+
+/** A durable commit promises that what the transaction has read survives a power loss. */
+static bool commit_reads(kvt_workload *w, const reader *r, const kv_op *op)
+{
+    uint8_t durability = op->durability ? op->durability : w->plan.options.durability;
+
+    if (!expect(w, "a commit without writes", kv_txn_commit(r->op.txn, op, NULL), KV_OK))
+        return false;
+    if (durability == KV_DISK)
+        w->synced = kvi_max_u64(w->synced, r->state);
+    return true;
+}
+
+/** Puts two adjacent keys, and commits. After a conflict no disk may ever have them. */
+static bool end_reader(kvt_workload *w, const reader *r)
+{
+    bool conflicts = version_of(w, r->key) != r->seen;
+    size_t first = (size_t)draw(w, TXN_KEYS);
+    uint8_t value[VALUE_SMALL];
+    uint32_t len = (uint32_t)draw(w, VALUE_SMALL);
+    kv_op op = KV_OP_INIT;
+
+    op.durability = draw_durability(w);
+    if (!conflicts && draw(w, 4) == 0)
+        return commit_reads(w, r, &op);
+    for (size_t key = first; key < first + 2; key++) {
+        kvi_slice k = key_of(w, key);
+
+        kvt_value_fill(value, w->h.writes + 1, key, len);
+        if (!expect(w, "a transaction's put",
+                    kv_put(w->m.db, k.data, k.len, value, len, &r->op, NULL), KV_OK))
+            return false;
+    }
+    w->conflicts += conflicts;
+    if (conflicts)
+        return expect(w, "a late commit", kv_txn_commit(r->op.txn, &op, NULL), KV_ECONFLICT);
+    kvt_history_begin(&w->h, 2);
+    kvt_history_put(&w->h, 0, first, len, 0);
+    kvt_history_put(&w->h, 0, first + 1, len, 0);
+    return end_write(w, "commit", kv_txn_commit(r->op.txn, &op, NULL), op.durability);
+}
+
+/* The history has the transactions in the order of their commits, so each state that a power loss
+ * may leave is that of a serial run. */
+bool kvt_workload_transactions(kvt_workload *w)
+{
+    reader a = {.op = KV_OP_INIT}, b = {.op = KV_OP_INIT};
+    bool good =
+        begin_reader(w, &a) && begin_reader(w, &b) && end_reader(w, &a) && end_reader(w, &b);
+
+    kv_txn_free(a.op.txn);
+    kv_txn_free(b.op.txn);
+    return good;
 }
