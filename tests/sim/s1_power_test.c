@@ -95,8 +95,8 @@ Test(s1, changing)
     run("changing", KV_COMPRESS_NONE, KV_DEFAULT);
 }
 
-/* The engine takes only keys that it does not know, so a short run has most of the ingestions. */
-Test(s1, ingestions)
+/** Short runs with ingestions, or else with transactions. */
+static void run_short(bool ingests)
 {
     uint64_t first = kvt_env_u64("SEED", 1), runs = kvt_seeds(WORTH / 4, 1);
 
@@ -106,34 +106,27 @@ Test(s1, ingestions)
         bool good;
 
         kvt_workload_init(&w, seed);
-        w.changing = w.cutting = w.ingests = true;
-        w.life = 80;
+        w.changing = w.cutting = true;
+        w.ingests = ingests;
+        w.transacts = !ingests;
+        w.life = ingests ? 80 : 30;
         good = kvt_workload_run(&w, OPS_FULL / 10);
-        report("ingestions", &w, begin);
+        report(ingests ? "ingestions" : "transactions", &w, begin);
         kvt_workload_deinit(&w);
         cr_assert(good, "%s", w.why);
-        cr_assert_gt(w.ingested, 0);
+        cr_assert_gt(ingests ? w.ingested : w.conflicts, 0);
     }
+}
+
+/* The engine takes only keys that it does not know, so a short run has most of the ingestions. */
+Test(s1, ingestions)
+{
+    run_short(true);
 }
 
 Test(s1, transactions)
 {
-    uint64_t first = kvt_env_u64("SEED", 1), runs = kvt_seeds(WORTH / 4, 1);
-
-    for (uint64_t seed = first; seed < first + runs; seed++) {
-        double begin = kvt_seconds();
-        kvt_workload w;
-        bool good;
-
-        kvt_workload_init(&w, seed);
-        w.changing = w.cutting = w.transacts = true;
-        w.life = 30;
-        good = kvt_workload_run(&w, OPS_FULL / 10);
-        report("transactions", &w, begin);
-        kvt_workload_deinit(&w);
-        cr_assert(good, "%s", w.why);
-        cr_assert_gt(w.conflicts, 0);
-    }
+    run_short(false);
 }
 
 /* --- many short sessions ---------------------------------------------------------------------- */

@@ -513,6 +513,7 @@ static void try_to_wait(void *user, uint64_t ticket, int err, const kv_result *r
     kv_statistics stats = KV_STATISTICS_INIT;
     kv_verify_report report = KV_VERIFY_REPORT_INIT;
     kv_batch *b = NULL;
+    kv_txn *txn = NULL;
     kv_snap *snap = NULL;
     kv_iter *it = NULL;
     kv *space = NULL;
@@ -524,6 +525,7 @@ static void try_to_wait(void *user, uint64_t ticket, int err, const kv_result *r
     FAILS(kv_space(db, "s", NULL, &space), KV_EDEADLK, "callback");
     FAILS(kv_batch_new(db, &b), KV_EDEADLK, "callback");
     FAILS(kv_batch_commit(batch, NULL, NULL), KV_EDEADLK, "callback");
+    FAILS(kv_txn_new(db, &txn), KV_EDEADLK, "callback");
     FAILS(kv_snapshot(db, &snap), KV_EDEADLK, "callback");
     FAILS(kv_iter_open(db, NULL, &it), KV_EDEADLK, "callback");
     FAILS(kv_iter_next(iter, NULL), KV_EDEADLK, "callback");

@@ -235,6 +235,42 @@ TXN_TEST(reads_and_writes_have_the_limit_of_a_batch)
     free(large);
 }
 
+TXN_TEST(commit_without_memory_writes_nothing_and_leaves_the_transaction_empty)
+{
+    static const char large[20000];
+    int err = KV_ENOMEM;
+    size_t at = 0;
+
+    kvt_put(t.db, "room/ann", "");
+    for (; err == KV_ENOMEM; at++) {
+        cr_assert(kvt_has(t.db, "k", NULL));
+        cr_assert_eq(count_keys(&a, "room/"), 1);
+        OK(kv_put(t.db, "k", 1, large, sizeof large, &a, NULL));
+        kvt_put(t.db, "beside", "v");
+        kvi_sim_alloc_reset(&t.env.alloc, at, false);
+        err = commit(&a);
+        kvi_sim_alloc_reset(&t.env.alloc, KVI_SIM_ALLOC_NEVER, false);
+        OK(commit(&a));
+    }
+    cr_assert(err == KV_OK && at > 2, "%s", kv_error_detail());
+    OK(get(NULL, "k"));
+}
+
+/* The engine reserves such a write a second time, in the next segment of the log. */
+TXN_TEST(commit_that_only_deletes_survives_a_full_disk)
+{
+    kvi_sim_fs_faults full = {.fail_call = KVI_SIM_CALL_WRITE, .fail_with = KV_ENOSPC};
+
+    kvt_put(t.db, "k", "v");
+    (void)kvi_sim_exec_run_all(&t.env.exec, 100);
+    OK(get(&a, "k"));
+    OK(kv_delete(t.db, "k", 1, &a, NULL));
+    kvi_sim_fs_reset_counts(t.env.fs);
+    kvi_sim_fs_set_faults(t.env.fs, &full);
+    OK(commit(&a));
+    cr_assert(kvi_sim_fs_get_counts(t.env.fs)->failed == 1 && kvt_has(t.db, "k", NULL));
+}
+
 TXN_TEST(number_of_deleted_ranges_is_limited)
 {
     for (unsigned i = 0; i < KV_BATCH_RANGES_MAX; i++)
