@@ -270,11 +270,10 @@ static bool parse_repeat(options *o, const char *text)
     return true;
 }
 
-static bool parse_option(options *o, int option)
+/** Parses an option whose value is a number. Prints the usage for any other. */
+static bool parse_number_option(options *o, int option)
 {
     switch (option) {
-    case 'b':
-        return parse_list(o, optarg);
     case 'n':
         return parse_count(optarg, 1, UINT64_C(1) << 40, &o->num);
     case 'y':
@@ -287,13 +286,33 @@ static bool parse_option(options *o, int option)
         return parse_threads(optarg, &o->threads);
     case 'm':
         return parse_size(optarg, 1, SIZE_MAX, &o->memory);
+    case 's':
+        return parse_count(optarg, 0, UINT64_MAX, &o->seed);
+    case 'S':
+        return parse_count(optarg, 1, BENCH_SECONDS_MAX, &o->seconds);
+    case 'I':
+        return parse_count(optarg, 1, UINT32_MAX, &o->in_flight);
+    case 'N':
+        return parse_repeat(o, optarg);
+    case 'W':
+        return parse_count(optarg, 1, UINT64_C(1) << 30, &o->write_rate);
+    default:
+        fputs(usage, stderr);
+        fputs(cluster_usage, stderr);
+        return false;
+    }
+}
+
+static bool parse_option(options *o, int option)
+{
+    switch (option) {
+    case 'b':
+        return parse_list(o, optarg);
     case 'c':
         return parse_compression(optarg, &o->compression);
     case 'd':
         o->db = optarg;
         return true;
-    case 's':
-        return parse_count(optarg, 0, UINT64_MAX, &o->seed);
     case 'f':
         o->fill = true;
         return true;
@@ -317,16 +336,12 @@ static bool parse_option(options *o, int option)
     case 'M':
         o->mode = BENCH_MOVING;
         return true;
-    case 'S':
-        return parse_count(optarg, 1, BENCH_SECONDS_MAX, &o->seconds);
     case 'Y':
         return parse_systems(o, optarg);
     case 'F':
         return parse_figures(o, optarg);
     case 'L':
         return parse_loads(o, optarg);
-    case 'I':
-        return parse_count(optarg, 1, UINT32_MAX, &o->in_flight);
     case 'E':
         o->mode = BENCH_ENGINES;
         return true;
@@ -335,17 +350,11 @@ static bool parse_option(options *o, int option)
         return true;
     case 'G':
         return parse_groups(o, optarg);
-    case 'N':
-        return parse_repeat(o, optarg);
     case 'R':
         o->rows = optarg;
         return true;
-    case 'W':
-        return parse_count(optarg, 1, UINT64_C(1) << 30, &o->write_rate);
     default:
-        fputs(usage, stderr);
-        fputs(cluster_usage, stderr);
-        return false;
+        return parse_number_option(o, option);
     }
 }
 
