@@ -27,6 +27,7 @@ typedef struct engine_settings {
     size_t memory;
     bool compressed;
     bool sync;
+    bool transactions;   /* the store is opened for engine_ops.transfer */
     bool small_cache;    /* the page cache is too small for read-ahead to be useful */
     uint64_t data_bytes; /* upper bound for the keys and values that the store will contain */
 } engine_settings;
@@ -36,6 +37,16 @@ typedef struct engine_stalls {
     uint64_t count, ns;
     uint64_t memtable, level0, log; /* by cause */
 } engine_stalls;
+
+/** A transfer between two accounts, which differ. The value of an account is its balance: an
+ *  int64_t in the byte order of the machine. */
+typedef struct engine_transfer {
+    char keys[2][RECORD_KEY_LEN];
+    int64_t changes[2];
+} engine_transfer;
+
+/** For adapters: adds change to the balance in value. KV_ECORRUPT: the value is no balance. */
+int engine_balance_after(kv_slice value, int64_t change, int64_t *out);
 
 typedef struct engine_ops {
     const char *name;
@@ -64,6 +75,10 @@ typedef struct engine_ops {
     int (*batch_commit)(void *session);
     int (*seek)(void *session, const char *key); /* NULL: to the first entry */
     int (*next)(void *session, kv_slice *key, kv_slice *value);
+    /** Reads both balances, writes both and commits, in one serializable transaction. Returns
+     *  KV_ECONFLICT, without a message, if it has to be repeated. NULL: there are no transactions.
+     */
+    int (*transfer)(void *session, const engine_transfer *t);
 } engine_ops;
 
 extern const engine_ops engine_kv;

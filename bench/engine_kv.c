@@ -11,6 +11,7 @@ typedef struct session {
     kv_result result;
     kv_batch *batch;
     kv_iter *iter;
+    kv_txn *txn;
 } session;
 
 static int failed(const char *what, int err)
@@ -89,6 +90,7 @@ static void end(void *of)
 {
     session *s = of;
     kv_iter_close(s->iter);
+    kv_txn_free(s->txn);
     kv_batch_free(s->batch);
     kv_result_free(&s->result);
     free(s);
@@ -148,11 +150,31 @@ static int next(void *of, kv_slice *key, kv_slice *value)
     return err;
 }
 
+static int transfer(void *of, const engine_transfer *t)
+{
+    session *s = of;
+    kv_op op = KV_OP_INIT;
+    int64_t balances[2];
+    int err = s->txn == NULL ? kv_txn_new(s->db, &s->txn) : KV_OK;
+    op.txn = s->txn;
+    for (unsigned i = 0; err == KV_OK && i < 2; i++) {
+        err = kv_get(s->db, t->keys[i], RECORD_KEY_LEN, &op, &s->result);
+        if (err == KV_OK)
+            err =
+                engine_balance_after((kv_slice){s->result.values[0].data, s->result.values[0].len},
+                                     t->changes[i], &balances[i]);
+    }
+    for (unsigned i = 0; err == KV_OK && i < 2; i++)
+        err = kv_put(s->db, t->keys[i], RECORD_KEY_LEN, &balances[i], sizeof *balances, &op, NULL);
+    return err != KV_OK ? err : kv_txn_commit(s->txn, NULL, NULL);
+}
+
 /* What all variants have in common. */
 #define COMMON                                                                                \
     .version = kv_version, .close = close_store, .flush = flush_store, .stalls = stalls,      \
     .compresses = true, .begin = begin, .end = end, .put = put, .delete = delete, .get = get, \
-    .batch_put = batch_put, .batch_commit = batch_commit, .seek = seek, .next = next
+    .batch_put = batch_put, .batch_commit = batch_commit, .seek = seek, .next = next,         \
+    .transfer = transfer
 
 const engine_ops engine_kv = {
     .name = "libkv",

@@ -234,6 +234,34 @@ static int next(void *of, kv_slice *key, kv_slice *value)
     return checked(err);
 }
 
+static int read_balance(session *s, const char *key, int64_t change, int64_t *out)
+{
+    MDB_val k = key_of(key);
+    MDB_val v;
+    int err = checked(mdb_get(s->batch, s->store->dbi, &k, &v));
+    return err != KV_OK ? err : engine_balance_after((kv_slice){v.mv_data, v.mv_size}, change, out);
+}
+
+/** Write transactions run one at a time, so none conflicts. */
+static int transfer(void *of, const engine_transfer *t)
+{
+    session *s = of;
+    int64_t balances[2];
+    stop_reading(s);
+    int err = checked(mdb_txn_begin(s->store->env, NULL, 0, &s->batch));
+    if (err != KV_OK)
+        return err;
+    for (unsigned i = 0; err == KV_OK && i < 2; i++)
+        err = read_balance(s, t->keys[i], t->changes[i], &balances[i]);
+    for (unsigned i = 0; err == KV_OK && i < 2; i++)
+        err = batch_put(s, t->keys[i], (kv_slice){&balances[i], sizeof *balances});
+    if (err == KV_OK)
+        return batch_commit(s);
+    mdb_txn_abort(s->batch); /* the other threads wait for its lock */
+    s->batch = NULL;
+    return err;
+}
+
 static const char *version(void)
 {
     static char text[32];
@@ -260,6 +288,7 @@ const engine_ops engine_lmdb = {
     .batch_commit = batch_commit,
     .seek = seek,
     .next = next,
+    .transfer = transfer,
 };
 
 #else

@@ -20,6 +20,7 @@ typedef struct engine_job {
     pthread_t writer; /* background writer */
     atomic_bool stop, failed;
     uint64_t writes, writing_ns;
+    atomic_uint_fast64_t conflicts; /* of transfers */
 } engine_job;
 
 /** Runs op `count` times on the job's store, divided among threads: on the numbers from 0 on, or on

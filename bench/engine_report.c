@@ -169,6 +169,8 @@ static void print_line(const engine_line *l)
     printf(" %8.1f", (double)out->peak_bytes / 1e6);
     if (out->writer_rate > 0)
         printf("  during %.0f writes/s", out->writer_rate);
+    if (out->conflicts > 0)
+        printf("  %" PRIu64 " conflicts", out->conflicts);
 }
 
 /** Prints why writes had to wait, if any had. */

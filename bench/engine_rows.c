@@ -11,6 +11,7 @@
 #include "engine_disk_gauge.h"
 #include "engine_mixes.h"
 #include "engine_queue.h"
+#include "engine_transfers.h"
 
 #define BATCH         100u
 #define SCAN_SAMPLE   32u /* one in SCAN_SAMPLE steps is timed */
@@ -44,11 +45,18 @@ static const char *const names[ENGINE_KINDS] = {
     [ENGINE_REOPEN] = "reopen",
     [ENGINE_RECOVER] = "recover",
     [ENGINE_GROW] = "grow",
+    [ENGINE_TRANSFER] = "transfer",
+    [ENGINE_TRANSFER_SYNC] = "transfersync",
 };
 
 const char *engine_row_name(enum engine_kind kind)
 {
     return names[kind];
+}
+
+bool engine_is_transfer(enum engine_kind kind)
+{
+    return kind == ENGINE_TRANSFER || kind == ENGINE_TRANSFER_SYNC;
 }
 
 double engine_rate(const engine_outcome *out)
@@ -300,6 +308,8 @@ static bool run_kind(engine_job *job, const engine_amount *e, engine_outcome *ou
         return fill(job, e, out);
     if (kind == ENGINE_GROW)
         return grow(job, e, out);
+    if (engine_is_transfer(kind))
+        return engine_transfers_run(job, e, out);
     if (kind == ENGINE_OVERWRITE)
         return overwrite(job, out);
     if (kind == ENGINE_DELETE)
@@ -325,6 +335,8 @@ static bool prepare(engine_job *job, const engine_amount *e)
     static engine_outcome ignored;
     if (is_fill(job->row.kind) || job->row.kind == ENGINE_GROW)
         return true;
+    if (engine_is_transfer(job->row.kind))
+        return engine_transfers_prepare(job, e);
     if ((s->db == NULL || s->settings.sync || s->records < e->records) && !engine_rows_fill(s, e))
         return false;
     if (!e->warms || s->warm || job->row.kind < ENGINE_READRANDOM || job->row.kind == ENGINE_REOPEN)
@@ -409,8 +421,9 @@ bool engine_row_run(engine_store *s, const engine_amount *e, engine_row row, eng
     out->confined = s->confined;
     out->disk_bytes = engine_store_disk(s);
     out->peak_bytes = engine_peak();
-    out->ok = row.kind == ENGINE_FILLSYNC ? verify_synced(&job)
-              : row.kind == ENGINE_GROW   ? look_back(&job, e, &out->grown)
-                                          : true;
+    out->ok = row.kind == ENGINE_FILLSYNC    ? verify_synced(&job)
+              : engine_is_transfer(row.kind) ? engine_transfers_verify(&job, e)
+              : row.kind == ENGINE_GROW      ? look_back(&job, e, &out->grown)
+                                             : true;
     return out->ok;
 }

@@ -33,6 +33,8 @@ enum engine_kind {
     ENGINE_RECOVER, /* engine_crash.h */
     /* Grows by one of ENGINE_GROWTH_STEPS; then the store is read, closed and opened. */
     ENGINE_GROW,
+    ENGINE_TRANSFER, /* engine_transfers.h */
+    ENGINE_TRANSFER_SYNC,
     ENGINE_KINDS
 };
 
@@ -46,9 +48,9 @@ typedef struct engine_row {
 /** The amount of work. */
 typedef struct engine_amount {
     uint64_t records;
-    uint64_t sync_records; /* for fillsync */
-    uint64_t reads;
-    uint64_t write_rate; /* of the background writer, per second */
+    uint64_t sync_records; /* for fillsync and transfersync */
+    uint64_t reads;        /* also the number of unsynced transfers */
+    uint64_t write_rate;   /* of the background writer, per second */
     /* The data fits into the budget, and is read once before reads are measured. */
     bool warms;
     /* Memory limit of the process in bytes after the store was filled; 0: none. */
@@ -77,12 +79,14 @@ typedef struct engine_outcome {
     uint64_t peak_bytes; /* peak resident memory, including mapped files */
     uint64_t records;    /* number of records at the end */
     uint64_t live_bytes; /* size of their keys and values */
+    uint64_t conflicts;  /* transactions that had to be repeated */
     engine_stalls stalls;
     engine_grown grown;
     double writer_rate; /* rate reached by the background writer; 0: there was none */
 } engine_outcome;
 
 const char *engine_row_name(enum engine_kind kind);
+bool engine_is_transfer(enum engine_kind kind);
 /** Returns the number of operations per second. */
 double engine_rate(const engine_outcome *out);
 

@@ -41,6 +41,8 @@ bool engine_schedule_start(engine_schedule *t, engine_store *like, const engine_
         const engine_ops *engine = engine_all[i];
         t->takes_part[i] =
             t->there[i] && (like->settings.compressed ? engine->compresses : !engine->packed_only);
+        if (like->settings.transactions && engine->transfer == NULL)
+            t->takes_part[i] = false;
         like->ops = engine;
         like->number = i * STORES_MAX;
         if (t->takes_part[i] &&

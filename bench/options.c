@@ -29,13 +29,13 @@ static const char usage[] =
     "  all run the same work in turns, with the same memory\n"
     "  --groups=LIST       of memory, large (values of 1 KiB), cold (ten times the memory),\n"
     "                      packed (compressed), tight (also limits the system's cache),\n"
-    "                      queue, crash (opening after kill -9) (all)\n"
+    "                      queue, accounts (transactions), crash (opening after kill -9) (all)\n"
     "  --rows=LIST         names of rows, such as readrandom or readrandom:4 (all)\n"
     "  --repeat=N          runs of each row, of which the median is shown (1)\n"
     "  --systems=LIST      of libkv,rocksdb,leveldb,lmdb, and libkv with other options: mapped\n"
     "                      (KV_MAP_FILES), and in the group packed, fast and plain (all)\n"
-    "  --num=N             records (200K); --sync-num=N for fillsync (3K)\n"
-    "  --reads=N           reads in each row that reads (as many as records)\n"
+    "  --num=N             records (200K); --sync-num=N for fillsync and transfersync (3K)\n"
+    "  --reads=N           reads in each row that reads, and transfers (as many as records)\n"
     "  --write-rate=N      writes per second of the writer that runs beside readers (200K)\n"
     "  --memory=BYTES      memory budget (four times the data, or a tenth of it)\n"
     "  --values=FILE       also writes tab-separated values to FILE\n"
@@ -256,8 +256,8 @@ static bool parse_loads(options *o, const char *list)
 
 static bool parse_groups(options *o, const char *list)
 {
-    static const char *const words[] = {"memory", "large", "cold",  "packed",
-                                        "tight",  "queue", "crash", NULL};
+    static const char *const words[] = {"memory", "large",    "cold",  "packed", "tight",
+                                        "queue",  "accounts", "crash", NULL};
     return parse_words(list, words, &o->groups);
 }
 

@@ -45,7 +45,7 @@ typedef struct bench_entry {
 typedef struct options {
     enum bench_mode mode;
     uint64_t num;      /* number of records; clusters: for each size; engines: in the first group */
-    uint64_t sync_num; /* number of records in fillsync */
+    uint64_t sync_num; /* number of records in fillsync, and of synced transfers */
     uint64_t reads;    /* number of reads in readrandom and readmissing; 0: num */
     size_t value_size; /* clusters: SIZE_MAX: all */
     unsigned threads;
