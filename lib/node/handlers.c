@@ -83,6 +83,13 @@ void kvi_node_on_survey(kvi_node *n, const kvi_sender *from, const kvi_wire_mess
         kvi_survey_receive(&n->replication->replica, from->node, &m->u.survey);
 }
 
+void kvi_node_on_watch(kvi_node *n, const kvi_sender *from, const kvi_wire_message *m)
+{
+    if (replicates(n))
+        kvi_streams_receive(&n->replication->replica.streams, from->node,
+                            from->header.from_session_id, &m->u.watch);
+}
+
 void kvi_node_on_register(kvi_node *n, const kvi_sender *from, const kvi_wire_message *m)
 {
     kvi_wire_register reg = m->u.reg;

@@ -41,6 +41,7 @@ static void add_timers(kvi_replication *r)
     kvi_timers_add(t, &kvi_handover_timer, &r->gc.handover);
     kvi_timers_add(t, &kvi_reports_timer, &r->gc.reports);
     kvi_timers_add(t, &kvi_gc_timer, &r->gc);
+    kvi_timers_add(t, &kvi_streams_timer, &r->replica.streams);
 }
 
 int kvi_replication_new(const kvi_replication_config *config, kvi_replication **out)
@@ -58,6 +59,8 @@ int kvi_replication_new(const kvi_replication_config *config, kvi_replication **
     }
     r->replica.memory = config->budget;
     r->replica.budget = config->budget ? config->budget->limit : 0;
+    if (config->budget)
+        r->replica.streams.pool.limit = config->budget->limit / KVI_STREAMS_BUDGET_DIVISOR;
     set_hints(r, config);
     updates = r->replica.updates;
     kvi_trees_init(&r->trees, config->mem, config->effects, config->cluster, config->budget);

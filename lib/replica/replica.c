@@ -38,6 +38,7 @@ int kvi_replica_init(kvi_replica *r, const kvi_mem *mem, kvi_effects *effects, k
     kvi_map_init(&r->held, mem);
     kvi_map_init(&r->voting, mem);
     kvi_intake_init(&r->intake, r, mem, effects);
+    kvi_streams_init(&r->streams, mem, effects, cluster, updates);
     updates->hints = &r->hints;
     updates->generations = &r->generations;
     return KV_OK;
@@ -46,6 +47,7 @@ int kvi_replica_init(kvi_replica *r, const kvi_mem *mem, kvi_effects *effects, k
 void kvi_replica_deinit(kvi_replica *r)
 {
     KVI_ASSERT(r->jobs == 0);
+    kvi_streams_deinit(&r->streams);
     kvi_generations_deinit(&r->generations);
     kvi_witness_deinit(&r->witness);
     kvi_promises_deinit(&r->promises);

@@ -38,6 +38,7 @@
 #include "replica/intake.h"
 #include "replica/promises.h"
 #include "replica/removals.h"
+#include "replica/streams.h"
 #include "replica/update.h"
 #include "replica/vote_log.h"
 #include "replica/witness.h"
@@ -111,6 +112,7 @@ typedef struct kvi_replica {
     kvi_guards guards;
     kvi_removals removals;
     kvi_intake intake;
+    kvi_streams streams;
     /* Count by kvi_key_hash(): */
     kvi_map held;   /* versions that were decided here and are in no store yet (tombstones/gc.h) */
     kvi_map voting; /* votes that are not durable yet (vote.c) */

@@ -2,9 +2,9 @@
  * The lists inside messages: the writes of a forwarded batch (ops), the objects of an APPLY
  * (objects), the results of a SCAN_ANSWER (entries), the requests and answers for the comparison of
  * Merkle trees (spans, sums, digests), the steps of a PLAN (steps), the writes of an OFFER
- * (offered), the members in a SESSION_ANSWER (contacts), and the partitions and results of a SURVEY
- * (cells, findings). Lists stay encoded: the put functions append to a buf of the caller's, and
- * iterating allocates nothing.
+ * (offered), the members in a SESSION_ANSWER (contacts), the partitions and results of a SURVEY
+ * (cells, findings), and the ranges and changes of a WATCH (edits, notices). Lists stay encoded:
+ * the put functions append to a buf of the caller's, and iterating allocates nothing.
  *
  *     kvi_wire_items_begin(&it, m.u.apply.items);
  *     while (kvi_wire_objects_next(&it, &object))
@@ -129,6 +129,22 @@ typedef struct kvi_wire_finding {
     kvi_slice object;       /* empty: it is not sent */
 } kvi_wire_finding;
 
+enum kvi_wire_edit_kind { KVI_WIRE_EDIT_DROP, KVI_WIRE_EDIT_KEY, KVI_WIRE_EDIT_PREFIX };
+
+/** Adds a range to a stream (replica/streams.h), or drops one. */
+typedef struct kvi_wire_edit {
+    uint64_t range; /* the origin's number for it */
+    uint8_t kind;   /* enum kvi_wire_edit_kind */
+    uint32_t space;
+    kvi_slice key; /* a prefix may be empty; that of a drop is */
+} kvi_wire_edit;
+
+/** A change in a range of a stream. */
+typedef struct kvi_wire_notice {
+    uint64_t range;
+    kvi_slice key; /* empty: any key of the range */
+} kvi_wire_notice;
+
 /** Appends one item. The caller counts the items. On failure b is unchanged: KV_ETOOBIG: a key or
  *  value exceeds its limit; KV_EINVAL: an invalid item, such as an empty key or object, an unknown
  *  op, a delete with a value or a ttl; KV_ENOMEM. The slices of the item must not point into b. */
@@ -143,6 +159,8 @@ int kvi_wire_offered_put(kvi_buf *b, const kvi_wire_offered *offered) KVI_NODISC
 int kvi_wire_contacts_put(kvi_buf *b, const kvi_wire_contact *contact) KVI_NODISCARD;
 int kvi_wire_cells_put(kvi_buf *b, const kvi_wire_cell *cell) KVI_NODISCARD;
 int kvi_wire_findings_put(kvi_buf *b, const kvi_wire_finding *finding) KVI_NODISCARD;
+int kvi_wire_edits_put(kvi_buf *b, const kvi_wire_edit *edit) KVI_NODISCARD;
+int kvi_wire_notices_put(kvi_buf *b, const kvi_wire_notice *notice) KVI_NODISCARD;
 
 /** Like kvi_wire_objects_put(), but the caller writes the len bytes of the object at *at. */
 int kvi_wire_objects_put_later(kvi_buf *b, uint32_t space, kvi_slice key, size_t len, uint8_t **at)
@@ -173,6 +191,8 @@ bool kvi_wire_offered_next(kvi_wire_items_iter *it, kvi_wire_offered *out);
 bool kvi_wire_contacts_next(kvi_wire_items_iter *it, kvi_wire_contact *out);
 bool kvi_wire_cells_next(kvi_wire_items_iter *it, kvi_wire_cell *out);
 bool kvi_wire_findings_next(kvi_wire_items_iter *it, kvi_wire_finding *out);
+bool kvi_wire_edits_next(kvi_wire_items_iter *it, kvi_wire_edit *out);
+bool kvi_wire_notices_next(kvi_wire_items_iter *it, kvi_wire_notice *out);
 
 /** Returns true if the bytes are a well-formed list of such items, without bytes left over. For
  *  bytes that do not come from kvi_wire_next(). */
@@ -187,5 +207,7 @@ bool kvi_wire_offered_valid(kvi_wire_items items);
 bool kvi_wire_contacts_valid(kvi_wire_items items);
 bool kvi_wire_cells_valid(kvi_wire_items items);
 bool kvi_wire_findings_valid(kvi_wire_items items);
+bool kvi_wire_edits_valid(kvi_wire_items items);
+bool kvi_wire_notices_valid(kvi_wire_items items);
 
 #endif

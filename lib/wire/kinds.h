@@ -32,6 +32,7 @@
 #include "wire/ring_format.h"
 #include "wire/survey_format.h"
 #include "wire/tombstones_format.h"
+#include "wire/watch_format.h"
 #include "wire/witness_format.h"
 
 /* clang-format off */
@@ -272,7 +273,14 @@
       kvi_node_to_coordinator, ID(proxy_get.id), MEMBER | CURRENT_CLIENT | AS_READER)              \
     /* The replica: the result of the get. */                                                      \
     X(65, PROXY_ANSWER, kvi_wire_forward_answer, proxy_answer, kvi_wire_code_forward_answer,       \
-      kvi_node_to_coordinator, LONG_ANSWER(proxy_answer.seq), MEMBER)
+      kvi_node_to_coordinator, LONG_ANSWER(proxy_answer.seq), MEMBER)                              \
+    /* A node with watches to each replica of their keys, each second and after changes: edits the \
+     * ranges of its stream, and acknowledges changes. Answer: WATCH_ANSWER. */                    \
+    X(66, WATCH, kvi_wire_watch, watch, kvi_wire_code_watch,                                       \
+      kvi_node_on_watch, ID(watch.id), MEMBER | CLIENT | AS_READER)                                \
+    /* The replica: the keys that have changed. If there are none, again at the next change. */    \
+    X(67, WATCH_ANSWER, kvi_wire_watch_answer, watch_answer, kvi_wire_code_watch_answer,           \
+      kvi_node_to_coordinator, ID(watch_answer.id), MEMBER)
 /* clang-format on */
 
 /* Features that not every version of libkv has: the bits of a FEATURES message. A message that

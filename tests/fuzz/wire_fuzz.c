@@ -90,6 +90,28 @@ static void walk_items(const kvi_wire_message *m)
     }
 }
 
+static void walk_watch_items(const kvi_wire_message *m)
+{
+    kvi_wire_items_iter it;
+    uint32_t seen = 0;
+
+    if (m->kind == KVI_WIRE_WATCH) {
+        kvi_wire_edit edit;
+
+        kvi_wire_items_begin(&it, m->u.watch.edits);
+        for (; kvi_wire_edits_next(&it, &edit); seen++)
+            KVI_ASSERT(edit.key.len > 0 || edit.kind != KVI_WIRE_EDIT_KEY);
+        KVI_ASSERT(seen == m->u.watch.edits.count);
+    } else if (m->kind == KVI_WIRE_WATCH_ANSWER) {
+        kvi_wire_notice notice;
+
+        kvi_wire_items_begin(&it, m->u.watch_answer.changes);
+        for (; kvi_wire_notices_next(&it, &notice); seen++)
+            KVI_ASSERT(notice.key.len <= KVI_WIRE_KEY_MAX);
+        KVI_ASSERT(seen == m->u.watch_answer.changes.count);
+    }
+}
+
 /* Requires that encoding the message returns the bytes before the reader's position. */
 static void same_again(const kvi_mem *mem, const kvi_wire_message *m, const kvi_wire_reader *r)
 {
@@ -123,6 +145,7 @@ static void walk(const kvi_mem *mem, kvi_slice envelope, kvi_wire_reassembler *g
     while (!(err = kvi_wire_next(&r, &m))) {
         same_again(mem, &m, &r);
         walk_items(&m);
+        walk_watch_items(&m);
         if (!gather || m.kind != KVI_WIRE_FRAGMENT)
             continue;
         if (kvi_wire_reassembler_add(gather, &m.u.fragment, 0, &whole) == KV_OK) {

@@ -137,10 +137,10 @@ static uint64_t denied(void)
 static int weakest_for(const kvi_wire_message *m)
 {
     static const enum kvi_wire_kind reader[] = {
-        KVI_WIRE_SESSION,  KVI_WIRE_RING_ASK, KVI_WIRE_READ,         KVI_WIRE_SCAN,
-        KVI_WIRE_SURVEY,   KVI_WIRE_FEATURES, KVI_WIRE_IDENTIFY,     KVI_WIRE_RECEIPT,
-        KVI_WIRE_FRAGMENT, KVI_WIRE_INQUIRY,  KVI_WIRE_FRAGMENT_ACK, KVI_WIRE_PROGRESS_ASK,
-        KVI_WIRE_PROXY_GET};
+        KVI_WIRE_SESSION,   KVI_WIRE_RING_ASK, KVI_WIRE_READ,         KVI_WIRE_SCAN,
+        KVI_WIRE_SURVEY,    KVI_WIRE_FEATURES, KVI_WIRE_IDENTIFY,     KVI_WIRE_RECEIPT,
+        KVI_WIRE_FRAGMENT,  KVI_WIRE_INQUIRY,  KVI_WIRE_FRAGMENT_ACK, KVI_WIRE_PROGRESS_ASK,
+        KVI_WIRE_PROXY_GET, KVI_WIRE_WATCH};
     static const enum kvi_wire_kind writer[] = {KVI_WIRE_FORWARD, KVI_WIRE_FORWARD_WITNESSED,
                                                 KVI_WIRE_FINISH,  KVI_WIRE_CLAIM,
                                                 KVI_WIRE_APPLY,   KVI_WIRE_KEEP_ANSWER};
@@ -250,7 +250,10 @@ static kvi_wire_message draw_message(enum kvi_wire_kind kind)
 
     if (kvt_rng_below(&w.draw.rng, 2))
         return m;
-    if (kind == KVI_WIRE_REGISTER) {
+    if (kind == KVI_WIRE_WATCH) { /* it asks for a stream */
+        m.u.watch.stream = 0;
+        m.u.watch.ends = false;
+    } else if (kind == KVI_WIRE_REGISTER) {
         m.u.reg.space = strong;
         m.u.reg.key = key;
         m.u.reg.token = kvi_ring_token(ring, key);
