@@ -77,6 +77,9 @@ static inline void kvi_api_answer_deinit(kvi_api_answer *a)
     kvi_buf_deinit(&a->merged);
 }
 
+/** Replaces the siblings in a by one value, if the host can merge them. */
+void kvi_api_placed_merge(const kv *db, kvi_slice key, kvi_api_answer *a);
+
 /** Fills result from an ended request, and counts the request. The result points into q, and into
  *  a, which has just been initialized. Returns the code for the caller, with this thread's detail
  *  set. result may hold the memory that ask points to. */
@@ -139,6 +142,9 @@ int kvi_api_placed_space_drop(kvi_api_store *s, const char *name) KVI_NODISCARD;
  *  is that of kv_batch_commit(), already cleared. */
 int kvi_api_placed_batch(const kv *db, kvi_wire_items ops, const kv_op *op, kv_result *result)
     KVI_NODISCARD;
+
+/** placed_watch.c: Ends the request of a watch, which has not ended yet. The owner thread. */
+void kvi_api_placed_watch_cancel(kv_watch *w);
 
 /* placed_iter.c: the iterator behind a kv_iter. */
 

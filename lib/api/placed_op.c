@@ -121,6 +121,8 @@ static void cancel_arrived(kvi_post *post, kvi_node *n)
     kvi_os_mutex_unlock(&c->lock);
     if (orphan)
         kvi_api_submitted_free(call);
+    else if (!ended && call->ask.call == KV_REQUEST_WATCH)
+        kvi_api_placed_watch_cancel(call->watch);
     else if (!ended)
         kvi_coordinator_cancel(kvi_node_coordinator(n), &call->placed.request);
 }

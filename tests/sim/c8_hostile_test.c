@@ -15,6 +15,7 @@
 #include "sim/c8_lies.h"
 #include "sim/scale.h"
 #include "sim/sim_cluster.h"
+#include "sim/watcher.h"
 
 #define SEEDS   KVT_SCALED(20u)
 #define WORTH   10u /* costs as much as ten seeds of the cluster swarm (sim/scale.h) */
@@ -27,6 +28,7 @@ typedef struct world {
     c1_plan plan;
     c1_cluster cluster;
     c8_liar liar;
+    kvt_watcher watcher; /* of the keys "w00" and "w01" */
 } world;
 
 static uint64_t digest_of(const world *w)
@@ -76,6 +78,19 @@ static void call_nodes(world *w)
     }
 }
 
+/** Puts the messages of a stream among those that the liar intercepts. The watch must go on. */
+static void change_watched(world *w, const char *value)
+{
+    unsigned key;
+
+    cr_assert_eq(kv_put(w->cluster.machines[1].db, "w00", 3, value, strlen(value), NULL, NULL),
+                 KV_OK, "SEED=%llu: %s", (unsigned long long)w->plan.seed, kv_error_detail());
+    kv_sim_run(w->cluster.sim, C1_S);
+    cr_assert(kvt_watcher_compare(&w->watcher, &key) == KV_OK && !w->watcher.why[0],
+              "SEED=%llu: the watch is wrong: %s", (unsigned long long)w->plan.seed,
+              w->watcher.why);
+}
+
 static void lie_and_compare(world *w)
 {
     uint64_t before, after;
@@ -120,7 +135,13 @@ static void run_seed(uint64_t seed, uint64_t *sent)
     }
     write_some(w);
     call_nodes(w);
+    w->watcher = (kvt_watcher){.prefix = "w", .count = 2};
+    kvt_watcher_open(&w->watcher, w->cluster.machines[0].db);
+    kv_sim_run(w->cluster.sim, 100 * C1_MS);
+    change_watched(w, "before");
     lie_and_compare(w);
+    change_watched(w, "after");
+    kvt_watcher_close(&w->watcher);
     cr_assert(c1_cluster_quiet(&w->cluster, &hints) && hints == 0,
               "SEED=%llu: the members do not take each other for alive", (unsigned long long)seed);
     write_some(w);

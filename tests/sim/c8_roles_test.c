@@ -333,6 +333,43 @@ static void expect(int err, int role, int needed, bool honest, const char *call)
 
 #define EXPECT(needed, call) expect((call), role, KV_ROLE_##needed, honest, #call)
 
+/** A replica reports a write at once. A watch that had to poll would take a second. */
+static void use_watch(kv *space, int role, bool honest, const char *name)
+{
+    kv_watch_options o = KV_WATCH_OPTIONS_INIT;
+    kv_result result = KV_RESULT_INIT;
+    kv_watch *watch;
+    kv *written = w.db[0];
+
+    if (name)
+        OK(kv_space(w.db[0], name, NULL, &written));
+    o.key = (kv_slice){"watched", 7};
+    EXPECT(READER, kv_watch_open(space, &o, &watch));
+    EXPECT(READER, kv_watch_next(watch, 100, &result));
+    OK(kv_put(written, "watched", 7, "v", 1, NULL, NULL));
+    EXPECT(READER, kv_watch_next(watch, 25, &result));
+    cr_assert_eq(result.event, KV_EVENT_VALUE);
+    kv_watch_close(watch);
+    kv_result_free(&result);
+    if (name)
+        OK(kv_close(written));
+}
+
+Test(c8_roles, a_reader_may_watch)
+{
+    kv *space;
+
+    begin(1);
+    OK(kv_sim_set_role(w.sim, OUTSIDER, KV_ROLE_READER));
+    OK(open_at(OUTSIDER, KV_CLIENT));
+    OK(kv_space(w.db[OUTSIDER], "strong", NULL, &space));
+    use_watch(w.db[OUTSIDER], KV_ROLE_READER, true, NULL);
+    use_watch(space, KV_ROLE_READER, true, "strong");
+    cr_assert_eq(denied(), 0);
+    OK(kv_close(space));
+    end();
+}
+
 static void use_keys(kv *space, int role, bool honest)
 {
     kv_result result = KV_RESULT_INIT;
