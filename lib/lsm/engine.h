@@ -219,6 +219,7 @@ struct kvi_lsm {
     uint32_t ranges_checked;
     bool expiry_known;              /* The expiry of all tables is known. The compaction task's. */
     _Atomic int64_t expiry_next_ms; /* when the next table becomes stale or dead; 0: unknown */
+    _Atomic int64_t expiry_removed_ms; /* kvi_lsm_expiry_removed_ms() */
     struct kvi_lsm_flushing *flushing; /* in progress; belongs to the flush task */
     _Atomic uint32_t unfinished;       /* flushes and compactions in progress */
     _Atomic uint32_t slices;           /* slices that ran while there was one */
@@ -419,9 +420,6 @@ void kvi_lsm_iters_release_views(kvi_lsm *l);
 
 /** Adds a snapshot of what is published now to the list. Requires `snapshot_lock`. */
 void kvi_lsm_snapshot_add(kvi_lsm *l, kvi_lsm_snapshot *out);
-/** Like kvi_lsm_snapshot_drop(), for snapshots that are taken all the time: wakes the compaction
- *  task only if a range was deleted after the snapshot. */
-void kvi_lsm_snapshot_drop_brief(kvi_lsm *l, kvi_lsm_snapshot *s);
 
 /* --- guards (guard.c) --------------------------------------------------------------------- */
 

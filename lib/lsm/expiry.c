@@ -127,6 +127,7 @@ int kvi_lsm_expiry_remove_dead(kvi_lsm *l)
     kvi_version_edit_init(&edit, l->mem);
     err = remove_dead(v, now_ms, &edit);
     if (!err && edit.remove_count > 0) {
+        kvi_lsm_expiry_note_removed(&l->expiry_removed_ms, now_ms);
         err = kvi_lsm_install(l, &edit, false);
         if (!err)
             /* Other tables may have nothing beneath them now. */
@@ -136,6 +137,11 @@ int kvi_lsm_expiry_remove_dead(kvi_lsm *l)
     atomic_store(&l->expiry_next_ms, next_after(v, now_ms));
     kvi_version_unref(v);
     return err;
+}
+
+int64_t kvi_lsm_expiry_removed_ms(kvi_lsm *l)
+{
+    return atomic_load(&l->expiry_removed_ms);
 }
 
 void kvi_lsm_expiry_check(kvi_lsm *l, int64_t now_ms)

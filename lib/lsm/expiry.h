@@ -21,6 +21,20 @@ struct kvi_lsm_pick;
  *  the next few tables expire. Run by the compaction task between compactions. */
 int kvi_lsm_expiry_remove_dead(kvi_lsm *l) KVI_NODISCARD;
 
+/** Notes that a value is about to be removed because it has expired at expires_ms. Any thread. */
+static inline void kvi_lsm_expiry_note_removed(_Atomic int64_t *removed_ms, int64_t expires_ms)
+{
+    int64_t before = atomic_load(removed_ms);
+
+    while (before < expires_ms && !atomic_compare_exchange_weak(removed_ms, &before, expires_ms))
+        continue;
+}
+
+/** Returns a time by which all values had expired that this session has removed, or 0. Snapshots
+ *  do not keep expired values, so a reader that judges expiry by an earlier time may miss some. Any
+ *  thread. */
+int64_t kvi_lsm_expiry_removed_ms(kvi_lsm *l);
+
 /** Picks a stale table, with small ones next to it, if the new tables take at most left bytes.
  *  Otherwise leaves *out unchanged. quiet: includes level 0, which may not be compacted soon. */
 void kvi_lsm_expiry_pick(const struct kvi_version *v, const kvi_lsm_sizes *shape, int64_t now_ms,

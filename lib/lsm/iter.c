@@ -89,6 +89,12 @@ static int save_value(kvi_lsm_iter *it, kvi_slice value)
     return err;
 }
 
+void kvi_lsm_iter_set_time(kvi_lsm_iter *it, int64_t now_ms)
+{
+    it->now_ms = now_ms;
+    it->now_known = it->now_fixed = true;
+}
+
 /* Reads the clock once per move. */
 static int64_t now_ms(kvi_lsm_iter *it)
 {
@@ -328,7 +334,7 @@ static int next_entry(kvi_lsm_iter *it, kvi_lsm_entry *out)
 
     if (err)
         return err;
-    it->now_known = false;
+    it->now_known = it->now_fixed;
     err = move_up(it, &found);
     if (err == KV_ENOTFOUND)
         return err;
@@ -478,7 +484,7 @@ static int prev_entry(kvi_lsm_iter *it, kvi_lsm_entry *out)
 
     if (err)
         return err;
-    it->now_known = false;
+    it->now_known = it->now_fixed;
     err = move_down(it);
     if (err)
         return err == KV_ENOTFOUND ? err : fail(it, err);

@@ -67,6 +67,7 @@ struct kvi_lsm_iter {
     uint64_t entry_seq;
     int64_t now_ms; /* time of the current move, if now_known */
     bool now_known;
+    bool now_fixed; /* kvi_lsm_iter_set_time() has set now_ms for all moves */
     kvi_lsm_iter_stretch stretch;
 };
 

@@ -16,12 +16,18 @@ void kvi_lsm_observers_unlock(kvi_lsm *l)
     kvi_os_mutex_unlock(&l->write_lock);
 }
 
+void kvi_lsm_observer_add_locked(kvi_lsm *l, kvi_lsm_observer *o)
+{
+    KVI_ASSERT(kvi_os_mutex_held(&l->write_lock));
+    kvi_list_push_back(&l->observers, &o->link);
+}
+
 uint64_t kvi_lsm_observer_add(kvi_lsm *l, kvi_lsm_observer *o)
 {
     uint64_t seq;
 
     kvi_os_mutex_lock(&l->write_lock);
-    kvi_list_push_back(&l->observers, &o->link);
+    kvi_lsm_observer_add_locked(l, o);
     seq = atomic_load_explicit(&l->published, memory_order_relaxed);
     kvi_os_mutex_unlock(&l->write_lock);
     return seq;

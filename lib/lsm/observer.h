@@ -30,7 +30,7 @@ typedef struct kvi_lsm_observer {
 uint64_t kvi_lsm_observer_add(kvi_lsm *l, kvi_lsm_observer *o);
 /** Afterwards no call of o is running, and none begins. */
 void kvi_lsm_observer_remove(kvi_lsm *l, kvi_lsm_observer *o);
-/** Does the same from within o's own function. */
+/** Does the same under `write_lock`, also from within o's own function. */
 static inline void kvi_lsm_observer_leave(kvi_lsm_observer *o)
 {
     kvi_list_remove(&o->link);
@@ -42,6 +42,9 @@ static inline void kvi_lsm_observer_leave(kvi_lsm_observer *o)
  *  kvi_lsm_snapshot_drop() may take the lock itself. */
 void kvi_lsm_observers_lock(kvi_lsm *l);
 void kvi_lsm_observers_unlock(kvi_lsm *l);
+
+/** Registers o in between these two calls. */
+void kvi_lsm_observer_add_locked(kvi_lsm *l, kvi_lsm_observer *o);
 
 /** Calls all observers, for the write path. Requires `write_lock`. */
 void kvi_lsm_observers_tell(kvi_lsm *l, const kvi_lsm_write *w);

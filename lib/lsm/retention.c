@@ -7,6 +7,7 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "lsm/engine.h"
+#include "lsm/expiry.h"
 
 int kvi_lsm_retention_init(kvi_lsm_retention *s, kvi_lsm *l, kvi_lsm_has_older_fn *beneath,
                            void *user)
@@ -17,6 +18,7 @@ int kvi_lsm_retention_init(kvi_lsm_retention *s, kvi_lsm *l, kvi_lsm_has_older_f
     kvi_buf_init(&s->snapshots, l->mem);
     kvi_buf_init(&s->key, l->mem);
     s->now_ms = kvi_os_wall_ms(l->env.clock);
+    s->removed_ms = &l->expiry_removed_ms;
     s->beneath = beneath;
     s->user = user;
     s->any = false;
@@ -126,6 +128,8 @@ int kvi_lsm_retention_check(kvi_lsm_retention *s, kvi_slice key, uint64_t *tag, 
     *keep = !hidden;
     if (hidden || !deletes(s, *tag, *value))
         return KV_OK;
+    if (kvi_tag_kind(*tag) == KVI_KIND_PUT_EXPIRING)
+        kvi_lsm_expiry_note_removed(s->removed_ms, (int64_t)kvi_get_u64(value->data));
     /* A reader older than the delete sees the entry that it deletes. */
     if (seq <= snapshot_at(s, 0) && !s->beneath(s->user, key)) {
         *keep = false;
