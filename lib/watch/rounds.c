@@ -206,8 +206,9 @@ bool kvi_watch_rounds_is_due(const kvi_watch_rounds *r, int64_t now_ms)
 {
     if (r->running)
         return false;
-    return r->list || r->key_changed || r->owes_current || !kvi_watch_changes_empty(&r->changed) ||
-           !kvi_list_empty(&r->doubtful) || expiry_is_due(r, now_ms);
+    return r->list || r->listing || r->key_changed || r->owes_current ||
+           !kvi_watch_changes_empty(&r->changed) || !kvi_list_empty(&r->doubtful) ||
+           expiry_is_due(r, now_ms);
 }
 
 enum kvi_watch_step kvi_watch_rounds_step(const kvi_watch_rounds *r)
@@ -223,16 +224,18 @@ enum kvi_watch_step kvi_watch_rounds_step(const kvi_watch_rounds *r)
 
 /* --- a round ------------------------------------------------------------------------------ */
 
-void kvi_watch_rounds_begin(kvi_watch_rounds *r, int64_t now_ms)
+bool kvi_watch_rounds_begin(kvi_watch_rounds *r, int64_t now_ms)
 {
+    bool lists_anew = r->list;
+
     KVI_ASSERT(!r->running);
     r->running = true;
     r->incomplete = false;
-    r->listing = r->list;
+    r->listing |= lists_anew;
     r->key_taken = r->key_changed;
     r->list = r->key_changed = false;
     kvi_watch_changes_move(&r->taken, &r->changed);
-    if (r->listing)
+    if (lists_anew)
         kvi_list_move(&r->unseen, &r->settled);
     while (expiry_is_due(r, now_ms)) {
         expiry_timer *t = KVI_CONTAINER_OF(kvi_heap_peek(&r->timers), expiry_timer, node);
@@ -240,6 +243,7 @@ void kvi_watch_rounds_begin(kvi_watch_rounds *r, int64_t now_ms)
         kvi_heap_change(&r->timers, &t->node, KVI_WATCH_NEVER);
         move_to(&r->doubtful, t->of);
     }
+    return lists_anew;
 }
 
 size_t kvi_watch_rounds_peek(const kvi_watch_rounds *r, kvi_slice *keys, size_t max)
@@ -371,20 +375,19 @@ bool kvi_watch_rounds_end(kvi_watch_rounds *r)
 
 void kvi_watch_rounds_put_back(kvi_watch_rounds *r)
 {
-    if (r->listing)
-        kvi_watch_rounds_mark_all(r);
     r->key_changed |= r->key_taken;
     KVI_LIST_EACH(l, &r->taken.order)
         kvi_watch_rounds_mark(r,
                               kvi_watch_keys_slice(&r->taken.keys, &kvi_watch_change_of(l)->key));
     kvi_watch_changes_clear(&r->taken);
-    kvi_list_move(&r->settled, &r->unseen);
     kvi_list_move(&r->doubtful, &r->skipped);
-    r->running = r->listing = r->key_taken = false;
+    r->running = r->key_taken = false;
 }
 
 bool kvi_watch_rounds_fail(kvi_watch_rounds *r)
 {
+    if (r->listing)
+        kvi_watch_rounds_mark_all(r);
     kvi_watch_rounds_put_back(r);
     return note_failure(r);
 }

@@ -98,8 +98,8 @@ enum kvi_watch_step kvi_watch_rounds_step(const kvi_watch_rounds *r);
 
 /* --- a round ------------------------------------------------------------------------------ */
 
-/** No round is running. */
-void kvi_watch_rounds_begin(kvi_watch_rounds *r, int64_t now_ms);
+/** No round is running. Returns whether the driver must list from the beginning of the range. */
+bool kvi_watch_rounds_begin(kvi_watch_rounds *r, int64_t now_ms);
 
 /** KVI_WATCH_READ: stores the next keys to read, at most max, and returns their number. They
  *  differ, and may be noted in any order. Each is returned again, and its bytes stay valid, until
@@ -131,10 +131,11 @@ void kvi_watch_rounds_note_missed(kvi_watch_rounds *r);
 /** KVI_WATCH_END: ends the round. Returns whether KV_EVENT_CURRENT must be reported. */
 bool kvi_watch_rounds_end(kvi_watch_rounds *r);
 
-/** Ends the round early, if one is running, and leaves the rest of its work to the next one. A
- *  listing begins again there. */
+/** Ends the round early, if one is running, and leaves the rest of its work to the next one. That
+ *  goes on with the listing, unless kvi_watch_rounds_begin() says otherwise. */
 void kvi_watch_rounds_put_back(kvi_watch_rounds *r);
-/** Does the same because of an error. Returns as kvi_watch_rounds_skip() does. */
+/** Does the same because of an error, but a listing begins again. Returns as
+ *  kvi_watch_rounds_skip() does. */
 bool kvi_watch_rounds_fail(kvi_watch_rounds *r);
 
 #endif
