@@ -166,7 +166,8 @@ static bool something(void *machine)
  *  does is ignored. */
 static uint64_t patience(const kvi_sim_machine *m, uint64_t wait_ns)
 {
-    int64_t left = m->db ? kvi_node_deadline(m->db->store->node) : -1;
+    kvi_node *node = m->db ? m->db->store->node : NULL;
+    int64_t left = node ? kvi_node_deadline(node) : -1;
 
     return left < 0 ? wait_ns : kvi_min_u64(wait_ns, kvi_max_u64((uint64_t)left, KVI_SIM_STEP_NS));
 }
