@@ -209,6 +209,7 @@ programs = $(patsubst %.c,$(BUILD)/$1/%,$2)
 THREADED = api/cancel api/checkpoint api/compact_threads api/condition api/delete_range api/delete_range_threads \
            api/dump api/explain api/fork api/get_many api/get_threads api/older api/open api/open_sizes api/placed_async \
            api/node_calls_threads api/read_only api/repair api/ring api/stats api/store api/submit api/submit_threads api/txn_threads api/verify \
+           api/watch_threads \
            base/budget base/epoch base/error lsm/iter_open lsm/log_sync lsm/read lsm/snapshot lsm/tables \
            lsm/task lsm/write_threads memtable/memtable node/mailbox node/open node/step os/event os/fork os/fs_mem \
            os/fs os/lock os/notifier os/step_executor os/thread_pool os/thread sim/sim_history \

@@ -8,6 +8,7 @@
 #include "api/check.h"
 #include "api/latency.h"
 #include "api/options.h"
+#include "api/ordered_watch.h"
 #include "api/placed.h"
 #include "api/space.h"
 #include "api/submitted.h"
@@ -229,6 +230,8 @@ static int upper_open(kvi_api_store *s, const kvi_api_settings *set, const kvi_a
 {
     s->placed = kvi_lsm_layout(s->lsm) == KV_PLACED;
     s->sampled = kvi_api_latency_sampled_kinds(s);
+    if (!s->placed)
+        kvi_api_ordered_watches_init(s);
     return s->placed ? kvi_api_placed_open(s, set, seams->ring_bits)
                      : kvi_api_space_open_default(s, set->policy);
 }
@@ -393,6 +396,8 @@ static int store_close(kvi_api_store *s)
     if (err)
         return err;
     calls_close(s);
+    if (!s->placed)
+        kvi_api_ordered_watches_close(s);
     if (machine_env)
         machine_env->store = NULL;
     err = kvi_lsm_close(s->lsm);

@@ -28,8 +28,11 @@ struct kv_result_private {
     kv_value shown;
     uint8_t context[KVI_API_CONTEXT_LEN];
     bool submitted; /* the result belongs to a kvi_api_submitted */
-    /* Placed stores only. */
-    kvi_buf object; /* encoded; the values point into it or, if merged, into `copy` */
+    union {
+        kvi_buf ordered_key; /* the key of an event of an ordered store */
+        kvi_buf object;      /* encoded; the values point into it or, if merged, into `copy` */
+    };
+    /* Placed stores only, like `object`. */
     kvi_buf sealed; /* the context */
     kvi_buf values; /* kv_value[] of siblings; a single value is in `shown` */
 };

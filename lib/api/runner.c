@@ -4,6 +4,7 @@
  *
  * New requests accumulate while an iteration syncs, so each sync serves many requests.
  */
+#include "api/ordered_watch.h"
 #include "api/submitted.h"
 #include "api/wait.h"
 #include "base/error.h"
@@ -101,14 +102,31 @@ static void deliver_here(kvi_api_store *s)
         kvi_api_run_callbacks(s, KVI_API_NO_DEADLINE);
 }
 
+static uint64_t sleep_ns(kvi_api_store *s)
+{
+    int64_t ns = kvi_api_watch_runner_is_used(s) ? kvi_api_watch_runner_deadline(s) : -1;
+
+    return ns < 0 ? KVI_OS_NOTIFIER_FOREVER : (uint64_t)ns;
+}
+
+/** Runs the waiting requests, then some of watches. Returns false if there was none. */
+static bool work(kvi_api_store *s)
+{
+    bool ran = iterate(s);
+
+    if (kvi_api_watch_runner_is_used(s))
+        ran |= kvi_api_watch_runner_run(s, KVI_API_NO_DEADLINE);
+    return ran;
+}
+
 static void thread_main(void *user)
 {
     kvi_api_store *s = user;
 
     while (!atomic_load(&s->runner.stop)) {
-        (void)kvi_os_notifier_wait(&s->runner.work, KVI_OS_NOTIFIER_FOREVER);
+        (void)kvi_os_notifier_wait(&s->runner.work, sleep_ns(s));
         kvi_os_notifier_clear(&s->runner.work);
-        while (!atomic_load(&s->runner.stop) && iterate(s))
+        while (!atomic_load(&s->runner.stop) && work(s))
             deliver_here(s);
         deliver_here(s); /* the callbacks of canceled requests */
     }

@@ -9,6 +9,7 @@
 #include "api/policy.h"
 #include "api/space_use.h"
 #include "api/wait.h"
+#include "api/watch_feed.h"
 #include "base/bytes.h"
 #include "base/error.h"
 #include "os/cancel.h"
@@ -405,6 +406,8 @@ static int drop_ordered(kvi_api_store *s, kvi_slice name)
                           {to, kvi_keyspace_put_prefix(to, r.id + 1)},
                           0};
     err = kvi_api_write(s, &w);
+    if (!err)
+        kvi_api_feeds_drop(s, ops[2].key, ops[2].value);
     return !err && kvi_api_logged(s) ? kvi_api_sync(s, w.last_seq) : err;
 }
 

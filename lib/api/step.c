@@ -9,6 +9,7 @@
  * | threaded                    | nothing: it returns an error            | none                |
  */
 #include "api/check.h"
+#include "api/ordered_watch.h"
 #include "api/placed.h"
 #include "api/submitted.h"
 #include "base/error.h"
@@ -39,6 +40,13 @@ static int64_t earlier(int64_t a, int64_t b)
     return a < b ? a : b;
 }
 
+static int64_t requests_deadline(kvi_api_store *s)
+{
+    int64_t ns = kvi_api_step_runner_deadline(s);
+
+    return kvi_api_watch_runner_is_used(s) ? earlier(ns, kvi_api_watch_runner_deadline(s)) : ns;
+}
+
 static int64_t next_deadline(kvi_api_store *s)
 {
     if (kvi_api_has_callbacks(s))
@@ -46,7 +54,7 @@ static int64_t next_deadline(kvi_api_store *s)
     if (!s->stepped)
         return -1;
     return earlier(job_deadline(s),
-                   s->node ? kvi_node_deadline(s->node) : kvi_api_step_runner_deadline(s));
+                   s->node ? kvi_node_deadline(s->node) : requests_deadline(s));
 }
 
 /* --- work --------------------------------------------------------------------------------- */
@@ -74,6 +82,13 @@ static bool run_jobs(kvi_api_store *s, uint64_t end_ns)
     return ran > 0;
 }
 
+static void run_requests(kvi_api_store *s, uint64_t end_ns)
+{
+    kvi_api_step_runner_run(s, end_ns);
+    if (kvi_api_watch_runner_is_used(s))
+        (void)kvi_api_watch_runner_run(s, end_ns);
+}
+
 /** Runs all ready work once if end_ns is KVI_API_NO_DEADLINE; otherwise works for at most two time
  *  slices. */
 static void round_once(kvi_api_store *s, uint64_t end_ns)
@@ -86,12 +101,32 @@ static void round_once(kvi_api_store *s, uint64_t end_ns)
     if (s->node)
         kvi_node_step(s->node, 0, once ? 0 : QUANTUM_NS);
     else
-        kvi_api_step_runner_run(s, once ? end_ns : quantum_end(s, end_ns));
+        run_requests(s, once ? end_ns : quantum_end(s, end_ns));
     ran = run_jobs(s, once ? end_ns : quantum_end(s, end_ns));
     if (ran && s->node)
         kvi_node_step(s->node, 0, 0); /* processes the results of the jobs */
     else if (ran)
         kvi_api_step_runner_end_synced(s);
+}
+
+uint64_t kvi_api_step_or_sleep(kvi_api_store *s, uint64_t wait_ns)
+{
+    uint64_t slept_ns = 0;
+    int64_t due_ns;
+
+    kvi_os_notifier_clear(&s->calls.wake);
+    due_ns = earlier(job_deadline(s), requests_deadline(s));
+    if (due_ns > 0)
+        wait_ns = kvi_min_u64(wait_ns, (uint64_t)due_ns);
+    if (due_ns == 0)
+        round_once(s, quantum_end(s, KVI_API_NO_DEADLINE));
+    else if (s->idle)
+        s->idle(s->idle_user, wait_ns);
+    else if (!kvi_os_notifier_wait(&s->calls.wake, wait_ns))
+        slept_ns = wait_ns;
+    if (next_deadline(s) == 0)
+        kvi_api_wake_host(s);
+    return slept_ns;
 }
 
 /** Callbacks often submit requests. These need not wake the transport, which takes system calls,

@@ -3,6 +3,7 @@
  */
 #include "api/check.h"
 #include "api/latency.h"
+#include "api/ordered_watch.h"
 #include "api/placed.h"
 #include "api/submitted.h"
 #include "api/watch.h"
@@ -146,6 +147,8 @@ static enum cancel cancel_locked(kvi_api_submitted *call)
         call->cancel_posted = true;
         return CANCEL_POST;
     }
+    if (call->ask.call == KV_REQUEST_WATCH && !kvi_api_watch_runner_cancel(call))
+        return CANCEL_NOTHING;
     kvi_list_remove(&call->link);
     call->state = KVI_API_SUBMITTED_RUNNING;
     return CANCEL_END;

@@ -3,6 +3,7 @@
  *
  *     watch.c          the public calls: check their arguments, and call the watch's *side*
  *     watch_request.c  KV_REQUEST_WATCH, from kv_submit() to its callback
+ *     ordered_watch.c  the side of an ordered store
  *     placed_watch.c   the side of a placed store
  *
  * 1. A watch has references: the host's until kv_watch_close(), that of a request until its
@@ -77,6 +78,7 @@ void kvi_api_watch_call_back(kvi_api_submitted *call, int err, const kv_result *
 /* The sides. These functions set w->ops and w->side. The caller may wait. After a failure there is
  * nothing to free. */
 
+int kvi_api_ordered_watch_open(kv_watch *w) KVI_NODISCARD;
 int kvi_api_placed_watch_open(kv_watch *w) KVI_NODISCARD;
 
 #endif

@@ -4,6 +4,9 @@
 #ifndef KVI_API_WATCH_STATE_H
 #define KVI_API_WATCH_STATE_H
 
+#include "lsm/observer.h"
+#include "lsm/task.h"
+#include "watch/index.h"
 #include "watch/rounds.h"
 
 /* Parts of the memory budget. */
@@ -13,6 +16,21 @@
 
 typedef struct kvi_api_watches {
     kvi_watch_memory memory;
+
+    /* Ordered stores only. Of watch_feed.h, under the engine's lock: */
+    kvi_watch_index feeds;     /* kvi_api_feed.range */
+    kvi_lsm_observer observer; /* registered while there are feeds */
+    /* Of ordered_watch.h, under calls.lock: */
+    size_t count;             /* of watches that are not freed */
+    _Atomic size_t requests;  /* in flight; may be read without the lock */
+    size_t served;            /* of these requests */
+    kvi_list ready, retrying; /* kvi_api_submitted.link */
+    kvi_heap expiries;        /* by the wall clock; has a place for each watch */
+    /* Of watch_snapshot.h, under calls.lock: */
+    kvi_list paused, overdue; /* since the last run of `revoke`, and since before it */
+    bool revoking;            /* `revoke` will run */
+    kvi_lsm_task_group tasks;
+    kvi_lsm_task revoke;
 } kvi_api_watches;
 
 /** seed: a secret of the store. */

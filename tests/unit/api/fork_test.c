@@ -11,7 +11,7 @@
 #include "support/ports.h"
 #include "support/readable.h"
 #include "support/tmpdir.h"
-#include "unit/api/fixture.h"
+#include "unit/api/watch_fixture.h"
 #include "unit/os/descriptors.h"
 #include "unit/os/in_child.h"
 
@@ -21,6 +21,7 @@ static kv_iter *it;
 static kv_snap *snap;
 static kv_batch *batch;
 static kv_txn *txn;
+static kv_watch *watch;
 static kv_result r, lent;
 
 static void begin_handles(void)
@@ -34,6 +35,7 @@ static void begin_handles(void)
     OK(kv_get(db, "large", 5, NULL, &lent));
     OK(kv_get(db, "k", 1, NULL, &r));
     OK(kv_iter_open(db, NULL, &it));
+    watch = db->store->placed ? NULL : kvt_watch(db, "k", 0);
     snap = NULL;
     if (!db->store->placed)
         OK(kv_snapshot(db, &snap));
@@ -65,6 +67,7 @@ static void end_handles(void)
     kv_snapshot_free(snap);
     kv_txn_free(txn);
     kv_batch_free(batch);
+    kv_watch_close(watch);
     OK(kv_close(space));
 }
 
@@ -112,6 +115,10 @@ static int call_the_rest(void)
     MUST(kv_load(db, NULL, NULL, NULL));
     MUST(kv_submit(db, &get, not_called, NULL, NULL));
     MUST(kv_cancel(db, 1));
+    MUST(kv_watch_open(db, NULL, NULL));
+    if (watch)
+        MUST(kv_watch_next(watch, 0, &r));
+    kv_watch_close(watch);
     MUST(kv_step(db, 0));
     MUST(kv_members(db, NULL, &count));
     MUST(kv_explain(db, "k", 1, NULL, NULL, &count));

@@ -1,0 +1,84 @@
+/*
+ * Feeds: how the writes of an ordered store reach its watches. All watches of one range *follow*
+ * one feed, which has the keys that changed since the slowest of them last took its changes.
+ *
+ * 1. A write costs a lookup in the index for each key, and a constant for each feed that has the
+ *    key. The number of followers does not matter, except for threads that the write wakes.
+ * 2. A follower takes its changes and a snapshot in one step. So it has exactly the keys that
+ *    differ between its previous snapshot and the new one.
+ * 3. No writer waits for a follower. A feed that is full, or has no memory, forgets its oldest
+ *    keys. A deleted range makes it forget all. A follower that has missed a key must list.
+ * 4. No wakeup is lost: a waiter sets `awaited` and then reads `last`; a writer sets `last` and
+ *    then reads `awaited`.
+ * 5. A store without feeds has no observer.
+ *
+ * Any thread. "The engine's lock" is that of kvi_lsm_observers_lock().
+ */
+#ifndef KVI_API_WATCH_FEED_H
+#define KVI_API_WATCH_FEED_H
+
+#include "api/store.h"
+
+typedef struct kvi_api_feed {
+    kvi_watch_range range; /* its physical key is after this struct */
+    /* Changed under the engine's lock. Numbers are sequences of writes. */
+    kvi_watch_changes changes; /* empty if the range is one key */
+    kvi_list followers;        /* kvi_api_follower.link, ascending by `seen` */
+    uint64_t lost;             /* `changes` may lack the keys up to this write */
+    _Atomic uint64_t last;     /* the newest write to the range, or KVI_API_FEED_DROPPED */
+    /* Changed under calls.lock. */
+    atomic_bool awaited; /* one of the next two lists may have an entry */
+    kvi_list parked;     /* kvi_api_submitted.link; a write moves them to watches.ready */
+    kvi_list sleepers;   /* kvi_api_feed_sleeper.link */
+} kvi_api_feed;
+
+#define KVI_API_FEED_DROPPED UINT64_MAX /* the keyspace was dropped */
+
+/** Used by one thread at a time. */
+typedef struct kvi_api_follower {
+    kvi_api_feed *feed;
+    kvi_list link;
+    uint64_t seen; /* it has taken the changes up to this write */
+} kvi_api_follower;
+
+/** A thread that waits for a write. On its stack. */
+typedef struct kvi_api_feed_sleeper {
+    kvi_list link;
+    kvi_os_notifier woken;
+} kvi_api_feed_sleeper;
+
+void kvi_api_feeds_init(kvi_api_store *s);
+
+/** Follows the writes from now on. key is physical, and is copied. KV_ENOMEM. */
+int kvi_api_feed_follow(kvi_api_store *s, kvi_api_follower *f, kvi_slice key, bool prefix)
+    KVI_NODISCARD;
+/** The follower does not wait. */
+void kvi_api_feed_leave(kvi_api_store *s, kvi_api_follower *f);
+
+/** Marks the keys that changed since the last call, and takes a snapshot. */
+void kvi_api_feed_take(kvi_api_store *s, kvi_api_follower *f, kvi_watch_rounds *rounds,
+                       kvi_lsm_snapshot *snapshot);
+
+/** Returns whether there are changes to take. Takes no lock. */
+static inline bool kvi_api_feed_has_news(const kvi_api_follower *f)
+{
+    return atomic_load(&f->feed->last) > f->seen;
+}
+
+static inline bool kvi_api_feed_is_dropped(const kvi_api_follower *f)
+{
+    return atomic_load(&f->feed->last) == KVI_API_FEED_DROPPED;
+}
+
+/** Returns false if there are changes to take. Otherwise the next write wakes all that the caller
+ *  adds to `parked` or `sleepers` before it releases calls.lock, which it holds. */
+static inline bool kvi_api_feed_await(kvi_api_follower *f)
+{
+    atomic_store(&f->feed->awaited, true);
+    return !kvi_api_feed_has_news(f);
+}
+
+/** Ends the feeds of a keyspace that was dropped. Its physical keys are from <= key < to. */
+void kvi_api_feeds_drop(kvi_api_store *s, kvi_slice from, kvi_slice to);
+
+#endif

@@ -1,0 +1,39 @@
+/*
+ * The snapshots of rounds in an ordered store. A round reads one snapshot, and waits for the host
+ * after each event. A snapshot keeps garbage on the disk, so that of a host that has stopped asking
+ * could fill the disk in the end.
+ *
+ * 1. While its round waits, a snapshot is *paused*. A background task revokes it if the pause lasts
+ *    between one and two KVI_API_WATCH_PAUSE_NS. The watch then begins a new round.
+ * 2. The task runs only while snapshots are paused.
+ *
+ * One thread at a time for each holder. The caller holds no lock.
+ */
+#ifndef KVI_API_WATCH_SNAPSHOT_H
+#define KVI_API_WATCH_SNAPSHOT_H
+
+#include "api/store.h"
+
+#define KVI_API_WATCH_PAUSE_NS KVI_SECOND_NS
+
+typedef struct kvi_api_watch_snapshot {
+    kvi_lsm_snapshot view;
+    kvi_list link;                          /* while paused; under calls.lock */
+    struct kvi_api_watch_snapshot **holder; /* set to NULL when it is revoked or dropped */
+} kvi_api_watch_snapshot;
+
+void kvi_api_watch_snapshots_init(kvi_api_store *s);
+/** Stops the task. No snapshot is left. */
+void kvi_api_watch_snapshots_close(kvi_api_store *s);
+
+/** Allocates a snapshot. The caller takes its view at once. KV_ENOMEM. */
+int kvi_api_watch_snapshot_new(kvi_api_store *s, kvi_api_watch_snapshot **holder) KVI_NODISCARD;
+/** Drops a snapshot that is not paused. NULL is allowed. */
+void kvi_api_watch_snapshot_drop(kvi_api_store *s, kvi_api_watch_snapshot *snapshot);
+
+/** The holder must not be read from now on, until kvi_api_watch_snapshot_resume(). */
+void kvi_api_watch_snapshot_pause(kvi_api_store *s, kvi_api_watch_snapshot *snapshot);
+/** Ends the pause. Returns false if the snapshot was revoked. */
+bool kvi_api_watch_snapshot_resume(kvi_api_store *s, kvi_api_watch_snapshot **holder);
+
+#endif
