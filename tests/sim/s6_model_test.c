@@ -157,6 +157,31 @@ Test(s6, transactions)
     }
 }
 
+/* Each seed is a store of another kind. Watches follow all operations, in half of the seeds also
+ * transactions. */
+Test(s6, watches)
+{
+    uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(WORTH, 2 * KINDS);
+
+    (void)sources();
+    for (uint64_t seed = first; seed < first + seeds; seed++) {
+        double begin = kvt_seconds();
+        static kvt_twin m;
+        bool good;
+
+        kvt_twin_init(&m, (enum kvt_twin_kind)(seed % KINDS), seed);
+        m.watches = true;
+        m.transacts = seed / KINDS % 2 == 1;
+        good = kvt_twin_run(&m, WORK / 2);
+        (void)report(&m, begin);
+        fprintf(stderr, "s6: %llu events, %llu of them KV_EVENT_CURRENT\n",
+                (unsigned long long)m.events, (unsigned long long)m.currents);
+        kvt_twin_deinit(&m);
+        cr_assert(good, "%s", m.why);
+        cr_assert_gt(m.currents, 0);
+    }
+}
+
 Test(s6, sweep_makes_every_call_with_every_size)
 {
     double begin = kvt_seconds();

@@ -107,6 +107,7 @@ void kvt_twin_init(kvt_twin *m, enum kvt_twin_kind kind, uint64_t seed)
 void kvt_twin_deinit(kvt_twin *m)
 {
     kvt_twin_free_txns(m);
+    kvt_twin_free_watches(m);
     kvt_history_deinit(&m->h);
     kvi_buf_deinit(&m->value);
     for (size_t i = 0; i < 3; i++)
@@ -138,7 +139,7 @@ static bool end(kvt_twin *m, bool good)
 /** Removes versions that no snapshot and no iterator shows. */
 static void trim(kvt_twin *m)
 {
-    uint64_t oldest = kvt_twin_oldest_txn(m);
+    uint64_t oldest = kvi_min_u64(kvt_twin_oldest_txn(m), kvt_twin_oldest_watched(m));
 
     for (size_t i = 0; i < KVT_SNAPS; i++)
         if (m->snaps[i].snap && m->snaps[i].state < oldest)
@@ -190,7 +191,8 @@ bool kvt_twin_run(kvt_twin *m, uint64_t work)
     bool good = begin(m);
 
     while (good && m->work < work)
-        good = step(m) && (!m->transacts || kvt_twin_transact(m));
+        good = step(m) && (!m->transacts || kvt_twin_transact(m)) &&
+               (!m->watches || kvt_twin_watch(m));
     return end(m, good);
 }
 
@@ -257,6 +259,16 @@ static bool sweep_transactions(kvt_twin *m)
     return good;
 }
 
+/* So have watches. */
+static bool sweep_watches(kvt_twin *m)
+{
+    bool good = true;
+
+    while (good && m->currents == 0)
+        good = kvt_twin_watch(m);
+    return kvt_twin_close_watches(m) && good;
+}
+
 bool kvt_twin_sweep(kvt_twin *m, bool full)
 {
     bool good = begin(m) && kvt_twin_recreate(m, UINT8_MAX + 2);
@@ -267,5 +279,5 @@ bool kvt_twin_sweep(kvt_twin *m, bool full)
         else
             good = run(m, o, o->least);
     }
-    return end(m, good && kvt_twin_dump(m, 1) && sweep_transactions(m));
+    return end(m, good && kvt_twin_dump(m, 1) && sweep_transactions(m) && sweep_watches(m));
 }

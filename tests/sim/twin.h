@@ -127,6 +127,9 @@ typedef struct kvt_twin {
     bool transacts;        /* a setting: transactions are among the random operations */
     struct kvt_txns *txns; /* NULL before the first one */
     uint64_t commits, conflicts, disturbed; /* statistics of the transactions */
+    bool watches;                           /* a setting: watches follow the random operations */
+    struct kvt_watchers *watchers;          /* NULL before the first one */
+    uint64_t events, currents;              /* statistics of the watches */
     kvt_interruption interruption;
     int disk_error;                     /* that the disk may return to the current call, or KV_OK */
     const char *called[KVT_CALL_SLOTS]; /* names of the calls made, hashed by their address */

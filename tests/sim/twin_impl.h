@@ -176,6 +176,15 @@ bool kvt_twin_walk_on(kvt_twin *m, uint64_t n);
 bool kvt_twin_walk_over(kvt_twin *m, unsigned space, size_t key, uint64_t n);
 void kvt_twin_walk_close(kvt_twin *m, kvt_walk *w);
 
+/* --- twin_watch.c --------------------------------------------------------------------------- */
+
+/** Runs one operation on a watch: open, ask for events, or close. */
+bool kvt_twin_watch(kvt_twin *m);
+bool kvt_twin_close_watches(kvt_twin *m);
+void kvt_twin_free_watches(kvt_twin *m);
+/** Returns the oldest state that a watch may still report. */
+uint64_t kvt_twin_oldest_watched(const kvt_twin *m);
+
 /* --- twin_interrupt.c ----------------------------------------------------------------------- */
 
 /** The hook of the store's locks. */

@@ -83,6 +83,8 @@ bool kvt_twin_ingest(kvt_twin *m, uint64_t n)
     uint32_t count = (uint32_t)kvi_min_u64(n, m->h.key_count - low);
     bool good = true;
 
+    if (m->watches) /* only nodes ingest, and their watches use no observer */
+        return true;
     kvt_twin_release_readers(m); /* they may see the keys or not */
     if (!kvt_twin_one_in(m, 4))
         good = clear_keys(m, space, low, low + count);

@@ -97,16 +97,18 @@ static void count_session(kvt_twin *m)
 
 bool kvt_twin_close(kvt_twin *m, bool kill)
 {
+    bool good = kvt_twin_close_watches(m);
+
     let_go(m);
     count_session(m);
     if (kill) {
         kvt_machine_kill(&m->m);
-        return true;
+        return good;
     }
     if (!kvt_twin_expect(m, "kv_close", kvt_machine_close(&m->m), KV_OK))
         return false;
     kvi_sim_env_restart(&m->m.env);
-    return true;
+    return good;
 }
 
 /** Reads the closed store with the budget of its last writer. Nothing may change on the disk. */

@@ -49,7 +49,8 @@ static bool has_no_garbage(kvt_twin *m)
         for (uint32_t i = 0; i < v->level[level].count; i++) {
             const kvi_version_file *f = v->level[level].files[i];
             bool garbage = level == 0 || (f->deletes > 0 && s.snapshots + s.iterators == 0 &&
-                                          kvt_twin_oldest_txn(m) == m->h.writes);
+                                          kvt_twin_oldest_txn(m) == m->h.writes &&
+                                          kvt_twin_oldest_watched(m) == m->h.writes);
 
             for (uint32_t lower = level + 1; lower < KVI_LSM_LEVELS; lower++)
                 garbage = garbage || kvi_version_overlaps(v, lower, f->smallest, f->largest);
