@@ -35,7 +35,7 @@ static void begin_handles(void)
     OK(kv_get(db, "large", 5, NULL, &lent));
     OK(kv_get(db, "k", 1, NULL, &r));
     OK(kv_iter_open(db, NULL, &it));
-    watch = db->store->placed ? NULL : kvt_watch(db, "k", 0);
+    watch = kvt_watch(db, "k", 0);
     snap = NULL;
     if (!db->store->placed)
         OK(kv_snapshot(db, &snap));
@@ -116,8 +116,7 @@ static int call_the_rest(void)
     MUST(kv_submit(db, &get, not_called, NULL, NULL));
     MUST(kv_cancel(db, 1));
     MUST(kv_watch_open(db, NULL, NULL));
-    if (watch)
-        MUST(kv_watch_next(watch, 0, &r));
+    MUST(kv_watch_next(watch, 0, &r));
     kv_watch_close(watch);
     MUST(kv_step(db, 0));
     MUST(kv_members(db, NULL, &count));
