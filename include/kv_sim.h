@@ -244,15 +244,15 @@ KV_API void kv_history_free(kv_history *history);
 
 /**
  * Records that a client is about to send a request: call it before the request. Copies request; of
- * its op, only the condition and the context matter. *operation identifies the operation for
- * kv_history_end(), and is never 0.
+ * its op, only the condition, the context and KV_RETURN_CURRENT matter. *operation identifies the
+ * operation for kv_history_end(), and is never 0.
  *
  * at: the time, by a clock that all clients share, such as CLOCK_MONOTONIC of one machine. 0: now.
  * The order of the calls on this history then serves as the clock, which is exact if the clients
  * are threads of this process. Either all calls on a history pass a time, or none does. If one
  * operation ends at the time at which another begins, they count as concurrent.
  *
- * KV_ENOTSUP: the request has a snapshot or a time to live.
+ * KV_ENOTSUP: the request has a snapshot, a transaction or a time to live.
  */
 KV_API int kv_history_begin(kv_history *history, const kv_request *request, uint64_t at,
                             uint64_t *operation);
@@ -260,9 +260,11 @@ KV_API int kv_history_begin(kv_history *history, const kv_request *request, uint
 /**
  * Records the answer: call it after the request has returned. err and result are those of the
  * request. Pass the result of each get and, if its context is used later, of each write; otherwise
- * it may be NULL.
+ * it may be NULL. The check judges what a result has: the sum of an addition, and the value that
+ * KV_RETURN_CURRENT returns.
  *
- * If err means that nothing was written (see kv_put()), the write never takes effect. After any
+ * If err means that nothing was written (see kv_put()), the write never takes effect. That
+ * includes KV_ERANGE, which is right only if the addition cannot be made at its moment. After any
  * other error (KV_EUNCERTAIN, KV_EIO), and if this call is missing because the client crashed, the
  * write may take effect at any time after its begin, or never. A get that failed otherwise than
  * with KV_ENOTFOUND or KV_ESIBLINGS is ignored.
@@ -290,10 +292,10 @@ typedef struct kv_history_report {
  * KV_EINVAL: a write has a context that no earlier answer in the history contains.
  *
  * The check takes time in proportion to the operations if each value is written once and no write
- * has a condition. Otherwise it may have to try many orders of concurrent writes. It gives up on a
- * key that needs more than a million of them, or if all keys together need too much time (up to
- * half a minute), and then returns KV_EUNCERTAIN. It needs up to 500 bytes of memory for each
- * operation, and 64 MiB more.
+ * has a condition. So it does for additions with known sums that do not repeat. Otherwise it may
+ * have to try many orders of concurrent writes. It gives up on a key that needs more than a million
+ * of them, or if all keys together need too much time (up to half a minute), and then returns
+ * KV_EUNCERTAIN. It needs up to 700 bytes of memory for each operation, and 64 MiB more.
  */
 KV_API int kv_history_check(kv_history *history, kv_history_report *report);
 

@@ -3,6 +3,7 @@
 
 #include "base/error.h"
 #include "base/hash.h"
+#include "base/number.h"
 #include "base/struct_size.h"
 
 #define KEY_LEN_MAX 65535u
@@ -147,7 +148,7 @@ static int grow(kv_history *h)
 static int append(kv_history *h, const kv_request *request, const kv_op *options, uint64_t at,
                   uint64_t *operation)
 {
-    kvi_history_op op = {.end = KVI_ORDER_NO_END, .call = request->call};
+    kvi_history_op op = {.end = KVI_ORDER_NO_END, .call = request->call, .delta = request->delta};
     kvi_history_key *key;
     int err = grow(h);
 
@@ -158,6 +159,7 @@ static int append(kv_history *h, const kv_request *request, const kv_op *options
         op.value = text_of(h, request->value);
     if (options) {
         op.condition = options->condition;
+        op.wants_current = options->flags & KV_RETURN_CURRENT;
         if (options->context.len > 0)
             op.given = text_of(h, options->context);
     }
@@ -179,7 +181,7 @@ static int check_request(const kv_request *request, const kv_op *op)
 {
     if (request->size != sizeof *request)
         return kvi_struct_reject("kv_request", request->size, sizeof *request);
-    if (request->call < KV_REQUEST_GET || request->call > KV_REQUEST_DELETE)
+    if (request->call < KV_REQUEST_GET || request->call > KV_REQUEST_ADD)
         return kvi_error_set(KV_EINVAL, "kv_request.call is %u", request->call);
     if (!request->key.data || request->key.len == 0 || request->key.len > KEY_LEN_MAX)
         return kvi_error_set(KV_EINVAL, "a key has 1 to %u bytes", KEY_LEN_MAX);
@@ -193,6 +195,8 @@ static int check_request(const kv_request *request, const kv_op *op)
         return kvi_error_set(KV_EINVAL, "kv_op.condition is %u", op->condition);
     if (request->call == KV_REQUEST_GET && (op->condition || op->context.len > 0))
         return kvi_error_set(KV_EINVAL, "a get has no condition and no context");
+    if (op->txn)
+        return kvi_error_set(KV_ENOTSUP, "a history has no transactions");
     if (op->snapshot || (op->ttl_ms && op->ttl_ms != KV_TTL_NONE))
         return kvi_error_set(KV_ENOTSUP, "a history has no snapshots and no values that expire");
     return KV_OK;
@@ -220,6 +224,45 @@ int kv_history_begin(kv_history *h, const kv_request *request, uint64_t at, uint
     return err;
 }
 
+static kvi_history_text *text_of_number(kv_history *h, int64_t value)
+{
+    kvi_number number;
+
+    kvi_number_set(&number, value);
+    return text_of(h, kvi_number_text(&number));
+}
+
+/** Notes the sum of a successful addition. If no number before it can give that sum, any base will
+ *  do: the search finds no place for the addition. */
+static int note_sum(kv_history *h, kvi_history_op *op, int64_t sum)
+{
+    bool possible = op->delta > 0 ? sum >= INT64_MIN + op->delta : sum <= INT64_MAX + op->delta;
+    kvi_history_text *value = text_of_number(h, sum);
+
+    op->base = text_of_number(h, possible ? sum - op->delta : 0);
+    if (!value || !op->base)
+        return kvi_error_set(KV_ENOMEM, "no memory for an answer");
+    op->value = value;
+    return KV_OK;
+}
+
+/** Notes what a refused write with KV_RETURN_CURRENT has found. */
+static int note_current(kv_history *h, kvi_history_op *op, const kv_result *result)
+{
+    kvi_history_text *value = NULL, *answer = NULL;
+
+    if (result->count > 0)
+        value = text_of(h, kvi_slice_of(result->values[0].data, result->values[0].len));
+    if (result->context.len > 0)
+        answer = text_of(h, result->context);
+    if ((result->count > 0 && !value) || (result->context.len > 0 && !answer))
+        return kvi_error_set(KV_ENOMEM, "no memory for an answer");
+    op->found = value;
+    op->answer = answer;
+    op->current = true;
+    return KV_OK;
+}
+
 /** Notes the answer of a get or of a successful write, and the context of a write that was refused
  *  because of siblings. */
 static int note_answer(kv_history *h, kvi_history_op *op, int err, const kv_result *result)
@@ -227,6 +270,8 @@ static int note_answer(kv_history *h, kvi_history_op *op, int err, const kv_resu
     bool get = op->call == KV_REQUEST_GET;
     kvi_history_text *value = op->value, *answer = NULL;
 
+    if (err == KV_ECONFLICT && op->wants_current && result)
+        return note_current(h, op, result);
     if (err && err != KV_ESIBLINGS && !(get && err == KV_ENOTFOUND))
         return KV_OK;
     if (get && !err && result && result->count == 1)
@@ -239,7 +284,7 @@ static int note_answer(kv_history *h, kvi_history_op *op, int err, const kv_resu
     op->answer = answer;
     op->unseen = get && !err && !result;
     op->siblings = get && err == KV_ESIBLINGS;
-    return KV_OK;
+    return op->call == KV_REQUEST_ADD && !err && result ? note_sum(h, op, result->sum) : KV_OK;
 }
 
 static int finish(kv_history *h, uint64_t operation, int err, const kv_result *result, uint64_t at)

@@ -37,9 +37,14 @@ typedef struct kvi_history_op {
     kvi_history_text *value;  /* written or returned; NULL: none */
     kvi_history_text *given;  /* context of a write; NULL: none */
     kvi_history_text *answer; /* context in the result; NULL: none */
+    kvi_history_text *base;   /* of an addition with a known sum: the number before it */
+    kvi_history_text *found;  /* with `current`; NULL: no value */
+    int64_t delta;
     uint8_t call, condition;
-    bool unseen;   /* a get without a result */
-    bool siblings; /* a get that returned several values */
+    bool wants_current; /* it has KV_RETURN_CURRENT */
+    bool current;       /* it was refused, and has returned `found` */
+    bool unseen;        /* a get without a result */
+    bool siblings;      /* a get that returned several values */
 } kvi_history_op;
 
 typedef struct kvi_history_key {

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "base/error.h"
+#include "base/number.h"
 #include "base/struct_size.h"
 #include "sim/sim_history.h"
 
@@ -42,6 +43,8 @@ static enum outcome outcome_of_write(const kvi_history_op *op)
         return DONE;
     case KV_ECONFLICT:
         return op->condition || op->given ? REFUSED : NOTHING;
+    case KV_ERANGE:
+        return op->call == KV_REQUEST_ADD ? REFUSED : NOTHING;
     case KV_EINVAL:
     case KV_ETOOBIG:
     case KV_ENOMEM:
@@ -71,7 +74,21 @@ static uint32_t value_of(const judge *j, const kvi_history_op *op)
         return KVI_ORDER_PRESENT;
     if (op->siblings) /* a register never has several values: one that is never written */
         return j->h->text_count + 1;
-    return id_of(op->value);
+    if (op->call == KV_REQUEST_ADD && !op->value && !op->current) /* another such one */
+        return j->h->text_count + 2;
+    return id_of(op->current ? op->found : op->value);
+}
+
+/** Completes an operation by its numbers. */
+static void set_numbers(const kvi_history_op *op, kvi_order_op *out)
+{
+    const kvi_history_text *text = op->current ? op->found : op->value;
+
+    out->numeric = text && text->kept == text->len &&
+                   kvi_number_parse(kvi_slice_of(text->head, text->len), &out->number);
+    out->adds = op->call == KV_REQUEST_ADD && op->err != KV_ECONFLICT;
+    out->delta = op->delta;
+    out->base = id_of(op->base);
 }
 
 /** Adds operation `number` to those of the key if it means anything. */
@@ -90,10 +107,11 @@ static void add(judge *j, uint32_t number)
                           .given = id_of(op->given),
                           .answer = id_of(op->answer),
                           .source = number,
-                          .kind = get                  ? KVI_ORDER_GET
+                          .kind = get || op->current   ? KVI_ORDER_GET
                                   : outcome == REFUSED ? KVI_ORDER_REFUSED
                                                        : KVI_ORDER_WRITE,
                           .condition = op->condition};
+    set_numbers(op, out);
     if (outcome == UNKNOWN) {
         out->given_up = j->h->strong && op->end != KVI_ORDER_NO_END ? op->end : 0;
         out->end = KVI_ORDER_NO_END;
@@ -176,7 +194,8 @@ static int search(judge *j, const kvi_order_op *ops, uint32_t count)
     return err;
 }
 
-/** Copies the operations without conditions and contexts. Returns whether there were any. */
+/** Copies the operations without conditions and contexts. Returns whether there were any, and no
+ *  additions, which are never that simple. */
 static bool make_plain(judge *j)
 {
     bool any = false;
@@ -185,6 +204,8 @@ static bool make_plain(judge *j)
     for (uint32_t i = 0; i < j->count; i++) {
         kvi_order_op op = j->ops[i];
 
+        if (op.adds)
+            return false;
         any |= op.kind == KVI_ORDER_REFUSED || op.value == KVI_ORDER_PRESENT || op.condition ||
                op.given;
         op.condition = KV_ALWAYS;
@@ -269,7 +290,7 @@ int kv_history_check(kv_history *h, kv_history_report *report)
     most = count_keys(&j);
     j.ops = kvi_mem_zalloc(&h->mem, most, sizeof *j.ops);
     j.plain = kvi_mem_zalloc(&h->mem, most, sizeof *j.plain);
-    err = kvi_order_init(&j.order, &h->mem, most, h->text_count + 2, h->text_count + 2);
+    err = kvi_order_init(&j.order, &h->mem, most, h->text_count + 3, h->text_count + 2);
     if (err || !j.ops || !j.plain)
         err = kvi_error_set(KV_ENOMEM, "no memory to judge %u operations", h->count);
     else

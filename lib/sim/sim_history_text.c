@@ -56,14 +56,18 @@ static int print_given(kv_history *h, const kvi_history_op *op, const kvi_order_
 static int print_request(kv_history *h, const kvi_history_op *op, const kvi_order_op *ops,
                          uint32_t count)
 {
-    static const char *const calls[] = {
-        [KV_REQUEST_GET] = "get", [KV_REQUEST_PUT] = "put ", [KV_REQUEST_DELETE] = "delete"};
+    static const char *const calls[] = {[KV_REQUEST_GET] = "get",
+                                        [KV_REQUEST_PUT] = "put ",
+                                        [KV_REQUEST_DELETE] = "delete",
+                                        [KV_REQUEST_ADD] = "add "};
     static const char *const conditions[] = {
         [KV_ALWAYS] = "", [KV_IF_ABSENT] = " if absent", [KV_IF_PRESENT] = " if present"};
     int err = print(&h->message, "%s", calls[op->call]);
 
     if (!err && op->call == KV_REQUEST_PUT)
         err = quote_text(&h->message, op->value);
+    if (!err && op->call == KV_REQUEST_ADD)
+        err = print(&h->message, "%lld", (long long)op->delta);
     if (!err)
         err = print(&h->message, "%s", conditions[op->condition]);
     return err || !op->given ? err : print_given(h, op, ops, count);
@@ -76,7 +80,12 @@ static int print_answer(kv_history *h, const kvi_history_op *op)
 
     if (op->end == KVI_ORDER_NO_END)
         return print(&h->message, ": no answer");
-    if (!get || op->unseen)
+    if (op->current && !op->found)
+        return print(&h->message, ": KV_ECONFLICT with no value");
+    if (op->current)
+        return print(&h->message, ": KV_ECONFLICT with ") ? KV_ENOMEM
+                                                          : quote_text(&h->message, op->found);
+    if ((!get && !op->base) || op->unseen)
         return print(&h->message, ": %.*s", (int)strcspn(name, ":"), name);
     if (op->siblings)
         return print(&h->message, ": several values");

@@ -27,6 +27,8 @@ struct kvi_order_frame {
     uint64_t fence;
     kvi_order_sum live;
     enum choice choice;
+    bool numeric;
+    int64_t number;
 };
 
 /* --- memory ------------------------------------------------------------------------------- */
@@ -64,7 +66,7 @@ void kvi_order_deinit(kvi_order *o)
 
 /* --- configurations ----------------------------------------------------------------------- */
 
-enum part { PART_OP = 1, PART_VALUE, PART_CONTEXT };
+enum part { PART_OP = 1, PART_VALUE, PART_CONTEXT, PART_LOW, PART_HIGH };
 
 /** Adds the random number of a part to a sum, or takes it away. */
 static void toggle(kvi_order_sum *sum, enum part part, uint32_t number)
@@ -129,6 +131,10 @@ static int visit(kvi_order *o)
 
     /* All values that no answer depends on are the same state. */
     toggle(&sum, PART_VALUE, needed ? o->value : NONE);
+    if (o->lacks_sums && o->numeric) {
+        toggle(&sum, PART_LOW, (uint32_t)o->number);
+        toggle(&sum, PART_HIGH, (uint32_t)((uint64_t)o->number >> 32));
+    }
     if (o->visited_count >= o->visited_slots / 2) {
         int err = visited_grow(o);
 
@@ -251,20 +257,39 @@ static bool names_version(const kvi_order *o, const kvi_order_op *op)
     return op->answer && op->value != KVI_ORDER_ABSENT && o->contexts[op->answer].users > 0;
 }
 
+/** Returns whether a write that is left may give the key this value. */
+static bool may_be_written(const kvi_order *o, uint32_t value, bool numeric)
+{
+    return o->values[value].writes > 0 || (numeric && o->lacks_sums);
+}
+
+/** Returns whether the addition can be made now. Without a value, the current number is 0. */
+static bool can_add(const kvi_order *o, const kvi_order_op *op)
+{
+    return (o->numeric || o->value == KVI_ORDER_ABSENT) &&
+           (op->delta > 0 ? o->number <= INT64_MAX - op->delta
+                          : o->number >= INT64_MIN - op->delta);
+}
+
 static bool fits_get(const kvi_order *o, const kvi_order_op *op)
 {
     uint32_t named = o->contexts[op->answer].version;
 
     if (op->value == KVI_ORDER_PRESENT)
         return o->value != KVI_ORDER_ABSENT;
-    return op->value == o->value && (!names_version(o, op) || !named || named == o->version);
+    if ((op->condition || op->given) && !differs(o, op))
+        return false;
+    return (op->value == o->value || (op->numeric && o->numeric && op->number == o->number)) &&
+           (!names_version(o, op) || !named || named == o->version);
 }
 
 static bool fits_write(const kvi_order *o, const kvi_order_op *op)
 {
     const kvi_order_value *now = &o->values[o->value];
 
-    if (op->value != o->value && now->gets > 0 && now->writes == 0) /* rule 2 */
+    if (op->value != o->value && now->gets > 0 && !may_be_written(o, o->value, o->numeric))
+        return false; /* rule 2 */
+    if (op->adds && (!can_add(o, op) || (op->numeric && op->number != o->number + op->delta)))
         return false;
     if (is_superfluous(o, op) || (op->given_up && op->given_up < o->fence))
         return false;
@@ -278,7 +303,9 @@ static bool fits(const kvi_order *o, const kvi_order_op *op)
 {
     if (op->kind == KVI_ORDER_GET)
         return fits_get(o, op);
-    return op->kind == KVI_ORDER_WRITE ? fits_write(o, op) : differs(o, op);
+    if (op->kind == KVI_ORDER_WRITE)
+        return fits_write(o, op);
+    return op->adds ? matches(o, op) && !can_add(o, op) : differs(o, op);
 }
 
 /** Returns the first end that is left, or the head. All begins before it can come next. */
@@ -297,8 +324,8 @@ static void linearize(kvi_order *o, uint32_t i, enum choice choice)
     const kvi_order_op *op = &o->ops[i];
     kvi_order_context *c = &o->contexts[op->answer];
 
-    o->frames[o->depth++] =
-        (kvi_order_frame){i, o->value, o->version, c->version, o->fence, o->live, choice};
+    o->frames[o->depth++] = (kvi_order_frame){i,       o->value, o->version, c->version, o->fence,
+                                              o->live, choice,   o->numeric, o->number};
     unlink_node(o, begin_of(i));
     if (!op->optional) {
         unlink_node(o, end_of(i));
@@ -308,6 +335,8 @@ static void linearize(kvi_order *o, uint32_t i, enum choice choice)
     if (op->kind == KVI_ORDER_WRITE) {
         o->values[op->value].writes--;
         o->value = op->value;
+        o->number = op->adds ? o->number + op->delta : op->number;
+        o->numeric = op->adds || op->numeric;
         o->version = o->depth + 1;
         o->fence = op->optional ? o->fence : kvi_max_u64(o->fence, op->begin);
         o->live = (kvi_order_sum){0, 0};
@@ -333,6 +362,8 @@ static kvi_order_frame undo(kvi_order *o)
     toggle(&o->done, PART_OP, f.op);
     o->contexts[op->answer].version = f.named;
     o->value = f.value;
+    o->numeric = f.numeric;
+    o->number = f.number;
     o->version = f.version;
     o->fence = f.fence;
     o->live = f.live;
@@ -353,7 +384,7 @@ static bool can_come_now(const kvi_order *o, const kvi_order_op *op)
         return false;
     /* The context of a get may name a later version with an equal value. */
     return !names_version(o, op) || o->contexts[op->answer].version == o->version ||
-           o->values[op->value].writes == 0;
+           !may_be_written(o, op->value, op->numeric);
 }
 
 /** Rule 1. Returns the first end that is left, or the head. */
@@ -398,14 +429,41 @@ static bool linearize_block(kvi_order *o, uint32_t barrier)
     return false;
 }
 
+static bool is_plain_uncertain_addition(const kvi_order_op *op)
+{
+    return op->optional && kvi_order_lacks_sum(op) && !op->condition && !op->given;
+}
+
+/** Returns whether another uncertain addition can take the place of operation i, and is fenced no
+ *  later. Operation i can then take its place, if that is needed. */
+static bool has_substitute(kvi_order *o, uint32_t i, uint32_t barrier)
+{
+    const kvi_order_op *op = &o->ops[i];
+
+    if (!is_plain_uncertain_addition(op))
+        return false;
+    for (uint32_t node = o->next[head(o)]; node != barrier; node = o->next[node]) {
+        const kvi_order_op *other = &o->ops[node / 2];
+        bool earlier = other->given_up == op->given_up
+                           ? node / 2 < i
+                           : other->given_up && (!op->given_up || other->given_up < op->given_up);
+
+        o->steps++;
+        if (earlier && is_plain_uncertain_addition(other) && other->delta == op->delta &&
+            fits(o, other))
+            return true;
+    }
+    return false;
+}
+
 /** Returns whether the operation is a choice of this kind. */
-static bool is_choice(const kvi_order *o, uint32_t i, uint32_t barrier, enum choice choice)
+static bool is_choice(kvi_order *o, uint32_t i, uint32_t barrier, enum choice choice)
 {
     const kvi_order_op *op = &o->ops[i], *first = &o->ops[barrier / 2];
     /* It must end first, or the one that must needs its value. */
     bool urgent = op == first || (first->kind == KVI_ORDER_GET && op->value == first->value);
 
-    return urgent == (choice == URGENT) && fits(o, op);
+    return urgent == (choice == URGENT) && fits(o, op) && !has_substitute(o, i, barrier);
 }
 
 /** Orders an operation that leads to a new configuration. Begins at this node with the choices of
@@ -441,13 +499,16 @@ static void prepare(kvi_order *o)
     }
     o->values[KVI_ORDER_ABSENT] = (kvi_order_value){0, 0, 0};
     o->unconditional = true;
+    o->lacks_sums = o->numeric = false;
+    o->number = 0;
     o->left = 0;
     for (uint32_t i = 0; i < o->count; i++) {
         const kvi_order_op *op = &o->ops[i];
         kvi_order_value *v = op->value == KVI_ORDER_PRESENT ? NULL : &o->values[op->value];
 
-        if (!v || op->kind == KVI_ORDER_REFUSED || op->condition || op->given)
+        if (!v || op->kind == KVI_ORDER_REFUSED || op->condition || op->given || op->adds)
             o->unconditional = false;
+        o->lacks_sums |= kvi_order_lacks_sum(op);
         if (v && op->kind == KVI_ORDER_GET) {
             v->gets++;
             v->last_get = kvi_max_u64(v->last_get, op->begin);

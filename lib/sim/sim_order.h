@@ -22,6 +22,10 @@
  * An uncertain write may be fenced (`given_up`): then it precedes every successful write that began
  * after it had returned, or it never takes effect. Rule 3 takes no write that would fence it.
  *
+ * An addition is a write that needs a number, or no value. If its sum is known, only one number
+ * fits. Otherwise it may write any number, so rules 1 and 2 expect each number to be written again.
+ * Of uncertain additions that differ only in their times, the one that is fenced first is tried.
+ *
  * The state is a value, and the contexts that name this version of it. Contexts that no write uses
  * are ignored. The context of an answer without a value matches whenever the key has no value.
  *
@@ -37,22 +41,31 @@
 #define KVI_ORDER_NO_END  UINT64_MAX
 
 enum kvi_order_kind {
-    KVI_ORDER_GET,
-    KVI_ORDER_WRITE,  /* a put; of KVI_ORDER_ABSENT: a delete */
-    KVI_ORDER_REFUSED /* a write whose condition or context did not match */
+    KVI_ORDER_GET,    /* with a condition or context: a refused write that has returned the value */
+    KVI_ORDER_WRITE,  /* a put or addition; of KVI_ORDER_ABSENT: a delete */
+    KVI_ORDER_REFUSED /* a write whose condition or context did not match; with `adds`: KV_ERANGE */
 };
 
 typedef struct kvi_order_op {
     uint64_t begin, end;
-    uint64_t given_up; /* when an optional write returned; 0: no later write fences it */
-    uint32_t value;    /* returned or written */
-    uint32_t given;    /* context that the write was given; 0: none */
-    uint32_t answer;   /* context in the answer; 0: none */
-    uint32_t source;   /* for the caller */
-    uint8_t kind;      /* KVI_ORDER_GET … */
-    uint8_t condition; /* KV_IF_… */
-    bool optional;     /* a write that may never take effect; its end is KVI_ORDER_NO_END */
+    uint64_t given_up;     /* when an optional write returned; 0: no later write fences it */
+    int64_t number, delta; /* with `numeric`, that of the value; with `adds`, what is added */
+    uint32_t value;        /* returned or written; if a sum is not known, one that no get returns */
+    uint32_t base;         /* of an addition with a known sum: the value that it has added to */
+    uint32_t given;        /* context that the write was given; 0: none */
+    uint32_t answer;       /* context in the answer; 0: none */
+    uint32_t source;       /* for the caller */
+    uint8_t kind;          /* KVI_ORDER_GET … */
+    uint8_t condition;     /* KV_IF_… */
+    bool optional;         /* a write that may never take effect; its end is KVI_ORDER_NO_END */
+    bool numeric;          /* the value is known, and is a number */
+    bool adds;
 } kvi_order_op;
+
+static inline bool kvi_order_lacks_sum(const kvi_order_op *op)
+{
+    return op->kind == KVI_ORDER_WRITE && op->adds && !op->numeric;
+}
 
 typedef struct kvi_order_sum {
     uint64_t a, b;
@@ -90,7 +103,10 @@ typedef struct kvi_order {
     uint32_t count, depth;
     uint32_t left;      /* operations that must still be ordered */
     bool unconditional; /* answers depend on values only */
+    bool lacks_sums;    /* some sums are not known */
     uint32_t value, version;
+    bool numeric; /* the value is `number` */
+    int64_t number;
     uint64_t fence; /* the latest begin of the ordered writes that are not optional */
     kvi_order_sum done, live;
 } kvi_order;

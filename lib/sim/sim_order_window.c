@@ -8,7 +8,7 @@
  *    the rest.
  * 3. A part is left out only if that removes reasons for a failure and adds none: if the whole had
  *    an order, so would the rest. So a write stays if another operation depends on it. For the same
- *    reason a successful write may be taken as unconditional.
+ *    reason a successful write may be taken as unconditional, and an addition as a put of its sum.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -26,6 +26,7 @@ typedef struct window {
     uint64_t steps;
     /* Operations of the trial whose answers depend on more than a value or a context. */
     uint32_t refused, present;
+    uint32_t numeric; /* those that depend on a number, which an unknown sum may be */
 } window;
 
 /** Replaces the operations by the trial if there is no order for that either. */
@@ -96,7 +97,9 @@ static void count_needs(window *w, const kvi_order_op *op)
 {
     kvi_order_value *absent = &w->o->values[KVI_ORDER_ABSENT];
 
-    if (op->kind == KVI_ORDER_REFUSED) {
+    w->numeric += op->numeric && (op->adds || op->kind == KVI_ORDER_GET);
+    if (op->kind == KVI_ORDER_REFUSED || kvi_order_lacks_sum(op) ||
+        (op->kind == KVI_ORDER_GET && (op->condition || op->given))) {
         w->refused++;
         w->o->contexts[op->given].users += op->given > 0;
     } else if (op->kind == KVI_ORDER_GET) {
@@ -106,7 +109,8 @@ static void count_needs(window *w, const kvi_order_op *op)
             w->o->values[op->value].gets++;
     } else {
         w->present += op->condition == KV_IF_PRESENT;
-        absent->gets += op->condition == KV_IF_ABSENT;
+        absent->gets += op->condition == KV_IF_ABSENT || (op->adds && op->number == op->delta);
+        w->o->values[op->base].gets += op->adds;
         if (op->given) {
             w->o->contexts[op->given].users++;
             absent->gets += w->o->contexts[op->given].absent;
@@ -123,6 +127,8 @@ static bool is_needed(const window *w, uint32_t i)
 
     if (op->answer && c->users > 0 && c->version == i)
         return true;
+    if (kvi_order_lacks_sum(op) && w->numeric > 0)
+        return true;
     return op->kind == KVI_ORDER_WRITE && (w->o->values[op->value].gets > 0 || w->refused > 0 ||
                                            (op->value != KVI_ORDER_ABSENT && w->present > 0));
 }
@@ -134,7 +140,7 @@ static void count_all_needs(window *w)
     static const kvi_order_context unused = {0, UINT32_MAX, false};
     kvi_order_context *contexts = w->o->contexts;
 
-    w->refused = w->present = 0;
+    w->refused = w->present = w->numeric = 0;
     for (uint32_t i = 0; i < w->count; i++) {
         if (w->ops[i].value != KVI_ORDER_PRESENT)
             w->o->values[w->ops[i].value].gets = 0;
@@ -179,17 +185,19 @@ static bool leave_out(window *w, uint32_t from, uint32_t to)
     return w->trial_count < w->count && accept(w);
 }
 
-/** Takes the successful writes among these operations as unconditional. */
+/** Takes the successful writes among these operations as unconditional (3). */
 static void lift_conditions(window *w, uint32_t from, uint32_t to)
 {
     bool changed = false;
 
     memcpy(w->trial, w->ops, w->count * sizeof *w->ops);
     w->trial_count = w->count;
-    for (uint32_t i = from; i < to; i++)
-        if (w->trial[i].kind == KVI_ORDER_WRITE && (w->trial[i].condition || w->trial[i].given)) {
-            w->trial[i].condition = KV_ALWAYS;
-            w->trial[i].given = 0;
+    for (kvi_order_op *op = w->trial + from; op < w->trial + to; op++)
+        if (op->kind == KVI_ORDER_WRITE &&
+            (op->condition || op->given || (op->adds && op->numeric))) {
+            op->condition = KV_ALWAYS;
+            op->given = 0;
+            op->adds = kvi_order_lacks_sum(op);
             changed = true;
         }
     if (changed)

@@ -402,3 +402,65 @@ Test(sim_history, times_decide_if_given)
     OK(kv_history_end(h, write, KV_OK, NULL, 49));
     cr_assert_eq(verdict(h), KV_ECONFLICT);
 }
+
+/* --- additions -------------------------------------------------------------------------------- */
+
+static uint64_t ask_to_add(kv_history *h, int64_t delta)
+{
+    kv_request request = KV_REQUEST_INIT;
+    uint64_t operation;
+
+    request.call = KV_REQUEST_ADD;
+    request.key = slice("k");
+    request.delta = delta;
+    OK(kv_history_begin(h, &request, 0, &operation));
+    return operation;
+}
+
+static void answer_sum(kv_history *h, uint64_t operation, int err, int64_t sum)
+{
+    kv_result result = KV_RESULT_INIT;
+
+    result.sum = sum;
+    OK(kv_history_end(h, operation, err, &result, 0));
+}
+
+Test(sim_history, an_addition_that_is_applied_twice_is_shown_with_few_others)
+{
+    kv_history_report report = KV_HISTORY_REPORT_INIT;
+    kv_history *h;
+
+    OK(kv_history_new(&h));
+    for (int64_t i = 1; i <= 300; i++)
+        answer_sum(h, ask_to_add(h, 1), KV_OK, i < 200 ? i : i + 1);
+    cr_assert_eq(kv_history_check(h, &report), KV_ECONFLICT);
+    cr_assert(strstr(report.text, "#200 add 1: \"201\"") && !strstr(report.text, "#100 "), "%s",
+              report.text);
+    kv_history_free(h);
+}
+
+Test(sim_history, each_uncertain_addition_counts_once_or_never)
+{
+    for (int64_t sum = 40; sum <= 42; sum++) {
+        kv_history *h;
+
+        OK(kv_history_new(&h));
+        for (unsigned i = 0; i < 40; i++)
+            answer_sum(h, ask_to_add(h, 1), KV_EUNCERTAIN, 0);
+        answer_sum(h, ask_to_add(h, 1), KV_OK, sum);
+        cr_assert_eq(verdict(h), sum <= 41 ? KV_OK : KV_ECONFLICT);
+    }
+}
+
+Test(sim_history, erange_needs_a_reason_and_writes_nothing)
+{
+    for (unsigned way = 0; way < 3; way++) {
+        kv_history *h;
+
+        OK(kv_history_new(&h));
+        put(h, "9223372036854775806", KV_OK);
+        answer_sum(h, ask_to_add(h, way == 1 ? 1 : 2), KV_ERANGE, 0);
+        get(h, way == 2 ? "-9223372036854775808" : "9223372036854775806");
+        cr_assert_eq(verdict(h), way == 0 ? KV_OK : KV_ECONFLICT);
+    }
+}

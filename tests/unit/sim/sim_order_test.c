@@ -5,6 +5,7 @@
  * histories the register has a fault: it returns older values, ignores conditions or contexts, or
  * forgets writes. Answers can be lost, and a write can take effect after its client has given up.
  * Few values make most histories ambiguous. Odd seeds are judged like those of a strong keyspace.
+ * In a second test the key is a counter, and refused writes may return its value.
  *
  * The operations that the checker shows for a violation must contradict each other, too.
  *
@@ -22,6 +23,8 @@
 #include "support/rng.h"
 
 enum { OPS_MAX = 8, CLIENTS_MAX = 4, VERSIONS_MAX = OPS_MAX + 1, ABSENT = 0, NEVER = 1000 };
+/* The values of a counter: one that is no number, and ZERO + n for the number n. */
+enum { TEXT = 1, ZERO = 50 };
 
 typedef struct op {
     int call, condition;
@@ -30,7 +33,8 @@ typedef struct op {
     int answer; /* context in the answer; 0: none */
     int err;
     int begin, end; /* NEVER: no answer */
-    bool acted, blind;
+    int delta, found;
+    bool acted, blind, current; /* current: KV_RETURN_CURRENT, which returns `found` */
     uint64_t id;
 } op;
 
@@ -39,7 +43,7 @@ typedef struct scene {
     op ops[OPS_MAX];
     int count, limit, clients, values, now;
     int running[CLIENTS_MAX]; /* operation of each client; -1: none */
-    bool faulty, blunt, conditional;
+    bool faulty, blunt, conditional, counts;
     int value_of[VERSIONS_MAX], version; /* the register: versions from 0, which has no value */
 } scene;
 
@@ -67,12 +71,28 @@ static int known_context(scene *s)
     return count ? known[kvt_rng_below(&s->rng, (uint64_t)count)] : 0;
 }
 
+/* Makes a write one for a counter. */
+static void count_with(scene *s, op *o)
+{
+    static const int deltas[] = {1, 1, 1, 2, -1, 0};
+
+    o->current = (o->condition || o->given) && one_in(s, 2);
+    if (o->call == KV_REQUEST_DELETE)
+        return;
+    o->value = one_in(s, 4) ? TEXT : ZERO + o->value % 3;
+    if (one_in(s, 4))
+        return;
+    o->call = KV_REQUEST_ADD;
+    o->delta = deltas[kvt_rng_below(&s->rng, sizeof deltas / sizeof *deltas)];
+    o->blind = !o->current && one_in(s, 8);
+}
+
 static void begin(scene *s, int client)
 {
     op *o = &s->ops[s->count];
 
     *o = (op){.begin = ++s->now, .end = NEVER, .call = KV_REQUEST_GET};
-    if (!one_in(s, 2)) {
+    if (!one_in(s, s->counts ? 4 : 2)) {
         o->call = one_in(s, 5) ? KV_REQUEST_DELETE : KV_REQUEST_PUT;
         if (o->call == KV_REQUEST_PUT)
             o->value = 1 + (int)kvt_rng_below(&s->rng, (uint64_t)s->values);
@@ -80,6 +100,8 @@ static void begin(scene *s, int client)
             o->condition = one_in(s, 2) ? KV_IF_ABSENT : KV_IF_PRESENT;
         if (s->conditional && one_in(s, 2))
             o->given = known_context(s);
+        if (s->counts)
+            count_with(s, o);
     } else {
         o->blind = s->conditional && one_in(s, 8);
     }
@@ -96,6 +118,21 @@ static bool holds(scene *s, const op *o)
     return s->faulty && one_in(s, 4) ? !right : right;
 }
 
+static void add(scene *s, op *o)
+{
+    int old = s->value_of[s->version];
+
+    if (old == TEXT || (s->faulty && one_in(s, 16))) {
+        o->err = KV_ERANGE;
+        if (s->faulty && one_in(s, 2))
+            s->value_of[++s->version] = ZERO;
+        return;
+    }
+    o->value = (old == ABSENT ? ZERO : old) + o->delta;
+    s->value_of[++s->version] = o->value + (s->faulty && one_in(s, 6) ? o->delta : 0);
+    o->answer = o->blind ? 0 : context_of(s, s->version);
+}
+
 /* Executes the operation on the register. */
 static void act(scene *s, op *o)
 {
@@ -110,6 +147,10 @@ static void act(scene *s, op *o)
         o->answer = o->blind ? 0 : context_of(s, version);
     } else if (!holds(s, o)) {
         o->err = o->condition || o->given ? KV_ECONFLICT : KV_OK;
+        o->found = s->value_of[version];
+        o->answer = o->current ? context_of(s, version) : 0;
+    } else if (o->call == KV_REQUEST_ADD) {
+        add(s, o);
     } else if (!s->faulty || !one_in(s, 8)) {
         s->value_of[++s->version] = o->value;
         o->answer = context_of(s, s->version);
@@ -154,9 +195,10 @@ static void step(scene *s)
         }
 }
 
-static void play(scene *s, uint64_t seed)
+static void play(scene *s, uint64_t seed, bool counts)
 {
     memset(s, 0, sizeof *s);
+    s->counts = counts;
     kvt_rng_init(&s->rng, seed);
     s->limit = 2 + (int)kvt_rng_below(&s->rng, OPS_MAX - 1);
     s->clients = 1 + (int)kvt_rng_below(&s->rng, CLIENTS_MAX);
@@ -231,8 +273,18 @@ static bool execute(const op *ops, int count, state *st, const op *o)
             return false; /* an answer with the context comes first */
     }
     if (o->err == KV_ECONFLICT && !uncertain(o))
-        return !right;
-    st->value = o->value;
+        return !right &&
+               (!o->current || (st->value == o->found && name(ops, count, st, o->answer, false)));
+    if (o->err == KV_ERANGE && !uncertain(o))
+        return right && st->value == TEXT;
+    if (o->call == KV_REQUEST_ADD) {
+        int sum = (absent ? ZERO : st->value) + o->delta;
+
+        right = right && st->value != TEXT && (uncertain(o) || o->blind || sum == o->value);
+        st->value = sum;
+    } else {
+        st->value = o->value;
+    }
     st->version++;
     return right && name(ops, count, st, o->answer, true);
 }
@@ -272,18 +324,28 @@ static bool ordered(const op *ops, int count, const state *st)
 
 /* --- the same by the checker ------------------------------------------------------------------ */
 
+static kv_slice text_of(const scene *s, int value, char text[16])
+{
+    text[0] = (char)('a' + value);
+    if (!s->counts || value <= TEXT)
+        return (kv_slice){text, 1};
+    return (kv_slice){text, (size_t)snprintf(text, 16, "%d", value - ZERO)};
+}
+
 static void record_begin(kv_history *h, const scene *s, op *o)
 {
     kv_request request = KV_REQUEST_INIT;
     kv_op options = KV_OP_INIT;
-    char value = (char)('a' + o->value), given = (char)('0' + o->given);
+    char value[16], given = (char)('0' + o->given);
 
     request.call = (uint8_t)o->call;
     request.key = (kv_slice){"key", 3};
     request.op = &options;
     options.condition = (uint8_t)o->condition;
     if (o->call == KV_REQUEST_PUT)
-        request.value = (kv_slice){&value, 1};
+        request.value = text_of(s, o->value, value);
+    request.delta = o->delta;
+    options.flags = o->current ? KV_RETURN_CURRENT : 0;
     if (o->given)
         options.context = (kv_slice){&given, 1};
     cr_assert(kv_history_begin(h, &request, s->blunt ? (uint64_t)o->begin : 0, &o->id) == KV_OK,
@@ -293,10 +355,13 @@ static void record_begin(kv_history *h, const scene *s, op *o)
 static void record_end(kv_history *h, const scene *s, const op *o)
 {
     kv_result result = KV_RESULT_INIT;
-    char bytes = (char)('a' + o->value), answer = (char)('0' + o->answer);
-    kv_value value = {&bytes, 1, 0, 0};
+    char bytes[16], answer = (char)('0' + o->answer);
+    bool current = o->current && o->err == KV_ECONFLICT;
+    kv_slice text = text_of(s, current ? o->found : o->value, bytes);
+    kv_value value = {text.data, text.len, 0, 0};
 
-    if (o->call == KV_REQUEST_GET && o->err == KV_OK) {
+    result.sum = o->value - ZERO;
+    if (current ? o->found != ABSENT : o->call == KV_REQUEST_GET && o->err == KV_OK) {
         result.count = 1;
         result.values = &value;
     }
@@ -331,7 +396,7 @@ static int shown(const scene *s, const char *text, op *out)
     return count;
 }
 
-static int check_seed(uint64_t seed)
+static int check_seed(uint64_t seed, bool counts)
 {
     kv_history_report report = KV_HISTORY_REPORT_INIT;
     const state start = {.strong = seed % 2 == 1};
@@ -340,7 +405,7 @@ static int check_seed(uint64_t seed)
     op part[OPS_MAX];
     int expected, err;
 
-    play(&s, seed);
+    play(&s, seed, counts);
     expected = ordered(s.ops, s.count, &start) ? KV_OK : KV_ECONFLICT;
     cr_assert(kv_history_new(&h) == KV_OK);
     if (start.strong)
@@ -359,14 +424,24 @@ static int check_seed(uint64_t seed)
     return err;
 }
 
-Test(sim_order, agrees_with_a_search_of_all_orders, .timeout = 300)
+static void check_seeds(bool counts)
 {
     uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_env_u64("SEEDS", KVT_SCALED(20000));
     uint64_t violations = 0;
 
     for (uint64_t seed = first; seed < first + seeds; seed++)
-        violations += check_seed(seed) != KV_OK;
+        violations += check_seed(seed, counts) != KV_OK;
     /* Both kinds must be frequent, or the comparison says little. */
     cr_assert(seeds < 1000 || (violations > seeds / 10 && violations < seeds * 9 / 10),
               "%" PRIu64 " violations", violations);
+}
+
+Test(sim_order, agrees_with_a_search_of_all_orders, .timeout = 300)
+{
+    check_seeds(false);
+}
+
+Test(sim_order, agrees_with_it_on_counters, .timeout = 300)
+{
+    check_seeds(true);
 }
