@@ -206,7 +206,8 @@ objects  = $(patsubst %.c,$(BUILD)/$1/%.o,$2)
 programs = $(patsubst %.c,$(BUILD)/$1/%,$2)
 # The unit tests that start threads. TSan sees only these, because it finds nothing in the others. `make asan` fails a
 # test that starts a thread and is not listed (tests/support/plain/threads.h).
-THREADED = api/cancel api/checkpoint api/compact_threads api/condition api/delete_range api/delete_range_threads \
+THREADED = api/add_threads \
+           api/cancel api/checkpoint api/compact_threads api/condition api/delete_range api/delete_range_threads \
            api/dump api/explain api/fork api/get_many api/get_threads api/older api/open api/open_sizes api/placed_async \
            api/node_calls_threads api/read_only api/repair api/ring api/stats api/store api/submit api/submit_threads api/txn_threads api/verify \
            api/watch_threads \

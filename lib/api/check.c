@@ -192,6 +192,18 @@ static int check_durability(const kvi_api_store *s, uint8_t durability)
     return KV_OK;
 }
 
+/** Returns the name of a flag that the call does not support, or NULL. */
+static const char *unknown_flag(uint32_t flags, unsigned known)
+{
+    if ((flags & KV_PRIMARIES_ONLY) && !(known & KVI_API_OP_TIMEOUT))
+        return "flags (KV_PRIMARIES_ONLY)";
+    if ((flags & KV_OVERWRITE) && !(known & KVI_API_OP_OVERWRITE))
+        return "flags (KV_OVERWRITE)";
+    if ((flags & KV_RETURN_CURRENT) && !(known & KVI_API_OP_CONDITION))
+        return "flags (KV_RETURN_CURRENT)";
+    return NULL;
+}
+
 /** Refuses fields that the call does not support, instead of ignoring them. */
 static int check_unknown_fields(const kv_op *op, unsigned known)
 {
@@ -213,10 +225,8 @@ static int check_unknown_fields(const kv_op *op, unsigned known)
         field = "w";
     else if (op->timeout_ms != 0 && !(known & KVI_API_OP_TIMEOUT))
         field = "timeout_ms";
-    else if ((op->flags & KV_PRIMARIES_ONLY) && !(known & KVI_API_OP_TIMEOUT))
-        field = "flags (KV_PRIMARIES_ONLY)";
-    else if ((op->flags & KV_OVERWRITE) && !(known & KVI_API_OP_OVERWRITE))
-        field = "flags (KV_OVERWRITE)";
+    else if (op->flags)
+        field = unknown_flag(op->flags, known);
     return field ? kvi_error_set(KV_EINVAL, "kv_op.%s has no meaning for this call", field) : KV_OK;
 }
 
@@ -225,9 +235,9 @@ static int check_for_ordered(const kv_op *op)
 {
     const char *field = op->r ? "r" : op->w ? "w" : op->timeout_ms ? "timeout_ms" : NULL;
 
-    if (op->flags)
+    if (op->flags & ~(uint32_t)KV_RETURN_CURRENT)
         return kvi_error_set(KV_EINVAL, "kv_op.flags has 0x%x, which is only for placed stores",
-                             (unsigned)op->flags);
+                             (unsigned)(op->flags & ~(uint32_t)KV_RETURN_CURRENT));
     return field ? kvi_error_set(KV_EINVAL, "kv_op.%s is only for placed stores", field) : KV_OK;
 }
 
@@ -304,7 +314,7 @@ int kvi_api_check_op(const kv *db, const kv_op *op, unsigned known)
     if (!op)
         return KV_OK;
     err = kvi_api_check_struct("kv_op", op->size, sizeof *op, op->flags,
-                               KV_OVERWRITE | KV_PRIMARIES_ONLY);
+                               KV_OVERWRITE | KV_PRIMARIES_ONLY | KV_RETURN_CURRENT);
     if (!err)
         err = check_unknown_fields(op, known);
     if (!err && KVI_UNLIKELY((op->reserved | (uintptr_t)op->txn) != 0))

@@ -1,5 +1,5 @@
 /*
- * Checks and counts gets, puts and deletes, in a store of either layout; see the header for the
+ * Checks and counts the calls on one key, in a store of either layout; see the header for the
  * contract.
  */
 #include "api/key_op.h"
@@ -11,7 +11,7 @@ static int check_value(const kv *db, const kvi_api_key_op *ask)
 {
     if (ask->call == KV_REQUEST_PUT)
         return kvi_api_check_value(db->store, ask->value);
-    if (ask->value.len > 0)
+    if (ask->value.len > 0 && ask->call != KV_REQUEST_ADD)
         return kvi_error_set(KV_EINVAL, "kv_request.value has no meaning for this call");
     return KV_OK;
 }
@@ -22,6 +22,7 @@ int kvi_api_check_key_op(const kv *db, const kvi_api_key_op *ask)
         [KV_REQUEST_GET] = KVI_API_OP_OF_GET,
         [KV_REQUEST_PUT] = KVI_API_OP_OF_PUT,
         [KV_REQUEST_DELETE] = KVI_API_OP_OF_DELETE,
+        [KV_REQUEST_ADD] = KVI_API_OP_OF_PUT,
     };
     int err = ask->call == KV_REQUEST_GET ? KV_OK : kvi_api_check_writable(db->store);
 
@@ -36,7 +37,7 @@ int kvi_api_check_key_op(const kv *db, const kvi_api_key_op *ask)
 
 void kvi_api_count_write(kvi_api_store *s, const kvi_api_key_op *ask)
 {
-    bool put = ask->call == KV_REQUEST_PUT;
+    bool put = ask->call != KV_REQUEST_DELETE;
 
     kvi_api_count(&s->counters, put ? KVI_API_PUTS : KVI_API_DELETES, 1);
     kvi_api_count(&s->counters, KVI_API_USER_BYTES, (uint64_t)ask->key.len + ask->value.len);

@@ -1,8 +1,8 @@
 /*
- * The checked arguments of a get, put or delete. Blocking calls and submitted requests share this
- * form; after it, ordered and placed stores take different paths.
+ * The checked arguments of a get, put, delete or addition. Blocking calls and submitted requests
+ * share this form; after it, ordered and placed stores take different paths.
  *
- *     op.c          kv_get(), kv_put(), kv_delete(): have the arguments checked, then call one of
+ *     op.c          the public calls: have the arguments checked, then call one of
  *     ordered_op.c    the engine, in the caller's thread
  *     placed_op.c     the node's coordinator, by a request to the owner thread
  */
@@ -13,27 +13,33 @@
 
 /** Borrowed from the caller of the public function, or owned by a kvi_api_submitted. */
 typedef struct kvi_api_key_op {
-    uint8_t call; /* KV_REQUEST_… */
-    kvi_slice key, value;
-    const kv_op *op; /* NULL: all defaults */
+    uint8_t call;         /* KV_REQUEST_… */
+    kvi_slice key, value; /* the value of an addition is its delta (base/number.h) */
+    const kv_op *op;      /* NULL: all defaults */
 } kvi_api_key_op;
 
 /** Checks the arguments of a call on db. */
 int kvi_api_check_key_op(const kv *db, const kvi_api_key_op *ask) KVI_NODISCARD;
 
-/** Counts an acknowledged put or delete, in a store of either layout. */
+/** Returns true if a write that has failed with err has filled its result (KV_RETURN_CURRENT). */
+static inline bool kvi_api_keeps_result(const kvi_api_key_op *ask, int err)
+{
+    return err == KV_ECONFLICT && ask->op && (ask->op->flags & KV_RETURN_CURRENT);
+}
+
+/** Counts an acknowledged write, in a store of either layout. An addition counts as a put. */
 void kvi_api_count_write(kvi_api_store *s, const kvi_api_key_op *ask);
 
 /* ordered_op.c: db's store is ordered, and the arguments have been checked. result may be NULL.
- * After a failure other than KV_ENOTFOUND the caller clears it. */
+ * After a failure other than KV_ENOTFOUND the caller clears it, unless kvi_api_keeps_result(). */
 
 int kvi_api_ordered_get(kv *db, const kvi_api_key_op *ask, kv_result *result) KVI_NODISCARD;
 
-/** Runs a put or delete. On KV_OK the write is readable and result is filled. If sync_seq is NULL,
- *  a durable write is on disk before any reader sees it. Otherwise the caller must sync up to
- *  *sync_seq before it acknowledges the write; 0: no sync needed. If later is NULL, the call waits
- *  until there is space for the write. Otherwise it never sleeps, and returns KVI_PENDING as
- *  kvi_api_try_write() does. */
+/** Runs a write. On KV_OK it is readable and result is filled. If sync_seq is NULL, a durable write
+ *  is on disk by then, and a put or delete before any reader sees it. Otherwise the caller must
+ *  sync up to *sync_seq before it acknowledges the write; 0: no sync needed. If later is NULL, the
+ *  call waits until there is space for the write. Otherwise it never sleeps, and returns
+ *  KVI_PENDING as kvi_api_try_write() does. */
 int kvi_api_ordered_write(kv *db, const kvi_api_key_op *ask, kvi_api_deferred_write *later,
                           kv_result *result, uint64_t *sync_seq) KVI_NODISCARD;
 

@@ -1,5 +1,5 @@
 /*
- * The blocking calls on one key: get, put, delete. After the arguments have been checked,
+ * The blocking calls on one key: get, put, delete, add. After the arguments have been checked,
  * ordered_op.c or placed_op.c runs the request.
  */
 #include "api/check.h"
@@ -29,7 +29,7 @@ static int run_checked(kv *db, const kvi_api_key_op *ask, kv_result *result)
         return kvi_api_placed_run(db, ask, result);
     err = ask->call == KV_REQUEST_GET ? kvi_api_ordered_get(db, ask, result)
                                       : write_counted(db, ask, result);
-    if (err && err != KV_ENOTFOUND)
+    if (err && err != KV_ENOTFOUND && !kvi_api_keeps_result(ask, err))
         kvi_api_result_clear(result);
     return err;
 }
@@ -98,6 +98,14 @@ int kv_put(kv *db, const void *key, size_t key_len, const void *value, size_t va
 int kv_delete(kv *db, const void *key, size_t key_len, const kv_op *op, kv_result *result)
 {
     kvi_api_key_op ask = {KV_REQUEST_DELETE, {key, key_len}, {NULL, 0}, op};
+
+    return KVI_LIKELY(is_today(op, result)) ? run(db, &ask, result) : run_older(db, &ask, result);
+}
+
+int kv_add(kv *db, const void *key, size_t key_len, int64_t delta, const kv_op *op,
+           kv_result *result)
+{
+    kvi_api_key_op ask = {KV_REQUEST_ADD, {key, key_len}, {&delta, sizeof delta}, op};
 
     return KVI_LIKELY(is_today(op, result)) ? run(db, &ask, result) : run_older(db, &ask, result);
 }

@@ -1,9 +1,14 @@
 /*
- * Get, put and delete in an ordered store. They call the engine directly, in the caller's thread.
+ * Get, put, delete and add in an ordered store. They call the engine directly, in the caller's
+ * thread.
  *
  * A write with a condition or a context takes a guard of the key, reads the current version, checks
  * the condition, and writes under the guard. If another write to the key intervened, the engine
- * returns KVI_STALE and all steps are repeated.
+ * returns KVI_STALE and all steps are repeated. An addition does the same, and computes its value
+ * from the one that it has read.
+ *
+ * A durable addition is readable before its sync, like a submitted write. Otherwise the next
+ * addition to the key would wait for that sync, and no two could share one.
  */
 #include "api/expiry.h"
 #include "api/key.h"
@@ -11,6 +16,7 @@
 #include "api/result.h"
 #include "api/wait.h"
 #include "base/error.h"
+#include "base/number.h"
 
 /* --- reading ------------------------------------------------------------------------------ */
 
@@ -101,7 +107,16 @@ int kvi_api_ordered_get(kv *db, const kvi_api_key_op *ask, kv_result *result)
     return err;
 }
 
-/* --- put and delete ----------------------------------------------------------------------- */
+/* --- put, delete and add ------------------------------------------------------------------ */
+
+/** An addition in progress. */
+typedef struct addition {
+    int64_t delta;
+    uint64_t ttl_ms;   /* if it creates the key; 0: none */
+    kvi_lsm_op *entry; /* gets the sum as its value */
+    uint64_t sync_seq; /* up to which a blocking call syncs after the write; 0: it does not */
+    kvi_number sum;
+} addition;
 
 /** The preconditions of a write. */
 typedef struct demand {
@@ -152,19 +167,66 @@ static int write_or_try(kv *db, kvi_lsm_write *w, kvi_api_deferred_write *later)
     return later ? kvi_api_try_write(db->store, later) : kvi_api_write(db->store, w);
 }
 
-static int write_demanding(kv *db, kvi_lsm_write *w, kvi_api_deferred_write *later, const demand *d)
+/** Sets the entry of an addition. found: the value of the key; NULL: it has none. */
+static int compute(const kv *db, addition *a, const kvi_lsm_value *found)
+{
+    kvi_lsm_op *entry = a->entry;
+    int err = kvi_number_add(found ? &found->data : NULL, a->delta, &a->sum);
+
+    if (err)
+        return err;
+    entry->value = kvi_number_text(&a->sum);
+    entry->expires_ms = found ? found->expires_ms : 0;
+    entry->kind = entry->expires_ms ? KVI_KIND_PUT_EXPIRING : KVI_KIND_PUT;
+    if (!found && a->ttl_ms > 0)
+        kvi_api_set_expiry(entry, a->ttl_ms, kvi_os_wall_ms(db->store->env.clock));
+    return KV_OK;
+}
+
+/** Reads the key, and checks the demand. Computes the addition a, unless that is NULL. After
+ *  KV_ECONFLICT, `current` has what was read, unless it is NULL. Until then it keeps its contents,
+ *  which may be the value to write. */
+static int examine(kv *db, kvi_slice key, const demand *d, addition *a, kv_result *current)
+{
+    kvi_api_version now = NO_VERSION;
+    kvi_lsm_value v;
+    kvi_buf copy;
+    bool found;
+    int err;
+
+    kvi_buf_init(&copy, current ? &current->held->mem : db->store->env.mem);
+    err = find(db, key, KVI_LSM_SEQ_LATEST, &copy, &v);
+    found = !err;
+    if (found)
+        now = kvi_api_version_of(v.seq, v.data, v.expires_ms);
+    if (found || err == KV_ENOTFOUND)
+        err = judge(d, now);
+    if (!err && a)
+        err = compute(db, a, found ? &v : NULL);
+    if (err == KV_ECONFLICT && current) {
+        kvi_api_result_clear(current);
+        kvi_buf_swap(&current->held->copy, &copy);
+        if (found)
+            kvi_api_result_set_value(current, db->store, &v);
+        kvi_api_result_set_context(current, db, key, now);
+    } else if (found) {
+        kvi_lsm_value_release(&v);
+    }
+    kvi_buf_deinit(&copy);
+    return err;
+}
+
+KVI_NOINLINE static int write_demanding(kv *db, kvi_lsm_write *w, kvi_api_deferred_write *later,
+                                        const demand *d, addition *a, kv_result *current)
 {
     kvi_slice key = w->ops[0].key;
 
     w->guarded = true;
     for (unsigned tries = 0; tries < KVI_API_TRIES_MAX; tries++) {
-        kvi_api_version now;
         int err = kvi_api_guard(db->store, key, &w->guard);
 
         if (!err)
-            err = find_version(db, key, KVI_LSM_SEQ_LATEST, &now);
-        if (!err)
-            err = judge(d, now);
+            err = examine(db, key, d, a, current);
         if (!err)
             err = write_or_try(db, w, later);
         if (err != KVI_STALE)
@@ -174,8 +236,8 @@ static int write_demanding(kv *db, kvi_lsm_write *w, kvi_api_deferred_write *lat
     return kvi_api_conflict_error();
 }
 
-/** Writes one entry. Its key is physical. */
-static int write_entry(kv *db, const kvi_lsm_op *entry, const kv_op *op,
+/** Writes one entry. Its key is physical. a: the addition that completes the entry, or NULL. */
+static int write_entry(kv *db, const kvi_lsm_op *entry, addition *a, const kv_op *op,
                        kvi_api_deferred_write *later, kv_result *result, uint64_t *sync_seq)
 {
     kvi_api_store *s = db->store;
@@ -191,8 +253,9 @@ static int write_entry(kv *db, const kvi_lsm_op *entry, const kv_op *op,
     err = demand_of(db, entry->key, op, &d);
     if (err)
         return err;
-    if (d.condition != KV_ALWAYS || d.has_context)
-        err = write_demanding(db, w, later, &d);
+    if (d.condition != KV_ALWAYS || d.has_context || a)
+        err = write_demanding(db, w, later, &d, a,
+                              op && (op->flags & KV_RETURN_CURRENT) ? result : NULL);
     else
         err = write_or_try(db, w, later);
     if (err)
@@ -210,10 +273,21 @@ static int write_entry(kv *db, const kvi_lsm_op *entry, const kv_op *op,
     return KV_OK;
 }
 
+/** Ends an addition that was written. */
+static int end_addition(kv *db, const addition *a, kv_result *result)
+{
+    int err = a->sync_seq > 0 ? kvi_api_sync(db->store, a->sync_seq) : KV_OK;
+
+    if (!err && result)
+        result->sum = a->sum.value;
+    return err;
+}
+
 int kvi_api_ordered_write(kv *db, const kvi_api_key_op *ask, kvi_api_deferred_write *later,
                           kv_result *result, uint64_t *sync_seq)
 {
     kvi_lsm_op entry = {KVI_KIND_DELETE, {NULL, 0}, ask->value, 0};
+    addition own, *a = NULL;
     kvi_api_key key;
     int err;
 
@@ -229,8 +303,16 @@ int kvi_api_ordered_write(kv *db, const kvi_api_key_op *ask, kvi_api_deferred_wr
         entry.kind = KVI_KIND_PUT;
         if (ttl_ms > 0)
             kvi_api_set_expiry(&entry, ttl_ms, kvi_os_wall_ms(db->store->env.clock));
+    } else if (ask->call == KV_REQUEST_ADD) {
+        own = (addition){.delta = kvi_number_delta(ask->value),
+                         .ttl_ms = kvi_api_ttl(db, ask->op),
+                         .entry = &entry};
+        a = &own;
+        sync_seq = sync_seq ? sync_seq : &own.sync_seq;
     }
-    err = write_entry(db, &entry, ask->op, later, result, sync_seq);
+    err = write_entry(db, &entry, a, ask->op, later, result, sync_seq);
+    if (a && !err)
+        err = end_addition(db, a, result);
     kvi_api_key_deinit(&key, db);
     return err;
 }

@@ -106,7 +106,7 @@ void kvi_api_request_run(kvi_api_store *s, kvi_request *q);
 /** Runs count requests concurrently, and waits for all of them. count is not 0. */
 void kvi_api_request_run_all(kvi_api_store *s, kvi_request *q, size_t count);
 
-/** Runs a kv_get(), kv_put() or kv_delete() whose arguments have been checked. result may be NULL,
+/** Runs a call on one key whose arguments have been checked. result may be NULL,
  *  and is filled in every case. */
 int kvi_api_placed_run(kv *db, const kvi_api_key_op *ask, kv_result *result) KVI_NODISCARD;
 

@@ -25,9 +25,12 @@ static int check_request(const kv *db, const kv_request *request)
         return err;
     if (KVI_UNLIKELY(request->watch != NULL) || request->call == KV_REQUEST_WATCH)
         return NAMES_WATCH;
-    if (request->call < KV_REQUEST_GET || request->call > KV_REQUEST_DELETE)
+    if (request->call < KV_REQUEST_GET || request->call > KV_REQUEST_ADD)
         return kvi_error_set(KV_EINVAL, "kv_request.call is %u, which is not defined",
                              request->call);
+    if (request->call == KV_REQUEST_ADD ? request->value.len > 0 : request->delta != 0)
+        return kvi_error_set(KV_EINVAL, "kv_request.%s has no meaning for this call",
+                             request->call == KV_REQUEST_ADD ? "value" : "delta");
     ask = (kvi_api_key_op){request->call, request->key, request->value, request->op};
     err = kvi_api_check_key_op(db, &ask);
     if (!err && request->op && KVI_UNLIKELY(request->op->txn != NULL))
@@ -49,6 +52,15 @@ static const kv_request *request_today(const kv_request *given, kv_request *own,
         return request;
     *own = *request;
     own->op = KVI_CURRENT_STRUCT(op, own_op);
+    return own;
+}
+
+/* Returns a copy of an addition whose value is its delta, as in a kvi_api_key_op. */
+static const kv_request *with_delta_as_value(const kv_request *request, kv_request *own)
+{
+    if (request != own)
+        *own = *request;
+    own->value = kvi_slice_of(&own->delta, sizeof own->delta);
     return own;
 }
 
@@ -112,6 +124,8 @@ int kv_submit(kv *db, const kv_request *request, kv_done_fn *done, void *user, u
     if (err)
         return err == NAMES_WATCH ? submit_watch(db, request, done, user, ticket) : err;
     s = db->store;
+    if (request->call == KV_REQUEST_ADD)
+        request = with_delta_as_value(request, &own);
     if (KVI_UNLIKELY(atomic_load_explicit(&s->calls.refusing, memory_order_relaxed)))
         err = kvi_api_submitted_check(s, request);
     if (err)

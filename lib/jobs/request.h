@@ -34,17 +34,16 @@ enum kvi_request_call {
     KVI_REQUEST_GET = 1,
     KVI_REQUEST_PUT,
     KVI_REQUEST_DELETE,
+    KVI_REQUEST_ADD,   /* its value is the delta (base/number.h) */
     KVI_REQUEST_BATCH, /* items, which all have the same token */
     KVI_REQUEST_SCAN   /* one page */
 };
 
 static inline const char *kvi_request_call_name(enum kvi_request_call call)
 {
-    static const char *const names[] = {[KVI_REQUEST_GET] = "get",
-                                        [KVI_REQUEST_PUT] = "put",
-                                        [KVI_REQUEST_DELETE] = "delete",
-                                        [KVI_REQUEST_BATCH] = "batch",
-                                        [KVI_REQUEST_SCAN] = "scan"};
+    static const char *const names[] = {
+        [KVI_REQUEST_GET] = "get", [KVI_REQUEST_PUT] = "put",     [KVI_REQUEST_DELETE] = "delete",
+        [KVI_REQUEST_ADD] = "add", [KVI_REQUEST_BATCH] = "batch", [KVI_REQUEST_SCAN] = "scan"};
 
     return names[call];
 }
@@ -98,8 +97,8 @@ struct kvi_request {
         size_t len;
         int64_t expires_ms;
     } only;
-    kvi_buf object;  /* GET: the merged object, encoded. Writes: the same with KV_ESIBLINGS;
-                        otherwise empty */
+    kvi_buf object;  /* GET: the merged object, encoded. Writes: the same with KV_ESIBLINGS, and
+                        for KV_RETURN_CURRENT; otherwise empty */
     kvi_buf sealed;  /* the sealed context of the versions read or written */
     kvi_buf entries; /* SCAN: kvi_wire_entry items, in order */
     uint32_t entry_count;
@@ -111,6 +110,7 @@ struct kvi_request {
     kvi_buf resume;
     bool judged; /* GET: the values have not expired, whatever the caller's clock says */
     char detail[KVI_ERROR_DETAIL_MAX + 1];
+    int64_t sum; /* ADD: set only with KV_OK */
 
     /** Called once, by kvi_jobs_tick(), which is then due at once, and never inside another
      *  call. It may call the coordinator. */

@@ -8,6 +8,7 @@
  *   overload.c what a request gives up when it is late
  *   round.c    the messages of a round
  *   decide.c   what a request does with the version that it finds, and its result
+ *   bundle.c   the writes that an addition proposes with its own
  *   keys.c     the queue of each key, and what this node remembers of its last write
  */
 #ifndef KVI_STRONG_IMPL_H
@@ -47,11 +48,12 @@ typedef struct kvi_strong_key {
     kvi_list waiting;          /* kvi_strong, in order */
     uint64_t epoch;            /* of the ring in which `promised` was given; 0: nothing is known */
     kvi_paxos_ballot promised; /* for the next write */
-    kvi_buf version;           /* the decided version, without its value */
+    kvi_buf version;           /* the decided version, without its value unless `complete` */
     uint64_t round;            /* the id of the job in the round that has decided it */
     uint64_t round_ns;         /* when that round began */
     uint32_t accepted;         /* of the writer: the voters that have accepted it … */
     uint8_t durability;        /* … and what they have reached */
+    bool complete;             /* `version` is all that an addition needs */
     uint64_t crowd_ns;         /* that of the last request that has met a crowd (14) … */
     uint64_t crowd_until_ns;   /* … and until when the next one expects it */
 } kvi_strong_key;
@@ -118,10 +120,15 @@ typedef struct kvi_strong {
     const char *why; /* error detail */
     bool own;        /* the current proposal is the own write */
     bool replaced;   /* another write of this node has replaced the own one at once */
+    bool adds;       /* the job has begun as an addition, so it writes by a bundle (21) */
+    bool yielded;    /* it has let other requests enter the queue before its first attempt */
+    bool bundled;    /* it leads a bundle, or is a member of one */
 
     /* The fields from here on are large, and are not zeroed. */
     kvi_electorate voters;
-    kvi_electorate proposed; /* to whom the own write was proposed; set with `first` */
+    struct kvi_strong_bundle *bundle; /* set with `bundled`; the leader owns it */
+    size_t seat;                      /* its index there */
+    kvi_electorate proposed;          /* to whom the own write was proposed; set with `first` */
     kvi_paxos_proposer paxos;
     kvi_strong_voter voter[KVI_RING_HOLDERS_MAX]; /* one for each of `voters`, from a round on */
     /* The version that the request decides on. In ACCEPTING it is paxos.value, decoded. Its value
@@ -219,9 +226,26 @@ static inline bool kvi_strong_regains(const kvi_strong *s)
     return s->refresh && s->refresh->regains;
 }
 
+/** Returns true for a request that writes a value: a put or an addition. */
 static inline bool kvi_strong_puts(const kvi_strong *s)
 {
-    return s->request && s->request->call == KVI_REQUEST_PUT;
+    return s->request &&
+           (s->request->call == KVI_REQUEST_PUT || s->request->call == KVI_REQUEST_ADD);
+}
+
+static inline bool kvi_strong_wants_current(const kvi_strong *s)
+{
+    return s->request->flags & KV_RETURN_CURRENT;
+}
+
+/** Returns the time to live of such a request; 0: none. The keyspace may have been dropped since
+ *  the request began. */
+static inline uint64_t kvi_strong_ttl_ms(const kvi_strong *s)
+{
+    const kvi_ring_space *space = kvi_ring_space_of(s->job.cluster->ring, s->space);
+    uint64_t ttl_ms = s->request->ttl_ms || !space ? s->request->ttl_ms : space->policy.ttl_ms;
+
+    return ttl_ms == KV_TTL_NONE ? 0 : ttl_ms;
 }
 
 /** Begins a round, in which each voter is asked once more. */
@@ -258,10 +282,11 @@ enum kvi_strong_next {
  *  majority has accepted it. counter: of the ballot for a new version. Sets s->outcome. Returns
  *  enum kvi_strong_next, or an error code. */
 int kvi_strong_decide(kvi_strong *s, kvi_object *o, bool settled, uint64_t counter) KVI_NODISCARD;
-/** Ends the request with s->outcome. The answer shows s->object. encoded: its bytes, which only a
- *  get needs. */
+/** Ends the request with s->outcome, or each member of its bundle with its verdict. The answer
+ *  shows s->object. encoded: its bytes, which only a get and KV_RETURN_CURRENT need. */
 void kvi_strong_answer(kvi_strong *s, kvi_slice encoded);
-/** Ends the request or refresh with err, which is this thread's last error. */
+/** Ends the request or refresh with err, which is this thread's last error. So it does with the
+ *  members of a pending proposal. */
 void kvi_strong_fail(kvi_strong *s, int err);
 
 /* --- keys.c ----------------------------------------------------------------------------------- */
@@ -271,7 +296,8 @@ int kvi_strong_enter(kvi_strong *s) KVI_NODISCARD;
 /** Leaves the queue. The next request is woken. */
 void kvi_strong_leave(kvi_strong *s);
 /** Takes what is known of the key since the last write: the ballot that is promised, and the
- *  version, without its value. Returns false if nothing is known. */
+ *  version, which may lack its value. Returns false if nothing is known, or too little for an
+ *  addition. */
 bool kvi_strong_recall(kvi_strong *s, kvi_paxos_ballot *promised, kvi_object *o);
 /** Returns true if the version that is known of the key was proposed after s had begun. */
 bool kvi_strong_is_fresh(const kvi_strong *s);

@@ -6,6 +6,7 @@
  */
 #include "base/check.h"
 #include "base/error.h"
+#include "base/number.h"
 #include "strong/impl.h"
 
 #define IDLE_KEYS_PART 16u /* idle keys have at most 1 / IDLE_KEYS_PART of the memory budget */
@@ -153,6 +154,10 @@ void kvi_strong_leave(kvi_strong *s)
     if (!kvi_list_empty(&k->waiting)) {
         k->writer = next_writer(k);
         kvi_list_remove(&k->writer->waits);
+        /* The callbacks of a bundle often submit more additions. The next bundle begins one step of
+         * the node later, and has them. Otherwise two halves would take turns. */
+        if (s->adds && k->writer->adds)
+            k->writer->resume_ns = kvi_max_u64(k->writer->resume_ns, kvi_strong_now(s) + 1);
         kvi_job_wake(&k->writer->job, s->job.cluster->now_ns);
         return;
     }
@@ -166,6 +171,8 @@ bool kvi_strong_recall(kvi_strong *s, kvi_paxos_ballot *promised, kvi_object *o)
 {
     kvi_strong_key *k = s->turn;
 
+    if (s->adds && !k->complete) /* it has to ask for new promises, which replace the old one */
+        k->epoch = 0;
     if (k->epoch != s->voters.epoch || k->promised.node != s->writer || !is_key(k, s) ||
         kvi_object_decode(o, kvi_buf_slice(&k->version)))
         return false;
@@ -202,9 +209,11 @@ void kvi_strong_remember(kvi_strong *s, kvi_paxos_ballot accepted, const kvi_obj
 
     if (!k)
         return;
-    /* The value is left out: nothing depends on it. */
+    /* Only an addition depends on the value, and it mostly follows another one. */
     value = o->siblings[0].value;
-    o->siblings[0].value = kvi_slice_of(NULL, 0);
+    k->complete = s->adds && value.len <= KVI_NUMBER_LEN_MAX;
+    if (!k->complete)
+        o->siblings[0].value = kvi_slice_of(NULL, 0);
     kvi_buf_clear(&k->version);
     err = kvi_object_encode(o, &k->version);
     o->siblings[0].value = value;
@@ -223,5 +232,6 @@ bool kvi_strong_is_blind(const kvi_strong *s)
 {
     const kvi_request *r = s->request;
 
-    return r && r->call != KVI_REQUEST_GET && !r->condition && r->context.len == 0;
+    return r && (r->call == KVI_REQUEST_PUT || r->call == KVI_REQUEST_DELETE) && !r->condition &&
+           r->context.len == 0;
 }

@@ -5,7 +5,7 @@
 #include "base/error.h"
 #include "replica/register_copy.h"
 #include "replica/removals.h"
-#include "strong/impl.h"
+#include "strong/bundle.h"
 
 #define LONG_VERSION_BYTES (8u << 10)
 
@@ -121,6 +121,8 @@ void kvi_strong_advance(kvi_strong *s, enum kvi_paxos_next next)
                 s->first = s->first ? s->first : s->paxos.ballot.counter;
                 s->proposed = s->voters;
                 kvi_strong_count_proposal(s);
+                if (s->bundled)
+                    kvi_strong_bundle_sent(s);
             }
             s->last = s->paxos.ballot.counter;
             kvi_strong_begin_round(s, KVI_STRONG_ACCEPTING);

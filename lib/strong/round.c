@@ -18,7 +18,9 @@ static const char *const questions[] = {[KVI_WIRE_REGISTER_READ] = "for its vers
  * the history and the expiry. In a crowd, their values would fill the links of the voters (4). */
 static bool reads_value(const kvi_strong *s)
 {
-    return s->refresh ? s->refresh->moves : s->request->call == KVI_REQUEST_GET;
+    if (s->refresh)
+        return s->refresh->moves;
+    return s->request->call == KVI_REQUEST_GET || s->adds || kvi_strong_wants_current(s);
 }
 
 /* Asks a voter for its vote in the current round. */

@@ -4,7 +4,7 @@
  */
 #include "base/error.h"
 #include "replica/ballot_floor.h"
-#include "strong/impl.h"
+#include "strong/bundle.h"
 #include "vclock/hlc.h"
 
 #define CLOCK_POLL_NS (5 * KVI_MS_NS) /* between two checks whether the time is known */
@@ -73,7 +73,7 @@ static bool use_last_write(kvi_strong *s, uint64_t least)
         writes = next == KVI_STRONG_WRITE &&
                  kvi_strong_now(s) - s->turn->round_ns < KVI_STRONG_PROMISE_NS;
         answers = next == KVI_STRONG_CONFIRM && is_timeless(o) && kvi_strong_is_fresh(s) &&
-                  s->request->call != KVI_REQUEST_GET;
+                  s->request->call != KVI_REQUEST_GET && !kvi_strong_wants_current(s);
         if (answers) {
             s->accepted = s->turn->accepted;
             s->durability = s->turn->durability;
@@ -99,14 +99,6 @@ static uint64_t skip_of(const kvi_strong *s)
                        KVI_STRONG_SKIP_MAX);
 }
 
-static bool sets_expiry(const kvi_strong *s)
-{
-    const kvi_ring_space *space = kvi_ring_space_of(s->job.cluster->ring, s->space);
-    uint64_t ttl_ms = s->request->ttl_ms || !space ? s->request->ttl_ms : space->policy.ttl_ms;
-
-    return ttl_ms != 0 && ttl_ms != KV_TTL_NONE;
-}
-
 /* Keeps a wrong clock from ending or prolonging a value, such as a lock. KVI_PENDING: this node
  * awaits the time of other members (node/cluster_time.h, 3). If the time is disputed, a value lives
  * by the latest clock and ends by the earliest. A put is refused if that is far too long. */
@@ -120,7 +112,8 @@ static int check_clock(kvi_strong *s)
         s->resume_ns = c->now_ns + CLOCK_POLL_NS;
         return KVI_PENDING;
     }
-    if (c->apart_ms <= KVI_HLC_DRIFT_MAX_MS || s->first || !kvi_strong_puts(s) || !sets_expiry(s))
+    if (c->apart_ms <= KVI_HLC_DRIFT_MAX_MS || s->first || !kvi_strong_puts(s) ||
+        kvi_strong_ttl_ms(s) == 0)
         return KV_OK;
     return kvi_error_set(KV_EUNAVAILABLE,
                          "cannot set a time to live: no majority of the nodes' clocks agree, and "
@@ -202,6 +195,8 @@ static void end(kvi_strong *s)
 {
     KVI_ASSERT(!s->request && !s->refresh);
     kvi_strong_count_end(s);
+    if (s->bundled)
+        kvi_strong_bundle_leave(s);
     kvi_strong_leave(s);
     kvi_job_end(&s->job);
     kvi_paxos_deinit(&s->paxos);
@@ -215,6 +210,8 @@ static void give_up(kvi_strong *s)
 {
     const kvi_cluster *cluster = s->job.cluster;
 
+    if (s->first && kvi_strong_leads(s) && kvi_strong_bundle_pass_lead(s))
+        return;
     if (!cluster->ring || kvi_ring_stage(cluster->ring) != KVI_RING_SERVING)
         KVI_STRONG_STORY(s, "stop waiting for the cluster: %s", cluster->why);
     if (s->first && s->job.canceled)
@@ -263,6 +260,17 @@ static uint64_t resumes_at(const kvi_strong *s)
     return s->resume_ns;
 }
 
+/* Returns true once for an addition whose turn has come. It then runs again after the jobs that are
+ * due now, so that those of its key can join its bundle. */
+static bool yields(kvi_strong *s)
+{
+    if (!s->adds || s->yielded)
+        return false;
+    s->yielded = true;
+    s->resume_ns = kvi_strong_now(s);
+    return true;
+}
+
 /* Starts the next attempt when it is due. */
 static void run_waiting(kvi_strong *s)
 {
@@ -294,7 +302,8 @@ static void run_waiting(kvi_strong *s)
         err = kvi_strong_enter(s);
     if (err && err != KVI_PENDING)
         kvi_strong_fail(s, err);
-    else if (!err && (!s->turn || s->turn->writer == s) && cluster->now_ns >= s->resume_ns)
+    else if (!err && (!s->turn || s->turn->writer == s) && cluster->now_ns >= s->resume_ns &&
+             !yields(s))
         attempt(s);
 }
 
@@ -534,6 +543,7 @@ int kvi_strong_begin(kvi_strong_proposer *proposer, kvi_request *request)
     if (err)
         return err;
     s->request = request;
+    s->adds = request->call == KVI_REQUEST_ADD;
     s->reads = request->call == KVI_REQUEST_GET ? 0 : KVI_STRONG_READS;
     s->resume_ns = kvi_strong_start_ns(s);
     request->state = &s->job;

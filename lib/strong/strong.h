@@ -25,7 +25,7 @@
  *    From the second interruption on, an attempt begins with a read, which disturbs no other
  *    proposer and often has the answer. Then the ballot exceeds the one that was read by the age of
  *    the request. So among any number of proposers the oldest request wins, and none starves.
- *    The reads of a put or delete fetch no value.
+ *    The reads of a put or delete fetch no value, unless it has KV_RETURN_CURRENT.
  * 5. An expired value counts as present until a tombstone was decided. So all nodes agree on when
  *    it has ended, whatever their clocks say. A write that is refused because of the expiry decides
  *    the tombstone first.
@@ -82,6 +82,11 @@
  * 19. While writes wait for admission and a link has a long queue, they begin in several groups.
  * 20. A client that may only read proposes nothing. If its get has to (1, 5), a replica does the
  *    get for it (coordinator/proxy.h).
+ * 21. An addition whose turn it is takes the additions and puts that wait after it into a bundle
+ *    (bundle.h). It applies them in order, and proposes the result as one version. So one round
+ *    serves them all, and they take effect together, once or not at all (4). A member whose
+ *    condition fails is answered with the others (3). An addition that is refused itself takes no
+ *    members.
  *
  * Step functions of the node's owner thread.
  */

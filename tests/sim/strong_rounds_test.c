@@ -1,10 +1,11 @@
 /*
  * How many round trips requests to a strong keyspace take, measured by their duration. If a replica
  * is slow, the others are asked. Writes that wait for another one of the same key are answered
- * together with it, if they lose to it, or if it replaces them.
+ * together with it, if they lose to it, or if it replaces them. So are additions.
  */
 #include <criterion/criterion.h>
 #include <kv_sim.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "base/base.h"
@@ -338,4 +339,121 @@ Test(strong_rounds, a_write_that_only_reads_fetches_no_value, .init = begin, .fi
     cr_assert_gt(received, 0);
     cr_assert_lt(received, sizeof value, "the writer has received %zu bytes", received);
     cr_assert_eq(kv_close(db[MACHINES]), KV_OK);
+}
+
+/* --- additions -------------------------------------------------------------------------------- */
+
+#define IN_FLIGHT 64u
+#define ADDITIONS 3200u
+
+/* Hosts that each keep IN_FLIGHT additions of 1 in progress. */
+typedef struct counting {
+    unsigned sent, done;
+    bool returned[ADDITIONS + 1]; /* by sum */
+} counting;
+
+typedef struct host {
+    counting *all;
+    kv *db;
+} host;
+
+static void add_next(host *a);
+
+static void keep_sum(void *user, uint64_t ticket, int err, const kv_result *result)
+{
+    host *a = user;
+
+    (void)ticket;
+    cr_assert_eq(err, KV_OK, "%s", kv_error_detail());
+    cr_assert(result->sum >= 1 && result->sum <= ADDITIONS && !a->all->returned[result->sum],
+              "the sum %lld is wrong, or was returned before", (long long)result->sum);
+    cr_assert(result->acks >= 2 && result->durability == KV_DISK);
+    a->all->returned[result->sum] = true;
+    a->all->done++;
+    add_next(a);
+}
+
+static void add_next(host *a)
+{
+    kv_request q = KV_REQUEST_INIT;
+
+    if (a->all->sent == ADDITIONS)
+        return;
+    a->all->sent++;
+    q.call = KV_REQUEST_ADD;
+    q.key = (kv_slice){"n", 1};
+    q.delta = 1;
+    cr_assert_eq(kv_submit(a->db, &q, keep_sum, a, NULL), KV_OK);
+}
+
+/* Returns the time of ADDITIONS at these stores, in rounds. A round is the time of a put that has
+ * the promise of the last one. */
+static uint64_t rounds_of_additions(kv **stores, unsigned count)
+{
+    enum { PUTS = 20 };
+    counting all = {0};
+    host hosts[MACHINES];
+    kv_result r = KV_RESULT_INIT;
+    uint64_t begun, round_ns;
+
+    cr_assert_eq(kv_put(stores[0], "k", 1, "", 0, NULL, NULL), KV_OK, "%s", kv_error_detail());
+    begun = kv_sim_now(sim);
+    for (unsigned i = 0; i < PUTS; i++)
+        cr_assert_eq(kv_put(stores[0], "k", 1, "", 0, NULL, NULL), KV_OK);
+    round_ns = (kv_sim_now(sim) - begun) / PUTS;
+    begun = kv_sim_now(sim);
+    for (unsigned i = 0; i < count * IN_FLIGHT; i++) {
+        hosts[i % count] = (host){&all, stores[i % count]};
+        add_next(&hosts[i % count]);
+    }
+    while (all.done < ADDITIONS)
+        kv_sim_run(sim, round_ns / 4);
+    begun = kv_sim_now(sim) - begun;
+    cr_assert_eq(kv_add(db[1], "n", 1, 0, NULL, &r), KV_OK);
+    cr_assert_eq(r.sum, ADDITIONS);
+    kv_result_free(&r);
+    fprintf(stderr, "%u additions at %u stores: %llu rounds of %llu us\n", ADDITIONS, count,
+            (unsigned long long)(begun / round_ns), (unsigned long long)(round_ns / 1000));
+    return begun / round_ns;
+}
+
+/* At a round of 1 ms, 20,000 additions a second are 20 in a round. */
+Test(strong_rounds, additions_that_wait_share_a_round, .init = begin, .fini = end)
+{
+    cr_assert_leq(rounds_of_additions(db, 1), ADDITIONS / 48);
+}
+
+Test(strong_rounds, additions_of_competing_nodes_share_rounds, .init = begin, .fini = end)
+{
+    cr_assert_leq(rounds_of_additions(db, MACHINES), ADDITIONS / 8);
+}
+
+static kv *open_in_role(unsigned machine, uint8_t role)
+{
+    static const char *const seeds[] = {"m0"};
+    kv_options o = KV_OPTIONS_INIT;
+
+    o.flags = KV_CLIENT;
+    o.listen = "anything";
+    o.seeds = seeds;
+    o.seed_count = 1;
+    cr_assert_eq(kv_sim_set_role(sim, machine, role), KV_OK);
+    cr_assert_eq(kv_sim_open(sim, machine, &o, &db[machine]), KV_OK, "%s", kv_error_detail());
+    kv_sim_run(sim, 2000 * MS);
+    return db[machine];
+}
+
+Test(strong_rounds, a_client_adds_unless_it_may_only_read, .init = begin, .fini = end)
+{
+    kv *writer = open_in_role(MACHINES, KV_ROLE_WRITER);
+    kv *reader = open_in_role(MACHINES + 1, KV_ROLE_READER);
+    kv_result r = KV_RESULT_INIT;
+
+    cr_assert_leq(rounds_of_additions(&writer, 1), ADDITIONS / 48);
+    cr_assert_eq(kv_add(reader, "n", 1, 1, NULL, &r), KV_EACCES, "%s", kv_error_detail());
+    cr_assert_eq(kv_get(reader, "n", 1, NULL, &r), KV_OK);
+    cr_assert(r.values[0].len == 4 && memcmp(r.values[0].data, "3200", 4) == 0);
+    kv_result_free(&r);
+    cr_assert_eq(kv_close(writer), KV_OK);
+    cr_assert_eq(kv_close(reader), KV_OK);
 }

@@ -139,6 +139,8 @@ typedef struct cl_request {
 /** Prepares a request. key and value are copied; value may be NULL. */
 void cl_request_init(kvt_cluster *cl, cl_request *q, enum kvi_request_call call, const char *key,
                      const char *value);
+/** Prepares an addition. */
+void cl_addition_init(kvt_cluster *cl, cl_request *q, const char *key, int64_t delta);
 void cl_request_deinit(cl_request *q);
 /** Appends a write to a batch. ops holds its bytes until the request is done. */
 void cl_batch_add(kvi_buf *ops, kvi_request *r, uint8_t op, uint32_t space, const char *key,

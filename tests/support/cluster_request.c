@@ -41,6 +41,13 @@ void cl_request_init(kvt_cluster *cl, cl_request *q, enum kvi_request_call call,
     q->r.user = q;
 }
 
+void cl_addition_init(kvt_cluster *cl, cl_request *q, const char *key, int64_t delta)
+{
+    cl_request_init(cl, q, KVI_REQUEST_ADD, key, NULL);
+    memcpy(q->value, &delta, sizeof delta);
+    q->r.value.len = sizeof delta;
+}
+
 void cl_batch_add(kvi_buf *ops, kvi_request *r, uint8_t op, uint32_t space, const char *key,
                   const char *value)
 {

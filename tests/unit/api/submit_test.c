@@ -338,8 +338,8 @@ SUBMIT_TEST(wrong_argument_is_reported_at_once)
     q.flags = 0;
     q.call = 0;
     refused(q, KV_EINVAL, "kv_request.call is 0");
-    q.call = 4;
-    refused(q, KV_EINVAL, "kv_request.call is 4");
+    q.call = 9;
+    refused(q, KV_EINVAL, "kv_request.call is 9");
     q.call = KV_REQUEST_GET;
     refused(q, KV_EINVAL, "kv_request.value has no meaning");
     q = request_of(KV_REQUEST_PUT, "", "value");

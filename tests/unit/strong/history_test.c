@@ -2,7 +2,8 @@
  * Histories of a strong keyspace are linearizable (strong/strong.h), with two to five
  * replicas, and with writers that have none. Messages get lost, or are up to half an hour late.
  * Meanwhile deleted keys are removed, nodes crash, and replicas fail to read a register. An
- * uncertain write takes no effect after a later write has succeeded.
+ * uncertain write takes no effect after a later write has succeeded. Additions take effect once,
+ * and return the right sums.
  */
 #include <criterion/criterion.h>
 #include <kv_sim.h>
@@ -30,8 +31,11 @@ typedef struct scene {
     uint32_t space;
     kv_history *history;
     unsigned keys;
-    bool hasty;       /* half of the writes are given up after a few round trips */
-    uint8_t kinds[4]; /* of requests, equally likely: 0 is a get, 1 a delete, more a put */
+    bool hasty;              /* half of the writes are given up after a few round trips */
+    uint8_t kinds[4];        /* of requests, equally likely: 0 is a get, 1 a delete, more a put */
+    unsigned nodes;          /* that the clients of a counter use */
+    unsigned sums, refusals; /* additions that have succeeded; those with KV_ERANGE */
+    uint64_t undecided;      /* keys */
     client clients[CLIENTS];
 } scene;
 
@@ -46,20 +50,24 @@ static uint64_t draw(scene *s, uint64_t n)
 static void end(scene *s, client *c)
 {
     int err = c->q.lost ? KV_EUNCERTAIN : c->q.r.err;
-    bool known = err == KV_OK || err == KV_ENOTFOUND;
+    bool known = err == KV_OK || err == KV_ENOTFOUND ||
+                 (err == KV_ECONFLICT && (c->q.r.flags & KV_RETURN_CURRENT));
     kv_result result = KV_RESULT_INIT;
     kv_value value = {0};
     kvi_object o;
 
     kvi_object_init(&o, &s->cl->mem);
-    if (err == KV_OK && c->q.r.call == KVI_REQUEST_GET) {
+    if (known && c->q.r.object.len > 0) {
         cr_assert_eq(kvi_object_decode(&o, kvi_buf_slice(&c->q.r.object)), KV_OK);
         cr_assert_eq(o.count, 1);
         value.data = o.siblings[0].value.data;
         value.len = o.siblings[0].value.len;
         result.values = &value;
-        result.count = 1;
+        result.count = !(o.siblings[0].flags & KVI_SIBLING_TOMBSTONE);
     }
+    result.sum = c->q.r.sum;
+    s->sums += err == KV_OK && c->q.r.call == KVI_REQUEST_ADD;
+    s->refusals += err == KV_ERANGE;
     c->context_len = known ? c->q.r.sealed.len : 0;
     cr_assert_leq(c->context_len, sizeof c->context);
     if (c->context_len > 0)
@@ -116,6 +124,47 @@ static void ask(scene *s, unsigned i, unsigned number)
     cr_assert_eq(kv_history_begin(s->history, &request, 0, &c->operation), KV_OK);
     c->busy = true;
     kvt_cluster_begin(s->cl, i % s->cl->count, &c->q);
+}
+
+/* Sends a request to the counter "a". Most are additions. Some puts make it refuse them. */
+static void ask_counter(scene *s, unsigned i, unsigned number)
+{
+    static const char *const odd_values[] = {"text", "9223372036854775800"};
+    client *c = &s->clients[i];
+    unsigned dice = (unsigned)draw(s, 20);
+    kv_request request = KV_REQUEST_INIT;
+    kv_op op = KV_OP_INIT;
+    char value[32];
+
+    snprintf(value, sizeof value, "%u", 1000 * number);
+    if (dice < 14) {
+        request.call = KV_REQUEST_ADD;
+        request.delta = (int64_t)(1 + draw(s, 3) * 5) * (draw(s, 8) ? 1 : -1);
+        cl_addition_init(s->cl, &c->q, "a", request.delta);
+    } else if (dice < 17) {
+        request.call = KV_REQUEST_PUT;
+        cl_request_init(s->cl, &c->q, KVI_REQUEST_PUT, "a",
+                        draw(s, 6) ? value : odd_values[draw(s, 2)]);
+        request.value = c->q.r.value;
+    } else {
+        request.call = dice < 19 ? KV_REQUEST_GET : KV_REQUEST_DELETE;
+        cl_request_init(s->cl, &c->q, dice < 19 ? KVI_REQUEST_GET : KVI_REQUEST_DELETE, "a", NULL);
+    }
+    if (request.call != KV_REQUEST_GET && draw(s, 4) == 0) {
+        op.condition = (uint8_t)draw(s, 3);
+        op.context = (kv_slice){c->context, op.condition ? 0 : c->context_len};
+        op.flags = draw(s, 2) ? KV_RETURN_CURRENT : 0;
+    }
+    c->q.r.space = s->space;
+    c->q.r.timeout_ns = draw(s, 8) ? 3000 * MS : (3 + draw(s, 20)) * s->cl->delay_max_ns;
+    c->q.r.context = op.context;
+    c->q.r.condition = op.condition;
+    c->q.r.flags = op.flags;
+    request.key = c->q.r.key;
+    request.op = &op;
+    cr_assert_eq(kv_history_begin(s->history, &request, 0, &c->operation), KV_OK);
+    c->busy = true;
+    kvt_cluster_begin(s->cl, i % s->nodes, &c->q);
 }
 
 /* --- what happens to the cluster -------------------------------------------------------------- */
@@ -215,6 +264,7 @@ static uint64_t finish(scene *s, uint64_t seed)
     end_all(s);
     cr_assert_neq(kv_history_check(s->history, &report), KV_ECONFLICT, "seed %llu: %s",
                   (unsigned long long)seed, report.text);
+    s->undecided = report.undecided;
     for (unsigned i = 0; i < s->cl->count; i++)
         removed += kvi_gc_statistics(&s->cl->nodes[i].r->gc).removed;
     kv_history_free(s->history);
@@ -266,4 +316,44 @@ Test(strong_history, it_is_so_with_any_mix_of_requests)
         play(&s, 8 * STEPS);
         (void)finish(&s, seed);
     }
+}
+
+/* Several requests wait at each of two or three nodes, so bundles compete. Some are canceled. */
+static void count(scene *s)
+{
+    for (unsigned number = 0; number < 4 * STEPS; number++) {
+        unsigned i = (unsigned)draw(s, CLIENTS);
+        client *c = &s->clients[i];
+        const cl_node *node = &s->cl->nodes[i % s->nodes];
+
+        end_all(s);
+        if (!c->busy && node->up)
+            ask_counter(s, i, number);
+        else if (node->up && draw(s, 30) == 0)
+            kvi_coordinator_cancel(node->c, &c->q.r);
+        kvt_cluster_run_ns(s->cl, draw(s, 4) * draw(s, s->cl->delay_max_ns));
+        if (draw(s, 4) == 0)
+            disturb(s);
+    }
+}
+
+Test(strong_history, it_is_so_with_additions)
+{
+    uint64_t first = kvt_env_u64("SEED", 1), seeds = SEEDS / 2;
+    unsigned sums = 0, refusals = 0;
+
+    for (uint64_t seed = first; seed < first + seeds; seed++) {
+        scene s;
+
+        begin(&s, seed);
+        s.nodes = 2 + (unsigned)draw(&s, 2);
+        s.hasty = draw(&s, 4) > 0;
+        s.cl->loss_ppm /= 4;
+        count(&s);
+        (void)finish(&s, seed);
+        cr_assert_eq(s.undecided, 0, "seed %llu is not decided", (unsigned long long)seed);
+        sums += s.sums;
+        refusals += s.refusals;
+    }
+    cr_assert(sums > 10 * seeds && refusals > 0, "%u sums, %u refusals", sums, refusals);
 }
