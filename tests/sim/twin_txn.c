@@ -7,8 +7,6 @@
 
 #include <stdlib.h>
 
-#include "api/txn_state.h"
-
 #define TXNS        3u
 #define STEPS_MAX   6u
 #define COMMIT_HOOK 3u /* calls of the hook in which a commit is sure to hold no lock */
@@ -294,8 +292,7 @@ static bool step(kvt_twin *m, kvt_txn *t)
 {
     uint64_t dice = kvt_twin_draw(m, 100);
 
-    /* No step takes half of the limit. The unit tests try the limit itself. */
-    if (dice < 10 || t->txn->pool.counted > t->txn->pool.limit / 4)
+    if (dice < 10 || kvt_txn_is_large(t))
         return commit(m, t);
     if (dice < 28)
         return kvt_txn_get(m, t);

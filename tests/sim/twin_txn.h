@@ -8,6 +8,7 @@
 #ifndef KVT_SIM_TWIN_TXN_H
 #define KVT_SIM_TWIN_TXN_H
 
+#include "api/txn_state.h"
 #include "sim/twin_impl.h"
 
 /** What a transaction has done with one key. */
@@ -29,6 +30,12 @@ typedef struct kvt_txn {
     size_t read_count, wrote_count;
     kvt_walk walk;
 } kvt_txn;
+
+/** A large transaction is committed, so that none reaches its limit. The unit tests try that. */
+static inline bool kvt_txn_is_large(const kvt_txn *t)
+{
+    return t->txn->pool.counted > t->txn->pool.limit / 4;
+}
 
 /* --- twin_txn_read.c ------------------------------------------------------------------------ */
 

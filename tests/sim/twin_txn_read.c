@@ -112,6 +112,8 @@ bool kvt_txn_get_many(kvt_twin *m, kvt_txn *t)
         slots[i] = kvt_history_slot(&m->h, t->space, key);
         keys[i] = m->h.keys[key];
         all[i] = (kv_result)KV_RESULT_INIT;
+        if (keys[i].len > KVT_KEY_MAX / MANY_MAX)
+            count = i + 1; /* several such keys could exceed the limit */
     }
     kvt_twin_begin_risk(m);
     err = kv_get_many(m->spaces[t->space], keys, count, &op, results, codes);
@@ -237,6 +239,6 @@ bool kvt_txn_walk(kvt_twin *m, kvt_txn *t)
         good = seek(m, t);
     }
     for (uint64_t left = 1 + kvt_twin_draw(m, dice % 2 ? 8 : 2); good && left > 0; left--)
-        good = move(m, t, back);
+        good = kvt_txn_is_large(t) || move(m, t, back);
     return good;
 }
