@@ -192,6 +192,63 @@ TXN_TEST(iterator_of_an_ended_transaction_keeps_its_entry_and_can_be_renewed)
     kv_iter_close(it);
 }
 
+/* --- additions and conditions ------------------------------------------------------------- */
+
+static int add(const kv_op *op, const char *key, int64_t delta)
+{
+    return kv_add(t.db, key, strlen(key), delta, op, &r);
+}
+
+TXN_TEST(addition_reads_its_key_and_sees_earlier_ones)
+{
+    kvt_put(t.db, "n", "10");
+    OK(add(&a, "n", 5));
+    OK(add(&a, "n", -20));
+    cr_assert(r.sum == -5 && r.context.len == 0 && kvt_has(t.db, "n", "10"));
+    FAILS(add(&a, "n", INT64_MIN), KV_ERANGE, "does not fit");
+    OK(put(&a, "text", "ten"));
+    FAILS(add(&a, "text", 1), KV_ERANGE, "not an int64_t");
+    OK(add(&b, "n", 1));
+    OK(commit(&a));
+    FAILS(commit(&b), KV_ECONFLICT, "was written");
+    cr_assert(kvt_has(t.db, "n", "-5") && kvt_has(t.db, "text", "ten"));
+}
+
+TXN_TEST(addition_sets_the_expiry_only_if_it_creates_the_key)
+{
+    kv_op expiring = a;
+
+    expiring.ttl_ms = 100;
+    kvt_put(t.db, "lasting", "1");
+    OK(add(&expiring, "lasting", 1));
+    OK(add(&expiring, "n", 1));
+    kvt_pass_ms(&t, 50);
+    OK(add(&expiring, "n", 1));
+    OK(commit(&a));
+    OK(add(&expiring, "n", 1));
+    OK(commit(&a));
+    kvt_pass_ms(&t, 49);
+    OK(add(&expiring, "n", 1));
+    cr_assert_eq(r.sum, 4);
+    kvt_pass_ms(&t, 1);
+    FAILS(commit(&a), KV_ECONFLICT, "has expired");
+    cr_assert(kvt_has(t.db, "n", NULL) && kvt_has(t.db, "lasting", "2"));
+}
+
+TXN_TEST(failed_condition_can_return_what_the_transaction_sees)
+{
+    kv_op op = a;
+
+    op.flags = KV_RETURN_CURRENT;
+    op.condition = KV_IF_ABSENT;
+    OK(add(&op, "k", 7));
+    FAILS(put(&op, "k", "v"), KV_ECONFLICT, "KV_IF_ABSENT");
+    cr_assert(result_is("7") && r.context.len == 0);
+    op.condition = KV_IF_PRESENT;
+    FAILS(add(&op, "other", 1), KV_ECONFLICT, "KV_IF_PRESENT");
+    cr_assert_eq(r.count, 0);
+}
+
 /* --- limits and memory -------------------------------------------------------------------- */
 
 static void transfer(void)
