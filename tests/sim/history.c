@@ -96,13 +96,39 @@ void kvt_value_fill(uint8_t *out, uint64_t write, size_t slot, uint32_t len)
     }
 }
 
+kvi_slice kvt_number_text(int64_t number, char text[KVT_NUMBER_TEXT])
+{
+    return kvi_slice_of(text, (size_t)snprintf(text, KVT_NUMBER_TEXT, "%lld", (long long)number));
+}
+
+static void fill_version(uint8_t *out, const kvt_version *v, size_t slot)
+{
+    char text[KVT_NUMBER_TEXT];
+
+    if (v->numeric)
+        memcpy(out, kvt_number_text(v->number, text).data, v->len);
+    else
+        kvt_value_fill(out, v->maker ? v->maker : v->write, slot, v->len);
+}
+
+bool kvt_version_number(const kvt_version *v, size_t slot, int64_t *number)
+{
+    char value[KVT_NUMBER_TEXT] = "", text[KVT_NUMBER_TEXT];
+
+    if (v->len >= sizeof value)
+        return false;
+    fill_version((uint8_t *)value, v, slot);
+    *number = strtoll(value, NULL, 10);
+    return kvi_slice_eq(kvt_number_text(*number, text), kvi_slice_of(value, v->len));
+}
+
 bool kvt_value_is(kvi_slice value, const kvt_version *v, size_t slot)
 {
     uint8_t expected[1024];
     uint8_t *p = v->len <= sizeof expected ? expected : grow(NULL, v->len, 1);
     bool same;
 
-    kvt_value_fill(p, v->maker ? v->maker : v->write, slot, v->len);
+    fill_version(p, v, slot);
     same = kvi_slice_eq(value, kvi_slice_of(p, v->len));
     if (p != expected)
         free(p);
@@ -174,18 +200,29 @@ static void add(kvt_history *h, unsigned space, size_t key, const kvt_version *v
 
 void kvt_history_put(kvt_history *h, unsigned space, size_t key, uint32_t len, int64_t expires_ms)
 {
-    add(h, space, key, &(kvt_version){h->writes, expires_ms, len, false, 0});
+    add(h, space, key, &(kvt_version){.write = h->writes, .expires_ms = expires_ms, .len = len});
 }
 
 void kvt_history_delete(kvt_history *h, unsigned space, size_t key)
 {
-    add(h, space, key, &(kvt_version){h->writes, 0, 0, true, 0});
+    add(h, space, key, &(kvt_version){.write = h->writes, .deleted = true});
 }
 
 void kvt_history_set(kvt_history *h, size_t slot, kvt_version v)
 {
     v.write = h->writes;
     add(h, (unsigned)(slot / h->key_count), slot % h->key_count, &v);
+}
+
+void kvt_history_put_number(kvt_history *h, size_t slot, int64_t number, int64_t expires_ms)
+{
+    char text[KVT_NUMBER_TEXT];
+
+    kvt_history_set(h, slot,
+                    (kvt_version){.expires_ms = expires_ms,
+                                  .len = (uint32_t)kvt_number_text(number, text).len,
+                                  .numeric = true,
+                                  .number = number});
 }
 
 void kvt_history_delete_range(kvt_history *h, unsigned space, size_t low, size_t high)

@@ -6,7 +6,7 @@
  * 2. Write n is one call: a put, a delete or a whole batch. State n is the state after writes 1 to
  *    n; state 0 is empty. Values that have expired are not visible.
  * 3. A value follows from the number of its write, its slot (key and space) and its length, so the
- *    model stores no bytes.
+ *    model stores no bytes. That of a counter follows from its number.
  * 4. Nothing in here reads the store. The model knows the requests, not their effects.
  * One thread.
  */
@@ -31,6 +31,8 @@ typedef struct kvt_version {
     uint32_t len;
     bool deleted;
     uint64_t maker; /* if not 0, the value follows from this number instead of the write's */
+    bool numeric;   /* the value is the text of `number` instead */
+    int64_t number;
 } kvt_version;
 
 typedef struct kvt_versions {
@@ -69,6 +71,8 @@ uint64_t kvt_history_begin(kvt_history *h, uint32_t ops);
 /** Adds an operation to the newest write. If several have the same key, the last one counts. */
 void kvt_history_put(kvt_history *h, unsigned space, size_t key, uint32_t len, int64_t expires_ms);
 void kvt_history_delete(kvt_history *h, unsigned space, size_t key);
+/** The same for a counter. */
+void kvt_history_put_number(kvt_history *h, size_t slot, int64_t number, int64_t expires_ms);
 /** The same for a version that a transaction has made before its write had a number. */
 void kvt_history_set(kvt_history *h, size_t slot, kvt_version v);
 
@@ -94,6 +98,13 @@ size_t kvt_history_rank(const kvt_history *h, kvi_slice bound);
 /** Writes the value that this write gave to the slot, with len bytes, to out. */
 void kvt_value_fill(uint8_t *out, uint64_t write, size_t slot, uint32_t len);
 bool kvt_value_is(kvi_slice value, const kvt_version *v, size_t slot);
+
+#define KVT_NUMBER_TEXT 24u /* bytes */
+
+/** Returns the value of a counter, which lies in text. */
+kvi_slice kvt_number_text(int64_t number, char text[KVT_NUMBER_TEXT]);
+/** Returns false if the value of v is no number. A short random one may be. */
+bool kvt_version_number(const kvt_version *v, size_t slot, int64_t *number);
 
 static inline size_t kvt_history_slot(const kvt_history *h, unsigned space, size_t key)
 {

@@ -95,8 +95,10 @@ Test(s1, changing)
     run("changing", KV_COMPRESS_NONE, KV_DEFAULT);
 }
 
-/** Short runs with ingestions, or else with transactions. */
-static void run_short(bool ingests)
+enum extra { INGESTIONS, TRANSACTIONS, ADDITIONS };
+
+/** Short runs with one more kind of operation. */
+static void run_short(enum extra extra, const char *name)
 {
     uint64_t first = kvt_env_u64("SEED", 1), runs = kvt_seeds(WORTH / 4, 1);
 
@@ -107,26 +109,32 @@ static void run_short(bool ingests)
 
         kvt_workload_init(&w, seed);
         w.changing = w.cutting = true;
-        w.ingests = ingests;
-        w.transacts = !ingests;
-        w.life = ingests ? 80 : 30;
+        w.ingests = extra == INGESTIONS;
+        w.transacts = extra == TRANSACTIONS;
+        w.adds = extra == ADDITIONS;
+        w.life = w.ingests ? 80 : 30;
         good = kvt_workload_run(&w, OPS_FULL / 10);
-        report(ingests ? "ingestions" : "transactions", &w, begin);
+        report(name, &w, begin);
         kvt_workload_deinit(&w);
         cr_assert(good, "%s", w.why);
-        cr_assert_gt(ingests ? w.ingested : w.conflicts, 0);
+        cr_assert(w.adds || (w.ingests ? w.ingested : w.conflicts) > 0);
     }
 }
 
 /* The engine takes only keys that it does not know, so a short run has most of the ingestions. */
 Test(s1, ingestions)
 {
-    run_short(true);
+    run_short(INGESTIONS, "ingestions");
 }
 
 Test(s1, transactions)
 {
-    run_short(false);
+    run_short(TRANSACTIONS, "transactions");
+}
+
+Test(s1, additions)
+{
+    run_short(ADDITIONS, "additions");
 }
 
 /* --- many short sessions ---------------------------------------------------------------------- */

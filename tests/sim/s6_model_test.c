@@ -182,6 +182,32 @@ Test(s6, watches)
     }
 }
 
+/* Each seed is a store of another kind. In half of the seeds, transactions and watches meet the
+ * counters. */
+Test(s6, additions)
+{
+    uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(WORTH, 2 * KINDS);
+
+    (void)sources();
+    for (uint64_t seed = first; seed < first + seeds; seed++) {
+        double begin = kvt_seconds();
+        static kvt_twin m;
+        bool good;
+
+        kvt_twin_init(&m, (enum kvt_twin_kind)(seed % KINDS), seed);
+        m.counts = true;
+        m.transacts = m.watches = seed / KINDS % 2 == 1;
+        good = kvt_twin_run(&m, WORK / 4);
+        (void)report(&m, begin);
+        fprintf(stderr, "s6: %llu sums, %llu KV_ERANGE, %llu conflicts with the current version\n",
+                (unsigned long long)m.sums, (unsigned long long)m.out_of_range,
+                (unsigned long long)m.returned);
+        kvt_twin_deinit(&m);
+        cr_assert(good, "%s", m.why);
+        cr_assert(m.sums > 0 && m.out_of_range > 0 && m.returned > 0);
+    }
+}
+
 Test(s6, sweep_makes_every_call_with_every_size)
 {
     double begin = kvt_seconds();

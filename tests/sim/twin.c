@@ -191,8 +191,8 @@ bool kvt_twin_run(kvt_twin *m, uint64_t work)
     bool good = begin(m);
 
     while (good && m->work < work)
-        good = step(m) && (!m->transacts || kvt_twin_transact(m)) &&
-               (!m->watches || kvt_twin_watch(m));
+        good = step(m) && (!m->counts || kvt_twin_count(m)) &&
+               (!m->transacts || kvt_twin_transact(m)) && (!m->watches || kvt_twin_watch(m));
     return end(m, good);
 }
 
@@ -269,6 +269,16 @@ static bool sweep_watches(kvt_twin *m)
     return kvt_twin_close_watches(m) && good;
 }
 
+/* So have counters. */
+static bool sweep_counters(kvt_twin *m)
+{
+    bool good = true;
+
+    while (good && !kvt_twin_has_called(m, "kv_add"))
+        good = kvt_twin_count(m);
+    return good;
+}
+
 bool kvt_twin_sweep(kvt_twin *m, bool full)
 {
     bool good = begin(m) && kvt_twin_recreate(m, UINT8_MAX + 2);
@@ -279,5 +289,6 @@ bool kvt_twin_sweep(kvt_twin *m, bool full)
         else
             good = run(m, o, o->least);
     }
-    return end(m, good && kvt_twin_dump(m, 1) && sweep_transactions(m) && sweep_watches(m));
+    return end(m, good && kvt_twin_dump(m, 1) && sweep_transactions(m) && sweep_watches(m) &&
+                      sweep_counters(m));
 }

@@ -130,6 +130,8 @@ typedef struct kvt_twin {
     bool watches;                           /* a setting: watches follow the random operations */
     struct kvt_watchers *watchers;          /* NULL before the first one */
     uint64_t events, currents;              /* statistics of the watches */
+    bool counts; /* a setting: writes to counters follow the random operations */
+    uint64_t sums, out_of_range, returned; /* statistics of these: KV_OK, KV_ERANGE, KV_ECONFLICT */
     kvt_interruption interruption;
     int disk_error;                     /* that the disk may return to the current call, or KV_OK */
     const char *called[KVT_CALL_SLOTS]; /* names of the calls made, hashed by their address */

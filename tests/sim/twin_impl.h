@@ -137,6 +137,11 @@ bool kvt_twin_batch(kvt_twin *m, uint64_t n);         /* of n puts and deletes *
 bool kvt_twin_batch_bytes(kvt_twin *m, uint64_t n);   /* of n bytes */
 bool kvt_twin_batch_ranges(kvt_twin *m, uint64_t n);  /* of n ranges, with puts in between */
 
+/* --- twin_add.c ----------------------------------------------------------------------------- */
+
+/** Sometimes makes a few writes to a counter. */
+bool kvt_twin_count(kvt_twin *m);
+
 /* --- twin_ingest.c -------------------------------------------------------------------------- */
 
 bool kvt_twin_ingest(kvt_twin *m, uint64_t n); /* n adjacent keys */

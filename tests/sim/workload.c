@@ -385,6 +385,8 @@ static bool step(kvt_workload *w)
         return do_ingest(w);
     if (w->transacts && draw(w, 3) == 0)
         return kvt_workload_transactions(w);
+    if (w->adds && draw(w, 2) == 0)
+        return kvt_workload_add(w);
     if (dice < 450)
         return kvt_workload_put(w, 0, KV_ALWAYS);
     if (dice < 530)

@@ -37,6 +37,7 @@ typedef struct kvt_workload {
     bool mishaps;
     bool ingests;         /* some operations are ingestions (sim/ingestion.h) */
     bool transacts;       /* some operations are two transactions that overlap */
+    bool adds;            /* some operations are additions */
     uint32_t large_every; /* one value in this many may be larger than a page */
     uint32_t life;        /* average number of operations in a session */
     /* Optional. Called before the first open, after each operation, and after the last close. */

@@ -58,6 +58,7 @@ static inline size_t draw_key(kvt_workload *w)
 }
 
 bool kvt_workload_put(kvt_workload *w, uint64_t ttl_ms, uint8_t condition);
+bool kvt_workload_add(kvt_workload *w);
 bool kvt_workload_delete(kvt_workload *w);
 bool kvt_workload_delete_range(kvt_workload *w);
 bool kvt_workload_batch(kvt_workload *w);

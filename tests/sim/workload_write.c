@@ -76,6 +76,23 @@ bool kvt_workload_put(kvt_workload *w, uint64_t ttl_ms, uint8_t condition)
                      op.durability);
 }
 
+bool kvt_workload_add(kvt_workload *w)
+{
+    size_t key = draw_key(w);
+    const kvt_version *v = kvt_history_get(&w->h, 0, key, w->h.writes, kvt_machine_now_ms(&w->m));
+    int64_t delta = (int64_t)draw(w, 2000) - 500, old = 0, expires_ms = v ? v->expires_ms : 0;
+    kvi_slice k = key_of(w, key);
+    kv_op op = KV_OP_INIT;
+
+    op.durability = draw_durability(w);
+    if (v && !kvt_version_number(v, key, &old))
+        return expect(w, "an addition to a value that is no number",
+                      kv_add(w->m.db, k.data, k.len, delta, &op, NULL), KV_ERANGE);
+    kvt_history_begin(&w->h, 1);
+    kvt_history_put_number(&w->h, key, old + delta, expires_ms);
+    return end_write(w, "add", kv_add(w->m.db, k.data, k.len, delta, &op, NULL), op.durability);
+}
+
 bool kvt_workload_delete(kvt_workload *w)
 {
     kv_op op = KV_OP_INIT;
