@@ -16,7 +16,9 @@
 #define MS            KVI_MS_NS
 #define SECOND        (1000 * MS)
 #define SEEDS         KVT_SCALED(24u)
-#define WORTH         6u    /* seeds of the swarm for one calm seed */
+#define WORTH         6u /* seeds of the swarm for one calm seed */
+#define COUNTING      4u /* machines that add to the counter */
+#define COUNT_BURSTS  5u
 #define LONG_REQUESTS 4000u /* at most, in a long burst: refusals take little time */
 
 /* Returns 1 to 2^log2_most. All magnitudes are equally likely. */
@@ -279,6 +281,50 @@ static void play(c1_calm *c, bool is_long)
     c1_calm_check(&c->judge);
 }
 
+static void judge_counter(c1_calm *c)
+{
+    const char *wrong = c1_counters_check(&c->counters);
+
+    if (wrong)
+        c1_calm_fail(&c->judge, "%s", wrong);
+    for (unsigned i = 0; i < c->counters.count; i++) {
+        int err = c->counters.additions[i].err;
+
+        if (err && !(c->judge.far && (err == KV_EBUSY || err == KV_EUNAVAILABLE)))
+            c1_calm_fail(&c->judge, "without a fault, an addition is %s", kv_strerror(err));
+    }
+    if (c->counters.sums == 0)
+        c1_calm_fail(&c->judge, "without a fault, no addition succeeds");
+}
+
+/* Lets nodes and clients add to a counter. */
+static void count(c1_calm *c, uint64_t seed)
+{
+    unsigned machines = (unsigned)kvi_min_size(c->machines, COUNTING), opened = 0;
+    kv_policy policy = KV_POLICY_INIT;
+    kv *const *spaces[COUNTING];
+    kv *handles[COUNTING];
+
+    c1_counters_init(&c->counters, seed);
+    c->counters.calm = true;
+    policy.mode = KV_STRONG;
+    for (; opened < machines; opened++) {
+        kv *db = c->db[opened * c->machines / machines][0];
+
+        spaces[opened] = &handles[opened];
+        if (!succeeds(c, kv_space(db, "counters", &policy, &handles[opened]), "kv_space()"))
+            break;
+    }
+    for (unsigned i = 0; opened == machines && i < COUNT_BURSTS; i++) {
+        c1_counters_ask(&c->counters, spaces, machines);
+        while (c->counters.running > 0)
+            kv_sim_run(c->sim, MS);
+    }
+    judge_counter(c);
+    while (opened > 0)
+        (void)succeeds(c, kv_close(handles[--opened]), "kv_close()");
+}
+
 /* Returns true if the seed has no violation. */
 static bool run_seed(uint64_t seed, uint64_t *requests)
 {
@@ -291,7 +337,9 @@ static bool run_seed(uint64_t seed, uint64_t *requests)
     begin(c, seed);
     if (open_stores(c, durability) && open_spaces(c))
         play(c, seed % C1_CALM_LONG_EVERY == 0);
-    *requests += c->judge.count;
+    if (!c->judge.why[0])
+        count(c, seed);
+    *requests += c->judge.count + c->counters.count;
     end(c);
     good = !c->judge.why[0];
     if (!good)

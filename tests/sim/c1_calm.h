@@ -8,6 +8,7 @@
  * begin just when a tombstone collection does. Batches and scans run meanwhile. One seed in
  * C1_CALM_CROWD_EVERY has a crowd instead: 100 to 200 clients, and one key of a strong keyspace.
  * One seed in C1_CALM_FAR_EVERY has round trips of up to 250 ms, and half of those narrow links.
+ * At the end, a few machines add to a counter (c1_counters.h), in a strong keyspace of its own.
  *
  * c1_calm.c has the cluster and the run, c1_calm_workers.c the requests.
  */
@@ -15,6 +16,7 @@
 #define KVT_SIM_C1_CALM_H
 
 #include "sim/c1_calm_judge.h"
+#include "sim/c1_counters.h"
 #include "support/rng.h"
 
 #define C1_CALM_CROWD_EVERY 16u
@@ -57,6 +59,7 @@ typedef struct c1_calm {
     /* By machine and keyspace. Keyspace 0 is the default one, and its handle is the store. */
     kv *db[C1_CALM_NODES_MAX + C1_CALM_WORKERS_MAX][C1_CALM_SPACES_MAX];
 
+    c1_counters counters;
     c1_calm_worker worker[C1_CALM_WORKERS_MAX];
     unsigned left;    /* requests of this burst that follow at once on an answer */
     uint64_t end_ns;  /* when the burst ends at the latest */

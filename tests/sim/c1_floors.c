@@ -86,6 +86,7 @@ static const count_floor FLOORS[C1_COUNTS] = {
                                     moves_registers},
     [C1_COUNT_CALLS] = {"calls on other nodes that have succeeded", 3, 70, has_calls},
     [C1_COUNT_CHECKPOINTS] = {"checkpoints of such calls after a power loss", 1, 50, has_calls},
+    [C1_COUNT_SUMS] = {"sums of additions", 15, 75, NULL},
 };
 
 bool c1_is_below_floor(uint64_t reached, uint64_t seeds, unsigned percent)

@@ -16,6 +16,7 @@
 #include "sim/c1_clients.h"
 #include "sim/c1_collector.h"
 #include "sim/c1_copies.h"
+#include "sim/c1_counters.h"
 #include "sim/c1_days.h"
 #include "sim/c1_nemesis.h"
 #include "sim/c1_splits.h"
@@ -47,6 +48,7 @@ typedef struct run {
     c1_collector collector;
     c1_backups backups;
     kvt_register_clients registers; /* clients of the strong keyspace */
+    c1_counters counters;
     kvi_shortcuts shortcuts;
 } run;
 
@@ -100,6 +102,33 @@ static void judge_registers(run *r)
         c1_oracle_report(&r->oracle, "truth 7: the strong keyspace: %s", wrong);
 }
 
+/* Steps of the other clients for each step of the adders. */
+#define COUNTERS_EVERY 40u
+
+static void ask_counters(run *r)
+{
+    kv *const *spaces[C1_MACHINES_MAX];
+
+    c1_cluster_open_strong(&r->cluster);
+    for (unsigned i = 0; i < r->plan.machines; i++)
+        spaces[i] = &r->cluster.machines[i].strong;
+    c1_counters_ask(&r->counters, spaces, r->plan.machines);
+}
+
+/* The last additions show what has become of all earlier ones. */
+static void judge_counters(run *r)
+{
+    const char *wrong;
+
+    ask_counters(r);
+    for (uint64_t ns = 0; ns < REQUESTS_NS && r->counters.running > 0; ns += RETURN_NS)
+        kv_sim_run(r->cluster.sim, RETURN_NS);
+    wrong = c1_counters_check(&r->counters);
+    if (wrong)
+        c1_oracle_report(&r->oracle, "truth 7: %s", wrong);
+    r->cluster.judged[C1_COUNT_SUMS] += r->counters.sums;
+}
+
 /* Alternates between clients, faults and simulated time. */
 static bool faulty(run *r)
 {
@@ -133,6 +162,8 @@ static bool faulty(run *r)
             c1_clients_step(&r->clients);
             if (kvt_rng_below(&r->registers.rng, REGISTERS_EVERY) == 0)
                 ask_registers(r);
+            if (kvt_rng_below(&r->counters.rng, COUNTERS_EVERY) == 0)
+                ask_counters(r);
             client_at = now + kvt_rng_below(&r->clients.rng, pause + 1);
         }
         now = kv_sim_now(r->cluster.sim);
@@ -290,6 +321,7 @@ static void play(run *r)
     c1_oracle_final(&r->oracle);
     c1_guests_judge(&r->days.guests, &r->oracle);
     judge_registers(r);
+    judge_counters(r);
     if (r->oracle.violations == 0)
         c1_collector_finish(&r->collector);
     c1_copies_restore(&r->copies);
@@ -380,6 +412,7 @@ void c1_run(uint64_t seed, enum c1_mode mode, bool shortcuts, c1_totals *figures
     c1_changes_init(&r->changes, &r->cluster, seed);
     c1_splits_init(&r->splits, &r->cluster, seed);
     kvt_register_clients_init(&r->registers, seed, r->plan.machines);
+    c1_counters_init(&r->counters, seed);
     r->backups = (c1_backups){.clients = &r->clients,
                               .collector = &r->collector,
                               .nemesis = &r->nemesis,
