@@ -264,7 +264,7 @@ static bool sweep_watches(kvt_twin *m)
 {
     bool good = true;
 
-    while (good && m->currents == 0)
+    while (good && (m->currents == 0 || !kvt_twin_has_called(m, "kv_watch_next")))
         good = kvt_twin_watch(m);
     return kvt_twin_close_watches(m) && good;
 }
