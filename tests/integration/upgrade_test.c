@@ -9,6 +9,7 @@
  * history. SEED= another run.
  */
 #include <criterion/criterion.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -222,6 +223,96 @@ Test(upgrade, a_call_on_the_first_release_times_out, .fini = metal_fini, .timeou
 Test(upgrade, a_call_on_the_second_release_is_refused, .fini = metal_fini, .timeout = 300)
 {
     call_release(SECOND, KV_ENOTSUP);
+}
+
+#define ADDITIONS 200u /* of each client, with each set of versions */
+
+typedef struct counter {
+    _Atomic unsigned ended, wrong;
+    _Atomic bool returned[4 * 2 * ADDITIONS + 1]; /* by sum */
+} counter;
+
+static void added(void *user, uint64_t ticket, int err, const kv_result *result)
+{
+    counter *c = user;
+
+    (void)ticket;
+    if (err || result->sum < 1 || result->sum >= (int64_t)(sizeof c->returned) ||
+        atomic_exchange(&c->returned[result->sum], true))
+        atomic_fetch_add(&c->wrong, 1);
+    atomic_fetch_add(&c->ended, 1);
+}
+
+static kv *open_adder(metal *m, unsigned at, kv **space)
+{
+    const char *seeds[] = {m->nodes[0].setup.listen, m->nodes[1].setup.listen};
+    kv_options o = KV_OPTIONS_INIT;
+    kv *db;
+
+    o.flags = KV_CLIENT | KV_TRUSTED_NETWORK;
+    o.listen = m->nodes[at].setup.listen;
+    o.seeds = seeds;
+    o.seed_count = 2;
+    o.timeout_ms = METAL_PATIENCE_MS;
+    cr_assert_eq(kv_open(NULL, &o, &db), KV_OK, "%s", kv_error_detail());
+    cr_assert_eq(kv_space(db, METAL_STRONG, NULL, space), KV_OK, "%s", kv_error_detail());
+    return db;
+}
+
+/* Two clients compete. Meanwhile the gets of the nodes complete and interrupt their proposals. */
+static void add_together(metal *m, kv *const spaces[2], counter *c)
+{
+    unsigned goal = atomic_load(&c->ended) + 2 * ADDITIONS;
+    kv_request q = KV_REQUEST_INIT;
+    metal_request strong = metal_in_time();
+    static metal_answer a;
+
+    q.call = KV_REQUEST_ADD;
+    q.key = (kv_slice){"n", 1};
+    q.delta = 1;
+    strong.strong = true;
+    for (unsigned i = 0; i < 2 * ADDITIONS || atomic_load(&c->ended) < goal; i++) {
+        if (i < 2 * ADDITIONS)
+            cr_assert_eq(kv_submit(spaces[i % 2], &q, added, c, NULL), KV_OK);
+        if (i % 20 == 19)
+            (void)metal_get(m, i % 3, "n", &strong, &a);
+    }
+    cr_assert_eq(atomic_load(&c->wrong), 0, "%u additions have failed, or have a wrong sum",
+                 atomic_load(&c->wrong));
+}
+
+/* Clients of today add while all voters run a release, and after each of them is upgraded. */
+Test(upgrade, voters_of_a_release_decide_additions, .fini = metal_fini, .timeout = 300)
+{
+    metal_request strong = metal_in_time();
+    metal *m = metal_new(5); /* the last two only have the clients' addresses */
+    kv_result r = KV_RESULT_INIT;
+    kv *clients[2], *spaces[2];
+    static counter c;
+
+    for (unsigned i = 0; i < 3; i++) {
+        m->nodes[i].release = SECOND;
+        m->nodes[i].setup.strong = true;
+        metal_open(m, i);
+    }
+    metal_meet(m, 3);
+    strong.strong = true;
+    metal_await_put(m, 0, "first", "text", &strong);
+    for (unsigned i = 0; i < 2; i++)
+        clients[i] = open_adder(m, 3 + i, &spaces[i]);
+    add_together(m, spaces, &c);
+    for (unsigned i = 0; i < 3; i++) {
+        metal_close(m, i);
+        m->nodes[i].release = NULL;
+        metal_open(m, i);
+        add_together(m, spaces, &c);
+    }
+    cr_assert_eq(kv_add(spaces[0], "n", 1, 0, NULL, &r), KV_OK, "%s", kv_error_detail());
+    cr_assert_eq(r.sum, 4 * 2 * ADDITIONS);
+    kv_result_free(&r);
+    for (unsigned i = 0; i < 2; i++)
+        cr_assert(kv_close(spaces[i]) == KV_OK && kv_close(clients[i]) == KV_OK);
+    metal_free(m);
 }
 
 #define TABLE_KEYS 12000u /* enough for compactions, and for indexes and filters of many pieces */
