@@ -11,7 +11,8 @@
  *    A strong keyspace writes new keys in two rounds, and keys that the same node has written last
  *    in one. So it has a row for each.
  * 3. Clients of one record are measured only with the systems whose answers are linearizable. One
- *    of the figures is a counter, which must have the right value afterwards.
+ *    of the figures is a counter, which must have the right value afterwards. So must the number
+ *    that kv_add() changes in a strong keyspace.
  * 4. System calls are counted during a separate short load, because counting slows the system down.
  * 5. With --repeat the systems take turns in each figure, and the round with the median rate
  *    counts.
@@ -45,6 +46,7 @@
 #define OUTAGE_TIMEOUT_MS 1000
 #define OUTAGE_DELAY_S    1 /* from the start of the load to the kill */
 #define UPDATED_KEYS      4 /* of CLUSTER_UPDATES, for each request in flight */
+#define SHARED_KEYS       3 /* one for each cluster_shared except CLUSTER_DISTINCT */
 #define SYSTEMS_MAX       6
 #define UPKEEP_MAX        (2 * SYSTEMS_MAX)
 #define PATH_SPACE        4096
@@ -89,6 +91,7 @@ typedef struct comparison {
     bool up[SYSTEMS_MAX];
     uint64_t written[SYSTEMS_MAX][SIZES]; /* records written since the system was started */
     uint64_t added[SYSTEMS_MAX];          /* the counter */
+    uint64_t sum;                         /* of the additions, which only STRONG makes */
     /* The rounds of the current figure. */
     load_outcome outcomes[CONTESTANTS][BENCH_REPEAT_MAX];
     cluster_row rounds[CONTESTANTS][BENCH_REPEAT_MAX];
@@ -164,6 +167,8 @@ static bool has_row(const comparison *c, const cluster_cell *cell, const system_
         return false;
     if (who->way == CLUSTER_UPDATES && (!cell->put || cell->shared != CLUSTER_DISTINCT))
         return false;
+    if (cell->shared == CLUSTER_ADDITIONS)
+        return c->up[who->who] && who->who == STRONG && cell->in_flight >= who->least;
     return c->up[who->who] && (cell->shared == CLUSTER_DISTINCT ? cell->in_flight >= who->least
                                                                 : is_linearizable(who->who));
 }
@@ -210,23 +215,26 @@ static load make_load(const comparison *c, const cluster_cell *cell, const syste
         l.keys = written < count ? written : count;
     if (cell->shared != CLUSTER_DISTINCT) {
         l.counts = cell->shared == CLUSTER_COUNTER;
-        l.base = SIZES * count + l.counts; /* after all other records */
+        l.adds = cell->shared == CLUSTER_ADDITIONS;
+        l.base = SIZES * count + cell->shared - CLUSTER_ONE_KEY; /* after all other records */
         l.count = l.keys = 1;
     } else if (who->way == CLUSTER_UPDATES) {
-        l.base = SIZES * count + 2 + size * UPDATED_KEYS * LOAD_IN_FLIGHT_MAX;
+        l.base = SIZES * count + SHARED_KEYS + size * UPDATED_KEYS * LOAD_IN_FLIGHT_MAX;
         l.count = l.keys = UPDATED_KEYS * cell->in_flight;
         l.first = 0;
     }
     return l;
 }
 
-/** Checks the counter. Requests without an answer at the end of a load may have changed it, too. */
+/** Checks the counter. Requests without an answer at the end of a load may have changed it, too.
+ *  A load of additions leaves no such request. */
 static bool check_counter(comparison *c, const system_variant *who, const load *l,
                           const load_outcome *out)
 {
-    uint64_t answered = c->added[who->who] + out->all;
-    c->added[who->who] = out->counter;
-    if (out->counter >= answered && out->counter - answered <= l->in_flight)
+    uint64_t *known = l->adds ? &c->sum : &c->added[who->who];
+    uint64_t answered = *known + out->all;
+    *known = out->counter;
+    if (out->counter >= answered && out->counter - answered <= (l->adds ? 0 : l->in_flight))
         return true;
     fprintf(stderr, "kv_bench: %s: the counter is %" PRIu64 " after %" PRIu64 " additions\n",
             who->name, out->counter, answered);
@@ -240,7 +248,7 @@ static bool run_counted(comparison *c, const system_variant *who, size_t size, c
 {
     if (!run_load(c->systems[who->who], who->way, l, out))
         return false;
-    if (l->counts)
+    if (l->counts || l->adds)
         return check_counter(c, who, l, out);
     if (l->put && l->count > 1 && who->way == CLUSTER_PLAIN)
         c->written[who->who][size] += out->all;
@@ -348,14 +356,20 @@ static bool measure_cells(comparison *c, bool put, bool disk)
 static bool measure_shared(comparison *c)
 {
     static const cluster_cell cells[] = {{true, true, CLUSTER_ONE_KEY, 16, 100, NULL},
-                                         {true, true, CLUSTER_COUNTER, 64, 8, NULL}};
-    return measure_cell(c, &cells[0], 0) && measure_cell(c, &cells[1], 0);
+                                         {true, true, CLUSTER_COUNTER, 64, 8, NULL},
+                                         {true, true, CLUSTER_ADDITIONS, 1, 8, NULL},
+                                         {true, true, CLUSTER_ADDITIONS, 64, 8, NULL}};
+    bool shared = is_wanted(c, "shared"), add = is_wanted(c, "add");
+    return (!shared || measure_cell(c, &cells[0], 0)) &&
+           (!(shared || add) || measure_cell(c, &cells[1], 0)) &&
+           (!add || (measure_cell(c, &cells[2], 0) && measure_cell(c, &cells[3], 0)));
 }
 
 /* ---- starting and stopping -------------------------------------------------------------- */
 
 static bool bring_up(comparison *c, bool disk)
 {
+    c->sum = 0;
     for (enum who who = BARE; who <= ETCD; who++) {
         if (!takes_part(c, who, disk))
             continue;
@@ -454,7 +468,7 @@ static bool compare_all(comparison *c)
         ok = ok && (!is_wanted(c, disk != 0 ? "disk" : "os") || measure_cells(c, true, disk != 0));
         if (disk != 0 && is_wanted(c, "get"))
             ok = ok && measure_cells(c, false, true);
-        if (disk != 0 && is_wanted(c, "shared"))
+        if (disk != 0)
             ok = ok && measure_shared(c);
         bring_down(c);
         if (!ok || (is_wanted(c, "loss") && !measure_outages(c, disk != 0)))

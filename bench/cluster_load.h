@@ -10,6 +10,8 @@
  * 4. In a counter load, each request adds 1 to the record `base`: it gets the counter, then
  *    replaces it if no other client has done so meanwhile, and repeats both until it succeeds. So
  *    the counter is the number of successful requests of all loads.
+ * 5. In a load of additions, each request is one kv_add() of 1 to the record `base`. Only libkv
+ *    takes it.
  *
  * A meter is used by one thread at a time. Loads and outcomes contain no pointers, so processes
  * exchange them as plain bytes.
@@ -27,6 +29,7 @@
 typedef struct load {
     bool put;           /* put, otherwise get */
     bool counts;        /* a counter load; `put` is set too */
+    bool adds;          /* a load of additions; `put` is set too */
     bool random_values; /* of puts and scans of libkv: no part of them can be compressed */
     bool tolerates_failures;
     bool traced;         /* a client process counts its own system calls */
@@ -58,7 +61,7 @@ typedef struct load_outcome {
     uint64_t gap_ns;   /* longest time without a successful request */
     uint64_t cpu_ns;   /* processor time of the client process, if it is not also a server */
     uint64_t syscalls; /* system calls of the same process */
-    uint64_t counter;  /* counter loads: the value afterwards */
+    uint64_t counter;  /* counter loads and additions: the value afterwards */
     bool silent;       /* no request succeeded for some time before the end */
     latency latency;
     char error[LOAD_ERROR_MAX]; /* of the first failure; empty: none failed */

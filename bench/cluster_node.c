@@ -75,6 +75,7 @@ static void submit(slot *s, uint8_t call, kv_slice value, kv_op *op)
     q.call = call;
     q.key = (kv_slice){key, sizeof key};
     q.value = value;
+    q.delta = call == KV_REQUEST_ADD ? 1 : 0;
     int err = kv_submit(r->db, &q, ended, s, NULL);
     if (err == KV_OK) {
         r->in_flight++;
@@ -102,6 +103,10 @@ static void begin_next(slot *s, uint64_t now)
     s->counter = 0;
     if (!l->put || l->counts) {
         submit(s, KV_REQUEST_GET, value, &op);
+        return;
+    }
+    if (l->adds) {
+        submit(s, KV_REQUEST_ADD, value, &op);
         return;
     }
     op.flags = KV_OVERWRITE; /* without reading first, as the other systems do */
@@ -240,6 +245,22 @@ static int run_frames(node_run *r)
     return err;
 }
 
+/** Gets the number that a load of additions has left. */
+static int read_sum(kv *db, const load *l, uint64_t *out)
+{
+    char key[RECORD_KEY_LEN];
+    char text[sizeof "-9223372036854775808"];
+    kv_result r = KV_RESULT_INIT;
+    record_key(key, l->base);
+    int err = kv_get(db, key, sizeof key, NULL, &r);
+    if (err == KV_OK) {
+        snprintf(text, sizeof text, "%.*s", (int)r.values[0].len, (const char *)r.values[0].data);
+        *out = strtoull(text, NULL, 10);
+    }
+    kv_result_free(&r);
+    return err;
+}
+
 static int run_load(kv *db, const load *l, load_outcome *out)
 {
     node_run *r = calloc(1, sizeof *r);
@@ -257,7 +278,7 @@ static int run_load(kv *db, const load *l, load_outcome *out)
     pthread_cond_destroy(&r->changed);
     pthread_mutex_destroy(&r->lock);
     free(r);
-    return err;
+    return err == KV_OK && l->adds && out->failed == 0 ? read_sum(db, l, &out->counter) : err;
 }
 
 /* ---- the process ------------------------------------------------------------------------ */

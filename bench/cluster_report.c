@@ -69,8 +69,9 @@ static const char *durability(const cluster_cell *c)
 /** Returns the name of a figure. */
 static const char *figure(const cluster_cell *c)
 {
-    static const char *const shared[] = {
-        [CLUSTER_ONE_KEY] = "put one key", [CLUSTER_COUNTER] = "counter"};
+    static const char *const shared[] = {[CLUSTER_ONE_KEY] = "put one key",
+                                         [CLUSTER_COUNTER] = "counter",
+                                         [CLUSTER_ADDITIONS] = "add"};
     if (c->title != NULL)
         return c->title;
     if (c->shared != CLUSTER_DISTINCT)

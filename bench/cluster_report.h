@@ -8,7 +8,7 @@
 #include "options.h"
 
 /** The records that the requests of a load have in common. */
-enum cluster_shared { CLUSTER_DISTINCT, CLUSTER_ONE_KEY, CLUSTER_COUNTER };
+enum cluster_shared { CLUSTER_DISTINCT, CLUSTER_ONE_KEY, CLUSTER_COUNTER, CLUSTER_ADDITIONS };
 
 /** One figure: the same load for each of the systems. */
 typedef struct cluster_cell {

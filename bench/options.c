@@ -68,7 +68,8 @@ static const char cluster_usage[] =
     "  --systems=LIST      of bare,libkv,tls (libkv with a cluster key),strong (libkv with a\n"
     "                      strong keyspace),redis,etcd (all)\n"
     "  --figures=LIST      of os,disk (puts with this durability),get,shared (clients that write\n"
-    "                      the same key),loss (of a node),large (gets beside puts of 10 MB),\n"
+    "                      the same key),add (kv_add() to one key, beside a counter by get and\n"
+    "                      put),loss (of a node),large (gets beside puts of 10 MB),\n"
     "                      frames (of a 60 Hz host),overload (ten times the best rate) (all)\n"
     "  --in-flight=N       only the figures with 1, 16 or 64 requests in flight\n"
     "  --value-size=BYTES  only the figures with values of 100 or 1024 bytes\n"
@@ -243,8 +244,8 @@ static bool parse_systems(options *o, const char *list)
 
 static bool parse_figures(options *o, const char *list)
 {
-    static const char *const words[] = {"os",    "disk",   "get",      "shared", "loss",
-                                        "large", "frames", "overload", NULL};
+    static const char *const words[] = {"os",   "disk",  "get",    "shared",   "add",
+                                        "loss", "large", "frames", "overload", NULL};
     return parse_words(list, words, &o->figures);
 }
 
