@@ -11,7 +11,6 @@
 #include "base/base.h"
 #include "cluster_report.h"
 #include "cluster_system.h"
-#include "interrupts.h"
 
 #define NS_PER_S     KVI_SECOND_NS
 #define WARM_NS      (NS_PER_S / 5)
@@ -50,18 +49,6 @@ static load small_load(const options *o, bool put, unsigned in_flight)
                   .run_ns = o->seconds * NS_PER_S};
 }
 
-static bool run_load(const host_figure *f, const load *l, load_outcome *out)
-{
-    cluster_system *s = f->system;
-    uint64_t cpu = cluster_system_cpu_ns(s);
-    if (interrupts_pending() || !s->begin(s, CLUSTER_PLAIN, l) || !s->end(s, out))
-        return false;
-    out->cpu_ns = cluster_system_cpu_ns(s) - cpu;
-    if (out->failed > 0)
-        fprintf(stderr, "kv_bench: %s: a request failed: %s\n", s->name, out->error);
-    return out->failed == 0;
-}
-
 static int by_p99(const void *a, const void *b)
 {
     uint64_t x = latency_percentile(&((const load_outcome *)a)->latency, 0.99);
@@ -78,7 +65,7 @@ static bool compare(host_figure *f, const char *title, const load loads[2],
     unsigned rounds = f->options->repeat;
     cluster_row rows[2];
     for (unsigned i = 0; i < 2 * rounds; i++)
-        if (!run_load(f, &loads[i % 2], &f->outcomes[i % 2][i / 2]))
+        if (!cluster_system_run(f->system, &loads[i % 2], &f->outcomes[i % 2][i / 2]))
             return false;
     for (unsigned i = 0; i < 2; i++) {
         qsort(f->outcomes[i], rounds, sizeof *f->outcomes[i], by_p99);
@@ -95,7 +82,8 @@ static bool measure_large(host_figure *f)
     load gets[2];
     gets[0] = gets[1] = small_load(f->options, false, GETS_FLIGHT);
     gets[1].large_bytes = LARGE_BYTES;
-    if (!run_load(f, &fill, f->outcomes[0]) || !compare(f, "get, 16 in flight", gets, names))
+    if (!cluster_system_run(f->system, &fill, f->outcomes[0]) ||
+        !compare(f, "get, 16 in flight", gets, names))
         return false;
     gets[0].rate = gets[1].rate = GETS_RATE;
     gets[0].warm_ns = gets[1].warm_ns = 0;
@@ -118,7 +106,7 @@ static bool take_turn(host_figure *f, load *l, load_outcome *sum)
 {
     load_outcome *turn = f->outcomes[1];
     uint64_t ns = sum->ns;
-    if (!run_load(f, l, turn))
+    if (!cluster_system_run(f->system, l, turn))
         return false;
     load_outcome_merge(sum, turn);
     sum->ns = ns + turn->ns;

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #include "cluster_process.h"
+#include "interrupts.h"
 
 cluster_system *cluster_system_make(const cluster_system *model, size_t state_bytes)
 {
@@ -37,4 +38,15 @@ uint64_t cluster_system_cpu_ns(const cluster_system *s)
     for (unsigned i = 0; i < CLUSTER_PROCESSES_MAX; i++)
         sum += process_cpu_ns(s->pids[i]);
     return sum;
+}
+
+bool cluster_system_run(cluster_system *s, const load *l, load_outcome *out)
+{
+    uint64_t cpu = cluster_system_cpu_ns(s);
+    if (interrupts_pending() || !s->begin(s, CLUSTER_PLAIN, l) || !s->end(s, out))
+        return false;
+    out->cpu_ns = cluster_system_cpu_ns(s) - cpu;
+    if (out->failed > 0)
+        fprintf(stderr, "kv_bench: %s: a request failed: %s\n", s->name, out->error);
+    return out->failed == 0;
 }

@@ -63,6 +63,9 @@ cluster_system *cluster_etcd_new(void);
 /** Returns the processor time that the system's processes have used so far. */
 uint64_t cluster_system_cpu_ns(const cluster_system *s);
 
+/** Runs a load at one node, and notes its processor time. Returns false if a request failed. */
+bool cluster_system_run(cluster_system *s, const load *l, load_outcome *out);
+
 /** The system must be stopped. NULL is allowed. */
 void cluster_system_free(cluster_system *s);
 
