@@ -511,7 +511,7 @@ $(PEER_OBJ): private FLAGS.bench += $(PEER_FLAGS)
 # These are separate programs; all other files are kv_bench.
 BENCH_ALONE = kv_cost cost_instructions cost_copies kv_ring kv_sync kv_merkle kv_scale cluster_node
 NODE_OBJ = $(patsubst %,$(REL)/bench/%.o,cluster_node cluster_load cluster_fixed_rate cluster_large_puts \
-             temp_store latency record socket_io)
+             cluster_watcher temp_store latency record socket_io)
 $(REL)/bench/kv_node: $(NODE_OBJ) $(REL)/libkv.a
 	$(call say,LINK,$@)$(CC) $(call flags_of,release) $(LDFLAGS) -o $@ $^ $(LDLIBS)
 

@@ -17,7 +17,8 @@
  * 5. With --repeat the systems take turns in each figure, and the round with the median rate
  *    counts.
  * 6. Then one node is killed while requests are in flight.
- * 7. Finally libkv is measured alone, from the point of view of its host (cluster_host.h).
+ * 7. Finally libkv is measured alone, from the point of view of its host (cluster_host.h),
+ *    and with watches (cluster_watches.h).
  */
 #include "cluster.h"
 
@@ -34,6 +35,7 @@
 #include "cluster_process.h"
 #include "cluster_report.h"
 #include "cluster_system.h"
+#include "cluster_watches.h"
 #include "interrupts.h"
 
 #define WARM_NS           (200 * KVI_MS_NS)
@@ -476,7 +478,8 @@ static bool compare_all(comparison *c)
     }
     if (c->upkeeps > 0)
         cluster_report_cost(c->options, c->upkeep, c->upkeeps);
-    return c->systems[LIBKV] == NULL || cluster_host_run(c->options, c->place.dir, c->node);
+    return (c->systems[LIBKV] == NULL || cluster_host_run(c->options, c->place.dir, c->node)) &&
+           cluster_watches_run(c->options, c->place.dir, c->node);
 }
 
 bool cluster_run(const options *o)

@@ -105,6 +105,12 @@ static bool kv_cluster_wound(cluster_system *s)
     return true;
 }
 
+const node_process *cluster_kv_node(const cluster_system *s, unsigned index)
+{
+    const kv_cluster *c = s->state;
+    return &c->nodes[index];
+}
+
 cluster_system *cluster_kv_new(const cluster_kv_options *o)
 {
     static const cluster_system model = {

@@ -21,6 +21,7 @@
 #include "base/base.h"
 #include "cluster_fixed_rate.h"
 #include "cluster_large_puts.h"
+#include "cluster_watcher.h"
 #include "socket_io.h"
 #include "temp_store.h"
 
@@ -347,7 +348,7 @@ static int read_totals(kv *db, node_answer *a)
     return err;
 }
 
-static int obey(kv *db, const node_command *c, node_answer *a)
+static int obey(kv *db, watcher *w, const node_command *c, node_answer *a)
 {
     if (c->call == NODE_FIRST)
         return put_first(db);
@@ -359,6 +360,12 @@ static int obey(kv *db, const node_command *c, node_answer *a)
         return leave(db);
     if (c->call == NODE_TOTALS)
         return read_totals(db, a);
+    if (c->call == NODE_WATCH)
+        return watcher_open(w, db, &c->load);
+    if (c->call == NODE_AWAIT)
+        return watcher_await(w, &c->load, &a->at_ns);
+    if (c->call == NODE_CHANGE)
+        return watcher_change(db, &c->load, &a->at_ns);
     large_puts beside;
     int err = large_puts_start(&beside, db, &c->load);
     if (err != KV_OK)
@@ -412,14 +419,16 @@ static bool receive_command(kv *db, bool stepped, node_command *c)
 
 static int serve(kv *db, bool stepped, node_command *c, node_answer *a)
 {
+    watcher w = {NULL, 0};
     while (receive_command(db, stepped, c)) {
         memset(a, 0, sizeof *a);
-        a->err = obey(db, c, a);
+        a->err = obey(db, &w, c, a);
         if (a->err != KV_OK)
             fail("a call", a->err);
         if (!transfer_send(STDIN_FILENO, a, sizeof *a))
             break;
     }
+    watcher_close(&w);
     int err = kv_close(db);
     return err == KV_OK ? 0 : fail("kv_close", err);
 }

@@ -33,7 +33,10 @@ enum node_call {
     NODE_LOOK, /* reports the progress of a ring change */
     NODE_SCAN, /* counts the records of the load that a scan finds with their values, in out.all */
     NODE_LEAVE,
-    NODE_TOTALS
+    NODE_TOTALS,
+    NODE_WATCH, /* these three: cluster_watcher.h */
+    NODE_AWAIT,
+    NODE_CHANGE
 };
 
 typedef struct node_command {
@@ -51,6 +54,8 @@ typedef struct node_answer {
     /* Results of NODE_TOTALS: bytes since the node has started. */
     uint64_t written;  /* to logs and tables */
     uint64_t received; /* from other nodes */
+    /* Result of NODE_AWAIT and NODE_CHANGE. */
+    uint64_t at_ns;
 } node_answer;
 
 #endif

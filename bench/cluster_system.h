@@ -60,6 +60,10 @@ cluster_system *cluster_kv_new(const cluster_kv_options *o);
 cluster_system *cluster_redis_new(void);
 cluster_system *cluster_etcd_new(void);
 
+/** Returns a node of a system that cluster_kv_new() has made (cluster_nodes.h). Node 0 generates
+ *  the load. */
+const struct node_process *cluster_kv_node(const cluster_system *s, unsigned index);
+
 /** Returns the processor time that the system's processes have used so far. */
 uint64_t cluster_system_cpu_ns(const cluster_system *s);
 

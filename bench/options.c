@@ -70,7 +70,8 @@ static const char cluster_usage[] =
     "  --figures=LIST      of os,disk (puts with this durability),get,shared (clients that write\n"
     "                      the same key),add (kv_add() to one key, beside a counter by get and\n"
     "                      put),loss (of a node),large (gets beside puts of 10 MB),\n"
-    "                      frames (of a 60 Hz host),overload (ten times the best rate) (all)\n"
+    "                      frames (of a 60 Hz host),overload (ten times the best rate),\n"
+    "                      watch (from a put to its event),watches (10,000 of them) (all)\n"
     "  --in-flight=N       only the figures with 1, 16 or 64 requests in flight\n"
     "  --value-size=BYTES  only the figures with values of 100 or 1024 bytes\n"
     "  --loads=LIST        of plain (at one node),updates (of few keys),wide (at all nodes) (all)\n"
@@ -244,8 +245,8 @@ static bool parse_systems(options *o, const char *list)
 
 static bool parse_figures(options *o, const char *list)
 {
-    static const char *const words[] = {"os",   "disk",  "get",    "shared",   "add",
-                                        "loss", "large", "frames", "overload", NULL};
+    static const char *const words[] = {"os",    "disk",   "get",      "shared", "add",     "loss",
+                                        "large", "frames", "overload", "watch",  "watches", NULL};
     return parse_words(list, words, &o->figures);
 }
 
