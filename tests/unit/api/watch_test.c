@@ -523,3 +523,28 @@ Test(api_watch, watches_take_a_quarter_of_the_budget_at_most, .init = begin, .fi
         kv_watch_close(all[--count]);
     free((void *)all);
 }
+
+Test(api_watch, slow_watches_share_a_sixteenth_of_the_budget, .init = begin, .fini = end)
+{
+    const kvi_watch_pool *changed;
+    kv_options o = KV_OPTIONS_INIT;
+    kv_watch *all[10];
+    size_t most = 0;
+
+    o.memory = 4 << 20;
+    kvt_store_reopen(&t, &o);
+    changed = &t.db->store->watches.memory.changed;
+    for (unsigned i = 0; i < 10; i++) {
+        const char prefix[] = {'k', '0', (char)('0' + i), '\0'};
+
+        all[i] = kvt_watch(t.db, prefix, KV_WATCH_PREFIX);
+        EVENTS(all[i], ". ");
+        kvt_put_numbered(t.db, i * 1000, i * 1000 + 600, "v");
+        most = kvi_max_size(most, changed->used);
+    }
+    cr_assert(most > o.memory / 20 && most <= o.memory / 16, "%zu bytes", most);
+    for (unsigned i = 0; i < 10; i++) {
+        cr_assert_eq(count_round(all[i]), 600);
+        kv_watch_close(all[i]);
+    }
+}
