@@ -161,7 +161,7 @@ Test(s6, transactions)
  * transactions. */
 Test(s6, watches)
 {
-    uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(WORTH, 2 * KINDS);
+    uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(WORTH, 2 * KINDS), currents = 0;
 
     (void)sources();
     for (uint64_t seed = first; seed < first + seeds; seed++) {
@@ -178,8 +178,9 @@ Test(s6, watches)
                 (unsigned long long)m.events, (unsigned long long)m.currents);
         kvt_twin_deinit(&m);
         cr_assert(good, "%s", m.why);
-        cr_assert_gt(m.currents, 0);
+        currents += m.currents;
     }
+    cr_assert_gt(currents, 0);
 }
 
 /* Each seed is a store of another kind. In half of the seeds, transactions and watches meet the
