@@ -5,6 +5,8 @@
 
 #include <string.h>
 
+#define KEY_MAX 65535
+
 int kvctl_argument_bytes(const kvctl *ctl, char *text, kv_slice *out)
 {
     size_t len = strlen(text);
@@ -15,14 +17,28 @@ int kvctl_argument_bytes(const kvctl *ctl, char *text, kv_slice *out)
     return KVCTL_OK;
 }
 
+int kvctl_argument_key(const kvctl *ctl, char *text, kv_slice *out)
+{
+    int code = kvctl_argument_bytes(ctl, text, out);
+
+    if (code == KVCTL_OK && (out->len == 0 || out->len > KEY_MAX))
+        return kvctl_usage(ctl, "a key has 1 to %d bytes", KEY_MAX);
+    return code;
+}
+
+void kvctl_json_set_value(json_t *object, const kv_value *value)
+{
+    kvctl_json_set_bytes(object, "value", value->data, value->len);
+    if (value->expires_ms)
+        json_object_set_new(object, "expires_ms", json_integer(value->expires_ms));
+}
+
 void kvctl_print_json_entry(kv_slice key, const kv_value *value)
 {
     json_t *entry = json_object();
 
     kvctl_json_set_bytes(entry, "key", key.data, key.len);
     if (value)
-        kvctl_json_set_bytes(entry, "value", value->data, value->len);
-    if (value && value->expires_ms)
-        json_object_set_new(entry, "expires_ms", json_integer(value->expires_ms));
+        kvctl_json_set_value(entry, value);
     kvctl_print_json(entry);
 }

@@ -77,7 +77,9 @@ typedef struct kvctl_command {
     X(get) \
     X(put) \
     X(delete) \
+    X(add) \
     X(scan) \
+    X(watch) \
     X(keyspaces) \
     X(import) \
     X(export) \
@@ -296,6 +298,12 @@ void kvctl_print_json(json_t *value);
 
 /** Sets *out to the bytes that an argument stands for. With --escaped it converts text in place. */
 int kvctl_argument_bytes(const kvctl *ctl, char *text, kv_slice *out);
+
+/** The same for a key. Refuses a length that no key has, so that no store is created for it. */
+int kvctl_argument_key(const kvctl *ctl, char *text, kv_slice *out);
+
+/** Sets the members for a value and its expiry. */
+void kvctl_json_set_value(json_t *object, const kv_value *value);
 
 /** Prints a key with its value and expiry as a line of JSON. value NULL: only the key. */
 void kvctl_print_json_entry(kv_slice key, const kv_value *value);

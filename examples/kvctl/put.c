@@ -7,7 +7,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define KEY_MAX   65535
 #define VALUE_MAX ((size_t)64 << 20)
 
 /** Reads the standard input. The caller frees *bytes, also after a failure. */
@@ -69,9 +68,7 @@ static int run(kvctl *ctl)
     int code = read_options(ctl, &op);
 
     if (code == KVCTL_OK)
-        code = kvctl_argument_bytes(ctl, ctl->arguments[0], &key);
-    if (code == KVCTL_OK && (key.len == 0 || key.len > KEY_MAX))
-        code = kvctl_usage(ctl, "a key has 1 to %d bytes", KEY_MAX);
+        code = kvctl_argument_key(ctl, ctl->arguments[0], &key);
     if (code == KVCTL_OK && ctl->argument_count == 2) {
         code = kvctl_argument_bytes(ctl, ctl->arguments[1], &value);
     } else if (code == KVCTL_OK) {
@@ -115,6 +112,6 @@ const kvctl_command kvctl_put_command = {
     .examples = "kvctl put -d data hello world\n"
                 "kvctl put -d data -k photos cat <cat.jpg\n"
                 "kvctl put -d data --if-absent --ttl 30s lock mine\n"
-                "old=$(kvctl get --context seen n) && kvctl put --context seen n $((old + 1))\n",
+                "old=$(kvctl get --context seen n) && kvctl put --context seen n $((old * 2))\n",
     .run = run,
 };

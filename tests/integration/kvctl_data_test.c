@@ -206,3 +206,56 @@ TEST(reading_the_directory_of_a_node_gives_a_note)
         cr_assert(!strstr(kvt_shell_last.err, "one node"), "%s", kvt_shell_last.err);
     }
 }
+
+TEST(add_prints_the_sum)
+{
+    EXITS(2, "not a whole number", "kvctl add -d db n 1.5");
+    EXITS(2, "not a whole number", "kvctl add -d db n ' 1'");
+    EXITS(2, "not a whole number", "kvctl add -d db n 9223372036854775808");
+    EXITS(2, "a key has", "kvctl add -d db ''");
+    PRINTS("", "test ! -e db");
+    PRINTS("1\n-4\n-4", "kvctl add -d db n && kvctl add -d db -- n -5 && kvctl get -d db n");
+    PRINTS("{\"key\":\"n\",\"sum\":6}\n", "kvctl add -d db --json --if-present n +10");
+    EXITS(6, "cannot add", "kvctl add -d db --if-present other");
+    EXITS(3, "cannot add", "kvctl add -d db n 9223372036854775807");
+    EXITS(3, "cannot add", "kvctl put -d db text abc && kvctl add -d db text");
+    PRINTS("1\n", "kvctl add -d db t --ttl 1h >log && kvctl get -d db t --json | grep -c expires");
+    kvt_shell_cluster();
+    EXITS(3, "strong", "kvctl add $CLUSTER n");
+    EXITS(3, "no keyspace", "kvctl add $CLUSTER -k s n");
+    PRINTS("2\n", "kvctl keyspaces $CLUSTER create s --strong --replicas 1 &&"
+                  "kvctl add $CLUSTER -k s n 2");
+}
+
+/* The shell writes when it has read the end of a round, so each change is a round of its own. */
+TEST(watch_prints_the_keys_and_their_changes)
+{
+    kv *node = kvt_shell_cluster();
+    kv_result before = KV_RESULT_INIT;
+    kv_op op = KV_OP_INIT;
+
+    EXITS(2, "either KEY or --prefix", "kvctl watch $CLUSTER");
+    EXITS(2, "either KEY or --prefix", "kvctl watch $CLUSTER a --prefix a");
+    PRINTS("", "kvctl put $CLUSTER a1 x && kvctl put $CLUSTER b y");
+    PRINTS("value\ta1\tx\ncurrent\nvalue\ta\\xff\t\\x1b\\n\ncurrent\ngone\ta1\ncurrent\n",
+           "n=0; kvctl watch $CLUSTER --prefix a --rounds 3 | while read -r line; do"
+           " printf '%%s\\n' \"$line\"; [ \"$line\" = current ] || continue; case $((n += 1)) in"
+           " 1) kvctl put $CLUSTER -e 'a\\xff' '\\x1b\\n';; 2) kvctl delete $CLUSTER a1;; esac;"
+           " done");
+    PRINTS("current\n", "kvctl watch $CLUSTER --prefix '' --changes -n 1");
+    cr_assert_eq(kv_get(node, "k", 1, NULL, &before), KV_ENOTFOUND);
+    op.context = before.context;
+    OK(kv_put(node, "k", 1, "a", 1, &op, NULL));
+    OK(kv_put(node, "k", 1, "b", 1, &op, NULL));
+    kv_result_free(&before);
+    PRINTS("value\tk\ta\tb\ncurrent\n", "kvctl watch $CLUSTER k -n 1");
+    PRINTS(
+        "{\"event\":\"value\",\"key\":\"k\",\"siblings\":[{\"value\":\"a\"},{\"value\":\"b\"}]}\n"
+        "{\"event\":\"current\"}\n",
+        "kvctl watch $CLUSTER k -n 1 --json");
+    EXITS(3, "cannot write", "kvctl watch $CLUSTER b >/dev/full");
+    EXITS(3, "cannot watch",
+          "kvctl keyspaces $CLUSTER create s && mkfifo lines &&"
+          " { { read -r line && kvctl keyspaces $CLUSTER drop s -y; cat; } <lines >log & } &&"
+          " kvctl watch $CLUSTER -k s k >lines");
+}
