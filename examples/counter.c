@@ -1,6 +1,6 @@
 /*
- * A counter that many clients increase at the same time, in a strong keyspace. Each increase is a
- * get, and a put that takes effect only if no other client has written the counter since that get.
+ * A counter that many clients increase at the same time, in a strong keyspace. The additions that
+ * wait at one node share a round of messages.
  *
  * Exit status: 0 if the counter has every increase exactly once, otherwise 1.
  */
@@ -16,36 +16,6 @@
 
 static const char KEY[] = "visitors";
 
-static int read_counter(kv *space, uint64_t *count, kv_result *seen)
-{
-    int err = kv_get(space, KEY, strlen(KEY), NULL, seen);
-
-    *count = 0;
-    if (err == KV_OK)
-        memcpy(count, seen->values->data, sizeof *count);
-    return err == KV_ENOTFOUND ? KV_OK : err;
-}
-
-/** Adds 1 to the counter. KV_EUNCERTAIN: this may have happened or not, or may still happen, so a
- *  second attempt could count twice. After any other error, nothing has changed. */
-static int increase(kv *space)
-{
-    kv_result seen = KV_RESULT_INIT;
-    kv_op if_same = KV_OP_INIT;
-    uint64_t count;
-    int err;
-
-    do {
-        err = read_counter(space, &count, &seen);
-        count++;
-        if_same.context = seen.context;
-        if (err == KV_OK)
-            err = kv_put(space, KEY, strlen(KEY), &count, sizeof count, &if_same, NULL);
-    } while (err == KV_ECONFLICT); /* another client was faster */
-    kv_result_free(&seen);
-    return err;
-}
-
 struct client {
     pthread_t thread;
     kv *space;
@@ -57,7 +27,9 @@ static void *run(void *arg)
     struct client *c = arg;
 
     for (int i = 0; i < INCREASES; i++) {
-        int err = increase(c->space);
+        /* After KV_EUNCERTAIN this may have happened or not, or may still happen. So a second
+         * attempt could count twice. After any other error, nothing has changed. */
+        int err = kv_add(c->space, KEY, strlen(KEY), 1, NULL, NULL);
 
         c->done += err == KV_OK;
         c->uncertain += err == KV_EUNCERTAIN;
@@ -85,7 +57,8 @@ int main(void)
         done += clients[i].done;
         uncertain += clients[i].uncertain;
     }
-    failed = read_counter(n.space[0], &count, &r) != KV_OK;
+    failed = kv_add(n.space[0], KEY, strlen(KEY), 0, NULL, &r) != KV_OK; /* a get has it as text */
+    count = (uint64_t)r.sum;
     kv_result_free(&r);
     printf("%llu increases, %llu with an unknown outcome: the counter is %llu\n",
            (unsigned long long)done, (unsigned long long)uncertain, (unsigned long long)count);

@@ -1,6 +1,6 @@
 /*
- * Three nodes of a cluster in one process, with a strong keyspace (KV_STRONG), for the examples
- * counter.c and names.c. On three machines each program would open one node: see cluster.c.
+ * Three nodes of a cluster in one process, with a strong keyspace (KV_STRONG), for the other
+ * examples. On three machines each program would open one node: see cluster.c.
  */
 #ifndef EXAMPLES_THREE_NODES_H
 #define EXAMPLES_THREE_NODES_H
