@@ -142,20 +142,20 @@ static void apply(const kvi_strong *s, size_t i, state *key)
 }
 
 /* Replaces the version in o by the result of the bundle of s. Returns KVI_STRONG_WRITE, an error
- * code, or KVI_STRONG_ANSWER if all members are refused. */
-static int write_bundle(kvi_strong *s, kvi_object *o, bool live, uint64_t counter)
+ * code, or KVI_STRONG_ANSWER if all members are refused. live: that version if it has a value. */
+static int write_bundle(kvi_strong *s, kvi_object *o, const kvi_sibling *live, uint64_t counter)
 {
     kvi_sibling new = {.dot = {{s->writer, KVI_REGISTER_WRITE}, counter},
                        .written_ms = s->job.cluster->wall_ms};
-    state key = {.live = live};
+    state key = {.live = live != NULL};
     bool pending = s->first != 0;
     int err = pending ? KV_OK : kvi_strong_bundle_begin(s);
 
     if (err)
         return err;
     if (live) {
-        key.value = kvi_register_version(o)->value;
-        key.expires_ms = kvi_register_version(o)->expires_ms;
+        key.value = live->value;
+        key.expires_ms = live->expires_ms;
     }
     for (size_t i = 0; i < kvi_strong_bundle_count(s->bundle); i++) {
         if (kvi_strong_bundle_seat(s->bundle, i)->member)
@@ -233,7 +233,7 @@ static int decide_write(kvi_strong *s, kvi_object *o, bool live, bool settled, u
     if (err)
         return err;
     if (s->adds) {
-        int next = write_bundle(s, o, live, counter);
+        int next = write_bundle(s, o, live ? version : NULL, counter);
 
         return next == KVI_STRONG_ANSWER ? conclude(s, o, !live && !deleted, settled, counter)
                                          : next;

@@ -18,8 +18,8 @@ static const char *const questions[] = {[KVI_WIRE_REGISTER_READ] = "for its vers
  * the history and the expiry. In a crowd, their values would fill the links of the voters (4). */
 static bool reads_value(const kvi_strong *s)
 {
-    if (s->refresh)
-        return s->refresh->moves;
+    if (!s->request)
+        return s->refresh && s->refresh->moves;
     return s->request->call == KVI_REQUEST_GET || s->adds || kvi_strong_wants_current(s);
 }
 
