@@ -17,6 +17,7 @@
 #include "integration/c7_enemy.h"
 #include "integration/c7_run.h"
 #include "integration/metal_keys.h"
+#include "integration/upgrade_watch.h"
 #include "support/rng.h"
 
 #define FIRST  "9eb56f1"
@@ -313,6 +314,11 @@ Test(upgrade, voters_of_a_release_decide_additions, .fini = metal_fini, .timeout
     for (unsigned i = 0; i < 2; i++)
         cr_assert(kv_close(spaces[i]) == KV_OK && kv_close(clients[i]) == KV_OK);
     metal_free(m);
+}
+
+Test(upgrade, a_watch_follows_nodes_of_a_release, .fini = metal_fini, .timeout = 300)
+{
+    upgrade_while_watching(SECOND);
 }
 
 #define TABLE_KEYS 12000u /* enough for compactions, and for indexes and filters of many pieces */
