@@ -13,13 +13,15 @@
 #include "tombstones/gc_scan.h"
 #include "wire/envelope.h"
 
-#define MS            KVI_MS_NS
-#define SECOND        (1000 * MS)
-#define SEEDS         KVT_SCALED(24u)
-#define WORTH         6u /* seeds of the swarm for one calm seed */
-#define COUNTING      4u /* machines that add to the counter */
-#define COUNT_BURSTS  5u
-#define LONG_REQUESTS 4000u /* at most, in a long burst: refusals take little time */
+#define MS               KVI_MS_NS
+#define SECOND           (1000 * MS)
+#define SEEDS            KVT_SCALED(24u)
+#define WORTH            6u /* seeds of the swarm for one calm seed */
+#define COUNTING         4u /* machines that add to the counter */
+#define COUNT_BURSTS     5u
+#define LONG_REQUESTS    4000u /* at most, in a long burst: refusals take little time */
+#define WATCHED_WORKERS  12u
+#define WATCHED_REQUESTS 60u
 
 /* Returns 1 to 2^log2_most. All magnitudes are equally likely. */
 static unsigned draw_scale(c1_calm *c, unsigned log2_most)
@@ -262,6 +264,18 @@ static void rest(c1_calm *c)
         kv_sim_run(c->sim, c1_calm_draw(c, 2 * KVI_REGISTER_KEEP_MS) * MS);
 }
 
+static void ask_while_watched(c1_calm *c)
+{
+    c1_calm_watches_begin(c);
+    kv_sim_run(c->sim, c1_calm_draw(c, 2) * SECOND);
+    c->left = c1_calm_draw(c, WATCHED_REQUESTS);
+    c->end_ns = kv_sim_now(c->sim) + KV_TIMEOUT_DEFAULT_MS * MS;
+    for (unsigned i = 0; i < c->workers && i < WATCHED_WORKERS; i++)
+        c1_calm_ask(&c->worker[i]);
+    drain(c);
+    c1_calm_watches_end(c);
+}
+
 static void play(c1_calm *c, bool is_long)
 {
     unsigned bursts = 2 + c1_calm_draw(c, 3);
@@ -278,6 +292,8 @@ static void play(c1_calm *c, bool is_long)
     }
     for (unsigned space = 0; space < c->spaces; space++)
         c1_calm_scan(c, c1_calm_draw(c, c->machines), space);
+    if (!c->judge.why[0])
+        ask_while_watched(c);
     c1_calm_check(&c->judge);
 }
 

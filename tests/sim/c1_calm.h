@@ -10,13 +10,18 @@
  * One seed in C1_CALM_FAR_EVERY has round trips of up to 250 ms, and half of those narrow links.
  * At the end, a few machines add to a counter (c1_counters.h), in a strong keyspace of its own.
  *
- * c1_calm.c has the cluster and the run, c1_calm_workers.c the requests.
+ * During a last, short burst, nodes and clients watch the keys. They have the rules of watcher.h,
+ * and their copies must become equal to the store.
+ *
+ * c1_calm.c has the cluster and the run, c1_calm_workers.c the requests, c1_calm_watches.c the
+ * watches.
  */
 #ifndef KVT_SIM_C1_CALM_H
 #define KVT_SIM_C1_CALM_H
 
 #include "sim/c1_calm_judge.h"
 #include "sim/c1_counters.h"
+#include "sim/watcher.h"
 #include "support/rng.h"
 
 #define C1_CALM_CROWD_EVERY 16u
@@ -27,6 +32,8 @@
 #define C1_CALM_SPACES_MAX  40u
 #define C1_CALM_KEYS_MAX    64u /* of a keyspace */
 #define C1_CALM_VALUE_MAX   2000u
+#define C1_CALM_WATCHERS    4u
+#define C1_CALM_TAG         "{tag}"
 
 /** How the workers use a key of a strong keyspace. */
 enum c1_calm_use {
@@ -46,6 +53,14 @@ typedef struct c1_calm_worker {
     size_t context_len;
 } c1_calm_worker;
 
+typedef struct c1_calm_watcher {
+    kvt_watcher host;
+    struct c1_calm *run;
+    unsigned space;
+    /* For each key, the number of the get that is its next event. */
+    uint32_t reads[C1_CALM_KEYS_MAX];
+} c1_calm_watcher;
+
 typedef struct c1_calm {
     kvt_rng rng;
     kv_sim *sim;
@@ -61,6 +76,7 @@ typedef struct c1_calm {
 
     c1_counters counters;
     c1_calm_worker worker[C1_CALM_WORKERS_MAX];
+    c1_calm_watcher watchers[C1_CALM_WATCHERS];
     unsigned left;    /* requests of this burst that follow at once on an answer */
     uint64_t end_ns;  /* when the burst ends at the latest */
     unsigned running; /* requests */
@@ -83,5 +99,11 @@ void c1_calm_ask(c1_calm_worker *w);
 void c1_calm_batch(c1_calm *c, unsigned machine, unsigned space);
 /** Reads all keys of a keyspace with an iterator. */
 void c1_calm_scan(c1_calm *c, unsigned machine, unsigned space);
+
+/* --- c1_calm_watches.c ------------------------------------------------------------------------ */
+
+void c1_calm_watches_begin(c1_calm *c);
+/** Judges the copies, and closes the watches. No request is in progress. */
+void c1_calm_watches_end(c1_calm *c);
 
 #endif

@@ -118,6 +118,12 @@ void c1_calm_end(c1_calm_judge *j, uint32_t number, int err, const kv_result *re
     }
 }
 
+void c1_calm_forget(c1_calm_judge *j, uint32_t number)
+{
+    j->ops[number].end = ++j->now;
+    j->ops[number].err = KV_EBUSY;
+}
+
 /* --- available keyspaces ---------------------------------------------------------------------- */
 
 static bool has_written(const c1_calm_op *op, uint32_t key)

@@ -61,6 +61,8 @@ static inline uint32_t c1_calm_next(const c1_calm_judge *j)
 uint32_t c1_calm_begin(c1_calm_judge *j, c1_calm_op op, const kv_request *q);
 /** Records the answer. result may be NULL for a write and after an error. */
 void c1_calm_end(c1_calm_judge *j, uint32_t number, int err, const kv_result *result);
+/** Ends a get that has no answer, and is not to be judged. */
+void c1_calm_forget(c1_calm_judge *j, uint32_t number);
 
 /** Judges all requests, which have ended. */
 void c1_calm_check(c1_calm_judge *j);

@@ -8,7 +8,7 @@
 #include "base/check.h"
 #include "sim/c1_calm.h"
 
-#define TAG       "{tag}"
+#define TAG       C1_CALM_TAG
 #define BATCH_MAX 8u
 
 /* A request, with all that it refers to. */

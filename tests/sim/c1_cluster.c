@@ -148,6 +148,8 @@ void c1_cluster_kill(c1_cluster *c, unsigned machine, bool closes)
     int err;
 
     KVI_ASSERT(db);
+    if (c->before_kill)
+        c->before_kill(c->before_kill_user, machine);
     c1_cluster_count_moves(c, machine, c->judged);
     c1_cluster_pause(c, machine, false);
     kv_sim_disk_pause(c->sim, machine, 0);
@@ -314,6 +316,7 @@ bool c1_cluster_init(c1_cluster *c, const c1_plan *plan)
     o.machines = plan->machines + (plan->days & 1u << C1_DAY_CLIENTS ? C1_GUESTS : 0);
     if (plan->copies)
         o.machines = C1_COPIES_FIRST + C1_COPIES_NODES + 1;
+    o.machines += plan->watches;
     o.partitions_log2 = plan->ring_bits;
     o.log = getenv("LOG") ? print_event : NULL;
     o.user = c;

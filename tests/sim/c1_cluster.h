@@ -55,6 +55,9 @@ typedef struct c1_cluster {
     uint64_t forgot_at; /* when a node without a log has last crashed; 0: never */
     uint64_t judged[C1_COUNTS]; /* c1_floors.h */
     char why[256];              /* the step that failed unexpectedly */
+    /** Closes what borrows from the store of a machine. May be NULL. */
+    void (*before_kill)(void *user, unsigned machine);
+    void *before_kill_user;
 } c1_cluster;
 
 /** Returns false on failure; then c->why has the reason. */

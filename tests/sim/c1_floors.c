@@ -87,6 +87,8 @@ static const count_floor FLOORS[C1_COUNTS] = {
     [C1_COUNT_CALLS] = {"calls on other nodes that have succeeded", 3, 70, has_calls},
     [C1_COUNT_CHECKPOINTS] = {"checkpoints of such calls after a power loss", 1, 50, has_calls},
     [C1_COUNT_SUMS] = {"sums of additions", 15, 75, NULL},
+    [C1_COUNT_EVENTS] = {"events of watches", 8, 70, NULL},
+    [C1_COUNT_EQUAL_COPIES] = {"copies of watches held against gets", 8, 85, NULL},
 };
 
 bool c1_is_below_floor(uint64_t reached, uint64_t seeds, unsigned percent)

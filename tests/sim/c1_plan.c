@@ -186,6 +186,7 @@ void c1_plan_mode(c1_plan *p, enum c1_mode mode)
     if (mode != C1_BACKUPS && mode != C1_COPIES)
         plan_limits(p);
     p->calls = mode != C1_BACKUPS && mode != C1_COPIES && p->seed % 13 == 7;
+    p->watches = true;
     p->sweeps = p->seed % 5 < 3;
     p->splits = p->seed % 3 == 0;
     if (p->splits) /* the smaller ring is full with two members */

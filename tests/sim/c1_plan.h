@@ -89,6 +89,7 @@ typedef struct c1_plan {
     bool copies;   /* C1_COPIES */
     bool changes;  /* the ring changes all the time */
     bool backups;  /* nodes forget: c1_backups.h */
+    bool watches;  /* a client on one more machine watches keys: c1_watches.h */
     uint32_t days; /* bits of enum c1_day */
 } c1_plan;
 

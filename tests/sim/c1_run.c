@@ -20,6 +20,7 @@
 #include "sim/c1_days.h"
 #include "sim/c1_nemesis.h"
 #include "sim/c1_splits.h"
+#include "sim/c1_watches.h"
 #include "sim/c4_equal.h"
 #include "sim/register_clients.h"
 #include "sim/sim_cluster.h"
@@ -44,6 +45,7 @@ typedef struct run {
     c1_copies copies;
     c1_days days;
     c1_calls calls;
+    c1_watches watches;
     c1_splits splits;
     c1_collector collector;
     c1_backups backups;
@@ -156,6 +158,7 @@ static bool faulty(run *r)
         c1_collector_step(&r->collector);
         c1_copies_step(&r->copies);
         c1_calls_step(&r->calls);
+        c1_watches_step(&r->watches);
         if (now >= client_at) {
             c1_splits_check(&r->splits, &r->oracle);
             c1_splits_step(&r->splits);
@@ -292,6 +295,7 @@ static void play(run *r)
         c1_oracle_report(&r->oracle, "a cluster without faults takes no put");
         return;
     }
+    c1_watches_begin(&r->watches);
     c1_copies_begin(&r->copies);
     c1_nemesis_set_network(&r->nemesis, true);
     set_next_round(r, UINT64_MAX);
@@ -306,6 +310,7 @@ static void play(run *r)
     if (r->cluster.crashes + r->cluster.closes + r->cluster.rots == 0 && !r->plan.changes &&
         !r->plan.fills)
         c1_oracle_spread(&r->oracle);
+    c1_watches_finish(&r->watches);
     set_next_round(r, 0);
     c1_copies_clone(&r->copies);
     if (r->plan.copies && r->oracle.violations > 0)
@@ -409,6 +414,7 @@ void c1_run(uint64_t seed, enum c1_mode mode, bool shortcuts, c1_totals *figures
     c1_nemesis_init(&r->nemesis, &r->cluster, seed);
     c1_days_init(&r->days, &r->nemesis, seed);
     c1_calls_init(&r->calls, &r->cluster, &r->oracle, seed);
+    c1_watches_init(&r->watches, &r->cluster, &r->oracle, seed);
     c1_changes_init(&r->changes, &r->cluster, seed);
     c1_splits_init(&r->splits, &r->cluster, seed);
     kvt_register_clients_init(&r->registers, seed, r->plan.machines);
@@ -429,10 +435,12 @@ void c1_run(uint64_t seed, enum c1_mode mode, bool shortcuts, c1_totals *figures
     (void)snprintf(out->why, sizeof out->why, "%s", r->oracle.why);
     add(figures, r);
     out->stored = hash_stored(r);
+    c1_watches_end(&r->watches);
     c1_guests_end(&r->days.guests);
     c1_copies_deinit(&r->copies);
     c1_backups_deinit(&r->backups);
     c1_cluster_deinit(&r->cluster); /* requests in progress end here */
+    c1_watches_deinit(&r->watches);
     c1_days_deinit(&r->days);
     c1_changes_deinit(&r->changes);
     kvt_register_clients_deinit(&r->registers);
