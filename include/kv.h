@@ -201,7 +201,7 @@ typedef struct kv_op {
     uint32_t size;      /* set by KV_OP_INIT */
     uint32_t flags;     /* KV_RETURN_CURRENT; placed: KV_OVERWRITE, KV_PRIMARIES_ONLY */
     uint8_t durability; /* writes: KV_OS, KV_DISK */
-    uint8_t condition;  /* puts and deletes, not in a KV_AP keyspace: KV_IF_… */
+    uint8_t condition;  /* writes of one key, not in a KV_AP keyspace: KV_IF_… */
     uint8_t r;          /* KV_AP: replicas that must answer a read; 0: the keyspace's default */
     uint8_t w;          /* KV_AP: replicas that must store a write; 0: the keyspace's default */
     /* Placed: the timeout; 0: kv_options.timeout_ms. If a write was sent to replicas, but fewer
@@ -352,8 +352,9 @@ KV_API int kv_delete(kv *db, const void *key, size_t key_len, const kv_op *op, k
 /**
  * Adds delta, which may be negative, to the number that key holds. result->sum is the number
  * directly after this addition. The value is an int64_t as decimal text, such as "-12", so gets and
- * puts work on it, too. A key without a value counts as 0. op is that of kv_put(), but the time to
- * live applies only if the call creates the key; otherwise the expiry stays.
+ * puts work on it, too. No other text is a number: no "+", spaces or leading zeros. A key without a
+ * value counts as 0. op is that of kv_put(), but the time to live applies only if the call creates
+ * the key; otherwise the expiry stays.
  *
  * KV_OK: delta was added exactly once. KV_EUNCERTAIN: it was added once or not at all. KV_ERANGE:
  * the value is not such a number, or the sum does not fit. KV_ENOTSUP in a KV_AP keyspace.
@@ -666,12 +667,13 @@ KV_API int kv_spaces(kv *db, kv_space_info *spaces, size_t *count);
 
 /**
  * Drops a named keyspace with all its keys, atomically and durably. The cost does not depend on the
- * number of keys; disk space is freed in the background. kv_space() can then create an empty
- * keyspace of the same name, with any policy. KV_ENOENT: there is no such keyspace.
+ * number of keys; disk space is freed in the background. Its watches end with KV_ENOENT. kv_space()
+ * can then create an empty keyspace of the same name, with any policy. KV_ENOENT: there is no such
+ * keyspace.
  *
- * Ordered: KV_EBUSY if a handle, batch or submitted request uses the keyspace. During the call,
- * kv_space() of that name fails with KV_EBUSY. Open iterators still see the keys. Otherwise fails
- * like kv_delete().
+ * Ordered: KV_EBUSY if a handle, a batch, a submitted request or a write of a transaction uses the
+ * keyspace. During the call, kv_space() of that name fails with KV_EBUSY. Open iterators still see
+ * the keys. Otherwise fails like kv_delete().
  *
  * Placed: drops the keyspace in the whole cluster. Requests with its handles fail with KV_ENOENT as
  * soon as their node has learned of that. KV_ENOTSUP: a member runs a version without this call.
@@ -725,8 +727,8 @@ typedef struct kv_entry {
 KV_API int kv_iter_open(kv *db, const kv_range *range, kv_iter **out);
 
 /** Moves an iterator to the current state of the store and to range: the same as closing it and
- *  opening a new one, but cheaper. range NULL: the same range, and the same snapshot if it had one.
- *  After a failure the iterator is unchanged. */
+ *  opening a new one, but cheaper. range NULL: the same range, and the same snapshot or transaction
+ *  if it had one. After a failure the iterator is unchanged. */
 KV_API int kv_iter_renew(kv_iter *iter, const kv_range *range);
 
 /** Moves to the next entry in key order and returns it. Expired values are skipped. KV_ENOTFOUND:
@@ -778,8 +780,8 @@ KV_API int kv_get_many(kv *db, const kv_slice *keys, size_t count, const kv_op *
  * Deletes all keys in a range with one atomic write. Its cost does not depend on the number of
  * keys. range NULL: every key of the keyspace. A range without keys is KV_OK. Open snapshots and
  * iterators still see the keys. Conditions and contexts of later writes treat each key in the range
- * as deleted by this call. op may set durability only; the result has the durability reached, and
- * no context.
+ * as deleted by this call. op may set only durability, or txn; the result has the durability
+ * reached, and no context.
  *
  * Disk space is freed in the background. Tables that lie entirely in the range are deleted soon;
  * compactions remove the rest. Data that a snapshot sees stays on disk until the snapshot is
@@ -862,8 +864,9 @@ KV_API void kv_batch_free(kv_batch *batch);
  * kv_delete(), kv_add() and kv_delete_range() are part of it if kv_op.txn names it, and iterators
  * if kv_range.txn does. They see the store as it was at the transaction's first read, with the
  * transaction's own writes. Nobody else sees these writes before the commit. Conditions are checked
- * at once, and count as reads. Contexts are neither taken nor returned. kv_submit() refuses a
- * transaction. Reads and writes together have the size limit of a batch (KV_ETOOBIG).
+ * at once, and count as reads. Contexts are neither taken nor returned. Only the commit takes a
+ * durability. kv_submit() refuses a transaction. Reads and writes together have the size limit of a
+ * batch (KV_ETOOBIG).
  *
  * An open transaction costs what a snapshot costs, and delays no writer. KV_ENOTSUP in a placed
  * store: kv_txn_new(3) says what to use there. The caller owns *out until kv_txn_free().
@@ -878,13 +881,14 @@ KV_API int kv_txn_new(kv *db, kv_txn **out);
  * do the transaction again from its first read.
  *
  * Unless its arguments were refused, the call leaves the transaction empty and ready for the next
- * use, also after an error. Its iterators can then only be closed. op may set durability. The
- * result has the durability reached. Otherwise fails like kv_put().
+ * use, also after an error. Its iterators can then only be closed, or renewed with a range. op may
+ * set durability. The result has the durability reached. Without writes, KV_DISK waits until what
+ * was read is on the disk. Otherwise fails like kv_put().
  */
 KV_API int kv_txn_commit(kv_txn *txn, const kv_op *op, kv_result *result);
 
 /** Frees a transaction, and drops the writes that it has not committed. Its iterators can then only
- *  be closed. NULL is allowed. */
+ *  be closed, or renewed with a range. NULL is allowed. */
 KV_API void kv_txn_free(kv_txn *txn);
 
 /* ------------------------------------------------------------------------------------------
@@ -910,7 +914,9 @@ typedef struct kv_watch_options {
     uint32_t size;  /* set by KV_WATCH_OPTIONS_INIT */
     uint32_t flags; /* KV_WATCH_… */
     kv_slice key;   /* copied */
-    size_t memory;  /* limit in bytes, a part of kv_options.memory; 0: a sixteenth of that */
+    /* Limit of the keys that the watch remembers, in bytes; 0: a sixteenth of kv_options.memory.
+       All watches together may take a quarter of kv_options.memory. */
+    size_t memory;
 } kv_watch_options;
 
 /** kv_result.event. */
@@ -925,17 +931,20 @@ enum {
 KV_API int kv_watch_open(kv *db, const kv_watch_options *options, kv_watch **out);
 
 /**
- * Waits up to wait_ms for the next event, and returns it in result, which is required.
- * KV_ENOTFOUND: there was none in time. KV_EBUSY: a submitted request (KV_REQUEST_WATCH) is waiting
- * for the same watch.
+ * Waits up to wait_ms for the next event, and returns it in result, which is required. Siblings
+ * come with KV_OK. KV_ENOTFOUND: there was none in time. KV_EBUSY: a submitted request
+ * (KV_REQUEST_WATCH) is waiting for the same watch.
  *
  * If the watch cannot read, it returns the error of the get once, keeps trying, and reports
  * KV_EVENT_CURRENT when it has caught up. Two errors end it, and every later call returns them:
- * KV_ENOENT (the keyspace was dropped) and KV_ETOOBIG (its keys exceed kv_watch_options.memory).
+ * KV_ENOENT (the keyspace was dropped) and KV_ETOOBIG (its keys exceed kv_watch_options.memory, or
+ * the limit of all watches).
  */
 KV_API int kv_watch_next(kv_watch *watch, uint32_t wait_ms, kv_result *result);
 
-/** Closes a watch, and cancels its submitted request. NULL is allowed. */
+/** Closes a watch, and cancels its submitted request without waiting. A callback that begins later
+ *  gets KV_ECANCELED; one that is running on another thread gets that from kv_submit(). NULL is
+ *  allowed. */
 KV_API void kv_watch_close(kv_watch *watch);
 
 /* ------------------------------------------------------------------------------------------
@@ -1182,8 +1191,9 @@ typedef void kv_done_fn(void *user, uint64_t ticket, int err, const kv_result *r
  * Invalid arguments are returned here, and done is not called. A placed store finds two errors
  * later, and passes them to done: the context is that of another key, or r or w exceeds the
  * keyspace's n. KV_EBUSY: 65,536 requests are in progress, or they use an eighth of the memory
- * budget (their bytes and about 2 KiB each); try again when some have ended. KV_ECANCELED: the
- * store is being closed. Any thread may call this.
+ * budget (their bytes and about 2 KiB each); try again when some have ended. Requests of watches do
+ * not count, but a watch takes one at a time. KV_ECANCELED: the store is being closed. Any thread
+ * may call this.
  */
 KV_API int kv_submit(kv *db, const kv_request *request, kv_done_fn *done, void *user,
                      uint64_t *ticket);
@@ -1241,17 +1251,17 @@ KV_API int64_t kv_next_deadline(kv *db);
  * - kv_sync(), kv_flush(), kv_checkpoint(), kv_verify() and kv_stats() apply to this node's data,
  *   kv_dump() and kv_load() to the whole cluster. kv_statistics counts the requests made at this
  *   node.
- * - Snapshots, transactions, kv_delete_range(), conditions and kv_add() in KV_AP keyspaces, and
- *   batches in KV_STRONG ones are KV_ENOTSUP.
+ * - Snapshots, transactions, kv_delete_range(), conditions, KV_RETURN_CURRENT and kv_add() in KV_AP
+ *   keyspaces, and batches in KV_STRONG ones are KV_ENOTSUP.
  * - The cluster creates keyspaces: kv_space() needs a majority of its voters, which are up to seven
  *   of the nodes.
  *
  * In a KV_STRONG keyspace each key is linearizable: every request takes effect at one moment
  * between its call and its return, and conditions and contexts are checked at that moment. A
  * majority of the key's replicas decides, and syncs each write. There are no siblings and no
- * fallback replicas. kv_op.r and kv_op.w can only be KV_QUORUM; kv_op.flags and kv_op.durability
- * have no effect. KV_EUNAVAILABLE: the write never takes effect. KV_EUNCERTAIN: it may have taken
- * effect, or may still do so. See kv_consistency(7).
+ * fallback replicas. kv_op.r and kv_op.w can only be KV_QUORUM; kv_op.durability, KV_OVERWRITE and
+ * KV_PRIMARIES_ONLY have no effect. KV_EUNAVAILABLE: the write never takes effect. KV_EUNCERTAIN:
+ * it may have taken effect, or may still do so. See kv_consistency(7).
  *
  * A new cluster first forms: nodes join and adopt its policies. The first request waits until there
  * are as many members as the default keyspace has replicas (KV_EUNAVAILABLE if they do not join in
@@ -1536,8 +1546,8 @@ typedef struct kv_inbox kv_inbox; /* receives a store's messages from its transp
 enum {
     KV_ROLE_NODE = 0,   /* be a member */
     KV_ROLE_ADMIN = 1,  /* drop keyspaces, change the ring, start tasks on nodes */
-    KV_ROLE_WRITER = 2, /* put, delete, create keyspaces */
-    KV_ROLE_READER = 3  /* get, iterate, read statistics and the state of the cluster */
+    KV_ROLE_WRITER = 2, /* put, delete, add, create keyspaces */
+    KV_ROLE_READER = 3  /* get, iterate, watch, read statistics and the state of the cluster */
 };
 
 /** The sender of a message. */
@@ -1841,7 +1851,7 @@ typedef struct kv_statistics {
 
     /* Successful requests. gets also counts those that found no value, or siblings. */
     uint64_t gets, gets_found;
-    uint64_t puts, deletes; /* including those in batches */
+    uint64_t puts, deletes; /* including those in batches; additions count as puts */
     uint64_t batches;
     uint64_t user_bytes_written; /* keys and values as passed by the caller */
 
