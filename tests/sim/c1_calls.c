@@ -122,6 +122,8 @@ void c1_calls_step(c1_calls *x)
     if (!c->machines[caller].db || c->machines[caller].paused || c->machines[server].node == 0)
         return;
     what = (enum call)kvt_rng_below(&x->rng, CALL_KINDS);
+    if (what == CALL_STATS && x->no_stats)
+        what = CALL_VERIFY;
     op.timeout_ms = (uint32_t)c1_between(&x->rng, 1, c1_chance(&x->rng, 40) ? 3 : TIMEOUT_MAX_MS);
     (void)snprintf(name, sizeof name, "%u", x->count++);
     c1_cluster_blocking(c, caller, true);

@@ -392,7 +392,8 @@ static uint64_t hash_stored(run *r)
     return hash;
 }
 
-void c1_run(uint64_t seed, enum c1_mode mode, bool shortcuts, c1_totals *figures, c1_verdict *out)
+void c1_run(uint64_t seed, enum c1_mode mode, enum c1_turn turn, c1_totals *figures,
+            c1_verdict *out)
 {
     run *r = calloc(1, sizeof *r);
 
@@ -405,7 +406,7 @@ void c1_run(uint64_t seed, enum c1_mode mode, bool shortcuts, c1_totals *figures
         free(r);
         return;
     }
-    r->shortcuts.off = !shortcuts;
+    r->shortcuts.off = turn == C1_WITHOUT_SHORTCUTS;
     for (unsigned i = 0; i < r->cluster.sim->count; i++)
         r->cluster.sim->machines[i].env.os.shortcuts = &r->shortcuts;
     c1_oracle_init(&r->oracle, &r->cluster);
@@ -414,6 +415,7 @@ void c1_run(uint64_t seed, enum c1_mode mode, bool shortcuts, c1_totals *figures
     c1_nemesis_init(&r->nemesis, &r->cluster, seed);
     c1_days_init(&r->days, &r->nemesis, seed);
     c1_calls_init(&r->calls, &r->cluster, &r->oracle, seed);
+    r->calls.no_stats = turn != C1_ONLY_RUN;
     c1_watches_init(&r->watches, &r->cluster, &r->oracle, seed);
     c1_changes_init(&r->changes, &r->cluster, seed);
     c1_splits_init(&r->splits, &r->cluster, seed);

@@ -27,7 +27,12 @@ typedef struct c1_verdict {
     char why[600];
 } c1_verdict;
 
-/** Runs a seed and adds to figures. shortcuts: the library takes them (base/shortcut.h). */
-void c1_run(uint64_t seed, enum c1_mode mode, bool shortcuts, c1_totals *figures, c1_verdict *out);
+/** Whether a run is one of two that are compared, with and without short cuts (base/shortcut.h).
+ *  These send no statistics, because those have the use of memory, which short cuts may change. */
+enum c1_turn { C1_ONLY_RUN, C1_WITH_SHORTCUTS, C1_WITHOUT_SHORTCUTS };
+
+/** Runs a seed and adds to figures. */
+void c1_run(uint64_t seed, enum c1_mode mode, enum c1_turn turn, c1_totals *figures,
+            c1_verdict *out);
 
 #endif

@@ -106,12 +106,13 @@ static bool run_seed(uint64_t seed, enum c1_mode mode, bool twice, c1_totals *fi
                                         " with copies"};
     c1_verdict v, again;
 
-    c1_run(seed, mode, true, figures, &v);
+    twice = twice || seed % TWICE_EVERY == 0;
+    c1_run(seed, mode, twice ? C1_WITH_SHORTCUTS : C1_ONLY_RUN, figures, &v);
     figures->traces = kvi_mix64(figures->traces ^ v.trace) + v.digest;
-    if (v.good && (twice || seed % TWICE_EVERY == 0)) {
+    if (v.good && twice) {
         c1_totals unused = {0};
 
-        c1_run(seed, mode, false, &unused, &again);
+        c1_run(seed, mode, C1_WITHOUT_SHORTCUTS, &unused, &again);
         figures->twice++;
         if (again.trace != v.trace || again.digest != v.digest || again.events != v.events ||
             again.stored != v.stored) {
