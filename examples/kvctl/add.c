@@ -6,6 +6,7 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
+#include <string.h>
 
 static int read_delta(const kvctl *ctl, int64_t *delta)
 {
@@ -55,6 +56,9 @@ static int run(kvctl *ctl)
         code = kvctl_check(kv_add(db, key.data, key.len, delta, &op, &result), "add to the key");
     if (code == KVCTL_OK)
         print_sum(ctl, key, result.sum);
+    if (code == KVCTL_OK && fflush(stdout) != 0) /* a script must not add again unawares */
+        code = kvctl_fail(KVCTL_UNCERTAIN, "the number was added, but cannot write the sum: %s",
+                          strerror(errno));
     kv_result_free(&result);
     return code;
 }

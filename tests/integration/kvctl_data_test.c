@@ -216,6 +216,7 @@ TEST(add_prints_the_sum)
     PRINTS("", "test ! -e db");
     PRINTS("1\n-4\n-4", "kvctl add -d db n && kvctl add -d db -- n -5 && kvctl get -d db n");
     PRINTS("{\"key\":\"n\",\"sum\":6}\n", "kvctl add -d db --json --if-present n +10");
+    EXITS(7, "was added", "kvctl add -d db n >/dev/full");
     EXITS(6, "cannot add", "kvctl add -d db --if-present other");
     EXITS(3, "cannot add", "kvctl add -d db n 9223372036854775807");
     EXITS(3, "cannot add", "kvctl put -d db text abc && kvctl add -d db text");
