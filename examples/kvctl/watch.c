@@ -140,8 +140,9 @@ const kvctl_command kvctl_watch_command = {
         "Prints the keys that have a value, and then their changes, until a signal ends it.\n"
         "A line is \"value\" with a key and its values, \"gone\" with a key, or \"current\" at\n"
         "the end of each round. Tabs are between the fields. Versions in between may be\n"
-        "skipped. With --changes, \"missed\" says that any key may have changed.\n",
+        "skipped. With --changes, \"missed\" says that any key may have changed. It takes no\n"
+        "directory, because no other program can write to one that kvctl has open.\n",
     .examples = "kvctl watch --prefix '{settings}/'\n"
-                "kvctl watch -k locks --rounds 2 printer    # waits for one change\n",
+                "kvctl watch -k locks --json printer\n",
     .run = run,
 };
