@@ -170,9 +170,8 @@ static void count_change(kvi_sweep *s, uint32_t partition, const kvi_update_item
         add_tombstone(s, item->space, partition);
 }
 
-static void sweep_updated(void *user, const kvi_update *u)
+KVI_NOINLINE static void note_update(kvi_sweep *s, const kvi_update *u)
 {
-    kvi_sweep *s = user;
     const kvi_ring *ring = s->replica->cluster->ring;
 
     for (uint32_t i = 0; i < u->count; i++) {
@@ -186,6 +185,14 @@ static void sweep_updated(void *user, const kvi_update *u)
         count_change(s, partition, item);
         kvi_sweep_note(s, item->space, partition, &item->object);
     }
+}
+
+static void sweep_updated(void *user, const kvi_update *u)
+{
+    kvi_sweep *s = user;
+
+    if (s->follows || u->count > 1 || u->items->object.count > 1)
+        note_update(s, u);
 }
 
 /* --- stripping one object --------------------------------------------------------------------- */
