@@ -22,7 +22,7 @@
 /* --- deadlines ---------------------------------------------------------------------------- */
 
 /** Returns the nanoseconds until kv_step() can run a job; 0: now; -1: there is none. */
-static int64_t job_deadline(const kvi_api_store *s)
+static inline int64_t job_deadline(const kvi_api_store *s)
 {
     uint64_t due = s->host_works ? kvi_os_step_executor_due(s->env.exec) : KVI_OS_STEP_NONE, now;
 
@@ -40,7 +40,7 @@ static int64_t earlier(int64_t a, int64_t b)
     return a < b ? a : b;
 }
 
-static int64_t requests_deadline(kvi_api_store *s)
+KVI_NOINLINE static int64_t requests_deadline(kvi_api_store *s)
 {
     int64_t ns = kvi_api_step_runner_deadline(s);
 
@@ -53,8 +53,7 @@ static int64_t next_deadline(kvi_api_store *s)
         return 0;
     if (!s->stepped)
         return -1;
-    return earlier(job_deadline(s),
-                   s->node ? kvi_node_deadline(s->node) : requests_deadline(s));
+    return earlier(job_deadline(s), s->node ? kvi_node_deadline(s->node) : requests_deadline(s));
 }
 
 /* --- work --------------------------------------------------------------------------------- */
@@ -82,7 +81,7 @@ static bool run_jobs(kvi_api_store *s, uint64_t end_ns)
     return ran > 0;
 }
 
-static void run_requests(kvi_api_store *s, uint64_t end_ns)
+KVI_NOINLINE static void run_requests(kvi_api_store *s, uint64_t end_ns)
 {
     kvi_api_step_runner_run(s, end_ns);
     if (kvi_api_watch_runner_is_used(s))
@@ -155,7 +154,7 @@ static int check_steps(const kv *db)
                          "threads: open it with KV_CALLBACKS_IN_STEP to call them in kv_step()");
 }
 
-int kv_step(kv *db, uint64_t budget_ns)
+KVI_FLATTEN int kv_step(kv *db, uint64_t budget_ns)
 {
     kvi_api_store *s;
     uint64_t end = KVI_API_NO_DEADLINE;
@@ -205,7 +204,7 @@ int kv_pollfd(kv *db)
     return fd;
 }
 
-int64_t kv_next_deadline(kv *db)
+KVI_FLATTEN int64_t kv_next_deadline(kv *db)
 {
     if (kvi_api_check_handle(db) || !db->store->callbacks_in_step)
         return -1;

@@ -22,7 +22,7 @@ int kvi_strong_check(const kvi_request *r)
 /* --- new versions ----------------------------------------------------------------------------- */
 
 /* Returns the expiry time of a put. The caller has checked the time to live. */
-static int64_t expiry_of(const kvi_strong *s)
+static inline int64_t expiry_of(const kvi_strong *s)
 {
     const kvi_cluster *c = s->job.cluster;
     uint64_t ttl = kvi_strong_ttl_ms(s);
@@ -292,7 +292,7 @@ int kvi_strong_decide(kvi_strong *s, kvi_object *o, bool settled, uint64_t count
 /* Sets the context for the answer. If that shows the version, it names the version. That of a put
  * or an addition names its own write, which others may have replaced meanwhile. It is empty if the
  * key had no value. */
-static int seal(kvi_strong *s, const kvi_object *o, bool shows)
+static inline int seal(kvi_strong *s, const kvi_object *o, bool shows)
 {
     const kvi_sibling *version = kvi_register_version(o);
     bool put = !shows && s->request->call != KVI_REQUEST_DELETE;
@@ -326,7 +326,7 @@ static int error_of(const kvi_strong *s, int err)
 
 /* Returns the code of a write that is refused. With KV_RETURN_CURRENT, its answer shows the version
  * in o. That has not expired, because conclude() ends an expired value first. */
-static int refuse(kvi_strong *s, const kvi_object *o, kvi_slice encoded)
+KVI_NOINLINE static int refuse(kvi_strong *s, const kvi_object *o, kvi_slice encoded)
 {
     int err = KV_OK;
 
@@ -382,7 +382,7 @@ KVI_NOINLINE static void answer_bundle(kvi_strong *s, kvi_slice encoded)
     }
 }
 
-void kvi_strong_answer(kvi_strong *s, kvi_slice encoded)
+KVI_FLATTEN void kvi_strong_answer(kvi_strong *s, kvi_slice encoded)
 {
     if (!s->request) {
         kvi_strong_fail(s, KV_OK);
