@@ -41,7 +41,7 @@ int kvi_probation_open(kvi_identity *me, kvi_lsm *lsm)
 
     if (!me->local->has_network || me->local->gone || !is_elsewhere(me))
         return KV_OK;
-    me->probation.answered_at = me->cluster->now_ns;
+    me->probation.answered_at = me->probation.together_at = me->cluster->now_ns;
     err = kvi_backup_is_from(lsm, me->mem,
                              kvi_ring_member_of(me->cluster->ring, me->cluster->self)->address,
                              &me->probation.on);
@@ -126,6 +126,19 @@ static bool expects_copies(const kvi_identity *me)
 {
     for (uint32_t i = 0; i < me->local->join.seed_count; i++)
         if (!is_copy_seed(me, i) && !is_in_document(me->cluster->ring, me->local->join.seeds[i]))
+            return true;
+    return false;
+}
+
+/** Returns true if a member is not alive, although this node has known a copy of it. */
+static bool misses_copy(const kvi_identity *me)
+{
+    uint32_t count;
+    const kvi_ring_member *members = kvi_ring_members(me->cluster->ring, &count);
+
+    for (uint32_t i = 0; i < count; i++)
+        if (!members[i].lost && address_of_copy(me, members[i].node_id) &&
+            kvi_gossip_state(me->local->gossip, members[i].node_id) != KVI_GOSSIP_ALIVE)
             return true;
     return false;
 }
@@ -323,13 +336,17 @@ bool kvi_probation_tick(kvi_identity *me)
 {
     kvi_probation *p = &me->probation;
     uint64_t now = me->cluster->now_ns, silent_ns = now - p->answered_at;
+    bool misses = misses_copy(me);
 
     p->ask_at = now + KVI_INQUIRY_PERIOD_NS;
+    if (!misses)
+        p->together_at = now;
     if (follows_document(me) && !(p->seed_is_no_copy && p->original_runs)) {
         end(me, "the ring has its address");
         return true;
     }
     if (!p->original_runs && has_majority(me) && !are_complete(me) &&
+        (!misses || now - p->together_at >= KVI_PROBATION_LONGEST_NS) &&
         silent_ns >= (expects_copies(me) ? KVI_PROBATION_LONGEST_NS : KVI_PROBATION_SILENT_NS)) {
         end(me, "no other member answers");
         return true;

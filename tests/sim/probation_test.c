@@ -5,6 +5,8 @@
  */
 #define MACHINES 7 /* the cluster, its backups, and a client */
 
+#include "api/store.h"
+#include "node/impl.h"
 #include "sim/copied_dirs.h"
 #include "unit/api/machines.h"
 
@@ -146,6 +148,49 @@ PROBATION_TEST(a_majority_serves_clients_although_the_others_never_return)
     cr_assert_eq(count_edition(CLIENT, KEYS, 1), KEYS);
 }
 
+static const kvi_probation *probation_of(unsigned machine)
+{
+    return &machines[machine]->store->node->identity.probation;
+}
+
+/* Returns true if a backup knows the last one, and that its last seed leads there. */
+static bool has_met_the_last(unsigned machine)
+{
+    return count_alive(machine) == NODES && probation_of(machine)->copy_seeds >> (NODES - 1);
+}
+
+/* Starts two backups, and much later the third. That stops before the addresses are recorded. */
+static void start_all_and_stop_the_last(void)
+{
+    uint64_t last;
+
+    start(NODES, KV_RESTORED, NODES, NODES);
+    start(NODES + 1, KV_RESTORED, NODES, NODES);
+    kv_sim_run(sim, 15 * SECOND);
+    start(NODES + 2, KV_RESTORED, NODES, NODES);
+    for (unsigned i = 0; !has_met_the_last(NODES) || !has_met_the_last(NODES + 1); i++) {
+        cr_assert_lt(i, 500, "the backups do not meet");
+        kv_sim_run(sim, SECOND / 100);
+    }
+    last = kvi_node_id(machines[NODES + 2]->store->node);
+    shut(NODES + 2);
+    for (unsigned i = NODES; i < NODES + 2; i++) { /* as if its connections were reset */
+        kvi_node *n = machines[i]->store->node;
+
+        kvi_gossip_suspect(n->local.gossip, n->cluster.now_ns, last, n->local.gossip_port);
+    }
+}
+
+PROBATION_TEST(a_majority_serves_clients_although_a_backup_fails_for_good)
+{
+    for (unsigned i = 0; i < NODES; i++)
+        shut(i);
+    start_all_and_stop_the_last();
+    start(CLIENT, KV_CLIENT, NODES, 2);
+    kv_sim_run(sim, 75 * SECOND);
+    cr_assert_eq(count_edition(CLIENT, KEYS, 1), KEYS);
+}
+
 /* --- drills ----------------------------------------------------------------------------------- */
 
 /* The node does not take the place of its original, because its seeds show that others follow. */
@@ -170,6 +215,23 @@ PROBATION_TEST(an_original_that_was_seen_is_not_replaced_when_it_stops)
     kv_sim_run(sim, 100 * SECOND);
     open_machine(0);
     open_machine(1);
+    expect_apart();
+}
+
+/* Its client would get a ring document with the address of an original. */
+PROBATION_TEST(a_drill_that_is_cut_off_waits_for_its_node_that_restarts)
+{
+    keep_apart();
+    start_all_and_stop_the_last();
+    kv_sim_run(sim, 20 * SECOND);
+    for (unsigned i = NODES; i < NODES + 2; i++)
+        cr_assert(probation_of(i)->on, "machine %u has taken over", i);
+    start(CLIENT, KV_CLIENT, NODES, NODES);
+    kv_sim_heal(sim);
+    kv_sim_run(sim, 5 * SECOND);
+    start(NODES + 2, 0, NODES, NODES);
+    kv_sim_run(sim, 15 * SECOND);
+    put_edition(CLIENT, KEYS, 1);
     expect_apart();
 }
 
