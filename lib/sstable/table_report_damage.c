@@ -6,9 +6,10 @@
 #include <string.h>
 
 #include "base/error.h"
+#include "base/key_text.h"
 #include "sstable/table_read.h"
 
-#define CUT 24u /* maximum bytes of a key that are shown; \xNN takes four characters */
+_Static_assert(KVI_SST_KEY_TEXT >= KVI_KEY_TEXT_MAX, "the text of any key fits");
 
 int kvi_sst_table_report_damage(const kvi_sst_table *t, int err)
 {
@@ -31,18 +32,10 @@ int kvi_sst_table_bad_data(const kvi_sst_table *t, uint64_t offset)
 const char *kvi_sst_key_text(const kvi_sst_env *ctx, kvi_slice key, char out[KVI_SST_KEY_TEXT])
 {
     size_t from = ctx->internal_prefix_len ? ctx->internal_prefix_len(key) : 0;
-    const uint8_t *p = key.data;
-    char *at = out;
 
-    *at++ = '"';
-    for (size_t i = from; i < key.len && i < from + CUT; i++) {
-        if (p[i] >= ' ' && p[i] < 0x7f && p[i] != '"' && p[i] != '\\')
-            *at++ = (char)p[i];
-        else
-            at += snprintf(at, 5, "\\x%02x", p[i]);
-    }
-    (void)snprintf(at, sizeof "\"...", "%s", key.len > from + CUT ? "\"..." : "\"");
-    return out;
+    if (from >= key.len)
+        return kvi_key_text(kvi_slice_of(NULL, 0), out);
+    return kvi_key_text(kvi_slice_of(kvi_slice_bytes(key) + from, key.len - from), out);
 }
 
 /** Returns the index's key for the block, which is not less than any key in the block. */
