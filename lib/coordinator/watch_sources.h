@@ -14,7 +14,8 @@
  *    so at a node of a version without watches, and at one without memory for the range.
  * 3. The watches of a topic *doubt* all its keys after each new ring document, when a subscription
  *    begins to cover, when a source becomes unreachable, and when the wall clock goes back. While a
- *    topic has a gap, they poll (watch.h).
+ *    topic has a gap, they poll (watch.h). A document that only adds or drops a keyspace, or with
+ *    which the cluster begins to serve, causes no doubt.
  * 4. So no change is missed. The result of a get changes only if a replica changes that has
  *    answered the last one. That replica sends a notice, or is a gap, or causes a doubt.
  * 5. A source is asked once a second, and soon after each answer with new notices, which the

@@ -92,8 +92,19 @@ static int subscribe(kvi_topic *t, const kvi_ring_space *space)
     return err;
 }
 
+/* Returns a number, not 0, that changes with each document that causes a doubt (3). Each of the
+ * others raises both the epoch and `harmless` by one. Comparing the owners would not be enough,
+ * because a partition may have moved and returned since the last look. */
+static uint64_t document_of(const kvi_ring *ring)
+{
+    uint64_t harmless = (uint64_t)kvi_ring_next_space_id(ring) + kvi_ring_dropped_count(ring) +
+                        (kvi_ring_stage(ring) == KVI_RING_SERVING);
+
+    return kvi_hash64(kvi_ring_uuid(ring), KVI_WIRE_UUID_LEN, kvi_ring_epoch(ring) - harmless) | 1;
+}
+
 /* A new document may give a partition to another source of the topic, and its former owner deletes
- * the keys without notices. So each one causes a doubt, even if the sources remain (3). */
+ * the keys without notices. So it causes a doubt, even if the sources remain (3). */
 int kvi_topic_follow_ring(kvi_topic *t)
 {
     const kvi_cluster *c = t->hub->jobs->cluster;
@@ -105,7 +116,7 @@ int kvi_topic_follow_ring(kvi_topic *t)
     space = kvi_cluster_space_of(c, t->range.space);
     if (!space)
         return kvi_cluster_no_space_error(c, t->range.space);
-    document = kvi_hash64(kvi_ring_uuid(c->ring), KVI_WIRE_UUID_LEN, kvi_ring_epoch(c->ring)) | 1;
+    document = document_of(c->ring);
     if (document == t->document)
         return KV_OK;
     t->document = subscribe(t, space) ? 0 : document;

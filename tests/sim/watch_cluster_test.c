@@ -122,6 +122,29 @@ Test(watch_cluster, a_watch_of_changes_has_each_write_after_its_opening)
     watch_world_end(&w);
 }
 
+Test(watch_cluster, a_watch_of_changes_misses_nothing_by_the_first_request_or_other_keyspaces)
+{
+    watch_world w = {.nodes = 3, .unused = true};
+    kv_watch *watch;
+    kv *other;
+
+    watch_world_begin(&w);
+    cr_assert_eq(kvi_ring_stage(kvi_node_ring(w.db[0]->store->node)), KVI_RING_FORMING);
+    watch = watch_world_watch(w.space[w.client], "k", KV_WATCH_CHANGES);
+    watch_world_expect(&w, watch, 1000, ".");
+    watch_world_expect_none(&w, watch, 2000);
+    OK(kv_space(w.db[0], "other", NULL, &other));
+    OK(kv_close(other));
+    watch_world_expect_none(&w, watch, 5000);
+    OK(kv_space_drop(w.db[0], "other"));
+    watch_world_expect_none(&w, watch, 5000);
+    cr_assert_eq(kvi_ring_dropped_count(kvi_node_ring(w.db[w.client]->store->node)), 1);
+    watch_world_put(&w, 0, "k", "v");
+    watch_world_expect(&w, watch, PROMPT_MS, "k=v .");
+    kv_watch_close(watch);
+    watch_world_end(&w);
+}
+
 Test(watch_cluster, a_dropped_keyspace_and_too_many_keys_end_a_watch)
 {
     watch_world w = {.nodes = 3};

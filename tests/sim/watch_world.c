@@ -118,7 +118,8 @@ void watch_world_begin(watch_world *w)
     watch_world_run(w, 3000);
     for (unsigned i = 0; i <= w->client; i++)
         watch_world_open(w, i);
-    watch_world_put(w, 0, "~", "the ring serves");
+    if (!w->unused)
+        watch_world_put(w, 0, "~", "the ring serves");
     watch_world_run(w, 2000);
     kvi_sim_net_tap(&w->sim->net, tap, w);
 }

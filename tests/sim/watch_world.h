@@ -27,6 +27,7 @@ typedef struct watch_world {
     kv_policy policy; /* of the keyspace; size is set by watch_world_begin() */
     size_t memory;
     bool unlisted; /* the client has no address */
+    bool unused;   /* it has had no request, so it does not serve yet */
     kv_merge_fn *merge;
 
     kv_sim *sim;
