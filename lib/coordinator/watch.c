@@ -7,11 +7,13 @@
 #include "coordinator/watch.h"
 
 #include "base/error.h"
+#include "base/key_text.h"
 #include "coordinator/watch_reads.h"
 
 #define POLL_FACTOR   10u /* see 4 */
 #define RETRY_NS      (100 * KVI_MS_NS)
 #define EXPIRY_MAX_MS 60000 /* longest sleep until an expiry, because clocks drift */
+#define TOO_LARGE     "a value is too large for the memory budget of this store (kv_options.memory)"
 
 /* --- events ----------------------------------------------------------------------------------- */
 
@@ -111,8 +113,13 @@ static int report(kvi_cluster_watch *w, uint8_t event)
 static int error_of(const kvi_request *q)
 {
     bool misleads = q->err == KV_ENOENT || q->err == KV_ETOOBIG || q->err == KV_ECANCELED;
+    bool lists = q->call == KVI_REQUEST_SCAN;
+    char key[KVI_KEY_TEXT_MAX];
 
-    return kvi_error_set(misleads ? KV_EUNAVAILABLE : q->err, "%s", q->detail);
+    return kvi_error_set(misleads ? KV_EUNAVAILABLE : q->err, "the watch cannot %s %s: %s",
+                         lists ? "list the prefix" : "read the key",
+                         kvi_key_text(lists ? q->scan.prefix : q->key, key),
+                         q->err == KV_ETOOBIG ? TOO_LARGE : q->detail);
 }
 
 /* Ends the round because of an error, unless that ends the watch. */

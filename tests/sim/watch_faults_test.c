@@ -3,6 +3,7 @@
  * (coordinator/watch_sources.h). The swarm has random ones (c1_watches.h).
  */
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "api/store.h"
 #include "node/impl.h"
@@ -263,6 +264,34 @@ Test(watch_faults, a_watch_that_is_cut_off_says_so_once_and_catches_up)
         watch_world_run(&w, 5000);
     }
     end(&w, watch);
+}
+
+Test(watch_faults, a_value_that_is_too_large_for_the_watcher_is_named_and_ends_no_watch)
+{
+    enum { LEN = 65536 };
+    static const char key[] = "k\n\"";
+    watch_world w = {.nodes = 3};
+    char *value = calloc(1, LEN);
+    kv_watch *early, *late;
+
+    cr_assert_not_null(value);
+    watch_world_begin(&w);
+    /* As with a small budget. The simulator has no values that exceed the smallest one. */
+    w.db[w.client]->store->node->peers.reassembly_bytes_max = LEN / 2;
+    early = watch_world_watch(w.space[w.client], "k", KV_WATCH_PREFIX);
+    watch_world_expect(&w, early, LATE_MS, ".");
+    OK(kv_put(w.space[0], key, sizeof key - 1, value, LEN, NULL, NULL));
+    FAILS(kv_watch_next(early, 10000, &w.result), KV_EUNAVAILABLE,
+          "key \"k\\x0a\\x22\": a value is too large");
+    late = watch_world_watch(w.space[w.client], "k", KV_WATCH_PREFIX);
+    FAILS(kv_watch_next(late, 10000, &w.result), KV_EUNAVAILABLE,
+          "prefix \"k\": a value is too large");
+    watch_world_put(&w, 0, key, "small");
+    watch_world_expect(&w, early, 10000, "k\n\"=small .");
+    watch_world_expect(&w, late, 10000, "k\n\"=small .");
+    kv_watch_close(late);
+    end(&w, early);
+    free(value);
 }
 
 Test(watch_faults, a_value_that_returns_with_the_clock_is_reported_again)
