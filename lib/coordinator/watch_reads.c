@@ -5,6 +5,7 @@
 #include "coordinator/watch_reads.h"
 
 #include "base/error.h"
+#include "strong/strong.h"
 
 #define FIRST_PAGE_BYTES (KVI_WATCH_PAGE_BYTES / 4) /* because the links may be narrow */
 #define LEAST_PAGE_BYTES (KVI_WATCH_PAGE_BYTES / 32)
@@ -119,6 +120,8 @@ static int begin_read(kvi_cluster_watch *w, enum kvi_request_call call, kvi_slic
     q->call = call;
     q->space = w->range.space;
     q->flags = KV_PRIMARIES_ONLY; /* fallback replicas send no notices */
+    if (call == KVI_REQUEST_GET && kvi_cluster_is_strong(w->job.cluster, q->space))
+        q->flags |= KVI_STRONG_PATIENT; /* a notice comes while the write is in progress */
     q->r = q->alone = w->alone;
     q->timeout_ns = w->timeout_ns;
     *(call == KVI_REQUEST_SCAN ? &q->scan.prefix : &q->key) = keep(&at, key);

@@ -284,6 +284,13 @@ static uint64_t promises_ns(const kvi_strong *s)
     return until_ns;
 }
 
+/* (1) Further reads would make a long queue longer. */
+static bool is_patient(const kvi_strong *s)
+{
+    return s->request && s->request->flags & KVI_STRONG_PATIENT &&
+           !kvi_cluster_has_queue(s->job.cluster);
+}
+
 void kvi_strong_end_lost_round(kvi_strong *s)
 {
     bool reading = s->state == KVI_STRONG_READING;
@@ -306,6 +313,10 @@ void kvi_strong_end_lost_round(kvi_strong *s)
     }
     if (reading && s->reads_first) {
         end_reads(s);
+        return;
+    }
+    if (reading && late && is_patient(s)) {
+        back_off(s);
         return;
     }
     if (reading && (late || !(s->heard & ~s->agreed & s->voters.groups[0].members))) {

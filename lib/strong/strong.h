@@ -7,7 +7,8 @@
  *   WAITING -> PREPARING -> ACCEPTING -> ENDING          every other write
  *
  * 1. A get ends after one round trip if a majority has accepted the same version. Otherwise it
- *    completes the write in progress first, by proposing its version again.
+ *    completes the write in progress first, by proposing its version again. That interrupts the
+ *    writer. So a get with KVI_STRONG_PATIENT uses all its reads first, even if a voter is late.
  * 2. The requests of this node that propose a version of a key are queued (keys.c), also
  *    gets that end an expired value. So the newest version of this node in a history is that of the
  *    request whose turn it is, or older than its first proposal. By accepting a version, the voters
@@ -98,6 +99,7 @@
 
 /* In kvi_request.flags of a get, beside those of kv_op (5). */
 #define KVI_STRONG_MAY_HAVE_EXPIRED (UINT32_C(1) << 31)
+#define KVI_STRONG_PATIENT          (UINT32_C(1) << 30) /* (1) */
 
 #define KVI_STRONG_READS         3u        /* rounds of READING before PREPARING */
 #define KVI_STRONG_PAUSE_NS      KVI_MS_NS /* after the first interruption; doubled */

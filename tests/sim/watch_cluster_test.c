@@ -281,6 +281,46 @@ Test(watch_cluster, a_host_that_reads_no_events_causes_no_reads)
     watch_world_end(&w);
 }
 
+/* Returns the time that a series of additions of the client takes. */
+static uint64_t time_additions(watch_world *w, const char *key)
+{
+    uint64_t begin_ns = kv_sim_now(w->sim);
+
+    for (unsigned i = 0; i < 100; i++)
+        OK(kv_add(w->space[w->client], key, strlen(key), 1, NULL, NULL));
+    return kv_sim_now(w->sim) - begin_ns;
+}
+
+Test(watch_cluster, watches_at_distant_replicas_do_not_slow_a_strong_writer)
+{
+    watch_world w = {.nodes = 3, .policy = {.mode = KV_STRONG}};
+    kv_sim_network network = KV_SIM_NETWORK_INIT;
+    char key[KVT_WATCHER_KEY_MAX];
+    uint64_t alone_ns, watched_ns;
+    kvt_watcher hosts[3];
+
+    watch_world_begin(&w);
+    network.delay_min_ns = 20 * KVI_MS_NS;
+    network.delay_max_ns = 24 * KVI_MS_NS;
+    kv_sim_set_network(w.sim, &network);
+    watch_world_run(&w, 3000);
+    alone_ns = time_additions(&w, kvt_watcher_key("k", 0, key).data);
+    for (unsigned k = 0; k < 3; k++) {
+        hosts[k] = (kvt_watcher){.prefix = "k", .count = 1, .strong = true};
+        kvt_watcher_open(&hosts[k], w.space[k]);
+    }
+    watch_world_run(&w, 3000);
+    watched_ns = time_additions(&w, key);
+    cr_assert_lt(watched_ns, alone_ns + alone_ns / 12, "the watches slow the writer");
+    for (unsigned k = 0; k < 3; k++) {
+        cr_assert(hosts[k].events >= 10 && hosts[k].errors == 0 && !hosts[k].why[0],
+                  "watcher %u has %u events: %s", k, (unsigned)hosts[k].events, hosts[k].why);
+        kvt_watcher_close(&hosts[k]);
+    }
+    watch_world_run(&w, 100);
+    watch_world_end(&w);
+}
+
 #define MANY 10000u
 
 typedef struct one_of_many {
