@@ -24,7 +24,7 @@
 #include "api/watch_feed.h"
 #include "api/watch_snapshot.h"
 
-#define KVI_API_WATCH_RETRY_NS KVI_SECOND_NS /* between rounds that fail, after the second one */
+#define KVI_API_WATCH_RETRY_NS     KVI_SECOND_NS /* between rounds that fail, after the second one */
 /* Longest sleep until an expiry, because the wall clock may jump. */
 #define KVI_API_WATCH_SLEEP_MAX_MS 10000
 
@@ -36,9 +36,9 @@ typedef struct kvi_api_ordered_watch {
     kvi_api_watch_snapshot *snapshot; /* NULL: the round has nothing left to read */
     kvi_buf next_listed;              /* the user key at which the listing goes on */
     int64_t round_ms;                 /* the wall clock when the round began */
-    int64_t removed_ms;               /* kvi_lsm_expiry_removed_ms() then */
     uint64_t retry_ns;                /* while rounds.failing: no round begins before this time */
     int ended;                        /* the error that has ended the watch, or KV_OK */
+    bool may_lack;                    /* the round may have missed a value that was removed */
     bool paused;                      /* `snapshot` is paused */
     /* Of its request, under calls.lock. */
     bool served;

@@ -2,8 +2,8 @@
  * Drives the rounds of a watch in an ordered store; see ordered_watch.h for the contract.
  *
  * Flushes and compactions remove expired values although a snapshot could see them. So a round may
- * miss a value that was alive when it began. It is put back if that could make an event or the
- * host's copy wrong.
+ * miss a value that was alive when it began. Then the copy is no state of the store, and the round
+ * is put back instead of ending: the next one has a time by which that value had expired.
  */
 #include "api/ordered_watch.h"
 #include "api/range.h"
@@ -47,19 +47,21 @@ uint64_t kvi_api_watch_sleep_ns(const kvi_api_store *s, int64_t expires_ms)
 static int begin_round(kvi_api_ordered_watch *ow)
 {
     kvi_api_store *s = store_of(ow);
+    int64_t now_ms;
     int err;
 
     if (ow->rounds.failing && kvi_os_mono_ns(s->env.clock) < ow->retry_ns)
         return KV_ENOTFOUND;
-    ow->removed_ms = kvi_lsm_expiry_removed_ms(s->lsm);
-    ow->round_ms = kvi_os_wall_ms(s->env.clock);
-    if (!kvi_api_feed_has_news(&ow->follower) &&
-        !kvi_watch_rounds_is_due(&ow->rounds, ow->round_ms))
+    now_ms = kvi_os_wall_ms(s->env.clock);
+    if (!kvi_api_feed_has_news(&ow->follower) && !kvi_watch_rounds_is_due(&ow->rounds, now_ms))
         return KV_ENOTFOUND;
     err = kvi_api_watch_snapshot_new(s, &ow->snapshot);
     if (err)
         return err;
-    kvi_api_feed_take(s, &ow->follower, &ow->rounds, &ow->snapshot->view);
+    kvi_lsm_expiry_rewind(s->lsm);
+    now_ms = kvi_api_feed_take(s, &ow->follower, &ow->rounds, &ow->snapshot->view);
+    ow->round_ms = now_ms;
+    ow->may_lack = false;
     if (kvi_watch_rounds_begin(&ow->rounds, ow->round_ms))
         kvi_buf_clear(&ow->next_listed);
     return KV_OK;
@@ -81,13 +83,11 @@ static int end_round(kvi_api_ordered_watch *ow, kv_result *result)
     return KV_ENOTFOUND;
 }
 
-/** Returns whether the engine has removed a value that was alive when the round began, and that
- *  expired at or after since_ms. */
-static bool has_removed_since(const kvi_api_ordered_watch *ow, int64_t since_ms)
+/** Follows a read that may have found a key without a value. Notes whether the engine has removed a
+ *  value that was alive when the round began. */
+static void note_removals(kvi_api_ordered_watch *ow)
 {
-    int64_t removed_ms = kvi_lsm_expiry_removed_ms(store_of(ow)->lsm);
-
-    return removed_ms != ow->removed_ms && removed_ms > ow->round_ms && removed_ms >= since_ms;
+    ow->may_lack |= kvi_lsm_expiry_removed_ms(store_of(ow)->lsm) > ow->round_ms;
 }
 
 /** Drops the snapshot as soon as the round has read all, and otherwise pauses it. */
@@ -102,8 +102,7 @@ static void leave_snapshot(kvi_api_ordered_watch *ow)
         kvi_api_watch_snapshot_pause(store_of(ow), ow->snapshot);
         return;
     }
-    /* The copy may have one value, and lack another that expired at the same time or later. */
-    if (has_removed_since(ow, kvi_watch_rounds_next_expiry_ms(&ow->rounds)))
+    if (ow->may_lack)
         kvi_watch_rounds_put_back(&ow->rounds);
     kvi_api_watch_snapshot_drop(store_of(ow), ow->snapshot);
 }
@@ -164,6 +163,7 @@ static int list_page(kvi_api_ordered_watch *ow)
         err = kvi_watch_rounds_listed(&ow->rounds, e.key, version_of_seq(e.seq));
     }
     kvi_lsm_iter_close(it);
+    note_removals(ow);
     if (err != KV_ENOTFOUND)
         return err ? err : KVI_AGAIN;
     kvi_watch_rounds_end_listing(&ow->rounds);
@@ -185,13 +185,14 @@ static int prepare_result(const kvi_api_store *s, kv_result *result)
 
 /** Checks a key that the snapshot lacks. KVI_STALE: it may have had a value all the time, of which
  *  the engine has removed an expired version. */
-static int check_absence(const kvi_api_ordered_watch *ow, kvi_slice key, kv_result *result)
+static int check_absence(kvi_api_ordered_watch *ow, kvi_slice key, kv_result *result)
 {
     const kvi_lsm_get latest = {key, KVI_LSM_SEQ_LATEST, ow->round_ms, false};
     kvi_lsm_value v;
     int err;
 
-    if (!has_removed_since(ow, INT64_MIN))
+    note_removals(ow);
+    if (!ow->may_lack)
         return KV_OK;
     err = kvi_lsm_get_value(store_of(ow)->lsm, &latest, &result->held->copy, &v);
     if (err)
@@ -201,7 +202,7 @@ static int check_absence(const kvi_api_ordered_watch *ow, kvi_slice key, kv_resu
 }
 
 /** Fills result with the key and with what a get of it finds in the snapshot. */
-static int get_into(const kvi_api_ordered_watch *ow, kvi_slice key, kv_result *result)
+static int get_into(kvi_api_ordered_watch *ow, kvi_slice key, kv_result *result)
 {
     const kvi_lsm_get get = {key, ow->snapshot->view.seq, ow->round_ms, false};
     kvi_slice user_key = user_key_of(ow, key);

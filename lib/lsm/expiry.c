@@ -144,6 +144,16 @@ int64_t kvi_lsm_expiry_removed_ms(kvi_lsm *l)
     return atomic_load(&l->expiry_removed_ms);
 }
 
+void kvi_lsm_expiry_rewind(kvi_lsm *l)
+{
+    /* In this order, only a jump puts the removal after the present. */
+    int64_t removed_ms = atomic_load(&l->expiry_removed_ms);
+    int64_t now_ms = kvi_os_wall_ms(l->env.clock);
+
+    if (removed_ms > now_ms)
+        (void)atomic_compare_exchange_strong(&l->expiry_removed_ms, &removed_ms, now_ms);
+}
+
 void kvi_lsm_expiry_check(kvi_lsm *l, int64_t now_ms)
 {
     int64_t next_ms = atomic_load_explicit(&l->expiry_next_ms, memory_order_relaxed);

@@ -34,6 +34,9 @@ static inline void kvi_lsm_expiry_note_removed(_Atomic int64_t *removed_ms, int6
  *  do not keep expired values, so a reader that judges expiry by an earlier time may miss some. Any
  *  thread. */
 int64_t kvi_lsm_expiry_removed_ms(kvi_lsm *l);
+/** Sets that time back to the present if the wall clock has gone back, so that it shows the next
+ *  removal. A reader calls it before it chooses its time. Any thread. */
+void kvi_lsm_expiry_rewind(kvi_lsm *l);
 
 /** Picks a stale table, with small ones next to it, if the new tables take at most left bytes.
  *  Otherwise leaves *out unchanged. quiet: includes level 0, which may not be compacted soon. */

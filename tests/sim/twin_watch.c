@@ -4,7 +4,8 @@
  *
  * 1. A value is that of a write, and no older than the last one reported. Its context names it.
  * 2. A key that is reported as gone had no value at some moment since its last event.
- * 3. At KV_EVENT_CURRENT the copy is one state of the array, no older than at the previous one.
+ * 3. At KV_EVENT_CURRENT the copy is one state of the array, no older than at the previous one. It
+ *    lacks only values that had expired before the next write.
  * 4. A watch without an event has the latest state, unless it has returned an error.
  * 5. With KV_WATCH_CHANGES only 1 and 4 hold, and values may repeat or have expired.
  */
@@ -18,7 +19,8 @@
 
 #define WATCHERS   5u
 #define EVENTS_MAX 100000u /* in a row, without a write */
-#define KEY_COST   256u    /* more than a watch needs for a key, beside its bytes */
+#define HELD_UP_MS 50u
+#define KEY_COST   256u /* more than a watch needs for a key, beside its bytes */
 
 /** An event or error, in memory of its own. */
 typedef struct news {
@@ -78,11 +80,13 @@ static void load_copy(kvt_twin *m, watcher *w)
     }
 }
 
-/** Returns whether the copy is this state at some time up to now. Begins at *key, and leaves there
- *  a key that differs. */
+/** Returns whether the copy is this state at some time before its end. Begins at *key, and leaves
+ *  there a key that differs. */
 static bool is_state(const kvt_twin *m, const watcher *w, uint64_t state, size_t *key)
 {
-    int64_t from_ms = INT64_MIN, until_ms = now_ms(m);
+    const kvt_watchers *ws = m->watchers;
+    int64_t from_ms = INT64_MIN;
+    int64_t until_ms = state + 1 < ws->timed ? ws->written_ms[state + 1] : now_ms(m);
 
     for (size_t left = w->high - w->low; left > 0; left--) {
         const kvt_version *v = kvt_history_get(&m->h, w->space, *key, state, INT64_MIN);
@@ -404,6 +408,24 @@ static bool recover(kvt_twin *m, watcher *w)
            (!w->failing || kvt_twin_fail(m, "a watch does not catch up after an error"));
 }
 
+/** Holds up a round of three keys, while the second expires and is flushed. The third is replaced
+ *  before that, so its first value exists only together with the second. */
+static bool hold_up(kvt_twin *m, watcher *w)
+{
+    bool good = ask(m, w, EVENTS_MAX, false);
+    size_t key = w->low;
+
+    if (!good || !w->watch)
+        return good;
+    good = kvt_twin_put_lasting(m, 0, key) && kvt_twin_put_sized(m, key + 1, 16, HELD_UP_MS) &&
+           kvt_twin_put_lasting(m, 0, key + 2);
+    note_times(m);
+    good = good && ask(m, w, 1, false) && kvt_twin_put_lasting(m, 0, key + 2);
+    note_times(m);
+    kvi_sim_clock_advance(&m->m.env.clock, HELD_UP_MS * KVT_NS_PER_MS);
+    return good && kvt_twin_flush(m, 0) && ask(m, w, EVENTS_MAX, false);
+}
+
 static bool check_dropped(kvt_twin *m, watcher *w)
 {
     if (w->ticket != 0 && (!step_for(m, w) || !w->answered))
@@ -422,8 +444,11 @@ static bool act(kvt_twin *m, watcher *w)
         return check_dropped(m, w);
     if (!kvt_twin_one_in(m, w->laziness))
         return true;
-    if (kvt_twin_one_in(m, 2 + 1000 / w->laziness))
-        return close_watcher(m, w);
+    if (kvt_twin_one_in(m, 2 + 1000 / w->laziness)) {
+        bool fits = w->space == 0 && w->high - w->low >= 3 && !w->forgets;
+
+        return (!fits || hold_up(m, w)) && (!w->watch || close_watcher(m, w));
+    }
     if (w->failing && kvt_twin_one_in(m, 4))
         return recover(m, w);
     return ask(m, w, kvt_twin_one_in(m, 3) ? EVENTS_MAX : 1 + (unsigned)kvt_twin_draw(m, 3), true);

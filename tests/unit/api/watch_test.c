@@ -226,6 +226,25 @@ Test(api_watch, a_listing_has_all_values_that_expire_together_or_none, .init = b
     w = NULL;
 }
 
+/* In the second turn, the engine has removed a value at a later time of the clock already. */
+Test(api_watch, a_listing_that_misses_a_removed_value_goes_on, .init = begin, .fini = end)
+{
+    kvt_put_numbered(t.db, 0, 200, "v");
+    for (unsigned turn = 0; turn < 2; turn++) {
+        kvt_put_for(t.db, "lease", "1", 100);
+        kvt_put(t.db, "z", "1");
+        kv_watch_close(w);
+        w = kvt_watch(t.db, "", KV_WATCH_PREFIX);
+        NEXT_EVENTS(w, 1, "k00000=v ");
+        kvt_put(t.db, "z", "2");
+        kvt_pass_ms(&t, 100);
+        OK(kv_flush(t.db));
+        (void)kvt_events_take(w, 199);
+        EVENTS(w, "z=1 z=2 . ");
+        kvi_sim_clock_jump(&t.env.clock, -60000);
+    }
+}
+
 Test(api_watch, a_host_that_stops_asking_holds_no_snapshot, .init = begin, .fini = end)
 {
     kvt_put(t.db, "a", "1");
