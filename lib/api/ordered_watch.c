@@ -137,6 +137,7 @@ int kvi_api_ordered_watch_open(kv_watch *w)
     w->ops = &ops;
     ow = w->side;
     ow->watch = w;
+    ow->round_ms = INT64_MIN;
     kvi_watch_rounds_init(&ow->rounds, &s->watches.memory, w->key, w->flags, w->memory);
     kvi_buf_init(&ow->next_listed, s->env.mem);
     err = kvi_api_feed_follow(s, &ow->follower, w->key, (w->flags & KV_WATCH_PREFIX) != 0);

@@ -10,7 +10,8 @@
  * 1. A watch works only while it has a reader, on that reader's thread. It holds no value and no
  *    iterator in between.
  * 2. A round reads one snapshot, and judges expiry by the time at which it took that. So a slow
- *    host is not told that a value has expired which was renewed in time.
+ *    host is not told that a value has expired which was renewed in time. If the wall clock
+ *    is behind the time of the last round, the next one lists.
  * 3. A request without an event is *parked* at its feed, and in watches.expiries if a known key
  *    expires. A write or the timer moves it to watches.ready. If its watch cannot read, it waits on
  *    watches.retrying instead.
@@ -24,7 +25,8 @@
 #include "api/watch_feed.h"
 #include "api/watch_snapshot.h"
 
-#define KVI_API_WATCH_RETRY_NS     KVI_SECOND_NS /* between rounds that fail, after the second one */
+/* Between rounds that fail, after the second one. */
+#define KVI_API_WATCH_RETRY_NS     KVI_SECOND_NS
 /* Longest sleep until an expiry, because the wall clock may jump. */
 #define KVI_API_WATCH_SLEEP_MAX_MS 10000
 
@@ -35,7 +37,7 @@ typedef struct kvi_api_ordered_watch {
     kvi_watch_rounds rounds;
     kvi_api_watch_snapshot *snapshot; /* NULL: the round has nothing left to read */
     kvi_buf next_listed;              /* the user key at which the listing goes on */
-    int64_t round_ms;                 /* the wall clock when the round began */
+    int64_t round_ms;                 /* the wall clock when the last round began */
     uint64_t retry_ns;                /* while rounds.failing: no round begins before this time */
     int ended;                        /* the error that has ended the watch, or KV_OK */
     bool may_lack;                    /* the round may have missed a value that was removed */

@@ -53,13 +53,16 @@ static int begin_round(kvi_api_ordered_watch *ow)
     if (ow->rounds.failing && kvi_os_mono_ns(s->env.clock) < ow->retry_ns)
         return KV_ENOTFOUND;
     now_ms = kvi_os_wall_ms(s->env.clock);
-    if (!kvi_api_feed_has_news(&ow->follower) && !kvi_watch_rounds_is_due(&ow->rounds, now_ms))
+    if (now_ms >= ow->round_ms && !kvi_api_feed_has_news(&ow->follower) &&
+        !kvi_watch_rounds_is_due(&ow->rounds, now_ms))
         return KV_ENOTFOUND;
     err = kvi_api_watch_snapshot_new(s, &ow->snapshot);
     if (err)
         return err;
     kvi_lsm_expiry_rewind(s->lsm);
     now_ms = kvi_api_feed_take(s, &ow->follower, &ow->rounds, &ow->snapshot->view);
+    if (now_ms < ow->round_ms) /* gets may find values again that had expired */
+        kvi_watch_rounds_mark_all(&ow->rounds);
     ow->round_ms = now_ms;
     ow->may_lack = false;
     if (kvi_watch_rounds_begin(&ow->rounds, ow->round_ms))

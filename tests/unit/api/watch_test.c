@@ -177,6 +177,20 @@ Test(api_watch, a_wait_in_the_simulator_takes_virtual_time, .init = begin, .fini
     kv_sim_free(sim);
 }
 
+Test(api_watch, an_expired_value_returns_when_the_clock_goes_back, .init = begin, .fini = end)
+{
+    kvt_put_for(t.db, "k", "1", 100);
+    for (unsigned prefix = 0; prefix < 2; prefix++) {
+        kv_watch_close(w);
+        w = kvt_watch(t.db, "k", prefix ? KV_WATCH_PREFIX : 0);
+        EVENTS(w, "k=1 . ");
+        kvi_sim_clock_jump(&t.env.clock, 100);
+        EVENTS(w, "-k . ");
+        kvi_sim_clock_jump(&t.env.clock, -100);
+        EVENTS(w, "k=1 . ");
+    }
+}
+
 /* --- a host that is slow ------------------------------------------------------------------ */
 
 /** Lets two leases pass the end of their first term while the host holds up a round. */
