@@ -12,6 +12,7 @@
 #include "api/placed.h"
 #include "api/space.h"
 #include "api/submitted.h"
+#include "api/txn_state.h"
 #include "base/error.h"
 #include "base/recycler.h"
 #include "os/descriptors.h"
@@ -204,6 +205,7 @@ static int engine_open(kvi_api_store *s, const char *path, const kvi_api_setting
     s->context_seed = kvi_lsm_context_seed(s->lsm);
     kvi_api_watches_init(&s->watches, s->env.mem, &s->budget, s->context_seed);
     s->batch_max = kvi_lsm_write_max(s->lsm);
+    kvi_api_txns_init(s);
     s->value_max = kvi_min_size(KVI_API_VALUE_MAX, set->memory / 8);
     s->value_max = kvi_min_size(s->value_max, s->batch_max - KVI_LSM_KEY_MAX);
     return KV_OK;

@@ -21,6 +21,7 @@
 #include "api/submitted_state.h"
 #include "api/watch_state.h"
 #include "base/histogram.h"
+#include "base/key_pool.h"
 #include "lsm/lsm.h"
 #include "node/stats.h"
 #include "os/fork.h"
@@ -114,6 +115,7 @@ struct kvi_api_store {
     kvi_api_submitted_state calls;
     kvi_api_runner runner; /* ordered */
 
+    kvi_key_pool_group txn_pools; /* the memory of transactions */
     kvi_api_watches watches;
 };
 

@@ -14,6 +14,20 @@
 /* Another attempt is needed only after a write that met the reads without changing a version. */
 #define COMMIT_TRIES_MAX 16u
 
+/* Beside the bytes of a batch, so that the largest key and value fit with their node. */
+#define NODES_BYTES  ((size_t)4 << 10)
+#define TXNS_DIVISOR 4u /* the part of the budget for all transactions */
+
+void kvi_api_txns_init(kvi_api_store *s)
+{
+    kvi_key_pool_group *g = &s->txn_pools;
+
+    g->each = s->batch_max + NODES_BYTES;
+    /* The ends of blocks stay unused, and emptied transactions keep some blocks. */
+    g->limit = kvi_max_size(s->budget.limit / TXNS_DIVISOR, g->each + g->each / 3 * 2);
+    atomic_init(&g->used, 0);
+}
+
 int kv_txn_new(kv *db, kv_txn **out)
 {
     kvi_api_store *s;
@@ -32,6 +46,7 @@ int kv_txn_new(kv *db, kv_txn **out)
         return kvi_error_set(KV_ENOMEM, "cannot allocate %zu bytes for a transaction", sizeof *t);
     t->store = s;
     kvi_key_pool_init(&t->pool, s->env.mem, &s->budget, s->batch_max);
+    t->pool.group = &s->txn_pools;
     kvi_lsm_read_set_init(&t->reads, s->lsm, &t->pool);
     kvi_key_map_init(&t->writes, &t->pool);
     kvi_key_map_init(&t->deleted, &t->pool);
@@ -88,13 +103,14 @@ static kvi_lsm_op op_of(const kvi_key_node *own)
                         own->note};
 }
 
-/** Gives w the operations of the transaction. The ranges come first, because they are older. */
+/** Gives w the operations of the transaction. The ranges come first, because they are older. No
+ *  limit refuses these, or a full transaction could not be committed. */
 static int make_ops(kv_txn *t, kvi_lsm_write *w)
 {
     size_t count = t->deleted.count + t->writes.count;
     kvi_lsm_op *op;
     uint8_t *bytes;
-    int err = kvi_key_pool_take(&t->pool, count * sizeof *op, 0, &bytes);
+    int err = kvi_key_pool_take_briefly(&t->pool, count * sizeof *op, &bytes);
 
     if (err)
         return err;

@@ -36,6 +36,9 @@ typedef struct kvi_api_txn_reader {
     kv_txn *txn; /* NULL: the transaction has ended */
 } kvi_api_txn_reader;
 
+/** Sets the limits for the memory of transactions, from the store's budget and batch_max. */
+void kvi_api_txns_init(kvi_api_store *s);
+
 /** Returns whether an expiry, which may be 0, has passed. */
 static inline bool kvi_api_txn_is_past(const kv_txn *t, int64_t expires_ms)
 {

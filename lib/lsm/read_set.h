@@ -50,7 +50,7 @@ void kvi_lsm_read_set_clear(kvi_lsm_read_set *r);
 uint64_t kvi_lsm_read_set_seq(kvi_lsm_read_set *r);
 
 /** Add a key, or the keys with from <= key < to, that are read from the snapshot. from < to.
- *  KV_ETOOBIG or KV_ENOMEM. */
+ *  Fail like kvi_key_pool_take(). */
 int kvi_lsm_read_set_add_key(kvi_lsm_read_set *r, kvi_slice key) KVI_NODISCARD;
 int kvi_lsm_read_set_add(kvi_lsm_read_set *r, kvi_slice from, kvi_slice to) KVI_NODISCARD;
 /** Adds the expiry of a value that was read; 0: it has none. */

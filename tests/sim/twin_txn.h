@@ -34,7 +34,10 @@ typedef struct kvt_txn {
 /** A large transaction is committed, so that none reaches its limit. The unit tests try that. */
 static inline bool kvt_txn_is_large(const kvt_txn *t)
 {
-    return t->txn->pool.counted > t->txn->pool.limit / 4;
+    const kvi_key_pool *p = &t->txn->pool;
+
+    return p->counted > p->limit / 4 || p->taken > p->group->each / 3 ||
+           p->group->used > p->group->limit / 2;
 }
 
 /* --- twin_txn_read.c ------------------------------------------------------------------------ */

@@ -292,6 +292,49 @@ TXN_TEST(reads_and_writes_have_the_limit_of_a_batch)
     free(large);
 }
 
+/** Puts or gets short keys until a call fails. Returns its error. */
+static int fill(const kv_op *op, bool writes)
+{
+    int err = KV_OK;
+
+    for (unsigned i = 0; err == KV_OK || err == KV_ENOTFOUND; i++) {
+        char key[16];
+
+        (void)snprintf(key, sizeof key, "%08u", i);
+        err = writes ? put(op, key, "12345678") : get(op, key);
+    }
+    return err;
+}
+
+TXN_TEST(full_transactions_leave_space_for_writers_and_can_be_committed)
+{
+    static const char large[512 << 10];
+    kv_options o = KV_OPTIONS_INIT;
+
+    o.memory = 4 << 20;
+    for (unsigned in_memory = 0; in_memory < 2; in_memory++) {
+        size_t before;
+
+        free_txns();
+        OK(kv_close(t.db));
+        OK(kvi_api_open(in_memory ? NULL : "small", &o, &t.env.os, NULL, &t.db));
+        new_txns();
+        before = t.env.alloc.bytes;
+        FAILS(fill(&a, true), KV_ETOOBIG, "the transaction has");
+        FAILS(fill(&b, false), KV_EBUSY, "all transactions together");
+        cr_assert_leq(t.env.alloc.bytes - before, o.memory / 4 + 8192);
+        for (unsigned i = 0; i < 2000; i++)
+            OK(kv_put(t.db, "other", 5, large, 1000, NULL, NULL));
+        OK(commit(&a));
+        cr_assert(kvt_has(t.db, "00005000", "12345678"));
+        FAILS(fill(&b, false), KV_ETOOBIG, "the transaction has");
+        FAILS(commit(&b), KV_ECONFLICT, "was written");
+        OK(kv_put(t.db, "k", 1, large, sizeof large, &a, NULL));
+        OK(commit(&a));
+        cr_assert_leq(t.db->store->txn_pools.used, o.memory / 32);
+    }
+}
+
 TXN_TEST(commit_without_memory_writes_nothing_and_leaves_the_transaction_empty)
 {
     static const char large[20000];
