@@ -108,6 +108,19 @@ static int admit(kvi_api_store *s, kvi_api_submitted *call)
     return KV_OK;
 }
 
+/** Returns the error of a request that has no memory. The host of a closed watch waits for
+ *  KV_ECANCELED, so the state of the watch comes first. */
+static int refuse_without_memory(kv_watch *w)
+{
+    kvi_os_mutex *lock = &w->space.store->calls.lock;
+    int err;
+
+    kvi_os_mutex_lock(lock);
+    err = kvi_api_watch_check_unused(w);
+    kvi_os_mutex_unlock(lock);
+    return err ? err : KV_ENOMEM;
+}
+
 int kvi_api_watch_submit(kv_watch *w, kv_done_fn *done, void *user, uint64_t *ticket)
 {
     kvi_api_store *s = w->space.store;
@@ -116,7 +129,7 @@ int kvi_api_watch_submit(kv_watch *w, kv_done_fn *done, void *user, uint64_t *ti
     int err = call_new(w, &call);
 
     if (err)
-        return err;
+        return refuse_without_memory(w);
     call->done = done;
     call->user = user;
     kvi_os_mutex_lock(&s->calls.lock);

@@ -298,3 +298,23 @@ Test(api_watch_runner, many_waiting_requests_leave_space_for_others, .init = beg
     cr_assert_str_eq(all[MANY - 1].events.text, ". k=k . !24 ");
     free(all);
 }
+
+static void close_and_submit(void *user, uint64_t ticket, int err, const kv_result *r)
+{
+    (void)ticket, (void)err, (void)r;
+    kv_watch_close(h.watch);
+    kvi_sim_alloc_reset(&t.env.alloc, 0, true);
+    *(int *)user = kvt_submit_watch(t.db, h.watch, close_and_submit, user, NULL);
+    kvi_sim_alloc_reset(&t.env.alloc, KVI_SIM_ALLOC_NEVER, false);
+    h.watch = NULL;
+}
+
+Test(api_watch_runner, a_closed_watch_cancels_a_request_without_memory, .init = begin, .fini = end)
+{
+    int err = KV_OK;
+
+    h.watch = kvt_watch(t.db, "k", 0);
+    OK(kvt_submit_watch(t.db, h.watch, close_and_submit, &err, NULL));
+    settle();
+    cr_assert_eq(err, KV_ECANCELED);
+}
