@@ -52,7 +52,7 @@ int kvi_api_space_use_begin(kvi_api_store *s, const char *name, bool drop, kvi_a
     if (has_name(&s->spaces_dropping, use->name_hash))
         why = "another thread is dropping it";
     else if (drop && has_name(&s->spaces_used, use->name_hash))
-        why = "a handle, batch or submitted request uses it";
+        why = "a handle, batch, transaction or submitted request uses it";
     else
         kvi_list_push_back(drop ? &s->spaces_dropping : &s->spaces_used, &use->link);
     kvi_os_mutex_unlock(&s->spaces_lock);

@@ -161,7 +161,7 @@ TXN_TEST(keyspace_with_writes_is_in_use_and_one_that_was_only_read_may_be_droppe
     OK(kv_put(space, "new", 3, "v", 1, &a, NULL));
     OK(kv_get(space, "k", 1, &b, NULL));
     OK(kv_close(space));
-    FAILS(kv_space_drop(t.db, "s"), KV_EBUSY, "");
+    FAILS(kv_space_drop(t.db, "s"), KV_EBUSY, "transaction");
     OK(commit(&a));
     OK(kv_space_drop(t.db, "s"));
     FAILS(commit(&b), KV_ECONFLICT, "was written");
