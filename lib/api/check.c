@@ -186,6 +186,9 @@ static int check_durability(const kvi_api_store *s, uint8_t durability)
     if (durability == KV_MEMORY && kvi_api_logged(s))
         return kvi_error_set(KV_EINVAL, "kv_op.durability is KV_MEMORY, which can only be set for "
                                         "a whole store (kv_options.durability)");
+    if (durability > KV_MEMORY && !kvi_api_logged(s) && s->read_only && !s->client)
+        return kvi_error_set(KV_ENOTSUP, "kv_op.durability asks for more than KV_MEMORY, but the "
+                                         "store is open for reading only, and syncs nothing");
     if (durability > KV_MEMORY && !kvi_api_logged(s) && !s->client)
         return kvi_error_set(KV_ENOTSUP, "kv_op.durability asks for more than KV_MEMORY, but the "
                                          "store was opened without a log (kv_options.durability)");

@@ -480,5 +480,7 @@ TXN_TEST(read_only_store_has_transactions_that_read)
     OK(get(&a, "k"));
     FAILS(put(&a, "k", "w"), KV_EREADONLY, "reading only");
     FAILS(kv_delete_range(t.db, NULL, &a, NULL), KV_EREADONLY, "reading only");
+    b.durability = KV_DISK;
+    FAILS(kv_txn_commit(b.txn, &b, NULL), KV_ENOTSUP, "reading only");
     OK(commit(&a));
 }
