@@ -86,7 +86,8 @@ static int read_event(kv_watch *w, uint64_t wait_ns, kv_result *result)
     return err;
 }
 
-static int next_today(kv_watch *w, uint32_t wait_ms, kv_result *result)
+/** too_old: the host's result has no field for the event. */
+static int next_today(kv_watch *w, uint32_t wait_ms, kv_result *result, bool too_old)
 {
     int err = kvi_api_result_check(result);
 
@@ -98,6 +99,9 @@ static int next_today(kv_watch *w, uint32_t wait_ms, kv_result *result)
         err = kvi_api_check_may_block(&w->space);
     if (!err)
         err = kvi_api_check_not_null(result, "result");
+    if (!err && too_old)
+        err = kvi_error_set(KV_EINVAL, "kv_result.size is that of an older kv.h, whose result "
+                                       "has no field for the event of a watch");
     if (!err)
         err = kvi_api_result_prepare(result, w->space.store);
     if (!err)
@@ -114,7 +118,7 @@ int kv_watch_next(kv_watch *watch, uint32_t wait_ms, kv_result *result)
 
     kvi_os_cancel_point();
     r = kvi_api_result_current(result, &own);
-    err = next_today(watch, wait_ms, r);
+    err = next_today(watch, wait_ms, r, result && result->size <= offsetof(kv_result, event));
     kvi_struct_copy_out(result, r);
     return err;
 }

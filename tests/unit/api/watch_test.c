@@ -390,6 +390,8 @@ Test(api_watch, invalid_arguments_are_refused, .init = begin, .fini = end)
     FAILS(kv_watch_next(w, 0, &zeroed), KV_EINVAL, "kv_result");
     FAILS(kv_close(t.db), KV_EBUSY, "1 watches");
     kvt_put(t.db, "k", "v");
+    r.size = offsetof(kv_result, sum);
+    FAILS(kv_watch_next(w, 0, &r), KV_EINVAL, "no field for the event");
     EVENTS(w, "k=v . ");
     kv_watch_close(NULL);
 }
