@@ -866,7 +866,7 @@ KV_API void kv_batch_free(kv_batch *batch);
  * transaction's own writes. Nobody else sees these writes before the commit. Conditions are checked
  * at once, and count as reads. Contexts are neither taken nor returned. Only the commit takes a
  * durability. kv_submit() refuses a transaction. Reads and writes together have the size limit of a
- * batch (KV_ETOOBIG).
+ * batch, with about 70 bytes more per key (KV_ETOOBIG). All transactions share a limit (KV_EBUSY).
  *
  * An open transaction costs what a snapshot costs, and delays no writer. KV_ENOTSUP in a placed
  * store: kv_txn_new(3) says what to use there. The caller owns *out until kv_txn_free().
