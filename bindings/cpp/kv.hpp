@@ -104,7 +104,13 @@ struct range {
     static range with_prefix(std::string_view prefix) noexcept { return {{}, {}, prefix}; }
     [[nodiscard]] kv_range as_struct(kv_snap *snapshot = nullptr) const noexcept
     {
-        return {sizeof(kv_range), 0, slice(from), slice(to), slice(prefix), snapshot};
+        kv_range r = KV_RANGE_INIT;
+
+        r.from = slice(from);
+        r.to = slice(to);
+        r.prefix = slice(prefix);
+        r.snapshot = snapshot;
+        return r;
     }
 };
 
@@ -336,9 +342,14 @@ private:
     uint64_t submit(uint8_t call, std::string_view key, std::string_view value, const kv_op &op,
                     callback done)
     {
-        const kv_request request = {sizeof request, 0, call, slice(key), slice(value), &op};
+        kv_request request = KV_REQUEST_INIT;
         auto *owned = new callback(std::move(done)); /* by ended(), once the request has started */
         uint64_t ticket = 0;
+
+        request.call = call;
+        request.key = slice(key);
+        request.value = slice(value);
+        request.op = &op;
         int code = kv_submit(handle(), &request, ended, owned, &ticket);
 
         if (code != KV_OK)
