@@ -58,9 +58,9 @@ static inline kvt_events kvt_events_take(kv_watch *w, unsigned most)
 }
 
 /** Requires that the next `most` events, or all if there are fewer, are these. */
-#define NEXT_EVENTS(w, most, expected)                                          \
-    do {                                                                        \
-        kvt_events taken_ = kvt_events_take((w), (most));                       \
+#define NEXT_EVENTS(w, most, expected)                                            \
+    do {                                                                          \
+        kvt_events taken_ = kvt_events_take((w), (most));                         \
         cr_assert_str_eq(taken_.text, (expected), "events: \"%s\"", taken_.text); \
     } while (0)
 
