@@ -279,6 +279,10 @@ static void converge(run *r)
      * other. */
     if ((r->plan.days || prunes(&r->cluster)) && !c4_equal(&r->cluster, why, sizeof why))
         kv_sim_run(r->cluster.sim, C4_ROUNDS_NS);
+    if (c4_equal(&r->cluster, why, sizeof why))
+        return;
+    if (c4_is_stripping(&r->cluster))
+        kv_sim_run(r->cluster.sim, C4_ROUNDS_NS);
     if (!c4_equal(&r->cluster, why, sizeof why))
         c1_oracle_report(&r->oracle, "C4: %s", why);
 }

@@ -11,10 +11,12 @@
 #include "base/check.h"
 #include "node/node.h"
 #include "replica/key.h"
+#include "vclock/object.h"
 
 typedef struct look {
     c1_cluster *cluster;
     unsigned differences;
+    unsigned stripped; /* of these, by values that one replica has stripped, and the other not */
     char *why;
     size_t size;
 } look;
@@ -24,6 +26,23 @@ static void note(look *l, const char *what, unsigned a, unsigned b, kvi_slice ke
     if (l->differences++ == 0 && l->why)
         (void)snprintf(l->why, l->size, "machines %u and %u: %s %.*s", a, b, what, (int)key.len,
                        (const char *)key.data);
+}
+
+/* Returns true if `whole` becomes `bare` when values with an expiry are stripped from it. */
+static bool strips_to(const kvi_mem *mem, kvi_slice whole, kvi_slice bare)
+{
+    kvi_object o;
+    kvi_buf bytes;
+    bool same;
+
+    kvi_object_init(&o, mem);
+    kvi_buf_init(&bytes, mem);
+    same = whole.len > 0 && kvi_object_decode(&o, whole) == KV_OK &&
+           kvi_object_strip(&o, INT64_MAX, INT64_MAX) && kvi_object_encode(&o, &bytes) == KV_OK &&
+           kvi_slice_eq(kvi_buf_slice(&bytes), bare);
+    kvi_buf_deinit(&bytes);
+    kvi_object_deinit(&o);
+    return same;
 }
 
 /* Compares an object of one machine with the versions at all primaries of its key. */
@@ -37,8 +56,10 @@ static void look_at_key(look *l, unsigned machine, uint32_t space, kvi_slice key
     for (unsigned i = 0; i < n; i++) {
         kvi_buf_clear(&other);
         (void)c1_cluster_object(l->cluster, machines[i], space, key, &other);
-        if (machines[i] != machine && !kvi_slice_eq(object, kvi_buf_slice(&other)))
-            note(l, "have differently", machine, machines[i], key);
+        if (machines[i] == machine || kvi_slice_eq(object, kvi_buf_slice(&other)))
+            continue;
+        note(l, "have differently", machine, machines[i], key);
+        l->stripped += strips_to(&l->cluster->mem, object, kvi_buf_slice(&other));
     }
     kvi_buf_deinit(&other);
 }
@@ -109,13 +130,23 @@ static void look_at_trees(look *l, unsigned a, unsigned b)
         note(l, "the first had a tree that was wrong", a, b, none);
 }
 
-unsigned c4_differences(c1_cluster *c)
+static look look_at_all(c1_cluster *c)
 {
     look l = {.cluster = c};
 
     for (unsigned i = 0; i < c->plan->machines; i++)
         look_at_machine(&l, i);
-    return l.differences;
+    return l;
+}
+
+unsigned c4_differences(c1_cluster *c)
+{
+    return look_at_all(c).differences;
+}
+
+bool c4_is_stripping(c1_cluster *c)
+{
+    return look_at_all(c).stripped > 0;
 }
 
 bool c4_equal(c1_cluster *c, char *why, size_t size)

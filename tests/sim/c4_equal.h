@@ -20,4 +20,8 @@ bool c4_equal(c1_cluster *c, char *why, size_t size);
 /** Returns the number of objects that differ between the primaries of their key. */
 unsigned c4_differences(c1_cluster *c);
 
+/** Returns true if a primary still has an expired value that another one has stripped. Each node
+ *  does that in its own time (tombstones/sweep.h). */
+bool c4_is_stripping(c1_cluster *c);
+
 #endif
