@@ -105,6 +105,12 @@ static void interrupt(c1_calls *x, unsigned server)
     m->up_at = kv_sim_now(c->sim) + c1_between(&x->rng, 10 * C1_MS, C1_S);
 }
 
+/* kv_verify() counts a file that cannot be opened as damaged. */
+static bool is_result_of(enum call what, const c1_plan *p, int err)
+{
+    return is_explained(p, err) || (what == CALL_VERIFY && err == KV_ECORRUPT && p->disks);
+}
+
 void c1_calls_step(c1_calls *x)
 {
     c1_cluster *c = x->cluster;
@@ -130,7 +136,7 @@ void c1_calls_step(c1_calls *x)
     err = call(c->machines[caller].db, c->machines[server].node, what, name, &op);
     c1_cluster_blocking(c, caller, false);
     took_ns = kv_sim_now(c->sim) - begin;
-    if (!is_explained(c->plan, err) || took_ns > (2 * op.timeout_ms + LATE_MS) * C1_MS)
+    if (!is_result_of(what, c->plan, err) || took_ns > (2 * op.timeout_ms + LATE_MS) * C1_MS)
         c1_oracle_report(x->oracle, "calls: call %d of machine %u on %u, after %u of %u ms: %s: %s",
                          (int)what, caller, server, (unsigned)(took_ns / C1_MS), op.timeout_ms,
                          kv_strerror(err), err ? kv_error_detail() : "");
