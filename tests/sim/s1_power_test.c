@@ -117,7 +117,7 @@ static void run_short(enum extra extra, const char *name)
         report(name, &w, begin);
         kvt_workload_deinit(&w);
         cr_assert(good, "%s", w.why);
-        cr_assert(w.adds || (w.ingests ? w.ingested : w.conflicts) > 0);
+        cr_assert_gt(w.ingests ? w.ingested : w.adds ? w.additions : w.conflicts, 0);
     }
 }
 

@@ -63,6 +63,7 @@ typedef struct kvt_workload {
     uint64_t mishaps_met; /* sessions in which the mishap has happened */
     uint64_t ingested;    /* keys */
     uint64_t conflicts;   /* of transactions */
+    uint64_t additions;   /* to keys that have a number or no value */
     char why[1024];
 } kvt_workload;
 

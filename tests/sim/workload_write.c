@@ -88,6 +88,7 @@ bool kvt_workload_add(kvt_workload *w)
     if (v && !kvt_version_number(v, key, &old))
         return expect(w, "an addition to a value that is no number",
                       kv_add(w->m.db, k.data, k.len, delta, &op, NULL), KV_ERANGE);
+    w->additions++;
     kvt_history_begin(&w->h, 1);
     kvt_history_put_number(&w->h, key, old + delta, expires_ms);
     return end_write(w, "add", kv_add(w->m.db, k.data, k.len, delta, &op, NULL), op.durability);
