@@ -75,7 +75,7 @@ static bool has_value(const kv_result *r, const load *l, uint64_t number, unsign
 }
 
 /** Skips what the previous change may have left: the end of its round and, in an available
- *  keyspace, a step back and forth while its put was under way. */
+ *  keyspace, events with the older value from reads during its put. */
 static int await_one(kv_watch *watch, const load *l, uint64_t number, kv_result *r)
 {
     for (;;) {

@@ -1,6 +1,6 @@
 /*
  * A lock that serves its waiters in turn, in a strong keyspace. Its holder is the elected leader,
- * and anyone who watches the lock's key learns who that is. Nobody polls.
+ * and a watch of the lock's key reports the leader's name. Waiters do not poll.
  *
  * 1. The keys are a queue, in the order of their numbers. Place 0 is the lock. A waiter draws a
  *    greater number from a counter.

@@ -863,7 +863,7 @@ KV_API void kv_batch_free(kv_batch *batch);
  * Creates an empty transaction for all keyspaces of db's store. kv_get(), kv_get_many(), kv_put(),
  * kv_delete(), kv_add() and kv_delete_range() are part of it if kv_op.txn names it, and iterators
  * if kv_range.txn does. They see the store as it was at the transaction's first read, with the
- * transaction's own writes. Nobody else sees these writes before the commit. Conditions are checked
+ * transaction's own writes. Other readers see these only after the commit. Conditions are checked
  * at once, and count as reads. Contexts are neither taken nor returned. Only the commit takes a
  * durability. kv_submit() refuses a transaction. Reads and writes together have the size limit of a
  * batch, with about 70 bytes more per key (KV_ETOOBIG). All transactions share a limit (KV_EBUSY).
