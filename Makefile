@@ -391,9 +391,11 @@ $(BUILD)/whole/counts: $(COUNTED_PROGRAMS)
 	$(Q)cd $(BUILD)/counting && find . -name '*.gcda' -exec cp --parents -t ../whole {} +
 $(call objects_of,whole,library): $(BUILD)/whole/counts
 
-# Generates the code of the whole library once, and not at the link of each test.
+# Generates the code of the whole library once, and not at the link of each test. A function of over 64 KiB comes from a
+# KVI_FLATTEN that reaches too far. The compiler needs minutes for it, also in a user's build of the amalgamation.
 $(BUILD)/whole/libkvwhole.a: $(call objects_of,whole,library) $(BUILD)/whole/contents
 	$(call say,LINK,$@)$(CC) $(call flags_of,whole) -flto=auto -r -flinker-output=nolto-rel -o $(@:.a=.o) $(filter %.o,$^)
+	$(Q)nm -S -t d $(@:.a=.o) | awk '$$3 ~ /^[tT]$$/ && $$2 > 65536 { print $$4 " has " $$2 + 0 " bytes"; bad = 1 } END { exit bad }'
 	$(Q)rm -f $@ && $(AR) rcsT $@ $(@:.a=.o)
 
 -include $(wildcard $(foreach d,* */* */*/*,$(PROFILES:%=$(BUILD)/%/$d/*.d)))

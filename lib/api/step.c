@@ -22,7 +22,7 @@
 /* --- deadlines ---------------------------------------------------------------------------- */
 
 /** Returns the nanoseconds until kv_step() can run a job; 0: now; -1: there is none. */
-static inline int64_t job_deadline(const kvi_api_store *s)
+static KVI_ALWAYS_INLINE int64_t job_deadline(const kvi_api_store *s)
 {
     uint64_t due = s->host_works ? kvi_os_step_executor_due(s->env.exec) : KVI_OS_STEP_NONE, now;
 
@@ -47,7 +47,7 @@ KVI_NOINLINE static int64_t requests_deadline(kvi_api_store *s)
     return kvi_api_watch_runner_is_used(s) ? earlier(ns, kvi_api_watch_runner_deadline(s)) : ns;
 }
 
-static int64_t next_deadline(kvi_api_store *s)
+static KVI_ALWAYS_INLINE int64_t next_deadline(kvi_api_store *s)
 {
     if (kvi_api_has_callbacks(s))
         return 0;
@@ -69,7 +69,7 @@ static bool run_job(kvi_api_store *s)
 }
 
 /** Runs due jobs, each of which is short (os/executor.h), until end_ns. Returns whether any ran. */
-static bool run_jobs(kvi_api_store *s, uint64_t end_ns)
+static KVI_ALWAYS_INLINE bool run_jobs(kvi_api_store *s, uint64_t end_ns)
 {
     unsigned ran = 0;
 
@@ -90,7 +90,7 @@ KVI_NOINLINE static void run_requests(kvi_api_store *s, uint64_t end_ns)
 
 /** Runs all ready work once if end_ns is KVI_API_NO_DEADLINE; otherwise works for at most two time
  *  slices. */
-static void round_once(kvi_api_store *s, uint64_t end_ns)
+static KVI_ALWAYS_INLINE void round_once(kvi_api_store *s, uint64_t end_ns)
 {
     bool once = end_ns == KVI_API_NO_DEADLINE;
     bool ran;
@@ -130,7 +130,7 @@ uint64_t kvi_api_step_or_sleep(kvi_api_store *s, uint64_t wait_ns)
 
 /** Callbacks often submit requests. These need not wake the transport, which takes system calls,
  *  because kv_step() asks for the deadline afterwards. */
-static void run_callbacks(kvi_api_store *s, uint64_t end_ns)
+static KVI_ALWAYS_INLINE void run_callbacks(kvi_api_store *s, uint64_t end_ns)
 {
     bool steps_node = s->stepped && s->node;
 
@@ -154,7 +154,7 @@ static int check_steps(const kv *db)
                          "threads: open it with KV_CALLBACKS_IN_STEP to call them in kv_step()");
 }
 
-KVI_FLATTEN int kv_step(kv *db, uint64_t budget_ns)
+int kv_step(kv *db, uint64_t budget_ns)
 {
     kvi_api_store *s;
     uint64_t end = KVI_API_NO_DEADLINE;
@@ -204,7 +204,7 @@ int kv_pollfd(kv *db)
     return fd;
 }
 
-KVI_FLATTEN int64_t kv_next_deadline(kv *db)
+int64_t kv_next_deadline(kv *db)
 {
     if (kvi_api_check_handle(db) || !db->store->callbacks_in_step)
         return -1;

@@ -16,8 +16,10 @@
 #define KVI_NORETURN          __attribute__((noreturn))
 #define KVI_NOINLINE          __attribute__((noinline))
 #define KVI_COLD              __attribute__((cold, noinline))
-/* Of a function: the compiler inlines all calls in it that it can. */
+/* Of a function: the compiler inlines all calls in it that it can. In the amalgamation and with
+   link-time optimization that includes the calls into other files, so these must lead to little. */
 #define KVI_FLATTEN           __attribute__((flatten))
+#define KVI_ALWAYS_INLINE     __attribute__((always_inline)) inline
 /* Of a struct: the compiler assumes that an access through a pointer to it may touch any object. */
 #define KVI_MAY_ALIAS         __attribute__((may_alias))
 #define KVI_LIKELY(x)         __builtin_expect(!!(x), 1)
