@@ -129,7 +129,7 @@ class StoreTest(unittest.TestCase):
             two.put(b"k", b"2", context=base)
             self.assertCountEqual(two.read(b"k").values, [b"1", b"2"])
             self.assertRaises(libkv.SiblingsError, two.get, b"k")
-            self.assertRaises(libkv.SiblingsError, list, two.items())
+            self.assertCountEqual(two.items(), [(b"k", b"1"), (b"k", b"2")])
             two.put(b"k", b"3", overwrite=True)
             self.assertEqual(one.get(b"k"), b"3")
             names = one.space("names", Policy(n=2, strong=True))

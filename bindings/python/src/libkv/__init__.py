@@ -1,40 +1,136 @@
 """libkv for Python: a key-value store in this process, alone or as a node of a cluster.
 
     with libkv.Store("data") as store:
-        store.put(b"hello", b"world")
-        print(store.get(b"hello"))
+        store[b"hello"] = b"world"
+        print(store[b"hello"])
 
 libkv.aio has the calls for asyncio. kv.h and `man kv` describe what each call guarantees.
 """
 
+from .cluster import (
+    Change,
+    Cluster,
+    Health,
+    Member,
+    MemberState,
+    Move,
+    Node,
+    Plan,
+    Problem,
+    Remove,
+    RepairReport,
+    Replace,
+    Replica,
+    RingStatus,
+    SetWeight,
+    SetZone,
+    Stage,
+)
 from .errors import (
+    AccessError,
     BusyError,
+    Code,
     ConflictError,
+    CorruptError,
     Error,
+    ForkError,
+    FullError,
+    InUseError,
+    InvalidError,
+    NotFoundError,
+    NotSupportedError,
+    RangeError,
+    ReadOnlyError,
     SiblingsError,
+    TooBigError,
     UnavailableError,
     UncertainError,
 )
-from .options import COMPRESS_FAST, COMPRESS_NONE, Condition, Durability, Options, Policy
-from .result import CompactReport, Result
-from .store import Batch, Keyspace, Store
+from .groups import Batch, Snapshot, Transaction
+from .keys import Cursor, Reader, Writer
+from .options import (
+    ALL,
+    COMPRESS_FAST,
+    COMPRESS_NONE,
+    QUORUM,
+    Condition,
+    Durability,
+    Options,
+    Policy,
+    Tls,
+)
+from .result import CompactReport, DumpReport, Entry, Result, SizeEstimate, VerifyReport
+from .stats import Figure, FigureKind, Latency, Statistics
+from .store import Keyspace, Store, dump_policy, remove, version
+from .watch import Event, EventKind, Watch
 
 __all__ = [
+    "ALL",
     "COMPRESS_FAST",
     "COMPRESS_NONE",
+    "QUORUM",
+    "AccessError",
     "Batch",
     "BusyError",
+    "Change",
+    "Cluster",
+    "Code",
     "CompactReport",
     "Condition",
     "ConflictError",
+    "CorruptError",
+    "Cursor",
+    "DumpReport",
     "Durability",
+    "Entry",
     "Error",
+    "Event",
+    "EventKind",
+    "Figure",
+    "FigureKind",
+    "ForkError",
+    "FullError",
+    "Health",
+    "InUseError",
+    "InvalidError",
     "Keyspace",
+    "Latency",
+    "Member",
+    "MemberState",
+    "Move",
+    "Node",
+    "NotFoundError",
+    "NotSupportedError",
     "Options",
+    "Plan",
     "Policy",
+    "Problem",
+    "RangeError",
+    "ReadOnlyError",
+    "Reader",
+    "Remove",
+    "RepairReport",
+    "Replace",
+    "Replica",
     "Result",
+    "RingStatus",
+    "SetWeight",
+    "SetZone",
     "SiblingsError",
+    "SizeEstimate",
+    "Snapshot",
+    "Stage",
+    "Statistics",
     "Store",
+    "Tls",
+    "TooBigError",
+    "Transaction",
     "UnavailableError",
     "UncertainError",
+    "VerifyReport",
+    "Watch",
+    "Writer",
+    "dump_policy",
+    "remove",
+    "version",
 ]

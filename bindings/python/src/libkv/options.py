@@ -1,16 +1,36 @@
 """The options of stores, keyspaces and writes. Times are in seconds, and sizes in bytes."""
 
-import ctypes
 import enum
-import math
-import os
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
-from . import _abi
+from ._core import milliseconds, to_bytes
+from ._types import Buffer, Fields, Merge, PathName, c_string_or_none
 
 COMPRESS_NONE = -1
 COMPRESS_FAST = -2
+
+# Values of r and w, besides numbers of replicas.
+QUORUM = 254
+ALL = 255
+
+_TTL_NONE = 2**64 - 1
+_PLACED = 2  # kv_options.layout
+
+# The fields of Options that are bits of kv_options.flags.
+_FLAGS = {
+    "must_exist": 0,
+    "must_create": 1,
+    "trusted_network": 3,
+    "read_only": 4,
+    "restored": 5,
+    "client": 6,
+    "salvage": 7,
+    "use_umask": 8,
+    "new_cluster": 9,
+    "log_requests": 10,
+    "map_files": 11,
+}
 
 
 class Durability(enum.IntEnum):
@@ -43,91 +63,113 @@ class Policy:
 
 
 @dataclass(frozen=True, kw_only=True)
+class Tls:
+    """Certificates, as kv_tls. Each is a PEM file, which may change meanwhile, or PEM text."""
+
+    ca_file: PathName | None = None
+    certificate_file: PathName | None = None
+    key_file: PathName | None = None
+    ca: Buffer = b""
+    certificate: Buffer = b""
+    key: Buffer = field(default=b"", repr=False)
+
+
+@dataclass(frozen=True, kw_only=True)
 class Options:
     """The options of a store, as kv_options. Zero selects the default of the library."""
 
     memory: int = 0
     durability: Durability = Durability.DEFAULT
     must_exist: bool = False
+    must_create: bool = False
     read_only: bool = False
+    salvage: bool = False  # open the readable part of a damaged store
+    use_umask: bool = False
     map_files: bool = False  # faster, but some disk errors become SIGBUS: see kv_open(3)
+    workers: int = 0
     disk: int = 0
+    write_rate: int = 0
     log_limit: int = 0
     compression: int = 0  # a zstd level, COMPRESS_FAST or COMPRESS_NONE
     policy: Policy | None = None
-    # For a node of a cluster:
+    # For a node or a client of a cluster:
+    placed: bool = False  # the layout of a node, even without listen
     listen: str | None = None
     advertise: str | None = None
     seeds: Sequence[str] = ()
     zone: str | None = None
-    cluster_key: bytes = b""
+    weight: int = 0
+    cluster_key: Buffer = field(default=b"", repr=False)
+    cluster_key_file: PathName | None = None  # instead of cluster_key
+    tls: Tls | None = None  # instead of either
     trusted_network: bool = False
     create_cluster: bool = False
     client: bool = False
+    restored: bool = False
+    new_cluster: bool = False
     timeout: float | None = None
     transfer_rate: int = 0
-    cluster_key_file: str | os.PathLike[str] | None = None  # instead of cluster_key
+    checkpoint_dir: PathName | None = None
+    log_requests: bool = False
+    merge: Merge | None = None  # makes one value of a key and its siblings, for every read
 
 
-def milliseconds(seconds: float | None) -> int:
-    """Converts a time. It rounds up, because the library takes 0 for its default."""
-    if seconds is not None and seconds <= 0:
-        raise ValueError(f"a time must be positive: {seconds}")
-    return 0 if seconds is None else math.ceil(seconds * 1000)
-
-
-def policy_struct(policy: Policy) -> _abi.Policy:
+def policy_fields(policy: Policy | None) -> Fields | None:
     """Returns the kv_policy of a policy."""
-    return _abi.Policy(
-        ttl_ms=milliseconds(policy.ttl),
-        n=policy.n,
-        r=policy.r,
-        w=policy.w,
-        mode=policy.strong,
-        conflict=policy.last_write_wins,
-    )
+    if policy is None:
+        return None
+    return {
+        "ttl_ms": milliseconds(policy.ttl),
+        "n": policy.n,
+        "r": policy.r,
+        "w": policy.w,
+        "mode": bool(policy.strong),
+        "conflict": bool(policy.last_write_wins),
+    }
 
 
-def options_struct(options: Options, flags: int) -> _abi.Options:
-    """Returns the kv_options of options, with further flags."""
-    if isinstance(options.seeds, str):
-        raise TypeError("seeds must be a sequence of addresses, not one address")
-    seeds = [_abi.string_of(seed) for seed in options.seeds]
-    flags |= options.must_exist | options.trusted_network << 3
-    flags |= options.read_only << 4 | options.client << 6 | options.map_files << 11
-    return _abi.Options(
-        flags=flags,
-        memory=options.memory,
-        durability=options.durability,
-        start=options.create_cluster,
-        policy=ctypes.pointer(policy_struct(options.policy)) if options.policy else None,
-        disk=options.disk,
-        log_limit=options.log_limit,
-        compression=options.compression,
-        transfer_rate=options.transfer_rate,
-        listen=_abi.string_of(options.listen),
-        advertise=_abi.string_of(options.advertise),
-        seeds=(ctypes.c_char_p * len(seeds))(*seeds) if seeds else None,
-        seed_count=len(seeds),
-        zone=_abi.string_of(options.zone),
-        cluster_key=_abi.slice_of(options.cluster_key) if options.cluster_key else _abi.Slice(),
-        cluster_key_file=_abi.string_of(options.cluster_key_file),
-        timeout_ms=milliseconds(options.timeout),
-    )
+def policy_of(*, ttl_ms: int, n: int, r: int, w: int, mode: int, conflict: int) -> Policy:
+    """Returns the policy of a kv_policy."""
+    ttl = None if ttl_ms in (0, _TTL_NONE) else ttl_ms / 1000
+    if ttl and milliseconds(ttl) != ttl_ms:  # the division has rounded up
+        ttl = (ttl_ms - 0.01) / 1000
+    return Policy(ttl=ttl, n=n, r=r, w=w, strong=bool(mode), last_write_wins=bool(conflict))
 
 
-def write_struct(
-    context: bytes,
-    condition: Condition,
-    durability: Durability,
-    ttl: float | None = None,
-    overwrite: bool = False,
-) -> _abi.Op:
-    """Returns the kv_op of a put or delete."""
-    return _abi.Op(
-        flags=_abi.OVERWRITE if overwrite else 0,
-        context=_abi.slice_of(context),
-        condition=condition,
-        durability=durability,
-        ttl_ms=milliseconds(ttl),
-    )
+def tls_fields(tls: Tls | None) -> Fields | None:
+    """Returns the kv_tls of certificates."""
+    if tls is None:
+        return None
+    return {
+        "ca_file": c_string_or_none(tls.ca_file),
+        "certificate_file": c_string_or_none(tls.certificate_file),
+        "key_file": c_string_or_none(tls.key_file),
+        "ca": to_bytes(tls.ca),
+        "certificate": to_bytes(tls.certificate),
+        "key": to_bytes(tls.key),
+    }
+
+
+def options_fields(options: Options) -> Fields:
+    """Returns the kv_options of options, without its policy, certificates, seeds and functions."""
+    return {
+        "flags": sum(1 << bit for name, bit in _FLAGS.items() if getattr(options, name)),
+        "memory": options.memory,
+        "durability": options.durability,
+        "workers": options.workers,
+        "layout": _PLACED if options.placed else 0,
+        "start": bool(options.create_cluster),
+        "compression": options.compression,
+        "disk": options.disk,
+        "write_rate": options.write_rate,
+        "listen": c_string_or_none(options.listen),
+        "advertise": c_string_or_none(options.advertise),
+        "zone": c_string_or_none(options.zone),
+        "weight": options.weight,
+        "cluster_key": to_bytes(options.cluster_key or b""),
+        "timeout_ms": milliseconds(options.timeout),
+        "log_limit": options.log_limit,
+        "transfer_rate": options.transfer_rate,
+        "cluster_key_file": c_string_or_none(options.cluster_key_file),
+        "checkpoint_dir": c_string_or_none(options.checkpoint_dir),
+    }

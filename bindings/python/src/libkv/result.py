@@ -1,24 +1,57 @@
-"""The answers to requests."""
+"""The answers to requests, and the reports of maintenance."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 
-from . import _abi
-from .errors import ENOTFOUND, ESIBLINGS, SiblingsError, check
+from ._core import to_bytes
+from ._types import Merge
+from .errors import ESIBLINGS, SiblingsError
+from .options import Durability
+
+
+def only_value(values: tuple[bytes, ...]) -> bytes | None:
+    """Returns the only value, or None. Raises SiblingsError if there are several."""
+    if len(values) > 1:
+        raise SiblingsError(f"the key has {len(values)} siblings", ESIBLINGS)
+    return values[0] if values else None
 
 
 @dataclass(frozen=True)
 class Result:
-    """What a request has read or written."""
+    """What a request has read or written. Results are equal if their values and contexts are."""
 
     values: tuple[bytes, ...]  # of a read: none, one, or the siblings of concurrent writes
     context: bytes  # the version of the key; a later write can name it
+    # When each value expires, as time.time(); None: never.
+    expires: tuple[float | None, ...] = field(default=(), compare=False, repr=False)
+    # Of a write: the durability reached, and in a cluster the replicas that have the write.
+    durability: Durability = field(default=Durability.DEFAULT, compare=False, repr=False)
+    acks: int = field(default=0, compare=False, repr=False)
+    primaries: int = field(default=0, compare=False, repr=False)
+    fallbacks: int = field(default=0, compare=False, repr=False)
 
     @property
     def value(self) -> bytes | None:
         """The only value, or None. Raises SiblingsError if there are several."""
-        if len(self.values) > 1:
-            raise SiblingsError(f"the key has {len(self.values)} siblings", ESIBLINGS)
-        return self.values[0] if self.values else None
+        return only_value(self.values)
+
+
+def merged(merge: Merge | None, key: bytes, result: Result) -> Result:
+    """Returns a result whose siblings are merged, if possible. That expires with the last one."""
+    if merge is None or len(result.values) < 2:
+        return result
+    ends = [end for end in result.expires if end is not None]
+    expires = max(ends) if len(ends) == len(result.values) else None
+    return replace(result, values=(to_bytes(merge(key, result.values)),), expires=(expires,))
+
+
+@dataclass(frozen=True)
+class Entry:
+    """A key that a cursor has reached."""
+
+    key: bytes
+    value: bytes  # if there are siblings: the first one, also with Options.merge
+    expires: float | None  # as time.time()
+    has_siblings: bool
 
 
 @dataclass(frozen=True)
@@ -30,14 +63,30 @@ class CompactReport:
     bytes_left: int  # of the tables that are still to be rewritten
 
 
-def report_of(report: _abi.CompactReport) -> CompactReport:
-    """Copies a report."""
-    return CompactReport(report.bytes_read, report.bytes_written, report.bytes_left)
+@dataclass(frozen=True)
+class SizeEstimate:
+    """The number of keys in a range, and the space that they take after compression."""
+
+    keys: int
+    bytes: int
 
 
-def result_of(call: int, code: int, result: _abi.Result) -> Result:
-    """Copies the result of the call that has just ended on this thread, or raises its error."""
-    if call != _abi.GET or code not in (ENOTFOUND, ESIBLINGS):
-        check(code)
-    values = tuple(result.values[i].bytes.copy() for i in range(result.count))
-    return Result(values, result.context.copy())
+@dataclass(frozen=True)
+class VerifyReport:
+    """The result of a verification, as kv_verify_report."""
+
+    tables: int
+    damaged_tables: int
+    blocks: int  # these three count undamaged data
+    bytes: int
+    entries: int
+    problems: int
+
+
+@dataclass(frozen=True)
+class DumpReport:
+    """The progress of a dump or a load."""
+
+    spaces: int  # including the default one
+    entries: int
+    bytes: int

@@ -1,193 +1,175 @@
-"""Stores, keyspaces and batches with blocking calls. Any number of threads may share a store."""
+"""Stores and keyspaces, with blocking calls. Any number of threads may share them."""
 
-from collections.abc import Callable, Generator, Iterator
+import errno
+import io
+import random
+import time
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from ctypes import c_void_p
-from types import GeneratorType
-from typing import Any
+from types import CoroutineType
+from typing import TYPE_CHECKING, TypeVar
 
-from . import _abi
-from ._abi import lib
-from ._session import PathName, Session
-from .errors import ENOTFOUND, ESIBLINGS, SiblingsError, check
-from .options import Condition, Durability, Options, Policy, milliseconds, write_struct
-from .result import CompactReport, Result, report_of, result_of
+from . import _core, _process
+from ._core import to_bytes
+from ._types import Buffer, PathName, c_string, c_string_or_none
+from .cluster import Cluster, Replica, replica_of
+from .errors import ConflictError
+from .groups import Batch, Snapshot, Transaction
+from .keys import Writer, bounds_of
+from .options import (
+    Durability,
+    Options,
+    Policy,
+    options_fields,
+    policy_fields,
+    policy_of,
+    tls_fields,
+)
+from .result import CompactReport, DumpReport, Result, SizeEstimate, VerifyReport, merged
+from .stats import Statistics
+from .watch import Watch
 
+if TYPE_CHECKING:
+    from _typeshed import SupportsRead, SupportsWrite
+
+__all__ = ["Batch", "Keyspace", "Progress", "Store", "dump_policy", "remove", "version"]
+
+T = TypeVar("T")
 Progress = Callable[[CompactReport], object]
 
-_SEND = _abi.Progress(GeneratorType.send)  # its user pointer is a generator
+_random = random.Random()  # not the program's, whose seeded sequence must stay as it is
 
 
-class Batch:
-    """Writes that take effect together. Keyspace.batch() creates it."""
-
-    def __init__(self) -> None:
-        self.writes: list[tuple[bytes, bytes | None, int]] = []  # key, value, time to live in ms
-
-    def put(self, key: bytes, value: bytes, *, ttl: float | None = None) -> None:
-        """Adds a put."""
-        _abi.slice_of(value)  # None would make it a delete
-        self.writes.append((key, value, milliseconds(ttl)))
-
-    def delete(self, key: bytes) -> None:
-        """Adds a delete."""
-        self.writes.append((key, None, 0))
+def pause_after(failures: int, longest: float) -> float:
+    """Returns a random time to wait, so that those who have collided do not collide again."""
+    return _random.uniform(0, min(0.0001 * 2.0 ** min(failures, 20), longest))
 
 
-def _with_len(data: bytes) -> tuple[bytes, int]:
-    return data, _abi.slice_of(data).len
-
-
-def _range(prefix: bytes, start: bytes, stop: bytes) -> _abi.Range:
-    return _abi.Range(
-        prefix=_abi.slice_of(prefix), start=_abi.slice_of(start), stop=_abi.slice_of(stop)
-    )
-
-
-def _follow(progress: Progress | None, raised: list[BaseException]) -> Generator[int, Any, None]:
-    """Receives the reports of a compaction, and cancels it after an exception.
-
-    A pending signal is handled as soon as Python code runs. A function would raise its
-    KeyboardInterrupt before it has reached `try`, and ctypes would ignore that. A generator
-    continues within `try`.
-    """
-    try:
-        while True:
-            so_far = yield 0
-            if progress:
-                progress(report_of(so_far.contents))
-    except GeneratorExit:
-        return
-    except BaseException as error:  # it cannot pass through the library
-        raised.append(error)
-        yield 1
-
-
-class Keyspace:
-    """A set of keys. It can be used until its store is closed."""
-
-    def __init__(self, session: Session, handle: int) -> None:
-        self._session = session
-        self._handle = handle
-
-    def _request(self, call: int, *arguments: object) -> Result:
-        function = {_abi.GET: lib.kv_get, _abi.PUT: lib.kv_put, _abi.DELETE: lib.kv_delete}[call]
-        result = _abi.Result()
-        with self._session:
-            try:
-                return result_of(call, function(self._handle, *arguments, result), result)
-            finally:
-                lib.kv_result_free(result)
-
-    def read(self, key: bytes) -> Result:
-        """Returns all values of a key, and its context."""
-        return self._request(_abi.GET, *_with_len(key), None)
-
-    def get(self, key: bytes) -> bytes | None:
-        """Returns the value of a key, or None. Raises SiblingsError if there are several."""
-        return self.read(key).value
-
-    def put(
-        self,
-        key: bytes,
-        value: bytes,
-        *,
-        ttl: float | None = None,
-        context: bytes = b"",
-        condition: Condition = Condition.ALWAYS,
-        durability: Durability = Durability.DEFAULT,
-        overwrite: bool = False,
-    ) -> Result:
-        """Sets the value of a key, as kv_put(). overwrite: replaces siblings, too."""
-        op = write_struct(context, condition, durability, ttl, overwrite)
-        return self._request(_abi.PUT, *_with_len(key), *_with_len(value), op)
-
-    def delete(
-        self,
-        key: bytes,
-        *,
-        context: bytes = b"",
-        condition: Condition = Condition.ALWAYS,
-        durability: Durability = Durability.DEFAULT,
-    ) -> Result:
-        """Deletes a key, as kv_delete()."""
-        op = write_struct(context, condition, durability)
-        return self._request(_abi.DELETE, *_with_len(key), op)
-
-    def items(
-        self, *, prefix: bytes = b"", start: bytes = b"", stop: bytes = b"", reverse: bool = False
-    ) -> Iterator[tuple[bytes, bytes]]:
-        """Yields the keys with a prefix and with start <= key < stop, and their values.
-
-        An empty bound is no limit. Writes after the first step are not seen. A key with siblings
-        raises SiblingsError.
-        """
-        keys = _range(prefix, start, stop)
-        move = lib.kv_iter_prev if reverse else lib.kv_iter_next
-        entry = _abi.Entry()
-        iterator = self._session.open_iterator(self._handle, keys)
-        try:
-            while True:
-                with self._session:
-                    code = move(iterator, entry)
-                    if code == ENOTFOUND:
-                        return
-                    check(code)
-                    key, value = entry.key.copy(), entry.value.bytes.copy()
-                if entry.flags & _abi.ENTRY_SIBLINGS:
-                    raise SiblingsError(f"the key {key!r} has siblings", ESIBLINGS)
-                yield key, value
-        finally:
-            self._session.close_iterator(iterator)
+class Keyspace(Writer):
+    """A set of keys. It can be used until it is dropped, or its store is closed."""
 
     @contextmanager
-    def batch(self, *, durability: Durability = Durability.DEFAULT) -> Iterator[Batch]:
+    def batch(
+        self,
+        *,
+        durability: Durability = Durability.DEFAULT,
+        overwrite: bool = False,
+        w: int = 0,
+        timeout: float | None = None,
+        primaries_only: bool = False,
+    ) -> Iterator[Batch]:
         """Writes a batch atomically at the end of a `with` block, or nothing after an exception."""
-        batch, handle = Batch(), c_void_p()
-        yield batch
-        with self._session:
-            check(lib.kv_batch_new(self._handle, handle))
-            try:
-                for key, value, ttl_ms in batch.writes:
-                    if value is None:
-                        check(lib.kv_batch_delete(handle, *_with_len(key)))
-                    else:
-                        op = _abi.Op(ttl_ms=ttl_ms)
-                        check(lib.kv_batch_put(handle, *_with_len(key), *_with_len(value), op))
-                check(lib.kv_batch_commit(handle, _abi.Op(durability=durability), None))
-            finally:
-                lib.kv_batch_free(handle)
+        batch = Batch()
+        try:
+            yield batch
+        finally:
+            batch._ended.append(True)
+        settings = None, timeout, primaries_only, w, durability, overwrite
+        batch.result = self._handle.write_batch(batch.writes, *settings)
 
-    def _compact(self, keys: _abi.Range | None, progress: Progress | None) -> CompactReport:
-        report = _abi.CompactReport()
-        raised: list[BaseException] = []
-        steps = _follow(progress, raised)
-        next(steps)
-        with self._session:
-            code = lib.kv_compact(self._handle, keys, _SEND, steps, report)
-            if raised:
-                raise raised.pop()
-            check(code)
-        return report_of(report)
+    def snapshot(self) -> Snapshot:
+        """Returns the store as it is now."""
+        return Snapshot(self._handle, self._handle.snapshot(), None)
+
+    def transaction(self, *, durability: Durability = Durability.DEFAULT) -> Transaction:
+        """Begins a serializable transaction. transact() also repeats it after a conflict."""
+        return Transaction(self._handle, durability)
+
+    def transact(
+        self,
+        function: Callable[[Transaction], T],
+        *,
+        durability: Durability = Durability.DEFAULT,
+        attempts: int = 1000,
+    ) -> T:
+        """Calls a function with a transaction, commits that, and returns the function's result.
+
+        After a conflict it calls the function again, up to `attempts` times in all. Any exception
+        of the function itself aborts the transaction, and is passed on.
+        """
+        failures = 0
+        while True:
+            with self.transaction(durability=durability) as transaction:
+                result = function(transaction)
+                if isinstance(result, CoroutineType):  # its body would run after the commit
+                    result.close()
+                    raise TypeError("the function of a transaction must not be a coroutine")
+                try:
+                    if not transaction._view.ended():
+                        transaction.commit()
+                    return result
+                except ConflictError:
+                    failures += 1
+                    if failures >= attempts:
+                        raise
+            time.sleep(pause_after(failures, 0.01))
+
+    def _watch(
+        self, key: Buffer | None, prefix: Buffer | None, changes_only: bool, memory: int
+    ) -> _core.Handle:
+        if key is not None and prefix is None:
+            return self._handle.watch(to_bytes(key), False, changes_only, memory)
+        if prefix is not None and key is None:
+            return self._handle.watch(to_bytes(prefix), True, changes_only, memory)
+        raise TypeError("a watch needs either a key or a prefix")
+
+    def watch(
+        self,
+        key: Buffer | None = None,
+        *,
+        prefix: Buffer | None = None,
+        changes_only: bool = False,
+        memory: int = 0,
+    ) -> Watch:
+        """Watches a key, or all keys with a prefix, which may be empty.
+
+        memory limits the keys that the watch remembers. With changes_only it remembers none, and
+        lists none at first: see KV_WATCH_CHANGES.
+        """
+        return Watch(self._watch(key, prefix, changes_only, memory), self._merge)
+
+    def size(
+        self, *, prefix: Buffer = b"", start: Buffer = b"", stop: Buffer = b""
+    ) -> SizeEstimate:
+        """Estimates the keys of a range and their space, without visiting them."""
+        return self._handle.size(SizeEstimate, bounds_of(prefix, start, stop))
 
     def compact_range(
         self,
         *,
-        prefix: bytes = b"",
-        start: bytes = b"",
-        stop: bytes = b"",
+        prefix: Buffer = b"",
+        start: Buffer = b"",
+        stop: Buffer = b"",
         progress: Progress | None = None,
     ) -> CompactReport:
         """Like Store.compact(), for the keys of this keyspace that items() would yield."""
-        return self._compact(_range(prefix, start, stop), progress)
+        return self._handle.compact(CompactReport, bounds_of(prefix, start, stop), progress)
+
+    def explain(
+        self, key: Buffer, *, timeout: float | None = None, primaries_only: bool = False
+    ) -> list[Replica]:
+        """Returns the nodes that may store a key, with the version that each of them has."""
+        return self._handle.explain(replica_of, to_bytes(key), timeout, primaries_only)
 
 
 class Store(Keyspace):
     """The store in a directory, or in memory if path is None. It is its own default keyspace."""
 
     def __init__(self, path: PathName | None, options: Options = Options()) -> None:
-        session = Session(path, options)
-        super().__init__(session, session.store)
+        if isinstance(options.seeds, (str, bytes)):
+            raise TypeError("seeds must be a sequence of addresses, not one address")
+        directory = c_string_or_none(path)
+        _process.prepare()
+        handle = _core.open(
+            directory,
+            directory or c_string(options.listen or "memory"),
+            options_fields(options),
+            policy_fields(options.policy),
+            tls_fields(options.tls),
+            tuple(map(c_string, options.seeds)),
+            options.merge is not None,
+        )
+        super().__init__(handle, None, options.merge)
 
     def __enter__(self) -> "Store":
         return self
@@ -196,33 +178,101 @@ class Store(Keyspace):
         self.close()
 
     def close(self) -> None:
-        """Waits for the calls of other threads, and closes the store. Later calls: ValueError."""
-        self._session.close()
+        """Waits for the calls of other threads, and closes the store. Later calls: ValueError.
+
+        Within a callback of libkv it cannot wait. It then saves the writes, cancels compactions,
+        dumps and loads, and leaves the rest to the last running call. In a child of fork() it does
+        nothing.
+        """
+        self._handle.close()
+
+    @property
+    def closed(self) -> bool:
+        """Whether close() was called."""
+        return self._handle.closed()
+
+    @property
+    def cluster(self) -> Cluster:
+        """The cluster of this node or client."""
+        return Cluster(self._handle)
 
     def space(self, name: str, policy: Policy | None = None) -> Keyspace:
         """Opens a named keyspace, and creates it if it does not exist."""
-        return Keyspace(self._session, self._session.space(name, policy))
+        handle = self._handle.space(c_string(name), policy_fields(policy))
+        return Keyspace(handle, None, self._merge)
+
+    def spaces(self) -> dict[str, Policy]:
+        """Returns the named keyspaces."""
+        return dict(self._handle.spaces(lambda name, **policy: (name, policy_of(**policy))))
+
+    def drop_space(self, name: str) -> None:
+        """Drops a keyspace with all its keys.
+
+        Its Keyspace objects are of no use afterwards. That is also true after BusyError, which
+        means that a running request or an open transaction writes there.
+        """
+        self._handle.drop_space(c_string(name))
+
+    def stats(self) -> Statistics:
+        """Returns the counters and gauges of the store."""
+        return Statistics(self._handle.stats())
 
     def sync(self) -> None:
         """Makes all acknowledged writes survive a power loss."""
-        with self._session:
-            check(lib.kv_sync(self._handle))
+        self._handle.sync()
 
     def flush(self) -> None:
         """Writes all data from memory to tables."""
-        with self._session:
-            check(lib.kv_flush(self._handle))
+        self._handle.flush()
 
     def compact(self, *, progress: Progress | None = None) -> CompactReport:
         """Frees the space of deleted, replaced and expired values of all keyspaces now.
 
-        progress is called after every few tables, and must not close the store. An exception that
-        it raises cancels the call, and is passed on. So does KeyboardInterrupt. The work done so
-        far stays.
+        progress is called after every few tables. An exception that it raises cancels the call, and
+        is passed on. So does KeyboardInterrupt. The work done so far stays.
         """
-        return self._compact(None, progress)
+        return self._handle.compact(CompactReport, None, progress)
 
     def checkpoint(self, path: PathName) -> None:
         """Makes a backup in a new or empty directory, which can be opened as a store."""
-        with self._session:
-            check(lib.kv_checkpoint(self._handle, _abi.string_of(path)))
+        self._handle.checkpoint(c_string(path))
+
+    def verify(self) -> VerifyReport:
+        """Reads and checks all tables. Damage raises CorruptError, whose `report` counts it."""
+        return self._handle.verify(VerifyReport)
+
+    def dump(self, file: "SupportsWrite[bytes]") -> DumpReport:
+        """Writes all keyspaces to a binary file, as kv_dump(). The caller flushes the file."""
+
+        def write(data: bytes) -> None:
+            while data:
+                count = file.write(data)
+                if not isinstance(file, io.RawIOBase):  # only those may write a part
+                    return
+                if not isinstance(count, int) or count == 0:
+                    raise BlockingIOError(errno.EAGAIN, "the file takes no more bytes now")
+                data = data[count:]
+
+        def merge(key: bytes, siblings: Result) -> bytes | None:
+            return merged(self._merge, key, siblings).value
+
+        return self._handle.dump(DumpReport, write, merge)
+
+    def load(self, file: "SupportsRead[bytes]") -> DumpReport:
+        """Puts all keys of a dump into the store, as kv_load(). Other keys remain."""
+        return self._handle.load(DumpReport, file.read)
+
+
+def dump_policy(head: Buffer) -> Policy:
+    """Returns the policy of a dump's default keyspace. head: the first 256 bytes of the dump."""
+    return _core.dump_policy(policy_of, to_bytes(head))
+
+
+def remove(path: PathName) -> None:
+    """Removes a store that is not open, and its directory if nothing else is in it."""
+    _core.remove(c_string(path))
+
+
+def version() -> str:
+    """Returns the version of the library."""
+    return _core.version()

@@ -1,0 +1,314 @@
+/*
+ * Requests for asyncio. The event loop owns two containers, which only these functions take from:
+ *
+ *     waiting   a deque of (future, handle, call, key, value, settings…), in the order of the calls
+ *     running   a dict from the id of a future to (future, ticket)
+ *
+ * A request moves from one to the other, and gets its answer, while no bytecode runs. So an
+ * exception can neither lose a request nor submit it twice. The result of a future is the answer or
+ * the exception.
+ *
+ * The store's thread copies each answer, appends it to a list, and makes a descriptor readable.
+ * That descriptor belongs to the session, so it stays valid in the event loop whoever closes the
+ * store. kv_pollfd() would not.
+ */
+#include "core.h"
+
+#include <sys/eventfd.h>
+
+/* Further requests wait here, where their timeouts have not begun. Watches do not count. */
+#define SUBMITTED_MAX 128
+#define ARGUMENTS_MAX 16
+
+typedef struct ending {
+    struct ending *next;
+    session *session;
+    void *future; /* only its address is used */
+    int kind, err;
+    kv_result result; /* points into copy */
+    const char *detail;
+    void *copy; /* NULL: there was no memory for it */
+} ending;
+
+void submit_wake(session *s)
+{
+    if (s->wake_fd >= 0)
+        (void)eventfd_write(s->wake_fd, 1);
+}
+
+static const void *append(char **at, const void *data, size_t len)
+{
+    char *start = *at;
+
+    if (len > 0)
+        memcpy(start, data, len);
+    *at += len;
+    return start;
+}
+
+static void copy_answer(ending *e, const kv_result *r, const char *detail)
+{
+    size_t size = r->count * sizeof(kv_value) + r->context.len + r->key.len + strlen(detail) + 1;
+    kv_value *values;
+    char *at;
+
+    for (uint32_t i = 0; i < r->count; i++)
+        size += r->values[i].len;
+    e->copy = values = malloc(size);
+    if (!values)
+        return;
+    at = (char *)(values + r->count);
+    e->result = *r;
+    e->result.values = values;
+    for (uint32_t i = 0; i < r->count; i++) {
+        values[i] = r->values[i];
+        values[i].data = append(&at, r->values[i].data, r->values[i].len);
+    }
+    e->result.context.data = append(&at, r->context.data, r->context.len);
+    e->result.key.data = append(&at, r->key.data, r->key.len);
+    e->detail = append(&at, detail, strlen(detail) + 1);
+}
+
+static void on_done(void *user, uint64_t Py_UNUSED(ticket), int err, const kv_result *result)
+{
+    ending *e = user;
+    session *s = e->session;
+    bool first;
+
+    e->err = err;
+    copy_answer(e, result, err ? kv_error_detail() : "");
+    (void)pthread_mutex_lock(&s->lock);
+    first = s->ended == NULL;
+    *s->ended_tail = e;
+    s->ended_tail = &e->next;
+    (void)pthread_mutex_unlock(&s->lock);
+    if (first)
+        submit_wake(s);
+}
+
+/** Returns the first request that has ended, or NULL. */
+static ending *take_ended(session *s)
+{
+    ending *e;
+
+    (void)pthread_mutex_lock(&s->lock);
+    e = s->ended;
+    if (e && !(s->ended = e->next))
+        s->ended_tail = &s->ended;
+    (void)pthread_mutex_unlock(&s->lock);
+    return e;
+}
+
+static void ending_free(ending *e)
+{
+    free(e->copy);
+    free(e);
+}
+
+void submit_discard(session *s)
+{
+    for (ending *e; (e = take_ended(s));)
+        ending_free(e);
+}
+
+PyObject *py_wake_fd(PyObject *self, PyObject *Py_UNUSED(unused))
+{
+    session *s = ((handle *)self)->session;
+
+    if (!handle_is_usable((handle *)self, KIND_SPACE))
+        return NULL;
+    if (s->wake_fd < 0)
+        s->wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
+    if (s->wake_fd < 0)
+        return raise_error(KV_EMFILE, "no file descriptor is left for the event loop");
+    return PyLong_FromLong(s->wake_fd);
+}
+
+/** Returns 1 if a future is done, 0 if not, or -1. */
+static int is_done(PyObject *future)
+{
+    PyObject *done = PyObject_CallMethod(future, "done", NULL);
+    int yes = done ? PyObject_IsTrue(done) : -1;
+
+    Py_XDECREF(done);
+    return yes;
+}
+
+/** Takes the exception that is set, and returns it. */
+static PyObject *take_exception(void)
+{
+    PyObject *type, *value, *traceback;
+
+    PyErr_Fetch(&type, &value, &traceback);
+    PyErr_NormalizeException(&type, &value, &traceback);
+    Py_XDECREF(type);
+    Py_XDECREF(traceback);
+    return value;
+}
+
+/** Sets the result of a future to answer, and takes that reference. NULL: the exception that is
+ *  set. The future's callbacks are scheduled by Python code, so this can fail. */
+static bool resolve(PyObject *future, PyObject *answer)
+{
+    PyObject *outcome = answer ? answer : take_exception(), *returned = NULL;
+    int done = is_done(future);
+
+    if (done == 0)
+        returned = PyObject_CallMethod(future, "set_result", "(O)", outcome);
+    Py_XDECREF(outcome);
+    Py_XDECREF(returned);
+    return done == 1 || returned;
+}
+
+/** Submits q, and enters it in running. Returns 1, or 0 if it has to wait, or -1. */
+static int submit(handle *h, const kv_request *q, PyObject *future, PyObject *running)
+{
+    session *s = h->session;
+    bool watches = q->call == KV_REQUEST_WATCH;
+    PyObject *id = PyLong_FromVoidPtr(future), *ticket = PyByteArray_FromStringAndSize(NULL, 8);
+    PyObject *entry = id && ticket ? PyTuple_Pack(2, future, ticket) : NULL;
+    ending *e = entry ? calloc(1, sizeof *e) : NULL;
+    uint64_t number = 0;
+    int err = KV_ENOMEM, state = -1;
+
+    /* Nothing may fail after kv_submit(), and no finalizer may run between the check and it. */
+    if (entry && !e) {
+        (void)PyErr_NoMemory();
+    } else if (e && PyDict_SetItem(running, id, entry) == 0) {
+        *e = (ending){.session = s, .future = future, .kind = q->call};
+        if (handle_is_usable(h, watches ? KIND_WATCH : KIND_SPACE)) {
+            err = kv_submit(watches ? s->db : h->object, q, on_done, e, &number);
+            state = err == KV_OK ? 1 : err == KV_EBUSY && !watches ? 0 : -1;
+            if (state < 0)
+                (void)raise_error(err, kv_error_detail());
+        }
+        memcpy(PyByteArray_AsString(ticket), &number, sizeof number);
+        if (err)
+            (void)PyDict_DelItem(running, id);
+    }
+    if (err)
+        free(e);
+    s->submitted += state == 1 && !watches;
+    Py_XDECREF(entry);
+    Py_XDECREF(ticket);
+    Py_XDECREF(id);
+    return state;
+}
+
+/** Like submit(), for an element of waiting. */
+static int start(PyObject *element, PyObject *running)
+{
+    Py_ssize_t count = PyTuple_Size(element);
+    PyObject *args[ARGUMENTS_MAX];
+    handle *h;
+    request r;
+    int state = -1;
+
+    for (Py_ssize_t i = 0; i < count && i < ARGUMENTS_MAX; i++)
+        args[i] = PyTuple_GetItem(element, i);
+    if (count < 2 || count > ARGUMENTS_MAX || !Py_IS_TYPE(args[1], handle_type)) {
+        PyErr_SetString(PyExc_TypeError, "not a request");
+        return -1;
+    }
+    h = (handle *)args[1];
+    if (h->kind == KIND_WATCH) {
+        kv_request q = KV_REQUEST_INIT;
+
+        q.call = KV_REQUEST_WATCH;
+        q.watch = h->object;
+        return submit(h, &q, args[0], running);
+    }
+    if (h->session->submitted >= SUBMITTED_MAX && h->session->state == SESSION_OPEN)
+        return 0;
+    if (request_parse(args + 2, count - 2, &r))
+        state = submit(h, &r.request, args[0], running);
+    request_clear(&r);
+    return state;
+}
+
+/** Submits the waiting requests in their order, as long as the library takes them. */
+static bool start_waiting(session *s, PyObject *waiting, PyObject *running)
+{
+    bool good = true;
+    int state = 1;
+
+    while (good && state != 0 && PyObject_Size(waiting) > 0) {
+        PyObject *element = PyObject_CallMethod(waiting, "popleft", NULL), *back;
+        PyObject *future = element ? PyTuple_GetItem(element, 0) : NULL;
+        int done = future ? is_done(future) : -1;
+
+        state = done == 0 ? start(element, running) : 1;
+        good = done >= 0 && (state >= 0 || resolve(future, NULL));
+        if (state == 0) {
+            back = PyObject_CallMethod(waiting, "appendleft", "(O)", element);
+            good = back != NULL;
+            Py_XDECREF(back);
+        }
+        Py_XDECREF(element);
+    }
+    /* The library counts a request until its callback has returned, so it may refuse one although
+       no further end will wake the loop. */
+    if (!good || (state == 0 && s->submitted == 0))
+        submit_wake(s);
+    return good && !PyErr_Occurred();
+}
+
+PyObject *py_submit(PyObject *self, PyObject *args)
+{
+    PyObject *waiting, *running;
+
+    return none_if(PyArg_ParseTuple(args, "OO!", &waiting, &PyDict_Type, &running) &&
+                   start_waiting(((handle *)self)->session, waiting, running));
+}
+
+static bool deliver(const ending *e, PyObject *running)
+{
+    PyObject *id = PyLong_FromVoidPtr(e->future);
+    PyObject *entry = id ? Py_XNewRef(PyDict_GetItem(running, id)) : NULL;
+    PyObject *future = entry ? PyTuple_GetItem(entry, 0) : NULL;
+    bool good = future && PyDict_DelItem(running, id) == 0 &&
+                resolve(future, e->copy ? answer_of(e->kind, e->err, e->detail, &e->result)
+                                        : PyErr_NoMemory());
+
+    Py_XDECREF(entry);
+    Py_XDECREF(id);
+    return good || !PyErr_Occurred();
+}
+
+/** Answers the requests that have ended, and submits waiting ones. Returns True if the store is
+ *  closed, and every request has its answer. */
+PyObject *py_collect(PyObject *self, PyObject *args)
+{
+    session *s = ((handle *)self)->session;
+    bool closed = s->state == SESSION_CLOSED, good = true;
+    PyObject *waiting, *running;
+    eventfd_t ignored;
+
+    if (!PyArg_ParseTuple(args, "OO!", &waiting, &PyDict_Type, &running))
+        return NULL;
+    if (session_is_inherited(s))
+        return PyBool_FromLong(false); /* the descriptor is shared with the parent */
+    (void)eventfd_read(s->wake_fd, &ignored);
+    for (ending *e; good && (e = take_ended(s));) {
+        s->submitted -= e->kind != KV_REQUEST_WATCH;
+        good = deliver(e, running);
+        ending_free(e);
+    }
+    if (!good)
+        submit_wake(s);
+    return good && start_waiting(s, waiting, running) ? PyBool_FromLong(closed) : NULL;
+}
+
+/** Asks the library to cancel the request with a ticket of `running`. */
+PyObject *py_cancel(PyObject *self, PyObject *ticket)
+{
+    const session *s = ((handle *)self)->session;
+    uint64_t number;
+
+    if (!PyByteArray_Check(ticket) || PyByteArray_Size(ticket) != sizeof number)
+        return PyErr_Format(PyExc_TypeError, "not a ticket");
+    memcpy(&number, PyByteArray_AsString(ticket), sizeof number);
+    if (s->state == SESSION_OPEN)
+        (void)kv_cancel(s->db, number); /* fails if the request is ending */
+    return none_if(true);
+}

@@ -1,0 +1,287 @@
+"""Reads and writes of keys: what keyspaces, snapshots and transactions have in common.
+
+A key or a value is any buffer. A range is the keys with a prefix and with start <= key < stop; an
+empty bound is no limit. r, w, timeout and primaries_only are for clusters, as in kv_op.
+"""
+
+from collections.abc import Generator, Iterable, Iterator
+from typing import TypeVar, overload
+
+from ._core import Handle, to_bytes
+from ._types import ADD, DELETE, GET, PUT, Bounds, Buffer, Merge
+from .errors import SiblingsError
+from .options import Condition, Durability
+from .result import Entry, Result, merged
+
+T = TypeVar("T")
+
+
+def bounds_of(prefix: Buffer, start: Buffer, stop: Buffer) -> Bounds:
+    """Returns a range for the compiled module."""
+    return to_bytes(prefix), to_bytes(start), to_bytes(stop)
+
+
+class Cursor:
+    """A position in a range, as kv_iter. It sees the state in which it was opened or renewed.
+
+    It stands on the entry that it has returned last. A new one has no position: next() returns the
+    first entry, and previous() the last. After an error of a cluster, the next call tries again.
+    """
+
+    def __init__(self, handle: Handle) -> None:
+        self._handle = handle
+
+    def __enter__(self) -> "Cursor":
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._handle.close()
+
+    def __iter__(self) -> Iterator[Entry]:
+        return iter(self.next, None)
+
+    def _move(self, reverse: bool) -> Entry | None:
+        found = self._handle.move(reverse)
+        if found is None:
+            return None
+        key, value, expires_ms, has_siblings = found
+        return Entry(key, value, expires_ms / 1000 if expires_ms else None, has_siblings)
+
+    def next(self) -> Entry | None:
+        """Moves to the next entry and returns it, or None after the last one."""
+        return self._move(False)
+
+    def previous(self) -> Entry | None:
+        """Moves to the previous entry and returns it, or None before the first one."""
+        return self._move(True)
+
+    def seek(self, key: Buffer) -> None:
+        """Moves to the gap before the first entry whose key is not less than this one."""
+        self._handle.seek(to_bytes(key))
+
+    def seek_last(self) -> None:
+        """Moves to the gap after the last entry."""
+        self._handle.seek(None)
+
+    def renew(self) -> None:
+        """Makes the cursor like a new one, so it sees the writes that were made meanwhile."""
+        self._handle.renew()
+
+    def close(self) -> None:
+        """Releases the state that the cursor sees."""
+        self._handle.close()
+
+
+class Reader:
+    """The keys of one keyspace, as they are now or in a snapshot or transaction."""
+
+    def __init__(self, handle: Handle, view: Handle | None, merge: Merge | None) -> None:
+        self._handle = handle  # of the keyspace
+        self._view = view
+        self._merge = merge
+
+    def __getitem__(self, key: Buffer) -> bytes:
+        value = self.get(key)
+        if value is None:
+            raise KeyError(key)
+        return value
+
+    def __contains__(self, key: Buffer) -> bool:
+        return self._handle.contains(key, self._view)
+
+    def __iter__(self) -> Iterator[bytes]:
+        return self.keys()
+
+    def read(
+        self,
+        key: Buffer,
+        *,
+        r: int = 0,
+        timeout: float | None = None,
+        primaries_only: bool = False,
+    ) -> Result:
+        """Returns all values of a key, and its context."""
+        result = self._handle.request(GET, key, None, self._view, timeout, primaries_only, r)
+        return merged(self._merge, to_bytes(key), result)
+
+    @overload
+    def get(self, key: Buffer) -> bytes | None:
+        ...
+
+    @overload
+    def get(self, key: Buffer, default: T) -> bytes | T:
+        ...
+
+    def get(self, key: Buffer, default: object = None) -> object:
+        """Returns the value of a key, or default. Raises SiblingsError if there are several."""
+        try:
+            value = self._handle.get(key, self._view)
+        except SiblingsError as error:
+            if self._merge is None or error.result is None:
+                raise
+            value = merged(self._merge, to_bytes(key), error.result).value
+        return default if value is None else value
+
+    def read_many(
+        self,
+        keys: Iterable[Buffer],
+        *,
+        r: int = 0,
+        timeout: float | None = None,
+        primaries_only: bool = False,
+    ) -> list[Result]:
+        """Reads up to 65,536 keys at once. Without a cluster, all come from one state."""
+        wanted = tuple(map(to_bytes, keys))
+        results = self._handle.read_many(wanted, self._view, timeout, primaries_only, r)
+        return [merged(self._merge, key, result) for key, result in zip(wanted, results)]
+
+    def get_many(self, keys: Iterable[Buffer]) -> list[bytes | None]:
+        """Returns what get() would for each key, by one read_many()."""
+        return [result.value for result in self.read_many(keys)]
+
+    def _iterate(self, bounds: Bounds, reverse: bool, keys_only: bool = False) -> Handle:
+        return self._handle.iterate(bounds, self._view, reverse, keys_only)
+
+    def items(
+        self,
+        *,
+        prefix: Buffer = b"",
+        start: Buffer = b"",
+        stop: Buffer = b"",
+        reverse: bool = False,
+    ) -> Generator[tuple[bytes, bytes], None, None]:
+        """Yields the keys of a range, and their values. Writes after the first step are not seen.
+
+        A key with siblings comes once for each of them, unless Options.merge makes them one.
+        """
+        pairs = self._iterate(bounds_of(prefix, start, stop), reverse)
+        try:
+            for pair in pairs:
+                if pair[1] is not None:
+                    yield pair  # type: ignore[misc]
+                else:
+                    for value in self.read(pair[0]).values:
+                        yield pair[0], value
+        finally:
+            pairs.close()
+
+    def keys(
+        self,
+        *,
+        prefix: Buffer = b"",
+        start: Buffer = b"",
+        stop: Buffer = b"",
+        reverse: bool = False,
+    ) -> Generator[bytes, None, None]:
+        """Yields each key of a range once."""
+        pairs = self._iterate(bounds_of(prefix, start, stop), reverse, True)
+        try:
+            for key, _ in pairs:
+                yield key
+        finally:
+            pairs.close()
+
+    def values(
+        self,
+        *,
+        prefix: Buffer = b"",
+        start: Buffer = b"",
+        stop: Buffer = b"",
+        reverse: bool = False,
+    ) -> Generator[bytes, None, None]:
+        """Yields the values of items()."""
+        for _, value in self.items(prefix=prefix, start=start, stop=stop, reverse=reverse):
+            yield value
+
+    def cursor(self, *, prefix: Buffer = b"", start: Buffer = b"", stop: Buffer = b"") -> Cursor:
+        """Returns a cursor over a range, which can seek and turn."""
+        return Cursor(self._iterate(bounds_of(prefix, start, stop), False))
+
+
+class Writer(Reader):
+    """The keys of one keyspace, with writes that take effect now or with a transaction."""
+
+    def __setitem__(self, key: Buffer, value: Buffer) -> None:
+        self._handle.request(PUT, key, value, self._view)
+
+    def __delitem__(self, key: Buffer) -> None:
+        """Like a dict, raises KeyError for a missing key. delete() needs no read for that."""
+        if key not in self:
+            raise KeyError(key)
+        self.delete(key)
+
+    def put(
+        self,
+        key: Buffer,
+        value: Buffer,
+        *,
+        ttl: float | None = None,
+        context: Buffer = b"",
+        condition: Condition = Condition.ALWAYS,
+        durability: Durability = Durability.DEFAULT,
+        overwrite: bool = False,
+        return_current: bool = False,
+        w: int = 0,
+        timeout: float | None = None,
+        primaries_only: bool = False,
+    ) -> Result:
+        """Sets the value of a key, as kv_put().
+
+        ttl math.inf: no expiry, even if the keyspace has one. overwrite: replaces siblings, too.
+        return_current: the `result` of a ConflictError has the present value and context.
+        """
+        return self._handle.request(  # type: ignore[no-any-return]
+            PUT, key, value, self._view, timeout, primaries_only, w, durability, overwrite,
+            condition, return_current, context, ttl,
+        )
+
+    def delete(
+        self,
+        key: Buffer,
+        *,
+        context: Buffer = b"",
+        condition: Condition = Condition.ALWAYS,
+        durability: Durability = Durability.DEFAULT,
+        return_current: bool = False,
+        w: int = 0,
+        timeout: float | None = None,
+        primaries_only: bool = False,
+    ) -> Result:
+        """Deletes a key, as kv_delete(). A missing key is no error."""
+        return self._handle.request(  # type: ignore[no-any-return]
+            DELETE, key, None, self._view, timeout, primaries_only, w, durability, False,
+            condition, return_current, context,
+        )
+
+    def add(
+        self,
+        key: Buffer,
+        delta: int = 1,
+        *,
+        ttl: float | None = None,
+        context: Buffer = b"",
+        condition: Condition = Condition.ALWAYS,
+        durability: Durability = Durability.DEFAULT,
+        return_current: bool = False,
+        timeout: float | None = None,
+    ) -> int:
+        """Adds to a counter exactly once, and returns the sum, as kv_add().
+
+        The value is decimal text, and a missing key counts as 0. ttl applies to a new key only.
+        """
+        return self._handle.request(  # type: ignore[no-any-return]
+            ADD, key, delta, self._view, timeout, False, 0, durability, False,
+            condition, return_current, context, ttl,
+        )
+
+    def delete_range(
+        self,
+        *,
+        prefix: Buffer = b"",
+        start: Buffer = b"",
+        stop: Buffer = b"",
+        durability: Durability = Durability.DEFAULT,
+    ) -> Result:
+        """Deletes the keys of a range by one write, as kv_delete_range(). No bounds: all keys."""
+        bounds = bounds_of(prefix, start, stop)
+        return self._handle.delete_range(bounds, self._view, None, False, 0, durability)

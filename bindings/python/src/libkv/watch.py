@@ -1,0 +1,116 @@
+"""Watches, which keep a copy of a key or a prefix equal to the store: see kv_watch_open(3)."""
+
+import enum
+import math
+import time
+from dataclasses import dataclass
+from typing import TypeAlias
+
+from ._core import Handle
+from ._types import Merge
+from .errors import Code, Error
+from .result import Result, merged, only_value
+
+# A wait ends this often, to handle signals and to notice that the watch was closed.
+_SLICE_S = 0.05
+
+Outcome: TypeAlias = tuple[int, bytes, Result] | Exception  # of kv_watch_next()
+
+
+class EventKind(enum.IntEnum):
+    """What an event says."""
+
+    STALE = 0  # the watch cannot read now; it keeps trying, and CURRENT follows
+    VALUE = 1  # the key has a new version
+    GONE = 2  # the key was deleted, or its value has expired
+    CURRENT = 3  # a round of events has ended: the copy has caught up
+    MISSED = 4  # only with changes_only: any key may have changed without an event
+
+
+@dataclass(frozen=True)
+class Event:
+    """An event of a watch."""
+
+    kind: EventKind
+    key: bytes = b""  # of VALUE and GONE
+    values: tuple[bytes, ...] = ()  # of VALUE: one, or siblings
+    context: bytes = b""
+    expires: tuple[float | None, ...] = ()  # as in Result
+    error: Error | None = None  # of STALE: the reason
+
+    @property
+    def value(self) -> bytes | None:
+        """The only value, or None. Raises SiblingsError if there are several."""
+        return only_value(self.values)
+
+
+def event_of(outcome: Outcome, merge: Merge | None) -> Event:
+    """Returns the event, or raises an error that ends the watch."""
+    if not isinstance(outcome, Exception):
+        kind, key, result = outcome
+        result = merged(merge, key, result)
+        return Event(EventKind(kind), key, result.values, result.context, result.expires)
+    if isinstance(outcome, Error) and outcome.code not in (Code.ENOENT, Code.ETOOBIG, Code.EFORK):
+        return Event(EventKind.STALE, error=outcome)
+    raise outcome
+
+
+class Watch:
+    """An iterator of events. It first reports each key that has a value, and then CURRENT.
+
+    The iteration ends when any thread closes the watch or its store. It raises NotFoundError if the
+    keyspace was dropped, and TooBigError if the keys exceed the memory of the watch.
+    """
+
+    def __init__(self, handle: Handle, merge: Merge | None) -> None:
+        self._handle = handle
+        self._merge = merge
+        self._outcomes: list[Outcome] = []
+
+    def __enter__(self) -> "Watch":
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._handle.close()
+
+    def __iter__(self) -> "Watch":
+        return self
+
+    def __next__(self) -> Event:
+        event = self._wait(math.inf)
+        if event is None:
+            raise StopIteration
+        return event
+
+    def _wait(self, timeout: float) -> Event | None:
+        end = time.monotonic() + timeout
+        late = False
+        while not self._handle.closed():
+            try:
+                outcome = self._outcomes.pop(0)
+            except IndexError:
+                if late:
+                    break
+            else:
+                return event_of(outcome, self._merge)
+            left = max(end - time.monotonic(), 0)
+            late = left <= _SLICE_S
+            try:
+                self._handle.next_event(self._outcomes, math.ceil(min(left, _SLICE_S) * 1000))
+            except ValueError:
+                if not self._handle.closed():
+                    raise
+        return None
+
+    def next(self, timeout: float | None = None) -> Event | None:
+        """Returns the next event, or None after timeout seconds. 0: only an event that is ready."""
+        if timeout is not None and not timeout >= 0:
+            raise ValueError(f"a timeout must not be negative: {timeout}")
+        event = self._wait(math.inf if timeout is None else timeout)
+        if event is None and self._handle.closed():
+            raise ValueError("the watch is closed")
+        return event
+
+    def close(self) -> None:
+        """Ends the watch."""
+        self._handle.close()
