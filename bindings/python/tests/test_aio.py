@@ -5,10 +5,12 @@ import unittest
 
 import libkv
 import libkv.aio
+from fixtures import Case, make_siblings
 
 
-class AioTest(unittest.IsolatedAsyncioTestCase):
+class AioTest(Case, unittest.IsolatedAsyncioTestCase):
     async def asyncSetUp(self) -> None:
+        asyncio.get_running_loop().set_debug(False)  # it records a stack for each future
         self.store = await libkv.aio.open(None, libkv.Options(memory=4 << 20))
         self.addAsyncCleanup(self.store.close)
 
@@ -43,3 +45,70 @@ class AioTest(unittest.IsolatedAsyncioTestCase):
             self.assertIsInstance(outcome, (libkv.Result, libkv.Error, ValueError))
         with self.assertRaisesRegex(ValueError, "closed"):
             await space.get(b"k")
+
+    async def test_large_requests_wait_and_keep_their_order(self) -> None:
+        values = [b"%d" % i * 150000 for i in range(40)]  # two of them fill the library's limit
+        async with await libkv.aio.open(self.top / "store", libkv.Options(memory=4 << 20)) as store:
+            await asyncio.gather(*(store.put(b"k", value) for value in values))
+            self.assertEqual(await store.get(b"k"), values[-1])
+            self.assertGreater(store.blocking.stats().failed_busy, 0)
+
+    async def test_a_busy_call_is_repeated(self) -> None:
+        def work(transaction: libkv.Transaction) -> int:
+            total = transaction.add(b"n")
+            if refusals:
+                raise refusals.pop()
+            return total
+
+        refusals = [libkv.BusyError("busy")] * 3
+        self.assertEqual(await self.store.transact(work), 1)
+
+    async def test_counters_batches_and_iterations(self) -> None:
+        sums = await asyncio.gather(*(self.store.add(b"n", 2) for _ in range(200)))
+        self.assertEqual(sums, list(range(2, 402, 2)))
+        space = await self.store.space("other")
+        pairs = [(b"%04d" % i, b"v") for i in range(2500)]
+        async with self.store.batch() as batch:
+            for key, value in pairs:
+                batch.of(space).put(key, value)
+        self.assertRaisesRegex(ValueError, "ended", batch.put, b"late", b"v")
+        self.assertEqual([pair async for pair in space.items(reverse=True)], pairs[::-1])
+        self.assertEqual(await space.get_many([b"0001", b"n"]), [b"v", None])
+        with self.assertRaises(TypeError):
+            await self.store.add(b"n", "text")
+
+    async def test_siblings_do_not_end_an_iteration(self) -> None:
+        async with await libkv.aio.open(None, libkv.Options(placed=True)) as store:
+            make_siblings(store.blocking, b"k")
+            self.assertCountEqual([value async for _, value in store.items()], [b"1", b"2"])
+
+    async def test_a_canceled_wait_loses_no_event(self) -> None:
+        async with self.store.watch(prefix=b"") as watch:
+            self.assertIs((await anext(watch)).kind, libkv.EventKind.CURRENT)
+            waiting = asyncio.ensure_future(anext(watch))
+            await asyncio.sleep(0)  # lets it start
+            self.store.blocking[b"k"] = b"v"
+            waiting.cancel()
+            async for event in watch:
+                self.assertEqual((event.key, event.value), (b"k", b"v"))
+                break
+
+    async def test_any_close_ends_watches_and_requests(self) -> None:
+        async def follow(watch: libkv.aio.Watch) -> int:
+            return len([event async for event in watch])
+
+        watches = [self.store.watch(b"k") for _ in range(200)]  # more than requests may run
+        await asyncio.gather(*map(anext, watches))
+        followers = [asyncio.create_task(follow(watch)) for watch in watches]
+        await self.store.put(b"other", b"v")
+        watches[0].close()
+        self.assertEqual(await followers[0], 0)
+        puts = [asyncio.create_task(self.store.put(b"other", b"v")) for _ in range(300)]
+        await asyncio.sleep(0)
+        self.store.blocking.close()  # as a signal handler would
+        self.assertEqual(sum(await asyncio.gather(*followers)), 0)
+        self.assertIsInstance((await asyncio.gather(*puts, return_exceptions=True))[-1], ValueError)
+
+    async def test_another_loop_is_refused(self) -> None:
+        with self.assertRaisesRegex(RuntimeError, "another event loop"):
+            await asyncio.to_thread(asyncio.run, self.store.get(b"k"))

@@ -1,0 +1,107 @@
+"""Nodes on loopback addresses: requests, certificates, the ring and calls on other nodes."""
+
+import subprocess
+import time
+
+import libkv
+from fixtures import Case, make_siblings
+from libkv import EventKind, MemberState, Options, Policy, Stage
+
+
+def node_at(store, address):
+    return next(member.node for member in store.cluster.members() if member.address == address)
+
+
+class ClusterTest(Case):
+    def settle(self, cluster):
+        while cluster.progress().stage is not Stage.SETTLED:  # each call asks all members
+            pass
+
+    def test_requests_and_siblings(self):
+        one, two = self.cluster({}, {})
+        written = one.put(b"{t}a", b"v", w=libkv.ALL)
+        self.assertEqual((written.acks, written.primaries, written.fallbacks), (2, 2, 0))
+        make_siblings(one, b"{t}b")
+        with two.batch(w=2) as batch:
+            batch[b"{t}c"] = b"v"
+        pairs = [(b"{t}a", b"v"), (b"{t}b", b"1"), (b"{t}b", b"2"), (b"{t}c", b"v")]
+        self.assertEqual(sorted(two.items(prefix=b"{t}")), pairs)
+        self.assertEqual(list(two.keys(prefix=b"{t}")), [b"{t}a", b"{t}b", b"{t}c"])
+        self.assertEqual([e.has_siblings for e in two.cursor(prefix=b"{t}")], [False, True, False])
+        self.assertIn(b"{t}b", two)
+        with self.assertRaises(libkv.SiblingsError) as caught:
+            two[b"{t}b"] = b"3"
+        self.assertEqual(caught.exception.result, two.read(b"{t}b"))
+        self.assertEqual([(r.values, r.fallback) for r in one.explain(b"{t}b")], [(2, False)] * 2)
+        self.assertRaises(libkv.NotSupportedError, one.transaction)
+        self.assertRaises(libkv.NotSupportedError, self.open().cluster.members)
+
+        old = one.space("counters", Policy(n=2, strong=True))
+        self.assertEqual((old.add(b"n", 2), two.space("counters").add(b"n")), (2, 3))
+        self.assertTrue(one.spaces()["counters"].strong)
+        one.drop_space("counters")
+        self.assertRaises(libkv.NotFoundError, old.get, b"n")
+        one.space("counters")[b"n"] = b"anew"
+
+    def test_a_watch_outlasts_an_outage(self):
+        one, two = self.cluster({"timeout": 3}, {})
+        two[b"k"] = b"v"
+        two.close()
+        self.assertEqual(one.read(b"k", r=1).value, b"v")
+        self.assertRaises(libkv.UnavailableError, one.read, b"k", timeout=0.05)
+        watch = one.watch(b"k")
+        stale = next(watch)
+        self.assertEqual((stale.kind, type(stale.error)), (EventKind.STALE, libkv.UnavailableError))
+        self.open("1", Options(listen=self.addresses[1], cluster_key=b"k" * 32))
+        self.assertEqual(next(e for e in watch if e.kind is not EventKind.STALE).value, b"v")
+
+    def test_certificates_health_and_calls_on_other_nodes(self):
+        pem, key = self.top / "cert.pem", self.top / "key.pem"
+        command = "openssl req -x509 -newkey ed25519 -nodes -days 2 -subj /CN=test".split()
+        subprocess.run([*command, "-out", pem, "-keyout", key], check=True, capture_output=True)
+        files = libkv.Tls(ca_file=pem, certificate_file=pem, key_file=key)
+        text = libkv.Tls(ca=pem.read_bytes(), certificate=pem.read_bytes(), key=key.read_bytes())
+        one, two = self.cluster({}, {"tls": text, "checkpoint_dir": self.top}, tls=files)
+        two.cluster.wait()
+        two[b"k"] = b"v"
+        health = one.cluster.health()
+        self.assertEqual((health.problems, health.answered), (0, 2), health.why)
+        for member in health.members:
+            self.assertEqual((member.state, member.version), (MemberState.ALIVE, libkv.version()))
+            self.assertAlmostEqual(member.certificate_ends, time.time() + 2 * 86400, delta=3600)
+        other = one.cluster.node(node_at(one, self.addresses[1]))
+        self.assertEqual((other.stats().puts, one.stats().puts), (1, 0))
+        self.assertEqual((one.cluster.repair().nodes, other.repair().nodes_compared), (1, 1))
+        self.assertEqual(other.compact().bytes_left, 0)
+        self.assertGreater(other.verify().entries, 0)
+        other.checkpoint("backup")
+        self.assertEqual(self.stored("backup"), {b"k": b"v"})
+        self.assertRaises(libkv.NotFoundError, one.cluster.node(1).stats)
+
+    def test_the_ring_is_changed(self):
+        one, two, three = self.cluster({}, {"zone": "east", "weight": 50}, {})
+        three[b"k"] = b"v"
+        cluster = one.cluster
+        self.settle(cluster)
+        second, third = (node_at(one, address) for address in self.addresses[1:])
+        plan = cluster.plan([libkv.SetZone(second, "west"), libkv.SetWeight(second, 70)])
+        cluster.commit(plan)
+        self.settle(cluster)
+        member = next(member for member in cluster.members() if member.node == second)
+        self.assertEqual((member.zone, member.weight), ("west", 70))
+        self.assertRaises(libkv.BusyError, cluster.abort, plan)
+        self.assertGreater(cluster.plan([libkv.Remove(third)]).epoch, plan.epoch)
+        self.assertRaises(libkv.NotFoundError, cluster.plan, [libkv.Replace(third, 1)])
+        self.assertRaises(libkv.InvalidError, cluster.plan, [libkv.Remove(third)] * 65)
+        self.assertRaises(libkv.NotFoundError, cluster.lose, 1)
+        three.cluster.leave()
+        self.assertEqual(two[b"k"], b"v")
+
+    def test_a_plan_has_its_moves(self):
+        one, two = self.cluster({}, {}, policy=Policy(n=1))
+        two[b"k"] = b"v"
+        self.settle(one.cluster)
+        first, second = (node_at(one, address) for address in self.addresses)
+        plan = one.cluster.plan([libkv.Remove(second)])
+        moves = [(move.source, move.target, move.partitions) for move in plan.moves]
+        self.assertEqual(moves, [(second, first, plan.partitions)])
