@@ -27,7 +27,7 @@ class Interrupt(KeyboardInterrupt):
 
 @contextlib.contextmanager
 def at_bytecode(number, action):
-    """Calls action before bytecode `number` of the binding. Yields a list that then gets an item."""
+    """Calls action before bytecode `number` of the binding. The list then gets an item."""
     left, reached = [number], []
 
     def step(frame, event, _):

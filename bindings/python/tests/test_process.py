@@ -139,8 +139,7 @@ class ThreadTest(Case):
             store[b"k"] = b"v" * 5000
             snapshot, cursor = store.snapshot(), store.cursor()
             with ThreadPoolExecutor(5) as pool:
-                uses = lambda: snapshot[b"k"], cursor.renew, lambda: store[b"k"]
-                works = pool.map(work, uses)
+                works = pool.map(work, [lambda: snapshot[b"k"], cursor.renew, lambda: store[b"k"]])
                 begun.wait()
                 snapshot.close()
                 cursor.close()
