@@ -1,0 +1,21 @@
+# Asks the package that find_package() has found for versions and ranges of versions. Ranges need CMake 3.19.
+set(installed "${kv_DIR}")
+set(this "${kv_VERSION}")
+
+function(expect found request)
+  find_package(kv ${request} QUIET PATHS "${installed}" NO_DEFAULT_PATH)
+  if((found AND NOT kv_FOUND) OR (kv_FOUND AND NOT found))
+    message(SEND_ERROR "find_package(kv ${request}) with version ${this}: kv_FOUND is ${kv_FOUND}")
+  endif()
+endfunction()
+
+expect(NO 99)
+expect(NO ${this}.1...99)
+expect(NO 0.0.1...0.1)
+expect(NO 0.0.1...<0.1)
+expect(NO 0.1...<${this})
+expect(YES 0.1...${this})
+expect(YES 0.1...<${this}.1)
+expect(YES ${this}...${this})
+expect(YES ${this}...<99)
+expect(YES "${this};EXACT")
