@@ -88,7 +88,7 @@ HEADERS = $(wildcard include/*.h lib/*/*.h transport/*.h examples/*.h examples/*
 SOURCES = $(KV_SRC) $(SIM_SRC) $(EXAMPLE_SRC) $(KVCTL_SRC) $(RECIPE_SRC) $(BENCH_SRC) $(FUZZ_SRC) $(UNIT_SRC) \
           $(SUITE_SRC) $(UPGRADE_SRC) $(BROWSER_SRC) $(WORKER_SRC) $(OLDER_SRC) $(CONSUMER_SRC) $(PLANTED_SRC) \
           $(PLAIN_SRC) $(HELPER_SRC)
-CPP_SRC = $(wildcard bindings/cpp/*.[ch]pp)
+CPP_SRC = $(wildcard bindings/cpp/*.[ch]pp bindings/cpp/*/*.[ch]pp)
 MAN     = $(wildcard man/*.[137])
 
 # ---- options ------------------------------------------------------------------------------
@@ -813,7 +813,7 @@ lint-amalgamation: | $(DEPS_GOALS)
 	@echo 'lint: amalgamation ok'
 
 lint-size: | $(DEPS_GOALS)
-	@sh .ci/lint-size $(sort $(SOURCES) $(HEADERS))
+	@sh .ci/lint-size $(sort $(SOURCES) $(HEADERS)) $(CPP_SRC)
 
 # Comments that begin with these words often hide who does what. It lists them, and never fails.
 lint-words:
@@ -878,8 +878,10 @@ $(TIDY_FOLDERS): $(LINT)/tidy/%.ok: $(BUILD)/joined/%.c $(TIDY_USES) | $(DEPS_GO
 # The longest job starts first.
 lint-tidy: lint-tidy-cpp $(TIDY_FOLDERS) $(TIDY)
 	@echo 'lint: clang-tidy ok'
+# Each source takes about 10 s. These two include all of the binding.
+TIDY_CPP = bindings/cpp/example.cpp bindings/cpp/tests/older_program.cpp
 lint-tidy-cpp: | $(DEPS_GOALS)
-	@[ -n '$(LINT_ONLY)' ] || clang-tidy --quiet --header-filter='kv\.hpp' $(filter %.cpp,$(CPP_SRC)) -- -std=c++17 -Iinclude -Ibindings/cpp \
+	@[ -n '$(LINT_ONLY)' ] || clang-tidy --quiet --header-filter='bindings/cpp/' $(TIDY_CPP) -- -std=c++17 -Iinclude -Ibindings/cpp \
 	  -Xclang -analyzer-config -Xclang max-nodes=$(TIDY_STATES)
 
 ANALYZE = $(patsubst %.c,$(LINT)/analyzer/%.o,$(KV_SRC))
@@ -904,11 +906,12 @@ check-all:  ## everything at full length, with a summary
 # The files that describe the installed libraries to build systems, below LIBDIR.
 DESCRIPTIONS = pkgconfig/kv.pc pkgconfig/kvsim.pc cmake/kv/kvConfig.cmake cmake/kv/kvConfigVersion.cmake
 PUBLIC       = include/kv.h include/kv_sim.h bindings/cpp/kv.hpp
+CPP_PARTS    = $(wildcard bindings/cpp/libkv/*.hpp)
 
 INSTALLED = $(TOOLS:$(REL)/%=$(BINDIR)/%) $(BINDIR)/kvctl $(COMPLETIONDIR)/kvctl \
             $(LIBDIR)/libkv.a $(LIBDIR)/libkv.so.$(VERSION) $(LIBDIR)/$(SONAME) $(LIBDIR)/libkv.so \
             $(LIBDIR)/libkvsim.a $(DESCRIPTIONS:%=$(LIBDIR)/%) $(addprefix $(INCLUDEDIR)/,$(notdir $(PUBLIC))) \
-            $(UNITDIR)/kvctl.service \
+            $(CPP_PARTS:bindings/cpp/%=$(INCLUDEDIR)/%) $(UNITDIR)/kvctl.service \
             $(foreach m,$(MAN),$(MANDIR)/man$(subst .,,$(suffix $m))/$(notdir $m))
 
 # Root builds as the owner of the build directory, or of the sources. Otherwise the owner could not build again.
@@ -923,6 +926,7 @@ BUILT = $(if $(filter install,$(MAKECMDGOALS)),$(if $(OWNER),install-as-owner,in
 install: $(BUILT)  ## install headers, libraries, tools, files for pkg-config and CMake, manual; DESTDIR= PREFIX=
 	$(Q)$(INSTALL) -d '$(DESTDIR)$(LIBDIR)/pkgconfig' '$(DESTDIR)$(LIBDIR)/cmake/kv' '$(DESTDIR)$(INCLUDEDIR)'
 	$(Q)$(INSTALL) -m 644 $(PUBLIC) '$(DESTDIR)$(INCLUDEDIR)'
+	$(Q)$(INSTALL) -d '$(DESTDIR)$(INCLUDEDIR)/libkv' && $(INSTALL) -m 644 $(CPP_PARTS) '$(DESTDIR)$(INCLUDEDIR)/libkv'
 	$(Q)$(INSTALL) -m 644 $(REL)/libkv.a $(REL)/libkvsim.a '$(DESTDIR)$(LIBDIR)'
 	$(Q)$(INSTALL) -m 755 $(REL)/libkv.so.$(VERSION) '$(DESTDIR)$(LIBDIR)/libkv.so.$(VERSION)'
 	$(Q)ln -sf libkv.so.$(VERSION) '$(DESTDIR)$(LIBDIR)/$(SONAME)'
@@ -941,6 +945,7 @@ install: $(BUILT)  ## install headers, libraries, tools, files for pkg-config an
 
 uninstall:  ## remove the installed files
 	$(Q)rm -f $(patsubst %,'$(DESTDIR)%',$(INSTALLED))
+	$(Q)rmdir '$(DESTDIR)$(INCLUDEDIR)/libkv' 2>/dev/null || :
 
 AMALGAMATION ?= $(BUILD)/amalgamation
 amalgamation:  ## the library as kv.c and kv.h, in build/amalgamation; needs Python 3.9

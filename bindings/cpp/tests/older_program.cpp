@@ -1,5 +1,6 @@
 /*
- * Tests of kv.hpp, with the real library. They create stores in the working directory.
+ * A program that was written for an earlier kv.hpp. It has every line of the test of release
+ * e9a7010, and must work without a change. It creates stores in the working directory.
  */
 #undef NDEBUG
 #include <cassert>

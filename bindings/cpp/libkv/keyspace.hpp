@@ -1,0 +1,290 @@
+/*
+ * A keyspace: the calls of key_access, submitted requests, and the creation of batches,
+ * transactions and watches.
+ */
+#ifndef KV_KEYSPACE_HPP
+#define KV_KEYSPACE_HPP
+
+#include "atomic.hpp"
+#include "cluster.hpp"
+#include "maintenance.hpp"
+#include "options.hpp"
+#include "watch.hpp"
+
+#include <thread>
+
+namespace libkv
+{
+
+/** How often keyspace::transact() runs a transaction at most, by default. */
+inline constexpr unsigned default_attempts = 1000;
+
+/** A set of keys. Any number of threads may use it at once. */
+class keyspace : public key_access
+{
+public:
+    explicit keyspace(std::shared_ptr<kv> db) : key_access(std::move(db), nullptr) {}
+
+    [[nodiscard]] batch new_batch()
+    {
+        kv_batch *writes = nullptr;
+
+        check(kv_batch_new(use(), &writes));
+        return batch(detail::adopt(writes, db_, kv_batch_free));
+    }
+
+    [[nodiscard]] transaction new_transaction()
+    {
+        const std::shared_ptr<kv> db = root();
+
+        return {db_, std::make_shared<std::shared_ptr<kv_txn>>(transaction::begin_txn(db)), db};
+    }
+
+    /**
+     * Calls body(transaction &), commits with op, and returns a copy of the value that body has
+     * returned. After a conflict of the commit it starts again, so body must have no other effect.
+     * After `attempts` conflicts it throws KV_ECONFLICT. An exception of body, also that of a
+     * failed condition, drops the writes and is passed on.
+     */
+    template <class Body>
+    auto transact(Body &&body, const kv_op &op = default_op, unsigned attempts = default_attempts)
+    {
+        if (attempts == 0)
+            throw error(KV_EINVAL, "cannot run the transaction: attempts is 0");
+        transaction txn = new_transaction();
+
+        for (unsigned attempt = 1;; attempt++) {
+            if constexpr (std::is_void_v<std::invoke_result_t<Body &, transaction &>>) {
+                body(txn);
+                if (committed(txn, op, attempt, attempts))
+                    return;
+            } else {
+                auto value = body(txn);
+
+                if (committed(txn, op, attempt, attempts))
+                    return value;
+            }
+        }
+    }
+
+    [[nodiscard]] watch watch_key(std::string_view key, const watch_options &options = {}) const
+    {
+        return open_watch(key, 0, options);
+    }
+    [[nodiscard]] watch watch_prefix(std::string_view prefix,
+                                     const watch_options &options = {}) const
+    {
+        return open_watch(prefix, KV_WATCH_PREFIX, options);
+    }
+
+    /** These start a request and return its ticket, as kv_submit() does. */
+    uint64_t submit_get(std::string_view key, callback done, const kv_op &op = default_op)
+    {
+        return submit(request_of(KV_REQUEST_GET, key, op), std::move(done));
+    }
+    uint64_t submit_put(std::string_view key, std::string_view value, callback done,
+                        const kv_op &op = default_op)
+    {
+        kv_request request = request_of(KV_REQUEST_PUT, key, op);
+
+        request.value = slice(value);
+        return submit(request, std::move(done));
+    }
+    uint64_t submit_erase(std::string_view key, callback done, const kv_op &op = default_op)
+    {
+        return submit(request_of(KV_REQUEST_DELETE, key, op), std::move(done));
+    }
+    uint64_t submit_add(std::string_view key, int64_t delta, callback done,
+                        const kv_op &op = default_op)
+    {
+        kv_request request = request_of(KV_REQUEST_ADD, key, op);
+
+        request.delta = delta;
+        return submit(request, std::move(done));
+    }
+
+    /** Refuses a snapshot, which could be freed with op before the request has read it. The request
+     *  cannot own it, because a snapshot keeps the store open. */
+    uint64_t submit_get(std::string_view key, callback done, const request_options &op)
+    {
+        const kv_op &plain = op;
+
+        if (plain.snapshot)
+            throw error(KV_EINVAL, "cannot submit a get with request_options::at(): set "
+                                   "kv_op.snapshot, and keep the snapshot until the callback");
+        return submit_get(key, std::move(done), plain);
+    }
+
+    /** Cancels a submitted request. Returns false if that has ended, or is about to end. */
+    bool cancel(uint64_t ticket)
+    {
+        const int code = kv_cancel(use(), ticket);
+
+        if (code != KV_ENOTFOUND)
+            check(code);
+        return code == KV_OK;
+    }
+
+    /** Estimates the keys and bytes of a range. */
+    [[nodiscard]] kv_size_estimate estimate_size(const range &keys = {}) const
+    {
+        const kv_range bounds = keys.as_struct();
+        kv_size_estimate estimate = KV_SIZE_ESTIMATE_INIT;
+
+        check(kv_range_size(use(), &bounds, &estimate));
+        return estimate;
+    }
+
+    /** Like store::compact(), for a range of this keyspace. */
+    kv_compact_report compact_range(const range &keys, const progress &follow = nullptr)
+    {
+        const kv_range bounds = keys.as_struct();
+
+        return detail::compact(db_, &bounds, follow);
+    }
+
+    /** Lists the nodes that may store a key, with their versions of it. */
+    [[nodiscard]] std::vector<replica> explain(std::string_view key,
+                                               const kv_op &op = default_op) const
+    {
+        const std::vector<kv_replica> all =
+            detail::list<kv_replica>(KV_REPLICA_INIT, [&](kv_replica *r, size_t *count) {
+                return kv_explain(use(), key.data(), key.size(), &op, r, count);
+            });
+
+        return std::vector<replica>(all.begin(), all.end());
+    }
+
+    /**
+     * Releases this handle of a named keyspace, or closes the store. Does nothing a second time.
+     *
+     * The store stays open after KV_EBUSY (a copy of this handle or another object of the store
+     * exists), KV_EDEADLK and KV_EFORK. After any other error it is closed, but its last writes may
+     * not be durable.
+     */
+    void close()
+    {
+        /* The count is read first, so that lock() orders this call after other threads' calls. */
+        const long others = db_.use_count() - 1;
+        const std::shared_ptr<detail::open_store> whole = store_.lock();
+
+        if (!db_ || !whole || whole->handle() != handle()) {
+            db_.reset();
+            return;
+        }
+        if (others > 0)
+            throw error(KV_EBUSY, "cannot close the store: a copy of it, or a keyspace, cursor, "
+                                  "snapshot, batch, transaction, watch or cluster object still "
+                                  "uses it; close or destroy these first");
+        detail::catcher thrown;
+        const int code = whole->close();
+
+        if (!whole->handle())
+            db_.reset();
+        check(code);
+        thrown.rethrow();
+    }
+
+    [[nodiscard]] bool is_open() const noexcept { return db_ != nullptr; }
+    [[nodiscard]] kv *handle() const noexcept { return db_.get(); }
+
+private:
+    friend class store;
+
+    keyspace(std::shared_ptr<kv> db, std::weak_ptr<detail::open_store> whole)
+        : key_access(std::move(db), nullptr), store_(std::move(whole))
+    {
+    }
+
+    template <class Options> static keyspace open(const text_arg &path, const Options &options)
+    {
+        const auto whole = std::make_shared<detail::open_store>(path.c_str("the path"), options);
+
+        return {std::shared_ptr<kv>(whole, whole->handle()), whole};
+    }
+
+    /** Returns a handle that keeps the store open, and does not prevent a drop of this keyspace. */
+    [[nodiscard]] std::shared_ptr<kv> root() const
+    {
+        const std::shared_ptr<detail::open_store> whole = store_.lock();
+
+        (void)use();
+        return whole ? std::shared_ptr<kv>(whole, whole->handle()) : db_;
+    }
+
+    /** Returns false after a conflict. The growing pause lets a long transaction get through. */
+    static bool committed(transaction &txn, const kv_op &op, unsigned attempt, unsigned attempts)
+    {
+        constexpr std::chrono::microseconds pause_step(10);
+        constexpr unsigned pause_steps_max = 100;
+        const result r = txn.try_commit(op);
+
+        if (r.code != KV_ECONFLICT) {
+            r.throw_if_failed();
+            return true;
+        }
+        if (attempt == attempts)
+            throw error(KV_ECONFLICT, "cannot commit the transaction: gave up after " +
+                                          std::to_string(attempts) + " attempts; " + r.reason);
+        std::this_thread::sleep_for(pause_step * std::min(attempt - 1, pause_steps_max));
+        return false;
+    }
+
+    [[nodiscard]] watch open_watch(std::string_view key, uint32_t flags,
+                                   const watch_options &options) const
+    {
+        kv_watch_options all = KV_WATCH_OPTIONS_INIT;
+
+        all.flags = options.changes_only ? flags | KV_WATCH_CHANGES : flags;
+        all.key = slice(key);
+        all.memory = options.memory;
+        return {root(), handle(), all};
+    }
+
+    static kv_request request_of(uint8_t call, std::string_view key, const kv_op &op) noexcept
+    {
+        kv_request request = KV_REQUEST_INIT;
+
+        request.call = call;
+        request.key = slice(key);
+        request.op = &op;
+        return request;
+    }
+
+    static void ended(void *user, uint64_t /*ticket*/, int code, const kv_result *r) noexcept
+    {
+        const std::unique_ptr<callback> done(static_cast<callback *>(user));
+
+        detail::call_back(*done, code, *r);
+    }
+
+    uint64_t submit(const kv_request &request, callback done)
+    {
+        auto owned = std::make_unique<callback>(std::move(done));
+        uint64_t ticket = 0;
+
+        check(kv_submit(use(), &request, ended, owned.get(), &ticket));
+        static_cast<void>(owned.release()); /* NOLINT(bugprone-unused-return-value): to ended() */
+        return ticket;
+    }
+
+    /* Empty if the program has opened the handle itself. Otherwise db_ keeps it alive. */
+    std::weak_ptr<detail::open_store> store_;
+};
+
+inline batch &batch::use(const keyspace &space)
+{
+    check(kv_batch_use(open(), detail::require(space.handle(), "keyspace")));
+    return *this;
+}
+
+inline transaction transaction::in(const keyspace &space) const
+{
+    (void)open();
+    detail::require(space.handle(), "keyspace");
+    return {space.db_, txn_, store_};
+}
+
+} // namespace libkv
+
+#endif

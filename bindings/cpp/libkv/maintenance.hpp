@@ -1,0 +1,116 @@
+/*
+ * Compactions, dumps and loads, which call the host while they run, and the removal of a store.
+ * Each call takes a handle of its own, because the host's code may destroy the caller's.
+ */
+#ifndef KV_MAINTENANCE_HPP
+#define KV_MAINTENANCE_HPP
+
+#include "base.hpp"
+
+#include <functional>
+#include <istream>
+#include <ostream>
+
+namespace libkv
+{
+
+/** Follows a compaction. It cancels that by returning false, which throws KV_ECANCELED, or by an
+ *  exception, which is passed on. */
+using progress = std::function<bool(const kv_compact_report &)>;
+
+/** Removes the files of a store that is not open. */
+inline void remove_store(const text_arg &path)
+{
+    check(kv_remove(path.c_str("the path")));
+}
+
+/** Returns the policy of a dump's default keyspace. head has its first KV_DUMP_HEAD bytes. */
+inline kv_policy dump_policy(std::string_view head)
+{
+    kv_policy policy = KV_POLICY_INIT;
+
+    check(kv_dump_policy(head.data(), head.size(), &policy));
+    return policy;
+}
+
+namespace detail
+{
+
+/** Runs the host's code for the library. Returns `failure` if it returns false or throws. */
+template <class Call> int host_code(int failure, Call call) noexcept
+{
+    try {
+        return call() ? KV_OK : failure;
+    } catch (...) {
+        catcher::keep();
+        return failure;
+    }
+}
+
+inline kv_compact_report compact(const std::shared_ptr<kv> &handle, const kv_range *keys,
+                                 const progress &follow)
+{
+    const std::shared_ptr<kv> db(handle, require(handle.get(), "handle"));
+    kv_compact_fn *report_to = [](void *user, const kv_compact_report *so_far) noexcept {
+        return host_code(KV_ECANCELED,
+                         [&] { return (**static_cast<const progress **>(user))(*so_far); });
+    };
+    const progress *user = &follow;
+    kv_compact_report report = KV_COMPACT_REPORT_INIT;
+    const int code = catching(
+        [&] { return kv_compact(db.get(), keys, follow ? report_to : nullptr, &user, &report); });
+
+    return checked_report(code, report);
+}
+
+inline kv_dump_report dump(const std::shared_ptr<kv> &handle, std::ostream &out)
+{
+    const std::shared_ptr<kv> db(handle, require(handle.get(), "handle"));
+    kv_write_fn *write = [](void *user, const void *data, size_t len) noexcept {
+        return host_code(KV_EIO, [&] {
+            return !static_cast<std::ostream *>(user)
+                        ->write(static_cast<const char *>(data), static_cast<std::streamsize>(len))
+                        .fail();
+        });
+    };
+    kv_dump_report report = KV_DUMP_REPORT_INIT;
+    const int code = catching([&] { return kv_dump(db.get(), write, &out, &report); });
+
+    if (code == KV_OK)
+        out.flush();
+    if (out.fail())
+        throw report_error(error(KV_EIO, "cannot write the dump: the stream has failed"), report);
+    return checked_report(code, report);
+}
+
+/** The end of a stream is no failure here. The library reports it as a truncated dump. */
+inline bool has_failed(const std::istream &in)
+{
+    return in.bad() || (in.fail() && !in.eof());
+}
+
+inline kv_dump_report load(const std::shared_ptr<kv> &handle, std::istream &in)
+{
+    const std::shared_ptr<kv> db(handle, require(handle.get(), "handle"));
+    kv_read_fn *read = [](void *user, void *out, size_t capacity, size_t *len) noexcept {
+        return host_code(KV_EIO, [&] {
+            auto &from = *static_cast<std::istream *>(user);
+
+            from.read(static_cast<char *>(out), static_cast<std::streamsize>(capacity));
+            *len = static_cast<size_t>(from.gcount());
+            return !has_failed(from);
+        });
+    };
+    kv_dump_report report = KV_DUMP_REPORT_INIT;
+    const int code = catching([&] { return kv_load(db.get(), read, &in, &report); });
+
+    if (has_failed(in))
+        throw report_error(error(KV_EIO, "cannot read the dump: the stream has failed"), report);
+    return checked_report(code, report);
+}
+
+} // namespace detail
+
+} // namespace libkv
+
+#endif

@@ -1,0 +1,218 @@
+/*
+ * The options and the result of one request, and the callback of a submitted one. Options and
+ * results own their bytes.
+ */
+#ifndef KV_REQUEST_HPP
+#define KV_REQUEST_HPP
+
+#include "base.hpp"
+
+#include <chrono>
+#include <cstdint>
+#include <functional>
+#include <tuple>
+
+namespace libkv
+{
+
+/** The state of a store at one moment, for scan() and request_options::at(). */
+using snapshot = std::shared_ptr<kv_snap>;
+
+/**
+ * A kv_op that owns its context and its snapshot. Every call that takes a kv_op takes it. Each
+ * method returns a changed copy:
+ *
+ *     db.put("lock", "me", libkv::request_options().if_absent().ttl(10s));
+ */
+class request_options
+{
+public:
+    request_options() = default;
+    /* A move copies, because it would leave op_ with pointers to the new owner's objects. */
+    request_options(const request_options &) = default;
+    request_options &operator=(const request_options &) = default;
+
+    [[nodiscard]] request_options if_absent() const { return set(&kv_op::condition, KV_IF_ABSENT); }
+    [[nodiscard]] request_options if_present() const
+    {
+        return set(&kv_op::condition, KV_IF_PRESENT);
+    }
+    /** Makes try_put(), try_erase() and try_add() return the value and context after a conflict. */
+    [[nodiscard]] request_options return_current() const { return flag(KV_RETURN_CURRENT); }
+    [[nodiscard]] request_options overwrite() const { return flag(KV_OVERWRITE); }
+    [[nodiscard]] request_options primaries_only() const { return flag(KV_PRIMARIES_ONLY); }
+    /** Takes KV_OS or KV_DISK. */
+    [[nodiscard]] request_options durability(uint8_t level) const
+    {
+        return set(&kv_op::durability, level);
+    }
+    /** These take a number of replicas, KV_QUORUM or KV_ALL. */
+    [[nodiscard]] request_options r(uint8_t replicas) const { return set(&kv_op::r, replicas); }
+    [[nodiscard]] request_options w(uint8_t replicas) const { return set(&kv_op::w, replicas); }
+
+    [[nodiscard]] request_options timeout(std::chrono::milliseconds limit) const
+    {
+        return set(&kv_op::timeout_ms, milliseconds_of(limit, UINT32_MAX, "timeout"));
+    }
+    [[nodiscard]] request_options ttl(std::chrono::milliseconds life) const
+    {
+        return set(&kv_op::ttl_ms, milliseconds_of(life, KV_TTL_MAX, "time to live"));
+    }
+    /** Overrides the keyspace's default time to live. */
+    [[nodiscard]] request_options no_expiry() const { return set(&kv_op::ttl_ms, KV_TTL_NONE); }
+
+    /** Takes the context of an earlier call on the same key. */
+    [[nodiscard]] request_options context(std::string_view earlier) const
+    {
+        request_options changed = *this;
+
+        changed.context_ = std::make_shared<const std::string>(earlier);
+        changed.op_.context = slice(*changed.context_);
+        return changed;
+    }
+
+    /** Makes a blocking get read from a snapshot. */
+    [[nodiscard]] request_options at(snapshot moment) const
+    {
+        request_options changed = set(&kv_op::snapshot, moment.get());
+
+        changed.snapshot_ = std::move(moment);
+        return changed;
+    }
+
+    /** Returns the struct, which is valid as long as this object. */
+    operator const kv_op &() const &noexcept { return op_; }
+    /** A copy of the struct would outlive the context and the snapshot of a temporary. */
+    operator kv_op() && = delete;
+
+private:
+    template <class Field, class Value> request_options set(Field kv_op::*field, Value value) const
+    {
+        request_options changed = *this;
+
+        changed.op_.*field = static_cast<Field>(value);
+        return changed;
+    }
+
+    [[nodiscard]] request_options flag(uint32_t bit) const
+    {
+        return set(&kv_op::flags, op_.flags | bit);
+    }
+
+    /** Refuses 0, which kv.h would take for the default. */
+    static uint64_t milliseconds_of(std::chrono::milliseconds time, uint64_t max, const char *name)
+    {
+        if (time.count() < 1 || static_cast<uint64_t>(time.count()) > max)
+            throw error(KV_EINVAL, std::string("cannot set the ") + name + " to " +
+                                       std::to_string(time.count()) + " ms: it must be 1 to " +
+                                       std::to_string(max) + " ms");
+        return static_cast<uint64_t>(time.count());
+    }
+
+    kv_op op_ = default_op;
+    std::shared_ptr<const std::string> context_;
+    snapshot snapshot_;
+};
+
+/** A copy of a kv_result, with the code of its call. */
+struct result {
+    std::vector<std::string> values{}; /* none, one, or siblings */
+    std::string context{};
+    int code = KV_OK;
+    std::string reason{};              /* the text of an error; empty with KV_OK */
+    std::vector<int64_t> expires_ms{}; /* of each value: milliseconds since 1970 UTC; 0: never */
+    int64_t sum = 0;                   /* additions: the number after this one */
+    uint8_t durability = 0, acks = 0, primaries = 0, fallbacks = 0; /* writes */
+    uint8_t event = 0;                                              /* watches: KV_EVENT_… */
+    std::string key{};                                              /* watches */
+
+    [[nodiscard]] bool ok() const noexcept { return code == KV_OK; }
+    void throw_if_failed() const
+    {
+        if (!ok())
+            throw error(code, reason);
+    }
+
+    /** A structured binding has the values and the context. */
+    template <size_t I> auto &get() noexcept { return std::get<I>(std::tie(values, context)); }
+    template <size_t I> auto &get() const noexcept
+    {
+        return std::get<I>(std::tie(values, context));
+    }
+};
+
+/** Receives the code and the result of a submitted request, as a kv_done_fn does. If it runs in
+ *  store::step() or close(), that call throws its exception. Elsewhere an exception calls
+ *  std::terminate(), as in a std::thread. The callback must not destroy the last handle of its
+ *  store, also not as a captured copy. The store's own thread cannot close it, so it would stay
+ *  open. */
+using callback = std::function<void(int code, const result &)>;
+
+namespace detail
+{
+
+/** Copies the result of this thread's last call. */
+inline result copy(int code, const kv_result &from)
+{
+    result to;
+
+    to.code = code;
+    if (code != KV_OK)
+        to.reason = code == KV_ENOTFOUND ? kv_strerror(code) : kv_error_detail();
+    for (uint32_t i = 0; i < from.count; i++) {
+        to.values.emplace_back(view(from.values[i].data, from.values[i].len));
+        to.expires_ms.push_back(from.values[i].expires_ms);
+    }
+    to.context = view(from.context.data, from.context.len);
+    to.sum = from.sum;
+    to.durability = from.durability;
+    to.acks = from.acks;
+    to.primaries = from.primaries;
+    to.fallbacks = from.fallbacks;
+    to.event = from.event;
+    to.key = view(from.key.data, from.key.len);
+    return to;
+}
+
+inline constexpr kv_result empty_result = KV_RESULT_INIT;
+
+/** A kv_result that is freed with its scope, so that no borrowed value keeps a store open. */
+struct scoped_result : kv_result {
+    scoped_result() noexcept : kv_result(empty_result) {}
+    scoped_result(const scoped_result &) = delete;
+    scoped_result &operator=(const scoped_result &) = delete;
+    ~scoped_result() { kv_result_free(this); }
+};
+
+/** Makes a call that fills a kv_result, and returns the copy. */
+template <class Call> result result_of(Call call)
+{
+    scoped_result r;
+    const int code = catching([&] { return call(&r); });
+
+    return copy(code, r);
+}
+
+inline void call_back(const callback &done, int code, const kv_result &r) noexcept
+{
+    try {
+        if (done)
+            done(code, copy(code, r));
+    } catch (...) {
+        if (!catcher::keep())
+            std::terminate();
+    }
+}
+
+} // namespace detail
+
+} // namespace libkv
+
+template <> struct std::tuple_size<libkv::result> : std::integral_constant<size_t, 2> {
+};
+template <size_t I>
+struct std::tuple_element<I, libkv::result>
+    : std::tuple_element<I, std::tuple<std::vector<std::string>, std::string>> {
+};
+
+#endif

@@ -1,0 +1,189 @@
+/*
+ * Tests of submitted requests, the host's event loop, and watches.
+ */
+#include "test.hpp"
+
+#include <atomic>
+#include <future>
+#include <poll.h>
+
+/** Runs a stepped store, as a host's event loop does, until done() holds. */
+static void step_until(libkv::store &db, const std::function<bool()> &done)
+{
+    for (db.step(); !done(); db.step()) {
+        pollfd readable = {db.pollfd(), POLLIN, 0};
+        const auto wait = std::chrono::ceil<std::chrono::milliseconds>(
+            db.next_deadline().value_or(std::chrono::nanoseconds(1s)));
+
+        assert(readable.fd >= 0);
+        poll(&readable, 1, static_cast<int>(wait.count()));
+    }
+}
+
+/** Returns an event as text: "+key", "-key", "." at the end of a round, or the code of an error. */
+static std::string text_of(const libkv::result &r)
+{
+    if (!r.ok())
+        return std::to_string(r.code);
+    return r.event == KV_EVENT_VALUE ? "+" + r.key : r.event == KV_EVENT_GONE ? "-" + r.key : ".";
+}
+
+/** Returns the events up to the end of a round. */
+static std::string round_of(libkv::watch &changes)
+{
+    std::string events;
+
+    while (events.empty() || events.back() != '.')
+        events += text_of(changes.next(60s).value());
+    return events;
+}
+
+TEST(submitted_requests_return_whole_results)
+{
+    libkv::store db(nullptr, stepped());
+    std::vector<libkv::result> results;
+    const libkv::callback keep = [&](int code, const libkv::result &r) {
+        assert(code == r.code);
+        results.push_back(r);
+    };
+
+    db.submit_put("n", "1", keep);
+    db.submit_add("n", 2, keep);
+    db.submit_put("n", "", keep, request_options().if_absent().return_current());
+    db.submit_erase("n", keep);
+    db.submit_get("n", keep, request_options());
+    step_until(db, [&] { return results.size() == 5; });
+    assert(results[0].ok() && results[1].sum == 3 && results[4].code == KV_ENOTFOUND);
+    assert(results[2].values.at(0) == "3" && !results[2].reason.empty());
+    assert(libkv::store(nullptr).pollfd() == -1 && !libkv::store(nullptr).next_deadline());
+}
+
+TEST(requests_are_canceled_by_ticket_and_by_close)
+{
+    libkv::store db(nullptr, stepped());
+    int canceled = 0;
+    const auto count = [&](int code, const libkv::result &) { canceled += code == KV_ECANCELED; };
+    const uint64_t ticket = db.submit_put("k", "v", count);
+
+    assert(db.cancel(ticket));
+    step_until(db, [&] { return canceled == 1; });
+    assert(!db.cancel(ticket) && !db.get("k"));
+    db.submit_put("k", "v", count);
+    db.close();
+    assert(canceled == 2);
+}
+
+TEST(step_and_close_throw_the_exception_of_a_callback)
+{
+    libkv::store db(nullptr, stepped());
+    const auto fail = [](int, const libkv::result &) { throw host_error(); };
+    bool ran = false;
+
+    db.submit_get("k", fail);
+    db.submit_get("k", [&](int, const libkv::result &) { ran = true; });
+    assert(passes_host_error([&] { step_until(db, [] { return false; }); }));
+    step_until(db, [&] { return ran; });
+    db.submit_get("k", fail);
+    assert(passes_host_error([&] { db.close(); }) && !db.is_open());
+}
+
+TEST(a_callback_cannot_close_its_store)
+{
+    libkv::store db(nullptr);
+    std::promise<int> refused;
+
+    db.submit_get("k", [&](int, const libkv::result &) { refused.set_value(CODE_OF(db.close())); });
+    assert(refused.get_future().get() == KV_EDEADLK && db.is_open());
+    db.close();
+}
+
+TEST(a_callback_in_step_may_destroy_its_store)
+{
+    std::optional<libkv::store> db(std::in_place, "data", stepped());
+
+    db->submit_get("k", [&](int, const libkv::result &) { db.reset(); });
+    while (db)
+        db->step();
+    assert(CODE_OF(libkv::store("data")) == KV_OK);
+}
+
+TEST(a_watch_lists_and_then_reports_changes)
+{
+    libkv::store db = store_of("ab");
+    libkv::watch key = db.watch_key("a"), prefix = db.watch_prefix("a");
+    libkv::watch changes = db.watch_prefix("", {true});
+
+    assert(key.next(60s).value().values.at(0) == "aa" && round_of(key) == ".");
+    assert(round_of(prefix) == "+a." && round_of(changes) == ".");
+    assert(!key.next(0s) && !key.next(-1s));
+    db.put("ax", "");
+    assert(round_of(prefix) == "+ax." && round_of(changes) == "+ax.");
+    db.erase("a");
+    prefix = std::move(key);
+    assert(round_of(prefix) == "-a." && CODE_OF(db.watch_key("")) == KV_EINVAL);
+    assert(CODE_OF(db.watch_prefix("", {false, 1}).next(60s)) == KV_ETOOBIG);
+}
+
+TEST(a_watch_takes_one_request_at_a_time)
+{
+    libkv::store db = store_of("a", stepped());
+    libkv::watch changes = db.watch_key("a");
+    std::string events;
+    const auto note = [&](int, const libkv::result &r) { events += text_of(r); };
+
+    changes.submit_next(note);
+    assert(CODE_OF(changes.follow(nullptr)) == KV_EBUSY);
+    step_until(db, [&] { return events == "+a"; });
+    assert(round_of(changes) == "." && db.cancel(changes.submit_next(note)));
+    step_until(db, [&] { return events == "+a" + std::to_string(KV_ECANCELED); });
+}
+
+TEST(following_ends_when_the_keyspace_is_dropped)
+{
+    libkv::store db(nullptr, stepped());
+    libkv::watch changes = db.space("s").watch_prefix("");
+    const auto events = std::make_shared<std::string>();
+
+    changes.follow([events](int, const libkv::result &r) { *events += text_of(r); });
+    step_until(db, [&] { return *events == "."; });
+    db.space("s").put("k", "");
+    step_until(db, [&] { return *events == ".+k."; });
+    db.drop_space("s");
+    step_until(db, [&] { return events.use_count() == 1; });
+    assert(*events == ".+k." + std::to_string(KV_ENOENT));
+}
+
+TEST(a_callback_may_close_its_watch)
+{
+    libkv::store db = store_of("ab", stepped());
+    libkv::watch changes = db.watch_prefix("");
+    const auto calls = std::make_shared<int>(0);
+
+    changes.follow([&changes, calls](int, const libkv::result &) {
+        changes.close();
+        ++*calls;
+    });
+    step_until(db, [&] { return *calls > 0; });
+    db.close();
+    assert(*calls == 1 && calls.use_count() == 1);
+}
+
+/* The callable owns a handle and uses freed memory if it runs too late. */
+TEST(no_callback_runs_after_its_watch_is_closed)
+{
+    libkv::store db = store_of("abcdefghijklmnopqrstuvwxyz");
+
+    for (int i = 0; i < 200; i++) {
+        auto calls = std::make_unique<std::atomic<int>>(0);
+        libkv::watch changes = db.watch_prefix("");
+
+        changes.follow([db, counter = calls.get()](int, const libkv::result &) {
+            ++*counter;
+            std::this_thread::yield();
+            assert(*counter > 0);
+        });
+        while (*calls < i % 4)
+            std::this_thread::yield();
+    }
+    db.close();
+}

@@ -1,0 +1,263 @@
+/*
+ * Tests of placed stores: siblings, clusters within the process, and TCP on the loopback address.
+ */
+#include "test.hpp"
+
+#include <arpa/inet.h>
+#include <fstream>
+#include <future>
+#include <openssl/pem.h>
+#include <unistd.h>
+
+/** Returns a node without a network whose key "k" has two siblings. */
+static libkv::store with_siblings(libkv::merge_function merge)
+{
+    libkv::store_options options;
+
+    options.layout = KV_PLACED;
+    options.merge = std::move(merge);
+    libkv::store db(nullptr, options);
+    const request_options first = request_options().context(db.put("k", "0"));
+
+    db.put("k", "1", first);
+    db.put("k", "2", first);
+    return db;
+}
+
+/** Opens nodes with the addresses "0", "1" and so on. The network outlives its C++ object. */
+static std::vector<libkv::store> open_cluster(size_t count)
+{
+    libkv::local_network network;
+    std::vector<libkv::store> nodes;
+
+    for (size_t i = 0; i < count; i++) {
+        libkv::store_options options;
+
+        options.listen = std::to_string(i);
+        options.zone = "zone " + options.listen;
+        options.transport = network.new_transport();
+        options.start = i == 0 ? KV_CREATE : KV_JOIN;
+        options.seeds = {"0"};
+        options.timeout_ms = 60000;
+        options.checkpoint_dir = std::filesystem::current_path();
+        nodes.emplace_back(options.listen, options);
+    }
+    for (libkv::store &node : nodes)
+        node.cluster().wait();
+    return nodes;
+}
+
+static libkv::member member_at(const libkv::store &db, std::string_view address)
+{
+    for (const libkv::member &m : db.cluster().members())
+        if (m.address == address)
+            return m;
+    throw std::logic_error("no such member");
+}
+
+/** Waits until the ring is settled, and returns its status. Each call waits for all members. */
+static libkv::ring_status settled(const libkv::cluster &cluster)
+{
+    for (;;) {
+        libkv::ring_status status = cluster.progress();
+
+        if (status.stage == KV_RING_SETTLED)
+            return status;
+    }
+}
+
+TEST(siblings_are_results_or_errors)
+{
+    libkv::store db = with_siblings(nullptr);
+
+    assert(db.try_put("k", "3").values.size() == 2 && db.try_get_many({"k"})[0].values.size() == 2);
+    assert(CODE_OF(db.get_many({"k"})) == KV_ESIBLINGS);
+    assert(db.watch_key("k").next(60s).value().values.size() == 2);
+    db.put("k", "3", request_options().overwrite());
+    assert(db.get("k") == "3" && CODE_OF(db.new_transaction()) == KV_ENOTSUP);
+}
+
+TEST(a_callable_merges_siblings_to_any_size)
+{
+    const std::string padding(100000, 'x');
+    libkv::store db = with_siblings([&](std::string_view key, const auto &siblings) {
+        return padding + std::string(key).append(std::max(siblings.at(0), siblings.at(1)));
+    });
+
+    assert(db.get("k") == padding + "k2");
+}
+
+TEST(a_read_throws_the_exception_of_the_merge)
+{
+    libkv::store db = with_siblings([](auto, const auto &) -> std::string { throw host_error(); });
+    std::promise<int> submitted;
+
+    assert(passes_host_error([&] { (void)db.get("k"); }));
+    assert(passes_host_error([&] { (void)db.read("k"); }));
+    assert(passes_host_error([&] { (void)db.get_many({"k"}); }));
+    db.submit_get("k", [&](int code, const libkv::result &) { submitted.set_value(code); });
+    assert(submitted.get_future().get() == KV_ESIBLINGS);
+    db.close();
+}
+
+TEST(a_cluster_describes_and_repairs_itself)
+{
+    std::vector<libkv::store> nodes = open_cluster(3);
+    libkv::store &db = nodes[0];
+    const libkv::result written = db.try_put("k", "v", request_options().w(KV_ALL));
+    const libkv::cluster_health health = db.cluster().health();
+    const std::vector<libkv::replica> replicas = db.explain("k");
+    kv_policy strong = libkv::default_policy;
+
+    assert(written.acks == 3 && written.primaries == 3 && written.durability == KV_DISK);
+    assert(db.cluster().members().size() == 3 && member_at(db, "1").zone == "zone 1");
+    assert(health.answered == 3 && health.members.at(2).version == libkv::library_version());
+    assert(replicas.size() == 3 && replicas[2].values == 1 && replicas[2].address.size() == 1);
+    assert(db.cluster().repair().nodes_compared == 2);
+    strong.mode = KV_STRONG;
+    assert(db.space("s", strong).add("n", 2) == 2 && nodes[1].space("s").add("n", 3) == 5);
+    assert(db.spaces().at(0).policy.mode == KV_STRONG && db.spaces().at(0).policy.n == 3);
+    assert(CODE_OF(libkv::store(nullptr).cluster().members()) == KV_ENOTSUP);
+}
+
+TEST(calls_run_on_another_node)
+{
+    std::vector<libkv::store> nodes = open_cluster(3);
+
+    nodes[1].put("k", "v", request_options().w(KV_ALL));
+    libkv::remote_node other = nodes[0].cluster().node(member_at(nodes[0], "1").node);
+
+    assert(other.stats().puts == 1 && nodes[0].stats().puts == 0);
+    assert(other.compact().bytes_left == 0 && other.verify().tables > 0);
+    assert(other.repair().nodes == 2);
+    other.checkpoint("backup"s);
+    assert(std::filesystem::exists("backup/CURRENT"));
+    assert(CODE_OF(nodes[0].cluster().node(1).verify()) == KV_ENOENT);
+}
+
+TEST(the_ring_is_changed_by_plans)
+{
+    using change = libkv::ring_change;
+    std::vector<libkv::store> nodes = open_cluster(4);
+    libkv::cluster cluster = nodes[0].cluster();
+
+    nodes[0].put("k", "v");
+    settled(cluster);
+    const uint64_t second = member_at(nodes[0], "1").node;
+    const libkv::ring_plan removal = cluster.plan({change::remove(second)});
+    const libkv::ring_plan plan =
+        cluster.plan({change::set_weight(second, 50), change::set_zone(second, "other"s)});
+
+    assert(removal.partitions > 0 && removal.moves.at(0).partitions > 0);
+    assert(CODE_OF(cluster.plan({change::replace(second, 1)})) == KV_ENOENT);
+    cluster.commit(plan);
+    assert(settled(cluster).plan == plan.id && CODE_OF(cluster.commit(removal)) == KV_ECONFLICT);
+    assert(member_at(nodes[0], "1").weight == 50 && member_at(nodes[0], "1").zone == "other");
+    assert(CODE_OF(cluster.abort(plan.id)) == KV_EBUSY);
+    assert(CODE_OF(cluster.lose(member_at(nodes[0], "0").node)) == KV_EINVAL);
+    nodes[3].cluster().leave();
+    settled(cluster);
+    assert(cluster.members().size() == 3 && nodes[0].get("k") == "v");
+}
+
+TEST(a_closed_member_is_declared_lost)
+{
+    std::vector<libkv::store> nodes = open_cluster(3);
+    libkv::cluster cluster = nodes[0].cluster();
+
+    nodes[0].put("k", "v", request_options().w(KV_ALL));
+    const uint64_t last = member_at(nodes[0], "2").node;
+
+    nodes[2].close();
+    cluster.lose(last);
+    const libkv::cluster_health health = cluster.health();
+
+    assert(member_at(nodes[0], "2").state == KV_MEMBER_LOST);
+    assert((health.problems & KV_HEALTH_REPLICAS) && !health.why.empty());
+}
+
+/** Returns a loopback address whose port the system has just found free. */
+static std::string free_address()
+{
+    sockaddr_in address{};
+    socklen_t len = sizeof address;
+    const int fd = socket(AF_INET, SOCK_STREAM, 0);
+
+    address.sin_family = AF_INET;
+    address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
+    const bool found = bind(fd, reinterpret_cast<sockaddr *>(&address), len) == 0 &&
+                       getsockname(fd, reinterpret_cast<sockaddr *>(&address), &len) == 0;
+
+    assert(found);
+    close(fd);
+    return "127.0.0.1:" + std::to_string(ntohs(address.sin_port));
+}
+
+/** Tells whether a client reaches a node over TCP. Both options have only a credential. */
+static bool client_reaches_node(libkv::store_options node, libkv::store_options client)
+{
+    node.listen = free_address();
+    node.start = KV_CREATE;
+    node.policy = libkv::default_policy;
+    node.policy->n = 1;
+    client.flags = KV_CLIENT;
+    client.seeds = {node.listen};
+    client.timeout_ms = 60000;
+    libkv::store server(nullptr, node);
+
+    libkv::store(nullptr, client).put("k", "v");
+    return server.get("k") == "v";
+}
+
+/** Returns a new key and its self-signed certificate, which is also the authority. */
+static libkv::tls_options new_certificate()
+{
+    const std::unique_ptr<EVP_PKEY, void (*)(EVP_PKEY *)> key(
+        EVP_PKEY_Q_keygen(nullptr, nullptr, "ED25519"), EVP_PKEY_free);
+    const std::unique_ptr<X509, void (*)(X509 *)> certificate(X509_new(), X509_free);
+    const std::unique_ptr<BIO, int (*)(BIO *)> pem(BIO_new(BIO_s_mem()), BIO_free);
+    const auto written = [&] {
+        std::string text(BIO_ctrl_pending(pem.get()), '\0');
+
+        BIO_read(pem.get(), text.data(), static_cast<int>(text.size()));
+        return text;
+    };
+    X509 *x = certificate.get();
+    const unsigned char name[] = "test";
+    libkv::tls_options tls;
+
+    X509_NAME_add_entry_by_txt(X509_get_subject_name(x), "CN", MBSTRING_ASC, name, -1, -1, 0);
+    X509_set_issuer_name(x, X509_get_subject_name(x));
+    X509_gmtime_adj(X509_getm_notBefore(x), -3600);
+    X509_gmtime_adj(X509_getm_notAfter(x), 3600);
+    X509_set_pubkey(x, key.get());
+    X509_sign(x, key.get(), nullptr);
+    PEM_write_bio_X509(pem.get(), x);
+    tls.ca = tls.certificate = written();
+    PEM_write_bio_PrivateKey(pem.get(), key.get(), nullptr, nullptr, 0, nullptr, nullptr);
+    tls.key = written();
+    return tls;
+}
+
+TEST(certificates_come_from_memory_or_from_files)
+{
+    libkv::store_options node, client;
+
+    node.tls = new_certificate();
+    std::ofstream("certificate.pem") << node.tls->certificate;
+    std::ofstream("key.pem") << node.tls->key;
+    client.tls = {"certificate.pem", "certificate.pem", "key.pem"};
+    assert(client_reaches_node(node, client));
+    client.tls->key_file = "missing.pem";
+    assert(CODE_OF(client_reaches_node(node, client)) == KV_ENOENT);
+}
+
+TEST(a_cluster_key_comes_from_memory_or_from_a_file)
+{
+    libkv::store_options node, client;
+
+    node.cluster_key = "\x01 a key for tests \0 with any bytes"s;
+    client.cluster_key_file = "cluster.key";
+    std::ofstream(client.cluster_key_file) << node.cluster_key;
+    assert(client_reaches_node(node, client));
+}

@@ -1,0 +1,49 @@
+/*
+ * Tests of cursors as ranges of C++20, and of its designated initializers. In C++17 this file is
+ * empty.
+ */
+#include "test.hpp"
+
+#ifdef __cpp_lib_ranges
+
+static_assert(std::input_iterator<libkv::cursor::iterator>);
+static_assert(!std::forward_iterator<libkv::cursor::iterator>);
+static_assert(std::ranges::input_range<const libkv::cursor>);
+static_assert(std::ranges::view<libkv::cursor> && std::ranges::borrowed_range<libkv::cursor>);
+
+TEST(options_have_designated_initializers)
+{
+    const libkv::store db(nullptr, {.memory = 8 << 20});
+
+    assert(db.stats().memory_limit == 8 << 20);
+    assert(keys_of(store_of("abc").scan({.to = "c"})) == "ab");
+}
+
+TEST(an_algorithm_returns_an_iterator_of_a_temporary_cursor)
+{
+    const auto found = std::ranges::find(store_of("abc").scan(), "b", &libkv::entry::key);
+
+    assert(found->value == "bb");
+}
+
+/* Before version 16, clang cannot compile the views of libstdc++. */
+#if !defined(__clang__) || __clang_major__ >= 16
+
+TEST(views_take_cursors_and_temporaries)
+{
+    namespace views = std::views;
+    libkv::store db = store_of("abcde");
+    const auto not_b = views::filter([](const libkv::entry &e) { return e.key != "b"; });
+    const auto key = views::transform([](const libkv::entry &e) { return std::string(e.key); });
+    libkv::cursor named = db.scan();
+    auto kept = store_of("abcde").scan() | not_b | views::take(3);
+    std::string keys;
+
+    assert(keys_of(named | not_b | views::take(2)) == "ac" && keys_of(kept) == "acd");
+    for (const std::string &k : db.scan().reversed() | not_b | key)
+        keys += k;
+    assert(keys == "edca" && db.get_many(db.scan() | key).at(4) == "ee");
+}
+
+#endif
+#endif
