@@ -739,10 +739,10 @@ coverage: $(call test_programs,coverage) $(call workers,coverage)  ## line cover
 # ---- lint ---------------------------------------------------------------------------------
 
 LINT  = $(BUILD)/lint
-STEPS = format warnings floors map protocol claims planted symbols header amalgamation size man words tests python javascript tidy
+STEPS = format warnings floors map protocol claims planted symbols header bindings amalgamation size man words tests python javascript tidy
 
 .PHONY: lint format check-all objects $(STEPS:%=lint-%) lint-analyzer lint-gcc lint-clang lint-tidy-cpp
-lint: $(STEPS:%=lint-%)  ## format, warnings, floors, map, protocol, claims, planted bugs, symbols, header, amalgamation, sizes, manual, words, tests, Python, JavaScript, clang-tidy
+lint: $(STEPS:%=lint-%)  ## format, warnings, floors, map, protocol, claims, planted bugs, symbols, header, bindings, amalgamation, sizes, manual, words, tests, Python, JavaScript, clang-tidy
 	@echo 'lint: all clean'
 
 lint-format: | $(DEPS_GOALS)
@@ -787,6 +787,9 @@ lint-map: | $(DEPS_GOALS)
 
 lint-protocol:
 	@sh .ci/lint-protocol
+
+lint-bindings:
+	@sh .ci/lint-bindings
 
 lint-claims:
 	@sh .ci/lint-claims
