@@ -95,6 +95,7 @@ typedef struct handle {
     bool closed;
     bool taken; /* by the thread `taker`, if the object is for one thread at a time */
     pthread_t taker;
+    unsigned waiters;        /* threads that wait for their turn */
     bool reverse, keys_only; /* of an iterator's __next__() */
 } handle;
 

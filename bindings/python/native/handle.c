@@ -88,6 +88,13 @@ static bool is_taken_by_another(const handle *h)
            !session_is_inherited(h->session);
 }
 
+static void wait_for_turn(handle *h)
+{
+    h->waiters++;
+    let_others_run();
+    h->waiters--;
+}
+
 /** Releases the object now, or leaves that to the last call that uses it. */
 static void close_child(handle *h)
 {
@@ -97,7 +104,7 @@ static void close_child(handle *h)
             h->guard->closed = true; /* its thread never returns, so nobody may use it again */
             return;
         }
-        let_others_run();
+        wait_for_turn(h->guard);
     }
     if (h->object && h->users == 0)
         handle_release(h);
@@ -204,16 +211,18 @@ bool call_enter(call *c, PyObject *self, enum kind kind, handle *view)
         return false;
     }
     taken = exclusive(h, view);
-    for (;;) {
+    /* A thread in a loop releases the global interpreter lock only while it has the object. So it
+       lets waiting threads go first, or they would never find the object free. */
+    for (bool first = true;; first = false) {
         if (!handle_is_usable(h, kind) || (view && !handle_is_usable(view, view->kind)))
             return false;
-        if (!taken || !taken->taken)
+        if (!taken || !(taken->taken || (first && taken->waiters > 0)))
             break;
-        if (!is_taken_by_another(taken) || !Py_IsInitialized()) {
+        if (taken->taken && (!is_taken_by_another(taken) || !Py_IsInitialized())) {
             PyErr_SetString(PyExc_RuntimeError, "the object is in use by an unfinished call");
             return false;
         }
-        let_others_run();
+        wait_for_turn(taken);
         if (PyErr_CheckSignals() < 0)
             return false;
     }

@@ -43,6 +43,14 @@ class WatchTest(Case):
                 (watch if closed == "watch" else self.store).close()
                 self.assertEqual(list(events), [[], []])
 
+    def test_a_thread_gets_its_turn_while_another_one_waits_for_ever(self):
+        watch = self.store.watch(b"k")
+        one_round(watch)
+        with ThreadPoolExecutor() as pool, watch:
+            pool.submit(list, watch)
+            for _ in range(5):
+                self.assertIsNone(pool.submit(watch.next, 0.001).result(20))
+
     def test_two_errors_end_a_watch(self):
         space = self.store.space("other")
         with space.batch() as batch:
