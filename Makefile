@@ -77,6 +77,8 @@ OLDER_SRC   = $(wildcard tests/older/*.c)
 CONSUMER_SRC = $(wildcard tests/consumers/*.c)
 PLANTED_SRC = $(wildcard tests/planted/*.c)
 PLAIN_SRC   = $(wildcard tests/support/plain/*.c)
+# The module of the Python binding. pip builds it; make only lints it.
+NATIVE_SRC  = $(wildcard bindings/python/native/*.c)
 # Helpers of tests go into an archive that every test program is linked with.
 HELPER_SRC  = $(wildcard tests/support/*.c) \
               $(filter-out %_test.c %_worker.c,$(wildcard tests/integration/*.c tests/sim/*.c tests/unit/*/*.c)) \
@@ -84,10 +86,10 @@ HELPER_SRC  = $(wildcard tests/support/*.c) \
 PROGRAM_SRC = $(UNIT_SRC) $(SUITE_SRC) $(UPGRADE_SRC) $(BROWSER_SRC) $(WORKER_SRC) $(PLANTED_SRC)
 
 HEADERS = $(wildcard include/*.h lib/*/*.h transport/*.h examples/*.h examples/*/*.h bench/*.h \
-            tests/*/*.h tests/*/*/*.h tests/support/*/criterion/*.h)
+            tests/*/*.h tests/*/*/*.h tests/support/*/criterion/*.h bindings/python/native/*.h)
 SOURCES = $(KV_SRC) $(SIM_SRC) $(EXAMPLE_SRC) $(KVCTL_SRC) $(RECIPE_SRC) $(BENCH_SRC) $(FUZZ_SRC) $(UNIT_SRC) \
           $(SUITE_SRC) $(UPGRADE_SRC) $(BROWSER_SRC) $(WORKER_SRC) $(OLDER_SRC) $(CONSUMER_SRC) $(PLANTED_SRC) \
-          $(PLAIN_SRC) $(HELPER_SRC)
+          $(PLAIN_SRC) $(HELPER_SRC) $(NATIVE_SRC)
 CPP_SRC = $(wildcard bindings/cpp/*.[ch]pp bindings/cpp/*/*.[ch]pp)
 MAN     = $(wildcard man/*.[137])
 
@@ -135,6 +137,8 @@ FLAGS.transport = -std=c11 -D_GNU_SOURCE -D_FILE_OFFSET_BITS=64 -Iinclude \
 FLAGS.examples = -std=c11 -D_GNU_SOURCE -D_FILE_OFFSET_BITS=64 -Iinclude $(WARN_STRICT)
 FLAGS.bench    = -std=c11 -D_GNU_SOURCE -D_FILE_OFFSET_BITS=64 -Iinclude -Ilib -Ibench $(WARN_STRICT)
 FLAGS.tests    = -std=c11 -D_GNU_SOURCE -D_FILE_OFFSET_BITS=64 -Iinclude -Ilib -Itests $(WARN) $(NET)
+FLAGS.bindings = -std=c11 -D_GNU_SOURCE -D_FILE_OFFSET_BITS=64 -Iinclude -isystem $(PYTHON_INCLUDE) -fPIC $(WARN_STRICT)
+PYTHON_INCLUDE = $(eval PYTHON_INCLUDE := $(shell $(PYTHON) -c 'import sysconfig; print(sysconfig.get_path("include"))'))$(PYTHON_INCLUDE)
 
 # Options by profile. PLAIN.x: the tests run under tests/support/plain instead of Criterion. That runs them in one
 # process, which TSan and the leak check need.
@@ -829,10 +833,11 @@ lint-tests:
 	@! grep -nE '\bcr_skip|\.disabled\b' $(filter-out tests/support/skip.h tests/support/plain/%,$(filter tests/%,$(SOURCES) $(HEADERS)))
 	@echo 'lint: tests ok'
 
-PYTHON_SRC = $(MODELS) $(wildcard build-aux/*.py tests/support/*.py bindings/python/src/*/*.py bindings/python/tests/*.py \
-               bindings/python/examples/*.py)
+PYTHON_SRC = $(MODELS) $(wildcard build-aux/*.py tests/support/*.py bench/*.py bindings/python/*.py \
+               $(addprefix bindings/python/,src/*/*.py src/*/*.pyi examples/*.py))
+# A stub has no blank lines between definitions, and may use a name before its definition. mypy checks its names.
 lint-python: | $(DEPS_GOALS)
-	@flake8 --max-line-length 100 $(PYTHON_SRC)
+	@flake8 --max-line-length 100 --per-file-ignores='*.pyi:E301,E302,F821' $(PYTHON_SRC) $(wildcard bindings/python/tests/*.py)
 	@mypy --strict --no-error-summary --cache-dir $(LINT)/mypy $(PYTHON_SRC)
 	@echo 'lint: Python ok'
 
@@ -866,7 +871,7 @@ TIDY_JOINED  := $(call linted,$(call joined_src,lint,library))
 TIDY_ALONE    = -bugprone-*,-cert-*,-misc-*,-performance-*,-portability-*,-readability-*,readability-duplicate-include
 TIDY_TOGETHER = -clang-analyzer-*,-readability-duplicate-include
 TIDY_USES     = .clang-tidy $(filter include/% lib/%,$(HEADERS))
-TIDY          = $(patsubst %.c,$(LINT)/tidy/%.ok,$(call linted,$(SET.library)))
+TIDY          = $(patsubst %.c,$(LINT)/tidy/%.ok,$(call linted,$(SET.library) $(NATIVE_SRC)))
 TIDY_FOLDERS  = $(patsubst %,$(LINT)/tidy/%library.ok,$(sort $(dir $(TIDY_JOINED))))
 $(LINT)/tidy/joined: FORCE | $(DEPS_GOALS)
 	$(call record,$(filter lint,$(JOINED)))
@@ -874,6 +879,7 @@ $(TIDY): $(LINT)/tidy/%.ok: %.c $(TIDY_USES) $(LINT)/tidy/joined
 	@mkdir -p $(@D)
 	$(call say,TIDY,$<)$(call tidy,$(if $(filter $<,$(TIDY_JOINED)),$(TIDY_ALONE)),$<)
 	@touch $@
+$(NATIVE_SRC:%.c=$(LINT)/tidy/%.ok): $(filter bindings/%,$(HEADERS))
 $(TIDY_FOLDERS): $(LINT)/tidy/%.ok: $(BUILD)/joined/%.c $(TIDY_USES) | $(DEPS_GOALS)
 	@mkdir -p $(@D)
 	$(call say,TIDY,$(*D))$(call tidy,$(TIDY_TOGETHER),$<,-iquote $(*D))
