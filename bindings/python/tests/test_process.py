@@ -194,20 +194,30 @@ class ForkTest(Case):
     def test_children_of_multiprocessing_keep_their_writes(self):
         printed = self.program("""
             import multiprocessing
-            def work(name):
+            def write(name):
                 global store
                 store = libkv.Store(name, unlogged)
                 store[b"k"] = b"v"
+            def late(name, store):
+                threading.main_thread().join()
+                store.put(b"k", b"v") if store else write(name)
+            def work(name):
+                global store
+                store = libkv.Store(name, unlogged) if name == "fork-thread" else None
+                if "-" in name:
+                    threading.Thread(target=late, args=[name, store]).start()
+                else:
+                    write(name)
             if __name__ == "__main__":
                 parent = libkv.Store("store")
-                for method in "fork", "forkserver", "spawn":
-                    context = multiprocessing.get_context(method)
-                    child = context.Process(target=work, args=[method])
+                for name in "fork", "forkserver", "spawn", "fork-thread", "fork-late":
+                    context = multiprocessing.get_context(name.partition("-")[0])
+                    child = context.Process(target=work, args=[name])
                     child.start()
                     child.join()
-                    print(child.exitcode, dict(libkv.Store(method)))
+                    print(child.exitcode, dict(libkv.Store(name)))
         """)
-        self.assertEqual(printed, "0 {b'k': b'v'}\n" * 3)
+        self.assertEqual(printed, "0 {b'k': b'v'}\n" * 5)
 
     def test_errors_and_results_can_be_pickled_and_stores_cannot(self):
         store = self.open()

@@ -1,9 +1,11 @@
 """Connects the compiled module with the interpreter: its classes, `logging`, fork and exit."""
 
 import atexit
+import contextlib
 import logging
 import os
 import sys
+import threading
 
 from . import _core
 from .errors import CLASSES
@@ -15,6 +17,7 @@ _LAST = -1000  # a priority below those of multiprocessing's own finalizers
 
 _logger = logging.getLogger("libkv")
 _prepared: set[int] = set()  # process ids
+_ending: dict[int, object] = {}  # by process id; two such threads would wait for each other
 
 
 def _log(level: int, store: bytes, message: bytes, dropped: int) -> None:
@@ -29,11 +32,33 @@ def _log(level: int, store: bytes, message: bytes, dropped: int) -> None:
         _logger.log(severity, "%s", text, extra=extra)
 
 
+def _other_threads() -> list[threading.Thread]:
+    this = threading.current_thread()
+    return [t for t in threading.enumerate() if t is not this and t.is_alive() and not t.daemon]
+
+
+def _save_after_threads() -> None:
+    while others := _other_threads():
+        others[0].join()
+    _core.save_all()
+
+
+def _child_ends() -> None:
+    """Before Python 3.13, a child waits for its threads only after its finalizers."""
+    _core.save_all()
+    alone = threading.current_thread() is threading.main_thread() and not _other_threads()
+    if not alone and _ending.setdefault(os.getpid(), mine := object()) is mine:
+        with contextlib.suppress(RuntimeError):  # the interpreter ends, which saves them, too
+            threading.Thread(target=_save_after_threads, name="libkv exit", daemon=False).start()
+
+
 def prepare() -> None:
     """Makes a child of multiprocessing save its stores. It ends by os._exit(), which would not."""
     util = sys.modules.get("multiprocessing.util")
     if util and os.getpid() not in _prepared and util.process.parent_process():
-        util.Finalize(None, _core.save_all, exitpriority=_LAST)
+        util.Finalize(None, _child_ends, exitpriority=_LAST)
+        if util.is_exiting():
+            _child_ends()
         _prepared.add(os.getpid())
 
 
