@@ -307,17 +307,17 @@ PyObject *py_watch(PyObject *self, PyObject *args)
     return call_adopt(&c, err, h, watch);
 }
 
-/** Appends the next event to a list, if there is one in time. A returned event would be lost if a
- *  signal had arrived during the wait: its handler raises before the caller can store the event. */
+/** Adds the next event to a dict, by its id, if there is one in time. A returned event would be lost
+ *  if a signal had arrived during the wait: its handler raises before the caller can store it. */
 PyObject *py_next_event(PyObject *self, PyObject *args)
 {
     kv_result r = KV_RESULT_INIT;
-    PyObject *events, *event;
+    PyObject *events, *event, *id;
     unsigned wait_ms;
     call c;
     int err;
 
-    if (!PyArg_ParseTuple(args, "O!I", &PyList_Type, &events, &wait_ms) ||
+    if (!PyArg_ParseTuple(args, "O!I", &PyDict_Type, &events, &wait_ms) ||
         !call_enter(&c, self, KIND_WATCH, NULL))
         return NULL;
     call_unlock(&c);
@@ -327,7 +327,9 @@ PyObject *py_next_event(PyObject *self, PyObject *args)
         event = none_if(true);
     else
         event = err ? error_of(err, kv_error_detail()) : answer_of(KV_REQUEST_WATCH, err, "", &r);
-    err = !event || (event != Py_None && PyList_Append(events, event) < 0);
+    id = event ? PyLong_FromVoidPtr(event) : NULL;
+    err = !id || (event != Py_None && PyDict_SetItem(events, id, event) < 0);
+    Py_XDECREF(id);
     Py_XDECREF(event);
     kv_result_free(&r);
     call_leave(&c);

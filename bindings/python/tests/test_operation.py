@@ -128,7 +128,10 @@ class OperationTest(Case):
         def merging(key, _):  # noqa: F811
             return store.stats() and {}[key]
 
+        watch = store.watch(b"k")
         self.assertRaises(KeyError, store.get, b"k")
+        self.assertRaises(KeyError, watch.next)
+        self.assertRaises(KeyError, watch.next)  # it has kept the event
         self.assertRaisesRegex(RuntimeError, "must not use", store.dump, file)
 
     def test_log_lines_go_to_logging_as_text(self):

@@ -48,6 +48,31 @@ class SignalTest(Case):
         self.assertEqual(count, different)
         self.assertTrue(last <= int(self.stored().get(b"n", 0)) <= count + 300)
 
+    def test_a_storm_of_signals_takes_no_event_from_a_watch(self):
+        printed = self.program("""
+            store, raised = libkv.Store(None), 0
+            for number in range(1000):
+                store.put(b"%d" % number, b"v")
+            def handler(_, frame):
+                if frame.f_globals["__name__"].startswith("libkv") and armed:
+                    raise KeyboardInterrupt
+            signal.signal(signal.SIGALRM, handler)
+            while raised < 300:
+                armed, keys, event = False, set(), None
+                watch = store.watch(prefix=b"")
+                signal.setitimer(signal.ITIMER_REAL, 0.0003, 0.0003)
+                while not event or event.key:
+                    try:
+                        armed = True
+                        event = watch.next() if raised % 2 else next(watch)
+                        keys.add(event.key)
+                    except KeyboardInterrupt:
+                        raised += 1
+                signal.setitimer(signal.ITIMER_REAL, 0)
+                print(len(keys))
+        """)
+        self.assertEqual(set(printed.split()), {"1001"})
+
     def test_a_handler_within_a_callback_may_close_and_exit_at_once(self):
         self.program("""
             store = libkv.Store("store", unlogged)

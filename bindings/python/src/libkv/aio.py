@@ -141,8 +141,9 @@ class Watch:
             self._requests.submit(request)
             await asyncio.shield(future)
             if self._next is awaited and not self._handle.closed():  # else another task has it
+                event = event_of(future.result(), self._merge)
                 self._next = None
-                return event_of(future.result(), self._merge)
+                return event
         raise StopAsyncIteration
 
     def close(self) -> None:

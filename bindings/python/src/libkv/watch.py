@@ -59,13 +59,14 @@ class Watch:
     """An iterator of events. It first reports each key that has a value, and then CURRENT.
 
     The iteration ends when any thread closes the watch or its store. It raises NotFoundError if the
-    keyspace was dropped, and TooBigError if the keys exceed the memory of the watch.
+    keyspace was dropped, and TooBigError if the keys exceed the memory of the watch. After an
+    exception of a signal handler or of Options.merge, the next call continues with the same event.
     """
 
     def __init__(self, handle: Handle, merge: Merge | None) -> None:
         self._handle = handle
         self._merge = merge
-        self._outcomes: list[Outcome] = []
+        self._outcomes: dict[int, Outcome] = {}
 
     def __enter__(self) -> "Watch":
         return self
@@ -76,23 +77,41 @@ class Watch:
     def __iter__(self) -> "Watch":
         return self
 
-    def __next__(self) -> Event:
-        event = self._wait(math.inf)
-        if event is None:
-            raise StopIteration
-        return event
+    # An event stays in _outcomes until it is returned. The interpreter handles no signal between
+    # `del` and `return`, but it does after a call. So both methods take the event themselves.
 
-    def _wait(self, timeout: float) -> Event | None:
-        end = time.monotonic() + timeout
+    def __next__(self) -> Event:
+        while found := self._wait(math.inf):
+            try:
+                del self._outcomes[found[0]]
+            except KeyError:
+                continue  # another thread has taken it
+            return found[1]
+        raise StopIteration
+
+    def next(self, timeout: float | None = None) -> Event | None:
+        """Returns the next event, or None after timeout seconds. 0: only an event that is ready."""
+        if timeout is not None and not timeout >= 0:
+            raise ValueError(f"a timeout must not be negative: {timeout}")
+        end = math.inf if timeout is None else time.monotonic() + timeout
+        while found := self._wait(end):
+            try:
+                del self._outcomes[found[0]]
+            except KeyError:
+                continue
+            return found[1]
+        if self._handle.closed():
+            raise ValueError("the watch is closed")
+        return None
+
+    def _wait(self, end: float) -> tuple[int, Event, Outcome] | None:
+        """Returns the first event with its id, and its outcome, which keeps the id unique."""
         late = False
         while not self._handle.closed():
-            try:
-                outcome = self._outcomes.pop(0)
-            except IndexError:
-                if late:
-                    break
-            else:
-                return event_of(outcome, self._merge)
+            for number, outcome in self._outcomes.copy().items():
+                return number, event_of(outcome, self._merge), outcome
+            if late:
+                break
             left = max(end - time.monotonic(), 0)
             late = left <= _SLICE_S
             try:
@@ -101,15 +120,6 @@ class Watch:
                 if not self._handle.closed():
                     raise
         return None
-
-    def next(self, timeout: float | None = None) -> Event | None:
-        """Returns the next event, or None after timeout seconds. 0: only an event that is ready."""
-        if timeout is not None and not timeout >= 0:
-            raise ValueError(f"a timeout must not be negative: {timeout}")
-        event = self._wait(math.inf if timeout is None else timeout)
-        if event is None and self._handle.closed():
-            raise ValueError("the watch is closed")
-        return event
 
     def close(self) -> None:
         """Ends the watch."""
