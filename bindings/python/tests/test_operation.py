@@ -5,6 +5,7 @@ import logging
 import os
 import re
 import threading
+import types
 from pathlib import Path
 
 import libkv
@@ -107,6 +108,8 @@ class OperationTest(Case):
             self.assertEqual(copy.space("other")[b"k"], value)
             self.assertRaises(TypeError, copy.load, io.StringIO("text"))
             self.assertRaises(TypeError, copy.dump, io.StringIO())
+            short = types.SimpleNamespace(write=Slow().write)
+            self.assertRaisesRegex(OSError, "1000 of", copy.dump, short)
 
     def test_siblings_are_merged_for_every_read(self):
         def merge(key, values):

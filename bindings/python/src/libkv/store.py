@@ -243,14 +243,15 @@ class Store(Keyspace):
 
     def dump(self, file: "SupportsWrite[bytes]") -> DumpReport:
         """Writes all keyspaces to a binary file, as kv_dump(). The caller flushes the file."""
+        raw = isinstance(file, io.RawIOBase)  # only such a file may take a part
 
         def write(data: bytes) -> None:
             while data:
                 count = file.write(data)
-                if not isinstance(file, io.RawIOBase):  # only those may write a part
-                    return
-                if not isinstance(count, int) or count == 0:
-                    raise BlockingIOError(errno.EAGAIN, "the file takes no more bytes now")
+                if type(count) is not int:  # a raw file would block; others need not count
+                    count = 0 if raw else len(data)
+                if count < len(data) and not (raw and count > 0):
+                    raise OSError(errno.EIO, f"the file has taken {count} of {len(data)} bytes")
                 data = data[count:]
 
         def merge(key: bytes, siblings: Result) -> bytes | None:
