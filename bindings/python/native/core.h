@@ -197,9 +197,10 @@ bool request_parse(PyObject *const *args, Py_ssize_t count, request *r);
 void request_clear(request *r);
 
 kv_log_fn log_line;
+extern _Thread_local bool thread_delivers; /* it passes log lines to Python */
 void log_set_receiver(PyObject *receiver);
-void log_wait(void);
 void log_forked(void);
+PyObject *py_wait_for_log(PyObject *module, PyObject *unused);
 PyObject *py_pause_log(PyObject *module, PyObject *unused);
 PyObject *py_resume_log(PyObject *module, PyObject *unused);
 

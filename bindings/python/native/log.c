@@ -34,7 +34,7 @@ static struct queue {
 } queue = {.lock = PTHREAD_MUTEX_INITIALIZER, .changed = PTHREAD_COND_INITIALIZER};
 
 static PyObject *receiver;
-static _Thread_local bool delivers;
+_Thread_local bool thread_delivers;
 
 void log_set_receiver(PyObject *function)
 {
@@ -85,7 +85,7 @@ static void *deliver_all(void *Py_UNUSED(unused))
 {
     bool more = true;
 
-    delivers = true;
+    thread_delivers = true;
     while (more) {
         bool alive = Py_IsInitialized(); /* an import during `atexit` comes too late to pause */
 
@@ -146,7 +146,7 @@ static void wait_for_thread(bool stopped)
     struct timespec limit;
     uint64_t goal;
 
-    if (delivers)
+    if (thread_delivers)
         return;
     (void)clock_gettime(CLOCK_REALTIME, &limit);
     limit.tv_sec += WAIT_S;
@@ -160,9 +160,10 @@ static void wait_for_thread(bool stopped)
     PyEval_RestoreThread(thread);
 }
 
-void log_wait(void)
+PyObject *py_wait_for_log(PyObject *Py_UNUSED(module), PyObject *Py_UNUSED(unused))
 {
     wait_for_thread(false);
+    return none_if(true);
 }
 
 /** Gives the child an empty queue. The lines are the parent's, and its threads are gone. */
@@ -173,7 +174,7 @@ void log_forked(void)
 
 PyObject *py_pause_log(PyObject *Py_UNUSED(module), PyObject *Py_UNUSED(unused))
 {
-    log_wait();
+    wait_for_thread(false);
     (void)pthread_mutex_lock(&queue.lock);
     queue.pauses++;
     (void)pthread_mutex_unlock(&queue.lock);

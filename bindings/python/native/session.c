@@ -183,7 +183,6 @@ bool session_close(session *s)
                 return false;
         }
     }
-    log_wait();
     return session_is_inherited(s) || report_close(s);
 }
 

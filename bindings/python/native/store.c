@@ -38,7 +38,8 @@ static PyObject *open_store(const char *path, const char *name, kv_options *opti
     }
     h->session = s;
     s->on_disk = path != NULL;
-    options->log = log_line;
+    /* A handler that opens a store for each line would otherwise cause lines without end. */
+    options->log = thread_delivers ? NULL : log_line;
     options->user = s;
     thread = PyEval_SaveThread();
     err = kv_open(path, options, &s->db);
@@ -50,7 +51,6 @@ static PyObject *open_store(const char *path, const char *name, kv_options *opti
         h->object = s->db;
         session_opened(s);
     }
-    log_wait();
     return (PyObject *)h;
 }
 

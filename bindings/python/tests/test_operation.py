@@ -145,6 +145,19 @@ class OperationTest(Case):
         self.assertEqual(events["store-opened"].levelno, logging.INFO)
         self.assertRegex(events["store-opened"].getMessage(), "^store-opened ")
 
+    def test_a_handler_may_open_a_store_for_each_line(self):
+        printed = self.program("""
+            import logging
+            waits, libkv._core.wait_for_log = [], lambda: waits.append(None)
+            class Handler(logging.Handler):
+                def emit(self, record):
+                    libkv.Store(None).close()
+                    print(record.getMessage().split()[0], len(waits))
+            logging.basicConfig(level=logging.INFO, handlers=[Handler()])
+            logging.info("first")
+        """)
+        self.assertEqual(printed.split(), ["first", "0", "store-opened", "0"])
+
     def test_a_stuck_handler_delays_no_request_and_lines_are_counted(self):
         go_on, told = threading.Event(), threading.Event()
 

@@ -6,6 +6,7 @@ import logging
 import os
 import sys
 import threading
+from types import FrameType
 
 from . import _core
 from .errors import CLASSES
@@ -30,6 +31,15 @@ def _log(level: int, store: bytes, message: bytes, dropped: int) -> None:
     for severity, text in lines:
         extra = {"store": os.fsdecode(store), "event": text.partition(" ")[0]}
         _logger.log(severity, "%s", text, extra=extra)
+
+
+def wait_for_log() -> None:
+    """Waits until the lines so far are logged, unless this thread may hold a lock of `logging`."""
+    frame: FrameType | None = sys._getframe()
+    while frame and frame.f_globals.get("__name__") != "logging":
+        frame = frame.f_back
+    if not frame:
+        _core.wait_for_log()
 
 
 def _other_threads() -> list[threading.Thread]:

@@ -62,8 +62,9 @@ def _fetch(pairs: Handle, chunk: list[tuple[bytes, bytes | None]]) -> None:
 class _Requests:
     """The requests of a store. native/submit.c moves them, and sets their futures."""
 
-    def __init__(self, store: Handle) -> None:
-        self._store = store
+    def __init__(self, blocking: _blocking.Store) -> None:
+        self._store = store = blocking._handle
+        self._close = blocking.close
         self._pid = os.getpid()
         self._waiting: deque[tuple[Any, ...]] = deque()
         self._running: dict[int, tuple[Any, bytearray]] = {}
@@ -107,7 +108,7 @@ class _Requests:
         if os.getpid() == self._pid:  # a child of fork() has no threads, and shares the selector
             loop = asyncio.get_running_loop()
             try:
-                await asyncio.shield(loop.run_in_executor(None, self._store.close))
+                await asyncio.shield(loop.run_in_executor(None, self._close))
             finally:
                 if loop is self.loop:
                     self._collect()
@@ -341,4 +342,4 @@ class Store(Keyspace):
 async def open(path: PathName | None, options: Options = Options()) -> Store:
     """Opens the store in a directory, or in memory if path is None."""
     blocking = await asyncio.to_thread(_blocking.Store, path, options)
-    return Store(_Requests(blocking._handle), blocking)
+    return Store(_Requests(blocking), blocking)

@@ -3,6 +3,7 @@
 import errno
 import io
 import random
+import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -155,6 +156,8 @@ class Keyspace(Writer):
 class Store(Keyspace):
     """The store in a directory, or in memory if path is None. It is its own default keyspace."""
 
+    _finalizing = staticmethod(sys.is_finalizing)
+
     def __init__(self, path: PathName | None, options: Options = Options()) -> None:
         if isinstance(options.seeds, (str, bytes)):
             raise TypeError("seeds must be a sequence of addresses, not one address")
@@ -170,6 +173,7 @@ class Store(Keyspace):
             options.merge is not None,
         )
         super().__init__(handle, None, options.merge)
+        _process.wait_for_log()
 
     def __enter__(self) -> "Store":
         return self
@@ -185,6 +189,8 @@ class Store(Keyspace):
         nothing.
         """
         self._handle.close()
+        if not self._finalizing():  # the names of modules may be gone by then
+            _process.wait_for_log()
 
     @property
     def closed(self) -> bool:
