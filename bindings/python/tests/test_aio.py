@@ -2,6 +2,7 @@
 
 import asyncio
 import unittest
+from concurrent.futures import ThreadPoolExecutor
 
 import libkv
 import libkv.aio
@@ -108,6 +109,13 @@ class AioTest(Case, unittest.IsolatedAsyncioTestCase):
         self.store.blocking.close()  # as a signal handler would
         self.assertEqual(sum(await asyncio.gather(*followers)), 0)
         self.assertIsInstance((await asyncio.gather(*puts, return_exceptions=True))[-1], ValueError)
+
+    async def test_close_does_not_wait_behind_the_calls_that_it_ends(self) -> None:
+        asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(1))
+        events = asyncio.create_task(asyncio.to_thread(list, self.store.blocking.watch(b"k")))
+        await asyncio.sleep(0)
+        await self.store.close()
+        self.assertLessEqual(len(await events), 1)
 
     async def test_another_loop_is_refused(self) -> None:
         with self.assertRaisesRegex(RuntimeError, "another event loop"):

@@ -14,6 +14,7 @@ import asyncio
 import os
 from collections import deque
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterable
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager
 from functools import partial
 from typing import Any, TypeVar, overload
@@ -107,9 +108,11 @@ class _Requests:
         """Ends all requests, and closes the store. Canceling the caller does not stop that."""
         if os.getpid() == self._pid:  # a child of fork() has no threads, and shares the selector
             loop = asyncio.get_running_loop()
+            executor = ThreadPoolExecutor(1)  # the default one may be full of calls that this ends
             try:
-                await asyncio.shield(loop.run_in_executor(None, self._close))
+                await asyncio.shield(loop.run_in_executor(executor, self._close))
             finally:
+                executor.shutdown(wait=False)
                 if loop is self.loop:
                     self._collect()
 
