@@ -1,6 +1,7 @@
 """The calls for asyncio, with the real library."""
 
 import asyncio
+import threading
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 
@@ -63,6 +64,20 @@ class AioTest(Case, unittest.IsolatedAsyncioTestCase):
 
         refusals = [libkv.BusyError("busy")] * 3
         self.assertEqual(await self.store.transact(work), 1)
+
+    async def test_a_transaction_ends_with_its_task(self) -> None:
+        def work(transaction: libkv.Transaction) -> None:
+            transaction[b"k"] = b"v"
+            loop.call_soon_threadsafe(task.cancel)
+            canceled.wait()
+
+        loop, canceled = asyncio.get_running_loop(), threading.Event()
+        loop.set_default_executor(ThreadPoolExecutor(1))
+        task = asyncio.create_task(self.store.transact(work))
+        await asyncio.wait([task])
+        canceled.set()
+        with self.assertRaisesRegex(RuntimeError, "StopIteration"):  # so the store is empty
+            await self.store.transact(lambda transaction: next(transaction.keys()))
 
     async def test_counters_batches_and_iterations(self) -> None:
         sums = await asyncio.gather(*(self.store.add(b"n", 2) for _ in range(200)))

@@ -150,6 +150,8 @@ class KeysTest(Case):
             store.transact(lambda t: calls.pop() and t.delete(b"n", condition=Condition.IF_ABSENT))
         self.assertEqual(calls, [401, 402])
         self.assertRaises(TypeError, store.transact, coroutine)
+        self.assertRaises(TypeError, store.transact, lambda t: (t.delete(key) for key in t))
+        self.assertRaises(ValueError, store.transact, increase, attempts=0)
 
     def test_keyspaces_are_listed_and_dropped(self):
         old = self.store.space("cache", Policy(ttl=2.007))

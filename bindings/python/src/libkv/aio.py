@@ -303,10 +303,27 @@ class Keyspace:
         durability: Durability = Durability.DEFAULT,
         attempts: int = 1000,
     ) -> T:
-        """Runs libkv.Keyspace.transact() in a thread. So function is an ordinary one."""
-        return await _in_thread(
-            lambda: self.blocking.transact(function, durability=durability, attempts=attempts)
-        )
+        """Runs libkv.Keyspace.transact() in a thread. So function is an ordinary one.
+
+        If the task is canceled before function has returned, nothing is written.
+        """
+        ended = False
+
+        def attempt(transaction: Transaction) -> T:
+            try:
+                return function(transaction)
+            except StopIteration as error:  # a future cannot carry it
+                raise RuntimeError("the function of a transaction raised StopIteration") from error
+            finally:
+                if ended:
+                    transaction.abort()
+
+        try:
+            return await _in_thread(
+                lambda: self.blocking.transact(attempt, durability=durability, attempts=attempts)
+            )
+        finally:
+            ended = True
 
     def watch(
         self,

@@ -7,7 +7,7 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from types import CoroutineType
+from types import CoroutineType, GeneratorType
 from typing import TYPE_CHECKING, TypeVar
 
 from . import _core, _process
@@ -88,13 +88,15 @@ class Keyspace(Writer):
         After a conflict it calls the function again, up to `attempts` times in all. Any exception
         of the function itself aborts the transaction, and is passed on.
         """
+        if attempts < 1:
+            raise ValueError(f"attempts must be positive: {attempts}")
         failures = 0
         while True:
             with self.transaction(durability=durability) as transaction:
                 result = function(transaction)
-                if isinstance(result, CoroutineType):  # its body would run after the commit
-                    result.close()
-                    raise TypeError("the function of a transaction must not be a coroutine")
+                if isinstance(result, (CoroutineType, GeneratorType)):
+                    result.close()  # its body would run after the commit
+                    raise TypeError("transact() cannot run or return a coroutine or a generator")
                 try:
                     if not transaction._view.ended():
                         transaction.commit()
