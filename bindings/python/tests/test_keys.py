@@ -1,6 +1,7 @@
 """Keys, counters, iterations, batches, snapshots and transactions in a store that works alone."""
 
 import array
+import dataclasses
 import math
 import mmap
 import time
@@ -29,6 +30,20 @@ class KeysTest(Case):
         self.assertRaises(libkv.TooBigError, store.get_many, [b"a"] * 65537)
         self.assertRaises(KeyError, store.__getitem__, b"c")
         self.assertRaises(KeyError, store.__delitem__, b"c")
+
+    def test_a_subclass_changes_all_reads_by_read(self):
+        class Prefixed(libkv.Store):
+            def read(self, key):
+                return super().read(b"p/" + key)
+
+            def put(self, key, value):
+                return super().put(b"p/" + key, value)
+
+        with Prefixed(None) as store:
+            store.closed = store.cluster = "its own"
+            store[b"k"] = b"v"
+            self.assertEqual((store.get(b"k"), b"k" in store, list(store)), (b"v", True, [b"p/k"]))
+            self.assertEqual(len(dataclasses.astuple(store.read(b"k"))), 2)
 
     def test_any_buffer_is_a_key_or_a_value(self):
         with mmap.mmap(-1, 4) as mapped:

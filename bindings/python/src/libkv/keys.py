@@ -72,6 +72,15 @@ class Cursor:
         self._handle.close()
 
 
+def _get_by_read(self: "Reader", key: Buffer, default: object = None) -> object:
+    value = self.read(key).value
+    return default if value is None else value
+
+
+def _contains_by_read(self: "Reader", key: Buffer) -> bool:
+    return bool(self.read(key).values)
+
+
 class Reader:
     """The keys of one keyspace, as they are now or in a snapshot or transaction."""
 
@@ -79,6 +88,14 @@ class Reader:
         self._handle = handle  # of the keyspace
         self._view = view
         self._merge = merge
+
+    def __init_subclass__(cls, **arguments: object) -> None:
+        """get() and `in` take a short cut, unless a subclass has its own read()."""
+        super().__init_subclass__(**arguments)
+        if cls.read is not Reader.read:
+            for name, method in ("get", _get_by_read), ("__contains__", _contains_by_read):
+                if getattr(cls, name) is getattr(Reader, name):
+                    setattr(cls, name, method)
 
     def __getitem__(self, key: Buffer) -> bytes:
         value = self.get(key)
@@ -160,7 +177,7 @@ class Reader:
                 if pair[1] is not None:
                     yield pair  # type: ignore[misc]
                 else:
-                    for value in self.read(pair[0]).values:
+                    for value in Reader.read(self, pair[0]).values:
                         yield pair[0], value
         finally:
             pairs.close()
@@ -202,7 +219,7 @@ class Writer(Reader):
     """The keys of one keyspace, with writes that take effect now or with a transaction."""
 
     def __setitem__(self, key: Buffer, value: Buffer) -> None:
-        self._handle.request(PUT, key, value, self._view)
+        self.put(key, value)
 
     def __delitem__(self, key: Buffer) -> None:
         """Like a dict, raises KeyError for a missing key. delete() needs no read for that."""

@@ -1,6 +1,7 @@
 """The answers to requests, and the reports of maintenance."""
 
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass
+from typing import cast
 
 from ._core import to_bytes
 from ._types import Merge
@@ -17,17 +18,20 @@ def only_value(values: tuple[bytes, ...]) -> bytes | None:
 
 @dataclass(frozen=True)
 class Result:
-    """What a request has read or written. Results are equal if their values and contexts are."""
+    """What a request has read or written: values and context. Only these are compared.
+
+    A read also has `expires`. A write has `durability`, `acks`, `primaries` and `fallbacks`.
+    """
 
     values: tuple[bytes, ...]  # of a read: none, one, or the siblings of concurrent writes
     context: bytes  # the version of the key; a later write can name it
+
+    # These are no fields of the dataclass, so astuple() stays a pair.
     # When each value expires, as time.time(); None: never.
-    expires: tuple[float | None, ...] = field(default=(), compare=False, repr=False)
+    expires = cast(tuple[float | None, ...], ())
     # Of a write: the durability reached, and in a cluster the replicas that have the write.
-    durability: Durability = field(default=Durability.DEFAULT, compare=False, repr=False)
-    acks: int = field(default=0, compare=False, repr=False)
-    primaries: int = field(default=0, compare=False, repr=False)
-    fallbacks: int = field(default=0, compare=False, repr=False)
+    durability = Durability.DEFAULT
+    acks = primaries = fallbacks = 0
 
     @property
     def value(self) -> bytes | None:
@@ -41,7 +45,9 @@ def merged(merge: Merge | None, key: bytes, result: Result) -> Result:
         return result
     ends = [end for end in result.expires if end is not None]
     expires = max(ends) if len(ends) == len(result.values) else None
-    return replace(result, values=(to_bytes(merge(key, result.values)),), expires=(expires,))
+    one = Result((to_bytes(merge(key, result.values)),), result.context)
+    object.__setattr__(one, "expires", (expires,))
+    return one
 
 
 @dataclass(frozen=True)

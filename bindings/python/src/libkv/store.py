@@ -155,9 +155,18 @@ class Keyspace(Writer):
         return self._handle.explain(replica_of, to_bytes(key), timeout, primaries_only)
 
 
+class _Closed:
+    """Whether close() was called. Unlike a property, it lets a subclass set the attribute."""
+
+    def __get__(self, store: "Store | None", _: object = None) -> bool:
+        return store is not None and store._handle.closed()
+
+
 class Store(Keyspace):
     """The store in a directory, or in memory if path is None. It is its own default keyspace."""
 
+    closed = _Closed()
+    cluster: Cluster  # of this node or client
     _finalizing = staticmethod(sys.is_finalizing)
 
     def __init__(self, path: PathName | None, options: Options = Options()) -> None:
@@ -175,6 +184,7 @@ class Store(Keyspace):
             options.merge is not None,
         )
         super().__init__(handle, None, options.merge)
+        self.cluster = Cluster(handle)
         _process.wait_for_log()
 
     def __enter__(self) -> "Store":
@@ -193,16 +203,6 @@ class Store(Keyspace):
         self._handle.close()
         if not self._finalizing():  # the names of modules may be gone by then
             _process.wait_for_log()
-
-    @property
-    def closed(self) -> bool:
-        """Whether close() was called."""
-        return self._handle.closed()
-
-    @property
-    def cluster(self) -> Cluster:
-        """The cluster of this node or client."""
-        return Cluster(self._handle)
 
     def space(self, name: str, policy: Policy | None = None) -> Keyspace:
         """Opens a named keyspace, and creates it if it does not exist."""
