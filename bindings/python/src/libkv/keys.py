@@ -22,7 +22,8 @@ def bounds_of(prefix: Buffer, start: Buffer, stop: Buffer) -> Bounds:
 
 
 class Cursor:
-    """A position in a range, as kv_iter. It sees the state in which it was opened or renewed.
+    """A position in a range, as kv_iter. It sees the state in which it was opened or renewed, and
+    in a transaction the later writes of that.
 
     It stands on the entry that it has returned last. A new one has no position: next() returns the
     first entry, and previous() the last. After an error of a cluster, the next call tries again.
@@ -167,9 +168,12 @@ class Reader:
         stop: Buffer = b"",
         reverse: bool = False,
     ) -> Generator[tuple[bytes, bytes], None, None]:
-        """Yields the keys of a range, and their values. Writes after the first step are not seen.
+        """Yields the keys of a range, and their values.
 
-        A key with siblings comes once for each of them, unless Options.merge makes them one.
+        Without a cluster, writes after the first step are not seen. But a transaction sees its own:
+        make a list first if the loop adds keys. In a cluster, keys are in order only within a hash
+        tag, and start, stop and reverse are limited: see "Clusters" in kv.h. A key with siblings
+        comes once for each of them, unless Options.merge makes them one.
         """
         pairs = self._iterate(bounds_of(prefix, start, stop), reverse)
         try:
