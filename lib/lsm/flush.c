@@ -269,7 +269,6 @@ static int flush_some(kvi_lsm *l, bool *again)
     if (r < 0)
         return *again ? KV_OK : r;
     kvi_lsm_disk_space_work_succeeded(l);
-    kvi_lsm_count(&l->stats.flushes, 1);
     kvi_lsm_task_request(&l->compact_task);
     return KV_OK;
 }

@@ -154,6 +154,8 @@ int kvi_lsm_install(kvi_lsm *l, kvi_version_edit *edit, bool flushed)
 
     settle_files(edit, base);
     kvi_lsm_charge_version(l->budget, base, version);
+    if (flushed) /* kv_flush() may return as soon as flushed_seq is stored */
+        kvi_lsm_count(&l->stats.flushes, 1);
     kvi_os_mutex_lock(&l->write_lock);
     if (edit->flushed_seq)
         atomic_store(&l->flushed_seq, edit->flushed_seq);

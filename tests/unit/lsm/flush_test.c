@@ -29,6 +29,25 @@ Test(lsm_flush, an_empty_memtable_is_flushed_already, .init = setup, .fini = tea
     cr_assert_eq(engine_stats(&t).table_files[0], 1);
 }
 
+static uint64_t flushes_when_woken;
+
+static void note_flushes(kvi_lsm_waiter *waiter, int result)
+{
+    (void)waiter;
+    flushes_when_woken = result == KV_OK ? atomic_load(&t.l->stats.flushes) : 0;
+}
+
+/* The woken thread may call kv_stats() before the worker runs on. */
+Test(lsm_flush, is_counted_before_its_waiter_wakes, .init = setup, .fini = teardown)
+{
+    kvi_lsm_waiter waiter = {.wake = note_flushes};
+
+    engine_put(&t, 0, 0);
+    cr_assert_eq(kvi_lsm_flush(t.l, &waiter), KVI_PENDING);
+    engine_idle(&t);
+    cr_assert_eq(flushes_when_woken, 1);
+}
+
 Test(lsm_flush, makes_one_table_of_level_0, .init = setup, .fini = teardown)
 {
     const kvi_version_file *f;
