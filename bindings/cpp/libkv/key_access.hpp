@@ -41,8 +41,7 @@ public:
     {
         const kv_op own = in_txn(op);
         detail::scoped_result r;
-        const int code =
-            detail::catching([&] { return kv_get(use(), key.data(), key.size(), &own, &r); });
+        const int code = kv_get(use(), key.data(), key.size(), &own, &r);
 
         if (code == KV_ENOTFOUND)
             return std::nullopt;
@@ -165,10 +164,8 @@ public:
         bool failed = false;
 
         std::transform(keys.keys_.begin(), keys.keys_.end(), slices.begin(), slice);
-        detail::catching([&] {
-            return kv_get_many(use(), slices.data(), count, &own, found.results.data(),
-                               codes.data());
-        });
+        /* codes has the code of the call, too. */
+        (void)kv_get_many(use(), slices.data(), count, &own, found.results.data(), codes.data());
         for (size_t i = 0; i < count; i++) {
             const bool answered = codes[i] == KV_ENOTFOUND || codes[i] == KV_ESIBLINGS;
 

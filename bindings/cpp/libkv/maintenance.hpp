@@ -36,30 +36,44 @@ inline kv_policy dump_policy(std::string_view head)
 namespace detail
 {
 
-/** Runs the host's code for the library. Returns `failure` if it returns false or throws. */
-template <class Call> int host_code(int failure, Call call) noexcept
-{
-    try {
-        return call() ? KV_OK : failure;
-    } catch (...) {
-        catcher::keep();
-        return failure;
+/** Carries the exception of a function or a stream of the host around one call of kv.h. */
+template <class Target> struct host_code {
+    Target &target;
+    std::exception_ptr thrown{};
+
+    /** user is a host_code. Returns `failure` if call(target) returns false or throws. */
+    template <class Call> static int run(void *user, int failure, Call call) noexcept
+    {
+        auto *self = static_cast<host_code *>(user);
+
+        try {
+            return call(self->target) ? KV_OK : failure;
+        } catch (...) {
+            self->thrown = std::current_exception();
+            return failure;
+        }
     }
-}
+
+    void rethrow() const
+    {
+        if (thrown)
+            std::rethrow_exception(thrown);
+    }
+};
 
 inline kv_compact_report compact(const std::shared_ptr<kv> &handle, const kv_range *keys,
                                  const progress &follow)
 {
     const std::shared_ptr<kv> db(handle, require(handle.get(), "handle"));
     kv_compact_fn *report_to = [](void *user, const kv_compact_report *so_far) noexcept {
-        return host_code(KV_ECANCELED,
-                         [&] { return (**static_cast<const progress **>(user))(*so_far); });
+        return host_code<const progress>::run(user, KV_ECANCELED,
+                                              [&](const progress &to) { return to(*so_far); });
     };
-    const progress *user = &follow;
+    host_code<const progress> host{follow};
     kv_compact_report report = KV_COMPACT_REPORT_INIT;
-    const int code = catching(
-        [&] { return kv_compact(db.get(), keys, follow ? report_to : nullptr, &user, &report); });
+    const int code = kv_compact(db.get(), keys, follow ? report_to : nullptr, &host, &report);
 
+    host.rethrow();
     return checked_report(code, report);
 }
 
@@ -67,15 +81,16 @@ inline kv_dump_report dump(const std::shared_ptr<kv> &handle, std::ostream &out)
 {
     const std::shared_ptr<kv> db(handle, require(handle.get(), "handle"));
     kv_write_fn *write = [](void *user, const void *data, size_t len) noexcept {
-        return host_code(KV_EIO, [&] {
-            return !static_cast<std::ostream *>(user)
-                        ->write(static_cast<const char *>(data), static_cast<std::streamsize>(len))
-                        .fail();
+        return host_code<std::ostream>::run(user, KV_EIO, [&](std::ostream &to) {
+            to.write(static_cast<const char *>(data), static_cast<std::streamsize>(len));
+            return !to.fail();
         });
     };
+    host_code<std::ostream> host{out};
     kv_dump_report report = KV_DUMP_REPORT_INIT;
-    const int code = catching([&] { return kv_dump(db.get(), write, &out, &report); });
+    const int code = kv_dump(db.get(), write, &host, &report);
 
+    host.rethrow();
     if (code == KV_OK)
         out.flush();
     if (out.fail())
@@ -93,17 +108,17 @@ inline kv_dump_report load(const std::shared_ptr<kv> &handle, std::istream &in)
 {
     const std::shared_ptr<kv> db(handle, require(handle.get(), "handle"));
     kv_read_fn *read = [](void *user, void *out, size_t capacity, size_t *len) noexcept {
-        return host_code(KV_EIO, [&] {
-            auto &from = *static_cast<std::istream *>(user);
-
+        return host_code<std::istream>::run(user, KV_EIO, [&](std::istream &from) {
             from.read(static_cast<char *>(out), static_cast<std::streamsize>(capacity));
             *len = static_cast<size_t>(from.gcount());
             return !has_failed(from);
         });
     };
+    host_code<std::istream> host{in};
     kv_dump_report report = KV_DUMP_REPORT_INIT;
-    const int code = catching([&] { return kv_load(db.get(), read, &in, &report); });
+    const int code = kv_load(db.get(), read, &host, &report);
 
+    host.rethrow();
     if (has_failed(in))
         throw report_error(error(KV_EIO, "cannot read the dump: the stream has failed"), report);
     return checked_report(code, report);

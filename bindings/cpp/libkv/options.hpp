@@ -18,8 +18,8 @@ namespace libkv
 using log_function = std::function<void(int level, std::string_view message)>;
 
 /** A kv_merge_fn. It returns the merged value, which must depend on its arguments alone. It may run
- *  on several threads at once, and must not call libkv. A blocking read, step() or close() throws
- *  its exception. The callback of a submitted get then receives KV_ESIBLINGS. */
+ *  on several threads at once, and must not call libkv. If it throws, the exception is dropped, and
+ *  the read or the event has the siblings, as without this function. */
 using merge_function =
     std::function<std::string(std::string_view key, const std::vector<std::string_view> &siblings)>;
 
@@ -130,7 +130,6 @@ inline int call_merge(void *user, kv_slice key, const kv_value *siblings, uint32
         std::copy(merged.begin(), merged.end(), static_cast<char *>(out));
         return KV_OK;
     } catch (...) {
-        catcher::keep();
         return KV_ECANCELED;
     }
 }

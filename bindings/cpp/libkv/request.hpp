@@ -188,7 +188,7 @@ struct scoped_result : kv_result {
 template <class Call> result result_of(Call call)
 {
     scoped_result r;
-    const int code = catching([&] { return call(&r); });
+    const int code = call(&r);
 
     return copy(code, r);
 }

@@ -87,14 +87,15 @@ TEST(a_callable_merges_siblings_to_any_size)
     assert(db.get("k") == padding + "k2");
 }
 
-TEST(a_read_throws_the_exception_of_the_merge)
+TEST(a_merge_that_throws_leaves_the_siblings)
 {
     libkv::store db = with_siblings([](auto, const auto &) -> std::string { throw host_error(); });
     std::promise<int> submitted;
+    const libkv::result event = db.watch_prefix("").next(60s).value();
 
-    assert(passes_host_error([&] { (void)db.get("k"); }));
-    assert(passes_host_error([&] { (void)db.read("k"); }));
-    assert(passes_host_error([&] { (void)db.get_many({"k"}); }));
+    assert(event.event == KV_EVENT_VALUE && event.key == "k" && event.values.size() == 2);
+    assert(CODE_OF(db.get("k")) == KV_ESIBLINGS && db.read("k").values.size() == 2);
+    assert(CODE_OF(db.get_many({"k"})) == KV_ESIBLINGS);
     db.submit_get("k", [&](int code, const libkv::result &) { submitted.set_value(code); });
     assert(submitted.get_future().get() == KV_ESIBLINGS);
     db.close();
