@@ -80,13 +80,13 @@ public:
     }
 
     /** Releases this handle. The last handle or cursor drops the writes that are not committed. */
-    void close() noexcept { *this = transaction(nullptr, nullptr, {}); }
+    void close() noexcept { *this = transaction({}, nullptr, {}); }
     [[nodiscard]] kv_txn *handle() const noexcept { return txn_ ? txn_->get() : nullptr; }
 
 private:
     friend class keyspace;
 
-    transaction(std::shared_ptr<kv> space, detail::shared_txn txn, std::weak_ptr<kv> db)
+    transaction(detail::store_handle space, detail::shared_txn txn, std::weak_ptr<kv> db)
         : key_access(std::move(space), std::move(txn)), store_(std::move(db))
     {
     }

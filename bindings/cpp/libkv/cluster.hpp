@@ -6,7 +6,7 @@
 #ifndef KV_CLUSTER_HPP
 #define KV_CLUSTER_HPP
 
-#include "base.hpp"
+#include "options.hpp"
 
 namespace libkv
 {
@@ -65,7 +65,7 @@ struct ring_plan {
 class remote_node
 {
 public:
-    remote_node(std::shared_ptr<kv> db, uint64_t id) : db_(std::move(db)), id_(id) {}
+    remote_node(detail::store_handle db, uint64_t id) : db_(std::move(db)), id_(id) {}
 
     [[nodiscard]] kv_statistics stats(const kv_op &op = default_op) const
     {
@@ -101,7 +101,7 @@ public:
 private:
     [[nodiscard]] kv *use() const { return detail::require(db_.get(), "node"); }
 
-    std::shared_ptr<kv> db_;
+    detail::store_handle db_;
     uint64_t id_;
 };
 
@@ -109,7 +109,7 @@ private:
 class cluster
 {
 public:
-    explicit cluster(std::shared_ptr<kv> db) : db_(std::move(db)) {}
+    explicit cluster(detail::store_handle db) : db_(std::move(db)) {}
 
     /** Waits until the store knows its cluster. */
     void wait(const kv_op &op = default_op) const { check(kv_wait_cluster(use(), &op)); }
@@ -224,7 +224,7 @@ private:
         return structs;
     }
 
-    std::shared_ptr<kv> db_;
+    detail::store_handle db_;
 };
 
 } // namespace libkv

@@ -5,6 +5,7 @@
 #define KV_KEY_ACCESS_HPP
 
 #include "cursor.hpp"
+#include "options.hpp"
 
 #include <algorithm>
 #include <initializer_list>
@@ -115,7 +116,7 @@ public:
         kv_iter *iter = nullptr;
 
         check(kv_iter_open(use(), &bounds, &iter));
-        return cursor(detail::adopt(iter, db_, kv_iter_close), txn_);
+        return cursor(detail::adopt(iter, shared(), kv_iter_close), txn_);
     }
 
     /** These return the whole result, also that of a failure: the current value after a conflict,
@@ -177,7 +178,7 @@ public:
     }
 
 protected:
-    key_access(std::shared_ptr<kv> db, detail::shared_txn txn)
+    key_access(detail::store_handle db, detail::shared_txn txn)
         : db_(std::move(db)), txn_(std::move(txn))
     {
     }
@@ -187,11 +188,12 @@ protected:
     key_access &operator=(key_access &&) noexcept = default;
     ~key_access() = default;
 
-    [[nodiscard]] const std::shared_ptr<kv> &shared() const noexcept { return db_; }
+    [[nodiscard]] const std::shared_ptr<kv> &shared() const noexcept { return db_.db; }
     [[nodiscard]] kv *use() const { return detail::require(db_.get(), "handle"); }
 
 private:
     friend class keyspace;
+    friend class store;
     friend class transaction;
 
     /** Has at least one element, because kv_get_many() refuses arrays that are NULL. */
@@ -217,7 +219,7 @@ private:
         return op;
     }
 
-    std::shared_ptr<kv> db_;
+    detail::store_handle db_;
     detail::shared_txn txn_; /* empty in a keyspace */
 };
 

@@ -23,19 +23,32 @@ inline constexpr unsigned default_attempts = 1000;
 class keyspace : public key_access
 {
 public:
-    explicit keyspace(std::shared_ptr<kv> db) : key_access(std::move(db), nullptr) {}
+    explicit keyspace(std::shared_ptr<kv> db) : key_access({std::move(db), nullptr}, nullptr) {}
+    keyspace(const keyspace &) = default;
+    keyspace(keyspace &&) noexcept = default;
+    keyspace &operator=(const keyspace &) = default;
+    keyspace &operator=(keyspace &&) noexcept = default;
+
+    /** The last handle closes the store while it is still whole, because callbacks may use it. */
+    ~keyspace()
+    {
+        const bool last = db_.db.use_count() == 1;
+
+        if (const auto whole = last ? whole_store() : nullptr)
+            whole->close();
+    }
 
     [[nodiscard]] batch new_batch()
     {
         kv_batch *writes = nullptr;
 
         check(kv_batch_new(use(), &writes));
-        return batch(detail::adopt(writes, db_, kv_batch_free));
+        return batch(detail::adopt(writes, shared(), kv_batch_free));
     }
 
     [[nodiscard]] transaction new_transaction()
     {
-        const std::shared_ptr<kv> db = root();
+        const std::shared_ptr<kv> db = root().db;
 
         return {db_, std::make_shared<std::shared_ptr<kv_txn>>(transaction::begin_txn(db)), db};
     }
@@ -140,7 +153,7 @@ public:
     {
         const kv_range bounds = keys.as_struct();
 
-        return detail::compact(db_, &bounds, follow);
+        return detail::compact(held(), &bounds, follow);
     }
 
     /** Lists the nodes that may store a key, with their versions of it. */
@@ -164,12 +177,11 @@ public:
      */
     void close()
     {
-        /* The count is read first, so that lock() orders this call after other threads' calls. */
-        const long others = db_.use_count() - 1;
-        const std::shared_ptr<detail::open_store> whole = store_.lock();
+        const long others = db_.db.use_count() - 1;
+        const std::shared_ptr<detail::open_store> whole = whole_store();
 
-        if (!db_ || !whole || whole->handle() != handle()) {
-            db_.reset();
+        if (!whole) {
+            db_ = {};
             return;
         }
         if (others > 0)
@@ -180,19 +192,19 @@ public:
         const int code = whole->close();
 
         if (!whole->handle())
-            db_.reset();
+            db_ = {};
         check(code);
         thrown.rethrow();
     }
 
-    [[nodiscard]] bool is_open() const noexcept { return db_ != nullptr; }
+    [[nodiscard]] bool is_open() const noexcept { return handle() != nullptr; }
     [[nodiscard]] kv *handle() const noexcept { return db_.get(); }
 
 private:
     friend class store;
 
-    keyspace(std::shared_ptr<kv> db, std::weak_ptr<detail::open_store> whole)
-        : key_access(std::move(db), nullptr), store_(std::move(whole))
+    keyspace(std::shared_ptr<kv> db, detail::open_store *whole)
+        : key_access({std::move(db), whole}, nullptr)
     {
     }
 
@@ -200,16 +212,28 @@ private:
     {
         const auto whole = std::make_shared<detail::open_store>(path.c_str("the path"), options);
 
-        return {std::shared_ptr<kv>(whole, whole->handle()), whole};
+        return {std::shared_ptr<kv>(whole, whole->handle()), whole.get()};
     }
 
-    /** Returns a handle that keeps the store open, and does not prevent a drop of this keyspace. */
-    [[nodiscard]] std::shared_ptr<kv> root() const
+    /** Returns the store if this is its own handle. Read the count of handles first: taking the
+     *  reference then orders the caller after the calls of threads that have released theirs. */
+    [[nodiscard]] std::shared_ptr<detail::open_store> whole_store() const noexcept
     {
-        const std::shared_ptr<detail::open_store> whole = store_.lock();
+        const bool own = handle() && db_.store && db_.store->handle() == handle();
 
+        return own ? db_.store->weak_from_this().lock() : nullptr;
+    }
+
+    /** Like shared(), but throws if the store is closed. */
+    [[nodiscard]] std::shared_ptr<kv> held() const { return {shared(), use()}; }
+
+    /** Returns a handle that keeps the store open, and does not prevent a drop of this keyspace. */
+    [[nodiscard]] detail::store_handle root() const
+    {
         (void)use();
-        return whole ? std::shared_ptr<kv>(whole, whole->handle()) : db_;
+        if (!db_.store)
+            return db_;
+        return {std::shared_ptr<kv>(db_.store->shared_from_this(), db_.store->handle()), db_.store};
     }
 
     /** Returns false after a conflict. The growing pause lets a long transaction get through. */
@@ -238,7 +262,7 @@ private:
         all.flags = options.changes_only ? flags | KV_WATCH_CHANGES : flags;
         all.key = slice(key);
         all.memory = options.memory;
-        return {root(), handle(), all};
+        return {root().db, handle(), all};
     }
 
     static kv_request request_of(uint8_t call, std::string_view key, const kv_op &op) noexcept
@@ -267,9 +291,6 @@ private:
         static_cast<void>(owned.release()); /* NOLINT(bugprone-unused-return-value): to ended() */
         return ticket;
     }
-
-    /* Empty if the program has opened the handle itself. Otherwise db_ keeps it alive. */
-    std::weak_ptr<detail::open_store> store_;
 };
 
 inline batch &batch::use(const keyspace &space)

@@ -7,6 +7,7 @@
 #include "base.hpp"
 
 #include <algorithm>
+#include <atomic>
 #include <filesystem>
 #include <functional>
 
@@ -191,13 +192,10 @@ inline kv_options struct_of(const store_options &from)
 }
 
 /** Owns a store of kv.h. All handles of the store share it. */
-class open_store
+class open_store : public std::enable_shared_from_this<open_store>
 {
 public:
-    open_store(const char *path, const kv_options &options)
-    {
-        check(kv_open(path, &options, &db_));
-    }
+    open_store(const char *path, const kv_options &options) { open(path, options); }
 
     open_store(const char *path, const store_options &options)
         : host_(new host_objects{options.log, options.merge, options.transport})
@@ -212,7 +210,7 @@ public:
         all.seed_count = seeds.size();
         all.tls = options.tls ? &tls : nullptr;
         all.user = host_.get();
-        check(kv_open(path, &all, &db_));
+        open(path, all);
     }
 
     open_store(const open_store &) = delete;
@@ -239,8 +237,29 @@ public:
     [[nodiscard]] kv *handle() const noexcept { return db_; }
 
 private:
+    void open(const char *path, const kv_options &options)
+    {
+        kv *db = nullptr;
+
+        check(kv_open(path, &options, &db));
+        db_ = db;
+    }
+
     std::unique_ptr<host_objects> host_;
-    kv *db_ = nullptr;
+    std::atomic<kv *> db_{nullptr};
+};
+
+/** A handle of a store or of one of its keyspaces. A callback can copy it while the store is being
+ *  closed, so owning it does not prove that the store is open. */
+struct store_handle {
+    std::shared_ptr<kv> db{};
+    open_store *store = nullptr; /* db keeps it alive; none if the program has opened db itself */
+
+    /** Returns nullptr if the store is closed, or this handle is released. */
+    [[nodiscard]] kv *get() const noexcept
+    {
+        return db && (!store || store->handle()) ? db.get() : nullptr;
+    }
 };
 
 } // namespace detail

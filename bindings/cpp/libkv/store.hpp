@@ -39,7 +39,7 @@ public:
         kv *named = nullptr;
 
         check(kv_space(use(), name.c_str("the name of the keyspace"), policy, &named));
-        return {detail::adopt(named, shared(), kv_close), store_};
+        return {detail::adopt(named, shared(), kv_close), db_.store};
     }
     [[nodiscard]] keyspace space(const text_arg &name, const kv_policy &policy)
     {
@@ -87,7 +87,7 @@ public:
     /** Frees the space of deleted, replaced and expired values of all keyspaces now. */
     kv_compact_report compact(const progress &follow = nullptr)
     {
-        return detail::compact(shared(), nullptr, follow);
+        return detail::compact(held(), nullptr, follow);
     }
 
     /** Checks all tables. Damage throws report_error<kv_verify_report> with KV_ECORRUPT. */
@@ -101,8 +101,8 @@ public:
     /** These export and import all keyspaces. A failure throws report_error<kv_dump_report>, with
      *  KV_EIO if the stream has failed. An exception of the stream is passed on. dump() flushes its
      *  stream, and load() reads nothing after the dump. */
-    kv_dump_report dump(std::ostream &out) const { return detail::dump(shared(), out); }
-    kv_dump_report load(std::istream &in) { return detail::load(shared(), in); }
+    kv_dump_report dump(std::ostream &out) const { return detail::dump(held(), out); }
+    kv_dump_report load(std::istream &in) { return detail::load(held(), in); }
 
     [[nodiscard]] kv_statistics stats() const
     {
@@ -118,7 +118,7 @@ public:
      *  the others have run. */
     void step(uint64_t budget_ns = 0)
     {
-        const std::shared_ptr<kv> db = root(); /* a callback may destroy this handle */
+        const detail::store_handle db = root(); /* a callback may destroy this handle */
 
         check(detail::catching([&] { return kv_step(db.get(), budget_ns); }));
     }

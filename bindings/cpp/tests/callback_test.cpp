@@ -97,6 +97,28 @@ TEST(a_callback_cannot_close_its_store)
     db.close();
 }
 
+TEST(a_handle_that_is_copied_during_the_close_is_closed)
+{
+    for (const bool by_destructor : {false, true}) {
+        std::optional<libkv::store> copy;
+        std::optional<libkv::cluster> cluster;
+        {
+            libkv::store db(nullptr, stepped());
+
+            db.submit_put("k", "v", [&](int, const libkv::result &) {
+                copy = db;
+                cluster = db.cluster();
+            });
+            if (!by_destructor)
+                db.close();
+        }
+        assert(!copy.value().is_open() && CODE_OF(copy->put("k", "v")) == KV_EINVAL);
+        assert(CODE_OF(copy->compact()) == KV_EINVAL && CODE_OF(copy->step()) == KV_EINVAL);
+        assert(CODE_OF(cluster.value().node(1).stats()) == KV_EINVAL);
+        copy->close();
+    }
+}
+
 TEST(a_callback_in_step_may_destroy_its_store)
 {
     std::optional<libkv::store> db(std::in_place, "data", stepped());
