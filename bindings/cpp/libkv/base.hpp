@@ -36,8 +36,9 @@ inline kv_slice slice(std::string_view bytes) noexcept
     return {bytes.data(), bytes.size()};
 }
 
-/** A failed call. code() is a KV_E… code, and what() is the exact reason. */
-class error : public std::runtime_error
+/** A failed call. code() is a KV_E… code, and what() is the exact reason. It is exported so
+ *  that a program can catch it from a shared library that hides its symbols. */
+class KV_API error : public std::runtime_error
 {
 public:
     /** Takes the reason from kv_error_detail(). */
@@ -164,54 +165,6 @@ template <class Element, class Call> std::vector<Element> list(const Element &bl
     } while (count > elements.size());
     elements.resize(count);
     return elements;
-}
-
-/** Carries the exception of a callable around the library. It lives during one call of kv.h, and
- *  takes the first exception that a callable throws on the same thread. */
-class catcher
-{
-public:
-    catcher() noexcept : outer_(std::exchange(innermost(), this)) {}
-    catcher(const catcher &) = delete;
-    catcher &operator=(const catcher &) = delete;
-    ~catcher() { innermost() = outer_; }
-
-    /** Keeps the exception that is being handled. Returns false if this thread has no catcher. */
-    static bool keep() noexcept
-    {
-        catcher *c = innermost();
-
-        if (c && !c->thrown_)
-            c->thrown_ = std::current_exception();
-        return c != nullptr;
-    }
-
-    void rethrow() const
-    {
-        if (thrown_)
-            std::rethrow_exception(thrown_);
-    }
-
-private:
-    static catcher *&innermost() noexcept
-    {
-        static thread_local catcher *current = nullptr;
-
-        return current;
-    }
-
-    catcher *outer_;
-    std::exception_ptr thrown_;
-};
-
-/** Returns the code of a call of kv.h, or throws the exception of a callable that it has run. */
-template <class Call> int catching(Call call)
-{
-    catcher thrown;
-    const int code = call();
-
-    thrown.rethrow();
-    return code;
 }
 
 } // namespace detail

@@ -173,7 +173,7 @@ public:
      *
      * The store stays open after KV_EBUSY (a copy of this handle or another object of the store
      * exists), KV_EDEADLK and KV_EFORK. After any other error it is closed, but its last writes may
-     * not be durable.
+     * not be durable. Without such an error, it throws the exception that a callback has left.
      */
     void close()
     {
@@ -188,13 +188,12 @@ public:
             throw error(KV_EBUSY, "cannot close the store: a copy of it, or a keyspace, cursor, "
                                   "snapshot, batch, transaction, watch or cluster object still "
                                   "uses it; close or destroy these first");
-        detail::catcher thrown;
         const int code = whole->close();
 
         if (!whole->handle())
             db_ = {};
         check(code);
-        thrown.rethrow();
+        whole->callbacks().rethrow();
     }
 
     [[nodiscard]] bool is_open() const noexcept { return handle() != nullptr; }
@@ -262,7 +261,7 @@ private:
         all.flags = options.changes_only ? flags | KV_WATCH_CHANGES : flags;
         all.key = slice(key);
         all.memory = options.memory;
-        return {root().db, handle(), all};
+        return {root(), handle(), all};
     }
 
     static kv_request request_of(uint8_t call, std::string_view key, const kv_op &op) noexcept
@@ -275,16 +274,21 @@ private:
         return request;
     }
 
+    struct submitted {
+        callback done;
+        detail::callback_state *state;
+    };
+
     static void ended(void *user, uint64_t /*ticket*/, int code, const kv_result *r) noexcept
     {
-        const std::unique_ptr<callback> done(static_cast<callback *>(user));
+        const std::unique_ptr<submitted> request(static_cast<submitted *>(user));
 
-        detail::call_back(*done, code, *r);
+        detail::call_back(request->state, request->done, code, *r);
     }
 
     uint64_t submit(const kv_request &request, callback done)
     {
-        auto owned = std::make_unique<callback>(std::move(done));
+        auto owned = std::make_unique<submitted>(submitted{std::move(done), db_.callbacks()});
         uint64_t ticket = 0;
 
         check(kv_submit(use(), &request, ended, owned.get(), &ticket));

@@ -4,7 +4,7 @@
 #ifndef KV_OPTIONS_HPP
 #define KV_OPTIONS_HPP
 
-#include "base.hpp"
+#include "request.hpp"
 
 #include <algorithm>
 #include <atomic>
@@ -100,9 +100,10 @@ namespace detail
 
 /** The objects of the host that the library uses until the store is closed. */
 struct host_objects {
-    log_function log;
-    merge_function merge;
-    std::shared_ptr<const kv_transport> transport;
+    log_function log{};
+    merge_function merge{};
+    std::shared_ptr<const kv_transport> transport{};
+    callback_state callbacks{};
 };
 
 inline void call_log(void *user, int level, const char *message) noexcept
@@ -195,7 +196,10 @@ inline kv_options struct_of(const store_options &from)
 class open_store : public std::enable_shared_from_this<open_store>
 {
 public:
-    open_store(const char *path, const kv_options &options) { open(path, options); }
+    open_store(const char *path, const kv_options &options) : host_(new host_objects{})
+    {
+        open(path, options);
+    }
 
     open_store(const char *path, const store_options &options)
         : host_(new host_objects{options.log, options.merge, options.transport})
@@ -227,14 +231,17 @@ public:
     /** Returns the code of kv_close(). handle() then tells whether the store is still open. */
     int close() noexcept
     {
+        host_->callbacks.closing++;
         const int code = kv_close(db_);
 
+        host_->callbacks.closing--;
         if (code != KV_EBUSY && code != KV_EDEADLK && code != KV_EFORK)
             db_ = nullptr;
         return code;
     }
 
     [[nodiscard]] kv *handle() const noexcept { return db_; }
+    [[nodiscard]] callback_state &callbacks() const noexcept { return host_->callbacks; }
 
 private:
     void open(const char *path, const kv_options &options)
@@ -242,6 +249,8 @@ private:
         kv *db = nullptr;
 
         check(kv_open(path, &options, &db));
+        host_->callbacks.in_step =
+            options.mode == KV_STEPPED || (options.flags & KV_CALLBACKS_IN_STEP) != 0;
         db_ = db;
     }
 
@@ -259,6 +268,12 @@ struct store_handle {
     [[nodiscard]] kv *get() const noexcept
     {
         return db && (!store || store->handle()) ? db.get() : nullptr;
+    }
+
+    /** The state outlives every callback of the store. */
+    [[nodiscard]] callback_state *callbacks() const noexcept
+    {
+        return db && store ? &store->callbacks() : nullptr;
     }
 };
 

@@ -7,6 +7,7 @@
 
 #include "base.hpp"
 
+#include <atomic>
 #include <chrono>
 #include <cstdint>
 #include <functional>
@@ -141,11 +142,21 @@ struct result {
     }
 };
 
-/** Receives the code and the result of a submitted request, as a kv_done_fn does. If it runs in
- *  store::step() or close(), that call throws its exception. Elsewhere an exception calls
- *  std::terminate(), as in a std::thread. The callback must not destroy the last handle of its
- *  store, also not as a captured copy. The store's own thread cannot close it, so it would stay
- *  open. */
+/**
+ * Receives the code and the result of a submitted request, as a kv_done_fn does. It must not
+ * destroy the last handle of its store, also not as a captured copy. The store's own thread cannot
+ * close it, so it would stay open.
+ *
+ * The store keeps the first exception of a callback, and the next step() or close() throws it.
+ * There are two other cases:
+ *
+ * - While the store is being closed, an error with KV_ECANCELED is dropped.
+ * - On the thread of a store that is not being closed, an exception calls std::terminate(), as in a
+ *   std::thread. Errors with KV_EBUSY and KV_ECANCELED are kept there, too: they are no bugs.
+ *
+ * A keyspace that is made from a handle of kv.h has no place for an exception. It drops
+ * KV_ECANCELED, and any other exception calls std::terminate().
+ */
 using callback = std::function<void(int code, const result &)>;
 
 namespace detail
@@ -193,14 +204,42 @@ template <class Call> result result_of(Call call)
     return copy(code, r);
 }
 
-inline void call_back(const callback &done, int code, const kv_result &r) noexcept
+/** What the callbacks of one store share. They run one at a time, and `thrown` is read only on the
+ *  thread that has just run them, or after the store is closed. So it needs no lock. */
+struct callback_state {
+    bool in_step = false;        /* no callback runs on the store's thread */
+    std::atomic<int> closing{0}; /* calls of kv_close() in progress; a callback may make another */
+    std::exception_ptr thrown{};
+
+    void rethrow()
+    {
+        if (thrown)
+            std::rethrow_exception(std::exchange(thrown, nullptr));
+    }
+};
+
+/** Deals with the exception that is being handled. code is that of an error, or else KV_OK. */
+inline void callback_failed(callback_state *state, int code) noexcept
+{
+    if (code == KV_ECANCELED && (!state || state->closing > 0))
+        return;
+    if (!state ||
+        !(state->in_step || state->closing > 0 || code == KV_EBUSY || code == KV_ECANCELED))
+        std::terminate();
+    if (!state->thrown)
+        state->thrown = std::current_exception();
+}
+
+inline void call_back(callback_state *state, const callback &done, int code,
+                      const kv_result &r) noexcept
 {
     try {
         if (done)
             done(code, copy(code, r));
+    } catch (const error &e) {
+        callback_failed(state, e.code());
     } catch (...) {
-        if (!catcher::keep())
-            std::terminate();
+        callback_failed(state, KV_OK);
     }
 }
 

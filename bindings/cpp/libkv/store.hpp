@@ -120,7 +120,9 @@ public:
     {
         const detail::store_handle db = root(); /* a callback may destroy this handle */
 
-        check(detail::catching([&] { return kv_step(db.get(), budget_ns); }));
+        check(kv_step(db.get(), budget_ns));
+        if (detail::callback_state *state = db.callbacks())
+            state->rethrow();
     }
 
     /** Returns the descriptor that is readable when step() has work, or -1. */

@@ -10,7 +10,7 @@
 #ifndef KV_WATCH_HPP
 #define KV_WATCH_HPP
 
-#include "request.hpp"
+#include "options.hpp"
 
 #include <algorithm>
 #include <mutex>
@@ -30,6 +30,7 @@ namespace detail
 /** The state that a watch shares with its submitted request. */
 struct watch_state {
     kv *db = nullptr;
+    callback_state *callbacks = nullptr;
     std::recursive_mutex lock; /* protects the other fields, and is held during a callback */
     kv_watch *watch = nullptr;
     std::shared_ptr<const callback> done; /* of the request; empty after the watch is closed */
@@ -69,11 +70,11 @@ inline void watch_ended(void *user, uint64_t /*ticket*/, int code, const kv_resu
         return;
     if (last)
         state->done.reset();
-    call_back(*done, code, *r);
+    call_back(state->callbacks, *done, code, *r);
     /* The callback may have closed the watch, or submitted a request of its own. */
     if (state->done == done && watch_submit(owned, nullptr) != KV_OK) {
         state->done.reset();
-        call_back(*done, KV_ECANCELED, empty_result);
+        call_back(state->callbacks, *done, KV_ECANCELED, empty_result);
     }
 }
 
@@ -144,10 +145,11 @@ public:
 private:
     friend class keyspace;
 
-    watch(std::shared_ptr<kv> db, kv *space, const kv_watch_options &options)
-        : db_(std::move(db)), state_(std::make_shared<detail::watch_state>())
+    watch(const detail::store_handle &root, kv *space, const kv_watch_options &options)
+        : db_(root.db), state_(std::make_shared<detail::watch_state>())
     {
         state_->db = db_.get();
+        state_->callbacks = root.callbacks();
         check(kv_watch_open(space, &options, &state_->watch));
     }
 

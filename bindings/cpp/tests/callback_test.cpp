@@ -7,6 +7,8 @@
 #include <future>
 #include <poll.h>
 
+void submit_in_plugin(libkv::store &db); /* plugin.cpp */
+
 /** Runs a stepped store, as a host's event loop does, until done() holds. */
 static void step_until(libkv::store &db, const std::function<bool()> &done)
 {
@@ -85,6 +87,52 @@ TEST(step_and_close_throw_the_exception_of_a_callback)
     step_until(db, [&] { return ran; });
     db.submit_get("k", fail);
     assert(passes_host_error([&] { db.close(); }) && !db.is_open());
+}
+
+TEST(step_throws_the_exception_of_a_callback_in_a_shared_library)
+{
+    libkv::store db(nullptr, stepped());
+
+    submit_in_plugin(db);
+    assert(CODE_OF(step_until(db, [] { return false; })) == KV_ERANGE);
+    db.close();
+}
+
+/* Only the refusal of a request ends the chain. There is no log, so only the close saves data. */
+TEST(closing_ends_a_chain_of_requests_and_saves_the_data)
+{
+    libkv::store_options options;
+
+    options.durability = KV_MEMORY;
+    for (const std::string way : {"close", "destructor"}) {
+        libkv::callback next;
+        {
+            libkv::store db(way, options);
+
+            next = [&](int, const libkv::result &) { db.submit_add("n", 1, next); };
+            db.put("k", "v");
+            db.submit_add("n", 1, next);
+            while (!db.get("n"))
+                std::this_thread::yield();
+            if (way == "close")
+                db.close();
+        }
+        assert(libkv::store(way).get("k") == "v");
+    }
+}
+
+TEST(close_throws_the_refusal_that_has_left_a_callback)
+{
+    libkv::store db(nullptr, {{}, 0, 4 << 20});
+    std::promise<void> next_ran;
+
+    db.submit_get("k", [&](int, const libkv::result &) {
+        db.submit_get("k", [&](int, const libkv::result &) { next_ran.set_value(); });
+        for (;;)
+            db.submit_get("k", nullptr);
+    });
+    next_ran.get_future().wait();
+    assert(CODE_OF(db.close()) == KV_EBUSY && !db.is_open());
 }
 
 TEST(a_callback_cannot_close_its_store)

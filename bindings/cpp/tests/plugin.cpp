@@ -1,0 +1,12 @@
+/*
+ * A shared library for callback_test.cpp. It is built with -fvisibility=hidden, so it has its own
+ * copy of each inline function and static variable of kv.hpp.
+ */
+#include <kv.hpp>
+
+__attribute__((visibility("default"))) void submit_in_plugin(libkv::store &db)
+{
+    db.submit_put("k", "v", [](int, const libkv::result &) {
+        throw libkv::error(KV_ERANGE, "from the plugin");
+    });
+}
