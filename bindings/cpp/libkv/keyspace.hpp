@@ -93,27 +93,50 @@ public:
     /** These start a request and return its ticket, as kv_submit() does. */
     uint64_t submit_get(std::string_view key, callback done, const kv_op &op = default_op)
     {
-        return submit(request_of(KV_REQUEST_GET, key, op), std::move(done));
+        return ticket_of(try_submit_get(key, std::move(done), op));
     }
     uint64_t submit_put(std::string_view key, std::string_view value, callback done,
                         const kv_op &op = default_op)
     {
-        kv_request request = request_of(KV_REQUEST_PUT, key, op);
-
-        request.value = slice(value);
-        return submit(request, std::move(done));
+        return ticket_of(try_submit_put(key, value, std::move(done), op));
     }
     uint64_t submit_erase(std::string_view key, callback done, const kv_op &op = default_op)
     {
-        return submit(request_of(KV_REQUEST_DELETE, key, op), std::move(done));
+        return ticket_of(try_submit_erase(key, std::move(done), op));
     }
     uint64_t submit_add(std::string_view key, int64_t delta, callback done,
                         const kv_op &op = default_op)
     {
-        kv_request request = request_of(KV_REQUEST_ADD, key, op);
+        return ticket_of(try_submit_add(key, delta, std::move(done), op));
+    }
+
+    /** These return the code and the ticket. After a refusal, such as KV_EBUSY, or KV_ECANCELED
+     *  while the store is being closed, done is not called. */
+    [[nodiscard]] result try_submit_get(std::string_view key, callback done,
+                                        const kv_op &op = default_op)
+    {
+        return submit(request_of(KV_REQUEST_GET, key), op, std::move(done));
+    }
+    [[nodiscard]] result try_submit_put(std::string_view key, std::string_view value, callback done,
+                                        const kv_op &op = default_op)
+    {
+        kv_request request = request_of(KV_REQUEST_PUT, key);
+
+        request.value = slice(value);
+        return submit(request, op, std::move(done));
+    }
+    [[nodiscard]] result try_submit_erase(std::string_view key, callback done,
+                                          const kv_op &op = default_op)
+    {
+        return submit(request_of(KV_REQUEST_DELETE, key), op, std::move(done));
+    }
+    [[nodiscard]] result try_submit_add(std::string_view key, int64_t delta, callback done,
+                                        const kv_op &op = default_op)
+    {
+        kv_request request = request_of(KV_REQUEST_ADD, key);
 
         request.delta = delta;
-        return submit(request, std::move(done));
+        return submit(request, op, std::move(done));
     }
 
     /** Refuses a snapshot, which could be freed with op before the request has read it. The request
@@ -264,13 +287,12 @@ private:
         return {root(), handle(), all};
     }
 
-    static kv_request request_of(uint8_t call, std::string_view key, const kv_op &op) noexcept
+    static kv_request request_of(uint8_t call, std::string_view key) noexcept
     {
         kv_request request = KV_REQUEST_INIT;
 
         request.call = call;
         request.key = slice(key);
-        request.op = &op;
         return request;
     }
 
@@ -286,14 +308,24 @@ private:
         detail::call_back(request->state, request->done, code, *r);
     }
 
-    uint64_t submit(const kv_request &request, callback done)
+    result submit(kv_request request, kv_op op, callback done)
     {
         auto owned = std::make_unique<submitted>(submitted{std::move(done), db_.callbacks()});
-        uint64_t ticket = 0;
+        result started;
 
-        check(kv_submit(use(), &request, ended, owned.get(), &ticket));
-        static_cast<void>(owned.release()); /* NOLINT(bugprone-unused-return-value): to ended() */
-        return ticket;
+        request.op = &op;
+        started.code = kv_submit(use(), &request, ended, owned.get(), &started.ticket);
+        if (started.ok())
+            static_cast<void>(owned.release()); /* NOLINT(bugprone-unused-return-value): ended() */
+        else
+            started.reason = kv_error_detail();
+        return started;
+    }
+
+    static uint64_t ticket_of(const result &started)
+    {
+        started.throw_if_failed();
+        return started.ticket;
     }
 };
 

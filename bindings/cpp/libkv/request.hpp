@@ -126,6 +126,7 @@ struct result {
     uint8_t durability = 0, acks = 0, primaries = 0, fallbacks = 0; /* writes */
     uint8_t event = 0;                                              /* watches: KV_EVENT_… */
     std::string key{};                                              /* watches */
+    uint64_t ticket = 0;                                            /* try_submit_…() */
 
     [[nodiscard]] bool ok() const noexcept { return code == KV_OK; }
     void throw_if_failed() const

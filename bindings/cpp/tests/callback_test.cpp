@@ -75,6 +75,21 @@ TEST(requests_are_canceled_by_ticket_and_by_close)
     assert(canceled == 2);
 }
 
+TEST(try_submit_returns_a_ticket_or_the_refusal)
+{
+    libkv::store db(nullptr, stepped());
+    const libkv::callback never = [](int, const libkv::result &) { std::abort(); };
+    const libkv::result invalid = db.try_submit_erase("", never);
+    int refusal = KV_OK;
+
+    assert(invalid.code == KV_EINVAL && contains(invalid.reason, "key") && invalid.ticket == 0);
+    assert(db.cancel(db.try_submit_put("k", "v", nullptr).ticket));
+    db.submit_get(
+        "k", [&](int, const libkv::result &) { refusal = db.try_submit_add("n", 1, never).code; });
+    db.close();
+    assert(refusal == KV_ECANCELED);
+}
+
 TEST(step_and_close_throw_the_exception_of_a_callback)
 {
     libkv::store db(nullptr, stepped());
