@@ -20,16 +20,17 @@ namespace libkv
 using snapshot = std::shared_ptr<kv_snap>;
 
 /**
- * A kv_op that owns its context and its snapshot. Every call that takes a kv_op takes it. Each
- * method returns a changed copy:
+ * A kv_op that owns its context and its snapshot. Each method returns a changed copy:
  *
  *     db.put("lock", "me", libkv::request_options().if_absent().ttl(10s));
+ *
+ * A plain kv_op that is copied from it borrows these two, as a string_view does from a string.
  */
-class request_options
+class request_options : public kv_op
 {
 public:
-    request_options() = default;
-    /* A move copies, because it would leave op_ with pointers to the new owner's objects. */
+    request_options() noexcept : kv_op(default_op) {}
+    /* A move copies, because it would leave the fields with pointers to the new owner's objects. */
     request_options(const request_options &) = default;
     request_options &operator=(const request_options &) = default;
 
@@ -68,12 +69,12 @@ public:
         request_options changed = *this;
 
         changed.context_ = std::make_shared<const std::string>(earlier);
-        changed.op_.context = slice(*changed.context_);
+        changed.kv_op::context = slice(*changed.context_);
         return changed;
     }
 
     /** Makes a blocking get read from a snapshot. */
-    [[nodiscard]] request_options at(snapshot moment) const
+    [[nodiscard]] request_options at(libkv::snapshot moment) const
     {
         request_options changed = set(&kv_op::snapshot, moment.get());
 
@@ -81,23 +82,18 @@ public:
         return changed;
     }
 
-    /** Returns the struct, which is valid as long as this object. */
-    operator const kv_op &() const &noexcept { return op_; }
-    /** A copy of the struct would outlive the context and the snapshot of a temporary. */
-    operator kv_op() && = delete;
-
 private:
     template <class Field, class Value> request_options set(Field kv_op::*field, Value value) const
     {
         request_options changed = *this;
 
-        changed.op_.*field = static_cast<Field>(value);
+        changed.*field = static_cast<Field>(value);
         return changed;
     }
 
     [[nodiscard]] request_options flag(uint32_t bit) const
     {
-        return set(&kv_op::flags, op_.flags | bit);
+        return set(&kv_op::flags, flags | bit);
     }
 
     /** Refuses 0, which kv.h would take for the default. */
@@ -110,9 +106,8 @@ private:
         return static_cast<uint64_t>(time.count());
     }
 
-    kv_op op_ = default_op;
     std::shared_ptr<const std::string> context_;
-    snapshot snapshot_;
+    libkv::snapshot snapshot_;
 };
 
 /** A copy of a kv_result, with the code of its call. */

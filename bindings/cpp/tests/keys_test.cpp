@@ -5,9 +5,6 @@
 
 #include <thread>
 
-static_assert(std::is_convertible_v<request_options, const kv_op &>);
-static_assert(!std::is_convertible_v<request_options, kv_op>, "the copy would dangle");
-
 TEST(counters_add_and_refuse_other_values)
 {
     libkv::store db = store_of("a");
@@ -39,6 +36,18 @@ TEST(request_options_own_their_context_and_snapshot)
     db.put("k", "2", same);
     assert(CODE_OF(db.put("k", "3", same)) == KV_ECONFLICT && db.get("k", then) == "1");
     assert(CODE_OF(db.submit_get("k", nullptr, then)) == KV_EINVAL);
+}
+
+TEST(a_reference_keeps_temporary_request_options)
+{
+    libkv::store db(nullptr);
+    const kv_op &absent = request_options().if_absent();
+    const kv_op &same = request_options().context(db.put("k", "1", absent));
+    const kv_op copy = request_options().if_absent();
+
+    db.put("k", "2", same);
+    assert(CODE_OF(db.put("k", "3", same)) == KV_ECONFLICT);
+    assert(CODE_OF(db.put("k", "3", copy)) == KV_ECONFLICT);
 }
 
 TEST(request_options_set_the_fields_of_kv_op)
