@@ -63,9 +63,13 @@ public:
     /** Overrides the keyspace's default time to live. */
     [[nodiscard]] request_options no_expiry() const { return set(&kv_op::ttl_ms, KV_TTL_NONE); }
 
-    /** Takes the context of an earlier call on the same key. */
+    /** Takes the context of an earlier call on the same key. Refuses an empty one, such as that of
+     *  a read in a transaction, with which kv.h would write without a condition. */
     [[nodiscard]] request_options context(std::string_view earlier) const
     {
+        if (earlier.empty())
+            throw error(KV_EINVAL, "cannot set the context: it is empty; take that of a read or a "
+                                   "write outside a transaction");
         request_options changed = *this;
 
         changed.context_ = std::make_shared<const std::string>(earlier);

@@ -38,6 +38,16 @@ TEST(request_options_own_their_context_and_snapshot)
     assert(CODE_OF(db.submit_get("k", nullptr, then)) == KV_EINVAL);
 }
 
+TEST(an_empty_context_is_refused)
+{
+    libkv::store db = store_of("a");
+    const std::string none = db.new_transaction().read("a").context;
+
+    assert(CODE_OF(db.put("a", "new", request_options().context(none))) == KV_EINVAL);
+    assert(db.get("a") == "aa");
+    db.put("b", "new", request_options().context(db.read("b").context)); /* of a missing key */
+}
+
 TEST(a_reference_keeps_temporary_request_options)
 {
     libkv::store db(nullptr);
