@@ -1,6 +1,11 @@
 /*
- * Ranges of keys, and the cursor that visits them. A cursor is an input range. In C++20 it is also
- * a view, and a borrowed range, because its iterators keep it open.
+ * Ranges of keys, and the cursor that visits them. A cursor is an input range, and in C++20 a view.
+ *
+ * 1. An entry borrows its bytes, so a loop copies nothing. An algorithm that keeps an entry while
+ *    the cursor moves would read other bytes. It takes cursor::owned() instead.
+ * 2. As far as types can tell, such an algorithm does not compile with the cursor itself: its end
+ *    is no iterator, its value_type cannot be copied, and it is no borrowed range. A value_type
+ *    that owns its bytes would not do, because standard libraries also copy with `auto e = *it`.
  */
 #ifndef KV_CURSOR_HPP
 #define KV_CURSOR_HPP
@@ -57,34 +62,40 @@ owning_range range::with_prefix(String &&start)
     return owning_range(std::forward<String>(start));
 }
 
-/** An entry of a cursor. Its bytes are valid until the cursor moves or is closed, unless the entry
- *  is from owned(). */
+class cursor;
+class owned_entries;
+struct owned_entry;
+
+/** An entry of a cursor. Its bytes are valid until the cursor moves or is closed. */
 struct entry {
     std::string_view key, value;
-    bool has_siblings;                            /* read() returns them all */
-    int64_t expires_ms = 0;                       /* milliseconds since 1970 UTC; 0: never */
-    std::shared_ptr<const std::string> storage{}; /* has the bytes of an entry from owned() */
+    bool has_siblings;      /* read() returns them all */
+    int64_t expires_ms = 0; /* milliseconds since 1970 UTC; 0: never */
 
-    /** Returns a copy that does not depend on the cursor. */
-    [[nodiscard]] entry owned() const
-    {
-        auto bytes = std::make_shared<const std::string>(std::string(key).append(value));
-        const std::string_view both = *bytes;
-
-        return {both.substr(0, key.size()), both.substr(key.size()), has_siblings, expires_ms,
-                std::move(bytes)};
-    }
+    [[nodiscard]] inline owned_entry owned() const;
 
     /** A structured binding has the key, the value and has_siblings. */
-    template <size_t I> auto &get() noexcept
+    template <size_t I> constexpr auto &get() noexcept
     {
         return std::get<I>(std::tie(key, value, has_siblings));
     }
-    template <size_t I> auto &get() const noexcept
+    template <size_t I> constexpr auto &get() const noexcept
     {
         return std::get<I>(std::tie(key, value, has_siblings));
     }
 };
+
+/** An entry that does not depend on its cursor. It does not convert to one that would borrow. */
+struct owned_entry {
+    std::string key{}, value{};
+    bool has_siblings = false;
+    int64_t expires_ms = 0;
+};
+
+inline owned_entry entry::owned() const
+{
+    return {std::string(key), std::string(value), has_siblings, expires_ms};
+}
 
 namespace detail
 {
@@ -100,17 +111,88 @@ inline kv_range bounds_of(const range &keys, const snapshot &at, const shared_tx
     return bounds;
 }
 
-inline std::optional<entry> step(kv_iter *iter, bool backwards)
+/** What the copies of a cursor and their iterators share. */
+struct open_cursor {
+    shared_txn txn;
+    std::shared_ptr<kv_iter> iter;
+};
+
+inline kv_iter *iter_of(const std::shared_ptr<open_cursor> &open)
 {
+    return require(open ? open->iter.get() : nullptr, "cursor");
+}
+
+/** Moves by one entry. Entry is entry or owned_entry. */
+template <class Entry> std::optional<Entry> step(kv_iter *iter, bool backwards)
+{
+    using bytes = decltype(Entry::key);
     kv_entry e = KV_ENTRY_INIT;
     const int code = backwards ? kv_iter_prev(iter, &e) : kv_iter_next(iter, &e);
 
     if (code == KV_ENOTFOUND)
         return std::nullopt;
     check(code);
-    return entry{view(e.key.data, e.key.len), view(e.value.data, e.value.len),
+    return Entry{bytes(view(e.key.data, e.key.len)), bytes(view(e.value.data, e.value.len)),
                  (e.flags & KV_ENTRY_SIBLINGS) != 0, e.value.expires_ms};
 }
+
+/** The value_type of a cursor's iterator. If an error names it, use cursor::owned(). */
+struct borrowed_entry_use_owned : entry {
+    borrowed_entry_use_owned(const borrowed_entry_use_owned &) = delete;
+    borrowed_entry_use_owned &operator=(const borrowed_entry_use_owned &) = delete;
+};
+
+struct cursor_end {
+};
+
+/** An input iterator. Its creation and each increment move the cursor by one entry. */
+template <class Entry, class Value> class cursor_iterator
+{
+public:
+    using iterator_category = std::input_iterator_tag;
+    using value_type = Value;
+    using difference_type = std::ptrdiff_t;
+    using pointer = const Entry *;
+    using reference = const Entry &;
+
+    cursor_iterator() = default;
+    explicit cursor_iterator(const cursor &of);
+
+    reference operator*() const { return current_.value(); }
+    pointer operator->() const { return &current_.value(); }
+    cursor_iterator &operator++()
+    {
+        current_.reset(); /* a failed move leaves no bytes of the old entry */
+        current_ = step<Entry>(iter_of(open_), backwards_);
+        return *this;
+    }
+    /** Returns a copy of the old entry, for `*it++`. */
+    /* NOLINTNEXTLINE(cert-dcl21-cpp): a const result could not be moved */
+    std::optional<owned_entry> operator++(int)
+    {
+        const Entry &e = current_.value();
+        owned_entry before{std::string(e.key), std::string(e.value), e.has_siblings, e.expires_ms};
+
+        ++*this;
+        return before;
+    }
+
+    friend bool operator==(const cursor_iterator &a, const cursor_iterator &b) noexcept
+    {
+        return a.current_ && b.current_ ? a.open_ == b.open_ : !a.current_ && !b.current_;
+    }
+    friend bool operator!=(const cursor_iterator &a, const cursor_iterator &b) noexcept
+    {
+        return !(a == b);
+    }
+    bool operator==(cursor_end) const noexcept { return !current_.has_value(); }
+    bool operator!=(cursor_end) const noexcept { return current_.has_value(); }
+
+private:
+    std::shared_ptr<open_cursor> open_;
+    bool backwards_ = false;
+    std::optional<Entry> current_;
+};
 
 } // namespace detail
 
@@ -118,60 +200,20 @@ inline std::optional<entry> step(kv_iter *iter, bool backwards)
 class cursor
 {
 public:
-    /** An input iterator. begin() and each increment move the cursor by one entry. */
-    class iterator
-    {
-    public:
-        using iterator_category = std::input_iterator_tag;
-        using value_type = entry;
-        using difference_type = std::ptrdiff_t;
-        using pointer = const entry *;
-        using reference = const entry &;
-
-        iterator() = default;
-        explicit iterator(const cursor &of)
-            : iter_(of.iter_), backwards_(of.backwards_),
-              current_(detail::step(of.use(), backwards_))
-        {
-        }
-
-        reference operator*() const { return current_.value(); }
-        pointer operator->() const { return &current_.value(); }
-        iterator &operator++()
-        {
-            current_.reset(); /* a failed move leaves no bytes of the old entry */
-            current_ = detail::step(detail::require(iter_.get(), "iterator"), backwards_);
-            return *this;
-        }
-        /* NOLINTNEXTLINE(cert-dcl21-cpp): std::incrementable refuses a const result */
-        iterator operator++(int)
-        {
-            iterator before = *this;
-
-            before.current_ = current_.value().owned();
-            ++*this;
-            return before;
-        }
-        friend bool operator==(const iterator &a, const iterator &b) noexcept
-        {
-            return a.current_ && b.current_ ? a.iter_ == b.iter_ : !a.current_ && !b.current_;
-        }
-        friend bool operator!=(const iterator &a, const iterator &b) noexcept { return !(a == b); }
-
-    private:
-        std::shared_ptr<kv_iter> iter_;
-        bool backwards_ = false;
-        std::optional<entry> current_;
-    };
-    using sentinel = iterator;
+    using iterator = detail::cursor_iterator<entry, detail::borrowed_entry_use_owned>;
+    using sentinel = detail::cursor_end;
 
     explicit cursor(std::shared_ptr<kv_iter> iter, detail::shared_txn txn = nullptr)
-        : iter_(std::move(iter)), txn_(std::move(txn))
+        : open_(std::make_shared<detail::open_cursor>(
+              detail::open_cursor{std::move(txn), std::move(iter)}))
     {
     }
 
     [[nodiscard]] iterator begin() const { return iterator(*this); }
     static sentinel end() noexcept { return {}; }
+
+    /** Returns the same entries as copies, which any algorithm may keep. */
+    [[nodiscard]] inline owned_entries owned() const;
 
     /** Returns a copy whose loops visit the entries before its position, in descending order. */
     [[nodiscard]] cursor reversed() const
@@ -182,11 +224,9 @@ public:
         return other;
     }
 
-    /** These move by one entry. The entry of a temporary cursor owns its bytes. */
-    std::optional<entry> next() & { return detail::step(use(), false); }
-    std::optional<entry> prev() & { return detail::step(use(), true); }
-    std::optional<entry> next() && { return owned(next()); }
-    std::optional<entry> prev() && { return owned(prev()); }
+    /** These move by one entry. */
+    std::optional<entry> next() { return detail::step<entry>(use(), false); }
+    std::optional<entry> prev() { return detail::step<entry>(use(), true); }
 
     void seek(std::string_view key) { check(kv_iter_seek(use(), key.data(), key.size())); }
     void seek_last() { check(kv_iter_seek_last(use())); }
@@ -197,26 +237,58 @@ public:
     /** Starts again with another range. The cursor of a transaction stays in it. */
     void renew(const range &keys, const snapshot &at = nullptr)
     {
-        const kv_range bounds = detail::bounds_of(keys, at, txn_);
+        kv_iter *iter = use();
+        const kv_range bounds = detail::bounds_of(keys, at, open_->txn);
 
-        check(kv_iter_renew(use(), &bounds));
+        check(kv_iter_renew(iter, &bounds));
     }
 
     /** Releases this handle. */
-    void close() noexcept { *this = cursor(nullptr); }
-    [[nodiscard]] kv_iter *handle() const noexcept { return iter_.get(); }
+    void close() noexcept { open_.reset(); }
+    [[nodiscard]] kv_iter *handle() const noexcept { return open_ ? open_->iter.get() : nullptr; }
 
 private:
-    [[nodiscard]] kv_iter *use() const { return detail::require(handle(), "cursor"); }
-    static std::optional<entry> owned(const std::optional<entry> &e)
-    {
-        return e ? std::optional(e->owned()) : std::nullopt;
-    }
+    template <class, class> friend class detail::cursor_iterator;
+    friend class owned_entries;
 
-    std::shared_ptr<kv_iter> iter_;
-    detail::shared_txn txn_;
+    [[nodiscard]] kv_iter *use() const { return detail::iter_of(open_); }
+
+    std::shared_ptr<detail::open_cursor> open_;
     bool backwards_ = false;
 };
+
+template <class Entry, class Value>
+detail::cursor_iterator<Entry, Value>::cursor_iterator(const cursor &of)
+    : open_(of.open_), backwards_(of.backwards_), current_(step<Entry>(of.use(), backwards_))
+{
+}
+
+/** The entries of a cursor as copies. It shares the position of the cursor. Its end is an iterator,
+ *  as containers and the algorithms of C++17 require. */
+class owned_entries
+{
+public:
+    using iterator = detail::cursor_iterator<owned_entry, owned_entry>;
+
+    explicit owned_entries(cursor of) : of_(std::move(of)) {}
+
+    [[nodiscard]] iterator begin() const { return iterator(of_); }
+    static iterator end() noexcept { return {}; }
+
+    /** Moves by one entry, in the direction of a loop. */
+    std::optional<owned_entry> next()
+    {
+        return detail::step<owned_entry>(of_.use(), of_.backwards_);
+    }
+
+private:
+    cursor of_;
+};
+
+inline owned_entries cursor::owned() const
+{
+    return owned_entries(*this);
+}
 
 } // namespace libkv
 
@@ -229,7 +301,7 @@ struct std::tuple_element<I, libkv::entry>
 
 #ifdef __cpp_lib_ranges
 template <> inline constexpr bool std::ranges::enable_view<libkv::cursor> = true;
-template <> inline constexpr bool std::ranges::enable_borrowed_range<libkv::cursor> = true;
+template <> inline constexpr bool std::ranges::enable_view<libkv::owned_entries> = true;
 #endif
 
 #endif

@@ -93,7 +93,8 @@ TEST(structured_bindings_keep_their_members)
 {
     libkv::store db = store_of("a");
     auto [values, context] = db.read("a");
-    const auto [key, value, has_siblings] = db.scan().next().value();
+    libkv::cursor all = db.scan();
+    const auto [key, value, has_siblings] = all.next().value();
     const auto &[from, to, prefix] = libkv::range::with_prefix("p");
 
     assert(values.at(0) == "aa" && !context.empty());
@@ -138,17 +139,32 @@ TEST(a_range_keeps_a_temporary_prefix)
     assert(keys_of(db.scan(libkv::range::with_prefix(named))) == "a" && named == "a");
 }
 
+/* A container of entries would have views of bytes that the cursor has left. */
+template <class Entries>
+constexpr bool fills_vector_of_views =
+    std::is_constructible_v<std::vector<libkv::entry>, decltype(std::declval<Entries>().begin()),
+                            decltype(Entries::end())>;
+static_assert(!fills_vector_of_views<libkv::cursor>);
+static_assert(!std::is_constructible_v<libkv::entry, libkv::owned_entry>);
+
 TEST(iterators_work_with_algorithms)
 {
     libkv::store db = store_of("abc");
-    const libkv::cursor all = db.scan();
+    const libkv::owned_entries all = db.scan().owned();
     libkv::cursor::iterator it = db.scan().begin(); /* it outlives its cursor */
-    const auto is_b = [](const libkv::entry &e) { return e.key == "b"; };
+    const auto is_b = [](const libkv::owned_entry &e) { return e.key == "b"; };
 
-    assert(it->key == "a" && (*it++).value == "aa" && it->key == "b" && it != all.end());
-    assert((++it)->key == "c" && ++it == all.end());
+    assert(it->key == "a" && (*it++).value == "aa" && it->key == "b" && it != libkv::cursor::end());
+    assert((++it)->key == "c" && ++it == libkv::cursor::end());
     assert(std::find_if(all.begin(), all.end(), is_b)->value == "bb");
-    assert(std::distance(db.scan().begin(), libkv::cursor::end()) == 3);
+    assert(std::distance(db.scan().owned().begin(), all.end()) == 3);
+}
+
+TEST(an_iterator_keeps_its_transaction)
+{
+    libkv::cursor::iterator it = store_of("ab").new_transaction().scan().begin();
+
+    assert((++it)->key == "b");
 }
 
 TEST(cursors_go_backwards_and_are_renewed)
@@ -170,13 +186,13 @@ TEST(cursors_go_backwards_and_are_renewed)
 
 TEST(owned_entries_outlive_their_store)
 {
-    const std::optional<libkv::entry> first = store_of("ab").scan().next();
-    const std::optional<libkv::entry> last = store_of("ab").scan().prev();
-    std::vector<libkv::entry> all;
+    const std::optional<libkv::owned_entry> first = store_of("ab").scan().owned().next();
+    const std::optional<libkv::owned_entry> last = store_of("ab").scan().reversed().owned().next();
+    std::vector all(store_of("xy").scan().owned().begin(), libkv::owned_entries::end());
 
     for (const libkv::entry &e : store_of("abc").scan())
         all.push_back(e.owned());
-    assert(first.value().value == "aa" && last.value().key == "b" && keys_of(all) == "abc");
+    assert(first.value().value == "aa" && last.value().key == "b" && keys_of(all) == "xyabc");
 }
 
 TEST(a_batch_covers_keyspaces_and_ranges)

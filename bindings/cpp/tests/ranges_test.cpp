@@ -9,7 +9,13 @@
 static_assert(std::input_iterator<libkv::cursor::iterator>);
 static_assert(!std::forward_iterator<libkv::cursor::iterator>);
 static_assert(std::ranges::input_range<const libkv::cursor>);
-static_assert(std::ranges::view<libkv::cursor> && std::ranges::borrowed_range<libkv::cursor>);
+static_assert(std::ranges::view<libkv::cursor> && std::ranges::view<libkv::owned_entries>);
+
+/* What would keep a borrowed entry does not compile. */
+static_assert(!std::ranges::borrowed_range<libkv::cursor>);
+static_assert(!std::ranges::borrowed_range<libkv::owned_entries>);
+static_assert(!std::invocable<decltype(std::ranges::max), libkv::cursor &, std::ranges::less,
+                              decltype(&libkv::entry::value)>);
 
 TEST(options_have_designated_initializers)
 {
@@ -19,11 +25,22 @@ TEST(options_have_designated_initializers)
     assert(keys_of(store_of("abc").scan({.to = "c"})) == "ab");
 }
 
-TEST(an_algorithm_returns_an_iterator_of_a_temporary_cursor)
+TEST(algorithms_read_borrowed_entries)
 {
-    const auto found = std::ranges::find(store_of("abc").scan(), "b", &libkv::entry::key);
+    const libkv::cursor all = store_of("abc").scan();
 
-    assert(found->value == "bb");
+    assert(std::ranges::find(all, "b", &libkv::entry::key)->value == "bb");
+    assert(std::ranges::count_if(all, [](const libkv::entry &e) { return e.key == "c"; }) == 1);
+}
+
+TEST(algorithms_keep_owned_entries)
+{
+    libkv::store db = store_of("abc");
+
+    db.put("b", "zz");
+    const auto largest = std::ranges::max(db.scan().owned(), {}, &libkv::owned_entry::value);
+
+    assert(largest.key == "b" && largest.value == "zz");
 }
 
 /* Before version 16, clang cannot compile the views of libstdc++. */

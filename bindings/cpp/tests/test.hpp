@@ -77,7 +77,7 @@ template <class Entries> std::string keys_of(Entries &&entries)
 {
     std::string keys;
 
-    for (const libkv::entry &e : entries)
+    for (const auto &e : entries)
         keys += e.key;
     return keys;
 }
