@@ -224,9 +224,9 @@ public:
         return other;
     }
 
-    /** These move by one entry. */
-    std::optional<entry> next() { return detail::step<entry>(use(), false); }
-    std::optional<entry> prev() { return detail::step<entry>(use(), true); }
+    /** These move by one entry: next() in the direction of a loop, and prev() against it. */
+    std::optional<entry> next() { return detail::step<entry>(use(), backwards_); }
+    std::optional<entry> prev() { return detail::step<entry>(use(), !backwards_); }
 
     void seek(std::string_view key) { check(kv_iter_seek(use(), key.data(), key.size())); }
     void seek_last() { check(kv_iter_seek_last(use())); }

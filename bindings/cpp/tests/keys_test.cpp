@@ -173,6 +173,9 @@ TEST(cursors_go_backwards_and_are_renewed)
     libkv::cursor now = db.scan(), then = db.scan({}, db.take_snapshot());
 
     assert(keys_of(db.scan().reversed()) == "cba");
+    libkv::cursor down = db.scan().reversed();
+
+    assert(down.next().value().key == "c" && down.next() && down.prev().value().key == "c");
     now.seek("c");
     assert(keys_of(now.reversed()) == "ba");
     db.erase("a");
