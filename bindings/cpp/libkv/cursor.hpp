@@ -113,6 +113,7 @@ inline kv_range bounds_of(const range &keys, const snapshot &at, const shared_tx
 
 /** What the copies of a cursor and their iterators share. */
 struct open_cursor {
+    snapshot at;
     shared_txn txn;
     std::shared_ptr<kv_iter> iter;
 };
@@ -203,9 +204,10 @@ public:
     using iterator = detail::cursor_iterator<entry, detail::borrowed_entry_use_owned>;
     using sentinel = detail::cursor_end;
 
-    explicit cursor(std::shared_ptr<kv_iter> iter, detail::shared_txn txn = nullptr)
+    explicit cursor(std::shared_ptr<kv_iter> iter, detail::shared_txn txn = nullptr,
+                    snapshot at = nullptr)
         : open_(std::make_shared<detail::open_cursor>(
-              detail::open_cursor{std::move(txn), std::move(iter)}))
+              detail::open_cursor{std::move(at), std::move(txn), std::move(iter)}))
     {
     }
 
@@ -234,13 +236,17 @@ public:
     /** Starts again in the current state of the store, or in the same snapshot or transaction. */
     void renew() { check(kv_iter_renew(use(), nullptr)); }
 
-    /** Starts again with another range. The cursor of a transaction stays in it. */
-    void renew(const range &keys, const snapshot &at = nullptr)
+    /** The same with another range. */
+    void renew(const range &keys) { renew(keys, open_ ? open_->at : nullptr); }
+
+    /** The same in another snapshot, or with nullptr in the current state. */
+    void renew(const range &keys, snapshot at)
     {
         kv_iter *iter = use();
         const kv_range bounds = detail::bounds_of(keys, at, open_->txn);
 
         check(kv_iter_renew(iter, &bounds));
+        open_->at = std::move(at);
     }
 
     /** Releases this handle. */

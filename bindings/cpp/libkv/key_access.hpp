@@ -116,7 +116,7 @@ public:
         kv_iter *iter = nullptr;
 
         check(kv_iter_open(use(), &bounds, &iter));
-        return cursor(detail::adopt(iter, shared(), kv_iter_close), txn_);
+        return cursor(detail::adopt(iter, shared(), kv_iter_close), txn_, at);
     }
 
     /** These return the whole result, also that of a failure: the current value after a conflict,

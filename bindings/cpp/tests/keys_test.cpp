@@ -182,6 +182,10 @@ TEST(cursors_go_backwards_and_are_renewed)
     now.renew();
     then.renew();
     assert(keys_of(now) == "bc" && keys_of(then) == "abc");
+    then.renew({{}, "c"});
+    assert(keys_of(then) == "ab");
+    then.renew({}, nullptr);
+    assert(keys_of(then) == "bc");
     then.renew({"c"});
     then.seek_last();
     assert(then.prev().value().key == "c" && !then.prev());
