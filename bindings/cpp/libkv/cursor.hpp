@@ -21,17 +21,12 @@
 namespace libkv
 {
 
-struct owning_range;
-
 /** The keys with from <= key < to that begin with prefix. An empty field sets no limit. A range
- *  borrows its bytes. The call that takes it copies them. */
+ *  borrows its bytes, also those of a temporary string. The call that takes it copies them. */
 struct range {
     std::string_view from{}, to{}, prefix{};
 
     static range with_prefix(std::string_view start) noexcept { return {{}, {}, start}; }
-    /** Keeps a temporary string, so that `auto keys = with_prefix(a + b)` is valid. */
-    template <class String, std::enable_if_t<std::is_same_v<String, std::string>, int> = 0>
-    static owning_range with_prefix(String &&start);
     [[nodiscard]] kv_range as_struct(kv_snap *at = nullptr) const noexcept
     {
         kv_range r = KV_RANGE_INIT;
@@ -44,23 +39,14 @@ struct range {
     }
 };
 
-/** A range that owns its prefix. A plain range that is copied from it borrows the prefix. */
-struct owning_range : range {
-    explicit owning_range(std::string start)
-        : storage_(std::make_shared<const std::string>(std::move(start)))
-    {
-        prefix = *storage_;
-    }
+/** A range to keep or to return. It has no implicit conversion, with which a range could outlive it
+ *  unnoticed: db.scan(keys.view()). */
+struct owned_range {
+    std::string from{}, to{}, prefix{};
 
-private:
-    std::shared_ptr<const std::string> storage_;
+    static owned_range with_prefix(std::string start) { return {{}, {}, std::move(start)}; }
+    [[nodiscard]] range view() const noexcept { return {from, to, prefix}; }
 };
-
-template <class String, std::enable_if_t<std::is_same_v<String, std::string>, int>>
-owning_range range::with_prefix(String &&start)
-{
-    return owning_range(std::forward<String>(start));
-}
 
 class cursor;
 class owned_entries;

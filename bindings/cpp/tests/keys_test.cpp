@@ -128,14 +128,16 @@ TEST(ranges_are_measured_and_erased)
     assert(keys_of(db.scan()) == "ad");
 }
 
-TEST(a_range_keeps_a_temporary_prefix)
+static_assert(!std::is_convertible_v<libkv::owned_range, libkv::range>, "it would dangle");
+
+TEST(an_owned_range_keeps_a_temporary_prefix)
 {
     std::string named = "a";
-    const auto kept = libkv::range::with_prefix(std::string(100, 'k'));
+    const auto kept = libkv::owned_range::with_prefix(std::string(100, 'k'));
     libkv::store db = store_of("ak");
 
     db.put(std::string(101, 'k'), "");
-    assert(keys_of(db.scan(kept)).size() == 101);
+    assert(keys_of(db.scan(kept.view())).size() == 101);
     assert(keys_of(db.scan(libkv::range::with_prefix(named))) == "a" && named == "a");
 }
 
