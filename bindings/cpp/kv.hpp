@@ -18,6 +18,8 @@
  * 5. In a child of fork(), calls on the parent's objects throw KV_EFORK. The child may destroy
  *    these objects, which does not affect the store.
  * 6. handle() returns the object of kv.h.
+ * 7. Programs take the addresses of functions, so a function of a release gets no overload. It gets
+ *    a parameter type that takes more, or the new function gets another name.
  */
 #ifndef KV_HPP
 #define KV_HPP

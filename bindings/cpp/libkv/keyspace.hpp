@@ -115,6 +115,14 @@ public:
     [[nodiscard]] result try_submit_get(std::string_view key, callback done,
                                         const kv_op &op = default_op)
     {
+        if (detail::owns_snapshot(op)) {
+            result refused;
+
+            refused.code = KV_EINVAL;
+            refused.reason = "cannot submit a get with request_options::at(): set "
+                             "kv_op.snapshot, and keep the snapshot until the callback";
+            return refused;
+        }
         return submit(request_of(KV_REQUEST_GET, key), op, std::move(done));
     }
     [[nodiscard]] result try_submit_put(std::string_view key, std::string_view value, callback done,
@@ -137,18 +145,6 @@ public:
 
         request.delta = delta;
         return submit(request, op, std::move(done));
-    }
-
-    /** Refuses a snapshot, which could be freed with op before the request has read it. The request
-     *  cannot own it, because a snapshot keeps the store open. */
-    uint64_t submit_get(std::string_view key, callback done, const request_options &op)
-    {
-        const kv_op &plain = op;
-
-        if (plain.snapshot)
-            throw error(KV_EINVAL, "cannot submit a get with request_options::at(): set "
-                                   "kv_op.snapshot, and keep the snapshot until the callback");
-        return submit_get(key, std::move(done), plain);
     }
 
     /** Cancels a submitted request. Returns false if that has ended, or is about to end. */

@@ -82,6 +82,8 @@ public:
     {
         request_options changed = set(&kv_op::snapshot, moment.get());
 
+        if (!context_)
+            changed.kv_op::context = {moment.get(), 0}; /* see owns_snapshot() */
         changed.snapshot_ = std::move(moment);
         return changed;
     }
@@ -161,6 +163,14 @@ using callback = std::function<void(int code, const result &)>;
 
 namespace detail
 {
+
+/** Tells whether op is from request_options::at(), which marks it by the address of its empty
+ *  context. A submitted get refuses that: the snapshot could be freed with op before it is read,
+ *  and the request cannot own it, because a snapshot keeps the store open. */
+inline bool owns_snapshot(const kv_op &op) noexcept
+{
+    return op.snapshot && op.context.data == op.snapshot;
+}
 
 /** Copies the result of this thread's last call. */
 inline result copy(int code, const kv_result &from)

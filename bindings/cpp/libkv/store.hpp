@@ -16,34 +16,73 @@ struct space_info {
     kv_policy policy;
 };
 
+/** A parameter that is a policy, a pointer to one, or nullptr. */
+struct policy_arg {
+    policy_arg(const kv_policy *policy = nullptr) noexcept : pointer(policy) {}
+    policy_arg(const kv_policy &policy) noexcept : pointer(&policy) {}
+    const kv_policy *pointer;
+};
+
+namespace detail
+{
+
+template <class Path>
+using if_other_path = std::enable_if_t<std::is_convertible_v<const Path &, text_arg> &&
+                                           !std::is_convertible_v<const Path &, const char *> &&
+                                           !std::is_same_v<Path, std::string>,
+                                       int>;
+
+} // namespace detail
+
 /** A store, which is also its default keyspace. close() reports an error of the last sync. Without
  *  that call, the store is closed with its last object, and such an error is lost. */
 class store : public keyspace
 {
 public:
-    /** Opens or creates a store. With the path nullptr, the store is in memory. */
-    explicit store(const text_arg &path, const store_options &options = {})
+    /**
+     * Opens or creates a store. With the path nullptr, the store is in memory. The path may be any
+     * text_arg, and the options store_options or kv_options.
+     *
+     * The first two types of path have constructors of their own, because a template cannot take a
+     * list in braces. For options in braces that fit both types, overload resolution prefers
+     * store_options: those constructors are no templates, or more specialized ones.
+     */
+    explicit store(const char *path, const store_options &options = {})
         : keyspace(open(path, options))
     {
     }
-
-    /** This is a template so that a list in braces that fits both types means store_options. */
+    explicit store(const std::string &path, const store_options &options = {})
+        : keyspace(open(path, options))
+    {
+    }
+    template <class Path, detail::if_other_path<Path> = 0>
+    explicit store(const Path &path, const store_options &options = {})
+        : keyspace(open(path, options))
+    {
+    }
     template <class = void>
-    explicit store(const text_arg &path, const kv_options &options) : keyspace(open(path, options))
+    explicit store(const char *path, const kv_options &options) : keyspace(open(path, options))
+    {
+    }
+    template <class = void>
+    explicit store(const std::string &path, const kv_options &options)
+        : keyspace(open(path, options))
+    {
+    }
+    template <class Path, class Options = kv_options, detail::if_other_path<Path> = 0,
+              std::enable_if_t<std::is_convertible_v<const Options &, const kv_options &>, int> = 0>
+    explicit store(const Path &path, const Options &options)
+        : keyspace(open<kv_options>(path, options))
     {
     }
 
     /** Opens a named keyspace, and creates it if it does not exist. */
-    [[nodiscard]] keyspace space(const text_arg &name, const kv_policy *policy = nullptr)
+    [[nodiscard]] keyspace space(const text_arg &name, policy_arg policy = nullptr)
     {
         kv *named = nullptr;
 
-        check(kv_space(use(), name.c_str("the name of the keyspace"), policy, &named));
+        check(kv_space(use(), name.c_str("the name of the keyspace"), policy.pointer, &named));
         return {detail::adopt(named, shared(), kv_close), db_.store};
-    }
-    [[nodiscard]] keyspace space(const text_arg &name, const kv_policy &policy)
-    {
-        return space(name, &policy);
     }
 
     /** Lists the named keyspaces in the order of their names. */

@@ -163,6 +163,81 @@ void submitted_requests_call_back()
     assert(code_of([&] { db.submit_erase("", nullptr); }) == KV_EINVAL);
 }
 
+void paths_are_lists_in_braces()
+{
+    const std::string_view path = "braces";
+    const std::string text(path);
+
+    libkv::store({path.data(), path.size()}).put("k", "v");
+    assert(libkv::store({path.begin(), path.end()}, libkv::default_options).get("k"));
+#ifdef __clang__ /* it warns of the very braces that are tested */
+#pragma clang diagnostic push
+#pragma clang diagnostic ignored "-Wbraced-scalar-init"
+#endif
+    assert(libkv::store({"braces"}).get("k"));
+#ifdef __clang__
+#pragma clang diagnostic pop
+#endif
+    assert(libkv::store({text}, KV_OPTIONS_INIT).get("k"));
+    assert(libkv::store(std::cref(text), std::cref(libkv::default_options)).get("k"));
+}
+
+void functions_have_addresses()
+{
+    const auto with_prefix = &libkv::range::with_prefix;
+    const auto forwards = &libkv::cursor::next;
+    const auto backwards = &libkv::cursor::prev;
+    std::promise<int> read;
+    const libkv::callback done = [&](int code, const libkv::result &) { read.set_value(code); };
+    libkv::store db(nullptr);
+    libkv::keyspace space = std::mem_fn(&libkv::store::space)(db, "s", &libkv::default_policy);
+
+    space.new_batch().put("k1", "").put("k2", "").commit();
+    libkv::cursor cursor = space.scan(with_prefix("k"));
+
+    assert((cursor.*backwards)().value().key == "k2" && !(cursor.*forwards)());
+    std::bind(&libkv::keyspace::submit_get, &space, "k1", done, libkv::default_op)();
+    assert(read.get_future().get() == KV_OK && db.space("s", {}).get("k1"));
+}
+
+void a_submitted_get_takes_a_plain_op()
+{
+    std::promise<libkv::result> read;
+    libkv::store db(nullptr);
+    kv_op op = libkv::default_op;
+
+    db.put("k", "old");
+    const libkv::snapshot before = db.take_snapshot();
+
+    db.put("k", "new");
+    op.snapshot = before.get();
+    db.submit_get(
+        "k", [&](int /*code*/, const libkv::result &r) { read.set_value(r); }, op);
+    assert(read.get_future().get().values.at(0) == "old");
+    assert(db.submit_get("k", nullptr, KV_OP_INIT) != 0);
+    assert(code_of([&] { db.submit_get("", nullptr, {}); }) == KV_EINVAL);
+}
+
+void entries_and_ranges_are_plain_structs()
+{
+    static_assert(std::is_aggregate_v<libkv::entry> && std::is_trivially_copyable_v<libkv::entry>);
+    static_assert(std::is_aggregate_v<libkv::range> && std::is_trivially_copyable_v<libkv::range>);
+    static_assert(std::is_same_v<decltype(libkv::range::with_prefix("a"s)), libkv::range>);
+    constexpr libkv::entry constant{"a", "b", false};
+    libkv::store db(nullptr);
+    std::string_view found;
+
+    db.put(constant.key, constant.value);
+    libkv::cursor cursor = db.scan(libkv::range::with_prefix("a"s));
+
+    static_assert(std::is_same_v<decltype(*cursor.begin()), const libkv::entry &>);
+    for (auto [key, value, has_siblings] : cursor) {
+        found = value;
+        break;
+    }
+    assert(found == "b" && !(cursor.begin() != libkv::cursor::sentinel{}));
+}
+
 } // namespace
 
 int main()
@@ -177,6 +252,10 @@ int main()
         a_store_is_closed_with_its_last_object();
         a_keyspace_is_dropped_after_its_last_use();
         submitted_requests_call_back();
+        paths_are_lists_in_braces();
+        functions_have_addresses();
+        a_submitted_get_takes_a_plain_op();
+        entries_and_ranges_are_plain_structs();
     } catch (const std::exception &e) {
         std::cerr << e.what() << '\n';
         return 1;

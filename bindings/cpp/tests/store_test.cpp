@@ -42,6 +42,8 @@ TEST(paths_and_names_have_any_type_of_string)
     assert(libkv::store(unterminated, {}).space("st"sv.substr(0, 1)).get("k"));
     libkv::store(std::filesystem::path("data")).checkpoint(std::filesystem::path("copy"));
     assert(libkv::store("copy", KV_OPTIONS_INIT).space("s", nullptr).get("k"));
+    assert(libkv::store(unterminated, KV_OPTIONS_INIT).space("s").get("k"));
+    assert(libkv::store(std::filesystem::path("data"), plain).space("s").get("k"));
     assert(!libkv::store(nullptr, {}).get("k") && !libkv::store(NULL).get("k"));
     assert(CODE_OF(libkv::store("data\0x"s)) == KV_EINVAL);
     assert(CODE_OF(libkv::store("data").space("s\0x"sv)) == KV_EINVAL);
