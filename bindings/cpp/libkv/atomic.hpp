@@ -23,7 +23,8 @@ public:
 
     batch &put(std::string_view key, std::string_view value, const kv_op &op = default_op)
     {
-        check(kv_batch_put(open(), key.data(), key.size(), value.data(), value.size(), &op));
+        check(kv_batch_put(open(), key.data(), key.size(), value.data(), value.size(),
+                           detail::sized_op(op)));
         return *this;
     }
     batch &erase(std::string_view key)
@@ -42,7 +43,8 @@ public:
     void commit(const kv_op &op = default_op) { try_commit(op).throw_if_failed(); }
     [[nodiscard]] result try_commit(const kv_op &op = default_op)
     {
-        return detail::result_of([&](kv_result *r) { return kv_batch_commit(open(), &op, r); });
+        return detail::result_of(
+            [&](kv_result *r) { return kv_batch_commit(open(), detail::sized_op(op), r); });
     }
 
     /** Releases this handle. The last one drops the writes that are not committed. */
@@ -67,7 +69,8 @@ public:
     void commit(const kv_op &op = default_op) { try_commit(op).throw_if_failed(); }
     [[nodiscard]] result try_commit(const kv_op &op = default_op)
     {
-        return detail::result_of([&](kv_result *r) { return kv_txn_commit(open(), &op, r); });
+        return detail::result_of(
+            [&](kv_result *r) { return kv_txn_commit(open(), detail::sized_op(op), r); });
     }
 
     /** Drops the reads and writes of all handles. */

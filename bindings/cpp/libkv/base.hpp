@@ -125,6 +125,16 @@ inline std::string_view view(const void *data, size_t len) noexcept
     return {static_cast<const char *>(data), len};
 }
 
+/** A copy of an op for one call of kv.h. It sets the size that a list in braces has left out. */
+struct sized_op : kv_op {
+    explicit sized_op(const kv_op &op) noexcept : kv_op(op)
+    {
+        if (size == 0)
+            size = default_op.size;
+    }
+    operator const kv_op *() const noexcept { return this; }
+};
+
 /** Returns the object of a handle, or throws if the handle has none. */
 template <class T> T *require(T *object, const char *name)
 {

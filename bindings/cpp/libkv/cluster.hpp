@@ -71,31 +71,34 @@ public:
     {
         kv_statistics all = KV_STATISTICS_INIT;
 
-        check(kv_node_stats(use(), id_, &op, &all));
+        check(kv_node_stats(use(), id_, detail::sized_op(op), &all));
         return all;
     }
     kv_repair_report repair(const kv_op &op = default_op)
     {
         kv_repair_report report = KV_REPAIR_REPORT_INIT;
 
-        return detail::checked_report(kv_node_repair(use(), id_, &op, &report), report);
+        return detail::checked_report(kv_node_repair(use(), id_, detail::sized_op(op), &report),
+                                      report);
     }
     kv_verify_report verify(const kv_op &op = default_op)
     {
         kv_verify_report report = KV_VERIFY_REPORT_INIT;
 
-        return detail::checked_report(kv_node_verify(use(), id_, &op, &report), report);
+        return detail::checked_report(kv_node_verify(use(), id_, detail::sized_op(op), &report),
+                                      report);
     }
     kv_compact_report compact(const kv_op &op = default_op)
     {
         kv_compact_report report = KV_COMPACT_REPORT_INIT;
 
-        return detail::checked_report(kv_node_compact(use(), id_, &op, &report), report);
+        return detail::checked_report(kv_node_compact(use(), id_, detail::sized_op(op), &report),
+                                      report);
     }
     /** Makes a backup in the directory `name` of the member's checkpoint_dir. */
     void checkpoint(const text_arg &name, const kv_op &op = default_op)
     {
-        check(kv_node_checkpoint(use(), id_, name.c_str("the name"), &op));
+        check(kv_node_checkpoint(use(), id_, name.c_str("the name"), detail::sized_op(op)));
     }
 
 private:
@@ -112,7 +115,10 @@ public:
     explicit cluster(detail::store_handle db) : db_(std::move(db)) {}
 
     /** Waits until the store knows its cluster. */
-    void wait(const kv_op &op = default_op) const { check(kv_wait_cluster(use(), &op)); }
+    void wait(const kv_op &op = default_op) const
+    {
+        check(kv_wait_cluster(use(), detail::sized_op(op)));
+    }
 
     [[nodiscard]] std::vector<member> members() const
     {
@@ -127,7 +133,7 @@ public:
         kv_health h = KV_HEALTH_INIT;
         const std::vector<kv_member> all =
             detail::list<kv_member>(KV_MEMBER_INIT, [&](kv_member *m, size_t *n) {
-                return kv_cluster_health(use(), &op, &h, m, n);
+                return kv_cluster_health(use(), detail::sized_op(op), &h, m, n);
             });
 
         return {h, all};
@@ -138,7 +144,7 @@ public:
     {
         kv_repair_report report = KV_REPAIR_REPORT_INIT;
 
-        return detail::checked_report(kv_repair(use(), &op, &report), report);
+        return detail::checked_report(kv_repair(use(), detail::sized_op(op), &report), report);
     }
 
     /** Takes a member::node. */
@@ -156,7 +162,7 @@ public:
                 p.change_count = structs.size();
                 p.moves = m;
                 p.move_count = *n;
-                const int code = kv_ring_plan(use(), &p, &op);
+                const int code = kv_ring_plan(use(), &p, detail::sized_op(op));
 
                 *n = p.move_count;
                 return code;
@@ -179,28 +185,31 @@ public:
         p.partitions = planned.partitions;
         p.bytes = planned.bytes;
         p.seconds = planned.seconds;
-        check(kv_ring_commit(use(), &p, &op));
+        check(kv_ring_commit(use(), &p, detail::sized_op(op)));
     }
 
     /** Takes a ring_plan::id or a ring_status::plan. */
     void abort(uint64_t plan_id, const kv_op &op = default_op)
     {
-        check(kv_ring_abort(use(), plan_id, &op));
+        check(kv_ring_abort(use(), plan_id, detail::sized_op(op)));
     }
 
     [[nodiscard]] ring_status progress(const kv_op &op = default_op) const
     {
         kv_ring_status status = KV_RING_STATUS_INIT;
 
-        check(kv_ring_progress(use(), &op, &status));
+        check(kv_ring_progress(use(), detail::sized_op(op), &status));
         return ring_status(status);
     }
 
     /** Declares that a member is gone for good, with all its data. */
-    void lose(uint64_t id, const kv_op &op = default_op) { check(kv_ring_lose(use(), id, &op)); }
+    void lose(uint64_t id, const kv_op &op = default_op)
+    {
+        check(kv_ring_lose(use(), id, detail::sized_op(op)));
+    }
 
     /** Removes this node from the cluster, and waits until other nodes have its data. */
-    void leave(const kv_op &op = default_op) { check(kv_leave(use(), &op)); }
+    void leave(const kv_op &op = default_op) { check(kv_leave(use(), detail::sized_op(op))); }
 
 private:
     [[nodiscard]] kv *use() const { return detail::require(db_.get(), "cluster"); }

@@ -212,8 +212,10 @@ private:
         std::vector<kv_result> results;
     };
 
-    [[nodiscard]] kv_op in_txn(kv_op op) const noexcept
+    [[nodiscard]] kv_op in_txn(const kv_op &given) const noexcept
     {
+        kv_op op = detail::sized_op(given);
+
         if (txn_)
             op.txn = txn_->get();
         return op;

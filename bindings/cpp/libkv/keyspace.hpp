@@ -181,7 +181,7 @@ public:
     {
         const std::vector<kv_replica> all =
             detail::list<kv_replica>(KV_REPLICA_INIT, [&](kv_replica *r, size_t *count) {
-                return kv_explain(use(), key.data(), key.size(), &op, r, count);
+                return kv_explain(use(), key.data(), key.size(), detail::sized_op(op), r, count);
             });
 
         return std::vector<replica>(all.begin(), all.end());
@@ -304,12 +304,13 @@ private:
         detail::call_back(request->state, request->done, code, *r);
     }
 
-    result submit(kv_request request, kv_op op, callback done)
+    result submit(kv_request request, const kv_op &op, callback done)
     {
         auto owned = std::make_unique<submitted>(submitted{std::move(done), db_.callbacks()});
+        const detail::sized_op own(op);
         result started;
 
-        request.op = &op;
+        request.op = own;
         started.code = kv_submit(use(), &request, ended, owned.get(), &started.ticket);
         if (started.ok())
             static_cast<void>(owned.release()); /* NOLINT(bugprone-unused-return-value): ended() */

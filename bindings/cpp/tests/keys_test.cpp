@@ -72,6 +72,17 @@ TEST(request_options_set_the_fields_of_kv_op)
     assert(CODE_OF(all.timeout(2000h)) == KV_EINVAL);
 }
 
+TEST(empty_braces_are_the_default_op)
+{
+    libkv::store db(nullptr);
+
+    db.put("a", "", {});
+    db.new_batch().put("b", "", {}).commit({});
+    db.transact([](libkv::transaction &txn) { txn.put("c", "", {}); }, {}, 3);
+    assert(keys_of(db.scan()) == "abc" && db.submit_get("a", nullptr, {}) != 0);
+    assert(CODE_OF(db.cluster().wait({})) == KV_ENOTSUP);
+}
+
 TEST(reads_have_the_expiry)
 {
     libkv::store db(nullptr);
