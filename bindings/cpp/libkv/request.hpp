@@ -16,6 +16,9 @@
 namespace libkv
 {
 
+/** A parameter that is any std::chrono::duration. Its conversion cannot overflow. */
+using duration_arg = std::chrono::duration<double, std::milli>;
+
 /** The state of a store at one moment, for scan() and request_options::at(). */
 using snapshot = std::shared_ptr<kv_snap>;
 
@@ -52,11 +55,11 @@ public:
     [[nodiscard]] request_options r(uint8_t replicas) const { return set(&kv_op::r, replicas); }
     [[nodiscard]] request_options w(uint8_t replicas) const { return set(&kv_op::w, replicas); }
 
-    [[nodiscard]] request_options timeout(std::chrono::milliseconds limit) const
+    [[nodiscard]] request_options timeout(duration_arg limit) const
     {
         return set(&kv_op::timeout_ms, milliseconds_of(limit, UINT32_MAX, "timeout"));
     }
-    [[nodiscard]] request_options ttl(std::chrono::milliseconds life) const
+    [[nodiscard]] request_options ttl(duration_arg life) const
     {
         return set(&kv_op::ttl_ms, milliseconds_of(life, KV_TTL_MAX, "time to live"));
     }
@@ -103,13 +106,13 @@ private:
     }
 
     /** Refuses 0, which kv.h would take for the default. */
-    static uint64_t milliseconds_of(std::chrono::milliseconds time, uint64_t max, const char *name)
+    static uint64_t milliseconds_of(duration_arg time, uint64_t max, const char *name)
     {
-        if (time.count() < 1 || static_cast<uint64_t>(time.count()) > max)
-            throw error(KV_EINVAL, std::string("cannot set the ") + name + " to " +
-                                       std::to_string(time.count()) + " ms: it must be 1 to " +
-                                       std::to_string(max) + " ms");
-        return static_cast<uint64_t>(time.count());
+        if (time.count() >= 1 && time.count() <= static_cast<double>(max))
+            return static_cast<uint64_t>(
+                std::chrono::ceil<std::chrono::milliseconds>(time).count());
+        throw error(KV_EINVAL, std::string("cannot set the ") + name + ": it must be 1 to " +
+                                   std::to_string(max) + " ms");
     }
 
     std::shared_ptr<const std::string> context_;

@@ -96,12 +96,14 @@ public:
     }
     ~watch() { close(); }
 
-    /** Waits for the next event. Returns none if the time is over. After an exception the watch
-     *  goes on, unless the code is KV_ENOENT or KV_ETOOBIG. */
-    [[nodiscard]] std::optional<result> next(std::chrono::milliseconds wait)
+    /** Waits for the next event, at most 49 days. Returns none if the time is over. After an
+     *  exception the watch goes on, unless the code is KV_ENOENT or KV_ETOOBIG. */
+    [[nodiscard]] std::optional<result> next(duration_arg wait)
     {
+        const duration_arg limited =
+            std::min(std::max(duration_arg::zero(), wait), duration_arg(UINT32_MAX));
         const auto wait_ms =
-            static_cast<uint32_t>(std::clamp<int64_t>(wait.count(), 0, UINT32_MAX));
+            static_cast<uint32_t>(std::chrono::ceil<std::chrono::milliseconds>(limited).count());
         kv_watch *w = detail::require(handle(), "watch");
         result event =
             detail::result_of([&](kv_result *r) { return kv_watch_next(w, wait_ms, r); });

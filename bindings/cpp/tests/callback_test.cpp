@@ -203,6 +203,8 @@ TEST(a_watch_lists_and_then_reports_changes)
     assert(!key.next(0s) && !key.next(-1s));
     db.put("ax", "");
     assert(round_of(prefix) == "+ax." && round_of(changes) == "+ax.");
+    db.submit_put("ay", "", nullptr);
+    assert(changes.next(std::chrono::seconds::max()).value().key == "ay");
     db.erase("a");
     prefix = std::move(key);
     assert(round_of(prefix) == "-a." && CODE_OF(db.watch_key("")) == KV_EINVAL);

@@ -70,6 +70,7 @@ TEST(request_options_set_the_fields_of_kv_op)
     assert(op.timeout_ms == 2000 && op.durability == KV_OS);
     assert(CODE_OF(all.ttl(0s)) == KV_EINVAL && CODE_OF(all.ttl(-1s)) == KV_EINVAL);
     assert(CODE_OF(all.timeout(2000h)) == KV_EINVAL);
+    assert(CODE_OF(all.ttl(std::chrono::seconds((INT64_C(1) << 61) + 1))) == KV_EINVAL);
 }
 
 TEST(empty_braces_are_the_default_op)
