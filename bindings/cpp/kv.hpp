@@ -15,8 +15,8 @@
  *    use the same C++ object while it is closed, assigned or destroyed. A batch, cursor,
  *    transaction or watch is for one thread at a time.
  * 4. No exception passes through the library. Each type of callable says where its exceptions go.
- * 5. In a child of fork(), calls on the parent's objects throw KV_EFORK. The child may destroy
- *    these objects, which does not affect the store.
+ * 5. In a child of fork(), calls that read, write or close the parent's store fail with KV_EFORK.
+ *    The child may destroy the parent's objects, which does not affect the store.
  * 6. handle() returns the object of kv.h.
  * 7. Programs take the addresses of functions, so a function of a release gets no overload. It gets
  *    a parameter type that takes more, or the new function gets another name.

@@ -203,6 +203,9 @@ public:
             db_ = {};
             return;
         }
+        /* No request has the ticket 0, so the call has no effect. */
+        if (others > 0 && kv_cancel(handle(), 0) == KV_EFORK)
+            throw error(KV_EFORK);
         if (others > 0)
             throw error(KV_EBUSY, "cannot close the store: a copy of it, or a keyspace, cursor, "
                                   "snapshot, batch, transaction, watch or cluster object still "

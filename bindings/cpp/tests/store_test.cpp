@@ -204,6 +204,7 @@ TEST(a_child_of_fork_gets_errors_and_may_destroy_objects)
     in_a_child([&] {
         assert(CODE_OF(db->put("k", "child")) == KV_EFORK && CODE_OF(cursor.next()) == KV_EFORK);
         assert(CODE_OF(changes.submit_next(nullptr)) == KV_EFORK);
+        assert(CODE_OF(db->close()) == KV_EFORK && db->try_get("k").code == KV_EFORK);
         cursor.close();
         changes.close();
         assert(CODE_OF(db->close()) == KV_EFORK);
