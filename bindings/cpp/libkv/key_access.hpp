@@ -55,7 +55,7 @@ public:
     {
         result found = try_get(key, op);
 
-        if (found.code != KV_ENOTFOUND && found.code != KV_ESIBLINGS)
+        if (found.code != KV_ESIBLINGS)
             found.throw_if_failed();
         return found;
     }

@@ -133,9 +133,10 @@ struct result {
     uint64_t ticket = 0;                                            /* try_submit_…() */
 
     [[nodiscard]] bool ok() const noexcept { return code == KV_OK; }
+    /** A missing key is no failure, although it is not ok(). */
     void throw_if_failed() const
     {
-        if (!ok())
+        if (!ok() && code != KV_ENOTFOUND)
             throw error(code, reason);
     }
 

@@ -25,6 +25,7 @@ TEST(a_conflict_returns_the_current_value)
     assert(db.try_erase("a", current.context(lost.context)).values.at(0) == "new");
     assert(CODE_OF(db.put("b", "", current.if_present())) == KV_ECONFLICT);
     assert(db.try_get("b").code == KV_ENOTFOUND);
+    assert(CODE_OF(db.read("b").throw_if_failed()) == KV_OK);
 }
 
 TEST(request_options_own_their_context_and_snapshot)
