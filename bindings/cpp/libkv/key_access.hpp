@@ -50,6 +50,17 @@ public:
         return std::string(detail::view(r.values[0].data, r.values[0].len));
     }
 
+    /** Tells whether a key has a value, or siblings. */
+    [[nodiscard]] bool contains(std::string_view key, const kv_op &op = default_op) const
+    {
+        const kv_op own = in_txn(op);
+        const int code = kv_get(use(), key.data(), key.size(), &own, nullptr);
+
+        if (code != KV_ENOTFOUND && code != KV_ESIBLINGS)
+            check(code);
+        return code != KV_ENOTFOUND;
+    }
+
     /** Returns all values of a key, their expiry, and the context. */
     [[nodiscard]] result read(std::string_view key, const kv_op &op = default_op) const
     {

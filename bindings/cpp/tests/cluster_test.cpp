@@ -72,6 +72,7 @@ TEST(siblings_are_results_or_errors)
 
     assert(db.try_put("k", "3").values.size() == 2 && db.try_get_many({"k"})[0].values.size() == 2);
     assert(CODE_OF(db.get_many({"k"})) == KV_ESIBLINGS);
+    assert(db.contains("k") && !db.contains("x"));
     assert(db.watch_key("k").next(60s).value().values.size() == 2);
     db.put("k", "3", request_options().overwrite());
     assert(db.get("k") == "3" && CODE_OF(db.new_transaction()) == KV_ENOTSUP);

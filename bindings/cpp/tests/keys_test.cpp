@@ -238,6 +238,7 @@ TEST(a_transaction_is_private_until_its_commit)
     txn.erase_range({"b", "c"});
     txn.in(db.space("s")).put("x", "");
     assert(txn.add("d", 1) == 2 && txn.get("d") == "2" && !txn.get_many({"a"}).at(0));
+    assert(txn.contains("d") && !db.contains("d") && CODE_OF(db.contains("")) == KV_EINVAL);
     libkv::cursor inside = txn.scan({"d"});
 
     assert(keys_of(inside) == "d");
