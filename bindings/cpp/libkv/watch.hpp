@@ -84,6 +84,8 @@ inline void watch_ended(void *user, uint64_t /*ticket*/, int code, const kv_resu
 class watch
 {
 public:
+    /** Makes a closed watch, to which another can be assigned. */
+    watch() noexcept = default;
     watch(watch &&) noexcept = default;
     watch &operator=(watch &&other) noexcept
     {

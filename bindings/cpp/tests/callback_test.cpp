@@ -211,6 +211,15 @@ TEST(a_watch_lists_and_then_reports_changes)
     assert(CODE_OF(db.watch_prefix("", {false, 1}).next(60s)) == KV_ETOOBIG);
 }
 
+TEST(a_default_watch_is_closed_until_it_is_assigned)
+{
+    libkv::watch changes;
+
+    assert(!changes.handle() && CODE_OF(changes.next(0s)) == KV_EINVAL);
+    changes = store_of("a").watch_key("a");
+    assert(round_of(changes) == "+a.");
+}
+
 TEST(a_watch_takes_one_request_at_a_time)
 {
     libkv::store db = store_of("a", stepped());
