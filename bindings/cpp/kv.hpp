@@ -12,8 +12,9 @@
  * 2. Objects are shared handles, except a watch. Each keeps its store open, so they may be
  *    destroyed in any order. A call on a closed or moved-from object throws KV_EINVAL.
  * 3. Any number of threads may use a store, a keyspace or a cluster at once. No other thread may
- *    use the same C++ object while it is closed, assigned or destroyed. A batch, cursor,
- *    transaction or watch is for one thread at a time.
+ *    use the same C++ object while it is closed, assigned or destroyed, except that callbacks may
+ *    use the last handle of their store. A batch, cursor, transaction or watch is for one thread at
+ *    a time.
  * 4. No exception passes through the library. Each type of callable says where its exceptions go.
  * 5. In a child of fork(), calls that read, write or close the parent's store fail with KV_EFORK.
  *    The child may destroy the parent's objects, which does not affect the store.

@@ -26,17 +26,22 @@ public:
     explicit keyspace(std::shared_ptr<kv> db) : key_access({std::move(db), nullptr}, nullptr) {}
     keyspace(const keyspace &) = default;
     keyspace(keyspace &&) noexcept = default;
-    keyspace &operator=(const keyspace &) = default;
-    keyspace &operator=(keyspace &&) noexcept = default;
-
-    /** The last handle closes the store while it is still whole, because callbacks may use it. */
-    ~keyspace()
+    keyspace &operator=(const keyspace &other)
     {
-        const bool last = db_.db.use_count() == 1;
-
-        if (const auto whole = last ? whole_store() : nullptr)
-            whole->close();
+        if (this != &other)
+            *this = keyspace(other);
+        return *this;
     }
+    keyspace &operator=(keyspace &&other) noexcept
+    {
+        if (this != &other) {
+            close_if_last();
+            std::swap(db_, other.db_);
+            other.db_ = {};
+        }
+        return *this;
+    }
+    ~keyspace() { close_if_last(); }
 
     [[nodiscard]] batch new_batch()
     {
@@ -243,6 +248,15 @@ private:
         const bool own = handle() && db_.store && db_.store->handle() == handle();
 
         return own ? db_.store->weak_from_this().lock() : nullptr;
+    }
+
+    /** The last handle closes the store before it changes, because callbacks may use it. */
+    void close_if_last() noexcept
+    {
+        const bool last = db_.db.use_count() == 1;
+
+        if (const auto whole = last ? whole_store() : nullptr)
+            whole->close();
     }
 
     /** Like shared(), but throws if the store is closed. */

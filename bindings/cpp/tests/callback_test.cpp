@@ -119,7 +119,7 @@ TEST(closing_ends_a_chain_of_requests_and_saves_the_data)
     libkv::store_options options;
 
     options.durability = KV_MEMORY;
-    for (const std::string way : {"close", "destructor"}) {
+    for (const std::string way : {"close", "assignment", "destructor"}) {
         libkv::callback next;
         {
             libkv::store db(way, options);
@@ -131,6 +131,10 @@ TEST(closing_ends_a_chain_of_requests_and_saves_the_data)
                 std::this_thread::yield();
             if (way == "close")
                 db.close();
+            if (way == "assignment") {
+                db = libkv::store(nullptr);
+                assert(!db.get("n"));
+            }
         }
         assert(libkv::store(way).get("k") == "v");
     }
