@@ -307,8 +307,8 @@ PyObject *py_watch(PyObject *self, PyObject *args)
     return call_adopt(&c, err, h, watch);
 }
 
-/** Adds the next event to a dict, by its id, if there is one in time. A returned event would be lost
- *  if a signal had arrived during the wait: its handler raises before the caller can store it. */
+/** Adds the next event to a dict, by its id, if there is one in time. A signal during the wait
+ *  would lose a returned event: its handler raises before the caller can store that. */
 PyObject *py_next_event(PyObject *self, PyObject *args)
 {
     kv_result r = KV_RESULT_INIT;
