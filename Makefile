@@ -558,6 +558,19 @@ bench: $(REL)/bench/kv_bench  ## compare with other engines, then measure a clus
 bench-cost: $(REL)/bench/kv_cost $(REL)/bench/kv_copies  ## instructions and copies of a request to a cluster; fails if they have risen by 5 %
 	@CC='$(CC)' sh bench/cost.sh $^
 
+# The binding as pip installs it. Debian's plyvel is for Debian's Python; BENCH_PYTHON= names another one.
+BENCH_PYTHON ?= /usr/bin/python3
+$(BUILD)/python/installed: $(KV_SRC) $(NATIVE_SRC) $(filter include/% lib/% transport/% bindings/%,$(HEADERS)) \
+  $(wildcard bindings/python/setup.py bindings/python/src/libkv/*.py) | $(DEPS_GOALS)
+	$(Q)rm -rf $(@D)
+	$(call say,PIP,$(@D))$(BENCH_PYTHON) -m pip install -q --no-index --no-build-isolation --root-user-action=ignore \
+	  --target $(@D) ./bindings/python
+	@touch $@
+
+.PHONY: bench-python
+bench-python: $(BUILD)/python/installed  ## processor time of the Python binding beside plyvel's; ARGS= goes to the benchmark
+	@PYTHONPATH='$(<D)' $(BENCH_PYTHON) bench/python_calls.py $(ARGS)
+
 # Measures, then draws the plots $2 in the build directory by bench/$1.gnuplot.
 define measure_and_draw
 	@command -v gnuplot >/dev/null || { echo '$@: no gnuplot: make deps-bench installs it'; exit 1; }
