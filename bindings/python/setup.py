@@ -41,6 +41,15 @@ FOLDER_OPTIONS = {
     # Python.h does not declare a function that the stable ABI lacks.
     "native": ["-D_GNU_SOURCE", "-Werror=implicit-function-declaration"],
 }
+# Before 3.13, Python accepts formats with # only through the names that end in _SizeT. Later
+# headers do not choose these names, so their wheel would fail in the older versions.
+FOLDER_OPTIONS["native"] += [
+    f"-D{name}=_{name}_SizeT"
+    for name in """PyArg_Parse PyArg_ParseTuple PyArg_ParseTupleAndKeywords PyArg_VaParse
+        PyArg_VaParseTupleAndKeywords Py_BuildValue Py_VaBuildValue PyObject_CallFunction
+        PyObject_CallMethod""".split()
+    if sys.version_info >= (3, 13)
+]
 
 
 class Need(NamedTuple):
