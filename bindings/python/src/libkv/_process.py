@@ -35,7 +35,7 @@ def _log(level: int, store: bytes, message: bytes, dropped: int) -> None:
 
 def wait_for_log() -> None:
     """Waits until the lines so far are logged, unless this thread may hold a lock of `logging`."""
-    frame: FrameType | None = sys._getframe()
+    frame: FrameType | None = sys._getframe(1)  # its own frame would be in a cycle
     while frame and frame.f_globals.get("__name__") != "logging":
         frame = frame.f_back
     if not frame:
