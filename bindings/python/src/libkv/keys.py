@@ -4,8 +4,9 @@ A key or a value is any buffer. A range is the keys with a prefix and with start
 empty bound is no limit. r, w, timeout and primaries_only are for clusters, as in kv_op.
 """
 
-from collections.abc import Generator, Iterable, Iterator
-from typing import TypeVar, overload
+from collections.abc import Callable, Generator, Iterable, Iterator
+from functools import wraps
+from typing import TYPE_CHECKING, TypeVar, overload
 
 from ._core import Handle, to_bytes
 from ._types import ADD, DELETE, GET, PUT, Bounds, Buffer, Merge
@@ -80,6 +81,18 @@ def _get_by_read(self: "Reader", key: Buffer, default: object = None) -> object:
 
 def _contains_by_read(self: "Reader", key: Buffer) -> bool:
     return bool(self.read(key).values)
+
+
+def _plain_put_first(general: Callable[..., Result]) -> Callable[..., Result]:
+    """A put without options skips their nine defaults, which would take a tenth of its time."""
+
+    @wraps(general)
+    def put(self: "Writer", key: Buffer, value: Buffer, **options: object) -> Result:
+        if options:
+            return general(self, key, value, **options)
+        return self._handle.request(PUT, key, value, self._view)  # type: ignore[no-any-return]
+
+    return put
 
 
 class Reader:
@@ -255,6 +268,9 @@ class Writer(Reader):
             PUT, key, value, self._view, timeout, primaries_only, w, durability, overwrite,
             condition, return_current, context, ttl,
         )
+
+    if not TYPE_CHECKING:
+        put = _plain_put_first(put)
 
     def delete(
         self,
