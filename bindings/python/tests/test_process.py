@@ -272,6 +272,20 @@ class ExitTest(Case):
         """)
         self.assertEqual(self.stored(), {b"atexit": b"v", b"finalizer": b"v"})
 
+    def test_a_close_that_cannot_save_raises_once(self):
+        printed = self.program("""
+            import resource
+            store = libkv.Store("store", unlogged)
+            store[b"k"] = os.urandom(100000)
+            resource.setrlimit(resource.RLIMIT_FSIZE, (1000, 1000))
+            for _ in range(2):
+                try:
+                    store.close()
+                except libkv.Error as error:
+                    print(error.code in (libkv.Code.ENOSPC, libkv.Code.EIO), store.closed)
+        """)
+        self.assertEqual(printed, "True True\n")
+
     def test_daemon_threads_neither_delay_the_exit_nor_lose_writes(self):
         for ending in "", "sys.closer = Closer(store)":
             printed = self.program(f"""
