@@ -47,7 +47,7 @@ typedef struct session {
     _Atomic(enum session_state) state;
     unsigned generation; /* of the process that has opened it: see session_is_inherited() */
     unsigned calls;
-    bool cancels; /* nobody waits for the running calls, so long ones should end early */
+    bool cancels; /* close() could not wait, so compactions, dumps and loads end early */
     bool on_disk;
     struct handle *handles; /* that have an object of the library, except the store's own */
     int close_error;        /* until it has been reported */

@@ -101,7 +101,7 @@ static void close_child(handle *h)
     h->closed = true;
     while (h->guard && h->object && h->users == 0 && is_taken_by_another(h->guard)) {
         if (!Py_IsInitialized()) {
-            h->guard->closed = true; /* its thread never returns, so nobody may use it again */
+            h->guard->closed = true; /* a stopped daemon thread has it, so later calls must fail */
             return;
         }
         wait_for_turn(h->guard);

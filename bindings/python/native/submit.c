@@ -9,8 +9,8 @@
  * the exception.
  *
  * The store's thread copies each answer, appends it to a list, and makes a descriptor readable.
- * That descriptor belongs to the session, so it stays valid in the event loop whoever closes the
- * store. kv_pollfd() would not.
+ * That descriptor belongs to the session, so it stays valid if a thread or a signal handler closes
+ * the store. That of kv_pollfd() would be closed while the event loop polls it.
  */
 #include "core.h"
 
