@@ -88,9 +88,12 @@ ROW(sudden_strong, 3, false)
     heal(w, "new");
 }
 
-/* The node has written the key last, so it sends its next write at once. One replica stores it. */
+/* The node has written the key last, so it sends its next write at once. One replica stores it.
+ * Anti-entropy may have seen the last write in progress, and refreshes the key. A write that waits
+ * for such a refresh is never sent, so the partition begins after it. */
 ROW(sudden_strong_writer, 3, false)
 {
+    kv_sim_run(w->cluster.sim, C1_S);
     row_part(w, FIRST);
     row_put(w, 0, &STRONG, "new", KV_EUNCERTAIN);
     row_get(w, 0, &STRONG, NULL);
