@@ -26,6 +26,22 @@ void kvi_join_ask_next_seed(kvi_membership *m)
     m->local->join.pause_ns = kvi_backoff_next_ns(KVI_JOIN_BACKOFF, m->local->join.pause_ns);
 }
 
+/* Only the first challenge is answered at once. Seeds in different clusters send different ones, so
+ * each answer would cause the next. After a later challenge, the seed that was asked last is asked
+ * again: the next seed might replace the proof before its cluster has seen it. */
+static void take_challenge(kvi_membership *m, uint64_t proof)
+{
+    kvi_join_request *join = &m->local->join;
+
+    if (proof == join->proof)
+        return;
+    if (join->proof == 0 || join->proof == KVI_JOIN_BOOTSTRAP)
+        join->at = m->bootstrap.ask_again_at = m->cluster->now_ns;
+    else if (!m->ring && join->seed_count > 0)
+        join->seed_next = (join->seed_next + join->seed_count - 1) % join->seed_count;
+    join->proof = proof;
+}
+
 void kvi_join_receive_answer(kvi_membership *m, uint64_t from, const kvi_wire_join_answer *answer)
 {
     bool member = m->ring && !kvi_bootstrap_is_unused(m);
@@ -49,11 +65,7 @@ void kvi_join_receive_answer(kvi_membership *m, uint64_t from, const kvi_wire_jo
     }
     kvi_bootstrap_cancel(m);
     if (answer->proof != 0) {
-        uint64_t proof = kvi_join_respond(answer);
-
-        if (proof != m->local->join.proof)
-            m->local->join.at = m->bootstrap.ask_again_at = m->cluster->now_ns;
-        m->local->join.proof = proof;
+        take_challenge(m, kvi_join_respond(answer));
         return;
     }
     if (answer->err == 0) {

@@ -2,7 +2,7 @@
  * Nodes that all start with KV_CREATE, at about the same time and with some links cut, create
  * several clusters. When the links work again, one cluster remains, with all nodes in it
  * (membership/bootstrap.c). If some clusters were used before, several may remain, but no node
- * gives up data that it has acknowledged.
+ * gives up data that it has acknowledged. No meeting causes a storm of messages.
  *
  * SEED: the first seed. SEEDS / 2 seeds run (sim/scale.h).
  */
@@ -14,6 +14,7 @@
 #include "api/store.h"
 #include "node/impl.h"
 #include "sim/scale.h"
+#include "sim/sim_cluster.h"
 #include "support/check.h"
 #include "support/rng.h"
 
@@ -21,25 +22,65 @@
 #define SECOND       KVI_SECOND_NS
 #define MS           KVI_MS_NS
 #define PUTS_MAX     16u
+#define MESSAGES_MAX 5000u /* of all machines in a second */
 
 typedef struct meeting {
+    uint64_t seed;
     kv_sim *sim;
+    uint64_t second, messages; /* the messages that were sent in this second */
     kv *machines[MACHINES_MAX];
     unsigned count;
     unsigned seeds; /* the first machines are the seeds of all */
     bool writes;
+    bool alone;               /* a cluster serves with one member */
     unsigned wrote[PUTS_MAX]; /* the machine that has acknowledged each key */
     unsigned puts;
     kvt_rng rng;
 } meeting;
 
-static void open_machine(meeting *m, unsigned i)
+/* Fails at once, because a storm that grows would never let the simulation end. */
+static void count_message(void *user, const kvi_sim_flight *flight)
+{
+    meeting *m = user;
+
+    if (m->second != kv_sim_now(m->sim) / SECOND) {
+        m->second = kv_sim_now(m->sim) / SECOND;
+        m->messages = 0;
+    }
+    if (++m->messages > MESSAGES_MAX)
+        cr_assert_fail("SEED=%llu: a storm of messages, the last from machine %u to %u",
+                       (unsigned long long)m->seed, flight->from, flight->to);
+}
+
+static void begin(meeting *m)
+{
+    kv_sim_options o = KV_SIM_OPTIONS_INIT;
+
+    o.seed = m->seed;
+    o.machines = m->count;
+    o.partitions_log2 = 7;
+    OK(kv_sim_new(&o, &m->sim));
+    m->sim->net.watch = count_message;
+    m->sim->net.watch_user = m;
+}
+
+static void end(meeting *m)
+{
+    for (unsigned i = 0; i < m->count; i++)
+        OK(kv_close(m->machines[i]));
+    kv_sim_free(m->sim);
+}
+
+static void open_machine(meeting *m, unsigned i, bool creates)
 {
     static const char *const names[MACHINES_MAX] = {"m0", "m1", "m2", "m3", "m4", "m5"};
     kv_options o = KV_OPTIONS_INIT;
+    kv_policy policy = KV_POLICY_INIT;
 
+    policy.n = 1;
+    o.policy = m->alone ? &policy : NULL;
     o.listen = "anything";
-    o.start = i < m->seeds ? KV_CREATE : KV_JOIN;
+    o.start = creates ? KV_CREATE : KV_JOIN;
     o.seeds = names;
     o.seed_count = m->seeds;
     OK(kv_sim_open(m->sim, i, &o, &m->machines[i]));
@@ -96,7 +137,7 @@ static uint32_t members_of_all(const meeting *m)
     return count;
 }
 
-static void judge(const meeting *m, uint64_t seed, unsigned *failed, unsigned *puts)
+static void judge(const meeting *m, unsigned *failed, unsigned *puts)
 {
     uint32_t members = members_of_all(m);
     unsigned lost = count_lost(m);
@@ -108,24 +149,20 @@ static void judge(const meeting *m, uint64_t seed, unsigned *failed, unsigned *p
     fprintf(stderr,
             "meet: SEED=%llu: %u of %u machines, %u of them seeds, are in one cluster; %u of %u "
             "keys are lost\n",
-            (unsigned long long)seed, (unsigned)members, m->count, m->seeds, lost, m->puts);
+            (unsigned long long)m->seed, (unsigned)members, m->count, m->seeds, lost, m->puts);
 }
 
 static void meet(uint64_t seed, bool writes, unsigned *failed, unsigned *puts)
 {
-    kv_sim_options o = KV_SIM_OPTIONS_INIT;
-    meeting m = {.writes = writes};
+    meeting m = {.seed = seed, .writes = writes};
 
     kvt_rng_init(&m.rng, seed);
     m.count = 3 + (unsigned)kvt_rng_below(&m.rng, MACHINES_MAX - 2);
     m.seeds = 2 + (unsigned)kvt_rng_below(&m.rng, m.count - 1);
-    o.seed = seed;
-    o.machines = m.count;
-    o.partitions_log2 = 7;
-    OK(kv_sim_new(&o, &m.sim));
+    begin(&m);
     cut_some(&m);
     for (unsigned i = 0; i < m.count; i++) {
-        open_machine(&m, i);
+        open_machine(&m, i, i < m.seeds);
         kv_sim_run(m.sim, kvt_rng_below(&m.rng, 2000) * MS);
     }
     for (unsigned i = 0; i < 4; i++) {
@@ -136,10 +173,8 @@ static void meet(uint64_t seed, bool writes, unsigned *failed, unsigned *puts)
             cut_some(&m);
     }
     kv_sim_run(m.sim, 60 * SECOND);
-    judge(&m, seed, failed, puts);
-    for (unsigned i = 0; i < m.count; i++)
-        OK(kv_close(m.machines[i]));
-    kv_sim_free(m.sim);
+    judge(&m, failed, puts);
+    end(&m);
 }
 
 static unsigned meet_all(bool writes)
@@ -162,4 +197,38 @@ Test(meet, nodes_that_all_create_end_up_in_one_cluster)
 Test(meet, no_node_discards_acknowledged_writes)
 {
     fprintf(stderr, "meet: %u puts were acknowledged\n", meet_all(true));
+}
+
+/* Each seed of the last machine has a used cluster of its own, and asks for another proof. */
+static void meet_used_clusters(uint64_t seed)
+{
+    meeting m = {
+        .seed = seed, .count = 3 + (unsigned)(seed / 2 % (MACHINES_MAX - 2)), .alone = true};
+    unsigned last = m.count - 1;
+    uint32_t admitted = 0, members;
+
+    begin(&m);
+    for (unsigned i = 0; i < last; i++) {
+        open_machine(&m, i, true);
+        OK(kv_put(m.machines[i], "key", 3, "value", 5, NULL, NULL));
+    }
+    m.seeds = last;
+    open_machine(&m, last, seed % 2 == 0);
+    kv_sim_run(m.sim, 30 * SECOND);
+    for (unsigned i = 0; i < last; i++) {
+        (void)kvi_ring_members(kvi_node_ring(m.machines[i]->store->node), &members);
+        admitted += members - 1;
+    }
+    cr_assert(admitted == 1 && kvi_node_ring(m.machines[last]->store->node),
+              "SEED=%llu: %u clusters have admitted the node", (unsigned long long)seed,
+              (unsigned)admitted);
+    end(&m);
+}
+
+Test(meet, a_node_with_seeds_in_several_clusters_joins_one)
+{
+    uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(20, KVT_SCALED(40u));
+
+    for (uint64_t seed = first; seed < first + seeds; seed++)
+        meet_used_clusters(seed);
 }
