@@ -74,6 +74,8 @@ static uint64_t sending_ns(const origin *o)
     const kvi_cluster *c = o->job.cluster;
     size_t window = c->link_bytes ? c->link_bytes(c->user, o->to.node) : SIZE_MAX;
 
+    if (window == SIZE_MAX) /* no limit; with 32 bits the quotient would not be 0 */
+        return 0;
     return kvi_min_u64(2 * WINDOW_NS * burst_bytes(o) / window, KVI_ORIGIN_HEDGE_MAX_NS);
 }
 
