@@ -5,6 +5,7 @@
 
 #include <string.h>
 
+#include "base/bytes.h"
 #include "base/error.h"
 #include "base/hash.h"
 
@@ -23,8 +24,12 @@ uint64_t kvi_join_proof(const kvi_ring *ring, enum kvi_join_level level, uint64_
                         const char *address)
 {
     const uint64_t *secret = kvi_ring_secret(ring);
-    uint64_t key = kvi_hash64(secret, 2 * sizeof *secret, PROOF_SEED + (uint64_t)level);
+    uint8_t bytes[16]; /* the same on machines of either byte order */
+    uint64_t key;
 
+    kvi_put_u64(bytes, secret[0]);
+    kvi_put_u64(bytes + 8, secret[1]);
+    key = kvi_hash64(bytes, sizeof bytes, PROOF_SEED + (uint64_t)level);
     return kvi_hash64(address, strlen(address), kvi_mix64(key ^ node_id)) | STRONG_BIT;
 }
 
