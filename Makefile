@@ -108,7 +108,7 @@ NET      = $(NET.$(TCP)$(TLS))
 NET_LIBS = $(NET_LIBS.$(TCP)$(TLS))
 
 LDLIBS = $(NET_LIBS) -lzstd -lxxhash -lpthread -ldl
-KVCTL_LIBS = -ljansson -lcsv
+KVCTL_LIBS = -ljansson -lcsv -lpthread
 # $1 headers, $2 libraries: `yes` if a program can use them.
 can_link   = $(shell echo 'int main(void) { return 0; }' | $(CC) $(CPPFLAGS) $(CFLAGS) $(LDFLAGS) \
                $(addprefix -include ,$1) -x c - -o /dev/null $2 2>/dev/null && echo yes)

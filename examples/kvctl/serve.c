@@ -101,7 +101,7 @@ static int read_start(const kvctl *ctl, kv_options *o)
     if (restored + separate + lost > 1)
         return kvctl_usage(ctl, "--restored, --new-cluster and --lost exclude each other");
     o->start = kvctl_value(ctl, "create") ? KV_CREATE : KV_JOIN;
-    o->flags |= (restored ? KV_RESTORED : 0) | (separate ? KV_NEW_CLUSTER : 0);
+    o->flags |= (restored ? (uint32_t)KV_RESTORED : 0) | (separate ? (uint32_t)KV_NEW_CLUSTER : 0);
     /* A mistyped directory must not become an empty node that counts as restored. */
     if (restored || separate || lost)
         o->flags |= KV_MUST_EXIST;

@@ -12,7 +12,8 @@
 static inline uintptr_t kvi_thread_id(void)
 {
 #if defined(__linux__) && (defined(__x86_64__) || defined(__aarch64__)) && defined(__has_builtin)
-#if __has_builtin(__builtin_thread_pointer) && (__GNUC__ >= 11 || __clang_major__ >= 14)
+#if __has_builtin(__builtin_thread_pointer) && \
+    (__GNUC__ >= 11 || (defined(__clang__) && __clang_major__ >= 14))
 #define KVI_HAS_THREAD_POINTER 1
 #endif
 #endif

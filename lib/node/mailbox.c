@@ -12,7 +12,9 @@
 #define MAIL_OVERHEAD (sizeof(kvi_mail) + KVI_MAILBOX_ADDRESS_MAX + 1)
 
 /* The bits of kvi_mailbox.contents. */
-enum { HAS_MAIL = 1, HAS_LOST = 2, HAS_REFUSED = 4 };
+#define HAS_MAIL    1u
+#define HAS_LOST    2u
+#define HAS_REFUSED 4u
 
 static kvi_mail *mail_new(const kvi_mem *mem, const kv_peer *from, const void *message, size_t len)
 {
