@@ -165,6 +165,7 @@ typedef struct c1_load {
     /* A closed loop: an answer starts the next of `left` requests. */
     void (*ask)(struct c1_load *l);
     unsigned left, cursor;
+    unsigned gets; /* of the loops and the flood */
     c1_load_put put;
     /* An open loop: each tick offers requests. */
     kvi_sim_event tick;

@@ -85,14 +85,15 @@ static bool is_get_next(c1_load *l)
     return l->cursor >= 100;
 }
 
-/* Gets read only the keys that were put first, so that they excuse no message of the other puts. */
+/* Gets read only the keys that were put first, so that they excuse no message of the other puts.
+ * They take these in turn, because a short loop might draw few keys of the busiest link. */
 static void ask_mixed(c1_load *l)
 {
     const c1_load_plan *p = &l->plan;
     unsigned machine = c1_load_any(l, p->origins);
 
     if (is_get_next(l))
-        c1_load_submit(&l->keys[1 + c1_load_draw(l, p->keys)], machine, KV_REQUEST_GET, 0);
+        c1_load_submit(&l->keys[1 + l->gets++ % p->keys], machine, KV_REQUEST_GET, 0);
     else if (l->count + KEYS_SPARE < C1_LOAD_KEYS)
         c1_load_submit_put(l, machine,
                            (c1_load_put){C1_LOAD_SPACES, p->value_len, p->tagged, false, 0});
