@@ -138,9 +138,11 @@ typedef struct c1_load_wire {
     uint64_t messages, repeated;             /* without a fault, and not urgent */
     uint64_t repeated_kinds[256];
     uint64_t values_end_ns; /* when the last value arrives */
-    uint64_t dead_keys;     /* keys and values that were sent during scans */
-    uint64_t far_keys;      /* sent to another zone */
-    uint64_t traced;        /* KEY=: the number of a key that is printed whenever it is sent */
+    /* [a][b]: when the last request of machine a for a page arrives at machine b */
+    uint64_t fetched_ns[C1_LOAD_MACHINES][C1_LOAD_MACHINES];
+    uint64_t dead_keys; /* keys and values that were sent during scans */
+    uint64_t far_keys;  /* sent to another zone */
+    uint64_t traced;    /* KEY=: the number of a key that is printed whenever it is sent */
 } c1_load_wire;
 
 typedef struct c1_load {

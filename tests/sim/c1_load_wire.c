@@ -14,7 +14,8 @@
 
 #define FINISHED_PART 20u /* one in this number of writes may be finished by another node */
 #define REPEATED_FREE 20u
-#define REPEATED_PART 100u /* one in this number of messages may be a repetition */
+#define REPEATED_PART 100u        /* one in this number of messages may be a repetition */
+#define PAGE_NS       (3 * C1_MS) /* in which a node reads a page */
 
 /* Notes that something is on its way. Returns for how long an earlier copy still is, or 0. */
 static uint64_t note_flight(c1_load *l, const kvi_sim_flight *f, const uint8_t *bytes, size_t len)
@@ -36,6 +37,15 @@ static bool is_put_in_change(const c1_load *l, const c1_load_key *k)
            k->put_ns + l->plan.timeout_ms * C1_MS >= l->change_begin_ns;
 }
 
+/* Returns true if the message may be the page that a comparison has just asked for. That sends a
+ * value even if it is still on its way; see "Overload" in kv_cluster(7). */
+static bool may_be_page(const c1_load *l, const kvi_sim_flight *f)
+{
+    uint64_t fetched_ns = l->wire.fetched_ns[f->to][f->from], now_ns = c1_load_now(l);
+
+    return fetched_ns != 0 && now_ns >= fetched_ns && now_ns < fetched_ns + PAGE_NS;
+}
+
 static void saw_value(c1_load *l, const kvi_sim_flight *f, c1_load_key *k, const uint8_t *mark,
                       unsigned kind)
 {
@@ -52,7 +62,7 @@ static void saw_value(c1_load *l, const kvi_sim_flight *f, c1_load_key *k, const
         return;
     left_ns = note_flight(l, f, mark, C1_LOAD_MARK_LEN + C1_LOAD_DIGITS);
     (void)c1_load_judge(
-        l, C1_RULE_RESENT, left_ns == 0,
+        l, C1_RULE_RESENT, left_ns == 0 || may_be_page(l, f),
         "machine %u sends the value of key %u to machine %u again (kind %u), %.3f s after "
         "its put began and %.3f s before an earlier copy arrives",
         f->from, number, f->to, kind, c1_load_seconds(now_ns - k->put_ns),
@@ -119,6 +129,8 @@ void c1_load_watch(void *load, const kvi_sim_flight *f)
             return;
         }
         find_marks(l, f, bytes + at, len);
+        if (bytes[at] == KVI_WIRE_SCAN)
+            l->wire.fetched_ns[f->from][f->to] = f->arrival_ns;
         if (!f->urgent && !l->faulty && (!is_preamble(bytes[at]) || at + len == f->message.len)) {
             bool repeated = note_flight(l, f, bytes + at, len) > 0;
 
