@@ -6,8 +6,8 @@
  * 1. kv_plan.bytes, and kv_ring_status.bytes at all times, are close to the bytes of the keys
  *    that get a new owner, and not far below what the network carries.
  *    kv_plan.seconds is close to the time that passes.
- * 2. The share that is shown is close to the share of the data that the network has carried. The
- *    comparisons that follow the last data are no part of that.
+ * 2. The share that is shown is close to the share of the data that the network has carried, or is
+ *    that of the driver's last question. The comparisons that follow the last data are no part of it.
  * 3. It is not near its end for most of the time.
  * 4. While a disk is full, the share is that of the bytes that are stored.
  * 5. No node takes one that has left for a stranger.
@@ -155,6 +155,14 @@ static bool is_close(double a, double b, double error)
     return a >= b - error && a <= b + error;
 }
 
+/* Returns true if the share is one that the network had carried since the driver last asked. */
+static bool is_recent(const sample *s, double share, double data)
+{
+    const sample *asked = s - kvi_min_size((size_t)(s - samples), POLL_SAMPLES);
+
+    return share >= asked->carried / data && share <= s->carried / data;
+}
+
 /* all: the bytes of all messages that the new owners have received. */
 static void judge(unsigned count, uint64_t planned, double all)
 {
@@ -172,7 +180,9 @@ static void judge(unsigned count, uint64_t planned, double all)
     for (const sample *s = samples; s < samples + count - 1; s++) {
         PW_MUST(w, is_close(s->total / truth, 1, SIZE_ERROR),
                 "wrong estimate: the total is %.0f bytes, %.0f were moved", s->total, truth);
-        PW_MUST(w, is_close(s->moved / s->total, s->carried / data, SHARE_ERROR),
+        PW_MUST(w,
+                is_close(s->moved / s->total, s->carried / data, SHARE_ERROR) ||
+                    is_recent(s, s->moved / s->total, data),
                 "wrong share: %.2f is shown, %.2f was carried", s->moved / s->total,
                 s->carried / data);
         late += s->moved / s->total > 0.9;
