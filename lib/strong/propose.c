@@ -8,6 +8,7 @@
 #include "strong/bundle.h"
 
 #define LONG_VERSION_BYTES (8u << 10)
+#define BUSY_PART          3u /* of its time, for which a get waits for the version of a busy voter */
 
 static const kvi_backoff BACKOFF = {.first_ns = KVI_STRONG_PAUSE_NS,
                                     .max_ns = KVI_STRONG_PAUSE_MAX_NS};
@@ -195,17 +196,21 @@ static bool end_move(kvi_strong *s)
 }
 
 /* Returns true if the one answer that has the version is only behind a long queue. Brief answers
- * overtake it. Another read would add the versions of all voters to that queue. */
+ * overtake it. Another read would add the versions of all voters to that queue. No receipt shows a
+ * long answer that waits at its voter behind others, so a busy voter gets a part of the time. */
 static bool awaits_version(const kvi_strong *s)
 {
     const kvi_cluster *c = s->job.cluster;
     const kvi_strong_voter *voter = &s->voter[s->full];
     uint64_t node = s->voters.nodes[s->full];
 
-    return s->reads == 1 && !kvi_strong_has_answered(s, s->full) && node != c->self &&
-           kvi_cluster_has_queue(c) && kvi_node_reachable(c, node) &&
-           (c->in_transit(c->user, node, s->job.id) ||
-            kvi_retry_queued_ns(&voter->resend, c, node));
+    if (s->reads != 1 || kvi_strong_has_answered(s, s->full) || node == c->self ||
+        !kvi_cluster_has_queue(c) || !kvi_node_reachable(c, node))
+        return false;
+    return c->in_transit(c->user, node, s->job.id) ||
+           kvi_retry_queued_ns(&voter->resend, c, node) ||
+           (kvi_cluster_is_busy(c, node) &&
+            c->now_ns < s->round_ns + (s->deadline_ns - s->round_ns) / BUSY_PART);
 }
 
 /* Reads again if a majority agrees on a version that none of it has sent. */
