@@ -3,6 +3,9 @@
  */
 #include "jobs/peer.h"
 
+#define JAMMED_NS (700 * KVI_MS_NS) /* by which the round trip of a jammed link is longer */
+#define NARROWER  4u /* a link with less than this part of another one's rate is not jammed */
+
 void kvi_jobs_peers_deinit(kvi_jobs *jobs)
 {
     KVI_MAP_EACH(i, &jobs->peers) {
@@ -103,4 +106,22 @@ void kvi_jobs_peer_tried(kvi_jobs *jobs, uint64_t node)
 
     if (p && p->lost.tries > 0 && kvi_retry_is_due(&p->lost, jobs->cluster->now_ns))
         kvi_retry_tried(&p->lost, AVOID, jobs->cluster->now_ns);
+}
+
+/* Returns the round trip to a node, after the long messages of others. Those to a node that has
+ * failed pile up, too, but waiting would not help. */
+static uint64_t delay_ns(const kvi_cluster *c, uint64_t node, size_t own_bytes)
+{
+    size_t bytes = c->backlog_bytes && c->responds && c->responds(c->user, node)
+                       ? c->backlog_bytes(c->user, node)
+                       : 0;
+
+    return c->round_trip_ns(c->user, node) +
+           (bytes > own_bytes ? kvi_transmission_ns(c, node, bytes - own_bytes) : 0);
+}
+
+bool kvi_link_is_jammed(const kvi_cluster *c, uint64_t node, uint64_t other, size_t own_bytes)
+{
+    return c->link_bytes && delay_ns(c, node, own_bytes) > delay_ns(c, other, 0) + JAMMED_NS &&
+           c->link_bytes(c->user, node) >= c->link_bytes(c->user, other) / NARROWER;
 }

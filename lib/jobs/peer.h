@@ -89,4 +89,8 @@ static inline uint64_t kvi_transmission_ns(const kvi_cluster *jobs, uint64_t nod
     return measured_ns != UINT64_MAX ? measured_ns : (uint64_t)bytes * 100;
 }
 
+/** Returns true if the link to `node` is *jammed*: its queue is much longer than that to `other`,
+ *  and it is not far narrower. own_bytes: what the caller itself still has on its way to `node`. */
+bool kvi_link_is_jammed(const kvi_cluster *c, uint64_t node, uint64_t other, size_t own_bytes);
+
 #endif

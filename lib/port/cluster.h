@@ -113,6 +113,9 @@ typedef struct kvi_cluster {
     /** Returns how long a message of this size takes to a member, at the measured rate of the link.
      *  UINT64_MAX, or a NULL pointer: unknown. */
     uint64_t (*sending_ns)(void *user, uint64_t node, size_t bytes);
+    /** Returns the bytes of the long messages that wait at this node for a member, or are on their
+     *  way. round_trip_ns does not include their time. NULL: there are none. */
+    size_t (*backlog_bytes)(void *user, uint64_t node);
     /** Returns true while a long request with this id, sent by this node, is still being
      *  transmitted to a member, or the response to it is being received. The request is then
      *  neither repeated nor sent to another node. */
