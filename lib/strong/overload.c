@@ -1,5 +1,5 @@
 /*
- * What a request to a strong keyspace gives up when it is late: rules 6, 16, 18 and 19 of strong.h.
+ * What a request to a strong keyspace gives up when it is late: rules 6, 16, 18, 19 and 22 of strong.h.
  *
  * Admission (jobs/admission.h) expects a request to need what the last ones did. A change of the
  * ring makes all requests in flight dearer at once, and admission sees that only when they end. So
@@ -14,7 +14,7 @@
  * would keep all strong writes out. */
 #define OUTCOME_ROUNDS 4u
 #define COMPLETING_MAX 2u /* gets of this node that propose a version at once under overload */
-#define GIVE_WAY_PART  4u /* of its time, for which a large write may wait for others */
+#define GIVE_WAY_PART  4u /* of its time, for which a write may wait for others */
 #define GROUPS         4u /* that may begin in the time that one write needs on idle links */
 #define NEAR_PART      3u /* below this part of the lane's target, groups gain nothing */
 
@@ -119,6 +119,31 @@ uint64_t kvi_strong_start_ns(kvi_strong *s)
     }
     p->group_count++;
     return p->group_ns;
+}
+
+static bool has_jammed_voter(const kvi_strong *s)
+{
+    const kvi_cluster *c = s->job.cluster;
+    const uint64_t *nodes = s->voters.nodes;
+
+    for (unsigned i = 0; i < s->voters.count; i++)
+        for (unsigned k = 0; k < s->voters.count; k++)
+            if (i != k && nodes[i] != c->self && nodes[k] != c->self &&
+                kvi_link_is_jammed(c, nodes[i], nodes[k], 0) && kvi_node_reachable(c, nodes[i]) &&
+                kvi_node_reachable(c, nodes[k]))
+                return true;
+    return false;
+}
+
+bool kvi_strong_awaits_jammed(kvi_strong *s)
+{
+    if (!s->request || is_get(s) || s->last > 0 || !kvi_cluster_has_queue(s->job.cluster) ||
+        kvi_strong_now(s) >= s->since_ns + (s->deadline_ns - s->since_ns) / GIVE_WAY_PART ||
+        !has_jammed_voter(s))
+        return false;
+    s->state = KVI_STRONG_WAITING;
+    s->resume_ns = kvi_strong_now(s) + KVI_REQUEST_POLL_NS;
+    return true;
 }
 
 /* --- large writes while the ring changes ------------------------------------------------------ */

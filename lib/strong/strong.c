@@ -151,7 +151,7 @@ static void attempt(kvi_strong *s)
         err = check_clock(s);
     if (!err)
         err = kvi_strong_check_get(s);
-    if (err == KVI_PENDING || (!err && kvi_strong_gives_way(s)))
+    if (err == KVI_PENDING || (!err && (kvi_strong_gives_way(s) || kvi_strong_awaits_jammed(s))))
         return;
     if (err) {
         kvi_strong_fail(s, err);

@@ -88,6 +88,9 @@
  *    serves them all, and they take effect together, once or not at all (4). A member whose
  *    condition fails is answered with the others (3). An addition that is refused itself takes no
  *    members.
+ * 22. A write is decided without its slowest voter, so the queue of that link could grow without
+ *    bound. So a write waits a while before it begins, if the link to a voter is jammed
+ *    (jobs/peer.h). Its lane then admits fewer.
  *
  * Step functions of the node's owner thread.
  */
