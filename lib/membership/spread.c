@@ -21,6 +21,7 @@
 #include "port/resend.h"
 
 #define FANOUT 8u
+#define FAR_NS (100 * KVI_MS_NS) /* a round trip */
 
 /* --- kept deltas ------------------------------------------------------------------------------ */
 
@@ -188,15 +189,20 @@ void kvi_spread_adopted(kvi_membership *m, const kvi_ring *old)
 
 /* --- comparing documents ---------------------------------------------------------------------- */
 
-/** Returns true if this node's document is still in a queue on its way to the peer. */
+/** Returns true if this node's document is in a queue on its way to the peer, or if the peer is so
+ *  far that no envelope can show it yet. A near peer may get it twice, which mends a loss sooner. */
 static bool is_on_its_way(const kvi_membership *m, const kvi_peer *peer)
 {
     const kvi_peer_membership *known = kvi_membership_of(m, peer);
     const kvi_retry copy = {.sent_ns = known->sent_ns};
+    uint64_t trip_ns;
 
-    return known->sent_epoch == kvi_ring_epoch(m->ring) &&
-           m->cluster->now_ns < m->cluster->load.queued_until_ns &&
-           kvi_retry_queued_ns(&copy, m->cluster, peer->node) != 0;
+    if (known->sent_epoch != kvi_ring_epoch(m->ring))
+        return false;
+    trip_ns = m->cluster->round_trip_ns(m->cluster->user, peer->node);
+    return (trip_ns >= FAR_NS && m->cluster->now_ns < known->sent_ns + trip_ns) ||
+           (m->cluster->now_ns < m->cluster->load.queued_until_ns &&
+            kvi_retry_queued_ns(&copy, m->cluster, peer->node) != 0);
 }
 
 void kvi_spread_compare_epoch(kvi_membership *m, uint64_t from, uint64_t epoch)
