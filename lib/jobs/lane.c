@@ -230,8 +230,11 @@ void kvi_lane_leave(kvi_lane_place *place, bool done, bool queued, uint64_t now_
 
 uint64_t kvi_lane_patience_ns(const kvi_lane *l, uint64_t timeout_ns, bool queued)
 {
-    uint64_t needed_ns = kvi_max_u64(timeout_ns - timeout_ns / (queued ? 3 : 2),
-                                     (queued && l->heavy ? HEAVY_FACTOR : 3) * l->longest_ns);
+    /* A single waiting request shows no flood, so it need not expect to meet many heavy ones. */
+    bool single = !kvi_list_empty(&l->waiting) && l->waiting.next == l->waiting.prev;
+    uint64_t factor = queued && l->heavy && !single ? HEAVY_FACTOR : 3;
+    uint64_t needed_ns =
+        kvi_max_u64(timeout_ns - timeout_ns / (queued ? 3 : 2), factor * l->longest_ns);
 
     return kvi_max_u64(timeout_ns - kvi_min_u64(needed_ns, timeout_ns), timeout_ns / 8);
 }
