@@ -12,6 +12,8 @@
  *    is known to carry. On a narrow link one flight could otherwise outlast a client's time-out.
  * 4. The peer reads its disk for an answer, so a receipt (peers/link.h) may overtake that. While
  *    background work yields, only a receipt that was sent after the request became overdue counts.
+ * 5. Receipts also overtake the long answers that wait at the peer. So no request is repeated while
+ *    a long answer to an earlier one is arriving.
  */
 #include "antientropy/exchange.h"
 #include "port/background.h"
@@ -126,10 +128,27 @@ static kvi_exchange_problem repeat(kvi_exchange_request *q)
     return kvi_exchange_here(send_copy(q));
 }
 
-static bool is_overdue(kvi_exchange_request *q)
+/* Returns when the oldest request was sent whose long answer is arriving (5); UINT64_MAX: none is. */
+static uint64_t arriving_ns(const kvi_exchange *s)
+{
+    const kvi_cluster *c = s->replica->cluster;
+    uint64_t oldest_ns = UINT64_MAX;
+
+    KVI_MAP_EACH(i, &s->requests) {
+        const kvi_exchange_request *q = kvi_map_at(&s->requests, i)->value;
+
+        if (q->sent_ns < oldest_ns && c->in_transit(c->user, s->peer, q->id))
+            oldest_ns = q->sent_ns;
+    }
+    return oldest_ns;
+}
+
+static bool is_overdue(kvi_exchange_request *q, uint64_t ahead_ns)
 {
     const kvi_cluster *c = q->exchange->replica->cluster;
 
+    if (kvi_retry_is_due(&q->resend, c->now_ns) && q->sent_ns >= ahead_ns)
+        q->resend.due_ns = c->now_ns + KVI_EXCHANGE_RESEND_NS;
     if (kvi_retry_is_due(&q->resend, c->now_ns) && !q->doubted && kvi_background_yields(c)) {
         q->doubted = true;
         q->resend.sent_ns = c->now_ns - 1; /* 4 */
@@ -140,15 +159,17 @@ static bool is_overdue(kvi_exchange_request *q)
 void kvi_exchange_request_tick(kvi_exchange *s)
 {
     const kvi_cluster *c = s->replica->cluster;
+    uint64_t ahead_ns;
 
     if (c->now_ns < s->resend_ns && !s->aborted.err)
         return;
+    ahead_ns = arriving_ns(s);
     s->resend_ns = UINT64_MAX;
     KVI_MAP_EACH_BACK(i, &s->requests) {
         kvi_exchange_request *q = kvi_map_at(&s->requests, i)->value;
         kvi_exchange_problem why = s->aborted;
 
-        if (!why.err && is_overdue(q))
+        if (!why.err && is_overdue(q, ahead_ns))
             why = repeat(q);
         if (why.err) {
             (void)kvi_map_remove(&s->requests, q->id);
