@@ -201,6 +201,8 @@ uint64_t kvi_strong_start_ns(kvi_strong *s);
 void kvi_strong_count_proposal(kvi_strong *s);
 /** Removes s from the counts of its proposer. */
 void kvi_strong_count_end(kvi_strong *s);
+/** Keeps the round that a new ring interrupts out of the time that the lane of s measures. */
+void kvi_strong_excuse_round(kvi_strong *s);
 /** Makes s wait, and returns true, while the link to one of its voters is jammed (22). */
 bool kvi_strong_awaits_jammed(kvi_strong *s);
 /** Makes s wait or end, and returns true, if it has to leave the links to the writes of an

@@ -121,6 +121,16 @@ uint64_t kvi_strong_start_ns(kvi_strong *s)
     return p->group_ns;
 }
 
+/* Otherwise each of the documents of a plan would shrink the window, and the links would idle. */
+void kvi_strong_excuse_round(kvi_strong *s)
+{
+    uint64_t now_ns = kvi_strong_now(s);
+    kvi_lane_place *place = s->request ? &s->request->place : NULL;
+
+    if (place && place->lane && kvi_cluster_has_queue(s->job.cluster))
+        place->entered_ns = kvi_min_u64(place->entered_ns + (now_ns - s->round_ns), now_ns);
+}
+
 static bool has_jammed_voter(const kvi_strong *s)
 {
     const kvi_cluster *c = s->job.cluster;

@@ -316,6 +316,7 @@ static void follow_ring(kvi_strong *s)
     if (s->state < KVI_STRONG_READING || s->state > KVI_STRONG_ACCEPTING ||
         s->voters.epoch == kvi_ring_epoch(cluster->ring))
         return;
+    kvi_strong_excuse_round(s);
     if (!s->whole && !kvi_electorate_find(cluster, s->space, s->token, &now) &&
         kvi_electorate_equal(&now, &s->voters)) {
         s->voters.epoch = now.epoch;
