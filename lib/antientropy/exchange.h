@@ -209,6 +209,8 @@ struct kvi_exchange {
     kvi_map requests;              /* id -> kvi_exchange_request */
     uint64_t resend_ns;            /* no request is overdue before then */
     uint64_t answers;              /* so far */
+    uint64_t long_sent_ns;         /* when the request with the last long answer was sent */
+    uint64_t long_until_ns;        /* until when further long answers are expected */
     bool silent;                   /* a request was sent three times since the last answer */
     uint64_t allowed;              /* bytes in flight, for each kind of step */
     bool limited;                  /* `allowed` has held back a step in this flight */

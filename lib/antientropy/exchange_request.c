@@ -13,7 +13,7 @@
  * 4. The peer reads its disk for an answer, so a receipt (peers/link.h) may overtake that. While
  *    background work yields, only a receipt that was sent after the request became overdue counts.
  * 5. Receipts also overtake the long answers that wait at the peer. So no request is repeated while
- *    a long answer to an earlier one is arriving.
+ *    a long answer to an earlier one is arriving, or for a pause after that.
  */
 #include "antientropy/exchange.h"
 #include "port/background.h"
@@ -22,6 +22,7 @@
 /* Flights grow while they wait less than this, and shrink if they wait more than four times it. */
 #define QUEUE_SHORT_NS (KVI_WIRE_QUEUING_DELAY_MAX_NS / 4)
 #define SILENT_SENDS   3u
+#define LONG_BYTES     (64u << 10) /* a page of this size may have needed fragments */
 /* One peer gets this part of the window, because it has to queue the answers in its own budget. */
 #define PEER_DIVISOR   3u
 
@@ -110,6 +111,11 @@ bool kvi_exchange_request_answer(kvi_exchange *s, const kvi_wire_message *m)
     (void)kvi_map_remove(&s->requests, q->id);
     s->answers++;
     s->silent = false;
+    if (m->kind == KVI_WIRE_SCAN_ANSWER && m->u.scan_answer.items.bytes.len >= LONG_BYTES) {
+        s->long_sent_ns = q->sent_ns;
+        s->long_until_ns =
+            kvi_resend_answer_ns(s->replica->cluster, s->peer) + KVI_EXCHANGE_RESEND_NS;
+    }
     if (!q->repeated)
         measure(s, q->sent_ns);
     kvi_exchange_wake(s);
@@ -128,11 +134,11 @@ static kvi_exchange_problem repeat(kvi_exchange_request *q)
     return kvi_exchange_here(send_copy(q));
 }
 
-/* Returns when the oldest request was sent whose long answer is arriving (5); UINT64_MAX: none is. */
+/* Returns when the oldest request was sent whose long answer is arriving, or has just arrived (5); UINT64_MAX: there is none. */
 static uint64_t arriving_ns(const kvi_exchange *s)
 {
     const kvi_cluster *c = s->replica->cluster;
-    uint64_t oldest_ns = UINT64_MAX;
+    uint64_t oldest_ns = c->now_ns < s->long_until_ns ? s->long_sent_ns : UINT64_MAX;
 
     KVI_MAP_EACH(i, &s->requests) {
         const kvi_exchange_request *q = kvi_map_at(&s->requests, i)->value;
