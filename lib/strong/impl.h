@@ -230,6 +230,13 @@ static inline bool kvi_strong_regains(const kvi_strong *s)
     return s->refresh && s->refresh->regains;
 }
 
+/** Returns true if s sends its proposal to the other voters only after this node's vote (23). */
+static inline bool kvi_strong_proposes_here_first(const kvi_strong *s)
+{
+    return s->state == KVI_STRONG_ACCEPTING && s->refresh && s->refresh->patient &&
+           s->paxos.value.len >= KVI_STRONG_LONG_BYTES;
+}
+
 /** Returns true for a request that writes a value: a put or an addition. */
 static inline bool kvi_strong_puts(const kvi_strong *s)
 {

@@ -7,8 +7,7 @@
 #include "replica/removals.h"
 #include "strong/bundle.h"
 
-#define LONG_VERSION_BYTES (8u << 10)
-#define BUSY_PART          3u /* of its time, for which a get waits for the version of a busy voter */
+#define BUSY_PART 3u /* of its time, for which a get waits for the version of a busy voter */
 
 static const kvi_backoff BACKOFF = {.first_ns = KVI_STRONG_PAUSE_NS,
                                     .max_ns = KVI_STRONG_PAUSE_MAX_NS};
@@ -285,7 +284,8 @@ static uint64_t promises_ns(const kvi_strong *s)
 {
     uint64_t until_ns = 0;
 
-    if (!s->refresh || s->state != KVI_STRONG_PREPARING || s->paxos.value.len < LONG_VERSION_BYTES)
+    if (!s->refresh || s->state != KVI_STRONG_PREPARING ||
+        s->paxos.value.len < KVI_STRONG_LONG_BYTES)
         return 0;
     for (unsigned i = 0; i < s->voters.count; i++)
         if (!kvi_strong_has_answered(s, i) && s->voter[i].resend.tries == 1 &&
@@ -391,6 +391,10 @@ void kvi_strong_take_vote(kvi_strong *s, unsigned i, const kvi_wire_register_ans
     if (s->state == KVI_STRONG_READING) {
         if (kvi_strong_take_read(s, bit, &answer) == KV_OK)
             judge_read(s);
+        return;
+    }
+    if (!a->granted && s->asked == bit && kvi_strong_proposes_here_first(s)) {
+        kvi_strong_fail(s, KV_OK); /* the other proposer sends the version to all voters */
         return;
     }
     if (s->state != KVI_STRONG_PREPARING && a->granted)

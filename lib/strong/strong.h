@@ -91,6 +91,9 @@
  * 22. A write is decided without its slowest voter, so the queue of that link could grow without
  *    bound. So a write waits a while before it begins, if the link to a voter is jammed
  *    (jobs/peer.h). Its lane then admits fewer.
+ * 23. Two replicas often find at the same time that the third lacks a version. So the refresh of a
+ *    regular comparison proposes a long version to this node first. If that has promised a higher
+ *    ballot meanwhile, the refresh ends, and leaves the key to the other proposer.
  *
  * Step functions of the node's owner thread.
  */
@@ -119,7 +122,8 @@
 /* Longest wait of a refresh for all replicas. */
 #define KVI_STRONG_LINGER_NS     (500 * KVI_MS_NS)
 #define KVI_STRONG_REFRESH_NS    (5 * KVI_SECOND_NS) /* time-out of a refresh */
-#define KVI_STRONG_KEYS_BYTES    ((size_t)4 << 20)   /* of idle keys that are remembered */
+#define KVI_STRONG_LONG_BYTES    (8u << 10) /* of a version that a refresh avoids sending twice */
+#define KVI_STRONG_KEYS_BYTES    ((size_t)4 << 20) /* of idle keys that are remembered */
 
 _Static_assert(KVI_STRONG_PROMISE_NS / KVI_MS_NS + KV_TIMEOUT_DEFAULT_MS <=
                    KVI_REGISTER_KEEP_MS / 2,
