@@ -134,7 +134,8 @@ static kvi_exchange_problem repeat(kvi_exchange_request *q)
     return kvi_exchange_here(send_copy(q));
 }
 
-/* Returns when the oldest request was sent whose long answer is arriving, or has just arrived (5); UINT64_MAX: there is none. */
+/* Returns when the oldest request was sent whose long answer is arriving, or has just arrived (5).
+ * UINT64_MAX: there is none. */
 static uint64_t arriving_ns(const kvi_exchange *s)
 {
     const kvi_cluster *c = s->replica->cluster;

@@ -190,7 +190,7 @@ void kvi_spread_adopted(kvi_membership *m, const kvi_ring *old)
 /* --- comparing documents ---------------------------------------------------------------------- */
 
 /** Returns true if this node's document is in a queue on its way to the peer, or if the peer is so
- *  far that no envelope can show it yet. A near peer may get it twice, which mends a loss sooner. */
+ *  far that no envelope can show it yet. A near peer gets a lost one again at once. */
 static bool is_on_its_way(const kvi_membership *m, const kvi_peer *peer)
 {
     const kvi_peer_membership *known = kvi_membership_of(m, peer);

@@ -1,5 +1,5 @@
 /*
- * What a request to a strong keyspace gives up when it is late: rules 6, 16, 18, 19 and 22 of strong.h.
+ * What a request to a strong keyspace gives up when it is late: see strong.h, 6, 16, 18, 19, 22.
  *
  * Admission (jobs/admission.h) expects a request to need what the last ones did. A change of the
  * ring makes all requests in flight dearer at once, and admission sees that only when they end. So

@@ -7,7 +7,7 @@
  *    that get a new owner, and not far below what the network carries.
  *    kv_plan.seconds is close to the time that passes.
  * 2. The share that is shown is close to the share of the data that the network has carried, or is
- *    that of the driver's last question. The comparisons that follow the last data are no part of it.
+ *    that of the driver's last question. The comparisons after the last data are no part of it.
  * 3. It is not near its end for most of the time.
  * 4. While a disk is full, the share is that of the bytes that are stored.
  * 5. No node takes one that has left for a stranger.
