@@ -28,8 +28,8 @@ typedef struct request {
 typedef struct model {
     shape shape;
     kvi_lane lanes[ORIGINS_MAX];
-    kvi_list waiters[ORIGINS_MAX];
-    request flying[FLYING_MAX]; /* a ring, in the order of the server */
+    kvi_list waiters[ORIGINS_MAX][2]; /* stand for the waiting requests; one would be no flood */
+    request flying[FLYING_MAX];       /* a ring, in the order of the server */
     uint64_t begun, ended, now_ns, free_ns;
 } model;
 
@@ -47,7 +47,8 @@ static model *model_new(shape s)
     m->now_ns = KVI_MINUTE_NS;
     for (unsigned i = 0; i < s.origins; i++) {
         kvi_lane_init(&m->lanes[i]);
-        kvi_list_push_back(&m->lanes[i].waiting, &m->waiters[i]);
+        kvi_list_push_back(&m->lanes[i].waiting, &m->waiters[i][0]);
+        kvi_list_push_back(&m->lanes[i].waiting, &m->waiters[i][1]);
     }
     return m;
 }
