@@ -214,6 +214,17 @@ Test(jobs_lane, heavy_requests_keep_more_of_their_time)
     free(heavy);
 }
 
+Test(jobs_lane, a_single_heavy_request_may_wait_for_the_one_before_it)
+{
+    model *m = model_with_window(70000, 1);
+
+    run_round(m, 1, 1, 800 * MS, true);
+    cr_assert_lt(kvi_lane_patience_ns(m->lanes, TIMEOUT_NS, true), 800 * MS);
+    kvi_list_remove(&m->waiters[0][1]);
+    cr_assert_gt(kvi_lane_patience_ns(m->lanes, TIMEOUT_NS, true), 800 * MS);
+    free(m);
+}
+
 static uint64_t window_after(uint64_t took_ns, uint64_t timeout_ns)
 {
     kvi_lane_place place;

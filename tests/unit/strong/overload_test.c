@@ -1,6 +1,6 @@
 /*
  * What requests to a strong keyspace cost while the ring changes, and what they give up while a
- * link has a long queue (strong/strong.h, 9 and 16 to 19). Their origin has no replica of the key.
+ * link has a long queue (strong/strong.h, 9, 16 to 19, 22). Their origin has no replica of the key.
  */
 #include <criterion/criterion.h>
 #include <stdio.h>
@@ -450,6 +450,57 @@ OVERLOAD_TEST(distant_writes_begin_in_groups_while_others_wait)
     cr_assert(most > 2 && most <= WINDOW, "%u writes begin together", most / 2);
     for (unsigned i = 0; i < PUTS; i++)
         cr_assert_eq(finish(&puts[i]), KV_OK);
+}
+
+/* Its answer waits behind other long ones, which no receipt shows. */
+OVERLOAD_TEST(a_get_waits_for_a_busy_voter_unless_it_hangs)
+{
+    store("k");
+    report_queues();
+    cl->nodes[origin].fx.cluster.queued = NULL;
+    cl->nodes[origin].fx.cluster.responds = responds;
+    delay_ns[old[0]] = 80 * MS;
+    cr_assert_eq(call(KVI_REQUEST_GET, "k"), KV_OK);
+    cr_assert_eq(seen.versions, 1, "the get asks for %u versions", seen.versions);
+    delay_ns[old[0]] = 5000 * MS;
+    cr_assert_eq(call(KVI_REQUEST_GET, "k"), KV_OK, "the get waits for one voter");
+}
+
+/* --- jammed links ----------------------------------------------------------------------------- */
+
+static size_t backlog_bytes(void *user, uint64_t node)
+{
+    (void)user;
+    return node == old[2] + 1 ? 10000000 : 0;
+}
+
+static size_t equal_link_bytes(void *user, uint64_t node)
+{
+    (void)user, (void)node;
+    return 100000;
+}
+
+static uint64_t time_of(enum kvi_request_call what)
+{
+    uint64_t begun_ns = cl->now_ns;
+
+    cr_assert_eq(call(what, "k"), KV_OK, "%s", q.r.detail);
+    return cl->now_ns - begun_ns;
+}
+
+OVERLOAD_TEST(a_write_waits_a_while_for_long_messages_to_one_voter)
+{
+    kvi_cluster *c = &cl->nodes[origin].fx.cluster;
+    uint64_t took_ns;
+
+    report_queues();
+    c->link_bytes = equal_link_bytes;
+    c->backlog_bytes = backlog_bytes;
+    cr_assert_lt(time_of(KVI_REQUEST_PUT), 100 * MS, "the write waits for a silent voter");
+    c->responds = responds;
+    cr_assert_lt(time_of(KVI_REQUEST_GET), 100 * MS, "a get waits for a jammed link");
+    took_ns = time_of(KVI_REQUEST_PUT);
+    cr_assert(took_ns > 500 * MS && took_ns < 1000 * MS, "the write does not wait a while");
 }
 
 /* --- guards ----------------------------------------------------------------------------------- */
