@@ -10,7 +10,8 @@
  * 3. The store does not take its own logs for foreign files. If one is emptied or overwritten after
  *    a crash, opening returns KV_ECORRUPT or finds every acknowledged write.
  *
- * Files that cannot be told from a damaged log (kv(7), FILES) appear only in a closed store.
+ * Files that cannot be told from a damaged log (kv(7), FILES) appear only in a closed store
+ * whose newest log is not full.
  * SEED: the first seed. SEEDS / WORTH seeds run (sim/scale.h).
  */
 #include <criterion/criterion.h>
@@ -314,6 +315,22 @@ static void read_and_copy(sharing *s)
     remove_copy(s, &m);
 }
 
+/** Returns true if the next session would leave no mark in the newest log of the closed store. */
+static bool has_full_log(sharing *s)
+{
+    const kvi_lsm_segment *newest;
+    kvt_machine m;
+    bool full;
+
+    start_copy(s, &m, &s->w.plan);
+    open_copy(s, &m, "the closed store");
+    newest = kvi_lsm_segment_newest(m.db->store->lsm);
+    full = newest && newest->used + KVI_JOURNAL_MARK_LEN > kvi_lsm_segment_bytes(newest);
+    OK(kvt_machine_close(&m));
+    kvt_machine_deinit(&m);
+    return full;
+}
+
 /** Adds files that look like destroyed logs to the closed store, and uses copies of it. */
 static void use_closed(sharing *s)
 {
@@ -321,7 +338,7 @@ static void use_closed(sharing *s)
     uint64_t number;
     names all;
 
-    for (unsigned i = 0; i < NEAR; i++) {
+    for (unsigned i = has_full_log(s) ? NEAR : 0; i < NEAR; i++) {
         foreign_file f = {.filling = (enum filling)draw(s, FILLINGS), .len = PAGE * draw(s, 3)};
 
         kvi_file_name_log(f.name, kvi_max_u64(s->next + draw(s, 2 * NEAR), NEAR + 1) - NEAR);
