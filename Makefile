@@ -920,8 +920,8 @@ man:  ## make the manual pages of the guides man/*.md again; needs lowdown
 format:  ## format the sources by .clang-format
 	@clang-format -i $(sort $(SOURCES) $(HEADERS)) $(CPP_SRC)
 
-check-all:  ## everything at full length, with a summary
-	+@MAKE='$(MAKE)' BUILD='$(BUILD)' bash .ci/run --full
+check-all:  ## everything at full length, with a summary; STAGES= names some stages
+	+@MAKE='$(MAKE)' BUILD='$(BUILD)' bash .ci/run --full $(STAGES)
 
 # ---- install ------------------------------------------------------------------------------
 
