@@ -17,4 +17,12 @@ KVI_NORETURN void kvi_check_failed(const char *expr, const char *file, int line)
             kvi_check_failed(#expr, __FILE__, __LINE__); \
     } while (0)
 
+/** States what gcc's analyzer cannot deduce, on a path where a check would cost too much. The
+ *  builds for tests check it. */
+#if defined(KVI_CHECK_LOCKS) || !defined(__GNUC__)
+#define KVI_ASSUME(expr) KVI_ASSERT(expr)
+#else
+#define KVI_ASSUME(expr) ((expr) ? (void)0 : __builtin_unreachable())
+#endif
+
 #endif

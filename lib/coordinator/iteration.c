@@ -92,7 +92,7 @@ static int position_of(kvi_iteration *it, kvi_position *out)
 static int set_start(kvi_iteration *it)
 {
     kvi_slice prefix = it->request->scan.prefix;
-    kvi_position start = {0, {NULL, 0}};
+    kvi_position start = {0, kvi_slice_of("", 0)};
     int err = position_of(it, &start);
 
     it->one_token = kvi_ring_hash_tag(prefix).len != prefix.len;

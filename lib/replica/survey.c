@@ -345,7 +345,7 @@ static int copy_request(kvi_survey *s)
 static int set_range(kvi_survey *s)
 {
     const kvi_wire_survey *a = &s->ask;
-    kvi_slice after = s->first == a->token_from ? a->key_after : kvi_slice_of(NULL, 0);
+    kvi_slice after = s->first == a->token_from ? a->key_after : kvi_slice_of("", 0);
     int err = kvi_key_range(&s->from, &s->to, a->space, s->first, after, a->token_to);
 
     if (err || a->token_from != a->token_to)

@@ -190,7 +190,7 @@ static int remake(const kvi_ring *ring, uint32_t at, bool drop, const kvi_ring_m
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for the members of a ring");
     memcpy(members, ring->members, at * sizeof *members);
     if (put)
-        members[at] = *put;
+        memcpy(members + at, put, sizeof *put);
     memcpy(members + ahead, ring->members + after, (ring->member_count - after) * sizeof *members);
     tables.members = members;
     tables.member_count = ahead + ring->member_count - after;

@@ -208,6 +208,7 @@ static int decode_siblings(kvi_object *o, kvi_field_reader *in)
         return err;
     o->count = (uint32_t)count;
     for (kvi_sibling *s = o->siblings; !err && count > 0; s++, count--) {
+        KVI_ASSUME(s);
         err = decode_dot(o, in, s);
         if (!err)
             err = decode_body(in, s);

@@ -7,6 +7,7 @@
 #ifndef KVI_VCLOCK_VERSION_VECTOR_FORMAT_H
 #define KVI_VCLOCK_VERSION_VECTOR_FORMAT_H
 
+#include "base/check.h"
 #include "base/error.h"
 #include "base/field.h"
 #include "vclock/object_format.h"
@@ -43,6 +44,7 @@ KVI_NODISCARD static inline int kvi_vv_take(kvi_vv *c, kvi_field_reader *in)
         return err;
     entry = c->entries;
     for (uint64_t left = count; left > 0; left--, entry++) {
+        KVI_ASSUME(entry);
         entry->actor.session_id = kvi_field_get_u64(in);
         entry->actor.birth = kvi_field_get_varint64(in);
         entry->counter = kvi_field_get_varint64(in);
