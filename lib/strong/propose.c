@@ -110,6 +110,8 @@ static void decided(kvi_strong *s)
         kvi_strong_answer(s, kvi_buf_slice(&s->paxos.value));
     }
     s->resume_ns = kvi_strong_now(s) + KVI_STRONG_LINGER_NS;
+    if (s->refresh && s->refresh->patient && s->paxos.refused) /* (24) */
+        back_off(s);
 }
 
 void kvi_strong_advance(kvi_strong *s, enum kvi_paxos_next next)
@@ -393,8 +395,14 @@ void kvi_strong_take_vote(kvi_strong *s, unsigned i, const kvi_wire_register_ans
             judge_read(s);
         return;
     }
+    if (!a->granted && s->state == KVI_STRONG_PREPARING)
+        s->outbid |= bit;
     if (!a->granted && s->asked == bit && kvi_strong_proposes_here_first(s)) {
-        kvi_strong_fail(s, KV_OK); /* the other proposer sends the version to all voters */
+        s->paxos.highest = kvi_max_u64(s->paxos.highest, a->seen_counter);
+        if (s->outbid & bit) /* (24) */
+            back_off(s);
+        else
+            kvi_strong_fail(s, KV_OK); /* the other proposer sends the version to all voters */
         return;
     }
     if (s->state != KVI_STRONG_PREPARING && a->granted)
