@@ -15,7 +15,7 @@
 #include "integration/older_layout.h"
 #include "support/tmpdir.h"
 
-#define OK(call)    cr_assert_eq((call), KV_OK, "%s: %s", #call, kv_error_detail())
+#define OK(call)    check_call((call), #call)
 #define GUARD_BYTES 64u
 #define GUARD       0xa5
 #define NODES       3u
@@ -29,7 +29,7 @@ static struct guarded {
 } guarded[64];
 static size_t guarded_count;
 
-/** Allocates count structs, each a copy of init. check_guards() frees them. */
+/** Allocates count structs, each a copy of init. free_guarded() frees them. */
 static void *guard(const char *name, const void *init, size_t size, size_t count)
 {
     uint8_t *bytes = malloc(count * size + GUARD_BYTES);
@@ -47,13 +47,24 @@ static void *guard(const char *name, const void *init, size_t size, size_t count
 
 static void check_guards(void)
 {
-    for (; guarded_count > 0; guarded_count--) {
-        struct guarded *g = &guarded[guarded_count - 1];
-
+    for (const struct guarded *g = guarded; g < guarded + guarded_count; g++)
         for (size_t i = 0; i < GUARD_BYTES; i++)
-            cr_assert_eq(g->bytes[g->len + i], GUARD, "byte %zu after %s was written", i, g->name);
-        free(g->bytes);
-    }
+            if (g->bytes[g->len + i] != GUARD)
+                cr_assert_fail("byte %zu after %s was written", i, g->name);
+}
+
+/* The guards come first: a later call may crash on what was overwritten, and hide the cause. */
+static void check_call(int err, const char *call)
+{
+    check_guards();
+    cr_assert_eq(err, KV_OK, "%s: %s", call, kv_error_detail());
+}
+
+static void free_guarded(void)
+{
+    check_guards();
+    while (guarded_count > 0)
+        free(guarded[--guarded_count].bytes);
 }
 
 /* --- the header ------------------------------------------------------------------------------- */
@@ -208,7 +219,7 @@ Test(older_program, uses_an_ordered_store)
     OK(kv_close(db));
     cr_assert_gt(allocated, 0);
     kvt_rmtree(dir);
-    check_guards();
+    free_guarded();
 }
 
 /* --- a cluster -------------------------------------------------------------------------------- */
@@ -341,7 +352,7 @@ Test(older_program, uses_a_cluster)
         cr_assert_eq(relays[i].stranger, KV_EACCES);
     }
     kv_loop_free(loop);
-    check_guards();
+    free_guarded();
 }
 
 #ifndef KV_WITHOUT_TLS
@@ -364,7 +375,7 @@ Test(older_program, makes_a_network_of_tcp)
     OK(kv_tcp_stats(tcp, s));
     cr_assert(t->max_message > 0 && t->start && t->stop && s->connected == 0);
     kv_tcp_free(tcp);
-    check_guards();
+    free_guarded();
 }
 
 #endif
