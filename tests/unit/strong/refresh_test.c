@@ -1,11 +1,12 @@
 /*
- * The refresh of a regular comparison (strong/strong.h, 23, 24) gives the newest version to the
- * replica that lacks it. A promise that a failed proposer has left at one voter does not stop it.
+ * The refresh of a regular comparison (strong/strong.h, 12, 23, 24) makes the replicas of a key
+ * equal. A promise that a failed proposer has left at one voter does not stop it.
  */
 #include <criterion/criterion.h>
 #include <string.h>
 
 #include "coordinator/impl.h"
+#include "replica/register.h"
 #include "strong/strong.h"
 #include "support/cluster.h"
 
@@ -13,14 +14,15 @@
 #define SEEDS    4u
 #define HIGH     100000u /* the counter of the promise that is left; no retry skips that far */
 
-/* A cluster of four nodes. The last replica of "k" lacks its value. */
+/* A cluster of four nodes, three of which have a replica of "k". */
 typedef struct scene {
     kvt_cluster *cl;
     uint32_t space;
     unsigned replica[KVI_RING_LIST_MAX], writer; /* the writer has none */
 } scene;
 
-static void begin(scene *s, uint64_t seed, const char *value)
+/* behind: the last replica misses the value. */
+static void begin(scene *s, uint64_t seed, const char *value, bool behind)
 {
     kvi_ring_policy policy = {.n = REPLICAS, .r = KV_QUORUM, .w = KV_QUORUM, .mode = KV_STRONG};
     kvi_ring *ring = NULL;
@@ -35,7 +37,7 @@ static void begin(scene *s, uint64_t seed, const char *value)
     cr_assert_eq(cl_preflist(s->cl, "k", REPLICAS, s->replica), REPLICAS + 1);
     s->writer = s->replica[REPLICAS];
 
-    cl_isolate(s->cl, s->replica[REPLICAS - 1], true);
+    cl_isolate(s->cl, s->replica[REPLICAS - 1], behind);
     cl_request_init(s->cl, &q, KVI_REQUEST_PUT, "k", NULL);
     q.r.space = s->space;
     q.r.value = kvi_slice_of(value, strlen(value));
@@ -89,27 +91,48 @@ static void refresh_at(scene *s, unsigned voter)
     cr_assert_eq(refresh.err, KV_OK);
 }
 
+/* Returns how many replicas have accepted a version above the promise that was left. */
+static unsigned count_refreshed(const scene *s)
+{
+    unsigned count = 0;
+
+    for (unsigned i = 0; i < REPLICAS; i++) {
+        kvi_register ballots;
+        kvi_object o;
+
+        kvi_object_init(&o, &s->cl->mem);
+        if (cl_object(s->cl, s->replica[i], s->space, kvi_slice_of("k", 1), &o)) {
+            cr_assert_eq(kvi_register_take(&o, &ballots), KV_OK);
+            count += ballots.accepted.counter > HIGH;
+        }
+        kvi_object_deinit(&o);
+    }
+    return count;
+}
+
 /* Tries each voter with the promise, and each one as the proposer. */
-static void refresh_past_a_promise(const char *value)
+static void refresh_past_a_promise(const char *value, bool behind)
 {
     for (unsigned run = 0; run < SEEDS * REPLICAS * REPLICAS; run++) {
         unsigned promiser = run % REPLICAS, proposer = run / REPLICAS % REPLICAS;
         scene s;
 
-        begin(&s, run + 1, value);
+        begin(&s, run + 1, value, behind);
         leave_promise(&s, promiser);
-        cr_assert_eq(cl_holders(s.cl, s.space, kvi_slice_of("k", 1), value), REPLICAS - 1);
+        cr_assert_eq(cl_holders(s.cl, s.space, kvi_slice_of("k", 1), value), REPLICAS - behind);
         refresh_at(&s, proposer);
-        cr_assert_eq(cl_holders(s.cl, s.space, kvi_slice_of("k", 1), value), REPLICAS,
-                     "run %u: a replica stays behind; voter %u has the promise, voter %u proposes",
+        cr_assert_eq(count_refreshed(&s), REPLICAS,
+                     "run %u: the replicas differ; voter %u has the promise, voter %u proposes",
                      run, promiser, proposer);
+        cr_assert_eq(cl_holders(s.cl, s.space, kvi_slice_of("k", 1), value), REPLICAS);
         kvt_cluster_free(s.cl);
     }
 }
 
 Test(strong_refresh, a_short_version_passes_a_promise_that_is_left)
 {
-    refresh_past_a_promise("value");
+    refresh_past_a_promise("value", true);
+    refresh_past_a_promise("value", false);
 }
 
 Test(strong_refresh, a_long_version_passes_a_promise_that_is_left)
@@ -117,5 +140,6 @@ Test(strong_refresh, a_long_version_passes_a_promise_that_is_left)
     static char value[2 * KVI_STRONG_LONG_BYTES];
 
     memset(value, 'x', sizeof value - 1);
-    refresh_past_a_promise(value);
+    refresh_past_a_promise(value, true);
+    refresh_past_a_promise(value, false);
 }
