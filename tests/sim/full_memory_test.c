@@ -74,7 +74,8 @@ static void begin(memory_run *r, uint64_t seed)
     o.layout = draw(r, 2) ? KV_ORDERED : KV_PLACED;
     r->key_len = 8;
     if (seed % 4 == 0) {
-        r->key_len = kvi_min_size((256 + (size_t)draw(r, 256)) << draw(r, 9), KEY_MAX);
+        r->key_len = 256 + (size_t)draw(r, 256);
+        r->key_len = kvi_min_size(r->key_len << draw(r, 9), KEY_MAX);
         r->value_max = draw(r, 3) ? 1 + draw(r, 100) : r->value_max;
         r->common_prefix = draw(r, 3) == 0;
         r->snapshots = o.layout == KV_ORDERED && draw(r, 3) == 0;
