@@ -326,6 +326,10 @@ void kvi_lsm_flush_run(void *lsm)
  *  readers released memory. Requires `write_lock`. */
 static int wait_for_space(kvi_lsm *l, kvi_lsm_waiter *waiter, kvi_lsm_task *helper)
 {
+    /* In a store in memory, a flush that fails wakes the waiter without an error
+     * (kvi_lsm_fail_stalled()). Waiting again would repeat that flush without end. */
+    if (l->ephemeral && kvi_lsm_disk_space_in_backoff(l))
+        return kvi_lsm_disk_space_refuse(l);
     kvi_list_push_back(&l->stalled, &waiter->link);
     kvi_lsm_task_request(helper);
     return KVI_PENDING;

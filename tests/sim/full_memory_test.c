@@ -27,7 +27,8 @@
 #define TICK_NS   UINT64_C(1000)
 #define PAUSE_NS  (20 * KVI_MS_NS) /* after which a refused put looks again */
 
-#define COLLECT_NS (3 * KVI_MINUTE_NS) /* after the grace period of tombstones */
+#define COLLECT_NS        (3 * KVI_MINUTE_NS) /* after the grace period of tombstones */
+#define COLLECT_STEPS_MAX 10000u              /* a node that retries without a pause takes more */
 
 typedef struct memory_run {
     kvi_mem mem;
@@ -166,8 +167,12 @@ static void empty(memory_run *r)
 /** Lets the node of a placed store remove its tombstones, each of which has a whole key. */
 static void collect(memory_run *r)
 {
+    unsigned steps = 0;
+
     kvi_sim_clock_advance(&r->env.clock, (uint64_t)KVI_GC_GRACE_MS * KVI_MS_NS);
     for (uint64_t ns = 0, pause; ns < COLLECT_NS; ns += pause) {
+        cr_assert_lt(steps++, COLLECT_STEPS_MAX, "seed %llu: the node does not come to rest",
+                     (unsigned long long)r->seed);
         cr_assert_eq(kv_step(r->db, 0), KV_OK);
         pause = kvi_min_u64((uint64_t)kv_next_deadline(r->db), KVI_SECOND_NS) + TICK_NS;
         kvi_sim_clock_advance(&r->env.clock, pause);
@@ -225,10 +230,11 @@ Test(full_memory, deletes_free_memory_for_puts)
         run(seed + i);
 }
 
-/* Keys of 439 bytes; of 8,800 in a placed store; of 5,024 under a snapshot; of 16,224. */
+/* Keys of 439 bytes; of 8,800 in a placed store; of 5,024 under a snapshot; of 16,224; of 65,535 in
+ * a placed store whose flushes fail. */
 Test(full_memory, deletes_of_long_keys_free_memory)
 {
-    static const uint64_t seeds[] = {28, 20, 116, 76};
+    static const uint64_t seeds[] = {28, 20, 116, 76, 152};
 
     for (size_t i = 0; i < sizeof seeds / sizeof seeds[0]; i++)
         run(seeds[i]);

@@ -134,6 +134,36 @@ Test(lsm_disk_space, a_waiting_delete_in_memory_outlasts_a_failed_flush)
     engine_end(&t);
 }
 
+/* Each call leaves another memtable that cannot be flushed, until there is no room for one. */
+Test(lsm_disk_space, a_flush_in_a_full_store_in_memory_fails_instead_of_waiting_again)
+{
+    engine_begin(&t);
+    t.options.log = false;
+    t.options.ephemeral = true;
+    t.options.disk = 8 * LIMIT;
+    engine_open(&t);
+    engine_put_all(&t, 0, 100, 0);
+    OK(engine_flush(&t));
+    engine_idle(&t);
+    fill_disk();
+    for (unsigned i = 0; i <= KVI_LSM_IMM_MAX; i++) {
+        engine_waiter flusher = engine_waiter_new();
+        char key[16];
+        kvi_lsm_op op = {.kind = KVI_KIND_DELETE, .key = engine_key(key, i)};
+        kvi_lsm_write delete = {.ops = &op, .count = 1};
+        int r = KVI_AGAIN;
+
+        OK(engine_write(&t, &delete));
+        for (unsigned tries = 0; r == KVI_AGAIN; tries++) {
+            cr_assert_lt(tries, 10, "the flush is repeated without end");
+            flusher.woken = 0;
+            r = engine_await(&t, &flusher, kvi_lsm_flush(t.l, &flusher.waiter));
+        }
+        cr_assert_eq(r, KV_ENOSPC);
+    }
+    engine_end(&t);
+}
+
 Test(lsm_disk_space, a_store_opens_on_a_full_disk_and_deletes_go_on)
 {
     engine_begin(&t);
