@@ -58,7 +58,7 @@ TEST(dump_goes_through_a_cluster_and_back)
 TEST(dump_that_is_cut_off_does_not_get_its_name)
 {
     PRINTS("", "head -c 300000 /dev/urandom | kvctl put -d db a");
-    PRINTS("", "! (ulimit -c 0; ulimit -f 100; kvctl dump -d db dump) && test ! -e dump");
+    PRINTS("", "! (ulimit -c 0;" KVT_LIMIT_FILES "100; kvctl dump -d db dump) && test ! -e dump");
     PRINTS("db\ndump\n", "rm -f dump.partial-*; kvctl dump -d db dump >&2 && ls");
 }
 

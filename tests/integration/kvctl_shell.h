@@ -14,6 +14,10 @@
 
 #define KVT_SHELL_OUTPUT_MAX 65536 /* more is cut */
 
+/* Begins a command that limits the size of files. TSan maps a file of its own in TMPDIR, if that
+ * exists. With gcc it crashes before main() if the limit has cut that file short. */
+#define KVT_LIMIT_FILES "export TMPDIR=missing; ulimit -f "
+
 /** The result of the last line. Both texts end with a NUL. */
 typedef struct kvt_shell_result {
     int code;

@@ -45,11 +45,12 @@ TEST(load_that_cannot_create_its_store_leaves_none)
     PRINTS("", "mkdir empty used; touch used/mine");
     for (size_t i = 0; i < 2; i++) {
         PRINTS("6\n",
-               "for n in 1 20; do for d in new empty used; do (ulimit -f $n;"
+               "for n in 1 20; do for d in new empty used; do (" KVT_LIMIT_FILES "$n;"
                " %s $d <dump 2>&1 || echo failed); done; done | grep -c ^failed",
                LOADS[i]);
         PRINTS("2\n",
-               "for d in new empty; do (ulimit -f 0; %s $d <dump 2>&1 || echo failed); done |"
+               "for d in new empty; do (" KVT_LIMIT_FILES "0;"
+               " %s $d <dump 2>&1 || echo failed); done |"
                " grep -c ^failed",
                LOADS[i]);
         PRINTS(".\n./dump\n./empty\n./used\n./used/mine\n", "find . | LC_ALL=C sort");
