@@ -69,7 +69,7 @@ void session_free(session *s);
 bool session_is_inherited(const session *s);
 bool session_close(session *s);
 void session_end_call(session *s);
-PyObject *py_save_all(PyObject *module, PyObject *unused);
+PyObject *py_save_and_exit(PyObject *module, PyObject *args);
 
 /** Sleeps briefly without the global interpreter lock. */
 void let_others_run(void);

@@ -78,7 +78,7 @@ static PyType_Spec handle_spec = {
 static PyMethodDef functions[] = {
     METHOD(configure, VARARGS),   METHOD(open, VARARGS),        METHOD(remove, VARARGS),
     METHOD(version, NOARGS),      METHOD(dump_policy, VARARGS), METHOD(to_bytes, O),
-    METHOD(percentile, VARARGS),  METHOD(milliseconds, O),      METHOD(save_all, NOARGS),
+    METHOD(percentile, VARARGS),  METHOD(milliseconds, O),      METHOD(save_and_exit, VARARGS),
     METHOD(wait_for_log, NOARGS), METHOD(pause_log, NOARGS),    METHOD(resume_log, NOARGS),
     {NULL, NULL, 0, NULL},
 };

@@ -67,10 +67,15 @@ static void save_all(void)
     }
 }
 
-PyObject *py_save_all(PyObject *Py_UNUSED(module), PyObject *Py_UNUSED(unused))
+/** Like os._exit(). No other thread gets the global interpreter lock after the save. */
+PyObject *py_save_and_exit(PyObject *Py_UNUSED(module), PyObject *args)
 {
+    int status;
+
+    if (!PyArg_ParseTuple(args, "i", &status))
+        return NULL;
     save_all();
-    return none_if(true);
+    _exit(status);
 }
 
 static void forked(void)

@@ -244,6 +244,60 @@ class ForkTest(Case):
         """)
         self.assertEqual(printed, "0 {b'k': b'v'}\n" * 5)
 
+    def test_a_child_keeps_its_writes_whichever_call_of_its_end_is_interrupted(self):
+        printed = self.program("""
+            import itertools, multiprocessing
+            def work(left, reached):
+                global store
+                def enter(frame, *_):
+                    nonlocal left
+                    if (left := left - 1) < 0:
+                        reached.value = True
+                        raise KeyboardInterrupt
+                def write():
+                    threading.main_thread().join()
+                    store[b"late"] = b"v"
+                    reached.value = True
+                    signal.pthread_kill(threading.main_thread().ident, signal.SIGINT)
+                    threading.Event().wait(1)
+                store = libkv.Store("store", unlogged)
+                store[b"k"] = b"v"
+                os.dup2(os.open(os.devnull, os.O_WRONLY), 2)
+                if left < 0:
+                    threading.Thread(target=write).start()
+                else:
+                    sys.settrace(enter)
+            context = multiprocessing.get_context("fork")
+            for number in itertools.count(-1):
+                reached = context.RawValue("b")
+                child = context.Process(target=work, args=[number, reached])
+                child.start()
+                child.join()
+                with libkv.Store("store") as saved:
+                    print(len(list(saved)))
+                libkv.remove("store")
+                if not reached.value:
+                    break
+        """).split()
+        self.assertEqual((printed[0], set(printed[1:])), ("2", {"1"}))
+        self.assertGreater(len(printed), 5)
+
+    def test_a_child_keeps_a_store_that_it_opens_while_it_imports(self):
+        self.program("""
+            import multiprocessing
+            def work():
+                store[b"k"] = b"v"
+            if __name__ == "__main__":
+                context = multiprocessing.get_context("forkserver")
+                context.set_forkserver_preload([])
+                child = context.Process(target=work)
+                child.start()
+                child.join()
+            else:
+                store = libkv.Store("store", unlogged)
+        """)
+        self.assertEqual(self.stored(), {b"k": b"v"})
+
     def test_errors_and_results_can_be_pickled_and_stores_cannot(self):
         store = self.open()
         written = store.put(b"k", b"v")

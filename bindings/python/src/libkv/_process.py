@@ -1,12 +1,11 @@
 """Connects the compiled module with the interpreter: its classes, `logging`, fork and exit."""
 
 import atexit
-import contextlib
 import logging
 import os
 import sys
-import threading
-from types import FrameType
+from functools import partial
+from types import FrameType, ModuleType
 
 from . import _core
 from .errors import CLASSES
@@ -14,11 +13,10 @@ from .options import Durability
 from .result import Result
 
 _LEVELS = {1: logging.ERROR, 2: logging.WARNING, 3: logging.INFO}
-_LAST = -1000  # a priority below those of multiprocessing's own finalizers
 
 _logger = logging.getLogger("libkv")
-_prepared: set[int] = set()  # process ids
-_ending: dict[int, object] = {}  # by process id; two such threads would wait for each other
+_saving_os = ModuleType("os")
+vars(_saving_os).update(__getattr__=partial(getattr, os), _exit=_core.save_and_exit)
 
 
 def _log(level: int, store: bytes, message: bytes, dropped: int) -> None:
@@ -42,34 +40,18 @@ def wait_for_log() -> None:
         _core.wait_for_log()
 
 
-def _other_threads() -> list[threading.Thread]:
-    this = threading.current_thread()
-    return [t for t in threading.enumerate() if t is not this and t.is_alive() and not t.daemon]
-
-
-def _save_after_threads() -> None:
-    while others := _other_threads():
-        others[0].join()
-    _core.save_all()
-
-
-def _child_ends() -> None:
-    """Before Python 3.13, a child waits for its threads only after its finalizers."""
-    _core.save_all()
-    alone = threading.current_thread() is threading.main_thread() and not _other_threads()
-    if not alone and _ending.setdefault(os.getpid(), mine := object()) is mine:
-        with contextlib.suppress(RuntimeError):  # the interpreter ends, which saves them, too
-            threading.Thread(target=_save_after_threads, name="libkv exit", daemon=False).start()
-
-
 def prepare() -> None:
-    """Makes a child of multiprocessing save its stores. It ends by os._exit(), which would not."""
-    util = sys.modules.get("multiprocessing.util")
-    if util and os.getpid() not in _prepared and util.process.parent_process():
-        util.Finalize(None, _child_ends, exitpriority=_LAST)
-        if util.is_exiting():
-            _child_ends()
-        _prepared.add(os.getpid())
+    """Makes a child of multiprocessing save its stores. It ends by os._exit(), which would not.
+
+    An exception can skip any finalizer, and threads may write after all of them. So the modules
+    that end a child get an `os` of their own, whose _exit() saves first.
+    """
+    process = sys.modules.get("multiprocessing.process")
+    # _inheriting: the child imports the main module, and does not know its parent yet.
+    if process and (process.parent_process() or hasattr(process.current_process(), "_inheriting")):
+        for name in "multiprocessing.popen_fork", "multiprocessing.forkserver":
+            if module := sys.modules.get(name):
+                vars(module)["os"] = _saving_os
 
 
 _core.configure(Result, CLASSES, tuple(Durability), _log)
