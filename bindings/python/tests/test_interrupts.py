@@ -231,6 +231,35 @@ class InterruptTest(Case):
                 break
         self.assertGreater(number, 100)
 
+    def race(self, begin):
+        """begin(key) returns two calls and a check. Runs each at every bytecode of the other."""
+        for order in 1, -1:
+            for number in itertools.count():
+                *calls, check = begin(b"%d/%d" % (order, number))
+                outer, inner = calls[::order]
+                if not self.interrupt(at_bytecode, number, inner, outer):
+                    break
+                check()
+            self.assertGreater(number, 10)
+
+    def test_a_put_at_the_end_of_its_batch_is_either_written_or_refused(self):
+        def begin(key):
+            def put():
+                with contextlib.suppress(ValueError):
+                    batch[key] = b"v"
+                    done.append(key)
+
+            block, done = store.batch(), []
+            batch = block.__enter__()
+            return (
+                put,
+                lambda: block.__exit__(None, None, None),
+                lambda: self.assertEqual(key in store, bool(done), key),
+            )
+
+        store = self.open(options=UNLOGGED)
+        self.race(begin)
+
     def test_an_exception_at_every_bytecode_in_an_event_loop(self):
         def fail():
             raise Interrupt

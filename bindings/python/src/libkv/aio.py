@@ -292,9 +292,9 @@ class Keyspace:
         try:
             yield batch
         finally:
-            batch._ended.append(True)
+            writes = batch._end()
         settings = None, timeout, primaries_only, w, durability, overwrite
-        batch.result = await _in_thread(partial(self._handle.write_batch, batch.writes, *settings))
+        batch.result = await _in_thread(partial(self._handle.write_batch, writes, *settings))
 
     async def transact(
         self,

@@ -34,16 +34,22 @@ class Batch:
         self.writes: list[tuple[Any, ...]] = []
         self.result: Result | None = None  # after the batch was written
         self._space: tuple[Handle, ...] = ()
-        self._ended: list[bool] = []  # shared with the batches of of(); not empty: it has ended
+        # Shared with the batches of of(). After the end, it has the number of writes that count.
+        self._ended: list[int] = []
 
-    def _check(self) -> None:
-        if self._ended:
-            raise ValueError("the batch has ended")
+    def _end(self) -> list[tuple[Any, ...]]:
+        """Refuses further writes, and returns those that were accepted."""
+        self._ended.extend(map(len, [self.writes]))  # one call, so no write comes in between
+        return self.writes[:self._ended[0]]
 
     def _add(self, *write: object) -> None:
-        self._check()
-        self.writes.append(write + self._space)
-        self._check()  # another thread may have left the block meanwhile
+        write += self._space
+        if not self._ended:
+            self.writes.append(write)
+            # Another thread may have left the block meanwhile, before the append or after it.
+            if not self._ended or all(late is not write for late in self.writes[self._ended[0]:]):
+                return
+        raise ValueError("the batch has ended")
 
     def put(self, key: Buffer, value: Buffer, *, ttl: float | None = None) -> None:
         """Adds a put."""

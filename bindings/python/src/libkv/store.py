@@ -64,9 +64,9 @@ class Keyspace(Writer):
         try:
             yield batch
         finally:
-            batch._ended.append(True)
+            writes = batch._end()
         settings = None, timeout, primaries_only, w, durability, overwrite
-        batch.result = self._handle.write_batch(batch.writes, *settings)
+        batch.result = self._handle.write_batch(writes, *settings)
 
     def snapshot(self) -> Snapshot:
         """Returns the store as it is now."""
