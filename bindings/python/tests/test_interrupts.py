@@ -260,6 +260,19 @@ class InterruptTest(Case):
         store = self.open(options=UNLOGGED)
         self.race(begin)
 
+    def test_only_one_of_two_dels_succeeds(self):
+        def begin(key):
+            def delete():
+                with contextlib.suppress(KeyError):
+                    del store[key]
+                    done.append(key)
+
+            store[key], done = b"v", []
+            return delete, delete, lambda: self.assertEqual((done, key in store), ([key], False))
+
+        store = self.open(options=UNLOGGED)
+        self.race(begin)
+
     def test_an_exception_at_every_bytecode_in_an_event_loop(self):
         def fail():
             raise Interrupt

@@ -13,6 +13,12 @@ from libkv import Condition, Durability, Options, Policy
 
 
 class KeysTest(Case):
+    def test_del_works_in_a_keyspace_without_conditions(self):
+        store = self.open("placed", Options(placed=True))
+        store[b"k"] = b"v"
+        del store[b"k"]
+        self.assertRaises(KeyError, store.__delitem__, b"k")
+
     def setUp(self):
         super().setUp()
         self.store = self.open()

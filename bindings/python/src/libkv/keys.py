@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, TypeVar, overload
 
 from ._core import Handle, to_bytes
 from ._types import ADD, DELETE, GET, PUT, Bounds, Buffer, Merge
-from .errors import SiblingsError
+from .errors import ConflictError, NotSupportedError, SiblingsError
 from .options import Condition, Durability
 from .result import Entry, Result, merged
 
@@ -239,10 +239,18 @@ class Writer(Reader):
         self.put(key, value)
 
     def __delitem__(self, key: Buffer) -> None:
-        """Like a dict, raises KeyError for a missing key. delete() needs no read for that."""
+        """Like a dict, raises KeyError for a missing key. delete() needs no read for that.
+
+        Of concurrent callers only one succeeds, unless the keyspace is placed and not strong.
+        """
         if key not in self:
             raise KeyError(key)
-        self.delete(key)
+        try:
+            self.delete(key, condition=Condition.IF_PRESENT)
+        except ConflictError:
+            raise KeyError(key) from None
+        except NotSupportedError:
+            self.delete(key)
 
     def put(
         self,
