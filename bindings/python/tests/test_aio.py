@@ -79,6 +79,30 @@ class AioTest(Case, unittest.IsolatedAsyncioTestCase):
         with self.assertRaisesRegex(RuntimeError, "StopIteration"):  # so the store is empty
             await self.store.transact(lambda transaction: next(transaction.keys()))
 
+    async def test_a_transaction_that_commits_itself_is_not_repeated(self) -> None:
+        def work(transaction: libkv.Transaction) -> None:
+            if transaction.add(b"n") == 1:
+                transaction.commit()
+                raise libkv.BusyError("of something else")
+
+        with self.assertRaises(libkv.BusyError):
+            await self.store.transact(work)
+        self.assertEqual(await self.store.get(b"n"), b"1")
+
+    async def test_a_transaction_cannot_commit_itself_after_its_task(self) -> None:
+        def work(transaction: libkv.Transaction) -> None:
+            transaction[b"k"] = b"v"
+            loop.call_soon_threadsafe(task.cancel)
+            canceled.wait()
+            transaction.commit()
+
+        loop, canceled = asyncio.get_running_loop(), threading.Event()
+        loop.set_default_executor(ThreadPoolExecutor(1))
+        task = asyncio.create_task(self.store.transact(work))
+        await asyncio.wait([task])
+        canceled.set()
+        self.assertEqual(await self.store.get_many([b"k"]), [None])  # runs after work
+
     async def test_counters_batches_and_iterations(self) -> None:
         sums = await asyncio.gather(*(self.store.add(b"n", 2) for _ in range(200)))
         self.assertEqual(sums, list(range(2, 402, 2)))

@@ -36,13 +36,17 @@ _CHUNK_PAIRS = 1000
 _CHUNK_BYTES = 1 << 20
 
 
-async def _patiently(attempt: Callable[[], Awaitable[T]]) -> T:
+async def _patiently(
+    attempt: Callable[[], Awaitable[T]], may_repeat: Callable[[], bool] = lambda: True
+) -> T:
     """Repeats a call as long as it raises BusyError, after which nothing was written."""
     failures = 0
     while True:
         try:
             return await attempt()
         except BusyError:
+            if not may_repeat():
+                raise
             failures += 1
         await asyncio.sleep(_blocking.pause_after(failures, 0.5))
 
@@ -305,25 +309,35 @@ class Keyspace:
     ) -> T:
         """Runs libkv.Keyspace.transact() in a thread. So function is an ordinary one.
 
-        If the task is canceled before function has returned, nothing is written.
+        If the task is canceled before the commit, the transaction is aborted. A BusyError repeats
+        function, unless that has ended the transaction itself.
         """
         ended = False
+        current: Transaction | None = None
+        repeatable = True
 
         def attempt(transaction: Transaction) -> T:
+            nonlocal current, repeatable
+            current = transaction
+            if ended:
+                transaction.abort()
             try:
                 return function(transaction)
             except StopIteration as error:  # a future cannot carry it
                 raise RuntimeError("the function of a transaction raised StopIteration") from error
-            finally:
-                if ended:
-                    transaction.abort()
+            except BusyError:
+                repeatable = not transaction._view.ended()
+                raise
+
+        def run() -> T:
+            return self.blocking.transact(attempt, durability=durability, attempts=attempts)
 
         try:
-            return await _in_thread(
-                lambda: self.blocking.transact(attempt, durability=durability, attempts=attempts)
-            )
+            return await _patiently(lambda: asyncio.to_thread(run), lambda: repeatable)
         finally:
             ended = True
+            if current is not None:
+                current.abort()
 
     def watch(
         self,
