@@ -122,6 +122,14 @@ class AioTest(Case, unittest.IsolatedAsyncioTestCase):
             make_siblings(store.blocking, b"k")
             self.assertCountEqual([value async for _, value in store.items()], [b"1", b"2"])
 
+    async def test_stop_iteration_of_a_merge_is_an_error(self) -> None:
+        options = libkv.Options(placed=True, merge=lambda *_: next(iter(())))
+        async with await libkv.aio.open(None, options) as store:
+            make_siblings(store.blocking, b"k")
+            self.assertRaises(RuntimeError, list, store.blocking.watch(b"k"))
+            with self.assertRaises(RuntimeError):
+                await store.get_many([b"k"])
+
     async def test_a_canceled_wait_loses_no_event(self) -> None:
         async with self.store.watch(prefix=b"") as watch:
             self.assertIs((await anext(watch)).kind, libkv.EventKind.CURRENT)

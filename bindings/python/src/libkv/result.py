@@ -45,7 +45,10 @@ def merged(merge: Merge | None, key: bytes, result: Result) -> Result:
         return result
     ends = [end for end in result.expires if end is not None]
     expires = max(ends) if len(ends) == len(result.values) else None
-    one = Result((to_bytes(merge(key, result.values)),), result.context)
+    try:
+        one = Result((to_bytes(merge(key, result.values)),), result.context)
+    except StopIteration as error:  # it would end the caller's loop, and a future cannot carry it
+        raise RuntimeError("the merge function raised StopIteration") from error
     object.__setattr__(one, "expires", (expires,))
     return one
 
