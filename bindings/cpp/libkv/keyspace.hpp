@@ -69,9 +69,9 @@ public:
     {
         if (attempts == 0)
             throw error(KV_EINVAL, "cannot run the transaction: attempts is 0");
-        transaction txn = new_transaction();
-
         for (unsigned attempt = 1;; attempt++) {
+            transaction txn = new_transaction(); /* body may have assigned to the last one */
+
             if constexpr (std::is_void_v<std::invoke_result_t<Body &, transaction &>>) {
                 body(txn);
                 if (committed(txn, op, attempt, attempts))

@@ -288,6 +288,21 @@ TEST(transact_repeats_only_a_conflict_of_the_commit)
     assert(CODE_OF(db.transact(loses_twice, libkv::default_op, 0)) == KV_EINVAL);
 }
 
+TEST(each_attempt_of_a_transaction_begins_in_its_keyspace)
+{
+    libkv::store db(nullptr);
+    const libkv::keyspace other = db.space("other");
+    int runs = 0;
+
+    db.transact([&](libkv::transaction &txn) {
+        txn.add("n", 1);
+        if (runs++ == 0)
+            db.put("n", "10");
+        txn = txn.in(other);
+    });
+    assert(db.get("n") == "11" && !other.get("n"));
+}
+
 TEST(transactions_of_threads_lose_no_update)
 {
     libkv::store db(nullptr);
