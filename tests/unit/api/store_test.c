@@ -69,6 +69,7 @@ static void fill(uint8_t *value, size_t len, int i, int n, bool random)
     kvt_rng rng;
 
     kvt_rng_init(&rng, (uint64_t)i * 1000 + (uint64_t)n);
+    memset(value + len - len % sizeof(uint64_t), 0, len % sizeof(uint64_t));
     for (size_t at = 0; at + sizeof(uint64_t) <= len; at += sizeof(uint64_t)) {
         uint64_t word = random || at == 0 ? kvt_rng_next(&rng) : 0;
 

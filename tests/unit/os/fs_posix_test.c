@@ -380,7 +380,7 @@ static int ask_unlimited(void *arg)
     bool created;
 
     (void)arg;
-    if (unshare(CLONE_NEWNS) || mount("", "/", NULL, MS_REC | MS_PRIVATE, NULL) ||
+    if (unshare(CLONE_NEWNS) || mount("", "/", "", MS_REC | MS_PRIVATE, NULL) ||
         mount("tmpfs", root, "tmpfs", 0, "size=0"))
         return 77;
     if (open_dir(root, false, &created, &d))
