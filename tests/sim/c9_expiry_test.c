@@ -192,6 +192,7 @@ static void run(world *w, uint64_t seed)
         c9_close(&w->c, i);
     kv_sim_run(w->c.sim, 20 * C9_S);
     write_keys(w);
+    kv_sim_run(w->c.sim, C9_S); /* no comparison would give a fallback the write that it misses */
     if (2 * w->up < w->c.nodes) /* or the last times of the others would outvote ripen() */
         restart_all(w);
     if (w->up == 1 || c9_draw(&w->c, 2))
