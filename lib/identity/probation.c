@@ -102,7 +102,7 @@ static bool are_complete(const kvi_identity *me)
     for (uint32_t i = 0; me->probation.original_runs && i < me->local->join.seed_count; i++)
         if (!is_copy_seed(me, i))
             return false;
-    return !me->probation.seed_is_no_copy;
+    return !me->probation.other_seeds;
 }
 
 bool kvi_probation_keeps_addresses(const kvi_identity *me)
@@ -184,7 +184,7 @@ static void take_list(kvi_identity *me, kvi_wire_items list)
     } else if (p->gone_since == 0) {
         p->gone_since = now;
     } else if (now - p->gone_since >= KVI_INQUIRY_STEADY_NS && !p->original_runs &&
-               (p->seed_is_no_copy || !expects_copies(me))) {
+               (p->other_seeds || !expects_copies(me))) {
         end(me, "the members have no contact with the original");
     }
 }
@@ -229,7 +229,7 @@ static void resume(kvi_identity *me, kvi_wire_items list)
     if (p->known_since == 0)
         p->known_since = me->cluster->now_ns;
     /* The sender may have restarted, too, and not have heard of all members yet. */
-    if (!(p->seed_is_no_copy && p->original_runs) &&
+    if (!(p->other_seeds && p->original_runs) &&
         (are_complete(me) || me->cluster->now_ns - p->known_since >= KVI_INQUIRY_STEADY_NS))
         end(me, "a member knows it at this address");
 }
@@ -245,6 +245,8 @@ bool kvi_probation_answered(kvi_identity *me, const kvi_wire_header *h, const ch
     if (!kvi_inquiry_list(messages, &list))
         return false;
     if (!on_probation && lists_this_copy(me, list)) {
+        if (tag < me->local->join.seed_count && strcmp(me->local->join.seeds[tag], address) == 0)
+            p->other_seeds &= ~(UINT64_C(1) << tag); /* (9) */
         resume(me, list);
         return !p->on;
     }
@@ -254,7 +256,8 @@ bool kvi_probation_answered(kvi_identity *me, const kvi_wire_header *h, const ch
         return false;
     }
     p->answered_at = me->cluster->now_ns;
-    p->seed_is_no_copy = p->seed_is_no_copy || tag != KVI_INQUIRY_NO_SEED;
+    if (tag != KVI_INQUIRY_NO_SEED)
+        p->other_seeds |= UINT64_C(1) << tag;
     if (copy)
         found_original(me, h->from_node, address);
     else
@@ -341,7 +344,7 @@ bool kvi_probation_tick(kvi_identity *me)
     p->ask_at = now + KVI_INQUIRY_PERIOD_NS;
     if (!misses)
         p->together_at = now;
-    if (follows_document(me) && !(p->seed_is_no_copy && p->original_runs)) {
+    if (follows_document(me) && !(p->other_seeds && p->original_runs)) {
         end(me, "the ring has its address");
         return true;
     }

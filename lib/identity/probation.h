@@ -24,6 +24,9 @@
  *    probation. That of the other one ends when a member knows it at its new address.
  * 8. A node on probation ignores the sessions that its backup remembers. Gossip would spread them
  *    with the addresses of the originals, and the copies would later send messages there.
+ * 9. A copy that has ended its probation looks like any member until it lists this node at its new
+ *    address. From then on its seed no longer counts as a way to the originals. A seed that is not
+ *    its own address still does, because a host name may stand for several nodes.
  *
  * By 5 and 6, originals that are stopped or cannot be reached count as gone. Only the operator
  * knows better, and then opens the backups with KV_NEW_CLUSTER (backup.h).
@@ -44,10 +47,10 @@ typedef struct kvi_identity kvi_identity;
 typedef struct kvi_probation {
     bool on;
     bool original_runs;   /* the original of a copy has answered */
-    bool seed_is_no_copy; /* a seed has led to a node that is no copy */
     bool logged;          /* the log says that this node waits */
     uint32_t turn;        /* counts the rounds of inquiries */
     uint64_t copy_seeds;  /* the seeds that have led to a copy; a bit for each */
+    uint64_t other_seeds; /* those that have led to a node that is no copy (9) */
     uint64_t ask_at;      /* when the next round is due */
     uint64_t answered_at; /* the last answer of a node that is no copy, or the start */
     uint64_t together_at; /* the last round in which all known copies were alive */
