@@ -128,6 +128,8 @@ static void fill(memory_run *r)
         if (err) {
             cr_assert_eq(err, KV_ENOSPC, "seed %llu: %s", (unsigned long long)r->seed,
                          kv_error_detail());
+            cr_assert_null(strstr(kv_error_detail(), " ;"), "a name is missing: %s",
+                           kv_error_detail());
             return;
         }
         r->len[key] = (uint16_t)len;
@@ -231,10 +233,10 @@ Test(full_memory, deletes_free_memory_for_puts)
 }
 
 /* Keys of 439 bytes; of 8,800 in a placed store; of 5,024 under a snapshot; of 16,224; of 65,535 in
- * a placed store whose flushes fail. */
+ * a placed store whose flushes fail; of 23,872 in one whose coordinator refuses the put. */
 Test(full_memory, deletes_of_long_keys_free_memory)
 {
-    static const uint64_t seeds[] = {28, 20, 116, 76, 152};
+    static const uint64_t seeds[] = {28, 20, 116, 76, 152, 288};
 
     for (size_t i = 0; i < sizeof seeds / sizeof seeds[0]; i++)
         run(seeds[i]);
