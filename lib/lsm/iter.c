@@ -13,6 +13,7 @@
 #include "base/check.h"
 #include "lsm/entry.h"
 #include "lsm/iter_impl.h"
+#include "lsm/merge.h"
 
 /* Entries of a key that are skipped one by one before the cursor seeks past the rest. */
 #define PASSED_MAX 32u
@@ -360,11 +361,7 @@ int kvi_lsm_iter_next(kvi_lsm_iter *it, kvi_lsm_entry *out)
 /* Moves the cursor to the last entry below key, of any sequence. */
 static int to_below(kvi_lsm_iter *it, kvi_slice key)
 {
-    int err = it->c->ops->seek(it->c, key, KVI_TAG_NEWEST);
-
-    if (err)
-        return err;
-    return it->c->valid ? it->c->ops->prev(it->c) : it->c->ops->last(it->c);
+    return kvi_lsm_seek_below(it->c, key, KVI_TAG_NEWEST);
 }
 
 static int to_last(kvi_lsm_iter *it)

@@ -219,9 +219,7 @@ static int step(merge *m, int err)
     return settle(m, err);
 }
 
-/* Moves a source to its last entry before (key, tag). Repeats the last step if a writer inserted
- * another entry into a memtable meanwhile. */
-static int seek_below(kvi_cursor *c, kvi_slice key, uint64_t tag)
+int kvi_lsm_seek_below(kvi_cursor *c, kvi_slice key, uint64_t tag)
 {
     int err = c->ops->seek(c, key, tag);
 
@@ -245,7 +243,7 @@ static int turn(merge *m, bool forward)
         if (c == first)
             continue;
         err = forward ? c->ops->seek(c, first->key, first->tag)
-                      : seek_below(c, first->key, first->tag);
+                      : kvi_lsm_seek_below(c, first->key, first->tag);
         let_rest(c);
     }
     if (!err) {

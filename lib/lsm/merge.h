@@ -20,4 +20,8 @@ int kvi_lsm_level_cursor(kvi_lsm_tables *t, kvi_version_file *const *files, uint
 int kvi_lsm_merge_cursor(const kvi_mem *mem, kvi_cursor **sources, uint32_t count, kvi_cursor **out)
     KVI_NODISCARD;
 
+/** Moves c to its last entry before (key, tag), also if writers insert entries into a memtable
+ *  meanwhile. A seek and one step back would stop on such an entry. */
+int kvi_lsm_seek_below(kvi_cursor *c, kvi_slice key, uint64_t tag) KVI_NODISCARD;
+
 #endif

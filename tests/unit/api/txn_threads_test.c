@@ -95,8 +95,12 @@ static void read_some(worker *w)
     range.txn = w->op.txn;
     memset(w->seen + from, 0, 3 * sizeof *w->seen);
     OK(kv_iter_open(w->db, &range, &it));
-    while (move(it, &e) == KV_OK)
-        w->seen[*kvi_slice_bytes(e.key)] = number_in(e.value.data);
+    while (move(it, &e) == KV_OK) {
+        uint8_t key = *kvi_slice_bytes(e.key);
+
+        cr_assert(from <= key && key < to, "key %u is not in [%u, %u)", key, from, to);
+        w->seen[key] = number_in(e.value.data);
+    }
     kv_iter_close(it);
 }
 

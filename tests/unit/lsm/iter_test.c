@@ -1,5 +1,6 @@
 /*
  * Iterators over views that the test builds, compared with a model at the same sequence number.
+ * The comparison is repeated with a writer that interrupts the iterator inside its moves.
  */
 #include <criterion/criterion.h>
 
@@ -7,6 +8,7 @@
 #include <string.h>
 
 #include "base/bytes.h"
+#include "lsm/iter_impl.h"
 #include "support/lsm_fixture.h"
 
 static kvt_lsm f;
@@ -133,8 +135,85 @@ static kvi_slice random_key(kvt_rng *rng, uint8_t *bytes, size_t cap)
     return kvi_slice_of(bytes, len);
 }
 
+/* --- a writer between any two moves of the cursor ------------------------------------------- */
+
+#define WRITER_BYTES ((size_t)256 << 10)
+#define BURST_MAX    70u /* more entries of a key than an iterator passes one by one */
+
+/* It does what other threads can do while the iterator's thread is preempted. */
+static struct {
+    kvt_rng *rng; /* NULL: there is no writer */
+    const struct kvi_cursor_ops *real;
+    struct kvi_cursor_ops ops;
+    uint64_t seq;
+    size_t room; /* bytes left in the memtable */
+} writer;
+
+/* Follows a move. Once in `one_in` times, it overwrites the cursor's key or another one. */
+static int interrupt(const kvi_cursor *c, int err, unsigned one_in)
+{
+    uint8_t bytes[256];
+    kvt_entry e = {.value = {"new", 3}};
+    size_t need;
+
+    if (kvt_rng_below(writer.rng, one_in) > 0)
+        return err;
+    e.key = c->valid && kvt_rng_below(writer.rng, 2) ? c->key
+                                                     : random_key(writer.rng, bytes, sizeof bytes);
+    need = kvi_memtable_need(e.key.len, e.value.len);
+    for (uint64_t n = 1 + kvt_rng_below(writer.rng, BURST_MAX);
+         n > 0 && e.key.len > 0 && need <= writer.room; n--) {
+        e.tag = kvi_tag(++writer.seq, KVI_KIND_PUT);
+        kvt_lsm_add(atomic_load(&f.l->view)->mem, &e);
+        writer.room -= need;
+    }
+    return err;
+}
+
+static int interrupted_first(kvi_cursor *c)
+{
+    return interrupt(c, writer.real->first(c), 8);
+}
+
+static int interrupted_last(kvi_cursor *c)
+{
+    return interrupt(c, writer.real->last(c), 8);
+}
+
+static int interrupted_seek(kvi_cursor *c, kvi_slice key, uint64_t tag)
+{
+    return interrupt(c, writer.real->seek(c, key, tag), 8);
+}
+
+static int interrupted_next(kvi_cursor *c)
+{
+    return interrupt(c, writer.real->next(c), 256);
+}
+
+static int interrupted_prev(kvi_cursor *c)
+{
+    return interrupt(c, writer.real->prev(c), 256);
+}
+
+static void let_writer_interrupt(kvi_lsm_iter *it)
+{
+    if (!writer.rng || !it->c || it->c->ops == &writer.ops)
+        return;
+    writer.real = it->c->ops;
+    writer.ops = *writer.real;
+    writer.ops.first = interrupted_first;
+    writer.ops.last = interrupted_last;
+    writer.ops.seek = interrupted_seek;
+    writer.ops.next = interrupted_next;
+    writer.ops.prev = interrupted_prev;
+    it->c->ops = &writer.ops;
+}
+
+/* --- random walks ------------------------------------------------------------------------- */
+
 static void random_walk(kvi_lsm_iter *it, expected *x, kvt_rng *rng, size_t moves)
 {
+    let_writer_interrupt(it);
     for (size_t i = 0; i < moves; i++) {
         uint64_t what = kvt_rng_below(rng, 100);
         uint8_t bytes[256];
@@ -152,6 +231,7 @@ static void random_walk(kvi_lsm_iter *it, expected *x, kvt_rng *rng, size_t move
 
 static void whole_walks(kvi_lsm_iter *it, expected *x)
 {
+    let_writer_interrupt(it);
     for (size_t i = 0; i <= x->count; i++)
         next(it, x);
     for (size_t i = 0; i <= x->count; i++)
@@ -204,22 +284,25 @@ static void check_bounds(kvt_rng *rng, size_t moves)
     kvi_lsm_iter_close(it);
 }
 
-static void check_shape(uint64_t seed, const kvt_shape *shape)
+static void check_shape(uint64_t seed, const kvt_shape *shape, bool interrupted)
 {
     kvt_rng rng;
 
     kvt_rng_init(&rng, seed);
     kvt_model_random(&model, &rng, shape);
     kvt_lsm_fit(&model);
+    writer.rng = interrupted ? &rng : NULL;
+    writer.room = interrupted ? WRITER_BYTES : 0;
+    writer.seq = 2000; /* above those of the model, and never published */
     if (model.count > 0) {
-        kvt_lsm_load(&f, &model, &rng, 0);
+        kvt_lsm_load(&f, &model, &rng, writer.room);
         for (int i = 0; i < 8; i++)
             check_bounds(&rng, 250);
     }
     kvt_model_deinit(&model);
 }
 
-Test(lsm_iter, agrees_with_a_model, .init = setup, .fini = teardown)
+static void check_shapes(uint64_t seeds, bool interrupted)
 {
     static const kvt_shape shapes[] = {
         {3, 2, 4, 30, 2},       /* almost empty */
@@ -229,8 +312,18 @@ Test(lsm_iter, agrees_with_a_model, .init = setup, .fini = teardown)
         {40, 200, 3, 9000, 20}, /* large keys and values */
     };
 
-    for (uint64_t seed = 1; seed <= 40; seed++)
-        check_shape(seed, &shapes[seed % (sizeof shapes / sizeof shapes[0])]);
+    for (uint64_t seed = 1; seed <= seeds; seed++)
+        check_shape(seed, &shapes[seed % (sizeof shapes / sizeof shapes[0])], interrupted);
+}
+
+Test(lsm_iter, agrees_with_a_model, .init = setup, .fini = teardown)
+{
+    check_shapes(40, false);
+}
+
+Test(lsm_iter, agrees_with_a_model_while_a_writer_interrupts, .init = setup, .fini = teardown)
+{
+    check_shapes(15, true);
 }
 
 /* --- writes during a walk ----------------------------------------------------------------- */
