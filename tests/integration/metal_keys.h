@@ -24,7 +24,8 @@ void metal_write_keys(metal *m, unsigned version, const metal_request *like);
 /** Requires that a read at node from r replicas returns this version of every key. */
 void metal_read_keys(metal *m, unsigned node, unsigned version, uint8_t r, uint32_t flags);
 
-/** Requires that every node has this version of every key in its own copy. */
+/** Requires that every node has this version of every key in its own copy, at the latest when the
+ *  time-out of the last write has passed. */
 void metal_all_have(metal *m, unsigned version);
 
 /** Starts three nodes that see each other. */
