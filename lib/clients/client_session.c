@@ -123,28 +123,29 @@ static void put_contact(const kvi_local *local, uint64_t node, kvi_wire_items *i
 void kvi_client_session_send_list(kvi_local *local, uint64_t from, const kvi_wire_session *session)
 {
     kvi_wire_message msg = {.kind = KVI_WIRE_SESSION_ANSWER};
-    kvi_wire_items *items = &msg.u.session_answer.items;
+    kvi_wire_items list = {0};
     uint32_t count;
     const kvi_ring_member *members = kvi_ring_members(local->cluster->ring, &count);
     const kvi_peer *peer;
     kvi_buf bytes;
+    bool has_session;
 
     if (!session->ask)
         return;
     peer = kvi_peers_find(local->peers, from);
+    has_session = peer && peer->session_id != 0;
     kvi_buf_init(&bytes, local->mem);
     for (uint32_t i = 0; i < count; i++)
         if (!members[i].lost)
-            put_contact(local, members[i].node_id, items, &bytes);
+            put_contact(local, members[i].node_id, &list, &bytes);
     msg.u.session_answer.known = kvi_hash64(bytes.data, bytes.len, 0) | 1;
-    if (msg.u.session_answer.known == session->known)
-        items->count = 0;
-    else
-        items->bytes = kvi_buf_slice(&bytes);
-    /* Without a list it is only a heartbeat, which must not wait behind data. */
-    if (items->count == 0 && peer && peer->session_id != 0)
+    /* An answer without the list is a heartbeat, which must not wait behind data. A list may wait
+     * for so long that the client would suspect this node, so it follows a heartbeat. */
+    if (has_session)
         kvi_peers_send_to_session(local->peers, peer->address, peer->session_id, &msg);
-    else
+    if (msg.u.session_answer.known != session->known)
+        msg.u.session_answer.items = (kvi_wire_items){list.count, kvi_buf_slice(&bytes)};
+    if (msg.u.session_answer.items.count > 0 || !has_session)
         kvi_local_send(local, from, &msg);
     kvi_buf_deinit(&bytes);
 }

@@ -291,3 +291,31 @@ Test(unlisted_client, learns_that_a_member_which_it_suspects_is_dead, .init = be
         dead += members[i].state == KV_MEMBER_DEAD;
     cr_assert_eq(dead, 1);
 }
+
+/* Each restart changes the list of members, so the other nodes have to send it again. */
+Test(unlisted_client, suspects_no_member_whose_list_waits_in_a_queue, .init = begin, .fini = end)
+{
+    const kvi_sim_link_shape narrow = {.rate = 100000};
+    kv_member members[NODES];
+
+    open_nodes();
+    (void)fresh_client();
+    kv_sim_run(sim, 5 * SECOND);
+    OK(kvi_sim_links_shape(&sim->net.links, &narrow));
+    for (unsigned i = 1; i < NODES; i++)
+        (void)kvi_sim_links_pass(&sim->net.links, i, CLIENT, 20 * narrow.rate, false,
+                                 sim->world.now_ns, 0);
+    OK(kv_close(db[0]));
+    OK(open_at(0, 0));
+    for (unsigned turn = 0; turn < 1500; turn++) {
+        size_t count = NODES;
+
+        kv_sim_run(sim, SECOND / 100);
+        for (unsigned i = 0; i < NODES; i++)
+            members[i] = (kv_member)KV_MEMBER_INIT;
+        OK(kv_members(db[CLIENT], members, &count));
+        for (size_t i = 0; i < count; i++)
+            cr_assert(members[i].state == KV_MEMBER_ALIVE || strcmp(members[i].address, "m0") == 0,
+                      "the client suspects %s", members[i].address);
+    }
+}
