@@ -67,6 +67,7 @@ struct kvi_identity {
     /* last_sessions.c */
     kvi_record_write last_sessions_write;
     bool last_sessions_writing;
+    kvi_unwritten last_sessions_unwritten;
     uint64_t last_sessions_at; /* when to record new sessions of other members; UINT64_MAX: never */
 };
 

@@ -12,6 +12,8 @@
 
 #define ITEM_LEN 20u /* node id, session id, incarnation */
 
+#define RETRY_PAUSE_NS (10 * KVI_SECOND_NS)
+
 int kvi_last_sessions_encode(const kvi_identity *me, kvi_buf *out)
 {
     static const uint8_t version = KVI_RECORD_VERSION;
@@ -58,15 +60,22 @@ void kvi_last_sessions_changed(kvi_identity *me)
         kvi_min_u64(me->last_sessions_at, me->cluster->now_ns + KVI_LAST_SESSIONS_PERIOD_NS);
 }
 
+static void retry(kvi_identity *me)
+{
+    me->last_sessions_at = kvi_min_u64(me->last_sessions_at, me->cluster->now_ns + RETRY_PAUSE_NS);
+}
+
 static void written(kvi_record_write *w, int err)
 {
     kvi_identity *me = w->user;
 
     me->last_sessions_writing = false;
-    if (err)
-        kvi_local_log(me->local, KV_LOG_ERROR, "record-not-written",
-                      kvi_log_text("record", "openings"),
-                      kvi_log_text("error", kvi_error_name(err)));
+    if (!err)
+        return;
+    kvi_local_note_unwritten(me->local, &me->last_sessions_unwritten, "openings",
+                             kvi_error_name(err));
+    if (err == KV_ENOSPC || err == KV_ENOMEM) /* after other errors the engine takes no write */
+        retry(me);
 }
 
 static uint64_t due_ns(const void *module)
@@ -83,9 +92,12 @@ static void tick(void *module)
 
     me->last_sessions_at =
         me->last_sessions_writing ? me->cluster->now_ns + KVI_LAST_SESSIONS_PERIOD_NS : UINT64_MAX;
-    if (me->last_sessions_writing || !me->cluster->ring || me->local->gone ||
-        kvi_last_sessions_encode(me, &w->bytes))
+    if (me->last_sessions_writing || !me->cluster->ring || me->local->gone)
         return;
+    if (kvi_last_sessions_encode(me, &w->bytes)) {
+        retry(me);
+        return;
+    }
     me->last_sessions_writing = true;
     w->done = written;
     w->user = me;

@@ -6,6 +6,8 @@
 #include "base/bytes.h"
 #include "base/error.h"
 
+#define RETRY_PAUSE_NS KVI_SECOND_NS
+
 void kvi_ballot_bound_init(kvi_ballot_bound *b, kvi_identity *identity)
 {
     *b = (kvi_ballot_bound){.identity = identity};
@@ -33,26 +35,31 @@ int kvi_ballot_bound_open(kvi_ballot_bound *b, kvi_lsm *lsm)
     return KV_OK;
 }
 
-/* After a failure the old bound stays, so promises above it are synced. */
+/* After a failure the old bound stays, so promises above it are synced. But a new owner of
+ * registers waits for the new one (donor_floors.h), so it must be tried again. */
 static void raised(kvi_record_write *w, int err)
 {
     kvi_ballot_bound *b = w->user;
+    kvi_cluster *c = b->identity->cluster;
 
     b->busy = false;
-    if (err)
-        kvi_local_log(b->identity->local, KV_LOG_ERROR, "record-not-written",
-                      kvi_log_text("record", "ballots"),
-                      kvi_log_text("error", kvi_error_name(err)));
-    else
-        b->identity->cluster->ballots.bound = b->written;
+    if (err) {
+        kvi_local_note_unwritten(b->identity->local, &b->unwritten, "ballots", kvi_error_name(err));
+        b->retry_ns = c->now_ns + RETRY_PAUSE_NS;
+    } else {
+        c->ballots.bound = b->written;
+    }
 }
 
 void kvi_ballot_bound_raise(kvi_ballot_bound *b, uint32_t bound)
 {
     uint8_t bytes[KVI_RECORD_BALLOTS_LEN] = {KVI_RECORD_VERSION};
+    const kvi_cluster *c = b->identity->cluster;
 
-    if (b->busy || bound <= b->written)
+    if (b->busy || bound <= c->ballots.bound || c->now_ns < b->retry_ns)
         return;
+    if (bound < b->written) /* a failed write may be on the disk */
+        bound = b->written;
     kvi_put_u32(bytes + 1, bound);
     if (kvi_buf_set(&b->write.bytes, bytes, sizeof bytes))
         return; /* the next promise tries again */

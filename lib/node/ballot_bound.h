@@ -15,6 +15,8 @@ typedef struct kvi_ballot_bound {
     kvi_record_write write; /* its bytes are the newest record; empty: there is none */
     uint32_t written;       /* the bound in these bytes, durable or not */
     bool busy;
+    uint64_t retry_ns; /* after a failure, no write begins before this time */
+    kvi_unwritten unwritten;
 } kvi_ballot_bound;
 
 void kvi_ballot_bound_init(kvi_ballot_bound *b, kvi_identity *identity);
@@ -26,7 +28,7 @@ void kvi_ballot_bound_deinit(kvi_ballot_bound *b);
 int kvi_ballot_bound_open(kvi_ballot_bound *b, kvi_lsm *lsm) KVI_NODISCARD;
 
 /** Writes a higher bound, and sets kvi_cluster.ballots.bound when it is durable. Does nothing while
- *  another one is being written, or if this one was tried before. */
+ *  another one is being written, and for a second after a failure: the caller asks again. */
 void kvi_ballot_bound_raise(kvi_ballot_bound *b, uint32_t bound);
 
 #endif

@@ -44,7 +44,7 @@ typedef struct kvi_membership_counters {
     uint64_t members, members_alive;      /* current numbers */
 } kvi_membership_counters;
 
-/** Failed writes of a record that other nodes ask for again and again. */
+/** Failed writes of a record that is tried again and again. */
 typedef struct kvi_unwritten {
     uint64_t total, logged; /* the failures so far, and at the last line of the log */
     uint64_t quiet_until_ns;
