@@ -79,8 +79,12 @@ static int read_file(struct kvi_tls_text *t, const kv_allocator *memory)
 
 int kvi_tls_text_open(struct kvi_tls_text *t, const kv_allocator *memory)
 {
-    snprintf(t->where, sizeof t->where, t->file ? "%s_file \"%s\"" : "%s", t->name,
-             t->file ? t->file : "");
+    /* Errors are logged, so they must not quote a key that was given in place of its path. */
+    if (t->file && strstr(t->file, "-----BEGIN "))
+        snprintf(t->where, sizeof t->where, "%s_file, which is PEM text and not a path", t->name);
+    else
+        snprintf(t->where, sizeof t->where, t->file ? "%s_file \"%s\"" : "%s", t->name,
+                 t->file ? t->file : "");
     if (t->file)
         return read_file(t, memory);
     if (!t->slice.data || t->slice.len == 0)

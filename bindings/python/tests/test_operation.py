@@ -17,6 +17,8 @@ class OperationTest(Case):
     def test_secrets_are_not_printed(self):
         options = Options(cluster_key=b"secret" * 4, tls=libkv.Tls(key=b"secret"))
         self.assertNotIn("secret", f"{options} {options!r}")
+        options = Options(cluster_key_file="secret", tls=libkv.Tls(key_file="secret"))
+        self.assertNotIn("secret", f"{options} {options!r}")
 
     def test_options_reach_the_library(self):
         self.open().close()

@@ -184,6 +184,9 @@ Test(tls_new, files)
     t.ca_file = ca_file;
     t.key_file = certificate;
     wrong(&t, none, KV_EINVAL, "it contains no private key");
+    t.key_file = pem.key; /* the slashes in it decide which error of the system it is */
+    cr_assert_neq(kvi_tls_new(NULL, &t, none, &tls), KV_OK);
+    cr_assert(strstr(kv_error_detail(), "not a path") && !strstr(kv_error_detail(), "BEGIN"));
     cr_assert_eq(chmod(dir, 0755), 0);
     cr_assert_eq(chmod(key, 0), 0);
     t.key_file = key;

@@ -68,7 +68,7 @@ class Tls:
 
     ca_file: PathName | None = None
     certificate_file: PathName | None = None
-    key_file: PathName | None = None
+    key_file: PathName | None = field(default=None, repr=False)  # it may be a key by mistake
     ca: Buffer = b""
     certificate: Buffer = b""
     key: Buffer = field(default=b"", repr=False)
@@ -100,7 +100,7 @@ class Options:
     zone: str | None = None
     weight: int = 0
     cluster_key: Buffer = field(default=b"", repr=False)
-    cluster_key_file: PathName | None = None  # instead of cluster_key
+    cluster_key_file: PathName | None = field(default=None, repr=False)  # instead of cluster_key
     tls: Tls | None = None  # instead of either
     trusted_network: bool = False
     create_cluster: bool = False
