@@ -130,6 +130,16 @@ class AioTest(Case, unittest.IsolatedAsyncioTestCase):
             with self.assertRaises(RuntimeError):
                 await store.get_many([b"k"])
 
+    async def test_stop_async_iteration_of_a_merge_is_an_error(self) -> None:
+        def merge(*_: object) -> bytes:
+            raise StopAsyncIteration
+
+        async with await libkv.aio.open(None, libkv.Options(placed=True, merge=merge)) as store:
+            make_siblings(store.blocking, b"k")
+            async with store.watch(b"k") as watch:
+                with self.assertRaises(RuntimeError):
+                    await anext(watch)
+
     async def test_a_canceled_wait_loses_no_event(self) -> None:
         async with self.store.watch(prefix=b"") as watch:
             self.assertIs((await anext(watch)).kind, libkv.EventKind.CURRENT)

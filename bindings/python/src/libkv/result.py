@@ -47,8 +47,8 @@ def merged(merge: Merge | None, key: bytes, result: Result) -> Result:
     expires = max(ends) if len(ends) == len(result.values) else None
     try:
         one = Result((to_bytes(merge(key, result.values)),), result.context)
-    except StopIteration as error:  # it would end the caller's loop, and a future cannot carry it
-        raise RuntimeError("the merge function raised StopIteration") from error
+    except (StopIteration, StopAsyncIteration) as error:  # either would end the caller's loop
+        raise RuntimeError(f"the merge function raised {type(error).__name__}") from error
     object.__setattr__(one, "expires", (expires,))
     return one
 
