@@ -23,6 +23,17 @@ static int keep_all(kvi_update *u)
     return err;
 }
 
+/* Returns true if the hint was refused only until this node's new generation is durable. A slow
+ * disk needs longer for that than the usual attempts last. A write that must end does not wait. */
+static bool awaits_generation(const kvi_replicator *r, const kvi_slot *s, int err)
+{
+    const kvi_jobs *jobs = r->job->jobs;
+
+    return err == KV_EBUSY && s->hint_waits < KVI_REPLICATOR_RISING_TRIES && !jobs->closing &&
+           !r->job->hurried &&
+           kvi_generations_is_rising(&jobs->replica->generations, r->request->preflist.token);
+}
+
 static void hint_done(kvi_update *u, int err)
 {
     kvi_replicator *r = u->user;
@@ -37,6 +48,11 @@ static void hint_done(kvi_update *u, int err)
         s->hint = err == KV_ENOMEM || err == KV_EBUSY ? KVI_WRITE_HINT_NONE : KVI_WRITE_HINT_FAILED;
     if (err) /* a lack of memory, or a generation that begins: not again at once */
         s->hint_ns = r->job->cluster->now_ns + KVI_REQUEST_RESEND_NS;
+    /* The first attempt always counts, because that makes the slot wake the job for the next. */
+    if (s->hint_tries > 1 && awaits_generation(r, s, err)) {
+        s->hint_waits++;
+        s->hint_tries--;
+    }
     kvi_job_run(r->job);
 }
 

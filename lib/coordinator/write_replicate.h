@@ -49,6 +49,9 @@
 #define KVI_REPLICATOR_FALLBACK_SENDS        3u
 /* Attempts to write a hint, or to read the objects again. */
 #define KVI_REPLICATOR_UPDATE_TRIES          3u
+/* Further attempts to write a hint while this node's disk has not stored a new generation yet. They
+ * last for most of a minute. */
+#define KVI_REPLICATOR_RISING_TRIES          250u
 /* The primaries of both documents, one slot for this node's copy, and one for a hint that is being
  * written while the ring changes. */
 #define KVI_REPLICATOR_SLOTS                 (KVI_RING_HOLDERS_MAX + 2)
@@ -90,6 +93,7 @@ typedef struct kvi_slot {
     kvi_holder primary, fallback;
     uint8_t hint;       /* enum kvi_write_hint_state */
     uint8_t hint_tries; /* attempts to write the hint */
+    uint8_t hint_waits; /* attempts that met a rising generation, and did not count */
     uint64_t hint_ns;   /* earliest time of the next attempt */
     uint8_t lists; /* KVI_PREFLIST_…; 0: it is no longer a primary, and nothing is required of the
                          slot */

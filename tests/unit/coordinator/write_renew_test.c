@@ -130,6 +130,35 @@ Test(coordinator_renew, keeps_a_hint_while_a_generation_begins)
     kvt_cluster_free(cl);
 }
 
+/* The write is acknowledged, and its third replica is away. rising_s: until the generation is on the
+ * coordinator's disk. Returns the number of hints. */
+static uint64_t hints_after_a_slow_generation(uint64_t rising_s)
+{
+    kvt_cluster *cl = kvt_cluster_new(16, 3, 3, NULL);
+    uint64_t hints;
+    cl_request q;
+
+    kvt_effects_fail(&cl->nodes[0].fx, KVT_SYNC, 0, 1, KV_EIO); /* the first attempt fails */
+    cl_set_generation(cl, 0, "key", 1);
+    kvt_cluster_run_ns(cl, KVI_MS_NS);
+    cl_isolate(cl, 2, true);
+    cl_request_init(cl, &q, KVI_REQUEST_PUT, "key", "value");
+    cr_assert_eq(kvt_cluster_call(cl, 0, &q), KV_OK, "%s", q.r.detail);
+    kvt_cluster_run_ns(cl, rising_s * KVI_SECOND_NS);
+    cl_set_generation(cl, 0, "key", 1);
+    kvt_cluster_run_ns(cl, KVI_SECOND_NS);
+    hints = kvi_hints_kept_for(&cl->nodes[0].r->replica.hints, 3);
+    cl_request_deinit(&q);
+    kvt_cluster_free(cl);
+    return hints;
+}
+
+Test(coordinator_renew, hint_waits_for_a_slow_generation_but_not_for_ever)
+{
+    cr_assert_eq(hints_after_a_slow_generation(30), 1, "the hint is given up too early");
+    cr_assert_eq(hints_after_a_slow_generation(120), 0);
+}
+
 /* --- offers to witnesses ---------------------------------------------------------------------- */
 
 #define MS KVI_MS_NS
