@@ -332,9 +332,9 @@ class World:
                 self.send(other, d, key)
             has = {other.node: other.serial for other in peers if self.send(d, other, key)}
             if d.document == self.newest and has and set(has) >= set(self.listed(d.document, key)):
-                del d.store[key]
+                handed = d.store.pop(key)
                 for w in self.writes.values():
-                    if w.key == key and d.serial in w.disks:
+                    if w.key == key and d.serial in w.disks and handed.covers(w.dot):
                         w.disks = w.disks - {d.serial} | set(has.values())
         if d.document == self.newest and d.is_member() and self.bounded:
             self.may_hold[d.node] = {k for k in KEYS if k in d.store or self.may_store(d, k)}
