@@ -82,7 +82,9 @@ TEST(refused_write_creates_neither_store_nor_keyspace)
     EXITS(2, "keyspace has 1 to", "kvctl keyspaces -d db create $(printf %%0256d 0)");
     EXITS(3, "is for a cluster", "kvctl keyspaces -d db create x --strong");
     EXITS(3, "cannot open db", "kvctl put -d db --if-present a b");
-    EXITS(3, "cannot open db", KVT_LIMIT_FILES "20; kvctl put -d db a b");
+    EXITS(3, "cannot open db", /* through a pipe, for which the limit does not hold */
+          "said=$(" KVT_LIMIT_FILES "20; kvctl put -d db a b 2>&1); code=$?;"
+          "echo \"$said\" >&2; exit $code");
     PRINTS("", "ls -A");
     PRINTS("", "kvctl put -d db -k new --if-absent a b");
     EXITS(3, "no keyspace \"typo\"", "kvctl put -d db -k typo --if-present a b");

@@ -15,8 +15,9 @@
 #define KVT_SHELL_OUTPUT_MAX 65536 /* more is cut */
 
 /* Begins a command that limits the size of files. TSan maps a file of its own in TMPDIR, if that
- * exists. With gcc it crashes before main() if the limit has cut that file short. */
-#define KVT_LIMIT_FILES "export TMPDIR=missing; ulimit -f "
+ * exists. With gcc it crashes before main() if the limit has cut that file short. gcov
+ * would exceed the limit with its counts at exit, so it gets a path that cannot exist. */
+#define KVT_LIMIT_FILES "export TMPDIR=missing GCOV_PREFIX=/dev/null/none; ulimit -f "
 
 /** The result of the last line. Both texts end with a NUL. */
 typedef struct kvt_shell_result {
