@@ -242,6 +242,7 @@ void c1_clients_step(c1_clients *c)
 {
     unsigned key = (unsigned)kvt_rng_below(&c->rng, C1_KEYS), machine;
 
+    c1_oracle_watch_only_member(c->oracle);
     if (!pick_machine(c, &machine))
         return;
     if (c->cluster->plan->blocking && c1_chance(&c->rng, 4) &&

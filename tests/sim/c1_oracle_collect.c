@@ -145,6 +145,44 @@ void c1_oracle_saw_collect(c1_oracle *o, const kvi_wire_collect *m)
     }
 }
 
+/* Returns the node id of the only member that is not lost; 0: there are several. */
+static uint64_t only_member(const kvi_ring *ring)
+{
+    uint32_t count, left = 0;
+    const kvi_ring_member *members = kvi_ring_members(ring, &count);
+    uint64_t node = 0;
+
+    for (uint32_t i = 0; i < count; i++)
+        if (!members[i].lost) {
+            node = members[i].node_id;
+            left++;
+        }
+    return left == 1 ? node : 0;
+}
+
+static void learn_dead_at(c1_oracle *o, unsigned machine)
+{
+    kvi_object object;
+
+    kvi_object_init(&object, &o->cluster->mem);
+    for (unsigned key = 0; key < C1_KEYS; key++)
+        if (c1_oracle_look(o, machine, key) && o->look.len > 0 &&
+            kvi_object_decode(&object, kvi_buf_slice(&o->look)) == KV_OK)
+            add_dead(&object, &o->collected[key].dead);
+    kvi_object_deinit(&object);
+}
+
+void c1_oracle_watch_only_member(c1_oracle *o)
+{
+    const c1_cluster *c = o->cluster;
+    const kvi_ring *ring = c1_cluster_ring(c);
+    uint64_t node = ring ? only_member(ring) : 0;
+
+    for (unsigned i = 0; node != 0 && i < c->plan->machines; i++)
+        if (c->machines[i].db && !c->machines[i].ailing && c->machines[i].node == node)
+            learn_dead_at(o, i);
+}
+
 void c1_oracle_check_buried(c1_oracle *o, const c1_op *put, uint64_t since_ns)
 {
     if (put->buried_ns != 0 && put->buried_ns < since_ns)

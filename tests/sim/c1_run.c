@@ -196,6 +196,7 @@ static bool settle(run *r)
     for (unsigned i = 0; i < steps; i++) {
         if (!c1_backups_watch(&r->backups) || !change(r, &change_at))
             return false;
+        c1_oracle_watch_only_member(&r->oracle);
         if (c1_changes_settled(&r->changes, why, sizeof why))
             return true;
         kv_sim_run(r->cluster.sim, CALM_STEP_NS);
