@@ -255,8 +255,8 @@ static inline bool c1_is_older(const kvi_dot *a, const kvi_dot *b)
 
 /** c1_oracle_collect.c: learns from a COLLECT. */
 void c1_oracle_saw_collect(c1_oracle *o, const kvi_wire_collect *m);
-/** c1_oracle_collect.c: learns what the only member of the ring may collect, if all others are lost.
- *  It asks no other node, so no message shows its collections. */
+/** c1_oracle_collect.c: learns what the only member of the ring may collect, if all others are
+ *  lost. It asks no other node, so no message shows its collections. */
 void c1_oracle_watch_only_member(c1_oracle *o);
 /** c1_oracle_collect.c: returns true if a collection allows replicas to forget the dot. */
 bool c1_oracle_may_forget(const c1_oracle *o, unsigned key, const kvi_dot *dot);

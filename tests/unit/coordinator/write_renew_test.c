@@ -130,8 +130,8 @@ Test(coordinator_renew, keeps_a_hint_while_a_generation_begins)
     kvt_cluster_free(cl);
 }
 
-/* The write is acknowledged, and its third replica is away. rising_s: until the generation is on the
- * coordinator's disk. Returns the number of hints. */
+/* The write is acknowledged, and its third replica is away. rising_s: until the generation is on
+ * the coordinator's disk. Returns the number of hints. */
 static uint64_t hints_after_a_slow_generation(uint64_t rising_s)
 {
     kvt_cluster *cl = kvt_cluster_new(16, 3, 3, NULL);
