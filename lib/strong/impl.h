@@ -98,6 +98,7 @@ typedef struct kvi_strong {
     uint32_t no_space;   /* voters of the current round whose disk is full */
     uint32_t erring;     /* voters of the current round that have a fault instead of a vote */
     bool insists;        /* it has asked full disks to use their reserve (13, 15) */
+    bool left_behind;    /* a voter has refused the version of the current attempt (24) */
     uint32_t outbid;     /* voters that have refused the promise of the current attempt (24) */
     uint32_t restored;   /* voters whose answers do not count (8) */
     bool whole;          /* all voters are needed, because of these */

@@ -110,7 +110,7 @@ static void decided(kvi_strong *s)
         kvi_strong_answer(s, kvi_buf_slice(&s->paxos.value));
     }
     s->resume_ns = kvi_strong_now(s) + KVI_STRONG_LINGER_NS;
-    if (s->refresh && s->refresh->patient && s->paxos.refused) /* (24) */
+    if (s->left_behind) /* (24) */
         back_off(s);
 }
 
@@ -384,8 +384,15 @@ void kvi_strong_take_vote(kvi_strong *s, unsigned i, const kvi_wire_register_ans
     KVI_STRONG_STORY(s, "%s %s", kvi_job_name(&s->job, s->voters.nodes[i]), standing(s, a));
     kvi_strong_hear(s, i);
     s->removed = kvi_max_u64(s->removed, kvi_removals_reported(a->epoch));
+    if (!a->granted && s->state == KVI_STRONG_ACCEPTING && s->refresh && !s->refresh->moves &&
+        !s->refresh->regains) { /* (24) */
+        s->paxos.highest = kvi_max_u64(s->paxos.highest, a->seen_counter);
+        s->left_behind = true;
+    }
     if (a->restored && !s->whole && s->state != KVI_STRONG_LINGERING) {
         s->restored |= bit;
+        if (s->refresh && s->state == KVI_STRONG_READING) /* it waits for every answer */
+            judge_read(s);
         return;
     }
     if (a->granted)
@@ -398,7 +405,6 @@ void kvi_strong_take_vote(kvi_strong *s, unsigned i, const kvi_wire_register_ans
     if (!a->granted && s->state == KVI_STRONG_PREPARING)
         s->outbid |= bit;
     if (!a->granted && s->asked == bit && kvi_strong_proposes_here_first(s)) {
-        s->paxos.highest = kvi_max_u64(s->paxos.highest, a->seen_counter);
         if (s->outbid & bit) /* (24) */
             back_off(s);
         else

@@ -168,6 +168,7 @@ static void attempt(kvi_strong *s)
     if (omits_expired(s) && s->expired_ms == 0 && s->last == 0 && jobs->cluster->wall_ms > 0)
         s->expired_ms = jobs->cluster->wall_ms;
     s->unreadable = s->outbid = 0;
+    s->left_behind = false;
     s->restarts = jobs->cluster->restarts;
     if (!s->first)
         s->writer = jobs->cluster->session_id + s->restarts;

@@ -95,9 +95,9 @@
  *    regular comparison proposes a long version to this node first. If that has promised a higher
  *    ballot meanwhile, the refresh ends, and leaves the key to the other proposer.
  * 24. A proposer that has failed may leave a high promise at one voter. A quorum decides without
- *    that voter, so no comparison would ever bring it up to date. So such a refresh tries again
- *    above the promise if a voter refuses its version. It gives way (23) only to a promise that
- *    this node has made after the one to the refresh.
+ *    that voter, so no comparison would ever bring it up to date. So the refresh of any comparison
+ *    tries again above the promise if a voter refuses its version, also one that does not count
+ *    (8). It gives way (23) only to a promise that this node has made after the one to the refresh.
  *
  * Step functions of the node's owner thread.
  */

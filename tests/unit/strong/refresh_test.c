@@ -1,5 +1,5 @@
 /*
- * The refresh of a regular comparison (strong/strong.h, 12, 23, 24) makes the replicas of a key
+ * The refresh of a comparison (strong/strong.h, 12, 23, 24) makes the replicas of a key
  * equal. A promise that a failed proposer has left at one voter does not stop it.
  */
 #include <criterion/criterion.h>
@@ -80,15 +80,15 @@ static void note_end(kvi_refresh *refresh)
     refresh->done = NULL;
 }
 
-static void refresh_at(scene *s, unsigned voter)
+static void refresh_at(scene *s, unsigned voter, bool patient)
 {
     kvi_refresh refresh = {
-        .space = s->space, .key = kvi_slice_of("k", 1), .patient = true, .done = note_end};
+        .space = s->space, .key = kvi_slice_of("k", 1), .patient = patient, .done = note_end};
 
     cr_assert_eq(kvi_strong_refresh(&s->cl->nodes[s->replica[voter]].c->proposer, &refresh), KV_OK);
     while (refresh.done)
         cr_assert(kvt_cluster_step(s->cl));
-    cr_assert_eq(refresh.err, KV_OK);
+    cr_assert_eq(refresh.err, KV_OK, "at voter %u: %s", voter, kv_strerror(refresh.err));
 }
 
 /* Returns how many replicas have accepted a version above the promise that was left. */
@@ -110,17 +110,18 @@ static unsigned count_refreshed(const scene *s)
     return count;
 }
 
-/* Tries each voter with the promise, and each one as the proposer. */
+/* Tries each voter with the promise, and each one as the proposer: first in regular comparisons,
+ * then in those of kv_repair(). */
 static void refresh_past_a_promise(const char *value, bool behind)
 {
-    for (unsigned run = 0; run < SEEDS * REPLICAS * REPLICAS; run++) {
+    for (unsigned run = 0; run < 2 * SEEDS * REPLICAS * REPLICAS; run++) {
         unsigned promiser = run % REPLICAS, proposer = run / REPLICAS % REPLICAS;
         scene s;
 
         begin(&s, run + 1, value, behind);
         leave_promise(&s, promiser);
         cr_assert_eq(cl_holders(s.cl, s.space, kvi_slice_of("k", 1), value), REPLICAS - behind);
-        refresh_at(&s, proposer);
+        refresh_at(&s, proposer, run < SEEDS * REPLICAS * REPLICAS);
         cr_assert_eq(count_refreshed(&s), REPLICAS,
                      "run %u: the replicas differ; voter %u has the promise, voter %u proposes",
                      run, promiser, proposer);
@@ -142,4 +143,20 @@ Test(strong_refresh, a_long_version_passes_a_promise_that_is_left)
     memset(value, 'x', sizeof value - 1);
     refresh_past_a_promise(value, true);
     refresh_past_a_promise(value, false);
+}
+
+/* Such a voter has no say in the ballot. It would compare itself with the others without end. */
+Test(strong_refresh, a_voter_from_a_backup_gets_the_version_past_its_promise)
+{
+    for (unsigned run = 0; run < SEEDS * REPLICAS * 2; run++) {
+        scene s;
+
+        begin(&s, run + 1, "value", true);
+        leave_promise(&s, REPLICAS - 1);
+        s.cl->nodes[s.replica[REPLICAS - 1]].fx.cluster.restored = true;
+        refresh_at(&s, run % REPLICAS, run % 2);
+        cr_assert_eq(count_refreshed(&s), REPLICAS, "run %u: the voter from a backup stays behind",
+                     run);
+        kvt_cluster_free(s.cl);
+    }
 }
