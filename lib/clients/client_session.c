@@ -139,8 +139,8 @@ void kvi_client_session_send_list(kvi_local *local, uint64_t from, const kvi_wir
         if (!members[i].lost)
             put_contact(local, members[i].node_id, &list, &bytes);
     msg.u.session_answer.known = kvi_hash64(bytes.data, bytes.len, 0) | 1;
-    /* An answer without the list is a heartbeat, which must not wait behind data. A list may wait
-     * for so long that the client would suspect this node, so it follows a heartbeat. */
+    /* The list waits in the send queue, and the client suspects a node that answers late. So this
+     * node first sends an urgent answer without the list, as a heartbeat. */
     if (has_session)
         kvi_peers_send_to_session(local->peers, peer->address, peer->session_id, &msg);
     if (msg.u.session_answer.known != session->known)
