@@ -107,16 +107,24 @@ Test(coordinator_renew, does_not_wait_long_for_a_generation_that_begins)
     kvt_cluster_free(cl);
 }
 
-/* A hint is written although a generation is just beginning. */
-Test(coordinator_renew, keeps_a_hint_while_a_generation_begins)
+/* Returns three nodes. A generation is rising at node 0, and node 2 is away. */
+static kvt_cluster *rising_without_a_replica(void)
 {
     kvt_cluster *cl = kvt_cluster_new(16, 3, 3, NULL);
-    cl_request q;
 
     kvt_effects_fail(&cl->nodes[0].fx, KVT_SYNC, 0, 1, KV_EIO); /* the first attempt fails */
     cl_set_generation(cl, 0, "key", 1);
     kvt_cluster_run_ns(cl, KVI_MS_NS);
     cl_isolate(cl, 2, true);
+    return cl;
+}
+
+/* A hint is written although a generation is just beginning. */
+Test(coordinator_renew, keeps_a_hint_while_a_generation_begins)
+{
+    kvt_cluster *cl = rising_without_a_replica();
+    cl_request q;
+
     cl_request_init(cl, &q, KVI_REQUEST_PUT, "key", "value");
     kvt_cluster_begin(cl, 0, &q);
     kvt_cluster_run_ns(cl, 5 * KVI_MS_NS);
@@ -134,14 +142,10 @@ Test(coordinator_renew, keeps_a_hint_while_a_generation_begins)
  * the coordinator's disk. Returns the number of hints. */
 static uint64_t hints_after_a_slow_generation(uint64_t rising_s)
 {
-    kvt_cluster *cl = kvt_cluster_new(16, 3, 3, NULL);
+    kvt_cluster *cl = rising_without_a_replica();
     uint64_t hints;
     cl_request q;
 
-    kvt_effects_fail(&cl->nodes[0].fx, KVT_SYNC, 0, 1, KV_EIO); /* the first attempt fails */
-    cl_set_generation(cl, 0, "key", 1);
-    kvt_cluster_run_ns(cl, KVI_MS_NS);
-    cl_isolate(cl, 2, true);
     cl_request_init(cl, &q, KVI_REQUEST_PUT, "key", "value");
     cr_assert_eq(kvt_cluster_call(cl, 0, &q), KV_OK, "%s", q.r.detail);
     kvt_cluster_run_ns(cl, rising_s * KVI_SECOND_NS);
