@@ -1295,7 +1295,7 @@ typedef struct kv_member {
     uint64_t reserved;
     /* The member's own report. Only kv_cluster_health() asks for it; without `answered`, the next
        four fields are 0. */
-    uint64_t disk_bytes, disk_left; /* as in its kv_statistics */
+    uint64_t disk_bytes, disk_left; /* as in its kv_statistics, but measured now */
     char version[32];               /* its kv_version() */
     uint8_t refuses_writes;         /* 1: its disk is full, or has failed */
     uint8_t answered;               /* 1: it has given its report */

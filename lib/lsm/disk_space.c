@@ -225,6 +225,19 @@ bool kvi_lsm_disk_space_watch_low(kvi_lsm *l)
     return low;
 }
 
+bool kvi_lsm_disk_space_is_low_now(kvi_lsm *l, uint64_t *left)
+{
+    const kvi_lsm_disk_space *r = &l->disk_space;
+    bool hidden; /* work has failed although the disk shows space, as with a quota */
+
+    kvi_os_mutex_lock(&l->write_lock);
+    hidden = r->failures > 0 && !r->seen_full && kvi_lsm_disk_space_is_low(l);
+    kvi_os_mutex_unlock(&l->write_lock);
+    *left = bytes_left(l);
+    kvi_lsm_task_request(&l->clean_task);
+    return hidden || *left < atomic_load(&r->reserve);
+}
+
 bool kvi_lsm_disk_space_has_half_reserve(kvi_lsm *l)
 {
     kvi_version *v;

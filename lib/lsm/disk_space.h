@@ -86,6 +86,11 @@ bool kvi_lsm_disk_space_is_low(const kvi_lsm *l);
  *  write nothing while disk space is low, and so would never learn that. */
 bool kvi_lsm_disk_space_watch_low(kvi_lsm *l);
 
+/** Asks the file system whether disk space is low now, and sets *left to the space left. For
+ *  reports: a store that writes nothing does not measure. Requests a measurement, so that puts and
+ *  the statistics follow. The caller holds no lock. */
+bool kvi_lsm_disk_space_is_low_now(kvi_lsm *l, uint64_t *left);
+
 /** Returns whether disk space is low, but more than half of the reserve is left, and the disk still
  *  has space for the largest compaction. The caller holds no lock. */
 bool kvi_lsm_disk_space_has_half_reserve(kvi_lsm *l);

@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "base/bytes.h"
+#include "lsm/disk_space.h"
 #include "remote/remote.h"
 
 /* A repair ends this part of the caller's time early, so that its report arrives in time. */
@@ -78,13 +79,15 @@ typedef struct figures {
 _Static_assert(KVI_REMOTE_STATS_NUMBERS <= KVI_WIRE_NUMBERS_BYTES_MAX / KVI_VARINT64_MAX,
                "the statistics fit into a report");
 
-static kvi_slice encode_status(const kvi_cluster *c, figures *f)
+static kvi_slice encode_status(const kvi_remote *r, figures *f)
 {
-    uint64_t ends = c->certificate_ends ? c->certificate_ends(c->user) : 0;
+    const kvi_cluster *c = r->local->cluster;
+    uint64_t ends = c->certificate_ends ? c->certificate_ends(c->user) : 0, left;
+    bool is_full = kvi_lsm_disk_space_is_low_now(r->storage->lsm, &left);
     const uint64_t numbers[KVI_WIRE_STATUS_NUMBERS] = {
-        [KVI_WIRE_STATUS_REFUSES_WRITES] = c->disk_is_low(c->user) || kvi_cluster_refuses_puts(c),
+        [KVI_WIRE_STATUS_REFUSES_WRITES] = is_full || kvi_lsm_is_broken(r->storage->lsm),
         [KVI_WIRE_STATUS_DISK_BYTES] = f->stats.disk_bytes,
-        [KVI_WIRE_STATUS_DISK_LEFT] = f->stats.disk_left,
+        [KVI_WIRE_STATUS_DISK_LEFT] = left,
         [KVI_WIRE_STATUS_DAMAGED_PLACES] = f->stats.damaged_places,
         [KVI_WIRE_STATUS_CLOCK_AHEAD_MS] = f->stats.clock_ahead_ms,
         [KVI_WIRE_STATUS_CLOCK_BEHIND_MS] = f->stats.clock_behind_ms,
@@ -121,7 +124,7 @@ static int answer_inquiry(kvi_remote *r, uint64_t from, const kvi_wire_call *cal
     err = r->host.stats(r->host.user, &f->stats);
     if (!err) {
         report.text = text_of(is_status ? r->host.version : "");
-        report.numbers = is_status ? encode_status(r->local->cluster, f) : encode_stats(f);
+        report.numbers = is_status ? encode_status(r, f) : encode_stats(f);
         send_report(r, from, &report);
     }
     kvi_mem_free(r->local->mem, f);

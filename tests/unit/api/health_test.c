@@ -137,7 +137,54 @@ HEALTH_TEST(a_full_disk_is_named)
     expect_health(CLIENT, KV_HEALTH_DISK, "at m1 refuses writes");
     cr_assert(member_of(1)->refuses_writes && !member_of(0)->refuses_writes);
     kvi_sim_fs_set_faults(disk_of(1), &(kvi_sim_fs_faults){0});
-    OK(kv_cluster_health(machines[CLIENT], NULL, &health, NULL, NULL));
+    expect_health(CLIENT, 0, "");
+}
+
+enum activity { IDLE, FLUSHES, WRITES, ACTIVITIES };
+#define DISK_STATES (2 * ACTIVITIES)
+
+/** Another program fills the disk of m1, or frees it. Then the node does the state's activity. */
+static void expect_disk_state(unsigned state)
+{
+    bool full = state >= ACTIVITIES;
+    uint64_t room = full ? 64 << 10 : UINT64_C(1) << 30;
+    kvi_sim_fs_faults faults = {.capacity = kvi_sim_fs_used(disk_of(1)) + room};
+
+    kvi_sim_fs_set_faults(disk_of(1), &faults);
+    if (state % ACTIVITIES == FLUSHES) {
+        int err = kv_flush(machines[1]);
+
+        cr_assert(err == KV_OK || (full && err == KV_ENOSPC), "%s", kv_error_detail());
+    }
+    if (state % ACTIVITIES == WRITES)
+        put_edition(0, 3, 2);
+    kv_sim_run(sim, SECOND);
+    expect_health(state % 2 ? CLIENT : 1, full ? KV_HEALTH_DISK : 0, "at m1 refuses writes");
+    cr_assert_eq(member_of(1)->disk_left < (64 << 20), full, "state %u", state);
+}
+
+HEALTH_TEST(the_first_report_after_each_change_of_a_disk_is_right)
+{
+    for (unsigned from = 0; from < DISK_STATES; from++)
+        for (unsigned to = 0; to < DISK_STATES; to++) {
+            expect_disk_state(from);
+            expect_disk_state(to);
+        }
+}
+
+/* As with a quota: the file system claims to have space. */
+HEALTH_TEST(a_disk_that_refuses_a_flush_despite_free_space_is_named)
+{
+    kvi_sim_fs_faults faults = {.error = KV_ENOSPC};
+
+    put_edition(0, KEYS, 2);
+    kv_sim_run(sim, SECOND);
+    faults.error_ppm[KVI_SIM_CALL_CREATE] = 1000000;
+    kvi_sim_fs_set_faults(disk_of(1), &faults);
+    cr_assert_eq(kv_flush(machines[1]), KV_ENOSPC);
+    expect_health(CLIENT, KV_HEALTH_DISK, "at m1 refuses writes");
+    kvi_sim_fs_set_faults(disk_of(1), &(kvi_sim_fs_faults){0});
+    put_edition(0, KEYS, 3);
     kv_sim_run(sim, 5 * SECOND);
     expect_health(CLIENT, 0, "");
 }
