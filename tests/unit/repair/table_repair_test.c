@@ -111,6 +111,20 @@ static kv_statistics stats_of(unsigned machine)
     return s;
 }
 
+static void expect_equal_versions(unsigned machine)
+{
+    for (unsigned i = 0; i < KEYS; i++) {
+        kv_replica r[MACHINES] = {KV_REPLICA_INIT, KV_REPLICA_INIT, KV_REPLICA_INIT};
+        size_t count = MACHINES;
+        char key[16];
+
+        (void)snprintf(key, sizeof key, "key%u", i);
+        OK(kv_explain(machines[machine], key, strlen(key), NULL, r, &count));
+        for (size_t k = 0; k < count; k++)
+            cr_assert(r[k].answer == r[0].answer && r[k].version == r[0].version, "%s", key);
+    }
+}
+
 /* Checks the machine's own data: it is undamaged, and equal to that of the other replicas. */
 static void expect_whole(unsigned machine)
 {
@@ -119,9 +133,12 @@ static void expect_whole(unsigned machine)
 
     OK(kv_verify(machines[machine], &report));
     cr_assert_eq(stats_of(machine).damaged_places, 0);
-    if (machines_mode == KV_STRONG) /* a promise that arrived late makes registers differ */
-        OK(kv_repair(machines[machine], NULL, &repair));
     OK(kv_repair(machines[machine], NULL, &repair));
+    if (machines_mode == KV_STRONG)
+        expect_equal_versions(machine);
+    /* A promise that arrives late makes registers differ, also one that a repair has asked for. */
+    for (unsigned i = 0; machines_mode == KV_STRONG && repair.keys_different > 0 && i < 3; i++)
+        OK(kv_repair(machines[machine], NULL, &repair));
     cr_assert_eq(repair.keys_different, 0, "%llu keys", (unsigned long long)repair.keys_different);
 }
 
