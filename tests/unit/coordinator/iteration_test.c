@@ -314,6 +314,8 @@ static void judge_absences(world *w, const walk *k)
 static void judge_cost(const world *w, const walk *k)
 {
     uint64_t gets = w->cl->delivered[KVI_WIRE_READ] + w->cl->delivered[KVI_WIRE_REGISTER];
+    /* The keys that a page passes. A mark fills a page that is smaller than a finding. */
+    size_t passed = (k->bytes < KVI_SURVEY_FINDING_BYTES ? 4u : 16u) * k->limit;
     size_t values = 0, bytes = 0, needed;
     bool may_get = k->bytes < KVI_SCAN_BYTES_MAX;
 
@@ -326,7 +328,7 @@ static void judge_cost(const world *w, const walk *k)
         values += key->listed || swept;
         bytes += key->listed || swept ? key->len + 80 : w->space == STRONG ? 40 : 0;
     }
-    needed = values / k->limit + bytes / k->bytes + w->count / (16 * k->limit);
+    needed = values / k->limit + bytes / k->bytes + w->count / passed;
     cr_assert(k->pages <= 3 * needed + 6, "SEED=%llu: %u pages, but %zu are enough",
               (unsigned long long)w->seed, k->pages, needed);
     cr_assert(may_get || gets == 0, "SEED=%llu: equal replicas cost gets",
