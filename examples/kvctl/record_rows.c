@@ -160,24 +160,33 @@ static void end_sample(struct record_input *input, uint64_t line, struct row *ro
     row_deinit(row);
 }
 
+static bool names_key_and_value(const struct row *row)
+{
+    return row_find(row, record_field_names[FIELD_KEY]) != ROW_CELLS_MAX &&
+           row_find(row, record_field_names[FIELD_VALUE]) != ROW_CELLS_MAX;
+}
+
 /* Rates a delimiter by the lines of the sample that lie in rows of several cells. It counts lines
    because a wrong delimiter makes many rows of a cell that has many lines. The longest run of such
-   lines decides between equal counts. */
+   lines decides between equal counts. The header of an export outweighs both, because one key may
+   fill the rest of the sample. */
 static uint64_t score(struct record_input *input, const struct dialect *dialect)
 {
     uint64_t first = begin_sample(input), lines = 0, run = 0, longest = 0;
     struct row row = {0};
+    bool exported = false;
 
     while (row_read(&row, input, dialect) && row.line > 0) {
         char last = input->text[input->at - 1];
         uint64_t count = input->line - row.line + (last != '\n' && last != '\r');
 
+        exported = exported || (row.line == first && names_key_and_value(&row));
         run = row.count > 1 ? run + count : 0;
         lines += row.count > 1 ? count : 0;
         longest = run > longest ? run : longest;
     }
     end_sample(input, first, &row);
-    return lines << 32 | longest;
+    return exported ? UINT64_MAX : lines << 32 | longest;
 }
 
 bool rows_find_delimiter(struct record_input *input, struct dialect *dialect, char preferred)

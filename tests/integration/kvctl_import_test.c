@@ -55,6 +55,18 @@ TEST(files_as_people_save_them_give_the_same_keys)
                " done");
 }
 
+/* The sample ends within the first key, which contains another delimiter. */
+TEST(the_header_of_an_export_decides_on_the_delimiter)
+{
+    for (const char *d = ",;\t|"; *d; d++)
+        for (const char *other = ",;\t|"; *other; other++)
+            if (*other != *d)
+                PRINTS("v",
+                       "printf 'key%cvalue\\na%c%%065533d%cv\\n' 0 >in && " IMPORT " in >/dev/null"
+                       " && kvctl get -d db \"$(printf 'a%c%%065533d' 0)\" && rm -r db",
+                       *d, *other, *d, *other);
+}
+
 TEST(columns_are_chosen_and_the_choice_is_reported)
 {
     static const char PEOPLE[] = "name,ID,city\nAnn,007,3.5\" Rd\n";
