@@ -18,13 +18,13 @@
 static kv_sim *sim;
 static kv *db[MACHINES + CLIENTS_MAX];
 
-static void begin(void)
+static void begin_with_seed(uint64_t seed)
 {
     static const char *const seeds[MACHINES] = {"m0", "m1", "m2"};
     kv_sim_options s = KV_SIM_OPTIONS_INIT;
     kv_policy policy = KV_POLICY_INIT;
 
-    s.seed = 1;
+    s.seed = seed;
     s.machines = MACHINES + CLIENTS_MAX;
     s.partitions_log2 = 7;
     cr_assert_eq(kv_sim_new(&s, &sim), KV_OK);
@@ -40,6 +40,11 @@ static void begin(void)
         cr_assert_eq(kv_sim_open(sim, i, &o, &db[i]), KV_OK, "%s", kv_error_detail());
     }
     kv_sim_run(sim, 10000 * MS);
+}
+
+static void begin(void)
+{
+    begin_with_seed(1);
 }
 
 static void end(void)
@@ -283,7 +288,7 @@ static void try_lock(void *user, uint64_t ticket, int err, const kv_result *resu
 }
 
 /* Each attempt gets promises, and proposes nothing. So it tells an interrupted write no outcome. */
-Test(strong_rounds, distant_conditions_that_fail_starve_no_write, .init = begin, .fini = end)
+static void put_beside_failing_conditions(void)
 {
     enum { PUTS = 20 };
     const kvi_sim_link_shape far = {.far_ns = 80 * MS};
@@ -314,6 +319,16 @@ Test(strong_rounds, distant_conditions_that_fail_starve_no_write, .init = begin,
     cr_assert_gt(stored, PUTS / 2);
     for (unsigned i = 0; i < CLIENTS_MAX; i++)
         cr_assert_eq(kv_close(db[MACHINES + i]), KV_OK);
+}
+
+/* Only about half of the seeds need the guard. */
+Test(strong_rounds, distant_conditions_that_fail_starve_no_write)
+{
+    for (uint64_t seed = 1; seed <= 8; seed++) {
+        begin_with_seed(seed);
+        put_beside_failing_conditions();
+        end();
+    }
 }
 
 static void count_to_client(void *user, unsigned from, unsigned to, kvi_slice envelope)
