@@ -260,11 +260,11 @@ Test(builder, index_entries_part_the_blocks, .init = setup, .fini = teardown)
         cr_assert_eq(kvi_sst_block_cursor_first(&index), KV_OK);
         for (; index.c.valid; blocks++) {
             const uint8_t *value = index.c.value.data;
-            uint64_t offset, len;
+            uint64_t offset = 0, len = 0;
             kvi_sst_block_cursor data = {.at = 0};
 
             value = kvi_get_varint64(value, value + index.c.value.len, &offset);
-            value = kvi_get_varint64(value, value + KVI_VARINT64_MAX, &len);
+            cr_assert(value && kvi_get_varint64(value, value + KVI_VARINT64_MAX, &len));
             cr_assert_eq(
                 kvi_sst_block_cursor_set(
                     &data, kvi_slice_of(file.data + offset, (size_t)len - KVI_SST_TRAILER_LEN)),
