@@ -120,7 +120,8 @@ static void expect_equal_versions(unsigned machine)
 
         (void)snprintf(key, sizeof key, "key%u", i);
         OK(kv_explain(machines[machine], key, strlen(key), NULL, r, &count));
-        for (size_t k = 0; k < count; k++)
+        cr_assert(count > 1 && (r[0].answer == KV_OK || r[0].answer == KV_ENOTFOUND), "%s", key);
+        for (size_t k = 1; k < count; k++)
             cr_assert(r[k].answer == r[0].answer && r[k].version == r[0].version, "%s", key);
     }
 }
