@@ -189,6 +189,20 @@ HEALTH_TEST(a_disk_that_refuses_a_flush_despite_free_space_is_named)
     expect_health(CLIENT, 0, "");
 }
 
+HEALTH_TEST(a_disk_that_has_failed_is_named_although_it_has_space)
+{
+    kvi_sim_fs_faults faults = {.error = KV_EIO};
+
+    faults.error_ppm[KVI_SIM_CALL_SYNC] = 1000000;
+    kvi_sim_fs_set_faults(disk_of(1), &faults);
+    put_edition(0, 3, 2);
+    kv_sim_run(sim, 5 * SECOND);
+    expect_health(CLIENT, KV_HEALTH_DISK, "at m1 refuses writes");
+    kvi_sim_fs_set_faults(disk_of(1), &(kvi_sim_fs_faults){0});
+    cr_assert_eq(kv_close(machines[1]), KV_EIO);
+    machines[1] = NULL;
+}
+
 HEALTH_TEST(damage_is_named_until_it_is_repaired)
 {
     close_node(2); /* the repair needs all replicas */
