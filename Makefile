@@ -644,7 +644,7 @@ tsan: $(call test_programs,tsan) $(call workers,tsan)  ## the tests with threads
 
 # The releases. Their nodes run in one cluster with this version, and their programs run with its library. Only their
 # shared libraries are built: the node is one program, compiled with the oldest kv.h, that runs with each of them.
-RELEASED     = 9eb56f1 e9a7010
+RELEASED     = 9eb56f1 e9a7010 6ae4130a
 RELEASED_DIR = $(BUILD)/debug/released
 RELEASED_LIB = $(RELEASED:%=$(RELEASED_DIR)/%/$(SONAME))
 OLDER_NODE   = tests/older/node.c tests/integration/metal_node.c tests/support/names.c

@@ -5,8 +5,8 @@
  * from the generator's own record of its writes.
  *
  * tests/corpus/FORMAT has what the first library of that format wrote. tests/corpus/FORMAT-COMMIT
- * has what the library of that commit wrote. The releases are 9eb56f1 and e9a7010. The stores of
- * the commits between them show the stages of the format, and cost no build:
+ * has what the library of that commit wrote. The releases are 9eb56f1, e9a7010 and 6ae4130a. The
+ * stores of the commits between them show the stages of the format, and cost no build:
  *
  *   1          0.1.0 as of commit 9eb56f1
  *   1-3e5dc2c  0.1.0 as of commit 3e5dc2c: a manifest has a second note (journal/journal_format.h)
@@ -17,6 +17,7 @@
  *   1-e6dac48  0.2.0 as of commit e6dac48: a node records its sessions and the watermarks of
  *              others (identity/record.h); registers have longer histories
  *   1-83a02c7  0.2.0 as of commit 83a02c7: tables have pieces (sstable/table_format.h)
+ *   1-6ae4130  release 0.2.0
  */
 #ifndef KVT_CORPUS_H
 #define KVT_CORPUS_H

@@ -22,6 +22,7 @@
 
 #define FIRST  "9eb56f1"
 #define SECOND "e9a7010"
+#define LAST   "6ae4130a"
 
 /* Runs with an even number have last-write-wins. Runs from this number on have a strong keyspace,
  * which the first release lacks. */
@@ -94,6 +95,22 @@ Test(upgrade, node_by_node_with_a_strong_keyspace_and_last_write_wins, .fini = m
     upgrade(6, SECOND, steps, sizeof steps / sizeof *steps);
 }
 
+Test(upgrade, from_the_last_release_with_a_strong_keyspace, .fini = metal_fini, .timeout = 300)
+{
+    static const c7_step steps[] = {
+        {1, NULL, true}, {0, NULL, false}, {1, LAST, false}, {2, NULL, true}, {1, NULL, false}};
+
+    upgrade(7, LAST, steps, sizeof steps / sizeof *steps);
+}
+
+Test(upgrade, from_the_last_release_with_last_write_wins, .fini = metal_fini, .timeout = 300)
+{
+    static const c7_step steps[] = {
+        {2, NULL, false}, {0, NULL, true}, {2, LAST, true}, {1, NULL, false}, {2, NULL, false}};
+
+    upgrade(8, LAST, steps, sizeof steps / sizeof *steps);
+}
+
 static void be_client(metal *m, unsigned i, const char *release)
 {
     metal_setup *s = &m->nodes[i].setup;
@@ -116,7 +133,8 @@ static void write_and_read(metal *m, unsigned version)
         metal_read_keys(m, i, version, 0, 0);
 }
 
-Test(upgrade, clients_of_any_version, .fini = metal_fini, .timeout = 300)
+/* Two nodes and a client run the release `older`, one node `newer`, and one client this version. */
+static void upgrade_under_clients(const char *older, const char *newer)
 {
     metal_request like = metal_in_time();
     unsigned version = 1;
@@ -124,8 +142,8 @@ Test(upgrade, clients_of_any_version, .fini = metal_fini, .timeout = 300)
 
     m = metal_new(5);
     for (unsigned i = 0; i < 3; i++)
-        m->nodes[i].release = i == 1 ? SECOND : FIRST;
-    be_client(m, 3, FIRST);
+        m->nodes[i].release = i == 1 ? newer : older;
+    be_client(m, 3, older);
     be_client(m, 4, NULL);
     metal_open_all(m);
     for (unsigned i = 0; i < 5; i++) /* it is accepted as a member */
@@ -140,6 +158,16 @@ Test(upgrade, clients_of_any_version, .fini = metal_fini, .timeout = 300)
         write_and_read(m, version++);
     }
     metal_free(m);
+}
+
+Test(upgrade, clients_of_any_version, .fini = metal_fini, .timeout = 300)
+{
+    upgrade_under_clients(FIRST, SECOND);
+}
+
+Test(upgrade, clients_of_the_last_release, .fini = metal_fini, .timeout = 300)
+{
+    upgrade_under_clients(LAST, LAST);
 }
 
 /* After its upgrade each node has a new identity, and gets its data from the others. */
@@ -321,6 +349,11 @@ Test(upgrade, a_watch_follows_nodes_of_a_release, .fini = metal_fini, .timeout =
     upgrade_while_watching(SECOND);
 }
 
+Test(upgrade, a_watch_follows_nodes_of_the_last_release, .fini = metal_fini, .timeout = 300)
+{
+    upgrade_while_watching(LAST);
+}
+
 #define TABLE_KEYS 12000u /* enough for compactions, and for indexes and filters of many pieces */
 
 static const char *long_key_of(unsigned i)
@@ -331,11 +364,11 @@ static const char *long_key_of(unsigned i)
     return key;
 }
 
-/* The releases skip the directories of pieces, and read indexes and filters whole. The second one
- * would mend a table that it takes for damaged, so it comes last, and must log no damage. */
+/* The first two releases skip the directories of pieces, and read indexes and filters whole. All
+ * but the first would repair a table that they take for damaged, so they must log no damage. */
 Test(upgrade, releases_read_the_tables_of_today, .fini = metal_fini, .timeout = 300)
 {
-    static const char *const releases[] = {FIRST, SECOND};
+    static const char *const releases[] = {FIRST, SECOND, LAST};
     metal_request like = metal_in_time();
     static metal_answer a;
     metal *m = metal_new(1);
@@ -347,7 +380,7 @@ Test(upgrade, releases_read_the_tables_of_today, .fini = metal_fini, .timeout = 
     metal_open(m, 0);
     for (unsigned i = 0; i < TABLE_KEYS; i++)
         metal_await_put(m, 0, long_key_of(i), metal_text_of(i, 1), &like);
-    for (unsigned r = 0; r < 2; r++) {
+    for (unsigned r = 0; r < sizeof releases / sizeof *releases; r++) {
         metal_close(m, 0);
         m->nodes[0].release = releases[r];
         metal_open(m, 0);
@@ -420,6 +453,16 @@ Test(upgrade, data_moves_from_a_release_and_back, .fini = metal_fini, .timeout =
 Test(upgrade, data_moves_to_a_release_and_back, .fini = metal_fini, .timeout = 300)
 {
     move_between(NULL, SECOND);
+}
+
+Test(upgrade, data_moves_from_the_last_release_and_back, .fini = metal_fini, .timeout = 300)
+{
+    move_between(LAST, NULL);
+}
+
+Test(upgrade, data_moves_to_the_last_release_and_back, .fini = metal_fini, .timeout = 300)
+{
+    move_between(NULL, LAST);
 }
 
 /* --- expired values that a node of today has stripped (tombstones/sweep.h) -------------------- */

@@ -1,6 +1,6 @@
 /*
  * A part of upgrade_test.c. A client of today watches a prefix and a strong key while all nodes
- * skip its messages, and while they are upgraded one by one.
+ * run a release, and while they are upgraded one by one. Nodes of 0.1.0 skip its messages.
  */
 #ifndef KVT_INTEGRATION_UPGRADE_WATCH_H
 #define KVT_INTEGRATION_UPGRADE_WATCH_H
