@@ -249,10 +249,8 @@ test_programs = $(foreach lane,$(or $(LANE),clock compute),$(call $(lane)_progra
 workers       = $(if $(call selected,$1,$(filter tests/integration/%,$(SUITE_SRC))),$(call all_workers,$1))
 all_workers   = $(call programs,$1,$(WORKER_SRC))
 
-# These take the place of functions of other libraries in every test program. So none asks the machine's resolver: a
-# program of OWN_RESOLVER has another getaddrinfo() that does not either.
+# These take the place of functions of other libraries in every test program. So none asks the machine's resolver.
 INTERPOSED   = tests/support/names.c tests/support/criterion_workers.c
-OWN_RESOLVER = tests/integration/closed_descriptors_test.c
 
 # A compiler needs about as long to start and to read the headers as to translate a source. So JOINED makes one file of the
 # sources that a folder has in each of these sets. A source stays alone if it defines a macro before it includes a header,
@@ -344,7 +342,7 @@ $(BUILD)/$1/libkv.a $(BUILD)/$1/libkvsim.a $(BUILD)/$1/libkvtest.a: $(BUILD)/$1/
 $(BUILD)/$1/unit_tests: $(call objects_of,$1,compute) $(BUILD)/$1/selection
 $(BUILD)/$1/clock_unit_tests: $(call objects_of,$1,clock) $(BUILD)/$1/selection
 $(call programs,$1,$(PROGRAM_SRC) $(FUZZ_SRC)): %: %.o
-$(BUILD)/$1/unit_tests $(BUILD)/$1/clock_unit_tests $(call programs,$1,$(filter-out $(OWN_RESOLVER),$(PROGRAM_SRC))): \
+$(BUILD)/$1/unit_tests $(BUILD)/$1/clock_unit_tests $(call programs,$1,$(PROGRAM_SRC)): \
   $(call objects,$1,$(INTERPOSED))
 $(BUILD)/$1/unit_tests $(BUILD)/$1/clock_unit_tests $(call programs,$1,$(PROGRAM_SRC)): \
   $(BUILD)/$1/libkvtest.a $(call tested_library,$1) $(BUILD)/$1/contents

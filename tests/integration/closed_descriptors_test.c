@@ -15,7 +15,6 @@
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <netdb.h>
 #include <poll.h>
 #include <stdarg.h>
 #include <stdatomic.h>
@@ -32,11 +31,12 @@
 #include <kv.h>
 
 #include "support/certificates.h"
+#include "support/names.h"
 #include "support/ports.h"
 #include "support/tmpdir.h"
 
 #define LIMIT_S 60u
-#define HOST    "node.test" /* getaddrinfo() below resolves it without a name server */
+#define HOST    "node.test"
 
 enum closing {
     BETWEEN_CALLS,
@@ -201,19 +201,11 @@ int eventfd(unsigned value, int flags)
     return end(syscall(SYS_eventfd2, value, flags), &shared->events);
 }
 
-/* The C library opens files and sockets in here. */
-int getaddrinfo(const char *host, const char *service, const struct addrinfo *want,
-                struct addrinfo **found)
+/* The C library opens files and sockets in getaddrinfo(). */
+static void on_lookup(const char *name)
 {
-    int (*real)(const char *, const char *, const struct addrinfo *, struct addrinfo **);
-    void *symbol = dlsym(RTLD_NEXT, "getaddrinfo");
-
     check_none_free("getaddrinfo()");
-    memcpy(&real, &symbol, sizeof real);
-    if (!why || strcmp(host, HOST) != 0)
-        return EAI_NONAME;
-    shared->lookups++;
-    return real("127.0.0.1", service, want, found);
+    shared->lookups += strcmp(name, HOST) == 0;
 }
 
 /* --- child processes ---------------------------------------------------------------------- */
@@ -238,6 +230,8 @@ static pid_t start(unsigned child, enum closing how, void (*run)(unsigned child)
         (void)close(fd);
     why = shared->why[child];
     closing = how;
+    kvt_name_is(HOST, "127.0.0.1");
+    kvt_names_on_lookup = on_lookup;
     (void)alarm(LIMIT_S);
     if (chdir(dir) != 0)
         fail(dir, strerror(errno));

@@ -15,4 +15,7 @@ void kvt_name_is(const char *name, const char *numbers);
 /** Fails the look-ups that wait for an answer, and removes all names, for the next test. */
 void kvt_names_give_up(void);
 
+/** If not NULL, each look-up calls this first, on the thread of the look-up. */
+extern void (*kvt_names_on_lookup)(const char *name);
+
 #endif
