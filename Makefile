@@ -68,8 +68,8 @@ RECIPE_SRC  = $(wildcard examples/recipes/*.c)
 BENCH_SRC   = $(wildcard bench/*.c)
 FUZZ_SRC    = $(wildcard tests/fuzz/*_fuzz.c)
 UNIT_SRC    = $(wildcard tests/unit/*/*_test.c)
-UPGRADE_SRC = tests/integration/upgrade_test.c
-BROWSER_SRC = tests/integration/kvctl_browser_test.c
+UPGRADE_SRC = tests/upgrade/upgrade_test.c
+BROWSER_SRC = tests/browser/dashboard_test.c
 SUITE_SRC   = $(filter-out $(UPGRADE_SRC) $(BROWSER_SRC),$(wildcard tests/integration/*_test.c tests/sim/*_test.c))
 SIMTEST_SRC = $(wildcard tests/sim/*_test.c)
 WORKER_SRC  = $(wildcard tests/integration/*_worker.c)
@@ -81,7 +81,7 @@ PLAIN_SRC   = $(wildcard tests/support/plain/*.c)
 NATIVE_SRC  = $(wildcard bindings/python/native/*.c)
 # Helpers of tests go into an archive that every test program is linked with.
 HELPER_SRC  = $(wildcard tests/support/*.c) \
-              $(filter-out %_test.c %_worker.c,$(wildcard tests/integration/*.c tests/sim/*.c tests/unit/*/*.c)) \
+              $(filter-out %_test.c %_worker.c,$(wildcard tests/integration/*.c tests/upgrade/*.c tests/sim/*.c tests/unit/*/*.c)) \
               $(filter-out %_fuzz.c,$(wildcard tests/fuzz/*.c))
 PROGRAM_SRC = $(UNIT_SRC) $(SUITE_SRC) $(UPGRADE_SRC) $(BROWSER_SRC) $(WORKER_SRC) $(PLANTED_SRC)
 
@@ -359,7 +359,7 @@ $(BUILD)/$1/examples/kvctl/page.o: $(PAGE_FILES) build-aux/embed $(BUILD)/$1/fla
 	$$(call say,CC,$$@)$$(call CC.of,$1) $$(call flags_of,$1) -c -o $$@ $$(@:.o=.c)
 
 # The tests of kvctl run the program of their own profile.
-$(call programs,$1,$(filter tests/integration/kvctl_%,$(SUITE_SRC) $(BROWSER_SRC))): | $(BUILD)/$1/tests/integration/kvctl
+$(call programs,$1,$(filter tests/integration/kvctl_%,$(SUITE_SRC)) $(BROWSER_SRC)): | $(BUILD)/$1/tests/integration/kvctl
 $(BUILD)/$1/tests/integration/kvctl: $(call objects,$1,$(KVCTL_SRC)) $(BUILD)/$1/examples/kvctl/page.o
 $(BUILD)/$1/tests/integration/kv-dump: $(BUILD)/$1/examples/dump.o
 $(BUILD)/$1/tests/integration/kv-salvage: $(BUILD)/$1/examples/salvage.o

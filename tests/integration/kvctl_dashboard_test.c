@@ -1,5 +1,5 @@
 /*
- * The HTTP server and the metrics of kvctl dashboard. kvctl_browser_test.c has the page.
+ * The HTTP server and the metrics of kvctl dashboard. browser/dashboard_test.c has the page.
  */
 #include "integration/kvctl_nodes.h"
 

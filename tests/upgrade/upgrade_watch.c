@@ -1,7 +1,7 @@
 /*
  * A watch during an upgrade; see the header.
  */
-#include "integration/upgrade_watch.h"
+#include "upgrade/upgrade_watch.h"
 
 #include <criterion/criterion.h>
 #include <string.h>

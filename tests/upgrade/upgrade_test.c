@@ -17,8 +17,8 @@
 #include "integration/c7_enemy.h"
 #include "integration/c7_run.h"
 #include "integration/metal_keys.h"
-#include "integration/upgrade_watch.h"
 #include "support/rng.h"
+#include "upgrade/upgrade_watch.h"
 
 #define FIRST  "9eb56f1"
 #define SECOND "e9a7010"
