@@ -5,8 +5,9 @@
 #include "integration/kvctl_nodes.h"
 
 #include "support/certificates.h"
+#include "support/tags.h"
 
-#define TEST(name) Test(kvctl_browser, name, .init = kvt_nodes_begin, .fini = kvt_nodes_end)
+#define TEST(...) Test(kvctl_browser, __VA_ARGS__, .init = kvt_nodes_begin, .fini = kvt_nodes_end)
 
 #define KEY      "<img src=x onerror=alert(1)>&amp;+%41"
 #define KEYSPACE "</select><script>alert(2)</script>\""
@@ -25,7 +26,7 @@ static void promtool_accepts_the_metrics(void)
     PRINTS("", GET "get metrics --fail >metrics && promtool check metrics <metrics 2>&1");
 }
 
-TEST(page_shows_the_cluster_and_keeps_markup_as_text)
+TEST(page_shows_the_cluster_and_keeps_markup_as_text, TAGS(clock))
 {
     kvt_nodes_serve(3);
     PRINTS("", K "k put -k '%s' '%s' value && k zone --yes $A1 '%s' >plan && k repair >repaired",
@@ -52,7 +53,7 @@ TEST(page_shows_the_cluster_and_keeps_markup_as_text)
     promtool_accepts_the_metrics();
 }
 
-TEST(page_follows_a_plan)
+TEST(page_follows_a_plan, TAGS(clock))
 {
     kvt_nodes_keygen();
     kvt_node_start(1, "--create --replicas 1 --transfer-rate 64K");
@@ -70,7 +71,7 @@ TEST(page_follows_a_plan)
            "until text('#plan').startsWith('No plan') && all('progress[hidden]').length === 1\n");
 }
 
-TEST(page_has_plots_and_fits_every_screen)
+TEST(page_has_plots_and_fits_every_screen, TAGS(clock))
 {
     kv *db = kvt_shell_cluster();
 
@@ -94,7 +95,7 @@ TEST(page_has_plots_and_fits_every_screen)
 }
 
 #ifndef KV_WITHOUT_TLS
-TEST(page_and_metrics_have_the_end_of_a_certificate)
+TEST(page_and_metrics_have_the_end_of_a_certificate, TAGS(clock))
 {
 #define TLS " --tls-ca node.pem --tls-cert node.pem --tls-key node.key"
     struct kvt_leaf leaf = {.hosts = "IP:127.0.0.1", .from_s = -3600, .until_s = 84 * 3600};
@@ -113,7 +114,7 @@ TEST(page_and_metrics_have_the_end_of_a_certificate)
 }
 #endif
 
-TEST(page_says_who_does_not_answer)
+TEST(page_says_who_does_not_answer, TAGS(clock))
 {
     kvt_nodes_keygen();
     kvt_dashboard_start("-s $A1 --timeout 200ms");

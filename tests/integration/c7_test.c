@@ -9,6 +9,7 @@
 #include "integration/c7_run.h"
 #include "integration/metal.h"
 #include "support/rng.h"
+#include "support/tags.h"
 
 #define SECONDS_DEFAULT 30
 #define TESTS           3
@@ -22,14 +23,14 @@ static c7_plan plan_of(unsigned number)
                      .nodes = 3};
 }
 
-Test(c7, three_processes, .fini = metal_fini, .timeout = 600)
+Test(c7, three_processes, TAGS(clock), .fini = metal_fini, .timeout = 600)
 {
     c7_plan plan = plan_of(1);
 
     c7_run(&plan);
 }
 
-Test(c7, broken_links, .fini = metal_fini, .timeout = 600)
+Test(c7, broken_links, TAGS(clock), .fini = metal_fini, .timeout = 600)
 {
     c7_plan plan = plan_of(2);
 
@@ -37,7 +38,7 @@ Test(c7, broken_links, .fini = metal_fini, .timeout = 600)
     c7_run(&plan);
 }
 
-Test(c7, last_write_wins_with_clock_skew, .fini = metal_fini, .timeout = 600)
+Test(c7, last_write_wins_with_clock_skew, TAGS(clock), .fini = metal_fini, .timeout = 600)
 {
     c7_plan plan = plan_of(3);
 

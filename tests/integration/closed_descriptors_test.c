@@ -23,6 +23,7 @@
 #include <sys/epoll.h>
 #include <sys/eventfd.h>
 #include <sys/mman.h>
+#include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/wait.h>
@@ -33,6 +34,7 @@
 #include "support/certificates.h"
 #include "support/names.h"
 #include "support/ports.h"
+#include "support/tags.h"
 #include "support/tmpdir.h"
 
 #define LIMIT_S 60u
@@ -300,7 +302,7 @@ static void use_store(unsigned child)
     DO(kv_remove("store"));
 }
 
-Test(closed_descriptors, store)
+Test(closed_descriptors, store, TAGS(clock))
 {
     char dir[256];
 
@@ -335,7 +337,7 @@ static void use_loop(unsigned child)
     kv_loop_free(network);
 }
 
-Test(closed_descriptors, network_within_the_process)
+Test(closed_descriptors, network_within_the_process, TAGS(clock))
 {
     run_children(1, use_loop, "/");
     cr_assert_gt(shared->events, 0);
@@ -397,7 +399,7 @@ static void write_text(const char *dir, const char *name, const char *text)
     kvt_pem_write(path, text);
 }
 
-Test(closed_descriptors, cluster_on_tcp)
+Test(closed_descriptors, cluster_on_tcp, TAGS(clock))
 {
     struct kvt_authority *authority = kvt_authority_new("authority");
     struct kvt_pem pem = kvt_certificate(authority, &(struct kvt_leaf){.hosts = "IP:127.0.0.1"});

@@ -11,6 +11,7 @@
 #include <criterion/criterion.h>
 
 #include "integration/cluster_scene.h"
+#include "support/tags.h"
 
 /* --- Keys with one writer --------------------------------------------------------------------- */
 
@@ -267,7 +268,7 @@ static void end(scene *s)
     cr_assert_null(why, "%s", why ? why : "");
 }
 
-Test(cluster_threads, nodes_in_memory, .timeout = 180)
+Test(cluster_threads, nodes_in_memory, TAGS(clock), .timeout = 180)
 {
     scene *s = scene_new(false, false);
 
@@ -284,7 +285,7 @@ Test(cluster_threads, nodes_in_memory, .timeout = 180)
     end(s);
 }
 
-Test(cluster_threads, a_node_on_disk_comes_back, .timeout = 180)
+Test(cluster_threads, a_node_on_disk_comes_back, TAGS(clock), .timeout = 180)
 {
     scene *s = scene_new(true, false);
     uint64_t before[NODES];
@@ -318,7 +319,7 @@ static void serve(scene *s, bool steps)
     join(s);
 }
 
-Test(cluster_threads, a_node_in_a_hosts_loop, .timeout = 180)
+Test(cluster_threads, a_node_in_a_hosts_loop, TAGS(clock), .timeout = 180)
 {
     scene *s = scene_new(false, true);
 

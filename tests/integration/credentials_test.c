@@ -15,6 +15,7 @@
 #include "../../transport/tcp.h"
 #include "support/certificates.h"
 #include "support/ports.h"
+#include "support/tags.h"
 #include "support/tmpdir.h"
 
 #define NODES    3u
@@ -238,12 +239,12 @@ static void change_all(bool by_key)
     kvt_rmtree(world.dir);
 }
 
-Test(credentials, a_rolling_change_of_the_key_fails_no_request, .timeout = 200)
+Test(credentials, a_rolling_change_of_the_key_fails_no_request, TAGS(clock), .timeout = 200)
 {
     change_all(true);
 }
 
-Test(credentials, a_rolling_change_of_the_authority_fails_no_request, .timeout = 200)
+Test(credentials, a_rolling_change_of_the_authority_fails_no_request, TAGS(clock), .timeout = 200)
 {
     change_all(false);
 }

@@ -2,10 +2,11 @@
  * The steps of kv_cluster(7), taken with kvctl alone, on nodes that kvctl serves.
  */
 #include "integration/kvctl_nodes.h"
+#include "support/tags.h"
 
 #include <signal.h>
 
-#define TEST(name) Test(kvctl_cluster, name, .init = kvt_nodes_begin, .fini = kvt_nodes_end)
+#define TEST(...) Test(kvctl_cluster, __VA_ARGS__, .init = kvt_nodes_begin, .fini = kvt_nodes_end)
 
 #define KEYS    "a b c d e f"
 #define VALUES  "1a1b1c1d1e1f"
@@ -40,7 +41,7 @@ static void lose_disk(unsigned i)
     PRINTS("", "rm -r n%u", i);
 }
 
-TEST(node_with_a_lost_disk_is_replaced_and_has_all_data)
+TEST(node_with_a_lost_disk_is_replaced_and_has_all_data, TAGS(clock))
 {
     kvt_nodes_serve(3);
     put_keys();
@@ -68,7 +69,7 @@ TEST(node_with_a_lost_disk_is_replaced_and_has_all_data)
     directory_has_keys(1);
 }
 
-TEST(dead_node_is_replaced_by_one_at_another_address)
+TEST(dead_node_is_replaced_by_one_at_another_address, TAGS(clock))
 {
     kvt_nodes_serve(3);
     put_keys();
@@ -92,7 +93,7 @@ TEST(dead_node_is_replaced_by_one_at_another_address)
     directory_has_keys(4);
 }
 
-TEST(only_primaries_are_used_on_request)
+TEST(only_primaries_are_used_on_request, TAGS(clock))
 {
     kvt_nodes_keygen();
     kvt_node_start(1, "--create --replicas 1");
@@ -108,7 +109,7 @@ TEST(only_primaries_are_used_on_request)
     EXITS(4, "cannot get", K "k get --primaries-only $(cat key)");
 }
 
-TEST(plan_is_shown_first_and_needs_consent)
+TEST(plan_is_shown_first_and_needs_consent, TAGS(clock))
 {
     kvt_nodes_serve(4);
     put_keys();
@@ -135,7 +136,7 @@ TEST(plan_is_shown_first_and_needs_consent)
     directory_has_keys(4);
 }
 
-TEST(removed_node_hands_over_its_data_and_ends)
+TEST(removed_node_hands_over_its_data_and_ends, TAGS(clock))
 {
     kvt_nodes_keygen();
     kvt_node_start(1, "--create --replicas 1 --transfer-rate 64K");
@@ -161,7 +162,7 @@ TEST(removed_node_hands_over_its_data_and_ends)
     directory_has_keys(2);
 }
 
-TEST(last_node_goes_on_after_the_majority_is_lost)
+TEST(last_node_goes_on_after_the_majority_is_lost, TAGS(slow, clock))
 {
     kvt_nodes_serve(3);
     put_keys();
@@ -184,7 +185,7 @@ TEST(last_node_goes_on_after_the_majority_is_lost)
     directory_has_keys(5);
 }
 
-TEST(backups_of_all_nodes_go_on_as_their_cluster)
+TEST(backups_of_all_nodes_go_on_as_their_cluster, TAGS(clock))
 {
     kvt_nodes_keygen();
     PRINTS("", "mkdir b1 b2");
@@ -211,7 +212,7 @@ static void install_keys(const char *keys, unsigned step)
            keys, step);
 }
 
-TEST(key_is_changed_while_the_nodes_serve)
+TEST(key_is_changed_while_the_nodes_serve, TAGS(clock))
 {
     kvt_nodes_serve(3);
     put_keys();
@@ -228,7 +229,7 @@ TEST(key_is_changed_while_the_nodes_serve)
     cluster_has_keys();
 }
 
-TEST(backups_become_a_second_cluster_beside_the_first)
+TEST(backups_become_a_second_cluster_beside_the_first, TAGS(clock))
 {
     kvt_nodes_serve(2);
     put_keys();

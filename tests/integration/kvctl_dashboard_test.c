@@ -4,11 +4,13 @@
 #include "integration/kvctl_nodes.h"
 
 #include "support/ports.h"
+#include "support/tags.h"
 
 #include <signal.h>
+#include <stdio.h>
 #include <stdlib.h>
 
-#define TEST(name) Test(kvctl_dashboard, name, .init = kvt_nodes_begin, .fini = kvt_nodes_end)
+#define TEST(...) Test(kvctl_dashboard, __VA_ARGS__, .init = kvt_nodes_begin, .fini = kvt_nodes_end)
 
 #define STATUS " -o body -w '%%{http_code} '"
 
@@ -36,7 +38,7 @@ static void dashboard_ends_on(int signal)
     cr_assert_eq(kvt_node_stop(KVT_DASHBOARD, signal), 0);
 }
 
-TEST(metrics_have_the_figures_of_the_node_in_base_units)
+TEST(metrics_have_the_figures_of_the_node_in_base_units, TAGS(clock))
 {
     kv *db = watch_own_node();
     kv_statistics stats = KV_STATISTICS_INIT;
@@ -66,7 +68,7 @@ TEST(metrics_have_the_figures_of_the_node_in_base_units)
     dashboard_ends_on(SIGTERM);
 }
 
-TEST(names_stay_text_in_labels_and_lookups)
+TEST(names_stay_text_in_labels_and_lookups, TAGS(clock))
 {
     kv *db = watch_own_node(), *space;
 
@@ -86,7 +88,7 @@ TEST(names_stay_text_in_labels_and_lookups)
     dashboard_ends_on(SIGTERM);
 }
 
-TEST(bad_lookup_is_refused_and_creates_no_keyspace)
+TEST(bad_lookup_is_refused_and_creates_no_keyspace, TAGS(clock))
 {
     kv *db = watch_own_node();
     size_t spaces = 1;
@@ -104,7 +106,7 @@ TEST(bad_lookup_is_refused_and_creates_no_keyspace)
     dashboard_ends_on(SIGTERM);
 }
 
-TEST(only_reading_requests_for_loopback_are_answered)
+TEST(only_reading_requests_for_loopback_are_answered, TAGS(clock))
 {
     watch_own_node();
     PRINTS("200 200 200 200 ", GET "for host in localhost LOCALHOST:1 127.0.0.9:80 '[::1]:7080';"
@@ -122,7 +124,7 @@ TEST(only_reading_requests_for_loopback_are_answered)
     dashboard_ends_on(SIGTERM);
 }
 
-TEST(it_listens_only_on_loopback)
+TEST(it_listens_only_on_loopback, TAGS(clock))
 {
     watch_own_node();
     /* These have no seeds, so nothing would listen even if the address were accepted. */
@@ -141,7 +143,7 @@ TEST(it_listens_only_on_loopback)
     }
 }
 
-TEST(silent_nodes_are_down_and_stall_nothing)
+TEST(silent_nodes_are_down_and_stall_nothing, TAGS(clock))
 {
     kvt_nodes_serve(3);
     PRINTS("", K "k put a b");
@@ -163,7 +165,7 @@ TEST(silent_nodes_are_down_and_stall_nothing)
                                " for p in metrics state ''; do get \"$p\" -m 30" STATUS "; done");
 }
 
-TEST(it_waits_for_a_cluster_and_outlives_it)
+TEST(it_waits_for_a_cluster_and_outlives_it, TAGS(clock))
 {
     kvt_nodes_keygen();
     kvt_dashboard_start("-s $A1 --timeout 500ms");
@@ -178,7 +180,7 @@ TEST(it_waits_for_a_cluster_and_outlives_it)
     dashboard_ends_on(SIGTERM);
 }
 
-TEST(key_of_a_reader_is_enough_and_a_wrong_one_is_named)
+TEST(key_of_a_reader_is_enough_and_a_wrong_one_is_named, TAGS(clock))
 {
     kvt_nodes_keygen();
     PRINTS("", "kvctl keygen --role reader reader.key && cat reader.key >>cluster.key");
@@ -196,7 +198,7 @@ TEST(key_of_a_reader_is_enough_and_a_wrong_one_is_named)
           " kvctl dashboard --http 127.0.0.1:0 -s $A1 --key-file wrong.key --timeout 2s");
 }
 
-TEST(work_for_clients_is_counted_and_timed)
+TEST(work_for_clients_is_counted_and_timed, TAGS(clock))
 {
     kvt_nodes_keygen();
     kvt_node_start(1, "--create --replicas 1");
@@ -209,7 +211,7 @@ TEST(work_for_clients_is_counted_and_timed)
     dashboard_ends_on(SIGINT);
 }
 
-TEST(history_has_what_happened_between_two_surveys)
+TEST(history_has_what_happened_between_two_surveys, TAGS(clock))
 {
 /* Prints the points of a series that are neither 0 nor unknown. */
 #define SERIES                                                                              \
@@ -233,7 +235,7 @@ TEST(history_has_what_happened_between_two_surveys)
     dashboard_ends_on(SIGTERM);
 }
 
-TEST(history_is_bounded)
+TEST(history_is_bounded, TAGS(clock))
 {
 #define POINTS "get state | sed 's/.*time_ms.:.\\([0-9,]*\\)].*/\\1/' | tr , '\\n' >times"
     kvt_shell_cluster();

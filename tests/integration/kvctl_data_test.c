@@ -2,8 +2,9 @@
  * The commands of kvctl for many keys and for whole stores.
  */
 #include "integration/kvctl_shell.h"
+#include "support/tags.h"
 
-#define TEST(name) Test(kvctl_data, name, .init = kvt_shell_begin, .fini = kvt_shell_end)
+#define TEST(...) Test(kvctl_data, __VA_ARGS__, .init = kvt_shell_begin, .fini = kvt_shell_end)
 
 static void put_three(const char *target)
 {
@@ -11,7 +12,7 @@ static void put_three(const char *target)
            target, target);
 }
 
-TEST(scan_selects_and_escapes)
+TEST(scan_selects_and_escapes, TAGS(clock))
 {
     put_three("-d db");
     PRINTS("a1\tx\na\\xff\ty\\tz\nb\t\n", "kvctl scan -d db");
@@ -24,7 +25,7 @@ TEST(scan_selects_and_escapes)
     EXITS(3, "cannot write", "kvctl scan -d db >/dev/full");
 }
 
-TEST(keyspaces_are_created_listed_and_dropped)
+TEST(keyspaces_are_created_listed_and_dropped, TAGS(clock))
 {
     PRINTS("a\nb\tttl=2000ms\n", "export KVCTL_DIR=db; kvctl keyspaces create b --ttl 2s &&"
                                  "kvctl keyspaces create a && kvctl keyspaces");
@@ -40,7 +41,7 @@ TEST(keyspaces_are_created_listed_and_dropped)
     PRINTS("", "kvctl keyspaces $CLUSTER drop s -y && kvctl keyspaces $CLUSTER");
 }
 
-TEST(dump_goes_through_a_cluster_and_back)
+TEST(dump_goes_through_a_cluster_and_back, TAGS(clock))
 {
     kvt_shell_cluster();
     put_three("-d db -k s");
@@ -55,14 +56,14 @@ TEST(dump_goes_through_a_cluster_and_back)
 }
 
 /* The limit ends the program by a signal. */
-TEST(dump_that_is_cut_off_does_not_get_its_name)
+TEST(dump_that_is_cut_off_does_not_get_its_name, TAGS(clock))
 {
     PRINTS("", "head -c 300000 /dev/urandom | kvctl put -d db a");
     PRINTS("", "! (ulimit -c 0;" KVT_LIMIT_FILES "100; kvctl dump -d db dump) && test ! -e dump");
     PRINTS("db\ndump\n", "rm -f dump.partial-*; kvctl dump -d db dump >&2 && ls");
 }
 
-TEST(siblings_are_shown_dumped_and_replaced)
+TEST(siblings_are_shown_dumped_and_replaced, TAGS(clock))
 {
     kv *node = kvt_shell_cluster();
     kv_result before = KV_RESULT_INIT;
@@ -80,7 +81,7 @@ TEST(siblings_are_shown_dumped_and_replaced)
     PRINTS("c", "kvctl put $CLUSTER k c && kvctl get $CLUSTER k");
 }
 
-TEST(write_with_a_context_replaces_only_what_was_read)
+TEST(write_with_a_context_replaces_only_what_was_read, TAGS(clock))
 {
     EXITS(1, "no value", "kvctl put -d db other x && kvctl get -d db --context seen k");
     PRINTS("a", "kvctl put -d db --context seen k a && kvctl get -d db --context new k");
@@ -98,7 +99,7 @@ TEST(write_with_a_context_replaces_only_what_was_read)
     PRINTS("bc", "kvctl put $CLUSTER --context seen k bc && kvctl get $CLUSTER k");
 }
 
-TEST(terminal_gets_a_bar_but_no_dump)
+TEST(terminal_gets_a_bar_but_no_dump, TAGS(clock))
 {
     EXITS(0, "", "kvctl put -d db a b && kvctl dump -d db dump && kvctl load -d quiet dump");
     cr_assert_str_empty(kvt_shell_last.err);
@@ -108,7 +109,7 @@ TEST(terminal_gets_a_bar_but_no_dump)
     cr_assert(strstr(kvt_shell_last.out, "\r\033[Kloaded: keys 1"), "%s", kvt_shell_last.out);
 }
 
-TEST(backup_is_restored_unless_it_is_damaged)
+TEST(backup_is_restored_unless_it_is_damaged, TAGS(clock))
 {
     put_three("-d db");
     EXITS(0, "", "kvctl compact -d db && kvctl put -d db c d && kvctl backup -d db saved");
@@ -125,7 +126,7 @@ TEST(backup_is_restored_unless_it_is_damaged)
     PRINTS("empty\nlog\nsaved\n", "ls; ls -A empty");
 }
 
-TEST(compact_frees_the_space_of_a_deleted_value)
+TEST(compact_frees_the_space_of_a_deleted_value, TAGS(clock))
 {
     EXITS(0, "", "head -c 100000 /dev/urandom | kvctl put -d db a && kvctl compact -d db");
     PRINTS("1\n", "find db -name '*.sst' -size +90k | wc -l");
@@ -133,7 +134,7 @@ TEST(compact_frees_the_space_of_a_deleted_value)
     PRINTS("", "find db -name '*.sst' -size +90k");
 }
 
-TEST(compact_reports_a_damaged_table)
+TEST(compact_reports_a_damaged_table, TAGS(clock))
 {
 #define DAMAGE_AND_COMPACT                                                                     \
     "for k in a b; do head -c 20000 /dev/urandom | kvctl put $T $k; done; kvctl compact $T ||" \
@@ -145,7 +146,7 @@ TEST(compact_reports_a_damaged_table)
     EXITS(5, "a damaged table", "T=$CLUSTER;" DAMAGE_AND_COMPACT, "node");
 }
 
-TEST(running_node_is_compacted_backed_up_and_verified)
+TEST(running_node_is_compacted_backed_up_and_verified, TAGS(clock))
 {
     kvt_shell_cluster_on_disk();
     PRINTS("", "head -c 100000 /dev/urandom >value && kvctl put $CLUSTER a <value");
@@ -163,7 +164,7 @@ TEST(running_node_is_compacted_backed_up_and_verified)
 }
 
 /* The end of a table has its filter, its index and its footer, whose damage may lose no key. */
-TEST(salvage_mends_all_that_verify_finds)
+TEST(salvage_mends_all_that_verify_finds, TAGS(clock))
 {
     static const int FROM_END[] = {4, 300, 500, 3000};
     kv_options options = KV_OPTIONS_INIT;
@@ -194,7 +195,7 @@ TEST(salvage_mends_all_that_verify_finds)
     cr_assert(without_loss > 0 && without_loss < sizeof FROM_END / sizeof *FROM_END);
 }
 
-TEST(reading_the_directory_of_a_node_gives_a_note)
+TEST(reading_the_directory_of_a_node_gives_a_note, TAGS(clock))
 {
     static const char *const READS[] = {"get a", "scan", "keyspaces", "export", "dump"};
 
@@ -207,7 +208,7 @@ TEST(reading_the_directory_of_a_node_gives_a_note)
     }
 }
 
-TEST(add_prints_the_sum)
+TEST(add_prints_the_sum, TAGS(clock))
 {
     EXITS(2, "not a whole number", "kvctl add -d db n 1.5");
     EXITS(2, "not a whole number", "kvctl add -d db n ' 1'");
@@ -229,7 +230,7 @@ TEST(add_prints_the_sum)
 }
 
 /* The shell writes when it has read the end of a round, so each change is a round of its own. */
-TEST(watch_prints_the_keys_and_their_changes)
+TEST(watch_prints_the_keys_and_their_changes, TAGS(clock))
 {
     kv *node = kvt_shell_cluster();
     kv_result before = KV_RESULT_INIT;

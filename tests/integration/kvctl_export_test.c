@@ -5,11 +5,12 @@
 
 #include "sim/scale.h"
 #include "support/rng.h"
+#include "support/tags.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 
-#define TEST(name) Test(kvctl_export, name, .init = kvt_shell_begin, .fini = kvt_shell_end)
+#define TEST(...) Test(kvctl_export, __VA_ARGS__, .init = kvt_shell_begin, .fini = kvt_shell_end)
 
 #define SEEDS_DEFAULT 2
 #define SEEDS_WORTH   200 /* of SEEDS, one in 200 runs */
@@ -107,7 +108,7 @@ static kv *open_source(uint64_t seed)
     return db;
 }
 
-TEST(import_restores_any_keys_values_and_expiry_times)
+TEST(import_restores_any_keys_values_and_expiry_times, TAGS(clock))
 {
     /* The last two change the file as Windows does. */
     static const char *const EXPORTS[] = {
@@ -139,7 +140,7 @@ TEST(import_restores_any_keys_values_and_expiry_times)
     }
 }
 
-TEST(keys_pass_through_a_cluster_unchanged)
+TEST(keys_pass_through_a_cluster_unchanged, TAGS(clock))
 {
     kv *node = kvt_shell_cluster(), *source = open_source(kvt_env_u64("SEED", 1));
 
@@ -150,7 +151,7 @@ TEST(keys_pass_through_a_cluster_unchanged)
     OK(kv_close(source));
 }
 
-TEST(cells_stay_text_in_a_spreadsheet_and_on_a_terminal)
+TEST(cells_stay_text_in_a_spreadsheet_and_on_a_terminal, TAGS(clock))
 {
     PRINTS("", "p() { kvctl put -d db -e -- \"$@\"; }; p 007 =1+1 && p SEPT2 ' -1' && p a @x &&"
                " p b 'x;=1' && p c '\\x1b[2J' && p d '\\xc2\\x9b' && p e '{\"a\":-1}' &&"
@@ -169,7 +170,7 @@ TEST(cells_stay_text_in_a_spreadsheet_and_on_a_terminal)
            "kvctl export -d db --json --prefix d");
 }
 
-TEST(output_of_scan_can_be_imported)
+TEST(output_of_scan_can_be_imported, TAGS(clock))
 {
     kv *source = open_source(kvt_env_u64("SEED", 1));
 
@@ -178,14 +179,14 @@ TEST(output_of_scan_can_be_imported)
     OK(kv_close(source));
 }
 
-TEST(expiry_is_written_as_the_time_in_utc)
+TEST(expiry_is_written_as_the_time_in_utc, TAGS(clock))
 {
     PRINTS("a,b,2400-02-29T23:59:T,,\n",
            "printf 'key,value,expires\\na,b,2400-03-01T01:29:00+01:30' | kvctl import -d db -"
            " >/dev/null && kvctl export -d db | sed '1d; s/[0-9.]*Z/T/'");
 }
 
-TEST(siblings_are_neither_dropped_nor_replaced_silently)
+TEST(siblings_are_neither_dropped_nor_replaced_silently, TAGS(clock))
 {
     kv *node = kvt_shell_cluster();
     kv_result first = KV_RESULT_INIT;
@@ -204,7 +205,7 @@ TEST(siblings_are_neither_dropped_nor_replaced_silently)
     OK(kv_get(node, "k", 1, NULL, NULL));
 }
 
-TEST(failed_export_leaves_the_old_file)
+TEST(failed_export_leaves_the_old_file, TAGS(clock))
 {
     PRINTS("", "printf '%%020000d' 0 | kvctl put -d db a && echo old >out.csv");
     PRINTS("", "seq 20000 | sed 's/.*/&,&/' | kvctl import -d bad --no-header - >/dev/null &&"

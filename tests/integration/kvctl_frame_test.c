@@ -4,15 +4,18 @@
 #include "integration/kvctl_shell.h"
 
 #include "support/ports.h"
+#include "support/tags.h"
 
-#define TEST(name) Test(kvctl_frame, name, .init = kvt_shell_begin, .fini = kvt_shell_end)
+#include <stdio.h>
+
+#define TEST(...) Test(kvctl_frame, __VA_ARGS__, .init = kvt_shell_begin, .fini = kvt_shell_end)
 
 #define HANDSHAKE_TIME "2s" /* enough for one on a busy machine */
 
 /* Prints the names of all commands. */
 #define COMMANDS "kvctl --help | sed -n '/^Commands:/,/^$/s/^  \\([a-z-]*\\) .*/\\1/p'"
 
-TEST(every_command_has_help_with_an_example_and_creates_nothing)
+TEST(every_command_has_help_with_an_example_and_creates_nothing, TAGS(clock))
 {
     char version[64];
 
@@ -24,7 +27,7 @@ TEST(every_command_has_help_with_an_example_and_creates_nothing)
     PRINTS(version, "kvctl --version");
 }
 
-TEST(wrong_command_line_is_named_and_creates_nothing)
+TEST(wrong_command_line_is_named_and_creates_nothing, TAGS(clock))
 {
     EXITS(2, "Usage:", "kvctl");
     EXITS(2, "no command \"gte\"", "kvctl gte");
@@ -58,7 +61,7 @@ static void put_get_and_delete(const char *target)
     EXITS(1, "no value", "kvctl delete %s hello && kvctl get %s hello", target, target);
 }
 
-TEST(directory_keeps_values_in_keyspaces)
+TEST(directory_keeps_values_in_keyspaces, TAGS(clock))
 {
     put_get_and_delete("-d db");
     EXITS(6, "cannot put", "kvctl put -d db --if-present hello again");
@@ -68,13 +71,13 @@ TEST(directory_keeps_values_in_keyspaces)
     EXITS(3, "cannot write", "kvctl get -d db a >/dev/full");
 }
 
-TEST(cluster_keeps_values_in_keyspaces)
+TEST(cluster_keeps_values_in_keyspaces, TAGS(clock))
 {
     kvt_shell_cluster();
     put_get_and_delete("$CLUSTER");
 }
 
-TEST(refused_write_creates_neither_store_nor_keyspace)
+TEST(refused_write_creates_neither_store_nor_keyspace, TAGS(clock))
 {
     EXITS(2, "a key has 1 to", "kvctl put -d db '' v");
     EXITS(2, "a key has 1 to", "kvctl put -d db $(printf %%065536d 0) v");
@@ -97,7 +100,7 @@ TEST(refused_write_creates_neither_store_nor_keyspace)
                "kvctl put $CLUSTER -k new --if-absent a b");
 }
 
-TEST(store_in_use_is_unavailable)
+TEST(store_in_use_is_unavailable, TAGS(clock))
 {
     kv *db;
 
@@ -107,7 +110,7 @@ TEST(store_in_use_is_unavailable)
     OK(kv_close(db));
 }
 
-TEST(key_file_as_editors_save_it_equals_the_clean_one)
+TEST(key_file_as_editors_save_it_equals_the_clean_one, TAGS(clock))
 {
     OK(kv_put(kvt_shell_cluster(), "a", 1, "b", 1, NULL, NULL));
     PRINTS("b", "(cat cluster.key; echo) >k; kvctl get $SEEDS --key-file k a");
@@ -123,7 +126,7 @@ TEST(key_file_as_editors_save_it_equals_the_clean_one)
     EXITS(2, "needed together", "kvctl get $SEEDS --tls-ca k a");
 }
 
-TEST(only_a_fault_that_may_pass_says_try_again)
+TEST(only_a_fault_that_may_pass_says_try_again, TAGS(clock))
 {
     uint16_t port;
 
@@ -139,7 +142,7 @@ TEST(only_a_fault_that_may_pass_says_try_again)
     PRINTS("b", "kvctl get -s 127.0.0.1:%u $CLUSTER a 2>&1", port);
 }
 
-TEST(messages_name_options_and_not_the_fields_of_the_library)
+TEST(messages_name_options_and_not_the_fields_of_the_library, TAGS(clock))
 {
     static const char *const LINES[][2] = {
         {"kvctl put -d db --memory 1K a b", "--memory is 1024"},
@@ -166,7 +169,7 @@ TEST(messages_name_options_and_not_the_fields_of_the_library)
     EXITS(3, "file \"KV_ALL\"", "kvctl get $SEEDS --key-file KV_ALL a");
 }
 
-TEST(bytes_never_reach_a_terminal_raw)
+TEST(bytes_never_reach_a_terminal_raw, TAGS(clock))
 {
 #define ESCAPED "\\x1b[2J\\x00\\xff\\xc2\\x9b\\xe2\\x80\\xae\\\\\\n\xc3\xa4"
     PRINTS("", "kvctl put -d db -e k '%s' && kvctl put -d db -e c1 '\\xc2\\x9b'", ESCAPED);
@@ -176,14 +179,14 @@ TEST(bytes_never_reach_a_terminal_raw)
     EXITS(2, "\"\\x1b[2J\"", "kvctl '\033[2J'");
 }
 
-TEST(json_has_no_raw_control_character)
+TEST(json_has_no_raw_control_character, TAGS(clock))
 {
     PRINTS("{\"key\":\"\\u007F\",\"value\":\"a\\u0080\\u009F\xc2\xa0\xc3\x80\\u001B\"}\n",
            "kvctl put -d db -e '\\x7f' 'a\\xc2\\x80\\xc2\\x9f\\xc2\\xa0\\xc3\\x80\\x1b' &&"
            "kvctl scan -d db --json");
 }
 
-TEST(completion_follows_the_table_of_commands)
+TEST(completion_follows_the_table_of_commands, TAGS(clock))
 {
     PRINTS("", "kvctl --complete '' >offered; " COMMANDS " | cmp - offered");
     PRINTS("--if-absent\n--if-present\n", "kvctl --complete put a --if");

@@ -2,10 +2,11 @@
  * kvctl import: files as people save them, the choice of columns, and what a failure leaves.
  */
 #include "integration/kvctl_shell.h"
+#include "support/tags.h"
 
 #include <stdio.h>
 
-#define TEST(name) Test(kvctl_import, name, .init = kvt_shell_begin, .fini = kvt_shell_end)
+#define TEST(...) Test(kvctl_import, __VA_ARGS__, .init = kvt_shell_begin, .fini = kvt_shell_end)
 
 #define HEADER "key,value,expires,key_encoding,value_encoding\n"
 #define IMPORT "TMPDIR=. kvctl import -d db"
@@ -33,7 +34,7 @@ static void refused(const char *options, const char *text, const char *message)
     PRINTS("in\n", "ls -A");
 }
 
-TEST(files_as_people_save_them_give_the_same_keys)
+TEST(files_as_people_save_them_give_the_same_keys, TAGS(clock))
 {
     static const char ROWS[] = "a,Zo\xc3\xab,,,\nb,\"x, y\",,,\n";
     static const char *const FILES[] = {
@@ -56,7 +57,7 @@ TEST(files_as_people_save_them_give_the_same_keys)
 }
 
 /* The sample ends within the first key, which contains another delimiter. */
-TEST(the_header_of_an_export_decides_on_the_delimiter)
+TEST(the_header_of_an_export_decides_on_the_delimiter, TAGS(clock))
 {
     for (const char *d = ",;\t|"; *d; d++)
         for (const char *other = ",;\t|"; *other; other++)
@@ -67,7 +68,7 @@ TEST(the_header_of_an_export_decides_on_the_delimiter)
                        *d, *other, *d, *other);
 }
 
-TEST(columns_are_chosen_and_the_choice_is_reported)
+TEST(columns_are_chosen_and_the_choice_is_reported, TAGS(clock))
 {
     static const char PEOPLE[] = "name,ID,city\nAnn,007,3.5\" Rd\n";
 
@@ -87,7 +88,7 @@ TEST(columns_are_chosen_and_the_choice_is_reported)
     gives("", "key,value\na,'b\n", "a,''b,,,apostrophe\n", "");
 }
 
-TEST(row_that_may_be_a_title_or_not_needs_an_option)
+TEST(row_that_may_be_a_title_or_not_needs_an_option, TAGS(clock))
 {
     static const char UNNAMED[] = "name,\nann,Paris\nbob,Rome\n";
     static const char HEADLESS[] = "ann,\nbob,Rome\ncy,Oslo\n";
@@ -102,7 +103,7 @@ TEST(row_that_may_be_a_title_or_not_needs_an_option)
     gives("--no-header", HEADLESS, "ann,,,,\nbob,Rome,,,\ncy,Oslo,,,\n", "");
 }
 
-TEST(title_with_empty_cells_is_skipped_if_the_file_shows_that_it_is_one)
+TEST(title_with_empty_cells_is_skipped_if_the_file_shows_that_it_is_one, TAGS(clock))
 {
     gives("", "Title,\n,\nk,v\na,b\n", "a,b,,,\n", "above line 3");
     gives("", "Title,\nkey,value\na,b\n", "a,b,,,\n", "above line 2");
@@ -111,7 +112,7 @@ TEST(title_with_empty_cells_is_skipped_if_the_file_shows_that_it_is_one)
     gives("--value v", "By:,me,\n,,\nk,v,w\na,b,c\n", "a,b,,,\n", "above line 3");
 }
 
-TEST(json_values_keep_their_digits)
+TEST(json_values_keep_their_digits, TAGS(clock))
 {
     write_input("{\"s\":\"},\\\"\",\"id\":123456789012345678901,\"v\": [0.10, {\"a\":1}] }\n");
     PRINTS("[0.10, {\"a\":1}]",
@@ -122,7 +123,7 @@ TEST(json_values_keep_their_digits)
     gives("", "{\"key\":\"a\",\"value\":\"b\",\"x\":1}\n", "a,b,,,\n", "such as \"x\" in line 1");
 }
 
-TEST(mistake_is_named_with_its_line_and_changes_nothing)
+TEST(mistake_is_named_with_its_line_and_changes_nothing, TAGS(clock))
 {
     refused("", "", "the input is empty");
     refused("", "PK\3\4", "save the sheet as CSV");
@@ -155,7 +156,7 @@ TEST(mistake_is_named_with_its_line_and_changes_nothing)
     EXITS(2, "first or last", IMPORT " --duplicates all in");
 }
 
-TEST(limits_of_a_record_are_enforced)
+TEST(limits_of_a_record_are_enforced, TAGS(clock))
 {
     EXITS(3, "line 2: the key has 65536 bytes", "printf 'k,v\\n%%065536d,b' 0 | " IMPORT " -");
     EXITS(3, "line 2: the row has more than 16384 cells",
@@ -170,14 +171,14 @@ TEST(limits_of_a_record_are_enforced)
 }
 
 /* The lines have 7 bytes, so each of their bytes is once the last one of the input's buffer. */
-TEST(lines_are_counted_across_buffers)
+TEST(lines_are_counted_across_buffers, TAGS(clock))
 {
     EXITS(3, "line 70002: the key is empty",
           "{ echo k,v; yes 'a,\xc3\xab!\r' | head -n 70000; echo ,x; } | " IMPORT
           " --duplicates first -");
 }
 
-TEST(duplicates_and_expired_records_are_counted)
+TEST(duplicates_and_expired_records_are_counted, TAGS(clock))
 {
     static const char FILE_TEXT[] = HEADER "a,x,,,\nb,y,2001-01-01 00:00:00+02:00,,\na,z,,,\n";
 
@@ -186,7 +187,7 @@ TEST(duplicates_and_expired_records_are_counted)
     PRINTS("{\"imported\":1,\"duplicates\":1,\"expired\":1}\n", IMPORT " -j --duplicates last in");
 }
 
-TEST(default_expiry_of_the_keyspace_applies_only_if_the_file_has_none)
+TEST(default_expiry_of_the_keyspace_applies_only_if_the_file_has_none, TAGS(clock))
 {
     kv_options options = KV_OPTIONS_INIT;
     kv_policy policy = KV_POLICY_INIT;
@@ -202,7 +203,7 @@ TEST(default_expiry_of_the_keyspace_applies_only_if_the_file_has_none)
            " kvctl export -d db | sed '1d; s/2.*Z/T/'");
 }
 
-TEST(refused_put_says_which_records_are_stored)
+TEST(refused_put_says_which_records_are_stored, TAGS(clock))
 {
     EXITS(3, "cannot store line 1002",
           "{ echo k,v; seq 1000 | sed 's/$/,x/'; printf 'big,%%01000000d\\n' 0; } |" IMPORT
@@ -211,7 +212,7 @@ TEST(refused_put_says_which_records_are_stored)
     PRINTS("1001\n", "kvctl export -d db | grep -c ''");
 }
 
-TEST(signal_leaves_no_temporary_files)
+TEST(signal_leaves_no_temporary_files, TAGS(clock))
 {
     /* The write of 1 MB ends only when kvctl has begun to read. The pipe stays open, and has more
        lines for it, because the signal may arrive just before a read. */

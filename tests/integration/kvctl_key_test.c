@@ -2,8 +2,9 @@
  * kvctl key: the edits of key files. kvctl_readme_test.c changes the key of running nodes.
  */
 #include "integration/kvctl_nodes.h"
+#include "support/tags.h"
 
-#define TEST(name) Test(kvctl_key, name, .init = kvt_nodes_begin, .fini = kvt_nodes_end)
+#define TEST(...) Test(kvctl_key, __VA_ARGS__, .init = kvt_nodes_begin, .fini = kvt_nodes_end)
 
 #define OLD "old-key-0123456789"
 #define NEW "new-key-0123456789"
@@ -14,7 +15,7 @@ static void make_keys(void)
     PRINTS("", "echo " OLD " >old; echo " NEW " >new; cp old f");
 }
 
-TEST(steps_keep_other_lines_and_can_be_repeated)
+TEST(steps_keep_other_lines_and_can_be_repeated, TAGS(clock))
 {
     make_keys();
     PRINTS("", "printf '# f\\303\\274r alle\\n\\n  " OLD " ' >f");
@@ -39,7 +40,7 @@ static void refused(int code, const char *message, const char *line)
     PRINTS("", "cksum * | cmp - ../sums");
 }
 
-TEST(wrong_step_changes_nothing_and_shows_no_key)
+TEST(wrong_step_changes_nothing_and_shows_no_key, TAGS(clock))
 {
     make_keys();
     PRINTS("", "echo 0123456789 >short; for i in $(seq 32); do echo " OLD "$i; done >full");
@@ -58,7 +59,7 @@ TEST(wrong_step_changes_nothing_and_shows_no_key)
     refused(2, "key takes", "kvctl key show f");
 }
 
-TEST(file_keeps_its_mode_owner_and_link)
+TEST(file_keeps_its_mode_owner_and_link, TAGS(clock))
 {
     make_keys();
     /* Only root can give a file away. */
@@ -67,14 +68,14 @@ TEST(file_keeps_its_mode_owner_and_link)
                               "stat -c '%%a %%u %%g' f | cmp - before && cat f");
 }
 
-TEST(edits_at_the_same_time_lose_no_key)
+TEST(edits_at_the_same_time_lose_no_key, TAGS(clock))
 {
     make_keys();
     PRINTS("7\n", "for i in 1 2 3 4 5 6; do echo " NEW "$i >k$i; kvctl key add f k$i & done;"
                   "wait; grep -c key f");
 }
 
-TEST(file_as_editors_save_it_keeps_its_encoding)
+TEST(file_as_editors_save_it_keeps_its_encoding, TAGS(clock))
 {
 #define UTF16(format) "for c in $(od -An -v -to1); do printf " format "; done"
     static const char *const ENCODE[] = {
@@ -94,7 +95,7 @@ TEST(file_as_editors_save_it_keeps_its_encoding)
 }
 
 /* The keys are bytes that begin like text in UTF-16, and that are all but UTF-8. */
-TEST(file_that_is_not_text_keeps_its_key)
+TEST(file_that_is_not_text_keeps_its_key, TAGS(clock))
 {
     kvt_nodes_keygen();
     PRINTS("", "mv cluster.key new; printf '\\377\\376abcdefghijklmnop' >cluster.key;"
@@ -105,7 +106,7 @@ TEST(file_that_is_not_text_keeps_its_key)
     PRINTS("Healthy\n", "kvctl status -s $A1 --key-file f --wait 60s | tail -n 1");
 }
 
-TEST(lines_keep_their_roles)
+TEST(lines_keep_their_roles, TAGS(clock))
 {
     make_keys();
     PRINTS("", "printf '" NEW "\\treader \\r\\n' >reader");
@@ -119,7 +120,7 @@ TEST(lines_keep_their_roles)
 }
 
 /* kvctl_roles_test.c has the commands that make only one call. */
-TEST(added_key_of_a_client_works_within_its_role)
+TEST(added_key_of_a_client_works_within_its_role, TAGS(clock))
 {
     static const char *const BEYOND[][2] = {
         {"reader", "import a.csv"}, {"reader", "load a.dump"}, {"writer", "zone $A1 east --yes"},

@@ -4,6 +4,7 @@
 #include "integration/kvctl_nodes.h"
 
 #include "support/skip.h"
+#include "support/tags.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -47,7 +48,8 @@ static const char SESSION[] =
     "nodes=$(jobs -p); kill $nodes; for n in $nodes; do wait $n; done\n"
     "sed -n '/Sanitizer\\|runtime error/,$p' nodes.log\n";
 
-Test(kvctl_readme, steps_work_as_printed, .init = kvt_nodes_begin, .fini = kvt_nodes_end)
+Test(kvctl_readme, steps_work_as_printed, TAGS(slow, clock), .init = kvt_nodes_begin,
+     .fini = kvt_nodes_end)
 {
     char *readme = realpath("README.md", NULL);
     FILE *session;

@@ -8,8 +8,9 @@
 #include <stdio.h>
 
 #include "support/certificates.h"
+#include "support/tags.h"
 
-#define TEST(name) Test(kvctl_roles, name, .init = kvt_nodes_begin, .fini = kvt_nodes_end)
+#define TEST(...) Test(kvctl_roles, __VA_ARGS__, .init = kvt_nodes_begin, .fini = kvt_nodes_end)
 
 /* Each begins a line of shell, in which `as ROLE COMMAND …` runs a command. */
 #define BY_KEY "as() { r=$1 c=$2; shift 2; kvctl $c -s $A1 --key-file $r.key \"$@\"; }; "
@@ -36,7 +37,7 @@ static void try_roles(const char *as)
     PRINTS("v", "%sas admin get k", as);
 }
 
-TEST(keys_that_are_added_while_the_node_serves)
+TEST(keys_that_are_added_while_the_node_serves, TAGS(clock))
 {
     kvt_nodes_keygen();
     kvt_node_start(1, "--create --replicas 1");
@@ -48,7 +49,7 @@ TEST(keys_that_are_added_while_the_node_serves)
     is_denied("", "kvctl serve -d n2 -l $A2 --key-file admin.key --create", "cannot listen");
 }
 
-TEST(key_that_only_one_node_accepts_is_not_taken_for_an_outage)
+TEST(key_that_only_one_node_accepts_is_not_taken_for_an_outage, TAGS(slow, clock))
 {
     kvt_nodes_keygen();
     PRINTS("", "kvctl keygen --role reader reader.key && cat cluster.key reader.key >both.key");
@@ -72,7 +73,7 @@ static void certify(const struct kvt_authority *ca, const char *name, const char
     kvt_pem_free(&pem);
 }
 
-TEST(certificates)
+TEST(certificates, TAGS(clock))
 {
     struct kvt_authority *ca = kvt_authority_new("the cluster");
 

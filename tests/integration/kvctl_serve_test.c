@@ -4,15 +4,16 @@
 #include "integration/kvctl_nodes.h"
 
 #include "support/certificates.h"
+#include "support/tags.h"
 
 #include <signal.h>
 #include <stdio.h>
 
-#define TEST(name) Test(kvctl_serve, name, .init = kvt_nodes_begin, .fini = kvt_nodes_end)
+#define TEST(...) Test(kvctl_serve, __VA_ARGS__, .init = kvt_nodes_begin, .fini = kvt_nodes_end)
 
 #define SERVE "kvctl serve -d n1 -l $A1 --key-file cluster.key "
 
-TEST(keygen_makes_a_private_new_key_and_replaces_no_file)
+TEST(keygen_makes_a_private_new_key_and_replaces_no_file, TAGS(clock))
 {
     PRINTS("600 65\n", "umask 0; kvctl keygen a && stat -c '%%a %%s' a && cp a before");
     EXITS(3, "cannot create a", "kvctl keygen a");
@@ -21,7 +22,7 @@ TEST(keygen_makes_a_private_new_key_and_replaces_no_file)
                   " sort -u a b c | grep -c '^[0-9a-f]\\{64\\}$'");
 }
 
-TEST(wrong_options_are_named_and_create_nothing)
+TEST(wrong_options_are_named_and_create_nothing, TAGS(clock))
 {
     kvt_nodes_keygen();
     EXITS(2, "needs --dir and --listen", "KVCTL_DIR=n1 kvctl serve -l $A1");
@@ -42,7 +43,7 @@ static void refuses_file(const char *text, const char *message)
     EXITS(2, message, "printf '%s' >f; " SERVE "-c f", text);
 }
 
-TEST(wrong_file_of_options_is_named_and_creates_nothing)
+TEST(wrong_file_of_options_is_named_and_creates_nothing, TAGS(clock))
 {
     refuses_file("", "f:1: ");
     refuses_file("{\\n\"zone\": \"a\",\\n}", "f:3: ");
@@ -58,14 +59,14 @@ TEST(wrong_file_of_options_is_named_and_creates_nothing)
     PRINTS("f\n", "ls -A");
 }
 
-TEST(missing_directory_for_backups_is_named_at_the_start)
+TEST(missing_directory_for_backups_is_named_at_the_start, TAGS(clock))
 {
     kvt_nodes_keygen();
     EXITS(3, "backups will fail: cannot write to none", SERVE "--checkpoint-dir none --restored");
 }
 
 /* The client has more memory, so only the node knows the limit. */
-TEST(value_that_the_node_cannot_receive_is_refused_at_once)
+TEST(value_that_the_node_cannot_receive_is_refused_at_once, TAGS(clock))
 {
     kvt_nodes_keygen();
     kvt_node_start(1, "--create --replicas 1 --memory 8M");
@@ -75,7 +76,7 @@ TEST(value_that_the_node_cannot_receive_is_refused_at_once)
     PRINTS("v", K "k put k v && k get k");
 }
 
-TEST(node_serves_from_a_file_and_the_command_line_wins)
+TEST(node_serves_from_a_file_and_the_command_line_wins, TAGS(clock))
 {
     kvt_nodes_keygen();
     PRINTS("",
@@ -90,7 +91,7 @@ TEST(node_serves_from_a_file_and_the_command_line_wins)
            "! grep -v '^{\"time\":\".*}$' n1.log && tail -n 1 n1.log | cut -d, -f2-");
 }
 
-TEST(default_keyspace_gets_the_policy_of_the_first_node)
+TEST(default_keyspace_gets_the_policy_of_the_first_node, TAGS(clock))
 {
     kvt_nodes_keygen();
     kvt_node_start(1, "--create --replicas 1 --strong --ttl 1h");
@@ -101,7 +102,7 @@ TEST(default_keyspace_gets_the_policy_of_the_first_node)
     EXITS(6, "leave out --replicas", SERVE "--replicas 1 --last-write-wins");
 }
 
-TEST(sigterm_closes_the_store_in_order)
+TEST(sigterm_closes_the_store_in_order, TAGS(clock))
 {
     kvt_nodes_serve(1);
     PRINTS("", K "k put hello world");
@@ -112,7 +113,7 @@ TEST(sigterm_closes_the_store_in_order)
     PRINTS("world", "kvctl get -d n1 hello");
 }
 
-TEST(journal_gets_priorities_instead_of_times)
+TEST(journal_gets_priorities_instead_of_times, TAGS(clock))
 {
     kvt_nodes_keygen();
     PRINTS("<6>serve-ends reason=signal\n",
@@ -136,7 +137,7 @@ static void write_certificate(const struct kvt_authority *authority, const char 
     kvt_pem_free(&pem);
 }
 
-TEST(node_and_client_work_with_certificates)
+TEST(node_and_client_work_with_certificates, TAGS(clock))
 {
 #define TLS(name) " --tls-ca node.ca --tls-cert " name ".pem --tls-key " name ".key "
     struct kvt_authority *own = kvt_authority_new("own"), *other = kvt_authority_new("other");

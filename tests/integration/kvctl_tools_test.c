@@ -2,8 +2,9 @@
  * kv-dump and kv-salvage, and the loads that they share with kvctl (examples/tools.h).
  */
 #include "integration/kvctl_shell.h"
+#include "support/tags.h"
 
-#define TEST(name) Test(kvctl_tools, name, .init = kvt_shell_begin, .fini = kvt_shell_end)
+#define TEST(...) Test(kvctl_tools, __VA_ARGS__, .init = kvt_shell_begin, .fini = kvt_shell_end)
 
 static const char *const LOADS[] = {"kv-dump load", "kvctl load -d"};
 
@@ -14,7 +15,7 @@ static void make_dump(void)
                "kv-dump save db >dump && rm -r db");
 }
 
-TEST(questions_are_answered_and_create_nothing)
+TEST(questions_are_answered_and_create_nothing, TAGS(clock))
 {
     PRINTS("usage: kv-dump\nusage: kv-salvage\n",
            "(kv-dump load --help && kv-salvage --help) | grep -o '^usage: [a-z-]*'");
@@ -24,7 +25,7 @@ TEST(questions_are_answered_and_create_nothing)
     PRINTS("", "ls -A");
 }
 
-TEST(failed_load_leaves_what_was_there_before)
+TEST(failed_load_leaves_what_was_there_before, TAGS(clock))
 {
     make_dump();
     for (size_t i = 0; i < 2; i++) {
@@ -39,7 +40,7 @@ TEST(failed_load_leaves_what_was_there_before)
 }
 
 /* The limit would also apply to the file for the messages, so a pipe takes them. */
-TEST(load_that_cannot_create_its_store_leaves_none)
+TEST(load_that_cannot_create_its_store_leaves_none, TAGS(clock))
 {
     make_dump();
     PRINTS("", "mkdir empty used; touch used/mine");
@@ -57,7 +58,7 @@ TEST(load_that_cannot_create_its_store_leaves_none)
     }
 }
 
-TEST(failed_load_keeps_the_remains_of_another_store)
+TEST(failed_load_keeps_the_remains_of_another_store, TAGS(clock))
 {
     make_dump();
     PRINTS("", "kv-dump load db <dump && rm db/CURRENT && cksum db/* >sums");
@@ -66,7 +67,7 @@ TEST(failed_load_keeps_the_remains_of_another_store)
 }
 
 /* The small dump ends within the bytes that are read ahead. */
-TEST(only_kvctl_refuses_input_after_the_dump)
+TEST(only_kvctl_refuses_input_after_the_dump, TAGS(clock))
 {
     make_dump();
     EXITS(0, "", "kvctl put -d db a b && kvctl dump -d db small && rm -r db");
@@ -80,7 +81,7 @@ TEST(only_kvctl_refuses_input_after_the_dump)
 }
 
 /* A pipe holds 64 KiB, so the load has created its store when head ends. */
-TEST(load_that_a_signal_ends_leaves_no_store)
+TEST(load_that_a_signal_ends_leaves_no_store, TAGS(clock))
 {
 #define LOAD_AND_KILL \
     "%s %s <pipe & exec 3>pipe; head -c 500000 dump >&3; kill -%s $!; exec 3>&-; wait $!"
@@ -93,15 +94,15 @@ TEST(load_that_a_signal_ends_leaves_no_store)
     PRINTS("", "test ! -e new && kv-dump load new <dump");
 }
 
-Test(kvctl_tools, largest_value_is_dumped_and_loaded, .init = kvt_shell_begin,
-     .fini = kvt_shell_end, .description = "one thread")
+Test(kvctl_tools, largest_value_is_dumped_and_loaded, TAGS(clock), .init = kvt_shell_begin,
+     .fini = kvt_shell_end)
 {
     PRINTS("67108864\n", "head -c 67108864 /dev/zero | kvctl put -d db a &&"
                          "kv-dump save db | kv-dump load copy && kvctl get -d copy a | wc -c");
     EXITS(3, "more than 64.0 MiB", "head -c 67108865 /dev/zero | kvctl put -d db a");
 }
 
-TEST(salvage_finds_a_damaged_block)
+TEST(salvage_finds_a_damaged_block, TAGS(clock))
 {
     EXITS(0, "",
           "for k in a b; do head -c 20000 /dev/urandom | kvctl put -d db $k; done;"

@@ -14,6 +14,7 @@
 #include "base/pages.h"
 #include "kv.h"
 #include "sim/scale.h"
+#include "support/tags.h"
 #include "support/tmpdir.h"
 #include "unit/os/in_child.h"
 
@@ -120,7 +121,7 @@ static int live_with_few_files(void *unused)
     return 0;
 }
 
-Test(limits, lives_with_32_descriptors, .init = setup, .fini = teardown)
+Test(limits, lives_with_32_descriptors, TAGS(clock), .init = setup, .fini = teardown)
 {
     cr_assert_eq(kvt_in_child(live_with_few_files, NULL), 0);
 }
@@ -194,14 +195,16 @@ static int produce(void *arg)
     return most > p->budget + ABOVE(p->budget);
 }
 
-Test(limits, keeps_a_small_budget_under_a_fast_producer, .init = setup, .fini = teardown)
+Test(limits, keeps_a_small_budget_under_a_fast_producer, TAGS(clock), .init = setup,
+     .fini = teardown)
 {
     producer p = {16 << 20, 60 << 20};
 
     cr_assert_eq(kvt_in_child(produce, &p), 0);
 }
 
-Test(limits, keeps_a_large_budget_under_a_fast_producer, .init = setup, .fini = teardown)
+Test(limits, keeps_a_large_budget_under_a_fast_producer, TAGS(slow, clock), .init = setup,
+     .fini = teardown)
 {
     producer p = {1 << 30, UINT64_C(1600) << 20};
 
@@ -278,7 +281,7 @@ static int consume(void *unused)
     return failed || own > own_before + READ_BUDGET / 4;
 }
 
-Test(limits, keeps_its_budget_under_many_readers, .init = setup, .fini = teardown)
+Test(limits, keeps_its_budget_under_many_readers, TAGS(clock), .init = setup, .fini = teardown)
 {
     cr_assert_eq(kvt_in_child(consume, NULL), 0);
 }
@@ -334,7 +337,7 @@ static int write_beside_iterators(void *unused)
     return 0;
 }
 
-Test(limits, open_iterators_leave_memory_to_writers, .init = setup, .fini = teardown)
+Test(limits, open_iterators_leave_memory_to_writers, TAGS(clock), .init = setup, .fini = teardown)
 {
     cr_assert_eq(kvt_in_child(write_beside_iterators, NULL), 0);
 }
@@ -360,7 +363,7 @@ static int free_without_maps(void *unused)
     return 0;
 }
 
-Test(limits, frees_memory_if_the_process_has_too_many_maps)
+Test(limits, frees_memory_if_the_process_has_too_many_maps, TAGS(clock))
 {
     cr_assert_eq(kvt_in_child(free_without_maps, NULL), 0);
 }

@@ -16,6 +16,7 @@
 #include "support/certificates.h"
 #include "support/rng.h"
 #include "support/skip.h"
+#include "support/tags.h"
 
 #define TIMEOUT_MS (KVT_SLOW * 3000u)
 #define KEYS       40u
@@ -169,7 +170,7 @@ static void send_noise(const metal *m, kvt_rng *rng, bool hello)
     (void)close(fd);
 }
 
-Test(hostile, noise, .fini = metal_fini, .timeout = 60)
+Test(hostile, noise, TAGS(clock), .fini = metal_fini, .timeout = 60)
 {
     kvt_rng rng;
     metal *m;
@@ -188,7 +189,7 @@ Test(hostile, noise, .fini = metal_fini, .timeout = 60)
 
 /** Well-formed frames with random contents, in the name of a member. They are not valid
  *  envelopes. */
-Test(hostile, frames_of_noise, .fini = metal_fini, .timeout = 60)
+Test(hostile, frames_of_noise, TAGS(clock), .fini = metal_fini, .timeout = 60)
 {
     uint8_t noise[600];
     kvt_rng rng;
@@ -214,7 +215,7 @@ Test(hostile, frames_of_noise, .fini = metal_fini, .timeout = 60)
     end_well(m, 2);
 }
 
-Test(hostile, a_frame_that_is_too_long, .fini = metal_fini, .timeout = 60)
+Test(hostile, a_frame_that_is_too_long, TAGS(clock), .fini = metal_fini, .timeout = 60)
 {
     static const uint32_t lengths[] = {UINT32_MAX, 0x7fffffff, (1u << 20) + 1};
     metal *m;
@@ -233,7 +234,7 @@ Test(hostile, a_frame_that_is_too_long, .fini = metal_fini, .timeout = 60)
 }
 
 /** A hello of another version or protocol, or with an invalid address. */
-Test(hostile, hello_with_another_identity, .fini = metal_fini, .timeout = 60)
+Test(hostile, hello_with_another_identity, TAGS(clock), .fini = metal_fini, .timeout = 60)
 {
     static const char *const hellos[] = {"kvtc\x02\x0b"
                                          "127.0.0.1:9",
@@ -277,7 +278,8 @@ static bool drips_out(metal *m, void *user)
     return is_closed(m, &d->fd);
 }
 
-Test(hostile, peers_that_send_a_byte_a_second_or_less, .fini = metal_fini, .timeout = 60)
+Test(hostile, peers_that_send_a_byte_a_second_or_less, TAGS(clock), .fini = metal_fini,
+     .timeout = 60)
 {
     uint64_t begin = metal_now_ms(), spent;
     drip d = {.sent = 0};
@@ -300,7 +302,7 @@ Test(hostile, peers_that_send_a_byte_a_second_or_less, .fini = metal_fini, .time
 }
 
 /** Far more silent connections than the limit for unauthenticated ones. */
-Test(hostile, many_silent_connections, .fini = metal_fini, .timeout = 60)
+Test(hostile, many_silent_connections, TAGS(clock), .fini = metal_fini, .timeout = 60)
 {
     int fds[300];
     metal *m;
@@ -345,7 +347,7 @@ static bool has_taken_in(metal *m, void *user)
 }
 
 /** A program at the address of a node that is down accepts connections and never reads. */
-Test(hostile, a_peer_that_never_reads, .fini = metal_fini, .timeout = 120)
+Test(hostile, a_peer_that_never_reads, TAGS(clock), .fini = metal_fini, .timeout = 120)
 {
     kv_tcp_statistics s;
     uint64_t most = 0;
@@ -433,7 +435,7 @@ static bool flood_is_over(metal *m, void *user)
 
 /** All nodes see the member as alive, but messages from node 0 to it are never read. The queue to
  *  it must stay bounded, and other requests must not wait for it. */
-Test(hostile, a_member_that_does_not_read, .fini = metal_fini, .timeout = 120)
+Test(hostile, a_member_that_does_not_read, TAGS(slow, clock), .fini = metal_fini, .timeout = 120)
 {
     metal *m;
 
@@ -482,7 +484,7 @@ static void set_key(metal *m, unsigned node, const char *secret)
     memcpy(s->secret, secret, s->secret_len);
 }
 
-Test(hostile, a_wrong_key, .fini = metal_fini, .timeout = 120)
+Test(hostile, a_wrong_key, TAGS(clock), .fini = metal_fini, .timeout = 120)
 {
     metal_request hasty = {.timeout_ms = KVT_SLOW * 500u};
     static metal_answer a;
@@ -532,7 +534,7 @@ static void set_certificate(metal *m, unsigned node, const struct kvt_authority 
     s->trusted = false;
 }
 
-Test(hostile, certificates, .fini = metal_fini, .timeout = 120)
+Test(hostile, certificates, TAGS(clock), .fini = metal_fini, .timeout = 120)
 {
     static const struct kvt_leaf expired = {.from_s = -7200, .until_s = -3600};
     static const struct kvt_leaf loopback = {.name = "n", .hosts = "IP:127.0.0.1"};
@@ -571,7 +573,8 @@ Test(hostile, certificates, .fini = metal_fini, .timeout = 120)
     end_well(m, 2);
 }
 
-Test(hostile, node_without_credentials_needs_trusted_network, .fini = metal_fini, .timeout = 60)
+Test(hostile, node_without_credentials_needs_trusted_network, TAGS(clock), .fini = metal_fini,
+     .timeout = 60)
 {
     metal *m;
 

@@ -8,8 +8,9 @@
 #include <unistd.h>
 
 #include "integration/metal_keys.h"
+#include "support/tags.h"
 
-Test(identity, a_directory_that_another_process_has, .fini = metal_fini, .timeout = 60)
+Test(identity, a_directory_that_another_process_has, TAGS(clock), .fini = metal_fini, .timeout = 60)
 {
     metal_request like = metal_in_time();
     metal *m;
@@ -45,7 +46,7 @@ static void copy_directory(const char *from, const char *to)
 
 /** A node's directory was copied, and both run. The copy becomes a new node beside the original,
  *  and gets its data from the others. */
-Test(identity, a_directory_that_was_copied, .fini = metal_fini, .timeout = 120)
+Test(identity, a_directory_that_was_copied, TAGS(clock), .fini = metal_fini, .timeout = 120)
 {
     metal_request like = metal_in_time();
     metal *m;
@@ -73,7 +74,7 @@ Test(identity, a_directory_that_was_copied, .fini = metal_fini, .timeout = 120)
 
 /** A node's machine is gone, and a copy of its directory is opened on another machine. The copy
  *  takes the place of the node. */
-Test(identity, a_copy_of_a_directory_that_is_gone, .fini = metal_fini, .timeout = 120)
+Test(identity, a_copy_of_a_directory_that_is_gone, TAGS(clock), .fini = metal_fini, .timeout = 120)
 {
     metal_request like = metal_in_time();
     metal *m;
@@ -99,7 +100,7 @@ Test(identity, a_copy_of_a_directory_that_is_gone, .fini = metal_fini, .timeout 
 }
 
 /** All nodes stop, and each restarts at the former address of another. */
-Test(identity, all_nodes_swap_addresses, .fini = metal_fini, .timeout = 120)
+Test(identity, all_nodes_swap_addresses, TAGS(clock), .fini = metal_fini, .timeout = 120)
 {
     char places[3][METAL_ADDRESS_MAX];
     metal_request like = metal_in_time();
@@ -179,18 +180,19 @@ static void salvage_node(const char *lost, unsigned node, bool knows)
     metal_free(m);
 }
 
-Test(identity, a_salvaged_directory_without_current, .fini = metal_fini, .timeout = 120)
+Test(identity, a_salvaged_directory_without_current, TAGS(clock), .fini = metal_fini,
+     .timeout = 120)
 {
     salvage_node("CURRENT", 2, true);
 }
 
-Test(identity, a_salvaged_directory_without_log, .fini = metal_fini, .timeout = 120)
+Test(identity, a_salvaged_directory_without_log, TAGS(clock), .fini = metal_fini, .timeout = 120)
 {
     salvage_node(".log", 1, false); /* its identity was in the log */
 }
 
 /** A node of another cluster runs at the address of a former member. */
-Test(identity, node_of_another_cluster, .fini = metal_fini, .timeout = 120)
+Test(identity, node_of_another_cluster, TAGS(clock), .fini = metal_fini, .timeout = 120)
 {
     metal_request like = metal_in_time(), hasty = {.timeout_ms = METAL_TIMEOUT_MS};
     static metal_answer a;
@@ -236,7 +238,8 @@ Test(identity, node_of_another_cluster, .fini = metal_fini, .timeout = 120)
 }
 
 /** A cluster that already has data accepts a new member. */
-Test(identity, cluster_with_data_admits_a_new_member, .fini = metal_fini, .timeout = 120)
+Test(identity, cluster_with_data_admits_a_new_member, TAGS(clock), .fini = metal_fini,
+     .timeout = 120)
 {
     metal_request like = metal_in_time();
     metal *m;

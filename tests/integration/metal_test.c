@@ -12,10 +12,12 @@
 #include "integration/metal_keys.h"
 #include "support/ports.h"
 #include "support/skip.h"
+#include "support/tags.h"
 
 /* --- kill -9, SIGSTOP ------------------------------------------------------------------------- */
 
-Test(metal, killed_node_gets_its_hints_after_restart, .fini = metal_fini, .timeout = 120)
+Test(metal, killed_node_gets_its_hints_after_restart, TAGS(clock), .fini = metal_fini,
+     .timeout = 120)
 {
     metal_request like = metal_in_time();
     metal *m;
@@ -80,7 +82,7 @@ static void write_early(metal *m, const metal_request *like)
     cr_assert(e.uncertain < METAL_KEYS / 2, "%u of %u are uncertain", e.uncertain, METAL_KEYS);
 }
 
-Test(metal, stopped_node_blocks_no_request, .fini = metal_fini, .timeout = 120)
+Test(metal, stopped_node_blocks_no_request, TAGS(clock), .fini = metal_fini, .timeout = 120)
 {
     metal_request like = metal_in_time();
     metal *m;
@@ -103,7 +105,7 @@ Test(metal, stopped_node_blocks_no_request, .fini = metal_fini, .timeout = 120)
 
 /** Two of three nodes are gone. Nothing is acknowledged, and no request waits longer than its
  *  time-out. */
-Test(metal, request_without_a_quorum_fails_in_time, .fini = metal_fini, .timeout = 120)
+Test(metal, request_without_a_quorum_fails_in_time, TAGS(clock), .fini = metal_fini, .timeout = 120)
 {
     metal_request like = metal_in_time(), hasty = {.timeout_ms = KVT_SLOW * 700u};
     static metal_answer a;
@@ -155,12 +157,14 @@ static void all_killed_at_once(uint8_t durability)
     metal_free(m);
 }
 
-Test(metal, acknowledged_writes_survive_a_kill_of_all_nodes, .fini = metal_fini, .timeout = 120)
+Test(metal, acknowledged_writes_survive_a_kill_of_all_nodes, TAGS(clock), .fini = metal_fini,
+     .timeout = 120)
 {
     all_killed_at_once(KV_OS);
 }
 
-Test(metal, disk_durable_writes_survive_a_kill_of_all_nodes, .fini = metal_fini, .timeout = 120)
+Test(metal, disk_durable_writes_survive_a_kill_of_all_nodes, TAGS(clock), .fini = metal_fini,
+     .timeout = 120)
 {
     all_killed_at_once(KV_DISK);
 }
@@ -188,18 +192,19 @@ static void forgetful_dies(unsigned who)
     metal_free(m);
 }
 
-Test(metal, node_without_a_log_keeps_its_identity, .fini = metal_fini, .timeout = 120)
+Test(metal, node_without_a_log_keeps_its_identity, TAGS(clock), .fini = metal_fini, .timeout = 120)
 {
     forgetful_dies(2);
 }
 
-Test(metal, creator_without_a_log_creates_no_second_cluster, .fini = metal_fini, .timeout = 120)
+Test(metal, creator_without_a_log_creates_no_second_cluster, TAGS(clock), .fini = metal_fini,
+     .timeout = 120)
 {
     forgetful_dies(0);
 }
 
 /** Stores in memory: a node that dies is lost, and restarts as a new node that takes its place. */
-Test(metal, a_node_in_memory_comes_back_as_another, .fini = metal_fini, .timeout = 120)
+Test(metal, a_node_in_memory_comes_back_as_another, TAGS(clock), .fini = metal_fini, .timeout = 120)
 {
     metal_request like = metal_in_time();
     metal *m;
@@ -225,7 +230,7 @@ Test(metal, a_node_in_memory_comes_back_as_another, .fini = metal_fini, .timeout
 
 /* --- starting nodes --------------------------------------------------------------------------- */
 
-Test(metal, an_address_that_is_taken, .fini = metal_fini, .timeout = 60)
+Test(metal, an_address_that_is_taken, TAGS(clock), .fini = metal_fini, .timeout = 60)
 {
     struct stat st;
     metal *m;
@@ -246,7 +251,7 @@ Test(metal, an_address_that_is_taken, .fini = metal_fini, .timeout = 60)
     metal_free(m);
 }
 
-Test(metal, invalid_addresses, .fini = metal_fini, .timeout = 60)
+Test(metal, invalid_addresses, TAGS(clock), .fini = metal_fini, .timeout = 60)
 {
     static const char *const bad[] = {
         "nonsense",  "127.0.0.1", "127.0.0.1:0",  "127.0.0.1:99999", "no-such-host.invalid:4000",
@@ -283,7 +288,7 @@ static void serve_at(const char *host)
     metal_free(m);
 }
 
-Test(metal, an_address_by_name_and_one_of_ipv6, .fini = metal_fini, .timeout = 60)
+Test(metal, an_address_by_name_and_one_of_ipv6, TAGS(clock), .fini = metal_fini, .timeout = 60)
 {
     serve_at("localhost");
     if (!kvt_has_ipv6())
@@ -291,7 +296,7 @@ Test(metal, an_address_by_name_and_one_of_ipv6, .fini = metal_fini, .timeout = 6
     serve_at("[::1]");
 }
 
-Test(metal, a_seed_that_is_down_at_first, .fini = metal_fini, .timeout = 120)
+Test(metal, a_seed_that_is_down_at_first, TAGS(clock), .fini = metal_fini, .timeout = 120)
 {
     metal_request like = metal_in_time(), hasty = {.timeout_ms = KVT_SLOW * 500u};
     static metal_answer a;
@@ -335,7 +340,7 @@ static metal *three_with_clocks(int64_t first_ms, int64_t second_ms, int64_t thi
 }
 
 /** The last write wins, although every clock shows another time. */
-Test(metal, clock_skew, .fini = metal_fini, .timeout = 120)
+Test(metal, clock_skew, TAGS(clock), .fini = metal_fini, .timeout = 120)
 {
     metal_request like = metal_in_time();
     metal *m;
@@ -354,7 +359,8 @@ Test(metal, clock_skew, .fini = metal_fini, .timeout = 120)
 
 /** The clock of one node is ten minutes ahead. Its writes are accepted, and later writes replace
  *  them. */
-Test(metal, writes_of_a_node_with_a_fast_clock_are_replaceable, .fini = metal_fini, .timeout = 120)
+Test(metal, writes_of_a_node_with_a_fast_clock_are_replaceable, TAGS(clock), .fini = metal_fini,
+     .timeout = 120)
 {
     metal_request like = metal_in_time();
     static metal_answer a;

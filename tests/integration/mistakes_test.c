@@ -14,6 +14,7 @@
 
 #include "support/certificates.h"
 #include "support/ports.h"
+#include "support/tags.h"
 #include "support/tmpdir.h"
 
 #define KEY      "9f2c41d07be3a65810cd47f2e96b3a58"
@@ -121,7 +122,7 @@ static void make_each_mistake(const uint16_t targets[TARGETS], uint8_t start, bo
     }
 }
 
-Test(mistakes, no_mistake_creates_a_second_cluster, .timeout = 200)
+Test(mistakes, no_mistake_creates_a_second_cluster, TAGS(slow, clock), .timeout = 200)
 {
     static const enum proof proofs[TARGETS] = {RIGHT_KEY, NONE, CERTIFICATE};
     uint16_t ports[TARGETS];
@@ -147,7 +148,7 @@ Test(mistakes, no_mistake_creates_a_second_cluster, .timeout = 200)
     kvt_pem_free(&certificates[1]);
 }
 
-Test(mistakes, seed_at_which_nothing_listens_is_named, .timeout = 100)
+Test(mistakes, seed_at_which_nothing_listens_is_named, TAGS(clock), .timeout = 100)
 {
     uint16_t ports[2];
     char seed[32];
@@ -160,7 +161,7 @@ Test(mistakes, seed_at_which_nothing_listens_is_named, .timeout = 100)
     cr_assert_eq(kv_close(db), KV_OK);
 }
 
-Test(mistakes, wrong_key_of_a_reopened_member_is_named, .timeout = 200)
+Test(mistakes, wrong_key_of_a_reopened_member_is_named, TAGS(clock), .timeout = 200)
 {
     char dir[512], seed[32];
     uint16_t ports[2];

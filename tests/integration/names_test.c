@@ -16,6 +16,7 @@
 
 #include "support/names.h"
 #include "support/ports.h"
+#include "support/tags.h"
 #include "support/tmpdir.h"
 
 #define NODES    4u
@@ -81,7 +82,7 @@ static void await_all(const char *when)
         cr_assert_lt(time(NULL), end, "%s: %s", when, kv_error_detail());
 }
 
-Test(names, two_nodes_exchange_their_addresses, .timeout = 200)
+Test(names, two_nodes_exchange_their_addresses, TAGS(clock), .timeout = 200)
 {
     uint16_t port;
 
@@ -108,7 +109,7 @@ Test(names, two_nodes_exchange_their_addresses, .timeout = 200)
 }
 
 /* A machine knows its own name as a rule. A test program must not learn it from the machine. */
-Test(names, the_resolver_of_the_machine_is_not_asked)
+Test(names, the_resolver_of_the_machine_is_not_asked, TAGS(clock))
 {
     struct addrinfo *found = NULL;
     char own[256] = "";

@@ -13,6 +13,7 @@
 #include <string.h>
 
 #include "integration/older_layout.h"
+#include "support/tags.h"
 #include "support/tmpdir.h"
 
 #define OK(call)    check_call((call), #call)
@@ -72,7 +73,7 @@ static void free_guarded(void)
 #define FIELD KVT_LAYOUT_FIELD
 #define VALUE KVT_LAYOUT_VALUE
 
-Test(older_program, finds_fields_and_constants_unchanged)
+Test(older_program, finds_fields_and_constants_unchanged, TAGS(clock))
 {
     static const kvt_layout older[] = {
 #include "older/fields.h"
@@ -195,7 +196,7 @@ static void use_reports(kv *db)
     cr_assert(s->tcp.messages_sent == 0 && s->flushes > 0);
 }
 
-Test(older_program, uses_an_ordered_store)
+Test(older_program, uses_an_ordered_store, TAGS(clock))
 {
     kv_options *o = NEW(kv_options, KV_OPTIONS_INIT);
     kv_allocator *a = NEW(kv_allocator, KV_ALLOCATOR_INIT);
@@ -328,7 +329,7 @@ static void use_cluster(kv *db)
     cr_assert(plan->id != 0 && plan->epoch == status->epoch && plan->changes == change);
 }
 
-Test(older_program, uses_a_cluster)
+Test(older_program, uses_a_cluster, TAGS(clock))
 {
     relay relays[NODES] = {{0}};
     kv_result *r = NEW(kv_result, KV_RESULT_INIT);
@@ -357,7 +358,7 @@ Test(older_program, uses_a_cluster)
 
 #ifndef KV_WITHOUT_TLS
 
-Test(older_program, makes_a_network_of_tcp)
+Test(older_program, makes_a_network_of_tcp, TAGS(clock))
 {
     kv_tcp_options *o = NEW(kv_tcp_options, KV_TCP_OPTIONS_INIT);
     kv_transport *t = NEW(kv_transport, KV_TRANSPORT_INIT);

@@ -11,6 +11,7 @@
 
 #include "base/base.h"
 #include "support/check.h"
+#include "support/tags.h"
 #include "support/tmpdir.h"
 
 #define PUTS        300u
@@ -60,7 +61,7 @@ static void *count_up(void *db)
     return NULL;
 }
 
-Test(placed_watch, a_thread_that_waits_follows_the_writes_of_another, .timeout = 120)
+Test(placed_watch, a_thread_that_waits_follows_the_writes_of_another, TAGS(clock), .timeout = 120)
 {
     kv *db = open_placed(NULL, KV_THREADED, 0);
     kv_watch *watch = watch_key(db);
@@ -164,12 +165,13 @@ static void follow_by_callbacks(uint8_t mode, uint32_t flags)
     (void)sem_destroy(&h.closed);
 }
 
-Test(placed_watch, callbacks_follow_the_writes_on_the_thread_of_the_store, .timeout = 120)
+Test(placed_watch, callbacks_follow_the_writes_on_the_thread_of_the_store, TAGS(clock),
+     .timeout = 120)
 {
     follow_by_callbacks(KV_THREADED, 0);
 }
 
-Test(placed_watch, callbacks_follow_the_writes_in_the_loop_of_the_host, .timeout = 120)
+Test(placed_watch, callbacks_follow_the_writes_in_the_loop_of_the_host, TAGS(clock), .timeout = 120)
 {
     follow_by_callbacks(KV_THREADED, KV_CALLBACKS_IN_STEP);
     follow_by_callbacks(KV_STEPPED, 0);
@@ -182,7 +184,8 @@ static void note_code(void *user, uint64_t ticket, int err, const kv_result *res
     *(int *)user = err;
 }
 
-Test(placed_watch, a_read_only_store_reports_its_keys_and_closing_cancels, .timeout = 120)
+Test(placed_watch, a_read_only_store_reports_its_keys_and_closing_cancels, TAGS(clock),
+     .timeout = 120)
 {
     kv_result result = KV_RESULT_INIT;
     kv_request q = KV_REQUEST_INIT;

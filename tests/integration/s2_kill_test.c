@@ -21,6 +21,7 @@
 
 #include "integration/s2_shared.h"
 #include "support/rng.h"
+#include "support/tags.h"
 #include "support/tmpdir.h"
 
 #define KILLS_DEFAULT 200  /* for both durability levels together */
@@ -178,12 +179,12 @@ static void kill_again_and_again(uint64_t seed, int durability, uint64_t kills)
     scene_deinit(&s);
 }
 
-Test(s2, kill_at_os, .timeout = 300)
+Test(s2, kill_at_os, TAGS(slow, clock), .timeout = 300)
 {
     kill_again_and_again(kvt_env_u64("SEED", 1), KV_OS, kvt_env_u64("KILLS", KILLS_DEFAULT) / 2);
 }
 
-Test(s2, kill_at_disk, .timeout = 300)
+Test(s2, kill_at_disk, TAGS(slow, clock), .timeout = 300)
 {
     kill_again_and_again(kvt_env_u64("SEED", 1) + 1000, KV_DISK,
                          kvt_env_u64("KILLS", KILLS_DEFAULT) / 2);

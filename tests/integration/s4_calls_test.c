@@ -20,6 +20,7 @@
 
 #include "support/check.h"
 #include "support/skip.h"
+#include "support/tags.h"
 #include "support/tmpdir.h"
 
 #define KEYS 200
@@ -177,13 +178,13 @@ static void live(void)
     cr_assert_gt(disturbed, 500);
 }
 
-Test(s4_calls, signals_interrupt_each)
+Test(s4_calls, signals_interrupt_each, TAGS(clock))
 {
     mode = INTERRUPTED;
     live();
 }
 
-Test(s4_calls, short_reads_and_writes)
+Test(s4_calls, short_reads_and_writes, TAGS(clock))
 {
     mode = SHORT;
     live();
@@ -231,7 +232,7 @@ static bool has_synced_writes(void)
     return has;
 }
 
-Test(s4_calls, a_write_that_is_refused_for_lack_of_space_is_not_stored)
+Test(s4_calls, a_write_that_is_refused_for_lack_of_space_is_not_stored, TAGS(clock))
 {
     mode = QUIET;
     for (int way = 0; way < 4; way++) {

@@ -13,6 +13,7 @@
 #include "integration/corpus.h"
 #include "sim/sim_cluster.h"
 #include "support/check.h"
+#include "support/tags.h"
 
 #define NODES  3u
 #define SECOND KVI_SECOND_NS
@@ -185,7 +186,7 @@ static void try_format(void *user, const char *corpus, const char *format)
     cr_assert_gt(clusters, 0, "%s has no cluster", dir);
 }
 
-Test(s7, a_cluster_of_each_format)
+Test(s7, a_cluster_of_each_format, TAGS(clock))
 {
     (void)corpus_each(CORPUS, try_format, NULL);
 }

@@ -18,6 +18,7 @@
 #include "integration/corpus.h"
 #include "journal/journal_check.h"
 #include "manifest/manifest_format.h"
+#include "support/tags.h"
 #include "support/tmpdir.h"
 
 #define OK(call) cr_assert_eq((call), KV_OK, "%s: %s: %s", place, #call, kv_error_detail())
@@ -185,7 +186,7 @@ static void try_format(void *user, const char *corpus, const char *format)
     *(bool *)user |= strtoul(format, NULL, 10) == KVI_CURRENT_FORMAT;
 }
 
-Test(s7, stores_of_each_format)
+Test(s7, stores_of_each_format, TAGS(clock))
 {
     bool has_ours = false;
 
@@ -231,7 +232,7 @@ static void make_newer(void *user, const char *dir, const char *name)
     kvi_buf_deinit(&b);
 }
 
-Test(s7, a_newer_format_is_refused_and_left_alone)
+Test(s7, a_newer_format_is_refused_and_left_alone, TAGS(clock))
 {
     static const char *const files[] = {"CURRENT", "MANIFEST-", ".log"};
 

@@ -12,6 +12,7 @@
 #include "sim/c5_net.h"
 #include "sim/scale.h"
 #include "support/rng.h"
+#include "support/tags.h"
 
 #define LARGE KVT_SCALED(1000u)
 
@@ -175,7 +176,7 @@ Test(c5, with_neighbours)
     partition(count, seed);
 }
 
-Test(c5, thousand_by_list)
+Test(c5, thousand_by_list, TAGS(slow))
 {
     uint64_t seed = kvt_env_u64("SEED", 1);
     c5_net net;
@@ -186,7 +187,7 @@ Test(c5, thousand_by_list)
     c5_net_deinit(&net);
 }
 
-Test(c5, thousand_by_seed)
+Test(c5, thousand_by_seed, TAGS(slow))
 {
     life(LARGE, true, kvt_env_u64("SEED", 1));
 }

@@ -16,6 +16,7 @@
 #include "sim/scale.h"
 #include "sim/sim_cluster.h"
 #include "support/check.h"
+#include "support/tags.h"
 #include "wire/envelope.h"
 
 #define NODES_DEFAULT 104u
@@ -270,7 +271,7 @@ static void end(cluster *c)
     free(c);
 }
 
-Test(growth, from_one_node_without_a_failed_request)
+Test(growth, from_one_node_without_a_failed_request, TAGS(slow))
 {
     unsigned nodes = (unsigned)kvt_env_u64("NODES", NODES_DEFAULT);
     cluster *c = begin(nodes);

@@ -15,6 +15,7 @@
 
 #include "sim/scale.h"
 #include "sim/workload.h"
+#include "support/tags.h"
 
 #define OPS_FULL     2000u /* enough to roll the manifest; shorter runs under a sanitizer may not */
 #define OPS          KVT_SCALED(OPS_FULL)
@@ -75,12 +76,12 @@ static void run(const char *name, int compression, uint8_t durability)
         run_seed(seed, name, compression, durability);
 }
 
-Test(s1, synced)
+Test(s1, synced, TAGS(slow))
 {
     run("synced", 1, KV_DISK);
 }
 
-Test(s1, unsynced)
+Test(s1, unsynced, TAGS(slow))
 {
     run("unsynced", KV_COMPRESS_NONE, KV_OS);
 }
@@ -90,7 +91,7 @@ Test(s1, no_log)
     run("no log", 1, KV_MEMORY);
 }
 
-Test(s1, changing)
+Test(s1, changing, TAGS(slow))
 {
     run("changing", KV_COMPRESS_NONE, KV_DEFAULT);
 }

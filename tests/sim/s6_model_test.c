@@ -13,6 +13,7 @@
 
 #include "sim/scale.h"
 #include "sim/twin.h"
+#include "support/tags.h"
 
 #define WORK  KVT_SCALED(100000u)
 #define SEEDS 20u
@@ -209,7 +210,7 @@ Test(s6, additions)
     }
 }
 
-Test(s6, sweep_makes_every_call_with_every_size)
+Test(s6, sweep_makes_every_call_with_every_size, TAGS(slow))
 {
     double begin = kvt_seconds();
     const char *missing;

@@ -18,6 +18,7 @@
 #include "integration/c7_run.h"
 #include "integration/metal_keys.h"
 #include "support/rng.h"
+#include "support/tags.h"
 #include "upgrade/upgrade_watch.h"
 
 #define FIRST  "9eb56f1"
@@ -44,7 +45,7 @@ static void upgrade(unsigned number, const char *release, const c7_step *steps, 
     c7_run(&plan);
 }
 
-Test(upgrade, node_by_node, .fini = metal_fini, .timeout = 300)
+Test(upgrade, node_by_node, TAGS(clock), .fini = metal_fini, .timeout = 300)
 {
     static const c7_step steps[] = {{2, NULL, false},  {1, SECOND, false}, {0, NULL, false},
                                     {2, FIRST, false}, {1, NULL, true},    {2, NULL, false}};
@@ -52,7 +53,7 @@ Test(upgrade, node_by_node, .fini = metal_fini, .timeout = 300)
     upgrade(1, FIRST, steps, sizeof steps / sizeof *steps);
 }
 
-Test(upgrade, node_by_node_with_last_write_wins, .fini = metal_fini, .timeout = 300)
+Test(upgrade, node_by_node_with_last_write_wins, TAGS(clock), .fini = metal_fini, .timeout = 300)
 {
     static const c7_step steps[] = {
         {0, NULL, false}, {1, NULL, true}, {0, FIRST, false}, {2, NULL, false}, {0, NULL, false}};
@@ -60,7 +61,7 @@ Test(upgrade, node_by_node_with_last_write_wins, .fini = metal_fini, .timeout = 
     upgrade(2, FIRST, steps, sizeof steps / sizeof *steps);
 }
 
-Test(upgrade, node_by_node_from_a_later_release, .fini = metal_fini, .timeout = 300)
+Test(upgrade, node_by_node_from_a_later_release, TAGS(clock), .fini = metal_fini, .timeout = 300)
 {
     static const c7_step steps[] = {
         {1, NULL, true}, {0, NULL, false}, {1, SECOND, false}, {2, NULL, false}, {1, NULL, false}};
@@ -69,8 +70,8 @@ Test(upgrade, node_by_node_from_a_later_release, .fini = metal_fini, .timeout = 
 }
 
 /* Nodes of three versions are witnesses of each other's writes. */
-Test(upgrade, node_by_node_through_a_later_release_with_last_write_wins, .fini = metal_fini,
-     .timeout = 300)
+Test(upgrade, node_by_node_through_a_later_release_with_last_write_wins, TAGS(clock),
+     .fini = metal_fini, .timeout = 300)
 {
     static const c7_step steps[] = {
         {0, NULL, false}, {1, SECOND, true}, {0, FIRST, false}, {2, NULL, false}, {0, NULL, false}};
@@ -78,7 +79,7 @@ Test(upgrade, node_by_node_through_a_later_release_with_last_write_wins, .fini =
     upgrade(4, FIRST, steps, sizeof steps / sizeof *steps);
 }
 
-Test(upgrade, node_by_node_with_a_strong_keyspace, .fini = metal_fini, .timeout = 300)
+Test(upgrade, node_by_node_with_a_strong_keyspace, TAGS(clock), .fini = metal_fini, .timeout = 300)
 {
     static const c7_step steps[] = {
         {1, NULL, true}, {0, NULL, false}, {1, SECOND, false}, {2, NULL, true}, {1, NULL, false}};
@@ -86,8 +87,8 @@ Test(upgrade, node_by_node_with_a_strong_keyspace, .fini = metal_fini, .timeout 
     upgrade(5, SECOND, steps, sizeof steps / sizeof *steps);
 }
 
-Test(upgrade, node_by_node_with_a_strong_keyspace_and_last_write_wins, .fini = metal_fini,
-     .timeout = 300)
+Test(upgrade, node_by_node_with_a_strong_keyspace_and_last_write_wins, TAGS(clock),
+     .fini = metal_fini, .timeout = 300)
 {
     static const c7_step steps[] = {
         {2, NULL, false}, {0, SECOND, true}, {0, NULL, false}, {2, NULL, true}, {1, NULL, false}};
@@ -95,7 +96,8 @@ Test(upgrade, node_by_node_with_a_strong_keyspace_and_last_write_wins, .fini = m
     upgrade(6, SECOND, steps, sizeof steps / sizeof *steps);
 }
 
-Test(upgrade, from_the_last_release_with_a_strong_keyspace, .fini = metal_fini, .timeout = 300)
+Test(upgrade, from_the_last_release_with_a_strong_keyspace, TAGS(clock), .fini = metal_fini,
+     .timeout = 300)
 {
     static const c7_step steps[] = {
         {1, NULL, true}, {0, NULL, false}, {1, LAST, false}, {2, NULL, true}, {1, NULL, false}};
@@ -103,7 +105,8 @@ Test(upgrade, from_the_last_release_with_a_strong_keyspace, .fini = metal_fini, 
     upgrade(7, LAST, steps, sizeof steps / sizeof *steps);
 }
 
-Test(upgrade, from_the_last_release_with_last_write_wins, .fini = metal_fini, .timeout = 300)
+Test(upgrade, from_the_last_release_with_last_write_wins, TAGS(clock), .fini = metal_fini,
+     .timeout = 300)
 {
     static const c7_step steps[] = {
         {2, NULL, false}, {0, NULL, true}, {2, LAST, true}, {1, NULL, false}, {2, NULL, false}};
@@ -160,18 +163,18 @@ static void upgrade_under_clients(const char *older, const char *newer)
     metal_free(m);
 }
 
-Test(upgrade, clients_of_any_version, .fini = metal_fini, .timeout = 300)
+Test(upgrade, clients_of_any_version, TAGS(clock), .fini = metal_fini, .timeout = 300)
 {
     upgrade_under_clients(FIRST, SECOND);
 }
 
-Test(upgrade, clients_of_the_last_release, .fini = metal_fini, .timeout = 300)
+Test(upgrade, clients_of_the_last_release, TAGS(clock), .fini = metal_fini, .timeout = 300)
 {
     upgrade_under_clients(LAST, LAST);
 }
 
 /* After its upgrade each node has a new identity, and gets its data from the others. */
-Test(upgrade, nodes_in_memory, .fini = metal_fini, .timeout = 300)
+Test(upgrade, nodes_in_memory, TAGS(clock), .fini = metal_fini, .timeout = 300)
 {
     metal_request like = metal_in_time();
     metal *m;
@@ -244,12 +247,14 @@ static void call_release(const char *release, int refusal)
     metal_free(m);
 }
 
-Test(upgrade, a_call_on_the_first_release_times_out, .fini = metal_fini, .timeout = 300)
+Test(upgrade, a_call_on_the_first_release_times_out, TAGS(clock), .fini = metal_fini,
+     .timeout = 300)
 {
     call_release(FIRST, KV_EUNAVAILABLE);
 }
 
-Test(upgrade, a_call_on_the_second_release_is_refused, .fini = metal_fini, .timeout = 300)
+Test(upgrade, a_call_on_the_second_release_is_refused, TAGS(clock), .fini = metal_fini,
+     .timeout = 300)
 {
     call_release(SECOND, KV_ENOTSUP);
 }
@@ -311,7 +316,7 @@ static void add_together(metal *m, kv *const spaces[2], counter *c)
 }
 
 /* Clients of today add while all voters run a release, and after each of them is upgraded. */
-Test(upgrade, voters_of_a_release_decide_additions, .fini = metal_fini, .timeout = 300)
+Test(upgrade, voters_of_a_release_decide_additions, TAGS(clock), .fini = metal_fini, .timeout = 300)
 {
     metal_request strong = metal_in_time();
     metal *m = metal_new(5); /* the last two only have the clients' addresses */
@@ -344,12 +349,13 @@ Test(upgrade, voters_of_a_release_decide_additions, .fini = metal_fini, .timeout
     metal_free(m);
 }
 
-Test(upgrade, a_watch_follows_nodes_of_a_release, .fini = metal_fini, .timeout = 300)
+Test(upgrade, a_watch_follows_nodes_of_a_release, TAGS(clock), .fini = metal_fini, .timeout = 300)
 {
     upgrade_while_watching(SECOND);
 }
 
-Test(upgrade, a_watch_follows_nodes_of_the_last_release, .fini = metal_fini, .timeout = 300)
+Test(upgrade, a_watch_follows_nodes_of_the_last_release, TAGS(clock), .fini = metal_fini,
+     .timeout = 300)
 {
     upgrade_while_watching(LAST);
 }
@@ -366,7 +372,7 @@ static const char *long_key_of(unsigned i)
 
 /* The first two releases skip the directories of pieces, and read indexes and filters whole. All
  * but the first would repair a table that they take for damaged, so they must log no damage. */
-Test(upgrade, releases_read_the_tables_of_today, .fini = metal_fini, .timeout = 300)
+Test(upgrade, releases_read_the_tables_of_today, TAGS(clock), .fini = metal_fini, .timeout = 300)
 {
     static const char *const releases[] = {FIRST, SECOND, LAST};
     metal_request like = metal_in_time();
@@ -445,22 +451,24 @@ static void move_between(const char *first, const char *other)
     metal_free(m);
 }
 
-Test(upgrade, data_moves_from_a_release_and_back, .fini = metal_fini, .timeout = 300)
+Test(upgrade, data_moves_from_a_release_and_back, TAGS(clock), .fini = metal_fini, .timeout = 300)
 {
     move_between(SECOND, NULL);
 }
 
-Test(upgrade, data_moves_to_a_release_and_back, .fini = metal_fini, .timeout = 300)
+Test(upgrade, data_moves_to_a_release_and_back, TAGS(clock), .fini = metal_fini, .timeout = 300)
 {
     move_between(NULL, SECOND);
 }
 
-Test(upgrade, data_moves_from_the_last_release_and_back, .fini = metal_fini, .timeout = 300)
+Test(upgrade, data_moves_from_the_last_release_and_back, TAGS(clock), .fini = metal_fini,
+     .timeout = 300)
 {
     move_between(LAST, NULL);
 }
 
-Test(upgrade, data_moves_to_the_last_release_and_back, .fini = metal_fini, .timeout = 300)
+Test(upgrade, data_moves_to_the_last_release_and_back, TAGS(clock), .fini = metal_fini,
+     .timeout = 300)
 {
     move_between(NULL, LAST);
 }
@@ -573,12 +581,12 @@ static void strip_beside(const char *release, uint8_t conflict)
     metal_free(m);
 }
 
-Test(upgrade, stripped_values_reach_a_release, .fini = metal_fini, .timeout = 300)
+Test(upgrade, stripped_values_reach_a_release, TAGS(clock), .fini = metal_fini, .timeout = 300)
 {
     strip_beside(SECOND, KV_SIBLINGS);
 }
 
-Test(upgrade, stripped_values_reach_a_release_with_last_write_wins, .fini = metal_fini,
+Test(upgrade, stripped_values_reach_a_release_with_last_write_wins, TAGS(clock), .fini = metal_fini,
      .timeout = 300)
 {
     strip_beside(SECOND, KV_LAST_WRITE_WINS);

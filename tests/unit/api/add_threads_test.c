@@ -7,6 +7,7 @@
 #include <stdatomic.h>
 
 #include "base/number.h"
+#include "support/tags.h"
 #include "support/tmpdir.h"
 #include "unit/api/fixture.h"
 
@@ -106,12 +107,12 @@ static void count_together(const char *path, uint8_t durability)
     OK(kv_close(c.db));
 }
 
-Test(api_add_threads, each_sum_is_returned_once_in_memory, .timeout = 120)
+Test(api_add_threads, each_sum_is_returned_once_in_memory, TAGS(clock), .timeout = 120)
 {
     count_together(NULL, KV_DEFAULT);
 }
 
-Test(api_add_threads, each_sum_is_returned_once_with_syncs, .timeout = 120)
+Test(api_add_threads, each_sum_is_returned_once_with_syncs, TAGS(clock), .timeout = 120)
 {
     char dir[256];
 

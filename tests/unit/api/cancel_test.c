@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include "support/ports.h"
+#include "support/tags.h"
 #include "support/tmpdir.h"
 #include "unit/api/fixture.h"
 
@@ -312,7 +313,7 @@ static void end(void)
     kvt_rmtree(dir);
 }
 
-Test(api_cancel, no_call_on_an_ordered_store_is_left, .init = begin, .fini = end)
+Test(api_cancel, no_call_on_an_ordered_store_is_left, TAGS(clock), .init = begin, .fini = end)
 {
     CHECK(open_it);
     CHECK(put);
@@ -333,7 +334,7 @@ Test(api_cancel, no_call_on_an_ordered_store_is_left, .init = begin, .fini = end
     CHECK(close_it);
 }
 
-Test(api_cancel, no_call_on_a_stepped_store_is_left, .init = begin, .fini = end)
+Test(api_cancel, no_call_on_a_stepped_store_is_left, TAGS(clock), .init = begin, .fini = end)
 {
     options.mode = KV_STEPPED;
     options.workers = 0;
@@ -350,7 +351,7 @@ Test(api_cancel, no_call_on_a_stepped_store_is_left, .init = begin, .fini = end)
 }
 
 /** A node over TCP, stepped by the host's thread. */
-Test(api_cancel, no_call_on_a_node_is_left, .init = begin, .fini = end)
+Test(api_cancel, no_call_on_a_node_is_left, TAGS(clock), .init = begin, .fini = end)
 {
     kv_policy one = KV_POLICY_INIT;
     char address[32];
@@ -385,7 +386,7 @@ static void *call_for_ever(void *arg)
     return NULL;
 }
 
-Test(api_cancel, a_thread_that_makes_no_other_calls_ends, .init = begin, .fini = end)
+Test(api_cancel, a_thread_that_makes_no_other_calls_ends, TAGS(clock), .init = begin, .fini = end)
 {
     int (*calls[])(void) = {put,           get,  delete_one,     commit_batch, sync_it,
                             get_several,   walk, delete_several, submit,       flush,

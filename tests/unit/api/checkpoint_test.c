@@ -5,6 +5,7 @@
 #include <sys/stat.h>
 
 #include "support/rng.h"
+#include "support/tags.h"
 #include "support/tmpdir.h"
 #include "unit/api/fixture.h"
 
@@ -78,7 +79,7 @@ Test(api_checkpoint, an_empty_store_has_a_copy_too, .init = begin, .fini = end)
     OK(kv_close(copy));
 }
 
-Test(api_checkpoint, a_store_in_memory_has_none)
+Test(api_checkpoint, a_store_in_memory_has_none, TAGS(clock))
 {
     kv_statistics stats = KV_STATISTICS_INIT;
     kv *db;
@@ -92,7 +93,7 @@ Test(api_checkpoint, a_store_in_memory_has_none)
 }
 
 /* The error names the layout, not the flush before the copy, which has no space. */
-Test(api_checkpoint, a_full_store_in_memory_has_none_either)
+Test(api_checkpoint, a_full_store_in_memory_has_none_either, TAGS(clock))
 {
     kv_options o = KV_OPTIONS_INIT;
     uint64_t value[500];
@@ -237,7 +238,7 @@ static void check_in_use(kv_options *o)
     kvt_rmtree(dir);
 }
 
-Test(api_checkpoint, a_copy_of_an_ordered_store_in_use)
+Test(api_checkpoint, a_copy_of_an_ordered_store_in_use, TAGS(clock))
 {
     kv_options o = KV_OPTIONS_INIT;
 
@@ -246,7 +247,7 @@ Test(api_checkpoint, a_copy_of_an_ordered_store_in_use)
     check_in_use(&o);
 }
 
-Test(api_checkpoint, a_copy_of_a_store_without_log)
+Test(api_checkpoint, a_copy_of_a_store_without_log, TAGS(clock))
 {
     kv_options o = KV_OPTIONS_INIT;
 
@@ -255,7 +256,7 @@ Test(api_checkpoint, a_copy_of_a_store_without_log)
     check_in_use(&o);
 }
 
-Test(api_checkpoint, a_copy_of_a_placed_store_in_use)
+Test(api_checkpoint, a_copy_of_a_placed_store_in_use, TAGS(clock))
 {
     kv_options o = KV_OPTIONS_INIT;
 
@@ -265,7 +266,7 @@ Test(api_checkpoint, a_copy_of_a_placed_store_in_use)
     check_in_use(&o);
 }
 
-Test(api_checkpoint, its_errors_on_a_disk)
+Test(api_checkpoint, its_errors_on_a_disk, TAGS(clock))
 {
     char dir[200], path[256], other[256];
     struct stat st;

@@ -4,6 +4,7 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
+#include "support/tags.h"
 #include "support/tmpdir.h"
 #include "unit/api/fixture.h"
 
@@ -21,7 +22,7 @@ static void *compact(void *result)
     return NULL;
 }
 
-Test(api_compact_threads, all_calls_end_and_no_write_is_lost)
+Test(api_compact_threads, all_calls_end_and_no_write_is_lost, TAGS(clock))
 {
     kv_options o = KV_OPTIONS_INIT;
     kv_result found = KV_RESULT_INIT;
@@ -54,7 +55,7 @@ Test(api_compact_threads, all_calls_end_and_no_write_is_lost)
 }
 
 /* The flush of the call wakes the worker, which finds the same garbage. */
-Test(api_compact_threads, reports_the_space_of_a_delete_that_it_flushes)
+Test(api_compact_threads, reports_the_space_of_a_delete_that_it_flushes, TAGS(clock))
 {
     static const uint8_t value[20000];
     kv_options o = KV_OPTIONS_INIT;

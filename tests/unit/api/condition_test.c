@@ -5,6 +5,7 @@
 #include <pthread.h>
 
 #include "api/check.h"
+#include "support/tags.h"
 #include "unit/api/fixture.h"
 
 static kvt_store t;
@@ -241,7 +242,7 @@ static void *add(void *db)
     return (void *)conflicts;
 }
 
-Test(api_condition_threads, no_addition_is_lost)
+Test(api_condition_threads, no_addition_is_lost, TAGS(clock))
 {
     pthread_t threads[THREADS];
     kv_result result = KV_RESULT_INIT;
@@ -283,7 +284,7 @@ static void *claim(void *db)
     return (void *)mine;
 }
 
-Test(api_condition_threads, each_key_is_claimed_once)
+Test(api_condition_threads, each_key_is_claimed_once, TAGS(clock))
 {
     pthread_t threads[THREADS];
     intptr_t sum = 0;

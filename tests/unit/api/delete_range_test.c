@@ -2,6 +2,7 @@
  * Range deletes (api/delete_range.c, api/range.c): which keys disappear, the visibility in
  * snapshots, and invalid arguments.
  */
+#include "support/tags.h"
 #include "unit/api/fixture.h"
 
 static kvt_store t;
@@ -237,7 +238,7 @@ STORE_TEST(without_memory_nothing_is_deleted)
     }
 }
 
-Test(api_delete_range, placed_store_does_not_support_it)
+Test(api_delete_range, placed_store_does_not_support_it, TAGS(clock))
 {
     kv_options o = KV_OPTIONS_INIT;
     kv_batch *b;

@@ -10,6 +10,7 @@
 
 #include "kv.h"
 #include "support/check.h"
+#include "support/tags.h"
 
 #define WRITERS 2u
 #define TURNS   1500u
@@ -74,7 +75,7 @@ static void check_walk(kv_iter *it, uint8_t name)
     cr_assert(count == 0 || count == KEYS, "a walk sees %u keys of turn %u", count, first);
 }
 
-Test(api_delete_range_threads, a_range_is_replaced_as_a_whole)
+Test(api_delete_range_threads, a_range_is_replaced_as_a_whole, TAGS(clock))
 {
     kv_options o = KV_OPTIONS_INIT;
     writer writers[WRITERS];

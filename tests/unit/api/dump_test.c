@@ -5,6 +5,7 @@
 #include "api/dump_format.h"
 #include "base/buf.h"
 #include "base/bytes.h"
+#include "support/tags.h"
 #include "unit/api/fixture.h"
 
 static kvt_store t;
@@ -210,7 +211,8 @@ Test(api_dump, loaded_data_survives_power_loss, .init = begin, .fini = end)
 }
 
 /* A node with a thread of its own has no ring yet when kv_open() returns. */
-Test(api_dump, a_placed_store_is_loaded_as_soon_as_it_is_open, .init = begin, .fini = end)
+Test(api_dump, a_placed_store_is_loaded_as_soon_as_it_is_open, TAGS(clock), .init = begin,
+     .fini = end)
 {
     kv_options o = KV_OPTIONS_INIT;
     kv_policy policy = KV_POLICY_INIT;

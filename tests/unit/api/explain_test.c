@@ -7,10 +7,11 @@
 
 #define MACHINES 4
 
+#include "support/tags.h"
 #include "unit/api/machines.h"
 #include "unit/api/placed_fixture.h"
 
-#define EXPLAIN_TEST(name) Test(api_explain, name, .init = begin, .fini = end)
+#define EXPLAIN_TEST(...) Test(api_explain, __VA_ARGS__, .init = begin, .fini = end)
 
 static kv_replica replicas[16];
 static size_t count;
@@ -86,7 +87,7 @@ EXPLAIN_TEST(fills_no_more_than_the_capacity)
     cr_assert_eq(count, 1);
 }
 
-EXPLAIN_TEST(invalid_arguments_are_refused_by_name)
+EXPLAIN_TEST(invalid_arguments_are_refused_by_name, TAGS(clock))
 {
     kv *ordered;
 
@@ -359,7 +360,7 @@ static void explain_whole(kv *db)
     }
 }
 
-Test(api_explain, nodes_with_threads_of_their_own_answer)
+Test(api_explain, nodes_with_threads_of_their_own_answer, TAGS(clock))
 {
     static const char *const names[NODES] = {"a", "b", "c"};
     kv_transport transports[NODES] = {KV_TRANSPORT_INIT, KV_TRANSPORT_INIT, KV_TRANSPORT_INIT};

@@ -10,6 +10,7 @@
 #include "api/store.h"
 #include "support/ports.h"
 #include "support/readable.h"
+#include "support/tags.h"
 #include "support/tmpdir.h"
 #include "unit/api/watch_fixture.h"
 #include "unit/os/descriptors.h"
@@ -187,7 +188,7 @@ static int call_everything(void *unused)
     return b || s || i || d ? 201 : 0;
 }
 
-Test(api_fork, a_child_can_use_nothing_of_the_parents, .init = begin, .fini = end)
+Test(api_fork, a_child_can_use_nothing_of_the_parents, TAGS(clock), .init = begin, .fini = end)
 {
     cr_assert_eq(kvt_in_child(call_everything, NULL), 0);
     cr_assert(kvt_has(db, "k", "v"), "the parent goes on");
@@ -197,7 +198,7 @@ Test(api_fork, a_child_can_use_nothing_of_the_parents, .init = begin, .fini = en
     kvt_put(space, "k", "w");
 }
 
-Test(api_fork, a_child_can_use_nothing_of_a_node, .fini = end)
+Test(api_fork, a_child_can_use_nothing_of_a_node, TAGS(clock), .fini = end)
 {
     begin_as(&(kv_options){.size = sizeof(kv_options), .layout = KV_PLACED});
     cr_assert_eq(kvt_in_child(call_everything, NULL), 0);
@@ -238,7 +239,7 @@ static void fork_while_readable(kv_options o)
     OK(kv_close(stepped));
 }
 
-Test(api_fork, the_descriptor_of_a_store_is_silent_in_a_child)
+Test(api_fork, the_descriptor_of_a_store_is_silent_in_a_child, TAGS(clock))
 {
     kv_options o = KV_OPTIONS_INIT;
     kv_transport transport = KV_TRANSPORT_INIT;
@@ -301,12 +302,12 @@ static int use_own(void *unused)
     return -err;
 }
 
-Test(api_fork, a_child_may_open_a_store_of_its_own, .init = begin, .fini = end)
+Test(api_fork, a_child_may_open_a_store_of_its_own, TAGS(clock), .init = begin, .fini = end)
 {
     cr_assert_eq(kvt_in_child(use_own, NULL), 0);
 }
 
-Test(api_fork, reopens_while_a_child_lives, .init = begin, .fini = end)
+Test(api_fork, reopens_while_a_child_lives, TAGS(clock), .init = begin, .fini = end)
 {
     pid_t child = kvt_bystander();
 
@@ -335,7 +336,7 @@ static void crash_with_worker(int tell)
         (void)pause();
 }
 
-Test(api_fork, restarts_after_a_crash_while_a_worker_lives, .init = begin, .fini = end)
+Test(api_fork, restarts_after_a_crash_while_a_worker_lives, TAGS(clock), .init = begin, .fini = end)
 {
     int ends[2], status = 0;
     pid_t server, worker = 0;
@@ -371,7 +372,7 @@ static void fork_in_callback(void *kept, uint64_t ticket, int err, const kv_resu
 }
 
 /** The callback runs on a thread of the library, while a copy of the store is open for reading. */
-Test(api_fork, a_callback_may_fork, .init = begin, .fini = end)
+Test(api_fork, a_callback_may_fork, TAGS(clock), .init = begin, .fini = end)
 {
     kv_options reading = KV_OPTIONS_INIT;
     kv_request put = KV_REQUEST_INIT;
@@ -402,7 +403,7 @@ static int open_same(void *unused)
     return -open_in_child(&t, store);
 }
 
-Test(api_fork, a_child_finds_the_parents_store_in_use, .init = begin, .fini = end)
+Test(api_fork, a_child_finds_the_parents_store_in_use, TAGS(clock), .init = begin, .fini = end)
 {
     cr_assert_eq(kvt_in_child(open_same, NULL), -KV_EINUSE);
     kvt_put(db, "k", "still locked, still open");

@@ -6,6 +6,7 @@
 #include <stdatomic.h>
 
 #include "base/rng.h"
+#include "support/tags.h"
 #include "support/tmpdir.h"
 #include "unit/api/fixture.h"
 
@@ -236,7 +237,7 @@ static void *write_batches(void *unused)
     return NULL;
 }
 
-Test(api_get_many, no_batch_is_seen_in_part)
+Test(api_get_many, no_batch_is_seen_in_part, TAGS(clock))
 {
     kv_options o = KV_OPTIONS_INIT;
     uint32_t first = 0, last = 0;

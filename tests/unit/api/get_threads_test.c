@@ -8,6 +8,7 @@
 #include <pthread.h>
 #include <time.h>
 
+#include "support/tags.h"
 #include "unit/api/fixture.h"
 
 #define KEYS       40u
@@ -99,7 +100,7 @@ static int open_dir(kvi_os_fs *fs, const char *path, bool create, bool *created,
     return KV_OK;
 }
 
-Test(api_get_threads, a_get_ends_while_a_writer_waits_for_the_disk)
+Test(api_get_threads, a_get_ends_while_a_writer_waits_for_the_disk, TAGS(clock))
 {
     static uint8_t value[9000];
     kv_op op = KV_OP_INIT;

@@ -5,6 +5,7 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
+#include "support/tags.h"
 #include "support/tmpdir.h"
 #include "unit/api/fixture.h"
 
@@ -79,7 +80,8 @@ static void *write_keys(void *failure)
     return NULL;
 }
 
-Test(api_node_calls_threads, tasks_run_beside_writes, .init = open_both, .fini = close_both)
+Test(api_node_calls_threads, tasks_run_beside_writes, TAGS(clock), .init = open_both,
+     .fini = close_both)
 {
     static kv_statistics stats = KV_STATISTICS_INIT;
     kv_options o = KV_OPTIONS_INIT;
@@ -117,7 +119,8 @@ static void *compact_again_and_again(void *unused)
     return unused;
 }
 
-Test(api_node_calls_threads, a_member_closes_during_tasks, .init = open_both, .fini = close_both)
+Test(api_node_calls_threads, a_member_closes_during_tasks, TAGS(clock), .init = open_both,
+     .fini = close_both)
 {
     kv_options o = KV_OPTIONS_INIT;
     pthread_t caller;

@@ -6,6 +6,7 @@
  */
 #define MACHINES 4
 
+#include "support/tags.h"
 #include "unit/api/machines.h"
 #include "unit/api/placed_fixture.h"
 
@@ -62,7 +63,7 @@ static void check_behind(const older *o)
 #define OLDER(o, today, field) \
     older_init((o), &(today), (size_t)((uint8_t *)&(today).field - (uint8_t *)&(today)), 1)
 
-Test(api_older, options_and_all_that_they_name)
+Test(api_older, options_and_all_that_they_name, TAGS(clock))
 {
     older given, given_policy, allocator;
     kv_options o = KV_OPTIONS_INIT;

@@ -7,10 +7,11 @@
 
 #include "api/store.h"
 #include "lsm/engine.h"
+#include "support/tags.h"
 #include "support/tmpdir.h"
 #include "unit/api/fixture.h"
 
-#define SIZE_TEST(name) Test(api_open_sizes, name, .init = begin, .fini = end)
+#define SIZE_TEST(...) Test(api_open_sizes, __VA_ARGS__, .init = begin, .fini = end)
 
 static char store[200];
 
@@ -39,7 +40,7 @@ static uint64_t blocks_of_store(void)
     return blocks;
 }
 
-SIZE_TEST(a_store_with_one_key_takes_at_most_64_kib)
+SIZE_TEST(a_store_with_one_key_takes_at_most_64_kib, TAGS(clock))
 {
     kv_options options = KV_OPTIONS_INIT;
     kv *db;
@@ -56,7 +57,7 @@ SIZE_TEST(a_store_with_one_key_takes_at_most_64_kib)
     }
 }
 
-SIZE_TEST(log_limit_bounds_unflushed_data)
+SIZE_TEST(log_limit_bounds_unflushed_data, TAGS(clock))
 {
     static const char value[(size_t)2 << 20];
     kv_options options = KV_OPTIONS_INIT;

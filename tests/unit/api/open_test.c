@@ -17,6 +17,7 @@
 #include "lsm/engine.h"
 #include "manifest/file_names.h"
 #include "manifest/manifest_format.h"
+#include "support/tags.h"
 #include "support/tmpdir.h"
 #include "unit/api/fixture.h"
 #include "unit/os/in_child.h"
@@ -37,7 +38,7 @@ static void end(void)
     kvt_rmtree(top);
 }
 
-#define DISK_TEST(name) Test(api_open, name, .init = begin, .fini = end)
+#define DISK_TEST(...) Test(api_open, __VA_ARGS__, .init = begin, .fini = end)
 
 static kv *opened(void)
 {
@@ -69,7 +70,7 @@ static void make_store(void)
 
 /* A missing key does not have the detail of a file lookup that failed harmlessly in an earlier
  * call. */
-DISK_TEST(success_leaves_no_error_detail)
+DISK_TEST(success_leaves_no_error_detail, TAGS(clock))
 {
     char copy[300];
     kv *db = opened();
@@ -199,7 +200,7 @@ DISK_TEST(wrong_options_are_refused_before_anything_is_touched)
     FAILS(kv_open(NULL, &options, &db), KV_EINVAL, "kv_options.durability");
 }
 
-DISK_TEST(a_path_that_is_a_file_is_refused)
+DISK_TEST(a_path_that_is_a_file_is_refused, TAGS(clock))
 {
     char below[300];
 
@@ -211,7 +212,7 @@ DISK_TEST(a_path_that_is_a_file_is_refused)
     refused(KV_ENOTDIR, "a file of SQLite");
 }
 
-DISK_TEST(a_path_without_a_parent_is_refused)
+DISK_TEST(a_path_without_a_parent_is_refused, TAGS(clock))
 {
     char below[300];
 
@@ -219,7 +220,7 @@ DISK_TEST(a_path_without_a_parent_is_refused)
     refused_at(below, KV_ENOENT, below);
 }
 
-DISK_TEST(a_store_that_must_exist_does_or_is_refused)
+DISK_TEST(a_store_that_must_exist_does_or_is_refused, TAGS(clock))
 {
     options.flags = KV_MUST_EXIST;
     refused(KV_ENOENT, store);
@@ -231,7 +232,7 @@ DISK_TEST(a_store_that_must_exist_does_or_is_refused)
     make_store();
 }
 
-DISK_TEST(a_store_that_must_be_new_is_or_is_refused)
+DISK_TEST(a_store_that_must_be_new_is_or_is_refused, TAGS(clock))
 {
     options.flags = KV_MUST_CREATE;
     make_store();
@@ -240,7 +241,7 @@ DISK_TEST(a_store_that_must_be_new_is_or_is_refused)
     make_store();
 }
 
-DISK_TEST(a_store_that_is_open_here_is_refused)
+DISK_TEST(a_store_that_is_open_here_is_refused, TAGS(clock))
 {
     kv *db = opened();
 
@@ -277,7 +278,7 @@ static int open_and_wait(void *pipes)
 }
 
 /** Another process has the store open. */
-DISK_TEST(a_store_that_another_process_has_open_is_refused)
+DISK_TEST(a_store_that_another_process_has_open_is_refused, TAGS(clock))
 {
     int pipes[2][2], status;
     pid_t child;
@@ -321,7 +322,7 @@ static void write_current(const uint8_t *current)
     write_file(path, current, KVI_CURRENT_LEN);
 }
 
-DISK_TEST(a_directory_of_a_newer_format_is_refused)
+DISK_TEST(a_directory_of_a_newer_format_is_refused, TAGS(clock))
 {
     uint8_t current[KVI_CURRENT_LEN], newer[KVI_CURRENT_LEN];
 
@@ -336,7 +337,7 @@ DISK_TEST(a_directory_of_a_newer_format_is_refused)
     make_store();
 }
 
-DISK_TEST(a_damaged_directory_is_refused)
+DISK_TEST(a_damaged_directory_is_refused, TAGS(clock))
 {
     uint8_t current[KVI_CURRENT_LEN];
 
@@ -371,7 +372,7 @@ DISK_TEST(a_directory_without_permission_is_refused)
 
 /* --- closing ------------------------------------------------------------------------------ */
 
-DISK_TEST(a_store_is_closed_only_when_nothing_of_it_is_alive)
+DISK_TEST(a_store_is_closed_only_when_nothing_of_it_is_alive, TAGS(clock))
 {
     static uint8_t large[5000];
     kv_result r = KV_RESULT_INIT;
@@ -401,7 +402,7 @@ DISK_TEST(a_store_is_closed_only_when_nothing_of_it_is_alive)
     OK(kv_close(db));
 }
 
-DISK_TEST(a_store_in_memory_ends_with_its_handle)
+DISK_TEST(a_store_in_memory_ends_with_its_handle, TAGS(clock))
 {
     kv_op op = KV_OP_INIT;
     kv *a, *b;
@@ -424,7 +425,7 @@ DISK_TEST(a_store_in_memory_ends_with_its_handle)
 
 /* The memory budget limits the store. When it is full, writes fail with KV_ENOSPC or KV_ENOMEM,
  * and the data stays readable. */
-DISK_TEST(a_store_in_memory_may_be_full)
+DISK_TEST(a_store_in_memory_may_be_full, TAGS(clock))
 {
     static uint8_t value[10000];
     uint32_t n = 0;
@@ -467,7 +468,7 @@ static void count_free(void *user, void *old)
     free(old);
 }
 
-DISK_TEST(all_memory_comes_from_the_hosts_allocator_and_goes_back)
+DISK_TEST(all_memory_comes_from_the_hosts_allocator_and_goes_back, TAGS(clock))
 {
     kv_allocator a = KV_ALLOCATOR_INIT;
     kv_result r = KV_RESULT_INIT;
@@ -521,7 +522,7 @@ static void *write_durably(void *arg)
     return NULL;
 }
 
-DISK_TEST(many_threads_write_durably_at_once)
+DISK_TEST(many_threads_write_durably_at_once, TAGS(clock))
 {
     pthread_t threads[THREADS];
     writer writers[THREADS];
@@ -564,7 +565,7 @@ static void *open_space(void *arg)
 }
 
 /* The threads create the same names concurrently, and all get the same keyspaces. */
-DISK_TEST(many_threads_create_the_same_spaces)
+DISK_TEST(many_threads_create_the_same_spaces, TAGS(clock))
 {
     pthread_t threads[THREADS];
     writer writers[THREADS];

@@ -6,6 +6,7 @@
 #include <sched.h>
 #include <stdatomic.h>
 
+#include "support/tags.h"
 #include "unit/api/placed_fixture.h"
 
 #define PLACED_TEST(name) Test(api_placed_async, name, .init = begin, .fini = end)
@@ -159,7 +160,7 @@ static void *client_main(void *user)
     return NULL;
 }
 
-Test(api_placed_async, many_threads_use_a_node_at_once)
+Test(api_placed_async, many_threads_use_a_node_at_once, TAGS(clock))
 {
     client clients[4];
     kv_options o = KV_OPTIONS_INIT;
@@ -188,7 +189,7 @@ static void on_end_anywhere(void *user, uint64_t ticket, int err, const kv_resul
     *(pthread_t *)user = pthread_self();
 }
 
-Test(api_placed_async, callbacks_in_step_wait_for_it)
+Test(api_placed_async, callbacks_in_step_wait_for_it, TAGS(clock))
 {
     kv_options o = KV_OPTIONS_INIT;
     kv_request q = KV_REQUEST_INIT;
@@ -210,7 +211,7 @@ Test(api_placed_async, callbacks_in_step_wait_for_it)
     OK(kv_close(db));
 }
 
-Test(api_placed_async, callbacks_of_a_node_run_on_its_thread)
+Test(api_placed_async, callbacks_of_a_node_run_on_its_thread, TAGS(clock))
 {
     kv_options o = KV_OPTIONS_INIT;
     kv_request q = KV_REQUEST_INIT;
@@ -274,7 +275,7 @@ static void on_canceled(void *user, uint64_t ticket, int err, const kv_result *r
     atomic_store(&canceled_ended, true);
 }
 
-Test(api_placed_async, a_cancellation_and_an_end_may_cross)
+Test(api_placed_async, a_cancellation_and_an_end_may_cross, TAGS(clock))
 {
     kv_options o = KV_OPTIONS_INIT;
     kv_request q = KV_REQUEST_INIT;

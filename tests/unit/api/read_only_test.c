@@ -9,6 +9,7 @@
 
 #include "base/hash.h"
 #include "base/rng.h"
+#include "support/tags.h"
 #include "support/tmpdir.h"
 #include "unit/api/fixture.h"
 #include "unit/os/in_child.h"
@@ -375,7 +376,7 @@ static void end_disk(void)
     kvt_rmtree(top);
 }
 
-#define DISK_TEST(name) Test(api_read_only, name, .init = begin_disk, .fini = end_disk)
+#define DISK_TEST(...) Test(api_read_only, __VA_ARGS__, .init = begin_disk, .fini = end_disk)
 
 /* Opens the store in another process and returns the error code. */
 static int open_elsewhere(void *o)
@@ -393,7 +394,7 @@ static int open_elsewhere(void *o)
     return kvt_has(db, "key", "value") && kv_close(db) == KV_OK ? 0 : 100;
 }
 
-DISK_TEST(readers_share_and_writers_do_not)
+DISK_TEST(readers_share_and_writers_do_not, TAGS(clock))
 {
     kv *first, *second, *writer;
 
@@ -423,7 +424,7 @@ static int open_unprivileged(void *unused)
     return open_elsewhere(&reading);
 }
 
-DISK_TEST(needs_only_read_permission)
+DISK_TEST(needs_only_read_permission, TAGS(clock))
 {
     char command[600], lock[300];
 
@@ -440,7 +441,7 @@ DISK_TEST(needs_only_read_permission)
 }
 
 /* A single node of a cluster that is opened read-only cannot reach a quorum. */
-Test(api_read_only, a_node_answers_from_its_own_replica)
+Test(api_read_only, a_node_answers_from_its_own_replica, TAGS(clock))
 {
     static const char *const names[] = {"one", "two"};
     kv_options o = KV_OPTIONS_INIT;

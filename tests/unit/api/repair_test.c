@@ -4,10 +4,11 @@
  */
 #define MACHINES 3
 
+#include "support/tags.h"
 #include "unit/api/machines.h"
 #include "unit/api/placed_fixture.h"
 
-#define REPAIR_TEST(name) Test(api_repair, name, .init = begin, .fini = end)
+#define REPAIR_TEST(...) Test(api_repair, __VA_ARGS__, .init = begin, .fini = end)
 
 #define KEYS 200u
 
@@ -21,7 +22,7 @@ REPAIR_TEST(single_node_compares_with_no_peer)
     cr_assert_eq(report.nodes, 0);
 }
 
-REPAIR_TEST(invalid_arguments_are_refused_by_name)
+REPAIR_TEST(invalid_arguments_are_refused_by_name, TAGS(clock))
 {
     kv *ordered;
 

@@ -7,10 +7,11 @@
 #include "api/store.h"
 #include "node/node.h"
 #include "ring/ring.h"
+#include "support/tags.h"
 #include "unit/api/machines.h"
 #include "unit/api/placed_fixture.h"
 
-#define RING_TEST(name) Test(api_ring, name, .init = begin, .fini = end)
+#define RING_TEST(...) Test(api_ring, __VA_ARGS__, .init = begin, .fini = end)
 
 static kv_ring_change change;
 static kv_plan plan;
@@ -38,7 +39,7 @@ static void plan_of(uint8_t what, uint64_t node)
 
 /* --- a single node ---------------------------------------------------------------------------- */
 
-RING_TEST(invalid_arguments_are_refused_by_name)
+RING_TEST(invalid_arguments_are_refused_by_name, TAGS(clock))
 {
     kv *ordered;
 
@@ -290,8 +291,7 @@ CLUSTER_TEST(a_dead_node_is_declared_lost_and_replaced)
 
 /* A node whose disk has failed cannot store the document that admits the newcomer, and ignores it.
  * The other members report that it is alive. */
-Test(api_ring, a_newcomer_avoids_a_coordinator_that_ignores_it, .fini = end_cluster,
-     .description = "one thread")
+Test(api_ring, a_newcomer_avoids_a_coordinator_that_ignores_it, .fini = end_cluster)
 {
     kv_sim_options o = KV_SIM_OPTIONS_INIT;
     unsigned failed = 0;

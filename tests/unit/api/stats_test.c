@@ -5,6 +5,7 @@
 #include <sched.h>
 
 #include "api/latency.h"
+#include "support/tags.h"
 #include "unit/api/fixture.h"
 
 static kvt_store t;
@@ -238,7 +239,7 @@ static int wait_for_figure(kv *db, const uint64_t *field, kv_statistics *s)
 }
 
 /* Three replicas are required, but there is only one node. */
-Test(api_stats_alone, cluster_that_never_forms_is_unavailable)
+Test(api_stats_alone, cluster_that_never_forms_is_unavailable, TAGS(clock))
 {
     kv_statistics s = KV_STATISTICS_INIT;
     kv_transport transport = KV_TRANSPORT_INIT;
@@ -293,7 +294,7 @@ static void *put_own(void *db)
     return NULL;
 }
 
-Test(api_stats_threads, no_count_is_lost)
+Test(api_stats_threads, no_count_is_lost, TAGS(clock))
 {
     kv_statistics s = KV_STATISTICS_INIT;
     pthread_t threads[THREADS];

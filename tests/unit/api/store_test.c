@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "sim/scale.h"
+#include "support/tags.h"
 #include "support/tmpdir.h"
 
 #define MEMORY ((size_t)16 << 20)
@@ -131,18 +132,18 @@ static void check_peak(bool random)
     cr_assert_eq(atomic_load(&c.used), 0);
 }
 
-Test(api_store, keeps_its_budget_with_large_values)
+Test(api_store, keeps_its_budget_with_large_values, TAGS(clock))
 {
     check_peak(true);
 }
 
-Test(api_store, keeps_its_budget_with_compressible_values)
+Test(api_store, keeps_its_budget_with_compressible_values, TAGS(clock))
 {
     check_peak(false);
 }
 
 /* The results are reused, so each call replaces as many large values as it reads. */
-Test(api_store, keeps_its_budget_with_reused_results)
+Test(api_store, keeps_its_budget_with_reused_results, TAGS(clock))
 {
     enum { COUNT = 16 };
     counted c = {0};
@@ -176,7 +177,7 @@ Test(api_store, keeps_its_budget_with_reused_results)
 }
 
 /* A batch of the maximum size with small values, while the cache uses the rest of the budget. */
-Test(api_store, keeps_its_budget_with_large_batches)
+Test(api_store, keeps_its_budget_with_large_batches, TAGS(clock))
 {
     enum { SMALL = 100, COUNT = 150000 };
     counted c = {0};
@@ -204,7 +205,7 @@ Test(api_store, keeps_its_budget_with_large_batches)
 }
 
 /* Idle batches that together exceed the budget, first filled and then empty. */
-Test(api_store, idle_batches_do_not_stop_writes)
+Test(api_store, idle_batches_do_not_stop_writes, TAGS(clock))
 {
     enum { COUNT = 12, SMALL = 4000 };
     counted c = {0};
@@ -249,7 +250,7 @@ static void remove_manifest(const char *top)
 }
 
 /* The salvage merges all tables at once. */
-Test(api_store, keeps_its_budget_in_a_salvage)
+Test(api_store, keeps_its_budget_in_a_salvage, TAGS(clock))
 {
     enum { COUNT = 100 };
     counted c = {0};
@@ -437,12 +438,12 @@ static int step_down(kv_iter *it, kv_entry *e)
     return err && err != KV_ENOTFOUND ? err : kv_iter_prev(it, e);
 }
 
-Test(api_store, idle_iterators_block_no_write, .description = "one thread")
+Test(api_store, idle_iterators_block_no_write)
 {
     check_shown(kv_iter_next);
 }
 
-Test(api_store, idle_reverse_iterators_block_no_write, .description = "one thread")
+Test(api_store, idle_reverse_iterators_block_no_write)
 {
     check_shown(step_down);
 }
@@ -470,7 +471,7 @@ static kv *open_in_memory(void)
 }
 
 /* Replaced values must free their memory, however often that happens. */
-Test(api_store, in_memory_values_are_replaced_for_ever)
+Test(api_store, in_memory_values_are_replaced_for_ever, TAGS(clock))
 {
     const int times = 6 + KVT_SCALED(10); /* the memory is full after the fourth time */
     kv *db = open_in_memory();
@@ -480,7 +481,7 @@ Test(api_store, in_memory_values_are_replaced_for_ever)
     OK(kv_close(db));
 }
 
-Test(api_store, in_memory_a_full_store_recovers_by_deletes)
+Test(api_store, in_memory_a_full_store_recovers_by_deletes, TAGS(clock))
 {
     kv *db = open_in_memory();
 

@@ -9,6 +9,7 @@
 
 #include "sim/sim_alloc.h"
 #include "support/readable.h"
+#include "support/tags.h"
 #include "support/tmpdir.h"
 #include "unit/api/fixture.h"
 
@@ -75,7 +76,7 @@ static void open_stepped(const char *at)
     OK(kv_open(at, &options, &db));
 }
 
-#define SUBMIT_TEST(name) Test(api_submit, name, .init = begin, .fini = end)
+#define SUBMIT_TEST(...) Test(api_submit, __VA_ARGS__, .init = begin, .fini = end)
 
 static kv_request request_of(uint8_t call, const char *key, const char *value)
 {
@@ -107,7 +108,7 @@ static void await(unsigned n)
 
 /* --- with threads ----------------------------------------------------------------------------- */
 
-SUBMIT_TEST(a_thread_of_the_stores_own_runs_them_in_order)
+SUBMIT_TEST(a_thread_of_the_stores_own_runs_them_in_order, TAGS(clock))
 {
     uint64_t put, get, del, none;
 
@@ -128,7 +129,7 @@ SUBMIT_TEST(a_thread_of_the_stores_own_runs_them_in_order)
 }
 
 /* Requests that arrive during a sync share the next one. */
-SUBMIT_TEST(many_in_flight_share_a_sync)
+SUBMIT_TEST(many_in_flight_share_a_sync, TAGS(clock))
 {
     kv_statistics stats = KV_STATISTICS_INIT;
     uint64_t syncs;
@@ -150,7 +151,7 @@ SUBMIT_TEST(many_in_flight_share_a_sync)
         cr_assert(ends[i].err == KV_OK && ends[i].durability == KV_DISK);
 }
 
-SUBMIT_TEST(a_store_that_runs_by_itself_is_not_stepped)
+SUBMIT_TEST(a_store_that_runs_by_itself_is_not_stepped, TAGS(clock))
 {
     OK(kv_open(NULL, NULL, &db));
     FAILS(kv_step(db, 0), KV_ENOTSUP, "KV_THREADED");
@@ -172,7 +173,7 @@ static void submit_again(void *user, uint64_t ticket, int err, const kv_result *
         note_end(user, ticket, err, r);
 }
 
-SUBMIT_TEST(a_callback_may_submit)
+SUBMIT_TEST(a_callback_may_submit, TAGS(clock))
 {
     kv_request q = request_of(KV_REQUEST_PUT, "again", "value");
     int left = 100;
@@ -212,7 +213,7 @@ static void *flood_main(void *user)
     return NULL;
 }
 
-SUBMIT_TEST(many_threads_submit_at_once)
+SUBMIT_TEST(many_threads_submit_at_once, TAGS(clock))
 {
     flood floods[4];
     kv_statistics stats = KV_STATISTICS_INIT;
@@ -291,7 +292,7 @@ SUBMIT_TEST(a_blocking_call_leaves_callbacks_to_the_next_step)
     cr_assert_eq(atomic_load(&end_count), 1);
 }
 
-SUBMIT_TEST(callbacks_in_step_wait_for_it)
+SUBMIT_TEST(callbacks_in_step_wait_for_it, TAGS(clock))
 {
     int fd;
 
@@ -470,7 +471,7 @@ Test(api_submit, close_ends_requests_in_flight, .init = begin)
     end();
 }
 
-Test(api_submit, close_waits_for_started_requests, .init = begin)
+Test(api_submit, close_waits_for_started_requests, TAGS(clock), .init = begin)
 {
     OK(kv_open(path, NULL, &db));
     for (int i = 0; i < 200; i++)
@@ -483,7 +484,7 @@ Test(api_submit, close_waits_for_started_requests, .init = begin)
 }
 
 /* The result pins a large value until the callback has run, which kv_close() ensures. */
-Test(api_submit, a_lent_value_does_not_keep_the_store_open, .init = begin)
+Test(api_submit, a_lent_value_does_not_keep_the_store_open, TAGS(clock), .init = begin)
 {
     static char value[100 << 10];
 
@@ -558,7 +559,7 @@ static void check_deadlocks(void)
     kv_iter_close(iter);
 }
 
-SUBMIT_TEST(a_call_that_waits_is_refused_in_a_callback)
+SUBMIT_TEST(a_call_that_waits_is_refused_in_a_callback, TAGS(clock))
 {
     OK(kv_open(NULL, &options, &db));
     check_deadlocks();
@@ -579,7 +580,7 @@ static void use_the_other(void *user, uint64_t ticket, int err, const kv_result 
     note_end(NULL, ticket, err, r);
 }
 
-SUBMIT_TEST(another_store_may_be_used_in_a_callback)
+SUBMIT_TEST(another_store_may_be_used_in_a_callback, TAGS(clock))
 {
     kv_request q = request_of(KV_REQUEST_PUT, "key", "value");
     kv *other;

@@ -7,6 +7,7 @@
 #include <stdatomic.h>
 
 #include "sim/scale.h"
+#include "support/tags.h"
 #include "unit/api/fixture.h"
 
 static kv *db;
@@ -73,14 +74,14 @@ static void submit_while_canceling(const kv_options *o, long count)
     cr_assert_eq(atomic_load(&ended), submitted);
 }
 
-Test(api_submit_threads, a_ticket_can_be_canceled_before_it_is_returned, .timeout = 60)
+Test(api_submit_threads, a_ticket_can_be_canceled_before_it_is_returned, TAGS(clock), .timeout = 60)
 {
     const kv_options o = KV_OPTIONS_INIT;
 
     submit_while_canceling(&o, KVT_SCALED(300000));
 }
 
-Test(api_submit_threads, a_node_ends_each_request_once_in_every_mode, .timeout = 60)
+Test(api_submit_threads, a_node_ends_each_request_once_in_every_mode, TAGS(clock), .timeout = 60)
 {
     for (unsigned way = 0; way < 3; way++) {
         kv_options o = KV_OPTIONS_INIT;

@@ -13,6 +13,7 @@
 #include "lsm/observer.h"
 #include "support/check.h"
 #include "support/rng.h"
+#include "support/tags.h"
 #include "support/tmpdir.h"
 
 #define WORKERS 4u
@@ -191,12 +192,12 @@ static void run(const char *path, uint32_t turns, unsigned synced_one_in)
     OK(kv_close(db));
 }
 
-Test(api_txn_threads, serializable_in_memory)
+Test(api_txn_threads, serializable_in_memory, TAGS(clock))
 {
     run(NULL, 1500, 0);
 }
 
-Test(api_txn_threads, serializable_while_writes_wait_for_syncs)
+Test(api_txn_threads, serializable_while_writes_wait_for_syncs, TAGS(clock))
 {
     char path[200];
 

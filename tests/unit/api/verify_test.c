@@ -4,6 +4,7 @@
 
 #include "manifest/file_names.h"
 #include "support/loglines.h"
+#include "support/tags.h"
 #include "support/tmpdir.h"
 #include "unit/api/fixture.h"
 
@@ -158,17 +159,17 @@ static void check_on_disk(uint8_t layout)
     kvt_rmtree(dir);
 }
 
-Test(api_verify, an_ordered_store_in_use_is_good)
+Test(api_verify, an_ordered_store_in_use_is_good, TAGS(clock))
 {
     check_on_disk(KV_ORDERED);
 }
 
-Test(api_verify, a_placed_store_in_use_is_good)
+Test(api_verify, a_placed_store_in_use_is_good, TAGS(clock))
 {
     check_on_disk(KV_PLACED);
 }
 
-Test(api_verify, a_store_in_memory_in_use_is_good)
+Test(api_verify, a_store_in_memory_in_use_is_good, TAGS(clock))
 {
     kv_options o = KV_OPTIONS_INIT;
 

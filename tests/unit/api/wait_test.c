@@ -4,11 +4,12 @@
  */
 #include "api/store.h"
 #include "lsm/engine.h"
+#include "support/tags.h"
 #include "unit/api/fixture.h"
 
 #define RATE UINT64_C(2000000) /* compaction rate in bytes per second */
 
-Test(api_wait, throttling_is_many_short_waits_and_is_counted)
+Test(api_wait, throttling_is_many_short_waits_and_is_counted, TAGS(clock))
 {
     uint64_t begin, longest = 0;
     kv_statistics s = KV_STATISTICS_INIT;
@@ -48,7 +49,7 @@ static bool linger(kvi_os_executor *e, uint32_t turn)
 }
 
 /* If the write entered the queue, it would sleep forever, because no thread wakes it here. */
-Test(api_wait, a_write_lets_that_of_another_thread_end_before_it_queues, .timeout = 10)
+Test(api_wait, a_write_lets_that_of_another_thread_end_before_it_queues, TAGS(clock), .timeout = 10)
 {
     const struct kvi_os_executor_ops *real;
     struct kvi_os_executor_ops ops;

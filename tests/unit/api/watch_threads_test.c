@@ -9,6 +9,7 @@
 
 #include "api/store.h"
 #include "support/rng.h"
+#include "support/tags.h"
 #include "unit/api/watch_fixture.h"
 
 #define WRITERS  2u
@@ -196,12 +197,12 @@ static void run_with(uint32_t flags)
     OK(kv_close(db));
 }
 
-Test(api_watch_threads, each_copy_has_whole_batches)
+Test(api_watch_threads, each_copy_has_whole_batches, TAGS(clock))
 {
     run_with(0);
 }
 
-Test(api_watch_threads, each_copy_has_whole_batches_with_callbacks_in_step)
+Test(api_watch_threads, each_copy_has_whole_batches_with_callbacks_in_step, TAGS(clock))
 {
     run_with(KV_CALLBACKS_IN_STEP);
 }
@@ -218,7 +219,7 @@ static void until_gone(void *user, uint64_t ticket, int err, const kv_result *r)
         OK(kvt_submit_watch(w->db, w->watch, until_gone, w, NULL));
 }
 
-Test(api_watch_threads, expiry_wakes_a_thread_and_the_runner)
+Test(api_watch_threads, expiry_wakes_a_thread_and_the_runner, TAGS(clock))
 {
     kv_result r = KV_RESULT_INIT;
     watcher blocking, called;

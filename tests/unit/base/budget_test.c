@@ -12,6 +12,7 @@
 
 #include "base/error.h"
 #include "support/rng.h"
+#include "support/tags.h"
 
 Test(base_budget, figures_follow)
 {
@@ -179,7 +180,7 @@ Test(base_budget, reclaimer_covers_charges_over_the_limit)
     cr_assert_eq(c.asked, 40, "30 over the limit, and 10");
 }
 
-Test(base_budget, releasing_more_than_is_held_is_a_bug, .signal = SIGABRT)
+Test(base_budget, releasing_more_than_is_held_is_a_bug, TAGS(clock), .signal = SIGABRT)
 {
     kvi_budget b;
 
@@ -218,7 +219,7 @@ static void *reserve_and_release(void *arg)
     return NULL;
 }
 
-Test(base_budget, limit_holds_under_threads)
+Test(base_budget, limit_holds_under_threads, TAGS(clock))
 {
     pthread_t threads[THREADS];
     worker workers[THREADS];

@@ -12,6 +12,7 @@
 #include <stdlib.h>
 
 #include "support/failmem.h"
+#include "support/tags.h"
 
 typedef struct thing {
     kvi_retired retired;
@@ -177,7 +178,7 @@ Test(base_epoch, without_memory_there_is_none)
     cr_assert_null(kvi_epoch_new(&none));
 }
 
-Test(base_epoch, leaving_twice_is_a_bug, .signal = SIGABRT)
+Test(base_epoch, leaving_twice_is_a_bug, TAGS(clock), .signal = SIGABRT)
 {
     kvi_epoch_guard guard;
 
@@ -187,7 +188,7 @@ Test(base_epoch, leaving_twice_is_a_bug, .signal = SIGABRT)
     kvi_epoch_leave(epoch, guard);
 }
 
-Test(base_epoch, freeing_under_a_reader_is_a_bug, .signal = SIGABRT)
+Test(base_epoch, freeing_under_a_reader_is_a_bug, TAGS(clock), .signal = SIGABRT)
 {
     setup();
     (void)kvi_epoch_enter(epoch);
@@ -261,7 +262,7 @@ static void *swap_objects(void *arg)
     return NULL;
 }
 
-Test(base_epoch, nothing_is_released_under_concurrent_readers, .init = setup)
+Test(base_epoch, nothing_is_released_under_concurrent_readers, TAGS(clock), .init = setup)
 {
     pthread_t threads[READERS + WRITERS];
     unsigned numbers[READERS + WRITERS];

@@ -2,6 +2,7 @@
  * Error codes and details.
  */
 #include "base/error.h"
+#include "support/tags.h"
 
 #include <criterion/criterion.h>
 
@@ -66,7 +67,7 @@ static void *set_other_detail(void *arg)
     return NULL;
 }
 
-Test(base_error, each_thread_has_its_own)
+Test(base_error, each_thread_has_its_own, TAGS(clock))
 {
     pthread_t thread;
     bool empty = false;

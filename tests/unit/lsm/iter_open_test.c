@@ -10,6 +10,7 @@
 #include "base/bytes.h"
 #include "manifest/file_names.h"
 #include "support/lsm_fixture.h"
+#include "support/tags.h"
 
 static kvt_lsm f;
 static kvt_model model;
@@ -307,7 +308,7 @@ static void *read_many(void *arg)
     return NULL;
 }
 
-Test(lsm_iter_open, threads_walk_while_one_writes, .init = setup, .fini = teardown)
+Test(lsm_iter_open, threads_walk_while_one_writes, TAGS(clock), .init = setup, .fini = teardown)
 {
     pthread_t threads[4];
 

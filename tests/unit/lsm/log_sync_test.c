@@ -2,6 +2,7 @@
  * Group commit: how many writes one sync covers, which thread leads, and the effects of a failed
  * sync.
  */
+#include "support/tags.h"
 #include "unit/lsm/fixture.h"
 
 static engine t;
@@ -244,7 +245,8 @@ static int sync_while_others_come(void)
     return r;
 }
 
-Test(lsm_log_sync, serves_those_in_time_and_hands_over_to_the_next, .init = setup, .fini = teardown)
+Test(lsm_log_sync, serves_those_in_time_and_hands_over_to_the_next, TAGS(clock), .init = setup,
+     .fini = teardown)
 {
     engine_waiter again = engine_waiter_new();
 
@@ -265,7 +267,7 @@ Test(lsm_log_sync, serves_those_in_time_and_hands_over_to_the_next, .init = setu
     engine_check(&t, 100, 102, 0);
 }
 
-Test(lsm_log_sync, failure_is_reported_to_all_waiters, .init = setup, .fini = teardown)
+Test(lsm_log_sync, failure_is_reported_to_all_waiters, TAGS(clock), .init = setup, .fini = teardown)
 {
     engine_fail(&t, KVI_SIM_CALL_SYNC, 0, KV_EIO);
     cr_assert_eq(sync_while_others_come(), KV_EIO);

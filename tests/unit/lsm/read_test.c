@@ -10,6 +10,7 @@
 #include "base/bytes.h"
 #include "manifest/file_names.h"
 #include "support/lsm_fixture.h"
+#include "support/tags.h"
 
 static kvt_lsm f;
 static kvt_model model;
@@ -111,7 +112,7 @@ static void check_shape(uint64_t seed, const kvt_shape *shape)
     kvt_model_deinit(&model);
 }
 
-Test(lsm_read, agrees_with_a_model, .init = setup, .fini = teardown, .description = "one thread")
+Test(lsm_read, agrees_with_a_model, .init = setup, .fini = teardown)
 {
     static const kvt_shape shapes[] = {
         {3, 2, 4, 30, 2},    {200, 4, 6, 60, 4},     {2000, 10, 4, 60, 8},
@@ -353,7 +354,7 @@ static void *read_many(void *arg)
     return NULL;
 }
 
-Test(lsm_read, threads_read_while_one_writes, .init = setup, .fini = teardown)
+Test(lsm_read, threads_read_while_one_writes, TAGS(clock), .init = setup, .fini = teardown)
 {
     pthread_t threads[4];
 

@@ -6,6 +6,7 @@
 #include <pthread.h>
 
 #include "support/lsm_fixture.h"
+#include "support/tags.h"
 
 static kvt_lsm f;
 
@@ -76,7 +77,7 @@ static void *take_and_drop(void *arg)
     return NULL;
 }
 
-Test(lsm_snapshot, threads_take_and_drop_them, .init = setup, .fini = teardown)
+Test(lsm_snapshot, threads_take_and_drop_them, TAGS(clock), .init = setup, .fini = teardown)
 {
     pthread_t threads[4];
 

@@ -12,6 +12,7 @@
 #include "base/hash.h"
 #include "manifest/file_names.h"
 #include "support/lsm_fixture.h"
+#include "support/tags.h"
 
 #define FILES   20u
 #define ENTRIES 60u
@@ -267,7 +268,7 @@ static void *use_many(void *arg)
     return (void *)bad;
 }
 
-Test(lsm_tables, threads_open_and_evict_side_by_side, .init = setup, .fini = teardown)
+Test(lsm_tables, threads_open_and_evict_side_by_side, TAGS(clock), .init = setup, .fini = teardown)
 {
     pthread_t threads[4];
 

@@ -11,6 +11,7 @@
 #include "sim/sim_clock.h"
 #include "sim/sim_exec.h"
 #include "support/check.h"
+#include "support/tags.h"
 
 #define ASKERS       3u
 #define ASKS         2000u
@@ -144,7 +145,7 @@ static void *ask(void *arg)
     return NULL;
 }
 
-Test(lsm_task, no_request_is_lost_and_no_two_threads_run_it)
+Test(lsm_task, no_request_is_lost_and_no_two_threads_run_it, TAGS(clock))
 {
     pthread_t askers[ASKERS];
     kvi_os_executor *pool;
@@ -190,7 +191,7 @@ static void *stop(void *arg)
     return NULL;
 }
 
-Test(lsm_task, stop_waits_for_running_jobs)
+Test(lsm_task, stop_waits_for_running_jobs, TAGS(clock))
 {
     kvi_os_executor *pool;
     pthread_t stopper;

@@ -9,6 +9,7 @@
 #include "lsm/engine.h"
 #include "os/event.h"
 #include "support/check.h"
+#include "support/tags.h"
 
 #define WRITERS 3u
 #define WRITES  300u
@@ -137,7 +138,8 @@ static void *write_early(void *arg)
     return NULL;
 }
 
-Test(lsm_write_threads, the_later_write_waits_for_the_earlier, .init = setup, .fini = teardown)
+Test(lsm_write_threads, the_later_write_waits_for_the_earlier, TAGS(clock), .init = setup,
+     .fini = teardown)
 {
     pthread_t thread;
     one_write late[2];
@@ -180,7 +182,7 @@ static void *write_many(void *arg)
     return NULL;
 }
 
-Test(lsm_write_threads, acknowledged_is_readable, .init = setup, .fini = teardown)
+Test(lsm_write_threads, acknowledged_is_readable, TAGS(clock), .init = setup, .fini = teardown)
 {
     static char keys[WRITERS][2] = {"a", "b", "c"};
     pthread_t threads[WRITERS];

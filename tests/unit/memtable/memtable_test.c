@@ -139,7 +139,7 @@ static void check_shape(uint64_t seed, const kvt_shape *shape,
     kvt_model_deinit(&m);
 }
 
-Test(memtable, agrees_with_a_model, .init = setup, .fini = teardown, .description = "one thread")
+Test(memtable, agrees_with_a_model, .init = setup, .fini = teardown)
 {
     static const kvt_shape shapes[] = {
         {0, 4, 1, 4, 2},        /* empty */
@@ -160,7 +160,7 @@ Test(memtable, agrees_with_a_model, .init = setup, .fini = teardown, .descriptio
 
 /* Each get is compared with the state at its sequence number. */
 Test(memtable, follows_a_model_through_a_hundred_thousand_operations, .init = setup,
-     .fini = teardown, .description = "one thread")
+     .fini = teardown)
 {
     enum { KEYS = 700, OPERATIONS = 100000 };
     static uint64_t newest[KEYS], before[KEYS];

@@ -13,6 +13,7 @@
 
 #include "base/bytes.h"
 #include "support/cursors.h"
+#include "support/tags.h"
 #include "unit/memtable/fixture.h"
 
 enum { WRITERS = 4, READERS = 2, ADDED_EACH = 6000, SHARED_KEYS = 500 };
@@ -182,13 +183,13 @@ static void run_threads(size_t reader_count)
     check_all_there();
 }
 
-Test(memtable, threads_add_while_others_read, .init = setup, .fini = teardown)
+Test(memtable, threads_add_while_others_read, TAGS(clock), .init = setup, .fini = teardown)
 {
     side_by_side = false;
     run_threads(READERS);
 }
 
-Test(memtable, threads_add_at_the_same_place, .init = setup, .fini = teardown)
+Test(memtable, threads_add_at_the_same_place, TAGS(clock), .init = setup, .fini = teardown)
 {
     side_by_side = true;
     for (int turn = 0; turn < 5; turn++) {

@@ -4,6 +4,7 @@
  */
 #include "support/nodes.h"
 #include "support/receive.h"
+#include "support/tags.h"
 
 #define PUTS 40u
 
@@ -53,7 +54,7 @@ static unsigned wait_for(nodes *n, put *puts)
 
 /* The coordinator closes when the writes have already reached it. They must end sooner than if the
  * other nodes had to ask for their outcome. */
-Test(node_close, others_finish_its_writes_at_once)
+Test(node_close, others_finish_its_writes_at_once, TAGS(clock))
 {
     for (unsigned later = 2; later < 5; later++) {
         nodes *n = nodes_form(4);
@@ -73,7 +74,7 @@ Test(node_close, others_finish_its_writes_at_once)
 
 /* After a generation has begun, the objects of the puts have to be read again. That fails, and is
  * tried again after a pause. The clock of a simulated machine stands still while it closes. */
-Test(node_close, waits_for_no_pause_of_a_write, .timeout = 20)
+Test(node_close, waits_for_no_pause_of_a_write, TAGS(clock), .timeout = 20)
 {
     nodes *n = nodes_form(3);
     kvi_node *node = n->m[0].node, *paused = n->m[2].node;

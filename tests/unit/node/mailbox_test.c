@@ -11,6 +11,7 @@
 #include "node/mailbox.h"
 #include "support/check.h"
 #include "support/failmem.h"
+#include "support/tags.h"
 
 #define MESSAGE_MAX 1000u
 #define BYTES_MAX   8000u
@@ -264,7 +265,7 @@ static void *send_all(void *user)
     return NULL;
 }
 
-Test(node_mailbox, many_deliver_while_the_owner_takes)
+Test(node_mailbox, many_deliver_while_the_owner_takes, TAGS(clock))
 {
     unsigned next[THREADS] = {0}, got = 0;
     sender x[THREADS];

@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "support/check.h"
+#include "support/tags.h"
 
 static char reported[32];
 
@@ -26,7 +27,7 @@ static void stop(void *self)
     (void)self;
 }
 
-Test(node_open, a_transport_learns_the_address_that_its_node_advertises)
+Test(node_open, a_transport_learns_the_address_that_its_node_advertises, TAGS(clock))
 {
     kv_transport transport = KV_TRANSPORT_INIT;
     kv_options o = KV_OPTIONS_INIT;

@@ -12,6 +12,7 @@
 #include "support/check.h"
 #include "support/faulty_transport.h"
 #include "support/readable.h"
+#include "support/tags.h"
 
 #define SECOND KVI_SECOND_NS
 
@@ -143,7 +144,7 @@ static bool ask_ring(kvi_node *n)
     return x.has_ring;
 }
 
-Test(node_step, threads_form_a_cluster_within_a_process)
+Test(node_step, threads_form_a_cluster_within_a_process, TAGS(clock))
 {
     home *h[3];
     kv_loop *loop;
@@ -167,7 +168,7 @@ Test(node_step, threads_form_a_cluster_within_a_process)
     kv_loop_free(loop);
 }
 
-Test(node_step, a_transport_with_threads_of_its_own_wakes_the_owner)
+Test(node_step, a_transport_with_threads_of_its_own_wakes_the_owner, TAGS(clock))
 {
     static const char *const NAMES[] = {"a", "b"};
     kvt_faulty_net net;
@@ -194,7 +195,7 @@ Test(node_step, a_transport_with_threads_of_its_own_wakes_the_owner)
     kvt_faulty_close(&net);
 }
 
-Test(node_step, a_thread_is_stopped_and_started_again)
+Test(node_step, a_thread_is_stopped_and_started_again, TAGS(clock))
 {
     home *h = home_open(NULL, NULL, NULL);
 
@@ -251,7 +252,7 @@ static void stepped(kv_loop *loop)
     home_close(h);
 }
 
-Test(node_step, a_host_steps_a_node_of_a_network)
+Test(node_step, a_host_steps_a_node_of_a_network, TAGS(clock))
 {
     kv_loop *loop;
 
@@ -260,12 +261,12 @@ Test(node_step, a_host_steps_a_node_of_a_network)
     kv_loop_free(loop);
 }
 
-Test(node_step, a_host_steps_a_node_that_is_alone)
+Test(node_step, a_host_steps_a_node_that_is_alone, TAGS(clock))
 {
     stepped(NULL);
 }
 
-Test(node_step, incoming_message_is_handled_in_the_step_that_it_wakes)
+Test(node_step, incoming_message_is_handled_in_the_step_that_it_wakes, TAGS(clock))
 {
     kv_loop *loop;
     home *a, *b;
@@ -302,7 +303,7 @@ static bool always(void *user)
 }
 
 /* Each step of a transport is a system call. Without any, the node would hear nothing. */
-Test(node_step, while_callbacks_are_due_the_transport_gets_every_second_step)
+Test(node_step, while_callbacks_are_due_the_transport_gets_every_second_step, TAGS(clock))
 {
     kv_transport t = KV_TRANSPORT_INIT;
     kv_loop *loop;
@@ -357,7 +358,7 @@ static void pending_written(kvi_store_write *w)
     kvi_storage_sync(&p->node->storage, &p->y);
 }
 
-Test(node_step, close_waits_for_effects_and_runs_posted_calls)
+Test(node_step, close_waits_for_effects_and_runs_posted_calls, TAGS(clock))
 {
     home *h = home_open(NULL, NULL, NULL);
     unsigned order = 0;
@@ -385,7 +386,7 @@ Test(node_step, close_waits_for_effects_and_runs_posted_calls)
 }
 
 /* A worker that ends a job must wake a node that closes, although that has a transport. */
-Test(node_step, a_node_that_closes_is_woken_through_its_notifier)
+Test(node_step, a_node_that_closes_is_woken_through_its_notifier, TAGS(clock))
 {
     kv_loop *loop;
     home *h;
@@ -401,7 +402,7 @@ Test(node_step, a_node_that_closes_is_woken_through_its_notifier)
     kv_loop_free(loop);
 }
 
-Test(node_step, node_that_never_joins_can_be_closed)
+Test(node_step, node_that_never_joins_can_be_closed, TAGS(clock))
 {
     kv_loop *loop;
     home *h;

@@ -2,12 +2,13 @@
  * The clocks of the operating system.
  */
 #include "os/clock.h"
+#include "support/tags.h"
 
 #include <criterion/criterion.h>
 
 #include <time.h>
 
-Test(os_clock, monotonic_does_not_go_back)
+Test(os_clock, monotonic_does_not_go_back, TAGS(clock))
 {
     kvi_os_clock *c = kvi_os_clock_real();
     uint64_t first = kvi_os_mono_ns(c), last = first;
@@ -21,7 +22,7 @@ Test(os_clock, monotonic_does_not_go_back)
     cr_assert(last > first, "and it does go on");
 }
 
-Test(os_clock, wall_is_the_time_of_day)
+Test(os_clock, wall_is_the_time_of_day, TAGS(clock))
 {
     kvi_os_clock *c = kvi_os_clock_real();
     int64_t before = (int64_t)time(NULL) * 1000;

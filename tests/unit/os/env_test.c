@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "base/error.h"
+#include "support/tags.h"
 
 typedef struct record {
     int calls, level;
@@ -24,7 +25,7 @@ static void keep(void *user, int level, const char *message)
     snprintf(r->message, sizeof r->message, "%s", message);
 }
 
-Test(os_env, log_formats_a_line)
+Test(os_env, log_formats_a_line, TAGS(clock))
 {
     record r = {0};
     kvi_os_env env = {.log = keep, .log_user = &r};
@@ -36,7 +37,7 @@ Test(os_env, log_formats_a_line)
     cr_assert_str_eq(r.message, "files-left count=3 of=x");
 }
 
-Test(os_env, log_keeps_the_error_detail)
+Test(os_env, log_keeps_the_error_detail, TAGS(clock))
 {
     record r = {0};
     kvi_os_env env = {.log = keep, .log_user = &r};
@@ -47,7 +48,7 @@ Test(os_env, log_keeps_the_error_detail)
     cr_assert_str_eq(kvi_error_detail(), "the reason");
 }
 
-Test(os_env, no_log_is_silent)
+Test(os_env, no_log_is_silent, TAGS(clock))
 {
     kvi_os_env env = {.log = NULL};
 

@@ -11,9 +11,10 @@ const char *format_with_gnu_source(int errnum, kvi_os_errno_text *to);
 
 #define kvi_os_errno_format format_with_gnu_source
 #include "os/errno_text.c" /* NOLINT(bugprone-suspicious-include) */
+#include "support/tags.h"
 #undef kvi_os_errno_format
 
-Test(os_errno_text, errors_have_their_text_in_each_way_of_building)
+Test(os_errno_text, errors_have_their_text_in_each_way_of_building, TAGS(clock))
 {
     kvi_os_errno_text text;
 

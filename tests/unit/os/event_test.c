@@ -2,6 +2,7 @@
  * Events: one thread waits for another.
  */
 #include "os/event.h"
+#include "support/tags.h"
 
 #include <criterion/criterion.h>
 
@@ -10,7 +11,7 @@
 
 #define TURNS 2000
 
-Test(os_event, set_before_wait)
+Test(os_event, set_before_wait, TAGS(clock))
 {
     kvi_os_event e;
 
@@ -26,7 +27,7 @@ static void *wait_for_event(void *arg)
 }
 
 /* The waiter changes the state before it sleeps. Otherwise the setter would not wake it. */
-Test(os_event, a_waiter_that_sleeps_is_woken, .timeout = 10)
+Test(os_event, a_waiter_that_sleeps_is_woken, TAGS(clock), .timeout = 10)
 {
     kvi_os_event e;
     pthread_t thread;
@@ -52,7 +53,7 @@ static void *set_event(void *arg)
 
 /* The event is freed right after the wait. A setter that still used it would access freed
  * memory. */
-Test(os_event, may_be_freed_after_wait)
+Test(os_event, may_be_freed_after_wait, TAGS(clock))
 {
     for (int i = 0; i < TURNS; i++) {
         kvi_os_event *e = malloc(sizeof *e);
@@ -73,7 +74,7 @@ static void set_from_job(void *user)
     kvi_os_event_set(user, 9);
 }
 
-Test(os_event, set_by_a_pool)
+Test(os_event, set_by_a_pool, TAGS(clock))
 {
     kvi_os_executor *pool;
     kvi_mem mem;
@@ -108,7 +109,7 @@ static bool help(kvi_os_executor *e)
     return true;
 }
 
-Test(os_event, waiter_runs_the_jobs_if_there_is_no_worker)
+Test(os_event, waiter_runs_the_jobs_if_there_is_no_worker, TAGS(clock))
 {
     static const struct kvi_os_executor_ops ops = {.help = help};
     kvi_os_event e;
@@ -130,7 +131,7 @@ static bool linger(kvi_os_executor *e, uint32_t turn)
     return turn < 5;
 }
 
-Test(os_event, waiter_that_expects_it_soon_lingers)
+Test(os_event, waiter_that_expects_it_soon_lingers, TAGS(clock))
 {
     static const struct kvi_os_executor_ops ops = {.linger = linger};
     kvi_os_event e;

@@ -12,6 +12,7 @@
 
 #include "base/error.h"
 #include "os/fs.h"
+#include "support/tags.h"
 #include "support/tmpdir.h"
 #include "unit/os/descriptors.h"
 #include "unit/os/in_child.h"
@@ -48,7 +49,7 @@ static void check(kvi_os_fork_detector *f)
     cr_assert_not(kvi_os_forked(f), "the parent stays what it was");
 }
 
-Test(os_fork, by_wiped_page)
+Test(os_fork, by_wiped_page, TAGS(clock))
 {
     kvi_os_fork_detector f;
 
@@ -96,7 +97,7 @@ static int count_kept(void *unused)
     return kvt_open_fds(root) + (kvt_has_map(root) ? 100 : 0);
 }
 
-Test(os_fork, a_child_keeps_no_descriptor, .init = begin, .fini = end)
+Test(os_fork, a_child_keeps_no_descriptor, TAGS(clock), .init = begin, .fini = end)
 {
     kvi_os_dir *d = open_root();
     enum kvi_os_locked locked_by;
@@ -114,7 +115,7 @@ Test(os_fork, a_child_keeps_no_descriptor, .init = begin, .fini = end)
 
 /* The library has closed a descriptor, and the host application may have reused its number before
  * the fork. */
-Test(os_fork, child_keeps_the_descriptors_of_the_host, .init = begin, .fini = end)
+Test(os_fork, child_keeps_the_descriptors_of_the_host, TAGS(clock), .init = begin, .fini = end)
 {
     kvi_os_dir *d = open_root();
     int before = kvt_open_fds(root), ends[2];
@@ -148,7 +149,7 @@ static void *open_and_close(void *arg)
     return NULL;
 }
 
-Test(os_fork, a_fork_finds_no_file_half_open, .init = begin, .fini = end)
+Test(os_fork, a_fork_finds_no_file_half_open, TAGS(clock), .init = begin, .fini = end)
 {
     enum { THREADS = 2, FORKS = 50 };
     kvi_os_dir *d = open_root();
@@ -183,7 +184,7 @@ static pid_t clone_bystander(void)
     return child;
 }
 
-Test(os_fork, close_unlocks_though_a_clone_shares_the_lock, .init = begin, .fini = end)
+Test(os_fork, close_unlocks_though_a_clone_shares_the_lock, TAGS(clock), .init = begin, .fini = end)
 {
     kvi_os_dir *d = open_root(), *next;
     enum kvi_os_locked locked_by;
@@ -199,7 +200,7 @@ Test(os_fork, close_unlocks_though_a_clone_shares_the_lock, .init = begin, .fini
     kvt_bystander_end(child);
 }
 
-Test(os_fork, by_process_id)
+Test(os_fork, by_process_id, TAGS(clock))
 {
     kvi_os_fork_detector f = {.page = NULL, .pid = (long)getpid()};
 

@@ -14,6 +14,7 @@
 #include "base/error.h"
 #include "os/fs_mem_bytes.h"
 #include "os/lock.h"
+#include "support/tags.h"
 
 #define BUDGET ((size_t)1 << 20)
 
@@ -60,7 +61,7 @@ static size_t fill(kvi_os_file *f)
     return n;
 }
 
-Test(os_fs_mem, over_the_budget_is_enospc, .init = setup, .fini = teardown)
+Test(os_fs_mem, over_the_budget_is_enospc, TAGS(clock), .init = setup, .fini = teardown)
 {
     kvi_os_file *f = create("a");
     size_t kilobytes = fill(f);
@@ -78,7 +79,8 @@ Test(os_fs_mem, over_the_budget_is_enospc, .init = setup, .fini = teardown)
     cr_assert_eq(f->ops->close(f), KV_OK);
 }
 
-Test(os_fs_mem, unlinking_gives_back_at_the_last_close, .init = setup, .fini = teardown)
+Test(os_fs_mem, unlinking_gives_back_at_the_last_close, TAGS(clock), .init = setup,
+     .fini = teardown)
 {
     kvi_os_file *f = create("a"), *again = NULL;
     size_t kilobytes = fill(f), used = atomic_load(&budget.used);
@@ -112,7 +114,7 @@ static size_t give_nothing(void *user, size_t want)
     return 0;
 }
 
-Test(os_fs_mem, the_reclaimer_is_asked_without_a_lock, .init = setup, .fini = teardown)
+Test(os_fs_mem, the_reclaimer_is_asked_without_a_lock, TAGS(clock), .init = setup, .fini = teardown)
 {
     kvi_os_file *f = create("a");
     reclaimer r = {.calls = 0};
@@ -125,7 +127,7 @@ Test(os_fs_mem, the_reclaimer_is_asked_without_a_lock, .init = setup, .fini = te
     kvi_os_mutex_deinit(&r.lock);
 }
 
-Test(os_fs_mem, a_file_too_long_is_enospc, .init = setup, .fini = teardown)
+Test(os_fs_mem, a_file_too_long_is_enospc, TAGS(clock), .init = setup, .fini = teardown)
 {
     const uint64_t far[] = {UINT64_C(1) << 41, INT64_MAX, UINT64_MAX};
     kvi_os_file *f = create("a");
@@ -138,7 +140,7 @@ Test(os_fs_mem, a_file_too_long_is_enospc, .init = setup, .fini = teardown)
     cr_assert_eq(f->ops->close(f), KV_OK);
 }
 
-Test(os_fs_mem, each_directory_begins_empty_and_separate)
+Test(os_fs_mem, each_directory_begins_empty_and_separate, TAGS(clock))
 {
     kvi_os_file *f, *g = NULL;
     kvi_os_dir *other = NULL;
@@ -155,7 +157,7 @@ Test(os_fs_mem, each_directory_begins_empty_and_separate)
 }
 
 /* Writes chunks at the limits of the tables that point to them. */
-Test(os_fs_mem, bytes_lie_where_they_were_written)
+Test(os_fs_mem, bytes_lie_where_they_were_written, TAGS(clock))
 {
     const uint64_t slots[] = {0,
                               1,
@@ -215,7 +217,7 @@ static void *race_for_chunks(void *arg)
     return NULL;
 }
 
-Test(os_fs_mem, threads_race_for_chunks)
+Test(os_fs_mem, threads_race_for_chunks, TAGS(clock))
 {
     kvi_os_mem_bytes bytes;
     pthread_t threads[RACERS];

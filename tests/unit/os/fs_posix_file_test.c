@@ -17,6 +17,7 @@
 #include "base/error.h"
 #include "os/fs_posix_impl.h"
 #include "support/skip.h"
+#include "support/tags.h"
 #include "support/tmpdir.h"
 #include "unit/os/in_child.h"
 
@@ -74,7 +75,8 @@ static int write_past_limit(void *arg)
 }
 
 /* By default the kernel would end the process with SIGXFSZ. */
-Test(os_fs_posix_file, the_file_size_limit_raises_no_signal, .init = setup, .fini = teardown)
+Test(os_fs_posix_file, the_file_size_limit_raises_no_signal, TAGS(clock), .init = setup,
+     .fini = teardown)
 {
     uint64_t size = 0;
 
@@ -90,7 +92,8 @@ static int write_one(void *arg)
     return -f->ops->write(f, 0, "x", 1);
 }
 
-Test(os_fs_posix_file, writing_a_read_only_file_is_a_bug, .init = setup, .fini = teardown)
+Test(os_fs_posix_file, writing_a_read_only_file_is_a_bug, TAGS(clock), .init = setup,
+     .fini = teardown)
 {
     kvi_os_file *f = NULL;
 
@@ -101,7 +104,8 @@ Test(os_fs_posix_file, writing_a_read_only_file_is_a_bug, .init = setup, .fini =
 
 #ifdef __linux__
 /* Otherwise each read would have to check whether the access time must be updated. */
-Test(os_fs_posix_file, reads_leave_the_time_of_access_alone, .init = setup, .fini = teardown)
+Test(os_fs_posix_file, reads_leave_the_time_of_access_alone, TAGS(clock), .init = setup,
+     .fini = teardown)
 {
     /* So old that any mount option would update it. */
     const struct timespec long_ago[2] = {{1000, 0}, {2000, 0}};
@@ -120,7 +124,7 @@ Test(os_fs_posix_file, reads_leave_the_time_of_access_alone, .init = setup, .fin
 }
 #endif
 
-Test(os_fs_posix_file, every_errno_has_its_code)
+Test(os_fs_posix_file, every_errno_has_its_code, TAGS(clock))
 {
     static const struct {
         int errnum, code;
@@ -142,7 +146,8 @@ Test(os_fs_posix_file, every_errno_has_its_code)
     cr_assert_str_eq(kvi_error_detail(), "cannot write data/000012.log: No space left on device");
 }
 
-Test(os_fs_posix_file, a_read_from_the_cache_is_whole_or_fails, .init = setup, .fini = teardown)
+Test(os_fs_posix_file, a_read_from_the_cache_is_whole_or_fails, TAGS(clock), .init = setup,
+     .fini = teardown)
 {
     char bytes[4] = "";
 
@@ -153,7 +158,8 @@ Test(os_fs_posix_file, a_read_from_the_cache_is_whole_or_fails, .init = setup, .
     cr_assert(!file->ops->read_cached(file, UINT64_MAX, bytes, sizeof bytes));
 }
 
-Test(os_fs_posix_file, an_eviction_keeps_synced_and_unsynced_bytes, .init = setup, .fini = teardown)
+Test(os_fs_posix_file, an_eviction_keeps_synced_and_unsynced_bytes, TAGS(clock), .init = setup,
+     .fini = teardown)
 {
     char bytes[6] = "";
     size_t got;
@@ -184,7 +190,8 @@ static int count_mappings(void *unused)
     return maps && fclose(maps) == 0 ? count : 100;
 }
 
-Test(os_fs_posix_file, a_mapping_shows_the_file_and_ends_with_it, .init = setup, .fini = teardown)
+Test(os_fs_posix_file, a_mapping_shows_the_file_and_ends_with_it, TAGS(clock), .init = setup,
+     .fini = teardown)
 {
     const struct kvi_os_map_ops *ops = file->ops->mapping;
 
@@ -205,7 +212,8 @@ Test(os_fs_posix_file, a_mapping_shows_the_file_and_ends_with_it, .init = setup,
 }
 
 /* A truncated file stands for a full disk: a store to either raises SIGBUS. */
-Test(os_fs_posix_file, populating_reports_what_would_be_a_signal, .init = setup, .fini = teardown)
+Test(os_fs_posix_file, populating_reports_what_would_be_a_signal, TAGS(clock), .init = setup,
+     .fini = teardown)
 {
     const struct kvi_os_map_ops *ops = file->ops->mapping;
     char path[sizeof root + 2], bytes[3];

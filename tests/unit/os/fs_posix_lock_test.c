@@ -6,6 +6,7 @@
 #include <fcntl.h>
 #include <unistd.h>
 
+#include "support/tags.h"
 #include "unit/os/in_child.h"
 
 static int try_lock(kvi_os_dir *d, enum kvi_os_locked *locked_by)
@@ -13,7 +14,7 @@ static int try_lock(kvi_os_dir *d, enum kvi_os_locked *locked_by)
     return d->ops->lock(d, "LOCK", locked_by);
 }
 
-Test(os_fs_posix_lock, one_process_locks_once, .init = setup, .fini = teardown)
+Test(os_fs_posix_lock, one_process_locks_once, TAGS(clock), .init = setup, .fini = teardown)
 {
     kvi_os_dir *first = open_ok(root), *second = open_ok(root), *third = open_ok(root);
     enum kvi_os_locked locked_by = KVI_OS_LOCKED_BY_OTHER;
@@ -54,7 +55,8 @@ static int lock_in_child(void *arg)
     return locked_by == KVI_OS_LOCKED_BY_US ? 1 : 2;
 }
 
-Test(os_fs_posix_lock, those_that_share_exclude_one_that_locks, .init = setup, .fini = teardown)
+Test(os_fs_posix_lock, those_that_share_exclude_one_that_locks, TAGS(clock), .init = setup,
+     .fini = teardown)
 {
     kvi_os_dir *first = open_ok(root), *second = open_ok(root), *third = open_ok(root);
     enum kvi_os_locked locked_by = KVI_OS_LOCKED_BY_OTHER;
@@ -83,7 +85,7 @@ Test(os_fs_posix_lock, those_that_share_exclude_one_that_locks, .init = setup, .
     close_ok(third);
 }
 
-Test(os_fs_posix_lock, another_process_is_kept_out, .init = setup, .fini = teardown)
+Test(os_fs_posix_lock, another_process_is_kept_out, TAGS(clock), .init = setup, .fini = teardown)
 {
     kvi_os_dir *d = open_ok(root);
     enum kvi_os_locked locked_by;
@@ -110,7 +112,7 @@ static void hold_lock(holder *h)
     _exit(0);
 }
 
-Test(os_fs_posix_lock, another_process_keeps_us_out, .init = setup, .fini = teardown)
+Test(os_fs_posix_lock, another_process_keeps_us_out, TAGS(clock), .init = setup, .fini = teardown)
 {
     kvi_os_dir *d = open_ok(root);
     enum kvi_os_locked locked_by = KVI_OS_LOCKED_BY_US;
@@ -143,7 +145,8 @@ Test(os_fs_posix_lock, another_process_keeps_us_out, .init = setup, .fini = tear
 }
 
 /* Users delete the lock file of a running store because they think that it is stale. */
-Test(os_fs_posix_lock, holds_after_its_file_was_removed, .init = setup, .fini = teardown)
+Test(os_fs_posix_lock, holds_after_its_file_was_removed, TAGS(clock), .init = setup,
+     .fini = teardown)
 {
     kvi_os_dir *first = open_ok(root), *second = open_ok(root);
     enum kvi_os_locked locked_by = KVI_OS_LOCKED_BY_OTHER;
@@ -172,7 +175,7 @@ Test(os_fs_posix_lock, holds_after_its_file_was_removed, .init = setup, .fini = 
 
 /* Older versions wrote the holder's process id to the file. That process may be gone, and its id
  * may belong to another one, even to this one. */
-Test(os_fs_posix_lock, an_old_lock_file_locks_nothing, .init = setup, .fini = teardown)
+Test(os_fs_posix_lock, an_old_lock_file_locks_nothing, TAGS(clock), .init = setup, .fini = teardown)
 {
     kvi_os_dir *d = open_ok(root);
     enum kvi_os_locked locked_by;
@@ -184,7 +187,8 @@ Test(os_fs_posix_lock, an_old_lock_file_locks_nothing, .init = setup, .fini = te
 }
 
 /* Locks like a version of libkv that wrote its process id to the file. */
-Test(os_fs_posix_lock, the_lock_of_an_older_libkv_counts, .init = setup, .fini = teardown)
+Test(os_fs_posix_lock, the_lock_of_an_older_libkv_counts, TAGS(clock), .init = setup,
+     .fini = teardown)
 {
     struct flock whole = {.l_type = F_WRLCK, .l_whence = SEEK_SET};
     kvi_os_dir *d = open_ok(root);

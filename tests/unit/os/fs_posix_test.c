@@ -3,6 +3,7 @@
  * tests the contract.
  */
 #include "support/skip.h"
+#include "support/tags.h"
 #include "unit/os/fs_posix_fixture.h"
 
 #include <dirent.h>
@@ -30,7 +31,7 @@ static int count_fds(void)
 
 /* ---- directories ------------------------------------------------------------------------- */
 
-Test(os_fs_posix, makes_one_level_for_the_owner_alone, .init = setup, .fini = teardown)
+Test(os_fs_posix, makes_one_level_for_the_owner_alone, TAGS(clock), .init = setup, .fini = teardown)
 {
     mode_t before = umask(0);
     kvi_os_dir *d = NULL;
@@ -47,7 +48,7 @@ Test(os_fs_posix, makes_one_level_for_the_owner_alone, .init = setup, .fini = te
     close_ok(d);
 }
 
-Test(os_fs_posix, says_whether_it_made_it, .init = setup, .fini = teardown)
+Test(os_fs_posix, says_whether_it_made_it, TAGS(clock), .init = setup, .fini = teardown)
 {
     kvi_os_dir *d = NULL;
     bool created = true;
@@ -61,7 +62,8 @@ Test(os_fs_posix, says_whether_it_made_it, .init = setup, .fini = teardown)
     close_ok(d);
 }
 
-Test(os_fs_posix, a_file_keeps_its_birth_and_a_copy_has_another, .init = setup, .fini = teardown)
+Test(os_fs_posix, a_file_keeps_its_birth_and_a_copy_has_another, TAGS(clock), .init = setup,
+     .fini = teardown)
 {
     kvi_os_dir *d = open_ok(root);
     uint64_t first, second = 0;
@@ -96,7 +98,7 @@ static void expect_no_dir(const char *path, bool create, int code, const char *c
     cr_assert(d == untouched && created, "outputs are untouched");
 }
 
-Test(os_fs_posix, open_dir_errors, .init = setup, .fini = teardown)
+Test(os_fs_posix, open_dir_errors, TAGS(clock), .init = setup, .fini = teardown)
 {
     char long_path[5000];
 
@@ -123,7 +125,7 @@ static int open_without_permission(void *arg)
     return -open_dir(arg, true, &created, &d);
 }
 
-Test(os_fs_posix, permission_denied, .init = setup, .fini = teardown)
+Test(os_fs_posix, permission_denied, TAGS(clock), .init = setup, .fini = teardown)
 {
     cr_assert_eq(mkdir(at("closed"), 0700), 0);
     cr_assert_eq(mkdir(at("closed/below"), 0700), 0);
@@ -134,7 +136,8 @@ Test(os_fs_posix, permission_denied, .init = setup, .fini = teardown)
 }
 
 /* Such a parent directory cannot be opened, so there is no descriptor to sync. */
-Test(os_fs_posix, the_parent_may_be_one_that_cannot_be_listed, .init = setup, .fini = teardown)
+Test(os_fs_posix, the_parent_may_be_one_that_cannot_be_listed, TAGS(clock), .init = setup,
+     .fini = teardown)
 {
     uid_t user = geteuid() == 0 ? 65534 : geteuid();
 
@@ -146,7 +149,7 @@ Test(os_fs_posix, the_parent_may_be_one_that_cannot_be_listed, .init = setup, .f
     cr_assert_eq(access(at("box/new"), F_OK), 0);
 }
 
-Test(os_fs_posix, the_path_may_lead_through_links, .init = setup, .fini = teardown)
+Test(os_fs_posix, the_path_may_lead_through_links, TAGS(clock), .init = setup, .fini = teardown)
 {
     kvi_os_file *f;
     kvi_os_dir *d;
@@ -162,7 +165,7 @@ Test(os_fs_posix, the_path_may_lead_through_links, .init = setup, .fini = teardo
     close_ok(d);
 }
 
-Test(os_fs_posix, works_after_the_directory_is_moved, .init = setup, .fini = teardown)
+Test(os_fs_posix, works_after_the_directory_is_moved, TAGS(clock), .init = setup, .fini = teardown)
 {
     kvi_os_dir *d = open_ok(at("before"));
     kvi_os_file *f;
@@ -183,7 +186,7 @@ static void count_name(void *user, const char *name)
     ++*(int *)user;
 }
 
-Test(os_fs_posix, lists_files_of_other_programs, .init = setup, .fini = teardown)
+Test(os_fs_posix, lists_files_of_other_programs, TAGS(clock), .init = setup, .fini = teardown)
 {
     char long_name[201];
     kvi_os_dir *d = open_ok(root);
@@ -216,7 +219,7 @@ static void expect_not_a_file(kvi_os_dir *d, const char *name, const char *cause
     cr_assert_null(f);
 }
 
-Test(os_fs_posix, no_link_is_followed_inside, .init = setup, .fini = teardown)
+Test(os_fs_posix, no_link_is_followed_inside, TAGS(clock), .init = setup, .fini = teardown)
 {
     kvi_os_dir *d = open_ok(at("store"));
     enum kvi_os_locked locked_by;
@@ -234,7 +237,7 @@ Test(os_fs_posix, no_link_is_followed_inside, .init = setup, .fini = teardown)
     close_ok(d);
 }
 
-Test(os_fs_posix, pipes_and_directories_are_no_files, .init = setup, .fini = teardown)
+Test(os_fs_posix, pipes_and_directories_are_no_files, TAGS(clock), .init = setup, .fini = teardown)
 {
     kvi_os_dir *d = open_ok(at("store"));
     int fds = count_fds();
@@ -258,7 +261,7 @@ static int open_path_as_name(void *arg)
     return -d->ops->open(d, "../a", KVI_OS_READ, &f);
 }
 
-Test(os_fs_posix, a_name_with_a_path_is_a_bug, .init = setup, .fini = teardown)
+Test(os_fs_posix, a_name_with_a_path_is_a_bug, TAGS(clock), .init = setup, .fini = teardown)
 {
     kvi_os_dir *d = open_ok(root);
 
@@ -268,7 +271,8 @@ Test(os_fs_posix, a_name_with_a_path_is_a_bug, .init = setup, .fini = teardown)
 
 /* ---- descriptors ------------------------------------------------------------------------- */
 
-Test(os_fs_posix, descriptors_close_on_exec_and_on_close, .init = setup, .fini = teardown)
+Test(os_fs_posix, descriptors_close_on_exec_and_on_close, TAGS(clock), .init = setup,
+     .fini = teardown)
 {
     int before = count_fds(), open_fds = 0;
     kvi_os_dir *d = open_ok(at("store"));
@@ -313,7 +317,7 @@ static int open_without_descriptors(void *arg)
     return 0;
 }
 
-Test(os_fs_posix, out_of_descriptors, .init = setup, .fini = teardown)
+Test(os_fs_posix, out_of_descriptors, TAGS(clock), .init = setup, .fini = teardown)
 {
     kvi_os_dir *d = open_ok(root);
 
@@ -346,7 +350,7 @@ static void serve_file(int ready)
         (void)pause();
 }
 
-Test(os_fs_posix, waits_for_a_lease, .init = setup, .fini = teardown)
+Test(os_fs_posix, waits_for_a_lease, TAGS(clock), .init = setup, .fini = teardown)
 {
     kvi_os_dir *d = open_ok(root);
     kvi_os_file *f = create_file(d, "a");
@@ -388,7 +392,8 @@ static int ask_unlimited(void *arg)
     return d->ops->free_space(d, &bytes) == KV_OK && bytes == UINT64_MAX ? 0 : 2;
 }
 
-Test(os_fs_posix, a_disk_that_reports_no_size_is_not_full, .init = setup, .fini = teardown)
+Test(os_fs_posix, a_disk_that_reports_no_size_is_not_full, TAGS(clock), .init = setup,
+     .fini = teardown)
 {
     int result = kvt_in_child(ask_unlimited, NULL);
 
@@ -407,7 +412,7 @@ static kvi_os_file *open_file(kvi_os_dir *d, const char *name, enum kvi_os_open 
     return f;
 }
 
-Test(fs_posix, a_link_is_a_second_name, .init = setup, .fini = teardown)
+Test(fs_posix, a_link_is_a_second_name, TAGS(clock), .init = setup, .fini = teardown)
 {
     kvi_os_dir *from = open_ok(at("from")), *to = open_ok(at("to"));
     kvi_os_file *f = open_file(from, "a", KVI_OS_CREATE);
@@ -433,7 +438,8 @@ Test(fs_posix, a_link_is_a_second_name, .init = setup, .fini = teardown)
 }
 
 /* Skipped if the machine has no second writable file system. */
-Test(fs_posix, there_are_no_links_to_another_file_system, .init = setup, .fini = teardown)
+Test(fs_posix, there_are_no_links_to_another_file_system, TAGS(clock), .init = setup,
+     .fini = teardown)
 {
     struct stat here, there;
     kvi_os_dir *from, *to = NULL;

@@ -13,6 +13,7 @@
 
 #include "base/error.h"
 #include "support/rng.h"
+#include "support/tags.h"
 #include "support/tmpdir.h"
 
 #define BUDGET ((size_t)64 << 20)
@@ -52,24 +53,24 @@ static void rig_close(rig *r)
 }
 
 /* Defines a test for both kinds. Its body is a function with the directory as parameter. */
-#define TEST_BOTH(name)              \
-    static void name(kvi_os_dir *d); \
-    Test(os_fs, name##_on_disk)      \
-    {                                \
-        rig r;                       \
-                                     \
-        rig_open(&r, false);         \
-        name(r.dir);                 \
-        rig_close(&r);               \
-    }                                \
-    Test(os_fs, name##_in_memory)    \
-    {                                \
-        rig r;                       \
-                                     \
-        rig_open(&r, true);          \
-        name(r.dir);                 \
-        rig_close(&r);               \
-    }                                \
+#define TEST_BOTH(name)                        \
+    static void name(kvi_os_dir *d);           \
+    Test(os_fs, name##_on_disk, TAGS(clock))   \
+    {                                          \
+        rig r;                                 \
+                                               \
+        rig_open(&r, false);                   \
+        name(r.dir);                           \
+        rig_close(&r);                         \
+    }                                          \
+    Test(os_fs, name##_in_memory, TAGS(clock)) \
+    {                                          \
+        rig r;                                 \
+                                               \
+        rig_open(&r, true);                    \
+        name(r.dir);                           \
+        rig_close(&r);                         \
+    }                                          \
     static void name(kvi_os_dir *d)
 
 static kvi_os_file *open_ok(kvi_os_dir *d, const char *name, enum kvi_os_open how)
@@ -488,12 +489,12 @@ static void close_file_after_directory(bool in_memory)
         kvt_rmtree(r.path);
 }
 
-Test(os_fs, a_file_outlives_its_directory_on_disk)
+Test(os_fs, a_file_outlives_its_directory_on_disk, TAGS(clock))
 {
     close_file_after_directory(false);
 }
 
-Test(os_fs, a_file_outlives_its_directory_in_memory)
+Test(os_fs, a_file_outlives_its_directory_in_memory, TAGS(clock))
 {
     close_file_after_directory(true);
 }
@@ -583,12 +584,12 @@ static void fail_every_allocation(bool in_memory)
         kvt_rmtree(r.path);
 }
 
-Test(os_fs, without_memory_on_disk)
+Test(os_fs, without_memory_on_disk, TAGS(clock))
 {
     fail_every_allocation(false);
 }
 
-Test(os_fs, without_memory_in_memory)
+Test(os_fs, without_memory_in_memory, TAGS(clock))
 {
     fail_every_allocation(true);
 }

@@ -2,6 +2,7 @@
  * Mutexes, condition variables, and the check of the lock order.
  */
 #include "os/lock.h"
+#include "support/tags.h"
 
 #include <criterion/criterion.h>
 
@@ -27,7 +28,7 @@ static void *count_up(void *arg)
     return NULL;
 }
 
-Test(os_lock, mutex_excludes)
+Test(os_lock, mutex_excludes, TAGS(clock))
 {
     pthread_t threads[THREADS];
     counter c = {.value = 0};
@@ -69,7 +70,7 @@ static void *take_odd_turns(void *arg)
     return NULL;
 }
 
-Test(os_lock, cond_wakes)
+Test(os_lock, cond_wakes, TAGS(clock))
 {
     ping_pong p = {.value = 0};
     pthread_t thread;
@@ -95,7 +96,7 @@ static void count_call(kvi_os_jitter *j)
     kvi_os_yield();
 }
 
-Test(os_lock, jitter_is_called_around_the_lock)
+Test(os_lock, jitter_is_called_around_the_lock, TAGS(clock))
 {
     counting_jitter j = {{count_call}, 0};
     kvi_os_mutex m;
@@ -108,7 +109,7 @@ Test(os_lock, jitter_is_called_around_the_lock)
     kvi_os_mutex_deinit(&m);
 }
 
-Test(os_lock, ascending_ranks_pass)
+Test(os_lock, ascending_ranks_pass, TAGS(clock))
 {
     kvi_os_mutex locks[KVI_RANK_LEAF + 1];
 
@@ -139,17 +140,17 @@ static void lock_two(enum kvi_os_rank first, enum kvi_os_rank second)
     kvi_os_mutex_lock(&b);
 }
 
-Test(os_lock, descending_ranks_are_a_bug, .signal = SIGABRT)
+Test(os_lock, descending_ranks_are_a_bug, TAGS(clock), .signal = SIGABRT)
 {
     lock_two(KVI_RANK_SNAPSHOT, KVI_RANK_WRITE);
 }
 
-Test(os_lock, equal_ranks_are_a_bug, .signal = SIGABRT)
+Test(os_lock, equal_ranks_are_a_bug, TAGS(clock), .signal = SIGABRT)
 {
     lock_two(KVI_RANK_SNAPSHOT, KVI_RANK_SNAPSHOT);
 }
 
-Test(os_lock, unlocking_the_mutex_of_another_thread_is_a_bug, .signal = SIGABRT)
+Test(os_lock, unlocking_the_mutex_of_another_thread_is_a_bug, TAGS(clock), .signal = SIGABRT)
 {
     kvi_os_mutex a, b;
 
@@ -164,7 +165,7 @@ static void *is_held(void *arg)
     return kvi_os_mutex_held(arg) ? arg : NULL;
 }
 
-Test(os_lock, held_is_of_this_mutex_and_this_thread)
+Test(os_lock, held_is_of_this_mutex_and_this_thread, TAGS(clock))
 {
     kvi_os_mutex a, b;
     pthread_t thread;

@@ -18,6 +18,7 @@
 #include "os/fork.h"
 #include "os/thread.h"
 #include "support/readable.h"
+#include "support/tags.h"
 #include "unit/os/in_child.h"
 
 #define MS KVI_MS_NS
@@ -43,7 +44,7 @@ static int wake_fd(void)
     return fd;
 }
 
-Test(os_notifier, is_set_until_it_is_cleared, .init = set_up, .fini = tear_down)
+Test(os_notifier, is_set_until_it_is_cleared, TAGS(clock), .init = set_up, .fini = tear_down)
 {
     cr_assert_not(kvi_os_notifier_wait(&wake, 0));
     kvi_os_notifier_clear(&wake);
@@ -55,7 +56,7 @@ Test(os_notifier, is_set_until_it_is_cleared, .init = set_up, .fini = tear_down)
     cr_assert_not(kvi_os_notifier_wait(&wake, 0));
 }
 
-Test(os_notifier, the_descriptor_says_the_same, .init = set_up, .fini = tear_down)
+Test(os_notifier, the_descriptor_says_the_same, TAGS(clock), .init = set_up, .fini = tear_down)
 {
     int fd = wake_fd();
 
@@ -71,7 +72,8 @@ Test(os_notifier, the_descriptor_says_the_same, .init = set_up, .fini = tear_dow
     cr_assert_not(readable(fd));
 }
 
-Test(os_notifier, late_descriptor_has_the_current_state, .init = set_up, .fini = tear_down)
+Test(os_notifier, late_descriptor_has_the_current_state, TAGS(clock), .init = set_up,
+     .fini = tear_down)
 {
     int fd;
 
@@ -83,7 +85,8 @@ Test(os_notifier, late_descriptor_has_the_current_state, .init = set_up, .fini =
 }
 
 /* The host application should not read it, but event loops often read what they poll. */
-Test(os_notifier, a_host_may_have_read_the_descriptor, .init = set_up, .fini = tear_down)
+Test(os_notifier, a_host_may_have_read_the_descriptor, TAGS(clock), .init = set_up,
+     .fini = tear_down)
 {
     int fd = wake_fd();
     uint64_t got = 0;
@@ -99,7 +102,7 @@ Test(os_notifier, a_host_may_have_read_the_descriptor, .init = set_up, .fini = t
     cr_assert(readable(fd));
 }
 
-Test(os_notifier, the_descriptor_is_not_inherited, .init = set_up, .fini = tear_down)
+Test(os_notifier, the_descriptor_is_not_inherited, TAGS(clock), .init = set_up, .fini = tear_down)
 {
     int flags = fcntl(wake_fd(), F_GETFD);
 
@@ -126,13 +129,13 @@ static int open_without_descriptors(void *arg)
     return 0;
 }
 
-Test(os_notifier, creates_a_descriptor_only_on_request)
+Test(os_notifier, creates_a_descriptor_only_on_request, TAGS(clock))
 {
     if (!getenv("KVT_WRAPPER")) /* valgrind does not allow such a low limit */
         cr_assert_eq(kvt_in_child(open_without_descriptors, NULL), 0);
 }
 
-Test(os_notifier, waits_for_the_given_timeout, .init = set_up, .fini = tear_down)
+Test(os_notifier, waits_for_the_given_timeout, TAGS(clock), .init = set_up, .fini = tear_down)
 {
     uint64_t begin = kvi_os_mono_ns(kvi_os_clock_real());
 
@@ -147,7 +150,7 @@ static void set_soon(void *user)
     kvi_os_notifier_set(user);
 }
 
-Test(os_notifier, a_thread_that_waits_is_woken, .init = set_up, .fini = tear_down)
+Test(os_notifier, a_thread_that_waits_is_woken, TAGS(clock), .init = set_up, .fini = tear_down)
 {
     const uint64_t timeouts[] = {KVI_OS_NOTIFIER_FOREVER, KVI_OS_NOTIFIER_FOREVER - 1, 60000 * MS};
 
@@ -161,7 +164,7 @@ Test(os_notifier, a_thread_that_waits_is_woken, .init = set_up, .fini = tear_dow
     }
 }
 
-Test(os_notifier, a_loop_that_polls_is_woken, .init = set_up, .fini = tear_down)
+Test(os_notifier, a_loop_that_polls_is_woken, TAGS(clock), .init = set_up, .fini = tear_down)
 {
     struct pollfd p = {.fd = wake_fd(), .events = POLLIN};
     kvi_os_thread thread;
@@ -209,12 +212,12 @@ static void take_all(bool by_poll)
     cr_assert_eq(taken, WORKERS * WORK);
 }
 
-Test(os_notifier, nothing_gets_lost_while_waiting, .init = set_up, .fini = tear_down)
+Test(os_notifier, nothing_gets_lost_while_waiting, TAGS(clock), .init = set_up, .fini = tear_down)
 {
     take_all(false);
 }
 
-Test(os_notifier, nothing_gets_lost_while_polling, .init = set_up, .fini = tear_down)
+Test(os_notifier, nothing_gets_lost_while_polling, TAGS(clock), .init = set_up, .fini = tear_down)
 {
     take_all(true);
 }
@@ -224,7 +227,8 @@ static void ask_descriptor(void *user)
     *(int *)user = wake_fd();
 }
 
-Test(os_notifier, all_callers_get_the_same_descriptor, .init = set_up, .fini = tear_down)
+Test(os_notifier, all_callers_get_the_same_descriptor, TAGS(clock), .init = set_up,
+     .fini = tear_down)
 {
     kvi_os_thread threads[4];
     int fds[4];
@@ -240,7 +244,7 @@ Test(os_notifier, all_callers_get_the_same_descriptor, .init = set_up, .fini = t
 /* --- forks -------------------------------------------------------------------------------- */
 
 /* The kernel keeps a descriptor in an epoll set as long as any process has it open. */
-Test(os_notifier, a_loop_is_rid_of_it_while_a_child_lives)
+Test(os_notifier, a_loop_is_rid_of_it_while_a_child_lives, TAGS(clock))
 {
     struct epoll_event event = {.events = EPOLLIN};
     int loop = epoll_create1(EPOLL_CLOEXEC), fd;
@@ -268,7 +272,8 @@ static int poll_inherited(void *fd)
     return poll(&p, 1, 0) == 0 && (fcntl(p.fd, F_GETFD) & FD_CLOEXEC) ? 0 : 1;
 }
 
-Test(os_notifier, the_childs_copy_of_a_loop_finds_it_silent, .init = set_up, .fini = tear_down)
+Test(os_notifier, the_childs_copy_of_a_loop_finds_it_silent, TAGS(clock), .init = set_up,
+     .fini = tear_down)
 {
     int fd = wake_fd();
 

@@ -2,12 +2,13 @@
  * Random bytes from the operating system.
  */
 #include "os/rand.h"
+#include "support/tags.h"
 
 #include <criterion/criterion.h>
 
 #include <string.h>
 
-Test(os_rand, fills_every_byte_and_no_more)
+Test(os_rand, fills_every_byte_and_no_more, TAGS(clock))
 {
     const size_t lens[] = {0, 1, 16, 255, 256, 257, 1000};
     kvi_os_rand *r = kvi_os_rand_real();
@@ -27,7 +28,7 @@ Test(os_rand, fills_every_byte_and_no_more)
     }
 }
 
-Test(os_rand, does_not_repeat)
+Test(os_rand, does_not_repeat, TAGS(clock))
 {
     kvi_os_rand *r = kvi_os_rand_real();
     uint8_t a[16], b[16];

@@ -13,6 +13,7 @@
 #include "base/error.h"
 #include "os/event.h"
 #include "support/failmem.h"
+#include "support/tags.h"
 
 static kvt_failmem fm;
 static kvi_mem mem;
@@ -45,7 +46,7 @@ static void count_one(void *user)
     atomic_fetch_add((atomic_int *)user, 1);
 }
 
-Test(os_step_exec, nothing_runs_before_help)
+Test(os_step_exec, nothing_runs_before_help, TAGS(clock))
 {
     kvi_os_executor *exec = new_exec();
     atomic_int ran = 0;
@@ -80,7 +81,7 @@ static void fake_sleep(kvi_os_clock *unused, uint64_t ns)
     fake_now += ns;
 }
 
-Test(os_step_exec, a_delayed_job_waits_until_it_is_due)
+Test(os_step_exec, a_delayed_job_waits_until_it_is_due, TAGS(clock))
 {
     kvi_os_clock clock = {.mono_ns = fake_mono, .sleep_ns = fake_sleep};
     atomic_int late_ran = 0, ran = 0;
@@ -109,7 +110,7 @@ Test(os_step_exec, a_delayed_job_waits_until_it_is_due)
     free_exec(exec);
 }
 
-Test(os_step_exec, a_timer_has_a_deadline_and_no_caller_waits_for_it)
+Test(os_step_exec, a_timer_has_a_deadline_and_no_caller_waits_for_it, TAGS(clock))
 {
     kvi_os_clock clock = {.mono_ns = fake_mono, .sleep_ns = fake_sleep};
     atomic_int ran = 0, told = 0;
@@ -146,7 +147,7 @@ static void take_place(void *user)
     n->place = ++*n->next;
 }
 
-Test(os_step_exec, urgent_jobs_go_first_and_each_kind_in_order)
+Test(os_step_exec, urgent_jobs_go_first_and_each_kind_in_order, TAGS(clock))
 {
     enum { COUNT = 6 };
     kvi_os_executor *exec = new_exec();
@@ -165,7 +166,7 @@ Test(os_step_exec, urgent_jobs_go_first_and_each_kind_in_order)
     free_exec(exec);
 }
 
-Test(os_step_exec, wake_callback_is_optional)
+Test(os_step_exec, wake_callback_is_optional, TAGS(clock))
 {
     kvi_os_executor *exec = NULL;
     atomic_int ran = 0;
@@ -209,7 +210,7 @@ static void submit_stepper(kvi_os_executor *exec, atomic_int *ended, int steps)
     exec->ops->submit(exec, &s->job);
 }
 
-Test(os_step_exec, a_job_may_submit_itself_again_or_free_itself)
+Test(os_step_exec, a_job_may_submit_itself_again_or_free_itself, TAGS(clock))
 {
     kvi_os_executor *exec = new_exec();
     atomic_int ended = 0;
@@ -230,7 +231,7 @@ static void set_done(void *user)
     kvi_os_event_set(user, KV_OK);
 }
 
-Test(os_step_exec, thread_waiting_for_an_event_runs_jobs)
+Test(os_step_exec, thread_waiting_for_an_event_runs_jobs, TAGS(clock))
 {
     kvi_os_executor *exec = new_exec();
     atomic_int ended = 0;
@@ -248,7 +249,7 @@ Test(os_step_exec, thread_waiting_for_an_event_runs_jobs)
     free_exec(exec);
 }
 
-Test(os_step_exec, stop_drops_queued_jobs)
+Test(os_step_exec, stop_drops_queued_jobs, TAGS(clock))
 {
     kvi_os_executor *exec = new_exec();
     atomic_int ran = 0;
@@ -304,7 +305,7 @@ static void *open_gate(void *arg)
     return NULL;
 }
 
-Test(os_step_exec, stop_waits_for_running_jobs_and_drops_their_submissions)
+Test(os_step_exec, stop_waits_for_running_jobs_and_drops_their_submissions, TAGS(clock))
 {
     pthread_t helper, opener;
     atomic_int ran = 0;
@@ -353,7 +354,7 @@ static void *submit_all(void *arg)
     return NULL;
 }
 
-Test(os_step_exec, every_job_of_many_threads_runs)
+Test(os_step_exec, every_job_of_many_threads_runs, TAGS(clock))
 {
     kvi_os_executor *exec = new_exec();
     submitter *submitters = calloc(SUBMITTERS, sizeof *submitters);
@@ -376,7 +377,7 @@ Test(os_step_exec, every_job_of_many_threads_runs)
     free(submitters);
 }
 
-Test(os_step_exec, without_memory_there_is_none)
+Test(os_step_exec, without_memory_there_is_none, TAGS(clock))
 {
     kvi_os_executor *exec = NULL;
 

@@ -13,6 +13,7 @@
 #include "base/error.h"
 #include "os/event.h"
 #include "support/failmem.h"
+#include "support/tags.h"
 
 static kvi_mem mem;
 
@@ -73,7 +74,7 @@ static void set_done(void *user)
     kvi_os_event_set(user, KV_OK);
 }
 
-Test(os_pool, urgent_jobs_go_first_and_each_kind_in_order)
+Test(os_pool, urgent_jobs_go_first_and_each_kind_in_order, TAGS(clock))
 {
     enum { COUNT = 6 };
     kvi_os_executor *pool = new_pool(1);
@@ -100,7 +101,7 @@ Test(os_pool, urgent_jobs_go_first_and_each_kind_in_order)
     gate_deinit(&g);
 }
 
-Test(os_pool, does_not_help)
+Test(os_pool, does_not_help, TAGS(clock))
 {
     kvi_os_executor *pool = new_pool(1);
 
@@ -128,7 +129,7 @@ static void *stop_pool(void *arg)
     return NULL;
 }
 
-Test(os_pool, stop_waits_for_running_jobs)
+Test(os_pool, stop_waits_for_running_jobs, TAGS(clock))
 {
     stopper s = {.pool = new_pool(2), .stopped = false};
     pthread_t thread;
@@ -145,7 +146,7 @@ Test(os_pool, stop_waits_for_running_jobs)
     gate_deinit(&g);
 }
 
-Test(os_pool, stop_drops_queued_jobs)
+Test(os_pool, stop_drops_queued_jobs, TAGS(clock))
 {
     kvi_os_executor *pool = new_pool(2);
     kvi_os_job jobs[1000], late;
@@ -184,7 +185,7 @@ static void run_step(void *user)
         kvi_os_event_set(s->done, KV_OK);
 }
 
-Test(os_pool, a_job_may_submit_itself_again)
+Test(os_pool, a_job_may_submit_itself_again, TAGS(clock))
 {
     kvi_os_executor *pool = new_pool(3);
     kvi_os_event done;
@@ -206,7 +207,7 @@ static void submit_forever(void *user)
     s->pool->ops->submit(s->pool, &s->job);
 }
 
-Test(os_pool, stop_ends_a_job_that_resubmits_itself)
+Test(os_pool, stop_ends_a_job_that_resubmits_itself, TAGS(clock))
 {
     kvi_os_executor *pool = new_pool(2);
     stepper s[2];
@@ -239,7 +240,7 @@ static void *submit_all(void *arg)
     return NULL;
 }
 
-Test(os_pool, callers_linger_for_a_bounded_time)
+Test(os_pool, callers_linger_for_a_bounded_time, TAGS(clock))
 {
     kvi_os_executor *pool = new_pool(1);
     uint32_t turn = 0;
@@ -249,7 +250,7 @@ Test(os_pool, callers_linger_for_a_bounded_time)
     kvi_os_pool_free(pool);
 }
 
-Test(os_pool, every_job_of_many_threads_runs)
+Test(os_pool, every_job_of_many_threads_runs, TAGS(clock))
 {
     kvi_os_executor *pool = new_pool(KVI_OS_POOL_MAX);
     submitter *submitters = calloc(SUBMITTERS, sizeof *submitters);
@@ -284,7 +285,7 @@ static void read_mask(void *user)
     kvi_os_event_set(&m->done, KV_OK);
 }
 
-Test(os_pool, signals_are_the_hosts)
+Test(os_pool, signals_are_the_hosts, TAGS(clock))
 {
     const int signals[] = {SIGINT, SIGTERM, SIGHUP, SIGUSR1, SIGALRM, SIGCHLD, SIGPIPE};
     sigset_t before, after;
@@ -307,7 +308,7 @@ Test(os_pool, signals_are_the_hosts)
     kvi_os_event_deinit(&m.done);
 }
 
-Test(os_pool, without_memory_there_is_none)
+Test(os_pool, without_memory_there_is_none, TAGS(clock))
 {
     kvt_failmem memory;
     kvi_os_executor *pool = NULL;
@@ -326,7 +327,7 @@ static void set_event(void *event)
     kvi_os_event_set(event, KV_OK);
 }
 
-Test(os_pool, timers_begin_in_the_order_of_their_times_and_not_earlier)
+Test(os_pool, timers_begin_in_the_order_of_their_times_and_not_earlier, TAGS(clock))
 {
     kvi_os_executor *pool = new_pool(2);
     uint64_t begin = kvi_os_mono_ns(kvi_os_clock_real());

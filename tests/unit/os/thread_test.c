@@ -11,6 +11,7 @@
 
 #include "base/error.h"
 #include "os/event.h"
+#include "support/tags.h"
 #include "unit/os/in_child.h"
 
 typedef struct probe {
@@ -36,7 +37,7 @@ static void look(void *user)
     p->outlived_cancel = true;
 }
 
-Test(os_thread, runs_and_knows_itself)
+Test(os_thread, runs_and_knows_itself, TAGS(clock))
 {
     for (int i = 0; i < 50; i++) {
         probe p = {.other = NULL};
@@ -54,7 +55,7 @@ static void hold_up(void *user)
     (void)kvi_os_event_wait(&((probe *)user)->open, NULL);
 }
 
-Test(os_thread, two_are_not_each_other)
+Test(os_thread, two_are_not_each_other, TAGS(clock))
 {
     probe held, other = {.other = &held.thread};
 
@@ -69,7 +70,7 @@ Test(os_thread, two_are_not_each_other)
     cr_assert_not(other.is_other);
 }
 
-Test(os_thread, signals_are_the_hosts)
+Test(os_thread, signals_are_the_hosts, TAGS(clock))
 {
     const int signals[] = {SIGINT, SIGTERM, SIGHUP, SIGUSR1, SIGALRM, SIGCHLD, SIGPIPE};
     sigset_t before, after;
@@ -101,7 +102,7 @@ static void fork_there(void *answer)
     *(int *)answer = kvt_in_child(look_at_mask, NULL);
 }
 
-Test(os_thread, a_child_forked_on_it_has_the_hosts_signals)
+Test(os_thread, a_child_forked_on_it_has_the_hosts_signals, TAGS(clock))
 {
     kvi_os_thread thread;
     sigset_t blocked, before;
@@ -116,7 +117,7 @@ Test(os_thread, a_child_forked_on_it_has_the_hosts_signals)
     cr_assert_eq(answer, 0, "%d", answer);
 }
 
-Test(os_thread, it_has_a_name_and_cannot_be_cancelled)
+Test(os_thread, it_has_a_name_and_cannot_be_cancelled, TAGS(clock))
 {
     char before[16], after[16];
     probe p = {.other = NULL};
@@ -155,7 +156,7 @@ static int crash_on_a_thread(void *arg)
     return 0;
 }
 
-Test(os_thread, the_hosts_crash_handler_runs)
+Test(os_thread, the_hosts_crash_handler_runs, TAGS(clock))
 {
     int signals[] = {SIGSEGV, SIGBUS, SIGFPE, SIGILL, SIGTRAP, SIGSYS, SIGABRT};
 
@@ -179,7 +180,7 @@ static int start_without_resources(void *arg)
     return p.ran ? 3 : 0;
 }
 
-Test(os_thread, creation_may_fail_for_lack_of_resources)
+Test(os_thread, creation_may_fail_for_lack_of_resources, TAGS(clock))
 {
     cr_assert_eq(kvt_in_child(start_without_resources, NULL), 0);
 }

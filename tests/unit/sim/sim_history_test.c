@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "support/check.h"
+#include "support/tags.h"
 
 /* --- short forms ------------------------------------------------------------------------------ */
 
@@ -212,7 +213,7 @@ Test(sim_history, a_put_that_replaces_several_values_is_a_violation)
     kv_history_free(h);
 }
 
-Test(sim_history, says_when_it_cannot_decide, .description = "one thread")
+Test(sim_history, says_when_it_cannot_decide)
 {
     kv_history *h;
     uint64_t writes[40];
@@ -269,7 +270,7 @@ static void *work(void *arg)
     return NULL;
 }
 
-Test(sim_history, threads_record_one_history)
+Test(sim_history, threads_record_one_history, TAGS(clock))
 {
     kv_history_report report = KV_HISTORY_REPORT_INIT;
     struct client clients[THREADS];

@@ -9,6 +9,7 @@
 #include <kv_sim.h>
 
 #include "support/faulty_transport.h"
+#include "support/tags.h"
 
 #define CLAUSES 22
 
@@ -108,27 +109,27 @@ static void must_fail(enum kvt_fault fault, const char *clause)
 
 /* --- correct transports ----------------------------------------------------------------------- */
 
-Test(sim_transport_check, passes_a_wrapping_transport)
+Test(sim_transport_check, passes_a_wrapping_transport, TAGS(clock))
 {
     must_pass(KVT_NO_FAULT, 0);
 }
 
-Test(sim_transport_check, passes_loss_and_doubles)
+Test(sim_transport_check, passes_loss_and_doubles, TAGS(clock))
 {
     must_pass(KVT_LOSES_AND_DOUBLES, 0);
 }
 
-Test(sim_transport_check, passes_without_resume)
+Test(sim_transport_check, passes_without_resume, TAGS(clock))
 {
     must_pass(KVT_NO_RESUME, 0);
 }
 
-Test(sim_transport_check, passes_without_a_descriptor)
+Test(sim_transport_check, passes_without_a_descriptor, TAGS(clock))
 {
     must_pass(KVT_NO_DESCRIPTOR, 2);
 }
 
-Test(sim_transport_check, passes_threads_of_its_own)
+Test(sim_transport_check, passes_threads_of_its_own, TAGS(clock))
 {
     must_pass(KVT_OWN_THREADS, 6);
 }
@@ -181,13 +182,13 @@ Test(sim_transport_check, finds_out_messages_lost_by_a_flush)
     must_fail(KVT_LOSES_URGENT, "flush");
 }
 
-Test(sim_transport_check, finds_out_blocking_sends)
+Test(sim_transport_check, finds_out_blocking_sends, TAGS(clock))
 {
     must_fail(KVT_BLOCKS_WHEN_FULL, "send returns");
     must_fail(KVT_WAITS_FOR_RECEIVER, "send returns");
 }
 
-Test(sim_transport_check, finds_out_wakes)
+Test(sim_transport_check, finds_out_wakes, TAGS(clock))
 {
     must_fail(KVT_IGNORES_WAKE, "wake");
     must_fail(KVT_FORGETS_WAKE, "wake");
@@ -195,7 +196,7 @@ Test(sim_transport_check, finds_out_wakes)
     must_fail(KVT_ENDLESS_OVERFLOWS, "wake");
 }
 
-Test(sim_transport_check, finds_out_waits)
+Test(sim_transport_check, finds_out_waits, TAGS(clock))
 {
     must_fail(KVT_SPINS, "time-out");
     must_fail(KVT_OVERSLEEPS, "time-out");
@@ -238,7 +239,7 @@ Test(sim_transport_check, finds_out_mishandled_clients)
     must_fail(KVT_POSITIVE_ERROR, "answers");
 }
 
-Test(sim_transport_check, finds_out_ties_to_a_thread)
+Test(sim_transport_check, finds_out_ties_to_a_thread, TAGS(clock))
 {
     must_fail(KVT_ONE_THREAD, "threads");
 }
@@ -248,7 +249,7 @@ Test(sim_transport_check, finds_out_deliveries_outside_of_step)
     must_fail(KVT_DELIVERS_IN_SEND, "inside step");
 }
 
-Test(sim_transport_check, goes_on_after_a_failure)
+Test(sim_transport_check, goes_on_after_a_failure, TAGS(clock))
 {
     verdict v = {0};
     kv_transport_check_config config = configure(&v);

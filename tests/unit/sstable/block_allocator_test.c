@@ -7,6 +7,7 @@
 
 #include "support/failmem.h"
 #include "support/rng.h"
+#include "support/tags.h"
 
 #define MEMORY ((size_t)4 << 20) /* reserved in chunks of 256 KiB */
 
@@ -73,8 +74,7 @@ static void churn(uint64_t seed, size_t steps)
             give(&all[i]);
 }
 
-Test(sst_arena, allocated_blocks_do_not_overlap, .init = setup, .fini = teardown,
-     .description = "one thread")
+Test(sst_arena, allocated_blocks_do_not_overlap, .init = setup, .fini = teardown)
 {
     for (uint64_t seed = 1; seed <= 5; seed++)
         churn(seed, 4000);
@@ -86,7 +86,7 @@ static void *churn_thread(void *seed)
     return NULL;
 }
 
-Test(sst_arena, serves_threads_side_by_side, .init = setup, .fini = teardown)
+Test(sst_arena, serves_threads_side_by_side, TAGS(clock), .init = setup, .fini = teardown)
 {
     pthread_t threads[4];
 
@@ -98,7 +98,7 @@ Test(sst_arena, serves_threads_side_by_side, .init = setup, .fini = teardown)
 
 /* A full cache evicts the oldest block for each new one of about the same size. The allocator must
  * reuse that memory; the distinct addresses show how much it has used in total. */
-Test(sst_arena, reuses_freed_blocks, .init = setup, .fini = teardown, .description = "one thread")
+Test(sst_arena, reuses_freed_blocks, .init = setup, .fini = teardown)
 {
     enum { LIVE = 500, ALL = 50 * LIVE };
     static taken ring[LIVE];

@@ -9,6 +9,7 @@
 
 #include "sstable/cache_policy.h"
 #include "support/sst.h"
+#include "support/tags.h"
 
 #define BLOCK_LEN 4000u
 
@@ -474,7 +475,7 @@ static void *hammer(void *arg)
     return NULL;
 }
 
-Test(cache, serves_many_threads, .init = setup, .fini = teardown)
+Test(cache, serves_many_threads, TAGS(clock), .init = setup, .fini = teardown)
 {
     pthread_t threads[THREADS];
     uint64_t seeds[THREADS];

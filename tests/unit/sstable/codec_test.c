@@ -10,6 +10,7 @@
 #include "sstable/codec.h"
 #include "support/failmem.h"
 #include "support/rng.h"
+#include "support/tags.h"
 
 #define RAW_MAX 40000u
 
@@ -73,8 +74,7 @@ Test(codec, data_round_trips, .init = setup, .fini = teardown)
 }
 
 /* Zeros have the highest compression ratio. */
-Test(codec, output_is_within_the_bound, .init = setup, .fini = teardown,
-     .description = "one thread")
+Test(codec, output_is_within_the_bound, .init = setup, .fini = teardown)
 {
     size_t max = (size_t)16 << 20;
     uint8_t *zeros = calloc(1, max);
@@ -175,7 +175,8 @@ static void *many_round_trips(void *seed)
     return NULL;
 }
 
-Test(codec, serves_many_threads_and_keeps_few_contexts, .init = setup, .fini = teardown)
+Test(codec, serves_many_threads_and_keeps_few_contexts, TAGS(clock), .init = setup,
+     .fini = teardown)
 {
     pthread_t threads[8];
     uint64_t seeds[8];

@@ -7,6 +7,7 @@
 #include "base/error.h"
 #include "base/hash.h"
 #include "support/one_table.h"
+#include "support/tags.h"
 
 static kvt_one_table one;
 
@@ -64,8 +65,7 @@ Test(table, answers_as_the_model_does, .init = setup, .fini = teardown)
     }
 }
 
-Test(table, takes_keys_of_64_kib_and_values_of_1_mib, .init = setup, .fini = teardown,
-     .description = "one thread")
+Test(table, takes_keys_of_64_kib_and_values_of_1_mib, .init = setup, .fini = teardown)
 {
     static const kvt_shape shape = {20, 66000, 2, 1 << 20, 1};
     kvt_rng rng;
@@ -296,7 +296,7 @@ static void *ask_and_walk(void *arg)
     return NULL;
 }
 
-Test(table, serves_many_threads_from_a_small_cache, .init = setup, .fini = teardown)
+Test(table, serves_many_threads_from_a_small_cache, TAGS(clock), .init = setup, .fini = teardown)
 {
     pthread_t threads[THREADS];
     uint64_t seeds[THREADS];
@@ -325,7 +325,7 @@ static void *evict(void *unused)
 }
 
 /* For ThreadSanitizer: the cache may be the last user of an index. */
-Test(table, closes_while_its_blocks_are_evicted, .init = setup, .fini = teardown)
+Test(table, closes_while_its_blocks_are_evicted, TAGS(clock), .init = setup, .fini = teardown)
 {
     pthread_t evictor;
 

@@ -2,6 +2,7 @@
  * Syncs and scans of the storage effects (storage/storage.h), failed allocations, and all effects
  * over a pool of threads.
  */
+#include "support/tags.h"
 #include "unit/storage/storages.h"
 
 Test(storage_storage, one_sync_serves_all_that_were_asked_before_it)
@@ -202,7 +203,7 @@ Test(storage_storage, without_memory_an_effect_fails_and_the_next_does_not)
 
 /* --- over a pool of threads ---------------------------------------------------------------- */
 
-Test(storage_storage, over_a_pool_of_threads)
+Test(storage_storage, over_a_pool_of_threads, TAGS(clock))
 {
     enum { N = 100 };
     static char value[2000];

@@ -14,6 +14,7 @@
 
 #include "node/inbox.h"
 #include "support/readable.h"
+#include "support/tags.h"
 
 #define ENDS           3
 #define QUEUE_MESSAGES 4096
@@ -36,7 +37,7 @@ static void report(void *user, const char *clause, int passed, const char *detai
     cr_expect_eq(passed, applies ? 1 : -1, "\"%s\" answers %d: %s", clause, passed, detail);
 }
 
-Test(transport_loop, passes_the_transport_check)
+Test(transport_loop, passes_the_transport_check, TAGS(clock))
 {
     kv_transport_check_config config = KV_TRANSPORT_CHECK_CONFIG_INIT;
     kv_loop *loop = NULL;
@@ -127,7 +128,7 @@ static void step(unsigned i)
     cr_assert_eq(end[i].step(end[i].self, 0), KV_OK);
 }
 
-Test(transport_loop, message_names_its_sender, .init = setup, .fini = teardown)
+Test(transport_loop, message_names_its_sender, TAGS(clock), .init = setup, .fini = teardown)
 {
     cr_assert_eq(post(0, "one", "x", 1), KV_OK);
     cr_assert_eq(at[1].count, 0, "only a step delivers");
@@ -137,7 +138,8 @@ Test(transport_loop, message_names_its_sender, .init = setup, .fini = teardown)
     cr_assert_eq(at[1].identity_len, strlen("zero"));
 }
 
-Test(transport_loop, unknown_address_is_reported_at_once, .init = setup, .fini = teardown)
+Test(transport_loop, unknown_address_is_reported_at_once, TAGS(clock), .init = setup,
+     .fini = teardown)
 {
     cr_assert_eq(post(0, "three", "x", 1), KV_EUNAVAILABLE);
     cr_assert_eq(post(0, "", "x", 1), KV_EUNAVAILABLE);
@@ -147,7 +149,7 @@ Test(transport_loop, unknown_address_is_reported_at_once, .init = setup, .fini =
     cr_assert_eq(post(0, "one", "x", 1), KV_OK);
 }
 
-Test(transport_loop, queue_is_bounded_by_number, .init = setup, .fini = teardown)
+Test(transport_loop, queue_is_bounded_by_number, TAGS(clock), .init = setup, .fini = teardown)
 {
     for (unsigned i = 0; i < QUEUE_MESSAGES; i++)
         cr_assert_eq(post(i % 2 ? 0 : 2, "one", "x", 1), KV_OK);
@@ -158,7 +160,7 @@ Test(transport_loop, queue_is_bounded_by_number, .init = setup, .fini = teardown
     cr_assert_eq(post(0, "one", "x", 1), KV_OK);
 }
 
-Test(transport_loop, queue_is_bounded_by_bytes, .init = setup, .fini = teardown)
+Test(transport_loop, queue_is_bounded_by_bytes, TAGS(clock), .init = setup, .fini = teardown)
 {
     char *big = calloc(1, MESSAGE_MAX);
 
@@ -174,7 +176,7 @@ Test(transport_loop, queue_is_bounded_by_bytes, .init = setup, .fini = teardown)
     free(big);
 }
 
-Test(transport_loop, parts_are_judged, .init = setup, .fini = teardown)
+Test(transport_loop, parts_are_judged, TAGS(clock), .init = setup, .fini = teardown)
 {
     kv_slice parts[65];
     char *big = calloc(1, MESSAGE_MAX);
@@ -197,7 +199,8 @@ Test(transport_loop, parts_are_judged, .init = setup, .fini = teardown)
     free(big);
 }
 
-Test(transport_loop, refused_sender_waits_alone_and_in_order, .init = setup, .fini = teardown)
+Test(transport_loop, refused_sender_waits_alone_and_in_order, TAGS(clock), .init = setup,
+     .fini = teardown)
 {
     at[1].refuse = "zero";
     cr_assert_eq(post(0, "one", "a", 1), KV_OK);
@@ -223,7 +226,7 @@ Test(transport_loop, refused_sender_waits_alone_and_in_order, .init = setup, .fi
     cr_assert_str_eq(at[1].log, "xabcd");
 }
 
-Test(transport_loop, refused_messages_count_against_the_queue_limit, .init = setup,
+Test(transport_loop, refused_messages_count_against_the_queue_limit, TAGS(clock), .init = setup,
      .fini = teardown)
 {
     at[1].refuse = "zero";
@@ -241,7 +244,7 @@ Test(transport_loop, refused_messages_count_against_the_queue_limit, .init = set
     cr_assert_eq(post(0, "one", "x", 1), KV_OK);
 }
 
-Test(transport_loop, stop_drops_queued_messages, .init = setup, .fini = teardown)
+Test(transport_loop, stop_drops_queued_messages, TAGS(clock), .init = setup, .fini = teardown)
 {
     at[1].refuse = "zero";
     cr_assert_eq(post(0, "one", "a", 1), KV_OK);
@@ -258,7 +261,7 @@ Test(transport_loop, stop_drops_queued_messages, .init = setup, .fini = teardown
     cr_assert_eq(at[1].count, 0);
 }
 
-Test(transport_loop, descriptor_follows, .init = setup, .fini = teardown)
+Test(transport_loop, descriptor_follows, TAGS(clock), .init = setup, .fini = teardown)
 {
     int fd;
 
@@ -283,7 +286,7 @@ Test(transport_loop, descriptor_follows, .init = setup, .fini = teardown)
 
 /* --- creation --------------------------------------------------------------------------------- */
 
-Test(transport_loop, addresses_are_any_strings_of_1_to_255_bytes)
+Test(transport_loop, addresses_are_any_strings_of_1_to_255_bytes, TAGS(clock))
 {
     kv_transport t = KV_TRANSPORT_INIT;
     taker here = {.inbox = {.deliver = take}};
@@ -306,7 +309,7 @@ Test(transport_loop, addresses_are_any_strings_of_1_to_255_bytes)
     kv_loop_free(loop);
 }
 
-Test(transport_loop, arguments_are_checked)
+Test(transport_loop, arguments_are_checked, TAGS(clock))
 {
     kv_allocator none = KV_ALLOCATOR_INIT;
     kv_transport t = KV_TRANSPORT_INIT;
@@ -352,7 +355,7 @@ static void count_free(void *user, void *old)
     free(old);
 }
 
-Test(transport_loop, memory_is_the_allocators_and_may_end)
+Test(transport_loop, memory_is_the_allocators_and_may_end, TAGS(clock))
 {
     counter c = {0, 0};
     kv_allocator a = KV_ALLOCATOR_INIT;
@@ -405,7 +408,7 @@ static void *keep_sending(void *user)
 
 /* A sender may find an endpoint that is being stopped. It gets the same result as if nothing
  * listened there. */
-Test(transport_loop, stops_while_others_send, .init = setup, .fini = teardown)
+Test(transport_loop, stops_while_others_send, TAGS(clock), .init = setup, .fini = teardown)
 {
     static const unsigned senders[] = {0, 2};
     pthread_t threads[2];

@@ -7,8 +7,9 @@
 #include <string.h>
 
 #include "../../../transport/tcp_address.h"
+#include "support/tags.h"
 
-Test(transport_tcp_address, good_ones)
+Test(transport_tcp_address, good_ones, TAGS(clock))
 {
     static const struct {
         const char *text, *host;
@@ -44,7 +45,7 @@ Test(transport_tcp_address, good_ones)
     }
 }
 
-Test(transport_tcp_address, bad_ones)
+Test(transport_tcp_address, bad_ones, TAGS(clock))
 {
     static const char *const bad[] = {
         "",
@@ -113,7 +114,7 @@ Test(transport_tcp_address, bad_ones)
     cr_assert_eq(memcmp(&a, &before, sizeof a), 0, "untouched");
 }
 
-Test(transport_tcp_address, long_ones)
+Test(transport_tcp_address, long_ones, TAGS(clock))
 {
     struct kvi_tcp_address a;
     char text[300];
@@ -144,7 +145,7 @@ static union kvi_tcp_sockaddr number(const char *text)
     return a.number;
 }
 
-Test(transport_tcp_address, numbers)
+Test(transport_tcp_address, numbers, TAGS(clock))
 {
     static const struct {
         const char *text;
@@ -181,7 +182,7 @@ Test(transport_tcp_address, numbers)
     }
 }
 
-Test(transport_tcp_address, resolving)
+Test(transport_tcp_address, resolving, TAGS(clock))
 {
     union kvi_tcp_sockaddr found[KVI_TCP_SOCKADDRS_MAX];
     struct kvi_tcp_address a;

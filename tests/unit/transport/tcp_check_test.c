@@ -14,6 +14,7 @@
 #include "support/certificates.h"
 #include "support/ports.h"
 #include "support/skip.h"
+#include "support/tags.h"
 
 #define ENDS KV_TRANSPORT_CHECK_ENDPOINTS
 
@@ -67,14 +68,14 @@ static void check(const char *host, const kv_tcp_options *options)
     cr_assert_eq(kv_transport_check(&config), KV_OK, "%s", kv_error_detail());
 }
 
-Test(transport_tcp_check, over_ipv4)
+Test(transport_tcp_check, over_ipv4, TAGS(clock))
 {
     kv_tcp_options options = KV_TCP_OPTIONS_INIT;
 
     check("127.0.0.1", &options);
 }
 
-Test(transport_tcp_check, over_ipv6)
+Test(transport_tcp_check, over_ipv6, TAGS(clock))
 {
     kv_tcp_options options = KV_TCP_OPTIONS_INIT;
 
@@ -83,7 +84,7 @@ Test(transport_tcp_check, over_ipv6)
     check("[::1]", &options);
 }
 
-Test(transport_tcp_check, by_name)
+Test(transport_tcp_check, by_name, TAGS(clock))
 {
     kv_tcp_options options = KV_TCP_OPTIONS_INIT;
 
@@ -92,7 +93,7 @@ Test(transport_tcp_check, by_name)
 
 #ifndef KV_WITHOUT_TLS
 
-Test(transport_tcp_check, with_a_cluster_key)
+Test(transport_tcp_check, with_a_cluster_key, TAGS(clock))
 {
     kv_tcp_options options = KV_TCP_OPTIONS_INIT;
 
@@ -100,7 +101,7 @@ Test(transport_tcp_check, with_a_cluster_key)
     check("127.0.0.1", &options);
 }
 
-Test(transport_tcp_check, with_certificates)
+Test(transport_tcp_check, with_certificates, TAGS(clock))
 {
     struct kvt_authority *authority = kvt_authority_new("cluster");
     struct kvt_leaf leaf = {.name = "node", .hosts = "DNS:localhost,IP:127.0.0.1,IP:::1"};

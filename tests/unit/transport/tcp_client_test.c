@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "support/rng.h"
+#include "support/tags.h"
 
 #define KEY "a key that all of the cluster know"
 #ifdef KV_WITHOUT_TLS
@@ -64,7 +65,7 @@ static void begin(unsigned way, const char *advertise)
     converse();
 }
 
-Test(transport_tcp_client, is_answered_over_its_own_connection, .fini = kvt_ends_close)
+Test(transport_tcp_client, is_answered_over_its_own_connection, TAGS(clock), .fini = kvt_ends_close)
 {
     for (unsigned way = 0; way < WAYS; way++) {
         begin(way, NULL);
@@ -77,7 +78,8 @@ Test(transport_tcp_client, is_answered_over_its_own_connection, .fini = kvt_ends
     }
 }
 
-Test(transport_tcp_client, ends_without_a_warning_and_leaves_nothing, .fini = kvt_ends_close)
+Test(transport_tcp_client, ends_without_a_warning_and_leaves_nothing, TAGS(clock),
+     .fini = kvt_ends_close)
 {
     for (unsigned way = 0; way < WAYS; way++) {
         char old[sizeof name];
@@ -101,7 +103,8 @@ Test(transport_tcp_client, ends_without_a_warning_and_leaves_nothing, .fini = kv
     }
 }
 
-Test(transport_tcp_client, connects_again_to_a_node_that_has_restarted, .fini = kvt_ends_close)
+Test(transport_tcp_client, connects_again_to_a_node_that_has_restarted, TAGS(clock),
+     .fini = kvt_ends_close)
 {
     for (unsigned way = 0; way < WAYS; way++) {
         begin(way, NULL);
@@ -120,7 +123,8 @@ static bool node_has_no_peer(void *unused)
     return node->tcp->peer_count == 0 && client->tcp->intake_count == 0;
 }
 
-Test(transport_tcp_client, only_the_client_closes_an_idle_connection, .fini = kvt_ends_close)
+Test(transport_tcp_client, only_the_client_closes_an_idle_connection, TAGS(clock),
+     .fini = kvt_ends_close)
 {
     for (unsigned way = 0; way < WAYS; way++) {
         begin(way, NULL);
@@ -133,7 +137,8 @@ Test(transport_tcp_client, only_the_client_closes_an_idle_connection, .fini = kv
     }
 }
 
-Test(transport_tcp_client, reaches_a_node_through_a_port_forward, .fini = kvt_ends_close)
+Test(transport_tcp_client, reaches_a_node_through_a_port_forward, TAGS(clock),
+     .fini = kvt_ends_close)
 {
     for (unsigned way = 0; way < WAYS; way++) {
         begin(way, "127.0.0.1:1");
@@ -144,7 +149,7 @@ Test(transport_tcp_client, reaches_a_node_through_a_port_forward, .fini = kvt_en
     }
 }
 
-Test(transport_tcp_client, does_not_report_a_node_that_a_port_forward_reaches,
+Test(transport_tcp_client, does_not_report_a_node_that_a_port_forward_reaches, TAGS(clock),
      .fini = kvt_ends_close)
 {
     char silent[64];
@@ -190,7 +195,8 @@ static void move(direction *d, kvt_rng *rng)
         d->to->t.resume(d->to->t.self, d->sender);
 }
 
-Test(transport_tcp_client, loses_nothing_while_both_directions_are_full, .fini = kvt_ends_close)
+Test(transport_tcp_client, loses_nothing_while_both_directions_are_full, TAGS(clock),
+     .fini = kvt_ends_close)
 {
     for (unsigned way = 0; way < WAYS; way++) {
         direction d[2];
@@ -218,7 +224,7 @@ Test(transport_tcp_client, loses_nothing_while_both_directions_are_full, .fini =
     }
 }
 
-Test(transport_tcp_client, refuses_a_hello_with_an_address, .fini = kvt_ends_close)
+Test(transport_tcp_client, refuses_a_hello_with_an_address, TAGS(clock), .fini = kvt_ends_close)
 {
     static const uint8_t hello[] = {'k', 'v', 't', 'c', KVI_TCP_VERSION_CLIENT, 3, 'a', ':', '1'};
     int fd;
@@ -232,7 +238,7 @@ Test(transport_tcp_client, refuses_a_hello_with_an_address, .fini = kvt_ends_clo
 }
 
 #ifndef KV_WITHOUT_TLS
-Test(transport_tcp_client, needs_the_key, .fini = kvt_ends_close)
+Test(transport_tcp_client, needs_the_key, TAGS(clock), .fini = kvt_ends_close)
 {
     kv_tcp_options o = options_of(1);
 

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "../../../transport/tcp_frame.h"
+#include "support/tags.h"
 
 static enum kvi_tcp_scan scan(const uint8_t *bytes, size_t len, size_t *used, char *text)
 {
@@ -17,7 +18,7 @@ static enum kvi_tcp_scan scan(const uint8_t *bytes, size_t len, size_t *used, ch
     return found;
 }
 
-Test(transport_tcp_frame, a_hello_comes_in_pieces)
+Test(transport_tcp_frame, a_hello_comes_in_pieces, TAGS(clock))
 {
     uint8_t hello[KVI_TCP_HELLO_MAX + 1];
     char text[KVI_TCP_ADDRESS_MAX + 1] = "", long_one[KVI_TCP_ADDRESS_MAX + 1];
@@ -43,7 +44,7 @@ Test(transport_tcp_frame, a_hello_comes_in_pieces)
     cr_assert_str_eq(text, long_one);
 }
 
-Test(transport_tcp_frame, invalid_hello_is_reported_at_once)
+Test(transport_tcp_frame, invalid_hello_is_reported_at_once, TAGS(clock))
 {
     uint8_t hello[KVI_TCP_HELLO_MAX];
     char text[KVI_TCP_ADDRESS_MAX + 1];
@@ -67,7 +68,7 @@ Test(transport_tcp_frame, invalid_hello_is_reported_at_once)
     cr_assert_eq(used, 0);
 }
 
-Test(transport_tcp_frame, frames)
+Test(transport_tcp_frame, frames, TAGS(clock))
 {
     static const size_t lengths[] = {1, 2, 255, 256, 65535, 65536, KVI_TCP_MESSAGE_MAX};
     uint8_t head[KVI_TCP_FRAME_HEAD];

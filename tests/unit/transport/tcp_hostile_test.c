@@ -2,6 +2,7 @@
  * TCP and misbehaving peers: strangers, garbage, and peers that never read or never complete a
  * handshake or a message. Each is refused and counted, and other peers are not affected.
  */
+#include "support/tags.h"
 #include "support/tcp_ends.h"
 
 #ifndef KV_WITHOUT_TCP
@@ -54,7 +55,7 @@ static void must_end(struct kvt_end *e, bool greet, const void *bytes, size_t le
     (void)close(fd);
 }
 
-Test(transport_tcp_hostile, strangers_are_refused, .fini = kvt_ends_close)
+Test(transport_tcp_hostile, strangers_are_refused, TAGS(clock), .fini = kvt_ends_close)
 {
     struct kvt_end *e = kvt_end_open(NULL);
     static const char request[] = "GET / HTTP/1.1\r\nHost: x\r\n\r\n";
@@ -74,7 +75,7 @@ Test(transport_tcp_hostile, strangers_are_refused, .fini = kvt_ends_close)
     others_are_unharmed(e);
 }
 
-Test(transport_tcp_hostile, invalid_frames, .fini = kvt_ends_close)
+Test(transport_tcp_hostile, invalid_frames, TAGS(clock), .fini = kvt_ends_close)
 {
     struct kvt_end *e = kvt_end_open(NULL);
 
@@ -86,7 +87,7 @@ Test(transport_tcp_hostile, invalid_frames, .fini = kvt_ends_close)
     others_are_unharmed(e);
 }
 
-Test(transport_tcp_hostile, garbage_of_all_kinds, .fini = kvt_ends_close)
+Test(transport_tcp_hostile, garbage_of_all_kinds, TAGS(clock), .fini = kvt_ends_close)
 {
     struct kvt_end *e = kvt_end_open(NULL);
     uint8_t bytes[512];
@@ -113,7 +114,7 @@ Test(transport_tcp_hostile, garbage_of_all_kinds, .fini = kvt_ends_close)
 
 /* --- pieces ------------------------------------------------------------------------------- */
 
-Test(transport_tcp_hostile, a_stream_may_be_cut_anywhere, .fini = kvt_ends_close)
+Test(transport_tcp_hostile, a_stream_may_be_cut_anywhere, TAGS(clock), .fini = kvt_ends_close)
 {
     struct kvt_end *e = kvt_end_open(NULL);
     uint8_t stream[KVI_TCP_HELLO_MAX + 100];
@@ -139,7 +140,7 @@ Test(transport_tcp_hostile, a_stream_may_be_cut_anywhere, .fini = kvt_ends_close
     }
 }
 
-Test(transport_tcp_hostile, large_messages_in_small_pieces, .fini = kvt_ends_close)
+Test(transport_tcp_hostile, large_messages_in_small_pieces, TAGS(clock), .fini = kvt_ends_close)
 {
     struct kvt_end *e = kvt_end_open(NULL);
     size_t len = KVI_TCP_FRAME_HEAD + KVI_TCP_MESSAGE_MAX, at = 0;
@@ -169,7 +170,8 @@ Test(transport_tcp_hostile, large_messages_in_small_pieces, .fini = kvt_ends_clo
 }
 
 /* An announced length allocates no memory before the bytes arrive. */
-Test(transport_tcp_hostile, announced_length_allocates_no_memory, .fini = kvt_ends_close)
+Test(transport_tcp_hostile, announced_length_allocates_no_memory, TAGS(clock),
+     .fini = kvt_ends_close)
 {
     struct kvt_end *e = kvt_end_open(NULL);
     uint8_t head[KVI_TCP_FRAME_HEAD + 1] = {0};
@@ -195,7 +197,7 @@ static void shorten_proof(struct kvi_tcp_limits *l)
     l->handshake_ms = 50;
 }
 
-Test(transport_tcp_hostile, half_a_hello, .fini = kvt_ends_close)
+Test(transport_tcp_hostile, half_a_hello, TAGS(clock), .fini = kvt_ends_close)
 {
     struct kvt_end *e = open_with(shorten_proof);
     int silent = kvt_connect(e), half = kvt_connect(e);
@@ -216,7 +218,7 @@ static void shorten_frames(struct kvi_tcp_limits *l)
 }
 
 /* A byte now and then does not extend the deadline. */
-Test(transport_tcp_hostile, a_message_that_does_not_end, .fini = kvt_ends_close)
+Test(transport_tcp_hostile, a_message_that_does_not_end, TAGS(clock), .fini = kvt_ends_close)
 {
     struct kvt_end *e = open_with(shorten_frames);
     int fd = kvt_connect(e), idle = kvt_connect(e);
@@ -242,7 +244,7 @@ static void shorten_writing(struct kvi_tcp_limits *l)
     l->slow_ms = 100;
 }
 
-Test(transport_tcp_hostile, a_peer_that_never_reads, .fini = kvt_ends_close)
+Test(transport_tcp_hostile, a_peer_that_never_reads, TAGS(clock), .fini = kvt_ends_close)
 {
     kv_tcp_options o = KV_TCP_OPTIONS_INIT;
     struct kvt_end *e, *other = kvt_end_open(NULL);
@@ -302,7 +304,8 @@ static void fill(struct kvt_end *e, const char *address)
     free(message);
 }
 
-Test(transport_tcp_hostile, peers_that_never_read_share_the_memory, .fini = kvt_ends_close)
+Test(transport_tcp_hostile, peers_that_never_read_share_the_memory, TAGS(clock),
+     .fini = kvt_ends_close)
 {
     struct kvt_end *e = kvt_end_new(NULL), *other = kvt_end_open(NULL);
     kv_slice largest = {calloc(1, KVI_TCP_MESSAGE_MAX), KVI_TCP_MESSAGE_MAX};
@@ -344,7 +347,7 @@ static void few_unproved(struct kvi_tcp_limits *l)
     l->unproved = 4;
 }
 
-Test(transport_tcp_hostile, many_that_do_not_prove_themselves, .fini = kvt_ends_close)
+Test(transport_tcp_hostile, many_that_do_not_prove_themselves, TAGS(clock), .fini = kvt_ends_close)
 {
     struct kvt_end *e = open_with(few_unproved);
     int fds[7];
@@ -362,7 +365,8 @@ Test(transport_tcp_hostile, many_that_do_not_prove_themselves, .fini = kvt_ends_
         (void)close(fds[i]);
 }
 
-Test(transport_tcp_hostile, the_nodes_that_were_sent_to_may_connect_at_once, .fini = kvt_ends_close)
+Test(transport_tcp_hostile, the_nodes_that_were_sent_to_may_connect_at_once, TAGS(clock),
+     .fini = kvt_ends_close)
 {
     struct kvt_end *e = open_with(few_unproved), *b = kvt_end_open(NULL), *c = kvt_end_open(NULL);
     int fds[7];
@@ -382,7 +386,7 @@ static void few_intakes(struct kvi_tcp_limits *l)
     l->intakes = 3;
 }
 
-Test(transport_tcp_hostile, many_connections, .fini = kvt_ends_close)
+Test(transport_tcp_hostile, many_connections, TAGS(clock), .fini = kvt_ends_close)
 {
     struct kvt_end *e = open_with(few_intakes);
     int fds[5];
@@ -408,7 +412,8 @@ Test(transport_tcp_hostile, many_connections, .fini = kvt_ends_close)
 
 /* --- outbound connections ----------------------------------------------------------------- */
 
-Test(transport_tcp_hostile, peer_with_another_protocol_is_unreachable, .fini = kvt_ends_close)
+Test(transport_tcp_hostile, peer_with_another_protocol_is_unreachable, TAGS(clock),
+     .fini = kvt_ends_close)
 {
     struct kvt_end *e = kvt_end_open(NULL);
     char address[64];
@@ -424,7 +429,7 @@ Test(transport_tcp_hostile, peer_with_another_protocol_is_unreachable, .fini = k
     (void)close(listener);
 }
 
-Test(transport_tcp_hostile, peer_that_always_disconnects_is_retried_with_back_off,
+Test(transport_tcp_hostile, peer_that_always_disconnects_is_retried_with_back_off, TAGS(clock),
      .fini = kvt_ends_close)
 {
     struct kvt_end *e = kvt_end_open(NULL);

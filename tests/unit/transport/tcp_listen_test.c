@@ -1,6 +1,7 @@
 /*
  * Socket options of TCP connections.
  */
+#include "support/tags.h"
 #include "support/tcp_ends.h"
 
 #ifndef KV_WITHOUT_TCP
@@ -33,7 +34,8 @@ static bool is_connection(int fd, uint16_t port)
 
 /* With TCP_USER_TIMEOUT, Linux ignores TCP_KEEPCNT, and closes an idle connection at the first
  * probe after that time. So it must be later than the second probe. */
-Test(transport_tcp_listen, an_idle_connection_survives_a_lost_probe, .fini = kvt_ends_close)
+Test(transport_tcp_listen, an_idle_connection_survives_a_lost_probe, TAGS(clock),
+     .fini = kvt_ends_close)
 {
     struct kvt_end *a = kvt_end_open(NULL), *b = kvt_end_open(NULL);
     uint16_t port = htons((uint16_t)atoi(strrchr(b->address, ':') + 1));

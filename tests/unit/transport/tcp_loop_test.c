@@ -2,6 +2,7 @@
  * How a step of the TCP transport waits: for how long, and with which system calls.
  */
 #undef _FORTIFY_SOURCE /* it defines ppoll() in the header */
+#include "support/tags.h"
 #include "support/tcp_ends.h"
 
 #ifndef KV_WITHOUT_TCP
@@ -40,7 +41,8 @@ static unsigned wait_out(struct kvt_end *e, uint64_t timeout_ns)
     return steps;
 }
 
-Test(transport_tcp_loop, a_message_is_awaited_and_fetched_in_one_call, .fini = kvt_ends_close)
+Test(transport_tcp_loop, a_message_is_awaited_and_fetched_in_one_call, TAGS(clock),
+     .fini = kvt_ends_close)
 {
     struct kvt_end *a = kvt_end_open(NULL), *b = kvt_end_open(NULL);
     unsigned before;
@@ -56,8 +58,8 @@ Test(transport_tcp_loop, a_message_is_awaited_and_fetched_in_one_call, .fini = k
     cr_assert_lt(ppolls - before, 10); /* a deadline of the transport may be near */
 }
 
-Test(transport_tcp_loop, a_wait_of_any_length_neither_spins_nor_hangs, .fini = kvt_ends_close,
-     .timeout = 60)
+Test(transport_tcp_loop, a_wait_of_any_length_neither_spins_nor_hangs, TAGS(clock),
+     .fini = kvt_ends_close, .timeout = 60)
 {
     struct kvt_end *e = kvt_end_open(NULL);
 
@@ -66,7 +68,7 @@ Test(transport_tcp_loop, a_wait_of_any_length_neither_spins_nor_hangs, .fini = k
 }
 
 /* A step may also end at a deadline of the transport, or when libuv's clock has just ticked. */
-Test(transport_tcp_loop, a_long_wait_takes_one_step, .fini = kvt_ends_close)
+Test(transport_tcp_loop, a_long_wait_takes_one_step, TAGS(clock), .fini = kvt_ends_close)
 {
     struct kvt_end *e = kvt_end_open(NULL);
     unsigned tries = 0;

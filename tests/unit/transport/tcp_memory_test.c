@@ -1,6 +1,7 @@
 /*
  * The memory of the TCP transport: what it allocates, and allocations that fail.
  */
+#include "support/tags.h"
 #include "support/tcp_ends.h"
 
 #ifndef KV_WITHOUT_TCP
@@ -50,7 +51,7 @@ static kv_allocator counting(counter *c)
     return a;
 }
 
-Test(transport_tcp, warm_it_allocates_nothing, .fini = kvt_ends_close)
+Test(transport_tcp, warm_it_allocates_nothing, TAGS(clock), .fini = kvt_ends_close)
 {
     counter c = {0};
     kv_allocator allocator = counting(&c);
@@ -77,7 +78,7 @@ Test(transport_tcp, warm_it_allocates_nothing, .fini = kvt_ends_close)
     cr_assert_eq(c.alive, 0);
 }
 
-Test(transport_tcp, survives_running_out_of_memory_anywhere, .fini = kvt_ends_close)
+Test(transport_tcp, survives_running_out_of_memory_anywhere, TAGS(clock), .fini = kvt_ends_close)
 {
     counter c = {0};
     kv_allocator allocator = counting(&c);

@@ -13,6 +13,7 @@
 #include <string.h>
 
 #include "support/names.h"
+#include "support/tags.h"
 
 static void forget(void)
 {
@@ -40,7 +41,8 @@ static const char *port_of(const struct kvt_end *e)
 
 /* Looks up more names than libuv has threads. They differ in the port only, and each is looked up
  * separately. */
-Test(transport_tcp_names, unanswered_lookups_delay_no_other, .fini = forget, .timeout = 20)
+Test(transport_tcp_names, unanswered_lookups_delay_no_other, TAGS(clock), .fini = forget,
+     .timeout = 20)
 {
     struct kvt_end *a = kvt_end_open(NULL), *b = kvt_end_open(NULL);
     char name[64];
@@ -61,7 +63,7 @@ Test(transport_tcp_names, unanswered_lookups_delay_no_other, .fini = forget, .ti
     cr_assert(kvt_until_taken(b, 2));
 }
 
-Test(transport_tcp_names, repeated_address_of_a_name_counts_once, .fini = forget)
+Test(transport_tcp_names, repeated_address_of_a_name_counts_once, TAGS(clock), .fini = forget)
 {
     struct kvt_end *a = kvt_end_open(NULL), *b;
     char address[64];
@@ -75,7 +77,7 @@ Test(transport_tcp_names, repeated_address_of_a_name_counts_once, .fini = forget
     }
 }
 
-Test(transport_tcp_names, another_node_comes_before_this_one, .fini = forget)
+Test(transport_tcp_names, another_node_comes_before_this_one, TAGS(clock), .fini = forget)
 {
     struct kvt_end *a = kvt_end_open(NULL), *b = kvt_end_new(NULL);
     char address[64];
@@ -97,7 +99,7 @@ Test(transport_tcp_names, another_node_comes_before_this_one, .fini = forget)
     cr_assert(kvt_until_taken(a, 2), "nobody else is there");
 }
 
-Test(transport_tcp_names, all_numbers_of_a_name_are_listened_at, .fini = forget)
+Test(transport_tcp_names, all_numbers_of_a_name_are_listened_at, TAGS(clock), .fini = forget)
 {
     struct kvt_end *a = kvt_end_open(NULL), *b;
     char address[64];
@@ -134,7 +136,7 @@ static bool insist(struct kvt_end *a, const char *to, const char *text, struct k
     return b->taken > taken;
 }
 
-Test(transport_tcp_names, another_number_is_tried_after_a_reroute, .fini = forget)
+Test(transport_tcp_names, another_number_is_tried_after_a_reroute, TAGS(clock), .fini = forget)
 {
     struct kvt_end *a = kvt_end_open(NULL), *b = kvt_end_open(NULL), *c = kvt_end_new(NULL);
     char address[64], name[64];
@@ -160,7 +162,7 @@ Test(transport_tcp_names, another_number_is_tried_after_a_reroute, .fini = forge
     cr_assert_eq(a->unreachable, 0);
 }
 
-Test(transport_tcp_names, a_doubt_ends_no_right_connection, .fini = forget)
+Test(transport_tcp_names, a_doubt_ends_no_right_connection, TAGS(clock), .fini = forget)
 {
     struct kvt_end *a = kvt_end_open(NULL), *b = kvt_end_open(NULL), *c = kvt_end_new(NULL);
     char address[64], name[64];
@@ -185,7 +187,7 @@ Test(transport_tcp_names, a_doubt_ends_no_right_connection, .fini = forget)
     cr_assert_eq(kvt_stats_of(a).connected, 2);
 }
 
-Test(transport_tcp_names, a_name_that_moves_leads_to_others_first, .fini = forget)
+Test(transport_tcp_names, a_name_that_moves_leads_to_others_first, TAGS(clock), .fini = forget)
 {
     struct kvt_end *a = kvt_end_open(NULL), *b = kvt_end_new(NULL), *c = kvt_end_new(NULL);
     char address[64], name[64];
@@ -208,7 +210,7 @@ Test(transport_tcp_names, a_name_that_moves_leads_to_others_first, .fini = forge
 }
 
 /* Otherwise peers that try all numeric addresses could reach the other program. */
-Test(transport_tcp_names, all_numbers_of_a_name_have_to_be_free, .fini = forget)
+Test(transport_tcp_names, all_numbers_of_a_name_have_to_be_free, TAGS(clock), .fini = forget)
 {
     struct kvt_end *a = kvt_end_open(NULL), *b = kvt_end_new(NULL);
     char address[64];
@@ -220,7 +222,7 @@ Test(transport_tcp_names, all_numbers_of_a_name_have_to_be_free, .fini = forget)
     cr_assert_eq(kvt_end_start(b, address), KV_OK, "%s", kv_error_detail());
 }
 
-Test(transport_tcp_names, name_for_loopback_is_logged, .fini = forget)
+Test(transport_tcp_names, name_for_loopback_is_logged, TAGS(clock), .fini = forget)
 {
     kvt_name_is("db1.test", "127.0.1.1");
     cr_assert_not_null(strstr(open_at("db1.test")->lines, "2 tcp-loopback-only address=db1.test:"));

@@ -17,6 +17,7 @@
 #include <unistd.h>
 
 #include "support/names.h"
+#include "support/tags.h"
 #include "unit/os/descriptors.h"
 #include "unit/os/in_child.h"
 
@@ -51,7 +52,7 @@ static int count_threads(const char *name, int blocked, int open)
     return found > 0 ? wrong : -1;
 }
 
-Test(transport_tcp_process, a_child_of_fork_does_no_harm, .fini = kvt_ends_close)
+Test(transport_tcp_process, a_child_of_fork_does_no_harm, TAGS(clock), .fini = kvt_ends_close)
 {
     struct kvt_end *a = kvt_end_open(NULL), *b;
     int status = -1, fds;
@@ -81,7 +82,8 @@ Test(transport_tcp_process, a_child_of_fork_does_no_harm, .fini = kvt_ends_close
     cr_assert_eq(a->unreachable + b->unreachable, 0);
 }
 
-Test(transport_tcp_process, the_address_is_free_while_a_child_lives, .fini = kvt_ends_close)
+Test(transport_tcp_process, the_address_is_free_while_a_child_lives, TAGS(clock),
+     .fini = kvt_ends_close)
 {
     struct kvt_end *a = kvt_end_open(NULL);
     pid_t forked = kvt_bystander();
@@ -103,7 +105,7 @@ static bool looks_up(void *user)
     return count_threads("kv-resolve", SIGTERM, SIGSEGV) >= 0;
 }
 
-Test(transport_tcp_process, look_ups_leave_signals_to_the_host, .fini = kvt_ends_close)
+Test(transport_tcp_process, look_ups_leave_signals_to_the_host, TAGS(clock), .fini = kvt_ends_close)
 {
     struct kvt_end *a = kvt_end_open(NULL);
     sigset_t before, after;

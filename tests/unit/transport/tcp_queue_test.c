@@ -9,6 +9,7 @@
 
 #include "../../../transport/tcp_frame.h"
 #include "../../../transport/tcp_queue.h"
+#include "support/tags.h"
 
 typedef struct counter {
     unsigned allocs, alive, left; /* left: allocations until one fails; 0: none fails */
@@ -102,7 +103,7 @@ static void texts(char *out)
     cr_assert_null(q.tail);
 }
 
-Test(transport_tcp_queue, in_order_and_urgent_first, .init = setup, .fini = teardown)
+Test(transport_tcp_queue, in_order_and_urgent_first, TAGS(clock), .init = setup, .fini = teardown)
 {
     char out[64];
     uint8_t byte;
@@ -134,7 +135,7 @@ Test(transport_tcp_queue, in_order_and_urgent_first, .init = setup, .fini = tear
     cr_assert_str_eq(out, "XYb");
 }
 
-Test(transport_tcp_queue, parts_and_sizes, .init = setup, .fini = teardown)
+Test(transport_tcp_queue, parts_and_sizes, TAGS(clock), .init = setup, .fini = teardown)
 {
     static char big[200000], out[500000];
     kv_slice parts[4] = {{"ab", 2}, {NULL, 0}, {"c", 1}, {NULL, 0}};
@@ -153,7 +154,7 @@ Test(transport_tcp_queue, parts_and_sizes, .init = setup, .fini = teardown)
     cr_assert_str_eq(out + sizeof big + 3, big);
 }
 
-Test(transport_tcp_queue, warm_it_allocates_nothing, .init = setup, .fini = teardown)
+Test(transport_tcp_queue, warm_it_allocates_nothing, TAGS(clock), .init = setup, .fini = teardown)
 {
     static char message[1000];
     uint8_t sink[4096];
@@ -194,7 +195,7 @@ static void letters(char *out)
     *out = '\0';
 }
 
-Test(transport_tcp_queue, short_ones_pass_long_ones, .init = setup, .fini = teardown)
+Test(transport_tcp_queue, short_ones_pass_long_ones, TAGS(clock), .init = setup, .fini = teardown)
 {
     static char message[50001];
     char out[64];
@@ -262,7 +263,7 @@ static size_t take_numbered(uint8_t *bytes, size_t len, uint32_t taken[3])
 
 /* Adds messages and sends pieces in random order, so that messages of all classes are added while
  * others are partly sent. */
-Test(transport_tcp_queue, each_class_keeps_its_order, .init = setup, .fini = teardown)
+Test(transport_tcp_queue, each_class_keeps_its_order, TAGS(clock), .init = setup, .fini = teardown)
 {
     static uint8_t bytes[1 << 20];
     uint32_t added[3] = {0}, taken[3] = {0}, random = 1;
@@ -284,7 +285,8 @@ Test(transport_tcp_queue, each_class_keeps_its_order, .init = setup, .fini = tea
     cr_assert_arr_eq(taken, added, sizeof added);
 }
 
-Test(transport_tcp_queue, large_chunks_are_kept_and_go_when_idle, .init = setup, .fini = teardown)
+Test(transport_tcp_queue, large_chunks_are_kept_and_go_when_idle, TAGS(clock), .init = setup,
+     .fini = teardown)
 {
     static char message[100001];
     static uint8_t sink[1 << 20];
@@ -317,7 +319,8 @@ Test(transport_tcp_queue, large_chunks_are_kept_and_go_when_idle, .init = setup,
     cr_assert_eq(memory.alive, KVI_TCP_POOL_IDLE);
 }
 
-Test(transport_tcp_queue, without_memory_nothing_changes, .init = setup, .fini = teardown)
+Test(transport_tcp_queue, without_memory_nothing_changes, TAGS(clock), .init = setup,
+     .fini = teardown)
 {
     kv_slice part = {"m", 1};
     char out[8];
@@ -336,7 +339,7 @@ Test(transport_tcp_queue, without_memory_nothing_changes, .init = setup, .fini =
     cr_assert_str_eq(out, "a");
 }
 
-Test(transport_tcp_queue, dropping_counts, .init = setup, .fini = teardown)
+Test(transport_tcp_queue, dropping_counts, TAGS(clock), .init = setup, .fini = teardown)
 {
     uint8_t bytes[8];
 
@@ -349,7 +352,7 @@ Test(transport_tcp_queue, dropping_counts, .init = setup, .fini = teardown)
 }
 
 /* Many peers accept no data, and each has one or two heartbeats in its queue. */
-Test(transport_tcp_queue, frames_that_may_wait_long_take_little_memory, .init = setup,
+Test(transport_tcp_queue, frames_that_may_wait_long_take_little_memory, TAGS(clock), .init = setup,
      .fini = teardown)
 {
     static char message[100001];

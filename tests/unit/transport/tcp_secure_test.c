@@ -17,6 +17,7 @@
 
 #include "support/certificates.h"
 #include "support/names.h"
+#include "support/tags.h"
 
 #define KEY       "a key that all of the cluster know"
 #define OTHER_KEY "a key that somebody else has found"
@@ -64,7 +65,8 @@ static void must_fail(struct kvt_end *a, struct kvt_end *b, const char *why)
 
 /* --- with a cluster key ------------------------------------------------------------------- */
 
-Test(transport_tcp_secure, an_idle_connection_is_closed_without_a_failure, .fini = kvt_ends_close)
+Test(transport_tcp_secure, an_idle_connection_is_closed_without_a_failure, TAGS(clock),
+     .fini = kvt_ends_close)
 {
     kv_tcp_options o = with_key(KEY);
     struct kvt_end *a = kvt_end_open(&o), *b = kvt_end_open(&o);
@@ -72,7 +74,7 @@ Test(transport_tcp_secure, an_idle_connection_is_closed_without_a_failure, .fini
     kvt_check_idle_close(a, b);
 }
 
-Test(transport_tcp_secure, by_key, .fini = kvt_ends_close)
+Test(transport_tcp_secure, by_key, TAGS(clock), .fini = kvt_ends_close)
 {
     kv_tcp_options o = with_key(KEY);
     struct kvt_end *a = kvt_end_open(&o), *b = kvt_end_open(&o);
@@ -85,14 +87,14 @@ Test(transport_tcp_secure, by_key, .fini = kvt_ends_close)
     cr_assert(kvt_until_taken(a, 1));
 }
 
-Test(transport_tcp_secure, another_key, .fini = kvt_ends_close)
+Test(transport_tcp_secure, another_key, TAGS(clock), .fini = kvt_ends_close)
 {
     kv_tcp_options right = with_key(KEY), wrong = with_key(OTHER_KEY);
 
     must_fail(kvt_end_open(&wrong), kvt_end_open(&right), "cluster key");
 }
 
-Test(transport_tcp_secure, plain_text_is_not_heard, .fini = kvt_ends_close)
+Test(transport_tcp_secure, plain_text_is_not_heard, TAGS(clock), .fini = kvt_ends_close)
 {
     kv_tcp_options o = with_key(KEY);
     struct kvt_end *plain = kvt_end_open(NULL), *secured = kvt_end_open(&o);
@@ -106,7 +108,7 @@ Test(transport_tcp_secure, plain_text_is_not_heard, .fini = kvt_ends_close)
     cr_assert_eq(plain->taken + secured->taken, 0);
 }
 
-Test(transport_tcp_secure, a_key_must_have_a_length, .fini = kvt_ends_close)
+Test(transport_tcp_secure, a_key_must_have_a_length, TAGS(clock), .fini = kvt_ends_close)
 {
     kv_tcp_options o = with_key("too short");
     kv_tcp *tcp = NULL;
@@ -115,7 +117,8 @@ Test(transport_tcp_secure, a_key_must_have_a_length, .fini = kvt_ends_close)
     cr_assert_null(tcp);
 }
 
-Test(transport_tcp_secure, a_key_file_must_exist_and_stand_alone, .fini = kvt_ends_close)
+Test(transport_tcp_secure, a_key_file_must_exist_and_stand_alone, TAGS(clock),
+     .fini = kvt_ends_close)
 {
     kv_tcp_options o = with_key(KEY);
     kv_tcp *tcp = NULL;
@@ -133,7 +136,7 @@ Test(transport_tcp_secure, a_key_file_must_exist_and_stand_alone, .fini = kvt_en
 
 /* --- with certificates -------------------------------------------------------------------- */
 
-Test(transport_tcp_secure, by_certificate, .fini = kvt_ends_close)
+Test(transport_tcp_secure, by_certificate, TAGS(clock), .fini = kvt_ends_close)
 {
     struct kvt_authority *authority = kvt_authority_new("cluster");
     struct kvt_leaf here = {.name = "a", .hosts = "IP:127.0.0.1"}, anywhere = {.name = "b"};
@@ -149,7 +152,7 @@ Test(transport_tcp_secure, by_certificate, .fini = kvt_ends_close)
     kvt_authority_free(authority);
 }
 
-Test(transport_tcp_secure, a_strangers_authority, .fini = kvt_ends_close)
+Test(transport_tcp_secure, a_strangers_authority, TAGS(clock), .fini = kvt_ends_close)
 {
     struct kvt_authority *ours = kvt_authority_new("ours"), *theirs = kvt_authority_new("theirs");
 
@@ -160,7 +163,7 @@ Test(transport_tcp_secure, a_strangers_authority, .fini = kvt_ends_close)
 }
 
 /* The certificate of the peer that answers is for another host. */
-Test(transport_tcp_secure, another_host_answers, .fini = kvt_ends_close)
+Test(transport_tcp_secure, another_host_answers, TAGS(clock), .fini = kvt_ends_close)
 {
     struct kvt_authority *authority = kvt_authority_new("cluster");
     struct kvt_leaf elsewhere = {.name = "b", .hosts = "DNS:b.example,IP:127.0.0.2"};
@@ -176,7 +179,8 @@ Test(transport_tcp_secure, another_host_answers, .fini = kvt_ends_close)
 }
 
 /* The name leads to another member at first. */
-Test(transport_tcp_secure, a_name_is_looked_up_again_after_another_host, .fini = kvt_ends_close)
+Test(transport_tcp_secure, a_name_is_looked_up_again_after_another_host, TAGS(clock),
+     .fini = kvt_ends_close)
 {
     struct kvt_authority *authority = kvt_authority_new("cluster");
     struct kvt_leaf other = {.name = "b", .hosts = "DNS:b.test,IP:127.0.0.1"};
@@ -205,7 +209,8 @@ Test(transport_tcp_secure, a_name_is_looked_up_again_after_another_host, .fini =
 }
 
 /* A member claims an address that its certificate does not cover. */
-Test(transport_tcp_secure, a_member_that_lies_about_its_address, .fini = kvt_ends_close)
+Test(transport_tcp_secure, a_member_that_lies_about_its_address, TAGS(clock),
+     .fini = kvt_ends_close)
 {
     struct kvt_authority *authority = kvt_authority_new("cluster");
     struct kvt_leaf elsewhere = {.name = "a", .hosts = "DNS:a.example"};
@@ -233,7 +238,8 @@ static bool has_logged_expiry(void *end)
     return strstr(((struct kvt_end *)end)->lines, "tcp-certificate-expired of=node") != NULL;
 }
 
-Test(transport_tcp_secure, a_certificate_that_has_expired_meanwhile, .fini = kvt_ends_close)
+Test(transport_tcp_secure, a_certificate_that_has_expired_meanwhile, TAGS(clock),
+     .fini = kvt_ends_close)
 {
     struct kvt_authority *authority = kvt_authority_new("cluster");
     struct kvt_leaf old = {.name = "a", .from_s = -3600, .until_s = 3};
@@ -253,7 +259,7 @@ Test(transport_tcp_secure, a_certificate_that_has_expired_meanwhile, .fini = kvt
 
 /* --- before authentication ---------------------------------------------------------------- */
 
-Test(transport_tcp_secure, a_handshake_without_end, .fini = kvt_ends_close)
+Test(transport_tcp_secure, a_handshake_without_end, TAGS(clock), .fini = kvt_ends_close)
 {
     kv_tcp_options o = with_key(KEY);
     struct kvt_end *e = kvt_end_open(&o), *honest = kvt_end_open(&o);
@@ -279,7 +285,7 @@ Test(transport_tcp_secure, a_handshake_without_end, .fini = kvt_ends_close)
     (void)close(fd);
 }
 
-Test(transport_tcp_secure, a_handshake_that_does_not_go_on, .fini = kvt_ends_close)
+Test(transport_tcp_secure, a_handshake_that_does_not_go_on, TAGS(clock), .fini = kvt_ends_close)
 {
     kv_tcp_options o = with_key(KEY);
     struct kvt_end *e = kvt_end_open(&o), *a = kvt_end_open(&o);
@@ -301,7 +307,8 @@ Test(transport_tcp_secure, a_handshake_that_does_not_go_on, .fini = kvt_ends_clo
 
 /* --- listen addresses --------------------------------------------------------------------- */
 
-Test(transport_tcp_secure, every_address_needs_one_that_peers_can_use, .fini = kvt_ends_close)
+Test(transport_tcp_secure, every_address_needs_one_that_peers_can_use, TAGS(clock),
+     .fini = kvt_ends_close)
 {
     kv_tcp_options o = with_key(KEY);
     struct kvt_end *e = kvt_end_new(&o), *a = kvt_end_open(&o);
@@ -342,7 +349,7 @@ static void keep_sending(struct kvt_end *a, struct kvt_end *b, const char *bytes
     }
 }
 
-Test(transport_tcp_secure, bulk_traffic_in_both_directions_with_back_pressure,
+Test(transport_tcp_secure, bulk_traffic_in_both_directions_with_back_pressure, TAGS(clock),
      .fini = kvt_ends_close)
 {
     kv_tcp_options o = with_key(KEY);
@@ -377,7 +384,7 @@ static void send_at_once(struct kvt_end *a, struct kvt_end *b, kv_slice message,
 
 /* A read ends within a message, whose rest is decrypted into a small chunk. If the store refuses
  * that message, most of the next read stays in the buffer that all connections share. */
-Test(transport_tcp_secure, a_held_connection_keeps_its_bytes_while_others_receive,
+Test(transport_tcp_secure, a_held_connection_keeps_its_bytes_while_others_receive, TAGS(clock),
      .fini = kvt_ends_close)
 {
     enum { LEN = 25000, COUNT = 24, ROUNDS = 8 };
@@ -406,7 +413,7 @@ Test(transport_tcp_secure, a_held_connection_keeps_its_bytes_while_others_receiv
     cr_assert_eq(to->sum, (uint64_t)ROUNDS * 2 * COUNT * LEN * 'x');
 }
 
-Test(transport_tcp_secure, at_rest_there_is_nothing_to_do, .fini = kvt_ends_close)
+Test(transport_tcp_secure, at_rest_there_is_nothing_to_do, TAGS(clock), .fini = kvt_ends_close)
 {
     kv_tcp_options o = with_key(KEY);
     struct kvt_end *a = kvt_end_open(&o), *b = kvt_end_open(&o);

@@ -2,6 +2,7 @@
  * TCP between stores: start, connections, failures, flow control, and a host's own event loop.
  * tcp_check_test.c checks the contract of transports, tcp_hostile_test.c covers misbehaving peers.
  */
+#include "support/tags.h"
 #include "support/tcp_ends.h"
 
 #ifndef KV_WITHOUT_TCP
@@ -16,7 +17,7 @@
 
 /* --- options and start -------------------------------------------------------------------- */
 
-Test(transport_tcp, options_are_checked, .fini = kvt_ends_close)
+Test(transport_tcp, options_are_checked, TAGS(clock), .fini = kvt_ends_close)
 {
     kv_tcp_options o = KV_TCP_OPTIONS_INIT;
     kv_allocator none = KV_ALLOCATOR_INIT;
@@ -71,7 +72,7 @@ static void must_refuse(const char *address, int want, const char *word, const c
     kvt_ends_close();
 }
 
-Test(transport_tcp, start_explains_its_errors, .fini = kvt_ends_close)
+Test(transport_tcp, start_explains_its_errors, TAGS(clock), .fini = kvt_ends_close)
 {
     must_refuse("", KV_EINVAL, "not an address", "host:port");
     must_refuse("127.0.0.1:0", KV_EINVAL, "127.0.0.1:0", "1 to 65535");
@@ -82,7 +83,7 @@ Test(transport_tcp, start_explains_its_errors, .fini = kvt_ends_close)
     must_refuse("192.0.2.1:7000", KV_EINVAL, "192.0.2.1:7000", "loopback");
 }
 
-Test(transport_tcp, a_port_that_is_taken, .fini = kvt_ends_close)
+Test(transport_tcp, a_port_that_is_taken, TAGS(clock), .fini = kvt_ends_close)
 {
     struct kvt_end *a = kvt_end_open(NULL), *b = kvt_end_new(NULL);
 
@@ -96,7 +97,7 @@ Test(transport_tcp, a_port_that_is_taken, .fini = kvt_ends_close)
 
 /* --- messages ----------------------------------------------------------------------------- */
 
-Test(transport_tcp, counts_messages_and_names_the_sender, .fini = kvt_ends_close)
+Test(transport_tcp, counts_messages_and_names_the_sender, TAGS(clock), .fini = kvt_ends_close)
 {
     struct kvt_end *a = kvt_end_open(NULL), *b = kvt_end_open(NULL);
     kv_tcp_statistics s;
@@ -121,7 +122,8 @@ Test(transport_tcp, counts_messages_and_names_the_sender, .fini = kvt_ends_close
     cr_assert_eq(kvt_stats_of(a).messages_sent, 1, "since kv_tcp_new()");
 }
 
-Test(transport_tcp, messages_sent_together_take_one_write_and_one_read, .fini = kvt_ends_close)
+Test(transport_tcp, messages_sent_together_take_one_write_and_one_read, TAGS(clock),
+     .fini = kvt_ends_close)
 {
     struct kvt_end *a = kvt_end_open(NULL), *b = kvt_end_open(NULL);
     kv_tcp_statistics before_a, before_b;
@@ -142,7 +144,7 @@ Test(transport_tcp, messages_sent_together_take_one_write_and_one_read, .fini = 
     cr_assert_eq(kvt_stats_of(b).reads, before_b.reads + 1);
 }
 
-Test(transport_tcp, parts_are_judged, .fini = kvt_ends_close)
+Test(transport_tcp, parts_are_judged, TAGS(clock), .fini = kvt_ends_close)
 {
     struct kvt_end *a = kvt_end_open(NULL), *b = kvt_end_open(NULL);
     char *big = calloc(1, KVI_TCP_MESSAGE_MAX);
@@ -166,7 +168,7 @@ Test(transport_tcp, parts_are_judged, .fini = kvt_ends_close)
     free(big);
 }
 
-Test(transport_tcp, by_a_name_that_is_looked_up, .fini = kvt_ends_close)
+Test(transport_tcp, by_a_name_that_is_looked_up, TAGS(clock), .fini = kvt_ends_close)
 {
     struct kvt_end *a = kvt_end_open(NULL), *b = kvt_end_open(NULL);
     char name[64];
@@ -179,7 +181,7 @@ Test(transport_tcp, by_a_name_that_is_looked_up, .fini = kvt_ends_close)
 
 /* --- unreachable peers -------------------------------------------------------------------- */
 
-Test(transport_tcp, refused_connection_is_reported_at_once, .fini = kvt_ends_close)
+Test(transport_tcp, refused_connection_is_reported_at_once, TAGS(clock), .fini = kvt_ends_close)
 {
     struct kvt_end *a = kvt_end_open(NULL);
     char nobody[64];
@@ -204,7 +206,7 @@ Test(transport_tcp, refused_connection_is_reported_at_once, .fini = kvt_ends_clo
                        a->lines);
 }
 
-Test(transport_tcp, a_name_that_cannot_be_resolved, .fini = kvt_ends_close)
+Test(transport_tcp, a_name_that_cannot_be_resolved, TAGS(clock), .fini = kvt_ends_close)
 {
     struct kvt_end *a = kvt_end_open(NULL);
 
@@ -216,7 +218,7 @@ Test(transport_tcp, a_name_that_cannot_be_resolved, .fini = kvt_ends_close)
     cr_assert_eq(kvt_post(a, "no-such-host.invalid:7000", "x"), KV_EUNAVAILABLE);
 }
 
-Test(transport_tcp, stops_while_a_name_is_looked_up, .fini = kvt_ends_close)
+Test(transport_tcp, stops_while_a_name_is_looked_up, TAGS(clock), .fini = kvt_ends_close)
 {
     struct kvt_end *a = kvt_end_open(NULL);
 
@@ -231,7 +233,7 @@ Test(transport_tcp, stops_while_a_name_is_looked_up, .fini = kvt_ends_close)
     cr_assert_eq(kvt_end_start(a, a->address), KV_OK);
 }
 
-Test(transport_tcp, plain_text_is_sent_only_to_loopback, .fini = kvt_ends_close)
+Test(transport_tcp, plain_text_is_sent_only_to_loopback, TAGS(clock), .fini = kvt_ends_close)
 {
     struct kvt_end *a = kvt_end_open(NULL);
 
@@ -241,7 +243,7 @@ Test(transport_tcp, plain_text_is_sent_only_to_loopback, .fini = kvt_ends_close)
     cr_assert_not_null(strstr(a->lines, "cluster_key"), "%s", a->lines);
 }
 
-Test(transport_tcp, a_peer_goes_and_comes_back, .fini = kvt_ends_close)
+Test(transport_tcp, a_peer_goes_and_comes_back, TAGS(clock), .fini = kvt_ends_close)
 {
     struct kvt_end *a = kvt_end_open(NULL), *b = kvt_end_open(NULL);
     bool sent = false;
@@ -265,7 +267,7 @@ Test(transport_tcp, a_peer_goes_and_comes_back, .fini = kvt_ends_close)
 
 /* After a failed attempt the next one would follow an hour later. A connection from the peer shows
  * that the peer is there again. */
-Test(transport_tcp, peer_that_connects_is_answered_at_once, .fini = kvt_ends_close)
+Test(transport_tcp, peer_that_connects_is_answered_at_once, TAGS(clock), .fini = kvt_ends_close)
 {
     struct kvt_end *a = kvt_end_new(NULL), *b = kvt_end_open(NULL);
     char address[64];
@@ -286,7 +288,7 @@ Test(transport_tcp, peer_that_connects_is_answered_at_once, .fini = kvt_ends_clo
     cr_assert(kvt_until_taken(b, 1));
 }
 
-Test(transport_tcp, addresses_are_forgotten, .fini = kvt_ends_close)
+Test(transport_tcp, addresses_are_forgotten, TAGS(clock), .fini = kvt_ends_close)
 {
     struct kvt_end *a = kvt_end_new(NULL), *b = kvt_end_open(NULL);
     uint16_t ports[8];
@@ -310,7 +312,8 @@ Test(transport_tcp, addresses_are_forgotten, .fini = kvt_ends_close)
     cr_assert_eq(kvt_stats_of(a).connected, 1, "who is connected stays");
 }
 
-Test(transport_tcp, an_idle_connection_is_closed_without_a_failure, .fini = kvt_ends_close)
+Test(transport_tcp, an_idle_connection_is_closed_without_a_failure, TAGS(clock),
+     .fini = kvt_ends_close)
 {
     struct kvt_end *a = kvt_end_open(NULL), *b = kvt_end_open(NULL);
 
@@ -319,7 +322,7 @@ Test(transport_tcp, an_idle_connection_is_closed_without_a_failure, .fini = kvt_
 
 /* --- flow control ------------------------------------------------------------------------- */
 
-Test(transport_tcp, refused_sender_waits_alone_and_in_order, .fini = kvt_ends_close)
+Test(transport_tcp, refused_sender_waits_alone_and_in_order, TAGS(clock), .fini = kvt_ends_close)
 {
     struct kvt_end *a = kvt_end_open(NULL), *b = kvt_end_open(NULL), *c = kvt_end_open(NULL);
 
@@ -352,7 +355,8 @@ Test(transport_tcp, refused_sender_waits_alone_and_in_order, .fini = kvt_ends_cl
 
 /* A connection stays open while the store refuses its messages, even for longer than the time that
  * one message may take. */
-Test(transport_tcp, back_pressure_does_not_time_out_a_connection, .fini = kvt_ends_close)
+Test(transport_tcp, back_pressure_does_not_time_out_a_connection, TAGS(clock),
+     .fini = kvt_ends_close)
 {
     struct kvt_end *a = kvt_end_open(NULL), *b = kvt_end_new(NULL);
     char *big = malloc(KVI_TCP_MESSAGE_MAX);
@@ -411,7 +415,8 @@ static bool poll_both(struct kvt_end *a, struct kvt_end *b, const unsigned *coun
     return false;
 }
 
-Test(transport_tcp, driven_by_poll_it_never_sleeps_over_anything, .fini = kvt_ends_close)
+Test(transport_tcp, driven_by_poll_it_never_sleeps_over_anything, TAGS(clock),
+     .fini = kvt_ends_close)
 {
     struct kvt_end *a = kvt_end_open(NULL), *b = kvt_end_open(NULL);
     char *big = malloc(KVI_TCP_MESSAGE_MAX);
@@ -445,7 +450,7 @@ Test(transport_tcp, driven_by_poll_it_never_sleeps_over_anything, .fini = kvt_en
 }
 
 /* No step was called yet, so libuv's loop has not run. */
-Test(transport_tcp, a_first_step_may_wait, .fini = kvt_ends_close)
+Test(transport_tcp, a_first_step_may_wait, TAGS(clock), .fini = kvt_ends_close)
 {
     struct kvt_end *e = kvt_end_open(NULL);
     struct pollfd p = {.fd = e->t.pollfd(e->t.self), .events = POLLIN};
@@ -466,7 +471,7 @@ Test(transport_tcp, a_first_step_may_wait, .fini = kvt_ends_close)
     cr_assert_eq(e->t.step(e->t.self, UINT64_MAX), KV_OK);
 }
 
-Test(transport_tcp, at_rest_there_is_nothing_to_do, .fini = kvt_ends_close)
+Test(transport_tcp, at_rest_there_is_nothing_to_do, TAGS(clock), .fini = kvt_ends_close)
 {
     struct kvt_end *a = kvt_end_open(NULL), *b = kvt_end_open(NULL);
     struct pollfd p;

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "../../../transport/tcp_tls_key_file.h"
+#include "support/tags.h"
 
 #define ONE   "0123456789abcdef"
 #define OTHER "c2VjcmV0+c2VjcmV0/c2VjcmV0=="
@@ -30,7 +31,7 @@ static void must_have_both(const void *bytes, size_t len)
     cr_assert(key_is(0, ONE, strlen(ONE)) && key_is(1, OTHER, strlen(OTHER)));
 }
 
-Test(tls_key_file, keys_are_the_same_however_the_text_is_saved)
+Test(tls_key_file, keys_are_the_same_however_the_text_is_saved, TAGS(clock))
 {
     static const char *const texts[] = {
         ONE "\n" OTHER,
@@ -55,7 +56,7 @@ Test(tls_key_file, keys_are_the_same_however_the_text_is_saved)
     }
 }
 
-Test(tls_key_file, a_file_that_is_not_text_is_one_key)
+Test(tls_key_file, a_file_that_is_not_text_is_one_key, TAGS(clock))
 {
     static const char *const keys[] = {
         "\x01" ONE "\n", ONE "\n\x80" OTHER, ONE "\xc3", "\xff\xfe" ONE, "\xef\xbb\xbf\x7f" ONE,
@@ -80,7 +81,7 @@ static void must_refuse(const char *text, const char *why)
 #define FOUR ONE "\n" ONE "\n" ONE "\n" ONE "\n"
 #define FULL FOUR FOUR FOUR FOUR FOUR FOUR FOUR FOUR
 
-Test(tls_key_file, a_mistake_is_named_with_its_line)
+Test(tls_key_file, a_mistake_is_named_with_its_line, TAGS(clock))
 {
     char longest[KVI_TLS_KEY_MAX + 2] = {0};
 
@@ -101,7 +102,7 @@ Test(tls_key_file, a_mistake_is_named_with_its_line)
     must_refuse(longest, "16 to 256 bytes");
 }
 
-Test(tls_key_file, a_role_may_follow_a_key)
+Test(tls_key_file, a_role_may_follow_a_key, TAGS(clock))
 {
     static const char text[] =
         ONE "\n" OTHER " \treader \r\n" ONE "1 writer\n" ONE "2 admin\n" ONE " node";

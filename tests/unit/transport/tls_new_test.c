@@ -16,6 +16,7 @@
 #include <openssl/err.h>
 #include <openssl/pem.h>
 
+#include "support/tags.h"
 #include "support/tmpdir.h"
 
 static const kv_slice none = {NULL, 0};
@@ -36,7 +37,7 @@ static kv_slice text(const char *of)
     return (kv_slice){of, strlen(of)};
 }
 
-Test(tls_new, keys)
+Test(tls_new, keys, TAGS(clock))
 {
     static const char bytes[512] = "a key";
     struct kvi_tls *tls = NULL;
@@ -53,7 +54,7 @@ Test(tls_new, keys)
     kvi_tls_session_free(NULL);
 }
 
-Test(tls_new, texts)
+Test(tls_new, texts, TAGS(clock))
 {
     struct kvt_authority *ca = kvt_authority_new("ours"), *strange = kvt_authority_new("theirs");
     struct kvt_pem good = kvt_certificate(ca, NULL), other = kvt_certificate(ca, NULL);
@@ -103,7 +104,7 @@ Test(tls_new, texts)
 }
 
 /* While a cluster changes its authority, both are trusted. */
-Test(tls_new, two_authorities)
+Test(tls_new, two_authorities, TAGS(clock))
 {
     struct kvt_authority *first = kvt_authority_new("2025"), *second = kvt_authority_new("2026");
     struct kvt_pem one = kvt_certificate(first, NULL), two = kvt_certificate(second, NULL);
@@ -127,7 +128,7 @@ Test(tls_new, two_authorities)
     kvt_authority_free(second);
 }
 
-Test(tls_new, an_encrypted_key)
+Test(tls_new, an_encrypted_key, TAGS(clock))
 {
     struct kvt_authority *ca = kvt_authority_new("ours");
     struct kvt_pem pem = kvt_certificate(ca, NULL);
@@ -154,7 +155,7 @@ static void put(const char *dir, const char *name, const char *what, char path[2
     kvt_pem_write(path, what);
 }
 
-Test(tls_new, files)
+Test(tls_new, files, TAGS(clock))
 {
     struct kvt_authority *ca = kvt_authority_new("ours");
     struct kvt_pem pem = kvt_certificate(ca, NULL);

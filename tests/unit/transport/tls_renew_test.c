@@ -14,6 +14,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "support/tags.h"
 #include "support/tmpdir.h"
 
 #define OLD   "the-key-of-last-year"
@@ -130,7 +131,8 @@ static void check_name(const char *name)
 
 /* --- Keys ------------------------------------------------------------------------------------- */
 
-Test(tls_renew, all_keys_are_accepted_and_the_first_is_used, .init = begin, .fini = end)
+Test(tls_renew, all_keys_are_accepted_and_the_first_is_used, TAGS(clock), .init = begin,
+     .fini = end)
 {
     open_with_keys(OLD);
     cr_assert_eq(chdir("/"), 0);
@@ -153,7 +155,8 @@ Test(tls_renew, all_keys_are_accepted_and_the_first_is_used, .init = begin, .fin
     check_key(NEW, true, true);
 }
 
-Test(tls_renew, a_key_file_that_is_cut_short_changes_nothing, .init = begin, .fini = end)
+Test(tls_renew, a_key_file_that_is_cut_short_changes_nothing, TAGS(clock), .init = begin,
+     .fini = end)
 {
     static const char whole[] = NEW "\n" OLD;
 
@@ -176,7 +179,8 @@ Test(tls_renew, a_key_file_that_is_cut_short_changes_nothing, .init = begin, .fi
 
 /* --- Certificates ----------------------------------------------------------------------------- */
 
-Test(tls_renew, a_certificate_is_taken_up_only_with_its_key, .init = begin, .fini = end)
+Test(tls_renew, a_certificate_is_taken_up_only_with_its_key, TAGS(clock), .init = begin,
+     .fini = end)
 {
     open_with_certificate();
     first = kvt_certificate(old_ca, &(struct kvt_leaf){.name = "second"});
@@ -188,7 +192,7 @@ Test(tls_renew, a_certificate_is_taken_up_only_with_its_key, .init = begin, .fin
     check_name("CN=second");
 }
 
-Test(tls_renew, wrong_certificates_change_nothing, .init = begin, .fini = end)
+Test(tls_renew, wrong_certificates_change_nothing, TAGS(clock), .init = begin, .fini = end)
 {
     open_with_certificate();
     install(old_ca, (struct kvt_leaf){.from_s = -7200, .until_s = -3600});
@@ -204,7 +208,7 @@ Test(tls_renew, wrong_certificates_change_nothing, .init = begin, .fini = end)
     check_name("CN=first");
 }
 
-Test(tls_renew, refused_files_are_tried_again, .init = begin, .fini = end)
+Test(tls_renew, refused_files_are_tried_again, TAGS(clock), .init = begin, .fini = end)
 {
     unsigned checks = 1;
 
@@ -216,7 +220,7 @@ Test(tls_renew, refused_files_are_tried_again, .init = begin, .fini = end)
     check_name("CN=second");
 }
 
-Test(tls_renew, parts_in_memory_are_kept_for_a_renewal, .init = begin, .fini = end)
+Test(tls_renew, parts_in_memory_are_kept_for_a_renewal, TAGS(clock), .init = begin, .fini = end)
 {
     kv_tls mixed;
 
@@ -258,7 +262,8 @@ static void check_report_at(int64_t at_s)
     cr_assert_null(kvi_tls_end_to_report(node, at_s));
 }
 
-Test(tls_renew, an_end_is_reported_in_time_and_ever_more_often, .init = begin, .fini = end)
+Test(tls_renew, an_end_is_reported_in_time_and_ever_more_often, TAGS(clock), .init = begin,
+     .fini = end)
 {
     int64_t end_s = open_for(8);
 
@@ -274,7 +279,7 @@ Test(tls_renew, an_end_is_reported_in_time_and_ever_more_often, .init = begin, .
     check_report_at(end_s + 3600);
 }
 
-Test(tls_renew, the_end_of_the_authority_is_reported, .init = begin, .fini = end)
+Test(tls_renew, the_end_of_the_authority_is_reported, TAGS(clock), .init = begin, .fini = end)
 {
     const struct kvi_tls_end *e;
 

@@ -12,6 +12,7 @@
 #include <time.h>
 
 #include "support/check.h"
+#include "support/tags.h"
 #include "support/tmpdir.h"
 
 #define NODE_KEY   "the-key-of-the-nodes"
@@ -34,7 +35,7 @@ static void end(void)
     kvt_rmtree(dir);
 }
 
-#define ROLE_TEST(name) Test(tls_role, name, .init = begin, .fini = end)
+#define ROLE_TEST(...) Test(tls_role, __VA_ARGS__, .init = begin, .fini = end)
 
 static struct kvi_tls *of_keys(const char *keys)
 {
@@ -86,7 +87,7 @@ static int role_of_names(const struct kvt_authority *signer, const char *names)
     return role_at(of_names(ca, NULL), of_names(signer, names));
 }
 
-ROLE_TEST(a_key_has_the_role_of_its_line)
+ROLE_TEST(a_key_has_the_role_of_its_line, TAGS(clock))
 {
     cr_assert_eq(role_of_key(NODE_KEY), KV_ROLE_NODE);
     cr_assert_eq(role_of_key(NODE_KEY " node"), KV_ROLE_NODE);
@@ -96,14 +97,14 @@ ROLE_TEST(a_key_has_the_role_of_its_line)
     cr_assert_eq(role_at(of_keys(NODE_KEY " node"), tls_of_key(NODE_KEY)), KV_ROLE_NODE);
 }
 
-ROLE_TEST(a_client_cannot_give_its_key_another_role)
+ROLE_TEST(a_client_cannot_give_its_key_another_role, TAGS(clock))
 {
     cr_assert_eq(role_of_key(CLIENT_KEY), -1);
     cr_assert_eq(role_of_key(CLIENT_KEY " admin"), -1);
     cr_assert_eq(role_of_key(NODE_KEY " reader"), -1);
 }
 
-ROLE_TEST(a_certificate_has_the_weakest_role_of_its_chain)
+ROLE_TEST(a_certificate_has_the_weakest_role_of_its_chain, TAGS(clock))
 {
     struct kvt_authority *writers = kvt_authority_named(ca, "writers", ROLE "writer");
 
@@ -118,7 +119,7 @@ ROLE_TEST(a_certificate_has_the_weakest_role_of_its_chain)
     kvt_authority_free(writers);
 }
 
-ROLE_TEST(a_mistyped_role_grants_nothing)
+ROLE_TEST(a_mistyped_role_grants_nothing, TAGS(clock))
 {
     static const char *const names[] = {ROLE "read", ROLE "Reader", ROLE, "URI:urn:libkv:reader",
                                         "URI:libkv:role:reader"};
@@ -135,7 +136,7 @@ ROLE_TEST(a_mistyped_role_grants_nothing)
     }
 }
 
-ROLE_TEST(a_renewal_keeps_the_role)
+ROLE_TEST(a_renewal_keeps_the_role, TAGS(clock))
 {
     struct kvi_tls *node = of_keys(NODE_KEY "\n");
 
@@ -148,7 +149,7 @@ ROLE_TEST(a_renewal_keeps_the_role)
     cr_assert_eq(role_at(node, of_keys(CLIENT_KEY " reader")), KV_ROLE_READER);
 }
 
-ROLE_TEST(a_credential_ends_with_the_first_certificate_of_its_chain)
+ROLE_TEST(a_credential_ends_with_the_first_certificate_of_its_chain, TAGS(clock))
 {
     enum { DAY_S = 86400 }; /* the life of an authority */
     uint64_t now = (uint64_t)time(NULL);

@@ -16,6 +16,7 @@
 #include "../../../transport/tcp_tls_impl.h"
 #include "support/failmem.h"
 #include "support/rng.h"
+#include "support/tags.h"
 
 #define KEY   "sixteen bytes or more"
 #define LARGE ((size_t)3 << 20)
@@ -63,7 +64,7 @@ static void transfer(struct kvi_tls_session *from, struct kvi_tls_session *to, s
     free(heard);
 }
 
-Test(tls_stream, large_message_through_small_buffers)
+Test(tls_stream, large_message_through_small_buffers, TAGS(clock))
 {
     static const struct {
         size_t step, capacity;
@@ -80,7 +81,7 @@ Test(tls_stream, large_message_through_small_buffers)
     kvi_tls_free(tls);
 }
 
-Test(tls_stream, nothing_is_kept_but_a_small_buffer)
+Test(tls_stream, nothing_is_kept_but_a_small_buffer, TAGS(clock))
 {
     struct kvi_tls *tls = tls_of_key(KEY);
     struct tls_pair p = tls_pair_ready(tls, tls);
@@ -93,7 +94,7 @@ Test(tls_stream, nothing_is_kept_but_a_small_buffer)
 }
 
 /* The lender overwrites and frees each piece when the session has read some or none of it. */
-Test(tls_stream, lent_bytes_arrive_in_order_and_outlive_their_buffer)
+Test(tls_stream, lent_bytes_arrive_in_order_and_outlive_their_buffer, TAGS(clock))
 {
     enum { LEN = 200 << 10 };
     struct kvi_tls *tls = tls_of_key(KEY);
@@ -126,7 +127,7 @@ Test(tls_stream, lent_bytes_arrive_in_order_and_outlive_their_buffer)
     free(heard);
 }
 
-Test(tls_stream, lent_bytes_beyond_the_limit_end_the_session)
+Test(tls_stream, lent_bytes_beyond_the_limit_end_the_session, TAGS(clock))
 {
     struct kvi_tls *tls = tls_of_key(KEY);
     struct tls_pair p = tls_pair_ready(tls, tls);
@@ -142,7 +143,7 @@ Test(tls_stream, lent_bytes_beyond_the_limit_end_the_session)
     free(bytes);
 }
 
-Test(tls_stream, unread_bytes_are_bounded)
+Test(tls_stream, unread_bytes_are_bounded, TAGS(clock))
 {
     struct kvi_tls *tls = tls_of_key(KEY);
     struct tls_pair p = tls_pair_ready(tls, tls);
@@ -183,7 +184,7 @@ Test(tls_stream, unread_bytes_are_bounded)
     kvi_tls_free(tls);
 }
 
-Test(tls_stream, nothing_before_the_handshake)
+Test(tls_stream, nothing_before_the_handshake, TAGS(clock))
 {
     struct kvi_tls *tls = tls_of_key(KEY);
     struct tls_pair p = tls_pair_new(tls, tls);
@@ -200,7 +201,7 @@ Test(tls_stream, nothing_before_the_handshake)
     kvi_tls_free(tls);
 }
 
-Test(tls_stream, keys_are_renewed)
+Test(tls_stream, keys_are_renewed, TAGS(clock))
 {
     struct kvi_tls *tls = tls_of_key(KEY);
     struct tls_pair p = tls_pair_ready(tls, tls);
@@ -219,7 +220,7 @@ Test(tls_stream, keys_are_renewed)
 
 /* --- the end of a stream ---------------------------------------------------------------------- */
 
-Test(tls_stream, ended_properly)
+Test(tls_stream, ended_properly, TAGS(clock))
 {
     struct kvi_tls *tls = tls_of_key(KEY);
     struct tls_pair p = tls_pair_ready(tls, tls);
@@ -241,7 +242,7 @@ Test(tls_stream, ended_properly)
     kvi_tls_free(tls);
 }
 
-Test(tls_stream, cut_off)
+Test(tls_stream, cut_off, TAGS(clock))
 {
     struct kvi_tls *tls = tls_of_key(KEY);
     struct tls_pair p = tls_pair_ready(tls, tls);
@@ -259,7 +260,7 @@ Test(tls_stream, cut_off)
     kvi_tls_free(tls);
 }
 
-Test(tls_stream, modified_in_transit)
+Test(tls_stream, modified_in_transit, TAGS(clock))
 {
     struct kvi_tls *tls = tls_of_key(KEY);
 
@@ -326,7 +327,7 @@ static int life(const kv_allocator *memory)
     return err;
 }
 
-Test(tls_stream, without_memory)
+Test(tls_stream, without_memory, TAGS(clock))
 {
     kvt_failmem fm;
     kvi_mem mem;

@@ -15,6 +15,7 @@
 #include <openssl/ssl.h>
 
 #include "support/rng.h"
+#include "support/tags.h"
 
 #define KEY       "sixteen bytes or more"
 #define OTHER_KEY "another key altogether"
@@ -32,7 +33,7 @@ static void slice_is(kv_slice s, const char *text)
 
 /* --- accepted --------------------------------------------------------------------------------- */
 
-Test(tls, by_certificate)
+Test(tls, by_certificate, TAGS(clock))
 {
     struct kvt_authority *ca = kvt_authority_new("the cluster");
     struct kvt_pem one = kvt_certificate(ca, &(struct kvt_leaf){.name = "one"});
@@ -53,7 +54,7 @@ Test(tls, by_certificate)
     kvt_authority_free(ca);
 }
 
-Test(tls, by_key)
+Test(tls, by_key, TAGS(clock))
 {
     struct kvi_tls *client = tls_of_key(KEY), *server = tls_of_key(KEY);
     struct tls_pair p = tls_pair_ready(client, server);
@@ -68,7 +69,7 @@ Test(tls, by_key)
     kvi_tls_free(server);
 }
 
-Test(tls, a_byte_at_a_time)
+Test(tls, a_byte_at_a_time, TAGS(clock))
 {
     struct kvt_authority *ca = kvt_authority_new("the cluster");
     struct kvt_pem pem = kvt_certificate(ca, NULL);
@@ -87,7 +88,7 @@ Test(tls, a_byte_at_a_time)
     kvt_authority_free(ca);
 }
 
-Test(tls, an_authority_between)
+Test(tls, an_authority_between, TAGS(clock))
 {
     struct kvt_authority *root = kvt_authority_new("the root");
     struct kvt_authority *upper = kvt_authority_below(root, "upper");
@@ -109,7 +110,7 @@ Test(tls, an_authority_between)
     kvt_authority_free(root);
 }
 
-Test(tls, identity_of_a_certificate_without_a_subject)
+Test(tls, identity_of_a_certificate_without_a_subject, TAGS(clock))
 {
     struct kvt_authority *ca = kvt_authority_new("the cluster");
     struct kvt_pem one = kvt_certificate(ca, &(struct kvt_leaf){.name = "", .hosts = "DNS:a"});
@@ -130,7 +131,7 @@ Test(tls, identity_of_a_certificate_without_a_subject)
     kvt_authority_free(ca);
 }
 
-Test(tls, hosts_that_a_peer_speaks_for)
+Test(tls, hosts_that_a_peer_speaks_for, TAGS(clock))
 {
     static const struct {
         const char *hosts, *host;
@@ -209,7 +210,7 @@ static void bad_certificate(const struct kvt_authority *ca, const struct kvt_pem
     kvt_pem_free(&good);
 }
 
-Test(tls, expired_and_not_yet_valid)
+Test(tls, expired_and_not_yet_valid, TAGS(clock))
 {
     struct kvt_authority *ca = kvt_authority_new("the cluster");
     struct kvt_pem old = kvt_certificate(ca, &(struct kvt_leaf){"late", NULL, NULL, -7200, -3600});
@@ -224,7 +225,7 @@ Test(tls, expired_and_not_yet_valid)
     kvt_authority_free(ca);
 }
 
-Test(tls, of_a_stranger)
+Test(tls, of_a_stranger, TAGS(clock))
 {
     struct kvt_authority *ours = kvt_authority_new("ours"), *theirs = kvt_authority_new("theirs");
     struct kvt_authority *alike = kvt_authority_new("ours");
@@ -248,7 +249,7 @@ Test(tls, of_a_stranger)
     kvt_authority_free(ours);
 }
 
-Test(tls, that_signs_itself)
+Test(tls, that_signs_itself, TAGS(clock))
 {
     struct kvt_authority *ca = kvt_authority_new("the cluster");
     struct kvt_pem own = kvt_certificate(NULL, &(struct kvt_leaf){.name = "myself"});
@@ -263,7 +264,7 @@ Test(tls, that_signs_itself)
     kvt_authority_free(ca);
 }
 
-Test(tls, for_another_use)
+Test(tls, for_another_use, TAGS(clock))
 {
     struct kvt_authority *ca = kvt_authority_new("the cluster");
     struct kvt_pem mail = kvt_certificate(ca, &(struct kvt_leaf){.usage = "emailProtection"});
@@ -279,7 +280,7 @@ Test(tls, for_another_use)
     kvt_authority_free(ca);
 }
 
-Test(tls, another_key)
+Test(tls, another_key, TAGS(clock))
 {
     struct kvi_tls *one = tls_of_key(KEY), *two = tls_of_key(OTHER_KEY);
 
@@ -289,7 +290,7 @@ Test(tls, another_key)
     kvi_tls_free(two);
 }
 
-Test(tls, key_against_certificate)
+Test(tls, key_against_certificate, TAGS(clock))
 {
     struct kvt_authority *ca = kvt_authority_new("the cluster");
     struct kvt_pem pem = kvt_certificate(ca, NULL);
@@ -362,7 +363,7 @@ static int stranger_meets(struct stranger *x, struct kvi_tls_session *s)
     return err;
 }
 
-Test(tls, no_older_protocol)
+Test(tls, no_older_protocol, TAGS(clock))
 {
     struct kvi_tls *tls = tls_of_key(KEY);
     struct kvi_tls_session *server = NULL;
@@ -379,7 +380,7 @@ Test(tls, no_older_protocol)
 }
 
 /* A client gets an alert from a server that speaks TLS 1.2 or belongs to another cluster. */
-Test(tls, alerts_in_words)
+Test(tls, alerts_in_words, TAGS(clock))
 {
     static const struct {
         bool by_key;
@@ -424,7 +425,7 @@ Test(tls, alerts_in_words)
     kvt_authority_free(ca);
 }
 
-Test(tls, peer_without_credentials_is_refused)
+Test(tls, peer_without_credentials_is_refused, TAGS(clock))
 {
     struct kvt_authority *ca = kvt_authority_new("the cluster");
     struct kvt_pem pem = kvt_certificate(ca, NULL);
@@ -446,7 +447,7 @@ Test(tls, peer_without_credentials_is_refused)
     kvt_authority_free(ca);
 }
 
-Test(tls, not_tls_at_all)
+Test(tls, not_tls_at_all, TAGS(clock))
 {
     static const char *const openings[] = {
         "GET / HTTP/1.1\r\n\r\n", "CONNECT a:1 HTTP/1.1\r\n\r\n", "kvtcp plain text, not TLS",
@@ -470,7 +471,7 @@ Test(tls, not_tls_at_all)
 }
 
 /* Random bytes, and a handshake with one byte changed: no peer is accepted, and nothing crashes. */
-Test(tls, garbage)
+Test(tls, garbage, TAGS(clock))
 {
     struct kvi_tls *tls = tls_of_key(KEY);
     kvt_rng rng;
@@ -512,7 +513,7 @@ static void *shake_on_a_thread(void *tls)
 }
 
 /* Threads may start and end while they share a context. None keeps data of it. */
-Test(tls, threads_share_a_context)
+Test(tls, threads_share_a_context, TAGS(clock))
 {
     struct kvi_tls *tls = tls_of_key(KEY);
     pthread_t threads[4];
@@ -542,7 +543,7 @@ static void *outlive(void *arg)
     return NULL;
 }
 
-Test(tls, a_thread_outlives_the_context)
+Test(tls, a_thread_outlives_the_context, TAGS(clock))
 {
     struct life life = {.tls = tls_of_key(KEY)};
     pthread_t thread;
