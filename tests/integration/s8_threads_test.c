@@ -24,10 +24,11 @@
 #include "api/open.h"
 #include "os/env.h"
 #include "support/rng.h"
+#include "support/tags.h"
 #include "support/tmpdir.h"
 
 #define THREADS     4
-#define OPS_DEFAULT 3400000 /* in each of three tests, by all threads together; DIVIDE=n: an n-th */
+#define OPS_DEFAULT 3400000 /* in each of three tests, by all threads together */
 #define REGISTERS   64      /* of each thread */
 #define COUNTERS    8
 #define GROUPS      16
@@ -74,7 +75,7 @@ static void scene_init(scene *s)
 
     memset(s, 0, sizeof *s);
     s->seed = kvt_env_u64("SEED", 1);
-    s->ops = kvt_env_u64("OPS", OPS_DEFAULT / kvt_env_u64("DIVIDE", 1)) / THREADS;
+    s->ops = kvt_env_u64("OPS", OPS_DEFAULT) / THREADS;
     kvt_tmpdir(s->dir, sizeof s->dir);
     (void)snprintf(s->path, sizeof s->path, "%s/data", s->dir);
     kvi_mem_init(&s->mem, NULL);
@@ -227,7 +228,7 @@ static void step_registers(actor *a)
         read_register(a, (int)kvt_rng_below(&a->rng, THREADS), number);
 }
 
-Test(s8, registers_are_linearizable, .timeout = 600)
+Test(s8, registers_are_linearizable, TAGS(slow, clock), .timeout = 600)
 {
     scene *s = calloc(1, sizeof *s);
 
@@ -262,7 +263,7 @@ static void step_counters(actor *a)
         VIOLATION(s, "put of %s: %s: %s", key, kv_strerror(err), kv_error_detail());
 }
 
-Test(s8, increments_by_context_are_never_lost, .timeout = 600)
+Test(s8, increments_by_context_are_never_lost, TAGS(slow, clock), .timeout = 600)
 {
     scene *s = calloc(1, sizeof *s);
     kv_result r = KV_RESULT_INIT;
@@ -386,7 +387,7 @@ static void step_groups(actor *a)
     kv_snapshot_free(snap);
 }
 
-Test(s8, batches_are_whole_and_snapshots_stable, .timeout = 600)
+Test(s8, batches_are_whole_and_snapshots_stable, TAGS(slow, clock), .timeout = 600)
 {
     scene *s = calloc(1, sizeof *s);
 

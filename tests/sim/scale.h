@@ -27,19 +27,14 @@
 
 /** Returns the number of seeds that a check runs. The environment variable SEEDS is the number for
  *  the cluster swarm (c1_swarm_test.c). Other checks run SEEDS / worth seeds, but at least one.
- *  DIVIDE=n divides their number by n again, but not below fallback, so that a short run of all
- *  checks spends most of its time on the swarm.
  *  worth: the number of swarm seeds that take as long as one seed of this check. If SEEDS is not
  *  set or 0, returns fallback. */
 static inline uint64_t kvt_seeds(uint64_t worth, uint64_t fallback)
 {
-    uint64_t all = kvt_env_u64("SEEDS", 0) / worth;
-    uint64_t seeds = all / kvt_env_u64("DIVIDE", 1);
+    uint64_t all = kvt_env_u64("SEEDS", 0), seeds = all / worth;
 
-    if (kvt_env_u64("SEEDS", 0) == 0)
+    if (all == 0)
         return fallback;
-    if (seeds < fallback)
-        seeds = all < fallback ? all : fallback;
     return seeds == 0 ? 1 : seeds;
 }
 

@@ -1,112 +1,82 @@
 #!/bin/sh
-# Runs test programs and adds up their results.
+# Runs test programs on all processors, and adds up their results.
 #
-#   tests/support/run.sh [-t SECONDS] [-a ARGS] [-c PROGRAMS] PROGRAM[:PARTS]...
+#   tests/support/run.sh PROGRAM...
 #
-# The programs start in the given order, in two lanes that run at the same time:
+# Uses these variables:
 #
-#   clock     the programs that -c names. They depend on the wall clock, so they must get a
-#             processor whenever they ask. Few run at a time, at the caller's priority.
-#   compute   all others. They run at a lower priority and in long time slices, and use the remaining
-#             processor time.
+#   TAGS          the tags that a test must have, or with "-" must not have (tests/support/tags.h)
+#   SHARE         "k/n": only one test of every n
+#   ARGS          arguments of each program
+#   JOBS          the number of processors
+#   LIMIT_S       the time limit of a process
+#   KVT_WRAPPER   a command that runs each program
 #
-# PARTS splits a program of tests/support/plain into this many processes. KVT_WRAPPER is a command
-# that runs each program.
+# Several processes share the tests of a program. The tests with the tag `clock` run after all others, because they fail
+# if they wait too long for a processor. They mostly sleep, so two of them run on each processor.
 #
-# The output of a program is printed when it has ended, so that outputs are not mixed. That of a
-# single program is printed at once. Each program ends with Criterion's summary ("Synthesis:
-# Tested: 5 | Passing: 4 | ..."), and prints a line for each skipped test (support/skip.h). A
-# program that exits with an error but reports no failure (crash, leak, data race, time-out) counts
-# as one failed test.
+# The output of a process is printed when it has ended, so that outputs are not mixed. It ends with Criterion's summary
+# ("Synthesis: Tested: 5 | Passing: 4 | ..."), and has a line for each skipped test (support/skip.h). A process that
+# exits with an error but reports no failure (crash, leak, data race, time-out) counts as one failed test.
 #
-# The last line is "N passed, N failed". If tests were skipped, the line before it is "N skipped".
-# The exit status is 1 if any test failed, or if there was none.
+# The last line is "N passed, N failed". If tests were skipped, the line before it is "N skipped". The exit status is 1
+# if any test failed, or if there was none.
+
+set -f
+: "${JOBS:=$(nproc)}" "${LIMIT_S:=1200}" "${SHARE:=1/1}"
 
 # number FIELD: prints the number after "FIELD: " in the last summary line of $log.
 number() {
-    sed 's/\x1b\[[0-9;]*m//g' "$log" | grep -a 'Synthesis: ' | tail -n 1 |
-        sed -n "s/.*$1: \([0-9]*\).*/\1/p"
+    sed 's/\x1b\[[0-9;]*m//g' "$log" | grep -a 'Synthesis: ' | tail -n 1 | sed -n "s/.*$1: \([0-9]*\).*/\1/p"
 }
 
-# run LOG PROGRAM [SHARE]: writes the output to LOG and to the standard output, and the numbers of
-# passed, failed and skipped tests to LOG.count.
-run() {
-    log=$1
-    shift
-    begin=$(date +%s%N)
+# one PROGRAM SHARE: runs one process, and adds the numbers of its passed, failed and skipped tests to $work/counts.
+one() {
+    log=$work/$$.log
+    begin=$(date +%s)
     # shellcheck disable=SC2086 # lists of words
-    { timeout -k 10 "$limit" $KVT_WRAPPER "$1" $args $2 </dev/null; echo $? >"$log.status"; } 2>&1 |
-        tee "$log"
-    spent=$((($(date +%s%N) - begin) / 10000000))
-    status=$(cat "$log.status")
+    KVT_SHARE=$2 timeout --foreground -k 10 "$LIMIT_S" $KVT_WRAPPER "$1" -j1 $ARGS </dev/null >"$log" 2>&1
+    status=$?
     tested=$(number Tested)
     good=$(number Passing)
-    good=${good:-0}
-    bad=$((${tested:-0} - good))
+    bad=$((${tested:-0} - ${good:=0}))
     skipped=$(grep -ac '^\[skipped\] ' "$log")
-    if [ "$status" -ne 0 ] && [ "$bad" -eq 0 ]; then
-        bad=1
-        [ "$status" -eq 124 ] && echo "$1: stopped after $limit seconds"
-    elif [ -z "$tested" ]; then
-        bad=1
-        echo "$1: ended without a summary"
-    fi
-    printf '== %s: %d passed, %d failed, %d skipped, exit %d, %d.%02d s\n' "$*" "$good" "$bad" \
-        "$skipped" "$status" $((spent / 100)) $((spent % 100))
-    echo "$good $bad $skipped" >"$log.count"
+    [ "$status" -ne 124 ] || echo "$1: stopped after $LIMIT_S seconds" >>"$log"
+    [ -n "$tested" ] || echo "$1: ended without a summary" >>"$log"
+    if [ "$bad" -eq 0 ] && { [ "$status" -ne 0 ] || [ -z "$tested" ]; }; then bad=1; fi
+    echo "$good $bad $skipped" >>"$work/counts"
+    [ $((good + bad + skipped)) -gt 0 ] || return 0
+    echo "== $1 $2: $good passed, $bad failed, $skipped skipped, exit $status, $(($(date +%s) - begin)) s" >>"$log"
+    flock "$work" grep -av 'Synthesis: ' "$log"
 }
 
-# lane NAME AT_A_TIME NICENESS: runs the programs that the file $work/NAME lists.
+# lane TAG AT_A_TIME PROGRAM...: runs the tests with or without a tag. Their times differ, so there are more shares than
+# processes.
 lane() {
-    [ -e "$work/$1" ] || return 0
-    [ "$1" = clock ] || python3 -S "$(dirname "$0")/long_slices.py" 2>/dev/null # this subshell only
-    awk -v prefix="$work/$1" '{ print prefix NR, $0 }' "$work/$1" |
-        nice -n "$3" xargs -P "$2" -L 1 sh "$0" --one || echo 0 1 0 >"$work/lost.count"
+    tag=$1 at_a_time=$2 parts=${SHARE#*/}
+    shift 2
+    shares=$((parts * (JOBS == 1 ? 1 : 4 * JOBS)))
+    for program; do
+        seq -f "$program %.0f/$shares" "${SHARE%/*}" "$parts" "$shares"
+    done | KVT_TAGS="$TAGS $tag" xargs -r -P "$at_a_time" -L 1 sh "$0" --one || echo 0 1 0 >>"$work/counts"
 }
 
 if [ "${1:-}" = --one ]; then
-    shift
-    run "$@" >"$1.shown"
-    exec flock "$work" cat "$1.shown"
+    one "$2" "$3"
+    exit
 fi
-
-limit=900
-args=
-clock=
-while getopts t:a:c: opt; do
-    case $opt in
-    t) limit=$OPTARG ;;
-    a) args=$OPTARG ;;
-    c) clock=$OPTARG ;;
-    *) exit 2 ;;
-    esac
-done
-shift $((OPTIND - 1))
 
 work=$(mktemp -d "${TMPDIR:-/tmp}/kvt-run.XXXXXX") || exit 2
 trap 'rm -rf "$work"' EXIT
 trap 'exit 130' INT
 trap 'exit 143' TERM
-export limit args work
+export LIMIT_S work
+: >"$work/counts"
 
-if [ $# -eq 1 ] && [ "$1" = "${1%:*}" ]; then
-    run "$work/1" "$1"
-else
-    for program; do
-        case " $clock " in
-        *" ${program%:*} "*) list=$work/clock ;;
-        *) list=$work/compute ;;
-        esac
-        case $program in
-        *:*) seq -f "${program%:*} --share=%.0f/${program##*:}" "${program##*:}" ;;
-        *) echo "$program" ;;
-        esac >>"$list"
-    done
-    # A pipe instead of "&", which would make a lane ignore an interrupt.
-    { lane clock "$(nproc)" 0 >&3 | lane compute "$(nproc)" 10; } 3>&1
-fi
+lane -clock "$JOBS" "$@"
+lane clock $((2 * JOBS)) "$@"
 
-cat "$work"/*.count 2>/dev/null | awk '
+awk '
     { passed += $1; failed += $2; skipped += $3 }
     END {
         none = passed + failed + skipped == 0
@@ -116,4 +86,4 @@ cat "$work"/*.count 2>/dev/null | awk '
             printf "%d skipped\n", skipped
         printf "%d passed, %d failed\n", passed, failed
         exit failed > 0 || none
-    }'
+    }' "$work/counts"

@@ -10,7 +10,7 @@
  *    first test that leaks also fails by name. Later tests cannot be judged, because the leaked
  *    memory stays leaked. A check after each test takes minutes in total.
  * 4. Tests that take more than a second of processor time are listed at the end, slowest first.
- * 5. A test fails if it starts a thread and ThreadSanitizer would not run it (threads.h).
+ * 5. A test fails if it starts a thread and lacks the tag `clock` (support/tags.h).
  *
  * Tests are registered by constructors. Everything else runs on the main thread, except
  * kvt_plain_fail(), which any thread may call.
@@ -18,6 +18,7 @@
 #include "criterion/criterion.h"
 #include "support/plain/threads.h"
 #include "support/rng.h"
+#include "support/tags.h"
 
 #include <errno.h>
 #include <fnmatch.h>
@@ -129,12 +130,6 @@ static double processor_seconds(void)
            seconds_of(children.ru_stime);
 }
 
-/* Returns whether a test says that it starts no threads (threads.h). */
-static bool has_one_thread(const struct kvt_plain_test *test)
-{
-    return test->description && strcmp(test->description, "one thread") == 0;
-}
-
 static enum outcome run_one(struct kvt_plain_test *test)
 {
     double begin = processor_seconds();
@@ -149,12 +144,9 @@ static enum outcome run_one(struct kvt_plain_test *test)
     if (kvt_plain_threads() > threads)
         kvt_plain_await_threads();
     test->spent = processor_seconds() - begin;
-    if (kvt_plain_threads() > threads &&
-        (has_one_thread(test) || !kvt_plain_is_threaded(test->file))) {
-        fprintf(stderr,
-                "[----] %s: %s/%s: starts a thread, but `make tsan` does not run it "
-                "(tests/support/plain/threads.h)\n",
-                test->file, test->suite, test->name);
+    if (kvt_plain_threads() > threads && !kvt_has_tag(test->description, "clock")) {
+        fprintf(stderr, "[----] %s: %s/%s: starts a thread, but lacks TAGS(clock)\n", test->file,
+                test->suite, test->name);
         atomic_store(&failed, true);
     }
     if (leaks_by_name && !leaked && __lsan_do_recoverable_leak_check &&
@@ -177,6 +169,15 @@ static int by_name(const void *a, const void *b)
     return order ? order : strcmp(left->name, right->name);
 }
 
+static void keep_chosen(void)
+{
+    size_t kept = 0;
+    for (size_t i = 0; i < tests_len; i++)
+        if (kvt_is_chosen(tests[i]->description))
+            tests[kept++] = tests[i];
+    tests_len = kept;
+}
+
 /* Collects the tests in sorted order, because the order of constructors is the linker's, and the
  * seed alone should decide. */
 static void collect(const char *filter, uint64_t seed)
@@ -184,8 +185,7 @@ static void collect(const char *filter, uint64_t seed)
     for (struct kvt_plain_test *test = registered; test; test = test->next) {
         char path[512];
         snprintf(path, sizeof path, "%s/%s", test->suite, test->name);
-        if ((kvt_plain_has_tsan() && has_one_thread(test)) ||
-            (filter && fnmatch(filter, path, 0) != 0))
+        if (filter && fnmatch(filter, path, 0) != 0)
             continue;
         if (tests_len == MAX_TESTS) {
             fprintf(stderr, "more than %d tests\n", MAX_TESTS);
@@ -194,6 +194,7 @@ static void collect(const char *filter, uint64_t seed)
         tests[tests_len++] = test;
     }
     qsort(tests, tests_len, sizeof tests[0], by_name);
+    keep_chosen();
     kvt_rng rng;
     kvt_rng_init(&rng, seed);
     for (size_t i = tests_len; i > 1; i--) {
@@ -217,16 +218,6 @@ static const char *option(char **argv, int *at, const char *name)
     return NULL;
 }
 
-/* Keeps one test of every `parts` tests in their order: number `part` of each group. */
-static void keep_share(unsigned part, unsigned parts)
-{
-    size_t kept = 0;
-    for (size_t i = 0; i < tests_len; i++)
-        if (i % parts + 1 == part)
-            tests[kept++] = tests[i];
-    tests_len = kept;
-}
-
 static int by_time(const void *a, const void *b)
 {
     const struct kvt_plain_test *left = *(struct kvt_plain_test *const *)a;
@@ -244,10 +235,7 @@ static void print_slow(void)
 
 static int usage(const char *program)
 {
-    fprintf(stderr,
-            "usage: %s [--filter SUITE/NAME] [--seed N] [--share PART/PARTS] [--list] "
-            "[--leaks]\n",
-            program);
+    fprintf(stderr, "usage: %s [--filter SUITE/NAME] [--seed N] [--list] [--leaks]\n", program);
     return 2;
 }
 
@@ -256,17 +244,13 @@ int main(int argc, char **argv)
     const char *filter = NULL;
     const char *value;
     uint64_t seed = 1;
-    unsigned part = 1, parts = 1;
     bool list = false;
     for (int i = 1; i < argc; i++) {
         if ((value = option(argv, &i, "--filter")))
             filter = value;
         else if ((value = option(argv, &i, "--seed")))
             seed = strtoull(value, NULL, 0);
-        else if ((value = option(argv, &i, "--share"))) {
-            if (sscanf(value, "%u/%u", &part, &parts) != 2 || part == 0 || parts < part)
-                return usage(argv[0]);
-        } else if (strcmp(argv[i], "--list") == 0)
+        else if (strcmp(argv[i], "--list") == 0)
             list = true;
         else if (strcmp(argv[i], "--leaks") == 0)
             leaks_by_name = true;
@@ -275,7 +259,6 @@ int main(int argc, char **argv)
     }
     main_thread = pthread_self();
     collect(filter, seed);
-    keep_share(part, parts);
     size_t count[OUTCOMES] = {0};
     for (size_t i = 0; i < tests_len; i++) {
         if (list)

@@ -9,15 +9,13 @@
 #include <pthread.h>
 #include <sched.h>
 #include <stdatomic.h>
+#include <stdbool.h>
 #include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
 
 typedef int create_fn(pthread_t *, const pthread_attr_t *, void *(*)(void *), void *);
 
 /* Defined if a sanitizer is linked in. */
 extern create_fn __interceptor_pthread_create __attribute__((weak));
-extern void __tsan_init(void) __attribute__((weak));
 
 static atomic_uint started;
 
@@ -69,16 +67,4 @@ void kvt_plain_await_threads(void)
     /* Twice in a row, because one thread may wake another during a count. */
     for (unsigned alone = 0; alone < 2; (void)sched_yield())
         alone = runnable_threads() > 1 ? 0 : alone + 1;
-}
-
-bool kvt_plain_has_tsan(void)
-{
-    return __tsan_init != NULL;
-}
-
-bool kvt_plain_is_threaded(const char *file)
-{
-    const char *listed = getenv("KVT_THREADED");
-
-    return !listed || strstr(listed, file);
 }

@@ -1,0 +1,85 @@
+# The benchmarks. The Makefile includes this file. bench/RESULTS.md has the figures and their method.
+
+FLAGS.bench = $(COMMON) -D_GNU_SOURCE -Ilib -Ibench $(WARN_STRICT)
+
+# The other engines that kv_bench compares libkv with: those whose headers the compiler finds. The current ones
+# that deps-bench has installed in PEERS come before those of the system.
+PEERS      ?= $(abspath $(BUILD))/peers
+if_peers    = $(if $(shell test -d '$(PEERS)/include' && echo yes),$1)
+PEER_FLAGS  = $(call if_peers,-isystem $(PEERS)/include -DBENCH_CURRENT_PEERS)
+has_header  = $(shell echo '$(hash)include <$1>' | $(CC) $(CPPFLAGS) $(PEER_FLAGS) -E -x c - >/dev/null 2>&1 && echo $2)
+PEER_LIBS   = $(strip $(call if_peers,-L$(PEERS)/lib -Wl$(comma)-rpath$(comma)$(PEERS)/lib) \
+              $(call has_header,rocksdb/c.h,-lrocksdb) \
+              $(call has_header,leveldb/c.h,-lleveldb) $(call has_header,lmdb.h,-llmdb))
+PEER_OBJ    = $(call objects,release,$(wildcard bench/engine_rocksdb.c bench/engine_leveldb.c \
+              bench/engine_lmdb.c bench/engine_report.c))
+$(RELEASE)/bench/peers: FORCE
+	$(call record,'$(PEER_LIBS)')
+$(PEER_OBJ): $(RELEASE)/bench/peers
+$(PEER_OBJ): private FLAGS.bench += $(PEER_FLAGS)
+
+# $1 sources below bench/, without .c
+bench_objects = $(1:%=$(RELEASE)/bench/%.o)
+
+# These begin separate programs. All other files are kv_bench.
+BENCH_ALONE = kv_cost cost_instructions cost_copies kv_ring kv_sync kv_merkle kv_scale cluster_node
+BENCH_PARTS = $(filter-out $(call bench_objects,$(BENCH_ALONE)),$(call objects,release,$(filter bench/%,$(SOURCES))))
+
+$(RELEASE)/bench/kv_bench: $(BENCH_PARTS) $(RELEASE)/libkv.a | $(RELEASE)/bench/kv_node
+	$(call link,release,$(PEER_LIBS) $(LDLIBS) -lm)
+
+$(RELEASE)/bench/kv_node: $(call bench_objects,cluster_node cluster_load cluster_fixed_rate cluster_large_puts \
+                            cluster_watcher temp_store latency record socket_io)
+$(RELEASE)/bench/kv_scale: $(call bench_objects,kv_scale cluster_process interrupts socket_io temp_store)
+$(RELEASE)/bench/kv_ring: $(call bench_objects,kv_ring)
+$(RELEASE)/bench/kv_merkle: $(call bench_objects,kv_merkle)
+$(RELEASE)/bench/kv_sync: $(call bench_objects,kv_sync) $(RELEASE)/libkvsim.a
+$(RELEASE)/bench/kv_cost: $(call bench_objects,kv_cost cost_instructions)
+$(RELEASE)/bench/kv_copies: $(call bench_objects,kv_cost cost_copies)
+$(RELEASE)/bench/kv_copies: private LDLIBS += -Wl,--wrap=memcpy,--wrap=memmove,--wrap=realloc
+$(addprefix $(RELEASE)/bench/kv_,node scale ring merkle sync cost copies): $(RELEASE)/libkv.a
+	$(call link,release,$(LDLIBS))
+
+.PHONY: bench bench-cost bench-python bench-plots bench-growth bench-ring bench-scale bench-sync
+bench: $(RELEASE)/bench/kv_bench  ## compare with other engines, then measure a cluster (10 minutes); ARGS= goes to kv_bench
+	@$< $(ARGS)
+
+bench-cost: $(RELEASE)/bench/kv_cost $(RELEASE)/bench/kv_copies  ## instructions and copies of a request to a cluster; fails if they have risen by 5 %
+	@CC='$(CC)' sh bench/cost.sh $^
+
+# The binding as pip installs it. Debian's plyvel is for Debian's Python; BENCH_PYTHON= names another one.
+BENCH_PYTHON ?= /usr/bin/python3
+$(BUILD)/python/installed: $$(call files_below,include lib transport bindings/python/native,*.[ch]) \
+  $(wildcard bindings/python/setup.py bindings/python/src/libkv/*.py)
+	$(Q)rm -rf $(@D)
+	$(call say,PIP,$(@D))$(BENCH_PYTHON) -m pip install -q --no-index --no-build-isolation --root-user-action=ignore \
+	  --target $(@D) ./bindings/python
+	@touch $@
+
+bench-python: $(BUILD)/python/installed  ## processor time of the Python binding beside plyvel's; ARGS= goes to the benchmark
+	@PYTHONPATH='$(<D)' $(BENCH_PYTHON) bench/python_calls.py $(ARGS)
+
+# Measures, then draws the plots $2 in the build directory by bench/$1.gnuplot.
+define measure_and_draw
+	@command -v gnuplot >/dev/null || { echo '$@: no gnuplot: make deps-bench installs it'; exit 1; }
+	@$< $3 --values='$(BUILD)/$1.tsv' $(ARGS)
+	@gnuplot -c bench/$1.gnuplot '$(BUILD)/$1.tsv' $(patsubst %,'$(BUILD)/%.svg',$2)
+	@echo $(patsubst %,'$(BUILD)/%.svg',$2)
+endef
+
+bench-plots: $(RELEASE)/bench/kv_bench  ## the same, drawn in build/ratios.svg and build/latencies.svg
+	$(call measure_and_draw,engines,ratios latencies)
+
+bench-growth: $(RELEASE)/bench/kv_bench  ## costs as the data grows to N= records (10M), 100 times the memory; draws build/growth.svg
+	$(call measure_and_draw,growth,growth,--growth=$(or $(N),10M))
+
+bench-ring: $(RELEASE)/bench/kv_ring  ## how evenly rings divide the data; draws build/ring.svg
+	@$< '$(BUILD)/ring.svg'
+
+bench-scale: $(RELEASE)/bench/kv_scale  ## cost of an idle node among N= processes (100) in network namespaces; needs root
+	@$< $(N)
+
+bench-sync: $(RELEASE)/bench/kv_sync $(RELEASE)/bench/kv_merkle  ## cost of Merkle trees and of repairing differences; draws build/sync.svg
+	@$(RELEASE)/bench/kv_merkle
+	@$< $(N) | tee '$(BUILD)/sync.tsv'
+	@gnuplot -c bench/sync.gnuplot '$(BUILD)/sync.tsv' '$(BUILD)/sync.svg'

@@ -1,0 +1,116 @@
+# Lint, and the targets that rewrite sources. The Makefile includes this file. All of it needs `make deps-ci`.
+
+LINT     = $(BUILD)/lint
+HEADERS := $(call files_below,include lib transport examples bench tests bindings/python/native,*.h)
+CPP_SRC := $(wildcard bindings/cpp/*.[ch]pp bindings/cpp/*/*.[ch]pp)
+LIB_SRC  = $(KV_SRC) $(SIM_SRC)
+
+# pip builds the module of the Python binding. make only lints it.
+PYTHON_INCLUDE = $(shell python3 -c 'import sysconfig; print(sysconfig.get_path("include"))')
+FLAGS.bindings = $(COMMON) -D_GNU_SOURCE -isystem $(PYTHON_INCLUDE) -fPIC $(WARN_STRICT)
+
+# Each of these steps is the script .ci/lint-STEP.
+SCRIPTED = floors map protocol claims bindings events paths
+STEPS    = $(SCRIPTED) format size words tests planted header amalgamation man shell python javascript warnings tidy
+
+.PHONY: lint $(STEPS:%=lint-%) lint-objects lint-tidy-cpp lint-analyzer format man
+lint: $(STEPS:%=lint-%)  ## all rules of CONTRIBUTING.md, warnings, and the linters of each language
+	@echo 'lint: all clean'
+
+$(SCRIPTED:%=lint-%):
+	@sh .ci/$@
+
+lint-format:
+	@clang-format --dry-run -Werror $(SOURCES) $(HEADERS) $(CPP_SRC)
+	@echo 'lint: format ok'
+
+lint-size:
+	@sh .ci/lint-size $(SOURCES) $(HEADERS) $(CPP_SRC)
+
+# Comments that begin with these words often hide who does what. It lists them, and never fails.
+lint-words:
+	@grep -nE '(/\*+|^ *\*|//) (Who|Whoever|What|So many)\b' $(filter-out tests/older/%,$(SOURCES) $(HEADERS)) || :
+	@echo 'lint: words listed'
+
+# Finds other ways to the machine's resolver than getaddrinfo(), and skips that tests/support/run.sh would not count.
+lint-tests:
+	@! grep -nE '\b(gethostby(name|addr)\w*|getaddrinfo_a|(uv_)?getnameinfo|res_n?(query|search))\(' $(SOURCES) $(HEADERS)
+	@! grep -nE '\bcr_skip|\.disabled\b' $(filter-out tests/support/skip.h tests/support/plain/%,$(filter tests/%,$(SOURCES) $(HEADERS)))
+	@echo 'lint: tests ok'
+
+lint-planted:  ## check that each planted bug still fits the sources
+	@sh .ci/plant -n $(call files_below,tests/planted,*.bug)
+	@echo 'lint: planted bugs ok'
+
+lint-header:
+	@sh build-aux/version --check >/dev/null
+	@sh .ci/lint-header '$(FLAGS.lib)'
+
+# In so long a file, the search for misleading indentation takes twenty times as long as all the rest. lint-warnings
+# does it for each source.
+lint-amalgamation: amalgamation
+	@gcc -Wall -Wextra -Wno-misleading-indentation -Werror -fsyntax-only '$(AMALGAMATION)/kv.c'
+	@echo 'lint: amalgamation ok'
+
+lint-man:
+	@mandoc -T lint -W warning $(MAN)
+	@sh .ci/lint-man
+	@CC='$(CC)' sh tests/support/man_examples.sh
+
+lint-shell:
+	@shellcheck -x $$(grep -rIlE '^(#!.*sh|# shellcheck shell=.*)$$' .ci bench build-aux examples tests/support)
+	@echo 'lint: shell ok'
+
+PYTHON_SRC = $(wildcard tests/models/*.py build-aux/*.py tests/support/*.py bench/*.py bindings/python/*.py \
+               $(addprefix bindings/python/,src/*/*.py src/*/*.pyi examples/*.py))
+# A stub has no blank lines between definitions, and may use a name before its definition. mypy checks its names.
+lint-python:
+	@flake8 --max-line-length 100 --per-file-ignores='*.pyi:E301,E302,F821' $(PYTHON_SRC) $(wildcard bindings/python/tests/*.py)
+	@mypy --strict --no-error-summary --cache-dir $(LINT)/mypy $(PYTHON_SRC)
+	@echo 'lint: Python ok'
+
+# Debian's ESLint needs this path if Node.js is not Debian's own.
+lint-javascript: export NODE_PATH := $(NODE_PATH):/usr/share/nodejs
+lint-javascript:
+	@eslint --format unix --no-eslintrc --config .ci/eslintrc.json $(filter %.js,$(PAGE_FILES))
+	@tsc --noEmit --allowJs --checkJs --strict --noUncheckedIndexedAccess --skipLibCheck --target es2020 \
+	  --lib es2020,dom,dom.iterable --typeRoots examples/kvctl $(filter %.js,$(PAGE_FILES))
+	@echo 'lint: JavaScript ok'
+
+# Compiles every source with fatal warnings, and checks the symbols of the library. The gate builds everything in that
+# way, so lint uses its objects.
+lint-warnings:
+	@$(MAKE) lint-objects WERROR=-Werror BUILD='$(if $(WERROR),$(BUILD),$(LINT))'
+
+lint-objects: all $(call objects,release,$(filter-out tests/%,$(SOURCES))) \
+  $(call objects,$(PROFILE),$(filter tests/%,$(filter-out tests/support/plain/%,$(SOURCES))))
+	@sh .ci/lint-symbols $(RELEASE) $(SONAME) $(call objects,release,$(LIB_SRC))
+	@sh .ci/lint-rings $(call objects,release,$(LIB_SRC))
+
+# clang-tidy. A stamp for each source lets a second run read only what has changed. TIDY_STATES limits the states that
+# the analyzer examines in a function. Its own limit of 225000 takes eight times as long.
+TIDY_STATES ?= 20000
+TIDY_LIMIT   = -Xclang -analyzer-config -Xclang max-nodes=$(TIDY_STATES)
+TIDY         = $(patsubst %.c,$(LINT)/tidy-$(TIDY_STATES)/%.ok,$(LIB_SRC) $(filter bindings/%,$(SOURCES)))
+
+lint-tidy: lint-tidy-cpp $(TIDY)
+	@echo 'lint: clang-tidy ok'
+
+$(TIDY): $(LINT)/tidy-$(TIDY_STATES)/%.ok: %.c .clang-tidy $(filter-out tests/% bench/% examples/%,$(HEADERS))
+	@mkdir -p $(@D)
+	$(call say,TIDY,$<)clang-tidy --quiet --config-file=.clang-tidy --checks='-clang-analyzer-*cplusplus*' $< -- \
+	  $(call folder_flags,$<) -w $(TIDY_LIMIT) >$@ 2>&1 || { cat $@; exit 1; }
+
+# These two sources include all of the binding.
+lint-tidy-cpp:
+	@clang-tidy --quiet --header-filter='bindings/cpp/' bindings/cpp/example.cpp bindings/cpp/tests/older_program.cpp -- \
+	  -std=c++17 -Iinclude -Ibindings/cpp $(TIDY_LIMIT)
+
+lint-analyzer:  ## gcc's static analyzer
+	@$(MAKE) '$(BUILD)/analyzer/release/libkv.a' BUILD='$(BUILD)/analyzer' CC=gcc CFLAGS=-fanalyzer WERROR=-Werror
+
+format:  ## format the sources by .clang-format
+	@clang-format -i $(SOURCES) $(HEADERS) $(CPP_SRC)
+
+man:  ## make the manual pages of the guides man/*.md again; needs lowdown
+	@sh build-aux/guides --write

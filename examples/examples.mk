@@ -1,0 +1,41 @@
+# The examples, the demos and the recipes. The Makefile includes this file, and builds the installed tools itself.
+
+# NAME.c and NAME_*.c are one program. The files that several programs share are in an archive.
+EXAMPLE_SRC  := $(wildcard examples/*.c examples/demo/*.c)
+EXAMPLE_PART := examples/tools.c examples/three_nodes.c examples/demo/dataset.c examples/demo/measure.c
+EXAMPLE_MAIN := $(filter-out $(EXAMPLE_PART) $(wildcard $(EXAMPLE_SRC:.c=_*.c)),$(EXAMPLE_SRC))
+EXAMPLES      = $(EXAMPLE_MAIN:%.c=$(RELEASE)/%)
+
+$(RELEASE)/libkvexample.a: $(call objects,release,$(EXAMPLE_PART))
+
+# The linker takes nothing from libkvsim.a unless a program uses the simulator.
+EXAMPLE_LIBS = $(RELEASE)/libkv.a $(RELEASE)/libkvsim.a
+$(EXAMPLES): $(RELEASE)/%: $$(call objects,release,$$(wildcard $$*.c $$*_*.c)) $(RELEASE)/libkvexample.a $(EXAMPLE_LIBS)
+	$(call link,release,$(LDLIBS))
+
+.PHONY: examples demo demo-alone
+examples: $(EXAMPLES)  ## the example programs
+
+demo: $(RELEASE)/examples/demo/cluster_demo  ## a cluster of processes: one is killed, others join and leave, disks fail; FILE= names another dataset
+	@$< $(if $(FILE),'$(FILE)')
+
+demo-alone: $(RELEASE)/examples/demo/single_store  ## one store: the same dataset, measured
+	@$< $(if $(FILE),'$(FILE)')
+
+# The programs of kv_recipes(7). PACKAGE.x: the library that recipe x needs, by its name for pkg-config.
+RECIPES         := $(filter-out recipe enet_transport,$(basename $(notdir $(wildcard examples/recipes/*.c))))
+RECIPE_DIR       = $(RELEASE)/examples/recipes
+PACKAGE.glib     = glib-2.0
+PACKAGE.libevent = libevent_core
+PACKAGE.enet     = libenet
+package_options  = $(if $(PACKAGE.$2),$(shell pkg-config $1 $(PACKAGE.$2)))
+
+$(RECIPE_DIR)/%.o: private FLAGS.examples += $(patsubst -I%,-isystem %,$(call package_options,--cflags,$(basename $(@F))))
+$(RECIPE_DIR)/enet: $(RECIPE_DIR)/enet_transport.o
+$(RECIPES:%=$(RECIPE_DIR)/%): %: %.o $(RECIPE_DIR)/recipe.o $(EXAMPLE_LIBS)
+	$(call link,release,$(call package_options,--libs,$(@F)) $(LDLIBS))
+
+.PHONY: recipes $(RECIPES:%=recipe-%)
+recipes: $(RECIPES:%=recipe-%)  ## run the programs of kv_recipes(7); recipe-NAME runs one
+$(RECIPES:%=recipe-%): recipe-%: $(RECIPE_DIR)/%
+	@timeout 120 $<

@@ -1,0 +1,27 @@
+/*
+ * A test for each set of tags, and one that is skipped. .ci/self-test requires that both runners
+ * choose and count them rightly.
+ */
+#include <criterion/criterion.h>
+
+#include "support/skip.h"
+#include "support/tags.h"
+
+Test(planted, has_no_tag)
+{
+}
+Test(planted, needs_the_clock, TAGS(clock))
+{
+}
+Test(planted, is_slow, TAGS(slow))
+{
+}
+Test(planted, is_slow_and_needs_the_clock, TAGS(slow, clock))
+{
+}
+
+Test(planted_skip, is_skipped)
+{
+    SKIP("on purpose");
+    cr_assert_fail("the test went on");
+}

@@ -1,0 +1,186 @@
+# Builds and runs the tests. The Makefile includes this file. Variables:
+#
+#   T=PATHS        the folders or files of tests to run, with the slow ones and with their usual numbers of seeds
+#   PROFILE=name   test, asan, tsan, or release for the objects that are installed
+#   PLAIN=1        use tests/support/plain instead of Criterion
+#   TAGS= SHARE= ARGS= LIMIT_S=              go to tests/support/run.sh
+#   SEED= SEEDS= SECONDS= OPS= KILLS= FULL=  go to the tests that use them
+
+PROFILE ?= test
+OUT      = $(BUILD)/$(PROFILE)
+
+ifndef T
+T        = tests/unit tests/sim tests/integration
+TAGS    ?= -slow
+SEEDS   ?= 8
+SECONDS ?= 12
+endif
+
+# Criterion cannot start under TSan, and hides leaks from ASan.
+RUNNER       = $(if $(PLAIN)$(filter asan tsan,$(PROFILE)),plain,criterion)
+FLAGS.tests  = $(COMMON) -D_GNU_SOURCE -Ilib -Itests -Itests/support/$(RUNNER) $(WARN) $(NET_FLAGS)
+TEST_LIBS    = $(if $(filter criterion,$(RUNNER)),-lcriterion) $(LDLIBS)
+
+# Optimizing these tests would take longer than running them.
+$(OUT)/tests/unit/%.o $(OUT)/tests/integration/%_test.o: private FLAGS.tests += -O0
+
+# The sanitizers make each step several times slower. Some tests fork while libuv's threads run, and TSan would kill
+# the child.
+ENV.asan = ASAN_OPTIONS=detect_leaks=1:strict_string_checks=1:detect_stack_use_after_return=1 \
+           UBSAN_OPTIONS=print_stacktrace=1 OPS=$(or $(OPS),400000) KILLS=$(or $(KILLS),20)
+ENV.tsan = TSAN_OPTIONS=second_deadlock_stack=1:die_after_fork=0 OPS=$(or $(OPS),300000) KILLS=$(or $(KILLS),10)
+
+# ---- programs -----------------------------------------------------------------------------
+
+# A file is a test, a worker that tests start, a fuzzer, or a helper. Every program may use every helper.
+TEST_SRC   := $(filter tests/%_test.c,$(SOURCES))
+WORKER_SRC := $(filter tests/%_worker.c,$(SOURCES))
+FUZZ_SRC   := $(filter tests/%_fuzz.c,$(SOURCES))
+HELPER_SRC := $(wildcard tests/support/*.c) $(filter-out $(TEST_SRC) $(WORKER_SRC), \
+                $(filter tests/unit/% tests/sim/% tests/integration/% tests/upgrade/%,$(SOURCES)))
+RUNNER_SRC := $(wildcard tests/support/$(RUNNER)/*.c)
+
+$(OUT)/tests/runner: FORCE
+	$(call record,$(call quote,$(FLAGS.tests)))
+$(call objects,$(PROFILE),$(filter tests/%,$(SOURCES))): $(OUT)/tests/runner
+$(OUT)/libkvtest.a: $(call objects,$(PROFILE),$(HELPER_SRC))
+
+# names.o replaces the resolver of the C library, so no test asks that of the machine.
+LINKED = $(OUT)/tests/support/names.o $(OUT)/libkvtest.a $(OUT)/libkvsim.a
+
+# $1 folder or file: its tests
+tests_in = $(or $(filter $(1:.c=).c $(1:/=)/%,$(TEST_SRC)),$(error $1 has no tests))
+# $1 folder or file: its programs. The unit tests and simulations of a folder share one. Any other file has its own,
+# because it may replace functions of the C library.
+is_shared = $(and $(filter tests/unit/% tests/sim/%,$1/),$(wildcard $1/.))
+programs  = $(if $(call is_shared,$1),$(OUT)/$(1:/=)/all_tests,$(patsubst %.c,$(OUT)/%,$(call tests_in,$1)))
+
+$(OUT)/%/all_tests: $$(call objects,$(PROFILE),$$(call tests_in,$$*) $(RUNNER_SRC)) $(LINKED)
+	$(call link,$(PROFILE),$(TEST_LIBS))
+$(TEST_SRC:%.c=$(OUT)/%): %: %.o $(call objects,$(PROFILE),$(RUNNER_SRC)) $(LINKED)
+	$(call link,$(PROFILE),$(TEST_LIBS))
+
+# The programs that tests start, all in one directory. The tools are linked with the library of the profile.
+WORKER_DIR = $(OUT)/tests/workers
+WORKERS    = $(addprefix $(WORKER_DIR)/,$(basename $(notdir $(WORKER_SRC))) kv-dump kv-salvage kvctl)
+$(foreach source,$(WORKER_SRC),$(eval $(WORKER_DIR)/$(basename $(notdir $(source))): $(OUT)/$(source:.c=.o)))
+$(WORKER_DIR)/kv-dump $(WORKER_DIR)/kv-salvage: $(WORKER_DIR)/kv-%: $(OUT)/examples/%.o $(OUT)/examples/tools.o
+$(WORKER_DIR)/kvctl: $(call objects,$(PROFILE),$(KVCTL_SRC) examples/kvctl/page.c examples/tools.c)
+$(WORKER_DIR)/kvctl: private LDLIBS += $(KVCTL_LIBS)
+$(WORKERS): $(LINKED)
+	@mkdir -p $(@D)
+	$(call link,$(PROFILE),$(LDLIBS))
+
+# ---- runs ---------------------------------------------------------------------------------
+
+# $1 folders or files: what their run needs
+needs = $(foreach path,$1,$(call programs,$(path))) $(if $(filter-out tests/unit% tests/sim%,$1),$(WORKERS))
+
+.PHONY: test check test-programs asan tsan sim browser
+test-programs: $(call needs,$T)
+test: test-programs  ## the quick tests, and a few seeds of each simulation; T= names folders or files instead
+	@KVT_BIN_DIR='$(abspath $(WORKER_DIR))' $(ENV.$(PROFILE)) \
+	  $(foreach v,JOBS TAGS SHARE ARGS LIMIT_S SEEDS SECONDS,$(if $($v),$v=$(call quote,$($v)))) \
+	  sh tests/support/run.sh $(foreach path,$T,$(call programs,$(path)))
+check: test
+
+asan:  ## the same under ASan, LeakSanitizer and UBSan; needs deps-ci
+	@$(MAKE) test PROFILE=asan
+
+tsan:  ## those of them that need the clock, under ThreadSanitizer; needs deps-ci
+	@$(MAKE) test PROFILE=tsan TAGS='clock $(TAGS)'
+
+sim:  ## all simulations; SEEDS= SEED=
+	@$(MAKE) test T=tests/sim
+
+# Programs that deps-ci has taken out of their packages.
+FETCHED = $(abspath $(BUILD))/fetched
+browser:  ## kvctl dashboard in Chromium, and its metrics in promtool; needs deps-ci
+	@PATH="$$PATH:$(FETCHED)" KVT_BROWSER='$(CURDIR)/tests/support/browser.py' $(MAKE) test T=tests/browser
+
+# ---- releases -----------------------------------------------------------------------------
+
+# Only their shared libraries are built. Their node is one program, compiled with the oldest kv.h, that runs with each.
+RELEASED     = 9eb56f1 e9a7010 6ae4130a
+RELEASED_DIR = $(BUILD)/released
+RELEASED_LIB = $(RELEASED:%=$(RELEASED_DIR)/%/$(SONAME))
+OLDER_NODE   = tests/older/node.c tests/integration/metal_node.c tests/support/names.c
+
+$(RELEASED_LIB): $(RELEASED_DIR)/%/$(SONAME): .ci/released
+	+$(call say,RELEASED,$*)sh .ci/released $* '$(@D)'
+
+$(RELEASED_DIR)/node: $(OLDER_NODE) tests/older/kv.h tests/integration/metal_node.h \
+  tests/integration/metal_protocol.h | $(firstword $(RELEASED_LIB))
+	$(call say,LINK,$@)$(CC) -Itests/older $(FLAGS.tests) -O1 -g $(CFLAGS) -o $@ $(OLDER_NODE) $| -lpthread -ldl
+
+.PHONY: upgrade upgrade-last abi corpus
+upgrade: $(RELEASED_LIB) $(RELEASED_DIR)/node  ## nodes of the releases and of this version in one cluster
+	@$(MAKE) test T=tests/upgrade
+
+upgrade-last:  ## the same, and `abi`, with the last release alone
+	@$(MAKE) abi upgrade RELEASED=$(lastword $(RELEASED)) ARGS='--filter upgrade/*last_release*'
+
+abi: $(RELEASED_LIB) $(RELEASE)/libkv.so  ## compare the binary interface with those of the releases
+	@CC='$(CC)' bash .ci/abi $(RELEASE)/libkv.so $(RELEASED:%=$(RELEASED_DIR)/%)
+
+# The directory is named after the format's number and the commit. Existing files are never replaced.
+FORMAT = $(shell sed -n 's/^$(hash)define KVI_CURRENT_FORMAT *\([0-9]*\)u$$/\1/p' lib/manifest/manifest_format.h)
+corpus: $(WORKER_DIR)/corpus_worker  ## add the stores that this commit writes to tests/corpus
+	$< tests/corpus/$(FORMAT)-$$(git rev-parse --short=7 HEAD)
+
+# ---- other ways to run the tests ----------------------------------------------------------
+
+FUZZERS = $(FUZZ_SRC:%.c=$(BUILD)/asan/%)
+$(FUZZERS): %: %.o $(BUILD)/asan/libkvtest.a $(BUILD)/asan/libkvsim.a
+	$(call link,asan,-fsanitize=fuzzer $(LDLIBS) $(KVCTL_LIBS))
+$(BUILD)/asan/tests/fuzz/loopback_fuzz: $(BUILD)/asan/examples/kvctl/dashboard_address.o
+$(BUILD)/asan/tests/fuzz/records_fuzz: $(call objects,asan,$(filter-out %_options.c,$(wildcard examples/kvctl/record*.c)))
+
+.PHONY: run-fuzzers fuzz fuzz-corpus valgrind coverage models
+run-fuzzers: $(FUZZERS)
+	@$(ENV.asan) sh .ci/fuzz $(SECONDS) '$(BUILD)/asan/tests/fuzz' $^
+
+fuzz-corpus:  ## give each parser the inputs of its corpus; needs deps-ci
+	@$(MAKE) run-fuzzers PROFILE=asan SECONDS=0
+
+fuzz:  ## search for more inputs, for SECONDS= with each parser; needs deps-ci
+	@$(MAKE) run-fuzzers PROFILE=asan BUILD='$(BUILD)/fuzz' CFLAGS='$(CFLAGS) -fsanitize=fuzzer-no-link'
+
+# LeakSanitizer checks for leaks. valgrind would also report them in forked children, which have their parent's memory.
+valgrind:  ## the unit tests under valgrind; needs deps-ci
+	@KVT_WRAPPER='valgrind -q --error-exitcode=9 --child-silent-after-fork=yes --leak-check=no' \
+	  $(MAKE) test T=tests/unit PLAIN=1 BUILD='$(BUILD)/valgrind'
+
+COVERAGE = $(BUILD)/coverage
+coverage:  ## the lines that `make test` executes, also in build/coverage/html; needs deps-ci
+	@mkdir -p '$(COVERAGE)/html' && find '$(COVERAGE)' -name '*.gcda' -delete
+	@$(MAKE) test PLAIN=1 BUILD='$(COVERAGE)' CFLAGS='$(CFLAGS) --coverage -fprofile-update=atomic'
+	@gcovr -j $(JOBS) --filter lib/ --filter transport/ --print-summary --html-details '$(COVERAGE)/html/index.html' \
+	  '$(COVERAGE)/test/lib' '$(COVERAGE)/test/transport'
+
+models:  ## search the models of protocols for schedules that break them; FULL=1: deeper
+	@for model in tests/models/*.py; do python3 $$model $(if $(FULL),--full) || exit 1; done
+
+# ---- checks of the checks -----------------------------------------------------------------
+
+BUGS ?= tests/planted
+
+.PHONY: planted self-test check-all check-status
+planted: $(call objects,test,$(RUNNER_SRC)) $(WORKERS)  ## every planted bug must be caught; BUGS= names folders or files
+	@BUILD='$(BUILD)' sh .ci/planted $(call files_below,$(BUGS),*.bug)
+
+# Programs that the runners and the sanitizers must judge rightly.
+$(patsubst %.c,$(OUT)/%,$(wildcard tests/planted/*.c)): %: %.o $(call objects,$(PROFILE),$(RUNNER_SRC)) $(LINKED)
+	$(call link,$(PROFILE),$(TEST_LIBS))
+
+self-test:  ## test the scripts and sanitizers that judge the tests; needs deps-ci
+	@$(MAKE) $(BUILD)/test/tests/planted/tagged
+	@$(MAKE) PROFILE=asan $(addprefix $(BUILD)/asan/tests/planted/,tagged leak undefined)
+	@$(MAKE) PROFILE=tsan $(BUILD)/tsan/tests/planted/race
+	@BUILD='$(BUILD)' bash .ci/self-test
+
+check-all:  ## everything at full length, in parts; goes on where it stopped; MINUTES= limits it, PARTS= names some
+	@BUILD='$(BUILD)' MINUTES='$(MINUTES)' bash .ci/check all $(PARTS)
+
+check-status:  ## which parts of check-all are missing or outdated
+	@BUILD='$(BUILD)' bash .ci/check status
