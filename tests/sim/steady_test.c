@@ -5,7 +5,9 @@
  * 1. All live entries are found, and no others.
  * 2. The files are not larger at the end than at the beginning.
  * 3. Finding the first live key reads only a few blocks, however many dead entries precede it.
- *    In a queue, it may also read the entries that were deleted since the last search.
+ *    It may also read the entries of a queue that were deleted since the last search, and the
+ *    sessions that have expired since then. Their table may stay until all of it has expired
+ *    (sstable/expiry.h, 3).
  * 4. An idle store does nothing, once its values have expired and its garbage is freed.
  *
  * SEED: the seed.
@@ -24,9 +26,10 @@
 #define MINUTES      1500u
 #define VALUE_LEN    100u
 #define SEARCH_EVERY 7u   /* minutes */
-#define BLOCKS_MAX   150u /* of a search; a third of the live data */
+#define BLOCKS_MAX   150u /* of a search; the live values fill 1,000 */
 /* Blocks of the entries that die between two searches. A block has two values, or eight deletes. */
-#define BLOCKS_DYING (SEARCH_EVERY * PER_MINUTE / 2 + SEARCH_EVERY * PER_MINUTE / 8)
+#define BLOCKS_PUTS  (SEARCH_EVERY * PER_MINUTE / 2)
+#define BLOCKS_DELS  (SEARCH_EVERY * PER_MINUTE / 8)
 
 typedef struct steady {
     kvt_machine m;
@@ -155,6 +158,15 @@ static void leave_alone(steady *s)
                  "%s: the disk is used", s->name);
 }
 
+/** Returns the number of blocks that a search may read because their entries have died since the
+ *  last one. */
+static uint64_t blocks_dying(minute_fn *happens)
+{
+    if (happens == queue)
+        return BLOCKS_PUTS + BLOCKS_DELS;
+    return happens == sessions ? BLOCKS_PUTS : 0;
+}
+
 static void run(const char *name, minute_fn *happens, uint32_t least)
 {
     static steady s;
@@ -194,7 +206,7 @@ static void run(const char *name, minute_fn *happens, uint32_t least)
     cr_assert_geq(count_keys(&s), least);
     cr_assert_leq(count_keys(&s), (LIVE + 10) * PER_MINUTE);
     cr_assert_leq(s.late, s.early + s.early / 4);
-    cr_assert_leq(s.blocks, BLOCKS_MAX + (happens == queue ? BLOCKS_DYING : 0));
+    cr_assert_leq(s.blocks, BLOCKS_MAX + blocks_dying(happens));
     cr_assert_leq(s.blocks_again, BLOCKS_MAX);
     leave_alone(&s);
     cr_assert_eq(kvt_machine_close(&s.m), KV_OK);
