@@ -142,22 +142,29 @@ static bool check_quiet(kvt_twin *m, watcher *w)
 
 /* --- events ------------------------------------------------------------------------------- */
 
-/** Returns the version that the context of an event names, or NULL. */
+/** Returns the version that the context of an event names, or NULL. An ingestion has no sequence
+ *  numbers of its own (lsm/ingest.h, 3), so any number below those of later writes names it. */
 static const kvt_version *version_named(kvt_twin *m, const watcher *w, size_t key, kv_slice context)
 {
     const kvt_versions *all = &m->h.versions[kvt_history_slot(&m->h, w->space, key)];
     const kv *db = m->spaces[w->space];
     kvi_api_version named = {0, 0};
     kvi_api_key physical;
+    int err;
 
     if (kvi_api_key_init(&physical, db, m->h.keys[key]))
         return NULL;
-    if (kvi_api_context_open(db, kvi_api_key_slice(&physical), context, &named))
-        named.seq = 0;
+    err = kvi_api_context_open(db, kvi_api_key_slice(&physical), context, &named);
     kvi_api_key_deinit(&physical, db);
-    for (size_t i = all->count; i-- > 0;)
-        if (named.seq > m->h.last_seq[all->at[i].write - 1])
-            return named.seq <= m->h.last_seq[all->at[i].write] ? &all->at[i] : NULL;
+    for (size_t i = all->count; !err && i-- > 0;) {
+        const kvt_version *v = &all->at[i];
+        uint64_t before = m->h.last_seq[v->write - 1], last = m->h.last_seq[v->write];
+
+        if (before == last && !v->deleted) /* ingested */
+            return v;
+        if (named.seq > before)
+            return named.seq <= last ? v : NULL;
+    }
     return NULL;
 }
 
