@@ -54,7 +54,7 @@ function(kv_library target name)
 endfunction()
 
 # CMake runs again if a source is added or removed.
-file(GLOB kv_watched CONFIGURE_DEPENDS lib/*/*.c transport/*.c)
+file(GLOB_RECURSE kv_watched CONFIGURE_DEPENDS lib/*.c transport/*.c)
 
 kv_library(kv kv)
 add_library(kv::static ALIAS kv)

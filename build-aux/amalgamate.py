@@ -116,7 +116,7 @@ def with_own_names(source: Path) -> str:
     found = list(words(text))
     own = {w.name for w in found if w.is_declared_at_file_scope()} - set(DEFINE.findall(text))
     own = {name for name in own if not re.match(r"kv|KVI?_|_", name)}
-    prefix = f"{source.parent.name}_{source.stem}__"
+    prefix = "_".join(source.relative_to(ROOT).with_suffix("").parts).removeprefix("lib_") + "__"
     pieces, done = [], 0
     for word in found:
         if word.name in own and not word.is_member():
